@@ -117,7 +117,8 @@ func New(c Config) (*Agent, error) {
 	}
 	queues := c.UplinkQueues()
 	u := c.ownership()
-	u.Instance, u.Engine = rand.Text(), engineConfig(&c, queues)
+	u.Instance = rand.Text()
+	u.Engine = engineConfig(&c, queues)
 	owner, err := upgrade.Acquire(u)
 	if err != nil {
 		return nil, err
@@ -147,16 +148,22 @@ const workerNice = -15
 
 func engineConfig(c *Config, queues []int) fastpath.Config {
 	e := fastpath.DefaultConfig()
-	e.Workers, e.CPUs, e.Polling = c.placement.Workers, c.placement.CPUs, c.Polling
-	e.MaxPorts, e.UplinkQueues = c.MaxPorts, queues
-	e.HugePages, e.Limits, e.Nice = c.HugePages, c.Limits, workerNice
+	e.Workers = c.placement.Workers
+	e.CPUs = c.placement.CPUs
+	e.Polling = c.Polling
+	e.MaxPorts = c.MaxPorts
+	e.UplinkQueues = queues
+	e.HugePages = c.HugePages
+	e.Limits = c.Limits
+	e.Nice = workerNice
 	e.MemoryLimit = memlimit.Check
 	return e
 }
 
 // newEngine creates a data path that has no sockets yet.
 func (a *Agent) newEngine() (err error) {
-	if a.engine, err = fastpath.New(engineConfig(&a.config, a.queues)); err == nil {
+	a.engine, err = fastpath.New(engineConfig(&a.config, a.queues))
+	if err == nil {
 		a.node.SetDataPath(manager.DataPathOf(a.engine))
 	}
 	return err
@@ -185,12 +192,14 @@ func assemble(base platform, c Config, queues []int, owner *upgrade.Owner) (*Age
 	var storeGroups func(model.Key, uint32, model.Groups)
 	if !c.fromManifests() {
 		var err error
-		if a.kube, err = newKube(&a.config, a.timings); err != nil {
+		a.kube, err = newKube(&a.config, a.timings)
+		if err != nil {
 			return nil, err
 		}
 		a.learner = a.kube.learner
 		a.kube.loopFindings = &a.reported
-		api, storeGroups = externalAPI{a.kube.ports, a.kube}, a.kube.static.SetGroups
+		api = externalAPI{a.kube.ports, a.kube}
+		storeGroups = a.kube.static.SetGroups
 	}
 	a.node = node.New(manager.Config{
 		NodeName: c.NodeName, Uplinks: c.Uplinks, MaxPorts: c.MaxPorts, RunDir: c.RunDir, Function: c.Function,
@@ -231,7 +240,8 @@ func (a *Agent) Run(ctx context.Context) error {
 			break
 		}
 		var stop func()
-		if stop, err = serve(ctx); err == nil {
+		stop, err = serve(ctx)
+		if err == nil {
 			stops = append(stops, stop)
 		}
 	}

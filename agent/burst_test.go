@@ -17,7 +17,8 @@ func TestBurstOfUpdatesIsBounded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.started()
-				applies, published := w.agent.applies, w.agent.node.Status().Snapshot
+				applies := w.agent.applies
+				published := w.agent.node.Status().Snapshot
 				key := endpoint(1).EndpointKey
 				began := time.Now()
 				for i := range updates {

@@ -20,7 +20,10 @@ import (
 func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
 	testnet.RequireRoot(t)
 	node, c := testnet.New(t, "node"), DefaultConfig()
-	c.NodeName, c.BPFFS, c.RunDir, c.StateDir = "n1", t.TempDir(), t.TempDir(), t.TempDir()
+	c.NodeName = "n1"
+	c.BPFFS = t.TempDir()
+	c.RunDir = t.TempDir()
+	c.StateDir = t.TempDir()
 	own := map[string]bool{filepath.Join(c.RunDir, "notes"): false, LastSettings(c.StateDir, "n2"): false, filepath.Join(c.BPFFS, "n2", "pin"): false}
 	for _, path := range []string{
 		c.ControlPath(), c.ownership().SocketPath(), checkpoint.Path(c.RunDir), filepath.Join(c.RunDir, ".checkpoint-1"),

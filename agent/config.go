@@ -113,7 +113,7 @@ type Config struct {
 
 // locatorPool returns the pool from which the controller allocates locators, or "" if there is none.
 func (c *Config) locatorPool() string {
-	if c.LocatorPool == "none" || c.LocatorPool == controller.DefaultLocatorPool && c.fromManifests() {
+	if c.LocatorPool == "none" || (c.LocatorPool == controller.DefaultLocatorPool && c.fromManifests()) {
 		return ""
 	}
 	return c.LocatorPool

@@ -40,7 +40,8 @@ func FuzzControlSocket(f *testing.F) {
 		inWorld(t, func(w *world) {
 			w.started()
 			answer := httptest.NewRecorder()
-			if w.agent.handler(w.t.Context()).ServeHTTP(answer, r); answer.Code == http.StatusInternalServerError {
+			w.agent.handler(w.t.Context()).ServeHTTP(answer, r)
+			if answer.Code == http.StatusInternalServerError {
 				w.t.Error(answer.Body)
 			}
 			w.want("after the request")

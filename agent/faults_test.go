@@ -127,8 +127,8 @@ func (w *world) healed() {
 	w.closed("healed")
 	w.bound("healed", good())
 	for _, line := range w.devices.State() {
-		if strings.HasPrefix(line, "v") && !strings.Contains(line, "up true silent true") ||
-			!strings.HasPrefix(line, "pin") && !strings.Contains(line, "slots [0]") {
+		if (strings.HasPrefix(line, "v") && !strings.Contains(line, "up true silent true")) ||
+			(!strings.HasPrefix(line, "pin") && !strings.Contains(line, "slots [0]")) {
 			w.t.Errorf("state: %s", line)
 		}
 	}

@@ -40,7 +40,8 @@ func (a *Agent) watchWorkers() {
 // the loop hangs. The loop calls it whenever its findings may have changed.
 func (a *Agent) reportHealth() {
 	a.reported.Set(a.loopFindings()...)
-	if a.ready = a.findings().Ready(); a.ready && a.config.Ready != nil {
+	a.ready = a.findings().Ready()
+	if a.ready && a.config.Ready != nil {
 		go a.config.Ready()
 		a.config.Ready = nil
 	}
@@ -128,7 +129,8 @@ func (a *Agent) otherPrograms(ctx context.Context) (all finding.List, gatewayRea
 func (a *Agent) publishFindings(ctx context.Context) {
 	o := publish.Options{Log: a.log, Starting: []finding.Code{finding.Starting, finding.GatewayStarting, finding.TakeoverUnconfirmed}}
 	if a.kube != nil {
-		o.Event, o.NoEvent = a.recordEvent, a.kube.noEvent
+		o.Event = a.recordEvent
+		o.NoEvent = a.kube.noEvent
 	}
 	publish.New(o).Run(ctx, func() finding.List {
 		others, _ := a.otherPrograms(ctx)

@@ -99,10 +99,13 @@ const fromNothing = 5*workloads + 3 + 2 + 1 + 1 + 3 + 1
 // A source that never lists keeps the gate shut.
 func TestSilentSourceKeepsTheGateShut(t *testing.T) {
 	for name, speak := range map[string]func(*world){
-		"links never":            func(w *world) { w.say(all(good())) },
-		"desired never":          func(w *world) { w.listLinks() },
-		"desired never complete": func(w *world) { w.listLinks(); w.sayNot(all(good())) },
-		"no source":              func(*world) {},
+		"links never":   func(w *world) { w.say(all(good())) },
+		"desired never": func(w *world) { w.listLinks() },
+		"desired never complete": func(w *world) {
+			w.listLinks()
+			w.sayNot(all(good()))
+		},
+		"no source": func(*world) {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -136,12 +139,14 @@ func TestGateWaitsForBindingsOfHostedNetworks(t *testing.T) {
 		{model.Delta{}, map[string]bool{"red": true, "blue": true}, true, true},
 		{model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{key("b"): nil}}, map[string]bool{"red": true}, true, true},
 	} {
-		open.Hosted, open.Own = c.hosted, c.own
+		open.Hosted = c.hosted
+		open.Own = c.own
 		if got := allListed(here, &c.change, &open); got != c.want {
 			t.Errorf("step %d: open is %t", i, got)
 		}
 	}
-	if open.Held = false; allListed(here, &model.Delta{}, &open) {
+	open.Held = false
+	if allListed(here, &model.Delta{}, &open) {
 		t.Error("open before the bindings of a held external port are listed")
 	}
 }

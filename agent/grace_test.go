@@ -116,8 +116,14 @@ func TestStaleRelistSweepsNothingWithinTheGracePeriod(t *testing.T) {
 		fine []string // mutations that may be
 	}{
 		{"an endpoint", func(s *model.State) { delete(s.Endpoints, endpoint(1).EndpointKey) }, []string{"close v1"}},
-		{"bindings", func(s *model.State) { clear(s.FDB); clear(s.Neighbors) }, nil},
-		{"networks, and so their endpoints", func(s *model.State) { clear(s.Networks); clear(s.Endpoints) }, []string{"close v1", "close v2", "close v3"}},
+		{"bindings", func(s *model.State) {
+			clear(s.FDB)
+			clear(s.Neighbors)
+		}, nil},
+		{"networks, and so their endpoints", func(s *model.State) {
+			clear(s.Networks)
+			clear(s.Endpoints)
+		}, []string{"close v1", "close v2", "close v3"}},
 		{"this node", func(s *model.State) { delete(s.Nodes, "node1") }, nil},
 		{"another node", func(s *model.State) { delete(s.Nodes, "node2") }, []string{"delete-route 2001:db8:0:2::/64", "unmanage"}},
 		{"everything", func(s *model.State) { *s = model.NewState() }, []string{"close v1", "close v2", "close v3", "unmanage"}},

@@ -61,7 +61,7 @@ func (a *Agent) hold(now time.Time, u *update) model.Delta {
 	h.delta = a.node.State().WithoutUnchanged(h.delta)
 	// Keep delaying the updates while they would delete objects. If a truncated manifest file caused the
 	// delay, keep delaying them while they would change anything, because the file may still be incomplete.
-	if a.node.State().Loss(h.delta).Any() || len(h.files) > 0 && h.delta.Len() > 0 {
+	if a.node.State().Loss(h.delta).Any() || (len(h.files) > 0 && h.delta.Len() > 0) {
 		return model.Delta{}
 	}
 	return a.endHold()

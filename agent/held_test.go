@@ -23,10 +23,18 @@ var accidents = []struct {
 }{
 	{"a file that lost one object while it was written", func() model.State { return without(1) }, update{truncated: []string{"f.yaml"}}},
 	{"a file that lost all objects while it was written", model.NewState, update{truncated: []string{"f.yaml"}}},
-	{"a file that lost its nodes", func() model.State { s := good(); clear(s.Nodes); return s }, update{truncated: []string{"f.yaml"}}},
+	{"a file that lost its nodes", func() model.State {
+		s := good()
+		clear(s.Nodes)
+		return s
+	}, update{truncated: []string{"f.yaml"}}},
 	{"a file cut off within its last object", cutOff, update{truncated: []string{"f.yaml"}}},
 	{"a directory that lost most objects at once", model.NewState, update{}},
-	{"a list of the API server without most endpoints", func() model.State { s := good(); clear(s.Endpoints); return s }, update{relisted: true}},
+	{"a list of the API server without most endpoints", func() model.State {
+		s := good()
+		clear(s.Endpoints)
+		return s
+	}, update{relisted: true}},
 	{"a list of the API server without anything", model.NewState, update{relisted: true}},
 	{"most endpoints gone while one is deleted", model.NewState, update{relisted: true, explicitDeletes: 1}},
 }
@@ -42,7 +50,8 @@ func cutOff() model.State {
 
 // lose has the source lose all but left.
 func (w *world) lose(left model.State, u update) {
-	u.delta, u.synced = model.Diff(good(), left), true
+	u.delta = model.Diff(good(), left)
+	u.synced = true
 	w.agent.desired <- u
 }
 
@@ -54,7 +63,8 @@ func (w *world) heldText() (text string) {
 
 // holding5 starts an agent that holds for five seconds, in sync for a while.
 func holding5(w *world) {
-	w.config.DeletionHold, w.config.SweepGrace = hold, time.Minute
+	w.config.DeletionHold = hold
+	w.config.SweepGrace = time.Minute
 	w.started()
 	w.pass(10 * time.Minute)
 	w.mutations()
@@ -151,7 +161,11 @@ func TestMeantDeletionsAreNotHeld(t *testing.T) {
 		u    update
 	}{
 		{"one endpoint's file removed", hold, func() model.State { return without(1) }, update{}},
-		{"the endpoints deleted by an API client", hold, func() model.State { s := good(); clear(s.Endpoints); return s }, update{explicitDeletes: workloads + 1}},
+		{"the endpoints deleted by an API client", hold, func() model.State {
+			s := good()
+			clear(s.Endpoints)
+			return s
+		}, update{explicitDeletes: workloads + 1}},
 		{"everything, without a hold", 0, model.NewState, update{truncated: []string{"f.yaml"}, relisted: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -190,7 +204,8 @@ func TestEndpointsThatAnAPIClientDeletesAreMeant(t *testing.T) {
 		return resolve.Endpoint{Endpoint: model.Endpoint{Network: network}, Admitted: true}
 	}
 	deleting, refused := of("gone"), of("red")
-	deleting.Deleting, refused.Problems = true, []model.Problem{{}}
+	deleting.Deleting = true
+	refused.Problems = []model.Problem{{}}
 	for _, c := range []struct {
 		name string
 		s    storedRows

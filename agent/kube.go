@@ -73,13 +73,15 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 		return nil, fmt.Errorf("API server: %w", err)
 	}
 	k := &kube{api: api, portStates: newPortStates(), underlay: &nodeStatus{node: c.NodeName}, writes: newWrites(), log: c.Log, mayWrite: make(chan bool, 1)}
-	if k.namespace, err = client.Namespace(c.Namespace, c.InCluster); err != nil {
+	k.namespace, err = client.Namespace(c.Namespace, c.InCluster)
+	if err != nil {
 		return nil, err
 	}
-	if k.node, err = lease.NewNode(lease.NodeOptions{
+	k.node, err = lease.NewNode(lease.NodeOptions{
 		Client: api, Namespace: v1alpha1.NodesNamespace, Node: c.NodeName, Instance: rand.Text(),
 		Every: c.Leases.Interval, Duration: c.Leases.Stale, Summary: func() string { return k.summary() }, Log: c.Log,
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
 	k.events = events.New(api, "picot-agent", c.NodeName, c.Log)
@@ -191,7 +193,8 @@ func explicitDeletes(d *model.Delta, s objectCache) (n int) {
 // objects earlier, it would briefly forget the hosts on other nodes.
 func allListed(here map[model.EndpointKey]string, d *model.Delta, g *source.Gates) bool {
 	for key, e := range d.Endpoints {
-		if delete(here, key); e != nil {
+		delete(here, key)
+		if e != nil {
 			here[key] = e.Network
 		}
 	}

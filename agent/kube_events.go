@@ -44,7 +44,7 @@ func (a *Agent) recordEvent(f finding.Finding) {
 // recordTraffic records an Event on the endpoint's pod and VM, or on the endpoint if the CNI plugin did not create it.
 func (a *Agent) recordTraffic(e manager.TrafficEvent) {
 	k := a.kube
-	if k == nil || k.cni != nil && k.cni.RecordTraffic(e.Endpoint, e.Warning, e.Reason, e.Message) {
+	if k == nil || (k.cni != nil && k.cni.RecordTraffic(e.Endpoint, e.Warning, e.Reason, e.Message)) {
 		return
 	}
 	if x, ok := k.source.Endpoint(e.Endpoint); ok {
@@ -73,11 +73,14 @@ func (k *kube) recordMove(e learning.Event) {
 	var reason, text string
 	switch e.Kind {
 	case learning.EventMoved:
-		reason, text = "Moved", fmt.Sprintf("%s moved to this port from %s", e.Key, holderText(e.Holder))
+		reason = "Moved"
+		text = fmt.Sprintf("%s moved to this port from %s", e.Key, holderText(e.Holder))
 	case learning.EventLost:
-		reason, text = "Lost", fmt.Sprintf("%s moved to %s", e.Key, holderText(e.Holder))
+		reason = "Lost"
+		text = fmt.Sprintf("%s moved to %s", e.Key, holderText(e.Holder))
 	case learning.EventReleased:
-		reason, text = "Released", fmt.Sprintf("%s is not frozen any more", e.Key)
+		reason = "Released"
+		text = fmt.Sprintf("%s is not frozen any more", e.Key)
 	default:
 		return
 	}

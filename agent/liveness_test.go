@@ -40,7 +40,7 @@ func noProbe([]byte) bool    { return false }
 func (w *world) answersForNode2() (alive bool) {
 	w.ask(func() {
 		for _, n := range w.agent.node.Snapshot().Nodes {
-			alive = alive || n.Name == "node2" && n.Alive
+			alive = alive || (n.Name == "node2" && n.Alive)
 		}
 	})
 	return alive
@@ -50,7 +50,8 @@ func (w *world) answersForNode2() (alive bool) {
 func (w *world) keepsAnswering(d time.Duration) {
 	w.t.Helper()
 	for since := time.Duration(0); since < d; since += 100 * time.Millisecond {
-		if w.pass(100 * time.Millisecond); !w.answersForNode2() {
+		w.pass(100 * time.Millisecond)
+		if !w.answersForNode2() {
 			w.t.Fatalf("no answers for node2 after %v", since)
 		}
 	}
@@ -94,7 +95,8 @@ func TestNodeThatRenewsItsLeaseIsAnsweredFor(t *testing.T) {
 }
 
 func TestOneGoodPathProvesThatANodeForwards(t *testing.T) {
-	second, mac := netip.MustParseAddr("fd00::fd"), packet.MAC{2, 0, 0, 0, 9, 8}
+	second := netip.MustParseAddr("fd00::fd")
+	mac := packet.MAC{2, 0, 0, 0, 9, 8}
 	for name, lost := range map[string]func([]byte) bool{
 		"a next hop loses all":  func(b []byte) bool { return packet.MAC(b[:6]) == mac },
 		"long packets are lost": func(b []byte) bool { return len(b) > 1414 },
@@ -136,7 +138,8 @@ func TestNodeWithAStaleLeaseIsProbedFirst(t *testing.T) {
 		w.pass(3 * time.Second)
 		w.keepsAnswering(15 * time.Second)
 		w.loseProbes(everyProbe)
-		if w.pass(25 * time.Second); w.answersForNode2() {
+		w.pass(25 * time.Second)
+		if w.answersForNode2() {
 			t.Error("a node that is down is answered for")
 		}
 	})

@@ -111,7 +111,8 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.releaseFrameMemory()
 			a.node.Probe(now)
 		}
-		if result = a.apply(now); result.Fatal != nil {
+		result = a.apply(now)
+		if result.Fatal != nil {
 			return result.Fatal
 		}
 		if result.Changed {
@@ -192,7 +193,7 @@ func (a *Agent) takeAdmitted(d model.Delta) {
 // does nothing until the agent has listed the network devices, and has either listed the objects or loaded a
 // checkpoint.
 func (a *Agent) apply(now time.Time) manager.Result {
-	if !a.linksSynced || !a.desiredSynced && !a.restored {
+	if !a.linksSynced || (!a.desiredSynced && !a.restored) {
 		return manager.Result{}
 	}
 	// Check all locators again. The agent refuses a locator that covers an address which this node needs, and

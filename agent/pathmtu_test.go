@@ -36,7 +36,7 @@ func TestPathMTUFollowsThePath(t *testing.T) {
 		for _, step := range []struct{ mtu, want int }{{1400, 1400}, {1399, 1399}, {601, 601}, {1553, 1553}, {9000, 0}, {1280, 1280}} {
 			w.narrow(step.mtu, 0)
 			w.pass(21 * time.Second)
-			if s := w.node2(); s.PathMTU != step.want || step.want != 0 && s.MTU != step.want-54 {
+			if s := w.node2(); s.PathMTU != step.want || (step.want != 0 && s.MTU != step.want-54) {
 				t.Errorf("a path of %d bytes: %+v", step.mtu, s)
 			}
 		}
@@ -52,7 +52,8 @@ func TestLostProbesDoNotLowerThePathMTU(t *testing.T) {
 			for _, loss := range []int{5, 100, 0} {
 				w.narrow(mtu, loss)
 				for range 300 {
-					if w.pass(time.Second); w.node2().PathMTU != want {
+					w.pass(time.Second)
+					if w.node2().PathMTU != want {
 						t.Fatalf("a path of %d bytes that loses %d%%: %+v", mtu, loss, w.node2())
 					}
 				}

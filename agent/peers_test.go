@@ -74,7 +74,8 @@ func (u *fakeUnderlay) answer(frame []byte) (a srv6.EchoAnswer, ok bool) {
 		return a, false
 	}
 	a, ok = srv6.ParseProbe(frame, &o)
-	a.Type, a.From = packet.ICMPv6EchoReply, packet.IP{Hi: node.Hi}
+	a.Type = packet.ICMPv6EchoReply
+	a.From = packet.IP{Hi: node.Hi}
 	return a, ok
 }
 
@@ -94,7 +95,10 @@ func (w *world) node2() (n status.Node) {
 func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 	router := packet.IP{Hi: 0x20010db8_00ff0000, Lo: 1}
 	always := func(a srv6.EchoAnswer) func([]byte) *srv6.EchoAnswer {
-		return func([]byte) *srv6.EchoAnswer { c := a; return &c }
+		return func([]byte) *srv6.EchoAnswer {
+			c := a
+			return &c
+		}
 	}
 	long := func(a srv6.EchoAnswer) func([]byte) *srv6.EchoAnswer {
 		return func(frame []byte) *srv6.EchoAnswer {

@@ -71,7 +71,8 @@ func (a *Agent) keepPinDir() {
 	if !lost {
 		return
 	}
-	if a.pinFindings = nil; err != nil {
+	a.pinFindings = nil
+	if err != nil {
 		a.pinFindings = finding.List{{
 			Code: finding.PinDirectoryLost, Object: finding.File(a.config.pinDir()), Severity: finding.Unready,
 			Cause:  "the pin directory is missing, so the ports will open when the agent ends: " + err.Error(),

@@ -31,7 +31,8 @@ func (a *Agent) policyStatus() (rows []status.PortPolicies) {
 		row.Labels, _ = e.Profile.Text()
 		selecting := func(d rules.Direction) (names []string) {
 			for _, policy := range p.Policies.Selecting(d) {
-				if names = append(names, policy.Name); policy.Invalid && !slices.Contains(row.Invalid, policy.Name) {
+				names = append(names, policy.Name)
+				if policy.Invalid && !slices.Contains(row.Invalid, policy.Name) {
 					row.Invalid = append(row.Invalid, policy.Name)
 				}
 			}

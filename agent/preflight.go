@@ -71,7 +71,8 @@ func (c *Config) CheckUplinks() error {
 			if c.Transport != model.Native {
 				break
 			}
-			if err = (device.Netlink{}).CheckUplink(l.Attrs().Index); err == nil {
+			err = (device.Netlink{}).CheckUplink(l.Attrs().Index)
+			if err == nil {
 				break
 			}
 		}

@@ -42,7 +42,7 @@ func TestPreflight(t *testing.T) {
 			c.config.RunDir = t.TempDir()
 		}
 		err := preflight(&c.config)
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+		if (c.want == "" && err != nil) || (c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}

@@ -52,7 +52,8 @@ func TestProgramTakenOffIsSeenWithinASecond(t *testing.T) {
 // nor a device that the node uses.
 func TestPodDeviceIsClosedBeforeItsEndpointIsKnown(t *testing.T) {
 	inWorld(t, func(w *world) {
-		pod, used := cniapi.DeviceName("id", "net1"), cniapi.DeviceName("id", "net2")
+		pod := cniapi.DeviceName("id", "net1")
+		used := cniapi.DeviceName("id", "net2")
 		w.started()
 		plug := func(index int, name string) {
 			w.devices.AddDevice(index, name, 1)

@@ -52,7 +52,8 @@ func TestNewMACIsToldInBothFamilies(t *testing.T) {
 				w.started()
 				sent := sentFrames{}
 				w.ask(func() { w.use(w.devices, frameLog{w, sent}) })
-				changed, mac := good(), packet.MAC{2, 0, 0, 0, 0xaa, byte(tt.endpoint)}
+				changed := good()
+				mac := packet.MAC{2, 0, 0, 0, 0xaa, byte(tt.endpoint)}
 				for _, f := range families {
 					k := model.AddrKey("red", f.of(tt.endpoint))
 					n := *changed.Neighbors[k]

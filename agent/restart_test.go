@@ -224,7 +224,8 @@ func TestDetachedProgramIsAttachedAgain(t *testing.T) {
 		w.pass(defaultRefresh + defaultRefresh/4 + time.Second)
 		w.closed("within a refresh")
 		got := w.mutations()
-		down, attach := slices.Index(got, "down v1"), slices.Index(got, "attach v1")
+		down := slices.Index(got, "down v1")
+		attach := slices.Index(got, "attach v1")
 		if down < 0 || attach < 0 || !slices.Contains(got, "attach up0") || !slices.Contains(got, "up v1") {
 			t.Errorf("mutations\n%s", strings.Join(got, "\n"))
 		}

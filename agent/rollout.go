@@ -50,7 +50,8 @@ func (a *Agent) compareWithOld(ctx context.Context) error {
 			return upgrade.ErrOldEnded
 		}
 		if err == nil {
-			if lost = a.stillLost(&old, lost); len(lost) == 0 {
+			lost = a.stillLost(&old, lost)
+			if len(lost) == 0 {
 				return a.admitTrial(&old)
 			}
 			err = fmt.Errorf("%d ports would close, such as that of NetworkEndpoint %s: correct --manifests, --kubeconfig or the rejected objects in this log", len(lost), lost[0])

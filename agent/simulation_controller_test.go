@@ -37,7 +37,10 @@ func (r *simReplica) start() {
 	testnet.Must(r.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup
-	r.stop = func() { cancel(); group.Wait() }
+	r.stop = func() {
+		cancel()
+		group.Wait()
+	}
 	group.Go(func() {
 		if err := replica.Run(ctx); err != nil {
 			r.t.Error(err)
@@ -62,7 +65,8 @@ func (r *simReplica) Write(line []byte) (int, error) {
 		if elected && len(r.leaders) > 0 && time.Since(r.restored) > controller.DefaultSettings().Election {
 			r.t.Errorf("%v: %s is elected while %s leads", time.Since(r.began), r.name, r.leaders[0].name)
 		}
-		if r.leaders = slices.DeleteFunc(r.leaders, func(x *simReplica) bool { return x == r }); elected {
+		r.leaders = slices.DeleteFunc(r.leaders, func(x *simReplica) bool { return x == r })
+		if elected {
 			r.leaders = append(r.leaders, r)
 		}
 	}

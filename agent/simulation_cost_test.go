@@ -40,7 +40,8 @@ type costCluster struct{ *simCluster }
 
 // pod returns an endpoint and, for a node without an agent, its bindings.
 func (costCluster) pod(node, number int) []apisim.Object {
-	id, name := node%nodesPerNetwork*1000+number, fmt.Sprint("node", node)
+	id := node%nodesPerNetwork*1000 + number
+	name := fmt.Sprint("node", node)
 	network := simNetwork(node/nodesPerNetwork*networksPerNode + number%networksPerNode)
 	ips := []netip.Addr{simIP(id), netip.AddrFrom16([16]byte{0: 0xfd, 12: 1, byte(id >> 16), byte(id >> 8), byte(id)})}
 	e := simEndpoint(fmt.Sprint(name, "-pod", number), name, network)
@@ -113,7 +114,8 @@ func (c costCluster) measure(phase string, per float64) (requests, events float6
 func TestCostAtTheAPIServer(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		nodes := *costNodes
-		networks, peers := (1+(nodes-1)/nodesPerNetwork)*networksPerNode, min(nodes, nodesPerNetwork)
+		networks := (1 + (nodes-1)/nodesPerNetwork) * networksPerNode
+		peers := min(nodes, nodesPerNetwork)
 		c := costCluster{newSimCluster(t, networks)}
 		defer c.close()
 		for node := range nodes {

@@ -119,7 +119,9 @@ func (c *simCluster) close() {
 
 func (n *simNode) start() {
 	c := DefaultConfig()
-	c.NodeName, c.CNI, c.Log = n.name, false, slog.New(slog.DiscardHandler)
+	c.NodeName = n.name
+	c.CNI = false
+	c.Log = slog.New(slog.DiscardHandler)
 	if n.runDir == "" {
 		n.runDir = n.t.TempDir()
 	}
@@ -129,12 +131,17 @@ func (n *simNode) start() {
 	k.summary = func() string { return healthySummary }
 	k.mayWrite <- true
 	n.mu.Lock()
-	n.state, n.seen, n.ring = model.NewState(), map[packet.MAC]int64{}, nil
+	n.state = model.NewState()
+	n.seen = map[packet.MAC]int64{}
+	n.ring = nil
 	n.mu.Unlock()
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup
-	n.stop = func() { cancel(); group.Wait() }
+	n.stop = func() {
+		cancel()
+		group.Wait()
+	}
 	group.Go(k.learner.Start(ctx, n))
 	group.Go(func() { k.run(ctx, func(u update) { n.apply(k, u) }) })
 	group.Go(func() {
@@ -167,9 +174,11 @@ func (n *simNode) apply(k *kube, u update) {
 	if !u.synced {
 		return
 	}
-	states, observed := map[model.EndpointKey]ports.State{}, map[table.PortID]learning.Port{}
+	states := map[model.EndpointKey]ports.State{}
+	observed := map[table.PortID]learning.Port{}
 	for key, e := range n.state.Endpoints {
-		if states[key] = (ports.State{Device: e.Interface, Open: true}); key.Name == n.name {
+		states[key] = (ports.State{Device: e.Interface, Open: true})
+		if key.Name == n.name {
 			observed[hostPort] = learning.Port{ID: hostPort, Endpoint: key, Up: true}
 		}
 	}

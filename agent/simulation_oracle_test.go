@@ -51,14 +51,16 @@ func (c *simCluster) check() error {
 	}
 	networks, ports := map[string][]string{}, map[string]int{} // by node
 	for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](c.server) {
-		network, by := string(e.Spec.Network), simOwner{e.Spec.NodeName, e.Name, string(e.Spec.MAC), true}
+		network := string(e.Spec.Network)
+		by := simOwner{e.Spec.NodeName, e.Name, string(e.Spec.MAC), true}
 		ready := by.mac == "" || claim(network, by.mac, by)
-		conflict := !ready || by.mac != "" && !claim(network, string(e.Spec.Addresses[0]), by)
+		conflict := !ready || (by.mac != "" && !claim(network, string(e.Spec.Addresses[0]), by))
 		if have := e.Status.Conditions; e.DeletionTimestamp != nil ||
 			meta.IsStatusConditionTrue(have, v1alpha1.ConditionReady) != ready || meta.IsStatusConditionTrue(have, v1alpha1.ConditionConflict) != conflict {
 			return fmt.Errorf("%s of %s, deleted at %v: want Ready %t and Conflict %t: %+v", e.Name, by.node, e.DeletionTimestamp, ready, conflict, have)
 		}
-		if networks[by.node] = append(networks[by.node], network); ready {
+		networks[by.node] = append(networks[by.node], network)
+		if ready {
 			ports[by.node]++
 		}
 	}

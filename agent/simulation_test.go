@@ -125,7 +125,8 @@ func (s *simulation) duration() time.Duration {
 
 // schedule has events and faults overlap on the nodes of one network, ends the faults, and checks.
 func (s *simulation) schedule(sum *simTotals) {
-	network, events := s.random.IntN(simNetworks), 3+s.random.IntN(5)
+	network := s.random.IntN(simNetworks)
+	events := 3 + s.random.IntN(5)
 	broken := map[string]bool{}
 	var undos []func()
 	for range events {
@@ -136,7 +137,10 @@ func (s *simulation) schedule(sum *simTotals) {
 			s.note(f.name, f.of)
 			broken[f.of] = true
 			undo := f.do()
-			undos = append(undos, func() { s.note("end of", f.name, f.of); undo() })
+			undos = append(undos, func() {
+				s.note("end of", f.name, f.of)
+				undo()
+			})
 		}
 		s.pass(s.duration())
 	}
@@ -147,8 +151,11 @@ func (s *simulation) schedule(sum *simTotals) {
 	if s.t.Failed() || writes > writesPerEvent*events {
 		s.t.Fatalf("%d writes for %d events", writes, events)
 	}
-	sum.schedules, sum.events, sum.writes = sum.schedules+1, sum.events+events, sum.writes+writes
-	sum.slowest, sum.mostWrites = max(sum.slowest, took), max(sum.mostWrites, float64(writes)/float64(events))
+	sum.schedules = sum.schedules + 1
+	sum.events = sum.events + events
+	sum.writes = sum.writes + writes
+	sum.slowest = max(sum.slowest, took)
+	sum.mostWrites = max(sum.mostWrites, float64(writes)/float64(events))
 }
 
 // event is what workloads do. Pods have few MACs and addresses, so that they often claim the same.
@@ -181,13 +188,18 @@ func (h *simHost) mayMove() bool {
 
 func (s *simulation) move(h *simHost, to *simNode) {
 	s.note("move", h.mac, h.ip, "from", h.node.name, "to", to.name)
-	s.locked(func() { h.node, h.talks, h.moves = to, true, append(h.moves, time.Now()) })
+	s.locked(func() {
+		h.node = to
+		h.talks = true
+		h.moves = append(h.moves, time.Now())
+	})
 }
 
 func (s *simulation) addPod(n *simNode, network string, mac, ip int) *v1alpha1.NetworkEndpoint {
 	s.pods++
 	e := simEndpoint(fmt.Sprint("pod", s.pods), n.name, network)
-	e.Spec.MAC, e.Spec.Addresses = v1alpha1.MACAddress(simMAC(mac).String()), []v1alpha1.IPAddress{v1alpha1.IPAddress(simIP(ip).String())}
+	e.Spec.MAC = v1alpha1.MACAddress(simMAC(mac).String())
+	e.Spec.Addresses = []v1alpha1.IPAddress{v1alpha1.IPAddress(simIP(ip).String())}
 	s.note("create", e.Name, n.name, network, e.Spec.MAC, e.Spec.Addresses)
 	s.server.Put(e)
 	return e
@@ -217,16 +229,29 @@ func (s *simulation) faults(n *simNode) []simFault {
 		}
 	}
 	share := s.random.Float64()
-	lag, step := time.Duration(share*share*float64(20*time.Second)), int64((2*share-1)*float64(48*time.Hour))
+	lag := time.Duration(share * share * float64(20*time.Second))
+	step := int64((2*share - 1) * float64(48*time.Hour))
 	return []simFault{
-		{20, "kill", n.name, func() func() { n.kill(); return n.start }},
-		{10, "stop", n.name, func() func() { n.stop(); return n.start }},
+		{20, "kill", n.name, func() func() {
+			n.kill()
+			return n.start
+		}},
+		{10, "stop", n.name, func() func() {
+			n.stop()
+			return n.start
+		}},
 		{20, "partition", n.name, link(n.link, apisim.Faults{Cut: true})},
 		{20, "loss", n.name, link(n.link, apisim.Faults{Loss: share})},
 		{20, "slow requests", n.name, link(n.link, apisim.Faults{Delay: lag / 4})},
 		{20, "lagging watches", n.name, link(n.link, apisim.Faults{WatchLag: lag})},
-		{10, "step", "clock of " + n.name, func() func() { n.skew.Store(step); return func() { n.skew.Store(0) } }},
-		{4, "kill of the leader", leader.name, func() func() { leader.kill(); return leader.start }},
+		{10, "step", "clock of " + n.name, func() func() {
+			n.skew.Store(step)
+			return func() { n.skew.Store(0) }
+		}},
+		{4, "kill of the leader", leader.name, func() func() {
+			leader.kill()
+			return leader.start
+		}},
 		{4, "partition of the leader", leader.name, link(leader.link, apisim.Faults{Cut: true})},
 		{2, "loss at the leader", leader.name, link(leader.link, apisim.Faults{Loss: share})},
 		{2, "slow requests of the leader", leader.name, link(leader.link, apisim.Faults{Delay: lag / 4})},
@@ -234,7 +259,10 @@ func (s *simulation) faults(n *simNode) []simFault {
 		{1, "restart", "API server", s.server.Stop},
 		{1, "backup and restore", "API server", func() func() {
 			restore := s.server.Backup()
-			return func() { s.locked(func() { s.restored = time.Now() }); restore() }
+			return func() {
+				s.locked(func() { s.restored = time.Now() })
+				restore()
+			}
 		}},
 	}
 }
@@ -262,7 +290,8 @@ func (s *simulation) settle() time.Duration {
 		s.pass(time.Second)
 		good++
 		if err := s.check(); err != nil {
-			if good = 0; time.Since(began) > settlesWithin {
+			good = 0
+			if time.Since(began) > settlesWithin {
 				s.t.Fatalf("not settled after %v: %v", settlesWithin, err)
 			}
 		}
@@ -318,7 +347,8 @@ func TestAgentStopsAtOnceWithoutTheServer(t *testing.T) {
 		c.server.Stop()
 		n := c.addNode("net0")
 		time.Sleep(time.Minute)
-		if n.stop(); time.Since(c.began) > time.Minute+time.Second {
+		n.stop()
+		if time.Since(c.began) > time.Minute+time.Second {
 			t.Errorf("it took %v", time.Since(c.began)-time.Minute)
 		}
 	})

@@ -111,11 +111,13 @@ func (a *Agent) follow(ctx context.Context) error {
 		// Report the objects as completely listed only once the manifest directory itself could be read,
 		// and no policy is missing.
 		u := update{delta: model.Diff(last, s.State), positions: s.Positions, truncated: s.Cut}
-		u.synced, u.rejected = true, len(errs) > 0
+		u.synced = true
+		u.rejected = len(errs) > 0
 		for _, e := range errs {
 			f := e.Finding()
 			if !listed && (e.File == a.config.Manifests || slices.Contains(s.HiddenPolicies, e.File)) {
-				u.synced, f.Severity = false, finding.Unready
+				u.synced = false
+				f.Severity = finding.Unready
 			}
 			u.findings = append(u.findings, f)
 		}

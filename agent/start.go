@@ -25,7 +25,8 @@ func (a *Agent) begin(ctx context.Context) error {
 			return err
 		}
 		if err == nil {
-			if err = a.takeOver(); err == nil {
+			err = a.takeOver()
+			if err == nil {
 				return nil
 			}
 		}

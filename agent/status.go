@@ -19,7 +19,8 @@ func (a *Agent) status() status.Status {
 	s := a.node.Status()
 	s.Applies, s.OutOfSync = a.applies, !a.desiredSynced || !a.sourceFindings.Ready()
 	s.Findings = slices.Concat(a.loopFindings(), a.concurrentFindings())
-	s.Ready, s.Version = s.Findings.Ready(), release.Version()
+	s.Ready = s.Findings.Ready()
+	s.Version = release.Version()
 	if a.kube != nil {
 		s.API = a.kube.status()
 	}
@@ -30,7 +31,8 @@ func (a *Agent) status() status.Status {
 func (a *Agent) completeStatus(ctx context.Context, s *status.Status) {
 	s.Learning = a.learner.Status(ctx)
 	others, gatewayReady := a.otherPrograms(ctx)
-	s.Findings, s.GatewayReady = append(s.Findings, others...).Sorted(), gatewayReady
+	s.Findings = append(s.Findings, others...).Sorted()
+	s.GatewayReady = gatewayReady
 }
 
 // briefStatus returns the parts of the status that a summary needs. Only the event loop may call it.

@@ -51,7 +51,8 @@ func (a *Agent) traceInputs() trace.Node {
 	n.Via = a.node.State().Nodes[n.Name].Via
 	n.Uplinks, n.PathProblems, n.Pod = a.node.UplinkNames(), a.node.PathProblems(), podAt
 	if a.config.Transport == model.UDP {
-		n.Uplinks, n.UDPUplink = slices.Concat(n.Uplinks, []string{status.UDPUplink}), status.UDPUplink
+		n.Uplinks = slices.Concat(n.Uplinks, []string{status.UDPUplink})
+		n.UDPUplink = status.UDPUplink
 	}
 	n.IngressPolicies = map[string]bool{}
 	for _, p := range a.node.State().Policies {

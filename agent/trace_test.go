@@ -51,7 +51,9 @@ func TestTraceIsOfTheAgentsOwnTablesAndChangesNothing(t *testing.T) {
 				rows = []any{fdbStatus(w.agent.node.Snapshot()), neighborStatus(w.agent.node.Snapshot()), w.agent.node.Snapshot()}
 			})
 			for i := range s.Nodes {
-				s.Nodes[i].RTT, s.Nodes[i].Answered = 0, 0 // the probes leave at random times
+				// the probes leave at random times
+				s.Nodes[i].RTT = 0
+				s.Nodes[i].Answered = 0
 			}
 			return s, rows
 		}
@@ -154,7 +156,8 @@ func TestPanicInATraceOrACaptureClosesNoPort(t *testing.T) {
 		for range 2 {
 			for _, path := range []string{"/trace?" + (&trace.Request{In: "v1", Dst: "10.0.0.12"}).Query(), "/capture"} {
 				answer := httptest.NewRecorder()
-				if handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil)); answer.Code != http.StatusInternalServerError {
+				handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
+				if answer.Code != http.StatusInternalServerError {
 					t.Errorf("%s: %d %s", path, answer.Code, answer.Body)
 				}
 			}

@@ -107,13 +107,14 @@ func TestRolloutRefusesSettingsThatCutOffANode(t *testing.T) {
 		{broken, model.UDP, 4574, ""},
 	} {
 		inWorld(t, func(w *world) {
-			w.config.Transport, w.config.UDPPort = x.transport, x.port
+			w.config.Transport = x.transport
+			w.config.UDPPort = x.port
 			w.startWithBoth(noProbe)
 			var err error
 			w.ask(func() {
 				err = w.agent.node.CanReplace(&status.Status{Transport: "udp", UDP: &status.Uplink{Up: true, Queues: 1}, Nodes: []status.Node{x.old}}, 0)
 			})
-			if (err == nil) != (x.refusal == "") || err != nil && !strings.HasPrefix(err.Error(), x.refusal) {
+			if (err == nil) != (x.refusal == "") || (err != nil && !strings.HasPrefix(err.Error(), x.refusal)) {
 				t.Errorf("%+v: %v", x, err)
 			}
 		})
@@ -125,7 +126,8 @@ func TestRolloutRefusesSettingsThatCutOffANode(t *testing.T) {
 func TestNewUDPPortMustPassTheTrial(t *testing.T) {
 	for _, blocked := range []bool{false, true} {
 		inWorld(t, func(w *world) {
-			w.config.Transport, w.config.UDPPort = model.UDP, 4574
+			w.config.Transport = model.UDP
+			w.config.UDPPort = 4574
 			w.start()
 			if err := w.devices.OpenUDP(model.DefaultUDPPort); err != nil {
 				t.Fatal(err)

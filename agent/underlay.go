@@ -77,7 +77,8 @@ func (u *nodeStatus) set(want, stored string) bool {
 	// The argument "stored" comes from the cached SRv6Node, which may be older than this agent's last write.
 	// So trust it only if it has changed since the previous call.
 	if stored != u.seen {
-		u.seen, u.stored = stored, stored
+		u.seen = stored
+		u.stored = stored
 	}
 	return u.want != u.stored
 }

@@ -58,9 +58,14 @@ func inSite(t *testing.T, test func(*site)) {
 		w.routes.SetLinkAddresses(uplinkIndex, parseAddrs("192.0.2.1 fd00::1 fe80::1")...)
 		w.routes.SetLinkAddresses(otherIndex, parseAddrs("198.51.100.1 198.51.100.77 fe80::11")...)
 		w.routes.SetLinkAddresses(tunnelIndex, parseAddrs("10.9.0.1")...)
-		s.edit("node1", func(n *model.Node) { n.Addresses, n.PublicKey = parseAddrs("192.0.2.1"), testKey })
+		s.edit("node1", func(n *model.Node) {
+			n.Addresses = parseAddrs("192.0.2.1")
+			n.PublicKey = testKey
+		})
 		s.edit("node2", func(n *model.Node) {
-			n.Addresses, n.NextHop, n.PublicKey = parseAddrs("192.0.2.2"), netip.Addr{}, testKey
+			n.Addresses = parseAddrs("192.0.2.2")
+			n.NextHop = netip.Addr{}
+			n.PublicKey = testKey
 		})
 		s.routeOver(uplinkIndex, "192.0.2.1")
 		test(s)
@@ -142,7 +147,10 @@ func (s *site) published() (text string) {
 func TestAgentFindsItsUplinkAndAddress(t *testing.T) {
 	self := func(addresses, uplink string) func(*site) {
 		return func(s *site) {
-			s.edit("node1", func(n *model.Node) { n.Addresses, n.Uplink = parseAddrs(addresses), uplink })
+			s.edit("node1", func(n *model.Node) {
+				n.Addresses = parseAddrs(addresses)
+				n.Uplink = uplink
+			})
 		}
 	}
 	flag := func(entry string) func(*site) { return func(s *site) { s.config.Uplinks = []string{entry} } }
@@ -263,7 +271,8 @@ func TestRestartKeepsTheUplinkUnlessTheTransportIsUDP(t *testing.T) {
 			t.Errorf("the agent publishes %q instead of %q, or has replaced the XDP program", got, before)
 		}
 		s.die()
-		s.config.Transport, s.config.SweepGrace = model.UDP, time.Hour
+		s.config.Transport = model.UDP
+		s.config.SweepGrace = time.Hour
 		s.boot()
 		if ids, _ := s.devices.Attached(); ids[uplinkIndex] != 0 {
 			t.Error("the uplink still has the XDP program with --transport udp")
@@ -373,7 +382,8 @@ func TestLocatorPoolDefaultAppliesOnlyWithAnAPIServer(t *testing.T) {
 		{controller.DefaultLocatorPool, "", controller.DefaultLocatorPool}, {"none", "", ""}, {controller.DefaultLocatorPool, "/etc/picot", ""}, {"none", "/etc/picot", ""},
 	} {
 		config := DefaultConfig()
-		config.LocatorPool, config.Manifests = c.pool, c.manifests
+		config.LocatorPool = c.pool
+		config.Manifests = c.manifests
 		if err := config.ValidateValues(); err != nil || config.locatorPool() != c.want {
 			t.Errorf("%+v: the pool is %q and the error %v", c, config.locatorPool(), err)
 		}

@@ -92,7 +92,8 @@ func (c *Config) sources() (n int) {
 
 func (c *Config) completeNodeName(errs *configErrors) {
 	var err error
-	if c.NodeName, err = control.NodeName(c.NodeName); err != nil {
+	c.NodeName, err = control.NodeName(c.NodeName)
+	if err != nil {
 		errs.add("--node-name", "%v", err)
 	}
 }

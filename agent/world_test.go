@@ -90,7 +90,9 @@ func inWorld(t *testing.T, test func(*world)) {
 			NodeName: "node1", Uplinks: []string{uplinkName}, Manifests: t.TempDir(), RunDir: t.TempDir(), BPFFS: t.TempDir(),
 			Transport: model.Native, MaxPorts: 16, Log: slog.New(slog.NewTextHandler(w.log, nil)),
 		})
-		w.config.SweepGrace, w.config.DeletionHold, w.config.StateDir = 0, 0, ""
+		w.config.SweepGrace = 0
+		w.config.DeletionHold = 0
+		w.config.StateDir = ""
 		w.config.identity.Public = testKey
 		if err := w.config.Validate(); err != nil {
 			t.Fatal(err)
@@ -280,7 +282,7 @@ func (w *world) bound(what string, s model.State) {
 			e, want := s.Endpoints[endpoint(i).EndpointKey]
 			for _, f := range families {
 				n, ok := snapshot.Neighbor(net, packet.IPFromAddr(f.of(i)))
-				if ok != want || ok && n.MAC48() != e.MAC.Uint64() {
+				if ok != want || (ok && n.MAC48() != e.MAC.Uint64()) {
 					w.t.Errorf("%s, %s: endpoint %d known: %t, want %t", what, f.name, i, ok, want)
 				}
 			}

@@ -58,7 +58,8 @@ func TestBucketDoesNotDrift(t *testing.T) {
 	for i := int64(1); i <= 3_000_000; i++ {
 		exact.refill(i * 1000) // 3e-6 of a token each: a float would round
 	}
-	if got += taken(&exact, 3*second, 100); got != 10 {
+	got += taken(&exact, 3*second, 100)
+	if got != 10 {
 		t.Errorf("%d tokens, want the burst of 5 twice", got)
 	}
 }

@@ -74,9 +74,15 @@ func TestA3_NoReplyToOwnBinding(t *testing.T) {
 		{"row 2: the owner's DAD on another port", dadWith(func(n *nd) { n.src = owner }), held(), UnansweredOwnAddress},
 		{"row 2: the owner's MAC only as sha", arp{op: 1, src: third, sha: owner, dst: packet.Broadcast, spa: none4, tpa: owner4}.frame, held(), UnansweredOwnAddress},
 		{"row 2: the owner's MAC only as SLLAO", nsWith(func(n *nd) { n.opts = lladdr(1, owner) }), held(), UnansweredOwnAddress},
-		{"row 14: own NS", nsWith(func(n *nd) { n.src, n.opts = owner, lladdr(1, owner) }), ownPort, UnansweredSamePort},
+		{"row 14: own NS", nsWith(func(n *nd) {
+			n.src = owner
+			n.opts = lladdr(1, owner)
+		}), ownPort, UnansweredSamePort},
 		{"own port wins over down", ns().frame,
-			viewed(func(v *View) { v.OwnPort, v.OwnerDown = true, true }), UnansweredSamePort},
+			viewed(func(v *View) {
+				v.OwnPort = true
+				v.OwnerDown = true
+			}), UnansweredSamePort},
 	})
 }
 
@@ -178,7 +184,10 @@ func TestN5_RouterFlag(t *testing.T) {
 	}{
 		{"host or unknown", held(), owner, false},
 		{"router", viewed(func(v *View) { v.Router = true }), owner, true},
-		{"gateway", viewed(func(v *View) { v.Gateway, v.GatewayMAC = true, gateway }), gateway, true},
+		{"gateway", viewed(func(v *View) {
+			v.Gateway = true
+			v.GatewayMAC = gateway
+		}), gateway, true},
 	} {
 		mac, router := tc.view.Answer()
 		if mac != tc.mac || router != tc.router {
@@ -205,7 +214,11 @@ func TestN7_DADDefended(t *testing.T) {
 func TestN9_LinkLocal(t *testing.T) {
 	ll := addr("fe80::ff:fe00:b")
 	to, dst := solicitedNode(ll)
-	target := func(n *nd) { n.target, n.to, n.dst = ll, to, dst }
+	target := func(n *nd) {
+		n.target = ll
+		n.to = to
+		n.dst = dst
+	}
 	decide(t, []decision{
 		{"NS", nsWith(target), held(), Answer},
 		{"DAD NS", dadWith(target), held(), Answer},

@@ -87,7 +87,8 @@ func FrameEvidence(frame []byte, l *packet.Layout) (class Class, ip packet.IP, o
 	case l.EtherType == packet.EtherTypeIPv4 && len(frame) >= l.L3+20:
 		ip = packet.IPFrom4(be32(frame[l.L3+12:]))
 	case l.EtherType == packet.EtherTypeIPv6 && len(frame) >= l.L3+40:
-		if ip = ip6At(frame[l.L3+8:]); ip.Is4() {
+		ip = ip6At(frame[l.L3+8:])
+		if ip.Is4() {
 			return Weak, packet.IP{}, false
 		}
 	default:

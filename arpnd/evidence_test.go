@@ -41,10 +41,13 @@ func TestEvidence(t *testing.T) {
 	}
 	rs := nd{typ: 133, src: asker, dst: allRouters, to: addr("ff02::2"), fixed: make([]byte, 4)}
 	rsFrom, rsDAD := rs, rs
-	rsFrom.from, rsFrom.opts, rsDAD.from = ll, lladdr(1, asker), none6
+	rsFrom.from = ll
+	rsFrom.opts = lladdr(1, asker)
+	rsDAD.from = none6
 	ra := nd{typ: 134, src: asker, dst: packet.MAC{0x33, 0x33, 0, 0, 0, 1}, from: ll, to: allNodes6, fixed: make([]byte, 12)}
 	raUnicast := ra
-	raUnicast.dst, raUnicast.to = owner, owner6
+	raUnicast.dst = owner
+	raUnicast.to = owner6
 	redirect := nd{typ: 137, src: asker, dst: owner, from: ll, to: owner6, opts: lladdr(2, third),
 		fixed: append(append(make([]byte, 4), wire6(addr("fe80::2"))...), wire6(asker6)...)}
 
@@ -77,7 +80,11 @@ func TestEvidence(t *testing.T) {
 		{"NA for another address of the sender", naOf(func(n *nd) { n.from = addr("fe80::b") }), strong(owner6)},
 		{"NA without TLLAO", naOf(func(n *nd) { n.opts = nil }), strong(owner6)},
 		{"N8: optimistic NA", naOf(func(n *nd) { n.flags = 0 }), weak(owner6)},
-		{"N8: solicited optimistic NA", naOf(func(n *nd) { n.flags, n.dst, n.to = 0x40, asker, asker6 }), weak(owner6)},
+		{"N8: solicited optimistic NA", naOf(func(n *nd) {
+			n.flags = 0x40
+			n.dst = asker
+			n.to = asker6
+		}), weak(owner6)},
 		{"NA with another's TLLAO", naOf(func(n *nd) { n.opts = lladdr(2, third) }), nothing},
 		{"NA for ::", naOf(func(n *nd) { n.target = none6 }), macWeak},
 		{"RS", rsFrom.frame, weak(ll)},

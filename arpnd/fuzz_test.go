@@ -32,9 +32,12 @@ func FuzzReplyChecksummed(f *testing.F) {
 		if packet.Parse(frame, &l) && l.IsIPv6() && l.Proto == packet.ProtoICMPv6 && l.L4 != 0 && l.End()-l.L4 >= 4 {
 			frame[l.L3+7] = 255
 			body := frame[l.L4:l.End()]
-			body[1], body[2], body[3] = 0, 0, 0
+			body[1] = 0
+			body[2] = 0
+			body[3] = 0
 			sum := checksum(ip6At(frame[l.L3+8:]), ip6At(frame[l.L3+24:]), body)
-			body[2], body[3] = byte(sum>>8), byte(sum)
+			body[2] = byte(sum >> 8)
+			body[3] = byte(sum)
 		}
 		roundTrip(t, frame, router)
 	})
@@ -107,15 +110,20 @@ func checkAnswer(t *testing.T, asked, answer []byte, l *packet.Layout, m *Messag
 	want := Message{Unicast: m.Unicast, HasLLAO: true, Target: m.Target, Sender: m.Target, SenderMAC: owner,
 		EtherSrc: owner, EtherDst: m.EtherSrc}
 	if m.Op == ARPRequest {
-		want.Op, want.Target = ARPReply, m.Sender
+		want.Op = ARPReply
+		want.Target = m.Sender
 		want.Announcement = m.Sender == m.Target && !m.Sender.IsUnspecified()
 		if al.L3+28 != len(answer) || !bytes.Equal(answer[al.L3+18:al.L3+24], m.SenderMAC[:]) {
 			t.Fatalf("tha or length wrong: %x", answer)
 		}
 	} else {
-		want.Op, want.Override, want.Router, want.Solicited = NA, true, router, !m.Probe
+		want.Op = NA
+		want.Override = true
+		want.Router = router
+		want.Solicited = !m.Probe
 		if m.Probe {
-			want.EtherDst, want.Announcement = allNodesMAC(), true
+			want.EtherDst = allNodesMAC()
+			want.Announcement = true
 		}
 		if al.End() != len(answer) {
 			t.Fatalf("%d bytes behind the packet", len(answer)-al.End())

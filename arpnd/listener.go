@@ -51,7 +51,7 @@ func ParseListenerQuery(b []byte) (q ListenerQuery, ok bool) {
 		return q, false
 	}
 	m := b[l.L4:l.End()]
-	if len(m) != mldV1Len && len(m) < mldV2Query || m[0] != packet.ICMPv6MLDQuery { // RFC 3810 section 8.1
+	if (len(m) != mldV1Len && len(m) < mldV2Query) || m[0] != packet.ICMPv6MLDQuery { // RFC 3810 section 8.1
 		return q, false
 	}
 	ip := packet.IPFrom16((*[16]byte)(m[8:]))

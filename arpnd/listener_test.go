@@ -38,7 +38,7 @@ func TestListenerQueries(t *testing.T) {
 		"neither version": {frame: listenerQuery("::", 26)},
 		"too short":       {frame: listenerQuery("::", 20)},
 	} {
-		if got, ok := arpnd.ParseListenerQuery(c.frame); ok != c.ok || ok && got != c.want {
+		if got, ok := arpnd.ParseListenerQuery(c.frame); ok != c.ok || (ok && got != c.want) {
 			t.Errorf("%s: got %+v, %t", name, got, ok)
 		}
 	}

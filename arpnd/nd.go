@@ -56,7 +56,7 @@ func parseND(frame []byte, l *packet.Layout, m *Message) Malformed {
 	if src.Is4() {
 		return NDMapped
 	}
-	if src.IsMulticast() || t.routers && !src.IsLinkLocal6() || m.Op == NA && src.IsUnspecified() {
+	if src.IsMulticast() || (t.routers && !src.IsLinkLocal6()) || (m.Op == NA && src.IsUnspecified()) {
 		return NDSource
 	}
 	if bad := parseTarget(body, dst, m); bad != OK {
@@ -92,7 +92,9 @@ func parsePlainNS(frame []byte, l *packet.Layout, m *Message) bool {
 		return false
 	}
 	h := (*[plainLen]byte)(frame)
-	src, dst, target := ip6At(h[22:]), ip6At(h[38:]), ip6At(h[62:])
+	src := ip6At(h[22:])
+	dst := ip6At(h[38:])
+	target := ip6At(h[62:])
 	head, option := be64(h[54:]), be64(h[78:])
 	switch {
 	case h[21] != 255, head>>48 != icmpNS<<8, option != (optSLLAO<<8|1)<<48|be64(h[6:])>>16:
@@ -142,7 +144,7 @@ func parseTarget(body []byte, dst packet.IP, m *Message) Malformed {
 	}
 	if m.Op == Redirect {
 		to := ip6At(body[24:])
-		if to.IsMulticast() || !m.Target.IsLinkLocal6() && m.Target != to {
+		if to.IsMulticast() || (!m.Target.IsLinkLocal6() && m.Target != to) {
 			return NDTarget
 		}
 	}
@@ -166,7 +168,8 @@ func parseOptions(b []byte, want byte, m *Message) Malformed {
 			}
 			mac := macAt(b, 2)
 			if !m.HasLLAO {
-				m.SenderMAC, m.HasLLAO = mac, true
+				m.SenderMAC = mac
+				m.HasLLAO = true
 			}
 			if mac != m.EtherSrc && m.Op != Redirect {
 				m.ShaMismatch = true

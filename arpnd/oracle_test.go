@@ -48,7 +48,9 @@ func withoutExtensions(frame []byte, l *packet.Layout) []byte {
 	out := append([]byte(nil), frame[:l.L3+40]...)
 	out = append(out, frame[l.L4:l.End()]...)
 	n := l.End() - l.L4
-	out[l.L3+4], out[l.L3+5], out[l.L3+6] = byte(n>>8), byte(n), 58
+	out[l.L3+4] = byte(n >> 8)
+	out[l.L3+5] = byte(n)
+	out[l.L3+6] = 58
 	return out
 }
 
@@ -92,21 +94,29 @@ func oracleND(t testing.TB, p gopacket.Packet, m *Message) {
 	var target []byte
 	switch icmp.TypeCode.Type() {
 	case 133:
-		opts, want = p.Layer(layers.LayerTypeICMPv6RouterSolicitation).(*layers.ICMPv6RouterSolicitation).Options, 1
+		opts = p.Layer(layers.LayerTypeICMPv6RouterSolicitation).(*layers.ICMPv6RouterSolicitation).Options
+		want = 1
 	case 134:
-		opts, want = p.Layer(layers.LayerTypeICMPv6RouterAdvertisement).(*layers.ICMPv6RouterAdvertisement).Options, 1
+		opts = p.Layer(layers.LayerTypeICMPv6RouterAdvertisement).(*layers.ICMPv6RouterAdvertisement).Options
+		want = 1
 	case 135:
 		x := p.Layer(layers.LayerTypeICMPv6NeighborSolicitation).(*layers.ICMPv6NeighborSolicitation)
-		opts, want, target = x.Options, 1, x.TargetAddress
+		opts = x.Options
+		want = 1
+		target = x.TargetAddress
 	case 136:
 		x := p.Layer(layers.LayerTypeICMPv6NeighborAdvertisement).(*layers.ICMPv6NeighborAdvertisement)
-		opts, want, target = x.Options, 2, x.TargetAddress
+		opts = x.Options
+		want = 2
+		target = x.TargetAddress
 		if x.Router() != m.Router || x.Solicited() != m.Solicited || x.Override() != m.Override {
 			t.Fatalf("flags %+v, gopacket %+v", m, x)
 		}
 	case 137:
 		x := p.Layer(layers.LayerTypeICMPv6Redirect).(*layers.ICMPv6Redirect)
-		opts, want, target = x.Options, 2, x.TargetAddress
+		opts = x.Options
+		want = 2
+		target = x.TargetAddress
 	}
 	if target != nil && !bytes.Equal(target, wire6(m.Target)) {
 		t.Fatalf("target %v, gopacket %v", m.Target, target)

@@ -91,13 +91,15 @@ func parseARP(b []byte, reverse bool, m *Message) Malformed {
 	if be64(b)>>16 != arpHeader {
 		return ARPHeader
 	}
-	m.SenderMAC, m.HasLLAO = macAt(b, 8), true
+	m.SenderMAC = macAt(b, 8)
+	m.HasLLAO = true
 	m.ShaMismatch = m.SenderMAC != m.EtherSrc
 	if reverse {
 		return OK // ignore the IP addresses in a RARP frame: they say nothing about its sender (RFC 903)
 	}
 	spa, tpa := be32(b[14:]), be32(b[24:])
-	m.Sender, m.Target = packet.IPFrom4(spa), packet.IPFrom4(tpa)
+	m.Sender = packet.IPFrom4(spa)
+	m.Target = packet.IPFrom4(tpa)
 	m.Announcement = spa == tpa && spa != 0
 	switch binary.BigEndian.Uint16(b[6:]) {
 	case 1:

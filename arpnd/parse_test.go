@@ -21,7 +21,10 @@ func hopByHop() gopacket.SerializableLayer {
 // TestA1_ARPHeader: only hrd 1, pro 0x0800, hln 6, pln 4 and 28 bytes (RFC 826).
 func TestA1_ARPHeader(t *testing.T) {
 	edit := func(at int, v byte) func([]byte) []byte {
-		return func(b []byte) []byte { b[14+at] = v; return b }
+		return func(b []byte) []byte {
+			b[14+at] = v
+			return b
+		}
 	}
 	for _, tc := range []struct {
 		name string
@@ -35,10 +38,16 @@ func TestA1_ARPHeader(t *testing.T) {
 		{"no header at all", func(b []byte) []byte { return b[:14] }, ARPLength},
 		{"hrd 6", edit(1, 6), ARPHeader},
 		{"hrd 257", edit(0, 1), ARPHeader},
-		{"pro 0x86dd", func(b []byte) []byte { b[16], b[17] = 0x86, 0xdd; return b }, ARPHeader},
+		{"pro 0x86dd", func(b []byte) []byte {
+			b[16], b[17] = 0x86, 0xdd
+			return b
+		}, ARPHeader},
 		{"hln 8", edit(4, 8), ARPHeader},
 		{"pln 16", edit(5, 16), ARPHeader},
-		{"hln and pln 0", func(b []byte) []byte { b[18], b[19] = 0, 0; return b }, ARPHeader},
+		{"hln and pln 0", func(b []byte) []byte {
+			b[18], b[19] = 0, 0
+			return b
+		}, ARPHeader},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if _, _, got := parse(t, tc.edit(request().frame(t))); got != tc.want {
@@ -75,7 +84,9 @@ func TestParseARP(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			frame := tc.in.frame(t)
 			l, got := mustParse(t, frame)
-			tc.want.HasLLAO, tc.want.EtherSrc, tc.want.EtherDst = true, tc.in.src, tc.in.dst
+			tc.want.HasLLAO = true
+			tc.want.EtherSrc = tc.in.src
+			tc.want.EtherDst = tc.in.dst
 			if tc.want.SenderMAC == noMAC {
 				tc.want.SenderMAC = tc.in.src
 			}
@@ -91,7 +102,10 @@ func TestParseARP(t *testing.T) {
 // 8.1 for the other types) and RFC 6980 section 5. Row 5 (CVE-2026-31752, -31682):
 // options that lie about their length are dropped and named, never read past.
 func TestN1_Malformed(t *testing.T) {
-	with := func(n nd, edit func(*nd)) nd { edit(&n); return n }
+	with := func(n nd, edit func(*nd)) nd {
+		edit(&n)
+		return n
+	}
 	ra := nd{typ: 134, src: gateway, dst: packet.MAC{0x33, 0x33, 0, 0, 0, 1}, from: addr("fe80::1"), to: allNodes6,
 		fixed: make([]byte, 12), opts: lladdr(1, gateway)}
 	rs := nd{typ: 133, src: asker, dst: packet.MAC{0x33, 0x33, 0, 0, 0, 2}, from: none6, to: addr("ff02::2"), fixed: make([]byte, 4)}
@@ -111,7 +125,10 @@ func TestN1_Malformed(t *testing.T) {
 		{"DAD NS", dad(), OK},
 		{"hop limit 254", with(ns(), func(n *nd) { n.hop = 254 }), NDHopLimit},
 		{"code 1", with(ns(), func(n *nd) { n.code = 1 }), NDCode},
-		{"23 bytes", with(ns(), func(n *nd) { n.fixed, n.opts = make([]byte, 19), nil }), NDLength},
+		{"23 bytes", with(ns(), func(n *nd) {
+			n.fixed = make([]byte, 19)
+			n.opts = nil
+		}), NDLength},
 		{"target unspecified", with(ns(), func(n *nd) { n.target = none6 }), NDTarget},
 		{"target multicast", with(ns(), func(n *nd) { n.target = allNodes6 }), NDTargetMulticast},
 		{"target IPv4-mapped", with(ns(), func(n *nd) { n.target = owner4 }), NDMapped},
@@ -123,7 +140,10 @@ func TestN1_Malformed(t *testing.T) {
 		{"option of 255 * 8", with(ns(), func(n *nd) { n.opts[1] = 255 }), NDOption},
 		{"row 5: SLLAO cut short", with(ns(), func(n *nd) { n.opts = n.opts[:4] }), NDOption},
 		{"row 5: one byte of an option", with(ns(), func(n *nd) { n.opts = append(n.opts, 14) }), NDOption},
-		{"row 5: SLLAO of 16 bytes", with(ns(), func(n *nd) { n.opts = append(n.opts, make([]byte, 8)...); n.opts[1] = 2 }), NDOption},
+		{"row 5: SLLAO of 16 bytes", with(ns(), func(n *nd) {
+			n.opts = append(n.opts, make([]byte, 8)...)
+			n.opts[1] = 2
+		}), NDOption},
 		{"from :: to a unicast address", with(dad(), func(n *nd) { n.to = owner6 }), NDUnspecifiedDest},
 		{"from :: to all nodes", with(dad(), func(n *nd) { n.to = allNodes6 }), NDUnspecifiedDest},
 		{"from :: with SLLAO", with(dad(), func(n *nd) { n.opts = lladdr(1, asker) }), NDUnspecifiedSLLAO},
@@ -132,7 +152,10 @@ func TestN1_Malformed(t *testing.T) {
 		{"RS of 7 bytes", with(rs, func(n *nd) { n.fixed = n.fixed[:3] }), NDLength},
 		{"RA", ra, OK},
 		{"RA from a global address", with(ra, func(n *nd) { n.from = owner6 }), NDSource},
-		{"RA of 15 bytes", with(ra, func(n *nd) { n.fixed, n.opts = n.fixed[:11], nil }), NDLength},
+		{"RA of 15 bytes", with(ra, func(n *nd) {
+			n.fixed = n.fixed[:11]
+			n.opts = nil
+		}), NDLength},
 		{"NA", na(), OK},
 		{"NA from ::", with(na(), func(n *nd) { n.from = none6 }), NDSource},
 		{"NA solicited to a group", with(na(), func(n *nd) { n.flags |= 0x40 }), NDSolicitedGroup},
@@ -143,7 +166,8 @@ func TestN1_Malformed(t *testing.T) {
 		{"redirect for a group", redirect(addr("fe80::2"), allNodes6), NDTarget},
 		{"behind hop-by-hop", with(ns(), func(n *nd) { n.ext = []gopacket.SerializableLayer{hopByHop()} }), OK},
 		{"behind destination options", with(ns(), func(n *nd) {
-			n.next, n.ext = layers.IPProtocolIPv6Destination, []gopacket.SerializableLayer{hopByHop()}
+			n.next = layers.IPProtocolIPv6Destination
+			n.ext = []gopacket.SerializableLayer{hopByHop()}
 		}), OK},
 		{"first fragment", with(ns(), func(n *nd) { n.next, n.ext = layers.IPProtocolIPv6Fragment, fragment(1) }), NDFragment},
 		{"atomic fragment", with(ns(), func(n *nd) { n.next, n.ext = layers.IPProtocolIPv6Fragment, fragment(0) }), NDFragment},
@@ -169,7 +193,8 @@ func TestTooShortForICMPv6(t *testing.T) {
 	whole := ns().frame(t)
 	for size := 1; size < 4; size++ {
 		frame := slices.Clone(whole[:packet.EthernetLen+packet.IPv6Len+size])
-		frame[18], frame[19] = 0, byte(size)
+		frame[18] = 0
+		frame[19] = byte(size)
 		if _, m, got := parse(t, frame); got != OK || m != (Message{}) {
 			t.Errorf("%d bytes: %v, %+v", size, got, m)
 		}
@@ -180,7 +205,8 @@ func TestTooShortForICMPv6(t *testing.T) {
 func TestWhoIsARouter(t *testing.T) {
 	advertisement := nd{typ: 134, src: gateway, dst: packet.MAC{0x33, 0x33, 0, 0, 0, 1}, from: addr("fe80::1"), to: allNodes6, fixed: make([]byte, 12)}
 	router, host := na(), na()
-	router.flags, host.flags = 0xa0, 0x20
+	router.flags = 0xa0
+	host.flags = 0x20
 	for _, c := range []struct {
 		name string
 		in   nd
@@ -201,7 +227,9 @@ func TestWhichAdvertisementsAnnounce(t *testing.T) {
 		want  bool
 	}{{na().dst, allNodes6, 0x20, true}, {asker, asker6, 0x20, false}, {asker, asker6, 0x60, false}} {
 		n := na()
-		n.dst, n.to, n.flags = c.dst, c.to, c.flags
+		n.dst = c.dst
+		n.to = c.to
+		n.flags = c.flags
 		if _, m := mustParse(t, n.frame(t)); m.Announcement != c.want {
 			t.Errorf("to %v with flags %#x: announcement %t", c.dst, c.flags, m.Announcement)
 		}
@@ -307,7 +335,8 @@ func TestAskedIsWhatParseFinds(t *testing.T) {
 // The target address of an ARP request ends with its last byte.
 func TestAskedNeedsTheWholeAddress(t *testing.T) {
 	frame := make([]byte, packet.EthernetLen+28) // RFC 826: 28 bytes with IPv4 addresses
-	frame[12], frame[13] = 0x08, 0x06
+	frame[12] = 0x08
+	frame[13] = 0x06
 	copy(frame[packet.EthernetLen+24:], []byte{10, 0, 0, 7})
 	if ip, ok := Asked(frame); !ok || ip.String() != "10.0.0.7" {
 		t.Errorf("the shortest request asks for %v, %t", ip, ok)

@@ -15,8 +15,11 @@ import (
 // plain that has a fault.
 func TestPlainSolicitationsAreReadAlike(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
-	tagged, bare, padded := ns(), ns(), append(ns().frame(t), 1, 2, 3)
-	tagged.tags, bare.opts = []uint16{7}, nil
+	tagged := ns()
+	bare := ns()
+	padded := append(ns().frame(t), 1, 2, 3)
+	tagged.tags = []uint16{7}
+	bare.opts = nil
 	var plain, faulty, other int
 	for _, fresh := range [][]byte{ns().frame(t), padded, tagged.frame(t), bare.frame(t), dad().frame(t), na().frame(t)} {
 		for range 20_000 {
@@ -61,5 +64,6 @@ func rightChecksum(frame []byte, l *packet.Layout) {
 	body := frame[l.L4:l.End()]
 	body[2], body[3] = 0, 0
 	sum := checksum(ip6At(frame[l.L3+8:]), ip6At(frame[l.L3+24:]), body)
-	body[2], body[3] = byte(sum>>8), byte(sum)
+	body[2] = byte(sum >> 8)
+	body[3] = byte(sum)
 }

@@ -44,11 +44,15 @@ func Reply(chunk []byte, n int, l *packet.Layout, m *Message, mac packet.MAC, ro
 			return 0
 		}
 		b := chunk[:end]
-		to, dst, flags := m.Sender, m.EtherSrc, byte(flagSolicited|flagOverride)
+		to := m.Sender
+		dst := m.EtherSrc
+		flags := byte(flagSolicited | flagOverride)
 		// A host that performs duplicate address detection has no address yet, so the answer is multicast to
 		// all nodes, without the Solicited flag (RFC 4861 section 7.2.4).
 		if m.Probe {
-			to, dst, flags = allNodes, allNodesMAC(), flagOverride
+			to = allNodes
+			dst = allNodesMAC()
+			flags = flagOverride
 		}
 		if router {
 			flags |= flagRouter

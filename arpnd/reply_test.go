@@ -107,7 +107,10 @@ func TestReplyIsFresh(t *testing.T) {
 	noisy.fixed = append([]byte{0xff, 0xff, 0xff, 0xff}, wire6(owner6)...)
 	noisy.ext = []gopacket.SerializableLayer{hopByHop()}
 	frame := noisy.frame(t)
-	frame[14], frame[15], frame[16], frame[17] = 0x6a, 0xbc, 0xde, 0xf1
+	frame[14] = 0x6a
+	frame[15] = 0xbc
+	frame[16] = 0xde
+	frame[17] = 0xf1
 	if got := reply(t, frame, 0xff, owner, false); !bytes.Equal(got, want) {
 		t.Errorf("got  %x\nwant %x", got, want)
 	}
@@ -117,9 +120,13 @@ func TestReplyIsFresh(t *testing.T) {
 // request, priority included, and is otherwise the untagged answer.
 func TestTagsKept(t *testing.T) {
 	for _, tags := range [][]uint16{{7}, {100, 7}, {0}} {
-		a, n, d := request(), ns(), dad()
+		a := request()
+		n := ns()
+		d := dad()
 		plain := [][]byte{a.frame(t), n.frame(t), d.frame(t)}
-		a.tags, n.tags, d.tags = tags, tags, tags
+		a.tags = tags
+		n.tags = tags
+		d.tags = tags
 		for i, tagged := range [][]byte{a.frame(t), n.frame(t), d.frame(t)} {
 			t.Run(fmt.Sprint(tags, i), func(t *testing.T) {
 				got := reply(t, tagged, 0xff, owner, false)
@@ -145,7 +152,7 @@ func TestReplyRoom(t *testing.T) {
 			n := copy(chunk, frame)
 			before := bytes.Clone(chunk)
 			got := Reply(chunk[:n:room], n, &l, &m, owner, false)
-			if room < need && (got != 0 || !bytes.Equal(chunk, before)) || room == need && got != need {
+			if (room < need && (got != 0 || !bytes.Equal(chunk, before))) || (room == need && got != need) {
 				t.Errorf("%s in %d bytes: %d", name, room, got)
 			}
 		}

@@ -66,7 +66,8 @@ func picotAnswers(pins string) func(wires) (forwarder, error) {
 			return nil, err
 		}
 		in, err := n.plug(w.host, w.in, requesterPort())
-		if err = errors.Join(err, neighbors(n.Builder)); err != nil {
+		err = errors.Join(err, neighbors(n.Builder))
+		if err != nil {
 			return nil, errors.Join(err, n.Close())
 		}
 		n.out = in.Index()
@@ -118,7 +119,9 @@ func (s *session) answersPerSecond(ctx context.Context) (err error) {
 		return err
 	}
 	r := comparedRates("arp", "ARP answers / bare AF_XDP reflector", "answers/s", as, bs, atLeast(0.9))
-	r.OursName, r.PeerName, r.Note = "picot", "bare", r.Note+byCore(as, bs)+accounted(as, bs)
+	r.OursName = "picot"
+	r.PeerName = "bare"
+	r.Note = r.Note + byCore(as, bs) + accounted(as, bs)
 	s.add(r)
 	return nil
 }

@@ -35,20 +35,25 @@ func asavieForwarder(w wires) (forwarder, error) {
 		RxRingNumDescs: ringRX, TxRingNumDescs: ringTX,
 	}
 	err := w.host.Do(func() (err error) {
-		if a.program, err = peer.NewProgram(1); err != nil {
+		a.program, err = peer.NewProgram(1)
+		if err != nil {
 			return err
 		}
-		if err = a.program.Attach(w.inIndex); err != nil {
+		err = a.program.Attach(w.inIndex)
+		if err != nil {
 			return err
 		}
 		a.detach = func() error { return w.host.Do(func() error { return a.program.Detach(w.inIndex) }) }
-		if a.in, err = peer.NewSocket(w.inIndex, 0, o); err != nil {
+		a.in, err = peer.NewSocket(w.inIndex, 0, o)
+		if err != nil {
 			return err
 		}
-		if err = a.program.Register(0, a.in.FD()); err != nil {
+		err = a.program.Register(0, a.in.FD())
+		if err != nil {
 			return err
 		}
-		if a.out, err = peer.NewSocket(w.outIndex, 0, o); err != nil {
+		a.out, err = peer.NewSocket(w.outIndex, 0, o)
+		if err != nil {
 			return err
 		}
 		return unix.SetsockoptInt(a.out.FD(), unix.SOL_XDP, unix.XDP_MAX_TX_SKB_BUDGET, txBudget)

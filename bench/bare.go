@@ -42,11 +42,13 @@ type bare struct {
 func newBare(s *netns.Namespace, pins, inName, outName string, burst int, rewrite func([]byte)) (*bare, error) {
 	b := &bare{burst: burst, rewrite: rewrite, run: make(chan bool), done: make(chan struct{}), idle: make(chan struct{})}
 	var err error
-	if b.mem, err = xsk.NewMemory(xsk.MemoryOptions{ChunksPerShard: chunks}); err != nil {
+	b.mem, err = xsk.NewMemory(xsk.MemoryOptions{ChunksPerShard: chunks})
+	if err != nil {
 		return nil, err
 	}
 	err = s.Do(func() error {
-		if b.in, err = b.open(s, pins, inName); err != nil {
+		b.in, err = b.open(s, pins, inName)
+		if err != nil {
 			return err
 		}
 		b.out = b.in
@@ -100,7 +102,8 @@ func (b *bare) loop(ready chan<- error) {
 	filled := b.in.Fill(free[:fillDepth])
 	free = free[filled:]
 	ready <- nil
-	descs, home := make([]xsk.Desc, b.burst), make([]xsk.Addr, b.burst)
+	descs := make([]xsk.Desc, b.burst)
+	home := make([]xsk.Addr, b.burst)
 	for <-b.run {
 		b.forward(descs, home, &free)
 		b.idle <- struct{}{}

@@ -111,7 +111,9 @@ type session struct {
 // which is the case if the goal lies between the quartiles of the row's ratios.
 func (s *session) add(r Row) {
 	all := ratios(r.OursRuns, r.PeerRuns)
-	low, median, high := quantile(all, 0.25), quantile(all, 0.5), quantile(all, 0.75)
+	low := quantile(all, 0.25)
+	median := quantile(all, 0.5)
+	high := quantile(all, 0.75)
 	if median > 0 && high-low > maxNoise*median {
 		r.Note = strings.TrimSuffix(fmt.Sprintf("noise %.0f %%; %s", 100*(high-low)/median, r.Note), "; ")
 		if r.Goal.outcome(low) != r.Goal.outcome(high) {
@@ -152,7 +154,8 @@ func Run(ctx context.Context, c Config) (report *Report, err error) {
 		Config: c, report: &Report{Machine: machine(), Pairs: c.Pairs, Run: c.Duration.String()}, idlePorts: 500, livePorts: 100,
 		upgrades: 10, upgradeRate: 220_000,
 	}
-	if s.pins, err = os.MkdirTemp("", "picot-bench-"); err != nil {
+	s.pins, err = os.MkdirTemp("", "picot-bench-")
+	if err != nil {
 		return nil, fmt.Errorf("directory for pins: %w", err)
 	}
 	defer func() {

@@ -54,7 +54,8 @@ func (s *session) burst(ctx context.Context, name string, ports int) (err error)
 		}
 		for _, source := range st.sources {
 			sent, serr := source.Run(ctx, gen.Load{Count: burstFrames})
-			r.Frames, err = r.Frames+sent.Frames, errors.Join(err, serr)
+			r.Frames = r.Frames + sent.Frames
+			err = errors.Join(err, serr)
 		}
 		return r, errors.Join(err, unix.Kill(pid, unix.SIGCONT))
 	})

@@ -42,7 +42,9 @@ func benchCost(ctx context.Context, s *session) (err error) {
 			return err
 		}
 		r := compared("cost", c.name, "ns/frame", collect(as, sample.nanosecondsEach), collect(bs, sample.nanosecondsEach), atMost(1.1))
-		r.OursName, r.PeerName, r.Note = "picot", "bare", accounted(as, bs)
+		r.OursName = "picot"
+		r.PeerName = "bare"
+		r.Note = accounted(as, bs)
 		s.add(r)
 	}
 	return nil

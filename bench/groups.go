@@ -146,8 +146,11 @@ func (p *podPair) sendToGroup(ctx context.Context, t traffic, d time.Duration) (
 	}
 	defer socket.Close()
 	before, err := p.groupCounts()
-	to, payload := netip.AddrPortFrom(netip.MustParseAddr(benchGroup), 9), make([]byte, datagramSize)
-	cpuBefore, began, sent := p.cpuTime(), time.Now(), uint64(0)
+	to := netip.AddrPortFrom(netip.MustParseAddr(benchGroup), 9)
+	payload := make([]byte, datagramSize)
+	cpuBefore := p.cpuTime()
+	began := time.Now()
+	sent := uint64(0)
 	for err == nil && ctx.Err() == nil && time.Since(began) < d {
 		if t == groupCost && float64(sent)*float64(p.members) > copyRate*time.Since(began).Seconds() {
 			time.Sleep(time.Millisecond)

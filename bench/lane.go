@@ -69,7 +69,8 @@ func wire(number int) (w wires, err error) {
 		source: uniqueName(number, "s"), in: uniqueName(number, "a"), out: uniqueName(number, "b"), sink: uniqueName(number, "k"),
 	}
 	for _, s := range []**netns.Namespace{&w.from, &w.host, &w.to} {
-		if *s, err = newNamespace(); err != nil {
+		*s, err = newNamespace()
+		if err != nil {
 			return w, errors.Join(err, w.close())
 		}
 	}
@@ -84,7 +85,8 @@ func wire(number int) (w wires, err error) {
 		name string
 		to   *int
 	}{{w.from, w.source, &w.sourceIfx}, {w.host, w.in, &w.inIndex}, {w.host, w.out, &w.outIndex}, {w.to, w.sink, &w.sinkIfx}} {
-		if *i.to, err = i.s.Index(i.name); err != nil {
+		*i.to, err = i.s.Index(i.name)
+		if err != nil {
 			return w, errors.Join(err, w.close())
 		}
 	}
@@ -137,7 +139,8 @@ func (l *lane) close() error {
 	if l.sink != nil {
 		err = errors.Join(err, l.sink.Close())
 	}
-	if err = errors.Join(err, l.wires.close()); err != nil {
+	err = errors.Join(err, l.wires.close())
+	if err != nil {
 		err = fmt.Errorf("take down %s: %w", l.name, err)
 	}
 	return err
@@ -187,11 +190,13 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 		result, err = l.source.Run(ctx, load)
 		return err
 	})
-	s.cpu, s.core = processTime()-cpu, coreTime()-core
+	s.cpu = processTime() - cpu
+	s.core = coreTime() - core
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", l.name, err)
 	}
-	s.elapsed, s.offered = result.Elapsed, result.Frames
+	s.elapsed = result.Elapsed
+	s.offered = result.Frames
 	// Wait up to two seconds for the frames that are still in flight. They normally arrive within
 	// milliseconds. On a busy machine the forwarder may not have run yet, so wait much longer for the first frame.
 	ended := time.Now()
@@ -301,7 +306,7 @@ func comparedRates(benchmark, name, unit string, ours, peer []sample, goal Goal)
 	if !saturates(peer) {
 		r.Note += "the source limits the second; "
 	}
-	if r.Outcome == Fail && !saturates(ours) || r.Outcome == Pass && !saturates(peer) {
+	if (r.Outcome == Fail && !saturates(ours)) || (r.Outcome == Pass && !saturates(peer)) {
 		r.Outcome = NotMeaningful
 	}
 	return r

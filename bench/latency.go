@@ -30,7 +30,8 @@ func newPacketSocket(in *netns.Namespace, ifindex int, timeout time.Duration) (*
 	st := &packetSocket{fd: -1, buf: make([]byte, 2048), control: make([]byte, 256)}
 	err := in.Do(func() (err error) {
 		const all = unix.ETH_P_ALL << 8 // ETH_P_ALL in network byte order
-		if st.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0); err != nil {
+		st.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+		if err != nil {
 			return err
 		}
 		tv := unix.NsecToTimeval(timeout.Nanoseconds())
@@ -141,7 +142,8 @@ func (s *session) answerLatency(ctx context.Context) (err error) {
 	var ws [2]wires
 	for i := range ws {
 		s.lanes++
-		if ws[i], err = wire(s.lanes); err != nil {
+		ws[i], err = wire(s.lanes)
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, ws[i].close()) }()
@@ -159,7 +161,8 @@ func (s *session) answerLatency(ctx context.Context) (err error) {
 	var st [2]*packetSocket
 	for i := range st {
 		// The timeout is long, because a late answer would count as the answer to the next request.
-		if st[i], err = newPacketSocket(ws[i].from, ws[i].sourceIfx, patience); err != nil {
+		st[i], err = newPacketSocket(ws[i].from, ws[i].sourceIfx, patience)
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, st[i].close()) }()

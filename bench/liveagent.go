@@ -51,11 +51,13 @@ func newLiveAgent(s *session, ports int, args ...string) (a *liveAgent, err erro
 		}
 	}()
 	for _, sp := range []**netns.Namespace{&a.host, &a.pods} {
-		if *sp, err = newNamespace(); err != nil {
+		*sp, err = newNamespace()
+		if err != nil {
 			return a, err
 		}
 	}
-	if a.dir, err = os.MkdirTemp("", "picot-bench-agent-"); err != nil {
+	a.dir, err = os.MkdirTemp("", "picot-bench-agent-")
+	if err != nil {
 		return a, err
 	}
 	a.pins = filepath.Join(s.pins, filepath.Base(a.dir))

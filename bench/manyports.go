@@ -40,11 +40,13 @@ func benchManyPorts(ctx context.Context, s *session) (err error) {
 			if err != nil {
 				return err
 			}
-			costs[i], rates[i] = append(costs[i], cost), append(rates[i], rate)
+			costs[i] = append(costs[i], cost)
+			rates[i] = append(rates[i], rate)
 		}
 	}
 	r := compared("manyports", name, "ns/frame", costs[0], costs[1], atMost(1.3))
-	r.OursName, r.PeerName = "many", "one"
+	r.OursName = "many"
+	r.PeerName = "one"
 	r.Note = fmt.Sprintf("%.0f and %.0f frames/s arrived; %d and %d frames lost", spreadOf(rates[0]).Median, spreadOf(rates[1]).Median, f.lost[ports], f.lost[1])
 	s.add(r)
 	return nil
@@ -74,7 +76,8 @@ func (f *fanIn) run(ctx context.Context, ports int, d time.Duration) (cost, rate
 		f.lost[ports] += len(f.sources)
 		due = due.Add(time.Millisecond)
 		time.Sleep(time.Until(due))
-		if after, err = f.sinks[0].Counts(); ctx.Err() != nil || time.Since(began) > d+time.Minute {
+		after, err = f.sinks[0].Counts()
+		if ctx.Err() != nil || time.Since(began) > d+time.Minute {
 			return 0, 0, cmp.Or(ctx.Err(), errNothingArrived)
 		}
 	}

@@ -64,7 +64,10 @@ func receiveOnForwardCPU(ns *netns.Namespace, device string) error {
 		return fmt.Errorf("turn on threaded NAPI for %s: %w", device, err)
 	}
 	var tid int
-	if err := waitFor(patience, func() bool { tid = threadNamed("napi/" + device + "-"); return tid != 0 }); err != nil {
+	if err := waitFor(patience, func() bool {
+		tid = threadNamed("napi/" + device + "-")
+		return tid != 0
+	}); err != nil {
 		return fmt.Errorf("wait for the NAPI thread of %s: %w", device, err)
 	}
 	if err := unix.Setpriority(unix.PRIO_PROCESS, tid, niceHighest); err != nil {

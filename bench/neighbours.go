@@ -48,9 +48,14 @@ func neighbourComparisons() (rows []comparison) {
 // does for containers. Their weight is that of the DaemonSet's request of 500m. If the machine does not allow
 // that, the processes run without cgroups, which the report mentions.
 func (p *podPair) createCgroups(s *session) {
-	root, file, weight := "/sys/fs/cgroup/cpu", "cpu.shares", "512"
+	root := "/sys/fs/cgroup/cpu"
+	file := "cpu.shares"
+	weight := "512"
 	if _, err := os.Stat(filepath.Join(root, file)); err != nil {
-		root, file, weight = "/sys/fs/cgroup", "cpu.weight", "20" // cgroup v2
+		// cgroup v2
+		root = "/sys/fs/cgroup"
+		file = "cpu.weight"
+		weight = "20"
 	}
 	created := map[string]string{}
 	for _, name := range []string{"node1", "node2", "iperf3-0", "iperf3-1", "ping-0", "ping-2"} {
@@ -58,7 +63,8 @@ func (p *podPair) createCgroups(s *session) {
 		if err == nil {
 			created[name] = dir
 			// The file must exist already: this may be a plain directory.
-			if _, err = os.Stat(filepath.Join(dir, file)); err == nil {
+			_, err = os.Stat(filepath.Join(dir, file))
+			if err == nil {
 				err = os.WriteFile(filepath.Join(dir, file), []byte(weight), 0)
 			}
 		}
@@ -117,7 +123,8 @@ func (p *podPair) pingBesideStreams(ctx context.Context, d time.Duration) (resul
 	}
 	r.pings = map[traffic][]float64{}
 	for i, t := range []traffic{busyPods, otherPods} {
-		if r.pings[t] = roundTrips(string(replies[i]), began.Add(afterStart), began.Add(d-beforeEnd)); len(r.pings[t]) == 0 {
+		r.pings[t] = roundTrips(string(replies[i]), began.Add(afterStart), began.Add(d-beforeEnd))
+		if len(r.pings[t]) == 0 {
 			return r, fmt.Errorf("%s: %w", t, errors.Join(errNothingArrived, pingErrs[i]))
 		}
 	}
@@ -152,7 +159,8 @@ func roundTrips(output string, from, to time.Time) (times []float64) {
 		}
 		took := 1e3 * field(3)
 		sent := time.UnixMicro(int64(1e6*field(1) - took))
-		if next, counts = field(2)+1, sent.After(from) && sent.Before(to); counts {
+		next, counts = field(2)+1, sent.After(from) && sent.Before(to)
+		if counts {
 			times = append(times, took)
 		}
 	}
@@ -177,7 +185,8 @@ func neighbourRow(benchmark string, c comparison, ours, peer []result) Row {
 				lost[i] += 100 / float64(len(all))
 			}
 		}
-		p99[i], bulk[i] = quantile(all, 0.99), quantile(collect(results, func(r result) float64 { return r.value }), 0.5)
+		p99[i] = quantile(all, 0.99)
+		bulk[i] = quantile(collect(results, func(r result) float64 { return r.value }), 0.5)
 	}
 	r := compared(benchmark, c.name(), c.ours.unit(), medians[0], medians[1], c.goal)
 	r.OursName, r.PeerName = c.ours.String(), c.peerName()

@@ -32,7 +32,8 @@ func benchOverload(ctx context.Context, s *session) (err error) {
 	}
 	var lanes [2]*lane
 	for i, forwarder := range []func(wires) (forwarder, error){picotLocal(s.pins), kernelBridge} {
-		if lanes[i], err = s.buildAny([]string{"picot", "bridge"}[i], frames, gen.SinkOptions{Stamp: frames.Stamp, Work: stackWork}, false, forwarder); err != nil {
+		lanes[i], err = s.buildAny([]string{"picot", "bridge"}[i], frames, gen.SinkOptions{Stamp: frames.Stamp, Work: stackWork}, false, forwarder)
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, lanes[i].close()) }()
@@ -54,8 +55,12 @@ func benchOverload(ctx context.Context, s *session) (err error) {
 		}
 		peaks, beyond, factors = append(peaks, peak), append(beyond, x.perSecond()), append(factors, float64(x.offered)/x.elapsed.Seconds()/peak)
 	}
-	r, factor := compared("overload", "rate at 3 x the peak load / peak", "delivered/s", beyond, peaks, atLeast(0.95)), spreadOf(factors).Median
-	if r.OursName, r.PeerName, r.Note = "overloaded", "peak", fmt.Sprintf("%.1f x offered", factor); factor < 2.9 {
+	r := compared("overload", "rate at 3 x the peak load / peak", "delivered/s", beyond, peaks, atLeast(0.95))
+	factor := spreadOf(factors).Median
+	r.OursName = "overloaded"
+	r.PeerName = "peak"
+	r.Note = fmt.Sprintf("%.1f x offered", factor)
+	if factor < 2.9 {
 		r.Outcome = NotMeaningful
 	}
 	s.add(r)
@@ -80,7 +85,9 @@ func (s *session) latencyAt(ctx context.Context, lanes [2]*lane, frames gen.Opti
 		if err != nil {
 			return err
 		}
-		took[i], offered[i], delivered[i] = append(took[i], delays...), offered[i]+float64(x.offered), delivered[i]+float64(x.delivered)
+		took[i] = append(took[i], delays...)
+		offered[i] = offered[i] + float64(x.offered)
+		delivered[i] = delivered[i] + float64(x.delivered)
 	}
 	var goal Goal
 	if percent == 90 {
@@ -88,7 +95,8 @@ func (s *session) latencyAt(ctx context.Context, lanes [2]*lane, frames gen.Opti
 	}
 	r := compared("overload", fmt.Sprintf("median latency at %v %% load, af_xdp / bridge", percent), "us",
 		[]float64{quantile(took[0], 0.5)}, []float64{quantile(took[1], 0.5)}, goal)
-	r.OursName, r.PeerName = afXDP, bridge
+	r.OursName = afXDP
+	r.PeerName = bridge
 	r.Note = fmt.Sprintf("p99 %s / %s; %.2f / %.2f %% lost", number(quantile(took[0], 0.99)), number(quantile(took[1], 0.99)),
 		100-100*delivered[0]/offered[0], 100-100*delivered[1]/offered[1])
 	s.add(r)

@@ -78,13 +78,16 @@ func (o *ovs) vsctl(args ...string) (string, error) {
 
 // start starts the daemons with one setting of other_config.
 func (o *ovs) start(setting string) (err error) {
-	if o.dir, err = os.MkdirTemp("", "picot-bench-ovs-"); err != nil {
+	o.dir, err = os.MkdirTemp("", "picot-bench-ovs-")
+	if err != nil {
 		return err
 	}
-	if o.log, err = os.Create(filepath.Join(o.dir, "log")); err != nil {
+	o.log, err = os.Create(filepath.Join(o.dir, "log"))
+	if err != nil {
 		return err
 	}
-	db, sock := filepath.Join(o.dir, "conf.db"), filepath.Join(o.dir, "db.sock")
+	db := filepath.Join(o.dir, "conf.db")
+	sock := filepath.Join(o.dir, "db.sock")
 	schema := filepath.Join(cmp.Or(o.release, "/usr"), "share/openvswitch/vswitch.ovsschema")
 	if err := runIn(o.host, o.program("ovsdb-tool"), "create", db, schema); err != nil {
 		return err
@@ -92,7 +95,10 @@ func (o *ovs) start(setting string) (err error) {
 	if err := o.daemon("ovsdb-server", db, "--remote=punix:"+sock, "--unixctl="+filepath.Join(o.dir, "db.ctl"), "--no-chdir"); err != nil {
 		return err
 	}
-	if err := waitFor(patience, func() bool { _, err := os.Stat(sock); return err == nil }); err != nil {
+	if err := waitFor(patience, func() bool {
+		_, err := os.Stat(sock)
+		return err == nil
+	}); err != nil {
 		return fmt.Errorf("ovsdb-server: %w", err)
 	}
 	if _, err := o.vsctl("--no-wait", "init", "--", "set", "Open_vSwitch", ".", "other_config:"+setting); err != nil {
@@ -216,7 +222,8 @@ func (p *podPair) verifyTSO() error {
 func (o *ovs) daemon(name string, args ...string) error {
 	cmd := exec.CommandContext(context.Background(), o.program(name), args...)
 	cmd.Env = append(os.Environ(), "OVS_RUNDIR="+o.dir, "OVS_LOGDIR="+o.dir, "OVS_DBDIR="+o.dir)
-	cmd.Stdout, cmd.Stderr = o.log, o.log
+	cmd.Stdout = o.log
+	cmd.Stderr = o.log
 	if err := o.host.Do(cmd.Start); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}

@@ -57,13 +57,17 @@ type node struct {
 // newNode starts an engine with one worker on forwardCPU. Its tables have one network and one remote node.
 func newNode(pins string, maxPorts int, uplinks []int) (*node, error) {
 	c := fastpath.DefaultConfig()
-	c.CPUs, c.MaxPorts, c.UplinkQueues, c.Limits = []int{forwardCPU}, maxPorts, uplinks, unlimitedAnswers()
+	c.CPUs = []int{forwardCPU}
+	c.MaxPorts = maxPorts
+	c.UplinkQueues = uplinks
+	c.Limits = unlimitedAnswers()
 	e, err := fastpath.New(c)
 	if err != nil {
 		return nil, err
 	}
 	n := &node{Engine: e, pins: pins}
-	if n.Builder, err = newTables(); err == nil {
+	n.Builder, err = newTables()
+	if err == nil {
 		err = e.Start()
 	}
 	if err != nil {
@@ -108,10 +112,15 @@ func (n *node) plug(s *netns.Namespace, device string, p table.Port) (table.Port
 	if err != nil {
 		return 0, err
 	}
-	if p.ID, err = n.NewPortID(); err != nil {
+	p.ID, err = n.NewPortID()
+	if err != nil {
 		return 0, err
 	}
-	p.Name, p.Network, p.Segment, p.MTU, p.Worker = device, benchNetwork, benchSegment, 1500, at.Worker
+	p.Name = device
+	p.Network = benchNetwork
+	p.Segment = benchSegment
+	p.MTU = 1500
+	p.Worker = at.Worker
 	if err := n.SetPort(p); err != nil {
 		return 0, err
 	}
@@ -134,7 +143,8 @@ func (n *node) plugUplink(s *netns.Namespace, device string) error {
 // socket to the engine.
 func (n *node) attach(s *netns.Namespace, o xdp.AttachOptions, region xsk.Region, add func(*xsk.Socket) error) error {
 	return s.Do(func() (err error) {
-		if o.IfIndex, err = s.Index(o.Name); err != nil {
+		o.IfIndex, err = s.Index(o.Name)
+		if err != nil {
 			return err
 		}
 		o.Queues, o.PinDir = 1, n.pins
@@ -157,7 +167,8 @@ func (n *node) attach(s *netns.Namespace, o xdp.AttachOptions, region xsk.Region
 
 // entries adds a copy of the FDB entry e for the MAC address of each destination host.
 func (n *node) entries(e table.FDBEntry) error {
-	e.Segment, e.Static = benchSegment, true
+	e.Segment = benchSegment
+	e.Static = true
 	for i := range targets {
 		e.MAC = target(i)
 		if err := n.SetFDB(benchNetwork, e); err != nil {
@@ -240,7 +251,8 @@ func picotRemote(pins string) func(wires) (forwarder, error) {
 		if err != nil {
 			return nil, err
 		}
-		if _, err = n.plug(w.host, w.in, sourcePort()); err == nil {
+		_, err = n.plug(w.host, w.in, sourcePort())
+		if err == nil {
 			err = errors.Join(n.plugUplink(w.host, w.out), n.entries(table.FDBEntry{Node: otherNode}))
 		}
 		if err != nil {
@@ -254,6 +266,7 @@ func picotRemote(pins string) func(wires) (forwarder, error) {
 // unlimitedAnswers returns the default limits without the limit on ARP and ND answers.
 func unlimitedAnswers() walk.Limits {
 	l := walk.DefaultLimits()
-	l.AnswerRate, l.AnswerBurst = 1<<31, 1<<31
+	l.AnswerRate = 1 << 31
+	l.AnswerBurst = 1 << 31
 	return l
 }

@@ -23,7 +23,8 @@ func benchPinned(ctx context.Context, s *session) (err error) {
 	}
 	var lanes [2]*lane
 	for i, build := range []*session{s, s.previousBuild()} {
-		if lanes[i], err = s.build(build.Binary, frames, frames.Stamp, build.agentForwarder(ctx)); err != nil {
+		lanes[i], err = s.build(build.Binary, frames, frames.Stamp, build.agentForwarder(ctx))
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, lanes[i].close()) }()
@@ -34,7 +35,9 @@ func benchPinned(ctx context.Context, s *session) (err error) {
 		return err
 	}
 	r := comparedRates("pinned", "64-byte frames, af_xdp / previous build", "frames/s", ours, peer, atLeast(keptRate))
-	r.OursName, r.PeerName, r.Note = afXDP, "previous build", strings.TrimSuffix(r.Note, "; ")
+	r.OursName = afXDP
+	r.PeerName = "previous build"
+	r.Note = strings.TrimSuffix(r.Note, "; ")
 	s.add(r)
 	return nil
 }
@@ -58,7 +61,8 @@ func (s *session) agentForwarder(ctx context.Context) func(wires) (forwarder, er
 		for i, device := range []string{w.in, w.out} {
 			err = errors.Join(err, script(a.host, "ip link del %s", portName(i)))
 			link, linkErr := w.host.Netlink().LinkByName(device)
-			if err = errors.Join(err, linkErr); err == nil {
+			err = errors.Join(err, linkErr)
+			if err == nil {
 				err = errors.Join(w.host.Netlink().LinkSetNsFd(link, a.host.FD()), script(a.host, "ip link set %s name %s up", device, portName(i)))
 			}
 		}

@@ -23,7 +23,8 @@ func (r *Report) WriteDir(dir string) error {
 	var text, page, runs bytes.Buffer
 	err := errors.Join(r.WriteText(&text), r.WriteHTML(&page), r.WriteGoFormat(&runs))
 	data, jerr := json.MarshalIndent(r, "", "  ")
-	if err = errors.Join(err, jerr); err != nil {
+	err = errors.Join(err, jerr)
+	if err != nil {
 		return err
 	}
 	files := map[string][]byte{

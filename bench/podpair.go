@@ -122,7 +122,8 @@ func (p *podPair) pause(stop bool) error {
 
 // measure sends traffic for about d, and verifies the path that it took.
 func (p *podPair) measure(ctx context.Context, t traffic, d time.Duration) (r result, err error) {
-	if err = p.pause(false); err == nil {
+	err = p.pause(false)
+	if err == nil {
 		r, err = p.send(ctx, t, d)
 	}
 	if err != nil {
@@ -179,7 +180,8 @@ func (p *podPair) wire(s *session) (err error) {
 			return err
 		}
 		a.SetCgroup(p.cgroups[name])
-		if p.nodes = append(p.nodes, a); p.transport == "" {
+		p.nodes = append(p.nodes, a)
+		if p.transport == "" {
 			break
 		}
 	}

@@ -70,7 +70,8 @@ func filtered(t traffic, without connection) comparison {
 
 // podComparisons returns the rows of the benchmark with the given name.
 func podComparisons(benchmark string) []comparison {
-	packet, xdp := connection{driver: afPacket}, connection{driver: afXDP}
+	packet := connection{driver: afPacket}
+	xdp := connection{driver: afXDP}
 	sealed := connection{driver: afPacket, transport: byUDP}
 	sealedXDP := connection{driver: afXDP, transport: byUDP}
 	kept := func(t traffic, c connection) comparison { return againstPrevious(t, c, atLeast(keptRate)) }
@@ -128,7 +129,7 @@ func (c comparison) name() string {
 func podBenchmark(name, about string) Benchmark {
 	return Benchmark{name, about, func(ctx context.Context, s *session) error {
 		rows := slices.DeleteFunc(podComparisons(name), func(c comparison) bool {
-			return !strings.Contains(c.name(), s.filter) || c.peer.previous && s.Previous == ""
+			return !strings.Contains(c.name(), s.filter) || (c.peer.previous && s.Previous == "")
 		})
 		if len(rows) == 0 {
 			return fmt.Errorf("%w: no row has %q in its name", ErrUnknown, s.filter)
@@ -225,7 +226,8 @@ func (s *session) addComparison(benchmark string, c comparison, ours, peer []res
 	retransmits := func(r result) float64 { return r.retransmits }
 	r := compared(benchmark, c.name(), c.ours.unit(), collect(ours, value), collect(peer, value), c.goal)
 	r.OursName, r.PeerName = c.ours.String(), c.peerName()
-	r.OursCPU, r.PeerCPU = quantile(collect(ours, cpu), 0.5), quantile(collect(peer, cpu), 0.5)
+	r.OursCPU = quantile(collect(ours, cpu), 0.5)
+	r.PeerCPU = quantile(collect(peer, cpu), 0.5)
 	again := spreadOf(collect(ours, retransmits))
 	if c.ours.traffic == oneStream || c.ours.traffic == fourStreams {
 		r.Note = fmt.Sprintf("%.0f / %.0f of 10,000 sent again", again.Median, quantile(collect(peer, retransmits), 0.5))

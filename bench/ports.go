@@ -101,7 +101,9 @@ func benchPorts(ctx context.Context, s *session) (err error) {
 	}
 	name := fmt.Sprintf("alongside %d idle ports / alone", s.idlePorts)
 	r := comparedRates("ports", name, "frames/s", bs, as, atLeast(0.95))
-	r.OursName, r.PeerName, r.Note = "alongside", "alone", r.Note+byCore(bs, as)+accounted(as, bs)
+	r.OursName = "alongside"
+	r.PeerName = "alone"
+	r.Note = r.Note + byCore(bs, as) + accounted(as, bs)
 	s.add(r)
 
 	s.add(used.row(s.idlePorts))
@@ -116,7 +118,8 @@ func (used memory) row(ports int) Row {
 	m.Note = fmt.Sprintf("user (RSS) %.2f + kernel (slab, vmalloc, per-CPU, page tables) %.2f; MemAvailable says %.2f",
 		float64(used.user)/each, float64(used.kernel)/each, float64(used.available)/each)
 	if used.user <= 0 || used.kernel <= 0 {
-		m.Outcome, m.Note = NotMeaningful, "other memory was freed meanwhile; "+m.Note
+		m.Outcome = NotMeaningful
+		m.Note = "other memory was freed meanwhile; " + m.Note
 	}
 	return m
 }

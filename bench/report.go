@@ -160,7 +160,8 @@ func machine() Machine {
 	for i, dir := range caches {
 		caches[i] = fmt.Sprintf("L%s %s %s", firstLine(dir+"/level"), strings.ToLower(firstLine(dir+"/type")), firstLine(dir+"/size"))
 	}
-	m.Caches, m.Governor = strings.Join(caches, ", "), firstLine(cpu0+"cpufreq/scaling_governor")
+	m.Caches = strings.Join(caches, ", ")
+	m.Governor = firstLine(cpu0 + "cpufreq/scaling_governor")
 	return m
 }
 

@@ -21,7 +21,8 @@ import (
 func someReport() *Report {
 	r := &Report{Machine: Machine{Date: "2026-01-02", CPUs: 2}, Pairs: 3, Run: "1s", Setup: []string{"how"}}
 	row := compared("veth", "ours / <peer>", "frames/s", []float64{1e6, 2e6, 3e6}, []float64{1e6, 1e6, 1e6}, atLeast(2.5))
-	row.OursName, row.PeerName = "ours", "<peer>"
+	row.OursName = "ours"
+	row.PeerName = "<peer>"
 	r.Rows = []Row{row, single("agent", "alone", "ns", spreadOf([]float64{24.94}), atMost(25)), skipped("veth", "absent", "why")}
 	return r
 }
@@ -83,7 +84,9 @@ func rowOf(unit string, runs ...float64) Row {
 
 func TestGoFormatHasALineForEachRun(t *testing.T) {
 	r := someReport()
-	r.Machine.CPU, r.Machine.Kernel, r.Rows[1].Unit = "Xeon", "6.12", "% of a core"
+	r.Machine.CPU = "Xeon"
+	r.Machine.Kernel = "6.12"
+	r.Rows[1].Unit = "% of a core"
 	var out strings.Builder
 	testnet.Must(t, r.WriteGoFormat(&out))
 	const want = `cpu: Xeon

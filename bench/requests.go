@@ -43,7 +43,10 @@ func (p *podPair) request(ctx context.Context, d time.Duration, args ...string) 
 	}
 	defer kill(server)
 	var conn net.Conn
-	if waitFor(patience, func() bool { conn, err = net.Dial("unix", socket); return err == nil || ctx.Err() != nil }) != nil || err != nil {
+	if waitFor(patience, func() bool {
+		conn, err = net.Dial("unix", socket)
+		return err == nil || ctx.Err() != nil
+	}) != nil || err != nil {
 		return result{}, fmt.Errorf("wait for redis-server: %w", err)
 	}
 	defer conn.Close()
@@ -54,7 +57,8 @@ func (p *podPair) request(ctx context.Context, d time.Duration, args ...string) 
 	// countAbove waits until the counter is above a value, and returns the time at which it read the counter.
 	countAbove := func(value float64) time.Time {
 		timeout := waitFor(patience, func() bool {
-			if _, err = fmt.Fprint(conn, "INCRBY requests 0\r\n"); err == nil {
+			_, err = fmt.Fprint(conn, "INCRBY requests 0\r\n")
+			if err == nil {
 				_, err = fmt.Fscanf(answers, ":%g\r\n", &count)
 			}
 			return err != nil || count > value
@@ -77,7 +81,8 @@ func (p *podPair) request(ctx context.Context, d time.Duration, args ...string) 
 	if err == nil {
 		ended = countAbove(before)
 	}
-	if kill(client); err != nil || client.ProcessState.Exited() {
+	kill(client)
+	if err != nil || client.ProcessState.Exited() {
 		return result{}, fmt.Errorf("run redis-benchmark: %s: %w", strings.TrimSpace(stderr.String()), errors.Join(err, errNothingArrived))
 	}
 	return result{value: (count - before) / ended.Sub(began).Seconds()}, nil

@@ -53,7 +53,8 @@ func benchRestart(ctx context.Context, s *session) (err error) {
 		if err != nil {
 			return fmt.Errorf("after the kill: %w; the agent's log: %s", err, a.LogTail())
 		}
-		early, late := slices.MinFunc(came, time.Time.Compare), slices.MaxFunc(came, time.Time.Compare)
+		early := slices.MinFunc(came, time.Time.Compare)
+		late := slices.MaxFunc(came, time.Time.Compare)
 		first = append(first, float64(early.Sub(began).Microseconds())/1000)
 		cpus = append(cpus, float64(cpu.Microseconds())/1000)
 		all = append(all, float64(late.Sub(began).Microseconds())/1000)

@@ -51,8 +51,8 @@ func smoke(t *testing.T, name, binary string, rows int, options ...func(*Config)
 		}
 		// A difference of two latencies may be below 0, and nothing may be lost. So may a difference
 		// of the whole machine's memory.
-		none := r.Goal == atMost(0) || r.Unit == retransmitUnit || r.Unit == "MiB" && r.Outcome == NotMeaningful
-		if r.Ours.N == 0 || r.Ours.Median <= 0 && !none || r.Figure.N == 0 {
+		none := r.Goal == atMost(0) || r.Unit == retransmitUnit || (r.Unit == "MiB" && r.Outcome == NotMeaningful)
+		if r.Ours.N == 0 || (r.Ours.Median <= 0 && !none) || r.Figure.N == 0 {
 			t.Errorf("%s has no figure: %+v", r.Name, r)
 		}
 	}

@@ -61,11 +61,14 @@ func benchSRv6(ctx context.Context, s *session) (err error) {
 			return err
 		}
 		a, b, err := alternate(ctx, s.Pairs, ours, peer, gen.Load{Duration: s.Duration})
-		if err = errors.Join(err, peer.close()); err != nil {
+		err = errors.Join(err, peer.close())
+		if err != nil {
 			return err
 		}
 		r := comparedRates("srv6", name, "frames/s", a, b, k.goal)
-		r.OursName, r.PeerName, r.Note = "picot", k.mode, r.Note+byCore(a, b)+accounted(a, b)
+		r.OursName = "picot"
+		r.PeerName = k.mode
+		r.Note = r.Note + byCore(a, b) + accounted(a, b)
 		s.add(r)
 	}
 	return nil

@@ -70,7 +70,8 @@ func TestWeakPeerTakesTheDecisionBack(t *testing.T) {
 			goal       Goal
 		}{{"picot", "bare", 1, atLeast(0.95)}, {"bare", "bridge", bare, atLeast(0.9)}, {"picot", "bridge", 1.1, atLeast(1)}} {
 			r := compared("veth", c.ours+"/"+c.peer, "", []float64{c.ratio}, []float64{1}, c.goal)
-			r.OursName, r.PeerName = c.ours, c.peer
+			r.OursName = c.ours
+			r.PeerName = c.peer
 			s.add(r)
 		}
 		s.qualify()

@@ -238,7 +238,10 @@ func (a *liveAgent) streamThrough(ctx context.Context, st *stream, rate int, dur
 		var sent gen.Result
 		done := make(chan error)
 		go func() {
-			done <- onCPU(sourceCPU, func() (err error) { sent, err = st.sendSteadily(run, rate); return err })
+			done <- onCPU(sourceCPU, func() (err error) {
+				sent, err = st.sendSteadily(run, rate)
+				return err
+			})
 		}()
 		err := during()
 		stop()
@@ -260,7 +263,8 @@ func (a *liveAgent) through(ctx context.Context, st *stream, send func() (gen.Re
 	}
 	var after delivery
 	for ended := time.Now(); ; time.Sleep(5 * time.Millisecond) {
-		if after, err = a.readCounters(ctx, st); err != nil {
+		after, err = a.readCounters(ctx, st)
+		if err != nil {
 			return p, err
 		}
 		arrived := after.arrived - before.arrived

@@ -96,7 +96,8 @@ func benchVeth(ctx context.Context, s *session) (err error) {
 			return err
 		}
 		r := comparedRates("veth", c.name, "frames/s", a, b, c.goal)
-		r.OursName, r.PeerName = c.ours, c.peer
+		r.OursName = c.ours
+		r.PeerName = c.peer
 		// Do not compare CPU times with Open vSwitch. Its polling thread never sleeps, and runs in another
 		// process, which the benchmark does not measure.
 		if c.peer != "ovs" {
@@ -114,11 +115,12 @@ func benchVeth(ctx context.Context, s *session) (err error) {
 func (s *session) qualify() {
 	weak := false
 	for _, r := range s.report.Rows {
-		weak = weak || r.Benchmark == "veth" && r.OursName == "bare" && r.Outcome == Fail
+		weak = weak || (r.Benchmark == "veth" && r.OursName == "bare" && r.Outcome == Fail)
 	}
 	for i := range s.report.Rows {
 		if r := &s.report.Rows[i]; weak && r.Benchmark == "veth" && strings.HasPrefix(r.PeerName, "bare") {
-			r.Outcome, r.Note = NotMeaningful, "the bare forwarder is slow compared to the bridge; "+r.Note
+			r.Outcome = NotMeaningful
+			r.Note = "the bare forwarder is slow compared to the bridge; " + r.Note
 		}
 	}
 }

@@ -17,7 +17,8 @@ import (
 func (p *podPair) startWireGuard(ctx context.Context, program string) (err error) {
 	var keys [2]*ecdh.PrivateKey
 	for i := range keys {
-		if keys[i], err = ecdh.X25519().GenerateKey(rand.Reader); err != nil {
+		keys[i], err = ecdh.X25519().GenerateKey(rand.Reader)
+		if err != nil {
 			return err
 		}
 	}
@@ -52,7 +53,10 @@ func (p *podPair) startWireGuard(ctx context.Context, program string) (err error
 // configureWireGuard waits for the socket of wireguard-go, and sends it settings (wireguard.com/xplatform).
 func configureWireGuard(socket, settings string) (err error) {
 	var conn net.Conn
-	if timeout := waitFor(patience, func() bool { conn, err = net.Dial("unix", socket); return err == nil }); timeout != nil {
+	if timeout := waitFor(patience, func() bool {
+		conn, err = net.Dial("unix", socket)
+		return err == nil
+	}); timeout != nil {
 		return errors.Join(timeout, err)
 	}
 	defer conn.Close()

@@ -26,13 +26,17 @@ func TestSlowTargetsLeaveRoomForOthers(t *testing.T) {
 					more[i] = r.AddEndpoint(fmt.Sprint("more", i), Red, macs[i])
 					r.plug(more[i])
 				}
-				slow, from, to := more[0], more[1], more[2]
+				slow := more[0]
+				from := more[1]
+				to := more[2]
 				if a, b, c := r.places[r.PortB], r.places[slow], r.places[to]; a.Shard != b.Shard || b.Shard != c.Shard {
 					t.Fatalf("targets at %v, %v, %v: not in one shard", a, b, c)
 				}
 				r.kernels[r.PortB].HoldCompletions()
 				r.kernels[slow].HoldCompletions()
-				toB, toSlow, innocent := UDPTo(t, MACB, f.B, 9), UDPTo(t, macs[0], f.B, 9), UDPTo(t, macs[2], f.B, 9)
+				toB := UDPTo(t, MACB, f.B, 9)
+				toSlow := UDPTo(t, macs[0], f.B, 9)
+				innocent := UDPTo(t, macs[2], f.B, 9)
 				copy(innocent[6:12], macs[1][:])
 				sent, flooded := uint64(0), uint64(0)
 				for range 100 {

@@ -38,7 +38,9 @@ func everyWay(t *testing.T) (*stepped, []way) {
 		p := s.port(worker)
 		return &end{s, name, p, worker, p.queues[0]}
 	}
-	a, b, c := port("a port", 0), port("a port of the same worker", 0), port("a port of the second worker", 1)
+	a := port("a port", 0)
+	b := port("a port of the same worker", 0)
+	c := port("a port of the second worker", 1)
 	first, second := &end{s, "the uplink", nil, 0, s.uplink}, &end{s, "the second uplink", nil, 1, s.addUplink(1)}
 	return s, []way{{a, b}, {a, c}, {c, a}, {a, first}, {c, first}, {first, a}, {first, c}, {second, a}, {second, c}}
 }
@@ -70,7 +72,8 @@ func (e *end) unplug() {
 // replug replaces the socket by a new one whose tx ring has the given number of entries.
 func (e *end) replug(txRing int) {
 	e.unplug()
-	s, o := e.s, xsk.Options{MultiBuffer: true, Fill: 2048, RX: 2048, TX: txRing, Completion: 2048}
+	s := e.s
+	o := xsk.Options{MultiBuffer: true, Fill: 2048, RX: 2048, TX: txRing, Completion: 2048}
 	var xs *xsk.Socket
 	if e.port == nil {
 		xs, e.kernel = xsktest.New(s.t, s.Memory(), s.Memory().Whole(), o)
@@ -84,7 +87,9 @@ func (e *end) replug(txRing int) {
 // send delivers a frame of each length to the ingress device, and runs the workers. It returns the frames that the
 // device accepted, without outer headers, and their total size with those headers.
 func (w way) send(t *testing.T, v6 bool, lengths []int) (frames [][]byte, size uint64) {
-	from, to, headers := MACD, MACD, packet.EthernetLen+20+8
+	from := MACD
+	to := MACD
+	headers := packet.EthernetLen + 20 + 8
 	if w.from.port != nil {
 		from = w.from.port.mac
 	}
@@ -115,7 +120,8 @@ func (w way) send(t *testing.T, v6 bool, lengths []int) (frames [][]byte, size u
 // arrived returns the frames that the egress device has sent, in the same form as the method send.
 func (w way) arrived() (frames [][]byte, size uint64) {
 	for _, frame := range w.to.kernel.Sent() {
-		if size += uint64(len(frame)); w.to.port == nil {
+		size += uint64(len(frame))
+		if w.to.port == nil {
 			frame = frame[srv6.BaseOverhead:]
 		}
 		frames = append(frames, frame)
@@ -126,7 +132,9 @@ func (w way) arrived() (frames [][]byte, size uint64) {
 // wantChunksBack checks that each chunk is either in a fill ring, or in its shard's free list exactly once.
 func wantChunksBack(t *testing.T, e *Engine) {
 	t.Helper()
-	listed, twice, charged := make([]bool, len(e.places)), 0, 0
+	listed := make([]bool, len(e.places))
+	twice := 0
+	charged := 0
 	for _, s := range e.shards {
 		charged += s.charged
 		for _, a := range s.free {
@@ -169,8 +177,11 @@ func TestFramesOfEveryLengthPassEveryWayAndAreCounted(t *testing.T) {
 				if w.to.port == nil {
 					verdict = walk.Remote
 				}
-				rx.RX, rx.RXBytes, rx.Verdicts[verdict] = rx.RX+n, rx.RXBytes+received, rx.Verdicts[verdict]+n
-				tx.TX, tx.TXBytes = tx.TX+n, tx.TXBytes+sent
+				rx.RX = rx.RX + n
+				rx.RXBytes = rx.RXBytes + received
+				rx.Verdicts[verdict] = rx.Verdicts[verdict] + n
+				tx.TX = tx.TX + n
+				tx.TXBytes = tx.TXBytes + sent
 				if from, to := w.from.counters(), w.to.counters(); from != rx || to != tx {
 					t.Fatalf("%v, %d lengths from %d: got the counters\n%v\n%v\nwant\n%v\n%v", w, n, some[0], from, to, rx, tx)
 				}
@@ -191,8 +202,14 @@ func TestEveryObstacleCountsItsDropsAndFreesTheirChunks(t *testing.T) {
 		port, uplink walk.DropReason // the reason on a way to a port, and on a way to an uplink
 	}{
 		{"no socket", func(w way) { w.to.unplug() }, walk.ReasonNoSocket, walk.ReasonNoSocket},
-		{"no completions", func(w way) { w.to.replug(256); w.to.kernel.HoldCompletions() }, walk.ReasonReceiverBacklog, walk.ReasonUplinkBacklog},
-		{"full tx ring", func(w way) { w.to.replug(16); w.to.kernel.SetBudget(0) }, walk.ReasonTXFull, walk.ReasonUplinkBacklog},
+		{"no completions", func(w way) {
+			w.to.replug(256)
+			w.to.kernel.HoldCompletions()
+		}, walk.ReasonReceiverBacklog, walk.ReasonUplinkBacklog},
+		{"full tx ring", func(w way) {
+			w.to.replug(16)
+			w.to.kernel.SetBudget(0)
+		}, walk.ReasonTXFull, walk.ReasonUplinkBacklog},
 		{"no chunks at the sender", func(w way) { starve(w.from.sock().shard) }, walk.ReasonNoFreeFrame, walk.ReasonNoFreeFrame},
 		{"no chunks at the receiver", func(w way) { starve(w.to.sock().shard) }, walk.ReasonNoFreeFrame, walk.ReasonNone},
 	} {
@@ -215,7 +232,8 @@ func TestEveryObstacleCountsItsDropsAndFreesTheirChunks(t *testing.T) {
 				var frames, size uint64
 				for range 32 {
 					taken, n := w.send(t, false, slices.Repeat([]int{length}, batch))
-					if frames, size = frames+uint64(len(taken)), size+n; w.from.counters().Drops[reason] > 0 {
+					frames, size = frames+uint64(len(taken)), size+n
+					if w.from.counters().Drops[reason] > 0 {
 						break
 					}
 				}

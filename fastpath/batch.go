@@ -181,7 +181,8 @@ func (w *worker) newFrame(sh *shard, n int) (walk.Frame, xsk.Desc) {
 func (w *worker) collect(k *sock, frames []walk.Frame, f walk.Frame, src xsk.Desc) []walk.Frame {
 	w.tally.bytes += uint64(f.Len)
 	w.sources[len(frames)] = src
-	if frames = append(frames, f); src.Options != linearSource && len(frames) < batch {
+	frames = append(frames, f)
+	if src.Options != linearSource && len(frames) < batch {
 		return frames
 	}
 	w.process(k, frames)

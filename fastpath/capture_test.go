@@ -84,8 +84,11 @@ func TestCaptureShowsFramesAsTheyCame(t *testing.T) {
 						}
 						g.SID = packet.IP{}
 					}
-					x.want.Time, x.want.Len = g.Time, g.Len
-					g.Data, g.row, g.owner = nil, 0, 0
+					x.want.Time = g.Time
+					x.want.Len = g.Len
+					g.Data = nil
+					g.row = 0
+					g.owner = 0
 					if fmt.Sprintf("%+v", g.Captured) != fmt.Sprintf("%+v", x.want) {
 						t.Errorf("%+v\nwant %+v", g.Captured, x.want)
 					}
@@ -155,7 +158,10 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 			want := r.accounted(r.PortA, n)
 			close(stop)
 			reading.Wait()
-			testnet.Until(t, "every frame shown or missed", func() bool { read(); return got.RX+missedOf(c) >= n })
+			testnet.Until(t, "every frame shown or missed", func() bool {
+				read()
+				return got.RX+missedOf(c) >= n
+			})
 			if lost := want.Drops[walk.ReasonTXFull] + want.Drops[walk.ReasonNoFreeFrame] + want.Drops[walk.ReasonReceiverBacklog]; lost == 0 || want.Drops[walk.ReasonNoSocket] == 0 {
 				t.Errorf("nothing was lost on the path to the target: %v", want.Drops)
 			}
@@ -179,7 +185,8 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 	}
 	n := NewNode(t)
 	t.Cleanup(func() { n.Must(e.Stop()) })
-	peers, places := map[table.PortID]*xsk.Peer{}, map[table.PortID]Place{}
+	peers := map[table.PortID]*xsk.Peer{}
+	places := map[table.PortID]Place{}
 	for _, id := range []table.PortID{n.PortA, n.PortB} {
 		at, err := e.Place()
 		n.Must(err)
@@ -192,7 +199,8 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 		peers[id], places[id] = peer, at
 	}
 	e.Publish(n.Snapshot())
-	from, to := e.workers[places[n.PortA].Worker], e.workers[places[n.PortB].Worker]
+	from := e.workers[places[n.PortA].Worker]
+	to := e.workers[places[n.PortB].Worker]
 	if from == to {
 		t.Fatal("both ports are one worker's")
 	}
@@ -255,7 +263,8 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 // TestCaptureMemoryIsBounded: no matter what the number of workers and the snaplen, and a
 // usual capture has all the records it may have.
 func TestCaptureMemoryIsBounded(t *testing.T) {
-	slot, record := int(reflect.TypeFor[capSlot]().Size()), int(reflect.TypeFor[Captured]().Size())
+	slot := int(reflect.TypeFor[capSlot]().Size())
+	record := int(reflect.TypeFor[Captured]().Size())
 	for _, x := range []struct{ workers, snaplen, each int }{
 		{1, DefaultSnaplen, maxRecords}, {8, DefaultSnaplen, maxRecords}, {1, MaxSnaplen, 128}, {16, MaxSnaplen, 64},
 		{18, MaxSnaplen, 32}, {64, MaxSnaplen, 16}, {64, 64, 1024}, {33, 1, 4096},
@@ -309,7 +318,10 @@ func TestCaptureFilters(t *testing.T) {
 			r.deliver(r.uplinks[0], Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(Red), 7)) // local, to a
 			all := drained(t, c, x.want)
 			for _, id := range []table.PortID{r.PortA, r.PortB, r.PortC} {
-				testnet.Until(t, "accounted", func() bool { k := r.Counters(id.Index()); return k.RX > 0 && k.Unaccounted() == 0 })
+				testnet.Until(t, "accounted", func() bool {
+					k := r.Counters(id.Index())
+					return k.RX > 0 && k.Unaccounted() == 0
+				})
 			}
 			r.Audit() // every worker is between two rounds, and has told everything
 			c.Drain(func(r *Captured) { all = append(all, seen{Captured: *r}) })

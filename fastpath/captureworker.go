@@ -115,7 +115,8 @@ func (w *worker) captureAgain(k *sock, i int, f *walk.Frame) {
 	c, received := w.capture, *f
 	if k.uplink >= 0 {
 		inner, _ := w.walk.Decapsulated(i)
-		received.Off, received.Len = f.Off-inner, f.Len+inner
+		received.Off = f.Off - inner
+		received.Len = f.Len + inner
 	}
 	w.flushAll()
 	c.try(func() {
@@ -145,18 +146,25 @@ func (c *workerCapture) copyIn(w *worker, k *sock, i int, f *walk.Frame) {
 	r := c.record(i)
 	r.Data = r.Data[:cap(r.Data)]
 	r.Data = r.Data[:copy(r.Data, f.Bytes())]
-	r.Time, r.Len, r.row, r.skip = c.capture.began+w.walk.Now, f.Len, k.port, false
+	r.Time = c.capture.began + w.walk.Now
+	r.Len = f.Len
+	r.row = k.port
+	r.skip = false
 }
 
 // describe fills the capture record r with the source, target and verdict of f, which is frame i of the
 // batch. Call it before worker.emit, which may pass the frame to another worker.
 func (r *Captured) describe(w *worker, k *sock, i int, f *walk.Frame) {
-	r.Network, r.SID, r.Inner, r.To = 0, packet.IP{}, 0, Device{}
+	r.Network = 0
+	r.SID = packet.IP{}
+	r.Inner = 0
+	r.To = Device{}
 	if k.uplink >= 0 {
 		r.From = UplinkDevice(k.uplink)
 		r.Inner, r.Network = w.walk.Decapsulated(i)
 	} else if p := w.portOf(k); p != nil {
-		r.From, r.Network = PortDevice(p.ID), p.Network
+		r.From = PortDevice(p.ID)
+		r.Network = p.Network
 	} else {
 		// The receiving port is not in the snapshot, so its full ID is unknown. Record the port's index with
 		// generation 0, which no real port ID has.
@@ -214,7 +222,8 @@ func (c *workerCapture) flushed(descs []xsk.Desc, sent int, reason walk.DropReas
 	for n := range descs {
 		for i := next; i < len(c.pending); i++ {
 			if p := &c.pending[i]; p.at == descs[n].Addr {
-				if p.at = notStaged; n >= sent {
+				p.at = notStaged
+				if n >= sent {
 					p.record.markDropped(reason)
 				}
 				next = i + 1
@@ -228,7 +237,8 @@ func (c *workerCapture) flushed(descs []xsk.Desc, sent int, reason walk.DropReas
 func (r *Captured) markDropped(reason walk.DropReason) {
 	r.Reply = false
 	if r.Reason == walk.ReasonNone {
-		r.Verdict, r.Reason = walk.Dropped, reason
+		r.Verdict = walk.Dropped
+		r.Reason = reason
 	}
 }
 
@@ -244,7 +254,8 @@ func (c *workerCapture) publish() {
 // because taking every second frame of an exchange would yield only requests or only answers.
 func (c *workerCapture) sampled(slot capSlot, r *Captured) bool {
 	n := c.capture.options.Sample
-	if r.First = n > 0 && slot != 0 && r.Verdict == walk.Dropped && !c.dropped[r.row][r.Reason]; r.First {
+	r.First = n > 0 && slot != 0 && r.Verdict == walk.Dropped && !c.dropped[r.row][r.Reason]
+	if r.First {
 		c.dropped[r.row][r.Reason] = true
 	}
 	return r.First || n <= 1 || rand.Uint32N(n) == 0

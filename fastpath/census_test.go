@@ -49,7 +49,10 @@ func TestCountingFramesStopsNoWorker(t *testing.T) {
 	from := r.PortA
 	busy := r.workers[1-r.Snapshot().Ports[from.Index()].Worker]
 	answer, counted := make(chan struct{}), make(chan Census, 1)
-	t.Cleanup(func() { close(answer); <-counted }) // before the engine is stopped
+	t.Cleanup(func() {
+		close(answer)
+		<-counted
+	}) // before the engine is stopped
 	busy.post(func() { <-answer })
 	testnet.Until(t, "the worker is busy", func() bool { return !busy.pending.Load() })
 	go func() { counted <- r.Frames() }()

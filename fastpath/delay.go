@@ -38,7 +38,8 @@ func (w *worker) checkDelay(k *sock) {
 		waiting = k.xs.Received()
 	case !k.busy: // the last turn emptied the socket, which saves a system call
 	case k != &w.udp.sock:
-		waiting, target = xsk.SocketBacklog(k.packet.FD())/frameMemory, packetTarget
+		waiting = xsk.SocketBacklog(k.packet.FD()) / frameMemory
+		target = packetTarget
 	default:
 		for _, s := range w.udp.open {
 			waiting += xsk.SocketBacklog(s.Receive[w.id]) / frameMemory

@@ -111,9 +111,11 @@ func TestStandingQueueOfAKernelSocketIsBoundedToo(t *testing.T) {
 			p := useUDP(t, r.Engine, r.Node)
 			r.publish()
 			frame := UDPFrame(MACA, MACD, false, 1, 1000)
-			send, k = func() { p.send(ownPort, p.datagram(Red, frame)) }, &w.udp.sock
+			send = func() { p.send(ownPort, p.datagram(Red, frame)) }
+			k = &w.udp.sock
 		} else {
-			a, frame := r.plugTap(r.PortA, 0), UDPFrame(MACB, MACA, false, 1, 1000)
+			a := r.plugTap(r.PortA, 0)
+			frame := UDPFrame(MACB, MACA, false, 1, 1000)
 			send, k = func() { a.write(offload.Header{}, frame) }, w.byPort[r.PortA.Index()]
 		}
 		resume := r.pause()

@@ -37,7 +37,8 @@ func (w *worker) adjustDepth(k *sock, size uint32) {
 		return
 	}
 	came := int64(k.received-k.receivedBefore) * int64(bufferTime) / passed
-	k.depthAdjusted, k.receivedBefore = now, k.received
+	k.depthAdjusted = now
+	k.receivedBefore = k.received
 	want := max(k.shard.share, int(min(came, fillRingSize)))
 	if came > smallFrameLimit && size < smallFrame {
 		want = busyDepth

@@ -58,7 +58,8 @@ func (s *seats) join() {
 	if err := e.AddPort(len(s.socks)+1, 0, at, xs); err != nil {
 		s.Fatal(err)
 	}
-	s.kernels, s.socks = append(s.kernels, k), e.shards[0].members
+	s.kernels = append(s.kernels, k)
+	s.socks = e.shards[0].members
 }
 
 // carry has frames come at a rate for a time, at each of these ports. They are

@@ -19,7 +19,8 @@ import (
 
 func TestTheAgentAnswersARequestOnItsPort(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
-	request, answer := DHCPFrame(t, packet.Broadcast, MACB, MACB, IPB, AllHosts, 67), DHCPFrame(t, MACB, GatewayMAC, MACB, GatewayIP, IPB, 68)
+	request := DHCPFrame(t, packet.Broadcast, MACB, MACB, IPB, AllHosts, 67)
+	answer := DHCPFrame(t, MACB, GatewayMAC, MACB, GatewayIP, IPB, 68)
 	r.deliver(r.kernels[r.PortB], request)
 	if c := r.accounted(r.PortB, 1); c.Verdicts[walk.Answered] != 1 || c.TX != 0 {
 		t.Fatalf("counted %v, and sent %d frames", c.Verdicts, c.TX)
@@ -52,7 +53,8 @@ func TestAnAdvertisementReachesEachHostOnce(t *testing.T) {
 	s := r.Snapshot()
 	router := s.Ports[r.PortA.Index()]
 	network := s.Networks[router.Net].Network
-	router.Roles, network.DHCP.RouterInNetwork = model.RoleRouter, true
+	router.Roles = model.RoleRouter
+	network.DHCP.RouterInNetwork = true
 	r.Must(r.SetPort(router))
 	r.Must(r.SetNetwork(network))
 	r.Must(r.SetFDB(Red, table.FDBEntry{MAC: MACB, Port: r.PortB, Static: true, AutoconfigureIPv6: true}))

@@ -29,7 +29,10 @@ func TestEchoRequestAndItsAnswer(t *testing.T) {
 			at, err := r.SendUplink(0, hash, b)
 			r.Must(err)
 			var sent [][]byte
-			testnet.Until(t, "the request is sent", func() bool { sent = append(sent, u.Sent()...); return len(sent) > 0 })
+			testnet.Until(t, "the request is sent", func() bool {
+				sent = append(sent, u.Sent()...)
+				return len(sent) > 0
+			})
 			if len(sent) != 1 || len(sent[0]) != size {
 				t.Fatalf("sent %d frames, the first of %d bytes, want 1 of %d", len(sent), len(sent[0]), size)
 			}
@@ -56,7 +59,10 @@ func TestEchoRequestAndItsAnswer(t *testing.T) {
 func TestSendUplinkDoesNotWaitForTheWorker(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	hangs, again := make(chan struct{}), make(chan struct{})
-	r.workers[0].post(func() { close(hangs); <-again })
+	r.workers[0].post(func() {
+		close(hangs)
+		<-again
+	})
 	<-hangs
 	var times []*atomic.Int64
 	for range maxUnsent {
@@ -72,7 +78,10 @@ func TestSendUplinkDoesNotWaitForTheWorker(t *testing.T) {
 	}
 	close(again)
 	sent := 0
-	testnet.Until(t, "all are sent", func() bool { sent += len(r.uplinks[0].Sent()); return sent == maxUnsent })
+	testnet.Until(t, "all are sent", func() bool {
+		sent += len(r.uplinks[0].Sent())
+		return sent == maxUnsent
+	})
 	for i, at := range times {
 		if at.Load() == 0 {
 			t.Errorf("frame %d has no time", i)

@@ -51,12 +51,13 @@ func (w *worker) emit(k *sock, f *walk.Frame, src xsk.Desc) {
 		}
 		t = w.uplinkSock(int(f.Uplink), q)
 	case walk.Back:
-		if t = w.replySocket(k); t == nil && k.uplink >= 0 && w.eng.owners[k.uplink][0] != w.id {
+		t = w.replySocket(k)
+		if t == nil && k.uplink >= 0 && w.eng.owners[k.uplink][0] != w.id {
 			w.emitHandoff(k, f, src, w.eng.owners[k.uplink][0], handoffDesc{remote: true, uplink: uint8(k.uplink), cell: cell})
 			return
 		}
 	}
-	if t == nil || t != k && t.state != SocketUp {
+	if t == nil || (t != k && t.state != SocketUp) {
 		w.dropUnsent(f, src, walk.ReasonNoSocket)
 		return
 	}
@@ -166,11 +167,14 @@ func (w *worker) emitHandoff(k *sock, f *walk.Frame, src xsk.Desc, owner int, p 
 			return
 		}
 		for _, part := range parts {
-			p.addr, p.len, p.options = part.addr, part.len, part.options
+			p.addr = part.addr
+			p.len = part.len
+			p.options = part.options
 			w.outgoing = append(w.outgoing, p)
 		}
 	} else {
-		p.addr, p.len = src.Addr.Chunk()+xsk.Addr(f.Off), uint32(f.Len)
+		p.addr = src.Addr.Chunk() + xsk.Addr(f.Off)
+		p.len = uint32(f.Len)
 		w.outgoing = append(w.outgoing, p)
 	}
 	for i := range w.outgoing {
@@ -251,7 +255,8 @@ func (w *worker) setIngress(i int) {
 // queued until the worker has polled all its sockets, so that frames from several ports share one system
 // call.
 func (w *worker) noteReceived(n int) {
-	if w.unflushed += n; w.unflushed >= batch {
+	w.unflushed += n
+	if w.unflushed >= batch {
 		w.flushAll()
 	}
 }
@@ -262,7 +267,8 @@ func (w *worker) flushAll() {
 	for _, t := range w.touched {
 		w.flush(t)
 	}
-	w.touched, w.unflushed = w.touched[:0], 0
+	w.touched = w.touched[:0]
+	w.unflushed = 0
 	w.tally.publish(&w.rows[w.cur])
 	w.publishHandoffs()
 }

@@ -271,10 +271,12 @@ func (e *Engine) newWorker(id int) (*worker, error) {
 	w.addUDPUplink()
 	w.packets.reader = xsk.NewPacketReader(shortRead)
 	var err error
-	if w.epfd, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
+	w.epfd, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
 		return nil, fmt.Errorf("worker %d: epoll: %w", id, err)
 	}
-	if w.wakefd, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
+	w.wakefd, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("worker %d: eventfd: %w", id, err), unix.Close(w.epfd))
 	}
 	err = unix.EpollCtl(w.epfd, unix.EPOLL_CTL_ADD, w.wakefd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: wakeEvent})
@@ -299,9 +301,11 @@ func (e *Engine) connect() {
 			if a == b {
 				continue
 			}
-			to, home := spsc.New[handoffDesc](handoffRing), spsc.New[xsk.Addr](own)
+			to := spsc.New[handoffDesc](handoffRing)
+			home := spsc.New[xsk.Addr](own)
 			b.out[a.id], a.in[b.id] = to, to
-			b.returnOut[a.id], a.returnIn[b.id] = home, home
+			b.returnOut[a.id] = home
+			a.returnIn[b.id] = home
 		}
 	}
 }

@@ -98,7 +98,8 @@ func (r *rig) plug(id table.PortID) {
 	r.Must(err)
 	xs, k := xsktest.New(r.t, r.Memory(), r.Memory().Shard(at.Shard), r.options)
 	r.Must(r.AddPort(id.Index(), 0, at, xs))
-	r.kernels[id], r.places[id] = k, at
+	r.kernels[id] = k
+	r.places[id] = at
 	p := r.Snapshot().Ports[id.Index()]
 	p.Worker = at.Worker
 	r.Must(r.SetPort(p))
@@ -116,8 +117,10 @@ func (r *rig) accounted(id table.PortID, want uint64) Counters {
 	r.t.Helper()
 	var c Counters
 	testnet.Until(r.t, "all frames accounted for", func() bool {
-		if c = r.Counters(id.Index()); c.Unaccounted() < 0 {
-			if r.paused(func() { c = r.Counters(id.Index()) }); c.Unaccounted() < 0 {
+		c = r.Counters(id.Index())
+		if c.Unaccounted() < 0 {
+			r.paused(func() { c = r.Counters(id.Index()) })
+			if c.Unaccounted() < 0 {
 				r.t.Fatalf("%d frames have the verdicts %v", c.RX, c.Verdicts)
 			}
 		}
@@ -321,7 +324,8 @@ func jumboRig(t *testing.T, workers int) *rig {
 func TestJumboFrames(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := jumboRig(t, workers)
-		local, remote := UDPFrame(MACB, MACA, false, 7, 8900), UDPFrame(MACD, MACA, true, 7, 8900)
+		local := UDPFrame(MACB, MACA, false, 7, 8900)
+		remote := UDPFrame(MACD, MACA, true, 7, 8900)
 		small := UDPTo(t, MACB, IPB, 9)
 		for _, f := range [][]byte{small, local, small, remote, small} {
 			r.deliver(r.kernels[r.PortA], f)
@@ -450,7 +454,11 @@ func TestLimitsChangeWhileWorkersRun(t *testing.T) {
 	ask()
 	r.accounted(r.PortA, 1)
 	r.SetLimits(optiontest.Override(walk.DefaultLimits(), walk.Limits{AnswerRate: 1, AnswerBurst: 2}))
-	r.paused(func() { ask(); ask(); ask() })
+	r.paused(func() {
+		ask()
+		ask()
+		ask()
+	})
 	if c := r.accounted(r.PortA, 4); c.Verdicts[walk.Answered] != 3 || c.Drops[walk.ReasonAnswerRate] != 1 {
 		t.Errorf("verdicts %v, want one of four dropped", c.Verdicts)
 	}

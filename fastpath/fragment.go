@@ -34,6 +34,7 @@ func (w *worker) emitFragments(k *sock, f *walk.Frame, src xsk.Desc) {
 
 // takeAddedFrames returns the number of frames that fragmenting and copying have added since the last call.
 func (w *worker) takeAddedFrames() (n int) {
-	n, w.addedFrames = w.addedFrames, 0
+	n = w.addedFrames
+	w.addedFrames = 0
 	return n
 }

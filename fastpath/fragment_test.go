@@ -43,9 +43,13 @@ func TestEachFragmentIsSentAndCounted(t *testing.T) {
 			t.Run(fmt.Sprint(workers, c), func(t *testing.T) {
 				r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
 				r.setMTU(r.PortB, c.mtu)
-				out, outer, verdict := r.kernels[r.PortB], 0, walk.Local
+				out := r.kernels[r.PortB]
+				outer := 0
+				verdict := walk.Local
 				if c.to == MACD {
-					out, outer, verdict = r.uplinks[0], srv6.BaseOverhead, walk.Remote
+					out = r.uplinks[0]
+					outer = srv6.BaseOverhead
+					verdict = walk.Remote
 				}
 				frame := UDPFrame(c.to, MACA, false, 1, c.size)
 				copy(frame[42:], bytes.Repeat([]byte("0123456789a"), c.size))
@@ -83,8 +87,11 @@ func TestSegmentsAreFragmentedWithoutAllocating(t *testing.T) {
 	const size = 1400
 	r := newStillRig(t, Config{Workers: 1})
 	r.setMTU(r.PortB, 1364)
-	a, b, w := r.plugTap(r.PortA, 0), r.plugTap(r.PortB, tapTSO), r.workers[0]
-	h, frame := partial(34, 6), UDPFrame(MACB, MACA, false, 1, 2*size+100)
+	a := r.plugTap(r.PortA, 0)
+	b := r.plugTap(r.PortB, tapTSO)
+	w := r.workers[0]
+	h := partial(34, 6)
+	frame := UDPFrame(MACB, MACA, false, 1, 2*size+100)
 	h[1] = unix.VIRTIO_NET_HDR_GSO_UDP_L4
 	binary.NativeEndian.PutUint16(h[4:], size)
 	a.write(h, frame)

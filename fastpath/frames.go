@@ -122,7 +122,8 @@ func newShard(m *xsk.Memory, index, owner int) *shard {
 // share. In that case rebalance lowers the share until there are enough buffers for all sockets, but never
 // below minShare.
 func (s *shard) rebalance(seats int) {
-	s.seats, s.capacity = seats, max(seats, len(s.members))
+	s.seats = seats
+	s.capacity = max(seats, len(s.members))
 	for _, m := range s.members {
 		m.charged = m.waiting()
 	}

@@ -86,12 +86,13 @@ func (w *worker) listForWorker(k *sock, f, c *walk.Frame) bool {
 		return false
 	}
 	to, t := &w.snap.Ports[c.Port], w.byPort[c.Port]
-	if to.Worker == w.id || t != nil && t.xs == nil {
+	if to.Worker == w.id || (t != nil && t.xs == nil) {
 		return false
 	}
 	list := &w.groups.lists[to.Worker]
 	binary.NativeEndian.PutUint32(list.ids[int(list.n)*portIDLen:], uint32(to.ID))
-	if list.n++; list.n == maxListed {
+	list.n++
+	if list.n == maxListed {
 		w.handOffList(k, f, to.Worker)
 	}
 	return true

@@ -23,7 +23,8 @@ import (
 
 // joinGroup makes the ports, and host D on node2, members of the group of groupFrame.
 func joinGroup(n *Node, ports ...table.PortID) {
-	s, groups := n.Snapshot(), []packet.IP{packet.IPFrom4(0xef010101)}
+	s := n.Snapshot()
+	groups := []packet.IP{packet.IPFrom4(0xef010101)}
 	network := s.Networks[s.PortByID(n.PortA).Net].Network
 	network.Multicast.Enabled = true
 	n.Must(n.SetNetwork(network))
@@ -39,7 +40,8 @@ func joinGroup(n *Node, ports ...table.PortID) {
 
 // groupFrame returns a UDP frame without DF, whose payload has n bytes with the value "fill".
 func groupFrame(t testing.TB, from packet.MAC, n int, fill byte) []byte {
-	ip, u := IP4(IPA, Addr("239.1.1.1"), layers.IPProtocolUDP), &layers.UDP{SrcPort: 1, DstPort: 2}
+	ip := IP4(IPA, Addr("239.1.1.1"), layers.IPProtocolUDP)
+	u := &layers.UDP{SrcPort: 1, DstPort: 2}
 	_ = u.SetNetworkLayerForChecksum(ip)
 	return Serialize(t, Ether(packet.MAC{1, 0, 0x5e, 1, 1, 1}, from, layers.EthernetTypeIPv4), ip, u, gopacket.Payload(bytes.Repeat([]byte{fill}, n)))
 }
@@ -161,7 +163,8 @@ func TestCopiesForNodesNeedNoHandoff(t *testing.T) {
 			r.deliver(r.kernels[id], frame)
 		}
 		c, handoffs := r.accounted(id, flows), uint64(0)
-		if r.paused(func() { handoffs = r.workers[r.places[id].Worker].handoffCount }); c.Verdicts[walk.Remote] != flows || handoffs != 0 {
+		r.paused(func() { handoffs = r.workers[r.places[id].Worker].handoffCount })
+		if c.Verdicts[walk.Remote] != flows || handoffs != 0 {
 			t.Errorf("counted %v, with %d handoffs", c.Verdicts, handoffs)
 		}
 	}
@@ -169,7 +172,10 @@ func TestCopiesForNodesNeedNoHandoff(t *testing.T) {
 
 func untilUplinkDelivers(t *testing.T, r *rig, n uint64) {
 	t.Helper()
-	testnet.Until(t, "the copies are counted", func() bool { c := r.UplinkCounters(0); return c.RX == n && c.Verdicts[walk.Local] == n })
+	testnet.Until(t, "the copies are counted", func() bool {
+		c := r.UplinkCounters(0)
+		return c.RX == n && c.Verdicts[walk.Local] == n
+	})
 	r.paused(func() {})
 }
 

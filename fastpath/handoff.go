@@ -92,7 +92,8 @@ func (w *worker) receiveHandoffs() int {
 		w.noteReceived(n)
 	}
 	if total > 0 {
-		w.fromRing, w.handedIn = true, w.handedIn+total
+		w.fromRing = true
+		w.handedIn = w.handedIn + total
 		w.moderator.noteTurn(total, total >= batch)
 		w.flushAll()
 	}

@@ -28,7 +28,8 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 	}{{"round", false, false}, {"freeze", true, false}, {"round, port deleted", false, true}, {"freeze, port deleted", true, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
-			from, to := r.workers[r.places[r.PortA].Worker], r.workers[1-r.places[r.PortA].Worker]
+			from := r.workers[r.places[r.PortA].Worker]
+			to := r.workers[1-r.places[r.PortA].Worker]
 			var id table.PortID
 			for id.Index() < 4 || r.places[id].Worker != to.id {
 				var err error
@@ -39,7 +40,8 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 				r.Must(r.SetPort(table.Port{ID: id, Name: fmt.Sprint("new", id.Index()), Network: Red, MAC: packet.MAC{2, 9, byte(id.Index())}, MTU: 1500, Worker: at.Worker}))
 				xs, k := xsktest.New(t, r.Memory(), r.Memory().Shard(at.Shard), r.options)
 				r.Must(r.AddPort(id.Index(), 0, at, xs))
-				r.kernels[id], r.places[id] = k, at
+				r.kernels[id] = k
+				r.places[id] = at
 			}
 			resume := sync.OnceFunc(r.pause())
 			defer resume() // a panic, too, lets the workers end
@@ -93,10 +95,13 @@ func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := jumboRig(t, 2)
-			from, to := r.workers[r.places[r.PortA].Worker], r.places[r.PortB].Worker
-			device, counters := r.kernels[r.PortA], func() Counters { return r.Counters(r.PortA.Index()) }
+			from := r.workers[r.places[r.PortA].Worker]
+			to := r.places[r.PortB].Worker
+			device := r.kernels[r.PortA]
+			counters := func() Counters { return r.Counters(r.PortA.Index()) }
 			if packet.MAC(frame[:6]) == UplinkMAC {
-				device, counters = r.uplinks[0], func() Counters { return r.UplinkCounters(0) }
+				device = r.uplinks[0]
+				counters = func() Counters { return r.UplinkCounters(0) }
 			}
 			// The sender gets a full ring that no worker reads.
 			full := spsc.New[handoffDesc](1)
@@ -106,7 +111,10 @@ func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 			for range frames {
 				r.deliver(device, frame)
 			}
-			testnet.Until(t, "every frame has a verdict", func() bool { c := counters(); return c.RX == frames && c.Unaccounted() == 0 })
+			testnet.Until(t, "every frame has a verdict", func() bool {
+				c := counters()
+				return c.RX == frames && c.Unaccounted() == 0
+			})
 			if c := r.Audit(); c.Batch+c.Handoff+c.TX != 0 {
 				t.Errorf("chunks that are neither free nor in a fill ring: %+v", c)
 			}
@@ -121,7 +129,8 @@ func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 // the old one.
 func TestHandoffForAnEarlierPortWithTheSameIndexIsDropped(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
-	from, to := r.workers[r.places[r.PortA].Worker], r.workers[r.places[r.PortB].Worker]
+	from := r.workers[r.places[r.PortA].Worker]
+	to := r.workers[r.places[r.PortB].Worker]
 	earlier := table.NewPortID(r.PortB.Index(), r.PortB.Generation()-1)
 	r.paused(func() {
 		_, d := from.newFrame(r.shards[r.places[r.PortA].Shard], 60)

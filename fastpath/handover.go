@@ -174,7 +174,8 @@ func Prepare(c Config, h *Handover, mem *xsk.Memory, fds []int) (e *Engine, err 
 	if err != nil {
 		return nil, errors.Join(err, closeAll(fds), mem.Close())
 	}
-	if e, err = build(c, mem); err != nil {
+	e, err = build(c, mem)
+	if err != nil {
 		return nil, errors.Join(err, closeAll(fds))
 	}
 	for i, n := range h.InUse {
@@ -235,7 +236,11 @@ func (e *Engine) prepareSocket(s *HandoverSocket, fd int) error {
 // reserve adds a socket from the old process to the engine and to the socket's worker. It does not read the
 // socket's rings, because the old process still uses them.
 func (e *Engine) reserve(s *HandoverSocket, k *sock) error {
-	k.slot, k.shard, k.port, k.uplink, k.queue = s.Slot, e.shards[s.Shard], s.Port, s.Uplink, s.Queue
+	k.slot = s.Slot
+	k.shard = e.shards[s.Shard]
+	k.port = s.Port
+	k.uplink = s.Uplink
+	k.queue = s.Queue
 	w := e.workers[s.Worker]
 	k.prepare(w)
 	if err := w.register(k); err != nil {
@@ -280,13 +285,16 @@ func (e *Engine) Adopt(h *Handover, state []byte, wait, take func() error) (time
 	var since int64
 	var err error
 	e.workers[0].do(func() {
-		if err = wait(); err != nil {
+		err = wait()
+		if err != nil {
 			return
 		}
-		if since, err = e.readState(h, state); err != nil {
+		since, err = e.readState(h, state)
+		if err != nil {
 			return
 		}
-		if err = take(); err != nil {
+		err = take()
+		if err != nil {
 			return
 		}
 		e.release()

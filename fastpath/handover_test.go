@@ -57,7 +57,9 @@ func yes() error { return nil }
 // bareRig is newRig without the end's checks: its frames go to another engine.
 func bareRig(t *testing.T, c Config) *rig {
 	t.Helper()
-	c.ChunksPerShard, c.PortsPerShard, c.MaxPorts = 512, 2, 16
+	c.ChunksPerShard = 512
+	c.PortsPerShard = 2
+	c.MaxPorts = 16
 	e, err := New(optiontest.Override(DefaultConfig(), c))
 	if err != nil {
 		t.Fatal(err)
@@ -83,7 +85,9 @@ func bareRig(t *testing.T, c Config) *rig {
 func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := bareRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
-		a, b, up := r.kernels[r.PortA], r.kernels[r.PortB], r.uplinks[0]
+		a := r.kernels[r.PortA]
+		b := r.kernels[r.PortB]
+		up := r.uplinks[0]
 		up.HoldCompletions()
 		next := uint16(1)
 		send := func(n int) {
@@ -275,7 +279,10 @@ func TestAbandonTouchesNothing(t *testing.T) {
 	state := make([]byte, n)
 	written := make(chan struct{})
 	resume := r.Freeze(state, func() { close(written) })
-	wait := func() error { <-written; return nil }
+	wait := func() error {
+		<-written
+		return nil
+	}
 	if _, err := e.Adopt(h, state, wait, fail); !errors.Is(err, gone) {
 		t.Errorf("the frames are the older one's: %v", err)
 	}

@@ -178,7 +178,8 @@ func (e *Engine) ReleaseMemory() error {
 		e.neededMemory = 0
 		empty := false
 		e.runOn(e.workers[s.owner], func() {
-			if empty = len(s.free) == s.total; empty {
+			empty = len(s.free) == s.total
+			if empty {
 				s.accounts = nil
 			}
 		})

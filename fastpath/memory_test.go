@@ -51,7 +51,8 @@ func TestReserveCoversTheMemoryOfTheWorkers(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		testnet.Must(t, e.Stop())
 		heap := int(after.TotalAlloc - before.TotalAlloc)
-		need, reserve := heap+workers*shardBytes+udp.MaxQueued(workers), c.memoryReserve()
+		need := heap + workers*shardBytes + udp.MaxQueued(workers)
+		reserve := c.memoryReserve()
 		t.Logf("%d workers: %d MiB of heap, %d MiB in all, a reserve of %d MiB", workers, heap>>20, need>>20, reserve>>20)
 		if need > reserve {
 			t.Errorf("%d workers can take %d MiB, but only %d MiB stay free", workers, need>>20, reserve>>20)

@@ -65,12 +65,15 @@ func (w *worker) openPacket(k *sock) bool {
 	if k.packet != nil {
 		return true
 	}
-	if w.reap(k); k.xs.Outstanding() > 0 {
+	w.reap(k)
+	if k.xs.Outstanding() > 0 {
 		return false // TCP frames could overtake those that the workload has not yet received from the tx ring
 	}
 	var err error
-	if k.packet, err = k.xs.OpenGSO(); err != nil {
-		if k.sendGSO = nil; !errors.Is(err, xsk.ErrNoGSO) {
+	k.packet, err = k.xs.OpenGSO()
+	if err != nil {
+		k.sendGSO = nil
+		if !errors.Is(err, xsk.ErrNoGSO) {
 			w.eng.fallBack("TCP segments are not merged for a port", err)
 		}
 	}

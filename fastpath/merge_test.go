@@ -130,7 +130,8 @@ func TestPodThatHoldsPacketsStopsMergingOnlyForItself(t *testing.T) {
 	for id, name := range map[table.PortID]string{r.PortB: "b", other: "c"} {
 		testnet.Veth(t, testnet.End{NS: a.ns, Name: "host-" + name}, testnet.End{NS: a.ns, Name: "pod-" + name})
 		at, o := r.places[id], r.options
-		o.IfIndex, o.MultiBuffer = a.ns.Link(t, "host-"+name).Attrs().Index, false
+		o.IfIndex = a.ns.Link(t, "host-"+name).Attrs().Index
+		o.MultiBuffer = false
 		r.Must(r.RemovePort(id.Index()))
 		r.Must(a.ns.Do(func() error {
 			xs, err := xsk.Open(r.Memory(), r.Memory().Shard(at.Shard), o)

@@ -43,7 +43,9 @@ type moderator struct {
 
 // noteTurn records a turn with at least one frame, and whether it left more behind.
 func (m *moderator) noteTurn(frames int, behind bool) {
-	m.frames, m.turns, m.behind = m.frames+frames, m.turns+1, m.behind || behind
+	m.frames = m.frames + frames
+	m.turns = m.turns + 1
+	m.behind = m.behind || behind
 }
 
 // shouldPause reports whether to pause after a round that had frames, given the number of active sockets. The
@@ -51,7 +53,9 @@ func (m *moderator) noteTurn(frames int, behind bool) {
 func (m *moderator) shouldPause(now time.Duration, sockets int) bool {
 	if passed := now - m.start; passed >= rateWindow {
 		m.decide(now, int(time.Duration(m.frames)*time.Second/passed), sockets)
-		m.start, m.frames, m.turns = now, 0, 0
+		m.start = now
+		m.frames = 0
+		m.turns = 0
 	}
 	behind := m.behind
 	m.behind = false
@@ -63,14 +67,18 @@ func (m *moderator) decide(now time.Duration, rate, sockets int) {
 	switch {
 	case !m.pausing:
 		if now >= m.until && rate >= minPausedRate && rate <= max(maxPausedRate, sockets*minPausedRate) && m.frames < smallTurn*m.turns {
-			m.pausing, m.unpausedRate, m.until = true, rate, now+retryAfter
+			m.pausing = true
+			m.unpausedRate = rate
+			m.until = now + retryAfter
 		}
 	case rate < m.unpausedRate*2/3:
 		// A stream's rate also falls when its sender briefly has no CPU, so the first retries come soon.
 		m.backoff = min(2*m.backoff+rateWindow, retryAfter)
-		m.pausing, m.until = false, now+m.backoff
+		m.pausing = false
+		m.until = now + m.backoff
 	default:
-		m.pausing, m.backoff = now < m.until, 0
+		m.pausing = now < m.until
+		m.backoff = 0
 	}
 }
 

@@ -50,7 +50,8 @@ func TestEngineReportsAndRemembers(t *testing.T) {
 			t.Errorf("%d workers: %d reported, %d times full", workers, n, full)
 		}
 		r.Must(r.RemovePort(r.PortB.Index()))
-		if r.LastSeen(q); q[0].OK {
+		r.LastSeen(q)
+		if q[0].OK {
 			t.Error("a port that is gone remembers")
 		}
 		if err := r.Observe(r.PortB, observe.DefaultSuppressorOptions()); !errors.Is(err, ErrUnknown) {

@@ -47,7 +47,8 @@ func (e *Engine) AddPacketPort(port int, at Place, s *xsk.PacketSocket) error {
 	if port < 1 || port > e.config.MaxPorts {
 		return fmt.Errorf("port index %d is not in 1..%d: %w", port, e.config.MaxPorts, ErrFull)
 	}
-	k, w := &sock{packet: s, port: port, uplink: -1, shard: e.shards[at.Shard]}, e.workers[at.Worker]
+	k := &sock{packet: s, port: port, uplink: -1, shard: e.shards[at.Shard]}
+	w := e.workers[at.Worker]
 	if err := e.add(k, w); err != nil {
 		return err
 	}
@@ -88,7 +89,8 @@ func (w *worker) receivePackets(k *sock, frames int) (total int) {
 			limit = longRead
 		}
 		n, lost := w.packets.reader.Receive(k.packet, limit)
-		k.readable, k.long = n == limit || lost, false
+		k.readable = n == limit || lost
+		k.long = false
 		w.setIngress(k.port)
 		total += w.processPackets(k, n)
 		k.shard.filled(k, 0) // take the chunks that now wait out of the port's own share

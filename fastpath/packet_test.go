@@ -52,7 +52,10 @@ func (r *rig) plugTap(id table.PortID, offloads int) *guest {
 	g.ns.Up(r.t, "tap0")
 	index := g.ns.Link(r.t, "tap0").Attrs().Index
 	var s *xsk.PacketSocket
-	r.Must(g.ns.Do(func() (err error) { s, err = xsk.OpenPacket(index); return err }))
+	r.Must(g.ns.Do(func() (err error) {
+		s, err = xsk.OpenPacket(index)
+		return err
+	}))
 	r.Must(r.RemovePort(id.Index()))
 	r.Must(r.AddPacketPort(id.Index(), r.places[id], s))
 	r.publish()
@@ -120,7 +123,8 @@ func TestHostileVirtioHeadersAreCounted(t *testing.T) {
 	clear(rogue[40:42])
 	binary.BigEndian.PutUint16(rogue[40:], ^packet.Fold(packet.Add(packet.Sum(rogue[34:]), 68)))
 	fragmentation := partial(34, 6)
-	fragmentation[1], fragmentation[4] = unix.VIRTIO_NET_HDR_GSO_UDP, 200
+	fragmentation[1] = unix.VIRTIO_NET_HDR_GSO_UDP
+	fragmentation[4] = 200
 	for _, c := range []struct {
 		name   string
 		header offload.Header
@@ -249,7 +253,8 @@ func TestEachSegmentOfARefusedPacketIsADrop(t *testing.T) {
 		want := uint64(i+1) * segments
 		testnet.Until(t, "the packet is received", func() bool { return r.Counters(r.PortA.Index()).RX == want })
 		var c Counters
-		if r.paused(func() { c = r.Counters(r.PortA.Index()) }); c.Verdicts[walk.Dropped] != want || c.Unaccounted() != 0 {
+		r.paused(func() { c = r.Counters(r.PortA.Index()) })
+		if c.Verdicts[walk.Dropped] != want || c.Unaccounted() != 0 {
 			t.Errorf("%s: verdicts %v, want %d drops", change, c.Verdicts, want)
 		}
 	}

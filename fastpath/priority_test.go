@@ -33,7 +33,8 @@ func TestWorkerAsksForAShortSliceAndKeepsAnotherPolicy(t *testing.T) {
 			got, err := unix.SchedGetAttr(0, 0)
 			testnet.Must(t, err)
 			want := *before
-			if want.Nice = c.wantNice; c.wantShort && before.Runtime > 0 { // 0 before Linux 6.12
+			want.Nice = c.wantNice
+			if c.wantShort && before.Runtime > 0 { // 0 before Linux 6.12
 				want.Runtime = uint64(timeSlice)
 			}
 			if *got != want {

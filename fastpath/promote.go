@@ -41,7 +41,8 @@ type sockFlows struct {
 
 // advance records that n descriptors have left the ring.
 func (f *sockFlows) advance(n int) {
-	f.measured, n = max(0, f.measured-n), min(n, len(f.classes))
+	f.measured = max(0, f.measured-n)
+	n = min(n, len(f.classes))
 	for _, class := range f.classes[:n] {
 		f.waiting[class]--
 	}
@@ -51,7 +52,7 @@ func (f *sockFlows) advance(n int) {
 // promote moves at most limit frames of light flows to the front of the ring of k.
 func (w *worker) promote(k *sock, limit int) {
 	// A flood of short frames gets no promotion, because it would cost them a tenth of their rate.
-	if time.Duration(k.xs.Received())*k.cost < promoteAfter || isShort(k.xs.Peek(0)) && isShort(k.xs.Peek(lightFlow)) {
+	if time.Duration(k.xs.Received())*k.cost < promoteAfter || (isShort(k.xs.Peek(0)) && isShort(k.xs.Peek(lightFlow))) {
 		return
 	}
 	w.classify(k)
@@ -106,7 +107,8 @@ func (w *worker) classify(k *sock) {
 				class = f.classes[i-1]
 			}
 		} else if frame := w.workloadFrame(k, k.xs.Peek(i)); packet.Parse(frame, &l) {
-			if class = max(class, uint8(packet.FlowHash(&w.snap.HashKey, frame, &l))); l.Fragment {
+			class = max(class, uint8(packet.FlowHash(&w.snap.HashKey, frame, &l)))
+			if l.Fragment {
 				class = fragmentClass
 			}
 		}

@@ -48,7 +48,10 @@ func forBothRings(t *testing.T, f func(t *testing.T, r *flowRig)) {
 func (r *flowRig) turn() (sent [][]byte) {
 	w := r.workers[0]
 	w.loadSnapshot()
-	r.k.busy, r.k.used, r.k.cost, r.k.sockDelay = true, 0, codel.Target, sockDelay{}
+	r.k.busy = true
+	r.k.used = 0
+	r.k.cost = codel.Target
+	r.k.sockDelay = sockDelay{}
 	w.activate(r.k)
 	w.turn(r.k)
 	w.flushAll()
@@ -126,11 +129,13 @@ func TestPromotionKeepsEachFlowWholeAndInOrder(t *testing.T) {
 				waiting[flow] = append(waiting[flow], f)
 			}
 			for _, f := range r.turn() {
-				n, flow := binary.BigEndian.Uint32(f[len(f)-8:]), binary.BigEndian.Uint32(f[len(f)-4:])%flows
+				n := binary.BigEndian.Uint32(f[len(f)-8:])
+				flow := binary.BigEndian.Uint32(f[len(f)-4:]) % flows
 				if len(waiting[flow]) == 0 || !bytes.Equal(f, waiting[flow][0]) {
 					t.Fatalf("frame %d is not the next of flow %d", n, flow)
 				}
-				if waiting[flow] = waiting[flow][1:]; n < last {
+				waiting[flow] = waiting[flow][1:]
+				if n < last {
 					passed++
 				}
 				last = n

@@ -53,7 +53,8 @@ func (w *worker) activate(k *sock) {
 	if k == nil {
 		return
 	}
-	if k.readable = true; k.active {
+	k.readable = true
+	if k.active {
 		return
 	}
 	k.active = true
@@ -80,7 +81,8 @@ func (w *worker) serve() (did int) {
 		for i := 0; i < len(w.active); i++ { // the list can grow meanwhile
 			k := w.active[i]
 			for end := w.walk.Now + int64(burstTime); k.busy && k.used < k.share() && w.walk.Now < end; again = true {
-				if did += w.turn(k); w.walk.Now-w.looked >= int64(lookEvery) {
+				did += w.turn(k)
+				if w.walk.Now-w.looked >= int64(lookEvery) {
 					did += w.interrupt()
 				}
 			}
@@ -98,7 +100,8 @@ func (w *worker) beginRound() (waiting int) {
 		k := w.active[i]
 		if k.used > 0 {
 			share := k.share()
-			if k.used = max(0, k.used-share); k.used >= share {
+			k.used = max(0, k.used-share)
+			if k.used >= share {
 				waiting++
 			}
 		} else if !k.readable && k.last < idleSince && w.watch(k) {
@@ -158,7 +161,7 @@ func (w *worker) serveQuiet(roundStart bool) (did int) {
 // turn reads one batch from socket k, unless k has used its share. It returns the number of frames.
 func (w *worker) turn(k *sock) int {
 	limit := min(k.batch(), k.share()-k.used)
-	if limit <= 0 || k.xs == nil && !k.readable {
+	if limit <= 0 || (k.xs == nil && !k.readable) {
 		return 0
 	}
 	began := w.walk.Now
@@ -176,7 +179,8 @@ func (w *worker) turn(k *sock) int {
 		w.tick()
 		// One long turn may only have waited for a CPU, so it takes two to make the batches smaller.
 		cost := time.Duration(w.walk.Now-began) / time.Duration(n)
-		k.cost, k.lastCost = min(cost, k.lastCost), cost
+		k.cost = min(cost, k.lastCost)
+		k.lastCost = cost
 	}
 	w.noteTraffic(k, n)
 	w.moderator.noteTurn(n, k.busy)

@@ -196,7 +196,8 @@ func (w *worker) flush(k *sock) {
 	default:
 		w.transmit(k, 0, len(k.staged))
 	}
-	k.staged, k.cells = k.staged[:0], k.cells[:0]
+	k.staged = k.staged[:0]
+	k.cells = k.cells[:0]
 }
 
 // transmitRing moves k.staged[from:to] into the tx ring and asks the kernel to send. It drops the frames that do

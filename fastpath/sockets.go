@@ -70,7 +70,7 @@ func (k *sock) prepare(w *worker) {
 		k.ring, k.txRing = k.xs.Requested().Fill, k.xs.Requested().TX
 		k.flows.classes = make([]uint8, 0, k.ring)
 	}
-	if k.xs == nil || k.uplink < 0 && k.xs.Requested().IfIndex != 0 {
+	if k.xs == nil || (k.uplink < 0 && k.xs.Requested().IfIndex != 0) {
 		k.sendGSO = (*worker).sendGSO
 	}
 }
@@ -210,7 +210,8 @@ func (e *Engine) remove(chosen func(*sock) bool) (int, error) {
 		if s == nil || !chosen(s.sock) {
 			continue
 		}
-		removed, e.slots[i] = append(removed, s), nil
+		removed = append(removed, s)
+		e.slots[i] = nil
 		if s.sock.uplink < 0 {
 			e.unobserve(s.sock.port)
 		}
@@ -303,7 +304,7 @@ func (e *Engine) socketInfos(onlyUplinks bool) ([]SocketInfo, error) {
 	var all []SocketInfo
 	var err error
 	for _, s := range e.slots {
-		if s == nil || onlyUplinks && s.sock.uplink < 0 {
+		if s == nil || (onlyUplinks && s.sock.uplink < 0) {
 			continue
 		}
 		k := s.sock
@@ -312,7 +313,9 @@ func (e *Engine) socketInfos(onlyUplinks bool) ([]SocketInfo, error) {
 			ZeroCopy: k.xs != nil && k.xs.Options().ZeroCopy,
 		}
 		e.runOn(s.worker, func() {
-			info.Received, info.Sent, info.State = k.received, k.sent, k.state
+			info.Received = k.received
+			info.Sent = k.sent
+			info.State = k.state
 			if k.xs != nil {
 				info.Filled, info.Outstanding = k.inFill, k.xs.Outstanding()
 			}
@@ -322,7 +325,8 @@ func (e *Engine) socketInfos(onlyUplinks bool) ([]SocketInfo, error) {
 			stats = k.packet.Stats
 		}
 		st, serr := stats()
-		info.Stats, err = st, errors.Join(err, serr)
+		info.Stats = st
+		err = errors.Join(err, serr)
 		all = append(all, info)
 	}
 	return all, err

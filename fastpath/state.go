@@ -70,7 +70,8 @@ func (e *Engine) writeState(b []byte, since int64) {
 			// frame. Do not save these buffers, so that the new process frees them.
 			parts = nil
 		}
-		b[0], b[1] = byte(k.state), byte(len(parts))
+		b[0] = byte(k.state)
+		b[1] = byte(len(parts))
 		binary.LittleEndian.PutUint64(b[2:], k.received)
 		binary.LittleEndian.PutUint64(b[10:], k.sent)
 		b = e.writeCounters(b[stateFixed:], k.port)
@@ -108,7 +109,8 @@ func (e *Engine) readCounters(b []byte, row int, cells map[int]int) {
 // inheritedCells maps each counter of the old process to the counter of this one. Drop reasons are matched by
 // name. It returns nil if a counter has no match, because the others would then not add up.
 func inheritedCells(h *Handover) map[int]int {
-	old, own := strings.Fields(h.Counted), strings.Fields(counterNames())
+	old := strings.Fields(h.Counted)
+	own := strings.Fields(counterNames())
 	if h.Cells != cellDrop+len(old) {
 		return nil
 	}
@@ -151,7 +153,8 @@ func (e *Engine) readState(h *Handover, b []byte) (since int64, err error) {
 			return 0, fmt.Errorf("%w: port %d: an incomplete frame has too many parts (%d)", ErrHandover, k.port, n)
 		}
 		k.state = SocketState(b[0] & 3)
-		k.received, k.sent = binary.LittleEndian.Uint64(b[2:]), binary.LittleEndian.Uint64(b[10:])
+		k.received = binary.LittleEndian.Uint64(b[2:])
+		k.sent = binary.LittleEndian.Uint64(b[10:])
 		b = b[stateFixed:]
 		e.readCounters(b, k.port, cells)
 		b = b[8*h.Cells:]
@@ -233,7 +236,8 @@ func (w *worker) adoptSocket(k *sock) {
 	if k.xs != nil {
 		k.xs.Reload()
 	}
-	k.depthAdjusted, k.receivedBefore = w.eng.clock(), k.received
+	k.depthAdjusted = w.eng.clock()
+	k.receivedBefore = k.received
 	if k.outstanding() > 0 {
 		k.sending = true
 		w.sending = append(w.sending, k)

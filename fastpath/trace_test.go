@@ -35,7 +35,8 @@ func TestTraceAgreesWithTheWorkers(t *testing.T) {
 		for _, c := range AllCases(t) {
 			p := plain[r.PortA.Index()]
 			if c.Change != nil {
-				if c.Change(&p); p.Net == 0 {
+				c.Change(&p)
+				if p.Net == 0 {
 					p.Network = 4711 // the builder fills in Net
 				}
 			}

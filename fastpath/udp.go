@@ -62,7 +62,9 @@ func (e *Engine) setUDP(open []*udp.Sockets) {
 		e.runOn(w, func() {
 			w.flushAll()
 			w.watching += len(open) - len(w.udp.open)
-			w.udp.open, w.udp.receiver, w.udp.state = open, receiver, SocketUp
+			w.udp.open = open
+			w.udp.receiver = receiver
+			w.udp.state = SocketUp
 			if len(open) == 0 {
 				w.udp.state = SocketDown
 			}

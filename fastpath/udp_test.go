@@ -46,7 +46,8 @@ func keyring(sessions ...*esp.Session) *esp.Keyring {
 
 // connect returns both ends of a session between an engine and the named node.
 func connect(t testing.TB, e *Engine, node string, spi uint32) (own, other *esp.Session) {
-	in, out := esp.Direction{SPI: spi, Key: &esp.Key{1, byte(spi)}, Senders: 1}, esp.Direction{SPI: spi + 1, Key: &esp.Key{2, byte(spi)}, Senders: e.Senders()}
+	in := esp.Direction{SPI: spi, Key: &esp.Key{1, byte(spi)}, Senders: 1}
+	out := esp.Direction{SPI: spi + 1, Key: &esp.Key{2, byte(spi)}, Senders: e.Senders()}
 	own, err := esp.NewSession(esp.NewPeer("node1", node, nil, nil), in, out)
 	testnet.Must(t, err)
 	other, err = esp.NewSession(esp.NewPeer(node, "node1", nil, nil), out, in)
@@ -75,7 +76,10 @@ func useUDP(t testing.TB, e *Engine, n *Node) *udpPeer {
 }
 
 func (p *udpPeer) listen(port int) (conn *net.UDPConn) {
-	testnet.Must(p.t, p.ns.Do(func() (err error) { conn, err = net.ListenUDP("udp4", &net.UDPAddr{Port: port}); return err }))
+	testnet.Must(p.t, p.ns.Do(func() (err error) {
+		conn, err = net.ListenUDP("udp4", &net.UDPAddr{Port: port})
+		return err
+	}))
 	p.t.Cleanup(func() { testnet.Must(p.t, conn.Close()) })
 	return conn
 }
@@ -139,7 +143,8 @@ func TestUDPCarriesFramesBothWaysWithoutAnyDevice(t *testing.T) {
 			r.Must(r.SetPort(port))
 			r.publishAndWait()
 			for i, size := range []int{30, 1400, 7000} {
-				out, in := UDPFrame(MACD, mac, i == 1, 5, size), UDPFrame(mac, MACD, i == 1, 5, size)
+				out := UDPFrame(MACD, mac, i == 1, 5, size)
+				in := UDPFrame(mac, MACD, i == 1, 5, size)
 				r.deliver(r.kernels[id], out)
 				if got := p.receive(); !bytes.Equal(got, out) {
 					t.Errorf("%d workers: node2 received %x", workers, got)
@@ -150,7 +155,10 @@ func TestUDPCarriesFramesBothWaysWithoutAnyDevice(t *testing.T) {
 					t.Fatalf("%d workers, %d bytes: the transport's counters: %+v", workers, size, c)
 				}
 				var got [][]byte
-				testnet.Until(t, "a frame at the port", func() bool { got = r.kernels[id].Sent(); return len(got) > 0 })
+				testnet.Until(t, "a frame at the port", func() bool {
+					got = r.kernels[id].Sent()
+					return len(got) > 0
+				})
 				if len(got) != 1 || !bytes.Equal(got[0], in) {
 					t.Errorf("%d workers: the port received %x", workers, got)
 				}
@@ -173,7 +181,8 @@ func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
 	r.Must(err)
 	defer r.EndCapture(capture)
 	outer := Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(Red), 7)
-	good, changed := seal(p.session, 1, outer), seal(p.session, 1, outer)
+	good := seal(p.session, 1, outer)
+	changed := seal(p.session, 1, outer)
 	changed[len(changed)/2] ^= 1
 	otherLane := slices.Clone(good)
 	otherLane[esp.LaneOffset]++
@@ -328,7 +337,8 @@ func (p *udpPeer) probeFrom() []byte {
 // receives at both.
 func TestHandoverKeepsUDPPacketsCountersAndSequenceNumbers(t *testing.T) {
 	r := bareRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
-	p, in := useUDP(t, r.Engine, r.Node), UDPFrame(MACA, MACD, false, 5, 30)
+	p := useUDP(t, r.Engine, r.Node)
+	in := UDPFrame(MACA, MACD, false, 5, 30)
 	e, h, state := r.udpSuccessor(p)
 	r.Must(p.ns.Do(func() error { return e.OpenUDP(ownPort + 1) }))
 	before := p.probeFrom()

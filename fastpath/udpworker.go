@@ -53,7 +53,8 @@ func (w *worker) addUDPUplink() {
 			k.shard = s
 		}
 	}
-	w.udp.opener, w.udp.sender.Number = esp.Receiver{Worker: w.id, Workers: e.config.Workers}, AgentSender+1+w.id
+	w.udp.opener = esp.Receiver{Worker: w.id, Workers: e.config.Workers}
+	w.udp.sender.Number = AgentSender + 1 + w.id
 	if w.id == 0 {
 		w.udp.messages = outbox.New[esp.Message](maxMessages)
 		e.handshakes.Add(w.udp.messages)
@@ -83,7 +84,8 @@ func (w *worker) receiveUDP(frames int) (total int) {
 				u.long = datagrams*udp.MaxRead > messages*burst
 			}
 		}
-		total, u.readable = total+n, u.readable || more
+		total = total + n
+		u.readable = u.readable || more
 	}
 	u.received += uint64(total)
 	return total
@@ -92,7 +94,9 @@ func (w *worker) receiveUDP(frames int) (total int) {
 // processDatagrams processes the datagrams that the worker has just read, and returns their number. A datagram
 // that holds no authentic SRv6 packet is counted, but not captured.
 func (w *worker) processDatagrams() (n int) {
-	k, frames, keys := &w.udp.sock, w.frames[:0], w.eng.keys.Load()
+	k := &w.udp.sock
+	frames := w.frames[:0]
+	keys := w.eng.keys.Load()
 	for payload, tos, ok := w.udp.receiver.Next(); ok; payload, tos, ok = w.udp.receiver.Next() {
 		if srv6, reason := w.open(keys, payload); reason == walk.ReasonNone {
 			f, src := w.newFrame(k.shard, packet.EthernetLen+len(srv6))
@@ -103,7 +107,8 @@ func (w *worker) processDatagrams() (n int) {
 			w.tally.add(cellRX, 1)
 			w.tally.drop(reason)
 		}
-		if n++; n%batch == 0 {
+		n++
+		if n%batch == 0 {
 			w.process(k, frames)
 			w.noteReceived(batch)
 			frames = frames[:0]

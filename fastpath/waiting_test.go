@@ -61,7 +61,8 @@ func (s *stepped) port(worker int) *steppedPort {
 	p := &steppedPort{mac: packet.MAC{2, 7, 0, 0, 0, byte(len(s.Snapshot().Ports))}}
 	p.id = s.AddEndpoint(p.mac.String(), Red, p.mac)
 	entry := s.Snapshot().Ports[p.id.Index()]
-	entry.Worker, entry.MTU = worker, 9000
+	entry.Worker = worker
+	entry.MTU = 9000
 	s.Must(s.SetPort(entry))
 	s.Publish(s.Snapshot())
 	s.addQueue(p, worker)
@@ -167,7 +168,10 @@ func TestStalledUplinkCostsOnlyTheSendersRemoteFrames(t *testing.T) {
 			for range c.ports {
 				ports = append(ports, s.port(c.worker))
 			}
-			a, b, d, far := ports[0], ports[1], ports[2], s.port(1-c.worker)
+			a := ports[0]
+			b := ports[1]
+			d := ports[2]
+			far := s.port(1 - c.worker)
 			s.uplink.HoldCompletions()
 			s.flood(a, c.size)
 			s.receives("from another node to the sender", a)
@@ -238,7 +242,8 @@ func TestWorkerSleepsBrieflyWhileItsUplinkSendsABurst(t *testing.T) {
 // Each of these senders has chunks for most of the uplink's tx ring.
 func TestSendersLeaveRoomInTheUplinksRing(t *testing.T) {
 	s := newStepped(t, 3)
-	heavy, quiet := []*steppedPort{s.port(0), s.port(1), s.port(2)}, s.port(1)
+	heavy := []*steppedPort{s.port(0), s.port(1), s.port(2)}
+	quiet := s.port(1)
 	s.uplink.SetBudget(0) // the device takes no frame from the ring
 	for _, p := range heavy {
 		s.flood(p, 1400)
@@ -253,7 +258,9 @@ func TestSendersLeaveRoomInTheUplinksRing(t *testing.T) {
 
 func TestSenderLeavesRoomInTheRingToASlowWorker(t *testing.T) {
 	s := newStepped(t, 2)
-	heavy, quiet, target := s.port(0), s.port(0), s.port(1)
+	heavy := s.port(0)
+	quiet := s.port(0)
+	target := s.port(1)
 	for range 8 {
 		offer(heavy.queues[0], heavy.frame(target.mac, 30), burst)
 		s.run(s.workers[0])
@@ -288,7 +295,9 @@ func TestWaitingFramesOfARemovedPort(t *testing.T) {
 
 func TestWaitingFramesStayChargedInAnUpgrade(t *testing.T) {
 	s := newStepped(t, 2)
-	a, b, d := s.port(1), s.port(1), s.port(1)
+	a := s.port(1)
+	b := s.port(1)
+	d := s.port(1)
 	s.port(1)
 	s.uplink.HoldCompletions()
 	s.flood(a, 1400)
@@ -363,7 +372,7 @@ func TestUplinkIsStalledOnlyWithoutProgress(t *testing.T) {
 			p, w := s.port(0), s.workers[0]
 			s.uplink.HoldCompletions()
 			for i := range c.ticks {
-				if i == 0 || c.progress && i%(ticks/2) == 0 {
+				if i == 0 || (c.progress && i%(ticks/2) == 0) {
 					s.uplink.Release(false)
 					s.uplink.HoldCompletions()
 					offer(p.queues[0], p.frame(MACD, 30), c.waiting)
@@ -377,7 +386,8 @@ func TestUplinkIsStalledOnlyWithoutProgress(t *testing.T) {
 			if got := s.Stalled(0); got != c.want {
 				t.Errorf("stalled is %v, want %v", got, c.want)
 			}
-			if s.recovers(p); s.Stalled(0) {
+			s.recovers(p)
+			if s.Stalled(0) {
 				t.Error("the uplink is still stalled after it has finished its frames")
 			}
 		})

@@ -18,7 +18,7 @@ import (
 
 // processWhole decides, and sends or drops, a packet of segments that the af_packet port k has received.
 func (w *worker) processWhole(k *sock, p *offload.Packet) {
-	if w.capture != nil || p.ToGroup() && w.hasMulticast(k) {
+	if w.capture != nil || (p.ToGroup() && w.hasMulticast(k)) {
 		// A capture records each frame with its own verdict, and the limits of groups count each frame.
 		frames := w.frames[:0]
 		for i := range p.Count() {
@@ -63,7 +63,7 @@ func (w *worker) emitWhole(t *sock, p *offload.Packet) bool {
 		return false
 	}
 	header, frame, ok := p.Whole()
-	if !ok || t.xs != nil && !packet.IsTCP(frame) {
+	if !ok || (t.xs != nil && !packet.IsTCP(frame)) {
 		return false // the other frames of this flow use the tx ring; see merge.go
 	}
 	if len(t.staged) > 0 {
@@ -99,7 +99,10 @@ func (w *worker) emitSegments(k *sock, p *offload.Packet, first *walk.Frame) {
 	for i := range p.Count() {
 		segment, src := w.cut(k, p, i)
 		f := *first
-		f.Buf, f.Len, f.More, f.MoreBytes = segment.Buf, len(outer)+segment.Len, 0, 0
+		f.Buf = segment.Buf
+		f.Len = len(outer) + segment.Len
+		f.More = 0
+		f.MoreBytes = 0
 		if len(outer) > 0 {
 			const payloadLength = packet.EthernetLen + 4
 			binary.BigEndian.PutUint16(outer[payloadLength:], uint16(f.Len-packet.EthernetLen-packet.IPv6Len))

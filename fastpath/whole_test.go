@@ -34,7 +34,8 @@ func tcpTo(t testing.TB, dst packet.MAC, v6 bool, n int) (frame, payload []byte)
 		return Serialize(t, Ether(dst, MACA, layers.EthernetTypeIPv6), ip, tcp, gopacket.Payload(payload)), payload
 	}
 	ip := IP4(IPA, IPD, layers.IPProtocolTCP)
-	ip.Id, ip.Flags = 0xffff, layers.IPv4DontFragment
+	ip.Id = 0xffff
+	ip.Flags = layers.IPv4DontFragment
 	_ = tcp.SetNetworkLayerForChecksum(ip)
 	return Serialize(t, Ether(dst, MACA, layers.EthernetTypeIPv4), ip, tcp, gopacket.Payload(payload)), payload
 }
@@ -80,7 +81,8 @@ func TestWholePacketsAreCutByTheirSegmentSize(t *testing.T) {
 						if outer != 0 && int(binary.BigEndian.Uint16(b[18:])) != len(b)-outer {
 							t.Errorf("segment %d: wrong outer length in %x", i, b[:outer])
 						}
-						if b = b[outer:]; packet.MAC(b) == GatewayMAC {
+						b = b[outer:]
+						if packet.MAC(b) == GatewayMAC {
 							t.Errorf("segment %d was not routed", i)
 						}
 						got = append(got, segment(t, b, frame, i, len(got), i == segments-1, len(frame)-n-14+size)...)
@@ -179,14 +181,15 @@ func segment(t *testing.T, b, whole []byte, i, offset int, last bool, most int) 
 	if err := p.ErrorLayer(); err != nil {
 		t.Fatal(err.Error())
 	}
-	if len(b)-14 > most || !last && len(b)-14 != most {
+	if len(b)-14 > most || (!last && len(b)-14 != most) {
 		t.Errorf("segment %d: %d bytes of IP, want %d", i, len(b)-14, most)
 	}
 	var l packet.Layout
 	if !packet.Parse(b, &l) || l.End() != len(b) {
 		t.Fatalf("segment %d: IP of %d bytes in a frame of %d", i, l.L3Len, len(b))
 	}
-	got, want := p.Layer(layers.LayerTypeTCP).(*layers.TCP), w.Layer(layers.LayerTypeTCP).(*layers.TCP)
+	got := p.Layer(layers.LayerTypeTCP).(*layers.TCP)
+	want := w.Layer(layers.LayerTypeTCP).(*layers.TCP)
 	if got.Seq != want.Seq+uint32(offset) || got.Ack != want.Ack || got.Window != want.Window || len(got.Options) != len(want.Options) {
 		t.Errorf("segment %d: %+v", i, got)
 	}

@@ -183,7 +183,9 @@ func (w *worker) run(ready chan<- error) {
 		case w.eng.config.Polling:
 			w.spin()
 		case idle == 0:
-			idle, spin, w.fromRing = now, w.fromRing, false
+			idle = now
+			spin = w.fromRing
+			w.fromRing = false
 		case spin && now-idle < int64(spinFor):
 			w.pollIdle()
 		default:
@@ -306,7 +308,8 @@ func (w *worker) handleEvents(n int) {
 // It skips the system call if epoll watches no socket. In that case epoll could only report a wake-up, and
 // this worker is already awake.
 func (w *worker) pollIdle() {
-	if w.looked = w.walk.Now; w.watching > 0 {
+	w.looked = w.walk.Now
+	if w.watching > 0 {
 		w.handleEvents(xsk.ReadyEvents(w.epfd, w.events))
 	}
 }
@@ -361,7 +364,10 @@ func (w *worker) wake() {
 // do runs f on the worker's thread between two iterations of its loop, and waits until f returns.
 func (w *worker) do(f func()) {
 	done := make(chan struct{})
-	w.post(func() { f(); close(done) })
+	w.post(func() {
+		f()
+		close(done)
+	})
 	<-done
 }
 

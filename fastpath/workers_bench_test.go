@@ -71,7 +71,8 @@ func busyWorkers(b *testing.B, workers, handoff int) (e *Engine, steps []func() 
 			}
 			return 0
 		}
-		w, frame := e.workers[at.Worker], UDPFrame(mac(workers+(port+handoff)%workers), mac(port), false, 1, 22)
+		w := e.workers[at.Worker]
+		frame := UDPFrame(mac(workers+(port+handoff)%workers), mac(port), false, 1, 22)
 		steps = append(steps, func() (sent int) {
 			ring := w.out[(w.id+handoff)%workers]
 			for fits := ring == nil || ring.Free() >= handoffRing-2*batch; fits && sent < batch; sent++ {

@@ -24,9 +24,14 @@ import (
 // another MAC address does not count.
 func TestSourceRowIsRenewedWhileAFollowerUsesIt(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *Config) { c.Audit, c.Cooldown, c.AgeThreshold = time.Hour, time.Hour, 2*time.Hour })
+	r := newRig(t, func(c *Config) {
+		c.Audit = time.Hour
+		c.Cooldown = time.Hour
+		c.AgeThreshold = 2 * time.Hour
+	})
 	r.base("a", "b")
-	old, used := time.Now().Add(-200*time.Second), time.Now().Add(-10*time.Second)
+	old := time.Now().Add(-200 * time.Second)
+	used := time.Now().Add(-10 * time.Second)
 	r.do(r.Learn("", "172.18.0.1", macA, old), r.Learn("a", "172.18.0.1", macA, used), r.Learn("b", "172.18.0.1", macB, time.Now()))
 	r.start(nodes())
 	want := map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA, "b 172.18.0.1": macA}
@@ -141,7 +146,11 @@ func labPaths() []labPath {
 func newAgingLab(t *testing.T, picot bool) agingLab {
 	t.Helper()
 	l := agingLab{newLab(t, ovn.Options{UDNs: labFollowers, Uplinks: 2, NoPods: true, Age: int(labAge.Seconds()), Release: ovn.Newest}, "gate-off",
-		func(c *Config) { c.Mode, c.Cooldown, c.AgeThreshold = flows.Overlay, labAge/2, labAge })}
+		func(c *Config) {
+			c.Mode = flows.Overlay
+			c.Cooldown = labAge / 2
+			c.AgeThreshold = labAge
+		})}
 	for _, network := range []string{"0", "1", "u2"} {
 		l.Pod(network)
 	}

@@ -49,10 +49,14 @@ func (u *cleanup) run(ctx context.Context, cfg Config) error {
 	if err != nil || cfg.Role == flows.DPUHost {
 		return err
 	}
-	u.c, u.bridgesDone = c, make(chan struct{})
+	u.c = c
+	u.bridgesDone = make(chan struct{})
 	ctx, cancel := context.WithCancel(ctx)
 	var running, parts sync.WaitGroup
-	defer func() { cancel(); running.Wait() }()
+	defer func() {
+		cancel()
+		running.Wait()
+	}()
 	errs := make([]error, 3)
 	parts.Go(func() {
 		running.Go(func() { c.ovs.Run(ctx) })
@@ -69,7 +73,7 @@ func (u *cleanup) run(ctx context.Context, cfg Config) error {
 		{db.Northbound, db.TableStaticMACBinding, cfg.NB, db.Table{Name: db.TableNBGlobal}},
 		{db.Southbound, db.TableMACBinding, cfg.SB, db.Table{Name: db.TableMACBinding, Where: []ovsdb.Condition{db.Equal("logical_port", "")}}},
 	} {
-		if len(d.remote.Endpoints) == 0 || u.stopped != nil && d.name == db.Southbound {
+		if len(d.remote.Endpoints) == 0 || (u.stopped != nil && d.name == db.Southbound) {
 			continue
 		}
 		parts.Go(func() {
@@ -115,11 +119,13 @@ func (u *cleanup) cleanBridges(ctx context.Context) error {
 			bridges = append(bridges, topology.Bridge{Name: strings.TrimSuffix(filepath.Base(socket), ".mgmt")})
 		}
 	}
-	errs, foreign := make([]error, len(bridges)), make([]bool, len(bridges))
+	errs := make([]error, len(bridges))
+	foreign := make([]bool, len(bridges))
 	var all sync.WaitGroup
 	for i, br := range bridges {
 		all.Go(func() {
-			if foreign[i], errs[i] = u.cleanBridge(ctx, s, br); errs[i] != nil {
+			foreign[i], errs[i] = u.cleanBridge(ctx, s, br)
+			if errs[i] != nil {
 				errs[i] = fmt.Errorf("bridge %s: %w", br.Name, errs[i])
 			}
 		})
@@ -133,7 +139,8 @@ func (u *cleanup) cleanBridges(ctx context.Context) error {
 		}
 	}
 	// Without the Open_vSwitch database, it is unknown which routers are on the other program's bridge.
-	known, unknown := set(ports), s == nil && slices.Contains(foreign, true)
+	known := set(ports)
+	unknown := s == nil && slices.Contains(foreign, true)
 	u.theirs = func(port string) bool { return unknown || known[port] }
 	return errors.Join(append(errs, err)...)
 }
@@ -145,14 +152,15 @@ func (u *cleanup) cleanBridge(ctx context.Context, s *db.Session, br topology.Br
 	var in flows.Input
 	var replace bool
 	// Read the flows only of bridges that may have gateway routers. Reading those of br-int would be too slow.
-	if topology.HasGateways(br, u.c.cfg.Node) || s == nil && br.Name != "br-int" {
+	if topology.HasGateways(br, u.c.cfg.Node) || (s == nil && br.Name != "br-int") {
 		st, readErr := d.Flows(ctx)
-		foreign = st.HandedOver() || st.Blank() && u.stopped != nil && u.stopped.topology.foreignBridges()[br.Name]
+		foreign = st.HandedOver() || (st.Blank() && u.stopped != nil && u.stopped.topology.foreignBridges()[br.Name])
 		if u.stopped != nil && u.c.cfg.Mode == flows.Own && !foreign {
 			if !slices.ContainsFunc(st.Own, flows.Steering) {
 				return false, readErr
 			}
-			if in, replace = u.stopped.floodingInput(br.Name); !replace {
+			in, replace = u.stopped.floodingInput(br.Name)
+			if !replace {
 				return false, errNoFlooding
 			}
 		}
@@ -161,7 +169,9 @@ func (u *cleanup) cleanBridge(ctx context.Context, s *db.Session, br topology.Br
 	var bits map[uint32]bool
 	var host *flows.HostEntry
 	if replace {
-		desired, bits, host = flows.Render(in), flows.NoFlood(in), flows.Host(in)
+		desired = flows.Render(in)
+		bits = flows.NoFlood(in)
+		host = flows.Host(in)
 	}
 	if s == nil {
 		_, err = d.Apply(ctx, desired, nil)
@@ -210,7 +220,7 @@ func (u *cleanup) cleanTable(ctx context.Context, d *db.DB, table string) (err e
 	rows := slices.DeleteFunc(res[0].Rows, func(r ovsdb.Row) bool {
 		id, _ := r["_uuid"].(ovsdb.UUID)
 		port, _ := r["logical_port"].(string)
-		return !db.Owned(id.GoUUID) || port != wakePort && !topology.IsRouterPort(port, c.cfg.Node)
+		return !db.Owned(id.GoUUID) || (port != wakePort && !topology.IsRouterPort(port, c.cfg.Node))
 	})
 	own := len(rows)
 	rows = slices.DeleteFunc(rows, func(r ovsdb.Row) bool {

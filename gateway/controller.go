@@ -153,7 +153,7 @@ func (c *Controller) skip(g *groups) func(source string, ip netip.Addr, mac stri
 		}
 	}
 	return func(source string, ip netip.Addr, mac string) bool {
-		return ip.Is4() && !c.cfg.IPv4 || ip.Is6() && !c.cfg.IPv6 || g.own[source][ip] || strings.EqualFold(mac, macs[source])
+		return (ip.Is4() && !c.cfg.IPv4) || (ip.Is6() && !c.cfg.IPv6) || g.own[source][ip] || strings.EqualFold(mac, macs[source])
 	}
 }
 

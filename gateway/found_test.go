@@ -45,7 +45,10 @@ func labNodes() Inputs {
 // picot leaves the whole work to it, and its status reports it.
 func TestLabLeavesTheWorkToAnotherOwner(t *testing.T) {
 	t.Parallel()
-	r := newLab(t, ovn.Options{UDNs: 2}, "gate-on", func(c *Config) { c.Mode, c.Static = flows.Overlay, StaticAlways })
+	r := newLab(t, ovn.Options{UDNs: 2}, "gate-on", func(c *Config) {
+		c.Mode = flows.Overlay
+		c.Static = StaticAlways
+	})
 	r.plant("1 172.18.0.77 "+macB, "1 172.18.0.88 "+macB, "2 172.18.0.88 "+macB, "0 172.18.0.88 "+macB)
 	before := r.allStatic()
 	r.start(labNodes())
@@ -105,7 +108,10 @@ func TestLabLeavesTheWorkToAnotherOwner(t *testing.T) {
 // A bridge that has only picot's flows keeps working when picot ends.
 func TestLabOwnModeFloodsAfterRelease(t *testing.T) {
 	t.Parallel()
-	r := newLab(t, ovn.Options{UDNs: 1}, "rest", func(c *Config) { c.Mode, c.CTMark = flows.Own, labMark })
+	r := newLab(t, ovn.Options{UDNs: 1}, "rest", func(c *Config) {
+		c.Mode = flows.Own
+		c.CTMark = labMark
+	})
 	r.start(labNodes())
 	r.stop()
 	if err := r.c.Release(t.Context()); err != nil {
@@ -171,7 +177,10 @@ func TestLabNoFloodIsRestoredAfterAnotherOwner(t *testing.T) {
 // Rows of ovn-kubernetes in masquerade subnets of the cluster's own choice stay, gate on or off.
 func TestLabKeepsRowsOfOthers(t *testing.T) {
 	t.Parallel()
-	r := newLab(t, ovn.Options{UDNs: 2}, "gate-off", func(c *Config) { c.Mode, c.Static = flows.Overlay, StaticAlways })
+	r := newLab(t, ovn.Options{UDNs: 2}, "gate-off", func(c *Config) {
+		c.Mode = flows.Overlay
+		c.Static = StaticAlways
+	})
 	for _, n := range []string{"2", "u2"} { // these learned nothing by themselves
 		r.Run("ovn-sbctl", append([]string{"destroy", "MAC_Binding"}, strings.Fields(r.Run("ovn-sbctl", "--bare", "--columns=_uuid", "find", "MAC_Binding", "logical_port="+gr(n)))...)...)
 	}
@@ -293,7 +302,10 @@ func (r *labRig) state() map[string]string {
 // with all that others have there.
 func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	t.Parallel()
-	r := newLab(t, ovn.Options{UDNs: 3, Uplinks: 2, VLAN: 100}, "gate-off", func(c *Config) { c.Static, c.CTMark = StaticAlways, labMark })
+	r := newLab(t, ovn.Options{UDNs: 3, Uplinks: 2, VLAN: 100}, "gate-off", func(c *Config) {
+		c.Static = StaticAlways
+		c.CTMark = labMark
+	})
 	if !r.Ping("0", ovn.ExtIP4, 1) || !r.Ping("u1", ovn.UplinkExtIP4, 1) {
 		t.Fatal("the external hosts are not reached")
 	}
@@ -315,7 +327,8 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	worked := map[string]bool{}
 	for _, mode := range []flows.Mode{flows.Own, flows.Overlay} {
 		for _, gate := range []bool{true, false} {
-			r.cfg.Mode, r.cfg.DisableUDNARPNDPFlood = mode, gate
+			r.cfg.Mode = mode
+			r.cfg.DisableUDNARPNDPFlood = gate
 			for _, after := range testnet.Size([]time.Duration{100 * time.Millisecond, -1}, []time.Duration{0, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, -1}) {
 				r.run(in)
 				if after < 0 { // own mode is not ready alongside flows that flood, but installs its own

@@ -238,7 +238,11 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 	t.Parallel()
 	const n, ups = 4, 3
 	r := newLab(t, ovn.Options{UDNs: n, Uplinks: ups, Release: ovn.Installed}, "rest",
-		func(c *Config) { c.Static, c.CTMark, c.Audit = StaticAlways, labMark, 2*time.Second })
+		func(c *Config) {
+			c.Static = StaticAlways
+			c.CTMark = labMark
+			c.Audit = 2 * time.Second
+		})
 	n2 := annotated("node2", macA, "172.18.0.77/16", "fd00:18::77/64")
 	in := Inputs{Synced: true, Nodes: []static.Node{annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16"), n2}}
 	in.Uplinks = []static.Uplink{{Name: "fast", Node: "node1", Bridge: "br-up1", MAC: ovn.UplinkMAC, Addresses: prefixes([]string{ovn.UplinkNodeIP4 + "/16"})},
@@ -247,7 +251,8 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 
 	want := map[string]string{}
 	for _, u := range numbers(n, "") {
-		want[gr(u)+" 172.18.0.77"], want[gr(u)+" fd00:18::77"] = macA, macA
+		want[gr(u)+" 172.18.0.77"] = macA
+		want[gr(u)+" fd00:18::77"] = macA
 	}
 	for _, u := range []string{"u2", "u3"} { // u1 is the designated source
 		want[gr(u)+" 172.19.0.77"] = macB
@@ -316,7 +321,9 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 		in.Deleting = []string{"net3", "up1"}
 		r.c.SetInputs(in)
 		ports := r.Patches("br-up1")
-		u1, u2, u3 := ports[ovn.PatchName("br-up1", "u1")], ports[ovn.PatchName("br-up1", "u2")], ports[ovn.PatchName("br-up1", "u3")]
+		u1 := ports[ovn.PatchName("br-up1", "u1")]
+		u2 := ports[ovn.PatchName("br-up1", "u2")]
+		u3 := ports[ovn.PatchName("br-up1", "u3")]
 		r.until("u2 is the source", func() error {
 			st, err := bridge.New(bridge.Options{Bridge: "br-up1", Socket: r.Mgmt("br-up1")}).Read(t.Context())
 			if err != nil {
@@ -415,7 +422,11 @@ func TestLabRestarts(t *testing.T) {
 	// No binding may become due for a refresh, or expire, however long the test takes: that would be a write too.
 	const age = 10 * time.Hour
 	r := newLab(t, ovn.Options{UDNs: n, Age: int(age.Seconds())}, "rest", func(c *Config) {
-		c.Static, c.CTMark, c.Audit, c.Cooldown, c.AgeThreshold = StaticAlways, labMark, 2*time.Second, age/2, age
+		c.Static = StaticAlways
+		c.CTMark = labMark
+		c.Audit = 2 * time.Second
+		c.Cooldown = age / 2
+		c.AgeThreshold = age
 	})
 	in := Inputs{Synced: true, Nodes: []static.Node{annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16"), annotated("node2", macA, "172.18.0.77/16")}}
 	r.start(in)

@@ -61,7 +61,8 @@ func (l *loop) run(ctx context.Context) {
 	tick := time.NewTicker(l.period)
 	defer tick.Stop()
 	again := time.NewTimer(0)
-	backoff, failures := retry.Backoff{Min: backoffMin, Max: backoffMax}, 0
+	backoff := retry.Backoff{Min: backoffMin, Max: backoffMax}
+	failures := 0
 	var between <-chan time.Time
 	if l.between != nil {
 		between = time.After(backoffMin)

@@ -67,7 +67,7 @@ func (t *topologyReconciler) sourceOf(br topology.Bridge, f flows.Flow) (network
 
 // recallOwner records whether the existing flows of a bridge show that another program suppresses flooding.
 func (t *topologyReconciler) recallOwner(g topology.Group, st bridge.State) {
-	theirs := st.Steered(t.c.flowInput(g, 0, true).MAC.String()) || st.Blank() && t.foreignBridges()[g.Bridge]
+	theirs := st.Steered(t.c.flowInput(g, 0, true).MAC.String()) || (st.Blank() && t.foreignBridges()[g.Bridge])
 	t.setForeign(g.Bridge, theirs)
 	if theirs && !t.c.cfg.DisableUDNARPNDPFlood {
 		// The bridge's driver does not track the other program in this case, so read the flows again in the

@@ -130,14 +130,17 @@ func (m *mirrorReconciler) apply(ctx context.Context, s *db.Session, in mirror.I
 	ops := m.mirror.Renew(in)
 	for range maxRounds {
 		in.Now = time.Now()
-		if ops = append(ops, m.mirror.Plan(in)...); len(ops) == 0 {
+		ops = append(ops, m.mirror.Plan(in)...)
+		if len(ops) == 0 {
 			break
 		}
 		again, err := m.write(ctx, s, ops)
 		if err != nil {
 			return written, refused, err
 		}
-		ops, written, refused = nil, time.Now(), cmp.Or(again.err, refused)
+		ops = nil
+		written = time.Now()
+		refused = cmp.Or(again.err, refused)
 		// A write that was rejected or that matched no row shows that the cached row is out of date.
 		if err := m.reread(ctx, s, again.keys); err != nil {
 			return written, refused, err
@@ -246,7 +249,8 @@ func (m *mirrorReconciler) write(ctx context.Context, s *db.Session, ops []mirro
 			continue
 		case o.Err != nil:
 			m.c.counters.Refused.Add(1)
-			again.keys, again.err = append(again.keys, k), o.Err
+			again.keys = append(again.keys, k)
+			again.err = o.Err
 		case o.Done && o.Result.Count == 0 && ops[i].Kind == mirror.Refresh:
 			again.unmatched = append(again.unmatched, k)
 		case o.Done:
@@ -272,7 +276,8 @@ func sbOperation(op mirror.Op) ovsdb.Operation {
 		row["datapath"] = ovsdb.UUID{GoUUID: op.Datapath}
 	}
 	if op.Kind == mirror.Insert {
-		row["logical_port"], row["ip"] = op.Port, op.IP.String()
+		row["logical_port"] = op.Port
+		row["ip"] = op.IP.String()
 		return ovsdb.Operation{Op: ovsdb.OperationInsert, Table: db.TableMACBinding, UUID: db.BindingUUID(op.Port, op.IP.String()), Row: row}
 	}
 	return ovsdb.Operation{Op: ovsdb.OperationUpdate, Table: db.TableMACBinding, Row: row, Where: where}

@@ -97,7 +97,8 @@ func (m *mirrorReconciler) queueScans(ctx context.Context, s *db.Session, in mir
 	for _, f := range g.Followers {
 		if !m.scanned[f] {
 			m.scanned[f] = true
-			ports, byPort = append(ports, f), append(byPort, db.Equal("logical_port", f))
+			ports = append(ports, f)
+			byPort = append(byPort, db.Equal("logical_port", f))
 		}
 	}
 	if len(ports) < 2 {
@@ -243,7 +244,8 @@ func selected(ctx context.Context, s *db.Session, ops ...ovsdb.Operation) ([]mir
 func (m *mirrorReconciler) reread(ctx context.Context, s *db.Session, keys []mirror.Key) error {
 	byIP, byPort := map[netip.Addr][]mirror.Key{}, map[string]bool{}
 	for _, k := range keys {
-		byIP[k.IP], byPort[k.Port] = append(byIP[k.IP], k), true
+		byIP[k.IP] = append(byIP[k.IP], k)
+		byPort[k.Port] = true
 	}
 	if len(byPort) <= len(byIP) {
 		return m.read(ctx, s, slices.Sorted(maps.Keys(byPort)))
@@ -277,8 +279,14 @@ func (m *mirrorReconciler) read(ctx context.Context, s *db.Session, ports []stri
 }
 
 func rowOf(r ovsdb.Row) mirror.Row {
-	text := func(c string) string { s, _ := r[c].(string); return s }
-	id := func(c string) string { u, _ := r[c].(ovsdb.UUID); return u.GoUUID }
+	text := func(c string) string {
+		s, _ := r[c].(string)
+		return s
+	}
+	id := func(c string) string {
+		u, _ := r[c].(ovsdb.UUID)
+		return u.GoUUID
+	}
 	ts, _ := r["timestamp"].(float64)
 	return mirror.Row{UUID: id("_uuid"), Port: text("logical_port"), IP: text("ip"), MAC: text("mac"),
 		Datapath: id("datapath"), Timestamp: int64(ts)}

@@ -128,7 +128,8 @@ func (s *staticReconciler) wake(ctx context.Context, sess *db.Session, ports []s
 	if err != nil {
 		return err
 	}
-	row.Kind, row.UUID = static.Delete, res[0].UUID.GoUUID
+	row.Kind = static.Delete
+	row.UUID = res[0].UUID.GoUUID
 	if _, err := sess.Transact(ctx, nbOperation(row)); err != nil {
 		return err
 	}
@@ -151,7 +152,7 @@ func (s *staticReconciler) ports(g *groups, in *Inputs, rows []static.Row, live 
 		if !live[r.Port] && r.Port != wakePort {
 			role = static.Gone
 		}
-		if r.Ours && !done[r.Port] && s.isLocalPort(r.Port) && (!gate && g != nil || !live[r.Port]) {
+		if r.Ours && !done[r.Port] && s.isLocalPort(r.Port) && ((!gate && g != nil) || !live[r.Port]) {
 			done[r.Port] = true
 			out = append(out, static.Port{Name: r.Port, Role: role})
 		}
@@ -244,7 +245,8 @@ func nbOperation(op static.Op) ovsdb.Operation {
 		o.Op = ovsdb.OperationUpdate
 		o.Row = ovsdb.Row{"mac": op.MAC, "override_dynamic_mac": true}
 	case static.Insert:
-		o.Op, o.UUID = ovsdb.OperationInsert, db.BindingUUID(op.Port, op.IP)
+		o.Op = ovsdb.OperationInsert
+		o.UUID = db.BindingUUID(op.Port, op.IP)
 		o.Row = ovsdb.Row{"logical_port": op.Port, "ip": op.IP, "mac": op.MAC, "override_dynamic_mac": true}
 	}
 	return o

@@ -40,7 +40,10 @@ type recoveryLab struct {
 func newRecoveryLab(t *testing.T, picot bool) *recoveryLab {
 	t.Helper()
 	l := newLab(t, ovn.Options{UDNs: labFollowers, Age: 300, Release: ovn.Newest}, "gate-off",
-		func(c *Config) { c.Mode, c.Sweep = flows.Overlay, DefaultConfig().Sweep })
+		func(c *Config) {
+			c.Mode = flows.Overlay
+			c.Sweep = DefaultConfig().Sweep
+		})
 	if picot {
 		l.start(Inputs{Synced: true})
 	}

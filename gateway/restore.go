@@ -48,12 +48,14 @@ func (n notes) none() bool {
 // readNotes reads the saved settings of one bridge from the session's cache.
 func readNotes(s *db.Session, br string) notes {
 	n := notes{noFlood: map[uint32]noted{}}
-	ports, ifaces := db.Rows[db.Port](s, db.TablePort), db.Rows[db.Interface](s, db.TableInterface)
+	ports := db.Rows[db.Port](s, db.TablePort)
+	ifaces := db.Rows[db.Interface](s, db.TableInterface)
 	for id, b := range db.Rows[db.Bridge](s, db.TableBridge) {
 		if b.Name != br {
 			continue
 		}
-		n.bridge, n.host = id, b.ExternalIDs[noteHost]
+		n.bridge = id
+		n.host = b.ExternalIDs[noteHost]
 		for _, port := range b.Ports {
 			if ports[port] == nil {
 				continue

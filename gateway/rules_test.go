@@ -32,7 +32,10 @@ func (r *rig) ofctl(dump string) func() string {
 	r.cfg.Ofctl = filepath.Join(dir, "ovs-ofctl")
 	script := fmt.Sprintf("#!/bin/sh\necho \"$@\" >> %s\ncase \"$*\" in *dump-flows*) cat <<'E'\n%s\nE\nesac\n", log, dump)
 	testnet.WriteProgram(r.t, r.cfg.Ofctl, []byte(script))
-	return func() string { text, _ := os.ReadFile(log); return string(text) }
+	return func() string {
+		text, _ := os.ReadFile(log)
+		return string(text)
+	}
 }
 
 // The node's own addresses are bound nowhere, no matter which MAC the source has for them, nor a family that
@@ -244,14 +247,21 @@ func TestStaticAddressesCauseNoScan(t *testing.T) {
 	d := db.New(db.Options{Database: db.Southbound, Remote: r.cfg.SB}, db.Table{Name: db.TablePortBinding})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); d.Run(ctx) }()
-	defer func() { cancel(); <-done }()
+	go func() {
+		defer close(done)
+		d.Run(ctx)
+	}()
+	defer func() {
+		cancel()
+		<-done
+	}()
 	s, err := waitForSession(ctx, d)
 	r.do(err)
 	var ips []netip.Addr
 	fixed := map[netip.Addr]bool{}
 	for ip := netip.MustParseAddr("172.18.1.1"); len(ips) < rowsPerRead+10; ip = ip.Next() {
-		ips, fixed[ip] = append(ips, ip), true
+		ips = append(ips, ip)
+		fixed[ip] = true
 	}
 	before := d.Stats().Operations.Load()
 	r.do(newMirrorReconciler(c).loadFollower(ctx, s, topology.RouterPort("a", "n1"), ips, fixed))

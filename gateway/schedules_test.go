@@ -186,7 +186,11 @@ func TestLabRandomSchedules(t *testing.T) {
 		seed = n
 	}
 	raft := os.Getenv("PICOT_RAFT") != ""
-	r := newLab(t, ovn.Options{UDNs: followers, Raft: raft}, "gate-off", func(c *Config) { c.Mode, c.Static, c.LeaderOnly = flows.Overlay, StaticAlways, raft })
+	r := newLab(t, ovn.Options{UDNs: followers, Raft: raft}, "gate-off", func(c *Config) {
+		c.Mode = flows.Overlay
+		c.Static = StaticAlways
+		c.LeaderOnly = raft
+	})
 	w := &world{labRig: r, udns: followers, nodes: map[string]string{}, foreign: map[string]string{}}
 	r.start(w.inputs())
 	for range count {

@@ -49,8 +49,14 @@ func Explain(ctx context.Context, cfg Config, bridge string, gate bool) (flows.S
 	c.readOnly = true
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	go func() { defer close(done); c.Run(ctx) }()
-	defer func() { cancel(); <-done }()
+	go func() {
+		defer close(done)
+		c.Run(ctx)
+	}()
+	defer func() {
+		cancel()
+		<-done
+	}()
 	for c.groups.Load() == nil {
 		if !retry.Sleep(ctx, 10*time.Millisecond) {
 			return nil, fmt.Errorf("%w: %w", ctx.Err(), errors.Join(c.ovs.Err(), c.nb.Err()))

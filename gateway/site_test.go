@@ -59,8 +59,14 @@ func newRig(t *testing.T, change ...func(*Config)) *rig {
 func testConfig(t *testing.T, node, ovs, nb, sb string) Config {
 	t.Helper()
 	c := DefaultConfig()
-	c.Node, c.DisableUDNARPNDPFlood, c.NetworkSegmentation, c.Mode, c.VLAN = node, true, true, flows.Own, 0
-	c.OVS, c.NB, c.SB = remote(t, ovs), remote(t, nb), remote(t, sb)
+	c.Node = node
+	c.DisableUDNARPNDPFlood = true
+	c.NetworkSegmentation = true
+	c.Mode = flows.Own
+	c.VLAN = 0
+	c.OVS = remote(t, ovs)
+	c.NB = remote(t, nb)
+	c.SB = remote(t, sb)
 	return c
 }
 
@@ -88,8 +94,14 @@ func runController(t *testing.T, cfg Config, in ...Inputs) (c *Controller, stop 
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { defer close(done); c.Run(ctx) }()
-	stop = func() { cancel(); <-done }
+	go func() {
+		defer close(done)
+		c.Run(ctx)
+	}()
+	stop = func() {
+		cancel()
+		<-done
+	}
 	t.Cleanup(stop)
 	return c, stop
 }
@@ -244,7 +256,10 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 
 func TestMirroringTimestampRefreshAndCooldown(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *Config) { c.Cooldown = 2 * time.Second; c.AgeThreshold = 10 * time.Second })
+	r := newRig(t, func(c *Config) {
+		c.Cooldown = 2 * time.Second
+		c.AgeThreshold = 10 * time.Second
+	})
 	r.base("a")
 	r.do(r.Learn("", "172.18.0.1", macA, time.Now()))
 	r.start(nodes())
@@ -288,7 +303,8 @@ func TestMirroringNewFollowerWaitsForItsPortBindingAndGetsAllRows(t *testing.T) 
 	})
 	r.has("late waits", r.Dynamic, want)
 	r.do(r.Bind("late"))
-	want["late 172.18.0.1"], want["late 172.18.0.7"] = macA, macB
+	want["late 172.18.0.1"] = macA
+	want["late 172.18.0.7"] = macB
 	r.has("late has all", r.Dynamic, want)
 	// re-created with a new datapath
 	r.do(r.Unbind("late"), r.Bind("late"))
@@ -415,7 +431,8 @@ func TestEveryNeighbourHasAStaticOrACopiedRow(t *testing.T) {
 
 	// the node loses its annotation before picot starts again, then has one
 	r.c.SetInputs(nodes(bare))
-	want["a 172.18.0.3"], want["b 172.18.0.3"] = macA, macA
+	want["a 172.18.0.3"] = macA
+	want["b 172.18.0.3"] = macA
 	r.has("copied instead of static", r.Dynamic, want)
 	r.c.SetInputs(nodes(bare, annotated("n2", macA, "172.18.0.3/16")))
 	delete(want, "a 172.18.0.3")
@@ -614,7 +631,9 @@ func TestRedesignationSwitchesMirrorAndStaticTogether(t *testing.T) {
 	r.do(r.Learn("u2", "172.19.0.7", macC, time.Now()))
 	// The pods of u1 may run for a long time yet. Its static binding is gone, so it gets a copy of the source's.
 	dyn["u1 172.19.0.3"] = macB
-	dyn["u1 172.19.0.7"], dyn["u2 172.19.0.7"], dyn["u3 172.19.0.7"] = macC, macC, macC
+	dyn["u1 172.19.0.7"] = macC
+	dyn["u2 172.19.0.7"] = macC
+	dyn["u3 172.19.0.7"] = macC
 	r.has("the new source's rows go to the rest", r.Dynamic, dyn)
 	// the old source goes
 	r.do(r.RemoveRouter("u1"), r.Unbind("u1"), r.RemovePatch("br-up1", topology.LocalnetPort("br-up1", "u1", "n1")))
@@ -697,7 +716,10 @@ func TestValidate(t *testing.T) {
 	}{
 		"good":                    {func(*Config) {}, ""},
 		"gate needs segmentation": {func(c *Config) { c.NetworkSegmentation = false }, "network segmentation"},
-		"cooldown + sweep":        {func(c *Config) { c.Cooldown, c.Sweep = 290*time.Second, 10*time.Second }, "age threshold"},
+		"cooldown + sweep": {func(c *Config) {
+			c.Cooldown = 290 * time.Second
+			c.Sweep = 10 * time.Second
+		}, "age threshold"},
 		"no node":                 {func(c *Config) { c.Node = "" }, "node name"},
 		"no family":               {func(c *Config) { c.IPv4, c.IPv6 = false, false }, "IPv4"},
 		"no SB":                   {func(c *Config) { c.SB = db.Remote{} }, "OVN_Southbound"},
@@ -709,7 +731,7 @@ func TestValidate(t *testing.T) {
 			cfg := ok
 			c.change(&cfg)
 			_, err := New(cfg)
-			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 				t.Fatalf("%v, want %q", err, c.want)
 			}
 		})

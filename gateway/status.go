@@ -28,7 +28,8 @@ func (c *Controller) Status() report.Status {
 	if g == nil {
 		return st
 	}
-	st.OVNVersion, st.Static = g.ovnVersion, g.useStatic && st.Gate
+	st.OVNVersion = g.ovnVersion
+	st.Static = g.useStatic && st.Gate
 	st.StaticLeft = c.static.left.Load()
 	dynamic := c.mirror.last.Load()
 	for _, t := range g.Groups {
@@ -37,7 +38,8 @@ func (c *Controller) Status() report.Status {
 			gs.Source = cmp.Or(t.Source.Network, "default")
 			if dynamic != nil {
 				totals := dynamic.totals[t.Source.Port]
-				gs.Bindings, gs.Lacking = totals.Bindings, totals.Lacking
+				gs.Bindings = totals.Bindings
+				gs.Lacking = totals.Lacking
 			}
 		}
 		for _, i := range slices.Concat(t.Uplinks, t.Localnets) {

@@ -53,14 +53,15 @@ func (s *staticReconciler) addresses(t topology.Group, in *Inputs, rows []static
 		for _, m := range members {
 			ports[m.Port] = true
 		}
-		claims, v.contested = static.Written(rows, ports), nil
+		claims = static.Written(rows, ports)
+		v.contested = nil
 	case t.Default:
 		claims, v.contested = s.nodes.Others()
 	default:
 		claims, v.contested = static.Uplinked(s.c.cfg.Node, t.Bridge, in.Uplinks)
 	}
 	unused := func(ip netip.Addr) bool {
-		return len(t.Followers) == 0 && t.Default || ip.Is4() && !s.c.cfg.IPv4 || ip.Is6() && !s.c.cfg.IPv6 ||
+		return (len(t.Followers) == 0 && t.Default) || (ip.Is4() && !s.c.cfg.IPv4) || (ip.Is6() && !s.c.cfg.IPv6) ||
 			!slices.ContainsFunc(members, func(m topology.Member) bool { return onLink(m, ip) })
 	}
 	v.contested = slices.DeleteFunc(v.contested, func(c static.Contested) bool { return unused(c.IP) })
@@ -120,7 +121,8 @@ func (s *staticReconciler) verify(ctx context.Context) time.Duration {
 	}
 	var learned map[string]map[netip.Addr]string
 	if s.learnedChanged.Swap(false) || g != s.verifiedFor {
-		learned, s.verifiedFor = learnedBindings(sb), g
+		learned = learnedBindings(sb)
+		s.verifiedFor = g
 	}
 	var problems finding.List
 	for _, t := range g.Groups {

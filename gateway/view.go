@@ -81,7 +81,7 @@ func readRouters(s *db.Session, node string) ([]topology.Router, string) {
 	var out []topology.Router
 	for id, p := range ports {
 		network := p.ExternalIDs["k8s.ovn.org/network"]
-		if network == "" && p.ExternalIDs["gateway-physical-ip"] != "yes" || p.Name != topology.RouterPort(network, node) {
+		if (network == "" && p.ExternalIDs["gateway-physical-ip"] != "yes") || p.Name != topology.RouterPort(network, node) {
 			continue
 		}
 		out = append(out, topology.Router{Network: network, Port: p.Name, MAC: p.MAC, Networks: prefixes(p.Networks), MaxAge: ages[id]})
@@ -140,7 +140,7 @@ func useStatic(policy StaticPolicy, version string) bool {
 	}
 	year, err1 := strconv.Atoi(parts[0])
 	month, err2 := strconv.Atoi(parts[1])
-	return err1 == nil && err2 == nil && (year > 25 || year == 25 && month >= 3)
+	return err1 == nil && err2 == nil && (year > 25 || (year == 25 && month >= 3))
 }
 
 // routerPorts returns the names of all router ports in the northbound database.

@@ -51,7 +51,8 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 	}
 	host(r.ExtNS(), "172.18.0.10/16", "172.18.0.11/16", "172.18.0.12/16", "172.18.0.13/16", "fd00:18::13/64", "172.18.0.14/16", "172.18.0.15/16")
 	host(strings.TrimSuffix(r.ExtNS(), "ext")+"upext", "172.19.0.10/16")
-	moved, self := annotated("moved", macA, "172.18.0.10/16"), annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16", "172.18.0.11/16")
+	moved := annotated("moved", macA, "172.18.0.10/16")
+	self := annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16", "172.18.0.11/16")
 	moved.InternalIPs, self.InternalIPs = annotated("", "", "172.18.0.99/16").InternalIPs, self.InternalIPs[:1]
 	in := Inputs{Synced: true,
 		Nodes: []static.Node{self, moved, annotated("dead", macA, "172.18.0.12/16"), annotated("new", ovn.ExtMAC, "172.18.0.12/16"),
@@ -93,7 +94,8 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 		r.Run("sh", "-c", "nsenter --net=/run/netns/"+r.ExtNS()+" arping -A -c 1 -I eth0 "+address+" >/dev/null 2>&1 &")
 		return r.firstAnswer("1", address)
 	}
-	in.Nodes, in.Uplinks = []static.Node{self, annotated("node2", ovn.ExtMAC, "172.18.0.14/16")}, nil
+	in.Nodes = []static.Node{self, annotated("node2", ovn.ExtMAC, "172.18.0.14/16")}
+	in.Uplinks = nil
 	r.c.SetInputs(in)
 	r.until("the right binding is in effect", r.hasStatic("172.18.0.14", ovn.ExtMAC))
 	r.until("corrected Nodes are no problem", func() error {

@@ -134,7 +134,7 @@ func (c *Core) contest(e *entry, n *model.Network, p *port, o *observe.Observati
 // is how long that may take. Such a host need not be a candidate, because a probe could also disturb the owner.
 func (c *Core) claim(e *entry, n *model.Network, p *port, s *observe.Signal, quiet int64) {
 	candidate := c.isCandidate(e, n, p, s.MAC)
-	if !candidate && quiet == 0 || !p.takeProbe(c.now.Mono) {
+	if (!candidate && quiet == 0) || !p.takeProbe(c.now.Mono) {
 		return
 	}
 	x := c.addClaimant(e, p)
@@ -143,9 +143,13 @@ func (c *Core) claim(e *entry, n *model.Network, p *port, s *observe.Signal, qui
 	} else if x.mac == s.MAC {
 		x.quiet = 0
 	}
-	x.mac, x.ip, x.tags, x.until = s.MAC, cmp.Or(s.IP, x.ip), s.Tags, c.now.Mono+repeatFor
+	x.mac = s.MAC
+	x.ip = cmp.Or(s.IP, x.ip)
+	x.tags = s.Tags
+	x.until = c.now.Mono + repeatFor
 	if candidate && !p.Endpoint.IsExternal() {
-		x.next, p.lastHost = cmp.Or(x.next, c.now.Mono+claimEvery), s.MAC
+		x.next = cmp.Or(x.next, c.now.Mono+claimEvery)
+		p.lastHost = s.MAC
 		if !e.key.IsNeighbor() && s.IP != (packet.IP{}) && len(x.used) < maxTentative && !slices.Contains(x.used, s.IP) {
 			x.used = append(x.used, s.IP)
 		}
@@ -214,7 +218,7 @@ func (c *Core) probeLearnedHosts(e *entry, n *model.Network) {
 		slices.SortFunc(hosts, func(a, b packet.MAC) int { return cmp.Compare(a.Uint64(), b.Uint64()) })
 		x := e.inquiry.claimantAt(p.ID)
 		for _, mac := range slices.Compact(hosts) {
-			if c.owns(e, p, mac) || x != nil && x.mac == mac || c.now.Mono < p.earliestProbe(n, e.key.IP, mac) {
+			if c.owns(e, p, mac) || (x != nil && x.mac == mac) || c.now.Mono < p.earliestProbe(n, e.key.IP, mac) {
 				continue
 			}
 			if !c.learnedProbes.take(c.now.Mono, learnedProbeCost, probeBurst) {
@@ -229,7 +233,7 @@ func (c *Core) probeLearnedHosts(e *entry, n *model.Network) {
 func (c *Core) askClaimants(e *entry, n *model.Network) {
 	q := e.inquiry
 	q.claimants = slices.DeleteFunc(q.claimants, func(x claimant) bool {
-		return c.ports[x.port] == nil || c.now.Mono >= x.until && x.next == 0
+		return c.ports[x.port] == nil || (c.now.Mono >= x.until && x.next == 0)
 	})
 	for i := range q.claimants {
 		x := &q.claimants[i]
@@ -248,7 +252,8 @@ func (c *Core) askClaimants(e *entry, n *model.Network) {
 		if p.Endpoint.IsExternal() && e.key.IsNeighbor() {
 			to = packet.MAC{}
 		}
-		if x.next = 0; x.ip != (packet.IP{}) && c.isCandidate(e, n, p, to) {
+		x.next = 0
+		if x.ip != (packet.IP{}) && c.isCandidate(e, n, p, to) {
 			c.tryProbe(p, x.ip, to, x.tags)
 		}
 	}
@@ -273,7 +278,8 @@ func (c *Core) changeOwner(e *entry, old *model.Binding) {
 // askForUsed is called when the MAC f has a new owner. If that is a local claimant, it is asked for the addresses that
 // it used while it waited. They could not be learned then, and the host need not announce them again.
 func (c *Core) askForUsed(f *entry) {
-	p, n := c.portOf[f.b.Endpoint.EndpointKey], c.networks[f.key.Network]
+	p := c.portOf[f.b.Endpoint.EndpointKey]
+	n := c.networks[f.key.Network]
 	if f.b.Node != c.node || p == nil || n == nil {
 		return
 	}

@@ -23,7 +23,7 @@ func (s *sim) claimAll() (did bool) {
 		}
 		for i, n := range s.nodes {
 			ep := n.eps[b.Endpoint.Name]
-			if n.name != b.Node || n.cut || ep.UID == b.Endpoint.UID && slices.Contains(staticKeys(&ep), k) {
+			if n.name != b.Node || n.cut || (ep.UID == b.Endpoint.UID && slices.Contains(staticKeys(&ep), k)) {
 				continue
 			}
 			s.unset(k)
@@ -50,7 +50,7 @@ func (s *sim) claim(k model.Key, first int) bool {
 		n := s.nodes[(first+i)%len(s.nodes)]
 		for _, name := range sortedNames(n.eps) {
 			ep := n.eps[name]
-			if n.cut || !slices.Contains(staticKeys(&ep), k) || ok && have.Static && have.Endpoint.UID != ep.UID {
+			if n.cut || !slices.Contains(staticKeys(&ep), k) || (ok && have.Static && have.Endpoint.UID != ep.UID) {
 				continue
 			}
 			b := model.Binding{Static: true, Node: n.name, Endpoint: ep.EndpointRef}
@@ -59,7 +59,8 @@ func (s *sim) claim(k model.Key, first int) bool {
 			} else {
 				b.Segment = ep.Segment
 			}
-			if b.Version = have.Version; ok && have == b {
+			b.Version = have.Version
+			if ok && have == b {
 				return false
 			}
 			s.set(k, b)

@@ -30,14 +30,15 @@ func (c *Core) Apply(f *model.Feedback, now Now) {
 func (c *Core) onStored(k model.Key, b *model.Binding, now Now) {
 	c.now = now
 	e := c.entry(k)
-	if e.deletedUID != "" && b.Version.UID == e.deletedUID || older(b.Version, e.ownVersion) {
+	if (e.deletedUID != "" && b.Version.UID == e.deletedUID) || older(b.Version, e.ownVersion) {
 		c.reconcile(e)
 		return // ignore a watch event that is older than this node's last write of the binding
 	}
 	b = c.withManager(b)
 	same := e.have && *e.b == *b
 	if e.localState != c.noState {
-		e.ownVersion, e.deletedUID = model.Version{}, ""
+		e.ownVersion = model.Version{}
+		e.deletedUID = ""
 		if !same {
 			c.retrySoon(e)
 		}
@@ -125,7 +126,7 @@ func (c *Core) setBinding(e *entry, b *model.Binding) {
 
 	ours := b.Node == c.node && !b.Static
 	wasOurs := had && old.Node == c.node && !old.Static
-	moved := old.Node != b.Node && !b.Endpoint.IsExternal() || old.Endpoint.EndpointKey != b.Endpoint.EndpointKey
+	moved := (old.Node != b.Node && !b.Endpoint.IsExternal()) || old.Endpoint.EndpointKey != b.Endpoint.EndpointKey
 	if had && (moved || old.MAC != b.MAC) {
 		c.changeOwner(e, &old)
 	}
@@ -141,7 +142,8 @@ func (c *Core) setBinding(e *entry, b *model.Binding) {
 			p.seen = c.now.Mono
 		}
 		if p.written == 0 {
-			p.written, p.writtenSeen = c.now.Mono, p.seen
+			p.written = c.now.Mono
+			p.writtenSeen = p.seen
 		}
 	case wasOurs && !ours:
 		c.onLost(e, old)
@@ -184,7 +186,13 @@ func (c *Core) onLost(e *entry, old model.Binding) {
 	if p.want.class == arpnd.None {
 		p.seen, p.tags = 0, 0
 	}
-	p.written, p.writtenSeen, p.router, p.probed, p.asked, p.answered, p.release = 0, 0, 0, 0, 0, 0, false
+	p.written = 0
+	p.writtenSeen = 0
+	p.router = 0
+	p.probed = 0
+	p.asked = 0
+	p.answered = 0
+	p.release = false
 	p.macChanged = 0
 	if !e.have || e.b.Static || e.b.Node == c.node || old.Endpoint.IsExternal() {
 		return
@@ -202,7 +210,9 @@ func (c *Core) clearBinding(e *entry) {
 	}
 	old := *e.b
 	c.unindex(e)
-	e.have, e.b, e.frozenUntil = false, c.unbound, 0
+	e.have = false
+	e.b = c.unbound
+	e.frozenUntil = 0
 	c.loseOwner(e)
 	if old.Node == c.node && !old.Static {
 		c.onLost(e, old)
@@ -214,7 +224,9 @@ func (c *Core) clearBinding(e *entry) {
 // its host was seen recently, and only if no other owner has taken the address in the meantime. An outside host is
 // not restored: the next request for it finds it again.
 func (c *Core) recreate(e *entry) {
-	old, seen, tags := *e.b, e.seen, e.tags
+	old := *e.b
+	seen := e.seen
+	tags := e.tags
 	c.clearBinding(e)
 	if old.Static || old.Node != c.node || old.Endpoint.IsExternal() || e.inFlight.Op == model.OpDelete || e.want.class != arpnd.None ||
 		seen == 0 || c.now.Mono-seen >= c.opt.Expiry.Nanoseconds() {
@@ -279,7 +291,8 @@ func addToSet[K, V comparable](m map[K]map[V]bool, k K, v V) {
 }
 
 func removeFromSet[K, V comparable](m map[K]map[V]bool, k K, v V) {
-	if delete(m[k], v); len(m[k]) == 0 {
+	delete(m[k], v)
+	if len(m[k]) == 0 {
 		delete(m, k)
 	}
 }

@@ -236,7 +236,8 @@ func (c *Core) Take() Intents {
 // Stats returns the current counters.
 func (c *Core) Stats() Stats {
 	s := c.stats
-	s.RefreshesQueue, s.Entries = len(c.refresh), len(c.entries)
+	s.RefreshesQueue = len(c.refresh)
+	s.Entries = len(c.entries)
 	return s
 }
 
@@ -325,13 +326,15 @@ func (c *Core) Release(k model.Key, now Now) (holder string, ok bool) {
 func (c *Core) LastSeen(k model.Key, at int64, ok bool, now Now) {
 	c.now = now
 	e := c.entries[k]
-	if e == nil || e.asked == 0 && (e.inquiry == nil || !e.inquiry.asking) {
+	if e == nil || (e.asked == 0 && (e.inquiry == nil || !e.inquiry.asking)) {
 		return
 	}
 	if e.asked != 0 {
-		e.asked, e.answered = 0, now.Mono
+		e.asked = 0
+		e.answered = now.Mono
 	}
-	if at = min(at, now.Mono); !ok {
+	at = min(at, now.Mono)
+	if !ok {
 		at = 0
 	}
 	if e.inquiry != nil && e.inquiry.asking {
@@ -353,7 +356,8 @@ func (c *Core) ObservationsDropped(id table.PortID, limit int, now Now) {
 	if p.reported[EventRateLimit] != 0 && now.Mono-p.rateReported < 600*second {
 		return
 	}
-	p.reported[EventRateLimit], p.rateReported = max(limit, 1), now.Mono
+	p.reported[EventRateLimit] = max(limit, 1)
+	p.rateReported = now.Mono
 	c.event(Event{Kind: EventRateLimit, Endpoint: c.ref(p.Endpoint), Limit: limit})
 }
 

@@ -247,7 +247,11 @@ func TestGatewayIsNotLearned(t *testing.T) {
 func TestRefreshDirtiesNothing(t *testing.T) {
 	a := model.Binding{Node: "A", MAC: macN(1), Segment: 3}
 	b := a
-	b.LastObserved, b.Moves, b.MovesSince, b.FrozenUntil, b.Version = 1, 2, 3, 4, model.Version{UID: "u", ResourceVersion: "9"}
+	b.LastObserved = 1
+	b.Moves = 2
+	b.MovesSince = 3
+	b.FrozenUntil = 4
+	b.Version = model.Version{UID: "u", ResourceVersion: "9"}
 	if !a.Same(b) {
 		t.Error("bookkeeping makes a difference")
 	}
@@ -298,7 +302,8 @@ func TestChaosConverges(t *testing.T) {
 	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(uint64(seed), 2))
 		s := lab(t, Options{MaxMoves: 1000}, "A", "B", "C")
-		s.unknown, s.skewed = rnd.IntN(2) == 0, true
+		s.unknown = rnd.IntN(2) == 0
+		s.skewed = true
 		for _, n := range s.nodes {
 			n.delay, n.lag = rnd.Int64N(500_000_000), rnd.Int64N(300_000_000)
 			n.skew = rnd.Int64N(60_000_000) - 30_000_000
@@ -342,7 +347,8 @@ func TestChaosConverges(t *testing.T) {
 			s.advance(time.Second)
 		}
 		for i, n := range at {
-			f, nb := s.store[model.MACKey(modelNet, macN(i))], s.store[model.IPKey(modelNet, ipN(i))]
+			f := s.store[model.MACKey(modelNet, macN(i))]
+			nb := s.store[model.IPKey(modelNet, ipN(i))]
 			if f.Node != n.name || nb.Node != n.name || nb.MAC != macN(i) {
 				t.Fatalf("seed %d: host %d is at %s, its entry at %q, its neighbor at %q %v", seed, i, n.name, f.Node, nb.Node, nb.MAC)
 			}

@@ -30,7 +30,7 @@ func (c *Core) reconcile(e *entry) {
 	}
 	c.timers.set(e, c.next)
 	c.updateCounts(e)
-	if e.tentative.port != 0 || e.inquiry != nil && len(e.inquiry.claimants) > 0 {
+	if e.tentative.port != 0 || (e.inquiry != nil && len(e.inquiry.claimants) > 0) {
 		c.unconfirmed[e] = true
 	} else {
 		delete(c.unconfirmed, e)
@@ -62,7 +62,7 @@ func (c *Core) wakeAt(at int64) {
 func (c *Core) decide(e *entry) (model.Op, model.Binding) {
 	c.probeTentative(e)
 	c.inquire(e)
-	if e.have && e.b.Static || len(c.staticClaims[e.key]) > 0 {
+	if (e.have && e.b.Static) || len(c.staticClaims[e.key]) > 0 {
 		c.dropWant(e)
 		return 0, model.Binding{} // learning never writes a static binding; package k8s/bindings does that
 	}
@@ -148,12 +148,14 @@ func (c *Core) wantedBinding(e *entry) model.Binding {
 	ep := c.endpoints[c.ports[e.want.port].Endpoint]
 	b := model.Binding{Node: c.node, Endpoint: ep.EndpointRef, LastObserved: c.lastObserved(e)}
 	if e.key.IsNeighbor() {
-		b.MAC, b.Router = e.want.mac, e.want.router
+		b.MAC = e.want.mac
+		b.Router = e.want.router
 		if b.Router == model.RouterUnknown && e.have && e.b.MAC == b.MAC {
 			b.Router = e.b.Router
 		}
 	} else {
-		b.Segment, b.Profile = ep.Segment, ep.Profile
+		b.Segment = ep.Segment
+		b.Profile = ep.Profile
 	}
 	return b
 }
@@ -176,9 +178,11 @@ func (c *Core) countMove(e *entry, b model.Binding) model.Binding {
 	window := c.opt.MoveWindow.Microseconds()
 	since := c.now.Wall - e.b.MovesSince
 	if e.b.MovesSince == 0 || e.b.FrozenUntil != 0 || since > window || since < -window {
-		b.Moves, b.MovesSince = 1, c.now.Wall
+		b.Moves = 1
+		b.MovesSince = c.now.Wall
 	} else {
-		b.Moves, b.MovesSince = e.b.Moves+1, e.b.MovesSince
+		b.Moves = e.b.Moves + 1
+		b.MovesSince = e.b.MovesSince
 	}
 	if b.Moves > c.opt.MaxMoves {
 		b.FrozenUntil = c.now.Wall + c.opt.Freeze.Microseconds()
@@ -203,7 +207,9 @@ func (c *Core) decideOurs(e *entry) (model.Op, model.Binding) {
 			c.wakeAt(c.nextMACChange(e))
 			return 0, model.Binding{}
 		case e.b.MAC != b.MAC: // an IP address that changes to another MAC on the same port does not count as a move
-			b.Moves, b.MovesSince, b.FrozenUntil = e.b.Moves, e.b.MovesSince, e.b.FrozenUntil
+			b.Moves = e.b.Moves
+			b.MovesSince = e.b.MovesSince
+			b.FrozenUntil = e.b.FrozenUntil
 			return model.OpUpdate, b
 		}
 	}
@@ -212,7 +218,7 @@ func (c *Core) decideOurs(e *entry) (model.Op, model.Binding) {
 	n := c.networks[e.key.Network]
 	switch {
 	case ep == nil || ep.EndpointRef != e.b.Endpoint, p != nil && !p.Up, c.superseded(e),
-		n != nil && (!learns(n, ep, e.key.IP) || e.key.IsNeighbor() && !c.learnable(n, ep, e.key.IP)):
+		n != nil && (!learns(n, ep, e.key.IP) || (e.key.IsNeighbor() && !c.learnable(n, ep, e.key.IP))):
 		return model.OpDelete, model.Binding{}
 	case n == nil:
 		return 0, model.Binding{}
@@ -220,14 +226,17 @@ func (c *Core) decideOurs(e *entry) (model.Op, model.Binding) {
 	b := *e.b
 	b.LastObserved = c.lastObserved(e)
 	if thawed := e.b.FrozenUntil != 0 && c.now.Mono >= e.frozenUntil; e.release || thawed {
-		b.Moves, b.MovesSince, b.FrozenUntil = 0, 0, 0
+		b.Moves = 0
+		b.MovesSince = 0
+		b.FrozenUntil = 0
 		return model.OpRelease, b
 	}
 	c.wakeAt(e.frozenUntil)
 	if e.key.IsNeighbor() && e.router != model.RouterUnknown {
 		b.Router = e.router
 	} else if !e.key.IsNeighbor() {
-		b.Segment, b.Profile = ep.Segment, ep.Profile
+		b.Segment = ep.Segment
+		b.Profile = ep.Profile
 	}
 	if !b.Same(*e.b) {
 		return model.OpUpdate, b
@@ -331,7 +340,8 @@ func (c *Core) sendProbe(p *port, ip packet.IP, mac packet.MAC, tags packet.Tags
 // MAC. It sends an ARP probe, whose reply moves the binding back to this node. This is needed because the
 // host may have returned before this node heard of the move, and may send nothing more.
 func (c *Core) probeOldPort(k model.Key, old model.Binding, tags packet.Tags) {
-	p, n := c.portOf[old.Endpoint.EndpointKey], c.networks[k.Network]
+	p := c.portOf[old.Endpoint.EndpointKey]
+	n := c.networks[k.Network]
 	if !c.open || p == nil || !p.Up || n == nil {
 		return
 	}

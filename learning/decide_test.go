@@ -32,7 +32,8 @@ func lostTo(t *testing.T, k model.Key, class arpnd.Class, current model.Binding)
 // TestClaimEndsWithNewsOfItsHolder: what another node stored meanwhile may take away the
 // right to a claim that is under way.
 func TestClaimEndsWithNewsOfItsHolder(t *testing.T) {
-	mac, ip := model.MACKey(modelNet, macN(1)), model.IPKey(modelNet, ipN(1))
+	mac := model.MACKey(modelNet, macN(1))
+	ip := model.IPKey(modelNet, ipN(1))
 	holder := model.Binding{Node: "B", Endpoint: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "x"}, UID: "x"}, Version: model.Version{UID: "o", ResourceVersion: "600"}}
 	for _, tt := range []struct {
 		name   string
@@ -133,13 +134,16 @@ func TestManyProbingHostsQuietTheWholePort(t *testing.T) {
 	for i := range maxProbing {
 		p.noteProbing(macN(i), 10, 10, 5)
 	}
-	if p.noteProbing(macN(0), 11, 11, 5); p.allQuiet != 0 || p.probing[macN(0)] != 16 || len(p.probing) != maxProbing {
+	p.noteProbing(macN(0), 11, 11, 5)
+	if p.allQuiet != 0 || p.probing[macN(0)] != 16 || len(p.probing) != maxProbing {
 		t.Errorf("a host that is known: %d, %d of %d", p.allQuiet, p.probing[macN(0)], len(p.probing))
 	}
-	if p.noteProbing(macN(maxProbing), 12, 12, 5); p.allQuiet != 17 || len(p.probing) != maxProbing {
+	p.noteProbing(macN(maxProbing), 12, 12, 5)
+	if p.allQuiet != 17 || len(p.probing) != maxProbing {
 		t.Errorf("one too many: all quiet until %d, want 17; %d remembered", p.allQuiet, len(p.probing))
 	}
-	if p.noteProbing(macN(maxProbing), 15, 15, 5); len(p.probing) != 2 || p.probing[macN(maxProbing)] != 20 {
+	p.noteProbing(macN(maxProbing), 15, 15, 5)
+	if len(p.probing) != 2 || p.probing[macN(maxProbing)] != 20 {
 		t.Errorf("after the time of all but one: %v", p.probing)
 	}
 }
@@ -249,7 +253,7 @@ func TestFreezeEndsToTheNanosecond(t *testing.T) {
 			now.Mono += 5*second - tt.early
 			o.Time = now.Mono
 			c.Observe(o, now)
-			if got := c.Take().Writes; len(got) != tt.writes || len(got) > 0 && got[0].Key != k {
+			if got := c.Take().Writes; len(got) != tt.writes || (len(got) > 0 && got[0].Key != k) {
 				t.Errorf("%+v, %d ns before the end: %+v, want %d writes", k, tt.early, got, tt.writes)
 			}
 		}
@@ -286,7 +290,8 @@ func TestNewLifeOfABindingBeginsAfresh(t *testing.T) {
 		c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
 		var op model.Op
 		for _, w := range c.Take().Writes {
-			if op = w.Op; op == model.OpRefresh {
+			op = w.Op
+			if op == model.OpRefresh {
 				op = 0
 			}
 			c.onDone(k, w.Seq, model.Result{Version: model.Version{UID: "new", ResourceVersion: "950"}}, now)

@@ -85,7 +85,8 @@ func (c *Core) withManager(b *model.Binding) *model.Binding {
 		return b
 	}
 	view := *b
-	if view.Node = otherHolder; holds {
+	view.Node = otherHolder
+	if holds {
 		view.Node = c.node
 	}
 	return &view
@@ -136,7 +137,7 @@ func (c *Core) searchNextHops() {
 		for left, asked := len(n.NextHops), 0; left > 0 && asked < searchAtOnce; left-- {
 			p.searched = (p.searched + 1) % len(n.NextHops)
 			k := model.AddrKey(network, n.NextHops[p.searched])
-			if e := c.entries[k]; e == nil || !e.have && len(c.staticClaims[k]) == 0 {
+			if e := c.entries[k]; e == nil || (!e.have && len(c.staticClaims[k]) == 0) {
 				c.sendProbe(p, k.IP, packet.MAC{}, 0)
 				asked++
 			}

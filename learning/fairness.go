@@ -29,12 +29,14 @@ func (c *Core) isolated(e *entry, n *model.Network, ep *model.Endpoint, mac pack
 			return false
 		}
 		if !e.b.Endpoint.IsExternal() {
-			if holder = c.entries[model.MACKey(n.Name, e.b.MAC)]; holder == nil || !holder.have {
+			holder = c.entries[model.MACKey(n.Name, e.b.MAC)]
+			if holder == nil || !holder.have {
 				return false
 			}
 		}
 	}
-	from, to := party(holder.b.Endpoint, holder.b.Profile), party(ep.EndpointRef, ep.Profile)
+	from := party(holder.b.Endpoint, holder.b.Profile)
+	to := party(ep.EndpointRef, ep.Profile)
 	switch {
 	case !from.Outside && !holder.b.Profile.Known():
 		return true

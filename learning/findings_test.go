@@ -36,7 +36,8 @@ func TestLimitIsAFindingFromTheFirstRefusalUntilItIsRaised(t *testing.T) {
 			}
 			s.wantFindings(a, "LearningLimit")
 			for _, n := range a.core.networks {
-				n.Learning.MACs, n.Learning.AddressesPerMAC = 3, 3
+				n.Learning.MACs = 3
+				n.Learning.AddressesPerMAC = 3
 			}
 			s.wantFindings(a)
 		})

@@ -29,7 +29,8 @@ func (c *Core) NetworkGone(name string, now Now) {
 
 // SetNamespace stores the labels of a Namespace for the isolation rules, or deletes them if n is nil.
 func (c *Core) SetNamespace(name string, n *model.Namespace) {
-	if delete(c.namespaces, name); n != nil {
+	delete(c.namespaces, name)
+	if n != nil {
 		c.namespaces[name] = *n
 	}
 }

@@ -61,7 +61,7 @@ func (c *Core) movable(e *entry) bool {
 	if e == nil || !e.have {
 		return false
 	}
-	return e.b.Virtual && !e.b.MAC.IsZero() || !e.b.Static && len(c.staticClaims[e.key]) == 0
+	return (e.b.Virtual && !e.b.MAC.IsZero()) || (!e.b.Static && len(c.staticClaims[e.key]) == 0)
 }
 
 // ownerDown reports whether the owner of e is on a dead node. An outside host is on no node.
@@ -80,7 +80,8 @@ func (c *Core) inquiryOf(e *entry) *inquiry {
 // doubt makes the next call of reconcile ask the owner of e, or its node.
 func (c *Core) doubt(e *entry, kind observe.SignalKind) {
 	q := c.inquiryOf(e)
-	q.until, q.pause = c.now.Mono+repeatFor, 0
+	q.until = c.now.Mono + repeatFor
+	q.pause = 0
 	if kind == observe.Check {
 		q.doubt = checkPause
 	} else if q.doubt == 0 {
@@ -91,7 +92,8 @@ func (c *Core) doubt(e *entry, kind observe.SignalKind) {
 // Signal processes one signal from a worker.
 func (c *Core) Signal(s observe.Signal, now Now) {
 	c.now = now
-	n, e := c.networks[s.Network], c.entries[model.IPKey(s.Network, s.IP)]
+	n := c.networks[s.Network]
+	e := c.entries[model.IPKey(s.Network, s.IP)]
 	switch {
 	case n == nil:
 	case s.Node != "":
@@ -114,7 +116,8 @@ func (c *Core) onNotice(e *entry, n *model.Network, s *observe.Signal) {
 	}
 	switch ours := e.b.Node == c.node; {
 	case ours && (s.Kind == observe.Request || s.Kind == observe.Check):
-		if c.doubt(e, s.Kind); !slices.Contains(e.inquiry.askers, s.Node) {
+		c.doubt(e, s.Kind)
+		if !slices.Contains(e.inquiry.askers, s.Node) {
 			e.inquiry.askers = append(e.inquiry.askers, s.Node)
 		}
 	case ours, s.Node != e.b.Node && !e.b.Endpoint.IsExternal() && !c.ownerDown(e):
@@ -182,7 +185,9 @@ func (c *Core) nextStep(e *entry, n *model.Network) int64 {
 
 // askOwner takes the next step of a round.
 func (c *Core) askOwner(e *entry, n *model.Network) {
-	q, p, ours := e.inquiry, c.portOf[e.b.Endpoint.EndpointKey], e.b.Node == c.node
+	q := e.inquiry
+	p := c.portOf[e.b.Endpoint.EndpointKey]
+	ours := e.b.Node == c.node
 	switch {
 	case c.ownerDown(e):
 		c.ownerSilent(e, n, &c.deadSearches)
@@ -208,15 +213,20 @@ func (c *Core) askOwner(e *entry, n *model.Network) {
 		if q.probes == 0 {
 			q.began = c.now.Mono
 		}
-		q.probes, q.confirmed, q.next = q.probes+1, false, c.now.Mono+probeGap
+		q.probes = q.probes + 1
+		q.confirmed = false
+		q.next = c.now.Mono + probeGap
 		return
 	}
 	q.endRound(c.now.Mono)
 }
 
 func (q *inquiry) endRound(now int64) {
-	q.doubt, q.probes, q.asking = 0, 0, false
-	q.ended, q.pause = now, min(max(2*q.pause, doubtPause), maxPause)
+	q.doubt = 0
+	q.probes = 0
+	q.asking = false
+	q.ended = now
+	q.pause = min(max(2*q.pause, doubtPause), maxPause)
 }
 
 // maxOwnerAddresses is the number of addresses for which a host is probed if its MAC is in doubt.
@@ -234,7 +244,7 @@ func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
 			return p.Endpoint.IsExternal()
 		}
 		for _, ip := range all[:min(len(all), maxOwnerAddresses)] {
-			sent = c.now.Mono >= p.earliestProbe(n, ip, to) && c.tryProbe(p, ip, to, e.tags) || sent
+			sent = (c.now.Mono >= p.earliestProbe(n, ip, to) && c.tryProbe(p, ip, to, e.tags)) || sent
 		}
 		return sent
 	}
@@ -252,7 +262,9 @@ func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
 // never if that is 0.
 func (c *Core) onAsked(e *entry, seen int64) {
 	q := e.inquiry
-	q.asking, q.confirmed, q.next = false, true, c.now.Mono
+	q.asking = false
+	q.confirmed = true
+	q.next = c.now.Mono
 	if seen >= q.began {
 		c.ownerPresent(e)
 	}
@@ -268,7 +280,9 @@ func (c *Core) ownerPresent(e *entry) {
 	for _, node := range q.askers {
 		c.notify(e, observe.Present, node)
 	}
-	q.until, q.silentUntil, q.askers = 0, 0, nil
+	q.until = 0
+	q.silentUntil = 0
+	q.askers = nil
 	for i := range q.claimants {
 		x := &q.claimants[i]
 		if c.now.Mono < x.checksUntil && x.mac != e.b.MAC {
@@ -313,7 +327,8 @@ func (c *Core) countMember(e *entry, n int) {
 		members = map[string]int{}
 		c.members[e.key.Network] = members
 	}
-	if members[e.b.Node] += n; members[e.b.Node] == 0 {
+	members[e.b.Node] += n
+	if members[e.b.Node] == 0 {
 		delete(members, e.b.Node)
 	}
 	if len(members) == 0 {

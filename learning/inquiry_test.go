@@ -24,15 +24,16 @@ func (s *sim) signalAnswer(n *simNode, h host) bool {
 	f, known := n.core.Holds(model.MACKey(n.nets[0].Name, h.mac))
 	nb, bound := n.core.Holds(model.IPKey(n.nets[0].Name, h.ip))
 	s.signal(n, h.ep, observe.Answer, h.mac, h.ip)
-	return !(known && f.Endpoint.IsExternal() != outside) && (!bound || nb.MAC == h.mac || outside && nb.Endpoint.IsExternal())
+	return !(known && f.Endpoint.IsExternal() != outside) && (!bound || nb.MAC == h.mac || (outside && nb.Endpoint.IsExternal()))
 }
 
 // carryOutInquiries stands for the underlay, and for k8s/bindings.
 func (s *sim) carryOutInquiries(n *simNode, out *Intents) {
-	s.notices, s.defences = s.notices+len(out.Notices), s.defences+len(out.Defences)
+	s.notices = s.notices + len(out.Notices)
+	s.defences = s.defences + len(out.Defences)
 	for _, m := range out.Notices {
 		for _, to := range s.nodes {
-			if (to.name == m.Node || m.Node == "" && to.up["outside"]) && !to.apart && !n.apart {
+			if (to.name == m.Node || (m.Node == "" && to.up["outside"])) && !to.apart && !n.apart {
 				to.core.Signal(observe.Signal{Kind: m.Kind, Network: m.Network, IP: m.IP, MAC: m.MAC, Node: n.name}, s.now(to))
 			}
 		}
@@ -70,7 +71,8 @@ func (r *script) inquiry(w []string) bool {
 	case "routed":
 		s.signal(s.node(w[1]), "", observe.Routed, packet.MAC{}, mustIP(r.t, w[2]))
 	case "claim", "check":
-		kind, ip := map[string]observe.SignalKind{"claim": observe.Claim, "check": observe.Check}[w[0]], packet.IP{}
+		kind := map[string]observe.SignalKind{"claim": observe.Claim, "check": observe.Check}[w[0]]
+		ip := packet.IP{}
 		if len(w) > 4 {
 			ip = mustIP(r.t, w[4])
 		}

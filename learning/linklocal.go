@@ -15,14 +15,14 @@ import (
 // learns reports whether the endpoint ep, which may be nil, may have a learned binding for the address ip. Pass
 // the zero IP for a MAC.
 func learns(n *model.Network, ep *model.Endpoint, ip packet.IP) bool {
-	return n.Learning.Enabled || ep != nil && ep.PortSecurity.Enforced() && ip.IsLinkLocal6()
+	return n.Learning.Enabled || (ep != nil && ep.PortSecurity.Enforced() && ip.IsLinkLocal6())
 }
 
 // evidenceFor rates a frame of the given class as evidence that the workload of ep has the address ip. With port
 // security, any frame creates the Neighbor of a link-local address, because a guest may send only multicast from
 // that address. With mac+ip, no frame takes the address from a host that still has it.
 func evidenceFor(ep *model.Endpoint, ip packet.IP, class arpnd.Class) arpnd.Class {
-	if ip.IsLinkLocal6() && (ep.PortSecurity == model.SecurityMACIP || ep.PortSecurity.Enforced() && class == arpnd.Weak) {
+	if ip.IsLinkLocal6() && (ep.PortSecurity == model.SecurityMACIP || (ep.PortSecurity.Enforced() && class == arpnd.Weak)) {
 		return arpnd.Packet
 	}
 	return class
@@ -46,7 +46,7 @@ func (c *Core) superseded(e *entry) bool {
 	}
 	newer := 0
 	for other := range c.held[e.b.Endpoint.EndpointKey] {
-		if c.guestLinkLocal(other) && (other.seen > e.seen || other.seen == e.seen && other.key.IP.Addr().Less(e.key.IP.Addr())) {
+		if c.guestLinkLocal(other) && (other.seen > e.seen || (other.seen == e.seen && other.key.IP.Addr().Less(e.key.IP.Addr()))) {
 			newer++
 		}
 	}
@@ -56,7 +56,8 @@ func (c *Core) superseded(e *entry) bool {
 // followGuest moves the link-local address e to this node after a live migration has brought its static MAC here.
 // f is the MAC's entry. The old node is about to delete the Neighbor, and the guest may not use the address soon.
 func (c *Core) followGuest(e, f *entry) {
-	ep, p := c.endpoints[f.b.Endpoint.EndpointKey], c.portOf[f.b.Endpoint.EndpointKey]
+	ep := c.endpoints[f.b.Endpoint.EndpointKey]
+	p := c.portOf[f.b.Endpoint.EndpointKey]
 	if f.b.Static && e.key.IP.IsLinkLocal6() && p != nil && ep != nil && ep.PortSecurity.Enforced() {
 		c.addClaim(e, pendingClaim{class: arpnd.Packet, port: p.ID, at: c.now.Mono, mac: e.b.MAC, router: e.b.Router})
 	}

@@ -184,11 +184,14 @@ func (m *slowModel) full(ep *modelEndpoint, mac packet.MAC) bool {
 func (m *slowModel) give(k model.Key, node, ep string, mac packet.MAC, router model.Router) {
 	t := &truth{node: node, ep: ep, mac: mac, router: router, seen: m.now}
 	if old := m.truth[k]; old != nil && old.node == node && old.ep == ep {
-		t.moves, t.movesSince, t.frozenUntil = old.moves, old.movesSince, old.frozenUntil
+		t.moves = old.moves
+		t.movesSince = old.movesSince
+		t.frozenUntil = old.frozenUntil
 	} else if old != nil {
 		t.moves, t.movesSince = 1, m.now
 		if old.moves > 0 && old.frozenUntil == 0 && m.now-old.movesSince <= 180 {
-			t.moves, t.movesSince = old.moves+1, old.movesSince
+			t.moves = old.moves + 1
+			t.movesSince = old.movesSince
 		}
 		if t.moves > 5 {
 			t.frozenUntil = m.now + 540
@@ -226,7 +229,9 @@ func (m *slowModel) second() {
 			continue
 		}
 		if t.frozenUntil != 0 && m.now >= t.frozenUntil {
-			t.frozenUntil, t.moves, t.movesSince = 0, 0, 0
+			t.frozenUntil = 0
+			t.moves = 0
+			t.movesSince = 0
 		}
 		if k.IsNeighbor() && k.IP.Addr().IsLinkLocalUnicast() && k.IP.Addr().Is6() {
 			if f := m.truth[model.MACKey(modelNet, t.mac)]; f != nil && f.static && f.node == t.node && f.ep == t.ep {
@@ -427,7 +432,9 @@ func (w *walk) step() {
 }
 
 func (w *walk) observe(node *simNode, name string) {
-	mac, ip, class := w.mac(), w.ip(), arpnd.Strong
+	mac := w.mac()
+	ip := w.ip()
+	class := arpnd.Strong
 	switch w.rnd.IntN(4) {
 	case 0:
 		class = arpnd.Weak
@@ -439,7 +446,8 @@ func (w *walk) observe(node *simNode, name string) {
 	case 0:
 		router, flags = model.RouterNo, observe.Advert|observe.Announce
 	case 1:
-		router, flags = model.RouterYes, observe.Advert|observe.AdvertRouter|observe.Announce
+		router = model.RouterYes
+		flags = observe.Advert | observe.AdvertRouter | observe.Announce
 	}
 	if t := w.m.truth[model.IPKey(modelNet, ip)]; t != nil && t.ep == name && t.mac != mac && t.since == w.m.now {
 		w.m.second() // the model has no delayed writes: see TestAddressChangesItsMACOnceASecond
@@ -503,7 +511,9 @@ func (w *walk) release(node *simNode) {
 	}
 	w.note("release %s %v", node.name, k)
 	if t := w.m.truth[k]; t != nil && !t.static && t.node == node.name {
-		t.moves, t.movesSince, t.frozenUntil = 0, 0, 0
+		t.moves = 0
+		t.movesSince = 0
+		t.frozenUntil = 0
 	}
 	node.core.Release(k, w.sim.now(node))
 	w.sim.pump()

@@ -157,7 +157,7 @@ func (c *Core) orphanNeighbor(e *entry) (*entry, *port) {
 		return nil, nil
 	}
 	f := c.entries[model.MACKey(e.key.Network, e.b.MAC)]
-	if f == nil || !f.have || f.b.Static && f.b.InstanceID == "" || f.b.Node != c.node {
+	if f == nil || !f.have || (f.b.Static && f.b.InstanceID == "") || f.b.Node != c.node {
 		return nil, nil
 	}
 	if p := c.portOf[f.b.Endpoint.EndpointKey]; p != nil && p.Up {
@@ -171,7 +171,8 @@ func (c *Core) orphanNeighbor(e *entry) (*entry, *port) {
 func (c *Core) adopt(e, f *entry, p *port) {
 	c.setWant(e, pendingClaim{class: arpnd.Strong, port: p.ID, at: c.now.Mono, mac: e.b.MAC, router: e.b.Router})
 	n := c.local(e)
-	n.seen, n.tags = max(n.seen, f.seen), f.tags
+	n.seen = max(n.seen, f.seen)
+	n.tags = f.tags
 }
 
 // observeIP learns the IP address in an observation, if the rules allow that. The sender's MAC must be bound
@@ -207,7 +208,8 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *obser
 	if e.answers(p, o) {
 		class = arpnd.Strong
 	}
-	switch class = evidenceFor(ep, o.IP, class); {
+	class = evidenceFor(ep, o.IP, class)
+	switch {
 	case class == arpnd.Weak:
 		c.stats.Weak++
 		return
@@ -217,7 +219,7 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *obser
 	case e != nil && e.have && c.now.Mono < c.frozen(e):
 		c.stats.Frozen++
 		return
-	case class == arpnd.Packet && e != nil && (!e.wantedBy(p, o.MAC) || e.have && e.b.MAC != o.MAC && !c.ownerDown(e)),
+	case class == arpnd.Packet && e != nil && (!e.wantedBy(p, o.MAC) || (e.have && e.b.MAC != o.MAC && !c.ownerDown(e))),
 		c.keepsSide(e, n, ep, o.MAC):
 		c.stats.Contested++
 		c.contest(e, n, p, o, 0)
@@ -258,7 +260,7 @@ func (e *entry) ours(node string, ep *model.Endpoint) bool {
 // wantedBy reports whether the host with this MAC on port p has no competitor for the IP address of e. That
 // is the case if no host is waiting to be bound to the address, or if the waiting host is this one.
 func (e *entry) wantedBy(p *port, mac packet.MAC) bool {
-	return e.want.class == arpnd.None || e.want.port == p.ID && e.want.mac == mac
+	return e.want.class == arpnd.None || (e.want.port == p.ID && e.want.mac == mac)
 }
 
 // markSeen records that the host of the entry e has sent a frame, and then decides whether its binding needs
@@ -355,7 +357,8 @@ func (c *Core) updateCounts(e *entry) {
 	}
 	c.charge(e, -1)
 	own := c.local(e)
-	own.charged, own.chargedMAC = id, mac
+	own.charged = id
+	own.chargedMAC = mac
 	c.charge(e, 1)
 }
 

@@ -77,10 +77,15 @@ func TestOptionsAtTheirBounds(t *testing.T) {
 		"time after a probe":         {func(o *Options) { o.Probe = 289 }, true},
 		"backoff above the worst":    {func(o *Options) { o.BackoffMin = 31 }, false},
 		"backoff at the worst":       {func(o *Options) { o.BackoffMin = 30 }, true},
-		"smallest limits":            {func(o *Options) { o.MaxMoves, o.MaxMACs, o.MaxAddresses, o.RefreshBudget = 1, 1, 1, 0.5 }, true},
-		"negative moves":             {func(o *Options) { o.MaxMoves = -1 }, false},
-		"negative addresses":         {func(o *Options) { o.MaxAddresses = -1 }, false},
-		"negative budget":            {func(o *Options) { o.RefreshBudget = -1 }, false},
+		"smallest limits": {func(o *Options) {
+			o.MaxMoves = 1
+			o.MaxMACs = 1
+			o.MaxAddresses = 1
+			o.RefreshBudget = 0.5
+		}, true},
+		"negative moves":     {func(o *Options) { o.MaxMoves = -1 }, false},
+		"negative addresses": {func(o *Options) { o.MaxAddresses = -1 }, false},
+		"negative budget":    {func(o *Options) { o.RefreshBudget = -1 }, false},
 	} {
 		o := Options{ReReport: 30, Refresh: 60, Probe: 100, ProbeEvery: 50, Expiry: 300, BackoffMin: 1, BackoffMax: 30, ClockSkew: 30, AskTimeout: 1, ProbeQuiet: 10, MoveWindow: 180, Freeze: 540}
 		o = optiontest.Override(DefaultOptions(), o)

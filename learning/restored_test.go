@@ -153,7 +153,7 @@ func TestRestoredClusterIsTheTruth(t *testing.T) {
 			if tt.has {
 				c.onStored(k, new(old), now)
 			}
-			if b, ok := c.Holds(k); ok != tt.has || ok && b != old {
+			if b, ok := c.Holds(k); ok != tt.has || (ok && b != old) {
 				t.Errorf("the core has %v %+v, the server %v %+v", ok, b, tt.has, old)
 			}
 		})

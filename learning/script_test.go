@@ -173,7 +173,8 @@ func (r *script) run(w []string) {
 	case "no-host":
 		delete(s.hosts, host{w[1], w[2], mustMAC(r.t, w[3]), mustIP(r.t, w[4])})
 	case "cut", "heal":
-		s.node(w[1]).cut, s.unclaimed = w[0] == "cut", true
+		s.node(w[1]).cut = w[0] == "cut"
+		s.unclaimed = true
 		s.pump()
 	case "dead", "alive":
 		s.setAlive(w[1], w[0] == "alive")

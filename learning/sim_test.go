@@ -102,8 +102,12 @@ func (s *sim) start(n *simNode) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	n.core, n.queue, n.held, n.sent = core, nil, nil, nil
-	n.ports, n.supp = map[string]table.PortID{}, map[table.PortID]*observe.Suppressor{}
+	n.core = core
+	n.queue = nil
+	n.held = nil
+	n.sent = nil
+	n.ports = map[string]table.PortID{}
+	n.supp = map[table.PortID]*observe.Suppressor{}
 	core.SetNodes(len(s.nodes))
 	for name := range s.dead {
 		core.NodeAlive(name, false, s.now(n))
@@ -112,7 +116,8 @@ func (s *sim) start(n *simNode) {
 		core.SetNetwork(net, s.now(n))
 	}
 	if n.eps == nil {
-		n.eps, n.up = map[string]model.Endpoint{}, map[string]bool{}
+		n.eps = map[string]model.Endpoint{}
+		n.up = map[string]bool{}
 	}
 	for _, name := range sortedNames(n.eps) {
 		core.SetEndpoint(n.eps[name], s.now(n))
@@ -167,7 +172,8 @@ func (s *sim) setEndpoint(n *simNode, ep model.Endpoint) {
 		s.rv++
 		ep.UID = "ep" + strconv.Itoa(s.rv)
 	}
-	n.eps[ep.Name], s.unclaimed = ep, true
+	n.eps[ep.Name] = ep
+	s.unclaimed = true
 	n.core.SetEndpoint(ep, s.now(n))
 	s.pump()
 }
@@ -246,7 +252,7 @@ func (n *simNode) here(ep string, mac packet.MAC, ip packet.IP) bool {
 	network := n.eps[ep].Network
 	f, ok := n.core.Holds(model.MACKey(network, mac))
 	nb, bound := n.core.Holds(model.IPKey(network, ip))
-	return ok && f.Node == n.name && f.Endpoint.Name == ep && (ip == packet.IP{} || bound && nb.MAC == mac)
+	return ok && f.Node == n.name && f.Endpoint.Name == ep && (ip == packet.IP{} || (bound && nb.MAC == mac))
 }
 
 // advance lets time pass, in steps, each node ticking when it asked for it.
@@ -286,7 +292,8 @@ func (s *sim) pump() {
 	rounds := 0
 	for again := true; again; {
 		again = s.claimAll()
-		if rounds++; rounds > 10_000 {
+		rounds++
+		if rounds > 10_000 {
 			s.t.Fatalf("the nodes do not come to rest: %v writes, %v events", s.ops, s.events)
 		}
 		for _, n := range s.nodes {
@@ -329,7 +336,8 @@ func (s *sim) carryOut(n *simNode) bool {
 		for i > 0 && n.sent[i-1] > at {
 			i--
 		}
-		n.held, n.sent = slices.Insert(n.held, i, w), slices.Insert(n.sent, i, at)
+		n.held = slices.Insert(n.held, i, w)
+		n.sent = slices.Insert(n.sent, i, at)
 	}
 	for _, a := range out.Asks {
 		at, ok := n.supp[a.Port].LastSeen(a.MAC.Uint64(), a.IP)
@@ -358,7 +366,8 @@ func (s *sim) answer(n *simNode) bool {
 	did := false
 	for len(n.held) > 0 && n.sent[0] <= s.mono {
 		w := n.held[0]
-		n.held, n.sent = n.held[1:], n.sent[1:]
+		n.held = n.held[1:]
+		n.sent = n.sent[1:]
 		r := model.Result{Outcome: model.Failed}
 		if !n.cut {
 			r = s.serve(n, w)
@@ -374,12 +383,13 @@ func (s *sim) answer(n *simNode) bool {
 func (s *sim) serve(n *simNode, w model.Write) model.Result {
 	outcome := model.Stored
 	if s.fail != nil {
-		if outcome = s.fail(n, w); outcome == model.Conflict {
+		outcome = s.fail(n, w)
+		if outcome == model.Conflict {
 			return model.Result{Outcome: model.Conflict}
 		}
 	}
 	have, ok := s.store[w.Key]
-	if ok != (w.Op != model.OpCreate) || ok && have.Version != w.From {
+	if ok != (w.Op != model.OpCreate) || (ok && have.Version != w.From) {
 		r := model.Result{Outcome: model.Conflict, Known: !s.unknown}
 		if ok {
 			r.Current = &have

@@ -23,7 +23,8 @@ func TestLateNewsAfterOurOwnWrite(t *testing.T) {
 	}
 	c.onDone(k, w[0].Seq, model.Result{Version: model.Version{UID: "o", ResourceVersion: "9"}}, now)
 	late := other
-	late.LastObserved, late.Version.ResourceVersion = 77, "8"
+	late.LastObserved = 77
+	late.Version.ResourceVersion = "8"
 	c.onStored(k, new(late), now)
 	if b, _ := c.Holds(k); b.Node != "A" {
 		t.Errorf("after late news the core believes %+v", b)

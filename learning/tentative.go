@@ -44,7 +44,7 @@ func (c *Core) noteTentative(p *port, n *model.Network, o *observe.Observation) 
 	if o.Flags&observe.ARPProbe != 0 {
 		c.contest(e, n, p, o, leaseQuiet) // the workers report a DHCP request as an ARP probe
 	}
-	if _, static := c.staticHolder(k, e); static || e != nil && (e.have || e.want.class != arpnd.None) ||
+	if _, static := c.staticHolder(k, e); static || (e != nil && (e.have || e.want.class != arpnd.None)) ||
 		c.staticLinkLocal(n, o.IP) || c.atAddressLimit(p, n, e, o.MAC) {
 		return
 	}
@@ -79,12 +79,14 @@ func (c *Core) probeTentative(e *entry) {
 		ep := c.endpoints[p.Endpoint]
 		open = ep != nil && learns(n, ep, e.key.IP) && c.atPort(model.MACKey(n.Name, v.mac), ep, p)
 	}
-	if !open || v.asked == tentativeProbes && c.now.Mono >= v.next {
+	if !open || (v.asked == tentativeProbes && c.now.Mono >= v.next) {
 		c.setTentative(e, tentative{})
 		return
 	}
-	if v.next = max(v.next, p.earliestProbe(n, e.key.IP, v.mac)); c.now.Mono >= v.next {
-		v.asked, v.next = v.asked+1, c.now.Mono+dadDuration
+	v.next = max(v.next, p.earliestProbe(n, e.key.IP, v.mac))
+	if c.now.Mono >= v.next {
+		v.asked = v.asked + 1
+		v.next = c.now.Mono + dadDuration
 		c.sendProbe(p, e.key.IP, v.mac, v.tags)
 	}
 	e.tentative = v
@@ -106,5 +108,5 @@ func (c *Core) atAddressLimit(p *port, n *model.Network, e *entry, mac packet.MA
 	if e != nil && e.charged == p.ID && e.chargedMAC == mac {
 		return false
 	}
-	return p.addresses[mac] >= c.addressLimit(p, n) || (e == nil || e.charged != p.ID) && c.outsideIsFull(p, n)
+	return p.addresses[mac] >= c.addressLimit(p, n) || ((e == nil || e.charged != p.ID) && c.outsideIsFull(p, n))
 }

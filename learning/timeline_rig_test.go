@@ -125,13 +125,15 @@ func (l *timeline) collect() {
 			l.answer(w)
 		}
 		for _, a := range out.Asks {
-			if l.note("ask", a.Key); !l.mute {
+			l.note("ask", a.Key)
+			if !l.mute {
 				l.LastSeen(a.Key, 0, false, l.time())
 			}
 		}
 	}
 	now := l.Stats()
-	now.Entries, now.RefreshesQueue = 0, 0
+	now.Entries = 0
+	now.RefreshesQueue = 0
 	for field, value := range reflect.ValueOf(now).Fields() {
 		if !value.Equal(reflect.ValueOf(l.counted).FieldByIndex(field.Index)) {
 			l.note(field.Name, value.Interface())

@@ -148,7 +148,8 @@ func TestEveryInputSetsTheClock(t *testing.T) {
 		l.onRestored,
 	} {
 		l.elapsed += sec
-		if input(l.time()); l.now != l.time() {
+		input(l.time())
+		if l.now != l.time() {
 			t.Errorf("input %d", i)
 		}
 	}

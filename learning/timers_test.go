@@ -17,7 +17,8 @@ func TestTimersComeInOrder(t *testing.T) {
 	}
 	for range 5000 {
 		e, at := entries[r.IntN(len(entries))], max(0, r.Int64N(100)-20)
-		if heap.set(e, at); e.wake != at {
+		heap.set(e, at)
+		if e.wake != at {
 			t.Fatalf("set to %d, is %d", at, e.wake)
 		}
 		first := heap.due(r.Int64N(30))

@@ -33,7 +33,8 @@ func (c *Core) write(e *entry, op model.Op, b model.Binding) {
 	}
 	p := c.local(e)
 	if op != model.OpDelete {
-		p.written, p.writtenSeen = c.now.Mono, p.seen
+		p.written = c.now.Mono
+		p.writtenSeen = p.seen
 	}
 	p.inFlight, p.before = w, *e.b
 	c.stats.Writes[op]++
@@ -88,7 +89,8 @@ func (c *Core) onDone(k model.Key, seq uint64, r model.Result, now Now) {
 		return
 	}
 	w, before := e.inFlight, e.before
-	e.inFlight, e.before = model.Write{}, model.Binding{}
+	e.inFlight = model.Write{}
+	e.before = model.Binding{}
 	if c.failed[e] && r.Outcome != model.Failed {
 		delete(c.failed, e)
 		c.recovered, c.trialAt = true, max(now.Mono, c.retriedAll+c.backoff(trialAfter), 1)
@@ -132,7 +134,8 @@ func (c *Core) onDone(k model.Key, seq uint64, r model.Result, now Now) {
 		c.stats.Failures++
 		e.ownVersion = model.Version{}
 		c.recordFailure(e)
-		if c.failed[e] = true; !c.recovered {
+		c.failed[e] = true
+		if !c.recovered {
 			c.trialAt = now.Mono + c.backoff(trialAfter)
 		}
 	}
@@ -151,7 +154,9 @@ func (c *Core) retryFailed() {
 		return
 	}
 	all, seq := c.recovered, c.seq
-	if c.recovered, c.trialAt = false, 0; all {
+	c.recovered = false
+	c.trialAt = 0
+	if all {
 		c.retriedAll = c.now.Mono
 	}
 	waiting := slices.Collect(maps.Keys(c.failed))
@@ -188,7 +193,7 @@ func (c *Core) retrySoon(e *entry) {
 // does nothing if this node owns the binding, or if a write of the binding is in flight.
 func (c *Core) resetFailures(e *entry) {
 	switch {
-	case e.fails == 0 && e.retryAt == 0 || e.inFlight.Seq != 0 || e.have && e.b.Node == c.node:
+	case (e.fails == 0 && e.retryAt == 0) || e.inFlight.Seq != 0 || (e.have && e.b.Node == c.node):
 	case c.now.Mono < e.retryAt:
 		c.wakeAt(e.retryAt)
 	default:

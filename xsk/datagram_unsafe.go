@@ -42,10 +42,13 @@ type sourceControl struct {
 func (c *sourceControl) set(a netip.Addr) int {
 	size := unix.SizeofInet6Pktinfo
 	if a.Is4() {
-		c.Level, c.Type, size = unix.SOL_IP, unix.IP_PKTINFO, unix.SizeofInet4Pktinfo
+		c.Level = unix.SOL_IP
+		c.Type = unix.IP_PKTINFO
+		size = unix.SizeofInet4Pktinfo
 		(*unix.Inet4Pktinfo)(unsafe.Pointer(&c.value)).Spec_dst = a.As4()
 	} else {
-		c.Level, c.Type = unix.SOL_IPV6, unix.IPV6_PKTINFO
+		c.Level = unix.SOL_IPV6
+		c.Type = unix.IPV6_PKTINFO
 		(*unix.Inet6Pktinfo)(unsafe.Pointer(&c.value)).Addr = a.As16()
 	}
 	c.SetLen(unix.CmsgLen(size))
@@ -81,9 +84,12 @@ type DatagramWriter struct {
 // Send passes the datagrams to the socket fd in their order, and returns how many the kernel accepted. The
 // error is 0 unless the kernel refused the first datagram. list must not be empty.
 func (w *DatagramWriter) Send(fd int, list []Datagram) (int, unix.Errno) {
-	w.headers, w.envelopes, w.vectors = w.headers[:0], w.envelopes[:0], w.vectors[:0]
+	w.headers = w.headers[:0]
+	w.envelopes = w.envelopes[:0]
+	w.vectors = w.vectors[:0]
 	for i := range list {
-		w.headers, w.envelopes = append(w.headers, mmsghdr{}), append(w.envelopes, envelope{})
+		w.headers = append(w.headers, mmsghdr{})
+		w.envelopes = append(w.envelopes, envelope{})
 		for _, p := range list[i].Pieces {
 			v := unix.Iovec{Base: &p[0]}
 			v.SetLen(len(p))
@@ -117,7 +123,8 @@ func (e *envelope) address(h *unix.Msghdr, d *Datagram) {
 	} else {
 		e.name = unix.RawSockaddrInet6{Family: unix.AF_INET6, Port: port, Addr: a.As16()}
 	}
-	h.Name, h.Namelen = (*byte)(unsafe.Pointer(&e.name)), unix.SizeofSockaddrInet6
+	h.Name = (*byte)(unsafe.Pointer(&e.name))
+	h.Namelen = unix.SizeofSockaddrInet6
 	n := 0
 	if d.TOS != 0 {
 		binary.NativeEndian.PutUint32(e.controls[n].set(level, kind, 4), uint32(d.TOS))
@@ -153,7 +160,8 @@ func NewDatagramReader(n int) *DatagramReader {
 		r.vectors[i].Base = &r.data[i*maxDatagram]
 		r.vectors[i].SetLen(maxDatagram)
 		h := &r.headers[i]
-		h.Iov, h.Control = &r.vectors[i], (*byte)(unsafe.Pointer(&r.envelopes[i].controls))
+		h.Iov = &r.vectors[i]
+		h.Control = (*byte)(unsafe.Pointer(&r.envelopes[i].controls))
 		h.SetIovlen(1)
 	}
 	return r

@@ -108,7 +108,8 @@ func TestMultiBuffer(t *testing.T) {
 	}
 	// The stray bit: two frames become one. Hence Options is always written,
 	// and refused where multi-buffer was not negotiated.
-	one, two := write(m, 100*xsk.ChunkSize, frame(1, 64)), write(m, 101*xsk.ChunkSize, frame(2, 64))
+	one := write(m, 100*xsk.ChunkSize, frame(1, 64))
+	two := write(m, 101*xsk.ChunkSize, frame(2, 64))
 	one.Options = xsk.OptionContinues
 	s.Transmit([]xsk.Desc{one, two})
 	drain(t, s, 2)
@@ -167,7 +168,8 @@ func TestWithoutMultiBuffer(t *testing.T) {
 	a, b := veth(t, "v", 1, 3900) // more than MaxFrame, less than a page allows veth's XDP
 	s := open(t, m, m.Whole(), a, xsk.Options{})
 	app := openPacket(t, b)
-	one, two := write(m, 0, frame(1, 64)), write(m, xsk.ChunkSize, frame(2, 64))
+	one := write(m, 0, frame(1, 64))
+	two := write(m, xsk.ChunkSize, frame(2, 64))
 	one.Options = xsk.OptionContinues
 	if n := s.Transmit([]xsk.Desc{one, two}); n != 0 || s.Faults().RejectedTX != 1 {
 		t.Errorf("took %d with a stray bit, faults %+v", n, s.Faults())
@@ -195,7 +197,8 @@ func statsReach(t *testing.T, s *xsk.Socket, ok func(xsk.Stats) bool) {
 	deadline := time.Now().Add(testnet.Patience)
 	for {
 		var err error
-		if st, err = s.Stats(); err != nil {
+		st, err = s.Stats()
+		if err != nil {
 			t.Fatal(err)
 		}
 		if ok(st) {

@@ -27,7 +27,8 @@ func FuzzHostileKernel(f *testing.F) {
 		var d [8]xsk.Desc
 		var a [8]xsk.Addr
 		for len(script) >= 13 {
-			word, length := binary.LittleEndian.Uint64(script[1:]), binary.LittleEndian.Uint32(script[9:])
+			word := binary.LittleEndian.Uint64(script[1:])
+			length := binary.LittleEndian.Uint32(script[9:])
 			switch script[0] % 8 {
 			case 0:
 				k.ReceiveRaw(word, length, uint32(word>>60))

@@ -57,7 +57,8 @@ func (kind Heard) filter() []unix.SockFilter {
 		etherType, nextHeader, payload = 12, 20, 54 // offsets in the frame
 		query, solicitation, advert    = 130, 135, 136
 	)
-	accept, drop := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: HeardLen}, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}
+	accept := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: HeardLen}
+	drop := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}
 	if kind == HeardMLDQuery {
 		return []unix.SockFilter{
 			{Code: loadHalf, K: etherType}, {Code: equals, K: unix.ETH_P_IPV6, Jf: 5},

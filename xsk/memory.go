@@ -75,7 +75,8 @@ func NewMemory(o MemoryOptions) (*Memory, error) {
 	if hugeErr == nil {
 		return m, nil
 	}
-	if m, err = createMemory(o, false); err != nil {
+	m, err = createMemory(o, false)
+	if err != nil {
 		return nil, err
 	}
 	m.hugeErr = hugeErr

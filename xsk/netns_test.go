@@ -38,7 +38,10 @@ func inNetns(t *testing.T) {
 func veth(t *testing.T, name string, queues, mtu int) (a, b netlink.Link) {
 	t.Helper()
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.MTU, attrs.NumTxQueues, attrs.NumRxQueues = name+"0", mtu, queues, queues
+	attrs.Name = name + "0"
+	attrs.MTU = mtu
+	attrs.NumTxQueues = queues
+	attrs.NumRxQueues = queues
 	if err := netlink.LinkAdd(&netlink.Veth{
 		LinkAttrs: attrs, PeerName: name + "1", PeerMTU: uint32(mtu),
 		PeerNumTxQueues: uint32(queues), PeerNumRxQueues: uint32(queues),

@@ -45,7 +45,8 @@ func NewPacketReader(n int) *PacketReader {
 		r.vectors[i].Base = &r.data[i*packetRoom+tagLen]
 		r.vectors[i].SetLen(packetRoom - tagLen)
 		h := &r.headers[i]
-		h.Iov, h.Control = &r.vectors[i], (*byte)(unsafe.Pointer(&r.controls[i]))
+		h.Iov = &r.vectors[i]
+		h.Control = (*byte)(unsafe.Pointer(&r.controls[i]))
 		h.SetIovlen(1)
 	}
 	return r
@@ -80,7 +81,8 @@ func (r *PacketReader) Packet(i int) (p Packet) {
 		return p
 	}
 	b := r.data[i*packetRoom:][: tagLen+h.n : tagLen+h.n]
-	p.Header, p.Frame = [VirtioHeaderLen]byte(b[tagLen:]), b[tagLen+VirtioHeaderLen:]
+	p.Header = [VirtioHeaderLen]byte(b[tagLen:])
+	p.Frame = b[tagLen+VirtioHeaderLen:]
 	const macs, checksumStart = 12, 6
 	if aux.Status&unix.TP_STATUS_VLAN_VALID != 0 && len(p.Frame) >= macs {
 		tagged := b[VirtioHeaderLen:]
@@ -101,7 +103,10 @@ type PacketWriter struct {
 }
 
 // Reset forgets all packets.
-func (w *PacketWriter) Reset() { w.headers, w.vectors = w.headers[:0], w.vectors[:0] }
+func (w *PacketWriter) Reset() {
+	w.headers = w.headers[:0]
+	w.vectors = w.vectors[:0]
+}
 
 // Add begins a packet, whose first bytes must be its virtio header. No piece may be empty, or change before it
 // is sent.

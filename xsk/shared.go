@@ -14,7 +14,8 @@ func plainRing[E ringAddr | ringDesc](entries int, first uint32) shared[E] {
 	// Place the ring's producer index and consumer index in separate cache lines, as in the kernel's struct
 	// xdp_ring.
 	words := make([]uint32, 48)
-	words[0], words[16] = first, first
+	words[0] = first
+	words[16] = first
 	return shared[E]{producer: &words[0], consumer: &words[16], flags: &words[32], entries: make([]E, entries)}
 }
 

@@ -14,7 +14,9 @@ type txRing struct {
 // is invalid. The kernel would skip such a descriptor without returning its chunk, so the chunk would be lost
 // (xp_aligned_validate_desc in net/xdp/xsk_queue.h).
 func (r *txRing) push(descs []Desc, in Region, rejected *uint64) int {
-	entries, next, refused := r.entries, r.next, r.refused
+	entries := r.entries
+	next := r.next
+	refused := r.refused
 	n := min(len(descs), int(r.room(uint32(len(descs)))))
 	if n == 0 || len(entries) == 0 {
 		return 0

@@ -19,7 +19,8 @@ import (
 func open(t *testing.T, m *xsk.Memory, r xsk.Region, l netlink.Link, o xsk.Options) *xsk.Socket {
 	t.Helper()
 	// The kernel frees a closed socket's queue under the RTNL lock, which other tests can hold for seconds.
-	o.IfIndex, o.BindTimeout = l.Attrs().Index, testnet.Patience
+	o.IfIndex = l.Attrs().Index
+	o.BindTimeout = testnet.Patience
 	s, err := xsk.Open(m, r, o)
 	if err != nil {
 		t.Fatal(err)
@@ -97,7 +98,8 @@ func TestShardAndWholeTogether(t *testing.T) {
 	upXSK := open(t, m, whole, uplink, xsk.Options{})
 	slot(t, redirector(t, pod, false), podXSK)
 	slot(t, redirector(t, uplink, false), upXSK)
-	podApp, upApp := openPacket(t, podPeer), openPacket(t, uplinkPeer)
+	podApp := openPacket(t, podPeer)
+	upApp := openPacket(t, uplinkPeer)
 
 	if n := podXSK.Fill(chunks(shard, 0, 32)); n != 32 {
 		t.Fatalf("filled %d", n)
@@ -276,7 +278,10 @@ func TestKickAgainOnFullCompletionRing(t *testing.T) {
 	for i := range 100 {
 		s.Transmit([]xsk.Desc{write(m, xsk.Addr(i*xsk.ChunkSize), frame(i, 64))})
 	}
-	testnet.Until(t, "full completion ring", func() bool { s.Kick(); return s.TXQueued() == 68 })
+	testnet.Until(t, "full completion ring", func() bool {
+		s.Kick()
+		return s.TXQueued() == 68
+	})
 	for range 5 {
 		if k := s.Kick(); k != xsk.KickAgain || s.Errno() != unix.EAGAIN || s.TXQueued() != 68 {
 			t.Fatalf("kick: %v (%v), %d queued", k, s.Errno(), s.TXQueued())

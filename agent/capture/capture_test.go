@@ -223,12 +223,18 @@ func TestFileIsWhole(t *testing.T) {
 	start := time.Unix(1_700_000_000, 123)
 	for i := range frames {
 		c := &frames[i].Captured
-		c.Time, c.Data, c.Len = start.Add(time.Duration(i)).UnixNano(), bytes.Repeat([]byte{byte(i)}, 20+i), 100
+		c.Time = start.Add(time.Duration(i)).UnixNano()
+		c.Data = bytes.Repeat([]byte{byte(i)}, 20+i)
+		c.Len = 100
 		if err := w.Write(c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := w.Close(func(f func(bool, int, uint64)) { f(false, n.a.Index(), 5); f(true, 0, 6); f(false, 77, 7) }); err != nil {
+	if err := w.Close(func(f func(bool, int, uint64)) {
+		f(false, n.a.Index(), 5)
+		f(true, 0, 6)
+		f(false, 77, 7)
+	}); err != nil {
 		t.Fatal(err)
 	}
 	r, err := pcapgo.NewNgReader(&file, pcapgo.NgReaderOptions{})
@@ -323,7 +329,8 @@ type late struct {
 }
 
 func (l late) Endpoint(id table.PortID) string {
-	if *l.questions++; *l.questions <= 2 {
+	*l.questions++
+	if *l.questions <= 2 {
 		return ""
 	}
 	return l.named.Endpoint(id)
@@ -344,7 +351,9 @@ func TestEndpointsAreAskedForUntilKnown(t *testing.T) {
 	for i := range frames {
 		c := fastpath.Captured{From: a, To: up, Verdict: walk.Remote, Data: make([]byte, 20), Len: 20}
 		if i%2 == 1 {
-			c.From, c.To, c.Verdict = up, a, walk.Local
+			c.From = up
+			c.To = a
+			c.Verdict = walk.Local
 		}
 		if err := w.Write(&c); err != nil {
 			t.Fatal(err)
@@ -380,10 +389,12 @@ func TestCountEndsTheFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wanted, other := frame(nil, 0x0800, ipv4("10.0.0.10", "10.0.0.11")...), frame(nil, 0x0800, ipv4("10.0.0.10", "10.0.0.12")...)
+	wanted := frame(nil, 0x0800, ipv4("10.0.0.10", "10.0.0.11")...)
+	other := frame(nil, 0x0800, ipv4("10.0.0.10", "10.0.0.12")...)
 	outer := append(make([]byte, 54), wanted...)
 	for i, c := range []fastpath.Captured{{Data: other}, {Data: wanted}, {Data: outer}, {Data: outer, Inner: 54}, {Data: wanted}, {Data: wanted[:3], Inner: 54}} {
-		c.From, c.Len = fastpath.PortDevice(n.a), len(c.Data)
+		c.From = fastpath.PortDevice(n.a)
+		c.Len = len(c.Data)
 		if err := w.Write(&c); err != nil {
 			t.Fatal(err)
 		}

@@ -39,9 +39,11 @@ func (w *Writer) writeLine(c *fastpath.Captured, from *device) error {
 		return nil
 	}
 	line := headers(c.Data[min(c.Inner, len(c.Data)):])
-	line["time"], line["bytes"] = at.UTC(), c.Len-c.Inner
+	line["time"] = at.UTC()
+	line["bytes"] = c.Len - c.Inner
 	if w.log.skipped > 0 {
-		line["skipped"], w.log.skipped = w.log.skipped, 0
+		line["skipped"] = w.log.skipped
+		w.log.skipped = 0
 	}
 	w.explain(c, from, func(key, value string) {
 		if value != "" {
@@ -60,7 +62,8 @@ func headers(frame []byte) map[string]any {
 	if eth.DecodeFromBytes(frame, gopacket.NilDecodeFeedback) != nil {
 		return line
 	}
-	line["src-mac"], line["dst-mac"] = eth.SrcMAC.String(), eth.DstMAC.String()
+	line["src-mac"] = eth.SrcMAC.String()
+	line["dst-mac"] = eth.DstMAC.String()
 	kind, rest := eth.EthernetType, eth.Payload
 	decode := func(l gopacket.DecodingLayer) bool {
 		err := l.DecodeFromBytes(rest, gopacket.NilDecodeFeedback)
@@ -75,15 +78,21 @@ func headers(frame []byte) map[string]any {
 	case kind == layers.EthernetTypeARP && len(rest) >= 28:
 		// For an ARP message, log the sender's IP address as the source and the target's as the destination
 		// (RFC 826).
-		line["protocol"], line["src"], line["dst"] = "ARP", net.IP(rest[14:18]), net.IP(rest[24:28])
+		line["protocol"] = "ARP"
+		line["src"] = net.IP(rest[14:18])
+		line["dst"] = net.IP(rest[24:28])
 		return line
 	case kind == layers.EthernetTypeIPv4 && decode(v4):
-		protocol, line["src"], line["dst"] = v4.Protocol, v4.SrcIP, v4.DstIP
+		protocol = v4.Protocol
+		line["src"] = v4.SrcIP
+		line["dst"] = v4.DstIP
 		if v4.FragOffset != 0 {
 			rest = nil // only the first fragment of an IPv4 packet has a transport header
 		}
 	case kind == layers.EthernetTypeIPv6 && decode(v6):
-		protocol, line["src"], line["dst"] = v6.NextHeader, v6.SrcIP, v6.DstIP
+		protocol = v6.NextHeader
+		line["src"] = v6.SrcIP
+		line["dst"] = v6.DstIP
 		if v6.HopByHop != nil {
 			protocol = v6.HopByHop.NextHeader
 		}
@@ -92,7 +101,8 @@ func headers(frame []byte) map[string]any {
 	}
 	line["protocol"] = protocol.String()
 	if (protocol == layers.IPProtocolTCP || protocol == layers.IPProtocolUDP || protocol == layers.IPProtocolSCTP) && len(rest) >= 4 {
-		line["src-port"], line["dst-port"] = binary.BigEndian.Uint16(rest), binary.BigEndian.Uint16(rest[2:])
+		line["src-port"] = binary.BigEndian.Uint16(rest)
+		line["dst-port"] = binary.BigEndian.Uint16(rest[2:])
 	}
 	return line
 }

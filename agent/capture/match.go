@@ -24,7 +24,8 @@ func (a addresses) match(b []byte) bool {
 }
 
 func hasIP(b []byte, want packet.IP) bool {
-	kind, b := binary.BigEndian.Uint16(b[12:]), b[packet.EthernetLen:]
+	kind := binary.BigEndian.Uint16(b[12:])
+	b = b[packet.EthernetLen:]
 	for range 2 {
 		if (kind == 0x8100 || kind == 0x88a8) && len(b) >= 4 {
 			kind, b = binary.BigEndian.Uint16(b[2:]), b[4:]

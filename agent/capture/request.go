@@ -101,12 +101,24 @@ func ParseQuery(q url.Values) (Request, error) {
 	r := Request{ID: q.Get("id"), Port: q.Get("port"), Network: q.Get("network"), MAC: q.Get("mac"), IP: q.Get("ip"), Reasons: q["reason"]}
 	var err error
 	for key, parse := range map[string]func(string) error{
-		"dropped":  func(s string) (err error) { r.Dropped, err = strconv.ParseBool(s); return err },
-		"snaplen":  func(s string) (err error) { r.Snaplen, err = strconv.Atoi(s); return err },
-		"count":    func(s string) (err error) { r.Count, err = strconv.ParseUint(s, 10, 64); return err },
-		"duration": func(s string) (err error) { r.Duration, err = time.ParseDuration(s); return err },
-		"rate":     parseInto(&r.Lines),
-		"sample":   parseInto(&r.Sample),
+		"dropped": func(s string) (err error) {
+			r.Dropped, err = strconv.ParseBool(s)
+			return err
+		},
+		"snaplen": func(s string) (err error) {
+			r.Snaplen, err = strconv.Atoi(s)
+			return err
+		},
+		"count": func(s string) (err error) {
+			r.Count, err = strconv.ParseUint(s, 10, 64)
+			return err
+		},
+		"duration": func(s string) (err error) {
+			r.Duration, err = time.ParseDuration(s)
+			return err
+		},
+		"rate":   parseInto(&r.Lines),
+		"sample": parseInto(&r.Sample),
 	} {
 		if s := q.Get(key); s != "" {
 			if perr := parse(s); perr != nil {

@@ -69,10 +69,12 @@ func NewWriter(out io.Writer, r Request, names Names, node string, first fastpat
 		OS: "Linux", Application: "picot pcap", Comment: "frames received by node " + node + ", with their verdicts",
 	}}
 	d := w.device(first)
-	if w.ng, err = pcapgo.NewNgWriterInterface(out, w.describe(d), section); err != nil {
+	w.ng, err = pcapgo.NewNgWriterInterface(out, w.describe(d), section)
+	if err != nil {
 		return nil, err
 	}
-	w.devices[first], w.order = d, []*device{d}
+	w.devices[first] = d
+	w.order = []*device{d}
 	return w, w.ng.Flush()
 }
 
@@ -121,7 +123,7 @@ func (w *Writer) Frames() uint64 { return w.frames }
 // wants reports whether a frame matches the request's address filter. For a decapsulated packet it checks the
 // inner frame. A packet that was truncated before the inner addresses does not match.
 func (w *Writer) wants(c *fastpath.Captured) bool {
-	return w.addresses == addresses{} || c.Inner <= len(c.Data) && w.addresses.match(c.Data[c.Inner:])
+	return w.addresses == addresses{} || (c.Inner <= len(c.Data) && w.addresses.match(c.Data[c.Inner:]))
 }
 
 // Write adds a frame to the output, unless it does not match the request or the output is full.
@@ -137,7 +139,8 @@ func (w *Writer) Write(c *fastpath.Captured) error {
 		if _, err := w.ng.AddInterface(w.describe(from)); err != nil {
 			return err
 		}
-		w.devices[c.From], w.order = from, append(w.order, from)
+		w.devices[c.From] = from
+		w.order = append(w.order, from)
 	}
 	from.frames++
 	w.frames++
@@ -249,7 +252,7 @@ func (w *Writer) Close(missed func(func(uplink bool, index int, frames uint64)))
 	missed(func(uplink bool, index int, frames uint64) {
 		for _, d := range w.order {
 			n, is := d.of.Uplink()
-			if is == uplink && (uplink && n == index || !uplink && d.of.Port.Index() == index) {
+			if is == uplink && ((uplink && n == index) || (!uplink && d.of.Port.Index() == index)) {
 				// The workers keep one count of uncaptured frames for each port index. If an index was reused
 				// during the capture, every port that had this index gets the whole count.
 				lost[d] = frames

@@ -75,7 +75,8 @@ func (r *request) answerSolicitation() [][]byte {
 	if a == nil {
 		return nil
 	}
-	if a.tags = r.tags; r.source.IsLinkLocal6() {
+	a.tags = r.tags
+	if r.source.IsLinkLocal6() {
 		a.to = r.source.Addr()
 	}
 	return a.frames()
@@ -84,12 +85,16 @@ func (r *request) answerSolicitation() [][]byte {
 // withdrawal returns the frames that make a host forget those parts of a that the next advertisement lacks.
 func (a *advertisement) withdrawal(next *advertisement) [][]byte {
 	w := *next
-	w.withdrawn, w.envelope = true, a.envelope
-	w.onLink, w.servers, w.domains = without(a.onLink, next.onLink), without(a.servers, next.servers), without(a.domains, next.domains)
+	w.withdrawn = true
+	w.envelope = a.envelope
+	w.onLink = without(a.onLink, next.onLink)
+	w.servers = without(a.servers, next.servers)
+	w.domains = without(a.domains, next.domains)
 	w.routes = without(a.routes, next.routes)
 	if a.from != next.from {
 		// A host keeps routes for each router, so it must forget all those of the old address.
-		w.router, w.routes = false, a.routes
+		w.router = false
+		w.routes = a.routes
 	} else if len(w.onLink)+len(w.routes)+len(w.servers)+len(w.domains) == 0 {
 		return nil
 	}

@@ -75,14 +75,17 @@ func TestAdvertisementNamesARouterOnlyWithAGateway(t *testing.T) {
 		changes changes
 		want    string
 	}{
-		"a gateway":               {nil, viaGateway + onLink + names},
-		"no gateway":              {changes{noGateway}, noRouter + onLink + names},
-		"an IPv4 gateway":         {changes{noRoutes, func(f *fixture) { f.network.Gateway.Addresses = f.network.Gateway.Addresses[:1] }}, notDefault},
-		"another default router":  {changes{withRoutes("::/0", "fd00::9")}, notDefault},
-		"routes":                  {changes{withRoutes("fd09::/48", "", "fd08::/48", "fd00::9")}, viaGateway + onLink + " route:fd09::/48:30" + names},
-		"a route on the link":     {changes{noGateway, withRoutes("fd09::/48", "")}, noRouter + onLink + " link:fd09::/48:30" + names},
-		"no address to lease":     {changes{func(f *fixture) { f.port.Addresses = nil }}, strings.Replace(viaGateway, "true", "false", 1) + onLink + names},
-		"a server in the network": {changes{func(f *fixture) { f.port.Addresses, f.network.DHCP.ServerInNetwork = nil, true }}, viaGateway + onLink + names},
+		"a gateway":              {nil, viaGateway + onLink + names},
+		"no gateway":             {changes{noGateway}, noRouter + onLink + names},
+		"an IPv4 gateway":        {changes{noRoutes, func(f *fixture) { f.network.Gateway.Addresses = f.network.Gateway.Addresses[:1] }}, notDefault},
+		"another default router": {changes{withRoutes("::/0", "fd00::9")}, notDefault},
+		"routes":                 {changes{withRoutes("fd09::/48", "", "fd08::/48", "fd00::9")}, viaGateway + onLink + " route:fd09::/48:30" + names},
+		"a route on the link":    {changes{noGateway, withRoutes("fd09::/48", "")}, noRouter + onLink + " link:fd09::/48:30" + names},
+		"no address to lease":    {changes{func(f *fixture) { f.port.Addresses = nil }}, strings.Replace(viaGateway, "true", "false", 1) + onLink + names},
+		"a server in the network": {changes{func(f *fixture) {
+			f.port.Addresses = nil
+			f.network.DHCP.ServerInNetwork = true
+		}}, viaGateway + onLink + names},
 		"a standby port":          {changes{func(f *fixture) { f.port.Standby = true }}, viaGateway + onLink + names},
 		"a router in the network": {changes{func(f *fixture) { f.network.DHCP.RouterInNetwork = true }}, ""},
 		"a plain pod":             {changes{func(f *fixture) { f.port.Guest.AutoconfigureIPv6 = false }}, ""},
@@ -152,7 +155,8 @@ func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 		want("while the port is down", time.Hour)
 		f.port.Down = false
 		want("when the port is up again", 0, usual)
-		f.network.DHCP.DNSServers, f.network.DHCP.SearchDomains = nil, nil
+		f.network.DHCP.DNSServers = nil
+		f.network.DHCP.SearchDomains = nil
 		want("directly after an advertisement", minDelay-1)
 		want("after a change", time.Minute, viaGateway+" [fd00::53]:0 [example.com]:0", viaGateway+onLink, viaGateway+onLink, viaGateway+onLink)
 

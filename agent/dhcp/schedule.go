@@ -51,7 +51,8 @@ func (s *schedule) update(tables *table.Snapshot) {
 		return
 	}
 	before := s.ports
-	s.tables, s.ports = tables, map[table.PortID]*listener{}
+	s.tables = tables
+	s.ports = map[table.PortID]*listener{}
 	for i := range tables.Ports {
 		p := &tables.Ports[i]
 		c, ok := clientAt(tables, p)
@@ -68,7 +69,10 @@ func (s *schedule) update(tables *table.Snapshot) {
 		// The guest of a standby port still runs on another node. It gets its advertisements when it has arrived.
 		paused := p.Down || p.Standby
 		if paused != l.paused || !reflect.DeepEqual(a, l.current) {
-			l.current, l.paused, l.initial, l.due = a, paused, initialCount, l.last.Add(minDelay)
+			l.current = a
+			l.paused = paused
+			l.initial = initialCount
+			l.due = l.last.Add(minDelay)
 		}
 		s.ports[p.ID] = l
 	}
@@ -82,7 +86,8 @@ func (s *schedule) sendDue(now time.Time, send func(table.PortID, [][]byte)) tim
 			continue
 		}
 		if !now.Before(l.due) {
-			if send(id, l.advance(now)); l.current == nil {
+			send(id, l.advance(now))
+			if l.current == nil {
 				delete(s.ports, id)
 				continue
 			}
@@ -99,14 +104,18 @@ func (l *listener) advance(now time.Time) (frames [][]byte) {
 		// A router that stops advertising withdraws its routes (RFC 4861 section 6.2.5). The prefixes stay until
 		// they expire, because a router in the network may advertise the same ones.
 		final := *l.sent
-		final.router, final.routes = false, nil
+		final.router = false
+		final.routes = nil
 		a = &final
 	}
 	if l.sent != nil {
 		frames = l.sent.withdrawal(a)
 	}
-	l.sent, l.last, l.initial = a, now, max(l.initial-1, 0)
-	if l.due = now.Add(minDelay); l.initial == 0 {
+	l.sent = a
+	l.last = now
+	l.initial = max(l.initial-1, 0)
+	l.due = now.Add(minDelay)
+	if l.initial == 0 {
 		l.due = now.Add(minInterval + rand.N(maxInterval-minInterval))
 	}
 	return append(frames, a.frames()...)

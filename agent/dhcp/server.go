@@ -61,7 +61,9 @@ func (s *Server) Run(ctx context.Context, path DataPath) {
 	answer := func(r walk.Punted) {
 		s.guard.Run("DHCP", func() { send(r.Port, s.answer(path.Published(), r.Port, r.Kind, r.Frame())) })
 	}
-	v4, v6, solicitations := path.Punts(walk.DHCPv4), path.Punts(walk.DHCPv6), path.Punts(walk.RouterSolicitation)
+	v4 := path.Punts(walk.DHCPv4)
+	v6 := path.Punts(walk.DHCPv6)
+	solicitations := path.Punts(walk.RouterSolicitation)
 	var adverts schedule
 	timer := time.NewTimer(0)
 	defer timer.Stop()

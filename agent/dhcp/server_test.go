@@ -57,7 +57,10 @@ func newFixture(changes ...func(*fixture)) *fixture {
 	return f
 }
 
-func noGateway(f *fixture) { f.network.Gateway = model.Gateway{}; noRoutes(f) }
+func noGateway(f *fixture) {
+	f.network.Gateway = model.Gateway{}
+	noRoutes(f)
+}
 
 func noRoutes(f *fixture) { f.network.SetRoutes(nil) }
 
@@ -122,7 +125,8 @@ func TestOnlyTheEndpointsMACIsAnswered(t *testing.T) {
 
 // A request waits in a queue, and meanwhile a port of another tenant may get the index of its port.
 func TestRequestFromARemovedPortIsNotAnswered(t *testing.T) {
-	f, frame := newFixture(), fromGuest("fe80::10", "ff02::2").icmp6(solicitation())
+	f := newFixture()
+	frame := fromGuest("fe80::10", "ff02::2").icmp6(solicitation())
 	for id, want := range map[table.PortID]int{f.port.ID: 1, table.NewPortID(1, 2): 0} {
 		if got := len(f.server.answer(f.tables(t), id, walk.RouterSolicitation, frame)); got != want {
 			t.Errorf("port %#x got %d answers, want %d", id, got, want)

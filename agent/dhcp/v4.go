@@ -92,8 +92,9 @@ func (r *request) reply4(m *dhcpv4.DHCPv4, kind dhcpv4.MessageType, address neti
 	}
 	// RFC 2131 section 4.1 selects the destination. Even a broadcast goes only to the client's port.
 	e := envelope{fromMAC: r.network.ServerMAC(), toMAC: r.port.MAC, tags: r.tags, from: id, to: address}
-	if kind == dhcpv4.MessageTypeNak || m.IsBroadcast() && addrOf(m.ClientIPAddr) != address {
-		e.toMAC, e.to = packet.Broadcast, netip.AddrFrom4([4]byte{255, 255, 255, 255})
+	if kind == dhcpv4.MessageTypeNak || (m.IsBroadcast() && addrOf(m.ClientIPAddr) != address) {
+		e.toMAC = packet.Broadcast
+		e.to = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 	}
 	return e.udp(dhcpv4.ServerPort, dhcpv4.ClientPort, reply.ToBytes())
 }

@@ -57,7 +57,9 @@ func (o *options4) add(option dhcpv4.Option) {
 func (c client) addSettings4(o *options4, m *dhcpv4.DHCPv4, address netip.Addr) {
 	o.add(dhcpv4.OptSubnetMask(net.CIDRMask(c.network.PrefixOf(address).Bits(), 32)))
 	offer := c.guest().IPv4(address)
-	router, routes, essential := offer.Router, classless(offer.Routes), offer.Essential
+	router := offer.Router
+	routes := classless(offer.Routes)
+	essential := offer.Essential
 	o.lacksRoutes = offer.LeftOut.IsValid()
 	if router.IsValid() {
 		o.add(dhcpv4.OptRouter(router.AsSlice()))
@@ -69,7 +71,8 @@ func (c client) addSettings4(o *options4, m *dhcpv4.DHCPv4, address netip.Addr) 
 	o.add(dhcpv4.OptHostName(c.port.Guest.Hostname))
 	for essential > 0 && encodedLen(routes[:essential].ToBytes()) > o.room {
 		essential--
-		routes, o.incomplete = routes[:essential], true
+		routes = routes[:essential]
+		o.incomplete = true
 	}
 	// The search domains get the room that the essential routes leave, and the Network's routes get the rest.
 	reserved := encodedLen(routes[:essential].ToBytes())
@@ -80,7 +83,8 @@ func (c client) addSettings4(o *options4, m *dhcpv4.DHCPv4, address netip.Addr) 
 	}
 	o.room += reserved
 	for len(routes) > essential && encodedLen(routes.ToBytes()) > o.room {
-		routes, o.lacksRoutes = routes[:len(routes)-1], true
+		routes = routes[:len(routes)-1]
+		o.lacksRoutes = true
 	}
 	if router.IsValid() && len(routes) == 1 {
 		return // the router option is enough

@@ -169,7 +169,7 @@ func FuzzDHCPv4(f *testing.F) {
 		for _, frame := range x.server.answer(tables, x.port.ID, walk.DHCPv4, fromGuest("0.0.0.0", "255.255.255.255").udp(68, 67, payload)) {
 			r, err := dhcpv4.FromBytes(decode(t, frame).TransportLayer().LayerPayload())
 			testnet.Must(t, err)
-			if a := r.YourIPAddr.String(); len(frame) > 14+1400 || a != "0.0.0.0" && a != "10.0.0.10" && a != "10.0.0.11" {
+			if a := r.YourIPAddr.String(); len(frame) > 14+1400 || (a != "0.0.0.0" && a != "10.0.0.10" && a != "10.0.0.11") {
 				t.Errorf("got %d bytes: %s", len(frame), r.Summary())
 			}
 		}

@@ -77,9 +77,10 @@ func serverID6() dhcpv6.Option {
 
 // accepts6 reports whether this server must answer m (RFC 8415 section 16).
 func accepts6(m *dhcpv6.Message) bool {
-	client, server := m.GetOneOption(dhcpv6.OptionClientID), m.GetOneOption(dhcpv6.OptionServerID)
-	if client != nil && (len(client.ToBytes()) == 0 || len(client.ToBytes()) > maxDUID) ||
-		server != nil && !bytes.Equal(server.ToBytes(), serverID6().ToBytes()) {
+	client := m.GetOneOption(dhcpv6.OptionClientID)
+	server := m.GetOneOption(dhcpv6.OptionServerID)
+	if (client != nil && (len(client.ToBytes()) == 0 || len(client.ToBytes()) > maxDUID)) ||
+		(server != nil && !bytes.Equal(server.ToBytes(), serverID6().ToBytes())) {
 		return false
 	}
 	switch m.MessageType {
@@ -190,7 +191,8 @@ func (r *request) addLeases6(reply, m *dhcpv6.Message) {
 			address, free = free, netip.Addr{}
 		}
 		if address.IsValid() {
-			ia.T1, ia.T2 = lease/2, lease/5*4
+			ia.T1 = lease / 2
+			ia.T2 = lease / 5 * 4
 			ia.Options.Add(&dhcpv6.OptIAAddress{IPv6Addr: address.AsSlice(), PreferredLifetime: lease, ValidLifetime: lease})
 			if reply.MessageType == dhcpv6.MessageTypeReply {
 				r.report(slog.LevelInfo, "DHCPv6 lease granted", "address", address)

@@ -60,7 +60,8 @@ func TestEachDHCPv6MessageGetsItsAnswer(t *testing.T) {
 		dns   = " 23 24"
 		lease = "REPLY IA7(fd00::10 3600)" + dns
 	)
-	ours, other := raw6(dhcpv6.OptionServerID, 0, 3, 0, 1, 2, 'p', 'i', 'c', 'o', 't'), raw6(dhcpv6.OptionServerID, 0, 3, 0, 1, 2, 0, 0, 0, 0, 2)
+	ours := raw6(dhcpv6.OptionServerID, 0, 3, 0, 1, 2, 'p', 'i', 'c', 'o', 't')
+	other := raw6(dhcpv6.OptionServerID, 0, 3, 0, 1, 2, 0, 0, 0, 0, 2)
 	for name, c := range map[string]struct {
 		change  func(*fixture)
 		message []byte
@@ -117,7 +118,7 @@ func FuzzDHCPv6(f *testing.F) {
 			testnet.Must(t, err)
 			for _, ia := range r.Options.IANA() {
 				for _, a := range ia.Options.Addresses() {
-					if len(frame) > 14+1400 || a.ValidLifetime > 0 && !slices.Contains(x.port.Addresses, addrOf(a.IPv6Addr)) {
+					if len(frame) > 14+1400 || (a.ValidLifetime > 0 && !slices.Contains(x.port.Addresses, addrOf(a.IPv6Addr))) {
 						t.Errorf("got %d bytes: %s", len(frame), r.Summary())
 					}
 				}

@@ -46,7 +46,10 @@ func bigNetwork(i int) *model.Network {
 
 func bigNode(i int) *model.Node {
 	a := netip.MustParseAddr("2001:db8::").As16()
-	a[4], a[5], a[6], a[7] = byte(i>>24), byte(i>>16), byte(i>>8), byte(i)
+	a[4] = byte(i >> 24)
+	a[5] = byte(i >> 16)
+	a[6] = byte(i >> 8)
+	a[7] = byte(i)
 	return &model.Node{Name: bigName("node", i), Locator: netip.PrefixFrom(netip.AddrFrom16(a), 64), NextHop: netip.MustParseAddr("fd00::fe")}
 }
 
@@ -205,7 +208,8 @@ func TestTablesCostTheSameInALargeCluster(t *testing.T) {
 			pages := func(ts *tables.Tables, s size) int {
 				return testnet.PagesVisited(t, func(round int) { ts.Apply(c.make(t, routestest.New(), s, round)) })
 			}
-			few, many := pages(smallTables, small), pages(largeTables, large)
+			few := pages(smallTables, small)
+			many := pages(largeTables, large)
 			t.Logf("%s: %d pages of memory, and %d in the large cluster", c.name, few, many)
 			if many > few*3/2 {
 				t.Errorf("%s: the work grows with the cluster", c.name)

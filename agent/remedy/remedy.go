@@ -36,21 +36,25 @@ const (
 // applied since.
 func For(s *table.Snapshot, p *table.Port, d walk.DroppedFlow) (Advice, bool) {
 	x := explainer{s, &s.Networks[p.Net], p, d}
-	n, a := x.network, Advice{Reason: securityDenied, Frames: frames(d)}
+	n := x.network
+	a := Advice{Reason: securityDenied, Frames: frames(d)}
 	switch d.Cause {
 	case walk.CauseMulticast:
-		a.Reason, a.Cause = multicastDropped, "the Network does not carry multicast"
+		a.Reason = multicastDropped
+		a.Cause = "the Network does not carry multicast"
 		a.Remedy = "set spec.multicast: {} in Network " + n.Name + ", and recreate the pods of programs that do not choose an interface" + x.outside()
 		return a, !n.Multicast.Enabled
 	case walk.CauseBroadcast:
-		a.Reason, a.Cause = broadcastDropped, "the Network does not carry broadcasts to this port"
+		a.Reason = broadcastDropped
+		a.Cause = "the Network does not carry broadcasts to this port"
 		a.Remedy = fmt.Sprintf("add %d to spec.multicast.broadcastPorts of Network %s%s", d.Service, n.Name, x.outside())
 		return a, !slices.Contains(n.Multicast.BroadcastPorts, d.Service)
 	case walk.CauseNoSetting:
 		a.Reason, a.Cause, a.Remedy = broadcastDropped, "picot carries only IP multicast, and UDP to the Network's broadcast addresses", x.noSetting()
 		return a, true
 	case walk.CauseGroupRate:
-		a.Reason, a.Cause = multicastDropped, "the workload exceeds its rate limit for groups, which no setting raises"
+		a.Reason = multicastDropped
+		a.Cause = "the workload exceeds its rate limit for groups, which no setting raises"
 		a.Remedy = "send fewer frames, or to a group with fewer members, or by unicast"
 		return a, true
 	case walk.CauseAddress:
@@ -58,21 +62,25 @@ func For(s *table.Snapshot, p *table.Port, d walk.DroppedFlow) (Advice, bool) {
 		a.Cause, a.Remedy = x.address()
 		return a, !slices.Contains(p.IPs, d.Peer)
 	case walk.CauseVirtualMAC:
-		a.Frames, a.Cause = "frames from the virtual MAC of a VRRP router", "port security allows only the endpoint's MAC"
+		a.Frames = "frames from the virtual MAC of a VRRP router"
+		a.Cause = "port security allows only the endpoint's MAC"
 		a.Remedy = "let VRRP use the interface's own MAC: in keepalived, remove use_vmac"
 		return a, p.Security.Enforced()
 	case walk.CauseEtherType:
 		a.Cause, a.Remedy = "port security mac+ip allows only IP, ARP and wake-on-LAN", x.grant("portSecurity: mac")
 		return a, p.Security == model.SecurityMACIP
 	case walk.CauseHidden:
-		a.Frames, a.Cause = "a frame with a third VLAN tag or an 802.2 SNAP header", "port security cannot inspect it"
+		a.Frames = "a frame with a third VLAN tag or an 802.2 SNAP header"
+		a.Cause = "port security cannot inspect it"
 		a.Remedy = "only if all members trust this workload, " + x.grant(`portSecurity: "off"`)
 		return a, p.Security.Enforced()
 	case walk.CauseRouter:
-		a.Frames, a.Cause = "a Router Advertisement", "the workload is not a router of the Network"
+		a.Frames = "a Router Advertisement"
+		a.Cause = "the workload is not a router of the Network"
 		a.Remedy = x.role(model.RoleRouter, "router", n.DHCP.RouterInNetwork, "routerAdvertisements")
 	case walk.CauseDHCPServer:
-		a.Frames, a.Cause = "a DHCP answer", "the workload is not a DHCP server of the Network"
+		a.Frames = "a DHCP answer"
+		a.Cause = "the workload is not a DHCP server of the Network"
 		a.Remedy = x.role(model.RoleDHCPServer, "dhcpServer", n.DHCP.ServerInNetwork, "server")
 	case walk.CauseRules:
 	}
@@ -148,7 +156,7 @@ func (x explainer) role(role model.Roles, name string, relayed bool, field strin
 func (x explainer) address() (cause, remedy string) {
 	n, ip := x.network, x.flow.Peer.Addr()
 	owner, bound := x.snapshot.Neighbor(x.port.Net, x.flow.Peer)
-	if bound && !owner.Movable() || n.IsServer(ip) || model.NonHostAddress(ip, n.PrefixOf(ip)) != "" {
+	if (bound && !owner.Movable()) || n.IsServer(ip) || model.NonHostAddress(ip, n.PrefixOf(ip)) != "" {
 		return "the address is reserved, or belongs to another host", "let the workload use a free address"
 	}
 	remedy = fmt.Sprintf("give each pod or VM template that uses the address the annotation picot.dev/virtual-addresses: %s=%s, "+

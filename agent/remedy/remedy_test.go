@@ -53,7 +53,8 @@ func explain(t *testing.T, frame []byte, c change) (text string, trace walk.Trac
 	n := FullNode(t)
 	p := n.Snapshot().Ports[n.PortA.Index()]
 	network := n.Snapshot().Networks[p.Net].Network
-	p.Security, p.Member.Namespace = model.SecurityMACIP, "shop"
+	p.Security = model.SecurityMACIP
+	p.Member.Namespace = "shop"
 	if c != nil {
 		c(&network, &p)
 	}
@@ -76,12 +77,14 @@ func explain(t *testing.T, frame []byte, c change) (text string, trace walk.Trac
 func TestEachCauseNamesItsProtocolAndSetting(t *testing.T) {
 	const multicast, annotation = "set spec.multicast: {} in Network red", "picot.dev/virtual-addresses: red="
 	carries := func(n *model.Network, _ *table.Port) {
-		n.Multicast.Enabled, n.Multicast.BroadcastPorts = true, []uint16{7}
+		n.Multicast.Enabled = true
+		n.Multicast.BroadcastPorts = []uint16{7}
 	}
 	excludes := func(n *model.Network, _ *table.Port) {
 		n.Allocation.Exclude = []netip.Prefix{netip.MustParsePrefix("10.0.0.100/32")}
 	}
-	allNodes, vip6 := group.MAC(packet.IPFromAddr(Addr("ff02::1"))), Addr("fd00:10::100")
+	allNodes := group.MAC(packet.IPFromAddr(Addr("ff02::1")))
+	vip6 := Addr("fd00:10::100")
 	advertisement := ICMP6Frame(t, allNodes, MACA, MACA.LinkLocal().Addr(), Addr("ff02::1"), 134, make([]byte, 12))
 	offer := DHCPFrame(t, packet.Broadcast, MACA, MACB, IPA, AllHosts, 68)
 	for _, c := range []struct {
@@ -150,7 +153,10 @@ func TestAnIdleKernelsFramesGetNoAdvice(t *testing.T) {
 	for name, frame := range frames {
 		for _, level := range []model.PortSecurity{model.SecurityOff, model.SecurityMAC, model.SecurityMACIP} {
 			for _, enabled := range []bool{false, true} {
-				if _, trace := explain(t, frame, func(n *model.Network, p *table.Port) { n.Multicast.Enabled, p.Security = enabled, level }); len(trace.Dropped) > 0 {
+				if _, trace := explain(t, frame, func(n *model.Network, p *table.Port) {
+					n.Multicast.Enabled = enabled
+					p.Security = level
+				}); len(trace.Dropped) > 0 {
 					t.Errorf("%s with port security %s, multicast %t: %+v", name, level, enabled, trace.Dropped)
 				}
 			}

@@ -33,8 +33,10 @@ func TestMissingConfigMapMeansTheDefaultsUnlessItWasDeleted(t *testing.T) {
 			testnet.Must(t, os.WriteFile(filepath.Join(volume, step.key), nil, 0o600))
 		}
 		s := Default()
-		s.InCluster, s.StateDir = true, node
-		s.File, s.KeepFile = filepath.Join(volume, "agent.yaml"), filepath.Join(pods, step.pod)
+		s.InCluster = true
+		s.StateDir = node
+		s.File = filepath.Join(volume, "agent.yaml")
+		s.KeepFile = filepath.Join(pods, step.pod)
 		err := s.Load(pflag.NewFlagSet("", pflag.ContinueOnError))
 		if !errors.Is(err, step.want) {
 			t.Fatalf("%s: got %v, want %v", step.name, err, step.want)

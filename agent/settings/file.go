@@ -38,7 +38,8 @@ func readSelected(file string, f *pflag.FlagSet, selected func(name string) bool
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)
 	}
-	if body, err = yaml.YAMLToJSONStrict(body); err != nil {
+	body, err = yaml.YAMLToJSONStrict(body)
+	if err != nil {
 		return fmt.Errorf("--config %s: %w", file, err)
 	}
 	var settings map[string]any
@@ -104,7 +105,7 @@ func (s *Settings) Print(w io.Writer) error {
 	s.flags.VisitAll(func(g *pflag.Flag) {
 		value := g.Value.String()
 		omit := value == "" || value == "[]" || value == "false"
-		if commandLineOnly[g.Name] || omit && !g.Changed {
+		if commandLineOnly[g.Name] || (omit && !g.Changed) {
 			return
 		}
 		settings[g.Name] = value

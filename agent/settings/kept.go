@@ -48,7 +48,8 @@ func (s *Settings) readCopyOrFile() error {
 		s.worked = err == nil && s.Print(&now) == nil && bytes.Equal(now.Bytes(), bytes.TrimPrefix(last, []byte(defaultsHeader)))
 		return err
 	}
-	s.restored, s.defaults = true, bytes.HasPrefix(saved, []byte(defaultsHeader))
+	s.restored = true
+	s.defaults = bytes.HasPrefix(saved, []byte(defaultsHeader))
 	s.flags.VisitAll(func(g *pflag.Flag) {
 		if list, ok := g.Value.(pflag.SliceValue); ok && g.Changed {
 			// Clear the list flags that were given on the command line. Otherwise the saved settings would be

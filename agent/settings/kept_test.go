@@ -20,7 +20,9 @@ func TestUnchangedSettingsCountAsWorking(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := Default()
-		s.File, s.KeepFile, s.StateDir = config, filepath.Join(t.TempDir(), "pod.yaml"), dir
+		s.File = config
+		s.KeepFile = filepath.Join(t.TempDir(), "pod.yaml")
+		s.StateDir = dir
 		f := pflag.NewFlagSet("", pflag.ContinueOnError)
 		f.StringSliceVar(&s.Uplinks, "uplink", nil, "")
 		if err := s.Load(f); err == nil && save {

@@ -64,7 +64,8 @@ func (s *Settings) reload(ctx context.Context, a *agent.Agent, newFlags func(*Se
 	next.flags = newFlags(next)
 	err := next.flags.Parse(os.Args[1:])
 	if err == nil {
-		next.File, next.nodeFile = s.File, s.nodeFile
+		next.File = s.File
+		next.nodeFile = s.nodeFile
 		err = next.readConfig()
 	}
 	if err == nil {

@@ -56,7 +56,8 @@ func Default() *Settings {
 // flags must already be parsed. The settings come from the configuration file, or from a saved copy of the
 // last working settings. s.Log is usable even if Load returns an error.
 func (s *Settings) Load(flags *pflag.FlagSet) error {
-	s.flags, s.Findings = flags, s.findings
+	s.flags = flags
+	s.Findings = s.findings
 	node, _ := control.NodeName(s.NodeName) // if the host name cannot be determined, agent.New reports the error later
 	s.nodeFile = agent.LastSettings(s.StateDir, node)
 	err := cmp.Or(s.readCopyOrFile(), setLevel(&s.level, s.LogLevel))
@@ -91,7 +92,8 @@ func (s *Settings) read(file string) error {
 		// is stale. A directory of manifests is never stale, so it needs no grace period.
 		s.SweepGrace = 0
 	}
-	s.Limits.AnswerBurst, s.Limits.ErrorBurst = s.Limits.AnswerRate, max(1, s.Limits.ErrorRate/2)
+	s.Limits.AnswerBurst = s.Limits.AnswerRate
+	s.Limits.ErrorBurst = max(1, s.Limits.ErrorRate/2)
 	s.Learning.DeriveTimers()
 	if err := cli.RefuseEmpty(s.flags, "node-name", "bpffs", "run-dir", "uplink", "manifests", "kubeconfig", "metrics-addr"); err != nil {
 		return err

@@ -20,8 +20,14 @@ func TestValuesWithoutAFlagFollowTheFlags(t *testing.T) {
 	}
 
 	l := &s.Learning
-	l.ReReport, l.Refresh, l.Probe, l.Expiry, l.BackoffMax, l.ClockSkew = time.Second, time.Second, 2*time.Second, 6*time.Second, time.Millisecond, time.Second
-	s.Limits.AnswerRate, s.Limits.ErrorRate = 7, 1
+	l.ReReport = time.Second
+	l.Refresh = time.Second
+	l.Probe = 2 * time.Second
+	l.Expiry = 6 * time.Second
+	l.BackoffMax = time.Millisecond
+	l.ClockSkew = time.Second
+	s.Limits.AnswerRate = 7
+	s.Limits.ErrorRate = 1
 	testnet.Must(t, s.read("")) // the default ProbeQuiet and BackoffMin would be invalid
 	if l.ProbeEvery != time.Second || s.Limits.AnswerBurst != 7 || s.Limits.ErrorBurst != 1 {
 		t.Errorf("got %+v and %+v", s.Limits, s.Learning)

@@ -30,7 +30,8 @@ func ReadCapture(r io.Reader, n int) (frame []byte, err error) {
 	}
 	var info gopacket.CaptureInfo
 	for seen := range n {
-		switch frame, info, err = file.ReadPacketData(); {
+		frame, info, err = file.ReadPacketData()
+		switch {
 		case errors.Is(err, io.EOF):
 			return nil, fmt.Errorf("%w: frame %d does not exist: the file has %d", ErrCapture, n, seen)
 		case err != nil:

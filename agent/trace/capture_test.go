@@ -174,11 +174,12 @@ func FuzzReadCapture(f *testing.F) {
 		f.Add(file, 3)
 	}
 	f.Fuzz(func(t *testing.T, file []byte, n int) {
-		if n = n % 8; n < 0 {
+		n = n % 8
+		if n < 0 {
 			n = -n
 		}
 		got, err := ReadCapture(bytes.NewReader(file), n)
-		if err != nil && !errors.Is(err, ErrCapture) || len(got) > walk.MaxLen {
+		if (err != nil && !errors.Is(err, ErrCapture)) || len(got) > walk.MaxLen {
 			t.Errorf("%d bytes, %v", len(got), err)
 		}
 	})

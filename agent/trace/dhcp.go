@@ -24,7 +24,7 @@ func isDHCPRequest(frame []byte, l *packet.Layout) bool {
 		return false
 	}
 	port := binary.BigEndian.Uint16(frame[l.L4+2:])
-	return l.IsIPv4() && port == dhcpServerPort || l.IsIPv6() && port == dhcp6ServerPort
+	return (l.IsIPv4() && port == dhcpServerPort) || (l.IsIPv6() && port == dhcp6ServerPort)
 }
 
 // explainNoLease reports a fault if the traced frame is a request to picot's DHCP server, and a setting of the

@@ -38,7 +38,7 @@ func TestTraceNamesTheExternalPort(t *testing.T) {
 	} {
 		r, err := Run(outside(c.holder), c.request)
 		testnet.Must(t, err)
-		if text := fmt.Sprint(r.Steps, r.Meaning); r.Verdict != c.verdict || !strings.Contains(text, c.wanted) || c.holder != "" && r.Out.Node != c.holder {
+		if text := fmt.Sprint(r.Steps, r.Meaning); r.Verdict != c.verdict || !strings.Contains(text, c.wanted) || (c.holder != "" && r.Out.Node != c.holder) {
 			t.Errorf("%s: %s to %+v: %s; want %s and %q", name, r.Verdict, r.Out, text, c.verdict, c.wanted)
 		}
 	}

@@ -15,7 +15,8 @@ import (
 
 func TestTraceListsTheCopiesOfAGroup(t *testing.T) {
 	n := testNode(t, func(b *table.Builder) {
-		s, groups := b.Snapshot(), []packet.IP{packet.IPFrom4(0xef010101)}
+		s := b.Snapshot()
+		groups := []packet.IP{packet.IPFrom4(0xef010101)}
 		red := s.Networks[s.Ports[1].Net].Network
 		red.Multicast.Enabled = true
 		testnet.Must(t, b.SetNetwork(red),

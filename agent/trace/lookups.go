@@ -102,7 +102,7 @@ func (x *run) explainRouting(net table.NetIndex) {
 		return
 	}
 	_, _, ip := addressesOf(b, &l)
-	if v := &x.snap.Networks[net]; v.RoutesLinkLocal6(ip) || !v.Contains(ip) && !v.IsServerIP(ip) {
+	if v := &x.snap.Networks[net]; v.RoutesLinkLocal6(ip) || (!v.Contains(ip) && !v.IsServerIP(ip)) {
 		x.explainRoute(net, ip)
 		return
 	}

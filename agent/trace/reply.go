@@ -26,7 +26,8 @@ func (o *Out) ReplyArguments() (to string, args []string) {
 	_, src, dst := addressesOf(b, &l)
 	args = []string{"--reply", "--src", dst.String()}
 	if proto := transportName(l.Proto); proto != "" && l.L4 != 0 && l.L4+4 <= l.End() {
-		sport, dport := binary.BigEndian.Uint16(b[l.L4:]), binary.BigEndian.Uint16(b[l.L4+2:])
+		sport := binary.BigEndian.Uint16(b[l.L4:])
+		dport := binary.BigEndian.Uint16(b[l.L4+2:])
 		args = append(args, "--proto", proto, "--sport", fmt.Sprint(dport), "--dport", fmt.Sprint(sport))
 	}
 	return src.String(), args

@@ -21,7 +21,7 @@ const maxNamed = 5
 // explainIsolation adds the decision of the isolation rules about a frame to the host "to", if they have made one.
 func (x *run) explainIsolation(net table.NetIndex, to table.Target) {
 	t := &x.trace
-	if k := to.Kind(); int(net) >= len(x.snap.Networks) || !x.snap.Networks[net].Isolated() || k != table.KindLocal && k != table.KindRemote {
+	if k := to.Kind(); int(net) >= len(x.snap.Networks) || !x.snap.Networks[net].Isolated() || (k != table.KindLocal && k != table.KindRemote) {
 		return
 	}
 	if t.Reason != walk.ReasonSegment && !t.Verdict.Forwards() && len(t.Policies) == 0 {
@@ -68,7 +68,8 @@ func (x *run) explainPolicies() {
 			d.Isolating = append(d.Isolating, p.String())
 		}
 		if e.Policy != nil && d.Allowed {
-			d.Policy, d.Rule = e.Policy.String(), fmt.Sprintf("spec.%s[%d]", c.Query.Direction, e.Rule)
+			d.Policy = e.Policy.String()
+			d.Rule = fmt.Sprintf("spec.%s[%d]", c.Query.Direction, e.Rule)
 		}
 		if d.Allowed {
 			d.Text = whyAllowed(&c, &d)
@@ -107,7 +108,8 @@ func whyAllowed(c *walk.PolicyCheck, d *Decision) string {
 func (x *run) whyDenied(c *walk.PolicyCheck, d *Decision, e *rules.Explanation) string {
 	var names []string
 	for _, p := range e.Isolating[:min(len(e.Isolating), maxNamed)] {
-		if names = append(names, p.String()); p.Invalid {
+		names = append(names, p.String())
+		if p.Invalid {
 			names[len(names)-1] += " (invalid)"
 		}
 	}

@@ -28,7 +28,9 @@ func nodeWithPolicies(t *testing.T, egress bool) Node {
 			}}},
 			{PolicyKey: model.PolicyKey{Name: "out"}, Egress: model.Direction{Isolates: true, Rules: []model.PolicyRule{{Ports: sql}}}},
 		} {
-			if p.Namespace, p.Networks = "default", []string{"red"}; egress || p.Name != "out" {
+			p.Namespace = "default"
+			p.Networks = []string{"red"}
+			if egress || p.Name != "out" {
 				testnet.Must(t, b.SetPolicy(100, &p))
 			}
 		}
@@ -38,7 +40,9 @@ func nodeWithPolicies(t *testing.T, egress bool) Node {
 func TestTraceNamesThePolicyAndTheRule(t *testing.T) {
 	n := nodeWithPolicies(t, true)
 	remote := func(r Request) Request {
-		r.In, r.FromNode, r.Network = "up0", "node2", "red"
+		r.In = "up0"
+		r.FromNode = "node2"
+		r.Network = "red"
 		return r
 	}
 	for _, c := range []struct {
@@ -102,7 +106,8 @@ func TestReplyToAnAllowedPacketPasses(t *testing.T) {
 	} {
 		there, err := Run(n, request)
 		testnet.Must(t, err)
-		reply, flags := Request{In: there.Out.Device}, flag.NewFlagSet("", flag.ContinueOnError)
+		reply := Request{In: there.Out.Device}
+		flags := flag.NewFlagSet("", flag.ContinueOnError)
 		for _, f := range reply.Fields() {
 			flags.StringVar(f.Text, f.Name, *f.Text, "")
 		}

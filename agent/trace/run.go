@@ -163,7 +163,8 @@ func (x *run) port(w *frameSpec) error {
 			return fmt.Errorf("%w: no --src-mac: give the MAC of a host behind the external port %s", ErrRequest, p.Name)
 		}
 		st := host{mac: p.MAC, known: true, name: "the endpoint " + found.Endpoint, addresses: p.Addresses, net: p.Net}
-		if frame, err = frameOf(w, &st, x.snap); err != nil {
+		frame, err = frameOf(w, &st, x.snap)
+		if err != nil {
 			return err
 		}
 		if request := x.unanswered(w, &st, p, frame); request != nil {
@@ -171,8 +172,10 @@ func (x *run) port(w *frameSpec) error {
 			frame = request
 		}
 	}
-	x.frame, x.result.Frame = frame, frameOfBytes(frame)
-	if x.trace, err = walk.TracePort(x.snap, p, x.node.Limits, frame, walk.AsReply(w.reply)); err != nil {
+	x.frame = frame
+	x.result.Frame = frameOfBytes(frame)
+	x.trace, err = walk.TracePort(x.snap, p, x.node.Limits, frame, walk.AsReply(w.reply))
+	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRequest, err)
 	}
 	x.step("port", "%s of %s, network %s, segment %d, port security %s", p.Name, found.Endpoint, in.Network, in.Segment, in.Security)
@@ -196,7 +199,7 @@ func (x *run) port(w *frameSpec) error {
 	}
 	x.checkPod(p, found.Endpoint, frame, true)
 	x.explainNoLease(p, found.Endpoint)
-	if x.trace.Verdict == walk.Answered || x.trace.Out != nil && x.trace.Verdict == walk.Dropped {
+	if x.trace.Verdict == walk.Answered || (x.trace.Out != nil && x.trace.Verdict == walk.Dropped) {
 		x.caveat("not checked: the port's rate limits for answers and ICMP errors")
 	}
 	if x.trace.Verdict == walk.Local || x.trace.Verdict == walk.Remote {
@@ -223,7 +226,9 @@ func (x *run) conclude() {
 	switch t.Verdict {
 	case walk.Dropped, walk.Consumed:
 		info := t.Reason.Info()
-		r.Reason, r.Meaning, r.Check = info.Name, info.Meaning, info.Check
+		r.Reason = info.Name
+		r.Meaning = info.Meaning
+		r.Check = info.Check
 		if t.Asks {
 			x.explainRequest()
 		} else if t.Out != nil {
@@ -292,7 +297,8 @@ func (x *run) remote() *Out {
 		}
 		out.Transport = string(model.Native)
 		if packet.MAC(b[0:6]) == srv6.UDPMAC {
-			out.Transport, o.NextHop = string(model.UDP), ""
+			out.Transport = string(model.UDP)
+			o.NextHop = ""
 			out.UDP = &UDP{To: v.UDP.String(), Length: (o.Length + model.UDPOverhead(v.UDP.Addr()) + 3) &^ 3}
 		}
 	}

@@ -100,14 +100,14 @@ func TestRun(t *testing.T) {
 			if got.Verdict != c.verdict || got.Reason != c.reason {
 				t.Errorf("%s %s, want %s %s", got.Verdict, got.Reason, c.verdict, c.reason)
 			}
-			if got.Meaning == "" || got.Reason != "" && got.Check == "" {
+			if got.Meaning == "" || (got.Reason != "" && got.Check == "") {
 				t.Errorf("says too little: %+v", got)
 			}
 			var out, short bytes.Buffer
 			testnet.Must(t, Print(&out, got, true), Print(&short, got, false))
 			lines := strings.Split(strings.TrimSpace(short.String()), "\n")
 			tooWide := slices.ContainsFunc(lines, func(line string) bool { return len(line) > 100 })
-			if !strings.Contains(lines[0], c.verdict) || tooWide || len(lines) > 22 || c.reason == "" && len(lines) > 8 {
+			if !strings.Contains(lines[0], c.verdict) || tooWide || len(lines) > 22 || (c.reason == "" && len(lines) > 8) {
 				t.Errorf("want a short text that begins with the verdict:\n%s", &short)
 			}
 			golden(t, c.name, out.Bytes())
@@ -329,7 +329,8 @@ func TestTraceShowsTheUDPTransport(t *testing.T) {
 			Name: "node2", Locator: node2, Alive: true, UDP: netip.MustParseAddrPort("192.0.2.2:4754"), NextHops: []table.NextHop{{Uplink: 1, Encap: e, MTU: 1438}},
 		}))
 	})
-	n.Uplinks, n.UDPUplink = []string{"up0", "udp"}, "udp"
+	n.Uplinks = []string{"up0", "udp"}
+	n.UDPUplink = "udp"
 	for _, x := range []struct {
 		request Request
 		want    []string
@@ -373,7 +374,8 @@ func TestAPortWithoutAProtocolMeansTCPExceptForAGroup(t *testing.T) {
 		r, err := Run(n, Request{In: "va", Dst: dst, Dport: "5432"})
 		testnet.Must(t, err)
 		var out strings.Builder
-		if testnet.Must(t, Print(&out, r, false)); !strings.Contains(out.String(), want+" 49152 > 5432") {
+		testnet.Must(t, Print(&out, r, false))
+		if !strings.Contains(out.String(), want+" 49152 > 5432") {
 			t.Errorf("to %s: no %s in\n%s", dst, want, &out)
 		}
 	}

@@ -34,15 +34,16 @@ func (x *run) uplink(w *frameSpec) error {
 		x.step("verdict", "passed")
 		return nil
 	}
-	if x.trace, err = walk.TraceUplink(x.snap, slices.Index(x.node.Uplinks, w.in), x.node.Limits, frame, walk.AsReply(w.reply)); err != nil {
+	x.trace, err = walk.TraceUplink(x.snap, slices.Index(x.node.Uplinks, w.in), x.node.Limits, frame, walk.AsReply(w.reply))
+	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRequest, err)
 	}
 	x.explainOuter(frame)
-	if x.trace.Verdict == walk.Answered || x.trace.Out != nil && x.trace.Verdict == walk.Dropped {
+	if x.trace.Verdict == walk.Answered || (x.trace.Out != nil && x.trace.Verdict == walk.Dropped) {
 		x.caveat("not checked: the uplinks' rate limit for ICMP messages")
 	}
 	x.conclude()
-	if x.trace.Verdict == walk.Answered || x.trace.Out != nil && x.trace.Verdict == walk.Dropped {
+	if x.trace.Verdict == walk.Answered || (x.trace.Out != nil && x.trace.Verdict == walk.Dropped) {
 		x.result.Out = &Out{Device: w.in, Frame: frameOfBytes(x.trace.Out)}
 	}
 	return nil
@@ -59,7 +60,7 @@ func (x *run) isForLocator(b []byte) bool {
 func withoutPriority(b []byte) []byte {
 	for range 2 {
 		e := packet.Ethernet(b)
-		if len(b) < packet.EthernetLen+packet.VLANLen || e.EtherType() != packet.EtherTypeVLAN && e.EtherType() != packet.EtherTypeQinQ ||
+		if len(b) < packet.EthernetLen+packet.VLANLen || (e.EtherType() != packet.EtherTypeVLAN && e.EtherType() != packet.EtherTypeQinQ) ||
 			binary.BigEndian.Uint16(b[packet.EthernetLen:])&0xfff != 0 {
 			break
 		}
@@ -97,7 +98,8 @@ func (x *run) underlayPacket(w *frameSpec) ([]byte, error) {
 		if w.srcMAC != nil {
 			st.name, st.addresses = "the host "+w.srcMAC.String(), x.addresses(net, *w.srcMAC)
 		}
-		if inner, err = frameOf(w, &st, x.snap); err != nil {
+		inner, err = frameOf(w, &st, x.snap)
+		if err != nil {
 			return nil, err
 		}
 	}

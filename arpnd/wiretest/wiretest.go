@@ -31,7 +31,8 @@ func Attach(t testing.TB, ns *testnet.NS, link string, answer func(chunk []byte,
 	index := ns.Link(t, link).Attrs().Index
 	ns.Run(t, func() {
 		var err error
-		if w.fd, err = open(index); err != nil {
+		w.fd, err = open(index)
+		if err != nil {
 			t.Fatalf("packet socket on %s: %v", link, err)
 		}
 	})

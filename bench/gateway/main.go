@@ -73,23 +73,33 @@ func run(followers, neighbours, nodes int) error {
 		return err
 	}
 	cfg := gateway.DefaultConfig()
-	cfg.Node, cfg.DisableUDNARPNDPFlood, cfg.NetworkSegmentation = "n1", true, true
+	cfg.Node = "n1"
+	cfg.DisableUDNARPNDPFlood = true
+	cfg.NetworkSegmentation = true
 	cfg.Mode, cfg.VLAN, cfg.Static, cfg.OVSRunDir = flows.Own, 0, gateway.StaticAlways, s.Dir()
 	for _, r := range []struct {
 		to     *ovsdb.Remote
 		remote string
 	}{{&cfg.OVS, s.OVS.Remote()}, {&cfg.NB, s.NB.Remote()}, {&cfg.SB, s.SB.Remote()}} {
-		if *r.to, err = ovsdb.ParseRemote(r.remote, ovsdb.Files{}); err != nil {
+		*r.to, err = ovsdb.ParseRemote(r.remote, ovsdb.Files{})
+		if err != nil {
 			return err
 		}
 	}
-	if b.c, err = gateway.New(cfg); err != nil {
+	b.c, err = gateway.New(cfg)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { defer close(done); b.c.Run(ctx) }()
-	defer func() { cancel(); <-done }()
+	go func() {
+		defer close(done)
+		b.c.Run(ctx)
+	}()
+	defer func() {
+		cancel()
+		<-done
+	}()
 	if err := b.topology(followers); err != nil {
 		return err
 	}
@@ -299,13 +309,15 @@ func (b *bench) fixed(followers, nodes int) error {
 	b.add(tx, "", "", "static: transactions of it")
 	b.settle()
 	b.memory("with the static rows", b.NB.PID())
-	if d, tx, err = step(inputs(nodes, true, false), static.Update, followers); err != nil {
+	d, tx, err = step(inputs(nodes, true, false), static.Update, followers)
+	if err != nil {
 		return err
 	}
 	b.add(d.Seconds()*1000, "ms", "", "static: a node's MAC changes, %d rows", followers)
 	b.add(tx, "", "", "static: transactions of it")
 	b.settle()
-	if d, tx, err = step(inputs(nodes, true, true), static.Insert, followers); err != nil {
+	d, tx, err = step(inputs(nodes, true, true), static.Insert, followers)
+	if err != nil {
 		return err
 	}
 	b.add(d.Seconds()*1000, "ms", "", "static: a node joins, %d rows", followers)

@@ -37,7 +37,8 @@ func NewCopier(ifindex int, o Options) (*Copier, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	o.Refresh, o.Batch = false, max(2, o.Batch)
+	o.Refresh = false
+	o.Batch = max(2, o.Batch)
 	objects, err := loadSource(ifindex, &o, uint32(o.Batch))
 	if err != nil {
 		return nil, err
@@ -45,7 +46,8 @@ func NewCopier(ifindex int, o Options) (*Copier, error) {
 	c := &Copier{options: o, objects: objects, tap: &netlink.Tuntap{
 		LinkAttrs: netlink.NewLinkAttrs(), Mode: netlink.TUNTAP_MODE_TAP, Flags: netlink.TUNTAP_NO_PI, NonPersist: true, Queues: 1,
 	}}
-	if err = netlink.LinkAdd(c.tap); err == nil {
+	err = netlink.LinkAdd(c.tap)
+	if err == nil {
 		err = netlink.LinkSetUp(c.tap)
 	}
 	if err == nil {
@@ -65,14 +67,16 @@ func (c *Copier) Run(ctx context.Context, l Load) (Result, error) {
 	if err := unix.SetNonblock(fd, true); err != nil {
 		return Result{}, fmt.Errorf("set up the source's tap device: %w", err)
 	}
-	surplus, produced := c.objects.Variables[genVarSurplus], c.objects.Variables[genVarProduced]
+	surplus := c.objects.Variables[genVarSurplus]
+	produced := c.objects.Variables[genVarProduced]
 	return pace(ctx, l, c.options.Batch, func(n int) (int, error) {
 		before := c.sent
 		err := surplus.Set(uint32(c.options.Batch - n))
 		if err == nil {
 			_, err = unix.Write(fd, c.options.Frame)
 		}
-		if err = errors.Join(err, produced.Get(&c.sent)); err != nil {
+		err = errors.Join(err, produced.Get(&c.sent))
+		if err != nil {
 			return 0, fmt.Errorf("send: %w", err)
 		}
 		if c.sent == before {

@@ -52,7 +52,8 @@ func udp4(size, flows int) UDP {
 
 func udp6(size, flows int) UDP {
 	u := udp4(size, flows)
-	u.Src, u.Dst = netip.MustParseAddrPort("[fd00::1]:1000"), netip.MustParseAddrPort("[fd00::2]:2000")
+	u.Src = netip.MustParseAddrPort("[fd00::1]:1000")
+	u.Dst = netip.MustParseAddrPort("[fd00::2]:2000")
 	return u
 }
 
@@ -68,7 +69,10 @@ func options(t testing.TB, u UDP) Options {
 func (r *rig) sink(t testing.TB, o SinkOptions) *Sink {
 	t.Helper()
 	var s *Sink
-	err := r.to.Do(func() (err error) { s, err = NewSink(r.dst, o); return err })
+	err := r.to.Do(func() (err error) {
+		s, err = NewSink(r.dst, o)
+		return err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +96,10 @@ var sources = map[string]func(int, Options) (Source, error){
 func (r *rig) source(t testing.TB, kind string, o Options) Source {
 	t.Helper()
 	var s Source
-	err := r.from.Do(func() (err error) { s, err = sources[kind](r.src, o); return err })
+	err := r.from.Do(func() (err error) {
+		s, err = sources[kind](r.src, o)
+		return err
+	})
 	if errors.Is(err, ErrNoLiveFrames) {
 		t.Skip(err)
 	}
@@ -120,7 +127,8 @@ func wantFrames(t testing.TB, s *Sink, n uint64) Counts {
 	t.Helper()
 	var c Counts
 	testnet.Eventually(t, patience, "frames at the sink", func() (err error) {
-		if c, err = s.Counts(); err == nil && c.Frames != n {
+		c, err = s.Counts()
+		if err == nil && c.Frames != n {
 			err = fmt.Errorf("%d of %d", c.Frames, n)
 		}
 		return err
@@ -267,7 +275,8 @@ func packetSocket(t *testing.T, r *rig) int {
 	r.to.Run(t, func() {
 		var err error
 		const all = unix.ETH_P_ALL << 8 // in network order
-		if fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, all); err != nil {
+		fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, all)
+		if err != nil {
 			t.Fatal(err)
 		}
 		// A live frame counts as a whole page, so the default holds about 50.
@@ -405,7 +414,9 @@ func BenchmarkSourceToSink(b *testing.B) {
 				so.Flows = c.flows
 			}
 			if c.flows == 0 {
-				o.Stamp, o.Fields, so.Stamp = 0, nil, 0
+				o.Stamp = 0
+				o.Fields = nil
+				so.Stamp = 0
 			}
 			sink, source := r.sink(b, so), r.source(b, c.kind, o)
 			b.ResetTimer()

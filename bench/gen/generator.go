@@ -126,7 +126,8 @@ func setConstants(spec *ebpf.CollectionSpec, o *Options) error {
 	var at [maxFields]uint32
 	var base, summed [maxFields]uint16
 	for i, f := range o.Fields {
-		at[i], base[i] = uint32(f.Offset), f.Base
+		at[i] = uint32(f.Offset)
+		base[i] = f.Base
 		if f.Summed {
 			summed[i] = 1
 		}
@@ -177,7 +178,8 @@ func (g *Generator) Run(ctx context.Context, l Load) (Result, error) {
 }
 
 func (g *Generator) count() (n uint64, err error) {
-	if err = g.produced.Get(&n); err != nil {
+	err = g.produced.Get(&n)
+	if err != nil {
 		err = fmt.Errorf("read the generator's count: %w", err)
 	}
 	return n, err

@@ -43,7 +43,8 @@ func pace(ctx context.Context, l Load, maxPerCall int, send func(n int) (int, er
 			n = int(min(int64(n), due))
 		}
 		sent, err := send(n)
-		r.Frames, began = r.Frames+uint64(sent), true
+		r.Frames = r.Frames + uint64(sent)
+		began = true
 		if err != nil {
 			return r, err
 		}

@@ -75,7 +75,7 @@ type Sink struct {
 // NewSink attaches a sink to the device with the given index. The sink is a native XDP program. As a side
 // effect, a veth device then receives its frames through NAPI polling, as a physical device does.
 func NewSink(ifindex int, o SinkOptions) (*Sink, error) {
-	if o.Stamp < 0 || o.Flows < 0 || o.Flows > 0 && o.Stamp == 0 {
+	if o.Stamp < 0 || o.Flows < 0 || (o.Flows > 0 && o.Stamp == 0) {
 		return nil, fmt.Errorf("sink: stamp at %d, %d flows: flows are known from the stamp", o.Stamp, o.Flows)
 	}
 	spec, err := loadGen()

@@ -86,7 +86,8 @@ func (s *writer) next() {
 		balance := packet.Fold(packet.Add(s.replaced, uint64(^packet.Fold(s.replacedSum()))))
 		binary.BigEndian.PutUint16(stamp[2:], balance)
 	}
-	if s.flow++; s.flow >= uint32(s.options.Flows) {
+	s.flow++
+	if s.flow >= uint32(s.options.Flows) {
 		s.flow = 0
 		s.sequence++
 	}

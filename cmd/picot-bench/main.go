@@ -81,11 +81,13 @@ explains each benchmark.`,
 func (o options) run(cmd *cobra.Command, c bench.Config) error {
 	var err error
 	if len(c.Only) == 0 {
-		if c.Only, err = bench.Suite(o.suite); err != nil {
+		c.Only, err = bench.Suite(o.suite)
+		if err != nil {
 			return err
 		}
 	}
-	if c.Binary, err = lab.FindPicot(c.Binary); err != nil {
+	c.Binary, err = lab.FindPicot(c.Binary)
+	if err != nil {
 		return err
 	}
 	report, err := bench.Run(cmd.Context(), c)

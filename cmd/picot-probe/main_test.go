@@ -43,7 +43,8 @@ func TestProbeFailsOnlyIfTheFaultLasts(t *testing.T) {
 // A rollout deletes the old pod as soon as the new one is ready, so an agent that fails soon must not count as ready.
 func TestNewPodIsReadyOnlyAfterItsTrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		marker, crashed := filepath.Join(t.TempDir(), "marker"), errors.New("crashed")
+		marker := filepath.Join(t.TempDir(), "marker")
+		crashed := errors.New("crashed")
 		for _, probe := range []struct {
 			name           string
 			crashAt, takes time.Duration // the agent is back at the next check

@@ -65,7 +65,9 @@ until an agent runs again. "picot cleanup" removes everything.`,
 // that a newer agent has replaced it. The other is that it replaced an older agent, but then failed in the
 // trial period that follows an upgrade.
 func runAgent(ctx context.Context, s *settings.Settings) error {
-	s.InSync, s.Ready, s.Pulse = agent.ReduceMemory, s.Keep, supervise.Pulse()
+	s.InSync = agent.ReduceMemory
+	s.Ready = s.Keep
+	s.Pulse = supervise.Pulse()
 	signals := catchSignals()
 	placement := s.PlaceWorkers()
 	if err := cpus.Reserve(placement.Workers, placement.CPUs); err != nil {

@@ -17,7 +17,9 @@ func cniCommand() *cobra.Command {
 	n := install.Node{Report: install.PodReport}
 	hostname, _ := os.Hostname() // the name only appears in findings
 	n.Name = cmp.Or(os.Getenv("NODE_NAME"), hostname)
-	binary, chain, watch := "", true, false
+	binary := ""
+	chain := true
+	watch := false
 	cmd := &cobra.Command{Use: "cni", Short: "Install the CNI plugin on this node, or remove it", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.PersistentFlags().StringVar(&n.BinDir, "bin-dir", "/opt/cni/bin", "directory of the node's CNI plugins, or a list with colons to choose it from")
 	cmd.PersistentFlags().StringVar(&n.ConfDir, "conf-dir", "/etc/cni/net.d", "directory of the node's CNI configurations")
@@ -26,7 +28,8 @@ func cniCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {
 				var err error
-				if n.Changes, err = n.Notify(cmd.Context()); err != nil {
+				n.Changes, err = n.Notify(cmd.Context())
+				if err != nil {
 					printer(cmd)("polling the CNI files: " + err.Error())
 				}
 				return n.Watch(cmd.Context(), binary, chain, printer(cmd))

@@ -64,7 +64,7 @@ func TestConfigurationFile(t *testing.T) {
 		"eth0":                       `expected "name: value" in each line`,
 		"gateway-vlan: 7":            `unknown setting "gateway-vlan"`,
 	} {
-		if _, err := agentSettings(t, config); (err == nil) != (say == "") || err != nil && !strings.Contains(err.Error(), say) {
+		if _, err := agentSettings(t, config); (err == nil) != (say == "") || (err != nil && !strings.Contains(err.Error(), say)) {
 			t.Errorf("%q: %v, want %q", config, err, say)
 		}
 	}

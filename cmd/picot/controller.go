@@ -90,7 +90,7 @@ func (c *controllerFlags) load() (*settings.Settings, error) {
 			}
 		}
 	}
-	if c.file == "" || c.inCluster && settings.NoConfigMap(c.file) {
+	if c.file == "" || (c.inCluster && settings.NoConfigMap(c.file)) {
 		return s, nil
 	}
 	return s, settings.ReadShared(c.file, flags, sharedSettings()...)
@@ -108,10 +108,12 @@ func (c *controllerFlags) options() (o controller.Options, err error) {
 	if level.UnmarshalText([]byte(s.LogLevel)) != nil {
 		return o, fmt.Errorf("invalid --log-level %q: want debug, info, warn or error", s.LogLevel)
 	}
-	if o.Log, err = cli.NewLog(s.LogFormat, level); err != nil {
+	o.Log, err = cli.NewLog(s.LogFormat, level)
+	if err != nil {
 		return o, err
 	}
-	if o.Node, err = control.NodeName(c.node); err != nil {
+	o.Node, err = control.NodeName(c.node)
+	if err != nil {
 		return o, err
 	}
 	o.Settings = s.ControllerSettings()
@@ -120,7 +122,8 @@ func (c *controllerFlags) options() (o controller.Options, err error) {
 		s, err := c.load()
 		return s.ControllerSettings(), err
 	}
-	if o.Config, err = client.Config(c.kubeconfig); err != nil {
+	o.Config, err = client.Config(c.kubeconfig)
+	if err != nil {
 		return o, err
 	}
 	o.Namespace, err = client.Namespace(c.namespace, c.inCluster)

@@ -44,7 +44,10 @@ func (c *controllerFlags) runNames(ctx context.Context) error {
 	}
 	o.Log.Info("names controller started", "node", o.Node, "version", readVersion().String())
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { replica.Run(ctx); return nil })
+	group.Go(func() error {
+		replica.Run(ctx)
+		return nil
+	})
 	group.Go(func() error { return serveReadiness(ctx, c.runDir, publish.Readiness(replica.Findings)) })
 	return group.Wait()
 }

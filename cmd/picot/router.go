@@ -29,7 +29,8 @@ exits 4 s later. See docs/routing.md.`,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			forwards := make([]router.Forward, len(ports))
 			for i, text := range ports {
-				if forwards[i], err = router.ParseForward(text); err != nil {
+				forwards[i], err = router.ParseForward(text)
+				if err != nil {
 					return err
 				}
 			}

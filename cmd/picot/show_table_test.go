@@ -68,7 +68,10 @@ func TestShowArrangesTables(t *testing.T) {
 // With --watch a view comes again and again, from the second time on with rates.
 func TestWatchShowsRates(t *testing.T) {
 	asked := uint64(0)
-	runDir := answering(t, func() any { asked++; return portsOfTwoNetworks(1000 * asked) })
+	runDir := answering(t, func() any {
+		asked++
+		return portsOfTwoNetworks(1000 * asked)
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	out := &until{text: "frames per second", then: cancel}

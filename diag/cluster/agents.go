@@ -63,18 +63,21 @@ func connect(ctx context.Context, o *options) (*cluster, error) {
 		return nil, err
 	}
 	c := &cluster{config: config, namespace: namespace, timeout: o.timeout}
-	if c.api, err = client.New(config); err != nil {
+	c.api, err = client.New(config)
+	if err != nil {
 		return nil, err
 	}
 	c.core = c.api.Core()
-	if c.system = o.system; c.system == "" {
+	c.system = o.system
+	if c.system == "" {
 		c.system = c.findNamespace(ctx)
 	}
 	pods, err := c.core.Pods(c.system).List(ctx, metav1.ListOptions{LabelSelector: agentLabel})
 	if err != nil {
 		return nil, fmt.Errorf("ask the API server for the agents' pods: %w", err)
 	}
-	c.agents, c.pods = agentsOf(pods.Items), pods.Items
+	c.agents = agentsOf(pods.Items)
+	c.pods = pods.Items
 	if len(c.agents) == 0 {
 		return nil, fmt.Errorf("no pod with the label %s in namespace %s: install picot, or give its namespace with --agents; "+
 			"if it is installed, kubectl -n %[2]s describe daemonset picot-agent shows why it has no pods", agentLabel, c.system)
@@ -88,7 +91,7 @@ func agentsOf(pods []corev1.Pod) []agent {
 	best, ranks := map[string]agent{}, map[string]int{}
 	for _, p := range pods {
 		// A deleted pod that has never started stays until a kubelet confirms its end, but it is no agent.
-		if p.Spec.NodeName == "" || p.DeletionTimestamp != nil && p.Status.Phase == corev1.PodPending {
+		if p.Spec.NodeName == "" || (p.DeletionTimestamp != nil && p.Status.Phase == corev1.PodPending) {
 			continue
 		}
 		a := agent{node: p.Spec.NodeName, namespace: p.Namespace, pod: p.Name, problem: notRunning(&p)}
@@ -99,12 +102,14 @@ func agentsOf(pods []corev1.Pod) []agent {
 		}
 		rank := 1
 		for _, good := range []bool{a.problem == "", condition(&p, corev1.PodReady).Status == corev1.ConditionTrue, p.DeletionTimestamp == nil} {
-			if rank *= 2; good {
+			rank *= 2
+			if good {
 				rank++
 			}
 		}
 		if rank > ranks[a.node] {
-			best[a.node], ranks[a.node] = a, rank
+			best[a.node] = a
+			ranks[a.node] = rank
 		}
 	}
 	return slices.SortedFunc(maps.Values(best), func(a, b agent) int { return cmp.Compare(a.node, b.node) })
@@ -241,7 +246,8 @@ func (c *cluster) statusOf(ctx context.Context, node string) (status.Status, err
 // ask runs a picot command on a node, and decodes the JSON that it prints.
 func ask[T any](ctx context.Context, c *cluster, node string, args ...string) (v T, err error) {
 	a := answer{}
-	if a.agent, err = c.agentOn(node); err != nil {
+	a.agent, err = c.agentOn(node)
+	if err != nil {
 		return v, err
 	}
 	a.out, a.err = c.run(ctx, a.agent, args...)

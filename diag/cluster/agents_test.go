@@ -32,7 +32,8 @@ func pod(name, node string, phase corev1.PodPhase, waits string) corev1.Pod {
 
 // A node is shown by the pod that can answer, whichever the API server lists first.
 func TestNodeIsServedByItsRunningAgent(t *testing.T) {
-	running, crashing := pod("old", "node1", corev1.PodRunning, ""), pod("new", "node1", corev1.PodRunning, "CrashLoopBackOff")
+	running := pod("old", "node1", corev1.PodRunning, "")
+	crashing := pod("new", "node1", corev1.PodRunning, "CrashLoopBackOff")
 	for name, pods := range map[string][]corev1.Pod{
 		"old first": {running, crashing, pod("unscheduled", "", corev1.PodPending, "")},
 		"new first": {crashing, running},

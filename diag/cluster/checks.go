@@ -130,7 +130,9 @@ func (t *connectivity) between(ctx context.Context, from, to, other *testPod) (c
 		}
 		switch {
 		case r.Check == status.IsolationCheck:
-			if c.to, c.transport = other.node, ""; r.Error != "" {
+			c.to = other.node
+			c.transport = ""
+			if r.Error != "" {
 				c.cause = "two networks are not kept apart, or the pod cannot send: check their IDs with kubectl get pnet, and report it with kubectl picot sysdump"
 			}
 		case r.Error != "":
@@ -248,17 +250,20 @@ func printChecks(out io.Writer, checks []check) error {
 				return f.from == c.from && f.to == c.to && f.family == c.family && f.cause == c.cause
 			})
 			if i < 0 {
-				i, failures = len(failures), append(failures, &failure{check: c})
+				i = len(failures)
+				failures = append(failures, &failure{check: c})
 			}
 			f := failures[i]
-			f.names, f.problems = appendUnique(f.names, c.name), appendUnique(f.problems, c.problem)
+			f.names = appendUnique(f.names, c.name)
+			f.problems = appendUnique(f.problems, c.problem)
 		}
 		if c.family == "" {
 			continue
 		}
 		row := c.from + "\t" + c.to + "\t" + c.family
 		if cells[row] == nil {
-			rows, cells[row] = append(rows, row), map[string]string{}
+			rows = append(rows, row)
+			cells[row] = map[string]string{}
 		}
 		cells[row][c.name], cells[row]["transport"] = cmp.Or(c.detail, "ok"), cmp.Or(c.transport, cells[row]["transport"])
 		if c.problem != "" {

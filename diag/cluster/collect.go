@@ -67,7 +67,7 @@ func (c *collected) sorted() []reported {
 	for object, list := range c.byObject {
 		for _, x := range list {
 			silent := x.Code == finding.NodeSilent || x.Code == finding.NodeDown || x.Code == finding.AgentNeverSeen
-			if !silent || !c.lacksAgent(object) && len(c.about(object).WithCode(finding.NoAgent)) == 0 {
+			if !silent || (!c.lacksAgent(object) && len(c.about(object).WithCode(finding.NoAgent)) == 0) {
 				all = append(all, x)
 			}
 		}
@@ -88,7 +88,8 @@ func lines(findings []reported) (all []string) {
 			all = append(all, x.Object.String()+text)
 		default:
 			if nodes[text] == nil {
-				lineOf[text], all = len(all), append(all, "")
+				lineOf[text] = len(all)
+				all = append(all, "")
 			}
 			nodes[text] = append(nodes[text], x.Object.Name)
 			names := someOf(nodes[text])

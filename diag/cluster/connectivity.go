@@ -332,7 +332,8 @@ func (t *connectivity) inspect(ctx context.Context, pods []*testPod) error {
 	if err != nil && !apierrors.IsForbidden(err) {
 		return err
 	}
-	phases, warnings := map[string]corev1.PodPhase{}, map[string]string{}
+	phases := map[string]corev1.PodPhase{}
+	warnings := map[string]string{}
 	starting := map[string]bool{}
 	for _, p := range all.Items {
 		phases[p.Name] = p.Status.Phase
@@ -358,7 +359,8 @@ func (t *connectivity) inspect(ctx context.Context, pods []*testPod) error {
 		case !meta.IsStatusConditionTrue(endpoints.Items[i].Status.Conditions, v1alpha1.ConditionReady):
 			p.problem = "its NetworkEndpoint is not ready"
 		default:
-			p.endpoint, p.problem = endpoints.Items[i], ""
+			p.endpoint = endpoints.Items[i]
+			p.problem = ""
 		}
 	}
 	return nil
@@ -407,13 +409,19 @@ func (t *connectivity) cleanUp() error {
 		return err
 	}
 	err := gone(func() error { return t.core.Namespaces().Delete(ctx, t.name, metav1.DeleteOptions{}) },
-		func() error { _, err := t.core.Namespaces().Get(ctx, t.name, metav1.GetOptions{}); return err })
+		func() error {
+			_, err := t.core.Namespaces().Get(ctx, t.name, metav1.GetOptions{})
+			return err
+		})
 	// If the test created its own Networks, delete them now. The namespace had to be deleted first, because
 	// it contained endpoints that used these Networks.
 	if t.network == "" {
 		for _, name := range []string{t.name + "-a", t.name + "-b"} {
 			err = errors.Join(err, gone(func() error { return t.api.Networks().Delete(ctx, name, metav1.DeleteOptions{}) },
-				func() error { _, err := t.api.Networks().Get(ctx, name, metav1.GetOptions{}); return err }))
+				func() error {
+					_, err := t.api.Networks().Get(ctx, name, metav1.GetOptions{})
+					return err
+				}))
 		}
 	}
 	if err != nil {

@@ -57,12 +57,14 @@ func TestEndOfTheWaitKeepsWhatWasSeen(t *testing.T) {
 	test := testOn(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/api/v1/namespaces/test/pods":
-			if passes++; passes > 1 {
+			passes++
+			if passes > 1 {
 				cancel()
 				<-r.Context().Done()
 				return
 			}
-			ready, stuck := pod("ready", "node1", corev1.PodRunning, ""), pod("stuck", "node1", corev1.PodPending, "")
+			ready := pod("ready", "node1", corev1.PodRunning, "")
+			stuck := pod("stuck", "node1", corev1.PodPending, "")
 			answerWith(w, corev1.PodList{Items: []corev1.Pod{ready, stuck}})
 		case "/api/v1/namespaces/test/events":
 			answerWith(w, corev1.EventList{Items: []corev1.Event{{InvolvedObject: corev1.ObjectReference{Name: "stuck"}, Message: "no sandbox"}}})
@@ -75,7 +77,8 @@ func TestEndOfTheWaitKeepsWhatWasSeen(t *testing.T) {
 				}}})
 		}
 	})
-	test.name, test.pods = "test", []*testPod{{name: "ready"}, {name: "stuck"}}
+	test.name = "test"
+	test.pods = []*testPod{{name: "ready"}, {name: "stuck"}}
 	if err := test.wait(ctx); err == nil {
 		t.Error("the wait ended without the error of its context")
 	}
@@ -145,7 +148,10 @@ func TestWaitEndsForAPodThatKeepsFailing(t *testing.T) {
 		}
 	})
 	var log strings.Builder
-	test.name, test.pods, test.log, test.timeout = "test", []*testPod{{name: "stuck", node: "node1"}}, &log, time.Minute
+	test.name = "test"
+	test.pods = []*testPod{{name: "stuck", node: "node1"}}
+	test.log = &log
+	test.timeout = time.Minute
 	if err := test.wait(t.Context()); err != nil || len(events) != 2*maxFailures || log.String() != "stuck on node1: the pod is Pending: no sandbox\n" {
 		t.Errorf("%v after %d warnings; printed %q", err, len(events), &log)
 	}

@@ -42,7 +42,8 @@ func everywhereCommand(o *options, name, short string, check cobra.PositionalArg
 			if err != nil {
 				return err
 			}
-			if c, err = c.only(nodes); err != nil {
+			c, err = c.only(nodes)
+			if err != nil {
 				return err
 			}
 			answers := c.everywhere(cmd.Context(), append([]string{name}, args...)...)
@@ -101,7 +102,8 @@ func printDocument(w io.Writer, output string, answers []answer) (failed error) 
 	for _, a := range answers {
 		e := entry{Node: a.node}
 		if err := cmp.Or(a.err, json.Unmarshal(a.out, &e.Result)); err != nil {
-			e.Error, failed = err.Error(), ErrReported
+			e.Error = err.Error()
+			failed = ErrReported
 		}
 		nodes = append(nodes, e)
 	}
@@ -138,7 +140,8 @@ exit status is 0 if nothing fails, 1 otherwise.`,
 			// Run "picot ipam check" on several agents until one answers. An agent's pod can appear to be
 			// running although its node is dead.
 			for _, a := range c.agents[:min(len(c.agents), tries)] {
-				if out, err = c.run(cmd.Context(), a, append([]string{"ipam", "check", "--in-cluster"}, args...)...); len(out) > 0 {
+				out, err = c.run(cmd.Context(), a, append([]string{"ipam", "check", "--in-cluster"}, args...)...)
+				if len(out) > 0 {
 					break
 				}
 			}

@@ -26,9 +26,12 @@ func (f *facts) silentAgent(a agent, err error) finding.Finding {
 	x := finding.Finding{Object: finding.Node(a.node), Severity: finding.Problem, Cause: f.withLog(err.Error(), a.pod)}
 	switch {
 	case slices.ContainsFunc(f.nodes, func(n corev1.Node) bool { return n.Name == a.node && notReady(&n) }):
-		x.Code, x.Cause, x.Remedy = finding.NodeNotReady, "the Node is not Ready: "+x.Cause, "start the node and its kubelet, or delete the Node"
+		x.Code = finding.NodeNotReady
+		x.Cause = "the Node is not Ready: " + x.Cause
+		x.Remedy = "start the node and its kubelet, or delete the Node"
 	case a.problem != "":
-		x.Code, x.Remedy = finding.AgentNotRunning, fmt.Sprintf("remove this cause; kubectl -n %s describe pod %s has details", a.namespace, a.pod)
+		x.Code = finding.AgentNotRunning
+		x.Remedy = fmt.Sprintf("remove this cause; kubectl -n %s describe pod %s has details", a.namespace, a.pod)
 	default:
 		x.Code = finding.AgentNotAnswering
 		x.Remedy = fmt.Sprintf("check that the node runs and reaches the API server; kubectl picot show status --nodes %s asks the agent itself", a.node)
@@ -62,7 +65,7 @@ func (f *facts) nodesWithoutAgent() (all finding.List) {
 	}
 	for _, n := range f.nodes {
 		// picot cannot run on another operating system, so such a node is not even worth a note.
-		if served[n.Name] || cmp.Or(n.Labels[corev1.LabelOSStable], "linux") != "linux" && !needed[n.Name] {
+		if served[n.Name] || (cmp.Or(n.Labels[corev1.LabelOSStable], "linux") != "linux" && !needed[n.Name]) {
 			continue
 		}
 		x := finding.Finding{
@@ -70,7 +73,8 @@ func (f *facts) nodesWithoutAgent() (all finding.List) {
 			Cause: "the node has no agent", Remedy: "to give it one, check the nodeSelector, affinity, tolerations and events of the DaemonSet picot-agent",
 		}
 		if needed[n.Name] {
-			x.Severity, x.Cause = finding.Problem, x.Cause+", and its pods need one"
+			x.Severity = finding.Problem
+			x.Cause = x.Cause + ", and its pods need one"
 		}
 		all = append(all, x)
 	}
@@ -137,9 +141,11 @@ func (f *facts) countObjects(r *report, all *collected) {
 		x := finding.Finding{Code: finding.ObjectNotReady, Object: object, Severity: severity}
 		switch c := meta.FindStatusCondition(conditions, v1alpha1.ConditionReady); {
 		case c == nil:
-			x.Cause, x.Remedy = "it has no status yet", "if this lasts, check that the controller runs, and the agent of an endpoint's spec.nodeName"
+			x.Cause = "it has no status yet"
+			x.Remedy = "if this lasts, check that the controller runs, and the agent of an endpoint's spec.nodeName"
 		case c.Status != metav1.ConditionTrue:
-			x.Cause, x.Remedy = c.Reason+": "+c.Message, "remove this cause, or delete the object"
+			x.Cause = c.Reason + ": " + c.Message
+			x.Remedy = "remove this cause, or delete the object"
 		default:
 			n.Ready++
 			return

@@ -47,7 +47,8 @@ func (c *cluster) checkNames(ctx context.Context) (finding.List, error) {
 	}
 	if len(pods.Items) > 0 {
 		p := &pods.Items[0]
-		x.Severity, x.Cause = finding.Problem, fmt.Sprintf("DNS gets no new addresses for Service %s, because %s", someOf(services), notRunning(p))
+		x.Severity = finding.Problem
+		x.Cause = fmt.Sprintf("DNS gets no new addresses for Service %s, because %s", someOf(services), notRunning(p))
 		x.Remedy = fmt.Sprintf("remove this cause; kubectl -n %s describe pod %s has details", p.Namespace, p.Name)
 	}
 	return finding.List{x}, nil

@@ -42,7 +42,8 @@ func viewsOf(o *options, node string) page.Reader {
 	return func(ctx context.Context, view string) (out []byte, err error) {
 		c := working.Load()
 		if c == nil {
-			if c, err = connect(ctx, o); err != nil {
+			c, err = connect(ctx, o)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -45,7 +45,8 @@ func waitingPod(p *corev1.Pod, failure string) finding.List {
 	for _, n := range multus.Definitions(p.Namespace, networks) {
 		names = append(names, strings.TrimPrefix(n.String(), p.Namespace+"/"))
 	}
-	if networks = "its networks"; len(names) > 0 {
+	networks = "its networks"
+	if len(names) > 0 {
 		networks = fmt.Sprintf("%.200q", strings.Join(names, ", "))
 	}
 	return finding.List{{
@@ -103,7 +104,8 @@ func (c *cluster) lastLogs(ctx context.Context, answers []answer) map[string]str
 			continue
 		}
 		text, err := c.core.PodLog(ctx, p.Namespace, p.Name, &corev1.PodLogOptions{Container: container, TailLines: new(int64(1))})
-		if logs[p.Name] = ""; err == nil {
+		logs[p.Name] = ""
+		if err == nil {
 			logs[p.Name] = strings.TrimSpace(string(text))
 		}
 	}

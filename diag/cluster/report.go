@@ -81,7 +81,8 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, fmt.Errorf("list Nodes: %w", err)
 	}
-	if f.loadsErr = err; err == nil {
+	f.loadsErr = err
+	if err == nil {
 		f.loads, f.loadsErr = c.readLoads(ctx)
 	}
 	pods, err := c.core.Pods("").List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending"})
@@ -99,13 +100,18 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list NetworkEndpoints: %w", err)
 	}
-	if f.controller, err = active.ReadFindings(ctx, c.api, c.system); err != nil && !apierrors.IsForbidden(err) {
+	f.controller, err = active.ReadFindings(ctx, c.api, c.system)
+	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, err
 	}
-	if f.names, err = c.checkNames(ctx); err != nil && !apierrors.IsForbidden(err) {
+	f.names, err = c.checkNames(ctx)
+	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, err
 	}
-	f.nodes, f.pending, f.networks, f.endpoints = nodes.Items, pods.Items, networks.Items, endpoints.Items
+	f.nodes = nodes.Items
+	f.pending = pods.Items
+	f.networks = networks.Items
+	f.endpoints = endpoints.Items
 	return f.report(), nil
 }
 

@@ -57,7 +57,8 @@ func TestStatusNamesTheCause(t *testing.T) {
 			f.endpoints = append(f.endpoints, v1alpha1.NetworkEndpoint{Spec: v1alpha1.NetworkEndpointSpec{ReservedFor: "VirtualMachine/db"}})
 		}, true, `NetworkEndpoints: 1, 1 ready\n$`},
 		{"agent not ready", func(_ *facts, s *status.Status) {
-			s.Ready, s.Findings = false, finding.List{{Object: finding.Node("node1"), Severity: finding.Unready, Cause: "no uplink is up"}}
+			s.Ready = false
+			s.Findings = finding.List{{Object: finding.Node("node1"), Severity: finding.Unready, Cause: "no uplink is up"}}
 		}, false, "node1: no uplink is up"},
 		{"a node has no session", func(_ *facts, s *status.Status) {
 			s.Transport = "udp"
@@ -80,27 +81,35 @@ func TestStatusNamesTheCause(t *testing.T) {
 			s.Findings = finding.List{{Object: finding.Node("node1"), Severity: finding.Problem, Cause: "something new"}}
 		}, false, "node1: something new"},
 		{"agent crashes", func(f *facts, _ *status.Status) {
-			f.agentPods[1], f.lastLog = pod("b", "node2", corev1.PodRunning, "CrashLoopBackOff"), map[string]string{"b": "picot: no device eht0"}
+			f.agentPods[1] = pod("b", "node2", corev1.PodRunning, "CrashLoopBackOff")
+			f.lastLog = map[string]string{"b": "picot: no device eht0"}
 		}, false, "node2: container agent of pod b waits: CrashLoopBackOff; its log ends with: picot: no device eht0"},
 		{"node is down", func(f *facts, _ *status.Status) {
 			f.agentPods[1] = pod("b", "node2", corev1.PodPending, "")
 			f.nodes[1].Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown}}
 		}, false, "node2: the Node is not Ready"},
-		{"agent missing", func(f *facts, _ *status.Status) { f.agentPods, f.endpoints[0] = f.agentPods[:1], webEndpoint("node2") }, false, "node2: the node has no agent, and its pods need one"},
+		{"agent missing", func(f *facts, _ *status.Status) {
+			f.agentPods = f.agentPods[:1]
+			f.endpoints[0] = webEndpoint("node2")
+		}, false, "node2: the node has no agent, and its pods need one"},
 		{"node that needs no agent", func(f *facts, _ *status.Status) { f.agentPods = f.agentPods[:1] }, true, "notes:\n  Node node2: the node has no agent"},
 		{"a tenant's pod waits on a node without an agent", func(f *facts, s *status.Status) {
 			stuck("picot.dev/networks")(f, s)
-			f.agentPods, f.pending[0].Spec.NodeName = f.agentPods[:1], "node2"
+			f.agentPods = f.agentPods[:1]
+			f.pending[0].Spec.NodeName = "node2"
 		}, true, `Pod shop/db: it is not attached.*notes:\n  Node node2: the node has no agent`},
 		{"picot was just removed from a node", func(f *facts, s *status.Status) {
-			f.agentPods, s.Findings = f.agentPods[:1], finding.List{{Code: finding.NodeSilent, Object: finding.Node("node2"), Severity: finding.Problem}}
+			f.agentPods = f.agentPods[:1]
+			s.Findings = finding.List{{Code: finding.NodeSilent, Object: finding.Node("node2"), Severity: finding.Problem}}
 		}, true, `notes:\n[^\n]*\[NoAgent\]\n$`},
 		{"a Windows node has a deleted agent's pod", func(f *facts, _ *status.Status) {
-			f.agentPods[1], f.nodes[1].Labels = pod("b", "node2", corev1.PodPending, ""), map[string]string{corev1.LabelOSStable: "windows"}
+			f.agentPods[1] = pod("b", "node2", corev1.PodPending, "")
+			f.nodes[1].Labels = map[string]string{corev1.LabelOSStable: "windows"}
 			f.agentPods[1].DeletionTimestamp = new(metav1.Now())
 		}, true, `1 ready\n$`},
 		{"new agent does not get ready", func(f *facts, _ *status.Status) {
-			f.agentPods, f.lastLog = append([]corev1.Pod{pod("new", "node1", corev1.PodRunning, "")}, f.agentPods...), map[string]string{"new": "takeover delayed"}
+			f.agentPods = append([]corev1.Pod{pod("new", "node1", corev1.PodRunning, "")}, f.agentPods...)
+			f.lastLog = map[string]string{"new": "takeover delayed"}
 		}, false, "node1: the rollout waits for a new agent: pod new is not ready; its log ends with: takeover delayed.*ConfigMap picot.*rollout undo"},
 		{"new agent has no room", func(f *facts, _ *status.Status) {
 			f.agentPods = append(f.agentPods, withCondition(pod("new", "", corev1.PodPending, ""),
@@ -122,7 +131,8 @@ func TestStatusNamesTheCause(t *testing.T) {
 		}, true, `yet:  \[2J  problemsx{0,1000}x{0,1000}: remove the cause`},
 		{"a port without security beside pods", func(f *facts, _ *status.Status) {
 			pod := webEndpoint("node1")
-			pod.Name, pod.Labels = "other.net1", map[string]string{"picot.dev/attachment": "x"}
+			pod.Name = "other.net1"
+			pod.Labels = map[string]string{"picot.dev/attachment": "x"}
 			f.endpoints = append(f.endpoints, pod)
 			f.networks = []v1alpha1.Network{{ObjectMeta: metav1.ObjectMeta{Name: string(pod.Spec.Network)}, Status: v1alpha1.NetworkStatus{Conditions: pod.Status.Conditions}}}
 		}, true, `written by hand and has no port security`},
@@ -154,7 +164,8 @@ func TestStatusNamesTheCause(t *testing.T) {
 			var table, text bytes.Buffer
 			r, parsed := f.report(), &report{}
 			err := errors.Join(r.print(&table), (&format{json: true}).write(&text, r, nil))
-			if err = errors.Join(err, json.Unmarshal(text.Bytes(), parsed)); err != nil || r.Ready != x.ready || !regexp.MustCompile("(?s)"+x.say).Match(table.Bytes()) {
+			err = errors.Join(err, json.Unmarshal(text.Bytes(), parsed))
+			if err != nil || r.Ready != x.ready || !regexp.MustCompile("(?s)"+x.say).Match(table.Bytes()) {
 				t.Errorf("ready %t, %v; want %t and %q in\n%s", r.Ready, err, x.ready, x.say, &table)
 			}
 			text.Reset()

@@ -61,7 +61,8 @@ func (j *journey) causes() (all []string) {
 			}
 		}
 	}
-	if add(j.there, "it"); len(all) == 0 {
+	add(j.there, "it")
+	if len(all) == 0 {
 		add(j.back, "the reply")
 	}
 	return all
@@ -100,7 +101,8 @@ func (j *journey) result() []string {
 				if slices.Contains(drops, key) {
 					continue
 				}
-				if drops = append(drops, key); deniedByRules(d) {
+				drops = append(drops, key)
+				if deniedByRules(d) {
 					denied += d.Frames
 					continue
 				}

@@ -21,7 +21,10 @@ func TestResultOfATrace(t *testing.T) {
 		want   string
 	}{
 		{"all is well", func(*journey) {}, `^picot would deliver it to pod db, where picot's part ends\nif it does not arrive, check .* inside both pods`},
-		{"old agents", func(j *journey) { j.there[0].LastMinute, j.there[1].LastMinute = nil, nil }, `inside both pods`},
+		{"old agents", func(j *journey) {
+			j.there[0].LastMinute = nil
+			j.there[1].LastMinute = nil
+		}, `inside both pods`},
 		{"isolation", func(j *journey) {
 			j.there = []trace.Result{{Node: "node1", Verdict: "dropped", Reason: "segment_denied"}}
 		}, `^node node1 drops it as segment_denied[^\n]*$`},
@@ -32,7 +35,8 @@ func TestResultOfATrace(t *testing.T) {
 			j.there[1] = trace.Result{Node: "node2", Verdict: "dropped", Reason: "policy_ingress", Rules: []trace.Decision{{Allowed: true}, {Text: "isolated by shop/db"}}}
 		}, `^node node2 drops it as policy_ingress: isolated by shop/db$`},
 		{"stale neighbour", func(j *journey) {
-			j.there[0].Faults, j.there[1].LastMinute[0].Dropped = []string{"no answer"}, map[string]uint64{"outer_wrong_mac": 9}
+			j.there[0].Faults = []string{"no answer"}
+			j.there[1].LastMinute[0].Dropped = map[string]uint64{"outer_wrong_mac": 9}
 		}, `^node node1: no answer\nnode node2 counted in the last minute, from uplink eth0: 9 dropped as outer_wrong_mac[^\n]*$`},
 		{"port security", func(j *journey) { j.there[0].LastMinute[0].Dropped = map[string]uint64{"spoofed_ip": 4} }, `^picot would forward this packet, but .*from pod web: 4 dropped as spoofed_ip`},
 		{"denials of other flows", func(j *journey) {

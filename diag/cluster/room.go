@@ -74,7 +74,8 @@ func (all loads) add(p *corev1.Pod) {
 		return
 	}
 	requests := requestsOf(p)
-	if addTo(l.all, requests); priorityOf(p) >= priorityOf(l.agent) {
+	addTo(l.all, requests)
+	if priorityOf(p) >= priorityOf(l.agent) {
 		addTo(l.fixed, requests)
 	}
 }
@@ -147,7 +148,8 @@ func (f *facts) upgradeRoom() (list finding.List) {
 func shortages(need, allocatable, used corev1.ResourceList) (list []string) {
 	for _, name := range slices.Sorted(maps.Keys(need)) {
 		wanted, free := need[name], allocatable[name].DeepCopy()
-		if free.Sub(used[name]); !wanted.IsZero() && wanted.Cmp(free) > 0 {
+		free.Sub(used[name])
+		if !wanted.IsZero() && wanted.Cmp(free) > 0 {
 			list = append(list, fmt.Sprintf("%s %s (%s free)", name, &wanted, &free))
 		}
 	}

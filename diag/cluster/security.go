@@ -15,7 +15,8 @@ import (
 // openPorts returns a note for each Network whose pods share it with a handwritten endpoint for which no level of
 // port security is set.
 func (f *facts) openPorts() (all finding.List) {
-	hasPods, byHand := map[string]bool{}, map[string][]*v1alpha1.NetworkEndpoint{}
+	hasPods := map[string]bool{}
+	byHand := map[string][]*v1alpha1.NetworkEndpoint{}
 	for i := range f.endpoints {
 		switch e := &f.endpoints[i]; {
 		case e.Labels[cniapi.Label] != "":

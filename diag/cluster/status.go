@@ -48,7 +48,7 @@ takes up to 10 s (the agents' --lease-interval).`,
 			end := time.Now().Add(wait)
 			for {
 				r, err := readReport(cmd.Context(), o)
-				if err == nil && r.Ready || time.Now().After(end) {
+				if (err == nil && r.Ready) || time.Now().After(end) {
 					if err == nil {
 						err = output.write(cmd.OutOrStdout(), r, r.print)
 					}

@@ -28,7 +28,8 @@ func (c *cluster) summaries(ctx context.Context) ([]answer, error) {
 	}
 	answers := make([]answer, len(c.agents))
 	for i, a := range c.agents {
-		if answers[i].agent = a; a.problem != "" {
+		answers[i].agent = a
+		if a.problem != "" {
 			answers[i].err = errors.New(a.problem)
 		}
 	}

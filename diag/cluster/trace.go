@@ -198,7 +198,8 @@ func (c *cluster) follow(ctx context.Context, from v1alpha1.NetworkEndpoint, to 
 	}
 	uplink := r.Out.Device // the uplink of the UDP transport has the same name on every node
 	if r.Out.UDP == nil {
-		if uplink, err = c.uplink(ctx, r.Out.Node); err != nil {
+		uplink, err = c.uplink(ctx, r.Out.Node)
+		if err != nil {
 			return results, fmt.Errorf("node %s: %w", r.Out.Node, err)
 		}
 	}

@@ -40,7 +40,8 @@ func versionCommand(o *options) *cobra.Command {
 				for _, a := range c.everywhere(cmd.Context(), "version", "-o", "json") {
 					x := agentVersion{Node: a.node, Image: a.image}
 					if failed := a.decode(&x.Version); failed != nil {
-						x.Error, err = failed.Error(), ErrReported
+						x.Error = failed.Error()
+						err = ErrReported
 					}
 					v.Agents = append(v.Agents, x)
 				}

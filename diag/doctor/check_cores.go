@@ -87,9 +87,11 @@ func rssCheck(a subject, c *Config, f *Facts, d *Device, n int) Check {
 		return a.note(finding.RSSUneven, fmt.Sprintf("ethtool -X %s equal %d", d.Name, n), "the indirection table sends packets to the queues of only %d of %d workers", len(reached), c.Workers)
 	}
 	// Between two nodes, the packets of different flows differ only in the following fields.
-	native, nativeRemedy := xsk.HashSourceAddress|xsk.HashFlowLabel, "make the card hash the source address of IPv6 packets; its driver's documentation tells how"
+	native := xsk.HashSourceAddress | xsk.HashFlowLabel
+	nativeRemedy := "make the card hash the source address of IPv6 packets; its driver's documentation tells how"
 	if c.FixedSource {
-		native, nativeRemedy = xsk.HashFlowLabel, "start the agents without --fixed-source, or make the card hash the flow label"
+		native = xsk.HashFlowLabel
+		nativeRemedy = "start the agents without --fixed-source, or make the card hash the flow label"
 	}
 	for _, x := range []struct {
 		flowType     uint32

@@ -46,7 +46,7 @@ func versionCheck(a subject, release string) Check {
 		return a.note(finding.NotChecked, "check that uname -r prints 6.1 or later", "Linux %q: cannot parse the version; picot needs Linux 6.1 or later", release)
 	}
 	switch {
-	case major < 6 || major == 6 && minor < 1:
+	case major < 6 || (major == 6 && minor < 1):
 		return a.problem(finding.KernelTooOld, newerKernel, "Linux %s; picot needs 6.1 or later", release)
 	case major == 6 && minor < 8:
 		return a.note(finding.KernelTooOld, newerKernel+"; until then, pods that use VLANs need ethtool -K DEVICE tx-vlan-offload off tx-vlan-stag-hw-insert off, which picot's CNI plugin does",

@@ -30,19 +30,29 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 	if err != nil {
 		return nil, err
 	}
-	if a.NodeName, err = control.NodeName(a.NodeName); err != nil {
+	a.NodeName, err = control.NodeName(a.NodeName)
+	if err != nil {
 		return nil, err
 	}
 	if err := validate(&a, workloads); err != nil {
 		return nil, err
 	}
-	if a.BPFFS, err = filepath.Abs(a.BPFFS); err != nil {
+	a.BPFFS, err = filepath.Abs(a.BPFFS)
+	if err != nil {
 		return nil, fmt.Errorf("--bpffs: %w", err)
 	}
-	c.Node, c.Uplinks, c.BPFFS, c.RunDir, c.Owner = a.NodeName, a.Uplinks, a.BPFFS, a.RunDir, a.Owner
+	c.Node = a.NodeName
+	c.Uplinks = a.Uplinks
+	c.BPFFS = a.BPFFS
+	c.RunDir = a.RunDir
+	c.Owner = a.Owner
 	c.Manifests, c.uplinkQueues = a.Manifests, a.UplinkQueues()
-	c.MaxPorts, c.HugePages, c.Polling, c.FixedSource = a.MaxPorts, a.HugePages, a.Polling, a.FixedSource
-	c.Transport, c.UDPPort = a.Transport, a.UDPPort
+	c.MaxPorts = a.MaxPorts
+	c.HugePages = a.HugePages
+	c.Polling = a.Polling
+	c.FixedSource = a.FixedSource
+	c.Transport = a.Transport
+	c.UDPPort = a.UDPPort
 	if a.StateDir != "" {
 		c.keyFile = keys.Path(a.StateDir, a.NodeName)
 	}
@@ -65,7 +75,9 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 }
 
 func (c *Config) setPlacement(p cpus.Placement) {
-	c.Workers, c.CPUs, c.Throttled = p.Workers, p.CPUs, p.Findings
+	c.Workers = p.Workers
+	c.CPUs = p.CPUs
+	c.Throttled = p.Findings
 }
 
 // askRunningAgent asks the agent in this network namespace for its node name and directories, and makes
@@ -128,7 +140,8 @@ func (c *Config) useAgentResources(s *agent.Settings, a *agent.Config, given fun
 	if !given("max-ports") {
 		a.MaxPorts = s.MaxPorts
 	}
-	a.FixedSource, c.OnNormalPages = a.FixedSource || s.FixedSource, s.OnNormalPages
+	a.FixedSource = a.FixedSource || s.FixedSource
+	c.OnNormalPages = s.OnNormalPages
 }
 
 // validate rejects settings with which no check could run.

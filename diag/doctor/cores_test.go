@@ -23,30 +23,39 @@ func TestFaultsOfDedicatedCores(t *testing.T) {
 		code   finding.Code
 		remedy string
 	}{
-		"no fault":            {func(*Config, *Host, *RSS) {}, "", ""},
-		"shared CPUs":         {func(c *Config, _ *Host, _ *RSS) { c.CPUs = nil }, finding.CPUsShared, "cpuManagerPolicy"},
-		"another process":     {func(_ *Config, h *Host, _ *RSS) { h.WorkerWaiting = 0.4 }, finding.CPUsShared, "move other processes"},
-		"sleeping workers":    {func(c *Config, h *Host, _ *RSS) { c.Polling, c.CPUs, h.WorkerWaiting = false, nil, 0.4 }, "", ""},
+		"no fault":        {func(*Config, *Host, *RSS) {}, "", ""},
+		"shared CPUs":     {func(c *Config, _ *Host, _ *RSS) { c.CPUs = nil }, finding.CPUsShared, "cpuManagerPolicy"},
+		"another process": {func(_ *Config, h *Host, _ *RSS) { h.WorkerWaiting = 0.4 }, finding.CPUsShared, "move other processes"},
+		"sleeping workers": {func(c *Config, h *Host, _ *RSS) {
+			c.Polling = false
+			c.CPUs = nil
+			h.WorkerWaiting = 0.4
+		}, "", ""},
 		"normal pages":        {func(c *Config, _ *Host, _ *RSS) { c.OnNormalPages = true }, finding.HugePagesMissing, "hugepages-2Mi: 40Mi"},
 		"one worker's queues": {func(_ *Config, _ *Host, r *RSS) { r.Table = []uint32{0, 2} }, finding.RSSUneven, "ethtool -X up0 equal 4"},
 		"a silent driver":     {func(_ *Config, _ *Host, r *RSS) { *r = RSS{} }, "", ""},
 		"a fixed source":      {func(c *Config, _ *Host, _ *RSS) { c.FixedSource = true }, finding.RSSUneven, "--fixed-source"},
 		"a fixed source with the flow label": {func(c *Config, _ *Host, r *RSS) {
-			c.FixedSource, r.Fields[unix.IPV6_FLOW] = true, xsk.HashFlowLabel
+			c.FixedSource = true
+			r.Fields[unix.IPV6_FLOW] = xsk.HashFlowLabel
 		}, "", ""},
 		"no ports, but no UDP": {func(_ *Config, _ *Host, r *RSS) { r.Fields[unix.UDP_V4_FLOW] = addresses }, "", ""},
 		"no ports": {func(c *Config, _ *Host, r *RSS) {
-			c.Transport, r.Fields[unix.UDP_V4_FLOW] = model.UDP, addresses
+			c.Transport = model.UDP
+			r.Fields[unix.UDP_V4_FLOW] = addresses
 		}, finding.RSSUneven, "ethtool -N up0 rx-flow-hash udp4 sdfn"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, f := well()
-			c.Workers, c.CPUs, c.Polling = 2, []int{2, 3}, true
+			c.Workers = 2
+			c.CPUs = []int{2, 3}
+			c.Polling = true
 			rss := RSS{Table: []uint32{0, 1, 2, 3}, Fields: map[uint32]xsk.HashFields{unix.IPV6_FLOW: addresses, unix.UDP_V4_FLOW: ports}}
 			x.plant(c, &f.Host, &rss)
 			f.Native = c.Transport != model.UDP
 			for i := range 2 {
-				f.Devices[i].Queues, f.Devices[i].Sockets = 4, make([]status.Socket, 4)
+				f.Devices[i].Queues = 4
+				f.Devices[i].Sockets = make([]status.Socket, 4)
 			}
 			f.Devices[0].RSS = rss
 			var codes finding.Code

@@ -13,7 +13,8 @@ import (
 )
 
 func TestWrongKeyIsReportedWithoutAnAgent(t *testing.T) {
-	file, missing := keys.Path(t.TempDir(), "node1"), keys.Path(t.TempDir(), "node1")
+	file := keys.Path(t.TempDir(), "node1")
+	missing := keys.Path(t.TempDir(), "node1")
 	id, err := keys.LoadIdentity(file)
 	testnet.Must(t, err)
 	for name, c := range map[string]struct {
@@ -31,7 +32,7 @@ func TestWrongKeyIsReportedWithoutAnAgent(t *testing.T) {
 		p := previewer{Facts: &Facts{Native: c.native}, config: &Config{Node: "node1", keyFile: c.file}}
 		p.objects.Nodes = map[string]model.Node{"node1": {PublicKey: c.spec}, "node2": {}}
 		p.checkKey()
-		if got := p.Reported; (len(got) > 0) != (c.remedy != "") || len(got) > 0 && !strings.HasSuffix(got[0].Remedy, c.remedy) {
+		if got := p.Reported; (len(got) > 0) != (c.remedy != "") || (len(got) > 0 && !strings.HasSuffix(got[0].Remedy, c.remedy)) {
 			t.Errorf("%s: got %q, want the remedy %q", name, got, c.remedy)
 		}
 	}

@@ -144,8 +144,14 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 		{"device gone", sh("ip link del w0"), finding.PortDeviceMissing, "a", "create it", func(n *node) { n.plug(1, 1) }},
 		{"endpoint on the uplink", edit("w0", "up0"), finding.PortDeviceRefused, "a", "correct spec.interface", edit()},
 		{"port up without picot's program", sh("ip link set w0 up"), finding.PortOpenToHost, "w0", "ip link set dev w0 down", nil},
-		{"too few queues", func(n *node) { sh("ip link del w0")(n); n.plug(1, 2) },
-			finding.TooFewQueues, "w0", "recreate the veth pair", func(n *node) { sh("ip link del w0")(n); n.plug(2, 2) }},
+		{"too few queues", func(n *node) {
+			sh("ip link del w0")(n)
+			n.plug(1, 2)
+		},
+			finding.TooFewQueues, "w0", "recreate the veth pair", func(n *node) {
+				sh("ip link del w0")(n)
+				n.plug(2, 2)
+			}},
 		{"duplicate locator", edit("0:2::", "0:1::"), finding.ObjectConflict, "node2", "its own locator", edit()},
 		{"no SRv6Node", edit("name: node1", "name: node3"), finding.SRv6NodeMissing, "node1", "create it", edit()},
 		{"the host in its locator", sh("ip -6 addr add 2001:db8:0:1::5/64 dev up0 nodad"),
@@ -177,7 +183,10 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 // device down.
 func TestNoRemedyHarmsALivingAgent(t *testing.T) {
 	for code, plant := range map[finding.Code]func(*Config){
-		finding.AgentSilent:         func(c *Config) { c.Living, c.Silent = &control.RunningAgent{PID: 7}, errNoAnswer },
+		finding.AgentSilent: func(c *Config) {
+			c.Living = &control.RunningAgent{PID: 7}
+			c.Silent = errNoAnswer
+		},
 		finding.AgentSettingsDiffer: func(c *Config) { c.leftovers = func(func(string)) error { return ErrElsewhere } },
 	} {
 		n := newNode(t)
@@ -226,7 +235,8 @@ func foreignLink(t *testing.T, ns *testnet.NS, device string) (l link.Link) {
 	defer p.Close()
 	ns.Run(t, func() {
 		var err error
-		if l, err = link.AttachXDP(link.XDPOptions{Program: p, Interface: ns.Link(t, device).Attrs().Index, Flags: link.XDPDriverMode}); err != nil {
+		l, err = link.AttachXDP(link.XDPOptions{Program: p, Interface: ns.Link(t, device).Attrs().Index, Flags: link.XDPDriverMode})
+		if err != nil {
 			t.Error(err)
 		}
 	})

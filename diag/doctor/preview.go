@@ -121,7 +121,7 @@ func (p *previewer) checkKey() {
 		return
 	}
 	id, err := keys.ReadIdentity(c.keyFile)
-	if err == nil && id.Public == self.PublicKey || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if (err == nil && id.Public == self.PublicKey) || (err != nil && !errors.Is(err, fs.ErrNotExist)) {
 		return // a user without root may not read the key
 	}
 	p.report(udp.WrongKey(c.Node, id.Public))
@@ -218,7 +218,7 @@ func (p *previewer) portFault(name string, e model.Endpoint) (_ finding.Finding,
 		return ports.Failed(e.EndpointKey, name, err), true
 	}
 	d := p.addDevice(p.config, Device{Name: name, Offloads: p.objects.Networks[e.Network].Offloads})
-	d.Packet = ports.NeedsPacket(l, d.Offloads) || d.XDPKnown && !d.Native
+	d.Packet = ports.NeedsPacket(l, d.Offloads) || (d.XDPKnown && !d.Native)
 	if err := p.occupied(d); err != nil {
 		d.Faulty = true
 		return ports.Failed(e.EndpointKey, name, err), true

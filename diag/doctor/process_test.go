@@ -23,7 +23,10 @@ func TestLimitsAreTheAgents(t *testing.T) {
 	if err := agent.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = agent.Process.Kill(); _ = agent.Wait() })
+	t.Cleanup(func() {
+		_ = agent.Process.Kill()
+		_ = agent.Wait()
+	})
 	c := &Config{Workers: 1, MaxPorts: 1, BPFFS: t.TempDir(), RunDir: t.TempDir()}
 	of := func(pid int) Process { return readHost(c, &Facts{Agent: Agent{PID: pid}}).Process }
 

@@ -55,7 +55,7 @@ func (f *Facts) useStatus(c *Config) {
 		f.addDevice(c, Device{Name: u.Device, Uplink: true, ForNative: len(u.Sockets) > 0, Sockets: u.Sockets, Faulty: faulty})
 	}
 	for _, p := range s.Ports {
-		if p.Mode == "" && p.Error == "" || len(c.Workloads) > 0 && !slices.Contains(c.Workloads, p.Device) {
+		if (p.Mode == "" && p.Error == "") || (len(c.Workloads) > 0 && !slices.Contains(c.Workloads, p.Device)) {
 			continue // an external port has no mode, and is meant to be up
 		}
 		f.addDevice(c, Device{Name: p.Device, Packet: p.Driver == status.DriverPacket, Offloads: p.Offloads, Sockets: p.Sockets, Faulty: p.Error != ""})
@@ -95,7 +95,11 @@ func readHost(c *Config, f *Facts) Host {
 		total += n
 	}
 	engine := fastpath.DefaultConfig()
-	engine.Workers, engine.CPUs, engine.MaxPorts, engine.UplinkQueues, engine.HugePages = c.Workers, c.CPUs, c.MaxPorts, queues, c.HugePages
+	engine.Workers = c.Workers
+	engine.CPUs = c.CPUs
+	engine.MaxPorts = c.MaxPorts
+	engine.UplinkQueues = queues
+	engine.HugePages = c.HugePages
 	if c.HugePages {
 		engine.UplinkQueues = c.uplinkQueues // huge pages are allocated in advance for either transport
 	}

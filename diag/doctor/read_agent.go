@@ -50,7 +50,8 @@ func readAgent(ctx context.Context, c *Config) Agent {
 	}
 	a.PID = peer(control.Socket(c.RunDir))
 	if id := control.BuildID(fmt.Sprintf("/proc/%d/exe", a.PID)); id != "" {
-		a.Build, a.SameBuild = cmp.Or(s.Version, "an unknown version"), id == control.BuildID("/proc/self/exe")
+		a.Build = cmp.Or(s.Version, "an unknown version")
+		a.SameBuild = id == control.BuildID("/proc/self/exe")
 	}
 	return a
 }

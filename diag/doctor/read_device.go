@@ -27,7 +27,11 @@ func (d *Device) read(c *Config) {
 	a := l.Attrs()
 	d.Index, d.MTU, d.Kind, d.Up = a.Index, a.MTU, l.Type(), a.RawFlags&unix.IFF_UP != 0
 	x, err := netdev.ReadXDP(d.Index)
-	d.XDPKnown, d.Native, d.Target, d.Tags, d.ZeroCopy = err == nil, x.Native, x.Target, x.Tags, x.ZeroCopyChunks > 0
+	d.XDPKnown = err == nil
+	d.Native = x.Native
+	d.Target = x.Target
+	d.Tags = x.Tags
+	d.ZeroCopy = x.ZeroCopyChunks > 0
 	if a.Xdp != nil && a.Xdp.Attached {
 		d.Program = a.Xdp.ProgId
 	}
@@ -36,7 +40,8 @@ func (d *Device) read(c *Config) {
 	d.Queues = cmp.Or(d.Queues, a.NumRxQueues, 1)
 	d.Err = d.readFeatures()
 	if d.Uplink {
-		d.Addresses, d.RSS = addresses(l), readRSS(d.Name)
+		d.Addresses = addresses(l)
+		d.RSS = readRSS(d.Name)
 		d.Seg6 = sysctl("net/ipv6/conf/"+d.Name+"/seg6_enabled") == "1"
 		return
 	}

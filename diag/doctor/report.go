@@ -96,7 +96,8 @@ func (a subject) skipped(check string, err error) Check {
 		remedy = remedyRights
 	}
 	c := a.note(finding.NotChecked, remedy, "%s: not checked: %v", check, err)
-	c.Check, c.denied = check, isPermission(err)
+	c.Check = check
+	c.denied = isPermission(err)
 	return c
 }
 
@@ -104,5 +105,5 @@ func (a subject) skipped(check string, err error) Check {
 // verifier, which also returns EACCES for a program that it rejects.
 func isPermission(err error) bool {
 	var refused *ebpf.VerifierError
-	return errors.Is(err, agent.ErrPrivilege) || errors.Is(err, fs.ErrPermission) && !errors.As(err, &refused)
+	return errors.Is(err, agent.ErrPrivilege) || (errors.Is(err, fs.ErrPermission) && !errors.As(err, &refused))
 }

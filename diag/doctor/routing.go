@@ -32,19 +32,24 @@ func readRouting(o routes.Owner) (r Routing) {
 		return Routing{Err: err}
 	}
 	defer k.Close()
-	if r.Rules, err = k.Rules(); err != nil {
+	r.Rules, err = k.Rules()
+	if err != nil {
 		return Routing{Err: err}
 	}
-	if r.Routes, err = k.Routes(unix.RT_TABLE_MAIN, o.Table, o.GuardTable); err != nil {
+	r.Routes, err = k.Routes(unix.RT_TABLE_MAIN, o.Table, o.GuardTable)
+	if err != nil {
 		return Routing{Err: err}
 	}
 	addresses, err := k.LinkAddresses()
-	r.Local, r.Err = slices.Concat(slices.Collect(maps.Values(addresses))...), err
+	r.Local = slices.Concat(slices.Collect(maps.Values(addresses))...)
+	r.Err = err
 	return r
 }
 
 func routingChecks(c *Config, f *Facts) []Check {
-	a, o, r := c.subject("routing"), c.Owner, &f.Routing
+	a := c.subject("routing")
+	o := c.Owner
+	r := &f.Routing
 	guarded := slices.ContainsFunc(r.Rules, func(rule routes.Rule) bool { return rule.Protocol == o.Protocol })
 	switch {
 	case !f.Native && !guarded:
@@ -97,7 +102,7 @@ func guardCheck(a subject, o routes.Owner, f *Facts, guarded bool) Check {
 	switch {
 	case !f.Agent.Runs:
 		return a.none("guard", "no agent runs, which makes the rules")
-	case !f.Reported.Ready() || len(f.Reported.WithCode(finding.RoutesContested)) > 0 || !guarded && s.Locator == "":
+	case !f.Reported.Ready() || len(f.Reported.WithCode(finding.RoutesContested)) > 0 || (!guarded && s.Locator == ""):
 		return a.none("guard", "not checked until the agent's findings are fixed")
 	}
 	var missing []string

@@ -190,7 +190,8 @@ func (s *sandbox) veth() (string, error) {
 const sandboxChunks = 64
 
 func (s *sandbox) open() (note string, err error) {
-	if s.mem, err = xsk.NewMemory(xsk.MemoryOptions{ChunksPerShard: sandboxChunks}); err != nil {
+	s.mem, err = xsk.NewMemory(xsk.MemoryOptions{ChunksPerShard: sandboxChunks})
+	if err != nil {
 		return "", err
 	}
 	s.socket, err = xsk.Open(s.mem, s.mem.Whole(), xsk.Options{
@@ -219,7 +220,8 @@ func (s *sandbox) attach(kind xdp.Kind, index int, name string) (*xdp.Program, e
 }
 
 func (s *sandbox) attachWorkload() (note string, err error) {
-	if s.workload, err = s.attach(xdp.Workload, s.ours, sandboxOurs); err != nil {
+	s.workload, err = s.attach(xdp.Workload, s.ours, sandboxOurs)
+	if err != nil {
 		return "", err
 	}
 	note = "loaded, attached by a link in " + s.workload.Mode().String() + " mode, pinned"
@@ -230,7 +232,8 @@ func (s *sandbox) attachWorkload() (note string, err error) {
 }
 
 func (s *sandbox) attachUplink() (note string, err error) {
-	if s.locator, err = s.attach(xdp.Uplink, s.other, sandboxOther); err != nil {
+	s.locator, err = s.attach(xdp.Uplink, s.other, sandboxOther)
+	if err != nil {
 		return "", err
 	}
 	return "loaded, attached by a link in " + s.locator.Mode().String() + " mode, pinned", nil

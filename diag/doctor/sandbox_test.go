@@ -97,7 +97,8 @@ func TestForbiddenFailsUnlessCapabilitiesAreMissing(t *testing.T) {
 		done <- s.steps
 	})
 	for _, s := range <-done {
-		there, missing := stepCheck(subject{}, &Host{}, s), stepCheck(subject{}, &Host{Capabilities: unix.EPERM}, s)
+		there := stepCheck(subject{}, &Host{}, s)
+		missing := stepCheck(subject{}, &Host{Capabilities: unix.EPERM}, s)
 		first := map[string]string{stepSocket: stepVeth, stepWorkload: stepVeth, stepUplink: stepVeth, stepSlot: stepWorkload, stepFrame: stepSlot, stepManaged: stepVeth}[s.Name]
 		switch {
 		case first != "" && (there.Outcome != NotApplicable || !strings.Contains(there.Found, first)):

@@ -91,7 +91,8 @@ func failStep(name string, err error) func(*Config, *Facts) {
 // alone is a node whose agent does not run.
 func alone(f *Facts) {
 	f.Agent = Agent{Err: errors.New("no agent answers")}
-	f.Routing.Rules, f.Routing.Routes = nil, nil
+	f.Routing.Rules = nil
+	f.Routing.Routes = nil
 }
 
 // Each fault of the host gives exactly one finding. This table has the faults that a test cannot plant on a real
@@ -110,16 +111,32 @@ func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 		{"no AF_XDP", failStep(stepSocket, unix.EAFNOSUPPORT), problem, finding.KernelFeatureMissing, "node1", "not supported", "CONFIG_XDP_SOCKETS"},
 		{"no program", failStep(stepWorkload, fmt.Errorf("load XDP program: %w", unix.EINVAL)), problem, finding.KernelFeatureMissing, "node1", "invalid argument", "CONFIG_BPF_JIT"},
 		{"no managed neighbours", failStep(stepManaged, errUnmanaged), problem, finding.KernelFeatureMissing, "node1", "ignores NTF_EXT_MANAGED", "5.16"},
-		{"no /tmp to try it in", func(_ *Config, f *Facts) { f.Steps[0].Err, f.Steps[0].Skipped = unix.EROFS, true }, note, finding.NotChecked, "node1", "not checked: read-only", "fix the reported error"},
-		{"not root", func(_ *Config, f *Facts) { f.Steps[3].Err, f.Steps[3].Skipped = unix.EPERM, true }, note, finding.NotChecked, "node1", "not checked", "as root"},
+		{"no /tmp to try it in", func(_ *Config, f *Facts) {
+			f.Steps[0].Err = unix.EROFS
+			f.Steps[0].Skipped = true
+		}, note, finding.NotChecked, "node1", "not checked: read-only", "fix the reported error"},
+		{"not root", func(_ *Config, f *Facts) {
+			f.Steps[3].Err = unix.EPERM
+			f.Steps[3].Skipped = true
+		}, note, finding.NotChecked, "node1", "not checked", "as root"},
 		{"leftovers not told", func(_ *Config, f *Facts) { f.Agent.LeftErr = unix.EIO }, note, finding.NotChecked, "node1", "not checked: input/output error", "fix the reported error"},
 		{"a build that cannot be seen", func(_ *Config, f *Facts) { f.Agent.Build = "" }, note, finding.NotChecked, "node1", "not visible", "PID namespace"},
-		{"memlock", func(_ *Config, f *Facts) { f.Host.Process.LockAny, f.Host.Process.Memlock = false, 64<<10 }, problem, finding.MemlockTooLow, "node1", "RLIMIT_MEMLOCK 64 KiB (of the agent, process 1)", "LimitMEMLOCK=infinity"},
+		{"memlock", func(_ *Config, f *Facts) {
+			f.Host.Process.LockAny = false
+			f.Host.Process.Memlock = 64 << 10
+		}, problem, finding.MemlockTooLow, "node1", "RLIMIT_MEMLOCK 64 KiB (of the agent, process 1)", "LimitMEMLOCK=infinity"},
 		{"memlock of this shell", func(_ *Config, f *Facts) { f.Host.Process = Process{Files: 4096, Memlock: 64 << 10} }, problem, finding.MemlockTooLow, "node1", "64 KiB (of this shell", "LimitMEMLOCK=infinity"},
 		{"open files", func(_ *Config, f *Facts) { f.Host.Process.Files = 256 }, problem, finding.FileLimitTooLow, "node1", "256 (of the agent, process 1)", "LimitNOFILE=300"},
 		{"open files of this shell", func(_ *Config, f *Facts) { f.Host.Process = Process{LockAny: true, Files: 256} }, problem, finding.FileLimitTooLow, "node1", "256 (of this shell", "LimitNOFILE=300"},
-		{"memory", func(c *Config, f *Facts) { alone(f); c.HugePages, f.Host.Available = false, 1<<20 }, problem, finding.MemoryTooLow, "node1", "1 MiB of memory", "--max-ports"},
-		{"huge pages", func(_ *Config, f *Facts) { alone(f); f.Host.HugePages = 3 }, note, finding.HugePagesMissing, "node1", "3 huge pages are free, 20 needed", "echo 20 >/sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages"},
+		{"memory", func(c *Config, f *Facts) {
+			alone(f)
+			c.HugePages = false
+			f.Host.Available = 1 << 20
+		}, problem, finding.MemoryTooLow, "node1", "1 MiB of memory", "--max-ports"},
+		{"huge pages", func(_ *Config, f *Facts) {
+			alone(f)
+			f.Host.HugePages = 3
+		}, note, finding.HugePagesMissing, "node1", "3 huge pages are free, 20 needed", "echo 20 >/sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages"},
 		{"a CPU that is not there", func(_ *Config, f *Facts) { f.Host.CPUs = errors.New("pin a thread to CPU 900") }, problem, finding.CPUUnavailable, "node1", "900", "--cpus"},
 		{"no bpffs", func(_ *Config, f *Facts) { f.Host.BPFFS.Mounted = false }, note, finding.BPFFSNotMounted, "/sys/fs/bpf/picot", "no bpffs", "mount -t bpf bpf /sys/fs/bpf"},
 		{"a bpffs that would end", func(_ *Config, f *Facts) { f.Host.BPFFS = BPFFS{Err: xdp.ErrMountNamespace} }, problem, finding.BPFFSUnusable, "/sys/fs/bpf/picot", "mount namespace", "process 1"},
@@ -142,14 +159,18 @@ func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 			failStep(stepUplink, unix.EPERM)(c, f)
 		}, problem, finding.KernelDenies, "node1", "uplink program: denied", "lockdown"},
 		{"without capabilities, other checks cannot run", func(c *Config, f *Facts) {
-			f.Host.Capabilities, f.Agent.LeftErr, f.Devices[0].Err = agent.ErrPrivilege, agent.ErrPrivilege, unix.EPERM
+			f.Host.Capabilities = agent.ErrPrivilege
+			f.Agent.LeftErr = agent.ErrPrivilege
+			f.Devices[0].Err = unix.EPERM
 			f.Host.Process = Process{Files: 4096}
 			failStep(stepWorkload, unix.EPERM)(c, f)
 		}, problem, finding.CapabilitiesMissing, "node1", "not privileged", "as root"},
 		{"no multi-buffer frames", func(_ *Config, f *Facts) { f.Host.MaxMTU = fastpath.ChunkMTU }, note, finding.KernelLimitsMTU, "node1", "maximum MTU", "boot Linux 6.8"},
 		{"seg6 off on an uplink with dots", func(_ *Config, f *Facts) {
 			f.Via = []netip.Addr{netip.MustParseAddr("2001:db8:ff::1")}
-			f.Routing.Local, f.Devices[0].Name, f.Devices[0].Seg6 = f.Via, "up0.5", false
+			f.Routing.Local = f.Via
+			f.Devices[0].Name = "up0.5"
+			f.Devices[0].Seg6 = false
 		}, problem, finding.Seg6Disabled, "node1", "passes 2001:db8:ff::1", "sysctl -w net.ipv6.conf.up0/5.seg6_enabled=1"},
 		{"foreign tc program first", onDevice("veth-a", func(d *Device) { d.Packet, d.OwnTC = true, 2 }), problem, finding.ForeignTCProgramFirst, "veth-a", "runs before picot's", "start the agent"},
 		{"uplinks differ", onDevice("up1", func(d *Device) { d.MTU = 9000 }), note, finding.UplinkMTUsDiffer, "up0", "up1 is 9000", "ip link set dev up0 mtu 9000"},
@@ -183,7 +204,7 @@ func TestKernelVersion(t *testing.T) {
 	} {
 		for _, release := range releases {
 			got := versionCheck(subject{}, release).fault
-			if got.Severity != want || want == finding.Problem && (!strings.Contains(got.Cause, "6.1") || !strings.Contains(got.Remedy, "bookworm-backports")) {
+			if got.Severity != want || (want == finding.Problem && (!strings.Contains(got.Cause, "6.1") || !strings.Contains(got.Remedy, "bookworm-backports"))) {
 				t.Errorf("%q: %s %s, want %q", release, got.Severity, got, want)
 			}
 		}

@@ -49,7 +49,7 @@ func handler(secret string, read Reader) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname() // the port may be that of an SSH tunnel
 		given, view, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-		if host != "127.0.0.1" && host != "localhost" || subtle.ConstantTimeCompare([]byte(given), []byte(secret)) != 1 {
+		if (host != "127.0.0.1" && host != "localhost") || subtle.ConstantTimeCompare([]byte(given), []byte(secret)) != 1 {
 			http.Error(w, "open the address that the command printed", http.StatusForbidden)
 			return
 		}

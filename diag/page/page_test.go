@@ -20,7 +20,10 @@ func TestOnlyThePrintedAddressShowsThePage(t *testing.T) {
 	started, ended := make(chan string, 1), make(chan error, 1)
 	read := func(_ context.Context, view string) ([]byte, error) { return []byte("rows of " + view), nil }
 	go func() { ended <- Serve(ctx, 0, read, func(url string) { started <- url }) }()
-	defer func() { stop(); testnet.Must(t, <-ended) }()
+	defer func() {
+		stop()
+		testnet.Must(t, <-ended)
+	}()
 	page, err := url.Parse(<-started)
 	testnet.Must(t, err)
 	if page.Hostname() != "127.0.0.1" {
@@ -42,7 +45,8 @@ func TestOnlyThePrintedAddressShowsThePage(t *testing.T) {
 	} {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+page.Host+x.path, nil)
 		testnet.Must(t, err)
-		request.Host, request.Close = cmp.Or(x.host, page.Host), true
+		request.Host = cmp.Or(x.host, page.Host)
+		request.Close = true
 		answer, err := http.DefaultClient.Do(request)
 		testnet.Must(t, err)
 		body, err := io.ReadAll(answer.Body)

@@ -108,11 +108,15 @@ func (s *session) open() error {
 	// requests test the real path.
 	family, protocol := unix.AF_INET6, unix.IPPROTO_ICMPV6
 	options := [][3]int{{unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_PROBE}, {unix.IPPROTO_IPV6, unix.IPV6_DONTFRAG, 1}}
-	s.ipHeaderLen, s.requestType, s.replyType = packet.IPv6Len, packet.ICMPv6Echo, packet.ICMPv6EchoReply
+	s.ipHeaderLen = packet.IPv6Len
+	s.requestType = packet.ICMPv6Echo
+	s.replyType = packet.ICMPv6EchoReply
 	if s.targets[0].Addr.Is4() {
 		family, protocol = unix.AF_INET, unix.IPPROTO_ICMP
 		options = [][3]int{{unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE}}
-		s.ipHeaderLen, s.requestType, s.replyType = packet.IPv4MinLen, packet.ICMPv4Echo, packet.ICMPv4EchoReply
+		s.ipHeaderLen = packet.IPv4MinLen
+		s.requestType = packet.ICMPv4Echo
+		s.replyType = packet.ICMPv4EchoReply
 	}
 	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, protocol)
 	if err != nil {
@@ -202,7 +206,8 @@ func (s *session) count(message []byte, from netip.Addr) {
 		if t.Addr != from || len(message) != s.messageLen(t) {
 			continue
 		}
-		key, r := request{i, binary.BigEndian.Uint16(message[6:])}, &s.results[i]
+		key := request{i, binary.BigEndian.Uint16(message[6:])}
+		r := &s.results[i]
 		switch sent, ok := s.sent[key]; {
 		case !ok:
 		case sent.IsZero():
@@ -212,7 +217,8 @@ func (s *session) count(message []byte, from netip.Addr) {
 			if took := time.Since(sent); r.Answered == 0 || took < r.RTT {
 				r.RTT = took
 			}
-			if r.Answered++; r.Answered == s.Count {
+			r.Answered++
+			if r.Answered == s.Count {
 				s.pending--
 			}
 		}

@@ -97,8 +97,10 @@ func try(ctx context.Context, to netip.Addr, timeout time.Duration) []status.Rea
 	} {
 		r := status.Reach{Address: to, Check: c.name}
 		var err error
-		if r.Detail, err = c.run(); err != nil {
-			r.Error, r.Lossy = err.Error(), errors.Is(err, errLost)
+		r.Detail, err = c.run()
+		if err != nil {
+			r.Error = err.Error()
+			r.Lossy = errors.Is(err, errLost)
 		}
 		all = append(all, r)
 		if len(all) == 1 && err != nil && !r.Lossy {
@@ -229,11 +231,13 @@ func tryUDP(ctx context.Context, to netip.Addr, timeout time.Duration) (string, 
 	defer conn.Close()
 	b := make([]byte, 100)
 	for range 3 {
-		if _, err = conn.Write([]byte("picot")); err != nil {
+		_, err = conn.Write([]byte("picot"))
+		if err != nil {
 			return "", cause(err)
 		}
 		_ = conn.SetReadDeadline(time.Now().Add(timeout / 3))
-		if _, err = conn.Read(b); err == nil {
+		_, err = conn.Read(b)
+		if err == nil {
 			return "", nil
 		}
 	}

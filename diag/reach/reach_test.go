@@ -23,7 +23,8 @@ func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 // which must be 10.0.0.2 or fd00::2.
 func served(t *testing.T, at netip.Addr) (client, server *testnet.NS) {
 	t.Helper()
-	client, server = testnet.New(t, "client"), testnet.New(t, "server")
+	client = testnet.New(t, "client")
+	server = testnet.New(t, "server")
 	testnet.Veth(t, testnet.End{NS: client, Name: "net1"}, testnet.End{NS: server, Name: "net1"})
 	client.Addr(t, "net1", "10.0.0.1/24", "fd00::1/64")
 	server.Addr(t, "net1", "10.0.0.2/24", "fd00::2/64")
@@ -84,7 +85,7 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 						}
 					}
 				})
-				if got := strings.Join(failing, ", "); !strings.Contains(got, x.failing) || (x.failing == "" || x.name == "nothing") && got != x.failing {
+				if got := strings.Join(failing, ", "); !strings.Contains(got, x.failing) || ((x.failing == "" || x.name == "nothing") && got != x.failing) {
 					t.Errorf("got %q, want %q", got, x.failing)
 				}
 				if x.name != "good path" && x.name != "nothing" {

@@ -49,7 +49,7 @@ func fit(rows [][]string, width int) [][]string {
 	for _, title := range []string{"DRIVER", "WORKER", "CONSUMED", "ANSWERED", "REMOTE", "LOCAL", "MTU", "MAC", "LIMITS", "LOCATOR"} {
 		header := rows[0]
 		last := header[len(header)-1]
-		if width <= 0 || last != "ERROR" && last != "DETAILS" {
+		if width <= 0 || (last != "ERROR" && last != "DETAILS") {
 			break
 		}
 		need := len(last)

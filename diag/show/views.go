@@ -258,7 +258,9 @@ func printWorkers(w io.Writer, s status.Status) {
 func printNodes(w io.Writer, s status.Status) {
 	fmt.Fprintln(w, "NODE\tLOCATOR\tALIVE\tENCRYPTED\tNEXT HOPS\tMTU\tRTT\tLOSS\tDETAILS")
 	for _, n := range s.Nodes {
-		mtu, rtt, loss := "-", "-", "-"
+		mtu := "-"
+		rtt := "-"
+		loss := "-"
 		if n.MTU > 0 {
 			mtu = strconv.Itoa(n.MTU)
 		}

@@ -43,7 +43,8 @@ func (o *Options) watch(ctx context.Context, out io.Writer, v *View, print func(
 			} else {
 				title += ", frames since the start"
 			}
-			if body, err = json.Marshal(rates); err != nil {
+			body, err = json.Marshal(rates)
+			if err != nil {
 				return err
 			}
 			before, at = s, now

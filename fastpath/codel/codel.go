@@ -68,7 +68,9 @@ func (c *Controller) Signals(waiting int, target, now time.Duration) (n int) {
 		c.relax()
 	}
 	if c.ahead <= 0 {
-		c.sampling, c.ahead, c.sampled = true, waiting, now
+		c.sampling = true
+		c.ahead = waiting
+		c.sampled = now
 	}
 	for limit := min(waiting-MinQueue, maxSignals); n < limit && c.next != 0 && c.next <= now; n++ {
 		c.gap = max(c.gap/2, minGap)
@@ -78,7 +80,10 @@ func (c *Controller) Signals(waiting int, target, now time.Duration) (n int) {
 }
 
 // relax cancels the next signal and makes later ones rarer, because a frame was read in time.
-func (c *Controller) relax() { c.gap, c.next = min(2*c.gap, Interval), 0 }
+func (c *Controller) relax() {
+	c.gap = min(2*c.gap, Interval)
+	c.next = 0
+}
 
 // Read records that the caller has taken n frames from the queue.
 func (c *Controller) Read(n int) { c.ahead -= n }

@@ -34,7 +34,8 @@ func (q *queue) pass(d time.Duration, load float64) {
 
 func (q *queue) add(n int, at time.Duration) {
 	fit := min(n, ringSize-len(q.frames))
-	q.frames, q.overflown = append(q.frames, slices.Repeat([]time.Duration{at}, fit)...), q.overflown+n-fit
+	q.frames = append(q.frames, slices.Repeat([]time.Duration{at}, fit)...)
+	q.overflown = q.overflown + n - fit
 }
 
 // run lets the reader work for the duration d.
@@ -46,7 +47,8 @@ func (q *queue) run(d time.Duration, load float64) {
 		for i, at := range q.frames[drop:n] {
 			q.waits = append(q.waits, q.now+time.Duration(i)*perFrame-at)
 		}
-		q.frames, q.dropped = q.frames[n:], q.dropped+drop
+		q.frames = q.frames[n:]
+		q.dropped = q.dropped + drop
 		took := time.Duration(n-drop+1) * perFrame
 		q.cpu += took
 		q.pass(took, load)
@@ -68,16 +70,23 @@ func TestOverloadLeavesAShortQueueAndTheFullRate(t *testing.T) {
 
 func TestHeavyOverloadIsLeftToTheFullRing(t *testing.T) {
 	var q queue
-	if q.run(time.Second, 3); q.dropped == 0 || q.dropped > len(q.waits)/2 {
+	q.run(time.Second, 3)
+	if q.dropped == 0 || q.dropped > len(q.waits)/2 {
 		t.Errorf("%d frames dropped, %d forwarded", q.dropped, len(q.waits))
 	}
 }
 
 func TestQueueThatDrainsLosesNothing(t *testing.T) {
 	for name, step := range map[string]func(*queue){
-		"bursts that fill the ring": func(q *queue) { q.add(ringSize, q.now); q.run(10*time.Millisecond, 0) },
-		"a steady load of 99 %":     func(q *queue) { q.run(Interval, 0.99) },
-		"a pause at 80 % load":      func(q *queue) { q.pass(11*time.Millisecond, 0.8); q.run(Interval, 0.8) },
+		"bursts that fill the ring": func(q *queue) {
+			q.add(ringSize, q.now)
+			q.run(10*time.Millisecond, 0)
+		},
+		"a steady load of 99 %": func(q *queue) { q.run(Interval, 0.99) },
+		"a pause at 80 % load": func(q *queue) {
+			q.pass(11*time.Millisecond, 0.8)
+			q.run(Interval, 0.8)
+		},
 	} {
 		var q queue
 		for range 50 {
@@ -95,7 +104,8 @@ func TestBurstAfterAnOverloadLosesNothing(t *testing.T) {
 	q.run(5*time.Millisecond, 0)
 	q.dropped = 0
 	q.add(ringSize, q.now)
-	if q.run(time.Second, 0); q.dropped > 0 {
+	q.run(time.Second, 0)
+	if q.dropped > 0 {
 		t.Errorf("%d frames dropped", q.dropped)
 	}
 }

@@ -31,7 +31,8 @@ func newEnd(s *Session) *end {
 }
 
 func newPair(t testing.TB) (a, b *end) {
-	toA, toB := Direction{0x1000, &Key{1, 19: 1}, senders}, Direction{0x2000, &Key{2, 19: 2}, senders}
+	toA := Direction{0x1000, &Key{1, 19: 1}, senders}
+	toB := Direction{0x2000, &Key{2, 19: 2}, senders}
 	sa, err := NewSession(NewPeer("a", "b", []byte("ab"), []byte("ba")), toA, toB)
 	if err != nil {
 		t.Fatal(err)
@@ -164,14 +165,17 @@ func TestWindowAgreesWithASet(t *testing.T) {
 		}
 		if want {
 			w.record(uint32(n))
-			seen[uint32(n)], top = true, max(top, n)
+			seen[uint32(n)] = true
+			top = max(top, n)
 		}
 	}
 }
 
 func TestInheritedSessionContinuesWhereTheOldOneStopped(t *testing.T) {
 	a, b := newPair(t)
-	own, delayed, delivered := a.sealed(1, 3, "packet"), b.sealed(2, 5, "packet"), b.sealed(2, 5, "packet")
+	own := a.sealed(1, 3, "packet")
+	delayed := b.sealed(2, 5, "packet")
+	delivered := b.sealed(2, 5, "packet")
 	a.verdict(delivered)
 	state := make([]byte, a.ring.StateLen())
 	a.ring.Save(state)
@@ -224,7 +228,10 @@ func TestFloodsReachTheAgentAtABoundedRate(t *testing.T) {
 	}{
 		"replays":        {func(a *end, _ int) []byte { return a.peer.Wrap(body, 1) }, 1 + oldBurst + oldRate, false},
 		"new handshakes": {func(a *end, i int) []byte { return a.peer.Wrap(body, uint64(i+1)) }, newBurst + newRate, true},
-		"dummy packets":  {func(a *end, _ int) []byte { d, _ := a.Seal(nil, 0, 0, nil); return d }, newBurst + newRate, true},
+		"dummy packets": {func(a *end, _ int) []byte {
+			d, _ := a.Seal(nil, 0, 0, nil)
+			return d
+		}, newBurst + newRate, true},
 	} {
 		a, b := newPair(t)
 		passed := 0
@@ -252,7 +259,9 @@ func TestKeysAreNeverPrinted(t *testing.T) {
 
 func TestNoPacketAllocates(t *testing.T) {
 	a, b := newPair(t)
-	parts, buffer, handshake := [][]byte{make([]byte, 1400)}, make([]byte, 0, 2048), a.peer.Wrap(&[BodyLen]byte{}, 1)
+	parts := [][]byte{make([]byte, 1400)}
+	buffer := make([]byte, 0, 2048)
+	handshake := a.peer.Wrap(&[BodyLen]byte{}, 1)
 	if n := testing.AllocsPerRun(100, func() {
 		datagram, _ := a.Seal(buffer, 1, 1, parts)
 		b.Open(b.ring, datagram, 0)
@@ -286,7 +295,8 @@ func BenchmarkSealAndOpen(b *testing.B) {
 	for _, size := range []int{104, 1418} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			from, to := newPair(b)
-			parts, buffer := [][]byte{make([]byte, size)}, make([]byte, 0, 2048)
+			parts := [][]byte{make([]byte, size)}
+			buffer := make([]byte, 0, 2048)
 			b.SetBytes(int64(size))
 			for b.Loop() {
 				datagram, _ := from.Seal(buffer, 1, 1, parts)

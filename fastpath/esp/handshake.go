@@ -92,7 +92,8 @@ func (r *Receiver) unwrap(k *Keyring, b []byte, now int64) Verdict {
 		return UnknownPeer
 	}
 	if timestamp := binary.BigEndian.Uint64(b[timestampAt:]); timestamp > p.newest {
-		if p.newest = timestamp; !p.new.Take(now) {
+		p.newest = timestamp
+		if !p.new.Take(now) {
 			return Limited
 		}
 	} else if !p.old.Take(now) {

@@ -21,7 +21,8 @@ func (k *Keyring) AddPeer(p *Peer) { k.peers[p.id] = p }
 
 // AddSession accepts the packets of a session. If send is true, the session also seals the packets to its peer.
 func (k *Keyring) AddSession(s *Session, send bool) {
-	if k.receive[s.in.SPI] = s; send {
+	k.receive[s.in.SPI] = s
+	if send {
 		k.send[s.peer.Name] = s
 	}
 }
@@ -80,8 +81,10 @@ func (k *Keyring) Save(b []byte) {
 // may use these sessions, or their nonces would repeat.
 func (k *Keyring) Restore(b []byte) {
 	for len(b) >= recordHead {
-		s, n := k.receive[binary.LittleEndian.Uint32(b)], int(binary.LittleEndian.Uint32(b[4:]))
-		if b = b[recordHead:]; n > len(b) {
+		s := k.receive[binary.LittleEndian.Uint32(b)]
+		n := int(binary.LittleEndian.Uint32(b[4:]))
+		b = b[recordHead:]
+		if n > len(b) {
 			return
 		}
 		if s != nil && n == s.stateLen() {

@@ -53,7 +53,9 @@ func (r *Receiver) Open(k *Keyring, b []byte, now int64) (packet []byte, from *P
 	if s == nil {
 		return nil, nil, UnknownSession
 	}
-	lane, sender, number := int(b[LaneOffset]), int(b[LaneOffset+1]), binary.BigEndian.Uint32(b[4:])
+	lane := int(b[LaneOffset])
+	sender := int(b[LaneOffset+1])
+	number := binary.BigEndian.Uint32(b[4:])
 	if sender >= s.in.Senders {
 		return nil, nil, Forged
 	}

@@ -76,10 +76,12 @@ func NewSession(peer *Peer, in, out Direction) (s *Session, err error) {
 		}
 	}
 	s = &Session{peer: peer, in: in, out: out, senders: make([]sender, out.Senders), windows: make([]window, Lanes*in.Senders)}
-	if s.open, err = newGCM(in.Key); err != nil {
+	s.open, err = newGCM(in.Key)
+	if err != nil {
 		return nil, err
 	}
-	if s.seal, err = newGCM(out.Key); err != nil {
+	s.seal, err = newGCM(out.Key)
+	if err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -145,7 +147,8 @@ func (s *Session) Seal(dst []byte, senderNumber, lane int, parts [][]byte) (_ []
 	dst = append(append(dst, "\x01\x02\x03"[:padding]...), byte(padding), next) // RFC 4303 section 2.4
 	dst = append(dst, make([]byte, icvLen)...)
 
-	header, text := dst[start:start+headerLen], dst[start+headerLen:len(dst)-icvLen]
+	header := dst[start : start+headerLen]
+	text := dst[start+headerLen : len(dst)-icvLen]
 	s.seal.Seal(text[:0], nonce(&from.nonce, s.out.Key, header), text, header[:8])
 	from.volume.Add(uint64(len(dst) - start))
 	return dst, true

@@ -19,7 +19,7 @@ type window struct {
 
 // admits reports whether n is neither a replay nor too old to tell.
 func (w *window) admits(n uint32) bool {
-	return n > w.top || w.top-n < windowSize && w.seen[n/64%windowWords]&(1<<(n%64)) == 0
+	return n > w.top || (w.top-n < windowSize && w.seen[n/64%windowWords]&(1<<(n%64)) == 0)
 }
 
 // record marks n as delivered. Call it only for an authentic packet that the window admits.

@@ -78,7 +78,8 @@ func (c *Checker) Check(t *Table, p *Packet, r Rules, now int64) Verdict {
 		v, e = c.checkNew(p, r, hash, t.picksUp(now))
 	}
 	if v.Passes() && e != 0 && !c.DryRun {
-		if e = p.advance(e, now>>tickShift); e != old {
+		e = p.advance(e, now>>tickShift)
+		if e != old {
 			t.store(p, hash, word, old, e, now>>tickShift)
 		}
 	}
@@ -116,7 +117,7 @@ func (c *Checker) checkNew(p *Packet, r Rules, hash uint64, picksUp bool) (Verdi
 	}
 	// The beginning of the flow may have been missed. If the port looks like its server, the ingress rules must decide
 	// the flow, so that it ends with their permission.
-	missed := p.kind == middle || p.kind == datagram && picksUp
+	missed := p.kind == middle || (p.kind == datagram && picksUp)
 	if missed && outbound && p.localPort < p.remotePort && r.Isolates(rules.Ingress) && p.judge(r, rules.Ingress) != Denied {
 		return ByRule, newEntry(hash, rules.Ingress)
 	}
@@ -169,7 +170,8 @@ func (t *Table) store(p *Packet, hash uint64, word *atomic.Uint64, old, e entry,
 		t.insert(hash, e, tick)
 	case !word.CompareAndSwap(uint64(old), uint64(e)):
 		// Another worker has just decided a packet of the other direction. Do not lose what this one has shown.
-		if word, old = t.find(hash, tick); word != nil && p.kind != request {
+		word, old = t.find(hash, tick)
+		if word != nil && p.kind != request {
 			word.CompareAndSwap(uint64(old), uint64(p.advance(old, tick)))
 		}
 	}
@@ -186,7 +188,7 @@ func (c *Checker) checkFragment(t *Table, p *Packet, r Rules, now int64) Verdict
 	}
 	now, opener := c.clock(t, now), p.Direction.Reverse()
 	word, _ := t.find(t.hash(p, anyFlow(opener)), now>>tickShift)
-	mayReply := word != nil || p.continues && t.picksUp(now)
+	mayReply := word != nil || (p.continues && t.picksUp(now))
 	runtime.KeepAlive(t)
 	if mayReply && r.Permits(opener, rules.AnyPort) {
 		return Fragment

@@ -29,10 +29,11 @@ func (c *Checker) CheckCopy(t *Table, p *Packet, r Rules, now int64) Verdict {
 		return c.checkFragment(nil, p, r, now)
 	}
 	v := p.judge(r, p.Direction)
-	if v == Denied || t == nil || c.DryRun || p.kind != datagram && p.kind != request || !r.Isolates(p.Direction.Reverse()) {
+	if v == Denied || t == nil || c.DryRun || (p.kind != datagram && p.kind != request) || !r.Isolates(p.Direction.Reverse()) {
 		return v
 	}
-	q, tick := p.withPlaceholder(p.Direction), c.clock(t, now)>>tickShift
+	q := p.withPlaceholder(p.Direction)
+	tick := c.clock(t, now) >> tickShift
 	hash := t.hash(&q, q.between())
 	word, old := t.find(hash, tick)
 	if e := newEntry(hash, p.Direction).until(tick + briefLife); e != old {
@@ -45,14 +46,18 @@ func (c *Checker) CheckCopy(t *Table, p *Packet, r Rules, now int64) Verdict {
 // CheckAnswer decides a unicast packet that Check has denied. It passes if it answers a copy that CheckCopy has seen
 // lately, and the rules still allow that copy.
 func (c *Checker) CheckAnswer(t *Table, p *Packet, r Rules, now int64) Verdict {
-	if t == nil || p.NotIP || p.kind != datagram && p.kind != response && p.kind != fragment {
+	if t == nil || p.NotIP || (p.kind != datagram && p.kind != response && p.kind != fragment) {
 		return Denied
 	}
 	opener := p.Direction.Reverse()
 	q := p.withPlaceholder(opener)
-	between, service, v := q.between(), q.service(opener), Reply
+	between := q.between()
+	service := q.service(opener)
+	v := Reply
 	if p.kind == fragment {
-		between, service, v = anyFlow(opener), rules.AnyPort, Fragment
+		between = anyFlow(opener)
+		service = rules.AnyPort
+		v = Fragment
 	}
 	word, e := t.find(t.hash(&q, between), c.clock(t, now)>>tickShift)
 	runtime.KeepAlive(t)

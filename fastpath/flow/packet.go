@@ -54,14 +54,16 @@ const (
 func (p *Packet) Read(b []byte, l *packet.Layout, d rules.Direction) bool {
 	*p = Packet{Direction: d}
 	if l.L3Len == 0 {
-		p.NotIP, p.protocol = true, l.EtherType
+		p.NotIP = true
+		p.protocol = l.EtherType
 		return !hidesIP(l.EtherType)
 	}
-	if !p.readAddresses(b, l) || !l.Plain && (l.ChainBroken || reroutes(b, l)) {
+	if !p.readAddresses(b, l) || (!l.Plain && (l.ChainBroken || reroutes(b, l))) {
 		return false
 	}
 	if l.Fragment && !l.FirstFragment {
-		p.kind, p.continues = fragment, l.Proto == packet.ProtoTCP || l.Proto == packet.ProtoSCTP
+		p.kind = fragment
+		p.continues = l.Proto == packet.ProtoTCP || l.Proto == packet.ProtoSCTP
 		return !overlapsHeader(b, l)
 	}
 	var h []byte
@@ -113,11 +115,13 @@ func (p *Packet) IsError() bool { return p.kind == icmpError }
 
 // readAddresses returns false for an IPv6 header with an IPv4-mapped address, which the rules would take for IPv4.
 func (p *Packet) readAddresses(b []byte, l *packet.Layout) bool {
-	p.protocol, p.Local, p.Remote = uint16(l.Proto), l.Source, packet.Destination(b, l)
+	p.protocol = uint16(l.Proto)
+	p.Local = l.Source
+	p.Remote = packet.Destination(b, l)
 	if p.Direction == rules.Ingress {
 		p.Local, p.Remote = p.Remote, p.Local
 	}
-	return l.EtherType == packet.EtherTypeIPv4 || !p.Local.Is4() && !p.Remote.Is4()
+	return l.EtherType == packet.EtherTypeIPv4 || (!p.Local.Is4() && !p.Remote.Is4())
 }
 
 func (p *Packet) readPorts(h []byte) {
@@ -125,14 +129,17 @@ func (p *Packet) readPorts(h []byte) {
 }
 
 func (p *Packet) setPorts(source, destination uint16) {
-	p.localPort, p.remotePort = source, destination
+	p.localPort = source
+	p.remotePort = destination
 	if p.Direction == rules.Ingress {
-		p.localPort, p.remotePort = destination, source
+		p.localPort = destination
+		p.remotePort = source
 	}
 }
 
 func (p *Packet) readTCP(flags byte) {
-	p.fin, p.continues = flags&tcpFIN != 0, flags&(tcpSYN|tcpACK) == tcpACK
+	p.fin = flags&tcpFIN != 0
+	p.continues = flags&(tcpSYN|tcpACK) == tcpACK
 	switch flags & (tcpSYN | tcpACK | tcpRST) {
 	case tcpACK:
 		p.kind = middle
@@ -155,9 +162,11 @@ func (p *Packet) readSCTP(chunk byte) {
 	case sctpINITACK:
 		p.kind = response
 	case sctpABORT:
-		p.kind, p.continues = reset, true
+		p.kind = reset
+		p.continues = true
 	default:
-		p.kind, p.continues = middle, true
+		p.kind = middle
+		p.continues = true
 	}
 }
 
@@ -180,7 +189,7 @@ func (p *Packet) readICMP(h []byte, l *packet.Layout) {
 }
 
 func isICMP(l *packet.Layout) bool {
-	return l.Proto == packet.ProtoICMP && l.IsIPv4() || l.Proto == packet.ProtoICMPv6 && l.IsIPv6()
+	return (l.Proto == packet.ProtoICMP && l.IsIPv4()) || (l.Proto == packet.ProtoICMPv6 && l.IsIPv6())
 }
 
 func (p *Packet) hasPorts() bool {
@@ -221,7 +230,7 @@ func hidesIP(etherType uint16) bool {
 func overlapsHeader(b []byte, l *packet.Layout) bool {
 	const offsetField, offsetMask, offsetUnit = 6, 0x1fff, 8
 	offset := int(binary.BigEndian.Uint16(b[l.L3+offsetField:])&offsetMask) * offsetUnit
-	return l.IsIPv4() && (l.Proto == packet.ProtoTCP && offset < tcpLen || l.Proto == packet.ProtoSCTP && offset < sctpLen)
+	return l.IsIPv4() && ((l.Proto == packet.ProtoTCP && offset < tcpLen) || (l.Proto == packet.ProtoSCTP && offset < sctpLen))
 }
 
 // reroutes reports whether the IP packet in b may have a further destination behind the one in its header.

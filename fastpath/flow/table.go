@@ -148,7 +148,8 @@ func (t *Table) picksUp(now int64) bool {
 // hash returns the hash of the hosts of p and of the value "between", which tells their flows apart.
 func (t *Table) hash(p *Packet, between uint64) uint64 {
 	k := &t.key
-	local, remote := packet.Mix(p.Local.Hi^k[0], p.Local.Lo^k[1]), packet.Mix(p.Remote.Hi^k[2], p.Remote.Lo^k[3])
+	local := packet.Mix(p.Local.Hi^k[0], p.Local.Lo^k[1])
+	remote := packet.Mix(p.Remote.Hi^k[2], p.Remote.Lo^k[3])
 	return packet.Mix(local^packet.Mix(between^k[4], p.Host^k[5])^k[6], remote^k[7])&(1<<hostShift-1) | packet.Mix(remote, k[6]|1)>>hostShift<<hostShift
 }
 
@@ -201,7 +202,7 @@ func (b *entries) room(e entry, tick int64) int {
 		}
 	}
 	switch {
-	case own >= maxOwn && e&openedByPort != 0 || own == bucketWords:
+	case (own >= maxOwn && e&openedByPort != 0) || own == bucketWords:
 		return b.victim(openedByPort, own, e, tick)
 	case free >= 0:
 		return free

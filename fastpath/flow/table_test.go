@@ -52,8 +52,11 @@ func TestFlowsExpire(t *testing.T) {
 		reply    bool
 		finishes bool
 	}
-	syn, synAck, ack := step{kind: request}, step{kind: response, reply: true}, step{kind: middle}
-	fin, finBack := step{kind: middle, finishes: true}, step{kind: middle, reply: true, finishes: true}
+	syn := step{kind: request}
+	synAck := step{kind: response, reply: true}
+	ack := step{kind: middle}
+	fin := step{kind: middle, finishes: true}
+	finBack := step{kind: middle, reply: true, finishes: true}
 	for name, tc := range map[string]struct {
 		protocol uint16
 		steps    []step
@@ -76,7 +79,8 @@ func TestFlowsExpire(t *testing.T) {
 				c, table := NewChecker(), New(FewWords)
 				for _, s := range tc.steps {
 					p := nth(2, 0, tc.protocol, s.kind, opener)
-					if p.fin = s.finishes; s.reply {
+					p.fin = s.finishes
+					if s.reply {
 						p.Direction = opener.Reverse()
 					}
 					if !c.Check(table, p, permit(opener), int64(start)).Passes() {
@@ -108,7 +112,9 @@ func TestAFloodOfFlowsSparesTheOthers(t *testing.T) {
 		"the port's own, to a second host": {rules.Egress, rules.Egress, packet.ProtoUDP, 1, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, table, all := NewChecker(), New(Words), permit(rules.Ingress, rules.Egress)
+			c := NewChecker()
+			table := New(Words)
+			all := permit(rules.Ingress, rules.Egress)
 			// The key is fixed, because with one key in 64 two hosts share their part of the hash.
 			for i, r := 0, rand.New(rand.NewPCG(1, 2)); i < keyWords; i++ {
 				table.key[i] = r.Uint64()
@@ -133,7 +139,8 @@ func TestAFloodOfFlowsSparesTheOthers(t *testing.T) {
 				t.Errorf("%d of %d flows are left", got, flows)
 			}
 			for _, d := range []rules.Direction{rules.Ingress, rules.Egress} {
-				if open(1<<30, 0, d, false, time.Minute); tracked(&c, table, 1<<30, 1, tc.protocol, d, time.Minute) != 1 {
+				open(1<<30, 0, d, false, time.Minute)
+				if tracked(&c, table, 1<<30, 1, tc.protocol, d, time.Minute) != 1 {
 					t.Errorf("the full table does not track a new flow of %v", d)
 				}
 			}
@@ -182,10 +189,14 @@ func TestATableOfGarbageStillTracks(t *testing.T) {
 func BenchmarkCheck(b *testing.B) {
 	for _, flows := range []int{1, 1 << 15, 1 << 24} {
 		b.Run(fmt.Sprintf("flows=%d", flows), func(b *testing.B) {
-			c, table, r, p := NewChecker(), New(Words), permit(rules.Ingress), nth(2, 0, packet.ProtoUDP, datagram, rules.Ingress)
+			c := NewChecker()
+			table := New(Words)
+			r := permit(rules.Ingress)
+			p := nth(2, 0, packet.ProtoUDP, datagram, rules.Ingress)
 			for i := range b.N {
 				n := i & (flows - 1)
-				p.localPort, p.remotePort = uint16(n), uint16(n>>16)
+				p.localPort = uint16(n)
+				p.remotePort = uint16(n >> 16)
 				c.Check(table, p, r, 0)
 			}
 		})

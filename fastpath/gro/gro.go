@@ -47,7 +47,12 @@ type Packet struct {
 }
 
 // Reset empties the packet.
-func (p *Packet) Reset() { p.segments, p.payload, p.pushed, p.parts = 0, 0, 0, p.parts[:0] }
+func (p *Packet) Reset() {
+	p.segments = 0
+	p.payload = 0
+	p.pushed = 0
+	p.parts = p.parts[:0]
+}
 
 // Segments returns how many frames were added.
 func (p *Packet) Segments() int { return p.segments }
@@ -74,7 +79,9 @@ func (p *Packet) Add(frame [][]byte) bool {
 	pseudo := p.setLength(want, n, p.segments)
 	tcp, got := want[p.l4:], b[p.l4:]
 	binary.BigEndian.PutUint32(tcp[4:], binary.BigEndian.Uint32(tcp[4:])+uint32(p.payload))
-	tcp[13], tcp[16], tcp[17] = tcp[13]|got[13]&flagPSH, got[16], got[17]
+	tcp[13] = tcp[13] | got[13]&flagPSH
+	tcp[16] = got[16]
+	tcp[17] = got[17]
 	if !bytes.Equal(want, b[:p.data]) {
 		return false
 	}
@@ -88,7 +95,9 @@ func (p *Packet) Add(frame [][]byte) bool {
 		return false
 	}
 	p.parts = append(append(p.parts, b[p.data:]), frame[1:]...)
-	p.segments, p.payload, p.pushed = p.segments+1, p.payload+n-p.data, got[13]&flagPSH
+	p.segments = p.segments + 1
+	p.payload = p.payload + n - p.data
+	p.pushed = got[13] & flagPSH
 	return true
 }
 
@@ -108,7 +117,8 @@ func (p *Packet) begin(b []byte, n int) bool {
 		return false
 	}
 	p.data = p.l4 + int(b[p.l4+12]>>4)*4
-	p.size, p.parts = n-p.data, append(p.partsBuf[:0], p.head[:vnetLen+p.data])
+	p.size = n - p.data
+	p.parts = append(p.partsBuf[:0], p.head[:vnetLen+p.data])
 	copy(p.headers(), b)
 	return p.data >= p.l4+tcpLen && b[p.l4+13]&^flagECE == flagACK
 }

@@ -32,7 +32,8 @@ func segment(t testing.TB, v6 bool, i int, change func(*fields)) []byte {
 	f := fields{Ether(MACB, MACA, layers.EthernetTypeIPv4), IP4(IPA, IPB, layers.IPProtocolTCP), IP6(IP6A, IP6B, layers.IPProtocolTCP),
 		&layers.TCP{SrcPort: 80, DstPort: 9000, Seq: uint32(i*size - 500), ACK: true, Window: 500,
 			Options: []layers.TCPOption{{OptionType: 8, OptionLength: 10, OptionData: make([]byte, 8)}}}, size}
-	f.ip4.Id, f.ip4.Flags = uint16(i-1), layers.IPv4DontFragment
+	f.ip4.Id = uint16(i - 1)
+	f.ip4.Flags = layers.IPv4DontFragment
 	if change != nil {
 		change(&f)
 	}
@@ -69,14 +70,29 @@ func TestOnlyTheNextSegmentIsMerged(t *testing.T) {
 		{"FIN", 2, 2, func(f *fields) { f.tcp.FIN = true }},
 		{"port", 2, 2, func(f *fields) { f.tcp.SrcPort++ }},
 		{"source MAC", 2, 2, func(f *fields) { f.ether.SrcMAC = MACD[:] }},
-		{"congestion mark", 2, 2, func(f *fields) { f.ip4.TOS, f.ip6.TrafficClass = 3, 3 }},
-		{"identification or flow label", 2, 2, func(f *fields) { f.ip4.Id++; f.ip6.FlowLabel++ }},
+		{"congestion mark", 2, 2, func(f *fields) {
+			f.ip4.TOS = 3
+			f.ip6.TrafficClass = 3
+		}},
+		{"identification or flow label", 2, 2, func(f *fields) {
+			f.ip4.Id++
+			f.ip6.FlowLabel++
+		}},
 		{"CWR", all, 0, func(f *fields) { f.tcp.CWR = true }},
 		{"URG", all, 0, func(f *fields) { f.tcp.URG = true }},
 		{"short", all, 0, func(f *fields) { f.payload = 100 }},
-		{"not TCP", all, 0, func(f *fields) { f.ip4.Protocol, f.ip6.NextHeader = 17, 17 }},
-		{"fragment", all, 0, func(f *fields) { f.ip4.Flags, f.ip6.NextHeader = layers.IPv4MoreFragments, 44 }},
-		{"IP version", all, 0, func(f *fields) { f.ip4.Version, f.ip6.Version = 6, 4 }},
+		{"not TCP", all, 0, func(f *fields) {
+			f.ip4.Protocol = 17
+			f.ip6.NextHeader = 17
+		}},
+		{"fragment", all, 0, func(f *fields) {
+			f.ip4.Flags = layers.IPv4MoreFragments
+			f.ip6.NextHeader = 44
+		}},
+		{"IP version", all, 0, func(f *fields) {
+			f.ip4.Version = 6
+			f.ip6.Version = 4
+		}},
 	} {
 		for v6, vnet := range map[bool][]uint16{false: {66, size, 34, 16}, true: {86, size, 54, 16}} {
 			t.Run(fmt.Sprint(c.name, " IPv6 ", v6), func(t *testing.T) {
@@ -119,13 +135,19 @@ func TestDamagedSegmentIsNotMerged(t *testing.T) {
 		for i, b := range frames {
 			for bit := range 8 * len(b) {
 				b[bit/8] ^= 1 << (bit % 8)
-				if p.Reset(); p.Add(frames[:1]) && p.Add(frames[1:]) {
+				p.Reset()
+				if p.Add(frames[:1]) && p.Add(frames[1:]) {
 					t.Errorf("IPv6 %t: merged with bit %d of segment %d changed", v6, bit, i)
 				}
 				b[bit/8] ^= 1 << (bit % 8)
 			}
 		}
-		if n := testing.AllocsPerRun(10, func() { p = Packet{}; p.Add(frames[:1]); p.Add(frames[1:]); p.Finish() }); n != 0 || p.Segments() != 2 {
+		if n := testing.AllocsPerRun(10, func() {
+			p = Packet{}
+			p.Add(frames[:1])
+			p.Add(frames[1:])
+			p.Finish()
+		}); n != 0 || p.Segments() != 2 {
 			t.Errorf("undamaged: %v allocations, %d segments", n, p.Segments())
 		}
 	}

@@ -44,7 +44,8 @@ func (q Query) IGMP() []byte {
 
 // MLD returns the frame of an MLDv2 query. Its source is the link-local address that follows from q.From.
 func (q Query) MLD() []byte {
-	from, allNodes := q.From.LinkLocal(), packet.IP{Hi: 0xff02 << 48, Lo: 1}
+	from := q.From.LinkLocal()
+	allNodes := packet.IP{Hi: 0xff02 << 48, Lo: 1}
 	m := []byte{packet.ICMPv6MLDQuery, 24: Robustness, byte(QueryInterval / time.Second), 0, 0}
 	binary.BigEndian.PutUint16(m[4:], uint16(q.Within.Milliseconds()))
 	binary.BigEndian.PutUint16(m[2:], ^sum6(from, allNodes, m))

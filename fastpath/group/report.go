@@ -86,7 +86,8 @@ func readIGMP(m []byte) Reader {
 	case typeV2Leave:
 		r.only = Leave
 	case typeV3Report:
-		r.rest, r.left = m[headerLen:], int(binary.BigEndian.Uint16(m[6:]))
+		r.rest = m[headerLen:]
+		r.left = int(binary.BigEndian.Uint16(m[6:]))
 	default:
 		return Reader{}
 	}
@@ -113,12 +114,15 @@ func readMLD(m []byte) Reader {
 func (r *Reader) Next() (Record, bool) {
 	for r.left > 0 {
 		r.left--
-		change, at, size := r.only, 0, r.addressLen
+		change := r.only
+		at := 0
+		size := r.addressLen
 		if change == 0 {
 			if len(r.rest) < recordHeaderLen {
 				break
 			}
-			sources, auxiliaryWords := int(binary.BigEndian.Uint16(r.rest[2:])), int(r.rest[1])
+			sources := int(binary.BigEndian.Uint16(r.rest[2:]))
+			auxiliaryWords := int(r.rest[1])
 			change, at = changeOf(r.rest[0], sources), recordHeaderLen
 			size = at + (1+sources)*r.addressLen + 4*auxiliaryWords
 		}
@@ -129,7 +133,8 @@ func (r *Reader) Next() (Record, bool) {
 		if r.addressLen == addressLen6 {
 			group = packet.IPFrom16((*[addressLen6]byte)(r.rest[at:]))
 		}
-		if r.rest = r.rest[size:]; change != 0 && group.IsMulticast() && group.Is4() == (r.addressLen == addressLen4) {
+		r.rest = r.rest[size:]
+		if change != 0 && group.IsMulticast() && group.Is4() == (r.addressLen == addressLen4) {
 			return Record{group, change}, true
 		}
 	}

@@ -28,7 +28,8 @@ func frameOf(v6 bool, message []byte) []byte {
 		packet.IPv4(frame[14:]).SetTotalLen(24 + len(m))
 	}
 	if len(m) >= 4 {
-		m[2], m[3] = byte(^sum>>8), byte(^sum)
+		m[2] = byte(^sum >> 8)
+		m[3] = byte(^sum)
 	}
 	return append(frame, m...)
 }

@@ -33,7 +33,8 @@ func Allowed(frame []byte, l *packet.Layout) bool {
 	switch {
 	case l.IsIPv4():
 		h := frame[l.L3:]
-		src, dst := binary.BigEndian.Uint32(h[12:]), binary.BigEndian.Uint32(h[16:])
+		src := binary.BigEndian.Uint32(h[12:])
+		dst := binary.BigEndian.Uint32(h[16:])
 		if !isHost4(src) || dst>>28 >= 0xe {
 			return false
 		}

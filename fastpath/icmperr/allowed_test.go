@@ -12,15 +12,20 @@ import (
 )
 
 func TestAllowed(t *testing.T) {
-	with := func(o offence, edit func(*offence)) offence { edit(&o); return o }
+	with := func(o offence, edit func(*offence)) offence {
+		edit(&o)
+		return o
+	}
 	icmp4 := func(typ byte) offence {
 		return with(udp4(0), func(o *offence) {
-			o.proto, o.payload = layers.IPProtocolICMPv4, append([]byte{typ}, make([]byte, 35)...)
+			o.proto = layers.IPProtocolICMPv4
+			o.payload = append([]byte{typ}, make([]byte, 35)...)
 		})
 	}
 	icmp6 := func(typ byte) offence {
 		return with(udp6(0), func(o *offence) {
-			o.proto, o.payload = layers.IPProtocolICMPv6, append([]byte{typ}, make([]byte, 55)...)
+			o.proto = layers.IPProtocolICMPv6
+			o.payload = append([]byte{typ}, make([]byte, 55)...)
 		})
 	}
 	behind := func(next byte, rest ...byte) []byte { return append([]byte{next, 0}, rest...) }
@@ -59,8 +64,14 @@ func TestAllowed(t *testing.T) {
 		{"first fragment of an error6", with(udp6(0), func(o *offence) { o.proto, o.payload = 44, behind(58, 0, 1, 1, 2, 3, 4, 1, 3) }), false},
 		{"error behind hop-by-hop", with(udp6(0), func(o *offence) { o.proto, o.payload = 0, behind(58, 1, 4, 0, 0, 0, 0, 3, 0) }), false},
 		{"broken extension chain", with(udp6(0), func(o *offence) { o.proto, o.payload = 60, behind(58, 1, 4) }), false},
-		{"no next header", with(udp6(0), func(o *offence) { o.proto, o.payload = 59, []byte{1} }), false},
-		{"no transport header", with(udp4(0), func(o *offence) { o.proto, o.payload = layers.IPProtocolICMPv4, []byte{} }), false},
+		{"no next header", with(udp6(0), func(o *offence) {
+			o.proto = 59
+			o.payload = []byte{1}
+		}), false},
+		{"no transport header", with(udp4(0), func(o *offence) {
+			o.proto = layers.IPProtocolICMPv4
+			o.payload = []byte{}
+		}), false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			frame := tc.o.frame(t)
@@ -101,7 +112,8 @@ func TestAllowedOfAHead(t *testing.T) {
 // TestAllowedNotIP: ARP and unknown EtherTypes have no L4.
 func TestAllowedNotIP(t *testing.T) {
 	frame := udp4(100).frame(t)
-	frame[12], frame[13] = 0x88, 0xb5
+	frame[12] = 0x88
+	frame[13] = 0xb5
 	l := layout(t, frame)
 	if Allowed(frame, &l) {
 		t.Error("allowed")

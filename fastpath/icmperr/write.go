@@ -106,7 +106,9 @@ func write(chunk []byte, n int, l *packet.Layout, src Source, icmpType, code byt
 	if !Allowed(chunk[:n], l) || src.IP.Is4() != l.IsIPv4() {
 		return 0
 	}
-	header, limit, least := packet.IPv6Len, maxError6, packet.IPv6Len+8
+	header := packet.IPv6Len
+	limit := maxError6
+	least := packet.IPv6Len + 8
 	if l.IsIPv4() {
 		header, limit = packet.IPv4MinLen, maxError4
 		// An ICMPv4 error must quote at least the original IP header and 8 bytes of its payload (RFC 792).

@@ -120,11 +120,14 @@ func TestQuoteIsAsReceived(t *testing.T) {
 		o    offence
 		edit func([]byte) []byte
 	}{
-		"padded":           {udp4(0), func(b []byte) []byte { return append(b, bytes.Repeat([]byte{0xee}, 18)...) }},
-		"options":          {offence{src: pod, dst: peer, from: pod4, to: peer4, size: 900, options: 40}, nil},
-		"DF":               {offence{src: pod, dst: peer, from: pod4, to: peer4, size: 900, frag: 0x4000}, nil},
-		"first fragment":   {offence{src: pod, dst: peer, from: pod4, to: peer4, size: 900, frag: 0x2000}, nil},
-		"partial checksum": {udp4(900), func(b []byte) []byte { b[40], b[41] = 0x12, 0x34; return b }},
+		"padded":         {udp4(0), func(b []byte) []byte { return append(b, bytes.Repeat([]byte{0xee}, 18)...) }},
+		"options":        {offence{src: pod, dst: peer, from: pod4, to: peer4, size: 900, options: 40}, nil},
+		"DF":             {offence{src: pod, dst: peer, from: pod4, to: peer4, size: 900, frag: 0x4000}, nil},
+		"first fragment": {offence{src: pod, dst: peer, from: pod4, to: peer4, size: 900, frag: 0x2000}, nil},
+		"partial checksum": {udp4(900), func(b []byte) []byte {
+			b[40], b[41] = 0x12, 0x34
+			return b
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			frame := tc.o.frame(t)

@@ -133,7 +133,9 @@ func (s *Suppressor) Quiet(mac uint64, ip packet.IP, class arpnd.Class, flags Fl
 			return true
 		}
 		s.at, s.hit = e, true
-		s.tag, s.ip, s.class = tag, ip, class
+		s.tag = tag
+		s.ip = ip
+		s.class = class
 		return false
 	}
 	if s.arrival-now > s.tolerance {
@@ -147,7 +149,9 @@ func (s *Suppressor) Quiet(mac uint64, ip packet.IP, class arpnd.Class, flags Fl
 		}
 	}
 	s.at, s.hit = v, false
-	s.tag, s.ip, s.class = tag, ip, class
+	s.tag = tag
+	s.ip = ip
+	s.class = class
 	return false
 }
 
@@ -169,7 +173,8 @@ func (s *Suppressor) Due(here bool, version uint64, now int64) bool {
 			e.until = e.armed + s.length(e.tag, true)
 		}
 		if now < e.until {
-			e.version, e.here = version, here
+			e.version = version
+			e.here = here
 			return false
 		}
 	}

@@ -149,7 +149,8 @@ func TestObservationLimitOfKnownClaims(t *testing.T) {
 
 // A flood of MACs has no memory to take, and a port of its own to forget in.
 func TestMACFloodIsBounded(t *testing.T) {
-	flooded, other := newSupp(t, SuppressorOptions{}), newSupp(t, SuppressorOptions{})
+	flooded := newSupp(t, SuppressorOptions{})
+	other := newSupp(t, SuppressorOptions{})
 	remembered := func() (n int) {
 		for i := range 100 {
 			if other.Quiet(uint64(0x060000000000+i), packet.IP{}, arpnd.Strong, 0, 1, second) {
@@ -272,7 +273,8 @@ func TestConfirmedClaimIsQuietUnderTheNewSnapshot(t *testing.T) {
 	if quiet(1) || !s.Due(true, 1, second) {
 		t.Fatal("a new claim is not reported")
 	}
-	if s.Arm(second); quiet(2) || s.Due(true, 2, second) || !quiet(2) {
+	s.Arm(second)
+	if quiet(2) || s.Due(true, 2, second) || !quiet(2) {
 		t.Error("want one comparison, and no report")
 	}
 }

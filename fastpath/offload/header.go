@@ -58,7 +58,8 @@ func (h *Header) SetTCP(ipv4 bool, l4, data, size int) {
 }
 
 func (h *Header) set(kind byte, headersLen, size, start, offset int) {
-	h[fieldFlags], h[fieldType] = flagNeedsChecksum, kind
+	h[fieldFlags] = flagNeedsChecksum
+	h[fieldType] = kind
 	binary.NativeEndian.PutUint16(h[fieldHeadersLen:], uint16(headersLen))
 	binary.NativeEndian.PutUint16(h[fieldSegmentSize:], uint16(size))
 	binary.NativeEndian.PutUint16(h[fieldChecksumStart:], uint16(start))

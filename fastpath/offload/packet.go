@@ -63,7 +63,8 @@ func (p *Packet) Accept(h *Header, frame []byte) Result {
 
 // complete computes the checksum that h asks for, as the kernel does (skb_checksum_help in net/core/dev.c).
 func (p *Packet) complete(h *Header, frame []byte) bool {
-	start, offset := h.get(fieldChecksumStart), h.get(fieldChecksumOffset)
+	start := h.get(fieldChecksumStart)
+	offset := h.get(fieldChecksumOffset)
 	if start+offset+2 > len(frame) {
 		return false
 	}
@@ -90,7 +91,9 @@ func (p *Packet) parse(h *Header, frame []byte) bool {
 	if !packet.Parse(frame, &p.outer) || !canCut(frame, &p.outer) {
 		return false
 	}
-	p.frame, p.inner, p.innerAt = frame[:p.outer.End()], p.outer, 0
+	p.frame = frame[:p.outer.End()]
+	p.inner = p.outer
+	p.innerAt = 0
 	// The header has no type for tunnels, but its checksum then starts at the inner transport header.
 	if start := h.get(fieldChecksumStart); h.needsChecksum() && start != p.outer.L4 {
 		inner := packet.InnerPacket(p.frame, &p.outer, &p.inner)

@@ -48,14 +48,16 @@ func (s shape) frame(t testing.TB, i, offset int, last bool, payload []byte) []b
 		SetNetworkLayerForChecksum(gopacket.NetworkLayer) error
 	} = &layers.TCP{SrcPort: 1, DstPort: 2, Seq: uint32(1<<32 - 100 + offset), ACK: true, CWR: i == 0, PSH: last, FIN: last}
 	if s.udp {
-		proto, transport = layers.IPProtocolUDP, &layers.UDP{SrcPort: 1, DstPort: 2}
+		proto = layers.IPProtocolUDP
+		transport = &layers.UDP{SrcPort: 1, DstPort: 2}
 	}
 	var ip interface {
 		gopacket.SerializableLayer
 		gopacket.NetworkLayer
 	} = ipv4(proto, i)
 	if s.ipv6 {
-		ip, kind = &layers.IPv6{Version: 6, HopLimit: 64, NextHeader: proto, SrcIP: net.ParseIP("fd00::1"), DstIP: net.ParseIP("fd00::2")}, layers.EthernetTypeIPv6
+		ip = &layers.IPv6{Version: 6, HopLimit: 64, NextHeader: proto, SrcIP: net.ParseIP("fd00::1"), DstIP: net.ParseIP("fd00::2")}
+		kind = layers.EthernetTypeIPv6
 	}
 	_ = transport.SetNetworkLayerForChecksum(ip)
 	all := []gopacket.SerializableLayer{ethernet(kind)}
@@ -66,7 +68,8 @@ func (s shape) frame(t testing.TB, i, offset int, last bool, payload []byte) []b
 	case "gre":
 		all = append(all, ipv4(layers.IPProtocolGRE, i), &layers.GRE{ChecksumPresent: true, Protocol: kind})
 	default:
-		outer, udp := ipv4(layers.IPProtocolUDP, i), &layers.UDP{SrcPort: 5, DstPort: 4789}
+		outer := ipv4(layers.IPProtocolUDP, i)
+		udp := &layers.UDP{SrcPort: 5, DstPort: 4789}
 		_ = udp.SetNetworkLayerForChecksum(outer)
 		all = []gopacket.SerializableLayer{ethernet(layers.EthernetTypeIPv4), outer, udp, &layers.VXLAN{ValidIDFlag: true, VNI: 7}, ethernet(kind)}
 	}
@@ -128,16 +131,43 @@ func TestSegmentsEqualThoseThatTheSenderWouldHaveBuilt(t *testing.T) {
 func TestHeadersThatContradictTheFrameAreRefused(t *testing.T) {
 	const l4, data = 34, 54
 	for name, change := range map[string]func(h *Header, frame []byte) []byte{
-		"segments of no bytes":      func(h *Header, f []byte) []byte { h.set(typeTCPv4, data, 0, l4, tcpChecksum); return f },
-		"too many segments":         func(h *Header, f []byte) []byte { h.set(typeTCPv4, data, 2, l4, tcpChecksum); return f },
-		"the other IP version":      func(h *Header, f []byte) []byte { h[fieldType] = typeTCPv6; return f },
-		"the other protocol":        func(h *Header, f []byte) []byte { h[fieldType] = typeUDP; return f },
-		"an unknown type":           func(h *Header, f []byte) []byte { h[fieldType] = 3; return f },
-		"a checksum from elsewhere": func(h *Header, f []byte) []byte { h.set(typeTCPv4, data, 1000, 14, 12); return f },
-		"a checksum beyond the end": func(h *Header, f []byte) []byte { h.set(typeNone, 0, 0, l4, len(f)-l4-1); return f },
-		"a fragment":                func(_ *Header, f []byte) []byte { f[20] |= 0x20; return f },
-		"a short TCP header":        func(_ *Header, f []byte) []byte { f[l4+12] = 4 << 4; return f },
-		"a truncated packet":        func(_ *Header, f []byte) []byte { return f[:2000] },
+		"segments of no bytes": func(h *Header, f []byte) []byte {
+			h.set(typeTCPv4, data, 0, l4, tcpChecksum)
+			return f
+		},
+		"too many segments": func(h *Header, f []byte) []byte {
+			h.set(typeTCPv4, data, 2, l4, tcpChecksum)
+			return f
+		},
+		"the other IP version": func(h *Header, f []byte) []byte {
+			h[fieldType] = typeTCPv6
+			return f
+		},
+		"the other protocol": func(h *Header, f []byte) []byte {
+			h[fieldType] = typeUDP
+			return f
+		},
+		"an unknown type": func(h *Header, f []byte) []byte {
+			h[fieldType] = 3
+			return f
+		},
+		"a checksum from elsewhere": func(h *Header, f []byte) []byte {
+			h.set(typeTCPv4, data, 1000, 14, 12)
+			return f
+		},
+		"a checksum beyond the end": func(h *Header, f []byte) []byte {
+			h.set(typeNone, 0, 0, l4, len(f)-l4-1)
+			return f
+		},
+		"a fragment": func(_ *Header, f []byte) []byte {
+			f[20] |= 0x20
+			return f
+		},
+		"a short TCP header": func(_ *Header, f []byte) []byte {
+			f[l4+12] = 4 << 4
+			return f
+		},
+		"a truncated packet": func(_ *Header, f []byte) []byte { return f[:2000] },
 	} {
 		h, frame, _ := shape{}.whole(t, 3000, 1000)
 		var p Packet

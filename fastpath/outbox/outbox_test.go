@@ -9,7 +9,9 @@ import (
 )
 
 func twoBoxes(capacity int) (r *Reader[int], a, b *Box[int]) {
-	r, a, b = NewReader[int](), New[int](capacity), New[int](capacity)
+	r = NewReader[int]()
+	a = New[int](capacity)
+	b = New[int](capacity)
 	r.Add(a)
 	r.Add(b)
 	return r, a, b
@@ -56,7 +58,11 @@ func TestEveryEventWakesTheReader(t *testing.T) {
 
 func TestPutDoesNotAllocate(t *testing.T) {
 	r, a, _ := twoBoxes(4)
-	if n := testing.AllocsPerRun(100, func() { a.Put(1); <-r.Wait(); r.Drain(All, func(int) {}) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() {
+		a.Put(1)
+		<-r.Wait()
+		r.Drain(All, func(int) {})
+	}); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

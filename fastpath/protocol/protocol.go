@@ -80,7 +80,7 @@ func Of(b []byte, l *packet.Layout) ID {
 			return VRRP
 		}
 	case packet.ProtoICMP, packet.ProtoICMPv6:
-		if l.L4 != 0 && (l.IsIPv4() && b[l.L4] == packet.ICMPv4Echo || l.IsIPv6() && b[l.L4] == packet.ICMPv6Echo) {
+		if l.L4 != 0 && ((l.IsIPv4() && b[l.L4] == packet.ICMPv4Echo) || (l.IsIPv6() && b[l.L4] == packet.ICMPv6Echo)) {
 			return Ping
 		}
 	case packet.ProtoUDP:

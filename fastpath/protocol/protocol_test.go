@@ -19,7 +19,7 @@ func FuzzOf(f *testing.F) {
 		if !packet.Parse(b, &l) {
 			return
 		}
-		if id := protocol.Of(b, &l); (id.String() == "") != (id == protocol.Unknown) || id.IsDiscovery() && l.Proto != packet.ProtoUDP {
+		if id := protocol.Of(b, &l); (id.String() == "") != (id == protocol.Unknown) || (id.IsDiscovery() && l.Proto != packet.ProtoUDP) {
 			t.Errorf("protocol %d, named %q, for %+v", id, id, l)
 		}
 	})

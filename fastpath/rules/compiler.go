@@ -75,7 +75,8 @@ func (c *Compiler) namespace(name string) *namespace {
 	if n == nil {
 		c.lastID++
 		n = &namespace{name: name, id: c.lastID, classes: map[Member]*class{}, policies: map[string]*policy{}, version: 1}
-		c.namespaces[name], c.changedNamespaces = n, append(c.changedNamespaces, n)
+		c.namespaces[name] = n
+		c.changedNamespaces = append(c.changedNamespaces, n)
 	}
 	return n
 }
@@ -105,11 +106,14 @@ func (c *Compiler) Join(m Member) Class {
 	if x == nil {
 		x = &class{Member: m, id: Class(len(c.classes)), namespace: n}
 		if last := len(c.free) - 1; last >= 0 {
-			x.id, c.free = c.free[last], c.free[:last]
+			x.id = c.free[last]
+			c.free = c.free[:last]
 		} else {
 			c.classes = append(c.classes, nil)
 		}
-		n.classes[m], c.classes[x.id], c.changedClasses = x, x, append(c.changedClasses, x.id)
+		n.classes[m] = x
+		c.classes[x.id] = x
+		c.changedClasses = append(c.changedClasses, x.id)
 	}
 	x.users++
 	return x.id
@@ -121,8 +125,10 @@ func (c *Compiler) Leave(id Class) {
 	if x == nil {
 		return
 	}
-	if x.users--; x.users == 0 {
-		c.classes[id], c.free = nil, append(c.free, id)
+	x.users--
+	if x.users == 0 {
+		c.classes[id] = nil
+		c.free = append(c.free, id)
 		delete(x.namespace.classes, x.Member)
 		c.dropIfEmpty(x.namespace)
 	}
@@ -153,7 +159,9 @@ func (c *Compiler) Compile() *Network {
 			v.peers[id] = c.compilePeer(c.classes[id], v.peers[0])
 		}
 	}
-	c.view, c.changedClasses, c.changedIsolation = v, nil, false
+	c.view = v
+	c.changedClasses = nil
+	c.changedIsolation = false
 	return v
 }
 
@@ -173,14 +181,16 @@ func (c *Compiler) evaluateAddedTerms() {
 			continue
 		}
 		if pods, changed := added.update(x.pods, added.matchPod(x.Profile)); changed {
-			x.pods, c.changedClasses = pods, append(c.changedClasses, x.id)
+			x.pods = pods
+			c.changedClasses = append(c.changedClasses, x.id)
 		}
 	}
 }
 
 func (c *Compiler) evaluateNamespace(n *namespace, terms *index) {
 	var changed bool
-	if n.terms, changed = terms.update(n.terms, terms.matchNamespace(n.name, c.labels)); changed {
+	n.terms, changed = terms.update(n.terms, terms.matchNamespace(n.name, c.labels))
+	if changed {
 		for _, x := range n.classes {
 			c.changedClasses = append(c.changedClasses, x.id)
 		}

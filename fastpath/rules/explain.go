@@ -41,9 +41,10 @@ func (p *Port) Explain(peer *Peer, q Query, ownAddress bool) Explanation {
 	if e.Allowed {
 		return e
 	}
-	allows := func(v Verdict) bool { return v == Allowed || v == AllowedAddress && ownAddress }
+	allows := func(v Verdict) bool { return v == Allowed || (v == AllowedAddress && ownAddress) }
 	v := p.Match(peer, &q)
-	if e.Allowed = allows(v); !e.Allowed {
+	e.Allowed = allows(v)
+	if !e.Allowed {
 		e.ForeignAddress = v == AllowedAddress
 		return e
 	}

@@ -69,7 +69,8 @@ func compileFilter(list []rule, d Direction, own []model.NamedPort) filter {
 
 // add adds peers to a set, unless the filter is too large.
 func (b *filterBuilder) add(to, peers *hosts) {
-	if b.size += peers.size(); b.size <= maxFilterSize {
+	b.size += peers.size()
+	if b.size <= maxFilterSize {
 		to.add(peers)
 	}
 }

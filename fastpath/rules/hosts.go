@@ -27,10 +27,12 @@ type maskWord struct {
 // span is a range of addresses, with both ends.
 type span struct{ first, last packet.IP }
 
-func less(a, b packet.IP) bool { return a.Hi < b.Hi || a.Hi == b.Hi && a.Lo < b.Lo }
+func less(a, b packet.IP) bool { return a.Hi < b.Hi || (a.Hi == b.Hi && a.Lo < b.Lo) }
 
 func (h *hosts) add(o *hosts) {
-	h.everyone, h.terms, h.spans = h.everyone || o.everyone, append(h.terms, o.terms...), append(h.spans, o.spans...)
+	h.everyone = h.everyone || o.everyone
+	h.terms = append(h.terms, o.terms...)
+	h.spans = append(h.spans, o.spans...)
 }
 
 // size returns the memory that h needs, in units of 16 bytes.
@@ -47,9 +49,10 @@ func (h *hosts) normalize() {
 			terms = append(terms, w)
 		}
 	}
-	h.terms, h.spans = terms, merge(h.spans)
+	h.terms = terms
+	h.spans = merge(h.spans)
 	h.groups = slices.ContainsFunc(h.spans, func(s span) bool {
-		return s.last.Hi>>56 == 0xff || s.last.Is4() && (s.last.V4() == 1<<32-1 || s.last.V4()>>28 >= 0xe && s.first.V4()>>28 <= 0xe)
+		return s.last.Hi>>56 == 0xff || (s.last.Is4() && (s.last.V4() == 1<<32-1 || (s.last.V4()>>28 >= 0xe && s.first.V4()>>28 <= 0xe)))
 	})
 }
 
@@ -104,7 +107,8 @@ func (h *hosts) match(peer *Peer, q *Query) Verdict {
 }
 
 func spanOf(p netip.Prefix) span {
-	first, free := packet.IPFromAddr(p.Masked().Addr()), p.Addr().BitLen()-p.Bits()
+	first := packet.IPFromAddr(p.Masked().Addr())
+	free := p.Addr().BitLen() - p.Bits()
 	ones := func(n int) uint64 { return 1<<max(n, 0) - 1 }
 	return span{first, packet.IP{Hi: first.Hi | ones(free-64), Lo: first.Lo | ones(free)}}
 }
@@ -159,7 +163,8 @@ func before(ip packet.IP) packet.IP {
 }
 
 func after(ip packet.IP) packet.IP {
-	if ip.Lo++; ip.Lo == 0 {
+	ip.Lo++
+	if ip.Lo == 0 {
 		ip.Hi++
 	}
 	return ip

@@ -47,7 +47,8 @@ func (c *Compiler) SetIsolation(spec model.Isolation) {
 		}
 	}
 	c.terms.release(c.isolation.terms)
-	c.isolation, c.changedIsolation = x, true
+	c.isolation = x
+	c.changedIsolation = true
 }
 
 // sidesOf returns the sides of a peer, given the ends that name it.

@@ -23,7 +23,7 @@ type world struct {
 
 func (w *world) selects(namespaces, pods model.Selector, m Member, ifUnknown bool) bool {
 	matches, known := namespaces.MatchesNamespace(m.Namespace, w.namespaces)
-	return (known && matches || !known && ifUnknown) && pods.Matches(m.Profile.Label)
+	return ((known && matches) || (!known && ifUnknown)) && pods.Matches(m.Profile.Label)
 }
 
 // outside stands for the outside in the model. The zero Member is unknown.
@@ -62,7 +62,7 @@ func (w *world) ruleAllows(r model.PolicyRule, self, other Member, q Query) bool
 	}
 	port := func(p model.PolicyPort) bool {
 		covers := func(first, last uint16) bool {
-			return q.Service == AnyPort || uint8(q.Service>>16) == p.Protocol && first <= uint16(q.Service) && uint16(q.Service) <= last
+			return q.Service == AnyPort || (uint8(q.Service>>16) == p.Protocol && first <= uint16(q.Service) && uint16(q.Service) <= last)
 		}
 		for n := range destination.Profile.Ports() {
 			if n.Name == p.Name && n.Protocol == p.Protocol && covers(n.Port, n.Port) {
@@ -210,7 +210,8 @@ func (r *result) change(d dice, c *Compiler) {
 		r.world.isolation = d.isolation()
 		c.SetIsolation(r.world.isolation)
 	case 1, 2:
-		if r.world.namespaces[key.Namespace] = (model.Namespace{Labels: d.labels()}); d.IntN(4) == 0 {
+		r.world.namespaces[key.Namespace] = (model.Namespace{Labels: d.labels()})
+		if d.IntN(4) == 0 {
 			delete(r.world.namespaces, key.Namespace)
 		}
 		c.Relabel(key.Namespace)
@@ -276,7 +277,8 @@ func TestEveryOrderOfChangesAgreesWithTheSlowModel(t *testing.T) {
 				now.ports[i] = c.Port(class)
 			}
 			saved := now
-			saved.world.namespaces, saved.world.policies = maps.Clone(now.world.namespaces), maps.Clone(now.world.policies)
+			saved.world.namespaces = maps.Clone(now.world.namespaces)
+			saved.world.policies = maps.Clone(now.world.policies)
 			results = append(results, saved)
 			now.check(t, d, seen)
 			results[d.IntN(len(results))].check(t, d, seen)
@@ -287,7 +289,8 @@ func TestEveryOrderOfChangesAgreesWithTheSlowModel(t *testing.T) {
 		for key := range now.world.policies {
 			c.DeletePolicy(key)
 		}
-		if c.SetIsolation(model.Isolation{}); !c.Empty() || len(c.terms.byKey) != 0 {
+		c.SetIsolation(model.Isolation{})
+		if !c.Empty() || len(c.terms.byKey) != 0 {
 			t.Fatalf("seed %d: %d namespaces and %d terms are left", seed, len(c.namespaces), len(c.terms.byKey))
 		}
 	}

@@ -51,7 +51,8 @@ func (c *Compiler) SetPolicy(spec *model.Policy) {
 		c.terms.release(old.terms)
 	}
 	n.policies[spec.Name] = p
-	n.version, n.recent = n.version+1, nil
+	n.version = n.version + 1
+	n.recent = nil
 }
 
 // DeletePolicy deletes a policy, if it exists.
@@ -62,7 +63,8 @@ func (c *Compiler) DeletePolicy(key model.PolicyKey) {
 	}
 	c.terms.release(n.policies[key.Name].terms)
 	delete(n.policies, key.Name)
-	n.version, n.recent = n.version+1, nil
+	n.version = n.version + 1
+	n.recent = nil
 	c.dropIfEmpty(n)
 }
 
@@ -104,7 +106,8 @@ func (n *namespace) sharePort(policies []*policy, own []model.NamedPort) *Port {
 		}
 	}
 	p := compilePort(policies, own)
-	if n.recent = append(n.recent, p); len(n.recent) > maxRecent {
+	n.recent = append(n.recent, p)
+	if len(n.recent) > maxRecent {
 		n.recent = slices.Delete(n.recent, 0, 1)
 	}
 	return p
@@ -116,7 +119,8 @@ func compilePort(policies []*policy, own []model.NamedPort) *Port {
 		var list []rule
 		for _, x := range policies {
 			if directionOf(x.spec, Direction(d)).Isolates {
-				p.isolates[d], list = true, append(list, x.rules[d]...)
+				p.isolates[d] = true
+				list = append(list, x.rules[d]...)
 			}
 		}
 		p.filters[d] = compileFilter(list, Direction(d), own)

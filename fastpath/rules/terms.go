@@ -58,9 +58,12 @@ func (x *terms) acquire(namespaces, pods model.Selector, denies bool) *term {
 	if t == nil {
 		t = &term{key: key, namespaces: namespaces, pods: pods, bit: len(x.byKey)}
 		if n := len(x.free); n > 0 {
-			t.bit, x.free = x.free[n-1], x.free[:n-1]
+			t.bit = x.free[n-1]
+			x.free = x.free[:n-1]
 		}
-		x.byKey[key], x.added, x.index = t, append(x.added, t), nil
+		x.byKey[key] = t
+		x.added = append(x.added, t)
+		x.index = nil
 	}
 	t.users++
 	return t
@@ -69,9 +72,11 @@ func (x *terms) acquire(namespaces, pods model.Selector, denies bool) *term {
 // release frees the terms that lose their last user. Their bits stay set in the classes until new terms get them.
 func (x *terms) release(list []*term) {
 	for _, t := range list {
-		if t.users--; t.users == 0 {
+		t.users--
+		if t.users == 0 {
 			delete(x.byKey, t.key)
-			x.free, x.index = append(x.free, t.bit), nil
+			x.free = append(x.free, t.bit)
+			x.index = nil
 		}
 	}
 }
@@ -138,7 +143,8 @@ func (x *index) matchPod(p model.Profile) iter.Seq[*term] {
 		labels := map[string]string{}
 		lists := append(make([][]*term, 0, 8), x.others)
 		for key, value := range p.Labels() {
-			labels[key], lists = value, append(lists, x.byLabel[label{key, value}])
+			labels[key] = value
+			lists = append(lists, x.byLabel[label{key, value}])
 		}
 		get := func(key string) (value string, ok bool) {
 			value, ok = labels[key]
@@ -159,7 +165,7 @@ func (x *index) matchNamespace(name string, all map[string]model.Namespace) iter
 	return func(yield func(*term) bool) {
 		for _, t := range x.terms {
 			matches, known := t.namespaces.MatchesNamespace(name, all)
-			if (known && matches || !known && t.key.denies) && !yield(t) {
+			if ((known && matches) || (!known && t.key.denies)) && !yield(t) {
 				return
 			}
 		}

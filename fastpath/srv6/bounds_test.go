@@ -13,7 +13,9 @@ import (
 func TestExtensionHeaderAtThePacketsEnd(t *testing.T) {
 	for units := range 3 {
 		p := make([]byte, packet.IPv6Len+8+8*units) // Pad1 options
-		p[6], p[40], p[41] = packet.ProtoDestOpts, packet.ProtoEthernet, byte(units)
+		p[6] = packet.ProtoDestOpts
+		p[40] = packet.ProtoEthernet
+		p[41] = byte(units)
 		if c := walkChain(p); c.reason != OK || c.at != len(p) || c.next != packet.ProtoEthernet {
 			t.Errorf("%d bytes: %+v", len(p), c)
 		}
@@ -27,7 +29,8 @@ func TestExtensionHeaderAtThePacketsEnd(t *testing.T) {
 
 func TestEchoReplyNeedsAWholeHeader(t *testing.T) {
 	whole := errorAbout(make([]byte, BaseOverhead), packet.ICMPv6EchoReply, 0, 0, 0)
-	whole[12], whole[13] = 0x86, 0xdd
+	whole[12] = 0x86
+	whole[13] = 0xdd
 	for n := range icmpHeader + 1 {
 		frame := bytes.Clone(whole[:BaseOverhead+n])
 		packet.IPv6(frame[packet.EthernetLen:]).SetPayloadLen(n)
@@ -50,14 +53,17 @@ func TestZeroLocatorHasNoPrefix(t *testing.T) {
 // The option right after padding is read (RFC 8200 section 4.2).
 func TestOptionAfterPadding(t *testing.T) {
 	var c chain
-	if c.options([]byte{0, 0, 1, 1, 0, 0x80, 0, 0}); c.reason != Option || c.pointer != 5 {
+	c.options([]byte{0, 0, 1, 1, 0, 0x80, 0, 0})
+	if c.reason != Option || c.pointer != 5 {
 		t.Errorf("%+v", c)
 	}
 }
 
 func TestOnlyICMPv6AnswersAProbe(t *testing.T) {
 	frame := errorAbout(make([]byte, BaseOverhead), packet.ICMPv6EchoReply, 0, 0, 0)
-	frame[12], frame[13], frame[20] = 0x86, 0xdd, packet.ProtoUDP
+	frame[12] = 0x86
+	frame[13] = 0xdd
+	frame[20] = packet.ProtoUDP
 	if _, ok := ParseEchoAnswer(frame); ok {
 		t.Error("UDP was taken for an echo reply")
 	}

@@ -84,13 +84,22 @@ func Decap(frame []byte, self Locator, function uint16, o *Outer) Reason {
 	if end > len(frame) {
 		return BadLength
 	}
-	hi, lo := binary.BigEndian.Uint64(h[38:]), binary.BigEndian.Uint64(h[46:])
+	hi := binary.BigEndian.Uint64(h[38:])
+	lo := binary.BigEndian.Uint64(h[46:])
 	// Assign the fields of the Outer struct one by one. A struct literal would be slower, because the
 	// compiler would build it on the stack and then copy it.
-	o.Src, o.Dst = SID(h[22:38]), SID(h[38:54])
-	o.Inner, o.End, o.Pointer, o.Report = BaseOverhead, end, 0, false
-	o.Function, o.Network, o.Arg = uint16(lo>>48), uint32(lo>>24&MaxNetwork), uint32(lo&MaxSegment)
-	o.NextHeader, o.TOS, o.FlowLabel = byte(first>>8), byte(first>>52), uint32(first>>32&0xfffff)
+	o.Src = SID(h[22:38])
+	o.Dst = SID(h[38:54])
+	o.Inner = BaseOverhead
+	o.End = end
+	o.Pointer = 0
+	o.Report = false
+	o.Function = uint16(lo >> 48)
+	o.Network = uint32(lo >> 24 & MaxNetwork)
+	o.Arg = uint32(lo & MaxSegment)
+	o.NextHeader = byte(first >> 8)
+	o.TOS = byte(first >> 52)
+	o.FlowLabel = uint32(first >> 32 & 0xfffff)
 	if hi != self.Hi || self.Bits == 0 {
 		if self.Contains(hi) {
 			return SIDBits
@@ -99,7 +108,10 @@ func Decap(frame []byte, self Locator, function uint16, o *Outer) Reason {
 	}
 	if o.NextHeader != packet.ProtoEthernet {
 		c := walkChain(frame[packet.EthernetLen:end])
-		o.NextHeader, o.Inner, o.Pointer, o.Report = c.next, packet.EthernetLen+c.at, uint32(c.pointer), c.report
+		o.NextHeader = c.next
+		o.Inner = packet.EthernetLen + c.at
+		o.Pointer = uint32(c.pointer)
+		o.Report = c.report
 		if c.reason != OK {
 			return c.reason
 		}

@@ -97,7 +97,11 @@ func TestDecapReasons(t *testing.T) {
 		copy(b[at:], v)
 		return b
 	}
-	long := func(n int) []byte { b := bytes.Clone(good); binary.BigEndian.PutUint16(b[18:], uint16(n)); return b }
+	long := func(n int) []byte {
+		b := bytes.Clone(good)
+		binary.BigEndian.PutUint16(b[18:], uint16(n))
+		return b
+	}
 	srh := func(spoil func([]byte)) []byte {
 		b := withSRH(good, 0, 0, []SID{sid}, nil)
 		spoil(b[54:])

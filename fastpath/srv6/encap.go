@@ -108,7 +108,8 @@ func (e *Encap) addVia(c EncapConfig) {
 		copy(e.srh[8+16*(n-1-i):], sid[:])
 	}
 	first := packet.IPFromAddr(c.Via[0])
-	e.finalHi, e.firstLo = c.Dest.Hi, first.Lo
+	e.finalHi = c.Dest.Hi
+	e.firstLo = first.Lo
 	binary.BigEndian.PutUint64(e.header[38:46], first.Hi)
 	e.overhead += len(e.srh)
 }

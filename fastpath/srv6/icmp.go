@@ -42,14 +42,16 @@ func upperLayer(frame []byte) (next byte, at, end int, ok bool) {
 // answerable reports whether this node may reply to the frame: both MACs must be unicast, and the source IP
 // address must identify a single node (RFC 4443 section 2.4 e).
 func answerable(frame []byte) bool {
-	eth, src := packet.Ethernet(frame), packet.IPv6(frame[packet.EthernetLen:]).Source()
+	eth := packet.Ethernet(frame)
+	src := packet.IPv6(frame[packet.EthernetLen:]).Source()
 	return !eth.Destination().IsGroup() && !eth.Source().IsGroup() && !src.IsUnspecified() && !src.IsMulticast()
 }
 
 // writeReplyHeaders rewrites the frame's Ethernet and IPv6 headers for an ICMPv6 reply, swapping source and
 // destination (RFC 4443 section 2.2 a).
 func writeReplyHeaders(frame []byte, payload int) {
-	eth, ip := packet.Ethernet(frame), packet.IPv6(frame[packet.EthernetLen:])
+	eth := packet.Ethernet(frame)
+	ip := packet.IPv6(frame[packet.EthernetLen:])
 	src, dst := eth.Source(), eth.Destination()
 	eth.SetSource(dst)
 	eth.SetDestination(src)

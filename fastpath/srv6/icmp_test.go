@@ -72,14 +72,36 @@ func TestRFC9259EchoReply(t *testing.T) {
 func TestEchoReplyRefuses(t *testing.T) {
 	good := echoRequest(t, locator(t, "2001:db8:0:40::/61"), 0, []byte("data"))
 	for name, spoil := range map[string]func([]byte) []byte{
-		"checksum":          func(b []byte) []byte { b[56]++; return b },
-		"reply":             func(b []byte) []byte { b[54] = 129; return b },
-		"code":              func(b []byte) []byte { b[55] = 1; b[57]--; return b },
-		"cut":               func(b []byte) []byte { return b[:60] },
-		"multicast source":  func(b []byte) []byte { b[22] = 0xff; return b },
-		"no source":         func(b []byte) []byte { copy(b[22:38], make([]byte, 16)); return b },
-		"group destination": func(b []byte) []byte { b[0] |= 1; return b },
-		"not ICMPv6":        func(b []byte) []byte { b[20] = 17; return b },
+		"checksum": func(b []byte) []byte {
+			b[56]++
+			return b
+		},
+		"reply": func(b []byte) []byte {
+			b[54] = 129
+			return b
+		},
+		"code": func(b []byte) []byte {
+			b[55] = 1
+			b[57]--
+			return b
+		},
+		"cut": func(b []byte) []byte { return b[:60] },
+		"multicast source": func(b []byte) []byte {
+			b[22] = 0xff
+			return b
+		},
+		"no source": func(b []byte) []byte {
+			copy(b[22:38], make([]byte, 16))
+			return b
+		},
+		"group destination": func(b []byte) []byte {
+			b[0] |= 1
+			return b
+		},
+		"not ICMPv6": func(b []byte) []byte {
+			b[20] = 17
+			return b
+		},
 	} {
 		b := spoil(bytes.Clone(good))
 		before := bytes.Clone(b)
@@ -152,14 +174,35 @@ func TestParameterProblemRefuses(t *testing.T) {
 	self := locator(t, "2001:db8:0:40::/61")
 	good := pushed(encap(t, "2001:db9:0:1::/64", "2001:db8:0:40::/61"), inner(60), 100, 7, 5, 0)
 	for name, spoil := range map[string]func([]byte) []byte{
-		"ICMPv6 error":      func(b []byte) []byte { b[20], b[54] = 58, 1; return b },
-		"redirect":          func(b []byte) []byte { b[20], b[54] = 58, 137; return b },
-		"multicast source":  func(b []byte) []byte { b[22] = 0xff; return b },
-		"no source":         func(b []byte) []byte { copy(b[22:38], make([]byte, 16)); return b },
-		"group destination": func(b []byte) []byte { b[0] |= 1; return b },
-		"not ours":          func(b []byte) []byte { b[40]++; return b },
-		"cut":               func(b []byte) []byte { return b[:50] },
-		"bad length":        func(b []byte) []byte { binary.BigEndian.PutUint16(b[18:], 999); return b },
+		"ICMPv6 error": func(b []byte) []byte {
+			b[20], b[54] = 58, 1
+			return b
+		},
+		"redirect": func(b []byte) []byte {
+			b[20], b[54] = 58, 137
+			return b
+		},
+		"multicast source": func(b []byte) []byte {
+			b[22] = 0xff
+			return b
+		},
+		"no source": func(b []byte) []byte {
+			copy(b[22:38], make([]byte, 16))
+			return b
+		},
+		"group destination": func(b []byte) []byte {
+			b[0] |= 1
+			return b
+		},
+		"not ours": func(b []byte) []byte {
+			b[40]++
+			return b
+		},
+		"cut": func(b []byte) []byte { return b[:50] },
+		"bad length": func(b []byte) []byte {
+			binary.BigEndian.PutUint16(b[18:], 999)
+			return b
+		},
 	} {
 		b := append(make([]byte, 0, 512), spoil(bytes.Clone(good))...)
 		before := bytes.Clone(b)

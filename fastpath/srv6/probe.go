@@ -97,7 +97,8 @@ func (e *Encap) EchoLen() int { return e.overhead + icmpHeader + len(echoQuestio
 func (e *Encap) EchoRequest(b []byte, hash uint64, token uint32) {
 	clear(b)
 	e.Push(b, len(b)-e.overhead, 0, 0, hash, 0)
-	ip, m := packet.IPv6(b[packet.EthernetLen:]), packet.ICMPv6(b[e.overhead:])
+	ip := packet.IPv6(b[packet.EthernetLen:])
+	m := packet.ICMPv6(b[e.overhead:])
 	to := ip.Destination()
 	if e.srh == nil {
 		ip.SetNextHeader(packet.ProtoICMPv6)
@@ -141,7 +142,7 @@ func ParseEchoAnswer(frame []byte) (a EchoAnswer, ok bool) {
 		return a, false
 	}
 	m := packet.ICMPv6(frame[at:end])
-	if !m.IsError() && m.Type() != packet.ICMPv6EchoReply || icmpSum(frame, m) != 0xffff {
+	if (!m.IsError() && m.Type() != packet.ICMPv6EchoReply) || icmpSum(frame, m) != 0xffff {
 		return a, false
 	}
 	a = EchoAnswer{Token: m.Rest(), Type: m.Type(), Code: m.Code(), From: packet.IPv6(frame[packet.EthernetLen:]).Source()}

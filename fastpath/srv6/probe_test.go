@@ -16,7 +16,8 @@ func errorAbout(frame []byte, kind, code byte, rest uint32, quoted int) []byte {
 	quote := frame[packet.EthernetLen:min(len(frame), packet.EthernetLen+quoted)]
 	b := make([]byte, BaseOverhead+icmpHeader+len(quote))
 	copy(b, frame[:packet.EthernetLen])
-	ip, m := packet.IPv6(b[packet.EthernetLen:]), packet.ICMPv6(b[BaseOverhead:])
+	ip := packet.IPv6(b[packet.EthernetLen:])
+	m := packet.ICMPv6(b[BaseOverhead:])
 	ip.SetVersion(0, 0)
 	ip.SetPayloadLen(len(m))
 	ip.SetNextHeader(packet.ProtoICMPv6)
@@ -33,7 +34,8 @@ func errorAbout(frame []byte, kind, code byte, rest uint32, quoted int) []byte {
 // and the answer has the request's token. So has a router's error about it.
 func TestEchoRequestIsAnswered(t *testing.T) {
 	const token = 0xdeadbeef
-	self, peer := locator(t, "2001:db8:0:1::/64"), locator(t, "2001:db8:0:2::/64")
+	self := locator(t, "2001:db8:0:1::/64")
+	peer := locator(t, "2001:db8:0:2::/64")
 	for name, via := range map[string][]netip.Addr{"direct": nil, "via": {netip.MustParseAddr("2001:db8:0:9::1")}} {
 		e, err := NewEncap(EncapConfig{SrcMAC: uplinkMAC, DstMAC: nextHopMAC, Source: self, Dest: peer, Function: DefaultFunction, Via: via})
 		if err != nil {
@@ -109,7 +111,8 @@ func TestUnchangedEchoReplyIsOfAnOlderNode(t *testing.T) {
 // answer has the probe's token, and so has a router's error about the probe.
 func TestProbeLooksLikeData(t *testing.T) {
 	const token, hash = 0xdeadbeef, 0x1234_5678_9abc_def0
-	self, peer := locator(t, "2001:db8:0:1::/64"), locator(t, "2001:db8:0:2::/64")
+	self := locator(t, "2001:db8:0:1::/64")
+	peer := locator(t, "2001:db8:0:2::/64")
 	back, err := NewEncap(EncapConfig{SrcMAC: nextHopMAC, DstMAC: uplinkMAC, Source: peer, Dest: self, Function: DefaultFunction})
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,8 @@ func someQuestions(n int) (questions []Question, known map[Question]uint32) {
 	known = map[Question]uint32{}
 	for i := range n {
 		q := Question{Kind: AskNextHop + QuestionKind(i%2), Network: MaxNetwork - uint32(i), IP: packet.IP{Hi: uint64(i), Lo: 1 << 63}}
-		if questions = append(questions, q); i != 1 {
+		questions = append(questions, q)
+		if i != 1 {
 			known[q] = 1<<31 + uint32(i)
 		}
 	}
@@ -100,7 +101,8 @@ func FuzzQuery(f *testing.F) {
 		if _, ok := ParseNotice(frame, &o); ok && IsQuery(frame, &o) {
 			t.Fatal("a notice is also a query")
 		}
-		if ParseAnswers(frame, &o); !IsQuery(frame, &o) {
+		ParseAnswers(frame, &o)
+		if !IsQuery(frame, &o) {
 			return
 		}
 		if n, _ := QueryReply(bytes.Clone(frame), &o, 7, known); n > len(frame) {

@@ -71,10 +71,10 @@ func TestLocatorFrom(t *testing.T) {
 	} {
 		p := netip.MustParsePrefix(test.prefix)
 		l, err := LocatorFrom(p)
-		if (err == nil) != test.ok || err != nil && !errors.Is(err, ErrLocator) {
+		if (err == nil) != test.ok || (err != nil && !errors.Is(err, ErrLocator)) {
 			t.Errorf("%s: %v", test.prefix, err)
 		}
-		if err == nil && (l.Prefix() != p || l.String() != test.prefix && test.prefix != "2001:db8:0::/44") {
+		if err == nil && (l.Prefix() != p || (l.String() != test.prefix && test.prefix != "2001:db8:0::/44")) {
 			t.Errorf("%s came back as %s", p, l)
 		}
 	}
@@ -84,7 +84,9 @@ func TestLocatorFrom(t *testing.T) {
 }
 
 func TestLocatorContainsAndOverlaps(t *testing.T) {
-	a, b, c := locator(t, "2001:db8:0:8::/61"), locator(t, "2001:db8:0:f::/64"), locator(t, "2001:db8:0:10::/64")
+	a := locator(t, "2001:db8:0:8::/61")
+	b := locator(t, "2001:db8:0:f::/64")
+	c := locator(t, "2001:db8:0:10::/64")
 	if !a.Contains(b.Hi) || a.Contains(c.Hi) || (Locator{}).Contains(0) {
 		t.Error("contains")
 	}

@@ -24,7 +24,8 @@ func (s *sharedMap[K, V]) set(k K, v V) (changed bool) {
 		maps.Copy(own, s.m)
 		s.m, s.owned = own, true
 	}
-	if s.m[k] = v; v == *new(V) {
+	s.m[k] = v
+	if v == *new(V) {
 		delete(s.m, k)
 	}
 	return true

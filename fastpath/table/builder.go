@@ -65,8 +65,11 @@ func NewBuilder() *Builder {
 		namespaces: map[string]model.Namespace{}, dirtyRules: map[*network]struct{}{},
 		portsDirty: true, nodesDirty: true, sourcesDirty: true,
 	}
-	b.fdb, b.neighbor4, b.ids = newDictionary(b.seed.hash1), newDictionary(b.seed.hash1), newDictionary(b.seed.hash1)
-	b.neighbor6, b.members = newDictionary(b.seed.hash6), newDictionary(b.seed.hash1)
+	b.fdb = newDictionary(b.seed.hash1)
+	b.neighbor4 = newDictionary(b.seed.hash1)
+	b.ids = newDictionary(b.seed.hash1)
+	b.neighbor6 = newDictionary(b.seed.hash6)
+	b.members = newDictionary(b.seed.hash1)
 	return b
 }
 
@@ -75,7 +78,9 @@ func (b *Builder) SetSelf(locator srv6.Locator, function uint16, hashKey packet.
 	if locator != b.self {
 		b.sourcesDirty = true
 	}
-	b.self, b.function, b.hashKey = locator, function, hashKey
+	b.self = locator
+	b.function = function
+	b.hashKey = hashKey
 }
 
 // SetUplinks sets the MACs of the uplinks, indexed by uplink number, and reports whether they changed. A zero
@@ -110,7 +115,10 @@ func (b *Builder) Snapshot() *Snapshot {
 	if b.portsDirty {
 		b.portView = b.compilePorts()
 	}
-	b.portsDirty, b.nodesDirty, b.sourcesDirty, b.dirtyNetworks = false, false, false, nil
+	b.portsDirty = false
+	b.nodesDirty = false
+	b.sourcesDirty = false
+	b.dirtyNetworks = nil
 	return &Snapshot{
 		Version: b.version, Self: b.self, Function: b.function, HashKey: b.hashKey,
 		Uplinks: b.uplinks, Ports: b.portView, Networks: b.networkView, Nodes: b.nodeView, FitsAllPaths: b.fitsAllPaths,

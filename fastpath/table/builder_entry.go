@@ -48,7 +48,8 @@ func (b *Builder) SetFDB(id NetworkID, e FDBEntry) error {
 	c := claim{port: e.Port, segment: e.Segment, static: e.Static, frozen: e.Frozen, external: e.External}
 	if e.Node != "" {
 		var err error
-		if c.node, err = b.node(e.Node); err != nil {
+		c.node, err = b.node(e.Node)
+		if err != nil {
 			return fmt.Errorf("network %d: FDB entry %s: %w", id, e.MAC, err)
 		}
 		c.node.claims++
@@ -84,7 +85,7 @@ func (b *Builder) checkClaim(n *network, mac uint64, e FDBEntry) error {
 		return macConflict(n.id, e.MAC, b.owner(e.Node, e.Port), "the gateway")
 	}
 	held, ok := n.fdb[mac]
-	if !ok || !held.static || held.port == e.Port && held.nodeName() == e.Node {
+	if !ok || !held.static || (held.port == e.Port && held.nodeName() == e.Node) {
 		return nil
 	}
 	return macConflict(n.id, e.MAC, b.owner(e.Node, e.Port), b.owner(held.nodeName(), held.port))

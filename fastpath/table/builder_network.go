@@ -120,11 +120,16 @@ func (b *Builder) DeleteNetwork(id NetworkID) {
 		return
 	}
 	old := n.spec
-	n.known, n.spec, n.prefixes = false, model.Network{}, nil
-	n.routes, n.routers, n.groups = nil, nil, nil
+	n.known = false
+	n.spec = model.Network{}
+	n.prefixes = nil
+	n.routes = nil
+	n.routers = nil
+	n.groups = nil
 	delete(b.names, old.Name)
 	b.ids.remove(uint64(id))
-	b.dirtyNetworks, b.portsDirty = append(b.dirtyNetworks, n), true
+	b.dirtyNetworks = append(b.dirtyNetworks, n)
+	b.portsDirty = true
 	b.compileGateway(n, old.Gateway)
 	b.compileExternal(n)
 	b.dropNetwork(n)
@@ -158,7 +163,7 @@ func checkNetwork(c *model.Network) error {
 			return invalid("network %q: gateway address %s: must be a unicast address", c.Name, a)
 		}
 	}
-	if c.Gateway.MAC.IsGroup() || c.Gateway.MAC.IsZero() && len(c.Gateway.Addresses) > 0 {
+	if c.Gateway.MAC.IsGroup() || (c.Gateway.MAC.IsZero() && len(c.Gateway.Addresses) > 0) {
 		return invalid("network %q: gateway MAC %s: must be a unicast MAC", c.Name, c.Gateway.MAC)
 	}
 	return checkRoutes(c)

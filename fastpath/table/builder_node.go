@@ -95,7 +95,8 @@ func (b *Builder) DeleteNode(name string) {
 	}
 	b.indexLocator(n, false)
 	n.known, n.spec = false, Node{}
-	b.nodesDirty, b.sourcesDirty = true, true
+	b.nodesDirty = true
+	b.sourcesDirty = true
 	b.dropNode(n)
 }
 
@@ -118,7 +119,7 @@ func (b *Builder) indexLocator(n *node, in bool) {
 func (b *Builder) overlapping(name string, l srv6.Locator) *node {
 	longer := false
 	for bits, n := range b.locatorBits {
-		longer = longer || n > 0 && bits > int(l.Bits)
+		longer = longer || (n > 0 && bits > int(l.Bits))
 		if n == 0 || bits > int(l.Bits) {
 			continue
 		}

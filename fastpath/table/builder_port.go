@@ -61,7 +61,8 @@ func (b *Builder) SetPort(c Port) error {
 	}
 	p := &b.ports[i]
 	old := p.network
-	c.Addresses, c.Virtual = slices.Clone(c.Addresses), slices.Clone(c.Virtual)
+	c.Addresses = slices.Clone(c.Addresses)
+	c.Virtual = slices.Clone(c.Virtual)
 	c.IPs = make([]packet.IP, 0, len(c.Addresses)+len(c.Virtual)+1)
 	for _, a := range slices.Concat(c.Addresses, c.Virtual) {
 		c.IPs = append(c.IPs, packet.IPFromAddr(a))
@@ -69,16 +70,22 @@ func (b *Builder) SetPort(c Port) error {
 	c.IPs = append(c.IPs, c.MAC.LinkLocal())
 	c.Ingress, c.Egress = p.spec.Ingress.withRate(c.Bandwidth.Ingress), p.spec.Egress.withRate(c.Bandwidth.Egress)
 	if c.External {
-		c.Segment, c.IPs, c.Questions, c.Hairpins = ExternalSegment, nil, p.spec.Questions, p.spec.Hairpins
+		c.Segment = ExternalSegment
+		c.IPs = nil
+		c.Questions = p.spec.Questions
+		c.Hairpins = p.spec.Hairpins
 		if c.Questions == nil {
-			c.Questions, c.Hairpins = &Questions{}, &Hairpins{seed: maphash.MakeSeed()}
+			c.Questions = &Questions{}
+			c.Hairpins = &Hairpins{seed: maphash.MakeSeed()}
 		}
 	}
 	c.class = b.changeRules(n).Join(c.Member)
 	if old != nil {
 		old.rules.Leave(p.spec.class)
 	}
-	p.present, p.spec, p.network = true, c, n
+	p.present = true
+	p.spec = c
+	p.network = n
 	b.portsDirty = true
 	b.compileExternal(n)
 	if old == n {

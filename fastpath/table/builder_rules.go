@@ -60,7 +60,8 @@ func (b *Builder) SetMember(id NetworkID, node string, segment Segment, m rules.
 		return err
 	}
 	key := memberKey(n.index, at.index, segment)
-	old, class := rules.Class(b.members.get(key)), b.changeRules(n).Join(m)
+	old := rules.Class(b.members.get(key))
+	class := b.changeRules(n).Join(m)
 	if old == 0 {
 		at.claims++
 	}

@@ -25,7 +25,8 @@ func (b *Builder) SetHolder(id NetworkID, h Holder) error {
 	defer b.dropNetwork(n)
 	c := claim{port: h.Port}
 	if h.Port == 0 && h.Node != "" {
-		if c.node, err = b.node(h.Node); err != nil {
+		c.node, err = b.node(h.Node)
+		if err != nil {
 			return err
 		}
 		c.node.claims++

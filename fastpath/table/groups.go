@@ -38,7 +38,7 @@ func (s *Snapshot) Group(n *NetworkView, group packet.IP) []GroupMember {
 // IsBroadcast reports whether ip can be an IPv4 broadcast address on the network's link, which may have more subnets
 // than picot knows.
 func (v *NetworkView) IsBroadcast(ip packet.IP) bool {
-	return v.isBroadcast(ip) || ip.Is4() && ip.Lo&3 == 3 && !ip.IsMulticast() && !v.Contains(ip)
+	return v.isBroadcast(ip) || (ip.Is4() && ip.Lo&3 == 3 && !ip.IsMulticast() && !v.Contains(ip))
 }
 
 // groupView holds the members of each group. It is divided, so that a change copies only a part.
@@ -131,7 +131,8 @@ func (b *Builder) placeMember(n *network, mac uint64, t Target) {
 	}
 	if member != 0 {
 		p := g.ports[member]
-		g.ports[member], g.portOf[mac] = groupPort{append(p.macs, mac), p.listed}, member
+		g.ports[member] = groupPort{append(p.macs, mac), p.listed}
+		g.portOf[mac] = member
 		b.changeMember(n, mac)
 	}
 }
@@ -143,7 +144,8 @@ func (b *Builder) moveAddress(n *network, ip packet.IP, from, to Neighbor) {
 		return
 	}
 	if mac := from.MAC48(); from != 0 {
-		if g.addresses[mac] = without(g.addresses[mac], ip); len(g.addresses[mac]) == 0 {
+		g.addresses[mac] = without(g.addresses[mac], ip)
+		if len(g.addresses[mac]) == 0 {
 			delete(g.addresses, mac)
 		}
 		b.changeMember(n, mac)
@@ -171,10 +173,12 @@ func (b *Builder) compileGroups(n *network) *groupView {
 	for group, changes := range g.takeChanges(n.joined) {
 		i := b.seed.groupShard(group)
 		if !copied[i] {
-			view[i], copied[i] = make(map[packet.IP][]GroupMember, len(view[i])+1), true
+			view[i] = make(map[packet.IP][]GroupMember, len(view[i])+1)
+			copied[i] = true
 			maps.Copy(view[i], g.view[i])
 		}
-		if view[i][group] = applyChanges(view[i][group], changes); len(view[i][group]) == 0 {
+		view[i][group] = applyChanges(view[i][group], changes)
+		if len(view[i][group]) == 0 {
 			delete(view[i], group)
 		}
 	}
@@ -195,11 +199,13 @@ func (g *groups) takeChanges(joined map[uint64][]packet.IP) map[packet.IP][]memb
 		p, m := g.ports[t], GroupMember{Target: t}
 		var listed []packet.IP
 		for _, mac := range p.macs {
-			listed, m.Addresses = append(append(listed, Everyone()), joined[mac]...), append(m.Addresses, g.addresses[mac]...)
+			listed = append(append(listed, Everyone()), joined[mac]...)
+			m.Addresses = append(m.Addresses, g.addresses[mac]...)
 		}
 		slices.SortFunc(listed, compareIPs)
 		slices.SortFunc(m.Addresses, compareIPs)
-		listed, m.Addresses = slices.Compact(listed), m.Addresses[:min(len(m.Addresses), maxMemberAddresses)]
+		listed = slices.Compact(listed)
+		m.Addresses = m.Addresses[:min(len(m.Addresses), maxMemberAddresses)]
 		if t.Kind() == KindRemote && t.Segment() == 0 {
 			m.Addresses = nil // the target may stand for several ports
 		}
@@ -211,7 +217,8 @@ func (g *groups) takeChanges(joined map[uint64][]packet.IP) map[packet.IP][]memb
 		for _, group := range listed {
 			changes[group] = append(changes[group], memberChange{m, false})
 		}
-		if g.ports[t] = (groupPort{p.macs, listed}); len(p.macs) == 0 {
+		g.ports[t] = (groupPort{p.macs, listed})
+		if len(p.macs) == 0 {
 			delete(g.ports, t)
 		}
 	}
@@ -224,7 +231,8 @@ func applyChanges(old []GroupMember, changes []memberChange) []GroupMember {
 	list := make([]GroupMember, 0, len(old)+len(changes))
 	for _, c := range changes {
 		i, found := slices.BinarySearchFunc(old, c.Target, func(m GroupMember, t Target) int { return compareMembers(m.Target, t) })
-		if list, old = append(list, old[:i]...), old[i:]; found {
+		list, old = append(list, old[:i]...), old[i:]
+		if found {
 			old = old[1:]
 		}
 		if !c.leaves {

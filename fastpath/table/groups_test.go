@@ -22,7 +22,8 @@ func TestGroupsFollowTheFDB(t *testing.T) {
 	groups := []packet.IP{table.Everyone(), packet.IPFrom4(0xef010101), packet.IPFrom4(0xef810101), {Hi: 0xff05 << 48, Lo: 1}}
 	joined := map[packet.MAC][]packet.IP{}
 	net, _ := n.Snapshot().NetworkByID(red)
-	network, port := n.Snapshot().Networks[net].Network, *n.Snapshot().PortByID(n.PortB)
+	network := n.Snapshot().Networks[net].Network
+	port := *n.Snapshot().PortByID(n.PortB)
 	name := func(t table.Target) string {
 		if t.Kind() == table.KindLocal {
 			return fmt.Sprint("a port ", t.Index())
@@ -39,7 +40,8 @@ func TestGroupsFollowTheFDB(t *testing.T) {
 	}
 	expected := func(s *table.Snapshot) (all []string) {
 		for i, g := range groups {
-			members, addresses := map[string]bool{}, map[string][]netip.Addr{}
+			members := map[string]bool{}
+			addresses := map[string][]netip.Addr{}
 			for key, at := range s.AllFDB() {
 				if key.Net == net && network.Multicast.Enabled && (i == 0 || slices.Contains(joined[key.MAC], g)) {
 					members[name(at)] = true
@@ -61,12 +63,14 @@ func TestGroupsFollowTheFDB(t *testing.T) {
 	}
 	older, olderList := n.Snapshot(), []string(nil)
 	for step := range 5000 {
-		mac, ip := packet.MAC{2, 1, 0, 0, 0, byte(r.IntN(8))}, netip.AddrFrom4([4]byte{10, 0, 0, byte(100 + r.IntN(8))})
+		mac := packet.MAC{2, 1, 0, 0, 0, byte(r.IntN(8))}
+		ip := netip.AddrFrom4([4]byte{10, 0, 0, byte(100 + r.IntN(8))})
 		switch op := r.IntN(40); {
 		case op < 20:
 			e := table.FDBEntry{MAC: mac, Node: fmt.Sprint("node", 2+r.IntN(2)), Segment: table.Segment(1 + r.IntN(2)), Groups: groups[1+r.IntN(4):]}
 			if op < 8 {
-				e.Node, e.Port = "", []table.PortID{n.PortA, n.PortB}[op%2]
+				e.Node = ""
+				e.Port = []table.PortID{n.PortA, n.PortB}[op%2]
 			}
 			joined[mac] = e.Groups
 			n.Must(n.SetFDB(red, e))
@@ -81,7 +85,8 @@ func TestGroupsFollowTheFDB(t *testing.T) {
 		case op == 36:
 			n.Must(n.SetPort(port))
 		default:
-			if network.Multicast.Enabled = r.IntN(4) > 0; op == 37 {
+			network.Multicast.Enabled = r.IntN(4) > 0
+			if op == 37 {
 				n.DeleteNetwork(red)
 			}
 			n.Must(n.SetNetwork(network))

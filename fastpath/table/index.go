@@ -22,7 +22,10 @@ const lineSlots = 4
 // find returns the value of k in one bucket, or 0. It compiles to code without branches, because the CPU
 // could not predict which slot matches.
 func find(l *line[uint64], k uint64) (v uint64) {
-	v0, v1, v2, v3 := l[0].val, l[1].val, l[2].val, l[3].val
+	v0 := l[0].val
+	v1 := l[1].val
+	v2 := l[2].val
+	v3 := l[3].val
 	if l[0].key == k {
 		v = v0
 	}
@@ -177,7 +180,8 @@ func newDictionary[K comparable](hash func(K) uint64) *dictionary[K] {
 	d := &dictionary[K]{depth: 1, epoch: 1, dirty: true, hash: hash}
 	for range 2 {
 		s := &shard[K]{lines: make([]line[K], minShard), depth: 1, epoch: 1}
-		d.dir, d.lines = append(d.dir, s), append(d.lines, s.lines)
+		d.dir = append(d.dir, s)
+		d.lines = append(d.lines, s.lines)
 	}
 	return d
 }
@@ -208,7 +212,9 @@ func (d *dictionary[K]) dirRange(h uint64, depth uint8) (first, end int) {
 // replace swaps the buckets of shard s for the buckets in lines. It also updates the array that maps hashes
 // to buckets, d.lines. s must be the shard (part of the hash table) that covers hash h.
 func (d *dictionary[K]) replace(s *shard[K], h uint64, lines []line[K]) {
-	s.lines, s.epoch, d.dirty = lines, d.epoch, true
+	s.lines = lines
+	s.epoch = d.epoch
+	d.dirty = true
 	for first, end := d.dirRange(h, s.depth); first < end; first++ {
 		d.lines[first] = lines
 	}
@@ -313,7 +319,8 @@ func (d *dictionary[K]) split(s *shard[K], h uint64) {
 		for i, p := range d.dir {
 			dir[2*i], dir[2*i+1] = p, p
 		}
-		d.dir, d.lines = dir, make([][]line[K], len(dir))
+		d.dir = dir
+		d.lines = make([][]line[K], len(dir))
 		for i, p := range dir {
 			d.lines[i] = p.lines
 		}
@@ -334,6 +341,7 @@ func (d *dictionary[K]) split(s *shard[K], h uint64) {
 	first, end := d.dirRange(h, s.depth)
 	for i := first; i < end; i++ {
 		p := half[(i-first)*2/(end-first)]
-		d.dir[i], d.lines[i] = p, p.lines
+		d.dir[i] = p
+		d.lines[i] = p.lines
 	}
 }

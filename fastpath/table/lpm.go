@@ -68,7 +68,8 @@ func (t *prefixTable) startRange(start packet.IP, value int32) {
 		t.values[last] = value
 		return
 	}
-	t.starts, t.values = append(t.starts, start), append(t.values, value)
+	t.starts = append(t.starts, start)
+	t.values = append(t.values, value)
 }
 
 // lookup returns the value of the longest prefix that contains ip, or noMatch.

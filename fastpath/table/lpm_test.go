@@ -59,7 +59,8 @@ func compareWithModel(t *testing.T, prefixes []netip.Prefix) {
 func prefixesOf(data []byte, addressLen int) (prefixes []netip.Prefix) {
 	for ; len(data) >= 3; data = data[3:] {
 		b := slices.Repeat(data[1:2], addressLen)
-		b[addressLen/2], b[addressLen-1] = data[2], data[2]
+		b[addressLen/2] = data[2]
+		b[addressLen-1] = data[2]
 		a, _ := netip.AddrFromSlice(b)
 		if p := netip.PrefixFrom(a, int(data[0])%(a.BitLen()+1)).Masked(); !slices.Contains(prefixes, p) {
 			prefixes = append(prefixes, p)
@@ -97,10 +98,12 @@ func FuzzLongestPrefix(f *testing.F) {
 func BenchmarkLongestPrefix(b *testing.B) {
 	for _, addressLen := range []int{4, 16} {
 		r := rand.New(rand.NewPCG(1, 2))
-		prefixes, ips := make([]netip.Prefix, 10_000), make([]packet.IP, 10_000)
+		prefixes := make([]netip.Prefix, 10_000)
+		ips := make([]packet.IP, 10_000)
 		for i := range prefixes {
 			a, _ := netip.AddrFromSlice(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Uint64()), r.Uint64())[:addressLen])
-			prefixes[i], ips[i] = netip.PrefixFrom(a, 16+r.IntN(a.BitLen()-15)).Masked(), packet.IPFromAddr(a)
+			prefixes[i] = netip.PrefixFrom(a, 16+r.IntN(a.BitLen()-15)).Masked()
+			ips[i] = packet.IPFromAddr(a)
 		}
 		table := tableOf(prefixes)
 		b.Run(fmt.Sprintf("bits=%d/lookup", 8*addressLen), func(b *testing.B) {

@@ -203,7 +203,8 @@ func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 		delete(m.ports, portOrStale)
 	case 5, 6:
 		n := testNode(rng.IntN(4))
-		n.Alive, n.PathMTU = rng.IntN(2) == 0, rng.IntN(9000)
+		n.Alive = rng.IntN(2) == 0
+		n.PathMTU = rng.IntN(9000)
 		err = b.SetNode(n)
 		m.nodes[n.Name] = n
 	case 7:
@@ -368,7 +369,10 @@ func TestDictionaryAgainstMap(t *testing.T) {
 					}
 				}
 				n := 0
-				x.each(func(k, v uint64) bool { n++; return m[k] == v })
+				x.each(func(k, v uint64) bool {
+					n++
+					return m[k] == v
+				})
 				if n != len(m) {
 					t.Fatalf("each gave %d entries, want %d", n, len(m))
 				}
@@ -395,7 +399,7 @@ func TestNeighborsWithOneInterfaceIdentifier(t *testing.T) {
 	net, _ := s.NetworkByID(9)
 	for i := range 2000 {
 		n, ok := s.Neighbor(net, packet.IPFromAddr(ip(i)))
-		if ok != (i%2 == 1) || ok && n.MAC() != testMAC(i) {
+		if ok != (i%2 == 1) || (ok && n.MAC() != testMAC(i)) {
 			t.Fatalf("%s: got %s, %t", ip(i), n.MAC(), ok)
 		}
 	}
@@ -418,7 +422,8 @@ func TestFDBBatchSaysWhatFDBSays(t *testing.T) {
 	for base := 0; base < 5000; base += Batch {
 		for _, n := range []int{1, 17, Batch} {
 			for i := range out {
-				keys[i], out[i] = FDBKey(net, testMAC(base+i).Uint64()), 99
+				keys[i] = FDBKey(net, testMAC(base+i).Uint64())
+				out[i] = 99
 			}
 			s.FDBBatch(&keys, n, &out)
 			for i := range n {

@@ -67,7 +67,7 @@ type Route int32
 // routers must not forward. The exception is a route whose destination is itself link-local.
 func (v *NetworkView) Route(ip packet.IP) (Route, bool) {
 	linkLocal := ip.IsLinkLocal()
-	if v.routes == nil || v.Contains(ip) && !ip.IsLinkLocal6() || !ip.IsRoutable() && !linkLocal {
+	if v.routes == nil || (v.Contains(ip) && !ip.IsLinkLocal6()) || (!ip.IsRoutable() && !linkLocal) {
 		return noMatch, false
 	}
 	family := &v.routes.v6
@@ -75,7 +75,7 @@ func (v *NetworkView) Route(ip packet.IP) (Route, bool) {
 		family = &v.routes.v4
 	}
 	r := family.lookup(ip)
-	if r == noMatch || linkLocal && !v.Routes[r].To.Addr().IsLinkLocalUnicast() {
+	if r == noMatch || (linkLocal && !v.Routes[r].To.Addr().IsLinkLocalUnicast()) {
 		return noMatch, false
 	}
 	return Route(r), true
@@ -187,7 +187,9 @@ func (n *network) compileRouters() []Router {
 	}
 	for _, r := range n.routers {
 		if i, ok := slices.BinarySearchFunc(n.spec.NextHops, r.Address, netip.Addr.Compare); ok {
-			r.Alive, r.LastResort, r.seed = r.Alive && !r.MAC.IsZero(), r.LastResort && !r.MAC.IsZero(), out[i].seed
+			r.Alive = r.Alive && !r.MAC.IsZero()
+			r.LastResort = r.LastResort && !r.MAC.IsZero()
+			r.seed = out[i].seed
 			out[i] = r
 		}
 	}
@@ -227,6 +229,7 @@ func compileRoutes(c *model.Network) *routeTable {
 		}
 		t.first = append(t.first, int32(len(t.via)))
 	}
-	t.v4, t.v6 = newPrefixTable(v4), newPrefixTable(v6)
+	t.v4 = newPrefixTable(v4)
+	t.v6 = newPrefixTable(v6)
 	return t
 }

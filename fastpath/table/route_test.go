@@ -53,7 +53,7 @@ func TestOnlyTheFlowsOfAFailedNextHopMove(t *testing.T) {
 			routers[i].Alive = false
 			moved := 0
 			for flow, now := range choices(t, n, routers) {
-				if now == failed.Address || now != before[flow] && before[flow] != failed.Address {
+				if now == failed.Address || (now != before[flow] && before[flow] != failed.Address) {
 					t.Fatalf("%s failed, and flow %d went from %s to %s", failed.Address, flow, before[flow], now)
 				}
 				if now != before[flow] {

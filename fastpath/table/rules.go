@@ -87,7 +87,7 @@ func (s *Snapshot) Permits(p *Port, other Target, q rules.Query) bool {
 	}
 	n := &s.Networks[p.Net]
 	v := p.Policies.Match(s.labelled(n, other, &q), &q)
-	return v == rules.Allowed || v == rules.AllowedAddress && (q.Group || s.MayUse(p.Net, other, q.Address))
+	return v == rules.Allowed || (v == rules.AllowedAddress && (q.Group || s.MayUse(p.Net, other, q.Address)))
 }
 
 // Explain is like [Snapshot.Permits], and gives the reason. It is slow, and allocates.
@@ -105,7 +105,7 @@ func (s *Snapshot) labelled(n *NetworkView, other Target, q *rules.Query) *rules
 	if q.Group && !q.AnyGroup() {
 		return s.peer(n, other)
 	}
-	if other.External() || q.Group || q.Borrowed || !q.NotIP && !n.isOwn(q.Address) {
+	if other.External() || q.Group || q.Borrowed || (!q.NotIP && !n.isOwn(q.Address)) {
 		return nil
 	}
 	peer := s.peer(n, other)
@@ -119,7 +119,7 @@ func (s *Snapshot) labelled(n *NetworkView, other Target, q *rules.Query) *rules
 // a member passes no rule under an address that is not its own.
 func (s *Snapshot) MayUse(net NetIndex, host Target, ip packet.IP) bool {
 	n := &s.Networks[net]
-	return n.isOwn(ip) && !s.isForeign(n, host, ip) || s.Carries(net, host, ip) || s.peer(n, host).IsRouter() && !n.isBroadcast(ip)
+	return (n.isOwn(ip) && !s.isForeign(n, host, ip)) || s.Carries(net, host, ip) || (s.peer(n, host).IsRouter() && !n.isBroadcast(ip))
 }
 
 // Carries reports whether a host is the external port, or a next hop of the route to ip.
@@ -148,7 +148,7 @@ func (v *NetworkView) isOwn(ip packet.IP) bool {
 func (s *Snapshot) isForeign(n *NetworkView, host Target, ip packet.IP) bool {
 	neighbor, known := s.Neighbor(n.index, ip)
 	if !known {
-		return n.isBroadcast(ip) || !n.Learning.Enabled && len(n.prefixes) > 0 && !ip.IsLinkLocal6()
+		return n.isBroadcast(ip) || (!n.Learning.Enabled && len(n.prefixes) > 0 && !ip.IsLinkLocal6())
 	}
 	owner := s.FDB(n.index, neighbor.MAC48())
 	if owner == 0 {

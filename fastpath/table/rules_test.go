@@ -22,7 +22,8 @@ func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
 	})
 	member := rules.Member{Namespace: "x", Profile: model.NewProfile(nil, nil)}
 	router, otherTenant := member, member
-	router.Router, otherTenant.Namespace = true, "y"
+	router.Router = true
+	otherTenant.Namespace = "y"
 	testnet.Must(t, b.SetNetwork(network), b.SetPort(Port{ID: id, Network: 1, Segment: 1, Member: member}))
 	b.SetRouters(1, []Router{{Address: addr("10.0.0.4"), MAC: testMAC(4)}})
 	for i, m := range []rules.Member{member, member, router, member, otherTenant} {
@@ -35,7 +36,8 @@ func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
 	testnet.Must(t, b.SetNeighbor(1, NeighborEntry{IP: addr("10.0.0.100"), MAC: testMAC(2), Static: true, Virtual: true}),
 		b.SetPolicy(1, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{byLabel, byBlock}}}))
 	s := b.Snapshot()
-	p, node := s.PortByID(id), NodeIndex(s.FDB(1, testMAC(1).Uint64()).Index())
+	p := s.PortByID(id)
+	node := NodeIndex(s.FDB(1, testMAC(1).Uint64()).Index())
 	for name, c := range map[string]struct {
 		host          Target
 		address       string
@@ -61,7 +63,7 @@ func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
 	} {
 		for port, want := range map[uint16]bool{1: c.labels, 2: c.block} {
 			q := rules.Query{Service: rules.PortService(6, port), Address: packet.IPFromAddr(addr(c.address))}
-			if got, e := s.Permits(p, c.host, q), s.Explain(p, c.host, q); got != want || e.Allowed != want || want && e.Rule != int(port)-1 {
+			if got, e := s.Permits(p, c.host, q), s.Explain(p, c.host, q); got != want || e.Allowed != want || (want && e.Rule != int(port)-1) {
 				t.Errorf("%s, port %d: %v, want %v: %+v", name, port, got, want, e)
 			}
 			if n := testing.AllocsPerRun(20, func() { s.Permits(p, c.host, q) }); n != 0 {

@@ -206,7 +206,9 @@ func TestOneChangeCopiesOneShard(t *testing.T) {
 	}
 	first := b.Snapshot()
 	n := testNode(0)
-	n.Alive, n.PathMTU, n.NextHops = false, 1400, []NextHop{{Uplink: 1, MTU: 1500}}
+	n.Alive = false
+	n.PathMTU = 1400
+	n.NextHops = []NextHop{{Uplink: 1, MTU: 1500}}
 	testnet.Must(t, b.SetNode(n), b.SetPort(Port{ID: NewPortID(1, 1), Name: "p", Network: 1}))
 	second := b.Snapshot()
 	if &first.fdb.dir[0] != &second.fdb.dir[0] {
@@ -256,7 +258,8 @@ func TestNetworkContains(t *testing.T) {
 		b.SetNetwork(model.Network{ID: 3, Name: "c", Prefixes: []netip.Prefix{netip.MustParsePrefix("::/0")}}),
 		b.SetNetwork(model.Network{ID: 4, Name: "d", Prefixes: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")}}))
 	s := b.Snapshot()
-	v4, v6 := packet.IPFromAddr(testIP(2)), packet.IPFromAddr(testIP(1))
+	v4 := packet.IPFromAddr(testIP(2))
+	v6 := packet.IPFromAddr(testIP(1))
 	if s.Networks[3].Contains(v4) || !s.Networks[3].Contains(v6) || !s.Networks[4].Contains(v4) || s.Networks[4].Contains(v6) {
 		t.Error("a prefix of one family holds addresses of the other")
 	}

@@ -40,6 +40,7 @@ func (r *Receiver) Next() (payload []byte, tos byte, ok bool) {
 		r.next++
 	}
 	n := min(r.segment, len(r.rest))
-	payload, r.rest = r.rest[:n], r.rest[n:]
+	payload = r.rest[:n]
+	r.rest = r.rest[n:]
 	return payload, r.tos, true
 }

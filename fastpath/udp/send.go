@@ -55,7 +55,8 @@ func (s *Sender) Add(from netip.Addr, to netip.AddrPort, session *esp.Session, s
 		result = unix.ENOKEY
 	} else if to.IsValid() {
 		q := &s.queues[start[flowByte]%SourcePorts]
-		*q, result = append(*q, len(s.packets)), 0
+		*q = append(*q, len(s.packets))
+		result = 0
 	}
 	s.results = append(s.results, result)
 	s.packets = append(s.packets, outgoing{from: from, to: to, session: session, first: len(s.parts), tos: trafficClass(start)})
@@ -80,7 +81,9 @@ func (s *Sender) Flush(sockets *Sockets) []unix.Errno {
 	}
 	results := s.results
 	clear(s.packets) // an ended session must not stay in memory
-	s.packets, s.parts, s.results = s.packets[:0], s.parts[:0], s.results[:0]
+	s.packets = s.packets[:0]
+	s.parts = s.parts[:0]
+	s.results = s.results[:0]
 	return results
 }
 
@@ -93,8 +96,10 @@ func (s *Sender) seal(lane int, queue []int) []int {
 		var ok bool
 		p := &s.packets[i]
 		p.at = len(s.sealed)
-		if s.sealed, ok = p.session.Seal(s.sealed, s.Number, lane, s.parts[p.first:p.end]); ok {
-			p.size, kept = len(s.sealed)-p.at, append(kept, i)
+		s.sealed, ok = p.session.Seal(s.sealed, s.Number, lane, s.parts[p.first:p.end])
+		if ok {
+			p.size = len(s.sealed) - p.at
+			kept = append(kept, i)
 		} else {
 			s.results[i] = unix.ENOKEY
 		}
@@ -157,16 +162,21 @@ const maxMessages = 32
 
 // pack fills s.messages from the start of queue, with at most limit packets in each message.
 func (s *Sender) pack(queue []int, limit int) {
-	s.messages, s.counts, s.pieces = s.messages[:0], s.counts[:0], s.pieces[:0]
+	s.messages = s.messages[:0]
+	s.counts = s.counts[:0]
+	s.pieces = s.pieces[:0]
 	for len(queue) > 0 && len(s.messages) < maxMessages {
-		n, start := s.series(queue[:min(len(queue), limit)]), len(s.pieces)
+		n := s.series(queue[:min(len(queue), limit)])
+		start := len(s.pieces)
 		first, last := &s.packets[queue[0]], &s.packets[queue[n-1]]
 		s.pieces = append(s.pieces, s.sealed[first.at:last.at+last.size])
 		m := xsk.Datagram{From: first.from, To: first.to, TOS: first.tos, Pieces: s.pieces[start:]}
 		if n > 1 {
 			m.Segment = first.size
 		}
-		s.messages, s.counts, queue = append(s.messages, m), append(s.counts, n), queue[n:]
+		s.messages = append(s.messages, m)
+		s.counts = append(s.counts, n)
+		queue = queue[n:]
 	}
 }
 
@@ -177,7 +187,8 @@ func (s *Sender) series(queue []int) int {
 	total := first.size
 	for n := 1; n < len(queue); n++ {
 		p := &s.packets[queue[n]]
-		if total += p.size; p.to != first.to || p.tos != first.tos || p.size > first.size || total > maxPayload {
+		total += p.size
+		if p.to != first.to || p.tos != first.tos || p.size > first.size || total > maxPayload {
 			return n
 		}
 		if p.size < first.size {

@@ -122,7 +122,8 @@ func (s *Sockets) openReceivers(n int) error {
 			return err
 		}
 		xsk.SetBuffer(fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, receiveBuffer)
-		if err = s.bind(fd, int(s.Port)); errors.Is(err, unix.EADDRINUSE) {
+		err = s.bind(fd, int(s.Port))
+		if errors.Is(err, unix.EADDRINUSE) {
 			return ErrPortInUse
 		}
 		if err != nil {

@@ -44,7 +44,9 @@ func hostWithoutSockets(t testing.TB) *host {
 	both := esp.Direction{SPI: 256, Key: &esp.Key{1}, Senders: 1}
 	session, err := esp.NewSession(esp.NewPeer("a", "a", nil, nil), both, both)
 	testnet.Must(t, err)
-	h.session, h.keys, h.opener.Workers = session, esp.NewKeyring(1), 1
+	h.session = session
+	h.keys = esp.NewKeyring(1)
+	h.opener.Workers = 1
 	h.keys.AddSession(session, true)
 	return h
 }
@@ -53,7 +55,10 @@ func newHost(t testing.TB, receivers int) *host {
 	t.Helper()
 	h := hostWithoutSockets(t)
 	h.IP(t, "link set lo mtu 1500")
-	testnet.Must(t, h.Do(func() (err error) { h.Sockets, err = udp.Open(port, receivers); return err }))
+	testnet.Must(t, h.Do(func() (err error) {
+		h.Sockets, err = udp.Open(port, receivers)
+		return err
+	}))
 	t.Cleanup(func() { testnet.Must(t, h.Sockets.Close()) })
 	return h
 }
@@ -150,7 +155,10 @@ func TestIPv4WorksWithoutIPv6(t *testing.T) {
 	for _, kernelHasIPv6 := range []bool{true, false} {
 		h := hostWithoutSockets(t)
 		h.Sysctl(t, "net.ipv6.conf.all.disable_ipv6", "1")
-		testnet.Must(t, h.Do(func() (err error) { h.Sockets, err = udp.OpenFamily(port, 2, kernelHasIPv6); return err }))
+		testnet.Must(t, h.Do(func() (err error) {
+			h.Sockets, err = udp.OpenFamily(port, 2, kernelHasIPv6)
+			return err
+		}))
 		t.Cleanup(func() { testnet.Must(t, h.Sockets.Close()) })
 		h.send(loopbacks[0], srv6Packet(100, 0xba, 1, 0), srv6Packet(100, 0xba, 1, 0))
 		h.receive(1, 2)
@@ -229,7 +237,10 @@ func TestEachFlowHasOneSourcePortWhichReceivesNothing(t *testing.T) {
 	for flow := range 2 * udp.SourcePorts {
 		h.send(netip.MustParseAddrPort("[::1]:5000"), srv6Packet(100, 0, byte(flow%udp.SourcePorts), 0))
 		var from unix.Sockaddr
-		testnet.Until(t, "a packet", func() bool { _, from, err = unix.Recvfrom(fd, make([]byte, 200), 0); return err == nil })
+		testnet.Until(t, "a packet", func() bool {
+			_, from, err = unix.Recvfrom(fd, make([]byte, 200), 0)
+			return err == nil
+		})
 		ports[from.(*unix.SockaddrInet6).Port]++
 		testnet.Must(t, unix.Sendto(fd, []byte("answer"), 0, from))
 	}
@@ -249,7 +260,10 @@ func TestPortOfAnotherProgramIsNotShared(t *testing.T) {
 	_, err := bindShared(t, ns, port)
 	testnet.Must(t, err)
 	for _, receivers := range []int{1, 3} {
-		if err := ns.Do(func() error { _, err := udp.Open(port, receivers); return err }); !errors.Is(err, udp.ErrPortInUse) {
+		if err := ns.Do(func() error {
+			_, err := udp.Open(port, receivers)
+			return err
+		}); !errors.Is(err, udp.ErrPortInUse) {
 			t.Errorf("%d receivers: %v", receivers, err)
 		}
 	}
@@ -277,7 +291,9 @@ func TestFlowsAreSpreadOverOurSocketsOnly(t *testing.T) {
 
 func TestBufferHoldsAPauseAndOverflowIsCounted(t *testing.T) {
 	h := newHost(t, 1)
-	sent, dropped, p := 0, uint64(0), srv6Packet(1400, 0, 1, 0)
+	sent := 0
+	dropped := uint64(0)
+	p := srv6Packet(1400, 0, 1, 0)
 	for ; dropped == 0 && sent < 100_000; sent++ {
 		h.send(loopbacks[0], p)
 		var err error

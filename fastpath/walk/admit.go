@@ -28,7 +28,7 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 		w.dropSeparated(from, f)
 		return
 	}
-	if (to.Policies != nil || from != nil && from.Policies != nil) && !w.passesBothPolicies(s, from, to, f, target) {
+	if (to.Policies != nil || (from != nil && from.Policies != nil)) && !w.passesBothPolicies(s, from, to, f, target) {
 		return
 	}
 	if target.External() {
@@ -65,7 +65,9 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 // checkLengthAndECN drops the frame f and returns false if it is too long for the port "to" and cannot be
 // fragmented, or cannot carry the congestion mark of its outer header. A local sender gets an ICMP error about the length.
 func (w *Walk) checkLengthAndECN(s *table.Snapshot, from, to *table.Port, f *Frame) bool {
-	b, l, tos := f.Bytes(), &w.ingress.layout, w.ingress.outerTOS
+	b := f.Bytes()
+	l := &w.ingress.layout
+	tos := w.ingress.outerTOS
 	switch {
 	case from == nil && !packet.Parse(b, l): // a frame from an uplink has not been parsed yet
 		f.Drop(ReasonInner)

@@ -48,8 +48,10 @@ func atTheirLimits(n *Node) *table.Snapshot {
 }
 
 func TestRateLimitsHold(t *testing.T) {
-	in, out := model.Bandwidth{Ingress: testRate}, model.Bandwidth{Egress: testRate}
-	local, remote := UDPFrame(MACB, MACA, false, 9, 1), UDPFrame(MACD, MACA, false, 9, 1)
+	in := model.Bandwidth{Ingress: testRate}
+	out := model.Bandwidth{Egress: testRate}
+	local := UDPFrame(MACB, MACA, false, 9, 1)
+	remote := UDPFrame(MACD, MACA, false, 9, 1)
 	arp := func(to, from packet.MAC) []byte { return ARPFrame(t, to, from, 2, IPA, IPB) }
 	fromNode := func(inner []byte) Case { return Case{Uplink: true, Frame: Outer(t, inner, nil, uint32(Red), 7)} }
 	for _, c := range []struct {
@@ -70,7 +72,7 @@ func TestRateLimitsHold(t *testing.T) {
 			x.limit(x.PortA, c.a)
 			x.limit(x.PortB, c.b)
 			n, reason := x.passed(c.data)
-			if reason != c.want || reason != walk.ReasonNone && n != burstFrames {
+			if reason != c.want || (reason != walk.ReasonNone && n != burstFrames) {
 				t.Fatalf("%d frames passed before %v, want %d before %v", n, reason, burstFrames, c.want)
 			}
 			if reason == walk.ReasonNone {
@@ -94,7 +96,8 @@ func TestAPacketCountsAsItsSegments(t *testing.T) {
 	for _, c := range []struct{ segment, charged int }{{43, 84}, {1000, 1024}} {
 		x := newScene(t)
 		x.limit(x.PortA, model.Bandwidth{Egress: testRate})
-		s, frame := x.Snapshot(), UDPFrame(MACB, MACA, false, 9, c.segment-42)
+		s := x.Snapshot()
+		frame := UDPFrame(MACB, MACA, false, 9, c.segment-42)
 		frames := []walk.Frame{{Buf: frame, Len: c.segment, More: 63, MoreBytes: uint32(63 * c.segment)}}
 		x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames)
 		want := (128<<10 - 64*c.charged) / 84

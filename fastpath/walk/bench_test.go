@@ -98,7 +98,8 @@ func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) [
 	// An answer and a routed frame are rewritten, so they must be restored. That allows more different frames than
 	// the ring holds.
 	rewritten := want == walk.Answered || packet.MAC(frame(0)) == GatewayMAC
-	frames, fresh := make([]walk.Frame, ring), make([][]byte, 16*ring)
+	frames := make([]walk.Frame, ring)
+	fresh := make([][]byte, 16*ring)
 	for i := range fresh {
 		fresh[i] = frame(i)
 	}
@@ -111,7 +112,8 @@ func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) [
 	for i := 0; i < b.N; i += table.Batch {
 		next := frames[i%ring:][:table.Batch]
 		for j := range next {
-			next[j].Off, next[j].Len = walk.Headroom, len(fresh[j])
+			next[j].Off = walk.Headroom
+			next[j].Len = len(fresh[j])
 			if rewritten {
 				copy(next[j].Buf[walk.Headroom:], fresh[(i+j)%len(fresh)])
 			}
@@ -128,7 +130,9 @@ func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) [
 func BenchmarkDecapsulate(b *testing.B) { benchmarkUplink(b, NewNode(b)) }
 
 func benchmarkUplink(b *testing.B, n *Node) {
-	s, w, frames := n.Snapshot(), walk.New(16, walk.DefaultLimits()), make([]walk.Frame, table.Batch)
+	s := n.Snapshot()
+	w := walk.New(16, walk.DefaultLimits())
+	frames := make([]walk.Frame, table.Batch)
 	for i := range frames {
 		inner := Serialize(b, Ether(MACA, MACD, layers.EthernetTypeIPv4), IP4(IPD, IPA, layers.IPProtocolUDP), gopacket.Payload(udpOf(uint16(i), 9)))
 		frames[i].Buf = Outer(b, inner, nil, uint32(Red), 7)
@@ -137,7 +141,8 @@ func benchmarkUplink(b *testing.B, n *Node) {
 	b.ResetTimer()
 	for i := 0; i < b.N; i += table.Batch {
 		for j := range frames {
-			frames[j].Off, frames[j].Len = 0, len(frames[j].Buf)
+			frames[j].Off = 0
+			frames[j].Len = len(frames[j].Buf)
 		}
 		w.FromUplink(s, 0, frames)
 	}

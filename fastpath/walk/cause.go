@@ -39,7 +39,8 @@ func (d DroppedFlow) Key() DroppedFlow {
 	case CauseBroadcast:
 		key.Service = d.Service
 	case CauseAddress:
-		key.Peer, key.Protocol = d.Peer, protocol.Unknown
+		key.Peer = d.Peer
+		key.Protocol = protocol.Unknown
 	case CauseVirtualMAC:
 		key.Protocol = protocol.Unknown
 	}

@@ -72,7 +72,10 @@ func (w *Walk) deliver(s *table.Snapshot, p *table.Port, f *Frame, b []byte, in 
 	f.Off -= before
 	f.Len += before
 	e.Push(f.Buf[f.Off:], n, uint32(p.Network), uint32(p.Segment), hash, tos)
-	f.Verdict, f.Next, f.Uplink, f.Hash = Remote, Uplink, hop.Uplink, hash
+	f.Verdict = Remote
+	f.Next = Uplink
+	f.Uplink = hop.Uplink
+	f.Hash = hash
 }
 
 // deliverUnknown sets the verdict of a unicast frame whose destination MAC has no FDB entry. That MAC may belong to

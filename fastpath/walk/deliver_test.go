@@ -197,7 +197,8 @@ func TestOuterHeadersNeedHeadroom(t *testing.T) {
 	s, frame := x.Snapshot(), UDPTo(t, MACD, IPD, 9)
 	for headroom, want := range map[int]walk.DropReason{54: walk.ReasonNone, 53: walk.ReasonTooBig} {
 		f := []walk.Frame{{Buf: append(make([]byte, headroom), frame...), Off: headroom, Len: len(frame)}}
-		if x.w.FromPort(s, &s.Ports[x.PortA.Index()], f); f[0].Reason != want {
+		x.w.FromPort(s, &s.Ports[x.PortA.Index()], f)
+		if f[0].Reason != want {
 			t.Errorf("%d bytes: %v, want %v", headroom, f[0].Reason, want)
 		}
 	}

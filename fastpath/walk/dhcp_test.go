@@ -44,7 +44,10 @@ func withAndWithoutGateway(t *testing.T, test func(*testing.T, scene)) {
 	for name, node := range map[string]func(testing.TB) *Node{"gateway": FullNode, "no gateway": NewNode} {
 		t.Run(name, func(t *testing.T) {
 			x := scene{node(t), walk.New(16, walk.DefaultLimits())}
-			x.changePort(x.PortA, func(p *table.Port) { p.Security, p.Guest.AutoconfigureIPv6 = model.SecurityMACIP, true })
+			x.changePort(x.PortA, func(p *table.Port) {
+				p.Security = model.SecurityMACIP
+				p.Guest.AutoconfigureIPv6 = true
+			})
 			test(t, x)
 		})
 	}
@@ -109,7 +112,9 @@ func TestOtherRequestsDoNotReachTheAgent(t *testing.T) {
 func TestA9N11_TheServersAddressesResolve(t *testing.T) {
 	withAndWithoutGateway(t, func(t *testing.T, x scene) {
 		n := x.red()
-		v4, v6, mac := n.ServerLinkLocal4(), n.ServerLinkLocal6(), n.ServerMAC()
+		v4 := n.ServerLinkLocal4()
+		v6 := n.ServerLinkLocal6()
+		mac := n.ServerMAC()
 		x.Must(x.SetNeighbor(Red, table.NeighborEntry{IP: v4, MAC: MACB}))
 		x.Must(x.SetNeighbor(Red, table.NeighborEntry{IP: v6, MAC: MACB}))
 		group, solicited := Solicited(v6)
@@ -138,7 +143,8 @@ func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 			w := walk.New(ports+1, walk.DefaultLimits())
 			send := func(port int, frame []byte) bool {
 				p := s.Ports[1]
-				p.ID, p.Guest.AutoconfigureIPv6 = table.NewPortID(port, 1), true
+				p.ID = table.NewPortID(port, 1)
+				p.Guest.AutoconfigureIPv6 = true
 				f := Run(t, s, p, w, Case{Frame: frame})
 				if !f.ToAgent() && f.Reason != walk.ReasonRequestRate {
 					t.Fatalf("port %d: %v %v", port, f.Verdict, f.Reason)

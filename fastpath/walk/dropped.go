@@ -61,18 +61,21 @@ type droppedSampler struct {
 
 func (x *droppedSampler) due(hash uint32, now, repeat int64) bool {
 	if now >= x.until {
-		x.recent, x.until = [causeBurst]uint32{}, now+repeat
+		x.recent = [causeBurst]uint32{}
+		x.until = now + repeat
 	}
 	if slices.Contains(x.recent[:], hash) || !x.limit.Take(now) {
 		return false
 	}
-	x.recent[x.next], x.next = hash, (x.next+1)%causeBurst
+	x.recent[x.next] = hash
+	x.next = (x.next + 1) % causeBurst
 	return true
 }
 
 // dropSeparated drops a frame that the isolation rules deny. Only its sender gets an Event, if that is the port "from".
 func (w *Walk) dropSeparated(from *table.Port, f *Frame) {
-	if f.Drop(ReasonSegment); from != nil {
+	f.Drop(ReasonSegment)
+	if from != nil {
 		w.noteDropped(from, f, DroppedFlow{})
 	}
 }
@@ -104,7 +107,8 @@ func (w *Walk) sample(p *table.Port, f *Frame, d DroppedFlow) {
 	if p.External {
 		return
 	}
-	d.Port, d.Reason = p.ID, f.Reason
+	d.Port = p.ID
+	d.Reason = f.Reason
 	limits := w.limitsOf(p)
 	sampler, repeat := &limits.droppedOut, int64(droppedRepeat)
 	switch {
@@ -123,7 +127,10 @@ func (w *Walk) sample(p *table.Port, f *Frame, d DroppedFlow) {
 func (d *DroppedFlow) describe(b []byte, l *packet.Layout) bool {
 	const tcpFlags, syn, rst, ack = 13, 0x02, 0x04, 0x10
 	d.Protocol = protocol.Of(b, l)
-	if d.EtherType, d.Proto, d.IP = l.EtherType, l.Proto, l.L3Len != 0; !d.IP {
+	d.EtherType = l.EtherType
+	d.Proto = l.Proto
+	d.IP = l.L3Len != 0
+	if !d.IP {
 		return true
 	}
 	switch {

@@ -48,7 +48,8 @@ func TestWhichDroppedFramesAreReported(t *testing.T) {
 }
 
 func TestAFloodOfDeniedFramesHidesNoOtherFlow(t *testing.T) {
-	w, p := New(2, DefaultLimits()), &table.Port{ID: table.NewPortID(1, 1)}
+	w := New(2, DefaultLimits())
+	p := &table.Port{ID: table.NewPortID(1, 1)}
 	busy := deniedFrame(packet.ProtoUDP, 1, 0, 0)
 	if n := testing.AllocsPerRun(1000, func() { w.noteDropped(p, busy, DroppedFlow{}) }); n != 0 {
 		t.Errorf("%v allocations for a dropped frame", n)

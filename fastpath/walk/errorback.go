@@ -47,7 +47,9 @@ func (w *Walk) replyTooBigToNode(s *table.Snapshot, uplink int, f *Frame, l *pac
 	f.Off -= hop.Encap.Overhead()
 	f.Len = hop.Encap.Overhead() + n
 	hop.Encap.Push(f.Buf[f.Off:], n, o.Network, uint32(from), hash, 0)
-	f.Next, f.Uplink, f.Hash = Uplink, hop.Uplink, hash
+	f.Next = Uplink
+	f.Uplink = hop.Uplink
+	f.Hash = hash
 	if int(hop.Uplink) == uplink {
 		f.Next = Back
 	}

@@ -35,9 +35,15 @@ func TestSenderOnAnotherNodeLearnsThePortsMTU(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	for _, v6 := range []bool{false, true} {
 		for _, src := range []packet.MAC{MACD, GatewayMAC} {
-			from, to, icmp, kind := IPD, IPA, 34, byte(3)
+			from := IPD
+			to := IPA
+			icmp := 34
+			kind := byte(3)
 			if v6 {
-				from, to, icmp, kind = IP6D, IP6A, 54, 2
+				from = IP6D
+				to = IP6A
+				icmp = 54
+				kind = 2
 			}
 			f := Run(t, s, table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: tooLongFrom(t, src, from, to)})
 			if f.Verdict != walk.Dropped || f.Reason != walk.ReasonTooBig || !f.SendsError() {
@@ -107,7 +113,7 @@ func TestErrorsToOtherNodesAreBounded(t *testing.T) {
 func TestAnswersOfASIDAreBounded(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	for _, c := range UplinkCases(t) {
-		if c.Verdict != walk.Answered && (!c.Reply || c.Reason == walk.ReasonTooBig) || c.Name == "probe" { // its rate: TestDefaultRatesAndBursts
+		if (c.Verdict != walk.Answered && (!c.Reply || c.Reason == walk.ReasonTooBig)) || c.Name == "probe" { // its rate: TestDefaultRatesAndBursts
 			continue
 		}
 		c.Uplink = true

@@ -90,7 +90,8 @@ func TestTheAgentLearnsWhatMembersAskAndWhetherTrafficArrives(t *testing.T) {
 	if got := q.TakeLatest(); len(got) != 1 || got[0] != ipOf(ipY) || len(q.TakeLatest()) > 0 || q.TakeTraffic() {
 		t.Errorf("members have asked for %v, or broadcasts and foreign frames count as traffic", got)
 	}
-	if x.fromOutside(datagram(t, MACA, macX, ipX, IPA)); !q.TakeTraffic() {
+	x.fromOutside(datagram(t, MACA, macX, ipX, IPA))
+	if !q.TakeTraffic() {
 		t.Error("a packet for a member does not count as traffic")
 	}
 }

@@ -39,7 +39,9 @@ type wire struct {
 func newWire(t testing.TB) wire {
 	x := wire{scene: newScene(t)}
 	x.changeRed(func(n *model.Network) {
-		n.External, n.Learning.Enabled, n.MTU = model.External{Device: "eth1"}, true, 1446
+		n.External = model.External{Device: "eth1"}
+		n.Learning.Enabled = true
+		n.MTU = 1446
 	})
 	var err error
 	x.port, err = x.NewPortID()
@@ -229,7 +231,8 @@ func TestFramesToTheOutside(t *testing.T) {
 			"DHCP":            {discover(t), "answered", "inner_multicast"},
 		} {
 			x := newWire(t)
-			local, remote := x.where(x.fromPort(c.frame)), x.where(x.fromUplink(Outer(t, c.frame, nil, uint32(Red), 7)))
+			local := x.where(x.fromPort(c.frame))
+			remote := x.where(x.fromUplink(Outer(t, c.frame, nil, uint32(Red), 7)))
 			if local != c.local || remote != c.fromUplink {
 				t.Errorf("%s: got %q and %q, want %q and %q", name, local, remote, c.local, c.fromUplink)
 			}
@@ -252,7 +255,8 @@ func TestANodeAcceptsOutsideFramesFromOneHolderOnly(t *testing.T) {
 	x := newWire(t)
 	var o srv6.Outer
 	sent := x.fromOutside(datagram(t, MACD, macX, ipX, IPD))
-	if srv6.Decap(sent.Bytes(), OtherLocator, srv6.DefaultFunction, &o); o.Arg != model.ExternalSegment {
+	srv6.Decap(sent.Bytes(), OtherLocator, srv6.DefaultFunction, &o)
+	if o.Arg != model.ExternalSegment {
 		t.Fatalf("a frame from outside has the source segment %d", o.Arg)
 	}
 	from2 := func(dst packet.MAC, size int) walk.Frame {
@@ -345,10 +349,11 @@ func TestAStormOutsideTeachesNothingAndSparesLearnedHosts(t *testing.T) {
 	x := newWire(t)
 	asks := 0
 	for i := range 6000 {
-		mac, ip := packet.MACFromUint64(0x020100000000+uint64(i)), netip.AddrFrom4([4]byte{10, 0, 0, byte(100 + i%100)})
+		mac := packet.MACFromUint64(0x020100000000 + uint64(i))
+		ip := netip.AddrFrom4([4]byte{10, 0, 0, byte(100 + i%100)})
 		for _, frame := range [][]byte{announcement(t, mac, ip), request(t, mac, ip, IPD), datagram(t, packet.Broadcast, mac, ip, IPA)} {
 			f := x.fromOutside(frame)
-			if f.Verdict == walk.Local || f.Verdict == walk.Remote || f.SendsRequest() && f.Bytes()[0]&1 != 0 {
+			if f.Verdict == walk.Local || f.Verdict == walk.Remote || (f.SendsRequest() && f.Bytes()[0]&1 != 0) {
 				t.Fatalf("%x: %s", frame, x.where(f))
 			}
 			if f.SendsRequest() {
@@ -474,7 +479,8 @@ func FuzzOutside(f *testing.F) {
 		x := newWire(t)
 		x.addServers()
 		got := x.fromOutside(b[:min(len(b), 2000)])
-		problem, out := incoherent(x.Snapshot(), &got, false), got.Bytes()
+		problem := incoherent(x.Snapshot(), &got, false)
+		out := got.Bytes()
 		if got.Verdict == walk.Remote {
 			out = out[srv6.BaseOverhead:]
 		}

@@ -39,7 +39,7 @@ func canFragment(b []byte, l *packet.Layout, mtu int) bool {
 
 // fragmentTo marks f to be cut into IP packets of at most mtu bytes, or returns false if that is not allowed.
 func (f *Frame) fragmentTo(l *packet.Layout, mtu int) bool {
-	if b := f.Bytes(); b[0]&1 != 0 && !f.isCopy || !canFragment(b, l, mtu) {
+	if b := f.Bytes(); (b[0]&1 != 0 && !f.isCopy) || !canFragment(b, l, mtu) {
 		return false
 	}
 	f.MTU = uint16(mtu)
@@ -76,7 +76,8 @@ func (x *Fragmenter) Begin(f *Frame) int {
 	x.left, x.size = fragmentsOf(ip, int(f.MTU))
 	copy(x.headers[:], b[:x.data])
 	x.rest = *f
-	x.rest.Len, x.rest.MTU = inner+l.End(), 0
+	x.rest.Len = inner + l.End()
+	x.rest.MTU = 0
 	return x.left
 }
 
@@ -84,10 +85,12 @@ func (x *Fragmenter) Begin(f *Frame) int {
 func (x *Fragmenter) Next() Frame {
 	f := x.rest
 	copy(f.Bytes(), x.headers[:x.data])
-	if x.left--; x.left > 0 {
+	x.left--
+	if x.left > 0 {
 		f.Len = x.data + x.size
 		f.Bytes()[x.ip+ipFragmentField] |= ipMore >> 8
-		x.rest.Off, x.rest.Len = x.rest.Off+x.size, x.rest.Len-x.size
+		x.rest.Off = x.rest.Off + x.size
+		x.rest.Len = x.rest.Len - x.size
 		next := x.headers[x.ip:x.data]
 		binary.BigEndian.PutUint16(next[ipFragmentField:], binary.BigEndian.Uint16(next[ipFragmentField:])+uint16(x.size/ipOffsetLen))
 		blankUncopied(next[packet.IPv4MinLen:])
@@ -107,7 +110,8 @@ func blankUncopied(options []byte) {
 	for len(options) > 1 && options[0] != optionEnd {
 		n := 1
 		if options[0] != optionNop {
-			if n = int(options[1]); n < 2 || n > len(options) {
+			n = int(options[1])
+			if n < 2 || n > len(options) {
 				return
 			}
 		}

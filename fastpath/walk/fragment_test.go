@@ -22,7 +22,10 @@ import (
 // longIP returns a frame from host A with an IPv4 packet that has n bytes of data, and the given flags and offset.
 func longIP(t testing.TB, dst packet.MAC, field uint16, n int, options ...layers.IPv4Option) []byte {
 	ip, data := IP4(IPA, IPD, 253), make([]byte, n)
-	ip.Id, ip.Flags, ip.FragOffset, ip.Options = 77, layers.IPv4Flag(field>>13), field&0x1fff, options
+	ip.Id = 77
+	ip.Flags = layers.IPv4Flag(field >> 13)
+	ip.FragOffset = field & 0x1fff
+	ip.Options = options
 	for i := range data {
 		data[i] = byte(i * 7 >> 3)
 	}
@@ -63,7 +66,8 @@ func cut(t *testing.T, f walk.Frame) (all [][]byte) {
 	want := packet.IPv4(whole[l.L3:l.End()])
 	for n := x.Begin(&f); n > 0; n-- {
 		b := inner(x.Next())
-		ip, field := packet.IPv4(b[l.L3:]), int(binary.BigEndian.Uint16(want[6:]))
+		ip := packet.IPv4(b[l.L3:])
+		field := int(binary.BigEndian.Uint16(want[6:]))
 		if n > 1 {
 			field |= 0x2000
 		}
@@ -188,7 +192,8 @@ func TestTheFirstErrorHasTheFinalMTU(t *testing.T) {
 			x.changeRed(func(n *model.Network) { n.MTU = 1364 })
 			x.SetNode2(c.underlay)
 			for _, dst := range []packet.MAC{MACD, GatewayMAC} {
-				typ, ip := layers.EthernetTypeIPv6, gopacket.SerializableLayer(IP6(f.x, f.d, 253))
+				typ := layers.EthernetTypeIPv6
+				ip := gopacket.SerializableLayer(IP6(f.x, f.d, 253))
 				if f.x.Is4() {
 					typ, ip = layers.EthernetTypeIPv4, IP4(f.x, f.d, 253)
 				}

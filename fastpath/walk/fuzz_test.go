@@ -46,7 +46,8 @@ func FuzzWalk(f *testing.F) {
 				w.Now += 1e9
 			case 7:
 				scene{Node: n}.addServers()
-				p.Roles, p.Guest.AutoconfigureIPv6 = model.RoleRouter|model.RoleDHCPServer, true
+				p.Roles = model.RoleRouter | model.RoleDHCPServer
+				p.Guest.AutoconfigureIPv6 = true
 			}
 			if n.SetPort(p) != nil {
 				continue
@@ -84,7 +85,7 @@ func walkOne(t *testing.T, w *walk.Walk, s *table.Snapshot, from *table.Port, b 
 	}
 	problem := incoherent(s, f, from == nil)
 	switch {
-	case problem != "" || f.Verdict != walk.Local && f.Verdict != walk.Remote:
+	case problem != "" || (f.Verdict != walk.Local && f.Verdict != walk.Remote):
 	case f.Verdict == walk.Local && s.Ports[f.Port].Down:
 		problem = "to a port that is down"
 	case f.Verdict == walk.Local && f.Bytes()[0]&1 != 0:

@@ -17,7 +17,7 @@ func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	l, b := &in.layout, f.Bytes()
 	ip, ok := destination(b, l)
 	routed := in.network.RoutesLinkLocal6(ip)
-	if !ok || ip.IsMulticast() || ip.IsLinkLocal6() && !routed && !isGatewayAddress(s, p, ip) {
+	if !ok || ip.IsMulticast() || (ip.IsLinkLocal6() && !routed && !isGatewayAddress(s, p, ip)) {
 		if !w.passToAgent(p, f, in) {
 			f.Drop(ReasonGatewayNotIP)
 		}
@@ -117,7 +117,9 @@ func gatewayEcho(f *Frame, l *packet.Layout) {
 	request, reply := byte(8), byte(0)
 	proto := uint8(packet.ProtoICMP)
 	if l.IsIPv6() {
-		request, reply, proto = 128, 129, packet.ProtoICMPv6
+		request = 128
+		reply = 129
+		proto = packet.ProtoICMPv6
 	}
 	if l.Fragment || l.Proto != proto || l.L4 == 0 || l.L4+8 > l.L3+l.L3Len || b[l.L4] != request || b[l.L4+1] != 0 {
 		f.Drop(ReasonGatewayNotIP)

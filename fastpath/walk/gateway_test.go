@@ -93,9 +93,15 @@ func TestGatewayAnswersEchoRequestsOnly(t *testing.T) {
 	}
 	body := []byte{1, 2, 3, 4, 'p', 'i', 'n', 'g', '!'}
 	for _, v6 := range []bool{false, true} {
-		request, reply, hop, l4 := byte(8), byte(0), 14+8, 14+20
+		request := byte(8)
+		reply := byte(0)
+		hop := 14 + 8
+		l4 := 14 + 20
 		if v6 {
-			request, reply, hop, l4 = 128, 129, 14+7, 14+40
+			request = 128
+			reply = 129
+			hop = 14 + 7
+			l4 = 14 + 40
 		}
 		f := run(pings(t, v6, request, 0, body))
 		if f.Verdict != walk.Answered {

@@ -67,7 +67,7 @@ const narrowedTo = 1 << 32
 func carried(n *table.NetworkView, b []byte, l *packet.Layout) group.Kind {
 	kind, to, port := group.Of(b, l)
 	later := l.Fragment && !l.FirstFragment
-	if kind == group.Broadcast && (!n.IsBroadcast(to) || !later && !slices.Contains(n.Multicast.BroadcastPorts, port)) || relaysRequest(n, b, l) {
+	if (kind == group.Broadcast && (!n.IsBroadcast(to) || (!later && !slices.Contains(n.Multicast.BroadcastPorts, port)))) || relaysRequest(n, b, l) {
 		return group.None
 	}
 	return kind
@@ -79,9 +79,11 @@ func (w *Walk) toGroup(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) 
 	if !in.network.Multicast.Enabled || f.More != 0 {
 		return false
 	}
-	b, l, limits := f.Bytes(), &in.layout, &w.limitsOf(p).groups
+	b := f.Bytes()
+	l := &in.layout
+	limits := &w.limitsOf(p).groups
 	kind := carried(in.network, b, l)
-	if kind == group.None || kind == group.Broadcast && l.Fragment && !limits.followFragment(b, l) {
+	if kind == group.None || (kind == group.Broadcast && l.Fragment && !limits.followFragment(b, l)) {
 		return false
 	}
 	if src := mac48(b[6:]); src != in.portMAC {
@@ -95,7 +97,9 @@ func (w *Walk) toGroup(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) 
 		w.noteCause(p, f, CauseGroupRate)
 		return true
 	}
-	f.Verdict, f.Next, f.Hash = Local, Members, 0
+	f.Verdict = Local
+	f.Next = Members
+	f.Hash = 0
 	return true
 }
 
@@ -118,7 +122,10 @@ func (w *Walk) fromGroup(n *table.NetworkView, f *Frame) bool {
 	if carried(n, b, l) == group.None {
 		return false
 	}
-	if f.Verdict, f.Next, f.Hash = Local, Members, 0; narrowed {
+	f.Verdict = Local
+	f.Next = Members
+	f.Hash = 0
+	if narrowed {
 		f.Hash = narrowedTo | uint64(segment)
 	}
 	return true
@@ -130,7 +137,8 @@ func (w *Walk) BeginGroup(s *table.Snapshot, from *table.Port, i int, f *Frame) 
 	in, x := &w.ingress, &w.fan
 	if from == nil {
 		o := &w.outers[i]
-		in.network, in.outerTOS = &s.Networks[w.keys[i]>>48], o.TOS
+		in.network = &s.Networks[w.keys[i]>>48]
+		in.outerTOS = o.TOS
 		in.sender = table.RemoteSender(w.nodes[i], table.Segment(o.Arg))
 	}
 	packet.Parse(f.Bytes(), &in.layout)
@@ -140,8 +148,10 @@ func (w *Walk) BeginGroup(s *table.Snapshot, from *table.Port, i int, f *Frame) 
 	if kind != group.Joined {
 		to = table.Everyone()
 	}
-	if x.rest = s.Group(in.network, to); from != nil && len(x.rest) > 0 && w.limitsOf(from).groups.paidAt-w.Now > copyBurst {
-		x.rest, x.none = nil, ReasonGroupRate
+	x.rest = s.Group(in.network, to)
+	if from != nil && len(x.rest) > 0 && w.limitsOf(from).groups.paidAt-w.Now > copyBurst {
+		x.rest = nil
+		x.none = ReasonGroupRate
 	}
 }
 
@@ -149,7 +159,8 @@ func (w *Walk) BeginGroup(s *table.Snapshot, from *table.Port, i int, f *Frame) 
 // all is returned once, with the reason. The copies share their bytes, which are valid until the next call.
 func (w *Walk) NextOfGroup(s *table.Snapshot, c *Frame) bool {
 	x := &w.fan
-	if *c = x.frame; w.nextMember(s) {
+	*c = x.frame
+	if w.nextMember(s) {
 		x.none = ReasonNone
 		w.decideCopy(s, c)
 		return true
@@ -183,7 +194,10 @@ func (w *Walk) refuseGroup(f *Frame) {
 func (w *Walk) nextMember(s *table.Snapshot) bool {
 	x := &w.fan
 	for len(x.rest) > 0 && (x.from != nil || x.rest[0].Target.Kind() == table.KindLocal) {
-		if x.member, x.count, x.rest = &x.rest[0], 1, x.rest[1:]; w.reaches(s, x.member.Target) {
+		x.member = &x.rest[0]
+		x.count = 1
+		x.rest = x.rest[1:]
+		if w.reaches(s, x.member.Target) {
 			return true
 		}
 	}
@@ -200,7 +214,7 @@ func (w *Walk) reaches(s *table.Snapshot, member table.Target) bool {
 			return false
 		}
 	} else if p := s.Port(member); p == nil || p.Down || p.External || member.IsHost(in.sender) ||
-		x.frame.Hash != 0 && x.frame.Hash != narrowedTo|uint64(p.Segment) {
+		(x.frame.Hash != 0 && x.frame.Hash != narrowedTo|uint64(p.Segment)) {
 		return false
 	}
 	if !s.Allows(in.network, in.sender, member) {
@@ -220,7 +234,8 @@ func (w *Walk) decideCopy(s *table.Snapshot, c *Frame) {
 	if target.Kind() == table.KindLocal {
 		w.admit(s, x.from, c, c.Bytes(), target)
 	} else {
-		if narrow = x.from.Policies.Isolates(rules.Egress); !narrow {
+		narrow = x.from.Policies.Isolates(rules.Egress)
+		if !narrow {
 			w.includeNode(s, c)
 		}
 		w.deliver(s, x.from, c, c.Bytes(), &w.ingress, target)
@@ -230,7 +245,8 @@ func (w *Walk) decideCopy(s *table.Snapshot, c *Frame) {
 	}
 	if c.Verdict.Forwards() && (narrow || c.MTU != 0) { // fragmenting, too, changes the bytes
 		copy(w.ownCopy[c.Off:], c.Bytes())
-		if c.Buf = w.ownCopy; narrow {
+		c.Buf = w.ownCopy
+		if narrow {
 			group.Narrow(c.Buf[x.frame.Off:], uint32(target.Segment()))
 		}
 	}
@@ -241,7 +257,8 @@ func (w *Walk) includeNode(s *table.Snapshot, c *Frame) {
 	x := &w.fan
 	for ; len(x.rest) > 0 && x.rest[0].Target.Index() == x.member.Target.Index(); x.rest = x.rest[1:] {
 		if member := x.rest[0].Target; w.reaches(s, member) {
-			if x.count++; x.from.Policies != nil {
+			x.count++
+			if x.from.Policies != nil {
 				w.policyVerdict(s, x.from, rules.Egress, member, c) // this lets the member answer
 			}
 		}

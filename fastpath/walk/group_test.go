@@ -61,7 +61,9 @@ func newClub(t testing.TB, joined string) *club {
 			entry.Port = c.AddEndpoint(string(name), Red, entry.MAC, c.address(name))
 			c.ports[name] = entry.Port
 			c.change(name, func(p *table.Port) {
-				p.Segment, p.Member, p.Flows = entry.Segment, Member(string(name)), flow.New(flow.FewWords)
+				p.Segment = entry.Segment
+				p.Member = Member(string(name))
+				p.Flows = flow.New(flow.FewWords)
 			})
 		} else {
 			entry.Node = map[bool]string{true: "node2", false: "node3"}[name < 'h']
@@ -138,7 +140,7 @@ func (c *club) fates(from byte, frame []byte) string {
 				copy(b, frame[:6])
 			}
 		}
-		if f.Verdict.Forwards() && (frame[0] != 3 && !bytes.Equal(b, frame) || b[0] == 3) {
+		if f.Verdict.Forwards() && ((frame[0] != 3 && !bytes.Equal(b, frame)) || b[0] == 3) {
 			c.T.Errorf("%s got %x for %x", fate, b, frame)
 		}
 		all = append(all, fate)
@@ -216,7 +218,8 @@ func TestGroupsChangeNothingForARPNDAndDHCP(t *testing.T) {
 	network := s.Networks[s.PortByID(with.PortA).Net].Network
 	network.Multicast = model.Multicast{Enabled: true, BroadcastPorts: []uint16{67, 68}}
 	with.Must(with.SetNetwork(network))
-	allNodes, allHosts := packet.MAC{0x33, 0x33, 0, 0, 0, 1}, packet.MAC{1, 0, 0x5e, 0, 0, 1}
+	allNodes := packet.MAC{0x33, 0x33, 0, 0, 0, 1}
+	allHosts := packet.MAC{1, 0, 0x5e, 0, 0, 1}
 	frames := RouterFrames(t, allHosts, Addr("224.0.0.1"), IP6B)
 	frames["RA"] = RouterFrames(t, allNodes, IPB, IP6B)["RA to all nodes"]
 	frames["announcement"] = ARPFrame(t, packet.Broadcast, MACA, 2, IPA, IPA)
@@ -253,7 +256,8 @@ func TestGroupsDoNotCrossTheExternalPort(t *testing.T) {
 			from = nil
 		}
 		eachCopy(x.w, s, from, 0, &f, func(f *walk.Frame) {
-			if copies++; !f.Verdict.Forwards() || f.Verdict == walk.Local && s.Ports[f.Port].External {
+			copies++
+			if !f.Verdict.Forwards() || (f.Verdict == walk.Local && s.Ports[f.Port].External) {
 				t.Errorf("a copy is %v (%v) for port %d", f.Verdict, f.Reason, f.Port)
 			}
 		})
@@ -295,7 +299,8 @@ func TestCirclingCopiesEnd(t *testing.T) {
 	c := newClub(t, "239.1.1.1")
 	frame := c.to(c.group, 'z', udp(1, 2))
 	for range 200 {
-		if c.w.Now += int64(time.Second); c.fates('a', frame) == "mac_flapping" {
+		c.w.Now += int64(time.Second)
+		if c.fates('a', frame) == "mac_flapping" {
 			return
 		}
 	}
@@ -342,7 +347,8 @@ func TestLongCopiesCostMore(t *testing.T) {
 
 func TestNoWorkloadQueriesAnother(t *testing.T) {
 	inBothClubs(t, func(c *club) {
-		query, want := group.Query{From: hostMAC('a'), Within: time.Second}, walk.ReasonGroupIGMP
+		query := group.Query{From: hostMAC('a'), Within: time.Second}
+		want := walk.ReasonGroupIGMP
 		frame := query.IGMP()
 		if c.group.Is6() {
 			frame, want = query.MLD(), walk.ReasonGroupMLD
@@ -403,7 +409,9 @@ func TestCopiesDoNotAllocate(t *testing.T) {
 	c.allow('a', nothing, allowing(2, pods("b"), block(c.address('e').String()+"/128")))
 	c.allow('b', allowing(2, pods("a")), nothing)
 	s, frame := c.Snapshot(), c.to(c.group, 'a', udp(1, 2))
-	from, f, out := s.PortByID(c.ports['a']), make([]walk.Frame, 1), new(walk.Frame)
+	from := s.PortByID(c.ports['a'])
+	f := make([]walk.Frame, 1)
+	out := new(walk.Frame)
 	buf, sent := append(make([]byte, walk.Headroom), frame...), 0
 	allocs := testing.AllocsPerRun(100, func() {
 		f[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: len(frame)}

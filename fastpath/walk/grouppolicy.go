@@ -47,10 +47,13 @@ func (w *Walk) copyVerdict(s *table.Snapshot, p *table.Port, peer table.Target, 
 			// A block that contains the subnet's broadcast address may have exceptions.
 			x.member.group = packet.IPFrom4(1<<32 - 1)
 		}
-		r, x.packet.Host, x.query.borrowed = &x.member, memberID(s, peer), false
+		r = &x.member
+		x.packet.Host = memberID(s, peer)
+		x.query.borrowed = false
 	}
 	v := x.checker.CheckCopy(p.Flows, &x.packet, r, w.Now)
-	x.query.snapshot, x.query.port = nil, nil
+	x.query.snapshot = nil
+	x.query.port = nil
 	return v
 }
 
@@ -63,7 +66,8 @@ func (w *Walk) answerVerdict(s *table.Snapshot, p *table.Port, peer table.Target
 	if x.query.borrowed {
 		return flow.Denied
 	}
-	x.member, x.packet.Host = memberQuery{policyQuery: &x.query}, memberID(s, peer)
+	x.member = memberQuery{policyQuery: &x.query}
+	x.packet.Host = memberID(s, peer)
 	return x.checker.CheckAnswer(p.Flows, &x.packet, &x.member, w.Now)
 }
 

@@ -78,7 +78,10 @@ func TestAMembersUnicastAnswerIsAReply(t *testing.T) {
 	for name, egress := range map[string]func(c *club) model.Direction{
 		"egress is free": func(*club) model.Direction { return notIsolated },
 		"by label":       func(*club) model.Direction { return allowing(0, pods("b", "d", "f", "g")) },
-		"by group":       func(c *club) model.Direction { _, groups := c.blocks(); return allowing(0, block(groups)) },
+		"by group": func(c *club) model.Direction {
+			_, groups := c.blocks()
+			return allowing(0, block(groups))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBothClubs(t, func(c *club) {

@@ -32,7 +32,8 @@ func TestOnlyAFlowThatHasLeftReturnsWithAMembersAddress(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				x := newWire(t)
-				out, back := datagram(t, macX, c.sender, c.from, c.dst), datagram(t, c.to, macX, c.from, c.dst)
+				out := datagram(t, macX, c.sender, c.from, c.dst)
+				back := datagram(t, c.to, macX, c.from, c.dst)
 				x.expect(x.fromOutside(back), "external_inside_source")
 				if c.sender == MACA {
 					x.expect(x.fromPort(out), "eth1")

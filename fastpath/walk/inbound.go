@@ -44,8 +44,10 @@ func (x *inboundLimits) begin(l Limits, now int64) {
 	for i := range x.answers {
 		x.answers[i] = arpnd.NewBucket(l.AnswerRate, l.AnswerBurst, now)
 	}
-	x.changed, x.announced = arpnd.NewBucket(5000, 1000, now), arpnd.NewBucket(100, 1000, now)
-	x.leases, x.advertisements = arpnd.NewBucket(100, 500, now), arpnd.NewBucket(2, 10, now)
+	x.changed = arpnd.NewBucket(5000, 1000, now)
+	x.announced = arpnd.NewBucket(100, 1000, now)
+	x.leases = arpnd.NewBucket(100, 500, now)
+	x.advertisements = arpnd.NewBucket(2, 10, now)
 }
 
 // fromOutside is like fromPort, for a frame that the external port p received.
@@ -102,7 +104,7 @@ func checkOutside(s *table.Snapshot, p *table.Port, b []byte, in *ingress) DropR
 		return ReasonRunt
 	case !packet.Parse(b, l) || l.ChainBroken:
 		return ReasonMalformed
-	case l.Tags > 1 || l.Tags == 1 && binary.BigEndian.Uint16(b[packet.EthernetLen:])&vlanID != 0:
+	case l.Tags > 1 || (l.Tags == 1 && binary.BigEndian.Uint16(b[packet.EthernetLen:])&vlanID != 0):
 		return ReasonExternalForeign // the frame belongs to another VLAN of the link
 	case unsupportedEncap(p, b, l):
 		return ReasonExternalForeign // a SNAP header would hide the frame's addresses from the checks
@@ -127,7 +129,7 @@ func isInsideMAC(s *table.Snapshot, p *table.Port, mac packet.MAC) bool {
 
 // belongsInside reports whether the neighbour n, which may be 0, is a workload or the gateway.
 func belongsInside(s *table.Snapshot, p *table.Port, n table.Neighbor) bool {
-	return n.Static() || n != 0 && isInside(s.FDB(p.Net, n.MAC48()))
+	return n.Static() || (n != 0 && isInside(s.FDB(p.Net, n.MAC48())))
 }
 
 func toDHCPClient(b []byte, l *packet.Layout) bool {
@@ -135,7 +137,7 @@ func toDHCPClient(b []byte, l *packet.Layout) bool {
 		return false
 	}
 	port := udpDestination(b, l)
-	return l.IsIPv4() && port == dhcpClient || l.IsIPv6() && port == dhcp6Client
+	return (l.IsIPv4() && port == dhcpClient) || (l.IsIPv6() && port == dhcp6Client)
 }
 
 // relayLease relays a broadcast DHCP answer from outside to the inside client that it names. It drops all other
@@ -164,7 +166,9 @@ func overheard(b []byte, l *packet.Layout) DropReason {
 
 // resolveOutside is like resolve, for an ARP, RARP or ND frame from outside.
 func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
-	b, l, m := f.Bytes(), &in.layout, &in.message
+	b := f.Bytes()
+	l := &in.layout
+	m := &in.message
 	if bad := arpnd.Parse(b, l, m); bad != arpnd.OK {
 		f.Drop(MalformedReason(bad))
 		return
@@ -179,14 +183,16 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 		return
 	}
 	if w.signalOutside(s, p, b) {
-		f.Verdict, f.Next = Answered, Free
+		f.Verdict = Answered
+		f.Next = Free
 		return
 	}
 	toWorkload := isInside(target) && target.Kind() != table.KindGateway && m.Unicast
 	verify := w.observeOutside(s, p, b, in, toWorkload)
 	switch {
 	case verify == nil && w.noteNextHop(s, p, in.network, m):
-		f.Verdict, f.Next = Answered, Free
+		f.Verdict = Answered
+		f.Next = Free
 	case m.Op == arpnd.RARP:
 		f.Drop(ReasonRARP)
 	case toWorkload && m.Op == arpnd.RA && !in.network.DHCP.RouterInNetwork:
@@ -228,7 +234,7 @@ func isReply(m *arpnd.Message) bool { return m.Op == arpnd.ARPReply || m.Op == a
 func claimsInside(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
 	sender, _ := s.Neighbor(p.Net, m.Sender)
 	claim, _ := s.Neighbor(p.Net, claimed(m))
-	return belongsInside(s, p, sender) || belongsInside(s, p, claim) || m.ShaMismatch && isInsideMAC(s, p, m.SenderMAC) ||
+	return belongsInside(s, p, sender) || belongsInside(s, p, claim) || (m.ShaMismatch && isInsideMAC(s, p, m.SenderMAC)) ||
 		s.Networks[p.Net].IsServerIP(claimed(m))
 }
 
@@ -254,7 +260,7 @@ func (w *Walk) observeOutside(s *table.Snapshot, p *table.Port, b []byte, in *in
 			w.report(s, p, bound.MAC48(), ip, arpnd.Weak, 0, b, &in.layout)
 		}
 	case known && bound.MAC() == mac,
-		(toPicot || toWorkload && isReply(m)) && p.Questions.Asked(ip, answerWindow, w.Now):
+		(toPicot || (toWorkload && isReply(m))) && p.Questions.Asked(ip, answerWindow, w.Now):
 		w.report(s, p, mac.Uint64(), ip, arpnd.Strong, outsideFlags(m), b, &in.layout)
 	case known && isVRRPMAC(bound.MAC48()) && arpnd.NeedsView(m):
 		// Linux sends requests from a virtual address with its physical MAC. Verifying that would delay the answer.
@@ -297,7 +303,9 @@ func (w *Walk) verifyClaim(p *table.Port, f *Frame, in *ingress) {
 // answerOutside answers an ARP request or Neighbor Solicitation from outside, if it asks for an inside address
 // that this node can reach.
 func (w *Walk) answerOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
-	l, m, v := &in.layout, &in.message, &in.view
+	l := &in.layout
+	m := &in.message
+	v := &in.view
 	*v = arpnd.View{GatewayMAC: in.network.ServerMAC()}
 	if in.network.IsServerIP(m.Target) && !m.Target.Is4() {
 		v.Known, v.Gateway = true, true
@@ -327,7 +335,7 @@ func (w *Walk) answerOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ing
 func reaches(s *table.Snapshot, p *table.Port, v *arpnd.View) bool {
 	if !v.Gateway {
 		t := s.FDB(p.Net, v.MAC.Uint64())
-		return t.Kind() == table.KindLocal || !s.Node(t).Unreachable && len(s.Node(t).NextHops) > 0
+		return t.Kind() == table.KindLocal || (!s.Node(t).Unreachable && len(s.Node(t).NextHops) > 0)
 	}
 	alone := true
 	for i := range s.Nodes {

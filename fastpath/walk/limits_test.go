@@ -95,7 +95,8 @@ func TestDefaultRatesAndBursts(t *testing.T) {
 
 func TestNewLimitsApplyToPortsInUse(t *testing.T) {
 	x := newScene(t)
-	request, expired := ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPD), viaGateway(t, IPD, 1)
+	request := ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPD)
+	expired := viaGateway(t, IPD, 1)
 	x.fromPort(request)
 	x.w.SetLimits(walk.Limits{AnswerRate: 1, AnswerBurst: 1, ErrorRate: 1, ErrorBurst: 1})
 	for _, want := range []bool{true, false} {
@@ -120,7 +121,8 @@ func TestReportsAreBounded(t *testing.T) {
 		x.fromUplink(tooBig)
 		x.fromUplink(reply)
 	}
-	reports, aboutNode2 := slices.Concat(x.w.Echoes.Take(), x.w.Echoes.Take()), 0
+	reports := slices.Concat(x.w.Echoes.Take(), x.w.Echoes.Take())
+	aboutNode2 := 0
 	for _, a := range reports {
 		if OtherLocator.Contains(a.To.Hi) {
 			aboutNode2++

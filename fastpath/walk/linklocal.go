@@ -40,7 +40,8 @@ func (set *newLinkLocals) admit(ip packet.IP, now int64) bool {
 	if now < oldest.until {
 		return false
 	}
-	oldest.ip, oldest.until = ip, now+linkLocalHold
+	oldest.ip = ip
+	oldest.until = now + linkLocalHold
 	return true
 }
 

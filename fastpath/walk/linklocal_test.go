@@ -20,7 +20,8 @@ import (
 func newGuest(t *testing.T) *learner {
 	l := newLearner(t, observe.DefaultSuppressorOptions())
 	network := l.s.Networks[l.s.Ports[l.PortA.Index()].Net].Network
-	network.Learning.Enabled, network.Gateway = false, model.Gateway{MAC: GatewayMAC, Addresses: []netip.Addr{Addr("fe80::1")}}
+	network.Learning.Enabled = false
+	network.Gateway = model.Gateway{MAC: GatewayMAC, Addresses: []netip.Addr{Addr("fe80::1")}}
 	port := l.s.Ports[l.PortA.Index()]
 	port.Security = model.SecurityMACIP
 	l.Must(l.SetNetwork(network))
@@ -96,7 +97,8 @@ func TestSolicitationFromAnUnboundAddressGoesToTheOwner(t *testing.T) {
 }
 
 func TestUnlistedLinkLocalAddressAllocatesNothing(t *testing.T) {
-	l, frame := newGuest(t), UDPFrom(t, MACA, Addr("fe80::1234"), IP6D)
+	l := newGuest(t)
+	frame := UDPFrom(t, MACA, Addr("fe80::1234"), IP6D)
 	buf, frames := make([]byte, 4096), make([]walk.Frame, 1)
 	if n := testing.AllocsPerRun(100, func() {
 		frames[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], frame)}

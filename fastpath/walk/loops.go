@@ -51,7 +51,7 @@ func (w *Walk) checkSourcePort(s *table.Snapshot, p *table.Port, b []byte, src u
 		return ReasonNone
 	}
 	t := s.FDB(p.Net, src)
-	if t.Kind() == table.KindNone || group && !t.Static() && !t.External() {
+	if t.Kind() == table.KindNone || (group && !t.Static() && !t.External()) {
 		return ReasonNone
 	}
 	return w.checkElsewhere(p, b, t)

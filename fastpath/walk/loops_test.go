@@ -19,7 +19,10 @@ import (
 // question, which is forwarded as well.
 func sources(t testing.TB, src packet.MAC) map[string][]byte {
 	mc, sol := Solicited(IP6VM)
-	unicast := func(b []byte) []byte { copy(b, MACVM[:]); return b }
+	unicast := func(b []byte) []byte {
+		copy(b, MACVM[:])
+		return b
+	}
 	return map[string][]byte{
 		"IPv4": unicast(UDPFrom(t, src, IPD, IPVM)), "IPv6": unicast(UDPFrom(t, src, IP6D, IP6VM)),
 		"ARP": unicast(ARPFrame(t, packet.Broadcast, src, 1, Addr("10.0.0.88"), IPVM)), "NS": unicast(NSFrame(t, mc, src, Addr("fd00:10::88"), sol, IP6VM)),
@@ -68,13 +71,17 @@ func TestWhereAMACMayEnter(t *testing.T) {
 				l.s = l.Snapshot()
 				change := off
 				if c.own {
-					change = func(p *table.Port) { off(p); p.MAC = c.src }
+					change = func(p *table.Port) {
+						off(p)
+						p.MAC = c.src
+					}
 				}
 				entered, last := 0, walk.ReasonNone
 				for i := range 3 * movingBurst {
 					different := append(slices.Clone(frame), byte(i>>8), byte(i)) // identical frames count as a loop
 					f := Run(t, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: different, Change: change})
-					if last = f.Reason; f.Verdict == walk.Local {
+					last = f.Reason
+					if f.Verdict == walk.Local {
 						entered++
 					}
 				}

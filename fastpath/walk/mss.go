@@ -57,7 +57,7 @@ func clampMSS(b []byte, mtu int) {
 // lowerMSS is clampMSS for a frame that isSYN has accepted.
 func lowerMSS(b []byte, l *packet.Layout, mtu int) {
 	t := packet.TCP(b[l.L4:l.End()])
-	if !t.Valid() || l.IsIPv6() && packet.IPv6(b[l.L3:]).NextHeader() == packet.ProtoAH {
+	if !t.Valid() || (l.IsIPv6() && packet.IPv6(b[l.L3:]).NextHeader() == packet.ProtoAH) {
 		return
 	}
 	limit := mtu - tcpLen - packet.IPv6Len
@@ -72,7 +72,8 @@ func lowerMSS(b []byte, l *packet.Layout, mtu int) {
 	before, after := binary.BigEndian.Uint16(t[at:]), uint16(limit)
 	binary.BigEndian.PutUint16(t[at:], after)
 	if at%2 == 1 { // a value at an odd offset enters the checksum with its bytes swapped (RFC 1071 section 2)
-		before, after = bits.ReverseBytes16(before), bits.ReverseBytes16(after)
+		before = bits.ReverseBytes16(before)
+		after = bits.ReverseBytes16(after)
 	}
 	t.SetChecksum(packet.Update(t.Checksum(), before, after))
 }

@@ -25,9 +25,11 @@ func tcpToB(t testing.TB, from, to netip.Addr, syn bool, nops, mss int) []byte {
 		tcp.Options = append(tcp.Options, layers.TCPOption{OptionType: layers.TCPOptionKindNop})
 	}
 	tcp.Options = append(tcp.Options, layers.TCPOption{OptionType: layers.TCPOptionKindMSS, OptionData: []byte{byte(mss >> 8), byte(mss)}})
-	typ, ip := layers.EthernetTypeIPv6, gopacket.NetworkLayer(IP6(from, to, layers.IPProtocolTCP))
+	typ := layers.EthernetTypeIPv6
+	ip := gopacket.NetworkLayer(IP6(from, to, layers.IPProtocolTCP))
 	if from.Is4() {
-		typ, ip = layers.EthernetTypeIPv4, IP4(from, to, layers.IPProtocolTCP)
+		typ = layers.EthernetTypeIPv4
+		ip = IP4(from, to, layers.IPProtocolTCP)
 	}
 	_ = tcp.SetNetworkLayerForChecksum(ip)
 	return Serialize(t, Ether(MACB, MACA, typ), ip.(gopacket.SerializableLayer), tcp)
@@ -37,7 +39,8 @@ func tcpToB(t testing.TB, from, to netip.Addr, syn bool, nops, mss int) []byte {
 func nodeWithBridgedB(t testing.TB, bridged bool) *learner {
 	n := NewNode(t)
 	port := n.Snapshot().Ports[n.PortB.Index()]
-	port.MTU, port.ClampMSS = 1400, bridged
+	port.MTU = 1400
+	port.ClampMSS = bridged
 	n.Must(n.SetPort(port))
 	return &learner{Node: n, w: walk.New(16, walk.DefaultLimits()), s: n.Snapshot()}
 }
@@ -56,7 +59,8 @@ func TestGuestBehindABridgeIsOfferedAnMSSThatFits(t *testing.T) {
 			"no bridge":                 {false, true, 0, 1460, 1460},
 		} {
 			l := nodeWithBridgedB(t, c.bridged)
-			sent, want := tcpToB(t, family.A, family.B, c.syn, c.nops, c.mss), tcpToB(t, family.A, family.B, c.syn, c.nops, c.want)
+			sent := tcpToB(t, family.A, family.B, c.syn, c.nops, c.mss)
+			want := tcpToB(t, family.A, family.B, c.syn, c.nops, c.want)
 			for _, in := range []Case{{Frame: sent}, {Frame: Outer(t, sent, nil, uint32(Red), 7), Uplink: true}} {
 				if f := Run(t, l.s, l.s.Ports[l.PortA.Index()], l.w, in); f.Verdict != walk.Local || !bytes.Equal(f.Bytes(), want) {
 					t.Errorf("%s, %s, from an uplink = %t: %v\n got %x\nwant %x", family.Name, name, in.Uplink, f.Verdict, f.Bytes(), want)
@@ -79,7 +83,8 @@ func TestWorkloadIsOfferedAnMSSThatFitsThePath(t *testing.T) {
 			node := l.Snapshot().Nodes[1].Node
 			node.PathMTU = c.probed
 			l.Must(l.SetNode(node))
-			s, sent := l.Snapshot(), tcpToB(t, family.A, family.B, true, 0, 1460)
+			s := l.Snapshot()
+			sent := tcpToB(t, family.A, family.B, true, 0, 1460)
 			for want, in := range map[*int]Case{&c.want: {Frame: Outer(t, sent, nil, uint32(Red), 7), Uplink: true}, new(1460): {Frame: sent}} {
 				if f := Run(t, s, s.Ports[l.PortA.Index()], l.w, in); !bytes.Equal(f.Bytes(), tcpToB(t, family.A, family.B, true, 0, *want)) {
 					t.Errorf("%s, %s, from an uplink = %t: got %x, want the MSS %d", family.Name, name, in.Uplink, f.Bytes(), *want)
@@ -148,7 +153,8 @@ func TestTheMSSFitsTheNetworkInBothDirectionsOfAnExternalPort(t *testing.T) {
 
 // The receiver would refuse a handshake with TCP-AO whose MSS has changed.
 func TestASignedMSSStays(t *testing.T) {
-	l, ip := nodeWithBridgedB(t, true), IP4(IPA, IPB, layers.IPProtocolTCP)
+	l := nodeWithBridgedB(t, true)
+	ip := IP4(IPA, IPB, layers.IPProtocolTCP)
 	tcp := &layers.TCP{SYN: true, Options: []layers.TCPOption{
 		{OptionType: layers.TCPOptionKindMSS, OptionData: []byte{0x23, 0}}, {OptionType: 29, OptionData: make([]byte, 14)},
 	}}

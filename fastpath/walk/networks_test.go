@@ -32,11 +32,15 @@ func newTwins(t *testing.T) (*table.Snapshot, []twin) {
 	n, all := NewNode(t), make([]twin, 5*table.Batch)
 	for i := range all {
 		x := &all[i]
-		x.id, x.segment, x.own = uint32(1000+i), uint32(table.MaxSegment)-3-4*uint32(i), packet.MAC{2, 9, 4: byte(i >> 8), 5: byte(i)}
+		x.id = uint32(1000 + i)
+		x.segment = uint32(table.MaxSegment) - 3 - 4*uint32(i)
+		x.own = packet.MAC{2, 9, 4: byte(i >> 8), 5: byte(i)}
 		if i <= 24 {
 			x.id = srv6.MaxNetwork &^ (1 << i)
 		}
-		name, id, only := fmt.Sprint("twin", i), table.NetworkID(x.id), Apps(fmt.Sprint(i))
+		name := fmt.Sprint("twin", i)
+		id := table.NetworkID(x.id)
+		only := Apps(fmt.Sprint(i))
 		x.locator = MustLocator(fmt.Sprintf("2001:db8:1:%x::/64", i))
 		encap, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: UplinkMAC, DstMAC: RouterMAC, Source: SelfLocator, Dest: x.locator, Function: srv6.DefaultFunction})
 		n.Must(err)
@@ -45,7 +49,8 @@ func newTwins(t *testing.T) (*table.Snapshot, []twin) {
 			ID: x.id, Name: name, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00:10::/64")},
 			Isolation: model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{{From: only, To: only}}},
 		}))
-		segment, member := table.Segment(x.segment), Member(fmt.Sprint(i))
+		segment := table.Segment(x.segment)
+		member := Member(fmt.Sprint(i))
 		n.Must(n.SetMember(id, name, segment, member))
 		n.Must(n.SetMember(id, "node2", segment, member)) // the sender of the frames that Outer makes
 		port := func(mac packet.MAC) table.PortID {
@@ -109,7 +114,7 @@ func TestFramesFromTheUnderlayStayInTheirNetworkAndSegment(t *testing.T) {
 				}
 				w.FromUplink(s, 0, frames)
 				for i, f := range frames {
-					if bit < 24 && f.Reason != walk.ReasonSegment || bit == 24 && (f.Verdict != walk.Local || int(f.Port) != some[i].a.Index()) {
+					if (bit < 24 && f.Reason != walk.ReasonSegment) || (bit == 24 && (f.Verdict != walk.Local || int(f.Port) != some[i].a.Index())) {
 						t.Fatalf("%+v, bit %d of the segment is wrong: %v %v, port %d", some[i], bit, f.Verdict, f.Reason, f.Port)
 					}
 				}

@@ -50,11 +50,14 @@ func TestOnlyKnownNodesAskAndAnswerQueries(t *testing.T) {
 
 func TestFloodOfQueriesLeavesRoomForProbes(t *testing.T) {
 	x := newScene(t)
-	s, query, answered := x.Snapshot(), Outer(t, queryFrame(), nil, 0, 0), 0
+	s := x.Snapshot()
+	query := Outer(t, queryFrame(), nil, 0, 0)
+	answered := 0
 	frames := []walk.Frame{{Buf: make([]byte, 2048)}}
 	allocs := testing.AllocsPerRun(20000, func() {
 		frames[0] = walk.Frame{Buf: frames[0].Buf, Off: walk.Headroom, Len: copy(frames[0].Buf[walk.Headroom:], query)}
-		if x.w.FromUplink(s, 0, frames); frames[0].Verdict == walk.Answered {
+		x.w.FromUplink(s, 0, frames)
+		if frames[0].Verdict == walk.Answered {
 			answered++
 		}
 	})

@@ -62,7 +62,7 @@ func (w *Walk) Suppressor(id table.PortID) *observe.Suppressor {
 // is called only if the network of port p has learning enabled, or if p is the destination of a live
 // migration (p.Standby).
 func (w *Walk) observe(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layout, src uint64) {
-	if !p.Standby && (p.Security == model.SecurityMACIP || src == p.MAC.Uint64() && usesOwnAddress(p, l)) {
+	if !p.Standby && (p.Security == model.SecurityMACIP || (src == p.MAC.Uint64() && usesOwnAddress(p, l))) {
 		// The frame has the endpoint's own source addresses, so there is nothing to learn. With port security
 		// mac+ip that is always the case.
 		return

@@ -73,7 +73,8 @@ func TestObservationsHaveTheTags(t *testing.T) {
 				t.Fatalf("%s, tags %x: reported %+v", name, tags, got)
 			}
 			b := make([]byte, got[0].Tags.Len())
-			if got[0].Tags.Put(b); !bytes.Equal(b, tags) {
+			got[0].Tags.Put(b)
+			if !bytes.Equal(b, tags) {
 				t.Errorf("%s: tags %x, want %x", name, b, tags)
 			}
 		}
@@ -88,7 +89,10 @@ func TestWhatFramesProve(t *testing.T) {
 	rarp := Serialize(t, Ether(packet.Broadcast, MACVM, 0x8035), gopacket.Payload(append([]byte{0, 1, 8, 0, 6, 4, 0, 3}, make([]byte, 20)...)))
 	copy(rarp[14+8:], MACVM[:])
 	macip := func(p *table.Port) { p.Security = model.SecurityMACIP }
-	standby := func(p *table.Port) { p.Security, p.Standby = model.SecurityMACIP, true }
+	standby := func(p *table.Port) {
+		p.Security = model.SecurityMACIP
+		p.Standby = true
+	}
 	strange := Addr("192.0.2.9")
 	unspecified4 := Addr("0.0.0.0")
 	for _, c := range []struct {
@@ -282,7 +286,8 @@ func BenchmarkObserve(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; i < b.N; i += table.Batch {
 				for j := range frames {
-					frames[j].Off, frames[j].Len = walk.Headroom, len(frame)
+					frames[j].Off = walk.Headroom
+					frames[j].Len = len(frame)
 				}
 				l.w.FromPort(l.s, p, frames)
 			}

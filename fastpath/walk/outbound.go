@@ -104,12 +104,17 @@ func (w *Walk) resolveForGateway(s *table.Snapshot, p *table.Port, f *Frame, in 
 	}
 	request := Frame{Buf: f.Buf, Off: f.Off, Len: arpnd.BuildRequest(f.Buf[f.Off:], &in.network.Network, ip, packet.MAC{})}
 	packet.Parse(request.Bytes(), &in.layout)
-	if w.sendOutside(s, p, &request, in); !request.Verdict.Forwards() {
+	w.sendOutside(s, p, &request, in)
+	if !request.Verdict.Forwards() {
 		f.Drop(request.Reason)
 		return true
 	}
 	f.Drop(ReasonExternalResolving)
-	f.Off, f.Len, f.Port, f.Uplink, f.Hash = request.Off, request.Len, request.Port, request.Uplink, request.Hash
+	f.Off = request.Off
+	f.Len = request.Len
+	f.Port = request.Port
+	f.Uplink = request.Uplink
+	f.Hash = request.Hash
 	f.Next = request.Next
 	return true
 }
@@ -151,7 +156,7 @@ func (w *Walk) checkLeaving(s *table.Snapshot, n *table.NetworkView, to *table.P
 // inLocator reports whether an address is in the locator of any node, including this one.
 func inLocator(s *table.Snapshot, a packet.IP) bool {
 	_, other := s.NodeBySource(a.Hi)
-	return other || s.Self.Bits != 0 && s.Self.Contains(a.Hi)
+	return other || (s.Self.Bits != 0 && s.Self.Contains(a.Hi))
 }
 
 // relaysRequest reports whether b is a DHCP request or Router Solicitation that the network leaves to its hosts.

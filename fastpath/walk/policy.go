@@ -100,7 +100,9 @@ func (w *Walk) passesPolicies(s *table.Snapshot, p *table.Port, d rules.Directio
 
 // policyVerdict is like passesPolicies, but returns the cause and leaves f as it is.
 func (w *Walk) policyVerdict(s *table.Snapshot, p *table.Port, d rules.Direction, peer table.Target, f *Frame) flow.Verdict {
-	x, b, l := &w.policy, f.Bytes(), &w.ingress.layout
+	x := &w.policy
+	b := f.Bytes()
+	l := &w.ingress.layout
 	if !x.packet.Read(b, l, d) {
 		if p.Policies.Isolates(d) {
 			return flow.Unreadable
@@ -123,12 +125,18 @@ func (w *Walk) policyVerdict(s *table.Snapshot, p *table.Port, d rules.Direction
 	}
 	last := &x.last[d]
 	if last.batch != x.batch || last.port != p.ID || last.peer != peer || last.mac != mac || last.packet != x.packet {
-		last.batch, last.port, last.peer, last.mac, last.packet = x.batch, p.ID, peer, mac, x.packet
+		last.batch = x.batch
+		last.port = p.ID
+		last.peer = peer
+		last.mac = mac
+		last.packet = x.packet
 		last.verdict = x.checker.Check(p.Flows, &x.packet, x.ask(s, p, peer, mac, &x.packet), w.Now)
 		if last.verdict == flow.Denied && s.Networks[p.Net].Multicast.Enabled {
 			last.verdict = w.answerVerdict(s, p, peer)
 		}
-		x.query.snapshot, x.query.port = nil, nil // an old snapshot must not stay in memory until the next check
+		// an old snapshot must not stay in memory until the next check
+		x.query.snapshot = nil
+		x.query.port = nil
 	}
 	return last.verdict
 }

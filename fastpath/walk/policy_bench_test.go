@@ -36,7 +36,9 @@ func TestPoliciesAllocateNothing(t *testing.T) {
 		s := x.Snapshot()
 		frames := [][]byte{x.out(udp(9, 53)), x.out(udp(9, 54)), x.out(udp(9, 53).part(24, false)), x.out(x.errorAbout(x.in(udp(53, 9))))}
 		inbound := Outer(t, x.in(x.errorAbout(frames[0])), nil, uint32(Red), 7)
-		f, buf, n := make([]walk.Frame, 1, table.Batch), make([]byte, 2048), byte(0)
+		f := make([]walk.Frame, 1, table.Batch)
+		buf := make([]byte, 2048)
+		n := byte(0)
 		load := func(b []byte) []walk.Frame {
 			f[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], b)}
 			return f

@@ -30,7 +30,10 @@ type talk struct {
 
 func newTalk(t testing.TB, mac packet.MAC, own, address netip.Addr) *talk {
 	x := &talk{wire: newWire(t), flows: flow.New(flow.FewWords), mac: mac, own: own, address: address}
-	x.changePort(x.PortA, func(p *table.Port) { p.Member, p.Flows = Member("db"), x.flows })
+	x.changePort(x.PortA, func(p *table.Port) {
+		p.Member = Member("db")
+		p.Flows = x.flows
+	})
 	return x
 }
 
@@ -55,7 +58,8 @@ func inAllTalks(t *testing.T, test func(t *testing.T, x *talk)) {
 // with returns the same scene with another host.
 func (x *talk) with(mac packet.MAC, address netip.Addr) *talk {
 	other := *x
-	other.mac, other.address = mac, address
+	other.mac = mac
+	other.address = address
 	return &other
 }
 
@@ -101,7 +105,8 @@ func ported(protocol uint8, from, to uint16) message {
 
 func tcp(from, to uint16, flags byte) message {
 	m := ported(packet.ProtoTCP, from, to)
-	m.data[12], m.data[13] = 5<<4, flags
+	m.data[12] = 5 << 4
+	m.data[13] = flags
 	return m
 }
 
@@ -140,7 +145,8 @@ func (m message) part(offset int, more bool) message {
 func (m message) frame(t testing.TB, dst, src packet.MAC, from, to netip.Addr) []byte {
 	if from.Is4() {
 		ip := IP4(from, to, layers.IPProtocol(m.protocol))
-		if ip.FragOffset = uint16(m.offset / 8); m.more {
+		ip.FragOffset = uint16(m.offset / 8)
+		if m.more {
 			ip.Flags = layers.IPv4MoreFragments
 		}
 		return Serialize(t, Ether(dst, src, layers.EthernetTypeIPv4), ip, gopacket.Payload(m.data))
@@ -153,7 +159,8 @@ func (m message) frame(t testing.TB, dst, src packet.MAC, from, to netip.Addr) [
 		if m.more {
 			header[3] |= 1
 		}
-		m.protocol, m.data = packet.ProtoFragment, slices.Concat(header, m.data)
+		m.protocol = packet.ProtoFragment
+		m.data = slices.Concat(header, m.data)
 	}
 	return Serialize(t, Ether(dst, src, layers.EthernetTypeIPv6), IP6(from, to, layers.IPProtocol(m.protocol)), gopacket.Payload(m.data))
 }

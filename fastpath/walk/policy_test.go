@@ -24,10 +24,16 @@ import (
 // from the client, and "down" one from the server. The other direction allows nothing.
 func inBothRoles(t *testing.T, ports []uint16, test func(x *talk, up, down func(message) []byte)) {
 	t.Run("server", func(t *testing.T) {
-		inAllTalks(t, func(_ *testing.T, x *talk) { x.allow(x.onPorts(ports...), nothing); test(x, x.in, x.out) })
+		inAllTalks(t, func(_ *testing.T, x *talk) {
+			x.allow(x.onPorts(ports...), nothing)
+			test(x, x.in, x.out)
+		})
 	})
 	t.Run("client", func(t *testing.T) {
-		inAllTalks(t, func(_ *testing.T, x *talk) { x.allow(nothing, x.onPorts(ports...)); test(x, x.out, x.in) })
+		inAllTalks(t, func(_ *testing.T, x *talk) {
+			x.allow(nothing, x.onPorts(ports...))
+			test(x, x.out, x.in)
+		})
 	})
 }
 
@@ -95,7 +101,9 @@ func TestErrorsAboutAllowedFlowsPassFromAnyAddress(t *testing.T) {
 			router.address = Addr("2001:db8:77::1")
 		}
 		x.allow(x.onPorts(80), x.onPorts(53))
-		query, request, answer := x.out(udp(999, 53)), x.in(tcp(999, 80, flagSYN)), x.out(tcp(80, 999, flagACK))
+		query := x.out(udp(999, 53))
+		request := x.in(tcp(999, 80, flagSYN))
+		answer := x.out(tcp(80, 999, flagACK))
 		about := [][]byte{x.in(x.errorAbout(query)), router.in(x.errorAbout(query)), router.in(x.errorAbout(answer)), x.out(x.errorAbout(request))}
 		x.denied("without a flow", about...)
 		x.passes("the flows", query, request)
@@ -128,7 +136,10 @@ func TestUnreadableFramesPassNoIsolatedDirection(t *testing.T) {
 		for mac, address := range map[packet.MAC]netip.Addr{MACB: f.B, MACD: f.D} {
 			x := newTalk(t, mac, f.A, address)
 			frames := func(to func(message) []byte) [][]byte {
-				cut := func(m message, n int) message { m.data = m.data[:n]; return m }
+				cut := func(m message, n int) message {
+					m.data = m.data[:n]
+					return m
+				}
 				plain := to(udp(1, 2))
 				list := [][]byte{
 					Tagged(plain, 0, 0, 0), slices.Concat(plain[:12], []byte{0x91, 0, 0, 0}, plain[12:]),
@@ -203,7 +214,9 @@ func TestTheGatewayLeadsAroundNoPolicy(t *testing.T) {
 
 func TestARPAndNDAndDHCPPassEveryPolicy(t *testing.T) {
 	for _, mac := range []packet.MAC{MACB, MACD} {
-		x, ip, ip6 := newTalk(t, mac, IPA, IPB), IPB, IP6B
+		x := newTalk(t, mac, IPA, IPB)
+		ip := IPB
+		ip6 := IP6B
 		if mac == MACD {
 			ip, ip6 = IPD, IP6D
 		}
@@ -237,7 +250,8 @@ func TestEachFrameOfABatchHasItsOwnVerdict(t *testing.T) {
 	x.Must(x.SetMember(Red, "node2", 9, Member("open")))
 	x.allow(x.onPorts(80), x.onPorts(53))
 	x.passes("the query", x.out(udp(9, 53)))
-	request, reply := x.in(udp(9, 80)), x.with(GatewayMAC, IPD).in(udp(53, 9))
+	request := x.in(udp(9, 80))
+	reply := x.with(GatewayMAC, IPD).in(udp(53, 9))
 	var frames []walk.Frame
 	var want []bool
 	for _, c := range []struct {
@@ -249,7 +263,8 @@ func TestEachFrameOfABatchHasItsOwnVerdict(t *testing.T) {
 		{reply, 7, true}, {reply, 9, false}, {slices.Concat(MACB[:], reply[6:]), 9, true}, {reply, 9, false},
 	} {
 		b := Outer(t, c.frame, nil, uint32(Red), c.segment)
-		frames, want = append(frames, walk.Frame{Buf: b, Len: len(b)}), append(want, c.passes)
+		frames = append(frames, walk.Frame{Buf: b, Len: len(b)})
+		want = append(want, c.passes)
 	}
 	x.changePort(x.PortB, func(p *table.Port) { p.Member = Member("b") })
 	x.Must(x.SetPolicy(Red, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "b"}, Pods: Apps("b")[0].Pods, Ingress: everything}))

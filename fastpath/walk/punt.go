@@ -54,7 +54,7 @@ const (
 func (w *Walk) punt(kind Punt, p *table.Port, f *Frame) {
 	queue, limits := w.Punts[kind], w.limitsOf(p)
 	accepted, waiting := queue.Backlog()
-	if waiting >= puntBacklog && limits.lastPunt[kind] > accepted-waiting || !limits.requests.Take(w.Now) {
+	if (waiting >= puntBacklog && limits.lastPunt[kind] > accepted-waiting) || !limits.requests.Take(w.Now) {
 		f.Drop(ReasonRequestRate)
 		return
 	}
@@ -66,5 +66,6 @@ func (w *Walk) punt(kind Punt, p *table.Port, f *Frame) {
 		return
 	}
 	limits.lastPunt[kind] = accepted + 1
-	f.Verdict, f.Next = Answered, Free
+	f.Verdict = Answered
+	f.Next = Free
 }

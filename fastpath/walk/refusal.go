@@ -40,7 +40,8 @@ func (w *Walk) noteRefusal(p *table.Port, r Refusal) {
 // dropForeignMAC drops a frame whose source MAC is not the endpoint's.
 func (w *Walk) dropForeignMAC(p *table.Port, f *Frame, l *packet.Layout) {
 	b := f.Bytes()
-	if f.Drop(foreignMACReason(b, l)); f.Reason == ReasonSpoofedMAC && !mayBeFromPodBridge(b, l) {
+	f.Drop(foreignMACReason(b, l))
+	if f.Reason == ReasonSpoofedMAC && !mayBeFromPodBridge(b, l) {
 		w.noteRefusal(p, Refusal{Reason: ReasonSpoofedMAC, MAC: packet.MAC(b[6:12])})
 	}
 	if f.Reason == ReasonSpoofedMAC && isVRRPMAC(mac48(b[6:])) {

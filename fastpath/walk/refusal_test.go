@@ -55,7 +55,7 @@ func TestRefusalsNameTheGuestAndNotItsPodsBridge(t *testing.T) {
 		if c.want != none {
 			c.want.Port, count = port.ID, 3
 		}
-		if len(got) != count || count > 0 && got[0] != c.want {
+		if len(got) != count || (count > 0 && got[0] != c.want) {
 			t.Errorf("%s: got %+v, want %d times %+v", name, got, count, c.want)
 		}
 	}

@@ -44,10 +44,13 @@ func (w *Walk) group(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	if w.passToAgent(p, f, in) || w.readReport(p, f, in) {
 		return
 	}
-	b, l, n := f.Bytes(), &in.layout, in.network
+	b := f.Bytes()
+	l := &in.layout
+	n := in.network
 	// The walk relays no packet of several segments. The further ones would escape the rate limit, and go to the
 	// client that the first one names.
-	servers, routers := n.DHCP.ServerInNetwork && f.More == 0, n.DHCP.RouterInNetwork
+	servers := n.DHCP.ServerInNetwork && f.More == 0
+	routers := n.DHCP.RouterInNetwork
 	switch kind := requestKind(b, l); {
 	case servers && (kind == DHCPv4 || kind == DHCPv6 || bootpTo(b, l, pxeServer, bootRequest) != nil):
 		if kind == DHCPv4 && n.Learning.Enabled && p.Security != model.SecurityMACIP {
@@ -105,7 +108,8 @@ func bootpTo(b []byte, l *packet.Layout, port int, op byte) bootp {
 
 // relayToEach relays f to each recipient that port p may send to. If there is none, it drops f with that reason.
 func (w *Walk) relayToEach(s *table.Snapshot, p *table.Port, f *Frame, to []packet.MAC, none DropReason) {
-	if to = skipUnreachable(s, p, to); len(to) == 0 {
+	to = skipUnreachable(s, p, to)
+	if len(to) == 0 {
 		f.Drop(none)
 		return
 	}
@@ -127,7 +131,7 @@ func (w *Walk) relayRequest(s *table.Snapshot, p *table.Port, f *Frame, in *ingr
 // drops f and returns false.
 func (w *Walk) queueCopies(s *table.Snapshot, p *table.Port, f *Frame, others []packet.MAC) bool {
 	others = skipUnreachable(s, p, others)
-	if len(others) > 0 && len(w.copies) == maxCopied || !w.limitsOf(p).requests.Take(w.Now) {
+	if (len(others) > 0 && len(w.copies) == maxCopied) || !w.limitsOf(p).requests.Take(w.Now) {
 		f.Drop(ReasonRequestRate)
 		return false
 	}
@@ -154,7 +158,9 @@ func (w *Walk) relayTo(s *table.Snapshot, p *table.Port, f *Frame, to packet.MAC
 	packet.Ethernet(f.Bytes()).SetDestination(to)
 	target := s.FDB(p.Net, to.Uint64())
 	if w.tracing {
-		w.keys[0], w.targets[0], w.relayed = table.FDBKey(p.Net, to.Uint64()), target, true
+		w.keys[0] = table.FDBKey(p.Net, to.Uint64())
+		w.targets[0] = target
+		w.relayed = true
 	}
 	if p.External {
 		w.fromOutside(s, p, f, &w.ingress, target, 0)
@@ -176,7 +182,8 @@ func (w *Walk) NextCopy(s *table.Snapshot) (*table.Port, []byte) {
 		if p == nil {
 			continue
 		}
-		if c.to = skipUnreachable(s, p, c.to); len(c.to) > 0 {
+		c.to = skipUnreachable(s, p, c.to)
+		if len(c.to) > 0 {
 			packet.Ethernet(c.data[:]).SetDestination(c.to[0])
 			c.to = c.to[1:]
 			return p, c.data[:c.n]

@@ -32,7 +32,8 @@ func (x scene) leaveToEndpoints() {
 	s := x.Snapshot()
 	i, _ := s.NetworkByID(Red)
 	n := s.Networks[i].Network
-	n.DHCP, n.Learning.Enabled = model.DHCP{ServerInNetwork: true, RouterInNetwork: true}, true
+	n.DHCP = model.DHCP{ServerInNetwork: true, RouterInNetwork: true}
+	n.Learning.Enabled = true
 	x.Must(x.SetNetwork(n))
 }
 
@@ -92,10 +93,16 @@ func TestRelayedFramesReachOnlyTheirRecipients(t *testing.T) {
 	plain := func(scene) {}
 	port := func(roles model.Roles, security model.PortSecurity) func(scene) {
 		return func(x scene) {
-			x.changePort(x.PortA, func(p *table.Port) { p.Roles, p.Security, p.Guest.AutoconfigureIPv6 = roles, security, true })
+			x.changePort(x.PortA, func(p *table.Port) {
+				p.Roles = roles
+				p.Security = security
+				p.Guest.AutoconfigureIPv6 = true
+			})
 		}
 	}
-	guest, server, router := port(0, model.SecurityMACIP), port(model.RoleDHCPServer, model.SecurityMACIP), port(model.RoleRouter, model.SecurityMACIP)
+	guest := port(0, model.SecurityMACIP)
+	server := port(model.RoleDHCPServer, model.SecurityMACIP)
+	router := port(model.RoleRouter, model.SecurityMACIP)
 	without := func(list ...packet.MAC) func(scene) {
 		return func(x scene) {
 			guest(x)
@@ -112,7 +119,10 @@ func TestRelayedFramesReachOnlyTheirRecipients(t *testing.T) {
 	}
 	forOther := func(dst packet.MAC) []byte { return DHCPFrame(t, dst, MACA, MACVM, noAddress, AllHosts, 67) }
 	cut := forOther(MACB)[:14+20+16]
-	cut[16], cut[17], cut[20] = 0, 20+16, 0x20 // the first fragment ends before the client's MAC
+	// the first fragment ends before the client's MAC
+	cut[16] = 0
+	cut[17] = 20 + 16
+	cut[20] = 0x20
 	for name, c := range map[string]struct {
 		change func(scene)
 		frame  []byte
@@ -163,10 +173,12 @@ func TestRelayedFramesReachOnlyTheirRecipients(t *testing.T) {
 func TestSegmentsHideNoDHCPRequestFromPortSecurity(t *testing.T) {
 	x := relaying(t)
 	x.changePort(x.PortA, func(p *table.Port) { p.Security = model.SecurityMAC })
-	s, first := x.Snapshot(), DHCPFrame(t, MACB, MACA, MACA, IPA, IPB, 67)
+	s := x.Snapshot()
+	first := DHCPFrame(t, MACB, MACA, MACA, IPA, IPB, 67)
 	for more, want := range []walk.DropReason{walk.ReasonNone, walk.ReasonSpoofedMAC} {
 		frames := []walk.Frame{{Buf: first, Len: len(first), More: uint16(more)}}
-		if x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames); frames[0].Reason != want {
+		x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames)
+		if frames[0].Reason != want {
 			t.Errorf("with %d further segments: got %v, want %v", more, frames[0].Reason, want)
 		}
 	}
@@ -178,7 +190,8 @@ func TestAPacketOfSeveralSegmentsIsNotRelayed(t *testing.T) {
 	s := x.Snapshot()
 	for name, first := range map[string][]byte{"DHCP": discover(t), "DHCPv6": solicit(t), "answer": offer(t, MACB)} {
 		frames := []walk.Frame{{Buf: first, Len: len(first), More: 1}}
-		if x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames); frames[0].Reason != walk.ReasonGroupDHCP || x.w.HasCopies() {
+		x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames)
+		if frames[0].Reason != walk.ReasonGroupDHCP || x.w.HasCopies() {
 			t.Errorf("%s: got %v %v, copies: %t", name, frames[0].Verdict, frames[0].Reason, x.w.HasCopies())
 		}
 	}
@@ -197,7 +210,7 @@ func TestARequestedAddressIsReportedAsTentative(t *testing.T) {
 		x.changePort(x.PortA, func(p *table.Port) { p.Security = security })
 		s := x.Snapshot()
 		got, err := walk.TracePort(s, &s.Ports[x.PortA.Index()], walk.DefaultLimits(), leaseRequest(t))
-		if c := got.Claims; err != nil || len(c) != want || want == 1 && (c[0].IP.Addr() != IPVM || c[0].Flags != observe.ARPProbe) {
+		if c := got.Claims; err != nil || len(c) != want || (want == 1 && (c[0].IP.Addr() != IPVM || c[0].Flags != observe.ARPProbe)) {
 			t.Errorf("%s: %+v, %v", security, c, err)
 		}
 	}
@@ -206,7 +219,9 @@ func TestARequestedAddressIsReportedAsTentative(t *testing.T) {
 func TestRelayingIsLimitedAndDoesNotAllocate(t *testing.T) {
 	x := relaying(t)
 	s := x.Snapshot()
-	frame, buf, frames := discover(t), make([]byte, 4096), make([]walk.Frame, 1)
+	frame := discover(t)
+	buf := make([]byte, 4096)
+	frames := make([]walk.Frame, 1)
 	copies := 0
 	allocs := testing.AllocsPerRun(100, func() {
 		frames[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], frame)}

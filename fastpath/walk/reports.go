@@ -31,7 +31,7 @@ const (
 // readReport sets the verdict of f and returns true if f is an IGMP or MLD message that its network reads.
 func (w *Walk) readReport(p *table.Port, f *Frame, in *ingress) bool {
 	b, l := f.Bytes(), &in.layout
-	if !in.network.Multicast.Enabled || l.Proto != packet.ProtoIGMP && l.Proto != packet.ProtoICMPv6 {
+	if !in.network.Multicast.Enabled || (l.Proto != packet.ProtoIGMP && l.Proto != packet.ProtoICMPv6) {
 		return false
 	}
 	reason := groupKind(b, l)

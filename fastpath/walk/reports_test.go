@@ -36,7 +36,8 @@ func TestReportsReachOnlyTheAgent(t *testing.T) {
 		"an idle kernel's group":   {true, mldReport(t, MACA, "ff02::1:ff00:a"), "[]"},
 		"the bridge of a VM's pod": {true, mldReport(t, packet.MAC{2, 5: 0x77}, "ff02::6a"), "[]"},
 	} {
-		n, w := nodeThatReadsReports(t, c.on), walk.New(16, walk.DefaultLimits())
+		n := nodeThatReadsReports(t, c.on)
+		w := walk.New(16, walk.DefaultLimits())
 		s := n.Snapshot()
 		port := s.Ports[n.PortA.Index()]
 		port.Security = model.SecurityMACIP
@@ -48,7 +49,8 @@ func TestReportsReachOnlyTheAgent(t *testing.T) {
 }
 
 func TestAFloodOfReportsDisplacesNoOtherPort(t *testing.T) {
-	n, w := nodeThatReadsReports(t, true), walk.New(16, walk.DefaultLimits())
+	n := nodeThatReadsReports(t, true)
+	w := walk.New(16, walk.DefaultLimits())
 	s, flood := n.Snapshot(), mldReport(t, MACA, "ff02::fb")
 	frames := make([]walk.Frame, 1)
 	if allocations := testing.AllocsPerRun(10000, func() {

@@ -33,7 +33,9 @@ func MalformedReason(m arpnd.Malformed) DropReason { return malformedReasons[m] 
 // resolve decides the verdict of an ARP, RARP or ND frame. The frame is answered locally, forwarded if it is
 // unicast, or dropped. It is never flooded.
 func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
-	l, m, v := &in.layout, &in.message, &in.view
+	l := &in.layout
+	m := &in.message
+	v := &in.view
 	b := f.Bytes()
 	if bad := arpnd.Parse(b, l, m); bad != arpnd.OK {
 		f.Drop(MalformedReason(bad))
@@ -48,7 +50,8 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	}
 	if p.Security == model.SecurityMACIP {
 		if r := w.checkMessage(s, p, m); r != ReasonNone {
-			if f.Drop(r); r == ReasonSpoofedIP {
+			f.Drop(r)
+			if r == ReasonSpoofedIP {
 				w.noteForeignAddress(p, f, claimed(m), m.Announcement)
 			}
 			return
@@ -71,7 +74,8 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		return
 	}
 	if w.noteNextHop(s, p, in.network, m) {
-		f.Verdict, f.Next = Answered, Free
+		f.Verdict = Answered
+		f.Next = Free
 		return
 	}
 	*v = arpnd.View{GatewayMAC: in.network.ServerMAC()}
@@ -82,7 +86,8 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 			v.Known, v.Gateway = true, true
 		case in.network.RoutesLinkLocal6(m.Target):
 			// Each next hop has the address, so its duplicate address detection must get no answer.
-			v.Known, v.Gateway = !m.Probe, !m.Probe
+			v.Known = !m.Probe
+			v.Gateway = !m.Probe
 		default:
 			n := lookUp(s, p, l, m, target, owner, v)
 			agentAnswers = n.Movable() && w.signalRequest(s, p, b, n)
@@ -95,7 +100,8 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	switch o := arpnd.Decide(m, v); o {
 	case arpnd.Answer:
 		if agentAnswers {
-			f.Verdict, f.Next = Answered, Free
+			f.Verdict = Answered
+			f.Next = Free
 			return
 		}
 		if ownerMustAnswer(s, p, m, v) {

@@ -24,7 +24,8 @@ func TestRouterFlagOfAnswers(t *testing.T) {
 	for _, router := range []bool{false, true} {
 		n := NewNode(t)
 		n.Must(n.SetNeighbor(Red, table.NeighborEntry{IP: IP6D, MAC: MACD, RouterKnown: true, Router: router}))
-		s, frames := n.Snapshot(), []walk.Frame{{Buf: make([]byte, 2048), Off: walk.Headroom}}
+		s := n.Snapshot()
+		frames := []walk.Frame{{Buf: make([]byte, 2048), Off: walk.Headroom}}
 		f := &frames[0]
 		f.Len = copy(f.Buf[walk.Headroom:], NSFrame(t, group, MACA, IP6A, sol, IP6D))
 		walk.New(16, walk.DefaultLimits()).FromPort(s, &s.Ports[n.PortA.Index()], frames)
@@ -45,7 +46,9 @@ func ipFrame(t testing.TB, dst packet.MAC, to netip.Addr, proto byte, payload ..
 // Each protocol is recognized by exactly its own numbers.
 func TestKindsOfMulticast(t *testing.T) {
 	x := newScene(t)
-	group, all4, all6 := packet.Broadcast, Addr("224.0.0.1"), Addr("ff02::1")
+	group := packet.Broadcast
+	all4 := Addr("224.0.0.1")
+	all6 := Addr("ff02::1")
 	udp := func(to netip.Addr) func(int) []byte {
 		return func(n int) []byte { return ipFrame(t, group, to, 17, 0, 0, byte(n>>8), byte(n)) }
 	}
@@ -98,7 +101,8 @@ func TestVerdictsDoNotDependOnOtherFrames(t *testing.T) {
 		for len(batch) < table.Batch {
 			if c := cases[r.IntN(len(cases))]; c.Uplink == uplink && c.Change == nil {
 				buf := slices.Concat(make([]byte, walk.Headroom), c.Frame, make([]byte, 200))
-				batch, frames = append(batch, c), append(frames, walk.Frame{Buf: buf, Off: walk.Headroom, Len: len(c.Frame)})
+				batch = append(batch, c)
+				frames = append(frames, walk.Frame{Buf: buf, Off: walk.Headroom, Len: len(c.Frame)})
 			}
 		}
 		if uplink {

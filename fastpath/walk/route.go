@@ -17,13 +17,15 @@ import (
 
 // routeOut sets the verdict of a packet that the gateway must forward to ip, an address outside the network.
 func (w *Walk) routeOut(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, ip packet.IP) {
-	l, b, network := &in.layout, f.Bytes(), in.network
+	l := &in.layout
+	b := f.Bytes()
+	network := in.network
 	route, ok := network.Route(ip)
 	switch {
 	case !ok || ip.Is4() != l.IsIPv4(): // an IPv6 packet must not have an IPv4-mapped address
 		w.reject(s, p, f, l, ReasonGatewayNoRoute, icmperr.NetUnreachable)
 		return
-	case !l.Source.IsRoutable() && !mayRouteLinkLocal(network, l.Source, ip) || l.Source.Is4() != l.IsIPv4():
+	case (!l.Source.IsRoutable() && !mayRouteLinkLocal(network, l.Source, ip)) || l.Source.Is4() != l.IsIPv4():
 		w.reject(s, p, f, l, ReasonGatewaySource, icmperr.BeyondScope)
 		return
 	case network.LeadsTo(route, packet.MAC(b[6:12])):
@@ -50,7 +52,7 @@ func (w *Walk) routeOut(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 // if a route leads back to that address, or if the packet stays on the link.
 func mayRouteLinkLocal(n *table.NetworkView, from, to packet.IP) bool {
 	_, routed := n.Route(from)
-	return routed || from.IsLinkLocal6() && to.IsLinkLocal6()
+	return routed || (from.IsLinkLocal6() && to.IsLinkLocal6())
 }
 
 // fragments remembers the flows of the last fragmented packets from one port.
@@ -71,7 +73,8 @@ func (x *fragments) flowOf(key, own uint64) uint64 {
 			return x.recent[i].flow
 		}
 	}
-	x.recent[x.oldest].key, x.recent[x.oldest].flow = key, own
+	x.recent[x.oldest].key = key
+	x.recent[x.oldest].flow = own
 	x.oldest = (x.oldest + 1) % uint8(len(x.recent))
 	return own
 }

@@ -24,7 +24,8 @@ import (
 func routedNode(t testing.TB, routes ...model.NetworkRoute) *Node {
 	n := NewNode(t)
 	red := n.Snapshot().Networks[1].Network
-	red.Gateway, red.Learning.Enabled = model.Gateway{Addresses: []netip.Addr{GatewayIP, GatewayIP6}, MAC: GatewayMAC}, true
+	red.Gateway = model.Gateway{Addresses: []netip.Addr{GatewayIP, GatewayIP6}, MAC: GatewayMAC}
+	red.Learning.Enabled = true
 	n.SetRoutes(red, routes...)
 	return n
 }
@@ -59,9 +60,13 @@ func icmpError(t testing.TB, from, to netip.Addr, about []byte) []byte {
 // fragment returns the first or the second fragment of a UDP datagram from host A. With IPv6, another extension
 // header precedes the Fragment header.
 func fragment(t testing.TB, from, to netip.Addr, sport uint16, first bool) []byte {
-	data, flags4, flags6 := udpOf(sport, 9), uint16(0x2000), uint16(1)
+	data := udpOf(sport, 9)
+	flags4 := uint16(0x2000)
+	flags6 := uint16(1)
 	if !first {
-		data, flags4, flags6 = make([]byte, 24), 3, 3<<3
+		data = make([]byte, 24)
+		flags4 = 3
+		flags6 = 3 << 3
 	}
 	if from.Is6() {
 		headers := []byte{packet.ProtoFragment, 0, 1, 4, 0, 0, 0, 0, packet.ProtoUDP, 0, 0, byte(flags6), 0, 0, byte(sport >> 8), byte(sport)}
@@ -161,7 +166,7 @@ func TestGatewayReportsWhatItCannotRoute(t *testing.T) {
 		}
 		var l packet.Layout
 		if b := f.Bytes(); f.SendsError() && (!packet.Parse(b, &l) || !bytes.HasPrefix(b[l.L4:], c.icmp) || !bytes.HasPrefix(b[l.L4+8:], c.frame[14:14+28]) ||
-			l.Source.Addr() != GatewayIP && l.Source.Addr() != GatewayIP6) {
+			(l.Source.Addr() != GatewayIP && l.Source.Addr() != GatewayIP6)) {
 			t.Errorf("%s: want ICMP %v from the gateway with the unchanged packet, got %x", c.name, c.icmp, b)
 		}
 	}
@@ -178,9 +183,12 @@ func TestFragmentsAndErrorsFollowTheirFlow(t *testing.T) {
 		return packet.MAC(sent(f))
 	}
 	for _, family := range Families {
-		from, to, flows := family.A, outsideOf(family.A), map[packet.MAC]int{}
+		from := family.A
+		to := outsideOf(family.A)
+		flows := map[packet.MAC]int{}
 		for port := uint16(1000); port < 1200; port += 2 {
-			want, other := hop(routedUDP(t, MACA, from, to, port)), hop(routedUDP(t, MACA, from, to, port+1))
+			want := hop(routedUDP(t, MACA, from, to, port))
+			other := hop(routedUDP(t, MACA, from, to, port+1))
 			flows[want]++
 			got := []packet.MAC{ // the fragments of two datagrams alternate
 				hop(fragment(t, from, to, port, true)), hop(fragment(t, from, to, port+1, true)),
@@ -202,7 +210,8 @@ func TestFragmentsAndErrorsFollowTheirFlow(t *testing.T) {
 
 // A connection that began through the wrong router would break, and an ICMP error would end it at once.
 func TestPacketIsDroppedInSilenceUntilTheActiveNextHopIsKnown(t *testing.T) {
-	n, w := routedNode(t, Route("0.0.0.0/0", IPB, IPD)), walk.New(16, walk.DefaultLimits())
+	n := routedNode(t, Route("0.0.0.0/0", IPB, IPD))
+	w := walk.New(16, walk.DefaultLimits())
 	for _, confirmed := range []bool{false, true} {
 		n.SetRouters(Red, []table.Router{
 			{Address: IPB, MAC: MACB, Alive: true, Rank: 1, Unsettled: true}, {Address: IPD, MAC: MACD, Alive: true, Confirmed: confirmed},
@@ -241,7 +250,7 @@ func TestNextHopMaySendOnlyFromThePrefixesRoutedToIt(t *testing.T) {
 		to := map[bool]netip.Addr{true: IPD, false: IP6D}[Addr(from).Is4()]
 		for port, mac := range map[table.PortID]packet.MAC{n.PortA: MACA, n.PortB: MACB, n.PortC: MACA, twin: MACA} {
 			want := walk.ReasonSpoofedIP
-			if allowed && port == n.PortA || port == n.PortB && (Addr(from) == IPB || Addr(from) == IP6B) {
+			if (allowed && port == n.PortA) || (port == n.PortB && (Addr(from) == IPB || Addr(from) == IP6B)) {
 				want = walk.ReasonNone
 			}
 			if got := trace(port, UDPFrom(t, mac, Addr(from), to)); got.Reason != want || len(got.Claims) > 0 {
@@ -266,7 +275,8 @@ func TestNextHopMayPassOnErrorsAboutItsOwnRoutes(t *testing.T) {
 	for _, f := range []struct{ member, other, own, foreign netip.Addr }{
 		{IPD, IPB, Addr("10.1.0.1"), Addr("10.2.0.1")}, {IP6D, IP6B, Addr("fd00:1::1"), Addr("fd00:2::1")},
 	} {
-		far, about := outsideOf(f.member), routedUDP(t, MACD, f.member, f.own, 1)
+		far := outsideOf(f.member)
+		about := routedUDP(t, MACD, f.member, f.own, 1)
 		for _, c := range []struct {
 			name  string
 			frame []byte
@@ -325,7 +335,7 @@ func TestOnlyItsOwnRouteLeadsToALinkLocalAddress(t *testing.T) {
 		{own, Addr("fe80::a9fe:a9fe"), true}, {IP6A, Addr("fe80::a9fe:a9fe"), true}, {own, Addr("fe80::a9fe:a9fd"), false},
 	} {
 		f := fromA(t, n, walk.New(16, walk.DefaultLimits()), routedUDP(t, MACA, c.from, c.to, 1000))
-		if f.Verdict.Forwards() != c.routed || c.routed && packet.MAC(sent(f)) != MACD {
+		if f.Verdict.Forwards() != c.routed || (c.routed && packet.MAC(sent(f)) != MACD) {
 			t.Errorf("from %s to %s: %v %v, want routed to D: %t", c.from, c.to, f.Verdict, f.Reason, c.routed)
 		}
 	}

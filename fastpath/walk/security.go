@@ -62,7 +62,7 @@ func unsupportedEncap(p *table.Port, b []byte, l *packet.Layout) bool {
 // net/core/dev.c).
 func hidesHeaders(b []byte, l *packet.Layout) bool {
 	return l.EtherType == packet.EtherTypeVLAN || l.EtherType == packet.EtherTypeQinQ ||
-		l.EtherType < packet.EtherTypeMin && l.L3+2 <= len(b) && b[l.L3] == lsapSNAP && b[l.L3+1] == lsapSNAP
+		(l.EtherType < packet.EtherTypeMin && l.L3+2 <= len(b) && b[l.L3] == lsapSNAP && b[l.L3+1] == lsapSNAP)
 }
 
 // lsapSNAP is the DSAP and SSAP of a SNAP header (IEEE 802, RFC 1042).
@@ -71,7 +71,7 @@ const lsapSNAP = 0xaa
 // mayNeedRole reports whether checkRole could refuse a packet: it is ICMP, or UDP to a port from 67 to 546.
 // The function is inlined, so most packets need no call.
 func mayNeedRole(b []byte, l *packet.Layout) bool {
-	return l.Proto == packet.ProtoICMP || l.Proto == packet.ProtoUDP && uint(udpDestination(b, l)-dhcpServer) <= dhcp6Client-dhcpServer
+	return l.Proto == packet.ProtoICMP || (l.Proto == packet.ProtoUDP && uint(udpDestination(b, l)-dhcpServer) <= dhcp6Client-dhcpServer)
 }
 
 // checkRole returns a drop reason if port p lacks the role to send this IP packet. Only a router may send
@@ -156,7 +156,7 @@ func claimsStatic(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
 	}
 	n, _ := s.Neighbor(p.Net, ip)
 	// A Neighbor that was written by hand can name a host behind this port.
-	return n.Gateway() || s.Networks[p.Net].IsServerIP(ip) || n.Static() && (m.ShaMismatch || m.SenderMAC != n.MAC())
+	return n.Gateway() || s.Networks[p.Net].IsServerIP(ip) || (n.Static() && (m.ShaMismatch || m.SenderMAC != n.MAC()))
 }
 
 // asksFromRoutedPrefix reports whether m is an ARP request or a Neighbor Solicitation from an address that is routed
@@ -168,7 +168,7 @@ func asksFromRoutedPrefix(s *table.Snapshot, p *table.Port, m *arpnd.Message) bo
 // fromUnlistedAddress reports whether port p may send the IP packet b although its endpoint does not list the
 // source address.
 func (w *Walk) fromUnlistedAddress(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layout) bool {
-	return l.Source.Is4() == l.IsIPv4() && routedTo(s, p, l.Source) || w.fromOwnLinkLocal(s, p, b, l) || isErrorFromRoute(s, p, b, l)
+	return (l.Source.Is4() == l.IsIPv4() && routedTo(s, p, l.Source)) || w.fromOwnLinkLocal(s, p, b, l) || isErrorFromRoute(s, p, b, l)
 }
 
 func checkAddress(p *table.Port, ip packet.IP) DropReason {

@@ -243,7 +243,10 @@ func TestOnlyDeclaredEndpointsAreRoutersAndDHCPServers(t *testing.T) {
 				for i, f := range wrapped(frame) {
 					for _, level := range levels {
 						for roles := range model.RoleRouter | model.RoleDHCPServer + 1 {
-							c := Case{Frame: f, Change: func(p *table.Port) { p.Security, p.Roles = level.level, roles }}
+							c := Case{Frame: f, Change: func(p *table.Port) {
+								p.Security = level.level
+								p.Roles = roles
+							}}
 							want, reason := to.verdict, walk.ReasonNone
 							if level.level != model.SecurityOff && roles&kind.role == 0 {
 								want, reason = walk.Dropped, kind.reason
@@ -289,7 +292,8 @@ func TestOnlyDeclaredEndpointsAreRoutersAndDHCPServers(t *testing.T) {
 func TestPortSecurityChecksLinkLayerAddressesInside(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
-	own, foreign := append([]byte{1, 1}, MACA[:]...), append([]byte{1, 1}, MACB[:]...)
+	own := append([]byte{1, 1}, MACA[:]...)
+	foreign := append([]byte{1, 1}, MACB[:]...)
 	asked := append(make([]byte, 4), IP6D.AsSlice()...)
 	ns := func(options ...byte) []byte {
 		return ICMP6Frame(t, MACD, MACA, IP6A, IP6D, 135, append(append([]byte{}, asked...), options...))
@@ -316,9 +320,10 @@ func TestPortSecurityChecksLinkLayerAddressesInside(t *testing.T) {
 		{"Redirect", ICMP6Frame(t, MACD, MACA, Addr("fe80::ff:fe00:a"), IP6D, packet.ICMPv6Redirect, redirect), walk.ReasonNone},
 	} {
 		f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), Case{Frame: c.frame, Change: func(p *table.Port) {
-			p.Security, p.Roles = model.SecurityMACIP, model.RoleRouter
+			p.Security = model.SecurityMACIP
+			p.Roles = model.RoleRouter
 		}})
-		if f.Reason != c.want || c.want == walk.ReasonNone && f.Verdict != walk.Remote {
+		if f.Reason != c.want || (c.want == walk.ReasonNone && f.Verdict != walk.Remote) {
 			t.Errorf("%s: %v %v, want reason %v", c.name, f.Verdict, f.Reason, c.want)
 		}
 	}
@@ -334,7 +339,8 @@ func TestOnlySNAPIsDroppedAsSNAP(t *testing.T) {
 		{0, 46, 0xaa, 0xaa}: walk.Dropped, {0, 46, 0xaa, 0x42}: walk.Local, {0, 46, 0x42, 0xaa}: walk.Local, {0x06, 0, 0xaa, 0xaa}: walk.Local,
 	} {
 		frames := []walk.Frame{{Buf: slices.Concat(MACB[:], MACA[:], head[:], make([]byte, 44)), Len: 60}}
-		if walk.New(16, walk.DefaultLimits()).FromPort(s, &p, frames); frames[0].Verdict != want {
+		walk.New(16, walk.DefaultLimits()).FromPort(s, &p, frames)
+		if frames[0].Verdict != want {
 			t.Errorf("%x: %v %v, want %v", head, frames[0].Verdict, frames[0].Reason, want)
 		}
 	}

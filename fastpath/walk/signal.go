@@ -53,7 +53,9 @@ func (w *Walk) signal(p *table.Port, b []byte, v observe.Signal) bool {
 	if w.observer(p.ID) == nil || !w.limitsOf(p).signals[v.Kind].Take(w.Now) {
 		return false
 	}
-	v.Network, v.Port, v.Tags = w.ingress.network.Name, p.ID, packet.TagsOf(b, &w.ingress.layout)
+	v.Network = w.ingress.network.Name
+	v.Port = p.ID
+	v.Tags = packet.TagsOf(b, &w.ingress.layout)
 	return w.Signals.Put(v)
 }
 
@@ -69,7 +71,7 @@ func (w *Walk) signalOnce(s *table.Snapshot, p *table.Port, b []byte, v observe.
 // outside host cannot make picot ask another outside host.
 func (w *Walk) mayDoubt(s *table.Snapshot, p *table.Port, n table.Neighbor) bool {
 	owner := s.FDB(p.Net, n.MAC48())
-	return owner == 0 || !(p.External && owner.External()) && s.Allows(w.ingress.network, p.Target(), owner)
+	return owner == 0 || (!(p.External && owner.External()) && s.Allows(w.ingress.network, p.Target(), owner))
 }
 
 // signalRouted signals that the gateway has the packet b for ip, whose neighbour n is movable.
@@ -126,12 +128,15 @@ func (w *Walk) signalSender(s *table.Snapshot, p *table.Port, b []byte) (conflic
 	v := observe.Signal{Kind: observe.Claim, MAC: packet.MAC(b[6:]), IP: in.layout.Source}
 	if isARPOrND(b, &in.layout) {
 		var m arpnd.Message
-		if arpnd.Parse(b, &in.layout, &m) != arpnd.OK || m.ShaMismatch && !p.External {
+		if arpnd.Parse(b, &in.layout, &m) != arpnd.OK || (m.ShaMismatch && !p.External) {
 			return false
 		}
-		v.MAC, v.IP, v.Router = m.SenderMAC, claimed(&m), m.Router
+		v.MAC = m.SenderMAC
+		v.IP = claimed(&m)
+		v.Router = m.Router
 		if m.Probe {
-			v.Kind, v.IP = observe.Check, m.Target
+			v.Kind = observe.Check
+			v.IP = m.Target
 		} else if answersPicot(in.network, &m) {
 			v.Kind = observe.Answer
 		}

@@ -28,7 +28,10 @@ func newSignalWire(t testing.TB, f outsideFamily) wire {
 	x.Must(x.SetFDB(Red, table.FDBEntry{MAC: macGuest, Node: "node2", Segment: 7}))
 	x.Must(x.SetNeighbor(Red, table.NeighborEntry{IP: f.y, MAC: macGuest}))
 	x.Must(x.SetNeighbor(Red, table.NeighborEntry{IP: f.d, MAC: MACD, Static: true, Virtual: true}))
-	x.changePort(x.PortA, func(p *table.Port) { p.Security, p.Virtual = model.SecurityOff, []netip.Addr{f.d} })
+	x.changePort(x.PortA, func(p *table.Port) {
+		p.Security = model.SecurityOff
+		p.Virtual = []netip.Addr{f.d}
+	})
 	s, err := observe.NewSuppressor(observe.DefaultSuppressorOptions())
 	x.Must(err)
 	x.w.Observe(x.PortA, s)
@@ -77,7 +80,7 @@ func TestFramesThatMakePicotAskTheOwner(t *testing.T) {
 			}
 			sent := send(c.frame)
 			got := x.w.Signals.Take()
-			if c.kind == none && len(got) > 0 || c.kind != none && (len(got) != 1 || got[0].Kind != c.kind || got[0].IP.Addr() != c.ip) {
+			if (c.kind == none && len(got) > 0) || (c.kind != none && (len(got) != 1 || got[0].Kind != c.kind || got[0].IP.Addr() != c.ip)) {
 				t.Errorf("%s: got the signals %+v", name, got)
 			}
 			if learned := slices.DeleteFunc(x.learned(), func(s string) bool { return s == fmt.Sprint(f.x, " ", macX) }); sent.ToAgent() != c.toAgent || len(learned) > 0 {
@@ -92,7 +95,7 @@ func TestADHCPRequestOutsideIsSignalledForAMovableAddress(t *testing.T) {
 		x := newSignalWire(t, outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")})
 		x.fromOutside(DHCPFrame(t, packet.Broadcast, macY, macY, noAddress, AllHosts, 67, layers.NewDHCPOption(layers.DHCPOptRequestIP, ip.AsSlice())))
 		got := x.w.Signals.Take()
-		if len(got) != want || want == 1 && (got[0].Kind != observe.Lease || got[0].IP.Addr() != ip || got[0].MAC != macY) {
+		if len(got) != want || (want == 1 && (got[0].Kind != observe.Lease || got[0].IP.Addr() != ip || got[0].MAC != macY)) {
 			t.Errorf("%v: got the signals %+v", ip, got)
 		}
 	}
@@ -110,7 +113,9 @@ func TestSignalsAreLimitedAndDoNotAllocate(t *testing.T) {
 		"probes":   {request(t, MACA, netip.Addr{}, f.y), 1000, 1256},
 	} {
 		x := newSignalWire(t, f)
-		s, frames, buf := x.Snapshot(), []walk.Frame{{}}, make([]byte, 2048)
+		s := x.Snapshot()
+		frames := []walk.Frame{{}}
+		buf := make([]byte, 2048)
 		allocations := testing.AllocsPerRun(9, func() { // and one run that warms up
 			for range 1000 {
 				x.w.Now += int64(time.Millisecond)

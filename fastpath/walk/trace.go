@@ -99,8 +99,11 @@ func (w *Walk) tracePolicies(p *table.Port, d rules.Direction, v flow.Verdict) {
 			c = asked
 		}
 	}
-	c.Port, c.Direction, c.Verdict = p, d, v
-	w.policy.checks, w.policy.asked = append(w.policy.checks, c), nil
+	c.Port = p
+	c.Direction = d
+	c.Verdict = v
+	w.policy.checks = append(w.policy.checks, c)
+	w.policy.asked = nil
 }
 
 // TracePort returns what a worker would do with a frame from port p. It uses a temporary Walk, so it affects
@@ -147,7 +150,9 @@ func TraceUplink(s *table.Snapshot, uplink int, l Limits, frame []byte, options 
 // traceGroup is like the method trace, for a frame whose Next is Members.
 func (w *Walk) traceGroup(s *table.Snapshot, from *table.Port, f *Frame) (t Trace) {
 	w.BeginGroup(s, from, 0, f)
-	claims, to, members := w.Observations.Take(), w.fan.to, len(w.fan.rest)
+	claims := w.Observations.Take()
+	to := w.fan.to
+	members := len(w.fan.rest)
 	var copies []GroupCopy
 	for c := new(Frame); w.NextOfGroup(s, c); w.policy.checks, w.policy.asked = nil, nil {
 		var member table.Target
@@ -155,12 +160,16 @@ func (w *Walk) traceGroup(s *table.Snapshot, from *table.Port, f *Frame) (t Trac
 			member = w.fan.member.Target
 			copies = append(copies, GroupCopy{member, w.fan.count, c.Verdict, c.Reason})
 		}
-		if len(copies) <= 1 || c.Verdict.Forwards() && !t.Verdict.Forwards() {
+		if len(copies) <= 1 || (c.Verdict.Forwards() && !t.Verdict.Forwards()) {
 			t = w.trace(c)
-			t.Out, t.FDB = slices.Clone(t.Out), member
+			t.Out = slices.Clone(t.Out)
+			t.FDB = member
 		}
 	}
-	t.Claims, t.Group, t.Members, t.Copies = claims, to, members, copies
+	t.Claims = claims
+	t.Group = to
+	t.Members = members
+	t.Copies = copies
 	return t
 }
 

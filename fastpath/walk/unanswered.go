@@ -44,7 +44,8 @@ func (w *Walk) keepUnanswered(p *table.Port, b []byte, target packet.IP) {
 		return
 	}
 	q := &o.unanswered[target.Lo%maxRequests]
-	q.until, q.n = w.Now+retryWindow, copy(q.frame[:], b)
+	q.until = w.Now + retryWindow
+	q.n = copy(q.frame[:], b)
 	o.unansweredUntil = q.until
 	w.learn.unansweredUntil.Store(q.until)
 }

@@ -71,7 +71,8 @@ func TestWhichRequestsAreAnsweredLater(t *testing.T) {
 
 func TestSixteenRequestsAreKeptForThreeSeconds(t *testing.T) {
 	l := newLearner(t, observe.DefaultSuppressorOptions())
-	if l.send(ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPA), nil); l.w.HasUnanswered(0) {
+	l.send(ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPA), nil)
+	if l.w.HasUnanswered(0) {
 		t.Error("an announcement waits for an answer")
 	}
 	for i := range byte(40) {

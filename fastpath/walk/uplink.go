@@ -77,7 +77,7 @@ func checkOuter(s *table.Snapshot, uplinkMAC uint64, f *Frame, o *srv6.Outer, no
 // forUplink reports whether dst is the uplink's MAC. While that MAC is unknown (0), it accepts any unicast
 // address.
 func forUplink(uplinkMAC, dst uint64) bool {
-	return dst == uplinkMAC || uplinkMAC == 0 && dst&groupBit == 0
+	return dst == uplinkMAC || (uplinkMAC == 0 && dst&groupBit == 0)
 }
 
 // deliverInner checks a decapsulated frame and directs it to its local target port, or drops it.
@@ -98,13 +98,15 @@ func (w *Walk) deliverInner(s *table.Snapshot, uplink int, f *Frame, o *srv6.Out
 			return
 		}
 		var r DropReason
-		if target, r = w.innerTarget(s, b, o, target, net); r != ReasonNone {
+		target, r = w.innerTarget(s, b, o, target, net)
+		if r != ReasonNone {
 			f.Drop(r)
 			return
 		}
 	}
 	in := &w.ingress
-	in.network, in.outerTOS = &s.Networks[net], o.TOS
+	in.network = &s.Networks[net]
+	in.outerTOS = o.TOS
 	w.admit(s, nil, f, b, target)
 	switch {
 	case f.Verdict == Local && s.Ports[f.Port].MTU > s.FitsAllPaths:

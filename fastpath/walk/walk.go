@@ -62,10 +62,20 @@ func (f *Frame) WireLen() int { return f.Len + int(f.MoreBytes) }
 func (f *Frame) Bytes() []byte { return f.Buf[f.Off : f.Off+f.Len] }
 
 // Drop ends the frame for reason r, which determines whether it counts as Dropped or Consumed.
-func (f *Frame) Drop(r DropReason) { f.Verdict, f.Reason, f.Next, f.MTU = r.Verdict(), r, Free, 0 }
+func (f *Frame) Drop(r DropReason) {
+	f.Verdict = r.Verdict()
+	f.Reason = r
+	f.Next = Free
+	f.MTU = 0
+}
 
 // reply records that the frame was rewritten into an answer of n bytes.
-func (f *Frame) reply(n int) { f.Len, f.Verdict, f.Reason, f.Next = n, Answered, ReasonNone, Back }
+func (f *Frame) reply(n int) {
+	f.Len = n
+	f.Verdict = Answered
+	f.Reason = ReasonNone
+	f.Next = Back
+}
 
 // ToAgent reports whether the walk passed the frame to the agent, so that the worker has nothing to send.
 func (f *Frame) ToAgent() bool { return f.Verdict == Answered && f.Next == Free }
@@ -73,7 +83,7 @@ func (f *Frame) ToAgent() bool { return f.Verdict == Answered && f.Next == Free 
 // SendsRequest reports whether the walk replaced the frame with an ARP or ND request for the hosts behind an
 // external port.
 func (f *Frame) SendsRequest() bool {
-	return f.Next == Port && f.Verdict != Local || f.Next == Uplink && f.Reason == ReasonExternalResolving
+	return (f.Next == Port && f.Verdict != Local) || (f.Next == Uplink && f.Reason == ReasonExternalResolving)
 }
 
 // SendsError reports whether the walk replaced the frame with an ICMP error for its sender.
@@ -203,8 +213,11 @@ func New(ports int, l Limits) *Walk {
 	for kind := range w.Punts {
 		w.Punts[kind] = outbox.New[Punted](min(puntBacklog+ports, maxPunted))
 	}
-	w.seed, w.policy.checker = maphash.MakeSeed(), flow.NewChecker()
-	w.notices, w.repeated, w.routed = arpnd.NewBucket(noticeRate, noticeBurst, 0), &recentSignals{}, &recentSignals{}
+	w.seed = maphash.MakeSeed()
+	w.policy.checker = flow.NewChecker()
+	w.notices = arpnd.NewBucket(noticeRate, noticeBurst, 0)
+	w.repeated = &recentSignals{}
+	w.routed = &recentSignals{}
 	w.SetLimits(l)
 	w.peers = arpnd.NewBucket(peerRate, peerBurst, 0)
 	w.queries = arpnd.NewBucket(queryRate, queryBurst, 0)
@@ -248,11 +261,14 @@ func (l *portLimits) begin(id table.PortID, w *Walk) {
 	l.droppedIn = droppedSampler{limit: arpnd.NewBucket(droppedRate, droppedBurst, w.Now)}
 	l.droppedOut = l.droppedIn
 	l.causes = droppedSampler{limit: arpnd.NewBucket(droppedRate, causeBurst, w.Now)}
-	l.repeats, l.linkLocals, l.fragments = repeats{}, newLinkLocals{}, fragments{}
+	l.repeats = repeats{}
+	l.linkLocals = newLinkLocals{}
+	l.fragments = fragments{}
 	l.inbound.begin(w.limits, w.Now)
 	l.signals.begin(w.Now)
 	l.groups = groupLimits{everyone: arpnd.NewBucket(everyoneRate, everyoneBurst, w.Now)}
 	l.reports = arpnd.NewBucket(reportRate, reportBurst, w.Now)
 	l.outbound = outboundLimits{asks: arpnd.NewBucket(askRate, askBurst, w.Now)}
-	l.requests, l.lastPunt = arpnd.NewBucket(requestRate, requestBurst, w.Now), [NumPunts]uint64{}
+	l.requests = arpnd.NewBucket(requestRate, requestBurst, w.Now)
+	l.lastPunt = [NumPunts]uint64{}
 }

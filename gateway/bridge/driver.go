@@ -129,7 +129,9 @@ func (d *Driver) Apply(ctx context.Context, desired flows.Set, noFlood map[uint3
 	if err := distinct(desired); err != nil {
 		return Changes{}, fmt.Errorf("bridge %s: %w", d.opt.Bridge, err)
 	}
-	d.applied, d.desired, d.noFlood = true, slices.Clone(desired), maps.Clone(noFlood)
+	d.applied = true
+	d.desired = slices.Clone(desired)
+	d.noFlood = maps.Clone(noFlood)
 	return d.reconcile(ctx)
 }
 
@@ -171,7 +173,8 @@ func (d *Driver) reconcile(ctx context.Context) (Changes, error) {
 		return withoutFlows(c), err
 	}
 	if !c.StoodDown {
-		if c.Host, err = d.bindHost(ctx); err != nil {
+		c.Host, err = d.bindHost(ctx)
+		if err != nil {
 			return withoutFlows(c), err
 		}
 	}
@@ -248,7 +251,8 @@ func (d *Driver) read(ctx context.Context, ports, ownOnly bool) (State, error) {
 		}
 	}
 	if ports {
-		if s.Ports, err = d.ports(ctx); err != nil {
+		s.Ports, err = d.ports(ctx)
+		if err != nil {
 			return State{}, err
 		}
 	}

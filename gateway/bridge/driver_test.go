@@ -78,7 +78,10 @@ func testUnchanged(t *testing.T, r *rig) {
 		"v4":       func(in *flows.Input) { in.IPv6 = false },
 		"v6":       func(in *flows.Input) { in.IPv4, in.Gate = false, false },
 		"overlay":  func(in *flows.Input) { in.Mode = flows.Overlay },
-		"dpu":      func(in *flows.Input) { in.Role, in.Host = flows.DPU, in.Patches[4].Port },
+		"dpu": func(in *flows.Input) {
+			in.Role = flows.DPU
+			in.Host = in.Patches[4].Port
+		},
 	} {
 		in := r.input(true, change)
 		if c := r.apply(in); c.Empty() || len(c.Held) != 0 || len(c.Missing) != 0 {
@@ -311,7 +314,11 @@ func testHostEntry(t *testing.T, r *rig) {
 	if c := r.apply(in); !c.Empty() {
 		t.Errorf("again: %+v", c)
 	}
-	dpu := r.input(true, func(in *flows.Input) { in.Role, in.Host, in.VLAN = flows.DPU, in.Patches[4].Port, 7 })
+	dpu := r.input(true, func(in *flows.Input) {
+		in.Role = flows.DPU
+		in.Host = in.Patches[4].Port
+		in.VLAN = 7
+	})
 	if c := r.apply(dpu); !c.Host || !pinned(fmt.Sprint(dpu.Host.OFPort), 7) {
 		t.Errorf("not pinned to the representor: %s", control("fdb/show", "br-ex"))
 	}
@@ -328,7 +335,10 @@ func testHostEntry(t *testing.T, r *rig) {
 	if c := r.apply(overlay); c.Host || !slices.Equal(static(), before) {
 		t.Errorf("overlay mode changed the static MACs %q to %q", before, static())
 	}
-	gone := r.input(true, func(in *flows.Input) { in.Bridge, in.VLAN = "br-none", 9 })
+	gone := r.input(true, func(in *flows.Input) {
+		in.Bridge = "br-none"
+		in.VLAN = 9
+	})
 	r.driver.SetHost(flows.Host(gone))
 	if _, err := r.driver.Apply(t.Context(), flows.Render(in), nil); !errors.Is(err, bridge.ErrRejected) {
 		t.Errorf("a host port that does not exist: %v", err)

@@ -35,13 +35,18 @@ func (r *rig) input(gate bool, change ...func(*flows.Input)) flows.Input {
 	in := flows.Input{
 		Bridge: r.bridge, Gate: gate, Segmentation: true, IPv4: true, IPv6: true, VLAN: uint16(r.opts.VLAN),
 	}
-	mac, uplink, ips := ovn.NodeMAC, "phys0", []string{ovn.NodeIP4, ovn.NodeIP6}
+	mac := ovn.NodeMAC
+	uplink := "phys0"
+	ips := []string{ovn.NodeIP4, ovn.NodeIP6}
 	nets := []string{"0"}
 	for i := range r.opts.UDNs {
 		nets = append(nets, fmt.Sprint(i+1))
 	}
 	if r.bridge == "br-up1" {
-		mac, uplink, ips, nets = ovn.UplinkMAC, "phys1", []string{ovn.UplinkNodeIP4, ovn.UplinkNodeIP6}, nil
+		mac = ovn.UplinkMAC
+		uplink = "phys1"
+		ips = []string{ovn.UplinkNodeIP4, ovn.UplinkNodeIP6}
+		nets = nil
 		for i := range r.opts.Uplinks {
 			nets = append(nets, fmt.Sprintf("u%d", i+1))
 		}

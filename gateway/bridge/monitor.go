@@ -55,9 +55,11 @@ func (d *Driver) monitor(ctx context.Context) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = c.send(msg10StatsRequest, monitorRequest()); err == nil {
+	err = c.send(msg10StatsRequest, monitorRequest())
+	if err == nil {
 		var m message
-		if m, err = c.receive(); err == nil && m.typ != msg10StatsReply {
+		m, err = c.receive()
+		if err == nil && m.typ != msg10StatsReply {
 			err = fmt.Errorf("%w: %s", errNoMonitor, errorText(m.body))
 		}
 	}

@@ -45,7 +45,8 @@ func (d *Driver) ofctl(ctx context.Context, stdin string, args ...string) (strin
 	cmd := exec.CommandContext(ctx, d.opt.Ofctl, args...)
 	cmd.Stdin = strings.NewReader(stdin)
 	var out, msg bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &msg
+	cmd.Stdout = &out
+	cmd.Stderr = &msg
 	err := cmd.Run()
 	if err == nil {
 		return out.String(), nil

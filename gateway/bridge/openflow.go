@@ -55,7 +55,8 @@ func (d *Driver) dial(ctx context.Context, version byte) (*conn, error) {
 	}
 	deadline, _ := ctx.Deadline()
 	c := &conn{Conn: nc, version: version}
-	if err = nc.SetDeadline(deadline); err == nil {
+	err = nc.SetDeadline(deadline)
+	if err == nil {
 		err = c.greet()
 	}
 	if err != nil {

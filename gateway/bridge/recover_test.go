@@ -53,7 +53,8 @@ func testRepair(t *testing.T, r *rig) {
 			r.t = t
 			r.driver = bridge.New(bridge.Options{Bridge: r.bridge, Socket: r.Mgmt(r.bridge)})
 			in := r.input(true, func(in *flows.Input) {
-				in.Mode, in.Ingress = flows.Overlay, []flows.Port{in.Patches[4].Port}
+				in.Mode = flows.Overlay
+				in.Ingress = []flows.Port{in.Patches[4].Port}
 				in.Patches = in.Patches[:4]
 			}, change)
 			want := flows.Render(in)
@@ -136,7 +137,7 @@ func testSwitchRestart(t *testing.T, r *rig) {
 	reset := false
 	for len(events) > 0 {
 		e := <-events
-		reset = reset || e.Reset && e.Err == nil
+		reset = reset || (e.Reset && e.Err == nil)
 	}
 	if !reset {
 		t.Error("no event told of the restart")

@@ -160,10 +160,12 @@ func oxm(match string) ([]byte, bool) {
 			typ, ok = tlv(oxmICMPv6Type, []byte{byte(n)}), err == nil
 		case "dl_vlan":
 			n, err := strconv.ParseUint(val, 10, 12)
-			vlan, ok = tlv(oxmVLAN, binary.BigEndian.AppendUint16(nil, uint16(n)|vlanPresent)), err == nil
+			vlan = tlv(oxmVLAN, binary.BigEndian.AppendUint16(nil, uint16(n)|vlanPresent))
+			ok = err == nil
 		case "in_port":
 			n, known := port13(val)
-			inPort, ok = tlv(oxmInPort, binary.BigEndian.AppendUint32(nil, n)), known
+			inPort = tlv(oxmInPort, binary.BigEndian.AppendUint32(nil, n))
+			ok = known
 		case "dl_dst":
 			dst, ok = ethDst(val)
 		default:

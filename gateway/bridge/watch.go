@@ -42,7 +42,8 @@ const (
 // flows at once, and everything else, including NO_FLOOD bits, in a full check. It reconnects after a restart of
 // the switch. It calls onChange when monitoring starts, and after every repair and failure.
 func (d *Driver) Watch(ctx context.Context, onChange func(Event)) {
-	backoff, failures := retry.Backoff{Min: backoffMin, Max: backoffMax}, 0
+	backoff := retry.Backoff{Min: backoffMin, Max: backoffMax}
+	failures := 0
 	for again := false; ; again = true {
 		began := time.Now()
 		err := d.follow(ctx, again, onChange)

@@ -62,7 +62,12 @@ func observe(t *testing.T, r *rig) *observer {
 			}
 		}
 	}()
-	t.Cleanup(func() { cancel(); _ = cmd.Wait(); pw.Close(); <-done })
+	t.Cleanup(func() {
+		cancel()
+		_ = cmd.Wait()
+		pw.Close()
+		<-done
+	})
 	select {
 	case <-ready:
 	case <-time.After(testnet.Patience):
@@ -83,7 +88,8 @@ func (o *observer) event(line string, at time.Time) {
 		}
 		o.missing[flow] = true
 	case strings.HasPrefix(line, "event=ADDED") && o.missing[flow]:
-		if delete(o.missing, flow); len(o.missing) == 0 {
+		delete(o.missing, flow)
+		if len(o.missing) == 0 {
 			o.gaps = append(o.gaps, at.Sub(o.since))
 		}
 	}
@@ -118,7 +124,10 @@ func (r *rig) watch(onChange func(bridge.Event)) {
 			}
 		})
 	}()
-	r.t.Cleanup(func() { cancel(); <-done })
+	r.t.Cleanup(func() {
+		cancel()
+		<-done
+	})
 	select {
 	case <-watching:
 	case <-time.After(testnet.Patience):

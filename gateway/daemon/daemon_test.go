@@ -25,7 +25,8 @@ import (
 func testConfig(t *testing.T, node, runDir string) Config {
 	t.Helper()
 	c := Config{Config: gateway.DefaultConfig(), Manifests: t.TempDir(), RunDir: runDir}
-	c.Node, c.OVSRunDir = node, runDir
+	c.Node = node
+	c.OVSRunDir = runDir
 	c.OVS.Endpoints = []string{"unix:/nonexistent"}
 	c.NB, c.SB = c.OVS, c.OVS
 	return c
@@ -48,7 +49,10 @@ func TestNewGatewayWaitsForTheOldOne(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- Run(ctx, c) }()
-		stop = sync.OnceFunc(func() { cancel(); testnet.Must(t, <-done) })
+		stop = sync.OnceFunc(func() {
+			cancel()
+			testnet.Must(t, <-done)
+		})
 		t.Cleanup(stop)
 		return stop
 	}

@@ -33,7 +33,8 @@ func tryLock(runDir string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--run-dir: %w", err)
 	}
-	if err = unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
+	err = unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+	if err == nil {
 		return dir, nil
 	}
 	if errors.Is(err, unix.EWOULDBLOCK) {

@@ -52,7 +52,10 @@ func vlan(in *Input)    { in.VLAN = 100 }
 func v4only(in *Input)  { in.IPv6 = false }
 func v6only(in *Input)  { in.IPv4 = false }
 func overlay(in *Input) { in.Mode = Overlay }
-func dpu(in *Input)     { in.Role, in.Host = DPU, Port{"pf0hpf", 2} }
+func dpu(in *Input) {
+	in.Role = DPU
+	in.Host = Port{"pf0hpf", 2}
+}
 func localnet(in *Input) {
 	in.Ingress = []Port{{"patch-lnet1_ovn_localnet_port-to-br-int", 30}}
 }

@@ -195,7 +195,8 @@ func splitTop(s string) []string {
 	var out []string
 	depth, start := 0, 0
 	add := func(part string) {
-		if part = strings.TrimSpace(part); part != "" {
+		part = strings.TrimSpace(part)
+		if part != "" {
 			out = append(out, part)
 		}
 	}

@@ -88,14 +88,14 @@ func Render(in Input) Set {
 // In overlay mode the map never has the default network's port, and is empty unless flooding is suppressed.
 func NoFlood(in Input) map[uint32]bool {
 	in.Gate = in.Steers()
-	if in.Role == DPUHost || in.Mode == Overlay && !in.Gate {
+	if in.Role == DPUHost || (in.Mode == Overlay && !in.Gate) {
 		return nil
 	}
 	hasDefault := slices.ContainsFunc(in.Patches, func(p Patch) bool { return p.Default && p.Known() })
 	bits := map[uint32]bool{}
 	for _, p := range in.Patches {
 		switch {
-		case !p.Known() || in.Mode == Overlay && p.Default:
+		case !p.Known() || (in.Mode == Overlay && p.Default):
 		case in.Gate:
 			bits[p.OFPort] = !p.Source && !p.Unknown
 		default:

@@ -72,8 +72,8 @@ func TestGateOffIsTodaysSetExactly(t *testing.T) {
 func TestGateOnChangesOnlyFanoutAndSteering(t *testing.T) {
 	off, on := Render(brEx(2)), Render(brEx(2, gate))
 	fanout := func(f Flow) bool {
-		return f.Table == 0 && (f.Priority == 12 || f.Priority == 11 || f.Priority == 10 && strings.HasPrefix(f.Match, "dl_dst=")) ||
-			f.Table == 1 && f.Priority == 14
+		return (f.Table == 0 && (f.Priority == 12 || f.Priority == 11 || (f.Priority == 10 && strings.HasPrefix(f.Match, "dl_dst=")))) ||
+			(f.Table == 1 && f.Priority == 14)
 	}
 	if n := len(slices.DeleteFunc(slices.Clone(off), func(f Flow) bool { return !fanout(f) })); n != 7 {
 		t.Errorf("gate off has %d fan-out flows, want 7", n)
@@ -156,8 +156,11 @@ func TestWithoutAUsableSourceTheGateIsOff(t *testing.T) {
 	for name, change := range map[string]func(*Input){
 		"number not known yet": func(in *Input) { in.Patches[0].OFPort = 0 },
 		"number -1":            func(in *Input) { in.Patches[0].OFPort = 0xffffffff },
-		"no source":            func(in *Input) { in.Patches[0].Source, in.Patches[0].Default = false, false },
-		"no patches":           func(in *Input) { in.Patches = nil },
+		"no source": func(in *Input) {
+			in.Patches[0].Source = false
+			in.Patches[0].Default = false
+		},
+		"no patches": func(in *Input) { in.Patches = nil },
 	} {
 		for _, mode := range []Mode{Own, Overlay} {
 			off := brEx(2, localnet, change, func(in *Input) { in.Mode = mode })
@@ -178,7 +181,8 @@ func TestNoFlowNamesAPortWithoutNumber(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 500 {
 		in := brEx(4, localnet)
-		in.Gate, in.Mode = r.IntN(2) == 0, Mode(r.IntN(2))
+		in.Gate = r.IntN(2) == 0
+		in.Mode = Mode(r.IntN(2))
 		for _, p := range []*uint32{&in.Uplink.OFPort, &in.Ingress[0].OFPort, &in.Patches[0].OFPort, &in.Patches[2].OFPort, &in.Patches[4].OFPort} {
 			*p = []uint32{*p, 0, 0xffffffff}[r.IntN(3)]
 		}
@@ -218,7 +222,8 @@ func TestUplinkBridgeSteersFromItsUplinkAlone(t *testing.T) {
 
 // What one ARP reply costs does not grow with the networks.
 func TestSteeringDoesNotGrowWithNetworks(t *testing.T) {
-	few, many := pick(Render(brEx(10, gate)), 0, PrioritySteer), pick(Render(brEx(500, gate)), 0, PrioritySteer)
+	few := pick(Render(brEx(10, gate)), 0, PrioritySteer)
+	many := pick(Render(brEx(500, gate)), 0, PrioritySteer)
 	if few.String() != many.String() {
 		t.Errorf("10 networks\n%s500 networks\n%s", few, many)
 	}
@@ -255,7 +260,7 @@ func TestDPUUsesTheRepresentorAndIPv4Alone(t *testing.T) {
 
 func TestDPUWaitsForItsRepresentor(t *testing.T) {
 	for _, f := range Render(brEx(2, gate, dpu, func(in *Input) { in.Host.OFPort = 0 })) {
-		if strings.Contains(f.Actions, "LOCAL") || f.Actions == "" || f.Table == 1 && f.Priority == prioToHost {
+		if strings.Contains(f.Actions, "LOCAL") || f.Actions == "" || (f.Table == 1 && f.Priority == prioToHost) {
 			t.Errorf("%s", f)
 		}
 	}
@@ -290,10 +295,13 @@ func TestNoFlood(t *testing.T) {
 		want map[uint32]bool
 	}{
 		"gate on: followers, never the source, never a localnet": {brEx(2, gate, localnet), map[uint32]bool{4: false, 9: true, 10: true}},
-		"gate off: today's":                           {brEx(2), map[uint32]bool{4: false, 9: true, 10: true}},
-		"uplink bridge, gate on":                      {brUp(gate), map[uint32]bool{9: false, 10: true}},
-		"uplink bridge, gate off: none":               {brUp(), map[uint32]bool{9: false, 10: false}},
-		"uplink bridge, re-designated":                {brUp(gate, func(in *Input) { in.Patches[0].Source, in.Patches[1].Source = false, true }), map[uint32]bool{9: true, 10: false}},
+		"gate off: today's":             {brEx(2), map[uint32]bool{4: false, 9: true, 10: true}},
+		"uplink bridge, gate on":        {brUp(gate), map[uint32]bool{9: false, 10: true}},
+		"uplink bridge, gate off: none": {brUp(), map[uint32]bool{9: false, 10: false}},
+		"uplink bridge, re-designated": {brUp(gate, func(in *Input) {
+			in.Patches[0].Source = false
+			in.Patches[1].Source = true
+		}), map[uint32]bool{9: true, 10: false}},
 		"overlay: the default network's is theirs":    {brEx(2, gate, overlay), map[uint32]bool{9: true, 10: true}},
 		"overlay, gate off: all theirs":               {brUp(overlay), nil},
 		"overlay on an uplink bridge: no one's, ours": {brUp(gate, overlay), map[uint32]bool{9: false, 10: true}},
@@ -310,9 +318,12 @@ func TestValidate(t *testing.T) {
 		change func(*Input)
 		want   error
 	}{
-		"plain":                      {func(*Input) {}, nil},
-		"gate":                       {gate, nil},
-		"gate without segmentation":  {func(in *Input) { in.Gate, in.Segmentation = true, false }, ErrGateNeedsSegmentation},
+		"plain": {func(*Input) {}, nil},
+		"gate":  {gate, nil},
+		"gate without segmentation": {func(in *Input) {
+			in.Gate = true
+			in.Segmentation = false
+		}, ErrGateNeedsSegmentation},
 		"no MAC":                     {func(in *Input) { in.MAC = nil }, ErrInvalid},
 		"group MAC":                  {func(in *Input) { in.MAC = []byte{1, 0, 0, 0, 0, 1} }, ErrInvalid},
 		"zero MAC":                   {func(in *Input) { in.MAC = make([]byte, 6) }, ErrInvalid},
@@ -322,8 +333,11 @@ func TestValidate(t *testing.T) {
 		"a router's port as ingress": {func(in *Input) { in.Ingress = []Port{in.Patches[1].Port} }, ErrInvalid},
 		"a router's port as uplink":  {func(in *Input) { in.Uplink = in.Patches[1].Port }, ErrInvalid},
 		"the uplink repeated":        {func(in *Input) { in.Ingress = []Port{in.Uplink} }, nil},
-		"no number yet":              {func(in *Input) { in.Patches[1].OFPort, in.Patches[2].OFPort = 0, 0 }, nil},
-		"DPU host":                   {func(in *Input) { in.Role, in.MAC = DPUHost, nil }, nil},
+		"no number yet": {func(in *Input) {
+			in.Patches[1].OFPort = 0
+			in.Patches[2].OFPort = 0
+		}, nil},
+		"DPU host": {func(in *Input) { in.Role, in.MAC = DPUHost, nil }, nil},
 	} {
 		in := brEx(2, tt.change)
 		if err := in.Validate(); !errors.Is(err, tt.want) {
@@ -381,9 +395,13 @@ func TestVLANIsToldByTheFlows(t *testing.T) {
 	for _, vlan := range []uint16{0, 100} {
 		for _, gate := range []bool{false, true} {
 			for _, mode := range []Mode{Own, Overlay} {
-				in := brEx(3, func(in *Input) { in.VLAN, in.Gate, in.Mode = vlan, gate, mode })
+				in := brEx(3, func(in *Input) {
+					in.VLAN = vlan
+					in.Gate = gate
+					in.Mode = mode
+				})
 				got, ok := VLAN(Render(in))
-				if want := mode == Own || gate; ok != want || got != vlan && want {
+				if want := mode == Own || gate; ok != want || (got != vlan && want) {
 					t.Errorf("VLAN %d, gate %v, %v: %d %v", vlan, gate, mode, got, ok)
 				}
 			}

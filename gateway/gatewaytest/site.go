@@ -52,7 +52,8 @@ func New(node string) (*Site, error) {
 		name   string
 		table  string
 	}{{&s.OVS, ovsdbtest.OVS, db.OpenVSwitch, db.TableOpenVSwitch}, {&s.NB, ovsdbtest.NB, db.Northbound, db.TableNBGlobal}, {&s.SB, ovsdbtest.SB, db.Southbound, ""}} {
-		if *d.server, err = ovsdbtest.New(dir, d.schema); err != nil {
+		*d.server, err = ovsdbtest.New(dir, d.schema)
+		if err != nil {
 			s.Close()
 			return nil, err
 		}
@@ -138,7 +139,10 @@ func (s *Site) AddBridge(name, phys string) error {
 	return err
 }
 
-func (s *Site) port() int { s.ofport++; return s.ofport }
+func (s *Site) port() int {
+	s.ofport++
+	return s.ofport
+}
 
 // Map sets ovn-bridge-mappings to a value such as "physnet:br-ex".
 func (s *Site) Map(mappings string) error {

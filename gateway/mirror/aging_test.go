@@ -57,7 +57,7 @@ func newNode(picot bool, seed uint64) *node {
 // answer delivers the neighbour's ARP reply: to all routers, or with picot only to the source.
 func (n *node) answer() {
 	for _, port := range routers() {
-		if n.mac == "" || n.mirror != nil && port != "src" {
+		if n.mac == "" || (n.mirror != nil && port != "src") {
 			continue
 		}
 		r, ok := n.get(port, neighbour)
@@ -134,7 +134,8 @@ func (n *node) runUntil(limit time.Duration, tr traffic, done func() bool) time.
 			n.misses++
 			n.answer()
 		case tr == bothWays && r.MAC == n.mac:
-			n.sent[r.UUID], n.received[r.UUID] = n.now, n.now
+			n.sent[r.UUID] = n.now
+			n.received[r.UUID] = n.now
 		default:
 			n.sent[r.UUID] = n.now
 		}
@@ -148,7 +149,8 @@ func compare(scenario func(*node) float64) (sum, most [2]float64) {
 	for seed := range uint64(seeds) {
 		for i, picot := range []bool{false, true} {
 			v := scenario(newNode(picot, seed))
-			sum[i], most[i] = sum[i]+v, max(most[i], v)
+			sum[i] = sum[i] + v
+			most[i] = max(most[i], v)
 		}
 	}
 	return sum, most
@@ -158,7 +160,10 @@ func TestSteadyTrafficNeverLosesItsRowOrTheSources(t *testing.T) {
 	for _, tr := range []traffic{sendOnly, bothWays} {
 		for seed := range uint64(seeds) {
 			n := newNode(true, seed)
-			n.runUntil(10*maxAge, tr, func() bool { _, ok := n.get("src", neighbour); return !ok })
+			n.runUntil(10*maxAge, tr, func() bool {
+				_, ok := n.get("src", neighbour)
+				return !ok
+			})
 			if d := n.now.Sub(t0); d < 10*maxAge || n.misses > 0 {
 				t.Fatalf("traffic %d, seed %d: the source had its row for %v, and %d packets found no row", tr, seed, d, n.misses)
 			}
@@ -185,7 +190,10 @@ func TestSilentChangeOfAMACIsFoundNoLaterThanWithoutPicot(t *testing.T) {
 			for _, mac := range []string{macB, macA, macB, macA} {
 				n.runUntil(time.Duration(n.rng.Int64N(int64(3*maxAge))), tr, nil)
 				n.mac = mac
-				longest = max(longest, n.runUntil(10*maxAge, tr, func() bool { r, _ := n.get("f1", neighbour); return r.MAC == mac }).Seconds())
+				longest = max(longest, n.runUntil(10*maxAge, tr, func() bool {
+					r, _ := n.get("f1", neighbour)
+					return r.MAC == mac
+				}).Seconds())
 			}
 			return longest
 		})
@@ -200,7 +208,10 @@ func TestProbesOfCopiesAreBounded(t *testing.T) {
 	const ages = 10
 	perAge := float64(maxAge) / float64(period)
 	for tr, most := range map[traffic]float64{idle: 3 * perAge, sendOnly: (ages + 2) * perAge, bothWays: 3 * perAge} {
-		sum, _ := compare(func(n *node) float64 { n.runUntil(ages*maxAge, tr, nil); return float64(n.probes) })
+		sum, _ := compare(func(n *node) float64 {
+			n.runUntil(ages*maxAge, tr, nil)
+			return float64(n.probes)
+		})
 		t.Logf("traffic %d: %.1f probes, without picot %.1f", tr, sum[1]/seeds, sum[0]/seeds)
 		if sum[1]/seeds > most {
 			t.Errorf("traffic %d: more than %.1f probes", tr, most)
@@ -217,7 +228,10 @@ func TestFirstContactFindsANewMACWithinTwoPeriods(t *testing.T) {
 			n := newNode(true, seed)
 			n.runUntil(after, idle, nil)
 			n.mac = macB
-			longest = max(longest, n.runUntil(10*maxAge, sendOnly, func() bool { r, _ := n.get("f1", neighbour); return r.MAC == macB }))
+			longest = max(longest, n.runUntil(10*maxAge, sendOnly, func() bool {
+				r, _ := n.get("f1", neighbour)
+				return r.MAC == macB
+			}))
 		}
 	}
 	if longest > 2*period+2*time.Second {

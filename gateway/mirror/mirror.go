@@ -230,7 +230,10 @@ func (m *Mirror) Wanted(in Input) []Wanted {
 
 // Known reports whether the cache has the MAC_Binding rows of a router port, that is, whether Load has been
 // called for the port since the last Reset.
-func (m *Mirror) Known(port string) bool { _, ok := m.rows[port]; return ok }
+func (m *Mirror) Known(port string) bool {
+	_, ok := m.rows[port]
+	return ok
+}
 
 // Load replaces the cached MAC_Binding rows of the given router ports with the given rows. The rows of other
 // ports stay cached until Reset or Retain removes them.

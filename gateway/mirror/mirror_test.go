@@ -35,7 +35,7 @@ func (f *fake) run(m *Mirror, at time.Time, ops []Op) {
 			m.Done(at, op, Result{UUID: id})
 		default:
 			r, ok := f.rows[op.UUID]
-			if !ok || op.Kind == Refresh && r.Timestamp != op.Previous {
+			if !ok || (op.Kind == Refresh && r.Timestamp != op.Previous) {
 				m.Done(at, op, Result{})
 				if op.Kind == Refresh {
 					f.check(m, Key{op.Port, op.IP})
@@ -49,7 +49,8 @@ func (f *fake) run(m *Mirror, at time.Time, ops []Op) {
 			}
 			r.Timestamp = op.Timestamp
 			if op.Kind == Change {
-				r.MAC, r.Datapath = op.MAC, op.Datapath
+				r.MAC = op.MAC
+				r.Datapath = op.Datapath
 			}
 			f.rows[op.UUID] = r
 			m.Done(at, op, Result{Count: 1})
@@ -581,7 +582,8 @@ func FuzzRows(f *testing.F) {
 }
 
 func TestCheckAndTotalsFollowTheRow(t *testing.T) {
-	key, was := Key{"f", netip.MustParseAddr("10.0.0.1")}, Row{"u1", "f", "10.0.0.1", macA, "dp-f", 1}
+	key := Key{"f", netip.MustParseAddr("10.0.0.1")}
+	was := Row{"u1", "f", "10.0.0.1", macA, "dp-f", 1}
 	in := input(t0, one("f"), src("10.0.0.1", macA, t0))
 	for _, c := range []struct {
 		change  func(*Row)
@@ -613,7 +615,9 @@ func TestCheckAndTotalsFollowTheRow(t *testing.T) {
 // A refused row waits for its next try, unless its port was forgotten meanwhile.
 func TestForgottenPortStartsAnew(t *testing.T) {
 	for name, forget := range map[string]func(*Mirror){"reset": (*Mirror).Reset, "gone": func(m *Mirror) { m.Retain(nil) }, "kept": func(m *Mirror) { m.Retain(map[string]bool{"f": true}) }} {
-		m, db, in := New(time.Minute), newFake(), input(t0, one("f"), src("10.0.0.1", macA, t0))
+		m := New(time.Minute)
+		db := newFake()
+		in := input(t0, one("f"), src("10.0.0.1", macA, t0))
 		db.refuse["f 10.0.0.1"] = true
 		m.Load([]string{"f"}, nil)
 		m.Appeared(input(t0, nil))

@@ -66,7 +66,8 @@ func (m *Mirror) Plan(in Input) []Op {
 
 // wake notes that Plan has more to do at the given time, in milliseconds since 1970.
 func (p *plan) wake(at int64) {
-	if at = max(at, p.now); p.next == 0 || at < p.next {
+	at = max(at, p.now)
+	if p.next == 0 || at < p.next {
 		p.next = at
 	}
 }
@@ -116,7 +117,8 @@ func (p *plan) follower(port string, bs []binding) (found int) {
 		}
 		op := Op{Kind: Insert, Port: port, IP: b.ip, MAC: b.mac, Datapath: path, Timestamp: b.timestamp}
 		if exists {
-			op.Kind, op.UUID = Change, have.uuid
+			op.Kind = Change
+			op.UUID = have.uuid
 		}
 		p.put(op)
 	}
@@ -210,7 +212,9 @@ func (m *Mirror) Done(at time.Time, op Op, r Result) {
 		delete(mine, op.IP)
 	default:
 		have := mine[op.IP]
-		have.mac, have.timestamp, have.written = op.MAC, op.Timestamp, true
+		have.mac = op.MAC
+		have.timestamp = op.Timestamp
+		have.written = true
 		if op.Kind == Change {
 			have.datapath = op.Datapath
 		}

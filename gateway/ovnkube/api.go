@@ -89,7 +89,9 @@ func newWatcher(api dynamic.Interface, log *slog.Logger, report func(Update)) *w
 // network is being deleted, and the controller notices that anyway when the network's router disappears.
 func (w *watcher) reportLocked() {
 	u := Update{Findings: slices.Concat(w.nodes.failure, w.uplinks.failure)}
-	u.Synced, u.Nodes, u.Uplinks = w.nodes.listed && w.uplinks.listed, sortedValues(w.nodes.objects), sortedValues(w.uplinks.objects)
+	u.Synced = w.nodes.listed && w.uplinks.listed
+	u.Nodes = sortedValues(w.nodes.objects)
+	u.Uplinks = sortedValues(w.uplinks.objects)
 	for _, networks := range w.networks {
 		for _, n := range networks.objects {
 			if n.Deleting {
@@ -135,7 +137,8 @@ func (r *resource[T]) informOnceServed(ctx context.Context) {
 func (r *resource[T]) servedVersion(ctx context.Context) (version schema.GroupVersion, err error) {
 	for _, v := range []string{"v1", "v1beta1", "v1alpha1"} {
 		version = schema.GroupVersion{Group: ovnGroup, Version: v}
-		if _, err = r.api.Resource(version.WithResource(r.name)).List(ctx, metav1.ListOptions{Limit: 1}); !apierrors.IsNotFound(err) {
+		_, err = r.api.Resource(version.WithResource(r.name)).List(ctx, metav1.ListOptions{Limit: 1})
+		if !apierrors.IsNotFound(err) {
 			break
 		}
 	}
@@ -174,7 +177,8 @@ func (r *resource[T]) store(o *unstructured.Unstructured, deleted bool) {
 	}
 	raw, encodeErr := json.Marshal(o.Object)
 	value, err := r.parse(raw)
-	if err = errors.Join(encodeErr, err); err != nil {
+	err = errors.Join(encodeErr, err)
+	if err != nil {
 		r.log.Warn("object rejected, using its last valid state", "resource", r.name, "object", key, "error", err)
 		return
 	}
@@ -186,7 +190,8 @@ func (r *resource[T]) store(o *unstructured.Unstructured, deleted bool) {
 func (r *resource[T]) change(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if f(); r.listed {
+	f()
+	if r.listed {
 		r.reportLocked()
 	}
 }

@@ -44,8 +44,14 @@ func TestGatewayFollowsTheNodesOfTheAPI(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { defer close(done); WatchAPI(ctx, api, slog.New(slog.DiscardHandler), report) }()
-	t.Cleanup(func() { cancel(); <-done })
+	go func() {
+		defer close(done)
+		WatchAPI(ctx, api, slog.New(slog.DiscardHandler), report)
+	}()
+	t.Cleanup(func() {
+		cancel()
+		<-done
+	})
 	has := func(what, want string) {
 		t.Helper()
 		testnet.Eventually(t, 20*time.Second, what, func() error {
@@ -111,8 +117,14 @@ func TestGatewayLearnsOfDeletedNetworks(t *testing.T) {
 	report := func(u Update) { told <- u.Inputs }
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { defer close(done); WatchAPI(ctx, api, slog.New(slog.DiscardHandler), report) }()
-	t.Cleanup(func() { cancel(); <-done })
+	go func() {
+		defer close(done)
+		WatchAPI(ctx, api, slog.New(slog.DiscardHandler), report)
+	}()
+	t.Cleanup(func() {
+		cancel()
+		<-done
+	})
 	var deleting []string
 	for _, resource := range []string{"clusteruserdefinednetworks", "userdefinednetworks"} {
 		if err := networks(api, resource).Delete(ctx, "red", metav1.DeleteOptions{}); err != nil {

@@ -54,7 +54,8 @@ type manifest struct {
 }
 
 func (r *dirReader) read() (u Update) {
-	dir, remedy := finding.File(r.dir), "correct the OVN gateway's manifests"
+	dir := finding.File(r.dir)
+	remedy := "correct the OVN gateway's manifests"
 	if entries, err := os.ReadDir(r.dir); err == nil {
 		r.readFiles(entries)
 	} else if r.files == nil {
@@ -62,7 +63,8 @@ func (r *dirReader) read() (u Update) {
 	} else {
 		u.Findings = append(u.Findings, unreadable(dir, finding.Problem, err.Error(), remedy))
 	}
-	nodes, uplinks := map[string]static.Node{}, map[string]static.Uplink{}
+	nodes := map[string]static.Node{}
+	uplinks := map[string]static.Uplink{}
 	for _, m := range sortedValues(r.files) {
 		maps.Copy(nodes, m.nodes)
 		maps.Copy(uplinks, m.uplinks)
@@ -70,7 +72,9 @@ func (r *dirReader) read() (u Update) {
 			u.Findings = append(u.Findings, unreadable(dir, finding.Problem, cause, remedy))
 		}
 	}
-	u.Synced, u.Nodes, u.Uplinks = true, sortedValues(nodes), sortedValues(uplinks)
+	u.Synced = true
+	u.Nodes = sortedValues(nodes)
+	u.Uplinks = sortedValues(uplinks)
 	return u
 }
 
@@ -83,7 +87,8 @@ func (r *dirReader) readFiles(entries []os.DirEntry) {
 		path := filepath.Join(r.dir, e.Name())
 		m := r.files[path]
 		if text, err := os.ReadFile(path); err != nil {
-			m.text, m.problems = nil, []string{err.Error()}
+			m.text = nil
+			m.problems = []string{err.Error()}
 		} else if m.text == nil || !bytes.Equal(text, m.text) {
 			m = parseManifest(path, text, m)
 		}

@@ -34,8 +34,14 @@ func TestParseUplink(t *testing.T) {
 }
 
 func TestRefusalsNameTheField(t *testing.T) {
-	node := func(raw []byte) error { _, err := ParseNode(raw); return err }
-	uplink := func(raw []byte) error { _, err := ParseUplink(raw); return err }
+	node := func(raw []byte) error {
+		_, err := ParseNode(raw)
+		return err
+	}
+	uplink := func(raw []byte) error {
+		_, err := ParseUplink(raw)
+		return err
+	}
 	for _, c := range []struct {
 		parse       func([]byte) error
 		text, field string

@@ -85,7 +85,8 @@ func New(o Options, tables ...Table) *DB {
 
 // Run connects to the database, and reconnects after every failure, until ctx ends.
 func (d *DB) Run(ctx context.Context) {
-	backoff, failures := retry.Backoff{Min: backoffMin, Max: backoffMax}, 0
+	backoff := retry.Backoff{Min: backoffMin, Max: backoffMax}
+	failures := 0
 	for id := uint64(1); ctx.Err() == nil; id++ {
 		start := time.Now()
 		d.runSession(ctx, id)

@@ -24,8 +24,14 @@ func run(t *testing.T, o Options, tables ...Table) *DB {
 	d := New(o, tables...)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { defer close(done); d.Run(ctx) }()
-	t.Cleanup(func() { cancel(); <-done })
+	go func() {
+		defer close(done)
+		d.Run(ctx)
+	}()
+	t.Cleanup(func() {
+		cancel()
+		<-done
+	})
 	return d
 }
 
@@ -41,7 +47,10 @@ func remote(t *testing.T, s string) Remote {
 func session(t *testing.T, d *DB) *Session {
 	t.Helper()
 	var s *Session
-	testnet.Until(t, "session", func() bool { s = d.Session(); return s != nil })
+	testnet.Until(t, "session", func() bool {
+		s = d.Session()
+		return s != nil
+	})
 	return s
 }
 
@@ -250,7 +259,8 @@ func TestConditionalWatchSeesOnlySourcePorts(t *testing.T) {
 
 // The first endpoint that serves is taken; when it dies, the next.
 func TestSeveralEndpoints(t *testing.T) {
-	a, b := ovsdbtest.Start(t, ovsdbtest.NB), ovsdbtest.Start(t, ovsdbtest.NB)
+	a := ovsdbtest.Start(t, ovsdbtest.NB)
+	b := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, "unix:/nonexistent/x.sock,"+a.Remote()+","+b.Remote())}, Table{Name: TableStaticMACBinding})
 	if _, err := session(t, d).Transact(t.Context(), insertStatic(1)); err != nil {
 		t.Fatal(err)
@@ -342,7 +352,10 @@ func TestCancelWhileTheRowsArrive(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		d := New(Options{Database: Northbound, Remote: remote(t, srv.Remote())}, Table{Name: TableStaticMACBinding})
 		done := make(chan struct{})
-		go func() { defer close(done); d.Run(ctx) }()
+		go func() {
+			defer close(done)
+			d.Run(ctx)
+		}()
 		time.Sleep(time.Duration(i) * time.Millisecond) // a spread over the start, not a wait for anything
 		cancel()
 		select {

@@ -160,7 +160,11 @@ func clonePtr[T any](p *T) *T {
 }
 
 // CloneModel implements model.CloneableModel.
-func (r *OVS) CloneModel() model.Model { c := new(OVS); r.CloneModelInto(c); return c }
+func (r *OVS) CloneModel() model.Model {
+	c := new(OVS)
+	r.CloneModelInto(c)
+	return c
+}
 
 // CloneModelInto implements model.CloneableModel.
 func (r *OVS) CloneModelInto(m model.Model) {
@@ -170,7 +174,11 @@ func (r *OVS) CloneModelInto(m model.Model) {
 }
 
 // CloneModel implements model.CloneableModel.
-func (r *Bridge) CloneModel() model.Model { c := new(Bridge); r.CloneModelInto(c); return c }
+func (r *Bridge) CloneModel() model.Model {
+	c := new(Bridge)
+	r.CloneModelInto(c)
+	return c
+}
 
 // CloneModelInto implements model.CloneableModel.
 func (r *Bridge) CloneModelInto(m model.Model) {
@@ -182,7 +190,11 @@ func (r *Bridge) CloneModelInto(m model.Model) {
 }
 
 // CloneModel implements model.CloneableModel.
-func (r *Port) CloneModel() model.Model { c := new(Port); r.CloneModelInto(c); return c }
+func (r *Port) CloneModel() model.Model {
+	c := new(Port)
+	r.CloneModelInto(c)
+	return c
+}
 
 // CloneModelInto implements model.CloneableModel.
 func (r *Port) CloneModelInto(m model.Model) {
@@ -193,7 +205,11 @@ func (r *Port) CloneModelInto(m model.Model) {
 }
 
 // CloneModel implements model.CloneableModel.
-func (r *Interface) CloneModel() model.Model { c := new(Interface); r.CloneModelInto(c); return c }
+func (r *Interface) CloneModel() model.Model {
+	c := new(Interface)
+	r.CloneModelInto(c)
+	return c
+}
 
 // CloneModelInto implements model.CloneableModel.
 func (r *Interface) CloneModelInto(m model.Model) {
@@ -205,7 +221,10 @@ func (r *Interface) CloneModelInto(m model.Model) {
 }
 
 // CloneModel implements model.CloneableModel.
-func (r *StaticMACBinding) CloneModel() model.Model { c := *r; return &c }
+func (r *StaticMACBinding) CloneModel() model.Model {
+	c := *r
+	return &c
+}
 
 // CloneModelInto implements model.CloneableModel.
 func (r *StaticMACBinding) CloneModelInto(m model.Model) { *m.(*StaticMACBinding) = *r }
@@ -217,7 +236,10 @@ func (r *StaticMACBinding) EqualsModel(m model.Model) bool {
 }
 
 // CloneModel implements model.CloneableModel.
-func (r *MACBinding) CloneModel() model.Model { c := *r; return &c }
+func (r *MACBinding) CloneModel() model.Model {
+	c := *r
+	return &c
+}
 
 // CloneModelInto implements model.CloneableModel.
 func (r *MACBinding) CloneModelInto(m model.Model) { *m.(*MACBinding) = *r }
@@ -229,7 +251,10 @@ func (r *MACBinding) EqualsModel(m model.Model) bool {
 }
 
 // CloneModel implements model.CloneableModel.
-func (r *PortBinding) CloneModel() model.Model { c := *r; return &c }
+func (r *PortBinding) CloneModel() model.Model {
+	c := *r
+	return &c
+}
 
 // CloneModelInto implements model.CloneableModel.
 func (r *PortBinding) CloneModelInto(m model.Model) { *m.(*PortBinding) = *r }

@@ -98,7 +98,8 @@ func open(ctx context.Context, o *Options, id uint64, tables []Table, stats *Sta
 		return nil, explain(ctx, o.Remote, err)
 	}
 	// libovsdb returns no cache if the connection to the database has already been lost again.
-	if s.cache = c.Cache(); s.cache == nil {
+	s.cache = c.Cache()
+	if s.cache == nil {
 		err := errors.New("connection lost")
 		s.fail(err)
 		return nil, err

@@ -66,7 +66,8 @@ func writePEM(t *testing.T, file, kind string, der []byte) string {
 
 func TestSSLRemoteAndRefusedCertificates(t *testing.T) {
 	dir := t.TempDir()
-	good, bad := newAuthority(t, dir, "good"), newAuthority(t, dir, "bad")
+	good := newAuthority(t, dir, "good")
+	bad := newAuthority(t, dir, "bad")
 	serverCert, serverKey := good.issue(t, dir, "server")
 	clientCert, clientKey := good.issue(t, dir, "client")
 	otherCert, otherKey := bad.issue(t, dir, "other")

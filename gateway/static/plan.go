@@ -97,7 +97,9 @@ func Plan(in Input) []Op {
 			gone = append(gone, d...)
 			continue
 		}
-		deletes, updates, inserts = append(deletes, d...), append(updates, u...), append(inserts, i...)
+		deletes = append(deletes, d...)
+		updates = append(updates, u...)
+		inserts = append(inserts, i...)
 	}
 	for _, part := range [][]Op{gone, deletes, updates, inserts} {
 		slices.SortFunc(part, func(a, b Op) int {
@@ -136,7 +138,7 @@ func (w *wanted) update(in Input, p Port) {
 	if !same {
 		*w = wanted{valid: true, addresses: addresses, networks: networks, byText: make(map[string]int, len(addresses))}
 		for _, a := range addresses {
-			if a.IP.Is4() && !in.IPv4 || a.IP.Is6() && !in.IPv6 || !onLink(networks, a.IP) {
+			if (a.IP.Is4() && !in.IPv4) || (a.IP.Is6() && !in.IPv6) || !onLink(networks, a.IP) {
 				continue
 			}
 			mac, err := packet.ParseMAC(a.MAC)

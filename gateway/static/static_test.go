@@ -39,7 +39,8 @@ func apply(rows []Row, ops []Op) []Row {
 		at := slices.IndexFunc(rows, func(r Row) bool { return r.UUID == op.UUID })
 		switch op.Kind {
 		case Update:
-			rows[at].MAC, rows[at].Override = op.MAC, true
+			rows[at].MAC = op.MAC
+			rows[at].Override = true
 		case Delete:
 			rows = slices.Delete(rows, at, at+1)
 		}

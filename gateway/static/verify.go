@@ -88,7 +88,7 @@ func (v *Verifier) Requests(now time.Time, maxAge time.Duration, limit int, skip
 	asked := make(map[netip.Addr]attempt, len(v.claims))
 	for _, a := range v.claims {
 		mac, learned := v.learned[a.IP]
-		if skip[a.IP] || learned && maxAge == 0 {
+		if skip[a.IP] || (learned && maxAge == 0) {
 			continue
 		}
 		a.MAC = cmp.Or(mac, a.MAC)

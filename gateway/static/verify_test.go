@@ -46,7 +46,8 @@ func TestContradictedClaimStaysOutUntilItChangesOrIsConfirmed(t *testing.T) {
 		{macA, "", false, true}, {macA, macB, true, false}, {macA, "", false, false}, {macA, macA, true, true},
 		{macA, macB, true, false}, {macA, "", false, false}, {macB, "", false, true},
 	} {
-		claims, learned := []Address{{ip, step.claim}}, map[netip.Addr]string{}
+		claims := []Address{{ip, step.claim}}
+		learned := map[netip.Addr]string{}
 		if step.learned != "" {
 			learned[ip] = step.learned
 		}

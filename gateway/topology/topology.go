@@ -155,7 +155,8 @@ func Compute(in Input) State {
 			}
 		}
 		var problem string
-		if g.Uplinks, problem = uplinks(br, in.HostPort); problem != "" {
+		g.Uplinks, problem = uplinks(br, in.HostPort)
+		if problem != "" {
 			st.Findings = append(st.Findings, unusable(br.Name, problem, "set external_ids:bridge-uplink to the physical port"))
 		}
 		src := source(in, g, members)

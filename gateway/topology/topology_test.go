@@ -128,7 +128,8 @@ func TestUplinkBridgeDesignatesTheFirstAndKeepsIt(t *testing.T) {
 	if got := src(); got != "u3" {
 		t.Fatal("a network being deleted is no source:", got)
 	}
-	in.Deleting, in.Routers = nil, []Router{router("u1")}
+	in.Deleting = nil
+	in.Routers = []Router{router("u1")}
 	if got := src(); got != "u1" {
 		t.Fatal("a network without a router is no source:", got)
 	}

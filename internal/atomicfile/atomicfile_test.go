@@ -48,7 +48,8 @@ func TestReadersSeeOnlyACompleteFile(t *testing.T) {
 
 func TestARepeatedErrorHasTheSameText(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "missing", "file")
-	first, second := Write(path, nil, Options{}), Write(path, nil, Options{})
+	first := Write(path, nil, Options{})
+	second := Write(path, nil, Options{})
 	if !errors.Is(first, fs.ErrNotExist) || first.Error() != second.Error() {
 		t.Errorf("the errors are %q and %q", first, second)
 	}

@@ -29,13 +29,15 @@ func CheckOutput(output string, formats ...string) error {
 func Write(w io.Writer, output string, v any) (err error) {
 	body, raw := v.(json.RawMessage)
 	if !raw {
-		if body, err = json.MarshalIndent(v, "", "  "); err != nil {
+		body, err = json.MarshalIndent(v, "", "  ")
+		if err != nil {
 			return err
 		}
 		body = append(body, '\n')
 	}
 	if output == "yaml" {
-		if body, err = yaml.JSONToYAML(body); err != nil {
+		body, err = yaml.JSONToYAML(body)
+		if err != nil {
 			return err
 		}
 	}

@@ -56,7 +56,8 @@ func (g Guest) IPv4(address netip.Addr) (o Offer) {
 		}
 		o.add(model.Route{To: to, Via: via})
 	}
-	if o.Router = g.router(gateway, address); o.Router.IsValid() {
+	o.Router = g.router(gateway, address)
+	if o.Router.IsValid() {
 		add(defaultRoute(address), o.Router)
 	}
 	for _, r := range g.Requested {
@@ -79,8 +80,10 @@ func (g Guest) IPv4(address netip.Addr) (o Offer) {
 			continue
 		}
 		before := len(o.Routes)
-		if add(to, gateway); len(o.Routes) > before && encodedLen(o.Routes) > maxRoutesLen4 {
-			o.Routes, o.LeftOut = o.Routes[:before], to
+		add(to, gateway)
+		if len(o.Routes) > before && encodedLen(o.Routes) > maxRoutesLen4 {
+			o.Routes = o.Routes[:before]
+			o.LeftOut = to
 			break
 		}
 	}

@@ -13,7 +13,8 @@ import (
 
 // A host must send an address to the gateway exactly if the longest route to that address leads to another next hop.
 func TestHostSendsToTheGatewayWhatOtherNextHopsCarry(t *testing.T) {
-	self, other := netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")
+	self := netip.MustParseAddr("10.0.0.2")
+	other := netip.MustParseAddr("10.0.0.3")
 	address := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}) }
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 300 {

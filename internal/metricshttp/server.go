@@ -89,7 +89,8 @@ func (c *clients) add(ctx context.Context, conn net.Conn) context.Context {
 	}
 	ctx, cancel := context.WithCancel(context.WithValue(ctx, turnKey{}, owner.turn))
 	owner.connections = append(owner.connections, connection{conn, cancel})
-	if c.open++; c.open > maxConnections {
+	c.open++
+	if c.open > maxConnections {
 		var greediest *client
 		for _, other := range c.byAddress {
 			if greediest == nil || len(other.connections) > len(greediest.connections) {

@@ -153,8 +153,17 @@ func LinkLocal(n *Network, mac packet.MAC, e *Binding) *Binding {
 // Same reports whether b and o have the same owner and forward in the same way. It ignores timestamps, the
 // move count, the instance ID and the version.
 func (b Binding) Same(o Binding) bool {
-	b.LastObserved, b.Moves, b.MovesSince, b.FrozenUntil, b.Version = 0, 0, 0, 0, Version{}
-	o.LastObserved, o.Moves, o.MovesSince, o.FrozenUntil, o.Version = 0, 0, 0, 0, Version{}
-	b.InstanceID, o.InstanceID = "", ""
+	b.LastObserved = 0
+	b.Moves = 0
+	b.MovesSince = 0
+	b.FrozenUntil = 0
+	b.Version = Version{}
+	o.LastObserved = 0
+	o.Moves = 0
+	o.MovesSince = 0
+	o.FrozenUntil = 0
+	o.Version = Version{}
+	b.InstanceID = ""
+	o.InstanceID = ""
 	return b == o
 }

@@ -57,7 +57,8 @@ func (n *Network) RightsOf(namespace string, labels map[string]string) (r Rights
 		if g := &n.Grants[i]; g.selects(namespace, labels) {
 			r.Roles |= g.Roles
 			r.PortSecurity, r.Bandwidth = cmp.Or(r.PortSecurity, g.PortSecurity), r.Bandwidth.or(g.Bandwidth)
-			r.ChooseAddress, r.ChooseMAC = cmp.Or(r.ChooseAddress, g.ChooseAddress), cmp.Or(r.ChooseMAC, g.ChooseMAC)
+			r.ChooseAddress = cmp.Or(r.ChooseAddress, g.ChooseAddress)
+			r.ChooseMAC = cmp.Or(r.ChooseMAC, g.ChooseMAC)
 		}
 	}
 	r.PortSecurity = cmp.Or(r.PortSecurity, n.PortSecurity)
@@ -79,5 +80,5 @@ type Allocation struct{ Ranges, Exclude []netip.Prefix }
 // LeavesOut reports whether an address is excluded, or outside the ranges if there are any.
 func (a *Allocation) LeavesOut(ip netip.Addr) bool {
 	has := func(p netip.Prefix) bool { return p.Contains(ip) }
-	return slices.ContainsFunc(a.Exclude, has) || len(a.Ranges) > 0 && !slices.ContainsFunc(a.Ranges, has)
+	return slices.ContainsFunc(a.Exclude, has) || (len(a.Ranges) > 0 && !slices.ContainsFunc(a.Ranges, has))
 }

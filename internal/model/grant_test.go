@@ -12,7 +12,8 @@ func TestRolesAddUpAndTheFirstGrantDecidesTheRest(t *testing.T) {
 		{Namespaces: []string{"infra", "edge"}, Rights: Rights{Roles: RoleRouter, PortSecurity: SecurityMAC, ChooseAddress: ChooseAny}},
 		{Namespaces: []string{AllNamespaces}, Rights: Rights{ChooseAddress: ChooseNone, ChooseMAC: ChooseNone}},
 	}}
-	dhcp, router := labels{"app": "dhcp", "on": "", "more": "x"}, Rights{RoleRouter, SecurityMAC, Bandwidth{}, ChooseAny, ChooseNone}
+	dhcp := labels{"app": "dhcp", "on": "", "more": "x"}
+	router := Rights{RoleRouter, SecurityMAC, Bandwidth{}, ChooseAny, ChooseNone}
 	for name, c := range map[string]struct {
 		namespace string
 		labels    labels

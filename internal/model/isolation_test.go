@@ -8,9 +8,14 @@ func TestIsolationRulesAreExceptionsForWhomTheyName(t *testing.T) {
 	member := func(namespace, app string) Party {
 		return Party{Namespace: namespace, Label: NewProfile(map[string]string{"app": app}, nil).Label}
 	}
-	web, db, guest, otherTenant, outside := member("shop", "web"), member("shop", "db"), member("lab", "web"), member("new", "web"), Party{Outside: true}
+	web := member("shop", "web")
+	db := member("shop", "db")
+	guest := member("lab", "web")
+	otherTenant := member("new", "web")
+	outside := Party{Outside: true}
 	namespaces := map[string]Namespace{"shop": {Labels: map[string]string{"team": "a"}}, "lab": {}}
-	members, team := IsolationPeer{}, IsolationPeer{Namespaces: Selector{{Key: "team", Values: []string{"a"}}}}
+	members := IsolationPeer{}
+	team := IsolationPeer{Namespaces: Selector{{Key: "team", Values: []string{"a"}}}}
 	ownDB := IsolationPeer{SameNamespace: true, Pods: Selector{{Key: "app", Values: []string{"db"}}}}
 	for i, c := range []struct {
 		senders, receivers    IsolationPeer
@@ -27,7 +32,8 @@ func TestIsolationRulesAreExceptionsForWhomTheyName(t *testing.T) {
 		{team, members, otherTenant, db, false, false}, // the labels of its namespace are unknown
 	} {
 		rules := []IsolationRule{{From: []IsolationPeer{c.senders}, To: []IsolationPeer{c.receivers}}}
-		deny, allow := Isolation{DefaultDeny: true, Rules: rules}, Isolation{Rules: rules}
+		deny := Isolation{DefaultDeny: true, Rules: rules}
+		allow := Isolation{Rules: rules}
 		if d, a := deny.Allows(c.from, c.to, namespaces), allow.Allows(c.from, c.to, namespaces); d != c.underDeny || a != c.underAllow {
 			t.Errorf("case %d: allowed under deny: %t, under allow: %t", i, d, a)
 		}

@@ -84,7 +84,7 @@ type Network struct {
 // Contains reports whether ip belongs to the network: it lies in a prefix, or
 // is IPv6 link-local and the network has link-local addresses.
 func (n *Network) Contains(ip netip.Addr) bool {
-	return n.PrefixOf(ip).IsValid() || n.LinkLocal && ip.Is6() && ip.IsLinkLocalUnicast()
+	return n.PrefixOf(ip).IsValid() || (n.LinkLocal && ip.Is6() && ip.IsLinkLocalUnicast())
 }
 
 // PrefixOf returns the first of the network's prefixes that contains ip, or an invalid prefix.

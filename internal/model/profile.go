@@ -106,7 +106,8 @@ func items(list string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for rest := list; rest != ""; {
 			var item string
-			if item, rest, _ = strings.Cut(rest, ","); !yield(item) {
+			item, rest, _ = strings.Cut(rest, ",")
+			if !yield(item) {
 				return
 			}
 		}

@@ -25,7 +25,8 @@ func (n *Network) SetRoutes(routes []NetworkRoute) {
 		hops = append(hops, r.Via...)
 	}
 	slices.SortFunc(hops, netip.Addr.Compare)
-	n.Routes, n.NextHops = routes, slices.Clone(slices.Compact(hops))
+	n.Routes = routes
+	n.NextHops = slices.Clone(slices.Compact(hops))
 }
 
 // IsNextHop reports whether a route of the network has ip as a next hop.

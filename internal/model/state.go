@@ -137,7 +137,7 @@ func diffShared[K, V comparable](from, to map[K]*V) map[K]*V {
 		d[k] = v
 	}
 	for k, v := range to {
-		if old := from[k]; old == nil || old != v && *old != *v {
+		if old := from[k]; old == nil || (old != v && *old != *v) {
 			set(k, v)
 		}
 	}

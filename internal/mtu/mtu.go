@@ -30,7 +30,8 @@ func Default(nodes iter.Seq[*model.Node]) int {
 	underlay, srh := 0, 0
 	for n := range nodes {
 		size := cmp.Or(n.UnderlayMTU, ethernet)
-		underlay, srh = min(cmp.Or(underlay, size), size), max(srh, srhLength(n))
+		underlay = min(cmp.Or(underlay, size), size)
+		srh = max(srh, srhLength(n))
 	}
 	underlay = cmp.Or(underlay, ethernet)
 	return underlay - model.SRv6Overhead - max(srh, model.UDPOverhead6+model.UDPPadding(underlay))
@@ -80,7 +81,7 @@ func (l Limit) Fits(size int) bool { return l.MTU == 0 || size <= l.MaxPacket() 
 // Narrower returns the limit that passes shorter packets. The result does not depend on the order of the two.
 func (l Limit) Narrower(other Limit) Limit {
 	order := cmp.Or(cmp.Compare(other.MaxPacket(), l.MaxPacket()), cmp.Compare(other.Where, l.Where))
-	if l.MTU == 0 || other.MTU != 0 && order < 0 {
+	if l.MTU == 0 || (other.MTU != 0 && order < 0) {
 		return other
 	}
 	return l
@@ -131,7 +132,8 @@ const maxNames = 20
 func (l Limit) oversized(workloads []Workload) (names []string, largest int) {
 	for _, w := range workloads {
 		if !l.Fits(w.MTU) {
-			names, largest = append(names, w.Endpoint.String()), max(largest, w.MTU)
+			names = append(names, w.Endpoint.String())
+			largest = max(largest, w.MTU)
 		}
 	}
 	slices.Sort(names)

@@ -33,7 +33,8 @@ func ReadPeer(device string) (p Peer, err error) {
 	if err != nil {
 		return p, err
 	}
-	p.Name, p.MAC = peer.Attrs().Name, peer.Attrs().HardwareAddr
+	p.Name = peer.Attrs().Name
+	p.MAC = peer.Attrs().HardwareAddr
 	namespace := nl.Uint32Attr(uint32(l.Attrs().NetNsID))
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		messages, err := Request(unix.RTM_GETADDR, unix.NLM_F_DUMP, nl.NewIfAddrmsg(family), nl.NewRtAttr(unix.IFA_TARGET_NETNSID, namespace))
@@ -77,7 +78,7 @@ func PeerLink(l netlink.Link) (netlink.Link, error) {
 func localAddress(m []byte) (a netip.Addr, ok bool) {
 	attrs, _ := nl.ParseRouteAttr(m[min(len(m), unix.SizeofIfAddrmsg):])
 	for _, x := range attrs {
-		if x.Attr.Type == unix.IFA_LOCAL || x.Attr.Type == unix.IFA_ADDRESS && !ok {
+		if x.Attr.Type == unix.IFA_LOCAL || (x.Attr.Type == unix.IFA_ADDRESS && !ok) {
 			a, ok = netip.AddrFromSlice(x.Value)
 		}
 	}

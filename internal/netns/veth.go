@@ -28,8 +28,11 @@ func Veth(a, b End) error {
 	err := errors.Join(errA, errB)
 	if err == nil {
 		attrs := netlink.NewLinkAttrs()
-		attrs.Name, attrs.MTU, attrs.HardwareAddr = a.Name, a.MTU, macA
-		attrs.NumTxQueues, attrs.NumRxQueues = max(a.Queues, 1), max(a.Queues, 1)
+		attrs.Name = a.Name
+		attrs.MTU = a.MTU
+		attrs.HardwareAddr = macA
+		attrs.NumTxQueues = max(a.Queues, 1)
+		attrs.NumRxQueues = max(a.Queues, 1)
 		err = a.In.netlink.LinkAdd(&netlink.Veth{
 			LinkAttrs: attrs, PeerName: b.Name, PeerMTU: uint32(b.MTU), PeerHardwareAddr: macB,
 			PeerNumTxQueues: uint32(max(b.Queues, 1)), PeerNumRxQueues: uint32(max(b.Queues, 1)),

@@ -34,7 +34,8 @@ func (m MAC) String() string {
 	const digits = "0123456789abcdef"
 	b := [17]byte{2: ':', 5: ':', 8: ':', 11: ':', 14: ':'}
 	for i, v := range m {
-		b[3*i], b[3*i+1] = digits[v>>4], digits[v&15]
+		b[3*i] = digits[v>>4]
+		b[3*i+1] = digits[v&15]
 	}
 	return string(b[:])
 }
@@ -128,14 +129,14 @@ func (ip IP) IsUnspecified() bool { return ip.Hi == 0 && (ip.Lo == 0 || ip.Lo ==
 
 // IsMulticast reports whether ip is in ff00::/8 or 224.0.0.0/4.
 func (ip IP) IsMulticast() bool {
-	return ip.Hi>>56 == 0xff || ip.Is4() && ip.V4()>>28 == 0xe
+	return ip.Hi>>56 == 0xff || (ip.Is4() && ip.V4()>>28 == 0xe)
 }
 
 // IsLinkLocal6 reports whether ip is in fe80::/10.
 func (ip IP) IsLinkLocal6() bool { return ip.Hi>>54 == 0xfe80>>6 }
 
 // IsLinkLocal reports whether ip is in 169.254.0.0/16 or fe80::/10.
-func (ip IP) IsLinkLocal() bool { return ip.Is4() && ip.V4()>>16 == 169<<8|254 || ip.IsLinkLocal6() }
+func (ip IP) IsLinkLocal() bool { return (ip.Is4() && ip.V4()>>16 == 169<<8|254) || ip.IsLinkLocal6() }
 
 // IsRoutable reports whether a router may forward a unicast packet from or to ip. That excludes the unspecified,
 // loopback, link-local, multicast and broadcast addresses, and 0.0.0.0/8 (RFC 1812 section 5.3.7, RFC 3927

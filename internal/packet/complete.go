@@ -65,7 +65,7 @@ func CompleteChecksum(frame []byte, l *Layout) Checksum {
 }
 
 func complete(frame []byte, l *Layout) Checksum {
-	if l.Proto != ProtoTCP && l.Proto != ProtoUDP && l.Proto != ProtoSCTP || l.L3Len == 0 {
+	if (l.Proto != ProtoTCP && l.Proto != ProtoUDP && l.Proto != ProtoSCTP) || l.L3Len == 0 {
 		return ChecksumNotNeeded
 	}
 	end := l.L3 + l.L3Len
@@ -148,10 +148,12 @@ func PseudoHeader(frame []byte, l *Layout, length int) (uint64, bool) {
 		return 0, false
 	}
 	h := (*[IPv6Len]byte)(p)
-	src, dst := IPFrom16((*[16]byte)(h[8:24])), IPFrom16((*[16]byte)(h[24:40]))
+	src := IPFrom16((*[16]byte)(h[8:24]))
+	dst := IPFrom16((*[16]byte)(h[24:40]))
 	if l.L4 != l.L3+IPv6Len {
 		var ok bool
-		if dst, ok = finalDestination(p[:l.L4-l.L3], dst); !ok {
+		dst, ok = finalDestination(p[:l.L4-l.L3], dst)
+		if !ok {
 			return 0, false
 		}
 	}

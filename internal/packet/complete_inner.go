@@ -52,7 +52,8 @@ func finishInner(frame []byte, l *Layout, depth int) (field []byte, was uint16) 
 		if depth == 1 {
 			return nil, 0
 		}
-		if field, was = finishInner(inner, &in, depth-1); field == nil {
+		field, was = finishInner(inner, &in, depth-1)
+		if field == nil {
 			return nil, 0
 		}
 	}

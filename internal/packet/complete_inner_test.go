@@ -55,9 +55,13 @@ func overGRE(flags uint16, rest ...byte) func([]byte) (layers.IPProtocol, []byte
 
 // tunnels lists those whose carried packet is of the given family.
 func tunnels(v6 bool) []tunnel {
-	inIP, etherType, next := layers.IPProtocolIPv4, []byte{0x08, 0x00}, byte(1)
+	inIP := layers.IPProtocolIPv4
+	etherType := []byte{0x08, 0x00}
+	next := byte(1)
 	if v6 {
-		inIP, etherType, next = layers.IPProtocolIPv6, []byte{0x86, 0xdd}, 2
+		inIP = layers.IPProtocolIPv6
+		etherType = []byte{0x86, 0xdd}
+		next = 2
 	}
 	udp := func(name string, packet bool, header ...byte) []tunnel {
 		return []tunnel{{name, overUDP(header, packet), 0}, {name + " with outer checksum", overUDP(header, packet), 6}}
@@ -204,7 +208,7 @@ func FuzzCompleteChecksum(f *testing.F) {
 		CompleteChecksum(frame, &l)
 		once := bytes.Clone(frame)
 		CompleteChecksum(frame, &l)
-		if len(frame) != before || !bytes.Equal(frame, once) && l.Proto != ProtoSCTP {
+		if len(frame) != before || (!bytes.Equal(frame, once) && l.Proto != ProtoSCTP) {
 			t.Errorf("the second time changes it again:\n%x\n%x", once, frame)
 		}
 	})

@@ -53,7 +53,9 @@ func TestCompleteChecksumAfterNAT(t *testing.T) {
 		for _, v6 := range []bool{false, true} {
 			want := flow{v6: v6, proto: proto, payload: []byte("behind a pod")}.build(t)
 			l := mustParse(t, want)
-			at, end, field := l.L3+12, l.L3+16, l.L4+16
+			at := l.L3 + 12
+			end := l.L3 + 16
+			field := l.L4 + 16
 			if v6 {
 				at, end = l.L3+8, l.L3+24
 			}
@@ -69,7 +71,8 @@ func TestCompleteChecksumAfterNAT(t *testing.T) {
 				}
 				makePartial(t, got, l)
 				for i := 0; i < len(source); i += 4 {
-					from, to := binary.BigEndian.Uint32(inside[i:]), binary.BigEndian.Uint32(source[i:])
+					from := binary.BigEndian.Uint32(inside[i:])
+					to := binary.BigEndian.Uint32(source[i:])
 					sum := uint64(binary.BigEndian.Uint16(got[field:])) + uint64(^from) + uint64(to)
 					binary.BigEndian.PutUint16(got[field:], Fold(sum))
 				}
@@ -186,7 +189,9 @@ func TestCompleteChecksumThroughRoutingHeader(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			base := flow{v6: true, proto: layers.IPProtocolTCP, payload: []byte("hello")}.build(t)
 			ext := make([]byte, 24)
-			ext[1], ext[2], ext[3] = 2, test.kind, test.left
+			ext[1] = 2
+			ext[2] = test.kind
+			ext[3] = test.left
 			final.Put((*[16]byte)(ext[8:]))
 			frame := insertExtension(base, ProtoRouting, ext)
 			l := mustParse(t, frame)

@@ -22,7 +22,7 @@ func TestLinkLocalAddressFollowsFromTheMAC(t *testing.T) {
 	} {
 		ip := IPFromAddr(netip.MustParseAddr(tt.ip))
 		mac, ok := ip.LinkLocalMAC()
-		if ok == tt.mac.IsZero() || ok && (mac != tt.mac || mac.LinkLocal() != ip) {
+		if ok == tt.mac.IsZero() || (ok && (mac != tt.mac || mac.LinkLocal() != ip)) {
 			t.Errorf("%s: got %s, %t, want %s", tt.ip, mac, ok, tt.mac)
 		}
 	}

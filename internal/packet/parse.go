@@ -101,7 +101,9 @@ func Parse(frame []byte, l *Layout) bool {
 	var source IP
 	switch {
 	case first>>40 == EtherTypeIPv4<<8|0x45:
-		l4, total, proto = plain4, int(first>>16&0xffff), h[23]
+		l4 = plain4
+		total = int(first >> 16 & 0xffff)
+		proto = h[23]
 		transport = binary.BigEndian.Uint64(h[plain4:])
 		source = IPFrom4(binary.BigEndian.Uint32(h[26:30]))
 		if binary.BigEndian.Uint16(h[20:22])&0x3fff != 0 {
@@ -110,7 +112,9 @@ func Parse(frame []byte, l *Layout) bool {
 			proto = 0
 		}
 	case first>>44 == EtherTypeIPv6<<4|6 && len(frame) >= plain6+udpLen:
-		l4, total, proto = plain6, IPv6Len+int(first&0xffff), h[20]
+		l4 = plain6
+		total = IPv6Len + int(first&0xffff)
+		proto = h[20]
 		transport = binary.BigEndian.Uint64(frame[plain6 : plain6+udpLen])
 		source = IPFrom16((*[16]byte)(h[22:38]))
 	}
@@ -125,10 +129,18 @@ func Parse(frame []byte, l *Layout) bool {
 	default:
 		return parse(frame, l)
 	}
-	l.L3, l.Len, l.L4, l.L3Len = EthernetLen, len(frame), l4, total
+	l.L3 = EthernetLen
+	l.Len = len(frame)
+	l.L4 = l4
+	l.L3Len = total
 	l.Source = source
-	l.EtherType, l.Tags, l.Proto = uint16(first>>48), 0, proto
-	l.Fragment, l.FirstFragment, l.ChainBroken, l.Plain = false, false, false, proto != ProtoICMPv6
+	l.EtherType = uint16(first >> 48)
+	l.Tags = 0
+	l.Proto = proto
+	l.Fragment = false
+	l.FirstFragment = false
+	l.ChainBroken = false
+	l.Plain = proto != ProtoICMPv6
 	return true
 }
 
@@ -194,7 +206,7 @@ func parseIPv4(p []byte, l *Layout, quote bool) bool {
 	h := (*[IPv4MinLen]byte)(p)
 	header := int(h[0]&15) * 4
 	total := int(binary.BigEndian.Uint16(h[2:4]))
-	if h[0]>>4 != 4 || header < IPv4MinLen || total < header || total > len(p) && !quote {
+	if h[0]>>4 != 4 || header < IPv4MinLen || total < header || (total > len(p) && !quote) {
 		return false
 	}
 	l.L3Len = total
@@ -217,7 +229,7 @@ func parseIPv6(p []byte, l *Layout, quote bool) bool {
 	}
 	h := (*[IPv6Len]byte)(p)
 	total := IPv6Len + int(binary.BigEndian.Uint16(h[4:6]))
-	if h[0]>>4 != 6 || total > len(p) && !quote {
+	if h[0]>>4 != 6 || (total > len(p) && !quote) {
 		return false
 	}
 	l.L3Len = total
@@ -260,7 +272,8 @@ func walkExtensions(p []byte, l *Layout) {
 		}
 		h := p[at:]
 		if len(h) < 8 {
-			l.ChainBroken, l.Proto = true, next
+			l.ChainBroken = true
+			l.Proto = next
 			return
 		}
 		size := extensionLen(next, h)
@@ -276,12 +289,14 @@ func walkExtensions(p []byte, l *Layout) {
 			}
 		}
 		if size > len(h) {
-			l.ChainBroken, l.Proto = true, next
+			l.ChainBroken = true
+			l.Proto = next
 			return
 		}
 		next, at = h[0], at+size
 	}
-	l.ChainBroken, l.Proto = true, next
+	l.ChainBroken = true
+	l.Proto = next
 }
 
 // HasSegmentsLeft reports whether the IPv6 packet p has a Routing header that names further destinations (RFC 8200

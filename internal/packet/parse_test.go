@@ -85,7 +85,9 @@ func TestFlowHash(t *testing.T) {
 		f := flow{v6: v6, proto: layers.IPProtocolTCP, payload: []byte("one")}
 		base := hash(f.build(t))
 		same := f
-		same.payload, same.tags, same.options = []byte("another"), 1, true
+		same.payload = []byte("another")
+		same.tags = 1
+		same.options = true
 		if hash(same.build(t)) != base {
 			t.Error("one flow, two hashes")
 		}
@@ -122,7 +124,8 @@ func TestFlowHash(t *testing.T) {
 		f := flow{proto: layers.IPProtocolUDP}.build(t)
 		binary.BigEndian.PutUint16(f[34:], uint16(5000+i))
 		h := hash(f)
-		low[h&0xfffff], high[h>>32&0xffff] = true, true
+		low[h&0xfffff] = true
+		high[h>>32&0xffff] = true
 	}
 	if len(low) < 60 || len(high) < 60 {
 		t.Errorf("64 flows: %d and %d values", len(low), len(high))
@@ -182,7 +185,7 @@ func FuzzParse(f *testing.F) {
 		if !Parse(frame, &l) {
 			return
 		}
-		if l.L3 < 14 || l.L3 > len(frame) || l.End() > len(frame) || l.L4 != 0 && (l.L4 < l.L3+20 || l.L4 >= l.End()) || l.Len != len(frame) {
+		if l.L3 < 14 || l.L3 > len(frame) || l.End() > len(frame) || (l.L4 != 0 && (l.L4 < l.L3+20 || l.L4 >= l.End())) || l.Len != len(frame) {
 			t.Fatalf("layout %+v of %d bytes", l, len(frame))
 		}
 		k := HashKey{1, 2}

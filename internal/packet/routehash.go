@@ -24,11 +24,13 @@ func RouteHash(frame []byte, l *Layout) uint64 {
 // Quote returns the part of an IP packet that an ICMP error quotes, and stores its layout in "quoted". It returns
 // false if the frame holds no ICMP error, or if the quote is unreadable. l must describe an IP packet.
 func Quote(frame []byte, l, quoted *Layout) (quote []byte, ok bool) {
-	if frame = frame[:l.End()]; !isICMPError(frame, l) {
+	frame = frame[:l.End()]
+	if !isICMPError(frame, l) {
 		return nil, false
 	}
-	quote, *quoted = frame[l.L4+icmpLen:], Layout{EtherType: l.EtherType}
-	return quote, l.IsIPv4() && parseIPv4(quote, quoted, true) || l.IsIPv6() && parseIPv6(quote, quoted, true)
+	quote = frame[l.L4+icmpLen:]
+	*quoted = Layout{EtherType: l.EtherType}
+	return quote, (l.IsIPv4() && parseIPv4(quote, quoted, true)) || (l.IsIPv6() && parseIPv6(quote, quoted, true))
 }
 
 // icmpLen is the length of the header of an ICMP or ICMPv6 error.
@@ -36,7 +38,7 @@ const icmpLen = 8
 
 // isICMPError reports whether the frame holds an error of RFC 792 or RFC 4443 section 3.
 func isICMPError(frame []byte, l *Layout) bool {
-	if l.Proto != ProtoICMP && l.Proto != ProtoICMPv6 || l.L4 == 0 || l.L4+icmpLen > len(frame) {
+	if (l.Proto != ProtoICMP && l.Proto != ProtoICMPv6) || l.L4 == 0 || l.L4+icmpLen > len(frame) {
 		return false
 	}
 	if l.Proto == ProtoICMPv6 {

@@ -39,7 +39,7 @@ func FuzzRouteHash(f *testing.F) {
 			return
 		}
 		bare := frame[:l.End():l.End()]
-		if RouteHash(bare, &l) != RouteHash(frame, &l) || l.Fragment && FragmentKey(bare, &l) != FragmentKey(frame, &l) {
+		if RouteHash(bare, &l) != RouteHash(frame, &l) || (l.Fragment && FragmentKey(bare, &l) != FragmentKey(frame, &l)) {
 			t.Error("the padding changes a hash")
 		}
 	})

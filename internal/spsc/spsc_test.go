@@ -13,7 +13,10 @@ import (
 
 // startAt moves an empty ring's free-running indexes, to reach their wrap.
 func startAt(r *Ring[uint64], index uint32) {
-	r.nextTail, r.seenHead, r.nextHead, r.seenTail = index, index, index, index
+	r.nextTail = index
+	r.seenHead = index
+	r.nextHead = index
+	r.seenTail = index
 	r.head.Store(index)
 	r.tail.Store(index)
 }
@@ -80,7 +83,7 @@ func TestAgainstModel(t *testing.T) {
 				model = append(model, batch[:n]...)
 			case 2:
 				v, ok := r.Pop()
-				if ok != (len(model) > 0) || ok && v != model[0] {
+				if ok != (len(model) > 0) || (ok && v != model[0]) {
 					t.Fatalf("cap %d step %d: Pop = %d, %v; model %v", capacity, step, v, ok, model)
 				}
 				if ok {
@@ -110,7 +113,10 @@ func TestHostileInterleaving(t *testing.T) {
 	for _, capacity := range []int{1, 2, 16, 256} {
 		r := New[element](capacity)
 		start := ^uint32(0) - uint32(total/2)
-		r.nextTail, r.seenHead, r.nextHead, r.seenTail = start, start, start, start
+		r.nextTail = start
+		r.seenHead = start
+		r.nextHead = start
+		r.seenTail = start
 		r.head.Store(start)
 		r.tail.Store(start)
 

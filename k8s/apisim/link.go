@@ -67,7 +67,8 @@ func (l *Link) Config() *rest.Config {
 func (l *Link) Set(f Faults) {
 	l.server.mu.Lock()
 	defer l.server.mu.Unlock()
-	if l.faults = f; f.Cut {
+	l.faults = f
+	if f.Cut {
 		l.server.endWatches(l)
 	}
 }
@@ -101,9 +102,12 @@ func targetOf(path string) (t target) {
 	_, path, _ = strings.Cut(path, "/v1")
 	parts := append(strings.Split(path, "/")[1:], "", "")
 	if parts[0] == "namespaces" && parts[2] != "" {
-		t.namespace, parts = parts[1], parts[2:]
+		t.namespace = parts[1]
+		parts = parts[2:]
 	}
-	t.resource, t.name, t.subresource = parts[0], parts[1], parts[2]
+	t.resource = parts[0]
+	t.name = parts[1]
+	t.subresource = parts[2]
 	return t
 }
 
@@ -147,7 +151,8 @@ func (l *Link) RoundTrip(r *http.Request) (*http.Response, error) {
 	answer := &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}, Body: body, Request: r}
 	if err != nil {
 		status := statusOf(err)
-		answer.StatusCode, answer.Body = int(status.Code), io.NopCloser(bytes.NewReader(encode(status)))
+		answer.StatusCode = int(status.Code)
+		answer.Body = io.NopCloser(bytes.NewReader(encode(status)))
 	}
 	return answer, nil
 }
@@ -165,7 +170,9 @@ var (
 )
 
 func (l *Link) serve(r *http.Request) (_ io.ReadCloser, err error) {
-	at, query, verb := targetOf(r.URL.Path), r.URL.Query(), verbs[r.Method]
+	at := targetOf(r.URL.Path)
+	query := r.URL.Query()
+	verb := verbs[r.Method]
 	c := l.server.collections[at.resource]
 	var in, out []byte
 	defer func() { l.count(at.cause(verb), Cost{Requests: 1, Bytes: len(in) + len(out)}) }()

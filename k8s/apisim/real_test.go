@@ -21,7 +21,8 @@ import (
 func transcript(t *testing.T, config *rest.Config) (lines []string) {
 	api, err := client.New(config)
 	testnet.Must(t, err)
-	ctx, fdb := t.Context(), client.Resource{Name: v1alpha1.ResourceFDBEntries}
+	ctx := t.Context()
+	fdb := client.Resource{Name: v1alpha1.ResourceFDBEntries}
 	var list v1alpha1.FDBEntryList
 	testnet.Must(t, api.List(ctx, fdb, metav1.ListOptions{}, &list))
 	start := list.ResourceVersion
@@ -68,7 +69,8 @@ func transcript(t *testing.T, config *rest.Config) (lines []string) {
 	note("get", api.Get(ctx, fdb, e.Name, e))
 	create("3")
 	for _, o := range []metav1.ListOptions{{FieldSelector: "status.managingNode=n1"}, {LabelSelector: v1alpha1.NetworkLabel + " in (blue,red)"}} {
-		o.ResourceVersion, o.TimeoutSeconds = start, new(int64(120))
+		o.ResourceVersion = start
+		o.TimeoutSeconds = new(int64(120))
 		w, err := api.Watch(ctx, fdb, o)
 		testnet.Must(t, err)
 		for x := range w.ResultChan() {
@@ -76,7 +78,8 @@ func transcript(t *testing.T, config *rest.Config) (lines []string) {
 			if !ok {
 				t.Fatal(x.Object)
 			}
-			if lines = append(lines, string(x.Type)+" "+describe(got)); got.Name == e.Name {
+			lines = append(lines, string(x.Type)+" "+describe(got))
+			if got.Name == e.Name {
 				break
 			}
 		}
@@ -86,7 +89,8 @@ func transcript(t *testing.T, config *rest.Config) (lines []string) {
 }
 
 func TestAnswersAsTheRealServer(t *testing.T) {
-	got, want := transcript(t, New().Link().Config()), transcript(t, apitest.Start(t, apitest.Options{}).Config())
+	got := transcript(t, New().Link().Config())
+	want := transcript(t, apitest.Start(t, apitest.Options{}).Config())
 	if !slices.Equal(got, want) {
 		t.Errorf("the model:\n%s\nthe real server:\n%s", got, want)
 	}

@@ -163,7 +163,8 @@ func (s *Server) Stop() (start func()) {
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.down, s.started = false, s.revision
+		s.down = false
+		s.started = s.revision
 		for _, c := range s.collections {
 			c.history = nil
 		}
@@ -234,7 +235,8 @@ func (c *collection) put(o Object) *stored {
 	}
 	key, result := keyOf(o), &stored{o, encode(o)}
 	x := change{c.server.revision, c.objects[key], result}
-	if c.objects[key] = result; o.GetDeletionTimestamp() != nil && len(o.GetFinalizers()) == 0 {
+	c.objects[key] = result
+	if o.GetDeletionTimestamp() != nil && len(o.GetFinalizers()) == 0 {
 		delete(c.objects, key)
 		x.after = nil
 	}
@@ -273,7 +275,8 @@ func (c *collection) request(method string, at target, body []byte) (_ *stored, 
 		}
 		return c.delete(old), nil
 	case method == http.MethodPatch:
-		if body, err = jsonpatch.MergePatch(old.json, body); err != nil {
+		body, err = jsonpatch.MergePatch(old.json, body)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -115,7 +115,8 @@ func (w *watch) next(b []byte) (n int, due <-chan time.Time) {
 		return 0, time.After(wait)
 	}
 	n = copy(b, e.line)
-	if e.line = e.line[n:]; len(e.line) == 0 {
+	e.line = e.line[n:]
+	if len(e.line) == 0 {
 		w.events = w.events[1:]
 	}
 	return n, nil

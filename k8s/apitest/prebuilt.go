@@ -41,7 +41,8 @@ func findPrebuilt(getenv func(string) string) (p prebuilt, err error) {
 	if getenv(assetsVariable)+getenv(apiserverVariable)+getenv(etcdVariable) == "" {
 		return p, nil
 	}
-	if p.apiserver, err = findProgram(getenv, "kube-apiserver", apiserverVariable); err != nil {
+	p.apiserver, err = findProgram(getenv, "kube-apiserver", apiserverVariable)
+	if err != nil {
 		return p, err
 	}
 	p.etcd, err = findProgram(getenv, "etcd", etcdVariable)
@@ -66,7 +67,8 @@ func findProgram(getenv func(string) string, name, variable string) (string, err
 func (s *Server) startPrebuilt(t testing.TB, programs prebuilt, port int) {
 	t.Helper()
 	s.startEtcd(t, programs.etcd)
-	certificate, key := filepath.Join(s.dir, "certificate.pem"), filepath.Join(s.dir, "key.pem")
+	certificate := filepath.Join(s.dir, "certificate.pem")
+	key := filepath.Join(s.dir, "key.pem")
 	if port == freePort { // a restart keeps the port and the credentials
 		address := reserveAddress(t)
 		port = address.Port

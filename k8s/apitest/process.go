@@ -31,7 +31,8 @@ func (s *Server) launch(t testing.TB, program string, args ...string) *process {
 	testnet.Must(t, err)
 	defer log.Close()
 	cmd := exec.Command(program, args...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	if !testnet.Long() {
 		// Fewer garbage collections save a quarter of the server's CPU time, but cost too much memory in long runs.
 		cmd.Env = append(os.Environ(), "GOGC=300")

@@ -78,14 +78,16 @@ func require(t testing.TB) {
 // setUp starts the server for the first time, and installs picot's objects.
 func (s *Server) setUp(t testing.TB, o Options) {
 	t.Helper()
-	s.args, s.quota = o.Args, o.Quota
+	s.args = o.Args
+	s.quota = o.Quota
 	if o.AuditPolicy != "" {
 		policy := filepath.Join(s.dir, "audit-policy.yaml")
 		testnet.Must(t, os.WriteFile(policy, []byte(o.AuditPolicy), 0o600))
 		s.AuditLog = filepath.Join(s.dir, "audit.log")
 		s.args = append([]string{"--audit-policy-file=" + policy, "--audit-log-path=" + s.AuditLog}, o.Args...)
 	}
-	if s.Kubeconfig = os.Getenv("PICOT_TEST_KUBECONFIG"); s.Kubeconfig != "" {
+	s.Kubeconfig = os.Getenv("PICOT_TEST_KUBECONFIG")
+	if s.Kubeconfig != "" {
 		s.loadKubeconfig(t)
 	} else {
 		s.Kubeconfig = filepath.Join(s.dir, "admin.kubeconfig")

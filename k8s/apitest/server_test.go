@@ -24,7 +24,9 @@ func TestEnvironmentNamesPrograms(t *testing.T) {
 
 func TestPrebuiltProgramsAreFoundAsInEnvtest(t *testing.T) {
 	dir := t.TempDir()
-	apiserver, etcd, other := filepath.Join(dir, "kube-apiserver"), filepath.Join(dir, "etcd"), filepath.Join(dir, "other")
+	apiserver := filepath.Join(dir, "kube-apiserver")
+	etcd := filepath.Join(dir, "etcd")
+	other := filepath.Join(dir, "other")
 	for _, path := range []string{apiserver, etcd, other} {
 		testnet.WriteProgram(t, path, nil)
 	}
@@ -43,7 +45,7 @@ func TestPrebuiltProgramsAreFoundAsInEnvtest(t *testing.T) {
 	} {
 		env := map[string]string{assetsVariable: c.assets, apiserverVariable: c.apiserver, etcdVariable: c.etcd}
 		got, err := findPrebuilt(func(name string) string { return env[name] })
-		if c.wantError == "" && (err != nil || got != c.want) || !strings.Contains(fmt.Sprint(err), c.wantError) {
+		if (c.wantError == "" && (err != nil || got != c.want)) || !strings.Contains(fmt.Sprint(err), c.wantError) {
 			t.Errorf("%s: %v, %v; want %v, error %q", c.name, got, err, c.want, c.wantError)
 		}
 	}

@@ -31,7 +31,7 @@ func (p *Static) endpoint(key model.EndpointKey) writer.Op {
 	}
 	// Write nothing for an endpoint that no longer exists, or that was deleted while its pod still runs. In
 	// the latter case k8s/cni/server recreates the endpoint.
-	if !ok || e.Missing || e.Deleting && e.Kept {
+	if !ok || e.Missing || (e.Deleting && e.Kept) {
 		return writer.Op{}
 	}
 	k := source.EndpointObject(key)
@@ -79,7 +79,8 @@ func (p *Static) status(k source.Object, e *resolve.Endpoint) writer.Op {
 		return writer.Op{}
 	}
 	next := *e.Status.DeepCopy()
-	next.Port, next.Segment = port, v1alpha1.Segment(e.Segment)
+	next.Port = port
+	next.Segment = v1alpha1.Segment(e.Segment)
 	ready, conflict := conditions(problems, whole, port, why)
 	if holder := p.migratesFrom(e); holder != nil && (ready.Status == metav1.ConditionTrue || ready.Reason == v1alpha1.ReasonFramesDropped) {
 		ready.Status = metav1.ConditionFalse
@@ -93,7 +94,8 @@ func (p *Static) status(k source.Object, e *resolve.Endpoint) writer.Op {
 	}
 	now := metav1.NewTime(time.Now())
 	for _, c := range list {
-		c.ObservedGeneration, c.LastTransitionTime = e.Generation, now
+		c.ObservedGeneration = e.Generation
+		c.LastTransitionTime = now
 		meta.SetStatusCondition(&next.Conditions, c)
 	}
 	if equality.Semantic.DeepEqual(next, e.Status) {
@@ -135,7 +137,7 @@ func (p *Static) settled(e *resolve.Endpoint) bool {
 		}
 		k := model.AddrKey(e.Network, a)
 		nb, _, ok := p.o.Source.Stored(k)
-		if !ok || !nb.Static || nb.Node == "" || e.HasReservation(k, &nb) || nb.Endpoint.UID != e.UID && p.abandoned(&nb, p.o.Source.Claimants(k)) {
+		if !ok || !nb.Static || nb.Node == "" || e.HasReservation(k, &nb) || (nb.Endpoint.UID != e.UID && p.abandoned(&nb, p.o.Source.Claimants(k))) {
 			return false
 		}
 	}
@@ -149,7 +151,9 @@ func conditions(problems []model.Problem, whole bool, port, why string) (ready, 
 	ready = metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: reasonProgrammed, Message: "the endpoint is connected"}
 	conflict = metav1.Condition{Type: v1alpha1.ConditionConflict, Status: metav1.ConditionFalse, Reason: "NoConflict", Message: "no other object uses the endpoint's MAC and addresses"}
 	if why != "" {
-		ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, v1alpha1.ReasonNoPort, why
+		ready.Status = metav1.ConditionFalse
+		ready.Reason = v1alpha1.ReasonNoPort
+		ready.Message = why
 		if port != "" {
 			ready.Reason = v1alpha1.ReasonFramesDropped
 		}
@@ -160,11 +164,15 @@ func conditions(problems []model.Problem, whole bool, port, why string) (ready, 
 	message := messageOf(problems)
 	reason := reasonOf(problems[0].Is)
 	if whole {
-		ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, reason, message
+		ready.Status = metav1.ConditionFalse
+		ready.Reason = reason
+		ready.Message = message
 	}
 	switch reason {
 	case "Duplicate", "Outside":
-		conflict.Status, conflict.Reason, conflict.Message = metav1.ConditionTrue, reason, message
+		conflict.Status = metav1.ConditionTrue
+		conflict.Reason = reason
+		conflict.Message = message
 	}
 	return ready, conflict
 }

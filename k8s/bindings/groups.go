@@ -23,7 +23,8 @@ type portGroups struct {
 // segment. The segment 0 withdraws them. The caller must limit the rate of changes.
 func (p *Static) SetGroups(k model.Key, segment uint32, g model.Groups) {
 	p.mu.Lock()
-	if p.groups[k] = (portGroups{segment, g}); segment == 0 {
+	p.groups[k] = (portGroups{segment, g})
+	if segment == 0 {
 		delete(p.groups, k)
 	}
 	p.mu.Unlock()

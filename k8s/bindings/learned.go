@@ -99,7 +99,8 @@ func (l *Learned) forget(k model.Key) {
 		return
 	}
 	delete(l.pending, k)
-	if l.caused[w.cause]--; l.caused[w.cause] == 0 {
+	l.caused[w.cause]--
+	if l.caused[w.cause] == 0 {
 		delete(l.caused, w.cause)
 	}
 }
@@ -135,7 +136,8 @@ func (l *Learned) Decide(o source.Object) writer.Op {
 	if w.Op == model.OpCreate && there {
 		// The binding that learning wants to create already exists but names no owner, so a user must have
 		// written it. Update that binding instead of creating it.
-		w.Op, w.From = model.OpUpdate, b.Version
+		w.Op = model.OpUpdate
+		w.From = b.Version
 	}
 	op := l.op(&w)
 	// Turn off the Writer's retries, because the learning code retries a failed write itself, with its own

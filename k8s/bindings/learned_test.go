@@ -22,7 +22,10 @@ func forBothKinds(t *testing.T, test func(*rig, model.Key, model.Binding)) {
 	entry := model.Binding{Node: "n1", Endpoint: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm"}, UID: "uid-vm"},
 		LastObserved: 1e15, Moves: 6, MovesSince: 2e15, FrozenUntil: 3e15}
 	neighbor := entry
-	entry.Segment, entry.Profile, neighbor.MAC, neighbor.Router = 7, "app=db;sql=TCP/5432", mac(1), model.RouterYes
+	entry.Segment = 7
+	entry.Profile = "app=db;sql=TCP/5432"
+	neighbor.MAC = mac(1)
+	neighbor.Router = model.RouterYes
 	for k, b := range map[model.Key]model.Binding{model.MACKey("red", mac(1)): entry, model.IPKey("red", packet.IPFromAddr(netip.MustParseAddr("10.0.0.1"))): neighbor} {
 		vm := pod("vm", 0)
 		vm.Spec.MAC = ""
@@ -39,7 +42,10 @@ func (r *rig) write(op model.Op, k model.Key, b model.Binding) model.Result {
 	r.learned.Write(model.Write{Seq: 1, Op: op, Key: k, New: b, From: b.Version})
 	time.Sleep(time.Second)
 	var results []model.Result
-	r.locked(func() { results, r.results = r.results, nil })
+	r.locked(func() {
+		results = r.results
+		r.results = nil
+	})
 	if len(results) != 1 || r.pending() != 0 {
 		r.t.Fatalf("%v: results %+v, %d pending", op, results, r.pending())
 	}
@@ -58,7 +64,11 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 		b.LastObserved++
 		stores(model.OpRefresh, model.Binding{LastObserved: b.LastObserved, Version: b.Version})
 		for i, router := range []model.Router{model.RouterUnknown, model.RouterNo} {
-			b.Moves, b.MovesSince, b.FrozenUntil, b.Endpoint.Name, b.Node = i, int64(i), 0, "other", fmt.Sprint("n", 2-i)
+			b.Moves = i
+			b.MovesSince = int64(i)
+			b.FrozenUntil = 0
+			b.Endpoint.Name = "other"
+			b.Node = fmt.Sprint("n", 2-i)
 			if k.IsNeighbor() {
 				b.MAC, b.Router = mac(2), router
 			} else {
@@ -114,7 +124,7 @@ func TestConflictTellsWhatThereIs(t *testing.T) {
 				for _, cost := range r.link.TakeCosts() {
 					requests += cost.Requests
 				}
-				if x.Outcome != model.Conflict || !x.Known || (x.Current == nil) != (c.holder == "") || x.Current != nil && x.Current.Node != c.holder || requests != c.requests {
+				if x.Outcome != model.Conflict || !x.Known || (x.Current == nil) != (c.holder == "") || (x.Current != nil && x.Current.Node != c.holder) || requests != c.requests {
 					r.t.Errorf("%+v, %+v after %d requests", x, x.Current, requests)
 				}
 				if c.holder == "" && c.lag == 0 && r.write(model.OpCreate, k, b).Outcome != model.Stored {
@@ -181,7 +191,8 @@ func TestWritesOfOneEndpointDelayNoOther(t *testing.T) {
 		if _, _, err := get(r.t.Context(), r.api, model.MACKey("red", mac(1))); err != nil {
 			r.t.Errorf("after a second: %v", err)
 		}
-		if time.Sleep(time.Minute); r.pending() != 0 || len(r.learned.caused) != 0 {
+		time.Sleep(time.Minute)
+		if r.pending() != 0 || len(r.learned.caused) != 0 {
 			r.t.Errorf("%d writes are left, counted as %v", r.pending(), r.learned.caused)
 		}
 	})

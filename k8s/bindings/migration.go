@@ -49,7 +49,7 @@ func (p *Static) Migrated(ref model.EndpointRef, announced bool) {
 		return
 	}
 	p.updateArrival(&e, func(a *arrival) {
-		if announced || readyReason(&e) == v1alpha1.ReasonStandby && (e.Attachment == "" || !a.watched) {
+		if announced || (readyReason(&e) == v1alpha1.ReasonStandby && (e.Attachment == "" || !a.watched)) {
 			a.entry = holder.Version
 		}
 	})
@@ -74,7 +74,7 @@ func (p *Static) takesOver(k model.Key, r *model.Binding, e *resolve.Endpoint) b
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	a := p.arrivals[e.EndpointKey]
-	return k.IsNeighbor() || a.uid == e.UID && a.entry == r.Version
+	return k.IsNeighbor() || (a.uid == e.UID && a.entry == r.Version)
 }
 
 // standby returns the reason and the message of the condition Ready for an endpoint on standby. The argument

@@ -17,14 +17,16 @@ import (
 // launcher returns the endpoint of a pod of the VM that has MAC 1 and 10.0.0.1.
 func launcher(name string) *v1alpha1.NetworkEndpoint {
 	e := pod(name, 1, "10.0.0.1")
-	e.Labels, e.Spec.InstanceID = map[string]string{cniapi.Label: name}, "vm"
+	e.Labels = map[string]string{cniapi.Label: name}
+	e.Spec.InstanceID = "vm"
 	return e
 }
 
 // elsewhere returns the bindings of that VM while it runs on another node.
 func elsewhere() (*v1alpha1.FDBEntry, *v1alpha1.Neighbor) {
 	entry, neighbor := others("n2", v1alpha1.SourceStatic)
-	entry.Status.InstanceID, neighbor.Status.InstanceID = "vm", "vm"
+	entry.Status.InstanceID = "vm"
+	neighbor.Status.InstanceID = "vm"
 	return entry, neighbor
 }
 
@@ -82,7 +84,8 @@ func TestGuestChoosesAmongTheEndpointsOfANode(t *testing.T) {
 // Hosts stop using a default router whose Neighbor Advertisement lacks the Router flag (RFC 4861 section 7.2.5).
 func TestVirtualAddressMigratesWithItsRouterFlag(t *testing.T) {
 	entry, neighbor := elsewhere()
-	neighbor.Status.Virtual, neighbor.Status.Router = true, new(true)
+	neighbor.Status.Virtual = true
+	neighbor.Status.Router = new(true)
 	e := launcher("a")
 	e.Spec.Addresses, e.Spec.VirtualAddresses = nil, e.Spec.Addresses
 	inRig(t, []apisim.Object{entry, neighbor, e}, func(r *rig) {

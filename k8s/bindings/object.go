@@ -64,11 +64,17 @@ func statusPatch(k model.Key, b *model.Binding) map[string]any {
 		status["reservation"] = client.OrNull(b.Reservation)
 	}
 	if k.IsNeighbor() {
-		status["mac"], status["router"], status["virtual"] = b.MAC.String(), router(b.Router), client.OrNull(b.Virtual)
+		status["mac"] = b.MAC.String()
+		status["router"] = router(b.Router)
+		status["virtual"] = client.OrNull(b.Virtual)
 	} else {
-		status["segment"], status["roles"], status["autoconfigureIPv6"] = b.Segment, roles(b.Roles), client.OrNull(b.AutoconfigureIPv6)
+		status["segment"] = b.Segment
+		status["roles"] = roles(b.Roles)
+		status["autoconfigureIPv6"] = client.OrNull(b.AutoconfigureIPv6)
 		labels, ports := profile(b.Profile)
-		status["labels"], status["ports"], status["groups"] = labels, client.OrNull(ports), client.OrNull(b.Groups)
+		status["labels"] = labels
+		status["ports"] = client.OrNull(ports)
+		status["groups"] = client.OrNull(b.Groups)
 	}
 	return status
 }

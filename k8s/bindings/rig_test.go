@@ -56,7 +56,10 @@ func inRig(t *testing.T, before []apisim.Object, test func(*rig)) {
 		w := writer.New[source.Object](writer.Options{API: api})
 		from := source.New(source.Options{Client: api, Node: "n1", Feedback: r.feedback})
 		r.static = NewStatic(StaticOptions{Source: from, Node: "n1", Port: r.port, Queue: w,
-			Closed: func(model.EndpointKey) (closed bool) { r.locked(func() { closed = !r.open }); return closed }})
+			Closed: func(model.EndpointKey) (closed bool) {
+				r.locked(func() { closed = !r.open })
+				return closed
+			}})
 		r.learned = NewLearned(LearnedOptions{API: api, Source: from, Queue: learnedQueue{w, r}, Feedback: r.feedback, Took: func(float64) { r.report("took") }})
 		var group sync.WaitGroup
 		t.Cleanup(group.Wait)
@@ -140,8 +143,9 @@ func (r *rig) want(writes int, want string) {
 		text := e.Name
 		for _, c := range e.Status.Conditions {
 			good := c.Reason == "Programmed" || c.Reason == "NoConflict"
-			if text += ":" + c.Reason; (c.Status == metav1.ConditionTrue) != (good == (c.Type == v1alpha1.ConditionReady)) ||
-				c.Message == "" || c.ObservedGeneration != e.Generation && e.DeletionTimestamp == nil {
+			text += ":" + c.Reason
+			if (c.Status == metav1.ConditionTrue) != (good == (c.Type == v1alpha1.ConditionReady)) ||
+				c.Message == "" || (c.ObservedGeneration != e.Generation && e.DeletionTimestamp == nil) {
 				r.t.Errorf("%s, generation %d: %+v", e.Name, e.Generation, c)
 			}
 		}

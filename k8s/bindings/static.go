@@ -80,7 +80,7 @@ func (p *Static) Changed(k source.Object) {
 		}
 	default:
 		concerned := p.o.Source.Concerned(k.Binding)
-		if r, _, stored := p.o.Source.Stored(k.Binding); len(concerned) > 0 || stored && p.managedHere(&r) {
+		if r, _, stored := p.o.Source.Stored(k.Binding); len(concerned) > 0 || (stored && p.managedHere(&r)) {
 			p.enqueue(k)
 		} else if g, ok := p.reportedGroups(k.Binding, r.Segment); ok && g != r.Groups {
 			p.o.Queue.Enqueue(k, writer.Learned) // learning has recreated the entry, without its groups
@@ -153,7 +153,7 @@ func (p *Static) binding(k model.Key) writer.Op {
 	}
 	e := p.choose(k, claimants, &r, stored)
 	if e == nil {
-		if stored && (p.abandoned(&r, claimants) || p.managedHere(&r) && p.addressInvalid(k)) {
+		if stored && (p.abandoned(&r, claimants) || (p.managedHere(&r) && p.addressInvalid(k))) {
 			return remove(k, &r.Version)
 		}
 		return p.otherGroups(k, &r)
@@ -212,7 +212,7 @@ func (p *Static) choose(k model.Key, claimants []resolve.Endpoint, r *model.Bind
 	var owner, first *resolve.Endpoint
 	for i := range claimants {
 		e := &claimants[i]
-		if !e.Finalized() && !e.Kept || !p.mayOwn(k, e) {
+		if (!e.Finalized() && !e.Kept) || !p.mayOwn(k, e) {
 			continue
 		}
 		if stored && p.takesOver(k, r, e) {

@@ -112,7 +112,8 @@ func TestFinalizerGoesAfterPortAndBindings(t *testing.T) {
 		e.Finalizers = []string{"example.com/other"}
 		inRig(t, []apisim.Object{e}, func(r *rig) {
 			r.want(3, "a:Programmed mac1=a")
-			if r.locked(func() { r.open = !portFirst }); portFirst {
+			r.locked(func() { r.open = !portFirst })
+			if portFirst {
 				r.link.Set(apisim.Faults{WatchLag: 700 * time.Millisecond}) // the binding stays in the cache
 			}
 			r.Delete(e)
@@ -147,7 +148,8 @@ func TestWhoMayTakeABinding(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			entry, neighbor := others(c.node, c.source)
 			if c.reserved != "" {
-				neighbor.Status.MAC, neighbor.Status.Endpoint = "", &v1alpha1.EndpointReference{Namespace: "default", Name: c.reserved}
+				neighbor.Status.MAC = ""
+				neighbor.Status.Endpoint = &v1alpha1.EndpointReference{Namespace: "default", Name: c.reserved}
 			}
 			inRig(t, []apisim.Object{entry, neighbor, c.claim}, func(r *rig) { r.want(c.writes, c.want) })
 		})
@@ -173,7 +175,7 @@ func TestWrongBindingHasACondition(t *testing.T) {
 		conditions := func(want int) {
 			r.want(1, "10.0.0.1/mac1~x")
 			n := apisim.All[*v1alpha1.Neighbor](r.Server)[0]
-			if c := n.Status.Conditions; len(c) != want || want > 0 && (c[0].ObservedGeneration != n.Generation || !strings.HasPrefix(c[0].Message, "status.mac")) {
+			if c := n.Status.Conditions; len(c) != want || (want > 0 && (c[0].ObservedGeneration != n.Generation || !strings.HasPrefix(c[0].Message, "status.mac"))) {
 				r.t.Errorf("generation %d: %+v", n.Generation, c)
 			}
 		}

@@ -63,7 +63,8 @@ func (s *announcements) add(k model.Key, a *announcement, moves bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.limits == nil {
-		s.waiting, s.limits = map[model.Key]*announcement{}, map[model.Key]*rate.Limiter{}
+		s.waiting = map[model.Key]*announcement{}
+		s.limits = map[model.Key]*rate.Limiter{}
 	}
 	if s.limits[k] == nil {
 		s.limits[k] = rate.NewLimiter(moveRate, moveBurst)
@@ -109,7 +110,7 @@ func (p *Static) virtual(k model.Key, r *model.Binding, claimants []resolve.Endp
 	var heir *resolve.Endpoint
 	for i := range claimants {
 		e := &claimants[i]
-		if !e.Shares(k, r) || !e.Finalized() && !e.Kept || !p.mayOwn(k, e) {
+		if !e.Shares(k, r) || (!e.Finalized() && !e.Kept) || !p.mayOwn(k, e) {
 			continue
 		}
 		if a != nil && a.uid == e.UID {
@@ -133,7 +134,8 @@ func (p *Static) virtual(k model.Key, r *model.Binding, claimants []resolve.Endp
 // reserveVirtual returns the write that turns the Neighbor r into a reservation for its namespace.
 func reserveVirtual(k model.Key, r *model.Binding) writer.Op {
 	status := statusPatch(k, &model.Binding{Node: r.Node, Virtual: true})
-	status["mac"], status["endpoint"] = nil, map[string]any{"uid": nil}
+	status["mac"] = nil
+	status["endpoint"] = map[string]any{"uid": nil}
 	return patch(source.BindingObject(k), &r.Version, map[string]any{
 		"metadata": map[string]any{"labels": map[string]any{v1alpha1.ReservedLabel: "true"}}, "status": status})
 }

@@ -51,7 +51,9 @@ func TestVirtualAddressFollowsItsAnnouncements(t *testing.T) {
 }
 
 func TestVirtualAddressStaysInItsNamespace(t *testing.T) {
-	a, tenant, duplicate := sharer("a", 1), sharer("tenant", 2), pod("duplicate", 3, "10.0.0.1")
+	a := sharer("a", 1)
+	tenant := sharer("tenant", 2)
+	duplicate := pod("duplicate", 3, "10.0.0.1")
 	tenant.Namespace = "other"
 	const refused = "duplicate:Programmed:Duplicate tenant:Programmed:Duplicate "
 	inRig(t, []apisim.Object{a}, func(r *rig) {

@@ -66,7 +66,8 @@ func New(config *rest.Config) (*Client, error) {
 	codecs := serializer.NewCodecFactory(scheme)
 	c := rest.CopyConfig(config)
 	c.QPS = -1
-	c.ContentType, c.AcceptContentTypes = runtime.ContentTypeJSON, runtime.ContentTypeJSON
+	c.ContentType = runtime.ContentTypeJSON
+	c.AcceptContentTypes = runtime.ContentTypeJSON
 	c.UserAgent = cmp.Or(c.UserAgent, "picot")
 	connection, err := httpClient(c)
 	if err != nil {

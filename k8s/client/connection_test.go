@@ -45,7 +45,8 @@ func (s *counting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.lists.Add(1)
 		fmt.Fprint(w, `{"kind":"NodeList","apiVersion":"v1","metadata":{"resourceVersion":"7"}}`)
 	default:
-		if s.watches.Add(1); query.Has("sendInitialEvents") {
+		s.watches.Add(1)
+		if query.Has("sendInitialEvents") {
 			s.lists.Add(1)
 		}
 		fmt.Fprintln(w, `{"type":"BOOKMARK","object":`+object+`}`)
@@ -58,11 +59,15 @@ func (s *counting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *counting) start(t *testing.T, l net.Listener, config *rest.Config) *Client {
 	server := &httptest.Server{Listener: l, EnableHTTP2: len(config.NextProtos) == 0, Config: &http.Server{
 		Handler: s, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
-		ConnContext: func(ctx context.Context, _ net.Conn) context.Context { s.connections.Add(1); return ctx },
+		ConnContext: func(ctx context.Context, _ net.Conn) context.Context {
+			s.connections.Add(1)
+			return ctx
+		},
 	}}
 	server.StartTLS()
 	t.Cleanup(func() { _ = server.Config.Close() })
-	config.Host, config.Insecure = server.URL, true
+	config.Host = server.URL
+	config.Insecure = true
 	c, err := New(config)
 	testnet.Must(t, err)
 	for range watchers / 2 {
@@ -142,7 +147,8 @@ func (w *wires) carry(number int, from, to net.Conn) {
 			w.mu.Lock()
 			silent, until := number <= w.silent, w.paused
 			w.mu.Unlock()
-			if time.Sleep(time.Until(until)); !silent {
+			time.Sleep(time.Until(until))
+			if !silent {
 				_, _ = to.Write(b)
 			}
 		}
@@ -178,7 +184,8 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 				s.delay.Store(int64(x.slow))
 				began := time.Now()
 				w.mu.Lock()
-				w.silent, w.paused = x.silent, began.Add(x.pause)
+				w.silent = x.silent
+				w.paused = began.Add(x.pause)
 				w.mu.Unlock()
 				for write(t.Context(), c) != nil {
 					time.Sleep(time.Millisecond)
@@ -208,12 +215,19 @@ func TestSilentConnectionIsReplacedWithoutHTTP2(t *testing.T) {
 	ns := testnet.New(t, "api")
 	ns.IP(t, "link set lo up")
 	var l net.Listener
-	testnet.Must(t, ns.Do(func() (err error) { l, err = net.Listen("tcp", "127.0.0.1:0"); return err }))
+	testnet.Must(t, ns.Do(func() (err error) {
+		l, err = net.Listen("tcp", "127.0.0.1:0")
+		return err
+	}))
 	var ports sync.Map
 	var s counting
 	c := s.start(t, l, &rest.Config{TLSClientConfig: rest.TLSClientConfig{NextProtos: []string{"http/1.1"}},
 		Dial: func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-			if err = ns.Do(func() (err error) { conn, err = dialer().DialContext(ctx, network, address); return err }); err == nil {
+			err = ns.Do(func() (err error) {
+				conn, err = dialer().DialContext(ctx, network, address)
+				return err
+			})
+			if err == nil {
 				ports.Store(conn.LocalAddr().(*net.TCPAddr).Port, nil)
 			}
 			return conn, err

@@ -67,18 +67,21 @@ func NewInformer[T Object, L runtime.Object](from Collection[L], o InformerOptio
 		Handler:    o.handler(), Transform: o.transform, Indexers: indexers, Logger: &i.logger,
 		ListerWatcher: &cache.ListWatch{
 			ListWithContextFunc: func(ctx context.Context, opts metav1.ListOptions) (runtime.Object, error) {
-				opts.FieldSelector, opts.LabelSelector = o.FieldSelector, o.LabelSelector
+				opts.FieldSelector = o.FieldSelector
+				opts.LabelSelector = o.LabelSelector
 				return repeat(ctx, i, canRepeatList, func() (L, error) { return from.List(ctx, opts) })
 			},
 			WatchFuncWithContext: func(ctx context.Context, opts metav1.ListOptions) (watch.Interface, error) {
-				opts.FieldSelector, opts.LabelSelector = o.FieldSelector, o.LabelSelector
+				opts.FieldSelector = o.FieldSelector
+				opts.LabelSelector = o.LabelSelector
 				w, err := repeat(ctx, i, canRepeatWatch, func() (watch.Interface, error) { return from.Watch(ctx, opts) })
 				i.failure.Store(&err)
 				return w, err
 			},
 		},
 	})
-	i.store, i.controller = store.(cache.Indexer), controller
+	i.store = store.(cache.Indexer)
+	i.controller = controller
 	return i
 }
 

@@ -50,7 +50,8 @@ func TestInformerReportsAnOutageAndCatchesUpSoon(t *testing.T) {
 			for len(changes) > 0 {
 				got = append(got, <-changes)
 			}
-			if slices.Sort(got); !slices.Equal(got, want) || i.Watching() != watching {
+			slices.Sort(got)
+			if !slices.Equal(got, want) || i.Watching() != watching {
 				t.Fatalf("changes %q, watching %v; want %q, %v", got, i.Watching(), want, watching)
 			}
 		}
@@ -73,7 +74,8 @@ func TestInformerStopsAtOnceDuringAnOutage(t *testing.T) {
 		began := time.Now()
 		var group sync.WaitGroup
 		group.Go(func() { NewInformer(clientOf(t, api).Core().Nodes(), InformerOptions[*corev1.Node]{}).Run(ctx) })
-		if group.Wait(); time.Since(began) != time.Minute {
+		group.Wait()
+		if time.Since(began) != time.Minute {
 			t.Errorf("stopped %v after its context ended", time.Since(began)-time.Minute)
 		}
 	})

@@ -106,7 +106,8 @@ func envelope(line []byte) (t watch.EventType, object []byte, err error) {
 		name, rest, ok := bytes.Cut(rest, []byte(`","object":{`))
 		if ok && bytes.HasSuffix(rest, []byte("}}")) {
 			object = line[len(line)-len(rest)-1 : len(line)-1]
-			switch t = watch.EventType(name); t {
+			t = watch.EventType(name)
+			switch t {
 			case watch.Added, watch.Modified, watch.Deleted, watch.Bookmark, watch.Error:
 				return t, object, nil
 			}

@@ -29,7 +29,8 @@ func MergePatch(v model.Version, body map[string]any) []byte {
 		metadata = map[string]any{}
 		body["metadata"] = metadata
 	}
-	if metadata["resourceVersion"] = v.ResourceVersion; v.UID != "" {
+	metadata["resourceVersion"] = v.ResourceVersion
+	if v.UID != "" {
 		metadata["uid"] = v.UID
 	}
 	patch, _ := json.Marshal(body)

@@ -22,14 +22,17 @@ func (p *allocator) accept(name string, stored map[string]srv6Node) (netip.Prefi
 	locator, why := x.locator, p.conflict(name, x.locator, stored)
 	switch {
 	case len(x.problems) > 0:
-		locator, c.Reason, c.Message = x.accepted, "Invalid", describe(x.problems)+keptByNodes
+		locator = x.accepted
+		c.Reason = "Invalid"
+		c.Message = describe(x.problems) + keptByNodes
 	case why != "":
 		locator = x.accepted
 		c.Message = fmt.Sprintf("spec.locator: %s %s: give a prefix that nothing else uses", x.locator, why)
 	case p.logged[name] != "":
 		c.Message = p.logged[name]
 	default:
-		c.Status, c.Reason = metav1.ConditionTrue, "Accepted"
+		c.Status = metav1.ConditionTrue
+		c.Reason = "Accepted"
 	}
 	return locator, c
 }
@@ -94,7 +97,7 @@ func (p *allocator) holder(name string, l netip.Prefix, stored map[string]srv6No
 		}
 	}
 	for other, x := range stored {
-		if x.accepted.Overlaps(l) || !x.refused && x.locator.Overlaps(l) && !(has && own.locator == l && own.age.Compare(x.age) < 0) {
+		if x.accepted.Overlaps(l) || (!x.refused && x.locator.Overlaps(l) && !(has && own.locator == l && own.age.Compare(x.age) < 0)) {
 			found(other)
 		}
 	}

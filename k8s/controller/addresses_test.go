@@ -48,7 +48,7 @@ func TestAttachmentFollowsTheNode(t *testing.T) {
 			p.setHost(trimNode(&o), false)
 			h := p.hosts[""]
 			got, err := h.attachment(c.current)
-			if got != c.want || (err != nil) != (c.problem != "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+			if got != c.want || (err != nil) != (c.problem != "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 				t.Errorf("got %+v and the error %v, want %+v and %q", got, err, c.want, c.problem)
 			}
 		})

@@ -83,14 +83,23 @@ func summarizeBinding(o client.Object) listedBinding {
 	var endpoint *v1alpha1.EndpointReference
 	switch x := o.(type) {
 	case *v1alpha1.FDBEntry:
-		b.network, b.mac, b.static = x.Spec.Network, x.Spec.MAC, x.Spec.Source == v1alpha1.SourceStatic
+		b.network = x.Spec.Network
+		b.mac = x.Spec.MAC
+		b.static = x.Spec.Source == v1alpha1.SourceStatic
 		if s := x.Status; s != nil {
-			b.node, b.reservation, endpoint = s.ManagingNode, s.Reservation, s.Endpoint
+			b.node = s.ManagingNode
+			b.reservation = s.Reservation
+			endpoint = s.Endpoint
 		}
 	case *v1alpha1.Neighbor:
-		b.network, b.ip, b.static = x.Spec.Network, x.Spec.IP, x.Spec.Source == v1alpha1.SourceStatic
+		b.network = x.Spec.Network
+		b.ip = x.Spec.IP
+		b.static = x.Spec.Source == v1alpha1.SourceStatic
 		if s := x.Status; s != nil {
-			b.node, b.reservation, b.mac, endpoint = s.ManagingNode, s.Reservation, s.MAC, s.Endpoint
+			b.node = s.ManagingNode
+			b.reservation = s.Reservation
+			b.mac = s.MAC
+			endpoint = s.Endpoint
 		}
 	}
 	if endpoint != nil {

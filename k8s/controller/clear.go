@@ -108,7 +108,8 @@ func (c *cleaner) node(ctx context.Context, v reclaim.Verdict) {
 		}
 		c.log.Info("deleted bindings of a node", "node", v.Node, "reason", v.Why, "what", what, "objects", deleted)
 	}
-	c.lastScope[v.Node], c.nextCleanup[v.Node] = v.Delete, time.Now().Add(wait)
+	c.lastScope[v.Node] = v.Delete
+	c.nextCleanup[v.Node] = time.Now().Add(wait)
 }
 
 // clear deletes those objects of a dead node that v allows it to delete. It removes bindings first, then the
@@ -134,17 +135,19 @@ func (c *cleaner) clear(ctx context.Context, v reclaim.Verdict) (deleted int, er
 		}
 		used, err := c.usedByPod(ctx, e)
 		if err == nil && !used {
-			deleting[string(e.UID)], released = true, append(released, e)
+			deleting[string(e.UID)] = true
+			released = append(released, e)
 		}
 		return err
 	})
-	if err != nil || v.Delete == reclaim.Nothing && !slices.Contains(slices.Collect(maps.Values(deleting)), true) {
+	if err != nil || (v.Delete == reclaim.Nothing && !slices.Contains(slices.Collect(maps.Values(deleting)), true)) {
 		return 0, err
 	}
 	fdb, err := c.bindings(ctx, v, v1alpha1.ResourceFDBEntries, deleting)
 	neighbors, err2 := c.bindings(ctx, v, v1alpha1.ResourceNeighbors, deleting)
 	deleted = fdb + neighbors
-	if err = errors.Join(err, err2); err != nil {
+	err = errors.Join(err, err2)
+	if err != nil {
 		return deleted, err
 	}
 	n, err := c.finalizers(ctx, v, released)
@@ -222,7 +225,7 @@ func (c *cleaner) bindings(ctx context.Context, v reclaim.Verdict, resource stri
 	ofNode := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("status.managingNode", v.Node).String()}
 	err = eachBinding(ctx, c.client, resource, ofNode, func(b listedBinding) error {
 		ending, exists := deleting[b.endpoint.UID]
-		stale := ending || v.Delete >= reclaim.Learned && !b.static || v.Delete == reclaim.All && !exists
+		stale := ending || (v.Delete >= reclaim.Learned && !b.static) || (v.Delete == reclaim.All && !exists)
 		if b.unowned() || b.outside() || !stale {
 			return nil
 		}
@@ -247,7 +250,7 @@ func (c *cleaner) waitForBudget(ctx context.Context, v reclaim.Verdict) error {
 	if err := c.limit.Wait(ctx); err != nil {
 		return err
 	}
-	if now := c.verdict(v.Node); now.Node == "" || now.Delete < v.Delete || now.Alive && !v.Alive {
+	if now := c.verdict(v.Node); now.Node == "" || now.Delete < v.Delete || (now.Alive && !v.Alive) {
 		return errVerdictChanged
 	}
 	return nil
@@ -306,7 +309,8 @@ func (c *nodeDiscovery) run(ctx context.Context, n *nodes) {
 		return
 	}
 	err := n.discoverNodes(ctx)
-	if c.done = err == nil; c.done || ctx.Err() != nil {
+	c.done = err == nil
+	if c.done || ctx.Err() != nil {
 		return
 	}
 	c.failures++
@@ -343,7 +347,8 @@ func (n *nodes) discoverNodes(ctx context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for name := range named {
-		n.found[name], n.dirty[name] = true, true
+		n.found[name] = true
+		n.dirty[name] = true
 	}
 	return nil
 }

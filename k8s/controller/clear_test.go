@@ -37,10 +37,12 @@ func (s *refusing) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	code, body := http.StatusOK, `{"metadata":{},"items":[]}`
-	switch s.lists++; {
+	s.lists++
+	switch {
 	case s.left > 0:
 		s.left--
-		code, body = http.StatusForbidden, `{"kind":"Status","apiVersion":"v1","status":"Failure","reason":"Forbidden","code":403}`
+		code = http.StatusForbidden
+		body = `{"kind":"Status","apiVersion":"v1","status":"Failure","reason":"Forbidden","code":403}`
 	case strings.HasSuffix(r.URL.Path, "/fdbentries"):
 		body = `{"metadata":{},"items":[{"metadata":{"name":"red.02-00-00-00-00-01"},"spec":{"network":"red","mac":"02:00:00:00:00:01","source":"learned"},"status":{"managingNode":"vanished"}}]}`
 	}

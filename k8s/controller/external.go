@@ -63,7 +63,8 @@ func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1
 	c := metav1.Condition{Type: v1alpha1.ConditionExternalPort, Status: metav1.ConditionFalse}
 	i := slices.IndexFunc(x.Problems, func(p model.Problem) bool { return errors.Is(p.Is, model.ErrLinkInUse) })
 	if i >= 0 {
-		c.Reason, c.Message = "UsedByAnother", describe(x.Problems[i:i+1])
+		c.Reason = "UsedByAnother"
+		c.Message = describe(x.Problems[i : i+1])
 		set(c)
 	}
 	if !x.External.Enabled() {
@@ -86,7 +87,8 @@ func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1
 	f := finding.Finding{Code: finding.NoExternalHolder, Object: networkRef(name), Severity: finding.Problem}
 	switch {
 	case lease.Node != "" && e.isDown(lease.Node):
-		f.Cause, f.Remedy = fmt.Sprintf("node %s held the external port and is down", lease.Node), "start it, or select another node that has the device"
+		f.Cause = fmt.Sprintf("node %s held the external port and is down", lease.Node)
+		f.Remedy = "start it, or select another node that has the device"
 		c.Reason, c.Message = "HolderDown", f.Text()
 	case lease.Node != "" && lease.Reason != "":
 		next.External.ActiveNode = lease.Node

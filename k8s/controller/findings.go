@@ -47,14 +47,16 @@ func (t *term) watchFindings(namespace string) finding.List {
 		err = cmp.Or(err, w.watchError())
 	}
 	networks := t.networks.view.WatchFindings()
-	if apierrors.IsNotFound(err) || len(networks) > 0 && networks[0].Code == finding.CRDMissing {
+	if apierrors.IsNotFound(err) || (len(networks) > 0 && networks[0].Code == finding.CRDMissing) {
 		f.Severity = finding.Unready
 	}
 	switch {
 	case err != nil:
-		f.Cause, f.Remedy = fmt.Sprintf("a watch fails: %v", err), requestRemedy(err)
+		f.Cause = fmt.Sprintf("a watch fails: %v", err)
+		f.Remedy = requestRemedy(err)
 	case len(networks) > 0:
-		f.Cause, f.Remedy = "it cannot watch the Networks", networks[0].Remedy
+		f.Cause = "it cannot watch the Networks"
+		f.Remedy = networks[0].Remedy
 	default:
 		return nil
 	}
@@ -99,7 +101,8 @@ func (r *Replica) recordEvent(f finding.Finding) {
 	case t == nil:
 	case f.Object.Kind == "Pod":
 		pod := t.stranded.get(f.Object)
-		if uid = pod.uid; pod.vm.Name != "" {
+		uid = pod.uid
+		if pod.vm.Name != "" {
 			r.events.VM(f.Object.Namespace, pod.vm, string(f.Code), "Pod "+f.Object.Name+": "+f.Text())
 		}
 	case f.Object.Kind == v1alpha1.KindNetwork:

@@ -88,7 +88,8 @@ func TestOnlyUnchangedGarbageIsCollected(t *testing.T) {
 		}
 	}
 	silentNode := func(ctx context.Context, c *cleaner) error {
-		c.down, c.stored["n1"] = map[string]bool{"n1": true}, srv6Node{parsed: &model.Node{Dead: true}}
+		c.down = map[string]bool{"n1": true}
+		c.stored["n1"] = srv6Node{parsed: &model.Node{Dead: true}}
 		return deadNode("n1", reclaim.Nothing, reclaim.Nothing)(ctx, c)
 	}
 	// The periodic cleanup is not due yet.
@@ -163,7 +164,8 @@ func writesOf(t *testing.T, run func(context.Context, *cleaner) error, changing 
 		node := &v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
 		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "picot-nodes", Name: name}}
 		server.Put(node, lease)
-		objects, n.lease[name] = append(objects, node, lease), lease.ResourceVersion
+		objects = append(objects, node, lease)
+		n.lease[name] = lease.ResourceVersion
 		n.stored[name] = srv6Node{version: model.Version{UID: string(node.UID), ResourceVersion: node.ResourceVersion}, nodeSpec: nodeSpec{managed: name != "unmanaged"}}
 	}
 	testnet.Must(t, run(t.Context(), &cleaner{nodes: n, limit: rate.NewLimiter(rate.Inf, 1),

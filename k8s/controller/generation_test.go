@@ -35,8 +35,10 @@ func TestConditionsNameTheGenerationThatTheyDescribe(t *testing.T) {
 		time.Sleep(5 * time.Second) // the time is simulated
 		red, n1 := network(), node()
 		want(n1.Status.Conditions, v1alpha1.ConditionAlive, 1)
-		red.Generation, red.Spec.Prefixes = 2, []v1alpha1.Prefix{"invalid"}
-		n1.Generation, n1.Spec.Uplink = 2, "eth1"
+		red.Generation = 2
+		red.Spec.Prefixes = []v1alpha1.Prefix{"invalid"}
+		n1.Generation = 2
+		n1.Spec.Uplink = "eth1"
 		// A count that waits for its write must not get the generation of the invalid spec.
 		server.Put(&v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: "red.10.0.0.5"}, Status: &v1alpha1.NeighborStatus{ManagingNode: "n1"},
 			Spec: v1alpha1.NeighborSpec{Network: "red", IP: "10.0.0.5", Source: v1alpha1.SourceStatic}})

@@ -165,7 +165,7 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 	if has {
 		delete(p.chosen, name)
 	}
-	if _, absent := p.absent[name]; !exists || absent && !has || has && !x.managed {
+	if _, absent := p.absent[name]; !exists || (absent && !has) || (has && !x.managed) {
 		delete(p.logged, name)
 		return writer.Op{}
 	}
@@ -182,7 +182,7 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 			Code: finding.NoLocator, Object: finding.Node(name), Severity: finding.Problem, Cause: why.cause, Remedy: why.remedy,
 		}
 	}
-	if !locator.IsValid() || has && x.locator == locator && x.attachment == attached {
+	if !locator.IsValid() || (has && x.locator == locator && x.attachment == attached) {
 		return writer.Op{}
 	}
 	op := writer.Op{Resource: client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, Name: name}
@@ -194,7 +194,8 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 			Spec:       attached.spec(locator)}
 		return op
 	}
-	op.Verb, op.Object = writer.Patch, &v1alpha1.SRv6Node{}
+	op.Verb = writer.Patch
+	op.Object = &v1alpha1.SRv6Node{}
 	op.Patch = client.MergePatch(x.version, map[string]any{"spec": attached.patch(locator)})
 	return op
 }
@@ -233,7 +234,8 @@ func (p *allocator) setProblem(name string, err error) {
 // An invalid or conflicting annotation is ignored. The method then returns an error as well as a locator.
 func (p *allocator) locator(name string, h *host, stored map[string]srv6Node) (l netip.Prefix, refused error) {
 	if h.locator != "" {
-		if l, refused = p.annotated(name, h, stored); refused == nil {
+		l, refused = p.annotated(name, h, stored)
+		if refused == nil {
 			return l, nil
 		}
 	}

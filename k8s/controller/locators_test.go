@@ -25,7 +25,9 @@ func prefix(s string) netip.Prefix {
 
 // TestLocatorOfANode holds where a locator comes from, and what it gives way to.
 func TestLocatorOfANode(t *testing.T) {
-	pool, podCIDR := Locators{Pool: prefix("2001:db8:1::/63")}, Locators{PodCIDR: true} // the pool has two
+	// the pool has two
+	pool := Locators{Pool: prefix("2001:db8:1::/63")}
+	podCIDR := Locators{PodCIDR: true}
 	of := func(locator string, managed bool, created int64) srv6Node {
 		return srv6Node{nodeSpec: nodeSpec{managed: managed, locator: prefix(locator), age: resolve.Age{Created: created}}}
 	}
@@ -101,7 +103,7 @@ func TestLocatorsInFlightAreTaken(t *testing.T) {
 		for _, name := range []string{"a", "b", "c", "d"} {
 			p.setHost(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, false)
 			l := written(t, p.decide(name, nil))
-			if l == "" || got[name] != "" && got[name] != l {
+			if l == "" || (got[name] != "" && got[name] != l) {
 				t.Errorf("%s gets %q, before %q", name, l, got[name])
 			}
 			got[name] = l

@@ -39,7 +39,8 @@ type mtuSummary struct {
 // summarizeMTUs computes the summary of the given nodes. If wait is true, it chooses no default MTU until
 // every node has published its underlay MTU. Otherwise one such node is enough.
 func summarizeMTUs(all []*model.Node, wait bool) mtuSummary {
-	s, published := mtuSummary{known: true, narrowest: mtu.Published(slices.Values(all))}, 0
+	s := mtuSummary{known: true, narrowest: mtu.Published(slices.Values(all))}
+	published := 0
 	s.replacement = mtu.Default(slices.Values(slices.DeleteFunc(slices.Clone(all), func(n *model.Node) bool { return n.Dead || n.UnderlayMTU == 0 })))
 	for _, n := range all {
 		if n.UnderlayMTU != 0 {
@@ -96,7 +97,8 @@ func (m *mtus) get() mtuSummary {
 // already in the status stays there, unless the Network has a spec.mtu or a node cannot carry that default.
 func (s mtuSummary) setMTU(x *source.NetworkObject, next *v1alpha1.NetworkStatus) {
 	if x.SpecMTU != 0 {
-		next.MTU, next.DefaultMTU = x.SpecMTU, 0
+		next.MTU = x.SpecMTU
+		next.DefaultMTU = 0
 		return
 	}
 	next.MTU = 0

@@ -47,7 +47,8 @@ func (n *networks) Decide(name string) writer.Op {
 	}
 	next, now := x.Status.DeepCopy(), metav1.Now()
 	set := func(c metav1.Condition) {
-		c.ObservedGeneration, c.LastTransitionTime = x.Generation, now
+		c.ObservedGeneration = x.Generation
+		c.LastTransitionTime = now
 		meta.SetStatusCondition(&next.Conditions, c)
 	}
 	ready := validity(x.Problems)
@@ -60,7 +61,7 @@ func (n *networks) Decide(name string) writer.Op {
 	// could take the ID away from a valid Network. The resolver finds duplicates only among valid Networks,
 	// so invalid ones are checked here.
 	taken := ready.Reason == reasonDuplicateID ||
-		next.ID == 0 && ready.Reason == "Invalid" && x.SpecID != 0 && n.view.OtherHasID(x.Version.UID, x.SpecID)
+		(next.ID == 0 && ready.Reason == "Invalid" && x.SpecID != 0 && n.view.OtherHasID(x.Version.UID, x.SpecID))
 	if next.ID == 0 && !taken && x.SpecID >= 0 && x.SpecID <= v1alpha1.MaxID {
 		next.ID = n.idOf(&x)
 	}
@@ -114,7 +115,9 @@ func validity(problems []model.Problem) metav1.Condition {
 	if len(problems) == 0 {
 		return ready
 	}
-	ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, "Invalid", describe(problems)
+	ready.Status = metav1.ConditionFalse
+	ready.Reason = "Invalid"
+	ready.Message = describe(problems)
 	switch is := problems[0].Is; {
 	case errors.Is(is, model.ErrNotSelected):
 		ready.Reason = "InvalidSelector"
@@ -161,5 +164,5 @@ func (n *networks) idOf(x *source.NetworkObject) int32 {
 // Shows implements writer.Decider.
 func (n *networks) Shows(name string, r writer.Result) bool {
 	x, ok := n.view.Get(name)
-	return !ok || x.Version.UID != r.UID || !r.Gone && source.NotOlder(x.Version.ResourceVersion, r.ResourceVersion)
+	return !ok || x.Version.UID != r.UID || (!r.Gone && source.NotOlder(x.Version.ResourceVersion, r.ResourceVersion))
 }

@@ -210,7 +210,8 @@ func (n *nodes) check(watching [numWatches]bool, watchErr error) {
 		n.log.Debug("watches of Nodes, Leases and SRv6Nodes", "complete", watching)
 	}
 	wasListed := n.listed()
-	n.watching, n.watchErr = watching, watchErr
+	n.watching = watching
+	n.watchErr = watchErr
 	now := n.mono()
 	if n.listed() {
 		n.findAbsent()
@@ -232,7 +233,8 @@ func (n *nodes) check(watching [numWatches]bool, watchErr error) {
 		healthy = false
 	}
 	n.detector.Watching(healthy, now)
-	if n.down = nil; healthy {
+	n.down = nil
+	if healthy {
 		n.down = n.witnesses.Down(now)
 	}
 	if has := n.anyNodeObject(); has != n.hasNodeObjects {
@@ -376,7 +378,8 @@ func (n *nodes) alive(name string) (c metav1.Condition, decided bool) {
 	c = metav1.Condition{Type: v1alpha1.ConditionAlive, Status: metav1.ConditionTrue, Reason: "LeaseRenewed", Message: v.Why,
 		ObservedGeneration: n.stored[name].generation}
 	if !v.Alive {
-		c.Status, c.Reason = metav1.ConditionFalse, "LeaseStale"
+		c.Status = metav1.ConditionFalse
+		c.Reason = "LeaseStale"
 	}
 	return c, decided && (!v.Alive || n.lease[name] != "")
 }
@@ -386,5 +389,5 @@ func (n *nodes) Shows(name string, r writer.Result) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	x, ok := n.stored[name]
-	return !ok || x.version.UID != r.UID || !r.Gone && source.NotOlder(x.version.ResourceVersion, r.ResourceVersion)
+	return !ok || x.version.UID != r.UID || (!r.Gone && source.NotOlder(x.version.ResourceVersion, r.ResourceVersion))
 }

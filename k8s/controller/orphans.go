@@ -83,7 +83,8 @@ func mayBeOrphan(e *v1alpha1.NetworkEndpoint) bool {
 
 // isUnattended reports whether neither Kubernetes nor an agent will remove an endpoint for which mayBeOrphan is true.
 func (o *orphans) isUnattended(e *v1alpha1.NetworkEndpoint) bool {
-	neverServed, noAgent := len(e.Status.Conditions) == 0, o.lacksAgent(e.Spec.NodeName)
+	neverServed := len(e.Status.Conditions) == 0
+	noAgent := o.lacksAgent(e.Spec.NodeName)
 	switch {
 	case e.DeletionTimestamp == nil:
 		return noAgent || len(e.OwnerReferences) == 0
@@ -102,7 +103,7 @@ func (o *orphans) checkEndpoint(ctx context.Context, e *v1alpha1.NetworkEndpoint
 	if err := o.limit.Wait(ctx); err != nil {
 		return err
 	}
-	if node, err := nodeOfPod(ctx, o.client, e.Namespace, e.Name); err != nil || node != "" && node == e.Spec.NodeName {
+	if node, err := nodeOfPod(ctx, o.client, e.Namespace, e.Name); err != nil || (node != "" && node == e.Spec.NodeName) {
 		return err
 	}
 	if e.DeletionTimestamp != nil {
@@ -155,7 +156,7 @@ func (o *orphans) checkBinding(ctx context.Context, resource string, b *listedBi
 // grace period has expired, the pod need not exist.
 func (o *orphans) isLeftOver(ctx context.Context, b *listedBinding, expired bool) (bool, error) {
 	node, err := nodeOfPod(ctx, o.client, b.endpoint.Namespace, b.endpoint.Name)
-	if err != nil || node == b.node || node == "" && !expired {
+	if err != nil || node == b.node || (node == "" && !expired) {
 		return false, err
 	}
 	e, err := o.client.Endpoints(b.endpoint.Namespace).Get(ctx, b.endpoint.Name, metav1.GetOptions{})

@@ -52,7 +52,8 @@ func (r *clusterRanges) setNode(name string, o *corev1.Node) {
 	}
 	r.mu.Lock()
 	old := r.nodes[name]
-	if r.nodes[name] = list; o == nil {
+	r.nodes[name] = list
+	if o == nil {
 		delete(r.nodes, name)
 	}
 	r.mu.Unlock()

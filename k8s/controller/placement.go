@@ -63,7 +63,7 @@ func (n *nodes) checkAbsence(name string) {
 	before, was := all[name]
 	lacksPod := n.agentsInPods && len(n.agents.ByIndex(name)) == 0
 	switch {
-	case n.renews(name) || !lacksPod && !n.allocator.hosts[name].otherOS:
+	case n.renews(name) || (!lacksPod && !n.allocator.hosts[name].otherOS):
 		delete(all, name)
 	case was:
 		all[name] = absence{since: before.since, confirmed: time.Since(before.since) > n.stale/2}

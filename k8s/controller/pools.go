@@ -96,7 +96,8 @@ func (p *pools) replace(list []any) {
 }
 
 func (p *pools) setNeighbor(n *v1alpha1.Neighbor, gone bool) {
-	network, static := string(n.Spec.Network), !gone && n.Spec.Source == v1alpha1.SourceStatic
+	network := string(n.Spec.Network)
+	static := !gone && n.Spec.Source == v1alpha1.SourceStatic
 	ip, err := netip.ParseAddr(string(n.Spec.IP))
 	if err != nil || p.static[network][ip] == static {
 		return
@@ -104,7 +105,8 @@ func (p *pools) setNeighbor(n *v1alpha1.Neighbor, gone bool) {
 	p.dirty[network] = true
 	switch {
 	case !static:
-		if delete(p.static[network], ip); len(p.static[network]) == 0 {
+		delete(p.static[network], ip)
+		if len(p.static[network]) == 0 {
 			delete(p.static, network)
 		}
 	case p.static[network] == nil:
@@ -155,10 +157,11 @@ func (p *pools) release(now time.Time) (names []string) {
 		switch {
 		case !urgent && slices.Equal(next.Pools, stored.Status.Pools):
 			delete(p.unwritten, name)
-		case urgent || len(names) == 0 && now.Sub(p.released[name].released) >= poolWriteEvery:
+		case urgent || (len(names) == 0 && now.Sub(p.released[name].released) >= poolWriteEvery):
 			count.released = now
 			p.released[name] = count
-			if names = append(names, name); len(names) == poolsPerRound {
+			names = append(names, name)
+			if len(names) == poolsPerRound {
 				return names
 			}
 		}

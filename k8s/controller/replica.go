@@ -62,7 +62,8 @@ func New(o Options) (*Replica, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	o.Rate, o.Reservation = cmp.Or(o.Rate, 20), cmp.Or(o.Reservation, ipam.Unclaimed)
+	o.Rate = cmp.Or(o.Rate, 20)
+	o.Reservation = cmp.Or(o.Reservation, ipam.Unclaimed)
 	o.Namespace = cmp.Or(o.Namespace, v1alpha1.SystemNamespace)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	api, err := client.New(o.Config)
@@ -92,7 +93,8 @@ func (r *Replica) Run(ctx context.Context) error {
 	group.Go(func() { r.publisher.Run(ctx, r.Findings) })
 	var err error
 	r.elector.Run(ctx, func(ctx context.Context) {
-		if err = r.lead(ctx); err != nil {
+		err = r.lead(ctx)
+		if err != nil {
 			stop()
 		}
 	})

@@ -81,9 +81,10 @@ func (r *reservations) check(ctx context.Context) error {
 			if !known {
 				since = time.Now()
 			}
-			seen[b.uid], listed[b.name] = since, true
+			seen[b.uid] = since
+			listed[b.name] = true
 			held[b.endpoint.Namespace+"/"+b.reservation]++
-			if !b.unowned() || b.endpoint.Name == "" || b.reservation == "" && (b.mac != "" || time.Since(since) < r.after) {
+			if !b.unowned() || b.endpoint.Name == "" || (b.reservation == "" && (b.mac != "" || time.Since(since) < r.after)) {
 				return nil
 			}
 			return r.release(ctx, resource, &b)
@@ -115,7 +116,7 @@ func (r *reservations) restore(ctx context.Context, listed map[string]bool) erro
 			continue
 		}
 		for _, b := range reservedBindings(e, &network, r.node) {
-			if listed[b.GetName()] || e.IsHint() && !r.mayAskFor(b, e.Namespace) {
+			if listed[b.GetName()] || (e.IsHint() && !r.mayAskFor(b, e.Namespace)) {
 				continue
 			}
 			resource := client.Resource{Name: v1alpha1.ResourceNeighbors}
@@ -152,7 +153,7 @@ func (r *reservations) mayAskFor(b client.Object, namespace string) bool {
 // address in its spec.
 func (r *reservations) release(ctx context.Context, resource string, b *listedBinding) error {
 	asks := func(e *v1alpha1.NetworkEndpoint) bool {
-		return e.Spec.Network == b.network && (b.ip == "" && e.Spec.MAC == b.mac || slices.Contains(e.Spec.Addresses, b.ip))
+		return e.Spec.Network == b.network && ((b.ip == "" && e.Spec.MAC == b.mac) || slices.Contains(e.Spec.Addresses, b.ip))
 	}
 	name := b.endpoint.Namespace + "/" + b.endpoint.Name
 	// The cache saves a request for each stopped VM. It can be stale, so it never decides on a deletion.
@@ -182,7 +183,8 @@ func (r *reservations) release(ctx context.Context, resource string, b *listedBi
 // reservedBindings returns the FDBEntry and the Neighbors that the reservation e has while its VM is stopped.
 // It leaves out addresses that are no longer in the network.
 func reservedBindings(e *v1alpha1.NetworkEndpoint, n *source.NetworkObject, node string) (list []client.Object) {
-	network, ref := string(e.Spec.Network), &v1alpha1.EndpointReference{Namespace: e.Namespace, Name: e.Name}
+	network := string(e.Spec.Network)
+	ref := &v1alpha1.EndpointReference{Namespace: e.Namespace, Name: e.Name}
 	metadata := func(name string) metav1.ObjectMeta {
 		m := client.BindingMeta(name, network, n.Version.UID)
 		m.Labels[v1alpha1.ReservedLabel] = "true"

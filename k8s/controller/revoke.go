@@ -39,7 +39,8 @@ func (n *nodes) checkRevocations() {
 		if _, exists := n.exists[name]; exists || !x.managed || x.parsed.Key().IsZero() {
 			continue
 		}
-		if n.trustedSince[name] = before[name]; before[name].IsZero() {
+		n.trustedSince[name] = before[name]
+		if before[name].IsZero() {
 			n.trustedSince[name] = time.Now()
 		}
 	}

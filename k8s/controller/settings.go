@@ -57,6 +57,7 @@ func (s Settings) Validate() (err error) {
 
 func (s Settings) times() reclaim.Options {
 	o := reclaim.DefaultOptions()
-	o.Stale, o.Forget = s.Stale, s.Forget
+	o.Stale = s.Stale
+	o.Forget = s.Forget
 	return o
 }

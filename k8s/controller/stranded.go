@@ -126,7 +126,8 @@ func (s *stranded) asks(ctx context.Context, p *corev1.Pod) (_ bool, err error) 
 			if err := s.limit.Wait(ctx); err != nil {
 				return false, err
 			}
-			if s.networks[name], err = multus.ReadNetwork(ctx, s.client, name); err != nil {
+			s.networks[name], err = multus.ReadNetwork(ctx, s.client, name)
+			if err != nil {
 				return false, err
 			}
 		}

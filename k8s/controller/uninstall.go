@@ -83,7 +83,8 @@ func Uninstall(ctx context.Context, config *rest.Config, namespace string, dryRu
 		if err != nil {
 			return err
 		}
-		if n -= gone[kind.resource]; n > 0 {
+		n -= gone[kind.resource]
+		if n > 0 {
 			left(fmt.Sprintf("%d %s", n, kind.name))
 		}
 	}

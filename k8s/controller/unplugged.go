@@ -56,7 +56,8 @@ func vmInterfaceOf(e *v1alpha1.NetworkEndpoint) vmInterface {
 }
 
 func (u *unplugged) check(ctx context.Context) (last error) {
-	reserved, used := map[vmInterface][]*v1alpha1.NetworkEndpoint{}, map[string]bool{}
+	reserved := map[vmInterface][]*v1alpha1.NetworkEndpoint{}
+	used := map[string]bool{}
 	for _, e := range u.users.endpoints.List() {
 		used[e.Namespace+"/"+e.Spec.Reservation] = true
 		if o := e.OwnerReferences; e.Spec.Interface != "" && len(o) == 1 && (o[0].Kind == kindVirtualMachine || o[0].Kind == kindInstance) {
@@ -77,7 +78,8 @@ func (u *unplugged) check(ctx context.Context) (last error) {
 				if !known {
 					since = time.Now()
 				}
-				if u.since[e.UID] = since; time.Since(since) >= u.after {
+				u.since[e.UID] = since
+				if time.Since(since) >= u.after {
 					err = u.release(ctx, e)
 				}
 			}
@@ -109,7 +111,8 @@ func (u *unplugged) isObsolete(ctx context.Context, e *v1alpha1.NetworkEndpoint,
 		if x.ID == "" || x.Unplugged {
 			continue
 		}
-		if exists = true; len(all) == 1 {
+		exists = true
+		if len(all) == 1 {
 			return false, nil
 		}
 		for _, name := range multus.Definitions(e.Namespace, x.Definition) {
@@ -121,7 +124,7 @@ func (u *unplugged) isObsolete(ctx context.Context, e *v1alpha1.NetworkEndpoint,
 		}
 	}
 	replaced := slices.ContainsFunc(all, func(x *v1alpha1.NetworkEndpoint) bool { return isUsed(x) || wanted[x.Spec.Network] })
-	return !exists || replaced && !wanted[e.Spec.Network], nil
+	return !exists || (replaced && !wanted[e.Spec.Network]), nil
 }
 
 // release deletes a reservation, unless it has changed or a pod has begun to use it during the check.

@@ -34,11 +34,13 @@ type kubeVirt struct {
 }
 
 func (k kubeVirt) RoundTrip(r *http.Request) (*http.Response, error) {
-	network, body := k.instance, `{"kind": "VirtualMachineInstance", "spec": %s}`
+	network := k.instance
+	body := `{"kind": "VirtualMachineInstance", "spec": %s}`
 	switch path.Base(path.Dir(r.URL.Path)) {
 	case "virtualmachineinstances":
 	case "virtualmachines":
-		network, body = k.vm, `{"kind": "VirtualMachine", "spec": {"template": {"spec": %s}}}`
+		network = k.vm
+		body = `{"kind": "VirtualMachine", "spec": {"template": {"spec": %s}}}`
 		if !k.restored.IsZero() && time.Now().After(k.restored) {
 			network = "red"
 		}
@@ -121,7 +123,8 @@ func TestReservationLastsAsLongAsItsInterface(t *testing.T) {
 						left = append(left, e.Name)
 					}
 				}
-				if slices.Sort(left); strings.Join(left, " ") != c.want {
+				slices.Sort(left)
+				if strings.Join(left, " ") != c.want {
 					t.Errorf("reservations are left in %q, want %q", left, c.want)
 				}
 			})

@@ -39,13 +39,17 @@ func newUsers(c *client.Client, log *slog.Logger, changed func(network string), 
 	network := func(e *v1alpha1.NetworkEndpoint) string { return string(e.Spec.Network) }
 	u := &users{recheck: make(chan struct{}, 1)}
 	u.endpoints = client.NewInformer(c.Endpoints(""), client.InformerOptions[*v1alpha1.NetworkEndpoint]{
-		Trim: trimEndpoint, Index: network, Synced: func() { listed(); u.signal() }, Log: log,
+		Trim: trimEndpoint, Index: network, Synced: func() {
+			listed()
+			u.signal()
+		}, Log: log,
 		Changed: func(e *v1alpha1.NetworkEndpoint, deleted bool) {
 			u.suspects.set(e.Namespace+"/"+e.Name, e, !deleted && mayBeOrphan(e))
 			if !deleted && e.DeletionTimestamp != nil && u.deletedOn != nil {
 				u.deletedOn(e.Spec.NodeName)
 			}
-			if changed(network(e)); deleted {
+			changed(network(e))
+			if deleted {
 				u.noteDeleted(e)
 			} else if e.IsHint() {
 				u.signal()
@@ -59,7 +63,7 @@ func newUsers(c *client.Client, log *slog.Logger, changed func(network string), 
 // reservation, or an endpoint that still used a deleted or restored reservation.
 func (u *users) noteDeleted(e *v1alpha1.NetworkEndpoint) {
 	reservation, reserved := u.endpoints.Get(e.Namespace + "/" + e.Spec.Reservation)
-	if e.Spec.ReservedFor != "" || e.Spec.Reservation != "" && (!reserved || reservation.IsHint()) {
+	if e.Spec.ReservedFor != "" || (e.Spec.Reservation != "" && (!reserved || reservation.IsHint())) {
 		u.signal()
 	}
 }
@@ -78,12 +82,17 @@ func trimEndpoint(e *v1alpha1.NetworkEndpoint) *v1alpha1.NetworkEndpoint {
 	out := &v1alpha1.NetworkEndpoint{Spec: v1alpha1.NetworkEndpointSpec{
 		Network: e.Spec.Network, Addresses: slices.Concat(e.Spec.Addresses, e.Spec.VirtualAddresses), Reservation: e.Spec.Reservation}}
 	if e.Spec.ReservedFor != "" {
-		out.Spec.ReservedFor, out.Spec.MAC, out.Spec.Interface = e.Spec.ReservedFor, e.Spec.MAC, e.Spec.Interface
+		out.Spec.ReservedFor = e.Spec.ReservedFor
+		out.Spec.MAC = e.Spec.MAC
+		out.Spec.Interface = e.Spec.Interface
 		out.OwnerReferences = e.OwnerReferences
 	}
 	if mayBeOrphan(e) {
-		out.Labels, out.OwnerReferences, out.Spec.NodeName = e.Labels, e.OwnerReferences, e.Spec.NodeName
-		out.Finalizers, out.DeletionTimestamp = e.Finalizers, e.DeletionTimestamp
+		out.Labels = e.Labels
+		out.OwnerReferences = e.OwnerReferences
+		out.Spec.NodeName = e.Spec.NodeName
+		out.Finalizers = e.Finalizers
+		out.DeletionTimestamp = e.DeletionTimestamp
 	}
 	if c := meta.FindStatusCondition(e.Status.Conditions, v1alpha1.ConditionReady); c != nil {
 		out.Status.Conditions = []metav1.Condition{{Type: c.Type, Status: c.Status, Reason: c.Reason}}
@@ -95,7 +104,7 @@ func trimEndpoint(e *v1alpha1.NetworkEndpoint) *v1alpha1.NetworkEndpoint {
 // never deletes a reservation without an owner, so a deleted Network does not wait for one.
 func (u *users) hasMembers(network string) bool {
 	return slices.ContainsFunc(u.endpoints.ByIndex(network), func(e *v1alpha1.NetworkEndpoint) bool {
-		return resolve.Joined(e) || e.Spec.ReservedFor != "" && !e.IsHint()
+		return resolve.Joined(e) || (e.Spec.ReservedFor != "" && !e.IsHint())
 	})
 }
 
@@ -110,7 +119,8 @@ const namespacesShown = 3
 func (u *users) of(network string, prefixes []netip.Prefix) (c metav1.Condition, inUse []string, ok bool) {
 	ok = u.endpoints.HasSynced()
 	c = metav1.Condition{Type: v1alpha1.ConditionInUse, Status: metav1.ConditionFalse, Reason: "NoEndpoints", Message: "no endpoint has joined the network"}
-	namespaces, used := map[string]bool{}, make([]bool, len(prefixes))
+	namespaces := map[string]bool{}
+	used := make([]bool, len(prefixes))
 	for _, e := range u.endpoints.ByIndex(network) {
 		if !resolve.Joined(e) && e.Spec.ReservedFor == "" {
 			continue
@@ -132,7 +142,8 @@ func (u *users) of(network string, prefixes []netip.Prefix) (c metav1.Condition,
 		if len(names) > namespacesShown {
 			names = append(names[:namespacesShown], "others")
 		}
-		c.Status, c.Reason = metav1.ConditionTrue, "HasEndpoints"
+		c.Status = metav1.ConditionTrue
+		c.Reason = "HasEndpoints"
 		c.Message = fmt.Sprintf("NetworkEndpoints of namespace %s have joined (kubectl get nep -A --field-selector spec.network=%s)", strings.Join(names, ", "), network)
 	}
 	return c, inUse, ok

@@ -25,7 +25,10 @@ func (r *Recorder) Finding(f finding.Finding, uid string) {
 	case model.KindPolicy:
 		ref.APIVersion = policy.APIVersion
 	default:
-		ref.Kind, ref.Namespace, ref.Name, message = "Node", "", r.node, f.String()
+		ref.Kind = "Node"
+		ref.Namespace = ""
+		ref.Name = r.node
+		message = f.String()
 	}
 	if ref.Kind == "Node" {
 		ref.UID = types.UID(ref.Name) // the kubelet does the same, and "kubectl describe node" looks for it

@@ -30,7 +30,8 @@ func (s *scripted) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.methods += r.Method + " "
 	code := http.StatusOK
 	if len(s.codes) > 0 {
-		code, s.codes = s.codes[0], s.codes[1:]
+		code = s.codes[0]
+		s.codes = s.codes[1:]
 	}
 	if code == unreachable {
 		return nil, syscall.ECONNREFUSED

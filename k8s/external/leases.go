@@ -210,7 +210,9 @@ func (l *Leases) Write(network string, lease Lease) {
 	l.tasks <- func(ctx context.Context) {
 		err := l.WriteNow(ctx, network, lease)
 		l.mu.Lock()
-		if w.err, w.failures = err, w.failures+1; err == nil {
+		w.err = err
+		w.failures = w.failures + 1
+		if err == nil {
 			w.failures = 0
 		}
 		failures := w.failures
@@ -237,7 +239,9 @@ func (l *Leases) writerOf(network string) *writer {
 func (l *Leases) WriteNow(ctx context.Context, network string, lease Lease) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	api, over, o := l.o.Client.Leases(l.o.Namespace), l.cached(network).ResourceVersion, l.object(network).DeepCopy()
+	api := l.o.Client.Leases(l.o.Namespace)
+	over := l.cached(network).ResourceVersion
+	o := l.object(network).DeepCopy()
 	if o.ResourceVersion != lease.Version {
 		return nil
 	}
@@ -248,8 +252,9 @@ func (l *Leases) WriteNow(ctx context.Context, network string, lease Lease) erro
 	} else {
 		o, err = api.Update(ctx, o, metav1.UpdateOptions{})
 	}
-	if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || apierrors.IsNotFound(err) && lease.Version != "" {
-		if o, err = api.Get(ctx, NamePrefix+network, metav1.GetOptions{}); apierrors.IsNotFound(err) {
+	if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || (apierrors.IsNotFound(err) && lease.Version != "") {
+		o, err = api.Get(ctx, NamePrefix+network, metav1.GetOptions{})
+		if apierrors.IsNotFound(err) {
 			o, err = &coordinationv1.Lease{}, nil
 		}
 	}
@@ -268,7 +273,8 @@ func (l *Leases) fill(o *coordinationv1.Lease, network string, lease Lease) {
 	if uid := l.o.NetworkUID(network); lease.Version == "" && uid != "" {
 		o.OwnerReferences = []metav1.OwnerReference{{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork, Name: network, UID: types.UID(uid)}}
 	}
-	o.Namespace, o.Name = l.o.Namespace, NamePrefix+network
+	o.Namespace = l.o.Namespace
+	o.Name = NamePrefix + network
 	metav1.SetMetaDataLabel(&o.ObjectMeta, v1alpha1.NetworkLabel, network)
 	delete(o.Annotations, challengedAnnotation)
 	delete(o.Annotations, reasonAnnotation)

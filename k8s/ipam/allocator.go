@@ -82,7 +82,8 @@ func (r *request) readPool(ctx context.Context, network string) error {
 	if err != nil {
 		return fmt.Errorf("allocate for endpoint %s: read network %s: %w", r.endpoint, network, err)
 	}
-	if r.pool, err = PoolOf(n); err != nil {
+	r.pool, err = PoolOf(n)
+	if err != nil {
 		return fmt.Errorf("allocate in network %s: %w", network, err)
 	}
 	return nil
@@ -101,7 +102,8 @@ func (r *request) reserveAll(ctx context.Context, wanted []netip.Addr) (list []n
 	if err := r.checkWanted(wanted, has); err != nil {
 		return nil, err
 	}
-	if wanted, err = r.reserveNextHops(ctx, wanted, has); err != nil {
+	wanted, err = r.reserveNextHops(ctx, wanted, has)
+	if err != nil {
 		return nil, err
 	}
 	for i := range r.pool.families {
@@ -235,7 +237,8 @@ func (r *request) inUse(ctx context.Context, f *family) (*used, error) {
 		if err != nil || r.pool.family(ip) != f || !r.pool.Allocates(ip) || isBlank(n) {
 			return nil
 		}
-		if u.taken[ip] = true; r.owns(n) {
+		u.taken[ip] = true
+		if r.owns(n) {
 			u.own = ip
 		}
 		if claimable(n) {
@@ -243,7 +246,8 @@ func (r *request) inUse(ctx context.Context, f *family) (*used, error) {
 			if n.Status != nil && n.Status.Endpoint != nil {
 				behind = *n.Status.Endpoint
 			}
-			if learned[behind] = append(learned[behind], ip); len(learned[behind]) > len(u.learned) {
+			learned[behind] = append(learned[behind], ip)
+			if len(learned[behind]) > len(u.learned) {
 				u.learned = learned[behind]
 			}
 		}

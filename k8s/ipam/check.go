@@ -88,11 +88,17 @@ func inspect(ctx context.Context, api *client.Client) (*Report, error) {
 		}
 		c.networks[n.Name] = &checkedNetwork{Pool: pool, ranges: n.Spec.Allocation != nil}
 	}
-	err = client.Each(ctx, api.Endpoints(""), metav1.ListOptions{Limit: pageSize}, func(e *v1alpha1.NetworkEndpoint) error { c.endpoint(e); return nil })
+	err = client.Each(ctx, api.Endpoints(""), metav1.ListOptions{Limit: pageSize}, func(e *v1alpha1.NetworkEndpoint) error {
+		c.endpoint(e)
+		return nil
+	})
 	if err != nil {
 		return nil, fmt.Errorf("list NetworkEndpoints: %w", err)
 	}
-	err = eachNeighbor(ctx, api, "", func(n *v1alpha1.Neighbor) error { c.neighbor(n); return nil })
+	err = eachNeighbor(ctx, api, "", func(n *v1alpha1.Neighbor) error {
+		c.neighbor(n)
+		return nil
+	})
 	return c.report(), err
 }
 

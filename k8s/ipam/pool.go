@@ -42,19 +42,23 @@ type family struct {
 func PoolOf(n *v1alpha1.Network) (*Pool, error) {
 	p := &Pool{network: n.Name, uid: string(n.UID), families: [2]family{{name: "IPv4"}, {name: "IPv6"}}}
 	var err error
-	if p.prefixes, err = parse("spec.prefixes", n.Spec.Prefixes); err != nil {
+	p.prefixes, err = parse("spec.prefixes", n.Spec.Prefixes)
+	if err != nil {
 		return nil, err
 	}
 	ranges, exclude := p.prefixes, []netip.Prefix(nil)
-	if p.external = n.Spec.External != nil; p.external {
+	p.external = n.Spec.External != nil
+	if p.external {
 		ranges = nil
 	}
 	if a := n.Spec.Allocation; a != nil {
-		if exclude, err = parse("spec.allocation.exclude", a.Exclude); err != nil {
+		exclude, err = parse("spec.allocation.exclude", a.Exclude)
+		if err != nil {
 			return nil, err
 		}
 		if len(a.Ranges) > 0 {
-			if ranges, err = parse("spec.allocation.ranges", a.Ranges); err != nil {
+			ranges, err = parse("spec.allocation.ranges", a.Ranges)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -89,7 +89,7 @@ func TestCandidatesSpread(t *testing.T) {
 	for i := range names {
 		name := "red/default/pod-" + string(rune('a'+i%26)) + "-" + netip.AddrFrom4([4]byte{0, 0, byte(i >> 8), byte(i)}).String()
 		a := f.candidate(name, 0)
-		if a != f.candidate(name, 0) || a == f.candidate(name, 1) && a == f.candidate(name, 2) {
+		if a != f.candidate(name, 0) || (a == f.candidate(name, 1) && a == f.candidate(name, 2)) {
 			t.Errorf("the candidates of %s are not a fixed and changing row", name)
 		}
 		seen[a] = true

@@ -24,7 +24,8 @@ func TestReleaseKeepsAReservationThatAnEndpointBeginsToUse(t *testing.T) {
 	const requestTime = time.Second
 	for usedAfter, want := range map[time.Duration]int{requestTime / 2: 1, requestTime * 3 / 2: 1, time.Hour: 0} {
 		apisim.Test(t, func(t *testing.T) {
-			api, endpoint := apisim.New(), types.NamespacedName{Namespace: "default", Name: "pod"}
+			api := apisim.New()
+			endpoint := types.NamespacedName{Namespace: "default", Name: "pod"}
 			link := api.Link()
 			link.Set(apisim.Faults{Delay: requestTime})
 			c, err := client.New(link.Config())
@@ -47,26 +48,37 @@ func TestReleaseKeepsAReservationThatAnEndpointBeginsToUse(t *testing.T) {
 
 // A request for a free and a taken address fails, and leaves no reservation of the free one behind.
 func TestAddressOfAnotherOwnerIsNeitherTakenNorReleased(t *testing.T) {
-	free, taken := netip.MustParseAddr("10.0.0.4"), netip.MustParseAddr("10.0.0.5")
+	free := netip.MustParseAddr("10.0.0.4")
+	taken := netip.MustParseAddr("10.0.0.5")
 	for name, x := range map[string]struct {
 		change func(*v1alpha1.Neighbor)
 		want   error
 	}{
-		"other name":                       {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Name = "other" }, ErrTaken},
-		"other namespace":                  {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Namespace = "other" }, ErrTaken},
-		"reservation in another namespace": {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Namespace, n.Status.Reservation = "other", "pod" }, ErrTaken},
-		"virtual in another namespace":     {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Namespace, n.Status.Virtual = "other", true }, ErrTaken},
-		"earlier endpoint of this name":    {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.UID = "earlier" }, ErrReleasing},
+		"other name":      {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Name = "other" }, ErrTaken},
+		"other namespace": {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.Namespace = "other" }, ErrTaken},
+		"reservation in another namespace": {func(n *v1alpha1.Neighbor) {
+			n.Status.Endpoint.Namespace = "other"
+			n.Status.Reservation = "pod"
+		}, ErrTaken},
+		"virtual in another namespace": {func(n *v1alpha1.Neighbor) {
+			n.Status.Endpoint.Namespace = "other"
+			n.Status.Virtual = true
+		}, ErrTaken},
+		"earlier endpoint of this name": {func(n *v1alpha1.Neighbor) { n.Status.Endpoint.UID = "earlier" }, ErrReleasing},
 		"outside host": {func(n *v1alpha1.Neighbor) {
-			n.Spec.Source, n.Status.Endpoint.Namespace = v1alpha1.SourceLearned, model.ExternalEndpoint("red").Namespace
+			n.Spec.Source = v1alpha1.SourceLearned
+			n.Status.Endpoint.Namespace = model.ExternalEndpoint("red").Namespace
 		}, ErrTaken},
 		"other node": {func(n *v1alpha1.Neighbor) { n.Status.ManagingNode = "other" }, nil},
 		"other network": {func(n *v1alpha1.Neighbor) {
-			n.Name, n.Spec.Network, n.Labels[v1alpha1.NetworkLabel] = model.NeighborName("blue", taken), "blue", "blue"
+			n.Name = model.NeighborName("blue", taken)
+			n.Spec.Network = "blue"
+			n.Labels[v1alpha1.NetworkLabel] = "blue"
 		}, nil},
 	} {
 		apisim.Test(t, func(t *testing.T) {
-			api, endpoint := apisim.New(), types.NamespacedName{Namespace: "default", Name: "pod"}
+			api := apisim.New()
+			endpoint := types.NamespacedName{Namespace: "default", Name: "pod"}
 			c, err := client.New(api.Link().Config())
 			testnet.Must(t, err)
 			r := &request{Allocator: &Allocator{api: c, node: "node"}, pool: &Pool{network: "red"}, endpoint: endpoint}

@@ -67,7 +67,7 @@ func (*TakenError) Unwrap() error { return ErrTaken }
 func (r *request) current(ctx context.Context) (list []netip.Addr, err error) {
 	e, err := r.api.Endpoints(r.endpoint.Namespace).Get(ctx, r.endpoint.Name, metav1.GetOptions{})
 	r.uid = ""
-	if apierrors.IsNotFound(err) || err == nil && e.DeletionTimestamp != nil {
+	if apierrors.IsNotFound(err) || (err == nil && e.DeletionTimestamp != nil) {
 		return nil, nil
 	}
 	if err != nil {
@@ -220,7 +220,7 @@ func ReservePatch(reservation string) map[string]any {
 // it also owns the Neighbors of the pods that use it.
 func (r *request) owns(n *v1alpha1.Neighbor) bool {
 	s := n.Status
-	return reservedFor(n, r.endpoint) || s != nil && s.Endpoint != nil && s.Endpoint.Namespace == r.endpoint.Namespace && s.Reservation == r.endpoint.Name
+	return reservedFor(n, r.endpoint) || (s != nil && s.Endpoint != nil && s.Endpoint.Namespace == r.endpoint.Namespace && s.Reservation == r.endpoint.Name)
 }
 
 func reservedFor(n *v1alpha1.Neighbor, endpoint types.NamespacedName) bool {
@@ -234,7 +234,7 @@ func sameName(s *v1alpha1.NeighborStatus, endpoint types.NamespacedName) bool {
 
 func holder(n *v1alpha1.Neighbor) string {
 	switch {
-	case n.Status == nil || n.Status.Endpoint == nil && n.Status.MAC == "":
+	case n.Status == nil || (n.Status.Endpoint == nil && n.Status.MAC == ""):
 		return "the Neighbor " + n.Name + ", which names no endpoint"
 	case n.Status.Endpoint == nil:
 		return "the host " + string(n.Status.MAC)

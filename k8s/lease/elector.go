@@ -77,7 +77,8 @@ func (e *Elector) try(ctx context.Context) (until time.Time, err error) {
 	err = e.lock.try(ctx, false)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.holder, e.err = e.lock.holder, err
+	e.holder = e.lock.holder
+	e.err = err
 	if errors.Is(err, errHeld) || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
 		e.err = nil // losing to another process is no failure
 	}

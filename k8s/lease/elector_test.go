@@ -105,7 +105,10 @@ func (s *server) run(t *testing.T, count int, lead func(replica string, ctx cont
 		}
 		all.Go(func() { e.Run(ctx, func(term context.Context) { lead(replica, term) }) })
 	}
-	return func() { cancel(); all.Wait() }
+	return func() {
+		cancel()
+		all.Wait()
+	}
 }
 
 // TestNeverTwoLeaders has every answer come late for hours, some after the deadline of
@@ -162,7 +165,8 @@ func TestNodeGetsItsLeaseFromAServerThatIsSlowerThanItsInterval(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		holds := false
-		if n.Run(ctx, false, func(context.Context) { holds = true }); !holds {
+		n.Run(ctx, false, func(context.Context) { holds = true })
+		if !holds {
 			t.Error("the agent did not get its Lease within a minute")
 		}
 	})
@@ -181,7 +185,10 @@ func TestTakeOver(t *testing.T) {
 					return 0
 				}}
 				led := make(chan string, 10)
-				stop := s.run(t, count, func(replica string, term context.Context) { led <- replica; <-term.Done() })
+				stop := s.run(t, count, func(replica string, term context.Context) {
+					led <- replica
+					<-term.Done()
+				})
 				cut.Store(<-led, true)
 				began := time.Now()
 				<-led

@@ -49,11 +49,14 @@ func (k *lock) try(ctx context.Context, force bool) error {
 		l = read
 	}
 	k.lease = nil // if the update below fails, the next attempt must read the Lease again
-	stamp, seconds := metav1.NewMicroTime(k.now()), int32((k.duration+time.Second-1)/time.Second)
+	stamp := metav1.NewMicroTime(k.now())
+	seconds := int32((k.duration + time.Second - 1) / time.Second)
 	if h := l.Spec.HolderIdentity; h == nil || *h != k.id {
 		l.Spec.AcquireTime = &stamp
 	}
-	l.Spec.HolderIdentity, l.Spec.RenewTime, l.Spec.LeaseDurationSeconds = &k.id, &stamp, &seconds
+	l.Spec.HolderIdentity = &k.id
+	l.Spec.RenewTime = &stamp
+	l.Spec.LeaseDurationSeconds = &seconds
 	stored, err := k.put(ctx, l)
 	if err != nil {
 		return err

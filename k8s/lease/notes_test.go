@@ -23,7 +23,8 @@ func TestNotesAreBoundedAndEndWithTheLease(t *testing.T) {
 	if silent := strings.Split(m.Annotations[SilentAnnotation], ","); len(silent) != maxNotes || m.Annotations[AnsweringAnnotation] != "b" {
 		t.Errorf("the annotations are %v", m.Annotations)
 	}
-	if n.notes.annotate(&m, false); len(m.Annotations) > 0 {
+	n.notes.annotate(&m, false)
+	if len(m.Annotations) > 0 {
 		t.Errorf("a released Lease has the annotations %v", m.Annotations)
 	}
 }

@@ -54,7 +54,8 @@ type observer struct {
 // that saw the Lease's current resourceVersion.
 func (o *observer) unchangedFor(r record, now time.Time) time.Duration {
 	if r.version != o.version {
-		o.version, o.since = r.version, now
+		o.version = r.version
+		o.since = now
 	}
 	return now.Sub(o.since)
 }

@@ -84,7 +84,8 @@ func outcomeOf(s model.State, problems []string) outcome {
 	o := outcome{s.Networks, s.Nodes, map[string]model.Endpoint{}, problems}
 	for _, e := range s.Endpoints {
 		// The segment is derived from the UID, which only the API server assigns.
-		if e.UID, e.Segment = "", 0; e.Node == "node1" {
+		e.UID, e.Segment = "", 0
+		if e.Node == "node1" {
 			o.Endpoints[e.Name] = e
 		}
 	}
@@ -141,7 +142,8 @@ func inManifests(t *testing.T, dir string, c conflict) (manifests.State, []manif
 		state manifests.State
 		errs  []manifests.Error
 	}
-	results, ctx := make(chan result), testnet.Within(t, testnet.Patience)
+	results := make(chan result)
+	ctx := testnet.Within(t, testnet.Patience)
 	go func() {
 		defer close(results)
 		_ = manifests.Watch(ctx, dir, func(s manifests.State, errs []manifests.Error) {

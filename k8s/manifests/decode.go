@@ -60,7 +60,8 @@ func decode(file string, data []byte) content {
 		before, understood := len(d.c.errors), len(d.c.closed)
 		d.document(doc)
 		if len(d.c.errors) > before && len(d.c.closed) == understood && looksLikePolicy(doc.text) {
-			d.c.hidesPolicy, d.c.unreadable = true, true
+			d.c.hidesPolicy = true
+			d.c.unreadable = true
 		}
 	}
 	return d.c
@@ -188,7 +189,7 @@ func resolvedChild(n *yaml.Node, step string) (key, value *yaml.Node) {
 
 // object decodes and validates one object, and records either the object or its errors.
 func (d *decoder) object(raw []byte, node *yaml.Node, line int, tm metav1.TypeMeta, namespace, name string) {
-	if tm.Kind == "Node" && tm.APIVersion == "v1" || tm.Kind == "UplinkState" {
+	if (tm.Kind == "Node" && tm.APIVersion == "v1") || tm.Kind == "UplinkState" {
 		// Ignore Node and UplinkState objects. They are meant for the OVN gateway, which may read the same
 		// manifest directory as the agent.
 		return

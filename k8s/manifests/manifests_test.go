@@ -296,7 +296,8 @@ func TestHolderOfAnObjectStays(t *testing.T) {
 	if err := os.Remove(filepath.Join(r.dir, "lab.yaml")); err != nil {
 		t.Fatal(err)
 	}
-	if s, errs = r.read(); s.Networks["red"].ID != 101 || len(errs) != 0 {
+	s, errs = r.read()
+	if s.Networks["red"].ID != 101 || len(errs) != 0 {
 		t.Errorf("id %d, errors %v", s.Networks["red"].ID, errs)
 	}
 }

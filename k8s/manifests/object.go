@@ -102,11 +102,14 @@ func parsePolicy(raw []byte, ref model.Ref, o *object) []model.Problem {
 		Spec            json.RawMessage   `json:"spec"`
 	}
 	list := append(strict(raw, ref, &envelope), strict(raw, ref, &in)...)
-	in.Namespace, in.Name = ref.Namespace, ref.Name
+	in.Namespace = ref.Namespace
+	in.Name = ref.Name
 	v, p := policy.Parse(&in)
 	if len(list) > 0 {
 		p = list[:1]
-		v.Invalid, v.Ingress.Rules, v.Egress.Rules = true, nil, nil
+		v.Invalid = true
+		v.Ingress.Rules = nil
+		v.Egress.Rules = nil
 	}
 	o.policy = &v
 	return p

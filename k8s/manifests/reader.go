@@ -98,7 +98,8 @@ func (r *reader) read() (State, []Error) {
 	objects, clashes := r.unique()
 	errs = append(errs, clashes...)
 	state, problems := r.resolve(objects)
-	state.Cut, state.HiddenPolicies = shorter, hidden
+	state.Cut = shorter
+	state.HiddenPolicies = hidden
 	r.last = state
 	for _, p := range problems {
 		o := objects[p.Object]
@@ -222,7 +223,8 @@ func keep(c content, before []object) []object {
 	closed := refs(c.closed)
 	for _, o := range before {
 		if !there[o.ref] && (c.unreadable || c.refused[o.ref]) && !(closed[o.ref] && o.policy.Invalid) {
-			good, there[o.ref] = append(good, o), true
+			good = append(good, o)
+			there[o.ref] = true
 		}
 	}
 	for _, o := range c.closed {

@@ -33,7 +33,9 @@ var utf8BOM = []byte("\xef\xbb\xbf")
 func split(data []byte) ([]document, error) {
 	data = bytes.TrimPrefix(data, utf8BOM)
 	var docs []document
-	line, start, first := 1, 0, 1
+	line := 1
+	start := 0
+	first := 1
 	for at := 0; at < len(data); line++ {
 		next := len(data)
 		if i := bytes.IndexByte(data[at:], '\n'); i >= 0 {

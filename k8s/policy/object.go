@@ -43,12 +43,14 @@ func (o *Object) UnmarshalJSON(text []byte) error {
 		Spec            gojson.RawMessage `json:"spec"`
 	}
 	err := json.UnmarshalCaseSensitivePreserveInts(text, &parts)
-	if *o = (Object{TypeMeta: parts.TypeMeta, ObjectMeta: parts.Metadata}); parts.Spec == nil {
+	*o = (Object{TypeMeta: parts.TypeMeta, ObjectMeta: parts.Metadata})
+	if parts.Spec == nil {
 		return err
 	}
 	// An unknown field is a mistake too: without its misspelled "from", a rule would allow everyone.
 	unknown, specError := json.UnmarshalStrict(parts.Spec, &o.Spec)
-	if o.specError = specError; specError != nil {
+	o.specError = specError
+	if specError != nil {
 		o.Spec = salvage(parts.Spec)
 	} else if len(unknown) > 0 {
 		o.specError = unknown[0]

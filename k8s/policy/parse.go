@@ -88,7 +88,8 @@ func (p *parser) targets(text string) (list []model.Ref) {
 	for entry := range strings.SplitSeq(text, ",") {
 		target := model.Ref{Namespace: p.key.Namespace, Name: strings.TrimSpace(entry)}
 		if namespace, name, ok := strings.Cut(target.Name, "/"); ok {
-			target.Namespace, target.Name = namespace, name
+			target.Namespace = namespace
+			target.Name = name
 		} else if target.Name == "" {
 			continue
 		}
@@ -131,7 +132,8 @@ func (p *parser) selector(field string, in *metav1.LabelSelector) model.Selector
 	if in == nil {
 		return nil
 	}
-	requirements, values := len(in.MatchLabels)+len(in.MatchExpressions), 0
+	requirements := len(in.MatchLabels) + len(in.MatchExpressions)
+	values := 0
 	for _, r := range in.MatchExpressions {
 		values += len(r.Values)
 	}
@@ -207,12 +209,14 @@ func (p *parser) port(field string, in networkingv1.NetworkPolicyPort) model.Pol
 	case in.Port == nil:
 		out.Last = math.MaxUint16
 	case !numbered:
-		if out.Name = in.Port.StrVal; len(validation.IsValidPortName(out.Name)) > 0 {
+		out.Name = in.Port.StrVal
+		if len(validation.IsValidPortName(out.Name)) > 0 {
 			p.invalid(field+".port", "write a number without quotes, or the name of a container's port", "%.50q is not the name of a port", out.Name)
 		}
 	default:
 		out.First = p.number(field+".port", in.Port.IntVal, 1)
-		if out.Last = out.First; in.EndPort != nil {
+		out.Last = out.First
+		if in.EndPort != nil {
 			out.Last = p.number(field+".endPort", *in.EndPort, in.Port.IntVal)
 		}
 	}

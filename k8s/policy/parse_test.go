@@ -140,7 +140,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		p, list := Parse(&o)
-		if !p.Ingress.Isolates && !p.Egress.Isolates || p.Invalid != (len(list) > 0) || p.Invalid && len(p.Ingress.Rules)+len(p.Egress.Rules) > 0 {
+		if (!p.Ingress.Isolates && !p.Egress.Isolates) || p.Invalid != (len(list) > 0) || (p.Invalid && len(p.Ingress.Rules)+len(p.Egress.Rules) > 0) {
 			t.Errorf("%+v has the problems %v", p, list)
 		}
 	})

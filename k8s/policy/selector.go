@@ -29,7 +29,8 @@ func ParseSelector(in *metav1.LabelSelector) (out model.Selector, err error) {
 	}
 	for _, x := range list {
 		r, failed := parseRequirement(x)
-		if err = cmp.Or(err, failed); failed == nil {
+		err = cmp.Or(err, failed)
+		if failed == nil {
 			out = append(out, r)
 		}
 	}

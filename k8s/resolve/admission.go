@@ -21,7 +21,7 @@ import (
 // Joined reports whether the agent has admitted an endpoint to its network.
 func Joined(o *v1alpha1.NetworkEndpoint) bool {
 	ready := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionReady)
-	return o.Status.Connected() || ready != nil && ready.Reason == v1alpha1.ReasonNoPort
+	return o.Status.Connected() || (ready != nil && ready.Reason == v1alpha1.ReasonNoPort)
 }
 
 // parseSelector parses spec.namespaceSelector of a Network, and stores it in n. Without a valid selector no new
@@ -73,7 +73,8 @@ func (r *Resolver) admit(e *endpointRow) {
 	// An endpoint that has joined a Network stays admitted, unless that Network was deleted and recreated
 	// since.
 	sameNetwork := e.admittedBy == "" || e.admittedBy == n.age.UID
-	e.Admitted, e.admittedBy = selected || e.Admitted && sameNetwork, n.age.UID
+	e.Admitted = selected || (e.Admitted && sameNetwork)
+	e.admittedBy = n.age.UID
 }
 
 // admissionProblems returns a problem if the endpoint's network does not admit the endpoint.
@@ -82,15 +83,18 @@ func (r *Resolver) admissionProblems(e *Endpoint) []model.Problem {
 	n := r.networks[e.Network]
 	if !e.Admitted && n.closedTo(e) {
 		p := beingDeleted(e.Network)
-		p.Object, p.Field = endpointRef(e.EndpointKey), "spec.network"
+		p.Object = endpointRef(e.EndpointKey)
+		p.Field = "spec.network"
 		return []model.Problem{p}
 	}
-	if selected, known := r.selects(n, e.Namespace); selected || !known || e.Admitted && n.selector == nil {
+	if selected, known := r.selects(n, e.Namespace); selected || !known || (e.Admitted && n.selector == nil) {
 		return nil // a missing namespaceSelector is reported for the Network, not for each of its endpoints
 	}
 	p := n.notSelected(e.Network, e.Namespace)
-	p.Object, p.Field = endpointRef(e.EndpointKey), "spec.network"
-	if p.Kept = e.Admitted; p.Kept {
+	p.Object = endpointRef(e.EndpointKey)
+	p.Field = "spec.network"
+	p.Kept = e.Admitted
+	if p.Kept {
 		p.Reason += "; the endpoint joined earlier and stays connected"
 		p.Remedy = "delete its workload to disconnect it, or select the namespace again"
 	}

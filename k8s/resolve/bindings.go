@@ -51,7 +51,8 @@ func (r *Resolver) ChangeBinding(k model.Key, edit func()) (claimed bool) {
 func (r *Resolver) publishBindings(network string) {
 	for k := range r.bindings.Keys(network) {
 		own, linkLocal := r.effectOf(k)
-		if r.delta.SetBinding(k, own); !k.IsNeighbor() {
+		r.delta.SetBinding(k, own)
+		if !k.IsNeighbor() {
 			r.delta.SetBinding(linkLocalKey(k), linkLocal)
 		}
 	}
@@ -73,12 +74,12 @@ func linkLocalKey(fdb model.Key) model.Key { return model.IPKey(fdb.Network, fdb
 // with a static FDBEntry, it is bound to that MAC. A learned Neighbor comes last.
 func (r *Resolver) Binding(k model.Key) *model.Binding {
 	n, ok := r.state.Networks[k.Network]
-	if !ok || k.IsNeighbor() && !n.Contains(k.IP.Addr()) {
+	if !ok || (k.IsNeighbor() && !n.Contains(k.IP.Addr())) {
 		return nil
 	}
 	stored := r.bound(k)
 	mac, derived := k.IP.LinkLocalMAC()
-	if !derived || stored != nil && stored.Static {
+	if !derived || (stored != nil && stored.Static) {
 		return stored
 	}
 	if e := r.bound(model.MACKey(k.Network, mac)); e != nil {
@@ -102,6 +103,8 @@ func sameEffect(a, b *model.Binding) bool {
 		return a == b
 	}
 	x := *a
-	x.LastObserved, x.InstanceID, x.Version = b.LastObserved, b.InstanceID, b.Version
+	x.LastObserved = b.LastObserved
+	x.InstanceID = b.InstanceID
+	x.Version = b.Version
 	return x == *b
 }

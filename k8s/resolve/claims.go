@@ -121,7 +121,8 @@ func (l *lengths) first(p netip.Prefix, wanted func(netip.Prefix) bool) netip.Pr
 func setMember[K, N comparable](m map[K]map[N]bool, k K, name N, in bool) {
 	switch {
 	case !in:
-		if delete(m[k], name); len(m[k]) == 0 {
+		delete(m[k], name)
+		if len(m[k]) == 0 {
 			delete(m, k)
 		}
 	case m[k] == nil:

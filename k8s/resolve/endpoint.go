@@ -60,7 +60,7 @@ func (e *Endpoint) Owns(b *model.Binding) bool {
 	if e.Version.UID == "" { // an endpoint from a manifest has no UID, so compare its namespace and name
 		return b.Endpoint.EndpointKey == e.EndpointKey
 	}
-	return b.Endpoint.UID == e.UID || e.Kept && b.Endpoint.EndpointKey == e.EndpointKey && b.Node == e.Node
+	return b.Endpoint.UID == e.UID || (e.Kept && b.Endpoint.EndpointKey == e.EndpointKey && b.Node == e.Node)
 }
 
 // HasReservation reports whether the binding b, whose key is k, reserves its MAC or address for the endpoint.
@@ -81,7 +81,7 @@ type endpointRow struct {
 
 // continues reports whether e is the same attachment as old, which may be nil.
 func (e *endpointRow) continues(old *endpointRow) bool {
-	return old != nil && (old.UID == e.UID || old.Kept && e.Kept)
+	return old != nil && (old.UID == e.UID || (old.Kept && e.Kept))
 }
 
 func newEndpointRow(o *v1alpha1.NetworkEndpoint) *endpointRow {

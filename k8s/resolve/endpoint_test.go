@@ -15,7 +15,8 @@ func TestWhichBindingsAnEndpointMayUse(t *testing.T) {
 	}
 	stored := Endpoint{Endpoint: model.Endpoint{EndpointRef: ref("a", "pod", "uid"), Node: "n1", Reservation: "vm"}, Version: model.Version{UID: "uid"}}
 	kept, manifest := stored, stored
-	kept.Kept, manifest.Version = true, model.Version{}
+	kept.Kept = true
+	manifest.Version = model.Version{}
 	k := model.AddrKey("red", netip.MustParseAddr("10.0.0.1"))
 	for _, c := range []struct {
 		owner model.EndpointRef

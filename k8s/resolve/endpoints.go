@@ -23,7 +23,8 @@ func (r *Resolver) SetEndpoint(k model.EndpointKey, o *v1alpha1.NetworkEndpoint)
 	if o != nil && o.Spec.NodeName != r.node {
 		o = nil
 	}
-	if delete(r.objects, k); o != nil {
+	delete(r.objects, k)
+	if o != nil {
 		r.objects[k] = o
 	}
 	e := r.keptRow(k, o)
@@ -32,7 +33,8 @@ func (r *Resolver) SetEndpoint(k model.EndpointKey, o *v1alpha1.NetworkEndpoint)
 	}
 	old := r.endpoints[k]
 	r.putEndpoint(k, e)
-	if r.assignSegment(e, old); e != nil {
+	r.assignSegment(e, old)
+	if e != nil {
 		r.inheritLabels(e, old)
 	}
 }
@@ -48,10 +50,13 @@ func (r *Resolver) putEndpoint(k model.EndpointKey, e *endpointRow) {
 		return
 	}
 	if last, ok := r.lastEndpoint(e, old); ok && len(e.Problems) > 0 {
-		e.Endpoint.Endpoint, e.ignored, e.Problems = last, markKept(e.Problems), nil
+		e.Endpoint.Endpoint = last
+		e.ignored = markKept(e.Problems)
+		e.Problems = nil
 	}
 	if e.continues(old) {
-		e.Admitted, e.admittedBy = old.Admitted, old.admittedBy
+		e.Admitted = old.Admitted
+		e.admittedBy = old.admittedBy
 	}
 	r.addEndpoint(e)
 	r.admit(e)
@@ -80,7 +85,8 @@ func (r *Resolver) removeEndpoint(e *endpointRow) {
 
 func removeFrom[K comparable](index map[K][]model.EndpointKey, k K, e model.EndpointKey) {
 	rest := slices.DeleteFunc(index[k], func(x model.EndpointKey) bool { return x == e })
-	if index[k] = rest; len(rest) == 0 {
+	index[k] = rest
+	if len(rest) == 0 {
 		delete(index, k)
 	}
 }
@@ -117,7 +123,8 @@ func (r *Resolver) resolveEndpoint(k model.EndpointKey) {
 	var next *model.Endpoint
 	var list []model.Problem
 	if e := r.endpoints[k]; e != nil {
-		if list = e.Problems; !e.ending() && len(list) == 0 {
+		list = e.Problems
+		if !e.ending() && len(list) == 0 {
 			next, list = r.effectiveEndpoint(&e.Endpoint)
 			list = append(list, e.ignored...)
 		}
@@ -144,7 +151,8 @@ func (r *Resolver) effectiveEndpoint(e *Endpoint) (*model.Endpoint, []model.Prob
 	next := e.Endpoint
 	next.Standby = standby
 	rights := n.RightsOf(e.Namespace, e.PodLabels)
-	next.PortSecurity, next.Roles = cmp.Or(rights.PortSecurity, defaultSecurity(e, &n)), rights.Roles
+	next.PortSecurity = cmp.Or(rights.PortSecurity, defaultSecurity(e, &n))
+	next.Roles = rights.Roles
 	next.Bandwidth = rights.Bandwidth.Lower(e.RequestedBandwidth)
 	var list []model.Problem
 	available := func(field string, addresses []netip.Addr) (out []netip.Addr) {
@@ -198,7 +206,8 @@ func (r *Resolver) macConflict(e *Endpoint, n *model.Network) (p *model.Problem,
 
 // addressConflict returns a problem if e cannot have the address a, which the given field of its spec lists.
 func (r *Resolver) addressConflict(e *Endpoint, n *model.Network, field string, a netip.Addr) *model.Problem {
-	ref, k := endpointRef(e.EndpointKey), model.AddrKey(e.Network, a)
+	ref := endpointRef(e.EndpointKey)
+	k := model.AddrKey(e.Network, a)
 	if p := AddressProblem(ref, field, a, n); p != nil {
 		return p
 	}

@@ -20,7 +20,8 @@ type keptEndpoint struct {
 // Changes of the object's spec still apply. A new object with the same name and device replaces the old one
 // without interruption. A new object that names another device is ignored.
 func (r *Resolver) Keep(k model.EndpointKey, o *v1alpha1.NetworkEndpoint, networkUID string) {
-	if delete(r.kept, k); o != nil {
+	delete(r.kept, k)
+	if o != nil {
 		r.kept[k] = keptEndpoint{o.DeepCopy(), networkUID}
 	}
 	r.SetEndpoint(k, r.objects[k])
@@ -46,7 +47,9 @@ func (r *Resolver) keptRow(k model.EndpointKey, o *v1alpha1.NetworkEndpoint) *en
 		r.kept[k] = kept
 	}
 	e := newEndpointRow(kept.object)
-	e.Kept, e.Missing = true, !stored
-	e.Admitted, e.admittedBy = true, kept.networkUID
+	e.Kept = true
+	e.Missing = !stored
+	e.Admitted = true
+	e.admittedBy = kept.networkUID
 	return e
 }

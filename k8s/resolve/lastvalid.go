@@ -96,7 +96,7 @@ func (r *Resolver) withFreeGateway(n model.Network) (model.Network, []model.Prob
 		b := r.bound(model.AddrKey(n.Name, a))
 		// The gateway loses the address only if an endpoint has a static binding for it. If the binding names
 		// its endpoint without a UID, as in manifests, an endpoint of that name must exist.
-		if b == nil || !b.Static || b.Endpoint.UID == "" && r.endpoints[b.Endpoint.EndpointKey] == nil {
+		if b == nil || !b.Static || (b.Endpoint.UID == "" && r.endpoints[b.Endpoint.EndpointKey] == nil) {
 			return false
 		}
 		holder := endpointRef(b.Endpoint.EndpointKey)

@@ -48,7 +48,9 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 		n.statusLink = link{e.Device, uint16(e.VLAN)}
 	}
 	if last, ok := r.lastNetwork(o, v.ID); ok && !n.valid {
-		n.Network, list, n.valid = last, markKept(list), true
+		n.Network = last
+		list = markKept(list)
+		n.valid = true
 	} else if !n.valid && apimeta.IsStatusConditionTrue(o.Status.Conditions, v1alpha1.ConditionInUse) {
 		n.valid = keepWithoutRoutes(list)
 	}
@@ -66,12 +68,13 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 func (r *Resolver) putNetwork(name string, n *networkRow) {
 	r.ids.changed = append(r.ids.changed, name)
 	r.policies.changed(name)
-	r.needsLabels = r.needsLabels || n != nil && n.Isolation.NeedsLabels()
+	r.needsLabels = r.needsLabels || (n != nil && n.Isolation.NeedsLabels())
 	if old := r.networks[name]; old.claimsID() {
 		r.ids.set(old.ID, name, false)
 	}
 	r.indexLink(name, r.networks[name], false)
-	if delete(r.networks, name); n != nil {
+	delete(r.networks, name)
+	if n != nil {
 		r.networks[name] = n
 	}
 	r.indexLink(name, n, true)
@@ -166,11 +169,14 @@ func (r *Resolver) missingNetwork(object model.Ref, network string) model.Proble
 	p := model.Problem{Object: object, Field: "spec.network", Is: model.ErrUnknown}
 	switch {
 	case r.networks[network] == nil:
-		p.Reason, p.Remedy = fmt.Sprintf("Network %s does not exist", network), "create the Network, or give an existing one"
+		p.Reason = fmt.Sprintf("Network %s does not exist", network)
+		p.Remedy = "create the Network, or give an existing one"
 	case len(r.NetworkProblems(network)) > 0:
-		p.Reason, p.Remedy = fmt.Sprintf("Network %s was rejected", network), "fix the Network"
+		p.Reason = fmt.Sprintf("Network %s was rejected", network)
+		p.Remedy = "fix the Network"
 	default:
-		p.Reason, p.Remedy = fmt.Sprintf("Network %s has no id yet", network), "wait until the controller has allocated one"
+		p.Reason = fmt.Sprintf("Network %s has no id yet", network)
+		p.Remedy = "wait until the controller has allocated one"
 	}
 	return p
 }

@@ -59,8 +59,11 @@ func (r *Resolver) setNode(v model.Node, age Age, list []model.Problem) {
 	case len(list) == 0:
 		n.Node = v
 	case hasLast:
-		last.Dead, last.UnderlayMTU, last.Receives = v.Dead, v.UnderlayMTU, v.Receives
-		n.Node, n.problems = last, markKept(list)
+		last.Dead = v.Dead
+		last.UnderlayMTU = v.UnderlayMTU
+		last.Receives = v.Receives
+		n.Node = last
+		n.problems = markKept(list)
 	}
 	r.putNode(v.Name, n)
 }
@@ -72,7 +75,8 @@ func (r *Resolver) putNode(name string, n *nodeRow) {
 	if old.claimsLocator() {
 		r.locators.set(old.Locator, name, false)
 	}
-	if delete(r.nodes, name); n != nil {
+	delete(r.nodes, name)
+	if n != nil {
 		r.nodes[name] = n
 	}
 	if n.claimsLocator() {
@@ -116,7 +120,8 @@ func (r *Resolver) resolveNodes() {
 	var claimants []*nodeRow
 	for _, name := range r.locators.take() {
 		n := r.nodes[name]
-		if r.setProblems(nodeRef(name), nil); n != nil {
+		r.setProblems(nodeRef(name), nil)
+		if n != nil {
 			r.setProblems(nodeRef(name), n.problems)
 		}
 		if n.claimsLocator() {

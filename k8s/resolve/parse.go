@@ -55,7 +55,8 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 	n.Gateway = p.gateway(s.Gateway, &n)
 	n.SetRoutes(p.routes(s.Routes, &n))
 	n.Grants, n.Allocation = p.grants(s.Grants), p.allocation(s.Allocation)
-	if n.DHCP = p.dhcp(s.DHCP); n.DHCP.ServerInNetwork && s.PortSecurity == "" {
+	n.DHCP = p.dhcp(s.DHCP)
+	if n.DHCP.ServerInNetwork && s.PortSecurity == "" {
 		p.invalid("spec.portSecurity", "write mac to let members use any address, or mac+ip if the server leases only the addresses of their endpoints",
 			"picot does not know the leases of your DHCP server")
 	}
@@ -219,7 +220,8 @@ func ParseNode(o *v1alpha1.SRv6Node) (model.Node, []model.Problem) {
 	}
 	if text := o.Spec.PublicKey; text != "" {
 		var ok bool
-		if n.PublicKey, ok = model.ParsePublicKey(text); !ok {
+		n.PublicKey, ok = model.ParsePublicKey(text)
+		if !ok {
 			p.invalid("spec.publicKey", "write the output of picot key on that node", "want 32 bytes in base64")
 		}
 	}
@@ -235,7 +237,8 @@ func ParseNode(o *v1alpha1.SRv6Node) (model.Node, []model.Problem) {
 		n.Locator = p.locator("status.locator", o.Status.Locator)
 	}
 	if c := meta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionAccepted); c != nil && c.Status == metav1.ConditionFalse {
-		n.Refusal, n.Unusable = c.Message, o.Status.Locator == ""
+		n.Refusal = c.Message
+		n.Unusable = o.Status.Locator == ""
 	}
 	if h := o.Spec.NextHop; h != "" {
 		n.NextHop = p.ip("spec.nextHop", string(h))
@@ -264,16 +267,21 @@ func ParseFDB(o *v1alpha1.FDBEntry) (k model.Key, e model.Binding, ok bool, list
 	if st == nil || st.ManagingNode == "" {
 		return k, e, false, p.list
 	}
-	e.Node, e.InstanceID = p.subdomain("status.managingNode", st.ManagingNode), st.InstanceID
+	e.Node = p.subdomain("status.managingNode", st.ManagingNode)
+	e.InstanceID = st.InstanceID
 	e.Endpoint = parseEndpointRef(st.Endpoint)
-	e.Segment, e.Reservation = uint32(p.rangeOf("status.segment", int32(st.Segment), 0, v1alpha1.MaxSegment)), st.Reservation
+	e.Segment = uint32(p.rangeOf("status.segment", int32(st.Segment), 0, v1alpha1.MaxSegment))
+	e.Reservation = st.Reservation
 	if st.Labels != nil {
 		e.Profile = model.ParseProfile(*st.Labels, st.Ports)
 	}
-	e.Roles, e.AutoconfigureIPv6 = p.roles("status.roles", st.Roles), st.AutoconfigureIPv6
+	e.Roles = p.roles("status.roles", st.Roles)
+	e.AutoconfigureIPv6 = st.AutoconfigureIPv6
 	e.Groups = model.ParseGroups(st.Groups)
-	e.LastObserved, e.Moves = micro(st.LastObserved), int(st.Moves)
-	e.MovesSince, e.FrozenUntil = micro(st.MovesSince), micro(st.FrozenUntil)
+	e.LastObserved = micro(st.LastObserved)
+	e.Moves = int(st.Moves)
+	e.MovesSince = micro(st.MovesSince)
+	e.FrozenUntil = micro(st.FrozenUntil)
 	return k, e, len(p.list) == 0, p.list
 }
 
@@ -298,9 +306,12 @@ func ParseNeighbor(o *v1alpha1.Neighbor) (k model.Key, n model.Binding, ok bool,
 	if st == nil || st.ManagingNode == "" {
 		return k, n, false, p.list
 	}
-	n.Node, n.InstanceID = p.subdomain("status.managingNode", st.ManagingNode), st.InstanceID
-	n.Endpoint, n.Virtual = parseEndpointRef(st.Endpoint), st.Virtual && n.Static
-	if n.Reservation = st.Reservation; st.MAC == "" {
+	n.Node = p.subdomain("status.managingNode", st.ManagingNode)
+	n.InstanceID = st.InstanceID
+	n.Endpoint = parseEndpointRef(st.Endpoint)
+	n.Virtual = st.Virtual && n.Static
+	n.Reservation = st.Reservation
+	if st.MAC == "" {
 		return k, n, false, p.list
 	}
 	n.MAC = p.mac("status.mac", string(st.MAC))
@@ -310,8 +321,10 @@ func ParseNeighbor(o *v1alpha1.Neighbor) (k model.Key, n model.Binding, ok bool,
 			n.Router = model.RouterYes
 		}
 	}
-	n.LastObserved, n.Moves = micro(st.LastObserved), int(st.Moves)
-	n.MovesSince, n.FrozenUntil = micro(st.MovesSince), micro(st.FrozenUntil)
+	n.LastObserved = micro(st.LastObserved)
+	n.Moves = int(st.Moves)
+	n.MovesSince = micro(st.MovesSince)
+	n.FrozenUntil = micro(st.FrozenUntil)
 	return k, n, len(p.list) == 0, p.list
 }
 

@@ -21,7 +21,8 @@ func (p *problems) grants(in []v1alpha1.Grant) (out []model.Grant) {
 			Bandwidth: p.bandwidth(field+"bandwidth", g.Bandwidth), ChooseAddress: p.choice(field+"chooseAddress", g.ChooseAddress),
 		}
 		if g.ChooseMAC != nil {
-			if r.ChooseMAC = model.ChooseNone; *g.ChooseMAC {
+			r.ChooseMAC = model.ChooseNone
+			if *g.ChooseMAC {
 				r.ChooseMAC = model.ChooseAny
 			}
 		}

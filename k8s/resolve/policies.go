@@ -51,7 +51,8 @@ func (r *Resolver) SetPolicy(k model.PolicyKey, o *policy.Object) {
 		last, had = old.Policy, true
 	}
 	v, mistakes := policy.Parse(o)
-	switch v.Networks = nil; {
+	v.Networks = nil
+	switch {
 	case !had || last.UID != v.UID:
 	case v.Invalid && !last.Invalid && r.holdsSomewhere(&last):
 		v, mistakes = last, markKept(mistakes)
@@ -77,7 +78,8 @@ func (r *Resolver) PolicyUID(k model.PolicyKey) string {
 
 func (r *Resolver) putPolicy(k model.PolicyKey, row *policyRow) {
 	r.policies.index(r.policies.rows[k], false)
-	if delete(r.policies.rows, k); row != nil {
+	delete(r.policies.rows, k)
+	if row != nil {
 		r.policies.rows[k] = row
 	}
 	r.policies.index(row, true)
@@ -108,7 +110,8 @@ func (p *policies) changed(name string) {
 // plugin. If exists is false, it deletes the definition.
 func (r *Resolver) SetDefinition(namespace, name, network string, exists bool) {
 	k := model.Ref{Namespace: namespace, Name: name}
-	if delete(r.policies.definitions, k); exists {
+	delete(r.policies.definitions, k)
+	if exists {
 		r.policies.definitions[k] = network
 	}
 	r.policies.changed(name)
@@ -128,7 +131,7 @@ func (r *Resolver) resolvePolicies() {
 			}
 			// The mistakes of a policy that is only for other plugins' networks are not picot's to report. An
 			// invalid entry of policy-for may be meant for a Network.
-			if len(row.Networks) > 0 || len(row.mistakes) > 0 && row.mistakes[0].Field == policy.ForField {
+			if len(row.Networks) > 0 || (len(row.mistakes) > 0 && row.mistakes[0].Field == policy.ForField) {
 				list = slices.Concat(row.mistakes, list)
 			}
 			row.problems = slices.Clone(list[:min(len(list), maxPolicyProblems)])
@@ -163,7 +166,8 @@ func (r *Resolver) networksOf(p *model.Policy) (names []string, list []model.Pro
 	for _, target := range p.For {
 		switch network, defined := r.policies.definitions[target]; {
 		case !defined:
-			if names = append(names, target.Name); !r.hasNetwork(target.Name) {
+			names = append(names, target.Name)
+			if !r.hasNetwork(target.Name) {
 				problem("correct the name, or create the object", "policy-for names %s, which is neither a %s of one Network in %s nor a Network, so this entry has no effect",
 					target.Name, KindDefinition, target.Namespace)
 			}

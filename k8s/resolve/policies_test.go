@@ -19,7 +19,12 @@ import (
 func TestWhereAPolicyHolds(t *testing.T) {
 	key := model.PolicyKey{Namespace: "shop", Name: "db"}
 	type step func(*Resolver) *Resolver
-	do := func(f func(*Resolver)) step { return func(r *Resolver) *Resolver { f(r); return r } }
+	do := func(f func(*Resolver)) step {
+		return func(r *Resolver) *Resolver {
+			f(r)
+			return r
+		}
+	}
 	write := func(uid, targets string, directions ...networkingv1.PolicyType) step {
 		return do(func(r *Resolver) {
 			r.SetPolicy(key, &policy.Object{
@@ -42,7 +47,8 @@ func TestWhereAPolicyHolds(t *testing.T) {
 		r.Remember(old.State())
 		return r
 	}
-	net, typo := define("shop", "net", "red"), write("1", "blue", "typo")
+	net := define("shop", "net", "red")
+	typo := write("1", "blue", "typo")
 	for _, c := range []struct {
 		name          string
 		steps         []step
@@ -75,7 +81,8 @@ func TestWhereAPolicyHolds(t *testing.T) {
 		{"deleted", []step{typo, do(func(r *Resolver) { r.SetPolicy(key, nil) })}, "[] 0", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r, state := network("red")(network("blue")(newSnapshot("n1").Resolver)), model.NewState()
+			r := network("red")(network("blue")(newSnapshot("n1").Resolver))
+			state := model.NewState()
 			for _, step := range c.steps {
 				r = step(r)
 				state.Apply(r.Take())

@@ -72,7 +72,9 @@ func wantProblems(t *testing.T, list []model.Problem, want ...string) {
 }
 
 func TestDuplicateNetworkID(t *testing.T) {
-	a, b, c := network("a", 1), network("b", 1), network("c", 2)
+	a := network("a", 1)
+	b := network("b", 1)
+	c := network("c", 2)
 	var r Standalone
 	s, list := r.Resolve(Candidates{Networks: []model.Network{a, b, c}})
 	wantProblems(t, list, "Network b spec.id")
@@ -116,7 +118,8 @@ func TestOverlappingLocators(t *testing.T) {
 }
 
 func TestNodesInManifestsSwapLocators(t *testing.T) {
-	one, two := netip.MustParsePrefix("2001:db8:0:1::/64"), netip.MustParsePrefix("2001:db8:0:2::/64")
+	one := netip.MustParsePrefix("2001:db8:0:1::/64")
+	two := netip.MustParsePrefix("2001:db8:0:2::/64")
 	var r Standalone
 	r.Resolve(Candidates{Nodes: []model.Node{{Name: "a", Locator: one}, {Name: "b", Locator: two}}})
 	s, list := r.Resolve(Candidates{Nodes: []model.Node{{Name: "a", Locator: two}, {Name: "b", Locator: one}}})
@@ -133,7 +136,9 @@ func TestLocatorsAgainstAllPairs(t *testing.T) {
 		var in []model.Node
 		for i := range 40 {
 			a := addr("2001:db8::").As16()
-			a[4], a[6], a[7] = byte(r.IntN(2)), byte(r.IntN(2)), byte(r.IntN(256))
+			a[4] = byte(r.IntN(2))
+			a[6] = byte(r.IntN(2))
+			a[7] = byte(r.IntN(256))
 			p := netip.PrefixFrom(netip.AddrFrom16(a), 32+r.IntN(33)).Masked()
 			if r.IntN(3) > 0 {
 				p = netip.PrefixFrom(netip.AddrFrom16(a), 60+r.IntN(5)).Masked()
@@ -160,9 +165,13 @@ func TestLocatorsAgainstAllPairs(t *testing.T) {
 func TestEndpointClaims(t *testing.T) {
 	red := network("red", 1, "10.0.0.0/24", "fd00::/64")
 	red.Gateway = model.Gateway{Addresses: []netip.Addr{addr("10.0.0.1"), addr("fd00::1")}, MAC: mac(0xfe)}
-	blue, green := network("blue", 2, "10.0.0.0/24"), network("green", 3, "fd00::/64")
+	blue := network("blue", 2, "10.0.0.0/24")
+	green := network("green", 3, "fd00::/64")
 	pairs := network("pairs", 4, "10.1.0.0/31", "fd01::/127")
-	device := func(e model.Endpoint, name string) model.Endpoint { e.Interface = name; return e }
+	device := func(e model.Endpoint, name string) model.Endpoint {
+		e.Interface = name
+		return e
+	}
 	for _, c := range []struct {
 		name      string
 		endpoints []model.Endpoint
@@ -305,7 +314,9 @@ func TestResolveIsDeterministic(t *testing.T) {
 		}
 		// What was held stays held: the same candidates in any order.
 		p := c
-		p.Networks, p.Nodes, p.Endpoints = shuffled(r, c.Networks), shuffled(r, c.Nodes), shuffled(r, c.Endpoints)
+		p.Networks = shuffled(r, c.Networks)
+		p.Nodes = shuffled(r, c.Nodes)
+		p.Endpoints = shuffled(r, c.Endpoints)
 		s3, _ := first.Resolve(p)
 		if d := model.Diff(s, s3); d.Len() != 0 {
 			t.Fatalf("the order moved what was held: %+v", d)
@@ -404,7 +415,10 @@ func TestParseRefusals(t *testing.T) {
 		{"group MAC", ep(func(s *es) { s.MAC = "03:00:00:00:00:0a" }), "spec.mac", "unicast"},
 		{"broadcast MAC", ep(func(s *es) { s.MAC = "ff:ff:ff:ff:ff:ff" }), "spec.mac", "unicast"},
 		{"zero MAC", ep(func(s *es) { s.MAC = "00:00:00:00:00:00" }), "spec.mac", ""},
-		{"addresses without a MAC", ep(func(s *es) { s.MAC, s.Addresses = "", []v1alpha1.IPAddress{"10.0.0.5"} }), "spec.mac", ""},
+		{"addresses without a MAC", ep(func(s *es) {
+			s.MAC = ""
+			s.Addresses = []v1alpha1.IPAddress{"10.0.0.5"}
+		}), "spec.mac", ""},
 		{"IPv4-mapped", ep(func(s *es) { s.Addresses = []v1alpha1.IPAddress{"::ffff:10.0.0.5"} }), "spec.addresses[0]", "write 10.0.0.5"},
 		{"zone", ep(func(s *es) { s.Addresses = []v1alpha1.IPAddress{"fe80::1%eth0"} }), "spec.addresses[0]", "write fe80::1"},
 		{"multicast v4", ep(func(s *es) { s.Addresses = []v1alpha1.IPAddress{"10.0.0.5", "224.0.0.1"} }), "spec.addresses[1]", ""},

@@ -41,7 +41,8 @@ type retirement struct {
 }
 
 func (s *segments) retire(e *model.Endpoint) {
-	s.holders[e.Segment], s.retired = nil, append(s.retired, retirement{e.Segment, e.UID})
+	s.holders[e.Segment] = nil
+	s.retired = append(s.retired, retirement{e.Segment, e.UID})
 	if len(s.retired) > maxRetired {
 		if oldest := s.retired[0].segment; s.holders[oldest] == nil {
 			delete(s.holders, oldest)
@@ -51,7 +52,9 @@ func (s *segments) retire(e *model.Endpoint) {
 }
 
 func (s *segments) give(e *endpointRow, segment uint32, stored bool) {
-	s.holders[segment], e.Segment, e.segmentStored = e, segment, stored
+	s.holders[segment] = e
+	e.Segment = segment
+	e.segmentStored = stored
 }
 
 // giveNew gives e its first candidate that is neither in use nor retired. An endpoint that was only missing
@@ -61,7 +64,7 @@ func (s *segments) giveNew(e *endpointRow) {
 	seed := cmp.Or(e.Attachment, e.UID) + "/" + e.String()
 	for attempt := 0; ; attempt++ {
 		segment := hashedSegment(seed, attempt)
-		if holder, taken := s.holders[segment]; !taken || holder == nil && slices.Contains(s.retired, retirement{segment, e.UID}) {
+		if holder, taken := s.holders[segment]; !taken || (holder == nil && slices.Contains(s.retired, retirement{segment, e.UID})) {
 			s.give(e, segment, false)
 			return
 		}
@@ -91,7 +94,8 @@ func (r *Resolver) assignSegment(e, old *endpointRow) {
 		if continues && other != old {
 			s.retire(&old.Endpoint.Endpoint)
 		}
-		if s.give(e, stored, true); other != nil && other != old {
+		s.give(e, stored, true)
+		if other != nil && other != old {
 			s.giveNew(other)
 			r.followLabels(other)
 		}
@@ -113,7 +117,7 @@ func (r *Resolver) storedSegment(e *endpointRow) uint32 {
 // then recognised by its device, whose name follows from the attachment.
 func (r *Resolver) remembered(e *endpointRow) (model.Endpoint, bool) {
 	last, ok := r.previous.Endpoints[e.EndpointKey]
-	return last, ok && (last.UID == e.UID || e.Kept && last.Interface == e.Interface && cniapi.IsDeviceName(e.Interface))
+	return last, ok && (last.UID == e.UID || (e.Kept && last.Interface == e.Interface && cniapi.IsDeviceName(e.Interface)))
 }
 
 // numberManifests sets the segments of endpoints from manifests. Every node must compute the same ones, regardless of
@@ -144,7 +148,7 @@ func numberManifests(endpoints []*endpointRow) {
 // reports whether they have changed.
 func (r *Resolver) SetPodProfile(k model.EndpointKey, attachment string, p model.Profile) bool {
 	e := r.endpoints[k]
-	if e == nil || e.Attachment != attachment || e.podProfile != nil && *e.podProfile == p {
+	if e == nil || e.Attachment != attachment || (e.podProfile != nil && *e.podProfile == p) {
 		return false
 	}
 	before := e.Profile
@@ -160,7 +164,8 @@ func (r *Resolver) inheritLabels(e, old *endpointRow) {
 	switch {
 	case e.Attachment == "":
 	case e.continues(old):
-		e.Profile, e.podProfile = old.Profile, old.podProfile
+		e.Profile = old.Profile
+		e.podProfile = old.podProfile
 	case remembered:
 		e.Profile = last.Profile
 	}

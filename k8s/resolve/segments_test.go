@@ -21,7 +21,8 @@ func colliding(seed func(name string) string) (a, b string) {
 	for i := 0; ; i++ {
 		b = fmt.Sprint("p", i)
 		segment := hashedSegment(seed(b), 0)
-		if a = seen[segment]; a != "" {
+		a = seen[segment]
+		if a != "" {
 			return a, b
 		}
 		seen[segment] = b
@@ -43,7 +44,8 @@ func podKey(name string) model.EndpointKey {
 
 func TestSegmentIsUniqueConstantAndNotReused(t *testing.T) {
 	a, b := colliding(func(name string) string { return "id/default/" + name })
-	first, second := hashedSegment("id/default/"+a, 0), hashedSegment("id/default/"+b, 1)
+	first := hashedSegment("id/default/"+a, 0)
+	second := hashedSegment("id/default/"+b, 1)
 	type step func(*Resolver)
 	set := func(name string, stored uint32) step {
 		return func(r *Resolver) { r.SetEndpoint(podKey(name), podEndpoint(name, stored)) }
@@ -57,7 +59,8 @@ func TestSegmentIsUniqueConstantAndNotReused(t *testing.T) {
 	}
 	recreateB := func(r *Resolver) {
 		o := podEndpoint(b, 0)
-		o.UID, o.Spec.Interface = "new", cniapi.DeviceName("id", b)
+		o.UID = "new"
+		o.Spec.Interface = cniapi.DeviceName("id", b)
 		if _, running := r.Endpoint(podKey(b)); running {
 			r.Keep(podKey(b), podEndpoint(b, 0), "")
 			r.SetEndpoint(podKey(b), nil)
@@ -108,7 +111,8 @@ func TestRetiredSegmentsAreBounded(t *testing.T) {
 
 func TestNodesAgreeOnTheSegmentsOfManifests(t *testing.T) {
 	nameA, nameB := colliding(func(name string) string { return fmt.Sprint("default/", name, "/red/", model.Endpoint{}.MAC) })
-	a, b := endpoint(nameA, "red", "n1", 0), endpoint(nameB, "red", "n1", 0)
+	a := endpoint(nameA, "red", "n1", 0)
+	b := endpoint(nameB, "red", "n1", 0)
 	resolve := func(s *Standalone, endpoints ...model.Endpoint) []uint32 {
 		state, _ := s.Resolve(Candidates{Networks: []model.Network{network("red", 1)}, Endpoints: endpoints})
 		return []uint32{state.Endpoints[a.EndpointKey].Segment, state.Endpoints[b.EndpointKey].Segment}

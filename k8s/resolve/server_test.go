@@ -22,7 +22,8 @@ func TestNoEndpointGetsAnAddressOfTheDHCPServer(t *testing.T) {
 func TestNoOtherSettingWeakensThePortSecurityOfPods(t *testing.T) {
 	var plain, onDevice Endpoint
 	plain.Interface = cniapi.DeviceName("0123456789abcdef", "net1")
-	onDevice.Interface, onDevice.Attachment = "vf0", "0123456789abcdef"
+	onDevice.Interface = "vf0"
+	onDevice.Attachment = "0123456789abcdef"
 	n := &model.Network{Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}, DHCP: model.DHCP{ServerInNetwork: true, RouterInNetwork: true}}
 	for _, e := range []*Endpoint{&plain, &onDevice} {
 		if got := defaultSecurity(e, n); got != model.SecurityMACIP {

@@ -101,8 +101,11 @@ func (s *snapshot) bind(e *Endpoint, k model.Key) bool {
 		b.MAC = e.MAC
 	} else {
 		n, _ := s.Network(e.Network)
-		b.Segment, b.Profile, b.Groups = e.Segment, e.Profile, e.Groups
-		b.Roles, b.AutoconfigureIPv6 = n.RightsOf(e.Namespace, e.PodLabels).Roles, e.Guest.AutoconfigureIPv6
+		b.Segment = e.Segment
+		b.Profile = e.Profile
+		b.Groups = e.Groups
+		b.Roles = n.RightsOf(e.Namespace, e.PodLabels).Roles
+		b.AutoconfigureIPv6 = e.Guest.AutoconfigureIPv6
 	}
 	s.SetBinding(k, b)
 	return true

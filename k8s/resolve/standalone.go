@@ -69,7 +69,8 @@ func (s *Standalone) Resolve(c Candidates) (model.State, []model.Problem) {
 	known := s.created
 	s.created = map[identity]int64{}
 	age := func(x identity) Age {
-		if s.created[x] = known[x]; known[x] == 0 {
+		s.created[x] = known[x]
+		if known[x] == 0 {
 			s.clock++
 			s.created[x] = s.clock
 		} else if s.inEffect(x.object) {
@@ -191,9 +192,11 @@ func (s *snapshot) addExplicit(k model.Key, b model.Binding) *model.Problem {
 	p := &model.Problem{Object: self, Is: model.ErrDuplicate, Holder: holder, Remedy: "delete the object: the endpoint already defines it"}
 	switch {
 	case b.Static && b.MAC != held.MAC:
-		p.Field, p.Reason = "status.mac", fmt.Sprintf("%s has the MAC %s of %s", k.IP, held.MAC, holder)
+		p.Field = "status.mac"
+		p.Reason = fmt.Sprintf("%s has the MAC %s of %s", k.IP, held.MAC, holder)
 	case b.Static && b.Node != held.Node:
-		p.Field, p.Reason = "status.managingNode", fmt.Sprintf("%s on node %s already defines this binding", holder, held.Node)
+		p.Field = "status.managingNode"
+		p.Reason = fmt.Sprintf("%s on node %s already defines this binding", holder, held.Node)
 	default:
 		return nil
 	}

@@ -14,10 +14,17 @@ func TestRejectedManifestNeverDisplacesAnObjectInEffect(t *testing.T) {
 		return model.Node{Name: name, Locator: netip.MustParsePrefix(locator)}
 	}
 	endpoint := func(name, network string) (e model.Endpoint) {
-		e.Namespace, e.Name, e.Network, e.Node, e.Interface, e.Profile = "default", name, network, "node1", "tap0", ";"
+		e.Namespace = "default"
+		e.Name = name
+		e.Network = network
+		e.Node = "node1"
+		e.Interface = "tap0"
+		e.Profile = ";"
 		return e
 	}
-	first, typo, works := node("first", "2001:db8:0:1::/64"), node("typo", "2001:db8::/48"), node("works", "2001:db8:0:2::/64")
+	first := node("first", "2001:db8:0:1::/64")
+	typo := node("typo", "2001:db8::/48")
+	works := node("works", "2001:db8:0:2::/64")
 	red := model.Network{Name: "red", ID: 1}
 	endpoints := []model.Endpoint{endpoint("typo", "blue"), endpoint("works", "red")}
 	for _, c := range []struct {

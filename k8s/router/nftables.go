@@ -61,7 +61,8 @@ func forwardChain(rules ...rule) chain {
 
 func nat(name string, hook *nftables.ChainHook, priority *nftables.ChainPriority, rules ...rule) chain {
 	c := filter(name, hook, rules...)
-	c.Type, c.Priority = nftables.ChainTypeNAT, *priority
+	c.Type = nftables.ChainTypeNAT
+	c.Priority = *priority
 	return c
 }
 

@@ -24,7 +24,10 @@ func (r *Router) routeOutwards() (written []string, err error) {
 	}
 	for _, p := range r.cluster.addresses {
 		rule := netlink.NewRule()
-		rule.Priority, rule.Table, rule.IifName, rule.Family = outwardsTable, outwardsTable, r.networks[0].name, netlink.FAMILY_V6
+		rule.Priority = outwardsTable
+		rule.Table = outwardsTable
+		rule.IifName = r.networks[0].name
+		rule.Family = netlink.FAMILY_V6
 		if p.Addr().Is4() {
 			rule.Family = netlink.FAMILY_V4
 		}
@@ -49,7 +52,8 @@ func (r *Router) routeOutwards() (written []string, err error) {
 			if slices.ContainsFunc(routes[:i], sameKey) || slices.ContainsFunc(copies, same) {
 				continue
 			}
-			route.Table, route.Flags = outwardsTable, route.Flags&unix.RTNH_F_ONLINK
+			route.Table = outwardsTable
+			route.Flags = route.Flags & unix.RTNH_F_ONLINK
 			if err := netlink.RouteReplace(&route); err != nil {
 				return written, fmt.Errorf("copy the route to %s into routing table %d: %w", route.Dst, outwardsTable, err)
 			}

@@ -44,7 +44,8 @@ func (r *readiness) sample() error {
 		}
 	}
 	grew := slices.EqualFunc(received, r.received, func(now, before uint64) bool { return now > before })
-	r.received, r.quiet = received, r.quiet+1
+	r.received = received
+	r.quiet = r.quiet + 1
 	if grew {
 		r.heard, r.quiet = r.heard+1, 0
 	}
@@ -67,7 +68,8 @@ func (r *readiness) sample() error {
 
 func (r *readiness) close() (err error) {
 	if r.listener != nil {
-		err, r.listener = r.listener.Close(), nil
+		err = r.listener.Close()
+		r.listener = nil
 	}
 	return err
 }

@@ -44,7 +44,10 @@ func TestRouterRepairsItsTablesAndRoutes(t *testing.T) {
 	go func() {
 		ended <- s.pod.Do(func() error { return r.Run(ctx, slog.New(slog.NewTextHandler(&repairs, nil))) })
 	}()
-	defer func() { stop(); testnet.Must(t, <-ended) }()
+	defer func() {
+		stop()
+		testnet.Must(t, <-ended)
+	}()
 	s.waitReady()
 	for _, change := range []string{
 		"nft flush ruleset",

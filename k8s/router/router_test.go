@@ -107,7 +107,10 @@ func (s *site) dial(from *testnet.NS, network, to string) (c net.Conn, err error
 func (s *site) connect(from, to *testnet.NS, dialled, listening string) (client, server net.Conn) {
 	s.t.Helper()
 	var l net.Listener
-	testnet.Must(s.t, to.Do(func() (err error) { l, err = net.Listen("tcp", listening); return err }))
+	testnet.Must(s.t, to.Do(func() (err error) {
+		l, err = net.Listen("tcp", listening)
+		return err
+	}))
 	defer l.Close()
 	client, err := s.dial(from, "tcp", dialled)
 	testnet.Must(s.t, err)
@@ -122,15 +125,22 @@ func (s *site) connect(from, to *testnet.NS, dialled, listening string) (client,
 func (s *site) exchange(a, b net.Conn) {
 	s.t.Helper()
 	for _, ends := range [][2]net.Conn{{a, b}, {b, a}} {
-		sent, written := bytes.Repeat([]byte("picot"), 20000), make(chan error, 1)
-		go func() { _, err := ends[0].Write(sent); written <- err }()
+		sent := bytes.Repeat([]byte("picot"), 20000)
+		written := make(chan error, 1)
+		go func() {
+			_, err := ends[0].Write(sent)
+			written <- err
+		}()
 		_, err := io.ReadFull(ends[1], make([]byte, len(sent)))
 		testnet.Must(s.t, err, <-written)
 	}
 }
 
 func (s *site) listenUDP(in *testnet.NS, address string) (c net.PacketConn) {
-	testnet.Must(s.t, in.Do(func() (err error) { c, err = net.ListenPacket("udp", address); return err }))
+	testnet.Must(s.t, in.Do(func() (err error) {
+		c, err = net.ListenPacket("udp", address)
+		return err
+	}))
 	s.t.Cleanup(func() { c.Close() })
 	testnet.Must(s.t, c.SetDeadline(time.Now().Add(testnet.Patience)))
 	return c
@@ -207,9 +217,11 @@ func TestSenderOfALongReplyLearnsTheNetworksMTU(t *testing.T) {
 	s := newSite(t, 1386)
 	s.open()
 	for _, f := range families() {
-		member, server := s.listenUDP(s.member, at(f.member, 7)), s.listenUDP(s.node, at(f.server, 7))
+		member := s.listenUDP(s.member, at(f.member, 7))
+		server := s.listenUDP(s.node, at(f.server, 7))
 		s.send(member, at(f.server, 7), "request")
-		from, long := s.wantNext(server, "request").String(), strings.Repeat("x", 1400)
+		from := s.wantNext(server, "request").String()
+		long := strings.Repeat("x", 1400)
 		s.send(server, from, long)
 		testnet.Until(t, "the server to learn the MTU", func() bool {
 			return strings.Contains(s.node.IP(t, "route get "+f.outside+" from "+f.server), "mtu 1386")
@@ -229,7 +241,9 @@ func TestOnlyRepliesAndForwardedPortsEnterFromTheCluster(t *testing.T) {
 		}
 		s.exchange(client, server)
 
-		member, sidecar, pod := s.listenUDP(s.member, at(f.member, 53)), s.listenUDP(s.pod, at(f.inside, 54)), s.listenUDP(s.node, at(f.node, 0))
+		member := s.listenUDP(s.member, at(f.member, 53))
+		sidecar := s.listenUDP(s.pod, at(f.inside, 54))
+		pod := s.listenUDP(s.node, at(f.node, 0))
 		s.send(pod, at(f.outside, 53), "first")
 		s.wantNext(member, "first")
 		s.send(pod, at(f.member, 53), "routed to the member")
@@ -285,7 +299,8 @@ func TestRouterAnswersAndIsReadyOnlyWhileItRuns(t *testing.T) {
 		}
 	}
 	wantSilence("before the start")
-	member, pod := s.listenUDP(s.member, "10.30.0.9:53"), s.listenUDP(s.node, "10.244.0.1:0")
+	member := s.listenUDP(s.member, "10.30.0.9:53")
+	pod := s.listenUDP(s.node, "10.244.0.1:0")
 	s.send(pod, "10.30.0.9:53", "before the start")
 
 	r, err := s.router("53/udp=10.30.0.9:53")
@@ -328,8 +343,12 @@ func TestRouterBetweenNetworksNeitherMasqueradesNorServesTheCluster(t *testing.T
 		if _, err := s.dial(s.member, "tcp", at(f.server, 80)); !errors.Is(err, unix.EHOSTUNREACH) && !errors.Is(err, unix.EACCES) {
 			t.Errorf("a connection to the cluster: %v, want an ICMP error", err)
 		}
-		member, pod := s.listenUDP(s.member, at(f.member, 53)), s.listenUDP(s.node, at(f.node, 0))
-		testnet.Until(t, "the node to know the router", func() bool { _, err := s.node.Try("ping", "-c1", "-W1", f.outside); return err == nil })
+		member := s.listenUDP(s.member, at(f.member, 53))
+		pod := s.listenUDP(s.node, at(f.node, 0))
+		testnet.Until(t, "the node to know the router", func() bool {
+			_, err := s.node.Try("ping", "-c1", "-W1", f.outside)
+			return err == nil
+		})
 		s.send(pod, at(f.member, 53), "from the cluster")
 		s.send(s.listenUDP(second, at(f.second, 0)), at(f.member, 53), "from the second network")
 		s.wantNext(member, "from the second network")
@@ -359,7 +378,10 @@ func TestMistakesAreRefusedWithTheRemedy(t *testing.T) {
 	want("too few interfaces")
 
 	// The node stands for the network namespace of a pod with hostNetwork.
-	if err := s.node.Do(func() error { _, err := New(nil); return err }); !errors.Is(err, ErrNotPrepared) {
+	if err := s.node.Do(func() error {
+		_, err := New(nil)
+		return err
+	}); !errors.Is(err, ErrNotPrepared) {
 		t.Errorf("on the node: %v", err)
 	}
 	if _, err := New(nil); !errors.Is(err, ErrHostNamespace) && !errors.Is(err, ErrNotPrepared) {

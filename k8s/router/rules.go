@@ -28,7 +28,8 @@ func (r *Router) chains() []chain {
 	// with a reset, and so end the member's connection.
 	input = append(input, dropInvalid())
 	inside := r.networks[0].name
-	outwards, inwards := slices.Concat(from(inside), to(ClusterInterface)), slices.Concat(from(ClusterInterface), to(inside))
+	outwards := slices.Concat(from(inside), to(ClusterInterface))
+	inwards := slices.Concat(from(ClusterInterface), to(inside))
 	return []chain{
 		filter("input", nftables.ChainHookInput, input...),
 		nat("prerouting", nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, r.forwardedPorts()...),

@@ -17,7 +17,8 @@ import (
 // selecting returns the network red for the namespaces with a label; without a key it has no selector.
 func selecting(key, value string) *v1alpha1.Network {
 	n := network("red", 1, 1, "10.0.0.0/24")
-	if n.Spec.NamespaceSelector.MatchLabels = map[string]string{key: value}; key == "" {
+	n.Spec.NamespaceSelector.MatchLabels = map[string]string{key: value}
+	if key == "" {
 		n.Spec.NamespaceSelector = nil
 	}
 	return n
@@ -38,10 +39,15 @@ var keyA = model.EndpointKey{Namespace: "default", Name: "a"}
 // it has joined. Its metadata, which a tenant can write, proves nothing.
 func TestTenantCannotForgeAdmission(t *testing.T) {
 	a := func() *v1alpha1.NetworkEndpoint { return endpoint("a", "red", 1, "10.0.0.1") }
-	own, other := selecting(corev1.LabelMetadataName, "default"), selecting(corev1.LabelMetadataName, "other")
-	forged, later, successor := a(), a(), other.DeepCopy()
-	forged.Finalizers, forged.Labels = []string{v1alpha1.EndpointFinalizer}, map[string]string{cniapi.Label: "x"}
-	later.UID, successor.UID = "later", "successor"
+	own := selecting(corev1.LabelMetadataName, "default")
+	other := selecting(corev1.LabelMetadataName, "other")
+	forged := a()
+	later := a()
+	successor := other.DeepCopy()
+	forged.Finalizers = []string{v1alpha1.EndpointFinalizer}
+	forged.Labels = map[string]string{cniapi.Label: "x"}
+	later.UID = "later"
+	successor.UID = "successor"
 	for _, c := range []struct {
 		name    string
 		objects []any
@@ -75,12 +81,13 @@ func TestTenantCannotForgeAdmission(t *testing.T) {
 				p.Take()
 			}
 			_, carried := p.State().Endpoints[keyA]
-			claims, hosted := len(p.Claimants(model.MACKey("red", macOf(1)))) > 0, p.Hosted()["red"]
+			claims := len(p.Claimants(model.MACKey("red", macOf(1)))) > 0
+			hosted := p.Hosted()["red"]
 			if carried != c.carried || claims != c.carried || hosted != c.carried {
 				t.Errorf("carried %t, claims %t, reads the bindings %t; want all %t", carried, claims, hosted, c.carried)
 			}
 			list := p.allProblems()[model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: keyA.Namespace, Name: keyA.Name}]
-			if (len(list) == 0) != (c.problem == nil) || len(list) > 0 && (!errors.Is(&list[0], c.problem) || list[0].Kept != c.carried) {
+			if (len(list) == 0) != (c.problem == nil) || (len(list) > 0 && (!errors.Is(&list[0], c.problem) || list[0].Kept != c.carried)) {
 				t.Errorf("problems %+v, want %v", list, c.problem)
 			}
 		})
@@ -91,7 +98,8 @@ func TestTenantCannotForgeAdmission(t *testing.T) {
 // backup renews them.
 func TestIDInTheStatusCannotBeTaken(t *testing.T) {
 	p, allocated := newProjection("n1"), network("allocated", 0, 1)
-	if put(p, allocated, false); len(p.State().Networks)+len(p.allProblems()) != 0 {
+	put(p, allocated, false)
+	if len(p.State().Networks)+len(p.allProblems()) != 0 {
 		t.Errorf("before the allocation: networks %v, problems %v", p.State().Networks, p.allProblems())
 	}
 	allocated.Status.ID = 7

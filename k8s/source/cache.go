@@ -117,7 +117,8 @@ func (s *Source) Counts() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	counts := s.p.Counts()
-	counts[v1alpha1.KindFDBEntry], counts[v1alpha1.KindNeighbor] = s.p.fdb.count, s.p.neighbors.count
+	counts[v1alpha1.KindFDBEntry] = s.p.fdb.count
+	counts[v1alpha1.KindNeighbor] = s.p.neighbors.count
 	return counts
 }
 

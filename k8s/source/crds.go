@@ -50,7 +50,8 @@ func (s *sink[T]) survivors(o T, gone bool) (list []T) {
 	if !gone || !slices.Contains([]string{v1alpha1.ResourceFDBEntries, v1alpha1.ResourceNeighbors, v1alpha1.ResourceSRv6Nodes}, s.resource) {
 		return nil
 	}
-	if s.deleted = append(s.deleted, deletion[T]{o, time.Now()}); s.crdDeleted {
+	s.deleted = append(s.deleted, deletion[T]{o, time.Now()})
+	if s.crdDeleted {
 		for _, d := range s.deleted {
 			list = append(list, d.object)
 		}
@@ -81,7 +82,7 @@ func (s *Source) checkCRD(resource string) (deleted bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), crdTimeout)
 	defer cancel()
 	crd, err := s.opts.Client.CRDs().Get(ctx, resource+"."+v1alpha1.Group, metav1.GetOptions{})
-	deleted = apierrors.IsNotFound(err) || err == nil && crd.DeletionTimestamp != nil
+	deleted = apierrors.IsNotFound(err) || (err == nil && crd.DeletionTimestamp != nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deletedCRDs[resource] = deleted

@@ -100,7 +100,7 @@ func (l *connection) prepare(o *metav1.ListOptions) {
 // would have interrupted that watch.
 func (l *connection) check(ctx context.Context, o metav1.ListOptions) error {
 	from := model.Revision(o.ResourceVersion)
-	if from == 0 || !l.failed && time.Since(l.opened) >= l.timeout {
+	if from == 0 || (!l.failed && time.Since(l.opened) >= l.timeout) {
 		return nil
 	}
 	out, one := l.list(), metav1.ListOptions{Limit: 1}
@@ -129,7 +129,8 @@ func (l *connection) regressed(at uint64) error {
 // check later tells whether the watch was interrupted.
 func (l *connection) watched(o metav1.ListOptions, err error) {
 	l.failed = err != nil
-	l.opened, l.timeout = time.Now(), 0
+	l.opened = time.Now()
+	l.timeout = 0
 	if o.TimeoutSeconds != nil {
 		l.timeout = time.Duration(*o.TimeoutSeconds) * time.Second
 	}
@@ -141,7 +142,9 @@ func (l *connection) listed(rv string) error {
 	if at := model.Revision(rv); at != 0 && at < l.seen {
 		return l.regressed(at)
 	}
-	l.failed, l.opened, l.timeout = false, time.Time{}, 0
+	l.failed = false
+	l.opened = time.Time{}
+	l.timeout = 0
 	return nil
 }
 

@@ -41,7 +41,10 @@ func (a *restorable) become(version int, expired bool, objects map[string][]stri
 	if a.broken != nil {
 		close(a.broken)
 	}
-	a.version, a.objects, a.expired, a.broken = version, objects, expired, make(chan struct{})
+	a.version = version
+	a.objects = objects
+	a.expired = expired
+	a.broken = make(chan struct{})
 }
 
 func (a *restorable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -149,8 +152,14 @@ func TestRestoredServerIsReadAgain(t *testing.T) {
 				}})
 			ctx, cancel := context.WithCancel(context.Background())
 			ended := make(chan struct{})
-			go func() { defer close(ended); s.Run(ctx) }()
-			defer func() { cancel(); <-ended }()
+			go func() {
+				defer close(ended)
+				s.Run(ctx)
+			}()
+			defer func() {
+				cancel()
+				<-ended
+			}()
 			until := func(want map[model.Key]string) {
 				t.Helper()
 				for late := time.After(testnet.Patience); ; {

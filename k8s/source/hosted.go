@@ -109,7 +109,8 @@ func (s *Source) wanted(left map[string]time.Time) (list []string, soonest time.
 func (s *Source) Hold(network string, holds bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.held, network); holds {
+	delete(s.held, network)
+	if holds {
 		s.held[network] = true
 	}
 	signal(s.hosted)

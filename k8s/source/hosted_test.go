@@ -26,8 +26,14 @@ func followed(t *testing.T, list time.Duration) (s *Source, end func()) {
 	s = New(Options{Client: api, Node: "n1"})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
-	go func() { defer close(ended); s.followHosted(ctx) }()
-	return s, func() { cancel(); <-ended }
+	go func() {
+		defer close(ended)
+		s.followHosted(ctx)
+	}()
+	return s, func() {
+		cancel()
+		<-ended
+	}
 }
 
 // host adds an endpoint of this node to a network, or removes it.

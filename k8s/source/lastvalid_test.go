@@ -62,7 +62,9 @@ func TestBadEditKeepsTheLastValidState(t *testing.T) {
 				}
 				return model.State{Networks: networks, Endpoints: maps.Clone(p.State().Endpoints), Nodes: maps.Clone(p.State().Nodes)}
 			}
-			running, restarted, stored := newProjection("n1"), newProjection("n1"), good()
+			running := newProjection("n1")
+			restarted := newProjection("n1")
+			stored := good()
 			want := carried(running, good()...)
 			restarted.Remember(want)
 			stored[c.replaces] = c.bad
@@ -99,7 +101,8 @@ func TestWrongRouteTakesNoNetworkInUseAway(t *testing.T) {
 	}{{metav1.ConditionTrue, "", true}, {metav1.ConditionFalse, "", false}, {metav1.ConditionTrue, "strict", false}} {
 		p := newProjection("n1")
 		put(p, edited(network("red", 1, 1, "10.0.0.0/24"), func(o *v1alpha1.Network) {
-			o.Spec.Gateway, o.Spec.PortSecurity = &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}, c.security
+			o.Spec.Gateway = &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}
+			o.Spec.PortSecurity = c.security
 			o.Spec.Routes = []v1alpha1.NetworkRoute{
 				{To: "0.0.0.0/0", Via: []v1alpha1.IPAddress{"10.0.0.2"}}, {To: "10.9.0.0/16", Via: []v1alpha1.IPAddress{"10.0.0.255"}},
 			}
@@ -113,12 +116,14 @@ func TestWrongRouteTakesNoNetworkInUseAway(t *testing.T) {
 }
 
 func TestNodeGetsItsNewLocatorOnceItIsFree(t *testing.T) {
-	p, holder := newProjection("n1"), node("b", "2001:db8:0:2::/64", 1)
+	p := newProjection("n1")
+	holder := node("b", "2001:db8:0:2::/64", 1)
 	for _, o := range []any{node("a", "2001:db8:0:1::/64", 1), holder, node("a", holder.Spec.Locator, 1)} {
 		put(p, o, false)
 	}
 	put(p, holder, true)
-	if p.Take(); p.State().Nodes["a"].Locator.String() != holder.Spec.Locator || len(p.allProblems()) != 0 {
+	p.Take()
+	if p.State().Nodes["a"].Locator.String() != holder.Spec.Locator || len(p.allProblems()) != 0 {
 		t.Errorf("carried %v with %v", p.State().Nodes, p.allProblems())
 	}
 }

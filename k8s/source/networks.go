@@ -114,7 +114,8 @@ func (n *Networks) Get(name string) (NetworkObject, bool) {
 	x, ok := n.stored[name]
 	x.Problems = n.s.p.NetworkProblems(name)
 	effective, resolved := n.s.p.Network(name)
-	x.External, x.Resolved = effective.External, resolved
+	x.External = effective.External
+	x.Resolved = resolved
 	return x, ok && n.synced
 }
 

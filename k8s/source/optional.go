@@ -37,7 +37,9 @@ func followOptional[O any, T interface {
 		o := T(new(O))
 		return o, json.Unmarshal(text, o)
 	}
-	listed, attempt, since := to.synced, 0, time.Now()
+	listed := to.synced
+	attempt := 0
+	since := time.Now()
 	crd := request{view: view{resource, selector{field: "metadata.name=" + client.FullName(resource)}}}
 	to.synced = func() {
 		attempt, since = 0, time.Time{}

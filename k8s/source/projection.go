@@ -100,7 +100,8 @@ func (p *projection) indexOwn(k model.Key, b *model.Binding, add bool) bool {
 		return false
 	case !b.Static || uid == "":
 	case !add:
-		if delete(p.own[uid], k); len(p.own[uid]) == 0 {
+		delete(p.own[uid], k)
+		if len(p.own[uid]) == 0 {
 			delete(p.own, uid)
 		}
 	case p.own[uid] == nil:

@@ -203,7 +203,10 @@ func TestDuplicateIDGoesToTheOlder(t *testing.T) {
 
 // TestViewsMergeByName plays the two watches of a binding against each other.
 func TestViewsMergeByName(t *testing.T) {
-	at := func(rv string, o *v1alpha1.FDBEntry) *v1alpha1.FDBEntry { o.ResourceVersion = rv; return o }
+	at := func(rv string, o *v1alpha1.FDBEntry) *v1alpha1.FDBEntry {
+		o.ResourceVersion = rv
+		return o
+	}
 	carried := func(p *projection) string {
 		e := p.Binding(model.MACKey("red", macOf(1)))
 		if e == nil {
@@ -333,7 +336,8 @@ func TestMigrationTarget(t *testing.T) {
 			address := behind(neighbor("red", "10.0.0.1", 1, "n2", true), "vm")
 			address.Status.InstanceID = c.source
 			target := endpoint("target", "red", 1, "10.0.0.1")
-			target.Namespace, target.Spec.InstanceID = c.namespace, c.target
+			target.Namespace = c.namespace
+			target.Spec.InstanceID = c.target
 			for _, o := range []any{network("red", 1, 1, "10.0.0.0/24"), source, address, target} {
 				put(p, o, false)
 			}
@@ -363,7 +367,8 @@ func TestLinkLocalOfAStaticMACBeatsALearnedNeighbor(t *testing.T) {
 		mac  int
 	}{{false, 1}, {true, 9}} {
 		put(p, fdb("red", 1, "n3", true, "pod"), c.gone)
-		if s.Apply(p.Take()); s.Neighbors[key] == nil || s.Neighbors[key].MAC != macOf(c.mac) {
+		s.Apply(p.Take())
+		if s.Neighbors[key] == nil || s.Neighbors[key].MAC != macOf(c.mac) {
 			t.Errorf("pod gone %t: %+v", c.gone, s.Neighbors[key])
 		}
 	}

@@ -58,7 +58,9 @@ func neighborRecord(o *v1alpha1.Neighbor) *record {
 }
 
 func newRecord(name string, k model.Key, b *model.Binding, binds bool, node string, d diagnostics) *record {
-	k.Network, b.Node, b.Endpoint.Namespace = canonical(k.Network), canonical(b.Node), canonical(b.Endpoint.Namespace)
+	k.Network = canonical(k.Network)
+	b.Node = canonical(b.Node)
+	b.Endpoint.Namespace = canonical(b.Endpoint.Namespace)
 	r := &record{name: name, key: k, value: b, binds: binds, node: canonical(node), version: b.Version}
 	if len(d.conditions)+len(d.problems) > 0 {
 		r.diagnostics = new(d)
@@ -111,7 +113,8 @@ func decodeNeighbor(t watch.EventType, raw []byte) (runtime.Object, error) {
 // keyNamed returns the key that is encoded in the name of an FDBEntry or Neighbor, or the zero Key.
 func keyNamed(kind, name string) model.Key {
 	network, rest, _ := strings.Cut(name, ".")
-	network, rest = canonical(network), strings.ReplaceAll(rest, "-", ":")
+	network = canonical(network)
+	rest = strings.ReplaceAll(rest, "-", ":")
 	if mac, err := packet.ParseMAC(rest); err == nil && kind == v1alpha1.KindFDBEntry {
 		return model.MACKey(network, mac)
 	}
@@ -158,7 +161,8 @@ func decodeProblems(kind, name string, err error) []model.Problem {
 	field, reason := "", err.Error()
 	var wrong *json.UnmarshalTypeError
 	if errors.As(err, &wrong) {
-		field, reason = wrong.Field, fmt.Sprintf("expected a %[2]s, got a %[1]s", wrong.Value, wrong.Type)
+		field = wrong.Field
+		reason = fmt.Sprintf("expected a %[2]s, got a %[1]s", wrong.Value, wrong.Type)
 	}
 	return []model.Problem{{
 		Object: model.Ref{Kind: kind, Name: name}, Field: field, Reason: reason,

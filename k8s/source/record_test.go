@@ -31,8 +31,14 @@ func asJSON(t *testing.T, o any) []byte {
 func TestRecordOfAWatch(t *testing.T) {
 	at := metav1.NewMicroTime(time.UnixMicro(1_700_000_000_123_456))
 	e := bigFDB(7)
-	e.Generation, e.ManagedFields = 3, []metav1.ManagedFieldsEntry{{Manager: "picot", FieldsV1: metav1.NewFieldsV1(`{"f:spec":{}}`)}}
-	e.Spec.Source, e.Status.Segment, e.Status.Moves, e.Status.LastObserved, e.Status.MovesSince, e.Status.FrozenUntil = v1alpha1.SourceLearned, 9, 2, &at, &at, &at
+	e.Generation = 3
+	e.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "picot", FieldsV1: metav1.NewFieldsV1(`{"f:spec":{}}`)}}
+	e.Spec.Source = v1alpha1.SourceLearned
+	e.Status.Segment = 9
+	e.Status.Moves = 2
+	e.Status.LastObserved = &at
+	e.Status.MovesSince = &at
+	e.Status.FrozenUntil = &at
 	e.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse}}
 	got, err := decodeFDB(watch.Modified, asJSON(t, e))
 	if err != nil || !reflect.DeepEqual(got, fdbRecord(e)) {
@@ -40,7 +46,8 @@ func TestRecordOfAWatch(t *testing.T) {
 	}
 	yes := true
 	n := bigNeighbor(7, addressesOf(7)[1])
-	n.Status.Router, n.Status.LastObserved = &yes, &at
+	n.Status.Router = &yes
+	n.Status.LastObserved = &at
 	got, err = decodeNeighbor(watch.Added, asJSON(t, n))
 	if err != nil || !reflect.DeepEqual(got, neighborRecord(n)) {
 		t.Errorf("%+v, %v\nwant %+v", got, err, neighborRecord(n))
@@ -117,13 +124,13 @@ func FuzzDecodeRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		if o, err := decodeFDB(watch.Added, []byte(s)); err == nil {
 			r := o.(*record)
-			if r.binds && (r.diagnostics != nil && len(r.diagnostics.problems) > 0 || r.key.Name() != r.name) {
+			if r.binds && ((r.diagnostics != nil && len(r.diagnostics.problems) > 0) || r.key.Name() != r.name) {
 				t.Errorf("%q binds as %+v", s, r)
 			}
 		}
 		if o, err := decodeNeighbor(watch.Added, []byte(s)); err == nil {
 			r := o.(*record)
-			if r.binds && (r.diagnostics != nil && len(r.diagnostics.problems) > 0 || r.key.Name() != r.name) {
+			if r.binds && ((r.diagnostics != nil && len(r.diagnostics.problems) > 0) || r.key.Name() != r.name) {
 				t.Errorf("%q binds as %+v", s, r)
 			}
 		}
@@ -133,7 +140,8 @@ func FuzzDecodeRecord(f *testing.F) {
 // BenchmarkDecodeRecord is one entry of a watch, from the JSON to the record.
 func BenchmarkDecodeRecord(b *testing.B) {
 	o := bigFDB(7)
-	o.CreationTimestamp, o.Labels = metav1.Now(), map[string]string{v1alpha1.NetworkLabel: "red"}
+	o.CreationTimestamp = metav1.Now()
+	o.Labels = map[string]string{v1alpha1.NetworkLabel: "red"}
 	raw, err := json.Marshal(o)
 	if err != nil {
 		b.Fatal(err)
@@ -179,12 +187,18 @@ func TestScannerReadsWhatServersWrite(t *testing.T) {
 	at := metav1.NewMicroTime(time.UnixMicro(1_700_000_000_123_456))
 	yes := true
 	e, n := bigFDB(1), bigNeighbor(1, addressesOf(1)[1])
-	e.Labels, e.CreationTimestamp, e.Generation = map[string]string{"a": "b"}, metav1.Now(), 4
+	e.Labels = map[string]string{"a": "b"}
+	e.CreationTimestamp = metav1.Now()
+	e.Generation = 4
 	e.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "picot", FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:mac":{}}}`)}}
 	e.OwnerReferences = []metav1.OwnerReference{{Kind: "Network", Name: "red"}}
 	e.Status.Ports = "sql=TCP/5432"
-	e.Status.Segment, e.Status.Moves, e.Status.LastObserved = 5, 3, &at
-	n.Status.Router, n.Status.MovesSince, n.Status.FrozenUntil = &yes, &at, &at
+	e.Status.Segment = 5
+	e.Status.Moves = 3
+	e.Status.LastObserved = &at
+	n.Status.Router = &yes
+	n.Status.MovesSince = &at
+	n.Status.FrozenUntil = &at
 	var se stored[v1alpha1.FDBEntrySpec, v1alpha1.FDBEntryStatus]
 	if s := (&scanner{b: asJSON(t, e)}); !s.fdb(&se) {
 		t.Errorf("at %q it finds an entry strange", s.b[s.at:])

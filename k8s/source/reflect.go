@@ -102,7 +102,8 @@ func (s *sink[T]) Replace(list []any, resourceVersion string) error {
 	s.deleted, s.crdDeleted = nil, s.crdDeleted && s.source.checkCRD(s.resource)
 	taken := false
 	s.source.update(s.e, func(p *projection) (keys []Object) {
-		if keys, taken = s.replace(p, out, resourceVersion); !taken {
+		keys, taken = s.replace(p, out, resourceVersion)
+		if !taken {
 			s.source.endEpoch(s.e, s.resource, "an object's version is lower than it was")
 			return nil
 		}
@@ -170,9 +171,11 @@ func follow[T runtime.Object](ctx context.Context, s *Source, resource string, s
 // reflectOnce runs one client-go reflector, which lists and watches a resource, until ctx ends.
 func reflectOnce[T runtime.Object](ctx context.Context, s *Source, example T, to *sink[T]) {
 	l := to.connection
-	r, v := client.Resource{Name: l.resource, Namespace: l.selector.namespace}, l.view
+	r := client.Resource{Name: l.resource, Namespace: l.selector.namespace}
+	v := l.view
 	narrow := func(o metav1.ListOptions) metav1.ListOptions {
-		o.LabelSelector, o.FieldSelector = l.selector.label, l.selector.field
+		o.LabelSelector = l.selector.label
+		o.FieldSelector = l.selector.field
 		return o
 	}
 	notFound := to.notFound // a list can outlive its reflector, and must not end the next one
@@ -194,7 +197,8 @@ func reflectOnce[T runtime.Object](ctx context.Context, s *Source, example T, to
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (w watch.Interface, err error) {
 			l.prepare(&o)
-			if err = l.check(ctx, o); err == nil {
+			err = l.check(ctx, o)
+			if err == nil {
 				w, err = to.watch(ctx, r, narrow(o))
 			}
 			l.watched(o, err)

@@ -78,7 +78,8 @@ func (p *projection) clearProblems(ref model.Ref, v views) []Object {
 	if r == nil {
 		return nil
 	}
-	if r.views &^= v; r.views != 0 {
+	r.views &^= v
+	if r.views != 0 {
 		return nil
 	}
 	delete(p.refused, ref)

@@ -14,14 +14,15 @@ import (
 // in any order of events.
 func TestEndpointNamesTheStateOfItsNetwork(t *testing.T) {
 	p := newProjection("n1")
-	bad, e := network("red", -1, 1, "10.0.0.0/24"), endpoint("a", "red", 1, "10.0.0.1")
+	bad := network("red", -1, 1, "10.0.0.0/24")
+	e := endpoint("a", "red", 1, "10.0.0.1")
 	says := func(what, want string) {
 		t.Helper()
 		var got string
 		for _, x := range p.allProblems()[model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: "default", Name: "a"}] {
 			got += x.Error()
 		}
-		if want == "" && got != "" || !strings.Contains(got, want) {
+		if (want == "" && got != "") || !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q", what, got, want)
 		}
 	}

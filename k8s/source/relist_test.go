@@ -55,8 +55,14 @@ func TestRelistIsCountedWithWhatItChanges(t *testing.T) {
 	s := New(Options{Client: api, Node: "node1"})
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
-	go func() { defer close(ended); s.followNodes(ctx) }()
-	defer func() { cancel(); <-ended }()
+	go func() {
+		defer close(ended)
+		s.followNodes(ctx)
+	}()
+	defer func() {
+		cancel()
+		<-ended
+	}()
 
 	wait := func(there bool) {
 		t.Helper()

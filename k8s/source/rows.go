@@ -58,7 +58,9 @@ func (t *rows) put(k model.Key, v views, rv uint64, value *model.Binding, binds 
 	}
 	r.views |= v
 	if rv >= r.rv {
-		r.rv, r.value, r.binds = rv, value, binds
+		r.rv = rv
+		r.value = value
+		r.binds = binds
 	}
 }
 

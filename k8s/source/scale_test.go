@@ -135,7 +135,8 @@ func TestChangesResolveLikeTheWhole(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range testnet.Size(15, 50) {
 		p := newProjection("n1")
-		networks, nodes := map[string]*v1alpha1.Network{}, map[string]*v1alpha1.SRv6Node{}
+		networks := map[string]*v1alpha1.Network{}
+		nodes := map[string]*v1alpha1.SRv6Node{}
 		for range 200 {
 			name := nameOf(r.IntN(12))
 			if r.IntN(2) == 0 {

@@ -94,12 +94,12 @@ func (s *scanner) text() string { return string(s.raw()) }
 func (s *scanner) integer(bits int) int64 {
 	s.peek()
 	from := s.at
-	for s.at < len(s.b) && (s.b[s.at] == '-' || s.b[s.at] >= '0' && s.b[s.at] <= '9') {
+	for s.at < len(s.b) && (s.b[s.at] == '-' || (s.b[s.at] >= '0' && s.b[s.at] <= '9')) {
 		s.at++
 	}
 	digits := s.b[from:s.at]
 	n, err := strconv.ParseInt(string(digits), 10, bits)
-	if err != nil || len(digits) > 1 && bytes.HasPrefix(bytes.TrimPrefix(digits, []byte("-")), []byte("0")) {
+	if err != nil || (len(digits) > 1 && bytes.HasPrefix(bytes.TrimPrefix(digits, []byte("-")), []byte("0"))) {
 		s.fallback = true
 	}
 	return n
@@ -172,7 +172,8 @@ func (s *scanner) skipText() {
 			return
 		}
 	}
-	s.at, s.fallback = len(s.b), true
+	s.at = len(s.b)
+	s.fallback = true
 }
 
 // The following methods parse the fields of a binding. They fall back to encoding/json for null values,
@@ -261,7 +262,7 @@ func (s *scanner) stored(h *header, spec, status func(name []byte)) bool {
 		case "spec":
 			s.object(spec)
 		case "status":
-			if s.peek() != '{' || len(s.b) > s.at+1 && s.b[s.at+1] == '}' {
+			if s.peek() != '{' || (len(s.b) > s.at+1 && s.b[s.at+1] == '}') {
 				s.fallback = true // if a binding's status is null or empty, let encoding/json parse the binding
 				return
 			}

@@ -156,7 +156,7 @@ func (s *Source) Take() (model.Delta, Gates) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gates.Policies = s.gates.Policies ||
-		s.synced[model.KindPolicy] && s.gates.Networks && (s.synced[resolve.KindNamespace] || !s.p.NeedsLabels())
+		(s.synced[model.KindPolicy] && s.gates.Networks && (s.synced[resolve.KindNamespace] || !s.p.NeedsLabels()))
 	g := s.gates
 	g.Hosted = maps.Clone(g.Hosted)
 	g.Held = !slices.ContainsFunc(s.heldNetworks(), func(name string) bool { return !g.Hosted[name] })

@@ -69,7 +69,8 @@ func (s *Source) Wrote(k model.Key, resourceVersion string, deleted bool) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.p.unseen, k); !s.p.shows(k, w) {
+	delete(s.p.unseen, k)
+	if !s.p.shows(k, w) {
 		s.p.unseen[k] = w
 	}
 }
@@ -80,7 +81,7 @@ func (p *projection) shows(k model.Key, w write) bool {
 	if r := p.tableOf(k).get(k); r != nil {
 		rv, in = r.rv, r.views
 	}
-	return rv >= p.epoch<<versionBits|w.revision || w.deleted && in&byNode == 0
+	return rv >= p.epoch<<versionBits|w.revision || (w.deleted && in&byNode == 0)
 }
 
 // checkWrites detects that etcd was restored from a backup. It checks that a new list of this node's bindings

@@ -155,7 +155,7 @@ func (t *table) change(keys []Object, k model.Key, edit func()) []Object {
 	if now := bindingOrReservation(k, r); p.feedback != nil && now != old {
 		t.notifyStored(k, old, now, epochOf(r) > epoch)
 	}
-	concerns = r != nil && p.indexOwn(k, r.value, true) || concerns
+	concerns = (r != nil && p.indexOwn(k, r.value, true)) || concerns
 	if claimed || concerns {
 		return append(keys, BindingObject(k))
 	}

@@ -47,7 +47,8 @@ type failing struct {
 func (s *Source) WatchFindings(listed bool) (all finding.List) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	oldest, resources := map[finding.Code]failing{}, map[finding.Code][]string{}
+	oldest := map[finding.Code]failing{}
+	resources := map[finding.Code][]string{}
 	failures := maps.Clone(s.watchErrors)
 	for resource, deleted := range s.deletedCRDs {
 		if deleted {
@@ -76,7 +77,8 @@ func (s *Source) WatchFindings(listed bool) (all finding.List) {
 // readFailed returns the finding for a failed attempt to read objects from an API server.
 func readFailed(api *client.Client, err error) finding.Finding {
 	f := watchFinding(err)
-	f.Object, f.Severity = model.Ref{Kind: "APIServer", Name: api.Server()}, finding.Problem
+	f.Object = model.Ref{Kind: "APIServer", Name: api.Server()}
+	f.Severity = finding.Problem
 	return f
 }
 

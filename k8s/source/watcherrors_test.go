@@ -89,7 +89,8 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 }
 
 func TestMissingCRDIsUnreadyAtOnce(t *testing.T) {
-	s, list := New(Options{Client: &client.Client{}, Node: "node1"}), request{view{resource: "networks"}, false}
+	s := New(Options{Client: &client.Client{}, Node: "node1"})
+	list := request{view{resource: "networks"}, false}
 	s.recordResult(t.Context(), list, apierrors.NewNotFound(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, ""))
 	if got := s.WatchFindings(true); len(got) != 1 || got.Ready() || !strings.Contains(got[0].Remedy, "install picot's CRDs") {
 		t.Errorf("ready %t: %q", got.Ready(), got)

@@ -26,8 +26,9 @@ func unavailable(err error) bool {
 // noteOutcome records whether the write of e has met an outage, or shows that one has ended. Call it with the lock
 // held.
 func (w *Writer[K]) noteOutcome(e *entry, stalled bool) {
-	w.recovered = w.recovered || e.stalled && !stalled
-	if e.stalled = stalled; stalled && w.trial == nil {
+	w.recovered = w.recovered || (e.stalled && !stalled)
+	e.stalled = stalled
+	if stalled && w.trial == nil {
 		w.trial = time.AfterFunc(trialPause, w.retryStalled)
 	}
 }
@@ -38,7 +39,8 @@ func (w *Writer[K]) retryStalled() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all := w.recovered
-	w.recovered, w.trial = false, nil
+	w.recovered = false
+	w.trial = nil
 	var waiting []K
 	for k, e := range w.keys {
 		if e.stalled && e.hold {

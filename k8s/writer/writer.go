@@ -119,9 +119,12 @@ type entry struct {
 
 // New returns a Writer. Objects can be enqueued at once, but no write is sent until Run is called.
 func New[K comparable](o Options) *Writer[K] {
-	o.Rate, o.Burst = cmp.Or(o.Rate, DefaultRate), cmp.Or(o.Burst, DefaultBurst)
-	o.Workers, o.MaxLearned = cmp.Or(o.Workers, 8), cmp.Or(o.MaxLearned, 16384)
-	o.BackoffMin, o.BackoffMax = cmp.Or(o.BackoffMin, 100*time.Millisecond), cmp.Or(o.BackoffMax, 30*time.Second)
+	o.Rate = cmp.Or(o.Rate, DefaultRate)
+	o.Burst = cmp.Or(o.Burst, DefaultBurst)
+	o.Workers = cmp.Or(o.Workers, 8)
+	o.MaxLearned = cmp.Or(o.MaxLearned, 16384)
+	o.BackoffMin = cmp.Or(o.BackoffMin, 100*time.Millisecond)
+	o.BackoffMax = cmp.Or(o.BackoffMax, 30*time.Second)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Observe == nil {
 		o.Observe = func(string, Verb, string) {}
@@ -252,14 +255,16 @@ func (w *Writer[K]) choose(ctx context.Context, deciders []Decider[K]) (j job[K]
 	w.choosing <- struct{}{}
 	defer func() { <-w.choosing }()
 	for paid := false; ; {
-		if j.key, j.entry, ok = w.next(); !ok {
+		j.key, j.entry, ok = w.next()
+		if !ok {
 			return j, false
 		}
 		if !w.cacheCurrent(j.entry) {
 			w.skip(j.key, j.entry, false)
 			continue
 		}
-		if j.op, j.decider = decide(deciders, j.key); j.op.Verb == None {
+		j.op, j.decider = decide(deciders, j.key)
+		if j.op.Verb == None {
 			w.skip(j.key, j.entry, true)
 			continue
 		}
@@ -278,7 +283,8 @@ func (w *Writer[K]) choose(ctx context.Context, deciders []Decider[K]) (j job[K]
 func (w *Writer[K]) putBack(k K, e *entry) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	e.inFlight, e.queued = false, true
+	e.inFlight = false
+	e.queued = true
 	w.ready[e.class] = slices.Insert(w.ready[e.class], 0, k)
 }
 
@@ -295,12 +301,15 @@ func (w *Writer[K]) next() (k K, e *entry, ok bool) {
 			for len(w.ready[c]) > 0 {
 				k = w.ready[c][0]
 				w.ready[c] = w.ready[c][1:]
-				if e = w.keys[k]; e == nil || !e.queued {
+				e = w.keys[k]
+				if e == nil || !e.queued {
 					// Skip an outdated queue entry. When an object's priority is raised, its entry stays in
 					// the old queue. The object has already been taken from the more urgent queue.
 					continue
 				}
-				e.queued, e.inFlight, e.again = false, true, false
+				e.queued = false
+				e.inFlight = true
+				e.again = false
 				return k, e, true
 			}
 		}
@@ -353,14 +362,17 @@ func (w *Writer[K]) skip(k K, e *entry, idle bool) {
 // done handles the result of a write. After a success the Writer waits for the write to appear in the cache,
 // and after a failure it schedules a retry.
 func (w *Writer[K]) done(j *job[K], result Result, err error) {
-	k, e, decider := j.key, j.entry, j.decider
+	k := j.key
+	e := j.entry
+	decider := j.decider
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	e.inFlight = false
 	w.noteOutcome(e, unavailable(err) && !j.op.NoRetry)
-	if err == nil || j.op.Verb == Delete && apierrors.IsNotFound(err) {
+	if err == nil || (j.op.Verb == Delete && apierrors.IsNotFound(err)) {
 		e.failures = 0
-		e.cacheShows, e.cacheDeadline = func() bool { return decider.Shows(k, result) }, time.Now().Add(cacheTimeout(result))
+		e.cacheShows = func() bool { return decider.Shows(k, result) }
+		e.cacheDeadline = time.Now().Add(cacheTimeout(result))
 		w.makeReady(k, e)
 		return
 	}

@@ -432,10 +432,12 @@ func TestRaisedKeyHasOneTurn(t *testing.T) {
 		w.set(q, 2, 2, Static)
 		synctest.Wait()
 		w.set(q, 3, 3, Refresh)
-		if q.Enqueue(3, Learned); q.Len(Refresh) != 0 || q.Len(Learned) != 1 {
+		q.Enqueue(3, Learned)
+		if q.Len(Refresh) != 0 || q.Len(Learned) != 1 {
 			t.Errorf("%d refreshes, %d learned", q.Len(Refresh), q.Len(Learned))
 		}
-		if time.Sleep(time.Minute); w.count() != 3 || q.Len(Learned) != 0 {
+		time.Sleep(time.Minute)
+		if w.count() != 3 || q.Len(Learned) != 0 {
 			t.Errorf("%d writes, %d keys left", w.count(), q.Len(Learned))
 		}
 	})
@@ -459,7 +461,8 @@ func TestChangeDuringADecisionIsNotLost(t *testing.T) {
 		w.change = sync.OnceFunc(func() { w.set(q, 1, 5, Static) })
 		q.Enqueue(1, Static)
 		go q.Run(t.Context(), w)
-		if synctest.Wait(); w.count() != 1 {
+		synctest.Wait()
+		if w.count() != 1 {
 			t.Errorf("%d writes", w.count())
 		}
 	})

@@ -33,7 +33,8 @@ func DefaultConfig() Config {
 func (l *Config) DeriveTimers() {
 	d := learning.DefaultOptions()
 	l.ProbeEvery = l.DefaultProbeEvery()
-	l.AskTimeout, l.ProbeQuiet = min(d.AskTimeout, l.Expiry/12), min(d.ProbeQuiet, l.Expiry/30)
+	l.AskTimeout = min(d.AskTimeout, l.Expiry/12)
+	l.ProbeQuiet = min(d.ProbeQuiet, l.Expiry/30)
 	l.BackoffMin = min(d.BackoffMin, l.BackoffMax)
 }
 

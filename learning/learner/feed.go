@@ -64,7 +64,8 @@ func (f *Feed) take() []*model.Feedback {
 	defer f.mu.Unlock()
 	all := f.messages
 	if len(all) > 0 {
-		f.messages, f.latest = nil, map[model.Key]*model.Feedback{}
+		f.messages = nil
+		f.latest = map[model.Key]*model.Feedback{}
 	}
 	return all
 }

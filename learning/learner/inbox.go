@@ -52,14 +52,15 @@ func (i *inbox) addDesired(d model.Delta, listed map[string]bool, open bool) {
 		i.desired = &desiredUpdate{}
 	}
 	i.desired.delta.Merge(model.Delta{Networks: d.Networks, Endpoints: d.Endpoints, Nodes: d.Nodes, Namespaces: d.Namespaces})
-	i.desired.listed, i.desired.open = listed, i.desired.open || open
+	i.desired.listed = listed
+	i.desired.open = i.desired.open || open
 }
 
 // setPorts queues the current set of ports, replacing any queued set.
 func (i *inbox) setPorts(ports map[table.PortID]learning.Port, all bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.ports = &portUpdate{ports, all || i.ports != nil && i.ports.all}
+	i.ports = &portUpdate{ports, all || (i.ports != nil && i.ports.all)}
 }
 
 // take removes and returns all queued messages.

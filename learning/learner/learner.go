@@ -167,7 +167,10 @@ func (l *Learner) post(f func()) {
 // call runs f in the learner's goroutine, and waits until f returns or ctx ends.
 func (l *Learner) call(ctx context.Context, f func()) error {
 	done := make(chan struct{})
-	l.post(func() { f(); close(done) })
+	l.post(func() {
+		f()
+		close(done)
+	})
 	select {
 	case <-done:
 		return nil

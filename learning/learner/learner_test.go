@@ -151,7 +151,10 @@ func (b *learnBench) want(what string, want ...string) {
 // write comes last, the claims made before are written then.
 func TestNothingIsWrittenBeforeTheGates(t *testing.T) {
 	steps := []func(*learnBench){
-		func(b *learnBench) { b.red(true); b.endpoint() },
+		func(b *learnBench) {
+			b.red(true)
+			b.endpoint()
+		},
 		func(b *learnBench) { b.port(benchPort, true) },
 		func(b *learnBench) { b.MayWrite(true) },
 	}
@@ -197,7 +200,10 @@ func firstFrames(t *testing.T, b *learnBench) {
 	if len(b.early) != maxEarly {
 		t.Errorf("%d observations kept of a port no one knows", len(b.early))
 	}
-	b.post(func() { b.now.Mono += earlyFor + b.skew; b.replay() })
+	b.post(func() {
+		b.now.Mono += earlyFor + b.skew
+		b.replay()
+	})
 	b.all()
 	if len(b.early) != 0 {
 		t.Errorf("%d observations kept for ever", len(b.early))
@@ -253,7 +259,8 @@ func TestStandbyEndpointMigrates(t *testing.T) {
 	b := newLearnBench(t)
 	own := packet.MAC{2, 0, 0, 0, 0, 9}
 	e := model.Endpoint{Network: "red", Node: "node1", MAC: own, Standby: true}
-	e.EndpointKey, e.UID = benchEndpoint, "target"
+	e.EndpointKey = benchEndpoint
+	e.UID = "target"
 	b.red(true)
 	b.OnDesired(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{benchEndpoint: &e}}, map[string]bool{"red": true}, true)
 	b.port(benchPort, true)
@@ -318,15 +325,23 @@ func learningStatusCounts(t *testing.T, b *learnBench) {
 	b.oneHost()
 	for i, w := range b.sink.writes {
 		moved := b.store(w)
-		moved.Node, moved.Endpoint, moved.Moves = "node2", model.EndpointRef{}, i+1
+		moved.Node = "node2"
+		moved.Endpoint = model.EndpointRef{}
+		moved.Moves = i + 1
 		moved.Version.ResourceVersion = "6"
 		b.Set(w.Key, moved)
 	}
 	b.all()
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	done := make(chan struct{})
-	go func() { defer close(done); b.run(ctx) }()
-	defer func() { stop(); <-done }()
+	go func() {
+		defer close(done)
+		b.run(ctx)
+	}()
+	defer func() {
+		stop()
+		<-done
+	}()
 	s := b.Status(ctx)
 	if s == nil {
 		t.Fatal("no status")

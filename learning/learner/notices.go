@@ -17,7 +17,8 @@ func sendNotices(e Workers, s *table.Snapshot, notices []learning.Notice) {
 	if len(notices) == 0 {
 		return
 	}
-	nodes, networks := map[string]*table.NodeView{}, map[string]*table.NetworkView{}
+	nodes := map[string]*table.NodeView{}
+	networks := map[string]*table.NetworkView{}
 	for i := range s.Nodes {
 		nodes[s.Nodes[i].Name] = &s.Nodes[i]
 	}
@@ -38,7 +39,8 @@ func sendNotices(e Workers, s *table.Snapshot, notices []learning.Notice) {
 		if node == nil || len(node.NextHops) == 0 {
 			continue
 		}
-		hop, flow := &node.NextHops[rand.N(len(node.NextHops))], rand.Uint64()
+		hop := &node.NextHops[rand.N(len(node.NextHops))]
+		flow := rand.Uint64()
 		_, _ = e.SendUplink(int(hop.Uplink), flow, hop.Encap.Notice(flow, srv6.Notice{Kind: uint8(n.Kind), Network: network.ID, IP: n.IP, MAC: n.MAC}))
 	}
 }

@@ -64,7 +64,7 @@ func (l *Learner) restore() {
 	}
 	l.inherited = slices.DeleteFunc(l.inherited, func(x savedClaim) bool {
 		e, ok := l.endpoints[x.Endpoint.EndpointKey]
-		if !ok || x.Endpoint.UID != "" && x.Endpoint.UID != e.UID {
+		if !ok || (x.Endpoint.UID != "" && x.Endpoint.UID != e.UID) {
 			return ok || l.gate.source
 		}
 		p, ok := known[e.EndpointKey]
@@ -110,7 +110,8 @@ func (l *Learner) save() {
 			all = append(all, savedClaim{model.EndpointRef{EndpointKey: p.Endpoint, UID: l.endpoints[p.Endpoint].UID}, x})
 		}
 	}
-	if l.savedAt = l.now.Mono; l.opts.ClaimsFile == "" || slices.Equal(all, l.saved) {
+	l.savedAt = l.now.Mono
+	if l.opts.ClaimsFile == "" || slices.Equal(all, l.saved) {
 		return
 	}
 	err := l.write(slices.Clone(all))

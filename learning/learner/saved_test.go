@@ -35,8 +35,12 @@ func TestClaimsOutliveTheAgent(t *testing.T) {
 			for range 2 * maxEarly {
 				b.frame(7)
 			}
-			b.post(func() { b.now.Mono += 100 * earlyFor; b.replay() })
-			if b.all(); len(b.early) != 1 {
+			b.post(func() {
+				b.now.Mono += 100 * earlyFor
+				b.replay()
+			})
+			b.all()
+			if len(b.early) != 1 {
 				b.t.Errorf("%d observations wait, want 1", len(b.early))
 			}
 		},

@@ -28,8 +28,12 @@ func (l *Learner) Status(ctx context.Context) *status.Learning {
 	err := l.call(ctx, func() {
 		c := l.core.Stats()
 		s.Open = l.gate.source && l.gate.ports && l.gate.writes
-		s.Entries, s.Observations, s.Conflicts, s.Failures = c.Entries, c.Observations, c.Conflicts, c.Failures
-		s.Probes, s.RefreshesWaiting = c.Probes, c.RefreshesQueue
+		s.Entries = c.Entries
+		s.Observations = c.Observations
+		s.Conflicts = c.Conflicts
+		s.Failures = c.Failures
+		s.Probes = c.Probes
+		s.RefreshesWaiting = c.RefreshesQueue
 		s.Refused = map[string]uint64{
 			"no port": c.NoPort, "off": c.Off, "gateway": c.Gateway, "static": c.Static, "frozen": c.Frozen, "weak": c.Weak, "contested": c.Contested,
 			"mac limit": c.MACLimit, "address limit": c.AddressLimit, "out of prefix": c.OutOfPrefix, "stale": c.Stale,
@@ -71,7 +75,8 @@ func (l *Learner) updateFindings() time.Duration {
 		return wait
 	}
 	l.checked = l.now.Mono
-	if l.findings.Set(l.core.Findings(l.now)...); len(l.findings.Get()) > 0 {
+	l.findings.Set(l.core.Findings(l.now)...)
+	if len(l.findings.Get()) > 0 {
 		return time.Second // some findings end only by time
 	}
 	return time.Hour
@@ -97,7 +102,8 @@ func moveStatus(m learning.Move) status.Move {
 		FromNode: m.From.Node, Node: m.To.Node, Moves: m.To.Moves,
 	}
 	if m.Key.IsNeighbor() {
-		s.Key, s.MAC = m.Key.IP.String(), m.To.MAC.String()
+		s.Key = m.Key.IP.String()
+		s.MAC = m.To.MAC.String()
 	}
 	if e := m.From.Endpoint.EndpointKey; e.Name != "" {
 		s.FromEndpoint = e.String()

@@ -40,8 +40,16 @@ func (l *Learner) Requests() <-chan struct{} {
 // RunRequests sends the learner's pending probes, notices and queries to the workers, whose tables are s.
 func (l *Learner) RunRequests(e Workers, s *table.Snapshot) {
 	l.mu.Lock()
-	asks, probes, notices, defences, counts := l.asks, l.probes, l.notices, l.defences, l.counts
-	l.asks, l.probes, l.notices, l.defences, l.counts = nil, nil, nil, nil, false
+	asks := l.asks
+	probes := l.probes
+	notices := l.notices
+	defences := l.defences
+	counts := l.counts
+	l.asks = nil
+	l.probes = nil
+	l.notices = nil
+	l.defences = nil
+	l.counts = false
 	checks := l.checks
 	l.checks = nil
 	l.mu.Unlock()
@@ -136,8 +144,9 @@ func (l *Learner) ObservePorts(e Workers, ports map[table.PortID]learning.Port, 
 			l.log.Error("learning is not enabled on the port", "endpoint", p.Endpoint.String(), "error", err)
 		}
 	}
-	if !maps.Equal(ports, l.knownPorts) || all && !l.knowsAll {
-		l.knownPorts, l.knowsAll = ports, all
+	if !maps.Equal(ports, l.knownPorts) || (all && !l.knowsAll) {
+		l.knownPorts = ports
+		l.knowsAll = all
 		l.onPorts(ports, all)
 	}
 }

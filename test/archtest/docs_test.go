@@ -74,7 +74,8 @@ func TestLinksLeadToFilesAndHeadings(t *testing.T) {
 		}
 		page, _ := os.ReadFile(filepath.Join(root(), path))
 		for _, m := range link.FindAllStringSubmatch(string(page), -1) {
-			target, anchor := filepath.Join(root(), filepath.Dir(path), m[1]), m[2]
+			target := filepath.Join(root(), filepath.Dir(path), m[1])
+			anchor := m[2]
 			if m[1] == "" {
 				target = filepath.Join(root(), path)
 			}

@@ -151,7 +151,7 @@ func support(path string) bool {
 func (r rule) violations(all []pkg) []string {
 	var bad []string
 	for _, p := range all {
-		if support(p.ImportPath) || !under(p.rel(), r.from) || len(r.except) > 0 && under(p.rel(), r.except) {
+		if support(p.ImportPath) || !under(p.rel(), r.from) || (len(r.except) > 0 && under(p.rel(), r.except)) {
 			continue
 		}
 		for _, dep := range p.Deps {
@@ -250,7 +250,7 @@ func TestUnsafeStaysInXSK(t *testing.T) {
 		if !f.imports("unsafe") {
 			continue
 		}
-		if filepath.ToSlash(filepath.Dir(f.path)) != "xsk" || !strings.HasSuffix(f.path, "_unsafe.go") && !f.test() {
+		if filepath.ToSlash(filepath.Dir(f.path)) != "xsk" || (!strings.HasSuffix(f.path, "_unsafe.go") && !f.test()) {
 			t.Errorf("%s imports unsafe: only xsk/*_unsafe.go may", f.path)
 			continue
 		}

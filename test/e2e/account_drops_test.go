@@ -20,7 +20,9 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 	before := s.still(s.n1)
 	s.base[s.n1] = before
 	const times = 50
-	src, host, unknown := macBytes(t, s.a1.MAC), s.hostMAC(s.a1.Device), macBytes(t, "02:00:00:00:99:99")
+	src := macBytes(t, s.a1.MAC)
+	host := s.hostMAC(s.a1.Device)
+	unknown := macBytes(t, "02:00:00:00:99:99")
 	frame := func(dst, from []byte, rest ...byte) []byte {
 		f := append(append(append([]byte{}, dst...), from...), rest...)
 		return append(f, make([]byte, max(0, 60-len(f)))...)
@@ -64,13 +66,19 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 		return // the rest is about XDP; test/lab has the control for af_packet
 	}
 	for what, tamper := range map[string]func(*status.Port, *status.Frames, *lab.Device){
-		"a verdict missing":      func(p *status.Port, _ *status.Frames, _ *lab.Device) { p.Local-- },
-		"a drop without reason":  func(p *status.Port, _ *status.Frames, _ *lab.Device) { p.Dropped++; p.RX++ },
+		"a verdict missing": func(p *status.Port, _ *status.Frames, _ *lab.Device) { p.Local-- },
+		"a drop without reason": func(p *status.Port, _ *status.Frames, _ *lab.Device) {
+			p.Dropped++
+			p.RX++
+		},
 		"lost before the agent":  func(p *status.Port, _ *status.Frames, _ *lab.Device) { p.XDP.Redirected++ },
 		"lost before the socket": func(_ *status.Port, _ *status.Frames, d *lab.Device) { d.XDPRedirect++ },
 		"lost when sent":         func(p *status.Port, _ *status.Frames, _ *lab.Device) { p.TX++ },
-		"a leaked frame":         func(_ *status.Port, f *status.Frames, _ *lab.Device) { f.Free--; f.Total-- },
-		"a frame under way":      func(_ *status.Port, f *status.Frames, _ *lab.Device) { f.Batch++ },
+		"a leaked frame": func(_ *status.Port, f *status.Frames, _ *lab.Device) {
+			f.Free--
+			f.Total--
+		},
+		"a frame under way": func(_ *status.Port, f *status.Frames, _ *lab.Device) { f.Batch++ },
 	} {
 		bad := s.still(s.n1)
 		for i := range bad.Status.Ports {

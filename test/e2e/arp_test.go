@@ -92,7 +92,8 @@ func (d *duo) arping(from, to *lab.Pod, replies int) {
 	ctx, stop := context.WithCancel(d.t.Context())
 	var out lockedBuffer
 	cmd := from.Command(ctx, "arping", "-I", lab.PodDevice, to.IP4().String())
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	testnet.Must(d.t, cmd.Start())
 	defer func() {
 		stop()
@@ -138,7 +139,7 @@ func (d *duo) watchOthers() {
 				if isGroup(f.data) && !allNodesNA {
 					d.t.Errorf("pod %s got a group frame: %x", p.Name, f.data)
 				}
-				request := isARP(f.data) && f.data[21] == 1 || icmp6(f.data) == 135
+				request := (isARP(f.data) && f.data[21] == 1) || icmp6(f.data) == 135
 				if request && !bytes.Equal(f.data[:6], mac) {
 					d.t.Errorf("pod %s got another owner's request: %x", p.Name, f.data)
 				}
@@ -243,7 +244,7 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 	time.Sleep(testnet.Size(3*time.Second, 20*time.Second)) // idle: entries go stale
 	// Traffic makes the pod probe them. A busy machine may need more rounds for that.
 	var probes, solicitations int
-	for round := 0; round < testnet.Size(6, 40) || min(probes, solicitations) == 0 && round < 60; round++ {
+	for round := 0; round < testnet.Size(6, 40) || (min(probes, solicitations) == 0 && round < 60); round++ {
 		ping()
 		time.Sleep(time.Second)
 		probes = len(owner.all(func(f captured) bool { return !f.outgoing && isARP(f.data) && f.data[21] == 1 }))
@@ -473,9 +474,11 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 		sendRaw(t, d.a.Netns(), lab.PodDevice, arp, ns)
 		replies := func(f captured) bool {
 			// Seconds later, the owner of the previous round answers the probes of pod a's own stack.
-			return !f.outgoing && bytes.Equal(f.data[6:12], macBytes(t, to.MAC)) && (isARP(f.data) && f.data[21] == 2 || icmp6(f.data) == 136)
+			return !f.outgoing && bytes.Equal(f.data[6:12], macBytes(t, to.MAC)) && ((isARP(f.data) && f.data[21] == 2) || icmp6(f.data) == 136)
 		}
-		own := func(f captured) bool { return f.outgoing && (isARP(f.data) && f.data[21] == 2 || icmp6(f.data) == 136) }
+		own := func(f captured) bool {
+			return f.outgoing && ((isARP(f.data) && f.data[21] == 2) || icmp6(f.data) == 136)
+		}
 		testnet.Eventually(t, 5*time.Second, "both replies", func() error {
 			if n, sent := len(c.all(replies)), len(owner.all(own)); n < 2 || sent < 2 {
 				return fmt.Errorf("%d replies, the owner sent %d", n, sent)

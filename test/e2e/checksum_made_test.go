@@ -32,7 +32,9 @@ func ipFrame(t *testing.T, from, to *lab.Pod, v6 bool, protocol byte, fragment u
 	t.Helper()
 	if !v6 {
 		b := make([]byte, 20, 20+len(payload))
-		b[0], b[8], b[9] = 0x45, 64, protocol
+		b[0] = 0x45
+		b[8] = 64
+		b[9] = protocol
 		binary.BigEndian.PutUint16(b[2:], uint16(20+len(payload)))
 		binary.BigEndian.PutUint16(b[4:], 0x1234)
 		binary.BigEndian.PutUint16(b[6:], fragment)
@@ -47,7 +49,9 @@ func ipFrame(t *testing.T, from, to *lab.Pod, v6 bool, protocol byte, fragment u
 		protocol = 44
 	}
 	b := make([]byte, 40, 40+len(payload))
-	b[0], b[6], b[7] = 0x60, protocol, 64
+	b[0] = 0x60
+	b[6] = protocol
+	b[7] = 64
 	binary.BigEndian.PutUint16(b[4:], uint16(len(payload)))
 	copy(b[8:], from.IP6().AsSlice())
 	copy(b[24:], to.IP6().AsSlice())
@@ -99,7 +103,7 @@ func TestSCTPZeroCRCIsCompleted(t *testing.T) {
 		}
 		for _, r := range rows {
 			wrong := r[0] == "2000"
-			if good := r[1] == "1"; good == wrong || wrong && r[2] != "0x01020304" {
+			if good := r[1] == "1"; good == wrong || (wrong && r[2] != "0x01020304") {
 				t.Errorf("%s: port %s: checksum status %s, field %s", to.Name, r[0], r[1], r[2])
 			}
 		}
@@ -117,7 +121,7 @@ func isIP(b []byte, protocol byte) bool {
 	case 0x0800:
 		return b[23] == protocol
 	case 0x86dd:
-		return b[20] == protocol || b[20] == 44 && b[54] == protocol
+		return b[20] == protocol || (b[20] == 44 && b[54] == protocol)
 	}
 	return false
 }

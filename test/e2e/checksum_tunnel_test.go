@@ -113,9 +113,11 @@ func repeats(c *cluster, a, b *lab.Pod, network string, to netip.Addr) error {
 	if err == nil {
 		defer conn.Close()
 		_ = conn.SetDeadline(deadline)
-		if _, err = conn.Write(message); err == nil {
+		_, err = conn.Write(message)
+		if err == nil {
 			got := make([]byte, len(message))
-			if _, err = io.ReadFull(conn, got); err == nil && !bytes.Equal(got, message) {
+			_, err = io.ReadFull(conn, got)
+			if err == nil && !bytes.Equal(got, message) {
 				err = fmt.Errorf("other bytes came back")
 			}
 		}
@@ -141,7 +143,8 @@ func TestChecksumsInsideAPodsOwnTunnel(t *testing.T) {
 				o := overlay{outer, checksum}
 				o.between(c, a, b)
 				for _, in := range families {
-					to, name := inner[in.name], fmt.Sprintf("%s, outer %s, outer checksum %t, inner %s", where, outer.name, checksum, in.name)
+					to := inner[in.name]
+					name := fmt.Sprintf("%s, outer %s, outer checksum %t, inner %s", where, outer.name, checksum, in.name)
 					testnet.Eventually(t, 10*time.Second, "ping: "+name, func() error {
 						_, err := a.Run(c.ctx, "ping", "-c", "1", "-W", "1", to.String())
 						return err

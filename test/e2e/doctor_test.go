@@ -61,9 +61,12 @@ func (c *cluster) well(n *lab.Node) {
 // IPv4, and find their uplinks themselves. The Network has the largest MTU that fits.
 func twoWellNodes(t *testing.T, transport model.Transport) *cluster {
 	t.Helper()
-	options, mtu := lab.Options{Underlay: lab.Routed, Transport: transport}, 1446
+	options := lab.Options{Underlay: lab.Routed, Transport: transport}
+	mtu := 1446
 	if transport == model.UDP {
-		options.Families, options.Discover, mtu = lab.IPv4, true, 1384
+		options.Families = lab.IPv4
+		options.Discover = true
+		mtu = 1384
 	}
 	c := &cluster{Lab: newLabWith(t, options), t: t, ctx: testnet.Within(t, wholeTest)}
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, fmt.Sprint("mtu: ", mtu)))

@@ -93,8 +93,9 @@ func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 		return f.outgoing && string(f.data[:6]) == string(gw) && (isARP(f.data) || icmp6(f.data) == 135)
 	}
 	// A busy machine sends fewer datagrams, and so needs more time for enough probes.
-	span, enough := testnet.Size(20*time.Second, 2*time.Minute), testnet.Size(8, 50)
-	for began := time.Now(); time.Since(began) < span || len(c.all(isProbe)) < enough && time.Since(began) < span+patience; {
+	span := testnet.Size(20*time.Second, 2*time.Minute)
+	enough := testnet.Size(8, 50)
+	for began := time.Now(); time.Since(began) < span || (len(c.all(isProbe)) < enough && time.Since(began) < span+patience); {
 		// UDP gives the stack no hint that the way works: it must probe.
 		for _, to := range []string{d.d.IP4().String(), d.d.IP6().String()} {
 			d.run(d.a, "bash", "-c", fmt.Sprintf("echo x >/dev/udp/%s/9", to))

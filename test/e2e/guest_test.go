@@ -81,7 +81,8 @@ func (g *guest) addQueue() *os.File {
 	g.t.Helper()
 	var relays sync.WaitGroup
 	g.t.Cleanup(relays.Wait)
-	inner, outer := openTap(g.t, g.Do, lab.PodDevice, tunAll), openTap(g.t, g.Node.Do, g.Device, g.offloads)
+	inner := openTap(g.t, g.Do, lab.PodDevice, tunAll)
+	outer := openTap(g.t, g.Node.Do, g.Device, g.offloads)
 	relays.Go(func() { relay(inner, outer, &g.whole) })
 	relays.Go(func() { relay(outer, inner, &atomic.Int64{}) })
 	return outer

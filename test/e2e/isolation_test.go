@@ -90,7 +90,8 @@ func (c *cluster) run(number int, all []trial, wait time.Duration) error {
 		for end := time.Now().Add(wait); x.want.arrived && n == 0 && time.Now().Before(end); n, _ = watches[i].count(marks[i]) {
 			time.Sleep(10 * time.Millisecond) // the frame may still be on its way
 		}
-		if got[i].arrived = n > 0; got[i] != x.want {
+		got[i].arrived = n > 0
+		if got[i] != x.want {
 			wrong = append(wrong, fmt.Sprintf("%s to %s at %s: %v, want %v", x.from.Name, x.to.Name, x.address, got[i], x.want))
 		}
 	}
@@ -121,8 +122,13 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 		pods = append(pods, p)
 	}
 	c.start(2)
-	one, two, farOne, farTwo := pods[0], pods[1], pods[2], pods[3]
-	yes, no, noAnswer := outcome{true, true}, outcome{}, outcome{arrived: true}
+	one := pods[0]
+	two := pods[1]
+	farOne := pods[2]
+	farTwo := pods[3]
+	yes := outcome{true, true}
+	no := outcome{}
+	noAnswer := outcome{arrived: true}
 	number := 0
 	for _, policy := range []struct {
 		name, isolation                          string
@@ -143,7 +149,10 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 			c.isolate(policy.isolation)
 			all := append(append(append(trials(one, two, policy.toTwo), trials(one, farOne, policy.toFarOne)...),
 				trials(one, farTwo, policy.toFarTwo)...), trials(two, one, policy.fromTwo)...)
-			testnet.Eventually(t, patience, "the policy", func() error { number++; return c.run(number, all, 5*time.Second) })
+			testnet.Eventually(t, patience, "the policy", func() error {
+				number++
+				return c.run(number, all, 5*time.Second)
+			})
 			before := map[*lab.Pod]uint64{one: c.denied(one), two: c.denied(two), farTwo: c.denied(farTwo)}
 			number++
 			if err := c.run(number, all, patience); err != nil {
@@ -181,7 +190,10 @@ func TestIsolationOnTheReceivingSide(t *testing.T) {
 				fmt.Sprintf("ip -6 route replace %s/128 %s", k.pod.IP6(), via))
 			allowed := segment == member
 			all := trials(k.host, k.pod, outcome{allowed, allowed})
-			testnet.Eventually(t, patience, "the policy", func() error { number++; return k.run(number, all, 5*time.Second) })
+			testnet.Eventually(t, patience, "the policy", func() error {
+				number++
+				return k.run(number, all, 5*time.Second)
+			})
 			before := denied()
 			number++
 			if err := k.run(number, all, patience); err != nil {

@@ -151,7 +151,8 @@ func (w *watch) flows(t *testing.T, f family, frames int) (first time.Time) {
 	t.Helper()
 	testnet.Eventually(t, patience, f.name+" flows to "+w.name, func() error {
 		var n int
-		if n, first = w.count(f.mark(alive)); n < frames {
+		n, first = w.count(f.mark(alive))
+		if n < frames {
 			return fmt.Errorf("%d frames", n)
 		}
 		return nil

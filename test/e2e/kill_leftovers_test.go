@@ -116,7 +116,7 @@ func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 		}
 		return errors.Join(filesBelow(own, want), missing(want))
 	})
-	if out := s.ip(s.n1.Netns(), "link show old0"); strings.Contains(out, "prog/xdp") || strings.Contains(out, "UP") && !strings.Contains(out, "DOWN") {
+	if out := s.ip(s.n1.Netns(), "link show old0"); strings.Contains(out, "prog/xdp") || (strings.Contains(out, "UP") && !strings.Contains(out, "DOWN")) {
 		t.Errorf("old0: %s", out)
 	}
 	before := ids(s.pins(s.n1))
@@ -137,7 +137,7 @@ func filesBelow(dir string, want map[string]bool) error {
 			return err
 		}
 		entries, _ := os.ReadDir(path)
-		if !d.IsDir() && !want[path] || d.IsDir() && len(entries) == 0 {
+		if (!d.IsDir() && !want[path]) || (d.IsDir() && len(entries) == 0) {
 			errs = append(errs, fmt.Errorf("%s is left", path))
 		}
 		return nil

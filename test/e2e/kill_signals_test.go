@@ -50,7 +50,8 @@ func TestSignalsThatEndNoAgent(t *testing.T) {
 	read, write, err := os.Pipe()
 	s.must(err)
 	cmd := s.n1.Command(s.ctx, picot, s.n1.Args()...)
-	cmd.Stdout, cmd.Stderr = write, write
+	cmd.Stdout = write
+	cmd.Stderr = write
 	s.must(cmd.Start())
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()

@@ -19,7 +19,7 @@ import (
 func (c *cluster) refused(who string, from testnet.Commander, sid netip.Addr, args ...string) {
 	c.t.Helper()
 	out, err := from.Command(c.ctx, "ping", append(append([]string{"-c", "1", "-i", "0.1", "-w", pingPatience}, args...), sid.String())...).CombinedOutput()
-	if err == nil || !strings.Contains(strings.ToLower(string(out)), "unreachable") && !strings.Contains(string(out), "No route to host") {
+	if err == nil || (!strings.Contains(strings.ToLower(string(out)), "unreachable") && !strings.Contains(string(out), "No route to host")) {
 		c.t.Errorf("%s -> %s: want unreachable: %v\n%s", who, sid, err, out)
 	}
 }

@@ -41,7 +41,10 @@ func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 		_, err := n.Run(s.ctx, "sh", "-c", command)
 		s.must(err)
 	}
-	hostsReach := func(address any) { t.Helper(); run(s.n1, fmt.Sprint("ping -c1 -w60 ", address)) }
+	hostsReach := func(address any) {
+		t.Helper()
+		run(s.n1, fmt.Sprint("ping -c1 -w60 ", address))
+	}
 
 	// The nodes keep the locator that worked.
 	write(s.n2.Name, "2001:db8:f::/64", s.n2.Address)

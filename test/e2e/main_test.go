@@ -33,7 +33,8 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	if picot, err = testnet.Build(dir, "picot"); err != nil {
+	picot, err = testnet.Build(dir, "picot")
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
@@ -97,7 +98,8 @@ func newLabWith(t *testing.T, o lab.Options) *lab.Lab {
 		}
 		o.Offloads = true
 	}
-	o.Picot, o.PreviousBuild = picot, os.Getenv("PICOT_PREVIOUS_BUILD")
+	o.Picot = picot
+	o.PreviousBuild = os.Getenv("PICOT_PREVIOUS_BUILD")
 	l, err := lab.New(context.Background(), o)
 	if err != nil {
 		t.Fatal(err)

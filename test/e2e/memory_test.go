@@ -33,7 +33,8 @@ func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) 
 // buildMeteredSite is like newMeteredSite, but does not start the agents.
 func buildMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) *site {
 	t.Helper()
-	o.Underlay, o.ExtraMTU = lab.Shared, lab.RoomForUDP
+	o.Underlay = lab.Shared
+	o.ExtraMTU = lab.RoomForUDP
 	l := newLabWith(t, o)
 	s := &site{cluster: cluster{Lab: l, t: t, ctx: testnet.Within(t, wholeTest)}}
 	s.must(s.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1446"))
@@ -78,7 +79,7 @@ func (s *site) wantPorts(n int, code finding.Code) (open int) {
 			}
 		}
 		problems := st.Findings.AtLeast(finding.Problem)
-		expected := len(problems) == 0 && code == "" || len(problems) == 1 && problems[0].Code == code
+		expected := (len(problems) == 0 && code == "") || (len(problems) == 1 && problems[0].Code == code)
 		if len(st.Ports) != n || !st.Ready || !expected {
 			return fmt.Errorf("%d of %d ports are open, ready: %t, problems: %q", open, len(st.Ports), st.Ready, problems)
 		}

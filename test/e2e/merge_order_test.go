@@ -107,7 +107,8 @@ func (c *cluster) reorderedBursts(from, to *lab.Pod, at *capture, protocol byte,
 			got := 0
 			order = nil
 			for _, f := range at.all(ofFlow)[seen:] {
-				got, order = got+len(f.data)-headers, append(order, f.data[len(f.data)-1])
+				got = got + len(f.data) - headers
+				order = append(order, f.data[len(f.data)-1])
 			}
 			return got >= total
 		})

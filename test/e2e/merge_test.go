@@ -62,7 +62,8 @@ func TestAnEndpointWithoutGROGetsNoLongPackets(t *testing.T) {
 	withEachDriver(t, func(t *testing.T, networkSpec string) {
 		c, local, pod, remote := podsWith(t, networkSpec, "gro: false")
 		long := func(f captured) bool { return !f.outgoing && len(f.data) > 14+1446 }
-		atPod, atLocal := startCapture(t, pod.Netns(), lab.PodDevice), startCapture(t, local.Netns(), lab.PodDevice)
+		atPod := startCapture(t, pod.Netns(), lab.PodDevice)
+		atLocal := startCapture(t, local.Netns(), lab.PodDevice)
 		const size = 2 << 20
 		testnet.Eventually(t, time.Minute, "a long packet to the other endpoint", func() error {
 			c.must(lab.Upload(local, pod, pod.IP4(), size))

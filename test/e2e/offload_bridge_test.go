@@ -33,7 +33,9 @@ func TestOffloadedPacketsArriveAsThroughABridge(t *testing.T) {
 			t.Parallel()
 			c := &cluster{Lab: newLabWith(t, o), t: t, ctx: testnet.Within(t, wholeTest)}
 			c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
-			n1, n2 := c.node(lab.NodeOptions{MTU: 1504}), c.node(lab.NodeOptions{MTU: 1504}) // 4 bytes for a VLAN tag
+			// 4 bytes for a VLAN tag
+			n1 := c.node(lab.NodeOptions{MTU: 1504})
+			n2 := c.node(lab.NodeOptions{MTU: 1504})
 			veth, tap := c.pod(n1, 1), virtualize(c, c.pod(n1, 2), 0).Pod
 			receivers := []*lab.Pod{c.pod(n1, 3), c.pod(n2, 4), virtualize(c, c.pod(n1, 5), 0).Pod, virtualize(c, c.pod(n2, 6), 0).Pod}
 			for _, p := range receivers[:2] {
@@ -65,7 +67,8 @@ func (c *cluster) logDropsOnFailure() {
 // a receiver without offloads on the first bridge and of one on the second.
 func (c *cluster) mirrorToBridge(from *lab.Pod) (local, remote *capture) {
 	t := c.t
-	first, second := testnet.New(t, "bridge1"), testnet.New(t, "bridge2")
+	first := testnet.New(t, "bridge1")
+	second := testnet.New(t, "bridge2")
 	testnet.Veth(t, testnet.End{NS: first, Name: "up0", MTU: 1600, Addrs: []string{"192.0.2.1/24"}},
 		testnet.End{NS: second, Name: "up0", MTU: 1600, Addrs: []string{"192.0.2.2/24"}})
 	for i, ns := range []*testnet.NS{first, second} {
@@ -149,7 +152,8 @@ func (c *cluster) compareWithBridge(from *lab.Pod, receivers []*lab.Pod, seesHea
 				if err != nil {
 					t.Fatalf("send %s: %v", what, err)
 				}
-				want, got := next(what+" through the bridge", bridge, o.segments()), next(what, viaPicot, o.segments())
+				want := next(what+" through the bridge", bridge, o.segments())
+				got := next(what, viaPicot, o.segments())
 				if err := sameFrames(got, want); err != nil {
 					t.Errorf("%s: %v", what, err)
 				}

@@ -97,11 +97,17 @@ func (i *intruder) send(text string) {
 func (c *cluster) listenOnNode(n *lab.Node) *lockedBuffer {
 	c.on(n, "for f in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 0 >$f; done")
 	var conn *net.UDPConn
-	c.must(n.Do(func() (err error) { conn, err = net.ListenUDP("udp", &net.UDPAddr{Port: 9}); return err }))
+	c.must(n.Do(func() (err error) {
+		conn, err = net.ListenUDP("udp", &net.UDPAddr{Port: 9})
+		return err
+	}))
 	var got lockedBuffer
 	var reader sync.WaitGroup
 	reader.Go(func() { _, _ = io.Copy(&got, conn) })
-	c.t.Cleanup(func() { conn.Close(); reader.Wait() })
+	c.t.Cleanup(func() {
+		conn.Close()
+		reader.Wait()
+	})
 	return &got
 }
 
@@ -115,7 +121,10 @@ func (s *site) checkOnlyPicotKeptThemOut(got *lockedBuffer, intruders ...*intrud
 		i.c.on(s.n1, fmt.Sprintf("sysctl -qw net.ipv6.conf.%s.disable_ipv6=0; ip link set %[1]s up", i.pod.Device))
 		for k := range i.conns {
 			want := fmt.Sprintf("open from %s on path %d", i.pod.Name, k)
-			testnet.Until(s.t, want, func() bool { i.send("open"); return strings.Contains(got.String(), want) })
+			testnet.Until(s.t, want, func() bool {
+				i.send("open")
+				return strings.Contains(got.String(), want)
+			})
 		}
 	}
 	for line := range strings.Lines(got.String()) {

@@ -43,7 +43,10 @@ func forgery(name, reason string, forged []byte, at int, honest uint16) attack {
 // forgeries returns frames that pass port security until their checksum is completed. Most of them then claim
 // the address of the pod "victim".
 func forgeries(t *testing.T, from, to, victim *lab.Pod) []attack {
-	last := func(a netip.Addr) uint16 { b := a.As16(); return binary.BigEndian.Uint16(b[14:]) }
+	last := func(a netip.Addr) uint16 {
+		b := a.As16()
+		return binary.BigEndian.Uint16(b[14:])
+	}
 	thief, otherMAC := *victim, *from
 	thief.MAC, otherMAC.MAC = from.MAC, victim.MAC
 	arpOfOtherMAC := arpMessage(t, &otherMAC, to, packet.ARPReply, from.IP4(), to.IP4())
@@ -76,7 +79,8 @@ func lies(t *testing.T, from, to *lab.Pod) (all []attack) {
 			all = append(all, attack{fmt.Sprintf("%s (IPv6: %t)", name, v6), h, frame, "unsupported_offload"})
 		}
 		tcp := offloaded{protocol: packet.ProtoTCP, payload: 60000, size: 1000}
-		length, protocol := map[bool]int{false: 16, true: 18}[v6], map[bool]int{false: 23, true: 20}[v6]
+		length := map[bool]int{false: 16, true: 18}[v6]
+		protocol := map[bool]int{false: 23, true: 20}[v6]
 		add("a segment size of 1", tcp, func(h *virtioHeader, _ []byte) { h.GSOSize = 1 })
 		add("a checksum over the addresses", tcp, func(h *virtioHeader, _ []byte) { h.ChecksumStart = 20 })
 		add("a transport header in the payload", tcp, func(h *virtioHeader, _ []byte) { h.ChecksumStart += 100 })

@@ -68,13 +68,15 @@ func (o offloaded) build(t *testing.T, from, to *lab.Pod, v6 bool) (virtioHeader
 	case packet.ProtoTCP:
 		// The sequence number wraps within a long packet. The options are two NOPs and a timestamp.
 		l4 = []byte{0x30, 0x39, 0, 9, 0xff, 0xff, 0xf8, 0, 0, 0, 0, 1, 8 << 4, tcpACK | o.flags, 1, 0, 0, 0, 0, 0, 1, 1, 8, 10, 1, 2, 3, 4, 5, 6, 7, 8}
-		h.ChecksumOffset, h.GSOType = 16, map[bool]uint8{false: unix.VIRTIO_NET_HDR_GSO_TCPV4, true: unix.VIRTIO_NET_HDR_GSO_TCPV6}[v6]
+		h.ChecksumOffset = 16
+		h.GSOType = map[bool]uint8{false: unix.VIRTIO_NET_HDR_GSO_TCPV4, true: unix.VIRTIO_NET_HDR_GSO_TCPV6}[v6]
 		if o.flags&tcpCWR != 0 {
 			h.GSOType |= unix.VIRTIO_NET_HDR_GSO_ECN
 		}
 	case packet.ProtoUDP:
 		l4 = []byte{0x30, 0x39, 0, 9, byte((8 + o.payload) >> 8), byte(8 + o.payload), 0, 0}
-		h.ChecksumOffset, h.GSOType = 6, unix.VIRTIO_NET_HDR_GSO_UDP_L4
+		h.ChecksumOffset = 6
+		h.GSOType = unix.VIRTIO_NET_HDR_GSO_UDP_L4
 	}
 	for i := range o.payload {
 		l4 = append(l4, byte(i*7+i>>8))
@@ -158,8 +160,10 @@ func offloadedKinds() []offloaded {
 		{name: "in VXLAN over IPv6 with a checksum", payload: 5000, size: 1200, tunnel: "vx6sum"},
 	} {
 		t, u := o, o
-		t.name, t.protocol = "TCP, "+o.name, tcp
-		u.name, u.protocol = "UDP, "+o.name, udp
+		t.name = "TCP, " + o.name
+		t.protocol = tcp
+		u.name = "UDP, " + o.name
+		u.protocol = udp
 		all = append(all, t, u)
 	}
 	return all

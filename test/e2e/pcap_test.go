@@ -65,7 +65,8 @@ func (c *cluster) pcap(n *lab.Node, stdout *os.File, args ...string) *pcap {
 func (c *cluster) captureBy(command string, n *lab.Node, stdout *os.File, args ...string) *pcap {
 	c.t.Helper()
 	k := &pcap{cmd: exec.CommandContext(c.ctx, picot, append([]string{command, "--run-dir", n.RunDir()}, args...)...), stderr: &lockedBuffer{}}
-	k.cmd.Stdout, k.cmd.Stderr = stdout, k.stderr
+	k.cmd.Stdout = stdout
+	k.cmd.Stderr = k.stderr
 	begun := strings.Count(n.Log(), "capture started")
 	c.must(k.cmd.Start())
 	c.t.Cleanup(func() {
@@ -113,7 +114,8 @@ func readCommented(t *testing.T, ctx context.Context, args ...string) (all []com
 	args = append(args, "-n", "-T", "fields", "-e", "frame.comment", "-e", "frame.interface_name", "-e", "frame.protocols", "-e", "arp.opcode")
 	cmd := exec.CommandContext(ctx, "tshark", args...)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("tshark %v: %v: %s", args, err, &stderr)
 	}
@@ -230,7 +232,8 @@ func (c *cluster) pcapFilters(n *lab.Node, a, b, far *lab.Pod) {
 		tshark := exec.CommandContext(c.ctx, "tshark", "-r", "-", "-n", "-T", "fields", "-e", "frame.comment")
 		tshark.Stdin = r
 		var out, stderr bytes.Buffer
-		tshark.Stdout, tshark.Stderr = &out, &stderr
+		tshark.Stdout = &out
+		tshark.Stderr = &stderr
 		c.must(tshark.Start())
 		c.must(r.Close())
 		testnet.Eventually(c.t, patience, fmt.Sprint(x.args, " ends by itself"), func() error {
@@ -280,7 +283,10 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 	reader := func() *os.File {
 		r, w, err := os.Pipe()
 		c.must(err)
-		t.Cleanup(func() { _ = r.Close(); _ = w.Close() })
+		t.Cleanup(func() {
+			_ = r.Close()
+			_ = w.Close()
+		})
 		return w
 	}
 	killed := c.pcap(n, reader())

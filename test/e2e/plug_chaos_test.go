@@ -96,7 +96,8 @@ func (s *site) still(n *lab.Node) lab.Sample {
 	var last, now lab.Sample
 	testnet.Eventually(s.t, patience, n.Name+" is still", func() (err error) {
 		last = now
-		if now, err = n.Sample(s.ctx); err != nil {
+		now, err = n.Sample(s.ctx)
+		if err != nil {
 			return err
 		}
 		f := now.Status.Frames
@@ -163,7 +164,7 @@ func (c *chaos) flap() {
 	c.ip(at[0], "link set "+at[1]+" down")
 	time.Sleep(time.Duration(c.r.IntN(30)) * time.Millisecond)
 	// A workload device comes up by its agent only: no one else brings it up.
-	if p.Node.Running() && !c.removed[p] || at[1] != p.Device {
+	if (p.Node.Running() && !c.removed[p]) || at[1] != p.Device {
 		c.ip(at[0], "link set "+at[1]+" up")
 	}
 }

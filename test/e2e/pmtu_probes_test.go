@@ -68,7 +68,10 @@ func TestForgedICMPErrorHasNoEffect(t *testing.T) {
 			p.on(pod, "ip route add default via 10.244.1.1", "ip route add default via fd77:1::1")
 			network, message, mtu := forgedTooBig(from, to)
 			var conn net.Conn
-			p.must(pod.Do(func() (err error) { conn, err = net.Dial(network, from.String()); return err }))
+			p.must(pod.Do(func() (err error) {
+				conn, err = net.Dial(network, from.String())
+				return err
+			}))
 			defer conn.Close()
 			testnet.Until(t, "the kernel has cached the forged MTU", func() bool {
 				for range 1000 {

@@ -24,8 +24,11 @@ func TestPollingAgentIsUpgradedOnItsCPU(t *testing.T) {
 	for !allowed.IsSet(cpu) {
 		cpu++
 	}
-	polling, other := c.node(lab.NodeOptions{Args: []string{"--polling", "--cpus", strconv.Itoa(cpu)}}), c.node(lab.NodeOptions{})
-	from, near, far := c.pod(polling, 1), c.pod(polling, 2), c.pod(other, 3)
+	polling := c.node(lab.NodeOptions{Args: []string{"--polling", "--cpus", strconv.Itoa(cpu)}})
+	other := c.node(lab.NodeOptions{})
+	from := c.pod(polling, 1)
+	near := c.pod(polling, 2)
+	far := c.pod(other, 3)
 	c.pod(other, 4)
 	c.start(2)
 	pingBoth := func() {

@@ -101,10 +101,11 @@ func (x plantedFault) run(c *cluster) {
 	var found finding.List
 	testnet.Eventually(t, time.Minute, "one finding "+string(x.code), func() error {
 		inStatus := withoutTrustNote(c.status(node).Findings)
-		if x.host && len(inStatus) > 0 || !x.host && !x.isAllOf(inStatus) {
+		if (x.host && len(inStatus) > 0) || (!x.host && !x.isAllOf(inStatus)) {
 			return fmt.Errorf("the status has %q", inStatus)
 		}
-		if found = c.doctor(node); !x.isAllOf(found) || !x.host && !slices.Equal(found, inStatus) {
+		found = c.doctor(node)
+		if !x.isAllOf(found) || (!x.host && !slices.Equal(found, inStatus)) {
 			return fmt.Errorf("doctor has %q, and the status %q", found, inStatus)
 		}
 		return nil

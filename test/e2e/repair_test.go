@@ -21,7 +21,9 @@ const ownVeth = "picot0123456789"
 func newRepairPair(t *testing.T, o lab.Options) (*pair, *lab.Pod) {
 	p := newPair(t, o, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
 	options := podOptions(p.n1, 3)
-	options.Interface, options.MTU, options.Spec = ownVeth, anyTransportMTU, fmt.Sprint("mtu: ", anyTransportMTU)
+	options.Interface = ownVeth
+	options.MTU = anyTransportMTU
+	options.Spec = fmt.Sprint("mtu: ", anyTransportMTU)
 	pod, err := p.AddPod(options)
 	p.must(err)
 	p.addPod()

@@ -238,7 +238,8 @@ func (k *dump) tshark(filter string, fields ...string) [][]string {
 	}
 	cmd := exec.CommandContext(k.c.ctx, "tshark", args...)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		k.c.t.Fatalf("tshark %v: %v: %s", args, err, stderr.String())
 	}

@@ -52,7 +52,11 @@ func TestTsharkReadsOurEncapsulation(t *testing.T) {
 	}
 	kinds := map[string]int{}
 	for _, r := range rows {
-		protocols, first := r[0], func(i int) string { v, _, _ := strings.Cut(r[i], ","); return v }
+		protocols := r[0]
+		first := func(i int) string {
+			v, _, _ := strings.Cut(r[i], ",")
+			return v
+		}
 		if !strings.HasPrefix(protocols, "eth:ethertype:ipv6:eth:ethertype:") {
 			t.Errorf("read as %s", protocols)
 		}
@@ -67,7 +71,7 @@ func TestTsharkReadsOurEncapsulation(t *testing.T) {
 			t.Errorf("%s: payload length %s, want %d", protocols, first(6), want)
 		}
 		src := netip.MustParseAddr(first(4))
-		if b := src.As16(); !from.Node.Locator.Contains(src) || b[8] != 0 || b[9] != 0 || b[14] == 0 && b[15] == 0 {
+		if b := src.As16(); !from.Node.Locator.Contains(src) || b[8] != 0 || b[9] != 0 || (b[14] == 0 && b[15] == 0) {
 			t.Errorf("%s: source %s: want function 0 and entropy in %s", protocols, src, from.Node.Locator)
 		}
 		// Severity above "note": a ping without its answer in the capture is one.
@@ -144,7 +148,10 @@ func TestFlowEntropy(t *testing.T) {
 		}
 		return nil
 	})
-	labels, sources, perFlow, count := map[string]bool{}, map[string]bool{}, map[string]string{}, map[string]int{}
+	labels := map[string]bool{}
+	sources := map[string]bool{}
+	perFlow := map[string]string{}
+	count := map[string]int{}
 	for _, r := range k.tshark("udp", "udp.srcport", "ipv6.flow", "ipv6.src") {
 		label, _, _ := strings.Cut(r[1], ",")
 		source, _, _ := strings.Cut(r[2], ",")
@@ -152,7 +159,8 @@ func TestFlowEntropy(t *testing.T) {
 			t.Errorf("flow %s has two faces: %s and %s", r[0], old, label+source)
 		}
 		perFlow[r[0]] = label + source
-		labels[label], sources[source] = true, true
+		labels[label] = true
+		sources[source] = true
 		count[r[0]]++
 	}
 	if len(perFlow) != flows {

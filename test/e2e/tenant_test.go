@@ -63,7 +63,10 @@ func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 				net.HardwareAddr(s.hostMAC(pod.Device)), lab.PodDevice))
 			s.must(err)
 			var node net.PacketConn
-			s.must(s.n1.Do(func() (err error) { node, err = net.ListenPacket("udp4", "192.0.2.1:7"); return err }))
+			s.must(s.n1.Do(func() (err error) {
+				node, err = net.ListenPacket("udp4", "192.0.2.1:7")
+				return err
+			}))
 			defer node.Close()
 			send := func() error {
 				conn, err := net.Dial("udp4", "192.0.2.1:7")

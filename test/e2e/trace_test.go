@@ -243,7 +243,9 @@ func (d *tracing) books() any {
 	d.t.Helper()
 	s, err := d.n1.Status(testnet.Within(d.t, 10*time.Second))
 	testnet.Must(d.t, err)
-	s.Workers, s.Applies, s.LastMinute = nil, 0, nil
+	s.Workers = nil
+	s.Applies = 0
+	s.LastMinute = nil
 	return s
 }
 
@@ -304,7 +306,8 @@ func (d *tracing) capturesAndErrors(t *testing.T) {
 	if got.Verdict != "local" || got.Out.Device != d.a.Device {
 		t.Errorf("%+v", got)
 	}
-	if out, err = d.picot("--in", lab.UplinkDevice, "--read", file, "-o", "yaml"); err != nil || !strings.Contains(out, "\nverdict: local\n") {
+	out, err = d.picot("--in", lab.UplinkDevice, "--read", file, "-o", "yaml")
+	if err != nil || !strings.Contains(out, "\nverdict: local\n") {
 		t.Errorf("yaml: %v\n%s", err, out)
 	}
 	for args, say := range map[string]string{
@@ -325,7 +328,8 @@ func (d *tracing) capturesAndErrors(t *testing.T) {
 	for to, code := range map[string]int{"default/b": 0, "default/e": 2, "default/none": 1} {
 		_, err := d.picot("--in", "default/a", "--dst", to, "--exit-code")
 		var exit *exec.ExitError
-		if errors.As(err, &exit); (err == nil) != (code == 0) || exit != nil && exit.ExitCode() != code {
+		errors.As(err, &exit)
+		if (err == nil) != (code == 0) || (exit != nil && exit.ExitCode() != code) {
 			t.Errorf("to %s: %v, want exit status %d", to, err, code)
 		}
 	}

@@ -54,7 +54,8 @@ func (p *pair) intercept() []byte {
 // forgeries returns, by the reason for which node1 must drop them, the datagrams that an attacker can make who has
 // intercepted one, and knows its content.
 func (p *pair) forgeries(genuine []byte) map[string][][]byte {
-	packet, spi := p.srv6Packet(forgedMark), binary.BigEndian.Uint32(genuine)
+	packet := p.srv6Packet(forgedMark)
+	spi := binary.BigEndian.Uint32(genuine)
 	// A flipped bit of the ciphertext flips the same bit of the frame.
 	rewritten := slices.Clone(genuine)
 	for i := range len(forgedMark) {
@@ -110,7 +111,8 @@ func (p *pair) sendNative(from *lab.Host, packet []byte) {
 // pod's subnets.
 func (p *pair) primaryPod(n *lab.Node, number int, masquerade bool) *lab.Pod {
 	p.t.Helper()
-	v4, v6 := fmt.Sprintf("10.244.%d.", number), fmt.Sprintf("fd77:%d::", number)
+	v4 := fmt.Sprintf("10.244.%d.", number)
+	v6 := fmt.Sprintf("fd77:%d::", number)
 	pod, err := p.AddPod(lab.PodOptions{Name: fmt.Sprint("primary", number), Node: n, Addresses: []string{v4 + "2", v6 + "2"}, NoEndpoint: true})
 	p.must(err)
 	p.must(n.Sysctl("net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1"))
@@ -181,7 +183,10 @@ func (p *pair) primaryPods() []*lab.Pod {
 // onlyTheGenuineFrameArrives waits for the frame with genuineMark, and checks that none with forgedMark has arrived.
 func (p *pair) onlyTheGenuineFrameArrives(victim *watch) {
 	p.t.Helper()
-	testnet.Until(p.t, "the genuine frame arrives", func() bool { n, _ := victim.count(genuineMark); return n == 1 })
+	testnet.Until(p.t, "the genuine frame arrives", func() bool {
+		n, _ := victim.count(genuineMark)
+		return n == 1
+	})
 	p.carriesTCP()
 	if n, _ := victim.count(forgedMark); n > 0 {
 		p.t.Errorf("%d forged frames reached the pod", n)

@@ -68,7 +68,10 @@ func (p *pair) sendMarked() (arrived func() int) {
 func (p *pair) awaitNewKeys(n *lab.Node, changes uint64, meanwhile func()) {
 	p.t.Helper()
 	before := p.status(n).Nodes[0].Sessions
-	testnet.Until(p.t, "the keys change", func() bool { meanwhile(); return p.status(n).Nodes[0].Sessions >= before+changes })
+	testnet.Until(p.t, "the keys change", func() bool {
+		meanwhile()
+		return p.status(n).Nodes[0].Sessions >= before+changes
+	})
 }
 
 // sessionKeys returns node1's keys by their SPIs. An agent gives them only to its successor, so the test poses as one.
@@ -76,7 +79,8 @@ func (p *pair) sessionKeys() map[uint32]*esp.Key {
 	p.t.Helper()
 	all := map[uint32]*esp.Key{}
 	for _, s := range p.site().breakOff(1).Sessions {
-		all[s.In.SPI], all[s.Out.SPI] = s.In.Key, s.Out.Key
+		all[s.In.SPI] = s.In.Key
+		all[s.Out.SPI] = s.Out.Key
 	}
 	if len(all) == 0 {
 		p.t.Fatal("node1 has no session")
@@ -116,7 +120,7 @@ func TestUnderlayCarriesOnlyStandardESP(t *testing.T) {
 	}
 	marked, pings := 0, 0
 	for _, r := range wire.tshark("esp.protocol != 59 or esp and not esp.protocol", "esp.icv_good", "frame.protocols", "udp.dstport", "icmpv6.type") {
-		if r[0] != "1" && r[0] != "True" || !strings.Contains(r[1], ":esp:ipv6") {
+		if (r[0] != "1" && r[0] != "True") || !strings.Contains(r[1], ":esp:ipv6") {
 			t.Fatalf("tshark does not authenticate a packet, or finds no IPv6 in it: %q", r)
 		}
 		if strings.HasSuffix(r[2], ",12345") && strings.Contains(r[1], ":esp:ipv6:eth:ethertype:ip:udp") {
@@ -193,7 +197,8 @@ func TestUpgradeToAnUnknownKeyIsRefused(t *testing.T) {
 	p := newSealedPair(t, lab.NodeOptions{})
 	p.start(1)
 	p.carriesTCP()
-	next, out := p.site().agentWith("--state-dir", t.TempDir()), &lockedBuffer{}
+	next := p.site().agentWith("--state-dir", t.TempDir())
+	out := &lockedBuffer{}
 	next.Stderr = out
 	p.must(next.Start())
 	defer func() { _, _ = next.Process.Kill(), next.Wait() }()
@@ -215,7 +220,8 @@ func TestReplaysAndGarbageAreOnlyCounted(t *testing.T) {
 		}) {
 			frame := slices.Clone(f.data)
 			clear(frame[udpPayloadAt-2 : udpPayloadAt]) // the sender has left the checksum to its device
-			frames, payloads = append(frames, frame), append(payloads, frame[udpPayloadAt:])
+			frames = append(frames, frame)
+			payloads = append(payloads, frame[udpPayloadAt:])
 		}
 		return frames, payloads
 	}

@@ -122,7 +122,8 @@ func (s *stream) flows() {
 func (s *stream) losses() (lost int, longest time.Duration) {
 	s.t.Helper()
 	var last float64
-	highest, replies := 0, stampedReply.FindAllStringSubmatch(s.out.String(), -1)
+	highest := 0
+	replies := stampedReply.FindAllStringSubmatch(s.out.String(), -1)
 	for _, m := range replies {
 		at, err := strconv.ParseFloat(m[1], 64)
 		testnet.Must(s.t, err)

@@ -90,7 +90,7 @@ func (p *pair) checkUDPHeaders() {
 	}
 	pings := 0
 	for _, r := range wire.tshark("esp", "frame.protocols", "udp.srcport", "udp.dstport", "udp.length", classField, "ip.flags.df", "_ws.malformed") {
-		if r[0] != "eth:ethertype:"+outer+":udp:udpencap:esp" || r[6] != "" || atoi(t, r[2]) != model.DefaultUDPPort || outer == "ip" && r[5] != "1" {
+		if r[0] != "eth:ethertype:"+outer+":udp:udpencap:esp" || r[6] != "" || atoi(t, r[2]) != model.DefaultUDPPort || (outer == "ip" && r[5] != "1") {
 			t.Errorf("want ESP in UDP to the default port, with the Don't Fragment bit: %q", r)
 		}
 		if ports, isFlow := portsByLength[atoi(t, r[3])]; isFlow {

@@ -35,7 +35,8 @@ func TestUpgradeThatDoesNotFitIsAColdStart(t *testing.T) {
 	args[slices.Index(args, "--workers")+1] = "2"
 	var log bytes.Buffer
 	next := s.n1.Command(s.ctx, picot, append(args, "--takeover")...)
-	next.Stdout, next.Stderr = &log, &log
+	next.Stdout = &log
+	next.Stderr = &log
 	s.must(next.Start())
 	ended := make(chan error, 1)
 	go func() { ended <- next.Wait() }()

@@ -104,7 +104,10 @@ func sender(t *testing.T, streams int) func(context.Context, *numbered) (uint64,
 func TestUpgradesUnderNumberedFrames(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, lab.NodeOptions{Workers: 2})
-	p4, p5, p6, p7 := s.addPod(s.n1, 4), s.addPod(s.n1, 5), s.addPod(s.n2, 6), s.addPod(s.n1, 7)
+	p4 := s.addPod(s.n1, 4)
+	p5 := s.addPod(s.n1, 5)
+	p6 := s.addPod(s.n2, 6)
+	p7 := s.addPod(s.n1, 7)
 	s.ready()
 	s.reachAll()
 	// Each pod sends one stream and has one sink.

@@ -42,7 +42,8 @@ func (s *site) startWith(check func(status.Status) bool, changes ...string) (sto
 	s.must(cmd.Start())
 	stop = func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
-		if _ = cmd.Wait(); s.t.Failed() {
+		_ = cmd.Wait()
+		if s.t.Failed() {
 			s.t.Log(log.String())
 		}
 	}
@@ -124,7 +125,9 @@ func TestStartWithAWrongConfigurationFile(t *testing.T) {
 	s := newSite(t)
 	s.must(s.n1.Stop(s.ctx))
 	dir := t.TempDir()
-	config, kept, state := filepath.Join(dir, "agent.yaml"), filepath.Join(dir, "kept.yaml"), filepath.Join(dir, "state")
+	config := filepath.Join(dir, "agent.yaml")
+	kept := filepath.Join(dir, "kept.yaml")
+	state := filepath.Join(dir, "state")
 	if s.Transport() == model.UDP { // the other node knows the key in the lab's state directory
 		s.must(os.Mkdir(state, 0o700))
 		s.must(os.Rename(keys.Path(s.StateDir(), s.n1.Name), keys.Path(state, s.n1.Name)))

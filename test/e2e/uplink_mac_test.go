@@ -21,7 +21,8 @@ func TestUplinkTakesFramesToItsOwnMAC(t *testing.T) {
 	pods := c.Pods()
 	from, to := pods[0], pods[2]
 	underlay, device := c.UnderlayNetns(), to.Node.RouterIf
-	wire, seen := startCapture(t, underlay, device), startCapture(t, to.Netns(), lab.PodDevice)
+	wire := startCapture(t, underlay, device)
+	seen := startCapture(t, to.Netns(), lab.PodDevice)
 	sendRaw(t, from.Netns(), lab.PodDevice, probes(t, from, to, 0)...)
 	var outers [][]byte
 	testnet.Eventually(t, 10*time.Second, "the outer packets on the underlay", func() error {

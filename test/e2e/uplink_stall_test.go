@@ -63,7 +63,7 @@ func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 		t.Errorf("the agent is not ready: %q", st.Findings)
 	}
 	for _, p := range st.Ports {
-		if p.Drops["no_free_frame"] > 0 || p.Device != s.a1.Device && p.Drops["uplink_backlog"] > 0 {
+		if p.Drops["no_free_frame"] > 0 || (p.Device != s.a1.Device && p.Drops["uplink_backlog"] > 0) {
 			t.Errorf("port %s: drops %v", p.Device, p.Drops)
 		}
 	}

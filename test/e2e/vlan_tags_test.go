@@ -244,14 +244,20 @@ func (c *cluster) checkTagsAtFullMTU(from, to *lab.Pod) {
 			room -= 4 // a packet socket has no extra room for this kind of tag
 		}
 		for _, v6 := range []bool{false, true} {
-			header, kind, flags := 20, byte(3), uint16(0x4000) // DF
+			// DF
+			header := 20
+			kind := byte(3)
+			flags := uint16(0x4000)
 			if v6 {
-				header, kind, flags = 40, 2, 0
+				header = 40
+				kind = 2
+				flags = 0
 			}
 			packetOf := func(size int) []byte {
 				return ipFrame(t, from, to, v6, 253, flags, append([]byte("vlan probe"), make([]byte, size-header-10)...))
 			}
-			seen, told := startCapture(t, to.Netns(), lab.PodDevice), startCapture(t, from.Netns(), lab.PodDevice)
+			seen := startCapture(t, to.Netns(), lab.PodDevice)
+			told := startCapture(t, from.Netns(), lab.PodDevice)
 			remove := pushTags(t, from, tags)
 			full, fits := packetOf(mtu), packetOf(room)
 			sendRaw(t, from.Netns(), lab.PodDevice, full, fits)

@@ -54,7 +54,8 @@ func TestKernelLongestPackets(t *testing.T) {
 			warnings = append(warnings, string(check.Code))
 		}
 	}
-	if slices.Sort(warnings); slices.Contains(warnings, string(finding.KernelLimitsMTU)) != limited {
+	slices.Sort(warnings)
+	if slices.Contains(warnings, string(finding.KernelLimitsMTU)) != limited {
 		t.Errorf("maximum MTU %d, doctor warns of %q", most, warnings)
 	}
 	fact(t, "maximum MTU", most)
@@ -66,7 +67,8 @@ func TestKernelVLANDevices(t *testing.T) {
 	c := fourPods(t)
 	needed, remedy := "work", ""
 	if len(c.examine(c.Nodes()[0]).About(finding.Device("v-pod1")).WithCode(finding.VLANTagsStripped)) > 0 {
-		needed, remedy = "need VLAN offload off", "ethtool -K eth0 tx-vlan-offload off; "
+		needed = "need VLAN offload off"
+		remedy = "ethtool -K eth0 tx-vlan-offload off; "
 	}
 	for i, p := range c.Pods() {
 		script := fmt.Sprintf("ip link add link eth0 name v5 up type vlan id 5; ip addr add 10.5.0.%d/24 dev v5; sysctl -w net.ipv4.conf.all.rp_filter=1", i+1)

@@ -182,7 +182,11 @@ func (c *cluster) serveEcho(p *lab.Pod) {
 		return errors.Join(errs[:]...)
 	}))
 	var servers sync.WaitGroup
-	c.t.Cleanup(func() { tcp.Close(); udp.Close(); servers.Wait() })
+	c.t.Cleanup(func() {
+		tcp.Close()
+		udp.Close()
+		servers.Wait()
+	})
 	servers.Go(func() {
 		for conn, err := tcp.Accept(); err == nil; conn, err = tcp.Accept() {
 			servers.Go(func() { _, _ = io.Copy(conn, conn) })
@@ -208,7 +212,8 @@ func withConn(network string, to netip.AddrPort, f func(conn net.Conn, fd int) e
 	}
 	defer conn.Close()
 	raw, err := conn.(syscall.Conn).SyscallConn()
-	if err = errors.Join(err, conn.SetDeadline(time.Now().Add(patience))); err != nil {
+	err = errors.Join(err, conn.SetDeadline(time.Now().Add(patience)))
+	if err != nil {
 		return err
 	}
 	var failed error
@@ -224,8 +229,13 @@ func randomBytes(n int) []byte {
 
 // echo writes n bytes to a stream at once, and checks that the same bytes return.
 func echo(conn net.Conn, n int) error {
-	sent, got, written := randomBytes(n), make([]byte, n), make(chan error, 1)
-	go func() { _, err := conn.Write(sent); written <- err }()
+	sent := randomBytes(n)
+	got := make([]byte, n)
+	written := make(chan error, 1)
+	go func() {
+		_, err := conn.Write(sent)
+		written <- err
+	}()
 	if read, err := io.ReadFull(conn, got); err != nil {
 		return fmt.Errorf("%d of %d bytes returned: %w", read, n, err)
 	}

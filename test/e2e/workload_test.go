@@ -32,7 +32,8 @@ var mayBePorts = []struct{ device, make string }{
 func (s *site) plug(device, commands string) {
 	s.t.Helper()
 	for c := range strings.SplitSeq(commands, ";") {
-		if c = strings.TrimSpace(c); c != "" {
+		c = strings.TrimSpace(c)
+		if c != "" {
 			s.ip(s.n1.Netns(), strings.ReplaceAll(c, "DEV", device))
 		}
 	}
@@ -107,9 +108,17 @@ func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
 		s.ready()
 	}
 	for name, end := range map[string]func(s *site){
-		"endpoint deleted":         (*site).unplugAll,
-		"deleted after a crash":    func(s *site) { restart(s); s.unplugAll() },
-		"deleted without an agent": func(s *site) { s.must(s.n1.Kill()); s.unplugAll(); s.must(s.n1.Start(s.ctx)); s.ready() },
+		"endpoint deleted": (*site).unplugAll,
+		"deleted after a crash": func(s *site) {
+			restart(s)
+			s.unplugAll()
+		},
+		"deleted without an agent": func(s *site) {
+			s.must(s.n1.Kill())
+			s.unplugAll()
+			s.must(s.n1.Start(s.ctx))
+			s.ready()
+		},
 		"cleanup": func(s *site) {
 			s.must(s.n1.Stop(s.ctx))
 			_, err := s.cleanup()
@@ -134,7 +143,8 @@ func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
 			var before string
 			testnet.Eventually(t, patience, "the kernel has made all addresses", func() error {
 				last := before
-				if before = testnet.NodeState(t, s.n1.Netns(), devices...); before != last {
+				before = testnet.NodeState(t, s.n1.Netns(), devices...)
+				if before != last {
 					return errors.New("not yet")
 				}
 				return nil

@@ -77,10 +77,16 @@ func TestStatusPage(t *testing.T) {
 	}
 	pings := d.a.Command(t.Context(), "ping", "-q", "-i", "0.01", d.b.IP4().String())
 	testnet.Must(t, pings.Start())
-	defer func() { _ = pings.Process.Kill(); _ = pings.Wait() }()
+	defer func() {
+		_ = pings.Process.Kill()
+		_ = pings.Wait()
+	}()
 	unknown := d.a.Command(t.Context(), "sh", "-c", "ip neigh add 10.0.0.99 lladdr 02:00:00:00:00:99 dev eth0; exec ping -q -i 0.1 10.0.0.99")
 	testnet.Must(t, unknown.Start())
-	defer func() { _ = unknown.Process.Kill(); _ = unknown.Wait() }()
+	defer func() {
+		_ = unknown.Process.Kill()
+		_ = unknown.Wait()
+	}()
 
 	ctx, page := browse(t, d.picot, d.n1)
 	until := func(expression string) chromedp.Action[chromedp.Void] {

@@ -96,7 +96,8 @@ func prepare(t *testing.T) *cluster {
 			t.Fatal(err)
 		}
 		lab = &cluster{name: os.Getenv("PICOT_CLUSTER"), files: files}
-		if lab.running = lab.name != ""; !lab.running {
+		lab.running = lab.name != ""
+		if !lab.running {
 			lab.name = fmt.Sprintf("test%d", os.Getpid())
 		}
 		lab.run(t, "make -s manifests BIN="+files+"; tar -xf "+files+"/manifests.tar.gz -C "+files)

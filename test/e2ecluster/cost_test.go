@@ -121,9 +121,13 @@ func (g podCgroup) read(t *testing.T, file, key string) float64 {
 // but cannot reclaim it, so it is included.
 func (g podCgroup) memory(t *testing.T) float64 {
 	t.Helper()
-	usage, cache, shared := "memory.usage_in_bytes", "total_cache", "total_shmem"
+	usage := "memory.usage_in_bytes"
+	cache := "total_cache"
+	shared := "total_shmem"
 	if g.v2 {
-		usage, cache, shared = "memory.current", "file", "shmem"
+		usage = "memory.current"
+		cache = "file"
+		shared = "shmem"
 	}
 	return (g.read(t, usage, "") - g.read(t, "memory.stat", cache) + g.read(t, "memory.stat", shared)) / (1 << 20)
 }
@@ -140,7 +144,8 @@ func (g podCgroup) cpuTime(t *testing.T) time.Duration {
 func (g podCgroup) checkMemory(t *testing.T, when string, bound float64) (used float64) {
 	t.Helper()
 	testnet.Eventually(t, time.Minute, "the pod's memory "+when, func() error {
-		if used = g.memory(t); used > bound {
+		used = g.memory(t)
+		if used > bound {
 			return fmt.Errorf("%.0f MiB, want at most %.0f", used, bound)
 		}
 		return nil

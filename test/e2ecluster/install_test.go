@@ -86,7 +86,8 @@ func (c *cluster) pods(t *testing.T) (pods []pod) {
 		on[p.node]++
 		for _, device := range []string{"net1", "net2"} {
 			out := c.run(t, fmt.Sprintf("kubectl get networkendpoint %s.%s -o jsonpath='{.spec.addresses[*]}'", p.name, device))
-			if p.addresses[device] = strings.Fields(out); len(p.addresses[device]) != 2 {
+			p.addresses[device] = strings.Fields(out)
+			if len(p.addresses[device]) != 2 {
 				t.Fatalf("%s of pod %s has the addresses %q, want one of each family", device, p.name, out)
 			}
 		}
@@ -161,7 +162,8 @@ func (c *cluster) pingDuring(t *testing.T, pods []pod, f func()) {
 	for _, reply := range replies() {
 		number, err := strconv.Atoi(reply[1])
 		testnet.Must(t, err)
-		answered[number], sent = true, max(sent, number+1)
+		answered[number] = true
+		sent = max(sent, number+1)
 	}
 	t.Logf("%d pings sent, %d answered", sent, len(answered))
 	if len(answered) != sent {

@@ -142,7 +142,10 @@ func randomSuffix() string { return strings.ToLower(rand.Text()[:5]) }
 func (k *kubeVirt) launch(t *testing.T, l *launcher) *launcher {
 	t.Helper()
 	l.Name = "virt-launcher-fedora-" + randomSuffix()
-	l.Network, l.Interface, l.Files, l.InstanceUID = k.network, podInterface, k.files, k.instanceUID
+	l.Network = k.network
+	l.Interface = podInterface
+	l.Files = k.files
+	l.InstanceUID = k.instanceUID
 	pod, err := template.ParseFiles("testdata/vm/pod.yaml")
 	testnet.Must(t, err)
 	var patch strings.Builder

@@ -70,7 +70,8 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 		c.run(t, control+"iptables -A"+rule)
 		out := c.try("timeout 100 " + test + " && echo succeeded")
 		c.run(t, control+"iptables -D"+rule+"kubectl picot status --wait 2m")
-		if t.Log(out); !strings.Contains(out, "the API server") || strings.Contains(out, "succeeded") {
+		t.Log(out)
+		if !strings.Contains(out, "the API server") || strings.Contains(out, "succeeded") {
 			t.Error("want a failure that names the API server")
 		}
 	})

@@ -51,7 +51,8 @@ func dialQEMU(t *testing.T, files string) *qemu {
 	if process.Uid != 107 || process.Gid != 107 || !strings.Contains(string(status), "CapBnd:\t0000000000000400") {
 		t.Fatalf("QEMU must run as user and group 107, with no capability but NET_BIND_SERVICE:\n%s", status)
 	}
-	q.pid, q.netns = process.Pid, fmt.Sprintf("/proc/%d/ns/net", process.Pid)
+	q.pid = process.Pid
+	q.netns = fmt.Sprintf("/proc/%d/ns/net", process.Pid)
 	q.input = json.NewDecoder(q.conn)
 	q.execute(t, "qmp_capabilities", "")
 	q.execute(t, "migrate-set-capabilities", `"capabilities": [{"capability": "events", "state": true}]`)

@@ -35,7 +35,8 @@ func TestRelease(t *testing.T) {
 		diff <(cut -c 67- SHA256SUMS | sort) <(ls | grep -vx SHA256SUMS | sort)`)
 	version := c.installPlugin(t, release)
 
-	if c.running = c.name != ""; !c.running {
+	c.running = c.name != ""
+	if !c.running {
 		c.name = fmt.Sprintf("release%d", os.Getpid())
 		if lab != nil {
 			testnet.Must(t, lab.down()) // two clusters at once overload a small machine

@@ -44,9 +44,11 @@ func TestRightsOfTheAgent(t *testing.T) {
 		"picot-system": {"leases create get list update watch"},
 		"picot-nodes":  {"leases create get update"},
 	} {
-		got, want := rights("picot-agent", namespace), slices.Concat(rights("default", namespace), everywhere, more)
+		got := rights("picot-agent", namespace)
+		want := slices.Concat(rights("default", namespace), everywhere, more)
 		slices.Sort(got)
-		if slices.Sort(want); !slices.Equal(got, want) {
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
 			t.Errorf("in %s, %v", namespace, testnet.Changed(want, got))
 		}
 	}

@@ -36,7 +36,10 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 			victim := s.activeRouter(t, pods[0])
 			ctx, cancel := context.WithCancel(t.Context())
 			var tr routedTraffic
-			stop := func() { cancel(); tr.workers.Wait() }
+			stop := func() {
+				cancel()
+				tr.workers.Wait()
+			}
 			defer stop()
 			for _, m := range pods {
 				for _, address := range s.clusterIPs {
@@ -90,7 +93,10 @@ func (s *site) checkDrains(t *testing.T, pods ...member) {
 		t.Helper()
 		ctx, cancel := context.WithCancel(t.Context())
 		var tr routedTraffic
-		stop := func() { cancel(); tr.workers.Wait() }
+		stop := func() {
+			cancel()
+			tr.workers.Wait()
+		}
 		defer stop()
 		for _, m := range pods {
 			tr.workers.Go(func() { tr.keepConnecting(ctx, m, s.clusterIPs[0]) })
@@ -131,12 +137,18 @@ func TestRoutersSurviveADeadNode(t *testing.T) {
 	m := c.podMember(t, "member", "office")
 	// The outside sees the address of the router's node.
 	var before string
-	openFlow(t, m, outsideAddresses[0], func(source string) bool { before = source; return true }).Close()
+	openFlow(t, m, outsideAddresses[0], func(source string) bool {
+		before = source
+		return true
+	}).Close()
 	dead := "node" + before[len(before)-1:]
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var tr routedTraffic
-	stop := func() { cancel(); tr.workers.Wait() }
+	stop := func() {
+		cancel()
+		tr.workers.Wait()
+	}
 	defer stop()
 	tr.workers.Go(func() { tr.keepConnecting(ctx, m, outsideAddresses[0]) })
 	c.run(t, "test/lab/cluster/cluster off "+dead)
@@ -176,10 +188,12 @@ func (tr *routedTraffic) keepConnecting(ctx context.Context, m member, address s
 			}
 			tr.mu.Lock()
 			defer tr.mu.Unlock()
-			if tr.attempts++; err == nil {
+			tr.attempts++
+			if err == nil {
 				return
 			}
-			if tr.failed++; tr.failed == 1 || began.Before(tr.firstFailure) {
+			tr.failed++
+			if tr.failed == 1 || began.Before(tr.firstFailure) {
 				tr.firstFailure = began
 			}
 			if began.After(tr.lastFailure) {
@@ -214,7 +228,8 @@ func (tr *routedTraffic) keepFlow(ctx context.Context, t *testing.T, m member, a
 func openFlow(t *testing.T, m member, address string, through func(source string) bool) (flow net.Conn) {
 	t.Helper()
 	testnet.Eventually(t, 2*time.Minute, "a flow from "+m.name+" to "+address+" through the wanted router", func() (err error) {
-		if flow, err = dialFrom(m.namespace, "udp", net.JoinHostPort(address, echoPort)); err != nil {
+		flow, err = dialFrom(m.namespace, "udp", net.JoinHostPort(address, echoPort))
+		if err != nil {
 			return err
 		}
 		source, err := askSource(flow, 300*time.Millisecond)

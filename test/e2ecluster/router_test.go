@@ -44,7 +44,9 @@ func TestRouter(t *testing.T) {
 		// The pod "twin" has the same addresses and the same node as "first", in a network with the same prefixes.
 		c.run(t, memberPod("first", "office", "node1", 9)+memberPod("twin", "twin", "node1", 9)+memberPod("second", "office", "node2", 10)+
 			inRouters+"rollout status deployment --timeout=4m; kubectl wait --for=condition=Ready pod/first pod/twin pod/second --timeout=4m")
-		first, twin, second := c.podMember(t, "first", "office"), c.podMember(t, "twin", "twin"), c.podMember(t, "second", "office")
+		first := c.podMember(t, "first", "office")
+		twin := c.podMember(t, "twin", "twin")
+		second := c.podMember(t, "second", "office")
 		for _, m := range []member{first, twin, second} {
 			s.checkWayOut(t, m)
 		}
@@ -112,7 +114,8 @@ func serveEcho(t *testing.T, namespace string) {
 	var tcp net.Listener
 	var udp net.PacketConn
 	testnet.Must(t, netns.DoAt(namespace, func() (err error) {
-		if tcp, err = net.Listen("tcp", ":"+echoPort); err == nil {
+		tcp, err = net.Listen("tcp", ":"+echoPort)
+		if err == nil {
 			udp, err = net.ListenPacket("udp", ":"+echoPort)
 		}
 		return err
@@ -192,7 +195,8 @@ func (s *site) exposeGuest(t *testing.T, k *kubeVirt) member {
 		%[1]s rollout status deployment --timeout=4m`, inRouters, vm[0], vm[1]))
 	clusterIPs := strings.Fields(s.run(t, inRouters+"get service office -o jsonpath='{.spec.clusterIPs[*]}'"))
 	execute := func(address, command string) (conn net.Conn, err error) {
-		if conn, err = dialFrom(s.server, "tcp", address); err == nil {
+		conn, err = dialFrom(s.server, "tcp", address)
+		if err == nil {
 			_ = conn.SetDeadline(time.Now().Add(time.Minute))
 			_, _ = fmt.Fprintln(conn, "exec", command) // the caller's read reports a broken connection
 		}
@@ -294,13 +298,15 @@ func echo(conn net.Conn) (source string, err error) {
 	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	input := bufio.NewReader(conn)
 	line, err := input.ReadString('\n')
-	if source = hostOf(strings.TrimSpace(line)); source == "" {
+	source = hostOf(strings.TrimSpace(line))
+	if source == "" {
 		return "", errors.Join(fmt.Errorf("the server's first line is %q", line), err)
 	}
 	sent, got := make([]byte, 16<<10), make([]byte, 16<<10)
 	for range 16 {
 		rand.Read(sent)
-		if _, err = conn.Write(sent); err == nil {
+		_, err = conn.Write(sent)
+		if err == nil {
 			_, err = io.ReadFull(input, got)
 		}
 		if err != nil || !bytes.Equal(sent, got) {
@@ -329,7 +335,10 @@ func (s *site) checkTraces(t *testing.T, m member) {
 func (s *site) activeRouter(t *testing.T, m member) (name string) {
 	t.Helper()
 	routers := s.routers(t, m.network)
-	openFlow(t, m, s.clusterIPs[0], func(source string) bool { name = routers[source]; return name != "" }).Close()
+	openFlow(t, m, s.clusterIPs[0], func(source string) bool {
+		name = routers[source]
+		return name != ""
+	}).Close()
 	return name
 }
 
@@ -352,7 +361,7 @@ func (s *site) checkEqualAddresses(t *testing.T, pods ...member) {
 		}
 		for i, m := range pods {
 			source, err := echo(conns[i])
-			if err != nil || slices.Contains(s.clusterIPs, address) && s.routers(t, m.network)[source] == "" {
+			if err != nil || (slices.Contains(s.clusterIPs, address) && s.routers(t, m.network)[source] == "") {
 				t.Errorf("%s saw %s as %q, want a router of the network %s: %v", address, m.name, source, m.network, err)
 			}
 		}

@@ -101,7 +101,8 @@ func (h *holder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if json.Unmarshal(body, &review) == nil {
 		q := review.Request
 		step = strings.TrimSpace(fmt.Sprintln(q.Operation, q.Resource.Resource, q.SubResource))
-		review.Request, review.Response = nil, &admissionv1.AdmissionResponse{UID: q.UID, Allowed: true}
+		review.Request = nil
+		review.Response = &admissionv1.AdmissionResponse{UID: q.UID, Allowed: true}
 	}
 	if steps[pod] == step {
 		select {

@@ -56,7 +56,9 @@ func TestMigrationTimes(t *testing.T) {
 			"first frame delivered %s, first answer %s; the API server answered %.0f FDBEntry writes in %.1f ms",
 			at(o.firstLost), at(p.from), at(seen.announced), at(reported(t, target.Name+"."+podInterface)),
 			at(seen.delivered), at(o.answeredAgain), writesAfter-writes, (busyAfter-busy)*1000)
-		paused, added, switched = append(paused, p.to.Sub(p.from)), append(added, o.added), append(switched, seen.delivered.Sub(seen.announced))
+		paused = append(paused, p.to.Sub(p.from))
+		added = append(added, o.added)
+		switched = append(switched, seen.delivered.Sub(seen.announced))
 		k.endMigration(t, target)
 	}
 	logRange(t, "QEMU's pause", paused)

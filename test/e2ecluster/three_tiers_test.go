@@ -79,7 +79,8 @@ func TestThreeTiers(t *testing.T) {
 	check()
 
 	out := c.run(t, strings.Join(g.commands["Find out why"], ""))
-	if t.Log(out); !strings.Contains(out, "tiers/db") {
+	t.Log(out)
+	if !strings.Contains(out, "tiers/db") {
 		t.Error("the commands do not name the policy tiers/db")
 	}
 }

@@ -19,15 +19,18 @@ func TestToolsNameTheCause(t *testing.T) {
 	c := start(t)
 	c.install(t)
 	c.scale(t, 2, 0)
-	pods, west := map[string]string{}, map[string]v1alpha1.NetworkEndpointSpec{}
+	pods := map[string]string{}
+	west := map[string]v1alpha1.NetworkEndpointSpec{}
 	for pod, endpoints := range c.peers(t) {
-		pods[endpoints[1].Spec.NodeName], west[endpoints[1].Spec.NodeName] = pod, endpoints[1].Spec
+		pods[endpoints[1].Spec.NodeName] = pod
+		west[endpoints[1].Spec.NodeName] = endpoints[1].Spec
 	}
 	const exec = "test/lab/cluster/cluster exec "
 	inPod := func(node, script string) string {
 		return fmt.Sprintf(`%s%s bash -c 'nsenter -n -t $(pgrep -f ^/peer.serve) sh -ec "%s"'`, exec, node, script)
 	}
-	from, to := west["node1"].Addresses[0], west["node2"].Addresses[0]
+	from := west["node1"].Addresses[0]
+	to := west["node2"].Addresses[0]
 	trace := "trace -v -n peers --network west " + pods["node1"] + " " + pods["node2"]
 	want := func(t *testing.T, args, pattern string) {
 		t.Helper()

@@ -79,14 +79,16 @@ func (tr *traffic) stream(conn net.Conn) {
 	block, echo := make([]byte, 4096), make([]byte, 4096)
 	for err := error(nil); err == nil; time.Sleep(pingInterval) {
 		rand.Read(block)
-		if _, err = conn.Write(block); err == nil {
+		_, err = conn.Write(block)
+		if err == nil {
 			_, err = io.ReadFull(conn, echo)
 		}
 		if err == nil && !bytes.Equal(block, echo) {
 			err = errors.New("the guest returned other bytes than it was sent")
 		}
 		tr.mu.Lock()
-		tr.echoed, tr.streamErr = tr.echoed+len(block), err
+		tr.echoed = tr.echoed + len(block)
+		tr.streamErr = err
 		tr.mu.Unlock()
 	}
 }
@@ -161,7 +163,8 @@ func (tr *traffic) watch(t *testing.T, pod string) *capture {
 	testnet.Must(t, err)
 	c := &capture{}
 	tr.workers.Go(func() {
-		frame, control := make([]byte, 128), make([]byte, unix.CmsgSpace(16))
+		frame := make([]byte, 128)
+		control := make([]byte, unix.CmsgSpace(16))
 		_ = raw.Read(func(fd uintptr) bool { // until the socket is closed or its device is gone
 			for {
 				n, _, _, from, err := unix.Recvmsg(int(fd), frame, control, 0)
@@ -218,7 +221,8 @@ func (tr *traffic) settle(t *testing.T) (number int) {
 		}
 		row = 0
 		for i := number; i < len(tr.pings) && row < inARow; i++ {
-			if row++; tr.pings[i].answered.IsZero() {
+			row++
+			if tr.pings[i].answered.IsZero() {
 				row = 0
 			}
 			if row == inARow && tr.echoed > echoed {
@@ -250,12 +254,14 @@ func (tr *traffic) outage(first, last int, p pause) (o outage) {
 	previous := tr.pings[first].answered
 	for i := first + 1; i <= last; i++ {
 		if answered := tr.pings[i].answered; !answered.IsZero() {
-			o.silence, previous = max(o.silence, answered.Sub(previous)), answered
+			o.silence = max(o.silence, answered.Sub(previous))
+			previous = answered
 			continue
 		}
 		from, to := tr.pings[i].sent, tr.pings[i+1].sent
 		paused := min(to.Sub(from), to.Sub(p.from), p.to.Sub(from), p.to.Sub(p.from))
-		if o.lost++; o.lost == 1 {
+		o.lost++
+		if o.lost == 1 {
 			o.firstLost = from
 		}
 		o.answeredAgain = tr.pings[i+1].answered

@@ -47,7 +47,8 @@ func TestVirtualMachine(t *testing.T) {
 func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
 	t.Helper()
 	c := k.c
-	k.binding, k.network = binding, "machines"
+	k.binding = binding
+	k.network = "machines"
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(c.try("kubectl logs --prefix -l kubevirt.io=virt-launcher; kubectl get nep,fdb,neigh -o wide; kubectl picot show drops"))

@@ -37,7 +37,8 @@ func run(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	for name, path := range map[string]*string{"picot": &picot, "picot-gateway": &picotGateway} {
-		if *path, err = testnet.Build(dir, name); err != nil {
+		*path, err = testnet.Build(dir, name)
+		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
@@ -107,7 +108,8 @@ func (s *site) start(program string, args ...string) *lab.Agent {
 	})
 	testnet.Must(s.t, process.Launch(s.t.Context()))
 	s.t.Cleanup(func() {
-		if _ = process.Kill(); s.t.Failed() {
+		_ = process.Kill()
+		if s.t.Failed() {
 			s.t.Logf("%s:\n%s", program, process.Log())
 		}
 	})

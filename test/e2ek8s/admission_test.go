@@ -143,7 +143,8 @@ func TestPodsCannotSpoofByDefault(t *testing.T) {
 	c.peer()
 	r := c.runtime(c.n1)
 	pod, launcher := r.sandbox("pod", ""), r.sandbox("launcher", "")
-	pod.conf.CapabilityArgs, launcher.conf.CapabilityArgs = map[string]any{"ips": []string{"10.0.0.2"}}, map[string]any{"ips": []string{"10.0.0.3"}}
+	pod.conf.CapabilityArgs = map[string]any{"ips": []string{"10.0.0.2"}}
+	launcher.conf.CapabilityArgs = map[string]any{"ips": []string{"10.0.0.3"}}
 	_, err := r.add(r.list("1.1.0", `"network": "red"`), pod)
 	testnet.Must(t, err)
 	result, err := r.add(r.list("1.1.0", `"network": "red", "deviceType": "tap"`), launcher)
@@ -158,7 +159,8 @@ func TestPodsCannotSpoofByDefault(t *testing.T) {
 	guest.Addr(t, "eth0", "10.0.0.203/24")
 	sources := map[*sandbox]string{pod: "10.0.0.202", guest: "10.0.0.203"}
 	for s, source := range sources {
-		if c.pings(s, "10.0.0.99"); spoof(s, source) == nil {
+		c.pings(s, "10.0.0.99")
+		if spoof(s, source) == nil {
 			t.Errorf("%s is answered at %s", s.name, source)
 		}
 	}

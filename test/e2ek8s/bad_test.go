@@ -93,7 +93,8 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		x, y := meta.FindStatusCondition(f.Status.Conditions, "Ready"), meta.FindStatusCondition(n.Status.Conditions, "Ready")
+		x := meta.FindStatusCondition(f.Status.Conditions, "Ready")
+		y := meta.FindStatusCondition(n.Status.Conditions, "Ready")
 		if x == nil || y == nil || !strings.Contains(x.Message, "not a MAC") || !strings.Contains(y.Message, "IPv4-mapped") {
 			return fmt.Errorf("conditions %+v and %+v", f.Status.Conditions, n.Status.Conditions)
 		}

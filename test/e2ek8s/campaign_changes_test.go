@@ -57,7 +57,8 @@ func (c *campaign) writeRules(next networkRules) {
 				continue
 			}
 			c.t.Logf("%s has the labels %v", p.Name, s.labelsOf(p))
-			if maps.Copy(p.labels, s.labelsOf(p)); p.Node != c.ledger.absent {
+			maps.Copy(p.labels, s.labelsOf(p))
+			if p.Node != c.ledger.absent {
 				testnet.Must(c.t, p.WriteEndpoint())
 			}
 		}
@@ -77,8 +78,11 @@ func (c *campaign) asJSON(v any) string {
 
 func policyObject(name, network string, spec networkingv1.NetworkPolicySpec) *policy.Object {
 	o := &policy.Object{Spec: spec}
-	o.APIVersion, o.Kind = policy.APIVersion, "MultiNetworkPolicy"
-	o.Namespace, o.Name, o.Annotations = lab.EndpointNamespace, name, map[string]string{policy.ForAnnotation: network}
+	o.APIVersion = policy.APIVersion
+	o.Kind = "MultiNetworkPolicy"
+	o.Namespace = lab.EndpointNamespace
+	o.Name = name
+	o.Annotations = map[string]string{policy.ForAnnotation: network}
 	return o
 }
 
@@ -103,7 +107,8 @@ func (c *campaign) checkRules(n *lab.Node) error {
 			p, _ := policy.Parse(policyObject(name, network, spec))
 			want = append(want, describe(p))
 		}
-		got, want = append(got, network+"="+state.Namespaces[lab.EndpointNamespace].Labels[network]), append(want, network+"="+s.stage)
+		got = append(got, network+"="+state.Namespaces[lab.EndpointNamespace].Labels[network])
+		want = append(want, network+"="+s.stage)
 	}
 	for _, p := range c.podsOf(c.members()...) {
 		want = append(want, fmt.Sprintln(p.Name, c.rules[p.network].apps[p]))
@@ -157,7 +162,8 @@ func (c *campaign) settle(rounds int) {
 	l.Lock()
 	for _, k := range l.calls {
 		if !k.heard && k.request.must && l.runs(k.request) {
-			k.began, k.dialing = append(k.began, l.rounds), true
+			k.began = append(k.began, l.rounds)
+			k.dialing = true
 		}
 	}
 	l.Unlock()
@@ -184,7 +190,7 @@ func (c *campaign) countVerdicts() {
 	defer l.Unlock()
 	for _, f := range l.flows {
 		switch {
-		case f.to == nil || f.to == f.from || separated(f.from, f.to) || !f.from.guarded && !f.to.guarded || !l.runs(f) || !f.sends():
+		case f.to == nil || f.to == f.from || separated(f.from, f.to) || (!f.from.guarded && !f.to.guarded) || !l.runs(f) || !f.sends():
 		case f.isReply() && f.must:
 			c.checked.replies++
 		case f.isReply():

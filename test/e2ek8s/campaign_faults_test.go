@@ -133,7 +133,10 @@ func (c *campaign) faults(p *witness) []fault {
 	}
 	way := c.way[1+slices.Index(c.Nodes(), n)]
 	answers := func(status int) fault {
-		return fault{fmt.Sprint("API server answers ", status), "API server", harm{}, func() func() { way.Fail(status); return func() { way.Fail(0) } }}
+		return fault{fmt.Sprint("API server answers ", status), "API server", harm{}, func() func() {
+			way.Fail(status)
+			return func() { way.Fail(0) }
+		}}
 	}
 	routes := c.routesOf(n)
 	router := "nsenter --net=" + c.UnderlayNetns() + " ip "
@@ -165,13 +168,20 @@ func (c *campaign) faults(p *witness) []fault {
 		{"route deleted", uplink, atUplink(n), c.shell(n, "ip route del "+c.other(n).Locator.String()+" via "+n.Router.String(), routes)},
 		{"neighbour deleted", uplink, atUplink(n), c.shell(n, "ip neigh del "+n.Router.String()+" dev up0", "")},
 		{"picot's routes deleted", uplink, harm{}, c.shell(n, "ip -6 route flush table all type unreachable || true", "")},
-		{"agent killed", agent, atNode(n).uncounted(1), func() func() { testnet.Must(c.t, n.Kill()); return start }},
-		{"agent ended", agent, atNode(n).uncounted(1), func() func() { testnet.Must(c.t, n.Stop(c.t.Context())); return start }},
+		{"agent killed", agent, atNode(n).uncounted(1), func() func() {
+			testnet.Must(c.t, n.Kill())
+			return start
+		}},
+		{"agent ended", agent, atNode(n).uncounted(1), func() func() {
+			testnet.Must(c.t, n.Stop(c.t.Context()))
+			return start
+		}},
 		{"agent stopped", agent, harm{}, func() func() { return testnet.Pause(c.t, n.PID()) }},
 		{"netlink overflows", agent, harm{}, func() func() { return c.overflow(n) }},
 		{"ten more agents", agent, harm{}, func() func() { return c.crowd(n) }},
 		{"agent upgraded", agent, harm{}, func() func() {
-			done, ctx := make(chan error, 1), testnet.Within(c.t, time.Minute)
+			done := make(chan error, 1)
+			ctx := testnet.Within(c.t, time.Minute)
 			go func() { done <- n.TakeOver(ctx) }()
 			return func() { c.upgrades = append(c.upgrades, done) } // it may wait for the API server
 		}},
@@ -179,9 +189,15 @@ func (c *campaign) faults(p *witness) []fault {
 		{"log and checkpoint cannot grow", agent, harm{}, limit(unix.RLIMIT_FSIZE)},
 		{"controller killed", "controller", harm{}, func() func() { return c.killControllers(c.Controllers()[:1]) }},
 		{"both controllers killed", "controller", harm{}, func() func() { return c.killControllers(c.Controllers()) }},
-		{"API server unreachable", "API server", harm{}, func() func() { c.way.Cut(); return c.way.Restore }},
+		{"API server unreachable", "API server", harm{}, func() func() {
+			c.way.Cut()
+			return c.way.Restore
+		}},
 		{"API server stopped", "API server", harm{}, func() func() { return testnet.Pause(c.t, c.server.PID) }},
-		{"API server slow", "API server", harm{}, func() func() { way.Delay(500 * time.Millisecond); return func() { way.Delay(0) } }},
+		{"API server slow", "API server", harm{}, func() func() {
+			way.Delay(500 * time.Millisecond)
+			return func() { way.Delay(0) }
+		}},
 		answers(http.StatusGone), answers(http.StatusTooManyRequests), answers(http.StatusInternalServerError),
 	}...)
 }
@@ -196,13 +212,23 @@ func (c *campaign) rareFaults(p *witness) []fault {
 	}
 	return []fault{
 		{"agent stopped for 30 s", agent, atNode(n), func() func() {
-			thaw, over := testnet.Pause(c.t, n.PID()), time.After(30*time.Second)
-			return func() { <-over; thaw() }
+			thaw := testnet.Pause(c.t, n.PID())
+			over := time.After(30 * time.Second)
+			return func() {
+				<-over
+				thaw()
+			}
 		}},
 		{"worker stalled", agent, atNode(n), func() func() { return c.stall(n) }},
 		{"memory limit", agent, atNode(n).uncounted(1), func() func() { return c.limitMemory(n) }},
-		{"API server killed", "API server", harm{}, func() func() { c.server.Kill(c.t); return func() { c.server.Restart(c.t) } }},
-		{"etcd restored", "API server", harm{}, func() func() { offline(c.server.Backup); return func() { offline(c.server.Restore) } }},
+		{"API server killed", "API server", harm{}, func() func() {
+			c.server.Kill(c.t)
+			return func() { c.server.Restart(c.t) }
+		}},
+		{"etcd restored", "API server", harm{}, func() func() {
+			offline(c.server.Backup)
+			return func() { offline(c.server.Restore) }
+		}},
 	}
 }
 
@@ -274,9 +300,14 @@ func (c *campaign) stall(n *lab.Node) (undo func()) {
 // limitMemory moves the agent to a cgroup in which it can grow by 256 KiB. The kernel then fails
 // its allocations or kills it, and in that case it is started again.
 func (c *campaign) limitMemory(n *lab.Node) (undo func()) {
-	root, limit, line := "/sys/fs/cgroup/memory", "memory.limit_in_bytes", ".*:memory:"
+	root := "/sys/fs/cgroup/memory"
+	limit := "memory.limit_in_bytes"
+	line := ".*:memory:"
 	if _, err := os.Stat(root); err != nil {
-		root, limit, line = "/sys/fs/cgroup", "memory.max", "0::" // version 2
+		// version 2
+		root = "/sys/fs/cgroup"
+		limit = "memory.max"
+		line = "0::"
 	}
 	home := root + strings.TrimSpace(c.sh(n, "sed -n 's/^"+line+"//p' /proc/self/cgroup"))
 	group, pid := filepath.Join(root, c.Tag()), n.PID()

@@ -72,11 +72,11 @@ func (f *taggedFlow) isReply() bool { return f.call != nil && f.call.request != 
 
 // sends reports whether the flow has a frame in the next round.
 func (f *taggedFlow) sends() bool {
-	return f.call == nil || f.isReply() && f.call.heard || !f.isReply() && f.call.dialing
+	return f.call == nil || (f.isReply() && f.call.heard) || (!f.isReply() && f.call.dialing)
 }
 
 // due reports whether picot has to deliver a frame of the flow in each round.
-func (f *taggedFlow) due() bool { return f.must && (f.call == nil || f.isReply() && f.call.heard) }
+func (f *taggedFlow) due() bool { return f.must && (f.call == nil || (f.isReply() && f.call.heard)) }
 
 func (f *taggedFlow) arrived(round int) bool { return round < len(f.got) && f.got[round] }
 
@@ -100,15 +100,18 @@ func (c *campaign) addFlows(from *witness) {
 		if to.network != from.network {
 			continue
 		}
-		if l.flows = append(l.flows, &taggedFlow{from: from, to: to}); to == from {
+		l.flows = append(l.flows, &taggedFlow{from: from, to: to})
+		if to == from {
 			continue
 		}
-		if l.flows = append(l.flows, &taggedFlow{from: from, to: to, routed: true}); (to.group == "right") != (from.group == "right") {
+		l.flows = append(l.flows, &taggedFlow{from: from, to: to, routed: true})
+		if (to.group == "right") != (from.group == "right") {
 			continue
 		}
 		k := &call{}
 		k.request = &taggedFlow{from: from, to: to, protocol: corev1.ProtocolUDP, port: 53, call: k}
-		l.calls, l.flows = append(l.calls, k), append(l.flows, k.request,
+		l.calls = append(l.calls, k)
+		l.flows = append(l.flows, k.request,
 			&taggedFlow{from: to, to: from, protocol: corev1.ProtocolUDP, port: 53, call: k},
 			&taggedFlow{from: from, to: to, protocol: corev1.ProtocolTCP, port: 5432},
 			&taggedFlow{from: from, to: to, protocol: corev1.ProtocolTCP, port: 5433, routed: true})
@@ -129,16 +132,20 @@ func words(values ...int) (b []byte) {
 
 // headers returns the headers of the flow's frame in a round, without lengths and checksums.
 func (f *taggedFlow) headers(round int) (ethernet, ip, transport []byte) {
-	mac, etherType, protocol := "ff:ff:ff:ff:ff:ff", taggedType, taggedProtocol
+	mac := "ff:ff:ff:ff:ff:ff"
+	etherType := taggedType
+	protocol := taggedProtocol
 	if f.to != nil {
-		if mac = f.to.MAC; f.from.Name > f.to.Name {
+		mac = f.to.MAC
+		if f.from.Name > f.to.Name {
 			etherType, protocol = otherTaggedType, otherTaggedProtocol
 		}
 	}
 	switch {
 	case f.protocol == corev1.ProtocolTCP:
 		const syn = 0x5002 // with the length of the header
-		protocol, transport = unix.IPPROTO_TCP, words(f.port, f.port, 0, 0, 0, 0, syn, 0, 0, 0)
+		protocol = unix.IPPROTO_TCP
+		transport = words(f.port, f.port, 0, 0, 0, 0, syn, 0, 0, 0)
 	case f.isReply():
 		protocol, transport = unix.IPPROTO_UDP, words(f.port, f.call.clientPort(round), 0, 0)
 	case f.call != nil:
@@ -146,9 +153,12 @@ func (f *taggedFlow) headers(round int) (ethernet, ip, transport []byte) {
 	}
 	const hopLimit, dontFragment = 64, 0x4000
 	if f.routed {
-		mac, etherType, ip = campaignGateway, unix.ETH_P_IPV6, words(0x6000, 0, 0, protocol<<8|hopLimit)
+		mac = campaignGateway
+		etherType = unix.ETH_P_IPV6
+		ip = words(0x6000, 0, 0, protocol<<8|hopLimit)
 	} else if transport != nil {
-		etherType, ip = unix.ETH_P_IP, words(0x4500, 0, 0, dontFragment, hopLimit<<8|protocol, 0)
+		etherType = unix.ETH_P_IP
+		ip = words(0x4500, 0, 0, dontFragment, hopLimit<<8|protocol, 0)
 	}
 	if ip != nil {
 		ip = slices.Concat(ip, f.addressOf(f.from).AsSlice(), f.addressOf(f.to).AsSlice())

@@ -140,7 +140,10 @@ func (c *campaign) readDrops() drops {
 
 func (c *campaign) linksOf(h *lab.Host) (links []netlink.Link) {
 	c.eventually(20*time.Second, "the list of devices", func() error { // a change of a device interrupts the list
-		return h.Do(func() (err error) { links, err = netlink.LinkList(); return err })
+		return h.Do(func() (err error) {
+			links, err = netlink.LinkList()
+			return err
+		})
 	})
 	return links
 }
@@ -210,7 +213,8 @@ func (c *campaign) wantLossExplained(first, end int, before drops, harms []harm)
 		counted := c.readDrops().since(before)
 		full, all := 0, 0
 		for key, n := range counted {
-			if all += n; fullQueue.MatchString(key) {
+			all += n
+			if fullQueue.MatchString(key) {
 				full += n
 			}
 		}

@@ -157,7 +157,7 @@ func (s ruleSet) permits(f *taggedFlow, direction networkingv1.PolicyType) bool 
 	isolated := false
 	for _, p := range s.policies {
 		byDefault := len(p.PolicyTypes) == 0 && (!egress || len(p.Egress) > 0)
-		if !selects(&p.PodSelector, s.labelsOf(pod)) || !byDefault && !slices.Contains(p.PolicyTypes, direction) {
+		if !selects(&p.PodSelector, s.labelsOf(pod)) || (!byDefault && !slices.Contains(p.PolicyTypes, direction)) {
 			continue
 		}
 		isolated = true
@@ -178,7 +178,7 @@ func (s ruleSet) permits(f *taggedFlow, direction networkingv1.PolicyType) bool 
 // selects reports whether a selector matches. A missing one matches everything here, because there is one namespace.
 func selects(selector *metav1.LabelSelector, set labels.Set) bool {
 	parsed, err := metav1.LabelSelectorAsSelector(selector)
-	return selector == nil || err == nil && parsed.Matches(set)
+	return selector == nil || (err == nil && parsed.Matches(set))
 }
 
 func (s ruleSet) hasPeer(peers []networkingv1.NetworkPolicyPeer, p *witness, a netip.Addr) bool {

@@ -69,7 +69,8 @@ func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	c.publishAddress(c.n2)
 	c.visitor = c.addNode(lab.NodeOptions{Args: args})
 	testnet.Must(t, c.RemoveManifest("node-"+c.visitor.Name))
-	c.ledger.absent, c.ledger.refused = c.visitor, drops{}
+	c.ledger.absent = c.visitor
+	c.ledger.refused = drops{}
 	c.server.InstallPolicies(t)
 	c.addWitnesses()
 	rules := networkRules{"red": firstRules("red", c.pods), "blue": firstRules("blue", c.pods)}
@@ -108,7 +109,11 @@ func (c *campaign) addWitnesses() {
 		} {
 			w := &witness{network: network, group: at.group, guarded: at.guarded, sqlPort: 5432 + j%2, labels: map[string]string{}}
 			w.Pod = c.addPod(at.node, at.name, func(o *lab.PodOptions) {
-				o.Name, o.Network, o.Labels, o.NoEndpoint = network+"-"+at.name, network, w.labels, true // writeRules writes it
+				// writeRules writes it
+				o.Name = network + "-" + at.name
+				o.Network = network
+				o.Labels = w.labels
+				o.NoEndpoint = true
 				o.Spec = fmt.Sprintf("ports: [{name: sql, port: %d}]", w.sqlPort)
 			})
 			c.sh(at.node, "ip link set "+w.Device+" "+podGroup)
@@ -314,7 +319,8 @@ func (c *campaign) usageOf(n *lab.Node) (u usage) {
 	testnet.Must(c.t, err)
 	_, err = fmt.Sscanf(strings.Fields(string(memory))[1]+" "+string(profile), "%d goroutine profile: total %d", &u.RSS, &u.Goroutines)
 	testnet.Must(c.t, err)
-	u.RSS, u.Files = u.RSS*os.Getpagesize()>>20, len(files)
+	u.RSS = u.RSS * os.Getpagesize() >> 20
+	u.Files = len(files)
 	return u
 }
 

@@ -103,7 +103,8 @@ func (l *ledger) sendRound() {
 		if f.from != from {
 			request, _ := unix.NewIfreq(lab.PodDevice)
 			_ = unix.IoctlIfreq(f.from.socket, unix.SIOCGIFINDEX, request) // if a fault has deleted the device, Sendto fails
-			from, device.Ifindex = f.from, int(request.Uint32())
+			from = f.from
+			device.Ifindex = int(request.Uint32())
 		}
 		if err := unix.Sendto(from.socket, l.tagged(frame, i, l.rounds), 0, &device); err != nil && f.due() {
 			l.refused["send: "+err.Error()]++
@@ -122,7 +123,8 @@ func (l *ledger) receive(to *witness, socket *os.File) {
 		if tag == nil {
 			continue
 		}
-		flow, round := int(binary.BigEndian.Uint16(tag))%len(l.flows), int(binary.BigEndian.Uint32(tag[2:]))
+		flow := int(binary.BigEndian.Uint16(tag)) % len(l.flows)
+		round := int(binary.BigEndian.Uint32(tag[2:]))
 		l.Lock()
 		f, want := l.flows[flow], l.tagged(scratch, flow, round)
 		if f.routed {
@@ -130,7 +132,7 @@ func (l *ledger) receive(to *witness, socket *os.File) {
 			want[packet.EthernetLen+7]-- // the hop limit
 		}
 		switch {
-		case f.to != to || !f.may && round >= f.deniedFrom:
+		case f.to != to || (!f.may && round >= f.deniedFrom):
 			l.wrong = append(l.wrong, fmt.Sprintf("%s got a frame of %d bytes from %v", to.Name, n, f))
 		case round >= l.rounds || !bytes.Equal(b[:n], want):
 			l.wrong = append(l.wrong, fmt.Sprintf("frame %d from %v arrived as %x", round, f, b[:n]))
@@ -174,7 +176,8 @@ func (c *campaign) wantTraffic() (end int) {
 		err = errors.New("too few rounds were sent")
 		// Try older rounds too, because on a slow machine the newest frames are always still on their way.
 		for end = first + fewLengths; end <= c.ledger.nextRound(); end++ {
-			if err = c.complete(end-fewLengths, end); err == nil {
+			err = c.complete(end-fewLengths, end)
+			if err == nil {
 				break
 			}
 		}

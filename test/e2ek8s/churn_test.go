@@ -48,7 +48,8 @@ func manyEndpoint(i int) *v1alpha1.NetworkEndpoint {
 // the bindings say, and no write was made twice.
 func TestChurn(t *testing.T) {
 	t.Parallel()
-	many, churnOps := testnet.Size(100, 1000), churnRate*testnet.Size(4, 60)
+	many := testnet.Size(100, 1000)
+	churnOps := churnRate * testnet.Size(4, 60)
 	c := newCluster(t)
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.1.0.0/16", "fd00:11::/64"}, ""))
 	c.start(0)
@@ -80,7 +81,9 @@ func TestChurn(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	live, next, deleted := make([]int, many), many, 0
+	live := make([]int, many)
+	next := many
+	deleted := 0
 	for i := range live {
 		live[i] = i
 	}
@@ -134,7 +137,8 @@ func TestChurn(t *testing.T) {
 	for _, n := range c.Nodes() {
 		var got tables
 		c.eventually(time.Minute, "the tables of "+n.Name, func() (err error) {
-			if got, err = c.tables(n); err != nil {
+			got, err = c.tables(n)
+			if err != nil {
 				return err
 			}
 			want := c.computed(n.Name)

@@ -139,7 +139,8 @@ func TestTwoStaticClaims(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		conflict, ready := meta.FindStatusCondition(e.Status.Conditions, "Conflict"), meta.FindStatusCondition(e.Status.Conditions, "Ready")
+		conflict := meta.FindStatusCondition(e.Status.Conditions, "Conflict")
+		ready := meta.FindStatusCondition(e.Status.Conditions, "Ready")
 		if conflict == nil || conflict.Status != "True" || conflict.Message == "" || conflict.ObservedGeneration != e.Generation ||
 			ready == nil || ready.Status != "False" {
 			return fmt.Errorf("conditions %+v", e.Status.Conditions)

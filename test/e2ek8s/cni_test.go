@@ -189,11 +189,13 @@ func TestCNIAttachesPods(t *testing.T) {
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1400\ngateway: {addresses: [10.0.0.1], mac: \"02:00:00:00:00:fe\"}"))
 	c.start(0)
 	one, two := c.runtime(c.n1), c.runtime(c.n2)
-	a, b := one.sandbox("a", `picot.dev/gro: "false"`), two.sandbox("b", "")
+	a := one.sandbox("a", `picot.dev/gro: "false"`)
+	b := two.sandbox("b", "")
 	a.conf.CapabilityArgs = map[string]any{"ips": []string{"10.0.0.10/24", "fd00:10::a"}, "mac": "02:00:00:00:00:0a",
 		"bandwidth": map[string]any{"ingressRate": 0, "egressRate": 10_000_000, "egressBurst": 1}}
 
-	listA, listB := one.list("1.1.0", `"network": "red", "isDefaultGateway": true`), two.list("0.3.1", `"network": "red"`)
+	listA := one.list("1.1.0", `"network": "red", "isDefaultGateway": true`)
+	listB := two.list("0.3.1", `"network": "red"`)
 	result, err := one.add(listA, a)
 	testnet.Must(t, err)
 	if len(result.Interfaces) != 2 || len(result.IPs) != 2 || len(result.Routes) != 1 {
@@ -236,7 +238,8 @@ func TestCNIAttachesPods(t *testing.T) {
 	}
 	// A pod of that name on the other node has the same MAC and addresses.
 	moved := &sandbox{testnet.New(t, "moved"), b.conf, b.name}
-	moved.conf.NetNS, moved.conf.ContainerID = moved.Path(), "another-container"
+	moved.conf.NetNS = moved.Path()
+	moved.conf.ContainerID = "another-container"
 	again, err := one.add(listA, moved)
 	testnet.Must(t, err)
 	if fmt.Sprint(addressesOf(again)) != fmt.Sprint(addressesOf(result)) || again.Interfaces[1].Mac != result.Interfaces[1].Mac {
@@ -263,7 +266,8 @@ func TestCNIVersions(t *testing.T) {
 	info, err := r.cni.GetVersionInfo(t.Context(), "picot")
 	testnet.Must(t, err)
 	for i, version := range []string{"0.3.1", "0.4.0", "1.0.0", "1.1.0"} {
-		list, s := r.list(version, `"network": "red"`), r.sandbox(fmt.Sprint("v", i), "")
+		list := r.list(version, `"network": "red"`)
+		s := r.sandbox(fmt.Sprint("v", i), "")
 		result, err := r.add(list, s)
 		if err != nil || len(result.IPs) != 2 || !slices.Contains(info.SupportedVersions(), version) {
 			t.Fatalf("%s of %q: %+v, %v", version, info.SupportedVersions(), result, err)
@@ -355,12 +359,15 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 	c.start(0)
 	one, two := c.runtime(c.n1), c.runtime(c.n2)
 	const networks = `picot.dev/networks: "red, blue@other0"`
-	a, b, plain := one.sandbox("a", networks), two.sandbox("b", networks), one.sandbox("plain", "")
+	a := one.sandbox("a", networks)
+	b := two.sandbox("b", networks)
+	plain := one.sandbox("plain", "")
 	pods := []*sandbox{a, b, plain}
 	for _, s := range pods {
 		s.conf.IfName = "eth0"
 	}
-	list1, list2 := one.chain("10.88.1.0/24"), two.chain("10.88.2.0/24")
+	list1 := one.chain("10.88.1.0/24")
+	list2 := two.chain("10.88.2.0/24")
 	result, err := one.add(list1, a)
 	testnet.Must(t, err)
 	if got := fmt.Sprint(addressesOf(result)); got != "[10.88.1.2/24]" || len(result.Interfaces) != 2 {
@@ -368,7 +375,8 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 	}
 	_, err = two.add(list2, b)
 	testnet.Must(t, err)
-	if result, err = one.add(list1, plain); err != nil || len(result.Interfaces) != 2 {
+	result, err = one.add(list1, plain)
+	if err != nil || len(result.Interfaces) != 2 {
 		t.Fatalf("a pod without the annotation: %+v, %v", result, err)
 	}
 	for _, name := range []string{"b.net1", "b.other0"} {

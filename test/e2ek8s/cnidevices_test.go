@@ -107,14 +107,21 @@ func uploads(t *testing.T, from, to *sandbox, address string) {
 	t.Helper()
 	var listener net.Listener
 	var conn net.Conn
-	testnet.Must(t, to.Do(func() (err error) { listener, err = net.Listen("tcp", address+":0"); return err }))
+	testnet.Must(t, to.Do(func() (err error) {
+		listener, err = net.Listen("tcp", address+":0")
+		return err
+	}))
 	defer listener.Close()
-	testnet.Must(t, from.Do(func() (err error) { conn, err = net.Dial("tcp", listener.Addr().String()); return err }))
+	testnet.Must(t, from.Do(func() (err error) {
+		conn, err = net.Dial("tcp", listener.Addr().String())
+		return err
+	}))
 	defer conn.Close()
 	echo, err := listener.Accept()
 	testnet.Must(t, err, conn.SetDeadline(time.Now().Add(4*time.Minute)))
 	defer echo.Close()
-	sent, got := bytes.Repeat([]byte("0123456789abcdef"), 1<<16), make([]byte, 1<<20)
+	sent := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
+	got := make([]byte, 1<<20)
 	go func() { _, _ = io.Copy(echo, echo) }()
 	go func() { _, _ = conn.Write(sent) }() // the read fails if this does
 	if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, sent) {
@@ -203,7 +210,10 @@ func TestCNIExistingDevice(t *testing.T) {
 	// The kernel gives a device its qdisc when it is up for the first time.
 	r.ip("tuntap add vm0 mode tap vnet_hdr", "link set vm0 up", "link set vm0 down"+offer)
 	before := testnet.NodeState(t, c.n1.Netns(), "vm0")
-	restored := func(what string) { t.Helper(); testnet.SameNodeState(t, what, c.n1.Netns(), before, "vm0") }
+	restored := func(what string) {
+		t.Helper()
+		testnet.SameNodeState(t, what, c.n1.Netns(), before, "vm0")
+	}
 	list := r.list("1.1.0", `"network": "red", "device": "vm0"`)
 	a, b := r.sandbox("a", ""), r.sandbox("b", "")
 

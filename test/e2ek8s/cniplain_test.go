@@ -35,9 +35,13 @@ func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 	c := newCluster(t)
 	c.addRed()
 	r := c.runtime(c.n1)
-	list, alone := r.chain("10.88.1.0/24"), r.list("1.1.0", `"network": "red"`)
-	plain, unknown, static := r.chained("plain", `picot.dev/networks: "[]"`), r.chained("unknown", ""), r.chained("static", "")
-	unknown.conf.CapabilityArgs, static.conf.CapabilityArgs = nil, nil
+	list := r.chain("10.88.1.0/24")
+	alone := r.list("1.1.0", `"network": "red"`)
+	plain := r.chained("plain", `picot.dev/networks: "[]"`)
+	unknown := r.chained("unknown", "")
+	static := r.chained("static", "")
+	unknown.conf.CapabilityArgs = nil
+	static.conf.CapabilityArgs = nil
 	static.conf.Args[2][1] = "not-stored"
 	asks := r.chained("asks", "picot.dev/networks: red")
 	plainPodsWork := func(state string, pods ...*sandbox) {
@@ -93,7 +97,8 @@ func TestCNIPluginUpdatesItsCopyOfTheConfiguration(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	r := c.runtime(c.n1)
-	n, leases := install.Node{BinDir: t.TempDir(), ConfDir: t.TempDir()}, t.TempDir()
+	n := install.Node{BinDir: t.TempDir(), ConfDir: t.TempDir()}
+	leases := t.TempDir()
 	r.cni.Path = []string{n.BinDir, pluginDir}
 	original := func(kind, subnet string) error {
 		return os.WriteFile(filepath.Join(n.ConfDir, "10-pods.conf"), fmt.Appendf(nil, `{"cniVersion": "1.0.0", "name": "pods", "type": %q,
@@ -106,7 +111,8 @@ func TestCNIPluginUpdatesItsCopyOfTheConfiguration(t *testing.T) {
 			list, failed := libcni.NetworkConfFromFile(filepath.Join(n.ConfDir, install.Config))
 			testnet.Must(t, failed)
 			result, failed := r.add(list, s)
-			if _ = r.del(list, s); failed == nil { // DEL fails in a plugin that is gone
+			_ = r.del(list, s)
+			if failed == nil { // DEL fails in a plugin that is gone
 				return addressesOf(result)[0], nil
 			}
 			err = failed

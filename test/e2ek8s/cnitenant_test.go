@@ -54,7 +54,8 @@ func TestCNIRefusesBeforeItMakesAnything(t *testing.T) {
 		{`[{"name": "red", "default-route": ["10.7.0.1"]}]'`, "outside the prefixes"},
 		{`[{"name": "n0", "default-route": []}]'`, "needs a gateway"},
 	} {
-		s, before := r.chained(fmt.Sprint("p", i), "picot.dev/networks: '"+x[0]), r.nextIndex()
+		s := r.chained(fmt.Sprint("p", i), "picot.dev/networks: '"+x[0])
+		before := r.nextIndex()
 		_, err := r.add(chain, s)
 		wantCode(t, x[1], err, types.ErrInvalidNetworkConfig, x[1])
 		if made := r.nextIndex() - before - 1; made != 1 {

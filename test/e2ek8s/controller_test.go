@@ -81,7 +81,8 @@ func TestExistingNetworksWorkWithoutTheController(t *testing.T) {
 	testnet.Must(t, c.n2.Kill(), c.n2.Start(testnet.Within(t, time.Minute)), c.n2.WaitReady(testnet.Within(t, time.Minute), 0))
 
 	runtime := c.runtime(c.n2)
-	pod, config := runtime.sandbox("new", ""), runtime.list("1.1.0", `"network": "red"`)
+	pod := runtime.sandbox("new", "")
+	config := runtime.list("1.1.0", `"network": "red"`)
 	_, err := runtime.add(config, pod)
 	testnet.Must(t, err)
 	c.pings(pod, vm.IP4().String())
@@ -116,7 +117,9 @@ func TestNodeOfTheActiveReplicaDies(t *testing.T) {
 			return err
 		})
 	}
-	dying, other, wire := l.activeReplica(), l.n2, l.w1
+	dying := l.activeReplica()
+	other := l.n2
+	wire := l.w1
 	if dying == l.n2 {
 		other, wire = l.n1, l.w2
 	}

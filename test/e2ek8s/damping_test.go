@@ -120,7 +120,9 @@ func TestDamping(t *testing.T) {
 	if moves != 6 {
 		t.Errorf("frozen by move %d, want 6", moves)
 	}
-	wires, nodes, pods := []*wire{l.w1, l.w2}, []*lab.Node{l.n1, l.n2}, []string{"vm1", "vm2"}
+	wires := []*wire{l.w1, l.w2}
+	nodes := []*lab.Node{l.n1, l.n2}
+	pods := []string{"vm1", "vm2"}
 	wires[at].answers(s) // or its address would expire while the test checks it
 	l.wantEvent(pods[at], "Frozen")
 	stop := wires[1-at].repeat(50*time.Millisecond, s.garp(t), s.udp(t, l.c.MAC, l.c.IP4()))
@@ -149,7 +151,9 @@ func TestDamping(t *testing.T) {
 func TestFreezeEndsByItself(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append(patient, "--learn-freeze=20s", "--learn-move-window=10m")...)
-	wires, nodes, s := []*wire{l.w1, l.w2}, []*lab.Node{l.n1, l.n2}, hostN(4)
+	wires := []*wire{l.w1, l.w2}
+	nodes := []*lab.Node{l.n1, l.n2}
+	s := hostN(4)
 	l.w1.send(s.garp(t))
 	l.wantHolder(s, "node1", s.v4)
 	at, _ := l.shuttle(s, 0)

@@ -34,11 +34,17 @@ func TestDashboardAndAlerts(t *testing.T) {
 		"global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [rules.yaml]\nscrape_configs:\n- {job_name: picot, static_configs: [{targets: ['"+metrics+"', '"+lab.ControllerMetrics+"']}]}\n"), 0o600))
 	prometheus := c.n1.Command(t.Context(), "prometheus", "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data", "--web.listen-address="+server)
 	testnet.Must(t, prometheus.Start())
-	defer func() { _ = prometheus.Process.Kill(); _ = prometheus.Wait() }()
+	defer func() {
+		_ = prometheus.Process.Kill()
+		_ = prometheus.Wait()
+	}()
 	for _, to := range []string{pods[1].IP4().String(), "10.0.0.250"} { // the second one gives a drop reason
 		ping := pods[0].Command(t.Context(), "ping", "-q", "-i", "0.1", to)
 		testnet.Must(t, ping.Start())
-		defer func() { _ = ping.Process.Kill(); _ = ping.Wait() }()
+		defer func() {
+			_ = ping.Process.Kill()
+			_ = ping.Wait()
+		}()
 	}
 	_, err := c.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
 		if len(s.Nodes) == 0 || s.Nodes[0].RTT == 0 {

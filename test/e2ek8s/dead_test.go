@@ -179,7 +179,8 @@ func (l *learnLab) wantSilence(a *asker, there host, gone ...host) {
 // test recognises it by its length.
 func (l *learnLab) leavesFor(s host) {
 	l.t.Helper()
-	underlay, from := l.newWireAt(l.Underlay().Do, l.n1.RouterIf), l.newWire(l.c)
+	underlay := l.newWireAt(l.Underlay().Do, l.n1.RouterIf)
+	from := l.newWire(l.c)
 	came := make(chan struct{}, 1)
 	const length, mostOverhead = 700, 200
 	underlay.onFrame(func(b []byte) {

@@ -132,7 +132,8 @@ func TestAgentWithoutACRDIsUnreadyAndForwards(t *testing.T) {
 	nodes := l.backUp(v1alpha1.ResourceSRv6Nodes)
 	var deleted []backedUp
 	for _, resource := range []string{v1alpha1.ResourceNetworkEndpoints, v1alpha1.ResourceFDBEntries, v1alpha1.ResourceNeighbors, v1alpha1.ResourceSRv6Nodes} {
-		path, crd := crds+resource+".picot.dev", backedUp{crds, &unstructured.Unstructured{}}
+		path := crds + resource + ".picot.dev"
+		crd := backedUp{crds, &unstructured.Unstructured{}}
 		l.read(path, crd.Unstructured)
 		deleted = append(deleted, crd)
 		l.server.Delete(t, path)

@@ -86,7 +86,10 @@ ip link add spare master lan up type veth peer name spare-end; ip link set spare
 ip link set eth0 master lan; ip link set lan up
 sysctl -w net.ipv6.conf.lan.accept_ra_rt_info_max_plen=64 net.ipv6.conf.lan.disable_ipv6=0`)
 	g.background("tcpdump", "-U", "--immediate-mode", "-Z", "root", "-i", "lan", "-w", g.capture())
-	testnet.Eventually(c.t, 0, "the capture to start", func() error { _, err := os.Stat(g.capture()); return err })
+	testnet.Eventually(c.t, 0, "the capture to start", func() error {
+		_, err := os.Stat(g.capture())
+		return err
+	})
 	c.t.Cleanup(func() {
 		if c.t.Failed() {
 			c.t.Logf("log of %s:\n%s", name, lastLines(g.read("log"), 40))
@@ -98,7 +101,8 @@ sysctl -w net.ipv6.conf.lan.accept_ra_rt_info_max_plen=64 net.ipv6.conf.lan.disa
 // addTarget gives the guest a standby port on the second node, as the start of a migration does.
 func (c *cluster) addTarget(g *dhcpGuest) string {
 	o := g.options
-	o.Name, o.Node = g.Name+"t", c.n2
+	o.Name = g.Name + "t"
+	o.Node = c.n2
 	target, err := c.AddPod(o)
 	testnet.Must(c.t, err)
 	_, err = target.Run(testnet.Within(c.t, 0), "sh", "-ec", "ip link set eth0 down; ip link set eth0 name eth1; ip link set eth1 netns "+g.Netns())
@@ -120,7 +124,8 @@ func (g *dhcpGuest) background(name string, args ...string) {
 	testnet.Must(g.t, err)
 	defer log.Close()
 	cmd := g.Command(g.t.Context(), name, args...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	testnet.Must(g.t, cmd.Start())
 	g.t.Cleanup(func() { _ = cmd.Wait() })
 }
@@ -152,7 +157,8 @@ func (g *dhcpGuest) packets(since time.Time) (all []gopacket.Packet) {
 	for err == nil {
 		var frame []byte
 		var info gopacket.CaptureInfo
-		if frame, info, err = r.ReadPacketData(); err == nil && info.Timestamp.After(since) {
+		frame, info, err = r.ReadPacketData()
+		if err == nil && info.Timestamp.After(since) {
 			p := gopacket.NewPacket(frame, layers.LayerTypeEthernet, gopacket.Default)
 			p.Metadata().CaptureInfo = info
 			all = append(all, p)

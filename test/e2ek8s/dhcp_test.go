@@ -144,7 +144,8 @@ func (g *dhcpGuest) hasRenewed(a netip.Addr, since time.Time, renewal func(gopac
 		if id != latest {
 			latest, asked = id, time.Time{}
 		}
-		if granted = grants; asks {
+		granted = grants
+		if asks {
 			asked = p.Metadata().Timestamp
 		}
 	}
@@ -195,15 +196,17 @@ func (c *cluster) askLikeWindows(g *dhcpGuest) {
 			dhcpv4.WithGeneric(dhcpv4.OptionParameterRequestList, []byte{1, 3, 6, 15, 31, 33, 43, 44, 46, 47, 119, 121, 249, 252}))...)
 		testnet.Must(t, err)
 		ip := &layers.IPv4{Version: 4, TTL: 128, Protocol: layers.IPProtocolUDP, SrcIP: m.ClientIPAddr, DstIP: net.IPv4bcast}
-		eth, udp := ethernet(layers.EthernetBroadcast, mac, layers.EthernetTypeIPv4), &layers.UDP{SrcPort: 68, DstPort: 67}
+		eth := ethernet(layers.EthernetBroadcast, mac, layers.EthernetTypeIPv4)
+		udp := &layers.UDP{SrcPort: 68, DstPort: 67}
 		if !m.IsBroadcast() {
-			eth.DstMAC, ip.DstIP = net.HardwareAddr{2, 0, 0, 0, 0, 0xfe}, net.IP{10, 0, 0, 1}
+			eth.DstMAC = net.HardwareAddr{2, 0, 0, 0, 0, 0xfe}
+			ip.DstIP = net.IP{10, 0, 0, 1}
 		}
 		testnet.Must(t, udp.SetNetworkLayerForChecksum(ip))
 		exchange(fmt.Sprint(step.ask, " ", i), testnet.Serialize(t, eth, ip, udp, gopacket.Payload(m.ToBytes())), func(payload []byte) error {
 			r, err := dhcpv4.FromBytes(payload)
-			if err == nil && (r.TransactionID != m.TransactionID || r.MessageType() != step.want || step.want != dhcpv4.MessageTypeNak &&
-				(r.YourIPAddr.String() != g.IP4().String() || r.HostName() != g.Name || len(r.ClasslessStaticRoute()) != 2 || !slices.Equal(r.Options[121], r.Options[249]))) {
+			if err == nil && (r.TransactionID != m.TransactionID || r.MessageType() != step.want || (step.want != dhcpv4.MessageTypeNak &&
+				(r.YourIPAddr.String() != g.IP4().String() || r.HostName() != g.Name || len(r.ClasslessStaticRoute()) != 2 || !slices.Equal(r.Options[121], r.Options[249])))) {
 				err = fmt.Errorf("got %s", r.Summary())
 			}
 			return err
@@ -217,7 +220,8 @@ func (c *cluster) askLikeWindows(g *dhcpGuest) {
 	for _, kind := range []dhcpv6.MessageType{dhcpv6.MessageTypeSolicit, dhcpv6.MessageTypeRequest, dhcpv6.MessageTypeRenew} {
 		// Windows does not derive its link-local address from its MAC.
 		ip := &layers.IPv6{Version: 6, HopLimit: 1, NextHeader: layers.IPProtocolUDP, SrcIP: net.ParseIP("fe80::8d3c:51a7:e2b0:9f14"), DstIP: net.ParseIP("ff02::1:2")}
-		udp, id := &layers.UDP{SrcPort: 546, DstPort: 547}, dhcpv6.TransactionID{2: byte(kind)}
+		udp := &layers.UDP{SrcPort: 546, DstPort: 547}
+		id := dhcpv6.TransactionID{2: byte(kind)}
 		testnet.Must(t, udp.SetNetworkLayerForChecksum(ip))
 		frame := testnet.Serialize(t, ethernet(net.HardwareAddr{0x33, 0x33, 0, 1, 0, 2}, mac, layers.EthernetTypeIPv6), ip, udp,
 			gopacket.Payload(slices.Concat([]byte{byte(kind)}, id[:], server, []byte(options))))

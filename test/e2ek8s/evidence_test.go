@@ -252,7 +252,9 @@ func TestFirstContact(t *testing.T) {
 	c := l.newQuestioner(l.c)
 	var took []time.Duration
 	for i := range 20 {
-		s, w, node := hostN(70+i), l.w1, "node1"
+		s := hostN(70 + i)
+		w := l.w1
+		node := "node1"
 		if i%2 == 1 {
 			w, node = l.w2, "node2"
 		}

@@ -131,8 +131,8 @@ func (c *cluster) knows(n *lab.Node, mac string, want bool) error {
 	}
 	for _, n := range got.Neighbors {
 		a := netip.MustParseAddr(n.IP)
-		v4 = v4 || n.MAC == mac && a.Is4()
-		v6 = v6 || n.MAC == mac && a.Is6() && !a.IsLinkLocalUnicast()
+		v4 = v4 || (n.MAC == mac && a.Is4())
+		v6 = v6 || (n.MAC == mac && a.Is6() && !a.IsLinkLocalUnicast())
 	}
 	switch {
 	case !want && (fdb || v4 || v6):

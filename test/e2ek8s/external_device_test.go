@@ -40,7 +40,8 @@ func (c *cluster) activeAndStandby() (active, standby *lab.Node) {
 	c.t.Helper()
 	testnet.Until(c.t, "a node holds the external port", func() bool {
 		n, err := c.api.Networks().Get(c.t.Context(), "red", metav1.GetOptions{})
-		if active, standby = c.n1, c.n2; err != nil || n.Status.External == nil {
+		active, standby = c.n1, c.n2
+		if err != nil || n.Status.External == nil {
 			return false
 		}
 		if n.Status.External.ActiveNode == c.n2.Name {
@@ -92,7 +93,10 @@ func TestSpareDeviceRemainsTheNodes(t *testing.T) {
 
 	c.sh(active.Host, "ip addr add 192.0.2.1/24 dev ext0")
 	c.waitOutput(outside.Host, "ping -c1 -W1 192.0.2.1", true, "1 received")
-	testnet.Until(t, "the other node takes the port", func() bool { now, _ := c.activeAndStandby(); return now == standby })
+	testnet.Until(t, "the other node takes the port", func() bool {
+		now, _ := c.activeAndStandby()
+		return now == standby
+	})
 	c.reaches(a, outside)
 	if x := c.failures(active); len(x) != 1 || !strings.Contains(x[0].Cause, "192.0.2.1/24") || !strings.Contains(x[0].Remedy, "spec.external.vlan") {
 		t.Errorf("doctor reports %+v", x)
@@ -186,7 +190,10 @@ func (c *cluster) wantVLANClosed(outside *lab.Pod, n *lab.Node) {
 	c.waitOutput(n.Host, "ip -o addr", false, "picot")
 	to := netip.MustParseAddrPort("192.0.2." + n.Name[4:] + ":9")
 	var in *net.UDPConn
-	testnet.Must(c.t, n.Do(func() (err error) { in, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(to)); return err }))
+	testnet.Must(c.t, n.Do(func() (err error) {
+		in, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(to))
+		return err
+	}))
 	defer in.Close()
 	for _, device := range []string{"eth0.100", "eth0"} {
 		c.sh(outside.Host, fmt.Sprintf("ip route replace %s dev %s", to.Addr(), device),

@@ -54,7 +54,8 @@ func TestMemberCannotEnterAnotherNetworkThroughTheNodesLink(t *testing.T) {
 			inner := slices.Concat(mac(victim.MAC), mac(l.near.MAC), []byte{0x88, 0xb5}, []byte(mark), make([]byte, 46))
 			native := ipv6Packet(l.n1.Locator.Addr().Next(), srv6.NewSID(locator, srv6.DefaultFunction, blue, 0).Addr(), packet.ProtoEthernet, inner)
 			for i, member := range []*lab.Pod{l.near, l.far} {
-				w, ethernet := l.newWire(member), slices.Concat(mac(uplink), mac(member.MAC), []byte{0x86, 0xdd})
+				w := l.newWire(member)
+				ethernet := slices.Concat(mac(uplink), mac(member.MAC), []byte{0x86, 0xdd})
 				w.send(slices.Concat(ethernet, native))
 				testnet.Until(t, "the holder refuses the SRv6 packet", func() bool {
 					return l.dropped(l.n1, "external_locator") > uint64(i) || entered.Load() > 0

@@ -89,7 +89,8 @@ func (l *holderLab) holder(among ...*lab.Node) (active, standby *lab.Node) {
 			if err != nil || len(s.External) != 1 {
 				return fmt.Errorf("%s: %+v: %w", n.Name, s.External, err)
 			}
-			if followed = append(followed, s.External[0].Holder); s.External[0].Active {
+			followed = append(followed, s.External[0].Holder)
+			if s.External[0].Active {
 				actives, active = append(actives, n.Name), n
 			}
 		}
@@ -139,7 +140,10 @@ func (l *holderLab) outage(name string, fault func(), back func()) {
 	f := l.flood(l.server, l.pod.IP4().String())
 	answered := func() {
 		_, before, _ := f.replies(l.t)
-		testnet.Until(l.t, "the pings to be answered", func() bool { _, now, _ := f.replies(l.t); return now > before })
+		testnet.Until(l.t, "the pings to be answered", func() bool {
+			_, now, _ := f.replies(l.t)
+			return now > before
+		})
 	}
 	answered()
 	began := time.Now()

@@ -22,7 +22,9 @@ import (
 func TestMembersReachEachOtherThroughARouterOutside(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(newCluster(t), `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}`)
-	router, forger, third := l.host(254), l.host(202), l.addPod(l.n2, "c")
+	router := l.host(254)
+	forger := l.host(202)
+	third := l.addPod(l.n2, "c")
 	l.sh(router.Host, "sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1",
 		fmt.Sprintf("ip route add %s via 10.0.0.1; ip route add %s via fd00:10::1", third.IP4(), third.IP6()))
 	l.begin()

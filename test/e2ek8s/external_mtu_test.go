@@ -77,7 +77,10 @@ func TestALANWithALargerMTU(t *testing.T) {
 // those of a KubeVirt guest that ignores the MTU from DHCP.
 func (l *outsideLab) bridgedGuest(n *lab.Node, name string, mtu int) *lab.Pod {
 	l.t.Helper()
-	p := l.addPod(n, name, func(o *lab.PodOptions) { o.MTU, o.Spec = mtu, fmt.Sprint("mtu: ", mtu) })
+	p := l.addPod(n, name, func(o *lab.PodOptions) {
+		o.MTU = mtu
+		o.Spec = fmt.Sprint("mtu: ", mtu)
+	})
 	l.sh(p.Host, fmt.Sprintf(`ip addr flush dev eth0; ip link set eth0 address 02:00:00:00:08:0%s
 		ip link add br0 arp off type bridge; ip link add tap0 type veth peer name guest address %s
 		for d in br0 eth0 tap0; do sysctl -w net.ipv6.conf.$d.disable_ipv6=1; done
@@ -122,12 +125,18 @@ func wantDatagrams(t *testing.T, server, guest *lab.Pod) {
 		options        string
 	}{{1400, 1, ""}, {3000, 1, ""}, {20000, 1, ""}, {1400, 1, recordRouteAndStreamID}, {3000, 1, recordRouteAndStreamID}, {1400, 10, ""}} {
 		var from, to *net.UDPConn
-		testnet.Must(t, server.Do(func() (err error) { from, err = net.ListenUDP("udp4", nil); return err }),
+		testnet.Must(t, server.Do(func() (err error) {
+			from, err = net.ListenUDP("udp4", nil)
+			return err
+		}),
 			guest.Do(func() (err error) {
 				to, err = net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(guest.IP4(), 0)))
 				return err
 			}))
-		t.Cleanup(func() { from.Close(); to.Close() })
+		t.Cleanup(func() {
+			from.Close()
+			to.Close()
+		})
 		raw, err := from.SyscallConn()
 		testnet.Must(t, err)
 		testnet.Must(t, raw.Control(func(fd uintptr) {

@@ -109,7 +109,10 @@ func TestPodsAndSilentPhysicalHostsShareASubnet(t *testing.T) {
 			t.Parallel()
 			l := newOutsideLab(newClusterOn(t, underlay, apitest.Options{}), `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
 routes: [{to: 192.0.2.0/24, via: [10.0.0.254]}, {to: "2001:db8:77::/48", via: ["fd00:10::254"]}]`)
-			server, client, routed, router := l.host(201), l.host(202), l.host(203), l.host(254)
+			server := l.host(201)
+			client := l.host(202)
+			routed := l.host(203)
+			router := l.host(254)
 			l.sh(router.Host, "ip link set lo up; ip addr add 192.0.2.1/32 dev lo; ip addr add 2001:db8:77::1/128 dev lo")
 			l.begin()
 
@@ -179,7 +182,9 @@ func storm(t *testing.T, asked *lab.Pod) (frames [][]byte) {
 func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(newCluster(t), "")
-	known, silent, noisy := l.host(201), l.host(202), l.host(203)
+	known := l.host(201)
+	silent := l.host(202)
+	noisy := l.host(203)
 	l.begin()
 	l.succeeds(l.far, "arping -c1 -w1 -I eth0 "+known.IP4().String())
 	l.wantLearned(known.IP4(), known.MAC)
@@ -193,11 +198,14 @@ func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
 		})
 	}
 
-	writes, before, began := l.bindingWrites(), l.port(), time.Now()
+	writes := l.bindingWrites()
+	before := l.port()
+	began := time.Now()
 	w, frames := l.newWire(noisy), storm(t, l.far)
 	testnet.Until(t, "the port has received the storm", func() bool {
 		for i, frame := range frames {
-			if w.send(frame); i%100 == 0 {
+			w.send(frame)
+			if i%100 == 0 {
 				time.Sleep(time.Millisecond) // limits the rate, so that the port's socket loses few frames
 			}
 		}
@@ -249,13 +257,17 @@ func TestServersBehindTheExternalPort(t *testing.T) {
 	testnet.RequireTool(t, "dnsmasq", "dhclient")
 	l := newOutsideLab(newCluster(t), "portSecurity: mac\ndhcp: {server: network, routerAdvertisements: network}")
 	server, other := l.host(201), l.host(202)
-	guest := l.addPod(l.n2, "c", func(o *lab.PodOptions) { o.Addresses, o.Spec = nil, "autoconfigureIPv6: true" })
+	guest := l.addPod(l.n2, "c", func(o *lab.PodOptions) {
+		o.Addresses = nil
+		o.Spec = "autoconfigureIPv6: true"
+	})
 	l.begin()
 	heard := overhear(l.newWire(l.near))
 	l.serve(server, "dnsmasq", strings.Fields("--no-daemon --conf-file=/dev/null --port=0 --leasefile-ro --log-dhcp --interface=eth0 --no-ping"+
 		" --dhcp-broadcast --dhcp-range=10.0.0.100,10.0.0.100 --dhcp-range=fd00:10::100,fd00:10::100 --enable-ra --ra-param=*,4,1800")...)
 	dir := t.TempDir()
-	script, config := filepath.Join(dir, "script"), filepath.Join(dir, "config")
+	script := filepath.Join(dir, "script")
+	config := filepath.Join(dir, "config")
 	testnet.WriteProgram(t, script, []byte(leaseScript))
 	testnet.Must(t, os.WriteFile(config, []byte("initial-interval 1; backoff-cutoff 2; retry 1;\n"), 0o600))
 	l.succeeds(guest, "ip -6 addr show dev eth0 -tentative | grep fe80::") // dhclient -6 exits without a link-local address

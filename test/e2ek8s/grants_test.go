@@ -63,7 +63,8 @@ grants:
 		c.attachAll([]*member{m})
 		return m
 	}
-	plain, first := start(c.n1, "plain", "plain", "{}"), start(c.n1, "first", "dhcp", c.server.StartVM(t, "vm"))
+	plain := start(c.n1, "plain", "plain", "{}")
+	first := start(c.n1, "first", "dhcp", c.server.StartVM(t, "vm"))
 	c.wantRights(plain, 10e6, "[]")
 	c.wantRights(first, 1e9, "[dhcpServer]")
 
@@ -113,7 +114,7 @@ grants: [{namespaces: [default], podLabels: {app: router}, roles: [router]}]`))
 		s, err := n.Status(testnet.Within(t, time.Minute))
 		testnet.Must(t, err)
 		for _, p := range s.Ports {
-			if p.Endpoint == "default/a" && p.IngressLimit+p.EgressLimit > 0 || p.Drops["ingress_rate_limit"] > 0 {
+			if (p.Endpoint == "default/a" && p.IngressLimit+p.EgressLimit > 0) || p.Drops["ingress_rate_limit"] > 0 {
 				t.Errorf("the router is limited: %+v", p)
 			}
 		}
@@ -132,7 +133,8 @@ grants:
 	pod := func(name, choose string) *member {
 		return c.ownedPod(c.n1, name, `{"metadata": {"labels": {"choose": "`+choose+`"}}}`)
 	}
-	virtual, delegating := pod("virtual", "none"), pod("delegating", "none")
+	virtual := pod("virtual", "none")
+	delegating := pod("delegating", "none")
 	c.server.Patch(t, podsPath+"virtual", `{"metadata": {"annotations": {"picot.dev/virtual-addresses": "red=10.0.0.100"}}}`)
 	delegating.list = delegating.cri.list("1.1.0", `"network": "red", "ipam": {"type": "host-local", "subnet": "10.0.0.0/24", "rangeStart": "10.0.0.100"}`)
 	for m, remedy := range map[*member]string{
@@ -152,14 +154,18 @@ grants:
 	// A pod that asks for a MAC that is taken is no problem of the cluster.
 	twin := pod("twin", "").asking(mac)
 	added := make(chan error, 1)
-	go func() { _, err := twin.add(twin.list, twin.sandbox); added <- err }()
+	go func() {
+		_, err := twin.add(twin.list, twin.sandbox)
+		added <- err
+	}()
 	s, err := c.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
 		if len(s.Findings.WithCode(finding.ObjectConflict)) == 0 {
 			return errors.New("no conflict")
 		}
 		return nil
 	})
-	if testnet.Must(t, err); len(s.Findings.WithCode(finding.ObjectConflict).AtLeast(finding.Problem)) > 0 {
+	testnet.Must(t, err)
+	if len(s.Findings.WithCode(finding.ObjectConflict).AtLeast(finding.Problem)) > 0 {
 		t.Errorf("findings %q", s.Findings.Strings())
 	}
 	c.detachAll([]*member{owner})

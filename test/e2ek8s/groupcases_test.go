@@ -39,7 +39,8 @@ func (c *cluster) addGroupHost(n *lab.Node, name, annotations string) *groupHost
 	h.wire = c.newWireAt(h.Do, "net1")
 	h.wire.onFrame(func(b []byte) {
 		p := gopacket.NewPacket(b, layers.LayerTypeEthernet, gopacket.Default)
-		igmp, icmp := p.Layer(layers.LayerTypeIGMP), p.Layer(layers.LayerTypeICMPv6)
+		igmp := p.Layer(layers.LayerTypeIGMP)
+		icmp := p.Layer(layers.LayerTypeICMPv6)
 		switch {
 		case p.Layer(layers.LayerTypeUDP) != nil:
 			group, _ := netip.AddrFromSlice(p.NetworkLayer().NetworkFlow().Dst().Raw())
@@ -87,7 +88,10 @@ func (h *groupHost) join(group netip.Addr) *groupSocket {
 		return err
 	}))
 	ended := make(chan struct{})
-	t.Cleanup(func() { s.Close(); <-ended })
+	t.Cleanup(func() {
+		s.Close()
+		<-ended
+	})
 	go func() {
 		defer close(ended)
 		var last int64
@@ -128,9 +132,15 @@ func wantDatagramsAt(t *testing.T, sockets ...*groupSocket) {
 func (h *groupHost) sendTo(groups ...netip.Addr) {
 	t := h.c.t
 	var socket *net.UDPConn
-	testnet.Must(t, h.Do(func() (err error) { socket, err = net.ListenUDP("udp", nil); return err }))
+	testnet.Must(t, h.Do(func() (err error) {
+		socket, err = net.ListenUDP("udp", nil)
+		return err
+	}))
 	ended := make(chan struct{})
-	t.Cleanup(func() { <-ended; socket.Close() })
+	t.Cleanup(func() {
+		<-ended
+		socket.Close()
+	})
 	go func() {
 		defer close(ended)
 		for number := uint64(1); t.Context().Err() == nil; number++ {
@@ -246,7 +256,8 @@ func TestCopiesEndWithTheLastMember(t *testing.T) {
 	t.Parallel()
 	c := newGroupCluster(t, mortal...)
 	group := netip.MustParseAddr("224.0.0.200")
-	sender, silent := c.addGroupHost(c.n1, "sender", ""), c.addGroupHost(c.n2, "silent", "")
+	sender := c.addGroupHost(c.n1, "sender", "")
+	silent := c.addGroupHost(c.n2, "silent", "")
 	sender.sendTo(group)
 
 	t.Log("a host that never reports is a member only by the annotation, and until its endpoint ends")

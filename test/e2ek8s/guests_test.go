@@ -38,7 +38,8 @@ func (c *cluster) plug(n *lab.Node, name, annotations, fields string) *plugged {
 	var err error
 	p.result, err = r.add(p.list, p.sandbox)
 	testnet.Must(c.t, err)
-	p.host, p.mac = p.sandbox, p.result.Interfaces[*p.result.IPs[0].Interface].Mac
+	p.host = p.sandbox
+	p.mac = p.result.Interfaces[*p.result.IPs[0].Interface].Mac
 	return p
 }
 
@@ -153,7 +154,8 @@ func (c *cluster) guestChoosesItsLinkLocalAddress() {
 // Two pods on different nodes share an address of each family, as keepalived does.
 func (c *cluster) virtualAddressFollowsAnnouncements() {
 	const annotation, red = `picot.dev/virtual-addresses: "red=10.0.0.100, red=fd00:10::100"`, `"network": "red"`
-	t, addresses := c.t, []netip.Addr{netip.MustParseAddr("10.0.0.100"), netip.MustParseAddr("fd00:10::100")}
+	t := c.t
+	addresses := []netip.Addr{netip.MustParseAddr("10.0.0.100"), netip.MustParseAddr("fd00:10::100")}
 	servers := []*plugged{c.plug(c.n1, "a", annotation, red), c.plug(c.n2, "b", annotation, red)}
 	clients := []*plugged{c.plug(c.n1, "client1", "", red), c.plug(c.n2, "client2", "", red)}
 	for _, p := range servers {

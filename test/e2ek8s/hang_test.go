@@ -37,7 +37,8 @@ func (c *cluster) startInPod(n *lab.Node) (agent func() int) {
 	log, err := os.Create(n.LogFile())
 	testnet.Must(c.t, err)
 	defer log.Close()
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	testnet.Must(c.t, cmd.Start())
 	c.t.Cleanup(func() { _ = cmd.Wait() }) // the error only reports the signal
 	return func() (pid int) {
@@ -85,7 +86,9 @@ func TestHungAgentIsReplaced(t *testing.T) {
 	})
 	c.reaches(a, b)
 
-	stopped, stuck, began := first(), second(), time.Now()
+	stopped := first()
+	stuck := second()
+	began := time.Now()
 	testnet.Pause(t, stopped)
 	stopWorker(t, stuck)
 	testnet.Until(t, "two new agents", func() bool {

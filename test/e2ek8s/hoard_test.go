@@ -24,7 +24,11 @@ func TestAnnouncementsHarmNoOtherWorkload(t *testing.T) {
 	l.server.Patch(t, "/apis/picot.dev/v1alpha1/networks/red",
 		`{"spec":{"allocation":{"ranges":["10.0.0.100/30"]},"isolation":{"default":"allow",
 		"rules":[{"from":[{"namespaceSelector":{},"podSelector":{"matchLabels":{"app":"hostile"}}}],"to":[{"namespaceSelector":{}}]}]}}}`)
-	hostile := l.addPod(l.n2, "hostile", func(o *lab.PodOptions) { o.MAC, o.Addresses, o.Labels = "", nil, map[string]string{"app": "hostile"} })
+	hostile := l.addPod(l.n2, "hostile", func(o *lab.PodOptions) {
+		o.MAC = ""
+		o.Addresses = nil
+		o.Labels = map[string]string{"app": "hostile"}
+	})
 	l.wantReady(hostile)
 	victim, hoarder := hostN(0), hostN(50)
 	stop := l.w1.repeat(200*time.Millisecond, victim.garp(t), victim.na(t, 0x20))

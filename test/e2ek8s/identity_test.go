@@ -98,7 +98,8 @@ func TestInterfaceKeepsItsMACInAnotherNetwork(t *testing.T) {
 	instance := c.server.StartVM(t, "db")
 	c.setInterfaces("db", "lan=red", "b=red")
 	pod := c.ownedPod(c.n1, "source", instance)
-	source, unplugged := c.addCard(pod, "red", ifLAN), c.addCard(pod, "red", ifB)
+	source := c.addCard(pod, "red", ifLAN)
+	unplugged := c.addCard(pod, "red", ifB)
 	source.works(t, red)
 
 	t.Log("a migration to another network is cancelled")
@@ -143,7 +144,8 @@ func TestStoppedVMBringsOnlyAPermittedMAC(t *testing.T) {
 	t.Parallel()
 	c, _, _ := newTwoNetworks(t)
 	pod := c.ownedPod(c.n1, "first", c.server.StartVM(t, "db"))
-	given, chosen := c.addCard(pod, "red", ifA), c.addCard(pod.asking("02:00:00:00:00:77"), "red", ifB)
+	given := c.addCard(pod, "red", ifA)
+	chosen := c.addCard(pod.asking("02:00:00:00:00:77"), "red", ifB)
 	c.stopPod(given.member)
 	c.stopPod(chosen.member)
 	pod = c.ownedPod(c.n2, "second", c.restartVM("db"))
@@ -161,7 +163,8 @@ func TestTwoInterfacesOfAVMShareANetwork(t *testing.T) {
 
 	t.Log("the first pod has the names of an early KubeVirt")
 	pod := c.ownedPod(c.n1, "source", instance)
-	a, b := c.addCard(pod, "red", "net1"), c.addCard(pod, "red", "net2")
+	a := c.addCard(pod, "red", "net1")
+	b := c.addCard(pod, "red", "net2")
 	if a.id.mac == b.id.mac || a.id.v4 == b.id.v4 || a.id.v6 == b.id.v6 {
 		t.Fatalf("the interfaces got %v and %v", a.id, b.id)
 	}
@@ -172,7 +175,8 @@ func TestTwoInterfacesOfAVMShareANetwork(t *testing.T) {
 	next := func(n *lab.Node, name string) {
 		t.Helper()
 		pod := c.ownedPod(n, name, instance)
-		newB, newA := c.addCard(pod, "red", ifB), c.addCard(pod, "red", ifA)
+		newB := c.addCard(pod, "red", ifB)
+		newA := c.addCard(pod, "red", ifA)
 		c.wantCard(newA, a.id)
 		c.wantCard(newB, b.id)
 		a.pause()
@@ -261,7 +265,8 @@ routes: [{to: 10.9.0.0/16, via: [10.20.0.2]}]`), c.AddNetwork("other", 101, []st
 			id := c.identityOf(pod.in(r.Name, r.Interface, "veth").asking(r.MAC))
 			e, err := c.endpoint(pod.name + "." + r.Interface)
 			testnet.Must(t, err)
-			if got = append(got, ""); e.Spec.Reservation != "" {
+			got = append(got, "")
+			if e.Spec.Reservation != "" {
 				e, err = c.endpoint(e.Spec.Reservation)
 				testnet.Must(t, err)
 				got[len(got)-1] = e.Name + " " + e.Spec.Interface + " " + id.mac
@@ -304,7 +309,8 @@ func TestGuestReplacesTheLeaseOfAnotherNetwork(t *testing.T) {
 	moved := time.Now()
 	for i, g := range guests {
 		wantLease(g, "10.0.0.1")
-		g.options.Network, g.options.Addresses = "blue", []string{fmt.Sprint("10.1.0.", 10+i), fmt.Sprint("fd00:11::", 10+i)}
+		g.options.Network = "blue"
+		g.options.Addresses = []string{fmt.Sprint("10.1.0.", 10+i), fmt.Sprint("fd00:11::", 10+i)}
 		c.wantReason(c.addTarget(g), "Programmed")
 		g.shell("ip link set eth0 nomaster; ip link set eth1 master lan")
 	}

@@ -67,7 +67,8 @@ func (l *keptLab) stream() flood {
 	testnet.Must(l.t, err)
 	defer out.Close()
 	f := flood{l.b.Command(testnet.Within(l.t, 10*time.Minute), "ping", "-n", "-i", "0.01", keptAddress), out.Name()}
-	f.cmd.Stdout, f.cmd.Stderr = out, out
+	f.cmd.Stdout = out
+	f.cmd.Stderr = out
 	testnet.Must(l.t, f.cmd.Start())
 	return f
 }

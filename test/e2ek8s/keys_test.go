@@ -39,7 +39,8 @@ func (c *cluster) wantKeyInCheckpoint(n, of *lab.Node) {
 	testnet.Must(c.t, err, undecoded, unread)
 	// In an array, gob writes 0xff before each byte above 127.
 	strip := func(b []byte) []byte { return bytes.ReplaceAll(b, []byte{0xff}, nil) }
-	if file = strip(file); !bytes.Contains(file, strip(id.Public[:])) || bytes.Contains(file, strip(private)) {
+	file = strip(file)
+	if !bytes.Contains(file, strip(id.Public[:])) || bytes.Contains(file, strip(private)) {
 		c.t.Errorf("the checkpoint of %s lacks a public key, or has the private key", n.Name)
 	}
 }

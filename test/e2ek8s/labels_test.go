@@ -21,7 +21,7 @@ func (l *keptLab) wantLabels(want string) (entry v1alpha1.FDBEntry) {
 	l.eventually(30*time.Second, "the labels "+want, func() error {
 		_, fdb, _ := l.lists()
 		for _, entry = range fdb {
-			if s := entry.Status; s.Endpoint.Name == "a.net1" && (s.Labels == nil && want == "unknown" || s.Labels != nil && *s.Labels == want) {
+			if s := entry.Status; s.Endpoint.Name == "a.net1" && ((s.Labels == nil && want == "unknown") || (s.Labels != nil && *s.Labels == want)) {
 				return nil
 			}
 		}

@@ -251,7 +251,10 @@ func (l *learnLab) timeMove(s host, to netip.Addr, announcement []byte) time.Dur
 			}
 		}
 	}()
-	defer func() { close(stop); <-stopped }()
+	defer func() {
+		close(stop)
+		<-stopped
+	}()
 	wait := func(c chan time.Time, what string) time.Time {
 		select {
 		case at := <-c:
@@ -287,7 +290,9 @@ func TestLivesAndEnds(t *testing.T) {
 	l := newLearnLab(t, "--learn-expiry="+expiry.String())
 	// A real stack that no one has speak after its first word: it answers.
 	silent := l.silentHost()
-	steady, dead, tagged := hostN(1), hostN(2), hostN(5)
+	steady := hostN(1)
+	dead := hostN(2)
+	tagged := hostN(5)
 	tag := []byte{0x81, 0, 0, 100}
 	l.w1.answers(tagged, tag...)
 	stop := l.w1.repeat(20*time.Millisecond, steady.udp(t, l.c.MAC, l.c.IP4()))
@@ -346,7 +351,8 @@ func (c *cluster) reasons(endpoint string) (all []string) {
 	scheme := runtime.NewScheme()
 	testnet.Must(c.t, corev1.AddToScheme(scheme))
 	config := c.server.Config()
-	config.GroupVersion, config.APIPath = &corev1.SchemeGroupVersion, "/api"
+	config.GroupVersion = &corev1.SchemeGroupVersion
+	config.APIPath = "/api"
 	config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
 	r, err := rest.RESTClientFor(config)
 	testnet.Must(c.t, err)

@@ -70,14 +70,18 @@ func (c *cluster) addBridgedVM(number int, network, binding, config string) *bri
 	c.setRunning(name)
 	wantPaths(t, v.sandbox, map[string]string{"192.0.2.1": "dev eth0", "2001:db8::1": "dev eth0"})
 	link := v.Link(t, "net1")
-	testnet.Must(t, v.Do(func() (err error) { v.offered, err = netlink.RouteList(link, netlink.FAMILY_V4); return err }))
+	testnet.Must(t, v.Do(func() (err error) {
+		v.offered, err = netlink.RouteList(link, netlink.FAMILY_V4)
+		return err
+	}))
 	return v
 }
 
 // connectGuest makes the pod's bridge and the guest's card lan.
 func (v *bridgedVM) connectGuest(t *testing.T, client dhcpClient) {
 	v.bindBridge(t)
-	v.client, v.ns = client, testnet.New(t, "guest")
+	v.client = client
+	v.ns = testnet.New(t, "guest")
 	testnet.Veth(t, testnet.End{NS: v.ns, Name: "lan"}, testnet.End{NS: v.NS, Name: "guest"})
 	v.ns.IP(t, "link set lan down")
 	v.ns.IP(t, "link set lan address "+v.mac())
@@ -110,7 +114,8 @@ func (v *bridgedVM) serveLikeKubeVirt(t *testing.T) {
 	if gateway := v.offered[0].Gw; gateway != nil {
 		settings = append(settings, dhcpv4.WithRouter(gateway))
 	}
-	if routes = append(routes, last...); len(routes) > 0 {
+	routes = append(routes, last...)
+	if len(routes) > 0 {
 		settings = append(settings, dhcpv4.WithOption(dhcpv4.OptClasslessStaticRoute(routes...)))
 	}
 	v.IP(t, "address add "+podServer+"/32 dev k6t")
@@ -118,7 +123,10 @@ func (v *bridgedVM) serveLikeKubeVirt(t *testing.T) {
 		return cmp.Or(raw.Control(func(fd uintptr) { err = syscall.BindToDevice(int(fd), "k6t") }), err)
 	}}
 	var conn net.PacketConn
-	testnet.Must(t, v.Do(func() (err error) { conn, err = config.ListenPacket(t.Context(), "udp4", ":67"); return err }))
+	testnet.Must(t, v.Do(func() (err error) {
+		conn, err = config.ListenPacket(t.Context(), "udp4", ":67")
+		return err
+	}))
 	t.Cleanup(func() { conn.Close() })
 	go func() {
 		for b := make([]byte, 1500); ; {
@@ -220,13 +228,15 @@ func TestGuestGetsTheSameRoutesFromBothDHCPServers(t *testing.T) {
 			v.reboot(t)
 		}
 		for v, routes := range want {
-			if v.wantRoutes(t, boot.name, routes); boot.acks && v.acked.Load() == 0 {
+			v.wantRoutes(t, boot.name, routes)
+			if boot.acks && v.acked.Load() == 0 {
 				t.Errorf("%s %s: the pod's server acknowledged nothing", v.name, boot.name)
 			}
 		}
 	}
 	for v, routes := range want {
-		if v.IP(t, "link set net1-nic master k6t"); routes["192.0.2.1"] != "" {
+		v.IP(t, "link set net1-nic master k6t")
+		if routes["192.0.2.1"] != "" {
 			v.renewAtThePod(t)
 		}
 	}

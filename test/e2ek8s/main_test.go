@@ -51,7 +51,8 @@ func run(m *testing.M) int {
 		return 1
 	}
 	// A virtual machine of test/lab/vm is too slow to compile. The tests that it runs need no plugin.
-	if picot = os.Getenv("PICOT_BINARY"); picot != "" && os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
+	picot = os.Getenv("PICOT_BINARY")
+	if picot != "" && os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
 		return m.Run()
 	}
 	dir, err := os.MkdirTemp("", "picot-e2ek8s-")
@@ -69,7 +70,8 @@ func run(m *testing.M) int {
 
 // buildPrograms puts picot and the CNI plugins into dir, and sets picot and pluginDir.
 func buildPrograms(dir string) (err error) {
-	if picot, err = testnet.Build(dir, "picot"); err != nil {
+	picot, err = testnet.Build(dir, "picot")
+	if err != nil {
 		return err
 	}
 	plugin, err := testnet.Build(dir, "picot-cni")
@@ -171,7 +173,9 @@ func newClusterOn(t *testing.T, underlay lab.Options, o apitest.Options, args ..
 	store, err := labstore.New(admin)
 	testnet.Must(t, err)
 	underlay.Offloads = os.Getenv("PICOT_DRIVER") == "af_packet"
-	underlay.Picot, underlay.PreviousBuild, underlay.API = picot, os.Getenv("PICOT_PREVIOUS_BUILD"), store
+	underlay.Picot = picot
+	underlay.PreviousBuild = os.Getenv("PICOT_PREVIOUS_BUILD")
+	underlay.API = store
 	c.Lab, err = lab.New(context.Background(), underlay)
 	testnet.Must(t, err)
 	t.Cleanup(func() {
@@ -306,7 +310,8 @@ func (c *cluster) flood(from *lab.Pod, to string) flood {
 	testnet.Must(c.t, err)
 	defer out.Close()
 	f := flood{from.Command(testnet.Within(c.t, 10*time.Minute), "ping", "-n", "-i", "0.01", to), out.Name()}
-	f.cmd.Stdout, f.cmd.Stderr = out, out
+	f.cmd.Stdout = out
+	f.cmd.Stderr = out
 	testnet.Must(c.t, f.cmd.Start())
 	return f
 }

@@ -54,7 +54,8 @@ func (c *cluster) wantGroupRows(n *lab.Node, want ...string) {
 				got = append(got, strings.Join([]string{strings.TrimPrefix(f[3], "default/"), f[1], f[2], f[6]}, " "))
 			}
 		}
-		if slices.Sort(got); err == nil && !slices.Equal(got, want) {
+		slices.Sort(got)
+		if err == nil && !slices.Equal(got, want) {
 			err = fmt.Errorf("got %q, want %q", got, want)
 		}
 		return err
@@ -72,12 +73,15 @@ func TestMembersOfAllVersionsJoinStayAndLeave(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	c.addRed()
-	a, b, v1 := c.addPod(c.n1, "a"), c.addPod(c.n1, "b"), c.addPod(c.n1, "c")
+	a := c.addPod(c.n1, "a")
+	b := c.addPod(c.n1, "b")
+	v1 := c.addPod(c.n1, "c")
 	learned := c.addPod(c.n1, "d", func(o *lab.PodOptions) { o.MAC, o.Addresses = "", nil })
 	c.addPod(c.n2, "e", func(o *lab.PodOptions) { o.Spec = "groups: [224.0.0.251]" })
 	testnet.Must(t, b.Sysctl("net.ipv4.conf.all.force_igmp_version=2", "net.ipv6.conf.all.force_mld_version=1"),
 		v1.Sysctl("net.ipv4.conf.all.force_igmp_version=1"))
-	leaveA, leaveB := c.joinGroups(a.Do, "eth0", "239.1.1.1", "ff05::5"), c.joinGroups(b.Do, "eth0", "239.1.1.1", "ff02::fb")
+	leaveA := c.joinGroups(a.Do, "eth0", "239.1.1.1", "ff05::5")
+	leaveB := c.joinGroups(b.Do, "eth0", "239.1.1.1", "ff02::fb")
 	c.joinGroups(v1.Do, "eth0", "239.1.1.1")
 	c.joinGroups(learned.Do, "eth0", "239.4.4.4")
 	c.start(1)
@@ -96,7 +100,8 @@ func TestMembersOfAllVersionsJoinStayAndLeave(t *testing.T) {
 	// The host sends this report only once, so the new agent must find the join by a query.
 	testnet.Must(t, learned.Sysctl("net.ipv4.igmp_qrv=1"))
 	c.joinGroups(learned.Do, "eth0", "239.6.6.6")
-	stay, all = append(stay, "d 239.6.6.6 - member"), append(all, "d 239.6.6.6 - member")
+	stay = append(stay, "d 239.6.6.6 - member")
+	all = append(all, "d 239.6.6.6 - member")
 	testnet.Must(t, c.n1.Start(testnet.Within(t, time.Minute)), c.n1.WaitReady(testnet.Within(t, time.Minute), 4))
 	c.wantGroupRows(c.n1, all...)
 	c.way[1].Cut()
@@ -156,9 +161,11 @@ func TestPodGetsRoutesToGroupsAndItsListedGroups(t *testing.T) {
 	if rules := s.IP(t, "rule"); strings.Contains(rules, "7069") {
 		t.Errorf("the routes to groups have caused rules: %s", rules)
 	}
-	groups, want := []string{"ff05::5"}, []string{"a.net1 224.0.0.251 - member", "a.net1 ff05::5 - member"}
+	groups := []string{"ff05::5"}
+	want := []string{"a.net1 224.0.0.251 - member", "a.net1 ff05::5 - member"}
 	for i := range 30 {
-		groups, want = append(groups, fmt.Sprint("239.1.1.", i)), append(want, fmt.Sprintf("a.net1 239.1.1.%d - member", i))
+		groups = append(groups, fmt.Sprint("239.1.1.", i))
+		want = append(want, fmt.Sprintf("a.net1 239.1.1.%d - member", i))
 	}
 	c.joinGroups(s.Do, "", groups...)
 	c.wantGroupRows(c.n1, want...)

@@ -62,7 +62,8 @@ func TestMigrationOfStaticMAC(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	c.addRed()
-	vm, peers := c.addPod(c.n1, "a"), []*lab.Pod{c.addPod(c.n1, "b"), c.addPod(c.n2, "d")}
+	vm := c.addPod(c.n1, "a")
+	peers := []*lab.Pod{c.addPod(c.n1, "b"), c.addPod(c.n2, "d")}
 	c.start(1)
 	c.wantReady(vm)
 	mac, err := net.ParseMAC(vm.MAC)

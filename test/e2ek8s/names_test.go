@@ -41,10 +41,12 @@ type namesLab struct {
 // run runs a command until the test ends, and prints its output if the test fails.
 func (l *namesLab) run(cmd *exec.Cmd) *exec.Cmd {
 	var out strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	testnet.Must(l.t, cmd.Start())
 	l.t.Cleanup(func() {
-		if _ = cmd.Wait(); l.t.Failed() {
+		_ = cmd.Wait()
+		if l.t.Failed() {
 			l.t.Logf("log of %v:\n%s", cmd.Args, lastLines(out.String(), 30))
 		}
 	})
@@ -66,12 +68,16 @@ func (l *namesLab) startDNS() {
 	l.outside = testnet.New(t, "outside")
 	l.outside.Addr(t, "lo", clusterDNS+"/32")
 	relay(t, l.outside, strings.TrimPrefix(l.server.Config().Host, "https://"))
-	kubeconfig, corefile := filepath.Join(l.dir, "dns.kubeconfig"), filepath.Join(l.dir, "Corefile")
+	kubeconfig := filepath.Join(l.dir, "dns.kubeconfig")
+	corefile := filepath.Join(l.dir, "Corefile")
 	writeKubeconfig(t, kubeconfig, l.server.Config())
 	testnet.Must(t, os.WriteFile(corefile, []byte(".:53 {\nkubernetes cluster.local in-addr.arpa ip6.arpa {\nkubeconfig "+kubeconfig+" lab\n}\n}\n"), 0o600))
 	l.run(l.outside.Command(t.Context(), filepath.Join(filepath.Dir(lastLines(image, 1)), "coredns"), "-conf", corefile))
 	l.resolver = &net.Resolver{PreferGo: true, Dial: func(_ context.Context, network, _ string) (c net.Conn, err error) {
-		err = l.outside.Do(func() (err error) { c, err = net.Dial(network, clusterDNS+":53"); return err })
+		err = l.outside.Do(func() (err error) {
+			c, err = net.Dial(network, clusterDNS+":53")
+			return err
+		})
 		return c, err
 	}}
 }
@@ -79,9 +85,15 @@ func (l *namesLab) startDNS() {
 // relay passes the connections to a loopback address of a namespace on to that address of the test's namespace.
 func relay(t *testing.T, from *testnet.NS, address string) {
 	var in net.Listener
-	testnet.Must(t, from.Do(func() (err error) { in, err = net.Listen("tcp", address); return err }))
+	testnet.Must(t, from.Do(func() (err error) {
+		in, err = net.Listen("tcp", address)
+		return err
+	}))
 	t.Cleanup(func() { in.Close() })
-	pipe := func(to, from net.Conn) { _, _ = io.Copy(to, from); to.Close() }
+	pipe := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from)
+		to.Close()
+	}
 	go func() {
 		for near, err := in.Accept(); err == nil; near, err = in.Accept() {
 			far, err := net.Dial("tcp", address)
@@ -121,7 +133,8 @@ func (l *namesLab) wantRecords(name string, of ...identity) {
 		if err != nil && !strings.Contains(err.Error(), "no such host") {
 			return err
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			return fmt.Errorf("got %v, want %v", got, want)
 		}
 		return nil
@@ -233,7 +246,10 @@ func (l *namesLab) checkPods() identity {
 	}
 	pods, _ := l.published("db")
 	testnet.Must(t, l.api.EndpointSlices("default").DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}))
-	testnet.Until(t, "the deleted slices to return", func() bool { now, _ := l.published("db"); return len(now) == len(pods) })
+	testnet.Until(t, "the deleted slices to return", func() bool {
+		now, _ := l.published("db")
+		return len(now) == len(pods)
+	})
 	return db
 }
 

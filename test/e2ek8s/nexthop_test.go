@@ -37,7 +37,10 @@ func (c *cluster) serveRouted(p *lab.Pod, letter byte) {
 	c.t.Helper()
 	_, err := p.Run(c.t.Context(), "sh", "-ec", "ip link set lo up; ip addr add 192.0.2.1 dev lo; ip addr add 2001:db8:9::1 dev lo")
 	var l net.Listener
-	testnet.Must(c.t, err, p.Do(func() (err error) { l, err = net.Listen("tcp", ":7"); return err }))
+	testnet.Must(c.t, err, p.Do(func() (err error) {
+		l, err = net.Listen("tcp", ":7")
+		return err
+	}))
 	c.t.Cleanup(func() { l.Close() })
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
@@ -76,12 +79,16 @@ func (c *cluster) connectRouted(from *lab.Pod, letters string) (byHop map[byte][
 	c.t.Helper()
 	limit := 200 * time.Millisecond // it grows with each attempt, so that a slow machine also succeeds
 	c.eventually(time.Minute, "new connections to take the next hops "+letters, func() error {
-		byHop, limit = map[byte][]net.Conn{}, min(limit+10*time.Millisecond, 5*time.Second)
+		byHop = map[byte][]net.Conn{}
+		limit = min(limit+10*time.Millisecond, 5*time.Second)
 		for _, server := range hopServers {
 			var got []byte
 			for range 12 {
 				var conn net.Conn
-				if err := from.Do(func() (err error) { conn, err = net.DialTimeout("tcp", server, limit); return err }); err != nil {
+				if err := from.Do(func() (err error) {
+					conn, err = net.DialTimeout("tcp", server, limit)
+					return err
+				}); err != nil {
 					return err
 				}
 				c.t.Cleanup(func() { conn.Close() })
@@ -89,9 +96,11 @@ func (c *cluster) connectRouted(from *lab.Pod, letters string) (byHop map[byte][
 				if err != nil {
 					return err
 				}
-				byHop[hop], got = append(byHop[hop], conn), append(got, hop)
+				byHop[hop] = append(byHop[hop], conn)
+				got = append(got, hop)
 			}
-			if slices.Sort(got); string(slices.Compact(got)) != letters {
+			slices.Sort(got)
+			if string(slices.Compact(got)) != letters {
 				return fmt.Errorf("connections to %s reach %q", server, got)
 			}
 		}
@@ -119,7 +128,9 @@ func TestSpreadFlowsAvoidAFailedNextHop(t *testing.T) {
 	c := newCluster(t)
 	testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, hopGateway+
 		`routes: [{to: 0.0.0.0/0, via: [10.0.0.11, 10.0.0.12], spread: true}, {to: "::/0", via: ["fd00:10::b", "fd00:10::c"], spread: true}]`))
-	sender, survivor, victim := c.addPod(c.n1, "a"), c.addPod(c.n1, "b"), c.addPod(c.n2, "c")
+	sender := c.addPod(c.n1, "a")
+	survivor := c.addPod(c.n1, "b")
+	victim := c.addPod(c.n2, "c")
 	c.routeByGateway(sender)
 	c.serveRouted(survivor, 'b')
 	c.serveRouted(victim, 'c')
@@ -135,8 +146,14 @@ func TestSpreadFlowsAvoidAFailedNextHop(t *testing.T) {
 		fail, repair func()
 	}{
 		{"link down", func() { link("down") }, func() { link("up") }},
-		{"pod deleted", func() { testnet.Must(t, c.DeletePod(t.Context(), victim)); c.wantGone(victim.Name) }, func() {
-			victim = c.addPod(c.n2, "c", func(o *lab.PodOptions) { o.Name, o.MAC = "c1", "02:00:00:00:01:0c" })
+		{"pod deleted", func() {
+			testnet.Must(t, c.DeletePod(t.Context(), victim))
+			c.wantGone(victim.Name)
+		}, func() {
+			victim = c.addPod(c.n2, "c", func(o *lab.PodOptions) {
+				o.Name = "c1"
+				o.MAC = "02:00:00:00:01:0c"
+			})
 			c.serveRouted(victim, 'c')
 		}},
 		{"node cut off", func() { reconnect = c.cutOff(c.n2) }, func() { reconnect() }},
@@ -219,7 +236,9 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	for _, n := range c.Nodes() {
 		c.wantNextHop(n, "10.0.0.20", "it answers")
 	}
-	one, two, three := pod(c.n1, "one", both), pod(c.n2, "two", both), pod(c.n2, "three", both+", picot.dev/networks: red")
+	one := pod(c.n1, "one", both)
+	two := pod(c.n2, "two", both)
+	three := pod(c.n2, "three", both+", picot.dev/networks: red")
 	c.attachAll([]*member{one, two})
 	addresses := func(pods ...*member) (all []v1alpha1.IPAddress) {
 		for _, m := range pods {
@@ -277,7 +296,8 @@ func TestNextHopsBehindTheExternalPort(t *testing.T) {
 	t.Logf("new connections work after %v", time.Since(began).Round(10*time.Millisecond))
 
 	l.sh(backup.Host, "ip addr add 10.0.0.202/24 dev eth0; ip addr add fd00:10::202/64 dev eth0 nodad")
-	successor, wire := host{l.deviceMAC(backup), master.IP4(), master.IP6()}, l.newWire(backup)
+	successor := host{l.deviceMAC(backup), master.IP4(), master.IP6()}
+	wire := l.newWire(backup)
 	const override = 0x20
 	defer wire.repeat(time.Second, successor.garp(t), successor.na(t, override))()
 	l.connectRouted(l.far, "xz")

@@ -26,7 +26,11 @@ func TestWhatIsNotLearned(t *testing.T) {
 	// Else node2 may try to learn c's keys.
 	l.eventually(20*time.Second, "node2 to know c", func() error { return l.knows(l.n2, l.c.MAC, true) })
 	written := len(l.writes())
-	router, prober, dad, zero, group := hostN(10), hostN(11), hostN(12), hostN(13), hostN(14)
+	router := hostN(10)
+	prober := hostN(11)
+	dad := hostN(12)
+	zero := hostN(13)
+	group := hostN(14)
 	last := map[string][]byte{} // by MAC, to send again
 	send := func(s host, frame []byte) {
 		last[s.mac.String()] = frame
@@ -39,11 +43,15 @@ func TestWhatIsNotLearned(t *testing.T) {
 		r.v4 = netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})
 		send(r, r.udp(t, l.c.MAC, l.c.IP4()))
 	}
-	at := func(s host, ip netip.Addr) host { s.v4 = ip; return s }
+	at := func(s host, ip netip.Addr) host {
+		s.v4 = ip
+		return s
+	}
 	send(zero, at(zero, netip.IPv4Unspecified()).udp(t, l.c.MAC, l.c.IP4()))
 	send(group, at(group, netip.MustParseAddr("224.0.0.7")).udp(t, l.c.MAC, l.c.IP4()))
 	noHosts := []host{hostN(15), hostN(16)}
-	noHosts[0].mac, noHosts[1].mac = make(net.HardwareAddr, 6), net.HardwareAddr{3, 0, 0, 0, 0, 1}
+	noHosts[0].mac = make(net.HardwareAddr, 6)
+	noHosts[1].mac = net.HardwareAddr{3, 0, 0, 0, 0, 1}
 	for _, s := range noHosts {
 		l.w1.send(s.udp(t, l.c.MAC, l.c.IP4()))
 	}

@@ -73,7 +73,8 @@ func (c *cluster) stored() []binding {
 	for _, f := range fdb {
 		b := bindingOf(&f.ObjectMeta, f.Spec.Network, string(f.Spec.MAC), f.Spec.Source)
 		if s := f.Status; s != nil {
-			b.Node, b.Segment = s.ManagingNode, int32(s.Segment)
+			b.Node = s.ManagingNode
+			b.Segment = int32(s.Segment)
 			if s.Endpoint != nil {
 				b.Endpoint = *s.Endpoint
 			}
@@ -83,7 +84,8 @@ func (c *cluster) stored() []binding {
 	for _, n := range neighbors {
 		b := bindingOf(&n.ObjectMeta, n.Spec.Network, string(n.Spec.IP), n.Spec.Source)
 		if s := n.Status; s != nil {
-			b.Node, b.MAC = s.ManagingNode, string(s.MAC)
+			b.Node = s.ManagingNode
+			b.MAC = string(s.MAC)
 			if s.Endpoint != nil {
 				b.Endpoint = *s.Endpoint
 			}
@@ -118,7 +120,8 @@ func (c *cluster) implied() []binding {
 			Label: "red", Network: "red", Source: "static", Node: e.Spec.NodeName, Owner: "Network/red/" + string(red.UID),
 			Endpoint: v1alpha1.EndpointReference{Namespace: e.Namespace, Name: e.Name, UID: string(e.UID)},
 		}
-		b.Key, b.Segment = string(e.Spec.MAC), int32(e.Status.Segment)
+		b.Key = string(e.Spec.MAC)
+		b.Segment = int32(e.Status.Segment)
 		b.Name = name("red", b.Key)
 		out = append(out, b)
 		b.MAC, b.Segment = b.Key, 0

@@ -34,7 +34,8 @@ func (o *oracle) runSteps() {
 	for len(o.steps) > 0 {
 		s := o.steps[0]
 		time.Sleep(s.at - o.now)
-		o.steps, o.now = o.steps[1:], s.at
+		o.steps = o.steps[1:]
+		o.now = s.at
 		s.do()
 		o.updateFlows()
 	}
@@ -65,7 +66,8 @@ func (o *oracle) schedule() {
 	case 3:
 		o.after(o.random.IntN(window), func() { o.crashRouter(o.routers[i]) })
 	case 4, 5:
-		o.doomed, faulty = faulty[i], []*lab.Node{faulty[1-i]}
+		o.doomed = faulty[i]
+		faulty = []*lab.Node{faulty[1-i]}
 		o.after(o.random.IntN(window), o.losePower)
 	}
 	for range 4 {
@@ -159,7 +161,10 @@ func (o *oracle) vrrpEvent(p *vrrpPair) {
 		}
 		for i, h := range order {
 			undo := o.dropVRRP(h)
-			o.after(3500+i*1200, func() { o.logf("%s hears its peer again", h.name); undo() })
+			o.after(3500+i*1200, func() {
+				o.logf("%s hears its peer again", h.name)
+				undo()
+			})
 		}
 	}
 }
@@ -218,7 +223,10 @@ func (o *oracle) silenceServer() {
 func (o *oracle) startFault(n *lab.Node, ms int) {
 	guest := o.mobile[slices.Index(o.Nodes(), n)]
 	all := append(o.faults(&witness{Pod: guest.pod, network: "red"}),
-		fault{silentServer, "API server", harm{}, func() func() { o.silenceServer(); return func() {} }},
+		fault{silentServer, "API server", harm{}, func() func() {
+			o.silenceServer()
+			return func() {}
+		}},
 		fault{"cable to the switch pulled", "cable of " + n.Name, atNode(n), func() func() {
 			testnet.Must(o.t, o.lan.Unplug(n.Name))
 			return func() { testnet.Must(o.t, o.lan.Plug(n.Name)) }
@@ -232,7 +240,7 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 			[]string{blocked, "uplink down", "MAC of the uplink changed", "route deleted", "cable to the switch pulled",
 				"cable to the switch pulled", "endpoint deleted", "device renamed"})...)
 		f := all[slices.IndexFunc(all, func(f fault) bool { return f.name == name })]
-		if o.broken[f.of] || f.of == "controller" && o.doomed != nil {
+		if o.broken[f.of] || (f.of == "controller" && o.doomed != nil) {
 			continue
 		}
 		o.logf("fault: %s (%s, %s)", name, n.Name, guest.name)
@@ -253,7 +261,8 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 		o.after(ms, func() {
 			undo()
 			o.logf("over: %s", name)
-			if x.to = time.Now(); x.underlay || strings.HasPrefix(f.of, "agent") && name != "agent upgraded" {
+			x.to = time.Now()
+			if x.underlay || (strings.HasPrefix(f.of, "agent") && name != "agent upgraded") {
 				o.outages = append(o.outages, x)
 			}
 		})

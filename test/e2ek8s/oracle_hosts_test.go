@@ -128,7 +128,8 @@ func onLink(a netip.Addr, flags int) *netlink.Addr {
 
 // release removes the addresses of a host, and returns their number.
 func (o *oracle) release(h *twin) (n number) {
-	if n, h.number = h.number, 0; n != 0 {
+	n, h.number = h.number, 0
+	if n != 0 {
 		for _, a := range n.addresses() {
 			o.both(h, func(c *hostCopy) error { return c.Netlink().AddrDel(c.link, onLink(a, 0)) })
 		}
@@ -157,7 +158,9 @@ const (
 // take gives a host a number in place of its own, and switches it on.
 func (o *oracle) take(h *twin, n number, m manner) {
 	o.release(h)
-	h.number, h.manner, h.mute = n, m, h.mute && m == silent
+	h.number = n
+	h.manner = m
+	h.mute = h.mute && m == silent
 	o.logf("    %s (%s) has %v, and %s", h.name, h.mac, n.addresses(), m)
 	flags := unix.IFA_F_NODAD
 	if m == checks {
@@ -245,7 +248,10 @@ func (o *oracle) startKeepalived(p *vrrpPair, h *twin) (stop func()) {
 		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), cmd.Start()); err != nil {
 			return err
 		}
-		o.t.Cleanup(func() { _ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL); _ = cmd.Wait() }) // it may have ended
+		o.t.Cleanup(func() {
+			_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL)
+			_ = cmd.Wait()
+		}) // it may have ended
 		running = append(running, cmd)
 		return nil
 	})
@@ -259,7 +265,10 @@ func (o *oracle) startKeepalived(p *vrrpPair, h *twin) (stop func()) {
 // dropVRRP makes a host deaf to its peer's advertisements.
 func (o *oracle) dropVRRP(h *twin) (undo func()) {
 	nft := func(command string) {
-		o.both(h, func(c *hostCopy) error { _, err := netns.Output(c.Command(o.t.Context(), "nft", command)); return err })
+		o.both(h, func(c *hostCopy) error {
+			_, err := netns.Output(c.Command(o.t.Context(), "nft", command))
+			return err
+		})
 	}
 	nft("table inet split { chain input { type filter hook input priority 0; meta l4proto 112 drop; }; }")
 	return func() { nft("delete table inet split") }

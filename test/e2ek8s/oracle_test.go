@@ -69,7 +69,8 @@ func newOracle(t *testing.T, seed int) *oracle {
 	testnet.RequireTool(t, "nft", "keepalived", "unshare", "setpriv")
 	o := &oracle{seed: seed, random: rand.New(rand.NewPCG(uint64(seed), 1)), movable: map[netip.Addr]number{}, broken: map[string]bool{},
 		deaf: map[*lab.Node]bool{}, unannounced: map[number]bool{}, expired: map[cached]bool{}}
-	o.probes.seen, o.connections.state = map[probeFlow][2]delivery{}, map[natConnection]connectionState{}
+	o.probes.seen = map[probeFlow][2]delivery{}
+	o.connections.state = map[natConnection]connectionState{}
 	o.probesFirst = pick(o, true, false)
 	args := []string{"--max-ports=8"}
 	if !*bridgeTimed {
@@ -128,7 +129,8 @@ func (o *oracle) addHosts() {
 	o.addServer()
 	for i, n := range []*lab.Node{o.n1, o.n2} {
 		o.addRouter(n)
-		h, r := &twin{name: fmt.Sprint("pod-vrrp", i+1), node: n, mac: o.newMAC(), number: number(21 + i)}, o.runtime(n)
+		h := &twin{name: fmt.Sprint("pod-vrrp", i+1), node: n, mac: o.newMAC(), number: number(21 + i)}
+		r := o.runtime(n)
 		m := &member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox(h.name, `picot.dev/virtual-addresses: "red=10.0.0.30, red=fd00:10::30"`)}
 		o.attachAll([]*member{m.asking(h.mac.String(), h.number.strings()...)})
 		pods = append(pods, o.addCopies(h, m.Path(), m.conf.IfName))
@@ -167,7 +169,7 @@ func (o *oracle) wantAllFlows() {
 			if moves && owners[n] == nil {
 				continue
 			}
-			if by := d[onBridge].by; by == "" || by != d[onPicot].by || moves && by != owners[n].name {
+			if by := d[onBridge].by; by == "" || by != d[onPicot].by || (moves && by != owners[n].name) {
 				return fmt.Errorf("%s is answered by %q on picot, and by %q on the bridge", f, d[onPicot].by, by)
 			}
 		}
@@ -210,7 +212,8 @@ func (o *oracle) compare(end time.Time) (sum tally, late map[probeFlow]string, d
 		switch lag := got.since.Sub(from); {
 		case bridge.by == "":
 		case got.by == bridge.by && (lag <= healWithin || !*bridgeTimed):
-			sum.flows, sum.slowest = sum.flows+1, max(sum.slowest, lag)
+			sum.flows = sum.flows + 1
+			sum.slowest = max(sum.slowest, lag)
 			if got.since.After(o.began) {
 				sum.healed++
 			}
@@ -273,7 +276,8 @@ func (o *oracle) withoutExempt(late map[probeFlow]string, sum *tally) (failed []
 // belong to the dead node. That fault has not ended, and until the node counts as down only an announcement from
 // inside takes its bindings (docs/learning.md).
 func (o *oracle) heldAddresses() (frozen, onDeadNode map[netip.Addr]bool) {
-	frozen, onDeadNode = map[netip.Addr]bool{}, map[netip.Addr]bool{}
+	frozen = map[netip.Addr]bool{}
+	onDeadNode = map[netip.Addr]bool{}
 	note := func(a netip.Addr, until *metav1.MicroTime, node string, e *v1alpha1.EndpointReference) {
 		frozen[a] = frozen[a] || until != nil
 		n := o.movable[a]
@@ -331,7 +335,8 @@ func (o *oracle) checkConnections(end time.Time) (sum tally) {
 		}
 		return nil
 	})
-	if slices.Sort(broken); len(broken) > 0 {
+	slices.Sort(broken)
+	if len(broken) > 0 {
 		o.t.Errorf("seed %d: %d connections broke that one router would have kept:\n%s", o.seed, len(broken), strings.Join(broken, "\n"))
 	}
 	return sum
@@ -397,7 +402,8 @@ func TestHealsLikeABridge(t *testing.T) {
 			time.AfterFunc(5*time.Second, stopOpening)
 			sum := o.checkFlows(end)
 			sum.add(o.checkConnections(end))
-			if o.logf("%v", sum); sum.flows == 0 || sum.survived+sum.ended == 0 {
+			o.logf("%v", sum)
+			if sum.flows == 0 || sum.survived+sum.ended == 0 {
 				t.Errorf("seed %d has checked nothing", seed)
 			}
 			mu.Lock()

@@ -57,7 +57,10 @@ type probes struct {
 // listen makes both copies of a host echo the datagrams of others, and record the echoes of their own.
 func (p *probes) listen(t *testing.T, h *twin) {
 	for side, c := range h.copies {
-		testnet.Must(t, c.Do(func() (err error) { c.socket, err = net.ListenUDP("udp", &net.UDPAddr{Port: echoPort}); return err }))
+		testnet.Must(t, c.Do(func() (err error) {
+			c.socket, err = net.ListenUDP("udp", &net.UDPAddr{Port: echoPort})
+			return err
+		}))
 		t.Cleanup(func() { c.socket.Close() })
 		go func() {
 			for b := make([]byte, 256); ; {
@@ -147,7 +150,7 @@ func (o *oracle) updateFlows() {
 	}
 	// A fault can destroy the only frame that an unlisted host has sent. So such a host keeps sending.
 	for _, h := range o.mobile {
-		if h.manner == talks || !h.mute && o.deaf[h.node] {
+		if h.manner == talks || (!h.mute && o.deaf[h.node]) {
 			add(h, h.number, clients)
 		}
 	}
@@ -193,12 +196,13 @@ func (o *oracle) expireWrongEntries() {
 				ip, _ := netip.AddrFromSlice(e.IP)
 				entry := cached{c, ip.Unmap(), e.HardwareAddr.String()}
 				n, moves := o.movable[entry.ip]
-				if !moves || entry.mac == "" || right[cached{nil, entry.ip, entry.mac}] || o.expired[entry] || !o.lossy && !o.unannounced[n] {
+				if !moves || entry.mac == "" || right[cached{nil, entry.ip, entry.mac}] || o.expired[entry] || (!o.lossy && !o.unannounced[n]) {
 					continue
 				}
 				o.expired[entry] = true
 				// Both calls fail if the kernel has changed the entry meanwhile.
-				if e.State = netlink.NUD_PROBE; o.probesFirst {
+				e.State = netlink.NUD_PROBE
+				if o.probesFirst {
 					_ = c.Netlink().NeighSet(&e)
 				} else {
 					_ = c.Netlink().NeighDel(&e)
@@ -244,7 +248,10 @@ func (o *oracle) addServer() {
 	}
 	o.probes.listen(o.t, h)
 	var l net.Listener
-	testnet.Must(o.t, o.internet.Do(func() (err error) { l, err = net.Listen("tcp", fmt.Sprint(":", echoPort)); return err }))
+	testnet.Must(o.t, o.internet.Do(func() (err error) {
+		l, err = net.Listen("tcp", fmt.Sprint(":", echoPort))
+		return err
+	}))
 	o.t.Cleanup(func() { l.Close() })
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {

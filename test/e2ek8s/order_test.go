@@ -38,8 +38,14 @@ func TestOrderOfArrival(t *testing.T) {
 		}
 	}
 	steps := []func() error{
-		func() error { c.addRed(); return nil }, locator("node1", 1), locator("node2", 2), locator("node3", 3),
-		func() error { c.plant(v1alpha1.SourceStatic, "node3", remoteMAC, remoteIPs...); return nil },
+		func() error {
+			c.addRed()
+			return nil
+		}, locator("node1", 1), locator("node2", 2), locator("node3", 3),
+		func() error {
+			c.plant(v1alpha1.SourceStatic, "node3", remoteMAC, remoteIPs...)
+			return nil
+		},
 		pods[0].WriteEndpoint, pods[1].WriteEndpoint, pods[2].WriteEndpoint, pods[3].WriteEndpoint,
 	}
 	backwards := make([]int, len(steps))

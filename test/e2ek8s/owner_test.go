@@ -82,7 +82,8 @@ func (c *cluster) keepalived(p, peer *lab.Pod, priority int, addresses ...netip.
 		options := fmt.Sprintf("priority %d\n garp_master_delay 0\n unicast_src_ip %s\n unicast_peer {\n %s\n }", priority, from, to)
 		config += strings.NewReplacer("nopreempt", "", "advert_int 0.1", "advert_int 0.5").Replace(fmt.Sprintf(vrrpInstance, i+1, a, options))
 	}
-	file, pid := filepath.Join(dir, "config"), filepath.Join(dir, "pid")
+	file := filepath.Join(dir, "config")
+	pid := filepath.Join(dir, "pid")
 	testnet.Must(c.t, os.WriteFile(file, []byte(config), 0o600))
 	c.serve(p, "keepalived", "--dont-fork", "--log-console", "--no-syslog", "--vrrp", "-f", file, "-p", pid, "-r", pid+"-vrrp")
 }
@@ -109,7 +110,9 @@ func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 	lists := func(o *lab.PodOptions) {
 		o.Spec = `virtualAddresses: [10.0.0.100, "fd00:10::100", 10.0.0.102, "fd00:10::102"]`
 	}
-	master, backup, client := c.addPod(c.n1, "a", lists), c.addPod(c.n2, "b", lists), c.addPod(c.n2, "c")
+	master := c.addPod(c.n1, "a", lists)
+	backup := c.addPod(c.n2, "b", lists)
+	client := c.addPod(c.n2, "c")
 	c.start(1)
 	c.reaches(backup, master)
 	c.reaches(client, master)
@@ -144,8 +147,12 @@ func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(newClusterOn(t, underlayFor(model.UDP), apitest.Options{}, noRoutineProbes...),
 		`gateway: {addresses: [10.0.0.1, "fd00:10::1"]}`)
-	old, spare, visitor := l.host(201), l.host(202), l.host(203)
-	guest1, guest2, routed := l.addPod(l.n1, "c"), l.addPod(l.n2, "d"), l.addPod(l.n2, "e")
+	old := l.host(201)
+	spare := l.host(202)
+	visitor := l.host(203)
+	guest1 := l.addPod(l.n1, "c")
+	guest2 := l.addPod(l.n2, "d")
+	routed := l.addPod(l.n2, "e")
 	l.begin()
 	cases := []struct {
 		name             string
@@ -213,7 +220,8 @@ func TestGuestAndPhysicalHostTakeEachOthersPlace(t *testing.T) {
 	l.serve(server, "dnsmasq", strings.Fields("--no-daemon --conf-file=/dev/null --port=0 --leasefile-ro --log-dhcp --interface=eth0 --no-ping"+
 		" --dhcp-broadcast --dhcp-range=10.0.0.100,10.0.0.100")...)
 	dir := t.TempDir()
-	script, config := filepath.Join(dir, "script"), filepath.Join(dir, "config")
+	script := filepath.Join(dir, "script")
+	config := filepath.Join(dir, "config")
 	testnet.WriteProgram(t, script, []byte(leaseScript))
 	testnet.Must(t, os.WriteFile(config, []byte("initial-interval 1; backoff-cutoff 2; retry 1;\n"), 0o600))
 	dhclient := func(p *lab.Pod) []string {

@@ -28,7 +28,8 @@ func (c *cluster) wantPeers(want ...string) {
 		for _, n := range s.Nodes {
 			got = append(got, n.Node)
 		}
-		if slices.Sort(got); !slices.Equal(got, want) || len(s.Findings.AtLeast(finding.Problem)) > 0 {
+		slices.Sort(got)
+		if !slices.Equal(got, want) || len(s.Findings.AtLeast(finding.Problem)) > 0 {
 			return fmt.Errorf("peers %v, want %v; findings %v", got, want, s.Findings)
 		}
 		return nil

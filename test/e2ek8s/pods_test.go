@@ -284,7 +284,8 @@ func TestAgentsWriteLittleOnPodsAndNodes(t *testing.T) {
 	for range 2 { // a Node that registers again has the taint again
 		c.eventually(30*time.Second, "the taint to go", func() error {
 			var node corev1.Node
-			if c.read("/api/v1/nodes/node1", &node); len(node.Spec.Taints) != 1 || node.Spec.Taints[0].Key != "other" {
+			c.read("/api/v1/nodes/node1", &node)
+			if len(node.Spec.Taints) != 1 || node.Spec.Taints[0].Key != "other" {
 				return fmt.Errorf("taints %v", node.Spec.Taints)
 			}
 			return nil

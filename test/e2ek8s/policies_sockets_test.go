@@ -139,7 +139,10 @@ func (c *cluster) converse(client, server stack, to netip.Addr, port uint16) (v 
 	c.t.Helper()
 	var l net.Listener
 	address := netip.AddrPortFrom(to, port).String()
-	testnet.Must(c.t, server.Do(func() (err error) { l, err = net.Listen("tcp", address); return err }))
+	testnet.Must(c.t, server.Do(func() (err error) {
+		l, err = net.Listen("tcp", address)
+		return err
+	}))
 	defer l.Close()
 	testnet.Must(c.t, client.Do(func() (err error) {
 		// Keep-alive probes would make the client speak first.
@@ -157,7 +160,10 @@ func (c *cluster) converse(client, server stack, to netip.Addr, port uint16) (v 
 func (c *cluster) converseByUDP(client, server stack, to netip.Addr, port uint16) (v conversation) {
 	c.t.Helper()
 	address := net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, port))
-	testnet.Must(c.t, client.Do(func() (err error) { v.client, err = net.DialUDP("udp", nil, address); return err }))
+	testnet.Must(c.t, client.Do(func() (err error) {
+		v.client, err = net.DialUDP("udp", nil, address)
+		return err
+	}))
 	testnet.Must(c.t, server.Do(func() (err error) {
 		v.server, err = net.DialUDP("udp", address, v.client.LocalAddr().(*net.UDPAddr))
 		return err
@@ -207,7 +213,10 @@ func repeatedly(t *testing.T, f func() error) (stop func() error) {
 			}
 		}
 	}()
-	stop = sync.OnceValue(func() error { close(done); return <-result })
+	stop = sync.OnceValue(func() error {
+		close(done)
+		return <-result
+	})
 	t.Cleanup(func() { _ = stop() })
 	return stop
 }

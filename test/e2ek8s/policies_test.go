@@ -39,9 +39,13 @@ func TestConnectionsSurviveUnderPolicies(t *testing.T) {
 		t := c.t
 		testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, spec))
 		asVM := func(name string) func(*lab.PodOptions) {
-			return func(o *lab.PodOptions) { withApp(name)(o); o.Spec = "instanceID: " + name }
+			return func(o *lab.PodOptions) {
+				withApp(name)(o)
+				o.Spec = "instanceID: " + name
+			}
 		}
-		web, db := c.addPod(c.n1, "a", asVM("web")), c.addPod(c.n2, "b", asVM("db"))
+		web := c.addPod(c.n1, "a", asVM("web"))
+		db := c.addPod(c.n2, "b", asVM("db"))
 		c.start(1)
 		c.reaches(web, db)
 		var connections, flows []conversation
@@ -113,7 +117,8 @@ func TestWhatPassesAnIsolatedPort(t *testing.T) {
 		t := c.t
 		testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, spec+hopGateway))
 		c.addPolicy("closed", closeAll)
-		web, db := c.addPod(c.n1, "a", withApp("web"), func(o *lab.PodOptions) { o.Spec = "autoconfigureIPv6: true" }), c.addPod(c.n2, "b", withApp("db"))
+		web := c.addPod(c.n1, "a", withApp("web"), func(o *lab.PodOptions) { o.Spec = "autoconfigureIPv6: true" })
+		db := c.addPod(c.n2, "b", withApp("db"))
 		c.start(1)
 		c.wantImplied(time.Minute)
 		c.wantDenied(web, db.Addresses, 5432)
@@ -161,7 +166,8 @@ type labelled struct {
 // newLabelled returns a pod that is not attached yet. The labels are in JSON.
 func (c *cluster) newLabelled(n *lab.Node, name string, number int, labels string) *labelled {
 	c.t.Helper()
-	r, ips := c.runtime(n), []string{fmt.Sprint("10.0.0.", number), fmt.Sprint("fd00:10::", number)}
+	r := c.runtime(n)
+	ips := []string{fmt.Sprint("10.0.0.", number), fmt.Sprint("fd00:10::", number)}
 	p := &labelled{member: (&member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox(name, "")}).asking(fmt.Sprint("02:00:00:00:00:", number), ips...)}
 	p.addresses = []netip.Addr{netip.MustParseAddr(ips[0]), netip.MustParseAddr(ips[1])}
 	p.label(labels)
@@ -248,7 +254,10 @@ type talker struct {
 func (c *cluster) newTalker(in stack, port int) *talker {
 	c.t.Helper()
 	k := &talker{}
-	testnet.Must(c.t, in.Do(func() (err error) { k.UDPConn, err = net.ListenUDP("udp", &net.UDPAddr{Port: port}); return err }))
+	testnet.Must(c.t, in.Do(func() (err error) {
+		k.UDPConn, err = net.ListenUDP("udp", &net.UDPAddr{Port: port})
+		return err
+	}))
 	c.t.Cleanup(func() { k.Close() })
 	go func() {
 		for {
@@ -355,7 +364,9 @@ func TestLabelsAndPoliciesCauseNoWrites(t *testing.T) {
 		pods = append(pods, c.addPod(c.Nodes()[i%2], name, withApp(name)))
 	}
 	c.start(2)
-	a, b, d := pods[0], pods[1], pods[3]
+	a := pods[0]
+	b := pods[1]
+	d := pods[3]
 	c.waitAllowed(a, b.Addresses, 80)
 	c.waitAllowed(a, d.Addresses, 80)
 	c.addPolicy("d", ofApp("d")+", ingress: [{from: [{"+ofApp("c")+"}]}]")

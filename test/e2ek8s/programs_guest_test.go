@@ -33,7 +33,10 @@ func keepalivedScript(dir, device string, priority int) string {
 // converse sends a text to a server, and returns all that the server sends until it closes the connection.
 func converse(inside func(func() error) error, network, address, text string) (string, error) {
 	var conn net.Conn
-	if err := inside(func() (err error) { conn, err = net.DialTimeout(network, address, 2*time.Second); return err }); err != nil {
+	if err := inside(func() (err error) {
+		conn, err = net.DialTimeout(network, address, 2*time.Second)
+		return err
+	}); err != nil {
 		return "", err
 	}
 	defer conn.Close()
@@ -63,7 +66,8 @@ func (p *qemuPod) execute(command, until string) {
 	testnet.Must(t, err, conn.SetDeadline(time.Now().Add(testnet.Patience)))
 	for out, b := "", make([]byte, 4096); !strings.Contains(out, until); {
 		n, err := conn.Read(b)
-		if out += string(b[:n]); err != nil || strings.Contains(out, `"error"`) {
+		out += string(b[:n])
+		if err != nil || strings.Contains(out, `"error"`) {
 			t.Fatalf("%s: %v: %s", command, err, out)
 		}
 	}
@@ -85,7 +89,8 @@ func TestKeepalivedInAGuestThatMigrates(t *testing.T) {
 	c.server.CreateVM(t, "vm")
 	instance := c.server.StartVM(t, "vm")
 	const annotation = `picot.dev/virtual-addresses: "red=10.0.0.100, red=fd00:10::100"`
-	client, pod := c.plug(c.n1, "client", "", `"network": "red"`), c.plug(c.n2, "pod", annotation, `"network": "red"`)
+	client := c.plug(c.n1, "client", "", `"network": "red"`)
+	pod := c.plug(c.n2, "pod", annotation, `"network": "red"`)
 
 	launch := func(n *lab.Node, name string, arguments ...string) *qemuPod {
 		r := c.runtime(n)
@@ -126,7 +131,10 @@ func TestKeepalivedInAGuestThatMigrates(t *testing.T) {
 		cmd := pod.Command(ctx, "sh", "-ec", keepalivedScript(dir, "net1", priority))
 		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 		testnet.Must(t, cmd.Start())
-		stop = func() { cancel(); _ = cmd.Wait() }
+		stop = func() {
+			cancel()
+			_ = cmd.Wait()
+		}
 		t.Cleanup(stop)
 		return stop
 	}

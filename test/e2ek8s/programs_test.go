@@ -69,10 +69,14 @@ func startProgram(t *testing.T, name string, hosts [2]*testnet.NS) *programRun {
 		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 		testnet.Must(t, err)
 		cmd := ns.Command(ctx, "testdata/program", name, everydayHosts[i].name)
-		cmd.Stdout, cmd.Stderr = log, log
+		cmd.Stdout = log
+		cmd.Stderr = log
 		testnet.Must(t, cmd.Start(), log.Close())
 		r.ended[i] = make(chan struct{})
-		go func() { r.err[i] = cmd.Wait(); close(r.ended[i]) }()
+		go func() {
+			r.err[i] = cmd.Wait()
+			close(r.ended[i])
+		}()
 		t.Cleanup(func() {
 			<-r.ended[i]
 			if text, _ := os.ReadFile(log.Name()); t.Failed() && r.err[1] != nil {
@@ -80,7 +84,11 @@ func startProgram(t *testing.T, name string, hosts [2]*testnet.NS) *programRun {
 			}
 		})
 	}
-	r.stop = func() { cancel(); <-r.ended[0]; <-r.ended[1] }
+	r.stop = func() {
+		cancel()
+		<-r.ended[0]
+		<-r.ended[1]
+	}
 	t.Cleanup(r.stop)
 	return r
 }
@@ -111,7 +119,8 @@ func awaitPrograms(t *testing.T, works func(i int) bool) {
 			if done[i] {
 				continue
 			}
-			if done[i] = works(i); done[i] {
+			done[i] = works(i)
+			if done[i] {
 				t.Logf("%s works after %v", p.name, time.Since(began).Round(time.Second))
 			} else {
 				err = errors.Join(err, fmt.Errorf("%s does not", p.name))
@@ -220,7 +229,8 @@ func (d *deployment) owns(e corev1.Event) bool {
 // check compares all Events of the deployment with the expected ones.
 func (d *deployment) check(events []corev1.Event) {
 	t := d.c.t
-	if slices.Sort(d.applied); !slices.Equal(d.applied, d.needs) {
+	slices.Sort(d.applied)
+	if !slices.Equal(d.applied, d.needs) {
 		t.Errorf("%s works with the settings %q, want %q", d.name, d.applied, d.needs)
 	}
 	wantType, named := corev1.EventTypeWarning, d.protocol == ""

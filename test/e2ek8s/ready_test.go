@@ -48,7 +48,8 @@ func (c *cluster) wantDropped(n *lab.Node, p *launcherPod, address string, code 
 		if err != nil {
 			return err
 		}
-		ready, found := meta.FindStatusCondition(e.Status.Conditions, "Ready"), c.workloadFindings(n)
+		ready := meta.FindStatusCondition(e.Status.Conditions, "Ready")
+		found := c.workloadFindings(n)
 		if ready.Status != "False" || ready.Reason != "FramesDropped" || len(found) != 1 || found[0].Code != code || found[0].Severity != finding.Workload ||
 			found[0].Text() != ready.Message || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(ready.Message, w) }) {
 			return fmt.Errorf("condition %+v, findings %v", ready, found)
@@ -140,12 +141,14 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2]}, {to: "::/0", via: ["fd00:10::2"]}, {t
 	c.start(0)
 	c.wantReady(guest.Pod)
 	guest.boot()
-	service, pod := c.startPod(c.n2, "service", "", "10.0.0.2", "fd00:10::2"), c.startPod(c.n1, "pod", "", "10.0.0.20", "fd00:10::20")
+	service := c.startPod(c.n2, "service", "", "10.0.0.2", "fd00:10::2")
+	pod := c.startPod(c.n1, "pod", "", "10.0.0.20", "fd00:10::20")
 	service.Addr(t, "net1", "169.254.169.254/32", "169.254.169.253/32", "fd00:ec2::254/128", "fe80::a9fe:a9fe/64")
 	wantPaths(t, pod.sandbox, map[string]string{"169.254.169.254": "via 10.0.0.1 dev net1"})
 
 	s := openStream(t, pod.NS, service.NS, "169.254.169.254:80", "169.254.169.254:80")
-	if s.exchange(t); s.source() != "10.0.0.20" {
+	s.exchange(t)
+	if s.source() != "10.0.0.20" {
 		t.Errorf("the service sees the client as %s", s.source())
 	}
 	c.pings(pod.sandbox, "fd00:ec2::254")

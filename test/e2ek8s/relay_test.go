@@ -35,7 +35,8 @@ func (c *cluster) serve(p *lab.Pod, name string, args ...string) {
 	testnet.Must(c.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	cmd := p.Command(ctx, name, args...)
-	cmd.Stdout, cmd.Stderr = out, out
+	cmd.Stdout = out
+	cmd.Stderr = out
 	c.t.Cleanup(func() {
 		cancel()
 		_ = cmd.Wait() // the program was killed
@@ -96,7 +97,10 @@ grants:
 - {namespaces: [default], podLabels: {router: "true"}, roles: [router]}`))
 	server := c.addPod(c.n1, "a", func(o *lab.PodOptions) { o.Spec = `podLabels: {dhcp: "true", router: "true"}` })
 	proxy := c.addPod(c.n2, "b", func(o *lab.PodOptions) { o.Spec = `podLabels: {dhcp: "true"}` })
-	guest := c.addPod(c.n2, "c", func(o *lab.PodOptions) { o.Addresses, o.Spec = nil, "autoconfigureIPv6: true" })
+	guest := c.addPod(c.n2, "c", func(o *lab.PodOptions) {
+		o.Addresses = nil
+		o.Spec = "autoconfigureIPv6: true"
+	})
 	other := c.addPod(c.n1, "d")
 	// The guest's link-local address does not follow from its MAC, so the server can reach it only once it is learned.
 	for _, args := range []string{"link set eth0 addrgenmode none", "-6 address flush dev eth0", "address add fe80::c0ff:ee/64 dev eth0 nodad"} {
@@ -105,14 +109,16 @@ grants:
 	}
 	c.start(2)
 	guestWire := c.newWire(guest)
-	guestHeard, otherHeard := overhear(guestWire), overhear(c.newWire(other))
+	guestHeard := overhear(guestWire)
+	otherHeard := overhear(c.newWire(other))
 
 	const dnsmasq = "--no-daemon --conf-file=/dev/null --port=0 --leasefile-ro --log-dhcp --interface=" + lab.PodDevice
 	c.serve(server, "dnsmasq", strings.Fields(dnsmasq+" --no-ping --dhcp-broadcast --dhcp-range=10.0.0.200,10.0.0.200"+
 		" --dhcp-range=fd00:10::200,fd00:10::200 --enable-ra --ra-param=*,4,1800")...)
 	c.serve(proxy, "dnsmasq", strings.Fields(dnsmasq+" --dhcp-range=10.0.0.0,proxy --pxe-service=x86PC,boot,pxelinux")...)
 	dir := t.TempDir()
-	script, config := filepath.Join(dir, "script"), filepath.Join(dir, "config")
+	script := filepath.Join(dir, "script")
+	config := filepath.Join(dir, "config")
 	testnet.WriteProgram(t, script, []byte(leaseScript))
 	testnet.Must(t, os.WriteFile(config, []byte("initial-interval 1; backoff-cutoff 2; retry 1;\n"), 0o600))
 	for _, family := range []string{"-4", "-6"} {

@@ -107,7 +107,8 @@ func (c *cluster) wantReserved(reservation string, id identity) (uids []string) 
 		}
 		uids = slices.Sorted(maps.Values(got))
 		want := slices.DeleteFunc(slices.Compact([]string{id.mac, id.v4, id.v6}), func(s string) bool { return s == "" })
-		if slices.Sort(want); !slices.Equal(slices.Sorted(maps.Keys(got)), want) {
+		slices.Sort(want)
+		if !slices.Equal(slices.Sorted(maps.Keys(got)), want) {
 			return fmt.Errorf("bindings %v, want %v", got, want)
 		}
 		return nil
@@ -159,7 +160,8 @@ func TestStoppedVMKeepsItsMACAndAddresses(t *testing.T) {
 	mac, err := net.ParseMAC(id.mac)
 	testnet.Must(t, err)
 	liar, honest := hostN(1), hostN(2)
-	liar.v4, liar.v6 = netip.MustParseAddr(id.v4), netip.MustParseAddr(id.v6)
+	liar.v4 = netip.MustParseAddr(id.v4)
+	liar.v6 = netip.MustParseAddr(id.v6)
 	stop := thief.repeat(100*time.Millisecond, host{mac: mac}.rarp(t), liar.garp(t), liar.na(t, 0x20), honest.garp(t))
 	testnet.Until(t, "an honest host to be learned", func() bool {
 		return slices.ContainsFunc(c.stored(), func(b binding) bool { return b.Key == honest.v4.String() })
@@ -219,7 +221,8 @@ func TestReservationFollowsChangesOfVMAndNetwork(t *testing.T) {
 	c.wantRefused(c.ownedPod(c.n1, "taken-mac", launcher).asking(taken.mac), types.ErrTryAgainLater, "belongs to NetworkEndpoint default/peer.net1")
 	c.wantRefused(c.ownedPod(c.n1, "taken-ip", launcher).asking("", taken.v4), types.ErrTryAgainLater, "belongs to endpoint default/peer.net1")
 	c.wantReserved(reservation, id)
-	id.mac, id.v6 = "02:00:00:00:00:77", "fd00:10::77"
+	id.mac = "02:00:00:00:00:77"
+	id.v6 = "fd00:10::77"
 	edited := c.ownedPod(c.n1, "edited", launcher).asking(id.mac, id.v6)
 	c.wantIdentity(edited, id)
 	c.stopPod(edited)

@@ -61,33 +61,45 @@ func openStream(t *testing.T, from, to *testnet.NS, dialled, listening string) (
 	testnet.Eventually(t, 0, "a connection to "+dialled, func() (err error) {
 		limit = min(limit+100*time.Millisecond, 10*time.Second)
 		var l net.Listener
-		if err := to.Do(func() (err error) { l, err = net.Listen("tcp", listening); return err }); err != nil {
+		if err := to.Do(func() (err error) {
+			l, err = net.Listen("tcp", listening)
+			return err
+		}); err != nil {
 			return err
 		}
 		defer l.Close()
-		if err := from.Do(func() (err error) { s.client, err = net.DialTimeout("tcp", dialled, limit); return err }); err != nil {
+		if err := from.Do(func() (err error) {
+			s.client, err = net.DialTimeout("tcp", dialled, limit)
+			return err
+		}); err != nil {
 			return err
 		}
-		if s.server, err = acceptFrom(l, s.client, limit); err != nil {
+		s.server, err = acceptFrom(l, s.client, limit)
+		if err != nil {
 			s.client.Close()
 		}
 		return err
 	})
-	t.Cleanup(func() { s.client.Close(); s.server.Close() })
+	t.Cleanup(func() {
+		s.client.Close()
+		s.server.Close()
+	})
 	return s
 }
 
 // acceptFrom sends a byte from the client, and returns the listener's connection on which that byte arrives.
 func acceptFrom(l net.Listener, client net.Conn, limit time.Duration) (net.Conn, error) {
 	_, err := client.Write([]byte{1})
-	if err = errors.Join(err, l.(*net.TCPListener).SetDeadline(time.Now().Add(limit))); err != nil {
+	err = errors.Join(err, l.(*net.TCPListener).SetDeadline(time.Now().Add(limit)))
+	if err != nil {
 		return nil, err
 	}
 	server, err := l.Accept()
 	if err != nil {
 		return nil, err
 	}
-	if err = server.SetDeadline(time.Now().Add(limit)); err == nil {
+	err = server.SetDeadline(time.Now().Add(limit))
+	if err == nil {
 		_, err = server.Read(make([]byte, 1))
 	}
 	if err != nil {
@@ -108,7 +120,10 @@ func (s stream) exchange(t *testing.T) {
 	for _, ends := range [][2]net.Conn{{s.client, s.server}, {s.server, s.client}} {
 		testnet.Must(t, ends[0].SetDeadline(time.Now().Add(testnet.Patience)), ends[1].SetDeadline(time.Now().Add(testnet.Patience)))
 		written := make(chan error, 1)
-		go func() { _, err := ends[0].Write(make([]byte, size)); written <- err }()
+		go func() {
+			_, err := ends[0].Write(make([]byte, size))
+			written <- err
+		}()
 		_, err := io.ReadFull(ends[1], make([]byte, size))
 		testnet.Must(t, err, <-written)
 	}
@@ -129,7 +144,10 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10
 	outside.Addr(t, "lo", "192.0.2.1/32", "2001:db8::1/128")
 	add := func(r *cri, s *sandbox, addresses ...string) {
 		s.conf.CapabilityArgs["ips"] = addresses
-		testnet.Eventually(t, 0, "ADD of "+s.name, func() error { _, err := r.add(r.list("1.1.0", `"network": "red"`), s); return err })
+		testnet.Eventually(t, 0, "ADD of "+s.name, func() error {
+			_, err := r.add(r.list("1.1.0", `"network": "red"`), s)
+			return err
+		})
 	}
 	one, two := c.runtime(c.n1), c.runtime(c.n2)
 	var routers []*sandbox
@@ -199,14 +217,16 @@ routes: [{to: 10.0.%[2]d.0/24, via: [10.0.%[1]d.2]}, {to: "fd00:%[2]d::/64", via
 	startRouter(t, pod)
 	a := two.chained("a", `picot.dev/networks: '[{"name": "red", "ips": ["10.0.1.9", "fd00:1::9"]}]'`)
 	b := two.chained("b", `picot.dev/networks: '[{"name": "blue", "ips": ["10.0.2.9", "fd00:2::9"]}]'`)
-	both, list := two.chained("both", `picot.dev/networks: "red, blue"`), two.chain("10.88.2.0/24")
+	both := two.chained("both", `picot.dev/networks: "red, blue"`)
+	list := two.chain("10.88.2.0/24")
 	for _, s := range []*sandbox{a, b, both} {
 		_, err := two.add(list, s)
 		testnet.Must(t, err)
 	}
 	for server, source := range map[string]string{"10.0.2.9:80": "10.0.1.9", "[fd00:2::9]:80": "fd00:1::9"} {
 		s := openStream(t, a.NS, b.NS, server, server)
-		if s.exchange(t); s.source() != source {
+		s.exchange(t)
+		if s.source() != source {
 			t.Errorf("the server sees %s, want %s", s.source(), source)
 		}
 	}
@@ -236,7 +256,8 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 	}
 	c.start(0)
 	r, outside := c.runtime(c.n1), testnet.New(t, "outside")
-	red, blue := r.list("1.1.0", `"network": "red"`), r.list("0.4.0", `"network": "blue"`)
+	red := r.list("1.1.0", `"network": "red"`)
+	blue := r.list("0.4.0", `"network": "blue"`)
 
 	// A pod keeps its default routes, and answers the kubelet through eth0 even if a route contains the node's address.
 	pod := r.sandbox("pod", "")
@@ -255,7 +276,8 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 
 	// Of two networks with the same route the first is preferred, unless a socket has the address of the second.
 	second := &sandbox{pod.NS, new(*pod.conf), pod.name}
-	second.conf.IfName, second.conf.CapabilityArgs = "net2", map[string]any{"ips": []string{"10.0.0.77"}}
+	second.conf.IfName = "net2"
+	second.conf.CapabilityArgs = map[string]any{"ips": []string{"10.0.0.77"}}
 	_, err = r.add(blue, second)
 	testnet.Must(t, err)
 	wantPaths(t, pod, map[string]string{"192.168.1.1": "dev net1", "192.168.1.1 from 10.0.0.77": "via 10.0.0.1 dev net2"})

@@ -41,7 +41,10 @@ func TestScale(t *testing.T) {
 	watches, _ := strconv.Atoi(os.Getenv("PICOT_WATCHES"))
 	changes, rest := 50, 45*time.Second // two looks of the agent at the kernel, checkpoints
 	if entries == 0 {
-		entries, watches, changes, rest = 300, 20, 5, 0
+		entries = 300
+		watches = 20
+		changes = 5
+		rest = 0
 	}
 	c := newClusterWith(t, apitest.Options{}, "--metrics-addr", metricsAddr)
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/8", "fd00:10::/64"}, ""))
@@ -143,7 +146,10 @@ func (c *cluster) metrics(n *lab.Node) (map[string]float64, error) { return metr
 
 func metricsAt(n *lab.Node, address string) (map[string]float64, error) {
 	dial := func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-		err = n.Do(func() error { conn, err = new(net.Dialer).DialContext(ctx, network, addr); return err })
+		err = n.Do(func() error {
+			conn, err = new(net.Dialer).DialContext(ctx, network, addr)
+			return err
+		})
 		return conn, err
 	}
 	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true}
@@ -185,7 +191,9 @@ func (c *cluster) entry(i int) *v1alpha1.FDBEntry {
 func (c *cluster) fill(entries int) {
 	c.t.Helper()
 	stored := func(m *metav1.ObjectMeta) {
-		m.UID, m.Generation, m.CreationTimestamp = uuid.NewUUID(), 1, metav1.Now()
+		m.UID = uuid.NewUUID()
+		m.Generation = 1
+		m.CreationTimestamp = metav1.Now()
 	}
 	c.server.Load(c.t, v1alpha1.ResourceFDBEntries, func(yield func(string, any) bool) {
 		for i := range entries {

@@ -43,13 +43,18 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10
 	s.outside.Addr(t, "lo", "192.0.2.1/32", "2001:db8:9::1/128")
 	for i, n := range s.Nodes() {
 		r := s.runtime(n)
-		router, member := r.sandbox(fmt.Sprint("r", i), `picot.dev/router: "true", picot.dev/next-hop-for: "0.0.0.0/0,::/0"`), r.sandbox(fmt.Sprint("m", i), "")
+		router := r.sandbox(fmt.Sprint("r", i), `picot.dev/router: "true", picot.dev/next-hop-for: "0.0.0.0/0,::/0"`)
+		member := r.sandbox(fmt.Sprint("m", i), "")
 		connectCluster(t, router, s.outside, i+1)
 		member.conf.CapabilityArgs["ips"] = []string{fmt.Sprint("10.0.0.1", i), fmt.Sprint("fd00:10::1", i)}
 		for _, pod := range []*sandbox{router, member} {
-			s.eventually(0, "ADD of "+pod.name, func() error { _, err := r.add(r.list("1.1.0", `"network": "red"`), pod); return err })
+			s.eventually(0, "ADD of "+pod.name, func() error {
+				_, err := r.add(r.list("1.1.0", `"network": "red"`), pod)
+				return err
+			})
 		}
-		s.routers, s.members = append(s.routers, router), append(s.members, member)
+		s.routers = append(s.routers, router)
+		s.members = append(s.members, member)
 	}
 	for _, router := range s.routers {
 		startRouter(t, router, "--forward=2222=10.0.0.10:22", "--forward=2222=[fd00:10::10]:22")
@@ -74,7 +79,10 @@ func (s *natSite) waitForBoth() {
 // serve accepts TCP connections until the test ends.
 func (s *natSite) serve(in *testnet.NS, address string, handle func(net.Conn)) {
 	var l net.Listener
-	testnet.Must(s.t, in.Do(func() (err error) { l, err = net.Listen("tcp", address); return err }))
+	testnet.Must(s.t, in.Do(func() (err error) {
+		l, err = net.Listen("tcp", address)
+		return err
+	}))
 	s.t.Cleanup(func() { l.Close() })
 	go func() {
 		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
@@ -86,11 +94,15 @@ func (s *natSite) serve(in *testnet.NS, address string, handle func(net.Conn)) {
 
 // greet connects to a server, and returns the first line that it sends.
 func (s *natSite) greet(from *sandbox, server string, limit time.Duration) (c net.Conn, line string, err error) {
-	if err := from.Do(func() (err error) { c, err = net.DialTimeout("tcp", server, limit); return err }); err != nil {
+	if err := from.Do(func() (err error) {
+		c, err = net.DialTimeout("tcp", server, limit)
+		return err
+	}); err != nil {
 		return nil, "", err
 	}
 	s.t.Cleanup(func() { c.Close() })
-	if err = c.SetDeadline(time.Now().Add(limit)); err == nil {
+	err = c.SetDeadline(time.Now().Add(limit))
+	if err == nil {
 		line, err = bufio.NewReader(c).ReadString('\n')
 	}
 	return c, strings.TrimSpace(line), err
@@ -237,7 +249,10 @@ func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
 	s := newNATSite(newCluster(t))
 	s.serve(s.outside, ":21", func(control net.Conn) {
 		var l net.Listener
-		if s.outside.Do(func() (err error) { l, err = net.Listen("tcp", ":0"); return err }) != nil {
+		if s.outside.Do(func() (err error) {
+			l, err = net.Listen("tcp", ":0")
+			return err
+		}) != nil {
 			return // the client gets no port
 		}
 		defer l.Close()
@@ -250,10 +265,12 @@ func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
 	})
 	accepted := 0
 	for i := range 40 {
-		member, host := s.members[i/20], []string{"192.0.2.1", "2001:db8:9::1"}[i%2]
+		member := s.members[i/20]
+		host := []string{"192.0.2.1", "2001:db8:9::1"}[i%2]
 		_, port, controlErr := s.greet(member, net.JoinHostPort(host, "21"), testnet.Patience)
 		_, same, dataErr := s.greet(member, net.JoinHostPort(host, port), testnet.Patience)
-		if testnet.Must(t, errors.Join(controlErr, dataErr)); same == "true" {
+		testnet.Must(t, errors.Join(controlErr, dataErr))
+		if same == "true" {
 			accepted++
 		}
 	}

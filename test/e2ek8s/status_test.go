@@ -57,7 +57,8 @@ func TestStatusNeedsOnlyToRead(t *testing.T) {
 		cmd.SetArgs([]string{"status", "--kubeconfig", kubeconfig})
 		cmd.SetOut(&out)
 		err := cmd.ExecuteContext(t.Context())
-		if fmt.Fprintf(&out, "error: %v", err); !regexp.MustCompile("(?s)" + pattern).Match(out.Bytes()) {
+		fmt.Fprintf(&out, "error: %v", err)
+		if !regexp.MustCompile("(?s)" + pattern).Match(out.Bytes()) {
 			return fmt.Errorf("no %q in\n%s", pattern, &out)
 		}
 		t.Log(&out)

@@ -74,7 +74,8 @@ func TestReplacedPodsStartWhileTwoOfThreeNodesAreDead(t *testing.T) {
 	c.server.CreateVM(t, "vm")
 	c.start(0)
 	const ownedBy = `{"metadata": {"ownerReferences": [{"apiVersion": "apps/v1", "kind": %q, "name": "web", "uid": "1", "controller": true}]}}`
-	set, replica := fmt.Sprintf(ownedBy, "StatefulSet"), fmt.Sprintf(ownedBy, "ReplicaSet")
+	set := fmt.Sprintf(ownedBy, "StatefulSet")
+	replica := fmt.Sprintf(ownedBy, "ReplicaSet")
 	vm := c.identityOf(c.ownedPod(c.n2, "launcher", c.server.StartVM(t, "vm")))
 	ofSet := c.identityOf(c.ownedPod(c.n2, "web-0", set).asking("", "10.0.0.50/24", "fd00:10::50/64"))
 	ofReplica := c.identityOf(c.ownedPod(c.n2, "web-a", replica).asking("", "10.0.0.51/24", "fd00:10::51/64"))
@@ -88,7 +89,8 @@ func TestReplacedPodsStartWhileTwoOfThreeNodesAreDead(t *testing.T) {
 	c.wantAlive(c.n2, last, false)
 	c.wantProblemsOf(last, "Node ", "Node node1: it is down", "Node node2: it is down")
 	s, err := last.Status(t.Context())
-	if testnet.Must(t, err); !s.Ready || len(s.Findings.WithCode(finding.NodeDown)) != 2 {
+	testnet.Must(t, err)
+	if !s.Ready || len(s.Findings.WithCode(finding.NodeDown)) != 2 {
 		t.Errorf("the last node is ready: %t, with %q", s.Ready, s.Findings.Strings())
 	}
 

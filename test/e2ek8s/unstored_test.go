@@ -43,7 +43,8 @@ func TestOneAnnouncementIsEnough(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			l, guest := newLearnLab(t, "--learn-probe=100s", "--learn-expiry=300s"), hostN(1)
+			l := newLearnLab(t, "--learn-probe=100s", "--learn-expiry=300s")
+			guest := hostN(1)
 			test(t, l, func() {
 				before, err := l.n1.Status(testnet.Within(t, time.Minute))
 				testnet.Must(t, err)

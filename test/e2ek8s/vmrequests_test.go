@@ -148,7 +148,8 @@ func TestVMGetsItsRequestOrAnEvent(t *testing.T) {
 	good.annotate(key, `[{"interface": "lan", "ips": ["10.0.0.60"], "mac": "02:00:00:00:00:60"}, {"interface": "hot", "ips": ["10.0.1.50"]}]`)
 	target := good.pod(c.n2, "target", red)
 	wantAddress(target, "10.0.0.50/24")
-	target.list, target.conf.IfName = target.cri.list("1.1.0", `"network": "blue"`), "pod7f5d1618e7d"
+	target.list = target.cri.list("1.1.0", `"network": "blue"`)
+	target.conf.IfName = "pod7f5d1618e7d"
 	wantAddress(target, "10.0.1.50/24")
 	c.setRunning("target")
 	good.wantEvents("interface lan has another MAC or address")

@@ -37,10 +37,12 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		testnet.Must(t, err)
 		return c
 	}
-	a, nobody := clientOf("picot-agent", "node-a"), clientOf("picot-agent", "")
+	a := clientOf("picot-agent", "node-a")
+	nobody := clientOf("picot-agent", "")
 	entry := func(mac, source, node string) *v1alpha1.FDBEntry {
 		o := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), Spec: v1alpha1.FDBEntrySpec{Network: "acc", MAC: v1alpha1.MACAddress(mac), Source: v1alpha1.Source(source)}}
-		o.Name, o.Labels = "acc."+strings.ReplaceAll(mac, ":", "-"), map[string]string{v1alpha1.NetworkLabel: "acc"}
+		o.Name = "acc." + strings.ReplaceAll(mac, ":", "-")
+		o.Labels = map[string]string{v1alpha1.NetworkLabel: "acc"}
 		if node != "" {
 			o.Status = &v1alpha1.FDBEntryStatus{ManagingNode: node}
 		}
@@ -51,20 +53,24 @@ func testAccess(t *testing.T, s *apitest.Server) {
 	learnedB := entry("02:00:00:00:00:b2", "learned", "node-b")
 	migrating := func(mac, instance string) *v1alpha1.FDBEntry {
 		o := entry(mac, "static", "node-b")
-		o.Status.InstanceID, o.Status.Endpoint = instance, &v1alpha1.EndpointReference{Namespace: "x", Name: "source", UID: "source"}
+		o.Status.InstanceID = instance
+		o.Status.Endpoint = &v1alpha1.EndpointReference{Namespace: "x", Name: "source", UID: "source"}
 		return o
 	}
-	ofVM, ofPod := migrating("02:00:00:00:00:b3", "vm"), migrating("02:00:00:00:00:b4", "")
+	ofVM := migrating("02:00:00:00:00:b3", "vm")
+	ofPod := migrating("02:00:00:00:00:b4", "")
 	neighborB := &v1alpha1.Neighbor{TypeMeta: typeMeta("Neighbor"), ObjectMeta: label("acc.10.0.0.11", "acc"),
 		Spec:   v1alpha1.NeighborSpec{Network: "acc", IP: "10.0.0.11", Source: "static"},
 		Status: &v1alpha1.NeighborStatus{MAC: "02:00:00:00:00:b1", ManagingNode: "node-b"}}
-	epA, epB := endpoint(unique("ep"), "acc", "node-a", "02:00:00:00:00:aa"), endpoint(unique("ep"), "acc", "node-b", "")
+	epA := endpoint(unique("ep"), "acc", "node-a", "02:00:00:00:00:aa")
+	epB := endpoint(unique("ep"), "acc", "node-b", "")
 	reserved := func(ip, node, name string) *v1alpha1.Neighbor {
 		return &v1alpha1.Neighbor{TypeMeta: typeMeta("Neighbor"), ObjectMeta: label("acc."+ip, "acc"),
 			Spec:   v1alpha1.NeighborSpec{Network: "acc", IP: v1alpha1.IPAddress(ip), Source: "static"},
 			Status: &v1alpha1.NeighborStatus{ManagingNode: node, Endpoint: &v1alpha1.EndpointReference{Namespace: "default", Name: name}}}
 	}
-	reservedB, neighbors := reserved("10.0.0.12", "node-b", "e"), client.Resource{Name: v1alpha1.ResourceNeighbors}
+	reservedB := reserved("10.0.0.12", "node-b", "e")
+	neighbors := client.Resource{Name: v1alpha1.ResourceNeighbors}
 	virtualB := reserved("10.0.0.99", "node-b", "e")
 	virtualB.Status.Virtual = true
 	srnB := &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: "node-b"}, Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:0:b::/64"}}

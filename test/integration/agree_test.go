@@ -112,7 +112,9 @@ func testAgreement(t *testing.T, s *apitest.Server) {
 // testDefaults checks that the API server fills in the defaults that the agent assumes for a manifest.
 func testDefaults(t *testing.T, s *apitest.Server) {
 	n := network(unique("net"), 1, "10.0.0.0/24")
-	n.Spec.Gateway, n.Spec.DHCP, n.Spec.Learning = &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}, &v1alpha1.DHCP{}, &v1alpha1.Learning{}
+	n.Spec.Gateway = &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}
+	n.Spec.DHCP = &v1alpha1.DHCP{}
+	n.Spec.Learning = &v1alpha1.Learning{}
 	manifest, _ := resolve.ParseNetwork(n)
 	testnet.Must(t, create(s.Client(t), n))
 	if d := n.Spec.DHCP; n.Spec.Gateway.MAC == "" || d.Server == "" || d.RouterAdvertisements == "" || d.LeaseSeconds == 0 || n.Spec.Learning.Enabled == nil {

@@ -67,7 +67,8 @@ func (a attack) send(t *testing.T, as *rest.Config) (code int, answer string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), a.method, as.Host+a.path+"?dryRun=All", strings.NewReader(a.body))
 	testnet.Must(t, err)
-	if r.Header.Set("Content-Type", "application/json"); a.method == http.MethodPatch {
+	r.Header.Set("Content-Type", "application/json")
+	if a.method == http.MethodPatch {
 		r.Header.Set("Content-Type", "application/merge-patch+json")
 	}
 	connection, err := rest.HTTPClientFor(as)
@@ -144,7 +145,8 @@ func TestAgentCanNeitherActAsControllerNorHarmAnotherNode(t *testing.T) {
 	s := server(t)
 	s.Apply(t, victim)
 	nodeObject(t, s, "node-b", "", "")
-	agent, lease := s.AgentConfig(t, "node-a"), systemLeases+"/"+active.LeaseName
+	agent := s.AgentConfig(t, "node-a")
+	lease := systemLeases + "/" + active.LeaseName
 	if code, answer := (attack{"PATCH", picotAPI + "srv6nodes/node-a/status", `{"status":{"underlayMTU":1500}}`}).send(t, agent); code != http.StatusOK {
 		t.Fatalf("the agent's token does not work: %s", answer)
 	}

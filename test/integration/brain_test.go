@@ -53,7 +53,10 @@ func startBrain(t *testing.T, s *apitest.Server, name, net string, o learning.Op
 	testnet.Must(t, create(s.Client(t), ep))
 	b.node = startNode(t, s, name, c)
 	stop := make(chan struct{})
-	t.Cleanup(func() { close(stop); <-b.done })
+	t.Cleanup(func() {
+		close(stop)
+		<-b.done
+	})
 	go b.run(stop)
 	testnet.Eventually(t, 0, "the bindings of "+net, func() error {
 		if !b.source.Hosted(net) {
@@ -166,7 +169,8 @@ func (r *rig) holds(t *testing.T, net, mac, node string) *v1alpha1.FDBEntry {
 	t.Helper()
 	var e *v1alpha1.FDBEntry
 	testnet.Eventually(t, 0, mac+" to be at "+node, func() error {
-		if e = r.fdb(t, net, mac); e == nil || e.Status == nil || e.Status.ManagingNode != node {
+		e = r.fdb(t, net, mac)
+		if e == nil || e.Status == nil || e.Status.ManagingNode != node {
 			return fmt.Errorf("%+v", e)
 		}
 		return nil

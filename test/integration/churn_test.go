@@ -21,7 +21,9 @@ import (
 // over, and the writes are those of the endpoints' lives and no more.
 func TestChurn(t *testing.T) {
 	t.Parallel()
-	standing, perSecond, seconds := testnet.Size(32, 200), 50, testnet.Size(1, 8)
+	standing := testnet.Size(32, 200)
+	perSecond := 50
+	seconds := testnet.Size(1, 8)
 	r := twoNodeRig(t)
 	nets := []string{r.network(t, "10.0.0.0/16", "fd00::/64"), r.network(t, "10.0.0.0/16", "fd00::/64")}
 

@@ -80,7 +80,8 @@ func (r *rig) collisionIP(t *testing.T) {
 
 func (r *rig) collisionHere(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
-	first, second := endpoint(unique("ep"), net, "node-a", mac(1)), endpoint(unique("ep"), net, "node-a", mac(1))
+	first := endpoint(unique("ep"), net, "node-a", mac(1))
+	second := endpoint(unique("ep"), net, "node-a", mac(1))
 	testnet.Must(t, create(r.c, first))
 	r.untilReady(t, first)
 	testnet.Must(t, create(r.c, second))

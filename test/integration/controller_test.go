@@ -36,7 +36,10 @@ type replica struct {
 // startController runs a replica until the test ends. Settings that are not set get short times.
 func startController(t *testing.T, s *apitest.Server, o controller.Options) *replica {
 	t.Helper()
-	o.Config, o.Node, o.Rate, o.Log = s.TokenConfig(t, controller.Name, ""), "control", 1000, testLog(t)
+	o.Config = s.TokenConfig(t, controller.Name, "")
+	o.Node = "control"
+	o.Rate = 1000
+	o.Log = testLog(t)
 	o.Settings = optiontest.Override(controller.Settings{Stale: stale, Forget: time.Hour, Election: 5 * time.Second}, o.Settings)
 	r, err := controller.New(o)
 	testnet.Must(t, err)
@@ -65,7 +68,8 @@ func untilActive(t *testing.T, a, b *replica) (active *replica) {
 		if a.Active() && b.Active() && a.Active() {
 			t.Error("two replicas are active")
 		}
-		if active = a; b.Active() {
+		active = a
+		if b.Active() {
 			active = b
 		}
 		return active.Active()
@@ -78,7 +82,8 @@ func TestControllerChecksNetworks(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	c := s.Client(t)
-	a, b := startController(t, s, controller.Options{}), startController(t, s, controller.Options{})
+	a := startController(t, s, controller.Options{})
+	b := startController(t, s, controller.Options{})
 
 	old := network(unique("net"), 5, "10.0.0.0/24")
 	testnet.Must(t, create(c, old))
@@ -113,7 +118,8 @@ func TestControllerChecksNetworks(t *testing.T) {
 func TestElectionSurvivesTheServer(t *testing.T) {
 	t.Parallel()
 	s := server(t)
-	a, b := startController(t, s, controller.Options{}), startController(t, s, controller.Options{})
+	a := startController(t, s, controller.Options{})
+	b := startController(t, s, controller.Options{})
 	untilActive(t, a, b)
 	s.Kill(t)
 	testnet.Until(t, "no active replica", func() bool { return !a.Active() && !b.Active() })
@@ -138,7 +144,7 @@ func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
 		s.JSONPatch(t, rbac+c.role, fmt.Sprintf(`[{"op":"replace","path":"/rules/%d/verbs","value":%s}]`, c.rule, c.verbs))
 		r := startController(t, s, controller.Options{})
 		testnet.Eventually(t, 0, string(c.want), func() error {
-			if list := r.Findings(); len(list) != 1 || list[0].Code != c.want || c.want == finding.ControllerWithoutLease && !strings.Contains(list[0].Cause, "forbidden") {
+			if list := r.Findings(); len(list) != 1 || list[0].Code != c.want || (c.want == finding.ControllerWithoutLease && !strings.Contains(list[0].Cause, "forbidden")) {
 				return fmt.Errorf("the findings are %v", list)
 			}
 			return nil
@@ -156,7 +162,8 @@ func TestScrapesOfASharedPortReachTheActiveReplica(t *testing.T) {
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	testnet.Must(t, err)
 	testnet.Must(t, free.Close())
-	a, b := startController(t, s, controller.Options{}), startController(t, s, controller.Options{})
+	a := startController(t, s, controller.Options{})
+	b := startController(t, s, controller.Options{})
 	var group sync.WaitGroup
 	t.Cleanup(group.Wait)
 	for _, r := range []*replica{a, b} {

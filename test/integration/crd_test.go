@@ -230,7 +230,8 @@ func testStatus(t *testing.T, s *apitest.Server) {
 	}
 	e := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), Spec: v1alpha1.FDBEntrySpec{Network: "red", MAC: "02:00:00:00:02:01", Source: "static"},
 		Status: &v1alpha1.FDBEntryStatus{ManagingNode: "n1", Segment: 3}}
-	e.Name, e.Labels = "red.02-00-00-00-02-01", map[string]string{v1alpha1.NetworkLabel: "red"}
+	e.Name = "red.02-00-00-00-02-01"
+	e.Labels = map[string]string{v1alpha1.NetworkLabel: "red"}
 	testnet.Must(t, create(c, e))
 	if e.Status == nil || e.Status.Segment != 3 {
 		t.Error("an FDBEntry was created without its status")
@@ -250,7 +251,8 @@ func testSelectors(t *testing.T, s *apitest.Server) {
 	}
 	e := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), Spec: v1alpha1.FDBEntrySpec{Network: "sel", MAC: "02:00:00:00:03:01", Source: "static"},
 		Status: &v1alpha1.FDBEntryStatus{ManagingNode: node}}
-	e.Name, e.Labels = "sel.02-00-00-00-03-01", map[string]string{v1alpha1.NetworkLabel: "sel"}
+	e.Name = "sel.02-00-00-00-03-01"
+	e.Labels = map[string]string{v1alpha1.NetworkLabel: "sel"}
 	testnet.Must(t, create(c, e))
 	for _, o := range []metav1.ListOptions{{FieldSelector: "status.managingNode=" + node}, {LabelSelector: v1alpha1.NetworkLabel + " in (sel)"}} {
 		var list v1alpha1.FDBEntryList

@@ -26,7 +26,8 @@ func eventsOf(t *testing.T, s *apitest.Server, ref model.Ref) []corev1.Event {
 	scheme := runtime.NewScheme()
 	testnet.Must(t, corev1.AddToScheme(scheme))
 	c := s.Config()
-	c.GroupVersion, c.APIPath = &corev1.SchemeGroupVersion, "/api"
+	c.GroupVersion = &corev1.SchemeGroupVersion
+	c.APIPath = "/api"
 	c.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
 	r, err := rest.RESTClientFor(c)
 	testnet.Must(t, err)
@@ -49,8 +50,14 @@ func TestEvents(t *testing.T) {
 	r := events.New(agentClient(t, s, "node-a"), "picot-agent", "node-a", testLog(t))
 	run, stop := context.WithCancel(ctx())
 	done := make(chan struct{})
-	go func() { defer close(done); r.Run(run) }()
-	defer func() { stop(); <-done }()
+	go func() {
+		defer close(done)
+		r.Run(run)
+	}()
+	defer func() {
+		stop()
+		<-done
+	}()
 
 	loud := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "loud"}, UID: "u1"}
 	calm := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "calm"}, UID: "u2"}

@@ -83,7 +83,7 @@ func TestWatchExpired(t *testing.T) {
 	want := map[string]int{"delete fdbentries ok": 5, "delete neighbors ok": 5, "create fdbentries ok": 1, "create neighbors ok": 1, "patch networkendpoints ok": 5 + 2}
 	for k, n := range r.a.countedWrites() {
 		// The watches come back up to 20 s apart. A write that the later one does not show is tried again.
-		if n != want[k] && (strings.HasSuffix(k, " ok") || !strings.HasSuffix(k, " transport") && n > 50) {
+		if n != want[k] && (strings.HasSuffix(k, " ok") || (!strings.HasSuffix(k, " transport") && n > 50)) {
 			t.Errorf("%s: %d writes, want %d", k, n, want[k])
 		}
 	}

@@ -24,7 +24,9 @@ func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	s.Apply(t, apitest.TenantAccount)
-	a, b, tenant := s.AgentConfig(t, "node-a"), s.AgentConfig(t, "node-b"), s.TokenConfig(t, "tenant", "")
+	a := s.AgentConfig(t, "node-a")
+	b := s.AgentConfig(t, "node-b")
+	tenant := s.TokenConfig(t, "tenant", "")
 	var version string // the version of the stored Lease
 	const ownName = "only in its own node's name"
 	for _, x := range []struct {
@@ -61,7 +63,8 @@ func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 			})
 			wantErr(t, result, x.refusal)
 			stored, _ = leases.Get("red")
-			if version = stored.Version; x.refusal == "" && (stored.Holder != x.holder || stored.Challenged != x.challenged) {
+			version = stored.Version
+			if x.refusal == "" && (stored.Holder != x.holder || stored.Challenged != x.challenged) {
 				t.Errorf("the Lease is %+v", stored)
 			}
 		})

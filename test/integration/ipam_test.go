@@ -221,7 +221,8 @@ func (r *rig) startsElsewhere(t *testing.T) {
 // createdAgain: an endpoint that is deleted and created on another node, as of a
 // StatefulSet's pod, keeps its address; the allocation waits for the release.
 func (r *rig) createdAgain(t *testing.T) {
-	net, name := r.network(t, "10.0.0.0/24", "fd00::/64"), unique("ep")
+	net := r.network(t, "10.0.0.0/24", "fd00::/64")
+	name := unique("ep")
 	first, err := r.allocator(t, "node-a").Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	e := endpoint(name, net, "node-a", mac(1), plain(first)...)

@@ -175,7 +175,7 @@ func (r *rig) clocks(t *testing.T) {
 	began := time.Now()
 	// A busy API server can delay the first refresh beyond these rounds.
 	refreshed := func() bool { return a.count(model.OpRefresh) > 0 && b.count(model.OpRefresh) > 0 }
-	for i := 0; i < int(2*o.Expiry/o.ReReport) || !refreshed() && time.Since(began) < testnet.Patience; i++ {
+	for i := 0; i < int(2*o.Expiry/o.ReReport) || (!refreshed() && time.Since(began) < testnet.Patience); i++ {
 		a.observe(macOf(1), ipOf(1), arpnd.Strong)
 		b.observe(macOf(2), ipOf(2), arpnd.Strong)
 		if i == 8 {

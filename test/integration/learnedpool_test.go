@@ -28,14 +28,17 @@ func (r *rig) learn(t *testing.T, net string, ip netip.Addr, behind string) {
 // goes first, then those of the endpoint that has learned the most.
 func (r *rig) learnedGivesWay(t *testing.T) {
 	for _, prefix := range []string{"10.0.0.0/29", "fd00::/125"} {
-		net, a := r.network(t, v1alpha1.Prefix(prefix)), r.allocator(t, "node-a")
+		net := r.network(t, v1alpha1.Prefix(prefix))
+		a := r.allocator(t, "node-a")
 		var pool []netip.Addr
 		for p, ip := netip.MustParsePrefix(prefix), netip.MustParsePrefix(prefix).Addr().Next(); p.Contains(ip); ip = ip.Next() {
 			if ip.Is6() || p.Contains(ip.Next()) {
 				pool = append(pool, ip)
 			}
 		}
-		free, modest, asked := pool[0], pool[1], pool[2]
+		free := pool[0]
+		modest := pool[1]
+		asked := pool[2]
 		r.learn(t, net, modest, "vm")
 		for _, ip := range pool[2:] {
 			r.learn(t, net, ip, "hoarder")

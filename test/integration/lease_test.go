@@ -77,7 +77,8 @@ func leasesBy(t *testing.T, rc *rest.Config) *rest.RESTClient {
 	scheme := runtime.NewScheme()
 	testnet.Must(t, coordinationv1.AddToScheme(scheme))
 	c := rest.CopyConfig(rc)
-	c.GroupVersion, c.APIPath = &coordinationv1.SchemeGroupVersion, "/apis"
+	c.GroupVersion = &coordinationv1.SchemeGroupVersion
+	c.APIPath = "/apis"
 	c.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
 	r, err := rest.RESTClientFor(c)
 	testnet.Must(t, err)

@@ -44,7 +44,8 @@ func TestPoliciesFollowTheirCRD(t *testing.T) {
 		apply(fmt.Sprintf(`{apiVersion: k8s.cni.cncf.io/v1beta1, kind: MultiNetworkPolicy,
   metadata: {name: %s, annotations: {k8s.v1.cni.cncf.io/policy-for: %s}}, spec: %s}`, name, targets, spec))
 	}
-	db, broken := model.PolicyKey{Namespace: "default", Name: "db"}, model.PolicyKey{Namespace: "default", Name: "broken"}
+	db := model.PolicyKey{Namespace: "default", Name: "db"}
+	broken := model.PolicyKey{Namespace: "default", Name: "broken"}
 	inRed := func(s *model.State) bool {
 		return fmt.Sprint(s.Policies[db].Networks) == "[red]" && len(s.Policies[db].Ingress.Rules) == 1
 	}

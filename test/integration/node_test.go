@@ -188,7 +188,7 @@ func (n *node) verify(c *client.Client) error {
 		first := true
 		for j, y := range nets.Items {
 			older := y.CreationTimestamp.Before(&x.CreationTimestamp) ||
-				y.CreationTimestamp.Equal(&x.CreationTimestamp) && y.UID < x.UID
+				(y.CreationTimestamp.Equal(&x.CreationTimestamp) && y.UID < x.UID)
 			first = first && !(i != j && x.Spec.ID == y.Spec.ID && older)
 		}
 		carried[x.Name] = first

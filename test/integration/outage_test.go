@@ -108,7 +108,8 @@ spec: {policyName: refuse-one, validationActions: [Deny]}
 	net := r.network(t, "10.0.0.0/24")
 	probe := func() error {
 		o := &v1alpha1.Neighbor{TypeMeta: typeMeta("Neighbor"), Spec: v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(net), IP: "10.0.0.66", Source: "learned"}}
-		o.Name, o.Labels = net+".10.0.0.66", map[string]string{v1alpha1.NetworkLabel: net}
+		o.Name = net + ".10.0.0.66"
+		o.Labels = map[string]string{v1alpha1.NetworkLabel: net}
 		if err := create(r.c, o); err == nil {
 			testnet.Must(t, r.c.Delete(ctx(), resource(o), o.Name, "", ""))
 			return errNotYet

@@ -20,7 +20,9 @@ func (r *rig) outsideHostsKeepTheirAddresses(t *testing.T) {
 	net.Spec.External = &v1alpha1.External{ExternalLink: v1alpha1.ExternalLink{Device: "eth1"}}
 	net.Spec.Allocation = &v1alpha1.Allocation{Ranges: []v1alpha1.Prefix{"10.0.0.128/30"}, Exclude: []v1alpha1.Prefix{"10.0.0.128/32"}}
 	testnet.Must(t, create(r.c, net))
-	a, ip, port := r.allocator(t, "node-a"), netip.MustParseAddr, model.ExternalEndpoint(net.Name)
+	a := r.allocator(t, "node-a")
+	ip := netip.MustParseAddr
+	port := model.ExternalEndpoint(net.Name)
 	testnet.Must(t, create(r.c, &v1alpha1.Neighbor{TypeMeta: typeMeta("Neighbor"), ObjectMeta: label(model.NeighborName(net.Name, ip("10.0.0.129")), net.Name),
 		Spec: v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(net.Name), IP: "10.0.0.129", Source: v1alpha1.SourceLearned},
 		Status: &v1alpha1.NeighborStatus{MAC: "02:00:00:00:00:09", ManagingNode: "node-z",

@@ -78,7 +78,8 @@ func TestSRv6NodesAreMade(t *testing.T) {
 		nodeObject(t, s, fmt.Sprintf("n%d", i), "", fmt.Sprintf("2001:db8:ff::%d", i+1))
 	}
 	nodeObject(t, s, "by-hand", `picot.dev/locator: "2001:db8:bb::/64"`, "2001:db8:ff::9")
-	cl, pool := controllerClient(t, s), netip.MustParsePrefix("2001:db8:1::/60")
+	cl := controllerClient(t, s)
+	pool := netip.MustParsePrefix("2001:db8:1::/60")
 	startController(t, s, controller.Options{Settings: controller.Settings{LocatorPool: pool.String(), Stale: time.Second}})
 	locators := map[string]string{}
 	for i := range 4 {

@@ -32,7 +32,8 @@ func testPriority(t *testing.T, s *apitest.Server) {
 		}
 		return r.Header, o, json.NewDecoder(r.Body).Decode(&o)
 	}
-	agent, replica := s.AgentConfig(t, "node-a"), s.TokenConfig(t, "picot-controller", "")
+	agent := s.AgentConfig(t, "node-a")
+	replica := s.TokenConfig(t, "picot-controller", "")
 	s.Apply(t, "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: flow, namespace: picot-nodes}}")
 	for _, c := range []struct {
 		as           *rest.Config

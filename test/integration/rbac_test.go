@@ -38,7 +38,8 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	testnet.Must(t, leases(t, r.s).Post().Namespace("picot-nodes").Resource("leases").
 		Body(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "gone"}}).Do(ctx()).Error())
 	left := f.settle("gone", r.network(t, "10.9.0.0/16"))
-	r.a, r.b = startNode(t, r.s, "node-a", config{}), startNode(t, r.s, "node-b", config{})
+	r.a = startNode(t, r.s, "node-a", config{})
+	r.b = startNode(t, r.s, "node-b", config{})
 	t.Run("life", r.life)
 	t.Run("claim", r.claim)
 	t.Run("collision", r.collisionMAC)
@@ -83,7 +84,8 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 }
 
 func compareVerbs(t *testing.T, auditLog, program string) {
-	used, granted := auditedVerbs(t, auditLog, program), grantedVerbs(t, program)
+	used := auditedVerbs(t, auditLog, program)
+	granted := grantedVerbs(t, program)
 	for _, v := range granted {
 		if !slices.Contains(used, v) && !slices.Contains(rarelyUsed(program), v) {
 			t.Errorf("granted and never used: %s", v)

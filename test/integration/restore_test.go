@@ -30,7 +30,8 @@ func TestRestoreFromBackup(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	o := learning.Options{ReReport: 100 * time.Millisecond, Refresh: 500 * time.Millisecond, Probe: 10 * time.Minute, Expiry: time.Hour}
 	a := startBrain(t, r.s, "node-a", net, o, config{})
-	kept, removed := endpoint(unique("ep"), net, "node-a", mac(100), "10.0.0.100"), endpoint(unique("ep"), net, "node-a", mac(101), "10.0.0.101")
+	kept := endpoint(unique("ep"), net, "node-a", mac(100), "10.0.0.100")
+	removed := endpoint(unique("ep"), net, "node-a", mac(101), "10.0.0.101")
 	testnet.Must(t, create(r.c, kept))
 	testnet.Must(t, create(r.c, removed))
 	r.untilReady(t, kept)

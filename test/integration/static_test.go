@@ -37,7 +37,8 @@ func twoNodeRig(t *testing.T) *rig {
 	t.Helper()
 	r := &rig{s: server(t)}
 	r.c = r.s.Client(t)
-	r.a, r.b = startNode(t, r.s, "node-a", config{}), startNode(t, r.s, "node-b", config{})
+	r.a = startNode(t, r.s, "node-a", config{})
+	r.b = startNode(t, r.s, "node-b", config{})
 	return r
 }
 
@@ -230,12 +231,14 @@ func (r *rig) claim(t *testing.T) {
 	now := metav1.NowMicro()
 	f := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), Spec: v1alpha1.FDBEntrySpec{Network: v1alpha1.NetworkName(net), MAC: v1alpha1.MACAddress(mac(1)), Source: "learned"},
 		Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node-b", Moves: 3, MovesSince: &now, LastObserved: &now, FrozenUntil: &now}}
-	f.Name, f.Labels = model.FDBName(net, [6]byte{2, 0, 0, 0, 0, 1}), map[string]string{v1alpha1.NetworkLabel: net}
+	f.Name = model.FDBName(net, [6]byte{2, 0, 0, 0, 0, 1})
+	f.Labels = map[string]string{v1alpha1.NetworkLabel: net}
 	testnet.Must(t, create(r.c, f))
 	yes := true
 	nb := &v1alpha1.Neighbor{TypeMeta: typeMeta("Neighbor"), Spec: v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(net), IP: "10.0.0.1", Source: "learned"},
 		Status: &v1alpha1.NeighborStatus{ManagingNode: "node-b", MAC: v1alpha1.MACAddress(mac(9)), Router: &yes, Moves: 2}}
-	nb.Name, nb.Labels = net+".10.0.0.1", map[string]string{v1alpha1.NetworkLabel: net}
+	nb.Name = net + ".10.0.0.1"
+	nb.Labels = map[string]string{v1alpha1.NetworkLabel: net}
 	testnet.Must(t, create(r.c, nb))
 	r.a.countedWrites()
 	e := endpoint(unique("ep"), net, "node-a", mac(1), "10.0.0.1")
@@ -343,7 +346,8 @@ func (r *rig) addressesChange(t *testing.T) {
 func (r *rig) leave(t *testing.T) {
 	c := startNode(t, r.s, "node-c", config{keepWatching: time.Second})
 	net := r.network(t, "10.0.0.0/24")
-	there, here := endpoint(unique("ep"), net, "node-a", mac(1)), endpoint(unique("ep"), net, "node-c", mac(2))
+	there := endpoint(unique("ep"), net, "node-a", mac(1))
+	here := endpoint(unique("ep"), net, "node-c", mac(2))
 	testnet.Must(t, create(r.c, there))
 	testnet.Must(t, create(r.c, here))
 	r.untilReady(t, there)

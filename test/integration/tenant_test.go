@@ -14,8 +14,10 @@ import (
 // testTenant is case B5: the owner of a namespace writes no part of an endpoint, but releases a reservation.
 func testTenant(t *testing.T, s *apitest.Server) {
 	admin, tenant := s.Client(t), s.TenantClient(t)
-	ofPod, reservation := endpoint(unique("pod"), "ifnet", "node-a", "02:00:00:00:00:01"), endpoint(unique("vm"), "ifnet", "", "02:00:00:00:00:02")
-	ofPod.Labels, ofPod.Finalizers = map[string]string{"picot.dev/attachment": "x"}, []string{v1alpha1.EndpointFinalizer}
+	ofPod := endpoint(unique("pod"), "ifnet", "node-a", "02:00:00:00:00:01")
+	reservation := endpoint(unique("vm"), "ifnet", "", "02:00:00:00:00:02")
+	ofPod.Labels = map[string]string{"picot.dev/attachment": "x"}
+	ofPod.Finalizers = []string{v1alpha1.EndpointFinalizer}
 	reservation.Spec.ReservedFor = "VirtualMachine/db"
 	forged := reservation.DeepCopy()
 	forged.Name = unique("forged")

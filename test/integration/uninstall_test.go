@@ -33,11 +33,15 @@ func TestUninstall(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	c := s.Client(t)
-	red, blue := network("red", 5, "10.0.0.0/24"), network("blue", 6)
-	red.Finalizers, blue.Finalizers = []string{v1alpha1.NetworkFinalizer}, []string{v1alpha1.NetworkFinalizer}
+	red := network("red", 5, "10.0.0.0/24")
+	blue := network("blue", 6)
+	red.Finalizers = []string{v1alpha1.NetworkFinalizer}
+	blue.Finalizers = []string{v1alpha1.NetworkFinalizer}
 	testnet.Must(t, create(c, red), create(c, blue), c.Delete(ctx(), resource(blue), blue.Name, "", ""))
-	deleted, kept := endpoint("deleted", "red", "node-a", "02:00:00:00:00:01"), endpoint("kept", "red", "node-a", "02:00:00:00:00:02")
-	deleted.Finalizers, kept.Finalizers = []string{v1alpha1.EndpointFinalizer}, []string{"x.dev/y", v1alpha1.EndpointFinalizer}
+	deleted := endpoint("deleted", "red", "node-a", "02:00:00:00:00:01")
+	kept := endpoint("kept", "red", "node-a", "02:00:00:00:00:02")
+	deleted.Finalizers = []string{v1alpha1.EndpointFinalizer}
+	kept.Finalizers = []string{"x.dev/y", v1alpha1.EndpointFinalizer}
 	testnet.Must(t, create(c, deleted))
 	testnet.Must(t, create(c, kept))
 	testnet.Must(t, c.Delete(ctx(), resource(deleted), deleted.Name, "", ""))

@@ -35,7 +35,7 @@ func TestSettingsWithoutEffectCauseAWarning(t *testing.T) {
 		testnet.Must(t, err)
 		defer res.Body.Close()
 		body, _ := io.ReadAll(res.Body)
-		if got := res.Header.Get("Warning"); res.StatusCode != http.StatusCreated || !strings.Contains(got, want) || want == "" && got != "" {
+		if got := res.Header.Get("Warning"); res.StatusCode != http.StatusCreated || !strings.Contains(got, want) || (want == "" && got != "") {
 			return fmt.Errorf("%s: %s with the warning %q, want %q", body, res.Status, got, want)
 		}
 		return nil

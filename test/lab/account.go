@@ -77,7 +77,8 @@ func (n *Node) Devices(ctx context.Context, names ...string) (map[string]Device,
 			continue
 		}
 		d := Device{Index: l.Index, RXPackets: l.Stats.RX.Packets, TXPackets: l.Stats.TX.Packets, TXDropped: l.Stats.TX.Dropped}
-		if all[l.Name] = d; l.Info.Kind == "tun" {
+		all[l.Name] = d
+		if l.Info.Kind == "tun" {
 			continue // a tap has no counters for ethtool
 		}
 		out, err := n.Command(ctx, "ethtool", "-S", l.Name).Output()
@@ -237,7 +238,8 @@ func mismatches(was, now row, wasDevice, device Device) []error {
 
 // packetMismatches compares the counters of an af_packet port with those of its device.
 func packetMismatches(was, now row, wasDevice, device Device) (errs []error) {
-	packets, refused := *now.packets, now.Socket.RingFull-was.Socket.RingFull
+	packets := *now.packets
+	refused := now.Socket.RingFull - was.Socket.RingFull
 	if was.packets != nil {
 		packets -= *was.packets
 	}

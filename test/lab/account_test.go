@@ -73,8 +73,12 @@ func TestAccountSeesEachBreachOfAPacketPort(t *testing.T) {
 	} {
 		s := fresh()
 		p := &s.Status.Ports[0]
-		p.Driver, p.XDP, p.TXMerged, p.Sockets, s.Devices["v"] = status.DriverPacket, nil, 2, []status.Socket{{Received: 7}}, c.device
-		if err := Account(Sample{}, s); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		p.Driver = status.DriverPacket
+		p.XDP = nil
+		p.TXMerged = 2
+		p.Sockets = []status.Socket{{Received: 7}}
+		s.Devices["v"] = c.device
+		if err := Account(Sample{}, s); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
 	}

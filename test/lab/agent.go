@@ -138,7 +138,8 @@ func (a *Agent) spawn(ctx context.Context, moreArgs ...string) (*process, error)
 		return nil, fmt.Errorf("%s: log: %w", o.Name, err)
 	}
 	defer log.Close()
-	if a.spawned++; o.PreviousBuild != "" && a.spawned%2 == 1 {
+	a.spawned++
+	if o.PreviousBuild != "" && a.spawned%2 == 1 {
 		o.Picot = o.PreviousBuild
 	}
 	cmd := exec.Command(o.Picot, slices.Concat(o.Args, moreArgs)...)
@@ -146,7 +147,8 @@ func (a *Agent) spawn(ctx context.Context, moreArgs ...string) (*process, error)
 		// A shell joins the cgroup before it becomes the agent, so that all of the agent's memory is charged there.
 		cmd = exec.Command("sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, o.Cgroup}, cmd.Args...)...)
 	}
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: o.Detach}
 	// Start the agent directly in its namespace. Starting it through nsenter would add to the time that the
 	// restart benchmark measures.

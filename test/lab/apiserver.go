@@ -30,7 +30,10 @@ type APIServer interface {
 // namespace, and relays each connection to the server in the caller's namespace.
 func (n *Node) Reach() error {
 	var in net.Listener
-	if err := n.Do(func() (err error) { in, err = net.Listen("tcp", n.server); return err }); err != nil {
+	if err := n.Do(func() (err error) {
+		in, err = net.Listen("tcp", n.server)
+		return err
+	}); err != nil {
 		return fmt.Errorf("relay to the API server: %w", err)
 	}
 	l := n.lab

@@ -41,7 +41,8 @@ func sharedArgs(agent []string) (args []string) {
 		if !slices.Contains([]string{"--locator-pool", "--lease-stale", "--lease-forget", "--election-lease", "--log-level"}, flag) {
 			continue
 		}
-		if args = append(args, arg); !hasValue && i+1 < len(agent) {
+		args = append(args, arg)
+		if !hasValue && i+1 < len(agent) {
 			args = append(args, agent[i+1])
 		}
 	}

@@ -66,7 +66,8 @@ func object(kind, name, namespace string, spec []string) string {
 }
 
 func lines(yaml string) []string {
-	if yaml = strings.Trim(yaml, "\n"); yaml == "" {
+	yaml = strings.Trim(yaml, "\n")
+	if yaml == "" {
 		return nil
 	}
 	return strings.Split(yaml, "\n")

@@ -72,7 +72,9 @@ func (l *Lab) AddNode(o NodeOptions) (*Node, error) {
 	number := len(l.nodes) + 1
 	o.Name = cmp.Or(o.Name, fmt.Sprintf("node%d", number))
 	o.Locator = cmp.Or(o.Locator, fmt.Sprintf("2001:db8:0:%x::/64", number))
-	o.Queues, o.MTU, o.Workers = max(o.Queues, 1), cmp.Or(o.MTU, 1500)+l.options.ExtraMTU, max(o.Workers, 1)
+	o.Queues = max(o.Queues, 1)
+	o.MTU = cmp.Or(o.MTU, 1500) + l.options.ExtraMTU
+	o.Workers = max(o.Workers, 1)
 	o.Uplink = cmp.Or(o.Uplink, UplinkDevice)
 	locator, err := netip.ParsePrefix(o.Locator)
 	if err != nil {
@@ -82,7 +84,8 @@ func (l *Lab) AddNode(o NodeOptions) (*Node, error) {
 		Name: o.Name, Locator: locator, RouterIf: fmt.Sprintf("r%d", number),
 		options: o,
 	}
-	if n.Host, err = l.addHost(o.Name); err != nil {
+	n.Host, err = l.addHost(o.Name)
+	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", n.Name, err)
 	}
 	n.assignAddresses(number)
@@ -119,7 +122,8 @@ func (n *Node) agentOptions() AgentOptions {
 			"--workers", fmt.Sprint(o.Workers), "--max-ports", maxPorts}, underlay, source, o.Args),
 	}
 	if !o.NoAgent {
-		a.Picot, a.PreviousBuild = l.picot, l.options.PreviousBuild
+		a.Picot = l.picot
+		a.PreviousBuild = l.options.PreviousBuild
 	}
 	return a
 }
@@ -139,7 +143,8 @@ func (n *Node) build() error {
 	}
 	if l.api != nil && !o.NoAgent {
 		var err error
-		if n.server, err = l.api.Address(cmp.Or(o.Kubeconfig, l.api.Kubeconfig())); err != nil {
+		n.server, err = l.api.Address(cmp.Or(o.Kubeconfig, l.api.Kubeconfig()))
+		if err != nil {
 			return err
 		}
 		if err := n.prepareController(); err != nil {

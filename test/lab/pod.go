@@ -55,7 +55,8 @@ type Pod struct {
 // the agent sets that device up.
 func (l *Lab) AddPod(o PodOptions) (*Pod, error) {
 	o.Interface = cmp.Or(o.Interface, "v-"+o.Name)
-	o.MTU, o.Queues = cmp.Or(o.MTU, 1446), max(o.Queues, 1)
+	o.MTU = cmp.Or(o.MTU, 1446)
+	o.Queues = max(o.Queues, 1)
 	p := &Pod{Name: o.Name, Node: o.Node, Device: o.Interface, MAC: o.MAC, options: o}
 	if len(o.Interface) > 15 {
 		return nil, fmt.Errorf("pod %s: device name %s is longer than 15 characters: set Interface", o.Name, o.Interface)
@@ -77,7 +78,8 @@ func (p *Pod) build(l *Lab, peer *Host, sysctls ...string) error {
 	if err != nil {
 		return err
 	}
-	if p.Host, err = l.addHost(o.Name); err != nil {
+	p.Host, err = l.addHost(o.Name)
+	if err != nil {
 		return err
 	}
 	if o.DAD {

@@ -93,7 +93,8 @@ func found(want func(pid int) bool) ([]Leftover, error) {
 // tagOf returns the tag picot-lab-PID-N with which a name begins, and the process ID in the tag. The process
 // ID is 0 if the name has no tag.
 func tagOf(name string) (tag string, pid int) {
-	if pid = netns.Owner(prefix, name); pid <= 0 {
+	pid = netns.Owner(prefix, name)
+	if pid <= 0 {
 		return "", 0
 	}
 	owner := fmt.Sprintf("%s-%d-", prefix, pid)

@@ -51,7 +51,8 @@ func (a attachment) add(address netip.Addr, device string) string {
 func (a attachment) route() string { return fmt.Sprintf("route replace %s via %s", a.all, a.router) }
 
 func (l *Lab) makeUnderlay() (err error) {
-	if l.underlay, err = l.addHost("underlay"); err != nil {
+	l.underlay, err = l.addHost("underlay")
+	if err != nil {
 		return err
 	}
 	if l.options.Underlay == Shared {
@@ -83,7 +84,8 @@ func (n *Node) assignAddresses(number int) {
 	for _, a := range n.attachments {
 		n.Addresses = append(n.Addresses, a.address.Addr())
 		if a.router.Is6() {
-			n.Address, n.Router = a.address.Addr(), a.router
+			n.Address = a.address.Addr()
+			n.Router = a.router
 		}
 	}
 }
@@ -102,7 +104,8 @@ func (n *Node) joinUnderlay() error {
 			far, routes = append(far, a.add(a.router, n.RouterIf)), append(routes, a.route())
 		}
 	}
-	own, far = append(own, "link set "+n.options.Uplink+" up"), append(far, "link set "+n.RouterIf+" up")
+	own = append(own, "link set "+n.options.Uplink+" up")
+	far = append(far, "link set "+n.RouterIf+" up")
 	if !n.routed() {
 		far = append(far, "link set "+n.RouterIf+" master "+bridge)
 	} else if err := l.underlay.Sysctl("net.ipv6.conf.all.forwarding=1", "net.ipv4.ip_forward=1"); err != nil {

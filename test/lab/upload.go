@@ -45,7 +45,8 @@ func Connect(ctx context.Context, a, b *Pod, to netip.Addr) (client, server net.
 	}); err != nil {
 		return nil, nil, err
 	}
-	if server, err = l.Accept(); err != nil {
+	server, err = l.Accept()
+	if err != nil {
 		return nil, nil, errors.Join(err, ctx.Err(), client.Close())
 	}
 	return client, server, nil
@@ -66,7 +67,8 @@ func Transfer(ctx context.Context, from, to net.Conn, n int) error {
 	}()
 	got, err := io.ReadAll(to)
 	from.Close() // this ends a write that still waits
-	if err = errors.Join(err, <-written); err != nil {
+	err = errors.Join(err, <-written)
+	if err != nil {
 		return fmt.Errorf("after %d of %d bytes: %w", len(got), n, errors.Join(ctx.Err(), err))
 	}
 	if !bytes.Equal(got, sent) {

@@ -19,7 +19,7 @@ func TestDashboardFitsGrafanasSchema(t *testing.T) {
 	if err := d.UnmarshalJSONStrict(text); err != nil && err.Error() != "" { // success is an empty list of errors
 		t.Fatal(err)
 	}
-	if err := d.Validate(); err != nil && err.Error() != "" || len(d.Panels) == 0 {
+	if err := d.Validate(); (err != nil && err.Error() != "") || len(d.Panels) == 0 {
 		t.Errorf("%d panels: %v", len(d.Panels), err)
 	}
 }

@@ -81,7 +81,8 @@ func (b bug) apply(root, dir string) (overlay string, err error) {
 		replace[original] = patched
 	}
 	git := exec.Command("git", "apply")
-	git.Dir, git.Stdin = dir, bytes.NewReader(b.patch)
+	git.Dir = dir
+	git.Stdin = bytes.NewReader(b.patch)
 	// Keep git from finding a repository above dir. It would then skip the patch's files without an error.
 	git.Env = append(os.Environ(), "GIT_DIR="+os.DevNull)
 	if out, err := git.CombinedOutput(); err != nil {

@@ -45,7 +45,8 @@ func plantAll(ctx context.Context, names []string, verbose bool) error {
 	if err != nil {
 		return err
 	}
-	if bugs, err = choose(bugs, names); err != nil {
+	bugs, err = choose(bugs, names)
+	if err != nil {
 		return err
 	}
 	c, err := newCheckout(".")

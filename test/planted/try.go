@@ -140,7 +140,8 @@ func (c checkout) run(ctx context.Context, overlay string, t test) testRun {
 		}
 	}
 	r.output = output.String()
-	if r.detail = lastLine(r.output); len(r.messages) > 0 {
+	r.detail = lastLine(r.output)
+	if len(r.messages) > 0 {
 		r.detail = r.messages[len(r.messages)-1]
 	}
 	return r

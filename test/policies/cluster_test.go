@@ -184,7 +184,8 @@ func (c *cluster) send(from, to *pod, frame []byte) bool {
 	port, _ := node.Port(from.key())
 	c.walk.FromPort(node.Last(), &node.Last().Ports[port.ID.Index()], c.frame[:])
 	if f.Verdict == walk.Remote {
-		node, *f = c.ports[to.key()], walk.Frame{Buf: f.Buf, Off: f.Off, Len: f.Len}
+		node = c.ports[to.key()]
+		*f = walk.Frame{Buf: f.Buf, Off: f.Off, Len: f.Len}
 		c.walk.FromUplink(node.Last(), 0, c.frame[:])
 	}
 	arrived := f.Verdict == walk.Local && node.Last().Ports[f.Port].MAC == to.mac()
@@ -244,7 +245,8 @@ func (cache frames) of(t *testing.T, m message) []byte {
 	ether := Ether((&pod{Address: m.to}).mac(), (&pod{Address: m.from}).mac(), layers.EthernetTypeIPv4)
 	var ip gopacket.SerializableLayer = IP4(m.from, m.to, protocol)
 	if m.from.Is6() {
-		ether.EthernetType, ip = layers.EthernetTypeIPv6, IP6(m.from, m.to, protocol)
+		ether.EthernetType = layers.EthernetTypeIPv6
+		ip = IP6(m.from, m.to, protocol)
 	}
 	if l, ok := upper[0].(interface {
 		SetNetworkLayerForChecksum(gopacket.NetworkLayer) error

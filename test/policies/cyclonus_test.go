@@ -30,7 +30,9 @@ func TestCyclonusAgreesWithTheWalk(t *testing.T) {
 	defer file.Close()
 	text, err := gzip.NewReader(file)
 	testnet.Must(t, err)
-	cache, generated, verdicts := frames{}, 0, map[bool]int{}
+	cache := frames{}
+	generated := 0
+	verdicts := map[bool]int{}
 	for n, decoder := 0, json.NewDecoder(text); decoder.More(); n++ {
 		var r recorded
 		testnet.Must(t, decoder.Decode(&r))
@@ -58,7 +60,8 @@ func (r *recorded) replay(t *testing.T, c *cluster, cache frames, verdicts map[b
 				}
 				for k, v := range r.Services {
 					want := step.Verdicts[i][j][k] == '+'
-					if verdicts[want]++; c.opens(cache, from, to, v) != want {
+					verdicts[want]++
+					if c.opens(cache, from, to, v) != want {
 						t.Errorf("%s, step %d, %s: from %+v to %+v on %v: want allowed: %v\n%s", r.Name, n, c.name, *from, *to, v, want, step.Policies)
 						return
 					}

@@ -22,11 +22,14 @@ func shop(prefix, spec string) (o objects, pods map[string]*pod) {
 		{Name: "db", Labels: map[string]string{"app": "db", "tier": "data"}, Ports: []service{{"sql", 5432, "TCP"}}},
 		{Name: "old", Labels: map[string]string{"tier": "data"}, Ports: []service{{"sql", 3306, "TCP"}}},
 	} {
-		p.Namespace, p.Address = "shop", netip.MustParseAddr(fmt.Sprint(prefix, 10+i))
-		o.Pods, pods[p.Name] = append(o.Pods, p), p
+		p.Namespace = "shop"
+		p.Address = netip.MustParseAddr(fmt.Sprint(prefix, 10+i))
+		o.Pods = append(o.Pods, p)
+		pods[p.Name] = p
 	}
 	o.Policies = []policy{{Spec: []byte(spec)}}
-	o.Policies[0].Metadata.Namespace, o.Policies[0].Metadata.Name = "shop", "p"
+	o.Policies[0].Metadata.Namespace = "shop"
+	o.Policies[0].Metadata.Name = "p"
 	return o, pods
 }
 

@@ -93,7 +93,8 @@ func TestUplinkPassesTheHostsOwnTraffic(t *testing.T) {
 	wantCounters(t, p, Counters{Passed: 6})
 	seen := 0
 	testnet.Eventually(t, patience, "passed frames at the stack", func() error {
-		if seen += w.stackSaw(t, "host"); seen != 5 { // the short one has no mark
+		seen += w.stackSaw(t, "host")
+		if seen != 5 { // the short one has no mark
 			return fmt.Errorf("%d of 5", seen)
 		}
 		return nil

@@ -90,7 +90,8 @@ func (w *wire) pinnedCounters(t *testing.T, n uint64) (c Counters) {
 	}
 	defer m.Close()
 	testnet.Eventually(t, patience, "frames in the pinned program", func() (err error) {
-		if c, err = readCounters(m); err == nil && seen(c) < n {
+		c, err = readCounters(m)
+		if err == nil && seen(c) < n {
 			err = fmt.Errorf("%d of %d", seen(c), n)
 		}
 		return err

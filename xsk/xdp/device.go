@@ -30,7 +30,7 @@ func queryDevice(ifindex int) (*device, error) {
 	request := nl.NewNetlinkRequest(unix.RTM_GETLINK, 0)
 	request.AddData(message)
 	replies, err := request.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWLINK)
-	if errors.Is(err, unix.ENODEV) || err == nil && len(replies) == 0 {
+	if errors.Is(err, unix.ENODEV) || (err == nil && len(replies) == 0) {
 		return nil, fmt.Errorf("interface index %d: %w", ifindex, ErrNoDevice)
 	}
 	d := &device{index: ifindex}

@@ -108,7 +108,8 @@ func TestKeepPutsOurProgramBack(t *testing.T) {
 	var opening *objects
 	w.hostNS.Run(t, func() {
 		var err error
-		if opening, err = load(&o, nil); err != nil {
+		opening, err = load(&o, nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -175,7 +176,8 @@ func TestKeepLeavesAnotherLinksPin(t *testing.T) {
 	p := w.attach(t, w.options(Workload))
 	w.hostNS.IP(t, "link add other type veth peer name other-peer")
 	o := w.options(Workload)
-	o.IfIndex, o.Name = w.hostNS.Link(t, "other").Attrs().Index, "other"
+	o.IfIndex = w.hostNS.Link(t, "other").Attrs().Index
+	o.Name = "other"
 	other := w.attach(t, o)
 	if err := os.Rename(filepath.Join(other.dir, pinLink), filepath.Join(p.dir, pinLink)); err != nil {
 		t.Fatal(err)

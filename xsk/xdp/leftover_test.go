@@ -30,7 +30,10 @@ var (
 	goodCounters = ebpf.MapSpec{Name: mapCounters, Type: ebpf.PerCPUArray, KeySize: 4, ValueSize: 8, MaxEntries: 5}
 )
 
-func with(m ebpf.MapSpec, change func(*ebpf.MapSpec)) ebpf.MapSpec { change(&m); return m }
+func with(m ebpf.MapSpec, change func(*ebpf.MapSpec)) ebpf.MapSpec {
+	change(&m)
+	return m
+}
 
 // load loads it: it touches its maps and drops every frame.
 func (o older) load(t *testing.T) (*ebpf.Program, []*ebpf.Map) {
@@ -131,7 +134,7 @@ func (w *wire) files(t *testing.T) (files []string) {
 		if err != nil {
 			return err
 		}
-		if entries, _ := os.ReadDir(path); !d.IsDir() || len(entries) == 0 && path != w.pinDir {
+		if entries, _ := os.ReadDir(path); !d.IsDir() || (len(entries) == 0 && path != w.pinDir) {
 			rel, _ := filepath.Rel(w.pinDir, path)
 			files = append(files, rel)
 		}
@@ -225,7 +228,7 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 				c.plant(t, w)
 			}
 			p := w.attach(t, w.options(Workload))
-			if id, _ := ids(t, p); !c.fresh && link.ID(id) != before || p.Reused() == c.fresh {
+			if id, _ := ids(t, p); (!c.fresh && link.ID(id) != before) || p.Reused() == c.fresh {
 				t.Errorf("link %d -> %d, reused %v", before, id, p.Reused())
 			}
 			w.sweep(t)

@@ -17,7 +17,8 @@ import (
 // true if dir, or its nearest existing parent, is in a bpffs. LookBPFFS returns an error if the directory is
 // not writable. It returns [ErrMountNamespace] if a bpffs must be mounted and this process may not mount one.
 func LookBPFFS(dir string) (mounted bool, err error) {
-	if dir, err = filepath.Abs(LocalPath(dir)); err != nil {
+	dir, err = filepath.Abs(LocalPath(dir))
+	if err != nil {
 		return false, fmt.Errorf("bpffs %s: %w", dir, err)
 	}
 	// Find the path to check: the requested directory, or its nearest existing parent if the directory does
@@ -33,7 +34,8 @@ func LookBPFFS(dir string) (mounted bool, err error) {
 		}
 		at = filepath.Dir(at)
 	}
-	if mounted, err = inBPFFS(at); err != nil {
+	mounted, err = inBPFFS(at)
+	if err != nil {
 		return false, err
 	}
 	// Skip the check for write access if the bpffs is yet to be mounted on /sys/fs/bpf. That directory may be

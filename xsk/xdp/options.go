@@ -85,7 +85,7 @@ func (o *AttachOptions) validate() error {
 		return fmt.Errorf("attach %q: %d queues, want 1 to %d", o.Name, o.Queues, maxQueues)
 	case o.PinDir == "":
 		return fmt.Errorf("attach %q: no pin directory", o.Name)
-	case o.Mode > TC || o.Mode == TC && o.Kind != Workload:
+	case o.Mode > TC || (o.Mode == TC && o.Kind != Workload):
 		return fmt.Errorf("attach %q: unknown mode %d for the port kind %s", o.Name, o.Mode, o.Kind)
 	}
 	if _, err := pinDirName(o.Name); err != nil {

@@ -86,7 +86,7 @@ func inspect(h hook) (*pinned, error) {
 // not a hook. For any link but an XDP link or picot's tcx link, it returns [ErrForeignPin].
 func openPinned(path string) (*pinned, error) {
 	file, err := os.Lstat(path)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || err == nil && !file.Mode().IsRegular() {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || (err == nil && !file.Mode().IsRegular()) {
 		return nil, nil
 	}
 	var object pin.Pinner
@@ -231,11 +231,15 @@ func (p *Pin) read(path string) error {
 		return err
 	}
 	defer open.link.Close()
-	if p.Kind, err = open.kind(); err != nil {
+	p.Kind, err = open.kind()
+	if err != nil {
 		return err
 	}
-	p.IfIndex, p.Alive, p.TC = open.ifindex, open.ifindex != 0, open.tc
-	p.LinkID, p.ProgramID = uint32(open.linkID), uint32(open.program)
+	p.IfIndex = open.ifindex
+	p.Alive = open.ifindex != 0
+	p.TC = open.tc
+	p.LinkID = uint32(open.linkID)
+	p.ProgramID = uint32(open.program)
 	return nil
 }
 

@@ -235,7 +235,10 @@ func TestPinOfAnotherLiveDeviceIsKept(t *testing.T) {
 	// The same index in another namespace is another device.
 	elsewhere := testnet.New(t, "elsewhere")
 	elsewhere.IP(t, fmt.Sprintf("link add twin index %d type ifb", w.port))
-	err := elsewhere.Do(func() error { _, err := Attach(w.options(Workload)); return err })
+	err := elsewhere.Do(func() error {
+		_, err := Attach(w.options(Workload))
+		return err
+	})
 	if !errors.Is(err, ErrPinBusy) {
 		t.Errorf("attach the same index of another namespace: %v", err)
 	}
@@ -274,7 +277,8 @@ func TestDetachAndRemoveLeaveNothing(t *testing.T) {
 	if err := p.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if pins, err = List(w.pinDir); err != nil || len(pins) != 1 || pins[0].Alive {
+	pins, err = List(w.pinDir)
+	if err != nil || len(pins) != 1 || pins[0].Alive {
 		t.Fatalf("pins %+v, %v; want one half-made", pins, err)
 	}
 	if err := pins[0].Remove(); err != nil {

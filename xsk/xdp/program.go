@@ -95,7 +95,8 @@ func (p *Program) Detach() error {
 		return fmt.Errorf("detach %s: %w", p.name, errClosed)
 	}
 	err := errors.Join(detach(p.link), clearDir(p.dir))
-	if err = errors.Join(err, p.Close()); err != nil {
+	err = errors.Join(err, p.Close())
+	if err != nil {
 		return fmt.Errorf("detach %s: %w", p.name, err)
 	}
 	return nil

@@ -23,7 +23,8 @@ func BenchmarkProgram(b *testing.B) {
 			var l link.Link
 			var source gen.Source
 			err := w.hostNS.Do(func() (err error) {
-				if objs, err = loadVariant(&o, tags, nil); err != nil {
+				objs, err = loadVariant(&o, tags, nil)
+				if err != nil {
 					return err
 				}
 				l, err = link.AttachXDP(link.XDPOptions{Program: objs.program, Interface: w.port, Flags: link.XDPDriverMode})

@@ -39,7 +39,8 @@ func TestRenamedNodeTakesItsPins(t *testing.T) {
 	for _, locked := range []bool{false, true} {
 		w := newWire(t, 1500, 1)
 		root := w.pinDir
-		before, after := filepath.Join(root, DirName("old")), filepath.Join(root, DirName("new.ec2.internal"))
+		before := filepath.Join(root, DirName("old"))
+		after := filepath.Join(root, DirName("new.ec2.internal"))
 		o := w.options(Workload)
 		o.PinDir = before
 		first := w.attach(t, o)

@@ -25,7 +25,8 @@ func withEachTCHook(t *testing.T, test func(*testing.T, *wire, AttachOptions)) {
 		t.Run(name, func(t *testing.T) {
 			w := newWire(t, 1500, 2)
 			o := w.options(Workload)
-			o.Mode, o.withoutTCX = TC, withoutTCX
+			o.Mode = TC
+			o.withoutTCX = withoutTCX
 			test(t, w, o)
 		})
 	}
@@ -46,7 +47,7 @@ func (w *wire) wantClosed(t *testing.T, when string, closed bool) {
 	socket, stack := 0, 0
 	testnet.Eventually(t, patience, when, func() error {
 		socket, stack = socket+w.stackSaw(t, when), stack+behind.stackSaw(t, when)
-		if socket != frames || closed && stack != 0 || !closed && stack != frames {
+		if socket != frames || (closed && stack != 0) || (!closed && stack != frames) {
 			return fmt.Errorf("of %d frames the packet socket got %d, and the stack %d", frames, socket, stack)
 		}
 		return nil
@@ -131,7 +132,8 @@ func TestTCPinFollowsItsDeviceAndNodeName(t *testing.T) {
 			t.Errorf("after the device was deleted: %+v", pin)
 		}
 		w.plug(t, 1500, 1)
-		o.PinDir, o.IfIndex = w.pinDir, w.port
+		o.PinDir = w.pinDir
+		o.IfIndex = w.port
 		w.attach(t, o)
 		w.wantClosed(t, "new device", true)
 	})
@@ -227,8 +229,12 @@ func TestOnlyPinnedNeverAttachesOrRemovesAProgram(t *testing.T) {
 		wantLost := func(mode Mode) {
 			t.Helper()
 			only := o
-			only.Mode, only.OnlyPinned = mode, true
-			if err := w.hostNS.Do(func() error { _, err := Attach(only); return err }); !errors.Is(err, ErrLost) {
+			only.Mode = mode
+			only.OnlyPinned = true
+			if err := w.hostNS.Do(func() error {
+				_, err := Attach(only)
+				return err
+			}); !errors.Is(err, ErrLost) {
 				t.Fatalf("in %s mode: %v, want ErrLost", mode, err)
 			}
 		}

@@ -68,7 +68,8 @@ func packetSocket(t testing.TB, ns *testnet.NS, ifindex int) int {
 		proto := binary.BigEndian.Uint16([]byte{unix.ETH_P_ALL >> 8, unix.ETH_P_ALL & 0xff})
 		net := int(proto>>8 | proto<<8)
 		var err error
-		if fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, net); err != nil {
+		fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, net)
+		if err != nil {
 			t.Fatal(err)
 		}
 		if err := unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: uint16(net), Ifindex: ifindex}); err != nil {
@@ -143,7 +144,10 @@ func (w *wire) stream(t *testing.T, f []byte) (stop func() uint64) {
 			time.Sleep(20 * time.Microsecond) // leaves the CPU to the others
 		}
 	}()
-	return func() uint64 { close(quit); return <-sent }
+	return func() uint64 {
+		close(quit)
+		return <-sent
+	}
 }
 
 // seen is all frames that met the program.
@@ -153,7 +157,8 @@ func seen(c Counters) uint64 { return c.Redirected + c.DroppedEmpty + c.Passed +
 func wantSeen(t *testing.T, p *Program, n uint64) (c Counters) {
 	t.Helper()
 	testnet.Eventually(t, patience, "frames in the program", func() (err error) {
-		if c, err = p.Counters(); err == nil && seen(c) != n {
+		c, err = p.Counters()
+		if err == nil && seen(c) != n {
 			err = fmt.Errorf("%d of %d", seen(c), n)
 		}
 		return err

@@ -59,7 +59,9 @@ func NewAt(tb testing.TB, m *xsk.Memory, r xsk.Region, o xsk.Options, first uint
 		tb.Fatal(err)
 	}
 	k := &Kernel{peer: p, mem: m, region: r, opts: o, budget: s.Options().TXBudget}
-	p.OnKick, p.OnWakeFill, p.OnStats = k.kick, k.wakeFill, k.statistics
+	p.OnKick = k.kick
+	p.OnWakeFill = k.wakeFill
+	p.OnStats = k.statistics
 	return s, k
 }
 

@@ -145,7 +145,8 @@ func (s *Server) startCapture(ctx context.Context, r capture.Request) (*capturin
 	c := &capturing{request: r, device: o.Device, since: time.Now(), stop: make(chan struct{}, 1), server: s, ctx: ctx, endpoints: s.endpointNames()}
 	c.uplinks = s.Node.UplinkNames()
 	var err error
-	if c.Capture, err = s.Engine.StartCapture(o); err != nil {
+	c.Capture, err = s.Engine.StartCapture(o)
+	if err != nil {
 		return nil, err
 	}
 	s.running = c

@@ -138,7 +138,7 @@ func cpuLimit(root fs.FS) float64 {
 	for line := range strings.SplitSeq(read("proc/self/cgroup"), "\n") {
 		// A line has the form ID:CONTROLLERS:PATH. With cgroup version 2 the controllers are empty.
 		fields := strings.SplitN(line, ":", 3)
-		if len(fields) < 3 || fields[1] != "" && !slices.Contains(strings.Split(fields[1], ","), "cpu") {
+		if len(fields) < 3 || (fields[1] != "" && !slices.Contains(strings.Split(fields[1], ","), "cpu")) {
 			continue
 		}
 		for dir := path.Clean("/"+fields[2]) + "/"; dir != ""; dir, _ = path.Split(strings.TrimSuffix(dir, "/")) {

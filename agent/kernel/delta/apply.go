@@ -43,7 +43,10 @@ func (t *Tracker[K, V]) Apply(now time.Time, w Writer[K, V]) Result {
 
 // ApplyWrites is like Apply, but only writes keys and deletes none.
 func (t *Tracker[K, V]) ApplyWrites(now time.Time, w Writer[K, V]) (r Result) {
-	keys := t.sorted(func(k K) bool { _, wanted := t.desired[k]; return wanted })
+	keys := t.sorted(func(k K) bool {
+		_, wanted := t.desired[k]
+		return wanted
+	})
 	for _, k := range keys {
 		if !t.due(now, k) {
 			r.Waiting++
@@ -63,7 +66,10 @@ func (t *Tracker[K, V]) ApplyWrites(now time.Time, w Writer[K, V]) (r Result) {
 
 // ApplyDeletes is like Apply, but only deletes keys and writes none.
 func (t *Tracker[K, V]) ApplyDeletes(now time.Time, w Writer[K, V]) (r Result) {
-	keys := t.sorted(func(k K) bool { _, wanted := t.desired[k]; return !wanted })
+	keys := t.sorted(func(k K) bool {
+		_, wanted := t.desired[k]
+		return !wanted
+	})
 	for _, k := range keys {
 		if !t.due(now, k) {
 			r.Waiting++

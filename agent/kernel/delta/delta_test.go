@@ -71,7 +71,10 @@ func TestApplyWritesTheDifferenceOnly(t *testing.T) {
 		{"restart with the same state", abc, func(*Tracker[string, int]) {}, ""},
 		{"one wrong, one missing, one orphan", map[string]int{"a": 1, "b": 9, "x": 5}, func(*Tracker[string, int]) {}, "b=2 c=3 -x"},
 		{"make before break", map[string]int{"0": 1}, func(*Tracker[string, int]) {}, "a=1 b=2 c=3 -0"},
-		{"deleted and made again", abc, func(t *Tracker[string, int]) { t.DeleteDesired("b"); t.SetDesired("b", 2) }, ""},
+		{"deleted and made again", abc, func(t *Tracker[string, int]) {
+			t.DeleteDesired("b")
+			t.SetDesired("b", 2)
+		}, ""},
 		{"deleted", abc, func(t *Tracker[string, int]) { t.DeleteDesired("b") }, "-b"},
 		{"last value wins", abc, func(t *Tracker[string, int]) {
 			for i := range 100 {
@@ -84,7 +87,8 @@ func TestApplyWritesTheDifferenceOnly(t *testing.T) {
 		}, "d=4 -b -c"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			k, w := newTracker(retry.Backoff{}), &world{m: maps.Clone(c.actual)}
+			k := newTracker(retry.Backoff{})
+			w := &world{m: maps.Clone(c.actual)}
 			if w.m == nil {
 				w.m = map[string]int{}
 			}
@@ -109,7 +113,8 @@ func TestApplyWritesTheDifferenceOnly(t *testing.T) {
 
 func TestFailingKeyStopsNoOther(t *testing.T) {
 	for _, bad := range []string{"a", "b", "c", "x"} {
-		k, w := newTracker(retry.Backoff{Min: time.Second, Max: 4 * time.Second}), &world{m: map[string]int{"x": 1}}
+		k := newTracker(retry.Backoff{Min: time.Second, Max: 4 * time.Second})
+		w := &world{m: map[string]int{"x": 1}}
 		set(k, map[string]int{"a": 1, "b": 2, "c": 3})
 		k.ReplaceActual(maps.All(w.m))
 		boom := errors.New("boom")
@@ -158,7 +163,8 @@ func TestFailingKeyStopsNoOther(t *testing.T) {
 // unless the writer says nothing changed.
 func TestUncertainOutcomeIsRewritten(t *testing.T) {
 	for _, certain := range []bool{false, true} {
-		k, w := newTracker(retry.Backoff{}), &world{m: map[string]int{"a": 1}}
+		k := newTracker(retry.Backoff{})
+		w := &world{m: map[string]int{"a": 1}}
 		k.SetDesired("a", 1)
 		k.ReplaceActual(maps.All(w.m))
 		err := errors.New("timeout")
@@ -188,7 +194,8 @@ func TestAgainstModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	keys := []string{"a", "b", "c", "d", "e"}
 	for round := range 500 {
-		k, w := newTracker(retry.Backoff{}), &world{m: map[string]int{}, fails: map[string]error{}}
+		k := newTracker(retry.Backoff{})
+		w := &world{m: map[string]int{}, fails: map[string]error{}}
 		desired := map[string]int{}
 		at := now
 		for range 40 {
@@ -219,7 +226,7 @@ func TestAgainstModel(t *testing.T) {
 		for _, key := range keys {
 			d, wanted := desired[key]
 			a, there := w.m[key]
-			if wanted != there || wanted && d != a {
+			if wanted != there || (wanted && d != a) {
 				want = append(want, key)
 			}
 		}

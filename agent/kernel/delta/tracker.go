@@ -136,7 +136,7 @@ func (t *Tracker[K, V]) Actual(k K) (v V, ok bool) {
 func (t *Tracker[K, V]) update(k K) {
 	want, wanted := t.desired[k]
 	is, there := t.actual[k]
-	same := wanted == there && (!wanted || !is.unknown && t.o.Equal(want, is.value))
+	same := wanted == there && (!wanted || (!is.unknown && t.o.Equal(want, is.value)))
 	if same {
 		delete(t.pending, k)
 		delete(t.failed, k)

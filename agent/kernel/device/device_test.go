@@ -54,7 +54,7 @@ func TestKindsThatMayBecomePorts(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%s %s", c.link.Type(), c.link.Attrs().EncapType), func(t *testing.T) {
 			err := checkKind(c.link)
-			if c.may && err != nil || !c.may && !errors.Is(err, ErrWorkload) {
+			if (c.may && err != nil) || (!c.may && !errors.Is(err, ErrWorkload)) {
 				t.Errorf("may %v: %v", c.may, err)
 			}
 		})
@@ -71,7 +71,7 @@ func TestStackedDevicesMayNotBecomePorts(t *testing.T) {
 	}
 	for i, why := range []string{"", "", "", "member is a member of it", "a member of bridge", "a master, the device with index 99", "vlan is stacked on it", ""} {
 		err := CheckStack(links[i], slices.Values(links))
-		if why == "" && err != nil || why != "" && (!errors.Is(err, ErrWorkload) || !strings.Contains(err.Error(), why)) {
+		if (why == "" && err != nil) || (why != "" && (!errors.Is(err, ErrWorkload) || !strings.Contains(err.Error(), why))) {
 			t.Errorf("%s: %v, want %q", links[i].Name, err, why)
 		}
 	}

@@ -42,7 +42,9 @@ func TestWhichDevicesMayBeExternalPorts(t *testing.T) {
 		{Index: 8, Name: "trunk"}, {Index: 9, Name: "storage", Parent: 8, VLAN: 5}, {Index: 10, Name: "picot2.7", Parent: 2, VLAN: 7},
 		{Index: 11, Name: "macvlan0", Type: "macvlan", Parent: 5}, {Index: 12, Name: "veth0", Parent: 13}, {Index: 13, Name: "veth1", Parent: 12},
 	} {
-		l.Admin, l.Carrier, l.Up = true, true, true
+		l.Admin = true
+		l.Carrier = true
+		l.Up = true
 		node.Links[l.Name] = l
 	}
 	node.Links["down"] = linkmon.Link{Index: 20, Name: "down"}
@@ -79,7 +81,7 @@ func TestWhichDevicesMayBeExternalPorts(t *testing.T) {
 		{External{"macvlan0", 0}, ErrExternal, "other MAC addresses"},
 	} {
 		err := c.Check(usedDevices{used: map[int]bool{3: true}}, node)
-		if !errors.Is(err, c.is) || err != nil && !strings.Contains(err.Error(), c.text) {
+		if !errors.Is(err, c.is) || (err != nil && !strings.Contains(err.Error(), c.text)) {
 			t.Errorf("%s: got %v, want %v with %q", c.External, err, c.is, c.text)
 		}
 	}
@@ -173,11 +175,16 @@ func TestGuardOfASpareDevicePassesOnlyDHCPAnswers(t *testing.T) {
 	node.Sysctl(t, "net.ipv4.conf.ext0.rp_filter", "0")
 	host.IP(t, "neigh add 192.0.2.1 lladdr 02:00:00:00:00:01 dev eth0")
 	listen := func(ns *testnet.NS, port int) (c *net.UDPConn) {
-		testnet.Must(t, ns.Do(func() (err error) { c, err = net.ListenUDP("udp4", &net.UDPAddr{Port: port}); return err }))
+		testnet.Must(t, ns.Do(func() (err error) {
+			c, err = net.ListenUDP("udp4", &net.UDPAddr{Port: port})
+			return err
+		}))
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
-	client, server, other := listen(node, 68), listen(host, 67), listen(host, 1000)
+	client := listen(node, 68)
+	server := listen(host, 67)
+	other := listen(host, 1000)
 	send := func(from *net.UDPConn, text string) {
 		_, err := from.WriteToUDPAddrPort([]byte(text), netip.MustParseAddrPort("192.0.2.1:68"))
 		testnet.Must(t, err)

@@ -38,7 +38,7 @@ func find(ifindex int) (netlink.Link, error) {
 	device := nl.NewIfInfomsg(unix.AF_UNSPEC)
 	device.Index = int32(ifindex)
 	answer, err := netdev.Request(unix.RTM_GETLINK, 0, device, withoutCounters())
-	if errors.Is(err, unix.ENODEV) || err == nil && len(answer) == 0 {
+	if errors.Is(err, unix.ENODEV) || (err == nil && len(answer) == 0) {
 		return nil, fmt.Errorf("interface index %d: %w", ifindex, xdp.ErrNoDevice)
 	}
 	if err != nil {
@@ -92,7 +92,8 @@ func (Netlink) CheckUplink(ifindex int) error {
 	}
 	var master netlink.Link
 	if m := l.Attrs().MasterIndex; m != 0 {
-		if master, err = netlink.LinkByIndex(m); err != nil {
+		master, err = netlink.LinkByIndex(m)
+		if err != nil {
 			return fmt.Errorf("look up its master: %w", err)
 		}
 	}

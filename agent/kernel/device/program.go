@@ -37,7 +37,8 @@ func AttachProgram(k Kernel, o xdp.AttachOptions) (Program, error) {
 func KeepSockets(program Program, sockets map[int]int) (repaired []string, err error) {
 	for q, fd := range sockets {
 		filled, failed := program.KeepSocket(q, fd)
-		if err = errors.Join(err, failed); filled && failed == nil {
+		err = errors.Join(err, failed)
+		if filled && failed == nil {
 			repaired = append(repaired, fmt.Sprintf("slot %d", q))
 		}
 	}

@@ -104,7 +104,8 @@ func addresses(l netlink.Link) (list []netlink.Addr, err error) {
 		return nil, nil
 	}
 	for range 10 {
-		if list, err = netlink.AddrList(l, netlink.FAMILY_ALL); !errors.Is(err, netlink.ErrDumpInterrupted) {
+		list, err = netlink.AddrList(l, netlink.FAMILY_ALL)
+		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break
 		}
 	}
@@ -141,7 +142,8 @@ func (Netlink) BlockIP(ifindex int) ([]string, error) {
 		return nil, err
 	}
 	var c changes
-	if c.done, err = portguard.KeepWorkloads(); err != nil {
+	c.done, err = portguard.KeepWorkloads()
+	if err != nil {
 		return nil, err
 	}
 	if l.Attrs().Group != portguard.WorkloadGroup {

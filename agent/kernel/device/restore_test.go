@@ -57,7 +57,9 @@ func TestRestoreUndoesEveryChangeToAPort(t *testing.T) {
 // unrelated device.
 func TestPinOfAnotherNamespaceChangesNoDevice(t *testing.T) {
 	const index = 50
-	own, other, dir := testnet.New(t, "own"), testnet.New(t, "other"), testnet.BPFFS(t)
+	own := testnet.New(t, "own")
+	other := testnet.New(t, "other")
+	dir := testnet.BPFFS(t)
 	for _, ns := range []*testnet.NS{own, other} {
 		ns.IP(t, fmt.Sprint("link add pod index ", index, " up type veth peer name inside"))
 	}

@@ -29,7 +29,7 @@ func ParseSelectors(entries []string) ([]Selector, error) {
 		switch {
 		case err == nil:
 			s.cidr = cidr
-		case text == "" || notAddress == nil || badPattern != nil || strings.ContainsAny(text, "/: ") || s.IsName() && len(text) > 15:
+		case text == "" || notAddress == nil || badPattern != nil || strings.ContainsAny(text, "/: ") || (s.IsName() && len(text) > 15):
 			return nil, fmt.Errorf("invalid device name %q: use a name, a pattern such as en*, or a CIDR such as 192.0.2.0/24", text)
 		case s.IsName() && slices.Contains(all, s):
 			return nil, fmt.Errorf("%s is given twice: list it once", text)

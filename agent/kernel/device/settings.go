@@ -46,7 +46,8 @@ func (Netlink) Settings(ifindex int) (Settings, error) {
 	a := l.Attrs()
 	s := Settings{Up: a.RawFlags&unix.IFF_UP != 0, Promiscuous: a.RawFlags&unix.IFF_PROMISC != 0}
 	if a.Group != portguard.WorkloadGroup {
-		s.Group, s.NoARP = a.Group, a.RawFlags&unix.IFF_NOARP != 0
+		s.Group = a.Group
+		s.NoARP = a.RawFlags&unix.IFF_NOARP != 0
 	}
 	kernels, err := kernelAddresses(ifindex)
 	if err != nil {
@@ -170,7 +171,7 @@ func setIPv6(name string, on bool) error {
 	if on {
 		want = "0"
 	}
-	if errors.Is(err, os.ErrNotExist) || err == nil && strings.TrimSpace(string(is)) == want {
+	if errors.Is(err, os.ErrNotExist) || (err == nil && strings.TrimSpace(string(is)) == want) {
 		return nil // nothing to write: the kernel has no IPv6, or disable_ipv6 already has the wanted value
 	}
 	return os.WriteFile(ipv6SysctlPath(name), []byte(want), 0o644)

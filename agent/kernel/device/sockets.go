@@ -115,21 +115,23 @@ func gainsZeroCopy(ifindex int) bool {
 	}
 	x, _ := netdev.ReadXDP(ifindex)
 	driver, _ := ethtool.DriverName(l.Attrs().Name)
-	return x.ZeroCopyChunks == 1 && (driver == "virtio_net" || driver == "igb" && xsk.MaxFrame >= 3072)
+	return x.ZeroCopyChunks == 1 && (driver == "virtio_net" || (driver == "igb" && xsk.MaxFrame >= 3072))
 }
 
 // open opens an AF_XDP socket. If the kernel supports multi-buffer frames, open enables them, and also uses
 // zero-copy if the driver supports it.
 func open(mem *xsk.Memory, region xsk.Region, o xsk.Options) (*xsk.Socket, error) {
 	if xsk.HasMultiBuffer() {
-		o.MultiBuffer, o.ZeroCopy = true, xsk.ZeroCopyPrefer
+		o.MultiBuffer = true
+		o.ZeroCopy = xsk.ZeroCopyPrefer
 	}
 	return bind(mem, region, o)
 }
 
 // bind opens an AF_XDP socket, after adding the options that all of picot's sockets share.
 func bind(mem *xsk.Memory, region xsk.Region, o xsk.Options) (*xsk.Socket, error) {
-	o.TXBudget, o.NeedWakeup = 256, true
+	o.TXBudget = 256
+	o.NeedWakeup = true
 	xs, err := xsk.Open(mem, region, o)
 	if o.Queue > 0 && errors.Is(err, unix.EINVAL) {
 		return nil, fmt.Errorf("%w: %w", ErrNoQueue, err)

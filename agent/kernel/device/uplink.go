@@ -56,7 +56,8 @@ func Matching(s Selector) ([]netlink.Link, error) {
 			return nil, err
 		}
 		defer kernel.Close()
-		if addresses, err = kernel.LinkAddresses(); err != nil {
+		addresses, err = kernel.LinkAddresses()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -83,7 +84,7 @@ func QueuesToReserve(s Selector) int {
 	queues := 1
 	for _, l := range links {
 		n := l.Attrs().NumRxQueues
-		if n > queues && (s.IsName() || isPlain(l) && (s.IsSet() || leadsToOtherHosts(l))) {
+		if n > queues && (s.IsName() || (isPlain(l) && (s.IsSet() || leadsToOtherHosts(l)))) {
 			queues = n
 		}
 	}

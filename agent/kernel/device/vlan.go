@@ -27,10 +27,12 @@ func IsOwnVLAN(l linkmon.Link) bool { return l.VLAN != 0 && l.Name == VLANName(l
 // AddVLAN implements Kernel.
 func (Netlink) AddVLAN(parent, vlan int) (int, []string, error) {
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.ParentIndex = VLANName(parent, vlan), parent
+	attrs.Name = VLANName(parent, vlan)
+	attrs.ParentIndex = parent
 	l, err := netlink.LinkByName(attrs.Name)
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
-		if err = netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: vlan}); err == nil {
+		err = netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: vlan})
+		if err == nil {
 			l, err = netlink.LinkByName(attrs.Name)
 		}
 	}

@@ -48,7 +48,10 @@ func TestVLANDeviceOnABondIsClosedToTheNode(t *testing.T) {
 		in, err = net.ListenUDP("udp4", &net.UDPAddr{Port: 9})
 		testnet.Must(t, err)
 	})
-	testnet.Must(t, host.Do(func() (err error) { out, err = net.ListenUDP("udp4", nil); return err }))
+	testnet.Must(t, host.Do(func() (err error) {
+		out, err = net.ListenUDP("udp4", nil)
+		return err
+	}))
 	defer func() { testnet.Must(t, port.Close(), in.Close(), out.Close()) }()
 	send := func(device, text string) {
 		host.IP(t, "route replace 192.0.2.1 dev "+device)

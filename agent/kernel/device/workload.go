@@ -84,7 +84,7 @@ func (Netlink) CheckWorkload(ifindex int) error {
 	}
 	to, err := findRoute(ifindex, addrs, func(r route) bool {
 		dst := r.dst.Addr()
-		return !r.followsZeroconf() && (r.Protocol != unix.RTPROT_KERNEL || !dst.IsLinkLocalUnicast() && !dst.IsMulticast())
+		return !r.followsZeroconf() && (r.Protocol != unix.RTPROT_KERNEL || (!dst.IsLinkLocalUnicast() && !dst.IsMulticast()))
 	})
 	if to.IsValid() {
 		return RefuseWorkload("the node's route to %s uses it", to)
@@ -147,7 +147,7 @@ func physicalPort(ifindex int) (string, error) {
 // not mean that the node uses the device.
 func isLinkLocal(a netlink.Addr) bool {
 	ip, ok := netip.AddrFromSlice(a.IP)
-	return ok && ip.Unmap().IsLinkLocalUnicast() && a.Scope == unix.RT_SCOPE_LINK || isZeroconf(a)
+	return (ok && ip.Unmap().IsLinkLocalUnicast() && a.Scope == unix.RT_SCOPE_LINK) || isZeroconf(a)
 }
 
 // isZeroconf reports whether an address is one that dhcpcd, avahi-autoipd, networkd or NetworkManager gives to a
@@ -169,14 +169,14 @@ type route struct {
 // isZeroconf reports whether a route is one that programs add together with a zeroconf address.
 func (r route) isZeroconf() bool {
 	dst := r.dst.Addr()
-	return dst.Is4() && (dst.IsLinkLocalUnicast() || dst.IsMulticast() || r.dst.Bits() == 0 && r.Scope == unix.RT_SCOPE_LINK)
+	return dst.Is4() && (dst.IsLinkLocalUnicast() || dst.IsMulticast() || (r.dst.Bits() == 0 && r.Scope == unix.RT_SCOPE_LINK))
 }
 
 // followsZeroconf reports whether a route is one that a program adds even after picot has removed its zeroconf
 // address: the default route of avahi-autoipd, or the multicast route of NetworkManager.
 func (r route) followsZeroconf() bool {
 	avahisMetric := 1000 + r.ifindex // from its script avahi-autoipd.action
-	return r.isZeroconf() && (r.dst.Bits() == 0 && int(r.metric) == avahisMetric || r.dst.Bits() == 4)
+	return r.isZeroconf() && ((r.dst.Bits() == 0 && int(r.metric) == avahisMetric) || r.dst.Bits() == 4)
 }
 
 // findRoute returns the destination of the first route through a device, in any table, for which "counts"
@@ -209,7 +209,8 @@ func dumpRoutes(ifindex int, family uint8) ([]route, error) {
 	}
 	routes := make([]route, len(messages))
 	for i, m := range messages {
-		if routes[i], err = parseRoute(m); err != nil {
+		routes[i], err = parseRoute(m)
+		if err != nil {
 			return nil, fmt.Errorf("read a route: %w", err)
 		}
 	}

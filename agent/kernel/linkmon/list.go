@@ -15,7 +15,7 @@ type List map[string]Link
 // Apply updates the list with events.
 func (l List) Apply(events []Event) {
 	for _, e := range events {
-		if e.Old.Name != "" && e.Old.Name != e.Link.Name || e.Kind == Removed {
+		if (e.Old.Name != "" && e.Old.Name != e.Link.Name) || e.Kind == Removed {
 			delete(l, cmp.Or(e.Old.Name, e.Link.Name))
 		}
 		if e.Kind != Removed {

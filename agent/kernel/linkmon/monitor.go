@@ -94,7 +94,8 @@ func (m *Monitor) Close() error {
 func (m *Monitor) Run(ctx context.Context, handle func([]Event)) error {
 	t := NewTracker(m.o.Damping)
 	synced := false
-	backoff, failures := retry.Backoff{Min: 50 * time.Millisecond, Max: 5 * time.Second}, 0
+	backoff := retry.Backoff{Min: 50 * time.Millisecond, Max: 5 * time.Second}
+	failures := 0
 	for ctx.Err() == nil {
 		err := m.session(ctx, t, func(events []Event) {
 			failures = 0

@@ -40,7 +40,11 @@ func startGated(t *testing.T, n *testnet.NS, o Options, gate chan struct{}) *wat
 	w := &watch{gate: gate}
 	ns := netns.NsHandle(n.FD())
 	o.NetNS = &ns
-	o.OnError = func(err error) { w.mu.Lock(); w.errs = append(w.errs, err); w.mu.Unlock() }
+	o.OnError = func(err error) {
+		w.mu.Lock()
+		w.errs = append(w.errs, err)
+		w.mu.Unlock()
+	}
 	m, err := New(o)
 	if err != nil {
 		t.Fatal(err)
@@ -277,7 +281,8 @@ func TestNewInTheCallersNamespace(t *testing.T) {
 	var m *Monitor
 	n.Run(t, func() {
 		var err error
-		if m, err = New(Options{}); err != nil {
+		m, err = New(Options{})
+		if err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -64,7 +64,8 @@ func (t *Tracker) Update(now time.Time, l Link) {
 		d = &device{incarnation: t.incarnations, upSince: now}
 		t.seen[l.Index] = d
 	}
-	wasUp, isUp := d.link.Admin && d.link.Carrier, l.Admin && l.Carrier
+	wasUp := d.link.Admin && d.link.Carrier
+	isUp := l.Admin && l.Carrier
 	if isUp && !wasUp {
 		d.upSince = now
 	}
@@ -133,7 +134,7 @@ func (t *Tracker) Flush(now time.Time) (events []Event, due time.Time) {
 		was, known := t.reported[index]
 		is := d.link
 		upAt := t.upAt(now, d)
-		is.Up = is.Admin && is.Carrier && (known && was.link.Up || !upAt.After(now))
+		is.Up = is.Admin && is.Carrier && ((known && was.link.Up) || !upAt.After(now))
 		if is.Admin && is.Carrier && !is.Up && (due.IsZero() || upAt.Before(due)) {
 			due = upAt
 		}

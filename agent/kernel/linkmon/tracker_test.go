@@ -17,14 +17,17 @@ func up(index int, name string) Link {
 	return Link{Index: index, Name: name, Type: "veth", MAC: "02:00:00:00:00:01", MTU: 1500, Admin: true, Carrier: true}
 }
 
-func with(l Link, change func(*Link)) Link { change(&l); return l }
+func with(l Link, change func(*Link)) Link {
+	change(&l)
+	return l
+}
 
 // script writes events the way the tables below read.
 func script(events []Event) string {
 	var s []string
 	for _, e := range events {
 		line := e.String()
-		if e.Kind == Added && e.Link.Up || e.Kind == Replaced && e.Link.Up {
+		if (e.Kind == Added && e.Link.Up) || (e.Kind == Replaced && e.Link.Up) {
 			line += " up"
 		}
 		if e.Kind == Replaced || e.Kind == Renamed {
@@ -48,14 +51,20 @@ func TestTrackerEvents(t *testing.T) {
 		{"added down", nil, func(k *Tracker, now time.Time) { k.Update(now, with(up(2, "b"), down)) }, "added b(2)"},
 		{"removed", []Link{up(1, "a")}, func(k *Tracker, _ time.Time) { k.Delete(1) }, "removed a(1)"},
 		{"removal of an unknown link", []Link{up(1, "a")}, func(k *Tracker, _ time.Time) { k.Delete(7) }, ""},
-		{"came and went", []Link{up(1, "a")}, func(k *Tracker, now time.Time) { k.Update(now, up(2, "b")); k.Delete(2) }, ""},
+		{"came and went", []Link{up(1, "a")}, func(k *Tracker, now time.Time) {
+			k.Update(now, up(2, "b"))
+			k.Delete(2)
+		}, ""},
 		{"carrier lost", []Link{up(1, "a")}, func(k *Tracker, now time.Time) { k.Update(now, with(up(1, "a"), down)) }, "down a(1)"},
 		{"admin down", []Link{up(1, "a")}, func(k *Tracker, now time.Time) {
 			k.Update(now, with(up(1, "a"), func(l *Link) { l.Admin = false }))
 		}, "down a(1)"},
 		{"comes up", []Link{with(up(1, "a"), down)}, func(k *Tracker, now time.Time) { k.Update(now, up(1, "a")) }, "up a(1)"},
 		{"admin down without carrier", []Link{with(up(1, "a"), down)}, func(k *Tracker, now time.Time) {
-			k.Update(now, with(up(1, "a"), func(l *Link) { l.Carrier, l.Admin = false, false }))
+			k.Update(now, with(up(1, "a"), func(l *Link) {
+				l.Carrier = false
+				l.Admin = false
+			}))
 		}, "changed a(1)"},
 		{"blip within one batch", []Link{up(1, "a")}, func(k *Tracker, now time.Time) {
 			k.Update(now, with(up(1, "a"), down))
@@ -179,7 +188,10 @@ func TestEventsRebuildThePicture(t *testing.T) {
 		for range 60 {
 			index := 1 + rng.IntN(6)
 			name := string(rune('a' + rng.IntN(6)))
-			l := with(up(index, name), func(l *Link) { l.MTU = 1500 + rng.IntN(3); l.Carrier = rng.IntN(2) == 0 })
+			l := with(up(index, name), func(l *Link) {
+				l.MTU = 1500 + rng.IntN(3)
+				l.Carrier = rng.IntN(2) == 0
+			})
 			switch rng.IntN(4) {
 			case 0:
 				k.Delete(index)

@@ -70,7 +70,7 @@ func visibleCgroups(root fs.FS) (groups []cgroup) {
 	for line := range strings.SplitSeq(string(text), "\n") {
 		// A line has the form ID:CONTROLLERS:PATH. With version 2 the controllers are empty.
 		fields := strings.SplitN(line, ":", 3)
-		if len(fields) < 3 || fields[1] != "" && !slices.Contains(strings.Split(fields[1], ","), "memory") {
+		if len(fields) < 3 || (fields[1] != "" && !slices.Contains(strings.Split(fields[1], ","), "memory")) {
 			continue
 		}
 		for dir := path.Clean("/" + fields[2]); ; dir = path.Dir(dir) {

@@ -67,7 +67,8 @@ func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 				ns.Addr(t, "vxlan", fmt.Sprintf("10.9.0.%d/24", i+1))
 			}
 			for i, to := range []netip.AddrPort{netip.MustParseAddrPort("10.9.0.1:9"), u.nodeAt} {
-				receiver, sender := open(t, u.node, to, netip.AddrPort{}), open(t, u.peer, netip.AddrPortFrom(netip.Addr{}, udp.FirstSourcePort+uint16(i)), to)
+				receiver := open(t, u.node, to, netip.AddrPort{})
+				sender := open(t, u.peer, netip.AddrPortFrom(netip.Addr{}, udp.FirstSourcePort+uint16(i)), to)
 				t.Log("sending to", to)
 				for range 2 { // only the first packet of a connection passes the NAT chains
 					send(t, sender, ofPicot)
@@ -107,7 +108,8 @@ func TestDNATNeitherDivertsNorStopsPicotsPackets(t *testing.T) {
 			for _, ns := range []*testnet.NS{u.node, u.peer} {
 				u.configure(t, ns, service+`; only input "$ports ct state new accept"`)
 			}
-			agent, pod := open(t, u.node, u.nodeAt, netip.AddrPort{}), open(t, u.pod, u.podAt, netip.AddrPort{})
+			agent := open(t, u.node, u.nodeAt, netip.AddrPort{})
+			pod := open(t, u.pod, u.podAt, netip.AddrPort{})
 			sender := open(t, u.peer, u.peerAt, u.nodeAt)
 			send(t, sender, ofPicot)
 			receive(t, pod)

@@ -22,7 +22,9 @@ func (k *Keeper) SetPorts(ports []uint16) bool {
 	if slices.Equal(ports, k.ports) {
 		return false
 	}
-	k.ports, k.checked, k.written = ports, false, false
+	k.ports = ports
+	k.checked = false
+	k.written = false
 	return true
 }
 
@@ -41,13 +43,16 @@ func (k *Keeper) Check(keep func(uint16) ([]string, error)) (repaired []string) 
 	var err error
 	for _, port := range k.ports {
 		written, failed := keep(port)
-		if err = errors.Join(err, failed); k.written {
+		err = errors.Join(err, failed)
+		if k.written {
 			repaired = append(repaired, written...)
 		}
 	}
 	if err != nil {
 		err = fmt.Errorf("a NAT rule of this node can divert the packets of the UDP transport: %w", err)
 	}
-	k.checked, k.written, k.err = true, k.written || err == nil, err
+	k.checked = true
+	k.written = k.written || err == nil
+	k.err = err
 	return repaired
 }

@@ -55,7 +55,8 @@ func natChains(port uint16) []nft.Chain {
 	}
 	picots := match(unix.IPPROTO_UDP, 0, port)
 	const ownZone, notDiverted = "picot's packets belong to no other connection", "NAT must not divert picot's packets"
-	before, after := *nftables.ChainPriorityConntrack-1, *nftables.ChainPriorityConntrack+1
+	before := *nftables.ChainPriorityConntrack - 1
+	after := *nftables.ChainPriorityConntrack + 1
 	return []nft.Chain{
 		hook("zone-in", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, before,
 			rule(ownZone, slices.Concat(picots, local, setZone)),

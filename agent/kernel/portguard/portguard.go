@@ -35,7 +35,8 @@ func TableName(port uint16) string { return tablePrefix + strconv.Itoa(int(port)
 // Keep keeps destination NAT away from picot's packets to a port. If the port's table is
 // missing or differs, Keep replaces it in one transaction and names it.
 func Keep(port uint16) (written []string, err error) {
-	if written, err = nft.Keep(nft.Table{Family: nftables.TableFamilyINet, Name: TableName(port), Chains: natChains(port)}); err != nil {
+	written, err = nft.Keep(nft.Table{Family: nftables.TableFamilyINet, Name: TableName(port), Chains: natChains(port)})
+	if err != nil {
 		return nil, fmt.Errorf("%w: the kernel needs the modules %s", err, Modules)
 	}
 	return written, nil

@@ -36,9 +36,15 @@ type underlay struct {
 }
 
 func newUnderlay(t *testing.T, ipv6 bool) *underlay {
-	outside, inside, bits, iptables := "192.0.2.", "10.244.0.", "/24", "iptables"
+	outside := "192.0.2."
+	inside := "10.244.0."
+	bits := "/24"
+	iptables := "iptables"
 	if ipv6 {
-		outside, inside, bits, iptables = "2001:db8:1::", "2001:db8:2::", "/64", "ip6tables"
+		outside = "2001:db8:1::"
+		inside = "2001:db8:2::"
+		bits = "/64"
+		iptables = "ip6tables"
 	}
 	u := &underlay{
 		peer: testnet.New(t, "peer"), node: testnet.New(t, "node"), pod: testnet.New(t, "pod"), iptables: iptables,
@@ -107,7 +113,8 @@ func TestNoPodDivertsPicotsPackets(t *testing.T) {
 		},
 	} {
 		inBothFamilies(t, name, func(t *testing.T, u *underlay) {
-			agent, peer := open(t, u.node, u.nodeAt, unconnected), open(t, u.peer, u.peerAt, u.nodeAt)
+			agent := open(t, u.node, u.nodeAt, unconnected)
+			peer := open(t, u.peer, u.peerAt, u.nodeAt)
 			pod := attack(t, u, peer)
 			send(t, peer, "before the guard")
 			receive(t, pod)
@@ -167,7 +174,8 @@ func TestTablesOfOthersAreNotGuards(t *testing.T) {
 	keep(t, ns, 754)
 	var ports []uint16
 	ns.Run(t, func() {
-		if err = portguard.Remove(port); err == nil {
+		err = portguard.Remove(port)
+		if err == nil {
 			ports, err = portguard.Ports()
 		}
 	})

@@ -36,7 +36,8 @@ func KeepWorkloads() (written []string, err error) {
 			&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: 1}, equals(binary.NativeEndian.AppendUint32(nil, WorkloadGroup)...),
 			&expr.Verdict{Kind: expr.VerdictDrop},
 		}))
-	if written, err = nft.Keep(nft.Table{Family: nftables.TableFamilyINet, Name: WorkloadTable, Chains: []nft.Chain{chain}}); err != nil {
+	written, err = nft.Keep(nft.Table{Family: nftables.TableFamilyINet, Name: WorkloadTable, Chains: []nft.Chain{chain}})
+	if err != nil {
 		return nil, fmt.Errorf("%w: the kernel needs the module nf_tables", err)
 	}
 	return written, nil

@@ -19,7 +19,8 @@ func (k *Netlink) LinkAddresses() (map[int][]netip.Addr, error) {
 	all := map[int][]netip.Addr{}
 	for _, a := range found {
 		ip, ok := netip.AddrFromSlice(a.IP)
-		if ip = ip.Unmap(); ok && (ip.Is4() || a.Flags&(unix.IFA_F_TEMPORARY|unix.IFA_F_DADFAILED) == 0) {
+		ip = ip.Unmap()
+		if ok && (ip.Is4() || a.Flags&(unix.IFA_F_TEMPORARY|unix.IFA_F_DADFAILED) == 0) {
 			all[a.LinkIndex] = append(all[a.LinkIndex], ip)
 		}
 	}

@@ -39,7 +39,8 @@ type contest struct {
 // recordLoss records that one of picot's routes or rules was found missing.
 func (c *contest) recordLoss(now time.Time, what string) {
 	c.expire(now)
-	c.losses, c.last = append(c.losses, now), what
+	c.losses = append(c.losses, now)
+	c.last = what
 	if len(c.losses) < contestAfter {
 		return
 	}
@@ -53,7 +54,8 @@ func (c *contest) expire(now time.Time) {
 		c.losses = c.losses[1:]
 	}
 	if len(c.losses) < contestAfter {
-		c.rounds, c.until = 0, time.Time{}
+		c.rounds = 0
+		c.until = time.Time{}
 	}
 }
 

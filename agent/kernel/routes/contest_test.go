@@ -57,7 +57,8 @@ func TestRoutesThatKeepVanishingAreNamedAndWrittenSlowly(t *testing.T) {
 			apply(t, d, next)
 			at = next.Add(2 * time.Minute) // it stays
 			d.Resync()
-			if apply(t, d, at); contested(d) || !d.InSync() {
+			apply(t, d, at)
+			if contested(d) || !d.InSync() {
 				t.Errorf("it stays: contested %v, in sync %v", contested(d), d.InSync())
 			}
 		})

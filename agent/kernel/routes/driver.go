@@ -265,7 +265,8 @@ func (d *Driver) readBack(now time.Time) error {
 	if what := d.missing(ours, ourRules); what != "" {
 		d.contest.recordLoss(now, what)
 	}
-	routesDue, rulesDue := len(d.routes.Pending()), len(d.rules.Pending())
+	routesDue := len(d.routes.Pending())
+	rulesDue := len(d.rules.Pending())
 	d.routes.ReplaceActual(maps.All(ours))
 	d.rules.ReplaceActual(maps.All(ourRules))
 	if due := d.routes.Pending(); !first && len(due) > routesDue {

@@ -120,7 +120,10 @@ func TestDriverRepairsExactlyWhatIsWrong(t *testing.T) {
 		{"a lost guard", func(k *routestest.Kernel) { k.LoseRule(guard) }, []string{"add-rule 70 table 28778"}},
 		{"an old locator", func(k *routestest.Kernel) { k.PlantRoute(old) }, []string{"delete-route 2001:db8:dead::/64 table 28778"}},
 		{"an old rule", func(k *routestest.Kernel) { k.PlantRule(oldRule) }, []string{"delete-rule 42 table 28778"}},
-		{"foreign ones", func(k *routestest.Kernel) { k.PlantRoute(foreign); k.PlantRule(foreignRule) }, nil},
+		{"foreign ones", func(k *routestest.Kernel) {
+			k.PlantRoute(foreign)
+			k.PlantRule(foreignRule)
+		}, nil},
 		{"picot's protocol in tables of others", func(k *routestest.Kernel) {
 			k.PlantRule(routes.Rule{Priority: 100, Protocol: 3, Table: 500})
 			for _, table := range []int{254, 500} {
@@ -159,7 +162,11 @@ func TestDriverSweepsAnEarlierConfiguration(t *testing.T) {
 	apply(t, d, now)
 	k.Mutations()
 	moved := owner
-	moved.Mark, moved.Table, moved.GuardTable, moved.Priority, moved.Metric = 7, 501, 502, 300, 9
+	moved.Mark = 7
+	moved.Table = 501
+	moved.GuardTable = 502
+	moved.Priority = 300
+	moved.Metric = 9
 	d = routes.NewDriver(k, moved)
 	mustSet(t, d, wanted())
 	if r := apply(t, d, now); r.Mutations != 2*fromNothing {

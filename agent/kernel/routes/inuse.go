@@ -122,7 +122,8 @@ func (o *OwnAddresses) Covers(locator netip.Prefix) string {
 			addresses, _ := kernel.Addresses(o.Protocol)
 			connections, _ := kernel.Connections()
 			kernel.Close()
-			o.uses, o.read = append(addresses, connections...), time.Now()
+			o.uses = append(addresses, connections...)
+			o.read = time.Now()
 		}
 	}
 	if what := Covered(o.uses, locator); what != "" {

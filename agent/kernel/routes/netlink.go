@@ -126,7 +126,8 @@ func routeFrom(r netlink.Route, p netip.Prefix) Route {
 	// Leave the gateway and device of an unreachable route empty. The kernel reports the loopback device for
 	// such a route, although picot adds it without a device.
 	if !out.Unreachable {
-		out.Gateway, out.Link = addr(r.Gw), r.LinkIndex
+		out.Gateway = addr(r.Gw)
+		out.Link = r.LinkIndex
 	}
 	return out
 }
@@ -140,7 +141,8 @@ func routeTo(r Route) *netlink.Route {
 		out.Type = unix.RTN_UNREACHABLE
 		return out
 	}
-	out.Gw, out.LinkIndex = r.Gateway.AsSlice(), r.Link
+	out.Gw = r.Gateway.AsSlice()
+	out.LinkIndex = r.Link
 	return out
 }
 
@@ -185,18 +187,22 @@ func (k *Netlink) Rules() ([]Rule, error) {
 
 // hasConditions reports whether a rule depends on anything but the whole fwmark.
 func hasConditions(r netlink.Rule) bool {
-	return r.Mask != nil && *r.Mask != ^uint32(0) || r.Src != nil || r.Dst != nil || r.IifName != "" || r.OifName != "" ||
+	return (r.Mask != nil && *r.Mask != ^uint32(0)) || r.Src != nil || r.Dst != nil || r.IifName != "" || r.OifName != "" ||
 		r.Tos != 0 || r.IPProto != 0 || r.Sport != nil || r.Dport != nil || r.UIDRange != nil || r.SuppressPrefixlen >= 0
 }
 
 func ruleTo(r Rule) *netlink.Rule {
 	mask := ^uint32(0)
 	out := netlink.NewRule()
-	out.Family, out.Priority, out.Protocol = unix.AF_INET6, r.Priority, r.Protocol
-	out.Invert, out.Table = r.Not, r.Table
+	out.Family = unix.AF_INET6
+	out.Priority = r.Priority
+	out.Protocol = r.Protocol
+	out.Invert = r.Not
+	out.Table = r.Table
 	// The kernel deletes the first rule that has all attributes of the request.
 	if r.Mark != 0 && !r.Altered {
-		out.Mark, out.Mask = r.Mark, &mask
+		out.Mark = r.Mark
+		out.Mask = &mask
 	}
 	return out
 }
@@ -221,7 +227,8 @@ func (k *Netlink) DeleteRule(r Rule) error {
 // dump.
 func retryInterrupted[T any](dump func() ([]T, error)) (out []T, err error) {
 	for range 10 {
-		if out, err = dump(); !errors.Is(err, netlink.ErrDumpInterrupted) {
+		out, err = dump()
+		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			return out, err
 		}
 	}

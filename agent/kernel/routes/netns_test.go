@@ -48,7 +48,8 @@ func newLab(t *testing.T) *lab {
 	l.node2.IP(t, "-6 route add default via fd00:c::fe")
 	ns := netns.NsHandle(l.node1.FD())
 	var err error
-	if l.kernel, err = routes.Open(&ns); err != nil {
+	l.kernel, err = routes.Open(&ns)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(l.kernel.Close)

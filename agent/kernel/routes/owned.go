@@ -61,7 +61,7 @@ func (o Owner) Validate(bad func(setting, format string, args ...any)) {
 		bad("--route-protocol", "%d is the number of the kernel or of another routing program, whose routes and rules would be deleted: give another, such as %d", o.Protocol, DefaultOwner().Protocol)
 	}
 	for flag, table := range map[string]int{"--route-table": o.Table, "--guard-table": o.GuardTable} {
-		if table <= unix.RT_TABLE_UNSPEC || table >= unix.RT_TABLE_COMPAT && table <= unix.RT_TABLE_LOCAL {
+		if table <= unix.RT_TABLE_UNSPEC || (table >= unix.RT_TABLE_COMPAT && table <= unix.RT_TABLE_LOCAL) {
 			bad(flag, "%d is a table of the node itself: give another", table)
 		}
 	}

@@ -64,7 +64,7 @@ func (k *Netlink) paths(from netip.Addr, to ...netip.AddrPort) []Path {
 			p.Source, usable, err = sourceAndMTU(from, dst)
 		}
 		// A router does not forward packets with a link-local source (RFC 4291 section 2.5.6).
-		if errors.Is(err, unix.EADDRNOTAVAIL) || p.Source.Is6() && p.Source.IsLinkLocalUnicast() && !p.OnLink {
+		if errors.Is(err, unix.EADDRNOTAVAIL) || (p.Source.Is6() && p.Source.IsLinkLocalUnicast() && !p.OnLink) {
 			err = ErrNoSource
 		}
 		if err == nil && IsTransient(policyErr) {
@@ -172,9 +172,13 @@ func mtuMetric(value []byte) int {
 // sourceAndMTU connects a UDP socket to dst, which sends no packet, and returns the socket's source address
 // and MTU. A route lookup cannot replace this, because its MTU does not allow for the headers of IPsec.
 func sourceAndMTU(from netip.Addr, dst netip.AddrPort) (source netip.Addr, mtu int, err error) {
-	family, level, option := unix.AF_INET6, unix.IPPROTO_IPV6, unix.IPV6_MTU
+	family := unix.AF_INET6
+	level := unix.IPPROTO_IPV6
+	option := unix.IPV6_MTU
 	if dst.Addr().Is4() {
-		family, level, option = unix.AF_INET, unix.IPPROTO_IP, unix.IP_MTU
+		family = unix.AF_INET
+		level = unix.IPPROTO_IP
+		option = unix.IP_MTU
 	}
 	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

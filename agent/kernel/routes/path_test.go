@@ -44,7 +44,8 @@ func TestPathFollowsRoutesAndRules(t *testing.T) {
 	l.node1.IP(t, "-6 rule add ipproto udp dport 4754 lookup 7")
 	l.node1.IP(t, "route add unreachable 203.0.113.3")
 	eth0, eth1 := l.index(t, "eth0"), l.index(t, "eth1")
-	own4, own6 := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("fd00:a::1")
+	own4 := netip.MustParseAddr("192.0.2.1")
+	own6 := netip.MustParseAddr("fd00:a::1")
 	for to, want := range map[string]routes.Path{
 		"192.0.2.2":    {Link: eth0, Source: own4, MTU: 1600, OnLink: true},
 		"fd00:a::2":    {Link: eth0, Source: own6, MTU: 1600, OnLink: true},
@@ -131,10 +132,12 @@ func TestKernelResolvesALinkLocalNextHop(t *testing.T) {
 	}
 	l.router.Addr(t, "rb", "fe80::b/64")
 	want, eth1 := wanted(), l.index(t, "eth1")
-	want.Nodes[0].NextHop, want.Nodes[0].Uplink = netip.MustParseAddr("fe80::b"), eth1
+	want.Nodes[0].NextHop = netip.MustParseAddr("fe80::b")
+	want.Nodes[0].Uplink = eth1
 	d := routes.NewDriver(l.kernel, owner)
 	mustSet(t, d, want)
-	if apply(t, d, time.Now()); !d.InSync() {
+	apply(t, d, time.Now())
+	if !d.InSync() {
 		t.Fatal(d.Failures())
 	}
 	if hop := l.resolved(t, r, 1)[0]; hop.Default || hop.LinkIndex != eth1 || hop.DstMAC.String() != "02:00:00:00:00:0b" {

@@ -106,7 +106,8 @@ func (r *Resolver) lookUp(now time.Time, targets []netip.Addr, all bool) (map[ne
 	for _, n := range table {
 		known[n.NeighborKey] = n
 	}
-	results, hops := make(map[netip.Addr]Result, len(targets)), make([][]Hop, len(targets))
+	results := make(map[netip.Addr]Result, len(targets))
+	hops := make([][]Hop, len(targets))
 	for i, dst := range targets {
 		switch found, err := r.kernel.Lookup(dst, r.owner.Mark); {
 		case IsTransient(err):
@@ -144,7 +145,8 @@ func (r *Resolver) lookUp(now time.Time, targets []netip.Addr, all bool) (map[ne
 // setHops stores the next hops of a target and updates the use count of their neighbours.
 func (r *Resolver) setHops(dst netip.Addr, found []Hop) {
 	for _, h := range r.hops[dst] {
-		if r.uses[h.key()]--; r.uses[h.key()] == 0 {
+		r.uses[h.key()]--
+		if r.uses[h.key()] == 0 {
 			delete(r.uses, h.key())
 		}
 	}
@@ -162,7 +164,9 @@ func (h Hop) key() NeighborKey { return NeighborKey{h.Link, h.Gateway} }
 // keepAlive sets the kernel's "managed" flag on the neighbour entries of the next hops in use, so that the
 // kernel keeps them resolved. It clears the flag from all other entries on which picot had set it.
 func (r *Resolver) keepAlive(now time.Time, known map[NeighborKey]Neighbor) {
-	used, need, usable := map[NeighborKey]struct{}{}, map[NeighborKey]struct{}{}, map[NeighborKey]bool{}
+	used := map[NeighborKey]struct{}{}
+	need := map[NeighborKey]struct{}{}
+	usable := map[NeighborKey]bool{}
 	for k := range r.uses {
 		n := known[k]
 		used[k] = struct{}{}

@@ -53,7 +53,8 @@ func TestResolverNeighborsComeOneByOne(t *testing.T) {
 		t.Fatalf("resolution started by %q", m)
 	}
 	b := neighbor(4, gwB, 0xb)
-	b.Managed, b.Protocol = true, owner.Protocol
+	b.Managed = true
+	b.Protocol = owner.Protocol
 	k.SetNeighbor(b)
 	res = resolve(t, r, now, sid2)[sid2]
 	wantB := routes.NextHop{LinkIndex: 4, Gateway: gwB, DstMAC: b.MAC, SrcMAC: packet.MAC{2, 0, 0, 0, 1, 4}, MTU: 1400, Weight: 2}
@@ -61,7 +62,8 @@ func TestResolverNeighborsComeOneByOne(t *testing.T) {
 		t.Fatalf("one resolved: %+v", res)
 	}
 	a := neighbor(3, gwA, 0xa)
-	a.Managed, a.Protocol = true, owner.Protocol
+	a.Managed = true
+	a.Protocol = owner.Protocol
 	k.SetNeighbor(a)
 	res = resolve(t, r, now, sid2)[sid2]
 	wantA := routes.NextHop{LinkIndex: 3, Gateway: gwA, DstMAC: a.MAC, SrcMAC: packet.MAC{2, 0, 0, 0, 1, 3}, MTU: 1500, Weight: 1}
@@ -104,7 +106,8 @@ func TestResolverNeighborsComeOneByOne(t *testing.T) {
 func TestResolverLeavesForeignNeighborsAlone(t *testing.T) {
 	static, theirs := neighbor(3, gwA, 0xa), neighbor(4, gwB, 0xb)
 	static.Fixed = true
-	theirs.Managed, theirs.Protocol = true, 42
+	theirs.Managed = true
+	theirs.Protocol = 42
 	k := ecmpKernel()
 	k.SetNeighbor(static)
 	k.SetNeighbor(theirs)

@@ -11,7 +11,9 @@ import (
 func FuzzQuotedDestination(f *testing.F) {
 	for _, n := range []int{0, 51, 52} {
 		b := make([]byte, 52)
-		b[21], b[14], b[37] = 4, unix.IPPROTO_UDP, unix.IPPROTO_UDP
+		b[21] = 4
+		b[14] = unix.IPPROTO_UDP
+		b[37] = unix.IPPROTO_UDP
 		f.Add(b[:n])
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

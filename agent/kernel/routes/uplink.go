@@ -39,7 +39,7 @@ func CheckUplink(l, master netlink.Link) error {
 	case "bridge", "openvswitch", "macvlan", "ipvlan", "dummy":
 		return refuse(l.Type()+" device", "use the UDP transport, or use the physical device that carries the underlay network")
 	}
-	if a := l.Attrs(); a.EncapType == "loopback" || a.EncapType != "" && a.EncapType != "ether" {
+	if a := l.Attrs(); a.EncapType == "loopback" || (a.EncapType != "" && a.EncapType != "ether") {
 		return refuse("device", fmt.Sprintf("it is of type %s; use the UDP transport, or use an Ethernet device", a.EncapType))
 	}
 	if master != nil && (master.Type() == "bond" || master.Type() == "team") {

@@ -167,7 +167,8 @@ func (c *File) Note(d model.Delta, s *model.State) {
 	c.urgent = c.urgent || len(d.Policies)+len(d.Namespaces)+len(d.Networks)+len(d.Endpoints) > 0 || c.relabels(d, s)
 	c.appended += n
 	if c.rewrite || !c.created || c.appended > max(minAppendLimit, len(s.FDB)+len(s.Neighbors)) {
-		c.rewrite, c.changes = true, model.Delta{}
+		c.rewrite = true
+		c.changes = model.Delta{}
 		return
 	}
 	c.changes.Merge(d)
@@ -215,7 +216,8 @@ func (c *File) Sync(now time.Time, s model.State) (next time.Time) {
 	if now.Before(c.next) && (!c.urgent || c.failure != nil) {
 		return c.next
 	}
-	c.next, c.urgent = now.Add(writeInterval), false
+	c.next = now.Add(writeInterval)
+	c.urgent = false
 	write := c.write(s)
 	c.writing = make(chan error, 1)
 	go func(done chan<- error) { done <- write() }(c.writing)
@@ -252,9 +254,12 @@ func (c *File) Findings() finding.List {
 // replaces the whole file.
 func (c *File) finishWrite(err error) {
 	c.writing = nil
-	if c.failure = err; err != nil {
+	c.failure = err
+	if err != nil {
 		c.close()
-		c.created, c.rewrite, c.changes = false, true, model.Delta{}
+		c.created = false
+		c.rewrite = true
+		c.changes = model.Delta{}
 	}
 }
 
@@ -269,7 +274,10 @@ func (c *File) close() {
 // file. Call that function exactly once.
 func (c *File) write(s model.State) func() error {
 	if c.rewrite || c.size() > c.maxSize {
-		c.created, c.rewrite, c.changes, c.appended = true, false, model.Delta{}, 0
+		c.created = true
+		c.rewrite = false
+		c.changes = model.Delta{}
+		c.appended = 0
 		parts := partsOf(s)
 		return func() error { return c.replace(parts) }
 	}
@@ -320,7 +328,8 @@ func (c *File) size() int64 {
 // the bindings. Any goroutine may use the result.
 func partsOf(s model.State) []*filePart {
 	objects := s
-	objects.FDB, objects.Neighbors = nil, nil
+	objects.FDB = nil
+	objects.Neighbors = nil
 	parts := []*filePart{partOf(model.Diff(model.State{}, objects))}
 	for some := range slices.Chunk(listOf(s.FDB), maxPartBindings) {
 		parts = append(parts, &filePart{FDB: some})

@@ -303,7 +303,8 @@ func TestPolicyIsWrittenAtOnce(t *testing.T) {
 	}
 	c.Note(d, &s)
 	s.Apply(d)
-	if c.Sync(time.Now(), s); c.writing == nil {
+	c.Sync(time.Now(), s)
+	if c.writing == nil {
 		t.Fatal("the write waits")
 	}
 	c.finishWrite(<-c.writing)
@@ -316,9 +317,14 @@ func TestPolicyIsWrittenAtOnce(t *testing.T) {
 // A crash must not bring back the old labels of a remote pod. Other changes of bindings are collected.
 func TestLabelsOfARemotePodAreWrittenAtOnce(t *testing.T) {
 	web := model.Binding{Node: "node2", Static: true, Profile: "web"}
-	relabelled, moved, foreign := web, web, web
-	relabelled.Profile, moved.Node, foreign.Endpoint.Namespace = "app", "node3", "other"
-	known, unknown := model.MACKey("red", packet.MAC{2, 1}), model.MACKey("red", packet.MAC{2, 2})
+	relabelled := web
+	moved := web
+	foreign := web
+	relabelled.Profile = "app"
+	moved.Node = "node3"
+	foreign.Endpoint.Namespace = "other"
+	known := model.MACKey("red", packet.MAC{2, 1})
+	unknown := model.MACKey("red", packet.MAC{2, 2})
 	for _, x := range []struct {
 		name   string
 		key    model.Key
@@ -339,7 +345,8 @@ func TestLabelsOfARemotePodAreWrittenAtOnce(t *testing.T) {
 			c.Note(d, &s)
 			s.Apply(d)
 		}
-		if c.Sync(c.next.Add(-time.Second), s); (c.writing != nil) != x.atOnce {
+		c.Sync(c.next.Add(-time.Second), s)
+		if (c.writing != nil) != x.atOnce {
 			t.Errorf("%s: written at once: %t", x.name, !x.atOnce)
 		}
 		testnet.Must(t, c.Flush(s))

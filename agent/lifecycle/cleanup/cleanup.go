@@ -142,7 +142,7 @@ func cleanSettings(c *Config, do func(string, func() error)) error {
 			if err != nil {
 				return err
 			}
-			if x := l.Attrs().Xdp; x != nil && x.Attached || xdp.HasTC(l.Attrs().Index) {
+			if x := l.Attrs().Xdp; (x != nil && x.Attached) || xdp.HasTC(l.Attrs().Index) {
 				return errors.New("a program is attached whose pin is not in --bpffs: give the agent's --bpffs and --node-name, or remove the program first")
 			}
 			return originals.Restore(device.Netlink{}, name, l.Attrs().Index)

@@ -48,7 +48,8 @@ func (w *Watchdog) Findings(node string) finding.List {
 	var hung []string
 	for _, p := range w.parts {
 		if n := p.count(); n != p.counted {
-			p.counted, p.changed = n, time.Now()
+			p.counted = n
+			p.changed = time.Now()
 		}
 		if age := time.Since(p.changed); age > HungAfter {
 			hung = append(hung, fmt.Sprintf("%s has made no progress for %v", p.name, age.Round(time.Second)))

@@ -23,7 +23,9 @@ type Pulse struct {
 
 // Resume announces regular beats.
 func (p *Pulse) Resume() {
-	p.running, p.last, p.counted = p.Send != nil, time.Time{}, nil
+	p.running = p.Send != nil
+	p.last = time.Time{}
+	p.counted = nil
 	p.Beat()
 }
 
@@ -49,6 +51,7 @@ func (p *Pulse) Beat() {
 		}
 		p.counted = now
 	}
-	p.count, p.last = p.count+1, time.Now()
+	p.count = p.count + 1
+	p.last = time.Now()
 	p.Send(p.count)
 }

@@ -39,7 +39,7 @@ func TestOnlyAHungAgentIsReplaced(t *testing.T) {
 			defer cancel()
 			began := time.Now()
 			hung := hangs(ctx, func() uint64 { return c.count(time.Since(began)) }, func() waits { return c.waits(time.Since(began)) })
-			if after := time.Since(began) - stopsAt; hung != (c.within > 0) || hung && (after < hungAfter || after > c.within) {
+			if after := time.Since(began) - stopsAt; hung != (c.within > 0) || (hung && (after < hungAfter || after > c.within)) {
 				t.Errorf("%s: hung %t after %v, want %v", c.name, hung, after, c.within)
 			}
 		})

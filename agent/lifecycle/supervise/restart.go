@@ -59,7 +59,8 @@ func runChild(ctx context.Context, args []string, caught <-chan os.Signal) error
 	child.Args[0] = os.Args[0]
 	child.Env = append(os.Environ(), childKey+"=1", pulseKey+"=3")
 	child.ExtraFiles = []*os.File{pulse}
-	child.Stdout, child.Stderr = os.Stdout, os.Stderr
+	child.Stdout = os.Stdout
+	child.Stderr = os.Stderr
 	child.Cancel = func() error { return child.Process.Signal(syscall.SIGTERM) }
 	child.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := child.Start(); err != nil {

@@ -33,7 +33,9 @@ func TestCrashedAgentIsStartedAgain(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				began, up, runs := time.Now(), time.Duration(0), 0
+				began := time.Now()
+				up := time.Duration(0)
+				runs := 0
 				err := restartCrashed(t.Context(), slog.New(slog.DiscardHandler), func(context.Context) error {
 					runs++
 					if runs > len(c.lives) {

@@ -39,7 +39,8 @@ func environmentOf(c *Config) (h environment) {
 		_ = unix.Close(fd)
 	}
 	if unix.Stat(c.PinDir(), &st) == nil {
-		h.PinDev, h.PinIno = st.Dev, st.Ino
+		h.PinDev = st.Dev
+		h.PinIno = st.Ino
 	}
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	h.Boot = strings.TrimSpace(string(boot))

@@ -42,7 +42,8 @@ func takeOverOrLock(c *Config) (older *takeover, pins *os.File, err error) {
 		// Compute this build's ID only if it is needed, because that reads the whole executable.
 		build := sync.OnceValue(buildID)
 		for range maxHellos {
-			if older, err = requestTakeover(c, build); !peerClosed(err) {
+			older, err = requestTakeover(c, build)
+			if !peerClosed(err) {
 				break
 			}
 			// The old agent closed the connection because it has exited or has handed over to another agent.
@@ -68,7 +69,8 @@ func takeOverOrLock(c *Config) (older *takeover, pins *os.File, err error) {
 		if no := new(refusal); errors.As(err, &no) {
 			older.offer = no.offer
 		}
-		if pins, err = lockPins(c, 0); errors.Is(err, ErrRuns) {
+		pins, err = lockPins(c, 0)
+		if errors.Is(err, ErrRuns) {
 			return older, nil, nil
 		}
 	default:
@@ -164,7 +166,8 @@ func (t *takeover) greet(c *Config, build string) error {
 		return fmt.Errorf("memory: %w", err)
 	}
 	if t.offer.Claim {
-		if t.claim, err = claimOf(fds[2]); err != nil {
+		t.claim, err = claimOf(fds[2])
+		if err != nil {
 			return errors.Join(err, closeFDs(fds[:2]))
 		}
 	}
@@ -228,7 +231,7 @@ func hungUp(c *net.UnixConn) bool {
 	gone := false
 	err = raw.Control(func(fd uintptr) {
 		n, _, err := unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK|unix.MSG_DONTWAIT)
-		gone = n == 0 && err == nil || err != nil && peerClosed(err)
+		gone = (n == 0 && err == nil) || (err != nil && peerClosed(err))
 	})
 	return gone || err != nil
 }

@@ -218,7 +218,8 @@ func (a *Server) leave(ctx context.Context, conn *net.UnixConn, h hello, end fun
 	end()
 	late := false
 	if err := a.InLoop(ctx, func() {
-		if late = hungUp(conn); !late {
+		late = hungUp(conn)
+		if !late {
 			a.successor = conn
 		}
 	}); err != nil {
@@ -236,13 +237,16 @@ func (a *Server) offer(h hello) offer {
 	elsewhere := h.Home.differs(environmentOf(&a.config))
 	switch {
 	case h.Node != a.config.NodeName:
-		o.OtherNode, o.Refused = true, fmt.Sprintf("the new agent is node %s, this agent is node %s", h.Node, a.config.NodeName)
+		o.OtherNode = true
+		o.Refused = fmt.Sprintf("the new agent is node %s, this agent is node %s", h.Node, a.config.NodeName)
 	case elsewhere != "":
-		o.Elsewhere, o.Refused = true, elsewhere
+		o.Elsewhere = true
+		o.Refused = elsewhere
 	case h.Format != takeoverFormat:
 		o.Refused = fmt.Sprintf("takeover format %d, this agent has %d", h.Format, takeoverFormat)
 	case !h.Always && h.Build == a.build():
-		o.SameBuild, o.Refused = true, "same build"
+		o.SameBuild = true
+		o.Refused = "same build"
 	case h.Geometry != a.Engine.Geometry():
 		o.Refused = fmt.Sprintf("geometry %s, this agent has %s", h.Geometry, a.Engine.Geometry())
 	}

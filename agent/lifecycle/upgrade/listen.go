@@ -17,7 +17,8 @@ func (a *Owner) Listen(path string) (l *net.UnixListener, release func(), err er
 	if a.old == nil && inUse(path, holdTime) {
 		return nil, nil, fmt.Errorf("%s is used by another agent: stop it, or give another --run-dir", path)
 	}
-	if l, err = listen(path); err != nil {
+	l, err = listen(path)
+	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return l, func() { a.release(l, path) }, nil

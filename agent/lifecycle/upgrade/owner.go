@@ -71,11 +71,14 @@ type Owner struct {
 // [ErrRuns] if the running agent must not be replaced.
 func Acquire(c Config) (a *Owner, err error) {
 	a = &Owner{config: c}
-	if a.old, a.pins, err = takeOverOrLock(&a.config); err != nil {
+	a.old, a.pins, err = takeOverOrLock(&a.config)
+	if err != nil {
 		return nil, err
 	}
 	if t := a.old; t != nil {
-		a.pins, a.claim, t.claim = t.pins, t.claim, nil
+		a.pins = t.pins
+		a.claim = t.claim
+		t.claim = nil
 	}
 	if a.claim == nil && (a.old == nil || a.old.refused == nil) {
 		if err := a.claimNetns(); err != nil {
@@ -95,7 +98,8 @@ func Acquire(c Config) (a *Owner, err error) {
 }
 
 func (a *Owner) claimNetns() (err error) {
-	if a.claim, err = claimNetns(); errors.Is(err, control.ErrNotAnAgent) {
+	a.claim, err = claimNetns()
+	if errors.Is(err, control.ErrNotAnAgent) {
 		a.config.Log.Warn("a second agent with other directories would not be noticed", "error", err)
 		return nil
 	}
@@ -105,11 +109,13 @@ func (a *Owner) claimNetns() (err error) {
 // Exclude prevents agents from starting until Close. It fails with [ErrRuns] if one is running.
 func Exclude(c Config) (a *Owner, err error) {
 	a = &Owner{config: c}
-	if a.claim, err = claimNetns(); err != nil {
+	a.claim, err = claimNetns()
+	if err != nil {
 		return nil, err
 	}
 	if _, err := os.Stat(c.PinDir()); err == nil {
-		if a.pins, err = lockPins(&c, exitTimeout); err != nil {
+		a.pins, err = lockPins(&c, exitTimeout)
+		if err != nil {
 			return nil, errors.Join(err, a.Close())
 		}
 	}

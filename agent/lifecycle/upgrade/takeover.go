@@ -113,7 +113,8 @@ func (a *Owner) TakeOver(n *node.Node) (*fastpath.Engine, time.Duration, error) 
 		return nil, 0, fmt.Errorf("%w: before Linux 6.4 a new agent cannot map the rings of the old one", err)
 	}
 	for tries := 1; errors.Is(err, unix.EBUSY) && tries < maxPrepareTries; tries++ {
-		if err = a.restartTakeover(err); err == nil {
+		err = a.restartTakeover(err)
+		if err == nil {
 			r, err = s.takeSockets(a.old)
 		}
 	}
@@ -141,7 +142,8 @@ func (a *Owner) StartCold(n *node.Node) (err error) {
 	}
 	old := a.old
 	a.old = nil
-	if a.pins, err = stopOldAndLock(&a.config, old.offer.Instance); err != nil || old.refused == nil {
+	a.pins, err = stopOldAndLock(&a.config, old.offer.Instance)
+	if err != nil || old.refused == nil {
 		return err
 	}
 	return a.claimNetns()
@@ -204,7 +206,8 @@ func (a *successor) takeSockets(t *takeover) (*ready, error) {
 		}
 	}()
 	if !samePorts(t.offer.Ports, r.Ports) {
-		inv.Ports, inv.Uplinks = r.Ports, r.Uplinks
+		inv.Ports = r.Ports
+		inv.Uplinks = r.Uplinks
 		a.node.Inherit(inv)
 	}
 	a.node.ResolveNodes()

@@ -105,7 +105,10 @@ func TestHomesThatDiffer(t *testing.T) {
 	}
 }
 
-func atOnce(_ context.Context, f func()) error { f(); return nil }
+func atOnce(_ context.Context, f func()) error {
+	f()
+	return nil
+}
 
 func testConfig(t testing.TB) *Config {
 	t.Helper()
@@ -197,7 +200,8 @@ func TestTakeoverBeginsAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: node.New(manager.Config{}, keys.Identity{}, nil), InLoop: atOnce}
-	if a.pins, err = lockPins(c, 0); err != nil {
+	a.pins, err = lockPins(c, 0)
+	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -351,7 +355,8 @@ func FuzzTakeoverSocket(f *testing.F) {
 		if len(sent) < 4 || int(binary.BigEndian.Uint32(sent)) > min(len(sent), 4096)-4 {
 			_ = theirs.CloseWrite() // or the agent waits for the rest
 		}
-		if _ = s.handOver(t.Context(), ours); s.Replaced() && !bytes.Contains(sent, []byte("node1")) {
+		_ = s.handOver(t.Context(), ours)
+		if s.Replaced() && !bytes.Contains(sent, []byte("node1")) {
 			t.Error("the agent left")
 		}
 	})
@@ -365,12 +370,19 @@ func TestBusyAgentStillAnswers(t *testing.T) {
 	c.Takeover = Auto
 	engine, err := fastpath.New(c.Engine)
 	testnet.Must(t, err)
-	slow := func(_ context.Context, f func()) error { time.Sleep(messageTimeout + time.Second); f(); return nil }
+	slow := func(_ context.Context, f func()) error {
+		time.Sleep(messageTimeout + time.Second)
+		f()
+		return nil
+	}
 	a := &Server{Owner: &Owner{config: *c}, Engine: engine, Node: node.New(manager.Config{}, keys.Identity{}, nil), InLoop: slow}
 	stop, err := a.Serve(t.Context())
 	testnet.Must(t, err)
 	a.build()
-	slowBuild := func() string { time.Sleep(messageTimeout + time.Second); return a.build() }
+	slowBuild := func() string {
+		time.Sleep(messageTimeout + time.Second)
+		return a.build()
+	}
 	if _, err := requestTakeover(c, slowBuild); !errors.Is(err, errSameBuild) {
 		t.Errorf("got %v, want %v", err, errSameBuild)
 	}

@@ -27,15 +27,19 @@ func adviceEvent(e model.EndpointKey, network string, d walk.DroppedFlow, a reme
 
 // eventOf describes a denied flow of the endpoint e to its owner. The text must name no object of another namespace.
 func eventOf(state *model.State, e model.EndpointKey, p *table.Port, d walk.DroppedFlow) manager.TrafficEvent {
-	event, network := manager.TrafficEvent{Endpoint: e, Warning: !d.Protocol.IsDiscovery()}, state.Endpoints[e].Network
+	event := manager.TrafficEvent{Endpoint: e, Warning: !d.Protocol.IsDiscovery()}
+	network := state.Endpoints[e].Network
 	var cause string
 	switch d.Reason {
 	case walk.ReasonPolicyIngress:
-		event.Reason, cause = "IngressDenied", policyCause(p, d)
+		event.Reason = "IngressDenied"
+		cause = policyCause(p, d)
 	case walk.ReasonPolicyEgress:
-		event.Reason, cause = "EgressDenied", policyCause(p, d)
+		event.Reason = "EgressDenied"
+		cause = policyCause(p, d)
 	default:
-		event.Reason, cause = "IsolationDenied", "spec.isolation of the Network forbids it, and no policy can allow it; ask the administrator"
+		event.Reason = "IsolationDenied"
+		cause = "spec.isolation of the Network forbids it, and no policy can allow it; ask the administrator"
 	}
 	event.Message = fmt.Sprintf("picot dropped %s in Network %s: %s", flowText(d, peerText(state, network, e.Namespace, d.Peer)), network, cause)
 	return event
@@ -90,7 +94,7 @@ func flowText(d walk.DroppedFlow, peer string) string {
 
 func protocolName(d walk.DroppedFlow) string {
 	// A unicast packet to a well-known port can belong to any program.
-	if d.Protocol.IsDiscovery() || d.Protocol != protocol.Unknown && d.Protocol != protocol.Ping && d.Service == 0 {
+	if d.Protocol.IsDiscovery() || (d.Protocol != protocol.Unknown && d.Protocol != protocol.Ping && d.Service == 0) {
 		return d.Protocol.String()
 	}
 	switch d.Proto {

@@ -75,11 +75,13 @@ func (d *recentDrops) read(now time.Time, counters func() reading) {
 	}
 	totals := counters()
 	if d.totals == nil {
-		d.totals, d.added = totals, map[time.Time]reading{}
+		d.totals = totals
+		d.added = map[time.Time]reading{}
 	}
 	d.added[now] = totals.since(d.totals)
 	maps.DeleteFunc(d.added, func(at time.Time, _ reading) bool { return now.Sub(at) >= time.Minute })
-	d.totals, d.next = totals, now.Add(dropsEvery)
+	d.totals = totals
+	d.next = now.Add(dropsEvery)
 }
 
 // lastMinute returns how much each counter has grown during the last minute, up to the values in current.
@@ -136,7 +138,9 @@ func (m *Manager) LastMinute() (list []status.Recent, dropped uint64) {
 	names[fastpath.UplinkDevice(m.engine.UDPUplink())] = status.Recent{Device: status.UDPUplink}
 	for device, c := range m.recent.lastMinute(m.dropCounters()) {
 		x, known := names[device]
-		x.Forwarded, x.Delivered, x.Dropped = c[forwarded], c[delivered], map[string]uint64{}
+		x.Forwarded = c[forwarded]
+		x.Delivered = c[delivered]
+		x.Dropped = map[string]uint64{}
 		for key, n := range c {
 			if key >= 0 {
 				x.Dropped[walk.DropReason(key).String()] = n

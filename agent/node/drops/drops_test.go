@@ -12,7 +12,8 @@ import (
 )
 
 func TestDropsCountForOneMinute(t *testing.T) {
-	a, b := fastpath.UplinkDevice(0), fastpath.PortDevice(table.NewPortID(1, 1))
+	a := fastpath.UplinkDevice(0)
+	b := fastpath.PortDevice(table.NewPortID(1, 1))
 	type counters = map[fastpath.Device]uint64
 	var d recentDrops
 	for _, c := range []struct {

@@ -90,7 +90,7 @@ func (m *Manager) readDropped(now time.Time) {
 			m.causes.add(d)
 		}
 		switch {
-		case m.record == nil || !advised && d.Cause != walk.CauseRules || !m.limits.allow(now, e.Namespace, e.Name, d):
+		case m.record == nil || (!advised && d.Cause != walk.CauseRules) || !m.limits.allow(now, e.Namespace, e.Name, d):
 		case advised:
 			m.record(adviceEvent(e, snapshot.Networks[p.Net].Name, d, advice))
 		default:

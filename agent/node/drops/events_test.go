@@ -29,7 +29,9 @@ func TestWorkloadsCauseFewEvents(t *testing.T) {
 		{"a port scan by many pods", 1, 100, true, 30, 60, true},
 		{"a port scan by many tenants", 50, 2, true, 100, 220, false},
 	} {
-		l, now, events := newEventLimits(), time.Now(), 0
+		l := newEventLimits()
+		now := time.Now()
+		events := 0
 		for round := range int(time.Hour / dropsEvery) {
 			now = now.Add(dropsEvery)
 			l.expire(now)
@@ -52,7 +54,8 @@ func TestWorkloadsCauseFewEvents(t *testing.T) {
 		if c.othersKeepTheirs && !l.allow(now, "other", "0", walk.DroppedFlow{}) {
 			t.Errorf("%s: another namespace gets no Event", c.name)
 		}
-		if l.expire(now.Add(2 * time.Hour)); len(l.recorded)+len(l.budgets) > 0 {
+		l.expire(now.Add(2 * time.Hour))
+		if len(l.recorded)+len(l.budgets) > 0 {
 			t.Errorf("%s: state remains: %v", c.name, l)
 		}
 	}
@@ -74,7 +77,9 @@ func TestEventNamesNoEndpointOfAnotherNamespace(t *testing.T) {
 }
 
 func TestDiscoveryIsNoWarningAndHidesNone(t *testing.T) {
-	l, now, e := newEventLimits(), time.Now(), model.EndpointKey{Namespace: "shop", Name: "a"}
+	l := newEventLimits()
+	now := time.Now()
+	e := model.EndpointKey{Namespace: "shop", Name: "a"}
 	for i := range 1000 {
 		l.allow(now, e.Namespace, fmt.Sprint(i), walk.DroppedFlow{Port: table.NewPortID(i+1, 1), Cause: walk.CauseMulticast, Protocol: protocol.MDNS})
 	}

@@ -64,7 +64,8 @@ func (s *suspect) add(now time.Time, r walk.Refusal) {
 	// A finding keeps its address, because each new text is an Event, and the workload chooses the addresses.
 	if r.Reason == walk.ReasonUnansweredUnknown && (s.outside < minRefusals || r == s.latestOutside) {
 		s.outside++
-		s.latestOutside, s.outsideAt = r, now
+		s.latestOutside = r
+		s.outsideAt = now
 	}
 }
 
@@ -74,12 +75,14 @@ func (s *suspect) judge(now time.Time, p *table.Port, n *table.NetworkView, c *f
 	passed := forwarded + c.Verdicts[walk.Answered]
 	// An administrator may have applied the remedy. A port on standby has no guest that could be blocked.
 	changed := p.Standby || p.MAC != s.port.MAC || p.Security != s.port.Security || !slices.Equal(p.IPs, s.port.IPs)
-	if changed || s.outside > 0 && n.Contains(s.latestOutside.IP) {
+	if changed || (s.outside > 0 && n.Contains(s.latestOutside.IP)) {
 		*s = suspect{endpoint: s.endpoint, port: *p, wait: s.wait, passed: passed, latestAt: s.latestAt}
 		return
 	}
 	if passed != s.passed {
-		s.passed, s.count, s.blockedBy = passed, 0, walk.Refusal{}
+		s.passed = passed
+		s.count = 0
+		s.blockedBy = walk.Refusal{}
 	}
 	if now.Sub(s.outsideAt) > forgetAfter {
 		s.outside = 0
@@ -91,7 +94,9 @@ func (s *suspect) judge(now time.Time, p *table.Port, n *table.NetworkView, c *f
 	}
 	switch {
 	case s.count >= minRefusals && until.Sub(s.since) >= s.wait && s.latest != s.blockedBy:
-		s.blockedBy, s.count, s.wait = s.latest, 0, min(2*s.wait, maxWait)
+		s.blockedBy = s.latest
+		s.count = 0
+		s.wait = min(2*s.wait, maxWait)
 		fallthrough
 	case s.blocked():
 		s.found = s.describe(s.blockedBy, n)
@@ -139,7 +144,7 @@ func (m *Manager) checkRefusals(now time.Time) (changed bool) {
 	for id, s := range m.suspects {
 		found, blocked := s.found, s.blocked()
 		p := snapshot.PortByID(id)
-		if p == nil || found.Code == "" && now.Sub(s.latestAt) > forgetAfter {
+		if p == nil || (found.Code == "" && now.Sub(s.latestAt) > forgetAfter) {
 			delete(m.suspects, id)
 			changed = changed || found.Code != ""
 			continue

@@ -41,7 +41,8 @@ func play(script string) string {
 		case 's':
 			port.Standby = true
 		}
-		switch s.judge(now, &port, &table.NetworkView{}, &counters); {
+		s.judge(now, &port, &table.NetworkView{}, &counters)
+		switch {
 		case s.blocked():
 			states.WriteByte('B')
 		case s.found.Code != "":
@@ -83,7 +84,9 @@ func TestWorkloadCannotChangeItsReadinessOften(t *testing.T) {
 
 func TestWorkloadCannotChangeItsFindingOften(t *testing.T) {
 	var counters fastpath.Counters
-	s, now, texts := suspect{wait: firstWait}, time.Now(), map[string]bool{}
+	s := suspect{wait: firstWait}
+	now := time.Now()
+	texts := map[string]bool{}
 	for i := range uint32(time.Hour / dropsEvery) {
 		now = now.Add(dropsEvery)
 		s.add(now, walk.Refusal{Reason: walk.ReasonUnansweredUnknown, IP: packet.IPFrom4(0x0a000001 + i)})

@@ -153,11 +153,11 @@ func (c *Check) Step(f LinkFacts) []arpnd.Check {
 	if c.round-c.askedAt > forgetAfter {
 		c.missed, c.lost = 0, false
 	}
-	if c.role == idle || c.askedAt > 0 && c.round-c.askedAt < c.interval() {
+	if c.role == idle || (c.askedAt > 0 && c.round-c.askedAt < c.interval()) {
 		return nil
 	}
 	c.reaches = c.reaches && c.missed < doubtAfter && f.Outside(c.host.IP)
-	c.lost = c.lost || c.missed >= lostAfter && c.role != helping
+	c.lost = c.lost || (c.missed >= lostAfter && c.role != helping)
 	requests := c.requests(&f)
 	if len(requests) > 0 {
 		c.askedAt = c.round
@@ -182,7 +182,11 @@ func (c *Check) assume(f *LinkFacts) {
 	if c.role != was {
 		// Only what a candidate notices while the holder is unanswered counts against the holder.
 		c.reaches = c.reaches && c.missed == 0 && c.role != helping
-		c.missed, c.turn, c.hint, c.overheard, c.wanted = 0, 0, packet.IP{}, sighting{}, nil
+		c.missed = 0
+		c.turn = 0
+		c.hint = packet.IP{}
+		c.overheard = sighting{}
+		c.wanted = nil
 	}
 }
 
@@ -190,7 +194,12 @@ func (c *Check) observe(f *LinkFacts) {
 	c.returned = false
 	if f.Answered.IP != (packet.IP{}) {
 		c.returned = c.role == holding && c.missed > probeUntil
-		c.host, c.reaches, c.lost, c.missed, c.turn, c.hint = f.Answered, true, false, 0, 0, packet.IP{}
+		c.host = f.Answered
+		c.reaches = true
+		c.lost = false
+		c.missed = 0
+		c.turn = 0
+		c.hint = packet.IP{}
 	}
 	if f.Overheard != (packet.IP{}) {
 		c.overheard = sighting{f.Overheard, c.round}
@@ -235,7 +244,8 @@ func (c *Check) requests(f *LinkFacts) (list []arpnd.Check) {
 		if !f.Outside(ip) || slices.ContainsFunc(list, func(r arpnd.Check) bool { return r.Target == ip }) {
 			return
 		}
-		if list = append(list, arpnd.Check{Target: ip, To: to}); probe && ip.Is4() && c.MayProbe() {
+		list = append(list, arpnd.Check{Target: ip, To: to})
+		if probe && ip.Is4() && c.MayProbe() {
 			list = append(list, arpnd.Check{Target: ip, To: to, Probe: true})
 		}
 	}
@@ -252,7 +262,8 @@ func (c *Check) requests(f *LinkFacts) (list []arpnd.Check) {
 	}
 	// The holder asks the previous host again, because a candidate may have reached that host in the meantime.
 	previous := c.hint
-	if c.hint = c.nextHint(f); c.hint != (packet.IP{}) {
+	c.hint = c.nextHint(f)
+	if c.hint != (packet.IP{}) {
 		ask(previous, packet.MAC{}, probe)
 		ask(c.hint, packet.MAC{}, probe)
 	}

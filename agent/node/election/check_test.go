@@ -50,7 +50,8 @@ func (c *cluster) checkLink(n *node) {
 	}
 	n.answered = Host{}
 	for _, r := range n.check.Step(f) {
-		if c.requests++; r.To.IsZero() {
+		c.requests++
+		if r.To.IsZero() {
 			c.broadcasts++
 		}
 		if r.Probe {
@@ -65,7 +66,8 @@ func (c *cluster) checkLink(n *node) {
 
 // meet lets the holder find the server.
 func (c *cluster) meet() {
-	c.up, c.wanted = []packet.IP{server}, []packet.IP{server}
+	c.up = []packet.IP{server}
+	c.wanted = []packet.IP{server}
 	c.run(5 * time.Second)
 	c.wanted = nil
 	c.run(10 * time.Second)
@@ -86,21 +88,37 @@ func (c *cluster) wantLost(nodes ...*node) {
 
 func TestACandidateReplacesAHolderWithoutTheVLAN(t *testing.T) {
 	for name, fault := range map[string]func(c *cluster, h *node){
-		"lost":          func(c *cluster, h *node) { c.meet(); h.cut() },
-		"cannot send":   func(c *cluster, h *node) { c.meet(); h.mute = true },
-		"cannot listen": func(c *cluster, h *node) { c.meet(); h.deaf = true },
-		"only probes":   func(c *cluster, h *node) { c.onlyProbes = true; c.meet(); h.cut() },
+		"lost": func(c *cluster, h *node) {
+			c.meet()
+			h.cut()
+		},
+		"cannot send": func(c *cluster, h *node) {
+			c.meet()
+			h.mute = true
+		},
+		"cannot listen": func(c *cluster, h *node) {
+			c.meet()
+			h.deaf = true
+		},
+		"only probes": func(c *cluster, h *node) {
+			c.onlyProbes = true
+			c.meet()
+			h.cut()
+		},
 		"and the host that it asks": func(c *cluster, h *node) {
 			c.meet()
-			c.up, c.known = []packet.IP{router}, []packet.IP{router}
+			c.up = []packet.IP{router}
+			c.known = []packet.IP{router}
 			h.cut()
 		},
 		"never had it, a member asks": func(c *cluster, h *node) {
-			c.up, c.wanted = []packet.IP{server}, []packet.IP{nobody, server}
+			c.up = []packet.IP{server}
+			c.wanted = []packet.IP{nobody, server}
 			h.cut()
 		},
 		"never had it, a host asks": func(c *cluster, h *node) {
-			c.up, c.talking = []packet.IP{server}, server
+			c.up = []packet.IP{server}
+			c.talking = server
 			h.cut()
 		},
 	} {
@@ -138,19 +156,25 @@ func TestAHolderWithoutTheVLANSaysSoIfNoCandidateIsBetter(t *testing.T) {
 
 func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
 	inClusters(t, 1, func(t *testing.T, c *cluster, h *node) {
-		if c.quiet(h); c.requests > 0 {
+		c.quiet(h)
+		if c.requests > 0 {
 			t.Errorf("%d requests on a link without known hosts", c.requests)
 		}
 		// The holder's own answers make the requests of members look like those of a host.
-		c.wanted, c.talking = []packet.IP{nobody}, nobody
+		c.wanted = []packet.IP{nobody}
+		c.talking = nobody
 		c.stays(h)
-		c.wanted, c.talking = nil, packet.IP{}
+		c.wanted = nil
+		c.talking = packet.IP{}
 		c.run(2 * time.Minute)
 		c.wantLost()
 
 		c.meet()
-		c.requests, c.broadcasts, c.probes = 0, 0, 0
-		if c.quiet(h); c.requests > 10+2*len(c.nodes) || c.broadcasts+c.probes > 0 {
+		c.requests = 0
+		c.broadcasts = 0
+		c.probes = 0
+		c.quiet(h)
+		if c.requests > 10+2*len(c.nodes) || c.broadcasts+c.probes > 0 {
 			t.Errorf("in half a minute: %d requests, %d broadcasts, %d probes", c.requests, c.broadcasts, c.probes)
 		}
 		c.wantLost()
@@ -163,7 +187,8 @@ func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
 			c.up = []packet.IP{server}
 			c.run(10 * time.Second)
 		}
-		if c.wantLost(); c.lease.Term != term {
+		c.wantLost()
+		if c.lease.Term != term {
 			t.Errorf("the port has moved: %+v", c.lease)
 		}
 	})
@@ -183,7 +208,8 @@ func TestACandidateWithoutTheVLANIsReportedAndChosenLast(t *testing.T) {
 			c.quiet(h)
 			c.wantLost(others...)
 			c.kill(h)
-			if c.settles(takeoverWithin, h); c.holder() != good {
+			c.settles(takeoverWithin, h)
+			if c.holder() != good {
 				t.Errorf("%s has taken the port", c.lease.Node)
 			}
 		})

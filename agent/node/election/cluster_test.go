@@ -56,7 +56,8 @@ func newCluster(t *testing.T, network string, size int) *cluster {
 				n.peers = append(n.peers, fmt.Sprintf("node%03d", j))
 			}
 		}
-		c.nodes, c.byName[n.name] = append(c.nodes, n), n
+		c.nodes = append(c.nodes, n)
+		c.byName[n.name] = n
 		c.start(n, model.Holder{})
 	}
 	c.settles(4 * time.Second)
@@ -65,7 +66,12 @@ func newCluster(t *testing.T, network string, size int) *cluster {
 }
 
 func (c *cluster) start(n *node, saved model.Holder) {
-	n.election, n.lease, n.listed, n.open, n.asked, n.before = New(c.network, n.name, saved), external.Lease{}, false, false, nil, nil
+	n.election = New(c.network, n.name, saved)
+	n.lease = external.Lease{}
+	n.listed = false
+	n.open = false
+	n.asked = nil
+	n.before = nil
 }
 
 // kill ends a node's agent, and returns the holder that the agent has saved.
@@ -88,7 +94,8 @@ func (c *cluster) step() {
 			continue
 		}
 		if !n.noAPI {
-			n.lease, n.listed = watched, true
+			n.lease = watched
+			n.listed = true
 		}
 		c.checkLink(n)
 		a := n.election.Step(c.facts(n))
@@ -124,10 +131,11 @@ func (c *cluster) facts(n *node) Facts {
 
 // write applies the rules of the API server and of the admission policy picot-lease.
 func (c *cluster) write(n *node, l external.Lease) {
-	if c.writes++; n.lease.Version != c.lease.Version {
+	c.writes++
+	if n.lease.Version != c.lease.Version {
 		return
 	}
-	foreign := l.Node != n.name && l.Node != "" || l.Node == "" && c.lease.Node != "" && c.lease.Node != n.name
+	foreign := (l.Node != n.name && l.Node != "") || (l.Node == "" && c.lease.Node != "" && c.lease.Node != n.name)
 	if foreign && l.Holder != c.lease.Holder {
 		c.t.Fatalf("%s replaces %+v by %+v, which the admission policy refuses", n.name, c.lease, l)
 	}
@@ -159,7 +167,7 @@ func (c *cluster) settles(within time.Duration, except ...*node) {
 	for range within / Round {
 		c.step()
 		if h := c.holder(); h != nil && h.open && !slices.Contains(except, h) && !slices.ContainsFunc(c.nodes, func(n *node) bool {
-			return n.election != nil && !slices.Contains(except, n) && (n.election.Holder() != c.lease.Holder || n.open && n != h)
+			return n.election != nil && !slices.Contains(except, n) && (n.election.Holder() != c.lease.Holder || (n.open && n != h))
 		}) {
 			return
 		}
@@ -173,7 +181,8 @@ func (c *cluster) stays(h *node) (writes int) {
 	c.t.Helper()
 	term, writes := h.election.Holder(), c.writes
 	for i := range 30 * time.Second / Round {
-		if c.step(); !h.open || h.election.Holder() != term || c.lease.Term > term.Term {
+		c.step()
+		if !h.open || h.election.Holder() != term || c.lease.Term > term.Term {
 			c.t.Fatalf("after %v, %s is active: %t, and the Lease is %+v; want the term %d to last", i*Round, h.name, h.open, c.lease, term.Term)
 		}
 	}

@@ -146,7 +146,8 @@ func (e *Election) Step(f Facts) (a Actions) {
 	// A second holder has drawn inside MACs to its own port of the switch, so they are announced again when it
 	// ends. A holder that is cut off announces nothing, because it may be that second holder.
 	serves := a.Open && f.Open && !e.holderCutOff(&f)
-	a.Announce, e.announced = serves && (!e.announced || rivalEnded), serves
+	a.Announce = serves && (!e.announced || rivalEnded)
+	e.announced = serves
 	a.Ask = e.nodesToAsk(&f)
 	return a
 }
@@ -166,8 +167,9 @@ func (e *Election) learn(f *Facts) (rivalEnded bool) {
 		e.doubtUntil = 0
 	}
 	for node, a := range f.Answers {
-		rivalEnded = rivalEnded || e.former[node] && !a.Active
-		if delete(e.former, node); a.Active && node != e.holder.Node {
+		rivalEnded = rivalEnded || (e.former[node] && !a.Active)
+		delete(e.former, node)
+		if a.Active && node != e.holder.Node {
 			e.former[node] = true
 		}
 	}
@@ -187,14 +189,20 @@ func (e *Election) follow(h model.Holder) {
 		e.former[old] = true
 	}
 	delete(e.former, h.Node)
-	e.holder, e.last = h, cmp.Or(h.Node, e.last)
-	e.unchanged, e.silent, e.challenged, e.better, e.retryAt = 0, 0, 0, 0, 0
+	e.holder = h
+	e.last = cmp.Or(h.Node, e.last)
+	e.unchanged = 0
+	e.silent = 0
+	e.challenged = 0
+	e.better = 0
+	e.retryAt = 0
 }
 
 // count updates the counters of rounds.
 func (e *Election) count(f *Facts) {
 	countWhile := func(n *int, condition bool) {
-		if *n++; !condition {
+		*n++
+		if !condition {
 			*n = 0
 		}
 	}
@@ -204,7 +212,8 @@ func (e *Election) count(f *Facts) {
 	countWhile(&e.faulty, f.Fault != "")
 	countWhile(&e.challenged, f.Lease.Challenged)
 	countWhile(&e.better, f.Better)
-	if e.delay = e.spread; f.Lost {
+	e.delay = e.spread
+	if f.Lost {
 		e.delay += lostDelay
 	}
 	works := e.holder.Node == e.self || f.Answers[e.holder.Node].Active
@@ -250,7 +259,7 @@ func (e *Election) keep(f *Facts) *external.Lease {
 	if f.Lost {
 		want.Reason = Reason(e.self, "no host on the link answers")
 	}
-	if f.Lease.Holder != e.holder || f.Lease.Challenged && !e.holderCutOff(f) || !f.Lease.Challenged && f.Lease.Reason != want.Reason {
+	if f.Lease.Holder != e.holder || (f.Lease.Challenged && !e.holderCutOff(f)) || (!f.Lease.Challenged && f.Lease.Reason != want.Reason) {
 		return want
 	}
 	return nil
@@ -285,7 +294,7 @@ func (e *Election) compete(f *Facts) *external.Lease {
 // node's reason stays until that node changes it.
 func (e *Election) explain(f *Facts) *external.Lease {
 	was, reason := f.Lease.Reason, e.reason(f)
-	if e.holder.Node != "" || f.Lease.Node != "" || was == reason || was != "" && !strings.HasPrefix(was, Reason(e.self, "")) {
+	if e.holder.Node != "" || f.Lease.Node != "" || was == reason || (was != "" && !strings.HasPrefix(was, Reason(e.self, ""))) {
 		return nil
 	}
 	if e.unchanged <= settleFor+e.delay {

@@ -46,12 +46,18 @@ func TestAnotherNodeTakesOver(t *testing.T) {
 	}{
 		{"power loss", func(c *cluster, h *node) { c.kill(h) }, takeoverWithin},
 		{"lost carrier", func(_ *cluster, h *node) { h.fault = "no carrier" }, 4 * time.Second},
-		{"lost carrier without the API server", func(_ *cluster, h *node) { h.fault, h.noAPI = "no carrier", true }, takeoverWithin},
+		{"lost carrier without the API server", func(_ *cluster, h *node) {
+			h.fault = "no carrier"
+			h.noAPI = true
+		}, takeoverWithin},
 		{"changed labels", func(_ *cluster, h *node) { h.selected = false }, 3 * time.Second},
 		{"SIGTERM", func(c *cluster, h *node) {
 			c.store(external.Lease{Holder: model.Holder{Term: c.kill(h).Term + 1}})
 		}, 2 * time.Second},
-		{"power loss and a deleted Lease", func(c *cluster, h *node) { c.kill(h); c.lease = external.Lease{} }, takeoverWithin},
+		{"power loss and a deleted Lease", func(c *cluster, h *node) {
+			c.kill(h)
+			c.lease = external.Lease{}
+		}, takeoverWithin},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			inClusters(t, 2, func(t *testing.T, c *cluster, h *node) {
@@ -64,7 +70,9 @@ func TestAnotherNodeTakesOver(t *testing.T) {
 					t.Errorf("term %d after %d, %d nodes active at once, %d announcements", c.lease.Term, term, c.mostActive, next.announcements)
 				}
 				// The repaired node does not take the port back.
-				h.fault, h.noAPI, h.selected = "", false, true
+				h.fault = ""
+				h.noAPI = false
+				h.selected = true
 				c.start(h, model.Holder{Node: h.name, Term: term})
 				c.quiet(next)
 				if h.opens != 1 {
@@ -99,7 +107,9 @@ func TestTheHolderStays(t *testing.T) {
 			c.run(2 * time.Second)
 		},
 		"its agent is upgraded before it has read the Lease": func(c *cluster, h *node) {
-			h.election, h.listed, h.noAPI = New(c.network, h.name, model.Holder{}), false, true
+			h.election = New(c.network, h.name, model.Holder{})
+			h.listed = false
+			h.noAPI = true
 			h.election.Inherit(c.lease.Holder)
 			c.step()
 			if h.opens != 1 || !h.open {
@@ -108,7 +118,8 @@ func TestTheHolderStays(t *testing.T) {
 		},
 		"the Lease is deleted": func(c *cluster, _ *node) { c.lease = external.Lease{} },
 		"the Lease is deleted while it has no API server": func(c *cluster, h *node) {
-			c.lease, h.noAPI = external.Lease{}, true
+			c.lease = external.Lease{}
+			h.noAPI = true
 			c.start(c.nodes[(1+int(h.name[len(h.name)-1]-'0'))%len(c.nodes)], model.Holder{})
 		},
 		"the Lease is restored from a backup": func(c *cluster, _ *node) { c.store(external.Lease{Holder: model.Holder{Node: c.other().name}}) },
@@ -211,7 +222,8 @@ func TestAStaleHolderAsksBeforeItOpensThePort(t *testing.T) {
 		c.setAPI(false)
 		c.start(h, saved)
 		c.quiet(c.holder())
-		if c.settles(Round); h.opens != 1 {
+		c.settles(Round)
+		if h.opens != 1 {
 			t.Error("the former holder opened the port again")
 		}
 	})
@@ -221,9 +233,12 @@ func TestAStaleHolderThatIsCutOffAnnouncesNothing(t *testing.T) {
 	inClusters(t, 3, func(t *testing.T, c *cluster, h *node) {
 		saved := c.kill(h)
 		c.settles(takeoverWithin)
-		h.island, h.noAPI, h.announcements = 1, true, 0
+		h.island = 1
+		h.noAPI = true
+		h.announcements = 0
 		c.start(h, saved)
-		if c.quiet(c.holder()); h.announcements > 0 {
+		c.quiet(c.holder())
+		if h.announcements > 0 {
 			t.Error("the former holder drew the inside MACs to its port")
 		}
 	})
@@ -255,11 +270,13 @@ func TestTheFreeLeaseSaysWhyNoNodeTakesIt(t *testing.T) {
 			{"", "", false},
 		} {
 			for _, n := range c.nodes {
-				n.fault, n.selected = x.fault, x.selected
+				n.fault = x.fault
+				n.selected = x.selected
 			}
 			c.run(5 * time.Second)
 			writes := c.writes
-			if c.run(time.Minute); c.lease.Node != "" || c.lease.Reason != x.want || c.writes != writes || len(c.active()) > 0 {
+			c.run(time.Minute)
+			if c.lease.Node != "" || c.lease.Reason != x.want || c.writes != writes || len(c.active()) > 0 {
 				t.Fatalf("the Lease is %+v after %d further writes, want the reason %q and no write", c.lease, c.writes-writes, x.want)
 			}
 		}
@@ -295,7 +312,11 @@ func TestTheNodesAgreeAfterRandomFaults(t *testing.T) {
 				c.run(time.Duration(r.IntN(40)) * Round)
 			}
 			for _, n := range c.nodes {
-				if n.noAPI, n.island, n.selected, n.fault = false, 0, true, ""; n.election == nil {
+				n.noAPI = false
+				n.island = 0
+				n.selected = true
+				n.fault = ""
+				if n.election == nil {
 					c.start(n, saved[n])
 				}
 			}
@@ -308,7 +329,8 @@ func TestTheNodesAgreeAfterRandomFaults(t *testing.T) {
 
 func TestDecodeIgnoresNumbersOfDifferentAnswers(t *testing.T) {
 	nodes := []string{"a", "b"}
-	older, newer := Answer{Holder: model.Holder{Node: "a", Term: 3}}, Answer{Holder: model.Holder{Node: "b", Term: 4}, Active: true}
+	older := Answer{Holder: model.Holder{Node: "a", Term: 3}}
+	newer := Answer{Holder: model.Holder{Node: "b", Term: 4}, Active: true}
 	_, olderHolder := older.Encode()
 	state, holder := newer.Encode()
 	if got := Decode(state, holder, nodes); got != newer {

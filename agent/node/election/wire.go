@@ -13,7 +13,8 @@ import (
 // lowest bit, Active. The second is a hash of the holder's name and the term, so that [Decode] notices two
 // numbers that belong to different answers.
 func (a Answer) Encode() (state, holder uint32) {
-	if state = uint32(a.Holder.Term) << 1; a.Active {
+	state = uint32(a.Holder.Term) << 1
+	if a.Active {
 		state |= 1
 	}
 	return state, hashOf(a.Holder)

@@ -36,7 +36,8 @@ type announcement struct {
 
 // announce starts to tell the switch about the inside MACs and groups.
 func (x *port) announce() {
-	x.announcement, x.groups.passes = announcement{times: announceTimes}, announceTimes
+	x.announcement = announcement{times: announceTimes}
+	x.groups.passes = announceTimes
 }
 
 // announceWithheld starts again at the ports that have left out the learned MACs.
@@ -63,7 +64,8 @@ func (m *Manager) Announce(now time.Time) (r manager.Result) {
 }
 
 func (m *Manager) announceSome(now time.Time, x *port) {
-	a, index := &x.announcement, m.ports.External(x.device).ID.Index()
+	a := &x.announcement
+	index := m.ports.External(x.device).ID.Index()
 	if len(a.pending) == 0 && a.times > 0 {
 		a.times, a.pending, a.withheld = a.times-1, m.insideMACs(x.network), !m.listed
 	}
@@ -74,8 +76,10 @@ func (m *Manager) announceSome(now time.Time, x *port) {
 		}
 		a.pending = a.pending[1:]
 	}
-	if a.due = now.Add(announceEvery); len(a.pending) == 0 {
-		a.pending, a.due = nil, now.Add(announcePause)
+	a.due = now.Add(announceEvery)
+	if len(a.pending) == 0 {
+		a.pending = nil
+		a.due = now.Add(announcePause)
 	}
 }
 

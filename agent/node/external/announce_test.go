@@ -41,20 +41,24 @@ func withOtherNode() model.Delta {
 }
 
 func TestALearnedMACIsNotAnnouncedFromTheCheckpoint(t *testing.T) {
-	static, stays, left := packet.MAC{2, 0, 0, 0, 0, 1}, packet.MAC{2, 0, 0, 0, 0, 2}, packet.MAC{2, 0, 0, 0, 0, 3}
+	static := packet.MAC{2, 0, 0, 0, 0, 1}
+	stays := packet.MAC{2, 0, 0, 0, 0, 2}
+	left := packet.MAC{2, 0, 0, 0, 0, 3}
 	d := withOtherNode()
 	for _, mac := range []packet.MAC{static, stays, left} {
 		d.SetBinding(model.MACKey("red", mac), &model.Binding{Node: "other", Static: mac == static})
 	}
 	n := newEdgeNode(t, 0, d)
-	if n.run(10 * time.Second); len(n.sent) != 1 || n.sent[static] == 0 {
+	n.run(10 * time.Second)
+	if len(n.sent) != 1 || n.sent[static] == 0 {
 		t.Fatalf("before the API server has answered, the announcements are %v", n.sent)
 	}
 	d = model.Delta{}
 	d.SetBinding(model.MACKey("red", left), nil)
 	n.change(d)
 	n.OnUpdate(&manager.Update{Listed: true})
-	if n.run(10 * time.Second); n.sent[stays] != announceTimes || n.sent[left] > 0 {
+	n.run(10 * time.Second)
+	if n.sent[stays] != announceTimes || n.sent[left] > 0 {
 		t.Errorf("afterwards they are %v", n.sent)
 	}
 }
@@ -78,7 +82,8 @@ func TestAHolderAsksTheLinkForALearnedMACThatHasLeft(t *testing.T) {
 	} {
 		for _, address := range []string{"10.0.0.102", "fd00:10::102"} {
 			t.Run(name+"/"+address, func(t *testing.T) {
-				ip, d := packet.IPFromAddr(netip.MustParseAddr(address)), withOtherNode()
+				ip := packet.IPFromAddr(netip.MustParseAddr(address))
+				d := withOtherNode()
 				keys := map[bool]model.Key{false: model.MACKey("red", mac), true: model.IPKey("red", ip)}
 				d.SetBinding(keys[false], &model.Binding{Node: "other"})
 				d.SetBinding(keys[true], &model.Binding{Node: "other", MAC: mac})

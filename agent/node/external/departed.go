@@ -47,7 +47,8 @@ func isLearnedInside(b *model.Binding) bool { return b != nil && !b.Static && !b
 func (m *Manager) followAddress(x *port, ip packet.IP, b *model.Binding) {
 	d := &x.departures
 	mac, was := d.macs[ip]
-	if delete(d.macs, ip); isLearnedInside(b) {
+	delete(d.macs, ip)
+	if isLearnedInside(b) {
 		d.macs[ip] = b.MAC
 	}
 	if !was || d.macs[ip] == mac {
@@ -61,7 +62,8 @@ func (m *Manager) followAddress(x *port, ip packet.IP, b *model.Binding) {
 
 // followMAC queues the requests for the former addresses of a MAC if it has left.
 func (m *Manager) followMAC(x *port, mac packet.MAC) {
-	d, b := &x.departures, m.tables.State().FDB[model.MACKey(x.network, mac)]
+	d := &x.departures
+	b := m.tables.State().FDB[model.MACKey(x.network, mac)]
 	if isLearnedInside(b) {
 		return
 	}
@@ -80,14 +82,18 @@ func (m *Manager) recallDeparted(now time.Time, x *port) {
 		return
 	}
 	var frame [arpnd.ProbeLen]byte
-	network, left, waiting := m.tables.State().Networks[x.network], recallBatch, d.recalls[:0]
+	network := m.tables.State().Networks[x.network]
+	left := recallBatch
+	waiting := d.recalls[:0]
 	for _, r := range d.recalls {
 		if left > 0 && !now.Before(r.due) {
 			if m.isInside(x.network, r.mac) {
 				continue
 			}
 			m.send(x, frame[:arpnd.BuildCheck(frame[:], &network, m.deviceMAC(x), arpnd.Check{Target: r.ip})])
-			left, r.sent, r.due = left-1, r.sent+1, now.Add(recallPause)
+			left = left - 1
+			r.sent = r.sent + 1
+			r.due = now.Add(recallPause)
 			// A host with a reverse path filter may answer only a probe. One that boots has been overheard by now.
 			if r.sent == recallTimes && r.ip.Is4() && x.listener.check.MayProbe() {
 				m.send(x, frame[:arpnd.BuildCheck(frame[:], &network, m.deviceMAC(x), arpnd.Check{Target: r.ip, Probe: true})])

@@ -20,7 +20,8 @@ const checkEvery = time.Second
 // unusable until the next attempt is due, so that another node gets the port.
 func (m *Manager) checkDevice(now time.Time, x *port) {
 	if !x.selected {
-		x.fault, x.checkAt = nil, time.Time{}
+		x.fault = nil
+		x.checkAt = time.Time{}
 		m.unguard(x)
 		m.stopListening(x)
 		return
@@ -125,7 +126,8 @@ func (m *Manager) guard(x *port, ifindex int) {
 	if err == nil {
 		g.program, err = m.config.Devices.GuardSpare(ifindex)
 	}
-	if g.ifindex = ifindex; err != nil {
+	g.ifindex = ifindex
+	if err != nil {
 		g.missing = guardRefused(x.network, x.spec.Device, err)
 	} else if attached {
 		device.LogRepairs(m.log, x.spec.Device, []string{"attach the tc program"})
@@ -149,7 +151,7 @@ func (m *Manager) onLinks(events []linkmon.Event) {
 	for _, x := range m.all {
 		own := m.links.Get(x.spec.Device)
 		for _, e := range events {
-			if e.Link.Name == x.spec.Device || own.Index != 0 && e.Link.Parent == own.Index {
+			if e.Link.Name == x.spec.Device || (own.Index != 0 && e.Link.Parent == own.Index) {
 				x.checkAt = time.Time{}
 			}
 			if (e.Link.Index == own.Index || e.Link.Index == own.Parent) && e.Link.ActiveMember != e.Old.ActiveMember && x.election.Serves() {

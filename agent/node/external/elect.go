@@ -32,7 +32,7 @@ func (m *Manager) elect(now time.Time) {
 func (m *Manager) step(now time.Time, x *port) {
 	selected, known := m.api.Selects(x.spec.NodeSelector)
 	// A restarted holder cannot read its labels while the API server is down.
-	x.selected = selected || !known && x.holder.Node == m.config.NodeName
+	x.selected = selected || (!known && x.holder.Node == m.config.NodeName)
 	m.checkDevice(now, x)
 	m.checkLink(x)
 	check := &x.listener.check
@@ -48,12 +48,13 @@ func (m *Manager) step(now time.Time, x *port) {
 		a.Write.Version = f.Lease.Version
 		m.api.Write(x.network, *a.Write)
 	}
-	if a.Announce || check.Returned() && x.election.Serves() {
+	if a.Announce || (check.Returned() && x.election.Serves()) {
 		x.announce()
 	}
 	m.reportGroups(now, x)
 	m.recallDeparted(now, x)
-	x.asked, x.wanted = a.Ask, a.Open
+	x.asked = a.Ask
+	x.wanted = a.Open
 	m.follow(x)
 	m.dirty = m.dirty || x.wanted != (x.device != "")
 }
@@ -114,7 +115,8 @@ func isCurrent(a peers.Answer) bool { return a.Received && a.Missed <= 2 }
 func (m *Manager) answers(x *port) map[string]election.Answer {
 	answers := map[string]election.Answer{}
 	for _, node := range x.asked {
-		state, holder := m.peers.Answer(peers.Asked{Node: node, Question: x.question(srv6.AskExternalPort)}), m.peers.Answer(peers.Asked{Node: node, Question: x.question(srv6.AskExternalHolder)})
+		state := m.peers.Answer(peers.Asked{Node: node, Question: x.question(srv6.AskExternalPort)})
+		holder := m.peers.Answer(peers.Asked{Node: node, Question: x.question(srv6.AskExternalHolder)})
 		if isCurrent(state) {
 			answers[node] = election.Decode(state.Value, holder.Value, []string{x.holder.Node, m.config.NodeName}, m.otherNodes())
 		}

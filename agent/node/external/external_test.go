@@ -86,7 +86,8 @@ func newEdgeNode(t *testing.T, vlan uint16, d model.Delta) *edgeNode {
 		NodeName: "edge", Function: srv6.DefaultFunction, Learns: true, MaxPorts: 4, RunDir: t.TempDir(), Devices: n.kernel,
 		Log: slog.New(slog.DiscardHandler),
 	}
-	ts, links := tables.New(tables.Config{NodeName: c.NodeName, Function: c.Function, Learns: true}), linkmon.List{}
+	ts := tables.New(tables.Config{NodeName: c.NodeName, Function: c.Function, Learns: true})
+	links := linkmon.List{}
 	n.Manager = New(c, ts, links, ports.New(c, ts, links), n, n)
 	u := &manager.Update{DataPath: &manager.DataPath{Sockets: n.kernel, Sender: n}}
 	n.ports.OnUpdate(u)
@@ -160,7 +161,8 @@ func TestAHolderAnnouncesOnlyInsideMACsAtALimitedRate(t *testing.T) {
 	n := newEdgeNode(t, 0, d)
 	for range 10 * time.Second / announceEvery {
 		before := n.total
-		if n.run(announceEvery); n.total-before > announceBatch {
+		n.run(announceEvery)
+		if n.total-before > announceBatch {
 			t.Fatalf("%d announcements within %v", n.total-before, announceEvery)
 		}
 	}
@@ -185,7 +187,8 @@ func TestAnInterruptedCheckOfTheDeviceChangesNothing(t *testing.T) {
 	}
 	n.kernel.err = nil
 	n.kernel.Use(2, true)
-	if n.run(2 * checkEvery); n.active() {
+	n.run(2 * checkEvery)
+	if n.active() {
 		t.Error("the port stays open on a device that the node uses")
 	}
 }
@@ -196,7 +199,8 @@ func TestAHolderWithoutFileDescriptorsReportsAClosedPort(t *testing.T) {
 	x := n.all["red"]
 	n.close(n.now, x)
 	n.kernel.err = unix.EMFILE
-	if n.run(2 * checkEvery); x.fault == nil || n.holds {
+	n.run(2 * checkEvery)
+	if x.fault == nil || n.holds {
 		t.Errorf("the fault is %v, and the node holds the port: %t", x.fault, n.holds)
 	}
 }
@@ -218,7 +222,8 @@ func TestADeviceIsGuardedOnlyWhileTheNodeDoesNotUseIt(t *testing.T) {
 }
 
 func TestAFaultOfTheDeviceIsOneFindingUntilItIsFixed(t *testing.T) {
-	n, slaac := newEdgeNode(t, 0, model.Delta{}), netip.MustParseAddr("2001:db8::1")
+	n := newEdgeNode(t, 0, model.Delta{})
+	slaac := netip.MustParseAddr("2001:db8::1")
 	for _, step := range []struct {
 		used  bool
 		slaac netip.Addr

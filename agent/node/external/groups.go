@@ -51,7 +51,8 @@ func newGroups() groups {
 
 // setNeighbor records on which side of the port an address is. b is nil if the address has no binding.
 func (x *port) setNeighbor(ip packet.IP, b *model.Binding) {
-	if delete(x.hosts, ip); b != nil && b.Endpoint.IsExternal() && !ip.IsLinkLocal6() {
+	delete(x.hosts, ip)
+	if b != nil && b.Endpoint.IsExternal() && !ip.IsLinkLocal6() {
 		x.hosts[ip] = struct{}{}
 	}
 	g, group := &x.groups, arpnd.GroupOf(ip)
@@ -59,12 +60,14 @@ func (x *port) setNeighbor(ip packet.IP, b *model.Binding) {
 	switch is := b != nil && !b.Endpoint.IsExternal() && !ip.Is4(); {
 	case is && !was:
 		g.addresses[ip] = struct{}{}
-		if g.members[group]++; x.device != "" {
+		g.members[group]++
+		if x.device != "" {
 			g.added[group] = struct{}{}
 		}
 	case was && !is:
 		delete(g.addresses, ip)
-		if g.members[group]--; g.members[group] == 0 {
+		g.members[group]--
+		if g.members[group] == 0 {
 			delete(g.members, group)
 		}
 	}
@@ -128,7 +131,8 @@ func (g *groups) onQuery(now time.Time, q arpnd.ListenerQuery) {
 // queries leave out no group.
 func (g *groups) schedule(now time.Time) {
 	if !now.Before(g.due) && len(g.v1)+len(g.v2) == 0 && (g.passes > 0 || len(g.again) > 0) {
-		if g.due = now.Add(reportPause); g.passes > 0 {
+		g.due = now.Add(reportPause)
+		if g.passes > 0 {
 			g.passes--
 			maps.Copy(g.again, g.gateway)
 			for group := range g.members {

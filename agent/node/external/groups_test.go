@@ -25,15 +25,21 @@ type snooper struct {
 	frames  int
 }
 
-func (s *snooper) reset()       { s.v1, s.v2, s.frames = map[string]int{}, map[string]int{}, 0 }
+func (s *snooper) reset() {
+	s.v1 = map[string]int{}
+	s.v2 = map[string]int{}
+	s.frames = 0
+}
 func (s *snooper) Close() error { return nil }
 
 func (s *snooper) Receive(kind xsk.Heard, b []byte) (n int) {
 	if kind == xsk.HeardMLDQuery && len(s.queries) > 0 {
-		n, s.queries = copy(b, s.queries[0]), s.queries[1:]
+		n = copy(b, s.queries[0])
+		s.queries = s.queries[1:]
 	}
 	if kind == xsk.HeardOthers && len(s.others) > 0 {
-		n, s.others = copy(b, s.others[0]), s.others[1:]
+		n = copy(b, s.others[0])
+		s.others = s.others[1:]
 	}
 	return n
 }
@@ -87,7 +93,8 @@ func TestAHolderReportsTheInsideGroupsAtALimitedRate(t *testing.T) {
 		t.Helper()
 		for range within / election.Round {
 			before := s.frames
-			if n.run(election.Round); s.frames-before > reportsAtOnce {
+			n.run(election.Round)
+			if s.frames-before > reportsAtOnce {
 				t.Fatalf("%s: %d reports in one round", what, s.frames-before)
 			}
 		}
@@ -113,7 +120,8 @@ func TestAHolderReportsTheInsideGroupsAtALimitedRate(t *testing.T) {
 
 	red := n.tables.State().Networks["red"]
 	red.Prefixes = []netip.Prefix{netip.MustParsePrefix("fd00::/64")}
-	red.LinkLocal, red.Gateway = true, model.Gateway{MAC: model.ReservedMAC(), Addresses: []netip.Addr{netip.MustParseAddr("fd00::ffff")}}
+	red.LinkLocal = true
+	red.Gateway = model.Gateway{MAC: model.ReservedMAC(), Addresses: []netip.Addr{netip.MustParseAddr("fd00::ffff")}}
 	n.change(model.Delta{Networks: map[string]*model.Network{"red": &red}})
 	want("new gateway", election.Round, 0, 2)
 

@@ -53,7 +53,9 @@ func (m *Manager) stopListening(x *port) {
 	if err := x.listener.socket.Close(); err != nil {
 		m.log.Error("close the sockets of an external port failed", "network", x.network, "error", err)
 	}
-	x.listener, m.vlansClean, m.dirty = listener{}, false, true
+	x.listener = listener{}
+	m.vlansClean = false
+	m.dirty = true
 }
 
 // send sends a frame on the link. A lost frame is no error, because all are repeated.
@@ -97,7 +99,7 @@ func (m *Manager) linkFacts(x *port, network *model.Network) election.LinkFacts 
 	})
 	x.listener.read(xsk.HeardOthers, func(msg *arpnd.Message, ip packet.IP) {
 		// Without a gateway, the holder's own requests look like ARP probes.
-		f.Probing = f.Probing || msg.Probe && msg.Op == arpnd.ARPRequest && msg.EtherSrc != network.ServerMAC()
+		f.Probing = f.Probing || (msg.Probe && msg.Op == arpnd.ARPRequest && msg.EtherSrc != network.ServerMAC())
 		if f.Outside(ip) {
 			f.Overheard = ip
 		}

@@ -153,7 +153,8 @@ func (m *Manager) Apply(now time.Time) (r manager.Result) {
 	if elect || sync {
 		r.Changed = m.updateFindings()
 	}
-	if r.Next = m.retryAt; len(m.all) > 0 {
+	r.Next = m.retryAt
+	if len(m.all) > 0 {
 		r.Next = manager.Earliest(r.Next, m.next)
 	}
 	return r
@@ -189,7 +190,9 @@ func (m *Manager) onDesired(d model.Delta) {
 		}
 		if x.spec != n.External {
 			x.stale = x.stale || x.spec.Link() != n.External.Link()
-			x.spec, x.checkAt, x.retry = n.External, time.Time{}, openFailures{}
+			x.spec = n.External
+			x.checkAt = time.Time{}
+			x.retry = openFailures{}
 		}
 		x.setGateway(n)
 	}
@@ -213,7 +216,8 @@ func (m *Manager) end(x *port) {
 	m.api.Hold(x.network, false)
 	m.program(x, table.Holder{}, 0, 0)
 	m.setReport(x, election.Report{})
-	x.wanted, x.holder = false, model.Holder{}
+	x.wanted = false
+	x.holder = model.Holder{}
 	m.ending = append(m.ending, x)
 	delete(m.saved, x.network)
 	m.ended = true

@@ -42,7 +42,8 @@ func (m *Manager) sync(now time.Time) (next time.Time) {
 				continue
 			}
 			// The election must check the device again before the port opens.
-			x.wanted, x.checkAt = false, time.Time{}
+			x.wanted = false
+			x.checkAt = time.Time{}
 			m.compile(x)
 		}
 		switch {
@@ -62,7 +63,8 @@ func (m *Manager) open(now time.Time, x *port) {
 		err = m.ports.OpenExternal(m.describe(x))
 	}
 	if err != nil {
-		x.retry.err, x.checkAt = fmt.Errorf("open %s: %w", x.link(), err), time.Time{}
+		x.retry.err = fmt.Errorf("open %s: %w", x.link(), err)
+		x.checkAt = time.Time{}
 		x.retry.failures++
 		x.retry.due = now.Add(retry.Backoff{Min: time.Second, Max: time.Minute}.Delay(x.retry.failures))
 		m.vlansClean = false
@@ -88,7 +90,8 @@ func (m *Manager) describe(x *port) ports.External {
 
 // opened records that a port is open, and makes it the network's holder in the tables.
 func (m *Manager) opened(x *port) {
-	x.device, x.stale = m.deviceName(x), false
+	x.device = m.deviceName(x)
+	x.stale = false
 	m.compile(x)
 }
 
@@ -102,7 +105,9 @@ func (m *Manager) close(now time.Time, x *port) bool {
 		return false
 	}
 	m.log.Info("external port closed", "network", x.network, "device", x.device)
-	x.device, x.announcement, m.vlansClean = "", announcement{}, false
+	x.device = ""
+	x.announcement = announcement{}
+	m.vlansClean = false
 	return true
 }
 

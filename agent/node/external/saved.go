@@ -57,7 +57,8 @@ func saveHolders(dir string, holders map[string]savedHolder) error {
 
 func (m *Manager) load() {
 	var err error
-	if m.saved, err = loadHolders(m.config.RunDir); err != nil {
+	m.saved, err = loadHolders(m.config.RunDir)
+	if err != nil {
 		m.log.Warn("external ports stay closed until the API server or another node names their holder", "error", err)
 	}
 }
@@ -71,7 +72,8 @@ func (m *Manager) savedHolder(x *port) model.Holder {
 }
 
 func (m *Manager) save(x *port) {
-	if delete(m.saved, x.network); x.holder != (model.Holder{}) {
+	delete(m.saved, x.network)
+	if x.holder != (model.Holder{}) {
 		m.saved[x.network] = savedHolder{NetworkID: uint32(x.id), Holder: x.holder}
 	}
 	m.writeSaved()

@@ -56,7 +56,8 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 		m.path = u.DataPath.Engine
 	}
 	for name, n := range u.Desired.Networks {
-		if delete(m.networks, name); n != nil && n.Multicast.Enabled {
+		delete(m.networks, name)
+		if n != nil && n.Multicast.Enabled {
 			m.networks[name] = true
 		}
 	}
@@ -112,10 +113,13 @@ func (m *Manager) work(now time.Time, id table.PortID, p *port) {
 		}
 	}
 	if !p.refusedUntil.IsZero() && !now.Before(p.refusedUntil) {
-		p.refusedUntil, m.changed = time.Time{}, true
+		p.refusedUntil = time.Time{}
+		m.changed = true
 	}
-	if p.expire(now); p.dirty && p.writes.AllowN(now, 1) {
-		p.stored, p.dirty = model.NewGroups(p.all()), false
+	p.expire(now)
+	if p.dirty && p.writes.AllowN(now, 1) {
+		p.stored = model.NewGroups(p.all())
+		p.dirty = false
 		m.store(p.entry, p.segment, p.stored)
 	}
 }
@@ -143,7 +147,8 @@ func (m *Manager) sync(now time.Time) {
 			p = &port{endpoint: key, segment: e.Segment, listed: e.Groups, writes: rate.NewLimiter(rate.Every(writeEvery), writeBurst)}
 		}
 		if entry, ok := m.entryOf(&e, p.entry); ok {
-			if m.ports[t.ID] = p; old[t.ID] == p {
+			m.ports[t.ID] = p
+			if old[t.ID] == p {
 				delete(old, t.ID)
 			}
 			m.update(now, p, &e, entry, t.Down)
@@ -158,7 +163,8 @@ func (m *Manager) sync(now time.Time) {
 // entryOf returns the FDBEntry that lists the groups of an endpoint. That is the entry of its MAC. An endpoint
 // without a MAC uses one of its learned entries, and stays with it.
 func (m *Manager) entryOf(e *model.Endpoint, current model.Key) (best model.Key, ok bool) {
-	bound, fdb := m.tables.Bound(e.EndpointKey), m.tables.State().FDB
+	bound := m.tables.Bound(e.EndpointKey)
+	fdb := m.tables.State().FDB
 	owns := func(k model.Key) bool { return bound[k] && k.Network == e.Network && fdb[k].Segment == e.Segment }
 	if !e.MAC.IsZero() {
 		k := model.MACKey(e.Network, e.MAC)
@@ -187,10 +193,13 @@ func (m *Manager) update(now time.Time, p *port, e *model.Endpoint, entry model.
 		m.store(p.entry, 0, "")
 	}
 	// A host may have joined its groups before it came to this port, or while no agent read its reports.
-	if macs > p.macs || entry != p.entry || p.down && !down {
+	if macs > p.macs || entry != p.entry || (p.down && !down) {
 		p.askSoon(now)
 	}
 	p.dirty = p.dirty || entry != p.entry || e.Groups != p.listed
-	p.entry, p.listed, p.down, p.macs = entry, e.Groups, down, macs
+	p.entry = entry
+	p.listed = e.Groups
+	p.down = down
+	p.macs = macs
 	m.schedule(now, p)
 }

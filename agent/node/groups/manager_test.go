@@ -58,7 +58,8 @@ func newRig(t *testing.T) *rig {
 	r := &rig{t: t, now: time.Unix(1e9, 0), reader: outbox.NewReader[walk.GroupReport](), box: outbox.New[walk.GroupReport](256), wanted: map[model.Key]model.Groups{}}
 	r.reader.Add(r.box)
 	r.Manager = New(manager.Config{StoreGroups: func(k model.Key, segment uint32, g model.Groups) {
-		if r.wanted[k] = g; segment == 0 {
+		r.wanted[k] = g
+		if segment == 0 {
 			delete(r.wanted, k)
 			return
 		}
@@ -108,7 +109,7 @@ func (r *rig) report(c group.Change, g model.Groups) {
 // run does what the event loop does for that long: it calls Apply only when the manager asks for it.
 func (r *rig) run(d time.Duration) {
 	for end := r.now.Add(d); r.now.Before(end); r.now = r.now.Add(50 * time.Millisecond) {
-		if r.ReadReports(r.now) || !r.due.IsZero() && !r.now.Before(r.due) {
+		if r.ReadReports(r.now) || (!r.due.IsZero() && !r.now.Before(r.due)) {
 			r.due = r.Apply(r.now).Next
 		}
 	}
@@ -164,7 +165,8 @@ func TestStoredGroupsSurviveARestartOrMigration(t *testing.T) {
 	r.answers = "239.1.1.1@100,239.9.9.9"
 	r.setEntry(1, "n2", 7, "239.1.1.1@100,239.2.2.2")
 	r.report(group.Join, "239.8.8.8")
-	if r.want(time.Minute, ""); r.queries != 0 {
+	r.want(time.Minute, "")
+	if r.queries != 0 {
 		t.Errorf("a port on standby got %d queries", r.queries)
 	}
 	r.setEntry(1, "n1", 7, "239.1.1.1@100,239.2.2.2")
@@ -175,7 +177,10 @@ func TestStoredGroupsSurviveARestartOrMigration(t *testing.T) {
 
 func TestMembershipEnds(t *testing.T) {
 	for name, end := range map[string]func(*rig){
-		"with the port":           func(r *rig) { r.tables.DeletePort(r.endpoint.EndpointKey); r.change(model.Delta{}) },
+		"with the port": func(r *rig) {
+			r.tables.DeletePort(r.endpoint.EndpointKey)
+			r.change(model.Delta{})
+		},
 		"with the setting":        func(r *rig) { r.setMulticast(false) },
 		"when the guest has left": func(r *rig) { r.setEntry(1, "n2", 7, "239.1.1.1") },
 		"for a new endpoint with the same name": func(r *rig) {
@@ -187,7 +192,8 @@ func TestMembershipEnds(t *testing.T) {
 			r := newMember(t, "239.1.1.1")
 			end(r)
 			r.queries = 0
-			if r.want(2*group.QueryInterval, ""); r.queries != 0 || !r.due.IsZero() {
+			r.want(2*group.QueryInterval, "")
+			if r.queries != 0 || !r.due.IsZero() {
 				t.Errorf("%d queries, and more work at %v", r.queries, r.due)
 			}
 		})
@@ -196,7 +202,8 @@ func TestMembershipEnds(t *testing.T) {
 
 func TestPortIsAskedWhenItComesUp(t *testing.T) {
 	r := newMember(t, "")
-	r.port.Down, r.answers = true, "239.1.1.1"
+	r.port.Down = true
+	r.answers = "239.1.1.1"
 	r.setPort()
 	r.want(2*group.QueryInterval, "1=")
 	r.port.Down = false
@@ -220,7 +227,8 @@ func TestListedGroupsNeedNoReport(t *testing.T) {
 
 func TestEndpointWithoutMACUsesOneLearnedEntry(t *testing.T) {
 	r := newRig(t)
-	r.endpoint.MAC, r.answers = packet.MAC{}, "239.1.1.1"
+	r.endpoint.MAC = packet.MAC{}
+	r.answers = "239.1.1.1"
 	r.setEndpoint()
 	r.setEntry(5, "n1", 7, "")
 	r.want(5*time.Second, "5=239.1.1.1")
@@ -252,14 +260,17 @@ func TestOnePortHasFewGroupsAndCausesFewWrites(t *testing.T) {
 	if f := r.Findings(); len(f) != 1 || !strings.Contains(f[0].Cause, "refused the group 239.1.0.31 in Network red") {
 		t.Errorf("findings %v", f)
 	}
-	if r.run(group.MembershipInterval); len(r.Findings()) > 0 {
+	r.run(group.MembershipInterval)
+	if len(r.Findings()) > 0 {
 		t.Errorf("later findings %v", r.Findings())
 	}
 }
 
 func TestWithManifestsAnUnlistedJoinIsAFinding(t *testing.T) {
 	r := newRig(t)
-	r.config.StoreGroups, r.endpoint.Groups, r.answers = nil, "239.1.1.1", "239.1.1.1,ff02::fb"
+	r.config.StoreGroups = nil
+	r.endpoint.Groups = "239.1.1.1"
+	r.answers = "239.1.1.1,ff02::fb"
 	r.setEndpoint()
 	r.setEntry(1, "n1", 7, r.endpoint.Groups)
 	r.run(time.Second)
@@ -275,7 +286,8 @@ func TestWithManifestsAnUnlistedJoinIsAFinding(t *testing.T) {
 	}
 	r.endpoint.Groups = r.answers
 	r.setEndpoint()
-	if r.run(time.Second); len(r.Findings()) > 0 {
+	r.run(time.Second)
+	if len(r.Findings()) > 0 {
 		t.Errorf("after the remedy: %v", r.Findings())
 	}
 }

@@ -67,7 +67,8 @@ func (p *port) adopt(now time.Time, stored model.Groups) {
 
 // askSoon schedules the quick queries, and returns the time of the first.
 func (p *port) askSoon(now time.Time) time.Time {
-	p.quick, p.nextQuery = group.Robustness, p.lastQuery.Add(quickInterval)
+	p.quick = group.Robustness
+	p.nextQuery = p.lastQuery.Add(quickInterval)
 	if p.nextQuery.Before(now) {
 		p.nextQuery = now
 	}
@@ -86,15 +87,19 @@ func (p *port) note(now time.Time, r walk.GroupReport) (overflows bool) {
 	}
 	if i < 0 {
 		if all := p.all(); len(all) >= model.MaxGroups && !slices.Contains(all, r.Membership) {
-			if overflows = p.refusedUntil.IsZero(); overflows {
+			overflows = p.refusedUntil.IsZero()
+			if overflows {
 				p.refused = r.Group
 			}
 			p.refusedUntil = now.Add(group.MembershipInterval)
 			return overflows
 		}
-		i, p.joined, p.dirty = len(p.joined), append(p.joined, member{Membership: r.Membership}), true
+		i = len(p.joined)
+		p.joined = append(p.joined, member{Membership: r.Membership})
+		p.dirty = true
 	}
-	if p.joined[i].expires = now.Add(group.MembershipInterval); r.Change == group.JoinV1 {
+	p.joined[i].expires = now.Add(group.MembershipInterval)
+	if r.Change == group.JoinV1 {
 		p.joined[i].v1Until = p.joined[i].expires
 	}
 	return false
@@ -123,9 +128,12 @@ func (p *port) expire(now time.Time) {
 func (p *port) queries(now time.Time, from packet.MAC) [][]byte {
 	q := group.Query{From: from, Within: group.ResponseInterval}
 	if p.quick > 0 {
-		p.quick, q.Within = p.quick-1, quickInterval
+		p.quick = p.quick - 1
+		q.Within = quickInterval
 	}
-	if p.lastQuery, p.nextQuery = now, now.Add(quickInterval); p.quick == 0 {
+	p.lastQuery = now
+	p.nextQuery = now.Add(quickInterval)
+	if p.quick == 0 {
 		p.nextQuery = now.Add(group.QueryInterval - now.Sub(now.Truncate(group.QueryInterval)))
 	}
 	if p.down {
@@ -133,8 +141,10 @@ func (p *port) queries(now time.Time, from packet.MAC) [][]byte {
 	}
 	frames, asked := [][]byte{q.IGMP(), q.MLD()}, []packet.Tags{0}
 	for _, m := range p.joined {
-		if q.Tags = m.Tags; !slices.Contains(asked, m.Tags) {
-			frames, asked = append(frames, q.IGMP(), q.MLD()), append(asked, m.Tags)
+		q.Tags = m.Tags
+		if !slices.Contains(asked, m.Tags) {
+			frames = append(frames, q.IGMP(), q.MLD())
+			asked = append(asked, m.Tags)
 		}
 	}
 	return frames

@@ -61,7 +61,8 @@ func (n *node) Handshakes() *outbox.Reader[esp.Message] { return n.reader }
 
 func (n *node) SendUDP(_ netip.Addr, to netip.AddrPort, payload []byte) {
 	f := flight{from: n, to: n.c.nodes[to.Port()-1], payload: payload}
-	if n.c.recorded = append(n.c.recorded, f); n.c.lose == nil || !n.c.lose(f) {
+	n.c.recorded = append(n.c.recorded, f)
+	if n.c.lose == nil || !n.c.lose(f) {
 		n.c.inFlight = append(n.c.inFlight, f)
 	}
 }
@@ -81,7 +82,8 @@ func newCluster(t testing.TB, size int, lifetime time.Duration) *cluster {
 
 func (n *node) newIdentity() {
 	var err error
-	if n.id, err = NewIdentity(); err != nil {
+	n.id, err = NewIdentity()
+	if err != nil {
 		n.c.t.Fatal(err)
 	}
 }
@@ -90,8 +92,10 @@ func (n *node) newIdentity() {
 func (n *node) restart() {
 	config := manager.Config{NodeName: n.name, KeyLifetime: n.c.lifetime, Log: slog.New(slog.DiscardHandler)}
 	n.Manager = New(config, tables.New(tables.Config{NodeName: n.name}), n.id)
-	n.ring, n.receiver = &esp.Keyring{}, esp.Receiver{Workers: 1}
-	n.box, n.reader = outbox.New[esp.Message](min(2048, 64*len(n.c.nodes))), outbox.NewReader[esp.Message]()
+	n.ring = &esp.Keyring{}
+	n.receiver = esp.Receiver{Workers: 1}
+	n.box = outbox.New[esp.Message](min(2048, 64*len(n.c.nodes)))
+	n.reader = outbox.NewReader[esp.Message]()
 	n.reader.Add(n.box)
 	n.OnUpdate(&manager.Update{DataPath: &manager.DataPath{Handshaker: n}})
 	for i, other := range n.c.nodes {
@@ -115,7 +119,8 @@ func (n *node) learn(name string, object *model.Node) {
 
 // upgrade replaces the agent by one that inherits its sessions.
 func (n *node) upgrade() {
-	offered, state := n.Offer(n.c.now), make([]byte, n.ring.StateLen())
+	offered := n.Offer(n.c.now)
+	state := make([]byte, n.ring.StateLen())
 	n.ring.Save(state)
 	n.restart()
 	n.Inherit(n.c.now, offered)
@@ -150,7 +155,8 @@ func (n *node) open(b []byte) esp.Verdict {
 // run lets time pass. With traffic, the first two nodes send each other a packet in every step.
 func (c *cluster) run(d time.Duration, traffic bool) {
 	for range d / step {
-		c.now, c.elapsed = c.now.Add(step), c.elapsed+step
+		c.now = c.now.Add(step)
+		c.elapsed = c.elapsed + step
 		arrived := c.inFlight
 		c.inFlight = nil
 		for _, f := range arrived {

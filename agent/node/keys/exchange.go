@@ -25,11 +25,15 @@ const (
 func (m *Manager) initiate(now time.Time, p *peer) (next time.Time) {
 	to := m.tables.Path(p.name).UDP
 	if !to.IsValid() || !p.needsSession(now) {
-		p.attempt, p.tries, p.retryAt = nil, 0, time.Time{}
+		p.attempt = nil
+		p.tries = 0
+		p.retryAt = time.Time{}
 		return time.Time{}
 	}
 	if to != p.to {
-		p.to, p.tries, p.retryAt = to, 0, time.Time{}
+		p.to = to
+		p.tries = 0
+		p.retryAt = time.Time{}
 	}
 	if now.Before(p.retryAt) {
 		return p.retryAt
@@ -84,7 +88,10 @@ func (m *Manager) receive(now time.Time, msg *esp.Message) {
 	var err error
 	switch {
 	case msg.SPI != 0:
-		if s := p.find(func(s *session) bool { in, _ := s.Directions(); return in.SPI == msg.SPI }); s != nil && !s.initiated {
+		if s := p.find(func(s *session) bool {
+			in, _ := s.Directions()
+			return in.SPI == msg.SPI
+		}); s != nil && !s.initiated {
 			m.sendDummy(p, s)
 		}
 	case msg.Body[0] == initiation:
@@ -121,7 +128,8 @@ func (m *Manager) respond(now time.Time, p *peer, msg *message) error {
 	if err != nil {
 		return err
 	}
-	s.initiation, s.response = *msg, answer
+	s.initiation = *msg
+	s.response = answer
 	m.sendMessage(now, p, &answer)
 	return nil
 }
@@ -140,7 +148,8 @@ func (m *Manager) finish(now time.Time, p *peer, msg *message) error {
 		p.attempt = nil
 		return err
 	}
-	p.tries, p.retryAt = 0, time.Time{}
+	p.tries = 0
+	p.retryAt = time.Time{}
 	return nil
 }
 

@@ -63,7 +63,8 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 		for name, p := range m.peers {
 			m.peers[name] = &peer{name: name, public: p.public, envelope: p.envelope, invalid: p.invalid}
 		}
-		m.path, m.stale = d.Handshaker, true
+		m.path = d.Handshaker
+		m.stale = true
 	}
 	for name, n := range u.Desired.Nodes {
 		var public model.PublicKey
@@ -86,11 +87,12 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 // Apply implements [manager.Manager].
 func (m *Manager) Apply(now time.Time) manager.Result {
 	// The tables are dirty if the underlay has just found a node's address.
-	if m.path == nil || !m.due && !m.stale && !manager.Reached(now, m.next) && (!m.tables.Dirty() || !m.lacksSession()) {
+	if m.path == nil || (!m.due && !m.stale && !manager.Reached(now, m.next) && (!m.tables.Dirty() || !m.lacksSession())) {
 		return manager.Result{Next: m.next}
 	}
 	m.steps = stepsAtOnce - m.path.Handshakes().Drain(stepsAtOnce, func(msg esp.Message) { m.receive(now, &msg) })
-	m.next, m.waiting = time.Time{}, false
+	m.next = time.Time{}
+	m.waiting = false
 	for _, p := range m.peers {
 		if p.envelope == nil && !p.invalid && m.spend() {
 			m.deriveEnvelope(p)
@@ -99,7 +101,7 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 		if p.envelope != nil {
 			m.next = manager.Earliest(m.next, m.initiate(now, p))
 		}
-		m.waiting = m.waiting || p.current == nil && m.tables.Path(p.name).UDP.IsValid() && m.tables.Alive(p.name)
+		m.waiting = m.waiting || (p.current == nil && m.tables.Path(p.name).UDP.IsValid() && m.tables.Alive(p.name))
 	}
 	m.publish()
 	for _, d := range m.outgoing {
@@ -107,7 +109,8 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 			m.path.SendUDP(path.UDPSource, path.UDP, d.payload)
 		}
 	}
-	m.outgoing, m.due = nil, m.steps <= 0
+	m.outgoing = nil
+	m.due = m.steps <= 0
 	started := m.finishStart(now)
 	return manager.Result{Next: m.next, Changed: started, Unfinished: m.due}
 }
@@ -130,7 +133,8 @@ func (m *Manager) spend() bool {
 func (m *Manager) deriveEnvelope(p *peer) {
 	var err error
 	p.envelope, err = newEnvelope(m.identity, m.config.NodeName, p.name, p.public)
-	p.invalid, m.stale = err != nil, true
+	p.invalid = err != nil
+	m.stale = true
 }
 
 // publish gives the workers a new keyring if they need one.
@@ -165,7 +169,8 @@ func (m *Manager) finishStart(now time.Time) bool {
 	if m.startUntil.IsZero() {
 		m.startUntil = now.Add(startWithin)
 	}
-	if m.started = !m.waiting || !now.Before(m.startUntil); !m.started {
+	m.started = !m.waiting || !now.Before(m.startUntil)
+	if !m.started {
 		m.next = manager.Earliest(m.next, m.startUntil)
 	}
 	return m.started
@@ -182,7 +187,8 @@ func (m *Manager) Report(s *status.Status) {
 	for i := range s.Nodes {
 		row := &s.Nodes[i]
 		if p := m.peers[row.Node]; p != nil {
-			row.Encrypted, row.Sessions = p.current != nil && len(row.NextHops) > 0, p.changes
+			row.Encrypted = p.current != nil && len(row.NextHops) > 0
+			row.Sessions = p.changes
 		}
 	}
 }

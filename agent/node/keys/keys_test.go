@@ -87,7 +87,8 @@ func TestEndedSessionsLeaveTheMemory(t *testing.T) {
 func TestKeysChangeByVolume(t *testing.T) {
 	c, a, b := connectedPair(t, DefaultLifetime)
 	c.run(2*keepReplaced, true)
-	before, state := a.ring.SessionTo(b.name), make([]byte, a.ring.StateLen())
+	before := a.ring.SessionTo(b.name)
+	state := make([]byte, a.ring.StateLen())
 	a.ring.Save(state)
 	state[9+4] = maxVolume >> 32 // the volume of the first sender, after the head of the only record
 	a.ring.Restore(state)
@@ -127,7 +128,8 @@ func TestRestartedNodeRefusesAllThatWasSentBefore(t *testing.T) {
 				if f.to == b {
 					c.inFlight = append(c.inFlight, f)
 				}
-				if c.run(step, false); b.open(old) == esp.Data {
+				c.run(step, false)
+				if b.open(old) == esp.Data {
 					t.Fatal("the node accepted a packet from before its restart")
 				}
 			}
@@ -140,10 +142,12 @@ func TestRestartedNodeRefusesAllThatWasSentBefore(t *testing.T) {
 func TestRestartTakesTwoRoundTrips(t *testing.T) {
 	c, a, b := connectedPair(t, DefaultLifetime)
 	b.restart()
-	if c.run(step, false); !b.Starting() {
+	c.run(step, false)
+	if !b.Starting() {
 		t.Error("the agent is ready without a session")
 	}
-	if c.run(4*step, false); b.Starting() {
+	c.run(4*step, false)
+	if b.Starting() {
 		t.Error("the agent is not ready")
 	}
 	c.wantConnected(a, b)
@@ -152,7 +156,8 @@ func TestRestartTakesTwoRoundTrips(t *testing.T) {
 func TestSilentNodeDelaysTheStartOnlyBriefly(t *testing.T) {
 	c := newCluster(t, 2, DefaultLifetime)
 	c.lose = func(flight) bool { return true }
-	if c.run(startWithin+2*step, false); c.nodes[0].Starting() {
+	c.run(startWithin+2*step, false)
+	if c.nodes[0].Starting() {
 		t.Error("the agent is not ready")
 	}
 }
@@ -167,7 +172,8 @@ func TestDeletedNodeIsRefusedAndAReinstalledOneRejoins(t *testing.T) {
 	refused := func() {
 		t.Helper()
 		b.restart()
-		if c.run(3*time.Second, false); b.seal(a) != nil {
+		c.run(3*time.Second, false)
+		if b.seal(a) != nil {
 			t.Fatal("a node without a known key got a session")
 		}
 	}
@@ -185,12 +191,15 @@ func TestDeletedNodeIsRefusedAndAReinstalledOneRejoins(t *testing.T) {
 
 func TestNodeGainsNothingByPublishingAnotherNodesKey(t *testing.T) {
 	c := newCluster(t, 3, DefaultLifetime)
-	a, b, thief := c.nodes[0], c.nodes[1], c.nodes[2]
+	a := c.nodes[0]
+	b := c.nodes[1]
+	thief := c.nodes[2]
 	copied := thief.object()
 	copied.Receives.PublicKey = b.id.Public
 	a.learn(thief.name, copied)
 	c.run(time.Second, false)
-	if c.wantConnected(a, b); thief.seal(a) != nil {
+	c.wantConnected(a, b)
+	if thief.seal(a) != nil {
 		t.Error("the node got a session")
 	}
 }
@@ -203,11 +212,13 @@ func TestFailedTakeoverLeavesTheNewAgentNoSession(t *testing.T) {
 
 	// The new agent has loaded the sequence numbers, but the old one keeps the token and continues.
 	a.Manager, a.ring = old, oldRing
-	if c.run(time.Second, true); c.lost > 0 {
+	c.run(time.Second, true)
+	if c.lost > 0 {
 		t.Errorf("the old agent lost %d packets", c.lost)
 	}
 	// Then the new agent starts cold. seal fails the test if a nonce repeats.
-	a.Manager, a.ring = heir, heirRing
+	a.Manager = heir
+	a.ring = heirRing
 	a.OnUpdate(&manager.Update{DataPath: &manager.DataPath{Handshaker: a}})
 	c.run(time.Second, true)
 	c.wantConnected(a, b)
@@ -219,7 +230,8 @@ func TestKeyOfLowOrderGetsNoSession(t *testing.T) {
 	weak.PublicKey = model.PublicKey{1}
 	a.learn(b.name, weak)
 	sent := len(c.recorded)
-	if c.run(time.Second, false); a.seal(b) != nil || len(c.recorded) > sent {
+	c.run(time.Second, false)
+	if a.seal(b) != nil || len(c.recorded) > sent {
 		t.Error("the node gets packets")
 	}
 }
@@ -252,7 +264,9 @@ func FuzzMessage(f *testing.F) {
 	f.Add([]byte{response}, uint32(256), byte(255), ^uint64(0))
 	f.Fuzz(func(t *testing.T, b []byte, spi uint32, senders byte, rank uint64) {
 		c := newCluster(t, 3, DefaultLifetime)
-		victim, other, attacker := c.nodes[0], c.nodes[1], c.nodes[2]
+		victim := c.nodes[0]
+		other := c.nodes[1]
+		attacker := c.nodes[2]
 		c.run(step, false)
 		var arbitrary message
 		copy(arbitrary[:], b)
@@ -284,7 +298,10 @@ func BenchmarkPeers(b *testing.B) {
 	}
 	connect()
 	// settle leaves the node with one new session for each peer.
-	settle := func() { n.restart(); connect() }
+	settle := func() {
+		n.restart()
+		connect()
+	}
 	for _, x := range []struct {
 		name      string
 		restarted *node
@@ -323,7 +340,8 @@ func BenchmarkPeers(b *testing.B) {
 		}
 		settle()
 		with := heap()
-		n.Manager, n.ring = New(n.config, n.tables, n.id), nil
+		n.Manager = New(n.config, n.tables, n.id)
+		n.ring = nil
 		b.ReportMetric((with-heap())/peers, "bytes/peer")
 		b.ReportMetric(0, "ns/op")
 	})

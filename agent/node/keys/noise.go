@@ -96,7 +96,8 @@ func (h *handshake) write(own terms) (m message, err error) {
 	}
 	payload := binary.BigEndian.AppendUint64(append(binary.BigEndian.AppendUint32(nil, own.spi), byte(own.senders)), own.rank)
 	var b []byte
-	if b, h.forward, h.back, err = h.state.WriteMessage(head, payload); err != nil {
+	b, h.forward, h.back, err = h.state.WriteMessage(head, payload)
+	if err != nil {
 		return m, err
 	}
 	return message(b), nil
@@ -105,7 +106,8 @@ func (h *handshake) write(own terms) (m message, err error) {
 // read checks the other node's message.
 func (h *handshake) read(m *message) (err error) {
 	var b []byte
-	if b, h.forward, h.back, err = h.state.ReadMessage(nil, m[noiseAt:]); err != nil {
+	b, h.forward, h.back, err = h.state.ReadMessage(nil, m[noiseAt:])
+	if err != nil {
 		return err
 	}
 	if len(b) != termsLen {

@@ -102,7 +102,8 @@ func (p *peer) limit(n int, kind func(*session) bool) {
 		if !kind(p.sessions[i]) {
 			continue
 		}
-		if n--; n < 0 {
+		n--
+		if n < 0 {
 			p.sessions = slices.Delete(p.sessions, i, i+1)
 		}
 	}
@@ -117,7 +118,8 @@ func (p *peer) review(now time.Time) (changed bool) {
 	p.sessions = slices.DeleteFunc(p.sessions, func(s *session) bool { return !now.Before(s.endAt) || s.Volume() >= endVolume })
 	p.current = nil
 	for _, s := range p.sessions {
-		if s.confirmed = s.confirmed || s.Heard(); s.confirmed {
+		s.confirmed = s.confirmed || s.Heard()
+		if s.confirmed {
 			p.current = s
 		}
 	}

@@ -54,7 +54,9 @@ func (m *Manager) Inherit(now time.Time, list []Offered) {
 			continue
 		}
 		s := newSession(keys, o.Rank, now.Add(-o.Age), m.config.KeyLifetime)
-		s.endAt, s.confirmed, s.initiated = now.Add(o.Left), o.Confirmed, o.Initiated
+		s.endAt = now.Add(o.Left)
+		s.confirmed = o.Confirmed
+		s.initiated = o.Initiated
 		p.add(s)
 	}
 	for _, p := range m.peers {

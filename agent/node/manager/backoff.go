@@ -50,7 +50,7 @@ func (b *Backoff) Due() time.Time { return b.due }
 
 // Earliest returns the earlier of two deadlines, where zero means none.
 func Earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a

@@ -99,7 +99,8 @@ func (m *Manager) busy() bool { return len(m.networks) > 0 || len(m.answered) > 
 func (m *Manager) runRound(now time.Time) {
 	r := &round{Manager: m, now: now, asked: map[srv6.QuestionKind][]peers.Asked{}}
 	stale := m.answered
-	m.answered, m.rounds = map[srv6.Question]bool{}, m.rounds+1
+	m.answered = map[srv6.Question]bool{}
+	m.rounds = m.rounds + 1
 	for name, x := range m.networks {
 		r.network = m.tables.State().Networks[name]
 		r.checkNetwork(x)
@@ -135,12 +136,15 @@ func (r *round) checkNetwork(x *networkHops) {
 	x.watched = watched
 	before := make([]outcome, len(x.all))
 	for i, h := range x.all {
-		switch before[i] = h.outcome(); {
+		before[i] = h.outcome()
+		switch {
 		case !h.state.accepted():
 		case watched:
 			r.check(net, h)
 		case !r.justStarted(): // a starting agent may not have attached its ports yet
-			h.state, h.check, h.place = hopUnchecked, hopCheck{}, place{}
+			h.state = hopUnchecked
+			h.check = hopCheck{}
+			h.place = place{}
 		}
 	}
 	if watched {
@@ -182,7 +186,8 @@ func (r *round) check(net table.NetIndex, h *nextHop) {
 	}
 	if node != h.check.node {
 		// A next hop that migrates stays alive, but a failure on its former node no longer counts.
-		if h.check = (hopCheck{node: node}); h.state != hopAlive {
+		h.check = (hopCheck{node: node})
+		if h.state != hopAlive {
 			h.state = hopUnchecked
 		}
 		if r.isLocal(h) && h.owner.IsExternal() && h.place.Ticket == ticketNone {
@@ -202,7 +207,7 @@ func (r *round) check(net table.NetIndex, h *nextHop) {
 	if !up && !h.check.sawUp && h.restored && r.justStarted() {
 		return
 	}
-	proven := h.restored || h.place.Active && len(h.rivals) > 0
+	proven := h.restored || (h.place.Active && len(h.rivals) > 0)
 	h.observe(up, h.heard.Swap(false), !proven && r.config.Unready != nil && r.config.Unready(h.owner))
 	h.restored = h.restored && h.state.undecided()
 	if up {
@@ -218,13 +223,16 @@ func (h *nextHop) follow(a peers.Answer, justStarted bool) {
 	case a.Silent():
 		h.state = hopNodeSilent
 	case state >= hopUnchecked && state <= hopNoAnswer:
-		if h.state, h.check.missed = state, 0; a.Missed == 0 {
+		h.state = state
+		h.check.missed = 0
+		if a.Missed == 0 {
 			// A new holder of the external port needs its first checks to find out that a next hop is active.
-			h.check.unheard, h.place.Active = 0, a.Value&answerActive != 0 || h.place.Active && h.owner.IsExternal() && state.undecided()
+			h.check.unheard, h.place.Active = 0, a.Value&answerActive != 0 || (h.place.Active && h.owner.IsExternal() && state.undecided())
 		}
 	case a.Received:
 		// The other agent may have just started, or may learn of the route or the binding a moment later.
-		if h.check.missed++; h.check.missed > 2*peers.MaxMissed {
+		h.check.missed++
+		if h.check.missed > 2*peers.MaxMissed {
 			h.state = hopNotThere
 		}
 	}
@@ -237,16 +245,20 @@ func (h *nextHop) observe(up, heard, unready bool) {
 		k.sawUp, k.missed = true, 0
 	}
 	if heard && up {
-		k.missed, k.passed = 0, k.passed+1
+		k.missed = 0
+		k.passed = k.passed + 1
 	} else {
 		k.missed++
 	}
 	switch {
 	// A port that has never been up gets some time, because a starting agent attaches its ports one by one.
 	case !up && (k.sawUp || k.missed > peers.MaxMissed):
-		h.state, k.missed, k.passed = hopPortDown, 0, 0
+		h.state = hopPortDown
+		k.missed = 0
+		k.passed = 0
 	case up && k.missed >= peers.MaxMissed:
-		h.state, k.passed = hopNoAnswer, 0
+		h.state = hopNoAnswer
+		k.passed = 0
 	case k.missed > 0:
 	// A pod's readiness only delays its first packets. It takes none away, because the pod's kernel still forwards
 	// while a container restarts or a readiness probe is slow.

@@ -121,7 +121,8 @@ func (m *Manager) onDesired(d *model.Delta) {
 
 // resolveNextHops finds the hosts that have the addresses of a network's next hops, and programs them.
 func (m *Manager) resolveNextHops(network string) {
-	n, old := m.tables.State().Networks[network], cmp.Or(m.networks[network], &networkHops{})
+	n := m.tables.State().Networks[network]
+	old := cmp.Or(m.networks[network], &networkHops{})
 	if len(n.NextHops) == 0 {
 		delete(m.networks, network)
 		return
@@ -137,9 +138,10 @@ func (m *Manager) resolveNextHops(network string) {
 		var fdb *model.Binding
 		neighbor := m.tables.State().Neighbors[model.AddrKey(network, a)]
 		if neighbor != nil && !neighbor.MAC.IsZero() {
-			fdb, x.macs[neighbor.MAC] = m.tables.State().FDB[model.MACKey(network, neighbor.MAC)], true
+			fdb = m.tables.State().FDB[model.MACKey(network, neighbor.MAC)]
+			x.macs[neighbor.MAC] = true
 		}
-		x.pinned = x.pinned || fdb != nil && fdb.Static && fdb.Node == m.config.NodeName
+		x.pinned = x.pinned || (fdb != nil && fdb.Static && fdb.Node == m.config.NodeName)
 		switch {
 		case fdb == nil:
 			*h = nextHop{address: a, heard: h.heard, rivals: h.rivals, state: hopAbsent}
@@ -167,7 +169,7 @@ func (m *Manager) resolveNextHops(network string) {
 // setNextHops decides which next hops of a network get packets, programs them, and updates the findings.
 func (m *Manager) setNextHops(n *model.Network, x *networkHops) {
 	for _, h := range x.all {
-		h.inUse = h.state == hopAlive || h.inUse && h.state.undecided()
+		h.inUse = h.state == hopAlive || (h.inUse && h.state.undecided())
 	}
 	var dead []*model.NetworkRoute
 	for i := range n.Routes {
@@ -186,13 +188,17 @@ func (m *Manager) setNextHops(n *model.Network, x *networkHops) {
 	}
 	m.tables.SetRouters(n.Name, routers)
 	x.setFindings(n.Name, dead)
-	m.changed, m.unsaved = true, true
+	m.changed = true
+	m.unsaved = true
 }
 
 // serve puts the undecided next hops of a route into use if none is alive. It reports whether the route has a next
 // hop in use.
 func (x *networkHops) serve(r *model.NetworkRoute) (served bool) {
-	if slices.ContainsFunc(r.Via, func(a netip.Addr) bool { h := x.find(a); return h != nil && h.state == hopAlive }) {
+	if slices.ContainsFunc(r.Via, func(a netip.Addr) bool {
+		h := x.find(a)
+		return h != nil && h.state == hopAlive
+	}) {
 		return true
 	}
 	for _, a := range r.Via {
@@ -206,7 +212,8 @@ func (x *networkHops) serve(r *model.NetworkRoute) (served bool) {
 // setFindings reports the first host that is refused as a next hop, and the first route that has no next hop in use
 // for another reason. One fault can affect thousands of routes.
 func (x *networkHops) setFindings(network string, dead []*model.NetworkRoute) {
-	if x.findings = nil; !x.watched {
+	x.findings = nil
+	if !x.watched {
 		return
 	}
 	add := func(code finding.Code, cause, remedy string) {

@@ -59,14 +59,16 @@ func New(c manager.Config, t *tables.Tables, p *peers.Manager) *Manager {
 // OnUpdate implements [manager.Manager].
 func (m *Manager) OnUpdate(u *manager.Update) {
 	if u.DataPath != nil {
-		m.engine, m.started = u.DataPath.Sender, u.Now
+		m.engine = u.DataPath.Sender
+		m.started = u.Now
 	}
 	m.onDesired(&u.Desired)
 }
 
 // Apply only reports whether a round has changed anything, because package peers starts the rounds.
 func (m *Manager) Apply(time.Time) (r manager.Result) {
-	r.Changed, m.changed = m.changed, false
+	r.Changed = m.changed
+	m.changed = false
 	return r
 }
 

@@ -191,7 +191,8 @@ func (n *hopNode) Echoes() *outbox.Reader[walk.EchoAnswer] { return n.echoes }
 func (n *hopNode) SendUplink(_ int, _ uint64, frame []byte) (*atomic.Int64, error) {
 	n.queries++
 	to, f := n.site.nodes[frame[5]-10], walkFrame(frame)
-	if to.walk.FromUplink(to.tables.Last(), 0, f); n.site.connects(n.index, to.index) && !to.stopped && f[0].Verdict == walk.Answered {
+	to.walk.FromUplink(to.tables.Last(), 0, f)
+	if n.site.connects(n.index, to.index) && !to.stopped && f[0].Verdict == walk.Answered {
 		n.walk.FromUplink(n.tables.Last(), 0, walkFrame(f[0].Bytes()))
 	}
 	return new(atomic.Int64), nil
@@ -199,7 +200,9 @@ func (n *hopNode) SendUplink(_ int, _ uint64, frame []byte) (*atomic.Int64, erro
 
 // Send passes the host's ARP reply through the walk.
 func (n *hopNode) Send(port int, request []byte) error {
-	s, host, address := n.tables.Last(), packet.MAC(request), netip.AddrFrom4([4]byte(request[38:]))
+	s := n.tables.Last()
+	host := packet.MAC(request)
+	address := netip.AddrFrom4([4]byte(request[38:]))
 	if !n.frozen && address != n.mute && host != n.deaf {
 		n.walk.FromPort(s, &s.Ports[port], walkFrame(walktest.ARPFrame(n.site.t, walktest.GatewayMAC, host, 2, address, walktest.GatewayIP)))
 	}
@@ -298,7 +301,8 @@ func TestFailedNextHopLosesItsFlowsAndGetsThemBack(t *testing.T) {
 	}{
 		"link down": {func(n *hopNode, failed bool) { n.plug(failed) }, 750 * time.Millisecond, "port is down"},
 		"deleted pod, without the API": {func(n *hopNode, failed bool) {
-			if n.plug(false); failed {
+			n.plug(false)
+			if failed {
 				n.tables.DeletePort(hopKey(2))
 				n.tables.Compile()
 			}
@@ -395,7 +399,8 @@ func TestRouteWithoutALivingNextHopUsesThoseWithAPort(t *testing.T) {
 		}
 	}
 	s.nodes[2].frozen = true
-	if s.change(3*time.Second, "1"); s.used("198.51.100.1") != "2" {
+	s.change(3*time.Second, "1")
+	if s.used("198.51.100.1") != "2" {
 		t.Error("a route does not use its only next hop")
 	}
 	wantProblem("no next hop of the route to 198.51.100.0/24 is alive (10.0.0.12: it does not answer ARP requests)")
@@ -403,7 +408,8 @@ func TestRouteWithoutALivingNextHopUsesThoseWithAPort(t *testing.T) {
 	s.change(3*time.Second, "1 2")
 	wantProblem("no next hop of 2 routes is alive")
 	s.nodes[2].plug(true)
-	if s.change(time.Second, "1"); s.used("198.51.100.1") != "" {
+	s.change(time.Second, "1")
+	if s.used("198.51.100.1") != "" {
 		t.Error("a route uses a next hop whose port is down")
 	}
 	s.nodes[2].frozen = false
@@ -416,7 +422,8 @@ func TestWhoCountsAsANextHop(t *testing.T) {
 	of := func(namespace string) model.EndpointRef {
 		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: "x"}}
 	}
-	tenant, outside := model.Binding{Static: true, Endpoint: of("tenant")}, model.Binding{Endpoint: model.ExternalEndpoint("red")}
+	tenant := model.Binding{Static: true, Endpoint: of("tenant")}
+	outside := model.Binding{Endpoint: model.ExternalEndpoint("red")}
 	withRole := model.Binding{Static: true, Endpoint: of("tenant"), Roles: model.RoleRouter}
 	for name, c := range map[string]struct {
 		neighbor, fdb     model.Binding
@@ -441,7 +448,9 @@ func TestWhoCountsAsANextHop(t *testing.T) {
 			n := s.nodes[0]
 			n.config.Learns = !c.manifests
 			var d model.Delta
-			c.neighbor.MAC, c.neighbor.Node, c.fdb.Node = hopMAC(2), "n2", "n2"
+			c.neighbor.MAC = hopMAC(2)
+			c.neighbor.Node = "n2"
+			c.fdb.Node = "n2"
 			d.SetBinding(model.AddrKey("red", hopAddress(2)), &c.neighbor)
 			s.apply(d)
 			d = model.Delta{}
@@ -460,7 +469,8 @@ func TestNodeWithoutPortsOrRoutesAsksNothing(t *testing.T) {
 	s.nodes[0].tables.DeletePort(hopKey(0))
 	s.nodes[0].tables.Compile()
 	before := s.nodes[0].queries
-	if s.round(); s.nodes[0].queries != before {
+	s.round()
+	if s.nodes[0].queries != before {
 		t.Error("a node without a port in the network asks")
 	}
 	red := *s.state.Networks["red"]

@@ -60,14 +60,15 @@ func (h *nextHop) ticket() ticket {
 
 func (h *nextHop) setTicket(t ticket) {
 	if t != h.place.Ticket {
-		h.place.Ticket, h.settling = t, settleRounds
+		h.place.Ticket = t
+		h.settling = settleRounds
 	}
 }
 
 // unsettled reports whether the next hop may yet turn out to be the first of its routes.
 func (h *nextHop) unsettled() bool {
 	t := h.ticket()
-	return h.state.accepted() && (t == ticketUnknown || t.valid() && h.settling > 0 || t == ticketNone && h.state.undecided())
+	return h.state.accepted() && (t == ticketUnknown || (t.valid() && h.settling > 0) || (t == ticketNone && h.state.undecided()))
 }
 
 // compare sorts next hops by ticket. Of those without a ticket, the ones that answer come first.
@@ -115,7 +116,8 @@ func (x *networkHops) findRivals(routes []model.NetworkRoute) {
 // rank sets the fields "rank" and "first" of each next hop.
 func (x *networkHops) rank() {
 	for i, h := range slices.SortedStableFunc(slices.Values(x.all), compare) {
-		h.rank, h.first = i, len(h.rivals) == 0
+		h.rank = i
+		h.first = len(h.rivals) == 0
 	}
 	for _, contest := range x.contests {
 		slices.MinFunc(contest, func(a, b *nextHop) int { return cmp.Compare(a.rank, b.rank) }).first = true
@@ -148,7 +150,8 @@ func (r *round) queue(x *networkHops) {
 
 // copyTicket reads the ticket of a next hop on another node.
 func (r *round) copyTicket(h *nextHop) {
-	own, hadPlace := r.ask(h.check.node, srv6.AskTicket, h), h.ticket().valid()
+	own := r.ask(h.check.node, srv6.AskTicket, h)
+	hadPlace := h.ticket().valid()
 	if h.check.unheard == 0 && own.Received && own.Missed == 0 {
 		// A new holder of the external port answers ticketUnknown at first, so this node keeps its copy.
 		h.setTicket(cmp.Or(ticket(own.Value), h.place.Ticket))
@@ -199,25 +202,32 @@ func (r *round) inheritTicket(x *networkHops, h *nextHop) {
 	t, waits := ticketNone, false
 	for _, node := range r.silenceOf(x, h).witnesses {
 		a := r.ask(node, srv6.AskTicket, h)
-		if waits = waits || !a.Received && !a.Silent(); ticket(a.Value).valid() {
+		waits = waits || (!a.Received && !a.Silent())
+		if ticket(a.Value).valid() {
 			t = max(t, ticket(a.Value))
 		}
 	}
 	if !waits {
-		h.place.Ticket, h.settling = t, 1 // the other nodes know it already, so only this node's ranks must follow
+		// the other nodes know it already, so only this node's ranks must follow
+		h.place.Ticket = t
+		h.settling = 1
 	}
 }
 
 // issueTicket gives or takes the ticket of a host on this node. The list holds the host's next hop addresses.
 func (r *round) issueTicket(x *networkHops, host []*nextHop) {
-	t, answers, replaced := ticketNone, false, false
+	t := ticketNone
+	answers := false
+	replaced := false
 	for _, h := range host {
 		works := h.state == hopAlive || h.state == hopStarting
 		ready := func(rival *nextHop) bool { return rival.mac != h.mac && rival.ready() }
 		// Without a successor, a failed host keeps its ticket: its connections may survive if it recovers.
 		failed := !works && h.state != hopUnchecked && slices.ContainsFunc(h.rivals, ready)
 		revoked := r.askRivals(h) == ticketRevoked || h.place.Verdict == revoked
-		t, answers, replaced = max(t, h.place.Ticket), answers || works, replaced || failed || revoked
+		t = max(t, h.place.Ticket)
+		answers = answers || works
+		replaced = replaced || failed || revoked
 	}
 	switch {
 	case replaced:
@@ -231,7 +241,7 @@ func (r *round) issueTicket(x *networkHops, host []*nextHop) {
 		h.place.Verdict = kept
 		h.setTicket(t)
 		unknown := func(rival *nextHop) bool { return rival.state.accepted() && rival.ticket() == ticketUnknown }
-		h.place.Active = t.valid() && h.first && (h.place.Active || h.settling == 0 && !slices.ContainsFunc(h.rivals, unknown))
+		h.place.Active = t.valid() && h.first && (h.place.Active || (h.settling == 0 && !slices.ContainsFunc(h.rivals, unknown)))
 	}
 }
 

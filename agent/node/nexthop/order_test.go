@@ -99,22 +99,41 @@ func (s *hopSite) restart(i int) { s.start(i).plug(false) }
 func TestActiveNextHopStaysUntilItFails(t *testing.T) {
 	stop := func(d time.Duration, pings, restart bool) func(*hopSite, int) {
 		return func(s *hopSite, i int) {
-			s.nodes[i].stopped, s.noPings = true, !pings
+			s.nodes[i].stopped = true
+			s.noPings = !pings
 			s.hold(d, "2")
-			if s.nodes[i].stopped = false; restart {
+			s.nodes[i].stopped = false
+			if restart {
 				s.restart(i)
 			}
 		}
 	}
 	for name, event := range map[string]func(s *hopSite, node int){
-		"is upgraded":                            (*hopSite).restart,
-		"stops for 4 s behind a firewall":        stop(4*time.Second, false, false),
-		"is killed for 4 s behind a firewall":    stop(4*time.Second, false, true),
-		"hangs for 18 s until it is replaced":    stop(18*time.Second, true, true),
-		"restarts while the pod is unready":      func(s *hopSite, i int) { s.restart(i); s.nodes[i].unready = true },
-		"restarts and attaches its port in 4 s":  func(s *hopSite, i int) { n := s.start(i); s.hold(4*time.Second, "2", 0, 1, 2, 3); n.plug(false) },
-		"restarts and reaches no node for 8 s":   func(s *hopSite, i int) { s.restart(i); s.part(i); s.hold(8*time.Second, "2"); s.part() },
-		"loses the other nodes for 4 s, no ping": func(s *hopSite, i int) { s.noPings = true; s.part(i); s.hold(4*time.Second, "2"); s.part() },
+		"is upgraded":                         (*hopSite).restart,
+		"stops for 4 s behind a firewall":     stop(4*time.Second, false, false),
+		"is killed for 4 s behind a firewall": stop(4*time.Second, false, true),
+		"hangs for 18 s until it is replaced": stop(18*time.Second, true, true),
+		"restarts while the pod is unready": func(s *hopSite, i int) {
+			s.restart(i)
+			s.nodes[i].unready = true
+		},
+		"restarts and attaches its port in 4 s": func(s *hopSite, i int) {
+			n := s.start(i)
+			s.hold(4*time.Second, "2", 0, 1, 2, 3)
+			n.plug(false)
+		},
+		"restarts and reaches no node for 8 s": func(s *hopSite, i int) {
+			s.restart(i)
+			s.part(i)
+			s.hold(8*time.Second, "2")
+			s.part()
+		},
+		"loses the other nodes for 4 s, no ping": func(s *hopSite, i int) {
+			s.noPings = true
+			s.part(i)
+			s.hold(4*time.Second, "2")
+			s.part()
+		},
 	} {
 		for node := range 3 {
 			if node == 2 && name == "restarts and reaches no node for 8 s" {
@@ -138,10 +157,26 @@ func TestFaultElsewhereLeavesTheActiveNextHop(t *testing.T) {
 			s.part()
 			s.settle(time.Second, "2", 1)
 		},
-		"the client's node is cut off":        func(s *hopSite) { s.part(0); s.hold(time.Minute, "2"); s.part() },
-		"the routers' nodes lose each other":  func(s *hopSite) { s.broken = [2]int{1, 2}; s.hold(time.Minute, "2"); s.broken = [2]int{} },
-		"the client's node loses the active":  func(s *hopSite) { s.broken = [2]int{0, 2}; s.hold(time.Minute, "2"); s.broken = [2]int{} },
-		"the standby's node loses its memory": func(s *hopSite) { s.forget(1); s.restart(1); s.pass(time.Second) },
+		"the client's node is cut off": func(s *hopSite) {
+			s.part(0)
+			s.hold(time.Minute, "2")
+			s.part()
+		},
+		"the routers' nodes lose each other": func(s *hopSite) {
+			s.broken = [2]int{1, 2}
+			s.hold(time.Minute, "2")
+			s.broken = [2]int{}
+		},
+		"the client's node loses the active": func(s *hopSite) {
+			s.broken = [2]int{0, 2}
+			s.hold(time.Minute, "2")
+			s.broken = [2]int{}
+		},
+		"the standby's node loses its memory": func(s *hopSite) {
+			s.forget(1)
+			s.restart(1)
+			s.pass(time.Second)
+		},
 		"the standby's clock is a year behind": func(s *hopSite) {
 			s.skew[1] = -365 * 24 * time.Hour
 			s.forget(1)
@@ -173,12 +208,18 @@ func TestStandbyTakesOverAndIsNotPreempted(t *testing.T) {
 		fail   func(s *hopSite, failed bool)
 		within time.Duration
 	}{
-		"link down":            {func(s *hopSite, failed bool) { s.nodes[2].plug(failed) }, 750 * time.Millisecond},
-		"frozen guest":         {func(s *hopSite, failed bool) { s.nodes[2].frozen = failed }, 2250 * time.Millisecond},
-		"one address is mute":  {func(s *hopSite, failed bool) { s.nodes[2].mute = map[bool]netip.Addr{true: secondAddress(2)}[failed] }, 2250 * time.Millisecond},
-		"partition":            {func(s *hopSite, failed bool) { s.side[2] = failed }, 5750 * time.Millisecond},
-		"partition, no API":    {func(s *hopSite, failed bool) { s.side[2], s.noAPI = failed, true }, 5750 * time.Millisecond},
-		"the agent stays dead": {func(s *hopSite, failed bool) { s.restart(2); s.nodes[2].stopped = failed }, 20750 * time.Millisecond},
+		"link down":           {func(s *hopSite, failed bool) { s.nodes[2].plug(failed) }, 750 * time.Millisecond},
+		"frozen guest":        {func(s *hopSite, failed bool) { s.nodes[2].frozen = failed }, 2250 * time.Millisecond},
+		"one address is mute": {func(s *hopSite, failed bool) { s.nodes[2].mute = map[bool]netip.Addr{true: secondAddress(2)}[failed] }, 2250 * time.Millisecond},
+		"partition":           {func(s *hopSite, failed bool) { s.side[2] = failed }, 5750 * time.Millisecond},
+		"partition, no API": {func(s *hopSite, failed bool) {
+			s.side[2] = failed
+			s.noAPI = true
+		}, 5750 * time.Millisecond},
+		"the agent stays dead": {func(s *hopSite, failed bool) {
+			s.restart(2)
+			s.nodes[2].stopped = failed
+		}, 20750 * time.Millisecond},
 	} {
 		for _, restarts := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", restarts ", restarts), func(t *testing.T) {
@@ -235,9 +276,15 @@ func TestJoiningNodeUsesNoOtherThanTheActiveNextHop(t *testing.T) {
 		want   string
 		within time.Duration
 	}{
-		"all is well":                {func(*hopSite) {}, "2", 500 * time.Millisecond},
-		"the standby's node is dead": {func(s *hopSite) { s.part(1); s.pass(time.Minute) }, "2", 500 * time.Millisecond},
-		"the active's node is dead":  {func(s *hopSite) { s.part(2); s.pass(time.Minute) }, "1", 500 * time.Millisecond},
+		"all is well": {func(*hopSite) {}, "2", 500 * time.Millisecond},
+		"the standby's node is dead": {func(s *hopSite) {
+			s.part(1)
+			s.pass(time.Minute)
+		}, "2", 500 * time.Millisecond},
+		"the active's node is dead": {func(s *hopSite) {
+			s.part(2)
+			s.pass(time.Minute)
+		}, "1", 500 * time.Millisecond},
 		"the active's agent is down": {func(s *hopSite) { s.nodes[2].stopped = true }, "2", 3 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -271,7 +318,8 @@ func TestRoutersThatStartTogetherAgreeBeforeTheFirstPacket(t *testing.T) {
 		s := newSiteOf(t, []int{0, 1, 2}, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2)))
 		first := ""
 		for round := range 40 {
-			s.nodes[1].unready, s.nodes[2].unready = round < 12+delay, round < 12
+			s.nodes[1].unready = round < 12+delay
+			s.nodes[2].unready = round < 12
 			s.round()
 			for _, n := range s.nodes[:3] {
 				if got := n.used("192.0.2.1"); round < 14 || got == "" {
@@ -301,7 +349,8 @@ func TestFirstRouterStaysWhenItsRouteGetsASecond(t *testing.T) {
 func TestAllNodesAgreeAfterRandomFaults(t *testing.T) {
 	for seed := range uint64(testnet.Size(40, 2000)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			s, r := newStandbySite(t, 0, 1, 2, 3), rand.New(rand.NewPCG(seed, 0))
+			s := newStandbySite(t, 0, 1, 2, 3)
+			r := rand.New(rand.NewPCG(seed, 0))
 			for range 8 {
 				s.disturb(r, r.IntN(len(s.nodes)))
 			}

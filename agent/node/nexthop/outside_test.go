@@ -74,7 +74,8 @@ func TestActiveNextHopOutsideOutlastsTheHolder(t *testing.T) {
 	for name, fault := range map[string]func(s *hopSite, begins bool){
 		"no fault": func(*hopSite, bool) {},
 		"the active answers late": func(s *hopSite, begins bool) {
-			if s.nodes[2].deaf = (packet.MAC{}); begins {
+			s.nodes[2].deaf = (packet.MAC{})
+			if begins {
 				s.nodes[2].deaf = hopMAC(2)
 			}
 		},
@@ -124,7 +125,8 @@ func TestActiveNextHopOutsideOutlastsTheHolder(t *testing.T) {
 
 func TestStandbyOutsideTakesOverIfTheActiveFailsWithTheHolder(t *testing.T) {
 	s := newOutsideSite(t)
-	s.nodes[1].stopped, s.nodes[2].deaf = true, hopMAC(2)
+	s.nodes[1].stopped = true
+	s.nodes[2].deaf = hopMAC(2)
 	s.nodes[2].learn(s.state)
 	for _, n := range s.nodes {
 		n.followHolder(2)

@@ -31,9 +31,13 @@ func pingAny(addresses []netip.Addr) bool {
 
 // ping reports whether an address answers an echo request. Every error counts as no answer.
 func ping(a netip.Addr) bool {
-	network, request, reply := "ip6:58", byte(packet.ICMPv6Echo), byte(packet.ICMPv6EchoReply)
+	network := "ip6:58"
+	request := byte(packet.ICMPv6Echo)
+	reply := byte(packet.ICMPv6EchoReply)
 	if a.Is4() {
-		network, request, reply = "ip4:1", packet.ICMPv4Echo, packet.ICMPv4EchoReply
+		network = "ip4:1"
+		request = packet.ICMPv4Echo
+		reply = packet.ICMPv4EchoReply
 	}
 	c, err := net.DialIP(network, nil, &net.IPAddr{IP: a.AsSlice(), Zone: a.Zone()})
 	if err != nil {

@@ -29,7 +29,8 @@ func savedKey(network string, h *nextHop) string {
 func (m *Manager) Restore() {
 	path := QueuePath(m.config.RunDir)
 	b, err := os.ReadFile(path)
-	if m.saved = nil; err == nil {
+	m.saved = nil
+	if err == nil {
 		err = json.Unmarshal(b, &m.saved)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -69,9 +69,9 @@ func (r *round) judge(x *networkHops, h *nextHop) {
 		return
 	}
 	waits := func(o *nextHop) bool {
-		return r.isLocal(o) && o.state == hopAlive && (h.place.Ticket == ticketUnknown || compare(h, o) < 0 && h.ticket().valid())
+		return r.isLocal(o) && o.state == hopAlive && (h.place.Ticket == ticketUnknown || (compare(h, o) < 0 && h.ticket().valid()))
 	}
-	if h.check.unheard < suspectRounds || h.place.Verdict == revoked || h.place.Verdict == kept && !slices.ContainsFunc(h.rivals, waits) {
+	if h.check.unheard < suspectRounds || h.place.Verdict == revoked || (h.place.Verdict == kept && !slices.ContainsFunc(h.rivals, waits)) {
 		return
 	}
 	node := h.check.node
@@ -86,7 +86,7 @@ func (r *round) judge(x *networkHops, h *nextHop) {
 	switch {
 	// A starting agent may lack the path to a node that works.
 	case h.check.unheard < limit || r.now.Sub(r.started) < 2*startGrace:
-	case lost > others, !heard && (api && lost > 0 || r.tables.State().Nodes[node].Dead):
+	case lost > others, !heard && ((api && lost > 0) || r.tables.State().Nodes[node].Dead):
 		h.place.Verdict = revoked
 	case heard:
 		h.place.Verdict = kept
@@ -98,7 +98,8 @@ func (r *round) judge(x *networkHops, h *nextHop) {
 // poll asks the witnesses about h. It returns the number of members on the nodes that have lost h, and on all others.
 // "heard" is true if a witness still reaches the node of h.
 func (r *round) poll(s *silence, h *nextHop) (lost, others int, heard bool) {
-	lost, others = s.members[r.config.NodeName], s.members[h.check.node]
+	lost = s.members[r.config.NodeName]
+	others = s.members[h.check.node]
 	for _, node := range s.witnesses {
 		a := r.ask(node, srv6.AskNextHop, h)
 		if !a.Silent() && a.Value == uint32(hopNodeSilent) {
@@ -106,7 +107,7 @@ func (r *round) poll(s *silence, h *nextHop) (lost, others int, heard bool) {
 		} else {
 			others += s.members[node]
 		}
-		heard = heard || !a.Silent() && a.Value == uint32(hopElsewhere)
+		heard = heard || (!a.Silent() && a.Value == uint32(hopElsewhere))
 	}
 	return lost, others, heard
 }
@@ -124,8 +125,13 @@ func (r *round) silenceOf(x *networkHops, h *nextHop) *silence {
 	if s.age%recountRounds == 0 {
 		r.findWitnesses(x, s, h.check.node)
 	}
-	s.round, s.age, s.connected = r.rounds, s.age+1, s.connected+1
-	if !slices.ContainsFunc(s.witnesses, func(node string) bool { a := r.ask(node, srv6.AskNextHop, h); return a.Received && !a.Silent() }) {
+	s.round = r.rounds
+	s.age = s.age + 1
+	s.connected = s.connected + 1
+	if !slices.ContainsFunc(s.witnesses, func(node string) bool {
+		a := r.ask(node, srv6.AskNextHop, h)
+		return a.Received && !a.Silent()
+	}) {
 		s.connected = 0
 	}
 	return s
@@ -172,16 +178,20 @@ func (m *Manager) watch(name string, test func() bool) *attempt {
 	if a.round == m.rounds {
 		return a
 	}
-	a.round, a.recency = m.rounds, max(a.recency-1, 0)
+	a.round = m.rounds
+	a.recency = max(a.recency-1, 0)
 	if a.passing > 0 {
 		a.passing++
 	}
 	if passed := a.result.Swap(nil); passed != nil && *passed {
-		a.running, a.passing, a.recency = false, max(a.passing, 1), steadyRounds
+		a.running = false
+		a.passing = max(a.passing, 1)
+		a.recency = steadyRounds
 	} else if passed != nil {
 		a.running, a.passing = false, 0
 	}
-	if a.age++; a.age%attemptRounds == 1 && !a.running && test != nil {
+	a.age++
+	if a.age%attemptRounds == 1 && !a.running && test != nil {
 		a.running = true
 		m.background(func() { a.result.Store(new(test())) })
 	}

@@ -31,7 +31,10 @@ func (s *hopSite) disturb(r *rand.Rand, i int) {
 	faults := []func(){
 		func() { s.restart(i) }, func() { n.stopped = !n.stopped }, func() { n.frozen = !n.frozen }, func() { n.plug(r.IntN(2) == 0) },
 		func() { s.side[i] = !s.side[i] }, func() { s.broken = [2]int{i, r.IntN(len(s.nodes))} }, func() { s.noAPI = !s.noAPI },
-		func() { _ = os.Remove(QueuePath(n.config.RunDir)); s.restart(i) },
+		func() {
+			_ = os.Remove(QueuePath(n.config.RunDir))
+			s.restart(i)
+		},
 	}
 	faults[r.IntN(len(faults))]()
 	s.pass(time.Duration(r.IntN(1<<r.IntN(8))) * peers.QueryEvery)
@@ -39,9 +42,11 @@ func (s *hopSite) disturb(r *rand.Rand, i int) {
 
 // heal ends all faults.
 func (s *hopSite) heal() {
-	s.side, s.broken = [4]bool{}, [2]int{}
+	s.side = [4]bool{}
+	s.broken = [2]int{}
 	for _, n := range s.nodes {
-		n.stopped, n.frozen = false, false
+		n.stopped = false
+		n.frozen = false
 		n.plug(false)
 	}
 	s.pass(3 * time.Second)

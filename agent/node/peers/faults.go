@@ -77,7 +77,7 @@ func (m *Manager) collectFindings() (list finding.List) {
 func (m *Manager) fault(now time.Time, s *session, path tables.Path, sizes underlay.PacketSizes) (f finding.Finding) {
 	p := s.probes
 	switch {
-	case p == nil || !p.short.failed() && probedLimit(s, path).Fits(sizes.Needed):
+	case p == nil || (!p.short.failed() && probedLimit(s, path).Fits(sizes.Needed)):
 		return f
 	case !p.short.failed():
 		f = longProbesLost(p, probedLimit(s, path), sizes)
@@ -87,7 +87,8 @@ func (m *Manager) fault(now time.Time, s *session, path tables.Path, sizes under
 			Cause: "it does not answer, and no agent has ever written the status of its SRv6Node", Remedy: "if the node should have picot, check that its agent runs",
 		}
 	case m.config.Transport == model.UDP:
-		f.Code, f.Cause = finding.NodeSilent, fmt.Sprintf("it does not answer at UDP %s", path.UDP)
+		f.Code = finding.NodeSilent
+		f.Cause = fmt.Sprintf("it does not answer at UDP %s", path.UDP)
 		f.Remedy = fmt.Sprintf("check that its agent runs at that address with the transport udp, that firewalls and security groups allow UDP to port %d "+
 			"from any source port between all nodes, and that each SRv6Node has the key that picot key prints on its node", path.UDP.Port())
 	default:
@@ -96,7 +97,8 @@ func (m *Manager) fault(now time.Time, s *session, path tables.Path, sizes under
 	if len(path.NextHops) > 1 {
 		f.Cause = fmt.Sprintf("by next hop %s, %s", p.nextHopMAC(path), f.Cause)
 	}
-	f.Object, f.Severity = finding.Node(s.name), finding.Problem
+	f.Object = finding.Node(s.name)
+	f.Severity = finding.Problem
 	return f
 }
 
@@ -128,31 +130,39 @@ func longProbesLost(p *probes, limit mtu.Limit, sizes underlay.PacketSizes) find
 // nativeProbesLost describes a native path that carries no probes.
 func (m *Manager) nativeProbesLost(now time.Time, s *session, nextHop packet.MAC) (f finding.Finding) {
 	nodes := m.tables.State().Nodes
-	locator, own := nodes[s.name].Locator, nodes[m.config.NodeName].Locator
+	locator := nodes[s.name].Locator
+	own := nodes[m.config.NodeName].Locator
 	switch r := s.probes.short.report; {
 	case s.probes.pings >= maxLostProbes-2:
 		// The node answers ICMPv6 echo requests but not SRv6 probes. The number of echo replies may be two
 		// below the number of lost probes. One is missing because echo requests start only after the first
 		// lost probe. The other may still be on its way.
-		f.Code, f.Remedy = finding.PathFiltered, allowSRv6
+		f.Code = finding.PathFiltered
+		f.Remedy = allowSRv6
 		f.Cause = fmt.Sprintf("it answers ICMPv6, but not SRv6: a firewall between %s and %s drops the workloads' packets", own, locator)
 	case r.Type == packet.ICMPv6Unreachable && r.Code == noRoute:
-		f.Code, f.Cause = finding.PathUnrouted, fmt.Sprintf("it is unreachable: router %s has no route to its locator", r.From)
+		f.Code = finding.PathUnrouted
+		f.Cause = fmt.Sprintf("it is unreachable: router %s has no route to its locator", r.From)
 		f.Remedy = fmt.Sprintf("add one to %s", locator)
 	case r.Type == packet.ICMPv6Unreachable && r.Code == addressUnreachable:
-		f.Code, f.Cause = finding.PathUnrouted, fmt.Sprintf("it is unreachable: router %s gets no answer from the next hop", r.From)
+		f.Code = finding.PathUnrouted
+		f.Cause = fmt.Sprintf("it is unreachable: router %s gets no answer from the next hop", r.From)
 		f.Remedy = fmt.Sprintf("check that the node is up, and the router's route to %s", locator)
 	case r.Type == packet.ICMPv6Unreachable:
-		f.Code, f.Cause = finding.PathFiltered, fmt.Sprintf("it is unreachable: router %s filters the packets", r.From)
+		f.Code = finding.PathFiltered
+		f.Cause = fmt.Sprintf("it is unreachable: router %s filters the packets", r.From)
 		f.Remedy = allowSRv6
 	case r.Type == packet.ICMPv6TimeExceeded:
-		f.Code, f.Cause = finding.PathLoops, fmt.Sprintf("it is unreachable: packets to it pass router %s in a loop", r.From)
+		f.Code = finding.PathLoops
+		f.Cause = fmt.Sprintf("it is unreachable: packets to it pass router %s in a loop", r.From)
 		f.Remedy = fmt.Sprintf("correct the routes to %s", locator)
 	case s.heard.After(s.probes.failing) && now.Sub(s.heard) < heardFor:
-		f.Code, f.Cause = finding.PathOneWay, "it does not answer, but its own packets arrive, so those to it are lost"
+		f.Code = finding.PathOneWay
+		f.Cause = "it does not answer, but its own packets arrive, so those to it are lost"
 		f.Remedy = fmt.Sprintf("check that %s is the MAC of the next hop (ip -6 neigh), the routes to %s, and firewalls in that direction", nextHop, locator)
 	default:
-		f.Code, f.Cause = finding.NodeSilent, "it does not answer"
+		f.Code = finding.NodeSilent
+		f.Cause = "it does not answer"
 		// A wrong MAC soon stops both directions: the other node's neighbour discovery gets no answer either.
 		f.Remedy = fmt.Sprintf("check that its agent runs with the transport native, that %s is the MAC of the next hop (ip -6 neigh), "+
 			"that the underlay has routes to the locators %s and %s, and that no firewall drops IPv6 between them", nextHop, locator, own)

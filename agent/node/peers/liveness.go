@@ -44,9 +44,11 @@ func (m *Manager) setStale(s *session, stale bool) {
 	if s.liveness == down {
 		// The node is no longer considered down, so discard its results, which still count the probes lost while
 		// it was down.
-		s.probes, s.fault = nil, finding.Finding{}
+		s.probes = nil
+		s.fault = finding.Finding{}
 	}
-	s.stale, s.due = stale, time.Time{}
+	s.stale = stale
+	s.due = time.Time{}
 	if !stale || s.probes != nil {
 		m.updateLiveness(s)
 	}

@@ -75,14 +75,16 @@ func (x *search) finish(full int, failed bool) {
 		if r.longest != x.fits {
 			x.confirmed = 0
 		}
-		x.fits, x.tooLong, x.doubted = r.longest, full, 0
+		x.fits = r.longest
+		x.tooLong = full
+		x.doubted = 0
 		if i+1 < len(r.sizes) {
 			x.tooLong = r.sizes[i+1]
 		}
 		if x.tooLong == x.fits+1 {
 			x.confirmed++
 		}
-		if x.confirmed >= maxProbes && (failed || x.mtu != 0) || x.mtu != 0 && x.fits > x.mtu {
+		if (x.confirmed >= maxProbes && (failed || x.mtu != 0)) || (x.mtu != 0 && x.fits > x.mtu) {
 			x.mtu = x.fits
 		}
 	}
@@ -91,7 +93,7 @@ func (x *search) finish(full int, failed bool) {
 // searchMTU sends the next round of the search, if the path carries short probes but not the long ones.
 func (m *Manager) searchMTU(now time.Time, p *probes, hop table.NextHop) {
 	x := &p.search
-	if p.size == 0 || x.round != nil || p.short.lostInARow > 0 || p.long.lostInARow == 0 && x.mtu == 0 {
+	if p.size == 0 || x.round != nil || p.short.lostInARow > 0 || (p.long.lostInARow == 0 && x.mtu == 0) {
 		return
 	}
 	r := x.next(hop.Encap.EchoLen()-packet.EthernetLen, p.size)
@@ -104,7 +106,8 @@ func (m *Manager) searchMTU(now time.Time, p *probes, hop table.NextHop) {
 			} else if sentAt == 0 {
 				r.void = true
 			}
-			if r.waiting--; r.waiting == 0 && x.round == r {
+			r.waiting--
+			if r.waiting == 0 && x.round == r {
 				x.finish(p.size, p.long.failed())
 			}
 		}
@@ -138,7 +141,9 @@ func (m *Manager) readUDPErrors() {
 func (m *Manager) programMTU(s *session) {
 	mtu := s.mtu
 	if s.probes != nil {
-		mtu, s.hop, s.flow = s.probes.search.mtu, s.probes.hop, s.probes.flow
+		mtu = s.probes.search.mtu
+		s.hop = s.probes.hop
+		s.flow = s.probes.flow
 	}
 	if mtu != s.mtu {
 		m.config.Log.Info("path MTU changed", "node", s.name, "longestSRv6Packet", mtu, "limited", mtu != 0)
@@ -161,7 +166,11 @@ func (m *Manager) Offer(inventory *manager.Inventory) {
 func (m *Manager) Inherit(inventory manager.Inventory) {
 	for name, found := range inventory.PathMTUs {
 		if s := m.sessions[name]; s != nil {
-			s.mtu, s.hop, s.flow, s.probes, s.due = found.MTU, found.Hop, found.Flow, nil, time.Time{}
+			s.mtu = found.MTU
+			s.hop = found.Hop
+			s.flow = found.Flow
+			s.probes = nil
+			s.due = time.Time{}
 			m.tables.SetPathMTU(name, found.MTU)
 		}
 	}

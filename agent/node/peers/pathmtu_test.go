@@ -42,7 +42,8 @@ func (r *pathRig) SendUplink(uplink int, flow uint64, frame []byte) (*atomic.Int
 
 // second runs one round of probes, and returns the path MTU.
 func (r *pathRig) second() int {
-	r.now, r.arrived = r.now.Add(time.Second), nil
+	r.now = r.now.Add(time.Second)
+	r.arrived = nil
 	r.OnUpdate(&manager.Update{Probe: true})
 	r.Apply(r.now)
 	for token := range r.sent {

@@ -164,7 +164,8 @@ type outgoing struct {
 func (m *Manager) send(o outgoing, r request) bool {
 	token := rand.Uint32()
 	var err error
-	if r.at, err = m.prober.SendUplink(int(o.hop.Uplink), o.flow, o.frame(token)); err != nil {
+	r.at, err = m.prober.SendUplink(int(o.hop.Uplink), o.flow, o.frame(token))
+	if err != nil {
 		// SendUplink fails only if the worker is slow or hangs, and the agent detects such a worker when it next
 		// publishes the tables.
 		return false
@@ -187,7 +188,7 @@ func (m *Manager) receive(now time.Time) {
 			if s := m.sessionOf(a.From); s != nil {
 				s.heard = now
 			}
-		case awaited && (r.from == nil || a.Type == packet.ICMPv6EchoReply && r.from.Contains(a.From.Hi)):
+		case awaited && (r.from == nil || (a.Type == packet.ICMPv6EchoReply && r.from.Contains(a.From.Hi))):
 			delete(m.sent, a.Token)
 			r.done(now, a, r.at.Load())
 		case a.Type == packet.ICMPv6PacketTooBig:
@@ -226,7 +227,8 @@ func (m *Manager) Report(st *status.Status) {
 			continue
 		}
 		row.RTT, row.RecentLoss = s.probes.rtt.Seconds(), s.probes.short.loss()
-		row.Answered, row.Lost = s.answered, s.lost
+		row.Answered = s.answered
+		row.Lost = s.lost
 		if row.Error == "" && s.fault.Code != "" {
 			row.Error = s.fault.String()
 		}

@@ -48,12 +48,14 @@ func newRig(t *testing.T, nodes, questions int, template model.Node) *rig {
 	d := model.Delta{Nodes: map[string]*model.Node{}}
 	for i := 1; i <= nodes; i++ {
 		n := template
-		n.Name, n.Locator = fmt.Sprint("n", i), locator(i).Prefix()
+		n.Name = fmt.Sprint("n", i)
+		n.Locator = locator(i).Prefix()
 		e, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: srv6.UDPMAC, DstMAC: srv6.UDPMAC, Source: locator(0), Dest: locator(i), Function: srv6.DefaultFunction})
 		if err != nil {
 			t.Fatal(err)
 		}
-		d.Nodes[n.Name], r.hops[n.Name] = &n, []table.NextHop{{Encap: e, MTU: 1460}}
+		d.Nodes[n.Name] = &n
+		r.hops[n.Name] = []table.NextHop{{Encap: e, MTU: 1460}}
 		for id := range uint32(questions) {
 			r.asked = append(r.asked, Asked{n.Name, srv6.Question{Kind: srv6.AskExternalPort, Network: id + 1}})
 		}

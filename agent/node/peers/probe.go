@@ -42,7 +42,8 @@ func (m *Manager) evaluate(now time.Time) {
 		s.fault = m.fault(now, s, path, sizes)
 	}
 	if list := m.collectFindings(); !slices.Equal(list, m.findings) {
-		m.findings, m.result.Changed = list, true
+		m.findings = list
+		m.result.Changed = true
 	}
 }
 
@@ -87,7 +88,8 @@ func (m *Manager) probeIfDue(now time.Time, s *session, longest int) bool {
 	if s.probes.losing() {
 		every /= 4 // to notice soon that the node has recovered
 	}
-	s.probed, s.due = now, now.Add(every*3/4+rand.N(every/2))
+	s.probed = now
+	s.due = now.Add(every*3/4 + rand.N(every/2))
 	m.probe(now, s, m.underlay.Path(s.name).NextHops, longest)
 	return true
 }

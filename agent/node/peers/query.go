@@ -65,7 +65,8 @@ func (m *Manager) asking() bool { return len(m.questions) > 0 || m.busy() }
 func (m *Manager) Ask(kind srv6.QuestionKind, asked []Asked) {
 	wanted := make(map[Asked]bool, len(asked))
 	for _, a := range asked {
-		if wanted[a] = true; m.questions[a] == nil {
+		wanted[a] = true
+		if m.questions[a] == nil {
 			m.questions[a] = &question{Asked: a}
 		}
 	}
@@ -102,17 +103,20 @@ func (m *Manager) sendQueries(now time.Time) {
 func (m *Manager) sendBatch(now time.Time, batch []*question) bool {
 	round, questions := m.round, make([]srv6.Question, len(batch))
 	for i, x := range batch {
-		questions[i], x.sent = x.Question, round
+		questions[i] = x.Question
+		x.sent = round
 		x.Missed++
 	}
-	s, path := m.sessions[batch[0].Node], m.underlay.Path(batch[0].Node)
+	s := m.sessions[batch[0].Node]
+	path := m.underlay.Path(batch[0].Node)
 	if s == nil || len(path.NextHops) == 0 {
 		return false
 	}
 	done := func(_ time.Time, a walk.EchoAnswer, _ int64) {
 		for i, x := range batch {
 			if a.Type == packet.ICMPv6EchoReply && round > x.answered {
-				x.answered, x.Answer = round, Answer{Value: a.Answers[i], Received: true}
+				x.answered = round
+				x.Answer = Answer{Value: a.Answers[i], Received: true}
 			}
 		}
 	}
@@ -128,7 +132,8 @@ func (m *Manager) sendQuery(s *session, o outgoing, questions []srv6.Question, r
 	if err != nil {
 		return // the tables report an invalid locator
 	}
-	r.from, o.flow = &from, rand.Uint64()
+	r.from = &from
+	o.flow = rand.Uint64()
 	o.frame = func(token uint32) []byte { return o.hop.Encap.Query(o.flow, token, questions) }
 	m.send(o, r)
 }

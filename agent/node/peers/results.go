@@ -40,7 +40,7 @@ type probeKind struct{ long, echo bool }
 func (p *probes) losing() bool { return p.short.lostInARow > 0 || p.long.lostInARow > 0 }
 
 func (p *probes) unconfirmedLoss() bool {
-	return p.short.unconfirmedLoss() || p.long.unconfirmedLoss() || p.search.unsettled() && p.short.lostInARow == 0
+	return p.short.unconfirmedLoss() || p.long.unconfirmedLoss() || (p.search.unsettled() && p.short.lostInARow == 0)
 }
 
 // nextPath selects the underlay path of the next probes, and returns its next hop. A path is a combination of
@@ -53,8 +53,9 @@ func (p *probes) unconfirmedLoss() bool {
 // A narrow path stays while it carries short probes, because an answer on a wider one would remove the limit.
 func (p *probes) nextPath(hops []table.NextHop, stale bool) table.NextHop {
 	narrow := p.short.lostInARow == 0 && (p.search.mtu != 0 || p.long.lostInARow > 0)
-	if !narrow && (stale || !p.losing() && p.pending == 0) {
-		p.hop, p.flow = (p.hop+1)%len(hops), rand.Uint64()
+	if !narrow && (stale || (!p.losing() && p.pending == 0)) {
+		p.hop = (p.hop + 1) % len(hops)
+		p.flow = rand.Uint64()
 	}
 	return hops[p.hop%len(hops)]
 }
@@ -73,7 +74,9 @@ func (p *probes) resize(hops []table.NextHop, longest int) {
 		size = 0
 	}
 	if size != p.size {
-		p.size, p.long, p.search = size, results{}, search{mtu: p.search.mtu}
+		p.size = size
+		p.long = results{}
+		p.search = search{mtu: p.search.mtu}
 	}
 	if size <= p.search.mtu {
 		p.search = search{}
@@ -87,7 +90,10 @@ func (p *probes) record(now time.Time, kind probeKind, a walk.EchoAnswer, sentAt
 	// The echo reply shows whether the other node understands picot's probes. If that has changed, for
 	// example by an upgrade, discard the node's earlier probe results.
 	if kind.echo && !lost && a.EchoOnly != p.echoOnly {
-		p.echoOnly, p.short.lostInARow, p.short.recent, p.long = a.EchoOnly, 0, 0, results{}
+		p.echoOnly = a.EchoOnly
+		p.short.lostInARow = 0
+		p.short.recent = 0
+		p.long = results{}
 	}
 	switch {
 	case kind.echo && !p.echoOnly && lost:
@@ -96,7 +102,8 @@ func (p *probes) record(now time.Time, kind probeKind, a walk.EchoAnswer, sentAt
 		// too. A netfilter firewall sends an error when it rejects an echo request, but not when it rejects
 		// an SRv6 probe.
 		if a.Type != 0 {
-			p.short.report, p.short.reportedAt = a.EchoAnswer, p.short.lost
+			p.short.report = a.EchoAnswer
+			p.short.reportedAt = p.short.lost
 		}
 	case kind.echo && !p.echoOnly:
 		p.pings++
@@ -115,7 +122,9 @@ func (p *probes) record(now time.Time, kind probeKind, a walk.EchoAnswer, sentAt
 		}
 		p.short.add(lost, a.EchoAnswer)
 		if !lost {
-			p.rtt, p.answeredAt, p.pings = time.Duration(a.At-sentAt), now, 0
+			p.rtt = time.Duration(a.At - sentAt)
+			p.answeredAt = now
+			p.pings = 0
 		} else if p.short.lostInARow == 1 {
 			p.failing = now
 		}
@@ -148,7 +157,8 @@ func (r *results) add(lost bool, report srv6.EchoAnswer) {
 	// Routers rate-limit ICMPv6 errors, so only some lost probes cause one. Within a series of lost probes,
 	// keep the last ICMPv6 error that was received, but not for ever: the cause of the losses may change.
 	if r.lostInARow == 1 || report.Type != 0 || r.lost-r.reportedAt > 2*maxLostProbes {
-		r.report, r.reportedAt = report, r.lost
+		r.report = report
+		r.reportedAt = r.lost
 	}
 }
 

@@ -132,7 +132,8 @@ func (m *Manager) detach(a *port, l detachMode) error {
 		// Detach closes the handle of the XDP program even if it fails. The method Sweep later removes
 		// any BPF pins that a failure left behind.
 		a.program = nil
-		if m.leftover = m.leftover || err != nil; err != nil {
+		m.leftover = m.leftover || err != nil
+		if err != nil {
 			m.log.Error("remove XDP program failed", "device", a.link.Name, "error", err)
 		}
 	}

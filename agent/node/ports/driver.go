@@ -68,7 +68,8 @@ func (m *Manager) maxMTU(a *port) int {
 func (m *Manager) chooseProgram(a *port, e model.Endpoint, l linkmon.Link, queues int) (err error) {
 	a.noNativeXDP = false
 	if !m.wantsPacket(e, l) {
-		if a.program, err = m.program(l, xdp.Native, queues); !errors.Is(err, xdp.ErrNotNative) {
+		a.program, err = m.program(l, xdp.Native, queues)
+		if !errors.Is(err, xdp.ErrNotNative) {
 			return err
 		}
 		a.noNativeXDP = true

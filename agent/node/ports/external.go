@@ -51,7 +51,8 @@ func (m *Manager) OpenExternal(x External) error {
 	}
 	ifindex := m.links.Get(x.Link.Device).Index
 	if x.Link.VLAN != 0 {
-		if ifindex, _, err = m.kernel.AddVLAN(ifindex, x.Link.VLAN); err != nil {
+		ifindex, _, err = m.kernel.AddVLAN(ifindex, x.Link.VLAN)
+		if err != nil {
 			return err
 		}
 	}
@@ -81,7 +82,8 @@ func (m *Manager) UpdateExternal(name string, link device.External) {
 	if _, known := m.tables.Port(a.key); known && (l.MTU == a.mtu || l.MTU == 0) {
 		return
 	}
-	a.mtu, a.entry.MTU = l.MTU, min(l.MTU, fastpath.MaxMTU)
+	a.mtu = l.MTU
+	a.entry.MTU = min(l.MTU, fastpath.MaxMTU)
 	m.tables.SetPort(a.key, a.entry)
 }
 

@@ -158,21 +158,29 @@ func Failed(key model.EndpointKey, name string, err error) finding.Finding {
 	switch refusal, refused := errors.AsType[*device.WorkloadError](err); {
 	case refused:
 		// An unsuitable device is the endpoint's fault, so the node stays ready.
-		f.Code, f.Severity = finding.PortDeviceRefused, finding.Problem
-		f.Cause, f.Remedy = device.ErrWorkload.Error()+": "+refusal.Reason, "correct spec.interface: "+device.WorkloadRemedy
+		f.Code = finding.PortDeviceRefused
+		f.Severity = finding.Problem
+		f.Cause = device.ErrWorkload.Error() + ": " + refusal.Reason
+		f.Remedy = "correct spec.interface: " + device.WorkloadRemedy
 	case errors.Is(err, xdp.ErrForeignProgram):
-		f.Code, f.Remedy = finding.PortForeignProgram, "remove the program with its owner's tool"
+		f.Code = finding.PortForeignProgram
+		f.Remedy = "remove the program with its owner's tool"
 		if foreign, ok := errors.AsType[*xdp.ForeignProgramError](err); ok {
-			f.Cause, f.Remedy = foreign.Cause, foreign.Remedy
+			f.Cause = foreign.Cause
+			f.Remedy = foreign.Remedy
 		}
 	case errors.Is(err, unix.EBUSY):
-		f.Code, f.Remedy = finding.PortQueueBusy, "stop the process that has an AF_XDP socket on the device; picot doctor names it"
+		f.Code = finding.PortQueueBusy
+		f.Remedy = "stop the process that has an AF_XDP socket on the device; picot doctor names it"
 	case errors.Is(err, errNotProgrammed):
-		f.Code, f.Remedy = finding.PortFailed, "fix that Network first"
+		f.Code = finding.PortFailed
+		f.Remedy = "fix that Network first"
 	case device.OutOfFiles(err):
-		f.Code, f.Remedy = finding.PortFailed, "raise the agent's limit of open files"
+		f.Code = finding.PortFailed
+		f.Remedy = "raise the agent's limit of open files"
 	default:
-		f.Code, f.Remedy = finding.PortFailed, "remove this cause, or recreate the device; the agent keeps retrying"
+		f.Code = finding.PortFailed
+		f.Remedy = "remove this cause, or recreate the device; the agent keeps retrying"
 	}
 	f.Cause = "interface " + name + ": " + f.Cause
 	return f
@@ -183,16 +191,22 @@ func (m *Manager) outage(name string, a *port) (f finding.Finding, ok bool) {
 	if m.retry[name] != nil || a.key.IsExternal() {
 		return f, false
 	}
-	f.Object, f.Severity = tables.PortRef(a.key), finding.Problem
+	f.Object = tables.PortRef(a.key)
+	f.Severity = finding.Problem
 	switch l, limit := m.links.Get(name), m.maxMTU(a); {
 	case a.sockets && !a.needsUp && !a.awaitsUp && l.Index == a.link.Index && !l.Admin:
-		f.Code, f.Cause, f.Remedy = finding.PortDown, "port "+name+" is set down", "ip link set dev "+name+" up"
+		f.Code = finding.PortDown
+		f.Cause = "port " + name + " is set down"
+		f.Remedy = "ip link set dev " + name + " up"
 	case limit == fastpath.ChunkMTU && a.mtu > limit:
-		f.Code, f.Remedy = finding.PortMTUUnsupported, "lower the MTU at both ends, or boot Linux 6.6 or later"
+		f.Code = finding.PortMTUUnsupported
+		f.Remedy = "lower the MTU at both ends, or boot Linux 6.6 or later"
 		f.Cause = fmt.Sprintf("port %s has the MTU %d, and this kernel drops packets of more than %d bytes", name, a.mtu, limit)
 	case !a.needsUp && l.Index == a.link.Index && l.Admin && !l.Up:
-		f.Code, f.Severity = finding.PortNoCarrier, finding.Note
-		f.Cause, f.Remedy = "port "+name+" has no carrier", "check that the pod or VM runs, and that its interface is up"
+		f.Code = finding.PortNoCarrier
+		f.Severity = finding.Note
+		f.Cause = "port " + name + " has no carrier"
+		f.Remedy = "check that the pod or VM runs, and that its interface is up"
 	}
 	return f, f.Code != ""
 }

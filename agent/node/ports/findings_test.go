@@ -126,7 +126,8 @@ func TestADeletedDeviceIsNoWarning(t *testing.T) {
 			n.fake.DeleteDevice(1)
 		}
 		n.OnUpdate(&manager.Update{LostSocket: &fastpath.SocketEvent{Port: n.attached["v1"].entry.ID.Index(), Uplink: -1, State: state}})
-		if n.settle(); (log.Len() > 0) != warns {
+		n.settle()
+		if (log.Len() > 0) != warns {
 			t.Errorf("a socket is %s, and the log has %q", state, &log)
 		}
 	}

@@ -82,8 +82,10 @@ func (m *Manager) track(now time.Time, a *port, e *model.Endpoint, inheriting bo
 	x.owner, x.clean = owner, false
 	if x.file == nil && (x.failed == nil || !now.Before(x.failed.Due())) {
 		var err error
-		if x.file, err = m.openFlows(a, running, inheriting); err == nil {
-			x.table, x.failed = x.file.Table, nil
+		x.file, err = m.openFlows(a, running, inheriting)
+		if err == nil {
+			x.table = x.file.Table
+			x.failed = nil
 			if missed {
 				x.table.PickUp()
 			}
@@ -100,7 +102,8 @@ func (m *Manager) track(now time.Time, a *port, e *model.Endpoint, inheriting bo
 
 func (m *Manager) trackInMemory(now time.Time, a *port, running bool, cause error) {
 	if a.flows.failed == nil {
-		a.flows.failed, a.flows.table = &manager.Backoff{}, flow.New(flow.FewWords)
+		a.flows.failed = &manager.Backoff{}
+		a.flows.table = flow.New(flow.FewWords)
 		if running {
 			a.flows.table.PickUp()
 		}
@@ -139,7 +142,8 @@ func (m *Manager) openFlows(a *port, running, inheriting bool) (*flowfile.File, 
 			return nil, err
 		}
 	}
-	if f, err = dir.Create(device, owner, running); errors.Is(err, fs.ErrExist) {
+	f, err = dir.Create(device, owner, running)
+	if errors.Is(err, fs.ErrExist) {
 		return dir.Open(device, owner) // the old agent has just got the same policy
 	}
 	return f, err
@@ -174,7 +178,8 @@ func (m *Manager) flowFindings() (list finding.List) {
 		if a.flows.failed == nil {
 			continue
 		}
-		err, remedy := a.flows.failed.Err(), "make room in "+m.config.RunDir+", and make it writable"
+		err := a.flows.failed.Err()
+		remedy := "make room in " + m.config.RunDir + ", and make it writable"
 		if errors.Is(err, memlimit.ErrNoRoom) {
 			remedy = "raise the limit (" + memlimit.Setting + "), or move pods to other nodes"
 		}

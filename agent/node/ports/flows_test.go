@@ -80,7 +80,8 @@ func TestAPortKeepsItsFlowsAndInheritsNone(t *testing.T) {
 	}{
 		"crash": {func(t *testing.T, n *testNode) { n.restart(t) }, true, false},
 		"new sockets": {func(_ *testing.T, n *testNode) {
-			n.attached["v1"].socketsLost, n.dirty = true, true
+			n.attached["v1"].socketsLost = true
+			n.dirty = true
 		}, true, false},
 		"live migration": {func(_ *testing.T, n *testNode) { n.changeV1(func(e *model.Endpoint) { e.Standby = true }) }, true, true},
 		"first policy": {func(t *testing.T, n *testNode) {
@@ -155,7 +156,9 @@ func TestAPortWithoutAFileTracksInMemory(t *testing.T) {
 		n := newTestNode(t)
 		dir, full := string(flowfile.In(n.config.RunDir)), false
 		c := fastpath.DefaultConfig()
-		c.Workers, c.MaxPorts, c.MemoryLimit = 1, 4, func(int, int) error {
+		c.Workers = 1
+		c.MaxPorts = 4
+		c.MemoryLimit = func(int, int) error {
 			if full {
 				return memlimit.ErrNoRoom
 			}
@@ -165,7 +168,8 @@ func TestAPortWithoutAFileTracksInMemory(t *testing.T) {
 		n.engine, err = fastpath.New(c)
 		testnet.Must(t, err)
 		t.Cleanup(func() { testnet.Must(t, n.engine.Stop()) })
-		if full = remedy == "raise the limit"; !full {
+		full = remedy == "raise the limit"
+		if !full {
 			testnet.Must(t, os.WriteFile(dir, nil, 0o600))
 		}
 		n.isolate(true)

@@ -85,28 +85,34 @@ func New(c manager.Config, t *tables.Tables, links manager.Links) *Manager {
 // OnUpdate implements [manager.Manager].
 func (m *Manager) OnUpdate(u *manager.Update) {
 	if d := u.DataPath; d != nil {
-		m.engine, m.sockets = d.Engine, d.Sockets
+		m.engine = d.Engine
+		m.sockets = d.Sockets
 	}
 	if u.Desired.Len() > 0 {
 		m.onDesired(u.Desired)
 	}
 	if u.Listed {
-		m.listed, m.keepUntil, m.dirty = true, u.Now.Add(m.config.SweepGrace), true
+		m.listed = true
+		m.keepUntil = u.Now.Add(m.config.SweepGrace)
+		m.dirty = true
 	}
 	if u.Source != nil {
-		m.source, m.dirty = *u.Source, true
+		m.source = *u.Source
+		m.dirty = true
 	}
 	if len(u.Links) > 0 {
 		m.onLinks(u.Links)
 	}
 	if a := m.attached[u.Unpinned]; a != nil {
-		a.needsCheck, m.dirty = true, true
+		a.needsCheck = true
+		m.dirty = true
 	}
 	if u.Touched != 0 {
 		m.onTouched(u.Now, u.Touched)
 	}
 	if u.NFTables {
-		m.checkTable, m.dirty = true, true
+		m.checkTable = true
+		m.dirty = true
 	}
 	if u.Refresh {
 		m.refresh()
@@ -136,7 +142,7 @@ func (m *Manager) onLinks(events []linkmon.Event) {
 	for _, e := range events {
 		if a := m.attached[e.Link.Name]; a != nil {
 			// onTouched limits how often picot takes its own veth out of a bridge.
-			a.needsCheck = a.needsCheck || e.Link.Master != a.link.Master && !device.IsOwnVeth(a.link)
+			a.needsCheck = a.needsCheck || (e.Link.Master != a.link.Master && !device.IsOwnVeth(a.link))
 			a.peerKnown = false
 			a.awaitsUp = a.awaitsUp && !e.Link.Admin
 		}
@@ -179,7 +185,8 @@ func (m *Manager) onLostSocket(e *fastpath.SocketEvent) {
 			if e.State != fastpath.SocketGone {
 				m.log.Warn("socket lost", "device", name, "queue", e.Queue, "state", e.State.String())
 			}
-			a.socketsLost, m.dirty = true, true
+			a.socketsLost = true
+			m.dirty = true
 		}
 	}
 }

@@ -84,9 +84,14 @@ func (m *Manager) ensure(e model.Endpoint, l linkmon.Link) error {
 	entry := a.entry
 	entry.ClampMSS = m.behindBridge(a, e)
 	a.needsCheck, a.touched, a.link, a.mtu = false, false, l, e.MTUBehind(l.MTU)
-	entry.Name, entry.MAC, entry.Addresses, entry.Virtual = l.Name, e.MAC, e.Addresses, e.VirtualAddresses
+	entry.Name = l.Name
+	entry.MAC = e.MAC
+	entry.Addresses = e.Addresses
+	entry.Virtual = e.VirtualAddresses
 	entry.Segment, entry.MTU, entry.Down = table.Segment(e.Segment), min(a.mtu, m.maxMTU(a)), !l.Up
-	entry.Security, entry.Roles, entry.Standby = e.PortSecurity, e.Roles, e.Standby
+	entry.Security = e.PortSecurity
+	entry.Roles = e.Roles
+	entry.Standby = e.Standby
 	entry.Bandwidth, entry.NoGRO, entry.Packet = e.Bandwidth, e.NoGRO, a.usesPacket()
 	entry.Network, _ = m.tables.NetworkID(e.Network)
 	entry.Guest = e.Guest
@@ -144,7 +149,8 @@ func (m *Manager) attach(a *port, e model.Endpoint, l linkmon.Link) error {
 	}
 	id := a.entry.ID
 	if id == 0 {
-		if id, err = m.newID(); err != nil {
+		id, err = m.newID()
+		if err != nil {
 			return err
 		}
 	}
@@ -163,7 +169,8 @@ func (m *Manager) attach(a *port, e model.Endpoint, l linkmon.Link) error {
 	if err := m.openSockets(a, l, d.Queues, at); err != nil {
 		return errors.Join(err, m.sockets.ClosePort(a.entry.ID.Index()))
 	}
-	a.sockets, a.needsUp = true, true
+	a.sockets = true
+	a.needsUp = true
 	m.config.AttachTook(time.Since(began).Seconds())
 	m.log.Info("port attached", "device", l.Name, "endpoint", e.EndpointKey.String(), "network", e.Network,
 		"port", a.entry.ID.Index(), "worker", at.Worker, "driver", a.driver(), "reused", a.program.Reused())
@@ -181,7 +188,8 @@ func (m *Manager) repairPort(a *port, e model.Endpoint) error {
 	// Set the device up only if its program is known to be attached, and not before BringUp has done so.
 	changed, failed := m.configure(a, e, err == nil && !a.needsUp)
 	m.repairs += device.LogRepairs(m.log, a.link.Name, changed)
-	if err = errors.Join(err, failed); a.usesPacket() {
+	err = errors.Join(err, failed)
+	if a.usesPacket() {
 		return err
 	}
 	repaired, failed := device.KeepSockets(a.program, m.sockets.PortSockets(a.entry.ID.Index()))
@@ -197,7 +205,7 @@ func (m *Manager) repairProgram(a *port) error {
 	m.repairs += device.LogRepairs(m.log, a.link.Name, repaired)
 	// If file descriptors are lacking, the check did not run, so keep the port and check again later. After a lack
 	// of memory the port is closed, because that error can also mean that a foreign program was not replaced.
-	if errors.Is(err, xdp.ErrLost) || errors.Is(err, xdp.ErrUnsure) && !device.OutOfFiles(err) {
+	if errors.Is(err, xdp.ErrLost) || (errors.Is(err, xdp.ErrUnsure) && !device.OutOfFiles(err)) {
 		a.programLost = true
 		return errors.Join(err, ignoreNoDevice(m.kernel.Down(a.link.Index)))
 	}
@@ -212,7 +220,7 @@ func (m *Manager) setDownUnattached(a *port, l linkmon.Link) error {
 		return nil
 	}
 	d, err := m.kernel.Query(l.Index)
-	if err == nil && !d.Up || errors.Is(err, xdp.ErrNoDevice) {
+	if (err == nil && !d.Up) || errors.Is(err, xdp.ErrNoDevice) {
 		return nil
 	}
 	err = ignoreNoDevice(m.kernel.Down(l.Index))

@@ -16,10 +16,12 @@ func (m *Manager) onPrograms(u *manager.Update) {
 	for _, a := range m.attached {
 		if a.awaitsUp {
 			// Stop waiting for the link event, because another program may have set the device down again.
-			a.awaitsUp, m.dirty = false, true
+			a.awaitsUp = false
+			m.dirty = true
 		}
 		if a.program != nil && !a.usesPacket() && u.LostProgram(a.link.Index, a.program) {
-			a.needsCheck, m.dirty = true, true
+			a.needsCheck = true
+			m.dirty = true
 		}
 	}
 }
@@ -32,7 +34,8 @@ func (m *Manager) Probe(programs func() map[int]uint32) {
 			continue
 		}
 		if tc, err := m.kernel.TCPrograms(a.link.Index); err == nil && slices.Index(tc, a.program.ID()) != 0 {
-			a.needsCheck, m.dirty = true, true
+			a.needsCheck = true
+			m.dirty = true
 		}
 	}
 	m.closeUnknown(programs)
@@ -43,7 +46,10 @@ func (m *Manager) Probe(programs func() map[int]uint32) {
 // reach the host until the agent learns of its endpoint.
 func (m *Manager) closeUnknown(programs func() map[int]uint32) {
 	// If the pins cannot be read, a device counts as open, which is the safe assumption.
-	pins := sync.OnceValue(func() []xdp.Pin { pins, _ := m.kernel.Pins(m.config.PinDir); return pins })
+	pins := sync.OnceValue(func() []xdp.Pin {
+		pins, _ := m.kernel.Pins(m.config.PinDir)
+		return pins
+	})
 	for l := range m.links.All() {
 		name := l.Name
 		if !l.Admin || m.attached[name] != nil || !device.IsOwnVeth(l) {

@@ -19,7 +19,7 @@ import (
 // onTouched schedules a check of the port whose device the kernel has reported.
 func (m *Manager) onTouched(now time.Time, ifindex int) {
 	for _, a := range m.attached {
-		if ifindex != a.link.Index && ifindex != device.AnyIndex || a.key.IsExternal() || !a.checkAt.IsZero() {
+		if (ifindex != a.link.Index && ifindex != device.AnyIndex) || a.key.IsExternal() || !a.checkAt.IsZero() {
 			continue
 		}
 		if a.pace == nil {
@@ -63,7 +63,8 @@ func (m *Manager) repairTable() {
 // the port's program. It returns the changes. If up is true, it also sets picot's own veth up.
 func (m *Manager) configure(a *port, e model.Endpoint, up bool) (changed []string, err error) {
 	add := func(more []string, failed error) {
-		changed, err = append(changed, more...), errors.Join(err, failed)
+		changed = append(changed, more...)
+		err = errors.Join(err, failed)
 	}
 	if device.IsOwnVeth(a.link) {
 		want := device.Own{Up: up, NoRoutes: a.touched || !a.sockets}

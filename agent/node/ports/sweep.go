@@ -24,13 +24,14 @@ import (
 func (m *Manager) Sweep(now time.Time) manager.Result {
 	m.releaseFlows()
 	pending := !m.sweepAt.IsZero()
-	due := m.leftover || pending && m.synced || manager.Reached(now, m.sweepAt)
+	due := m.leftover || (pending && m.synced) || manager.Reached(now, m.sweepAt)
 	if !m.listed || !due {
 		return manager.Result{Next: m.sweepAt}
 	}
 	inGrace := now.Before(m.keepUntil)
 	left, err := m.sweep(!m.source.Rejected && !inGrace)
-	m.leftover, m.sweepErr = false, err
+	m.leftover = false
+	m.sweepErr = err
 	switch {
 	case inGrace:
 		m.sweepAt = manager.Earliest(now.Add(manager.LastRetry), m.keepUntil)

@@ -77,7 +77,8 @@ func (m *Manager) wanted() map[string]model.Endpoint {
 // sync detaches unwanted ports and then attaches new ones, in this order because a new port may reuse the
 // device name of an old port. It returns the time at which to call it again.
 func (m *Manager) sync(now time.Time) (next time.Time) {
-	m.dirty, m.unfinished = false, false
+	m.dirty = false
+	m.unfinished = false
 	want := m.wanted()
 	m.closeUnwanted(now, want)
 	m.startChecks(now)
@@ -130,7 +131,8 @@ func (m *Manager) closeUnwanted(now time.Time, want map[string]model.Endpoint) {
 		case m.stays(name, a, want), ok && !same && m.renameBack(a):
 			continue
 		case time.Since(began) > AttachFor:
-			m.unfinished, m.dirty = true, true
+			m.unfinished = true
+			m.dirty = true
 			continue
 		default:
 			a.closing = now
@@ -146,7 +148,7 @@ func (m *Manager) closeUnwanted(now time.Time, want map[string]model.Endpoint) {
 		}
 		delete(m.attached, name)
 		// The workload keeps its connections if its port is only rebuilt, or if its endpoint may still exist.
-		if !same || leaves != detachKeepProgram && want[name].EndpointKey != a.key {
+		if !same || (leaves != detachKeepProgram && want[name].EndpointKey != a.key) {
 			m.forgetFlows(a)
 		}
 		if !ok && leaves != detachKeepProgram {
@@ -200,7 +202,8 @@ func (m *Manager) openWanted(now time.Time, want map[string]model.Endpoint) {
 			continue // the previous port on this device must be detached before a new one is attached
 		}
 		if a != nil && a.needsCheck {
-			if checks--; checks < 0 {
+			checks--
+			if checks < 0 {
 				m.dirty = true
 				continue
 			}
@@ -208,7 +211,8 @@ func (m *Manager) openWanted(now time.Time, want map[string]model.Endpoint) {
 		if (a == nil || !a.sockets) && time.Since(began) > AttachFor {
 			// The time limit for attaching ports is reached. Leave this port to the next Apply, so that the
 			// ports attached so far can start forwarding.
-			m.unfinished, m.dirty = true, true
+			m.unfinished = true
+			m.dirty = true
 			continue
 		}
 		m.config.Alive()

@@ -125,7 +125,8 @@ func (m *Manager) inherit(o manager.OpenPort, e model.Endpoint, l linkmon.Link) 
 		return err
 	}
 	a := &port{key: e.EndpointKey, link: l, mtu: e.MTUBehind(l.MTU), program: program, sockets: true, noNativeXDP: o.NoNativeXDP}
-	a.entry.ID, a.entry.Worker = o.ID, o.Worker
+	a.entry.ID = o.ID
+	a.entry.Worker = o.Worker
 	if earlier := m.attached[l.Name]; earlier != nil {
 		a.flows = earlier.flows
 	}

@@ -27,8 +27,10 @@ func TestSocketsAreInheritedOnlyForTheSameDeviceAndEndpoint(t *testing.T) {
 		e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: key}, Node: "n1", Interface: "v1"}
 		m.tables.Apply(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{key: &e}})
 		p := &port{key: key, link: linkmon.Link{Name: "v1", Index: 7}, sockets: true}
-		links["v1"], m.attached["v1"] = p.link, p
-		if m.Inherit(manager.Inventory{Ports: []manager.OpenPort{offer}}); p.sockets != (offer == same) {
+		links["v1"] = p.link
+		m.attached["v1"] = p
+		m.Inherit(manager.Inventory{Ports: []manager.OpenPort{offer}})
+		if p.sockets != (offer == same) {
 			t.Errorf("offer %+v: the port uses the old agent's sockets: %t", offer, p.sockets)
 		}
 	}

@@ -125,7 +125,8 @@ func (m *Manager) States() map[model.EndpointKey]State {
 
 // Report adds a row for each port, and for each endpoint whose device is missing or refused.
 func (m *Manager) Report(s *status.Status) {
-	s.PortsUsed, s.MaxPorts = m.used, m.config.MaxPorts
+	s.PortsUsed = m.used
+	s.MaxPorts = m.config.MaxPorts
 	s.Repairs += m.repairs
 	sockets, _ := m.engine.Sockets()
 	m.addRows(s, func(name string, a *port) status.Port { return m.row(name, a, sockets) })

@@ -86,7 +86,8 @@ func (m *Manager) Apply(now time.Time) (r manager.Result) {
 func (m *Manager) await(now time.Time, version uint64) manager.Result {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if m.hungErr = m.engine.Quiesce(ctx, version); m.hungErr != nil {
+	m.hungErr = m.engine.Quiesce(ctx, version)
+	if m.hungErr != nil {
 		r := manager.Result{Next: now.Add(time.Second), Changed: true}
 		m.hungSince = cmp.Or(m.hungSince, now)
 		if since := now.Sub(m.hungSince); since >= manager.CloseWithin {
@@ -123,8 +124,11 @@ func (m *Manager) Findings() finding.List {
 // Report adds the size of the tables and the state of the workers.
 func (m *Manager) Report(s *status.Status) {
 	state := m.tables.State()
-	s.Snapshot, s.FDBSize, s.Neighbors = m.published, len(state.FDB), len(state.Neighbors)
-	perWorker, handed := m.engine.SocketsPerWorker(), m.engine.Handoffs()
+	s.Snapshot = m.published
+	s.FDBSize = len(state.FDB)
+	s.Neighbors = len(state.Neighbors)
+	perWorker := m.engine.SocketsPerWorker()
+	handed := m.engine.Handoffs()
 	for i, n := range m.engine.Beats() {
 		s.Workers = append(s.Workers, status.Worker{Worker: i, Rounds: n, Sockets: perWorker[i], HandedOver: handed[i]})
 	}

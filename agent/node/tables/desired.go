@@ -84,7 +84,8 @@ func (t *Tables) setNetwork(n model.Network) {
 	if errors.As(err, &conflict) {
 		return
 	}
-	t.ids[n.Name], t.changedRules[n.Name] = id, true
+	t.ids[n.Name] = id
+	t.changedRules[n.Name] = true
 	if had && old == id {
 		return
 	}
@@ -146,9 +147,11 @@ func (t *Tables) setFDB(k model.Key, e *model.Binding) {
 	entry := table.FDBEntry{MAC: k.MAC, Segment: table.Segment(e.Segment), Static: e.Static, Frozen: e.FrozenUntil != 0}
 	entry.Groups = e.Groups.Addresses()
 	if e.Static {
-		entry.Roles, entry.AutoconfigureIPv6 = e.Roles, e.AutoconfigureIPv6
+		entry.Roles = e.Roles
+		entry.AutoconfigureIPv6 = e.AutoconfigureIPv6
 	}
-	if entry.External = e.Endpoint.IsExternal(); local {
+	entry.External = e.Endpoint.IsExternal()
+	if local {
 		p, attached := t.ports[e.Endpoint.EndpointKey]
 		if !attached {
 			// The MAC belongs to an endpoint of this node whose port is not attached, so the MAC is

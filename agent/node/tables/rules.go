@@ -37,7 +37,8 @@ func (r *roster) edit(s seat, change func(*witnesses)) {
 	}
 	w := r.seats[s]
 	change(&w)
-	r.seats[s], r.changed[s] = w, true
+	r.seats[s] = w
+	r.changed[s] = true
 }
 
 // noteEntry adds an FDB entry to the roster, or removes it.
@@ -78,7 +79,7 @@ func (w *witnesses) member(s *model.State) (rules.Member, bool) {
 			return rules.Member{}, false
 		}
 		newer := model.Revision(e.Version.ResourceVersion) > model.Revision(best.Version.ResourceVersion)
-		if e.Static && !best.Static || e.Static == best.Static && newer {
+		if (e.Static && !best.Static) || (e.Static == best.Static && newer) {
 			best = e
 		}
 	}
@@ -128,7 +129,8 @@ func (t *Tables) replacePolicy(key model.PolicyKey, had []string, p *model.Polic
 		if slices.Contains(networks, name) {
 			continue
 		}
-		if delete(t.policies[name], key); len(t.policies[name]) == 0 {
+		delete(t.policies[name], key)
+		if len(t.policies[name]) == 0 {
 			delete(t.policies, name)
 		}
 		if id, ok := t.ids[name]; ok {
@@ -140,7 +142,8 @@ func (t *Tables) replacePolicy(key model.PolicyKey, had []string, p *model.Polic
 		if t.policies[name] == nil {
 			t.policies[name] = map[model.PolicyKey]*model.Policy{}
 		}
-		t.policies[name][key], t.changedRules[name] = p, true
+		t.policies[name][key] = p
+		t.changedRules[name] = true
 		t.setPolicy(name, p)
 	}
 }
@@ -186,7 +189,7 @@ func (t *Tables) applyRules(d *model.Delta) {
 // reviewRoster creates the roster of a network that has got its first rule, or drops it after the last.
 func (t *Tables) reviewRoster(name string) {
 	n := t.state.Networks[name]
-	if _, ok := t.ids[name]; !ok || !n.Isolation.Restricts() && len(t.policies[name]) == 0 {
+	if _, ok := t.ids[name]; !ok || (!n.Isolation.Restricts() && len(t.policies[name]) == 0) {
 		t.dropRoster(name)
 		return
 	}

@@ -69,7 +69,8 @@ func TestPoliciesFollowTheDesiredState(t *testing.T) {
 	team := func(name string) model.Delta {
 		return model.Delta{Namespaces: map[string]*model.Namespace{"shop": {Labels: map[string]string{"team": name}}}}
 	}
-	web, other := entry(1, owned("w", "web", true, "5")), entry(1, owned("w", "other", true, "6"))
+	web := entry(1, owned("w", "web", true, "5"))
+	other := entry(1, owned("w", "other", true, "6"))
 	noPolicy := model.Delta{Policies: map[model.PolicyKey]*model.Policy{{Namespace: "shop", Name: "db"}: nil}}
 	noNetwork := model.Delta{Networks: map[string]*model.Network{"red": nil}}
 	type steps = []model.Delta
@@ -160,7 +161,8 @@ func TestRulesThatAreTooLargeAreAFinding(t *testing.T) {
 	if list := ts.Findings(); len(list) != 1 || list[0].Object != PortRef(endpointKey("db")) || list[0].Severity != finding.Workload {
 		t.Errorf("findings %v, want one about the endpoint that raises no alert", list)
 	}
-	if ts.Apply(allow("large", nil, model.PolicyRule{}, "red")); len(ts.Findings()) != 0 {
+	ts.Apply(allow("large", nil, model.PolicyRule{}, "red"))
+	if len(ts.Findings()) != 0 {
 		t.Errorf("findings after the correction: %v", ts.Findings())
 	}
 }

@@ -98,7 +98,8 @@ func (t *Tables) Dirty() bool { return t.dirty }
 
 // Compile returns a new snapshot, which the caller must give to the workers.
 func (t *Tables) Compile() *table.Snapshot {
-	t.last, t.dirty = t.builder.Snapshot(), false
+	t.last = t.builder.Snapshot()
+	t.dirty = false
 	return t.last
 }
 

@@ -60,7 +60,8 @@ func TestNeighborThatCannotBeManagedIsLogged(t *testing.T) {
 	p := newPair(t, model.Native, func(c *manager.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	p.kernel.FailWith(routestest.Manage, -1, unix.EPERM)
 	p.kernel.FailWith(routestest.Unmanage, -1, unix.EPERM)
-	if p.lookUp(); !strings.Contains(log.String(), unix.EPERM.Error()) {
+	p.lookUp()
+	if !strings.Contains(log.String(), unix.EPERM.Error()) {
 		t.Errorf("the log lacks the error:\n%s", &log)
 	}
 }

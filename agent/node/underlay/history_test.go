@@ -51,12 +51,14 @@ func TestKernelStateDoesNotDependOnEarlierNodes(t *testing.T) {
 		{"a node without a next hop leaves", 3, nil},
 		{"this node gets another locator", 0, func(n *model.Node) { n.Locator = bigNode(8).Locator }},
 	} {
-		node, d := bigNode(step.node), model.Delta{Nodes: map[string]*model.Node{}}
+		node := bigNode(step.node)
+		d := model.Delta{Nodes: map[string]*model.Node{}}
 		d.Nodes[node.Name] = nil
 		delete(all.Nodes, node.Name)
 		if step.change != nil {
 			step.change(node)
-			d.Nodes[node.Name], all.Nodes[node.Name] = node, node
+			d.Nodes[node.Name] = node
+			all.Nodes[node.Name] = node
 		}
 		a.syncOnce(d)
 		fresh, freshKernel, _ := start()

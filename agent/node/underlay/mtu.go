@@ -71,7 +71,8 @@ func (m *Manager) PacketSizes() (s PacketSizes) {
 	for n, workloads := range m.localNetworks() {
 		s.Minimum = max(s.Minimum, n.MinMTU())
 		for _, w := range workloads {
-			s.Largest, s.Needed = max(s.Largest, w.MTU), max(s.Needed, min(w.MTU, cmp.Or(n.MTU, w.MTU)))
+			s.Largest = max(s.Largest, w.MTU)
+			s.Needed = max(s.Needed, min(w.MTU, cmp.Or(n.MTU, w.MTU)))
 		}
 	}
 	if !m.limit.Fits(s.Needed) {

@@ -102,16 +102,26 @@ func TestUDPGoesToTheFirstUsableAddress(t *testing.T) {
 	}{
 		{name: "published address", change: func(*pair) {}, to: "192.0.2.2:4000", mtu: 1438},
 		{name: "nothing published", change: func(p *pair) { p.peer.Receives = nil }, to: "192.0.2.2:4754", mtu: 1438},
-		{name: "IPv6 preferred", change: func(p *pair) { p.publish(peer6, peer4); p.kernel.SetPath(peer6, onLink) }, to: "[fd00:a::2]:4000", mtu: 1418},
+		{name: "IPv6 preferred", change: func(p *pair) {
+			p.publish(peer6, peer4)
+			p.kernel.SetPath(peer6, onLink)
+		}, to: "[fd00:a::2]:4000", mtu: 1418},
 		{name: "no IPv6 route", change: func(p *pair) { p.publish(peer6, peer4) }, to: "192.0.2.2:4000", mtu: 1438},
 		{name: "over a mesh", change: func(p *pair) { p.kernel.SetPath(peer4, overMesh) }, to: "192.0.2.2:4000", mtu: 1358},
 		{name: "via", change: via, to: "192.0.2.2:4000", mtu: 1438},
-		{name: "no key in the manifest", change: func(p *pair) { p.peer.Receives, p.peer.PublicKey = nil, model.PublicKey{} }, why: "picot key"},
-		{name: "no address", change: func(p *pair) { p.peer.Receives, p.peer.Addresses = nil, nil }, why: "no spec.addresses"},
+		{name: "no key in the manifest", change: func(p *pair) {
+			p.peer.Receives = nil
+			p.peer.PublicKey = model.PublicKey{}
+		}, why: "picot key"},
+		{name: "no address", change: func(p *pair) {
+			p.peer.Receives = nil
+			p.peer.Addresses = nil
+		}, why: "no spec.addresses"},
 		{name: "no route", change: func(p *pair) { p.kernel.SetPath(peer4, routes.Path{}) }, why: "route to 192.0.2.2"},
 		{name: "own address", change: func(p *pair) { p.self.Addresses = []netip.Addr{peer4} }, why: "belongs to this node"},
 		{name: "own address by a typo", to: "192.0.2.2:4000", mtu: 1438, change: func(p *pair) {
-			p.self.Addresses, p.self.Receives = []netip.Addr{peer4}, &model.Receives{Addresses: []netip.Addr{self4}}
+			p.self.Addresses = []netip.Addr{peer4}
+			p.self.Receives = &model.Receives{Addresses: []netip.Addr{self4}}
 		}},
 		{name: "tiny MTU", change: func(p *pair) { p.kernel.SetPath(peer4, routes.Path{Link: uplinkIndex, MTU: 68}) }, why: "MTU of only 68"},
 	} {
@@ -145,20 +155,37 @@ func TestRouteToALocatorIsChosenForEachNode(t *testing.T) {
 	}{
 		{"on the link", func(*pair) {}, peerLinkLocal, uplinkIndex},
 		{"on the link, nothing published", func(p *pair) {
-			p.peer.Receives, p.peer.Addresses = nil, []netip.Addr{peer4, peer6}
+			p.peer.Receives = nil
+			p.peer.Addresses = []netip.Addr{peer4, peer6}
 			p.kernel.SetPath(peer6, onLink)
 		}, peer6, uplinkIndex},
 		{"on the link, only IPv4 known", func(p *pair) { p.peer.Receives = nil }, netip.Addr{}, 0},
 		{"behind a router", func(p *pair) { p.kernel.SetPath(peer4, behindRouter) }, netip.Addr{}, 0},
 		{"route of the user", func(p *pair) { p.plantMainRoute("2001:db8::/48", false) }, netip.Addr{}, 0},
-		{"default routes", func(p *pair) { p.plantMainRoute("::/0", false); p.plantMainRoute("2000::/3", false) }, peerLinkLocal, uplinkIndex},
+		{"default routes", func(p *pair) {
+			p.plantMainRoute("::/0", false)
+			p.plantMainRoute("2000::/3", false)
+		}, peerLinkLocal, uplinkIndex},
 		{"blackhole for the pool", func(p *pair) { p.plantMainRoute("2001:db8::/48", true) }, peerLinkLocal, uplinkIndex},
-		{"next hop", func(p *pair) { p.peer.NextHop = router; p.kernel.SetPath(router, onLink) }, router, 0},
-		{"next hop behind a router", func(p *pair) { p.peer.NextHop = router; p.kernel.SetPath(router, behindRouter) }, netip.Addr{}, 0},
+		{"next hop", func(p *pair) {
+			p.peer.NextHop = router
+			p.kernel.SetPath(router, onLink)
+		}, router, 0},
+		{"next hop behind a router", func(p *pair) {
+			p.peer.NextHop = router
+			p.kernel.SetPath(router, behindRouter)
+		}, netip.Addr{}, 0},
 		{"next hop without a route", func(p *pair) { p.peer.NextHop = peer6 }, netip.Addr{}, 0},
 		{"link-local next hop", func(p *pair) { p.peer.NextHop = other }, other, uplinkIndex},
-		{"link-local next hop, no address", func(p *pair) { p.peer.NextHop, p.peer.Receives, p.peer.Addresses = other, nil, nil }, other, uplinkIndex},
-		{"link-local next hop behind a router", func(p *pair) { p.peer.NextHop = other; p.kernel.SetPath(peer4, behindRouter) }, netip.Addr{}, 0},
+		{"link-local next hop, no address", func(p *pair) {
+			p.peer.NextHop = other
+			p.peer.Receives = nil
+			p.peer.Addresses = nil
+		}, other, uplinkIndex},
+		{"link-local next hop behind a router", func(p *pair) {
+			p.peer.NextHop = other
+			p.kernel.SetPath(peer4, behindRouter)
+		}, netip.Addr{}, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newPair(t, model.Native)

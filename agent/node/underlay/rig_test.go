@@ -33,7 +33,10 @@ type rig struct {
 
 func bigNode(i int) *model.Node {
 	a := netip.MustParseAddr("2001:db8::").As16()
-	a[4], a[5], a[6], a[7] = byte(i>>24), byte(i>>16), byte(i>>8), byte(i)
+	a[4] = byte(i >> 24)
+	a[5] = byte(i >> 16)
+	a[6] = byte(i >> 8)
+	a[7] = byte(i)
 	return &model.Node{Name: fmt.Sprint("node-", i), Locator: netip.PrefixFrom(netip.AddrFrom16(a), 64), NextHop: netip.MustParseAddr("fd00::fe")}
 }
 

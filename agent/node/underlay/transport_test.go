@@ -45,8 +45,12 @@ func (p *pair) wantOnly(t *testing.T, transport model.Transport) {
 // restartWith ends the agent as a crash does, and starts one with the given transport on the same kernel.
 func (p *pair) restartWith(t *testing.T, transport model.Transport) *pair {
 	p.devices.Die()
-	next := newPair(t, transport, func(c *manager.Config) { c.Devices, c.Routes = p.devices, p.kernel })
-	next.devices, next.kernel = p.devices, p.kernel
+	next := newPair(t, transport, func(c *manager.Config) {
+		c.Devices = p.devices
+		c.Routes = p.kernel
+	})
+	next.devices = p.devices
+	next.kernel = p.kernel
 	next.OnUpdate(&manager.Update{DataPath: &manager.DataPath{Sockets: p.devices}})
 	return next
 }

@@ -58,7 +58,8 @@ the pod of the agent stays ready.`,
 		if err != nil {
 			return err
 		}
-		if c.Log, err = cli.NewLog(*format, level); err != nil {
+		c.Log, err = cli.NewLog(*format, level)
+		if err != nil {
 			return err
 		}
 		if err := c.Validate(); err != nil {
@@ -147,7 +148,7 @@ command reads the databases itself.`,
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), explainTimeout)
 		defer cancel()
-		set, err := gateway.Explain(ctx, c.Config, bridge, gate == "on" || gate == "" && c.DisableUDNARPNDPFlood)
+		set, err := gateway.Explain(ctx, c.Config, bridge, gate == "on" || (gate == "" && c.DisableUDNARPNDPFlood))
 		if err != nil {
 			return err
 		}

@@ -53,10 +53,12 @@ var AllHosts = Addr("255.255.255.255")
 // DHCPFrame returns a DHCP message for the given client: an answer if the UDP port is 68, and otherwise a request.
 func DHCPFrame(t testing.TB, dst, src, client packet.MAC, from, to netip.Addr, port uint16, options ...layers.DHCPOption) []byte {
 	t.Helper()
-	ip, u := IP4(from, to, layers.IPProtocolUDP), &layers.UDP{SrcPort: 68, DstPort: layers.UDPPort(port)}
+	ip := IP4(from, to, layers.IPProtocolUDP)
+	u := &layers.UDP{SrcPort: 68, DstPort: layers.UDPPort(port)}
 	m := &layers.DHCPv4{Operation: layers.DHCPOpRequest, HardwareType: layers.LinkTypeEthernet, ClientHWAddr: client[:], Options: options}
 	if port == 68 {
-		u.SrcPort, m.Operation = 67, layers.DHCPOpReply
+		u.SrcPort = 67
+		m.Operation = layers.DHCPOpReply
 	}
 	_ = u.SetNetworkLayerForChecksum(ip)
 	return Serialize(t, Ether(dst, src, layers.EthernetTypeIPv4), ip, u, m)
@@ -159,7 +161,9 @@ func UDPFrame(dst, src packet.MAC, v6 bool, sport uint16, payload int) []byte {
 	}
 	b = append(b, 0x08, 0x00)
 	h := make([]byte, 20)
-	h[0], h[8], h[9] = 0x45, 64, 17
+	h[0] = 0x45
+	h[8] = 64
+	h[9] = 17
 	binary.BigEndian.PutUint16(h[2:], uint16(20+len(udp)))
 	copy(h[12:], IPA.AsSlice())
 	copy(h[16:], IPD.AsSlice())
@@ -203,7 +207,8 @@ func UDPFrom(t testing.TB, src packet.MAC, from, to netip.Addr) []byte {
 	typ := layers.EthernetTypeIPv4
 	var ip gopacket.SerializableLayer = IP4(from, to, layers.IPProtocolUDP)
 	if from.Is6() {
-		typ, ip = layers.EthernetTypeIPv6, IP6(from, to, layers.IPProtocolUDP)
+		typ = layers.EthernetTypeIPv6
+		ip = IP6(from, to, layers.IPProtocolUDP)
 	}
 	return Serialize(t, Ether(MACD, src, typ), ip, gopacket.Payload([]byte{3, 232, 0, 9, 0, 8, 0, 0}))
 }

@@ -164,7 +164,8 @@ func FullNode(t testing.TB) *Node {
 	n.Must(n.SetPort(p))
 	denied := n.AddEndpoint("denied", Red, MACDeniedHere, Addr("10.0.0.41"), Addr("fd00:10::41"))
 	p = *n.Snapshot().PortByID(denied)
-	p.Segment, p.Member = 66, Member("closed")
+	p.Segment = 66
+	p.Member = Member("closed")
 	n.Must(n.SetPort(p))
 	n.Must(n.SetMember(Red, "node2", 66, Member("closed")))
 	n.Must(n.SetMember(Red, "node3", 7, Member("open")))

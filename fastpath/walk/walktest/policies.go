@@ -24,7 +24,9 @@ func (n *Node) AddPolicies(policies, pods int) {
 			Ports: []model.PolicyPort{{Protocol: packet.ProtoUDP, First: port, Last: port}},
 		}
 		if i == policies-1 {
-			rule.Peers[0].Pods, rule.Ports[0].First, rule.Ports[0].Last = Apps("open")[0].Pods, 0, 65535
+			rule.Peers[0].Pods = Apps("open")[0].Pods
+			rule.Ports[0].First = 0
+			rule.Ports[0].Last = 65535
 		}
 		d := model.Direction{Isolates: true, Rules: []model.PolicyRule{rule}}
 		n.Must(n.SetPolicy(Red, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: fmt.Sprintf("p%04d", i)}, Ingress: d, Egress: d}))

@@ -98,7 +98,8 @@ func (s *Status) someFindings() finding.List {
 func fit[S ~[]T, T any](list S, bytes int) (kept, rest S) {
 	for i, x := range list {
 		text, err := json.Marshal(x)
-		if bytes -= len(text) + 1; err != nil || bytes < 0 {
+		bytes -= len(text) + 1
+		if err != nil || bytes < 0 {
 			return list[:i:i], list[i:]
 		}
 	}

@@ -121,7 +121,7 @@ func (p *Publisher) update(ctx context.Context, now time.Time, list finding.List
 			p.known[id] = h
 		}
 		h.last = now
-		if age := now.Sub(h.first); age >= startGrace || age >= Grace && !slices.Contains(p.o.Starting, f.Code) {
+		if age := now.Sub(h.first); age >= startGrace || (age >= Grace && !slices.Contains(p.o.Starting, f.Code)) {
 			p.publish(ctx, now, f, h)
 		}
 	}

@@ -22,7 +22,8 @@ func TestFindingIsPublishedOnce(t *testing.T) {
 	one := func(code finding.Code, s finding.Severity, cause, remedy string) finding.List {
 		return finding.List{{Code: code, Object: finding.Node("n1"), Severity: s, Cause: cause, Remedy: remedy}}
 	}
-	problem, start := one(finding.NodeSilent, finding.Problem, "a", "b"), one(finding.Starting, finding.Unready, "a", "b")
+	problem := one(finding.NodeSilent, finding.Problem, "a", "b")
+	start := one(finding.Starting, finding.Unready, "a", "b")
 	invalid := func(cause string) finding.List { return one(finding.ObjectInvalid, finding.Problem, cause, "b") }
 	var many finding.List
 	for i := range 200 {
@@ -50,7 +51,9 @@ func TestFindingIsPublishedOnce(t *testing.T) {
 		"Events are limited": {[]phase{{long, many}}, strings.Repeat("W", len(many)), 21},
 	} {
 		var log strings.Builder
-		events, levels, now := 0, "", time.Now()
+		events := 0
+		levels := ""
+		now := time.Now()
 		p := New(Options{
 			Log: slog.New(slog.NewTextHandler(&log, nil)), Starting: []finding.Code{finding.Starting},
 			Event: func(finding.Finding) { events++ }, NoEvent: func(f finding.Finding) bool { return f.Code == finding.APIUnreachable },

@@ -27,7 +27,8 @@ func (c Claims) Path(device string) string { return filepath.Join(c.Dir, device)
 // Take reserves a device for the attachment with the given ID, unless the device is already reserved. It
 // returns the ID of the attachment that has the device afterwards.
 func (c Claims) Take(device, id string) (holder string, err error) {
-	if err = os.MkdirAll(c.Dir, 0o700); err == nil {
+	err = os.MkdirAll(c.Dir, 0o700)
+	if err == nil {
 		err = os.Symlink(id, c.Path(device))
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {

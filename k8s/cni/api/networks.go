@@ -99,12 +99,14 @@ func decodeNetworks(text string) (list []Selection, err error) {
 	if len(text) > MaxAnnotation {
 		return nil, fmt.Errorf("longer than %d bytes: shorten it", MaxAnnotation)
 	}
-	if text = strings.TrimSpace(text); text == "" {
+	text = strings.TrimSpace(text)
+	if text == "" {
 		return nil, nil
 	}
 	if text[0] == '[' || text[0] == '{' {
 		unknown, err := json.UnmarshalStrict([]byte(text), &list)
-		if err = cmp.Or(err, cmp.Or(unknown...)); err != nil {
+		err = cmp.Or(err, cmp.Or(unknown...))
+		if err != nil {
 			return nil, fmt.Errorf(`%w: want a list such as [{"name": "red", "ips": ["10.0.0.5"]}], with the fields name, interface, mac, ips, routes, default-route and bandwidth (ingressRate, egressRate)`, err)
 		}
 		if len(list) > MaxInterfaces {

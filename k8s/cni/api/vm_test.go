@@ -20,7 +20,7 @@ func FuzzVMEntrySelectsAnInterface(f *testing.F) {
 		`red, red`: "listed twice",
 		`[{"name": "a", "default-route": []}, {"name": "b", "default-route": []}]`: "keep one",
 	} {
-		if _, err := ParseVMRequests(text); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := ParseVMRequests(text); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			f.Errorf("%s: got %v, want %q", text, err, want)
 		}
 		f.Add(text)
@@ -28,7 +28,7 @@ func FuzzVMEntrySelectsAnInterface(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		list, _ := ParseVMRequests(text)
 		for _, s := range list {
-			if s.Network == "" && s.Interface == "" || len(list) > MaxInterfaces {
+			if (s.Network == "" && s.Interface == "") || len(list) > MaxInterfaces {
 				t.Errorf("accepted %+v", list)
 			}
 		}

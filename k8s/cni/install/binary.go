@@ -38,7 +38,8 @@ func (i *installer) repairBinary() error {
 	if c.err != nil && time.Since(c.failedAt) < copyPause {
 		return c.err
 	}
-	if c.err = i.copyBinary(i.binary); c.err != nil {
+	c.err = i.copyBinary(i.binary)
+	if c.err != nil {
 		c.failedAt = time.Now()
 		return c.err
 	}

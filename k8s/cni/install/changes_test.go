@@ -42,7 +42,8 @@ func TestFilesAreCheckedAfterAChangeAndRarelyOtherwise(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, changes := node(t, map[string]string{"10-primary.conflist": primaryList}), make(chan struct{})
+				n := node(t, map[string]string{"10-primary.conflist": primaryList})
+				changes := make(chan struct{})
 				n.Changes = changes
 				watch(t, n, plugin(t), true)
 				testnet.Must(t, os.Remove(n.config()))

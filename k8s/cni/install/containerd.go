@@ -56,7 +56,8 @@ type containerd struct {
 func (c *containerd) directories(ctx context.Context) (*runtimeDirs, error) {
 	info, err := os.Stat(c.socket)
 	if err == nil && !info.ModTime().Equal(c.asked) {
-		if err = c.ask(ctx); err == nil {
+		err = c.ask(ctx)
+		if err == nil {
 			c.asked = info.ModTime()
 		}
 	}
@@ -106,7 +107,8 @@ func (c *containerd) call(ctx context.Context, method, message string) ([]byte, 
 		return nil, err
 	}
 	defer response.Body.Close()
-	if body, err = io.ReadAll(io.LimitReader(response.Body, maxAnswerLen)); err != nil {
+	body, err = io.ReadAll(io.LimitReader(response.Body, maxAnswerLen))
+	if err != nil {
 		return nil, err
 	}
 	// A response without a message has its result in the header instead of the trailer.
@@ -123,7 +125,8 @@ func (c *containerd) call(ctx context.Context, method, message string) ([]byte, 
 // parseStatus returns the directories in a StatusResponse, or nil if it names none.
 func parseStatus(status []byte) *runtimeDirs {
 	for _, entry := range bytesFields(status, statusInfoField) {
-		key, value := bytes.Join(bytesFields(entry, 1), nil), bytes.Join(bytesFields(entry, 2), nil)
+		key := bytes.Join(bytesFields(entry, 1), nil)
+		value := bytes.Join(bytesFields(entry, 2), nil)
 		var dirs runtimeDirs
 		if string(key) == "cniconfig" && json.Unmarshal(value, &dirs) == nil && len(dirs.Bin) > 0 {
 			return &dirs

@@ -41,7 +41,8 @@ func (c *contest) intact(now time.Time, want *chain) {
 	if c.written == nil || !c.lostAt.IsZero() {
 		c.writtenAt = now
 	}
-	c.written, c.lostAt = want, time.Time{}
+	c.written = want
+	c.lostAt = time.Time{}
 }
 
 // mayWrite records that the file lacks the wanted content, and reports whether to write it now. A change of the
@@ -51,7 +52,9 @@ func (c *contest) mayWrite(now time.Time, want *chain) bool {
 		return true
 	}
 	if c.lostAt.IsZero() {
-		if c.lostAt, c.lasted = now, now.Sub(c.writtenAt); c.lasted > forgetLosses {
+		c.lostAt = now
+		c.lasted = now.Sub(c.writtenAt)
+		if c.lasted > forgetLosses {
 			c.losses = 0
 		}
 		c.losses++
@@ -76,7 +79,8 @@ func (i *installer) syncWithBackoff() (change string, err error) {
 	if want.matchesFile(i.config()) {
 		i.contest.intact(now, want)
 	} else if i.contest.mayWrite(now, want) {
-		if change, err = i.apply(want, nil); err != nil {
+		change, err = i.apply(want, nil)
+		if err != nil {
 			return change, err
 		}
 		i.contest.intact(now, want)

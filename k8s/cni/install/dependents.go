@@ -48,7 +48,8 @@ func (n Node) unchain() (change string, err error) {
 	if current, _ := n.desiredChain(); current != nil { // the other configuration is reported as an error
 		c = current
 	}
-	if c.plugins = slices.DeleteFunc(c.plugins, isPicot); c.matchesFile(n.config()) {
+	c.plugins = slices.DeleteFunc(c.plugins, isPicot)
+	if c.matchesFile(n.config()) {
 		return "", nil
 	}
 	if err := c.write(n.config()); err != nil {

@@ -26,7 +26,8 @@ func (n Node) candidates() (list []Node) {
 func (i *installer) followRuntime(ctx context.Context) error {
 	dir, err := i.given.chooseDirectory(ctx, &i.runtime)
 	if dir != "" && dir != i.BinDir {
-		i.BinDir, i.copied = dir, lastCopy{}
+		i.BinDir = dir
+		i.copied = lastCopy{}
 	}
 	if !i.chain {
 		return nil // Multus also looks in a directory of its own, and no configuration names picot for all pods

@@ -111,7 +111,8 @@ func (n Node) Watch(ctx context.Context, binary string, chain bool, log func(str
 	for {
 		deleted := i.checkDeleted()
 		outcome := i.repair(ctx)
-		if report(outcome); deleted != nil {
+		report(outcome)
+		if deleted != nil {
 			return deleted
 		}
 		if !n.awaitCheck(ctx, outcome != nil) {
@@ -146,7 +147,8 @@ func (i *installer) withdraw() error {
 	if installed, _ := installedIn(i.BinDir); installed.ConfDir != filepath.Clean(i.ConfDir) && i.copied.file == nil {
 		return nil
 	}
-	i.copied, i.contest = lastCopy{}, contest{}
+	i.copied = lastCopy{}
+	i.contest = contest{}
 	if change, err := i.unchain(); err != nil {
 		return err
 	} else if change != "" {

@@ -47,7 +47,10 @@ func watch(t *testing.T, n Node, binary string, chain bool) (stop func()) {
 		}
 	}()
 	time.Sleep(time.Second)
-	return func() { cancel(); time.Sleep(time.Second) }
+	return func() {
+		cancel()
+		time.Sleep(time.Second)
+	}
 }
 
 // The copy follows the original, by the pod that watches it and, without one, by the plugin.
@@ -78,7 +81,8 @@ func TestCopyFollowsTheOriginal(t *testing.T) {
 					synctest.Wait()
 					before := describe(n)
 					for file, text := range c.files {
-						if write(t, filepath.Join(n.ConfDir, file), text); text == "" {
+						write(t, filepath.Join(n.ConfDir, file), text)
+						if text == "" {
 							testnet.Must(t, os.Remove(filepath.Join(n.ConfDir, file)))
 						}
 					}
@@ -89,7 +93,7 @@ func TestCopyFollowsTheOriginal(t *testing.T) {
 					if got := describe(n); got != c.want {
 						t.Errorf("chain %q, want %q", got, c.want)
 					}
-					if err := n.Check(); (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+					if err := n.Check(); (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 						t.Errorf("Check: %v, want %q", err, c.problem)
 					}
 					if change := Refresh(n.BinDir); change != "" {
@@ -157,7 +161,8 @@ func TestRemovedFilesAreRestored(t *testing.T) {
 // A new pod changes nothing while the old one runs, so a rollout that fails leaves the node as it was.
 func TestOneProcessMaintainsTheFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, next := node(t, map[string]string{"10-primary.conflist": primaryList}), plugin(t)
+		n := node(t, map[string]string{"10-primary.conflist": primaryList})
+		next := plugin(t)
 		write(t, next, "the next plugin")
 		want := func(when, state string) {
 			t.Helper()

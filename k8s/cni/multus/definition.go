@@ -35,7 +35,8 @@ func (d *Definition) Network() (network string, known bool) {
 	_ = json.Unmarshal([]byte(spec.Config), &config) // another plugin of the list may have a "network" of another type
 	ours := false
 	for _, p := range append(config.Plugins, config.plugin) {
-		if ours = ours || p.Type == "picot"; p.Type == "picot" && cniapi.IsNetworkName(p.Network) {
+		ours = ours || p.Type == "picot"
+		if p.Type == "picot" && cniapi.IsNetworkName(p.Network) {
 			network = p.Network
 		}
 	}

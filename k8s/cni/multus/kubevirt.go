@@ -154,7 +154,9 @@ func (spec *instanceSpec) interfaces(macs map[string]string) (list []VMInterface
 		}
 		if i := slices.IndexFunc(devices.Interfaces, func(d device) bool { return d.Name == n.Name }); i >= 0 {
 			d := devices.Interfaces[i]
-			x.Unplugged, x.Bridge, x.MultiQueue = d.State == "absent", d.Bridge != nil, queues && cmp.Or(d.Model, "virtio") == "virtio"
+			x.Unplugged = d.State == "absent"
+			x.Bridge = d.Bridge != nil
+			x.MultiQueue = queues && cmp.Or(d.Model, "virtio") == "virtio"
 		}
 		list = append(list, x)
 	}

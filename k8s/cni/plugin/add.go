@@ -103,7 +103,8 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 	// there is none.
 	var given netlink.Link
 	if c.existing() && c.PrevResult != nil {
-		if given, err = podLink(netns, c.IfName); err != nil {
+		given, err = podLink(netns, c.IfName)
+		if err != nil {
 			return err
 		}
 	}
@@ -113,7 +114,7 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 	}
 	// If the interface is for a virtual machine, the plugin sets no addresses or routes in the pod. The guest
 	// gets them by DHCP, or from the CNI result.
-	forGuest := c.tap() || c.existing() && given == nil
+	forGuest := c.tap() || (c.existing() && given == nil)
 	all[0].Guest = forGuest
 	all[0].DefaultRoute = all[0].DefaultRoute || c.IsDefaultGateway
 	var routes []*types.Route
@@ -127,7 +128,8 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 				err = errors.Join(err, ipam.ExecDel(d.plugin, d.stdin))
 			}
 		}()
-		if routes, err = d.assign(&all[0], result); err != nil {
+		routes, err = d.assign(&all[0], result)
+		if err != nil {
 			return err
 		}
 	}
@@ -150,7 +152,8 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 	// agent's response has overwritten the slice.
 	for _, a := range all {
 		var undo func() error
-		if undo, err = c.makeDevices(&a, netns); err != nil {
+		undo, err = c.makeDevices(&a, netns)
+		if err != nil {
 			return err
 		}
 		defer func() {
@@ -176,7 +179,8 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
 		if err != nil {
 			return err
 		}
-		if routes = append(routes, more...); all[i].Launcher {
+		routes = append(routes, more...)
+		if all[i].Launcher {
 			routes = launcherRoutes(&all[i], routes)
 		}
 		if !forGuest {
@@ -212,7 +216,8 @@ func (c *call) plan(given netlink.Link) (all []cniapi.Attachment, err error) {
 	if given != nil {
 		r.MAC = given.Attrs().HardwareAddr.String()
 	}
-	if r.Device, err = c.nodeDevice(); err != nil {
+	r.Device, err = c.nodeDevice()
+	if err != nil {
 		return nil, err
 	}
 	err = c.ask(context.Background(), cniapi.PathPlan, &r, &all)

@@ -20,7 +20,9 @@ import (
 // An ADD that fails deletes only the devices that it made, even if the agent names others.
 func TestFalseAgentGetsNoDeviceDeleted(t *testing.T) {
 	testnet.RequireRoot(t)
-	node, pod, dir := testnet.New(t, "node"), testnet.New(t, "pod"), t.TempDir()
+	node := testnet.New(t, "node")
+	pod := testnet.New(t, "pod")
+	dir := t.TempDir()
 	node.IP(t, "link add bridge0 type bridge")
 	before := node.IP(t, "-brief link show")
 	listener, err := net.Listen("unix", control.Socket(dir))
@@ -29,7 +31,8 @@ func TestFalseAgentGetsNoDeviceDeleted(t *testing.T) {
 	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { //nolint:errcheck // ends with the listener
 		a := cniapi.Attachment{Device: "picot0", Interface: "net1", MAC: "02:00:00:00:00:01", MTU: 1446}
 		if r.URL.Path == cniapi.PathAttach {
-			a.Device, a.Interface = "bridge0", "missing"
+			a.Device = "bridge0"
+			a.Interface = "missing"
 		}
 		_ = json.NewEncoder(w).Encode([]cniapi.Attachment{a})
 	}))

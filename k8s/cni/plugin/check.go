@@ -67,7 +67,8 @@ func check(args *skel.CmdArgs) error {
 				// The pod has no interface to check. That is normal if a virtual machine uses an SR-IOV
 				// virtual function directly.
 			default:
-				if err = checkInterface(links, &a); err == nil {
+				err = checkInterface(links, &a)
+				if err == nil {
 					err = c.checkNetworkRoutes()
 				}
 			}

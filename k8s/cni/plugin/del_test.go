@@ -17,7 +17,8 @@ func TestDELAndGCReleaseOnlyTheirOwnDevices(t *testing.T) {
 	testnet.RequireRoot(t)
 	node, dir := testnet.New(t, "node"), t.TempDir()
 	t.Setenv("PICOT_RUN_DIR", dir)
-	claims, ended := cniapi.ClaimsIn(dir), cniapi.ID("red", "b", "net1")
+	claims := cniapi.ClaimsIn(dir)
+	ended := cniapi.ID("red", "b", "net1")
 	ids := map[string]string{
 		"valid": cniapi.ID("red", "a", "net1"), "second": cniapi.ID("red", "a", "net2"), "ended": ended, "blue": cniapi.ID("blue", "a", "net2"),
 	}

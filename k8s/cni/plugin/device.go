@@ -35,8 +35,10 @@ func makeVeth(a *cniapi.Attachment, id string, netns ns.NetNS) error {
 		return err
 	}
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.MTU = a.Device, cniapi.PortMTU(a.MTU)
-	attrs.NumTxQueues, attrs.NumRxQueues = 1, 1
+	attrs.Name = a.Device
+	attrs.MTU = cniapi.PortMTU(a.MTU)
+	attrs.NumTxQueues = 1
+	attrs.NumRxQueues = 1
 	veth := &netlink.Veth{
 		LinkAttrs: attrs, PeerName: a.Interface, PeerNamespace: netlink.NsFd(netns.Fd()), PeerHardwareAddr: mac,
 		PeerMTU: uint32(a.MTU), PeerNumTxQueues: 1, PeerNumRxQueues: 1,
@@ -83,7 +85,8 @@ func disableOffloads(l netlink.Link) error {
 	}
 	if !x.Tags {
 		// Before Linux 6.8, XDP programs cannot read offloaded VLAN tags.
-		features["tx-vlan-hw-insert"], features["tx-vlan-stag-hw-insert"] = false, false
+		features["tx-vlan-hw-insert"] = false
+		features["tx-vlan-stag-hw-insert"] = false
 	}
 	tool, err := ethtool.NewEthtool()
 	if err == nil {

@@ -21,7 +21,10 @@ func addGroupRoutes(index int, a *cniapi.Attachment) error {
 		route := netlink.Route{LinkIndex: index, Dst: new(ipNet(to)), Scope: netlink.SCOPE_LINK, Priority: networkMetric}
 		if to.Addr().Is6() {
 			// The kernel's own routes are in the table local, which precedes all others.
-			route.Table, route.Type, route.Scope, route.Priority = unix.RT_TABLE_LOCAL, unix.RTN_MULTICAST, netlink.SCOPE_UNIVERSE, groupMetric6
+			route.Table = unix.RT_TABLE_LOCAL
+			route.Type = unix.RTN_MULTICAST
+			route.Scope = netlink.SCOPE_UNIVERSE
+			route.Priority = groupMetric6
 		}
 		if err := addWithFreeMetric(route); err != nil {
 			return fmt.Errorf("add the route to %s by %s in the pod: %w", to, a.Interface, err)

@@ -82,7 +82,10 @@ func (d *delegate) assign(a *cniapi.Attachment, result *current.Result) ([]*type
 		return nil, invalid(fmt.Errorf("IPAM plugin %s: %w", d.plugin, err))
 	}
 	// With an IPAM plugin, the pod gets its gateways and routes from that plugin, not from the Network.
-	a.Assigned, a.Addresses, a.Gateways, a.Prefixes = true, nil, nil, nil
+	a.Assigned = true
+	a.Addresses = nil
+	a.Gateways = nil
+	a.Prefixes = nil
 	for _, ip := range assigned.IPs {
 		a.Addresses = append(a.Addresses, prefixOf(&ip.Address))
 		if gateway, ok := netip.AddrFromSlice(ip.Gateway); ok {

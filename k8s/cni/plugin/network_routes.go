@@ -91,7 +91,10 @@ func routeReplies(index int, a *cniapi.Attachment) error {
 	for _, g := range nextHops(a) {
 		route := netlink.Route{LinkIndex: index, Table: firstTable + index, Dst: new(ipNet(netip.PrefixFrom(g, 0).Masked())), Gw: g.AsSlice(), Flags: onLink(a, g)}
 		rule := netlink.NewRule()
-		rule.Priority, rule.Table, rule.IifName, rule.Family = rulePriority, route.Table, router.ClusterInterface, netlink.FAMILY_V6
+		rule.Priority = rulePriority
+		rule.Table = route.Table
+		rule.IifName = router.ClusterInterface
+		rule.Family = netlink.FAMILY_V6
 		if g.Is4() {
 			rule.Family = netlink.FAMILY_V4
 		}

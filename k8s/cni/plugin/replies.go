@@ -69,7 +69,8 @@ func gatewayOf(routes []netlink.Route) netip.Addr {
 	for _, r := range routes {
 		switch to := prefixOf(r.Dst); {
 		case r.Gw != nil: // as with flannel, OVN-Kubernetes and ptp
-			if nextHop, _ = netip.AddrFromSlice(r.Gw); to.Bits() == 0 {
+			nextHop, _ = netip.AddrFromSlice(r.Gw)
+			if to.Bits() == 0 {
 				return nextHop.Unmap()
 			}
 		case to.IsSingleIP() && r.Protocol != unix.RTPROT_KERNEL: // as with Calico and Cilium

@@ -27,7 +27,9 @@ func podBehindNode(t *testing.T) (pod, client, network *testnet.NS) {
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "nft", "ethtool")
 	node := testnet.New(t, "node")
-	pod, client, network = testnet.New(t, "pod"), testnet.New(t, "client"), testnet.New(t, "network")
+	pod = testnet.New(t, "pod")
+	client = testnet.New(t, "client")
+	network = testnet.New(t, "network")
 	testnet.Veth(t, testnet.End{NS: pod, Name: "eth0", Addrs: []string{"10.88.0.2/24", "fd88::2/64"}},
 		testnet.End{NS: node, Name: "pod", Addrs: []string{"10.88.0.1/24", "fd88::1/64"}})
 	testnet.Veth(t, testnet.End{NS: client, Name: "eth0", Addrs: []string{"192.0.2.2/24", "2001:db8::2/64"}},
@@ -54,7 +56,8 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			pod, client, network := podBehindNode(t)
-			a.Interface, a.Standby = "net1", true
+			a.Interface = "net1"
+			a.Standby = true
 			a.Addresses = []netip.Prefix{netip.MustParsePrefix("10.0.0.5/24"), netip.MustParsePrefix("fd00::5/64")}
 			a.Gateways = []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}
 			if !a.MultusDefaultRoute {
@@ -135,7 +138,8 @@ func echo(from *testnet.NS, protocol, to string, size int) error {
 		}
 		defer c.Close()
 		_, err = c.Write(make([]byte, size))
-		if err = errors.Join(err, c.SetDeadline(time.Now().Add(testnet.Patience))); err != nil {
+		err = errors.Join(err, c.SetDeadline(time.Now().Add(testnet.Patience)))
+		if err != nil {
 			return err
 		}
 		n, err := c.Read(make([]byte, size))

@@ -46,7 +46,7 @@ func TestRepresentorOfAVirtualFunction(t *testing.T) {
 		"../devices/0000:3b:00.2": {cause: "invalid PCI address"},
 	} {
 		name, err := representorOf(sysfs, address)
-		if name != want.name || (err == nil) != (want.cause == "") || err != nil && !strings.Contains(err.Error(), want.cause) {
+		if name != want.name || (err == nil) != (want.cause == "") || (err != nil && !strings.Contains(err.Error(), want.cause)) {
 			t.Errorf("%s: %q, %v, want %+v", address, name, err, want)
 		}
 	}

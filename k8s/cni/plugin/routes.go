@@ -155,7 +155,8 @@ func addWithFreeMetric(r netlink.Route) (err error) {
 		r.Priority = ipv6Metric
 	}
 	for range cniapi.MaxInterfaces * cniapi.MaxRoutes {
-		if err = netlink.RouteAdd(&r); !errors.Is(err, unix.EEXIST) {
+		err = netlink.RouteAdd(&r)
+		if !errors.Is(err, unix.EEXIST) {
 			break
 		}
 		r.Priority++
@@ -171,7 +172,7 @@ func podRoutes() ([]netlink.Route, error) {
 		return nil, fmt.Errorf("list the pod's routes: %w", err)
 	}
 	return slices.DeleteFunc(routes, func(r netlink.Route) bool {
-		return r.Dst == nil || r.Dst.IP.IsMulticast() || r.Dst.IP.Equal(net.IPv4bcast) || r.Dst.IP.To4() == nil && r.Dst.IP.IsLinkLocalUnicast()
+		return r.Dst == nil || r.Dst.IP.IsMulticast() || r.Dst.IP.Equal(net.IPv4bcast) || (r.Dst.IP.To4() == nil && r.Dst.IP.IsLinkLocalUnicast())
 	}), nil
 }
 
@@ -189,7 +190,8 @@ func routeBySource(index int, a *cniapi.Attachment) error {
 			return err
 		}
 		for _, r := range deleted {
-			links[r.LinkIndex], routes = true, append(routes, r)
+			links[r.LinkIndex] = true
+			routes = append(routes, r)
 		}
 	}
 	if len(links) == 0 {
@@ -213,7 +215,7 @@ func overlapping(routes []netlink.Route, index int, a *cniapi.Attachment) map[in
 	own, others := map[netip.Prefix]bool{}, map[netip.Prefix][]int{}
 	for _, r := range routes {
 		if to := prefixOf(r.Dst); r.LinkIndex == index {
-			own[to] = own[to] || r.Protocol != unix.RTPROT_KERNEL && !slices.Contains(a.Prefixes, to)
+			own[to] = own[to] || (r.Protocol != unix.RTPROT_KERNEL && !slices.Contains(a.Prefixes, to))
 		} else if r.LinkIndex != 0 {
 			others[to] = append(others[to], r.LinkIndex)
 		}
@@ -226,7 +228,7 @@ func overlapping(routes []netlink.Route, index int, a *cniapi.Attachment) map[in
 	}
 	// A pod can have thousands of routes, so look up the prefixes around each route instead of comparing all pairs.
 	for to, leadsOut := range own {
-		for bits := to.Bits(); bits > 0 || bits == 0 && leadsOut; bits-- {
+		for bits := to.Bits(); bits > 0 || (bits == 0 && leadsOut); bits-- {
 			add(netip.PrefixFrom(to.Addr(), bits).Masked())
 		}
 	}
@@ -261,7 +263,9 @@ func addTable(index int, routes []netlink.Route) error {
 			continue
 		}
 		rule := netlink.NewRule()
-		rule.Priority, rule.Table, rule.Src = rulePriority, firstTable+index, netlink.NewIPNet(a.IP)
+		rule.Priority = rulePriority
+		rule.Table = firstTable + index
+		rule.Src = netlink.NewIPNet(a.IP)
 		if err := netlink.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) {
 			return err
 		}

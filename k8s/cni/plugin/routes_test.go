@@ -25,7 +25,8 @@ func TestRoutesLeadByAGatewayThatThePodReaches(t *testing.T) {
 		return a
 	}
 	assigned := network("10.9.0.5/32")
-	assigned.Assigned, assigned.Prefixes = true, nil
+	assigned.Assigned = true
+	assigned.Prefixes = nil
 	oneGateway := network("10.0.1.5/24")
 	oneGateway.Gateways = oneGateway.Gateways[:1]
 	withoutGateway := network("10.0.0.5/24")

@@ -27,7 +27,8 @@ import (
 // devices that it created.
 func makeTap(a *cniapi.Attachment, id string, multiQueue bool, netns ns.NetNS) error {
 	pair := *a
-	pair.Interface, pair.MAC = a.Device, ""
+	pair.Interface = a.Device
+	pair.MAC = ""
 	if err := makeVeth(&pair, id, netns); err != nil {
 		return err
 	}
@@ -114,7 +115,8 @@ func createTap(name string, multiQueue bool) (fd int, err error) {
 		flags |= unix.IFF_MULTI_QUEUE
 	}
 	request.SetUint16(flags)
-	if fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0); err != nil {
+	fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err != nil {
 		return -1, fmt.Errorf("open /dev/net/tun: %w: load the kernel module tun", err)
 	}
 	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {

@@ -24,11 +24,13 @@ func openAs(user uintptr, netns ns.NetNS, name string, flags uint16) (fd int, er
 		runtime.LockOSThread() // The thread loses its rights, so it must end with this goroutine.
 		done <- func() error {
 			request, err := unix.NewIfreq(name)
-			if err = errors.Join(err, netns.Set()); err != nil {
+			err = errors.Join(err, netns.Set())
+			if err != nil {
 				return err
 			}
 			// The device plugin gives a pod its own /dev/net/tun. That of this machine may be for root only.
-			if fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0); err != nil {
+			fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
+			if err != nil {
 				return err
 			}
 			if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, user, user, user); errno != 0 {

@@ -105,7 +105,8 @@ func fill(c *nftables.Conn, table *nftables.Table, addresses []Address) error {
 		}
 		remember := rule{&expr.Dynset{SrcRegKey: 1, SetName: clients.Name, SetID: clients.ID, Operation: unix.NFT_DYNSET_OP_UPDATE}}
 		known := rule{&expr.Lookup{SourceRegister: 1, SetName: clients.Name, SetID: clients.ID}}
-		sender, receiver := h.client(h.source, sourcePort, destinationPort), h.client(h.destination, destinationPort, sourcePort)
+		sender := h.client(h.source, sourcePort, destinationPort)
+		receiver := h.client(h.destination, destinationPort, sourcePort)
 		toClient := slices.Concat(receiver, known, receiver, remember)
 		onLink := meta(expr.MetaKeyIIF, binary.NativeEndian.AppendUint32(nil, uint32(a.Link))...)
 

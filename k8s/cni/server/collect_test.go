@@ -67,13 +67,14 @@ func TestOnlyTheEndpointsOfEndedPodsAreDeleted(t *testing.T) {
 		"elsewhere": cniapi.ID("red", "elsewhere", "net1"), "manual": "",
 	}
 	// sweep runs one sweep for each argument, which is the result of looking for the device of the endpoint "ended".
-	missing, unreadable := errors.New("missing"), errors.New("too many open files")
+	missing := errors.New("missing")
+	unreadable := errors.New("too many open files")
 	sweep := func(results ...error) func(*testing.T, *Server) {
 		return func(t *testing.T, s *Server) {
 			var before map[string]bool
 			for _, result := range results {
 				s.o.Exists = func(device string) (bool, error) {
-					if device != cniapi.DeviceName("ended", "net1") && device != cniapi.DeviceName("manual", "net1") || result == nil {
+					if (device != cniapi.DeviceName("ended", "net1") && device != cniapi.DeviceName("manual", "net1")) || result == nil {
 						return true, nil
 					}
 					if errors.Is(result, missing) {
@@ -110,7 +111,9 @@ func TestOnlyTheEndpointsOfEndedPodsAreDeleted(t *testing.T) {
 			for name, id := range ids {
 				a := &cniapi.Attachment{Endpoint: name, Network: "red", Device: cniapi.DeviceName(name, "net1"), MAC: "02:00:00:00:00:01"}
 				e := endpointOf(&cniapi.Request{ID: id, Pod: cniapi.Pod{Namespace: "default"}}, a, &podWithUID("first").ObjectMeta, "node")
-				if e.UID, e.Finalizers = types.UID(name), nil; name == "elsewhere" {
+				e.UID = types.UID(name)
+				e.Finalizers = nil
+				if name == "elsewhere" {
 					e.Spec.NodeName = "other"
 				}
 				api.Put(e)

@@ -106,12 +106,14 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 				return nil, err
 			}
 		}
-		if made[i], err = s.create(ctx, r, a, objects, releaseSlot); err != nil {
+		made[i], err = s.create(ctx, r, a, objects, releaseSlot)
+		if err != nil {
 			return nil, err
 		}
 	}
 	for i, e := range made {
-		if r.Attachments[i].Standby, err = s.waitReady(ctx, pod, keyOf(e), string(e.UID), releaseSlot); err != nil {
+		r.Attachments[i].Standby, err = s.waitReady(ctx, pod, keyOf(e), string(e.UID), releaseSlot)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -140,8 +142,8 @@ func (s *Server) checkRoom(r *cniapi.Request) error {
 		return nil
 	}
 	others := slices.DeleteFunc(s.o.Source.Endpoints(), func(e resolve.Endpoint) bool {
-		return !e.Claims() || e.Status.Port == "" || e.Namespace == r.Pod.Namespace &&
-			slices.ContainsFunc(r.Attachments, func(a cniapi.Attachment) bool { return a.Endpoint == e.Name })
+		return !e.Claims() || e.Status.Port == "" || (e.Namespace == r.Pod.Namespace &&
+			slices.ContainsFunc(r.Attachments, func(a cniapi.Attachment) bool { return a.Endpoint == e.Name }))
 	})
 	if len(others)+len(r.Attachments) > s.o.MaxPorts {
 		return retryLater("node %s is full: %d of %d ports are in use, and the pod needs %d: raise --max-ports, or start the pod on another node",
@@ -166,11 +168,13 @@ func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attach
 		}
 		if older == "" {
 			e := endpointOf(r, a, o.pod, s.o.Node)
-			e.Spec.PodLabels, e.Spec.Ports = o.pod.Labels, o.ports
+			e.Spec.PodLabels = o.pod.Labels
+			e.Spec.Ports = o.ports
 			if o.vm != nil {
 				e.Spec.InstanceID = string(o.vm.InstanceUID)
 			}
-			if e.Spec.Groups, err = listedGroups(o.pod, a.Network); err != nil {
+			e.Spec.Groups, err = listedGroups(o.pod, a.Network)
+			if err != nil {
 				return nil, err
 			}
 			if err := s.reserveVirtual(ctx, o.pod, e); err != nil {
@@ -231,7 +235,8 @@ func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects,
 			s.warnOfMove(r.Pod, res.vm, a)
 		}
 	case !a.Assigned:
-		if a.Addresses, err = s.o.Allocator.Allocate(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses), routes...); err != nil {
+		a.Addresses, err = s.o.Allocator.Allocate(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses), routes...)
+		if err != nil {
 			return s.allocationFailed(ctx, o.pod, err)
 		}
 	case network.External.Enabled() && len(network.Prefixes) > 0, slices.ContainsFunc(addrs(a.Addresses), network.IsNextHop):
@@ -314,7 +319,8 @@ func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, key mode
 		changed := *s.endpointChange.Load()
 		e, ok := s.o.Source.Endpoint(key)
 		ok = ok && e.UID == uid
-		if seen = seen || ok; seen && (!ok || e.Deleting) {
+		seen = seen || ok
+		if seen && (!ok || e.Deleting) {
 			reason = "it was deleted"
 			releaseSlot()
 		}

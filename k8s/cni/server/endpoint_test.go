@@ -45,7 +45,8 @@ func TestBurstTakesTurns(t *testing.T) {
 		for range 200 {
 			pods.Go(func() {
 				r := &cniapi.Request{}
-				r.Pod.Namespace, r.Pod.Name = "default", "pod"
+				r.Pod.Namespace = "default"
+				r.Pod.Name = "pod"
 				if _, err := s.attach(t.Context(), r); err == nil || asCNI(err).Code != cnitypes.ErrTryAgainLater {
 					t.Errorf("got %v, want an error that allows a retry", err)
 				}
@@ -96,7 +97,8 @@ func TestTenantCannotHoldATurn(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 				defer cancel()
 				ended := false
-				if wait(ctx, s, func() { ended = true }); !ended {
+				wait(ctx, s, func() { ended = true })
+				if !ended {
 					t.Error("the pod still has its turn after 2 s")
 				}
 			})

@@ -56,7 +56,8 @@ func (c *checker) evict(ctx context.Context, pod *corev1.Pod, f *fault) {
 		}
 		c.evictions[controller.UID] = e
 	}
-	if e.lastFault = time.Now(); !e.pods[pod.UID] {
+	e.lastFault = time.Now()
+	if !e.pods[pod.UID] {
 		f.evicted = " (not evicted: an earlier pod of its controller was, and that did not help)"
 		return
 	}

@@ -47,7 +47,7 @@ func (s *Server) claim(ctx context.Context, r *cniapi.Request, device string) er
 		return retryLater("device %s is attached to another pod: end that pod, or remove %s on node %s if it is gone", device, s.o.Claims.Path(device), s.o.Node)
 	}
 	for _, e := range s.o.Source.Endpoints() {
-		if e.Interface != device || e.Deleting && !e.Kept || e.Attachment == r.ID {
+		if e.Interface != device || (e.Deleting && !e.Kept) || e.Attachment == r.ID {
 			continue
 		}
 		if e.Attachment == "" {

@@ -57,7 +57,8 @@ func (vm *virtualMachine) interfaceID(ifname string) string {
 // identify makes res the reservation of one interface of its VM: it sets the fields iface and former, and
 // changes the name and the seed if another interface has them.
 func (s *Server) identify(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) error {
-	if res.iface = res.vm.interfaceID(a.Interface); res.iface == "" {
+	res.iface = res.vm.interfaceID(a.Interface)
+	if res.iface == "" {
 		return nil
 	}
 	parts, err := s.readParts(ctx, res, pod, a)
@@ -133,7 +134,7 @@ func (res *reservation) choose(parts []part, network string) {
 
 // inheritedMAC returns the MAC that an interface brings from another network, or "" if it brings none.
 func (res *reservation) inheritedMAC() string {
-	if res == nil || res.user != nil || res.stored != nil && !res.former.running {
+	if res == nil || res.user != nil || (res.stored != nil && !res.former.running) {
 		return ""
 	}
 	return res.former.mac

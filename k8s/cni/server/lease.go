@@ -32,13 +32,16 @@ type podLease struct {
 // silent. It returns that server's lease, or nil if the interface has another binding than bridge.
 func prepareLauncher(a *cniapi.Attachment, n *model.Network, e *model.Endpoint, instance *multus.VM) *podLease {
 	lease := podLease{DNS: instance.DNS}
-	bridge, address := instance.Interface(a.Interface).Bridge, leasedAddress(n, e)
+	bridge := instance.Interface(a.Interface).Bridge
+	address := leasedAddress(n, e)
 	switch {
 	case bridge && n.DHCP.ServerInNetwork && a.Interface != router.ClusterInterface: // a runtime needs an address on eth0
-		lease.Silent, a.Launcher = true, true
+		lease.Silent = true
+		a.Launcher = true
 		a.Addresses = slices.DeleteFunc(a.Addresses, is4)
 	case address.IsValid():
-		lease.Routes, a.Launcher = guestOf(n, e).IPv4(address.Addr()).ForLauncher(address).Routes, true
+		lease.Routes = guestOf(n, e).IPv4(address.Addr()).ForLauncher(address).Routes
+		a.Launcher = true
 		for _, r := range lease.Routes {
 			a.LeaseRoutes = append(a.LeaseRoutes, cniapi.Route{Dst: r.To, GW: r.Via})
 		}

@@ -23,7 +23,7 @@ func (c *checker) checkSettings(report *Report, pod *corev1.Pod, has []attached)
 	for _, a := range has {
 		spec := &a.Endpoint.Spec
 		isGuest := spec.InstanceID != "" || spec.AutoconfigureIPv6
-		if a.lost || !isGuest && len(spec.Routes) == 0 {
+		if a.lost || (!isGuest && len(spec.Routes) == 0) {
 			continue
 		}
 		n, hasNetwork := c.o.Source.Network(string(spec.Network))
@@ -82,7 +82,7 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 		check(g.IPv6())
 	}
 	for _, server := range n.DHCP.DNSServers {
-		if (server.Is4() && gets4 || server.Is6() && gets6) && !g.Reaches(server) {
+		if ((server.Is4() && gets4) || (server.Is6() && gets6)) && !g.Reaches(server) {
 			found = append(found, defect{
 				cause:  fmt.Sprintf("Network %s has no route to its name server %s", n.Name, server),
 				remedy: "add a route to spec.routes of the Network, or change its spec.dhcp.dnsServers",
@@ -127,7 +127,7 @@ func (l *podLease) disagreements(n *model.Network, e *model.Endpoint) (found []d
 	}
 	// KubeVirt offers only the pod's IPv4 name servers.
 	offered := slices.DeleteFunc(slices.Clone(l.DNS.Nameservers), func(text string) bool { return strings.Contains(text, ":") })
-	if domains := n.DHCP.SearchDomains; len(servers) > 0 && !slices.Equal(servers, offered) || len(domains) > 0 && !slices.Equal(domains, l.DNS.Searches) {
+	if domains := n.DHCP.SearchDomains; (len(servers) > 0 && !slices.Equal(servers, offered)) || (len(domains) > 0 && !slices.Equal(domains, l.DNS.Searches)) {
 		add("offers the pod's name servers and search domains, not those of spec.dhcp", useManagedTap+", or give the VM dnsPolicy None and the same values in dnsConfig")
 	}
 	return found

@@ -76,7 +76,8 @@ func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
 		if strings.Contains(name, "second prefix") {
 			n.Prefixes = append(n.Prefixes, prefix("10.0.1.0/24"))
 		}
-		e, instance := &model.Endpoint{Addresses: []netip.Addr{addr("10.0.0.9")}}, recordedInstance(t, "bridge.yaml")
+		e := &model.Endpoint{Addresses: []netip.Addr{addr("10.0.0.9")}}
+		instance := recordedInstance(t, "bridge.yaml")
 		instance.DNS.Nameservers = []string{"10.0.0.53"}
 		if c.before != nil {
 			c.before(n)
@@ -86,7 +87,7 @@ func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
 			c.after(n)
 		}
 		got := append(undeliveredToGuest(n, e), lease.disagreements(n, e)...)
-		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0].cause, c.want)) {
+		if (c.want == "" && len(got) > 0) || (c.want != "" && (len(got) != 1 || !strings.Contains(got[0].cause, c.want))) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
 		}
 	}

@@ -42,9 +42,10 @@ func TestAnotherTenantCannotBlockAPodByTakingItsMAC(t *testing.T) {
 					r := &cniapi.Request{ID: sandbox, Pod: cniapi.Pod{Namespace: "default", Name: "pod"}, Network: "red", Interface: "net1", MAC: c.asked}
 					planned, err := s.plan(t.Context(), r)
 					testnet.Must(t, err)
-					a, o := &planned[0], &podObjects{pod: &podWithUID("first").ObjectMeta}
+					a := &planned[0]
+					o := &podObjects{pod: &podWithUID("first").ObjectMeta}
 					// The other tenant could also take a replacement that it has seen before.
-					if (a.MAC == usual.String()) != c.keeps || !c.keeps && macs[a.MAC] {
+					if (a.MAC == usual.String()) != c.keeps || (!c.keeps && macs[a.MAC]) {
 						t.Errorf("sandbox %s gets %s; the usual MAC is %s, and earlier sandboxes had %v", sandbox, a.MAC, usual, macs)
 					}
 					macs[a.MAC] = true

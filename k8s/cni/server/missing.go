@@ -52,7 +52,8 @@ func (f *fault) addTo(report *Report, pod *corev1.Pod) {
 	}
 	found := f.found
 	found.Remedy += f.evicted
-	report.Findings, report.UIDs[found.Object] = append(report.Findings, found), string(pod.UID)
+	report.Findings = append(report.Findings, found)
+	report.UIDs[found.Object] = string(pod.UID)
 }
 
 // podFinding combines the defects of a pod into one finding.
@@ -60,7 +61,8 @@ func podFinding(pod *corev1.Pod, defects []defect) finding.Finding {
 	f := finding.Finding{Code: finding.NetworkEndpointMissing, Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}, Severity: finding.Workload}
 	var causes, remedies []string
 	for _, d := range defects {
-		if causes = append(causes, d.cause); !slices.Contains(remedies, d.remedy) {
+		causes = append(causes, d.cause)
+		if !slices.Contains(remedies, d.remedy) {
 			remedies = append(remedies, d.remedy)
 		}
 		if d.missing {
@@ -116,7 +118,8 @@ func (c *checker) checkPod(ctx context.Context, pod *corev1.Pod, has []attached)
 func blameInstaller(defects []defect, installer finding.Finding) {
 	for i := range defects {
 		if d := &defects[i]; d.restart {
-			d.restart, d.remedy = false, fmt.Sprintf("first fix %s on its node: %s", installer.Code, installer.Remedy)
+			d.restart = false
+			d.remedy = fmt.Sprintf("first fix %s on its node: %s", installer.Code, installer.Remedy)
 		}
 	}
 }
@@ -167,7 +170,7 @@ func absent(pod *corev1.Pod, has []attached) (found []defect) {
 
 // satisfies reports whether an endpoint has the network, the MAC and the addresses that a pod asks for.
 func satisfies(e *v1alpha1.NetworkEndpointSpec, w *cniapi.Selection) bool {
-	if mac, err := net.ParseMAC(w.MAC); string(e.Network) != w.Network || err == nil && mac.String() != string(e.MAC) {
+	if mac, err := net.ParseMAC(w.MAC); string(e.Network) != w.Network || (err == nil && mac.String() != string(e.MAC)) {
 		return false
 	}
 	for _, text := range w.IPs {

@@ -43,9 +43,11 @@ func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []a
 		if network == "" || slices.ContainsFunc(has, func(a attached) bool { return string(a.Endpoint.Spec.Network) == network }) {
 			continue
 		}
-		cause, remedy := "Multus did not run when the pod started, or the annotation "+multusNetworksKey+" was changed later", recreatePod
+		cause := "Multus did not run when the pod started, or the annotation " + multusNetworksKey + " was changed later"
+		remedy := recreatePod
 		if pod.Spec.HostNetwork {
-			cause, remedy = "a pod with hostNetwork gets none", "remove one of the two"
+			cause = "a pod with hostNetwork gets none"
+			remedy = "remove one of the two"
 		}
 		found = append(found, defect{missing: true, restart: !pod.Spec.HostNetwork, remedy: remedy,
 			cause: fmt.Sprintf("no interface for NetworkAttachmentDefinition %s: %s", name, cause)})

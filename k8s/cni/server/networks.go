@@ -66,7 +66,8 @@ func copyRequest(a *cniapi.Attachment, w *cniapi.Selection, n *model.Network) er
 		a.Addresses = append(a.Addresses, p)
 	}
 	a.Bandwidth = w.Bandwidth
-	a.Routes, a.DefaultRoute = w.Routes, w.DefaultRoute != nil && len(w.DefaultRoute) == 0
+	a.Routes = w.Routes
+	a.DefaultRoute = w.DefaultRoute != nil && len(w.DefaultRoute) == 0
 	for _, gw := range w.DefaultRoute {
 		a.Routes = append(a.Routes, cniapi.Route{Dst: netip.PrefixFrom(gw, 0).Masked(), GW: gw})
 	}
@@ -87,7 +88,7 @@ func (s *Server) checkLimits(r *cniapi.Request, planned []cniapi.Attachment, may
 	for _, e := range s.o.Source.Endpoints() {
 		ifname := e.Name[strings.LastIndexByte(e.Name, '.')+1:]
 		replaced := slices.ContainsFunc(planned, func(a cniapi.Attachment) bool { return a.Endpoint == e.Name })
-		if e.Namespace != r.Pod.Namespace || e.Attachment == "" || e.Deleting && !e.Kept || replaced || e.Name != cniapi.EndpointName(r.Pod.Name, ifname) {
+		if e.Namespace != r.Pod.Namespace || e.Attachment == "" || (e.Deleting && !e.Kept) || replaced || e.Name != cniapi.EndpointName(r.Pod.Name, ifname) {
 			continue
 		}
 		if there, err := s.hasDevice(e.Attachment, e.Interface); err != nil {
@@ -100,7 +101,8 @@ func (s *Server) checkLimits(r *cniapi.Request, planned []cniapi.Attachment, may
 		if !mayShare && slices.ContainsFunc(planned, func(a cniapi.Attachment) bool { return a.Network == e.Network }) {
 			return refuse("Pod %s/%s already has interface %s in Network %s: list each network once", r.Pod.Namespace, r.Pod.Name, ifname, e.Network)
 		}
-		if count++; count > cniapi.MaxInterfaces {
+		count++
+		if count > cniapi.MaxInterfaces {
 			return refuse("Pod %s/%s asks for too many networks: a pod can have at most %d", r.Pod.Namespace, r.Pod.Name, cniapi.MaxInterfaces)
 		}
 	}

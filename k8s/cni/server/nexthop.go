@@ -44,7 +44,8 @@ func nextHopRoutes(pod *metav1.ObjectMeta, network string, lookUp func(string) (
 		if name != network {
 			continue
 		}
-		if count++; count > cniapi.MaxAddresses {
+		count++
+		if count > cniapi.MaxAddresses {
 			return nil, refuseAnnotation(pod, nextHopKey, "too many routes of Network %s: list at most %d, and only one of those with the same next hops", name, cniapi.MaxAddresses)
 		}
 		switch i := slices.IndexFunc(n.Routes, func(r model.NetworkRoute) bool { return r.To == to }); {

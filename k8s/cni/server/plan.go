@@ -64,7 +64,8 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 	}
 	all := make([]cniapi.Attachment, len(wants))
 	for i, w := range wants {
-		if all[i], err = s.attachment(r, w.Network, w.Interface); err != nil {
+		all[i], err = s.attachment(r, w.Network, w.Interface)
+		if err != nil {
 			return nil, err
 		}
 		all[i].Tap = objects.tap
@@ -82,7 +83,8 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 			return nil, err
 		}
 		network, _ := s.o.Source.Network(w.Network)
-		if all[i].Router, err = isRouter(pod, &network); err != nil {
+		all[i].Router, err = isRouter(pod, &network)
+		if err != nil {
 			return nil, err
 		}
 		if err := copyRequest(&all[i], &w, &network); err != nil {
@@ -116,7 +118,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		if err := s.planMAC(ctx, r, res, &all[i], w.MAC); err != nil {
 			return nil, err
 		}
-		mayShare = mayShare || res != nil && res.iface != ""
+		mayShare = mayShare || (res != nil && res.iface != "")
 	}
 	if err := s.checkLimits(r, all, mayShare); err != nil {
 		return nil, err

@@ -25,7 +25,7 @@ func TestOnlyRoutersGetForwarding(t *testing.T) {
 		want, refused         bool
 	}{{"routers", "true", true, false}, {"routers", "", false, false}, {"tenant", "false", false, false}, {"tenant", "true", false, true}} {
 		got, err := isRouter(&metav1.ObjectMeta{Namespace: c.namespace, Annotations: map[string]string{"picot.dev/router": c.annotation}}, n)
-		if got != c.want || (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "spec.grants") {
+		if got != c.want || (err != nil) != c.refused || (err != nil && !strings.Contains(err.Error(), "spec.grants")) {
 			t.Errorf("%+v: %t, %v", c, got, err)
 		}
 	}
@@ -37,7 +37,7 @@ func TestWantedAddressTakesTheNetworksPrefixLength(t *testing.T) {
 		"10.0.0.5": "10.0.0.5/16", "10.0.0.5/24": "10.0.0.5/24", "fd00::5": "fd00::5/64", "10.1.0.5": "", "fe80::1": "", "x": "", "10.0.0.5/33": "",
 	} {
 		got, err := addressIn(n, text)
-		if want == "" && err == nil || want != "" && got.String() != want {
+		if (want == "" && err == nil) || (want != "" && got.String() != want) {
 			t.Errorf("%s: %s, %v, want %q", text, got, err, want)
 		}
 	}

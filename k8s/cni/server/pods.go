@@ -131,7 +131,8 @@ func (c *checker) checkAll(ctx context.Context) {
 		return
 	}
 	if !c.adopted {
-		if c.adopted = c.adopt(ctx) == nil; !c.adopted {
+		c.adopted = c.adopt(ctx) == nil
+		if !c.adopted {
 			return
 		}
 	}
@@ -139,7 +140,8 @@ func (c *checker) checkAll(ctx context.Context) {
 	// given holds the interfaces that each pod was given, by the pod's "namespace/name".
 	given := map[string][]attached{}
 	for _, r := range c.records.list() {
-		if r = c.records.refresh(r); r == nil {
+		r = c.records.refresh(r)
+		if r == nil {
 			continue
 		}
 		c.relabel(r.podKey()) // the labels may have changed before the record was made
@@ -164,7 +166,8 @@ func (c *checker) checkAll(ctx context.Context) {
 		}
 		if vm, known := c.vmOf(ctx, pod); known {
 			for _, f := range ignored(pod, vm, has) {
-				report.Findings, report.UIDs[f.Object] = append(report.Findings, f), string(pod.UID)
+				report.Findings = append(report.Findings, f)
+				report.UIDs[f.Object] = string(pod.UID)
 			}
 		}
 		c.checkSettings(&report, pod, has)
@@ -246,5 +249,5 @@ func isStatic(pod *corev1.Pod) bool {
 // belongsTo reports whether a recorded interface belongs to this Pod and not to an earlier Pod with the same
 // name.
 func belongsTo(r *record, pod *corev1.Pod) bool {
-	return r.owner().UID == pod.UID || r.Static && isStatic(pod)
+	return r.owner().UID == pod.UID || (r.Static && isStatic(pod))
 }

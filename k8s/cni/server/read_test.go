@@ -102,7 +102,7 @@ func TestAddReadsPodAndNamespaceOnceUnlessTheyMayHaveChanged(t *testing.T) {
 					api.Put(e)
 				}).Stop()
 				_, err = s.attach(t.Context(), r)
-				if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+				if (err == nil) != (c.refusal == "") || (err != nil && !strings.Contains(err.Error(), c.refusal)) {
 					t.Errorf("got %v, want the refusal %q", err, c.refusal)
 				}
 				if took := time.Since(began); err == nil && took != readyAfter {

@@ -34,7 +34,8 @@ func TestConnectedEndpointPassesAddAndCheckAndIsNoDefect(t *testing.T) {
 			testnet.Must(t, err)
 			_, err = s.check(t.Context(), r)
 			testnet.Must(t, err)
-			c, has := &checker{Server: s}, []attached{{record: s.records.list()[0]}}
+			c := &checker{Server: s}
+			has := []attached{{record: s.records.list()[0]}}
 			if defects := c.broken(has); len(defects) != 0 {
 				t.Errorf("%s: defects %+v", reason, defects)
 			}

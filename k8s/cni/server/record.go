@@ -137,11 +137,12 @@ func (t *records) refresh(r *record) *record {
 		return nil
 	}
 	kept := t.source.Kept(r.key())
-	if kept == nil || kept.UID == r.Endpoint.UID && reflect.DeepEqual(kept.Spec, r.Endpoint.Spec) {
+	if kept == nil || (kept.UID == r.Endpoint.UID && reflect.DeepEqual(kept.Spec, r.Endpoint.Spec)) {
 		return r
 	}
 	next := *r
-	next.Endpoint.UID, next.Endpoint.Spec = kept.UID, kept.Spec
+	next.Endpoint.UID = kept.UID
+	next.Endpoint.Spec = kept.Spec
 	t.all[r.key()] = &next
 	t.write(&next)
 	return &next
@@ -196,7 +197,8 @@ func (t *records) adding(pod cniapi.Pod) (done func()) {
 	count := func(n int) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if t.adds[pod] += n; t.adds[pod] == 0 {
+		t.adds[pod] += n
+		if t.adds[pod] == 0 {
 			delete(t.adds, pod)
 		}
 	}

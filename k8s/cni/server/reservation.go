@@ -81,7 +81,8 @@ func (s *Server) reservationOf(ctx context.Context, r *cniapi.Request, o *podObj
 	if max(len(res.owner.APIVersion), len(res.owner.Name), len(res.owner.UID)) > cniapi.MaxName {
 		return nil, refuse("the owner reference of Pod %s/%s has a field of more than %d bytes: correct it", o.pod.Namespace, o.pod.Name, cniapi.MaxName)
 	}
-	res.owner.Controller, res.owner.BlockOwnerDeletion = nil, nil
+	res.owner.Controller = nil
+	res.owner.BlockOwnerDeletion = nil
 	res.key = types.NamespacedName{Namespace: o.pod.Namespace, Name: reservationName(prefix, name, r, a)}
 	res.seed = cmp.Or(res.seed, res.key.Name)
 	return res, nil

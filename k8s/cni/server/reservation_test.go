@@ -20,7 +20,8 @@ import (
 )
 
 func TestReservationNamesAreValidAndDistinct(t *testing.T) {
-	r, long := &cniapi.Request{ID: "id"}, strings.Repeat("a", cniapi.MaxName-1)
+	r := &cniapi.Request{ID: "id"}
+	long := strings.Repeat("a", cniapi.MaxName-1)
 	seen := map[string]bool{}
 	for _, c := range []struct{ name, network, ifname, device string }{
 		{"db", "red", "net1", ""}, {"db", "blue", "net1", ""}, {long + "a", "red", "net1", ""}, {long + "b", "red", "net1", ""},

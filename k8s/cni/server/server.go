@@ -114,7 +114,10 @@ func (s *Server) Handle(mux *http.ServeMux) {
 	handle(mux, cniapi.PathDetach, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.detach(ctx, r) })
 	handle(mux, cniapi.PathCheck, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.check(ctx, r) })
 	handle(mux, cniapi.PathGC, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.collect(ctx, r) })
-	handle(mux, cniapi.PathFailed, func(_ context.Context, r *cniapi.Request) (any, error) { s.addFailed(r); return nil, nil })
+	handle(mux, cniapi.PathFailed, func(_ context.Context, r *cniapi.Request) (any, error) {
+		s.addFailed(r)
+		return nil, nil
+	})
 }
 
 // HandleNone registers handlers that refuse each request of the CNI plugin, with the given text as the

@@ -54,7 +54,8 @@ func (s *Server) siblingAdvice(ctx context.Context, pod *metav1.ObjectMeta, hold
 // adviceFor returns the remedy for a pod on the given node that needs the MAC or address of another pod. It returns
 // "" if the two belong to different workloads.
 func adviceFor(pod *metav1.ObjectMeta, other *corev1.Pod, node string) string {
-	ours, theirs := metav1.GetControllerOf(pod), metav1.GetControllerOf(other)
+	ours := metav1.GetControllerOf(pod)
+	theirs := metav1.GetControllerOf(other)
 	if theirs == nil || ours.Kind != theirs.Kind || workloadName(ours) != workloadName(theirs) {
 		return ""
 	}

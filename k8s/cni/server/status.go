@@ -61,7 +61,7 @@ func unplugged(pod *corev1.Pod, ifname string) bool {
 // writeStatus lists a pod's interfaces in its network-status annotation, unless Multus maintains that
 // annotation.
 func (c *checker) writeStatus(ctx context.Context, pod *corev1.Pod, has []attached) error {
-	if attachedByMultus(pod) || len(has) == 0 && pod.Annotations[cniapi.NetworksAnnotation] == "" && !c.wroteStatus(pod) {
+	if attachedByMultus(pod) || (len(has) == 0 && pod.Annotations[cniapi.NetworksAnnotation] == "" && !c.wroteStatus(pod)) {
 		return nil
 	}
 	if pod.Annotations[multusNetworksKey] != "" && !hasSandbox(pod) {
@@ -76,7 +76,7 @@ func (c *checker) writeStatus(ctx context.Context, pod *corev1.Pod, has []attach
 		}
 	}
 	text, err := json.Marshal(list)
-	if old := pod.Annotations[statusKey]; err != nil || old == string(text) || old == "" && len(list) == 0 {
+	if old := pod.Annotations[statusKey]; err != nil || old == string(text) || (old == "" && len(list) == 0) {
 		return err
 	}
 	patch := client.MergePatch(client.VersionOf(pod), map[string]any{"metadata": map[string]any{"annotations": map[string]string{statusKey: string(text)}}})

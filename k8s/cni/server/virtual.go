@@ -49,7 +49,8 @@ func virtualAddresses(pod *metav1.ObjectMeta, network string, lookUp func(string
 		if p := resolve.AddressProblem(model.Ref{}, "", ip, &n); p != nil {
 			return nil, refuseAnnotation(pod, virtualKey, "%s: %s", p.Reason, p.Remedy)
 		}
-		if list = append(list, ip); len(list) > cniapi.MaxAddresses {
+		list = append(list, ip)
+		if len(list) > cniapi.MaxAddresses {
 			return nil, refuseAnnotation(pod, virtualKey, "too many addresses in Network %s: list at most %d", name, cniapi.MaxAddresses)
 		}
 	}

@@ -56,13 +56,15 @@ func (s *Server) virtualMachine(ctx context.Context, o *podObjects) (*virtualMac
 	}
 	vm := &virtualMachine{Name: instance.Name, InstanceUID: instance.UID, Owner: *owner, instance: instance}
 	// KubeVirt gives an instance the name of its VirtualMachine.
-	if owner = kubeVirtOwner(&instance.ObjectMeta, kindVirtualMachine); owner != nil && owner.Name == instance.Name {
+	owner = kubeVirtOwner(&instance.ObjectMeta, kindVirtualMachine)
+	if owner != nil && owner.Name == instance.Name {
 		machine, err := s.readOwner(ctx, o.pod.Namespace, owner)
 		if err != nil {
 			return nil, err
 		}
 		if machine != nil {
-			vm.Owner, vm.machine = *owner, machine
+			vm.Owner = *owner
+			vm.machine = machine
 		}
 	}
 	o.vm = vm
@@ -92,7 +94,9 @@ func (s *Server) readOwner(ctx context.Context, namespace string, owner *metav1.
 		return nil, retryLater("%v", err)
 	}
 	// The checker keeps the object in memory.
-	object.Annotations, object.TemplateAnnotations = requestsIn(object.Annotations), requestsIn(object.TemplateAnnotations)
-	object.Labels, object.ManagedFields = nil, nil
+	object.Annotations = requestsIn(object.Annotations)
+	object.TemplateAnnotations = requestsIn(object.TemplateAnnotations)
+	object.Labels = nil
+	object.ManagedFields = nil
 	return object, nil
 }

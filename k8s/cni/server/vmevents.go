@@ -107,7 +107,8 @@ func (c *checker) recordVMEvent(ctx context.Context, e vmEvent) (err error) {
 	defer cancel()
 	pod, ok := c.pods.Get(e.pod.Namespace + "/" + e.pod.Name)
 	if !ok {
-		if pod, err = c.pod(ctx, e.pod); err != nil {
+		pod, err = c.pod(ctx, e.pod)
+		if err != nil {
 			return err
 		}
 	}
@@ -135,9 +136,12 @@ func (c *checker) vmOf(ctx context.Context, pod *corev1.Pod) (vm *virtualMachine
 	if version := pod.Annotations[multusNetworksKey]; time.Now().After(x.expires) || x.version != version {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		x.version, x.expires = version, time.Now().Add(vmRetry)
+		x.version = version
+		x.expires = time.Now().Add(vmRetry)
 		if vm, err := c.virtualMachine(ctx, &podObjects{pod: &pod.ObjectMeta}); err == nil {
-			x.vm, x.known, x.expires = vm, true, time.Now().Add(vmTTL)
+			x.vm = vm
+			x.known = true
+			x.expires = time.Now().Add(vmTTL)
 		}
 		c.vms[pod.UID] = x
 	}

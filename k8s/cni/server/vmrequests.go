@@ -37,7 +37,8 @@ func (vm *virtualMachine) annotations() (all map[string]string, place string) {
 func (vm *virtualMachine) requests(pod *metav1.ObjectMeta) (now, atStart []cniapi.Selection, err error) {
 	all, place := vm.annotations()
 	now, _ = cniapi.ParseVMRequests(all[cniapi.NetworksAnnotation])
-	if atStart, err = cniapi.ParseVMRequests(pod.Annotations[cniapi.NetworksAnnotation]); err != nil {
+	atStart, err = cniapi.ParseVMRequests(pod.Annotations[cniapi.NetworksAnnotation])
+	if err != nil {
 		return nil, nil, refuse("annotation %s in %s: %v, and %s", cniapi.NetworksAnnotation, place, err, restartVM)
 	}
 	return now, atStart, nil
@@ -99,8 +100,10 @@ func selectionsOf(r *cniapi.Request, pod *metav1.ObjectMeta, vm *virtualMachine)
 		return nil, refuse("annotation %s in %s asks for the MAC %s, but the interface has the macAddress %s: remove one of the two",
 			cniapi.NetworksAnnotation, place, w.MAC, r.MAC)
 	}
-	w.Network, w.Interface = r.Network, r.Interface
-	w.MAC, w.Bandwidth = cmp.Or(w.MAC, r.MAC), cmp.Or(w.Bandwidth, r.Bandwidth)
+	w.Network = r.Network
+	w.Interface = r.Interface
+	w.MAC = cmp.Or(w.MAC, r.MAC)
+	w.Bandwidth = cmp.Or(w.Bandwidth, r.Bandwidth)
 	if len(w.IPs) == 0 {
 		w.IPs = r.Addresses
 	}

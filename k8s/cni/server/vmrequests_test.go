@@ -35,7 +35,8 @@ func recordedVM(t *testing.T, file string) (*virtualMachine, *corev1.Pod) {
 	text, err := os.ReadFile("../../apitest/testdata/kubevirt/" + file)
 	testnet.Must(t, err)
 	instance, rest, _ := strings.Cut(string(text), "\n---\n")
-	vm, pod := &virtualMachine{instance: parseVM(t, instance), machine: &multus.VM{}}, &corev1.Pod{}
+	vm := &virtualMachine{instance: parseVM(t, instance), machine: &multus.VM{}}
+	pod := &corev1.Pod{}
 	testnet.Must(t, yaml.Unmarshal([]byte(rest), pod))
 	vm.instance.Annotations = requestsIn(vm.instance.Annotations)
 	return vm, pod
@@ -95,8 +96,11 @@ func TestRequestWithoutEffectIsReported(t *testing.T) {
 		"for Multus, name only": {template: pairs{multusNetworksKey: `[{"name": "a"}]`}},
 	} {
 		vm, pod := recordedVM(t, "tap.yaml")
-		vm.machine.Annotations, vm.machine.TemplateAnnotations = c.outer, c.template
-		if pod.Annotations, pod.Labels = c.annotations, c.labels; c.plain {
+		vm.machine.Annotations = c.outer
+		vm.machine.TemplateAnnotations = c.template
+		pod.Annotations = c.annotations
+		pod.Labels = c.labels
+		if c.plain {
 			vm = nil
 		}
 		got := ignored(stripPod(pod), vm, []attached{{}}).Strings()

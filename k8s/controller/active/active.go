@@ -61,13 +61,15 @@ func ReadFindings(ctx context.Context, api *client.Client, namespace string) (fi
 	if seconds := first.Spec.LeaseDurationSeconds; seconds != nil {
 		duration = time.Duration(*seconds) * time.Second
 	}
-	l, deadline := first, time.Now().Add(2*lease.TimesOf(duration).Retry)
-	for !isHeld(l) || l.ResourceVersion == first.ResourceVersion && time.Since(l.Spec.RenewTime.Time).Abs() > duration {
+	l := first
+	deadline := time.Now().Add(2 * lease.TimesOf(duration).Retry)
+	for !isHeld(l) || (l.ResourceVersion == first.ResourceVersion && time.Since(l.Spec.RenewTime.Time).Abs() > duration) {
 		if time.Now().After(deadline) {
 			return finding.List{noController(namespace)}, nil
 		}
 		retry.Sleep(ctx, 250*time.Millisecond)
-		if l, err = readLease(ctx, api, namespace); err != nil {
+		l, err = readLease(ctx, api, namespace)
+		if err != nil {
 			return nil, err
 		}
 	}

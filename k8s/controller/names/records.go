@@ -38,11 +38,11 @@ func (s *service) records(pods []*corev1.Pod, endpointsOf func(*corev1.Pod) []*v
 		if p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed || !s.selector.Matches(labels.Set(p.Labels)) {
 			continue
 		}
-		anyReady = anyReady || podReady(p) && p.DeletionTimestamp == nil
+		anyReady = anyReady || (podReady(p) && p.DeletionTimestamp == nil)
 		for _, e := range endpointsOf(p) {
 			for _, r := range s.recordsOf(p, e) {
 				old, taken := all[r.Addresses[0]]
-				if !taken || r.rank > old.rank || r.rank == old.rank && p.Name < old.TargetRef.Name {
+				if !taken || r.rank > old.rank || (r.rank == old.rank && p.Name < old.TargetRef.Name) {
 					all[r.Addresses[0]] = r
 				}
 			}
@@ -62,8 +62,9 @@ func (s *service) recordsOf(p *corev1.Pod, e *v1alpha1.NetworkEndpoint) (list []
 	if string(e.Spec.Network) != s.network || !resolve.Joined(e) || meta.IsStatusConditionTrue(e.Status.Conditions, v1alpha1.ConditionConflict) {
 		return nil
 	}
-	serving, terminating := podReady(p) && e.Status.Connected(), p.DeletionTimestamp != nil
-	ready := s.Spec.PublishNotReadyAddresses || serving && !terminating
+	serving := podReady(p) && e.Status.Connected()
+	terminating := p.DeletionTimestamp != nil
+	ready := s.Spec.PublishNotReadyAddresses || (serving && !terminating)
 	r := record{ports: s.portsOf(p), Endpoint: discoveryv1.Endpoint{
 		Conditions: discoveryv1.EndpointConditions{Ready: &ready, Serving: &serving, Terminating: &terminating},
 		TargetRef:  &corev1.ObjectReference{Kind: "Pod", Namespace: p.Namespace, Name: p.Name, UID: p.UID},
@@ -81,7 +82,8 @@ func (s *service) recordsOf(p *corev1.Pod, e *v1alpha1.NetworkEndpoint) (list []
 	for _, text := range e.Spec.Addresses {
 		// The API server would refuse the whole slice for one link-local address.
 		a, _ := netip.ParseAddr(string(text))
-		if r.family = discoveryv1.AddressTypeIPv6; a.Is4() {
+		r.family = discoveryv1.AddressTypeIPv6
+		if a.Is4() {
 			r.family = discoveryv1.AddressTypeIPv4
 		}
 		if a.IsGlobalUnicast() && slices.Contains(s.Spec.IPFamilies, corev1.IPFamily(r.family)) {

@@ -29,17 +29,20 @@ func TestOnlyAHeadlessServiceWithoutSelectorGetsRecords(t *testing.T) {
 		finding string
 		served  bool
 	}{
-		"a valid one":     {func(*corev1.Service) {}, "", true},
-		"an ordinary one": {func(s *corev1.Service) { s.Annotations, s.Spec.ClusterIP = map[string]string{"a": "b"}, "10.96.0.9" }, "", false},
-		"a deleted one":   {func(s *corev1.Service) { s.DeletionTimestamp = new(metav1.Now()) }, "", false},
-		"spec.selector":   {func(s *corev1.Service) { s.Spec.Selector = map[string]string{"app": "db"} }, "instead of spec.selector", false},
-		"a cluster IP":    {func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.9" }, "clusterIP: None", false},
-		"ExternalName":    {func(s *corev1.Service) { s.Spec.ClusterIP = "" }, "clusterIP: None", false},
-		"no network":      {func(s *corev1.Service) { delete(s.Annotations, networkAnnotation) }, "names no Network", false},
-		"no selector":     {func(s *corev1.Service) { delete(s.Annotations, selectorAnnotation) }, "selects no pods", false},
-		"a blank one":     {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = " " }, "selects no pods", false},
-		"a huge one":      {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = strings.Repeat("!a,", 50000) + "b" }, "longer than", false},
-		"YAML":            {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = "app: db" }, "such as app=db", false},
+		"a valid one": {func(*corev1.Service) {}, "", true},
+		"an ordinary one": {func(s *corev1.Service) {
+			s.Annotations = map[string]string{"a": "b"}
+			s.Spec.ClusterIP = "10.96.0.9"
+		}, "", false},
+		"a deleted one": {func(s *corev1.Service) { s.DeletionTimestamp = new(metav1.Now()) }, "", false},
+		"spec.selector": {func(s *corev1.Service) { s.Spec.Selector = map[string]string{"app": "db"} }, "instead of spec.selector", false},
+		"a cluster IP":  {func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.9" }, "clusterIP: None", false},
+		"ExternalName":  {func(s *corev1.Service) { s.Spec.ClusterIP = "" }, "clusterIP: None", false},
+		"no network":    {func(s *corev1.Service) { delete(s.Annotations, networkAnnotation) }, "names no Network", false},
+		"no selector":   {func(s *corev1.Service) { delete(s.Annotations, selectorAnnotation) }, "selects no pods", false},
+		"a blank one":   {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = " " }, "selects no pods", false},
+		"a huge one":    {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = strings.Repeat("!a,", 50000) + "b" }, "longer than", false},
+		"YAML":          {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = "app: db" }, "such as app=db", false},
 	} {
 		object := headless()
 		c.change(object)
@@ -59,7 +62,8 @@ type workload struct {
 
 func newWorkload(s *corev1.Service, name string) workload {
 	w := workload{s, &corev1.Pod{}, &v1alpha1.NetworkEndpoint{}}
-	w.p.Name, w.p.Labels = name, map[string]string{"app": "db"}
+	w.p.Name = name
+	w.p.Labels = map[string]string{"app": "db"}
 	w.p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 	w.e.Spec = v1alpha1.NetworkEndpointSpec{Network: "red", Addresses: []v1alpha1.IPAddress{"10.0.0.5"}, Hostname: "guest"}
 	w.e.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}}
@@ -72,18 +76,23 @@ func publishAll(w workload)  { w.s.Spec.PublishNotReadyAddresses = true }
 
 func because(reason string) func(workload) {
 	return func(w workload) {
-		w.e.Status.Conditions[0].Status, w.e.Status.Conditions[0].Reason = metav1.ConditionFalse, reason
+		w.e.Status.Conditions[0].Status = metav1.ConditionFalse
+		w.e.Status.Conditions[0].Reason = reason
 	}
 }
 
 func ofVM(name string) func(workload) {
 	return func(w workload) {
-		w.p.OwnerReferences, w.e.Spec.InstanceID = []metav1.OwnerReference{{Name: name, UID: "instance", Controller: new(true)}}, "instance"
+		w.p.OwnerReferences = []metav1.OwnerReference{{Name: name, UID: "instance", Controller: new(true)}}
+		w.e.Spec.InstanceID = "instance"
 	}
 }
 
 func inSubdomain(name string) func(workload) {
-	return func(w workload) { w.p.Spec.Hostname, w.p.Spec.Subdomain = "db-0", name }
+	return func(w workload) {
+		w.p.Spec.Hostname = "db-0"
+		w.p.Spec.Subdomain = name
+	}
 }
 
 func withAddresses(list ...v1alpha1.IPAddress) func(workload) {
@@ -113,13 +122,15 @@ func describe(object *corev1.Service, workloads []workload) string {
 	for _, w := range workloads {
 		p := trimPod(trimPod(w.p))
 		p.Name = w.p.Name
-		pods, endpoints[p] = append(pods, p), []*v1alpha1.NetworkEndpoint{trimEndpoint(w.e)}
+		pods = append(pods, p)
+		endpoints[p] = []*v1alpha1.NetworkEndpoint{trimEndpoint(w.e)}
 	}
 	records, found := s.records(pods, func(p *corev1.Pod) []*v1alpha1.NetworkEndpoint { return endpoints[p] })
 	var words []string
 	for _, address := range slices.Sorted(maps.Keys(records)) {
 		r := records[address]
-		if words = append(words, r.TargetRef.Name+"@"+address); !*r.Conditions.Ready {
+		words = append(words, r.TargetRef.Name+"@"+address)
+		if !*r.Conditions.Ready {
 			words = append(words, "unready")
 		}
 		if r.Hostname != nil {
@@ -141,7 +152,8 @@ func TestRecordsFollowTheRulesOfKubernetes(t *testing.T) {
 	conflict := func(w workload) {
 		w.e.Status.Conditions = append(w.e.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionConflict, Status: metav1.ConditionTrue})
 	}
-	vm, both := ofVM("vm"), withAddresses("10.0.0.5", "fd00:0::5", "fe80::5", "169.254.0.5")
+	vm := ofVM("vm")
+	both := withAddresses("10.0.0.5", "fd00:0::5", "fe80::5", "169.254.0.5")
 	for name, c := range map[string]struct {
 		pods []pod
 		want string

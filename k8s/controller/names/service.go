@@ -42,7 +42,8 @@ func trimService(s *corev1.Service) *corev1.Service {
 	out := &corev1.Service{}
 	if Wanted(s) {
 		out.Annotations = map[string]string{networkAnnotation: s.Annotations[networkAnnotation], selectorAnnotation: s.Annotations[selectorAnnotation]}
-		out.Spec, out.DeletionTimestamp = s.Spec, s.DeletionTimestamp
+		out.Spec = s.Spec
+		out.DeletionTimestamp = s.DeletionTimestamp
 	}
 	return out
 }

@@ -52,17 +52,21 @@ func (st store) sync(t *testing.T, s *service, records map[string]record) int {
 }
 
 func TestChangeOfOnePodRewritesOnlyItsSlice(t *testing.T) {
-	s, st, records := &service{Service: headless()}, store{}, map[string]record{}
+	s := &service{Service: headless()}
+	st := store{}
+	records := map[string]record{}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 1500 {
 		n, port := random.IntN(600), int32(80+random.IntN(8)/7)
 		r := record{family: []discoveryv1.AddressType{"IPv4", "IPv6"}[n%2], ports: []discoveryv1.EndpointPort{{Port: &port}}}
-		r.Addresses, r.Conditions.Ready = []string{fmt.Sprint(n)}, new(random.IntN(2) == 0)
+		r.Addresses = []string{fmt.Sprint(n)}
+		r.Conditions.Ready = new(random.IntN(2) == 0)
 		limit := 1
 		if old, ok := records[r.Addresses[0]]; ok && *old.ports[0].Port != port {
 			limit = 2
 		}
-		if records[r.Addresses[0]] = r; random.IntN(5) == 0 {
+		records[r.Addresses[0]] = r
+		if random.IntN(5) == 0 {
 			delete(records, r.Addresses[0])
 		}
 		if n := st.sync(t, s, records); n > limit {

@@ -129,7 +129,8 @@ func (t *term) setSelector(k key, selector labels.Selector) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if selector == nil {
-		if delete(t.selectors[k.Namespace], k.Name); len(t.selectors[k.Namespace]) == 0 {
+		delete(t.selectors[k.Namespace], k.Name)
+		if len(t.selectors[k.Namespace]) == 0 {
 			delete(t.selectors, k.Namespace)
 		}
 		return
@@ -179,7 +180,8 @@ func (t *term) syncNext(ctx context.Context) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.found[k] = found; len(found) == 0 {
+	t.found[k] = found
+	if len(found) == 0 {
 		delete(t.found, k)
 	}
 	return true

@@ -183,24 +183,32 @@ func (d *Detector) verdict(n *tracked, mono int64) Verdict {
 	silence := d.silence(n, mono)
 	switch {
 	case !n.HadLease && !n.Exists && silence > d.opt.Stale:
-		v.Delete, v.Why = All, "it has neither a Lease nor a Node with picot"
+		v.Delete = All
+		v.Why = "it has neither a Lease nor a Node with picot"
 	case !n.HadLease:
 		v.Why = "it never had a Lease"
 	case !n.Exists && silence > d.opt.Stale:
-		n.dead, v.Delete, v.Why = true, All, "its Node or its agent is gone and its Lease is stale"
+		n.dead = true
+		v.Delete = All
+		v.Why = "its Node or its agent is gone and its Lease is stale"
 	case !n.Exists:
 		v.Why = "its Node or its agent is gone, but its Lease is renewed"
 	case silence > d.opt.Stale:
-		n.dead, v.Why = true, "its Lease is stale"
+		n.dead = true
+		v.Why = "its Lease is stale"
 		if silence > d.opt.Forget && !d.leftTogether(n, mono) {
-			v.Delete, v.Why = Learned, "its Lease has been stale for longer than --lease-forget"
+			v.Delete = Learned
+			v.Why = "its Lease has been stale for longer than --lease-forget"
 		}
 	}
 	if v.Delete != Nothing && n.HadLease && d.opt.MayForward != nil && d.opt.MayForward(n.Name) {
-		v.Delete, v.Why = Nothing, "its Lease is stale, but it may still forward"
+		v.Delete = Nothing
+		v.Why = "its Lease is stale, but it may still forward"
 	}
 	if n.Exists && n.OutOfService {
-		n.dead, v.Delete, v.Why = true, Learned, "it is out of service"
+		n.dead = true
+		v.Delete = Learned
+		v.Why = "it is out of service"
 	}
 	v.Alive = !n.dead
 	return v

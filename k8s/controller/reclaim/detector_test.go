@@ -235,7 +235,8 @@ func TestVerdictAtTheLimits(t *testing.T) {
 		{Node{Exists: true, HadLease: true}, true, false, stale + 1, Nothing, "is stale"},
 	} {
 		d, _ := New(DefaultOptions())
-		if d.Set(c.node, c.stored, 0); d.Verdicts(0) != nil {
+		d.Set(c.node, c.stored, 0)
+		if d.Verdicts(0) != nil {
 			t.Error("a verdict before the watch")
 		}
 		d.Watching(true, 0)

@@ -46,7 +46,9 @@ func (w *Witnesses) Forget(agent string) { delete(w.agents, agent) }
 
 // Down returns the nodes that have stopped forwarding.
 func (w *Witnesses) Down(mono int64) map[string]bool {
-	running, reached, votes := map[string]bool{}, map[string]bool{}, map[string]int{}
+	running := map[string]bool{}
+	reached := map[string]bool{}
+	votes := map[string]int{}
 	for agent, x := range w.agents {
 		if time.Duration(mono-x.renewed) > w.stale {
 			continue

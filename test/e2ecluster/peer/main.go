@@ -163,7 +163,8 @@ func await(address string) error {
 			continue
 		}
 		if time.Since(last) > silence {
-			if fmt.Println(time.Now().UnixMilli()); !last.IsZero() {
+			fmt.Println(time.Now().UnixMilli())
+			if !last.IsZero() {
 				return nil
 			}
 		}
@@ -199,7 +200,8 @@ func ping(c net.Conn) (string, error) {
 	echo := []byte{request, 0, 0, 0, byte(id >> 8), byte(id), 0, 0}
 	// Set the checksum only in an ICMPv4 echo request (type 8). For ICMPv6 the kernel computes the checksum.
 	if sum := ^(uint16(request)<<8 + id); request == 8 {
-		echo[2], echo[3] = byte(sum>>8), byte(sum)
+		echo[2] = byte(sum >> 8)
+		echo[3] = byte(sum)
 	}
 	if _, err := c.Write(echo); err != nil {
 		return "", err

@@ -105,7 +105,8 @@ func count() error {
 		} else {
 			once++
 		}
-		seen[number], last = true, time.Now()
+		seen[number] = true
+		last = time.Now()
 	}
 	fmt.Println(once, twice)
 	return nil

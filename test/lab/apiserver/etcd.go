@@ -29,8 +29,10 @@ func startEtcd(dataDir, sockDir string, fsync bool, quota int64) (*embed.Etcd, s
 	cfg := embed.NewConfig()
 	cfg.Name = "lab"
 	cfg.Dir = dataDir
-	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{client}, []url.URL{client}
-	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
+	cfg.ListenClientUrls = []url.URL{client}
+	cfg.AdvertiseClientUrls = []url.URL{client}
+	cfg.ListenPeerUrls = []url.URL{peer}
+	cfg.AdvertisePeerUrls = []url.URL{peer}
 	cfg.InitialCluster = cfg.InitialClusterFromName(cfg.Name)
 	cfg.UnsafeNoFsync = !fsync
 	cfg.QuotaBackendBytes = quota

@@ -194,7 +194,9 @@ func (c *Cluster) account(ctx context.Context, n *lab.Node) (string, error) {
 	var rx, delivered, answered, consumed, dropped uint64
 	for _, p := range sample.Status.Ports {
 		rx, delivered = rx+p.RX, delivered+p.Local+p.Remote
-		answered, consumed, dropped = answered+p.Answered, consumed+p.Consumed, dropped+p.Dropped
+		answered = answered + p.Answered
+		consumed = consumed + p.Consumed
+		dropped = dropped + p.Dropped
 	}
 	return fmt.Sprintf("%d frames from pods = %d delivered + %d answered + %d consumed + %d dropped, as the devices count; %d frames in the pool, none lost",
 		rx, delivered, answered, consumed, dropped, sample.Status.Frames.Total), nil

@@ -36,11 +36,13 @@ func Run(ctx context.Context, o Options) (r Result, kept *Cluster, err error) {
 		return r, nil, err
 	}
 	options := lab.Options{Log: o.Log}
-	if options.Picot, err = lab.FindPicot(o.Picot); err != nil {
+	options.Picot, err = lab.FindPicot(o.Picot)
+	if err != nil {
 		return r, nil, err
 	}
 	if o.Kubeconfig != "" {
-		if options.API, err = labstore.New(o.Kubeconfig); err != nil {
+		options.API, err = labstore.New(o.Kubeconfig)
+		if err != nil {
 			return r, nil, err
 		}
 	}
@@ -103,7 +105,9 @@ func runNative(ctx context.Context, picot string, o Options) (r Result, err erro
 // path of the program picot-lab.
 func (c *Cluster) Hints(w io.Writer, picotLab string) {
 	picot := c.Lab.Picot()
-	pod, far, node := c.Red[0], c.Red[2], c.Nodes[0]
+	pod := c.Red[0]
+	far := c.Red[2]
+	node := c.Nodes[0]
 	fmt.Fprintf(w, `The cluster is still running. To explore it:
 
   in a pod             nsenter --net=%s ping %s
@@ -144,7 +148,7 @@ func Down(ctx context.Context, w io.Writer, names []string) error {
 	var errs []error
 	done := 0
 	for _, l := range all {
-		if !l.Kept || len(names) > 0 && !slices.Contains(names, l.Tag) {
+		if !l.Kept || (len(names) > 0 && !slices.Contains(names, l.Tag)) {
 			continue
 		}
 		if err := l.Remove(ctx); err != nil {

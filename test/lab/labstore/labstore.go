@@ -94,11 +94,15 @@ func (o *Store) Write(ctx context.Context, name, text string) error {
 	var obj runtime.Object
 	switch meta.Kind {
 	case v1alpha1.KindNetwork:
-		at.Name, obj = v1alpha1.ResourceNetworks, &v1alpha1.Network{}
+		at.Name = v1alpha1.ResourceNetworks
+		obj = &v1alpha1.Network{}
 	case v1alpha1.KindNetworkEndpoint:
-		at.Name, at.Namespace, obj = v1alpha1.ResourceNetworkEndpoints, lab.EndpointNamespace, &v1alpha1.NetworkEndpoint{}
+		at.Name = v1alpha1.ResourceNetworkEndpoints
+		at.Namespace = lab.EndpointNamespace
+		obj = &v1alpha1.NetworkEndpoint{}
 	case v1alpha1.KindSRv6Node:
-		at.Name, obj = v1alpha1.ResourceSRv6Nodes, &v1alpha1.SRv6Node{}
+		at.Name = v1alpha1.ResourceSRv6Nodes
+		obj = &v1alpha1.SRv6Node{}
 	default:
 		return fmt.Errorf("object %s: the lab writes no %s", name, meta.Kind)
 	}

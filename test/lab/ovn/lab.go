@@ -101,7 +101,8 @@ func Start(t testing.TB, o Options) *Lab {
 		l.env = append(l.env, "OVN_LAB_AGE="+strconv.Itoa(o.Age))
 	}
 	reaper := exec.Command(filepath.Join(dir, "ovn-lab.sh"), "reap", strconv.Itoa(os.Getpid()))
-	reaper.Env, reaper.SysProcAttr = l.env, &syscall.SysProcAttr{Setpgid: true}
+	reaper.Env = l.env
+	reaper.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := reaper.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,8 @@ func PodCgroups(t testing.TB) (pod, container Cgroup) {
 	// With version 2, only the root may have both processes and children with limits.
 	parent := Cgroup{Dir: "/sys/fs/cgroup", t: t}
 	if own := regexp.MustCompile(`:memory:(.*)`).FindSubmatch(self); own != nil {
-		parent.Dir, parent.v1 = "/sys/fs/cgroup/memory", true
+		parent.Dir = "/sys/fs/cgroup/memory"
+		parent.v1 = true
 		if _, err := os.Stat(parent.Dir + string(own[1])); err == nil {
 			parent.Dir += string(own[1])
 		}

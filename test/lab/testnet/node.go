@@ -105,7 +105,8 @@ func AddNodeDevices(t testing.TB, path string) (made []NodeDevice) {
 
 func (d *NodeDevice) add(path string) error {
 	for c := range strings.SplitSeq(d.make, ";") {
-		if c = strings.TrimSpace(c); c == "" {
+		c = strings.TrimSpace(c)
+		if c == "" {
 			continue
 		}
 		if _, err := ipAt(path, strings.ReplaceAll(c, "DEV", d.Name)); err != nil {
@@ -129,7 +130,8 @@ func NodeState(t testing.TB, path string, devices ...string) string {
 	var lines []string
 	add := func(line string) {
 		named := slices.ContainsFunc(devices, func(d string) bool { return strings.Contains(line, d) })
-		if line = timers.ReplaceAllString(strings.TrimSpace(line), ""); len(devices) == 0 || named {
+		line = timers.ReplaceAllString(strings.TrimSpace(line), "")
+		if len(devices) == 0 || named {
 			lines = append(lines, line)
 		}
 	}
@@ -183,7 +185,8 @@ func Changed(before, now []string) error {
 			differences = append(differences, fmt.Sprintf("%+d: %s", n, line))
 		}
 	}
-	if slices.Sort(differences); len(differences) > 0 {
+	slices.Sort(differences)
+	if len(differences) > 0 {
 		return errors.New("these lines came or went:\n" + strings.Join(differences, "\n"))
 	}
 	return nil

@@ -56,7 +56,10 @@ func New(t testing.TB, label string) *NS {
 // Run runs f with the calling thread in the namespace, and fails the test if it cannot enter the namespace.
 func (n *NS) Run(t testing.TB, f func()) {
 	t.Helper()
-	if err := n.Do(func() error { f(); return nil }); err != nil {
+	if err := n.Do(func() error {
+		f()
+		return nil
+	}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -86,7 +89,10 @@ func (n *NS) Start(t testing.TB, name string, args ...string) *exec.Cmd {
 		cancel()
 		t.Fatalf("in %s: start %s: %v", n.Name, name, err)
 	}
-	t.Cleanup(func() { cancel(); cmd.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		cmd.Wait()
+	})
 	return cmd
 }
 

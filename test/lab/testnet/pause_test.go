@@ -13,7 +13,10 @@ import (
 func TestPauseReturnsOnlyWhenTheProcessHasStopped(t *testing.T) {
 	child := exec.Command("sleep", "3600")
 	Must(t, child.Start())
-	defer func() { _ = child.Process.Kill(); _ = child.Wait() }()
+	defer func() {
+		_ = child.Process.Kill()
+		_ = child.Wait()
+	}()
 	reported := func(event int) bool {
 		var info unix.Siginfo
 		Must(t, unix.Waitid(unix.P_PID, child.Process.Pid, &info, event|unix.WNOHANG, nil))

@@ -186,7 +186,8 @@ func (s *state) decide() json.RawMessage {
 }
 
 func record(name, prefix string, c *generator.TestCase) testCase {
-	s, recorded := newState(prefix), testCase{Name: name, Services: services()}
+	s := newState(prefix)
+	recorded := testCase{Name: name, Services: services()}
 	for _, step := range c.Steps {
 		for _, a := range step.Actions {
 			s.apply(a)
@@ -209,7 +210,8 @@ func mix(name, prefix string, cases []*generator.TestCase, seed uint64) testCase
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	one := func(letters string) string { return string(letters[random.IntN(len(letters))]) }
-	s, mixed := newState(prefix), testCase{Name: name, Services: services()}
+	s := newState(prefix)
+	mixed := testCase{Name: name, Services: services()}
 	for range 10 {
 		for range 6 {
 			switch p := s.Pods[random.IntN(len(s.Pods))]; random.IntN(8) {

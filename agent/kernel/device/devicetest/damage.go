@@ -40,7 +40,8 @@ func (k *Kernel) ExchangeProgram(name string) {
 	for l := range k.links() {
 		if l.name == name {
 			k.lastID++
-			l.exchanged, l.prog = true, k.lastID
+			l.exchanged = true
+			l.prog = k.lastID
 		}
 	}
 }
@@ -75,7 +76,10 @@ func (k *Kernel) Plant(o xdp.AttachOptions, older bool) {
 	}
 	l := k.newLink(o, version)
 	d := k.devices[o.IfIndex]
-	d.link, d.up, d.silent, k.pins[o.Name] = l, true, o.Kind == xdp.Workload, l
+	d.link = l
+	d.up = true
+	d.silent = o.Kind == xdp.Workload
+	k.pins[o.Name] = l
 }
 
 // PlantForeign puts another owner's program on a device.

@@ -111,10 +111,18 @@ func (k *Kernel) FailWith(op string, n int, err error) {
 }
 
 // Tries returns how often the named operation was attempted, including attempts that failed.
-func (k *Kernel) Tries(op string) int { k.mu.Lock(); defer k.mu.Unlock(); return k.tries[op] }
+func (k *Kernel) Tries(op string) int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.tries[op]
+}
 
 // Calls returns how many operations have been attempted on the simulated kernel, including failed ones.
-func (k *Kernel) Calls() int { k.mu.Lock(); defer k.mu.Unlock(); return k.calls }
+func (k *Kernel) Calls() int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.calls
+}
 
 // Ops returns the sorted names of all operations that have been attempted on the simulated kernel.
 func (k *Kernel) Ops() []string {
@@ -205,14 +213,21 @@ func (k *Kernel) BlockIP(ifindex int) ([]string, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	d, err := k.find(ifindex)
-	if err != nil || d.blocked && !k.flushed {
+	if err != nil || (d.blocked && !k.flushed) {
 		return nil, err
 	}
-	return k.change("block "+d.name, func() { d.blocked, k.flushed = true, false })
+	return k.change("block "+d.name, func() {
+		d.blocked = true
+		k.flushed = false
+	})
 }
 
 // FlushTables removes the nftables table that BlockIP writes for all devices.
-func (k *Kernel) FlushTables() { k.mu.Lock(); defer k.mu.Unlock(); k.flushed = true }
+func (k *Kernel) FlushTables() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.flushed = true
+}
 
 // Reclaim implements device.Kernel. It only sets the device up.
 func (k *Kernel) Reclaim(ifindex int, want device.Own) ([]string, error) {
@@ -268,7 +283,11 @@ func (k *Kernel) Restore(ifindex int, s device.Settings) error {
 	if err != nil {
 		return err
 	}
-	return k.mutate("restore "+d.name, func() { d.silent, d.up, d.blocked = !s.IPv6, d.up || s.Up, false })
+	return k.mutate("restore "+d.name, func() {
+		d.silent = !s.IPv6
+		d.up = d.up || s.Up
+		d.blocked = false
+	})
 }
 
 // Up implements device.Kernel.

@@ -36,7 +36,7 @@ func (k *Kernel) Attach(o xdp.AttachOptions) (device.Program, error) {
 	switch {
 	case o.OnlyPinned && (old == nil || old.ifindex == 0 || (old.mode == xdp.TC) != (o.Mode == xdp.TC)):
 		return nil, fmt.Errorf("attach %s: %w", o.Name, xdp.ErrLost)
-	case old != nil && (old.foreign || old.exchanged && old.ifindex == o.IfIndex):
+	case old != nil && (old.foreign || (old.exchanged && old.ifindex == o.IfIndex)):
 		return nil, fmt.Errorf("attach %s: %w", o.Name, &xdp.ForeignProgramError{Cause: "foreign XDP program", Remedy: "remove it"})
 	case old != nil && old.ifindex != 0 && old.ifindex != o.IfIndex:
 		return nil, fmt.Errorf("attach %s: %w", o.Name, xdp.ErrPinBusy)
@@ -74,7 +74,10 @@ func (k *Kernel) takeOver(o xdp.AttachOptions, l *link) (device.Program, error) 
 	if l.o.Kind != o.Kind || l.o.Locator != o.Locator || l.version != currentVersion || l.o.Queues < o.Queues {
 		err := k.mutate("exchange "+o.Name, func() {
 			k.lastID++
-			l.prog, l.own, l.o, l.version = k.lastID, k.lastID, o, currentVersion
+			l.prog = k.lastID
+			l.own = k.lastID
+			l.o = o
+			l.version = currentVersion
 		})
 		if err != nil {
 			return nil, err
@@ -140,7 +143,10 @@ func (p *program) Keep() (repaired []string, err error) {
 		return nil, fmt.Errorf("keep %s: %w", p.l.name, xdp.ErrLost)
 	}
 	if p.l.exchanged {
-		if err := p.k.mutate("exchange "+p.l.name, func() { p.l.exchanged, p.l.prog = false, p.l.own }); err != nil {
+		if err := p.k.mutate("exchange "+p.l.name, func() {
+			p.l.exchanged = false
+			p.l.prog = p.l.own
+		}); err != nil {
 			return nil, fmt.Errorf("%w: %w", xdp.ErrUnsure, err)
 		}
 		repaired = append(repaired, "program of the link")
@@ -165,7 +171,11 @@ func (p *program) Counters() (xdp.Counters, error) { return xdp.Counters{}, nil 
 func (p *program) Mode() xdp.Mode { return p.l.mode }
 
 // ID implements device.Program.
-func (p *program) ID() uint32 { p.k.mu.Lock(); defer p.k.mu.Unlock(); return p.l.own }
+func (p *program) ID() uint32 {
+	p.k.mu.Lock()
+	defer p.k.mu.Unlock()
+	return p.l.own
+}
 
 // Runs implements device.Program.
 func (p *program) Runs() bool {
@@ -191,7 +201,8 @@ func (p *program) Detach() error {
 		if p.k.pins[p.l.name] == p.l {
 			delete(p.k.pins, p.l.name)
 		}
-		p.l.ifindex, p.l.pinned = 0, false
+		p.l.ifindex = 0
+		p.l.pinned = false
 		p.drop()
 	})
 }

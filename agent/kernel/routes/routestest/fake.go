@@ -98,10 +98,18 @@ func (k *Kernel) SetHops(dst netip.Addr, hops ...routes.Hop) {
 }
 
 // SetPath sets the path that Paths returns for an address. The zero Path means that the address has no route.
-func (k *Kernel) SetPath(dst netip.Addr, p routes.Path) { k.mu.Lock(); k.paths[dst] = p; k.mu.Unlock() }
+func (k *Kernel) SetPath(dst netip.Addr, p routes.Path) {
+	k.mu.Lock()
+	k.paths[dst] = p
+	k.mu.Unlock()
+}
 
 // SetLink adds or replaces the link with the given index.
-func (k *Kernel) SetLink(index int, l routes.Link) { k.mu.Lock(); k.links[index] = l; k.mu.Unlock() }
+func (k *Kernel) SetLink(index int, l routes.Link) {
+	k.mu.Lock()
+	k.links[index] = l
+	k.mu.Unlock()
+}
 
 // SetLinkAddresses replaces the addresses of the link with the given index.
 func (k *Kernel) SetLinkAddresses(index int, a ...netip.Addr) {
@@ -125,16 +133,32 @@ func (k *Kernel) SetNeighbor(n routes.Neighbor) {
 }
 
 // PlantRoute adds a route as another program would. The change is not counted or logged.
-func (k *Kernel) PlantRoute(r routes.Route) { k.mu.Lock(); k.routes[key(r)] = r; k.mu.Unlock() }
+func (k *Kernel) PlantRoute(r routes.Route) {
+	k.mu.Lock()
+	k.routes[key(r)] = r
+	k.mu.Unlock()
+}
 
 // PlantRule adds a rule as another program would. The change is not counted or logged.
-func (k *Kernel) PlantRule(r routes.Rule) { k.mu.Lock(); k.rules[r] = struct{}{}; k.mu.Unlock() }
+func (k *Kernel) PlantRule(r routes.Rule) {
+	k.mu.Lock()
+	k.rules[r] = struct{}{}
+	k.mu.Unlock()
+}
 
 // LoseRoute removes a route as another program would. The change is not counted or logged.
-func (k *Kernel) LoseRoute(r routes.Route) { k.mu.Lock(); delete(k.routes, key(r)); k.mu.Unlock() }
+func (k *Kernel) LoseRoute(r routes.Route) {
+	k.mu.Lock()
+	delete(k.routes, key(r))
+	k.mu.Unlock()
+}
 
 // LoseRule removes a rule as another program would. The change is not counted or logged.
-func (k *Kernel) LoseRule(r routes.Rule) { k.mu.Lock(); delete(k.rules, r); k.mu.Unlock() }
+func (k *Kernel) LoseRule(r routes.Rule) {
+	k.mu.Lock()
+	delete(k.rules, r)
+	k.mu.Unlock()
+}
 
 // Mutations returns the successful mutations since the last call, in order.
 func (k *Kernel) Mutations() []string {
@@ -238,7 +262,8 @@ func (k *Kernel) Link(index int) (routes.Link, error) {
 func (k *Kernel) SetInUse(addresses, connections []routes.InUse) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.addresses, k.connections = addresses, connections
+	k.addresses = addresses
+	k.connections = connections
 }
 
 // Addresses implements routes.Kernel.
@@ -272,7 +297,9 @@ func (k *Kernel) Neighbors() ([]routes.Neighbor, error) {
 func (k *Kernel) Manage(n routes.NeighborKey, protocol uint8) error {
 	return k.mutate(Manage, n, func() {
 		e := k.neighbors[n]
-		e.NeighborKey, e.Managed, e.Protocol = n, true, protocol
+		e.NeighborKey = n
+		e.Managed = true
+		e.Protocol = protocol
 		k.neighbors[n] = e
 	})
 }

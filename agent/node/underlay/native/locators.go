@@ -148,7 +148,8 @@ func (l *locators) keepLocator(n model.Node, current map[string]model.Node, aske
 			return nil // the node cannot keep its previous locator, which now belongs to another node
 		}
 	}
-	n.Locator, n.Unusable = old.Locator, false
+	n.Locator = old.Locator
+	n.Unusable = false
 	return &n
 }
 

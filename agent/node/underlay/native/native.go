@@ -94,7 +94,8 @@ func RemoveFromKernel(c manager.Config) error {
 // OnUpdate records an event, and reports whether it gives Sync work.
 func (t *Transport) OnUpdate(u *manager.Update) (due bool) {
 	if d := u.DataPath; d != nil {
-		t.engine, t.sockets = d.Engine, d.Sockets
+		t.engine = d.Engine
+		t.sockets = d.Sockets
 	}
 	if u.Listed {
 		t.locators.onListed()

@@ -105,11 +105,13 @@ func (t planner) planLinkLocal(n *model.Node, p *plan) {
 	behindRouter := func(d routes.Destination) bool { return d.Err == nil && !d.OnLink && t.mayBeUplink(d.Link) }
 	switch link, attached := t.sharedLink(n), t.attachedLinks(); {
 	case link != 0:
-		p.route.NextHop, p.route.Uplink = n.NextHop, link
+		p.route.NextHop = n.NextHop
+		p.route.Uplink = link
 	case slices.ContainsFunc(t.addresses.Of(n.Name), behindRouter):
 		p.ignoredHop = offLink(n)
 	case len(attached) == 1 && t.hasIPv6(attached[0]):
-		p.route.NextHop, p.route.Uplink = n.NextHop, attached[0]
+		p.route.NextHop = n.NextHop
+		p.route.Uplink = attached[0]
 	default:
 		p.ignoredHop = fmt.Sprintf("its link-local spec.nextHop %s needs spec.addresses, or exactly one uplink with IPv6", n.NextHop)
 	}

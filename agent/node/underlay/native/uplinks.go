@@ -179,7 +179,8 @@ func (t *Transport) repair(now time.Time, x *attachment) {
 	repaired, err := x.program.Keep()
 	if errors.Is(err, xdp.ErrLost) || (errors.Is(err, xdp.ErrUnsure) && !routes.IsTransient(err)) {
 		t.config.Log.Error("uplink is attached from scratch", "device", x.Name, "error", err)
-		x.socketsLost, x.programLost = true, true
+		x.socketsLost = true
+		x.programLost = true
 		return
 	}
 	sockets := t.sockets.UplinkSockets(x.Number)

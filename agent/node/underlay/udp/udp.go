@@ -64,7 +64,8 @@ func (*Transport) Refusals() finding.List { return nil }
 // OnUpdate records an event, and reports whether it gives Sync work.
 func (t *Transport) OnUpdate(u *manager.Update) (due bool) {
 	if d := u.DataPath; d != nil {
-		t.engine, t.sockets = d.Engine, d.Sockets
+		t.engine = d.Engine
+		t.sockets = d.Sockets
 	}
 	if self := u.Desired.Nodes[t.config.NodeName]; self != nil && len(self.Addresses) > 0 {
 		t.wanted = true
