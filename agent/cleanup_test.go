@@ -37,10 +37,10 @@ func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
 	for path := range own {
 		testnet.Must(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600))
 	}
-	claims := cniapi.ClaimsIn(c.RunDir)
-	_, err := claims.Take("tap0", "id")
+	locks := cniapi.DeviceLocksIn(c.RunDir)
+	_, err := locks.Take("tap0", "id")
 	testnet.Must(t, err)
-	own[claims.Path("tap0")] = true
+	own[locks.Path("tap0")] = true
 	for _, dryRun := range []bool{true, false} {
 		testnet.Must(t, node.Do(func() error { return Cleanup(c, dryRun, func(string) {}) }))
 		for path, ours := range own {

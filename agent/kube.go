@@ -179,7 +179,7 @@ func explicitDeletes(d *model.Delta, s objectCache) (n int) {
 		}
 		row, there := s.Endpoint(key)
 		_, known := s.Network(row.Network)
-		if there && (known || !row.Claims()) {
+		if there && (known || !row.Entitled()) {
 			n++
 		}
 	}

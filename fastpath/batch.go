@@ -46,7 +46,7 @@ func (w *worker) receiveRing(k *sock, limit int) int {
 	w.adjustDepth(k, w.descs[0].Len)
 	w.prefetch(w.descs[:n])
 	w.setIngress(k.port)
-	k.shard.filled(k, -w.claim(k, w.descs[:n]))
+	k.shard.filled(k, -w.markReceived(k, w.descs[:n]))
 	w.refill(k)
 
 	frames := w.frames[:0]
@@ -113,12 +113,12 @@ func (w *worker) decide(k *sock, frames []walk.Frame) {
 	w.signalCongestion(k, frames)
 }
 
-// claim records that the received buffers in descs have left the fill ring of socket k. It returns the number
-// of these buffers. A buffer that was never put into that ring is in use elsewhere, so claim skips it and
-// counts its descriptor as bogus.
-func (w *worker) claim(k *sock, descs []xsk.Desc) int {
+// markReceived records that the buffers in descs have left the fill ring of socket k. It returns the number
+// of these buffers. A buffer that was never put into that ring is in use elsewhere, so markReceived skips it
+// and counts its descriptor as bogus.
+func (w *worker) markReceived(k *sock, descs []xsk.Desc) int {
 	want := fillOf(k.slot)
-	claimed := 0
+	marked := 0
 	for i := range descs {
 		p := &w.places[descs[i].Addr/xsk.ChunkSize]
 		if *p != want {
@@ -127,13 +127,13 @@ func (w *worker) claim(k *sock, descs []xsk.Desc) int {
 			continue
 		}
 		*p = placeBatch
-		claimed++
+		marked++
 		if descs[i].Len == 0 {
 			k.row.add(cellBogus, 1)
 			w.release(descs[i].Addr.Chunk())
 		}
 	}
-	return claimed
+	return marked
 }
 
 // gather collects the receive buffers of a frame that spans several, one buffer per call. After the last buffer,

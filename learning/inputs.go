@@ -69,8 +69,8 @@ func (c *Core) EndpointGone(k model.EndpointKey, now Now) {
 	}
 }
 
-// staticKeys returns the keys of an endpoint's static bindings, with the FDB entry first. An endpoint on
-// standby, which waits for a live migration to arrive, has none yet.
+// staticKeys returns the keys of an endpoint's static bindings, with the FDB entry first. A dormant
+// endpoint, which waits for a live migration to arrive, has none yet.
 func staticKeys(ep *model.Endpoint) []model.Key {
 	if ep == nil || ep.MAC.IsZero() || ep.Standby {
 		return nil

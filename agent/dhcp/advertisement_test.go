@@ -86,7 +86,7 @@ func TestAdvertisementNamesARouterOnlyWithAGateway(t *testing.T) {
 			f.port.Addresses = nil
 			f.network.DHCP.ServerInNetwork = true
 		}}, viaGateway + onLink + names},
-		"a standby port":          {changes{func(f *fixture) { f.port.Standby = true }}, viaGateway + onLink + names},
+		"a dormant port":          {changes{func(f *fixture) { f.port.Dormant = true }}, viaGateway + onLink + names},
 		"a router in the network": {changes{func(f *fixture) { f.network.DHCP.RouterInNetwork = true }}, ""},
 		"a plain pod":             {changes{func(f *fixture) { f.port.Guest.AutoconfigureIPv6 = false }}, ""},
 	} {
@@ -119,7 +119,7 @@ func (p *path) Reply(_ table.PortID, frame []byte) error {
 
 func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(func(f *fixture) { f.port.Standby = true })
+		f := newFixture(func(f *fixture) { f.port.Dormant = true })
 		p := &path{requests: outbox.NewReader[walk.Punted](), frames: make(chan []byte, 100)}
 		p.tables.Store(f.tables(t))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -143,8 +143,8 @@ func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 			}
 		}
 		usual := viaGateway + onLink + names
-		want("at a standby port", time.Hour)
-		f.port.Standby = false
+		want("at a dormant port", time.Hour)
+		f.port.Dormant = false
 		want("when the guest has arrived", 0, usual)
 		want("in the first minute", time.Minute, usual, usual)
 		if n := len(after(time.Hour)); n < 12 || n > 37 {

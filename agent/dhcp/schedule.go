@@ -66,8 +66,8 @@ func (s *schedule) update(tables *table.Snapshot) {
 		if l == nil {
 			l = &listener{}
 		}
-		// The guest of a standby port still runs on another node. It gets its advertisements when it has arrived.
-		paused := p.Down || p.Standby
+		// The guest of a dormant port still runs on another node. It gets its advertisements when it has arrived.
+		paused := p.Down || p.Dormant
 		if paused != l.paused || !reflect.DeepEqual(a, l.current) {
 			l.current = a
 			l.paused = paused

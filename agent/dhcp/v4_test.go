@@ -70,7 +70,7 @@ func TestEachDHCPv4MessageGetsItsAnswer(t *testing.T) {
 		"renew":                         {nil, request, with{holds("10.0.0.10"), dhcpv4.WithBroadcast(true)}, ack},
 		"renew a wrong address":         {nil, request, with{holds("10.0.0.99")}, nak},
 		"renew the second address":      {nil, request, with{holds("10.0.0.11")}, strings.ReplaceAll(ack, "10.0.0.10", "10.0.0.11")},
-		"renew at a standby port":       {func(f *fixture) { f.port.Standby = true }, request, with{holds("10.0.0.10")}, ack},
+		"renew at a dormant port":       {func(f *fixture) { f.port.Dormant = true }, request, with{holds("10.0.0.10")}, ack},
 		"renew without a gateway":       {noGateway, request, with{holds("10.0.0.10")}, "ACK 10.0.0.10 for 1h0m0s from 169.254.192.101" + unicast},
 		"inform":                        {nil, inform, with{holds("10.0.0.10")}, "ACK 0.0.0.0 for 0s from 10.0.0.1" + unicast},
 		"inform from a wrong address":   {nil, inform, with{holds("10.0.0.99")}, ""},

@@ -3,7 +3,7 @@
 // Command picot-probe runs the kubelet's probes in picot's containers, and exits with 0 if the probe passes.
 //
 //	picot-probe live        this container's agent does not hang
-//	picot-probe ready       this container's agent is ready (at first for 10 s), or stands by after an upgrade
+//	picot-probe ready       this container's agent is ready (at first for 10 s), or is idle after an upgrade
 //	picot-probe cni         the container runtime can run the CNI plugin
 //	picot-probe controller  this container's replica of the controller is ready
 //
@@ -92,7 +92,7 @@ func confirmOnce(ctx context.Context, c check, marker string) error {
 	return nil
 }
 
-// checkForwards does not accept an agent that stands by. In a new pod, that one has lost the node to the old agent.
+// checkForwards does not accept an idle agent. In a new pod, that one has lost the node to the old agent.
 func checkForwards(ctx context.Context) error {
 	return supervise.ProbeAgent(ctx, control.DefaultRunDir, "ready")
 }

@@ -86,7 +86,7 @@ func runAgent(ctx context.Context, s *settings.Settings) error {
 	case err != nil || !s.InCluster || !a.Replaced():
 		return err
 	}
-	return supervise.StandBy(ctx, s.Log, a.WasReady())
+	return supervise.Idle(ctx, s.Log, a.WasReady())
 }
 
 // catchSignals keeps SIGHUP, SIGUSR1, SIGUSR2 and SIGPIPE from killing the agent, and delivers the first

@@ -159,7 +159,7 @@ func (f *facts) countObjects(r *report, all *collected) {
 	}
 	for _, x := range f.endpoints {
 		// A reservation has no node that could make it ready, and only one end of a live migration is ready.
-		if x.Spec.ReservedFor == "" && !x.Status.OnStandby() {
+		if x.Spec.ReservedFor == "" && !x.Status.Dormant() {
 			object := model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: x.Namespace, Name: x.Name}
 			severity := finding.Problem
 			// An endpoint is not ready while its pod starts or asks for a MAC that is taken, or if its guest uses a wrong one.

@@ -33,8 +33,8 @@ type Builder struct {
 	// locatorBits counts the node locators of each prefix length.
 	locatorBits [256]int
 
-	ports  []portState
-	claims map[PortID]map[claimKey]struct{} // the keys of the FDB entries that refer to each port, even a port that does not exist
+	ports    []portState
+	portMACs map[PortID]map[storedKey]struct{} // the keys of the FDB entries that refer to each port, even a port that does not exist
 
 	fdb       *dictionary[uint64]
 	neighbor4 *dictionary[uint64]
@@ -61,7 +61,7 @@ func NewBuilder() *Builder {
 	b := &Builder{
 		seed:     seed{rand.Uint64(), rand.Uint64() | 1},
 		networks: map[NetworkID]*network{}, names: map[string]*network{},
-		nodes: map[string]*node{}, locators: map[srv6.Locator]*node{}, claims: map[PortID]map[claimKey]struct{}{},
+		nodes: map[string]*node{}, locators: map[srv6.Locator]*node{}, portMACs: map[PortID]map[storedKey]struct{}{},
 		namespaces: map[string]model.Namespace{}, dirtyRules: map[*network]struct{}{},
 		portsDirty: true, nodesDirty: true, sourcesDirty: true,
 	}

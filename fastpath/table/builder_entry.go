@@ -10,9 +10,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// claim is an FDB entry as the Builder stores it. If the field node is set, the entry's MAC is on that remote
-// node. Otherwise the MAC is on the local port that the field port names.
-type claim struct {
+// storedEntry is an FDB entry as the Builder stores it. If the field node is set, the entry's MAC is on that
+// remote node. Otherwise the MAC is on the local port that the field port names.
+type storedEntry struct {
 	node     *node
 	port     PortID
 	segment  Segment
@@ -21,8 +21,8 @@ type claim struct {
 	external bool // true for an outside host, whose entry has neither a node nor a port
 }
 
-// claimKey identifies an FDB entry by its network and MAC.
-type claimKey struct {
+// storedKey identifies an FDB entry by its network and MAC.
+type storedKey struct {
 	network *network
 	mac     uint64
 }
@@ -41,22 +41,22 @@ func (b *Builder) SetFDB(id NetworkID, e FDBEntry) error {
 	}
 	mac := e.MAC.Uint64()
 	if n := b.networks[id]; n != nil {
-		if err := b.checkClaim(n, mac, e); err != nil {
+		if err := b.checkFDB(n, mac, e); err != nil {
 			return err
 		}
 	}
-	c := claim{port: e.Port, segment: e.Segment, static: e.Static, frozen: e.Frozen, external: e.External}
+	c := storedEntry{port: e.Port, segment: e.Segment, static: e.Static, frozen: e.Frozen, external: e.External}
 	if e.Node != "" {
 		var err error
 		c.node, err = b.node(e.Node)
 		if err != nil {
 			return fmt.Errorf("network %d: FDB entry %s: %w", id, e.MAC, err)
 		}
-		c.node.claims++
+		c.node.refs++
 	}
 	n, err := b.network(id)
 	if err != nil {
-		b.unlinkClaim(nil, mac, c)
+		b.unlinkFDB(nil, mac, c)
 		return fmt.Errorf("FDB entry %s: %w", e.MAC, err)
 	}
 	old, had := n.fdb[mac]
@@ -64,23 +64,23 @@ func (b *Builder) SetFDB(id NetworkID, e FDBEntry) error {
 	b.setRecipient(n, mac, recipient{e.Roles, e.AutoconfigureIPv6})
 	b.setJoined(n, mac, e.Groups)
 	if c.port != 0 && (!had || old.port != c.port) {
-		m := b.claims[c.port]
+		m := b.portMACs[c.port]
 		if m == nil {
-			m = map[claimKey]struct{}{}
-			b.claims[c.port] = m
+			m = map[storedKey]struct{}{}
+			b.portMACs[c.port] = m
 		}
-		m[claimKey{n, mac}] = struct{}{}
+		m[storedKey{n, mac}] = struct{}{}
 	}
 	if had && (old.node != nil || old.port != c.port) {
-		b.unlinkClaim(n, mac, old)
+		b.unlinkFDB(n, mac, old)
 	}
 	b.compileFDB(n, mac)
 	return nil
 }
 
-// checkClaim returns an error if e conflicts with the gateway's MAC or with a static entry of
+// checkFDB returns an error if e conflicts with the gateway's MAC or with a static entry of
 // another port or node.
-func (b *Builder) checkClaim(n *network, mac uint64, e FDBEntry) error {
+func (b *Builder) checkFDB(n *network, mac uint64, e FDBEntry) error {
 	if n.known && e.Static && e.MAC == n.spec.Gateway.MAC {
 		return macConflict(n.id, e.MAC, b.owner(e.Node, e.Port), "the gateway")
 	}
@@ -92,7 +92,7 @@ func (b *Builder) checkClaim(n *network, mac uint64, e FDBEntry) error {
 }
 
 // nodeName returns the name of the entry's node, or "" if the entry refers to a local port.
-func (c *claim) nodeName() string {
+func (c *storedEntry) nodeName() string {
 	if c.node == nil {
 		return ""
 	}
@@ -123,21 +123,21 @@ func (b *Builder) DeleteFDB(id NetworkID, mac packet.MAC) {
 	delete(n.fdb, key)
 	b.setRecipient(n, key, recipient{})
 	b.setJoined(n, key, nil)
-	b.unlinkClaim(n, key, c)
+	b.unlinkFDB(n, key, c)
 	b.compileFDB(n, key)
 	b.dropNetwork(n)
 }
 
-// unlinkClaim removes an FDB entry's reference to its node or port.
-func (b *Builder) unlinkClaim(n *network, mac uint64, c claim) {
+// unlinkFDB removes an FDB entry's reference to its node or port.
+func (b *Builder) unlinkFDB(n *network, mac uint64, c storedEntry) {
 	if c.node != nil {
-		c.node.claims--
+		c.node.refs--
 		b.dropNode(c.node)
 		return
 	}
-	delete(b.claims[c.port], claimKey{n, mac})
-	if len(b.claims[c.port]) == 0 {
-		delete(b.claims, c.port)
+	delete(b.portMACs[c.port], storedKey{n, mac})
+	if len(b.portMACs[c.port]) == 0 {
+		delete(b.portMACs, c.port)
 	}
 }
 

@@ -26,11 +26,11 @@ type network struct {
 	rules     *rules.Compiler
 	rulesView *rules.Network // the last result of rules.Compile
 
-	fdb       map[uint64]claim
+	fdb       map[uint64]storedEntry
 	neighbors map[packet.IP]Neighbor
 
-	holder   claim  // the node or port that SetHolder has set
-	external Target // the compiled form of holder; 0 if the network has no external port
+	holder   storedEntry // the node or port that SetHolder has set
+	external Target      // the compiled form of holder; 0 if the network has no external port
 
 	recipients    map[uint64]recipient // the MACs that get relayed frames
 	recipientView *Recipients          // the compiled form of recipients; nil after a change
@@ -51,7 +51,7 @@ func (b *Builder) network(id NetworkID) (*network, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &network{id: id, index: NetIndex(i), fdb: map[uint64]claim{}, neighbors: map[packet.IP]Neighbor{}}
+	n := &network{id: id, index: NetIndex(i), fdb: map[uint64]storedEntry{}, neighbors: map[packet.IP]Neighbor{}}
 	n.rules = rules.NewCompiler(b.namespaces)
 	b.networks[id] = n
 	b.dirtyNetworks = append(b.dirtyNetworks, n)
@@ -60,7 +60,7 @@ func (b *Builder) network(id NetworkID) (*network, error) {
 
 // dropNetwork frees a network and its index if it is deleted and nothing refers to it.
 func (b *Builder) dropNetwork(n *network) {
-	if n.known || n.ports > 0 || len(n.fdb) > 0 || len(n.neighbors) > 0 || n.holder != (claim{}) || !n.rules.Empty() {
+	if n.known || n.ports > 0 || len(n.fdb) > 0 || len(n.neighbors) > 0 || n.holder != (storedEntry{}) || !n.rules.Empty() {
 		return
 	}
 	delete(b.networks, n.id)

@@ -12,11 +12,11 @@ import (
 
 // node is the Builder's state for one node name. It exists as soon as anything refers to the name.
 type node struct {
-	name   string
-	index  NodeIndex
-	known  bool // true if SetNode added the node, false if only FDB entries refer to it
-	claims int  // the number of FDB entries and members that refer to the node
-	spec   Node
+	name  string
+	index NodeIndex
+	known bool // true if SetNode added the node, false if only FDB entries refer to it
+	refs  int  // the number of FDB entries and members that refer to the node
+	spec  Node
 }
 
 // node returns the state for a node name, and creates it if necessary.
@@ -39,7 +39,7 @@ func (b *Builder) node(name string) (*node, error) {
 
 // dropNode frees a node and its index if it is deleted and no FDB entry refers to it.
 func (b *Builder) dropNode(n *node) {
-	if n.known || n.claims > 0 {
+	if n.known || n.refs > 0 {
 		return
 	}
 	delete(b.nodes, n.name)

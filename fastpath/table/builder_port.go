@@ -92,7 +92,7 @@ func (b *Builder) SetPort(c Port) error {
 		return nil
 	}
 	n.ports++
-	b.compileClaims(c.ID)
+	b.compilePortMACs(c.ID)
 	b.leaveNetwork(old)
 	return nil
 }
@@ -107,7 +107,7 @@ func (b *Builder) DeletePort(id PortID) {
 	n.rules.Leave(p.spec.class)
 	*p = portState{last: id, version: b.version}
 	b.portsDirty = true
-	b.compileClaims(id)
+	b.compilePortMACs(id)
 	b.leaveNetwork(n)
 }
 
@@ -119,9 +119,9 @@ func (b *Builder) leaveNetwork(n *network) {
 	}
 }
 
-// compileClaims recomputes the lookup table entry of every MAC whose FDB entry points to the given port.
-func (b *Builder) compileClaims(id PortID) {
-	for k := range b.claims[id] {
+// compilePortMACs recomputes the lookup table entry of every MAC whose FDB entry points to the given port.
+func (b *Builder) compilePortMACs(id PortID) {
+	for k := range b.portMACs[id] {
 		b.compileFDB(k.network, k.mac)
 	}
 }

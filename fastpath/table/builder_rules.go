@@ -63,7 +63,7 @@ func (b *Builder) SetMember(id NetworkID, node string, segment Segment, m rules.
 	old := rules.Class(b.members.get(key))
 	class := b.changeRules(n).Join(m)
 	if old == 0 {
-		at.claims++
+		at.refs++
 	}
 	n.rules.Leave(old)
 	b.members.set(key, uint64(class))
@@ -80,7 +80,7 @@ func (b *Builder) DeleteMember(id NetworkID, node string, segment Segment) {
 	if class := rules.Class(b.members.get(key)); class != 0 {
 		b.members.remove(key)
 		n.rules.Leave(class)
-		at.claims--
+		at.refs--
 		b.dropNode(at)
 		b.dropNetwork(n)
 	}

@@ -46,8 +46,8 @@ func (conflict) Unwrap() error   { return ErrConflict }
 func conflictf(format string, args ...any) error { return conflict(fmt.Sprintf(format, args...)) }
 
 // macConflict reports that a MAC has two owners in a network. Each is "port NAME", "node NAME" or "the gateway".
-func macConflict(id NetworkID, mac packet.MAC, claim, holder string) error {
-	return conflictf("network %d: MAC %s of %s is held by %s: give one of them another MAC", id, mac, claim, holder)
+func macConflict(id NetworkID, mac packet.MAC, newcomer, holder string) error {
+	return conflictf("network %d: MAC %s of %s is held by %s: give one of them another MAC", id, mac, newcomer, holder)
 }
 
 func invalid(format string, args ...any) error {

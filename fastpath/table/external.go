@@ -23,16 +23,16 @@ func (b *Builder) SetHolder(id NetworkID, h Holder) error {
 		return err
 	}
 	defer b.dropNetwork(n)
-	c := claim{port: h.Port}
+	c := storedEntry{port: h.Port}
 	if h.Port == 0 && h.Node != "" {
 		c.node, err = b.node(h.Node)
 		if err != nil {
 			return err
 		}
-		c.node.claims++
+		c.node.refs++
 	}
 	if old := n.holder.node; old != nil {
-		old.claims--
+		old.refs--
 		b.dropNode(old)
 	}
 	n.holder = c

@@ -40,9 +40,9 @@ type Port struct {
 	MTU             int // the MTU of the workload's interface, in bytes
 	Worker          int // the worker that owns the port's sockets
 	Down            bool
-	// Standby is true during a live migration while the VM's MAC is bound to its other port. The worker then
+	// Dormant is true during a live migration while the VM's MAC is bound to its other port. The worker then
 	// reports frames from that MAC to the learner, because they can show that the VM has arrived.
-	Standby bool
+	Dormant bool
 	// ClampMSS is true if a bridge in the pod drops the workload's packets above MTU before picot sees them.
 	ClampMSS bool
 	// NoGRO is true if the port must not get a packet that is longer than its MTU.

@@ -16,7 +16,7 @@ import (
 // MAC and addresses, and addresses that the port's Suppressor has seen recently. If the outbox is full, the
 // host's next frame is reported instead.
 //
-// A port on standby, which waits for a live migration, also reports its own addresses. They show the
+// A dormant port, which waits for a live migration, also reports its own addresses. They show the
 // agent that the workload now runs on this node.
 //
 // The walk never learns from frames that arrive on an uplink or that picot itself builds.
@@ -60,9 +60,9 @@ func (w *Walk) Suppressor(id table.PortID) *observe.Suppressor {
 
 // observe reports the source addresses of a frame to learning. The frame must not be ARP, RARP or ND. observe
 // is called only if the network of port p has learning enabled, or if p is the destination of a live
-// migration (p.Standby).
+// migration (p.Dormant).
 func (w *Walk) observe(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layout, src uint64) {
-	if !p.Standby && (p.Security == model.SecurityMACIP || (src == p.MAC.Uint64() && usesOwnAddress(p, l))) {
+	if !p.Dormant && (p.Security == model.SecurityMACIP || (src == p.MAC.Uint64() && usesOwnAddress(p, l))) {
 		// The frame has the endpoint's own source addresses, so there is nothing to learn. With port security
 		// mac+ip that is always the case.
 		return
@@ -123,7 +123,7 @@ func (w *Walk) report(s *table.Snapshot, p *table.Port, mac uint64, ip packet.IP
 		// addresses, which would fill the port's table of recently reported addresses (the Suppressor).
 		in = packet.IP{}
 	}
-	if mac == p.MAC.Uint64() && flags&(observe.ARPProbe|observe.Virtual) == 0 && (in == packet.IP{} || isOwn(p, in)) && !(p.Standby && class > arpnd.Weak) {
+	if mac == p.MAC.Uint64() && flags&(observe.ARPProbe|observe.Virtual) == 0 && (in == packet.IP{} || isOwn(p, in)) && !(p.Dormant && class > arpnd.Weak) {
 		return // do not report the endpoint's own addresses to learning; they already have static bindings
 	}
 	if o.suppressor.Quiet(mac, in, class, flags, s.Version, w.Now) {

@@ -89,9 +89,9 @@ func TestWhatFramesProve(t *testing.T) {
 	rarp := Serialize(t, Ether(packet.Broadcast, MACVM, 0x8035), gopacket.Payload(append([]byte{0, 1, 8, 0, 6, 4, 0, 3}, make([]byte, 20)...)))
 	copy(rarp[14+8:], MACVM[:])
 	macip := func(p *table.Port) { p.Security = model.SecurityMACIP }
-	standby := func(p *table.Port) {
+	dormant := func(p *table.Port) {
 		p.Security = model.SecurityMACIP
-		p.Standby = true
+		p.Dormant = true
 	}
 	strange := Addr("192.0.2.9")
 	unspecified4 := Addr("0.0.0.0")
@@ -135,11 +135,11 @@ func TestWhatFramesProve(t *testing.T) {
 		{name: "NA of a router", frame: naFrame(t, MACVM, IP6VM, 0xa0), class: arpnd.Strong, ip: IP6VM, flags: observe.Announce | observe.Advert | observe.AdvertRouter},
 		{name: "NA, O=0", frame: naFrame(t, MACVM, IP6VM, 0), class: arpnd.Weak, ip: IP6VM, flags: observe.Announce | observe.Advert},
 		{name: "MLD", frame: ICMP6Frame(t, packet.MAC{0x33, 0x33, 0, 0, 0, 0x16}, MACVM, IP6VM, Addr("ff02::16"), 143, make([]byte, 4)), class: arpnd.Weak, ip: IP6VM},
-		{name: "on standby: own", frame: UDPTo(t, MACD, IPD, 9), change: standby, class: arpnd.Packet, ip: IPA},
-		{name: "on standby: own GARP", frame: ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPA), change: standby, class: arpnd.Strong, ip: IPA, flags: observe.Announce},
-		{name: "on standby: own NA", frame: naFrame(t, MACA, IP6A, 0x20), change: standby, class: arpnd.Strong, ip: IP6A, flags: observe.Announce | observe.Advert},
-		{name: "on standby: DAD NS", frame: NSFrame(t, ownMC, MACA, Addr("::"), ownSol, IP6A), change: standby},
-		{name: "on standby: MLD", frame: ICMP6Frame(t, packet.MAC{0x33, 0x33, 0, 0, 0, 0x16}, MACA, IP6A, Addr("ff02::16"), 143, make([]byte, 4)), change: standby},
+		{name: "dormant: own", frame: UDPTo(t, MACD, IPD, 9), change: dormant, class: arpnd.Packet, ip: IPA},
+		{name: "dormant: own GARP", frame: ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPA), change: dormant, class: arpnd.Strong, ip: IPA, flags: observe.Announce},
+		{name: "dormant: own NA", frame: naFrame(t, MACA, IP6A, 0x20), change: dormant, class: arpnd.Strong, ip: IP6A, flags: observe.Announce | observe.Advert},
+		{name: "dormant: DAD NS", frame: NSFrame(t, ownMC, MACA, Addr("::"), ownSol, IP6A), change: dormant},
+		{name: "dormant: MLD", frame: ICMP6Frame(t, packet.MAC{0x33, 0x33, 0, 0, 0, 0x16}, MACA, IP6A, Addr("ff02::16"), 143, make([]byte, 4)), change: dormant},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := newLearner(t, observe.DefaultSuppressorOptions())
@@ -186,8 +186,8 @@ func TestNoLearning(t *testing.T) {
 	if got := l.send(frame, nil); len(got) > 0 {
 		t.Errorf("learned in a network that does not learn: %+v", got)
 	}
-	if got := l.send(UDPTo(t, MACD, IPD, 9), func(p *table.Port) { p.Standby = true }); len(got) != 1 {
-		t.Errorf("a port on standby reported %+v, want its own frame, though the network does not learn", got)
+	if got := l.send(UDPTo(t, MACD, IPD, 9), func(p *table.Port) { p.Dormant = true }); len(got) != 1 {
+		t.Errorf("a dormant port reported %+v, want its own frame, though the network does not learn", got)
 	}
 }
 

@@ -129,7 +129,7 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 			return
 		}
 	}
-	if in.network.Learning.Enabled || p.Standby {
+	if in.network.Learning.Enabled || p.Dormant {
 		w.observe(s, p, b, l, src)
 	}
 	if b[0]&1 != 0 {

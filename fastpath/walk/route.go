@@ -89,7 +89,7 @@ func routedTo(s *table.Snapshot, p *table.Port, ip packet.IP) bool {
 	}
 	// Any endpoint can name the MAC of a next hop, but only one is bound to it. The other port of a live migration
 	// belongs to the same virtual machine.
-	return p.Standby || boundToPort(s, p, p.MAC.Uint64(), packet.IP{})
+	return p.Dormant || boundToPort(s, p, p.MAC.Uint64(), packet.IP{})
 }
 
 // isErrorFromRoute reports whether b is an ICMP error for the sender of a packet whose route leads to port p. The

@@ -43,20 +43,20 @@ func (l RunningAgent) String() string {
 	return fmt.Sprintf("node %s, process %d, --bpffs %s, --run-dir %s", l.Node, l.PID, l.BPFFS, l.RunDir)
 }
 
-// ErrAgentRunning means that [Claim] failed because this network namespace already has an agent.
+// ErrAgentRunning means that [LockNetns] failed because this network namespace already has an agent.
 var ErrAgentRunning = errors.New("this network namespace already has an agent")
 
 // ErrNotAnAgent means that a process other than an agent holds the lock socket. Any user can bind an abstract
 // socket.
 var ErrNotAnAgent = errors.New("the socket " + lockSocket + " belongs to a process that is not an agent: find it with ss -axp, and end it")
 
-// Claim makes sure that only one agent runs in the calling thread's network namespace. The returned listener
+// LockNetns makes sure that only one agent runs in the calling thread's network namespace. The returned listener
 // is the lock. It is held until the listener and all duplicates of its descriptor are closed. If another
-// agent holds the lock, Claim waits for at most the given duration. The caller must serve the listener with
+// agent holds the lock, LockNetns waits for at most the given duration. The caller must serve the listener with
 // [RunningAgent.Answer].
-func Claim(wait time.Duration) (*net.UnixListener, error) { return claim(wait, lockTimeout) }
+func LockNetns(wait time.Duration) (*net.UnixListener, error) { return lockNetns(wait, lockTimeout) }
 
-func claim(wait, replyWithin time.Duration) (*net.UnixListener, error) {
+func lockNetns(wait, replyWithin time.Duration) (*net.UnixListener, error) {
 	until := time.Now().Add(wait)
 	for asked := false; ; time.Sleep(20 * time.Millisecond) {
 		l, err := net.ListenUnix("unix", &net.UnixAddr{Name: lockSocket, Net: "unix"})
@@ -64,7 +64,7 @@ func claim(wait, replyWithin time.Duration) (*net.UnixListener, error) {
 		case err == nil:
 			return l, nil
 		case !errors.Is(err, unix.EADDRINUSE):
-			return nil, fmt.Errorf("claim the network namespace: %w", err)
+			return nil, fmt.Errorf("lock the network namespace: %w", err)
 		case time.Now().Before(until):
 			continue
 		}

@@ -21,7 +21,7 @@ func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 		if who, err := FindRunningAgent(); who != nil || err != nil {
 			t.Fatalf("before: %v, %v", who, err)
 		}
-		lock, err := Claim(0)
+		lock, err := LockNetns(0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -33,11 +33,11 @@ func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 		if who, err := findRunningAgent(testnet.Patience); err != nil || *who != me {
 			t.Errorf("found %v, %v", who, err)
 		}
-		if _, err := claim(0, testnet.Patience); !errors.Is(err, ErrAgentRunning) || !strings.Contains(err.Error(), me.Node) || !strings.Contains(err.Error(), me.RunDir) {
-			t.Errorf("a second claim: %v", err)
+		if _, err := lockNetns(0, testnet.Patience); !errors.Is(err, ErrAgentRunning) || !strings.Contains(err.Error(), me.Node) || !strings.Contains(err.Error(), me.RunDir) {
+			t.Errorf("a second LockNetns: %v", err)
 		}
 		time.AfterFunc(50*time.Millisecond, func() { _ = lock.Close() })
-		next, err := Claim(time.Minute)
+		next, err := LockNetns(time.Minute)
 		if err != nil {
 			t.Fatalf("after its end: %v", err)
 		}
@@ -47,13 +47,13 @@ func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 		}
 	})
 	one.Run(t, func() {
-		lock, err := Claim(0)
+		lock, err := LockNetns(0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer lock.Close()
 		two.Run(t, func() {
-			other, err := Claim(0)
+			other, err := LockNetns(0)
 			if err != nil {
 				t.Fatalf("in another namespace: %v", err)
 			}

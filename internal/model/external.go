@@ -46,6 +46,6 @@ func (k EndpointKey) IsExternal() bool { return k.Namespace == externalNamespace
 // Holder names the node that has a network's external port open.
 type Holder struct {
 	Node string // empty if no node holds the port
-	// Term grows with each change of the holder. If two nodes claim the port, the higher term wins.
+	// Term grows with each change of the holder. If two nodes both act as the holder, the higher term wins.
 	Term uint64
 }

@@ -176,8 +176,9 @@ type Endpoint struct {
 	// InstanceID identifies one run of a virtual machine. The source and the target of a live migration have
 	// the same one. It is empty for a workload that cannot migrate.
 	InstanceID string
-	// Standby is true while the endpoint's MAC is bound to another endpoint with the same InstanceID. That
-	// holds for the target of a live migration until the guest arrives, and for the source afterwards.
+	// Standby is true while the endpoint is dormant: its MAC is bound to another endpoint with the same InstanceID.
+	// That holds for the target of a live migration until the guest arrives, and for the source afterwards. The
+	// checkpoint stores the field under this name.
 	Standby bool
 }
 

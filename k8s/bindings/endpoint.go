@@ -39,7 +39,7 @@ func (p *Static) endpoint(key model.EndpointKey) writer.Op {
 		return p.release(k, &e)
 	}
 	_, known := p.o.Source.Network(e.Network)
-	if e.Claims() && known && !e.Finalized() {
+	if e.Entitled() && known && !e.Finalized() {
 		return finalizers(k, &e, append(slices.Clone(e.Finalizers), v1alpha1.EndpointFinalizer))
 	}
 	return p.status(k, &e)
@@ -84,7 +84,7 @@ func (p *Static) status(k source.Object, e *resolve.Endpoint) writer.Op {
 	ready, conflict := conditions(problems, whole, port, why)
 	if holder := p.migratesFrom(e); holder != nil && (ready.Status == metav1.ConditionTrue || ready.Reason == v1alpha1.ReasonFramesDropped) {
 		ready.Status = metav1.ConditionFalse
-		ready.Reason, ready.Message = p.standby(e, holder)
+		ready.Reason, ready.Message = p.dormantReason(e, holder)
 	}
 	list := []metav1.Condition{ready, conflict}
 	if len(kept) > 0 {
@@ -118,7 +118,7 @@ func (p *Static) refusedWhole(e *resolve.Endpoint, problems []model.Problem) boo
 // them. Until then the endpoint's status is not written, because it would soon have to be written again.
 func (p *Static) settled(e *resolve.Endpoint) bool {
 	n, ok := p.o.Source.Network(e.Network)
-	if !e.Claims() || !ok || e.MAC.IsZero() || e.MAC == n.Gateway.MAC {
+	if !e.Entitled() || !ok || e.MAC.IsZero() || e.MAC == n.Gateway.MAC {
 		return true
 	}
 	k := model.MACKey(e.Network, e.MAC)

@@ -14,26 +14,26 @@ import (
 )
 
 // During a live migration a VM has two endpoints with the same instance ID, MAC and addresses. One of them
-// owns the FDBEntry and gets the frames. The other is on standby: its port is open, and it gets none.
+// owns the FDBEntry and gets the frames. The other is dormant: its port is open, and it gets none.
 //
-// When the guest announces itself at the endpoint on standby, that endpoint's node takes over the FDBEntry.
+// When the guest announces itself at the dormant endpoint, that endpoint's node takes over the FDBEntry.
 // This single write moves the traffic, and it needs nothing from the other node's agent. The Neighbors follow
 // afterwards; their MAC does not change, so traffic does not wait for them.
 //
-// The former owner is then on standby itself. If the migration fails after all, it gets the bindings back
+// The former owner is then dormant itself. If the migration fails after all, it gets the bindings back
 // when the target's endpoint is deleted.
 
-// arrival is the state of an endpoint on standby.
+// arrival is the state of a dormant endpoint.
 type arrival struct {
 	uid string // uid is the UID of the endpoint.
-	// watched is true if this process put the endpoint on standby, and so cannot have missed an announcement.
+	// watched is true if this process made the endpoint dormant, and so cannot have missed an announcement.
 	watched bool
 	// entry is the version that the FDBEntry had when the guest arrived, or zero before that. Only this
 	// version is taken over, so a late announcement cannot undo the next migration.
 	entry model.Version
 }
 
-// Migrated reports that an endpoint on standby has sent a frame from the VM's MAC. If the frame shows that
+// Migrated reports that a dormant endpoint has sent a frame from the VM's MAC. If the frame shows that
 // the guest runs there, the endpoint takes over the VM's MAC and IP addresses.
 //
 // An announcement always shows that. Any other frame may come from the pod's own network stack, which has
@@ -56,7 +56,7 @@ func (p *Static) Migrated(ref model.EndpointRef, announced bool) {
 	p.enqueue(source.BindingObject(model.MACKey(e.Network, e.MAC)))
 }
 
-// migratesFrom returns the FDBEntry of e's MAC if e is on standby, and otherwise nil.
+// migratesFrom returns the FDBEntry of e's MAC if e is dormant, and otherwise nil.
 func (p *Static) migratesFrom(e *resolve.Endpoint) *model.Binding {
 	f, _, ok := p.o.Source.Stored(model.MACKey(e.Network, e.MAC))
 	if !ok || e.Owns(&f) || !f.HandsOver(&e.Endpoint) {
@@ -77,9 +77,9 @@ func (p *Static) takesOver(k model.Key, r *model.Binding, e *resolve.Endpoint) b
 	return k.IsNeighbor() || (a.uid == e.UID && a.entry == r.Version)
 }
 
-// standby returns the reason and the message of the condition Ready for an endpoint on standby. The argument
+// dormantReason returns the reason and the message of the condition Ready for a dormant endpoint. The argument
 // "holder" is the FDBEntry of its MAC.
-func (p *Static) standby(e *resolve.Endpoint, holder *model.Binding) (reason, message string) {
+func (p *Static) dormantReason(e *resolve.Endpoint, holder *model.Binding) (reason, message string) {
 	other := fmt.Sprintf("endpoint %s on node %s", holder.Endpoint.EndpointKey, holder.Node)
 	switch readyReason(e) {
 	case reasonProgrammed, v1alpha1.ReasonFramesDropped, v1alpha1.ReasonMigrated:

@@ -241,7 +241,7 @@ func (r *request) inUse(ctx context.Context, f *family) (*used, error) {
 		if r.owns(n) {
 			u.own = ip
 		}
-		if claimable(n) {
+		if canTake(n) {
 			var behind v1alpha1.EndpointReference
 			if n.Status != nil && n.Status.Endpoint != nil {
 				behind = *n.Status.Endpoint

@@ -75,7 +75,7 @@ func Check(ctx context.Context, api *client.Client, wait time.Duration) (*Report
 }
 
 func inspect(ctx context.Context, api *client.Client) (*Report, error) {
-	c := &checker{now: time.Now(), networks: map[string]*checkedNetwork{}, endpoints: map[string]*v1alpha1.NetworkEndpoint{}, claims: map[string]string{}}
+	c := &checker{now: time.Now(), networks: map[string]*checkedNetwork{}, endpoints: map[string]*v1alpha1.NetworkEndpoint{}, firstUser: map[string]string{}}
 	networks, err := api.Networks().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("list Networks: %w", err)
@@ -108,10 +108,10 @@ type checker struct {
 	now       time.Time
 	networks  map[string]*checkedNetwork
 	endpoints map[string]*v1alpha1.NetworkEndpoint
-	// claims maps the Neighbor name of each address to the first endpoint that was found with that address.
+	// firstUser maps the Neighbor name of each address to the first endpoint that was found with that address.
 	// It is used to detect duplicate addresses.
-	claims   map[string]string
-	findings []Finding
+	firstUser map[string]string
+	findings  []Finding
 }
 
 // checkedNetwork is a network's pool and the addresses of its static Neighbors.
@@ -144,11 +144,11 @@ func (c *checker) endpoint(e *v1alpha1.NetworkEndpoint) {
 			continue
 		}
 		key := model.NeighborName(network, ip)
-		if other, twice := c.claims[key]; twice && !sameWorkload(e, c.endpoints[other]) {
+		if other, twice := c.firstUser[key]; twice && !sameWorkload(e, c.endpoints[other]) {
 			c.find(Fail, network, ip.String(), name, "also an address of endpoint "+other, "give one of them another address")
 			continue
 		}
-		c.claims[key] = name
+		c.firstUser[key] = name
 	}
 }
 
@@ -186,7 +186,7 @@ func (c *checker) neighbor(o *v1alpha1.Neighbor) {
 		return
 	case e == nil || string(e.UID) != ref.UID:
 		c.find(Fail, network, ip.String(), name, "leaked: the endpoint is gone", remedy)
-	case e.DeletionTimestamp == nil && !claims(e, ip):
+	case e.DeletionTimestamp == nil && !hasAddress(e, ip):
 		c.find(Fail, network, ip.String(), name, "leaked: the endpoint no longer has the address", remedy)
 	case n.ranges && !n.Allocates(ip) && !isVirtual(o):
 		c.find(Warn, network, ip.String(), name, "outside the ranges of the network's spec.allocation", "none is needed if the address was asked for; else create the endpoint again")
@@ -198,7 +198,7 @@ func sameWorkload(a, b *v1alpha1.NetworkEndpoint) bool {
 	return a.Spec.Reservation != "" && a.Spec.Reservation == b.Spec.Reservation && a.Namespace == b.Namespace
 }
 
-func claims(e *v1alpha1.NetworkEndpoint, ip netip.Addr) bool {
+func hasAddress(e *v1alpha1.NetworkEndpoint, ip netip.Addr) bool {
 	return slices.ContainsFunc(slices.Concat(e.Spec.Addresses, e.Spec.VirtualAddresses), func(s v1alpha1.IPAddress) bool {
 		a, err := netip.ParseAddr(string(s))
 		return err == nil && a == ip

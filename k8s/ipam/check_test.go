@@ -55,7 +55,7 @@ func TestFindings(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			k := &checker{now: now, networks: map[string]*checkedNetwork{"red": {Pool: p, ranges: true}}, endpoints: map[string]*v1alpha1.NetworkEndpoint{}, claims: map[string]string{}}
+			k := &checker{now: now, networks: map[string]*checkedNetwork{"red": {Pool: p, ranges: true}}, endpoints: map[string]*v1alpha1.NetworkEndpoint{}, firstUser: map[string]string{}}
 			for _, e := range c.endpoints {
 				k.endpoint(e)
 			}

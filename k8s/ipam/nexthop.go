@@ -75,7 +75,7 @@ func (r *request) reserveNextHops(ctx context.Context, wanted, has []netip.Addr)
 // reserveNextHop reserves the first free next hop of a route. It takes a learned address only if none is free.
 func (r *request) reserveNextHop(ctx context.Context, route model.NetworkRoute) (netip.Addr, error) {
 	var owners []string
-	for _, claimLearned := range []bool{false, true} {
+	for _, takeLearned := range []bool{false, true} {
 		owners = nil
 		for _, ip := range route.Via {
 			if r.pool.external && !r.pool.nextHops[ip] {
@@ -85,7 +85,7 @@ func (r *request) reserveNextHop(ctx context.Context, route model.NetworkRoute) 
 			if err := r.pool.grants(ip, r.endpoint.Namespace); err != nil {
 				return ip, err
 			}
-			err := r.reserve(ctx, ip, claimLearned)
+			err := r.reserve(ctx, ip, takeLearned)
 			var taken *TakenError
 			if !errors.As(err, &taken) {
 				return ip, err

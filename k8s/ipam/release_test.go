@@ -110,7 +110,7 @@ func TestLearnedAddressIsClaimedOnlyIfItIsUnchanged(t *testing.T) {
 		read.Spec.Source = v1alpha1.SourceLearned
 		api.Put(read)
 		api.Put(read.DeepCopy())
-		if err := r.claim(t.Context(), read); !apierrors.IsConflict(err) {
+		if err := r.convert(t.Context(), read); !apierrors.IsConflict(err) {
 			t.Errorf("got %v, want a conflict", err)
 		}
 	})

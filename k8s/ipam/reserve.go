@@ -93,8 +93,8 @@ const (
 )
 
 // reserve reserves one address. It also succeeds if the endpoint already has the address. A learned address
-// counts as taken unless claimLearned is set.
-func (r *request) reserve(ctx context.Context, ip netip.Addr, claimLearned bool) error {
+// counts as taken unless takeLearned is set.
+func (r *request) reserve(ctx context.Context, ip netip.Addr, takeLearned bool) error {
 	for deadline := time.Now().Add(releaseWait); ; {
 		n, err := r.api.Neighbors().Create(ctx, r.reservation(ip), metav1.CreateOptions{})
 		if err == nil {
@@ -111,8 +111,8 @@ func (r *request) reserve(ctx context.Context, ip netip.Addr, claimLearned bool)
 			continue
 		case err != nil:
 			return fmt.Errorf("read who has %s: %w", ip, err)
-		case claimLearned && claimable(has), isBlank(has):
-			if err := r.claim(ctx, has); !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
+		case takeLearned && canTake(has), isBlank(has):
+			if err := r.convert(ctx, has); !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
 				return err
 			}
 			// The address belonged to a learned Neighbor, which changed or was deleted just as this call
@@ -152,9 +152,9 @@ func (r *request) reservation(ip netip.Addr) *v1alpha1.Neighbor {
 	}
 }
 
-// claimable reports whether an endpoint may take the address of a Neighbor. It may not take a physical host's,
+// canTake reports whether an endpoint may take the address of a Neighbor. It may not take a physical host's,
 // because picot cannot make that host stop using it.
-func claimable(n *v1alpha1.Neighbor) bool {
+func canTake(n *v1alpha1.Neighbor) bool {
 	return n.Spec.Source == v1alpha1.SourceLearned && (n.Status == nil || !IsOutside(n.Status.Endpoint))
 }
 
@@ -166,9 +166,9 @@ func IsOutside(e *v1alpha1.EndpointReference) bool {
 	return e != nil && model.EndpointKey{Namespace: e.Namespace, Name: e.Name}.IsExternal()
 }
 
-// claim turns a learned or blank Neighbor into a reservation for the endpoint. It patches the Neighbor instead of
+// convert turns a learned or blank Neighbor into a reservation for the endpoint. It patches the Neighbor instead of
 // deleting and recreating it, because the address could be learned again between those two steps.
-func (r *request) claim(ctx context.Context, learned *v1alpha1.Neighbor) error {
+func (r *request) convert(ctx context.Context, learned *v1alpha1.Neighbor) error {
 	patch := client.MergePatch(client.VersionOf(learned), map[string]any{
 		"metadata": map[string]any{"labels": map[string]any{v1alpha1.ReservedLabel: "true"}},
 		"spec":     map[string]any{"source": v1alpha1.SourceStatic},

@@ -35,7 +35,7 @@ func (r *Resolver) ChangeBinding(k model.Key, edit func()) (claimed bool) {
 	if !sameEffect(linkLocal, newLinkLocal) {
 		r.delta.SetBinding(linkLocalKey(k), newLinkLocal)
 	}
-	if n := r.networks[k.Network]; k.IsNeighbor() && n.claimsID() && slices.Contains(n.Gateway.Addresses, k.IP.Addr()) {
+	if n := r.networks[k.Network]; k.IsNeighbor() && n.requestsID() && slices.Contains(n.Gateway.Addresses, k.IP.Addr()) {
 		// The changed Neighbor has an IP address that is also listed for the network's gateway. Resolve the
 		// network again, because the gateway may use an address only while no endpoint owns it.
 		r.putNetwork(k.Network, n)

@@ -35,9 +35,9 @@ func (e *Endpoint) Finalized() bool {
 	return slices.Contains(e.Finalizers, v1alpha1.EndpointFinalizer)
 }
 
-// Claims reports whether the endpoint is entitled to its device, MAC and addresses. That is the case if it is
+// Entitled reports whether the endpoint may have its device, MAC and addresses. That is the case if it is
 // valid, has been admitted to its network, and is not being removed.
-func (e *Endpoint) Claims() bool { return e.Admitted && !e.ending() && len(e.Problems) == 0 }
+func (e *Endpoint) Entitled() bool { return e.Admitted && !e.ending() && len(e.Problems) == 0 }
 
 func (e *Endpoint) ending() bool { return e.Deleting && !e.Kept }
 

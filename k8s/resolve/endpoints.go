@@ -103,7 +103,7 @@ func (r *Resolver) dirtyDevice(d device) {
 func (r *Resolver) oldestFirst(keys []model.EndpointKey) []*endpointRow {
 	var list []*endpointRow
 	for _, k := range keys {
-		if e := r.endpoints[k]; e.Claims() {
+		if e := r.endpoints[k]; e.Entitled() {
 			list = append(list, e)
 		}
 	}
@@ -144,12 +144,12 @@ func (r *Resolver) effectiveEndpoint(e *Endpoint) (*model.Endpoint, []model.Prob
 	if !e.Admitted {
 		return nil, r.admissionProblems(e)
 	}
-	macProblem, standby := r.macConflict(e, &n)
+	macProblem, dormant := r.macConflict(e, &n)
 	if p := cmp.Or(r.deviceConflict(e), macProblem, profileProblem(e)); p != nil {
 		return nil, []model.Problem{*p}
 	}
 	next := e.Endpoint
-	next.Standby = standby
+	next.Standby = dormant
 	rights := n.RightsOf(e.Namespace, e.PodLabels)
 	next.PortSecurity = cmp.Or(rights.PortSecurity, defaultSecurity(e, &n))
 	next.Roles = rights.Roles
@@ -182,9 +182,9 @@ func (r *Resolver) deviceConflict(e *Endpoint) *model.Problem {
 		Reason: fmt.Sprintf("%s on node %s is used by %s", e.Interface, e.Node, endpointRef(holder)), Remedy: "give each endpoint its own device"}
 }
 
-// macConflict returns a problem if the endpoint e cannot have its MAC. The result standby is true if the MAC
+// macConflict returns a problem if the endpoint e cannot have its MAC. The result dormant is true if the MAC
 // belongs to another endpoint of the same virtual machine, which may migrate to e.
-func (r *Resolver) macConflict(e *Endpoint, n *model.Network) (p *model.Problem, standby bool) {
+func (r *Resolver) macConflict(e *Endpoint, n *model.Network) (p *model.Problem, dormant bool) {
 	if e.MAC.IsZero() {
 		return nil, false
 	}

@@ -46,16 +46,16 @@ type link struct {
 
 func (n *networkRow) link() link { return link{n.External.Device, n.External.VLAN} }
 
-// claimsLink reports whether the network competes for the link of an external port. n may be nil.
-func (n *networkRow) claimsLink() bool { return n != nil && n.valid && n.External.Enabled() }
+// requestsLink reports whether the network competes for the link of an external port. n may be nil.
+func (n *networkRow) requestsLink() bool { return n != nil && n.valid && n.External.Enabled() }
 
 // indexLink records whether the named network n asks for its link, and marks all networks that ask for that link
 // as changed.
-func (r *Resolver) indexLink(name string, n *networkRow, claims bool) {
-	if !n.claimsLink() {
+func (r *Resolver) indexLink(name string, n *networkRow, requested bool) {
+	if !n.requestsLink() {
 		return
 	}
-	setMember(r.links, n.link(), name, claims)
+	setMember(r.links, n.link(), name, requested)
 	for other := range r.links[n.link()] {
 		r.ids.changed = append(r.ids.changed, other)
 		r.ids.dirty[r.networks[other].ID] = true

@@ -70,7 +70,7 @@ func (r *Resolver) lastNetwork(o *v1alpha1.Network, id uint32) (model.Network, b
 
 // lastNode returns the last valid state of an SRv6Node. A recreated SRv6Node has none.
 func (r *Resolver) lastNode(name, uid string) (model.Node, bool) {
-	if n := r.nodes[name]; n.claimsLocator() {
+	if n := r.nodes[name]; n.requestsLocator() {
 		return n.Node, n.age.UID == uid
 	}
 	last, ok := r.previous.Nodes[name]

@@ -30,10 +30,10 @@ type networkRow struct {
 // allocated reports whether the controller has confirmed the network's ID in status.id.
 func (n *networkRow) allocated() bool { return n.ID != 0 && n.ID == n.statusID }
 
-// claimsID reports whether the network competes for its ID with other networks that ask for the same ID. A
+// requestsID reports whether the network competes for its ID with other networks that ask for the same ID. A
 // valid network always competes. An invalid network competes only if the ID is already in its status, because
 // other nodes may still use the network's last valid state. n may be nil.
-func (n *networkRow) claimsID() bool { return n != nil && (n.valid || n.allocated()) }
+func (n *networkRow) requestsID() bool { return n != nil && (n.valid || n.allocated()) }
 
 // SetNetwork stores a Network, or deletes it if o is nil.
 func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
@@ -69,7 +69,7 @@ func (r *Resolver) putNetwork(name string, n *networkRow) {
 	r.ids.changed = append(r.ids.changed, name)
 	r.policies.changed(name)
 	r.needsLabels = r.needsLabels || (n != nil && n.Isolation.NeedsLabels())
-	if old := r.networks[name]; old.claimsID() {
+	if old := r.networks[name]; old.requestsID() {
 		r.ids.set(old.ID, name, false)
 	}
 	r.indexLink(name, r.networks[name], false)
@@ -78,7 +78,7 @@ func (r *Resolver) putNetwork(name string, n *networkRow) {
 		r.networks[name] = n
 	}
 	r.indexLink(name, n, true)
-	if n.claimsID() {
+	if n.requestsID() {
 		r.ids.set(n.ID, name, true)
 	}
 }
@@ -90,7 +90,7 @@ func (r *Resolver) ResolveNetworks() []string {
 	names := r.ids.take()
 	holders := map[uint32]*networkRow{}
 	for _, name := range names {
-		if n := r.networks[name]; n.claimsID() && (holders[n.ID] == nil || n.beats(holders[n.ID])) {
+		if n := r.networks[name]; n.requestsID() && (holders[n.ID] == nil || n.beats(holders[n.ID])) {
 			holders[n.ID] = n
 		}
 	}
@@ -122,7 +122,7 @@ func (r *Resolver) effectiveNetwork(n *networkRow, holders map[uint32]*networkRo
 	switch {
 	case n == nil:
 		return nil, nil
-	case n.claimsID() && holders[n.ID] != n:
+	case n.requestsID() && holders[n.ID] != n:
 		holder := networkRef(holders[n.ID].Name)
 		return nil, append([]model.Problem{{Object: networkRef(n.Name), Field: "spec.id", Is: model.ErrDuplicate, Holder: holder,
 			Reason: fmt.Sprintf("id %d is used by %s", n.ID, holder), Remedy: "give each network a unique id"}}, n.problems...)
@@ -144,7 +144,7 @@ func (r *Resolver) Network(name string) (model.Network, bool) {
 // NetworkUID returns the UID of the named Network. It returns "" if the Network does not exist, or is invalid
 // and has no ID in its status.
 func (r *Resolver) NetworkUID(name string) string {
-	if n := r.networks[name]; n.claimsID() {
+	if n := r.networks[name]; n.requestsID() {
 		return n.age.UID
 	}
 	return ""

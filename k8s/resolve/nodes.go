@@ -19,9 +19,9 @@ type nodeRow struct {
 	problems   []model.Problem // the reasons why the SRv6Node's current spec is not in effect
 }
 
-// claimsLocator reports whether the node exists and has a valid locator, which may still overlap another
+// requestsLocator reports whether the node exists and has a valid locator, which may still overlap another
 // node's. n may be nil.
-func (n *nodeRow) claimsLocator() bool { return n != nil && n.Locator.IsValid() }
+func (n *nodeRow) requestsLocator() bool { return n != nil && n.Locator.IsValid() }
 
 // SetNode stores an SRv6Node, or deletes it if o is nil.
 func (r *Resolver) SetNode(name string, o *v1alpha1.SRv6Node) {
@@ -37,7 +37,7 @@ func (r *Resolver) SetNode(name string, o *v1alpha1.SRv6Node) {
 // StoredNodes is an iterator over the valid SRv6Nodes. The caller must not change them.
 func (r *Resolver) StoredNodes(yield func(*model.Node) bool) {
 	for _, n := range r.nodes {
-		if n.claimsLocator() && !yield(&n.Node) {
+		if n.requestsLocator() && !yield(&n.Node) {
 			return
 		}
 	}
@@ -72,17 +72,17 @@ func (r *Resolver) setNode(v model.Node, age Age, list []model.Problem) {
 func (r *Resolver) putNode(name string, n *nodeRow) {
 	r.locators.changed = append(r.locators.changed, name)
 	old := r.nodes[name]
-	if old.claimsLocator() {
+	if old.requestsLocator() {
 		r.locators.set(old.Locator, name, false)
 	}
 	delete(r.nodes, name)
 	if n != nil {
 		r.nodes[name] = n
 	}
-	if n.claimsLocator() {
+	if n.requestsLocator() {
 		r.locators.set(n.Locator, name, true)
 	}
-	if old.claimsLocator() && (n == nil || n.Locator != old.Locator) {
+	if old.requestsLocator() && (n == nil || n.Locator != old.Locator) {
 		r.retryBlocked()
 	}
 }
@@ -97,7 +97,7 @@ func (r *Resolver) locatorHolder(n model.Node) (model.Node, bool) {
 	// Also check the locators that the previous agent process knew. After a restart their SRv6Nodes may not
 	// have been listed yet, but the locators are still in use.
 	for name, x := range r.previous.Nodes {
-		if !r.nodes[name].claimsLocator() && name != n.Name && x.Locator.Overlaps(n.Locator) {
+		if !r.nodes[name].requestsLocator() && name != n.Name && x.Locator.Overlaps(n.Locator) {
 			return x, true
 		}
 	}
@@ -117,22 +117,22 @@ func (r *Resolver) retryBlocked() {
 // resolveNodes applies the pending changes of SRv6Nodes. Of the nodes whose locators overlap, the
 // oldest takes effect.
 func (r *Resolver) resolveNodes() {
-	var claimants []*nodeRow
+	var candidates []*nodeRow
 	for _, name := range r.locators.take() {
 		n := r.nodes[name]
 		r.setProblems(nodeRef(name), nil)
 		if n != nil {
 			r.setProblems(nodeRef(name), n.problems)
 		}
-		if n.claimsLocator() {
-			claimants = append(claimants, n)
+		if n.requestsLocator() {
+			candidates = append(candidates, n)
 		} else {
 			publish(r.state.Nodes, &r.delta.Nodes, name, nil)
 		}
 	}
-	slices.SortStableFunc(claimants, func(a, b *nodeRow) int { return a.age.Compare(b.age) })
+	slices.SortStableFunc(candidates, func(a, b *nodeRow) int { return a.age.Compare(b.age) })
 	taken := locatorIndex{}
-	for _, n := range claimants {
+	for _, n := range candidates {
 		next := new(n.Node)
 		if holder := taken.overlapping(n.Locator); holder != nil {
 			r.setProblems(nodeRef(n.Name), append([]model.Problem{overlapProblem(n.Node, *holder)}, n.problems...))

@@ -33,8 +33,8 @@ type Resolver struct {
 	policies  policies
 
 	// The following indexes let the Resolver find the objects that it must resolve again after a change.
-	ids      idClaims
-	locators locatorClaims
+	ids      idRequests
+	locators locatorRequests
 	links    map[link]map[string]bool // for each link, the networks that ask for an external port on it
 	// The map "blocked" holds the updated SRv6Nodes whose new locator overlaps the locator of another node.
 	// These updates are not in effect yet.
@@ -66,8 +66,8 @@ func New(node string, bindings Bindings) *Resolver {
 		kept:      map[model.EndpointKey]keptEndpoint{},
 		policies: policies{rows: map[model.PolicyKey]*policyRow{}, definitions: map[model.Ref]string{},
 			byName: map[string]map[model.PolicyKey]bool{}, dirty: map[model.PolicyKey]bool{}, faulty: map[string]map[string]bool{}},
-		ids:      idClaims{names: map[uint32]map[string]bool{}, dirty: map[uint32]bool{}},
-		locators: locatorClaims{names: map[netip.Prefix]map[string]bool{}, dirty: map[netip.Prefix]bool{}},
+		ids:      idRequests{names: map[uint32]map[string]bool{}, dirty: map[uint32]bool{}},
+		locators: locatorRequests{names: map[netip.Prefix]map[string]bool{}, dirty: map[netip.Prefix]bool{}},
 		links:    map[link]map[string]bool{},
 		blocked:  map[string]model.Node{},
 		claimed:  map[model.Key][]model.EndpointKey{},

@@ -316,7 +316,7 @@ func TestOwnBindingsAreFiledByEndpoint(t *testing.T) {
 	}
 }
 
-// TestMigrationTarget: an endpoint whose MAC another one has is carried, on standby,
+// TestMigrationTarget: an endpoint whose MAC another one has is carried as dormant,
 // only if that one is of its namespace and has the same instance ID.
 func TestMigrationTarget(t *testing.T) {
 	for _, c := range []struct {
@@ -347,7 +347,7 @@ func TestMigrationTarget(t *testing.T) {
 				t.Fatalf("carried as %+v, want carried %v", e, c.carried)
 			}
 			if e != nil && (!e.Standby || len(e.Addresses) != 1) {
-				t.Errorf("carried as %+v, want it on standby with its address", e)
+				t.Errorf("carried as %+v, want it dormant with its address", e)
 			}
 			if b := d.FDB[model.MACKey("red", macOf(1))]; b == nil || b.Node != "n2" {
 				t.Errorf("the MAC is bound to %+v, want n2", b)

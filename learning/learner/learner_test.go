@@ -28,7 +28,7 @@ import (
 type recorder struct {
 	writes []model.Write
 	events []learning.Event
-	// migrated are the endpoints on standby whose workload spoke.
+	// migrated are the dormant endpoints whose workload spoke.
 	migrated []model.EndpointRef
 }
 

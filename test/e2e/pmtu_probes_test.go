@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// forgedTooBig returns an ICMP or ICMPv6 error that claims the smallest MTU for a packet of the UDP transport.
+// forgedTooBig returns an ICMP or ICMPv6 error that reports the smallest MTU for a packet of the UDP transport.
 func forgedTooBig(from, to netip.Addr) (network string, message []byte, mtu int) {
 	be := binary.BigEndian
 	ports := append(be.AppendUint16(be.AppendUint16(nil, udp.FirstSourcePort), model.DefaultUDPPort), 5, 0, 0, 0)

@@ -47,5 +47,5 @@ func TestRolloutWithAWrongUplink(t *testing.T) {
 	c.checkPeers(t, 2)
 
 	c.run(t, k+`patch daemonset picot-agent -p '{"spec":{"minReadySeconds":600}}'; `+rollOut(defaultSettings))
-	c.await(t, `(for pod in `+strings.Join(old, " ")+`; do `+k+`logs $pod -c agent | grep "standing by" && `+k+`exec $pod -c agent -- /picot-probe ready && exit; done; exit 1)`)
+	c.await(t, `(for pod in `+strings.Join(old, " ")+`; do `+k+`logs $pod -c agent | grep "idle until" && `+k+`exec $pod -c agent -- /picot-probe ready && exit; done; exit 1)`)
 }

@@ -98,7 +98,7 @@ sysctl -w net.ipv6.conf.lan.accept_ra_rt_info_max_plen=64 net.ipv6.conf.lan.disa
 	return g
 }
 
-// addTarget gives the guest a standby port on the second node, as the start of a migration does.
+// addTarget gives the guest a dormant port on the second node, as the start of a migration does.
 func (c *cluster) addTarget(g *dhcpGuest) string {
 	o := g.options
 	o.Name = g.Name + "t"

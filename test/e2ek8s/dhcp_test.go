@@ -26,7 +26,7 @@ import (
 const shortLease = 20 * time.Second
 
 // Each client boots without settings, in a network with a gateway and in one without. Then the API server
-// becomes unreachable, the second node's agent restarts, and the guests move to standby ports on that node.
+// becomes unreachable, the second node's agent restarts, and the guests move to dormant ports on that node.
 // There they must renew their leases with the server that they know.
 func TestRealDHCPClientsGetAndRenewLeases(t *testing.T) {
 	t.Parallel()

@@ -270,7 +270,7 @@ func TestWhoGetsAReservation(t *testing.T) {
 		}
 	}
 
-	t.Log("no pod that only claims to be a VM's")
+	t.Log("a pod that only pretends to belong to a VM gets no reservation")
 	wantNone("no-crds", apitest.LauncherMetadata("db", "1"))
 	c.server.InstallKubeVirt(t)
 	c.server.CreateVM(t, "db")

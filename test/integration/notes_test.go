@@ -27,7 +27,7 @@ func TestControllerThatSeesNoRenewalDeletesNothing(t *testing.T) {
 	f.untilHas(b, "shfL")
 }
 
-// A node has lost the API server and its Node object. The first agent claims throughout that it is silent.
+// A node has lost the API server and its Node object. The first agent reports throughout that it is silent.
 func TestOneAgentsNotesDeleteNoBindings(t *testing.T) {
 	t.Parallel()
 	s := server(t)

@@ -86,9 +86,9 @@ func Run(c Config, dryRun bool, report func(string)) error {
 	}
 	remove("flow tables", string(flowfile.In(c.RunDir)), os.RemoveAll)
 	remove("leases of host-local", cniapi.LeaseDir(c.RunDir), os.RemoveAll)
-	claims := cniapi.ClaimsIn(c.RunDir)
-	remove("claims of devices", claims.Dir, func(dir string) error {
-		return errors.Join(claims.Release(func(string) bool { return true }), os.Remove(dir))
+	locks := cniapi.DeviceLocksIn(c.RunDir)
+	remove("locks of devices", locks.Dir, func(dir string) error {
+		return errors.Join(locks.Release(func(string) bool { return true }), os.Remove(dir))
 	})
 	remove("records of the pods' interfaces", cniserver.RecordDir(c.RunDir), os.RemoveAll)
 	if !dryRun {

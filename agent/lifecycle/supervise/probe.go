@@ -15,13 +15,13 @@ import (
 
 // Probe returns nil if the agent of this container passes the kubelet's probe of that kind: "live" or "ready".
 func Probe(ctx context.Context, runDir, kind string) error {
-	if standsBy() {
+	if isIdle() {
 		return nil
 	}
 	return ProbeAgent(ctx, runDir, kind)
 }
 
-// ProbeAgent is [Probe] without the exception for an agent that stands by.
+// ProbeAgent is [Probe] without the exception for an idle agent.
 func ProbeAgent(ctx context.Context, runDir, kind string) error {
 	ours, err := control.InOwnPIDNamespace(runDir)
 	switch {

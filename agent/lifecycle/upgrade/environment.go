@@ -66,39 +66,39 @@ func (h environment) differs(older environment) string {
 
 func deviceNumber(dev uint64) string { return fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev)) }
 
-// claimOf converts a file descriptor from the old agent into a listener. The descriptor is an abstract unix
+// netnsLockOf converts a file descriptor from the old agent into a listener. The descriptor is an abstract unix
 // socket. While that socket is open, no other agent can start in this network namespace.
-func claimOf(fd int) (*net.UnixListener, error) {
-	f := os.NewFile(uintptr(fd), "claim")
+func netnsLockOf(fd int) (*net.UnixListener, error) {
+	f := os.NewFile(uintptr(fd), "netns lock")
 	defer f.Close() // the listener stays open, because net.FileListener duplicates the descriptor
 	l, err := net.FileListener(f)
 	if err != nil {
-		return nil, fmt.Errorf("claim the network namespace: %w", err)
+		return nil, fmt.Errorf("lock the network namespace: %w", err)
 	}
 	u, is := l.(*net.UnixListener)
 	if !is {
 		_ = l.Close()
-		return nil, fmt.Errorf("claim the network namespace: %T: %w", l, syscall.EINVAL)
+		return nil, fmt.Errorf("lock the network namespace: %T: %w", l, syscall.EINVAL)
 	}
 	return u, nil
 }
 
-func claimNetns() (*net.UnixListener, error) {
-	claim, err := control.Claim(exitTimeout)
+func lockNetns() (*net.UnixListener, error) {
+	lock, err := control.LockNetns(exitTimeout)
 	if errors.Is(err, control.ErrAgentRunning) {
 		err = fmt.Errorf("%w: %w", ErrRuns, err)
 	}
-	return claim, err
+	return lock, err
 }
 
-// claimFD returns the descriptor of the abstract unix socket that excludes other agents from this network
+// netnsLockFD returns the descriptor of the abstract unix socket that excludes other agents from this network
 // namespace, or -1 if there is none. During a takeover the new agent gets a duplicate of the descriptor.
-func (a *Owner) claimFD() int {
+func (a *Owner) netnsLockFD() int {
 	fd := -1
-	if a.claim == nil {
+	if a.netnsLock == nil {
 		return fd
 	}
-	if raw, err := a.claim.SyscallConn(); err == nil {
+	if raw, err := a.netnsLock.SyscallConn(); err == nil {
 		_ = raw.Control(func(f uintptr) { fd = int(f) })
 	}
 	return fd

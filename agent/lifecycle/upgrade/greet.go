@@ -166,7 +166,7 @@ func (t *takeover) greet(c *Config, build string) error {
 		return fmt.Errorf("memory: %w", err)
 	}
 	if t.offer.Claim {
-		t.claim, err = claimOf(fds[2])
+		t.netnsLock, err = netnsLockOf(fds[2])
 		if err != nil {
 			return errors.Join(err, closeFDs(fds[:2]))
 		}
@@ -177,8 +177,8 @@ func (t *takeover) greet(c *Config, build string) error {
 	}
 	if err != nil {
 		err = errors.Join(fmt.Errorf("memory: %w", err), closeFDs(fds[:2]))
-		if t.claim != nil {
-			err = errors.Join(err, t.claim.Close())
+		if t.netnsLock != nil {
+			err = errors.Join(err, t.netnsLock.Close())
 		}
 		return err
 	}

@@ -50,7 +50,8 @@ type offer struct {
 	// directories.
 	Elsewhere bool
 	// Claim is true if the old agent also sends the descriptor of the abstract unix socket that keeps other
-	// agents out of its network namespace.
+	// agents out of its network namespace. That socket is the lock of the namespace. The field cannot be renamed,
+	// because gob matches the fields of two builds by name.
 	Claim     bool
 	Instance  string // a random ID of the old agent's process
 	Function  uint16 // the value of the SRv6 function field in the old agent's SIDs
@@ -181,7 +182,7 @@ func (a *Server) handOver(ctx context.Context, conn *net.UnixConn) error {
 	}
 	fds := []int{a.Engine.Memory().FD(), int(pins.Fd())}
 	if o.Claim {
-		fds = append(fds, a.claimFD())
+		fds = append(fds, a.netnsLockFD())
 	}
 	if err := sendFDs(conn, fds); err != nil {
 		return fmt.Errorf("memory: %w", err)
@@ -233,7 +234,7 @@ func (a *Server) leave(ctx context.Context, conn *net.UnixConn, h hello, end fun
 }
 
 func (a *Server) offer(h hello) offer {
-	o := offer{Instance: a.config.Instance, Function: a.Node.Function(), Transport: a.Node.Transport(), HashKey: a.Node.HashKey(), Claim: a.claim != nil}
+	o := offer{Instance: a.config.Instance, Function: a.Node.Function(), Transport: a.Node.Transport(), HashKey: a.Node.HashKey(), Claim: a.netnsLock != nil}
 	elsewhere := h.Home.differs(environmentOf(&a.config))
 	switch {
 	case h.Node != a.config.NodeName:

@@ -56,9 +56,9 @@ var ErrRuns = errors.New("an agent of this node is running: stop it first")
 type Owner struct {
 	config Config
 	pins   *os.File // the pin directory, which this process keeps open and locked to exclude other agents
-	// claim is an abstract unix socket that this process keeps open, so that no other agent can start in the
+	// netnsLock is an abstract unix socket that this process keeps open, so that no other agent can start in the
 	// same network namespace.
-	claim *net.UnixListener
+	netnsLock *net.UnixListener
 
 	old        *takeover     // the takeover from the old agent; nil if this agent starts without a takeover
 	successor  *net.UnixConn // the connection from a new agent that waits for this agent to exit, or nil
@@ -77,11 +77,11 @@ func Acquire(c Config) (a *Owner, err error) {
 	}
 	if t := a.old; t != nil {
 		a.pins = t.pins
-		a.claim = t.claim
-		t.claim = nil
+		a.netnsLock = t.netnsLock
+		t.netnsLock = nil
 	}
-	if a.claim == nil && (a.old == nil || a.old.refused == nil) {
-		if err := a.claimNetns(); err != nil {
+	if a.netnsLock == nil && (a.old == nil || a.old.refused == nil) {
+		if err := a.lockNetns(); err != nil {
 			return nil, errors.Join(err, a.Close())
 		}
 	}
@@ -97,8 +97,8 @@ func Acquire(c Config) (a *Owner, err error) {
 	return a, nil
 }
 
-func (a *Owner) claimNetns() (err error) {
-	a.claim, err = claimNetns()
+func (a *Owner) lockNetns() (err error) {
+	a.netnsLock, err = lockNetns()
 	if errors.Is(err, control.ErrNotAnAgent) {
 		a.config.Log.Warn("a second agent with other directories would not be noticed", "error", err)
 		return nil
@@ -109,7 +109,7 @@ func (a *Owner) claimNetns() (err error) {
 // Exclude prevents agents from starting until Close. It fails with [ErrRuns] if one is running.
 func Exclude(c Config) (a *Owner, err error) {
 	a = &Owner{config: c}
-	a.claim, err = claimNetns()
+	a.netnsLock, err = lockNetns()
 	if err != nil {
 		return nil, err
 	}
@@ -125,8 +125,8 @@ func Exclude(c Config) (a *Owner, err error) {
 // Announce starts answering picot doctor and other agents that ask which agent runs in this network
 // namespace.
 func (a *Owner) Announce() {
-	if a.claim != nil {
-		go control.RunningAgent{Node: a.config.NodeName, BPFFS: a.config.BPFFS, RunDir: a.config.RunDir, PID: os.Getpid()}.Answer(a.claim)
+	if a.netnsLock != nil {
+		go control.RunningAgent{Node: a.config.NodeName, BPFFS: a.config.BPFFS, RunDir: a.config.RunDir, PID: os.Getpid()}.Answer(a.netnsLock)
 	}
 }
 
@@ -199,8 +199,8 @@ func (a *Owner) Close() (err error) {
 	if a.pins != nil {
 		err = errors.Join(err, a.pins.Close())
 	}
-	if a.claim != nil {
-		err = errors.Join(err, a.claim.Close())
+	if a.netnsLock != nil {
+		err = errors.Join(err, a.netnsLock.Close())
 	}
 	if a.successor != nil {
 		_ = a.successor.Close()

@@ -29,11 +29,11 @@ type takeover struct {
 	// process. The pages are mapped in the background while the old agent still forwards.
 	touched chan struct{}
 	pins    *os.File
-	// The field "claim" is the abstract unix socket that the old agent used as a lock, to keep other agents
+	// netnsLock is the abstract unix socket that the old agent used as a lock, to keep other agents
 	// out of the network namespace. It is nil if the old agent did not pass the socket on, or after the
 	// socket has been given to this agent's Owner.
-	claim  *net.UnixListener
-	closed bool
+	netnsLock *net.UnixListener
+	closed    bool
 	// refused is the reason why the old agent cannot hand over its sockets. If it is set, offer is the only
 	// other valid field.
 	refused error
@@ -56,8 +56,8 @@ func (t *takeover) close() error {
 	}
 	t.closed = true
 	err := t.conn.Close()
-	if t.claim != nil {
-		err = errors.Join(err, t.claim.Close())
+	if t.netnsLock != nil {
+		err = errors.Join(err, t.netnsLock.Close())
 	}
 	if t.mem != nil {
 		err = errors.Join(err, t.memory().Close())
@@ -146,7 +146,7 @@ func (a *Owner) StartCold(n *node.Node) (err error) {
 	if err != nil || old.refused == nil {
 		return err
 	}
-	return a.claimNetns()
+	return a.lockNetns()
 }
 
 func (a *Owner) dropOffer() error {
@@ -177,9 +177,9 @@ func (a *Owner) restartTakeover(cause error) error {
 	// Close the second copy of the socket that keeps other agents out of the network namespace. The old agent
 	// sends that socket with every takeover attempt, and this process still has the copy from the first
 	// attempt.
-	if t.claim != nil {
-		_ = t.claim.Close()
-		t.claim = nil
+	if t.netnsLock != nil {
+		_ = t.netnsLock.Close()
+		t.netnsLock = nil
 	}
 	a.old, a.pins = t, t.pins
 	return nil

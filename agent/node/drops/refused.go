@@ -73,8 +73,8 @@ func (s *suspect) add(now time.Time, r walk.Refusal) {
 func (s *suspect) judge(now time.Time, p *table.Port, n *table.NetworkView, c *fastpath.Counters) {
 	forwarded := c.Verdicts[walk.Local] + c.Verdicts[walk.Remote]
 	passed := forwarded + c.Verdicts[walk.Answered]
-	// An administrator may have applied the remedy. A port on standby has no guest that could be blocked.
-	changed := p.Standby || p.MAC != s.port.MAC || p.Security != s.port.Security || !slices.Equal(p.IPs, s.port.IPs)
+	// An administrator may have applied the remedy. A dormant port has no guest that could be blocked.
+	changed := p.Dormant || p.MAC != s.port.MAC || p.Security != s.port.Security || !slices.Equal(p.IPs, s.port.IPs)
 	if changed || (s.outside > 0 && n.Contains(s.latestOutside.IP)) {
 		*s = suspect{endpoint: s.endpoint, port: *p, wait: s.wait, passed: passed, latestAt: s.latestAt}
 		return

@@ -39,7 +39,7 @@ func play(script string) string {
 		case 'c':
 			port.Security = model.SecurityOff
 		case 's':
-			port.Standby = true
+			port.Dormant = true
 		}
 		s.judge(now, &port, &table.NetworkView{}, &counters)
 		switch {
@@ -62,7 +62,7 @@ func TestPortIsBlockedOnlyWhileNothingPasses(t *testing.T) {
 		"one burst of a good port":  {"gx.....", "......."},
 		"the second time is slower": {"xxxgxxxxx", "..B.....B"},
 		"remedy applied":            {"xxxc..", "..B..."},
-		"standby":                   {"sxxxx", "....."},
+		"dormant":                   {"sxxxx", "....."},
 		"outside the prefixes":      {"ooog", "ffBf"},
 		"outside, and others pass":  {"OOOO", "ffff"},
 	} {

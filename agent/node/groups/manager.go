@@ -132,7 +132,7 @@ func (m *Manager) store(entry model.Key, segment uint32, g model.Groups) {
 	m.config.StoreGroups(entry, segment, g)
 }
 
-// sync keeps a state for each port that has an FDBEntry in a Network with spec.multicast. A port on standby has
+// sync keeps a state for each port that has an FDBEntry in a Network with spec.multicast. A dormant port has
 // none.
 func (m *Manager) sync(now time.Time) {
 	old := m.ports

@@ -167,7 +167,7 @@ func TestStoredGroupsSurviveARestartOrMigration(t *testing.T) {
 	r.report(group.Join, "239.8.8.8")
 	r.want(time.Minute, "")
 	if r.queries != 0 {
-		t.Errorf("a port on standby got %d queries", r.queries)
+		t.Errorf("a dormant port got %d queries", r.queries)
 	}
 	r.setEntry(1, "n1", 7, "239.1.1.1@100,239.2.2.2")
 	r.want(time.Millisecond, "1=239.1.1.1@100,239.2.2.2")

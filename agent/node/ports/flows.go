@@ -26,7 +26,7 @@ type flows struct {
 	owner flowOwner
 	// failed holds the failed attempts to get a file, and is nil otherwise.
 	failed  *manager.Backoff
-	standby bool // true if the port was a standby at the last check
+	dormant bool // true if the port was dormant at the last check
 	clean   bool // true if the port is known to have no file
 }
 
@@ -93,11 +93,11 @@ func (m *Manager) track(now time.Time, a *port, e *model.Endpoint, inheriting bo
 			m.trackInMemory(now, a, running, err)
 		}
 	}
-	// The guest of a live migration brings its connections along, and its frames may arrive before the standby ends.
-	if e.Standby || x.standby {
+	// The guest of a live migration brings its connections along, and its frames may arrive while its port is still dormant.
+	if e.Standby || x.dormant {
 		x.table.PickUp()
 	}
-	x.standby = e.Standby
+	x.dormant = e.Standby
 }
 
 func (m *Manager) trackInMemory(now time.Time, a *port, running bool, cause error) {

@@ -91,7 +91,7 @@ func (m *Manager) ensure(e model.Endpoint, l linkmon.Link) error {
 	entry.Segment, entry.MTU, entry.Down = table.Segment(e.Segment), min(a.mtu, m.maxMTU(a)), !l.Up
 	entry.Security = e.PortSecurity
 	entry.Roles = e.Roles
-	entry.Standby = e.Standby
+	entry.Dormant = e.Standby
 	entry.Bandwidth, entry.NoGRO, entry.Packet = e.Bandwidth, e.NoGRO, a.usesPacket()
 	entry.Network, _ = m.tables.NetworkID(e.Network)
 	entry.Guest = e.Guest
@@ -106,7 +106,7 @@ func samePort(a, b table.Port) bool {
 	same := slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Virtual, b.Virtual) && a.Guest.Equal(b.Guest)
 	return same && a.ID == b.ID && a.Name == b.Name && a.Network == b.Network && a.MAC == b.MAC &&
 		a.Bandwidth == b.Bandwidth && a.NoGRO == b.NoGRO && a.Packet == b.Packet &&
-		a.Segment == b.Segment && a.Security == b.Security && a.Roles == b.Roles && a.MTU == b.MTU && a.ClampMSS == b.ClampMSS && a.Worker == b.Worker && a.Down == b.Down && a.Standby == b.Standby
+		a.Segment == b.Segment && a.Security == b.Security && a.Roles == b.Roles && a.MTU == b.MTU && a.ClampMSS == b.ClampMSS && a.Worker == b.Worker && a.Down == b.Down && a.Dormant == b.Dormant
 }
 
 // attach turns a device into a port, in an order that never lets the workload reach the host. First it

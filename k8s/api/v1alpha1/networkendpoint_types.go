@@ -238,11 +238,11 @@ const (
 // do for it. To be Ready, it also needs a workload that runs there and whose frames pass.
 func (s *NetworkEndpointStatus) Connected() bool {
 	c := meta.FindStatusCondition(s.Conditions, ConditionReady)
-	return c != nil && (c.Status == metav1.ConditionTrue || c.Reason == ReasonFramesDropped || s.OnStandby())
+	return c != nil && (c.Status == metav1.ConditionTrue || c.Reason == ReasonFramesDropped || s.Dormant())
 }
 
-// OnStandby reports whether the endpoint is the end of a live migration that gets no frames.
-func (s *NetworkEndpointStatus) OnStandby() bool {
+// Dormant reports whether the endpoint is the end of a live migration that gets no frames.
+func (s *NetworkEndpointStatus) Dormant() bool {
 	c := meta.FindStatusCondition(s.Conditions, ConditionReady)
 	return c != nil && (c.Reason == ReasonStandby || c.Reason == ReasonMigrated)
 }

@@ -100,10 +100,10 @@ type Attachment struct {
 	Addresses []netip.Prefix `json:"addresses,omitempty"`
 	// Assigned is true if an IPAM plugin has chosen the addresses. The agent then allocates none.
 	Assigned bool `json:"assigned,omitempty"`
-	// Standby is true if the pod is the target of a live migration. The plugin then sends no gratuitous ARP
+	// Dormant is true if the pod is the target of a live migration. The plugin then sends no gratuitous ARP
 	// or Neighbor Advertisement, because that announcement would move its addresses to this node before
 	// the migration has finished.
-	Standby bool `json:"standby,omitempty"`
+	Dormant bool `json:"standby,omitempty"`
 	// Gateways are the addresses of the network's gateway. The pod uses them to reach those Prefixes of the
 	// network in which it has no address.
 	Gateways []netip.Addr   `json:"gateways,omitempty"`

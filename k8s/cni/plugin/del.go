@@ -65,7 +65,7 @@ func del(args *skel.CmdArgs) error {
 // release deletes the veth pairs of the selected attachments, and frees the existing devices of the node that
 // were reserved for them.
 func (c *call) release(which func(id string) bool) error {
-	return errors.Join(deleteDevices("veth", which), cniapi.ClaimsIn(c.runDir).Release(which))
+	return errors.Join(deleteDevices("veth", which), cniapi.DeviceLocksIn(c.runDir).Release(which))
 }
 
 // gc implements the CNI command GC: it removes the devices, device reservations and endpoints of attachments

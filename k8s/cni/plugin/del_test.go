@@ -17,7 +17,7 @@ func TestDELAndGCReleaseOnlyTheirOwnDevices(t *testing.T) {
 	testnet.RequireRoot(t)
 	node, dir := testnet.New(t, "node"), t.TempDir()
 	t.Setenv("PICOT_RUN_DIR", dir)
-	claims := cniapi.ClaimsIn(dir)
+	locks := cniapi.DeviceLocksIn(dir)
 	ended := cniapi.ID("red", "b", "net1")
 	ids := map[string]string{
 		"valid": cniapi.ID("red", "a", "net1"), "second": cniapi.ID("red", "a", "net2"), "ended": ended, "blue": cniapi.ID("blue", "a", "net2"),
@@ -25,7 +25,7 @@ func TestDELAndGCReleaseOnlyTheirOwnDevices(t *testing.T) {
 	for name, id := range ids {
 		node.IP(t, fmt.Sprintf("link add %s type veth peer name peer-%[1]s", name))
 		node.IP(t, "link set "+name+" alias "+alias(id))
-		_, err := claims.Take(name, id)
+		_, err := locks.Take(name, id)
 		testnet.Must(t, err)
 	}
 	node.IP(t, "link add foreign type veth peer name peer-foreign")
@@ -43,10 +43,10 @@ func TestDELAndGCReleaseOnlyTheirOwnDevices(t *testing.T) {
 		gone[step.releases] = true
 		links := node.Exec(t, "ip", "-o", "link", "show")
 		for _, name := range []string{"valid", "second", "ended", "blue", "foreign", "bridge0"} {
-			holder, err := claims.Holder(name)
+			holder, err := locks.Holder(name)
 			testnet.Must(t, err)
 			if exists := strings.Contains(links, ": "+name); exists == gone[name] || (holder == ids[name]) == gone[name] {
-				t.Errorf("after the release of %s: device %s exists: %t, and is claimed by %q", step.releases, name, exists, holder)
+				t.Errorf("after the release of %s: device %s exists: %t, and is locked by %q", step.releases, name, exists, holder)
 			}
 		}
 	}

@@ -143,7 +143,7 @@ func configure(netns ns.NetNS, a *cniapi.Attachment, routes []*types.Route) erro
 		case a.Router && a.Interface != router.ClusterInterface:
 			// A router does not announce itself, because it must attract no flows before its container runs.
 			return routeReplies(l.Attrs().Index, a)
-		case a.Standby:
+		case a.Dormant:
 			return nil
 		}
 		return announce(l, a)

@@ -57,7 +57,7 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			pod, client, network := podBehindNode(t)
 			a.Interface = "net1"
-			a.Standby = true
+			a.Dormant = true
 			a.Addresses = []netip.Prefix{netip.MustParsePrefix("10.0.0.5/24"), netip.MustParsePrefix("fd00::5/64")}
 			a.Gateways = []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}
 			if !a.MultusDefaultRoute {

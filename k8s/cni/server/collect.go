@@ -112,13 +112,13 @@ func (s *Server) sweep(ctx context.Context, before map[string]bool) (missing map
 }
 
 // hasDevice reports whether a pod's attachment still has its device. A device that the plugin did not create
-// still exists after the pod has ended, so for such a device hasDevice checks whether it is still reserved
-// for the attachment (see cniapi.Claims).
+// still exists after the pod has ended, so for such a device hasDevice checks whether it is still locked
+// for the attachment (see cniapi.DeviceLocks).
 func (s *Server) hasDevice(id, device string) (bool, error) {
 	if cniapi.IsDeviceName(device) {
 		return s.o.Exists(device)
 	}
-	holder, err := s.o.Claims.Holder(device)
+	holder, err := s.o.DeviceLocks.Holder(device)
 	return holder == id, err
 }
 

@@ -16,11 +16,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A device that the plugin did not make outlives its pod. The endpoint loses it with the claim.
+// A device that the plugin did not make outlives its pod. The endpoint loses the device when its lock is released.
 func TestEndpointLosesADeviceWithItsClaim(t *testing.T) {
-	claims := cniapi.ClaimsIn(t.TempDir())
-	s := &Server{o: Options{Claims: claims, Exists: func(string) (bool, error) { return true, nil }}}
-	_, err := claims.Take("vm0", "a")
+	locks := cniapi.DeviceLocksIn(t.TempDir())
+	s := &Server{o: Options{DeviceLocks: locks, Exists: func(string) (bool, error) { return true, nil }}}
+	_, err := locks.Take("vm0", "a")
 	testnet.Must(t, err)
 	for _, c := range []struct {
 		device, attachment string

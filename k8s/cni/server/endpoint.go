@@ -102,7 +102,7 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 			return nil, err
 		}
 		if a.Device != cniapi.DeviceName(r.ID, a.Interface) {
-			if err := s.claim(ctx, r, a.Device); err != nil {
+			if err := s.lockDevice(ctx, r, a.Device); err != nil {
 				return nil, err
 			}
 		}
@@ -112,7 +112,7 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) (_ []cniapi.Atta
 		}
 	}
 	for i, e := range made {
-		r.Attachments[i].Standby, err = s.waitReady(ctx, pod, keyOf(e), string(e.UID), releaseSlot)
+		r.Attachments[i].Dormant, err = s.waitReady(ctx, pod, keyOf(e), string(e.UID), releaseSlot)
 		if err != nil {
 			return nil, err
 		}
@@ -142,7 +142,7 @@ func (s *Server) checkRoom(r *cniapi.Request) error {
 		return nil
 	}
 	others := slices.DeleteFunc(s.o.Source.Endpoints(), func(e resolve.Endpoint) bool {
-		return !e.Claims() || e.Status.Port == "" || (e.Namespace == r.Pod.Namespace &&
+		return !e.Entitled() || e.Status.Port == "" || (e.Namespace == r.Pod.Namespace &&
 			slices.ContainsFunc(r.Attachments, func(a cniapi.Attachment) bool { return a.Endpoint == e.Name }))
 	})
 	if len(others)+len(r.Attachments) > s.o.MaxPorts {
@@ -311,8 +311,8 @@ func (s *Server) deleteOlder(ctx context.Context, key types.NamespacedName, rele
 }
 
 // waitReady waits until the endpoint with the given UID is connected and has no address conflict. The result
-// standby is true if the endpoint is the target of a live migration that has not finished yet.
-func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, key model.EndpointKey, uid string, releaseSlot func()) (standby bool, err error) {
+// dormant is true if the endpoint is the target of a live migration that has not finished yet.
+func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, key model.EndpointKey, uid string, releaseSlot func()) (dormant bool, err error) {
 	seen, explained := false, false
 	for {
 		reason := "its status is not written yet"
@@ -335,7 +335,7 @@ func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, key mode
 					explained, err = true, s.siblingConflict(ctx, pod, key)
 				}
 			case e.Status.Connected():
-				return e.Status.OnStandby(), nil
+				return e.Status.Dormant(), nil
 			case ready != nil:
 				reason = ready.Message
 				releaseSlot()
@@ -357,7 +357,7 @@ func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, key mode
 func (s *Server) detach(ctx context.Context, r *cniapi.Request) error {
 	s.records.drop(func(x *record) bool { return x.ID == r.ID })
 	list, err := s.list(ctx, r.Pod.Namespace, cniapi.Label+"="+r.ID)
-	errs := []error{err, s.o.Claims.Release(func(id string) bool { return id == r.ID })}
+	errs := []error{err, s.o.DeviceLocks.Release(func(id string) bool { return id == r.ID })}
 	for _, e := range list {
 		errs = append(errs, s.remove(ctx, refOf(&e)))
 	}

@@ -24,9 +24,9 @@ func offeredTo(alias, namespace string) bool {
 	return ok && slices.ContainsFunc(strings.Split(list, ","), func(s string) bool { return strings.TrimSpace(s) == namespace })
 }
 
-// claim reserves an existing device of the node for an attachment, if the pod may use the device. It does not
+// lockDevice locks an existing device of the node for an attachment, if the pod may use the device. It does not
 // change the device.
-func (s *Server) claim(ctx context.Context, r *cniapi.Request, device string) error {
+func (s *Server) lockDevice(ctx context.Context, r *cniapi.Request, device string) error {
 	if !resolve.ValidDeviceName(device) || cniapi.IsDeviceName(device) {
 		return refuse("invalid device %q: name a device of the node that picot did not make", device)
 	}
@@ -41,10 +41,10 @@ func (s *Server) claim(ctx context.Context, r *cniapi.Request, device string) er
 	if err := s.o.Usable(device); err != nil {
 		return refuse("device %s: %v", device, err)
 	}
-	if holder, err := s.o.Claims.Take(device, r.ID); err != nil {
+	if holder, err := s.o.DeviceLocks.Take(device, r.ID); err != nil {
 		return err
 	} else if holder != r.ID {
-		return retryLater("device %s is attached to another pod: end that pod, or remove %s on node %s if it is gone", device, s.o.Claims.Path(device), s.o.Node)
+		return retryLater("device %s is attached to another pod: end that pod, or remove %s on node %s if it is gone", device, s.o.DeviceLocks.Path(device), s.o.Node)
 	}
 	for _, e := range s.o.Source.Endpoints() {
 		if e.Interface != device || (e.Deleting && !e.Kept) || e.Attachment == r.ID {

@@ -23,7 +23,7 @@ const (
 )
 
 // describeGuest sets the fields of an endpoint that the workload gets by DHCP and Router Advertisements. They
-// affect only the pod itself, so the pod's claim to belong to a VM needs no check here.
+// affect only the pod itself, so there is no need to check here that the pod really belongs to a VM.
 func describeGuest(spec *v1alpha1.NetworkEndpointSpec, a *cniapi.Attachment, pod *metav1.ObjectMeta) {
 	name, isGuest := pod.Name, a.Guest
 	if vm := kubeVirtOwner(pod, kindInstance); vm != nil {

@@ -82,7 +82,7 @@ type checker struct {
 	evictions map[types.UID]*eviction
 
 	definitions map[types.NamespacedName]definition
-	// vms holds the VM of each pod that claims to have one, by the pod's UID.
+	// vms holds the VM of each pod that names one, by the pod's UID.
 	vms map[types.UID]cachedVM
 }
 

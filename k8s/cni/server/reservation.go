@@ -160,7 +160,7 @@ func currentUser(list []v1alpha1.NetworkEndpoint) (user *v1alpha1.NetworkEndpoin
 		if list[i].DeletionTimestamp != nil {
 			continue
 		}
-		if s := &list[i].Status; s.Connected() && !s.OnStandby() {
+		if s := &list[i].Status; s.Connected() && !s.Dormant() {
 			return &list[i]
 		}
 		user = cmp.Or(user, &list[i])

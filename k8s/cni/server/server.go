@@ -49,9 +49,9 @@ type Options struct {
 	// Alias returns the interface alias of a device of the node, or "" if there is no such device.
 	Alias func(device string) (string, error)
 	// Usable returns an error if a device of the node must not become a port.
-	Usable    func(device string) error
-	Claims    cniapi.Claims
-	Allocator Allocator
+	Usable      func(device string) error
+	DeviceLocks cniapi.DeviceLocks
+	Allocator   Allocator
 	// MaxPorts is the maximum number of workload ports on the node; 0 means no limit.
 	MaxPorts int
 	// Refusals, if set, returns the findings that keep the agent from opening another port.

@@ -76,7 +76,7 @@ func (s *service) recordsOf(p *corev1.Pod, e *v1alpha1.NetworkEndpoint) (list []
 	if serving && !terminating {
 		r.rank += 2
 	}
-	if !e.Status.OnStandby() {
+	if !e.Status.Dormant() {
 		r.rank++
 	}
 	for _, text := range e.Spec.Addresses {

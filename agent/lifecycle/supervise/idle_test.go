@@ -13,7 +13,7 @@ import (
 )
 
 // An agent that was replaced starts again only when no agent has the node: not while its successor lives, hangs, or
-// has yet to claim the node.
+// has yet to lock the node.
 func TestStandByEndsWhenTheSuccessorIsGone(t *testing.T) {
 	lives := func() (*control.RunningAgent, error) { return &control.RunningAgent{Node: "node1"}, nil }
 	hangs := func() (*control.RunningAgent, error) {
@@ -28,7 +28,7 @@ func TestStandByEndsWhenTheSuccessorIsGone(t *testing.T) {
 	}{
 		{"it lives", []find{lives}, false},
 		{"it hangs", []find{hangs}, false},
-		{"it starts cold and claims the node late", []find{gone, gone, lives}, false},
+		{"it starts cold and locks the node late", []find{gone, gone, lives}, false},
 		{"it dies", []find{lives, hangs, gone}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

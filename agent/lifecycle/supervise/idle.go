@@ -16,42 +16,42 @@ import (
 )
 
 const (
-	// standByInterval is the interval at which a replaced agent checks that its successor is running.
-	standByInterval = time.Second
-	// standByMisses is the number of consecutive checks that must find no running agent before a replaced
+	// idleInterval is the interval at which a replaced agent checks that its successor is running.
+	idleInterval = time.Second
+	// idleMisses is the number of consecutive checks that must find no running agent before a replaced
 	// agent restarts. One check is not enough, because a node briefly has no agent when a new agent stops the
 	// old one instead of taking over its sockets.
-	standByMisses = 3
+	idleMisses = 3
 	// standBackFor is how long a failed new agent waits for the old agent to restart.
 	standBackFor = 20 * time.Second
 )
 
-// standByMarker returns the path of a socket that exists while this container's agent is on standby. The
+// idleMarker returns the path of a socket that exists while this container's agent is idle. The
 // kubelet's probes connect to that socket.
-func standByMarker() string { return filepath.Join(os.TempDir(), "picot-standby.sock") }
+func idleMarker() string { return filepath.Join(os.TempDir(), "picot-standby.sock") }
 
-// standsBy reports whether this container's agent is waiting in [StandBy] after another agent has replaced
+// isIdle reports whether this container's agent is waiting in [Idle] after another agent has replaced
 // it. It returns false if the agent was not ready when it was replaced.
-func standsBy() bool {
-	conn, err := net.Dial("unix", standByMarker())
+func isIdle() bool {
+	conn, err := net.Dial("unix", idleMarker())
 	if err == nil {
 		_ = conn.Close()
 	}
 	return err == nil
 }
 
-// StandBy keeps the process of a replaced agent idle until ctx ends. If the node is left without an agent,
-// StandBy restarts this program.
+// Idle keeps the process of a replaced agent alive, doing nothing, until ctx ends. If the node is left without an agent,
+// Idle restarts this program.
 //
 // If the argument "ready" is true, the pod stays ready meanwhile. That makes a rollout wait for the new pod:
 // the DaemonSet controller would delete an unready old pod at once, and continue with the next node.
-func StandBy(ctx context.Context, log *slog.Logger, ready bool) error {
-	log.Info("standing by until this pod is deleted, or the other agent ends")
+func Idle(ctx context.Context, log *slog.Logger, ready bool) error {
+	log.Info("idle until this pod is deleted, or the other agent ends")
 	if ready {
 		// Remove any old socket file. If the removal fails, net.Listen below fails too and its error is
 		// logged.
-		_ = os.Remove(standByMarker())
-		if l, err := net.Listen("unix", standByMarker()); err != nil {
+		_ = os.Remove(idleMarker())
+		if l, err := net.Listen("unix", idleMarker()); err != nil {
 			log.Warn("this pod does not stay ready, so a rollout does not wait for the new agent", "error", err)
 		} else {
 			defer l.Close()
@@ -70,14 +70,14 @@ func StandBy(ctx context.Context, log *slog.Logger, ready bool) error {
 }
 
 // StandBack is called by a new agent that took over but did not become ready in time. It waits so that the
-// old agent can restart, and then calls [StandBy]. The container must not exit, because the kubelet would
+// old agent can restart, and then calls [Idle]. The container must not exit, because the kubelet would
 // restart it, and the failed version would replace the old agent again.
 func StandBack(ctx context.Context, log *slog.Logger) error {
 	select {
 	case <-ctx.Done():
 		return nil
 	case <-time.After(standBackFor):
-		return StandBy(ctx, log, false)
+		return Idle(ctx, log, false)
 	}
 }
 
@@ -90,9 +90,9 @@ func Reexec(env ...string) error {
 // successorDies returns true when several consecutive calls of find report no running agent. It returns false
 // when ctx ends.
 func successorDies(ctx context.Context, find func() (*control.RunningAgent, error)) bool {
-	look := time.NewTicker(standByInterval)
+	look := time.NewTicker(idleInterval)
 	defer look.Stop()
-	for misses := 0; misses < standByMisses; {
+	for misses := 0; misses < idleMisses; {
 		select {
 		case <-ctx.Done():
 			return false

@@ -8,25 +8,25 @@ import (
 	"slices"
 )
 
-// idClaims indexes networks by their ID, to find the networks that have the same ID. It also tracks the IDs
+// idRequests indexes networks by their ID, to find the networks that have the same ID. It also tracks the IDs
 // whose owner must be determined again, because a change of one network affects only the networks with the
 // same ID.
-type idClaims struct {
+type idRequests struct {
 	names   map[uint32]map[string]bool
 	dirty   map[uint32]bool
-	changed []string // the networks that have changed since the last call of idClaims.take
+	changed []string // the networks that have changed since the last call of idRequests.take
 }
 
 // The method set records whether the named Network asks for the network ID id. It also marks the ID as
 // changed, so that the ID's owner is chosen again.
-func (c *idClaims) set(id uint32, name string, claims bool) {
+func (c *idRequests) set(id uint32, name string, requested bool) {
 	c.dirty[id] = true
-	setMember(c.names, id, name, claims)
+	setMember(c.names, id, name, requested)
 }
 
 // take returns the sorted names of the networks that must be resolved again: those that have changed since
 // the last call, and those that ask for the same ID as a changed network.
-func (c *idClaims) take() []string {
+func (c *idRequests) take() []string {
 	names := c.changed
 	for id := range c.dirty {
 		names = slices.AppendSeq(names, maps.Keys(c.names[id]))
@@ -39,12 +39,12 @@ func (c *idClaims) take() []string {
 	return slices.Compact(names)
 }
 
-// locatorClaims indexes nodes by the locator that they ask for. It also tracks the locators that must be
+// locatorRequests indexes nodes by the locator that they ask for. It also tracks the locators that must be
 // checked for overlaps again.
 //
 // Two prefixes overlap only if one contains the other. So after a locator changes, it is enough to find the
 // widest locator that contains the changed one, and to check all locators inside it.
-type locatorClaims struct {
+type locatorRequests struct {
 	names   map[netip.Prefix]map[string]bool
 	count   lengths // for each prefix length, the number of different locators that nodes ask for
 	dirty   map[netip.Prefix]bool
@@ -56,17 +56,17 @@ type lengths [129]int
 
 // set records whether the named node asks for the locator p, and notes that p must be checked for overlaps
 // again.
-func (c *locatorClaims) set(p netip.Prefix, name string, claims bool) {
+func (c *locatorRequests) set(p netip.Prefix, name string, requested bool) {
 	c.dirty[p] = true
 	before := min(1, len(c.names[p]))
-	setMember(c.names, p, name, claims)
+	setMember(c.names, p, name, requested)
 	c.count[p.Bits()] += min(1, len(c.names[p])) - before
 }
 
 // The method take returns the sorted names of the nodes whose locators must be checked for conflicts again.
 // These are the nodes that have changed since the last call, and the nodes whose locator may overlap that of
 // a changed node.
-func (c *locatorClaims) take() []string {
+func (c *locatorRequests) take() []string {
 	names := c.changed
 	areas, inAreas := map[netip.Prefix]bool{}, lengths{}
 	for p := range c.dirty {
@@ -78,9 +78,9 @@ func (c *locatorClaims) take() []string {
 	c.dirty = map[netip.Prefix]bool{}
 	c.changed = nil
 	if c.nested(&inAreas) {
-		for p, claims := range c.names {
+		for p, nodes := range c.names {
 			if inAreas.first(p, func(q netip.Prefix) bool { return areas[q] }).IsValid() {
-				names = slices.AppendSeq(names, maps.Keys(claims))
+				names = slices.AppendSeq(names, maps.Keys(nodes))
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func (c *locatorClaims) take() []string {
 
 // nested reports whether any node's locator has a greater prefix length than the shortest prefix counted in
 // areas. Only then can a locator lie strictly inside one of those prefixes.
-func (c *locatorClaims) nested(areas *lengths) bool {
+func (c *locatorRequests) nested(areas *lengths) bool {
 	for bits, n := range areas {
 		if n > 0 {
 			return slices.ContainsFunc(c.count[bits+1:], func(n int) bool { return n > 0 })
