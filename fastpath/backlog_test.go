@@ -12,11 +12,10 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// TestSlowTargetsLeaveRoomForOthers: two ports whose receivers keep every frame
-// lose what is beyond their bound, by name. A third port of the same shard, which
-// receives and forwards in bursts meanwhile, loses nothing.
+// Two slow ports never finish sending their frames. The engine drops the frames beyond their backlog limit, and counts
+// them with that reason. A third port of the same memory shard forwards bursts meanwhile, and loses nothing.
 func TestSlowTargetsLeaveRoomForOthers(t *testing.T) {
-	for _, workers := range []int{1, 2} { // the targets' own, or another one
+	for _, workers := range []int{1, 2} { // with 2 workers, another worker owns the slow ports
 		for _, f := range Families {
 			t.Run(fmt.Sprint(f.Name, " ", workers), func(t *testing.T) {
 				r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}, ChunksPerShard: 1024, PortsPerShard: 16})
@@ -30,7 +29,7 @@ func TestSlowTargetsLeaveRoomForOthers(t *testing.T) {
 				from := more[1]
 				to := more[2]
 				if a, b, c := r.places[r.PortB], r.places[slow], r.places[to]; a.Shard != b.Shard || b.Shard != c.Shard {
-					t.Fatalf("targets at %v, %v, %v: not in one shard", a, b, c)
+					t.Fatalf("the target ports are at %v, %v and %v, want them in one shard", a, b, c)
 				}
 				r.kernels[r.PortB].HoldCompletions()
 				r.kernels[slow].HoldCompletions()
@@ -47,14 +46,14 @@ func TestSlowTargetsLeaveRoomForOthers(t *testing.T) {
 					}
 					for range 16 {
 						if !r.kernels[from].Deliver(innocent) {
-							t.Fatalf("the innocent port has no frame to receive into after %d", sent)
+							t.Fatalf("the unrelated port has no receive buffer after %d frames", sent)
 						}
 						sent++
 					}
 					r.accounted(from, sent)
 				}
 				if c := r.Counters(from.Index()); c.Verdicts[walk.Local] != sent {
-					t.Errorf("%d frames of the innocent port arrived of %d, drops %v", c.Verdicts[walk.Local], sent, c.Drops)
+					t.Errorf("%d frames of the unrelated port arrived, want %d; drops %v", c.Verdicts[walk.Local], sent, c.Drops)
 				}
 				if c := r.accounted(r.PortA, flooded); c.Drops[walk.ReasonReceiverBacklog] == 0 || c.Drops[walk.ReasonReceiverBacklog] != c.Verdicts[walk.Dropped] {
 					t.Errorf("%d frames to slow targets dropped for their backlog, %d in all", c.Drops[walk.ReasonReceiverBacklog], c.Verdicts[walk.Dropped])

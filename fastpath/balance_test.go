@@ -16,10 +16,10 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// The tests in this file send frames between the ports and uplinks of an engine with two workers, and check that the
-// frames, the counters and the chunks add up. A way is a pair of an ingress and an egress device.
+// The tests in this file send frames between the ports and uplinks of an engine with two workers. They check that the
+// frames, the counters and the buffers (chunks) add up. The type way is a path from an ingress to an egress device.
 
-// end is a port or an uplink at which a way begins or ends.
+// end is the ingress or egress device of a path. It is a port or an uplink.
 type end struct {
 	s      *stepped
 	name   string
@@ -117,7 +117,7 @@ func (w way) send(t *testing.T, v6 bool, lengths []int) (frames [][]byte, size u
 	return frames, size
 }
 
-// arrived returns the frames that the egress device has sent, in the same form as the method send.
+// arrived returns the frames that the egress device has sent, without outer headers, and their total size with them.
 func (w way) arrived() (frames [][]byte, size uint64) {
 	for _, frame := range w.to.kernel.Sent() {
 		size += uint64(len(frame))
@@ -158,7 +158,8 @@ func wantChunksBack(t *testing.T, e *Engine) {
 func TestFramesOfEveryLengthPassEveryWayAndAreCounted(t *testing.T) {
 	var lengths []int
 	for n := 62; n <= 9014; n++ {
-		// Of the long frames, take those that end near the end of a chunk, with or without outer headers.
+		// Test all lengths up to 1514. Above that, test the maximum and the lengths near a chunk boundary, with and
+		// without outer headers.
 		if n <= 1514 || n == 9014 || (n+1)%xsk.MaxFrame < 3 || (n+1+srv6.BaseOverhead)%xsk.MaxFrame < 3 {
 			lengths = append(lengths, n)
 		}
@@ -191,7 +192,8 @@ func TestFramesOfEveryLengthPassEveryWayAndAreCounted(t *testing.T) {
 	}
 }
 
-// starve leaves a shard no spare chunks, until the shard is divided among its sockets again.
+// starve reserves all chunks of a shard, so that none is spare. The effect lasts until the engine divides the shard
+// among its sockets again.
 func starve(s *shard) { s.reserved += s.total }
 
 func TestEveryObstacleCountsItsDropsAndFreesTheirChunks(t *testing.T) {
@@ -199,7 +201,7 @@ func TestEveryObstacleCountsItsDropsAndFreesTheirChunks(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		block        func(way)
-		port, uplink walk.DropReason // the reason on a way to a port, and on a way to an uplink
+		port, uplink walk.DropReason // the expected drop reason if the egress device is a port, and if it is an uplink
 	}{
 		{"no socket", func(w way) { w.to.unplug() }, walk.ReasonNoSocket, walk.ReasonNoSocket},
 		{"no completions", func(w way) {

@@ -13,9 +13,8 @@ import (
 	"picot.dev/picot/internal/optiontest"
 )
 
-// TestFramesOfABatchKeepApart: what is looked up for a whole batch at once
-// reaches the frame it was looked up for. In any company each frame gets the
-// verdict and the bytes it gets alone.
+// The worker looks up the table entries for a whole batch at once, and each result must go to the right frame. A frame
+// gets the same verdict and bytes in any batch as when it is processed alone.
 func TestFramesOfABatchKeepApart(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -50,7 +49,7 @@ func TestFramesOfABatchKeepApart(t *testing.T) {
 			got, want := &frames[i], &alone[c]
 			if got.Verdict != want.Verdict || got.Reason != want.Reason || got.Next != want.Next || got.Port != want.Port ||
 				got.Uplink != want.Uplink || got.Hash != want.Hash || !bytes.Equal(got.Bytes(), want.Bytes()) {
-				t.Fatalf("%s, number %d of %d: %v %v, alone %v %v", cases[c].Name, i, len(order), got.Verdict, got.Reason, want.Verdict, want.Reason)
+				t.Fatalf("%s, frame %d of %d: got %v %v in the batch, but %v %v alone", cases[c].Name, i, len(order), got.Verdict, got.Reason, want.Verdict, want.Reason)
 			}
 		}
 	}

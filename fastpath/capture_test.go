@@ -22,13 +22,13 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// seen is a captured frame, its bytes copied.
+// seen is a captured frame with a copy of its bytes.
 type seen struct {
 	Captured
 	data []byte
 }
 
-// drained collects what a capture shows until there are as many frames as wanted.
+// drained reads from a capture until it has the wanted number of frames, and returns them.
 func drained(t *testing.T, c *Capture, want int) (all []seen) {
 	t.Helper()
 	testnet.Until(t, fmt.Sprint(want, " captured frames"), func() bool {
@@ -43,9 +43,8 @@ func missedOf(c *Capture) (n uint64) {
 	return n
 }
 
-// TestCaptureShowsFramesAsTheyCame: each frame once, as it was before the walk
-// wrote over it, with its verdict, where it came from and where it went, in both
-// families and with the target on any worker.
+// A capture shows each frame once, with the bytes that it had before the worker rewrote it, its verdict, and its
+// ingress and egress device. This holds for IPv4 and IPv6, and for an egress port on any worker.
 func TestCaptureShowsFramesAsTheyCame(t *testing.T) {
 	group, sol := Solicited(IP6D)
 	asks := map[string][]byte{"v4": ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPD), "v6": NSFrame(t, group, MACA, IP6A, sol, IP6D)}
@@ -76,11 +75,11 @@ func TestCaptureShowsFramesAsTheyCame(t *testing.T) {
 					got := drained(t, c, 1)
 					g := got[0]
 					if len(got) != 1 || !bytes.Equal(g.data, x.frame) || g.Len != len(x.frame) {
-						t.Fatalf("%v: %d frames, %x of %d bytes, want %x", x.want.Verdict, len(got), g.data, g.Len, x.frame)
+						t.Fatalf("%v: captured %d frames, the first is %x with length %d; want one frame %x", x.want.Verdict, len(got), g.data, g.Len, x.frame)
 					}
 					if x.want.Verdict == walk.Remote {
 						if hi := g.SID.Hi; hi != OtherLocator.Hi {
-							t.Errorf("SID %v", g.SID)
+							t.Errorf("the captured SID is %v, want one in the remote node's locator", g.SID)
 						}
 						g.SID = packet.IP{}
 					}
@@ -90,20 +89,19 @@ func TestCaptureShowsFramesAsTheyCame(t *testing.T) {
 					g.row = 0
 					g.owner = 0
 					if fmt.Sprintf("%+v", g.Captured) != fmt.Sprintf("%+v", x.want) {
-						t.Errorf("%+v\nwant %+v", g.Captured, x.want)
+						t.Errorf("captured %+v\nwant %+v", g.Captured, x.want)
 					}
 				}
 				if n := missedOf(c); n != 0 {
-					t.Errorf("%d missed", n)
+					t.Errorf("the capture missed %d frames, want 0", n)
 				}
 			})
 		}
 	}
 }
 
-// TestCaptureCountsAsTheCountersDo: also of frames lost in tx rings,
-// for want of chunks or on their way to another worker, the capture has as many of
-// each verdict and reason as the ports' counters, none twice.
+// A capture shows as many frames of each verdict and drop reason as the ports' counters. This includes frames that are
+// dropped because a tx ring is full, no buffer is free, or the handoff to another worker fails.
 func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		t.Run(fmt.Sprint(workers), func(t *testing.T) {
@@ -149,7 +147,7 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 					n += 3
 				}
 			}
-			// A target without a socket, when its worker is not the sender's.
+			// Remove the target's socket. If another worker owns the target, that worker drops the frames.
 			r.Must(r.RemovePort(r.PortB.Index()))
 			for range 10 {
 				r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
@@ -158,7 +156,7 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 			want := r.accounted(r.PortA, n)
 			close(stop)
 			reading.Wait()
-			testnet.Until(t, "every frame shown or missed", func() bool {
+			testnet.Until(t, "every frame is captured or counted as missed", func() bool {
 				read()
 				return got.RX+missedOf(c) >= n
 			})
@@ -166,7 +164,7 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 				t.Errorf("nothing was lost on the path to the target: %v", want.Drops)
 			}
 			if got.RX != n || missedOf(c) != 0 {
-				t.Fatalf("%d frames, %d shown, %d missed", n, got.RX, missedOf(c))
+				t.Fatalf("of %d frames, the capture shows %d and missed %d; want it to show all", n, got.RX, missedOf(c))
 			}
 			if got.Verdicts != want.Verdicts || got.Drops != want.Drops {
 				t.Errorf("shown %v %v\ncounted %v %v", got.Verdicts, got.Drops, want.Verdicts, want.Drops)
@@ -175,9 +173,8 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 	}
 }
 
-// TestCaptureTellsChunksApart: the chunk of a frame that is sent is used again in the
-// same batch, for one without a record that finds no room: the first is not shown as
-// lost for it.
+// A worker sends a captured frame, and reuses its buffer (chunk) in the same batch for a frame that is not captured.
+// If that second frame is dropped, the capture must not report the first one as dropped.
 func TestCaptureTellsChunksApart(t *testing.T) {
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 2, ChunksPerShard: 4096, MaxPorts: 16, UplinkQueues: []int{1}}))
 	if err != nil {
@@ -202,7 +199,7 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 	from := e.workers[places[n.PortA].Worker]
 	to := e.workers[places[n.PortB].Worker]
 	if from == to {
-		t.Fatal("both ports are one worker's")
+		t.Fatal("both ports belong to the same worker, want different workers")
 	}
 	from.loadSnapshot()
 	to.loadSnapshot()
@@ -226,7 +223,7 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 		to.round()
 	}
 
-	// One is sent and not told of as sent yet.
+	// Send one frame, and withhold its entry in the completion ring.
 	var owed uint64
 	b.OnKick = func() unix.Errno {
 		if addr, _, _, ok := b.TakeTX(); ok {
@@ -238,8 +235,8 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 	c, err := e.StartCapture(CaptureOptions{})
 	n.Must(err)
 	defer e.EndCapture(c)
-	c.workers[from.id].free = c.workers[from.id].free[:1] // for the first frame
-	// Of a full ring the first is sent: two chunks come back, and one place.
+	c.workers[from.id].free = c.workers[from.id].free[:1] // leave one capture record, which the first frame gets
+	// When the tx ring is full, the fake kernel sends its first frame. That frees two chunks and one slot of the ring.
 	b.OnKick = func() unix.Errno {
 		if owed != 0 {
 			addr, _, _, _ := b.TakeTX()
@@ -249,19 +246,20 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 		}
 		return unix.EAGAIN
 	}
-	// The next is copied before the ring is flushed, those after it into the two chunks.
+	// The worker copies the next frame before it flushes the ring. It copies the later frames into the two freed
+	// chunks.
 	send(maxStaged + 3)
 	if k := e.Counters(n.PortA.Index()); k.Drops[walk.ReasonTXFull] != 2 || k.Verdicts[walk.Local] != maxStaged+2 {
-		t.Fatalf("%d frames sent, lost %v", k.Verdicts[walk.Local], k.Drops)
+		t.Fatalf("%d frames were sent, and the drops are %v; want 2 drops for the full tx ring", k.Verdicts[walk.Local], k.Drops)
 	}
 	got := drained(t, c, 1)
 	if len(got) != 1 || got[0].Verdict != walk.Local || missedOf(c) != maxStaged+2 {
-		t.Errorf("%d missed, shown %v %v", missedOf(c), got[0].Verdict, got[0].Reason)
+		t.Errorf("the capture missed %d frames and shows %v %v; want one frame with a local verdict", missedOf(c), got[0].Verdict, got[0].Reason)
 	}
 }
 
-// TestCaptureMemoryIsBounded: no matter what the number of workers and the snaplen, and a
-// usual capture has all the records it may have.
+// A capture stays within its memory limit for any number of workers and any snaplen. A capture with usual settings
+// gets the maximum number of records.
 func TestCaptureMemoryIsBounded(t *testing.T) {
 	slot := int(reflect.TypeFor[capSlot]().Size())
 	record := int(reflect.TypeFor[Captured]().Size())
@@ -288,14 +286,14 @@ func TestCaptureMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestCaptureFilters: what a filter leaves out is not shown, nor counted as missed.
+// A capture does not show a frame that its filter excludes, and does not count it as missed.
 func TestCaptureFilters(t *testing.T) {
 	for name, x := range map[string]struct {
 		options func(*rig) CaptureOptions
-		want    int // of what is sent below
+		want    int // how many of the frames that are sent below pass the filter
 	}{
 		"all":     {func(*rig) CaptureOptions { return CaptureOptions{} }, 6},
-		"port":    {func(r *rig) CaptureOptions { return CaptureOptions{Device: PortDevice(r.PortB)} }, 2}, // one from, one to
+		"port":    {func(r *rig) CaptureOptions { return CaptureOptions{Device: PortDevice(r.PortB)} }, 2}, // one frame from port B, and one to it
 		"uplink":  {func(r *rig) CaptureOptions { return CaptureOptions{Device: UplinkDevice(0)} }, 2},
 		"network": {func(r *rig) CaptureOptions { return CaptureOptions{Network: Blue} }, 1},
 		"dropped": {func(r *rig) CaptureOptions { return CaptureOptions{Dropped: true} }, 3},
@@ -310,12 +308,12 @@ func TestCaptureFilters(t *testing.T) {
 			r.Must(err)
 			defer r.EndCapture(c)
 			a := r.kernels[r.PortA]
-			r.deliver(a, UDPTo(t, MACB, IPB, 9))                                                       // local, to b
-			r.deliver(a, UDPTo(t, MACD, IPD, 9))                                                       // remote, by the uplink
-			r.deliver(a, UDPTo(t, packet.MAC{1, 0, 0x5e, 0, 0, 1}, IPD, 9))                            // not_flooded_other
-			r.deliver(r.kernels[r.PortB], UDPFrame(MACUnknown, MACB, false, 1, 9))                     // unknown_unicast, from b
-			r.deliver(r.kernels[r.PortC], UDPFrame(MACUnknown, MACA, false, 1, 9))                     // unknown_unicast, in blue
-			r.deliver(r.uplinks[0], Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(Red), 7)) // local, to a
+			r.deliver(a, UDPTo(t, MACB, IPB, 9))                                                       // forwarded to the local port B
+			r.deliver(a, UDPTo(t, MACD, IPD, 9))                                                       // forwarded to the uplink
+			r.deliver(a, UDPTo(t, packet.MAC{1, 0, 0x5e, 0, 0, 1}, IPD, 9))                            // dropped as not_flooded_other
+			r.deliver(r.kernels[r.PortB], UDPFrame(MACUnknown, MACB, false, 1, 9))                     // from port B, dropped as unknown_unicast
+			r.deliver(r.kernels[r.PortC], UDPFrame(MACUnknown, MACA, false, 1, 9))                     // in network blue, dropped as unknown_unicast
+			r.deliver(r.uplinks[0], Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(Red), 7)) // from the uplink, forwarded to port A
 			all := drained(t, c, x.want)
 			for _, id := range []table.PortID{r.PortA, r.PortB, r.PortC} {
 				testnet.Until(t, "accounted", func() bool {
@@ -323,7 +321,7 @@ func TestCaptureFilters(t *testing.T) {
 					return k.RX > 0 && k.Unaccounted() == 0
 				})
 			}
-			r.Audit() // every worker is between two rounds, and has told everything
+			r.Audit() // waits until each worker has finished its round and passed on its capture records
 			c.Drain(func(r *Captured) { all = append(all, seen{Captured: *r}) })
 			if len(all) != x.want || missedOf(c) != 0 {
 				t.Errorf("%d frames, %d missed, want %d: %+v", len(all), missedOf(c), x.want, all)
@@ -332,58 +330,56 @@ func TestCaptureFilters(t *testing.T) {
 	}
 }
 
-// TestCaptureNobodyReads: forwarding waits for no reader; what finds no record is
-// counted.
+// Forwarding never waits for the reader of a capture. If no capture record is free, the frame is counted as missed.
 func TestCaptureNobodyReads(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
-	c, err := r.StartCapture(CaptureOptions{Snaplen: MaxSnaplen, Dropped: true}) // few records
+	c, err := r.StartCapture(CaptureOptions{Snaplen: MaxSnaplen, Dropped: true}) // a large snaplen leaves room for only a few records
 	r.Must(err)
 	records, n := len(c.records), uint64(0)
 	for range records + 50 {
-		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9)) // not wanted: not missed
+		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9)) // the filter excludes this frame, so it does not count as missed
 		r.deliver(r.kernels[r.PortA], UDPTo(t, MACUnknown, IPB, 9))
 		n += 2
 	}
 	if got := r.accounted(r.PortA, n); got.Verdicts[walk.Local] != n/2 {
-		t.Errorf("verdicts %v", got.Verdicts)
+		t.Errorf("the verdicts are %v, want half of the frames forwarded locally", got.Verdicts)
 	}
 	r.EndCapture(c)
-	// What is not wanted gives its record back at the end of its batch.
+	// A frame that the filter excludes still occupies a record until the end of its batch.
 	got, missed := c.Drain(func(*Captured) {}), int(missedOf(c))
 	if got+missed != records+50 || got > records || got <= records-batch {
 		t.Errorf("%d shown, %d missed: want %d together, and %d records used", got, missed, records+50, records)
 	}
 }
 
-// TestCaptureOneAtATime: a second one is refused, and one that has ended leaves
-// nothing on.
+// The engine refuses a second capture while one runs. After a capture has ended, no worker captures any more.
 func TestCaptureOneAtATime(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
-	r.captures = 1<<(32-tokenShift) - 10 // the tokens begin again meanwhile
+	r.captures = 1<<(32-tokenShift) - 10 // so that the captures' sequence number wraps around during the test
 	for round := range 20 {
 		c, err := r.StartCapture(CaptureOptions{Snaplen: 64})
 		r.Must(err)
 		if _, err := r.StartCapture(CaptureOptions{}); !errors.Is(err, ErrCapturing) {
-			t.Fatalf("a second one: %v", err)
+			t.Fatalf("start a second capture: got %v, want ErrCapturing", err)
 		}
 		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
 		if round%5 == 0 {
 			drained(t, c, 1)
 		}
 		r.EndCapture(c)
-		r.EndCapture(c) // again: nothing
+		r.EndCapture(c) // a second call has no effect
 		for _, w := range r.workers {
 			if w.capture != nil {
-				t.Fatal("it is still on")
+				t.Fatal("a worker still captures after EndCapture")
 			}
 		}
 	}
 	if _, err := r.StartCapture(CaptureOptions{Snaplen: MaxSnaplen + 1}); err == nil {
-		t.Error("a frame longer than any was to be kept")
+		t.Error("StartCapture accepted a snaplen above MaxSnaplen")
 	}
 }
 
-// TestRoundDoesNotAllocate: neither with a capture nor without.
+// A worker's round allocates no memory, with or without a capture.
 func TestRoundDoesNotAllocate(t *testing.T) {
 	for name, frame := range map[string][]byte{
 		"local": UDPFrame(MACB, MACA, false, 1, 22), "remote": UDPFrame(MACD, MACA, true, 1, 22),
@@ -399,14 +395,13 @@ func TestRoundDoesNotAllocate(t *testing.T) {
 			t.Errorf("%s, captured: %v allocations a round", name, n)
 		}
 		if n := missedOf(c); n != 0 {
-			t.Errorf("%s: %d missed though all was drained", name, n)
+			t.Errorf("%s: the capture missed %d frames although the test read all records", name, n)
 		}
 		r.EndCapture(c)
 	}
 }
 
-// TestCaptureJumboFrames: frames that come in pieces are captured whole, and told of
-// once, also when their pieces cross to another worker.
+// A jumbo frame that spans several buffers is captured once and in full, also if it is handed to another worker.
 func TestCaptureJumboFrames(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := jumboRig(t, workers)

@@ -30,7 +30,7 @@ func TestPanicInACaptureLosesNoFrame(t *testing.T) {
 					r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
 				}
 				if got := r.accounted(r.PortA, 10); got.Verdicts[walk.Local] != 10 {
-					t.Errorf("verdicts %v", got.Verdicts)
+					t.Errorf("the verdicts are %v, want 10 frames forwarded locally", got.Verdicts)
 				}
 				testnet.Until(t, "the capture to report its panic", func() bool { return c.Panic() != nil })
 			})

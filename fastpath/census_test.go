@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// census counts the frames by their places.
+// census counts the engine's buffers by their location, such as a free list or a ring.
 func census(places []place) Census {
 	var c Census
 	for _, p := range places {
@@ -29,20 +29,20 @@ func census(places []place) Census {
 	return c
 }
 
-// Audit stops every worker between two rounds and counts all frames.
+// Audit pauses every worker between two rounds, and counts all buffers by their location.
 func (e *Engine) Audit() Census {
 	var c Census
 	e.paused(func() { c = census(e.places) })
 	return c
 }
 
-// Frames counts like Audit while nothing moves, and stops no worker: the second one
-// forwards while the first is asked and does not answer.
+// On an idle engine, Frames returns the same buffer counts as Audit. Unlike Audit it pauses no worker: while it waits
+// for a blocked worker, the other worker keeps forwarding.
 func TestCountingFramesStopsNoWorker(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
 	r.accounted(r.PortA, 1)
-	testnet.Until(t, "nothing moves", func() bool { return r.Frames().Handoff == 0 })
+	testnet.Until(t, "no buffer is between two workers", func() bool { return r.Frames().Handoff == 0 })
 	if got, want := r.Frames(), r.Audit(); got != want {
 		t.Errorf("counted %+v, want %+v", got, want)
 	}
@@ -52,11 +52,11 @@ func TestCountingFramesStopsNoWorker(t *testing.T) {
 	t.Cleanup(func() {
 		close(answer)
 		<-counted
-	}) // before the engine is stopped
+	}) // this cleanup runs before the engine stops
 	busy.post(func() { <-answer })
 	testnet.Until(t, "the worker is busy", func() bool { return !busy.pending.Load() })
 	go func() { counted <- r.Frames() }()
-	testnet.Until(t, "it is asked", busy.pending.Load)
+	testnet.Until(t, "Frames has sent its request to the busy worker", busy.pending.Load)
 	for range 100 {
 		r.deliver(r.kernels[from], UDPTo(t, MACD, IPD, 9))
 	}

@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// overload keeps port A's ring full for a number of rounds, and calls between after each. It returns the
-// port's counters.
+// overload keeps port A's rx ring full for a number of rounds, and calls the function "between" after each round. It
+// returns the port's counters.
 func (r *round) overload(rounds int, between func()) Counters {
 	for range rounds {
 		for addr, ok := r.source.TakeFill(); ok; addr, ok = r.source.TakeFill() {
@@ -32,7 +32,7 @@ func TestStandingQueueIsMarkedOrDroppedAndCounted(t *testing.T) {
 	for _, ecn := range []bool{false, true} {
 		frame := UDPFrame(MACB, MACA, true, 1, 300)
 		if ecn {
-			frame[15] |= 0x20 // ECT(0)
+			frame[15] |= 0x20 // mark the packet as ECN-capable, ECT(0)
 		}
 		r := newRound(t, frame)
 		c := r.overload(15, func() { r.w.worked += codel.Interval / 10 })
@@ -72,7 +72,7 @@ func TestSingleRequestInAStandingQueueIsSpared(t *testing.T) {
 	s := newStepped(t, 1)
 	p, w := s.port(0), s.workers[0]
 	w.loadSnapshot()
-	bulk, request := p.frame(MACD, 1400), p.frame(MACD, 1100) // too long for promotion, which would group the requests
+	bulk, request := p.frame(MACD, 1400), p.frame(MACD, 1100) // both are so long that the worker does not move the requests ahead in the queue
 	k, requests := w.byPort[p.id.Index()], 0
 	for range 30 {
 		for k.xs.Received() < 3*burst && offer(p.queues[0], bulk, 9) == 9 {

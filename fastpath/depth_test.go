@@ -11,20 +11,20 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// seats is an engine that is not started: the test plays its worker.
+// seats is an engine for tests of ring depths. It is not started; the test calls its worker's methods itself.
 type seats struct {
 	*testing.T
 	w       *worker
 	socks   []*sock
 	kernels []*xsktest.Kernel
-	size    uint32 // of the frames that come
-	ring    int    // entries of the fill and rx rings
+	size    uint32 // the length of the received frames
+	ring    int    // the number of entries in the fill and rx rings
 }
 
-// fullShard is how many ports a shard has at most.
+// fullShard is the maximum number of ports in a memory shard.
 const fullShard = 4
 
-// seated has as many ports in one shard of the usual size.
+// seated returns an engine with the given number of ports in one shard of the default size.
 func seated(t *testing.T, ports int) *seats {
 	t.Helper()
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 1, MaxPorts: fullShard}))
@@ -37,7 +37,7 @@ func seated(t *testing.T, ports int) *seats {
 	}
 	t.Cleanup(func() {
 		if c := e.Audit(); c.Total() != 2*xsk.DefaultChunksPerShard { // the second shard is for the UDP transport
-			t.Errorf("%d frames", c.Total())
+			t.Errorf("the engine has %d buffers, want those of two shards", c.Total())
 		}
 		if err := e.Stop(); err != nil {
 			t.Error(err)
@@ -62,8 +62,8 @@ func (s *seats) join() {
 	s.socks = e.shards[0].members
 }
 
-// carry has frames come at a rate for a time, at each of these ports. They are
-// dropped: there are no tables.
+// carry lets each given port receive frames at the given rate for the duration d. The engine has no tables, so it
+// drops them.
 func (s *seats) carry(rate int, d time.Duration, ports ...int) {
 	s.Helper()
 	const step = 5 * time.Millisecond
@@ -77,7 +77,7 @@ func (s *seats) carry(rate int, d time.Duration, ports ...int) {
 					continue
 				}
 				if s.w.receive(s.socks[p], batch) == 0 {
-					s.Fatalf("port %d is deaf", p)
+					s.Fatalf("port %d has no buffer in its fill ring", p)
 				}
 			}
 			for s.w.receive(s.socks[p], batch) > 0 {
@@ -86,8 +86,8 @@ func (s *seats) carry(rate int, d time.Duration, ports ...int) {
 	}
 }
 
-// A ring is as deep as its port's rate needs for a worker that is late, within
-// what the shard has; not deeper where that would not help.
+// A port's fill ring grows until it can absorb the port's traffic while the worker is delayed. The shard's size limits
+// the depth. The ring does not grow if the rate is so high that no depth would help.
 func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 	alone := seated(t, 1).socks[0].shard
 	share, most := alone.share, alone.share+alone.borrowLimit*7/8
@@ -100,11 +100,11 @@ func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 	}{
 		{"idle", 0, 60, 10 * time.Second, share, share},
 		{"little", 1000, 60, 10 * time.Second, share, share},
-		{"fast, and new", 30_000, 60, 15 * time.Millisecond, 1500, 1500},
-		{"50 ms of it", 20_000, 60, time.Second, 1000, 1000},
-		{"more than one may have", 200_000, 60, 100 * time.Millisecond, most, most},
+		{"a new port with a high rate", 30_000, 60, 15 * time.Millisecond, 1500, 1500},
+		{"the ring holds 50 ms of traffic", 20_000, 60, time.Second, 1000, 1000},
+		{"the rate needs more than a port's maximum", 200_000, 60, 100 * time.Millisecond, most, most},
 		{"too fast for any depth", 600_000, 60, 500 * time.Millisecond, busyDepth, busyDepth},
-		{"as fast, but large", 600_000, 1460, 100 * time.Millisecond, most, most},
+		{"the same rate with large frames", 600_000, 1460, 100 * time.Millisecond, most, most},
 	} {
 		s := seated(t, 1)
 		s.size = c.size
@@ -126,7 +126,7 @@ func TestDepthFitsTheRing(t *testing.T) {
 	}
 }
 
-// A gap takes nothing back at once; less for long does.
+// A short pause in the traffic hardly shrinks the fill ring. A lower rate over a long time does shrink it.
 func TestDepthOutlastsAGap(t *testing.T) {
 	s := seated(t, 1)
 	k := s.socks[0]
@@ -135,7 +135,7 @@ func TestDepthOutlastsAGap(t *testing.T) {
 	s.carry(0, 100*time.Millisecond, 0)
 	s.carry(50_000, 5*time.Millisecond, 0)
 	if k.depth < deep*7/8 {
-		t.Errorf("depth %d after a gap, was %d", k.depth, deep)
+		t.Errorf("the depth is %d after a pause in the traffic, and was %d before", k.depth, deep)
 	}
 	s.carry(12_000, time.Second, 0)
 	if k.depth > 620 || k.inFill != k.depth {
@@ -143,8 +143,8 @@ func TestDepthOutlastsAGap(t *testing.T) {
 	}
 }
 
-// Members that are busy together share what is for growth: what one had before
-// the others came goes to them as its frames come.
+// Busy ports share their shard's spare buffers equally. A port that had borrowed all of them before the others became
+// busy returns the excess as it receives frames.
 func TestBusyPortsShareTheGrowth(t *testing.T) {
 	s := seated(t, 2)
 	s.carry(100_000, time.Second, 0)
@@ -156,8 +156,8 @@ func TestBusyPortsShareTheGrowth(t *testing.T) {
 	}
 }
 
-// A port that carried much while it was alone, and is idle since, keeps its frames.
-// Those that join later still get their least share, and frames in flight theirs.
+// A port that was busy while it was alone in its shard, and is idle now, keeps its buffers. Ports that are added later
+// still get their minimum share, and enough buffers remain for frames in flight.
 func TestPortsJoinBesideADeepIdleRing(t *testing.T) {
 	s := seated(t, 1)
 	s.carry(100_000, time.Second, 0)
@@ -179,8 +179,8 @@ func TestPortsJoinBesideADeepIdleRing(t *testing.T) {
 	}
 }
 
-// A port that falls idle with a deep ring leaves something for the next busy one, and
-// takes no neighbour's share.
+// An idle port with a deep fill ring leaves spare buffers for the next busy port. It does not use another port's
+// share.
 func TestIdlePortKeepsNobodyFromGrowing(t *testing.T) {
 	s := seated(t, 3)
 	s.carry(12_000, time.Second, 0)
@@ -200,7 +200,8 @@ func TestIdlePortKeepsNobodyFromGrowing(t *testing.T) {
 	}
 }
 
-// Who joins or leaves takes nothing out of a deep ring, nor does a new process.
+// A deep fill ring keeps its depth when the shard is divided again, as happens when ports are added or removed, and in
+// an upgrade.
 func TestDepthOutlastsNewNeighbours(t *testing.T) {
 	s := seated(t, 2)
 	k := s.socks[0]

@@ -46,7 +46,7 @@ func TestTheAgentAnswersARequestOnItsPort(t *testing.T) {
 	}
 }
 
-// The worker needs several rounds for a router with many hosts, and counts each copy.
+// A Router Advertisement for many hosts takes the worker several rounds. Each host gets one copy, and each is counted.
 func TestAnAdvertisementReachesEachHostOnce(t *testing.T) {
 	const remote = 3 * burst
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})

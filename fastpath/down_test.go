@@ -7,18 +7,18 @@ import (
 	"testing"
 )
 
-// A worker under load never sleeps: rounds alone try a socket again whose device was down, and fill a ring
-// that was short of frames.
+// A worker under load never sleeps. So its rounds must also do the housekeeping: retry a socket whose device was down,
+// and refill an empty fill ring.
 func TestRoundsAloneTendSockets(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	resume := r.pause()
 	defer resume()
 	w := r.workers[0]
 	k := w.byPort[r.PortB.Index()]
-	k.active = false // as if epoll watched it: no poll fills its ring
+	k.active = false // as if the socket were idle and left to epoll, so polling does not refill its ring
 	w.active = slices.DeleteFunc(w.active, func(a *sock) bool { return a == k })
 	w.setState(k, SocketDown)
-	k.shard.filled(k, -k.inFill) // as if the kernel had received into all of them
+	k.shard.filled(k, -k.inFill) // as if the kernel had used all buffers of the fill ring
 	r.time.advance(idleTick)
 	w.round()
 	if k.state != SocketUp || k.inFill == 0 {

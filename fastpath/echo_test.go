@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// An echo request leaves by an uplink, also one that fills several chunks, and what comes
-// back is reported with the request's token.
+// An echo request leaves through an uplink, even if it spans several buffers. The engine reports the reply with the
+// request's token.
 func TestEchoRequestAndItsAnswer(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{2}})
 	e, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: UplinkMAC, DstMAC: RouterMAC, Source: SelfLocator, Dest: OtherLocator, Function: srv6.DefaultFunction})
@@ -55,7 +55,7 @@ func TestEchoRequestAndItsAnswer(t *testing.T) {
 	}
 }
 
-// A worker that hangs does not stop the one who sends, and gets a limited number of frames.
+// SendUplink does not block if the worker hangs. It queues a limited number of frames, and then returns an error.
 func TestSendUplinkDoesNotWaitForTheWorker(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	hangs, again := make(chan struct{}), make(chan struct{})
@@ -71,10 +71,10 @@ func TestSendUplinkDoesNotWaitForTheWorker(t *testing.T) {
 		times = append(times, at)
 	}
 	if _, err := r.SendUplink(0, 0, make([]byte, 64)); !errors.Is(err, ErrNotSent) {
-		t.Errorf("one more: %v", err)
+		t.Errorf("send beyond the queue's limit: got %v, want ErrNotSent", err)
 	}
 	if at := times[0].Load(); at != 0 {
-		t.Errorf("sent at %d by a worker that hangs", at)
+		t.Errorf("a frame has the send time %d although its worker hangs", at)
 	}
 	close(again)
 	sent := 0
@@ -84,7 +84,7 @@ func TestSendUplinkDoesNotWaitForTheWorker(t *testing.T) {
 	})
 	for i, at := range times {
 		if at.Load() == 0 {
-			t.Errorf("frame %d has no time", i)
+			t.Errorf("frame %d has no send time", i)
 		}
 	}
 	_, err := r.SendUplink(0, 0, make([]byte, 64))

@@ -23,7 +23,7 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// rig is an engine whose sockets' other side is played in memory.
+// rig is a running engine with fake AF_XDP sockets. An xsktest.Kernel simulates the kernel's side of each in memory.
 type rig struct {
 	*Engine
 	*Node
@@ -40,7 +40,7 @@ func newRig(t *testing.T, c Config) *rig {
 	return startRig(t, c, func(*Engine) *stillClock { return nil })
 }
 
-// newStillRig is newRig for a test whose result depends on the engine's clock.
+// newStillRig is like newRig, but only the test advances the engine's clock. Use it if the result depends on time.
 func newStillRig(t *testing.T, c Config) *rig {
 	t.Helper()
 	return startRig(t, c, stopClock)
@@ -79,19 +79,19 @@ func startRig(t *testing.T, c Config, setClock func(*Engine) *stillClock) *rig {
 	t.Cleanup(func() {
 		total := r.Audit().Total()
 		if want := len(e.places); total != want {
-			t.Errorf("%d frames of %d", total, want)
+			t.Errorf("the engine accounts for %d buffers, want %d", total, want)
 		}
 		r.Must(e.Stop())
 		c := census(e.places)
 		if c.Free != len(e.places) {
-			t.Errorf("frames not free after Stop: %+v", c)
+			t.Errorf("some buffers are not free after Stop: %+v", c)
 		}
 		wantChunksBack(t, e)
 	})
 	return r
 }
 
-// plug gives a port its socket and tells the tables the worker it is on.
+// plug adds a fake socket for a port, and records the port's worker in the tables.
 func (r *rig) plug(id table.PortID) {
 	r.t.Helper()
 	at, err := r.Place()
@@ -106,13 +106,13 @@ func (r *rig) plug(id table.PortID) {
 	r.Publish(r.Snapshot())
 }
 
-// deliver has a device receive a frame, waiting for a free fill frame.
+// deliver makes a fake device receive a frame. It waits until the device's fill ring has a buffer.
 func (r *rig) deliver(k *xsktest.Kernel, frame []byte) {
 	r.t.Helper()
 	testnet.Until(r.t, "room in the fill ring", func() bool { return k.Deliver(frame) })
 }
 
-// accounted waits until every frame port received has its verdict.
+// accounted waits until the port has received "want" frames and each has a verdict. It returns the port's counters.
 func (r *rig) accounted(id table.PortID, want uint64) Counters {
 	r.t.Helper()
 	var c Counters
@@ -126,7 +126,8 @@ func (r *rig) accounted(id table.PortID, want uint64) Counters {
 		}
 		return c.RX == want && c.Unaccounted() == 0
 	})
-	// A worker writes its counters one by one, and may send a frame after it has counted it.
+	// Read the counters while the workers are paused. A worker writes its counters one by one, and may count a frame
+	// before it sends it.
 	r.paused(func() { c = r.Counters(id.Index()) })
 	return c
 }
@@ -153,24 +154,24 @@ func TestEngineForwardsLocallyAndRemotely(t *testing.T) {
 					t.Errorf("%+v", c.Verdicts)
 				}
 				if got := b.Sent(); len(got) != 1 || !bytes.Equal(got[0], toB) {
-					t.Errorf("B got %x", got)
+					t.Errorf("port B got %x, want the frame from A", got)
 				}
 				var out [][]byte
 				for _, u := range r.uplinks {
 					out = append(out, u.Sent()...)
 				}
 				if len(out) != 1 || !bytes.Equal(out[0][srv6.BaseOverhead:], toD) {
-					t.Errorf("uplink sent %x", out)
+					t.Errorf("the uplink sent %x, want the encapsulated frame for D", out)
 				}
 				if got := a.Sent(); len(got) != 1 || !answers[f.Name](got[0]) {
-					t.Errorf("no answer: %x", got)
+					t.Errorf("port A got %x, want one ARP reply or Neighbor Advertisement", got)
 				}
-				// And from the uplink to A.
+				// Now send a frame in the other direction, from the uplink to port A.
 				back := UDPFrame(MACA, MACD, f.A.Is6(), 5, 30)
 				r.deliver(r.uplinks[1], Outer(t, back, nil, uint32(Red), 7))
 				testnet.Until(t, "delivery to A", func() bool { return r.UplinkCounters(0).Verdicts[walk.Local] == 1 })
 				if got := a.Sent(); len(got) != 1 || !bytes.Equal(got[0], back) {
-					t.Errorf("A got %x", got)
+					t.Errorf("port A got %x, want the frame from the uplink", got)
 				}
 			})
 		}
@@ -240,7 +241,7 @@ func TestHandoffKeepsOrderAndFrames(t *testing.T) {
 }
 
 func TestFullTXRingDropsAndIsCounted(t *testing.T) {
-	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}, ChunksPerShard: 4096}) // the bound of a target is more than its ring
+	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}, ChunksPerShard: 4096}) // so many buffers that the target's tx ring fills before its backlog limit is reached
 	b := r.kernels[r.PortB]
 	b.HoldCompletions()
 	errs := make([]unix.Errno, 100000)
@@ -255,12 +256,12 @@ func TestFullTXRingDropsAndIsCounted(t *testing.T) {
 	}
 	c := r.accounted(r.PortA, n)
 	if c.Drops[walk.ReasonTXFull]+c.Drops[walk.ReasonNoFreeFrame] == 0 || c.Verdicts[walk.Local] > 256 {
-		t.Errorf("local %d, tx_full %d, pool %d", c.Verdicts[walk.Local], c.Drops[walk.ReasonTXFull], c.Drops[walk.ReasonNoFreeFrame])
+		t.Errorf("%d frames were forwarded, %d dropped for a full tx ring and %d for lack of buffers; want at most 256 forwarded, and some drops", c.Verdicts[walk.Local], c.Drops[walk.ReasonTXFull], c.Drops[walk.ReasonNoFreeFrame])
 	}
 }
 
-// TestPortKeepsItsFloor: while B takes nothing, so that A's frames pile up, the
-// third member of the shard can still receive.
+// While port B finishes no frame and port A's frames pile up, every socket of the shard keeps its minimum of receive
+// buffers.
 func TestPortKeepsItsFloor(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	r.kernels[r.PortB].HoldCompletions()
@@ -276,7 +277,7 @@ func TestPortKeepsItsFloor(t *testing.T) {
 	if c.Drops[walk.ReasonReceiverBacklog] == 0 || c.Drops[walk.ReasonUplinkBacklog] == 0 {
 		t.Errorf("A's frames did not pile up at both targets: %+v", c.Drops)
 	}
-	testnet.Until(t, "every fill ring at its floor", func() bool {
+	testnet.Until(t, "every fill ring has its minimum of buffers", func() bool {
 		all, err := r.Sockets()
 		r.Must(err)
 		for _, s := range all {
@@ -293,19 +294,19 @@ func TestBogusRingEntriesAreCountedAndHarmless(t *testing.T) {
 	a := r.kernels[r.PortA]
 	r.deliver(a, UDPTo(t, MACB, IPB, 9))
 	r.accounted(r.PortA, 1)
-	a.ReceiveRaw(500*xsk.ChunkSize+256, 64, 0) // a frame the fill ring does not hold
-	a.ReceiveRaw(1<<40, 64, 0)                 // outside
+	a.ReceiveRaw(500*xsk.ChunkSize+256, 64, 0) // a descriptor of a buffer that was not in the fill ring
+	a.ReceiveRaw(1<<40, 64, 0)                 // a descriptor with an address outside the packet memory
 	r.kernels[r.PortB].CompleteRaw(0, 0, 77*xsk.ChunkSize, 1<<50)
 	r.deliver(a, UDPTo(t, MACB, IPB, 9))
 	r.deliver(a, UDPTo(t, MACB, IPB, 9))
 	c := r.accounted(r.PortA, 3)
 	if c.Verdicts[walk.Local] != 3 || c.Bogus == 0 {
-		t.Errorf("local %d bogus %d", c.Verdicts[walk.Local], c.Bogus)
+		t.Errorf("%d frames were forwarded and %d descriptors counted as invalid, want 3 and at least 1", c.Verdicts[walk.Local], c.Bogus)
 	}
 	testnet.Until(t, "bogus completions counted", func() bool { return r.Counters(r.PortB.Index()).Bogus >= 3 })
 }
 
-// jumboRig has ports and a way to the other node that take frames in pieces.
+// jumboRig returns a rig whose ports and path to the other node accept jumbo frames, which span several buffers.
 func jumboRig(t *testing.T, workers int) *rig {
 	t.Helper()
 	r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -349,7 +350,7 @@ func TestTooBigIsAnsweredForJumbo(t *testing.T) {
 		t.Run(f.Name, func(t *testing.T) {
 			r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 			frame := UDPFrame(MACD, MACA, f.A.Is6(), 7, 8900)
-			if f.A.Is4() { // Don't Fragment, whose sender wants to be told
+			if f.A.Is4() { // set Don't Fragment, so that the sender gets an ICMP error
 				frame[20] |= 0x40
 				frame[24], frame[25] = 0, 0
 				binary.BigEndian.PutUint16(frame[24:], ^packet.Fold(packet.Sum(frame[14:34])))
@@ -357,11 +358,11 @@ func TestTooBigIsAnsweredForJumbo(t *testing.T) {
 			r.deliver(r.kernels[r.PortA], frame)
 			c := r.accounted(r.PortA, 1)
 			if c.Drops[walk.ReasonTooBig] != 1 || c.Errors != 1 {
-				t.Fatalf("%v errors %d", c.Drops, c.Errors)
+				t.Fatalf("got the drops %v and %d ICMP errors, want one too_big drop and one error", c.Drops, c.Errors)
 			}
 			got := r.kernels[r.PortA].Sent()
 			if len(got) != 1 {
-				t.Fatalf("%d answers", len(got))
+				t.Fatalf("the sender got %d ICMP errors, want 1", len(got))
 			}
 			if b := got[0]; f.A.Is6() && (b[54] != 2 || binary.BigEndian.Uint32(b[58:]) != 1446) {
 				t.Errorf("Packet Too Big: %x", b)
@@ -388,7 +389,7 @@ func deviceDownAndGone(t *testing.T, frame []byte) {
 	next := func() bool { return r.Events().Drain(1, func(got SocketEvent) { e = got }) == 1 }
 	<-r.Events().Wait()
 	if !next() || e.Port != r.PortB.Index() || e.State != SocketDown {
-		t.Errorf("event %+v", e)
+		t.Errorf("got the event %+v, want SocketDown for port B", e)
 	}
 	b.SetDown(false)
 	n := uint64(1)
@@ -399,7 +400,7 @@ func deviceDownAndGone(t *testing.T, frame []byte) {
 		return len(b.Sent()) > 0
 	})
 	b.Delete()
-	testnet.Until(t, "B said to be gone", func() bool {
+	testnet.Until(t, "the engine reports that port B is gone", func() bool {
 		r.deliver(r.kernels[r.PortA], frame)
 		n++
 		return next() && e.State == SocketGone
@@ -407,12 +408,12 @@ func deviceDownAndGone(t *testing.T, frame []byte) {
 	r.Must(r.RemovePort(r.PortB.Index()))
 	r.deliver(r.kernels[r.PortA], frame)
 	if c := r.accounted(r.PortA, n+1); c.Drops[walk.ReasonNoSocket] == 0 {
-		t.Errorf("drops %v", c.Drops)
+		t.Errorf("the drops are %v, want some for the missing socket", c.Drops)
 	}
 }
 
-// TestPlugAndUnplugUnderTraffic adds and removes ports while frames of both families
-// flow among two workers; the cleanup counts the frames.
+// The test adds and removes ports while two workers forward IPv4 and IPv6 frames. The rig's cleanup then checks that
+// no buffer was lost.
 func TestPlugAndUnplugUnderTraffic(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{2}})
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -439,7 +440,7 @@ func TestQuiesceWaitsForEveryWorker(t *testing.T) {
 		r.Must(r.Quiesce(testnet.Within(t, time.Second), s.Version))
 		for _, w := range r.workers {
 			if seen := w.snapshotInUse.Load(); seen != offline && seen != online && seen < s.Version {
-				t.Fatalf("worker %d at %d, published %d", w.id, seen, s.Version)
+				t.Fatalf("worker %d still uses snapshot %d after %d was published", w.id, seen, s.Version)
 			}
 		}
 	}
@@ -447,7 +448,7 @@ func TestQuiesceWaitsForEveryWorker(t *testing.T) {
 
 var _ = packet.EthernetLen
 
-// New limits also apply to a port that has already asked.
+// New rate limits also apply to a port that has already sent requests under the old limits.
 func TestLimitsChangeWhileWorkersRun(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	ask := func() { r.deliver(r.kernels[r.PortA], ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPD)) }

@@ -25,7 +25,7 @@ func (r *rig) setMTU(id table.PortID, mtu int) {
 	r.publish()
 }
 
-// joined returns the data of IPv4 packets whose frames begin after "outer" bytes.
+// joined concatenates the payloads of IPv4 fragments. Each frame begins with "outer" bytes of encapsulation.
 func joined(frames [][]byte, outer int) (data []byte) {
 	for _, b := range frames {
 		data = append(data, b[outer+packet.EthernetLen+packet.IPv4MinLen:]...)
@@ -33,7 +33,8 @@ func joined(frames [][]byte, outer int) (data []byte) {
 	return data
 }
 
-// The packets fill one chunk or several, and so do their fragments. A capture shows each packet once.
+// Each fragment is sent and counted, whether the packet and its fragments fill one buffer or several. A capture shows
+// the packet once.
 func TestEachFragmentIsSentAndCounted(t *testing.T) {
 	for workers := 1; workers <= 2; workers++ {
 		for _, c := range []struct {
@@ -78,11 +79,12 @@ func TestEachUnsentFragmentIsADrop(t *testing.T) {
 	r.Must(r.RemovePort(r.PortB.Index()))
 	r.deliver(r.kernels[r.PortA], UDPFrame(MACB, MACA, false, 1, 8000))
 	if c := r.accounted(r.PortA, 6); c.Drops[walk.ReasonNoSocket] != 6 {
-		t.Errorf("drops %v", c.Drops)
+		t.Errorf("the drops are %v, want 6 for the missing socket", c.Drops)
 	}
 }
 
-// Each datagram of a whole packet is fragmented by itself, even for a port that takes whole packets.
+// Each datagram of a segmentation-offloaded (GSO) packet is fragmented by itself, even if the egress port accepts such
+// packets.
 func TestSegmentsAreFragmentedWithoutAllocating(t *testing.T) {
 	const size = 1400
 	r := newStillRig(t, Config{Workers: 1})
@@ -118,7 +120,8 @@ func TestSegmentsAreFragmentedWithoutAllocating(t *testing.T) {
 	})
 }
 
-// Each of these packets becomes three frames, but its port gets no more frames in each round than any other.
+// Each packet in this test becomes three fragments. They all count against the number of frames that a port may send
+// in one round.
 func TestFragmentsCountTowardsAPortsShareOfTheWorker(t *testing.T) {
 	const packets, rounds = 220, 2
 	for _, driver := range []string{"af_xdp", "af_packet"} {
@@ -141,7 +144,7 @@ func TestFragmentsCountTowardsAPortsShareOfTheWorker(t *testing.T) {
 				w.serve()
 			}
 			w.flushAll()
-			// A worker can exceed the share by one read, which it takes from the next round.
+			// A worker can exceed the port's share by one read, and deducts the excess in the next round.
 			if n := k.row[cellRX].Load(); n < burst || n > rounds*burst+2*batch {
 				t.Errorf("%d frames in %d rounds", n, rounds)
 			}

@@ -46,7 +46,7 @@ func groupFrame(t testing.TB, from packet.MAC, n int, fill byte) []byte {
 	return Serialize(t, Ether(packet.MAC{1, 0, 0x5e, 1, 1, 1}, from, layers.EthernetTypeIPv4), ip, u, gopacket.Payload(bytes.Repeat([]byte{fill}, n)))
 }
 
-// newGroupRig returns a rig with n members on this node, of which B is the first.
+// newGroupRig returns a rig with n local ports in a multicast group. Port B is the first of them.
 func newGroupRig(t *testing.T, workers, n int) (*rig, []table.PortID) {
 	r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}, ChunksPerShard: 2432, PortsPerShard: 4, MaxPorts: n + 8})
 	members := []table.PortID{r.PortB}
@@ -132,7 +132,8 @@ func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
 	}
 }
 
-// One handoff for each copy would overflow the ring between the workers.
+// A burst of multicast frames reaches all members on another worker. If each copy were handed over by itself, the ring
+// between the workers would overflow.
 func TestABurstReachesManyMembersOfAnotherWorker(t *testing.T) {
 	const n, frames = 2*maxListed + 12, 30
 	r, members := newGroupRig(t, 2, n)
@@ -217,7 +218,7 @@ func TestEachSegmentOfAWholePacketReachesEachMember(t *testing.T) {
 	}
 }
 
-// A round takes as many frames from a port as make one burst of copies.
+// In one round, a worker reads only so many multicast frames from a port that their copies add up to one burst.
 func TestCopiesCountTowardsTheSendersShareOfTheWorker(t *testing.T) {
 	r := newRound(t, UDPTo(t, MACB, IPB, 9))
 	joinGroup(r.Node, r.PortB)

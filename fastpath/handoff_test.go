@@ -17,13 +17,13 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// A worker hands a frame over for a port that only its own, newer snapshot has: the target's worker takes
-// the newer snapshot, too, and delivers. It used the port's index on its older snapshot, which is shorter,
-// and panicked. A port that is in no snapshot any more costs the frame, by name.
+// A worker may hand over a frame for a port that exists only in its own, newer snapshot of the tables. The receiving
+// worker must then load the newer snapshot and deliver the frame; with its older one it would index out of range. If
+// the port has been deleted meanwhile, the frame is dropped and counted.
 func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		frozen bool // the hand-off is still under way when the workers freeze
+		frozen bool // the frame is still between the workers when they are frozen for an upgrade
 		gone   bool // the port is deleted before its worker takes the frame
 	}{{"round", false, false}, {"freeze", true, false}, {"round, port deleted", false, true}, {"freeze, port deleted", true, true}} {
 		t.Run(c.name, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 				r.places[id] = at
 			}
 			resume := sync.OnceFunc(r.pause())
-			defer resume() // a panic, too, lets the workers end
+			defer resume() // lets the workers exit even if the test panics
 			r.Publish(r.Snapshot())
 			from.loadSnapshot()
 			if old := len(to.snap.Ports); old > id.Index() {
@@ -63,7 +63,7 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 			if !from.handOff(to.id, []handoffDesc{part}) {
 				t.Fatal("the ring is full")
 			}
-			from.publishHandoffs() // as at the end of its round
+			from.publishHandoffs() // as the worker does at the end of its round
 			if c.gone {
 				r.DeletePort(id)
 				r.Publish(r.Snapshot())
@@ -77,7 +77,7 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 			got := r.Counters(r.PortA.Index())
 			if c.gone {
 				if got.Drops[walk.ReasonNoSocket] != 1 {
-					t.Errorf("drops %v", got.Drops)
+					t.Errorf("the drops are %v, want 1 for the missing socket", got.Drops)
 				}
 			} else if sent := r.kernels[id].Sent(); got.Verdicts[walk.Local] != 1 || len(sent) != 1 {
 				t.Errorf("verdicts %v, %d frames sent to the new port", got.Verdicts, len(sent))
@@ -103,7 +103,7 @@ func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 				device = r.uplinks[0]
 				counters = func() Counters { return r.UplinkCounters(0) }
 			}
-			// The sender gets a full ring that no worker reads.
+			// Replace the sending worker's handoff ring by a full one that no worker reads.
 			full := spsc.New[handoffDesc](1)
 			full.Push(handoffDesc{})
 			r.paused(func() { from.out[to] = full })

@@ -21,8 +21,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// succeed makes an engine that takes r's place, as Prepare does with real
-// sockets: on another mapping of the same memory.
+// succeed returns a new engine that takes over r's sockets, as Prepare does with real sockets in an upgrade. The new
+// engine has its own mapping of the same packet memory.
 func (r *rig) succeed(h *Handover) *Engine {
 	r.t.Helper()
 	fd, err := unix.FcntlInt(uintptr(r.Memory().FD()), unix.F_DUPFD_CLOEXEC, 0)
@@ -36,7 +36,7 @@ func (r *rig) succeed(h *Handover) *Engine {
 	for i := range h.Sockets {
 		s := &h.Sockets[i]
 		if !e.validSocket(s) {
-			r.t.Fatalf("%+v does not fit", s)
+			r.t.Fatalf("the new engine refuses the socket %+v", s)
 		}
 		if s.Packet {
 			fd, err := unix.FcntlInt(uintptr(r.slots[s.Slot].sock.fd()), unix.F_DUPFD_CLOEXEC, 0)
@@ -54,7 +54,7 @@ func (r *rig) succeed(h *Handover) *Engine {
 
 func yes() error { return nil }
 
-// bareRig is newRig without the end's checks: its frames go to another engine.
+// bareRig is like newRig, but does not check the buffers at cleanup, because another engine takes them over.
 func bareRig(t *testing.T, c Config) *rig {
 	t.Helper()
 	c.ChunksPerShard = 512
@@ -79,9 +79,8 @@ func bareRig(t *testing.T, c Config) *rig {
 	return r
 }
 
-// A handover at any moment loses no frame of either family and sends none twice:
-// those that wait in an rx ring, those whose completion is still to come, and the first half of
-// one that came in pieces.
+// A handover to a new engine loses no IPv4 or IPv6 frame, and sends none twice. This covers frames that wait in an rx
+// ring, sent frames without a completion yet, and a jumbo frame of which only the first half has been read.
 func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := bareRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -91,7 +90,7 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 		up.HoldCompletions()
 		next := uint16(1)
 		send := func(n int) {
-			for range n { // by turns
+			for range n { // alternate between IPv4 and IPv6
 				f := Families[next%2]
 				r.deliver(a, UDPTo(t, MACB, f.B, next))
 				r.deliver(a, UDPTo(t, MACD, f.D, next))
@@ -99,7 +98,7 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 			}
 		}
 		send(20)
-		// piece is a part of a frame longer than a chunk.
+		// piece makes the port receive one buffer of a frame that spans several buffers.
 		piece := func(options uint32) {
 			t.Helper()
 			testnet.Until(t, "a chunk to receive into", func() bool {
@@ -110,10 +109,10 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 
 		h, fds := r.Offer()
 		if len(fds) != 3 {
-			t.Fatalf("%d sockets", len(fds))
+			t.Fatalf("the handover has %d sockets, want 3", len(fds))
 		}
 		e := r.succeed(h)
-		send(10) // the old one continues
+		send(10) // the old engine still forwards these
 		piece(xsk.OptionContinues)
 		testnet.Until(t, "half a frame", func() bool { return r.Audit().Batch == 1 })
 		n, err := h.StateLen()
@@ -121,10 +120,10 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 		state := make([]byte, n)
 		r.Freeze(state, func() {})
 		if c := census(r.Engine.places); c.Batch != 1 || c.Handoff != 0 {
-			t.Errorf("%d workers: frozen with %+v", workers, c)
+			t.Errorf("%d workers: the frozen engine's buffers are %+v, want 1 in a batch and none in a handoff", workers, c)
 		}
-		piece(0) // its other half
-		send(30) // no one looks
+		piece(0) // the second half of the long frame
+		send(30) // neither engine reads these frames yet
 		_, err = e.Adopt(h, state, yes, yes)
 		r.Must(err)
 		r.stopFrozen()
@@ -146,8 +145,8 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 				t.Errorf("%d workers: %d frames in this order: %v", workers, all, ports)
 			}
 		}
-		// What was counted before continues; the long frame is one more. A worker
-		// counts after it has sent.
+		// The new engine continues the old engine's counters, and the long frame adds one. Wait for the counters,
+		// because a worker counts a frame after it has sent it.
 		want := uint64(2*all + 1)
 		var c Counters
 		testnet.Until(t, "every frame's verdict", func() bool {
@@ -158,7 +157,7 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 			t.Errorf("%d workers: %d frames received, want %d", workers, c.RX, want)
 		}
 		if c := e.Audit(); c.Batch != 0 {
-			t.Errorf("%d workers: the half frame: %+v", workers, c)
+			t.Errorf("%d workers: the first half of the long frame is still held: %+v", workers, c)
 		}
 		up.Release(false)
 		testnet.Until(t, "completions", func() bool { return e.Audit().TX == 0 })
@@ -169,7 +168,7 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 	}
 }
 
-// Frames no one holds are taken over in the order in which a new engine has them.
+// After a handover, the free list has its buffers in the same order as in a new engine.
 func TestFreeFramesComeAsInANewEngine(t *testing.T) {
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 1, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256}))
 	if err != nil {
@@ -185,8 +184,7 @@ func TestFreeFramesComeAsInANewEngine(t *testing.T) {
 	}
 }
 
-// A worker whose thread had no turn before the others started still reports when it
-// began.
+// A worker reports its start time even if its thread first runs after the other workers were released.
 func TestWorkerLateForTheHold(t *testing.T) {
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 2, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256}))
 	if err != nil {
@@ -201,7 +199,7 @@ func TestWorkerLateForTheHold(t *testing.T) {
 		select {
 		case <-e.life.began:
 		case <-time.After(testnet.Patience):
-			t.Fatalf("%d of %d workers said that they began", i, len(e.workers))
+			t.Fatalf("only %d of %d workers reported their start", i, len(e.workers))
 		}
 	}
 	if err := e.Stop(); err != nil {
@@ -209,7 +207,8 @@ func TestWorkerLateForTheHold(t *testing.T) {
 	}
 }
 
-// What does not fit is refused, and nothing in a state can lead out of a table.
+// FuzzState checks that readState refuses an inconsistent handover state, and that no state causes an index out of
+// range.
 func FuzzState(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 1, 255, 255, 255, 3}, uint16(0))
 	f.Add([]byte{2, 20, 1}, uint16(4*256*9))
@@ -224,7 +223,7 @@ func FuzzState(f *testing.F) {
 		for i := range 2 {
 			s := HandoverSocket{Slot: i, Port: i + 1, Uplink: -1}
 			if !e.validSocket(&s) {
-				t.Fatal("does not fit")
+				t.Fatal("the engine refuses a valid socket")
 			}
 			xs, _ := xsktest.New(t, e.Memory(), e.Memory().Shard(0), xsk.Options{})
 			if err := e.reserve(&s, &sock{xs: xs}); err != nil {
@@ -242,18 +241,18 @@ func FuzzState(f *testing.F) {
 		}
 		if _, err := e.readState(h, state); err == nil {
 			if got := census(e.places).Total(); got != len(e.places) {
-				t.Errorf("%d frames of %d", got, len(e.places))
+				t.Errorf("the engine accounts for %d buffers, want %d", got, len(e.places))
 			}
 		} else if !errors.Is(err, ErrHandover) {
 			t.Error(err)
 		}
 		if _, err := e.readState(h, state[:n-1]); !errors.Is(err, ErrHandover) || strings.Contains(err.Error(), "%!") {
-			t.Errorf("a short state: %v", err)
+			t.Errorf("read a truncated state: got %v, want ErrHandover", err)
 		}
 	})
 }
 
-// A prepared engine that does not get the frames leaves everything as it was.
+// If a handover fails after the new engine was prepared, the old engine's buffers and sockets are unchanged.
 func TestAbandonTouchesNothing(t *testing.T) {
 	r := bareRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	a, b := r.kernels[r.PortA], r.kernels[r.PortB]
@@ -264,13 +263,13 @@ func TestAbandonTouchesNothing(t *testing.T) {
 	mem, err := xsk.MemoryFromFD(fd, o)
 	r.Must(err)
 	h, _ := r.Offer()
-	h.Sockets = nil // these are no real ones
+	h.Sockets = nil // Prepare cannot use the rig's fake sockets
 	e, err := Prepare(r.config, h, mem, nil)
 	r.Must(err)
 	gone := errors.New("gone")
 	fail := func() error { return gone }
 	if _, err := e.Adopt(h, nil, fail, yes); !errors.Is(err, gone) {
-		t.Errorf("the older one is gone: %v", err)
+		t.Errorf("Adopt when the old engine is gone: got %v, want the callback's error", err)
 	}
 
 	offered, _ := r.Offer()
@@ -284,7 +283,7 @@ func TestAbandonTouchesNothing(t *testing.T) {
 		return nil
 	}
 	if _, err := e.Adopt(h, state, wait, fail); !errors.Is(err, gone) {
-		t.Errorf("the frames are the older one's: %v", err)
+		t.Errorf("Adopt when the old engine keeps its buffers: got %v, want the callback's error", err)
 	}
 	r.Must(e.Abandon())
 	for _, f := range Families {
@@ -292,7 +291,7 @@ func TestAbandonTouchesNothing(t *testing.T) {
 	}
 	time.Sleep(time.Millisecond)
 	if got := b.Sent(); len(got) != 0 {
-		t.Errorf("%d frames while frozen", len(got))
+		t.Errorf("the frozen engine sent %d frames, want 0", len(got))
 	}
 	resume()
 	waited := map[byte]int{}

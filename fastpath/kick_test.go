@@ -14,9 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestUndrainedRingShortensTheSleep: a frame that the kernel left in the tx ring
-// (EAGAIN) is tried again after a millisecond, not at the next tick; a ring that
-// was drained, or whose device is down, shortens no sleep.
+// If the kernel leaves a frame in the tx ring (EAGAIN), the worker sleeps for only a millisecond before it retries. It
+// sleeps for the normal time if the ring is empty or the device is down.
 func TestUndrainedRingShortensTheSleep(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	resume := r.pause()
@@ -25,7 +24,7 @@ func TestUndrainedRingShortensTheSleep(t *testing.T) {
 	k, kernel := w.byPort[r.PortB.Index()], r.kernels[r.PortB]
 	kernel.FailKicks(unix.EAGAIN, unix.EAGAIN)
 	if !w.send(k, UDPTo(t, MACB, IPB, 9)) {
-		t.Fatal("not sent")
+		t.Fatal("the worker did not queue the frame")
 	}
 	for range 2 {
 		if got := w.sleepLimit(restTick); got != kickTick {
@@ -34,7 +33,7 @@ func TestUndrainedRingShortensTheSleep(t *testing.T) {
 		before := kernel.Kicks()
 		w.reapAll()
 		if n := kernel.Kicks() - before; n != 1 {
-			t.Errorf("%d kicks in one round", n)
+			t.Errorf("the worker made %d send calls in one round, want 1", n)
 		}
 	}
 	if got := w.sleepLimit(restTick); got != restTick || len(kernel.Sent()) != 1 {
@@ -50,8 +49,8 @@ func TestUndrainedRingShortensTheSleep(t *testing.T) {
 	w.reapAll()
 }
 
-// Frames that several ports send to one target in the same round share a kick, and each is
-// counted at the port that it came from.
+// If several ports send to one device in the same round, the worker makes one system call (kick) for all the frames.
+// Each frame is counted at its ingress port.
 func TestPortsShareAKick(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := newStillRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -67,7 +66,7 @@ func TestPortsShareAKick(t *testing.T) {
 			r.deliver(r.kernels[r.PortB], UDPFrame(MACD, MACB, true, 1, 22))
 		}
 		before := r.uplinks[0].Kicks()
-		for _, w := range slices.Backward(r.workers) { // the first one has the uplink
+		for _, w := range slices.Backward(r.workers) { // run worker 0 last, because it owns the uplink
 			for _, k := range w.socks {
 				w.activate(k)
 			}
@@ -84,7 +83,8 @@ func TestPortsShareAKick(t *testing.T) {
 	}
 }
 
-// Answers to frames from a queue that only receives leave by the first queue, also if another worker has it.
+// If a frame arrives on an uplink queue that only receives, its answer leaves through the first queue, even if another
+// worker owns that queue.
 func TestAnswersLeaveByAQueueThatSends(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{4}})
 	r.UseQueues(0, 1)

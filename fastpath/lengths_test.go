@@ -34,7 +34,8 @@ func TestFramesOfEveryLengthFromTheUnderlayReachTheirOwnNetwork(t *testing.T) {
 						want = append(want, UDPFrame(MACA, MACD, false, 5, length-headers))
 						send(network, want[len(want)-1])
 					}
-					// When a later frame of the same flow has reached port B, no earlier frame is on its way.
+					// Send a last frame of the same flow to port B. When it has arrived, all earlier frames have been
+					// processed.
 					send(Red, UDPFrame(MACB, MACD, false, 5, 18))
 					testnet.Until(t, "the last frame arrives", func() bool { return len(r.kernels[r.PortB].Sent()) > 0 })
 					var got [][]byte

@@ -40,7 +40,8 @@ func TestShardsAreWholePagesOfEverySize(t *testing.T) {
 	}
 }
 
-// The workers' buffers, rings and UDP shards get their pages only under traffic, long after the limit was checked.
+// The memory reserve must cover the workers' buffers, rings and UDP shards. The kernel allocates their pages only
+// under traffic, long after the memory limit was checked.
 func TestReserveCoversTheMemoryOfTheWorkers(t *testing.T) {
 	for _, workers := range []int{1, 8, 32, 64} {
 		c := optiontest.Override(DefaultConfig(), Config{Workers: workers, UplinkQueues: []int{workers}})
@@ -69,7 +70,7 @@ func TestOnlyShardsInUseHavePages(t *testing.T) {
 		shards int
 	}{
 		{"two ports open", func() error { return errors.Join(openPort(t, e, 1), openPort(t, e, 2)) }, 2},
-		{"another process allocates all pages", e.mem.Populate, 3}, // the shard for UDP keeps them
+		{"another process allocates all pages", e.mem.Populate, 3}, // the shard of the UDP transport keeps its pages
 		{"a port closes while its frame waits", func() error {
 			waiting, _ = e.shards[0].take()
 			return e.RemovePort(1)
@@ -103,17 +104,17 @@ func TestPortsShareShardsBeforeTheLimitRefusesOne(t *testing.T) {
 		return nil
 	})
 	if _, err := e.StartCapture(CaptureOptions{}); !errors.Is(err, refusal) {
-		t.Errorf("a capture without memory: %v", err)
+		t.Errorf("start a capture at the memory limit: got %v, want the limit's error", err)
 	}
 	limit = e.config.memoryReserve() + 3*shardBytes - 1
 	for port := 1; port <= 8; port++ {
 		testnet.Must(t, openPort(t, e, port))
 	}
 	if err := openPort(t, e, 9); !errors.Is(err, refusal) {
-		t.Errorf("a port that needs a third shard: %v", err)
+		t.Errorf("open a port that needs a third shard: got %v, want the limit's error", err)
 	}
 	if _, err := e.PlaceAgain(); err != nil {
-		t.Errorf("a port that was open before: %v", err)
+		t.Errorf("place a port that was open before: got %v, want no error", err)
 	}
 	testnet.Must(t, e.RemovePort(1))
 	testnet.Must(t, openPort(t, e, 9))

@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// fakePacketSocket gives an AF_XDP port of the first worker a socket in place of its packet socket. It returns a
-// function that counts the packets sent on it since the last call.
+// fakePacketSocket installs a fake packet socket for an AF_XDP port of the first worker. It returns a function that
+// counts the packets that were sent on that socket since the last call.
 func (r *rig) fakePacketSocket(port table.PortID) (sent func() int) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	r.Must(err)
@@ -55,13 +55,13 @@ func TestEachFlowUsesOneSocket(t *testing.T) {
 	}
 }
 
-// A run of segments leaves as one packet in its place among the other frames, or one by one if the
-// device refuses. Each segment is counted either way.
+// Consecutive TCP segments leave as one merged packet, in order with the other frames. If the device refuses that
+// packet, they leave one by one. Each segment is counted either way.
 func TestSegmentsAreMergedInOrder(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		errno  unix.Errno
-		before []int // single frames sent before each try
+		before []int // for each attempt to send a merged packet, the number of single frames that were sent before it
 		merged uint64
 	}{
 		{"taken", 0, []int{1, 3}, 2 * 7},
@@ -95,7 +95,7 @@ func TestSegmentsAreMergedInOrder(t *testing.T) {
 			}
 			got, single := r.Counters(r.PortB.Index()), sent()
 			if !slices.Equal(before, c.before) || got.TX != 20 || got.TXMerged != c.merged || single != 20-int(c.merged)*8/7 || r.Audit().Batch != 0 {
-				t.Errorf("tries after %v frames, %d single ones, %+v, %+v", before, single, got, r.Audit())
+				t.Errorf("merged sends came after %v frames, and %d frames left singly; counters %+v, buffers %+v", before, single, got, r.Audit())
 			}
 		})
 	}
@@ -120,7 +120,7 @@ func TestRefusedPacketOfAnotherPortDoesNotPauseMerging(t *testing.T) {
 	})
 }
 
-// A pod that keeps received packets in its own queueing discipline ends merging only for its own port.
+// If a pod holds received packets in its own qdisc, the worker stops merging TCP segments for that pod's port only.
 func TestPodThatHoldsPacketsStopsMergingOnlyForItself(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1, ChunksPerShard: 2432})
 	macOther := packet.MAC{2, 0, 0, 0, 0, 0xe}

@@ -9,14 +9,15 @@ import (
 
 func TestWorkerPausesOnlyIfThatKeepsTheRateOfSingleFrames(t *testing.T) {
 	const us = time.Microsecond
-	// A round has some frames from each of some sockets, and follows the previous round after some time.
+	// round describes a worker's round: how many sockets have frames, how many frames each has, and the time since the
+	// previous round.
 	type round struct {
 		sockets, frames int
 		after           time.Duration
 	}
 	for name, c := range map[string]struct {
 		unpaused, paused round
-		least, most      float64 // the share of the time in which the worker pauses
+		least, most      float64 // the expected range for the fraction of the time in which the worker pauses
 	}{
 		"a sender on another CPU":         {round{1, 1, 8 * us}, round{1, 15, 120 * us}, 0.95, 1},
 		"a sender on the worker's CPU":    {round{1, 1, 40 * us}, round{1, 15, 120 * us}, 0.95, 1},

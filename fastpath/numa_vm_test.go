@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// It needs CPU 0 on NUMA node 0 and CPU 1 on node 1, as with test/lab/vm/run -2.
+// This test needs CPU 0 on NUMA node 0 and CPU 1 on node 1, as with test/lab/vm/run -2.
 func TestPagesAreOnTheNodeOfTheirWorker(t *testing.T) {
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 2, CPUs: []int{1, 0}, MaxPorts: 16, UplinkQueues: []int{1, 2}}))
 	testnet.Must(t, err)

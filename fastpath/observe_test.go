@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestEngineReportsAndRemembers: the way over a worker: a token, the observation
-// by the engine's clock, and the worker's own last-seen.
+// A worker reports a new source MAC to learning, with the time of the engine's clock. It also remembers when it last
+// saw each address, until the port is removed.
 func TestEngineReportsAndRemembers(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := newStillRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -36,40 +36,40 @@ func TestEngineReportsAndRemembers(t *testing.T) {
 			return from.Drain(10, func(o observe.Observation) { got = append(got, o) }) > 0
 		})
 		if len(got) != 1 || got[0].Port != r.PortB || got[0].MAC != MACVM || got[0].Time != from.Now() {
-			t.Errorf("%d workers: %+v", workers, got)
+			t.Errorf("%d workers: got the observations %+v, want one of the VM's MAC on port B", workers, got)
 		}
 		q := []Sighting{
 			{Port: r.PortB, MAC: MACVM, IP: packet.IPFromAddr(IPVM)}, {Port: r.PortB, MAC: MACVM}, {Port: r.PortA, MAC: MACVM}, {Port: r.PortB, MAC: MACD},
 		}
-		r.Must(r.Observe(r.PortB, observe.DefaultSuppressorOptions())) // again: it forgets nothing
+		r.Must(r.Observe(r.PortB, observe.DefaultSuppressorOptions())) // a second call must keep the last-seen times
 		r.LastSeen(q)
 		if !q[0].OK || q[0].At != got[0].Time || !q[1].OK || q[2].OK || q[3].OK {
-			t.Errorf("%d workers: %+v", workers, q)
+			t.Errorf("%d workers: LastSeen returned %+v, want times for the first two queries only", workers, q)
 		}
 		if n, full := from.Counts(); n != 1 || full != 0 {
-			t.Errorf("%d workers: %d reported, %d times full", workers, n, full)
+			t.Errorf("%d workers: %d observations were reported and the ring was full %d times, want 1 and 0", workers, n, full)
 		}
 		r.Must(r.RemovePort(r.PortB.Index()))
 		r.LastSeen(q)
 		if q[0].OK {
-			t.Error("a port that is gone remembers")
+			t.Error("LastSeen returned a time for a removed port")
 		}
 		if err := r.Observe(r.PortB, observe.DefaultSuppressorOptions()); !errors.Is(err, ErrUnknown) {
-			t.Errorf("a port that is gone is observed: %v", err)
+			t.Errorf("Observe on a removed port returned the wrong error: %v", err)
 		}
 		if r.Observe(r.PortA, optiontest.Override(observe.DefaultSuppressorOptions(), observe.SuppressorOptions{Slots: 3})) == nil {
-			t.Error("3 slots were taken")
+			t.Error("Observe accepted the invalid size of 3 slots")
 		}
 		r.plug(r.PortB)
 		r.Must(r.Observe(r.PortB, observe.DefaultSuppressorOptions()))
 		r.deliver(r.kernels[r.PortB], UDPFrom(t, MACVM, IPVM, IPD))
-		testnet.Until(t, "an observation of the port made again", func() bool {
+		testnet.Until(t, "an observation from the recreated port", func() bool {
 			return from.Drain(10, func(observe.Observation) {}) > 0
 		})
 	}
 }
 
-// Limited names the ports that reported less than their frames claimed, and no others.
+// Limited lists exactly those ports whose observations were rate-limited, with the number that each did not report.
 func TestLimitedNamesThePortsThatReportLess(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	network := r.Snapshot().Networks[r.Snapshot().Ports[r.PortB.Index()].Net].Network
@@ -89,8 +89,7 @@ func TestLimitedNamesThePortsThatReportLess(t *testing.T) {
 	}
 }
 
-// TestQuestionsOfTheLastSecondsAreAnswered: a host that is known a moment after it
-// was asked for is announced to the asker, once, and while the asker waits.
+// If a host is learned shortly after an unanswered ARP or ND request for it, the requester gets one late answer.
 func TestQuestionsOfTheLastSecondsAreAnswered(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		for family, ask := range AskFor {
@@ -106,7 +105,7 @@ func TestQuestionsOfTheLastSecondsAreAnswered(t *testing.T) {
 				}
 				r.RetryUnanswered()
 				if got := a.Sent(); len(got) != 0 {
-					t.Fatalf("answered before anything is known: %x", got)
+					t.Fatalf("got an answer before the host was known: %x", got)
 				}
 				BindVM(r.Node, r.PortB)
 				r.Publish(r.Snapshot())
@@ -118,13 +117,13 @@ func TestQuestionsOfTheLastSecondsAreAnswered(t *testing.T) {
 				}
 				r.RetryUnanswered()
 				if again, other := a.Sent(), b.Sent(); len(again)+len(other) != 0 {
-					t.Errorf("answered again: %x, and to another: %x", again, other)
+					t.Errorf("got a second answer %x, or an answer on another port %x", again, other)
 				}
 				if c := r.Counters(r.PortA.Index()); c.Unaccounted() != 0 || c.RX != 1 {
 					t.Errorf("counted: %+v", c)
 				}
 				if n, _ := r.Observations().Counts(); n != 0 {
-					t.Errorf("%d observations of the question", n)
+					t.Errorf("the request caused %d observations, want 0", n)
 				}
 			})
 		}

@@ -22,10 +22,10 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// tapTSO are the offloads of a guest that accepts whole TCP packets.
+// tapTSO holds the tap offload flags of a guest that accepts unsegmented TCP packets (TSO).
 const tapTSO = unix.TUN_F_CSUM | unix.TUN_F_TSO4 | unix.TUN_F_TSO6 | unix.TUN_F_TSO_ECN
 
-// guest holds a tap device in a network namespace of its own, as a virtual machine's monitor does.
+// guest simulates a virtual machine. It holds a tap device open in a network namespace of its own.
 type guest struct {
 	t   *testing.T
 	ns  *testnet.NS
@@ -92,7 +92,8 @@ func partial(start, offset uint16) (h offload.Header) {
 	return h
 }
 
-// Frames pass unchanged between ports of both drivers, with their VLAN tags, which the kernel takes out.
+// Frames pass unchanged between af_packet and AF_XDP ports. They keep their VLAN tags, although the kernel strips the
+// tag from a frame on a packet socket.
 func TestPacketPortsExchangeFramesWithAllOthers(t *testing.T) {
 	for workers := 1; workers <= 2; workers++ {
 		r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -108,11 +109,11 @@ func TestPacketPortsExchangeFramesWithAllOthers(t *testing.T) {
 		back := UDPFrame(MACA, MACD, false, 5, 30)
 		r.deliver(r.uplinks[0], Outer(t, back, nil, uint32(Red), 7))
 		if h, got := a.read(); h != (offload.Header{}) || !bytes.Equal(got, back) {
-			t.Errorf("from the uplink: %x %x", h, got)
+			t.Errorf("the frame from the uplink arrived changed: header %x, frame %x", h, got)
 		}
 		r.Must(r.Send(r.PortA.Index(), plain))
 		if _, got := a.read(); !bytes.Equal(got, plain) {
-			t.Errorf("from the agent: %x", got)
+			t.Errorf("the frame from the agent arrived changed: %x", got)
 		}
 	}
 }
@@ -141,7 +142,7 @@ func TestHostileVirtioHeadersAreCounted(t *testing.T) {
 			p.Security = model.SecurityMACIP
 			r.Must(r.SetPort(p))
 			a, good := r.plugTap(r.PortA, 0), UDPTo(t, MACB, IP6B, 9)
-			// The worker finds the bad packet between two good ones, in a single read.
+			// Queue the bad packet between two good ones, so that the worker gets all three in one read.
 			func() {
 				defer r.pause()()
 				a.write(offload.Header{}, good)
@@ -155,7 +156,8 @@ func TestHostileVirtioHeadersAreCounted(t *testing.T) {
 	}
 }
 
-// A port cannot use a few ordinary frames to make the worker read many costly packets at once again.
+// A port that has sent packets with tiny segments gets only short reads. A few ordinary frames in between do not
+// restore the long reads.
 func TestPortWithTinySegmentsGetsShortTurns(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1})
 	a, w := r.plugTap(r.PortA, 0), r.workers[0]
@@ -216,7 +218,8 @@ func TestPacketPortsDoNotAllocate(t *testing.T) {
 	})
 }
 
-// Packets that arrive while neither process forwards wait in the one socket that both have.
+// In an upgrade, the old and the new process share the packet socket. Packets that arrive while neither forwards wait
+// there.
 func TestHandoverKeepsThePacketSocket(t *testing.T) {
 	r := bareRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	a, b := r.plugTap(r.PortA, 0), r.plugTap(r.PortB, 0)

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// An idle polling worker stays awake, and neither the garbage collector nor a change of the tables waits for it
-// forever.
+// An idle worker in polling mode never sleeps. It still blocks neither the garbage collector nor an update of the
+// tables.
 func TestPollingWorkerNeverSleeps(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, Polling: true})
 	w := r.workers[0]

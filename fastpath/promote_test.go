@@ -16,13 +16,14 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// flowRig sends numbered UDP frames of several flows through one rx ring, whose frames are costly.
+// flowRig sends numbered UDP frames of several flows through one rx ring. The worker treats the ring's frames as slow
+// to process.
 type flowRig struct {
 	*stepped
 	k        *sock
 	from, to *xsktest.Kernel
-	frame    func(flow uint16, size int) []byte // returns a workload's frame
-	wrap     func([]byte) []byte                // returns it as the ring receives it
+	frame    func(flow uint16, size int) []byte // builds a frame as a workload sends it
+	wrap     func([]byte) []byte                // adds the outer headers if the ring is an uplink's
 	skip     int                                // the length of the outer headers of a sent frame
 }
 
@@ -44,7 +45,8 @@ func forBothRings(t *testing.T, f func(t *testing.T, r *flowRig)) {
 	})
 }
 
-// turn gives the ring one turn, as if its frames had been costly so far, and returns the frames that were sent.
+// turn lets the worker serve the ring once, as if its earlier frames had been slow to process. It returns the frames
+// that were sent.
 func (r *flowRig) turn() (sent [][]byte) {
 	w := r.workers[0]
 	w.loadSnapshot()
@@ -61,7 +63,7 @@ func (r *flowRig) turn() (sent [][]byte) {
 	return sent
 }
 
-// lightFlowBeside returns a flow whose class is not that of the heavy flow.
+// lightFlowBeside returns the number of a flow that hashes to another class than the heavy flow.
 func (r *flowRig) lightFlowBeside(heavy uint16) uint16 {
 	class := func(flow uint16) uint8 {
 		var l packet.Layout
@@ -142,7 +144,7 @@ func TestPromotionKeepsEachFlowWholeAndInOrder(t *testing.T) {
 			}
 		}
 		if left := slices.Concat(waiting[:]...); len(left) > 0 || passed == 0 {
-			t.Errorf("%d frames were not sent, and %d were passed by others", len(left), passed)
+			t.Errorf("%d frames were not sent, and %d were overtaken; want all sent and some overtaken", len(left), passed)
 		}
 	})
 }

@@ -17,9 +17,8 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// BenchmarkRound is what a worker adds to the walk: its whole round for a burst
-// of frames from port to port or out of the uplink, system calls and the other
-// side of the rings left out.
+// BenchmarkRound measures a worker's whole round for a burst of frames from a port to another port or to the uplink.
+// It excludes system calls and the kernel's side of the rings.
 func BenchmarkRound(b *testing.B) {
 	b.Run("local", func(b *testing.B) { benchmarkRound(b, UDPFrame(MACB, MACA, false, 1, 22)) })
 	b.Run("remote", func(b *testing.B) { benchmarkRound(b, UDPFrame(MACD, MACA, false, 1, 22)) })
@@ -34,8 +33,8 @@ func BenchmarkRound(b *testing.B) {
 
 func benchmarkRound(b *testing.B, frame []byte) { newRound(b, frame).bench(b) }
 
-// round is an engine of one worker that does not run: its rounds are called. Its
-// ports' other side is played in between.
+// round is an engine with one worker that is not started. The test calls each round itself, and simulates the kernel
+// between the rounds.
 type round struct {
 	*Engine
 	*Node
@@ -43,9 +42,9 @@ type round struct {
 	time   *stillClock
 	frame  []byte
 	source *xsk.Peer
-	base   uint64 // of the source's shard
+	base   uint64 // the address at which the source port's shard begins
 	kicks  time.Duration
-	spent  time.Duration // in rounds, without kicks
+	spent  time.Duration // the time spent in rounds, without the simulated system calls
 }
 
 func newRound(b testing.TB, frame []byte) *round {
@@ -89,7 +88,7 @@ func newRound(b testing.TB, frame []byte) *round {
 	r.w.loadSnapshot()
 	r.source = peers[r.PortA]
 	r.base = uint64(e.Memory().ShardBase(r.w.byPort[r.PortA.Index()].shard.index))
-	for bursts := 0; r.burst() < maxStaged; bursts++ { // until the ring is as deep as a busy port's
+	for bursts := 0; r.burst() < maxStaged; bursts++ { // warm up until the fill ring has the depth of a busy port
 		r.time.advance(minRateInterval / 16)
 		if bursts == 1000 {
 			b.Fatal("the fill ring stays short")
@@ -98,7 +97,7 @@ func newRound(b testing.TB, frame []byte) *round {
 	return r
 }
 
-// burst has as many frames come as a full burst has, or as the ring has places.
+// burst delivers a full burst of frames, or as many as the fill ring allows, and lets the worker process them.
 func (r *round) burst() (frames int) {
 	for ; frames < maxStaged; frames++ {
 		addr, ok := r.source.TakeFill()

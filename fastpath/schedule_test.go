@@ -34,7 +34,7 @@ func TestQuietPortWaitsForOneTurnHoweverManyPortsAreBusy(t *testing.T) {
 			p := s.port(0)
 			offer(p.queues[0], p.frame(MACD, long), 2*burst)
 		}
-		// The quiet port's frame arrives when each busy port has had its first turn.
+		// The quiet port's frame arrives after the worker has served each busy port once.
 		var lengths []int
 		arrival := 0
 		s.onSend(lookEvery/minBatch, func(sent [][]byte) {
@@ -64,7 +64,8 @@ func TestCostlyFramesDoNotMakeATurnLonger(t *testing.T) {
 	var turns []int
 	s.onSend(turnTime/minBatch, func(sent [][]byte) { turns = append(turns, len(sent)) })
 	s.run()
-	// One long turn may be the wait for a CPU, so the second still has a full batch.
+	// The worker shrinks its batches only after two slow turns, because a single one may be caused by waiting for a
+	// CPU.
 	if len(turns) < 3 || turns[0] != batch || turns[1] != batch || slices.Max(turns[2:]) != minBatch {
 		t.Errorf("the turns had %v frames, want %d twice and %d from the third on", turns, batch, minBatch)
 	}

@@ -10,9 +10,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// TestLastPortOfAShardHasItsShare: ports that come first are idle and give
-// nothing back, so they must not have taken what those who come later, or carry
-// much, need.
+// The last port that is added to a shard still gets its share of buffers. Idle ports never return buffers, so the
+// earlier ports must not take those that later or busy ports need.
 func TestLastPortOfAShardHasItsShare(t *testing.T) {
 	const seats = fullShard
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 1, MaxPorts: seats}))
@@ -33,14 +32,14 @@ func TestLastPortOfAShardHasItsShare(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const share = 512 // frames that an idle port takes at once
+	const share = 512 // the number of buffers that an idle port gets at the start
 	for _, s := range socks {
 		if s.Filled < share {
 			t.Errorf("idle port %d in shard %d has %d frames to receive into, want %d", s.Port, s.Shard, s.Filled, share)
 		}
 	}
 	if free := e.Audit().Free; free < xsk.DefaultChunksPerShard/8 {
-		t.Errorf("%d frames are left for frames under way", free)
+		t.Errorf("only %d buffers are left for frames in flight", free)
 	}
 	if err := e.Stop(); err != nil {
 		t.Error(err)

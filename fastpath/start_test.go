@@ -13,8 +13,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A worker that cannot run must not leave the others running, nor Stop waiting
-// for one that never ran.
+// If one worker cannot start, Start fails and stops the other workers. Stop must not wait for a worker that never ran.
 func TestStartFailsWholeAndStopReturns(t *testing.T) {
 	var set unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &set); err != nil {
@@ -24,7 +23,7 @@ func TestStartFailsWholeAndStopReturns(t *testing.T) {
 	for !set.IsSet(good) {
 		good++
 	}
-	const none = 1 << 16 // more than a set can name
+	const none = 1 << 16 // a CPU number that is too large for a CPU set
 	for name, cpus := range map[string][]int{"first": {none, good}, "second": {good, none}, "both": {none, none}} {
 		t.Run(name, func(t *testing.T) {
 			e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 2, CPUs: cpus, MaxPorts: 2, ChunksPerShard: 256, PortsPerShard: 2}))

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestTraceAgreesWithTheWorkers: what a trace reports about a frame is what the counters
-// and the wire say once a worker had it, for every reason a walk has.
+// For every drop reason, a trace predicts exactly what the counters show and the devices send when a worker processes
+// the same frame.
 func TestTraceAgreesWithTheWorkers(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -29,7 +29,7 @@ func TestTraceAgreesWithTheWorkers(t *testing.T) {
 		for _, id := range []table.PortID{r.PortA, r.PortB, r.PortC} {
 			set(plain[id.Index()])
 		}
-		// Versions only ever grow, and the rig has published some.
+		// Snapshot versions must increase, so advance the new tables past the version that the rig has published.
 		for last := r.Snapshot().Version; full.Snapshot().Version <= last; {
 		}
 		for _, c := range AllCases(t) {
@@ -37,7 +37,7 @@ func TestTraceAgreesWithTheWorkers(t *testing.T) {
 			if c.Change != nil {
 				c.Change(&p)
 				if p.Net == 0 {
-					p.Network = 4711 // the builder fills in Net
+					p.Network = 4711 // an unknown network; the table builder derives Port.Net from it
 				}
 			}
 			set(p)
@@ -49,7 +49,7 @@ func TestTraceAgreesWithTheWorkers(t *testing.T) {
 	}
 }
 
-// agree sends the frame of a case after a trace of it.
+// agree traces the frame of a test case and then sends it. It fails the test unless the results are the same.
 func (r *rig) agree(c Case, s *table.Snapshot, full *Node) {
 	r.t.Helper()
 	in, at := r.kernels[full.PortA], full.PortA.Index()
@@ -62,7 +62,7 @@ func (r *rig) agree(c Case, s *table.Snapshot, full *Node) {
 	}
 	counters := func() Counters {
 		c := read()
-		c.TX, c.TXBytes = 0, 0 // written after the frame was sent, maybe that of the case before
+		c.TX, c.TXBytes = 0, 0 // ignore the TX counters, which may still change for the previous case's frame
 		return c
 	}
 	before := counters()
@@ -90,7 +90,7 @@ func (r *rig) agree(c Case, s *table.Snapshot, full *Node) {
 			want.Errors++
 		}
 	}
-	// Each counter is read on its own, so they agree once all are written.
+	// The counters are not updated atomically, so wait until the worker has written all of them.
 	now := counters()
 	for end := time.Now().Add(time.Minute); now != want && time.Now().Before(end); time.Sleep(time.Millisecond) {
 		now = counters()
@@ -108,7 +108,7 @@ func (r *rig) agree(c Case, s *table.Snapshot, full *Node) {
 	}
 }
 
-// sent is what left by any socket since the last call.
+// sent returns the frames that any socket has sent since the last call.
 func (r *rig) sent() (all [][]byte) {
 	for _, k := range r.kernels {
 		all = append(all, k.Sent()...)
@@ -119,8 +119,8 @@ func (r *rig) sent() (all [][]byte) {
 	return all
 }
 
-// TestTraceUsesNothingUp: a port that may answer once answers the first question that
-// is really asked, and learning receives its claim, however often both were traced.
+// A trace has no side effects. It uses up no token of the port's rate limit for answers, and reports nothing to
+// learning. The first real request is still answered and reported.
 func TestTraceUsesNothingUp(t *testing.T) {
 	l := walk.Limits{AnswerRate: 1, AnswerBurst: 1, ErrorRate: 1, ErrorBurst: 1}
 	for i, f := range Families {
@@ -151,7 +151,7 @@ func TestTraceUsesNothingUp(t *testing.T) {
 		}
 		r.deliver(r.kernels[r.PortA], ask)
 		if c := r.accounted(r.PortA, 1); c.Verdicts[walk.Answered] != 1 {
-			t.Errorf("%s: traces used the port's answer up: %+v", f.Name, c.Verdicts)
+			t.Errorf("%s: the traces used up the port's rate limit: %+v", f.Name, c.Verdicts)
 		}
 		if told, _ := r.Observations().Counts(); told != 1 {
 			t.Errorf("%s: learning received %d claims by a frame", f.Name, told)

@@ -25,7 +25,7 @@ import (
 
 const ownPort = 4754
 
-// udpPeer plays node2 with an ordinary UDP socket, in the same network namespace as the engine's sockets.
+// udpPeer simulates node2 with an ordinary UDP socket, in the same network namespace as the engine's sockets.
 type udpPeer struct {
 	t    testing.TB
 	ns   *testnet.NS
@@ -220,7 +220,8 @@ func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
 	}
 }
 
-// The kernel passes all datagrams of one message to the socket that it has chosen for the first.
+// A replayed datagram is refused even if it reaches another worker. That can happen because the kernel passes all
+// datagrams of one GSO message to the socket that it has chosen for the first.
 func TestReplayBehindAnotherDatagramIsRefusedByTheOtherWorker(t *testing.T) {
 	r := newRig(t, Config{Workers: 4, UplinkQueues: []int{1}})
 	p := useUDP(t, r.Engine, r.Node)
@@ -324,7 +325,7 @@ func (r *rig) udpSuccessor(p *udpPeer) (e *Engine, h *Handover, state []byte) {
 	return e, h, make([]byte, n)
 }
 
-// probeFrom makes an engine answer a probe of node2, which would refuse an answer whose nonce it has seen.
+// probeFrom sends a probe from node2, and returns the engine's answer. It fails the test if the answer reuses a nonce.
 func (p *udpPeer) probeFrom() []byte {
 	p.t.Helper()
 	probe := p.datagram(0, ProbeFrame(packet.ICMPv6Echo))
@@ -333,8 +334,8 @@ func (p *udpPeer) probeFrom() []byte {
 	return probe
 }
 
-// Packets that arrive while neither engine forwards wait in the sockets. The new engine has another port, and
-// receives at both.
+// UDP packets that arrive while neither engine forwards wait in the sockets. The new engine is configured with another
+// UDP port, and receives on both the old and the new one.
 func TestHandoverKeepsUDPPacketsCountersAndSequenceNumbers(t *testing.T) {
 	r := bareRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	p := useUDP(t, r.Engine, r.Node)

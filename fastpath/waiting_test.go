@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// stepped is an engine with the agent's sizes of shards and rings. Its workers do not run; the test calls their
+// stepped is an engine with the agent's real shard and ring sizes. Its workers are not started; the test calls their
 // rounds, so that no result depends on timing. The first uplink belongs to worker 0, and the second has no socket yet.
 type stepped struct {
 	*Engine
@@ -109,7 +109,7 @@ func (s *stepped) flood(p *steppedPort, size int) {
 	}
 }
 
-// passes checks that all of n frames that a device receives at once leave through the device "to".
+// passes delivers n copies of a frame to the device "from" at once. It fails the test unless all leave through "to".
 func (s *stepped) passes(what string, from, to *xsktest.Kernel, frame []byte, n int) {
 	s.t.Helper()
 	to.Sent()
@@ -120,13 +120,13 @@ func (s *stepped) passes(what string, from, to *xsktest.Kernel, frame []byte, n 
 	}
 }
 
-// receives checks that a burst from another node reaches the port.
+// receives fails the test unless a burst from another node reaches the port.
 func (s *stepped) receives(what string, p *steppedPort) {
 	s.t.Helper()
 	s.passes(what, s.uplink, p.queues[0], Outer(s.t, UDPFrame(p.mac, MACD, false, 7, 30), nil, uint32(Red), 7), 512)
 }
 
-// losesOnlyTo checks that the port has dropped frames for the reason r, and for no other.
+// losesOnlyTo fails the test unless the port has dropped frames for the reason r, and for no other.
 func (s *stepped) losesOnlyTo(p *steppedPort, r walk.DropReason) {
 	s.t.Helper()
 	if c := s.Counters(p.id.Index()); c.Drops[r] == 0 || c.Drops[r] != c.Verdicts[walk.Dropped] || c.Unaccounted() != 0 {
@@ -134,8 +134,8 @@ func (s *stepped) losesOnlyTo(p *steppedPort, r walk.DropReason) {
 	}
 }
 
-// recovers lets the uplink finish its frames, and checks that no chunk stays charged and that the port can fill
-// its ring again.
+// recovers lets the stalled uplink finish sending. It fails the test unless all buffers are then released and the port
+// can send a full burst again.
 func (s *stepped) recovers(p *steppedPort) {
 	s.t.Helper()
 	s.uplink.Release(true)
@@ -180,7 +180,7 @@ func TestStalledUplinkCostsOnlyTheSendersRemoteFrames(t *testing.T) {
 			s.passes("between other ports of the shard", b.queues[0], d.queues[0], b.frame(d.mac, 30), 512)
 			s.passes("from another port to the uplink", b.queues[0], s.uplink, b.frame(MACD, 30), batch)
 			s.losesOnlyTo(a, walk.ReasonUplinkBacklog)
-			// When the uplink has stopped, soon every port has frames waiting.
+			// Let every port flood the stalled uplink, so that all of them have frames waiting there.
 			for _, p := range ports {
 				s.flood(p, c.size)
 			}
@@ -227,8 +227,8 @@ func TestSegmentsOfWholePacketsHaveTheSameBound(t *testing.T) {
 	testnet.Until(t, "another port of the shard receives", func() bool { return len(r.kernels[r.PortB].Sent()) == 1 })
 }
 
-// No event tells the uplink's worker that the device has finished, and a sender on another worker is charged
-// until then.
+// A worker sleeps only briefly while its uplink is sending. No event reports that the device has finished, and the
+// frames count against their sender's limit until the worker notices.
 func TestWorkerSleepsBrieflyWhileItsUplinkSendsABurst(t *testing.T) {
 	s := newStepped(t, 2)
 	p := s.port(1)
@@ -239,7 +239,7 @@ func TestWorkerSleepsBrieflyWhileItsUplinkSendsABurst(t *testing.T) {
 	}
 }
 
-// Each of these senders has chunks for most of the uplink's tx ring.
+// Each flooding port has enough buffers to fill most of the uplink's tx ring. A quiet port's frames must still fit.
 func TestSendersLeaveRoomInTheUplinksRing(t *testing.T) {
 	s := newStepped(t, 3)
 	heavy := []*steppedPort{s.port(0), s.port(1), s.port(2)}
@@ -274,8 +274,8 @@ func TestSenderLeavesRoomInTheRingToASlowWorker(t *testing.T) {
 	}
 }
 
-// A port that takes the index and the seat of a removed sender does not inherit its waiting frames, and those
-// frames do not come out of the budget for incoming traffic.
+// A new port that reuses the index and shard slot of a removed port is not charged for that port's waiting frames.
+// Those frames do not reduce the buffers for incoming traffic either.
 func TestWaitingFramesOfARemovedPort(t *testing.T) {
 	s := newStepped(t, 1)
 	a, b := s.port(0), s.port(0)
@@ -336,7 +336,8 @@ func TestWaitingFramesStayChargedInAnUpgrade(t *testing.T) {
 	s.recovers(a)
 }
 
-// A probe that finds no room gets a send time, so that the agent counts it as lost and changes the transport.
+// A probe that does not fit into the stalled uplink's ring still gets a send time. The agent then counts it as lost,
+// and changes the transport.
 func TestProbesOnAStalledUplinkAreLostAndHarmless(t *testing.T) {
 	s := newStepped(t, 1)
 	p := s.port(0)
@@ -361,9 +362,9 @@ func TestUplinkIsStalledOnlyWithoutProgress(t *testing.T) {
 		progress bool
 		want     bool
 	}{
-		{"nothing is finished", 200, idleTick, ticks + 1, false, true},
-		{"not for long enough", 200, idleTick, ticks - 20, false, false},
-		{"slow, but moving", 200, idleTick, 2 * ticks, true, false},
+		{"the device finishes no frame", 200, idleTick, ticks + 1, false, true},
+		{"the stall is shorter than the limit", 200, idleTick, ticks - 20, false, false},
+		{"the device is slow but makes progress", 200, idleTick, 2 * ticks, true, false},
 		{"the driver reports sent frames late", 8, idleTick, 2 * ticks, false, false},
 		{"the worker gets no CPU", 200, time.Minute, 3, false, false},
 	} {

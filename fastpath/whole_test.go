@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// tcpTo is a TCP packet of A with n bytes of payload, as a
-// virtual machine leaves it to its host.
+// tcpTo returns a TCP frame from host A with n bytes of payload. The packet is not yet segmented, as when a virtual
+// machine with TSO passes it to its host.
 func tcpTo(t testing.TB, dst packet.MAC, v6 bool, n int) (frame, payload []byte) {
 	payload = make([]byte, n)
 	for i := range payload {
@@ -49,7 +49,8 @@ func whole(frame []byte, size int) offload.Header {
 	return h
 }
 
-// A packet is cut by its own segment size wherever it cannot stay whole, and every field of its segments is right.
+// If the egress device cannot take an unsegmented (GSO) packet, the worker splits it by the packet's segment size.
+// Every header field of the segments must be correct.
 func TestWholePacketsAreCutByTheirSegmentSize(t *testing.T) {
 	const size = 1200
 	for _, to := range []struct {
@@ -96,7 +97,8 @@ func TestWholePacketsAreCutByTheirSegmentSize(t *testing.T) {
 	}
 }
 
-// A port that can take the packet gets it uncut, from any worker, and the counters count its segments.
+// A port that accepts unsegmented (GSO) packets gets them in one piece, from any worker. The counters count the
+// segments.
 func TestWholePacketsStayWholeForAPortThatTakesThem(t *testing.T) {
 	const size, n = 1000, 10
 	for _, c := range []struct {
@@ -140,7 +142,8 @@ func TestWholePacketsStayWholeForAPortThatTakesThem(t *testing.T) {
 	}
 }
 
-// The segments of this packet need more chunks than the shards of both ports have to spare.
+// The segments of this packet need more buffers than the shards of both ports have free. The worker must send the
+// queued segments to free buffers, and drop none.
 func TestQueuedFramesAreSentBeforeOneIsDroppedForLackOfChunks(t *testing.T) {
 	const size, n = 100, 250
 	r := newRig(t, Config{Workers: 1, ChunksPerShard: 128})
@@ -156,7 +159,7 @@ func TestQueuedFramesAreSentBeforeOneIsDroppedForLackOfChunks(t *testing.T) {
 	}
 }
 
-// Whether a packet is too big depends on its segment size, and its sender gets one ICMP error.
+// An unsegmented (GSO) packet is too big if its segments exceed the MTU. Its sender then gets one ICMP error.
 func TestTooBigIsJudgedByTheSegmentSize(t *testing.T) {
 	const fits = 1446 - 20 - 32
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
@@ -166,14 +169,15 @@ func TestTooBigIsJudgedByTheSegmentSize(t *testing.T) {
 	a.write(whole(frame, fits+1), frame)
 	c := r.accounted(r.PortA, 10)
 	if c.Verdicts[walk.Remote] != 5 || c.Drops[walk.ReasonTooBig] != 5 {
-		t.Errorf("verdicts %v, too big %d", c.Verdicts, c.Drops[walk.ReasonTooBig])
+		t.Errorf("got the verdicts %v and %d too_big drops, want 5 forwarded and 5 too_big", c.Verdicts, c.Drops[walk.ReasonTooBig])
 	}
 	if _, icmp := a.read(); icmp[34] != 3 || icmp[35] != 4 || binary.BigEndian.Uint16(icmp[40:]) != 1446 {
-		t.Errorf("the sender got %x", icmp[:42])
+		t.Errorf("the sender got %x, want ICMP Fragmentation Needed", icmp[:42])
 	}
 }
 
-// segment checks segment number i of whole, whose payload begins at offset, and returns its payload.
+// segment checks the headers of b, which is segment i of the packet "whole" and begins at the given payload offset. It
+// returns the segment's payload.
 func segment(t *testing.T, b, whole []byte, i, offset int, last bool, most int) []byte {
 	t.Helper()
 	p := gopacket.NewPacket(b, layers.LayerTypeEthernet, gopacket.Default)
@@ -191,17 +195,17 @@ func segment(t *testing.T, b, whole []byte, i, offset int, last bool, most int) 
 	got := p.Layer(layers.LayerTypeTCP).(*layers.TCP)
 	want := w.Layer(layers.LayerTypeTCP).(*layers.TCP)
 	if got.Seq != want.Seq+uint32(offset) || got.Ack != want.Ack || got.Window != want.Window || len(got.Options) != len(want.Options) {
-		t.Errorf("segment %d: %+v", i, got)
+		t.Errorf("segment %d has a wrong TCP header: %+v", i, got)
 	}
 	if got.FIN != last || got.PSH != last || got.CWR != (i == 0) || !got.ACK {
-		t.Errorf("segment %d: FIN %t PSH %t CWR %t ACK %t", i, got.FIN, got.PSH, got.CWR, got.ACK)
+		t.Errorf("segment %d has wrong TCP flags: FIN %t PSH %t CWR %t ACK %t", i, got.FIN, got.PSH, got.CWR, got.ACK)
 	}
 	if ip, ok := p.Layer(layers.LayerTypeIPv4).(*layers.IPv4); ok && ip.Id != uint16(0xffff+i) {
-		t.Errorf("segment %d: IPv4 identification %d", i, ip.Id)
+		t.Errorf("segment %d has the wrong IPv4 identification %d", i, ip.Id)
 	}
 	_ = got.SetNetworkLayerForChecksum(p.NetworkLayer())
 	if err, faults := p.VerifyChecksums(); err != nil || len(faults) != 0 {
-		t.Errorf("segment %d: checksums %+v %v", i, faults, err)
+		t.Errorf("segment %d has wrong checksums: %+v %v", i, faults, err)
 	}
 	return got.Payload
 }

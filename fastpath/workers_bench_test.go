@@ -17,9 +17,9 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// BenchmarkWorkers gives each worker a port that sends to a port of the same worker, or of the next one.
-// One or two threads call the workers' rounds and play their kernels; ns/frame is per thread. If it grows
-// with the second thread although no frame is handed over, workers share cache lines.
+// BenchmarkWorkers gives each worker a port that sends to a port of the same worker, or of the next one. One or two
+// threads call the workers' rounds and simulate the kernel; ns/frame is per thread. If it grows with the second thread
+// although no frame is handed over, the workers share cache lines.
 func BenchmarkWorkers(b *testing.B) {
 	for _, workers := range []int{1, 2, 4, 8, 16} {
 		for handoff := range min(workers, 2) {
@@ -50,14 +50,15 @@ func BenchmarkWorkers(b *testing.B) {
 	}
 }
 
-// busyWorkers returns for each worker a function that gives it a batch, makes a round, and returns the batch's size.
+// busyWorkers returns one function for each worker. It delivers a batch of frames, runs one round, and returns the
+// batch's size.
 func busyWorkers(b *testing.B, workers, handoff int) (e *Engine, steps []func() int) {
 	n := NewNode(b)
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: workers, MaxPorts: 8 * workers}))
 	n.Must(err)
 	b.Cleanup(func() { n.Must(e.Stop()) })
 	mac := func(port int) packet.MAC { return packet.MAC{2, 1, 5: byte(port)} }
-	for port := range 2 * workers { // senders, then receivers
+	for port := range 2 * workers { // first the sending ports, then the receiving ones
 		at, err := e.Place()
 		n.Must(err)
 		id := n.AddEndpoint(fmt.Sprint(port), Red, mac(port))

@@ -13,7 +13,7 @@ const (
 	perFrame = 5 * time.Microsecond // so the reader forwards 200,000 frames per second
 )
 
-// queue simulates a ring, its sender and its reader. The reader drops a frame for each signal.
+// queue simulates a ring, its sender and its reader. The reader drops a frame each time that CoDel signals congestion.
 type queue struct {
 	Controller
 	now, cpu  time.Duration   // the wall clock, and the reader's CPU time
@@ -24,7 +24,7 @@ type queue struct {
 	overflown int
 }
 
-// pass lets time pass, while the sender offers this share of the reader's capacity.
+// pass advances the time by d. Meanwhile the sender sends at "load" times the rate that the reader can forward.
 func (q *queue) pass(d time.Duration, load float64) {
 	for q.now += d; load > 0 && q.next < q.now; q.next += time.Duration(float64(perFrame) / load) {
 		q.add(1, q.next)
@@ -106,11 +106,12 @@ func TestBurstAfterAnOverloadLosesNothing(t *testing.T) {
 	q.add(ringSize, q.now)
 	q.run(time.Second, 0)
 	if q.dropped > 0 {
-		t.Errorf("%d frames dropped", q.dropped)
+		t.Errorf("%d frames of the burst were dropped, want 0", q.dropped)
 	}
 }
 
-// The sender keeps a constant number of frames in the queue, as TCP does with its window.
+// CoDel signals congestion only for a queue that is both long and slow. The sender keeps a constant number of frames
+// in the queue, as TCP does with its window.
 func TestStandingQueueIsSignalledOnlyIfLongAndSlow(t *testing.T) {
 	for name, c := range map[string]struct {
 		window int

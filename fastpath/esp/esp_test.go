@@ -16,7 +16,7 @@ import (
 
 const senders = 3
 
-// end is one node of a pair.
+// end is one of the two nodes of an ESP session.
 type end struct {
 	*Session
 	ring *Keyring
@@ -63,7 +63,7 @@ func TestPacketsOfEveryLengthArrive(t *testing.T) {
 		datagram, _ := a.Seal([]byte("before"), n%senders, n, [][]byte{packet[:n/2], packet[n/2:]})
 		datagram = datagram[len("before"):]
 		if len(datagram) != SealedLen(n) || len(datagram)%4 != 0 || bytes.Contains(datagram, []byte("xxxx")) {
-			t.Fatalf("%d bytes became %x", n, datagram)
+			t.Fatalf("a packet of %d bytes has a wrong size or readable payload after sealing: %x", n, datagram)
 		}
 		if got, from, v := b.Open(b.ring, datagram, 0); v != Data || from.Name != "a" || !bytes.Equal(got, packet) {
 			t.Fatalf("%d bytes: verdict %d, packet %q", n, v, got)
@@ -88,7 +88,7 @@ func TestStreamEndsBeforeItsNumbersWrap(t *testing.T) {
 	a.senders[1].last[2] = math.MaxUint32 - 1
 	last := a.sealed(1, 2, "packet")
 	if first, second := b.verdict(last), b.verdict(last); first != Data || second != Replayed {
-		t.Errorf("the last packet got the verdicts %d and %d", first, second)
+		t.Errorf("the last packet of the stream, received twice, got the verdicts %d and %d; want Data and Replayed", first, second)
 	}
 	if got, ok := a.Seal(nil, 1, 2, nil); ok || len(got) > 0 {
 		t.Errorf("an exhausted stream sealed %x", got)
@@ -107,7 +107,7 @@ func TestOnlyTheUnchangedPacketIsDeliveredAndOnlyOnce(t *testing.T) {
 	}
 	for n := range good {
 		if v := b.verdict(good[:n]); v != Forged {
-			t.Errorf("the first %d bytes got the verdict %d", n, v)
+			t.Errorf("a packet that is truncated to %d bytes got the verdict %d, want Forged", n, v)
 		}
 	}
 	reflected := slices.Concat([]byte{0, 0, 0x10, 0}, good[4:])
@@ -191,7 +191,7 @@ func TestInheritedSessionContinuesWhereTheOldOneStopped(t *testing.T) {
 	}
 	heir.ring.Restore(state)
 	if !heir.Heard() || heir.Volume() != a.Volume() {
-		t.Error("the session has lost its volume, or that it was heard")
+		t.Error("the inherited session has lost its byte count, or its record of having received a packet")
 	}
 	got := []Verdict{heir.verdict(delivered), heir.verdict(delayed), b.verdict(own), b.verdict(heir.sealed(1, 3, "packet"))}
 	if want := []Verdict{Replayed, Data, Data, Data}; !slices.Equal(got, want) {
@@ -215,7 +215,7 @@ func TestEnvelopeAdmitsOnlyThePeer(t *testing.T) {
 		t.Error("accepted a reflected message, or one with another key")
 	}
 	if b.verdict(good) != Control || b.Message != (Message{Peer: b.peer, Body: body}) {
-		t.Errorf("the agent gets %+v", b.Message)
+		t.Errorf("the agent gets the wrong handshake message %+v", b.Message)
 	}
 }
 
@@ -244,7 +244,7 @@ func TestFloodsReachTheAgentAtABoundedRate(t *testing.T) {
 			t.Errorf("%s: %d passed in a second, want 1 to %d", name, passed, c.atMost)
 		}
 		if !c.starves && b.verdictAt(a.peer.Wrap(body, 2), 999*time.Millisecond) != Control {
-			t.Errorf("%s crowd out a new handshake", name)
+			t.Errorf("a flood of %s blocks a new handshake", name)
 		}
 	}
 }
@@ -267,7 +267,7 @@ func TestNoPacketAllocates(t *testing.T) {
 		b.Open(b.ring, datagram, 0)
 		b.Open(b.ring, handshake, 0)
 	}); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }
 
@@ -282,9 +282,9 @@ func FuzzOpen(f *testing.F) {
 		a, receiver := newPair(t)
 		known := slices.ContainsFunc(authentic, func(d []byte) bool { return bytes.Equal(d, b) })
 		if v := receiver.verdict(b); known != (v == Data || v == Control) {
-			t.Errorf("verdict %d", v)
+			t.Errorf("unexpected verdict %d", v)
 		}
-		// A peer has the key, and can seal any padding and next header.
+		// An authenticated peer can put any padding and next header into a packet, so build such packets by hand.
 		header := []byte{0, 0, 0x20, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 9}
 		receiver.verdict(a.seal.Seal(header, nonce(new([12]byte), a.out.Key, header), b, slices.Clone(header[:8])))
 		receiver.ring.Restore(b)

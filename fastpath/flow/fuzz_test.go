@@ -9,7 +9,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// FuzzRead checks that the two ends of any frame read the same flow, and that the frame opens none without a rule.
+// FuzzRead checks that the sender and the receiver of any frame derive the same flow from it, and that no flow is
+// opened unless a rule allows it.
 func FuzzRead(f *testing.F) {
 	const macs, v4, v6 = "ddddddssssss", "\x08\x00\x45\x00\x00\x38\x00\x00\x00\x00\x40", "\x86\xdd\x60\x00\x00\x00\x00\x38"
 	rest := string(make([]byte, 100))

@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// only permits every flow in the directions that are true.
+// only is a fake set of rules. It permits every flow in the directions that are true, and none in the others.
 type only [2]bool
 
 func (o *only) Permits(d rules.Direction, _ rules.Service) bool { return o[d] }
@@ -35,7 +35,7 @@ func nth(host uint32, n int, protocol uint16, k kind, d rules.Direction) *Packet
 	}
 }
 
-// tracked counts those of the first n flows with a host in which a reply passes.
+// tracked returns how many of the first n flows with a host are in the table. It tests each flow with a reply packet.
 func tracked(c *Checker, t *Table, host uint32, n int, protocol uint16, opener rules.Direction, now time.Duration) (count int) {
 	r := permit(opener)
 	for i := range n {
@@ -74,7 +74,7 @@ func TestFlowsExpire(t *testing.T) {
 		"UDP with an answer":   {packet.ProtoUDP, []step{{}, {reply: true}}, 3 * time.Minute},
 	} {
 		for _, opener := range []rules.Direction{rules.Ingress, rules.Egress} {
-			// The second time is just before the ticks wrap.
+			// The second start time is just before the table's expiry timestamps wrap around.
 			for _, start := range []time.Duration{0, expiryMask<<tickShift + 16*time.Second} {
 				c, table := NewChecker(), New(FewWords)
 				for _, s := range tc.steps {
@@ -105,17 +105,18 @@ func TestAFloodOfFlowsSparesTheOthers(t *testing.T) {
 		hosts       int
 		answered    bool
 	}{
-		"the port's own, by any flood":     {rules.Egress, rules.Ingress, packet.ProtoUDP, 1 << 20, true},
-		"connections, by a spoofed flood":  {rules.Ingress, rules.Ingress, packet.ProtoTCP, 1 << 20, false},
-		"another host's, by one host":      {rules.Ingress, rules.Ingress, packet.ProtoUDP, 1, true},
-		"a client's, by the port's flood":  {rules.Ingress, rules.Egress, packet.ProtoTCP, 1, true},
-		"the port's own, to a second host": {rules.Egress, rules.Egress, packet.ProtoUDP, 1, true},
+		"outgoing flows survive an incoming flood":     {rules.Egress, rules.Ingress, packet.ProtoUDP, 1 << 20, true},
+		"TCP connections survive a spoofed flood":  {rules.Ingress, rules.Ingress, packet.ProtoTCP, 1 << 20, false},
+		"one host's flows survive another host's flood":      {rules.Ingress, rules.Ingress, packet.ProtoUDP, 1, true},
+		"incoming flows survive an outgoing flood":  {rules.Ingress, rules.Egress, packet.ProtoTCP, 1, true},
+		"outgoing flows survive a flood to another host": {rules.Egress, rules.Egress, packet.ProtoUDP, 1, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := NewChecker()
 			table := New(Words)
 			all := permit(rules.Ingress, rules.Egress)
-			// The key is fixed, because with one key in 64 two hosts share their part of the hash.
+			// Use a fixed hash key. With a random key, the two hosts would collide in the host part of the hash in 1
+			// of 64 runs.
 			for i, r := 0, rand.New(rand.NewPCG(1, 2)); i < keyWords; i++ {
 				table.key[i] = r.Uint64()
 			}
@@ -168,7 +169,7 @@ func TestWorkersShareATable(t *testing.T) {
 		}
 	}
 	if got := tracked(&c, table, workers, 100_000, packet.ProtoUDP, rules.Egress, 0); got != 0 {
-		t.Errorf("%d flows were never opened", got)
+		t.Errorf("the table tracks %d flows that were never opened", got)
 	}
 }
 
@@ -185,7 +186,8 @@ func TestATableOfGarbageStillTracks(t *testing.T) {
 	}
 }
 
-// BenchmarkCheck is the table's part of a packet. The largest number of flows is a flood, in which each packet opens one.
+// BenchmarkCheck measures the flow table's cost per packet. The case with the most flows simulates a flood, in which
+// each packet opens a new flow.
 func BenchmarkCheck(b *testing.B) {
 	for _, flows := range []int{1, 1 << 15, 1 << 24} {
 		b.Run(fmt.Sprintf("flows=%d", flows), func(b *testing.B) {

@@ -18,7 +18,7 @@ import (
 
 const size = 1000
 
-// fields are those of one segment before gopacket writes it.
+// fields holds the header fields of one TCP segment, which a test can change before gopacket serializes them.
 type fields struct {
 	ether   *layers.Ethernet
 	ip4     *layers.IPv4
@@ -27,7 +27,7 @@ type fields struct {
 	payload int
 }
 
-// segment returns number i of a stream whose identification and sequence numbers wrap.
+// segment returns segment i of a TCP stream whose IP identification and sequence numbers wrap around.
 func segment(t testing.TB, v6 bool, i int, change func(*fields)) []byte {
 	f := fields{Ether(MACB, MACA, layers.EthernetTypeIPv4), IP4(IPA, IPB, layers.IPProtocolTCP), IP6(IP6A, IP6B, layers.IPProtocolTCP),
 		&layers.TCP{SrcPort: 80, DstPort: 9000, Seq: uint32(i*size - 500), ACK: true, Window: 500,
@@ -54,13 +54,13 @@ func TestOnlyTheNextSegmentIsMerged(t *testing.T) {
 	const all = -1
 	for _, c := range []struct {
 		name     string
-		at, want int // which of 70 segments changes; how many are merged
+		at, want int // at is the index of the changed segment among 70, and want is the number of merged segments
 		change   func(*fields)
 	}{
 		{"up to 64 KiB", 0, 65, nil},
 		{"ECE on all", all, 65, func(f *fields) { f.tcp.ECE = true }},
-		{"PSH ends it", 2, 3, func(f *fields) { f.tcp.PSH = true }},
-		{"a shorter one ends it", 2, 3, func(f *fields) { f.payload = 1 }},
+		{"PSH ends the merge", 2, 3, func(f *fields) { f.tcp.PSH = true }},
+		{"a shorter segment ends the merge", 2, 3, func(f *fields) { f.payload = 1 }},
 		{"longer", 2, 2, func(f *fields) { f.payload++ }},
 		{"no payload", 2, 2, func(f *fields) { f.payload = 0 }},
 		{"gap", 2, 2, func(f *fields) { f.tcp.Seq++ }},
@@ -119,7 +119,7 @@ func TestOnlyTheNextSegmentIsMerged(t *testing.T) {
 				})...)
 				got := bytes.Join(p.Finish(), nil)
 				tcp := got[vnetLen+vnet[2]:]
-				binary.BigEndian.PutUint16(tcp[16:], ^packet.Fold(packet.Sum(tcp))) // as a device does
+				binary.BigEndian.PutUint16(tcp[16:], ^packet.Fold(packet.Sum(tcp))) // complete the checksum, as a network device would
 				if !bytes.Equal(got, want) {
 					t.Errorf("%d bytes %x\nwant %d bytes %x", len(got), got[:100], len(want), want[:100])
 				}
@@ -153,7 +153,7 @@ func TestDamagedSegmentIsNotMerged(t *testing.T) {
 	}
 }
 
-// What is merged is TCP to gopacket too, with the payloads of both frames.
+// FuzzMerge checks that gopacket decodes a merged packet as TCP, with the payloads of both frames.
 func FuzzMerge(f *testing.F) {
 	for _, v6 := range []bool{false, true} {
 		f.Add(segment(f, v6, 0, nil), segment(f, v6, 1, nil))

@@ -58,7 +58,7 @@ func examples(t testing.TB) map[string]example {
 		"UDP without its port":     {to("224.0.0.1", 17, 0, 1), group.None},
 		"IPv4 router":              {icmp("224.0.0.1", 1, 9), group.None},
 		"Router Advertisement":     {icmp("ff02::1", 58, 134), group.None},
-		"the same behind options":  {to("ff02::1", 60, 58, 0, 1, 4, 0, 0, 0, 0, 134, 0, 0, 0, 0, 0, 0, 0), group.None},
+		"Router Advertisement behind options":  {to("ff02::1", 60, 58, 0, 1, 4, 0, 0, 0, 0, 134, 0, 0, 0, 0, 0, 0, 0), group.None},
 		"Packet Too Big":           {icmp("ff02::1", 58, 2), group.None},
 		"MLD report":               {icmp("ff05::9", 58, 131), group.None},
 		"IGMP report":              {icmp("239.1.1.1", 2, 0x16), group.None},
@@ -79,7 +79,8 @@ func TestGroupsCarryNoARPNDOrDHCP(t *testing.T) {
 	}
 }
 
-// FuzzOf checks that narrowing loses nothing of a frame, and that a workload cannot send a narrowed frame itself.
+// FuzzOf checks that Restore returns the original of a frame that was narrowed to one segment, and that a workload
+// cannot send a narrowed frame itself.
 func FuzzOf(f *testing.F) {
 	for _, c := range examples(f) {
 		f.Add(c.frame)

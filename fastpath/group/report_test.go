@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// frameOf returns a query's frame with another message, and with the right checksum.
+// frameOf returns a frame with the given IGMP or MLD message and a correct checksum. It reuses the headers of a query.
 func frameOf(v6 bool, message []byte) []byte {
 	q, m := Query{From: packet.MAC{2, 5: 1}}, slices.Clone(message)
 	frame, sum := q.IGMP()[:38], packet.Fold(packet.Sum(m))
@@ -131,7 +131,7 @@ func FuzzRead(f *testing.F) {
 		list := recordsOf(frameOf(v6, message))
 		for _, r := range list {
 			if !r.Group.IsMulticast() || r.Group.Is4() == v6 || r.Change == 0 || len(list) > len(message)/8 {
-				t.Fatalf("records %v", list)
+				t.Fatalf("invalid records: %v", list)
 			}
 		}
 	})

@@ -77,29 +77,28 @@ func TestAllowed(t *testing.T) {
 			frame := tc.o.frame(t)
 			l := layout(t, frame)
 			if got := Allowed(frame, &l); got != tc.want {
-				t.Errorf("Allowed = %v", got)
+				t.Errorf("Allowed = %v, want the opposite", got)
 			}
 		})
 	}
-	// RFC 1122 3.2.2 and RFC 4443 2.4 (e): never about an error, and a type
-	// that is not defined may be one.
+	// No ICMP error is sent about an ICMP error (RFC 1122 3.2.2, RFC 4443 2.4 e). An undefined type may be an error,
+	// so only these query types get one.
 	queries := []byte{0, 8, 9, 10, 13, 14, 15, 16, 17, 18, 42, 43}
 	for typ := range 256 {
 		frame := icmp4(byte(typ)).frame(t)
 		l := layout(t, frame)
 		if got, want := Allowed(frame, &l), bytes.IndexByte(queries, byte(typ)) >= 0; got != want {
-			t.Errorf("ICMPv4 type %d: %v", typ, got)
+			t.Errorf("Allowed for ICMPv4 type %d = %v, want the opposite", typ, got)
 		}
 		frame = icmp6(byte(typ)).frame(t)
 		l = layout(t, frame)
 		if got, want := Allowed(frame, &l), typ >= 128 && typ != 137; got != want {
-			t.Errorf("ICMPv6 type %d: %v", typ, got)
+			t.Errorf("Allowed for ICMPv6 type %d = %v, want the opposite", typ, got)
 		}
 	}
 }
 
-// TestAllowedOfAHead: of a long frame only the first part may be at hand, without the
-// transport header.
+// Allowed must also decide if it gets only the first buffer of a long frame, which may lack the transport header.
 func TestAllowedOfAHead(t *testing.T) {
 	for _, frame := range [][]byte{udp4(100).frame(t), udp6(100).frame(t)} {
 		l := layout(t, frame)
@@ -109,7 +108,7 @@ func TestAllowedOfAHead(t *testing.T) {
 	}
 }
 
-// TestAllowedNotIP: ARP and unknown EtherTypes have no L4.
+// No ICMP error is sent about ARP or an unknown EtherType, because such a frame is not an IP packet.
 func TestAllowedNotIP(t *testing.T) {
 	frame := udp4(100).frame(t)
 	frame[12] = 0x88

@@ -37,6 +37,6 @@ func TestNoAllocations(t *testing.T) {
 			t.Error("refused")
 		}
 	}); got != 0 {
-		t.Errorf("%v allocations", got)
+		t.Errorf("%v allocations, want 0", got)
 	}
 }

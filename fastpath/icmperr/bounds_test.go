@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// An error is written if its MTU fits the field, and the chunk has room for the IP header and 8 bytes.
+// An ICMP error is written only if the MTU fits into its field, and the buffer has room to quote the IP header and 8
+// more bytes.
 func TestBoundsOfMTUAndRoom(t *testing.T) {
 	for _, x := range []struct {
 		offence           offence

@@ -31,20 +31,20 @@ func addr(s string) packet.IP { return packet.IPFromAddr(netip.MustParseAddr(s))
 
 func wire(ip packet.IP) net.IP { return ip.Addr().AsSlice() }
 
-// wire6 keeps a mapped address 16 bytes long.
+// wire6 converts ip to a net.IP of 16 bytes, even if it is an IPv4-mapped address.
 func wire6(ip packet.IP) net.IP {
 	b := make([]byte, 16)
 	ip.Put((*[16]byte)(b))
 	return b
 }
 
-// offence is a frame some error is about.
+// offence describes a frame that causes an ICMP error.
 type offence struct {
 	src, dst packet.MAC
 	from, to packet.IP
 	proto    layers.IPProtocol // UDP unless set
-	payload  []byte            // of the IP packet, if proto is set
-	size     int               // of the UDP payload
+	payload  []byte            // the IP payload, used if proto is set
+	size     int               // the length of the UDP payload
 	tags     []uint16
 	frag     uint16 // IPv4 flags and offset
 	options  int    // IPv4 option bytes, a multiple of 4
@@ -112,10 +112,11 @@ func layout(t testing.TB, frame []byte) packet.Layout {
 	return l
 }
 
-// writer is one of the package's writers with its arguments filled in.
+// writer overwrites the frame in a buffer with one kind of ICMP error, and returns the error's length.
 type writer func(chunk []byte, n int, l *packet.Layout) int
 
-// written runs w over the frame in a chunk whose other bytes are fill.
+// written copies the frame into a buffer whose other bytes have the value "fill", calls w, and returns the ICMP error
+// that w wrote.
 func written(t testing.TB, frame []byte, fill byte, w writer) []byte {
 	t.Helper()
 	l := layout(t, frame)

@@ -9,9 +9,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// FuzzWrite writes every error over an arbitrary frame. gopacket checks each;
-// none may depend on what lay behind the frame, and none may itself be answered
-// with an error.
+// FuzzWrite writes each kind of ICMP error about an arbitrary frame, and checks it with gopacket. An error must not
+// depend on the buffer's bytes after the frame, and must not itself qualify for an ICMP error.
 func FuzzWrite(f *testing.F) {
 	tagged := udp6(1400)
 	tagged.tags = []uint16{100, 7}
@@ -39,7 +38,7 @@ func FuzzWrite(f *testing.F) {
 				continue
 			}
 			if again := written(t, frame, 0xff, k.write); !bytes.Equal(got, again) {
-				t.Fatalf("%s depends on what lay behind the frame", name)
+				t.Fatalf("%s depends on the buffer's bytes after the frame", name)
 			}
 			verify(t, frame, got, src, k)
 			if el := layout(t, got); Allowed(got, &el) {

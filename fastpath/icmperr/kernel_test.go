@@ -16,7 +16,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// newPod is a real stack whose every IP frame toward the peer is answered by w.
+// newPod returns a network namespace that stands for a pod. Each IP packet that it sends to the peer is answered with
+// the ICMP error that w4 or w6 writes.
 func newPod(t *testing.T, w4, w6 writer) *testnet.NS {
 	t.Helper()
 	node, pod := testnet.New(t, "node"), testnet.New(t, "pod")
@@ -39,7 +40,7 @@ func newPod(t *testing.T, w4, w6 writer) *testnet.NS {
 	return pod
 }
 
-// podMAC is taken here because newPod has a pod of its own.
+// podMAC is computed here because a local variable hides "pod" in newPod.
 var podMAC = pod.String()
 
 func first(out string, _ error) string { return out }
@@ -51,8 +52,8 @@ func wantIn(out, want string) error {
 	return nil
 }
 
-// TestKernelHeeds: a real stack takes each error for what it is. The path MTU
-// must end in its routing cache, the others in the sender's socket.
+// The Linux network stack accepts each kind of ICMP error. It stores the path MTU in its routing cache, and reports
+// the other errors to the sender's socket.
 func TestKernelHeeds(t *testing.T) {
 	k4, k6 := kinds4(from4), kinds6(from6)
 	for _, tc := range []struct{ name, want4, want6 string }{

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// kind is an error as the wire has it.
+// kind describes one kind of ICMP error: its header fields, and the function that writes it.
 type kind struct {
 	typ, code uint8
 	rest      uint32
@@ -39,14 +39,13 @@ func kinds6(src Source) map[string]kind {
 	}
 }
 
-// verify decodes an error with gopacket and compares all of it with the offending
-// frame: addresses turned, tags kept, quote as received and as long as it may be,
-// checksums right.
+// verify decodes an ICMP error with gopacket, and compares it with the frame that caused it. The addresses must be
+// swapped, the VLAN tags kept and the checksums correct. The quoted packet must be unchanged and as long as allowed.
 func verify(t *testing.T, offending, got []byte, src Source, k kind) {
 	t.Helper()
 	l, was := layout(t, got), layout(t, offending)
 	if !bytes.Equal(got[:6], offending[6:12]) || !bytes.Equal(got[6:12], src.MAC[:]) || !bytes.Equal(got[12:l.L3], offending[12:was.L3]) {
-		t.Fatalf("Ethernet header %x from %x", got[:l.L3], offending[:was.L3])
+		t.Fatalf("wrong Ethernet header %x for an error about a frame with the header %x", got[:l.L3], offending[:was.L3])
 	}
 	if l.End() != len(got) {
 		t.Fatalf("%d bytes behind the packet", len(got)-l.End())
@@ -65,7 +64,7 @@ func verify(t *testing.T, offending, got []byte, src Source, k kind) {
 		}
 		if ip.TTL != 64 || ip.Flags != layers.IPv4DontFragment || ip.FragOffset != 0 || ip.Id != 0 || ip.TOS != 0xc0 || ip.IHL != 5 ||
 			!ip.SrcIP.Equal(wire(src.IP)) || !bytes.Equal(ip.DstIP, offending[was.L3+12:was.L3+16]) {
-			t.Fatalf("IPv4 header %+v", ip)
+			t.Fatalf("wrong IPv4 header %+v", ip)
 		}
 		icmp = ip.Payload
 	} else {
@@ -79,7 +78,7 @@ func verify(t *testing.T, offending, got []byte, src Source, k kind) {
 			t.Fatalf("ICMPv6 checksum: %v %+v", err, sum)
 		}
 		if ip.HopLimit != 64 || ip.FlowLabel != 0 || !ip.SrcIP.Equal(wire(src.IP)) || !bytes.Equal(ip.DstIP, offending[was.L3+8:was.L3+24]) {
-			t.Fatalf("IPv6 header %+v", ip)
+			t.Fatalf("wrong IPv6 header %+v", ip)
 		}
 		icmp = ip.Payload
 	}
@@ -112,8 +111,8 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// TestQuoteIsAsReceived: Ethernet padding is left out, IPv4 options and DF are
-// kept, and a transport checksum that is only a pseudo-header sum is not corrected.
+// An ICMP error quotes the packet as it was received. It leaves out Ethernet padding, keeps IPv4 options and DF, and
+// does not complete a partial transport checksum.
 func TestQuoteIsAsReceived(t *testing.T) {
 	k4 := kinds4(from4)["too big"]
 	for name, tc := range map[string]struct {
@@ -139,8 +138,8 @@ func TestQuoteIsAsReceived(t *testing.T) {
 	}
 }
 
-// TestMTUBounds: no Packet Too Big below 1280, for senders ignore it (RFC 8201
-// section 4); no fragmentation needed below 68 (RFC 791) or beyond its field.
+// No Packet Too Big reports an MTU below 1280, because senders ignore it (RFC 8201 section 4). No Fragmentation Needed
+// reports an MTU below 68 (RFC 791), or one that does not fit into its field.
 func TestMTUBounds(t *testing.T) {
 	for _, tc := range []struct {
 		o    offence
@@ -156,18 +155,18 @@ func TestMTUBounds(t *testing.T) {
 		}
 		got := written(t, tc.o.frame(t), 0, func(c []byte, n int, l *packet.Layout) int { return TooBig(c, n, l, src, tc.mtu) })
 		if (len(got) > 0) != tc.want {
-			t.Errorf("six %v, MTU %d: %d bytes", tc.o.six, tc.mtu, len(got))
+			t.Errorf("IPv6 %v, MTU %d: wrong decision, an error of %d bytes was written", tc.o.six, tc.mtu, len(got))
 		}
 	}
 }
 
-// TestRefusalLeavesTheFrame: where no error may or can be sent, nothing changes.
+// If an ICMP error is not allowed or does not fit, the frame stays unchanged.
 func TestRefusalLeavesTheFrame(t *testing.T) {
 	echoError := offence{src: pod, dst: peer, from: pod4, to: peer4, proto: layers.IPProtocolICMPv4, payload: make([]byte, 36)}
 	echoError.payload[0] = 3
 	for name, tc := range map[string]struct {
 		o     offence
-		room  int // behind the packet
+		room  int // the free bytes in the buffer after the packet
 		write writer
 	}{
 		"not allowed":             {echoError, 1000, kinds4(from4)["time exceeded"].write},
@@ -185,7 +184,7 @@ func TestRefusalLeavesTheFrame(t *testing.T) {
 			chunk := append(bytes.Clone(frame), make([]byte, tc.room)...)
 			before := bytes.Clone(chunk)
 			if n := tc.write(chunk[:len(chunk):len(chunk)], len(frame), &l); n != 0 || !bytes.Equal(chunk, before) {
-				t.Errorf("%d bytes written", n)
+				t.Errorf("wrote an error of %d bytes or changed the frame, want neither", n)
 			}
 			if n := tc.write(make([]byte, len(frame)-1), len(frame), &l); n != 0 {
 				t.Errorf("%d bytes written into a chunk that is shorter than the frame", n)
@@ -194,7 +193,7 @@ func TestRefusalLeavesTheFrame(t *testing.T) {
 	}
 }
 
-// TestQuoteShrinksToTheRoom: a full chunk still tells the sender.
+// If the frame fills its buffer, the sender still gets an ICMP error, which quotes less of the packet.
 func TestQuoteShrinksToTheRoom(t *testing.T) {
 	for _, room := range []int{0, 10} {
 		frame := udp6(1000).frame(t)
@@ -202,7 +201,7 @@ func TestQuoteShrinksToTheRoom(t *testing.T) {
 		chunk := append(bytes.Clone(frame), make([]byte, room)...)
 		n := TimeExceeded(chunk[:len(chunk):len(chunk)], len(frame), &l, from6)
 		if n != len(chunk) {
-			t.Fatalf("%d bytes of %d", n, len(chunk))
+			t.Fatalf("the error has %d bytes, want the buffer's %d", n, len(chunk))
 		}
 		if q := chunk[14+48 : n]; !bytes.Equal(q, frame[14:14+len(q)]) {
 			t.Error("the quote is not the packet's beginning")
@@ -210,8 +209,7 @@ func TestQuoteShrinksToTheRoom(t *testing.T) {
 	}
 }
 
-// TestJumboHead: of a packet that lies in several buffers only the first is at
-// hand; it is enough.
+// The first buffer of a jumbo frame is enough to write an ICMP error about it.
 func TestJumboHead(t *testing.T) {
 	frame := udp4(3000).frame(t)
 	l := layout(t, frame)
@@ -219,6 +217,6 @@ func TestJumboHead(t *testing.T) {
 	copy(chunk, frame[:400])
 	n := FragNeeded(chunk, 400, &l, from4, 1446)
 	if n != 400+28 || !bytes.Equal(chunk[42:n], frame[14:400]) {
-		t.Errorf("%d bytes", n)
+		t.Errorf("the error has %d bytes; want 428, with the first buffer as its quote", n)
 	}
 }

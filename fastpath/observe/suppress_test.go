@@ -20,7 +20,8 @@ func newSupp(t testing.TB, o SuppressorOptions) *Suppressor {
 	return s
 }
 
-// see is a frame whose observation finds room on the ring.
+// see passes one frame's source addresses to the Suppressor, and reports whether they would be sent to learning. It
+// assumes that the ring to learning has room.
 func see(s *Suppressor, mac uint64, ip packet.IP, class arpnd.Class, flags Flags, here bool, version uint64, now int64) bool {
 	if s.Quiet(mac, ip, class, flags, version, now) || !s.Due(here, version, now) {
 		return false
@@ -33,7 +34,7 @@ func TestSuppressionSlots(t *testing.T) {
 	const ms = 1_000_000
 	ip := packet.IPFrom4(0x0a000001)
 	type frame struct {
-		at      int64 // ms
+		at      int64 // the frame's time in milliseconds
 		class   arpnd.Class
 		flags   Flags
 		here    bool
@@ -44,40 +45,40 @@ func TestSuppressionSlots(t *testing.T) {
 		name   string
 		frames []frame
 	}{
-		{"held here: once a re-report interval", []frame{
+		{"bound to this port: reported once in each interval", []frame{
 			{0, arpnd.Strong, 0, true, 1, true}, {1, arpnd.Strong, 0, true, 1, false},
 			{29_999, arpnd.Strong, 0, true, 1, false}, {30_000, arpnd.Strong, 0, true, 1, true},
 		}},
-		{"held here: another snapshot that reports it too changes nothing", []frame{
+		{"bound to this port: a new snapshot causes no report", []frame{
 			{0, arpnd.Strong, 0, true, 1, true}, {5000, arpnd.Strong, 0, true, 2, false}, {6000, arpnd.Strong, 0, true, 9, false},
 			{30_000, arpnd.Strong, 0, true, 9, true},
 		}},
-		{"lost: at once", []frame{
+		{"binding lost: reported at once", []frame{
 			{0, arpnd.Strong, 0, true, 1, true}, {10, arpnd.Strong, 0, false, 2, true},
 		}},
-		{"pending: the short slot, then the long one when it came true", []frame{
+		{"not bound yet: short interval, then the long one once it is bound", []frame{
 			{0, arpnd.Strong, 0, false, 1, true}, {10, arpnd.Strong, 0, false, 1, false}, {20, arpnd.Strong, 0, true, 2, false},
 			{29_000, arpnd.Strong, 0, true, 2, false}, {30_000, arpnd.Strong, 0, true, 2, true},
 		}},
-		{"refused: again after the short slot", []frame{
+		{"refused: reported again after the short interval", []frame{
 			{0, arpnd.Strong, 0, false, 1, true}, {999, arpnd.Strong, 0, false, 1, false}, {1000, arpnd.Strong, 0, false, 1, true},
 		}},
-		{"not held, new snapshot: it may have moved to and fro", []frame{
+		{"not bound: reported for each new snapshot, as it may have moved away and back", []frame{
 			{0, arpnd.Strong, 0, false, 1, true}, {10, arpnd.Strong, 0, false, 3, true},
 		}},
-		{"strong after weak: at once", []frame{
+		{"strong evidence after weak: reported at once", []frame{
 			{0, arpnd.Weak, 0, false, 1, true}, {1, arpnd.Weak, 0, false, 1, false}, {2, arpnd.Strong, 0, false, 1, true},
 			{3, arpnd.Weak, 0, false, 1, false},
 		}},
-		{"strong after weak, held here: at once", []frame{
+		{"strong evidence after weak, bound to this port: reported at once", []frame{
 			{0, arpnd.Weak, 0, true, 1, true}, {2, arpnd.Strong, 0, true, 1, true}, {3, arpnd.Strong, 0, true, 1, false},
 		}},
-		{"an announcement is heard within the claim's slot", []frame{
+		{"an announcement is reported within the interval", []frame{
 			{0, arpnd.Strong, 0, true, 1, true}, {100, arpnd.Strong, Announce, true, 1, true},
 			{200, arpnd.Strong, Announce, true, 1, false}, {1100, arpnd.Strong, Announce, true, 1, true},
 			{1200, arpnd.Strong, 0, true, 1, false},
 		}},
-		{"an ARP probe is heard within the claim's slot", []frame{
+		{"an ARP probe is reported within the interval", []frame{
 			{0, arpnd.Weak, 0, true, 1, true}, {100, arpnd.Weak, ARPProbe, true, 1, true}, {200, arpnd.Weak, ARPProbe, true, 1, false},
 		}},
 	} {
@@ -92,7 +93,7 @@ func TestSuppressionSlots(t *testing.T) {
 	}
 }
 
-// A full ring costs nothing but the next frame's try.
+// If the ring to learning is full, the address is not marked as reported, so the next frame tries again.
 func TestSlotIsArmedOnlyIfThePushSucceeded(t *testing.T) {
 	s := newSupp(t, SuppressorOptions{})
 	ring := spsc.New[Observation](1)
@@ -133,11 +134,11 @@ func TestObservationLimit(t *testing.T) {
 	}
 }
 
-// The limit is on claims that are known, too.
+// The rate limit also applies to addresses that the Suppressor has already seen.
 func TestObservationLimitOfKnownClaims(t *testing.T) {
 	s := newSupp(t, SuppressorOptions{Rate: 1, Burst: 2})
 	at := int64(second)
-	for i, want := range []bool{true, true, false} { // each snapshot may have moved the claim
+	for i, want := range []bool{true, true, false} { // each call has a new snapshot version, which makes a new report due
 		if got := see(s, 1, packet.IP{}, arpnd.Strong, 0, false, uint64(i), at); got != want {
 			t.Errorf("claim %d: reported %v, want %v", i, got, want)
 		}
@@ -147,7 +148,7 @@ func TestObservationLimitOfKnownClaims(t *testing.T) {
 	}
 }
 
-// A flood of MACs has no memory to take, and a port of its own to forget in.
+// A flood of source MACs allocates no memory, and does not evict the addresses that another port remembers.
 func TestMACFloodIsBounded(t *testing.T) {
 	flooded := newSupp(t, SuppressorOptions{})
 	other := newSupp(t, SuppressorOptions{})
@@ -164,7 +165,7 @@ func TestMACFloodIsBounded(t *testing.T) {
 	}
 	before, reported := remembered(), 0
 	i := 0
-	allocs := testing.AllocsPerRun(19, func() { // and one run that warms up
+	allocs := testing.AllocsPerRun(19, func() { // AllocsPerRun adds one warm-up run, which makes 20
 		for end := i + 100_000; i < end; i++ {
 			if see(flooded, uint64(0x020000000000+i*7919), packet.IP{}, arpnd.Strong, 0, false, 1, second+int64(i)*1000) {
 				reported++
@@ -172,7 +173,7 @@ func TestMACFloodIsBounded(t *testing.T) {
 		}
 	})
 	if allocs != 0 {
-		t.Errorf("%v allocations", allocs)
+		t.Errorf("%v allocations, want 0", allocs)
 	}
 	if len(flooded.slots) != 512 || reported > 2*(1000+1000) {
 		t.Errorf("%d slots, %d reported of 2 M in 2 s", len(flooded.slots), reported)
@@ -182,7 +183,7 @@ func TestMACFloodIsBounded(t *testing.T) {
 	}
 }
 
-// A port remembers as many claims as it has slots for.
+// A port's Suppressor uses every one of its slots to remember addresses.
 func TestEverySlotIsUsed(t *testing.T) {
 	for _, slots := range []int{4, 8, 512, 2048} {
 		s := newSupp(t, SuppressorOptions{Slots: slots, Rate: second, Burst: second})
@@ -234,7 +235,7 @@ func BenchmarkQuiet(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if !s.Quiet(0x020000000001, ip, arpnd.Strong, 0, 1, 2) {
-			b.Fatal("not quiet")
+			b.Fatal("the frame was not suppressed")
 		}
 	}
 }
@@ -252,7 +253,7 @@ func BenchmarkQuiet64Claims(b *testing.B) {
 	}
 }
 
-// BenchmarkMACFlood is what each frame of a flood costs.
+// BenchmarkMACFlood measures the cost of a frame in a flood of new source MACs.
 func BenchmarkMACFlood(b *testing.B) {
 	s := newSupp(b, SuppressorOptions{})
 	b.ReportAllocs()
@@ -263,7 +264,7 @@ func BenchmarkMACFlood(b *testing.B) {
 	}
 }
 
-// A claim that a new snapshot confirms is compared with that snapshot only once.
+// If a new snapshot confirms an address, the Suppressor compares the address with that snapshot only once.
 func TestConfirmedClaimIsQuietUnderTheNewSnapshot(t *testing.T) {
 	s, err := NewSuppressor(DefaultSuppressorOptions())
 	if err != nil {

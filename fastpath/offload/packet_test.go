@@ -122,7 +122,7 @@ func TestSegmentsEqualThoseThatTheSenderWouldHaveBuilt(t *testing.T) {
 				}
 			}
 			if _, _, ok := p.Whole(); ok != (s.tunnel == "" && n > size) {
-				t.Errorf("%s of %d bytes: may stay whole: %t", s.name, n, ok)
+				t.Errorf("%s of %d bytes: Whole returned %t, want the opposite", s.name, n, ok)
 			}
 		}
 	}
@@ -172,7 +172,7 @@ func TestHeadersThatContradictTheFrameAreRefused(t *testing.T) {
 		h, frame, _ := shape{}.whole(t, 3000, 1000)
 		var p Packet
 		if got := p.Accept(&h, change(&h, frame)); got != Refused {
-			t.Errorf("%s: result %d", name, got)
+			t.Errorf("%s: Accept returned %d, want Refused", name, got)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func FuzzAccept(f *testing.F) {
 			total += len(b)
 			if !packet.Parse(b, &l) || l.End() != len(b) || len(b) > len(all[0]) || !bytes.Equal(b[:l.L3], frame[:l.L3]) ||
 				l.Source != p.outer.Source || packet.FlowHash(&key, b, &l) != packet.FlowHash(&key, frame, &p.outer) {
-				t.Fatalf("segment %d: %x", i, b)
+				t.Fatalf("segment %d is malformed, or belongs to another flow: %x", i, b)
 			}
 		}
 		if total != p.Bytes() {

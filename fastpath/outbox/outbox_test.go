@@ -35,7 +35,7 @@ func TestFloodOfOneWorkerLeavesRoomForOthers(t *testing.T) {
 	}
 }
 
-// A lost wake-up makes this test hang.
+// Every event wakes the reader. If a wake-up is lost, this test hangs.
 func TestEveryEventWakesTheReader(t *testing.T) {
 	const each = 10_000
 	for _, limit := range []int{1, All} {
@@ -63,6 +63,6 @@ func TestPutDoesNotAllocate(t *testing.T) {
 		<-r.Wait()
 		r.Drain(All, func(int) {})
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }

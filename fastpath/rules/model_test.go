@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// world is the slow model: it evaluates the objects for each question.
+// world is a simple, slow reference model. It evaluates the policies from scratch for each query.
 type world struct {
 	namespaces map[string]model.Namespace
 	policies   map[model.PolicyKey]*model.Policy
@@ -26,7 +26,7 @@ func (w *world) selects(namespaces, pods model.Selector, m Member, ifUnknown boo
 	return ((known && matches) || (!known && ifUnknown)) && pods.Matches(m.Profile.Label)
 }
 
-// outside stands for the outside in the model. The zero Member is unknown.
+// outside represents a host outside the cluster in the model. The zero Member represents an unknown host.
 var outside = Member{Namespace: "outside"}
 
 func (w *world) isolationRule(from, to Member) int {
@@ -178,7 +178,7 @@ func (d dice) isolation() model.Isolation {
 		}
 		return model.IsolationPeer{SameNamespace: d.IntN(3) == 0, Namespaces: d.namespaces(), Pods: d.selector()}
 	}
-	// Rules that match nothing move the others into a second word.
+	// Add rules that match nothing, so that the other rules fall into the second word of the compiled bit sets.
 	unmatched := []model.IsolationPeer{{Namespaces: model.NamespaceNamed("none")}}
 	rules := slices.Repeat([]model.IsolationRule{{From: unmatched, To: unmatched}}, oneOf(d, 0, 62))
 	return model.Isolation{DefaultDeny: d.IntN(2) == 0, Rules: append(rules, several(d, 0, 4, func() model.IsolationRule {
@@ -260,7 +260,8 @@ func (r *result) check(t *testing.T, d dice, seen map[string]int) {
 	}
 }
 
-// The test also checks each result again after later changes, because workers still use it then.
+// After any sequence of changes, the compiled rules agree with the reference model. The test checks each result again
+// after later changes, because workers may still use it then.
 func TestEveryOrderOfChangesAgreesWithTheSlowModel(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(20) {

@@ -44,14 +44,14 @@ func TestAnExceptedHostHasNoAliasInTheBlock(t *testing.T) {
 		}
 		p := portWith(model.NewProfile(nil, nil), model.PolicyRule{Peers: []model.Peer{peer}})
 		if got := p.Match(nil, &Query{Address: packet.IPFromAddr(netip.MustParseAddr(c.address))}); (got != Denied) != c.want {
-			t.Errorf("%+v: verdict %d", c, got)
+			t.Errorf("%+v: got the wrong verdict %d", c, got)
 		}
 	}
 }
 
 func TestPortWithAnUnknownProfileIsClosed(t *testing.T) {
 	if p := portWith("", model.PolicyRule{}); !p.Isolates(Ingress) || p.Match(nil, &Query{}) != Denied {
-		t.Error("the port is open")
+		t.Error("a port with an unknown profile allows traffic")
 	}
 }
 
@@ -69,7 +69,8 @@ func TestRulesThatAreTooLargeAllowNothing(t *testing.T) {
 	}
 }
 
-// Terms beyond the first word, and ranges that all overlap.
+// Each of a thousand rules matches only its own member and ports. They need several words of the bit sets, and all
+// their port ranges overlap.
 func TestAThousandRulesStayApart(t *testing.T) {
 	const n = 1000
 	c := NewCompiler(nil)
@@ -96,6 +97,6 @@ func TestAThousandRulesStayApart(t *testing.T) {
 		}
 	})
 	if allocs != 0 {
-		t.Errorf("%v allocations", allocs)
+		t.Errorf("%v allocations, want 0", allocs)
 	}
 }

@@ -9,19 +9,19 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// An extension header counts if it is whole, also as the last thing in a packet.
+// A complete extension header is accepted even at the very end of a packet. A truncated one is refused.
 func TestExtensionHeaderAtThePacketsEnd(t *testing.T) {
 	for units := range 3 {
-		p := make([]byte, packet.IPv6Len+8+8*units) // Pad1 options
+		p := make([]byte, packet.IPv6Len+8+8*units) // the zero bytes are Pad1 options
 		p[6] = packet.ProtoDestOpts
 		p[40] = packet.ProtoEthernet
 		p[41] = byte(units)
 		if c := walkChain(p); c.reason != OK || c.at != len(p) || c.next != packet.ProtoEthernet {
-			t.Errorf("%d bytes: %+v", len(p), c)
+			t.Errorf("complete header, %d bytes: got %+v, want OK", len(p), c)
 		}
 		for n := packet.IPv6Len; n < len(p); n++ {
 			if c := walkChain(p[:n:n]); c.reason != HeaderCut {
-				t.Errorf("%d of %d bytes: %+v", n, len(p), c)
+				t.Errorf("truncated to %d of %d bytes: got %+v, want HeaderCut", n, len(p), c)
 			}
 		}
 	}
@@ -39,7 +39,7 @@ func TestEchoReplyNeedsAWholeHeader(t *testing.T) {
 			m.SetChecksum(^icmpSum(frame, m))
 		}
 		if _, ok := ParseEchoAnswer(frame); ok != (n == icmpHeader) {
-			t.Errorf("%d bytes: %t", n, ok)
+			t.Errorf("ICMP header of %d bytes: accepted is %t, want the opposite", n, ok)
 		}
 	}
 }

@@ -27,12 +27,12 @@ func TestDecapWhatPushWrote(t *testing.T) {
 			t.Errorf("%s: %+v", bits, o)
 		}
 		if o.Src != NewSID(locator(t, "2001:db9:0:1::/64"), 0, 0, 77) || !bytes.Equal(b[o.Inner:o.End], in) {
-			t.Errorf("%s: from %s, inner %x", bits, o.Src, b[o.Inner:o.End])
+			t.Errorf("%s: wrong source %s or inner frame %x", bits, o.Src, b[o.Inner:o.End])
 		}
 	}
 }
 
-// withSRH puts an SRH behind the outer header; list is in header order.
+// withSRH inserts a Segment Routing Header after the outer IPv6 header. The list is in the order of the header.
 func withSRH(frame []byte, left, last byte, list []SID, tlvs []byte) []byte {
 	srh := []byte{frame[20], byte(2*len(list) + len(tlvs)/8), 4, left, last, 0, 0, 0}
 	for _, s := range list {
@@ -46,7 +46,7 @@ func withSRH(frame []byte, left, last byte, list []SID, tlvs []byte) []byte {
 	return b
 }
 
-// withOptions puts a header of options behind the outer header: 6 bytes.
+// withOptions inserts an options header after the outer IPv6 header. The options must have 6 bytes.
 func withOptions(frame []byte, kind byte, options ...byte) []byte {
 	b := append(append(bytes.Clone(frame[:54]), frame[20], 0), options...)
 	b = append(b, frame[54:]...)
@@ -55,7 +55,7 @@ func withOptions(frame []byte, kind byte, options ...byte) []byte {
 	return b
 }
 
-// The pointer of a fault that the sender is informed of, counted from the IPv6 header.
+// The pointer of an ICMP Parameter Problem is the offset of the faulty field from the start of the IPv6 header.
 func TestRFC8200FaultPointers(t *testing.T) {
 	self := locator(t, "2001:db8:0:40::/61")
 	good := pushed(encap(t, "2001:db9:0:1::/64", "2001:db8:0:40::/61"), inner(60), 100, 7, 5, 0)
@@ -173,17 +173,18 @@ func TestDecapReasons(t *testing.T) {
 	seen := map[string]bool{}
 	for r := range NumReasons {
 		if r.String() == "" || seen[r.String()] {
-			t.Errorf("reason %d has the name %q", r, r)
+			t.Errorf("reason %d has the empty or duplicate name %q", r, r)
 		}
 		seen[r.String()] = true
 	}
 }
 
-// RFC 6040 section 4.2, figure 4; drop is -1.
+// Decapsulation combines the inner and outer ECN fields as in RFC 6040 section 4.2, figure 4. In the table, -1 means
+// that the packet is dropped.
 func TestRFC6040Decapsulation(t *testing.T) {
 	for _, v6 := range []bool{false, true} {
 		for in, row := range [4][4]int{
-			// outer Not-ECT, ECT(1), ECT(0), CE
+			// The columns are the outer ECN field: Not-ECT, ECT(1), ECT(0), CE.
 			notECT: {0, 0, 0, -1},
 			ect1:   {1, 1, 1, 3},
 			ect0:   {2, 1, 2, 3},
@@ -194,7 +195,7 @@ func TestRFC6040Decapsulation(t *testing.T) {
 				b := innerIP(v6, tos)
 				var l packet.Layout
 				if !packet.Parse(b, &l) || InnerTOS(b, &l) != tos {
-					t.Fatal("the test's frame")
+					t.Fatal("the test built a malformed frame, or one with the wrong TOS")
 				}
 				drop := DecapECN(b, &l, byte(0x10|outer))
 				if drop != (want < 0) {
@@ -215,7 +216,7 @@ func TestRFC6040Decapsulation(t *testing.T) {
 	var l packet.Layout
 	b := inner(60)
 	if !packet.Parse(b, &l) || DecapECN(b, &l, 3) || InnerTOS(b, &l) != 0 || !bytes.Equal(b, inner(60)) {
-		t.Error("a frame that is not IP has no ECN")
+		t.Error("a frame that is not IP must pass DecapECN unchanged")
 	}
 }
 
@@ -241,8 +242,8 @@ func innerIP(v6 bool, tos byte) []byte {
 	return b
 }
 
-// kernelL2Encap was captured from Linux 6.18 behind "encap seg6 mode l2encap segs
-// 2001:db8:0:40:d20:0:6400:7" with "ip sr tunsrc set 2001:db9:0:1::1": a ping.
+// kernelL2Encap is a ping that Linux 6.18 encapsulated. It was captured with the route "encap seg6 mode l2encap segs
+// 2001:db8:0:40:d20:0:6400:7" and with "ip sr tunsrc set 2001:db9:0:1::1".
 const kernelL2Encap = `
 	0200000001020200000001 0186dd6001 021b008e2b3f20010db9000000010000
 	0000000000012001 0db8000000400d20 0000640000078f020400000000002001
@@ -260,20 +261,20 @@ func TestDecapKernelL2Encap(t *testing.T) {
 	for _, bits := range []string{"2001:db8:0:40::/64", "2001:db8:0:40::/63", "2001:db8:0:40::/61"} {
 		var o Outer
 		if r := Decap(frame, locator(t, bits), DefaultFunction, &o); r != OK || o.Network != 0x64 || o.Arg != 7 || o.End != len(frame) {
-			t.Fatalf("%s %+v", r, o)
+			t.Fatalf("Decap returned %s with the wrong fields %+v", r, o)
 		}
 		if o.Src.String() != "2001:db9:0:1::1" {
-			t.Errorf("from %s", o.Src)
+			t.Errorf("wrong source address %s", o.Src)
 		}
 		var l packet.Layout
 		in := frame[o.Inner:o.End]
 		if !packet.Parse(in, &l) || l.Proto != packet.ProtoICMPv6 || packet.IPv6(in[l.L3:]).Destination().String() != "fd00:8::5" {
-			t.Errorf("inner %x", in)
+			t.Errorf("wrong inner frame %x", in)
 		}
 	}
 }
 
-// No matter what the bytes: no panic, and on OK an inner frame within the payload.
+// FuzzDecap checks that Decap never panics, and that an accepted packet's inner frame lies within its payload.
 func FuzzDecap(f *testing.F) {
 	self := locator(f, "2001:db8:0:40::/61")
 	good := pushed(encap(f, "2001:db9:0:1::/64", "2001:db8:0:40::/61"), inner(60), 100, 7, 5, 0)
@@ -291,10 +292,10 @@ func FuzzDecap(f *testing.F) {
 		var o Outer
 		r := Decap(frame, self, DefaultFunction, &o)
 		if r >= NumReasons {
-			t.Fatalf("reason %d", r)
+			t.Fatalf("Decap returned the undefined reason %d", r)
 		}
 		if r == OK && (o.Inner < 54 || o.End-o.Inner < 14 || o.End > len(frame) || o.Network > MaxNetwork || o.Arg > MaxSegment) {
-			t.Fatalf("%+v of %d bytes", o, len(frame))
+			t.Fatalf("Decap accepted the out-of-range fields %+v in a frame of %d bytes", o, len(frame))
 		}
 		if r == OK {
 			if a, ok := ParseProbe(frame, &o); ok {
@@ -308,13 +309,13 @@ func FuzzDecap(f *testing.F) {
 			checkICMP(t, room[:n])
 		}
 		if a, ok := ParseEchoAnswer(frame); ok && a.Type >= 128 && a.Type != packet.ICMPv6EchoReply {
-			t.Fatalf("%+v is no answer", a)
+			t.Fatalf("ParseEchoAnswer accepted %+v, which is neither an error nor an echo reply", a)
 		}
 		reply := bytes.Clone(frame)
 		if n, ok := EchoReply(reply); ok {
 			checkICMP(t, reply[:n])
 		} else if !bytes.Equal(reply, frame) {
-			t.Fatal("no reply, yet the frame changed")
+			t.Fatal("the frame changed although no reply was written")
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/fastpath/srv6"
 )
 
-// A SID has the locator of the target's node, the network, and the segment of the sender.
+// A SID consists of the locator of the destination node, the function, the network ID and the sender's segment ID.
 func ExampleNewSID() {
 	locator, err := srv6.LocatorFrom(netip.MustParsePrefix("2001:db8:0:2::/64"))
 	if err != nil {

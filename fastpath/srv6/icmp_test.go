@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// echoRequest is a ping of a SID, built by gopacket.
+// echoRequest returns an ICMPv6 echo request to a SID, built by gopacket.
 func echoRequest(t testing.TB, self Locator, function uint16, data []byte) []byte {
 	t.Helper()
 	dst := NewSID(self, function, 100, 7)
@@ -29,12 +29,13 @@ func echoRequest(t testing.TB, self Locator, function uint16, data []byte) []byt
 		ip, icmp, &layers.ICMPv6Echo{Identifier: 3, SeqNumber: 4}, gopacket.Payload(data))
 }
 
-// checkICMP holds of every answer: traffic class and flow label 0, lengths exact, checksum valid.
+// checkICMP returns the ICMPv6 message in a frame. It fails the test unless the traffic class and flow label are 0,
+// the lengths are exact and the checksum is valid.
 func checkICMP(t testing.TB, frame []byte) packet.ICMPv6 {
 	t.Helper()
 	ip := packet.IPv6(frame[14:])
 	if !ip.Valid() || binary.BigEndian.Uint32(ip) != 6<<28 || ip.PayloadLen() != len(frame)-54 || ip.NextHeader() != packet.ProtoICMPv6 || ip.HopLimit() != 64 {
-		t.Fatalf("outer header %x of %d bytes", frame[:54], len(frame))
+		t.Fatalf("wrong outer header %x in a frame of %d bytes", frame[:54], len(frame))
 	}
 	if icmpSum(frame, frame[54:]) != 0xffff {
 		t.Fatal("the checksum is wrong")
@@ -54,16 +55,16 @@ func TestRFC9259EchoReply(t *testing.T) {
 			b := bytes.Clone(request)
 			n, ok := EchoReply(b)
 			if !ok || n != 62+size {
-				t.Fatalf("%s: %d bytes, %v", name, n, ok)
+				t.Fatalf("%s: EchoReply returned the wrong length %d, or failed (ok is %v)", name, n, ok)
 			}
 			m := checkICMP(t, b[:n])
 			eth, ip := packet.Ethernet(b), packet.IPv6(b[14:])
 			if m.Type() != 129 || m.Rest() != 3<<16|4 || !bytes.Equal(m[8:], data) {
-				t.Errorf("%s: message %x", name, m[:8])
+				t.Errorf("%s: wrong echo reply, with the header %x", name, m[:8])
 			}
 			if eth.Source() != uplinkMAC || eth.Destination() != nextHopMAC || ip.Destination().String() != "2001:db9::5" ||
 				ip.Source().Addr() != NewSID(self, DefaultFunction, 100, 7).Addr() {
-				t.Errorf("%s: %s -> %s", name, ip.Source(), ip.Destination())
+				t.Errorf("%s: the reply has the wrong addresses %s -> %s", name, ip.Source(), ip.Destination())
 			}
 		}
 	}
@@ -118,7 +119,7 @@ func TestRFC4443ParameterProblem(t *testing.T) {
 		name    string
 		inner   int
 		room    int
-		want    int // bytes of the answer
+		want    int // the length of the ICMP error's frame
 		pointer uint32
 	}{
 		{"all quoted", 60, 2000, 54 + 8 + 40 + 40 + 60, 43},
@@ -130,7 +131,7 @@ func TestRFC4443ParameterProblem(t *testing.T) {
 			b = withSRH(b, 1, 1, []SID{{1}, sid}, nil)
 			var o Outer
 			if r := Decap(b, self, DefaultFunction, &o); r != SegmentsLeft || o.Pointer != test.pointer || b[14+o.Pointer] != 1 {
-				t.Fatalf("%s %+v", r, o)
+				t.Fatalf("Decap returned %s %+v, want SegmentsLeft", r, o)
 			}
 			room := make([]byte, 2048)
 			n, ok := ParameterProblem(room[:copy(room, b)], CodeErroneousHeader, o.Pointer, self, test.room)
@@ -140,10 +141,10 @@ func TestRFC4443ParameterProblem(t *testing.T) {
 			m := checkICMP(t, room[:n])
 			ip := packet.IPv6(room[14:])
 			if m.Type() != 4 || m.Code() != 0 || m.Rest() != test.pointer || !bytes.Equal(m[8:], b[14:14+len(m)-8]) {
-				t.Errorf("message %x", m[:8])
+				t.Errorf("wrong Parameter Problem, with the header %x", m[:8])
 			}
 			if ip.Source().Addr() != sid.Addr() || ip.Destination().Addr() != NewSID(locator(t, "2001:db9:0:1::/64"), 0, 0, 1).Addr() {
-				t.Errorf("%s -> %s", ip.Source(), ip.Destination())
+				t.Errorf("the error has the wrong addresses %s -> %s", ip.Source(), ip.Destination())
 			}
 		})
 	}
@@ -155,13 +156,13 @@ func TestParameterProblemForUpperLayer(t *testing.T) {
 	b[20] = packet.ProtoUDP
 	var o Outer
 	if r := Decap(b, self, DefaultFunction, &o); r != UpperLayer || o.Pointer != 40 {
-		t.Fatalf("%s %+v", r, o)
+		t.Fatalf("Decap returned %s %+v, want UpperLayer with pointer 40", r, o)
 	}
 	srh := withSRH(b, 0, 0, []SID{NewSID(self, DefaultFunction, 100, 7)}, nil)
 	if r := Decap(srh, self, DefaultFunction, &o); r != UpperLayer || o.Pointer != 64 {
-		t.Fatalf("behind an SRH: %s %+v", r, o)
+		t.Fatalf("behind an SRH: Decap returned %s %+v, want UpperLayer with pointer 64", r, o)
 	}
-	// A packet that ends with its IPv6 header.
+	// A packet without any payload also gets a Parameter Problem.
 	empty := append(make([]byte, 0, 512), b[:BaseOverhead]...)
 	empty[18], empty[19] = 0, 0
 	if n, ok := ParameterProblem(empty, CodeUpperLayer, 40, self, 512); !ok || n != BaseOverhead+8+packet.IPv6Len {
@@ -169,7 +170,8 @@ func TestParameterProblemForUpperLayer(t *testing.T) {
 	}
 }
 
-// RFC 4443 section 2.4 e: never about errors, nor to what is not one sender.
+// No Parameter Problem is sent about an ICMPv6 error, or to a source that is not a single host (RFC 4443 section 2.4
+// e).
 func TestParameterProblemRefuses(t *testing.T) {
 	self := locator(t, "2001:db8:0:40::/61")
 	good := pushed(encap(t, "2001:db9:0:1::/64", "2001:db8:0:40::/61"), inner(60), 100, 7, 5, 0)

@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// errorAbout is the ICMPv6 error that a router sends about a frame.
+// errorAbout returns the ICMPv6 error that a router would send about a frame.
 func errorAbout(frame []byte, kind, code byte, rest uint32, quoted int) []byte {
 	quote := frame[packet.EthernetLen:min(len(frame), packet.EthernetLen+quoted)]
 	b := make([]byte, BaseOverhead+icmpHeader+len(quote))
@@ -30,8 +30,8 @@ func errorAbout(frame []byte, kind, code byte, rest uint32, quoted int) []byte {
 	return b
 }
 
-// A peer answers an echo request of any length that fits, with and without SIDs to pass,
-// and the answer has the request's token. So has a router's error about it.
+// A peer answers an echo request of any length that fits, with or without intermediate SIDs. The reply carries the
+// request's token, and so does a router's ICMP error about the request.
 func TestEchoRequestIsAnswered(t *testing.T) {
 	const token = 0xdeadbeef
 	self := locator(t, "2001:db8:0:1::/64")
@@ -51,29 +51,29 @@ func TestEchoRequestIsAnswered(t *testing.T) {
 			for kind, quoted := range map[byte]int{packet.ICMPv6Unreachable: 1232, packet.ICMPv6PacketTooBig: e.overhead - 14 + icmpHeader} {
 				a, ok := ParseEchoAnswer(errorAbout(b, kind, 1, 1400, quoted))
 				if !ok || a.Token != token || a.Type != kind || a.Code != 1 || a.MTU != 1400 || a.From.String() != "2001:db8:ff::1" {
-					t.Errorf("%s, %d bytes: error %d: %+v, %t", name, size, kind, a, ok)
+					t.Errorf("%s, %d bytes: ICMP error type %d was parsed wrongly: %+v, %t", name, size, kind, a, ok)
 				}
 			}
 			if _, ok := ParseEchoAnswer(errorAbout(b, packet.ICMPv6Unreachable, 0, 0, e.overhead-14+icmpHeader-1)); ok {
-				t.Errorf("%s: an error that quotes no token was taken", name)
+				t.Errorf("%s: accepted an error that quotes no token", name)
 			}
 			if _, ok := ParseEchoAnswer(errorAbout(b, packet.ICMPv6Unreachable, 0, 0, packet.IPv6Len-1)); ok {
-				t.Errorf("%s: an error that quotes less than a header was taken", name)
+				t.Errorf("%s: accepted an error that quotes less than a header", name)
 			}
 			four := bytes.Clone(b)
 			four[packet.EthernetLen] = 0x45
 			if _, ok := ParseEchoAnswer(errorAbout(four, packet.ICMPv6Unreachable, 0, 0, e.overhead-14+icmpHeader)); ok {
-				t.Errorf("%s: an error about IPv4 was taken", name)
+				t.Errorf("%s: accepted an error about an IPv4 packet", name)
 			}
 
-			if via != nil { // as the last SID on the way leaves it
+			if via != nil { // rewrite the packet as the last intermediate SID would
 				srh := packet.SRH(b[BaseOverhead:])
 				srh.SetSegmentsLeft(0)
 				packet.IPv6(b[packet.EthernetLen:]).SetDestination(srh.Segment(0))
 			}
 			var o Outer
 			if r := Decap(b, peer, DefaultFunction, &o); r != ICMP {
-				t.Fatalf("%s, %d bytes: the peer takes it for %v", name, size, r)
+				t.Fatalf("%s, %d bytes: the peer's Decap returned %v, want ICMP", name, size, r)
 			}
 			if _, ok := ParseEchoAnswer(b); ok {
 				t.Errorf("%s: a request was taken for an answer", name)
@@ -84,10 +84,10 @@ func TestEchoRequestIsAnswered(t *testing.T) {
 			}
 			reply := b[:n]
 			if r := Decap(reply, self, DefaultFunction, &o); r != ICMP {
-				t.Errorf("%s: the reply is %v", name, r)
+				t.Errorf("%s: Decap of the reply returned %v, want ICMP", name, r)
 			}
 			if a, ok := ParseEchoAnswer(reply); !ok || a.Token != token || a.Type != packet.ICMPv6EchoReply || a.EchoOnly {
-				t.Errorf("%s, %d bytes: %+v, %t", name, size, a, ok)
+				t.Errorf("%s, %d bytes: the reply was parsed wrongly: %+v, %t", name, size, a, ok)
 			}
 			wrong := bytes.Clone(reply)
 			wrong[len(wrong)-1] ^= 1
@@ -98,7 +98,7 @@ func TestEchoRequestIsAnswered(t *testing.T) {
 	}
 }
 
-// A node that returns the data of an echo request unchanged does not know probes.
+// If a node returns the data of an echo request unchanged, it runs an older version that does not support probes.
 func TestUnchangedEchoReplyIsOfAnOlderNode(t *testing.T) {
 	b := errorAbout(append(make([]byte, packet.EthernetLen), echoQuestion+strings.Repeat(" ", packet.IPv6Len)...), packet.ICMPv6EchoReply, 0, 7, 100)
 	b[12], b[13] = 0x86, 0xdd
@@ -107,8 +107,8 @@ func TestUnchangedEchoReplyIsOfAnOlderNode(t *testing.T) {
 	}
 }
 
-// A probe and its answer have the outer headers of a workload's frame, but for the network. The
-// answer has the probe's token, and so has a router's error about the probe.
+// A probe and its answer have the same outer headers as a workload's frame, except for the network ID. The answer
+// carries the probe's token, and so does a router's ICMP error about the probe.
 func TestProbeLooksLikeData(t *testing.T) {
 	const token, hash = 0xdeadbeef, 0x1234_5678_9abc_def0
 	self := locator(t, "2001:db8:0:1::/64")
@@ -129,34 +129,34 @@ func TestProbeLooksLikeData(t *testing.T) {
 				t.Errorf("%s: outer headers %x, want %x", name, b[:e.overhead], data[:e.overhead])
 			}
 			if a, ok := ParseEchoAnswer(errorAbout(b, packet.ICMPv6PacketTooBig, 0, 1400, 1232)); !ok || a.Token != token || a.MTU != 1400 {
-				t.Errorf("%s, %d bytes: error: %+v, %t", name, size, a, ok)
+				t.Errorf("%s, %d bytes: Packet Too Big was parsed wrongly: %+v, %t", name, size, a, ok)
 			}
 			imitation := pushed(e, b[e.overhead:], 1, 0, hash, 0)
 			if _, ok := ParseEchoAnswer(errorAbout(imitation, packet.ICMPv6Unreachable, 0, 0, 1232)); ok {
-				t.Errorf("%s: an error about a workload's frame was taken", name)
+				t.Errorf("%s: accepted an error about a workload's frame", name)
 			}
 			if a, ok := ParseEchoAnswer(errorAbout(imitation, packet.ICMPv6PacketTooBig, 0, 1400, 1232)); !ok || a.Token != 0 || !peer.Contains(a.To.Hi) {
 				t.Errorf("%s: Packet Too Big about a workload's frame: %+v, %t", name, a, ok)
 			}
-			if via != nil { // as the last SID on the path leaves it
+			if via != nil { // rewrite the packet as the last intermediate SID would
 				srh := packet.SRH(b[BaseOverhead:])
 				srh.SetSegmentsLeft(0)
 				packet.IPv6(b[packet.EthernetLen:]).SetDestination(srh.Segment(0))
 			}
 			var o Outer
 			if r := Decap(b, peer, DefaultFunction, &o); r != OK {
-				t.Fatalf("%s, %d bytes: the peer takes it for %v", name, size, r)
+				t.Fatalf("%s, %d bytes: the peer's Decap returned %v, want OK", name, size, r)
 			}
 			a, ok := ParseProbe(b, &o)
 			if !ok || a.Type != packet.ICMPv6Echo {
-				t.Fatalf("%s, %d bytes: %+v, %t", name, size, a, ok)
+				t.Fatalf("%s, %d bytes: the probe was parsed wrongly: %+v, %t", name, size, a, ok)
 			}
 			n, _ := ProbeReply(b, &o, a.Token)
 			if data := pushed(back, b[BaseOverhead:n], 0, 0, hash, 0); !bytes.Equal(b[:n], data) || Decap(b[:n], self, DefaultFunction, &o) != OK {
 				t.Fatalf("%s: answer %x, want %x", name, b[:n], data)
 			}
 			if a, ok := ParseProbe(b[:n], &o); !ok || a.Type != packet.ICMPv6EchoReply || a.Token != token || a.From.Hi != peer.Hi {
-				t.Errorf("%s, %d bytes: answer: %+v, %t", name, size, a, ok)
+				t.Errorf("%s, %d bytes: the answer was parsed wrongly: %+v, %t", name, size, a, ok)
 			}
 		}
 	}

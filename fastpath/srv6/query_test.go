@@ -57,7 +57,8 @@ func TestQueryGetsItsAnswersInOrder(t *testing.T) {
 	}
 }
 
-// An agent that does not know queries calls only ParseProbe and ProbeReply.
+// An older agent that does not support queries answers a query like a plain probe. The test simulates it by calling
+// only ParseProbe and ProbeReply.
 func TestOlderAgentAnswersAQueryAsAProbe(t *testing.T) {
 	questions, _ := someQuestions(3)
 	frame := encap(t, asker, asked).Query(5, 7, questions)
@@ -66,7 +67,7 @@ func TestOlderAgentAnswersAQueryAsAProbe(t *testing.T) {
 	if !ok || a.Type != packet.ICMPv6Echo {
 		t.Fatalf("type %d is answered: %t", a.Type, ok)
 	}
-	// The rest of the query stays behind the reply, like the padding of a short frame.
+	// The reply must parse the same if the rest of the query follows it in the frame, as Ethernet padding would.
 	for _, reply := range [][]byte{frame[:size], frame} {
 		if o, _ := received(t, reply, asker); ParseAnswers(reply, o) != (Answers{}) {
 			t.Errorf("the reply has the answers %v", ParseAnswers(reply, o))

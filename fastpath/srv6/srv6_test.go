@@ -41,7 +41,7 @@ func encap(t testing.TB, source, dest string, via ...string) *Encap {
 	return e
 }
 
-// inner is an Ethernet frame with a tag of its own EtherType and n bytes.
+// inner returns an Ethernet frame of n bytes for use as the inner frame.
 func inner(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
@@ -51,7 +51,7 @@ func inner(n int) []byte {
 	return b
 }
 
-// pushed encapsulates in over stale bytes.
+// pushed encapsulates the frame "in". The buffer is filled with garbage first, so that unwritten header bytes show.
 func pushed(e *Encap, in []byte, network, segment uint32, hash uint64, tos byte) []byte {
 	b := bytes.Repeat([]byte{0xa5}, e.Overhead()+len(in))
 	copy(b[e.Overhead():], in)
@@ -79,7 +79,7 @@ func TestLocatorFrom(t *testing.T) {
 		}
 	}
 	if _, err := LocatorFrom(netip.Prefix{}); err == nil {
-		t.Error("the invalid prefix is taken")
+		t.Error("LocatorFrom accepted an invalid prefix")
 	}
 }
 
@@ -97,7 +97,7 @@ func TestLocatorContainsAndOverlaps(t *testing.T) {
 		last := uint64(1) << (64 - bits)
 		one, next := Locator{Hi: last, Bits: bits}, Locator{Bits: bits}
 		if !one.Contains(last) || !one.Contains(last|(last-1)) || one.Contains(0) || one.Overlaps(next) {
-			t.Errorf("/%d: the last bit is not its own", bits)
+			t.Errorf("/%d: the locator does not compare its last bit", bits)
 		}
 	}
 }
@@ -105,15 +105,15 @@ func TestLocatorContainsAndOverlaps(t *testing.T) {
 func TestSIDParts(t *testing.T) {
 	s := NewSID(locator(t, "2001:db8:0:1::/64"), 0x0d20, 0xabcdef, 0x123456)
 	if s.String() != "2001:db8:0:1:d20:abcd:ef12:3456" {
-		t.Errorf("SID %s", s)
+		t.Errorf("wrong SID %s", s)
 	}
 }
 
-// gopacket reads every field of what Push wrote.
+// Every field of the outer headers that Push writes has the expected value when gopacket decodes it.
 func TestPushAgainstOracle(t *testing.T) {
 	e := encap(t, "2001:db8:0:8::/61", "2001:db8:0:40::/63")
 	if e.Overhead() != 54 {
-		t.Fatalf("overhead %d", e.Overhead())
+		t.Fatalf("overhead %d, want 54", e.Overhead())
 	}
 	in := inner(60)
 	b := pushed(e, in, 0xabcdef, 7, 0x0000_1234_000f_edcb, 0xb9)
@@ -127,15 +127,15 @@ func TestPushAgainstOracle(t *testing.T) {
 		t.Errorf("%+v", ip)
 	}
 	if ip.SrcIP.String() != "2001:db8:0:8::1234" || ip.DstIP.String() != "2001:db8:0:40:d20:abcd:ef00:7" {
-		t.Errorf("%s -> %s", ip.SrcIP, ip.DstIP)
+		t.Errorf("wrong outer addresses %s -> %s", ip.SrcIP, ip.DstIP)
 	}
 	if !bytes.Equal(ip.Payload, in) {
 		t.Error("the inner frame changed")
 	}
 }
 
-// DPDK grout 693 and 713: the outer length exact, Last Entry right, no stale
-// bytes in the SRH.
+// With a Segment Routing Header, the outer length and Last Entry are exact, and no old buffer bytes remain in the
+// header. See issues 693 and 713 of DPDK grout for such bugs.
 func TestPushSRH(t *testing.T) {
 	via := []string{"2001:db8:a::1", "2001:db8:b::2", "2001:db8:c::3"}
 	for n := 1; n <= len(via); n++ {
@@ -147,11 +147,11 @@ func TestPushSRH(t *testing.T) {
 		}
 		ip := packet.IPv6(b[14:])
 		if !ip.Valid() || ip.PayloadLen() != 8+16*(n+1)+len(in) || ip.NextHeader() != 43 || ip.Destination().String() != via[0] {
-			t.Fatalf("outer %d bytes, next %d, to %s", ip.PayloadLen(), ip.NextHeader(), ip.Destination())
+			t.Fatalf("wrong outer header: payload of %d bytes, next header %d, destination %s", ip.PayloadLen(), ip.NextHeader(), ip.Destination())
 		}
 		s := packet.SRH(b[54:])
 		if !s.Valid() || s.NextHeader() != 143 || s.Len() != 8+16*(n+1) || s.SegmentsLeft() != n || s.LastEntry() != n || s[5] != 0 || s[6] != 0 || s[7] != 0 {
-			t.Fatalf("SRH %x", s[:8])
+			t.Fatalf("wrong SRH %x", s[:8])
 		}
 		final := NewSID(locator(t, "2001:db8:0:2::/64"), DefaultFunction, 100, 9)
 		if s.Segment(0).Addr() != final.Addr() {
@@ -185,7 +185,7 @@ func TestEntropyAndLabelAreNeverZero(t *testing.T) {
 			t.Errorf("hash %#x: label %#x, source %s", hash, ip.FlowLabel(), ip.Source())
 		}
 		if ip.FlowLabel() != FlowLabel(hash) || ip.Source().Lo != uint64(Entropy(hash)) {
-			t.Error("FlowLabel and Entropy say otherwise")
+			t.Error("the outer header disagrees with FlowLabel or Entropy")
 		}
 	}
 	fixed, err := NewEncap(EncapConfig{SrcMAC: uplinkMAC, DstMAC: nextHopMAC, Source: locator(t, "2001:db8:0:1::/64"),
@@ -242,7 +242,7 @@ func TestNoAllocations(t *testing.T) {
 		Decap(b, self, DefaultFunction, &o)
 		EchoReply(b)
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }
 

@@ -43,9 +43,8 @@ func fill(b testing.TB, entries int) *table.Builder {
 
 var sizes = []int{1_000, 1_000_000}
 
-// perFrame runs f, which handles one batch, and reports besides the mean the
-// tenth percentile over short slices: on a machine with other work, what the
-// code costs while it really runs.
+// perFrame benchmarks f, which handles one batch. Besides the mean, it reports the tenth percentile of many short
+// measurements, which other load on the machine affects less.
 func perFrame(b *testing.B, f func()) {
 	const batches = 32
 	var slices []float64
@@ -90,15 +89,13 @@ func BenchmarkFDB(b *testing.B) {
 	}
 }
 
-// BenchmarkDecideAndEncap is all a frame from a workload port needs on its way to
-// another node, without the rings: parse, checksum, hash, FDB, outer headers. ns
-// per frame.
+// BenchmarkDecideAndEncap measures, in ns per frame, the work for a frame from a workload to another node: parsing,
+// checksum, hash, FDB lookup and outer headers. It excludes the rings.
 func BenchmarkDecideAndEncap(b *testing.B) {
 	for _, size := range sizes {
 		s := fill(b, size).Snapshot()
 		net, _ := s.NetworkByID(100)
-		// As many frames as there are chunks in a shard, so that their bytes come
-		// from the caches a worker would find them in.
+		// Use as many frames as a shard has buffers, so that the CPU's caches behave as they do for a worker.
 		const frames = 2048
 		area := make([]byte, frames*256)
 		rng := rand.New(rand.NewPCG(1, 2))
@@ -116,7 +113,7 @@ func BenchmarkDecideAndEncap(b *testing.B) {
 				at = (at + table.Batch) % frames
 				for i := range keys {
 					frame := area[(at+i)*256+64:][:64]
-					// Another destination each time, so that the table is not warm.
+					// Pick another destination each time, so that the FDB entry is not in the CPU's cache.
 					x = x*6364136223846793005 + 1442695040888963407
 					if !packet.Parse(frame, &layouts[i]) {
 						b.Fatal("does not parse")
@@ -159,7 +156,7 @@ func makeUDP(frame []byte, dst uint64, port uint16) {
 	packet.UDP(udp).SetChecksum(^packet.Fold(packet.Add(packet.PseudoHeader4(0x0a000001, 0x0a000002, packet.ProtoUDP, 30), packet.Sum(udp))))
 }
 
-// BenchmarkOneChange is one entry changed and the snapshot published.
+// BenchmarkOneChange measures changing one entry and publishing a new snapshot.
 func BenchmarkOneChange(b *testing.B) {
 	for _, size := range sizes {
 		builder := fill(b, size)

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Flows that share a set must not displace each other packet by packet, also once the table is full of old flows.
+// Flows that hash to the same set must not evict each other with every packet, even when the table is full of old
+// flows.
 func TestHairpinsKeepTheLatestFlowsOfASet(t *testing.T) {
 	h, now := &Hairpins{seed: maphash.MakeSeed()}, int64(0)
 	first, _ := h.entry(Flow{}, now)

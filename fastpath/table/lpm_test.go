@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// longestMatch is the slow model of a prefixTable: it tries every prefix.
+// longestMatch is the reference implementation of a prefixTable's lookup. It tries every prefix.
 func longestMatch(prefixes []netip.Prefix, a netip.Addr) int32 {
 	best := int32(noMatch)
 	for i, p := range prefixes {

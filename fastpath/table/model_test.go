@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// slowModel is the slow, obvious Builder: it stores what was set and derives
-// everything again on each call.
+// slowModel is a simple reference implementation of Builder. It stores its input, and derives everything again on each
+// call.
 type slowModel struct {
 	networks  map[NetworkID]model.Network
 	ports     map[PortID]Port
@@ -32,7 +32,8 @@ func newModel() *slowModel {
 		map[NetworkID]map[packet.MAC]FDBEntry{}, map[NetworkID]map[netip.Addr]NeighborEntry{}}
 }
 
-// view is the state as text by key, free of indexes, so that two histories compare.
+// view returns the model's state as a map of strings. It contains no indexes, so equal states compare equal regardless
+// of the order of changes.
 func (m *slowModel) view() map[string]string {
 	v := map[string]string{}
 	for id, n := range m.networks {
@@ -175,12 +176,12 @@ func testIP(i int) netip.Addr {
 	return packet.IP{Hi: 0xfd00_0010 << 32, Lo: uint64(i)}.Addr()
 }
 
-// step makes one random change to both and compares the answers.
+// step makes the same random change to the Builder and to the model, and compares their results.
 func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 	t.Helper()
 	id := testNetworks[rng.IntN(len(testNetworks))]
 	port := NewPortID(1+rng.IntN(5), 1)
-	portOrStale := NewPortID(port.Index(), 1+uint16(rng.IntN(4)/3)<<15) // no port has the second generation
+	portOrStale := NewPortID(port.Index(), 1+uint16(rng.IntN(4)/3)<<15) // sometimes a stale ID, with a generation that no port has
 	mac := testMAC(1 + rng.IntN(20) + rng.IntN(2)<<47)
 	var err error
 	switch rng.IntN(16) {
@@ -225,7 +226,7 @@ func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 		refuse := ok && held.Static && (held.Port != e.Port || held.Node != e.Node)
 		err = b.SetFDB(id, e)
 		if refuse != errors.Is(err, ErrConflict) {
-			t.Fatalf("%+v over %+v: %v", e, held, err)
+			t.Fatalf("set %+v over %+v: the result %v disagrees with the model", e, held, err)
 		}
 		if refuse {
 			err = nil
@@ -252,8 +253,7 @@ func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 	}
 }
 
-// Random changes, each snapshot compared with the model, and old snapshots
-// compared with what they were.
+// After each random change, the new snapshot agrees with the reference model, and older snapshots are unchanged.
 func TestRandomAgainstModel(t *testing.T) {
 	for seed := range testnet.Size[uint64](4, 20) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -330,11 +330,11 @@ func TestOrderOfArrivalDoesNotMatter(t *testing.T) {
 		compare(t, got, want)
 	}
 	if len(want) < 60 {
-		t.Errorf("only %d things compared", len(want))
+		t.Errorf("only %d entries were compared, want at least 60", len(want))
 	}
 }
 
-// The dictionary alone, large enough to split and shrink many times.
+// The dictionary behaves like a Go map. The test uses enough keys to make it split and shrink many times.
 func TestDictionaryAgainstMap(t *testing.T) {
 	s := seed{rand.Uint64(), rand.Uint64() | 1}
 	weak := func(k uint64) uint64 { return s.hash1(k) &^ 0xff0 } // many collisions
@@ -428,17 +428,17 @@ func TestFDBBatchSaysWhatFDBSays(t *testing.T) {
 			s.FDBBatch(&keys, n, &out)
 			for i := range n {
 				if want := s.FDB(net, testMAC(base+i).Uint64()); out[i] != want || (want != 0) != ((base+i)%2 == 1 && base+i < 5000) {
-					t.Fatalf("MAC %d: got %x, want %x", base+i, out[i], want)
+					t.Fatalf("MAC %d: the batch lookup returned %x, want %x", base+i, out[i], want)
 				}
 			}
 			if n < Batch && !slices.Equal(out[n:], slices.Repeat([]Target{99}, Batch-n)) {
-				t.Fatal("wrote beyond n")
+				t.Fatal("the batch lookup wrote more than n results")
 			}
 		}
 	}
 }
 
-// The indexes of these networks do not fit into one byte.
+// Many networks can use the same addresses. The test has so many that their indexes do not fit into one byte.
 func TestManyNetworksUseTheSameAddresses(t *testing.T) {
 	b, m := NewBuilder(), newModel()
 	for i := 1; i <= 300; i++ {

@@ -45,7 +45,8 @@ func TestPolicerPassesItsBurstAndThenItsRate(t *testing.T) {
 	}
 }
 
-// Workers read the clock at different moments. One whose time is late must not refill the bucket.
+// Workers share one token bucket, and read the clock at different moments. A worker with an older timestamp must not
+// refill the bucket.
 func TestWorkersShareOnePolicer(t *testing.T) {
 	p := (*Policer).withRate(nil, 8e8)
 	want := drain((*Policer).withRate(nil, 8e8), time.Second, 100)

@@ -25,7 +25,7 @@ func routedNetwork(hops int) (n model.Network, routers []Router) {
 	return n, routers
 }
 
-// choices returns the next hop of each of 8,000 flows, on a node that has only just started.
+// choices returns the next hop that a newly built table chooses for each of 8,000 flows.
 func choices(t *testing.T, n model.Network, routers []Router) []netip.Addr {
 	t.Helper()
 	b := NewBuilder()
@@ -89,7 +89,7 @@ func TestNextHopsFollowTheirNetwork(t *testing.T) {
 	if v := set(fewer); !v.LeadsTo(0, routers[0].MAC) || v.LeadsTo(0, routers[1].MAC) {
 		t.Error("the route must keep its first next hop, and lose the second")
 	}
-	_ = b.SetNeighbor(1, NeighborEntry{IP: routers[0].Address, MAC: routers[0].MAC}) // keeps the network's index
+	_ = b.SetNeighbor(1, NeighborEntry{IP: routers[0].Address, MAC: routers[0].MAC}) // this entry keeps the network's index in use
 	b.DeleteNetwork(1)
 	if v := set(n); v.spread(0, 0) != nil || v.LeadsTo(0, packet.MAC{}) {
 		t.Error("a new network has the next hops of a deleted one")

@@ -46,10 +46,10 @@ func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
 		"own address":                   {RemoteSender(node, 1), "10.0.0.1", true, true},
 		"link-local address":            {RemoteSender(node, 1), "fe80::1", true, true},
 		"another member's address":      {RemoteSender(node, 1), "10.0.0.2", true, false},
-		"a local port with that":        {p.Target(), "10.0.0.1", true, false},
+		"a local port with a remote member's address":        {p.Target(), "10.0.0.1", true, false},
 		"broadcast address":             {RemoteSender(node, 1), "10.0.0.255", true, false},
 		"virtual address":               {RemoteSender(node, 1), "10.0.0.100", true, true},
-		"that of another namespace":     {RemoteSender(node, 5), "10.0.0.100", true, false},
+		"virtual address of another namespace":     {RemoteSender(node, 5), "10.0.0.100", true, false},
 		"routed address":                {RemoteSender(node, 1), "192.168.0.1", false, false},
 		"next hop, routed address":      {RemoteSender(node, 4), "192.168.0.1", false, true},
 		"next hop, routed link-local":   {RemoteSender(node, 4), "fe80::a9fe", false, true},
@@ -67,7 +67,7 @@ func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
 				t.Errorf("%s, port %d: %v, want %v: %+v", name, port, got, want, e)
 			}
 			if n := testing.AllocsPerRun(20, func() { s.Permits(p, c.host, q) }); n != 0 {
-				t.Errorf("%s, port %d: %v allocations", name, port, n)
+				t.Errorf("%s, port %d: %v allocations, want 0", name, port, n)
 			}
 		}
 	}

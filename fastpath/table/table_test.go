@@ -50,12 +50,12 @@ func TestConflictsNameBoth(t *testing.T) {
 		}
 		for _, w := range test.words {
 			if !strings.Contains(test.err.Error(), w) {
-				t.Errorf("%s: %q does not say %q", test.name, test.err, w)
+				t.Errorf("%s: the error %q does not contain %q", test.name, test.err, w)
 			}
 		}
 	}
 	compare(t, viewOf(b.Snapshot()), before)
-	// When the holder goes, the claim is good.
+	// After the conflicting entry is deleted, the Builder accepts the entry that it refused.
 	b.DeleteFDB(1, testMAC(1))
 	b.DeleteNode("n1")
 	testnet.Must(t, b.SetFDB(1, FDBEntry{MAC: testMAC(1), Node: "n2", Static: true}), b.SetNode(overlap))
@@ -71,12 +71,12 @@ func TestGatewayBeatsStaticClaimThatCameFirst(t *testing.T) {
 	s := b.Snapshot()
 	net, ok := s.NetworkByID(1)
 	if !ok || s.FDB(net, testMAC(9).Uint64()).Kind() != KindGateway {
-		t.Fatal("the network is not there, or its gateway is not")
+		t.Fatal("the network or its gateway's FDB entry is missing")
 	}
 	red.Gateway = model.Gateway{}
 	testnet.Must(t, b.SetNetwork(red))
 	if k := b.Snapshot().FDB(net, testMAC(9).Uint64()).Kind(); k != KindRemote {
-		t.Errorf("without the gateway: %s", k)
+		t.Errorf("after the gateway was removed, the MAC leads to %s, want a remote node", k)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestInvalidIsRefused(t *testing.T) {
 	}
 }
 
-// A frame in flight may still carry an index; it must not mean another.
+// A freed index is not reused while an older snapshot is in use, because a frame in flight may still carry that index.
 func TestIndexesAreQuarantined(t *testing.T) {
 	b := NewBuilder()
 	testnet.Must(t, b.SetNetwork(model.Network{ID: 1, Name: "a"}), b.SetNode(testNode(0)), b.SetPort(Port{ID: NewPortID(1, 1), Name: "veth-a", Network: 1}))
@@ -141,7 +141,7 @@ func TestIndexesAreQuarantined(t *testing.T) {
 	if id, err := b.NewPortID(); err != nil || id != NewPortID(2, 1) {
 		t.Errorf("next port %#x, %v", id, err)
 	}
-	b.Release(s.Version) // s itself is still in use
+	b.Release(s.Version) // releases only the snapshots before s, so s is still in use
 	if n, o := try(3, 2); n == net || o == node {
 		t.Errorf("network %d and node %d reused while snapshot %d is in use", n, o, s.Version)
 	}
@@ -172,23 +172,23 @@ func TestEntryNeverLeadsToAPortOfAnotherNetwork(t *testing.T) {
 	s := b.Snapshot()
 	net, _ := s.NetworkByID(2)
 	if got := s.FDB(net, testMAC(1).Uint64()); got != 0 {
-		t.Errorf("target %s", got.Kind())
+		t.Errorf("the MAC leads to %s, want no target", got.Kind())
 	}
 	p.Network = 2
 	testnet.Must(t, b.SetPort(p))
 	if got := b.Snapshot().FDB(net, testMAC(1).Uint64()); got.Kind() != KindLocal {
-		t.Errorf("target %s after the port moved", got.Kind())
+		t.Errorf("the MAC leads to %s after the port moved, want a local port", got.Kind())
 	}
-	// An entry of an older generation does not lead to its successor.
+	// An FDB entry of a deleted port does not lead to a new port that reuses the index.
 	b.DeletePort(p.ID)
 	b.Release(b.Snapshot().Version)
 	testnet.Must(t, b.SetPort(Port{ID: NewPortID(1, 2), Name: "veth-b", Network: 2}))
 	if got := b.Snapshot().FDB(net, testMAC(1).Uint64()); got != 0 {
-		t.Errorf("target %s in the next generation", got.Kind())
+		t.Errorf("the MAC leads to %s after the port's index was reused, want no target", got.Kind())
 	}
 }
 
-// shared counts the places of two directories that hold the same shard.
+// shared counts the directory entries in which two hash tables point to the same shard.
 func shared(a, b index[uint64]) (same int) {
 	for i := range min(len(a.dir), len(b.dir)) {
 		if &a.dir[i][0] == &b.dir[i][0] {
@@ -224,10 +224,10 @@ func TestOneChangeCopiesOneShard(t *testing.T) {
 	if same := shared(second.fdb, third.fdb); same != len(third.fdb.dir)-places {
 		t.Errorf("%d of %d shards shared, want all but %d", same, len(third.fdb.dir), places)
 	}
-	// Setting what is set dirties nothing.
+	// Setting an entry to its current value copies no part of the table.
 	testnet.Must(t, b.SetFDB(1, FDBEntry{MAC: testMAC(7), Node: "n2"}))
 	if fourth := b.Snapshot(); &fourth.fdb.dir[0] != &third.fdb.dir[0] || fourth.Version != third.Version+1 {
-		t.Error("no change, yet a new directory")
+		t.Error("the FDB's directory was copied although nothing changed")
 	}
 }
 
@@ -245,7 +245,7 @@ func TestNodeBySource(t *testing.T) {
 	} {
 		i, ok := s.NodeBySource(packet.IPFromAddr(netip.MustParseAddr(test.addr)).Hi)
 		if got := s.Nodes[i].Name; got != test.want || ok != (got != "") {
-			t.Errorf("%s is of %q, want %q", test.addr, got, test.want)
+			t.Errorf("%s belongs to node %q, want %q", test.addr, got, test.want)
 		}
 	}
 }
@@ -277,13 +277,13 @@ func TestNetworkContains(t *testing.T) {
 func TestEmptySnapshot(t *testing.T) {
 	s := NewBuilder().Snapshot()
 	if _, ok := s.NetworkByID(1); ok || s.FDB(1, 1) != 0 {
-		t.Error("something is there")
+		t.Error("the empty snapshot has a network or an FDB entry")
 	}
 	if _, ok := s.NodeBySource(1); ok {
-		t.Error("a node is there")
+		t.Error("the empty snapshot has a node")
 	}
 	if _, ok := s.Neighbor(1, packet.IP{}); ok || len(s.Ports) != 1 || len(s.Networks) != 1 || len(s.Nodes) != 1 {
-		t.Error("a neighbour is there, or place 0 is not")
+		t.Error("the empty snapshot has a neighbour, or lacks the reserved entries at index 0")
 	}
 }
 
@@ -303,6 +303,6 @@ func TestLookupsDoNotAllocate(t *testing.T) {
 		s.Allows(&s.Networks[net], RemoteSender(1, 1), RemoteSender(1, 2))
 		s.Networks[net].Contains(packet.IP{})
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }

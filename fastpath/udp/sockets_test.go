@@ -33,7 +33,7 @@ type host struct {
 	udp.Sender
 	t        testing.TB
 	receiver *udp.Receiver
-	session  *esp.Session // it opens what it has sealed
+	session  *esp.Session // the session can decrypt its own packets
 	keys     *esp.Keyring
 	opener   esp.Receiver
 }
@@ -97,7 +97,7 @@ func (h *host) receive(socket, n int) (all [][]byte) {
 	return all
 }
 
-// bindShared binds a socket of another program to a port, which it is willing to share.
+// bindShared binds a socket to a UDP port as another program would, with the socket option for sharing the port.
 func bindShared(t testing.TB, ns *testnet.NS, port int) (fd int, err error) {
 	t.Helper()
 	testnet.Must(t, ns.Do(func() (err error) {
@@ -134,7 +134,7 @@ func TestPacketsArriveUnchangedAndInOrder(t *testing.T) {
 			packets = append(packets, srv6Packet(run.size, run.tos, 1, byte(len(packets))))
 		}
 	}
-	for i := range 80 { // each of these needs its own message
+	for i := range 80 { // these packets cannot be combined into one GSO message
 		packets = append(packets, srv6Packet(100+i, 0, 1, 0))
 	}
 	h := newHost(t, 1)
@@ -323,11 +323,11 @@ func TestSendingAndReceivingDoNotAllocate(t *testing.T) {
 	h := newHost(t, 1)
 	flows := [][]byte{srv6Packet(1400, 0, 1, 0), srv6Packet(100, 2, 2, 0), srv6Packet(1500, 0, 3, 0)}
 	if n := testing.AllocsPerRun(20, func() { h.exchange(flows, 64) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }
 
-// BenchmarkLoopback measures one packet's way through the Sender, the kernel and the Receiver.
+// BenchmarkLoopback measures the cost of one packet in the Sender, the kernel and the Receiver.
 func BenchmarkLoopback(b *testing.B) {
 	for _, batch := range []int{1, 64} {
 		b.Run(fmt.Sprint("batch=", batch), func(b *testing.B) {

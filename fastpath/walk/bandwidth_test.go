@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// testRate lets 1000 frames of the minimum size pass in a second, and burstFrames at once.
+// testRate allows 1000 frames of the minimum size per second. Its burst allows burstFrames frames at once.
 const (
 	testRate    model.Rate = 1000 * 84 * 8
 	burstFrames            = 128 << 10 / 84
@@ -107,7 +107,8 @@ func TestAPacketCountsAsItsSegments(t *testing.T) {
 	}
 }
 
-// A workload can change its port, for example by setting its link down. That must not refill its bucket.
+// A change of a port refills its token bucket only if the rate changes. Otherwise a workload could refill it, for
+// example by setting its link down.
 func TestOnlyANewRateRefillsTheBucket(t *testing.T) {
 	x := newScene(t)
 	c := Case{Frame: UDPFrame(MACD, MACA, false, 9, 1)}
@@ -147,7 +148,7 @@ func TestRateLimitsDoNotAllocate(t *testing.T) {
 	s, frame := x.Snapshot(), UDPFrame(MACB, MACA, false, 9, 1)
 	frames := []walk.Frame{{Buf: frame, Len: len(frame)}}
 	allocs := testing.AllocsPerRun(20, func() {
-		x.w.Now += int64(time.Second) // fills the bucket
+		x.w.Now += int64(time.Second) // a second refills the token bucket
 		for range burstFrames * 4 / 3 {
 			x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames)
 		}

@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// BenchmarkDecideAndEncapsulate is the budget of the decision: FDB of the size
-// named, 64-byte UDP frames to random MACs of another node, port security mac+ip.
+// BenchmarkDecideAndEncapsulate measures forwarding 64-byte UDP frames to random MACs on another node, for several FDB
+// sizes and with port security mac+ip.
 func BenchmarkDecideAndEncapsulate(b *testing.B) {
 	for _, size := range []int{1_000, 1_000_000} {
 		for _, v6 := range []bool{false, true} {
@@ -39,8 +39,7 @@ func benchmarkRemote(b *testing.B, size int, v6 bool) {
 	benchmarkWalk(b, n, walk.Remote, func(i int) []byte { return UDPFrame(macs[r.IntN(size)], MACA, v6, uint16(i), 22) })
 }
 
-// BenchmarkDeliverLocally is the decision about 64-byte UDP frames to another
-// port, port security mac+ip.
+// BenchmarkDeliverLocally measures forwarding 64-byte UDP frames to another local port, with port security mac+ip.
 func BenchmarkDeliverLocally(b *testing.B) {
 	for _, v6 := range []bool{false, true} {
 		b.Run(fmt.Sprintf("v6=%t", v6), func(b *testing.B) {
@@ -49,8 +48,8 @@ func BenchmarkDeliverLocally(b *testing.B) {
 	}
 }
 
-// BenchmarkRoute is the decision about 64-byte UDP frames that the gateway sends to one of two next hops, by a
-// random one of its routes. It includes restoring the frame.
+// BenchmarkRoute measures routing 64-byte UDP frames through the gateway. Each matches a random route with two next
+// hops. The time includes restoring the frame.
 func BenchmarkRoute(b *testing.B) {
 	for _, size := range []int{1, 10_000} {
 		for _, family := range Families {
@@ -75,8 +74,8 @@ func BenchmarkRoute(b *testing.B) {
 	}
 }
 
-// BenchmarkAnswer is an ARP or ND answer, the walk included. The question is
-// written again each time, as 8 words.
+// BenchmarkAnswer measures answering an ARP or ND request. The time includes restoring the request, which takes 8 word
+// writes.
 func BenchmarkAnswer(b *testing.B) {
 	mc, sol := Solicited(IP6D)
 	for name, frame := range map[string][]byte{
@@ -87,8 +86,8 @@ func BenchmarkAnswer(b *testing.B) {
 	}
 }
 
-// benchmarkWalk sends frames from port A of n. They are as many as a batch of four
-// ports has; what the kernel's copy costs the caches is not the decision's.
+// benchmarkWalk processes frames from port A of n. It uses only as many buffers as the batches of four ports, so that
+// it does not measure the cache misses that the kernel's copying causes.
 func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) []byte) {
 	s := n.Snapshot()
 	port := s.Ports[n.PortA.Index()]
@@ -126,7 +125,7 @@ func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) [
 	}
 }
 
-// BenchmarkDecapsulate is the decision about 64-byte UDP frames from another node.
+// BenchmarkDecapsulate measures forwarding 64-byte UDP frames from another node to a local port.
 func BenchmarkDecapsulate(b *testing.B) { benchmarkUplink(b, NewNode(b)) }
 
 func benchmarkUplink(b *testing.B, n *Node) {

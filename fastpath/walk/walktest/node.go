@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package walktest provides the tables, frames and test cases that the tests of packages walk and fastpath
-// share. The tests use it as a dot import.
+// Package walktest provides the tables, frames and test cases that the tests of packages walk and fastpath share. The
+// tests use it as a dot import.
 package walktest
 
 import (
@@ -54,12 +54,14 @@ func MustLocator(s string) srv6.Locator {
 	return l
 }
 
-// Member returns a member of the namespace "default" whose label "app" has the given value. Hosts A to D have "open".
+// Member returns a pod of the namespace "default" whose label "app" has the given value. Hosts A to D have the label
+// app=open.
 func Member(app string) rules.Member {
 	return rules.Member{Namespace: "default", Profile: model.NewProfile(map[string]string{"app": app}, nil)}
 }
 
-// Apps returns the side of an isolation rule that selects each given [Member].
+// Apps returns selectors for one side of an isolation rule. They select the pods whose label "app" has one of the
+// given values.
 func Apps(apps ...string) []model.IsolationPeer {
 	return []model.IsolationPeer{{Pods: model.Selector{{Key: "app", Operator: model.OpIn, Values: apps}}}}
 }
@@ -124,14 +126,14 @@ func Route(to string, via ...netip.Addr) model.NetworkRoute {
 	return model.NetworkRoute{To: netip.MustParsePrefix(to), Via: via}
 }
 
-// SpreadRoute is like [Route] for a route that spreads its flows.
+// SpreadRoute is like [Route], but the route distributes its flows over all next hops (ECMP).
 func SpreadRoute(to string, via ...netip.Addr) model.NetworkRoute {
 	r := Route(to, via...)
 	r.Spread = true
 	return r
 }
 
-// SetRoutes sets a network with the given routes. Hosts A, B and D are accepted as next hops, and are alive.
+// SetRoutes puts the network into the tables with the given routes. It marks hosts A, B and D as live next hops.
 func (n *Node) SetRoutes(network model.Network, routes ...model.NetworkRoute) {
 	n.T.Helper()
 	network.SetRoutes(routes)
@@ -146,8 +148,8 @@ func (n *Node) SetRoutes(network model.Network, routes ...model.NetworkRoute) {
 
 var GatewayIP, GatewayIP6 = Addr("10.0.0.1"), Addr("fd00:10::1")
 
-// FullNode returns a test node that covers every situation of the walk: a gateway with routes, an isolated
-// network, dead and unresolved nodes, and ports that are down.
+// FullNode returns a test node whose tables can cause every forwarding verdict. It has a gateway with routes, an
+// isolated network, dead and unresolved remote nodes, and ports that are down.
 func FullNode(t testing.TB) *Node {
 	t.Helper()
 	n := NewNode(t)
