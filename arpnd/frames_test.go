@@ -23,9 +23,13 @@ var (
 	gateway = packet.MAC{0x02, 0, 0, 0, 0, 0x01}
 	noMAC   = packet.MAC{}
 
-	asker4, owner4, none4 = addr("10.0.0.10"), addr("10.0.0.11"), addr("0.0.0.0")
-	asker6, owner6, none6 = addr("fd00:10::a"), addr("fd00:10::b"), addr("::")
-	allNodes6             = addr("ff02::1")
+	asker4    = addr("10.0.0.10")
+	owner4    = addr("10.0.0.11")
+	none4     = addr("0.0.0.0")
+	asker6    = addr("fd00:10::a")
+	owner6    = addr("fd00:10::b")
+	none6     = addr("::")
+	allNodes6 = addr("ff02::1")
 )
 
 func addr(s string) packet.IP { return packet.IPFromAddr(netip.MustParseAddr(s)) }

@@ -29,7 +29,8 @@ func FuzzReplyChecksummed(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, frame []byte, router bool) {
 		var l packet.Layout
-		if packet.Parse(frame, &l) && l.IsIPv6() && l.Proto == packet.ProtoICMPv6 && l.L4 != 0 && l.End()-l.L4 >= 4 {
+		isICMPv6 := packet.Parse(frame, &l) && l.IsIPv6() && l.Proto == packet.ProtoICMPv6
+		if isICMPv6 && l.L4 != 0 && l.End()-l.L4 >= 4 {
 			frame[l.L3+7] = 255
 			body := frame[l.L4:l.End()]
 			body[1] = 0

@@ -192,7 +192,8 @@ func TestKernelAnswersProbes(t *testing.T) {
 				defer s.mu.Unlock()
 				for _, m := range s.heard {
 					class, ip, ok := Evidence(&m)
-					if m.Op == tc.op && m.EtherDst == tc.from.MAC && class >= tc.want && ok && ip == tc.ip {
+					provesAddress := ok && class >= tc.want && ip == tc.ip
+					if m.Op == tc.op && m.EtherDst == tc.from.MAC && provesAddress {
 						return nil
 					}
 				}

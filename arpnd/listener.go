@@ -47,7 +47,10 @@ type ListenerQuery struct {
 // group that is no solicited-node group. It accepts any source address, because some switches have none.
 func ParseListenerQuery(b []byte) (q ListenerQuery, ok bool) {
 	var l packet.Layout
-	if !packet.Parse(b, &l) || !l.IsIPv6() || l.Proto != packet.ProtoICMPv6 || l.Fragment || l.L4 == 0 {
+	if !packet.Parse(b, &l) || !l.IsIPv6() || l.Proto != packet.ProtoICMPv6 {
+		return q, false
+	}
+	if l.Fragment || l.L4 == 0 {
 		return q, false
 	}
 	m := b[l.L4:l.End()]

@@ -56,7 +56,10 @@ func parseND(frame []byte, l *packet.Layout, m *Message) Malformed {
 	if src.Is4() {
 		return NDMapped
 	}
-	if src.IsMulticast() || (t.routers && !src.IsLinkLocal6()) || (m.Op == NA && src.IsUnspecified()) {
+	if src.IsMulticast() || (t.routers && !src.IsLinkLocal6()) {
+		return NDSource
+	}
+	if m.Op == NA && src.IsUnspecified() {
 		return NDSource
 	}
 	if bad := parseTarget(body, dst, m); bad != OK {

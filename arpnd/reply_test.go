@@ -152,7 +152,8 @@ func TestReplyRoom(t *testing.T) {
 			n := copy(chunk, frame)
 			before := bytes.Clone(chunk)
 			got := Reply(chunk[:n:room], n, &l, &m, owner, false)
-			if (room < need && (got != 0 || !bytes.Equal(chunk, before))) || (room == need && got != need) {
+			wrote := got != 0 || !bytes.Equal(chunk, before)
+			if (room < need && wrote) || (room == need && got != need) {
 				t.Errorf("%s in %d bytes: %d", name, room, got)
 			}
 		}

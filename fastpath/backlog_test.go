@@ -28,7 +28,10 @@ func TestSlowTargetsLeaveRoomForOthers(t *testing.T) {
 				slow := more[0]
 				from := more[1]
 				to := more[2]
-				if a, b, c := r.places[r.PortB], r.places[slow], r.places[to]; a.Shard != b.Shard || b.Shard != c.Shard {
+				a := r.places[r.PortB]
+				b := r.places[slow]
+				c := r.places[to]
+				if a.Shard != b.Shard || b.Shard != c.Shard {
 					t.Fatalf("the target ports are at %v, %v and %v, want them in one shard", a, b, c)
 				}
 				r.kernels[r.PortB].HoldCompletions()

@@ -243,8 +243,9 @@ func TestEveryObstacleCountsItsDropsAndFreesTheirChunks(t *testing.T) {
 				w.to.kernel.Release(false)
 				s.run()
 				arrived, _ := w.arrived()
-				if got := w.from.counters(); got.RX != frames || got.RXBytes != size || got.Unaccounted() != 0 || got.Drops[reason] == 0 ||
-					got.Verdicts[walk.Dropped] != frames-uint64(len(arrived)) {
+				got := w.from.counters()
+				allCounted := got.RX == frames && got.RXBytes == size && got.Unaccounted() == 0
+				if !allCounted || got.Drops[reason] == 0 || got.Verdicts[walk.Dropped] != frames-uint64(len(arrived)) {
 					t.Fatalf("%s: %d of %d frames arrived, want drops for %v; the counters are %+v", what, len(arrived), frames, reason, got)
 				}
 				wantChunksBack(t, s.Engine)

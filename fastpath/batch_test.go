@@ -47,8 +47,9 @@ func TestFramesOfABatchKeepApart(t *testing.T) {
 		w.FromPort(s, port, frames)
 		for i, c := range order {
 			got, want := &frames[i], &alone[c]
-			if got.Verdict != want.Verdict || got.Reason != want.Reason || got.Next != want.Next || got.Port != want.Port ||
-				got.Uplink != want.Uplink || got.Hash != want.Hash || !bytes.Equal(got.Bytes(), want.Bytes()) {
+			sameVerdict := got.Verdict == want.Verdict && got.Reason == want.Reason
+			sameEgress := got.Next == want.Next && got.Port == want.Port && got.Uplink == want.Uplink
+			if !sameVerdict || !sameEgress || got.Hash != want.Hash || !bytes.Equal(got.Bytes(), want.Bytes()) {
 				t.Fatalf("%s, frame %d of %d: got %v %v in the batch, but %v %v alone", cases[c].Name, i, len(order), got.Verdict, got.Reason, want.Verdict, want.Reason)
 			}
 		}

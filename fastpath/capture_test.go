@@ -214,7 +214,10 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 				copy(e.Memory().Frame(xsk.Addr(base+addr+headroom), len(frame)), frame)
 				a.PutRX(addr+headroom, uint32(len(frame)), 0)
 				frames--
-			} else if from.round(); round > 10_000 {
+				continue
+			}
+			from.round()
+			if round > 10_000 {
 				t.Fatal("the fill ring stays empty")
 			}
 		}

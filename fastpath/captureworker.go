@@ -23,14 +23,14 @@ type workerCapture struct {
 	// returned is the ring through which Capture.Drain gives capture records back to this worker after
 	// reading them.
 	returned *spsc.Ring[capSlot]
-	// The field finished is the ring through which this worker passes completed capture records to
+	// finished is the ring through which this worker passes completed capture records to
 	// Capture.Drain. If one worker receives a frame and another sends it, the record goes through the sending
 	// worker's ring.
 	finished *spsc.Ring[capSlot]
 	// missed counts, for each ingress device, the frames that could not be captured because the capture's
 	// buffers were full. Any goroutine may read the counts.
 	missed []atomic.Uint64
-	// The field "dropped" records, for each ingress device, the drop reasons for which a frame has already
+	// dropped records, for each ingress device, the drop reasons for which a frame has already
 	// been captured. With it, a capture that keeps only a sample of the frames still keeps the first drop for
 	// each reason.
 	dropped [][walk.NumReasons]bool
@@ -48,7 +48,7 @@ type workerCapture struct {
 type pendingRecord struct {
 	slot   capSlot
 	record *Captured
-	// The field "at" is the address of the captured frame's last AF_XDP buffer. It is set only while the
+	// at is the address of the captured frame's last AF_XDP buffer. It is set only while the
 	// frame is queued for sending, and is notStaged otherwise.
 	at xsk.Addr
 }
@@ -105,7 +105,9 @@ func (w *worker) emitCaptured(k *sock, i int, f *walk.Frame, src xsk.Desc) {
 	}
 	c.try(func() {
 		r := c.record(i)
-		r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.SendsError()
+		r.Verdict = f.Verdict
+		r.Reason = f.Reason
+		r.Reply = f.SendsError()
 		c.pending = append(c.pending, pendingRecord{slot, r, lastStaged(w.egressSocket(k, f))})
 	})
 }
@@ -170,7 +172,9 @@ func (r *Captured) describe(w *worker, k *sock, i int, f *walk.Frame) {
 		// generation 0, which no real port ID has.
 		r.From = PortDevice(table.NewPortID(k.port, 0))
 	}
-	r.Verdict, r.Reason, r.Reply = f.Verdict, f.Reason, f.SendsError()
+	r.Verdict = f.Verdict
+	r.Reason = f.Reason
+	r.Reply = f.SendsError()
 	switch {
 	case f.Verdict == walk.Local, f.Reason == walk.ReasonPolicyIngress:
 		r.To = PortDevice(w.snap.Ports[f.Port].ID)
@@ -211,7 +215,7 @@ func lastStaged(t *sock) xsk.Addr {
 	return t.staged[len(t.staged)-1].Addr
 }
 
-// The method flushed updates the capture's records after the worker has tried to send descs. Only
+// flushed updates the capture's records after the worker has tried to send descs. Only
 // descs[:sent] were sent, so the frames of the other descriptors are marked as dropped for the given reason.
 // It also clears the buffer address that is stored for each frame, because a later frame of the same batch may
 // reuse the buffer.

@@ -158,7 +158,9 @@ func (w *worker) emitHandoff(k *sock, f *walk.Frame, src xsk.Desc, owner int, p 
 		w.dropUnsent(f, src, full)
 		return
 	}
-	p.ingress, p.record, p.leaveFree = uint16(k.port), w.recording, uint16(a.leaveFree())
+	p.ingress = uint16(k.port)
+	p.record = w.recording
+	p.leaveFree = uint16(a.leaveFree())
 	w.outgoing = w.outgoing[:0]
 	if src.Options == linearSource {
 		parts := w.scatter(k.shard, f)
@@ -224,7 +226,7 @@ func (w *worker) scatter(sh *shard, f *walk.Frame) []handoffDesc {
 	return w.scattered
 }
 
-// The method stage queues a descriptor for sending on socket t. The descriptor enters the tx ring at the next
+// stage queues a descriptor for sending on socket t. The descriptor enters the tx ring at the next
 // flush. Once the frame is sent, it is counted for the port on which it arrived. The argument "cell" selects
 // which of that port's counters is increased.
 func (w *worker) stage(t *sock, at xsk.Addr, n, options uint32, cell uint16) {

@@ -51,7 +51,9 @@ func (e *Engine) Frames() Census {
 			}
 			for _, k := range w.socks {
 				if k != nil {
-					c.Fill, c.Batch, c.TX = c.Fill+k.inFill, c.Batch+len(k.parts), c.TX+k.outstanding()
+					c.Fill = c.Fill + k.inFill
+					c.Batch = c.Batch + len(k.parts)
+					c.TX = c.TX + k.outstanding()
 				}
 			}
 		})
@@ -144,7 +146,7 @@ func (s *shard) rebalance(seats int) {
 	}
 }
 
-// The method needed returns the total number of buffers that the fill rings of this memory shard need. Each
+// needed returns the total number of buffers that the fill rings of this memory shard need. Each
 // ring counts with the buffers that it holds now, or with its guaranteed share if that is larger.
 func (s *shard) needed() (n int) {
 	for _, m := range s.members {
@@ -174,7 +176,7 @@ func (s *shard) deficit(k *sock) int { return max(0, max(s.share-k.charged, minS
 // excess returns how many buffers socket k holds beyond its guaranteed share, in its fill ring or charged to it.
 func (s *shard) excess(k *sock) int { return max(0, k.inFill+k.charged-s.share) }
 
-// The method filled records that the number of buffers in the fill ring of the socket k has changed by n. It
+// filled records that the number of buffers in the fill ring of the socket k has changed by n. It
 // also updates the number of chunks that are charged to k.
 func (s *shard) filled(k *sock, n int) {
 	s.reserved -= s.deficit(k)

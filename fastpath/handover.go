@@ -257,7 +257,10 @@ func (e *Engine) reserve(s *HandoverSocket, k *sock) error {
 // indexes in s are in range, and whether the socket's place in Engine.slots is still free.
 func (e *Engine) validSocket(s *HandoverSocket) bool {
 	const maxSlot = 1 << 20
-	if s.Slot < 0 || s.Slot > maxSlot || s.Shard < 0 || s.Shard >= len(e.shards) || s.Worker < 0 || s.Worker >= len(e.workers) {
+	if s.Slot < 0 || s.Slot > maxSlot {
+		return false
+	}
+	if s.Shard < 0 || s.Shard >= len(e.shards) || s.Worker < 0 || s.Worker >= len(e.workers) {
 		return false
 	}
 	for len(e.slots) <= s.Slot {

@@ -15,7 +15,11 @@ import (
 // Ports A and C have the same MAC in two networks. Each must get exactly the frames of its own network, for every
 // length and transport.
 func TestFramesOfEveryLengthFromTheUnderlayReachTheirOwnNetwork(t *testing.T) {
-	const headers, longest, step = 42, 1514, 32
+	const (
+		headers = 42
+		longest = 1514
+		step    = 32
+	)
 	for _, transport := range []string{"native", "udp"} {
 		t.Run(transport, func(t *testing.T) {
 			r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})

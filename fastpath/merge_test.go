@@ -94,7 +94,8 @@ func TestSegmentsAreMergedInOrder(t *testing.T) {
 				r.accounted(r.PortA, 10*(i+1))
 			}
 			got, single := r.Counters(r.PortB.Index()), sent()
-			if !slices.Equal(before, c.before) || got.TX != 20 || got.TXMerged != c.merged || single != 20-int(c.merged)*8/7 || r.Audit().Batch != 0 {
+			rightCounters := got.TX == 20 && got.TXMerged == c.merged
+			if !slices.Equal(before, c.before) || !rightCounters || single != 20-int(c.merged)*8/7 || r.Audit().Batch != 0 {
 				t.Errorf("merged sends came after %v frames, and %d frames left singly; counters %+v, buffers %+v", before, single, got, r.Audit())
 			}
 		})

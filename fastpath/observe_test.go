@@ -43,7 +43,8 @@ func TestEngineReportsAndRemembers(t *testing.T) {
 		}
 		r.Must(r.Observe(r.PortB, observe.DefaultSuppressorOptions())) // a second call must keep the last-seen times
 		r.LastSeen(q)
-		if !q[0].OK || q[0].At != got[0].Time || !q[1].OK || q[2].OK || q[3].OK {
+		seenWhenReported := q[0].OK && q[0].At == got[0].Time
+		if !seenWhenReported || !q[1].OK || q[2].OK || q[3].OK {
 			t.Errorf("%d workers: LastSeen returned %+v, want times for the first two queries only", workers, q)
 		}
 		if n, full := from.Counts(); n != 1 || full != 0 {

@@ -120,7 +120,9 @@ func (w *worker) processPackets(k *sock, n int) (total int) {
 		case result == offload.Segments && whole.Len(0) <= walk.MaxLen:
 			// Process the earlier frames first, so that no flow is reordered.
 			w.process(k, frames)
-			frames, k.long, k.tiny = frames[:0], true, k.tiny || whole.Count() > burst
+			frames = frames[:0]
+			k.long = true
+			k.tiny = k.tiny || whole.Count() > burst
 			w.processWhole(k, whole)
 			w.noteReceived(whole.Count())
 			w.refill(k)

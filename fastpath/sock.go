@@ -16,13 +16,13 @@ import (
 // one queue, or the only socket of an af_packet port (packet.go).
 type sock struct {
 	xs *xsk.Socket // nil unless the socket is an AF_XDP socket
-	// The field packet is the socket of an af_packet port. An AF_XDP port may have one that only sends (merge.go).
+	// packet is the socket of an af_packet port. An AF_XDP port may have one that only sends (merge.go).
 	packet *xsk.PacketSocket
 	sockPackets
 
 	slot  int // the socket's index in Engine.slots
 	shard *shard
-	// The field port is the index at which a worker's array of counters holds the counters of the socket's
+	// port is the index at which a worker's array of counters holds the counters of the socket's
 	// device. For a workload port, it is also the port's index in the forwarding tables.
 	port int
 	// uplink is the uplink's number, or -1 for a workload port.

@@ -47,7 +47,9 @@ const maxMessages = 2048
 // hold the packets that the transport receives, and each worker owns one of them.
 func (w *worker) addUDPUplink() {
 	e, k := w.eng, &w.udp.sock
-	k.port, k.uplink, k.state = e.firstUplinkRow()+e.UDPUplink(), e.UDPUplink(), SocketDown
+	k.port = e.firstUplinkRow() + e.UDPUplink()
+	k.uplink = e.UDPUplink()
+	k.state = SocketDown
 	for _, s := range e.shards[len(e.shards)-e.config.Workers:] {
 		if s.owner == w.id {
 			k.shard = s

@@ -52,10 +52,19 @@ func Listen(ifindex int) (*Listener, error) {
 // filter returns the socket filter for a kind of frames.
 func (kind Heard) filter() []unix.SockFilter {
 	const (
-		loadByte, loadHalf, equals = unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
+		loadByte = unix.BPF_LD | unix.BPF_B | unix.BPF_ABS
+		loadHalf = unix.BPF_LD | unix.BPF_H | unix.BPF_ABS
+		equals   = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
 
-		etherType, nextHeader, payload = 12, 20, 54 // offsets in the frame
-		query, solicitation, advert    = 130, 135, 136
+		// These are offsets in the frame.
+		etherType  = 12
+		nextHeader = 20
+		payload    = 54
+
+		// These are ICMPv6 types.
+		query        = 130
+		solicitation = 135
+		advert       = 136
 	)
 	accept := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: HeardLen}
 	drop := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}

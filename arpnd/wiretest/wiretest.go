@@ -3,7 +3,7 @@
 // Package wiretest lets a test answer the frames of a real network stack with a Go function, without running
 // the data path.
 //
-// The function runs on one goroutine, which ends before the test's cleanup does. Tagged frames are not
+// That function runs on one goroutine, which ends before the test's cleanup does. Tagged frames are not
 // supported, because packet sockets strip VLAN tags.
 package wiretest
 

@@ -39,7 +39,11 @@ func (k *Keyring) SessionTo(node string) *Session { return k.send[node] }
 //	for a sender   the volume, and the last sequence number of each lane
 //	for a window   its top and its bits
 
-const recordHead, senderLen, windowLen = 8, 8 + 4*Lanes, 4 + 8*windowWords
+const (
+	recordHead = 8
+	senderLen  = 8 + 4*Lanes
+	windowLen  = 4 + 8*windowWords
+)
 
 func (s *Session) stateLen() int { return 1 + len(s.senders)*senderLen + len(s.windows)*windowLen }
 

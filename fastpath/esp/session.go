@@ -22,8 +22,10 @@ const (
 	// Overhead is the number of bytes that sealing adds to a packet, without up to 3 bytes of padding.
 	Overhead = headerLen + trailerLen + icvLen
 
-	headerLen, trailerLen, icvLen = 16, 2, 16
-	keyLen, saltLen               = 16, 4
+	headerLen       = 16
+	trailerLen      = 2
+	icvLen          = 16
+	keyLen, saltLen = 16, 4
 
 	// These are the values of the field "next header". A dummy packet has no payload (RFC 4303 section 2.6).
 	nextIPv6, nextDummy = 41, 59

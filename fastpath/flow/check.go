@@ -118,8 +118,10 @@ func (c *Checker) checkNew(p *Packet, r Rules, hash uint64, picksUp bool) (Verdi
 	// The beginning of the flow may have been missed. If the port looks like its server, the ingress rules must decide
 	// the flow, so that it ends with their permission.
 	missed := p.kind == middle || (p.kind == datagram && picksUp)
-	if missed && outbound && p.localPort < p.remotePort && r.Isolates(rules.Ingress) && p.judge(r, rules.Ingress) != Denied {
-		return ByRule, newEntry(hash, rules.Ingress)
+	if missed && outbound && p.localPort < p.remotePort {
+		if r.Isolates(rules.Ingress) && p.judge(r, rules.Ingress) != Denied {
+			return ByRule, newEntry(hash, rules.Ingress)
+		}
 	}
 	if p.kind == middle && (outbound || picksUp) {
 		return ByRule, newEntry(hash, p.Direction) | answered

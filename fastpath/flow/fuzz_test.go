@@ -12,7 +12,11 @@ import (
 // FuzzRead checks that the sender and the receiver of any frame derive the same flow from it, and that no flow is
 // opened unless a rule allows it.
 func FuzzRead(f *testing.F) {
-	const macs, v4, v6 = "ddddddssssss", "\x08\x00\x45\x00\x00\x38\x00\x00\x00\x00\x40", "\x86\xdd\x60\x00\x00\x00\x00\x38"
+	const (
+		macs = "ddddddssssss"
+		v4   = "\x08\x00\x45\x00\x00\x38\x00\x00\x00\x00\x40"
+		v6   = "\x86\xdd\x60\x00\x00\x00\x00\x38"
+	)
 	rest := string(make([]byte, 100))
 	for _, protocol := range []byte{packet.ProtoTCP, packet.ProtoUDP, packet.ProtoSCTP, packet.ProtoICMPv6, packet.ProtoRouting, packet.ProtoFragment} {
 		f.Add([]byte(macs + v4 + string([]byte{protocol}) + rest))

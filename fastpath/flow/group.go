@@ -29,7 +29,10 @@ func (c *Checker) CheckCopy(t *Table, p *Packet, r Rules, now int64) Verdict {
 		return c.checkFragment(nil, p, r, now)
 	}
 	v := p.judge(r, p.Direction)
-	if v == Denied || t == nil || c.DryRun || (p.kind != datagram && p.kind != request) || !r.Isolates(p.Direction.Reverse()) {
+	if v == Denied || t == nil || c.DryRun {
+		return v
+	}
+	if (p.kind != datagram && p.kind != request) || !r.Isolates(p.Direction.Reverse()) {
 		return v
 	}
 	q := p.withPlaceholder(p.Direction)
@@ -46,7 +49,10 @@ func (c *Checker) CheckCopy(t *Table, p *Packet, r Rules, now int64) Verdict {
 // CheckAnswer decides a unicast packet that Check has denied. It passes if it answers a copy that CheckCopy has seen
 // lately, and the rules still allow that copy.
 func (c *Checker) CheckAnswer(t *Table, p *Packet, r Rules, now int64) Verdict {
-	if t == nil || p.NotIP || (p.kind != datagram && p.kind != response && p.kind != fragment) {
+	if t == nil || p.NotIP {
+		return Denied
+	}
+	if p.kind != datagram && p.kind != response && p.kind != fragment {
 		return Denied
 	}
 	opener := p.Direction.Reverse()

@@ -42,10 +42,15 @@ type Packet struct {
 // These constants describe the headers of TCP (RFC 9293 section 3.1), UDP, ICMP and SCTP (RFC 9260 section 3).
 const (
 	tcpLen, tcpFlags                    = 20, 13
-	tcpFIN, tcpSYN, tcpRST, tcpACK      = 0x01, 0x02, 0x04, 0x10
+	tcpFIN                              = 0x01
+	tcpSYN                              = 0x02
+	tcpRST                              = 0x04
+	tcpACK                              = 0x10
 	udpLen, icmpLen                     = 8, 8
 	sctpLen, sctpChunk                  = 16, 12 // with the header of the first chunk
-	sctpINIT, sctpINITACK, sctpABORT    = 1, 2, 6
+	sctpINIT                            = 1
+	sctpINITACK                         = 2
+	sctpABORT                           = 6
 	etherTypeOldQinQ, etherTypeOldQinQ2 = 0x9100, 0x9200
 )
 
@@ -228,9 +233,16 @@ func hidesIP(etherType uint16) bool {
 // overlapsHeader reports whether a later fragment could replace the part of the transport header that Read has seen in
 // the first one (RFC 1858 section 4). IPv6 hosts discard fragments that overlap (RFC 5722).
 func overlapsHeader(b []byte, l *packet.Layout) bool {
-	const offsetField, offsetMask, offsetUnit = 6, 0x1fff, 8
+	const (
+		offsetField = 6
+		offsetMask  = 0x1fff
+		offsetUnit  = 8
+	)
 	offset := int(binary.BigEndian.Uint16(b[l.L3+offsetField:])&offsetMask) * offsetUnit
-	return l.IsIPv4() && ((l.Proto == packet.ProtoTCP && offset < tcpLen) || (l.Proto == packet.ProtoSCTP && offset < sctpLen))
+	if !l.IsIPv4() {
+		return false
+	}
+	return (l.Proto == packet.ProtoTCP && offset < tcpLen) || (l.Proto == packet.ProtoSCTP && offset < sctpLen)
 }
 
 // reroutes reports whether the IP packet in b may have a further destination behind the one in its header.
@@ -244,11 +256,19 @@ func reroutes(b []byte, l *packet.Layout) bool {
 
 // hasSourceRoute reports whether IPv4 options have a source route (RFC 791 section 3.1), or cannot be read.
 func hasSourceRoute(options []byte) bool {
-	const end, nop, loose, strict = 0, 1, 131, 137
+	const (
+		end    = 0
+		nop    = 1
+		loose  = 131
+		strict = 137
+	)
 	for len(options) > 0 && options[0] != end {
 		n := 1
 		if options[0] != nop {
-			if options[0] == loose || options[0] == strict || len(options) < 2 || options[1] < 2 || int(options[1]) > len(options) {
+			if options[0] == loose || options[0] == strict {
+				return true
+			}
+			if len(options) < 2 || options[1] < 2 || int(options[1]) > len(options) {
 				return true
 			}
 			n = int(options[1])

@@ -105,10 +105,10 @@ func TestAFloodOfFlowsSparesTheOthers(t *testing.T) {
 		hosts       int
 		answered    bool
 	}{
-		"outgoing flows survive an incoming flood":     {rules.Egress, rules.Ingress, packet.ProtoUDP, 1 << 20, true},
-		"TCP connections survive a spoofed flood":  {rules.Ingress, rules.Ingress, packet.ProtoTCP, 1 << 20, false},
-		"one host's flows survive another host's flood":      {rules.Ingress, rules.Ingress, packet.ProtoUDP, 1, true},
-		"incoming flows survive an outgoing flood":  {rules.Ingress, rules.Egress, packet.ProtoTCP, 1, true},
+		"outgoing flows survive an incoming flood":       {rules.Egress, rules.Ingress, packet.ProtoUDP, 1 << 20, true},
+		"TCP connections survive a spoofed flood":        {rules.Ingress, rules.Ingress, packet.ProtoTCP, 1 << 20, false},
+		"one host's flows survive another host's flood":  {rules.Ingress, rules.Ingress, packet.ProtoUDP, 1, true},
+		"incoming flows survive an outgoing flood":       {rules.Ingress, rules.Egress, packet.ProtoTCP, 1, true},
 		"outgoing flows survive a flood to another host": {rules.Egress, rules.Egress, packet.ProtoUDP, 1, true},
 	} {
 		t.Run(name, func(t *testing.T) {

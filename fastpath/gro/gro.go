@@ -30,7 +30,9 @@ const (
 	maxHeaders = l3 + packet.IPv6Len + 60
 	vnetLen    = xsk.VirtioHeaderLen
 
-	flagPSH, flagACK, flagECE = 0x08, 0x10, 0x40
+	flagPSH = 0x08
+	flagACK = 0x10
+	flagECE = 0x40
 )
 
 // Packet holds the TCP segments merged so far. The zero value is an empty packet. Its methods do not
@@ -69,7 +71,10 @@ func (p *Packet) Add(frame [][]byte) bool {
 		return false
 	}
 	ended := p.pushed != 0 || p.payload != p.segments*p.size
-	if ended || len(b) <= p.data || n > p.data+p.size || n+p.payload > maxLen || len(p.parts)+len(frame) > maxPieces {
+	if ended || len(b) <= p.data || n > p.data+p.size {
+		return false
+	}
+	if n+p.payload > maxLen || len(p.parts)+len(frame) > maxPieces {
 		return false
 	}
 	// Merging must be reversible. So build the headers that this frame would get if the merged packet were

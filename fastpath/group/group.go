@@ -62,9 +62,16 @@ func Of(b []byte, l *packet.Layout) (k Kind, to packet.IP, port uint16) {
 
 // isReserved reports whether ip is a group that never leaves its host (RFC 4291 section 2.7), or one of ND or DHCPv6.
 func isReserved(ip packet.IP) bool {
-	const solicitedNode, dhcpAgents, dhcpServers = 0x1ff, 1<<16 | 2, 1<<16 | 3
-	return (!ip.Is4() && ip.Hi>>48&0xf < 2) ||
-		(ip.Hi == linkScope && (ip.Lo>>24 == solicitedNode || ip.Lo == dhcpAgents)) || ip == packet.IP{Hi: siteScope, Lo: dhcpServers}
+	const (
+		solicitedNode = 0x1ff
+		dhcpAgents    = 1<<16 | 2
+		dhcpServers   = 1<<16 | 3
+	)
+	if !ip.Is4() && ip.Hi>>48&0xf < 2 {
+		return true
+	}
+	return (ip.Hi == linkScope && (ip.Lo>>24 == solicitedNode || ip.Lo == dhcpAgents)) ||
+		ip == packet.IP{Hi: siteScope, Lo: dhcpServers}
 }
 
 // readTransport returns the UDP destination port, if there is one, and whether a group may carry the protocol.

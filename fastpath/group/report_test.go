@@ -58,7 +58,12 @@ func (e example) bytes() []byte {
 }
 
 func examples() []example {
-	const g, s, g6, s6 = " ef010101 ", " 0a000001 ", " ff0200000000000000000000000000fb ", " fd000000000000000000000000000001 "
+	const (
+		g  = " ef010101 "
+		s  = " 0a000001 "
+		g6 = " ff0200000000000000000000000000fb "
+		s6 = " fd000000000000000000000000000001 "
+	)
 	const v3, v2 = "22000000 0000000", "8f000000 0000000"
 	return []example{
 		{"IGMPv1 report", false, "12000000" + g, "v1 239.1.1.1"},
@@ -106,16 +111,29 @@ func TestQueriesFollowTheRFCs(t *testing.T) {
 	p := gopacket.NewPacket(q.IGMP(), layers.LayerTypeEthernet, gopacket.Default)
 	ip, _ := p.Layer(layers.LayerTypeIPv4).(*layers.IPv4)
 	m, _ := p.Layer(layers.LayerTypeIGMP).(*layers.IGMP)
-	if ip == nil || m == nil || ip.TTL != 1 || !ip.DstIP.Equal(net.IPv4allsys) || len(ip.Options) != 1 || packet.Fold(packet.Sum(ip.Payload)) != 0xffff ||
-		len(ip.Payload) != 12 || m.MaxResponseTime != 10*time.Second || m.RobustnessValue != 2 || !m.GroupAddress.IsUnspecified() {
-		t.Errorf("IGMP: %v", p)
+	if ip == nil || m == nil {
+		t.Fatalf("the IGMP query does not decode: %v", p)
+	}
+	if ip.TTL != 1 || !ip.DstIP.Equal(net.IPv4allsys) || len(ip.Options) != 1 {
+		t.Errorf("the IGMP query has a wrong IP header: %v", p)
+	}
+	if packet.Fold(packet.Sum(ip.Payload)) != 0xffff || len(ip.Payload) != 12 {
+		t.Errorf("the IGMP query has a wrong checksum or length: %v", p)
+	}
+	if m.MaxResponseTime != 10*time.Second || m.RobustnessValue != 2 || !m.GroupAddress.IsUnspecified() {
+		t.Errorf("the IGMP query has wrong fields: %v", p)
 	}
 	p = gopacket.NewPacket(q.MLD(), layers.LayerTypeEthernet, gopacket.Default)
 	ip6, _ := p.Layer(layers.LayerTypeIPv6).(*layers.IPv6)
 	m6, _ := p.Layer(layers.LayerTypeMLDv2MulticastListenerQuery).(*layers.MLDv2MulticastListenerQueryMessage)
-	if ip6 == nil || m6 == nil || ip6.HopLimit != 1 || !ip6.SrcIP.IsLinkLocalUnicast() || ip6.HopByHop == nil ||
-		m6.MaximumResponseCode != 10000 || m6.QueriersRobustnessVariable != 2 || m6.QueriersQueryIntervalCode != 125 {
-		t.Errorf("MLD: %v", p)
+	if ip6 == nil || m6 == nil {
+		t.Fatalf("the MLD query does not decode: %v", p)
+	}
+	if ip6.HopLimit != 1 || !ip6.SrcIP.IsLinkLocalUnicast() || ip6.HopByHop == nil {
+		t.Errorf("the MLD query has a wrong IP header: %v", p)
+	}
+	if m6.MaximumResponseCode != 10000 || m6.QueriersRobustnessVariable != 2 || m6.QueriersQueryIntervalCode != 125 {
+		t.Errorf("the MLD query has wrong fields: %v", p)
 	}
 }
 

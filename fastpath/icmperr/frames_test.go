@@ -20,8 +20,12 @@ var (
 	peer    = packet.MAC{0x02, 0, 0, 0, 0, 0x0b}
 	gateway = packet.MAC{0x02, 0, 0, 0, 0, 0x01}
 
-	pod4, peer4, gateway4 = addr("10.0.0.10"), addr("10.0.1.11"), addr("10.0.0.1")
-	pod6, peer6, gateway6 = addr("fd00:10::a"), addr("fd00:11::b"), addr("fd00:10::1")
+	pod4     = addr("10.0.0.10")
+	peer4    = addr("10.0.1.11")
+	gateway4 = addr("10.0.0.1")
+	pod6     = addr("fd00:10::a")
+	peer6    = addr("fd00:11::b")
+	gateway6 = addr("fd00:10::1")
 
 	from4 = Source{gateway, gateway4}
 	from6 = Source{gateway, gateway6}

@@ -62,8 +62,10 @@ func verify(t *testing.T, offending, got []byte, src Source, k kind) {
 		if err, sum := msg.VerifyChecksum(); err != nil || !sum.Valid {
 			t.Fatalf("ICMPv4 checksum: %v %+v", err, sum)
 		}
-		if ip.TTL != 64 || ip.Flags != layers.IPv4DontFragment || ip.FragOffset != 0 || ip.Id != 0 || ip.TOS != 0xc0 || ip.IHL != 5 ||
-			!ip.SrcIP.Equal(wire(src.IP)) || !bytes.Equal(ip.DstIP, offending[was.L3+12:was.L3+16]) {
+		unfragmented := ip.Flags == layers.IPv4DontFragment && ip.FragOffset == 0 && ip.Id == 0
+		rightFields := ip.TTL == 64 && ip.TOS == 0xc0 && ip.IHL == 5
+		rightAddresses := ip.SrcIP.Equal(wire(src.IP)) && bytes.Equal(ip.DstIP, offending[was.L3+12:was.L3+16])
+		if !unfragmented || !rightFields || !rightAddresses {
 			t.Fatalf("wrong IPv4 header %+v", ip)
 		}
 		icmp = ip.Payload

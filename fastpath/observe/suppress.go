@@ -73,7 +73,7 @@ type Suppressor struct {
 	interval, tolerance int64
 	arrival             int64
 
-	// The method Quiet stores the details of the current frame in these fields. The methods Due and Arm,
+	// Quiet stores the details of the current frame in these fields. Due and Arm,
 	// which are called next for the same frame, read them.
 	at    *slot
 	hit   bool

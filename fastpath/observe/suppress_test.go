@@ -282,7 +282,8 @@ func TestConfirmedClaimIsQuietUnderTheNewSnapshot(t *testing.T) {
 
 func TestSuppressorDefaults(t *testing.T) {
 	s := newSupp(t, SuppressorOptions{})
-	if len(s.slots) != 512 || s.long != 30*second || s.short != second || s.interval != second/1000 || s.tolerance != 999*s.interval {
+	rightRateLimit := s.interval == second/1000 && s.tolerance == 999*s.interval
+	if len(s.slots) != 512 || s.long != 30*second || s.short != second || !rightRateLimit {
 		t.Errorf("%d slots of %d and %d ns, an observation every %d ns, %d ns early", len(s.slots), s.long, s.short, s.interval, s.tolerance)
 	}
 }

@@ -40,7 +40,11 @@ const (
 )
 
 // These are the offsets of the checksums in the transport headers.
-const tcpChecksum, udpChecksum, sctpChecksum = 16, 6, 8
+const (
+	tcpChecksum  = 16
+	udpChecksum  = 6
+	sctpChecksum = 8
+)
 
 func (h *Header) get(field int) int { return int(binary.NativeEndian.Uint16(h[field:])) }
 

@@ -17,9 +17,11 @@ const MaxSegments = 1024
 const maxHeaders = 512
 
 const (
-	tcpLen, udpLen         = 20, 8
-	tcpFlags               = 13
-	tcpFIN, tcpPSH, tcpCWR = 0x01, 0x08, 0x80
+	tcpLen, udpLen = 20, 8
+	tcpFlags       = 13
+	tcpFIN         = 0x01
+	tcpPSH         = 0x08
+	tcpCWR         = 0x80
 )
 
 // Result is the outcome of [Packet.Accept].

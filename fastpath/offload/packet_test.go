@@ -210,8 +210,9 @@ func FuzzAccept(f *testing.F) {
 		for i, b := range all {
 			var l packet.Layout
 			total += len(b)
-			if !packet.Parse(b, &l) || l.End() != len(b) || len(b) > len(all[0]) || !bytes.Equal(b[:l.L3], frame[:l.L3]) ||
-				l.Source != p.outer.Source || packet.FlowHash(&key, b, &l) != packet.FlowHash(&key, frame, &p.outer) {
+			wellFormed := packet.Parse(b, &l) && l.End() == len(b) && len(b) <= len(all[0])
+			if !wellFormed || !bytes.Equal(b[:l.L3], frame[:l.L3]) || l.Source != p.outer.Source ||
+				packet.FlowHash(&key, b, &l) != packet.FlowHash(&key, frame, &p.outer) {
 				t.Fatalf("segment %d is malformed, or belongs to another flow: %x", i, b)
 			}
 		}

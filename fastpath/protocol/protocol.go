@@ -80,7 +80,7 @@ func Of(b []byte, l *packet.Layout) ID {
 			return VRRP
 		}
 	case packet.ProtoICMP, packet.ProtoICMPv6:
-		if l.L4 != 0 && ((l.IsIPv4() && b[l.L4] == packet.ICMPv4Echo) || (l.IsIPv6() && b[l.L4] == packet.ICMPv6Echo)) {
+		if l.L4 != 0 && isEchoRequest(b, l) {
 			return Ping
 		}
 	case packet.ProtoUDP:
@@ -152,4 +152,9 @@ func ofEtherType(etherType uint16, payload []byte) ID {
 		return ISIS
 	}
 	return Unknown
+}
+
+// isEchoRequest reports whether the ICMP or ICMPv6 message in b is an echo request.
+func isEchoRequest(b []byte, l *packet.Layout) bool {
+	return (l.IsIPv4() && b[l.L4] == packet.ICMPv4Echo) || (l.IsIPv6() && b[l.L4] == packet.ICMPv6Echo)
 }

@@ -52,7 +52,15 @@ func (h *hosts) normalize() {
 	h.terms = terms
 	h.spans = merge(h.spans)
 	h.groups = slices.ContainsFunc(h.spans, func(s span) bool {
-		return s.last.Hi>>56 == 0xff || (s.last.Is4() && (s.last.V4() == 1<<32-1 || (s.last.V4()>>28 >= 0xe && s.first.V4()>>28 <= 0xe)))
+		if s.last.Hi>>56 == 0xff { // IPv6 multicast
+			return true
+		}
+		if !s.last.Is4() {
+			return false
+		}
+		hasBroadcast := s.last.V4() == 1<<32-1
+		hasMulticast := s.last.V4()>>28 >= 0xe && s.first.V4()>>28 <= 0xe
+		return hasBroadcast || hasMulticast
 	})
 }
 

@@ -88,9 +88,10 @@ func (n *Network) Allows(from, to *Peer) bool { return (firstRule(from, to) >= 0
 // firstRule returns the index of the first isolation rule that matches, or -1.
 func firstRule(from, to *Peer) int {
 	same := 0
-	if a, b := from.namespace, to.namespace; a != outsideNamespace && b != outsideNamespace &&
-		(a == b || a == unknownNamespace || b == unknownNamespace) {
-		same = 1
+	if a, b := from.namespace, to.namespace; a != outsideNamespace && b != outsideNamespace {
+		if a == b || a == unknownNamespace || b == unknownNamespace {
+			same = 1
+		}
 	}
 	for i := range from.sides {
 		if both := from.sides[i].from[same] & to.sides[i].to[same]; both != 0 {

@@ -23,7 +23,10 @@ type world struct {
 
 func (w *world) selects(namespaces, pods model.Selector, m Member, ifUnknown bool) bool {
 	matches, known := namespaces.MatchesNamespace(m.Namespace, w.namespaces)
-	return ((known && matches) || (!known && ifUnknown)) && pods.Matches(m.Profile.Label)
+	if !known {
+		matches = ifUnknown
+	}
+	return matches && pods.Matches(m.Profile.Label)
 }
 
 // outside represents a host outside the cluster in the model. The zero Member represents an unknown host.

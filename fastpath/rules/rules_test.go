@@ -91,7 +91,8 @@ func TestAThousandRulesStayApart(t *testing.T) {
 			allows := func(protocol uint8, number int) bool {
 				return port.Match(network.Peer(class), &Query{Direction: Egress, Service: PortService(protocol, uint16(number))}) == Allowed
 			}
-			if allows(6, i) || !allows(6, 1+i) || !allows(6, n+i) || allows(6, n+i+1) || !allows(17, 53) {
+			exactRange := !allows(6, i) && allows(6, 1+i) && allows(6, n+i) && !allows(6, n+i+1)
+			if !exactRange || !allows(17, 53) {
 				t.Fatalf("wrong verdict for member %d", i)
 			}
 		}

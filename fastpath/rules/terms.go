@@ -165,7 +165,10 @@ func (x *index) matchNamespace(name string, all map[string]model.Namespace) iter
 	return func(yield func(*term) bool) {
 		for _, t := range x.terms {
 			matches, known := t.namespaces.MatchesNamespace(name, all)
-			if ((known && matches) || (!known && t.key.denies)) && !yield(t) {
+			if !known {
+				matches = t.key.denies
+			}
+			if matches && !yield(t) {
 				return
 			}
 		}

@@ -23,7 +23,8 @@ func TestDecapWhatPushWrote(t *testing.T) {
 		if r := Decap(b, self, DefaultFunction, &o); r != OK {
 			t.Fatalf("%s: %s", bits, r)
 		}
-		if o.Network != 0xabcdef || o.Arg != 0x123456 || o.TOS != 0xba || o.FlowLabel != 99 || o.Function != DefaultFunction || o.NextHeader != 143 {
+		rightSID := o.Network == 0xabcdef && o.Arg == 0x123456 && o.Function == DefaultFunction
+		if !rightSID || o.TOS != 0xba || o.FlowLabel != 99 || o.NextHeader != 143 {
 			t.Errorf("%s: %+v", bits, o)
 		}
 		if o.Src != NewSID(locator(t, "2001:db9:0:1::/64"), 0, 0, 77) || !bytes.Equal(b[o.Inner:o.End], in) {
@@ -294,7 +295,8 @@ func FuzzDecap(f *testing.F) {
 		if r >= NumReasons {
 			t.Fatalf("Decap returned the undefined reason %d", r)
 		}
-		if r == OK && (o.Inner < 54 || o.End-o.Inner < 14 || o.End > len(frame) || o.Network > MaxNetwork || o.Arg > MaxSegment) {
+		innerFits := o.Inner >= 54 && o.End-o.Inner >= 14 && o.End <= len(frame)
+		if r == OK && (!innerFits || o.Network > MaxNetwork || o.Arg > MaxSegment) {
 			t.Fatalf("Decap accepted the out-of-range fields %+v in a frame of %d bytes", o, len(frame))
 		}
 		if r == OK {

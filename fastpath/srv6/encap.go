@@ -70,7 +70,8 @@ func NewEncap(c EncapConfig) (*Encap, error) {
 		return nil, fmt.Errorf("%w: %d intermediate SIDs: use at most %d", ErrEncap, len(c.Via), MaxVia)
 	}
 	for i, a := range c.Via {
-		if !a.Is6() || a.Is4In6() || a.IsUnspecified() || a.IsMulticast() || a.IsLinkLocalUnicast() {
+		isIPv6 := a.Is6() && !a.Is4In6()
+		if !isIPv6 || a.IsUnspecified() || a.IsMulticast() || a.IsLinkLocalUnicast() {
 			return nil, fmt.Errorf("%w: via[%d] %s: must be a routable IPv6 SID", ErrEncap, i, a)
 		}
 	}

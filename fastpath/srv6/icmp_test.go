@@ -34,7 +34,8 @@ func echoRequest(t testing.TB, self Locator, function uint16, data []byte) []byt
 func checkICMP(t testing.TB, frame []byte) packet.ICMPv6 {
 	t.Helper()
 	ip := packet.IPv6(frame[14:])
-	if !ip.Valid() || binary.BigEndian.Uint32(ip) != 6<<28 || ip.PayloadLen() != len(frame)-54 || ip.NextHeader() != packet.ProtoICMPv6 || ip.HopLimit() != 64 {
+	wellFormed := ip.Valid() && ip.PayloadLen() == len(frame)-54
+	if !wellFormed || binary.BigEndian.Uint32(ip) != 6<<28 || ip.NextHeader() != packet.ProtoICMPv6 || ip.HopLimit() != 64 {
 		t.Fatalf("wrong outer header %x in a frame of %d bytes", frame[:54], len(frame))
 	}
 	if icmpSum(frame, frame[54:]) != 0xffff {

@@ -156,7 +156,9 @@ func ParseEchoAnswer(frame []byte) (a EchoAnswer, ok bool) {
 	if len(quote) < packet.IPv6Len || quote[0]>>4 != 6 {
 		return a, false
 	}
-	a.Token, a.MTU, a.To = 0, m.Rest(), quote.Destination()
+	a.Token = 0
+	a.MTU = m.Rest()
+	a.To = quote.Destination()
 	if srh := packet.SRH(quote[packet.IPv6Len:]); quote.NextHeader() == packet.ProtoRouting && srh.Valid() {
 		a.To = srh.Segment(0)
 	}

@@ -50,7 +50,8 @@ func TestEchoRequestIsAnswered(t *testing.T) {
 
 			for kind, quoted := range map[byte]int{packet.ICMPv6Unreachable: 1232, packet.ICMPv6PacketTooBig: e.overhead - 14 + icmpHeader} {
 				a, ok := ParseEchoAnswer(errorAbout(b, kind, 1, 1400, quoted))
-				if !ok || a.Token != token || a.Type != kind || a.Code != 1 || a.MTU != 1400 || a.From.String() != "2001:db8:ff::1" {
+				rightHeader := a.Type == kind && a.Code == 1 && a.MTU == 1400
+				if !ok || a.Token != token || !rightHeader || a.From.String() != "2001:db8:ff::1" {
 					t.Errorf("%s, %d bytes: ICMP error type %d was parsed wrongly: %+v, %t", name, size, kind, a, ok)
 				}
 			}

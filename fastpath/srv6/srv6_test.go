@@ -88,10 +88,13 @@ func TestLocatorContainsAndOverlaps(t *testing.T) {
 	b := locator(t, "2001:db8:0:f::/64")
 	c := locator(t, "2001:db8:0:10::/64")
 	if !a.Contains(b.Hi) || a.Contains(c.Hi) || (Locator{}).Contains(0) {
-		t.Error("contains")
+		t.Error("Contains returned a wrong result")
 	}
-	if !a.Overlaps(b) || !b.Overlaps(a) || a.Overlaps(c) || b.Overlaps(c) || a.Overlaps(Locator{}) {
-		t.Error("overlaps")
+	if !a.Overlaps(b) || !b.Overlaps(a) {
+		t.Error("Overlaps is false for locators that overlap")
+	}
+	if a.Overlaps(c) || b.Overlaps(c) || a.Overlaps(Locator{}) {
+		t.Error("Overlaps is true for locators that do not overlap")
 	}
 	for bits := uint8(32); bits <= 64; bits++ {
 		last := uint64(1) << (64 - bits)
@@ -123,7 +126,8 @@ func TestPushAgainstOracle(t *testing.T) {
 	if eth.SrcMAC.String() != uplinkMAC.String() || eth.DstMAC.String() != nextHopMAC.String() || eth.EthernetType != layers.EthernetTypeIPv6 {
 		t.Errorf("%+v", eth)
 	}
-	if ip.Version != 6 || ip.TrafficClass != 0xb9 || ip.FlowLabel != 0xfedcb || int(ip.Length) != len(in) || ip.NextHeader != 143 || ip.HopLimit != 64 {
+	rightFirstWord := ip.Version == 6 && ip.TrafficClass == 0xb9 && ip.FlowLabel == 0xfedcb
+	if !rightFirstWord || int(ip.Length) != len(in) || ip.NextHeader != 143 || ip.HopLimit != 64 {
 		t.Errorf("%+v", ip)
 	}
 	if ip.SrcIP.String() != "2001:db8:0:8::1234" || ip.DstIP.String() != "2001:db8:0:40:d20:abcd:ef00:7" {
@@ -150,7 +154,9 @@ func TestPushSRH(t *testing.T) {
 			t.Fatalf("wrong outer header: payload of %d bytes, next header %d, destination %s", ip.PayloadLen(), ip.NextHeader(), ip.Destination())
 		}
 		s := packet.SRH(b[54:])
-		if !s.Valid() || s.NextHeader() != 143 || s.Len() != 8+16*(n+1) || s.SegmentsLeft() != n || s.LastEntry() != n || s[5] != 0 || s[6] != 0 || s[7] != 0 {
+		wellFormed := s.Valid() && s.NextHeader() == 143 && s.Len() == 8+16*(n+1)
+		noFlagsOrTag := s[5] == 0 && s[6] == 0 && s[7] == 0
+		if !wellFormed || s.SegmentsLeft() != n || s.LastEntry() != n || !noFlagsOrTag {
 			t.Fatalf("wrong SRH %x", s[:8])
 		}
 		final := NewSID(locator(t, "2001:db8:0:2::/64"), DefaultFunction, 100, 9)

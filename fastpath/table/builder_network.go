@@ -60,7 +60,8 @@ func (b *Builder) network(id NetworkID) (*network, error) {
 
 // dropNetwork frees a network and its index if it is deleted and nothing refers to it.
 func (b *Builder) dropNetwork(n *network) {
-	if n.known || n.ports > 0 || len(n.fdb) > 0 || len(n.neighbors) > 0 || n.holder != (storedEntry{}) || !n.rules.Empty() {
+	hasEntries := n.ports > 0 || len(n.fdb) > 0 || len(n.neighbors) > 0
+	if n.known || hasEntries || n.holder != (storedEntry{}) || !n.rules.Empty() {
 		return
 	}
 	delete(b.networks, n.id)

@@ -15,7 +15,7 @@ type portState struct {
 	present bool
 	spec    Port
 	network *network
-	// The field "last" is the ID of the removed port that most recently had this index. The field "version"
+	// last is the ID of the removed port that most recently had this index. version
 	// is the version of the newest snapshot that may still contain that port.
 	last    PortID
 	version uint64

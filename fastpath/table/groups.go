@@ -38,7 +38,10 @@ func (s *Snapshot) Group(n *NetworkView, group packet.IP) []GroupMember {
 // IsBroadcast reports whether ip can be an IPv4 broadcast address on the network's link, which may have more subnets
 // than picot knows.
 func (v *NetworkView) IsBroadcast(ip packet.IP) bool {
-	return v.isBroadcast(ip) || (ip.Is4() && ip.Lo&3 == 3 && !ip.IsMulticast() && !v.Contains(ip))
+	if v.isBroadcast(ip) {
+		return true
+	}
+	return ip.Is4() && ip.Lo&3 == 3 && !ip.IsMulticast() && !v.Contains(ip)
 }
 
 // groupView holds the members of each group. It is divided, so that a change copies only a part.

@@ -196,7 +196,7 @@ func (d *dictionary[K]) publish() index[K] {
 	return d.view
 }
 
-// The method "at" returns the position in d.dir for the hash h. The hash table is split into parts, and d.dir
+// at returns the position in d.dir for the hash h. The hash table is split into parts, and d.dir
 // points to the part that holds each hash.
 func (d *dictionary[K]) at(h uint64) uint64 { return h >> (64 - d.depth) }
 
@@ -229,11 +229,13 @@ func (d *dictionary[K]) makeWritable(s *shard[K], h uint64) {
 	}
 }
 
-// The method home returns the index of the slot at which the search for hash h starts. The method next
-// returns the index that follows i, and wraps around at the end. The method at returns a pointer to the slot
-// with index i.
+// home returns the index of the slot at which the search for hash h starts.
 func (s *shard[K]) home(h uint64) int { return int(h) & (len(s.lines) - 1) * lineSlots }
-func (s *shard[K]) next(i int) int    { return (i + 1) & (len(s.lines)*lineSlots - 1) }
+
+// next returns the index that follows i, and wraps around at the end.
+func (s *shard[K]) next(i int) int { return (i + 1) & (len(s.lines)*lineSlots - 1) }
+
+// at returns a pointer to the slot with index i.
 func (s *shard[K]) at(i int) *slot[K] { return &s.lines[i/lineSlots][i%lineSlots] }
 
 // find returns the position of key k, whose hash is h, in this part of the hash table. If k is absent, it

@@ -105,7 +105,10 @@ func (s *Snapshot) labelled(n *NetworkView, other Target, q *rules.Query) *rules
 	if q.Group && !q.AnyGroup() {
 		return s.peer(n, other)
 	}
-	if other.External() || q.Group || q.Borrowed || (!q.NotIP && !n.isOwn(q.Address)) {
+	if other.External() || q.Group || q.Borrowed {
+		return nil
+	}
+	if !q.NotIP && !n.isOwn(q.Address) {
 		return nil
 	}
 	peer := s.peer(n, other)
@@ -119,7 +122,10 @@ func (s *Snapshot) labelled(n *NetworkView, other Target, q *rules.Query) *rules
 // a member passes no rule under an address that is not its own.
 func (s *Snapshot) MayUse(net NetIndex, host Target, ip packet.IP) bool {
 	n := &s.Networks[net]
-	return (n.isOwn(ip) && !s.isForeign(n, host, ip)) || s.Carries(net, host, ip) || (s.peer(n, host).IsRouter() && !n.isBroadcast(ip))
+	if n.isOwn(ip) && !s.isForeign(n, host, ip) {
+		return true
+	}
+	return s.Carries(net, host, ip) || (s.peer(n, host).IsRouter() && !n.isBroadcast(ip))
 }
 
 // Carries reports whether a host is the external port, or a next hop of the route to ip.
@@ -162,15 +168,20 @@ func (s *Snapshot) isForeign(n *NetworkView, host Target, ip packet.IP) bool {
 
 // IsHost reports whether two targets lead to the same port.
 func (t Target) IsHost(o Target) bool {
-	return t != 0 && t.Kind() == o.Kind() && t.Index() == o.Index() && (t.Kind() == KindLocal || t.Segment() == o.Segment())
+	return t != 0 &&
+		t.Kind() == o.Kind() &&
+		t.Index() == o.Index() &&
+		(t.Kind() == KindLocal || t.Segment() == o.Segment())
 }
 
 // isBroadcast reports whether ip is the first or last address of an IPv4 prefix with more than two addresses. All
 // hosts accept the last, and some the first.
 func (v *NetworkView) isBroadcast(ip packet.IP) bool {
 	for i := range v.prefixes {
-		if p := &v.prefixes[i]; p.is4 && ^p.mask.Lo > 1 && ip.Hi == 0 && (ip.Lo == p.ip.Lo || ip.Lo == p.ip.Lo|^p.mask.Lo) {
-			return true
+		if p := &v.prefixes[i]; p.is4 && ^p.mask.Lo > 1 && ip.Hi == 0 {
+			if ip.Lo == p.ip.Lo || ip.Lo == p.ip.Lo|^p.mask.Lo {
+				return true
+			}
 		}
 	}
 	return false

@@ -43,23 +43,23 @@ func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
 		address       string
 		labels, block bool
 	}{
-		"own address":                   {RemoteSender(node, 1), "10.0.0.1", true, true},
-		"link-local address":            {RemoteSender(node, 1), "fe80::1", true, true},
-		"another member's address":      {RemoteSender(node, 1), "10.0.0.2", true, false},
-		"a local port with a remote member's address":        {p.Target(), "10.0.0.1", true, false},
-		"broadcast address":             {RemoteSender(node, 1), "10.0.0.255", true, false},
-		"virtual address":               {RemoteSender(node, 1), "10.0.0.100", true, true},
-		"virtual address of another namespace":     {RemoteSender(node, 5), "10.0.0.100", true, false},
-		"routed address":                {RemoteSender(node, 1), "192.168.0.1", false, false},
-		"next hop, routed address":      {RemoteSender(node, 4), "192.168.0.1", false, true},
-		"next hop, routed link-local":   {RemoteSender(node, 4), "fe80::a9fe", false, true},
-		"next hop, address not routed":  {RemoteSender(node, 4), "172.16.0.1", false, false},
-		"router, own address":           {RemoteSender(node, 3), "10.0.0.3", true, true},
-		"router, a member's address":    {RemoteSender(node, 3), "10.0.0.1", false, true},
-		"router, address not routed":    {RemoteSender(node, 3), "2001:db8::1", false, true},
-		"outside, a member's address":   {RemoteSender(node, ExternalSegment), "10.0.0.1", false, true},
-		"unknown segment":               {RemoteSender(node, 9), "10.0.0.1", false, false},
-		"known segment of another node": {RemoteSender(node+1, 1), "10.0.0.1", false, false},
+		"own address":                                 {RemoteSender(node, 1), "10.0.0.1", true, true},
+		"link-local address":                          {RemoteSender(node, 1), "fe80::1", true, true},
+		"another member's address":                    {RemoteSender(node, 1), "10.0.0.2", true, false},
+		"a local port with a remote member's address": {p.Target(), "10.0.0.1", true, false},
+		"broadcast address":                           {RemoteSender(node, 1), "10.0.0.255", true, false},
+		"virtual address":                             {RemoteSender(node, 1), "10.0.0.100", true, true},
+		"virtual address of another namespace":        {RemoteSender(node, 5), "10.0.0.100", true, false},
+		"routed address":                              {RemoteSender(node, 1), "192.168.0.1", false, false},
+		"next hop, routed address":                    {RemoteSender(node, 4), "192.168.0.1", false, true},
+		"next hop, routed link-local":                 {RemoteSender(node, 4), "fe80::a9fe", false, true},
+		"next hop, address not routed":                {RemoteSender(node, 4), "172.16.0.1", false, false},
+		"router, own address":                         {RemoteSender(node, 3), "10.0.0.3", true, true},
+		"router, a member's address":                  {RemoteSender(node, 3), "10.0.0.1", false, true},
+		"router, address not routed":                  {RemoteSender(node, 3), "2001:db8::1", false, true},
+		"outside, a member's address":                 {RemoteSender(node, ExternalSegment), "10.0.0.1", false, true},
+		"unknown segment":                             {RemoteSender(node, 9), "10.0.0.1", false, false},
+		"known segment of another node":               {RemoteSender(node+1, 1), "10.0.0.1", false, false},
 	} {
 		for port, want := range map[uint16]bool{1: c.labels, 2: c.block} {
 			q := rules.Query{Service: rules.PortService(6, port), Address: packet.IPFromAddr(addr(c.address))}
@@ -81,7 +81,12 @@ func TestAnIsolationRuleAffectsOnlyWhatItNames(t *testing.T) {
 	for i, namespace := range []string{"a", "b", "c"} {
 		testnet.Must(t, b.SetMember(1, "n1", Segment(i+1), rules.Member{Namespace: namespace, Profile: model.NewProfile(nil, nil)}))
 	}
-	const a, other, unnamed, unknown = 1, 2, 3, 4
+	const (
+		a       = 1
+		other   = 2
+		unnamed = 3
+		unknown = 4
+	)
 	for _, c := range []struct {
 		from, to        Segment
 		byAllow, byDeny bool

@@ -25,7 +25,9 @@ func NewReceiver() *Receiver { return &Receiver{reader: xsk.NewDatagramReader(Ma
 // Read takes at most limit messages from the socket fd, and returns their number. limit must not exceed MaxRead.
 // Call Next until it returns false before calling Read again.
 func (r *Receiver) Read(fd, limit int) int {
-	r.next, r.count, r.rest = 0, r.reader.Receive(fd, limit), nil
+	r.next = 0
+	r.count = r.reader.Receive(fd, limit)
+	r.rest = nil
 	return r.count
 }
 

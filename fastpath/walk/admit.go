@@ -59,7 +59,9 @@ func (w *Walk) admit(s *table.Snapshot, from *table.Port, f *Frame, b []byte, ta
 	if to.ClampMSS {
 		clampMSS(b, to.MTU)
 	}
-	f.Verdict, f.Next, f.Port = Local, Port, uint16(target.Index())
+	f.Verdict = Local
+	f.Next = Port
+	f.Port = uint16(target.Index())
 }
 
 // checkLengthAndECN drops the frame f and returns false if it is too long for the port "to" and cannot be

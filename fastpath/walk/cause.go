@@ -92,8 +92,10 @@ func (w *Walk) noteGroup(p *table.Port, f *Frame, in *ingress) {
 // network counts only if the workload announces it: otherwise a finding explains it, or the workload forwards it.
 func (w *Walk) noteAddress(p *table.Port, f *Frame, ip packet.IP, announced bool) {
 	in := &w.ingress
-	if ip.IsRoutable() && checkAddress(p, ip) != ReasonNone && (announced || in.network.Contains(ip)) &&
-		!protocol.Of(f.Bytes(), &in.layout).IsDiscovery() {
+	if !ip.IsRoutable() || checkAddress(p, ip) == ReasonNone {
+		return
+	}
+	if (announced || in.network.Contains(ip)) && !protocol.Of(f.Bytes(), &in.layout).IsDiscovery() {
 		w.sample(p, f, DroppedFlow{Cause: CauseAddress, Peer: ip})
 	}
 }

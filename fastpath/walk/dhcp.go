@@ -82,8 +82,13 @@ func forServer(n *table.NetworkView, b []byte, l *packet.Layout) bool {
 	}
 	ip, _ := destination(b, l)
 	const broadcast = 1<<32 - 1
-	return packet.MAC(b) == n.ServerMAC() &&
-		(ip.IsMulticast() || ip == packet.IPFrom4(broadcast) || n.IsServerIP(ip) || n.Gateway.Has(ip.Addr()) || model.IsKubeVirtServer(ip.Addr()))
+	if packet.MAC(b) != n.ServerMAC() {
+		return false
+	}
+	if ip.IsMulticast() || ip == packet.IPFrom4(broadcast) {
+		return true
+	}
+	return n.IsServerIP(ip) || n.Gateway.Has(ip.Addr()) || model.IsKubeVirtServer(ip.Addr())
 }
 
 // renewsForeignLease reports whether the DHCPv4 request in frame b renews an address outside the network. A guest that

@@ -135,7 +135,11 @@ func TestA9N11_TheServersAddressesResolve(t *testing.T) {
 // However many ports flood, and even if the agent reads nothing, each queue takes another port's requests. At most
 // one request of each port waits before them, besides the first 32.
 func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
-	const ports, burst, backlog = 256, 50, 32
+	const (
+		ports   = 256
+		burst   = 50
+		backlog = 32
+	)
 	requests := [][]byte{discover(t), solicit(t), toAllRouters(t)}
 	s := NewNode(t).Snapshot()
 	for _, flooding := range []int{1, ports - 1} {

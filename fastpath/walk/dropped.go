@@ -125,7 +125,12 @@ func (w *Walk) sample(p *table.Port, f *Frame, d DroppedFlow) {
 // describe fills d from the headers of frame b. It returns false for a later fragment and a TCP reset, which only
 // follow other frames.
 func (d *DroppedFlow) describe(b []byte, l *packet.Layout) bool {
-	const tcpFlags, syn, rst, ack = 13, 0x02, 0x04, 0x10
+	const (
+		tcpFlags = 13
+		syn      = 0x02
+		rst      = 0x04
+		ack      = 0x10
+	)
 	d.Protocol = protocol.Of(b, l)
 	d.EtherType = l.EtherType
 	d.Proto = l.Proto

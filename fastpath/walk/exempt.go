@@ -29,7 +29,10 @@ func isExempt(s *table.Snapshot, p *table.Port, d rules.Direction, peer table.Ta
 	// The walk has validated the message where it entered. A router would forward one for an address beyond the link.
 	const hopLimit, onLink = 7, 255
 	to := packet.Destination(b, l)
-	return !l.Fragment && b[l.L3+hopLimit] == onLink && (d == rules.Ingress || to.IsMulticast() || to.IsLinkLocal6() || n.Contains(to))
+	if l.Fragment || b[l.L3+hopLimit] != onLink {
+		return false
+	}
+	return d == rules.Ingress || to.IsMulticast() || to.IsLinkLocal6() || n.Contains(to)
 }
 
 // isDHCPWithServer reports whether the UDP packet f is a request to a DHCP server of the network, or an answer from one.

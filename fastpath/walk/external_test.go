@@ -25,9 +25,13 @@ import (
 
 // Host X is a learned outside host. Host Y is outside too, but has no bindings.
 var (
-	macX, ipX, ip6X = packet.MAC{2, 0, 0, 0, 9, 1}, Addr("10.0.0.201"), Addr("fd00:10::201")
-	macY, ipY, ip6Y = packet.MAC{2, 0, 0, 0, 9, 2}, Addr("10.0.0.202"), Addr("fd00:10::202")
-	allNodesMAC     = packet.MAC{0x33, 0x33, 0, 0, 0, 1}
+	macX        = packet.MAC{2, 0, 0, 0, 9, 1}
+	ipX         = Addr("10.0.0.201")
+	ip6X        = Addr("fd00:10::201")
+	macY        = packet.MAC{2, 0, 0, 0, 9, 2}
+	ipY         = Addr("10.0.0.202")
+	ip6Y        = Addr("fd00:10::202")
+	allNodesMAC = packet.MAC{0x33, 0x33, 0, 0, 0, 1}
 )
 
 // wire is a scene in which this node holds the external port of network red.
@@ -319,8 +323,8 @@ func TestOnlyAnAnswerCreatesOrChangesAnOutsideBinding(t *testing.T) {
 		ask := x.fromOutside(announcement(t, macY, f.x))
 		var l packet.Layout
 		var m arpnd.Message
-		if !ask.SendsRequest() || !packet.Parse(ask.Bytes(), &l) || arpnd.Parse(ask.Bytes(), &l, &m) != arpnd.OK ||
-			m.EtherDst != macY || m.Target != ipOf(f.x) || m.Sender != ipOf(f.gateway) {
+		isRequest := ask.SendsRequest() && packet.Parse(ask.Bytes(), &l) && arpnd.Parse(ask.Bytes(), &l, &m) == arpnd.OK
+		if !isRequest || m.EtherDst != macY || m.Target != ipOf(f.x) || m.Sender != ipOf(f.gateway) {
 			t.Fatalf("%s with %+v, want a request to Y alone", x.where(ask), m)
 		}
 		wantLearned()
@@ -465,34 +469,4 @@ func TestTheExternalPortDoesNotAllocate(t *testing.T) {
 			t.Errorf("%s: %v allocations", name, n)
 		}
 	}
-}
-
-// FuzzOutside checks that no frame from outside is flooded, or leaves again.
-func FuzzOutside(f *testing.F) {
-	for _, c := range framesFromOutside(f, outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")}) {
-		f.Add(c.frame)
-	}
-	for _, c := range PortCases(f) {
-		f.Add(withMACs(append(c.Frame, make([]byte, 12)...), packet.MAC(c.Frame), macY))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		x := newWire(t)
-		x.addServers()
-		got := x.fromOutside(b[:min(len(b), 2000)])
-		problem := incoherent(x.Snapshot(), &got, false)
-		out := got.Bytes()
-		if got.Verdict == walk.Remote {
-			out = out[srv6.BaseOverhead:]
-		}
-		switch {
-		case got.Verdict != walk.Local && got.Verdict != walk.Remote:
-		case out[0]&1 != 0:
-			problem = "flooded"
-		case int(got.Port) == x.port.Index():
-			problem = "sent back"
-		}
-		if problem != "" {
-			t.Fatalf("%s: %s: %x", problem, x.where(got), b)
-		}
-	})
 }

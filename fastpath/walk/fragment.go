@@ -18,10 +18,14 @@ const minFragmentMTU = 552
 
 // These constants describe the IPv4 header (RFC 791 section 3.1).
 const (
-	ipFragmentField                    = 6
-	ipDontFragment, ipMore, ipOffset   = 0x4000, 0x2000, 0x1fff
-	ipMaxHeader, ipMaxLen, ipOffsetLen = 60, 0xffff, 8
-	ipOptionCopied                     = 0x80
+	ipFragmentField = 6
+	ipDontFragment  = 0x4000
+	ipMore          = 0x2000
+	ipOffset        = 0x1fff
+	ipMaxHeader     = 60
+	ipMaxLen        = 0xffff
+	ipOffsetLen     = 8
+	ipOptionCopied  = 0x80
 )
 
 // canFragment reports whether the frame b may be cut into IP packets of at most mtu bytes.

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"testing"
 
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -99,4 +100,34 @@ func walkOne(t *testing.T, w *walk.Walk, s *table.Snapshot, from *table.Port, b 
 	if problem != "" {
 		t.Fatalf("%s: %v %v: %x", problem, f.Verdict, f.Reason, b)
 	}
+}
+
+// FuzzOutside checks that no frame from outside is flooded, or leaves again.
+func FuzzOutside(f *testing.F) {
+	for _, c := range framesFromOutside(f, outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")}) {
+		f.Add(c.frame)
+	}
+	for _, c := range PortCases(f) {
+		f.Add(withMACs(append(c.Frame, make([]byte, 12)...), packet.MAC(c.Frame), macY))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		x := newWire(t)
+		x.addServers()
+		got := x.fromOutside(b[:min(len(b), 2000)])
+		problem := incoherent(x.Snapshot(), &got, false)
+		out := got.Bytes()
+		if got.Verdict == walk.Remote {
+			out = out[srv6.BaseOverhead:]
+		}
+		switch {
+		case got.Verdict != walk.Local && got.Verdict != walk.Remote:
+		case out[0]&1 != 0:
+			problem = "flooded"
+		case int(got.Port) == x.port.Index():
+			problem = "sent back"
+		}
+		if problem != "" {
+			t.Fatalf("%s: %s: %x", problem, x.where(got), b)
+		}
+	})
 }

@@ -17,7 +17,8 @@ func (w *Walk) route(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 	l, b := &in.layout, f.Bytes()
 	ip, ok := destination(b, l)
 	routed := in.network.RoutesLinkLocal6(ip)
-	if !ok || ip.IsMulticast() || (ip.IsLinkLocal6() && !routed && !isGatewayAddress(s, p, ip)) {
+	otherLinkLocal := ip.IsLinkLocal6() && !routed && !isGatewayAddress(s, p, ip)
+	if !ok || ip.IsMulticast() || otherLinkLocal {
 		if !w.passToAgent(p, f, in) {
 			f.Drop(ReasonGatewayNotIP)
 		}
@@ -121,7 +122,11 @@ func gatewayEcho(f *Frame, l *packet.Layout) {
 		reply = 129
 		proto = packet.ProtoICMPv6
 	}
-	if l.Fragment || l.Proto != proto || l.L4 == 0 || l.L4+8 > l.L3+l.L3Len || b[l.L4] != request || b[l.L4+1] != 0 {
+	if l.Fragment || l.Proto != proto || l.L4 == 0 || l.L4+8 > l.L3+l.L3Len {
+		f.Drop(ReasonGatewayNotIP)
+		return
+	}
+	if b[l.L4] != request || b[l.L4+1] != 0 {
 		f.Drop(ReasonGatewayNotIP)
 		return
 	}

@@ -67,7 +67,10 @@ const narrowedTo = 1 << 32
 func carried(n *table.NetworkView, b []byte, l *packet.Layout) group.Kind {
 	kind, to, port := group.Of(b, l)
 	later := l.Fragment && !l.FirstFragment
-	if (kind == group.Broadcast && (!n.IsBroadcast(to) || (!later && !slices.Contains(n.Multicast.BroadcastPorts, port)))) || relaysRequest(n, b, l) {
+	if kind == group.Broadcast && (!n.IsBroadcast(to) || (!later && !slices.Contains(n.Multicast.BroadcastPorts, port))) {
+		return group.None
+	}
+	if relaysRequest(n, b, l) {
 		return group.None
 	}
 	return kind
@@ -213,9 +216,14 @@ func (w *Walk) reaches(s *table.Snapshot, member table.Target) bool {
 		if node := s.Node(member); node == nil || !node.Alive {
 			return false
 		}
-	} else if p := s.Port(member); p == nil || p.Down || p.External || member.IsHost(in.sender) ||
-		(x.frame.Hash != 0 && x.frame.Hash != narrowedTo|uint64(p.Segment)) {
-		return false
+	} else {
+		p := s.Port(member)
+		if p == nil || p.Down || p.External || member.IsHost(in.sender) {
+			return false
+		}
+		if x.frame.Hash != 0 && x.frame.Hash != narrowedTo|uint64(p.Segment) {
+			return false
+		}
 	}
 	if !s.Allows(in.network, in.sender, member) {
 		if x.none != ReasonNone {

@@ -234,8 +234,10 @@ func isReply(m *arpnd.Message) bool { return m.Op == arpnd.ARPReply || m.Op == a
 func claimsInside(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
 	sender, _ := s.Neighbor(p.Net, m.Sender)
 	claim, _ := s.Neighbor(p.Net, claimed(m))
-	return belongsInside(s, p, sender) || belongsInside(s, p, claim) || (m.ShaMismatch && isInsideMAC(s, p, m.SenderMAC)) ||
-		s.Networks[p.Net].IsServerIP(claimed(m))
+	if belongsInside(s, p, sender) || belongsInside(s, p, claim) {
+		return true
+	}
+	return (m.ShaMismatch && isInsideMAC(s, p, m.SenderMAC)) || s.Networks[p.Net].IsServerIP(claimed(m))
 }
 
 // observeOutside reports the claim in an ARP or ND message to learning, if the message answers a request or
@@ -249,7 +251,10 @@ func (w *Walk) observeOutside(s *table.Snapshot, p *table.Port, b []byte, in *in
 	if m.Probe && m.Op == arpnd.ARPRequest && s.FDB(p.Net, mac.Uint64()).External() {
 		w.report(s, p, mac.Uint64(), packet.IP{}, arpnd.Weak, observe.ARPProbe, b, &in.layout) // learning then pauses its own probes
 	}
-	if m.Op == arpnd.Redirect || m.Probe || !in.network.Contains(ip) || mac.IsGroup() || mac.IsZero() {
+	if m.Op == arpnd.Redirect || m.Probe || !in.network.Contains(ip) {
+		return nil
+	}
+	if mac.IsGroup() || mac.IsZero() {
 		return nil
 	}
 	bound, known := s.Neighbor(p.Net, ip)
@@ -293,7 +298,9 @@ func outsideFlags(m *arpnd.Message) (flags observe.Flags) {
 func (w *Walk) verifyClaim(p *table.Port, f *Frame, in *ingress) {
 	ip := claimed(&in.message)
 	if n := arpnd.BuildRequest(f.Buf[f.Off:], &in.network.Network, ip, in.message.SenderMAC); n != 0 {
-		f.Len, f.Next, f.Port = n, Port, uint16(p.ID.Index())
+		f.Len = n
+		f.Next = Port
+		f.Port = uint16(p.ID.Index())
 		if !w.tracing {
 			p.Questions.Note(ip, 0, w.Now)
 		}

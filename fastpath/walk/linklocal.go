@@ -88,14 +88,20 @@ func (w *Walk) claimsLinkLocal(s *table.Snapshot, p *table.Port, m *arpnd.Messag
 	if m.Op == arpnd.NA || m.Probe {
 		ip = m.Target
 	}
-	return ip.IsLinkLocal6() && p.Security.Enforced() && !isOwn(p, ip) && (p.Security == model.SecurityMAC || w.mayUseLinkLocal(s, p, ip))
+	if !ip.IsLinkLocal6() || !p.Security.Enforced() || isOwn(p, ip) {
+		return false
+	}
+	return p.Security == model.SecurityMAC || w.mayUseLinkLocal(s, p, ip)
 }
 
 // ownerMustAnswer reports whether the Neighbor Solicitation m comes from an unlisted link-local address that has
 // no Neighbor, as is always the case with manifests. The owner of the requested address could not resolve that
 // source. It learns the source's MAC if it gets the solicitation itself (RFC 4861 section 7.2.3).
 func ownerMustAnswer(s *table.Snapshot, p *table.Port, m *arpnd.Message, v *arpnd.View) bool {
-	if !m.Sender.IsLinkLocal6() || p.Security != model.SecurityMACIP || v.Gateway || isOwn(p, m.Sender) || routedTo(s, p, m.Sender) {
+	if !m.Sender.IsLinkLocal6() || p.Security != model.SecurityMACIP || v.Gateway {
+		return false
+	}
+	if isOwn(p, m.Sender) || routedTo(s, p, m.Sender) {
 		return false
 	}
 	_, bound := s.Neighbor(p.Net, m.Sender)

@@ -21,10 +21,14 @@ import (
 
 // These constants describe the TCP header and its options (RFC 9293 sections 3.1 and 3.2).
 const (
-	tcpLen, tcpFlags, tcpSYN        = 20, 13, 0x02
-	optionEnd, optionNop, optionMSS = 0, 1, 2
-	optionMSSLen                    = 4
-	optionAuthentication            = 29 // RFC 5925
+	tcpLen               = 20
+	tcpFlags             = 13
+	tcpSYN               = 0x02
+	optionEnd            = 0
+	optionNop            = 1
+	optionMSS            = 2
+	optionMSSLen         = 4
+	optionAuthentication = 29 // RFC 5925
 )
 
 // isSYN reports whether the frame b is a TCP SYN or SYN-ACK.

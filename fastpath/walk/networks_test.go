@@ -114,7 +114,8 @@ func TestFramesFromTheUnderlayStayInTheirNetworkAndSegment(t *testing.T) {
 				}
 				w.FromUplink(s, 0, frames)
 				for i, f := range frames {
-					if (bit < 24 && f.Reason != walk.ReasonSegment) || (bit == 24 && (f.Verdict != walk.Local || int(f.Port) != some[i].a.Index())) {
+					delivered := f.Verdict == walk.Local && int(f.Port) == some[i].a.Index()
+					if (bit < 24 && f.Reason != walk.ReasonSegment) || (bit == 24 && !delivered) {
 						t.Fatalf("%+v, bit %d of the segment is wrong: %v %v, port %d", some[i], bit, f.Verdict, f.Reason, f.Port)
 					}
 				}

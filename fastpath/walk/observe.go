@@ -123,8 +123,10 @@ func (w *Walk) report(s *table.Snapshot, p *table.Port, mac uint64, ip packet.IP
 		// addresses, which would fill the port's table of recently reported addresses (the Suppressor).
 		in = packet.IP{}
 	}
-	if mac == p.MAC.Uint64() && flags&(observe.ARPProbe|observe.Virtual) == 0 && (in == packet.IP{} || isOwn(p, in)) && !(p.Dormant && class > arpnd.Weak) {
-		return // do not report the endpoint's own addresses to learning; they already have static bindings
+	if mac == p.MAC.Uint64() && flags&(observe.ARPProbe|observe.Virtual) == 0 && (in == packet.IP{} || isOwn(p, in)) {
+		if !p.Dormant || class <= arpnd.Weak {
+			return // do not report the endpoint's own addresses to learning; they already have static bindings
+		}
 	}
 	if o.suppressor.Quiet(mac, in, class, flags, s.Version, w.Now) {
 		return

@@ -38,6 +38,11 @@ type lastCheck struct {
 	verdict flow.Verdict
 }
 
+// isBetween reports whether the check was made for this port and this other host.
+func (c *lastCheck) isBetween(port table.PortID, peer table.Target, mac uint64) bool {
+	return c.port == port && c.peer == peer && c.mac == mac
+}
+
 // policyQuery implements [flow.Rules] for a port and one other host.
 type policyQuery struct {
 	snapshot *table.Snapshot
@@ -124,7 +129,7 @@ func (w *Walk) policyVerdict(s *table.Snapshot, p *table.Port, d rules.Direction
 		return flow.Error
 	}
 	last := &x.last[d]
-	if last.batch != x.batch || last.port != p.ID || last.peer != peer || last.mac != mac || last.packet != x.packet {
+	if last.batch != x.batch || !last.isBetween(p.ID, peer, mac) || last.packet != x.packet {
 		last.batch = x.batch
 		last.port = p.ID
 		last.peer = peer

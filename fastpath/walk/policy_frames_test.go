@@ -97,7 +97,12 @@ type message struct {
 	more     bool
 }
 
-const flagFIN, flagSYN, flagRST, flagACK = 0x01, 0x02, 0x04, 0x10
+const (
+	flagFIN = 0x01
+	flagSYN = 0x02
+	flagRST = 0x04
+	flagACK = 0x10
+)
 
 func ported(protocol uint8, from, to uint16) message {
 	return message{protocol: protocol, data: append(binary.BigEndian.AppendUint32(nil, uint32(from)<<16|uint32(to)), make([]byte, 20)...)}

@@ -31,7 +31,10 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 	s.FDBBatch(&w.keys, len(frames), &w.targets)
 	w.policy.batch++
 	in := &w.ingress
-	in.network, in.sender, in.portMAC, in.outerTOS = nil, p.Target(), p.MAC.Uint64(), 0
+	in.network = nil
+	in.sender = p.Target()
+	in.portMAC = p.MAC.Uint64()
+	in.outerTOS = 0
 	if int(p.Net) < len(s.Networks) && s.Networks[p.Net].Known {
 		in.network = &s.Networks[p.Net]
 	}

@@ -59,7 +59,7 @@ func (w *Walk) group(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 		w.relayRequest(s, p, f, in, n.Recipients.DHCPServers)
 	case routers && kind == RouterSolicitation && p.Guest.AutoconfigureIPv6:
 		w.relayRequest(s, p, f, in, n.Recipients.Routers)
-	case routers && p.Roles&model.RoleRouter != 0 && isARPOrND(b, l) && in.message.Op == arpnd.RA && len(b) <= MaxPuntLen:
+	case routers && p.Roles&model.RoleRouter != 0 && isRouterAdvert(b, in) && len(b) <= MaxPuntLen:
 		w.relayToEach(s, p, f, n.Recipients.Autoconfigured, ReasonGroupND)
 	case servers && p.Roles&model.RoleDHCPServer != 0:
 		if m := bootpTo(b, l, dhcpClient, bootReply); m != nil && !m.client().IsGroup() {
@@ -86,7 +86,12 @@ func (w *Walk) observeLease(s *table.Snapshot, p *table.Port, b []byte, l *packe
 
 // requestedAddress returns the option Requested IP Address (RFC 2132 sections 2 and 9.1), or false.
 func (m bootp) requestedAddress() (packet.IP, bool) {
-	const cookieLen, pad, requested, end = 4, 0, 50, 255
+	const (
+		cookieLen = 4
+		pad       = 0
+		requested = 50
+		end       = 255
+	)
 	for i := bootpLen + cookieLen; i+6 <= len(m) && m[i] != end; i++ {
 		if m[i] == requested && m[i+1] == 4 {
 			return packet.IPFrom4(binary.BigEndian.Uint32(m[i+2:])), true
@@ -138,7 +143,9 @@ func (w *Walk) queueCopies(s *table.Snapshot, p *table.Port, f *Frame, others []
 	if len(others) > 0 {
 		w.copies = w.copies[:len(w.copies)+1]
 		c := &w.copies[len(w.copies)-1]
-		c.port, c.to, c.n = p.ID, others, copy(c.data[:], f.Bytes())
+		c.port = p.ID
+		c.to = others
+		c.n = copy(c.data[:], f.Bytes())
 	}
 	return true
 }
@@ -190,4 +197,9 @@ func (w *Walk) NextCopy(s *table.Snapshot) (*table.Port, []byte) {
 		}
 	}
 	return nil, nil
+}
+
+// isRouterAdvert reports whether the frame b is a Router Advertisement.
+func isRouterAdvert(b []byte, in *ingress) bool {
+	return isARPOrND(b, &in.layout) && in.message.Op == arpnd.RA
 }

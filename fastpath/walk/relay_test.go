@@ -210,7 +210,9 @@ func TestARequestedAddressIsReportedAsTentative(t *testing.T) {
 		x.changePort(x.PortA, func(p *table.Port) { p.Security = security })
 		s := x.Snapshot()
 		got, err := walk.TracePort(s, &s.Ports[x.PortA.Index()], walk.DefaultLimits(), leaseRequest(t))
-		if c := got.Claims; err != nil || len(c) != want || (want == 1 && (c[0].IP.Addr() != IPVM || c[0].Flags != observe.ARPProbe)) {
+		c := got.Claims
+		isProbe := len(c) == 1 && c[0].IP.Addr() == IPVM && c[0].Flags == observe.ARPProbe
+		if err != nil || len(c) != want || (want == 1 && !isProbe) {
 			t.Errorf("%s: %+v, %v", security, c, err)
 		}
 	}

@@ -66,8 +66,10 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 	// unless it is an announcement.
 	conflicts := (answersPicot(in.network, m) || usesVirtual(p, m)) && w.signalSender(s, p, b)
 	learns := in.network.Learning.Enabled && p.Security != model.SecurityMACIP
-	if !conflicts && (learns || p.Dormant || w.claimsLinkLocal(s, p, m) || announcesVirtual(p, m)) {
-		w.observeMessage(s, p, b, l, m)
+	if !conflicts {
+		if learns || p.Dormant || w.claimsLinkLocal(s, p, m) || announcesVirtual(p, m) {
+			w.observeMessage(s, p, b, l, m)
+		}
 	}
 	if m.Op == arpnd.RARP {
 		f.Drop(ReasonRARP)

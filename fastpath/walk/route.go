@@ -98,8 +98,10 @@ func routedTo(s *table.Snapshot, p *table.Port, ip packet.IP) bool {
 func isErrorFromRoute(s *table.Snapshot, p *table.Port, b []byte, l *packet.Layout) bool {
 	var quoted packet.Layout
 	quote, ok := packet.Quote(b, l, &quoted)
-	return ok && l.Source.IsRoutable() && l.Source.Is4() == l.IsIPv4() && !s.Networks[p.Net].Contains(l.Source) &&
-		quoted.Source == packet.Destination(b, l) && routedTo(s, p, packet.Destination(quote, &quoted))
+	if !ok || !l.Source.IsRoutable() || l.Source.Is4() != l.IsIPv4() || s.Networks[p.Net].Contains(l.Source) {
+		return false
+	}
+	return quoted.Source == packet.Destination(b, l) && routedTo(s, p, packet.Destination(quote, &quoted))
 }
 
 // macOfSource returns the MAC through which the source of the IP packet b is reached: that of the host itself, or

@@ -164,9 +164,14 @@ func TestGatewayReportsWhatItCannotRoute(t *testing.T) {
 			t.Errorf("%s: %v %v reply=%t", c.name, f.Verdict, f.Reason, f.SendsError())
 			continue
 		}
+		if !f.SendsError() {
+			continue
+		}
 		var l packet.Layout
-		if b := f.Bytes(); f.SendsError() && (!packet.Parse(b, &l) || !bytes.HasPrefix(b[l.L4:], c.icmp) || !bytes.HasPrefix(b[l.L4+8:], c.frame[14:14+28]) ||
-			(l.Source.Addr() != GatewayIP && l.Source.Addr() != GatewayIP6)) {
+		b := f.Bytes()
+		rightMessage := packet.Parse(b, &l) && bytes.HasPrefix(b[l.L4:], c.icmp) && bytes.HasPrefix(b[l.L4+8:], c.frame[14:14+28])
+		fromGateway := l.Source.Addr() == GatewayIP || l.Source.Addr() == GatewayIP6
+		if !rightMessage || !fromGateway {
 			t.Errorf("%s: want ICMP %v from the gateway with the unchanged packet, got %x", c.name, c.icmp, b)
 		}
 	}
@@ -250,7 +255,8 @@ func TestNextHopMaySendOnlyFromThePrefixesRoutedToIt(t *testing.T) {
 		to := map[bool]netip.Addr{true: IPD, false: IP6D}[Addr(from).Is4()]
 		for port, mac := range map[table.PortID]packet.MAC{n.PortA: MACA, n.PortB: MACB, n.PortC: MACA, twin: MACA} {
 			want := walk.ReasonSpoofedIP
-			if (allowed && port == n.PortA) || (port == n.PortB && (Addr(from) == IPB || Addr(from) == IP6B)) {
+			addressOfB := Addr(from) == IPB || Addr(from) == IP6B
+			if (allowed && port == n.PortA) || (port == n.PortB && addressOfB) {
 				want = walk.ReasonNone
 			}
 			if got := trace(port, UDPFrom(t, mac, Addr(from), to)); got.Reason != want || len(got.Claims) > 0 {
@@ -317,7 +323,8 @@ func TestSenderBehindANextHopLearnsThePortsMTU(t *testing.T) {
 		f := Run(t, n.Snapshot(), table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: tooLongFrom(t, GatewayMAC, outsideOf(to), to)})
 		var l packet.Layout
 		b := f.Bytes()[srv6.BaseOverhead:]
-		if !f.SendsError() || !packet.Parse(b, &l) || packet.MAC(b) != MACD || l.Source.Addr() != gateway || packet.Destination(b, &l).Addr() != outsideOf(to) {
+		isError := f.SendsError() && packet.Parse(b, &l)
+		if !isError || packet.MAC(b) != MACD || l.Source.Addr() != gateway || packet.Destination(b, &l).Addr() != outsideOf(to) {
 			t.Errorf("to %s: %v reply=%t: %x", to, f.Reason, f.SendsError(), b[:64])
 		}
 	}

@@ -61,15 +61,17 @@ func unsupportedEncap(p *table.Port, b []byte, l *packet.Layout) bool {
 // or a third VLAN tag (Linux removes any number of tags with VLAN ID 0, see __netif_receive_skb_core in
 // net/core/dev.c).
 func hidesHeaders(b []byte, l *packet.Layout) bool {
-	return l.EtherType == packet.EtherTypeVLAN || l.EtherType == packet.EtherTypeQinQ ||
-		(l.EtherType < packet.EtherTypeMin && l.L3+2 <= len(b) && b[l.L3] == lsapSNAP && b[l.L3+1] == lsapSNAP)
+	if l.EtherType == packet.EtherTypeVLAN || l.EtherType == packet.EtherTypeQinQ {
+		return true
+	}
+	return l.EtherType < packet.EtherTypeMin && l.L3+2 <= len(b) && b[l.L3] == lsapSNAP && b[l.L3+1] == lsapSNAP
 }
 
 // lsapSNAP is the DSAP and SSAP of a SNAP header (IEEE 802, RFC 1042).
 const lsapSNAP = 0xaa
 
 // mayNeedRole reports whether checkRole could refuse a packet: it is ICMP, or UDP to a port from 67 to 546.
-// The function is inlined, so most packets need no call.
+// It is inlined, so most packets need no call.
 func mayNeedRole(b []byte, l *packet.Layout) bool {
 	return l.Proto == packet.ProtoICMP || (l.Proto == packet.ProtoUDP && uint(udpDestination(b, l)-dhcpServer) <= dhcp6Client-dhcpServer)
 }
@@ -93,8 +95,10 @@ func checkRole(p *table.Port, f *Frame, b []byte, l *packet.Layout) DropReason {
 			return ReasonSpoofedMAC
 		}
 	case packet.ProtoICMP:
-		if p.Roles&model.RoleRouter == 0 && l.IsIPv4() && l.L4 != 0 && l.L4 < len(b) &&
-			(b[l.L4] == packet.ICMPv4Redirect || b[l.L4] == packet.ICMPv4RouterAdvert) {
+		if p.Roles&model.RoleRouter != 0 || !l.IsIPv4() || l.L4 == 0 || l.L4 >= len(b) {
+			return ReasonNone
+		}
+		if b[l.L4] == packet.ICMPv4Redirect || b[l.L4] == packet.ICMPv4RouterAdvert {
 			return ReasonRogueRouter
 		}
 	}
@@ -155,8 +159,11 @@ func claimsStatic(s *table.Snapshot, p *table.Port, m *arpnd.Message) bool {
 		return false
 	}
 	n, _ := s.Neighbor(p.Net, ip)
+	if n.Gateway() || s.Networks[p.Net].IsServerIP(ip) {
+		return true
+	}
 	// A Neighbor that was written by hand can name a host behind this port.
-	return n.Gateway() || s.Networks[p.Net].IsServerIP(ip) || (n.Static() && (m.ShaMismatch || m.SenderMAC != n.MAC()))
+	return n.Static() && (m.ShaMismatch || m.SenderMAC != n.MAC())
 }
 
 // asksFromRoutedPrefix reports whether m is an ARP request or a Neighbor Solicitation from an address that is routed

@@ -80,7 +80,8 @@ func TestFramesThatMakePicotAskTheOwner(t *testing.T) {
 			}
 			sent := send(c.frame)
 			got := x.w.Signals.Take()
-			if (c.kind == none && len(got) > 0) || (c.kind != none && (len(got) != 1 || got[0].Kind != c.kind || got[0].IP.Addr() != c.ip)) {
+			oneRightSignal := len(got) == 1 && got[0].Kind == c.kind && got[0].IP.Addr() == c.ip
+			if (c.kind == none && len(got) > 0) || (c.kind != none && !oneRightSignal) {
 				t.Errorf("%s: got the signals %+v", name, got)
 			}
 			if learned := slices.DeleteFunc(x.learned(), func(s string) bool { return s == fmt.Sprint(f.x, " ", macX) }); sent.ToAgent() != c.toAgent || len(learned) > 0 {
@@ -95,7 +96,8 @@ func TestADHCPRequestOutsideIsSignalledForAMovableAddress(t *testing.T) {
 		x := newSignalWire(t, outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")})
 		x.fromOutside(DHCPFrame(t, packet.Broadcast, macY, macY, noAddress, AllHosts, 67, layers.NewDHCPOption(layers.DHCPOptRequestIP, ip.AsSlice())))
 		got := x.w.Signals.Take()
-		if len(got) != want || (want == 1 && (got[0].Kind != observe.Lease || got[0].IP.Addr() != ip || got[0].MAC != macY)) {
+		oneLease := len(got) == 1 && got[0].Kind == observe.Lease && got[0].IP.Addr() == ip && got[0].MAC == macY
+		if len(got) != want || (want == 1 && !oneLease) {
 			t.Errorf("%v: got the signals %+v", ip, got)
 		}
 	}

@@ -188,7 +188,7 @@ func newTraceWalk(ports int, l Limits, frame []byte, options []TraceOption) (*Wa
 	return w, []Frame{{Buf: buf, Off: Headroom, Len: len(frame)}}, nil
 }
 
-// The method trace builds the Trace of the frame f from its verdict and the results of the table lookups. The
+// trace builds the Trace of the frame f from its verdict and the results of the table lookups. The
 // Walk must have just processed f, and no other frame with it.
 func (w *Walk) trace(f *Frame) Trace {
 	t := Trace{

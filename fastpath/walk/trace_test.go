@@ -86,7 +86,8 @@ func TestTraceReportsWhatTheWalkDoes(t *testing.T) {
 		if f.Next != walk.Free {
 			out = f.Bytes()
 		}
-		if got.Verdict != f.Verdict || got.Reason != f.Reason || got.Port != int(f.Port) || got.Uplink != int(f.Uplink) || !bytes.Equal(got.Out, out) {
+		sameEgress := got.Port == int(f.Port) && got.Uplink == int(f.Uplink)
+		if got.Verdict != f.Verdict || got.Reason != f.Reason || !sameEgress || !bytes.Equal(got.Out, out) {
 			t.Errorf("%s: traced %+v", c.Name, got)
 		}
 		if c.Uplink && c.Verdict == walk.Local {

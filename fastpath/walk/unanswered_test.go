@@ -58,7 +58,10 @@ func TestWhichRequestsAreAnsweredLater(t *testing.T) {
 				BindVM(l.Node, l.PortB)
 				c.change(l)
 				want := slices.Repeat([]packet.MAC{MACVM}, c.want)
-				if refused, sent, again := l.retry(false), l.retry(true), l.retry(true); !slices.Equal(refused, want) || !slices.Equal(sent, want) || again != nil {
+				refused := l.retry(false)
+				sent := l.retry(true)
+				again := l.retry(true)
+				if !slices.Equal(refused, want) || !slices.Equal(sent, want) || again != nil {
 					t.Errorf("answers %v, %v, %v; want %v until one is sent", refused, sent, again, want)
 				}
 				if o := l.w.Observations.Take(); len(o) > 0 {

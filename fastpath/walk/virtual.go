@@ -22,7 +22,11 @@ func isVirtual(p *table.Port, ip packet.IP) bool {
 // announcesVirtual reports whether m is a gratuitous ARP or an unsolicited Neighbor Advertisement with the Override
 // flag, by which the endpoint of port p takes over one of its virtual addresses.
 func announcesVirtual(p *table.Port, m *arpnd.Message) bool {
-	return m.Announcement && (m.Op != arpnd.NA || m.Override) && !p.Dormant && m.EtherSrc == p.MAC && isVirtual(p, m.Target)
+	return m.Announcement &&
+		(m.Op != arpnd.NA || m.Override) &&
+		!p.Dormant &&
+		m.EtherSrc == p.MAC &&
+		isVirtual(p, m.Target)
 }
 
 // usesVirtual reports whether m is any other message from a virtual address of port p.

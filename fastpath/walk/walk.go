@@ -176,7 +176,7 @@ type ingress struct {
 }
 
 type portLimits struct {
-	// The field id identifies the port that these rate limits belong to. The limits are reset when a new port
+	// id identifies the port that these rate limits belong to. The limits are reset when a new port
 	// reuses that port's index.
 	id             table.PortID
 	answer, errors arpnd.Bucket

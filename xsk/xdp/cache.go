@@ -89,11 +89,14 @@ func (c *Cache) record(kind Kind, p *ebpf.Program) {
 	c.known[name] = id
 }
 
-// The method "current" reports whether a device's XDP program is up to date. It is if loading a program with
+// current reports whether a device's XDP program is up to date. It is if loading a program with
 // the options o would give the same code, constants and maps. The result is false if the cache has no
 // fingerprint to compare the program with.
 func (c *Cache) current(o *AttachOptions, running *objects) (bool, error) {
-	if c == nil || o.Kind != Workload || !running.tags || running.xsks == nil || running.counters == nil {
+	if c == nil || o.Kind != Workload {
+		return false, nil
+	}
+	if !running.tags || running.xsks == nil || running.counters == nil {
 		return false, nil
 	}
 	name, id, err := identify(running.program)

@@ -98,7 +98,7 @@ type pinnable interface {
 type pinFile struct {
 	name   string
 	object pinnable
-	// The function "holds" reports whether the file at path is a pin of the BPF object in the field "object".
+	// holds reports whether the file at path is a pin of the BPF object in the field "object".
 	// If the file is missing, the error is fs.ErrNotExist.
 	holds func(path string) (bool, error)
 }

@@ -95,7 +95,8 @@ func (o *AttachOptions) validate() error {
 		return nil
 	}
 	l := o.Locator
-	if !l.IsValid() || !l.Addr().Is6() || l.Addr().Is4In6() || l.Bits() < 32 || l.Bits() > 64 {
+	isIPv6 := l.IsValid() && l.Addr().Is6() && !l.Addr().Is4In6()
+	if !isIPv6 || l.Bits() < 32 || l.Bits() > 64 {
 		return fmt.Errorf("attach %q: locator %s is not an IPv6 prefix of 32 to 64 bits", o.Name, l)
 	}
 	return nil

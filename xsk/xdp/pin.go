@@ -118,7 +118,7 @@ func openPinned(path string) (*pinned, error) {
 	return p, nil
 }
 
-// The method kind returns which of picot's XDP programs the pinned BPF link runs: the one for uplinks or the
+// kind returns which of picot's XDP programs the pinned BPF link runs: the one for uplinks or the
 // one for workload ports. It returns ErrForeignProgram if the program is not picot's.
 func (p *pinned) kind() (Kind, error) {
 	program, err := ebpf.NewProgramFromID(p.program)

@@ -137,7 +137,8 @@ func TestStalePinOfARecreatedDevice(t *testing.T) {
 	index := w.port
 	w.hostNS.IP(t, "link delete "+portDev)
 	pins, err := List(w.pinDir)
-	if err != nil || len(pins) != 1 || pins[0].Alive || pins[0].IfIndex != 0 || pins[0].Name != portDev {
+	oneDeadPin := len(pins) == 1 && !pins[0].Alive && pins[0].IfIndex == 0
+	if err != nil || !oneDeadPin || pins[0].Name != portDev {
 		t.Fatalf("pins of a deleted device: %+v, %v", pins, err)
 	}
 	if _, err := w.try(w.options(Workload)); !errors.Is(err, ErrNoDevice) {

@@ -47,7 +47,8 @@ func (w *wire) wantClosed(t *testing.T, when string, closed bool) {
 	socket, stack := 0, 0
 	testnet.Eventually(t, patience, when, func() error {
 		socket, stack = socket+w.stackSaw(t, when), stack+behind.stackSaw(t, when)
-		if socket != frames || (closed && stack != 0) || (!closed && stack != frames) {
+		rightAtStack := (closed && stack == 0) || (!closed && stack == frames)
+		if socket != frames || !rightAtStack {
 			return fmt.Errorf("of %d frames the packet socket got %d, and the stack %d", frames, socket, stack)
 		}
 		return nil
@@ -99,7 +100,8 @@ func TestTCProgramClosesThePortUntilItsPinIsRemoved(t *testing.T) {
 			t.Errorf("reused %v in %s mode with program %d, want program %d", second.Reused(), second.Mode(), second.ID(), first.ID())
 		}
 		pin := w.onlyPin(t)
-		if !pin.Alive || !pin.TC || pin.Kind != Workload || pin.IfIndex != w.port || pin.ProgramID != first.ID() {
+		liveWorkloadPin := pin.Alive && pin.TC && pin.Kind == Workload
+		if !liveWorkloadPin || pin.IfIndex != w.port || pin.ProgramID != first.ID() {
 			t.Errorf("pin %+v", pin)
 		}
 		w.do(t, pin.Remove)

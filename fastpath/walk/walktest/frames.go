@@ -200,7 +200,11 @@ func RouterFrames(t testing.TB, dst packet.MAC, to4, to6 netip.Addr) map[string]
 	}
 }
 
-var MACVM, IPVM, IP6VM = packet.MAC{2, 0, 0, 0, 0, 0x77}, Addr("10.0.0.77"), Addr("fd00:10::77")
+var (
+	MACVM = packet.MAC{2, 0, 0, 0, 0, 0x77}
+	IPVM  = Addr("10.0.0.77")
+	IP6VM = Addr("fd00:10::77")
+)
 
 func UDPFrom(t testing.TB, src packet.MAC, from, to netip.Addr) []byte {
 	t.Helper()

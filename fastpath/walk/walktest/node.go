@@ -29,8 +29,12 @@ var (
 	MACD       = packet.MAC{2, 0, 0, 0, 0, 0xd}
 	GatewayMAC = packet.MAC{2, 0, 0, 0, 0, 0xfe}
 
-	IPA, IPB, IPD    = netip.MustParseAddr("10.0.0.10"), netip.MustParseAddr("10.0.0.11"), netip.MustParseAddr("10.0.0.13")
-	IP6A, IP6B, IP6D = netip.MustParseAddr("fd00:10::a"), netip.MustParseAddr("fd00:10::b"), netip.MustParseAddr("fd00:10::d")
+	IPA  = netip.MustParseAddr("10.0.0.10")
+	IPB  = netip.MustParseAddr("10.0.0.11")
+	IPD  = netip.MustParseAddr("10.0.0.13")
+	IP6A = netip.MustParseAddr("fd00:10::a")
+	IP6B = netip.MustParseAddr("fd00:10::b")
+	IP6D = netip.MustParseAddr("fd00:10::d")
 
 	// Families lists IPv4 and IPv6, each with the addresses of hosts A, B and D. The underlay always uses
 	// IPv6.
