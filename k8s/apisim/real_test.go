@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// transcript makes requests as agents do, and returns their results and what two watches saw.
+// transcript makes the kinds of requests that agents make. It returns their results and the events of two watches.
 func transcript(t *testing.T, config *rest.Config) (lines []string) {
 	api, err := client.New(config)
 	testnet.Must(t, err)
@@ -26,7 +26,7 @@ func transcript(t *testing.T, config *rest.Config) (lines []string) {
 	var list v1alpha1.FDBEntryList
 	testnet.Must(t, api.List(ctx, fdb, metav1.ListOptions{}, &list))
 	start := list.ResourceVersion
-	var versions []string // the real server's have gaps
+	var versions []string // the real server's resource versions are not consecutive
 	describe := func(e *v1alpha1.FDBEntry) string {
 		if !slices.Contains(versions, e.ResourceVersion) {
 			versions = append(versions, e.ResourceVersion)
@@ -92,6 +92,6 @@ func TestAnswersAsTheRealServer(t *testing.T) {
 	got := transcript(t, New().Link().Config())
 	want := transcript(t, apitest.Start(t, apitest.Options{}).Config())
 	if !slices.Equal(got, want) {
-		t.Errorf("the model:\n%s\nthe real server:\n%s", got, want)
+		t.Errorf("the simulated server answered:\n%s\nthe real server answered:\n%s", got, want)
 	}
 }

@@ -136,7 +136,7 @@ func (s *pooled) reset(t testing.TB, o Options) error {
 
 // restore returns etcd to its state before the first test. The argument holds etcd's current entries.
 func (s *pooled) restore(now map[string][]byte) error {
-	changes := map[string]string{} // the call of etcd's API for each key
+	changes := map[string]string{} // for each key, the etcd API call that restores it
 	for key := range now {
 		if s.installed[key] == nil {
 			changes[key] = "kv/deleterange"

@@ -71,7 +71,7 @@ func require(t testing.TB) {
 	t.Helper()
 	testnet.SkipInCore(t, "an API server")
 	if testing.Short() {
-		t.Skip("a real kube-apiserver is not for -short")
+		t.Skip("this test needs a real kube-apiserver: run it without -short")
 	}
 }
 

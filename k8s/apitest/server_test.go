@@ -16,7 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// make apiserver runs this test, so that a wrong path gives one error and not one for each test.
+// "make apiserver" runs this test first, so that a wrong path to a program causes one error instead of one in every
+// test.
 func TestEnvironmentNamesPrograms(t *testing.T) {
 	_, err := findPrebuilt(os.Getenv)
 	testnet.Must(t, err)
@@ -46,12 +47,12 @@ func TestPrebuiltProgramsAreFoundAsInEnvtest(t *testing.T) {
 		env := map[string]string{assetsVariable: c.assets, apiserverVariable: c.apiserver, etcdVariable: c.etcd}
 		got, err := findPrebuilt(func(name string) string { return env[name] })
 		if (c.wantError == "" && (err != nil || got != c.want)) || !strings.Contains(fmt.Sprint(err), c.wantError) {
-			t.Errorf("%s: %v, %v; want %v, error %q", c.name, got, err, c.want, c.wantError)
+			t.Errorf("%s: found %v with the error %v; want %v and the error %q", c.name, got, err, c.want, c.wantError)
 		}
 	}
 }
 
-// The operations on etcd and a restart work with the server that the environment selects.
+// The helpers that manipulate etcd, and a restart, work with both the prebuilt API server and the one in test/lab.
 func TestEtcdOperationsAndRestart(t *testing.T) {
 	s := Start(t, Options{Quota: 8 << 20})
 	api := s.Client(t)

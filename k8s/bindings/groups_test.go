@@ -35,11 +35,12 @@ func TestFDBEntryListsThePortsGroups(t *testing.T) {
 		r.setMulticast("{}")
 		r.Put(e)
 		r.wantGroups(3, objects, "224.0.0.251")
-		r.static.SetGroups(k, r.segment()+1, "239.9.9.9") // of an earlier endpoint
+		// Groups that were reported for an earlier endpoint, which had another segment, are ignored.
+		r.static.SetGroups(k, r.segment()+1, "239.9.9.9")
 		r.wantGroups(0, objects, "224.0.0.251")
 		r.static.SetGroups(k, r.segment(), "224.0.0.251,239.1.1.1")
 		r.wantGroups(1, objects, "224.0.0.251,239.1.1.1")
-		r.static.SetGroups(k, 0, "") // as after a restart
+		r.static.SetGroups(k, 0, "") // a restarted agent does not know the groups yet
 		r.patch(v1alpha1.ResourceNetworkEndpoints, "a", `{"spec":{"podLabels":{"app":"db"}}}`)
 		r.wantGroups(2, objects, "224.0.0.251,239.1.1.1")
 		r.setMulticast("null")
@@ -66,7 +67,8 @@ func TestLearnedEntryHasGroupsThatNoEndpointInherits(t *testing.T) {
 		r.setMulticast("{}")
 		r.static.SetGroups(model.MACKey("red", mac(1)), 99, "239.1.1.1")
 		r.wantGroups(1, "mac1~x", "239.1.1.1")
-		r.patch(v1alpha1.ResourceFDBEntries, entry.Name, `{"status":{"groups":null}}`) // as if it was learned again
+		// Remove the groups, as if the MAC had been learned again.
+		r.patch(v1alpha1.ResourceFDBEntries, entry.Name, `{"status":{"groups":null}}`)
 		r.wantGroups(1, "mac1~x", "239.1.1.1")
 		r.Put(pod("a", 1))
 		r.wantGroups(3, "a:Programmed mac1=a", "")

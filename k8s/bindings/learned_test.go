@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// forBothKinds runs a test with a learned binding of each kind, which is not stored yet.
+// forBothKinds runs a test twice: with a learned FDBEntry and with a learned Neighbor. The binding is not stored yet.
 func forBothKinds(t *testing.T, test func(*rig, model.Key, model.Binding)) {
 	entry := model.Binding{Node: "n1", Endpoint: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm"}, UID: "uid-vm"},
 		LastObserved: 1e15, Moves: 6, MovesSince: 2e15, FrozenUntil: 3e15}
@@ -36,7 +36,7 @@ func forBothKinds(t *testing.T, test func(*rig, model.Key, model.Binding)) {
 	}
 }
 
-// write returns the one result of a write of b, whose version is the precondition.
+// write writes the binding b, with its version as the precondition, and returns the result.
 func (r *rig) write(op model.Op, k model.Key, b model.Binding) model.Result {
 	r.t.Helper()
 	r.learned.Write(model.Write{Seq: 1, Op: op, Key: k, New: b, From: b.Version})
@@ -47,7 +47,7 @@ func (r *rig) write(op model.Op, k model.Key, b model.Binding) model.Result {
 		r.results = nil
 	})
 	if len(results) != 1 || r.pending() != 0 {
-		r.t.Fatalf("%v: results %+v, %d pending", op, results, r.pending())
+		r.t.Fatalf("%v: got the results %+v and %d pending writes, want one result and none pending", op, results, r.pending())
 	}
 	return results[0]
 }
@@ -57,7 +57,7 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 		stores := func(op model.Op, written model.Binding) {
 			b.Version = r.write(op, k, written).Version
 			if got, binds, err := get(r.t.Context(), r.api, k); got != b || !binds {
-				r.t.Fatalf("%v: %+v, %v, want %+v", op, got, err, b)
+				r.t.Fatalf("after %v: the stored binding is %+v (error %v), want %+v", op, got, err, b)
 			}
 		}
 		stores(model.OpCreate, b)
@@ -82,7 +82,7 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 		r.reported(fmt.Sprint("class ", writer.Refresh), 1)
 		for range 2 {
 			if x := r.write(model.OpDelete, k, b); x != (model.Result{}) {
-				r.t.Errorf("delete: %+v", x)
+				r.t.Errorf("the delete has the wrong result: %+v", x)
 			}
 		}
 		r.want(2, "vm:Programmed")
@@ -91,12 +91,13 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 	})
 }
 
-// A write that the cache shows to be overtaken is not sent. Otherwise the server is asked what it has.
+// The result of a conflicting write contains the current binding. If the cache already shows the conflict, the agent
+// sends no request. Otherwise it reads the binding from the API server.
 func TestConflictTellsWhatThereIs(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		op       model.Op
-		status   string // another client's patch; empty: it deletes
+		status   string // another client's patch of the status; if empty, that client deletes the binding
 		lag      time.Duration
 		holder   string
 		requests int
@@ -125,10 +126,10 @@ func TestConflictTellsWhatThereIs(t *testing.T) {
 					requests += cost.Requests
 				}
 				if x.Outcome != model.Conflict || !x.Known || (x.Current == nil) != (c.holder == "") || (x.Current != nil && x.Current.Node != c.holder) || requests != c.requests {
-					r.t.Errorf("%+v, %+v after %d requests", x, x.Current, requests)
+					r.t.Errorf("got the result %+v with the binding %+v after %d requests; want a conflict with the current binding", x, x.Current, requests)
 				}
 				if c.holder == "" && c.lag == 0 && r.write(model.OpCreate, k, b).Outcome != model.Stored {
-					r.t.Error("a free key cannot be created")
+					r.t.Error("the binding has no owner, but creating it failed")
 				}
 			})
 		})
@@ -140,20 +141,21 @@ func TestWriteFailsWithoutRoomOrServer(t *testing.T) {
 		for _, r.full = range []bool{true, false} {
 			r.link.Set(apisim.Faults{Cut: !r.full})
 			if x := r.write(model.OpCreate, k, b); x.Outcome != model.Failed {
-				r.t.Errorf("%+v", x)
+				r.t.Errorf("the write has the result %+v, want a failure", x)
 			}
 		}
 		r.reported("took", 0)
 	})
 }
 
-// A restart of the server is no restore, even if it cuts off the event of a write.
+// The agent notices a restore of etcd that undoes a write, even if no watch has reported that write yet. It does not
+// mistake a restart of the API server for a restore.
 func TestRestoreOfAnUnseenWriteIsNoticed(t *testing.T) {
 	for _, op := range []model.Op{model.OpCreate, model.OpUpdate, model.OpDelete} {
 		for i, name := range []string{"restart", "restore", "restore of a write that was seen"} {
 			restores, lag := min(i, 1), time.Duration(1-i/2)*time.Hour
 			if lag == 0 && op != model.OpUpdate {
-				continue // that is like a change by another client
+				continue // the agent cannot distinguish this case from a change by another client
 			}
 			t.Run(fmt.Sprint(op, " ", name), func(t *testing.T) {
 				forBothKinds(t, func(r *rig, k model.Key, b model.Binding) {
@@ -174,7 +176,8 @@ func TestRestoreOfAnUnseenWriteIsNoticed(t *testing.T) {
 	}
 }
 
-// The writes of one endpoint would take the node's budget for seconds. Those of another do not wait for them.
+// One endpoint causes so many writes that the node's rate limit delays them for seconds. The writes of another endpoint
+// do not wait for them.
 func TestWritesOfOneEndpointDelayNoOther(t *testing.T) {
 	vm := pod("vm", 0)
 	vm.Spec.MAC = ""
@@ -189,16 +192,16 @@ func TestWritesOfOneEndpointDelayNoOther(t *testing.T) {
 		write("vm", mac(1))
 		time.Sleep(time.Second)
 		if _, _, err := get(r.t.Context(), r.api, model.MACKey("red", mac(1))); err != nil {
-			r.t.Errorf("after a second: %v", err)
+			r.t.Errorf("the other endpoint's binding is not stored after a second: %v", err)
 		}
 		time.Sleep(time.Minute)
 		if r.pending() != 0 || len(r.learned.caused) != 0 {
-			r.t.Errorf("%d writes are left, counted as %v", r.pending(), r.learned.caused)
+			r.t.Errorf("%d writes are pending, and the counts per endpoint are %v; want none", r.pending(), r.learned.caused)
 		}
 	})
 }
 
-// The core has its own backoff, so the writer must not delay the write that follows a failed one.
+// The learning core has its own backoff, so the writer must not delay the write that follows a failed one.
 func TestWriterAddsNoBackoffToLearnedWrites(t *testing.T) {
 	forBothKinds(t, func(r *rig, k model.Key, b model.Binding) {
 		r.link.Set(apisim.Faults{Cut: true})
@@ -223,8 +226,8 @@ func (r *rig) pending() int {
 	return len(r.learned.pending)
 }
 
-// Learning ignores watch events that are older than the version in a conflict, so that version must not be one that a
-// restore has undone.
+// After a restore of etcd, a conflict reports the binding's restored version. With the higher version from before the
+// restore, the learning core would ignore later watch events as outdated.
 func TestConflictAfterARestoreHasTheRestoredVersion(t *testing.T) {
 	forBothKinds(t, func(r *rig, k model.Key, b model.Binding) {
 		want := r.write(model.OpCreate, k, b).Version
@@ -238,7 +241,7 @@ func TestConflictAfterARestoreHasTheRestoredVersion(t *testing.T) {
 			r.locked(func() { noticed = slices.Contains(r.reports, "restored") })
 		}
 		if x := r.write(model.OpCreate, k, b); x.Outcome != model.Conflict || x.Current == nil || x.Current.Version != want {
-			r.t.Errorf("%+v, %+v, want a conflict with %+v", x, x.Current, want)
+			r.t.Errorf("got the result %+v with the binding %+v, want a conflict with %+v", x, x.Current, want)
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/k8s/source"
 )
 
-// launcher returns the endpoint of a pod of the VM that has MAC 1 and 10.0.0.1.
+// launcher returns the endpoint of a VM's launcher pod. The VM has MAC number 1 and the address 10.0.0.1.
 func launcher(name string) *v1alpha1.NetworkEndpoint {
 	e := pod(name, 1, "10.0.0.1")
 	e.Labels = map[string]string{cniapi.Label: name}
@@ -22,7 +22,7 @@ func launcher(name string) *v1alpha1.NetworkEndpoint {
 	return e
 }
 
-// elsewhere returns the bindings of that VM while it runs on another node.
+// elsewhere returns the bindings that the VM of [launcher] has while it runs on another node.
 func elsewhere() (*v1alpha1.FDBEntry, *v1alpha1.Neighbor) {
 	entry, neighbor := others("n2", v1alpha1.SourceStatic)
 	entry.Status.InstanceID = "vm"
@@ -51,12 +51,13 @@ func TestMigrationTargetWaitsForItsWorkload(t *testing.T) {
 		r.want(1, "a:Migrated mac1=x 10.0.0.1/mac1=a")
 		r.sends(e, false)
 		r.want(0, "a:Migrated mac1=x 10.0.0.1/mac1=a")
-		r.Delete(entry) // that migration fails after the switch
+		r.Delete(entry) // the migration fails after the traffic has moved to the other node
 		r.want(2, "a:Programmed mac1=a 10.0.0.1/mac1=a")
 	})
 }
 
-// The guest may have announced itself while no agent was running, so a new agent accepts any frame.
+// A restarted agent treats any frame from the target pod of a migration as the guest's announcement, because the guest
+// may have announced itself while no agent was running.
 func TestRestartedAgentAcceptsAnyFrameAtTheTarget(t *testing.T) {
 	entry, neighbor := elsewhere()
 	e := launcher("a")
@@ -68,7 +69,8 @@ func TestRestartedAgentAcceptsAnyFrameAtTheTarget(t *testing.T) {
 	})
 }
 
-// The endpoint of a VM's earlier pod can still exist on the node to which the VM returns.
+// When a VM returns to a node, the endpoint of its earlier pod can still exist there. The bindings then go to the
+// endpoint from which the guest sends.
 func TestGuestChoosesAmongTheEndpointsOfANode(t *testing.T) {
 	entry, neighbor := elsewhere()
 	a, b := launcher("a"), launcher("b")
@@ -81,7 +83,8 @@ func TestGuestChoosesAmongTheEndpointsOfANode(t *testing.T) {
 	})
 }
 
-// Hosts stop using a default router whose Neighbor Advertisement lacks the Router flag (RFC 4861 section 7.2.5).
+// A virtual address keeps its Router flag when its VM migrates. Hosts stop using a default router whose Neighbor
+// Advertisement lacks that flag (RFC 4861 section 7.2.5).
 func TestVirtualAddressMigratesWithItsRouterFlag(t *testing.T) {
 	entry, neighbor := elsewhere()
 	neighbor.Status.Virtual = true
@@ -93,7 +96,7 @@ func TestVirtualAddressMigratesWithItsRouterFlag(t *testing.T) {
 		r.sends(e, true)
 		r.want(3, "a:Programmed mac1=a 10.0.0.1/mac1=a")
 		if s := apisim.All[*v1alpha1.Neighbor](r.Server)[0].Status; !s.Virtual || s.Router == nil || !*s.Router {
-			r.t.Errorf("status %+v", s)
+			r.t.Errorf("the Neighbor has the wrong status after the migration: %+v", s)
 		}
 	})
 }

@@ -24,21 +24,22 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// rig is the API side of node n1 on a simulated server that has the network red.
+// rig runs the parts of node n1's agent that read objects and write bindings. Its simulated API server has the Network
+// red.
 type rig struct {
 	*apisim.Server
 	t       *testing.T
 	link    *apisim.Link
-	api     *client.Client // of others
+	api     *client.Client // the test's own client, which plays all other writers
 	static  *Static
 	learned *Learned
 
 	mu      sync.Mutex
-	why     string // the port is missing
-	dropped string // why all frames are dropped
-	device  string // of every port; by default the name of its endpoint
-	open    bool   // the port of a deleted endpoint
-	full    bool   // the queue of learned writes
+	why     string // if set, the reason why the endpoints have no port
+	dropped string // if set, the reason why the ports drop all frames
+	device  string // the device of every port; if empty, the name of its endpoint
+	open    bool   // whether a deleted endpoint's port is still open
+	full    bool   // whether the queue of learned writes is full
 	reports []string
 	results []model.Result
 }
@@ -81,13 +82,13 @@ func (r *rig) report(words ...any) {
 	r.locked(func() { r.reports = append(r.reports, strings.TrimSpace(fmt.Sprintln(words...))) })
 }
 
-// reported checks how often something was reported.
+// reported fails the test unless the text was reported the wanted number of times.
 func (r *rig) reported(text string, want int) {
 	r.t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(slices.DeleteFunc(slices.Clone(r.reports), func(s string) bool { return s != text })) != want {
-		r.t.Errorf("want %q %d times: %q", text, want, r.reports)
+		r.t.Errorf("want the report %q %d times, got the reports %q", text, want, r.reports)
 	}
 }
 
@@ -113,7 +114,7 @@ func (r *rig) feedback(f model.Feedback) {
 	}
 }
 
-// learnedQueue reports the class of each learned write, and can be full.
+// learnedQueue records the priority class of each learned write. It refuses the write while rig.full is set.
 type learnedQueue struct {
 	Queue
 	r *rig
@@ -133,8 +134,9 @@ func (r *rig) patch(resource, name, patch string) {
 	testnet.Must(r.t, r.api.Patch(r.t.Context(), at, name, "", []byte(patch), &v1alpha1.Network{}))
 }
 
-// want waits a second, and checks the writes since the last call and what the server has: the reasons of
-// each endpoint's conditions, then MACs and addresses with their endpoints. Learned ones have a "~".
+// want waits a second, and then checks the number of writes since the last call and the objects on the API server. The
+// expected text lists each endpoint with the reasons of its conditions, and then each MAC and IP address with its
+// endpoint. A "~" marks a learned binding.
 func (r *rig) want(writes int, want string) {
 	r.t.Helper()
 	time.Sleep(time.Second)
@@ -146,7 +148,7 @@ func (r *rig) want(writes int, want string) {
 			text += ":" + c.Reason
 			if (c.Status == metav1.ConditionTrue) != (good == (c.Type == v1alpha1.ConditionReady)) ||
 				c.Message == "" || (c.ObservedGeneration != e.Generation && e.DeletionTimestamp == nil) {
-				r.t.Errorf("%s, generation %d: %+v", e.Name, e.Generation, c)
+				r.t.Errorf("%s has the generation %d, but the condition %+v", e.Name, e.Generation, c)
 			}
 		}
 		got = append(got, strings.TrimSuffix(text, ":NoConflict"))
@@ -181,7 +183,8 @@ func pod(name string, n byte, addresses ...v1alpha1.IPAddress) *v1alpha1.Network
 		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", Interface: name, MAC: v1alpha1.MACAddress(mac(n).String()), Addresses: addresses}}
 }
 
-// others returns bindings of MAC 1 and 10.0.0.1 to the endpoint x.
+// others returns an FDBEntry for MAC number 1 and a Neighbor for 10.0.0.1. Both belong to the endpoint x on the given
+// node.
 func others(node string, s v1alpha1.Source) (*v1alpha1.FDBEntry, *v1alpha1.Neighbor) {
 	meta := func(name string) metav1.ObjectMeta {
 		return metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.NetworkLabel: "red"}, OwnerReferences: []metav1.OwnerReference{{UID: "uid-red"}}}

@@ -30,7 +30,7 @@ func TestBindingsFollowTheirEndpoint(t *testing.T) {
 		r.want(4, "a:Programmed mac1=a 10.0.0.2/mac1=a 10.0.1.1/mac1=a")
 		entry := apisim.All[*v1alpha1.FDBEntry](r.Server)[0]
 		if e := apisim.All[*v1alpha1.NetworkEndpoint](r.Server)[0]; *entry.Status.Labels != "app=db" || e.Status.Segment == 0 || entry.Status.Segment != e.Status.Segment || e.Status.Port != "a" {
-			r.t.Errorf("%+v, %+v", entry.Status, e.Status)
+			r.t.Errorf("wrong status: the FDBEntry has %+v, and the endpoint has %+v", entry.Status, e.Status)
 		}
 		r.Delete(entry)
 		r.want(1, "a:Programmed mac1=a 10.0.0.2/mac1=a 10.0.1.1/mac1=a")
@@ -47,7 +47,8 @@ func TestBindingsFollowTheirEndpoint(t *testing.T) {
 	})
 }
 
-// Other nodes relay DHCP messages and Router Advertisements by these fields, so a revoked role must go at once.
+// An FDBEntry shows its endpoint's current roles and IPv6 autoconfiguration setting. Other nodes use these fields to
+// relay DHCP messages and Router Advertisements, so a revoked role must disappear at once.
 func TestFDBEntryRepeatsRolesAndAutoconfiguration(t *testing.T) {
 	inRig(t, nil, func(r *rig) {
 		r.Put(pod("a", 1))
@@ -105,7 +106,8 @@ func TestReadyOfANewInterfaceWaitsForItsPort(t *testing.T) {
 	})
 }
 
-// The finalizers of others stay.
+// The agent removes its finalizer only after the port is closed and the bindings are deleted. It keeps all other
+// finalizers.
 func TestFinalizerGoesAfterPortAndBindings(t *testing.T) {
 	for _, portFirst := range []bool{false, true} {
 		e := pod("a", 1)
@@ -114,7 +116,7 @@ func TestFinalizerGoesAfterPortAndBindings(t *testing.T) {
 			r.want(3, "a:Programmed mac1=a")
 			r.locked(func() { r.open = !portFirst })
 			if portFirst {
-				r.link.Set(apisim.Faults{WatchLag: 700 * time.Millisecond}) // the binding stays in the cache
+				r.link.Set(apisim.Faults{WatchLag: 700 * time.Millisecond}) // the deleted binding stays in the cache that long
 			}
 			r.Delete(e)
 			r.want(1, "a:Programmed")
@@ -133,7 +135,7 @@ func TestWhoMayTakeABinding(t *testing.T) {
 		name, node string
 		source     v1alpha1.Source
 		claim      *v1alpha1.NetworkEndpoint
-		reserved   string // the address, for this endpoint
+		reserved   string // the endpoint for which the address is reserved
 		writes     int
 		want       string
 	}{
@@ -141,9 +143,9 @@ func TestWhoMayTakeABinding(t *testing.T) {
 		{"learned address", "n1", learned, pod("a", 2, "10.0.0.1"), "", 4, "a:Programmed mac1~x mac2=a 10.0.0.1/mac2=a"},
 		{"static MAC", "n2", static, pod("a", 1, "10.0.0.2"), "", 2, "a:Duplicate:Duplicate mac1=x 10.0.0.1/mac1=x"},
 		{"static address", "n2", static, pod("a", 2, "10.0.0.1", "10.0.0.2"), "", 4, "a:Programmed:Duplicate mac1=x mac2=a 10.0.0.1/mac1=x 10.0.0.2/mac2=a"},
-		{"left over here", "n1", static, pod("a", 2), "", 5, "a:Programmed mac2=a"},
-		{"reserved for it", "n2", static, pod("a", 2, "10.0.0.1"), "a", 4, "a:Programmed mac1=x mac2=a 10.0.0.1/mac2=a"},
-		{"reserved for another", "n2", static, pod("a", 2, "10.0.0.1"), "b", 3, "a:Programmed:Duplicate mac1=x mac2=a 10.0.0.1/mac=b"},
+		{"left over on this node", "n1", static, pod("a", 2), "", 5, "a:Programmed mac2=a"},
+		{"reserved for this endpoint", "n2", static, pod("a", 2, "10.0.0.1"), "a", 4, "a:Programmed mac1=x mac2=a 10.0.0.1/mac2=a"},
+		{"reserved for another endpoint", "n2", static, pod("a", 2, "10.0.0.1"), "b", 3, "a:Programmed:Duplicate mac1=x mac2=a 10.0.0.1/mac=b"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			entry, neighbor := others(c.node, c.source)
@@ -176,7 +178,7 @@ func TestWrongBindingHasACondition(t *testing.T) {
 			r.want(1, "10.0.0.1/mac1~x")
 			n := apisim.All[*v1alpha1.Neighbor](r.Server)[0]
 			if c := n.Status.Conditions; len(c) != want || (want > 0 && (c[0].ObservedGeneration != n.Generation || !strings.HasPrefix(c[0].Message, "status.mac"))) {
-				r.t.Errorf("generation %d: %+v", n.Generation, c)
+				r.t.Errorf("the binding has the generation %d and the wrong condition %+v", n.Generation, c)
 			}
 		}
 		conditions(1)
@@ -187,7 +189,7 @@ func TestWrongBindingHasACondition(t *testing.T) {
 	})
 }
 
-// The CNI plugin lets a pod start once its endpoint is ready.
+// An endpoint becomes ready only after its bindings are stored, because the CNI plugin then lets the pod start.
 func TestStatusWaitsForTheBindings(t *testing.T) {
 	inRig(t, []apisim.Object{pod("a", 1)}, func(r *rig) {
 		r.want(3, "a:Programmed mac1=a")

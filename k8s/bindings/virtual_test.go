@@ -34,7 +34,7 @@ func TestVirtualAddressFollowsItsAnnouncements(t *testing.T) {
 		r.announces(a, false)
 		r.want(1, both+"10.0.0.1/mac2=a")
 		if s := apisim.All[*v1alpha1.Neighbor](r.Server)[0].Status; s.Reservation != "" {
-			r.t.Errorf("status %+v", s)
+			r.t.Errorf("the Neighbor has the wrong status: %+v", s)
 		}
 		r.announces(a, false)
 		r.want(0, both+"10.0.0.1/mac2=a")
@@ -43,7 +43,7 @@ func TestVirtualAddressFollowsItsAnnouncements(t *testing.T) {
 		r.announces(b, true)
 		r.want(1, both+"10.0.0.1/mac3=b")
 		if s := apisim.All[*v1alpha1.Neighbor](r.Server)[0].Status; !s.Virtual || s.Router == nil || !*s.Router {
-			r.t.Errorf("status %+v", s)
+			r.t.Errorf("the Neighbor has the wrong status: %+v", s)
 		}
 		r.Delete(b)
 		r.want(3, "a:Programmed mac2=a 10.0.0.1/mac2=a")
@@ -84,7 +84,7 @@ func TestMovesOfAVirtualAddressAreLimited(t *testing.T) {
 		var s announcements
 		for i := range 2 * moveBurst {
 			if got := s.add(model.Key{}, &announcement{}, true); got != (i < moveBurst) {
-				t.Errorf("move %d: accepted = %t", i, got)
+				t.Errorf("move %d: accepted is %t; want only the first moveBurst moves accepted", i, got)
 			}
 		}
 	})

@@ -26,7 +26,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// counting is an API server with one Node. It counts what its clients cost.
+// counting is a fake API server with one Node. It counts the connections, lists and watches of its clients.
 type counting struct {
 	connections, lists, watches atomic.Int32
 	delay                       atomic.Int64 // how long a write takes
@@ -93,13 +93,14 @@ func write(ctx context.Context, c *Client) error {
 	return err
 }
 
-// wires is a listener whose connections are in memory, and can fall silent.
+// wires is a listener with in-memory connections. A test can make the connections discard or delay their data.
 type wires struct {
 	ctx      context.Context
 	accepted chan net.Conn
 
 	mu sync.Mutex
-	// The first "silent" connections discard their data, and all others hold it until "paused".
+	// dialed counts the connections. The first connections, as many as "silent", discard their data. All others delay
+	// it until the time "paused".
 	dialed, silent int
 	paused         time.Time
 }
@@ -158,13 +159,13 @@ func (w *wires) carry(number int, from, to net.Conn) {
 func TestSilentConnectionIsReplaced(t *testing.T) {
 	for _, x := range []struct {
 		name        string
-		silent      int           // connections that fall silent, including new ones
+		silent      int           // how many connections discard their data, including new ones
 		pause, slow time.Duration // how long the server is stopped, and how long it takes for a write
-		within      time.Duration // until a write has succeeded and all watches work
-		connections int32         // the most that may be opened
+		within      time.Duration // the time limit until a write has succeeded and all watches work
+		connections int32         // the maximum number of new connections
 	}{
 		{name: "the server dies", silent: 1, within: 6 * time.Second, connections: 1},
-		{name: "the load balancer chooses it twice more", silent: 3, within: 8 * time.Second, connections: 3},
+		{name: "the load balancer chooses the dead server twice more", silent: 3, within: 8 * time.Second, connections: 3},
 		{name: "slow answers", slow: 20 * time.Second, within: 20 * time.Second},
 		{name: "a short pause", pause: 3900 * time.Millisecond, within: 4 * time.Second},
 		{name: "a longer pause", pause: 8 * time.Second, within: 8 * time.Second, connections: 3},
@@ -178,7 +179,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 				t.Cleanup(func() { time.Sleep(time.Minute) }) // lets client-go's retries end
 				time.Sleep(time.Minute + time.Millisecond)
 				if connections, watches := s.connections.Swap(0), s.watches.Swap(0); connections != 1 || watches != watchers {
-					t.Fatalf("an idle client has opened %d connections and %d watches", connections, watches)
+					t.Fatalf("an idle client has opened %d connections and %d watches, want one connection and each watch once", connections, watches)
 				}
 				s.lists.Store(0)
 				s.delay.Store(int64(x.slow))
@@ -191,12 +192,12 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 					time.Sleep(time.Millisecond)
 				}
 				if took := time.Since(began); took > x.within {
-					t.Fatalf("a write succeeded after %v, want %v", took, x.within)
+					t.Fatalf("a write succeeded after %v, want at most %v", took, x.within)
 				}
 				time.Sleep(time.Until(began.Add(x.within)))
 				synctest.Wait()
 				if watches := s.watches.Load(); watches < min(x.connections, 1)*watchers {
-					t.Errorf("%d watches have resumed", watches)
+					t.Errorf("only %d watches have resumed, want all", watches)
 				}
 				time.Sleep(time.Minute)
 				if connections, lists := s.connections.Load(), s.lists.Load(); connections > x.connections || lists > 0 {
@@ -207,8 +208,9 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 	}
 }
 
-// HTTP/1.1 has no ping, so the kernel must notice that the server acknowledges nothing. Without picot's settings it
-// needs minutes for a watch, and the write times out after 30 s.
+// The client replaces a dead connection also without HTTP/2. HTTP/1.1 has no ping, so the kernel must notice that the
+// server acknowledges nothing. Without picot's socket options that takes minutes for a watch, and a write times out
+// after 30 s.
 func TestSilentConnectionIsReplacedWithoutHTTP2(t *testing.T) {
 	testnet.RequireRoot(t)
 	t.Parallel()
@@ -234,7 +236,7 @@ func TestSilentConnectionIsReplacedWithoutHTTP2(t *testing.T) {
 		}})
 	testnet.Until(t, "all watches", func() bool { return s.watches.Load() == watchers })
 	testnet.Must(t, write(t.Context(), c))
-	// The rules come before the table local, and drop the server's packets.
+	// Add routing rules that drop the server's packets. They must come before the rule for the routing table "local".
 	ns.IP(t, "rule add pref 2 table local")
 	ns.IP(t, "rule del pref 0")
 	for port := range ports.Range {

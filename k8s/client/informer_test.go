@@ -32,7 +32,8 @@ func clientOf(t *testing.T, api *apisim.Server) *Client {
 	return c
 }
 
-// A plain informer waits 30 to 60 s between attempts after a long outage.
+// The informer reports an outage of the API server, and catches up soon after it. client-go's own informer would wait
+// 30 to 60 s between attempts after a long outage.
 func TestInformerReportsAnOutageAndCatchesUpSoon(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		api := apisim.New()
@@ -52,7 +53,7 @@ func TestInformerReportsAnOutageAndCatchesUpSoon(t *testing.T) {
 			}
 			slices.Sort(got)
 			if !slices.Equal(got, want) || i.Watching() != watching {
-				t.Fatalf("changes %q, watching %v; want %q, %v", got, i.Watching(), want, watching)
+				t.Fatalf("got the changes %q, and Watching is %v; want %q and %v", got, i.Watching(), want, watching)
 			}
 		}
 		expect(2*time.Second, true, "deleted 1 false", "replaced 2 false")
@@ -76,7 +77,7 @@ func TestInformerStopsAtOnceDuringAnOutage(t *testing.T) {
 		group.Go(func() { NewInformer(clientOf(t, api).Core().Nodes(), InformerOptions[*corev1.Node]{}).Run(ctx) })
 		group.Wait()
 		if time.Since(began) != time.Minute {
-			t.Errorf("stopped %v after its context ended", time.Since(began)-time.Minute)
+			t.Errorf("the informer stopped %v after its context ended, want no delay", time.Since(began)-time.Minute)
 		}
 	})
 }

@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// client-go logs the body of a response, which may hold a Secret, at verbosity 8.
+// client-go's verbosity 8 is never enabled, because it logs the bodies of responses, which may contain a Secret.
 func TestBodiesAreNeverLogged(t *testing.T) {
 	log := Quiet(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	if !log.V(7).Enabled() || log.V(8).Enabled() {
-		t.Errorf("verbosity 7 is enabled: %t; verbosity 8: %t", log.V(7).Enabled(), log.V(8).Enabled())
+		t.Errorf("verbosity 7 is enabled: %t, verbosity 8: %t; want only 7", log.V(7).Enabled(), log.V(8).Enabled())
 	}
 }
 
@@ -22,7 +22,7 @@ func TestErrorsOfClientGoAreLoggedOnlyAtLevelDebug(t *testing.T) {
 		var out strings.Builder
 		Quiet(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: level}))).Error(io.EOF, "Failed to watch")
 		if (out.Len() > 0) != want {
-			t.Errorf("at level %v: %q", level, out.String())
+			t.Errorf("at level %v the log is %q; want the error only at level debug", level, out.String())
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 )
 
-// read returns what a watch of these bytes says, as "TYPE object".
+// read parses the response body of a watch, and returns each event as "TYPE object".
 func read(body string) (said []string, err error) {
 	e := newEvents(io.NopCloser(strings.NewReader(body)), func(t watch.EventType, object []byte) (runtime.Object, error) {
 		if !json.Valid(object) {
@@ -54,16 +54,17 @@ func TestStreamOfEvents(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			said, err := read(c.body)
 			if strings.Join(said, "\n") != strings.Join(c.want, "\n") {
-				t.Errorf("said %.200q, want %.200q", said, c.want)
+				t.Errorf("got the events %.200q, want %.200q", said, c.want)
 			}
 			if !strings.Contains(err.Error(), c.err) {
-				t.Errorf("ended with %v, want %s", err, c.err)
+				t.Errorf("the stream ended with the error %v, want %s", err, c.err)
 			}
 		})
 	}
 }
 
-// FuzzEnvelope holds the short way to open an event to what encoding/json says.
+// FuzzEnvelope checks that envelope, the fast parser of watch events, returns the same type and object as
+// encoding/json.
 func FuzzEnvelope(f *testing.F) {
 	for _, s := range []string{`{"type":"ADDED","object":{"a":1}}`, `{"type":"A","object":{},"object":{"b":2}}`, `{"type":"A\"","object":{}}`, `{"object":{"type":"X"},"type":"A"}`} {
 		f.Add(s)
@@ -74,16 +75,16 @@ func FuzzEnvelope(f *testing.F) {
 			Object json.RawMessage `json:"object"`
 		}
 		if json.Unmarshal([]byte(line), &want) != nil || !strings.HasPrefix(string(want.Object), "{") {
-			return // an object that is none is refused by anyone who decodes it
+			return // the object is not a JSON object, so every decoder will refuse it
 		}
 		kind, object, err := envelope([]byte(line))
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Of an event with more than the two fields the object may not be one: that
-		// is refused, too, and never taken for another object.
+		// If an event has more than two fields, envelope may return invalid JSON, which the decoder refuses later. It
+		// must never return a different valid object.
 		if json.Valid(object) && (kind != want.Type || string(object) != string(want.Object)) {
-			t.Errorf("%q is %s %s, want %s %s", line, kind, object, want.Type, want.Object)
+			t.Errorf("%q was parsed as %s %s, want %s %s", line, kind, object, want.Type, want.Object)
 		}
 	})
 }

@@ -23,13 +23,13 @@ func TestAttachmentFollowsTheNode(t *testing.T) {
 		current, want      attachment
 		problem            string
 	}{
-		"the first InternalIP of each family": {internal: "fe80::1,fd00::1,fd00::2,10.0.0.1,10.0.0.2", external: "192.0.2.1", want: attachment{addresses: "fd00::1,10.0.0.1"}},
-		"an ExternalIP only without them":     {external: "192.0.2.1", want: attachment{addresses: "192.0.2.1"}},
-		"a Node without addresses":            {current: attachment{addresses: "10.7.0.1"}, want: attachment{addresses: "10.7.0.1"}},
-		"annotations were removed":            {internal: "10.0.0.1", current: current, want: attachment{addresses: "10.0.0.1"}},
-		"annotated addresses":                 {internal: "10.0.0.1", key: address, value: "10.9.0.1, FD00:9::1,10.9.0.1", want: attachment{addresses: "10.9.0.1,fd00:9::1"}},
-		"annotated uplinks":                   {key: uplink, value: "eth0, ens*,10.0.0.0/8,fd00::/64", want: attachment{uplink: "eth0,ens*,10.0.0.0/8,fd00::/64"}},
-		"link-local next hop":                 {key: nextHop, value: "fe80::1", want: attachment{nextHop: "fe80::1"}},
+		"the first InternalIP of each family":          {internal: "fe80::1,fd00::1,fd00::2,10.0.0.1,10.0.0.2", external: "192.0.2.1", want: attachment{addresses: "fd00::1,10.0.0.1"}},
+		"an ExternalIP only if there is no InternalIP": {external: "192.0.2.1", want: attachment{addresses: "192.0.2.1"}},
+		"a Node without addresses":                     {current: attachment{addresses: "10.7.0.1"}, want: attachment{addresses: "10.7.0.1"}},
+		"annotations were removed":                     {internal: "10.0.0.1", current: current, want: attachment{addresses: "10.0.0.1"}},
+		"annotated addresses":                          {internal: "10.0.0.1", key: address, value: "10.9.0.1, FD00:9::1,10.9.0.1", want: attachment{addresses: "10.9.0.1,fd00:9::1"}},
+		"annotated uplinks":                            {key: uplink, value: "eth0, ens*,10.0.0.0/8,fd00::/64", want: attachment{uplink: "eth0,ens*,10.0.0.0/8,fd00::/64"}},
+		"link-local next hop":                          {key: nextHop, value: "fe80::1", want: attachment{nextHop: "fe80::1"}},
 		"invalid address": {internal: "10.0.0.1", key: address, value: "10.9.0.1/24", current: current,
 			want: attachment{addresses: "10.7.0.1"}, problem: "without prefix lengths"},
 		"invalid address of a new node": {internal: "10.0.0.1", key: address, value: "fe80::1", want: attachment{addresses: "10.0.0.1"}, problem: address},
@@ -55,7 +55,7 @@ func TestAttachmentFollowsTheNode(t *testing.T) {
 	}
 }
 
-// No annotation may lead to an SRv6Node that the agents reject, or to one that is written again and again.
+// No annotation of a Node may result in an SRv6Node that the agents reject, or that the controller rewrites endlessly.
 func FuzzAnnotationsGiveAValidSRv6Node(f *testing.F) {
 	f.Add("10.0.0.1, fd00::1", "eth*,10.0.0.0/8", "fe80::1")
 	f.Fuzz(func(t *testing.T, addresses, uplink, nextHop string) {

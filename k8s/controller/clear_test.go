@@ -17,15 +17,15 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// refusing is an API server that refuses the first lists. One binding of a node that
-// has vanished is stored.
+// refusing is a fake API server that refuses the first list requests. It stores one binding of a node that no longer
+// exists.
 type refusing struct {
 	mu    sync.Mutex
 	left  int // guarded by mu
 	lists int // guarded by mu
 }
 
-// seen returns how many lists it got.
+// seen returns the number of list requests so far.
 func (s *refusing) seen() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,8 +50,8 @@ func (s *refusing) RoundTrip(r *http.Request) (*http.Response, error) {
 		Body: io.NopCloser(strings.NewReader(body)), Request: r}, nil
 }
 
-// TestFailedCensusIsRetried refuses the lists of a census for a while: the node that
-// only a binding names is found once they succeed, after few tries and never again.
+// The controller lists all bindings (the census) to find nodes that no longer exist. If the lists fail, it retries with
+// a backoff, and stops after the first success.
 func TestFailedCensusIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := &refusing{left: 8}
@@ -71,7 +71,7 @@ func TestFailedCensusIsRetried(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		synctest.Wait()
 		if lists := server.seen(); lists > 6 {
-			t.Errorf("%d lists in 30 s: a failing census does not back off", lists)
+			t.Errorf("%d lists in 30 s, want at most 6: a failing census must back off", lists)
 		}
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
@@ -79,7 +79,7 @@ func TestFailedCensusIsRetried(t *testing.T) {
 		found := n.found["vanished"]
 		n.mu.Unlock()
 		if !found {
-			t.Error("the node that only a binding names is not found")
+			t.Error("the census did not find the node that appears only in a binding")
 		}
 		if lists := server.seen(); lists != 8+3 {
 			t.Errorf("%d lists, want 8 refused and 3 of one census", lists)

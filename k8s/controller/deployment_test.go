@@ -13,7 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Without a toleration of its own, a pod stays on a dead node for five minutes. That node may have both replicas.
+// The controller's pods must tolerate an unreachable node only briefly. By default a pod stays on a dead node for five
+// minutes, and both replicas may run on that node.
 func TestReplicasLeaveADeadNodeSoon(t *testing.T) {
 	var deployment struct {
 		Spec struct{ Template corev1.PodTemplateSpec }

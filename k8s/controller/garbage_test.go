@@ -119,7 +119,7 @@ func TestOnlyUnchangedGarbageIsCollected(t *testing.T) {
 		"node that is back":      {deadNode("n1", reclaim.All, reclaim.Nothing), ""},
 		"forgotten empty node":   {deadNode("empty", reclaim.Learned, reclaim.Learned), ""},
 		"deleted empty node":     {deadNode("empty", reclaim.All, reclaim.All), "DELETE empty, DELETE empty"},
-		"user's SRv6Node":        {deadNode("unmanaged", reclaim.All, reclaim.All), "DELETE unmanaged"}, // only the Lease
+		"user's SRv6Node":        {deadNode("unmanaged", reclaim.All, reclaim.All), "DELETE unmanaged"}, // only the Lease is deleted
 		"new reservations":       {unclaimed(time.Hour), ""},
 		"unclaimed reservations": {unclaimed(0), "DELETE other-namespace, DELETE other-network"},
 		"outside hosts":          {func(ctx context.Context, c *cleaner) error { return deleteOutsideHosts(ctx, c.client, "red") }, "DELETE outside-red"},

@@ -23,9 +23,9 @@ func prefix(s string) netip.Prefix {
 	return netip.MustParsePrefix(s)
 }
 
-// TestLocatorOfANode holds where a locator comes from, and what it gives way to.
+// TestLocatorOfANode checks which source a node's locator comes from, and how the controller resolves conflicts.
 func TestLocatorOfANode(t *testing.T) {
-	// the pool has two
+	// This pool has room for two locators.
 	pool := Locators{Pool: prefix("2001:db8:1::/63")}
 	podCIDR := Locators{PodCIDR: true}
 	of := func(locator string, managed bool, created int64) srv6Node {
@@ -34,30 +34,30 @@ func TestLocatorOfANode(t *testing.T) {
 	for name, c := range map[string]struct {
 		o       Locators
 		node    corev1.Node
-		others  map[string]srv6Node // SRv6Nodes, that of node n too
-		want    string              // "": no write
+		others  map[string]srv6Node // the stored SRv6Nodes, including that of the tested node n
+		want    string              // the locator that is written; "" if nothing is written
 		problem bool
 	}{
-		"none asked for":                         {},
-		"annotated":                              {node: node("2001:db8:5::/64", ""), want: "2001:db8:5::/64"},
-		"annotated, wrong":                       {node: node("10.0.0.0/24", ""), problem: true},
-		"annotated, taken":                       {node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"m": of("2001:db8:5::/56", false, 1)}, problem: true},
-		"annotated, wrong, gets one of the pool": {o: pool, node: node("fe80::/64", ""), others: map[string]srv6Node{"m": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:1:1::/64", problem: true},
-		"annotated with its pod CIDR":            {node: node("2001:db8:7:10::/64", "2001:db8:7:10::/60"), problem: true},
+		"no source of locators":                {},
+		"annotated":                            {node: node("2001:db8:5::/64", ""), want: "2001:db8:5::/64"},
+		"annotated, wrong":                     {node: node("10.0.0.0/24", ""), problem: true},
+		"annotated, taken":                     {node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"m": of("2001:db8:5::/56", false, 1)}, problem: true},
+		"invalid annotation, so from the pool": {o: pool, node: node("fe80::/64", ""), others: map[string]srv6Node{"m": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:1:1::/64", problem: true},
+		"annotated with its pod CIDR":          {node: node("2001:db8:7:10::/64", "2001:db8:7:10::/60"), problem: true},
 		"the pool covers a router": {o: Locators{Pool: pool.Pool, Covers: func(l netip.Prefix) string {
 			return map[netip.Prefix]string{prefix("2001:db8:1::/64"): "a router"}[l]
 		}}, others: map[string]srv6Node{"m": of("2001:db8:1:1::/64", true, 1)}, problem: true},
-		"annotated later":                {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:5::/64"},
-		"last of the pool":               {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:1:1::/64"},
-		"pool is full":                   {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/48", false, 1)}, problem: true},
-		"keeps its own":                  {o: pool, others: map[string]srv6Node{"n": of("2001:db8:9::/64", true, 1)}},
-		"written by hand":                {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:9::/64", false, 1)}},
-		"older one has it":               {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 2), "m": of("2001:db8:1::/64", false, 1)}, want: "2001:db8:1:1::/64"},
-		"younger one wants it":           {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1), "m": of("2001:db8:1::/64", false, 2)}},
-		"end of the pod CIDR":            {o: podCIDR, node: node("", "2001:db8:7:10::/60"), want: "2001:db8:7:1f::/64"},
-		"pod CIDR of no more":            {o: podCIDR, node: node("", "2001:db8:7:10::/64"), problem: true},
-		"no IPv6 pod CIDR":               {o: podCIDR, node: node("", "10.0.0.0/24"), problem: true},
-		"annotated alongside a pod CIDR": {o: podCIDR, node: node("2001:db8:5::/64", "10.0.0.0/24"), want: "2001:db8:5::/64"},
+		"annotated later":                     {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:5::/64"},
+		"last of the pool":                    {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/64", true, 1)}, want: "2001:db8:1:1::/64"},
+		"pool is full":                        {o: pool, others: map[string]srv6Node{"m": of("2001:db8:1::/48", false, 1)}, problem: true},
+		"the node keeps its locator":          {o: pool, others: map[string]srv6Node{"n": of("2001:db8:9::/64", true, 1)}},
+		"written by hand":                     {o: pool, node: node("2001:db8:5::/64", ""), others: map[string]srv6Node{"n": of("2001:db8:9::/64", false, 1)}},
+		"an older node has the locator":       {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 2), "m": of("2001:db8:1::/64", false, 1)}, want: "2001:db8:1:1::/64"},
+		"a younger node asks for the locator": {o: pool, others: map[string]srv6Node{"n": of("2001:db8:1::/64", true, 1), "m": of("2001:db8:1::/64", false, 2)}},
+		"end of the pod CIDR":                 {o: podCIDR, node: node("", "2001:db8:7:10::/60"), want: "2001:db8:7:1f::/64"},
+		"pod CIDR of only 64 bits":            {o: podCIDR, node: node("", "2001:db8:7:10::/64"), problem: true},
+		"no IPv6 pod CIDR":                    {o: podCIDR, node: node("", "10.0.0.0/24"), problem: true},
+		"annotated alongside a pod CIDR":      {o: podCIDR, node: node("2001:db8:5::/64", "10.0.0.0/24"), want: "2001:db8:5::/64"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newAllocator(c.o, slog.New(slog.DiscardHandler))
@@ -65,10 +65,10 @@ func TestLocatorOfANode(t *testing.T) {
 			p.setHost(&c.node, false)
 			op := p.decide("n", c.others)
 			if got := written(t, op); got != c.want {
-				t.Errorf("%v of locator %q, want %q", op.Verb, got, c.want)
+				t.Errorf("%v wrote the locator %q, want %q", op.Verb, got, c.want)
 			}
 			if (p.logged["n"] != "") != c.problem {
-				t.Errorf("problem %q", p.logged["n"])
+				t.Errorf("the logged problem is %q, but the case expects the opposite", p.logged["n"])
 			}
 		})
 	}
@@ -94,8 +94,8 @@ func written(t *testing.T, op writer.Op) string {
 	return ""
 }
 
-// TestLocatorsInFlightAreTaken: two Nodes whose SRv6Nodes are not seen yet get different
-// locators, and each the same one when it is decided again.
+// Nodes whose new SRv6Nodes are not in the cache yet get different locators. A repeated decision gives each Node the
+// same locator again.
 func TestLocatorsInFlightAreTaken(t *testing.T) {
 	p := newAllocator(Locators{Pool: prefix("2001:db8:1::/62")}, slog.New(slog.DiscardHandler))
 	got := map[string]string{}
@@ -104,7 +104,7 @@ func TestLocatorsInFlightAreTaken(t *testing.T) {
 			p.setHost(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, false)
 			l := written(t, p.decide(name, nil))
 			if l == "" || (got[name] != "" && got[name] != l) {
-				t.Errorf("%s gets %q, before %q", name, l, got[name])
+				t.Errorf("%s got the locator %q, and earlier %q", name, l, got[name])
 			}
 			got[name] = l
 		}
@@ -114,7 +114,7 @@ func TestLocatorsInFlightAreTaken(t *testing.T) {
 		seen[l] = true
 	}
 	if len(seen) != 4 {
-		t.Errorf("locators %v", got)
+		t.Errorf("got the locators %v, want 4 different ones", got)
 	}
 }
 

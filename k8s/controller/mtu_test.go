@@ -49,12 +49,12 @@ func TestStoredDefaultMTUIsReplacedOnlyIfItDoesNotFit(t *testing.T) {
 		nodes        []*model.Node
 		stored, want int32
 	}{
-		"from before the encryption":       {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, 1386, 1364},
-		"native nodes still carry it":      {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Transport: model.Native}}}, 1386, 1386},
-		"nodes without an agent":           {[]*model.Node{{UnderlayMTU: 9000, Receives: udp4}, {}, {UnderlayMTU: 1500, Dead: true}}, 8886, 8864},
-		"no node has published":            {[]*model.Node{{}}, 8886, 8886},
-		"the underlay has become larger":   {[]*model.Node{{UnderlayMTU: 9000, Receives: udp4}}, 1364, 1364},
-		"a node publishes an absurd value": {[]*model.Node{{UnderlayMTU: 68, Receives: udp4}}, 1364, 576},
+		"a default from before the encryption": {[]*model.Node{{UnderlayMTU: 1500, Receives: udp4}}, 1386, 1364},
+		"the default still fits native nodes":  {[]*model.Node{{UnderlayMTU: 1500, Receives: &model.Receives{Transport: model.Native}}}, 1386, 1386},
+		"nodes without an agent":               {[]*model.Node{{UnderlayMTU: 9000, Receives: udp4}, {}, {UnderlayMTU: 1500, Dead: true}}, 8886, 8864},
+		"no node has published":                {[]*model.Node{{}}, 8886, 8886},
+		"the underlay has become larger":       {[]*model.Node{{UnderlayMTU: 9000, Receives: udp4}}, 1364, 1364},
+		"a node publishes an absurd value":     {[]*model.Node{{UnderlayMTU: 68, Receives: udp4}}, 1364, 576},
 	} {
 		status := v1alpha1.NetworkStatus{MTU: c.stored, DefaultMTU: c.stored}
 		summarizeMTUs(c.nodes, true).setMTU(&source.NetworkObject{}, &status)

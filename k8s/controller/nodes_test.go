@@ -14,7 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A new active replica may list the SRv6Nodes before the Leases. The first sight of a Lease is no renewal.
+// A dead node stays dead when another replica becomes active. That replica may list the SRv6Nodes before the Leases,
+// and must not count its first read of a Lease as a renewal.
 func TestDeadNodeStaysDeadWhenAnotherReplicaTakesOver(t *testing.T) {
 	api, err := client.New(&rest.Config{Host: "http://unused"})
 	testnet.Must(t, err)
@@ -29,6 +30,6 @@ func TestDeadNodeStaysDeadWhenAnotherReplicaTakesOver(t *testing.T) {
 	n.setLease(&coordinationv1.Lease{ObjectMeta: name}, false)
 	n.check([numWatches]bool{true, true, true}, nil)
 	if v := n.verdict("dead"); v.Node == "" || v.Alive {
-		t.Errorf("got %+v", v)
+		t.Errorf("got the verdict %+v, want a dead node", v)
 	}
 }

@@ -15,17 +15,18 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-// The name of an endpoint has only the start of a very long pod name.
+// An endpoint without an owner is kept while its pod runs, also if the pod's name is so long that the endpoint's name
+// contains only its start.
 func TestEndpointWithoutOwnerStaysWhileItsPodRuns(t *testing.T) {
 	long := strings.Repeat("a", 252)
 	for name, c := range map[string]struct {
 		endpointOf, runs string
 		want             int
 	}{
-		"short name":                  {"web", "web", 1},
-		"another pod":                 {"web", "db", 0},
-		"long name":                   {long + "b", long + "b", 1},
-		"another pod that is as long": {long + "b", long + "c", 0},
+		"short name":                            {"web", "web", 1},
+		"another pod":                           {"web", "db", 0},
+		"long name":                             {long + "b", long + "b", 1},
+		"another pod with the same long prefix": {long + "b", long + "c", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			apisim.Test(t, func(t *testing.T) {

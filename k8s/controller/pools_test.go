@@ -13,7 +13,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// A pool gets one more endpoint each second until it is full.
+// The controller rarely writes a pool's usage, but writes it at once when the pool is full. The test adds one endpoint
+// each second.
 func TestUsageIsWrittenRarelyButAFullPoolAtOnce(t *testing.T) {
 	red := &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{Prefixes: []v1alpha1.Prefix{"10.0.0.0/28"}}}
 	p := newPools(func(string) *v1alpha1.Network { return red })
@@ -29,6 +30,6 @@ func TestUsageIsWrittenRarelyButAFullPoolAtOnce(t *testing.T) {
 		}
 	}
 	if got := fmt.Sprint(written); got != "[13 3 0]" {
-		t.Errorf("wrote %s free addresses", got)
+		t.Errorf("the written numbers of free addresses are %s, want [13 3 0]", got)
 	}
 }

@@ -19,7 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Uninstalling picot deletes the bindings of stopped VMs. After a new installation, pods could take them.
+// The controller recreates the missing bindings of stopped VMs at once. Uninstalling picot deletes these bindings, so
+// after a new installation pods could take the addresses.
 func TestControllerRestoresReservationsAtOnce(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		server, log := apisim.New(), slog.New(slog.DiscardHandler)

@@ -16,7 +16,8 @@ import (
 	"picot.dev/picot/k8s/apisim"
 )
 
-// The node's agent keeps renewing its Lease, and publishes its key in every SRv6Node that it gets.
+// Deleting a node's Node and SRv6Node revokes its key, in either order. Meanwhile the node's agent keeps renewing its
+// Lease, and publishes its key in every new SRv6Node.
 func TestRevocationNeedsNoOrder(t *testing.T) {
 	type steps = []any
 	const deleteNode, deleteSRv6Node, register = "delete the Node", "delete the SRv6Node", "register"

@@ -25,8 +25,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// kubeVirt adds a VM with the interface lan to an API server, and a NetworkAttachmentDefinition for each Network.
-// The fields vm and instance hold the interface's network, or one of "removed", "absent", "missing" and "error".
+// kubeVirt adds KubeVirt's objects to an API server: a VM with the interface lan, and a NetworkAttachmentDefinition for
+// each Network. The fields vm and instance hold the interface's network, or one of "removed", "absent", "missing" and
+// "error".
 type kubeVirt struct {
 	http.RoundTripper
 	vm, instance string

@@ -20,7 +20,7 @@ import (
 
 const unreachable = 0
 
-// scripted answers requests with the given status codes, and then with 200.
+// scripted is a fake API server that answers requests with the given status codes, and then with 200.
 type scripted struct {
 	codes   []int
 	methods string
@@ -39,7 +39,8 @@ func (s *scripted) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: code, Body: io.NopCloser(strings.NewReader("{}"))}, nil
 }
 
-// TestEvents in test/integration checks the Events themselves, on a real API server.
+// This test checks which requests the writer sends for one Event. TestEvents in test/integration checks the stored
+// Events on a real API server.
 func TestRequestsForOneEvent(t *testing.T) {
 	for _, c := range []struct {
 		name        string

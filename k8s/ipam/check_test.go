@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// TestFindings holds what is wrong with an address, and what is not.
+// TestFindings checks which problems of an address the checker reports, and that it accepts correct addresses.
 func TestFindings(t *testing.T) {
 	now := time.Now()
 	endpoint := func(name, uid string, addresses ...v1alpha1.IPAddress) *v1alpha1.NetworkEndpoint {
@@ -34,21 +34,21 @@ func TestFindings(t *testing.T) {
 	for name, c := range map[string]struct {
 		endpoints endpoints
 		neighbor  *v1alpha1.Neighbor
-		want      string // outcome and a part of the problem; "": nothing
+		want      string // the outcome and the start of the problem; "" if there is no finding
 	}{
-		"in use":                      {endpoints{endpoint("a", "u", "10.0.0.200")}, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", time.Hour), ""},
-		"endpoint is gone":            {nil, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", 0), "fail leaked: the endpoint is gone"},
-		"endpoint has another life":   {endpoints{endpoint("a", "v", "10.0.0.200")}, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", 0), "fail leaked: the endpoint is gone"},
-		"endpoint changed":            {endpoints{endpoint("a", "u", "10.0.0.201")}, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", 0), "fail leaked: the endpoint no longer has"},
-		"endpoint is being deleted":   {endpoints{going}, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", 0), ""},
-		"just reserved":               {nil, neighbor("10.0.0.200", "a", "", "", time.Minute), ""},
-		"reserved long ago":           {nil, neighbor("10.0.0.200", "a", "", "", time.Hour), "fail leaked: reserved"},
-		"learned":                     {nil, learned, ""},
-		"two endpoints":               {endpoints{endpoint("a", "u", "10.0.0.200"), endpoint("b", "v", "10.0.0.200")}, nil, "fail also an address of endpoint default/a"},
-		"given up by one":             {endpoints{going, endpoint("b", "v", "10.0.0.200")}, nil, ""},
-		"outside the prefixes":        {endpoints{endpoint("a", "u", "192.0.2.1")}, nil, "fail outside the prefixes"},
-		"link-local":                  {endpoints{endpoint("a", "u", "fe80::1")}, nil, ""},
-		"asked for outside the range": {endpoints{endpoint("a", "u", "10.0.0.5")}, neighbor("10.0.0.5", "a", "u", "02:00:00:00:00:01", 0), "warn outside the ranges"},
+		"in use":                                {endpoints{endpoint("a", "u", "10.0.0.200")}, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", time.Hour), ""},
+		"endpoint is gone":                      {nil, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", 0), "fail leaked: the endpoint is gone"},
+		"endpoint was recreated":                {endpoints{endpoint("a", "v", "10.0.0.200")}, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", 0), "fail leaked: the endpoint is gone"},
+		"endpoint changed":                      {endpoints{endpoint("a", "u", "10.0.0.201")}, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", 0), "fail leaked: the endpoint no longer has"},
+		"endpoint is being deleted":             {endpoints{going}, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", 0), ""},
+		"just reserved":                         {nil, neighbor("10.0.0.200", "a", "", "", time.Minute), ""},
+		"reserved long ago":                     {nil, neighbor("10.0.0.200", "a", "", "", time.Hour), "fail leaked: reserved"},
+		"learned":                               {nil, learned, ""},
+		"two endpoints":                         {endpoints{endpoint("a", "u", "10.0.0.200"), endpoint("b", "v", "10.0.0.200")}, nil, "fail also an address of endpoint default/a"},
+		"one of two endpoints is being deleted": {endpoints{going, endpoint("b", "v", "10.0.0.200")}, nil, ""},
+		"outside the prefixes":                  {endpoints{endpoint("a", "u", "192.0.2.1")}, nil, "fail outside the prefixes"},
+		"link-local":                            {endpoints{endpoint("a", "u", "fe80::1")}, nil, ""},
+		"asked for outside the range":           {endpoints{endpoint("a", "u", "10.0.0.5")}, neighbor("10.0.0.5", "a", "u", "02:00:00:00:00:01", 0), "warn outside the ranges"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, err := PoolOf(networkOf([]v1alpha1.Prefix{"10.0.0.0/24"}, []v1alpha1.Prefix{"10.0.0.128/25"}, nil))
@@ -66,7 +66,7 @@ func TestFindings(t *testing.T) {
 			for _, f := range k.report().Findings {
 				got += f.Outcome + " " + f.Problem
 				if f.Remedy == "" || f.Endpoint == "" || f.Address == "" || f.Network != "red" {
-					t.Errorf("incomplete: %+v", f)
+					t.Errorf("the finding has an empty or wrong field: %+v", f)
 				}
 			}
 			if (got == "") != (c.want == "") || !strings.HasPrefix(got, c.want) {

@@ -19,7 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Release lists the reservations, and then deletes them. An endpoint may begin to use one before either request.
+// Release keeps a reserved address that an endpoint begins to use meanwhile. That can happen before Release lists the
+// reservations, or before it deletes them.
 func TestReleaseKeepsAReservationThatAnEndpointBeginsToUse(t *testing.T) {
 	const requestTime = time.Second
 	for usedAfter, want := range map[time.Duration]int{requestTime / 2: 1, requestTime * 3 / 2: 1, time.Hour: 0} {
@@ -46,7 +47,7 @@ func TestReleaseKeepsAReservationThatAnEndpointBeginsToUse(t *testing.T) {
 	}
 }
 
-// A request for a free and a taken address fails, and leaves no reservation of the free one behind.
+// A request for one free and one taken address fails, and does not leave the free address reserved.
 func TestAddressOfAnotherOwnerIsNeitherTakenNorReleased(t *testing.T) {
 	free := netip.MustParseAddr("10.0.0.4")
 	taken := netip.MustParseAddr("10.0.0.5")

@@ -26,18 +26,19 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// server is one Lease behind a transport that may answer late.
+// server is a fake API server that stores one Lease, and can delay its answers.
 type server struct {
-	late func(replica string) time.Duration // nil: at once
+	late func(replica string) time.Duration // returns the delay of an answer; if nil, there is no delay
 
 	mu      sync.Mutex
 	version int
 	lease   *coordinationv1.Lease
 }
 
-// of returns the configuration of one replica.
+// of returns the API client of one replica.
 func (s *server) of(replica string) *client.Client {
-	api, _ := client.New(&rest.Config{Host: "http://lease", Transport: from{s, replica}, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}) // a configuration without TLS cannot fail
+	// A configuration without TLS cannot fail.
+	api, _ := client.New(&rest.Config{Host: "http://lease", Transport: from{s, replica}, ContentConfig: rest.ContentConfig{ContentType: "application/json"}})
 	return api
 }
 
@@ -46,8 +47,7 @@ type from struct {
 	replica string
 }
 
-// RoundTrip implements http.RoundTripper: what is written is stored at once, and the
-// answer may come after the caller gave up.
+// RoundTrip implements http.RoundTripper. It stores a write at once, but may answer after the caller's timeout.
 func (f from) RoundTrip(r *http.Request) (*http.Response, error) {
 	code, body := f.serve(r)
 	if f.late != nil {
@@ -92,7 +92,7 @@ func status(code int, reason metav1.StatusReason) (int, []byte) {
 	return code, body
 }
 
-// run starts replicas that stand for election until the end of the bubble's test.
+// run starts replicas that take part in the election until stop is called.
 func (s *server) run(t *testing.T, count int, lead func(replica string, ctx context.Context)) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -111,17 +111,17 @@ func (s *server) run(t *testing.T, count int, lead func(replica string, ctx cont
 	}
 }
 
-// TestNeverTwoLeaders has every answer come late for hours, some after the deadline of
-// the request, and cuts off the leader again and again: there are never two.
+// Two replicas never lead at the same time. For hours, the test delays the API server's answers, some beyond the
+// request's deadline, and repeatedly disconnects the leader.
 func TestNeverTwoLeaders(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
-		var slow sync.Map // replicas that hear nothing in time
+		var slow sync.Map // the replicas whose answers all arrive too late
 		s := &server{late: func(replica string) time.Duration {
 			if _, ok := slow.Load(replica); ok {
 				return time.Minute
 			}
 			switch rand.N(8) {
-			case 0: // a replica may be elected by this answer when its term is over
+			case 0: // this answer may tell a replica that it is elected after its term has ended
 				return rand.N(time.Minute)
 			case 1, 2:
 				return rand.N(5 * time.Second)
@@ -132,7 +132,7 @@ func TestNeverTwoLeaders(t *testing.T) {
 		var leader atomic.Value
 		stop := s.run(t, 5, func(replica string, term context.Context) {
 			if leaders.Add(1) > 1 {
-				t.Errorf("%s leads and so does %v", replica, leader.Load())
+				t.Errorf("%s and %v lead at the same time", replica, leader.Load())
 			}
 			leader.Store(replica)
 			terms.Add(1)
@@ -144,7 +144,7 @@ func TestNeverTwoLeaders(t *testing.T) {
 			time.Sleep(10 * time.Minute)
 			slow.Clear()
 			if replica := leader.Load(); replica != nil {
-				slow.Store(replica, true) // what it writes arrives, and it never knows
+				slow.Store(replica, true) // its writes are stored, but the answers arrive too late
 			}
 		}
 		stop()

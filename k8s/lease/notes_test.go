@@ -21,7 +21,7 @@ func TestNotesAreBoundedAndEndWithTheLease(t *testing.T) {
 	var m metav1.ObjectMeta
 	n.notes.annotate(&m, true)
 	if silent := strings.Split(m.Annotations[SilentAnnotation], ","); len(silent) != maxNotes || m.Annotations[AnsweringAnnotation] != "b" {
-		t.Errorf("the annotations are %v", m.Annotations)
+		t.Errorf("the Lease has the annotations %v, want maxNotes silent nodes and the answering node b", m.Annotations)
 	}
 	n.notes.annotate(&m, false)
 	if len(m.Annotations) > 0 {
@@ -29,9 +29,9 @@ func TestNotesAreBoundedAndEndWithTheLease(t *testing.T) {
 	}
 }
 
-// Otherwise one agent could be two witnesses.
+// A node name that is repeated in an annotation counts once. Otherwise one agent could count as two witnesses.
 func TestRepeatedNameIsOneNote(t *testing.T) {
 	if notes := NotesOf(map[string]string{SilentAnnotation: "a,a,,a"}); len(notes.Silent) != 1 || len(notes.Answering) != 0 {
-		t.Errorf("the notes are %+v", notes)
+		t.Errorf("got the notes %+v, want one silent node", notes)
 	}
 }

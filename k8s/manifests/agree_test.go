@@ -72,11 +72,12 @@ func conflicts() []conflict {
 	}
 }
 
-// outcome is the part of a result that all sources of objects must agree on.
+// outcome holds the parts of a result that must be equal whether the objects come from manifests or from the API
+// server.
 type outcome struct {
 	Networks  map[string]model.Network
 	Nodes     map[string]model.Node
-	Endpoints map[string]model.Endpoint // of node1, without UIDs
+	Endpoints map[string]model.Endpoint // the endpoints of node1, without their UIDs
 	Problems  []string
 }
 

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A file is cut when what was written in place is less than it was.
+// The reader reports a file as truncated (State.Cut) if it was overwritten in place and has lost content.
 func TestCutNamesFilesThatLostSomethingInPlace(t *testing.T) {
 	blue := strings.ReplaceAll(red(2), "red", "blue")
 	for _, c := range []struct {
@@ -28,7 +28,7 @@ func TestCutNamesFilesThatLostSomethingInPlace(t *testing.T) {
 		{"one object more", inPlace(red(1) + "---\n" + blue + "---\n" + strings.ReplaceAll(red(3), "red", "green")), false},
 		{"written again", inPlace(red(1) + "---\n" + blue), false},
 		{"unreadable", inPlace("kind: ["), false},
-		{"another renamed over it", func(t *testing.T, p string) {
+		{"another file is renamed over it", func(t *testing.T, p string) {
 			write(t, filepath.Dir(p), "new", blue)
 			testnet.Must(t, os.Rename(filepath.Join(filepath.Dir(p), "new"), p))
 		}, false},
@@ -39,7 +39,7 @@ func TestCutNamesFilesThatLostSomethingInPlace(t *testing.T) {
 			write(t, dir, "f.yaml", red(1)+"---\n"+blue, "other.yaml", strings.ReplaceAll(red(9), "red", "other"))
 			r := newReader(dir)
 			if s, errs := r.read(); len(errs) > 0 || len(s.Cut) > 0 || len(s.Networks) != 3 {
-				t.Fatalf("%v, cut %q, %d networks", errs, s.Cut, len(s.Networks))
+				t.Fatalf("first read: errors %v, truncated files %q, %d networks; want only 3 networks", errs, s.Cut, len(s.Networks))
 			}
 			path := filepath.Join(dir, "f.yaml")
 			c.change(t, path)
@@ -48,10 +48,10 @@ func TestCutNamesFilesThatLostSomethingInPlace(t *testing.T) {
 				want = []string{path}
 			}
 			if s, _ := r.read(); !slices.Equal(s.Cut, want) {
-				t.Errorf("cut %q, want %q", s.Cut, want)
+				t.Errorf("the truncated files are %q, want %q", s.Cut, want)
 			}
 			if s, _ := r.read(); len(s.Cut) > 0 {
-				t.Errorf("the next read says %q again", s.Cut)
+				t.Errorf("the next read reports %q as truncated again", s.Cut)
 			}
 		})
 	}

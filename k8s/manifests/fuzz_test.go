@@ -11,9 +11,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// FuzzDecode holds that any text is read without a panic, to the same result
-// each time, that every error stands on a line of the text, and that what is
-// taken stands up to the rules between objects.
+// FuzzDecode checks that decoding any text does not panic and always gives the same result. Each error must name a line
+// of the text, and the resolver must be able to process the accepted objects.
 func FuzzDecode(f *testing.F) {
 	for _, s := range seeds() {
 		f.Add([]byte(s))
@@ -21,8 +20,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(checkDecode)
 }
 
-// TestMutatedManifests does the same for mutations of the seeds, as a part of
-// every run.
+// TestMutatedManifests runs the checks of FuzzDecode on random mutations of its seeds, in every ordinary test run.
 func TestMutatedManifests(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 10))
 	all := seeds()
@@ -64,21 +62,21 @@ func checkDecode(t *testing.T, text []byte) {
 	lines := bytes.Count(text, []byte("\n")) + 1
 	for _, e := range c.errors {
 		if e.Line < 1 || e.Line > lines {
-			t.Fatalf("line %d of %d: %v", e.Line, lines, e)
+			t.Fatalf("an error names line %d, but the text has %d lines: %v", e.Line, lines, e)
 		}
 		if e.Reason == "" || e.Is == nil {
-			t.Fatalf("an error that says nothing: %+v", e)
+			t.Fatalf("an error has no reason or no sentinel: %+v", e)
 		}
 	}
 	again := decode("f.yaml", bytes.Clone(text))
 	if !reflect.DeepEqual(c.errors, again.errors) || len(c.objects) != len(again.objects) {
-		t.Fatal("two readings of one text")
+		t.Fatal("decoding the same text twice gave different results")
 	}
 	objects := map[model.Ref]*object{}
 	for i := range c.objects {
 		o := &c.objects[i]
 		if objects[o.ref] != nil {
-			t.Fatalf("%v is there twice", o.ref)
+			t.Fatalf("%v was decoded twice", o.ref)
 		}
 		objects[o.ref] = o
 		o.line("spec.prefixes[0]")
@@ -86,7 +84,7 @@ func checkDecode(t *testing.T, text []byte) {
 	_, problems := newReader("").resolve(objects)
 	for _, p := range problems {
 		if objects[p.Object] == nil {
-			t.Fatalf("a problem with an object that is not there: %v", p.Error())
+			t.Fatalf("a problem names an object that does not exist: %v", p.Error())
 		}
 	}
 }

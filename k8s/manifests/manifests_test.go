@@ -32,7 +32,7 @@ metadata: {name: node1}
 spec: {locator: "2001:db8:0:1::/64"}
 `
 
-// write puts files, named name and text in turn, into dir.
+// write creates files in dir. The arguments are pairs of a file name and its content.
 func write(t *testing.T, dir string, files ...string) {
 	t.Helper()
 	for i := 0; i < len(files); i += 2 {
@@ -42,8 +42,8 @@ func write(t *testing.T, dir string, files ...string) {
 	}
 }
 
-// wantErrors checks that errs are, in order, at these "file:line" with a text
-// that holds what follows the space.
+// wantErrors fails the test unless errs match want, in order. Each entry of want has the form "file:line text", where
+// text is a part of the error message.
 func wantErrors(t *testing.T, dir string, errs []Error, want ...string) {
 	t.Helper()
 	ok := len(errs) == len(want)
@@ -68,24 +68,24 @@ func TestLoadTheExample(t *testing.T) {
 	wantErrors(t, dir, errs)
 	n := s.Networks["red"]
 	if n.ID != 100 || n.MTU != 1446 || !n.LinkLocal || len(n.Prefixes) != 2 || !n.Learning.Enabled || n.PortSecurity != model.SecurityUnset {
-		t.Errorf("network %+v", n)
+		t.Errorf("the network was read wrongly: %+v", n)
 	}
 	e := s.Endpoints[model.EndpointKey{Namespace: "default", Name: "pod-a"}]
 	if e.Node != "node1" || e.MAC.String() != "02:00:00:00:00:0a" || len(e.Addresses) != 2 || e.Profile != "app=web;" || e.Interface != "veth-a" {
-		t.Errorf("endpoint %+v", e)
+		t.Errorf("the endpoint was read wrongly: %+v", e)
 	}
 	if s.Nodes["node1"].Locator != netip.MustParsePrefix("2001:db8:0:1::/64") {
-		t.Errorf("node %+v", s.Nodes["node1"])
+		t.Errorf("the node has the wrong locator: %+v", s.Nodes["node1"])
 	}
 	if len(s.FDB) != 1 || len(s.Neighbors) != 3 {
 		t.Errorf("%d FDB entries and %d neighbors, want 1 and 2 + link-local", len(s.FDB), len(s.Neighbors))
 	}
 	if at := s.At(model.Ref{Kind: "NetworkEndpoint", Namespace: "default", Name: "pod-a"}); at != filepath.Join(dir, "lab.yaml")+":7" {
-		t.Errorf("pod-a is at %s", at)
+		t.Errorf("the position of pod-a is %s, want line 7 of lab.yaml", at)
 	}
 }
 
-// TestAsKubectlTakesThem reads the forms kubectl reads.
+// The reader accepts the same file formats as kubectl.
 func TestAsKubectlTakesThem(t *testing.T) {
 	const net = "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: %s}\nspec: {id: %d}\n"
 	item := func(name string, id int) string { return fmt.Sprintf(net, name, id) }
@@ -104,7 +104,7 @@ func TestAsKubectlTakesThem(t *testing.T) {
 		{"List", "a.yaml", "apiVersion: v1\nkind: List\nitems:\n- apiVersion: picot.dev/v1alpha1\n  kind: Network\n  metadata: {name: a}\n  spec: {id: 1}\n- apiVersion: picot.dev/v1alpha1\n  kind: Network\n  metadata: {name: b}\n  spec: {id: 2}\n", 2},
 		{"NetworkList", "a.yaml", "apiVersion: picot.dev/v1alpha1\nkind: NetworkList\nmetadata: {resourceVersion: '5'}\nitems:\n- {apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: a}, spec: {id: 1}}\n", 1},
 		{"anchors and merge keys", "a.yaml", "apiVersion: &v picot.dev/v1alpha1\nkind: Network\nmetadata: &m {name: a}\nspec: {<<: {id: 1}}\n", 1},
-		{"what the server adds", "a.yaml", item("a", 1) + "status:\n  conditions:\n  - {type: Ready, status: \"True\", reason: R, message: m, lastTransitionTime: \"2026-01-01T00:00:00Z\"}\n", 1},
+		{"fields that the API server adds", "a.yaml", item("a", 1) + "status:\n  conditions:\n  - {type: Ready, status: \"True\", reason: R, message: m, lastTransitionTime: \"2026-01-01T00:00:00Z\"}\n", 1},
 		{"other extension", "a.txt", item("a", 1), 0},
 		{"hidden", ".a.yaml", item("a", 1), 0},
 		{"editor's backup", "a.yaml~", item("a", 1), 0},
@@ -127,7 +127,7 @@ func TestAsKubectlTakesThem(t *testing.T) {
 		s, errs := Load(dir)
 		wantErrors(t, dir, errs)
 		if _, ok := s.Endpoints[model.EndpointKey{Namespace: "default", Name: "x"}]; !ok {
-			t.Errorf("endpoints %v", s.Endpoints)
+			t.Errorf("got the endpoints %v, want default/x", s.Endpoints)
 		}
 	})
 	t.Run("subdirectories and devices", func(t *testing.T) {
@@ -143,8 +143,7 @@ func TestAsKubectlTakesThem(t *testing.T) {
 	})
 }
 
-// TestErrorsSayWhere holds, for each fault, its line, its field and the remedy,
-// and that everything else of the file is taken.
+// Each error names its line, its field and the remedy. The reader still accepts the other objects of the file.
 func TestErrorsSayWhere(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
@@ -198,21 +197,21 @@ func TestErrorsSayWhere(t *testing.T) {
 			s, errs := Load(dir)
 			wantErrors(t, dir, errs, c.want...)
 			if _, ok := s.Networks["other"]; !ok && c.name != "separator" {
-				t.Error("the good document of the bad file was not taken")
+				t.Error("the valid document of the invalid file was not accepted")
 			}
 			if len(s.Nodes) < 1 {
-				t.Error("the good file was not taken")
+				t.Error("the valid file was not accepted")
 			}
 			for _, e := range errs {
 				if e.Unwrap() == nil || e.Reason == "" {
-					t.Errorf("no reason: %+v", e)
+					t.Errorf("an error has no reason or no sentinel: %+v", e)
 				}
 			}
 		})
 	}
 }
 
-// again writes text to lab.yaml and reads once more.
+// again writes text to lab.yaml, and returns the result of reading the directory again.
 func again(t *testing.T, r *reader, text string) (State, []Error) {
 	t.Helper()
 	write(t, r.dir, "lab.yaml", text)
@@ -232,8 +231,8 @@ func TestBadFileKeepsTheLastGoodState(t *testing.T) {
 			func(s State) bool {
 				return s.Networks["red"].ID == 100 && s.Endpoints[model.EndpointKey{Namespace: "default", Name: "pod-a"}].Profile == "app=db;"
 			}},
-		{"unknown kind takes nothing away", strings.Replace(lab, "kind: SRv6Node", "kind: SRv6Nod", 1), 1, nil},
-		{"wrong version of one", strings.Replace(lab, "v1alpha1\nkind: SRv6Node", "v1alpha2\nkind: SRv6Node", 1), 1, nil},
+		{"an unknown kind removes no object", strings.Replace(lab, "kind: SRv6Node", "kind: SRv6Nod", 1), 1, nil},
+		{"wrong API version of one object", strings.Replace(lab, "v1alpha1\nkind: SRv6Node", "v1alpha2\nkind: SRv6Node", 1), 1, nil},
 		{"emptied", "", 0, func(s State) bool { return len(s.Networks)+len(s.Endpoints)+len(s.Nodes) == 0 }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -242,18 +241,18 @@ func TestBadFileKeepsTheLastGoodState(t *testing.T) {
 			wantErrors(t, r.dir, errs)
 			bad, errs := again(t, r, c.text)
 			if len(errs) != c.errors {
-				t.Errorf("errors %v", errs)
+				t.Errorf("got the wrong number of errors: %v", errs)
 			}
 			if c.want == nil && !reflect.DeepEqual(bad.State, good.State) {
 				t.Errorf("the state changed: %+v", model.Diff(good.State, bad.State))
 			}
 			if c.want != nil && !c.want(bad) {
-				t.Errorf("state %+v", bad.State)
+				t.Errorf("wrong state after the invalid edit: %+v", bad.State)
 			}
 			repaired, errs := again(t, r, lab)
 			wantErrors(t, r.dir, errs)
 			if !reflect.DeepEqual(repaired.State, good.State) {
-				t.Error("repaired, and not as before")
+				t.Error("after the file was repaired, the state differs from the original")
 			}
 		})
 	}
@@ -267,7 +266,7 @@ func TestDirectoryGoneKeepsEverything(t *testing.T) {
 	}
 	s, errs := r.read()
 	if !reflect.DeepEqual(s.State, good.State) || len(errs) == 0 || !errors.Is(errs[0], os.ErrNotExist) {
-		t.Errorf("errors %v, state %+v", errs, s.State)
+		t.Errorf("got the errors %v and the state %+v, want ErrNotExist and the unchanged state", errs, s.State)
 	}
 }
 
@@ -278,12 +277,12 @@ func TestDeletedFileTakesItsObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s, errs := r.read(); len(s.Networks) != 0 || len(errs) != 0 {
-		t.Errorf("networks %v, errors %v", s.Networks, errs)
+		t.Errorf("got the networks %v and the errors %v, want none", s.Networks, errs)
 	}
 }
 
-// TestHolderOfAnObjectStays adds a file that sorts first and has the same
-// object: the one that was there stays.
+// If a new file defines an object that already exists, the existing definition stays in effect, even if the new file's
+// name sorts first.
 func TestHolderOfAnObjectStays(t *testing.T) {
 	r := newReader(t.TempDir())
 	again(t, r, lab)
@@ -291,14 +290,14 @@ func TestHolderOfAnObjectStays(t *testing.T) {
 	s, errs := r.read()
 	wantErrors(t, r.dir, errs, "a.yaml:4 already defined at", "a.yaml:9 already defined at", "a.yaml:14 already defined at")
 	if s.Networks["red"].ID != 100 {
-		t.Errorf("id %d", s.Networks["red"].ID)
+		t.Errorf("the network has the ID %d, want 100", s.Networks["red"].ID)
 	}
 	if err := os.Remove(filepath.Join(r.dir, "lab.yaml")); err != nil {
 		t.Fatal(err)
 	}
 	s, errs = r.read()
 	if s.Networks["red"].ID != 101 || len(errs) != 0 {
-		t.Errorf("id %d, errors %v", s.Networks["red"].ID, errs)
+		t.Errorf("got the ID %d and the errors %v, want 101 and no errors", s.Networks["red"].ID, errs)
 	}
 }
 

@@ -50,7 +50,7 @@ func follow(t *testing.T, dir string) *follower {
 	return f
 }
 
-// until waits for a result that satisfies ok.
+// until waits until Watch delivers a result for which ok returns true.
 func (f *follower) until(t *testing.T, what string, ok func(State, []Error) bool) {
 	t.Helper()
 	deadline := time.Now().Add(testnet.Patience)
@@ -63,7 +63,7 @@ func (f *follower) until(t *testing.T, what string, ok func(State, []Error) bool
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("no sight of %s: %d networks, errors %v", what, len(state.Networks), errs)
+			t.Fatalf("timed out waiting for %s: got %d networks and the errors %v", what, len(state.Networks), errs)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
@@ -78,7 +78,7 @@ func red(id int) string {
 	return fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: red}\nspec: {id: %d}\n", id)
 }
 
-// replace writes a file in one step. While write runs, Watch may see an empty file.
+// replace replaces a file atomically. With write, Watch could see an empty file for a moment.
 func replace(t *testing.T, dir, name, text string) {
 	t.Helper()
 	write(t, dir, ".new", text)
@@ -91,14 +91,14 @@ func TestWatchFollowsEditors(t *testing.T) {
 	f := follow(t, dir)
 	path := filepath.Join(dir, "red.yaml")
 
-	write(t, dir, "red.yaml", red(2)) // in place
+	write(t, dir, "red.yaml", red(2)) // some editors overwrite the file in place
 	f.untilID(t, "a write in place", 2)
 
-	write(t, dir, ".red.yaml.swp", red(3)) // write alongside, rename over
+	write(t, dir, ".red.yaml.swp", red(3)) // some write a second file and rename it over the first
 	testnet.Must(t, os.Rename(filepath.Join(dir, ".red.yaml.swp"), path))
 	f.untilID(t, "a rename over the file", 3)
 
-	testnet.Must(t, os.Rename(path, path+"~")) // backup away, write again
+	testnet.Must(t, os.Rename(path, path+"~")) // some rename the file to a backup and write a new one
 	write(t, dir, "red.yaml", red(4))
 	f.untilID(t, "a backup and a new file", 4)
 
@@ -118,7 +118,7 @@ func TestWatchKeepsTheLastGoodState(t *testing.T) {
 	f.until(t, "the repaired file", func(s State, errs []Error) bool { return len(errs) == 0 && s.Networks["red"].ID == 2 })
 }
 
-// TestWatchFollowsVolumeSwaps plays what a kubelet does to a ConfigMap volume.
+// Watch notices the update of a ConfigMap volume, in which the kubelet swaps a symbolic link.
 func TestWatchFollowsVolumeSwaps(t *testing.T) {
 	dir := t.TempDir()
 	version := func(n int) {
@@ -144,7 +144,7 @@ func TestWatchFollowsVolumeSwaps(t *testing.T) {
 func TestWatchSurvivesItsDirectory(t *testing.T) {
 	parent := t.TempDir()
 	dir := filepath.Join(parent, "manifests")
-	f := follow(t, dir) // not there yet
+	f := follow(t, dir) // the directory does not exist yet
 	f.until(t, "the error of a missing directory", func(_ State, errs []Error) bool {
 		return len(errs) == 1 && errors.Is(errs[0], os.ErrNotExist)
 	})
@@ -156,7 +156,7 @@ func TestWatchSurvivesItsDirectory(t *testing.T) {
 	f.until(t, "the error of a directory moved away", func(s State, errs []Error) bool {
 		return len(errs) > 0 && s.Networks["red"].ID == 1
 	})
-	write(t, dir+".old", "red.yaml", red(9)) // no one's business now
+	write(t, dir+".old", "red.yaml", red(9)) // Watch must ignore the moved directory
 	testnet.Must(t, os.Mkdir(dir, 0o700))
 	write(t, dir, "red.yaml", red(2))
 	f.untilID(t, "a directory in the old one's place", 2)
@@ -172,8 +172,8 @@ func TestWatchSurvivesItsDirectory(t *testing.T) {
 	f.untilID(t, "a change in it", 4)
 }
 
-// TestWatchLooksWhereInotifyIsBlind changes the target of a link in another
-// directory.
+// Watch notices a change of a file in another directory that a symbolic link points to, although inotify does not
+// report it.
 func TestWatchLooksWhereInotifyIsBlind(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	write(t, elsewhere, "target", red(1))
@@ -183,7 +183,7 @@ func TestWatchLooksWhereInotifyIsBlind(t *testing.T) {
 	f.untilID(t, "the target's change", 20)
 }
 
-// TestWatchIsQuiet makes changes that change nothing.
+// Watch delivers no new result for file changes that change no object.
 func TestWatchIsQuiet(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "red.yaml", red(1))
@@ -198,6 +198,6 @@ func TestWatchIsQuiet(t *testing.T) {
 		t.Errorf("%d results, want 2", f.calls)
 	}
 	if at := f.state.At(model.Ref{Kind: "Network", Name: "blue"}); at != filepath.Join(dir, "blue.yaml")+":1" {
-		t.Errorf("blue is at %s", at)
+		t.Errorf("the position of blue is %s, want line 1 of blue.yaml", at)
 	}
 }

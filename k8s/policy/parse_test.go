@@ -26,12 +26,12 @@ func parse(t *testing.T, targets, spec string) (model.Policy, []model.Problem) {
 	t.Helper()
 	var o Object
 	if err := json.Unmarshal(encode(t, targets, spec), &o); err != nil {
-		t.Fatalf("a watch would fail: %v", err)
+		t.Fatalf("the policy cannot be decoded, which would break a watch: %v", err)
 	}
 	return Parse(&o)
 }
 
-// summary prints whom a policy isolates, and the rules of each isolated direction.
+// summary returns, as text, which pods a policy isolates and the rules of each isolated direction.
 func summary(p model.Policy) string {
 	text := "{" + p.Pods.String() + "}"
 	for i, d := range []model.Direction{p.Ingress, p.Egress} {
@@ -141,7 +141,7 @@ func FuzzParse(f *testing.F) {
 		}
 		p, list := Parse(&o)
 		if (!p.Ingress.Isolates && !p.Egress.Isolates) || p.Invalid != (len(list) > 0) || (p.Invalid && len(p.Ingress.Rules)+len(p.Egress.Rules) > 0) {
-			t.Errorf("%+v has the problems %v", p, list)
+			t.Errorf("the policy %+v with the problems %v isolates nothing, or is inconsistent with them", p, list)
 		}
 	})
 }

@@ -21,7 +21,9 @@ func TestWhichBindingsAnEndpointMayUse(t *testing.T) {
 	for _, c := range []struct {
 		owner model.EndpointRef
 		node  string
-		want  [4]bool // whether stored, kept and manifest own the binding, and whether it is reserved for stored
+		// want holds whether the endpoints stored, kept and manifest own the binding, and whether the binding is
+		// reserved for the endpoint stored.
+		want [4]bool
 	}{
 		{ref("a", "pod", "uid"), "n1", [4]bool{true, true, true, false}},
 		{ref("a", "pod", "earlier"), "n1", [4]bool{false, true, true, false}},

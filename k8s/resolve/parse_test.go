@@ -14,11 +14,12 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// The API server accepts a field that ParseNetwork forgets, but the field has no effect.
+// Every field of a Network's spec must change the result of ParseNetwork. Otherwise the API server would accept a field
+// that has no effect.
 func TestEveryFieldOfANetworkReachesTheModel(t *testing.T) {
-	// Admission reads this field from the object.
+	// The namespace admission check reads this field from the API object, so the model does not need it.
 	notInModel := []string{"namespaceSelector"}
-	// A boolean needs no example.
+	// examples holds a valid value for each field that is not a boolean.
 	examples := map[string]string{
 		"id":           "2",
 		"prefixes":     "[10.1.0.0/24]",

@@ -98,7 +98,8 @@ func TestWhereAPolicyHolds(t *testing.T) {
 	}
 }
 
-// Every node sorts and logs these problems, and one records their Events at a rate that all tenants share.
+// The number of reported policy problems is limited for each namespace. Every node sorts and logs these problems, and
+// their Events share one rate limit with all other tenants.
 func TestNamespaceHasFewReportedPolicies(t *testing.T) {
 	r := newSnapshot("n1").Resolver
 	key := func(namespace string, i int) model.PolicyKey {

@@ -22,8 +22,8 @@ func mac(n int) packet.MAC { return packet.MACFromUint64(0x020000000000 + uint64
 
 func addr(s string) netip.Addr { return netip.MustParseAddr(s) }
 
-// families are the address families, with the text of address n: one within the
-// prefixes 10.0.0.0/24 and fd00::/64, or outside them if n is over 16 bits.
+// families holds, for each address family, a function that returns address number n as text. The address is inside
+// 10.0.0.0/24 or fd00::/64 for a small n, and outside if n has more than 16 bits.
 var families = map[string]func(n int) string{
 	"v4": func(n int) string { return netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)}).String() },
 	"v6": func(n int) string {
@@ -79,19 +79,19 @@ func TestDuplicateNetworkID(t *testing.T) {
 	s, list := r.Resolve(Candidates{Networks: []model.Network{a, b, c}})
 	wantProblems(t, list, "Network b spec.id")
 	if len(s.Networks) != 2 || s.Networks["a"].ID != 1 || !errors.Is(&list[0], model.ErrDuplicate) {
-		t.Errorf("state %v", s.Networks)
+		t.Errorf("got the networks %v, want a with ID 1, one other, and a duplicate error", s.Networks)
 	}
-	// The holder stays, no matter what order they come in.
+	// The Network that has the ID keeps it, regardless of the order of the input.
 	s2, list := r.Resolve(Candidates{Networks: []model.Network{b, a, c}})
 	wantProblems(t, list, "Network b spec.id")
 	if _, ok := s2.Networks["a"]; !ok {
-		t.Error("the holder lost its id")
+		t.Error("Network a lost its ID")
 	}
-	// The refused one is taken when the holder goes.
+	// The refused Network gets the ID when its holder is deleted.
 	s3, list := r.Resolve(Candidates{Networks: []model.Network{b, c}})
 	wantProblems(t, list)
 	if _, ok := s3.Networks["b"]; !ok {
-		t.Error("b was not taken after a went")
+		t.Error("Network b was not accepted after a was deleted")
 	}
 }
 
@@ -108,7 +108,7 @@ func TestOverlappingLocators(t *testing.T) {
 		{"longer inside", []model.Node{node("a", "2001:db8::/48"), node("b", "2001:db8:0:1::/64")}, []string{"SRv6Node b spec.locator"}},
 		{"shorter around", []model.Node{node("a", "2001:db8:0:1::/64"), node("b", "2001:db8::/32")}, []string{"SRv6Node b spec.locator"}},
 		{"alongside", []model.Node{node("a", "2001:db8:0:1::/64"), node("b", "2001:db8:0:2::/63"), node("c", "2001:db8:0:4::/62")}, nil},
-		{"refused holds nothing", []model.Node{node("a", "2001:db8:0:1::/64"), node("b", "2001:db8::/48"), node("c", "2001:db8:0:2::/64")}, []string{"SRv6Node b spec.locator"}},
+		{"a refused locator blocks no other", []model.Node{node("a", "2001:db8:0:1::/64"), node("b", "2001:db8::/48"), node("c", "2001:db8:0:2::/64")}, []string{"SRv6Node b spec.locator"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, list := new(Standalone).Resolve(Candidates{Nodes: c.nodes})
@@ -125,11 +125,11 @@ func TestNodesInManifestsSwapLocators(t *testing.T) {
 	s, list := r.Resolve(Candidates{Nodes: []model.Node{{Name: "a", Locator: two}, {Name: "b", Locator: one}}})
 	wantProblems(t, list)
 	if s.Nodes["a"].Locator != two || s.Nodes["b"].Locator != one {
-		t.Errorf("nodes %v", s.Nodes)
+		t.Errorf("the nodes have not swapped their locators: %v", s.Nodes)
 	}
 }
 
-// TestLocatorsAgainstAllPairs compares with the comparison of all pairs.
+// The resolver's search for overlapping locators gives the same result as a simple comparison of all pairs.
 func TestLocatorsAgainstAllPairs(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range 300 {
@@ -219,11 +219,11 @@ func TestHolderKeepsItsAddress(t *testing.T) {
 			b := endpoint("b", "red", "n1", 2, ip(20))
 			var r Standalone
 			r.Resolve(Candidates{Networks: []model.Network{red}, Endpoints: []model.Endpoint{endpoint("a", "red", "n1", 1), b}})
-			// a, which comes first, now claims b's address too.
+			// Endpoint a, which comes first in the input, now asks for b's address too.
 			s, list := r.Resolve(Candidates{Networks: []model.Network{red}, Endpoints: []model.Endpoint{endpoint("a", "red", "n1", 1, ip(20)), b}})
 			wantProblems(t, list, "NetworkEndpoint default/a spec.addresses[0]")
 			if h := s.Neighbors[model.AddrKey("red", addr(ip(20)))]; h.MAC != mac(2) {
-				t.Errorf("%s went to %v", ip(20), h.MAC)
+				t.Errorf("%s is bound to %v, want the MAC of endpoint b", ip(20), h.MAC)
 			}
 		})
 	}
@@ -239,7 +239,7 @@ func TestBindingsFollowFromEndpoints(t *testing.T) {
 	wantFDB := map[model.Key]*model.Binding{{Network: "red", MAC: mac(0xa)}: {Static: true, Node: "n1", Endpoint: e.EndpointRef, Profile: e.Profile,
 		Segment: s.Endpoints[e.EndpointKey].Segment}}
 	if !reflect.DeepEqual(s.FDB, wantFDB) {
-		t.Errorf("FDB %v", s.FDB)
+		t.Errorf("wrong FDB: %v", s.FDB)
 	}
 	want := map[model.Key]*model.Binding{}
 	for _, ip := range []string{"10.0.0.5", "fd00::5", "fe80::ff:fe00:a"} {
@@ -255,7 +255,7 @@ func TestBindingsFollowFromEndpoints(t *testing.T) {
 	red.LinkLocal = false
 	s, _ = new(Standalone).Resolve(Candidates{Networks: []model.Network{red}, Endpoints: []model.Endpoint{e}})
 	if len(s.Neighbors) != 2 {
-		t.Errorf("without link-local: %v", s.Neighbors)
+		t.Errorf("without link-local addresses: got the neighbors %v, want 2", s.Neighbors)
 	}
 }
 
@@ -286,10 +286,10 @@ func explicitBindings(t *testing.T, ip func(int) string) {
 	})
 	wantProblems(t, list, "Neighbor "+model.AddrKey("red", addr(ip(0x10006))).Name()+" spec.ip")
 	if len(s.FDB) != 2 || s.FDB[model.MACKey("red", mac(1))].Node != "n1" || s.FDB[model.MACKey("red", mac(2))].Node != "n2" {
-		t.Errorf("FDB %v", s.FDB)
+		t.Errorf("got the FDB %v, want MAC 1 on n1 and MAC 2 on n2", s.FDB)
 	}
 	if len(s.Neighbors) != 2 || s.Neighbors[router.Key].Router != model.RouterYes {
-		t.Errorf("neighbors %v", s.Neighbors)
+		t.Errorf("got the neighbors %v, want 2, one of them a router", s.Neighbors)
 	}
 	_, list = new(Standalone).Resolve(Candidates{
 		Networks: []model.Network{red}, Endpoints: []model.Endpoint{e},
@@ -298,8 +298,7 @@ func explicitBindings(t *testing.T, ip func(int) string) {
 	wantProblems(t, list, "FDBEntry red.02-00-00-00-00-01 status.managingNode", "Neighbor "+router.Key.Name()+" status.mac")
 }
 
-// TestResolveIsDeterministic resolves the same candidates in the same order
-// many times, and after a round trip through Diff and Apply.
+// Resolve always returns the same state for the same input, and Diff and Apply reproduce that state.
 func TestResolveIsDeterministic(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	for range 200 {
@@ -309,23 +308,23 @@ func TestResolveIsDeterministic(t *testing.T) {
 		for range 3 {
 			s2, list2 := new(Standalone).Resolve(c)
 			if !reflect.DeepEqual(s, s2) || !reflect.DeepEqual(list, list2) {
-				t.Fatal("two results of one input")
+				t.Fatal("the same input gave two different results")
 			}
 		}
-		// What was held stays held: the same candidates in any order.
+		// Resolving the same objects in another order must not change the owner of any ID, locator or address.
 		p := c
 		p.Networks = shuffled(r, c.Networks)
 		p.Nodes = shuffled(r, c.Nodes)
 		p.Endpoints = shuffled(r, c.Endpoints)
 		s3, _ := first.Resolve(p)
 		if d := model.Diff(s, s3); d.Len() != 0 {
-			t.Fatalf("the order moved what was held: %+v", d)
+			t.Fatalf("another order of the input changed the state: %+v", d)
 		}
 		other, _ := new(Standalone).Resolve(randomCandidates(r))
 		d := model.Diff(s, other)
 		s.Apply(d)
 		if d := model.Diff(s, other); d.Len() != 0 {
-			t.Fatalf("after Apply: %+v", d)
+			t.Fatalf("the state differs after Apply: %+v", d)
 		}
 	}
 }
@@ -360,7 +359,7 @@ func TestMergeIsLatestWins(t *testing.T) {
 	d.Merge(model.Delta{Networks: map[string]*model.Network{"a": &a, "b": nil}})
 	d.Merge(model.Delta{Networks: map[string]*model.Network{"a": &b}})
 	if d.Len() != 2 || d.Networks["a"].ID != 2 || d.Networks["b"] != nil {
-		t.Errorf("%+v", d)
+		t.Errorf("the merged delta is %+v, want the latest change of each network", d)
 	}
 }
 
@@ -406,7 +405,7 @@ func TestParseRefusals(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		got    []model.Problem
-		field  string // empty: nothing is wrong
+		field  string // the field with the problem; empty if the object is valid
 		remedy string
 	}{
 		{"endpoint", ep(func(*es) {}), "", ""},
@@ -477,7 +476,7 @@ func TestParseRefusals(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			if c.field == "" {
 				if len(c.got) > 0 {
-					t.Errorf("refused: %v", c.got[0].Error())
+					t.Errorf("a valid object was refused: %v", c.got[0].Error())
 				}
 				return
 			}
@@ -492,6 +491,6 @@ func TestBindingWithoutOwnerBindsNothing(t *testing.T) {
 	o := &v1alpha1.FDBEntry{ObjectMeta: metav1.ObjectMeta{Name: "red.02-00-00-00-00-0a"},
 		Spec: v1alpha1.FDBEntrySpec{Network: "red", MAC: "02:00:00:00:00:0a", Source: "learned"}}
 	if _, _, ok, p := ParseFDB(o); ok || len(p) > 0 {
-		t.Errorf("ok %v, problems %v", ok, p)
+		t.Errorf("got ok %v and the problems %v, want false and none", ok, p)
 	}
 }

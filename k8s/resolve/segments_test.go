@@ -15,7 +15,8 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-// colliding returns two names for which a seed gives the same first candidate.
+// colliding returns two names that hash to the same segment at the first attempt. The function seed returns the input
+// of the hash for a name.
 func colliding(seed func(name string) string) (a, b string) {
 	seen := map[uint32]string{}
 	for i := 0; ; i++ {
@@ -72,18 +73,18 @@ func TestSegmentIsUniqueConstantAndNotReused(t *testing.T) {
 		steps []step
 		want  [2]uint32
 	}{
-		"the second takes another":     {[]step{set(a, 0), set(b, 0)}, [2]uint32{first, second}},
-		"and keeps it":                 {[]step{set(a, 0), set(b, 0), deleteA, set(b, 0)}, [2]uint32{0, second}},
-		"also when it is recreated":    {[]step{set(b, 9), recreateB}, [2]uint32{0, 9}},
-		"a deleted one is not reused":  {[]step{set(a, 0), deleteA, set(b, 0)}, [2]uint32{0, second}},
-		"nor after a restart":          {[]step{remember(a, first), set(b, 0)}, [2]uint32{0, second}},
-		"the checkpoint restores it":   {[]step{remember(b, 9), set(b, 0)}, [2]uint32{0, 9}},
-		"also with an earlier UID":     {[]step{remember(b, 9), recreateB}, [2]uint32{0, 9}},
-		"a stored one is listed later": {[]step{set(b, 0), set(a, first)}, [2]uint32{first, second}},
-		"the other agent stored it":    {[]step{set(a, 0), set(a, 9), set(b, 0)}, [2]uint32{9, second}},
-		"the status is edited":         {[]step{set(a, 0), set(a, first), set(a, 9)}, [2]uint32{first, 0}},
-		"two have stored the same":     {[]step{set(a, first), set(b, first)}, [2]uint32{first, second}},
-		"the external one is stored":   {[]step{set(a, model.ExternalSegment)}, [2]uint32{first, 0}},
+		"the second endpoint takes another segment":      {[]step{set(a, 0), set(b, 0)}, [2]uint32{first, second}},
+		"the second keeps it after the first is deleted": {[]step{set(a, 0), set(b, 0), deleteA, set(b, 0)}, [2]uint32{0, second}},
+		"a recreated endpoint keeps its segment":         {[]step{set(b, 9), recreateB}, [2]uint32{0, 9}},
+		"a deleted one is not reused":                    {[]step{set(a, 0), deleteA, set(b, 0)}, [2]uint32{0, second}},
+		"a segment is not reused after a restart":        {[]step{remember(a, first), set(b, 0)}, [2]uint32{0, second}},
+		"the checkpoint restores it":                     {[]step{remember(b, 9), set(b, 0)}, [2]uint32{0, 9}},
+		"the checkpoint has an earlier UID":              {[]step{remember(b, 9), recreateB}, [2]uint32{0, 9}},
+		"a stored one is listed later":                   {[]step{set(b, 0), set(a, first)}, [2]uint32{first, second}},
+		"the other agent stored it":                      {[]step{set(a, 0), set(a, 9), set(b, 0)}, [2]uint32{9, second}},
+		"the status is edited":                           {[]step{set(a, 0), set(a, first), set(a, 9)}, [2]uint32{first, 0}},
+		"two have stored the same":                       {[]step{set(a, first), set(b, first)}, [2]uint32{first, second}},
+		"the external one is stored":                     {[]step{set(a, model.ExternalSegment)}, [2]uint32{first, 0}},
 	} {
 		r := New("n1", bindingMap{})
 		for _, do := range c.steps {
@@ -136,7 +137,7 @@ func TestPodHasItsLatestKnownLabels(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		do   func()
-		want model.Profile // unknown if the endpoint must not be in effect
+		want model.Profile // the expected labels; empty if the endpoint must not be in effect
 	}{
 		{"at its start", set, "app=old;"},
 		{"an entry with another segment", entry(7, ""), "app=old;"},

@@ -14,7 +14,7 @@ func TestNoEndpointGetsAnAddressOfTheDHCPServer(t *testing.T) {
 	n := &model.Network{Name: "red", ID: 100, Prefixes: []netip.Prefix{netip.MustParsePrefix("169.254.0.0/16")}, LinkLocal: true}
 	for address, refused := range map[string]bool{"169.254.192.101": true, "fe80::70:69ff:fe63:6f74": true, "169.254.192.102": false} {
 		if p := AddressProblem(model.Ref{}, "", netip.MustParseAddr(address), n); (p != nil) != refused {
-			t.Errorf("%s: %v", address, p)
+			t.Errorf("%s: AddressProblem returned the unexpected result %v", address, p)
 		}
 	}
 }
@@ -27,7 +27,7 @@ func TestNoOtherSettingWeakensThePortSecurityOfPods(t *testing.T) {
 	n := &model.Network{Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}, DHCP: model.DHCP{ServerInNetwork: true, RouterInNetwork: true}}
 	for _, e := range []*Endpoint{&plain, &onDevice} {
 		if got := defaultSecurity(e, n); got != model.SecurityMACIP {
-			t.Errorf("%s has %s", e.Interface, got)
+			t.Errorf("%s has the port security %s, want SecurityMACIP", e.Interface, got)
 		}
 	}
 }

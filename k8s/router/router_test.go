@@ -34,8 +34,8 @@ func families() []side {
 	}
 }
 
-// site is a prepared router between a member and a node. The node also has the server's addresses, and a route into
-// the network, as a hostile pod would add it.
+// site is a test topology with a prepared router between a member of the network and a node. The node also plays the
+// server outside. It has a route into the network, such as a hostile pod would add.
 type site struct {
 	t                 *testing.T
 	member, pod, node *testnet.NS
@@ -103,7 +103,8 @@ func (s *site) dial(from *testnet.NS, network, to string) (c net.Conn, err error
 	return c, err
 }
 
-// connect listens at an address in the namespace "to", and returns both ends of a TCP connection to the address dialled.
+// connect listens on the address "listening" in the namespace "to", and dials the address "dialled" from the namespace
+// "from". It returns both ends of the TCP connection.
 func (s *site) connect(from, to *testnet.NS, dialled, listening string) (client, server net.Conn) {
 	s.t.Helper()
 	var l net.Listener
@@ -152,7 +153,7 @@ func (s *site) send(c net.PacketConn, to, text string) {
 	testnet.Must(s.t, err)
 }
 
-// wantNext checks the next datagram of a socket, and returns its source.
+// wantNext fails the test unless the socket's next datagram has the wanted content. It returns the sender's address.
 func (s *site) wantNext(c net.PacketConn, want string) net.Addr {
 	s.t.Helper()
 	b := make([]byte, 4000)
@@ -176,7 +177,8 @@ func TestMembersAreMasqueradedAndTCPFitsBothMTUs(t *testing.T) {
 		t.Run(fmt.Sprint(mtu), func(t *testing.T) {
 			s := newSite(t, mtu)
 			s.open()
-			// The hosts at both ends now announce a larger MSS than the other side of the router carries.
+			// Raise the MTU of the hosts at both ends, so that they announce an MSS that does not fit the other side of
+			// the router.
 			s.member.IP(t, "link set lan mtu 9000")
 			for _, f := range families() {
 				client, server := s.connect(s.member, s.node, at(f.server, 80), at(f.server, 80))
@@ -200,7 +202,7 @@ func TestMembersAreMasqueradedAndTCPFitsBothMTUs(t *testing.T) {
 
 func TestNetworksRoutesInThePodDoNotCaptureTheClustersAddresses(t *testing.T) {
 	s := newSite(t, 1386)
-	// Calico gives pods such routes.
+	// Give the router's pod the same routes as Calico does.
 	s.pod.IP(t, "route add 169.254.1.1 dev eth0")
 	s.pod.IP(t, "route replace default via 169.254.1.1")
 	s.node.Addr(t, "pod", "169.254.1.1/32")
@@ -274,7 +276,8 @@ func TestConnectionsSurviveARestartAndTheDrain(t *testing.T) {
 	}
 }
 
-// waitReady sends the router frames from its network, as the node's checks do, until it is ready in both families.
+// waitReady waits until the router is ready in both address families. Meanwhile it sends the router frames from its
+// network, as the agent's liveness checks do.
 func (s *site) waitReady() {
 	s.t.Helper()
 	for _, f := range families() {
@@ -291,11 +294,11 @@ func TestRouterAnswersAndIsReadyOnlyWhileItRuns(t *testing.T) {
 	wantSilence := func(when string) {
 		for _, f := range families() {
 			if s.answers(f) {
-				t.Errorf("%s: %s answers", when, f.inside)
+				t.Errorf("%s: the router answers for %s, but must not", when, f.inside)
 			}
 		}
 		if _, err := s.dial(s.node, "tcp", at("10.244.0.5", ReadyPort)); !errors.Is(err, unix.ECONNREFUSED) {
-			t.Errorf("%s: the readiness probe: %v", when, err)
+			t.Errorf("%s: the readiness probe returned %v, want a refused connection", when, err)
 		}
 	}
 	wantSilence("before the start")
@@ -315,7 +318,7 @@ func TestRouterAnswersAndIsReadyOnlyWhileItRuns(t *testing.T) {
 	s.send(pod, "10.244.0.5:53", "open")
 	s.wantNext(member, "open")
 	s.waitReady()
-	// Without the checks of its node, the router cannot take over.
+	// The router must become unready when it gets no liveness checks from its node, because it could not take over.
 	s.member.IP(t, "link set lan down")
 	testnet.Until(t, "the router to be unready", func() bool {
 		_, err := s.dial(s.node, "tcp", at("10.244.0.5", ReadyPort))
@@ -382,10 +385,10 @@ func TestMistakesAreRefusedWithTheRemedy(t *testing.T) {
 		_, err := New(nil)
 		return err
 	}); !errors.Is(err, ErrNotPrepared) {
-		t.Errorf("on the node: %v", err)
+		t.Errorf("on the node: got the error %v, want ErrNotPrepared", err)
 	}
 	if _, err := New(nil); !errors.Is(err, ErrHostNamespace) && !errors.Is(err, ErrNotPrepared) {
-		t.Errorf("on the machine: %v", err)
+		t.Errorf("in the machine's own namespace: got the error %v, want a refusal", err)
 	}
 }
 
@@ -393,7 +396,7 @@ func TestWrongForwardedPortsAreRefused(t *testing.T) {
 	for _, text := range []string{"", "22", "22=10.0.0.9", "0=10.0.0.9:22", "65536=10.0.0.9:22", "22=10.0.0.9:0", "22/icmp=10.0.0.9:22", "22/=10.0.0.9:22",
 		"22=127.0.0.1:22", "22=[fe80::1%net1]:22", "22=[::ffff:10.0.0.9]:22", "22=vm:22"} {
 		if f, err := ParseForward(text); err == nil {
-			t.Errorf("%q was read as %v", text, f)
+			t.Errorf("%q was accepted as %v, want an error", text, f)
 		}
 	}
 }
@@ -404,7 +407,7 @@ func FuzzParseForward(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		if first, err := ParseForward(text); err == nil {
 			if again, err := ParseForward(first.String()); err != nil || again != first {
-				t.Errorf("%q is %v, and then %v (%v)", text, first, again, err)
+				t.Errorf("%q was parsed as %v, but its text was then parsed as %v (error %v)", text, first, again, err)
 			}
 		}
 	})

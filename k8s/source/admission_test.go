@@ -14,7 +14,8 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-// selecting returns the network red for the namespaces with a label; without a key it has no selector.
+// selecting returns the Network red, which admits the namespaces that have the given label. If key is empty, it has no
+// selector.
 func selecting(key, value string) *v1alpha1.Network {
 	n := network("red", 1, 1, "10.0.0.0/24")
 	n.Spec.NamespaceSelector.MatchLabels = map[string]string{key: value}
@@ -35,8 +36,8 @@ func withReady(e *v1alpha1.NetworkEndpoint, status metav1.ConditionStatus, reaso
 
 var keyA = model.EndpointKey{Namespace: "default", Name: "a"}
 
-// An endpoint is carried, claims bindings and makes its node read the network's bindings only if
-// it has joined. Its metadata, which a tenant can write, proves nothing.
+// Only an endpoint that its Network has admitted takes effect, gets bindings, and makes its node watch the network's
+// bindings. Labels and finalizers do not prove admission, because a tenant can write them.
 func TestTenantCannotForgeAdmission(t *testing.T) {
 	a := func() *v1alpha1.NetworkEndpoint { return endpoint("a", "red", 1, "10.0.0.1") }
 	own := selecting(corev1.LabelMetadataName, "default")
@@ -84,7 +85,7 @@ func TestTenantCannotForgeAdmission(t *testing.T) {
 			claims := len(p.Claimants(model.MACKey("red", macOf(1)))) > 0
 			hosted := p.Hosted()["red"]
 			if carried != c.carried || claims != c.carried || hosted != c.carried {
-				t.Errorf("carried %t, claims %t, reads the bindings %t; want all %t", carried, claims, hosted, c.carried)
+				t.Errorf("the endpoint is in effect: %t, gets bindings: %t, its network is watched: %t; want all %t", carried, claims, hosted, c.carried)
 			}
 			list := p.allProblems()[model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: keyA.Namespace, Name: keyA.Name}]
 			if (len(list) == 0) != (c.problem == nil) || (len(list) > 0 && (!errors.Is(&list[0], c.problem) || list[0].Kept != c.carried)) {
@@ -94,8 +95,8 @@ func TestTenantCannotForgeAdmission(t *testing.T) {
 	}
 }
 
-// An ID in a network's status beats age: creation times are whole seconds, and a restore from a
-// backup renews them.
+// A Network that has an ID in its status keeps it, even against an older Network. Age is unreliable: creation times are
+// whole seconds, and a restore from a backup resets them.
 func TestIDInTheStatusCannotBeTaken(t *testing.T) {
 	p, allocated := newProjection("n1"), network("allocated", 0, 1)
 	put(p, allocated, false)
@@ -106,6 +107,6 @@ func TestIDInTheStatusCannotBeTaken(t *testing.T) {
 	put(p, allocated, false)
 	put(p, network("older", 7, 9), false)
 	if p.State().Networks["allocated"].ID != 7 || len(p.State().Networks) != 1 || len(p.NetworkProblems("older")) != 1 {
-		t.Errorf("networks %v, problems %v", p.State().Networks, p.allProblems())
+		t.Errorf("got the networks %v and the problems %v, want ID 7 for allocated and a problem for older", p.State().Networks, p.allProblems())
 	}
 }

@@ -24,15 +24,14 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// restorable is an API server whose state can be replaced by an older one. As the
-// real one does, it keeps a watch from a version that it has not reached, and says
-// nothing in it.
+// restorable is a fake API server whose state can be replaced by an older one. Like the real server, it accepts a watch
+// from a version that it has not reached, and sends no events on it.
 type restorable struct {
 	mu      sync.Mutex
 	version int
-	objects map[string][]string // JSON, by resource
-	broken  chan struct{}       // closed: the watches end
-	expired bool                // ... with the answer that their version is gone
+	objects map[string][]string // the objects as JSON, by resource
+	broken  chan struct{}       // closing this channel ends all watches
+	expired bool                // if true, the watches end with the error that their version has expired
 }
 
 func (a *restorable) become(version int, expired bool, objects map[string][]string) {
@@ -82,7 +81,7 @@ func (a *restorable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// at returns an object's JSON, of a version.
+// at returns the JSON of an object with the given resource version.
 func at(t *testing.T, version int, m *metav1.ObjectMeta, o any) string {
 	t.Helper()
 	m.ResourceVersion = fmt.Sprint(version)
@@ -94,13 +93,13 @@ func at(t *testing.T, version int, m *metav1.ObjectMeta, o any) string {
 	return string(raw)
 }
 
-// TestRestoredServerIsReadAgain: after a restore of etcd from a backup the source has
-// what the server lists, whichever way the restore shows, and calls Restored.
+// After a restore of etcd from a backup, the Source lists all objects again and calls Restored. Each case shows the
+// restore to the watches in a different way.
 func TestRestoredServerIsReadAgain(t *testing.T) {
 	tests := []struct {
 		name    string
-		version int  // of the server after the restore; it was 5000
-		expired bool // how the watches end
+		version int  // the server's version after the restore; before, it was 5000
+		expired bool // whether the watches end with the error that their version has expired
 	}{
 		{"the watch breaks and stays silent", 2000, false},
 		{"the watch expired and the version is too large", 2000, true},
@@ -175,7 +174,7 @@ func TestRestoredServerIsReadAgain(t *testing.T) {
 					case <-late:
 						mu.Lock()
 						defer mu.Unlock()
-						t.Fatalf("told %v, want %v; %v cached", told, want, n)
+						t.Fatalf("the Source reported %v, want %v; it has %v cached", told, want, n)
 					}
 				}
 			}
@@ -190,14 +189,14 @@ func TestRestoredServerIsReadAgain(t *testing.T) {
 			}
 			mu.Unlock()
 			if b, _, _ := s.Stored(mac(11)); b.Node != "n3" {
-				t.Errorf("the entry is at %q", b.Node)
+				t.Errorf("the entry is on node %q, want n3", b.Node)
 			}
 		})
 	}
 }
 
-// TestVersionsCountWithinAnEpoch: the watches of a binding may be late, so the higher
-// version counts, until the server was restored: then the lower one of the new epoch.
+// Two watches report each binding, and either may lag, so the higher resource version wins. A restore of etcd starts a
+// new epoch, whose versions win even if they are lower.
 func TestVersionsCountWithinAnEpoch(t *testing.T) {
 	type state struct {
 		epoch   uint64
@@ -225,7 +224,7 @@ func TestVersionsCountWithinAnEpoch(t *testing.T) {
 				p.setFDB(o, x.view, false)
 			}
 			if got := p.fdb.get(model.MACKey("net", macOf(1))).value.Node; got != tt.want {
-				t.Errorf("the entry is at %s, want %s", got, tt.want)
+				t.Errorf("the entry is on node %s, want %s", got, tt.want)
 			}
 		})
 	}

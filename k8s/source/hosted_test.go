@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// followed is a Source that follows the networks it hosts, on an API server whose lists
-// take a while.
+// followed returns a running Source that watches the bindings of its endpoints' networks. Each list request takes the
+// given time.
 func followed(t *testing.T, list time.Duration) (s *Source, end func()) {
 	t.Helper()
 	link := apisim.New().Link()
@@ -51,9 +51,8 @@ func (s *Source) host(name string, mac int, there bool) {
 	signal(s.hosted)
 }
 
-// TestNewNetworksDoNotKeepOthersFromSync hosts one more network each 0.7 s while
-// a list takes 2 s: each network is in sync no later than two generations of
-// lists after it came.
+// A steady stream of new networks does not keep earlier ones from syncing. The test adds a network every 0.7 s, and a
+// list takes 2 s. Each network must be in sync after at most two rounds of lists.
 func TestNewNetworksDoNotKeepOthersFromSync(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		const list, every = 2 * time.Second, 700 * time.Millisecond
@@ -74,8 +73,8 @@ func TestNewNetworksDoNotKeepOthersFromSync(t *testing.T) {
 	})
 }
 
-// The bindings of a network stay in sync for five minutes after its last endpoint
-// here went: a pod that restarts finds them.
+// A node keeps watching a network's bindings for five minutes after its last endpoint there is deleted, so that a
+// restarting pod need not wait for them.
 func TestNetworkOutlivesItsLastEndpoint(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		s, end := followed(t, 10*time.Second)
@@ -83,7 +82,7 @@ func TestNetworkOutlivesItsLastEndpoint(t *testing.T) {
 		s.host("red", 1, true)
 		time.Sleep(5 * time.Second)
 		if s.Hosted("red") {
-			t.Error("in sync before its bindings are listed")
+			t.Error("the network is in sync before its bindings are listed")
 		}
 		time.Sleep(time.Hour)
 		s.host("red", 1, false)
@@ -99,7 +98,7 @@ func TestNetworkOutlivesItsLastEndpoint(t *testing.T) {
 	})
 }
 
-// An endpoint in a network that does not exist makes its node list no bindings.
+// A node lists no bindings for an endpoint whose Network does not exist.
 func TestMissingNetworkCostsNoList(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		s, end := followed(t, time.Second)

@@ -18,8 +18,8 @@ func edited[T any](o T, edit func(T)) T {
 	return o
 }
 
-// An edit that a node cannot take changes nothing that it carries, and is a problem until it is
-// undone. An agent that starts from the state of the one before it behaves the same.
+// After an invalid edit, the node keeps the object's last valid state, and reports a problem until the edit is undone.
+// A restarted agent that has the previous agent's state does the same.
 func TestBadEditKeepsTheLastValidState(t *testing.T) {
 	red := func() *v1alpha1.Network { return network("red", 1, 1, "10.0.0.0/24") }
 	a := func() *v1alpha1.NetworkEndpoint { return endpoint("a", "red", 1, "10.0.0.1") }
@@ -54,7 +54,7 @@ func TestBadEditKeepsTheLastValidState(t *testing.T) {
 				}
 				p.Take()
 				networks := maps.Clone(p.State().Networks)
-				for name, n := range networks { // without an address a gateway does nothing
+				for name, n := range networks { // ignore gateways without an address, which have no effect
 					if len(n.Gateway.Addresses) == 0 {
 						n.Gateway = model.Gateway{}
 						networks[name] = n
@@ -70,29 +70,30 @@ func TestBadEditKeepsTheLastValidState(t *testing.T) {
 			stored[c.replaces] = c.bad
 			for p, objects := range map[*projection][]any{running: {c.bad, c.bad}, restarted: stored} {
 				if got := carried(p, objects...); !reflect.DeepEqual(got, want) || len(p.allProblems()) != 1 {
-					t.Errorf("restarted %t: carried %+v with %v, want %+v and one problem", p == restarted, got, p.allProblems(), want)
+					t.Errorf("restarted %t: got the state %+v and the problems %v, want %+v and one problem", p == restarted, got, p.allProblems(), want)
 				}
 				if got := carried(p, good()...); !reflect.DeepEqual(got, want) || len(p.allProblems()) != 0 {
-					t.Errorf("restarted %t, repaired: carried %+v with %v", p == restarted, got, p.allProblems())
+					t.Errorf("restarted %t, after the edit was undone: got the state %+v and the problems %v", p == restarted, got, p.allProblems())
 				}
 			}
 		})
 	}
 }
 
-// An invalid object does not inherit the state of an earlier one of its name. A node that has no
-// valid state of a network gives its ID to no other network.
+// An invalid Network does not inherit the state of a deleted Network with the same name. Its ID stays reserved, so no
+// other Network gets it.
 func TestInvalidNetworkWithoutAValidState(t *testing.T) {
 	p := newProjection("n1")
 	put(p, network("red", 1, 1, "10.0.0.0/24"), false)
 	put(p, edited(network("red", 1, 1, "10.0.0.1/24"), func(o *v1alpha1.Network) { o.UID, o.Status.ID = "later", 1 }), false)
 	put(p, network("twin", 1, 9), false)
 	if len(p.State().Networks) != 0 || len(p.allProblems()) != 2 {
-		t.Errorf("carried %v with %v", p.State().Networks, p.allProblems())
+		t.Errorf("got the networks %v and the problems %v, want no network and two problems", p.State().Networks, p.allProblems())
 	}
 }
 
-// The API server does not see every wrong route, and a node that has rebooted has no last valid state.
+// An invalid route does not disable a Network that is in use, even on a rebooted node that has no last valid state. The
+// API server cannot refuse every invalid route.
 func TestWrongRouteTakesNoNetworkInUseAway(t *testing.T) {
 	for _, c := range []struct {
 		inUse    metav1.ConditionStatus
@@ -108,9 +109,9 @@ func TestWrongRouteTakesNoNetworkInUseAway(t *testing.T) {
 			}
 			o.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionInUse, Status: c.inUse}}
 		}), false)
-		// The default route must not take the packets of the wrong one.
+		// The Network must have no routes at all, or the default route would attract the packets of the invalid route.
 		if n, ok := p.State().Networks["red"]; ok != c.want || len(n.Routes) > 0 || len(p.allProblems()) != 1 {
-			t.Errorf("%+v: carried %v with %v", c, p.State().Networks, p.allProblems())
+			t.Errorf("%+v: got the networks %v and the problems %v", c, p.State().Networks, p.allProblems())
 		}
 	}
 }
@@ -124,6 +125,6 @@ func TestNodeGetsItsNewLocatorOnceItIsFree(t *testing.T) {
 	put(p, holder, true)
 	p.Take()
 	if p.State().Nodes["a"].Locator.String() != holder.Spec.Locator || len(p.allProblems()) != 0 {
-		t.Errorf("carried %v with %v", p.State().Nodes, p.allProblems())
+		t.Errorf("got the nodes %v and the problems %v, want node a with its new locator and no problem", p.State().Nodes, p.allProblems())
 	}
 }

@@ -20,7 +20,7 @@ import (
 // The cache may use 150 MB per 100,000 bindings, including the deltas that the agent has not read yet. The test
 // measures the live heap, with two neighbors for each FDB entry.
 func TestMemoryOfBindings(t *testing.T) {
-	// Maps grow by doubling, so they are equally full at both sizes.
+	// The two sizes differ by a power of two, so that the maps, which grow by doubling, are equally full.
 	entries := testnet.Size(100_000/32, 100_000)
 	budget := uint64(entries) * (150 << 20) / 100_000
 	p := newProjection("n1")
@@ -36,7 +36,7 @@ func TestMemoryOfBindings(t *testing.T) {
 	took := time.Since(began)
 	full := heap() - before
 	d := p.Take()
-	if len(d.FDB) != entries || len(d.Neighbors) != 3*entries { // the link-local ones too
+	if len(d.FDB) != entries || len(d.Neighbors) != 3*entries { // each MAC also has a link-local address
 		t.Fatalf("%d entries, %d neighbors", len(d.FDB), len(d.Neighbors))
 	}
 	d.FDB, d.Neighbors = nil, nil
@@ -44,7 +44,7 @@ func TestMemoryOfBindings(t *testing.T) {
 	per := kept / uint64(3*entries)
 	t.Logf("%d bindings: %d MB kept (%d bytes each), %d MB with the first delta, %v to project", 3*entries, kept>>20, per, full>>20, took.Round(time.Millisecond))
 	if kept > 3*budget || full > 3*budget {
-		t.Errorf("over the budget of %d MB", 3*budget>>20)
+		t.Errorf("the cache uses more than its budget of %d MB", 3*budget>>20)
 	}
 	runtime.KeepAlive(p)
 }
@@ -64,7 +64,8 @@ func addressesOf(i int) []netip.Addr {
 	}
 }
 
-// owner makes the parts of a status as a decoder would: every text its own.
+// owner returns the endpoint reference and node name for a status. Like a JSON decoder, it allocates each string
+// separately.
 func owner(i int) (*v1alpha1.EndpointReference, string) {
 	return &v1alpha1.EndpointReference{
 		Namespace: fmt.Sprint("namespace-", i%50), Name: fmt.Sprint("workload-", i), UID: fmt.Sprintf("00000000-0000-4000-8000-%012x", i),
@@ -90,7 +91,7 @@ func bigNeighbor(i int, ip netip.Addr) *v1alpha1.Neighbor {
 		Status: &v1alpha1.NeighborStatus{Endpoint: ep, ManagingNode: node, MAC: macText(i + 1)}}
 }
 
-// BenchmarkOneChange moves one entry among 300,000 bindings and takes the delta.
+// BenchmarkOneChange measures moving one entry among 300,000 bindings and reading the resulting delta.
 func BenchmarkOneChange(b *testing.B) {
 	p := newProjection("n1")
 	p.SetNetwork("red", network("red", 1, 1, "10.0.0.0/8", "fd00::/64"))
@@ -113,7 +114,7 @@ func BenchmarkOneChange(b *testing.B) {
 		o.Status.ManagingNode = []string{"n2", "n3"}[i/len(objects)%2]
 		p.setFDB(o, byNetwork, false)
 		if d := p.Take(); d.Len() == 0 {
-			b.Fatal("no change")
+			b.Fatal("the delta is empty")
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// setFDB and setNeighbor take whole objects, as a list brings them.
+// setFDB passes a whole FDBEntry to the projection, as a list response does.
 func (p *projection) setFDB(o *v1alpha1.FDBEntry, v views, gone bool) {
 	p.fdb.apply(fdbRecord(o), v, gone)
 }

@@ -73,7 +73,7 @@ func behind(n *v1alpha1.Neighbor, endpoint string) *v1alpha1.Neighbor {
 	return n
 }
 
-// put gives the projection an object, or takes it away.
+// put adds an object to the projection, or removes it if gone is true.
 func put(p *projection, o any, gone bool) {
 	switch o := o.(type) {
 	case *v1alpha1.Network:
@@ -93,9 +93,8 @@ func put(p *projection, o any, gone bool) {
 	}
 }
 
-// scene is a set of objects with something of everything: two networks with one
-// ID, two nodes with overlapping locators, an address outside, a binding without
-// status, a MAC held elsewhere.
+// scene returns objects with many kinds of conflict: two networks with one ID, two nodes with overlapping locators, an
+// address outside the prefixes, a binding without a status, and a MAC that another node holds.
 func scene() []any {
 	return []any{
 		network("red", 100, 5, "10.0.0.0/24", "fd00::/64"),
@@ -107,7 +106,7 @@ func scene() []any {
 		endpoint("c", "green", 3, "10.0.0.3"),
 		endpoint("d", "red", 4, "10.0.0.4"),
 		fdb("red", 1, "n1", true, "a"), fdb("red", 2, "n1", true, "b"),
-		fdb("red", 4, "n2", true, "other"), // d's MAC is held elsewhere
+		fdb("red", 4, "n2", true, "other"), // another node holds the MAC of endpoint d
 		fdb("red", 5, "n2", false, ""), fdb("red", 6, "", false, ""),
 		fdb("twin", 7, "n2", true, "x"), fdb("blue", 8, "n2", true, "y"),
 		behind(neighbor("red", "10.0.0.1", 1, "n1", true), "a"), behind(neighbor("red", "fd00::1", 1, "n1", true), "a"),
@@ -116,9 +115,8 @@ func scene() []any {
 	}
 }
 
-// TestOrderOfArrivalDoesNotMatter gives the scene in many orders, some objects
-// twice and some removed and given back in between, and takes at random
-// times: the sum of the deltas is always the same.
+// The final state does not depend on the order in which objects arrive. The test adds the objects of scene in random
+// order, repeats some, removes and re-adds others, and reads the deltas at random times.
 func TestOrderOfArrivalDoesNotMatter(t *testing.T) {
 	var want *model.State
 	r := rand.New(rand.NewPCG(7, 8))
@@ -148,26 +146,26 @@ func TestOrderOfArrivalDoesNotMatter(t *testing.T) {
 			continue
 		}
 		if !reflect.DeepEqual(got, *want) {
-			t.Fatalf("round %d: %+v", round, model.Diff(*want, got))
+			t.Fatalf("round %d: the state differs from the first round's: %+v", round, model.Diff(*want, got))
 		}
 		if d := p.Take(); d.Len() != 0 {
-			t.Fatalf("a second take: %+v", d)
+			t.Fatalf("a second Take returned %+v, want an empty delta", d)
 		}
 	}
 }
 
-// checkScene checks the scene's outcome by hand.
+// checkScene fails the test unless s is the expected state for the objects of scene.
 func checkScene(t *testing.T, s model.State) {
 	t.Helper()
 	if len(s.Networks) != 2 || s.Networks["red"].ID != 100 || s.Networks["blue"].ID != 200 {
-		t.Errorf("networks %v", s.Networks)
+		t.Errorf("got the networks %v, want red with ID 100 and blue with ID 200", s.Networks)
 	}
 	if len(s.Nodes) != 2 {
-		t.Errorf("nodes %v", s.Nodes)
+		t.Errorf("got the nodes %v, want 2", s.Nodes)
 	}
 	a := s.Endpoints[model.EndpointKey{Namespace: "default", Name: "a"}]
 	if len(s.Endpoints) != 2 || len(a.Addresses) != 2 {
-		t.Errorf("endpoints %v", s.Endpoints)
+		t.Errorf("got the endpoints %v, want 2, and two addresses for a", s.Endpoints)
 	}
 	var macs, ips []string
 	for k := range s.FDB {
@@ -176,9 +174,10 @@ func checkScene(t *testing.T, s model.State) {
 	for k, n := range s.Neighbors {
 		ips = append(ips, fmt.Sprint(k.Name(), n.Derived))
 	}
-	// red 1, 2, 4 and 5, blue 8; red's three static MACs have a link-local address.
+	// The FDB has the MACs 1, 2, 4 and 5 in red, and 8 in blue. Each of red's three static MACs adds a link-local
+	// neighbor.
 	if len(macs) != 5 || len(ips) != 4+3 {
-		t.Errorf("FDB %v, neighbors %v", macs, ips)
+		t.Errorf("got the FDB %v and the neighbors %v, want 5 and 7 entries", macs, ips)
 	}
 }
 
@@ -189,19 +188,20 @@ func TestDuplicateIDGoesToTheOlder(t *testing.T) {
 	s := model.NewState()
 	s.Apply(p.Take())
 	if _, ok := s.Networks["old"]; !ok || len(s.Networks) != 1 {
-		t.Errorf("networks %v", s.Networks)
+		t.Errorf("got the networks %v, want only old", s.Networks)
 	}
 	if list := p.allProblems()[model.Ref{Kind: "Network", Name: "young"}]; len(list) != 1 || list[0].Field != "spec.id" {
-		t.Errorf("problems %v", p.allProblems())
+		t.Errorf("got the problems %v, want one with spec.id of young", p.allProblems())
 	}
 	put(p, network("old", 1, 9), true)
 	s.Apply(p.Take())
 	if _, ok := s.Networks["young"]; !ok || len(s.Networks) != 1 || len(p.allProblems()) != 0 {
-		t.Errorf("networks %v, problems %v", s.Networks, p.allProblems())
+		t.Errorf("got the networks %v and the problems %v, want only young and no problem", s.Networks, p.allProblems())
 	}
 }
 
-// TestViewsMergeByName plays the two watches of a binding against each other.
+// Two watches report a binding: one selects by node, and one by network. The cache keeps the newest state, whichever
+// watch reports it.
 func TestViewsMergeByName(t *testing.T) {
 	at := func(rv string, o *v1alpha1.FDBEntry) *v1alpha1.FDBEntry {
 		o.ResourceVersion = rv
@@ -225,27 +225,28 @@ func TestViewsMergeByName(t *testing.T) {
 	p.setFDB(at("10", fdb("red", 1, "n1", false, "")), byNode, false)
 	check("own view", "n1")
 	p.setFDB(at("10", fdb("red", 1, "n1", false, "")), byNetwork, false)
-	// It moves to n2: the label's view reports it first, the node's view then
-	// says "gone" with the old state.
+	// The binding moves to n2. The watch by network reports that first. The watch by node then reports a deletion, with
+	// the old state.
 	p.setFDB(at("11", fdb("red", 1, "n2", false, "")), byNetwork, false)
 	check("moved", "n2")
 	p.setFDB(at("11", fdb("red", 1, "n1", false, "")), byNode, true)
 	check("left the own view", "n2")
-	// A late state of the other view does not bring the past back.
+	// A late event from the other watch must not restore the old state.
 	p.setFDB(at("10", fdb("red", 1, "n1", false, "")), byNode, false)
 	check("late event", "n2")
 	p.setFDB(at("11", fdb("red", 1, "n1", false, "")), byNode, true)
-	// A list that is older than what is known takes nothing away.
+	// A list that is older than the cached state must not remove the binding.
 	p.fdb.replace(nil, byNetwork, 10)
 	check("older list", "n2")
 	p.fdb.replace(nil, byNetwork, 11)
 	check("newer list", "")
 	if p.fdb.count != 0 || len(p.fdb.networks) != 0 {
-		t.Errorf("%d rows left", p.fdb.count)
+		t.Errorf("%d rows are left in the cache, want none", p.fdb.count)
 	}
 }
 
-// TestSightingsDirtyNothing changes what no table holds.
+// A change of only lastObserved updates the cache but produces no delta, because no forwarding table contains that
+// field.
 func TestSightingsDirtyNothing(t *testing.T) {
 	p := newProjection("n1")
 	put(p, network("red", 1, 1), false)
@@ -257,15 +258,14 @@ func TestSightingsDirtyNothing(t *testing.T) {
 	o.Status.LastObserved = &now
 	put(p, o, false)
 	if d := p.Take(); d.Len() != 0 {
-		t.Errorf("a sighting is a change: %+v", d)
+		t.Errorf("a new lastObserved produced the delta %+v, want none", d)
 	}
 	if v := p.fdb.get(model.MACKey("red", macOf(1))).value; v.LastObserved != 5e6 || v.Version.ResourceVersion != "2" {
-		t.Errorf("the cache did not keep it: %+v", v)
+		t.Errorf("the cache does not have the new lastObserved and version: %+v", v)
 	}
 }
 
-// TestBadObjectsAreRefused gives objects as they could be stored past the
-// CRD's validation.
+// The projection refuses invalid objects that bypassed the validation of the CRDs, and reports a problem for each.
 func TestBadObjectsAreRefused(t *testing.T) {
 	p := newProjection("n1")
 	put(p, network("red", 1, 1, "10.0.0.0/24"), false)
@@ -284,35 +284,35 @@ func TestBadObjectsAreRefused(t *testing.T) {
 	put(p, e, false)
 	d := p.Take()
 	if len(d.Networks) != 1 || len(d.FDB)+len(d.Neighbors)+len(d.Endpoints) != 0 {
-		t.Errorf("delta %+v", d)
+		t.Errorf("got the delta %+v, want only one network", d)
 	}
 	for _, ref := range []model.Ref{
 		{Kind: "FDBEntry", Name: bad.Name}, {Kind: "Neighbor", Name: mapped.Name}, {Kind: "Neighbor", Name: wrong.Name},
 		{Kind: "Network", Name: "host-bits"}, {Kind: "NetworkEndpoint", Namespace: "default", Name: "e"},
 	} {
 		if len(p.allProblems()[ref]) == 0 {
-			t.Errorf("nothing said of %v", ref)
+			t.Errorf("no problem was reported for %v", ref)
 		}
 	}
 	put(p, bad, true)
 	if len(p.allProblems()) != 4 {
-		t.Errorf("problems %v", p.allProblems())
+		t.Errorf("got the problems %v, want 4", p.allProblems())
 	}
 }
 
 func TestOwnBindingsAreFiledByEndpoint(t *testing.T) {
 	p := newProjection("n1")
 	put(p, fdb("red", 1, "n1", true, "a"), false)
-	put(p, fdb("red", 2, "n2", true, "a"), false)  // another node's
-	put(p, fdb("red", 3, "n1", false, "a"), false) // learned
+	put(p, fdb("red", 2, "n2", true, "a"), false)  // this binding belongs to another node
+	put(p, fdb("red", 3, "n1", false, "a"), false) // this binding is learned, not static
 	if got := p.own["uid-a"]; len(got) != 1 || !got[model.MACKey("red", macOf(1))] {
-		t.Errorf("own %v", p.own)
+		t.Errorf("the index of this node's bindings is %v, want only MAC 1", p.own)
 	}
 	moved := fdb("red", 1, "n2", true, "b")
 	moved.ResourceVersion = "2"
 	put(p, moved, false)
 	if len(p.own) != 0 {
-		t.Errorf("own %v after the move", p.own)
+		t.Errorf("the index of this node's bindings is %v after the move, want it empty", p.own)
 	}
 }
 
@@ -344,7 +344,7 @@ func TestMigrationTarget(t *testing.T) {
 			d := p.Take()
 			e := d.Endpoints[model.EndpointKey{Namespace: c.namespace, Name: "target"}]
 			if (e != nil) != c.carried {
-				t.Fatalf("carried as %+v, want carried %v", e, c.carried)
+				t.Fatalf("the endpoint in effect is %+v; want it in effect: %v", e, c.carried)
 			}
 			if e != nil && (!e.Standby || len(e.Addresses) != 1) {
 				t.Errorf("carried as %+v, want it dormant with its address", e)
@@ -356,7 +356,7 @@ func TestMigrationTarget(t *testing.T) {
 	}
 }
 
-// A host announced the link-local address of a pod before the pod came. It is the pod's at once.
+// A pod gets its link-local address at once, even if another host announced that address before the pod started.
 func TestLinkLocalOfAStaticMACBeatsALearnedNeighbor(t *testing.T) {
 	p, s := newProjection("n1"), model.NewState()
 	key := model.IPKey("red", macOf(1).LinkLocal())
@@ -369,7 +369,7 @@ func TestLinkLocalOfAStaticMACBeatsALearnedNeighbor(t *testing.T) {
 		put(p, fdb("red", 1, "n3", true, "pod"), c.gone)
 		s.Apply(p.Take())
 		if s.Neighbors[key] == nil || s.Neighbors[key].MAC != macOf(c.mac) {
-			t.Errorf("pod gone %t: %+v", c.gone, s.Neighbors[key])
+			t.Errorf("pod deleted: %t; the link-local address has the wrong neighbor %+v", c.gone, s.Neighbors[key])
 		}
 	}
 }

@@ -26,8 +26,7 @@ func asJSON(t *testing.T, o any) []byte {
 	return raw
 }
 
-// TestRecordOfAWatch: what a watch makes of the JSON is what a list makes of the
-// object.
+// Decoding a binding from a watch event gives the same record as converting the object from a list.
 func TestRecordOfAWatch(t *testing.T) {
 	at := metav1.NewMicroTime(time.UnixMicro(1_700_000_000_123_456))
 	e := bigFDB(7)
@@ -57,12 +56,12 @@ func TestRecordOfAWatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m := got.(*record).GetObjectMeta(); m.GetResourceVersion() != "12" || m.GetAnnotations()[metav1.InitialEventsAnnotationKey] != "true" {
-		t.Errorf("the end of a list is %+v", m)
+		t.Errorf("the bookmark that ends the initial list has the wrong metadata: %+v", m)
 	}
 }
 
-// TestOneBadObject: an object that does not decode is refused by its name, and
-// no longer binds; it is not the end of its collection.
+// If one binding cannot be decoded, the Source reports it by name and removes it from the state. The other bindings are
+// not affected.
 func TestOneBadObject(t *testing.T) {
 	p := newProjection("n1")
 	p.SetNetwork("red", network("red", 1, 1, "10.0.0.0/8", "fd00::/64"))
@@ -92,30 +91,29 @@ func TestOneBadObject(t *testing.T) {
 	d := p.Take()
 	k := model.MACKey("red", macOf(2))
 	if v, told := d.FDB[k]; !told || v != nil {
-		t.Errorf("the entry still binds: %v", d.FDB)
+		t.Errorf("the invalid entry is still in effect: %v", d.FDB)
 	}
 	if v, told := d.Neighbors[model.AddrKey("red", ip)]; !told || v != nil {
-		t.Errorf("the neighbor still binds: %v", d.Neighbors)
+		t.Errorf("the invalid neighbor is still in effect: %v", d.Neighbors)
 	}
 	for ref, field := range map[model.Ref]string{{Kind: v1alpha1.KindFDBEntry, Name: good.Name}: "status.segment", {Kind: v1alpha1.KindNeighbor, Name: model.NeighborName("red", ip)}: ""} {
 		list := p.allProblems()[ref]
 		if len(list) != 1 || list[0].Field != field || !errors.Is(&list[0], model.ErrInvalid) {
-			t.Errorf("of %s is said: %v", ref, list)
+			t.Errorf("%s has the problems %v, want one for the invalid field", ref, list)
 		}
 	}
 	good.ResourceVersion = "99000000"
 	p.setFDB(good, byNetwork, false)
 	if d := p.Take(); d.FDB[k] == nil || len(p.allProblems()[model.Ref{Kind: v1alpha1.KindFDBEntry, Name: good.Name}]) > 0 {
-		t.Errorf("repaired, it does not bind: %v, %v", d.FDB, p.allProblems())
+		t.Errorf("the repaired entry is not in effect: FDB %v, problems %v", d.FDB, p.allProblems())
 	}
-	// Nothing can be said of what has no name.
+	// An object without a readable name cannot be reported, so decoding must fail.
 	if o, err := decodeFDB(watch.Added, []byte(`{"metadata":7}`)); err == nil {
-		t.Errorf("a record of nothing: %v", o)
+		t.Errorf("an object without metadata was decoded as %v, want an error", o)
 	}
 }
 
-// FuzzDecodeRecord: a record of any stored object has a name, a version to compare
-// by and either binds or reports why not.
+// FuzzDecodeRecord checks that a decoded binding takes effect only if it has no problems and its name matches its key.
 func FuzzDecodeRecord(f *testing.F) {
 	raw, _ := json.Marshal(bigFDB(1))
 	f.Add(string(raw))
@@ -125,19 +123,19 @@ func FuzzDecodeRecord(f *testing.F) {
 		if o, err := decodeFDB(watch.Added, []byte(s)); err == nil {
 			r := o.(*record)
 			if r.binds && ((r.diagnostics != nil && len(r.diagnostics.problems) > 0) || r.key.Name() != r.name) {
-				t.Errorf("%q binds as %+v", s, r)
+				t.Errorf("%q takes effect although it is invalid: %+v", s, r)
 			}
 		}
 		if o, err := decodeNeighbor(watch.Added, []byte(s)); err == nil {
 			r := o.(*record)
 			if r.binds && ((r.diagnostics != nil && len(r.diagnostics.problems) > 0) || r.key.Name() != r.name) {
-				t.Errorf("%q binds as %+v", s, r)
+				t.Errorf("%q takes effect although it is invalid: %+v", s, r)
 			}
 		}
 	})
 }
 
-// BenchmarkDecodeRecord is one entry of a watch, from the JSON to the record.
+// BenchmarkDecodeRecord measures the decoding of one watch event from JSON into a record.
 func BenchmarkDecodeRecord(b *testing.B) {
 	o := bigFDB(7)
 	o.CreationTimestamp = metav1.Now()
@@ -154,8 +152,7 @@ func BenchmarkDecodeRecord(b *testing.B) {
 	}
 }
 
-// FuzzScanner holds what a scanner reads to what encoding/json does. It may give
-// up on anything.
+// FuzzScanner checks that the fast scanner gives the same result as encoding/json for every input that it accepts.
 func FuzzScanner(f *testing.F) {
 	e, _ := json.Marshal(bigFDB(1))
 	n, _ := json.Marshal(bigNeighbor(1, addressesOf(1)[0]))
@@ -182,7 +179,7 @@ func FuzzScanner(f *testing.F) {
 	})
 }
 
-// TestScannerReadsWhatServersWrite: the short way is the one that is taken.
+// The fast scanner accepts the JSON that the API server writes, so the slower encoding/json is not needed.
 func TestScannerReadsWhatServersWrite(t *testing.T) {
 	at := metav1.NewMicroTime(time.UnixMicro(1_700_000_000_123_456))
 	yes := true
@@ -201,10 +198,10 @@ func TestScannerReadsWhatServersWrite(t *testing.T) {
 	n.Status.FrozenUntil = &at
 	var se stored[v1alpha1.FDBEntrySpec, v1alpha1.FDBEntryStatus]
 	if s := (&scanner{b: asJSON(t, e)}); !s.fdb(&se) {
-		t.Errorf("at %q it finds an entry strange", s.b[s.at:])
+		t.Errorf("the scanner gave up on an FDBEntry at %q", s.b[s.at:])
 	}
 	var sn stored[v1alpha1.NeighborSpec, v1alpha1.NeighborStatus]
 	if s := (&scanner{b: asJSON(t, n)}); !s.neighbor(&sn) {
-		t.Errorf("at %q it finds a neighbor strange", s.b[s.at:])
+		t.Errorf("the scanner gave up on a Neighbor at %q", s.b[s.at:])
 	}
 }

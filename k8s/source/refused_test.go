@@ -10,8 +10,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// An endpoint's problem tells a Network that is not valid from one that is not there,
-// in any order of events.
+// An endpoint's problem states whether its Network is invalid or does not exist, in any order of events.
 func TestEndpointNamesTheStateOfItsNetwork(t *testing.T) {
 	p := newProjection("n1")
 	bad := network("red", -1, 1, "10.0.0.0/24")
@@ -29,14 +28,14 @@ func TestEndpointNamesTheStateOfItsNetwork(t *testing.T) {
 	put(p, e, false)
 	says("no Network", "Network red does not exist")
 	put(p, bad, false)
-	says("one that is not valid", "Network red was rejected")
+	says("an invalid Network", "Network red was rejected")
 	put(p, bad, true)
-	says("it was deleted", "Network red does not exist")
+	says("a deleted Network", "Network red does not exist")
 	put(p, network("red", 5, 1, "10.0.0.0/24"), false)
-	says("a valid one", "")
+	says("a valid Network", "")
 }
 
-// While an agent starts, the endpoints may be listed before their Network is.
+// A starting agent may list the endpoints before the Networks. It must not reject the endpoints meanwhile.
 func TestEndpointsAreNotRejectedBeforeNetworksAreListed(t *testing.T) {
 	s := &Source{p: newProjection("n1")}
 	put(s.p, endpoint("a", "red", 1, "10.0.0.1"), false)

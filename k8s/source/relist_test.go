@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A list after the first counts, no later than what it changes is taken: who takes
-// a node's end by it can tell that from a watch's word.
+// Relists counts each list after the first, no later than Take returns that list's changes. So the caller can tell
+// whether a list or a watch event removed a node.
 func TestRelistIsCountedWithWhatItChanges(t *testing.T) {
 	expire := make(chan struct{})
 	var lists atomic.Int64
@@ -70,7 +70,7 @@ func TestRelistIsCountedWithWhatItChanges(t *testing.T) {
 			select {
 			case <-s.Changes():
 			case <-late:
-				t.Fatal("no change")
+				t.Fatal("the Source reported no change in time")
 			}
 			delta, _ := s.Take()
 			if n, ok := delta.Nodes["node2"]; ok && (n != nil) == there {
@@ -80,7 +80,7 @@ func TestRelistIsCountedWithWhatItChanges(t *testing.T) {
 	}
 	wait(true)
 	if n := s.Relists(); n != 0 {
-		t.Errorf("%d lists again after the first", n)
+		t.Errorf("Relists returned %d after the first list, want 0", n)
 	}
 	close(expire)
 	wait(false)

@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// largeCluster is a projection of that many Networks and half as many SRv6Nodes and policies,
-// taken once.
+// largeCluster returns a projection with the given number of Networks and half as many SRv6Nodes and policies. Its
+// first delta has already been read.
 func largeCluster(networks int) *projection {
 	p := newProjection("n1")
 	for i := range networks {
@@ -48,8 +48,8 @@ func setPolicy(p *projection, i int) {
 	p.SetPolicy(model.PolicyKey{Namespace: meta.Namespace, Name: meta.Name}, &policy.Object{ObjectMeta: meta})
 }
 
-// singleChanges are changes of one object in a cluster of n Networks; round tells
-// one call from the next.
+// singleChanges lists changes of one object in a cluster of n Networks. The argument round makes each call's change
+// different.
 var singleChanges = []struct {
 	name string
 	do   func(p *projection, n, round int)
@@ -92,7 +92,7 @@ func TestOneChangeCostsTheSameInALargeCluster(t *testing.T) {
 					changes += d.Len()
 				})
 				if changes == 0 {
-					t.Fatalf("%s: no change", c.name)
+					t.Fatalf("%s: the delta is empty", c.name)
 				}
 				return visited
 			}
@@ -128,9 +128,8 @@ func BenchmarkOneChangeOfMany(b *testing.B) {
 	}
 }
 
-// TestChangesResolveLikeTheWhole compares what is carried after each of many
-// random changes, of Networks that share few IDs and SRv6Nodes with nested
-// locators, with what resolving all of them at once gives.
+// Incremental resolving gives the same state as resolving all objects at once. The test compares both after each of
+// many random changes to Networks with colliding IDs and SRv6Nodes with overlapping locators.
 func TestChangesResolveLikeTheWhole(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range testnet.Size(15, 50) {
@@ -146,7 +145,7 @@ func TestChangesResolveLikeTheWhole(t *testing.T) {
 				bits := []int{32, 40, 48, 64}[r.IntN(4)]
 				locator := netip.PrefixFrom(netip.MustParseAddr(fmt.Sprintf("2001:db8:%x:%x::", r.IntN(3)<<8, r.IntN(3))), bits).Masked()
 				nodes[name] = unlessGone(node(name, locator.String(), r.IntN(9)), r.IntN(3) == 0)
-				p.SetNode(name, nil) // an edit could be held back
+				p.SetNode(name, nil) // recreate the node, because a conflicting edit would keep its old locator
 				p.SetNode(name, nodes[name])
 			}
 			if r.IntN(3) > 0 {
@@ -160,7 +159,7 @@ func TestChangesResolveLikeTheWhole(t *testing.T) {
 				whole.SetNode(name, o)
 			}
 			if !reflect.DeepEqual(p.State(), whole.State()) || !reflect.DeepEqual(p.Problems(), whole.Problems()) {
-				t.Fatalf("carried %v with %v, want %v with %v", p.State(), p.Problems(), whole.State(), whole.Problems())
+				t.Fatalf("got the state %v and the problems %v, want %v and %v", p.State(), p.Problems(), whole.State(), whole.Problems())
 			}
 		}
 	}

@@ -9,7 +9,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// Every node gets each refresh of lastObserved of its networks, under the source's lock.
+// Processing a refresh of lastObserved allocates only the entry's name. Every node processes each refresh in its
+// networks, while it holds the Source's lock.
 func TestRefreshOfAnEntryAllocatesOnlyItsName(t *testing.T) {
 	p := newProjection("n1")
 	notified := 0
@@ -29,7 +30,7 @@ func TestRefreshOfAnEntryAllocatesOnlyItsName(t *testing.T) {
 
 func TestListClearsOnlyTheProblemsOfObjectsThatItLacks(t *testing.T) {
 	o := fdb("red", 1, "n2", false, "")
-	o.Spec.MAC = macText(2) // not the MAC in its name
+	o.Spec.MAC = macText(2) // this MAC does not match the object's name
 	bad := fdbRecord(o)
 	for _, tt := range []struct {
 		name  string

@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// A list or a watch of one resource is reported, also through Changes, once it has failed
-// for WatchFailureTimeout, and until it succeeds.
+// The Source reports a list or watch that has failed for WatchFailureTimeout, until it succeeds again. Changes signals
+// both the start and the end.
 func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 	forbidden := apierrors.NewForbidden(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, "", errors.New("no role"))
 	networks := view{resource: "networks"}
@@ -29,13 +29,13 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 		errs          []error
 		remedy        string
 		fails         request
-		between, ends *request // succeeds between the failures; ends the report
+		between, ends *request // successful requests: one between the failures, and one that ends the report
 	}{
 		{"a list is forbidden", []error{forbidden}, "chart or manifests", request{networks, false}, nil, &request{networks, false}},
 		{"a list is forbidden, then a streamed one succeeds", []error{forbidden}, "chart or manifests", request{networks, false}, nil, &request{networks, true}},
 		{"a watch is forbidden while lists succeed", []error{forbidden}, "chart or manifests", request{networks, true}, &request{networks, false}, &request{networks, true}},
 		{"an error that changes", []error{errors.New("port 1"), errors.New("port 2")}, "check that the API server runs", request{networks, false}, nil, &request{networks, false}},
-		{"the view is not followed any more", []error{forbidden}, "chart or manifests", request{networks, true}, nil, nil},
+		{"the watch is no longer needed", []error{forbidden}, "chart or manifests", request{networks, true}, nil, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -59,20 +59,20 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 				}
 				fail(119, time.Second)
 				if got := s.WatchFindings(true).Only(finding.Unready); len(got) != 0 {
-					t.Errorf("reported after 119 s: %q", got)
+					t.Errorf("after 119 s: got the findings %q, want none that makes the agent unready", got)
 				}
 				if got := s.WatchFindings(true); len(got) != 1 {
-					t.Errorf("fails now: %q", got)
+					t.Errorf("while the request fails: got the findings %q, want one", got)
 				}
 				told()
 				time.Sleep(time.Second)
 				synctest.Wait()
 				if got := s.WatchFindings(true).Only(finding.Unready); !told() || len(got) != 1 || !strings.HasPrefix(got[0].Cause, "networks.picot.dev: ") || !strings.Contains(got[0].Text(), c.remedy) {
-					t.Errorf("after 2 minutes: %q", got)
+					t.Errorf("after 2 minutes: got the findings %q, want one with the cause and the remedy", got)
 				}
 				fail(24*60, time.Minute)
 				if got := s.WatchFindings(true).Only(finding.Unready); len(got) != 1 {
-					t.Errorf("after a day: %q", got)
+					t.Errorf("after a day: got the findings %q, want one", got)
 				}
 				told()
 				if c.ends == nil {
@@ -81,7 +81,7 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 					t.Error("Changes does not report the end")
 				}
 				if got := s.WatchFindings(true); len(got) != 0 {
-					t.Errorf("after its end: %q", got)
+					t.Errorf("after the failure ended: got the findings %q, want none", got)
 				}
 			})
 		})
@@ -93,11 +93,11 @@ func TestMissingCRDIsUnreadyAtOnce(t *testing.T) {
 	list := request{view{resource: "networks"}, false}
 	s.recordResult(t.Context(), list, apierrors.NewNotFound(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, ""))
 	if got := s.WatchFindings(true); len(got) != 1 || got.Ready() || !strings.Contains(got[0].Remedy, "install picot's CRDs") {
-		t.Errorf("ready %t: %q", got.Ready(), got)
+		t.Errorf("ready is %t with the findings %q, want unready with the remedy to install the CRDs", got.Ready(), got)
 	}
 	s.recordResult(t.Context(), list, nil)
 	if got := s.WatchFindings(true); len(got) != 0 {
-		t.Errorf("after the CRD has returned: %q", got)
+		t.Errorf("after the CRD has returned: got the findings %q, want none", got)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestServerThatIsGoneIsOneFinding(t *testing.T) {
 	for _, listed := range []bool{true, false} {
 		got := s.WatchFindings(listed)
 		if len(got) != 1 || got.Ready() != listed || !strings.HasPrefix(got[0].Cause, "fdbentries.picot.dev, neighbors.picot.dev, networks.picot.dev: read tcp") {
-			t.Errorf("listed %t, ready %t: %q", listed, got.Ready(), got)
+			t.Errorf("listed %t: ready is %t with the findings %q, want one finding for all resources", listed, got.Ready(), got)
 		}
 	}
 }
@@ -118,6 +118,6 @@ func TestNamespacesAreNotInPicotsAPIGroup(t *testing.T) {
 	s := New(Options{Client: &client.Client{}, Node: "node1"})
 	s.recordResult(t.Context(), request{view{resource: client.ResourceNamespaces}, true}, errors.New("refused"))
 	if got := s.WatchFindings(true); len(got) != 1 || !strings.HasPrefix(got[0].Cause, "namespaces: ") {
-		t.Errorf("got %q", got)
+		t.Errorf("got the findings %q, want one for namespaces", got)
 	}
 }

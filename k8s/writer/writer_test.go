@@ -23,17 +23,17 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// world is a toy of one number per key: what is wanted, what is stored and what
-// the cache shows. It is the decider and the API at once.
+// world is a fake of both the Writer's decider and the API server. For each key it holds three numbers: the desired,
+// the stored and the cached value.
 type world struct {
 	mu     sync.Mutex
 	want   map[int]int
 	stored map[int]int
 	cache  map[int]int
-	writes []int        // keys, in the order of the writes
-	fail   func() error // what the next write says
+	writes []int        // the written keys, in order
+	fail   func() error // if set, returns the error of each write
 	delay  time.Duration
-	lazy   bool // the cache follows only when told
+	lazy   bool // if true, a write does not update the cache
 	busy   map[int]bool
 	t      *testing.T
 }
@@ -65,7 +65,7 @@ func (w *world) Create(_ context.Context, _ client.Resource, obj runtime.Object)
 	o := obj.(*v1alpha1.FDBEntry)
 	var k, value int
 	w.mu.Lock()
-	for key := range w.want { // the op names no key: find it by the value wanted
+	for key := range w.want { // the write does not name its key, so find the key by its desired value
 		if fmt.Sprint(w.want[key]) == string(o.Spec.Network) {
 			k, value = key, w.want[key]
 		}
@@ -98,14 +98,14 @@ func (w *world) Create(_ context.Context, _ client.Resource, obj runtime.Object)
 }
 
 func (w *world) Patch(context.Context, client.Resource, string, string, []byte, runtime.Object) error {
-	return errors.New("not in this world")
+	return errors.New("the fake does not support this request")
 }
 
 func (w *world) Delete(context.Context, client.Resource, string, string, string) error {
-	return errors.New("not in this world")
+	return errors.New("the fake does not support this request")
 }
 
-// run gives f a running writer in a bubble of its own time.
+// run calls f with a running Writer, in simulated time.
 func run(t *testing.T, o Options, f func(t *testing.T, w *world, q *Writer[int])) {
 	t.Helper()
 	apisim.Test(t, func(t *testing.T) {
@@ -143,21 +143,20 @@ func TestCoalesces(t *testing.T) {
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if w.stored[1] != 1000 || w.count() > 3 {
-			t.Errorf("stored %d by %d writes", w.stored[1], w.count())
+			t.Errorf("stored the value %d with %d writes, want 1000 with at most 3", w.stored[1], w.count())
 		}
 		if q.Len(Static) != 0 {
-			t.Errorf("%d keys left", q.Len(Static))
+			t.Errorf("%d keys are still queued, want none", q.Len(Static))
 		}
 	})
 }
 
-// TestWaitsForItsOwnWrite holds that no decision is made on a cache that has not
-// seen the last write.
+// The Writer makes no new decision for a key until the cache shows its previous write.
 func TestWaitsForItsOwnWrite(t *testing.T) {
 	run(t, Options{}, func(t *testing.T, w *world, q *Writer[int]) {
 		w.lazy = true
 		w.set(q, 1, 5, Static)
-		for range 50 { // no matter what pokes it
+		for range 50 { // further events for the key must not cause a write
 			time.Sleep(10 * time.Millisecond)
 			q.Enqueue(1, Static)
 		}
@@ -171,27 +170,27 @@ func TestWaitsForItsOwnWrite(t *testing.T) {
 		q.Enqueue(1, Static)
 		synctest.Wait()
 		if w.count() != 1 || q.Len(Static) != 0 {
-			t.Errorf("%d writes, %d keys left", w.count(), q.Len(Static))
+			t.Errorf("got %d writes and %d queued keys, want 1 and 0", w.count(), q.Len(Static))
 		}
 	})
 }
 
 func TestConflictIsDecidedAgainFromTheCache(t *testing.T) {
 	run(t, Options{}, func(t *testing.T, w *world, q *Writer[int]) {
-		w.stored[1] = 3 // another process wrote; the cache does not know
+		w.stored[1] = 3 // another process changes the value, and the cache does not show that yet
 		w.set(q, 1, 5, Static)
 		time.Sleep(5 * time.Millisecond)
 		synctest.Wait()
 		if n := w.count(); n != 1 {
-			t.Errorf("%d writes before the cache moved, want 1", n)
+			t.Errorf("%d writes before the cache was updated, want 1", n)
 		}
 		w.mu.Lock()
 		w.cache[1] = 3
 		w.mu.Unlock()
-		q.Enqueue(1, Static) // its event
+		q.Enqueue(1, Static) // the watch event for the other process's write arrives
 		synctest.Wait()
 		if w.stored[1] != 5 || w.count() != 2 {
-			t.Errorf("stored %d by %d writes", w.stored[1], w.count())
+			t.Errorf("stored the value %d with %d writes, want 5 with 2", w.stored[1], w.count())
 		}
 	})
 }
@@ -206,8 +205,8 @@ func TestBacksOffWithACap(t *testing.T) {
 		}
 		synctest.Wait()
 		n := w.count()
-		if n < 10 || n > 25 { // about 7 up to the cap, then one each 5 to 10 s
-			t.Errorf("%d tries in a minute", n)
+		if n < 10 || n > 25 { // about 7 tries until the backoff is at its maximum, then one every 5 to 10 s
+			t.Errorf("%d tries in a minute, want 10 to 25", n)
 		}
 		w.mu.Lock()
 		w.fail = nil
@@ -215,7 +214,7 @@ func TestBacksOffWithACap(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if w.stored[1] != 5 || q.Len(Static) != 0 {
-			t.Errorf("stored %d, %d keys left", w.stored[1], q.Len(Static))
+			t.Errorf("stored the value %d with %d keys still queued, want 5 and none", w.stored[1], q.Len(Static))
 		}
 	})
 }
@@ -228,18 +227,17 @@ func TestRateIsTheNodesBudget(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if n := w.count(); n < 105 || n > 115 {
-			t.Errorf("%d writes in 2 s of 50 a second and a burst of 10", n)
+			t.Errorf("%d writes in 2 s, want about 110 for a rate of 50 per second and a burst of 10", n)
 		}
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if w.count() != 200 {
-			t.Errorf("%d writes of 200", w.count())
+			t.Errorf("%d writes, want 200", w.count())
 		}
 	})
 }
 
-// TestStaticGoesFirst fills the queue with learned keys and then asks for a
-// static one.
+// A static key is written before the learned keys that are already queued.
 func TestStaticGoesFirst(t *testing.T) {
 	run(t, Options{Rate: 10, Burst: 1, Workers: 4}, func(t *testing.T, w *world, q *Writer[int]) {
 		for k := range 500 {
@@ -254,19 +252,20 @@ func TestStaticGoesFirst(t *testing.T) {
 		defer w.mu.Unlock()
 		for i, k := range w.writes {
 			if k == 9000 {
-				if i > before+1 { // the one in flight
-					t.Errorf("the static key came %d writes late", i-before)
+				if i > before+1 { // one learned write may already be in progress
+					t.Errorf("the static key was written after %d more learned writes, want at most 1", i-before)
 				}
 				return
 			}
 		}
-		t.Error("the static key starved")
+		t.Error("the static key was never written")
 	})
 }
 
 func TestLearnedClassIsBounded(t *testing.T) {
 	run(t, Options{Rate: 1, Burst: 1, MaxLearned: 10}, func(t *testing.T, w *world, q *Writer[int]) {
-		// The only token goes first: the writer takes nothing while the test's time stands still.
+		// Use up the rate limiter's only token. The Writer then removes no key from the queue while the simulated time
+		// stands still.
 		w.set(q, 1000, 1, Static)
 		synctest.Wait()
 		refused := 0
@@ -279,10 +278,10 @@ func TestLearnedClassIsBounded(t *testing.T) {
 			}
 		}
 		if refused != 90 || q.Len(Learned) != 10 {
-			t.Errorf("%d refused, %d kept", refused, q.Len(Learned))
+			t.Errorf("%d keys were refused and %d queued, want 90 and 10", refused, q.Len(Learned))
 		}
 		if !q.Enqueue(1, Learned) {
-			t.Error("a key that is in was refused")
+			t.Error("a key that is already queued was refused")
 		}
 		for k := range 100 {
 			if !q.Enqueue(200+k, Static) {
@@ -290,13 +289,12 @@ func TestLearnedClassIsBounded(t *testing.T) {
 			}
 		}
 		if !q.Enqueue(1, Static) || q.Len(Learned) != 9 {
-			t.Errorf("after a rise to static: %d learned", q.Len(Learned))
+			t.Errorf("after a learned key became static, %d learned keys are queued, want 9", q.Len(Learned))
 		}
 	})
 }
 
-// TestOneCauseIsLoggedNowAndThen holds that many keys that fail alike do not
-// fill the log, and that another cause is still heard.
+// The Writer limits the log lines for many failures with the same cause, but still logs a different cause.
 func TestOneCauseIsLoggedNowAndThen(t *testing.T) {
 	var lines atomic.Int32
 	log := slog.New(slog.NewTextHandler(lineCounter{&lines}, nil))
@@ -309,7 +307,7 @@ func TestOneCauseIsLoggedNowAndThen(t *testing.T) {
 		synctest.Wait()
 		tries := w.count()
 		if n := lines.Load(); n < 2 || n > 7 || tries < 1000 {
-			t.Errorf("%d lines for %d failures in 65 s", n, tries)
+			t.Errorf("%d log lines for %d failures in 65 s, want 2 to 7 lines for at least 1000", n, tries)
 		}
 		before := lines.Load()
 		w.mu.Lock()
@@ -330,9 +328,8 @@ func (c lineCounter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestNothingWaitsBehindRefreshes uses the budget up with refreshes: a key of
-// each other class, and a refresh that becomes more than that, is written with
-// the next token.
+// Refreshes have the lowest priority. While they use up the rate limit, a key of any other class is written next, and
+// so is a queued refresh whose class is raised.
 func TestNothingWaitsBehindRefreshes(t *testing.T) {
 	run(t, Options{Rate: 10, Burst: 1, Workers: 4}, func(t *testing.T, w *world, q *Writer[int]) {
 		for k := range 500 {
@@ -341,7 +338,7 @@ func TestNothingWaitsBehindRefreshes(t *testing.T) {
 		time.Sleep(time.Second + 50*time.Millisecond)
 		synctest.Wait()
 		before := w.count()
-		w.set(q, 400, 9400, Learned) // queued far behind
+		w.set(q, 400, 9400, Learned) // this key is already queued as a refresh, far from the front
 		w.set(q, 9001, 9001, Learned)
 		w.set(q, 9002, 9002, Static)
 		time.Sleep(300 * time.Millisecond)
@@ -349,13 +346,13 @@ func TestNothingWaitsBehindRefreshes(t *testing.T) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if got := fmt.Sprint(w.writes[before:]); got != "[9002 400 9001]" {
-			t.Errorf("the next writes are %v", got)
+			t.Errorf("the next writes are %v, want [9002 400 9001]", got)
 		}
 	})
 }
 
-// A write that conflicts is decided again at once if the cache changed meanwhile: what
-// it conflicted with is there by now.
+// After a conflict, the Writer decides again at once if the cache has changed during the write, because the cache then
+// already shows the conflicting change.
 func TestConflictIsDecidedAgainOnceTheCacheChanged(t *testing.T) {
 	for name, changed := range map[string]bool{"cache changed": true, "cache did not": false} {
 		t.Run(name, func(t *testing.T) {
@@ -377,22 +374,22 @@ func TestConflictIsDecidedAgainOnceTheCacheChanged(t *testing.T) {
 				time.Sleep(20 * time.Millisecond)
 				synctest.Wait()
 				if got := w.count() == 2; got != changed {
-					t.Errorf("%d writes in 25 ms", w.count())
+					t.Errorf("%d writes in 25 ms, want a second one only if the cache changed", w.count())
 				}
 				time.Sleep(2 * time.Second)
 				synctest.Wait()
 				if w.stored[1] != 7 {
-					t.Error("not written in the end")
+					t.Error("the desired value was never stored")
 				}
 			})
 		})
 	}
 }
 
-// staleCache has one object to delete and never shows that it is gone.
+// staleCache is a fake with one object to delete. Its cache never shows the deletion.
 type staleCache struct {
 	world
-	answer  error // of the API server
+	answer  error // the API server's answer to a delete
 	deletes atomic.Int32
 }
 
@@ -403,8 +400,9 @@ func (c *staleCache) Delete(context.Context, client.Resource, string, string, st
 	return c.answer
 }
 
-// After an outage a watch backs off for up to 20 s, is refused with 410, and backs off again.
-// A delete is not repeated meanwhile. It is repeated later: a restore can bring the object back.
+// The Writer does not repeat a delete while the watch reconnects. After an outage, a watch backs off for up to 20 s, is
+// refused with status 410, and backs off again. The Writer repeats the delete later, because a restore of etcd can
+// bring the object back.
 func TestDeleteIsNotRepeatedWhileTheWatchReconnects(t *testing.T) {
 	for name, answer := range map[string]error{"deleted": nil, "already gone": apierrors.NewNotFound(gr, "x")} {
 		t.Run(name, func(t *testing.T) {
@@ -424,7 +422,7 @@ func TestDeleteIsNotRepeatedWhileTheWatchReconnects(t *testing.T) {
 	}
 }
 
-// A key that became more urgent while it waited is written once.
+// A key whose priority is raised while it is queued is written only once.
 func TestRaisedKeyHasOneTurn(t *testing.T) {
 	run(t, Options{Workers: 2}, func(t *testing.T, w *world, q *Writer[int]) {
 		w.delay = time.Second
@@ -434,16 +432,16 @@ func TestRaisedKeyHasOneTurn(t *testing.T) {
 		w.set(q, 3, 3, Refresh)
 		q.Enqueue(3, Learned)
 		if q.Len(Refresh) != 0 || q.Len(Learned) != 1 {
-			t.Errorf("%d refreshes, %d learned", q.Len(Refresh), q.Len(Learned))
+			t.Errorf("%d refreshes and %d learned keys are queued, want 0 and 1", q.Len(Refresh), q.Len(Learned))
 		}
 		time.Sleep(time.Minute)
 		if w.count() != 3 || q.Len(Learned) != 0 {
-			t.Errorf("%d writes, %d keys left", w.count(), q.Len(Learned))
+			t.Errorf("got %d writes and %d queued keys, want 3 and 0", w.count(), q.Len(Learned))
 		}
 	})
 }
 
-// racing is a world whose first decision is overtaken by a change.
+// racing is a fake like world, but the desired value changes during the Writer's first decision.
 type racing struct {
 	*world
 	change func()
@@ -463,7 +461,7 @@ func TestChangeDuringADecisionIsNotLost(t *testing.T) {
 		go q.Run(t.Context(), w)
 		synctest.Wait()
 		if w.count() != 1 {
-			t.Errorf("%d writes", w.count())
+			t.Errorf("%d writes, want 1", w.count())
 		}
 	})
 }

@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// screenshot is where docs/status-page.png is kept. PICOT_SCREENSHOT=1 has the test write it.
+// screenshot is the path of docs/status-page.png. The test rewrites that file if PICOT_SCREENSHOT=1 is set.
 const screenshot = "../../docs/status-page.png"
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
@@ -52,8 +52,8 @@ func newDuo(t *testing.T) *duo {
 	return &duo{Lab: l, picot: picot}
 }
 
-// A browser shows the state of a real agent on the status page, with live rates and a search that
-// needs no mouse; nothing is loaded from elsewhere.
+// The status page shows the state of a real agent in a browser, with live rates. Its search works with the keyboard
+// alone, and the page loads nothing from other servers.
 func TestStatusPage(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "chromium")
@@ -108,7 +108,8 @@ func TestStatusPage(t *testing.T) {
 		row("ports", `c[1] === "default/web" && parseFloat(c[4]) > 10`),
 		row("drops", `c[0] === "unknown_unicast" && parseFloat(c[2]) > 0`),
 		row("nodes", `c[0] === "node2" && c[3].endsWith("ms")`),
-		// By the keyboard: past the button and the table of ports, which scrolls, to the search.
+		// Press Tab three times to move the focus past the button and the scrollable table of ports to the search
+		// field.
 		chromedp.KeyEvent(kb.Tab), chromedp.KeyEvent(kb.Tab), chromedp.KeyEvent(kb.Tab),
 		chromedp.KeyEvent(d.b.IP4().String()),
 		until(`document.querySelector("#found").textContent === "1 found."`),

@@ -12,17 +12,17 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// root is the repository, as seen from this package.
+// root is the path of the repository, relative to this package.
 const root = "../.."
 
 // nodes are the names of the lab's nodes.
 var nodes = []string{"node1", "node2"}
 
-// cluster is a running lab.
+// cluster is a running Kubernetes cluster of test/lab/cluster.
 type cluster struct {
-	killed time.Time // when a test that kills programs last did so
+	killed time.Time // when a test last killed a program
 	name   string
-	// running is whether it ran before, and stays: PICOT_CLUSTER names one.
+	// running is true if PICOT_CLUSTER names an existing cluster. The tests neither start nor stop such a cluster.
 	running bool
 	// loaded is true while the shared cluster runs and has the images.
 	loaded bool
@@ -32,7 +32,7 @@ type cluster struct {
 
 func (c *cluster) dir() string { return "/tmp/picot-cluster-" + c.name }
 
-// lab is the cluster that the tests share: the first one starts it, TestMain ends it.
+// lab is the cluster that the tests share. The first test starts it, and TestMain stops it.
 var lab *cluster
 
 func TestMain(m *testing.M) {
@@ -69,7 +69,7 @@ func startOn(t *testing.T, underlay string) *cluster {
 	t.Helper()
 	c := prepare(t)
 	if c.running {
-		t.Skip("it starts clusters of its own: unset PICOT_CLUSTER")
+		t.Skip("this test starts its own clusters: unset PICOT_CLUSTER")
 	}
 	testnet.Must(t, c.down())
 	t.Cleanup(func() { testnet.Must(t, c.down()) })
@@ -82,7 +82,7 @@ func startOn(t *testing.T, underlay string) *cluster {
 func requireClusterTests(t *testing.T) {
 	t.Helper()
 	if os.Getenv("PICOT_TEST_CLUSTER") == "" {
-		t.Skip("it takes minutes: run make test-cluster, as root")
+		t.Skip("this test takes minutes: run make test-cluster as root")
 	}
 }
 
@@ -117,7 +117,8 @@ func (c *cluster) explainFailure(t *testing.T) {
 	})
 }
 
-// down ends the cluster, unless it ran before the tests. It returns an error if anything of the cluster is left.
+// down stops the cluster, unless it existed before the tests. It returns an error if the cluster leaves anything
+// behind.
 func (c *cluster) down() error {
 	if c.running {
 		return nil
@@ -138,7 +139,8 @@ func (c *cluster) packPicot(tag string) string {
 	return fmt.Sprintf(`scripts/pack-image %[1]s/%[2]s.tar picot.dev/picot:%[2]s %[1]s/picot --file Dockerfile`, c.files, tag)
 }
 
-// buildImage builds picot's image as make image does, but without the profile, which would have all packages compiled again.
+// buildImage builds picot's image like "make image", but without profile-guided optimization, which would recompile all
+// packages.
 func (c *cluster) buildImage(t *testing.T) {
 	t.Helper()
 	c.run(t, fmt.Sprintf(`go build -o %[1]s/picot/ -ldflags='-linkmode=external -extldflags=-static' ./cmd/picot ./cmd/picot-cni ./cmd/picot-gateway ./cmd/picot-probe
@@ -154,7 +156,7 @@ func (c *cluster) buildOtherImages(t *testing.T) {
 		%[2]s`, c.files, c.packPicot(nextTag)))
 }
 
-// command is a script for the repository's root, with the cluster's kubectl.
+// command returns a command that runs a shell script in the repository's root, with the cluster's kubectl.
 func (c *cluster) command(script string) *exec.Cmd {
 	cmd := exec.Command("bash", "-euo", "pipefail", "-c", script)
 	cmd.Dir = root
@@ -162,7 +164,7 @@ func (c *cluster) command(script string) *exec.Cmd {
 	return cmd
 }
 
-// run runs a script, which has to succeed, and returns what it printed.
+// run runs a shell script and returns its output. It fails the test if the script fails.
 func (c *cluster) run(t *testing.T, script string) string {
 	t.Helper()
 	out, err := c.command(script).CombinedOutput()
@@ -172,7 +174,7 @@ func (c *cluster) run(t *testing.T, script string) string {
 	return string(out)
 }
 
-// try is run for a script that may fail.
+// try is like run, but ignores a failure of the script.
 func (c *cluster) try(script string) string {
 	out, _ := c.command(script).CombinedOutput()
 	return string(out)
@@ -184,7 +186,7 @@ func (c *cluster) on(t *testing.T, node, script string) string {
 	return c.run(t, fmt.Sprintf("test/lab/cluster/cluster exec %s bash -c '%s'", node, script))
 }
 
-// left lists processes, mounts, cgroups and files of the ended cluster.
+// left lists the processes, mounts, cgroups and files that the stopped cluster has left behind.
 func (c *cluster) left() string {
 	return c.try("pgrep -af " + c.dir() + "/ | grep -v pgrep; find /sys/fs/cgroup -name 'picot-" + c.name + "-*'; grep " + c.dir() + " /proc/mounts; ls -d " + c.dir() + " 2>/dev/null")
 }

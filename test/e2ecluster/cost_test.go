@@ -27,14 +27,15 @@ const (
 	// maxKept is the memory that the Go runtime and the kernel's caches may keep after all ports have closed.
 	maxKept = 30
 
-	portsPerPod = 5 // in testdata/idle.yaml
+	portsPerPod = 5 // the number of interfaces per pod in testdata/idle.yaml
 )
 
 // With the default settings, the agent's pod on a server with 64 queues and 64 CPUs takes memory only for its open
 // ports, and little CPU time. The pod's cgroup also counts install-cni, the probes and the kernel's memory.
 func TestCostFollowsUse(t *testing.T) {
 	c := startOn(t, "many-queues")
-	// The pods are deleted, because after a takeover the inherited memory stays charged to the old pod.
+	// Delete the agents' pods instead of rolling them out, because after a takeover the inherited memory stays charged
+	// to the old pod.
 	c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
 		kubectl -n picot-system set env daemonset/picot-agent GOMAXPROCS=64
 		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent
@@ -59,7 +60,8 @@ func TestCostFollowsUse(t *testing.T) {
 			kubectl -n picot-system wait --for=delete $old --timeout=3m
 			kubectl -n picot-system get events --field-selector reason=Unhealthy`)
 		t.Log(events)
-		// The kubelet may also probe a container that has just ended. Such an Event has no text of picot.
+		// Count only probe failures that contain picot's output. The kubelet may also probe a container that has just
+		// ended.
 		if regexp.MustCompile(`probe failed: .*(agent|install-cni)`).MatchString(events) {
 			t.Error("a probe failed")
 		}

@@ -10,14 +10,15 @@ import (
 	"testing"
 )
 
-// guide is a page of docs: the commands of each section that has some, in the order of the page.
+// guide holds the shell commands of a page in docs, by section, in the order of the page.
 type guide struct {
 	sections []string
 	commands map[string][]string
 }
 
 var (
-	// part is a heading, or a block of commands, which may be indented in a list. Blocks of other kinds are examples.
+	// part matches a heading or a block of shell commands, which may be indented in a list. Other code blocks are only
+	// examples.
 	part   = regexp.MustCompile("(?m)^## (.+)$|(?ms)^( *)```sh\n(.*?)^ *```$")
 	indent = regexp.MustCompile(`(?m)^   `)
 )
@@ -52,13 +53,13 @@ func readPage(t *testing.T, name string) *guide {
 	return g
 }
 
-// follow runs the next section's commands; it has to be the one that is named.
+// follow runs the commands of the guide's next section. It fails the test if that section has another name.
 func (g *guide) follow(t *testing.T, c *cluster, section string) {
 	t.Helper()
 	if len(g.sections) == 0 || g.sections[0] != section {
 		t.Fatalf("the guide's next commands are in %q, want %q", g.sections, section)
 	}
 	g.sections = g.sections[1:]
-	script := strings.Join(g.commands[section], "") // in one shell: later commands use earlier variables
+	script := strings.Join(g.commands[section], "") // use one shell, because later commands use earlier variables
 	t.Logf("%s\n%s", script, c.run(t, "cd "+c.files+"\n"+script))
 }

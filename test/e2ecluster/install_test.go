@@ -15,9 +15,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Who follows the installation guide gets pods that reach each other over all nodes, an upgrade that loses no packet,
-// and at the end a cluster as it was before. This test needs a cluster without picot, so no file whose name sorts before
-// this one may have a test that installs it.
+// The commands of the installation guide work: pods reach each other across all nodes, an upgrade loses no packet, and
+// the uninstall restores the cluster's original state. This test needs a cluster without picot, so no test in a file
+// whose name sorts earlier may install picot.
 func TestInstallationGuide(t *testing.T) {
 	g := readGuide(t)
 	c := start(t)
@@ -73,7 +73,7 @@ func TestInstallAndUpgrade(t *testing.T) {
 // pod is one of the guide's pods with its addresses in each network.
 type pod struct {
 	name, node string
-	addresses  map[string][]string // by interface
+	addresses  map[string][]string // the pod's addresses, by interface
 }
 
 func (c *cluster) pods(t *testing.T) (pods []pod) {
@@ -99,8 +99,8 @@ func (c *cluster) pods(t *testing.T) (pods []pod) {
 	return pods
 }
 
-// pingAllPairs has each pod ping each other one in both networks and families. Over the other network's interface
-// no pod answers.
+// pingAllPairs checks that each pod can ping every other pod, in both networks and address families. It also checks
+// that no pod answers through the interface of the wrong network.
 func (c *cluster) pingAllPairs(t *testing.T, pods []pod) {
 	t.Helper()
 	for _, from := range pods {
@@ -171,7 +171,8 @@ func (c *cluster) pingDuring(t *testing.T, pods []pod, f func()) {
 	}
 }
 
-// snapshot lists what picot adds to nodes and API server. Devices of the primary CNI plugin come with the first pod.
+// snapshot lists the kinds of objects, files, devices and routes that picot adds to the API server and the nodes. It
+// omits the devices of the primary CNI plugin, which appear with the first pod.
 func (c *cluster) snapshot(t *testing.T) string {
 	t.Helper()
 	all := c.run(t, `kubectl api-resources -o name | sort

@@ -25,7 +25,7 @@ const podInterface = "pod094a367b026"
 // recordings is the directory with the objects and devices of a real KubeVirt.
 const recordings = root + "/k8s/apitest/testdata/kubevirt/"
 
-// interfaces has the interfaces of the example's VM for each binding.
+// interfaces holds the interface list of the example's VM for each KubeVirt network binding.
 var interfaces = map[string]string{
 	"managedTap": `[{"name": "lan", "binding": {"name": "managedtap"}}]`,
 	"bridge":     `[{"name": "lan", "bridge": {}}]`,
@@ -60,13 +60,13 @@ func buildGuest(t *testing.T) string {
 	return files
 }
 
-// kubeVirt does for the VM of examples/virtual-machine.yaml what KubeVirt's controllers and its node daemon would do. It
-// writes Pods and KubeVirt's own kinds, and never an object of picot.
+// kubeVirt simulates KubeVirt's controllers and node daemon for the VM of examples/virtual-machine.yaml. It writes Pods
+// and KubeVirt's own objects, but never one of picot's objects.
 type kubeVirt struct {
 	c           *cluster
 	files       string // the result of buildGuest
 	binding     string
-	dhcpServer  string    // with the binding bridge: the server that answers first when the guest boots
+	dhcpServer  string    // with KubeVirt's bridge binding: the DHCP server that answers the guest first
 	instanceUID string    // the UID of the VirtualMachineInstance
 	network     string    // the NetworkAttachmentDefinition of the VM's interface
 	running     *launcher // the pod in which the guest runs
@@ -85,12 +85,13 @@ func (c *cluster) installKubeVirt(t *testing.T) *kubeVirt {
 // launcher is a launcher pod with its QEMU. The exported fields fill testdata/vm/pod.yaml.
 type launcher struct {
 	*qemu
-	veth                                               *capture // only in the target of a migration
+	veth                                               *capture // the frames on the pod's veth; set only for a migration's target
 	Name, Node, Network, Interface, Files, InstanceUID string
-	SourceNode, Migration, MigrationUID                string // only in the target of a migration
+	SourceNode, Migration, MigrationUID                string // set only for a migration's target
 }
 
-// The two DHCP servers of the binding bridge: picot's has the address of the example's gateway.
+// With KubeVirt's bridge binding, two DHCP servers answer the guest: picot's, at the gateway's address, and KubeVirt's
+// in the pod.
 const picotServer, podServer = "10.20.0.1", "169.254.75.10"
 
 // start starts the VM on a node.
@@ -164,7 +165,8 @@ func (k *kubeVirt) launch(t *testing.T, l *launcher) *launcher {
 // deviceFacts matches those parts of the output of "ip -d link" that are the same in all pods of a binding.
 var deviceFacts = regexp.MustCompile(`(?m): [\w-]+[:@]|<[A-Z_,-]+>| master \S+| learning \w+|^ +(veth|bridge)\b|tun type tap .* user`)
 
-// checkDevices compares the devices of the running pod with those that KubeVirt made. For the binding tap it makes none.
+// checkDevices compares the devices of the running pod with those recorded from a real KubeVirt. With the tap binding,
+// KubeVirt creates no devices.
 func (k *kubeVirt) checkDevices(t *testing.T) {
 	t.Helper()
 	if k.binding == "tap" {

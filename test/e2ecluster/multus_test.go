@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Through Multus a pod gets the addresses, the MAC and the interface that it asks for, and its status names them.
-// Forty pods reach each other as they do without Multus.
+// With Multus, a pod gets the addresses, the MAC and the interface name that it asks for, and its network status lists
+// them. Forty pods reach each other as they do without Multus.
 func TestMultus(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -34,11 +34,11 @@ func TestMultus(t *testing.T) {
 	}
 	fixed, simple := status("fixed"), status("simple")
 	if want := []string{"10.102.0.5", "fd00:102::5"}; fixed.Name != "peers/data" || fixed.Interface != "data0" || fixed.MAC != "02:00:00:00:00:05" || !slices.Equal(fixed.IPs, want) {
-		t.Errorf("network of pod fixed is %+v", fixed)
+		t.Errorf("the pod named fixed does not have the requested settings: %+v", fixed)
 	}
 	endpoint := c.peers(t)["simple"][0].Spec
 	if len(simple.IPs) != 2 || simple.Interface != "net1" || simple.MAC != string(endpoint.MAC) || simple.IPs[0] != string(endpoint.Addresses[0]) {
-		t.Errorf("network of pod simple is %+v, its endpoint %+v", simple, endpoint)
+		t.Errorf("the pod named simple has the network status %+v, which differs from its endpoint %+v", simple, endpoint)
 	}
 	for _, ip := range fixed.IPs {
 		if out := c.run(t, "kubectl -n peers exec -i simple -- /peer check <<<'net1 "+ip+" fixed'"); out != "asked 3\n" {

@@ -4,7 +4,8 @@ package e2ecluster
 
 import "testing"
 
-// A Deployment with a fixed address is created before its Network, is rolled out, and is deleted after it.
+// The order of creation and deletion does not matter. The test creates a Deployment with a fixed address before its
+// Network, rolls it out, and deletes it after the Network.
 func TestDeploymentAndItsNetworkInAnyOrder(t *testing.T) {
 	c := start(t)
 	c.install(t)

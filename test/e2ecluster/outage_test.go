@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// Programs that are killed while pods start and end delay the pods, but nothing is left over.
+// Killing a program while pods start and end only delays the pods. No device, endpoint or binding is left over.
 func TestProgramsKilledWhilePodsStart(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -38,11 +38,11 @@ func TestProgramsKilledWhilePodsStart(t *testing.T) {
 	c.scale(t, 6, 0)
 	c.checkPeers(t, 6)
 	if after := c.run(t, restarts); after != before {
-		t.Errorf("restarts of the agents' containers: %s, and %s before: the kubelet starts them late", after, before)
+		t.Errorf("the restart counts of the agents' containers are %s, want %s as before: the kubelet delays such restarts", after, before)
 	}
 }
 
-// After a reboot a node's pods have their networks again, and what they left is gone.
+// After a node reboots, its pods get their networks again, and their objects from before the reboot are deleted.
 func TestNodeReboots(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -54,7 +54,7 @@ func TestNodeReboots(t *testing.T) {
 	c.checkPeers(t, 6)
 }
 
-// The pods of a drained node start elsewhere, and their endpoints and addresses are gone.
+// The pods of a drained node start on another node, and their old endpoints and addresses are deleted.
 func TestNodeIsDrained(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -67,8 +67,8 @@ func TestNodeIsDrained(t *testing.T) {
 	c.checkBindings(t, c.peers(t))
 }
 
-// Of a node that is removed nothing stays in the API server, and its pods start elsewhere. When it comes back it has its
-// locator again.
+// When a node is removed, all its objects are deleted and its pods start on another node. When it rejoins, it gets the
+// same locator again.
 func TestNodeIsRemoved(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -86,12 +86,13 @@ func TestNodeIsRemoved(t *testing.T) {
 	if after := c.run(t, locator); after != before {
 		t.Errorf("node2 had the locator %s, and has %s", before, after)
 	}
-	c.scale(t, 12, 0) // the new ones start on the empty node
+	c.scale(t, 12, 0) // the new pods start on the empty node
 	c.checkPeers(t, 12)
 }
 
-// Without the controller the pods of existing Networks start, and the status names the remedy. Its replicas then
-// run on different nodes. When the active one's node loses power, the other takes over and finds that node dead.
+// While the controller is down, pods in existing Networks still start, and the status shows the remedy. The restarted
+// replicas run on different nodes. When the active replica's node loses power, the other replica takes over and marks
+// that node dead.
 func TestControllerIsDownAndItsNodeDies(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -113,14 +114,14 @@ func TestControllerIsDownAndItsNodeDies(t *testing.T) {
 	c.run(t, "kubectl wait --for=condition=Alive=false srv6node/"+active+" --timeout=3m")
 }
 
-// kill kills a program of the control machine or of all nodes; its machine starts it again.
+// kill kills a program on the control machine or on all nodes. The program is restarted automatically.
 func (c *cluster) kill(t *testing.T, program string) {
 	t.Helper()
 	switch program {
 	case "apiserver":
 		c.run(t, fmt.Sprintf("test/lab/cluster/cluster exec control kill -9 $(cat %s/control/apiserver.pid)", c.dir()))
 	case "agent":
-		for _, node := range nodes { // in its PID namespace; the old process starts the agent again
+		for _, node := range nodes { // kill the agent inside its PID namespace; its parent process restarts it
 			c.on(t, node, `until kill -9 $(pgrep -n -f "^/picot agent" -P $(pgrep -o -f "^/picot agent")); do sleep 0.1; done`)
 		}
 	default:
@@ -137,8 +138,8 @@ func (c *cluster) awaitAPI(t *testing.T) {
 	c.run(t, "timeout 120 bash -c 'until kubectl get --raw /readyz; do sleep 0.5; done'")
 }
 
-// collect has the CNI plugin of a node remove what belongs to no pod that the container runtime knows, once its agent
-// answers.
+// collect is a script that runs the CNI plugin's GC on a node as soon as the agent answers. GC removes the attachments
+// of pods that the container runtime does not know.
 const collect = `sandboxes=$(ctr -n k8s.io containers ls -q "labels.\"io.cri-containerd.kind\"==sandbox")
 	valid=$(for s in $sandboxes; do echo "{\"containerID\": \"$s\", \"ifname\": \"eth0\"}"; done | paste -sd,)
 	name=$(sed -n "s/^  \"name\": \(.*\),/\1/p" /etc/cni/net.d/00-picot.conflist)
@@ -149,8 +150,9 @@ const collect = `sandboxes=$(ctr -n k8s.io containers ls -q "labels.\"io.cri-con
 	done
 	exit 1`
 
-// checkPorts waits until only these pods have endpoints, and the nodes have their devices and no others. What ended pods left, the
-// kubelets and the container runtimes remove in their own time, or GC if a killed runtime forgot it.
+// checkPorts waits until exactly this number of pods have endpoints, and the nodes have only these pods' devices. The
+// kubelets and container runtimes clean up after ended pods with a delay. If a killed runtime has forgotten a pod, CNI
+// GC cleans up.
 func (c *cluster) checkPorts(t *testing.T, pods int) {
 	t.Helper()
 	var want, got []string
@@ -174,8 +176,8 @@ func (c *cluster) checkPorts(t *testing.T, pods int) {
 		}
 		time.Sleep(3 * time.Second)
 	}
-	t.Errorf("%d pods have endpoints with the devices %q, and the nodes %q", pods, want, got)
+	t.Errorf("the endpoints of %d pods have the devices %q, but the nodes have %q", pods, want, got)
 }
 
-// port is the node's end of a pod's device, as ip prints it.
+// port matches the name of the node's end of a pod's veth in the output of ip.
 var port = regexp.MustCompile(`: (picot[0-9a-f]+)@`)

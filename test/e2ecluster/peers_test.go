@@ -27,7 +27,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Every pod reaches every other one in both networks and families by ping, TCP and UDP: unless isolation rules forbid it.
+// Every pod reaches every other pod by ping, TCP and UDP, in both networks and address families, unless isolation rules
+// forbid it.
 func TestFortyPodsOnTwoNetworks(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -35,7 +36,8 @@ func TestFortyPodsOnTwoNetworks(t *testing.T) {
 	c.checkPeers(t, 40)
 }
 
-// Pods that start and end all at once leave no device, network namespace, endpoint, binding or chunk.
+// Pods that all start and end at once leave no device, network namespace, endpoint, binding or packet buffer (chunk)
+// behind.
 func TestTwoHundredPodsLeaveNothing(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -85,7 +87,7 @@ func TestStatefulSetPodMoves(t *testing.T) {
 		echo $((answered - ready))`, before[1].Spec.Addresses[0]))
 	t.Logf("first answer, in ms after the pod was ready: %s", out)
 	if ms, err := strconv.Atoi(strings.TrimSpace(out)); err != nil || ms > 1000 {
-		t.Error("want it within a second")
+		t.Error("the first answer must come within a second")
 	}
 	after := c.checkPeers(t, 3)["db-0"]
 	for i := range before {
@@ -95,12 +97,12 @@ func TestStatefulSetPodMoves(t *testing.T) {
 	}
 }
 
-// A rolling upgrade of all agents, its rollback, and a version that crashes lose none of a stream of numbered packets
-// between two nodes. PICOT_RATE sets how many are sent a second.
+// A rolling upgrade of all agents, its rollback, and a rollout of a crashing version lose no packet of a numbered
+// stream between two nodes. PICOT_RATE sets the packets per second.
 func TestUpgradeUnderNumberedPackets(t *testing.T) {
 	c := start(t)
 	c.install(t)
-	c.run(t, "kubectl -n peers set resources deployment/peers --requests=cpu=300m") // else the sender misses its rate
+	c.run(t, "kubectl -n peers set resources deployment/peers --requests=cpu=300m") // or the sender cannot keep its rate
 	c.scale(t, 2, 0)
 	var ends []v1alpha1.NetworkEndpoint
 	for _, endpoints := range c.peers(t) {
@@ -129,14 +131,14 @@ func TestUpgradeUnderNumberedPackets(t *testing.T) {
 
 	t.Logf("%d packets sent, %d a second; %d arrived, %d twice", sent, perSecond, arrived, twice)
 	if perSecond < rate*99/100 {
-		t.Errorf("want %d a second: lower PICOT_RATE, or use an idle machine", rate)
+		t.Errorf("the sender did not reach %d packets per second: lower PICOT_RATE, or use an idle machine", rate)
 	}
 	if arrived != sent || twice > 0 {
 		t.Errorf("%d packets were lost:\n%s", sent-arrived, c.try("kubectl picot show drops"))
 	}
 }
 
-// peerCommand is the command peer in a pod. Close ends its standard input.
+// peerCommand is the test program "peer", running in a pod. Close closes its standard input.
 type peerCommand struct {
 	io.Closer
 	out *bufio.Reader
@@ -166,7 +168,7 @@ func (c *cluster) startPeerScript(t *testing.T, script string) peerCommand {
 	testnet.Must(t, errors.Join(err, cmd.Start()))
 	t.Cleanup(func() {
 		input.Close()
-		_ = cmd.Wait() // its output was checked
+		_ = cmd.Wait() // the test checks the command's output instead of its exit status
 	})
 	return peerCommand{input, bufio.NewReader(out)}
 }
@@ -224,10 +226,11 @@ func rollOut(settings string) string {
 	return configure(settings) + "\nkubectl -n picot-system rollout restart daemonset/picot-agent"
 }
 
-// defaultSettings is an agent.yaml that changes nothing.
+// defaultSettings is an agent.yaml that keeps all default values.
 const defaultSettings = "log-level: info"
 
-// scale ends all peers and starts new ones, which spread over the nodes.
+// scale deletes all pods of the Deployment peers and the StatefulSet db, and starts the given numbers of new ones,
+// spread over the nodes.
 func (c *cluster) scale(t *testing.T, peers, db int) {
 	t.Helper()
 	for _, n := range [][2]int{{0, 0}, {peers, db}} {
@@ -236,7 +239,7 @@ func (c *cluster) scale(t *testing.T, peers, db int) {
 	}
 }
 
-// settled waits until so many pods are left, all of them ready.
+// settled waits until exactly this number of pods exist and all of them are ready.
 func (c *cluster) settled(t *testing.T, pods int) {
 	t.Helper()
 	c.run(t, fmt.Sprintf(`for set in deployment/peers statefulset/db; do kubectl -n peers rollout status $set --timeout=5m; done
@@ -256,7 +259,7 @@ func (c *cluster) peers(t *testing.T) map[string][]v1alpha1.NetworkEndpoint {
 	return pods
 }
 
-// get reads what kubectl get prints of these objects.
+// get decodes the output of "kubectl get -o json" for the given objects into list.
 func (c *cluster) get(t *testing.T, objects string, list any) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(c.run(t, "kubectl get -o json "+objects)), list); err != nil {
@@ -264,8 +267,8 @@ func (c *cluster) get(t *testing.T, objects string, list any) {
 	}
 }
 
-// checkPeers checks that there are so many pods, that each reaches those it may and no other, and that the API server
-// has their bindings and none else.
+// checkPeers checks the number of pods, that each pod reaches exactly the pods that it is allowed to, and that the API
+// server has exactly their bindings.
 func (c *cluster) checkPeers(t *testing.T, want int) map[string][]v1alpha1.NetworkEndpoint {
 	t.Helper()
 	pods := c.peers(t)
@@ -295,7 +298,8 @@ func (c *cluster) checkPeers(t *testing.T, want int) map[string][]v1alpha1.Netwo
 	return pods
 }
 
-// questionsOf lists whom a pod asks, as the command peer reads it, and how many questions these are.
+// questionsOf returns the input of "peer check" for a pod, which lists the addresses to contact, and the number of
+// checks.
 func questionsOf(name string, pods map[string][]v1alpha1.NetworkEndpoint) (text string, asked int) {
 	var east v1alpha1.IPAddress
 	for other, endpoints := range pods {
@@ -315,7 +319,7 @@ func questionsOf(name string, pods map[string][]v1alpha1.NetworkEndpoint) (text 
 			}
 		}
 	}
-	return text + fmt.Sprintf("net2 %s -\n", east), asked + 3 // the network west has no such address
+	return text + fmt.Sprintf("net2 %s -\n", east), asked + 3 // an address of the network east must not answer in west
 }
 
 // checkBindings compares FDBEntries and Neighbors with the endpoints.
@@ -348,7 +352,9 @@ func (c *cluster) checkBindings(t *testing.T, pods map[string][]v1alpha1.Network
 	}
 	for _, n := range ips.Items {
 		if ipam.Reserved(&n) && time.Since(n.CreationTimestamp.Time) < 4*time.Minute && n.CreationTimestamp.Time.Before(c.killed.Add(30*time.Second)) {
-			continue // by an agent that was killed before it created the endpoint: deleted after a minute or two
+			// An agent reserved this address and was killed before it created the endpoint. The controller deletes the
+			// reservation after a minute or two.
+			continue
 		}
 		got[n.Name] = fmt.Sprintf("%s at %s, %s", n.Status.MAC, n.Status.ManagingNode, n.Status.Endpoint.Name)
 	}
@@ -359,11 +365,11 @@ func (c *cluster) checkBindings(t *testing.T, pods map[string][]v1alpha1.Network
 		delete(got, name)
 	}
 	for name, where := range got {
-		t.Errorf("binding %s of no endpoint: %s", name, where)
+		t.Errorf("the binding %s belongs to no endpoint: %s", name, where)
 	}
 }
 
-// A pod with picot's networks still reaches a Service by its primary network.
+// A pod with picot's networks still reaches a Service through its primary network.
 func TestServicesKeepWorking(t *testing.T) {
 	c := start(t)
 	c.install(t)

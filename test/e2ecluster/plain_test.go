@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Pods that do not use picot start and end while the agent hangs and after picot was deleted, with the current
-// configuration of the cluster's own plugin. The deletion names the step that finishes it.
+// Pods that do not use picot can start and end while the agent hangs, and after picot was deleted. They get the current
+// configuration of the cluster's own CNI plugin. Deleting picot prints the step that completes the uninstall.
 func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -26,10 +26,10 @@ func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 	c.on(t, "node1", `rm /etc/cni/net.d/00-picot.conflist; rm /opt/cni/bin/picot
 		timeout 60 sh -c "until [ -e /etc/cni/net.d/00-picot.conflist -a -x /opt/cni/bin/picot ]; do sleep 0.2; done"`)
 
-	// The supervisor stops too, because it would replace the agent.
+	// Stop the supervisor too, because it would replace the stopped agent.
 	agents := ` -f "^/picot agent" --nslist net --ns $(cat ` + c.dir() + "/node1/pid)"
 	c.run(t, "pkill -STOP"+agents)
-	resume := sync.OnceFunc(func() { c.try("pkill -CONT" + agents) }) // the liveness probe may have ended them
+	resume := sync.OnceFunc(func() { c.try("pkill -CONT" + agents) }) // the liveness probe may have killed the processes
 	defer resume()
 	plainPod("hung")
 	resume()

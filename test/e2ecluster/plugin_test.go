@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The connectivity test succeeds on a good cluster, names the likely cause of each planted
-// fault, and leaves nothing behind.
+// The connectivity test succeeds on a healthy cluster, names the likely cause of each injected fault, and leaves
+// nothing behind.
 func TestConnectivityTestNamesTheCause(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -26,7 +26,7 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 	good := func() {
 		t.Helper()
 		if out := c.run(t, test); !strings.Contains(out, "26 checks, 0 failed") {
-			t.Errorf("good cluster:\n%s", out)
+			t.Errorf("the connectivity test did not pass on a healthy cluster:\n%s", out)
 		}
 	}
 	good()
@@ -40,7 +40,7 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 	}
 	restoreNode := editNode(`{"nextHop": null, "addresses": ["172.30.0.12", "fd00:30::12"]}`) + "; kubectl label srv6node node2 app.kubernetes.io/managed-by=picot"
 	for _, x := range []struct{ name, broken, args, repaired, say string }{
-		// The bridge has 4 bytes to spare for a VLAN tag, so the probes find 1300 to 1304 bytes.
+		// A Linux bridge allows 4 extra bytes for a VLAN tag, so the probes measure an MTU of 1300 to 1304 bytes.
 		{"MTU lowered", control + "ip link set node2 mtu 1300", "", control + "ip link set node2 mtu 1500", "gets short packets, but none of more than 130"},
 		{"dropped by ip6tables", drop, "", control + "ip6tables -F FORWARD", "does not answer"},
 		{"5 % lost in the underlay", drop + " -m statistic --mode random --probability 0.05", "", control + "ip6tables -F FORWARD", "the underlay loses some"},
@@ -82,8 +82,8 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 	}
 }
 
-// Each command of kubectl picot works, also with an agent of the previous version. It gives the answers of the other nodes while one is down, and
-// prints one line without an API server or without rights.
+// Each command of kubectl picot works, also with an agent of the previous version. While one node is down, it prints
+// the answers of the other nodes. Without an API server or without rights, it prints a one-line error.
 func TestPluginCommands(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -150,7 +150,8 @@ func (c *cluster) downgrade(t *testing.T, node string) {
 		kubectl picot status --wait 1m`, c.files, node))
 }
 
-// The first example starts, and the mistakes of a new operator are named.
+// The pods of examples/two-pods.yaml start, and the commands status and trace explain typical mistakes of a new
+// operator.
 func TestStatusAndTraceNameMistakes(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -174,7 +175,7 @@ func TestStatusAndTraceNameMistakes(t *testing.T) {
 	}
 }
 
-// The agents follow a change of their ConfigMap without a restart.
+// The agents apply a change of their ConfigMap without a restart.
 func TestConfigMapIsFollowed(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -184,8 +185,8 @@ func TestConfigMapIsFollowed(t *testing.T) {
 		timeout 150 bash -c 'until kubectl -n picot-system logs daemonset/picot-agent -c agent | grep "configuration reloaded"; do sleep 1; done'`)
 }
 
-// The role picot-status is enough for the status, but not for the page. An administrator gets the page without any
-// setting.
+// The role picot-status allows "kubectl picot status", but not "kubectl picot page". An administrator can open the page
+// without any setting.
 func TestStatusWithoutExecAndPage(t *testing.T) {
 	c := start(t)
 	c.install(t)

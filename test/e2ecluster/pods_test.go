@@ -19,7 +19,8 @@ const slowPod = `kubectl create namespace %[1]s
 			"containers": [{"name": "c", "image": "busybox:1.35", "command": ["sh", "-c", "until [ -e /tmp/end ]; do sleep 1; done"]}]}}}}'
 	`
 
-// Foreground deletion and the deletion of a namespace leave a pod its network until it ends, and then finish.
+// During a foreground deletion or the deletion of its namespace, a pod keeps its network until it has ended. The
+// deletion then completes.
 func TestDeletionKeepsTheNetworkForTheGracePeriod(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -34,7 +35,8 @@ func TestDeletionKeepsTheNetworkForTheGracePeriod(t *testing.T) {
 		address[namespace] = c.run(t, "kubectl -n "+namespace+" get nep -o jsonpath='{.items[0].spec.addresses[0]}'")
 		c.run(t, fmt.Sprintf(`timeout 60 bash -c 'until kubectl -n %s get pods -o yaml | grep -A1 network-status | grep -F %s; do sleep 1; done'`, namespace, address[namespace]))
 	}
-	// Kubernetes' garbage collector learns of a new CRD within 30 s. It then deletes this endpoint of no Pod.
+	// Wait until Kubernetes' garbage collector knows picot's CRDs, which takes up to 30 s. It then deletes this
+	// endpoint, whose owner does not exist.
 	c.run(t, `kubectl -n watcher create -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "NetworkEndpoint", "spec": {"network": "west", "nodeName": "node1"},
 			"metadata": {"name": "garbage", "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "none", "uid": "none"}]}}'
 		timeout 120 bash -c 'while kubectl -n watcher get nep garbage; do sleep 1; done'`)
@@ -44,7 +46,7 @@ func TestDeletionKeepsTheNetworkForTheGracePeriod(t *testing.T) {
 		timeout 120 bash -c 'until kubectl -n whole get pods | grep Terminating; do sleep 0.2; done'`)
 	for _, namespace := range []string{"foreground", "whole"} {
 		if out := c.try("kubectl -n watcher exec deployment/slow -- ping -c 10 " + address[namespace]); !strings.Contains(out, " 0% packet loss") {
-			t.Errorf("the terminating pod of %s:\n%s", namespace, out)
+			t.Errorf("the terminating pod in the namespace %s lost pings:\n%s", namespace, out)
 		}
 	}
 	c.run(t, `for n in watcher foreground whole; do kubectl -n $n exec $(kubectl -n $n get pods -o name) -- touch /tmp/end; done
@@ -72,7 +74,7 @@ func TestPodThatStartedBeforeTheCNIFiles(t *testing.T) {
 	c.run(t, `timeout 120 bash -c 'until kubectl -n peers events --for pod/early | grep "NetworkInterfaceMissing.*no interface net1 in Network west"; do sleep 1; done'`)
 	t.Logf("reported %v after the agents were ready", time.Since(began))
 	if out := c.try("kubectl picot status"); !strings.Contains(out, "Pod peers/early: no interface net1") {
-		t.Errorf("status:\n%s", out)
+		t.Errorf("the status does not report the missing interface:\n%s", out)
 	}
 	c.run(t, `kubectl -n peers delete pod early --now
 		timeout 120 bash -c 'while kubectl picot status | grep peers/early; do sleep 1; done'`)

@@ -127,7 +127,7 @@ func (q *qemu) copyRest(t *testing.T, target *qemu) {
 	target.await(t, "completed")
 }
 
-// finishMigration is copyRest for a guest that runs. It returns when the guest runs at the target.
+// finishMigration is like copyRest, but for a guest that is not paused. It returns when the guest runs at the target.
 func (q *qemu) finishMigration(t *testing.T, target *qemu) pause {
 	t.Helper()
 	q.copyRest(t, target)

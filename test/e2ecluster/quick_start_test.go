@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// The commands of docs/quick-start.md lead from the Dockerfile to two pods that ping. buildah stands in for Docker.
+// The commands of docs/quick-start.md build the image and start two pods that ping each other. The test uses buildah
+// instead of Docker.
 func TestQuickStart(t *testing.T) {
 	g := readPage(t, "quick-start.md")
 	c := startOn(t, "dual-stack")

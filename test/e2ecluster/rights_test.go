@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// With its own token an agent may do what it needs, and nothing else that not every account may do.
+// An agent's token has exactly the listed rights, in addition to those that every account has.
 func TestRightsOfTheAgent(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -54,7 +54,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 	}
 }
 
-// A pod gets no network that is not for its namespace, and an event has the reason.
+// A pod cannot join a Network that does not select its namespace, and an Event gives the reason.
 func TestNamespaceLimitsItsPods(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -69,7 +69,8 @@ func TestNamespaceLimitsItsPods(t *testing.T) {
 		test -z "$(kubectl -n limited get nep -o name)"`)
 }
 
-// With their own tokens the agents take the Lease of an external port, and pass it on when the device loses its carrier.
+// The agents' tokens allow them to take the Lease of an external port, and to hand it over when the device loses its
+// carrier.
 func TestAgentsMayHoldAnExternalPort(t *testing.T) {
 	c := start(t)
 	c.install(t)

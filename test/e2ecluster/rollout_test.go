@@ -20,7 +20,8 @@ func TestRolloutWithAWrongUplink(t *testing.T) {
 			c.run(t, rollOut(defaultSettings))
 		}
 		c.run(t, k+`patch daemonset picot-agent -p '{"spec":{"minReadySeconds":0}}'`)
-		// The DaemonSet controller's timer still has the longer time. A change of the object makes it check the pods again.
+		// The DaemonSet controller's timer is still set to the earlier, longer delay. Changing the DaemonSet makes it
+		// check the pods again.
 		c.await(t, k+"annotate --overwrite daemonset picot-agent checked=$SECONDS && "+k+"rollout status daemonset/picot-agent --timeout=10s")
 	})
 	logged := func(text string) {

@@ -62,7 +62,8 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 				t.Logf("connections failed from %v to %v after the command began",
 					tr.firstFailure.Sub(killed).Round(time.Millisecond), tr.lastFailure.Sub(killed).Round(time.Millisecond))
 			}
-			// The pod's kernel forwards until the kubelet removes its interfaces, so the time counts from the first failure.
+			// Measure from the first failure, because the killed router's pod still forwards until the kubelet removes
+			// its interfaces.
 			if outage := tr.lastFailure.Sub(tr.firstFailure) + attemptInterval; outage > maxFailover {
 				t.Errorf("new connections failed for %v, want at most %v", outage, maxFailover)
 			}
@@ -135,7 +136,7 @@ func TestRoutersSurviveADeadNode(t *testing.T) {
 	third := slices.DeleteFunc([]string{"node1", "node2", "node3"}, func(n string) bool { return slices.Contains(pods, n) })[0]
 	c.run(t, memberPod("member", "office", third, 9)+"kubectl wait --for=condition=Ready pod/member --timeout=4m")
 	m := c.podMember(t, "member", "office")
-	// The outside sees the address of the router's node.
+	// The server outside the cluster sees the address of the router's node as the source.
 	var before string
 	openFlow(t, m, outsideAddresses[0], func(source string) bool {
 		before = source
@@ -177,7 +178,8 @@ type routedTraffic struct {
 	firstFailure, lastFailure time.Time // when the first and the last failed attempt began
 }
 
-// keepConnecting opens a TCP connection every attemptInterval until ctx ends. An attempt ends before its SYN is repeated.
+// keepConnecting opens a TCP connection every attemptInterval until ctx ends. Each attempt times out before TCP would
+// retransmit its SYN.
 func (tr *routedTraffic) keepConnecting(ctx context.Context, m member, address string) {
 	for ticks := time.Tick(attemptInterval); ctx.Err() == nil; <-ticks {
 		tr.workers.Go(func() {

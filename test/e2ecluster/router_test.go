@@ -73,7 +73,7 @@ func TestRouter(t *testing.T) {
 type site struct {
 	*cluster
 	server     string   // the path of the pod's network namespace
-	clusterIPs []string // of the Service, one of each family
+	clusterIPs []string // the Service's addresses, one of each family
 }
 
 // startSite starts the server. At the end of the test it deletes the pods, the routers and their Networks.
@@ -248,8 +248,8 @@ func (c *cluster) routers(t *testing.T, network string) map[string]string {
 	return names
 }
 
-// checkWayOut checks that a member reaches the Service through one of its routers, and the outside, in both families
-// and with packets of full size.
+// checkWayOut checks that a member reaches the Service and the server outside the cluster through one of its routers,
+// in both address families and with full-size packets.
 func (s *site) checkWayOut(t *testing.T, m member) {
 	t.Helper()
 	routers := s.routers(t, m.network)
@@ -276,13 +276,14 @@ func (s *site) checkWayOut(t *testing.T, m member) {
 	}
 	mtu, err := strconv.Atoi(s.run(t, "kubectl get network "+m.network+" -o jsonpath={.status.mtu}"))
 	testnet.Must(t, err)
-	// The outside has no route to the network, and the nodes masquerade only the cluster's pods. So only a router can
-	// have carried a connection from the member's address.
+	// The outside server has no route to the network, and the nodes masquerade only the addresses of the cluster's
+	// pods. So a connection from the member's address can succeed only through a router.
 	for i, address := range outsideAddresses {
 		if _, err := connect(address); err != nil {
 			t.Errorf("connect from %s to %s: %v", m.name, address, err)
 		}
-		// A reply of 1500 bytes exceeds the network's MTU. The first one may be lost while the outside learns that.
+		// A reply of 1500 bytes exceeds the network's MTU. The first reply may be lost, until the outside server has
+		// learned the path MTU.
 		headers := []int{20 + 8, 40 + 8}[i]
 		for _, size := range []int{mtu, 1500} {
 			if out := m.shell(fmt.Sprintf("ping -c 3 -i 0.3 -W 5 -s %d %s", size-headers, address)); !strings.Contains(out, " bytes from ") {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Debian's containerd looks for plugins in /usr/lib/cni, even if /opt/cni/bin has them too. Plain pods then never
-// notice picot, status names the directory, and its remedy makes picot work.
+// Debian's containerd looks for plugins in /usr/lib/cni, even if /opt/cni/bin has them too. Pods without picot's
+// networks must still start. The status must name the right directory, and its remedy must make picot work.
 func TestRuntimeWithAnotherDirectory(t *testing.T) {
 	c := startOn(t, "dual-stack")
 	restartContainerd := func(node, binDir string) {

@@ -24,8 +24,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// steps are the steps of an ADD, by the name of the pod that is held there. The first and the last one
-// are around the plugin, the others are its writes to the API server.
+// steps maps the name of a pod to the step of CNI ADD at which the test blocks that pod. The first and last steps are
+// just before and after the plugin runs. The others are writes to the API server.
 var steps = map[string]string{
 	"step1": "before",
 	"step2": "CREATE neighbors", // reserves an address
@@ -38,8 +38,8 @@ var steps = map[string]string{
 
 var stepPod = regexp.MustCompile(`step\d`)
 
-// One pod is held at each step of its ADD while a program is killed. All of them start by themselves
-// afterwards, and nothing is left over.
+// The test blocks one pod at each step of CNI ADD, and kills a program meanwhile. Afterwards all pods start without
+// help, and nothing is left over.
 func TestProgramsKilledAtEachStepOfAdd(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -62,11 +62,12 @@ func TestProgramsKilledAtEachStepOfAdd(t *testing.T) {
 	}
 }
 
-// holder delays requests about the pods of steps: as an admission webhook, and for a script around the plugin.
+// holder is an HTTP server that blocks the requests for the pods in steps. The requests come from an admission webhook,
+// and from a script that wraps the CNI plugin.
 type holder struct {
 	mu      sync.Mutex
 	armed   context.Context
-	waiting map[string]int // requests, by pod
+	waiting map[string]int // the number of blocked requests, by pod
 }
 
 func (h *holder) arm() (release func()) {
@@ -88,7 +89,7 @@ func (h *holder) allWait() error {
 	defer h.mu.Unlock()
 	for pod, step := range steps {
 		if h.waiting[pod] == 0 {
-			return fmt.Errorf("none at %q: %v", step, h.waiting)
+			return fmt.Errorf("no pod waits at the step %q: %v", step, h.waiting)
 		}
 	}
 	return nil
@@ -137,7 +138,8 @@ func (c *cluster) holdAtSteps(t *testing.T) *holder {
 	t.Cleanup(func() {
 		c.try("kubectl delete validatingwebhookconfiguration steps; kubectl -n peers delete pods --all")
 	})
-	// The installer would restore a replaced plugin. It does not see a mount of the node, but the runtime does.
+	// Mount the wrapper script over the plugin, because the installer would restore a replaced file. The container
+	// runtime sees the node's mount, but the installer does not.
 	for _, node := range nodes {
 		c.run(t, "test/lab/cluster/cluster exec "+node+` sh -ec 'cd /opt/cni/bin; ln picot picot.real; cat >picot.held; chmod +x picot.held
 			mount --bind picot.held picot' <test/e2ecluster/testdata/plugin.sh`)

@@ -8,9 +8,10 @@ import (
 	"testing"
 )
 
-// On a node that nobody prepared for it, picot needs only the value that its finding names. It then passes the
-// connectivity test, an upgrade without loss, a reboot and its removal. A plain pod starts and ends after each step.
-// make test-stock runs this test. Its timeouts are long, because QEMU translates each instruction of that node.
+// On an unprepared node with a distribution's default settings, picot needs only the one chart value that its finding
+// names. It then passes the connectivity test, an upgrade without loss, a reboot and its removal. After each step, a
+// pod without picot starts and ends. make test-stock runs this test. The timeouts are long, because QEMU emulates the
+// node's CPU.
 func TestStockNode(t *testing.T) {
 	s := &stockTest{cluster: startOn(t, "dual-stack")}
 	s.run(t, s.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+s.files+"/"+nextTag+".tar; test/lab/cluster/cluster stock")
@@ -36,7 +37,7 @@ func TestStockNode(t *testing.T) {
 	}
 }
 
-// stockBinDir is the one value that the cluster needs. Its other nodes use the first directory.
+// stockBinDir is the only chart value that this cluster needs. The other nodes use its first directory.
 const stockBinDir = "/opt/cni/bin:/usr/lib/cni"
 
 // stockTest has the steps of TestStockNode.

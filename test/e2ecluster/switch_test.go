@@ -21,7 +21,7 @@ var migrations = flag.Int("migrations", 2, "the number of migrations in TestMigr
 // A guest migrates between two nodes again and again, while a pod on node1 sends to it. The test logs how long each step of
 // each switch took. It needs an idle machine.
 func TestMigrationTimes(t *testing.T) {
-	if *migrations < 1 || *migrations > 40 { // the numbers of the pings last ten minutes
+	if *migrations < 1 || *migrations > 40 { // the sequence numbers of the pings suffice for ten minutes
 		t.Fatalf("invalid -migrations %d: want 1..40", *migrations)
 	}
 	k := start(t).installKubeVirt(t)
@@ -74,7 +74,8 @@ func logRange(t *testing.T, name string, times []time.Duration) {
 		name, n, times[0].Milliseconds(), ((times[(n-1)/2] + times[n/2]) / 2).Milliseconds(), times[n-1].Milliseconds())
 }
 
-// watchFDB watches the FDBEntries, as the agents do. The result returns when an entry first named an endpoint.
+// watchFDB starts a watch of the FDBEntries, as the agents do. The returned function reports when an entry first named
+// an endpoint.
 func (c *cluster) watchFDB(t *testing.T) func(t *testing.T, endpoint string) time.Time {
 	t.Helper()
 	cmd := c.command(`exec kubectl get fdb --watch -o jsonpath='{.status.endpoint.name}{"\n"}'`)

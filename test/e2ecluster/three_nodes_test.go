@@ -9,7 +9,7 @@ import (
 )
 
 // In a cluster of three nodes, the pods of each node resolve the names of Services and reach the pods of both other
-// nodes. When one node loses power, the other two carry on.
+// nodes. When one node loses power, the other two keep working.
 func TestThreeNodes(t *testing.T) {
 	t.Setenv("PICOT_CLUSTER_NODES", "3")
 	c := startOn(t, "dual-stack")

@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// The commands of docs/policies.md set up examples/three-tiers.yaml. All but the administrator's run as a user with
-// the role admin in one namespace. Names and policies hold before, during and after a rollout of db.
+// The commands of docs/policies.md set up examples/three-tiers.yaml. Except for the administrator's commands, they run
+// as a user who has the role admin in one namespace. DNS names and policies work before, during and after a rollout of
+// db.
 func TestThreeTiers(t *testing.T) {
 	g := readPage(t, "policies.md")
 	c := startOn(t, "dual-stack")
@@ -26,7 +27,8 @@ func TestThreeTiers(t *testing.T) {
 	tenant(`test "$(kubectl auth can-i create networks.picot.dev 2>/dev/null)" = no`)
 	t.Log(tenant(strings.Join(g.commands["Three tiers"], "")))
 
-	// Each server answers with the name of its pod. The port of a denied connection is open, and its name exists.
+	// Each server answers with the name of its pod. A denied connection uses an open port and an existing DNS name, so
+	// only the policy can make it fail.
 	connect := func(from, to string) string {
 		return fmt.Sprintf(`kubectl -n tiers exec deployment/%s -- sh -c 'nc -w 3 %s </dev/null 2>&1 || true'`, from, to)
 	}
@@ -61,7 +63,7 @@ func TestThreeTiers(t *testing.T) {
 	c.await(t, `kubectl --as=alice -n tiers events | grep 'IngressDenied.*Pod/db-' >/dev/null`)
 	t.Log(tenant("kubectl -n tiers events --types=Warning"))
 
-	// web and app keep connecting by name until the old pod of db is gone.
+	// The pods web and app keep connecting to db by its DNS name until the old pod of db is gone.
 	log := tenant(`loop() { kubectl -n tiers exec deployment/$1 -- sh -c "until [ -e /done ]; do echo $1 $2 \$(nc -w 3 db $2 </dev/null 2>&1); sleep 0.2; done"; }
 		old=$(kubectl -n tiers get pods -l app=db -o name)
 		end() { for app in web app; do kubectl -n tiers exec deployment/$app -- touch /done; done; wait; }
@@ -71,7 +73,8 @@ func TestThreeTiers(t *testing.T) {
 		kubectl -n tiers rollout status deployment/db --timeout=3m >/dev/null
 		kubectl -n tiers wait --for=delete $old --timeout=3m >/dev/null`)
 	results := slices.Compact(slices.Sorted(strings.Lines(log)))
-	want := []string{"app 5432 nc: timed out", "web 22 nc: timed out", "web 5432 db-", "web 5432 db-"} // the old pod and the new one
+	// Both the old and the new pod of db must have answered web.
+	want := []string{"app 5432 nc: timed out", "web 22 nc: timed out", "web 5432 db-", "web 5432 db-"}
 	if !slices.EqualFunc(results, want, strings.HasPrefix) {
 		t.Errorf("during the rollout: %q, want %q", results, want)
 	}

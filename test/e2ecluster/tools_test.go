@@ -54,7 +54,7 @@ func TestToolsNameTheCause(t *testing.T) {
 	const test = "connectivity test"
 	for _, x := range []struct {
 		name, broken, repaired string
-		want                   [][2]string // arguments and their output
+		want                   [][2]string // pairs of kubectl picot's arguments and the expected output
 	}{
 		{"firewall in a pod", inPod("node2", "iptables -A INPUT -j DROP") + "; " + inPod("node1", fmt.Sprintf("ping -c 50 -i 0.01 -W 1 %s || true", to)),
 			inPod("node2", "iptables -F INPUT"),
@@ -73,7 +73,8 @@ func TestToolsNameTheCause(t *testing.T) {
 		{"stale neighbour", exec + "node1 ip -6 neigh replace " + nextHop + " lladdr 02:00:00:00:77:77 dev eth0", exec + "node1 ip -6 neigh del " + nextHop + " dev eth0",
 			[][2]string{
 				{"status", `node1: Node node2: it does not answer[^\n]*02:00:00:00:77:77.*node2: from uplink eth0: \d+ dropped as outer_wrong_mac`},
-				// After less than a minute node2's entry for node1 expires, and its packets no longer arrive either.
+				// Within a minute, node2's neighbor entry for node1 expires, and then node2's packets no longer arrive
+				// either.
 				{"status", `node1: Node node2: it does not answer: check that its agent runs[^\n]*02:00:00:00:77:77`},
 				{trace, `result: +node node1: the underlay has a problem.*node node2 counted .* outer_wrong_mac`},
 			}},

@@ -28,13 +28,13 @@ import (
 // pingInterval is the time between two pings, and between two blocks of the TCP stream.
 const pingInterval = 10 * time.Millisecond
 
-// traffic is a TCP stream and pings from a client to a guest. Both run until the test ends. The test's own process
-// sends them, from the client's network namespace, so their times compare with those of QEMU's events.
+// traffic is a TCP stream and pings from a client to a guest. Both run until the test ends. The test process sends them
+// from the client's network namespace, so their times are comparable with those of QEMU's events.
 type traffic struct {
 	workers sync.WaitGroup
 
 	mu        sync.Mutex
-	pings     []ping // by their numbers
+	pings     []ping // indexed by sequence number
 	echoed    int    // the number of bytes that the guest has returned over TCP
 	streamErr error
 	frames    map[[sha256.Size]byte]bool // the TCP and ICMP frames that have arrived in a watched pod
@@ -123,14 +123,14 @@ func (tr *traffic) receivePings(conn *net.IPConn) {
 	}
 }
 
-// capture describes the frames on the veth of a launcher pod. Its times are the kernel's.
+// capture describes the frames on the veth of a launcher pod. The times are kernel timestamps.
 type capture struct {
 	announced time.Time // when the pod first sent a RARP, which only QEMU does
 	delivered time.Time // when the first TCP or ICMP frame arrived
 	chatter   int       // how many frames the pod sent before that RARP
 }
 
-// seenAt returns a copy of a result of watch.
+// seenAt returns a copy of a capture that the method watch is still updating.
 func (tr *traffic) seenAt(c *capture) capture {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -165,7 +165,7 @@ func (tr *traffic) watch(t *testing.T, pod string) *capture {
 	tr.workers.Go(func() {
 		frame := make([]byte, 128)
 		control := make([]byte, unix.CmsgSpace(16))
-		_ = raw.Read(func(fd uintptr) bool { // until the socket is closed or its device is gone
+		_ = raw.Read(func(fd uintptr) bool { // the read lasts until the socket is closed or its device is deleted
 			for {
 				n, _, _, from, err := unix.Recvmsg(int(fd), frame, control, 0)
 				link, ok := from.(*unix.SockaddrLinklayer)
@@ -182,7 +182,7 @@ func (tr *traffic) watch(t *testing.T, pod string) *capture {
 }
 
 func (tr *traffic) record(c *capture, frame []byte, outgoing bool, at time.Time) {
-	const protocol = 23 // its offset in the frame
+	const protocol = 23 // the offset of the IPv4 protocol field in the frame
 	etherType := binary.BigEndian.Uint16(frame[12:])
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -235,7 +235,7 @@ func (tr *traffic) settle(t *testing.T) (number int) {
 	return number
 }
 
-// outage describes a series of pings whose first and last one were answered.
+// outage describes the losses in a series of pings. The first and the last ping of the series were answered.
 type outage struct {
 	lost int
 	// added is the time outside the guest's pause in which pings were lost. It counts up to the first ping that was
@@ -270,15 +270,15 @@ func (tr *traffic) outage(first, last int, p pause) (o outage) {
 	return o
 }
 
-// checkMigration logs what the pings between two results of settle show of a migration, and fails the test if the network
-// added more than 100 ms to QEMU's pause.
+// checkMigration logs the losses during a migration, using the pings between two results of settle. It fails the test
+// if the network added more than 100 ms to QEMU's pause.
 func (tr *traffic) checkMigration(t *testing.T, name string, first, last int, p pause) outage {
 	t.Helper()
 	o := tr.outage(first, last, p)
 	t.Logf("%s: QEMU paused for %d ms and the network added %d ms; %d pings were lost; the longest silence was %d ms",
 		name, p.to.Sub(p.from).Milliseconds(), o.added.Milliseconds(), o.lost, o.silence.Milliseconds())
 	if o.added > 100*time.Millisecond {
-		t.Errorf("%s: want at most 100 ms added", name)
+		t.Errorf("%s: the network added more than 100 ms to QEMU's pause", name)
 	}
 	return o
 }

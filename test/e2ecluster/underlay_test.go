@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The unedited install file gives working networks on each underlay of test/lab/cluster, by UDP. On some of them
-// the test then changes the transport to native SRv6. Each underlay gets a new cluster.
+// The unedited install.yaml gives working networks over the UDP transport on each underlay of test/lab/cluster. On some
+// underlays the test then changes the transport to native SRv6. Each underlay gets a new cluster.
 func TestUnderlays(t *testing.T) {
 	for _, x := range []struct {
 		name, underlay string
@@ -58,7 +58,7 @@ func TestUnderlays(t *testing.T) {
 			t.Log(c.run(t, "kubectl picot status --wait 1m; kubectl picot show nodes"))
 			testnet.Must(t, c.usesTransport(x.want))
 
-			// An agent leaves its uplink alone with the UDP transport.
+			// With the UDP transport, an agent must not change the XDP program of its uplink.
 			if after := c.uplinkPrograms(t); x.want == model.UDP && after != before {
 				t.Errorf("the XDP programs of the uplinks changed from %q to %q", before, after)
 			}

@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// picot is installed, given wrong settings and objects, and uninstalled in three ways. The mistakes cost no packet of
-// a stream, and pods without picot's networks start all the time.
+// The test installs picot, applies invalid settings and objects, and uninstalls it, in three different ways. The
+// mistakes must not lose a packet of a stream, and pods without picot's networks must be able to start throughout.
 func TestInstallBreakUninstall(t *testing.T) {
 	c := start(t)
 	defer c.keepStartingPlainPods(t)()
@@ -122,7 +122,7 @@ func (c *cluster) await(t *testing.T, script string) {
 	c.run(t, "until "+script+"; do [ $SECONDS -lt 240 ]; sleep 2; done")
 }
 
-// streamBetweenPeers sends 100 numbered packets a second between two peers on different nodes, until stop.
+// streamBetweenPeers sends 100 numbered packets per second between two pods on different nodes, until stop is called.
 func (c *cluster) streamBetweenPeers(t *testing.T) (stop func() (sent, arrived int)) {
 	t.Helper()
 	var ends []v1alpha1.NetworkEndpoint
@@ -146,7 +146,8 @@ func (c *cluster) streamBetweenPeers(t *testing.T) (stop func() (sent, arrived i
 	}
 }
 
-// keepStartingPlainPods starts and deletes one pod after the other on each node, until stop. Each must become ready.
+// keepStartingPlainPods repeatedly starts and deletes a pod without picot's networks on each node, until stop is
+// called. Each pod must become ready.
 func (c *cluster) keepStartingPlainPods(t *testing.T) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var starters sync.WaitGroup

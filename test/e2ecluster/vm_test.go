@@ -43,7 +43,8 @@ func TestVirtualMachine(t *testing.T) {
 	}
 }
 
-// createVM applies the example with a binding, until the end of the test. It returns the result of startClient.
+// createVM applies the example VM with the given KubeVirt network binding, and deletes it when the test ends. It
+// returns the result of startClient.
 func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
 	t.Helper()
 	c := k.c
@@ -66,7 +67,8 @@ func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
 	c.run(t, fmt.Sprintf(`sed 's/"type": "picot"/&, "deviceType": "%s"/; s/interfaces: .*/interfaces: %s/' examples/virtual-machine.yaml | kubectl apply -f -
 		kubectl patch network machines --type=merge -p '%s'`, deviceType, interfaces[binding], machinesPatch))
 	client = c.startClient(t)
-	// Guests get a default route only if the Network has one. No packet takes it, so any live next hop will do.
+	// Guests get a default route only if the Network has one. No packet uses the route, so its next hop can be any
+	// running pod.
 	var e v1alpha1.NetworkEndpoint
 	c.get(t, "nep client.net1", &e)
 	c.run(t, fmt.Sprintf(`kubectl patch network machines --type=merge -p '{"spec": {"routes": [{"to": "0.0.0.0/0", "via": [%q]}, {"to": "::/0", "via": [%q]}]}}'`,
@@ -84,7 +86,7 @@ func podInMachines(name string, seconds int) string {
 // startClient starts the pod that sends to the guest, on node1, and returns the path of its network namespace.
 func (c *cluster) startClient(t *testing.T) string {
 	t.Helper()
-	seconds := 1_000_000 + os.Getpid() // identifies the pod's process
+	seconds := 1_000_000 + os.Getpid() // a unique sleep time lets the test find the pod's process
 	c.run(t, `kubectl apply -f - <<<'{"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition", "metadata": {"name": "clients"},
 		"spec": {"config": "{\"cniVersion\": \"1.0.0\", \"name\": \"clients\", \"type\": \"picot\", \"network\": \"machines\"}"}}'
 		`+podInMachines("client", seconds)+"kubectl wait --for=condition=Ready pod/client --timeout=4m")
@@ -116,14 +118,15 @@ func (k *kubeVirt) bootsAndKeepsItsAddresses(t *testing.T, client string) v1alph
 	return before
 }
 
-// migrates takes the running VM through each kind of migration, during one TCP connection.
+// migrates performs each kind of migration with the running VM, while one TCP connection stays open.
 func (k *kubeVirt) migrates(t *testing.T, client string, vm v1alpha1.NetworkEndpointSpec) {
 	tr := startTraffic(t, client, string(vm.Addresses[0]))
 	tr.watch(t, k.running.netns)
-	// complete finishes a migration, and evaluates the pings from the number first until the source pod has ended.
+	// complete finishes a migration. It evaluates the pings from sequence number "first" until the source pod has
+	// ended.
 	complete := func(name string, first int, target *launcher) {
 		paused := k.running.finishMigration(t, target.qemu)
-		tr.settle(t) // the guest's announcement must move the traffic, and not the end of the source pod
+		tr.settle(t) // traffic must move on the guest's announcement, before the source pod ends
 		k.endMigration(t, target)
 		tr.checkMigration(t, name, first, tr.settle(t), paused)
 	}
@@ -134,7 +137,7 @@ func (k *kubeVirt) migrates(t *testing.T, client string, vm v1alpha1.NetworkEndp
 	first, target := tr.settle(t), k.beginMigration(t, tr)
 	k.running.execute(t, "migrate_cancel", "")
 	k.running.await(t, "cancelled")
-	k.awaitEnd(t, target) // its QEMU fails
+	k.awaitEnd(t, target) // the target's QEMU exits with an error
 	if o := tr.outage(first, tr.settle(t), pause{}); o.lost > 0 {
 		t.Errorf("a cancelled migration lost %d pings", o.lost)
 	}
@@ -145,7 +148,8 @@ func (k *kubeVirt) migrates(t *testing.T, client string, vm v1alpha1.NetworkEndp
 	k.c.run(t, "kubectl picot status --wait 2m")
 	complete("after the agents were killed during the copy", tr.settle(t), target)
 
-	// The ports are closed while no agent runs, so the guest's announcements can be lost, and no bound applies.
+	// The ports are closed while no agent runs, so the guest's announcements can be lost. The test therefore sets no
+	// limit on this outage.
 	first, target = tr.settle(t), k.beginMigration(t, tr)
 	k.c.kill(t, "agent")
 	paused := k.running.finishMigration(t, target.qemu)
@@ -180,8 +184,8 @@ func (k *kubeVirt) migratesToAnotherNetwork(t *testing.T, tr *traffic, before v1
 	k.c.await(t, "kubectl exec neighbor -- ping -c 1 -W 1 "+string(after.Addresses[0]))
 }
 
-// migratesSlowly checks that the frames of the target pod's own devices move no traffic, and that a source pod which stays
-// for ten seconds after the switch gets none back.
+// migratesSlowly checks that frames from the target pod's own devices do not move the traffic early. It also checks
+// that the traffic does not return to a source pod that stays for ten seconds after the switch.
 func (k *kubeVirt) migratesSlowly(t *testing.T, tr *traffic) {
 	first, target := tr.settle(t), k.beginMigration(t, tr)
 	testnet.Eventually(t, time.Minute, "the target's bridge and veth to send frames", func() error {
@@ -202,8 +206,8 @@ func (k *kubeVirt) migratesSlowly(t *testing.T, tr *traffic) {
 	tr.checkMigration(t, "and back", first, tr.settle(t), paused)
 }
 
-// migratesPaused migrates a paused guest, which announces itself only when it is resumed: once before the source pod ends, and
-// once after that.
+// migratesPaused migrates a paused guest, which announces itself only when it is resumed. The test resumes it once
+// before the source pod ends, and once afterwards.
 func (k *kubeVirt) migratesPaused(t *testing.T, tr *traffic) {
 	for _, sourceEnded := range []bool{false, true} {
 		first, target := tr.settle(t), k.beginMigration(t, tr)
@@ -227,7 +231,7 @@ func (k *kubeVirt) migratesPaused(t *testing.T, tr *traffic) {
 	}
 }
 
-// awaitReason waits until the condition Ready of a pod's endpoint has a reason.
+// awaitReason waits until the Ready condition of a pod's endpoint has the given reason.
 func (k *kubeVirt) awaitReason(t *testing.T, l *launcher, reason string) {
 	t.Helper()
 	k.c.run(t, fmt.Sprintf(`kubectl wait nep/%s.%s --for=jsonpath='{.status.conditions[?(@.type=="Ready")].reason}'=%s`, l.Name, podInterface, reason))
@@ -248,7 +252,8 @@ func (k *kubeVirt) endpoint(t *testing.T) v1alpha1.NetworkEndpointSpec {
 func (k *kubeVirt) checkGuest(t *testing.T, client string, vm v1alpha1.NetworkEndpointSpec) {
 	t.Helper()
 	mtu := k.c.run(t, "kubectl get network machines -o jsonpath={.status.mtu}")
-	want := []string{ // regular expressions; dhcpcd sets the MTU on the routes
+	// These are regular expressions. dhcpcd sets the MTU on the routes, not on the interface.
+	want := []string{
 		"link/ether " + string(vm.MAC),
 		"inet " + string(vm.Addresses[0]) + "/24 ",
 		"inet6 " + string(vm.Addresses[1]) + "/",
@@ -259,7 +264,7 @@ func (k *kubeVirt) checkGuest(t *testing.T, client string, vm v1alpha1.NetworkEn
 		"default via fe80:.*mtu " + mtu,
 		"host fedora",
 	}
-	if k.binding != "bridge" { // whose own DHCP server offers the pod's DNS settings
+	if k.binding != "bridge" { // with the bridge binding, KubeVirt's DHCP server offers the pod's DNS settings
 		want = append(want, "nameserver 10.20.0.53", "(domain|search) example.org")
 	}
 	for _, address := range vm.Addresses {

@@ -11,7 +11,7 @@ import (
 )
 
 // The guest of TestVirtualMachine migrates between network namespaces on a Linux bridge, without picot and without a
-// cluster. The logged times are those to compare picot's with.
+// cluster. The logged times are the baseline for picot's times.
 func TestMigrationOnALinuxBridge(t *testing.T) {
 	requireClusterTests(t)
 	files := buildGuest(t)

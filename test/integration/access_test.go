@@ -29,7 +29,7 @@ func out(r client.Resource) runtime.Object {
 	return &v1alpha1.SRv6Node{}
 }
 
-// testAccess shows what the token of node a's agent may write and what not.
+// testAccess checks which writes the token of node-a's agent may make, and which the API server refuses.
 func testAccess(t *testing.T, s *apitest.Server) {
 	admin := s.Client(t)
 	clientOf := func(account, node string) *client.Client {
@@ -77,7 +77,7 @@ func testAccess(t *testing.T, s *apitest.Server) {
 	for _, o := range []runtime.Object{ofB, learnedB, ofVM, ofPod, neighborB, reservedB, virtualB, epA, epB, srnB} {
 		testnet.Must(t, create(admin, o))
 	}
-	// The policies and roles take effect through the server's own informers.
+	// Wait until the API server's own informers have loaded the policies and roles.
 	testnet.Eventually(t, 0, "the policy to be in force", func() error {
 		err := create(a, entry("02:00:00:00:00:b0", "static", "node-b"))
 		if err == nil {
@@ -99,7 +99,7 @@ func testAccess(t *testing.T, s *apitest.Server) {
 			`,"mac":"02:00:00:00:00:a1","endpoint":{"namespace":"`+namespace+`","name":"x","uid":"u"}}}`)
 	}
 	mine := entry("02:00:00:00:00:a1", "static", "node-a")
-	// Endpoints as the CNI plugin's agent makes them.
+	// attached returns an endpoint like those that an agent creates for the CNI plugin.
 	attached := func(node string, change func(*v1alpha1.NetworkEndpoint)) *v1alpha1.NetworkEndpoint {
 		e := endpoint(unique("pod"), "acc", node, "")
 		e.Spec.Interface = "v-pod"
@@ -117,25 +117,25 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		do      func() error
 		refusal string
 	}{
-		{"creates its own", func() error { return create(a, mine) }, ""},
+		{"creates its own binding", func() error { return create(a, mine) }, ""},
 		{"creates another's", func() error { return create(a, entry("02:00:00:00:00:a2", "static", "node-b")) }, own},
-		{"creates no one's", func() error { return create(a, entry("02:00:00:00:00:a3", "static", "")) }, own},
-		{"changes its own", func() error { return patch(a, res, mine.Name, "", `{"status":{"segment":2}}`) }, ""},
-		{"gives its own away", func() error {
+		{"creates a binding without a node", func() error { return create(a, entry("02:00:00:00:00:a3", "static", "")) }, own},
+		{"changes its own binding", func() error { return patch(a, res, mine.Name, "", `{"status":{"segment":2}}`) }, ""},
+		{"gives its own binding to another node", func() error {
 			return patch(a, res, mine.Name, "", `{"status":{"managingNode":"node-b","endpoint":{"namespace":"x","name":"y","uid":"z"}}}`)
 		}, own},
 		{"changes another's", func() error { return patch(a, res, ofB.Name, "", `{"status":{"segment":2}}`) }, own},
-		{"deletes another's", func() error { return a.Delete(ctx(), res, ofB.Name, "", "") }, "deletes only the bindings that it manages"},
-		{"takes over a learned one", func() error { return patch(a, res, learnedB.Name, "", `{"status":{"managingNode":"node-a"}}`) }, ""},
-		{"takes a static one", func() error { return patch(a, res, ofB.Name, "", `{"status":{"managingNode":"node-a"}}`) }, "keeps its managingNode"},
-		{"takes a static one for an endpoint it invented", func() error {
+		{"deletes another node's binding", func() error { return a.Delete(ctx(), res, ofB.Name, "", "") }, "deletes only the bindings that it manages"},
+		{"takes over a learned binding", func() error { return patch(a, res, learnedB.Name, "", `{"status":{"managingNode":"node-a"}}`) }, ""},
+		{"takes a static binding", func() error { return patch(a, res, ofB.Name, "", `{"status":{"managingNode":"node-a"}}`) }, "keeps its managingNode"},
+		{"takes a static binding for an endpoint it invented", func() error {
 			return patch(a, res, ofB.Name, "", `{"status":{"managingNode":"node-a","endpoint":{"namespace":"x","name":"y","uid":"invented"}}}`)
 		}, "does not take over a static binding"},
 		{"takes a static Neighbor for an endpoint it invented", func() error {
 			return patch(a, client.Resource{Name: v1alpha1.ResourceNeighbors}, neighborB.Name, "", `{"status":{"managingNode":"node-a","endpoint":{"namespace":"x","name":"y","uid":"invented"}}}`)
 		}, "does not take over a static binding"},
 		{"reserves an address", func() error { return create(a, reserved("10.0.0.13", "node-a", "e")) }, ""},
-		{"reserves an address for another", func() error { return create(a, reserved("10.0.0.14", "node-b", "e")) }, own},
+		{"reserves an address for another node", func() error { return create(a, reserved("10.0.0.14", "node-b", "e")) }, own},
 		{"releases its reservation", func() error { return a.Delete(ctx(), neighbors, "acc.10.0.0.13", "", "") }, ""},
 		{"releases another's reservation", func() error { return a.Delete(ctx(), neighbors, reservedB.Name, "", "") }, "deletes only the bindings that it manages"},
 		{"claims another's reservation for another endpoint", func() error {
@@ -147,19 +147,19 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		{"takes a virtual address into another namespace", func() error { return takeVirtual("other", "true") }, "does not take over a static binding"},
 		{"takes a virtual address as an ordinary one", func() error { return takeVirtual("default", "null") }, "does not take over a static binding"},
 		{"takes a virtual address", func() error { return takeVirtual("default", "true") }, ""},
-		{"takes a VM's, into another namespace", func() error {
+		{"takes a VM's binding into another namespace", func() error {
 			return patch(a, res, ofVM.Name, "", `{"status":{"managingNode":"node-a","endpoint":{"namespace":"y","name":"target","uid":"target"}}}`)
 		}, "does not take over a static binding"},
-		{"takes a VM's for another VM", func() error {
+		{"takes a VM's binding for another VM", func() error {
 			return patch(a, res, ofVM.Name, "", `{"status":{"managingNode":"node-a","instanceID":"other","endpoint":{"namespace":"x","name":"target","uid":"target"}}}`)
 		}, "does not take over a static binding"},
-		{"takes a pod's as if it were a VM's", func() error {
+		{"takes a pod's binding as if it were a VM's", func() error {
 			return patch(a, res, ofPod.Name, "", `{"status":{"managingNode":"node-a","instanceID":"vm","endpoint":{"namespace":"x","name":"target","uid":"target"}}}`)
 		}, "does not take over a static binding"},
-		{"takes a VM's in a migration", func() error {
+		{"takes a VM's binding in a migration", func() error {
 			return patch(a, res, ofVM.Name, "", `{"status":{"managingNode":"node-a","endpoint":{"namespace":"x","name":"target","uid":"target"}}}`)
 		}, ""},
-		{"deletes its own", func() error { return a.Delete(ctx(), res, mine.Name, "", "") }, ""},
+		{"deletes its own binding", func() error { return a.Delete(ctx(), res, mine.Name, "", "") }, ""},
 		{"its endpoint", func() error {
 			return patch(a, resource(epA), epA.Name, "", `{"metadata":{"finalizers":["picot.dev/bindings"]}}`)
 		}, ""},
@@ -176,17 +176,17 @@ func testAccess(t *testing.T, s *apitest.Server) {
 		{"another's endpoint", func() error {
 			return patch(a, resource(epB), epB.Name, "", `{"metadata":{"finalizers":["picot.dev/bindings"]}}`)
 		}, "writes only its own endpoints"},
-		{"another's endpoint's status", func() error { return patch(a, resource(epB), epB.Name, "status", `{"status":{"port":"1"}}`) }, "writes only its own endpoints"},
+		{"the status of another node's endpoint", func() error { return patch(a, resource(epB), epB.Name, "status", `{"status":{"port":"1"}}`) }, "writes only its own endpoints"},
 		{"creates a pod's endpoint", func() error { return create(a, podA) }, ""},
-		{"creates one on another node", func() error { return create(a, attached("node-b", asIs)) }, "writes only its own endpoints"},
-		{"creates one of no attachment", func() error {
+		{"creates an endpoint on another node", func() error { return create(a, attached("node-b", asIs)) }, "writes only its own endpoints"},
+		{"creates an endpoint without an attachment", func() error {
 			return create(a, attached("node-a", func(e *v1alpha1.NetworkEndpoint) { e.Labels = nil }))
 		}, onlyPods},
-		{"creates one of no pod", func() error {
+		{"creates an endpoint without a pod", func() error {
 			return create(a, attached("node-a", func(e *v1alpha1.NetworkEndpoint) { e.OwnerReferences = nil }))
 		}, onlyPods},
 		{"deletes a pod's endpoint", func() error { return a.Delete(ctx(), resource(podA), podA.Name, "", "") }, ""},
-		{"deletes one on another node", func() error { return a.Delete(ctx(), resource(podB), podB.Name, "", "") }, "writes only its own endpoints"},
+		{"deletes an endpoint on another node", func() error { return a.Delete(ctx(), resource(podB), podB.Name, "", "") }, "writes only its own endpoints"},
 		{"deletes an endpoint that a user made", func() error { return a.Delete(ctx(), resource(epA), epA.Name, "", "") }, onlyPods},
 		{"another's SRv6Node", func() error { return patch(a, resource(srnB), srnB.Name, "", `{"spec":{"nextHop":"fe80::1"}}`) }, "forbidden"},
 		{"a Network", func() error { return create(a, network(unique("net"), 55)) }, "forbidden"},
@@ -199,6 +199,6 @@ func testAccess(t *testing.T, s *apitest.Server) {
 
 type notYet struct{}
 
-func (notYet) Error() string { return "it went through" }
+func (notYet) Error() string { return "the request was accepted" }
 
 var errNotYet error = notYet{}

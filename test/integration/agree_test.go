@@ -16,7 +16,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// problemsOf returns what an agent finds wrong with an object.
+// problemsOf returns the problems that an agent finds in an object.
 func problemsOf[O, V any](t *testing.T, text string, parse func(*O) (V, []model.Problem)) []model.Problem {
 	var o O
 	testnet.Must(t, yaml.UnmarshalStrict([]byte(text), &o))
@@ -24,7 +24,7 @@ func problemsOf[O, V any](t *testing.T, text string, parse func(*O) (V, []model.
 	return list
 }
 
-// testAgreement holds that the API server refuses every object that an agent would reject.
+// testAgreement checks that the API server refuses every object that an agent would reject.
 func testAgreement(t *testing.T, s *apitest.Server) {
 	const (
 		gateway = `prefixes: [%s], gateway: {mac: "02:00:00:00:00:fe", addresses: [%s]}`

@@ -18,7 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// victim holds the objects of node-b and of a plain pod there, and the attacker's own SRv6Node.
+// victim is the manifest of the objects under attack: those of node-b and of an ordinary pod there. It also has the
+// attacker's own SRv6Node.
 const victim = `
 {apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: red}, spec: {namespaceSelector: {}, prefixes: [10.0.0.0/24]}}
 ---
@@ -55,11 +56,11 @@ const (
 	systemLeases = "/apis/coordination.k8s.io/v1/namespaces/picot-system/leases"
 	nodeLeases   = "/apis/coordination.k8s.io/v1/namespaces/picot-nodes/leases"
 	podEndpoint  = picotAPI + "namespaces/default/networkendpoints/pod"
-	// Kubernetes deletes an object whose owner does not exist.
+	// missingOwner is an owner reference that makes Kubernetes delete the object, because the owner does not exist.
 	missingOwner = `"ownerReferences":[{"apiVersion":"v1","kind":"Node","name":"none","uid":"none"}]`
 )
 
-// attack is a request. A PUT sends the stored object, with the body in place of its empty spec.
+// attack is an API request that an attacker tries. For a PUT, the body replaces the empty spec of the stored object.
 type attack struct{ method, path, body string }
 
 // send makes the request as a dry run.
@@ -81,8 +82,8 @@ func (a attack) send(t *testing.T, as *rest.Config) (code int, answer string) {
 	return response.StatusCode, string(body)
 }
 
-// wantRefused checks that the request is valid, because it works for the administrator, and that it is refused to
-// the attacker.
+// wantRefused fails the test unless the API server refuses the attacker's request. It first checks that the request is
+// valid, by sending it as the administrator.
 func (a attack) wantRefused(t *testing.T, admin, attacker *rest.Config) {
 	t.Helper()
 	if a.method == http.MethodPut {
@@ -103,7 +104,7 @@ func agentAttacks() []attack {
 		"spec":{"network":"red","ip":"10.0.0.2","source":"learned"},"status":{"managingNode":"node-a","mac":"02:00:00:00:00:02"}}`
 	const orphan = `{"metadata":{` + missingOwner + `}}`
 	all := []attack{
-		// Act as the controller.
+		// These requests try to act as the controller.
 		{"PATCH", picotAPI + "networks/red/status", `{"status":{"id":7}}`},
 		{"POST", "/api/v1/namespaces/picot-system/serviceaccounts/picot-controller/token", "{}"},
 		{"POST", picotAPI + "srv6nodes", `{"apiVersion":"picot.dev/v1alpha1","kind":"SRv6Node",
@@ -111,16 +112,16 @@ func agentAttacks() []attack {
 		{"PATCH", picotAPI + "srv6nodes/node-a", `{"spec":{"locator":"fd00:b::/64"}}`},
 		{"PATCH", picotAPI + "srv6nodes/node-a/status", `{"status":{"locator":"fd00:b::/64"}}`},
 		{"PATCH", picotAPI + "srv6nodes/node-b/status", dead},
-		// Make the other node seem dead, or invent a second witness.
+		// These requests try to make the other node seem dead, or to invent a second node that reports it as dead.
 		{"PUT", nodeLeases + "/node-b", `{"holderIdentity":"node-a/1"}`},
 		{"POST", nodeLeases, `{"metadata":{"name":"invented"}}`},
 		{"PATCH", "/api/v1/nodes/node-b", `{"spec":{"taints":[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]}}`},
-		// Make the other node's agent delete the bindings, or give them up.
+		// These requests try to make the other node's agent delete or release its bindings.
 		{"PATCH", podEndpoint, `{"metadata":{"finalizers":null}}`},
 		{"PATCH", podEndpoint, `{"spec":{"addresses":null}}`},
 		{"PATCH", podEndpoint, `{"spec":{"instanceID":"vm"}}`},
 		{"PATCH", podEndpoint + "/status", `{"status":{"port":"x"}}`},
-		// Prepare a binding that the other node claims later.
+		// These requests try to plant a harmful owner or finalizer on a binding that the other node will use later.
 		{"POST", picotAPI + "neighbors", fmt.Sprintf(bait, missingOwner)},
 		{"POST", picotAPI + "neighbors", fmt.Sprintf(bait, `"finalizers":["example.com/x"]`)},
 	}
@@ -129,7 +130,8 @@ func agentAttacks() []attack {
 		collection := path[:strings.LastIndex(path, "/")]
 		all = append(all, attack{"DELETE", path, ""}, attack{"DELETE", collection, ""}, attack{"PATCH", path, orphan})
 	}
-	// Turn a binding into one that the attacker may take over or delete, in one write or in two.
+	// These requests try to change a binding so that the attacker may take it over or delete it, in one write or in
+	// two.
 	for _, path := range bindings {
 		for _, owner := range []string{`"managingNode":"node-b"`, `"managingNode":"node-a","endpoint":{"uid":"mine"}`} {
 			for _, rest := range []string{`}`, `,"instanceID":"vm"}`, `,"reservation":"pod"}`, `,"virtual":true}`} {
@@ -186,7 +188,8 @@ func TestControllerWritesOnlyItsOwnFields(t *testing.T) {
 	}
 }
 
-// An account that can set a node's public key can read and forge that node's packets.
+// Only a node's own agent may set the node's public key. Any account that could set it could read and forge that node's
+// packets.
 func TestOnlyItsAgentPublishesTheKeyOfANode(t *testing.T) {
 	t.Parallel()
 	s := server(t)

@@ -21,24 +21,24 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// brain is a node that learns: the decision core, driven as an agent drives it,
-// less the frames. Its data plane has seen a host just now if it is in present.
+// brain is a test node that runs the learning core as an agent does, but without real frames. Its fake data plane
+// reports the hosts in the field present as just seen.
 type brain struct {
 	*node
 	core  *learning.Core
 	began time.Time
-	wall  atomic.Int64 // microseconds its clock is wrong by
+	wall  atomic.Int64 // the offset of the node's wall clock, in microseconds
 
 	mu      sync.Mutex
 	inbox   []func()
 	poke    chan struct{}
 	present map[packet.MAC]bool
 	ops     map[model.Op]int
-	stored  map[model.Op]int // answered Stored
+	stored  map[model.Op]int // the number of writes with the outcome Stored, by operation
 	done    chan struct{}
 }
 
-// startBrain runs a node that learns in a network, behind one port.
+// startBrain starts a node that learns the hosts behind one port of a network.
 func startBrain(t *testing.T, s *apitest.Server, name, net string, o learning.Options, c config) *brain {
 	t.Helper()
 	o = optiontest.Override(learning.DefaultOptions(), o)
@@ -144,14 +144,14 @@ func (b *brain) count(op model.Op) int {
 	return b.stored[op]
 }
 
-// issued returns how many writes the core asked for.
+// issued returns how many writes of this operation the learning core has requested.
 func (b *brain) issued(op model.Op) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.ops[op]
 }
 
-// observe has a host say something at the port.
+// observe tells the learning core that a host has sent a frame through the port.
 func (b *brain) observe(mac packet.MAC, ip packet.IP, class arpnd.Class) {
 	b.tell(func() {
 		b.core.Observe(observe.Observation{MAC: mac, IP: ip, Port: 1, Class: class, Time: b.now().Mono}, b.now())
@@ -164,7 +164,7 @@ func (b *brain) isPresent(mac packet.MAC, present bool) {
 	b.present[mac] = present
 }
 
-// holds waits until a binding is stored and managed by a node.
+// holds waits until the FDBEntry of a MAC is stored and managed by the given node.
 func (r *rig) holds(t *testing.T, net, mac, node string) *v1alpha1.FDBEntry {
 	t.Helper()
 	var e *v1alpha1.FDBEntry

@@ -16,9 +16,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestChurn carries many endpoints on two nodes, then creates and deletes at a
-// steady rate. In the end both nodes carry what the API says, nothing is left
-// over, and the writes are those of the endpoints' lives and no more.
+// TestChurn starts with many endpoints on two nodes, and then creates and deletes endpoints at a steady rate. In the
+// end both nodes must agree with the API server, no binding may be left over, and the agents must have made no
+// unnecessary write.
 func TestChurn(t *testing.T) {
 	t.Parallel()
 	standing := testnet.Size(32, 200)
@@ -42,7 +42,7 @@ func TestChurn(t *testing.T) {
 	}
 	parallel(t, live, func(e *v1alpha1.NetworkEndpoint) error { return create(r.c, e) })
 	r.allReady(t, live)
-	t.Logf("%d endpoints, %d bindings carried %.1f s after the first create", standing, 3*standing, time.Since(began).Seconds())
+	t.Logf("%d endpoints and %d bindings were in effect %.1f s after the first create", standing, 3*standing, time.Since(began).Seconds())
 
 	tick := time.NewTicker(time.Second / time.Duration(perSecond))
 	defer tick.Stop()
@@ -112,7 +112,7 @@ func parallel(t *testing.T, list []*v1alpha1.NetworkEndpoint, f func(*v1alpha1.N
 	wg.Wait()
 }
 
-// allReady waits until exactly these endpoints are there and ready.
+// allReady waits until exactly these endpoints exist and are ready.
 func (r *rig) allReady(t *testing.T, live []*v1alpha1.NetworkEndpoint) {
 	t.Helper()
 	testnet.Eventually(t, 3*time.Minute, fmt.Sprintf("%d endpoints to be ready", len(live)), func() error {
@@ -135,8 +135,7 @@ func (r *rig) allReady(t *testing.T, live []*v1alpha1.NetworkEndpoint) {
 	})
 }
 
-// nothingLeft counts the stored bindings: one entry and two neighbors for each
-// endpoint.
+// nothingLeft fails the test unless the API server has exactly one FDBEntry and two Neighbors for each endpoint.
 func (r *rig) nothingLeft(t *testing.T, endpoints int) {
 	t.Helper()
 	var fdb v1alpha1.FDBEntryList
@@ -144,6 +143,6 @@ func (r *rig) nothingLeft(t *testing.T, endpoints int) {
 	testnet.Must(t, r.c.List(ctx(), client.Resource{Name: v1alpha1.ResourceFDBEntries}, metav1.ListOptions{}, &fdb))
 	testnet.Must(t, r.c.List(ctx(), client.Resource{Name: v1alpha1.ResourceNeighbors}, metav1.ListOptions{}, &neigh))
 	if len(fdb.Items) != endpoints || len(neigh.Items) != 2*endpoints {
-		t.Errorf("%d entries and %d neighbors of %d endpoints", len(fdb.Items), len(neigh.Items), endpoints)
+		t.Errorf("got %d FDBEntries and %d Neighbors for %d endpoints, want one and two for each", len(fdb.Items), len(neigh.Items), endpoints)
 	}
 }

@@ -25,26 +25,26 @@ func (r *rig) collisionMAC(t *testing.T) {
 	r.untilCondition(t, second, v1alpha1.ConditionReady, metav1.ConditionFalse, "Duplicate")
 	r.bothAgree(t)
 	if f := r.fdb(t, net, mac(1)); f.Status.ManagingNode != "node-a" {
-		t.Errorf("the holder lost it to %s", f.Status.ManagingNode)
+		t.Errorf("the MAC moved to %s, want it to stay on node-a", f.Status.ManagingNode)
 	}
 	if r.neighbor(t, net, "10.0.0.2") != nil {
-		t.Error("the loser has a neighbor with the holder's MAC")
+		t.Error("the refused endpoint got a Neighbor with the first endpoint's MAC")
 	}
 	if list := r.b.refusal(second); len(list) != 1 || !errors.Is(&list[0], model.ErrDuplicate) || !strings.Contains(list[0].Reason, first.Name) {
-		t.Errorf("refusal %v", list)
+		t.Errorf("got the problems %v, want one duplicate that names the first endpoint", list)
 	}
 	r.b.mu.Lock()
 	if _, ok := r.b.state.Endpoints[model.EndpointKey{Namespace: "default", Name: second.Name}]; ok {
-		t.Error("the loser is carried")
+		t.Error("the refused endpoint is in effect")
 	}
 	r.b.mu.Unlock()
-	// The holder goes: the refused claim goes through.
+	// When the first endpoint is deleted, the refused endpoint gets the MAC.
 	r.remove(t, first)
 	r.untilGone(t, first)
 	r.untilReady(t, second)
 	r.bothAgree(t)
 	if f := r.fdb(t, net, mac(1)); f == nil || f.Status.ManagingNode != "node-b" {
-		t.Errorf("after the holder went: %+v", f)
+		t.Errorf("after the first endpoint was deleted, the FDBEntry is %+v, want it on node-b", f)
 	}
 	r.remove(t, second)
 	r.untilGone(t, second)
@@ -58,21 +58,21 @@ func (r *rig) collisionIP(t *testing.T) {
 	second := endpoint(unique("ep"), net, "node-b", mac(2), "10.0.0.2", "10.0.0.1")
 	testnet.Must(t, create(r.c, second))
 	r.untilCondition(t, second, v1alpha1.ConditionConflict, metav1.ConditionTrue, "Duplicate")
-	r.untilReady(t, second) // with the address it has
+	r.untilReady(t, second) // the endpoint is ready with its other address
 	r.bothAgree(t)
 	if n := r.neighbor(t, net, "10.0.0.1"); string(n.Status.MAC) != mac(1) {
-		t.Errorf("10.0.0.1 went to %s", n.Status.MAC)
+		t.Errorf("10.0.0.1 moved to the MAC %s, want it to stay with the first endpoint", n.Status.MAC)
 	}
 	r.b.mu.Lock()
 	if x := r.b.state.Endpoints[model.EndpointKey{Namespace: "default", Name: second.Name}]; len(x.Addresses) != 1 {
-		t.Errorf("carried with %v", x.Addresses)
+		t.Errorf("the second endpoint has the addresses %v, want one", x.Addresses)
 	}
 	r.b.mu.Unlock()
 	r.remove(t, first)
 	r.untilGone(t, first)
 	r.untilCondition(t, second, v1alpha1.ConditionConflict, metav1.ConditionFalse, "NoConflict")
 	if n := r.neighbor(t, net, "10.0.0.1"); n == nil || string(n.Status.MAC) != mac(2) {
-		t.Errorf("after the holder went: %+v", n)
+		t.Errorf("after the first endpoint was deleted, the Neighbor is %+v, want the second endpoint's MAC", n)
 	}
 	r.remove(t, second)
 	r.untilGone(t, second)

@@ -18,14 +18,14 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// rival is a writer's way to the server on which another process is quicker: before
-// a share of the patches and deletes, the object's stored state changes.
+// rival wraps the API client of a node's writer to cause conflicts. Just before some of the patches and deletes, it
+// changes the stored object.
 type rival struct {
 	*client.Client
 	admin  *client.Client
 	share  float64
-	stolen atomic.Int32 // objects that changed between decision and write
-	tries  sync.Map     // name -> *atomic.Int32
+	stolen atomic.Int32 // the number of objects that the rival changed just before a write
+	tries  sync.Map     // for each object name, an *atomic.Int32 that counts the writes
 }
 
 func (r *rival) Patch(ctx context.Context, at client.Resource, name, sub string, patch []byte, out runtime.Object) error {
@@ -38,8 +38,8 @@ func (r *rival) Delete(ctx context.Context, at client.Resource, name, uid, versi
 	return r.Client.Delete(ctx, at, name, uid, version)
 }
 
-// steal changes an object that a write is on its way to, at most three times
-// each, so that there is an end.
+// steal changes an object just before the node writes it. It does so at most three times for each object, so that the
+// write finally succeeds.
 func (r *rival) steal(at client.Resource, name string) {
 	n, _ := r.tries.LoadOrStore(at.Name+"/"+name, new(atomic.Int32))
 	if rand.Float64() > r.share || n.(*atomic.Int32).Add(1) > 3 {
@@ -58,10 +58,9 @@ func (r *rival) steal(at client.Resource, name string) {
 	}
 }
 
-// TestConflicts lets a second writer change most of the objects between a node's
-// decision and its write. Every such write is refused by its precondition,
-// counted, and decided again from the cache; in the end all is as without the
-// rival, and what the rival wrote is still there.
+// TestConflicts lets a second writer change most objects between a node's decision and its write. The precondition must
+// make each such write fail. The node must count the conflict and decide again from its cache. The final state must be
+// correct, and must keep the second writer's changes.
 func TestConflicts(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: server(t)}
@@ -74,7 +73,8 @@ func TestConflicts(t *testing.T) {
 	for i := range 30 {
 		eps = append(eps, endpoint(unique("ep"), net, "node-a", mac(i+1), v1alpha1.IPAddress(fmt.Sprintf("10.0.0.%d", i+1)), v1alpha1.IPAddress(fmt.Sprintf("fd00::%x", i+1))))
 	}
-	// Some of their keys are learned already, elsewhere: a claim is a patch.
+	// Another node has already learned some of the endpoints' MACs, so the agent must patch these entries instead of
+	// creating them.
 	for i := range 10 {
 		m := mac(i + 1)
 		o := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), ObjectMeta: label(net+"."+strings.ReplaceAll(m, ":", "-"), net),
@@ -86,7 +86,7 @@ func TestConflicts(t *testing.T) {
 	for _, e := range eps {
 		r.untilReady(t, e)
 	}
-	for i, e := range eps { // claims that change
+	for i, e := range eps { // change the endpoints, so that their bindings must be updated
 		testnet.Must(t, r.c.Patch(ctx(), resource(e), e.Name, "", []byte(fmt.Sprintf(`{"spec":{"podLabels":{"n":"%d"}}}`, 1+i)), &v1alpha1.NetworkEndpoint{}))
 	}
 	for _, e := range eps {
@@ -95,7 +95,7 @@ func TestConflicts(t *testing.T) {
 	r.bothAgree(t)
 	for i := range eps {
 		if f := r.fdb(t, net, mac(i+1)); f == nil || *f.Status.Labels != fmt.Sprint("n=", 1+i) || f.Status.ManagingNode != "node-a" {
-			t.Errorf("entry %d: %+v", i, f)
+			t.Errorf("FDBEntry %d has the wrong labels or node: %+v", i, f)
 		}
 	}
 	kept := 0
@@ -123,7 +123,7 @@ func TestConflicts(t *testing.T) {
 	}
 	t.Logf("%d objects changed under a write, %d conflicts, writes %v, %d entries keep what the rival wrote", way.stolen.Load(), conflicts, ok, kept)
 	if stolen := int(way.stolen.Load()); conflicts < stolen*9/10 || stolen < 30 || kept == 0 {
-		t.Errorf("%d conflicts of %d objects changed, %d keep it", conflicts, stolen, kept)
+		t.Errorf("got %d conflicts for %d objects that the rival changed, and %d entries keep its change; too few", conflicts, stolen, kept)
 	}
 	want := map[string]int{
 		"create fdbentries ok": 20, "create neighbors ok": 60, "patch fdbentries ok": 10 + 30,
@@ -135,6 +135,6 @@ func TestConflicts(t *testing.T) {
 		}
 	}
 	if n := ok["patch networkendpoints ok"]; n < 30+30+15 || n > 30+30+30+15 {
-		t.Errorf("%d writes of endpoints: a finalizer and a status each, a status after the change, 15 finalizers", n)
+		t.Errorf("%d writes of endpoints, want for each a finalizer, a status and a status after the change, and 15 finalizer removals", n)
 	}
 }

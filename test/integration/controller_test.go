@@ -33,7 +33,7 @@ type replica struct {
 	end func()
 }
 
-// startController runs a replica until the test ends. Settings that are not set get short times.
+// startController runs a replica of the controller until the test ends. Durations that are not set get short defaults.
 func startController(t *testing.T, s *apitest.Server, o controller.Options) *replica {
 	t.Helper()
 	o.Config = s.TokenConfig(t, controller.Name, "")
@@ -109,12 +109,13 @@ func TestControllerChecksNetworks(t *testing.T) {
 	handed := time.Now()
 	untilActive(t, a, b)
 	t.Logf("handed over in %v", time.Since(handed).Round(time.Millisecond))
-	// The older one goes: the younger gets the id, and its conditions report it.
+	// When the older Network is deleted, the younger one gets the ID, and its conditions report that.
 	testnet.Must(t, c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, old.Name, "", ""))
 	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionTrue, "Valid")
 }
 
-// The active replica stops its work when the API server dies, and one is active again after a restart.
+// The active replica stops working when the API server dies. After the server restarts, one replica becomes active
+// again.
 func TestElectionSurvivesTheServer(t *testing.T) {
 	t.Parallel()
 	s := server(t)

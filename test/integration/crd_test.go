@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestAPI runs what needs only one server, one after the other.
+// TestAPI runs, one after the other, the subtests that can share one API server.
 func TestAPI(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -40,14 +40,14 @@ func TestAPI(t *testing.T) {
 	t.Run("examples", func(t *testing.T) { testExamples(t, s) })
 }
 
-// testExamples holds that the API server accepts every object of the examples. It skips the objects of
-// KubeVirt and Multus, whose schemas this server does not have. The server has no Deployments,
-// PodDisruptionBudgets or NetworkPolicies either, so the test only checks their fields.
+// testExamples checks that the API server accepts every object of the examples. It skips the objects of KubeVirt and
+// Multus, whose schemas this server does not have. The server has no Deployments, PodDisruptionBudgets or
+// NetworkPolicies either, so the test only checks their fields.
 func testExamples(t *testing.T, s *apitest.Server) {
 	files, err := filepath.Glob(filepath.Join(apitest.Root(), "examples", "*.yaml"))
 	testnet.Must(t, err)
 	if len(files) < 10 {
-		t.Fatalf("%d examples", len(files))
+		t.Fatalf("found only %d example files, want at least 10", len(files))
 	}
 	for _, f := range files {
 		text, err := os.ReadFile(f)
@@ -73,7 +73,7 @@ func testExamples(t *testing.T, s *apitest.Server) {
 	}
 }
 
-// testCreation holds the rules of the CRDs on one object.
+// testCreation checks which new objects the validation rules of the CRDs accept and refuse.
 func testCreation(t *testing.T, s *apitest.Server) {
 	const (
 		net   = "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: NAME}\nspec: "
@@ -103,7 +103,7 @@ func testCreation(t *testing.T, s *apitest.Server) {
 		{"bare off", "", net + "{namespaceSelector: {}, id: 1, portSecurity: off}", "portSecurity"},
 		{"quoted off", "", net + `{namespaceSelector: {}, id: 1, portSecurity: "off"}`, ""},
 		{"allocation", "", net + `{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24, "fd00::/64"], allocation: {ranges: [10.0.0.128/25, "fd00::/80"], exclude: [10.0.0.200/32]}}`, ""},
-		{"allocation of everything but", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24], allocation: {exclude: [10.0.0.0/28]}}", ""},
+		{"allocation with exclusions only", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24], allocation: {exclude: [10.0.0.0/28]}}", ""},
 		{"allocation outside", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.1.0/25]}}", "inside one of the network's prefixes"},
 		{"allocation wider", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.0.0/16]}}", "inside one of the network's prefixes"},
 		{"allocation without prefixes", "", net + "{namespaceSelector: {}, id: 1, allocation: {ranges: [10.0.1.0/25]}}", "inside one of the network's prefixes"},
@@ -163,7 +163,7 @@ func testCreation(t *testing.T, s *apitest.Server) {
 	}
 }
 
-// testChanges holds the rules of the CRDs on a change.
+// testChanges checks which updates the validation rules of the CRDs accept and refuse.
 func testChanges(t *testing.T, s *apitest.Server) {
 	c := s.Client(t)
 	net := network(unique("net"), 7)
@@ -219,7 +219,7 @@ func testChanges(t *testing.T, s *apitest.Server) {
 	}
 }
 
-// testStatus holds where status is a subresource and where it is not.
+// testStatus checks that status is a subresource of a Network, but an ordinary field of a binding.
 func testStatus(t *testing.T, s *apitest.Server) {
 	c := s.Client(t)
 	n := network(unique("net"), 9)
@@ -238,7 +238,7 @@ func testStatus(t *testing.T, s *apitest.Server) {
 	}
 }
 
-// testSelectors holds what nodes select their objects by.
+// testSelectors checks the field and label selectors with which the agents list their objects.
 func testSelectors(t *testing.T, s *apitest.Server) {
 	c := s.Client(t)
 	node := unique("node")
@@ -247,7 +247,7 @@ func testSelectors(t *testing.T, s *apitest.Server) {
 	var eps v1alpha1.NetworkEndpointList
 	testnet.Must(t, c.List(ctx(), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints}, metav1.ListOptions{FieldSelector: "spec.nodeName=" + node}, &eps))
 	if len(eps.Items) != 1 {
-		t.Errorf("%d endpoints of %s", len(eps.Items), node)
+		t.Errorf("the selector found %d endpoints on %s, want 1", len(eps.Items), node)
 	}
 	e := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), Spec: v1alpha1.FDBEntrySpec{Network: "sel", MAC: "02:00:00:00:03:01", Source: "static"},
 		Status: &v1alpha1.FDBEntryStatus{ManagingNode: node}}
@@ -258,7 +258,7 @@ func testSelectors(t *testing.T, s *apitest.Server) {
 		var list v1alpha1.FDBEntryList
 		testnet.Must(t, c.List(ctx(), client.Resource{Name: v1alpha1.ResourceFDBEntries}, o, &list))
 		if len(list.Items) != 1 {
-			t.Errorf("%d entries by %+v", len(list.Items), o)
+			t.Errorf("found %d FDBEntries with the selector %+v, want 1", len(list.Items), o)
 		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// eventsOf lists the Events of an object by an administrator's client.
+// eventsOf lists the Events of an object, with an administrator's rights.
 func eventsOf(t *testing.T, s *apitest.Server, ref model.Ref) []corev1.Event {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -42,8 +42,8 @@ func eventsOf(t *testing.T, s *apitest.Server, ref model.Ref) []corev1.Event {
 	return out
 }
 
-// TestEvents writes Events with an agent's token: equal ones are counted, an
-// object that says too much is cut off, and the others are not.
+// TestEvents writes Events with an agent's token. Equal Events are merged and counted. An object with too many Events
+// is rate-limited, without affecting other objects.
 func TestEvents(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -64,7 +64,7 @@ func TestEvents(t *testing.T) {
 	ref := func(e model.EndpointRef) model.Ref {
 		return model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: e.Namespace, Name: e.Name}
 	}
-	testnet.Eventually(t, 0, "a first Event", func() error { // what comes before Run has begun is dropped
+	testnet.Eventually(t, 0, "a first Event", func() error { // the recorder drops Events until Run has started
 		r.Object(model.Ref{Kind: v1alpha1.KindFDBEntry, Name: "red.02-00-00-00-00-01"}, "u3", false, "Released", "moves again")
 		if len(eventsOf(t, s, model.Ref{Kind: v1alpha1.KindFDBEntry, Name: "red.02-00-00-00-00-01"})) == 0 {
 			return errNotYet
@@ -75,7 +75,7 @@ func TestEvents(t *testing.T) {
 		r.Endpoint(loud, true, "MACLimit", "%d MACs: %s", i%2, strings.Repeat("x", 2000))
 	}
 	r.Endpoint(calm, true, "Frozen", "moved %d times", 6)
-	testnet.Eventually(t, 0, "the calm one's Event", func() error {
+	testnet.Eventually(t, 0, "the Event of the object with few Events", func() error {
 		list := eventsOf(t, s, ref(calm))
 		if len(list) != 1 {
 			return fmt.Errorf("%d events", len(list))
@@ -83,7 +83,7 @@ func TestEvents(t *testing.T) {
 		e := list[0]
 		if e.Type != "Warning" || e.Reason != "Frozen" || e.Message != "moved 6 times" || e.InvolvedObject.UID != "u2" ||
 			e.Source.Host != "node-a" || e.Namespace != "default" {
-			t.Fatalf("%+v", e)
+			t.Fatalf("the Event has a wrong field: %+v", e)
 		}
 		return nil
 	})
@@ -92,10 +92,10 @@ func TestEvents(t *testing.T) {
 	for _, e := range list {
 		count += e.Count
 		if len(e.Message) > 1024 {
-			t.Errorf("a message of %d bytes", len(e.Message))
+			t.Errorf("an Event's message has %d bytes, want at most 1024", len(e.Message))
 		}
 	}
 	if len(list) == 0 || len(list) > 3 || count < 20 || count > 40 {
-		t.Errorf("%d Events that count %d of 100: want few, of what one object may say at once", len(list), count)
+		t.Errorf("got %d Events with a total count of %d for 100 reports, want 1 to 3 Events and a count of 20 to 40", len(list), count)
 	}
 }

@@ -13,10 +13,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestWatchExpired breaks a node's watches, changes, deletes and creates what
-// they follow, and makes the server forget its history before the node comes
-// back: every watch is refused with 410, and the node ends with exactly what is
-// stored, without a write too many.
+// TestWatchExpired disconnects a node, changes, deletes and creates objects, and discards the API server's history.
+// When the node reconnects, the server refuses every watch with status 410. The node must end with exactly the stored
+// state, and make no unnecessary write.
 func TestWatchExpired(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: server(t)}
@@ -28,7 +27,7 @@ func TestWatchExpired(t *testing.T) {
 	t.Cleanup(r.a.kill)
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	eps := r.readyEndpoints(t, net, 20)
-	// A learned entry that is deleted while no one here looks.
+	// This learned entry will be deleted while node-a is disconnected.
 	gone := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), ObjectMeta: label(net+".02-00-00-00-99-01", net),
 		Spec:   v1alpha1.FDBEntrySpec{Network: v1alpha1.NetworkName(net), MAC: "02:00:00:00:99:01", Source: "learned"},
 		Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node-c"}}
@@ -39,7 +38,7 @@ func TestWatchExpired(t *testing.T) {
 
 	way.Cut()
 	testnet.Must(t, r.c.Delete(ctx(), resource(gone), gone.Name, "", ""))
-	for i, e := range eps[:10] { // node-b clears its own up; node-a's wait for it
+	for i, e := range eps[:10] { // node-b removes its endpoints now, and node-a only after it reconnects
 		r.remove(t, e)
 		if i%2 == 1 {
 			r.untilGone(t, e)
@@ -55,10 +54,9 @@ func TestWatchExpired(t *testing.T) {
 	testnet.Must(t, r.c.Patch(ctx(), resource(eps[11]), eps[11].Name, "", []byte(`{"spec":{"podLabels":{"a":"b"}}}`), &v1alpha1.NetworkEndpoint{}))
 	r.b.quiet(t)
 	if after := r.a.snapshot(); len(after.FDB) != len(before.FDB) || len(after.Neighbors) != len(before.Neighbors) {
-		t.Errorf("%d entries while the watches are broken, %d before", len(after.FDB), len(before.FDB))
+		t.Errorf("node-a has %d entries while it is disconnected, want %d as before", len(after.FDB), len(before.FDB))
 	}
-	// The watch cache of a server that starts begins with what there is, and
-	// etcd has nothing older.
+	// Discard the history: a restarted API server has an empty watch history, and compaction removes etcd's.
 	r.s.Kill(t)
 	r.s.Restart(t)
 	r.s.Compact(t)
@@ -72,24 +70,25 @@ func TestWatchExpired(t *testing.T) {
 	}
 	r.bothAgree(t)
 	if f := r.fdb(t, net, mac(12)); f == nil || *f.Status.Labels != "a=b" {
-		t.Errorf("the entry whose labels changed: %+v", f)
+		t.Errorf("the FDBEntry does not have the changed labels: %+v", f)
 	}
 	if n := said.count("too old resource version"); n == 0 {
-		t.Error("no watch was refused with 410: the test tests nothing")
+		t.Error("no watch was refused with status 410, so the test did not cover an expired watch")
 	} else {
 		t.Logf("%d watches refused with 410", n)
 	}
-	// node-a: 5 endpoints gone, 1 new, each of one address.
+	// On node-a, 5 endpoints were deleted and 1 was created. Each has one address.
 	want := map[string]int{"delete fdbentries ok": 5, "delete neighbors ok": 5, "create fdbentries ok": 1, "create neighbors ok": 1, "patch networkendpoints ok": 5 + 2}
 	for k, n := range r.a.countedWrites() {
-		// The watches come back up to 20 s apart. A write that the later one does not show is tried again.
+		// Allow some failed writes. The watches reconnect up to 20 s apart, and the node retries a write that the later
+		// watch does not show yet.
 		if n != want[k] && (strings.HasSuffix(k, " ok") || (!strings.HasSuffix(k, " transport") && n > 50)) {
 			t.Errorf("%s: %d writes, want %d", k, n, want[k])
 		}
 	}
 }
 
-// logs keeps what a node logs.
+// logs collects the log output of a node.
 type logs struct {
 	mu  sync.Mutex
 	buf bytes.Buffer

@@ -36,14 +36,14 @@ func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 		challenged bool
 		refusal    string
 	}{
-		{"a tenant creates it", tenant, model.Holder{Node: "node-a", Term: 1}, false, "forbidden"},
-		{"an agent creates it for another", b, model.Holder{Node: "node-a", Term: 1}, false, ownName},
-		{"an agent creates it", a, model.Holder{Node: "node-a", Term: 1}, false, ""},
-		{"another raises its term", b, model.Holder{Node: "node-a", Term: 2}, false, ownName},
-		{"another releases it", b, model.Holder{Term: 2}, false, "only its holder releases"},
-		{"another challenges it", b, model.Holder{Node: "node-a", Term: 1}, true, ""},
+		{"a tenant creates the Lease", tenant, model.Holder{Node: "node-a", Term: 1}, false, "forbidden"},
+		{"an agent creates the Lease for another node", b, model.Holder{Node: "node-a", Term: 1}, false, ownName},
+		{"an agent creates the Lease", a, model.Holder{Node: "node-a", Term: 1}, false, ""},
+		{"another agent raises the term", b, model.Holder{Node: "node-a", Term: 2}, false, ownName},
+		{"another agent releases the Lease", b, model.Holder{Term: 2}, false, "only its holder releases"},
+		{"another agent challenges the holder", b, model.Holder{Node: "node-a", Term: 1}, true, ""},
 		{"the holder answers", a, model.Holder{Node: "node-a", Term: 1}, false, ""},
-		{"another takes it", b, model.Holder{Node: "node-b", Term: 2}, false, ""},
+		{"another agent takes the Lease", b, model.Holder{Node: "node-b", Term: 2}, false, ""},
 		{"the holder releases it", b, model.Holder{Term: 3}, false, ""},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 			stored, _ = leases.Get("red")
 			version = stored.Version
 			if x.refusal == "" && (stored.Holder != x.holder || stored.Challenged != x.challenged) {
-				t.Errorf("the Lease is %+v", stored)
+				t.Errorf("the stored Lease does not match the write: %+v", stored)
 			}
 		})
 	}

@@ -36,7 +36,7 @@ func TestAllocation(t *testing.T) {
 	t.Run("pod starts on another node", r.startsElsewhere)
 	t.Run("created again", r.createdAgain)
 	t.Run("not learned", r.reservedIsNotLearned)
-	t.Run("learned gives way", r.learnedGivesWay)
+	t.Run("a learned address is reallocated", r.learnedGivesWay)
 	t.Run("outside hosts", r.outsideHostsKeepTheirAddresses)
 	t.Run("never claimed", r.neverClaimed)
 	t.Run("check", r.check)
@@ -52,7 +52,7 @@ func named(name string) types.NamespacedName {
 	return types.NamespacedName{Namespace: "default", Name: name}
 }
 
-// plain are the addresses of an allocation, as an endpoint's spec has them.
+// plain converts allocated addresses to the form that an endpoint's spec uses.
 func plain(list []netip.Prefix) (out []v1alpha1.IPAddress) {
 	for _, p := range list {
 		out = append(out, v1alpha1.IPAddress(p.Addr().String()))
@@ -60,23 +60,23 @@ func plain(list []netip.Prefix) (out []v1alpha1.IPAddress) {
 	return out
 }
 
-// allocatedLife: both families, the same ones when asked again, claimed by the endpoint,
-// released with it.
+// allocatedLife checks the life cycle of an allocation. It has an address of each family, and a repeated request
+// returns the same addresses. The endpoint then uses them, and its deletion releases them.
 func (r *rig) allocatedLife(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	a, name := r.allocator(t, "node-a"), unique("ep")
 	got, err := a.Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if len(got) != 2 || got[0].Bits() != 24 || got[1].Bits() != 64 {
-		t.Fatalf("allocated %v", got)
+		t.Fatalf("allocated %v, want a /24 and a /64 address", got)
 	}
 	again, err := a.Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if !slices.Equal(got, again) {
-		t.Errorf("%v, then %v", got, again)
+		t.Errorf("allocated %v, but the repeated request returned %v", got, again)
 	}
 	if n := r.neighbor(t, net, got[0].Addr().String()); !ipam.Reserved(n) || n.OwnerReferences[0].Name != net {
-		t.Errorf("reserved by %+v %+v", n.ObjectMeta, n.Status)
+		t.Errorf("the Neighbor is not a reservation that its Network owns: %+v %+v", n.ObjectMeta, n.Status)
 	}
 	e := endpoint(name, net, "node-a", mac(1), plain(got)...)
 	testnet.Must(t, create(r.c, e))
@@ -85,20 +85,20 @@ func (r *rig) allocatedLife(t *testing.T) {
 	for _, p := range got {
 		n := r.neighbor(t, net, p.Addr().String())
 		if _, reserved := n.Labels[v1alpha1.ReservedLabel]; reserved || string(n.Status.MAC) != mac(1) || n.Status.Endpoint.UID != string(e.UID) {
-			t.Errorf("claimed as %+v %+v", n.ObjectMeta, n.Status)
+			t.Errorf("the Neighbor is still reserved, or does not belong to the endpoint: %+v %+v", n.ObjectMeta, n.Status)
 		}
 	}
-	testnet.Must(t, a.Release(ctx(), net, named(name))) // takes nothing from an endpoint
+	testnet.Must(t, a.Release(ctx(), net, named(name))) // Release must not remove addresses that an endpoint uses
 	again, err = a.Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if !slices.Equal(got, again) {
-		t.Errorf("with its endpoint: %v, then %v", got, again)
+		t.Errorf("allocated %v, but the request for the existing endpoint returned %v", got, again)
 	}
 	r.remove(t, e)
 	r.untilGone(t, e)
 	for _, p := range got {
 		if n := r.neighbor(t, net, p.Addr().String()); n != nil {
-			t.Errorf("left behind: %+v", n)
+			t.Errorf("a Neighbor was left behind: %+v", n)
 		}
 	}
 	_, err = a.Allocate(ctx(), net, named(name), "", nil)
@@ -106,7 +106,7 @@ func (r *rig) allocatedLife(t *testing.T) {
 	testnet.Must(t, a.Release(ctx(), net, named(name)))
 	for _, p := range got {
 		if n := r.neighbor(t, net, p.Addr().String()); n != nil {
-			t.Errorf("not released: %+v", n)
+			t.Errorf("a Neighbor was not released: %+v", n)
 		}
 	}
 }
@@ -120,8 +120,8 @@ func (r *rig) wanted(t *testing.T) {
 	ip := netip.MustParseAddr
 	got, err := a.Allocate(ctx(), net.Name, named("w1"), "", []netip.Addr{ip("10.0.0.9")})
 	testnet.Must(t, err)
-	if len(got) != 1 || got[0].String() != "10.0.0.9/24" { // the ranges have no IPv6
-		t.Errorf("allocated %v", got)
+	if len(got) != 1 || got[0].String() != "10.0.0.9/24" { // the allocation ranges contain no IPv6 addresses
+		t.Errorf("allocated %v, want only 10.0.0.9/24", got)
 	}
 	for _, x := range []struct {
 		ip, says string
@@ -136,7 +136,7 @@ func (r *rig) wanted(t *testing.T) {
 		_, err := b.Allocate(ctx(), net.Name, named("w2"), "", []netip.Addr{ip("fd00::77"), ip(x.ip)})
 		wantErr(t, err, x.says)
 		if x.is != nil && !errors.Is(err, x.is) {
-			t.Errorf("%v is no %v", err, x.is)
+			t.Errorf("got the error %v, want %v", err, x.is)
 		}
 		if r.neighbor(t, net.Name, "fd00::77") != nil {
 			t.Errorf("an allocation that failed at %s left its first address reserved", x.ip)
@@ -144,8 +144,8 @@ func (r *rig) wanted(t *testing.T) {
 	}
 }
 
-// full: every address of a small range is allocated, to many at once, then there is one
-// clear error, and one that is released is found again.
+// full allocates every address of a small range with concurrent requests. The next request must fail with ErrFull, and
+// a released address must be available again.
 func (r *rig) full(t *testing.T) {
 	net := r.network(t, "10.0.0.0/27")
 	allocators := []*ipam.Allocator{r.allocator(t, "node-a"), r.allocator(t, "node-b")}
@@ -169,18 +169,18 @@ func (r *rig) full(t *testing.T) {
 	_, err := allocators[0].Allocate(ctx(), net, named("late"), "", nil)
 	wantErr(t, err, "all 30 IPv4 addresses are taken")
 	if !errors.Is(err, ipam.ErrFull) {
-		t.Errorf("%v is no ErrFull", err)
+		t.Errorf("got the error %v, want ErrFull", err)
 	}
 	testnet.Must(t, allocators[0].Release(ctx(), net, named("f4")))
 	got, err := allocators[1].Allocate(ctx(), net, named("late"), "", nil)
 	testnet.Must(t, err)
 	if by[got[0]] != "f4" {
-		t.Errorf("allocated %v, which %s has", got, by[got[0]])
+		t.Errorf("allocated %v, which belongs to %s; want the released address", got, by[got[0]])
 	}
 }
 
-// reservedForAnother: an endpoint that claims a reserved address does not get it before
-// it is released.
+// reservedForAnother checks that an endpoint gets an address that is reserved for another endpoint only after its
+// release.
 func (r *rig) reservedForAnother(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	a := r.allocator(t, "node-a")
@@ -192,13 +192,13 @@ func (r *rig) reservedForAnother(t *testing.T) {
 	testnet.Must(t, a.Release(ctx(), net, named("owner")))
 	r.untilCondition(t, e, v1alpha1.ConditionConflict, metav1.ConditionFalse, "NoConflict")
 	if n := r.neighbor(t, net, "10.0.0.7"); n == nil || string(n.Status.MAC) != mac(1) {
-		t.Errorf("after the release: %+v", n)
+		t.Errorf("after the release the Neighbor is %+v, want the waiting endpoint's MAC", n)
 	}
 	r.remove(t, e)
 	r.untilGone(t, e)
 }
 
-// startsElsewhere: a reservation of one node is claimed by the endpoint on another.
+// startsElsewhere checks that an endpoint can use an address that another node reserved for it.
 func (r *rig) startsElsewhere(t *testing.T) {
 	net, name := r.network(t, "10.0.0.0/24"), unique("ep")
 	first, err := r.allocator(t, "node-a").Allocate(ctx(), net, named(name), "", nil)
@@ -206,20 +206,20 @@ func (r *rig) startsElsewhere(t *testing.T) {
 	got, err := r.allocator(t, "node-b").Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if !slices.Equal(first, got) {
-		t.Errorf("%v on node-a, %v on node-b", first, got)
+		t.Errorf("allocated %v on node-a, but %v on node-b", first, got)
 	}
 	e := endpoint(name, net, "node-b", mac(1), plain(got)...)
 	testnet.Must(t, create(r.c, e))
 	r.untilReady(t, e)
 	if n := r.neighbor(t, net, got[0].Addr().String()); n.Status.ManagingNode != "node-b" || string(n.Status.MAC) != mac(1) {
-		t.Errorf("claimed as %+v", n.Status)
+		t.Errorf("the Neighbor has the status %+v, want node-b and the endpoint's MAC", n.Status)
 	}
 	r.remove(t, e)
 	r.untilGone(t, e)
 }
 
-// createdAgain: an endpoint that is deleted and created on another node, as of a
-// StatefulSet's pod, keeps its address; the allocation waits for the release.
+// createdAgain checks that an endpoint keeps its address when it is deleted and recreated on another node, like that of
+// a StatefulSet's pod. The allocation waits until the old endpoint has released the address.
 func (r *rig) createdAgain(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	name := unique("ep")
@@ -232,7 +232,7 @@ func (r *rig) createdAgain(t *testing.T) {
 	got, err := r.allocator(t, "node-b").Allocate(ctx(), net, named(name), "", nil)
 	testnet.Must(t, err)
 	if !slices.Equal(first, got) {
-		t.Errorf("%v, then %v", first, got)
+		t.Errorf("the endpoint had %v, but got %v after it was recreated", first, got)
 	}
 	r.untilGone(t, e)
 	e = endpoint(name, net, "node-b", mac(1), plain(got)...)
@@ -243,7 +243,7 @@ func (r *rig) createdAgain(t *testing.T) {
 	r.untilGone(t, e)
 }
 
-// reservedIsNotLearned: traffic with a reserved address does not take it.
+// reservedIsNotLearned checks that learning cannot take a reserved address.
 func (r *rig) reservedIsNotLearned(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	_, err := r.allocator(t, "node-b").Allocate(ctx(), net, named("owner"), "", []netip.Addr{netip.MustParseAddr("10.0.0.7")})
@@ -258,18 +258,18 @@ func (r *rig) reservedIsNotLearned(t *testing.T) {
 	select {
 	case res := <-h.results:
 		if res.Outcome != model.Conflict || res.Current == nil || !res.Current.Static || res.Current.Endpoint.Name != "owner" {
-			t.Errorf("answered with %+v", res)
+			t.Errorf("the learned write has the result %+v, want a conflict with the reservation", res)
 		}
 	case <-time.After(time.Minute):
-		t.Fatal("no answer")
+		t.Fatal("the learned write got no result within a minute")
 	}
 	if n := r.neighbor(t, net, "10.0.0.7"); !ipam.Reserved(n) {
-		t.Errorf("learned over: %+v", n.Status)
+		t.Errorf("learning overwrote the reservation: %+v", n.Status)
 	}
 }
 
-// neverClaimed: the controller deletes what no endpoint claims, and keeps what an
-// endpoint is about to claim.
+// neverClaimed checks that the controller deletes a reserved address that no endpoint asks for, and keeps one that an
+// endpoint asks for.
 func (r *rig) neverClaimed(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	a := r.allocator(t, "node-a")
@@ -277,10 +277,10 @@ func (r *rig) neverClaimed(t *testing.T) {
 	testnet.Must(t, err)
 	kept, err := a.Allocate(ctx(), net, named("kept"), "", nil)
 	testnet.Must(t, err)
-	// No agent runs on node-c, so the address is not claimed.
+	// No agent runs on node-c, so this endpoint's address stays reserved.
 	testnet.Must(t, create(r.c, endpoint("kept", net, "node-c", mac(1), plain(kept)...)))
 	startController(t, r.s, controller.Options{Reservation: 200 * time.Millisecond})
-	testnet.Eventually(t, 0, "the lost reservation to go", func() error {
+	testnet.Eventually(t, 0, "the unused reservation to be deleted", func() error {
 		if r.neighbor(t, net, lost[0].Addr().String()) != nil {
 			return errNotYet
 		}
@@ -291,7 +291,8 @@ func (r *rig) neverClaimed(t *testing.T) {
 	}
 }
 
-// check: a cluster in order has no findings; a Neighbor whose endpoint is gone is one.
+// check tests the address checker. It must find nothing in a healthy cluster, and must report a Neighbor whose endpoint
+// no longer exists.
 func (r *rig) check(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	got, err := r.allocator(t, "node-a").Allocate(ctx(), net, named("checked"), "", []netip.Addr{netip.MustParseAddr("10.0.0.9")})
@@ -308,12 +309,12 @@ func (r *rig) check(t *testing.T) {
 			}
 		}
 		if !slices.Contains(report.Usage, ipam.Usage{Network: net, Family: "IPv4", Taken: uint64(1 + len(list)), Size: 254}) {
-			t.Errorf("usage %+v", report.Usage)
+			t.Errorf("the report has the wrong usage: %+v", report.Usage)
 		}
 		return list
 	}
 	if list := of(); len(list) > 0 {
-		t.Errorf("found %q", list)
+		t.Errorf("got the findings %q, want none", list)
 	}
 	lost := &v1alpha1.Neighbor{TypeMeta: typeMeta("Neighbor"), ObjectMeta: label(model.NeighborName(net, got[0].Addr().Next()), net),
 		Spec: v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(net), IP: v1alpha1.IPAddress(got[0].Addr().Next().String()), Source: v1alpha1.SourceStatic},
@@ -321,12 +322,11 @@ func (r *rig) check(t *testing.T) {
 			Endpoint: &v1alpha1.EndpointReference{Namespace: "default", Name: "lost", UID: "u"}}}
 	testnet.Must(t, create(r.c, lost))
 	if list := of(); !slices.Equal(list, []string{got[0].Addr().Next().String() + " leaked: the endpoint is gone"}) {
-		t.Errorf("found %q", list)
+		t.Errorf("got the findings %q, want one leaked address", list)
 	}
 }
 
-// TestManyAllocationsAtOnce: 8 nodes allocate nearly all addresses of a range at once. No address
-// may be allocated twice.
+// Eight nodes allocate nearly all addresses of a range at the same time. No address may be allocated twice.
 func TestManyAllocationsAtOnce(t *testing.T) {
 	t.Parallel()
 	nodes, all := 8, *allocations
@@ -348,7 +348,7 @@ func TestManyAllocationsAtOnce(t *testing.T) {
 				if err != nil || len(got) != 1 {
 					t.Errorf("%s got %v: %v", name, got, err)
 				} else if by[got[0]] != "" {
-					t.Errorf("%s has %v, and so has %s", name, got, by[got[0]])
+					t.Errorf("%s got %v, which %s already has", name, got, by[got[0]])
 				} else {
 					by[got[0]] = name
 				}

@@ -23,7 +23,7 @@ func macOf(n int) packet.MAC { return packet.MACFromUint64(0x020000000000 + uint
 
 func ipOf(n int) packet.IP { return packet.IPFrom4(10<<24 | uint32(n)) }
 
-// TestLearnedPath has two nodes learn against a real API server.
+// TestLearnedPath tests learning on two nodes with a real API server.
 func TestLearnedPath(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: server(t)}
@@ -34,8 +34,8 @@ func TestLearnedPath(t *testing.T) {
 	t.Run("budget", r.budget)
 }
 
-// moves: created, taken over at once with its address, deleted by its own node
-// alone; what is static is not touched by any of it.
+// moves checks that a learned MAC is created, moves to another node at once together with its IP address, and is
+// deleted only by its own node. Learning must not change a static binding.
 func (r *rig) moves(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	a := startBrain(t, r.s, "node-a", net, learning.Options{}, config{})
@@ -43,7 +43,7 @@ func (r *rig) moves(t *testing.T) {
 	a.observe(macOf(1), ipOf(1), arpnd.Strong)
 	e := r.holds(t, net, mac(1), "node-a")
 	if e.Spec.Source != v1alpha1.SourceLearned || e.Status.LastObserved == nil || e.Status.Segment != 7 || len(e.OwnerReferences) != 1 {
-		t.Errorf("created as %+v %+v", e.ObjectMeta, e.Status)
+		t.Errorf("the learned FDBEntry was created with wrong fields: %+v %+v", e.ObjectMeta, e.Status)
 	}
 	testnet.Eventually(t, 0, "its address", func() error {
 		if n := r.neighbor(t, net, ipOf(1).String()); n == nil || n.Status.ManagingNode != "node-a" {
@@ -51,13 +51,13 @@ func (r *rig) moves(t *testing.T) {
 		}
 		return nil
 	})
-	b.observe(macOf(1), packet.IP{}, arpnd.Weak) // a target that only chatters
+	b.observe(macOf(1), packet.IP{}, arpnd.Weak) // a frame that is not an announcement is only weak evidence
 	b.observe(macOf(1), packet.IP{}, arpnd.Strong)
 	e = r.holds(t, net, mac(1), "node-b")
 	if e.Status.Moves != 1 || e.Status.MovesSince == nil || e.Status.Endpoint.Name != "port-node-b-"+net {
-		t.Errorf("taken over as %+v", e.Status)
+		t.Errorf("after the move the FDBEntry has the wrong status %+v", e.Status)
 	}
-	testnet.Eventually(t, 0, "its address to follow", func() error {
+	testnet.Eventually(t, 0, "the IP address to move with its MAC", func() error {
 		if n := r.neighbor(t, net, ipOf(1).String()); n == nil || n.Status.ManagingNode != "node-b" || string(n.Status.MAC) != mac(1) {
 			return fmt.Errorf("%+v", n)
 		}
@@ -70,30 +70,30 @@ func (r *rig) moves(t *testing.T) {
 	for range 20 {
 		b.observe(macOf(2), ipOf(2), arpnd.Strong)
 	}
-	b.observe(macOf(3), ipOf(3), arpnd.Strong) // behind them in every queue
+	b.observe(macOf(3), ipOf(3), arpnd.Strong) // once this MAC is stored, the earlier frames were processed too
 	r.holds(t, net, mac(3), "node-b")
 	if after := r.fdb(t, net, mac(2)); after.ResourceVersion != before.ResourceVersion {
 		t.Errorf("a static entry was written: %+v, then %+v", before.Status, after.Status)
 	}
-	// A claim makes a learned entry static, wherever it is (and it stays so when
-	// its old node has the last word).
+	// An endpoint turns a learned entry on any node into a static one. The entry stays static even if its old node sees
+	// the MAC again.
 	claim := endpoint(unique("ep"), net, "node-a", mac(3), "10.0.0.3")
 	testnet.Must(t, create(r.c, claim))
 	r.untilReady(t, claim)
 	b.observe(macOf(3), ipOf(3), arpnd.Strong)
 	b.tell(func() { b.core.PortGone(1, b.now()) })
-	testnet.Eventually(t, 0, "the learned entry of a port that went to go", func() error {
+	testnet.Eventually(t, 0, "the learned entry of a removed port to be deleted", func() error {
 		if e := r.fdb(t, net, mac(1)); e != nil {
 			return errNotYet
 		}
 		return nil
 	})
 	if e := r.fdb(t, net, mac(3)); e == nil || e.Spec.Source != v1alpha1.SourceStatic || e.Status.ManagingNode != "node-a" {
-		t.Errorf("the claimed entry is %+v", e)
+		t.Errorf("the endpoint's FDBEntry is %+v, want it static on node-a", e)
 	}
 }
 
-// heard is a core that only notes the answers.
+// heard is a fake learning core that only records the results of its writes.
 type heard struct {
 	results chan model.Result
 }
@@ -104,8 +104,8 @@ func (h heard) feedback(f model.Feedback) {
 	}
 }
 
-// preconditions: a delete or takeover decided on a state that changed meanwhile does
-// nothing, and is answered with what there is.
+// preconditions checks that a delete or takeover with an outdated version changes nothing, and that its result contains
+// the current binding.
 func (r *rig) preconditions(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	h := heard{results: make(chan model.Result, 1)}
@@ -125,43 +125,43 @@ func (r *rig) preconditions(t *testing.T) {
 		case res := <-h.results:
 			return res
 		case <-time.After(time.Minute):
-			t.Fatal("no answer")
+			t.Fatal("the write got no result within a minute")
 			return model.Result{}
 		}
 	}
 	made := do(model.Write{Op: model.OpCreate, New: own})
 	if made.Outcome != model.Stored || made.Version.UID == "" {
-		t.Fatalf("create: %+v", made)
+		t.Fatalf("the create has the result %+v, want Stored with a UID", made)
 	}
 	own.LastObserved = 2000
 	if res := do(model.Write{Op: model.OpRefresh, New: own, From: made.Version}); res.Outcome != model.Stored {
-		t.Fatalf("refresh: %+v", res)
+		t.Fatalf("the refresh has the result %+v, want Stored", res)
 	}
 	for _, verb := range []model.Op{model.OpDelete, model.OpUpdate, model.OpCreate} {
-		w := model.Write{Op: verb, New: own, From: made.Version} // of before the refresh
+		w := model.Write{Op: verb, New: own, From: made.Version} // this is the version from before the refresh
 		if verb == model.OpCreate {
 			w.From = model.Version{}
 		}
 		res := do(w)
 		if res.Outcome != model.Conflict || !res.Known || res.Current == nil || res.Current.LastObserved != 2000 {
-			t.Errorf("verb %d on an old state: %+v", verb, res)
+			t.Errorf("operation %d with an outdated version has the result %+v, want a conflict", verb, res)
 		}
 	}
 	e := r.fdb(t, net, mac(1))
 	if e == nil || e.Status.LastObserved.UnixMicro() != 2000 {
-		t.Fatalf("the entry that was refreshed meanwhile: %+v", e)
+		t.Fatalf("the refreshed FDBEntry was changed or deleted: %+v", e)
 	}
 	now := model.Version{UID: string(e.UID), ResourceVersion: e.ResourceVersion}
 	if res := do(model.Write{Op: model.OpDelete, From: now}); res.Outcome != model.Stored {
-		t.Errorf("delete: %+v", res)
+		t.Errorf("the delete has the result %+v, want Stored", res)
 	}
 	if res := do(model.Write{Op: model.OpUpdate, New: own, From: now}); res.Outcome != model.Conflict || !res.Known || res.Current != nil {
-		t.Errorf("update of what is gone: %+v", res)
+		t.Errorf("the update of a deleted entry has the result %+v, want a conflict without a binding", res)
 	}
 }
 
-// clocks: nodes 30 s ahead and behind, of which one steps back an hour, expire
-// nothing that lives, write lastObserved once an interval, and expire what is dead.
+// clocks runs two nodes whose clocks are 30 s ahead and behind, and sets one clock back by an hour. The nodes must keep
+// active hosts, write lastObserved once per interval, and expire silent hosts.
 func (r *rig) clocks(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	o := learning.Options{ReReport: 200 * time.Millisecond, Refresh: 500 * time.Millisecond, Probe: 800 * time.Millisecond, Expiry: 3 * time.Second,
@@ -184,15 +184,15 @@ func (r *rig) clocks(t *testing.T) {
 		time.Sleep(o.ReReport)
 	}
 	for _, x := range []*brain{a, b} {
-		most := 2 * (int(time.Since(began)/o.Refresh) + 1) // of two bindings
+		most := 2 * (int(time.Since(began)/o.Refresh) + 1) // the maximum number of refreshes for two bindings
 		if d, n := x.count(model.OpDelete), x.count(model.OpRefresh); d != 0 || n == 0 || n > most {
-			t.Errorf("%s: %d deletes, %d refreshes of at most %d", x.name, d, n, most)
+			t.Errorf("%s: got %d deletes and %d refreshes, want no delete and 1 to %d refreshes", x.name, d, n, most)
 		}
 	}
 	r.holds(t, net, mac(1), "node-a")
 	r.holds(t, net, mac(2), "node-b")
 	a.isPresent(macOf(1), false)
-	testnet.Eventually(t, 0, "a dead host to go", func() error {
+	testnet.Eventually(t, 0, "the binding of a silent host to expire", func() error {
 		if r.fdb(t, net, mac(1)) != nil {
 			return errNotYet
 		}
@@ -200,13 +200,12 @@ func (r *rig) clocks(t *testing.T) {
 	})
 }
 
-// eachNode is small enough for every run and far more than the budget refreshes;
-// the acceptance is 5000.
+// The default of eachNode is small enough for every test run, but needs far more refreshes than the rate limit allows.
+// Use -bindings=5000 for a full-size run.
 var eachNode = flag.Int("bindings", testnet.Size(200, 1000), "how many bindings each of two nodes refreshes")
 
-// budget: two nodes with that many bindings each refresh within the cluster's budget;
-// and while more refreshes wait than ten seconds of writes carry, nothing else waits
-// behind them.
+// budget checks that two nodes with eachNode bindings each keep their refreshes within the cluster's rate limit. It
+// also checks that a long queue of refreshes delays no other write.
 func (r *rig) budget(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	each := *eachNode
@@ -224,7 +223,7 @@ func (r *rig) budget(t *testing.T) {
 		}
 		return nil
 	})
-	for i := range each { // all are seen again
+	for i := range each { // every host sends a frame again
 		a.observe(macOf(0x10000+i), packet.IP{}, arpnd.Strong)
 		b.observe(macOf(0x20000+i), packet.IP{}, arpnd.Strong)
 	}
@@ -237,11 +236,11 @@ func (r *rig) budget(t *testing.T) {
 	// After a pause each node sends a burst of up to 9 refreshes, and it may count an earlier burst late.
 	most := int(1.1*took.Seconds()*perSecond) + 2*2*10
 	if done > most {
-		t.Errorf("%d refreshes in %v, the budget has %d", done, took, most)
+		t.Errorf("%d refreshes in %v, want at most %d", done, took, most)
 	}
 	t.Logf("%d refreshes of %d bindings in %v", done, 2*each, took)
 
-	// Much more in line than may be: a create still is among the next writes.
+	// Queue far more refreshes than the rate limit allows. A create must still be among the next writes.
 	a.tell(func() { a.core.Gate(false, a.now()) })
 	seen := &order{}
 	c := startNode(t, r.s, "node-a", config{feedback: seen.feedback, rate: perSecond})
@@ -249,7 +248,7 @@ func (r *rig) budget(t *testing.T) {
 		key := model.MACKey(net, macOf(0x10000+i))
 		e, _, ok := a.source.Stored(key)
 		if !ok {
-			t.Fatal("a binding went")
+			t.Fatal("a binding is missing from the cache")
 		}
 		e.LastObserved++
 		c.learned.Write(model.Write{Seq: uint64(i + 2), Op: model.OpRefresh, From: e.Version, New: e, Key: key})
@@ -272,7 +271,7 @@ func (r *rig) budget(t *testing.T) {
 	}
 }
 
-// order is a core that notes in which order writes were answered.
+// order is a fake learning core that records the order in which its writes complete.
 type order struct {
 	mu   sync.Mutex
 	seqs []uint64

@@ -24,8 +24,8 @@ func (r *rig) learn(t *testing.T, net string, ip netip.Addr, behind string) {
 			Endpoint: &v1alpha1.EndpointReference{Namespace: "default", Name: behind, UID: behind}}}))
 }
 
-// learnedGivesWay: endpoints get every address of a pool, also learned ones. The free address
-// goes first, then those of the endpoint that has learned the most.
+// learnedGivesWay checks that endpoints can get every address of a pool, including learned ones. The allocator uses the
+// free address first, and then the addresses behind the endpoint that has the most learned ones.
 func (r *rig) learnedGivesWay(t *testing.T) {
 	for _, prefix := range []string{"10.0.0.0/29", "fd00::/125"} {
 		net := r.network(t, v1alpha1.Prefix(prefix))
@@ -53,14 +53,14 @@ func (r *rig) learnedGivesWay(t *testing.T) {
 			testnet.Must(t, err)
 			got = append(got, list[0].Addr())
 			if n := r.neighbor(t, net, got[i].String()); !ipam.Reserved(n) || n.Labels[v1alpha1.ReservedLabel] == "" || n.Status.ManagingNode != "node-a" {
-				t.Errorf("reserved by %+v %+v", n.ObjectMeta, n.Status)
+				t.Errorf("the Neighbor is not a reservation of node-a: %+v %+v", n.ObjectMeta, n.Status)
 			}
 		}
 		if got[0] != asked || got[1] != free || slices.Index(got, modest) < len(pool)-2 {
-			t.Errorf("allocated in the order %v", got)
+			t.Errorf("the addresses were allocated in the wrong order: %v", got)
 		}
 		if _, err := a.Allocate(ctx(), net, named("late"), "", nil); !errors.Is(err, ipam.ErrFull) {
-			t.Errorf("in a pool that endpoints have filled: %v", err)
+			t.Errorf("in a pool that endpoints have filled: got the error %v, want ErrFull", err)
 		}
 	}
 }

@@ -22,7 +22,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// process is one process of a node that keeps the node's Lease.
+// process simulates one agent process that competes for its node's Lease.
 type process struct {
 	writes atomic.Bool
 	stop   context.CancelFunc
@@ -65,13 +65,13 @@ func untilWrites(t *testing.T, what string, p *process, want bool) {
 	})
 }
 
-// leases is an administrator's client of Leases.
+// leases returns a client for Leases with an administrator's rights.
 func leases(t *testing.T, s *apitest.Server) *rest.RESTClient {
 	t.Helper()
 	return leasesBy(t, s.Config())
 }
 
-// leasesBy is a client of Leases.
+// leasesBy returns a client for Leases with the given configuration.
 func leasesBy(t *testing.T, rc *rest.Config) *rest.RESTClient {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -112,8 +112,8 @@ func untilRenewed(t *testing.T, s *apitest.Server, node, holder string) {
 	})
 }
 
-// TestNodeLease holds that of the processes of one node one writes: a newer one
-// only when the older released, or after it fell silent.
+// Only one agent process of a node writes at a time. A newer process starts writing only after the older one has
+// released the node's Lease or stopped renewing it.
 func TestNodeLease(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -125,24 +125,24 @@ func TestNodeLease(t *testing.T) {
 	for range 20 {
 		untilRenewed(t, s, "node-a", "node-a/1")
 		if second.writes.Load() {
-			t.Fatal("two processes write")
+			t.Fatal("two processes write at the same time")
 		}
 	}
 	first.end()
 	untilWrites(t, "the newer one to write", second, true)
 	if h := *nodeLease(t, s, "node-a").Spec.HolderIdentity; h != "node-a/2" {
-		t.Errorf("held by %s", h)
+		t.Errorf("the Lease is held by %s, want node-a/2", h)
 	}
-	// A process that knows that it is alone does not wait.
+	// A process that knows that it is the node's only agent takes the Lease without waiting.
 	third := startProcess(t, rc, "node-a", "3", true, time.Hour)
 	untilWrites(t, "a lone process to write", third, true)
 	untilWrites(t, "the other to step down", second, false)
 	second.end()
 	if h := *nodeLease(t, s, "node-a").Spec.HolderIdentity; h != "node-a/3" {
-		t.Errorf("the one that ended let another's Lease go: %q", h)
+		t.Errorf("the Lease is held by %q, want node-a/3: an ending process must not release another's Lease", h)
 	}
 	third.end()
-	// The next process waits for one that dies without releasing the Lease.
+	// If a process dies without releasing the Lease, the next process waits until the Lease expires.
 	dying := startProcess(t, rc, "node-a", "4", true, time.Second)
 	untilRenewed(t, s, "node-a", "node-a/4")
 	s.Kill(t)
@@ -152,7 +152,7 @@ func TestNodeLease(t *testing.T) {
 	untilWrites(t, "the Lease to run out", last, true)
 }
 
-// TestNodeLeaseIsTheNodesOwn tries what the admission policy refuses.
+// The admission policy refuses an agent's write to the Lease of another node.
 func TestNodeLeaseIsTheNodesOwn(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -165,7 +165,7 @@ func TestNodeLeaseIsTheNodesOwn(t *testing.T) {
 	testnet.Eventually(t, 0, "another node's agent to be refused", func() error {
 		l := nodeLease(t, s, "node-a")
 		if h := *l.Spec.HolderIdentity; h != "" {
-			t.Fatalf("taken by another node's agent: %q", h)
+			t.Fatalf("another node's agent took the Lease: the holder is %q", h)
 		}
 		time.Sleep(500 * time.Millisecond)
 		if other.writes.Load() {

@@ -41,7 +41,8 @@ spec: {podCIDR: "fd00:244::/64", podCIDRs: ["fd00:244::/64"]}
 	nodeObject(t, s, "n1", `picot.dev/locator: "2001:db8:1:1::/64"`, "2001:db8:ee::1")
 	testnet.Must(t, create(c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: "by-hand"}, Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:1:2::/64"}}))
 	startController(t, s, controller.Options{Settings: controller.Settings{LocatorPool: "2001:db8:2::/48", Stale: time.Second}})
-	// uses waits until a node uses the locator and is refused for this reason, or for "" is accepted.
+	// uses waits until the node uses the given locator, and its requested locator is refused with the given reason. An
+	// empty reason means that the request is accepted.
 	uses := func(name, locator, reason string) {
 		t.Helper()
 		untilPlaced(t, c, name, func(o *v1alpha1.SRv6Node) bool {
@@ -77,7 +78,7 @@ spec: {podCIDR: "fd00:244::/64", podCIDRs: ["fd00:244::/64"]}
 	annotate(v1alpha1.LocatorAnnotation, "2001:db8:1:4::/64")
 	uses("n1", "2001:db8:1:4::/64", "")
 
-	// A kubelet cannot take a locator away by naming an address in it.
+	// A kubelet cannot invalidate another node's locator by reporting an address inside it.
 	s.Patch(t, "/api/v1/nodes/n1/status", `{"status":{"addresses":[{"type":"InternalIP","address":"2001:db8:1:3::1"}]}}`)
 	annotate(v1alpha1.NextHopAnnotation, "ff02::1")
 	uses("n1", "2001:db8:1:4::/64", "not a global or link-local IPv6 address")
@@ -87,7 +88,7 @@ spec: {podCIDR: "fd00:244::/64", podCIDRs: ["fd00:244::/64"]}
 	})
 	uses("by-hand", "2001:db8:1:3::/64", "")
 
-	// Nor can it, or the agent of its node, choose one.
+	// Neither a kubelet nor the agent of its node may choose the node's locator.
 	wantErr(t, agentClient(t, s, "n1").Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, "n1", "status",
 		[]byte(`{"status":{"locator":"2001:db8:53::/64"}}`), &v1alpha1.SRv6Node{}), "of its own SRv6Node")
 	as := s.Config()

@@ -35,9 +35,9 @@ func wantErr(t *testing.T, err error, text string) {
 	t.Helper()
 	switch {
 	case text == "" && err != nil:
-		t.Errorf("refused: %v", err)
+		t.Errorf("the request was refused: %v", err)
 	case text != "" && err == nil:
-		t.Errorf("went through, want a refusal that says %q", text)
+		t.Errorf("the request was accepted, want an error with %q", text)
 	case text != "" && !strings.Contains(err.Error(), text):
 		t.Errorf("refused with %v, want %q", err, text)
 	}
@@ -82,7 +82,7 @@ func server(t *testing.T) *apitest.Server {
 	return servers.Get(t)
 }
 
-// label is the metadata of a binding.
+// label returns the metadata of a binding, with the label of its network.
 func label(name, net string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.NetworkLabel: net}}
 }

@@ -16,7 +16,7 @@ func TestMetadataOfOtherGroupsCanBeReadAndWatched(t *testing.T) {
 	const name = "networks.picot.dev"
 	crds := server(t).Client(t).CRDs()
 	if _, err := crds.Get(t.Context(), "absent."+name, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
-		t.Errorf("a missing CRD: %v", err)
+		t.Errorf("reading a missing CRD returned %v, want NotFound", err)
 	}
 	crd, err := crds.Get(t.Context(), name, metav1.GetOptions{})
 	testnet.Must(t, err)

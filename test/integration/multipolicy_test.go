@@ -17,7 +17,7 @@ import (
 
 const crdPath = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/"
 
-// looseCRD is another program's CRD, which checks nothing.
+// looseCRD returns the manifest of a CRD without validation, as another program might install it.
 func looseCRD(plural, kind, version string) string {
 	return fmt.Sprintf(`{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: %s.k8s.cni.cncf.io},
   spec: {group: k8s.cni.cncf.io, scope: Namespaced, names: {plural: %[1]s, kind: %s}, versions: [{name: %s, served: true, storage: true,
@@ -52,7 +52,7 @@ func TestPoliciesFollowTheirCRD(t *testing.T) {
 	testnet.Must(t, create(s.Client(t), network("red", 1)))
 	a := startNode(t, s, "node-a", config{})
 	if list := a.source.WatchFindings(true); len(list) > 0 || !a.source.PoliciesCurrent() {
-		t.Errorf("without the CRD: findings %v", list)
+		t.Errorf("without the CRD: got the findings %v, want none and current policies", list)
 	}
 
 	s.InstallPolicies(t)
@@ -61,14 +61,14 @@ func TestPoliciesFollowTheirCRD(t *testing.T) {
 	apply(`{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: malformed}, spec: {config: 7}}`)
 	apply(`{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: net},
   spec: {config: '{"plugins": [{"type": "other", "network": {}}, {"type": "picot", "network": "red"}]}'}}`)
-	a.until(t, "the policy to hold for the definition's network", inRed)
+	a.until(t, "the policy to apply to the definition's network", inRed)
 	s.Patch(t, "/api/v1/namespaces/default", `{"metadata": {"labels": {"team": "a"}}}`)
 	a.until(t, "the namespace's label", func(s *model.State) bool { return s.Namespaces["default"].Labels["team"] == "a" })
 
 	b := startNode(t, s, "node-b", config{})
 	b.mu.Lock()
 	if !inRed(&b.state) || len(b.state.Namespaces) == 0 {
-		t.Errorf("the gates opened with the policies %v and the namespaces %v", b.state.Policies, b.state.Namespaces)
+		t.Errorf("the node finished its initial sync with incomplete policies %v or namespaces %v", b.state.Policies, b.state.Namespaces)
 	}
 	b.mu.Unlock()
 
@@ -79,7 +79,7 @@ func TestPoliciesFollowTheirCRD(t *testing.T) {
 	write("db", "red", "{ingress: [{}]}")
 	a.until(t, "a policy after an undecodable one", func(s *model.State) bool { return inRed(s) && s.Policies[broken].Ingress.Isolates })
 	if list := a.source.WatchFindings(true); len(list) > 0 || len(a.source.Problems()[broken.Ref()]) != 1 {
-		t.Errorf("findings %v, problems %v", list, a.source.Problems())
+		t.Errorf("got the findings %v and the problems %v, want only one problem of the broken policy", list, a.source.Problems())
 	}
 
 	// An agent that may not read the policies must not assume that there are none.
@@ -96,6 +96,6 @@ func TestPoliciesFollowTheirCRD(t *testing.T) {
 		return c.source.Ready() && strings.Contains(fmt.Sprint(c.source.WatchFindings(false)), "forbidden")
 	})
 	if _, gates := c.source.Take(); gates.Open() || c.source.PoliciesCurrent() {
-		t.Errorf("the gates are open: %+v", gates)
+		t.Errorf("the node finished its initial sync without the right to read policies: %+v", gates)
 	}
 }

@@ -27,8 +27,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// node is one node's Kubernetes side, wired as an agent wires it, less the
-// ports.
+// node is the Kubernetes side of one agent, connected as in a real agent, but without ports.
 type node struct {
 	events  *events.Recorder
 	name    string
@@ -43,16 +42,16 @@ type node struct {
 	mu     sync.Mutex
 	state  model.State
 	gates  source.Gates
-	writes map[string]int // "patch networkendpoints ok" -> count
+	writes map[string]int // the number of writes, by a key such as "patch networkendpoints ok"
 }
 
-// config of a node that differs from the usual.
+// config holds the optional settings of a test node.
 type config struct {
 	keepWatching time.Duration
 	log          *slog.Logger
-	rival        *rival               // is quicker than the node's writer
-	feedback     func(model.Feedback) // nil: nothing is learned
-	rate         float64              // writes a second, and at once; 2000
+	rival        *rival               // if set, it changes objects just before the node writes them
+	feedback     func(model.Feedback) // gets the results of learned writes; if nil, the node does not learn
+	rate         float64              // writes per second, and also the burst size; the default is 2000
 }
 
 // startNode runs a node with the token of its agent.
@@ -60,7 +59,7 @@ func startNode(t *testing.T, s *apitest.Server, name string, c config) *node {
 	t.Helper()
 	n := newNode(t, s.AgentConfig(t, name), name, c)
 	t.Cleanup(n.kill)
-	testnet.Eventually(t, 0, "the gates of "+name, func() error {
+	testnet.Eventually(t, 0, "the initial sync of "+name, func() error {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if !n.gates.Open() {
@@ -105,7 +104,7 @@ func newNode(t *testing.T, rc *rest.Config, name string, c config) *node {
 	return n
 }
 
-// loop is what the agent's loop does with the source.
+// loop applies the changes from the Source to the node's state, like the agent's event loop.
 func (n *node) loop(ctx context.Context) {
 	open := false
 	for {
@@ -129,7 +128,7 @@ func (n *node) loop(ctx context.Context) {
 	}
 }
 
-// kill stops a node where it stands.
+// kill stops a node at once, without letting it finish its writes.
 func (n *node) kill() {
 	n.stop()
 	n.done.Wait()
@@ -159,8 +158,8 @@ func (n *node) refusal(ep *v1alpha1.NetworkEndpoint) []model.Problem {
 	return n.source.EndpointProblems(model.EndpointKey{Namespace: ep.Namespace, Name: ep.Name})
 }
 
-// verify compares what a node carries with what the API's objects say, worked
-// out afresh and by other means than the source's: it returns the differences.
+// verify returns an error that lists the differences between the node's bindings and the objects on the API server. It
+// computes the expected bindings itself, without the Source's code.
 func (n *node) verify(c *client.Client) error {
 	var fdb v1alpha1.FDBEntryList
 	var neigh v1alpha1.NeighborList
@@ -236,11 +235,11 @@ func (n *node) verify(c *client.Client) error {
 	if len(diff) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s carries %d of %d bindings otherwise: %s", n.name, len(diff), len(want), strings.Join(diff[:min(len(diff), 5)], "; "))
+	return fmt.Errorf("%s differs from the API server in %d of %d bindings: %s", n.name, len(diff), len(want), strings.Join(diff[:min(len(diff), 5)], "; "))
 }
 
-// agrees waits until the node carries what the API says.
+// agrees waits until the node's bindings match the objects on the API server.
 func (n *node) agrees(t *testing.T, c *client.Client) {
 	t.Helper()
-	testnet.Eventually(t, 0, n.name+" to carry what the API says", func() error { return n.verify(c) })
+	testnet.Eventually(t, 0, n.name+" to agree with the API server", func() error { return n.verify(c) })
 }

@@ -30,11 +30,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// stale is when a Lease of these tests is: many renewals, so that a starved
-// machine kills no one. The controller counts as disconnected before any node counts as dead.
+// stale is the age at which a Lease counts as stale in these tests. It spans many renewals, so that no node seems dead
+// on an overloaded machine. The controller counts as disconnected before any node counts as dead.
 const stale = 3 * time.Second
 
-// fleet is nodes that renew their Leases, and a controller that checks them.
+// fleet is a group of simulated nodes that renew their Leases, with a controller that checks them.
 type fleet struct {
 	t     *testing.T
 	s     *apitest.Server
@@ -43,11 +43,11 @@ type fleet struct {
 
 	mu     sync.Mutex
 	silent map[string]bool
-	// notes holds, for some nodes, the annotation in which they name the silent ones in place of the usual one.
+	// notes overrides, for some nodes, the Lease annotation in which that node lists the silent nodes.
 	notes map[string]string
 }
 
-// startFleet creates the nodes.
+// startFleet creates the nodes and starts renewing their Leases.
 func startFleet(t *testing.T, s *apitest.Server, prefix string, count int, withNodes bool) *fleet {
 	t.Helper()
 	f := &fleet{t: t, s: s, c: s.Client(t), silent: map[string]bool{}}
@@ -71,8 +71,7 @@ func startFleet(t *testing.T, s *apitest.Server, prefix string, count int, withN
 	return f
 }
 
-// disband takes the nodes out of the cluster, so that the next fleet does not fall
-// silent together with them.
+// disband removes the nodes from the cluster. Otherwise they would count as silent nodes in the next subtest.
 func (f *fleet) disband() {
 	for _, name := range f.names {
 		testnet.Must(f.t, f.c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, name, "", ""))
@@ -80,7 +79,7 @@ func (f *fleet) disband() {
 	}
 }
 
-// renew writes the Leases of those who are not silent, with notes about the silent ones.
+// renew renews the Leases of the nodes that are not silent. Each Lease lists the silent nodes in an annotation.
 func (f *fleet) renew(ctx context.Context) {
 	api := leases(f.t, f.s)
 	for beat := 0; ctx.Err() == nil; beat++ {
@@ -123,10 +122,10 @@ func (f *fleet) lead(s controller.Settings) (stop func()) {
 	return startController(f.t, f.s, controller.Options{Settings: s}).end
 }
 
-// testLog logs to the test.
+// testLog returns a logger that writes to the test's output.
 func testLog(t *testing.T) *slog.Logger { return slog.New(slog.NewTextHandler(t.Output(), nil)) }
 
-// alive waits until the condition of exactly these is as said.
+// alive waits until the Alive condition of each named node has the given status.
 func (f *fleet) alive(status metav1.ConditionStatus, names ...string) {
 	f.t.Helper()
 	for _, name := range names {
@@ -149,15 +148,15 @@ func (f *fleet) condition(name string) metav1.ConditionStatus {
 	return ""
 }
 
-// nodeBindings are what a node of a test has.
+// nodeBindings holds the names of the objects that settle creates for a node.
 type nodeBindings struct {
 	node, network     string
-	learned, neighbor string // names
+	learned, neighbor string // the names of the learned FDBEntry and Neighbor
 	static, byHand    string
 	endpoint          string
 }
 
-// settle gives a node bindings of every sort and an endpoint with a finalizer.
+// settle creates one binding of each type for a node, and an endpoint with a finalizer.
 func (f *fleet) settle(node, net string) nodeBindings {
 	f.t.Helper()
 	b := nodeBindings{node: node, network: net, endpoint: unique("ep")}
@@ -190,8 +189,8 @@ func (f *fleet) fdb(net, node string, source v1alpha1.Source, ref *v1alpha1.Endp
 	return name
 }
 
-// has returns which of a node's objects are there: l(earned), n(eighbor),
-// s(tatic), h(and-made), f(inalizer), L(ease).
+// has returns one letter for each of a node's objects that exists: l for the learned FDBEntry, n for the Neighbor, s
+// for the static binding, h for the hand-made one, f for the endpoint's finalizer, and L for the Lease.
 func (f *fleet) has(b nodeBindings) (out string) {
 	f.t.Helper()
 	there := func(mark, resource, name string) {
@@ -230,7 +229,7 @@ func (f *fleet) has(b nodeBindings) (out string) {
 
 func (f *fleet) untilHas(b nodeBindings, want string) {
 	f.t.Helper()
-	testnet.Eventually(f.t, 0, "what is left of "+b.node, func() error {
+	testnet.Eventually(f.t, 0, "the remaining objects of "+b.node, func() error {
 		if got := f.has(b); got != want {
 			return fmt.Errorf("%q, want %q", got, want)
 		}
@@ -238,28 +237,28 @@ func (f *fleet) untilHas(b nodeBindings, want string) {
 	})
 }
 
-// still holds that nothing becomes of a node's objects, and that it stays alive or
-// not, for longer than a Lease takes to be stale.
+// still fails the test if a node's objects or its Alive condition change. It checks for longer than a Lease takes to
+// become stale.
 func (f *fleet) still(b nodeBindings, want string, status metav1.ConditionStatus) {
 	f.t.Helper()
 	for end := time.Now().Add(stale * 3 / 2); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		if got := f.has(b); got != want {
-			f.t.Fatalf("%s has %q, want %q for good", b.node, got, want)
+			f.t.Fatalf("%s has the objects %q, want %q to remain", b.node, got, want)
 		}
 		if got := f.condition(b.node); got != status {
-			f.t.Fatalf("Alive of %s is %q, want %q for good", b.node, got, status)
+			f.t.Fatalf("Alive of %s is %q, want it to remain %q", b.node, got, status)
 		}
 	}
 }
 
-// TestNodes checks nodes and clears up after them, by the API server's word alone.
+// The controller detects dead nodes and deletes their objects, using only information from the API server.
 func TestNodes(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	net := unique("net")
 	testnet.Must(t, create(s.Client(t), network(net, serial.Add(1), "10.9.0.0/16")))
 
-	t.Run("gone", func(t *testing.T) { // TestNodeGone
+	t.Run("gone", func(t *testing.T) {
 		f := startFleet(t, s, "gone", 6, true)
 		b := make([]nodeBindings, len(f.names))
 		for i, n := range f.names {
@@ -288,12 +287,12 @@ func TestNodes(t *testing.T) {
 			f.untilHas(b[2], "shfL")
 			f.taint(f.names[2], `null`)
 			f.silence()
-			f.alive(metav1.ConditionTrue, f.names[2]) // a node that comes back
+			f.alive(metav1.ConditionTrue, f.names[2]) // this node renews its Lease again
 			f.still(b[2], "shfL", metav1.ConditionTrue)
 		})
 		t.Run("Node deleted", func(t *testing.T) {
 			s.Delete(t, "/api/v1/nodes/"+f.names[4])
-			f.still(b[4], "lnshfL", metav1.ConditionTrue) // its agent lives
+			f.still(b[4], "lnshfL", metav1.ConditionTrue) // this node's agent still runs
 			f.silence(f.names[4])
 			f.untilHas(b[4], "shfL")
 			f.alive(metav1.ConditionFalse, f.names[4])
@@ -301,7 +300,7 @@ func TestNodes(t *testing.T) {
 		})
 		for _, i := range []int{0, 1, 3, 5} {
 			if got := f.has(b[i]); got != "lnshfL" {
-				t.Errorf("%s, to which nothing happened, has %q", f.names[i], got)
+				t.Errorf("the healthy node %s has only the objects %q, want all", f.names[i], got)
 			}
 		}
 	})
@@ -313,7 +312,7 @@ func TestNodes(t *testing.T) {
 		f.silence(f.names[1])
 		f.alive(metav1.ConditionFalse, f.names[1])
 		f.still(b, "lnshfL", metav1.ConditionFalse)
-		end() // what the next one does not see for itself does not count
+		end() // the next replica must count the silence from its own start
 		f.lead(controller.Settings{Stale: stale, Forget: stale * 2})
 		f.untilHas(b, "shfL")
 		f.silence()
@@ -330,16 +329,16 @@ func TestNodes(t *testing.T) {
 	})
 }
 
-// untilGoneWithEndpoint deletes the endpoint of a node that is gone: only what was made by hand stays.
+// untilGoneWithEndpoint deletes the endpoint of a removed node, and waits until only the hand-made binding remains.
 func (f *fleet) untilGoneWithEndpoint(b nodeBindings) {
 	f.t.Helper()
 	testnet.Must(f.t, f.c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}, b.endpoint, "", ""))
 	f.untilHas(b, "h")
 }
 
-// testSuccessorOfADeadNode: a pod that is made again elsewhere, since its node is dead,
-// gets its NetworkEndpoint's name, MAC and address, though the Node object stays. While
-// the node is alive, only its own agent ends an endpoint.
+// testSuccessorOfADeadNode checks that a pod from a dead node gets its NetworkEndpoint's name, MAC and address when it
+// is recreated on another node, although the Node object still exists. While a node is alive, only its own agent may
+// finish the deletion of an endpoint.
 func testSuccessorOfADeadNode(s *apitest.Server, net string) func(t *testing.T) {
 	return func(t *testing.T) {
 		f := startFleet(t, s, "off", 4, true)
@@ -355,14 +354,14 @@ func testSuccessorOfADeadNode(s *apitest.Server, net string) func(t *testing.T) 
 			return create(f.c, e)
 		})
 		if got := f.has(b); got != "hL" {
-			t.Errorf("the dead node has %q of the deleted endpoint, want what was made by hand and its Lease", got)
+			t.Errorf("the dead node has the objects %q, want only the hand-made binding and its Lease", got)
 		}
 		f.still(other, "lnshfL", metav1.ConditionFalse)
 	}
 }
 
-// testWithoutNodeObjects: TestWithoutNodeObjects. No one keeps Node objects, so that
-// there is none says nothing.
+// testWithoutNodeObjects checks that a silent node keeps its objects in a cluster that has no Node objects at all.
+// There, a missing Node does not mean that the node was removed.
 func testWithoutNodeObjects(s *apitest.Server, net string) func(t *testing.T) {
 	return func(t *testing.T) {
 		f := startFleet(t, s, "bare", 4, false)

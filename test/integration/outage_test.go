@@ -14,16 +14,15 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestAPIServerAway kills the API server under two nodes, lets the world change
-// while it is gone, and brings it back: what is carried stands meanwhile, the
-// queue is bounded, and everything converges.
+// TestAPIServerAway kills the API server while two nodes are writing, and restarts it later. Meanwhile the nodes must
+// keep their state, and their write queues must stay bounded. Afterwards the state must converge.
 func TestAPIServerAway(t *testing.T) {
 	t.Parallel()
 	r := twoNodeRig(t)
 	net := r.network(t, "10.0.0.0/24")
 	eps := r.readyEndpoints(t, net, 20)
 	r.bothAgree(t)
-	// Half of them are being removed as the server dies.
+	// Half of the endpoints are being deleted when the server dies.
 	for _, e := range eps[:10] {
 		r.remove(t, e)
 	}
@@ -34,7 +33,7 @@ func TestAPIServerAway(t *testing.T) {
 		t.Errorf("the state changed while the server was away: %+v", model.Diff(before, after))
 	}
 	if n := r.a.writer.Len(writer.Static); n > 100 {
-		t.Errorf("%d keys queued", n)
+		t.Errorf("%d keys are queued, want at most 100", n)
 	}
 	r.s.Restart(t)
 	back := time.Now()
@@ -51,7 +50,7 @@ func TestAPIServerAway(t *testing.T) {
 	}
 }
 
-// snapshot copies what a node carries.
+// snapshot returns a copy of the node's state.
 func (n *node) snapshot() model.State {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -60,8 +59,8 @@ func (n *node) snapshot() model.State {
 	return s
 }
 
-// TestStartWhileTheServerIsAway starts a node against nothing: its gates stay
-// shut and it writes nothing, until the server comes.
+// A node that starts while the API server is down does not finish its initial sync and writes nothing, until the server
+// is back.
 func TestStartWhileTheServerIsAway(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: server(t)}
@@ -76,7 +75,7 @@ func TestStartWhileTheServerIsAway(t *testing.T) {
 	time.Sleep(2 * time.Second)
 	n.mu.Lock()
 	if n.gates.Open() || n.gates.Endpoints || len(n.writes) > 0 {
-		t.Errorf("gates %+v, writes %v", n.gates, n.writes)
+		t.Errorf("without an API server the node has the gates %+v and the writes %v, want closed gates and no write", n.gates, n.writes)
 	}
 	n.mu.Unlock()
 	r.s.Restart(t)
@@ -85,14 +84,13 @@ func TestStartWhileTheServerIsAway(t *testing.T) {
 	n.agrees(t, r.c)
 }
 
-// TestRefusedWritesDoNotStopTheRest takes the right to write neighbors away for
-// a while.
+// While the API server refuses the write of one Neighbor, the agent still makes its other writes.
 func TestRefusedWritesDoNotStopTheRest(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: server(t)}
 	r.c = r.s.Client(t)
 	r.a = startNode(t, r.s, "node-a", config{})
-	// A policy that refuses one address.
+	// This admission policy refuses the Neighbor of one address.
 	r.s.Apply(t, `apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: refuse-one}

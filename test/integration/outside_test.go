@@ -48,7 +48,7 @@ func (r *rig) outsideHostsKeepTheirAddresses(t *testing.T) {
 		t.Errorf("allocated %v, %v, although the last address is an outside host's", got, err)
 	}
 
-	// An endpoint keeps an address from the time before the external port.
+	// An endpoint keeps an address that it got before the Network had an external port.
 	older := endpoint(unique("older"), net.Name, "node-z", "02:00:00:00:00:0a", "10.0.0.7")
 	testnet.Must(t, create(r.c, older))
 	_, err = a.Reserve(ctx(), net.Name, named(older.Name), []netip.Addr{ip("10.0.0.7")})

@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// nodeObject makes a Kubernetes Node.
+// nodeObject creates a Kubernetes Node.
 func nodeObject(t *testing.T, s *apitest.Server, name, annotations, address string) {
 	t.Helper()
 	testnet.Must(t, s.TryApply(t, fmt.Sprintf("apiVersion: v1\nkind: Node\nmetadata: {name: %s, annotations: {%s}}\n", name, annotations)))
@@ -38,7 +38,7 @@ func srv6Node(t *testing.T, c *client.Client, name string) *v1alpha1.SRv6Node {
 	return &o
 }
 
-// untilPlaced waits until an SRv6Node is as f wants it.
+// untilPlaced waits until the SRv6Node exists and f returns true for it.
 func untilPlaced(t *testing.T, c *client.Client, name string, f func(*v1alpha1.SRv6Node) bool) {
 	t.Helper()
 	testnet.Eventually(t, 0, "the SRv6Node of "+name, func() error {
@@ -49,8 +49,7 @@ func untilPlaced(t *testing.T, c *client.Client, name string, f func(*v1alpha1.S
 	})
 }
 
-// madeAndGone has the controller make, change and delete the SRv6Node of an annotated
-// Node.
+// madeAndGone makes the controller create, update and delete the SRv6Node of an annotated Node.
 func madeAndGone(t *testing.T, s *apitest.Server, name string) {
 	t.Helper()
 	c := s.Client(t)
@@ -64,8 +63,8 @@ func madeAndGone(t *testing.T, s *apitest.Server, name string) {
 	untilPlaced(t, c, name, func(o *v1alpha1.SRv6Node) bool { return o == nil })
 }
 
-// TestSRv6NodesAreMade: the controller makes one for each Node, of the pool, and
-// leaves those alone that an operator wrote.
+// The controller creates an SRv6Node for each Node, with a locator from the pool. It does not change an SRv6Node that
+// an operator wrote.
 func TestSRv6NodesAreMade(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -73,7 +72,7 @@ func TestSRv6NodesAreMade(t *testing.T) {
 	hand := func(name, locator string) {
 		testnet.Must(t, create(c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.SRv6NodeSpec{Locator: locator}}))
 	}
-	hand("by-hand", "2001:db8:1::/61") // 8 of the pool's 16
+	hand("by-hand", "2001:db8:1::/61") // this prefix covers 8 of the pool's 16 locators
 	for i := range 4 {
 		nodeObject(t, s, fmt.Sprintf("n%d", i), "", fmt.Sprintf("2001:db8:ff::%d", i+1))
 	}
@@ -106,16 +105,17 @@ func TestSRv6NodesAreMade(t *testing.T) {
 		})
 	}
 	if o := srv6Node(t, c, "n1"); locators[o.Spec.Locator] != "n1" {
-		t.Errorf("n1 lost its locator for %s", o.Spec.Locator)
+		t.Errorf("the locator of n1 changed to %s", o.Spec.Locator)
 	}
-	// A node that leaves takes its SRv6Node along, unless an operator wrote that.
+	// When a Node is deleted, the controller deletes its SRv6Node, unless an operator wrote that SRv6Node.
 	s.Delete(t, "/api/v1/nodes/n3")
 	s.Delete(t, "/api/v1/nodes/by-hand")
 	untilPlaced(t, c, "n3", func(o *v1alpha1.SRv6Node) bool { return o == nil })
 	if o := srv6Node(t, c, "by-hand"); o == nil || o.Spec.Locator != "2001:db8:1::/61" || o.Spec.Addresses != nil {
-		t.Errorf("the SRv6Node written by hand is %+v", o)
+		t.Errorf("the operator's SRv6Node was changed or deleted: %+v", o)
 	}
-	// Any agent writes the MTU of its own node and what that node receives, and nothing else.
+	// An agent may write only the status of its own SRv6Node, and only the MTU and the transport settings
+	// (status.receives).
 	b := agentClient(t, s, "n1")
 	status := func(name, patch string) error {
 		return b.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, name, "status", []byte(patch), &v1alpha1.SRv6Node{})

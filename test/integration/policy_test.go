@@ -24,10 +24,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestPoliciesMatchOnlyOurs lists what each admission policy of deploy matches: picot's
-// own kinds and their CRDs, and Leases in picot's own namespaces; other kinds only for its own accounts,
-// or if an error of the policy refuses nothing.
-// Of a policy with a parameter, a missing one refuses nothing.
+// The admission policies in deploy must not block other users of the cluster. They may match picot's kinds and CRDs,
+// and Leases in picot's namespaces. They may match other kinds only for picot's accounts, or if the policy fails open.
+// A missing policy parameter must not refuse a request.
 func TestPoliciesMatchOnlyOurs(t *testing.T) {
 	policies, bindings := policiesOf(t)
 	if len(policies) == 0 {
@@ -60,7 +59,7 @@ func TestPoliciesMatchOnlyOurs(t *testing.T) {
 	}
 }
 
-// ownAccountOnly reports whether a policy cannot refuse the write of any client but an agent or picot-names.
+// ownAccountOnly reports whether a policy applies only to the accounts of the agents or of picot-names.
 func ownAccountOnly(p *admissionv1.ValidatingAdmissionPolicy) bool {
 	is := func(account string) bool {
 		return p.Spec.MatchConditions[0].Expression == "request.userInfo.username == 'system:serviceaccount:picot-system:"+account+"'"
@@ -68,7 +67,7 @@ func ownAccountOnly(p *admissionv1.ValidatingAdmissionPolicy) bool {
 	return p.Spec.ParamKind == nil && len(p.Spec.MatchConditions) == 1 && (is("picot-agent") || is("picot-names"))
 }
 
-// failsOpen reports whether a policy refuses a write only if one of its rules is false.
+// failsOpen reports whether a policy accepts a write when the evaluation of its rules fails.
 func failsOpen(p *admissionv1.ValidatingAdmissionPolicy) bool {
 	return p.Spec.ParamKind == nil && p.Spec.FailurePolicy != nil && *p.Spec.FailurePolicy == admissionv1.Ignore
 }
@@ -78,7 +77,7 @@ func policiesOf(t *testing.T) (policies []admissionv1.ValidatingAdmissionPolicy,
 	t.Helper()
 	testnet.Must(t, filepath.WalkDir(filepath.Join(apitest.Root(), "deploy"), func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Name() == "chart" {
-			return fs.SkipDir // the other files hold its rendered policies
+			return fs.SkipDir // skip the chart, because other files contain its rendered policies
 		}
 		if err != nil || d.IsDir() || filepath.Ext(path) != ".yaml" {
 			return err
@@ -106,8 +105,8 @@ func policiesOf(t *testing.T) (policies []admissionv1.ValidatingAdmissionPolicy,
 	return policies, bindings
 }
 
-// matched returns what a policy and its binding both match, as "group/resource" and
-// the namespaces that a selector names.
+// matched returns the resources that both a policy and its binding match. Each has the form "group/resource", followed
+// by the selected namespaces, if any.
 func matched(p, b *admissionv1.MatchResources) (list []string) {
 	where := namespacesOf(p)
 	if b != nil {
@@ -126,7 +125,7 @@ func matched(p, b *admissionv1.MatchResources) (list []string) {
 				continue
 			}
 			if len(r.ResourceNames) > 0 && !slices.ContainsFunc(r.ResourceNames, func(name string) bool { return !strings.HasSuffix(name, ".picot.dev") }) {
-				continue // picot's CRDs
+				continue // this rule matches only picot's CRDs
 			}
 			for _, resource := range r.Resources {
 				list = append(list, group+"/"+resource+suffix)
@@ -136,7 +135,7 @@ func matched(p, b *admissionv1.MatchResources) (list []string) {
 	return list
 }
 
-// namespacesOf returns the names that a selector of namespaces asks for.
+// namespacesOf returns the namespace names in a namespace selector.
 func namespacesOf(m *admissionv1.MatchResources) (names []string) {
 	if m.NamespaceSelector == nil {
 		return nil
@@ -152,8 +151,8 @@ func namespacesOf(m *admissionv1.MatchResources) (names []string) {
 	return names
 }
 
-// TestOthersWriteWithoutTheLease deletes the controller's Lease, then its namespace:
-// other users can still write. The agents' own writes stay held to their node.
+// Other users can still write after the controller's Lease and then its namespace are deleted. An agent can still write
+// only its own node's objects.
 func TestOthersWriteWithoutTheLease(t *testing.T) {
 	t.Parallel()
 	s := apitest.Start(t, apitest.Options{}) // not from the pool, because a server remembers a deleted namespace
@@ -172,7 +171,7 @@ func TestOthersWriteWithoutTheLease(t *testing.T) {
 		{"the namespace", func() { s.DeleteNamespace(t, "picot-system") }},
 	} {
 		missing.remove()
-		for range 20 { // the API server notices a little later
+		for range 20 { // repeat, because the API server notices the deletion with a delay
 			for user, rc := range map[string]*rest.Config{"an administrator": s.Config(), "a foreign user": alice} {
 				if err := writeForeign(t, rc); err != nil {
 					t.Fatalf("without %s, %s is refused: %v", missing.what, user, err)
@@ -196,7 +195,7 @@ func agentClient(t *testing.T, s *apitest.Server, node string) *client.Client {
 	return c
 }
 
-// writeForeign makes, changes and deletes objects that are no agent's to write.
+// writeForeign creates, changes and deletes objects that no agent may write.
 func writeForeign(t *testing.T, rc *rest.Config) error {
 	t.Helper()
 	c, err := client.New(rc)

@@ -24,8 +24,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestGrantedVerbsAreUsed runs two nodes and the controller under an audit log: the
-// verbs that the chart grants to each account are the verbs it uses, no more.
+// The chart grants each account exactly the verbs that it uses. The test runs two nodes and the controller, and reads
+// the verbs from the audit log.
 func TestGrantedVerbsAreUsed(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: apitest.Start(t, apitest.Options{AuditPolicy: "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n"})}
@@ -33,7 +33,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	r.s.Delete(t, systemLeases+"/"+active.LeaseName) // the controller recreates it
 	replica := startController(t, r.s, controller.Options{})
 	own := startProcess(t, r.s.AgentConfig(t, "node-a"), "node-a", "1", true, time.Hour)
-	// What a node left behind that is gone, for the controller to clear up.
+	// Create the objects of a removed node, so that the controller has something to delete.
 	f := &fleet{t: t, s: r.s, c: r.c}
 	testnet.Must(t, leases(t, r.s).Post().Namespace("picot-nodes").Resource("leases").
 		Body(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "gone"}}).Do(ctx()).Error())
@@ -61,7 +61,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	madeAndGone(t, r.s, "made")
 	_, err := r.allocator(t, "node-a").Allocate(ctx(), r.network(t, "10.8.0.0/16"), named("allocated"), "", nil)
 	testnet.Must(t, err)
-	for range 2 { // an equal Event is counted, by a patch
+	for range 2 { // the second, equal Event causes a patch of the count
 		r.a.events.Endpoint(model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "x"}}, false, "Moved", "from node-b")
 	}
 	testnet.Eventually(t, 0, "a counted Event", func() error {
@@ -99,9 +99,9 @@ func compareVerbs(t *testing.T, auditLog, program string) {
 	t.Logf("used: %s", strings.Join(used, ", "))
 }
 
-// rarelyUsed are verbs that this run has no need of, each with its reason: a
-// list is the reflectors' way when a streamed list is refused, and a binding is
-// asked for after a conflict that the cache does not explain.
+// rarelyUsed returns the verbs that a program needs only in situations that this test does not create. For example, a
+// reflector needs "list" if the server refuses a streamed list, and an agent reads a binding after a conflict that its
+// cache does not explain.
 func rarelyUsed(program string) []string {
 	list := map[string][]string{
 		"agent": {
@@ -126,7 +126,7 @@ func rarelyUsed(program string) []string {
 	return list
 }
 
-// auditedVerbs returns "verb resource" of a program's requests.
+// auditedVerbs returns each "verb resource" pair of a program's requests in the audit log.
 func auditedVerbs(t *testing.T, path, program string) []string {
 	t.Helper()
 	f, err := os.Open(path)
@@ -171,7 +171,7 @@ func sorted(set map[string]bool) []string {
 	return list
 }
 
-// grantedVerbs returns "verb resource" of every role in a program's template.
+// grantedVerbs returns each "verb resource" pair that the roles in a program's chart template grant.
 func grantedVerbs(t *testing.T, program string) []string {
 	t.Helper()
 	set := map[string]bool{}

@@ -18,14 +18,13 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestRefusedBindings stores bindings that no server with picot's CRDs would
-// take. Their managing node says on each what is wrong, once; what is right is
-// carried, and what is repaired is, too.
+// TestRefusedBindings stores invalid bindings, which the CRDs would normally refuse. The managing node must write the
+// problem into each binding's condition, once. Valid and repaired bindings must take effect.
 func TestRefusedBindings(t *testing.T) {
 	t.Parallel()
 	r := twoNodeRig(t)
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
-	good := endpoint(unique("ep"), net, "node-a", mac(1), "10.0.0.1", "fd00:0:0::a") // an address in a form of its own
+	good := endpoint(unique("ep"), net, "node-a", mac(1), "10.0.0.1", "fd00:0:0::a") // the IPv6 address is not in canonical form
 	testnet.Must(t, create(r.c, good))
 	r.untilReady(t, good)
 	r.s.Bypass(t)
@@ -40,7 +39,7 @@ func TestRefusedBindings(t *testing.T) {
 			Spec:   v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(net), IP: v1alpha1.IPAddress(ip), Source: "learned"},
 			Status: &v1alpha1.NeighborStatus{ManagingNode: node, MAC: v1alpha1.MACAddress(mac)}}
 	}
-	testnet.Eventually(t, 0, "the rules to be gone", func() error {
+	testnet.Eventually(t, 0, "the validation rules to be removed", func() error {
 		o := entry("first", "02-zz", "learned", "absent")
 		if err := create(r.c, o); err != nil {
 			return err
@@ -62,7 +61,7 @@ func TestRefusedBindings(t *testing.T) {
 		{"not an IP address", neighbor("10.0.0.57", "10.0.0.57/32", "02:00:00:00:77:03", "node-a")},
 	}
 	for _, x := range bad {
-		testnet.Eventually(t, 0, x.o.GetName()+" to go through", func() error { return create(r.c, x.o) })
+		testnet.Eventually(t, 0, x.o.GetName()+" to be accepted", func() error { return create(r.c, x.o) })
 	}
 	for _, x := range bad {
 		testnet.Eventually(t, 0, x.o.GetName()+" to report why it is refused", func() error { return r.refuses(x.o, x.say) })
@@ -74,21 +73,21 @@ func TestRefusedBindings(t *testing.T) {
 		counts[k] += n
 	}
 	if f, n := counts["patch fdbentries ok"], counts["patch neighbors ok"]; f != 5 || n != 4 {
-		t.Errorf("%d and %d writes to report what is wrong with 5 entries and 4 neighbors", f, n)
+		t.Errorf("%d and %d writes reported the problems of FDBEntries and Neighbors, want 5 and 4", f, n)
 	}
 	if n := r.neighbor(t, net, "fd00::a"); n == nil || n.Spec.IP != "fd00::a" {
-		t.Errorf("the neighbor of an endpoint's address in another form: %+v", n)
+		t.Errorf("the Neighbor is %+v, want the canonical address fd00::a", n)
 	}
 	r.untilReady(t, good)
 
-	// Two are repaired and one is deleted while its node is away.
+	// Two bindings are repaired and one is deleted while node-b is stopped.
 	r.b.kill()
 	testnet.Must(t, r.c.Patch(ctx(), resource(bad[1].o), bad[1].o.GetName(), "", []byte(`{"spec":{"mac":"02:00:00:00:00:ab"}}`), &v1alpha1.FDBEntry{}))
 	testnet.Must(t, r.c.Patch(ctx(), resource(bad[3].o), bad[3].o.GetName(), "", []byte(`{"spec":{"source":"learned"}}`), &v1alpha1.FDBEntry{}))
 	testnet.Must(t, r.c.Delete(ctx(), resource(bad[5].o), bad[5].o.GetName(), "", ""))
 	r.b = startNode(t, r.s, "node-b", config{})
 	for _, i := range []int{1, 3} {
-		testnet.Eventually(t, 0, bad[i].o.GetName()+", which was repaired, to say nothing", func() error {
+		testnet.Eventually(t, 0, bad[i].o.GetName()+", which was repaired, to lose its condition", func() error {
 			list, _, err := r.conditions(bad[i].o)
 			if err == nil && len(list) > 0 {
 				err = fmt.Errorf("conditions %+v", list)
@@ -99,33 +98,33 @@ func TestRefusedBindings(t *testing.T) {
 	r.a.quiet(t)
 	r.b.quiet(t)
 	if a, b := r.a.countedWrites(), r.b.countedWrites(); a["patch fdbentries ok"] != 1 || b["patch fdbentries ok"] != 1 || a["patch neighbors ok"]+b["patch neighbors ok"] > 0 {
-		t.Errorf("writes %v and %v, want the two that take a condition back", a, b)
+		t.Errorf("got the writes %v and %v, want only two that remove a condition", a, b)
 	}
 	for _, x := range []struct {
 		n    *node
 		want int
 	}{{r.a, len(bad) - 3}, {r.b, len(bad) - 3}} {
 		if got := len(x.n.source.Problems()); got > x.want {
-			t.Errorf("%s knows %d bindings that are wrong, there are %d", x.n.name, got, x.want)
+			t.Errorf("%s reports %d invalid bindings, want at most %d", x.n.name, got, x.want)
 		}
 	}
 	r.a.mu.Lock()
 	defer r.a.mu.Unlock()
 	if e := r.a.state.FDB[model.MACKey(net, packet.MAC{2, 0, 0, 0, 0, 0xab})]; e.Node != "node-a" {
-		t.Errorf("the repaired entry is not carried: %+v", e)
+		t.Errorf("the repaired entry is not in effect: %+v", e)
 	}
 	if n := len(r.a.state.FDB); n != 3 {
-		t.Errorf("%d entries carried, want the endpoint's and the two repaired", n)
+		t.Errorf("%d entries are in effect, want the endpoint's and the two repaired ones", n)
 	}
 }
 
-// object is what the tests store.
+// object is an API object that the tests can store.
 type object interface {
 	metav1.Object
 	runtime.Object
 }
 
-// conditions reads a binding's, and its generation.
+// conditions returns the conditions and the generation of a binding.
 func (r *rig) conditions(o object) ([]metav1.Condition, int64, error) {
 	if at := resource(o); at.Name == v1alpha1.ResourceFDBEntries {
 		var f v1alpha1.FDBEntry
@@ -143,7 +142,7 @@ func (r *rig) conditions(o object) ([]metav1.Condition, int64, error) {
 	return n.Status.Conditions, n.Generation, nil
 }
 
-// refuses reports whether a binding reports about itself what is wrong.
+// refuses returns an error unless the binding has a condition that reports the given problem.
 func (r *rig) refuses(o object, say string) error {
 	conditions, generation, err := r.conditions(o)
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Settings in the values must reach the agents. Files without any must not reset those that were written by hand.
+// The rendered files contain the agents' settings only if the chart's values have some. Otherwise applying the files
+// would reset settings that an operator wrote by hand.
 func TestRenderedFilesHaveTheConfigMapOnlyWithSettings(t *testing.T) {
 	for values, want := range map[string]bool{"settings.uplink=wg0": true, "cni.multus=true": false} {
 		dir := t.TempDir()
@@ -29,7 +30,8 @@ func TestRenderedFilesHaveTheConfigMapOnlyWithSettings(t *testing.T) {
 	}
 }
 
-// The API server refuses a pod whose request exceeds its limit.
+// The default memory request is lowered to fit a small limit, because the API server refuses a pod whose request
+// exceeds its limit.
 func TestDefaultMemoryRequestIsWithinTheLimit(t *testing.T) {
 	for values, want := range map[string]string{
 		"256Mi": "256Mi", "460M": "460M", "0.25Gi": "0.25Gi", "512Mi": "450Mi", "1Gi": "450Mi", "512Mi,settings.transport=native": "512Mi",

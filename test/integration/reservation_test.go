@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// testReservationAccess shows who may write reservations and their bindings.
+// testReservationAccess checks who may write reservations and their bindings.
 func testReservationAccess(t *testing.T, s *apitest.Server) {
 	clientOf := func(account, node string) *client.Client {
 		c, err := client.New(s.TokenConfig(t, account, node))
@@ -55,15 +55,15 @@ func testReservationAccess(t *testing.T, s *apitest.Server) {
 		name, patch, refusal string
 	}{
 		{"an agent changes a reservation", agent, stored, stored.Name, `{"spec": {"mac": "02:00:00:00:00:02"}}`, ""},
-		{"it becomes an endpoint", admin, stored, stored.Name, `{"spec": {"reservedFor": null, "nodeName": "node-c"}}`, "nodeName is immutable"},
+		{"the reservation becomes an endpoint", admin, stored, stored.Name, `{"spec": {"reservedFor": null, "nodeName": "node-c"}}`, "nodeName is immutable"},
 		{"an agent takes a running VM's MAC", agent, running, running.Name, claim("default", stored.Name), takeOver},
-		{"or returns it to the reservation", agent, running, running.Name, string(giveBack), "writes only the bindings it manages"},
-		{"which the controller may", controllerClient(t, s), running, running.Name, string(giveBack), ""},
-		{"an agent takes an operator's", agent, byHand, byHand.Name, claim("default", stored.Name), takeOver},
-		{"or a stopped VM's for another namespace", agent, stopped, stopped.Name, claim("other", stored.Name), takeOver},
-		{"or for another VM", agent, stopped, stopped.Name, claim("default", "vm.other.kept"), takeOver},
+		{"an agent returns a running VM's MAC to the reservation", agent, running, running.Name, string(giveBack), "writes only the bindings it manages"},
+		{"the controller returns that MAC to the reservation", controllerClient(t, s), running, running.Name, string(giveBack), ""},
+		{"an agent takes an operator's binding", agent, byHand, byHand.Name, claim("default", stored.Name), takeOver},
+		{"an agent takes a stopped VM's MAC for another namespace", agent, stopped, stopped.Name, claim("other", stored.Name), takeOver},
+		{"an agent takes a stopped VM's MAC for another VM", agent, stopped, stopped.Name, claim("default", "vm.other.kept"), takeOver},
 		{"the VM starts on the agent's node", agent, stopped, stopped.Name, claim("default", stored.Name), ""},
-		{"and stops there", agent, stopped, stopped.Name, string(giveBack), ""},
+		{"the VM stops on the agent's node", agent, stopped, stopped.Name, string(giveBack), ""},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			r := resource(c.object)

@@ -20,9 +20,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestRestoreFromBackup returns etcd to the data of a backup under a node that
-// learns. The server says nothing of that to a watch. The node ends with what the
-// server lists, versions included, and writes a bounded number of times.
+// TestRestoreFromBackup restores etcd from a backup while a node is learning. The API server does not report the
+// restore on a watch. The node must end with the server's bindings and versions, after a bounded number of writes.
 func TestRestoreFromBackup(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: apitest.Start(t, apitest.Options{})} // not from the pool, because its resource versions go back
@@ -43,7 +42,7 @@ func TestRestoreFromBackup(t *testing.T) {
 	r.s.Backup(t)
 	r.s.Restart(t)
 
-	// Since the backup: an entry moves, an endpoint goes, hosts come and are seen.
+	// After the backup, an entry moves, an endpoint is deleted, and new hosts are learned.
 	elsewhere.Status.ManagingNode = "node-c"
 	testnet.Must(t, r.c.Patch(ctx(), resource(elsewhere), elsewhere.Name, "", []byte(`{"status":{"managingNode":"node-c"}}`), elsewhere))
 	r.remove(t, removed)
@@ -69,7 +68,7 @@ func TestRestoreFromBackup(t *testing.T) {
 
 	testnet.Eventually(t, 0, "node-a to agree with the restored server", func() error { return a.exactly(r.c, net) })
 	r.holds(t, net, mac(2), "node-b")
-	r.untilReady(t, removed) // the backup has it
+	r.untilReady(t, removed) // the restore has brought this endpoint back
 	a.observe(macOf(3), ipOf(3), arpnd.Strong)
 	r.holds(t, net, mac(3), "node-a")
 	late := endpoint(unique("ep"), net, "node-a", mac(102), "10.0.0.102")
@@ -100,7 +99,7 @@ func (r *rig) foreign(t *testing.T, net string, n int, node string) *v1alpha1.FD
 	return e
 }
 
-// askedFor returns how many writes the core asked for.
+// askedFor returns how many writes the learning core has requested in total.
 func (b *brain) askedFor() (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -110,8 +109,8 @@ func (b *brain) askedFor() (n int) {
 	return n
 }
 
-// exactly compares the versions of a network's bindings, as the API server lists them,
-// with those in the node's source and in its core.
+// exactly returns an error unless the node's Source and learning core have the same versions of a network's bindings as
+// the API server.
 func (b *brain) exactly(c *client.Client, net string) error {
 	want := map[model.Key]model.Version{}
 	var fdb v1alpha1.FDBEntryList
@@ -144,7 +143,7 @@ func (b *brain) exactly(c *client.Client, net string) error {
 			return fmt.Errorf("%+v: the core has %+v, the server %+v", k, known[k], v)
 		}
 	}
-	for i := range 1400 { // what the core has and the server has not
+	for i := range 1400 { // also check the MACs that the server does not have: the core must not know them
 		k := model.MACKey(net, macOf(i))
 		if _, ok := want[k]; !ok {
 			want[k] = model.Version{}
@@ -158,7 +157,7 @@ func (b *brain) exactly(c *client.Client, net string) error {
 	return nil
 }
 
-// known returns what the core has of these keys.
+// known returns the versions that the learning core has for these keys.
 func (b *brain) known(keys map[model.Key]model.Version) map[model.Key]model.Version {
 	answer := make(chan map[model.Key]model.Version)
 	keys = maps.Clone(keys)

@@ -16,8 +16,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// testRoutes holds that the API server refuses wrong routes with the remedy, that the agents agree, and that the
-// longest list of routes fits the API server's limits for size and cost.
+// testRoutes checks that the API server refuses invalid routes and names the remedy, and that the agents reject the
+// same routes. It also checks that the longest allowed list of routes fits the API server's limits for size and
+// validation cost.
 func testRoutes(t *testing.T, s *apitest.Server) {
 	const gateway = `gateway: {addresses: [10.0.0.1, "fd00::1"]}, `
 	route := func(to, via string) string { return fmt.Sprintf("%sroutes: [{to: %q, via: [%s]}]", gateway, to, via) }
@@ -61,7 +62,7 @@ func testRoutes(t *testing.T, s *apitest.Server) {
 		t.Run(c.spec, func(t *testing.T) {
 			wantErr(t, s.TryApply(t, text(c.spec)), c.refusal)
 			if list := problemsOf(t, text(c.spec), resolve.ParseNetwork); (len(list) == 0) != (c.refusal == "") {
-				t.Errorf("the agents disagree: %v", list)
+				t.Errorf("the agents and the API server disagree on this route; the agents' problems are %v", list)
 			}
 		})
 	}
@@ -74,7 +75,7 @@ func testRoutes(t *testing.T, s *apitest.Server) {
 			To: v1alpha1.Prefix(fmt.Sprintf("2001:db8:1234:%x::/64", i)), Via: []v1alpha1.IPAddress{"fd00:1234:5678::2", "fd00:1234:5678::3"},
 		})
 	}
-	// A busy machine can exceed the time limit of a request.
+	// Retry, because the request can time out on a busy machine.
 	c := s.Client(t)
 	testnet.Eventually(t, 5*time.Minute, "the API server stores the routes", func() error {
 		if err := create(c, n.DeepCopy()); !apierrors.IsAlreadyExists(err) {

@@ -24,7 +24,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// rig is a server with two nodes.
+// rig is a real API server with two test nodes.
 type rig struct {
 	s    *apitest.Server
 	c    *client.Client
@@ -71,7 +71,7 @@ func TestStaticPath(t *testing.T) {
 	t.Run("restart", r.restart)
 }
 
-// network makes a network of its own for a test.
+// network creates a new Network for one test, and returns its name.
 func (r *rig) network(t *testing.T, prefixes ...v1alpha1.Prefix) string {
 	t.Helper()
 	r.id++
@@ -106,7 +106,7 @@ func (r *rig) neighbor(t *testing.T, network, ip string) *v1alpha1.Neighbor {
 	return &o
 }
 
-// get reads an endpoint again; nil: it is gone.
+// get reads an endpoint from the API server. It returns nil if the endpoint no longer exists.
 func (r *rig) get(t *testing.T, e *v1alpha1.NetworkEndpoint) *v1alpha1.NetworkEndpoint {
 	t.Helper()
 	var o v1alpha1.NetworkEndpoint
@@ -118,13 +118,13 @@ func (r *rig) get(t *testing.T, e *v1alpha1.NetworkEndpoint) *v1alpha1.NetworkEn
 	return &o
 }
 
-// untilCondition waits for a condition of an endpoint at its generation.
+// untilCondition waits until an endpoint has the given condition for its current generation.
 func (r *rig) untilCondition(t *testing.T, e *v1alpha1.NetworkEndpoint, kind string, status metav1.ConditionStatus, reason string) {
 	t.Helper()
 	testnet.Eventually(t, 0, fmt.Sprintf("%s of %s to be %s", kind, e.Name, status), func() error {
 		o := r.get(t, e)
 		if o == nil {
-			return errors.New("it is gone")
+			return errors.New("the endpoint does not exist")
 		}
 		c := meta.FindStatusCondition(o.Status.Conditions, kind)
 		if c == nil || c.Status != status || c.Reason != reason || c.ObservedGeneration != o.Generation {
@@ -162,7 +162,7 @@ func (r *rig) bothAgree(t *testing.T) {
 	r.b.agrees(t, r.c)
 }
 
-// life counts the writes of one endpoint's whole life.
+// life checks the bindings and the number of writes for one endpoint, from its creation to its deletion.
 func (r *rig) life(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	other := endpoint(unique("ep"), net, "node-b", mac(2), "10.0.0.2")
@@ -177,32 +177,31 @@ func (r *rig) life(t *testing.T) {
 	r.untilReady(t, e)
 	r.bothAgree(t)
 	want := map[string]int{
-		"patch networkendpoints ok": 2, // finalizer and status
+		"patch networkendpoints ok": 2, // one write adds the finalizer, and one sets the status
 		"create fdbentries ok":      1,
 		"create neighbors ok":       2,
 	}
 	if got := r.a.countedWrites(); !reflect.DeepEqual(got, want) {
-		t.Errorf("writes to carry it: %v, want %v", got, want)
+		t.Errorf("the writes for the new endpoint are %v, want %v", got, want)
 	}
 	f := r.fdb(t, net, mac(1))
 	if f == nil || f.Spec.Source != "static" || f.Status.ManagingNode != "node-a" || f.Status.Segment == 0 || f.Status.Endpoint.UID != string(e.UID) ||
 		f.Labels[v1alpha1.NetworkLabel] != net || len(f.OwnerReferences) != 1 || f.OwnerReferences[0].Name != net {
-		t.Errorf("entry %+v", f)
+		t.Errorf("the FDBEntry has a wrong field: %+v", f)
 	}
 	for _, ip := range []string{"10.0.0.1", "fd00::1"} {
 		if n := r.neighbor(t, net, ip); n == nil || string(n.Status.MAC) != mac(1) || n.Spec.Source != "static" {
-			t.Errorf("neighbor %+v", n)
+			t.Errorf("the Neighbor is %+v, want a static one with the endpoint's MAC", n)
 		}
 	}
-	// The other node projects it: to node-a, with the segment and its
-	// link-local address.
+	// The other node must know the MAC with its node and segment, and its link-local address.
 	r.b.mu.Lock()
 	m, _ := packet.ParseMAC(mac(1))
 	if x := r.b.state.FDB[model.MACKey(net, m)]; x.Node != "node-a" || x.Segment != uint32(f.Status.Segment) || x.Profile != ";sql=TCP/5432" {
-		t.Errorf("node-b carries %+v", x)
+		t.Errorf("node-b has the wrong FDB entry %+v", x)
 	}
 	if x := r.b.state.Neighbors[model.IPKey(net, m.LinkLocal())]; !x.Derived || x.MAC != m {
-		t.Errorf("node-b's link-local of it: %+v", x)
+		t.Errorf("node-b has the wrong link-local neighbor %+v", x)
 	}
 	r.b.mu.Unlock()
 
@@ -210,22 +209,22 @@ func (r *rig) life(t *testing.T) {
 	r.untilGone(t, e)
 	r.bothAgree(t)
 	want = map[string]int{
-		"patch networkendpoints ok": 1, // finalizer
+		"patch networkendpoints ok": 1, // this write removes the finalizer
 		"delete fdbentries ok":      1,
 		"delete neighbors ok":       2,
 	}
 	if got := r.a.countedWrites(); !reflect.DeepEqual(got, want) {
-		t.Errorf("writes to remove it: %v, want %v", got, want)
+		t.Errorf("the writes for the deleted endpoint are %v, want %v", got, want)
 	}
 	if r.fdb(t, net, mac(1)) != nil || r.neighbor(t, net, "10.0.0.1") != nil || r.neighbor(t, net, "fd00::1") != nil {
-		t.Error("bindings are left")
+		t.Error("the deleted endpoint's bindings still exist")
 	}
 	r.remove(t, other)
 	r.untilGone(t, other)
 }
 
-// claim takes a learned entry of another node, in one write, and wipes what was
-// learned.
+// claim checks that an endpoint takes over another node's learned entry with one write, which also clears the fields of
+// learning.
 func (r *rig) claim(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	now := metav1.NowMicro()
@@ -255,7 +254,7 @@ func (r *rig) claim(t *testing.T) {
 	}
 	w := r.a.countedWrites()
 	if w["patch fdbentries ok"] != 1 || w["patch neighbors ok"] != 1 || w["create fdbentries ok"]+w["create neighbors ok"] != 0 {
-		t.Errorf("writes %v", w)
+		t.Errorf("got the writes %v, want one patch of each binding and no create", w)
 	}
 	r.remove(t, e)
 	r.untilGone(t, e)
@@ -268,17 +267,17 @@ func (r *rig) outside(t *testing.T) {
 	r.untilCondition(t, e, v1alpha1.ConditionConflict, metav1.ConditionTrue, "Outside")
 	r.untilReady(t, e)
 	if r.neighbor(t, net, "192.0.2.1") != nil {
-		t.Error("a neighbor outside the prefixes")
+		t.Error("an address outside the prefixes got a Neighbor")
 	}
-	// The prefix is added: it gets its neighbor.
+	// When the prefix is added to the Network, the address gets its Neighbor.
 	testnet.Must(t, r.c.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, net, "", []byte(`{"spec":{"prefixes":["10.0.0.0/24","192.0.2.0/24"]}}`), &v1alpha1.Network{}))
 	r.untilCondition(t, e, v1alpha1.ConditionConflict, metav1.ConditionFalse, "NoConflict")
 	if r.neighbor(t, net, "192.0.2.1") == nil {
-		t.Error("no neighbor after the prefix came")
+		t.Error("the address has no Neighbor after its prefix was added")
 	}
-	// The prefix goes: the Neighbor goes with it.
+	// When the prefix is removed, the Neighbor is deleted.
 	testnet.Must(t, r.c.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, net, "", []byte(`{"spec":{"prefixes":["10.0.0.0/24"]}}`), &v1alpha1.Network{}))
-	testnet.Eventually(t, 0, "the Neighbor of the prefix that is gone to go", func() error {
+	testnet.Eventually(t, 0, "the Neighbor in the removed prefix to be deleted", func() error {
 		if n := r.neighbor(t, net, "192.0.2.1"); n != nil {
 			return fmt.Errorf("%+v", n.Status)
 		}
@@ -286,7 +285,7 @@ func (r *rig) outside(t *testing.T) {
 	})
 	r.untilCondition(t, e, v1alpha1.ConditionConflict, metav1.ConditionTrue, "Outside")
 	if r.neighbor(t, net, "10.0.0.1") == nil {
-		t.Error("the Neighbor within the prefixes is gone, too")
+		t.Error("the Neighbor in the remaining prefix was deleted too")
 	}
 	r.bothAgree(t)
 	r.remove(t, e)
@@ -341,8 +340,8 @@ func (r *rig) addressesChange(t *testing.T) {
 	r.untilGone(t, e)
 }
 
-// leave takes a node's last endpoint out of a network: it follows the network's
-// bindings no longer after KeepWatching.
+// leave deletes a node's last endpoint in a network. After KeepWatching, the node must stop watching that network's
+// bindings.
 func (r *rig) leave(t *testing.T) {
 	c := startNode(t, r.s, "node-c", config{keepWatching: time.Second})
 	net := r.network(t, "10.0.0.0/24")
@@ -367,9 +366,8 @@ func (r *rig) leave(t *testing.T) {
 	r.untilGone(t, there)
 }
 
-// restart stops a node while things happen and starts it again: what it left
-// half done is finished, what was orphaned is swept, and nothing else is
-// written.
+// restart stops a node, changes its objects, and starts it again. The node must finish incomplete work and delete
+// orphaned bindings, and must write nothing else.
 func (r *rig) restart(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	var eps []*v1alpha1.NetworkEndpoint
@@ -383,8 +381,8 @@ func (r *rig) restart(t *testing.T) {
 	}
 	d.quiet(t)
 	d.kill()
-	// While it is down: one is deleted, one vanishes by force, one is half
-	// removed, and one more comes.
+	// While the node is stopped, one endpoint is deleted, one is force-deleted, one loses a binding, and one is
+	// created.
 	r.remove(t, eps[0])
 	testnet.Must(t, r.c.Patch(ctx(), resource(eps[1]), eps[1].Name, "", []byte(`{"metadata":{"finalizers":null}}`), &v1alpha1.NetworkEndpoint{}))
 	r.remove(t, eps[1])
@@ -398,10 +396,10 @@ func (r *rig) restart(t *testing.T) {
 	testnet.Eventually(t, 0, "the orphans to be swept and the rest repaired", func() error {
 		for i, want := range []bool{false, false, true, true, true} {
 			if got := r.fdb(t, net, mac(10+i)) != nil; got != want {
-				return fmt.Errorf("entry %d is there: %v", i, got)
+				return fmt.Errorf("FDBEntry %d exists: %v, want the opposite", i, got)
 			}
 			if got := r.neighbor(t, net, fmt.Sprintf("10.0.0.%d", 10+i)) != nil; got != want {
-				return fmt.Errorf("neighbor %d is there: %v", i, got)
+				return fmt.Errorf("Neighbor %d exists: %v, want the opposite", i, got)
 			}
 		}
 		return nil
@@ -409,21 +407,21 @@ func (r *rig) restart(t *testing.T) {
 	d.quiet(t)
 	d.agrees(t, r.c)
 	want := map[string]int{
-		"delete fdbentries ok": 2, "delete neighbors ok": 2, // eps[0] and eps[1]
+		"delete fdbentries ok": 2, "delete neighbors ok": 2, // the bindings of eps[0] and eps[1]
 		"patch networkendpoints ok": 1 + 2, // eps[0]'s finalizer; eps[4]'s finalizer and status
 		"create fdbentries ok":      1,
-		"create neighbors ok":       2, // eps[2]'s and eps[4]'s
+		"create neighbors ok":       2, // the Neighbors of eps[2] and eps[4]
 	}
 	got := d.countedWrites()
-	// Like a conflict, apart: the later of a binding's two watches may still
-	// show what the other saw go, and a second delete finds nothing.
+	// Ignore deletes that found nothing. Two watches report each binding, and the slower one may still show a deleted
+	// binding, which causes a second delete.
 	maps.DeleteFunc(got, func(k string, _ int) bool {
 		return strings.HasPrefix(k, "delete ") && strings.HasSuffix(k, " NotFound")
 	})
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("writes %v, want %v", got, want)
 	}
-	// Once more, with nothing to do: no write at all.
+	// A second restart, with no change in between, must cause no write.
 	d.kill()
 	d = startNode(t, r.s, "node-d", config{})
 	testnet.Eventually(t, 0, "node-d to host the network", func() error {
@@ -437,6 +435,6 @@ func (r *rig) restart(t *testing.T) {
 	d.agrees(t, r.c)
 	d.quiet(t)
 	if got := d.countedWrites(); len(got) != 0 {
-		t.Errorf("writes of a restart with nothing to do: %v", got)
+		t.Errorf("a restart without changes caused the writes %v, want none", got)
 	}
 }

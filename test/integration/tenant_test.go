@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// testTenant is case B5: the owner of a namespace writes no part of an endpoint, but releases a reservation.
+// testTenant checks that the owner of a namespace cannot write any part of an endpoint, but can release a reservation.
 func testTenant(t *testing.T, s *apitest.Server) {
 	admin, tenant := s.Client(t), s.TenantClient(t)
 	ofPod := endpoint(unique("pod"), "ifnet", "node-a", "02:00:00:00:00:01")

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// agentLease is the Lease of a node whose agent renewed it a while ago.
+// agentLease returns the manifest of a node's Lease that was last renewed the given time ago.
 func agentLease(node string, ago time.Duration) string {
 	return fmt.Sprintf(`
 apiVersion: coordination.k8s.io/v1
@@ -27,8 +27,8 @@ spec: {holderIdentity: %s/1, leaseDurationSeconds: 40, renewTime: %q}
 `, node, node, time.Now().Add(-ago).UTC().Format("2006-01-02T15:04:05.000000Z"))
 }
 
-// TestUninstall: once no agent or controller runs, everything that agents wrote goes, an endpoint
-// that is being deleted with it; what people made stays and is counted.
+// Once no agent or controller runs, Uninstall deletes everything that agents wrote, and releases an endpoint that is
+// being deleted. It keeps and counts the objects that users created.
 func TestUninstall(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -79,7 +79,7 @@ func TestUninstall(t *testing.T) {
 		t.Fatalf("while the controller runs: removed %q, error %v", removed, err)
 	}
 	s.Delete(t, systemLeases+"/"+active.LeaseName)
-	// A tenant's Lease of that name blocks nothing.
+	// A tenant's Lease with the name of the controller's Lease must not block the uninstall.
 	s.Apply(t, strings.Replace(agentLease(active.LeaseName, 0), v1alpha1.NodesNamespace, "default", 1))
 
 	all := []string{"1 FDBEntries", "2 finalizers of NetworkEndpoints", "2 finalizers of Networks", "1 Leases in the namespace picot-nodes"}
@@ -90,7 +90,7 @@ func TestUninstall(t *testing.T) {
 	var e v1alpha1.NetworkEndpoint
 	testnet.Must(t, c.Get(ctx(), resource(kept), kept.Name, &e))
 	if !slices.Equal(e.Finalizers, []string{"x.dev/y"}) {
-		t.Errorf("finalizers %q, want the other owner's alone", e.Finalizers)
+		t.Errorf("the endpoint has the finalizers %q, want only the other program's", e.Finalizers)
 	}
 	testnet.Must(t, c.Get(ctx(), client.Resource{Name: v1alpha1.ResourceFDBEntries}, "red.02-00-00-00-00-99", &v1alpha1.FDBEntry{}))
 

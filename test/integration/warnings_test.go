@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The API server accepts these objects, and nothing would act on them. So their author gets a warning.
+// The API server warns the author of an object whose settings it accepts, but which would have no effect.
 func TestSettingsWithoutEffectCauseAWarning(t *testing.T) {
 	t.Parallel()
 	s := server(t)

@@ -68,7 +68,7 @@ func checkExplained(t *testing.T, parent, name string, f field) {
 	if !strings.HasPrefix(f.Description, name+" ") || strings.Contains(f.Description, "+kubebuilder") {
 		t.Errorf("%s has the description %q: start its comment with %q, and run make generate", path, f.Description, name)
 	}
-	// Kubernetes describes the fields inside these two.
+	// Kubernetes, not picot, writes the descriptions of the fields inside these two lists.
 	if name == "conditions" || name == "matchExpressions" {
 		return
 	}

@@ -24,7 +24,7 @@ k8s/api/v1alpha1.
 func TestFieldsDocument(t *testing.T) {
 	const path = "../../../docs/fields.md"
 	schemas := readSchemas(t)
-	kinds := []string{"Network", "NetworkEndpoint", "SRv6Node", "FDBEntry", "Neighbor"} // the most used first
+	kinds := []string{"Network", "NetworkEndpoint", "SRv6Node", "FDBEntry", "Neighbor"} // the most used kind comes first
 	if len(kinds) != len(schemas) {
 		t.Fatalf("there are %d CRDs: add the new kind to %q", len(schemas), kinds)
 	}
@@ -80,7 +80,7 @@ func (f field) kubernetesType() string {
 	return ""
 }
 
-// values describes what the field accepts.
+// values returns a description of the values that the field accepts.
 func (f field) values() string {
 	switch {
 	case f.kubernetesType() != "":

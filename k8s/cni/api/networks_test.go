@@ -24,7 +24,7 @@ func TestAnnotationNamesNetworksAndInterfaces(t *testing.T) {
 		}, {Network: "blue", Interface: "net2", Bandwidth: Bandwidth{"2.5G", "1000000"}}},
 	} {
 		if got, err := ParseNetworks(text); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%q: %+v, %v, want %+v", text, got, err, want)
+			t.Errorf("%q: got %+v and the error %v, want %+v", text, got, err, want)
 		}
 	}
 }
@@ -65,12 +65,13 @@ func TestInvalidAnnotationIsRefusedWithItsCause(t *testing.T) {
 		{`[{"name": "red", "default-route": []}, {"name": "blue", "default-route": []}]`, "keep one"},
 	} {
 		if list, err := ParseNetworks(c[0]); err == nil || !strings.Contains(err.Error(), c[1]) {
-			t.Errorf("%s: %+v, %v, want %q", c[0], list, err, c[1])
+			t.Errorf("%s: got %+v and the error %v, want an error with %q", c[0], list, err, c[1])
 		}
 	}
 }
 
-// A tenant writes the annotation. The plugin puts the names of its interfaces into paths below /proc/sys.
+// ParseNetworks must accept only safe interface names, because a tenant writes the annotation, and the plugin uses the
+// names in paths below /proc/sys.
 func FuzzParseNetworks(f *testing.F) {
 	f.Add("red, blue@net2")
 	f.Add("red@../all")
@@ -80,7 +81,7 @@ func FuzzParseNetworks(f *testing.F) {
 		seen := map[string]bool{"": true, ".": true, "..": true, "all": true}
 		for i, s := range list {
 			if i >= MaxInterfaces || seen[s.Interface] || len(s.Interface) > 15 || strings.ContainsAny(s.Interface+s.Network, "/%\x00") || len(s.IPs) > MaxAddresses {
-				t.Fatalf("%q gives %+v", text, list)
+				t.Fatalf("%q was accepted with an unsafe name or too many entries: %+v", text, list)
 			}
 			seen[s.Interface] = true
 		}

@@ -29,7 +29,7 @@ func FuzzVMEntrySelectsAnInterface(f *testing.F) {
 		list, _ := ParseVMRequests(text)
 		for _, s := range list {
 			if (s.Network == "" && s.Interface == "") || len(list) > MaxInterfaces {
-				t.Errorf("accepted %+v", list)
+				t.Errorf("accepted too many entries, or one that selects no interface: %+v", list)
 			}
 		}
 	})

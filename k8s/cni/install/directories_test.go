@@ -29,8 +29,8 @@ func statusResponse(dirs runtimeDirs) []byte {
 	return field(statusInfoField, append(field(1, []byte("cniconfig")), field(2, text)...))
 }
 
-// serveRuntime answers as containerd does, and returns its socket. TestRuntimeWithAnotherDirectory in
-// test/e2ecluster asks the real one.
+// serveRuntime starts a fake containerd, and returns the path of its socket. TestRuntimeWithAnotherDirectory in
+// test/e2ecluster tests with the real containerd.
 func serveRuntime(t *testing.T, grpcStatus string, hasPods bool, dirs runtimeDirs) string {
 	dir, err := os.MkdirTemp("", "cri") // the path of t.TempDir is too long for a socket
 	testnet.Must(t, err)
@@ -55,23 +55,23 @@ func serveRuntime(t *testing.T, grpcStatus string, hasPods bool, dirs runtimeDir
 func TestConfigurationExistsOnlyIfTheRuntimeFindsThePlugin(t *testing.T) {
 	const grpcUnavailable = "14"
 	for name, c := range map[string]struct {
-		grpcStatus                   string // empty: no containerd
-		bin, conf                    string // containerd's answer; OURS stands for the installer's directory
+		grpcStatus                   string // the status of containerd's answer; if empty, no containerd runs
+		bin, conf                    string // the directories in that answer; OURS stands for the installer's
 		installed, noPods, noPrimary bool
 		want                         finding.Code
 		names                        string
 	}{
-		"the same directories":     {grpcStatus: grpcOK, bin: "OURS/", conf: "OURS"},
-		"one of several":           {grpcStatus: grpcOK, bin: "/usr/lib/cni OURS", conf: "OURS", noPrimary: true},
-		"Debian's directory":       {grpcStatus: grpcOK, bin: "/usr/lib/cni", conf: "OURS", want: finding.CNIDirectoryWrong, names: ":/usr/lib/cni"},
-		"changed later":            {grpcStatus: grpcOK, bin: "/usr/lib/cni", conf: "OURS", installed: true, want: finding.CNIDirectoryWrong},
-		"other configurations":     {grpcStatus: grpcOK, bin: "OURS", conf: "/etc/other", want: finding.CNIDirectoryWrong, names: "cni.confDir to /etc/other"},
-		"no answer":                {grpcStatus: grpcUnavailable, want: finding.CNIDirectoryUnknown},
-		"no answer, but installed": {grpcStatus: grpcUnavailable, installed: true},
-		"not the kubelet's":        {grpcStatus: grpcOK, bin: "/usr/lib/cni", noPods: true},
-		"without its CRI plugin":   {grpcStatus: grpcUnimplemented},
-		"another runtime":          {},
-		"an empty directory":       {noPrimary: true, want: finding.CNIDirectoryWrong, names: `"bridge"`},
+		"the same directories":                       {grpcStatus: grpcOK, bin: "OURS/", conf: "OURS"},
+		"one of several":                             {grpcStatus: grpcOK, bin: "/usr/lib/cni OURS", conf: "OURS", noPrimary: true},
+		"Debian's directory":                         {grpcStatus: grpcOK, bin: "/usr/lib/cni", conf: "OURS", want: finding.CNIDirectoryWrong, names: ":/usr/lib/cni"},
+		"changed later":                              {grpcStatus: grpcOK, bin: "/usr/lib/cni", conf: "OURS", installed: true, want: finding.CNIDirectoryWrong},
+		"other configurations":                       {grpcStatus: grpcOK, bin: "OURS", conf: "/etc/other", want: finding.CNIDirectoryWrong, names: "cni.confDir to /etc/other"},
+		"no answer":                                  {grpcStatus: grpcUnavailable, want: finding.CNIDirectoryUnknown},
+		"no answer, but installed":                   {grpcStatus: grpcUnavailable, installed: true},
+		"a containerd that the kubelet does not use": {grpcStatus: grpcOK, bin: "/usr/lib/cni", noPods: true},
+		"without its CRI plugin":                     {grpcStatus: grpcUnimplemented},
+		"another runtime":                            {},
+		"an empty directory":                         {noPrimary: true, want: finding.CNIDirectoryWrong, names: `"bridge"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := node(t, map[string]string{"10-primary.conflist": primaryList})
@@ -93,16 +93,17 @@ func TestConfigurationExistsOnlyIfTheRuntimeFindsThePlugin(t *testing.T) {
 				t.Errorf("got %v, want %s with %q", err, c.want, c.names)
 			}
 			if got := describe(n); (got == "none") != (c.want != "") {
-				t.Errorf("the runtime has the chain %q", got)
+				t.Errorf("the runtime has the chain %q; want a chain only if there is no finding", got)
 			}
 		})
 	}
 }
 
-// One list of directories serves nodes of different kinds. Uninstall finds the plugin in each of them.
+// The installer chooses, from a list of directories, the one that the container runtime uses. So one list works for
+// nodes of different kinds. Uninstall removes the plugin from any of them.
 func TestPluginIsInstalledInTheDirectoryThatTheRuntimeUses(t *testing.T) {
 	for name, c := range map[string]struct {
-		runtime string // the directories in containerd's answer; empty: another runtime
+		runtime string // the directories in containerd's answer; if empty, the node has no containerd
 		multus  bool
 		want    string
 	}{
@@ -136,7 +137,8 @@ func TestPluginIsInstalledInTheDirectoryThatTheRuntimeUses(t *testing.T) {
 	}
 }
 
-// A rollout with a typo in the directory leaves the working installation alone. Its finding ends with the cause.
+// A rollout with a typo in the directory does not change the working installation. The installer reports a finding
+// until the directory is usable.
 func TestWrongDirectoryIsReportedAndHarmless(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		right := node(t, map[string]string{"10-primary.conflist": primaryList})
@@ -146,7 +148,7 @@ func TestWrongDirectoryIsReportedAndHarmless(t *testing.T) {
 		list, err := ReadReport(wrong.Report)
 		testnet.Must(t, err, right.Check())
 		if len(list.About(finding.Node("node1"))) != 1 || !hasCode(wrong.Check(), finding.CNIDirectoryWrong) {
-			t.Errorf("findings %v, Check: %v", list, wrong.Check())
+			t.Errorf("got the findings %v, and Check returned %v; want CNIDirectoryWrong from both", list, wrong.Check())
 		}
 		write(t, filepath.Join(wrong.BinDir, "bridge"), "the cluster's plugin")
 		time.Sleep(time.Second)
@@ -158,7 +160,7 @@ func FuzzStatusResponse(f *testing.F) {
 	f.Add(statusResponse(runtimeDirs{Bin: []string{"/usr/lib/cni"}, Conf: "/etc/cni/net.d"}))
 	f.Fuzz(func(t *testing.T, status []byte) {
 		if dirs := parseStatus(status); dirs != nil && len(dirs.Bin) == 0 {
-			t.Error("an answer without a directory")
+			t.Error("parseStatus accepted an answer without a plugin directory")
 		}
 	})
 }

@@ -37,7 +37,7 @@ func TestInstallerBacksOffFromAnotherProgram(t *testing.T) {
 				for elapsed := time.Duration(0); elapsed < 5*time.Minute; elapsed += time.Second {
 					err := i.repair(t.Context())
 					if writes > 3 && (!hasCode(err, finding.CNIConfigurationContested) || !strings.Contains(err.Error(), "cni.exclusive")) {
-						t.Fatalf("after %v and %d writes: %v", elapsed, writes, err)
+						t.Fatalf("after %v and %d writes the error is %v, want CNIConfigurationContested", elapsed, writes, err)
 					}
 					if got := describe(n); got != "none" && !strings.HasPrefix(got, "primary: bridge portmap") {
 						t.Fatalf("after %v no pod can start: %s", elapsed, got)
@@ -48,7 +48,7 @@ func TestInstallerBacksOffFromAnotherProgram(t *testing.T) {
 					time.Sleep(time.Second)
 				}
 				if writes > 16 {
-					t.Errorf("%d writes in five minutes", writes)
+					t.Errorf("the installer made %d writes in five minutes, want at most 16", writes)
 				}
 				for range 90 {
 					_ = i.repair(t.Context())
@@ -65,14 +65,14 @@ func TestInstallerBacksOffFromAnotherProgram(t *testing.T) {
 func TestRenamedConfigurationOfMultusIsReported(t *testing.T) {
 	n := node(t, map[string]string{"05-cilium.conflist": primaryList, "00-multus.conf.cilium_bak": "{}"})
 	if err := n.Install(plugin(t), false); !hasCode(err, finding.CNIConfigurationContested) {
-		t.Errorf("got %v", err)
+		t.Errorf("Install returned %v, want CNIConfigurationContested", err)
 	}
 	write(t, filepath.Join(n.ConfDir, "00-multus.conf"), "{}")
 	testnet.Must(t, n.Install(plugin(t), false))
 }
 
-// The plugin fails a pod's start if Refresh reports a change. That would never end while another program keeps
-// editing the copy.
+// Refresh reports no change when another program has edited picot's copy of the CNI configuration. A reported change
+// fails the pod's start, so no pod could start while that program keeps editing.
 func TestEditOfTheCopyFailsNoPod(t *testing.T) {
 	n := node(t, map[string]string{"10-primary.conflist": primaryList})
 	testnet.Must(t, n.Install(plugin(t), true))
@@ -91,7 +91,8 @@ func mount(t *testing.T, source, dir string, flags uintptr) {
 	t.Cleanup(func() { testnet.Must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 }
 
-// The runtime never keeps a configuration that is out of date, or that names a plugin which it cannot execute.
+// If a directory is full or otherwise unusable, the installer removes picot's CNI configuration. The runtime must never
+// use a configuration that is out of date, or that names a plugin which it cannot execute.
 func TestUnusableDirectoryStopsNoPod(t *testing.T) {
 	fill := func(dir string) { _ = os.WriteFile(filepath.Join(dir, "fill"), make([]byte, 1<<20), 0o600) }
 	for name, c := range map[string]struct {
@@ -126,7 +127,7 @@ func TestUnusableDirectoryStopsNoPod(t *testing.T) {
 			testnet.Must(t, i.repair(t.Context()))
 			c.fault(t, n, filepath.Join(n.BinDir, Binary))
 			if err := i.repair(t.Context()); err == nil || !strings.Contains(err.Error(), c.say) || describe(n) != "none" {
-				t.Errorf("chain %q and %v, want none and %q", describe(n), err, c.say)
+				t.Errorf("got the chain %q and the error %v, want no chain and an error with %q", describe(n), err, c.say)
 			}
 		})
 	}
@@ -164,17 +165,18 @@ func TestUninstallKeepsTheFilesThatPodsStillNeed(t *testing.T) {
 				write(t, filepath.Join(n.ConfDir, c.file), c.text)
 				testnet.Must(t, n.Uninstall(t.Context(), func(string) {}))
 				if _, err := os.Stat(filepath.Join(n.BinDir, Binary)); (err == nil) != c.plugin || describe(n) != c.chain {
-					t.Errorf("chain %q, want %q; the plugin: %v", describe(n), c.chain, err)
+					t.Errorf("got the chain %q, want %q; stat of the plugin returned %v", describe(n), c.chain, err)
 				}
 				if _, err := os.Stat(filepath.Join(n.ConfDir, c.file)); (err != nil) != c.removed {
-					t.Errorf("%s: %v", c.file, err)
+					t.Errorf("%s was wrongly kept or removed: stat returned %v", c.file, err)
 				}
 			})
 		})
 	}
 }
 
-// Multus starts no pod while the file that its configuration refers to is missing.
+// The installer never removes a CNI configuration file that Multus refers to, because Multus starts no pod while that
+// file is missing.
 func TestCopyThatMultusRefersToOutlastsEveryFault(t *testing.T) {
 	const original = "10-primary.conflist"
 	edit := func(from, to string) func(*testing.T, *installer) {
@@ -217,7 +219,8 @@ func TestCopyThatMultusRefersToOutlastsEveryFault(t *testing.T) {
 	}
 }
 
-// A plugin that cannot run stops every pod of the node.
+// The installer restores an overwritten plugin binary even if its size is unchanged. A plugin that cannot run would
+// keep all pods of the node from starting.
 func TestOverwrittenPluginOfTheSameSizeIsRestored(t *testing.T) {
 	n := node(t, map[string]string{"10-primary.conflist": primaryList})
 	i := n.installer(plugin(t), true, func(string) {})
@@ -225,6 +228,6 @@ func TestOverwrittenPluginOfTheSameSizeIsRestored(t *testing.T) {
 	write(t, n.plugin(), "THE PLUGIN")
 	testnet.Must(t, os.Chtimes(n.plugin(), time.Time{}, time.Now().Add(time.Second)), i.repair(t.Context()))
 	if got, err := os.ReadFile(n.plugin()); string(got) != "the plugin" {
-		t.Errorf("the plugin is %q, %v", got, err)
+		t.Errorf("the plugin's file contains %q (error %v), want the original content", got, err)
 	}
 }

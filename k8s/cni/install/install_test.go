@@ -38,18 +38,18 @@ func plugin(t *testing.T) string {
 	return path
 }
 
-// picot runs after the plugins of the configuration that the runtime used before, under that network's name: IPAM
-// plugins find their reservations by it.
+// picot's CNI configuration runs picot after the plugins of the cluster's configuration. It keeps that configuration's
+// network name, because IPAM plugins store their reservations under the name.
 func TestPicotIsChainedBehindTheClustersPlugins(t *testing.T) {
 	for name, c := range map[string]struct {
 		files map[string]string
 		want  string
 	}{
-		"a list":                {map[string]string{"10-primary.conflist": primaryList}, "primary: bridge portmap picot"},
-		"one plugin":            {map[string]string{"10-net.conf": `{"cniVersion": "0.3.1", "name": "net", "type": "bridge"}`}, "net: bridge picot"},
-		"the first of several":  {map[string]string{"20-b.conflist": `{}`, "10-primary.conflist": primaryList, "05-notes.txt": ""}, "primary: bridge portmap picot"},
-		"installed a 2nd time":  {map[string]string{"10-primary.conflist": primaryList, Config: `{"name": "old", "plugins": [{"type": "picot"}]}`}, "primary: bridge portmap picot"},
-		"a broken one of picot": {map[string]string{"10-primary.conflist": primaryList, Config: `{`}, "primary: bridge portmap picot"},
+		"a list":                          {map[string]string{"10-primary.conflist": primaryList}, "primary: bridge portmap picot"},
+		"one plugin":                      {map[string]string{"10-net.conf": `{"cniVersion": "0.3.1", "name": "net", "type": "bridge"}`}, "net: bridge picot"},
+		"the first of several":            {map[string]string{"20-b.conflist": `{}`, "10-primary.conflist": primaryList, "05-notes.txt": ""}, "primary: bridge portmap picot"},
+		"installed a 2nd time":            {map[string]string{"10-primary.conflist": primaryList, Config: `{"name": "old", "plugins": [{"type": "picot"}]}`}, "primary: bridge portmap picot"},
+		"picot's configuration is broken": {map[string]string{"10-primary.conflist": primaryList, Config: `{`}, "primary: bridge portmap picot"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := node(t, c.files)
@@ -63,7 +63,8 @@ func TestPicotIsChainedBehindTheClustersPlugins(t *testing.T) {
 	}
 }
 
-// Once Multus runs the plugin, a pod must not also get its networks by the chain.
+// Installing without chaining removes picot's chained configuration. Otherwise both Multus and the chain would attach a
+// pod to its networks.
 func TestInstallWithoutChainRemovesTheChain(t *testing.T) {
 	n := node(t, map[string]string{"10-primary.conflist": primaryList})
 	for _, chain := range []bool{false, true, false} {
@@ -71,7 +72,7 @@ func TestInstallWithoutChainRemovesTheChain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := os.Stat(filepath.Join(n.ConfDir, Config)); (err == nil) != chain {
-			t.Errorf("chain %v: %v", chain, err)
+			t.Errorf("with chaining set to %v, stat of the configuration returned %v", chain, err)
 		}
 	}
 }
@@ -81,12 +82,12 @@ func TestInstallNamesWhatIsWrong(t *testing.T) {
 		files map[string]string
 		say   string
 	}{
-		"no other plugin yet":       {nil, "install the cluster's own CNI plugin first"},
-		"one that sorts before":     {map[string]string{"00-first.conf": "{}"}, "rename it"},
-		"neither a list nor a type": {map[string]string{"10-x.conf": "{}"}, "neither plugins nor a type"},
-		"a newer version":           {map[string]string{"10-x.conf": `{"cniVersion": "9.0.0", "type": "bridge"}`}, "upgrade picot"},
-		"no version":                {map[string]string{"10-x.conf": `{"type": "bridge"}`}, "use one of"},
-		"no JSON":                   {map[string]string{"10-x.conf": "x"}, "decode it"},
+		"no other plugin yet":              {nil, "install the cluster's own CNI plugin first"},
+		"a file that sorts before picot's": {map[string]string{"00-first.conf": "{}"}, "rename it"},
+		"neither a list nor a type":        {map[string]string{"10-x.conf": "{}"}, "neither plugins nor a type"},
+		"a newer version":                  {map[string]string{"10-x.conf": `{"cniVersion": "9.0.0", "type": "bridge"}`}, "upgrade picot"},
+		"no version":                       {map[string]string{"10-x.conf": `{"type": "bridge"}`}, "use one of"},
+		"no JSON":                          {map[string]string{"10-x.conf": "x"}, "decode it"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := node(t, c.files)
@@ -94,7 +95,7 @@ func TestInstallNamesWhatIsWrong(t *testing.T) {
 				t.Errorf("error %v, want %q", err, c.say)
 			}
 			if _, err := os.Stat(filepath.Join(n.ConfDir, Config)); err == nil {
-				t.Error("a configuration was written")
+				t.Error("Install failed, but wrote a configuration")
 			}
 		})
 	}
@@ -122,7 +123,7 @@ func uninstallLeavesNothing(t *testing.T) {
 	}
 }
 
-// A call of the plugin that began before Uninstall may write the configuration again.
+// Uninstall also removes a configuration that a running call of the plugin writes again during the uninstall.
 func TestUninstallRemovesWhatALateRefreshWrote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := node(t, map[string]string{"10-primary.conflist": primaryList})

@@ -35,11 +35,11 @@ func describe(n Node) string {
 	return got
 }
 
-// watch runs Watch until stop is called or the test ends, and lets it begin.
+// watch starts Watch and gives it time to begin. Watch runs until stop is called or the test ends.
 func watch(t *testing.T, n Node, binary string, chain bool) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
-	t.Cleanup(func() { <-ended }) // before the node's directories are removed
+	t.Cleanup(func() { <-ended }) // Watch must end before the node's directories are removed
 	go func() {
 		defer close(ended)
 		if err := n.Watch(ctx, binary, chain, func(line string) { t.Log(line) }); err != nil {
@@ -53,11 +53,12 @@ func watch(t *testing.T, n Node, binary string, chain bool) (stop func()) {
 	}
 }
 
-// The copy follows the original, by the pod that watches it and, without one, by the plugin.
+// picot's copy of the CNI configuration is updated when the original changes. The installer's pod does that, or the
+// plugin if no such pod runs.
 func TestCopyFollowsTheOriginal(t *testing.T) {
 	const name, flannel = "10-primary.conflist", `{"cniVersion": "0.3.1", "name": "other", "type": "flannel"}`
 	for event, c := range map[string]struct {
-		files   map[string]string // "": removed
+		files   map[string]string // the new content of each file; "" removes the file
 		want    string
 		problem string
 	}{
@@ -97,7 +98,7 @@ func TestCopyFollowsTheOriginal(t *testing.T) {
 						t.Errorf("Check: %v, want %q", err, c.problem)
 					}
 					if change := Refresh(n.BinDir); change != "" {
-						t.Errorf("a second pod would fail, too: %s", change)
+						t.Errorf("the second Refresh reported a change, so a second pod would fail too: %s", change)
 					}
 				})
 			})
@@ -113,13 +114,13 @@ func TestCopyKeepsModeNumbersAndSupportedVersions(t *testing.T) {
 	text, err := os.ReadFile(n.config())
 	testnet.Must(t, err)
 	if s := string(text); strings.Contains(s, "9.0.0") || !strings.Contains(s, "9007199254740993") || !strings.Contains(s, "pod-annotations") {
-		t.Errorf("the copy is %s", s)
+		t.Errorf("the copy has an unsupported version, a changed number or a missing field: %s", s)
 	}
 	if info, err := os.Stat(n.config()); err != nil || info.Mode() != 0o600 {
-		t.Errorf("mode of the copy: %v, %v", info.Mode(), err)
+		t.Errorf("the copy has the mode %v (error %v), want 0600", info.Mode(), err)
 	}
 	if now, err := os.ReadFile(path); string(now) != original {
-		t.Errorf("the original is now %s, %v", now, err)
+		t.Errorf("the original was changed to %s (error %v)", now, err)
 	}
 }
 
@@ -152,13 +153,13 @@ func TestRemovedFilesAreRestored(t *testing.T) {
 			testnet.Must(t, c.do())
 			time.Sleep(time.Second)
 			if got, err := describe(n), n.Check(); got != "primary: bridge portmap picot"+c.more || err != nil {
-				t.Errorf("step %d: chain %q, %v", i, got, err)
+				t.Errorf("step %d: the files were not restored: the chain is %q, and Check returned %v", i, got, err)
 			}
 		}
 	})
 }
 
-// A new pod changes nothing while the old one runs, so a rollout that fails leaves the node as it was.
+// A new installer pod changes no file while the old pod runs, so a failed rollout leaves the node as it was.
 func TestOneProcessMaintainsTheFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := node(t, map[string]string{"10-primary.conflist": primaryList})
@@ -191,7 +192,7 @@ func FuzzChain(f *testing.F) {
 		n := node(t, map[string]string{"10-x.conflist": text})
 		_, _ = n.sync()
 		if change, _ := n.sync(); change != "" {
-			t.Fatalf("the copy of %q never settles: %s", text, change)
+			t.Fatalf("a second sync changed the copy of %q again: %s", text, change)
 		}
 	})
 }

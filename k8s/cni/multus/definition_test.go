@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// A policy for a definition of another plugin is ignored without a finding, so none of picot's may look like one.
+// A NetworkAttachmentDefinition that uses picot must never be classified as another plugin's, because the agent
+// silently ignores policies for such definitions.
 func TestDefinitionIsAnotherPluginsOnlyWithoutPicot(t *testing.T) {
 	for config, want := range map[string]string{
 		`{"type": "picot", "network": "red"}`: "red true",

@@ -22,18 +22,18 @@ func TestMultusAnnotationNamesDefinitions(t *testing.T) {
 	}
 }
 
-// The names become parts of a request's path.
+// Definitions must return only safe names, because they become part of the URL path of an API request.
 func FuzzMultusAnnotation(f *testing.F) {
 	f.Add("a/b@c," + strings.Repeat("x,", 100))
 	f.Add(`[{"name": "../secrets", "namespace": ".."}]`)
 	f.Fuzz(func(t *testing.T, text string) {
 		names := Definitions("ns", text)
 		if len(names) > maxDefinitions {
-			t.Errorf("%d names", len(names))
+			t.Errorf("got %d names, want at most maxDefinitions", len(names))
 		}
 		for _, n := range names {
 			if n.Name == "" || strings.Count(n.String(), "/") != 1 || strings.Contains(n.String(), "..") {
-				t.Errorf("name %q", n)
+				t.Errorf("the name %q is not safe in a URL path", n)
 			}
 		}
 	})
@@ -48,7 +48,7 @@ func TestDefaultRouteBelongsToOneInterface(t *testing.T) {
 		`[{"name": "red", "interface": "data0", "default-route": []}]`: false,
 	} {
 		if got := HasDefaultRoute(text, "net1"); got != want {
-			t.Errorf("%s: %t", text, got)
+			t.Errorf("%s: HasDefaultRoute returned %t, want the opposite", text, got)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// An ADD that fails deletes only the devices that it made, even if the agent names others.
+// A failed ADD deletes only the devices that it created, even if the agent's answer names other devices.
 func TestFalseAgentGetsNoDeviceDeleted(t *testing.T) {
 	testnet.RequireRoot(t)
 	node := testnet.New(t, "node")

@@ -18,11 +18,12 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// services translates addresses as kube-proxy does.
+// services is an nftables ruleset that translates Service addresses as kube-proxy does.
 const services = `table inet proxy { chain services { type nat hook prerouting priority dstnat;
 	ip daddr 10.96.0.9 dnat ip to 10.88.0.2; ip6 daddr fd96::9 dnat ip6 to fd88::2; }; }`
 
-// podBehindNode returns a pod with eth0 and net1, a client behind the pod's node, and the other end of net1.
+// podBehindNode returns three network namespaces: a pod with eth0 and net1, a client that reaches the pod through its
+// node, and the other end of net1.
 func podBehindNode(t *testing.T) (pod, client, network *testnet.NS) {
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "nft", "ethtool")
@@ -46,7 +47,8 @@ func podBehindNode(t *testing.T) (pod, client, network *testnet.NS) {
 	return pod, client, network
 }
 
-// A pod answers on the interface of the request, whichever way its route to the client leads.
+// A pod sends each reply through the interface on which the request arrived, even if its route to the client uses the
+// other interface.
 func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 	wide := []cniapi.Route{{Dst: netip.MustParsePrefix("192.0.0.0/8")}, {Dst: netip.MustParsePrefix("2001::/16")}}
 	for name, a := range map[string]cniapi.Attachment{
@@ -77,7 +79,7 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 			for to, from := range map[string]*testnet.NS{
 				"10.96.0.9": client, "[fd96::9]": client, "10.88.0.2": client, "[fd88::2]": client, "10.0.0.5": network, "[fd00::5]": network,
 			} {
-				for _, size := range []int{11, 2000, 5000} { // within both MTUs, one, and none
+				for _, size := range []int{11, 2000, 5000} { // these sizes fit both MTUs, only one, and neither
 					if err := echo(from, "udp", to+":53", size); err != nil {
 						t.Fatalf("%d bytes to %s: %v", size, to, err)
 					}
@@ -89,7 +91,7 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 				}
 			}
 
-			// The server's packets to another port of the client are no replies, and take picot's route.
+			// The pod's packets to another port of the client are not replies, so they must follow picot's route.
 			network.Addr(t, "port", "192.0.2.2/32")
 			other := listenUDP(t, network)
 			_, err = server.WriteToUDPAddrPort([]byte("new"), netip.MustParseAddrPort("192.0.2.2:53"))
@@ -129,7 +131,8 @@ func serveEcho(t *testing.T, in *testnet.NS) *net.UDPConn {
 	return c
 }
 
-// echo sends one request from a connected socket, which accepts the answer only from the address that it asked.
+// echo sends one request and waits for the answer. It uses a connected socket, which accepts an answer only from the
+// address to which the request was sent.
 func echo(from *testnet.NS, protocol, to string, size int) error {
 	return from.Do(func() error {
 		c, err := net.DialTimeout(protocol, to, testnet.Patience)

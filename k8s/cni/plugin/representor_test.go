@@ -11,7 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The tree is a fake: a card with two ports on one switch, a second card, and one in legacy mode.
+// The plugin finds the representor of a virtual function in sysfs. The fake sysfs has a card with two ports on one
+// switch, a second card, and a card in legacy mode.
 func TestRepresentorOfAVirtualFunction(t *testing.T) {
 	sysfs := t.TempDir()
 	pci := filepath.Join(sysfs, "bus/pci/devices")

@@ -51,7 +51,7 @@ func TestRoutesLeadByAGatewayThatThePodReaches(t *testing.T) {
 				got = append(got, r.Dst.String()+" by "+r.GW.String())
 			}
 			if !slices.Equal(got, c.want) {
-				t.Errorf("%q, want %q", got, c.want)
+				t.Errorf("got the routes %q, want %q", got, c.want)
 			}
 		})
 	}

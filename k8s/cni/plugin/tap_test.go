@@ -28,7 +28,8 @@ func openAs(user uintptr, netns ns.NetNS, name string, flags uint16) (fd int, er
 			if err != nil {
 				return err
 			}
-			// The device plugin gives a pod its own /dev/net/tun. That of this machine may be for root only.
+			// Open /dev/net/tun before dropping privileges, because on this machine only root may be able to. In a
+			// cluster, the device plugin gives each pod its own.
 			fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
 			if err != nil {
 				return err
@@ -66,7 +67,7 @@ func TestLauncherOpensTapThatListsGuestsAddresses(t *testing.T) {
 			}
 			out := pod.IP(t, "-oneline address show dev "+a.Interface)
 			if !strings.Contains(out, "10.20.0.40/") || !strings.Contains(out, "fd00:20::df5c:adb3/") || strings.Count(out, "inet") != 2 {
-				t.Errorf("addresses of the tap:\n%s", out)
+				t.Errorf("the tap does not have exactly the guest's two addresses:\n%s", out)
 			}
 			if out := pod.IP(t, "-4 route show table all") + pod.IP(t, "-6 route show"); strings.Contains(out, a.Interface) {
 				t.Errorf("the pod has routes for the guest's addresses:\n%s", out)

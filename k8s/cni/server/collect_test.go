@@ -29,12 +29,13 @@ func TestEndpointLosesADeviceWithItsClaim(t *testing.T) {
 		{"vm0", "a", true}, {"vm0", "b", false}, {"vm1", "a", false}, {cniapi.DeviceName("a", "net1"), "a", true},
 	} {
 		if got, err := s.hasDevice(c.attachment, c.device); got != c.want || err != nil {
-			t.Errorf("%+v: %v, %v", c, got, err)
+			t.Errorf("%+v: hasDevice returned %v and the error %v", c, got, err)
 		}
 	}
 }
 
-// The agent's cache may still hold an ended pod's endpoint when a new pod has one with the same name.
+// GC does not delete a new pod's endpoint that has the name of an ended pod's endpoint, even if the agent's cache still
+// holds the old one.
 func TestGCDeletesOnlyTheEndpointThatItSaw(t *testing.T) {
 	for _, replaced := range []bool{false, true} {
 		apisim.Test(t, func(t *testing.T) {
@@ -60,13 +61,15 @@ func TestGCDeletesOnlyTheEndpointThatItSaw(t *testing.T) {
 	}
 }
 
-// Each way of deleting endpoints must leave alone those of other pods, configurations, nodes and users.
+// No cleanup of endpoints may delete those of other pods, other CNI configurations or other nodes, or those that users
+// created.
 func TestOnlyTheEndpointsOfEndedPodsAreDeleted(t *testing.T) {
 	ids := map[string]string{
 		"ended": cniapi.ID("red", "ended", "net1"), "running": cniapi.ID("red", "running", "net1"), "blue": cniapi.ID("blue", "ended", "net1"),
 		"elsewhere": cniapi.ID("red", "elsewhere", "net1"), "manual": "",
 	}
-	// sweep runs one sweep for each argument, which is the result of looking for the device of the endpoint "ended".
+	// sweep runs one sweep for each argument. The argument is the result of the lookup of the device of the endpoint
+	// "ended".
 	missing := errors.New("missing")
 	unreadable := errors.New("too many open files")
 	sweep := func(results ...error) func(*testing.T, *Server) {

@@ -32,8 +32,8 @@ func (s *stalled) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, r.Context().Err()
 }
 
-// Of a burst of pods only some reach a slow API server at once. Each of them has its full time,
-// and those that get no turn may try again.
+// When many pods start at once, the agent limits their concurrent requests to a slow API server. Each admitted pod gets
+// the full timeout, and the others get an error that allows a retry.
 func TestBurstTakesTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := &stalled{}
@@ -62,7 +62,7 @@ func TestBurstTakesTurns(t *testing.T) {
 	})
 }
 
-// holding is an API server with an endpoint that a foreign finalizer holds.
+// holding is a fake API server with an endpoint whose deletion is blocked by another program's finalizer.
 type holding struct{}
 
 func (holding) RoundTrip(*http.Request) (*http.Response, error) {
@@ -73,14 +73,15 @@ func (holding) RoundTrip(*http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// A tenant's pods that wait for what the tenant holds back must not use up the turns of all pods.
+// A pod releases its request slot while it waits for an endpoint that its tenant can delay. Otherwise one tenant's pods
+// could occupy all slots of the node.
 func TestTenantCannotHoldATurn(t *testing.T) {
 	r := &cniapi.Request{Pod: cniapi.Pod{Namespace: "default", Name: "pod"}}
 	for name, wait := range map[string]func(context.Context, *Server, func()){
-		"it holds the older endpoint": func(ctx context.Context, s *Server, releaseSlot func()) {
+		"the tenant blocks the deletion of the older endpoint": func(ctx context.Context, s *Server, releaseSlot func()) {
 			_, _ = s.create(ctx, r, &cniapi.Attachment{Endpoint: "pod.net1"}, &podObjects{pod: object(nil, nil)}, releaseSlot)
 		},
-		"it deletes the new endpoint": func(ctx context.Context, s *Server, releaseSlot func()) {
+		"the tenant deletes the new endpoint": func(ctx context.Context, s *Server, releaseSlot func()) {
 			e := endpointOf(r, &cniapi.Attachment{Endpoint: "pod.net1", Network: "red"}, object(nil, nil), "node")
 			s.o.Source.Keep(e, "")
 			time.AfterFunc(time.Second, func() { s.o.Source.Release(keyOf(e)) })
@@ -99,7 +100,7 @@ func TestTenantCannotHoldATurn(t *testing.T) {
 				ended := false
 				wait(ctx, s, func() { ended = true })
 				if !ended {
-					t.Error("the pod still has its turn after 2 s")
+					t.Error("the pod still holds its request slot after 2 s")
 				}
 			})
 		})

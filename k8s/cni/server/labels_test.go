@@ -19,7 +19,7 @@ func TestCachedPodHasItsWholeProfileOrNone(t *testing.T) {
 	}}
 	pod.Labels = map[string]string{"app": "db"}
 	if got := profileOf(stripPod(stripPod(pod))); got != "app=db;dns=UDP/53,sql=TCP/5432" {
-		t.Errorf("profile %q", got)
+		t.Errorf("the cached pod has the wrong profile %q", got)
 	}
 	for i := range 5000 {
 		pod.Labels[fmt.Sprint("a", i)] = "x"

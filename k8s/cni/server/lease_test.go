@@ -36,7 +36,7 @@ func TestBindingIsFoundByTheNameOfThePodsInterface(t *testing.T) {
 		{"managedtap.yaml", "pod094a367b026", false}, {"default-network.yaml", "net1", false},
 	} {
 		if got := recordedInstance(t, c.file).Interface(c.ifname).Bridge; got != c.want {
-			t.Errorf("%s of %s: got %t", c.ifname, c.file, got)
+			t.Errorf("%s of %s: Bridge is %t, want the opposite", c.ifname, c.file, got)
 		}
 	}
 }
@@ -57,7 +57,7 @@ func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
 		return func(n *model.Network) { n.DHCP.DNSServers = []netip.Addr{addr(a)} }
 	}
 	for name, c := range map[string]struct {
-		before, after func(*model.Network) // changes before and after the start of the pod
+		before, after func(*model.Network) // change the Network before and after the pod starts
 		want          string
 	}{
 		"no settings":                    {},

@@ -21,9 +21,9 @@ func TestAnotherTenantCannotBlockAPodByTakingItsMAC(t *testing.T) {
 		name, holder, asked string
 		keeps               bool
 	}{
-		{"another namespace has it", "other", "", false},
-		{"an earlier pod of the namespace has it", "default", "", true},
-		{"the pod asks for it", "other", usual.String(), true},
+		{"another namespace has the MAC", "other", "", false},
+		{"an earlier pod of the namespace has the MAC", "default", "", true},
+		{"the pod asks for the MAC", "other", usual.String(), true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			apisim.Test(t, func(t *testing.T) {
@@ -44,13 +44,14 @@ func TestAnotherTenantCannotBlockAPodByTakingItsMAC(t *testing.T) {
 					testnet.Must(t, err)
 					a := &planned[0]
 					o := &podObjects{pod: &podWithUID("first").ObjectMeta}
-					// The other tenant could also take a replacement that it has seen before.
+					// Each sandbox must get a new replacement MAC, because the other tenant could also take a
+					// replacement that it has seen.
 					if (a.MAC == usual.String()) != c.keeps || (!c.keeps && macs[a.MAC]) {
 						t.Errorf("sandbox %s gets %s; the usual MAC is %s, and earlier sandboxes had %v", sandbox, a.MAC, usual, macs)
 					}
 					macs[a.MAC] = true
 					if err := s.allocate(t.Context(), r, o, a, endpointOf(r, a, o.pod, "node")); err != nil {
-						t.Errorf("a MAC that picot has chosen needs no grant: %v", err)
+						t.Errorf("allocate refused a MAC that picot chose, although it needs no grant: %v", err)
 					}
 				}
 			})

@@ -26,7 +26,7 @@ func TestOnlyRoutersGetForwarding(t *testing.T) {
 	}{{"routers", "true", true, false}, {"routers", "", false, false}, {"tenant", "false", false, false}, {"tenant", "true", false, true}} {
 		got, err := isRouter(&metav1.ObjectMeta{Namespace: c.namespace, Annotations: map[string]string{"picot.dev/router": c.annotation}}, n)
 		if got != c.want || (err != nil) != c.refused || (err != nil && !strings.Contains(err.Error(), "spec.grants")) {
-			t.Errorf("%+v: %t, %v", c, got, err)
+			t.Errorf("%+v: got forwarding %t and the error %v", c, got, err)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func TestWantedAddressTakesTheNetworksPrefixLength(t *testing.T) {
 	}
 }
 
-// A pod's endpoint has one name each time the pod is made, and no two have the same.
+// A recreated pod gets the same endpoint name again, and different pods get different names.
 func TestEndpointNamesAreValidAndTellPodsApart(t *testing.T) {
 	long := strings.Repeat("a", 253)
 	seen := map[string]string{}
@@ -53,7 +53,7 @@ func TestEndpointNamesAreValidAndTellPodsApart(t *testing.T) {
 	} {
 		name := cniapi.EndpointName(c[0], c[1])
 		if name != cniapi.EndpointName(c[0], c[1]) || len(name) > cniapi.MaxName {
-			t.Errorf("%v: %s", c, name)
+			t.Errorf("%v: the name %s is too long, or differs between calls", c, name)
 		}
 		if len(validation.IsDNS1123Subdomain(name)) > 0 {
 			t.Errorf("%v: %s is not an object's name", c, name)
@@ -64,6 +64,6 @@ func TestEndpointNamesAreValidAndTellPodsApart(t *testing.T) {
 		seen[name] = c[0] + " " + c[1]
 	}
 	if mac := macOf("red", "default", "web-0.net1"); mac[0]&3 != 2 || mac == macOf("red", "default", "web-1.net1") {
-		t.Errorf("MAC %s", mac)
+		t.Errorf("the MAC %s is not a locally administered unicast address, or another pod has it too", mac)
 	}
 }

@@ -48,10 +48,10 @@ func namespaceOfTeam(team string) *corev1.Namespace {
 	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", Labels: map[string]string{"team": team}}}
 }
 
-// readyAfter is when the endpoints of serverOn get ready. It is no multiple of a polling interval.
+// readyAfter is how long the endpoints of serverOn take to become ready. It is not a multiple of any polling interval.
 const readyAfter = time.Second + 123*time.Microsecond
 
-// serverOn returns a Server whose Network red admits the Pod, and the link of its requests.
+// serverOn returns a Server and its connection to the simulated API server, on which the Network red admits the Pod.
 func serverOn(t *testing.T, api *apisim.Server) (*Server, *apisim.Link) {
 	api.Put(podWithUID("first"), namespaceOfTeam("a"), &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{
 		ID: 1, NamespaceSelector: &v1alpha1.NamespaceSelector{MatchLabels: map[string]string{"team": "a"}}}})

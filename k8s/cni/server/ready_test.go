@@ -37,12 +37,12 @@ func TestConnectedEndpointPassesAddAndCheckAndIsNoDefect(t *testing.T) {
 			c := &checker{Server: s}
 			has := []attached{{record: s.records.list()[0]}}
 			if defects := c.broken(has); len(defects) != 0 {
-				t.Errorf("%s: defects %+v", reason, defects)
+				t.Errorf("%s: got the defects %+v, want none", reason, defects)
 			}
 			setReason(v1alpha1.ReasonNoPort)
 			time.Sleep(time.Second)
 			if defects := c.broken(has); len(defects) != 1 {
-				t.Errorf("without a port: defects %+v", defects)
+				t.Errorf("without a port: got the defects %+v, want one", defects)
 			}
 		})
 	}

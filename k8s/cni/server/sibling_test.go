@@ -33,7 +33,7 @@ func TestCollisionWithinAWorkloadNamesItsSetting(t *testing.T) {
 		other := &corev1.Pod{ObjectMeta: ownedBy(c.theirs), Spec: corev1.PodSpec{NodeName: c.node}}
 		other.DeletionTimestamp = c.deleted
 		if got := adviceFor(new(ownedBy(c.ours)), other, "here"); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
-			t.Errorf("%+v: got %q", c, got)
+			t.Errorf("%+v: got the wrong advice %q", c, got)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// lanInPod is the pod's interface for the VM's interface "lan".
+// lanInPod is the name of the pod's interface that corresponds to the VM's interface "lan".
 const lanInPod = "pod094a367b026"
 
 func parseVM(t *testing.T, document string) *multus.VM {
@@ -29,7 +29,8 @@ func parseVM(t *testing.T, document string) *multus.VM {
 	return vm
 }
 
-// recordedVM returns the instance and the pod that KubeVirt made, with an empty VirtualMachine.
+// recordedVM returns a VirtualMachineInstance and its pod as recorded from a real KubeVirt. The VirtualMachine is
+// empty.
 func recordedVM(t *testing.T, file string) (*virtualMachine, *corev1.Pod) {
 	t.Helper()
 	text, err := os.ReadFile("../../apitest/testdata/kubevirt/" + file)
@@ -154,7 +155,7 @@ func TestTapFitsTheLauncher(t *testing.T) {
 		vm := parseVM(t, fmt.Sprintf(`spec: {networks: [{name: lan}], domain: {cpu: {cores: %d},
   devices: {networkInterfaceMultiqueue: %t, interfaces: [{name: lan, model: %q}]}}}`, c.cores, c.asks, c.model))
 		if vm.Interface(lanInPod).MultiQueue != c.want {
-			t.Errorf("%+v: wrong mode", c)
+			t.Errorf("%+v: MultiQueue has the wrong value", c)
 		}
 	}
 }

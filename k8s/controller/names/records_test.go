@@ -29,20 +29,20 @@ func TestOnlyAHeadlessServiceWithoutSelectorGetsRecords(t *testing.T) {
 		finding string
 		served  bool
 	}{
-		"a valid one": {func(*corev1.Service) {}, "", true},
-		"an ordinary one": {func(s *corev1.Service) {
+		"a valid Service": {func(*corev1.Service) {}, "", true},
+		"an ordinary Service": {func(s *corev1.Service) {
 			s.Annotations = map[string]string{"a": "b"}
 			s.Spec.ClusterIP = "10.96.0.9"
 		}, "", false},
-		"a deleted one": {func(s *corev1.Service) { s.DeletionTimestamp = new(metav1.Now()) }, "", false},
-		"spec.selector": {func(s *corev1.Service) { s.Spec.Selector = map[string]string{"app": "db"} }, "instead of spec.selector", false},
-		"a cluster IP":  {func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.9" }, "clusterIP: None", false},
-		"ExternalName":  {func(s *corev1.Service) { s.Spec.ClusterIP = "" }, "clusterIP: None", false},
-		"no network":    {func(s *corev1.Service) { delete(s.Annotations, networkAnnotation) }, "names no Network", false},
-		"no selector":   {func(s *corev1.Service) { delete(s.Annotations, selectorAnnotation) }, "selects no pods", false},
-		"a blank one":   {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = " " }, "selects no pods", false},
-		"a huge one":    {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = strings.Repeat("!a,", 50000) + "b" }, "longer than", false},
-		"YAML":          {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = "app: db" }, "such as app=db", false},
+		"a deleted Service": {func(s *corev1.Service) { s.DeletionTimestamp = new(metav1.Now()) }, "", false},
+		"spec.selector":     {func(s *corev1.Service) { s.Spec.Selector = map[string]string{"app": "db"} }, "instead of spec.selector", false},
+		"a cluster IP":      {func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.9" }, "clusterIP: None", false},
+		"ExternalName":      {func(s *corev1.Service) { s.Spec.ClusterIP = "" }, "clusterIP: None", false},
+		"no network":        {func(s *corev1.Service) { delete(s.Annotations, networkAnnotation) }, "names no Network", false},
+		"no selector":       {func(s *corev1.Service) { delete(s.Annotations, selectorAnnotation) }, "selects no pods", false},
+		"a blank selector":  {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = " " }, "selects no pods", false},
+		"a huge selector":   {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = strings.Repeat("!a,", 50000) + "b" }, "longer than", false},
+		"YAML":              {func(s *corev1.Service) { s.Annotations[selectorAnnotation] = "app: db" }, "such as app=db", false},
 	} {
 		object := headless()
 		c.change(object)
@@ -113,7 +113,8 @@ func withPorts(w workload) {
 	}
 }
 
-// describe returns the records and findings of the workloads, which it trims as the informers do.
+// describe returns the DNS records and findings for the workloads as text. It first trims the objects as the informers
+// do.
 func describe(object *corev1.Service, workloads []workload) string {
 	s, _ := parseService(trimService(object))
 	s.Name = object.Name
@@ -158,29 +159,29 @@ func TestRecordsFollowTheRulesOfKubernetes(t *testing.T) {
 		pods []pod
 		want string
 	}{
-		"ready":                      {[]pod{{}}, a},
-		"not ready":                  {[]pod{{unready}}, a + " unready"},
-		"terminating":                {[]pod{{terminating}}, a + " unready"},
-		"published anyway":           {[]pod{{unready, terminating, publishAll}}, a},
-		"finished":                   {[]pod{{publishAll, func(w workload) { w.p.Status.Phase = corev1.PodSucceeded }}}, ""},
-		"another label":              {[]pod{{func(w workload) { w.p.Labels["app"] = "web" }}}, ""},
-		"another network":            {[]pod{{func(w workload) { w.e.Spec.Network = "blue" }}}, none},
-		"starting":                   {[]pod{{unready, func(w workload) { w.e.Status.Conditions = nil }}}, ""},
-		"no port":                    {[]pod{{because(v1alpha1.ReasonNoPort)}}, a + " unready"},
-		"not admitted":               {[]pod{{publishAll, because("NamespaceNotSelected")}}, none},
-		"the address of another":     {[]pod{{publishAll, conflict}}, none},
-		"both families":              {[]pod{{both}}, a + " a@fd00::5"},
-		"one family":                 {[]pod{{both, func(w workload) { w.s.Spec.IPFamilies = w.s.Spec.IPFamilies[1:] }}}, "a@fd00::5"},
-		"its subdomain":              {[]pod{{inSubdomain("db")}}, a + " db-0"},
-		"another subdomain":          {[]pod{{inSubdomain("web")}}, a},
-		"ports":                      {[]pod{{withPorts}}, a + " 80=80 sql=5432 side=2"},
-		"a VM":                       {[]pod{{vm}}, a + " vm"},
-		"a VM with a dot":            {[]pod{{ofVM("vm.example")}}, a + " guest"},
-		"a pod that only names a VM": {[]pod{{vm, func(w workload) { w.e.Spec.InstanceID = "" }}}, a},
-		"a migration begins":         {[]pod{{vm, unready, because(v1alpha1.ReasonStandby)}, {vm}}, "b@10.0.0.5 vm"},
-		"its target is ready":        {[]pod{{vm, because(v1alpha1.ReasonStandby)}, {vm}}, "b@10.0.0.5 vm"},
-		"the guest arrives first":    {[]pod{{vm, unready}, {vm, because(v1alpha1.ReasonMigrated)}}, "b@10.0.0.5 vm"},
-		"its source ends":            {[]pod{{vm, terminating}, {vm, because(v1alpha1.ReasonStandby)}}, "b@10.0.0.5 vm"},
+		"ready":                           {[]pod{{}}, a},
+		"not ready":                       {[]pod{{unready}}, a + " unready"},
+		"terminating":                     {[]pod{{terminating}}, a + " unready"},
+		"published anyway":                {[]pod{{unready, terminating, publishAll}}, a},
+		"finished":                        {[]pod{{publishAll, func(w workload) { w.p.Status.Phase = corev1.PodSucceeded }}}, ""},
+		"another label":                   {[]pod{{func(w workload) { w.p.Labels["app"] = "web" }}}, ""},
+		"another network":                 {[]pod{{func(w workload) { w.e.Spec.Network = "blue" }}}, none},
+		"starting":                        {[]pod{{unready, func(w workload) { w.e.Status.Conditions = nil }}}, ""},
+		"no port":                         {[]pod{{because(v1alpha1.ReasonNoPort)}}, a + " unready"},
+		"not admitted":                    {[]pod{{publishAll, because("NamespaceNotSelected")}}, none},
+		"the address of another endpoint": {[]pod{{publishAll, conflict}}, none},
+		"both families":                   {[]pod{{both}}, a + " a@fd00::5"},
+		"one family":                      {[]pod{{both, func(w workload) { w.s.Spec.IPFamilies = w.s.Spec.IPFamilies[1:] }}}, "a@fd00::5"},
+		"its subdomain":                   {[]pod{{inSubdomain("db")}}, a + " db-0"},
+		"another subdomain":               {[]pod{{inSubdomain("web")}}, a},
+		"ports":                           {[]pod{{withPorts}}, a + " 80=80 sql=5432 side=2"},
+		"a VM":                            {[]pod{{vm}}, a + " vm"},
+		"a VM with a dot":                 {[]pod{{ofVM("vm.example")}}, a + " guest"},
+		"a pod that only names a VM":      {[]pod{{vm, func(w workload) { w.e.Spec.InstanceID = "" }}}, a},
+		"a migration begins":              {[]pod{{vm, unready, because(v1alpha1.ReasonStandby)}, {vm}}, "b@10.0.0.5 vm"},
+		"its target is ready":             {[]pod{{vm, because(v1alpha1.ReasonStandby)}, {vm}}, "b@10.0.0.5 vm"},
+		"the guest arrives first":         {[]pod{{vm, unready}, {vm, because(v1alpha1.ReasonMigrated)}}, "b@10.0.0.5 vm"},
+		"its source ends":                 {[]pod{{vm, terminating}, {vm, because(v1alpha1.ReasonStandby)}}, "b@10.0.0.5 vm"},
 	} {
 		s := headless()
 		var workloads []workload

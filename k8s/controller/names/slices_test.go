@@ -13,10 +13,10 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
 
-// store holds slices by their name.
+// store holds EndpointSlices by their name.
 type store map[string]*slice
 
-// sync applies the plan for the records, checks the result, and returns the number of writes.
+// sync updates the stored EndpointSlices to match the records, checks the result, and returns the number of writes.
 func (st store) sync(t *testing.T, s *service, records map[string]record) int {
 	t.Helper()
 	w := s.plan(maps.Clone(records), slices.Collect(maps.Values(st)), func(name string) bool { return st[name] != nil })

@@ -14,7 +14,7 @@ import (
 
 const second = int64(time.Second)
 
-// ward is a Detector and nodes that renew their Leases.
+// ward is a Detector with simulated nodes that renew their Leases.
 type ward struct {
 	t      *testing.T
 	r      *Detector
@@ -40,7 +40,7 @@ func newWard(t *testing.T, nodes int) *ward {
 	return w
 }
 
-// pass lets time pass; who is not silent renews every 10 s.
+// pass advances the time by d. Each node that is not silent renews its Lease every 10 s.
 func (w *ward) pass(d time.Duration) {
 	for range int(d / (10 * time.Second)) {
 		w.now += 10 * second
@@ -62,7 +62,8 @@ func (w *ward) set(name string, change func(*Node)) {
 	w.r.Set(s, true, w.now)
 }
 
-// want checks one node, and that all others are alive and untouched, unless others has another value.
+// want checks the verdict for one node. It also checks that all nodes that renew their Leases are alive and keep their
+// objects.
 func (w *ward) want(name string, alive bool, goes Scope) {
 	w.t.Helper()
 	for _, j := range w.r.Verdicts(w.now) {
@@ -98,7 +99,7 @@ func TestGoneAndOutOfService(t *testing.T) {
 	w.set("n02", func(s *Node) { s.OutOfService = false })
 	w.pass(10 * time.Second)
 	w.want("n02", true, Nothing)
-	// The Node of a running agent was deleted.
+	// A node whose Node object is deleted stays alive while its agent renews the Lease.
 	w.set("n02", func(s *Node) { s.Exists = false })
 	w.pass(time.Hour)
 	w.want("n02", true, Nothing)
@@ -116,12 +117,12 @@ func TestGoneAndOutOfService(t *testing.T) {
 	w.want("n03", true, Nothing)
 	w.r.Forget("n02")
 	if got := len(w.r.Verdicts(w.now)); got != 4 {
-		t.Errorf("%d checked, want 4", got)
+		t.Errorf("got %d verdicts, want 4", got)
 	}
 }
 
-// Nodes that fall silent together are dead like any other. But they may be one side of a partition, so time alone
-// deletes none of their bindings.
+// Nodes that stop renewing their Leases at the same time count as dead. But no timeout deletes their bindings, because
+// they may be one side of a partition and still reach each other.
 func TestNothingGoesOfNodesThatMayReachEachOther(t *testing.T) {
 	w := newWard(t, 10)
 	w.silent["n09"] = true
@@ -143,7 +144,7 @@ func TestNothingGoesOfNodesThatMayReachEachOther(t *testing.T) {
 	w.want("n01", false, Learned)
 }
 
-// An hour counts only over an unbroken watch.
+// The hour after which a dead node's learned bindings are deleted starts again when the watch of the Leases breaks.
 func TestWatchBreaks(t *testing.T) {
 	w := newWard(t, 10)
 	w.silent["n01"] = true
@@ -151,7 +152,7 @@ func TestWatchBreaks(t *testing.T) {
 	w.want("n01", false, Nothing)
 	w.r.Watching(false, w.now)
 	if got := w.r.Verdicts(w.now); got != nil {
-		t.Errorf("checked without a watch: %v", got)
+		t.Errorf("got the verdicts %v without a watch, want none", got)
 	}
 	w.pass(5 * time.Minute)
 	w.r.Watching(true, w.now)
@@ -162,7 +163,7 @@ func TestWatchBreaks(t *testing.T) {
 	w.want("n01", false, Learned)
 }
 
-// The watch stalls for all others: no one is dead when it is back.
+// If the watch stalls and delivers no renewals for a while, no node counts as dead when it resumes.
 func TestStalledWatch(t *testing.T) {
 	w := newWard(t, 3)
 	w.r.Watching(false, w.now)
@@ -176,12 +177,12 @@ func TestStalledWatch(t *testing.T) {
 func TestOptions(t *testing.T) {
 	for _, o := range []Options{{Stale: time.Hour, Forget: time.Minute}, {Stale: -1}} {
 		if _, err := New(optiontest.Override(DefaultOptions(), o)); !errors.Is(err, ErrOptions) {
-			t.Errorf("%+v: %v", o, err)
+			t.Errorf("%+v: got the error %v, want ErrOptions", o, err)
 		}
 	}
 }
 
-// A node without a Lease, such as a router that is no agent's, is never dead.
+// A node that never had a Lease, such as a router without an agent, never counts as dead.
 func TestNodesWithoutLeases(t *testing.T) {
 	w := newWard(t, 5)
 	for i := range 8 {
@@ -209,7 +210,8 @@ func TestAnyNumberOfNodesMayBeDead(t *testing.T) {
 	}
 }
 
-// The leader reports an unbroken watch at every check, which must not restart the waiting.
+// Each verdict changes exactly at its time limit. The active replica reports a working watch at every check, and that
+// must not restart the timers.
 func TestVerdictAtTheLimits(t *testing.T) {
 	const stale, forget = 40 * second, 3600 * second
 	leased := Node{Exists: true, Lease: "1"}
@@ -228,7 +230,7 @@ func TestVerdictAtTheLimits(t *testing.T) {
 		{Node{Lease: "1"}, true, true, stale, Nothing, "gone, but"},
 		{Node{Lease: "1"}, true, false, stale + 1, All, "gone and"},
 		{Node{Exists: true}, true, true, forget, Nothing, "never"},
-		// Nothing goes in the first moments of a watch, as after a restore of etcd.
+		// Nothing is deleted shortly after a watch has started, because etcd may just have been restored.
 		{Node{}, true, true, stale, Nothing, "never"},
 		{Node{}, true, true, stale + 1, All, "neither"},
 		// Deleting the Lease of a dead node does not keep it alive.
@@ -237,18 +239,19 @@ func TestVerdictAtTheLimits(t *testing.T) {
 		d, _ := New(DefaultOptions())
 		d.Set(c.node, c.stored, 0)
 		if d.Verdicts(0) != nil {
-			t.Error("a verdict before the watch")
+			t.Error("got a verdict before the watch started, want none")
 		}
 		d.Watching(true, 0)
 		d.Watching(true, c.after)
 		d.Set(c.node, c.stored, c.after)
 		if v := d.Verdicts(c.after)[0]; v.Alive != c.alive || v.Delete != c.goes || !strings.Contains(v.Why, c.why) {
-			t.Errorf("%+v: %+v", c, v)
+			t.Errorf("%+v: got the wrong verdict %+v", c, v)
 		}
 	}
 }
 
-// A node that only lost the API server loses nothing, unless an operator confirms that it is off.
+// The controller deletes no binding of a node that has only lost its connection to the API server, unless an operator
+// confirms that the node is off.
 func TestNothingGoesWhileANodeMayForward(t *testing.T) {
 	for name, c := range map[string]struct {
 		change           func(*Node)

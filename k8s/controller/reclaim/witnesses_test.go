@@ -9,8 +9,8 @@ import (
 )
 
 func TestOneAgentCannotDeclareANodeDown(t *testing.T) {
-	// Each word is a renewal by the agent with that letter. "-" notes the node x as silent, and "+" as answering.
-	// A dot lets all Leases become stale.
+	// Each word in renewals is a Lease renewal by the agent with that letter. With "-" the agent reports that the node
+	// x does not answer, and with "+" that it answers. A dot lets all Leases become stale.
 	for _, c := range []struct {
 		name, renewals string
 		down           bool
@@ -19,10 +19,10 @@ func TestOneAgentCannotDeclareANodeDown(t *testing.T) {
 		{"two agree", "a- b- c a- b-", true},
 		{"the only other agent", "a- a-", true},
 		{"one of two, however often", "b a- a- a- a-", false},
-		{"a third reaches it", "a- b- a- b- c+", false},
-		{"a third had no time to object", "c a- a- b-", false},
+		{"a third agent reaches the node", "a- b- a- b- c+", false},
+		{"a third agent had no time to object", "c a- a- b-", false},
 		{"one withdraws its note", "a- b- a- b- b", false},
-		{"it renews its own Lease", "a- b- a- b- x", false},
+		{"the node renews its own Lease", "a- b- a- b- x", false},
 		{"the agent that reached it died", "b+ . a- a-", true},
 		{"the agents that found it silent died", "a- b- a- b- . c", false},
 	} {
@@ -36,7 +36,7 @@ func TestOneAgentCannotDeclareANodeDown(t *testing.T) {
 			w.Renewed(word[:1], notes["-"], notes["+"], now)
 		}
 		if got := w.Down(now)["x"]; got != c.down {
-			t.Errorf("%s: down is %t", c.name, got)
+			t.Errorf("%s: down is %t, want the opposite", c.name, got)
 		}
 	}
 }

@@ -35,8 +35,8 @@ const (
 	socketBuffer = 256 << 20
 	// try is the timeout of one attempt to reach a pod. A packet may be lost, so there are several attempts.
 	try = time.Second
-	// These are the numbers of attempts to reach an address. The constant silent applies if the address must
-	// not answer, and the constant patient if it must answer.
+	// silent is the number of attempts for an address that must not answer, and patient the number for one that must
+	// answer.
 	silent, patient = 2, 30
 )
 
