@@ -220,8 +220,12 @@ func selector(namespace string, query url.Values) (func(*stored) bool, error) {
 		return nil, apierrors.NewBadRequest("apisim cannot select by " + field)
 	}
 	return func(o *stored) bool {
-		return o != nil && (field == "" || valueOf(o.Object) == value) && (namespace == "" || o.GetNamespace() == namespace) &&
-			byLabel.Matches(labels.Set(o.GetLabels()))
+		if o == nil {
+			return false
+		}
+		inField := field == "" || valueOf(o.Object) == value
+		inNamespace := namespace == "" || o.GetNamespace() == namespace
+		return inField && inNamespace && byLabel.Matches(labels.Set(o.GetLabels()))
 	}, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -213,8 +214,11 @@ func pathOf(o *metav1.PartialObjectMetadata) string {
 	if !strings.Contains(o.APIVersion, "/") {
 		root = "/api/" + o.APIVersion
 	}
-	namespaced := o.Kind == "ServiceAccount" || o.Kind == "ConfigMap" || o.Kind == "Secret" || o.Kind == "Pod" || o.Kind == "StatefulSet" || o.Kind == "Lease" || o.Kind == "Role" || o.Kind == "RoleBinding" || o.Kind == v1alpha1.KindNetworkEndpoint ||
-		o.Kind == "Service" || o.Kind == "EndpointSlice" || o.Kind == "Deployment" ||
+	namespacedKinds := []string{
+		"ServiceAccount", "ConfigMap", "Secret", "Pod", "StatefulSet", "Lease", "Role", "RoleBinding",
+		"Service", "EndpointSlice", "Deployment", v1alpha1.KindNetworkEndpoint,
+	}
+	namespaced := slices.Contains(namespacedKinds, o.Kind) ||
 		strings.HasPrefix(o.APIVersion, client.CNIGroup) || strings.HasPrefix(o.APIVersion, "kubevirt.io/")
 	if !namespaced {
 		return root + "/" + plural

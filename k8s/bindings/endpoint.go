@@ -137,14 +137,17 @@ func (p *Static) settled(e *resolve.Endpoint) bool {
 		}
 		k := model.AddrKey(e.Network, a)
 		nb, _, ok := p.o.Source.Stored(k)
-		if !ok || !nb.Static || nb.Node == "" || e.HasReservation(k, &nb) || (nb.Endpoint.UID != e.UID && p.abandoned(&nb, p.o.Source.Claimants(k))) {
+		if !ok || !nb.Static || nb.Node == "" || e.HasReservation(k, &nb) {
+			return false
+		}
+		if nb.Endpoint.UID != e.UID && p.abandoned(&nb, p.o.Source.Claimants(k)) {
 			return false
 		}
 	}
 	return true
 }
 
-// The function conditions returns the Ready and Conflict conditions of an endpoint. The argument "whole" is
+// conditions returns the Ready and Conflict conditions of an endpoint. The argument "whole" is
 // true if the problems make the entire endpoint invalid, not just some of its addresses. The arguments "port"
 // and "why" are the results of StaticOptions.Port.
 func conditions(problems []model.Problem, whole bool, port, why string) (ready, conflict metav1.Condition) {

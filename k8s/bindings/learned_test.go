@@ -36,7 +36,7 @@ func forBothKinds(t *testing.T, test func(*rig, model.Key, model.Binding)) {
 	}
 }
 
-// write writes the binding b, with its version as the precondition, and returns the result.
+// write submits the binding b, with its version as the precondition, and returns the result.
 func (r *rig) write(op model.Op, k model.Key, b model.Binding) model.Result {
 	r.t.Helper()
 	r.learned.Write(model.Write{Seq: 1, Op: op, Key: k, New: b, From: b.Version})
@@ -125,7 +125,8 @@ func TestConflictTellsWhatThereIs(t *testing.T) {
 				for _, cost := range r.link.TakeCosts() {
 					requests += cost.Requests
 				}
-				if x.Outcome != model.Conflict || !x.Known || (x.Current == nil) != (c.holder == "") || (x.Current != nil && x.Current.Node != c.holder) || requests != c.requests {
+				wrongHolder := (x.Current == nil) != (c.holder == "") || (x.Current != nil && x.Current.Node != c.holder)
+				if x.Outcome != model.Conflict || !x.Known || wrongHolder || requests != c.requests {
 					r.t.Errorf("got the result %+v with the binding %+v after %d requests; want a conflict with the current binding", x, x.Current, requests)
 				}
 				if c.holder == "" && c.lag == 0 && r.write(model.OpCreate, k, b).Outcome != model.Stored {

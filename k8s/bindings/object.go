@@ -115,7 +115,7 @@ func resource(k source.Object) (client.Resource, string) {
 	return client.Resource{Name: v1alpha1.ResourceFDBEntries}, name
 }
 
-// The function shows reports whether the cache already contains the result r of a write. The argument
+// shows reports whether the cache already contains the result r of a write. The argument
 // "cached" is the object's version in the cache. The argument "exists" is false if the object is not in the
 // cache.
 func shows(cached model.Version, exists bool, r writer.Result) bool {

@@ -35,7 +35,8 @@ func (p *Static) refused(k source.Object) writer.Op {
 	}
 	want := metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: reasonOf(r.Problems[0].Is),
 		Message: messageOf(r.Problems), ObservedGeneration: r.Generation + 1, LastTransitionTime: metav1.NewTime(time.Now())}
-	if have != nil && have.Status == want.Status && have.Reason == want.Reason && have.Message == want.Message && have.ObservedGeneration == r.Generation {
+	sameText := have != nil && have.Status == want.Status && have.Reason == want.Reason && have.Message == want.Message
+	if sameText && have.ObservedGeneration == r.Generation {
 		return writer.Op{}
 	}
 	meta.SetStatusCondition(&conditions, want)

@@ -218,7 +218,8 @@ func (p *Static) choose(k model.Key, claimants []resolve.Endpoint, r *model.Bind
 		if stored && p.takesOver(k, r, e) {
 			return e
 		}
-		if owner == nil && stored && r.Static && (e.Owns(r) || e.HasReservation(k, r)) {
+		isStatic := stored && r.Static
+		if owner == nil && isStatic && (e.Owns(r) || e.HasReservation(k, r)) {
 			owner = e
 		}
 		first = cmp.Or(first, e)
@@ -248,8 +249,8 @@ func (p *Static) differs(k model.Key, r *model.Binding, e *resolve.Endpoint) boo
 		return true
 	}
 	if !k.IsNeighbor() {
-		return r.Segment != e.Segment || r.Profile != e.Profile || r.Roles != p.roles(e) || r.AutoconfigureIPv6 != e.Guest.AutoconfigureIPv6 ||
-			r.Groups != p.groupsOf(k, e, r)
+		endpointDiffers := r.Segment != e.Segment || r.Profile != e.Profile || r.AutoconfigureIPv6 != e.Guest.AutoconfigureIPv6
+		return endpointDiffers || r.Roles != p.roles(e) || r.Groups != p.groupsOf(k, e, r)
 	}
 	return r.MAC != e.MAC || r.Virtual != e.IsVirtual(k)
 }
@@ -260,13 +261,13 @@ func (p *Static) wanted(k model.Key, e *resolve.Endpoint, r *model.Binding) *mod
 		Reservation: reservationOf(k, e), Virtual: e.IsVirtual(k), Roles: p.roles(e), AutoconfigureIPv6: e.Guest.AutoconfigureIPv6, Groups: p.groupsOf(k, e, r)}
 }
 
-// The method roles returns the roles that the FDBEntry of the endpoint e should have.
+// roles returns the roles that the FDBEntry of the endpoint e should have.
 func (p *Static) roles(e *resolve.Endpoint) model.Roles {
 	n, _ := p.o.Source.Network(e.Network)
 	return e.BindingRoles(&n)
 }
 
-// The method claim returns an API write that turns the stored binding r into a static binding of the endpoint e.
+// claim returns an API write that turns the stored binding r into a static binding of the endpoint e.
 // The write also clears the fields that only learned bindings have.
 func (p *Static) claim(k model.Key, e *resolve.Endpoint, r *model.Binding) writer.Op {
 	b := p.wanted(k, e, r)

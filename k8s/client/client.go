@@ -74,7 +74,9 @@ func New(config *rest.Config) (*Client, error) {
 		return nil, fmt.Errorf("API client: %w", err)
 	}
 	group := func(path string, version schema.GroupVersion) rest.Interface {
-		c.APIPath, c.GroupVersion, c.NegotiatedSerializer = path, &version, codecs.WithoutConversion()
+		c.APIPath = path
+		c.GroupVersion = &version
+		c.NegotiatedSerializer = codecs.WithoutConversion()
 		r, failed := rest.RESTClientForConfigAndClient(c, connection)
 		err = cmp.Or(err, failed)
 		return withTimeout{r}

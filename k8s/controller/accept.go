@@ -97,7 +97,8 @@ func (p *allocator) holder(name string, l netip.Prefix, stored map[string]srv6No
 		}
 	}
 	for other, x := range stored {
-		if x.accepted.Overlaps(l) || (!x.refused && x.locator.Overlaps(l) && !(has && own.locator == l && own.age.Compare(x.age) < 0)) {
+		askedFirst := has && own.locator == l && own.age.Compare(x.age) < 0
+		if x.accepted.Overlaps(l) || (!x.refused && x.locator.Overlaps(l) && !askedFirst) {
 			found(other)
 		}
 	}

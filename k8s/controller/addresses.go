@@ -126,7 +126,8 @@ func parseUplink(value string) (string, error) {
 
 func parseNextHop(value string) (string, error) {
 	ip, err := netip.ParseAddr(value)
-	if err != nil || !ip.Is6() || ip.Is4In6() || ip.Zone() != "" || (!ip.IsGlobalUnicast() && !ip.IsLinkLocalUnicast()) {
+	plainIPv6 := err == nil && ip.Is6() && !ip.Is4In6() && ip.Zone() == ""
+	if !plainIPv6 || (!ip.IsGlobalUnicast() && !ip.IsLinkLocalUnicast()) {
 		return "", fmt.Errorf("%.50q is not a global or link-local IPv6 address: give the address of the node's uplink, without a zone", value)
 	}
 	return ip.String(), nil

@@ -15,7 +15,11 @@ import (
 )
 
 func TestAttachmentFollowsTheNode(t *testing.T) {
-	const address, uplink, nextHop = v1alpha1.AddressAnnotation, v1alpha1.UplinkAnnotation, v1alpha1.NextHopAnnotation
+	const (
+		address = v1alpha1.AddressAnnotation
+		uplink  = v1alpha1.UplinkAnnotation
+		nextHop = v1alpha1.NextHopAnnotation
+	)
 	current := attachment{"10.7.0.1", "eth7", "fe80::7"}
 	for name, c := range map[string]struct {
 		internal, external string

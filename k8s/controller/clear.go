@@ -84,7 +84,7 @@ type cleaner struct {
 	lastScope   map[string]reclaim.Scope
 }
 
-// The method "node" deletes the objects that one dead node left behind. v.Delete selects which of them may be
+// node deletes the objects that one dead node left behind. v.Delete selects which of them may be
 // deleted. To avoid needless requests, the method acts only if v.Delete has changed, an endpoint of the node
 // was deleted, or the node's periodic cleanup is due.
 func (c *cleaner) node(ctx context.Context, v reclaim.Verdict) {
@@ -124,7 +124,7 @@ func (c *cleaner) clear(ctx context.Context, v reclaim.Verdict) (deleted int, er
 		return 0, err
 	}
 	var released []*v1alpha1.NetworkEndpoint
-	// The map deleting has the UID of each endpoint of the dead node. The value is true if that endpoint's
+	// deleting has the UID of each endpoint of the dead node. The value is true if that endpoint's
 	// bindings must be removed.
 	deleting := map[string]bool{}
 	onNode := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", v.Node).String()}
@@ -218,14 +218,15 @@ func (c *cleaner) deleteSRv6Node(ctx context.Context, v reclaim.Verdict) error {
 	return client.IgnoreOutdated(c.client.SRv6Nodes().Delete(ctx, v.Node, client.Preconditions(x.version.UID, x.version.ResourceVersion)))
 }
 
-// The method bindings deletes FDBEntries or Neighbors of a dead node; the argument resource selects the kind.
+// bindings deletes FDBEntries or Neighbors of a dead node; the argument resource selects the kind.
 // v.Delete selects which bindings are deleted. In addition, a binding is deleted if the map "deleting" is true
 // for its endpoint. A binding that changed after it was listed is kept.
 func (c *cleaner) bindings(ctx context.Context, v reclaim.Verdict, resource string, deleting map[string]bool) (deleted int, err error) {
 	ofNode := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("status.managingNode", v.Node).String()}
 	err = eachBinding(ctx, c.client, resource, ofNode, func(b listedBinding) error {
 		ending, exists := deleting[b.endpoint.UID]
-		stale := ending || (v.Delete >= reclaim.Learned && !b.static) || (v.Delete == reclaim.All && !exists)
+		inScope := (v.Delete >= reclaim.Learned && !b.static) || (v.Delete == reclaim.All && !exists)
+		stale := ending || inScope
 		if b.unowned() || b.outside() || !stale {
 			return nil
 		}

@@ -95,7 +95,9 @@ func (e *externalPorts) setStatus(name string, x *source.NetworkObject, next *v1
 		c.Reason, c.Message = "NoHostAnswers", lease.Reason+": check the switch port that leads to "+x.External.Link()
 	case lease.Node != "":
 		next.External.ActiveNode = lease.Node
-		c.Status, c.Reason, c.Message = metav1.ConditionTrue, "Active", fmt.Sprintf("node %s holds the port on %s", lease.Node, x.External.Link())
+		c.Status = metav1.ConditionTrue
+		c.Reason = "Active"
+		c.Message = fmt.Sprintf("node %s holds the port on %s", lease.Node, x.External.Link())
 	case lease.Reason != "":
 		c.Reason, c.Message = "NoUsableNode", "no selected node can hold the port; "+lease.Reason
 	default:

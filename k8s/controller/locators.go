@@ -83,7 +83,7 @@ type allocator struct {
 	logged   map[string]string // for each Node, the last error that was logged about its SRv6Node
 
 	addresses map[string][]netip.Addr // all IPv6 addresses of each Node
-	// The function in the field "services" checks whether a prefix overlaps a Kubernetes Service address
+	// services checks whether a prefix overlaps a Kubernetes Service address
 	// range. It returns a description of that range, or "" if there is no overlap.
 	services func(netip.Prefix) string
 }
@@ -149,7 +149,9 @@ func (p *allocator) due(stored map[string]srv6Node) []string {
 func (p *allocator) missing(stored map[string]srv6Node) (names []string) {
 	for name, h := range p.hosts {
 		_, absent := p.absent[name]
-		if _, has := stored[name]; !has && !absent && (p.o.PodCIDR || p.o.Pool.IsValid() || h.locator != "") {
+		_, has := stored[name]
+		getsLocator := p.o.PodCIDR || p.o.Pool.IsValid() || h.locator != ""
+		if !has && !absent && getsLocator {
 			names = append(names, name)
 		}
 	}
@@ -165,7 +167,9 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 	if has {
 		delete(p.chosen, name)
 	}
-	if _, absent := p.absent[name]; !exists || (absent && !has) || (has && !x.managed) {
+	_, absent := p.absent[name]
+	unmanaged := has && !x.managed
+	if !exists || (absent && !has) || unmanaged {
 		delete(p.logged, name)
 		return writer.Op{}
 	}
@@ -226,7 +230,7 @@ func (p *allocator) setProblem(name string, err error) {
 	}
 }
 
-// The method locator returns the locator that a Node should have, or the zero Prefix if there is none. The
+// locator returns the locator that a Node should have, or the zero Prefix if there is none. The
 // first choice is the locator in the Node's annotation. The second is the current locator of its SRv6Node.
 // The third is a locator that was already chosen while the SRv6Node is being created. Otherwise the method
 // picks a new one.
@@ -257,7 +261,7 @@ func (p *allocator) locator(name string, h *host, stored map[string]srv6Node) (l
 // annotated returns the locator in a Node's annotation, or an error if it is invalid or conflicts.
 func (p *allocator) annotated(name string, h *host, stored map[string]srv6Node) (netip.Prefix, error) {
 	l, err := netip.ParsePrefix(h.locator)
-	if err != nil || !isGlobal6(l.Addr()) || l.Bits() < 32 || l.Bits() > 64 || l != l.Masked() {
+	if err != nil || !isGlobalPrefix(l, 32, 64) {
 		return netip.Prefix{}, locatorError{
 			cause:  fmt.Sprintf("annotation %s: %.50q is not a global IPv6 prefix of 32 to 64 bits", v1alpha1.LocatorAnnotation, h.locator),
 			remedy: "correct it",
@@ -329,8 +333,13 @@ func parseLocators(s string) (l Locators, err error) {
 		return l, nil
 	}
 	l.Pool, err = netip.ParsePrefix(s)
-	if err != nil || !isGlobal6(l.Pool.Addr()) || l.Pool.Bits() < 16 || l.Pool.Bits() > locatorBits || l.Pool != l.Pool.Masked() {
+	if err != nil || !isGlobalPrefix(l.Pool, 16, locatorBits) {
 		return l, fmt.Errorf("%q: give a global IPv6 prefix of 16 to %d bits without host bits, such as 2001:db8:1::/48, or podCIDR", s, locatorBits)
 	}
 	return l, nil
+}
+
+// isGlobalPrefix reports whether p is a global IPv6 prefix without host bits, with a length of minBits to maxBits.
+func isGlobalPrefix(p netip.Prefix, minBits, maxBits int) bool {
+	return isGlobal6(p.Addr()) && p.Bits() >= minBits && p.Bits() <= maxBits && p == p.Masked()
 }

@@ -32,7 +32,7 @@ type networks struct {
 	found    sync.Map // the findings of each Network, by its name, from its latest Decide
 
 	mu sync.Mutex
-	// The map "offered" holds the network IDs that this replica has allocated since its election, each with its
+	// offered holds the network IDs that this replica has allocated since its election, each with its
 	// Network's UID. It keeps an ID from being allocated twice while the watch cache does not show the first
 	// allocation yet.
 	offered map[int32]string
@@ -54,14 +54,16 @@ func (n *networks) Decide(name string) writer.Op {
 	ready := validity(x.Problems)
 	terminating := n.terminating(name)
 	if len(terminating) > 0 && ready.Status == metav1.ConditionTrue {
-		ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, "Terminating", terminating[0].Text()
+		ready.Status = metav1.ConditionFalse
+		ready.Reason = "Terminating"
+		ready.Message = terminating[0].Text()
 	}
 	set(ready)
 	// Do not write a duplicate ID to a Network's status. An ID in the status takes precedence, so the write
 	// could take the ID away from a valid Network. The resolver finds duplicates only among valid Networks,
 	// so invalid ones are checked here.
-	taken := ready.Reason == reasonDuplicateID ||
-		(next.ID == 0 && ready.Reason == "Invalid" && x.SpecID != 0 && n.view.OtherHasID(x.Version.UID, x.SpecID))
+	invalidAsksForID := next.ID == 0 && ready.Reason == "Invalid" && x.SpecID != 0
+	taken := ready.Reason == reasonDuplicateID || (invalidAsksForID && n.view.OtherHasID(x.Version.UID, x.SpecID))
 	if next.ID == 0 && !taken && x.SpecID >= 0 && x.SpecID <= v1alpha1.MaxID {
 		next.ID = n.idOf(&x)
 	}

@@ -22,7 +22,7 @@ import (
 // clusterRanges holds the addresses of the cluster's nodes, pods and Services. A Network should not overlap
 // them: a pod routes the Network's prefixes to picot, so it could no longer reach these addresses.
 type clusterRanges struct {
-	// The function changed is called with the address ranges of Nodes or Services that were added or removed.
+	// changed is called with the address ranges of Nodes or Services that were added or removed.
 	// It must not block.
 	changed func([]netip.Prefix)
 

@@ -37,7 +37,7 @@ type pools struct {
 	network func(name string) *v1alpha1.Network // returns a cached Network, or nil
 
 	mu sync.Mutex
-	// The map static holds, for each network, the addresses of its static Neighbors. It is nil until the
+	// static holds, for each network, the addresses of its static Neighbors. It is nil until the
 	// Neighbors have been listed.
 	static    map[string]map[netip.Addr]bool
 	dirty     map[string]bool      // the networks whose allocated addresses must be counted again
@@ -191,12 +191,14 @@ func (c poolCount) setStatus(s *v1alpha1.NetworkStatus) bool {
 	condition := metav1.Condition{Type: v1alpha1.ConditionPoolFull, Status: metav1.ConditionFalse, Reason: "AddressesFree",
 		Message: "addresses are free", ObservedGeneration: c.generation}
 	if f, full := c.finding(); full {
-		condition.Status, condition.Reason, condition.Message = metav1.ConditionTrue, "NoFreeAddress", f.Text()
+		condition.Status = metav1.ConditionTrue
+		condition.Reason = "NoFreeAddress"
+		condition.Message = f.Text()
 	}
 	return meta.SetStatusCondition(&s.Conditions, condition)
 }
 
-// The method finding returns the finding PoolFull for the first family without a free address.
+// finding returns the finding PoolFull for the first family without a free address.
 func (c poolCount) finding() (f finding.Finding, full bool) {
 	for _, u := range c.usage {
 		if err := u.Full(); err != nil {

@@ -27,7 +27,7 @@ import (
 // a burst of deletions.
 const releasePause = time.Second
 
-// The type reservations deletes the reserved bindings that no NetworkEndpoint asks for. There are two kinds.
+// reservations deletes the reserved bindings that no NetworkEndpoint asks for. There are two kinds.
 // A Neighbor is left over if an agent stops after allocating an address and before creating the endpoint. And
 // the bindings of a stopped VM are left over when its reservation is deleted or gets other addresses.
 // Kubernetes cannot delete those, because a cluster-scoped object cannot have an owner in a namespace.
@@ -70,7 +70,7 @@ func (r *reservations) noteNetworks(names []string) {
 	}
 }
 
-// The method check deletes the reserved bindings that no NetworkEndpoint asks for. A newly allocated address
+// check deletes the reserved bindings that no NetworkEndpoint asks for. A newly allocated address
 // is kept until this replica has seen it for r.after, because its endpoint may be about to be created.
 func (r *reservations) check(ctx context.Context) error {
 	seen, listed := map[string]time.Time{}, map[string]bool{}
@@ -84,7 +84,10 @@ func (r *reservations) check(ctx context.Context) error {
 			seen[b.uid] = since
 			listed[b.name] = true
 			held[b.endpoint.Namespace+"/"+b.reservation]++
-			if !b.unowned() || b.endpoint.Name == "" || (b.reservation == "" && (b.mac != "" || time.Since(since) < r.after)) {
+			if !b.unowned() || b.endpoint.Name == "" {
+				return nil
+			}
+			if b.reservation == "" && (b.mac != "" || time.Since(since) < r.after) {
 				return nil
 			}
 			return r.release(ctx, resource, &b)

@@ -20,7 +20,11 @@ import (
 // Lease, and publishes its key in every new SRv6Node.
 func TestRevocationNeedsNoOrder(t *testing.T) {
 	type steps = []any
-	const deleteNode, deleteSRv6Node, register = "delete the Node", "delete the SRv6Node", "register"
+	const (
+		deleteNode     = "delete the Node"
+		deleteSRv6Node = "delete the SRv6Node"
+		register       = "register"
+	)
 	for name, c := range map[string]struct {
 		steps           steps
 		stays, reported bool

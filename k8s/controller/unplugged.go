@@ -26,7 +26,7 @@ const (
 	unusedRate, unusedBurst = 2, 50
 )
 
-// The type unplugged deletes the reservation of an interface that was removed from its VM, or that has moved to
+// unplugged deletes the reservation of an interface that was removed from its VM, or that has moved to
 // another network. It waits until no endpoint uses the reservation.
 type unplugged struct {
 	client *client.Client

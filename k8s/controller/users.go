@@ -111,7 +111,7 @@ func (u *users) hasMembers(network string) bool {
 // namespacesShown is the maximum number of namespaces in the message of the InUse condition.
 const namespacesShown = 3
 
-// The method "of" returns a network's InUse condition. It also returns the prefixes that contain an address
+// of returns a network's InUse condition. It also returns the prefixes that contain an address
 // of an endpoint. The result ok is false until the endpoints have been listed.
 //
 // The condition's message neither counts nor names endpoints. If it did, each new pod would change the

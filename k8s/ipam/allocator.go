@@ -201,7 +201,7 @@ func (r *request) reserveAny(ctx context.Context, f *family) (netip.Addr, error)
 // used holds the addresses of one family that have a Neighbor.
 type used struct {
 	taken map[netip.Addr]bool
-	// The field "learned" holds the addresses that the allocator may take away if no address is free. They
+	// learned holds the addresses that the allocator may take away if no address is free. They
 	// are the learned addresses of one endpoint: the one that has the most of them.
 	learned []netip.Addr
 	// own is an address that is already reserved for the requesting endpoint, if there is one.

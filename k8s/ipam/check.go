@@ -152,7 +152,7 @@ func (c *checker) endpoint(e *v1alpha1.NetworkEndpoint) {
 	}
 }
 
-// The method neighbor checks one Neighbor. If the Neighbor is static and names an endpoint, that endpoint
+// neighbor checks one Neighbor. If the Neighbor is static and names an endpoint, that endpoint
 // must still have the Neighbor's IP address.
 func (c *checker) neighbor(o *v1alpha1.Neighbor) {
 	network := string(o.Spec.Network)

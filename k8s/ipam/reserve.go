@@ -204,7 +204,11 @@ func (a *Allocator) remove(ctx context.Context, n *v1alpha1.Neighbor) error {
 // Reserved reports whether a Neighbor only reserves its address: it names an endpoint, but the endpoint's
 // node has not filled in the MAC and UID yet.
 func Reserved(n *v1alpha1.Neighbor) bool {
-	return n.Spec.Source == v1alpha1.SourceStatic && n.Status != nil && n.Status.MAC == "" && n.Status.Endpoint != nil && n.Status.Endpoint.UID == ""
+	return n.Spec.Source == v1alpha1.SourceStatic &&
+		n.Status != nil &&
+		n.Status.MAC == "" &&
+		n.Status.Endpoint != nil &&
+		n.Status.Endpoint.UID == ""
 }
 
 // ReservePatch returns the JSON merge patch that takes a static binding from its deleted endpoint and keeps
@@ -220,7 +224,8 @@ func ReservePatch(reservation string) map[string]any {
 // it also owns the Neighbors of the pods that use it.
 func (r *request) owns(n *v1alpha1.Neighbor) bool {
 	s := n.Status
-	return reservedFor(n, r.endpoint) || (s != nil && s.Endpoint != nil && s.Endpoint.Namespace == r.endpoint.Namespace && s.Reservation == r.endpoint.Name)
+	usesReservation := s != nil && s.Endpoint != nil && s.Endpoint.Namespace == r.endpoint.Namespace && s.Reservation == r.endpoint.Name
+	return reservedFor(n, r.endpoint) || usesReservation
 }
 
 func reservedFor(n *v1alpha1.Neighbor, endpoint types.NamespacedName) bool {

@@ -71,7 +71,7 @@ func looksLikePolicy(text []byte) bool {
 	return bytes.Contains(text, []byte(model.KindPolicy)) || bytes.Contains(text, []byte(policy.ForAnnotation))
 }
 
-// The method unreadable records an error for a YAML document from which the object's kind or name could not
+// unreadable records an error for a YAML document from which the object's kind or name could not
 // be read.
 func (d *decoder) unreadable(line int, remedy, format string, args ...any) {
 	d.c.unreadable = true
@@ -114,7 +114,7 @@ func nodeOf(doc document) (node *yaml.Node, more bool) {
 	return resolveAlias(&n), !errors.Is(dec.Decode(&rest), io.EOF)
 }
 
-// The function shift adds an offset to the line numbers of a YAML node and all its descendants. No line
+// shift adds an offset to the line numbers of a YAML node and all its descendants. No line
 // number will exceed the argument "last". YAML aliases are not followed, because their targets would be
 // shifted twice.
 func shift(n *yaml.Node, by, last int) {
@@ -163,7 +163,8 @@ func (d *decoder) objectOrList(raw []byte, node *yaml.Node, line int, item bool)
 		d.unreadable(line, "write an object with apiVersion, kind and metadata", "not an object: %s", jsonReason(err))
 		return
 	}
-	if !item && strings.HasSuffix(head.Kind, "List") && (head.APIVersion == "v1" || head.APIVersion == v1alpha1.APIVersion || head.APIVersion == policy.APIVersion) {
+	knownVersion := head.APIVersion == "v1" || head.APIVersion == v1alpha1.APIVersion || head.APIVersion == policy.APIVersion
+	if !item && strings.HasSuffix(head.Kind, "List") && knownVersion {
 		_, items := resolvedChild(node, "items")
 		for i, raw := range head.Items {
 			var at *yaml.Node

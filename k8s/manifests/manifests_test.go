@@ -67,11 +67,13 @@ func TestLoadTheExample(t *testing.T) {
 	s, errs := Load(dir)
 	wantErrors(t, dir, errs)
 	n := s.Networks["red"]
-	if n.ID != 100 || n.MTU != 1446 || !n.LinkLocal || len(n.Prefixes) != 2 || !n.Learning.Enabled || n.PortSecurity != model.SecurityUnset {
+	hasDefaults := n.LinkLocal && n.Learning.Enabled && n.PortSecurity == model.SecurityUnset
+	if n.ID != 100 || n.MTU != 1446 || len(n.Prefixes) != 2 || !hasDefaults {
 		t.Errorf("the network was read wrongly: %+v", n)
 	}
 	e := s.Endpoints[model.EndpointKey{Namespace: "default", Name: "pod-a"}]
-	if e.Node != "node1" || e.MAC.String() != "02:00:00:00:00:0a" || len(e.Addresses) != 2 || e.Profile != "app=web;" || e.Interface != "veth-a" {
+	hasAddresses := e.MAC.String() == "02:00:00:00:00:0a" && len(e.Addresses) == 2
+	if e.Node != "node1" || !hasAddresses || e.Profile != "app=web;" || e.Interface != "veth-a" {
 		t.Errorf("the endpoint was read wrongly: %+v", e)
 	}
 	if s.Nodes["node1"].Locator != netip.MustParsePrefix("2001:db8:0:1::/64") {

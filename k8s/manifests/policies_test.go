@@ -24,7 +24,11 @@ spec:
 
 func TestNoMistakeInAManifestLiftsAPolicy(t *testing.T) {
 	edit := func(from, to string) string { return strings.Replace(dbPolicy, from, to, 1) }
-	const allows, closed, hidden = "isolates true, rules 1, hidden 0", "isolates true, rules 0, hidden 0", "isolates false, rules 0, hidden 1"
+	const (
+		allows = "isolates true, rules 1, hidden 0"
+		closed = "isolates true, rules 0, hidden 0"
+		hidden = "isolates false, rules 0, hidden 1"
+	)
 	for _, c := range []struct{ name, text, want string }{
 		{"a wrong value", edit("5432", "0"), closed},
 		{"an unknown field in a rule", edit("ports", "port"), closed},

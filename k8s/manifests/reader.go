@@ -222,7 +222,8 @@ func keep(c content, before []object) []object {
 	there := refs(good)
 	closed := refs(c.closed)
 	for _, o := range before {
-		if !there[o.ref] && (c.unreadable || c.refused[o.ref]) && !(closed[o.ref] && o.policy.Invalid) {
+		lostByMistake := !there[o.ref] && (c.unreadable || c.refused[o.ref])
+		if lostByMistake && !(closed[o.ref] && o.policy.Invalid) {
 			good = append(good, o)
 			there[o.ref] = true
 		}

@@ -80,7 +80,7 @@ type watcher struct {
 	lastFingerprint string
 }
 
-// The method follow moves the inotify watch to the new directory if the directory at w.dir has been replaced.
+// follow moves the inotify watch to the new directory if the directory at w.dir has been replaced.
 // It also watches the parent directory, to notice such a replacement. It ignores errors, because the next
 // poll calls it again.
 func (w *watcher) follow() {

@@ -140,7 +140,9 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		p, list := Parse(&o)
-		if (!p.Ingress.Isolates && !p.Egress.Isolates) || p.Invalid != (len(list) > 0) || (p.Invalid && len(p.Ingress.Rules)+len(p.Egress.Rules) > 0) {
+		isolates := p.Ingress.Isolates || p.Egress.Isolates
+		hasRules := len(p.Ingress.Rules)+len(p.Egress.Rules) > 0
+		if !isolates || p.Invalid != (len(list) > 0) || (p.Invalid && hasRules) {
 			t.Errorf("the policy %+v with the problems %v isolates nothing, or is inconsistent with them", p, list)
 		}
 	})

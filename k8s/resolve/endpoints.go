@@ -236,10 +236,14 @@ func usedBy(address fmt.Stringer, n *model.Network, b *model.Binding) string {
 // from using k. It returns nil if k has no static binding, or if e owns or shares the binding, or has
 // reserved it.
 func (r *Resolver) blockingBinding(e *Endpoint, k model.Key) *model.Binding {
-	if b := r.bindings.Binding(k); b != nil && b.Static && !e.Owns(b) && !e.Shares(k, b) && !e.HasReservation(k, b) {
-		return b
+	b := r.bindings.Binding(k)
+	if b == nil || !b.Static {
+		return nil
 	}
-	return nil
+	if e.Owns(b) || e.Shares(k, b) || e.HasReservation(k, b) {
+		return nil
+	}
+	return b
 }
 
 // defaultSecurity returns the port security that applies if the network sets none for the endpoint. It is on for

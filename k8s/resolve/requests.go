@@ -17,7 +17,7 @@ type idRequests struct {
 	changed []string // the networks that have changed since the last call of idRequests.take
 }
 
-// The method set records whether the named Network asks for the network ID id. It also marks the ID as
+// set records whether the named Network asks for the network ID id. It also marks the ID as
 // changed, so that the ID's owner is chosen again.
 func (c *idRequests) set(id uint32, name string, requested bool) {
 	c.dirty[id] = true
@@ -63,7 +63,7 @@ func (c *locatorRequests) set(p netip.Prefix, name string, requested bool) {
 	c.count[p.Bits()] += min(1, len(c.names[p])) - before
 }
 
-// The method take returns the sorted names of the nodes whose locators must be checked for conflicts again.
+// take returns the sorted names of the nodes whose locators must be checked for conflicts again.
 // These are the nodes that have changed since the last call, and the nodes whose locator may overlap that of
 // a changed node.
 func (c *locatorRequests) take() []string {
@@ -99,7 +99,7 @@ func (c *locatorRequests) nested(areas *lengths) bool {
 	return false
 }
 
-// The method "first" returns the shortest prefix q that contains p and for which wanted(q) is true. It tries
+// first returns the shortest prefix q that contains p and for which wanted(q) is true. It tries
 // the prefix lengths that have a nonzero count in l, and finally p itself. It returns the zero Prefix if none
 // matches.
 func (l *lengths) first(p netip.Prefix, wanted func(netip.Prefix) bool) netip.Prefix {

@@ -19,7 +19,7 @@ import (
 type Resolver struct {
 	node     string
 	bindings Bindings
-	// The field "previous" holds the last state of the previous agent process, as passed to Remember. If an
+	// previous holds the last state of the previous agent process, as passed to Remember. If an
 	// object is already invalid when the Resolver first sees it, the Resolver uses the version from this
 	// state.
 	previous model.State
@@ -36,7 +36,7 @@ type Resolver struct {
 	ids      idRequests
 	locators locatorRequests
 	links    map[link]map[string]bool // for each link, the networks that ask for an external port on it
-	// The map "blocked" holds the updated SRv6Nodes whose new locator overlaps the locator of another node.
+	// blocked holds the updated SRv6Nodes whose new locator overlaps the locator of another node.
 	// These updates are not in effect yet.
 	blocked  map[string]model.Node
 	claimed  map[model.Key][]model.EndpointKey     // for each MAC or IP address, the endpoints that ask for it
@@ -45,7 +45,7 @@ type Resolver struct {
 	segments segments
 	dirty    map[model.EndpointKey]bool // the endpoints whose state must be computed again after a change
 
-	// The field state holds the objects that are in effect. It omits the bindings,
+	// state holds the objects that are in effect. It omits the bindings,
 	// because the caller already stores them, and a second copy would waste memory.
 	state       model.State
 	delta       model.Delta

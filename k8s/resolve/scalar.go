@@ -130,7 +130,11 @@ func (p *problems) device(field, s string) string {
 
 // ValidDeviceName reports whether the kernel accepts s as the name of a device (dev_valid_name in net/core/dev.c).
 func ValidDeviceName(s string) bool {
-	return s != "" && len(s) <= maxInterface && s != "." && s != ".." && !strings.ContainsAny(s, "/: \t\n\v\f\r\x00")
+	return s != "" &&
+		len(s) <= maxInterface &&
+		s != "." &&
+		s != ".." &&
+		!strings.ContainsAny(s, "/: \t\n\v\f\r\x00")
 }
 
 func (p *problems) rangeOf(field string, v, lo, hi int32) int {

@@ -117,7 +117,10 @@ func (r *Resolver) storedSegment(e *endpointRow) uint32 {
 // then recognised by its device, whose name follows from the attachment.
 func (r *Resolver) remembered(e *endpointRow) (model.Endpoint, bool) {
 	last, ok := r.previous.Endpoints[e.EndpointKey]
-	return last, ok && (last.UID == e.UID || (e.Kept && last.Interface == e.Interface && cniapi.IsDeviceName(e.Interface)))
+	if !ok || last.UID == e.UID {
+		return last, ok
+	}
+	return last, e.Kept && last.Interface == e.Interface && cniapi.IsDeviceName(e.Interface)
 }
 
 // numberManifests sets the segments of endpoints from manifests. Every node must compute the same ones, regardless of
@@ -178,7 +181,11 @@ func (r *Resolver) followLabels(e *endpointRow) {
 	r.dirty[e.EndpointKey] = true
 	if e.podProfile != nil {
 		e.Profile = *e.podProfile
-	} else if b := r.bindings.Binding(model.MACKey(e.Network, e.MAC)); e.Attachment != "" && b != nil && b.Static && b.Segment == e.Segment && e.Owns(b) {
+		return
+	}
+	b := r.bindings.Binding(model.MACKey(e.Network, e.MAC))
+	ownEntry := b != nil && b.Static && b.Segment == e.Segment && e.Owns(b)
+	if e.Attachment != "" && ownEntry {
 		e.Profile = b.Profile
 	}
 }

@@ -72,7 +72,9 @@ func (s *snapshot) bindEndpoints(previous map[model.Key]*model.Binding) {
 		// gateway, so that a gateway configured later cannot take an endpoint's address.
 		n.Gateway = model.Gateway{}
 		for _, k := range e.Keys()[1:] {
-			if b := previous[k]; b != nil && b.Static && !b.Derived && e.Owns(b) && AddressProblem(model.Ref{}, "", k.IP.Addr(), &n) == nil {
+			b := previous[k]
+			owned := b != nil && b.Static && !b.Derived && e.Owns(b)
+			if owned && AddressProblem(model.Ref{}, "", k.IP.Addr(), &n) == nil {
 				s.bind(e, k)
 			}
 		}

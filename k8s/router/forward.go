@@ -29,7 +29,9 @@ func ParseForward(text string) (Forward, error) {
 	port, err := strconv.ParseUint(number, 10, 16)
 	f := Forward{Protocol: protocol, Port: uint16(port)}
 	f.To, _ = netip.ParseAddrPort(to) // the next check refuses the zero value
-	if a := f.To.Addr(); err != nil || port == 0 || f.protocolNumber() == 0 || f.To.Port() == 0 || !a.IsGlobalUnicast() || a.Is4In6() || a.Zone() != "" {
+	a := f.To.Addr()
+	validTarget := f.To.Port() != 0 && a.IsGlobalUnicast() && !a.Is4In6() && a.Zone() == ""
+	if err != nil || port == 0 || f.protocolNumber() == 0 || !validTarget {
 		return Forward{}, fmt.Errorf("invalid forwarded port %q: write it like 2222=10.0.0.9:22 or 53/udp=[fd00::9]:53", text)
 	}
 	return f, nil

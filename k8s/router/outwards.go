@@ -47,7 +47,8 @@ func (r *Router) routeOutwards() (written []string, err error) {
 				return o.Dst.String() == route.Dst.String() && o.Priority == route.Priority
 			}
 			same := func(o netlink.Route) bool {
-				return sameKey(o) && o.Type == route.Type && o.LinkIndex == route.LinkIndex && o.Gw.Equal(route.Gw) && o.MTU == route.MTU
+				sameNextHop := o.LinkIndex == route.LinkIndex && o.Gw.Equal(route.Gw)
+				return sameKey(o) && sameNextHop && o.Type == route.Type && o.MTU == route.MTU
 			}
 			if slices.ContainsFunc(routes[:i], sameKey) || slices.ContainsFunc(copies, same) {
 				continue

@@ -93,7 +93,12 @@ func (r *Router) forwardedPorts() (rules []rule) {
 // clampMSS returns the rule that fits TCP to the smaller MTU of the two interfaces, also where a firewall drops the
 // router's ICMP errors. The kernel never raises the MSS (net/netfilter/nft_exthdr.c).
 func clampMSS() rule {
-	const flagsOffset, syn, optionMSS = 13, 0x02, 2 // RFC 9293 sections 3.1 and 3.2
+	// These values are from RFC 9293 sections 3.1 and 3.2.
+	const (
+		flagsOffset = 13
+		syn         = 0x02
+		optionMSS   = 2
+	)
 	// tcp flags syn tcp option maxseg size set rt mtu
 	return append(protocol(unix.IPPROTO_TCP), transport(flagsOffset, 1), mask(syn), equals(syn),
 		&expr.Rt{Key: expr.RtTCPMSS, Register: 1},
@@ -116,7 +121,11 @@ func rejectFromNetworks() rule {
 // silence returns the chains that drop the ARP requests and Neighbor Solicitations from the networks. Answers to the
 // router's own requests still arrive.
 func silence() (nd, arp chain) {
-	const opOffset, request, solicitation = 6, 1, 135 // RFC 826, RFC 4861 section 4.3
+	const (
+		opOffset     = 6   // RFC 826
+		request      = 1   // RFC 826
+		solicitation = 135 // RFC 4861 section 4.3
+	)
 	arp = filter("silence", nftables.ChainHookRef(arpInput),
 		// iifname != eth0 arp operation request drop
 		slices.Concat(fromNetworks(), rule{network(opOffset, 2), equals(0, request)}, verdict(expr.VerdictDrop)))

@@ -116,7 +116,7 @@ func (l *connection) check(ctx context.Context, o metav1.ListOptions) error {
 	return nil
 }
 
-// The method regressed tells the Source that etcd was restored from a backup, and returns errRestored. The
+// regressed tells the Source that etcd was restored from a backup, and returns errRestored. The
 // parameter "at" is the API server's current resourceVersion, which is lower than a version seen earlier.
 func (l *connection) regressed(at uint64) error {
 	l.source.mu.Lock()

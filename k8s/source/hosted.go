@@ -41,7 +41,7 @@ func (s *Source) followHosted(ctx context.Context) {
 		current.end()
 		next.end()
 	}()
-	// The map "left" has an entry for each network whose bindings are watched. The value is the time at which
+	// left has an entry for each network whose bindings are watched. The value is the time at which
 	// the network's last endpoint left this node, or zero while the node still has one.
 	left := map[string]time.Time{}
 	for {

@@ -82,7 +82,7 @@ func (n *Networks) Run(ctx context.Context) {
 	})
 }
 
-// The method store caches those fields of the Network o that cannot be read from the Resolver. If o is nil,
+// store caches those fields of the Network o that cannot be read from the Resolver. If o is nil,
 // it removes the named Network from the cache.
 func (n *Networks) store(name string, o *v1alpha1.Network) {
 	n.mu.Lock()

@@ -19,10 +19,10 @@ type projection struct {
 	fdb       *table
 	neighbors *table
 	own       map[string]map[model.Key]bool // the static bindings that this node manages, by endpoint UID
-	// The map "refused" holds the invalid bindings. A binding of this node that becomes valid again stays in
+	// refused holds the invalid bindings. A binding of this node that becomes valid again stays in
 	// the map until its condition Ready=False has been removed.
 	refused map[model.Ref]*refusedRow
-	// The map unseen holds this node's writes of bindings that the API server has confirmed, but that no
+	// unseen holds this node's writes of bindings that the API server has confirmed, but that no
 	// watch has reported yet.
 	unseen map[model.Key]write
 

@@ -316,8 +316,8 @@ func TestOwnBindingsAreFiledByEndpoint(t *testing.T) {
 	}
 }
 
-// TestMigrationTarget: an endpoint whose MAC another one has is carried as dormant,
-// only if that one is of its namespace and has the same instance ID.
+// An endpoint may have the MAC of another endpoint only as the target of a migration: both must have the same
+// namespace and instance ID. Its port is then dormant.
 func TestMigrationTarget(t *testing.T) {
 	for _, c := range []struct {
 		name, source, target, namespace string
@@ -347,7 +347,7 @@ func TestMigrationTarget(t *testing.T) {
 				t.Fatalf("the endpoint in effect is %+v; want it in effect: %v", e, c.carried)
 			}
 			if e != nil && (!e.Standby || len(e.Addresses) != 1) {
-				t.Errorf("carried as %+v, want it dormant with its address", e)
+				t.Errorf("the endpoint is %+v, want it dormant with its address", e)
 			}
 			if b := d.FDB[model.MACKey("red", macOf(1))]; b == nil || b.Node != "n2" {
 				t.Errorf("the MAC is bound to %+v, want n2", b)

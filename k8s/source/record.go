@@ -33,7 +33,7 @@ type record struct {
 	node        string // the node that manages the binding, from status.managingNode
 	version     model.Version
 	diagnostics *diagnostics // the binding's validation problems and conditions; nil if it has neither
-	// The field "end" is true if the record stands for a bookmark event instead of a binding. The API server
+	// end is true if the record stands for a bookmark event instead of a binding. The API server
 	// sends that event once a watch has delivered all existing objects.
 	end bool
 }

@@ -93,7 +93,7 @@ func refusedIfMine(ref model.Ref, mine bool) []Object {
 	return []Object{refusedKey(ref)}
 }
 
-// The method unlisted forgets the invalid bindings of a kind that are missing from a complete list by the
+// unlisted forgets the invalid bindings of a kind that are missing from a complete list by the
 // watch v. It keeps those that are newer than rv, the version of the list.
 func (p *projection) unlisted(kind string, v views, rv uint64, listed map[string]bool) (keys []Object) {
 	for ref, r := range p.refused {

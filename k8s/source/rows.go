@@ -39,7 +39,7 @@ type rows struct {
 
 func (t *rows) get(k model.Key) *row { return t.networks[k.Network][k] }
 
-// The method put stores a binding that arrived through the watch v, unless a newer version is already cached.
+// put stores a binding that arrived through the watch v, unless a newer version is already cached.
 // In either case it adds v to the set of watches that have delivered the binding.
 func (t *rows) put(k model.Key, v views, rv uint64, value *model.Binding, binds bool) {
 	n := t.networks[k.Network]

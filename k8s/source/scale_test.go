@@ -65,7 +65,7 @@ var singleChanges = []struct {
 		o.Spec.ID = int32(10*n + round)
 		p.SetNetwork(o.Name, o)
 	}},
-	{"a Network that requests the ID of another is created or deleted", func(p *projection, n, round int) {
+	{"a Network with a duplicate ID is created or deleted", func(p *projection, n, round int) {
 		o := network("twin", int32(n/2), 9)
 		p.SetNetwork(o.Name, unlessGone(o, round%2 == 1))
 	}},

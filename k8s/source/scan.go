@@ -252,7 +252,7 @@ func ensure[T any](p **T) *T {
 	return *p
 }
 
-// The method stored parses the JSON of a whole API object, with its metadata, spec and status. It returns
+// stored parses the JSON of a whole API object, with its metadata, spec and status. It returns
 // false if the scanner cannot handle the object. The caller must then parse it with encoding/json.
 func (s *scanner) stored(h *header, spec, status func(name []byte)) bool {
 	s.object(func(name []byte) {

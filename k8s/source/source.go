@@ -66,7 +66,13 @@ type Gates struct {
 
 // Open reports whether the fields Networks, Nodes, Endpoints, Policies and Own are all true. It ignores the
 // fields Hosted and Held.
-func (g *Gates) Open() bool { return g.Networks && g.Nodes && g.Endpoints && g.Policies && g.Own }
+func (g *Gates) Open() bool {
+	return g.Networks &&
+		g.Nodes &&
+		g.Endpoints &&
+		g.Policies &&
+		g.Own
+}
 
 // Source watches the API server and caches the objects that concern one node. Create it with New.
 type Source struct {
@@ -81,7 +87,7 @@ type Source struct {
 	mu    sync.Mutex
 	p     *projection
 	epoch *epoch
-	// The map "synced" records which watches have received their initial list. The key is the kind of object,
+	// synced records which watches have received their initial list. The key is the kind of object,
 	// with the suffix "/own" if the watch covers only the bindings that this node manages.
 	synced      map[string]bool
 	gates       Gates
@@ -155,8 +161,9 @@ func (s *Source) Changes() <-chan struct{} { return s.changed }
 func (s *Source) Take() (model.Delta, Gates) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.gates.Policies = s.gates.Policies ||
-		(s.synced[model.KindPolicy] && s.gates.Networks && (s.synced[resolve.KindNamespace] || !s.p.NeedsLabels()))
+	if !s.gates.Policies {
+		s.gates.Policies = s.synced[model.KindPolicy] && s.gates.Networks && (s.synced[resolve.KindNamespace] || !s.p.NeedsLabels())
+	}
 	g := s.gates
 	g.Hosted = maps.Clone(g.Hosted)
 	g.Held = !slices.ContainsFunc(s.heldNetworks(), func(name string) bool { return !g.Hosted[name] })

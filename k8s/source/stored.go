@@ -50,7 +50,7 @@ func (t *table) notifyStored(k model.Key, old, now *model.Binding, first bool) {
 	}
 }
 
-// The type write describes a change that this node made to a learned binding, and that the API server has
+// write describes a change that this node made to a learned binding, and that the API server has
 // confirmed.
 type write struct {
 	revision uint64 // the first etcd revision that includes the change

@@ -139,7 +139,7 @@ func (t *table) regressed(list []*record, rv uint64) bool {
 	return false
 }
 
-// The method change calls the function edit, which may modify the cached binding k, and informs the Resolver.
+// change calls the function edit, which may modify the cached binding k, and informs the Resolver.
 // It appends the binding to keys if this node may have to write it to the API server. That is the case if a
 // local endpoint asks for the binding's MAC or address. It is also the case if this node manages the binding,
 // before or after the edit.

@@ -77,8 +77,11 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 				told()
 				if c.ends == nil {
 					s.forget(networks)
-				} else if s.recordResult(context.Background(), *c.ends, nil); !told() {
-					t.Error("Changes does not report the end")
+				} else {
+					s.recordResult(context.Background(), *c.ends, nil)
+					if !told() {
+						t.Error("Changes does not report the end of the failure")
+					}
 				}
 				if got := s.WatchFindings(true); len(got) != 0 {
 					t.Errorf("after the failure ended: got the findings %q, want none", got)

@@ -107,7 +107,7 @@ type entry struct {
 	again    bool
 	failures int
 	stalled  bool // the last write failed because the API server was down or busy
-	// The field "hold" is true if Enqueue and Touch must not shorten the current wait for the retry of a
+	// hold is true if Enqueue and Touch must not shorten the current wait for the retry of a
 	// failed write.
 	hold  bool
 	timer *time.Timer
@@ -335,7 +335,7 @@ func (w *Writer[K]) cacheCurrent(e *entry) bool {
 	return true
 }
 
-// The method skip ends the processing of the object k without a write. If the argument "idle" is true, the
+// skip ends the processing of the object k without a write. If the argument "idle" is true, the
 // object needs no write and the Writer forgets it. Otherwise the Writer keeps waiting until the watch cache
 // shows the object's previous write.
 func (w *Writer[K]) skip(k K, e *entry, idle bool) {

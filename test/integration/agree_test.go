@@ -117,7 +117,9 @@ func testDefaults(t *testing.T, s *apitest.Server) {
 	n.Spec.Learning = &v1alpha1.Learning{}
 	manifest, _ := resolve.ParseNetwork(n)
 	testnet.Must(t, create(s.Client(t), n))
-	if d := n.Spec.DHCP; n.Spec.Gateway.MAC == "" || d.Server == "" || d.RouterAdvertisements == "" || d.LeaseSeconds == 0 || n.Spec.Learning.Enabled == nil {
+	d := n.Spec.DHCP
+	hasDHCPDefaults := d.Server != "" && d.RouterAdvertisements != "" && d.LeaseSeconds != 0
+	if n.Spec.Gateway.MAC == "" || !hasDHCPDefaults || n.Spec.Learning.Enabled == nil {
 		t.Fatalf("a default is missing: %+v, %+v, %+v", n.Spec.Gateway, d, n.Spec.Learning)
 	}
 	stored, problems := resolve.ParseNetwork(n)

@@ -96,7 +96,8 @@ func TestControllerChecksNetworks(t *testing.T) {
 			var n v1alpha1.Network
 			testnet.Must(t, c.Get(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, name, &n))
 			x := meta.FindStatusCondition(n.Status.Conditions, kind)
-			if x == nil || x.Status != status || x.Reason != reason || x.ObservedGeneration != n.Generation || x.Message == "" {
+			current := x != nil && x.ObservedGeneration == n.Generation
+			if !current || x.Status != status || x.Reason != reason || x.Message == "" {
 				return fmt.Errorf("conditions %+v", n.Status.Conditions)
 			}
 			return nil

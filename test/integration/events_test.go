@@ -81,8 +81,8 @@ func TestEvents(t *testing.T) {
 			return fmt.Errorf("%d events", len(list))
 		}
 		e := list[0]
-		if e.Type != "Warning" || e.Reason != "Frozen" || e.Message != "moved 6 times" || e.InvolvedObject.UID != "u2" ||
-			e.Source.Host != "node-a" || e.Namespace != "default" {
+		rightText := e.Type == "Warning" && e.Reason == "Frozen" && e.Message == "moved 6 times"
+		if !rightText || e.InvolvedObject.UID != "u2" || e.Source.Host != "node-a" || e.Namespace != "default" {
 			t.Fatalf("the Event has a wrong field: %+v", e)
 		}
 		return nil

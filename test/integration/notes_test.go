@@ -27,7 +27,8 @@ func TestControllerThatSeesNoRenewalDeletesNothing(t *testing.T) {
 	f.untilHas(b, "shfL")
 }
 
-// A node has lost the API server and its Node object. The first agent reports throughout that it is silent.
+// One agent's report that a node is silent does not make the controller delete that node's bindings. In this test
+// the node has lost its connection to the API server, and its Node object is deleted.
 func TestOneAgentsNotesDeleteNoBindings(t *testing.T) {
 	t.Parallel()
 	s := server(t)

@@ -41,8 +41,10 @@ func TestPoliciesMatchOnlyOurs(t *testing.T) {
 			bound++
 			for _, m := range matched(p.Spec.MatchConstraints, b.Spec.MatchResources) {
 				t.Logf("%s: %s", b.Name, m)
-				if !ownAccountOnly(&p) && !failsOpen(&p) && !strings.HasPrefix(m, "picot.dev/") && m != "coordination.k8s.io/leases in picot-nodes" &&
-					m != "coordination.k8s.io/leases in picot-nodes,picot-system" {
+				ownResource := strings.HasPrefix(m, "picot.dev/") ||
+					m == "coordination.k8s.io/leases in picot-nodes" ||
+					m == "coordination.k8s.io/leases in picot-nodes,picot-system"
+				if !ownAccountOnly(&p) && !failsOpen(&p) && !ownResource {
 					t.Errorf("binding %s of policy %s matches %s: not picot's", b.Name, p.Name, m)
 				}
 			}

@@ -185,8 +185,12 @@ func (r *rig) life(t *testing.T) {
 		t.Errorf("the writes for the new endpoint are %v, want %v", got, want)
 	}
 	f := r.fdb(t, net, mac(1))
-	if f == nil || f.Spec.Source != "static" || f.Status.ManagingNode != "node-a" || f.Status.Segment == 0 || f.Status.Endpoint.UID != string(e.UID) ||
-		f.Labels[v1alpha1.NetworkLabel] != net || len(f.OwnerReferences) != 1 || f.OwnerReferences[0].Name != net {
+	if f == nil {
+		t.Fatal("the endpoint has no FDBEntry")
+	}
+	ofEndpoint := f.Status.ManagingNode == "node-a" && f.Status.Segment != 0 && f.Status.Endpoint.UID == string(e.UID)
+	ofNetwork := f.Labels[v1alpha1.NetworkLabel] == net && len(f.OwnerReferences) == 1 && f.OwnerReferences[0].Name == net
+	if f.Spec.Source != "static" || !ofEndpoint || !ofNetwork {
 		t.Errorf("the FDBEntry has a wrong field: %+v", f)
 	}
 	for _, ip := range []string{"10.0.0.1", "fd00::1"} {
@@ -245,12 +249,15 @@ func (r *rig) claim(t *testing.T) {
 	r.untilReady(t, e)
 	r.bothAgree(t)
 	got := r.fdb(t, net, mac(1))
-	if got.Spec.Source != "static" || got.UID != f.UID || got.Status.ManagingNode != "node-a" || got.Status.Moves != 0 || got.Status.LastObserved != nil || got.Status.FrozenUntil != nil {
-		t.Errorf("claimed: %+v %+v", got.Spec, got.Status)
+	cleared := got.Status.Moves == 0 && got.Status.LastObserved == nil && got.Status.FrozenUntil == nil
+	if got.Spec.Source != "static" || got.UID != f.UID || got.Status.ManagingNode != "node-a" || !cleared {
+		t.Errorf("the endpoint has not fully taken over the learned FDBEntry: %+v %+v", got.Spec, got.Status)
 	}
 	gotN := r.neighbor(t, net, "10.0.0.1")
-	if gotN.Spec.Source != "static" || gotN.UID != nb.UID || string(gotN.Status.MAC) != mac(1) || gotN.Status.ManagingNode != "node-a" || gotN.Status.Router != nil || gotN.Status.Moves != 0 {
-		t.Errorf("claimed: %+v %+v", gotN.Spec, gotN.Status)
+	cleared = gotN.Status.Router == nil && gotN.Status.Moves == 0
+	ofEndpoint := string(gotN.Status.MAC) == mac(1) && gotN.Status.ManagingNode == "node-a"
+	if gotN.Spec.Source != "static" || gotN.UID != nb.UID || !ofEndpoint || !cleared {
+		t.Errorf("the endpoint has not fully taken over the learned Neighbor: %+v %+v", gotN.Spec, gotN.Status)
 	}
 	w := r.a.countedWrites()
 	if w["patch fdbentries ok"] != 1 || w["patch neighbors ok"] != 1 || w["create fdbentries ok"]+w["create neighbors ok"] != 0 {

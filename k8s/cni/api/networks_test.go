@@ -80,7 +80,8 @@ func FuzzParseNetworks(f *testing.F) {
 		list, _ := ParseNetworks(text)
 		seen := map[string]bool{"": true, ".": true, "..": true, "all": true}
 		for i, s := range list {
-			if i >= MaxInterfaces || seen[s.Interface] || len(s.Interface) > 15 || strings.ContainsAny(s.Interface+s.Network, "/%\x00") || len(s.IPs) > MaxAddresses {
+			unsafeName := seen[s.Interface] || len(s.Interface) > 15 || strings.ContainsAny(s.Interface+s.Network, "/%\x00")
+			if unsafeName || i >= MaxInterfaces || len(s.IPs) > MaxAddresses {
 				t.Fatalf("%q was accepted with an unsafe name or too many entries: %+v", text, list)
 			}
 			seen[s.Interface] = true

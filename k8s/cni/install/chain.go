@@ -194,8 +194,10 @@ func (n Node) addPicot(c *chain, path string) error {
 func (c *chain) matchesFile(path string) bool {
 	got, err := readChain(path)
 	n := len(c.plugins)
-	return err == nil && got.mode == c.mode && reflect.DeepEqual(got.fields, c.fields) &&
-		len(got.plugins) >= n && reflect.DeepEqual(got.plugins[:n], c.plugins) && !slices.ContainsFunc(got.plugins[n:], isPicot)
+	if err != nil || got.mode != c.mode || !reflect.DeepEqual(got.fields, c.fields) {
+		return false
+	}
+	return len(got.plugins) >= n && reflect.DeepEqual(got.plugins[:n], c.plugins) && !slices.ContainsFunc(got.plugins[n:], isPicot)
 }
 
 func isPicot(plugin any) bool { return pluginType(plugin) == Binary }

@@ -79,7 +79,7 @@ func (c *call) previousResult() (*current.Result, error) {
 		return nil, errors.New(`the network configuration names no network: add "network": "NAME", or put the plugin behind another one`)
 	case c.RawPrevResult == nil:
 		return &current.Result{CNIVersion: current.ImplementedSpecVersion}, nil
-	case !c.existing() && (c.Network != "" || len(c.IPAM) > 0 || c.IsDefaultGateway || c.tap()):
+	case !c.existing() && c.configuresNetwork():
 		return nil, errors.New("behind another plugin the pod's annotation picot.dev/networks names the networks: remove network, ipam, isDefaultGateway and deviceType from the configuration")
 	}
 	if err := version.ParsePrevResult(&c.PluginConf); err != nil {
@@ -92,6 +92,11 @@ func (c *call) previousResult() (*current.Result, error) {
 	return result, err
 }
 
+// configuresNetwork reports whether the CNI configuration has a setting that applies to a single network.
+func (c *call) configuresNetwork() bool {
+	return c.Network != "" || len(c.IPAM) > 0 || c.IsDefaultGateway || c.tap()
+}
+
 // attach creates the pod's interfaces, and removes them again if it fails.
 //
 // An interface is added to the CNI result only if the CNI configuration names its network. Interfaces that
@@ -99,7 +104,7 @@ func (c *call) previousResult() (*current.Result, error) {
 // addresses as the Pod's IPs. And the CHECK command of other plugins would fail, because each expects all
 // addresses in the result on its own interface.
 func (c *call) attach(netns ns.NetNS, result *current.Result) (err error) {
-	// The variable "given" is the interface that an earlier CNI plugin has moved into the pod, or nil if
+	// given is the interface that an earlier CNI plugin has moved into the pod, or nil if
 	// there is none.
 	var given netlink.Link
 	if c.existing() && c.PrevResult != nil {

@@ -39,7 +39,7 @@ const (
 	ipv6Metric = 1024
 )
 
-// The method routes returns the routes to add in the pod. These include the routes that the pod requested,
+// routes returns the routes to add in the pod. These include the routes that the pod requested,
 // and default routes if requested. Each prefix of the network in which the pod has no address also gets a
 // route via the gateway.
 func (c *call) routes(a *cniapi.Attachment) (routes []*types.Route) {
@@ -172,7 +172,11 @@ func podRoutes() ([]netlink.Route, error) {
 		return nil, fmt.Errorf("list the pod's routes: %w", err)
 	}
 	return slices.DeleteFunc(routes, func(r netlink.Route) bool {
-		return r.Dst == nil || r.Dst.IP.IsMulticast() || r.Dst.IP.Equal(net.IPv4bcast) || (r.Dst.IP.To4() == nil && r.Dst.IP.IsLinkLocalUnicast())
+		if r.Dst == nil {
+			return true
+		}
+		linkLocal6 := r.Dst.IP.To4() == nil && r.Dst.IP.IsLinkLocalUnicast()
+		return r.Dst.IP.IsMulticast() || r.Dst.IP.Equal(net.IPv4bcast) || linkLocal6
 	}), nil
 }
 

@@ -16,7 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A device that the plugin did not make outlives its pod. The endpoint loses the device when its lock is released.
+// A device that the plugin did not create still exists after its pod has ended. It belongs to an endpoint only while
+// that endpoint's attachment holds the device's lock.
 func TestEndpointLosesADeviceWithItsClaim(t *testing.T) {
 	locks := cniapi.DeviceLocksIn(t.TempDir())
 	s := &Server{o: Options{DeviceLocks: locks, Exists: func(string) (bool, error) { return true, nil }}}

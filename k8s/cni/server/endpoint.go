@@ -197,7 +197,7 @@ func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attach
 	}
 }
 
-// The method allocate sets the IP addresses of the attachment a and its endpoint e. If an IPAM plugin or a
+// allocate sets the IP addresses of the attachment a and its endpoint e. If an IPAM plugin or a
 // reservation provides addresses, it uses those. Otherwise it reserves the addresses that the pod asked for,
 // and one address of each IP family that is still missing.
 func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects, a *cniapi.Attachment, e *v1alpha1.NetworkEndpoint) error {

@@ -82,7 +82,8 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 		check(g.IPv6())
 	}
 	for _, server := range n.DHCP.DNSServers {
-		if ((server.Is4() && gets4) || (server.Is6() && gets6)) && !g.Reaches(server) {
+		getsFamily := (server.Is4() && gets4) || (server.Is6() && gets6)
+		if getsFamily && !g.Reaches(server) {
 			found = append(found, defect{
 				cause:  fmt.Sprintf("Network %s has no route to its name server %s", n.Name, server),
 				remedy: "add a route to spec.routes of the Network, or change its spec.dhcp.dnsServers",

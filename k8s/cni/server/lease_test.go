@@ -87,7 +87,8 @@ func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
 			c.after(n)
 		}
 		got := append(undeliveredToGuest(n, e), lease.disagreements(n, e)...)
-		if (c.want == "" && len(got) > 0) || (c.want != "" && (len(got) != 1 || !strings.Contains(got[0].cause, c.want))) {
+		found := len(got) == 1 && strings.Contains(got[0].cause, c.want)
+		if (c.want == "" && len(got) > 0) || (c.want != "" && !found) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
 		}
 	}

@@ -88,7 +88,8 @@ func (s *Server) checkLimits(r *cniapi.Request, planned []cniapi.Attachment, may
 	for _, e := range s.o.Source.Endpoints() {
 		ifname := e.Name[strings.LastIndexByte(e.Name, '.')+1:]
 		replaced := slices.ContainsFunc(planned, func(a cniapi.Attachment) bool { return a.Endpoint == e.Name })
-		if e.Namespace != r.Pod.Namespace || e.Attachment == "" || (e.Deleting && !e.Kept) || replaced || e.Name != cniapi.EndpointName(r.Pod.Name, ifname) {
+		ofPod := e.Namespace == r.Pod.Namespace && e.Attachment != "" && e.Name == cniapi.EndpointName(r.Pod.Name, ifname)
+		if !ofPod || (e.Deleting && !e.Kept) || replaced {
 			continue
 		}
 		if there, err := s.hasDevice(e.Attachment, e.Interface); err != nil {

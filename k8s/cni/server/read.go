@@ -47,7 +47,7 @@ func (s *Server) passOn(r *cniapi.Request, path string, o *podObjects) {
 	time.AfterFunc(reuseTime, func() { s.passed.CompareAndDelete(key, o) })
 }
 
-// The method objects returns the Kubernetes objects that the request r needs. One CNI ADD makes several
+// objects returns the Kubernetes objects that the request r needs. One CNI ADD makes several
 // requests, and each can save the Pod and its Namespace for the next. If no recent objects were saved for
 // this URL path, the method reads the Pod from the API server.
 func (s *Server) objects(ctx context.Context, r *cniapi.Request, path string) (*podObjects, error) {
@@ -93,7 +93,7 @@ func (s *Server) pod(ctx context.Context, p cniapi.Pod) (*corev1.Pod, error) {
 	return o, nil
 }
 
-// The method namespace returns the metadata of a pod's Namespace. The first call reads it from the API server
+// namespace returns the metadata of a pod's Namespace. The first call reads it from the API server
 // and caches it in o.
 func (s *Server) namespace(ctx context.Context, o *podObjects) (*metav1.ObjectMeta, error) {
 	if o.namespace == nil {

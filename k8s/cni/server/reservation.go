@@ -199,8 +199,11 @@ func (s *Server) planMAC(ctx context.Context, r *cniapi.Request, res *reservatio
 func (s *Server) reserve(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) (err error) {
 	if res.user != nil {
 		err = s.shareAddresses(res.user, a)
-	} else if err = s.checkMAC(ctx, res, pod, a); err == nil {
-		err = s.reserveAddresses(ctx, res, pod, a)
+	} else {
+		err = s.checkMAC(ctx, res, pod, a)
+		if err == nil {
+			err = s.reserveAddresses(ctx, res, pod, a)
+		}
 	}
 	if err == nil {
 		err = s.store(ctx, res, a)

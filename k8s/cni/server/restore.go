@@ -51,7 +51,9 @@ func (c *checker) maintain(ctx context.Context, r *record) error {
 	if r.lost {
 		c.endGuest(ctx, r)
 	}
-	if pod, ok := c.pods.Get(r.podKey()); ok && belongsTo(r, pod) && !ended(pod) && (!deleted || pod.DeletionTimestamp != nil) {
+	pod, ok := c.pods.Get(r.podKey())
+	podRuns := ok && belongsTo(r, pod) && !ended(pod)
+	if podRuns && (!deleted || pod.DeletionTimestamp != nil) {
 		if r.lost && unplugged(pod, r.Interface) {
 			c.records.drop(func(x *record) bool { return x == r })
 		}
@@ -107,7 +109,9 @@ func (c *checker) recreate(ctx context.Context, r *record, old *resolve.Endpoint
 		}
 	}
 	e := r.Endpoint.DeepCopy()
-	e.UID, e.Finalizers, e.OwnerReferences[0].UID = "", []string{v1alpha1.EndpointFinalizer}, pod.UID
+	e.UID = ""
+	e.Finalizers = []string{v1alpha1.EndpointFinalizer}
+	e.OwnerReferences[0].UID = pod.UID
 	e, err := c.o.Client.Endpoints(e.Namespace).Create(ctx, e, metav1.CreateOptions{})
 	if apierrors.IsAlreadyExists(err) {
 		return errors.New("another NetworkEndpoint has its name, or a foreign finalizer holds it: remove that")

@@ -72,7 +72,7 @@ type Server struct {
 	o     Options
 	slots chan struct{} // slots is a semaphore that limits how many pods are attached at the same time.
 
-	// The map "passed" caches a Pod and its Namespace between the requests of one CNI ADD, so that they are
+	// passed caches a Pod and its Namespace between the requests of one CNI ADD, so that they are
 	// read only once. Its keys have the type nextRequest, and its values the type *podObjects.
 	passed sync.Map
 

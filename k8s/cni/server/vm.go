@@ -39,7 +39,7 @@ type virtualMachine struct {
 	machine  *multus.VM // machine is nil if the instance has no VirtualMachine.
 }
 
-// The method virtualMachine returns the VM of a pod, or nil for an ordinary pod. Only the first call for a
+// virtualMachine returns the VM of a pod, or nil for an ordinary pod. Only the first call for a
 // pod with KubeVirt's labels makes requests to the API server; the result is cached in o.
 //
 // A pod's author can write any label and owner reference. So the owner counts only if it exists with that

@@ -163,7 +163,7 @@ func TestWatchBreaks(t *testing.T) {
 	w.want("n01", false, Learned)
 }
 
-// If the watch stalls and delivers no renewals for a while, no node counts as dead when it resumes.
+// If the watch is down for hours, no node counts as dead when it resumes.
 func TestStalledWatch(t *testing.T) {
 	w := newWard(t, 3)
 	w.r.Watching(false, w.now)

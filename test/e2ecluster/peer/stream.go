@@ -88,7 +88,10 @@ func count() error {
 	fmt.Println("listening")
 	var seen []bool
 	once, twice := 0, 0
-	for b, ended, last := make([]byte, numberLen), inputEnded(), time.Now(); ; {
+	b := make([]byte, numberLen)
+	ended := inputEnded()
+	last := time.Now()
+	for {
 		if _, err := unix.Read(fd, b); err != nil {
 			if ended() && time.Since(last) > 2*time.Second {
 				break
