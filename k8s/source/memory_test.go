@@ -37,7 +37,7 @@ func TestMemoryOfBindings(t *testing.T) {
 	full := heap() - before
 	d := p.Take()
 	if len(d.FDB) != entries || len(d.Neighbors) != 3*entries { // each MAC also has a link-local address
-		t.Fatalf("%d entries, %d neighbors", len(d.FDB), len(d.Neighbors))
+		t.Fatalf("the delta has %d entries and %d neighbors, want every entry and three neighbors for each", len(d.FDB), len(d.Neighbors))
 	}
 	d.FDB, d.Neighbors = nil, nil
 	kept := heap() - before

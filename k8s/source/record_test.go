@@ -73,7 +73,7 @@ func TestOneBadObject(t *testing.T) {
 	newer := func(raw []byte, from, to string) []byte {
 		s := strings.Replace(string(raw), from, to, 1)
 		if s == string(raw) {
-			t.Fatalf("no %s in %s", from, raw)
+			t.Fatalf("the text %s that the test replaces is missing from %s", from, raw)
 		}
 		return []byte(strings.Replace(s, `"resourceVersion":"`, `"resourceVersion":"9`, 1))
 	}

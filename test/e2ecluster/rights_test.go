@@ -49,7 +49,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) {
-			t.Errorf("in %s, %v", namespace, testnet.Changed(want, got))
+			t.Errorf("the agent's rights in the namespace %s differ from the list: %v", namespace, testnet.Changed(want, got))
 		}
 	}
 }

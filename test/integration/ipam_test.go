@@ -159,7 +159,7 @@ func (r *rig) full(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil || len(got) != 1 || by[got[0]] != "" {
-				t.Errorf("%s got %v: %v", name, got, err)
+				t.Errorf("the allocation for %s returned %v and the error %v, want one new address", name, got, err)
 				return
 			}
 			by[got[0]] = name
@@ -346,7 +346,7 @@ func TestManyAllocationsAtOnce(t *testing.T) {
 				got, err := a.Allocate(ctx(), net, named(name), "", nil)
 				mu.Lock()
 				if err != nil || len(got) != 1 {
-					t.Errorf("%s got %v: %v", name, got, err)
+					t.Errorf("the allocation for %s returned %v and the error %v, want one address", name, got, err)
 				} else if by[got[0]] != "" {
 					t.Errorf("%s got %v, which %s already has", name, got, by[got[0]])
 				} else {

@@ -147,7 +147,7 @@ func auditedVerbs(t *testing.T, path, program string) []string {
 			continue
 		}
 		if e.ResponseStatus.Code == 403 {
-			t.Errorf("forbidden: %s %s/%s", e.Verb, e.ObjectRef.Resource, e.ObjectRef.Subresource)
+			t.Errorf("the API server refused a request for lack of rights: %s %s/%s", e.Verb, e.ObjectRef.Resource, e.ObjectRef.Subresource)
 		}
 		set[verbOn(e.Verb, e.ObjectRef.Resource, e.ObjectRef.Subresource)] = true
 	}

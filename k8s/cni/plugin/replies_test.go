@@ -81,7 +81,7 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 			} {
 				for _, size := range []int{11, 2000, 5000} { // these sizes fit both MTUs, only one, and neither
 					if err := echo(from, "udp", to+":53", size); err != nil {
-						t.Fatalf("%d bytes to %s: %v", size, to, err)
+						t.Fatalf("a request of %d bytes to %s got no answer: %v", size, to, err)
 					}
 				}
 				for _, protocol := range []string{"udp", "tcp"} {
