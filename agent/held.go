@@ -22,7 +22,7 @@ type delayed struct {
 	files []string // the truncated manifest files, if they are the reason for the delay
 	lost  model.Loss
 
-	// The field hosted is copied from the latest update. It holds the networks whose bindings have been fully
+	// hosted is copied from the latest update. It holds the networks whose bindings have been fully
 	// loaded from the API server.
 	hosted map[string]bool
 }
@@ -67,7 +67,7 @@ func (a *Agent) hold(now time.Time, u *update) model.Delta {
 	return a.endHold()
 }
 
-// The method accident checks whether the deletions in the update u look like a mistake. It returns the reason
+// accident checks whether the deletions in the update u look like a mistake. It returns the reason
 // if they do, and "" otherwise.
 func (a *Agent) accident(u *update, lost model.Loss) string {
 	switch {

@@ -128,7 +128,7 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 	group.Go(func() { k.ports.Run(ctx) })
 	opened := false
 	relists := uint64(0)
-	// The map "here" holds the network of each endpoint on this node. It is needed only at startup, to tell
+	// here holds the network of each endpoint on this node. It is needed only at startup, to tell
 	// when the bindings of all these networks have been listed.
 	here := map[model.EndpointKey]string{}
 	for {
@@ -206,7 +206,7 @@ func allListed(here map[model.EndpointKey]string, d *model.Delta, g *source.Gate
 	return g.Open() && g.Held
 }
 
-// The method write runs k.writeAll, which does the agent's writes to the API server. It first waits until
+// write runs k.writeAll, which does the agent's writes to the API server. It first waits until
 // this process is the node's only agent. k.writeAll then runs only while this agent holds the node's Lease.
 func (k *kube) write(ctx context.Context) {
 	select {

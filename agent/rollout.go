@@ -40,7 +40,7 @@ const (
 // compareWithOld checks that this agent can replace the running agent without losing ports or connectivity.
 // If not, the error wraps ErrRefused. If the old agent has exited, the error is upgrade.ErrOldEnded.
 func (a *Agent) compareWithOld(ctx context.Context) error {
-	// The variable "lost" lists the endpoints that the old agent has and that this agent does not have. An
+	// lost lists the endpoints that the old agent has and that this agent does not have. An
 	// endpoint stays in the list only if it is missing in every comparison, because the old agent may see a
 	// new pod a moment earlier than this agent.
 	var lost []string
@@ -97,7 +97,7 @@ func (a *Agent) admitTrial(old *status.Status) error {
 // trial is the state of a new agent from the takeover until the agent first becomes ready.
 type trial struct {
 	began time.Time
-	// The field nodes lists the other nodes that answered the old agent's probes. The new agent is not ready
+	// nodes lists the other nodes that answered the old agent's probes. The new agent is not ready
 	// until one of these nodes answers a probe from the new agent. The list is then cleared.
 	nodes []string
 	// oldStandsBy is true if the replaced agent waits in its pod and will restart if this agent stops.

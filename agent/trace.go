@@ -49,7 +49,9 @@ func (a *Agent) handleTrace(mux *http.ServeMux) {
 func (a *Agent) traceInputs() trace.Node {
 	n := trace.Node{Name: a.config.NodeName, Snapshot: a.node.Snapshot(), Limits: a.config.Limits, FixedSource: a.config.FixedSource}
 	n.Via = a.node.State().Nodes[n.Name].Via
-	n.Uplinks, n.PathProblems, n.Pod = a.node.UplinkNames(), a.node.PathProblems(), podAt
+	n.Uplinks = a.node.UplinkNames()
+	n.PathProblems = a.node.PathProblems()
+	n.Pod = podAt
 	if a.config.Transport == model.UDP {
 		n.Uplinks = slices.Concat(n.Uplinks, []string{status.UDPUplink})
 		n.UDPUplink = status.UDPUplink
@@ -84,7 +86,8 @@ func (a *Agent) resolve(r *trace.Request) error {
 	var first netip.Addr
 	for k, n := range a.node.State().Neighbors {
 		is := n.Endpoint.EndpointKey == model.EndpointKey{Namespace: namespace, Name: name} && !n.Derived
-		if is && (!src.IsValid() || src.Is4() == k.IP.Is4()) && (!first.IsValid() || k.IP.Addr().Less(first)) {
+		familyFits := !src.IsValid() || src.Is4() == k.IP.Is4()
+		if is && familyFits && (!first.IsValid() || k.IP.Addr().Less(first)) {
 			first = k.IP.Addr()
 		}
 	}

@@ -68,7 +68,7 @@ func (u *nodeStatus) key() source.Object {
 	return source.Object{Kind: v1alpha1.KindSRv6Node, Name: u.node}
 }
 
-// The method set records the status that the SRv6Node should show (want) and the one that it currently shows
+// set records the status that the SRv6Node should show (want) and the one that it currently shows
 // (stored). It reports whether the SRv6Node must be updated.
 func (u *nodeStatus) set(want, stored string) bool {
 	u.mu.Lock()

@@ -48,6 +48,8 @@ func hasIP(b []byte, want packet.IP) bool {
 // hasNDTarget reports whether p is a Neighbor Solicitation or Advertisement with the target ip.
 func hasNDTarget(p packet.IPv6, ip packet.IP) bool {
 	const kind, target = packet.IPv6Len, packet.IPv6Len + 8
-	return p.NextHeader() == packet.ProtoICMPv6 && len(p) >= target+16 && (p[kind] == 135 || p[kind] == 136) &&
-		packet.IPFrom16((*[16]byte)(p[target:])) == ip
+	if p.NextHeader() != packet.ProtoICMPv6 || len(p) < target+16 {
+		return false
+	}
+	return (p[kind] == 135 || p[kind] == 136) && packet.IPFrom16((*[16]byte)(p[target:])) == ip
 }

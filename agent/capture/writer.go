@@ -252,7 +252,9 @@ func (w *Writer) Close(missed func(func(uplink bool, index int, frames uint64)))
 	missed(func(uplink bool, index int, frames uint64) {
 		for _, d := range w.order {
 			n, is := d.of.Uplink()
-			if is == uplink && ((uplink && n == index) || (!uplink && d.of.Port.Index() == index)) {
+			sameUplink := uplink && is && n == index
+			samePort := !uplink && !is && d.of.Port.Index() == index
+			if sameUplink || samePort {
 				// The workers keep one count of uncaptured frames for each port index. If an index was reused
 				// during the capture, every port that had this index gets the whole count.
 				lost[d] = frames

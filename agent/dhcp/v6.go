@@ -79,8 +79,9 @@ func serverID6() dhcpv6.Option {
 func accepts6(m *dhcpv6.Message) bool {
 	client := m.GetOneOption(dhcpv6.OptionClientID)
 	server := m.GetOneOption(dhcpv6.OptionServerID)
-	if (client != nil && (len(client.ToBytes()) == 0 || len(client.ToBytes()) > maxDUID)) ||
-		(server != nil && !bytes.Equal(server.ToBytes(), serverID6().ToBytes())) {
+	invalidClient := client != nil && (len(client.ToBytes()) == 0 || len(client.ToBytes()) > maxDUID)
+	forAnotherServer := server != nil && !bytes.Equal(server.ToBytes(), serverID6().ToBytes())
+	if invalidClient || forAnotherServer {
 		return false
 	}
 	switch m.MessageType {
@@ -96,7 +97,8 @@ func accepts6(m *dhcpv6.Message) bool {
 
 // answer6 returns the frame that answers a DHCPv6 request (RFC 8415 section 18.3), or nil.
 func (r *request) answer6() []byte {
-	if !r.port.Guest.AutoconfigureIPv6 || r.port.MAC.IsZero() || r.source.IsUnspecified() || r.source.IsMulticast() || r.source.Is4() {
+	invalidSource := r.source.IsUnspecified() || r.source.IsMulticast() || r.source.Is4()
+	if !r.port.Guest.AutoconfigureIPv6 || r.port.MAC.IsZero() || invalidSource {
 		return nil
 	}
 	m, err := parse6(r.payload)

@@ -50,7 +50,9 @@ func For(s *table.Snapshot, p *table.Port, d walk.DroppedFlow) (Advice, bool) {
 		a.Remedy = fmt.Sprintf("add %d to spec.multicast.broadcastPorts of Network %s%s", d.Service, n.Name, x.outside())
 		return a, !slices.Contains(n.Multicast.BroadcastPorts, d.Service)
 	case walk.CauseNoSetting:
-		a.Reason, a.Cause, a.Remedy = broadcastDropped, "picot carries only IP multicast, and UDP to the Network's broadcast addresses", x.noSetting()
+		a.Reason = broadcastDropped
+		a.Cause = "picot carries only IP multicast, and UDP to the Network's broadcast addresses"
+		a.Remedy = x.noSetting()
 		return a, true
 	case walk.CauseGroupRate:
 		a.Reason = multicastDropped

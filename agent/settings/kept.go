@@ -98,7 +98,10 @@ func replaceFile(path string, body []byte) error {
 // The restarted agent forwards frames but never becomes ready. This makes the wrong settings visible, and
 // lets a rollout replace the pod.
 func (s *Settings) FallBackIf(cause error) {
-	if cause == nil || s.KeepFile == "" || s.restored || s.worked || os.Getenv(fallbackKey) != "" {
+	if cause == nil || s.KeepFile == "" {
+		return
+	}
+	if s.restored || s.worked || os.Getenv(fallbackKey) != "" {
 		return
 	}
 	if _, err := os.Stat(s.nodeFile); err != nil {

@@ -73,7 +73,10 @@ func addressesOf(b []byte, l *packet.Layout) (version string, src, dst packet.IP
 
 // innerOf returns the Ethernet frame that the SRv6 packet in b encapsulates, or false if there is none.
 func innerOf(b []byte, l *packet.Layout) ([]byte, bool) {
-	if !l.IsIPv6() || l.Proto != packet.ProtoEthernet || l.L4 == 0 || l.L4 > l.End() || l.End() > len(b) {
+	if !l.IsIPv6() || l.Proto != packet.ProtoEthernet {
+		return nil, false
+	}
+	if l.L4 == 0 || l.L4 > l.End() || l.End() > len(b) {
 		return nil, false
 	}
 	return b[l.L4:l.End()], true

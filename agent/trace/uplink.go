@@ -179,7 +179,9 @@ func (x *run) explainOuter(frame []byte) {
 	net := x.trace.Net
 	x.from = table.Segment(o.Arg)
 	if int(net) < len(x.snap.Networks) {
-		x.result.In.Network, x.result.In.NetworkID, x.result.In.Segment = x.snap.Networks[net].Name, o.Network, o.Arg
+		x.result.In.Network = x.snap.Networks[net].Name
+		x.result.In.NetworkID = o.Network
+		x.result.In.Segment = o.Arg
 	}
 	x.step("inner", "network %s: %s", x.result.In.Network, Describe(frame[o.Inner:o.End]))
 	if r == walk.ReasonInner || r == walk.ReasonInnerGroup || x.explainGroup(net) {

@@ -26,10 +26,11 @@ func ParseSelectors(entries []string) ([]Selector, error) {
 		cidr, err := netip.ParsePrefix(text)
 		_, notAddress := netip.ParseAddr(text)
 		_, badPattern := path.Match(text, "")
+		malformed := text == "" || notAddress == nil || badPattern != nil || strings.ContainsAny(text, "/: ")
 		switch {
 		case err == nil:
 			s.cidr = cidr
-		case text == "" || notAddress == nil || badPattern != nil || strings.ContainsAny(text, "/: ") || (s.IsName() && len(text) > 15):
+		case malformed || (s.IsName() && len(text) > 15):
 			return nil, fmt.Errorf("invalid device name %q: use a name, a pattern such as en*, or a CIDR such as 192.0.2.0/24", text)
 		case s.IsName() && slices.Contains(all, s):
 			return nil, fmt.Errorf("%s is given twice: list it once", text)

@@ -84,7 +84,10 @@ func QueuesToReserve(s Selector) int {
 	queues := 1
 	for _, l := range links {
 		n := l.Attrs().NumRxQueues
-		if n > queues && (s.IsName() || (isPlain(l) && (s.IsSet() || leadsToOtherHosts(l)))) {
+		if n <= queues {
+			continue
+		}
+		if s.IsName() || (isPlain(l) && (s.IsSet() || leadsToOtherHosts(l))) {
 			queues = n
 		}
 	}

@@ -169,7 +169,8 @@ type route struct {
 // isZeroconf reports whether a route is one that programs add together with a zeroconf address.
 func (r route) isZeroconf() bool {
 	dst := r.dst.Addr()
-	return dst.Is4() && (dst.IsLinkLocalUnicast() || dst.IsMulticast() || (r.dst.Bits() == 0 && r.Scope == unix.RT_SCOPE_LINK))
+	onLinkDefault := r.dst.Bits() == 0 && r.Scope == unix.RT_SCOPE_LINK
+	return dst.Is4() && (dst.IsLinkLocalUnicast() || dst.IsMulticast() || onLinkDefault)
 }
 
 // followsZeroconf reports whether a route is one that a program adds even after picot has removed its zeroconf

@@ -134,8 +134,9 @@ func (t *Tracker) Flush(now time.Time) (events []Event, due time.Time) {
 		was, known := t.reported[index]
 		is := d.link
 		upAt := t.upAt(now, d)
-		is.Up = is.Admin && is.Carrier && ((known && was.link.Up) || !upAt.After(now))
-		if is.Admin && is.Carrier && !is.Up && (due.IsZero() || upAt.Before(due)) {
+		running := is.Admin && is.Carrier
+		is.Up = running && ((known && was.link.Up) || !upAt.After(now))
+		if running && !is.Up && (due.IsZero() || upAt.Before(due)) {
 			due = upAt
 		}
 		t.reported[index] = reportedLink{link: is, incarnation: d.incarnation}
@@ -180,6 +181,7 @@ func diff(old, is Link) (events []Event) {
 	add(MTUChanged, is.MTU != old.MTU)
 	add(Up, !old.Up && is.Up)
 	stateToo := old.Up == is.Up && (is.Admin != old.Admin || is.Carrier != old.Carrier)
-	add(Changed, is.MAC != old.MAC || is.Master != old.Master || is.Type != old.Type || is.ActiveMember != old.ActiveMember || stateToo)
+	attributes := is.MAC != old.MAC || is.Master != old.Master || is.Type != old.Type || is.ActiveMember != old.ActiveMember
+	add(Changed, attributes || stateToo)
 	return events
 }

@@ -30,7 +30,7 @@ const (
 type contest struct {
 	losses []time.Time // the times at which a route or rule of picot was found missing; none is older than contestFor
 	last   string      // describes the route or rule of picot that went missing most recently
-	// The field "rounds" counts the removals of picot's routes or rules since the other program was detected.
+	// rounds counts the removals of picot's routes or rules since the other program was detected.
 	// The higher the count, the longer the driver waits before the next repair.
 	rounds int
 	until  time.Time // the earliest time at which the driver reads the kernel's routes again

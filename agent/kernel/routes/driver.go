@@ -181,8 +181,10 @@ func checkLocator(p netip.Prefix) error {
 }
 
 func checkNextHop(n NodeRoute) error {
-	switch a := n.NextHop; {
-	case !a.Is6() || a.Is4In6() || a.Zone() != "" || a.IsUnspecified() || a.IsMulticast() || a.IsLoopback():
+	a := n.NextHop
+	plainIPv6 := a.Is6() && !a.Is4In6() && a.Zone() == ""
+	switch {
+	case !plainIPv6 || a.IsUnspecified() || a.IsMulticast() || a.IsLoopback():
 		return fmt.Errorf("next hop %s of %s: use the IPv6 unicast address of a router on the uplink", a, n.Locator)
 	case a.IsLinkLocalUnicast() && n.Uplink == 0:
 		return fmt.Errorf("next hop %s of %s is link-local: it needs exactly one uplink, or use a global address", a, n.Locator)
@@ -286,7 +288,7 @@ func (d *Driver) Repaired() []string {
 	return d.damaged
 }
 
-// The method "missing" returns the description of a rule or "unreachable" route of picot that was in the
+// missing returns the description of a rule or "unreachable" route of picot that was in the
 // kernel at the previous read and is gone now. It returns "" if there is none.
 func (d *Driver) missing(ours map[routeKey]target, ourRules map[Rule]struct{}) string {
 	for _, r := range d.owner.GuardRules() {

@@ -187,8 +187,17 @@ func (k *Netlink) Rules() ([]Rule, error) {
 
 // hasConditions reports whether a rule depends on anything but the whole fwmark.
 func hasConditions(r netlink.Rule) bool {
-	return (r.Mask != nil && *r.Mask != ^uint32(0)) || r.Src != nil || r.Dst != nil || r.IifName != "" || r.OifName != "" ||
-		r.Tos != 0 || r.IPProto != 0 || r.Sport != nil || r.Dport != nil || r.UIDRange != nil || r.SuppressPrefixlen >= 0
+	return (r.Mask != nil && *r.Mask != ^uint32(0)) ||
+		r.Src != nil ||
+		r.Dst != nil ||
+		r.IifName != "" ||
+		r.OifName != "" ||
+		r.Tos != 0 ||
+		r.IPProto != 0 ||
+		r.Sport != nil ||
+		r.Dport != nil ||
+		r.UIDRange != nil ||
+		r.SuppressPrefixlen >= 0
 }
 
 func ruleTo(r Rule) *netlink.Rule {

@@ -70,7 +70,11 @@ func openICMP(family int) (int, error) {
 // quotedDestination returns the destination of the UDP packet that a message from openICMP's socket calls too long.
 // It expects IP headers without options.
 func quotedDestination(family int, b []byte) (_ netip.AddrPort, ok bool) {
-	const icmpLen, portsLen, fragmentationNeeded = 8, 4, 4
+	const (
+		icmpLen             = 8
+		portsLen            = 4
+		fragmentationNeeded = 4
+	)
 	if family == unix.AF_INET6 {
 		if len(b) < icmpLen+packet.IPv6Len+portsLen {
 			return netip.AddrPort{}, false

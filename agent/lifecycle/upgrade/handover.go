@@ -62,7 +62,7 @@ type offer struct {
 	PathMTUs  map[string]manager.PathMTU
 }
 
-// The type ready is the message in which the old agent lists its sockets. The list does not change until the
+// ready is the message in which the old agent lists its sockets. The list does not change until the
 // handover. After this message the old agent sends the sockets' file descriptors. It then sends the three
 // file descriptors of the statePage that both agents share.
 type ready struct {
@@ -164,7 +164,7 @@ func (a *Server) handOver(ctx context.Context, conn *net.UnixConn) error {
 		a.build()
 	}
 	var o offer
-	// The variable pins is the open, locked directory of the BPF pins. Its descriptor is sent to the new
+	// pins is the open, locked directory of the BPF pins. Its descriptor is sent to the new
 	// agent below. The event loop closes this file if it has to recreate the directory. If that happens
 	// before the descriptor is sent, the takeover fails.
 	var pins *os.File

@@ -25,7 +25,7 @@ type takeover struct {
 	conn  *net.UnixConn
 	offer offer
 	mem   *xsk.Memory
-	// The channel "touched" is closed once all pages of the old agent's frame memory are mapped in this
+	// touched is closed once all pages of the old agent's frame memory are mapped in this
 	// process. The pages are mapped in the background while the old agent still forwards.
 	touched chan struct{}
 	pins    *os.File
@@ -39,7 +39,7 @@ type takeover struct {
 	refused error
 }
 
-// The method memory returns the old agent's frame memory, which the caller then owns. It first waits until
+// memory returns the old agent's frame memory, which the caller then owns. It first waits until
 // all pages of that memory are mapped in this process.
 func (t *takeover) memory() *xsk.Memory {
 	<-t.touched
@@ -48,7 +48,7 @@ func (t *takeover) memory() *xsk.Memory {
 	return mem
 }
 
-// The method close closes the connection to the old agent and the resources received from it. It keeps the
+// close closes the connection to the old agent and the resources received from it. It keeps the
 // lock on the directory of BPF pins. Further calls do nothing.
 func (t *takeover) close() error {
 	if t.closed {

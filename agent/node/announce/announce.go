@@ -32,7 +32,7 @@ type Manager struct {
 	ports  *ports.Manager
 	log    *slog.Logger
 
-	// The map "gone" holds the last MAC of each IP address whose Neighbor was recently deleted. A pod's
+	// gone holds the last MAC of each IP address whose Neighbor was recently deleted. A pod's
 	// address often reappears with another MAC a moment later, and that change must be announced too.
 	gone   map[model.Key]lastMAC
 	expire time.Time // the time at which expired entries are next removed from the map of deleted addresses

@@ -26,7 +26,7 @@ const (
 	delivered
 )
 
-// The type reading holds the values of the frame counters of all devices.
+// reading holds the values of the frame counters of all devices.
 type reading map[fastpath.Device]counts
 
 func (r reading) add(device fastpath.Device, key int, n uint64) {
@@ -66,7 +66,7 @@ type recentDrops struct {
 	next   time.Time
 }
 
-// The method read samples the frame counters, unless the next sample is not due yet. The first sample serves
+// read samples the frame counters, unless the next sample is not due yet. The first sample serves
 // only as a baseline. The counters survive an upgrade, so that sample may include frames that an earlier
 // agent counted long ago.
 func (d *recentDrops) read(now time.Time, counters func() reading) {

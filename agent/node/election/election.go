@@ -259,7 +259,12 @@ func (e *Election) keep(f *Facts) *external.Lease {
 	if f.Lost {
 		want.Reason = Reason(e.self, "no host on the link answers")
 	}
-	if f.Lease.Holder != e.holder || (f.Lease.Challenged && !e.holderCutOff(f)) || (!f.Lease.Challenged && f.Lease.Reason != want.Reason) {
+	if f.Lease.Holder != e.holder {
+		return want
+	}
+	mustAnswer := f.Lease.Challenged && !e.holderCutOff(f)
+	staleReason := !f.Lease.Challenged && f.Lease.Reason != want.Reason
+	if mustAnswer || staleReason {
 		return want
 	}
 	return nil
@@ -294,7 +299,11 @@ func (e *Election) compete(f *Facts) *external.Lease {
 // node's reason stays until that node changes it.
 func (e *Election) explain(f *Facts) *external.Lease {
 	was, reason := f.Lease.Reason, e.reason(f)
-	if e.holder.Node != "" || f.Lease.Node != "" || was == reason || (was != "" && !strings.HasPrefix(was, Reason(e.self, ""))) {
+	if e.holder.Node != "" || f.Lease.Node != "" {
+		return nil
+	}
+	fromAnotherNode := was != "" && !strings.HasPrefix(was, Reason(e.self, ""))
+	if was == reason || fromAnotherNode {
 		return nil
 	}
 	if e.unchanged <= settleFor+e.delay {

@@ -67,7 +67,9 @@ func (m *Manager) announceSome(now time.Time, x *port) {
 	a := &x.announcement
 	index := m.ports.External(x.device).ID.Index()
 	if len(a.pending) == 0 && a.times > 0 {
-		a.times, a.pending, a.withheld = a.times-1, m.insideMACs(x.network), !m.listed
+		a.times--
+		a.pending = m.insideMACs(x.network)
+		a.withheld = !m.listed
 	}
 	var frame [arpnd.RARPLen]byte
 	for range min(announceBatch, len(a.pending)) {

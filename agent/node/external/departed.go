@@ -17,7 +17,9 @@ import (
 
 const (
 	// Each address is asked for recallTimes times, recallPause apart. A round asks for at most recallBatch.
-	recallTimes, recallPause, recallBatch = 3, time.Second, 16
+	recallTimes = 3
+	recallPause = time.Second
+	recallBatch = 16
 	// A port remembers maxFormer addresses for each MAC, and maxRecalls addresses to ask for.
 	maxFormer, maxRecalls = 8, 8192
 )

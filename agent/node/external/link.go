@@ -88,7 +88,8 @@ func (m *Manager) linkFacts(x *port, network *model.Network) election.LinkFacts 
 		Open: x.device != "", Holder: m.holderReport(x),
 		Outside: func(ip packet.IP) bool {
 			b := m.tables.State().Neighbors[model.Key{Network: x.network, IP: ip}]
-			return ip != packet.IP{} && network.PrefixOf(ip.Addr()).IsValid() && !network.Gateway.Has(ip.Addr()) && (b == nil || b.Endpoint.IsExternal())
+			isHostAddress := ip != packet.IP{} && network.PrefixOf(ip.Addr()).IsValid() && !network.Gateway.Has(ip.Addr())
+			return isHostAddress && (b == nil || b.Endpoint.IsExternal())
 		},
 		Known: func() []packet.IP { return x.someHosts(network) },
 	}

@@ -86,8 +86,7 @@ func (m *Manager) OnUpdate(u *manager.Update) {
 
 // Apply implements [manager.Manager].
 func (m *Manager) Apply(now time.Time) manager.Result {
-	// The tables are dirty if the underlay has just found a node's address.
-	if m.path == nil || (!m.due && !m.stale && !manager.Reached(now, m.next) && (!m.tables.Dirty() || !m.lacksSession())) {
+	if m.path == nil || !m.hasWork(now) {
 		return manager.Result{Next: m.next}
 	}
 	m.steps = stepsAtOnce - m.path.Handshakes().Drain(stepsAtOnce, func(msg esp.Message) { m.receive(now, &msg) })
@@ -113,6 +112,15 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 	m.due = m.steps <= 0
 	started := m.finishStart(now)
 	return manager.Result{Next: m.next, Changed: started, Unfinished: m.due}
+}
+
+// hasWork reports whether Apply has anything to do.
+func (m *Manager) hasWork(now time.Time) bool {
+	if m.due || m.stale || manager.Reached(now, m.next) {
+		return true
+	}
+	// The tables are dirty if the underlay has just found a node's address.
+	return m.tables.Dirty() && m.lacksSession()
 }
 
 func (m *Manager) lacksSession() bool {

@@ -68,7 +68,12 @@ func (h *nextHop) setTicket(t ticket) {
 // unsettled reports whether the next hop may yet turn out to be the first of its routes.
 func (h *nextHop) unsettled() bool {
 	t := h.ticket()
-	return h.state.accepted() && (t == ticketUnknown || (t.valid() && h.settling > 0) || (t == ticketNone && h.state.undecided()))
+	if !h.state.accepted() {
+		return false
+	}
+	settling := t.valid() && h.settling > 0
+	undecided := t == ticketNone && h.state.undecided()
+	return t == ticketUnknown || settling || undecided
 }
 
 // compare sorts next hops by ticket. Of those without a ticket, the ones that answer come first.
@@ -241,7 +246,8 @@ func (r *round) issueTicket(x *networkHops, host []*nextHop) {
 		h.place.Verdict = kept
 		h.setTicket(t)
 		unknown := func(rival *nextHop) bool { return rival.state.accepted() && rival.ticket() == ticketUnknown }
-		h.place.Active = t.valid() && h.first && (h.place.Active || (h.settling == 0 && !slices.ContainsFunc(h.rivals, unknown)))
+		eligible := t.valid() && h.first
+		h.place.Active = eligible && (h.place.Active || (h.settling == 0 && !slices.ContainsFunc(h.rivals, unknown)))
 	}
 }
 

@@ -69,7 +69,10 @@ func (r *round) judge(x *networkHops, h *nextHop) {
 		return
 	}
 	waits := func(o *nextHop) bool {
-		return r.isLocal(o) && o.state == hopAlive && (h.place.Ticket == ticketUnknown || (compare(h, o) < 0 && h.ticket().valid()))
+		if !r.isLocal(o) || o.state != hopAlive {
+			return false
+		}
+		return h.place.Ticket == ticketUnknown || (compare(h, o) < 0 && h.ticket().valid())
 	}
 	if h.check.unheard < suspectRounds || h.place.Verdict == revoked || (h.place.Verdict == kept && !slices.ContainsFunc(h.rivals, waits)) {
 		return

@@ -84,7 +84,9 @@ func (x *search) finish(full int, failed bool) {
 		if x.tooLong == x.fits+1 {
 			x.confirmed++
 		}
-		if (x.confirmed >= maxProbes && (failed || x.mtu != 0)) || (x.mtu != 0 && x.fits > x.mtu) {
+		confirmed := x.confirmed >= maxProbes && (failed || x.mtu != 0)
+		grown := x.mtu != 0 && x.fits > x.mtu
+		if confirmed || grown {
 			x.mtu = x.fits
 		}
 	}
@@ -93,7 +95,8 @@ func (x *search) finish(full int, failed bool) {
 // searchMTU sends the next round of the search, if the path carries short probes but not the long ones.
 func (m *Manager) searchMTU(now time.Time, p *probes, hop table.NextHop) {
 	x := &p.search
-	if p.size == 0 || x.round != nil || p.short.lostInARow > 0 || (p.long.lostInARow == 0 && x.mtu == 0) {
+	longProbesPass := p.long.lostInARow == 0 && x.mtu == 0
+	if p.size == 0 || x.round != nil || p.short.lostInARow > 0 || longProbesPass {
 		return
 	}
 	r := x.next(hop.Encap.EchoLen()-packet.EthernetLen, p.size)

@@ -27,7 +27,7 @@ type probes struct {
 	// echoOnly is true if the other node does not understand picot's probes and therefore gets only ICMPv6
 	// echo requests.
 	echoOnly bool
-	// The field pings counts the ICMPv6 echo requests in a row that the other node has answered. It is reset
+	// pings counts the ICMPv6 echo requests in a row that the other node has answered. It is reset
 	// when the node answers one of picot's own small probes.
 	pings   int
 	failing time.Time // the time at which the other node stopped answering picot's small reachability probes

@@ -193,8 +193,9 @@ func (m *Manager) outage(name string, a *port) (f finding.Finding, ok bool) {
 	}
 	f.Object = tables.PortRef(a.key)
 	f.Severity = finding.Problem
+	shouldBeUp := a.sockets && !a.needsUp && !a.awaitsUp
 	switch l, limit := m.links.Get(name), m.maxMTU(a); {
-	case a.sockets && !a.needsUp && !a.awaitsUp && l.Index == a.link.Index && !l.Admin:
+	case shouldBeUp && l.Index == a.link.Index && !l.Admin:
 		f.Code = finding.PortDown
 		f.Cause = "port " + name + " is set down"
 		f.Remedy = "ip link set dev " + name + " up"

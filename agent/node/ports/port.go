@@ -83,16 +83,23 @@ func (m *Manager) ensure(e model.Endpoint, l linkmon.Link) error {
 	}
 	entry := a.entry
 	entry.ClampMSS = m.behindBridge(a, e)
-	a.needsCheck, a.touched, a.link, a.mtu = false, false, l, e.MTUBehind(l.MTU)
+	a.needsCheck = false
+	a.touched = false
+	a.link = l
+	a.mtu = e.MTUBehind(l.MTU)
 	entry.Name = l.Name
 	entry.MAC = e.MAC
 	entry.Addresses = e.Addresses
 	entry.Virtual = e.VirtualAddresses
-	entry.Segment, entry.MTU, entry.Down = table.Segment(e.Segment), min(a.mtu, m.maxMTU(a)), !l.Up
+	entry.Segment = table.Segment(e.Segment)
+	entry.MTU = min(a.mtu, m.maxMTU(a))
+	entry.Down = !l.Up
 	entry.Security = e.PortSecurity
 	entry.Roles = e.Roles
 	entry.Dormant = e.Standby
-	entry.Bandwidth, entry.NoGRO, entry.Packet = e.Bandwidth, e.NoGRO, a.usesPacket()
+	entry.Bandwidth = e.Bandwidth
+	entry.NoGRO = e.NoGRO
+	entry.Packet = a.usesPacket()
 	entry.Network, _ = m.tables.NetworkID(e.Network)
 	entry.Guest = e.Guest
 	if !samePort(entry, a.entry) {
@@ -103,10 +110,24 @@ func (m *Manager) ensure(e model.Endpoint, l linkmon.Link) error {
 }
 
 func samePort(a, b table.Port) bool {
-	same := slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Virtual, b.Virtual) && a.Guest.Equal(b.Guest)
-	return same && a.ID == b.ID && a.Name == b.Name && a.Network == b.Network && a.MAC == b.MAC &&
-		a.Bandwidth == b.Bandwidth && a.NoGRO == b.NoGRO && a.Packet == b.Packet &&
-		a.Segment == b.Segment && a.Security == b.Security && a.Roles == b.Roles && a.MTU == b.MTU && a.ClampMSS == b.ClampMSS && a.Worker == b.Worker && a.Down == b.Down && a.Dormant == b.Dormant
+	return slices.Equal(a.Addresses, b.Addresses) &&
+		slices.Equal(a.Virtual, b.Virtual) &&
+		a.Guest.Equal(b.Guest) &&
+		a.ID == b.ID &&
+		a.Name == b.Name &&
+		a.Network == b.Network &&
+		a.MAC == b.MAC &&
+		a.Bandwidth == b.Bandwidth &&
+		a.NoGRO == b.NoGRO &&
+		a.Packet == b.Packet &&
+		a.Segment == b.Segment &&
+		a.Security == b.Security &&
+		a.Roles == b.Roles &&
+		a.MTU == b.MTU &&
+		a.ClampMSS == b.ClampMSS &&
+		a.Worker == b.Worker &&
+		a.Down == b.Down &&
+		a.Dormant == b.Dormant
 }
 
 // attach turns a device into a port, in an order that never lets the workload reach the host. First it

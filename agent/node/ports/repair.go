@@ -34,7 +34,9 @@ func (m *Manager) onTouched(now time.Time, ifindex int) {
 func (m *Manager) startChecks(now time.Time) {
 	for name, a := range m.attached {
 		if manager.Reached(now, a.checkAt) {
-			a.checkAt, a.touched, a.needsCheck = time.Time{}, true, a.needsCheck || !m.deleted(name)
+			a.checkAt = time.Time{}
+			a.touched = true
+			a.needsCheck = a.needsCheck || !m.deleted(name)
 		}
 	}
 }

@@ -165,7 +165,10 @@ func (m *Manager) closeUnwanted(now time.Time, want map[string]model.Endpoint) {
 // stays reports whether a port is still wanted and needs no rebuilding.
 func (m *Manager) stays(name string, a *port, want map[string]model.Endpoint) bool {
 	e, ok := want[name]
-	return ok && m.sameDevice(name, a) && e.EndpointKey == a.key && !a.socketsLost && !a.programLost && !m.hasWrongDriver(a, e)
+	if !ok || !m.sameDevice(name, a) || e.EndpointKey != a.key {
+		return false
+	}
+	return !a.socketsLost && !a.programLost && !m.hasWrongDriver(a, e)
 }
 
 // sameDevice reports whether the port's device still exists, and has not been replaced by another device with

@@ -29,7 +29,11 @@ func (t *Tables) Apply(d model.Delta) Replaced {
 		}
 	}
 	for k, v := range d.FDB {
-		if old, ok := t.state.FDB[k]; ok && (v == nil || v.Endpoint.EndpointKey != old.Endpoint.EndpointKey || v.Node != old.Node || v.Static != old.Static) {
+		old, ok := t.state.FDB[k]
+		if !ok {
+			continue
+		}
+		if v == nil || v.Endpoint.EndpointKey != old.Endpoint.EndpointKey || v.Node != old.Node || v.Static != old.Static {
 			t.dropFDB(k, old)
 		}
 	}
