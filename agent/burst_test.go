@@ -9,8 +9,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A thousand updates in a burst: applies and snapshots are bounded by time, not
-// by updates, and the last value wins.
+// During a burst of a thousand updates, the number of applies and snapshots depends on the elapsed time, not on the
+// number of updates. The last update wins.
 func TestBurstOfUpdatesIsBounded(t *testing.T) {
 	const updates = 1000
 	for name, pause := range map[string]time.Duration{"at once": 0, "over a second": time.Second / updates} {
@@ -38,11 +38,11 @@ func TestBurstOfUpdatesIsBounded(t *testing.T) {
 					t.Errorf("%d applies, %d snapshots, want at most %d", applies, published, bound)
 				}
 				if pause == 0 && applies > 10 {
-					t.Errorf("%d applies of what came at once", applies)
+					t.Errorf("%d applies for updates that arrived together, want at most 10", applies)
 				}
 				for _, p := range w.agent.node.Snapshot().Ports {
 					if p.Name == "v1" && p.Segment != updates {
-						t.Errorf("segment %d, want the last, %d", p.Segment, updates)
+						t.Errorf("the port has segment %d, want %d from the last update", p.Segment, updates)
 					}
 				}
 				w.want("a change of segments")

@@ -45,7 +45,7 @@ func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
 		testnet.Must(t, node.Do(func() error { return Cleanup(c, dryRun, func(string) {}) }))
 		for path, ours := range own {
 			if _, err := os.Lstat(path); (err != nil) != (ours && !dryRun) {
-				t.Errorf("dry run: %t: %s exists: %t", dryRun, path, err == nil)
+				t.Errorf("with dry run %t, the file %s exists after the cleanup: %t; want the opposite", dryRun, path, err == nil)
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/control/status"
 )
 
-// TestRowsAreTheTable: a table written row by row is the text it is as a whole.
+// Writing a table row by row gives the same response as encoding the whole table at once.
 func TestRowsAreTheTable(t *testing.T) {
 	for _, rows := range [][]status.FDBEntry{
 		{}, {{Network: "red", MAC: "02:00:00:00:00:01", Where: "<v1>"}}, make([]status.FDBEntry, 3), make([]status.FDBEntry, 2000),
@@ -35,7 +35,7 @@ func FuzzControlSocket(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))
 		if err != nil || strings.Contains(r.URL.Path, "pprof") || r.URL.Path == "/capture" {
-			return // these run for long; FuzzParseQuery has the parameters of a capture
+			return // these requests run for a long time; FuzzParseQuery covers the parameters of a capture
 		}
 		inWorld(t, func(w *world) {
 			w.started()

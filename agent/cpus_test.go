@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/optiontest"
 )
 
-// A start that cannot succeed must fail before it asks an old agent to go.
+// An agent with invalid CPUs must fail before it asks the old agent to hand over.
 func TestCPUsAreTriedBeforeAnythingElse(t *testing.T) {
 	var set unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &set); err != nil {
@@ -26,17 +26,17 @@ func TestCPUsAreTriedBeforeAnythingElse(t *testing.T) {
 		cpus []int
 		ok   bool
 	}{
-		"none":      {nil, true},
-		"one":       {[]int{good}, true},
-		"twice":     {[]int{good, good}, true},
-		"negative":  {[]int{-100}, false},
-		"too large": {[]int{1024}, false},
-		"not there": {[]int{good, 1023}, set.IsSet(1023)},
+		"none":        {nil, true},
+		"one":         {[]int{good}, true},
+		"twice":       {[]int{good, good}, true},
+		"negative":    {[]int{-100}, false},
+		"too large":   {[]int{1024}, false},
+		"missing CPU": {[]int{good, 1023}, set.IsSet(1023)},
 	} {
 		c := optiontest.Override(DefaultConfig(), Config{NodeName: "node1", Manifests: "m", CPUs: test.cpus, Workers: max(1, len(test.cpus))})
 		err := c.Validate()
 		if test.ok && err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Validate returned %v, want no error", name, err)
 		}
 		if !test.ok && (!errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "--cpus")) {
 			t.Errorf("%s: %v, want ErrConfig naming --cpus", name, err)

@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// withOffloads is the state good() with spec.offloads set in its Network.
+// withOffloads returns the state good() with spec.offloads set in its Network.
 func withOffloads() model.State {
 	s := good()
 	red := s.Networks["red"]
@@ -22,7 +22,7 @@ func withOffloads() model.State {
 	return s
 }
 
-// startWith starts an agent with the desired state s, and lets it finish.
+// startWith starts an agent with the desired state s, and waits a second for the agent to apply it.
 func (w *world) startWith(s model.State) {
 	w.start()
 	w.listLinks()
@@ -127,7 +127,8 @@ func TestLostTCProgramIsReplacedWithinASecond(t *testing.T) {
 	})
 }
 
-// The agent cannot set such a device down, so without its program the workload would reach the node.
+// The agent must not set down a device that the node uses. So it must keep the XDP program there, or else the
+// workload could reach the node.
 func TestDeviceThatTheNodeUsesKeepsItsProgramWhenOffloadsChange(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -145,7 +146,7 @@ func TestDeviceThatTheNodeUsesKeepsItsProgramWhenOffloadsChange(t *testing.T) {
 	})
 }
 
-// The table protects the node from all pods, so its repair must not depend on one port.
+// One nftables table protects the node from all pods, so its repair must not depend on any single port.
 func TestTableOfThePortsIsRepairedWhileOtherPodsEnd(t *testing.T) {
 	for range 10 { // the agent visits its ports in a random order
 		inWorld(t, func(w *world) {

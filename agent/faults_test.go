@@ -15,14 +15,15 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// object is the device an operation is about, "" for none.
+// object returns the name of the device that an operation acts on, or "" if there is none.
 func object(op string) string {
 	_, rest, _ := strings.Cut(op, " ")
 	name, _, _ := strings.Cut(rest, "/")
 	return name
 }
 
-// firstApply is what an agent does from nothing to good, in the fake's own words.
+// firstApply returns the fake kernel's operations that a new agent tries, and those that it completes, to apply
+// good().
 func firstApply(t *testing.T) (tried, done []string) {
 	inWorld(t, func(w *world) {
 		w.start()
@@ -34,13 +35,13 @@ func firstApply(t *testing.T) (tried, done []string) {
 	return tried, done
 }
 
-// Operation i fails, once or for ever, for every i: everything else lands in the
-// same apply, what failed is named, tried again ever more slowly, and done once
-// it can be. No storm of log lines, no spin.
+// The test makes each kernel operation fail in turn, once or permanently. The agent must complete all other
+// operations in the same apply, report the failure, retry with a growing backoff, and succeed once the fault ends. It
+// must not flood the log or spin.
 func TestOneFailingOperationStopsNoOther(t *testing.T) {
 	tried, done := firstApply(t)
 	if len(tried) < 15 {
-		t.Fatalf("only %q were tried", tried)
+		t.Fatalf("the agent tried only %q, want at least 15 operations", tried)
 	}
 	for _, op := range tried {
 		for _, forEver := range []bool{false, true} {
@@ -66,13 +67,13 @@ func TestOneFailingOperationStopsNoOther(t *testing.T) {
 					calls, lines := w.devices.Calls(), w.log.count()
 					w.pass(10 * time.Minute)
 					if n := w.devices.Tries(op); n < 10 || n > 200 {
-						t.Errorf("tried %d times in ten minutes", n)
+						t.Errorf("the agent tried the operation %d times in ten minutes, want 10 to 200", n)
 					}
 					if n := w.devices.Calls() - calls; n > 3000 {
-						t.Errorf("%d calls in ten minutes", n)
+						t.Errorf("%d kernel calls in ten minutes, want at most 3000", n)
 					}
 					if n := w.log.count() - lines; n > 10 {
-						t.Errorf("%d log lines in ten minutes:\n%s", n, strings.Join(w.log.text[lines:], ""))
+						t.Errorf("%d log lines in ten minutes, want at most 10:\n%s", n, strings.Join(w.log.text[lines:], ""))
 					}
 					w.named(op, true)
 					if err, ended := w.ended(); ended {
@@ -87,54 +88,54 @@ func TestOneFailingOperationStopsNoOther(t *testing.T) {
 	}
 }
 
-// othersLanded wants every mutation of objects the operation is not about.
+// othersLanded fails the test unless the agent made every change in done, except those on the device of the failing
+// op.
 func (w *world) othersLanded(op string, done []string) {
 	w.t.Helper()
 	got := w.mutations()
 	for _, m := range done {
 		about := object(op)
-		if op == "place" { // of every workload
+		if op == "place" { // the operation "place" affects every workload device
 			about = "v"
 		}
 		if about != "" && strings.HasPrefix(object(m), about) {
 			continue
 		}
 		if object(op) == uplinkName && strings.HasPrefix(m, "manage") {
-			continue // ways over an uplink wait for it
+			continue // next hops on an uplink wait until the uplink works
 		}
 		if !slices.Contains(got, m) {
-			w.t.Errorf("%q did not land in the same apply; landed:\n%s", m, strings.Join(got, "\n"))
+			w.t.Errorf("the change %q is missing from the first apply, which made:\n%s", m, strings.Join(got, "\n"))
 		}
 	}
 }
 
-// named wants the failing operation in what the agent waits for, if it still
-// fails.
+// named fails the test if op still fails but the agent does not report it as a reason for not being ready.
 func (w *world) named(op string, fails bool) {
 	w.t.Helper()
 	waiting := strings.Join(w.waiting(), "\n")
 	if fails && (!strings.Contains(waiting, "injected failure") || !strings.Contains(waiting, object(op))) {
-		w.t.Errorf("%q is not named:\n%s", op, waiting)
+		w.t.Errorf("the agent does not report the failure of %q; it reports:\n%s", op, waiting)
 	}
 }
 
-// healed wants everything as it would be without the fault.
+// healed fails the test unless the agent is ready, and its tables and devices are as they would be without the fault.
 func (w *world) healed() {
 	w.t.Helper()
 	if waiting := w.waiting(); len(waiting) > 0 {
-		w.t.Errorf("waiting: %q", waiting)
+		w.t.Errorf("the agent is not ready: %q", waiting)
 	}
 	w.closed("healed")
 	w.bound("healed", good())
 	for _, line := range w.devices.State() {
 		if (strings.HasPrefix(line, "v") && !strings.Contains(line, "up true silent true")) ||
 			(!strings.HasPrefix(line, "pin") && !strings.Contains(line, "slots [0]")) {
-			w.t.Errorf("state: %s", line)
+			w.t.Errorf("a device is not fully set up: %s", line)
 		}
 	}
 }
 
-// The same of routes and rules, by kind.
+// When one kind of operation on routes or rules fails, the agent still sets up all devices and reports the failure.
 func TestFailingRouteStopsNoOther(t *testing.T) {
 	for _, op := range []routestest.Op{routestest.Lookup, routestest.Link, routestest.Neighbors, routestest.Manage,
 		routestest.Routes, routestest.AddRoute, routestest.Rules, routestest.AddRule} {
@@ -147,38 +148,37 @@ func TestFailingRouteStopsNoOther(t *testing.T) {
 				w.pass(time.Second)
 				for _, m := range w.devices.Mutations() {
 					if strings.Contains(m, "down") {
-						t.Errorf("%q", m)
+						t.Errorf("the agent set a device down: %q", m)
 					}
 				}
 				if ids := w.devices.IDs(); len(ids) != workloads+1 {
-					t.Errorf("pins %v", ids)
+					t.Errorf("the pins are %v, want one for each workload and one for the uplink", ids)
 				}
 				w.ask(func() {
 					logged := strings.Join(w.agent.status().Findings.Strings(), "\n")
-					if !strings.Contains(logged, "injected failure") && op != routestest.Manage { // no upkeep is no outage
-						t.Errorf("not named: %s", logged)
+					if !strings.Contains(logged, "injected failure") && op != routestest.Manage { // a failure to keep a neighbor entry fresh does not stop traffic
+						t.Errorf("the findings do not mention the failure: %s", logged)
 					}
 				})
 				lines := w.log.count()
 				w.pass(10 * time.Minute)
 				if n := w.log.count() - lines; n > 10 {
-					t.Errorf("%d log lines in ten minutes", n)
+					t.Errorf("%d log lines in ten minutes, want at most 10", n)
 				}
 				w.routes.FailNext(op, 0)
 				w.pass(time.Minute)
 				w.bound("in the end", good())
 				w.mutations()
 				if left := w.left(); len(left) != (workloads+1)+4+3+1 {
-					t.Errorf("in the end: %q", left)
+					t.Errorf("after the fault ended, the kernel has the wrong number of pins, routes, rules and neighbors: %q", left)
 				}
 			})
 		})
 	}
 }
 
-// A port that must go and cannot be closed, for ever, ends the agent within a
-// bound, with an error that reports it; then the kernel closes it. Everything else
-// works until then.
+// If the agent keeps failing to close a port that it must remove, it exits within a time limit, with an error that
+// names the port. The kernel then closes the port's sockets. Until then, everything else keeps working.
 func TestPortThatCannotBeClosedEndsTheAgent(t *testing.T) {
 	for _, op := range []string{"down v1", "close v1"} {
 		t.Run(op, func(t *testing.T) {
@@ -193,21 +193,21 @@ func TestPortThatCannotBeClosedEndsTheAgent(t *testing.T) {
 				got := w.mutations()
 				for _, m := range []string{"down v2", "close v2", "detach v2"} {
 					if !slices.Contains(got, m) {
-						t.Errorf("%q did not land in the same apply:\n%s", m, strings.Join(got, "\n"))
+						t.Errorf("the change %q is missing from the apply, which made:\n%s", m, strings.Join(got, "\n"))
 					}
 				}
 				if slices.Contains(got, "detach v1") {
-					t.Error("the program went before the port was closed")
+					t.Error("the agent detached the XDP program before it closed the port")
 				}
 				w.named(op, true)
 				w.pass(manager.CloseWithin - 2*time.Second)
 				if err, ended := w.ended(); ended {
-					t.Fatalf("ended too early: %v", err)
+					t.Fatalf("the agent exited too early: %v", err)
 				}
 				w.pass(2*time.Second + lastRetry)
 				err, ended := w.ended()
 				if !ended || !errors.Is(err, manager.ErrNotClosed) || !strings.Contains(err.Error(), "default/p1") || !strings.Contains(err.Error(), "v1") {
-					t.Fatalf("ended %v: %v", ended, err)
+					t.Fatalf("the agent exited: %v, with %v; want ErrNotClosed naming the endpoint and the device", ended, err)
 				}
 				w.die()
 				w.closed("after the end")
@@ -216,7 +216,7 @@ func TestPortThatCannotBeClosedEndsTheAgent(t *testing.T) {
 	}
 }
 
-// One that comes round in time is closed, and the agent continues.
+// If closing a port fails at first but succeeds within the time limit, the agent keeps running.
 func TestPortThatClosesLate(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -225,20 +225,20 @@ func TestPortThatClosesLate(t *testing.T) {
 		delete(s.Endpoints, endpoint(1).EndpointKey)
 		w.say(model.Diff(good(), s))
 		w.pass(50 * time.Millisecond)
-		w.say(model.Diff(s, good())) // wanted again: what began to close closes first
+		w.say(model.Diff(s, good())) // the endpoint returns, but the agent must first finish closing the old port
 		w.pass(time.Minute)
 		if err, ended := w.ended(); ended {
 			t.Fatal(err)
 		}
 		if got := w.mutations(); !slices.Contains(got, "detach v1") || !slices.Contains(got, "up v1") {
-			t.Errorf("mutations:\n%s", strings.Join(got, "\n"))
+			t.Errorf("want v1 detached and set up again, got the changes:\n%s", strings.Join(got, "\n"))
 		}
 		w.healed()
 	})
 }
 
-// TestChangesDoNotDefeatTheBackoff: ten changes a second, of links and of Networks,
-// have what fails tried once a second at most.
+// Even if links and Networks change ten times per second, the agent retries a failing operation at most once per
+// second.
 func TestChangesDoNotDefeatTheBackoff(t *testing.T) {
 	for _, op := range []string{"attach up0", "attach v1"} {
 		t.Run(op, func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/k8s/source"
 )
 
-// orders are all orders of n things.
+// orders returns all permutations of the numbers 0 to n-1.
 func orders(n int) (all [][]int) {
 	if n == 0 {
 		return [][]int{nil}
@@ -25,8 +25,8 @@ func orders(n int) (all [][]int) {
 	return all
 }
 
-// Nothing is touched before every source has reported everything once, in any
-// order they speak; then everything is, once.
+// The agent changes nothing in the kernel until every source has sent its full list, in any order. Then it makes each
+// change once.
 func TestNothingIsTouchedBeforeAllGatesAreOpen(t *testing.T) {
 	half := func(first bool) model.Delta {
 		d := all(good())
@@ -35,7 +35,12 @@ func TestNothingIsTouchedBeforeAllGatesAreOpen(t *testing.T) {
 		}
 		return model.Delta{FDB: d.FDB, Neighbors: d.Neighbors}
 	}
-	const links, firstHalf, secondHalf, routesChanged = 0, 1, 2, 3
+	const (
+		links         = 0
+		firstHalf     = 1
+		secondHalf    = 2
+		routesChanged = 3
+	)
 	var state string
 	for _, order := range orders(4) {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
@@ -59,20 +64,20 @@ func TestNothingIsTouchedBeforeAllGatesAreOpen(t *testing.T) {
 					}
 					w.pass(2 * defaultRefresh)
 					if !listed || logged < 2 {
-						w.want("before the gates are open")
+						w.want("before all sources have synced")
 						if w.agent.applies > 0 || w.agent.node.Status().Snapshot > 0 {
-							t.Errorf("%d applies, snapshot %d", w.agent.applies, w.agent.node.Status().Snapshot)
+							t.Errorf("before all sources have synced: %d applies and snapshot %d, want none", w.agent.applies, w.agent.node.Status().Snapshot)
 						}
 						if len(w.waiting()) == 0 {
-							t.Error("ready before the gates are open")
+							t.Error("the agent is ready before all sources have synced")
 						}
 					}
 				}
 				w.pass(time.Second)
-				w.closed("after all")
-				w.bound("after all", good())
+				w.closed("after all sources have synced")
+				w.bound("after all sources have synced", good())
 				if waiting := w.waiting(); len(waiting) > 0 {
-					t.Errorf("waiting: %q", waiting)
+					t.Errorf("the agent is not ready: %q", waiting)
 				}
 				if n := len(w.mutations()); n != fromNothing {
 					t.Errorf("%d mutations, want %d", n, fromNothing)
@@ -82,7 +87,7 @@ func TestNothingIsTouchedBeforeAllGatesAreOpen(t *testing.T) {
 					state = now
 				}
 				if now != state {
-					t.Errorf("state\n%s\nin another order\n%s", now, state)
+					t.Errorf("the kernel's state is\n%s\nbut with another order of events it was\n%s", now, state)
 				}
 				w.pass(10 * defaultRefresh)
 				w.want("in ten refreshes")
@@ -91,17 +96,17 @@ func TestNothingIsTouchedBeforeAllGatesAreOpen(t *testing.T) {
 	}
 }
 
-// fromNothing is what a node of good takes: attach, silence, open, slot, up for
-// each workload; attach, open, slot for the uplink; two routes for the own
-// locator, one guard, one next hop, three rules, one managed neighbour.
+// fromNothing is the number of kernel changes that a new agent makes to apply good(). Each workload needs five
+// (attach, silence, open, slot, up) and the uplink three (attach, open, slot). The rest are two routes for the node's
+// own locator, one guard route, one next hop, three rules and one managed neighbor.
 const fromNothing = 5*workloads + 3 + 2 + 1 + 1 + 3 + 1
 
-// A source that never lists keeps the gate shut.
+// As long as one source has not sent its full list, the agent changes nothing and is not ready.
 func TestSilentSourceKeepsTheGateShut(t *testing.T) {
 	for name, speak := range map[string]func(*world){
-		"links never":   func(w *world) { w.say(all(good())) },
-		"desired never": func(w *world) { w.listLinks() },
-		"desired never complete": func(w *world) {
+		"no list of links": func(w *world) { w.say(all(good())) },
+		"no desired state": func(w *world) { w.listLinks() },
+		"incomplete desired state": func(w *world) {
 			w.listLinks()
 			w.sayNot(all(good()))
 		},
@@ -114,15 +119,15 @@ func TestSilentSourceKeepsTheGateShut(t *testing.T) {
 				w.pass(time.Hour)
 				w.want("in an hour")
 				if len(w.waiting()) == 0 {
-					t.Error("ready")
+					t.Error("the agent is ready although a source has not synced")
 				}
 			})
 		})
 	}
 }
 
-// The agent acts on what the API server lists once the bindings of every network with an
-// endpoint here are listed, too. The endpoints of earlier changes count.
+// The agent applies the API server's state only after it has also listed the bindings of every network that has an
+// endpoint on this node. This includes endpoints from earlier updates.
 func TestGateWaitsForBindingsOfHostedNetworks(t *testing.T) {
 	key := func(name string) model.EndpointKey { return model.EndpointKey{Namespace: "default", Name: name} }
 	here := map[model.EndpointKey]string{}
@@ -142,11 +147,11 @@ func TestGateWaitsForBindingsOfHostedNetworks(t *testing.T) {
 		open.Hosted = c.hosted
 		open.Own = c.own
 		if got := allListed(here, &c.change, &open); got != c.want {
-			t.Errorf("step %d: open is %t", i, got)
+			t.Errorf("step %d: allListed returned %t, want the opposite", i, got)
 		}
 	}
 	open.Held = false
 	if allListed(here, &model.Delta{}, &open) {
-		t.Error("open before the bindings of a held external port are listed")
+		t.Error("allListed is true before the bindings of a held external port are listed")
 	}
 }

@@ -13,8 +13,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// without is good without one endpoint of this node and what follows from it, as a
-// stale list has it.
+// without returns good() without the local endpoint i and its bindings, as a stale list might.
 func without(i int) model.State {
 	s, key := good(), endpoint(i).EndpointKey
 	delete(s.Endpoints, key)
@@ -23,8 +22,8 @@ func without(i int) model.State {
 	return s
 }
 
-// A stale list that omits an endpoint whose device is there sweeps nothing within
-// the grace period: the port is closed, but program and device wait for it.
+// If a stale list omits an endpoint whose device still exists, the agent closes the port. But during the grace period
+// it keeps the XDP program and leaves the device unchanged.
 func TestStaleListSweepsNothingWithinTheGracePeriod(t *testing.T) {
 	const grace = time.Minute
 	for _, restored := range []bool{false, true} {
@@ -52,11 +51,11 @@ func TestStaleListSweepsNothingWithinTheGracePeriod(t *testing.T) {
 				w.say(all(without(1)))
 				w.pass(grace / 2)
 				if after := w.devices.IDs(); fmt.Sprint(after) != fmt.Sprint(before) {
-					t.Errorf("pins %v, were %v", after, before)
+					t.Errorf("the pins changed to %v, want %v", after, before)
 				}
 				for _, m := range w.mutations() {
 					if !slices.Contains(append(ownSockets(), "close v1"), m) {
-						t.Errorf("within the grace period: %q", m)
+						t.Errorf("unexpected change within the grace period: %q", m)
 					}
 				}
 				w.closed("within the grace period")
@@ -66,7 +65,7 @@ func TestStaleListSweepsNothingWithinTheGracePeriod(t *testing.T) {
 				w.pass(time.Second)
 				w.want("the list catches up", "open v1/0", "slot v1/0")
 				if after := w.devices.IDs(); fmt.Sprint(after) != fmt.Sprint(before) {
-					t.Errorf("pins %v, were %v", after, before)
+					t.Errorf("the pins changed to %v, want %v", after, before)
 				}
 				w.pass(2 * grace)
 				w.want("after the grace period")
@@ -76,7 +75,8 @@ func TestStaleListSweepsNothingWithinTheGracePeriod(t *testing.T) {
 	}
 }
 
-// After it, what no one wants goes, closed at every step.
+// After the grace period, the agent removes the program of a device that has no endpoint. The device is never open to
+// the host's network stack.
 func TestUnwantedIsSweptAfterTheGracePeriod(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.config.SweepGrace = time.Minute
@@ -87,33 +87,31 @@ func TestUnwantedIsSweptAfterTheGracePeriod(t *testing.T) {
 		w.say(all(without(1)))
 		w.pass(time.Minute - time.Second)
 		if got := w.mutations(); slices.Contains(got, "remove-pin v1") {
-			t.Error("swept too early")
+			t.Error("the agent removed the pin before the grace period ended")
 		}
 		w.pass(2 * time.Second)
-		w.want("after it", "remove-pin v1", "restore v1")
-		w.closed("after it")
-		w.bound("after it", without(1))
-		// From now on an endpoint that goes takes its program along at once.
+		w.want("after the grace period", "remove-pin v1", "restore v1")
+		w.closed("after the grace period")
+		w.bound("after the grace period", without(1))
+		// After the grace period, deleting an endpoint detaches its XDP program immediately.
 		w.say(model.Diff(without(1), without(2)))
 		w.pass(time.Second)
 		if got := w.mutations(); !slices.Contains(got, "detach v2") {
-			t.Errorf("mutations:\n%s", strings.Join(got, "\n"))
+			t.Errorf("want v2 detached, got the changes:\n%s", strings.Join(got, "\n"))
 		}
 		w.closed("in the end")
 	})
 }
 
-// A list that comes after a good one, from an API server that was restored from a
-// backup or is behind, may be as stale as the first: no matter what kind it omits, of what
-// is ours in the kernel for this node's own devices nothing is swept within the grace
-// period. Ports whose endpoint or network it omits are closed; what it reports about other
-// nodes holds at once.
+// A later list can also be stale, for example if the API server lags or was restored from a backup. During the grace
+// period, the agent removes no kernel state of its local devices, regardless of the kind of object that the list
+// omits. It closes the ports whose endpoint or network is missing, and applies changes of other nodes immediately.
 func TestStaleRelistSweepsNothingWithinTheGracePeriod(t *testing.T) {
 	const grace = time.Minute
 	for _, c := range []struct {
 		name string
 		omit func(*model.State)
-		fine []string // mutations that may be
+		fine []string // the kernel changes that are allowed during the grace period
 	}{
 		{"an endpoint", func(s *model.State) { delete(s.Endpoints, endpoint(1).EndpointKey) }, []string{"close v1"}},
 		{"bindings", func(s *model.State) {
@@ -140,25 +138,25 @@ func TestStaleRelistSweepsNothingWithinTheGracePeriod(t *testing.T) {
 				w.pass(grace - 5*time.Second)
 				for _, m := range w.mutations() {
 					if !slices.ContainsFunc(c.fine, func(f string) bool { return strings.HasPrefix(m, f) }) {
-						t.Errorf("within the grace period: %q", m)
+						t.Errorf("unexpected change within the grace period: %q", m)
 					}
 				}
 				if after := w.devices.IDs(); fmt.Sprint(after) != fmt.Sprint(before) {
-					t.Errorf("pins %v, were %v", after, before)
+					t.Errorf("the pins changed to %v, want %v", after, before)
 				}
 				w.closed("within the grace period")
 				w.say(model.Diff(stale, good()))
 				w.pass(2 * grace)
 				w.healed()
 				if after := w.devices.IDs(); fmt.Sprint(after) != fmt.Sprint(before) {
-					t.Errorf("pins %v after it, were %v", after, before)
+					t.Errorf("after the grace period the pins are %v, want %v", after, before)
 				}
 			})
 		})
 	}
 }
 
-// After it, the list counts.
+// When the grace period ends, the agent removes the program of an endpoint that the new list omits.
 func TestRelistCountsAfterTheGracePeriod(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.config.SweepGrace = time.Minute
@@ -166,16 +164,17 @@ func TestRelistCountsAfterTheGracePeriod(t *testing.T) {
 		w.pass(10 * time.Minute)
 		w.agent.desired <- update{delta: model.Diff(good(), without(1)), synced: true, relisted: true}
 		w.pass(time.Minute - 5*time.Second)
-		w.want("within it", "close v1")
+		w.want("within the grace period", "close v1")
 		w.pass(20 * time.Second)
-		w.want("after it", "remove-pin v1", "restore v1")
-		w.closed("after it")
+		w.want("after the grace period", "remove-pin v1", "restore v1")
+		w.closed("after the grace period")
 	})
 }
 
-// The pins of an earlier agent go with their endpoint, also if this agent never got to attach the port.
+// When an endpoint is deleted, the agent removes the pins that an earlier agent left for it, even if it never
+// attached that port itself.
 func TestPinsThatWereNeverAdoptedGo(t *testing.T) {
-	for name, links := range map[string]int{"the device was gone at the start": workloads, "it went during the attach": workloads + 1} {
+	for name, links := range map[string]int{"the device was gone at the start": workloads, "the device disappeared during the attach": workloads + 1} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.started()
@@ -188,8 +187,8 @@ func TestPinsThatWereNeverAdoptedGo(t *testing.T) {
 				w.pass(time.Hour)
 				w.say(model.Diff(good(), without(workloads)))
 				w.pass(time.Second)
-				if pins, _ := w.devices.Pins(""); len(pins) != workloads { // with the uplink's
-					w.t.Errorf("pins: %+v", pins)
+				if pins, _ := w.devices.Pins(""); len(pins) != workloads { // the remaining workloads' pins and the uplink's pin
+					w.t.Errorf("the pins are %+v, want none for the deleted endpoint", pins)
 				}
 			})
 		})

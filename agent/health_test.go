@@ -22,7 +22,7 @@ import (
 	"picot.dev/picot/xsk/xdp"
 )
 
-// probe asks one of the health paths.
+// probe sends a request to one of the agent's health endpoints, and returns the response.
 func (w *world) probe(path string) (code int, body string) {
 	w.t.Helper()
 	mux := http.NewServeMux()
@@ -32,6 +32,7 @@ func (w *world) probe(path string) (code int, body string) {
 	return r.Code, r.Body.String()
 }
 
+// probes fails the test unless the liveness and readiness endpoints return the given HTTP status codes.
 func (w *world) probes(what string, live, ready int) {
 	w.t.Helper()
 	for path, want := range map[string]int{"/livez": live, "/readyz": ready, "/healthz": ready} {
@@ -43,16 +44,16 @@ func (w *world) probes(what string, live, ready int) {
 
 const good200, bad503 = http.StatusOK, http.StatusServiceUnavailable
 
-// A loop that hangs is seen without being asked; and it is live again after.
+// The health endpoints detect a hung event loop without help from that loop. They recover when the loop runs again.
 func TestHungLoopIsSeen(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start()
 		w.pass(time.Minute)
-		w.probes("before the gates", good200, bad503)
+		w.probes("before the sources have synced", good200, bad503)
 		w.listLinks()
 		w.say(all(good()))
 		w.pass(time.Second)
-		w.probes("good", good200, good200)
+		w.probes("after the sources have synced", good200, good200)
 		w.pass(time.Hour)
 		w.probes("idle for an hour", good200, good200)
 
@@ -63,7 +64,7 @@ func TestHungLoopIsSeen(t *testing.T) {
 		w.pass(tick + 2*time.Second)
 		w.probes("hung", bad503, bad503)
 		if _, body := w.probe("/livez"); !strings.Contains(body, "the event loop has made no progress") {
-			t.Errorf("not named: %s", body)
+			t.Errorf("/livez does not mention the hung event loop: %s", body)
 		}
 		close(release)
 		synctest.Wait()
@@ -71,7 +72,7 @@ func TestHungLoopIsSeen(t *testing.T) {
 	})
 }
 
-// slowKernel takes its time for every program.
+// slowKernel is a fake kernel in which attaching each XDP program takes a long time.
 type slowKernel struct {
 	*devicetest.Kernel
 	each time.Duration
@@ -82,7 +83,8 @@ func (k slowKernel) Attach(o xdp.AttachOptions) (device.Program, error) {
 	return k.Kernel.Attach(o)
 }
 
-// An apply of many slow steps takes far longer than a hang, and is none.
+// An apply that consists of many slow steps does not count as a hang, even if it takes much longer than the hang
+// timeout.
 func TestSlowApplyIsNoHang(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start()
@@ -94,16 +96,16 @@ func TestSlowApplyIsNoHang(t *testing.T) {
 		for len(w.devices.IDs()) < workloads+1 {
 			w.pass(time.Second)
 			if code, body := w.probe("/livez"); code != good200 {
-				t.Fatalf("after %v: %s", time.Since(began), body)
+				t.Fatalf("/livez failed after %v: %s", time.Since(began), body)
 			}
 		}
 		if took := time.Since(began); took < 2*health.HungAfter {
-			t.Errorf("took only %v", took)
+			t.Errorf("the apply took only %v, want at least twice the hang timeout", took)
 		}
 	})
 }
 
-// Each resource in trouble is named.
+// The detailed health report names each device that has failed.
 func TestHealthDetailNamesEachResource(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.devices.Fail("attach v2", -1)
@@ -119,9 +121,9 @@ func TestHealthDetailNamesEachResource(t *testing.T) {
 		}
 		bad := detail.Findings.Only(finding.Unready).Strings()
 		if text := strings.Join(bad, "\n"); detail.Ready || len(bad) != 2 || !strings.Contains(text, "v2") || !strings.Contains(text, uplinkName) {
-			t.Errorf("ready %v, bad %q", detail.Ready, bad)
+			t.Errorf("ready is %v with the findings %q, want not ready because of v2 and the uplink", detail.Ready, bad)
 		}
-		w.probes("in trouble", good200, bad503)
+		w.probes("with two failed devices", good200, bad503)
 	})
 }
 
@@ -138,11 +140,11 @@ func TestFailingWatchMakesTheAgentNotReady(t *testing.T) {
 		w.pass(time.Second)
 		w.probes("failing watch", good200, bad503)
 		if _, body := w.probe("/readyz"); !strings.Contains(body, "chart or manifests") {
-			t.Errorf("no remedy: %s", body)
+			t.Errorf("/readyz does not show the remedy: %s", body)
 		}
 		w.agent.desired <- update{synced: true}
 		w.pass(time.Second)
-		w.probes("heard again", good200, good200)
+		w.probes("after the watch recovered", good200, good200)
 	})
 }
 
@@ -159,8 +161,8 @@ func TestBriefStatusGivesTheSameSummary(t *testing.T) {
 	})
 }
 
-// The supervisor gets beats while the loop and the workers run, and none while one of them is stuck. A takeover, in
-// which the loop waits for the new agent, and the end of the loop are no hang.
+// The supervisor receives heartbeats while the event loop and the workers run, and none while one of them is stuck. A
+// loop that waits for the new agent during a takeover, or that has ended, does not count as hung.
 func TestPulseStopsWithTheLoopOrAWorker(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var count, worker atomic.Uint64

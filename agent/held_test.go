@@ -15,7 +15,7 @@ import (
 
 const hold = 5 * time.Second
 
-// Accidents are ways to lose objects by mistake.
+// accidents lists ways in which a source can lose objects by mistake.
 var accidents = []struct {
 	name string
 	left func() model.State
@@ -35,11 +35,11 @@ var accidents = []struct {
 		clear(s.Endpoints)
 		return s
 	}, update{relisted: true}},
-	{"a list of the API server without anything", model.NewState, update{relisted: true}},
+	{"an empty list from the API server", model.NewState, update{relisted: true}},
 	{"most endpoints gone while one is deleted", model.NewState, update{relisted: true, explicitDeletes: 1}},
 }
 
-// cutOff is good without the end of an endpoint's object.
+// cutOff returns good() with one endpoint that lacks its last field, as in a truncated file.
 func cutOff() model.State {
 	s := good()
 	e := s.Endpoints[endpoint(1).EndpointKey]
@@ -48,7 +48,7 @@ func cutOff() model.State {
 	return s
 }
 
-// lose has the source lose all but left.
+// lose sends the update u, in which the source has lost all objects except those in left.
 func (w *world) lose(left model.State, u update) {
 	u.delta = model.Diff(good(), left)
 	u.synced = true
@@ -61,7 +61,7 @@ func (w *world) heldText() (text string) {
 	return text
 }
 
-// holding5 starts an agent that holds for five seconds, in sync for a while.
+// holding5 starts an agent that delays suspicious deletions by five seconds, and lets it run for ten minutes.
 func holding5(w *world) {
 	w.config.DeletionHold = hold
 	w.config.SweepGrace = time.Minute
@@ -70,8 +70,7 @@ func holding5(w *world) {
 	w.mutations()
 }
 
-// What comes back within the hold never went: nothing in the kernel is touched and
-// the tables keep all.
+// If lost objects return before the deletion hold ends, the agent changes neither the kernel nor its tables.
 func TestObjectsThatComeBackWithinTheHoldNeverWent(t *testing.T) {
 	for _, c := range accidents {
 		t.Run(c.name, func(t *testing.T) {
@@ -84,19 +83,19 @@ func TestObjectsThatComeBackWithinTheHoldNeverWent(t *testing.T) {
 				w.pass(3 * time.Second)
 				w.bound("while held", good())
 				if text := w.heldText(); !strings.Contains(text, "deleted, delayed until ") {
-					t.Errorf("status says %q", text)
+					t.Errorf("the status shows %q, want a delayed deletion", text)
 				}
 				w.say(model.Diff(c.left(), good()))
 				w.pass(time.Minute)
-				w.want("lost and back")
+				w.want("after the objects returned")
 				w.bound("back", good())
 				w.ask(func() {
 					if w.agent.node.Status().Snapshot != snapshot {
-						t.Errorf("snapshot %d was published, had %d", w.agent.node.Status().Snapshot, snapshot)
+						t.Errorf("the agent published snapshot %d, want it to keep %d", w.agent.node.Status().Snapshot, snapshot)
 					}
 				})
 				if text := w.heldText(); text != "" {
-					t.Errorf("status still says %q", text)
+					t.Errorf("the status still shows a delayed deletion: %q", text)
 				}
 				if n := w.log.count() - logged; n != 2 {
 					t.Errorf("%d log lines, want one at the start and one at the end", n)
@@ -106,7 +105,8 @@ func TestObjectsThatComeBackWithinTheHoldNeverWent(t *testing.T) {
 	}
 }
 
-// What does not come back goes when the hold ends, with all that was said meanwhile.
+// If lost objects do not return, the agent deletes them when the hold ends, and applies all updates that arrived
+// meanwhile.
 func TestObjectsThatStayAwayGoAfterTheHold(t *testing.T) {
 	for _, c := range accidents {
 		t.Run(c.name, func(t *testing.T) {
@@ -118,8 +118,8 @@ func TestObjectsThatStayAwayGoAfterTheHold(t *testing.T) {
 				left.Nodes = map[string]model.Node{"node3": {Name: "node3"}}
 				w.say(model.Diff(c.left(), left))
 				w.pass(hold - 2*time.Second - 50*time.Millisecond)
-				w.want("before the end")
-				w.bound("before the end", good())
+				w.want("before the hold ends")
+				w.bound("before the hold ends", good())
 				w.pass(time.Second)
 				w.ask(func() {
 					if d := model.Diff(*w.agent.node.State(), left); d.Len() > 0 {
@@ -127,7 +127,7 @@ func TestObjectsThatStayAwayGoAfterTheHold(t *testing.T) {
 					}
 				})
 				if text := w.heldText(); text != "" {
-					t.Errorf("status still says %q", text)
+					t.Errorf("the status still shows a delayed deletion: %q", text)
 				}
 				w.closed("after the hold")
 			})
@@ -135,8 +135,8 @@ func TestObjectsThatStayAwayGoAfterTheHold(t *testing.T) {
 	}
 }
 
-// A file read half-way through its second write is not taken: all objects are there
-// again, one of them cut off.
+// During the deletion hold, the agent ignores a half-written file that has all objects again, but one of them
+// truncated.
 func TestCutObjectIsNotTakenWithinTheHold(t *testing.T) {
 	inWorld(t, func(w *world) {
 		holding5(w)
@@ -144,15 +144,15 @@ func TestCutObjectIsNotTakenWithinTheHold(t *testing.T) {
 		half := cutOff()
 		w.say(model.Diff(without(1), half))
 		w.pass(time.Second)
-		w.want("half of it")
+		w.want("with the half-written file")
 		w.say(model.Diff(half, good()))
 		w.pass(time.Minute)
-		w.want("all of it")
-		w.bound("all of it", good())
+		w.want("with the complete file")
+		w.bound("with the complete file", good())
 	})
 }
 
-// Deletions on purpose are taken at once.
+// The agent applies intentional deletions immediately.
 func TestMeantDeletionsAreNotHeld(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -178,14 +178,14 @@ func TestMeantDeletionsAreNotHeld(t *testing.T) {
 					t.Errorf("v1 is not closed: %q", got)
 				}
 				if text := w.heldText(); text != "" {
-					t.Errorf("status says %q", text)
+					t.Errorf("the status shows %q, want no delayed deletion", text)
 				}
 			})
 		})
 	}
 }
 
-// storedRows is what an API server has: endpoints, and the network "red".
+// storedRows simulates the objects in an API server: the given endpoints and the network "red".
 type storedRows map[model.EndpointKey]resolve.Endpoint
 
 func (s storedRows) Endpoint(k model.EndpointKey) (resolve.Endpoint, bool) {
@@ -197,7 +197,8 @@ func (storedRows) Network(name string) (model.Network, bool) {
 	return model.Network{}, name == "red"
 }
 
-// Of the endpoints that go, those count as lost whose object or network is lost.
+// The removal of an endpoint counts as intentional, unless its object or its network has vanished from the API
+// server.
 func TestEndpointsThatAnAPIClientDeletesAreMeant(t *testing.T) {
 	key := model.EndpointKey{Namespace: "default", Name: "p"}
 	of := func(network string) resolve.Endpoint {
@@ -216,12 +217,12 @@ func TestEndpointsThatAnAPIClientDeletesAreMeant(t *testing.T) {
 		{"its network is lost", storedRows{key: of("gone")}, nil, 0},
 		{"being deleted", storedRows{key: deleting}, nil, 1},
 		{"its spec is refused", storedRows{key: refused}, nil, 1},
-		{"another holds its MAC", storedRows{key: of("red")}, nil, 1},
+		{"another endpoint holds its MAC", storedRows{key: of("red")}, nil, 1},
 		{"changed", storedRows{key: of("red")}, &model.Endpoint{}, 0},
 	} {
 		d := model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{key: c.e}}
 		if got := explicitDeletes(&d, c.s); got != c.want {
-			t.Errorf("%s: %d, want %d", c.name, got, c.want)
+			t.Errorf("%s: %d explicit deletions, want %d", c.name, got, c.want)
 		}
 	}
 }

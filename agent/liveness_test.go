@@ -46,7 +46,8 @@ func (w *world) answersForNode2() (alive bool) {
 	return alive
 }
 
-// keepsAnswering checks the workers' tables ten times a second.
+// keepsAnswering checks ten times per second, for the duration d, that the workers still answer for node2's
+// addresses.
 func (w *world) keepsAnswering(d time.Duration) {
 	w.t.Helper()
 	for since := time.Duration(0); since < d; since += 100 * time.Millisecond {
@@ -67,7 +68,7 @@ func TestNodeWithAStaleLeaseIsAnsweredForWhileItForwards(t *testing.T) {
 		w.loseProbes(everyProbe)
 		w.pass(25 * time.Second)
 		if s := w.node2(); w.answersForNode2() || s.Alive {
-			t.Errorf("a node that is down is answered for: %+v", s)
+			t.Errorf("the agent answers for a node that is down: %+v", s)
 		}
 		for where, texts := range w.told() {
 			if len(texts) != 1 || !strings.Contains(texts[0], "Node node2: it is down") {
@@ -76,16 +77,17 @@ func TestNodeWithAStaleLeaseIsAnsweredForWhileItForwards(t *testing.T) {
 		}
 		w.probes("a node is down", good200, good200)
 
-		w.loseProbes(noProbe) // it started again, from its checkpoint
+		w.loseProbes(noProbe) // node2 has restarted from its checkpoint and answers probes again
 		w.pass(6 * time.Second)
 		w.keepsAnswering(time.Minute)
 		if texts := w.told()["status"]; len(texts) > 0 {
-			t.Errorf("the node is back: %q", texts)
+			t.Errorf("node2 is back, but the agent still reports %q", texts)
 		}
 	})
 }
 
-// Lost probes alone do not silence a node: they may be lost on one path of many.
+// The agent keeps answering for a node that renews its Lease, even if all probes are lost: only one of many paths may
+// be broken.
 func TestNodeThatRenewsItsLeaseIsAnsweredFor(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -98,8 +100,8 @@ func TestOneGoodPathProvesThatANodeForwards(t *testing.T) {
 	second := netip.MustParseAddr("fd00::fd")
 	mac := packet.MAC{2, 0, 0, 0, 9, 8}
 	for name, lost := range map[string]func([]byte) bool{
-		"a next hop loses all":  func(b []byte) bool { return packet.MAC(b[:6]) == mac },
-		"long packets are lost": func(b []byte) bool { return len(b) > 1414 },
+		"one next hop loses all packets": func(b []byte) bool { return packet.MAC(b[:6]) == mac },
+		"long packets are lost":          func(b []byte) bool { return len(b) > 1414 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -116,8 +118,7 @@ func TestOneGoodPathProvesThatANodeForwards(t *testing.T) {
 	}
 }
 
-// An agent that starts among 2,000 nodes needs 40 s to probe them all. A node with a stale Lease
-// does not wait for its turn.
+// An agent that starts among 2,000 nodes needs 40 s to probe them all, so it probes a node with a stale Lease first.
 func TestNodeWithAStaleLeaseIsProbedFirst(t *testing.T) {
 	inWorld(t, func(w *world) {
 		many := changed(func(c *resolve.Candidates) {
@@ -140,13 +141,13 @@ func TestNodeWithAStaleLeaseIsProbedFirst(t *testing.T) {
 		w.loseProbes(everyProbe)
 		w.pass(25 * time.Second)
 		if w.answersForNode2() {
-			t.Error("a node that is down is answered for")
+			t.Error("the agent answers for a node that is down")
 		}
 	})
 }
 
-// A node that is switched off answers no Neighbor Solicitation, and a routing protocol withdraws its routes. Its
-// Lease is stale only later, and without a controller never.
+// The agent stays ready when another node is switched off. Such a node answers no Neighbor Solicitation, and a
+// routing protocol withdraws its routes. Its Lease becomes stale only later, or never if no controller runs.
 func TestDeadPeerMakesNoNodeUnready(t *testing.T) {
 	for name, hops := range map[string][]routes.Hop{
 		"it is its own next hop": {{Link: uplinkIndex, Gateway: netip.MustParseAddr("fe80::2"), Weight: 1}},

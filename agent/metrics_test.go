@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// The metrics are registered before the loop runs: nothing may be asked of it then,
-// or the start waits for an answer that cannot come.
+// The agent registers its metrics before the event loop runs. So registration must not query the loop, or the start
+// would block.
 func TestMetricsAreRegisteredWithoutTheLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -19,7 +19,7 @@ func TestMetricsAreRegisteredWithoutTheLoop(t *testing.T) {
 			t.Error(err)
 		}
 		if took := time.Since(began); took != 0 {
-			t.Errorf("the start waited %v", took)
+			t.Errorf("registering the metrics blocked for %v", took)
 		}
 	})
 }

@@ -95,7 +95,7 @@ func TestAlertsFireAndClear(t *testing.T) {
 	promtool(t, dir, "test", "rules", "rules_test.yaml")
 }
 
-// An alert or panel about a metric that was renamed would stay silent.
+// Alerts and dashboard panels must use only metrics that exist. After a rename they would silently show nothing.
 func TestMonitoringUsesMetricsThatExist(t *testing.T) {
 	document, err := os.ReadFile("../docs/metrics.md")
 	if err != nil {

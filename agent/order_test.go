@@ -12,7 +12,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// slowUplink has an uplink's socket take long, and checks what is there by then.
+// slowUplink is a fake kernel that opens an uplink's socket slowly, and calls look so that the test can inspect the
+// agent then.
 type slowUplink struct {
 	*devicetest.Kernel
 	takes time.Duration
@@ -25,9 +26,8 @@ func (k slowUplink) OpenUplink(uplink, queue, ifindex int) (int, error) {
 	return k.Kernel.OpenUplink(uplink, queue, ifindex)
 }
 
-// Ports wait neither for an uplink nor for one another: those that can talk come
-// first, are in the workers' tables before the uplink's socket is opened, and the
-// rest follows without a pause.
+// A port does not wait for the uplink or for other ports. The agent first attaches the ports that can carry traffic,
+// and publishes them to the workers before it opens the uplink's socket. It attaches the rest without a pause.
 func TestFirstPortsForwardBeforeAllIsAttached(t *testing.T) {
 	const each, uplink = ports.AttachFor * 3 / 4, 5 * time.Second
 	inWorld(t, func(w *world) {
@@ -48,7 +48,7 @@ func TestFirstPortsForwardBeforeAllIsAttached(t *testing.T) {
 			w.pass(time.Millisecond)
 		}
 		if want := []string{"v1", "v2"}; !slices.Equal(published, want) {
-			t.Errorf("with the workers when the uplink came: %v, want %v", published, want)
+			t.Errorf("when the uplink's socket was opened, the workers had the ports %v, want %v", published, want)
 		}
 		if took, most := time.Since(began), (workloads+1)*each+uplink+applyEvery; took > most {
 			t.Errorf("all attached after %v, want %v at most", took, most)
@@ -56,7 +56,7 @@ func TestFirstPortsForwardBeforeAllIsAttached(t *testing.T) {
 	})
 }
 
-// slowDown has a device take long to be set down.
+// slowDown is a fake kernel in which setting a device down takes a long time.
 type slowDown struct {
 	*devicetest.Kernel
 	takes time.Duration
@@ -67,8 +67,8 @@ func (k slowDown) Down(ifindex int) error {
 	return k.Kernel.Down(ifindex)
 }
 
-// TestClosingPortsIsPaced: many ports that go at once, as in a drain, do not keep the
-// agent from everything else until the last is closed.
+// When many ports are removed at once, as in a node drain, the agent spreads the work over several applies, so that
+// it can do other work in between.
 func TestClosingPortsIsPaced(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -89,7 +89,7 @@ func TestClosingPortsIsPaced(t *testing.T) {
 		}
 		w.ask(func() {
 			if n := len(w.agent.node.Ports()); n > 0 {
-				t.Errorf("%d ports are left", n)
+				t.Errorf("%d ports are left, want none", n)
 			}
 		})
 	})

@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// link changes a device and tells the agent.
+// link changes a device and sends the link event to the agent.
 func (w *world) link(name string, change func(*linkmon.Link)) {
 	for i := range w.links {
 		if l := &w.links[i].Link; l.Name == name {
@@ -32,7 +32,7 @@ func (w *world) link(name string, change func(*linkmon.Link)) {
 	}
 }
 
-// changed is good with a change.
+// changed returns the state good() after change has modified its objects.
 func changed(change func(*resolve.Candidates)) model.State {
 	s := good()
 	c := resolve.Candidates{Networks: []model.Network{s.Networks["red"]}}
@@ -57,7 +57,8 @@ func (w *world) toNode2(hops ...routes.Hop) {
 	w.agent.routes <- struct{}{}
 }
 
-// told are the problems that one of the places has: the status and /readyz. The metrics must count as many.
+// told returns the problems that the status and /readyz report, keyed by source. It fails the test if the metrics
+// count a different number.
 func (w *world) told() map[string][]string {
 	w.t.Helper()
 	all := map[string][]string{}
@@ -91,9 +92,9 @@ func (w *world) told() map[string][]string {
 	return all
 }
 
-// Traffic that is dead although everything is programmed is a problem with a remedy,
-// the same one wherever the agent is asked, and gone when the traffic flows. Only
-// a fault of the node itself that cuts it off makes it not ready.
+// If traffic cannot flow although the agent has programmed everything, the agent reports a problem with a remedy. The
+// status, /readyz and the metrics agree, and the problem clears when traffic flows again. The agent is not ready only
+// if a local fault cuts off the node.
 func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 	gateway := routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1}
 	node3 := model.Node{Name: "node3", Locator: netip.MustParsePrefix("2001:db8:0:3::/64")}
@@ -109,9 +110,9 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 		{"uplink without a carrier", "Device up0: the uplink has no carrier: check its cable", false,
 			func(w *world) { w.link(uplinkName, func(l *linkmon.Link) { l.Carrier = false }) },
 			func(w *world) { w.link(uplinkName, func(l *linkmon.Link) { l.Carrier = true }) }},
-		{"no way to any node", "Node node2: it is unreachable: ", true,
+		{"no route to any node", "Node node2: it is unreachable: ", true,
 			func(w *world) { w.toNode2() }, func(w *world) { w.toNode2(gateway) }},
-		{"no way to one of two nodes", "Node node3: it is unreachable: ", true,
+		{"no route to one of two nodes", "Node node3: it is unreachable: ", true,
 			func(w *world) {
 				w.say(model.Diff(good(), changed(func(c *resolve.Candidates) { c.Nodes = append(c.Nodes, node3) })))
 			},
@@ -148,14 +149,14 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 				w.pass(time.Minute)
 				for where, texts := range w.told() {
 					if len(texts) > 0 {
-						t.Errorf("%s: problems of a good node: %q", where, texts)
+						t.Errorf("%s: a healthy node reports %q", where, texts)
 					}
 				}
 				x.broken(w)
 				w.pass(time.Second)
 				for where, texts := range w.told() {
 					if len(texts) != 1 || !strings.Contains(texts[0], x.say) {
-						t.Errorf("%s: %q, want %q alone", where, texts, x.say)
+						t.Errorf("%s: got %q, want only %q", where, texts, x.say)
 					}
 				}
 				if code, body := w.probe("/readyz"); (code == good200) != x.ready {
@@ -165,7 +166,7 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 				w.pass(time.Minute)
 				for where, texts := range w.told() {
 					if len(texts) > 0 {
-						t.Errorf("%s: stale problems: %q", where, texts)
+						t.Errorf("%s: after the repair the agent still reports %q", where, texts)
 					}
 				}
 			})
@@ -173,7 +174,7 @@ func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 	}
 }
 
-// hostAt is good with a host behind a node.
+// hostAt returns good() with one more endpoint, on the given node.
 func hostAt(node string) model.State {
 	return changed(func(c *resolve.Candidates) {
 		e := endpoint(workloads + 2)
@@ -182,13 +183,13 @@ func hostAt(node string) model.State {
 	})
 }
 
-// wide is good with an mtu that a next hop of 1600 bytes does not carry.
+// wide returns good() with a network MTU that is too large for an underlay MTU of 1600.
 func wide() model.State {
 	return changed(func(c *resolve.Candidates) { c.Networks[0].MTU = 1600 })
 }
 
-// An object's problem is logged once, though its line changes, and a new id of a
-// Network is logged with the old one.
+// The agent logs an object's problem once, even if the object moves to another line of its file. When a Network's id
+// changes, it logs the old and the new id.
 func TestLogOfManifestsSaysWhatChanged(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -223,7 +224,7 @@ func TestLogOfManifestsSaysWhatChanged(t *testing.T) {
 	})
 }
 
-// The MTU that the agent writes into its SRv6Node is the uplink's present one.
+// The MTU that the agent writes to its SRv6Node follows changes of the uplink's MTU.
 func TestUnderlayMTUFollowsTheUplink(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()

@@ -37,7 +37,7 @@ func TestPathMTUFollowsThePath(t *testing.T) {
 			w.narrow(step.mtu, 0)
 			w.pass(21 * time.Second)
 			if s := w.node2(); s.PathMTU != step.want || (step.want != 0 && s.MTU != step.want-54) {
-				t.Errorf("a path of %d bytes: %+v", step.mtu, s)
+				t.Errorf("with a path MTU of %d bytes, the node's status has the wrong MTU: %+v", step.mtu, s)
 			}
 		}
 	})
@@ -54,7 +54,7 @@ func TestLostProbesDoNotLowerThePathMTU(t *testing.T) {
 				for range 300 {
 					w.pass(time.Second)
 					if w.node2().PathMTU != want {
-						t.Fatalf("a path of %d bytes that loses %d%%: %+v", mtu, loss, w.node2())
+						t.Fatalf("wrong path MTU for a path of %d bytes that loses %d%% of the packets: %+v", mtu, loss, w.node2())
 					}
 				}
 			}
@@ -71,7 +71,7 @@ func TestPacketTooBigOnlyStartsAProbe(t *testing.T) {
 			w.tooBig()
 			w.pass(100 * time.Millisecond)
 		}
-		// Without the errors, a minute has at most 16 probes.
+		// Without the Packet Too Big errors, the agent would send at most 16 probes per minute.
 		if s, n := w.node2(), w.underlay.sent.Load(); s.PathMTU != 0 || s.Error != "" || n < 30 || n > 62 {
 			t.Errorf("%d probes in a minute, want a short and a long one every two or three seconds: %+v", n, s)
 		}

@@ -22,14 +22,14 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// fakeUnderlay answers probes and echo requests after a millisecond, unless fault has another answer, of
-// which type 0 is none.
+// fakeUnderlay answers probes and echo requests after a millisecond. If fault returns an answer, that answer is used
+// instead; an answer of type 0 means that the probe is lost.
 type fakeUnderlay struct {
 	start    time.Time
 	echoes   *outbox.Box[walk.EchoAnswer]
 	reader   *outbox.Reader[walk.EchoAnswer]
 	sent     atomic.Int64
-	hangs    bool // nothing is sent
+	hangs    bool // if true, the worker never sends the probes
 	echoOnly bool // the other nodes answer echo requests only
 	fault    func(frame []byte) *srv6.EchoAnswer
 }
@@ -61,7 +61,7 @@ func (u *fakeUnderlay) SendUplink(_ int, _ uint64, frame []byte) (*atomic.Int64,
 	return at, nil
 }
 
-// answer is that of the node to which a frame goes.
+// answer returns the answer that the frame's destination node would send.
 func (u *fakeUnderlay) answer(frame []byte) (a srv6.EchoAnswer, ok bool) {
 	if n, ok := srv6.EchoReply(frame); ok {
 		a, ok = srv6.ParseEchoAnswer(frame[:n])
@@ -79,19 +79,19 @@ func (u *fakeUnderlay) answer(frame []byte) (a srv6.EchoAnswer, ok bool) {
 	return a, ok
 }
 
-// fault changes the underlay from now on.
+// fault sets the function that overrides the underlay's answers to probes.
 func (w *world) fault(f func(frame []byte) *srv6.EchoAnswer) {
 	w.ask(func() { w.underlay.fault = f })
 }
 
-// node2 is the other node as the status has it.
+// node2 returns the entry of the other node in the agent's status.
 func (w *world) node2() (n status.Node) {
 	w.ask(func() { n = w.agent.status().Nodes[0] })
 	return n
 }
 
-// A node that packets do not reach is a problem with its likely cause, wherever the agent
-// is asked, until they reach it again. The agent stays ready: it may be the other node's fault.
+// While packets do not reach another node, the agent reports a problem with the likely cause, in the status and in
+// /readyz. The agent stays ready, because the fault may be on the other node.
 func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 	router := packet.IP{Hi: 0x20010db8_00ff0000, Lo: 1}
 	always := func(a srv6.EchoAnswer) func([]byte) *srv6.EchoAnswer {
@@ -127,19 +127,21 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 			}
 			return &srv6.EchoAnswer{}
 		}, "router 2001:db8:ff::1 filters the packets"},
-		"no route":       {always(srv6.EchoAnswer{Type: 1, Code: 0, From: router}), "router 2001:db8:ff::1 has no route to its locator: add one to 2001:db8:0:2::/64"},
-		"filter":         {always(srv6.EchoAnswer{Type: 1, Code: 1, From: router}), "router 2001:db8:ff::1 filters the packets"},
-		"node is off":    {always(srv6.EchoAnswer{Type: 1, Code: 3, From: router}), "router 2001:db8:ff::1 gets no answer from the next hop"},
-		"loop":           {always(srv6.EchoAnswer{Type: 3, From: router}), "pass router 2001:db8:ff::1 in a loop"},
-		"small MTU":      {long(srv6.EchoAnswer{Type: 2, MTU: 1400, From: router}), "router 2001:db8:ff::1 passes packets of at most 1400 bytes: set mtu: 1346 in the Network and recreate its pods with that MTU, or raise the MTU of the underlay to 1554"},
-		"small MTU, mum": {long(srv6.EchoAnswer{}), "Node node2: it gets short packets, but none of more than 1400 bytes: set mtu: 1346"},
+		"no route":                 {always(srv6.EchoAnswer{Type: 1, Code: 0, From: router}), "router 2001:db8:ff::1 has no route to its locator: add one to 2001:db8:0:2::/64"},
+		"filter":                   {always(srv6.EchoAnswer{Type: 1, Code: 1, From: router}), "router 2001:db8:ff::1 filters the packets"},
+		"node is off":              {always(srv6.EchoAnswer{Type: 1, Code: 3, From: router}), "router 2001:db8:ff::1 gets no answer from the next hop"},
+		"loop":                     {always(srv6.EchoAnswer{Type: 3, From: router}), "pass router 2001:db8:ff::1 in a loop"},
+		"small MTU":                {long(srv6.EchoAnswer{Type: 2, MTU: 1400, From: router}), "router 2001:db8:ff::1 passes packets of at most 1400 bytes: set mtu: 1346 in the Network and recreate its pods with that MTU, or raise the MTU of the underlay to 1554"},
+		"small MTU, no ICMP error": {long(srv6.EchoAnswer{}), "Node node2: it gets short packets, but none of more than 1400 bytes: set mtu: 1346"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.started()
 				w.pass(time.Minute)
-				if s := w.node2(); s.RTT != 0.001 || s.Lost != 0 || s.Answered < 4 || s.RecentLoss != 0 || s.Error != "" {
-					t.Errorf("a good node: %+v", s)
+				healthy := w.node2()
+				lossless := healthy.Lost == 0 && healthy.RecentLoss == 0
+				if healthy.RTT != 0.001 || !lossless || healthy.Answered < 4 || healthy.Error != "" {
+					t.Errorf("before the fault, want an RTT of 1 ms, no loss and no error, got %+v", healthy)
 				}
 				w.fault(x.fault)
 				w.pass(25 * time.Second)
@@ -149,16 +151,16 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 					}
 				}
 				if waiting := w.waiting(); len(waiting) > 0 {
-					t.Errorf("not ready: %q", waiting)
+					t.Errorf("the agent is not ready: %q", waiting)
 				}
 				if s := w.node2(); !strings.Contains(s.Error, x.say) || (s.Lost > 0) != (s.RecentLoss > 0) {
-					t.Errorf("%+v", s)
+					t.Errorf("the node's status lacks the error, or its two loss figures disagree: %+v", s)
 				}
 				w.fault(func([]byte) *srv6.EchoAnswer { return nil })
 				w.pass(6 * time.Second)
 				for where, texts := range w.told() {
 					if len(texts) > 0 {
-						t.Errorf("%s: once repaired: %q", where, texts)
+						t.Errorf("%s: after the repair the agent still reports %q", where, texts)
 					}
 				}
 			})
@@ -166,7 +168,7 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 	}
 }
 
-// An ICMPv6 error explains lost probes only for as long as a router sends it.
+// The agent names an ICMPv6 error as the cause of lost probes only while a router keeps sending that error.
 func TestFindingFollowsAChangeOfTheCause(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -183,7 +185,7 @@ func TestFindingFollowsAChangeOfTheCause(t *testing.T) {
 	})
 }
 
-// One of several paths that loses packets is a problem all the time, not now and then.
+// If one of several paths loses packets, the agent reports the problem continuously. The finding does not flap.
 func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 	second := netip.MustParseAddr("fd00::fd")
 	mac := packet.MAC{2, 0, 0, 0, 9, 8}
@@ -192,7 +194,7 @@ func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 		say  string
 	}{
 		"next hop":        {func(b []byte) bool { return packet.MAC(b[:6]) == mac }, "by next hop 02:00:00:00:09:08, it does not answer"},
-		"behind next hop": {func(b []byte) bool { return b[17]&1 != 0 }, "does not answer"}, // by flow label
+		"behind next hop": {func(b []byte) bool { return b[17]&1 != 0 }, "does not answer"}, // drops the packets with an odd flow label
 		"MTU":             {func(b []byte) bool { return len(b) > 1414 }, "gets short packets, but none of more than 1400 bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -219,8 +221,8 @@ func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 	}
 }
 
-// Another SRv6 implementation, such as that of Linux, answers only echo requests. That is no problem, also while
-// a node changes between it and picot, and its faults are still found.
+// Another SRv6 implementation, such as that of Linux, answers only echo requests. The agent reports no problem for
+// such a node, even while the node switches to or from picot. It still detects real faults of that node.
 func TestNodeThatAnswersOnlyEchoRequestsIsReached(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -230,11 +232,11 @@ func TestNodeThatAnswersOnlyEchoRequestsIsReached(t *testing.T) {
 			for range 60 {
 				w.pass(time.Second)
 				if s := w.node2(); s.Error != "" {
-					t.Fatalf("echo only %t: %s", echoOnly, s.Error)
+					t.Fatalf("with echoOnly %t, the agent reports an error for node2: %s", echoOnly, s.Error)
 				}
 			}
 			if s := w.node2(); s.Answered < before+3 || s.RecentLoss != 0 {
-				t.Errorf("echo only %t: %+v", echoOnly, s)
+				t.Errorf("with echoOnly %t, want at least 3 more answers and no recent loss, got %+v", echoOnly, s)
 			}
 		}
 		w.fault(func(frame []byte) *srv6.EchoAnswer {
@@ -245,12 +247,13 @@ func TestNodeThatAnswersOnlyEchoRequestsIsReached(t *testing.T) {
 		})
 		w.pass(20 * time.Second)
 		if s := w.node2(); !strings.Contains(s.Error, "gets short packets") {
-			t.Errorf("%+v", s)
+			t.Errorf("the node's status does not report the loss of long packets: %+v", s)
 		}
 	})
 }
 
-// While the other node's probes arrive, the problem names the direction that loses packets.
+// If the other node's probes arrive but this node's probes get no answer, the finding names the direction that loses
+// packets.
 func TestLossInOneDirectionIsNamed(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -262,28 +265,28 @@ func TestLossInOneDirectionIsNamed(t *testing.T) {
 			w.pass(10 * time.Second)
 		}
 		if s := w.node2(); !strings.Contains(s.Error, "its own packets arrive, so those to it are lost: check that 02:") {
-			t.Errorf("%+v", s)
+			t.Errorf("the node's status does not name the direction of the loss: %+v", s)
 		}
 		w.pass(time.Minute)
 		if s := w.node2(); !strings.Contains(s.Error, "check that its agent runs") {
-			t.Errorf("after its probes have stopped: %+v", s)
+			t.Errorf("after node2 stopped probing, want the advice to check its agent, got %+v", s)
 		}
 	})
 }
 
-// Probes that a worker did not send say nothing about the other node.
+// A probe that the worker never sent does not count as lost.
 func TestUnsentProbesAreNotLost(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
 		w.ask(func() { w.underlay.hangs = true })
 		w.pass(10 * time.Minute)
 		if s := w.node2(); s.Lost != 0 || s.Error != "" || w.underlay.sent.Load() < 50 {
-			t.Errorf("%+v", s)
+			t.Errorf("want at least 50 attempts, no loss and no error, got %+v", s)
 		}
 	})
 }
 
-// A lost packet now and then is not a problem, but counts.
+// An occasional lost probe is counted, but is not reported as a problem.
 func TestSingleLossIsNoProblem(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -295,12 +298,12 @@ func TestSingleLossIsNoProblem(t *testing.T) {
 		})
 		w.pass(10 * time.Minute)
 		if s := w.node2(); s.Error != "" || s.Lost+s.Answered < 50 {
-			t.Errorf("%+v", s)
+			t.Errorf("want at least 50 probes and no error, got %+v", s)
 		}
 	})
 }
 
-// Probes are few.
+// The agent sends about two probes to a node every ten seconds.
 func TestProbesArePaced(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -333,8 +336,8 @@ func TestProbesOfManyNodesAreSpread(t *testing.T) {
 		for range 20 {
 			w.underlay.sent.Store(0)
 			w.pass(time.Second)
-			if n := w.underlay.sent.Load(); n > 2*3*peersAtOnce { // three frames a node at first; the second may have seen two rounds
-				t.Fatalf("%d probes within a second", n)
+			if n := w.underlay.sent.Load(); n > 2*3*peersAtOnce { // a new node gets three probes, and one second can include two rounds
+				t.Fatalf("%d probes within a second, which is above the limit", n)
 			}
 		}
 		w.pass(20 * time.Second)

@@ -12,9 +12,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// For every kind of removal the pin's device is reported; new pins are not.
+// When a pin is removed in any way, the watch reports the pin's device. It does not report new pins.
 func TestPinWatchNamesTheDevice(t *testing.T) {
-	dir := testnet.BPFFS(t) // directories alone need no programs
+	dir := testnet.BPFFS(t) // the test uses only directories, so it needs no BPF programs
 	testnet.Must(t, os.Mkdir(filepath.Join(dir, "there"), 0o700))
 	ctx, cancel := context.WithCancel(context.Background())
 	taken, ended := make(chan string), make(chan error, 1)
@@ -27,17 +27,17 @@ func TestPinWatchNamesTheDevice(t *testing.T) {
 				if got == want {
 					return
 				}
-				if got != "probe" { // of which several may have been told
-					t.Errorf("%q is named, want %q", got, want)
+				if got != "probe" { // the setup below may have caused several events for "probe"
+					t.Errorf("the watch reported %q, want %q", got, want)
 				}
 			case err := <-ended:
 				t.Fatal(err)
 			case <-late:
-				t.Fatalf("%q is not named", want)
+				t.Fatalf("the watch did not report %q", want)
 			}
 		}
 	}
-	// Until the watch is there no one is notified: make and remove until it is.
+	// The watch starts in the background. Create and remove a directory until the watch reports it.
 	for told := false; !told; {
 		testnet.Must(t, os.Mkdir(filepath.Join(dir, "probe"), 0o700))
 		testnet.Must(t, os.Remove(filepath.Join(dir, "probe")))

@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/learning/learner"
 )
 
-// TestPreflight: what cannot work is said before a living agent is asked to go.
+// A new agent reports a configuration that cannot work before it asks the running agent to hand over.
 func TestPreflight(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -23,7 +23,7 @@ func TestPreflight(t *testing.T) {
 	}
 	defer l.Close()
 	missing := filepath.Join(t.TempDir(), "kubeconfig")
-	full := t.TempDir() // of what cannot make way for a socket
+	full := t.TempDir() // a non-empty directory in here blocks the path of the socket
 	if err := os.MkdirAll(filepath.Join(full, "takeover.sock", "x"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -31,24 +31,25 @@ func TestPreflight(t *testing.T) {
 		config Config
 		want   string
 	}{
-		"run directory is gone":     {Config{Manifests: "x", RunDir: missing}, "--run-dir"},
-		"a socket's place is taken": {Config{Manifests: "x", RunDir: full}, "takeover.sock is a directory"},
-		"fine":                      {Config{Manifests: "x", MetricsAddr: "127.0.0.1:0"}, ""},
-		"port is not a port":        {Config{Manifests: "x", MetricsAddr: "127.0.0.1:b"}, "--metrics-addr"},
-		"port is taken":             {Config{Manifests: "x", MetricsAddr: l.Addr().String()}, "--metrics-addr"},
-		"no kubeconfig":             {Config{Kubeconfig: missing}, "--kubeconfig"},
+		"run directory is gone":       {Config{Manifests: "x", RunDir: missing}, "--run-dir"},
+		"a directory blocks a socket": {Config{Manifests: "x", RunDir: full}, "takeover.sock is a directory"},
+		"fine":                        {Config{Manifests: "x", MetricsAddr: "127.0.0.1:0"}, ""},
+		"port is not a port":          {Config{Manifests: "x", MetricsAddr: "127.0.0.1:b"}, "--metrics-addr"},
+		"port is taken":               {Config{Manifests: "x", MetricsAddr: l.Addr().String()}, "--metrics-addr"},
+		"no kubeconfig":               {Config{Kubeconfig: missing}, "--kubeconfig"},
 	} {
 		if c.config.RunDir == "" {
 			c.config.RunDir = t.TempDir()
 		}
 		err := preflight(&c.config)
-		if (c.want == "" && err != nil) || (c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))) {
+		refused := err != nil && strings.Contains(err.Error(), c.want)
+		if (c.want == "" && err != nil) || (c.want != "" && !refused) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}
 }
 
-// TestLearningSettings: times that cannot be are refused at the start, and named.
+// Validate rejects impossible values in the learning settings.
 func TestLearningSettings(t *testing.T) {
 	for _, l := range []learner.Config{
 		{Options: learning.Options{Expiry: time.Minute}},
@@ -57,7 +58,7 @@ func TestLearningSettings(t *testing.T) {
 	} {
 		c := optiontest.Override(DefaultConfig(), Config{NodeName: "node1", Manifests: "x", Learning: l})
 		if err := c.Validate(); err == nil {
-			t.Errorf("%+v was taken", l)
+			t.Errorf("Validate accepted %+v, want an error", l)
 		}
 	}
 	ms := time.Millisecond
@@ -66,6 +67,6 @@ func TestLearningSettings(t *testing.T) {
 		AskTimeout: 10 * ms, ProbeQuiet: 10 * ms}}})
 	c.Learning.ShortSlot = 30 * ms
 	if err := c.Validate(); err != nil {
-		t.Errorf("milliseconds: %v", err)
+		t.Errorf("Validate rejected times in milliseconds: %v", err)
 	}
 }

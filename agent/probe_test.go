@@ -13,9 +13,8 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// A program that was detached by force or exchanged is seen within a second, not
-// at the next refresh, of a port as of an uplink; while nothing is wrong, nothing
-// is written.
+// If another process detaches or replaces the XDP program of a port or an uplink, the agent notices within a second,
+// not only at the next refresh. While nothing is wrong, the agent changes nothing.
 func TestProgramTakenOffIsSeenWithinASecond(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -39,17 +38,17 @@ func TestProgramTakenOffIsSeenWithinASecond(t *testing.T) {
 				c.damage(w)
 				w.pass(manager.ProbeEvery + 2*applyEvery)
 				w.closed("within a second")
-				w.pass(time.Second) // a port is made again with a pause
-				w.want("then", c.want...)
+				w.pass(time.Second) // the agent pauses before it rebuilds a port
+				w.want("after the repair", c.want...)
 				w.healed()
 			})
 		})
 	}
 }
 
-// The node's end of a pod that another program brought up is closed before its endpoint
-// is known, and becomes a port afterwards. Nothing else without an endpoint is touched,
-// nor a device that the node uses.
+// If another program sets up the host end of a pod's veth, the agent isolates that device from the host before it
+// knows the endpoint. The device later becomes a port. The agent touches no other device without an endpoint, and no
+// device that the node uses.
 func TestPodDeviceIsClosedBeforeItsEndpointIsKnown(t *testing.T) {
 	inWorld(t, func(w *world) {
 		pod := cniapi.DeviceName("id", "net1")
@@ -72,7 +71,7 @@ func TestPodDeviceIsClosedBeforeItsEndpointIsKnown(t *testing.T) {
 		w.mutations()
 		w.pass(manager.ProbeEvery + applyEvery)
 		if open := w.devices.Open(pod); len(open) > 0 {
-			t.Errorf("%v are open", open)
+			t.Errorf("frames from %v can reach the host's network stack", open)
 		}
 		w.mutations()
 		w.say(model.Diff(good(), changed(func(c *resolve.Candidates) {

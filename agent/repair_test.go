@@ -12,17 +12,17 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// sentFrames keeps what a repair sends, by port.
+// sentFrames maps each frame that the agent has sent to the names of the ports that got it.
 type sentFrames map[string][]string
 
-// portsOf are the ports the frame went to, sorted.
+// portsOf returns the sorted names of the ports to which the frame was sent.
 func (s sentFrames) portsOf(frame []byte) []string {
 	ports := s[string(frame)]
 	slices.Sort(ports)
 	return ports
 }
 
-// frameLog is a sender that keeps frames under the name of their port.
+// frameLog is a sender that records each frame with the name of its port.
 type frameLog struct {
 	w    *world
 	sent sentFrames
@@ -70,7 +70,7 @@ func TestNewMACIsToldInBothFamilies(t *testing.T) {
 						n = arpnd.BuildUnsolicitedNA(b, ip, mac, false)
 					}
 					if got := sent.portsOf(b[:n]); !slices.Equal(got, tt.told) {
-						t.Errorf("%s: told to %v, want %v", f.name, got, tt.told)
+						t.Errorf("%s: announced to %v, want %v", f.name, got, tt.told)
 					}
 				}
 				if len(sent) != len(families) {

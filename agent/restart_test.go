@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/xsk/xdp"
 )
 
-// ownSockets are what every process must make of its own, no matter what it finds.
+// ownSockets returns the operations that open and register the sockets. Every new agent process must do these.
 func ownSockets() (ops []string) {
 	for _, d := range []string{uplinkName, "v1", "v2", "v3"} {
 		ops = append(ops, "open "+d+"/0", "slot "+d+"/0")
@@ -23,8 +23,8 @@ func ownSockets() (ops []string) {
 	return ops
 }
 
-// A restart with the same state changes nothing: its own sockets, and nothing
-// else. Links and programs stay the same ones.
+// After a restart with the same desired state, the agent only opens its sockets. The BPF links and programs stay the
+// same.
 func TestRestartWithTheSameStateChangesNothing(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -45,7 +45,8 @@ func TestRestartWithTheSameStateChangesNothing(t *testing.T) {
 	})
 }
 
-// plantForeign puts things of others everywhere ours are, and reports what they are.
+// plantForeign adds kernel objects of other owners next to picot's. It returns a function that describes their
+// current state.
 func (w *world) plantForeign() (foreign func() string) {
 	w.plug(200, "other")
 	w.devices.PlantForeign(200)
@@ -78,7 +79,7 @@ func (w *world) plantForeign() (foreign func() string) {
 	}
 }
 
-// left is what of picot the kernels have.
+// left lists picot's objects in the fake kernel.
 func (w *world) left() (text []string) {
 	w.t.Helper()
 	for name := range w.devices.IDs() {
@@ -101,8 +102,8 @@ func (w *world) left() (text []string) {
 	return text
 }
 
-// A restart with a datastore that knows nothing of this node leaves nothing of
-// ours, and everything of others.
+// If the agent restarts with a datastore that does not know this node, it removes all of picot's kernel objects, and
+// keeps all objects of other owners.
 func TestRestartWithAnotherDatastoreLeavesNothing(t *testing.T) {
 	for name, other := range map[string]model.State{
 		"empty": model.NewState(),
@@ -127,20 +128,20 @@ func TestRestartWithAnotherDatastoreLeavesNothing(t *testing.T) {
 				w.say(all(other))
 				w.pass(time.Minute)
 				if left := w.left(); len(left) > 0 {
-					t.Errorf("left: %q", left)
+					t.Errorf("picot's objects are still in the kernel: %q", left)
 				}
 				w.closed("after the sweep")
 				w.bound("after the sweep", other)
 				if now := foreign(); now != planted || now == "" {
-					t.Errorf("of others:\n%s\nwas\n%s", now, planted)
+					t.Errorf("the objects of other owners are\n%s\nwant\n%s", now, planted)
 				}
 			})
 		})
 	}
 }
 
-// What an older build, another mode or an old locator left is recognised: it is
-// taken over where it can be, and else makes way.
+// The agent recognises kernel objects left by an older build, another XDP mode or an old locator. It reuses them
+// where it can, and removes the others.
 func TestLeftoversOfEarlierLivesAreRecognised(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.plug(109, "v9")
@@ -166,18 +167,18 @@ func TestLeftoversOfEarlierLivesAreRecognised(t *testing.T) {
 		for _, op := range []string{"exchange v1", "remove-pin v2", "attach v2", "up v2", "remove-pin v9", "exchange up0",
 			"delete-route 2001:db8:dead::/64 table 28778"} {
 			if !slices.Contains(got, op) {
-				t.Errorf("no %q in\n%s", op, strings.Join(got, "\n"))
+				t.Errorf("the change %q is missing from\n%s", op, strings.Join(got, "\n"))
 			}
 		}
-		w.closed("after it")
-		w.bound("after it", good())
+		w.closed("after the start")
+		w.bound("after the start", good())
 		if pins := len(w.devices.IDs()); pins != workloads+1 {
-			t.Errorf("%d pins", pins)
+			t.Errorf("%d pins, want one for each workload and one for the uplink", pins)
 		}
 	})
 }
 
-// k of n things wrong take exactly k mutations, within one refresh.
+// If k kernel objects are damaged, the agent repairs them within one refresh, with exactly k changes.
 func TestOnlyWhatIsWrongIsRepaired(t *testing.T) {
 	owner := routes.DefaultOwner()
 	hop := routes.Route{Table: owner.Table, Prefix: netip.MustParsePrefix("2001:db8:0:2::/64"), Metric: owner.Metric}
@@ -208,14 +209,14 @@ func TestOnlyWhatIsWrongIsRepaired(t *testing.T) {
 				w.want("within a refresh", want...)
 				w.bound("within a refresh", good())
 				w.die()
-				w.closed("after death")
+				w.closed("after the agent was killed")
 			})
 		})
 	}
 }
 
-// A program detached by force leaves its device open: it is set down and made
-// again within one refresh.
+// If another process detaches the XDP program, the device is open to the host. Within one refresh, the agent sets the
+// device down and rebuilds the port.
 func TestDetachedProgramIsAttachedAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -227,31 +228,31 @@ func TestDetachedProgramIsAttachedAgain(t *testing.T) {
 		down := slices.Index(got, "down v1")
 		attach := slices.Index(got, "attach v1")
 		if down < 0 || attach < 0 || !slices.Contains(got, "attach up0") || !slices.Contains(got, "up v1") {
-			t.Errorf("mutations\n%s", strings.Join(got, "\n"))
+			t.Errorf("want v1 set down, attached and set up, and up0 attached; got the changes\n%s", strings.Join(got, "\n"))
 		}
 		if waiting := w.waiting(); len(waiting) > 0 {
-			t.Errorf("waiting: %q", waiting)
+			t.Errorf("the agent is not ready: %q", waiting)
 		}
 	})
 }
 
-// An object deleted and made again before an apply costs nothing.
+// If an object is deleted and recreated between two applies, the agent changes nothing in the kernel.
 func TestDeletedAndMadeAgainBeforeAnApplyIsNoChange(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
 		published := w.agent.node.Status().Snapshot
 		w.agent.routes <- struct{}{}
-		w.pass(0) // the loop has just applied; it would otherwise choose any of its channels first
+		w.pass(0) // let the loop apply now, so that both updates below fall into the next apply
 		w.say(model.Diff(good(), model.NewState()))
 		w.say(all(good()))
 		w.pass(time.Second)
 		w.want("deleted and made again")
 		w.bound("deleted and made again", good())
 		if waiting := w.waiting(); len(waiting) > 0 {
-			t.Errorf("waiting: %q", waiting)
+			t.Errorf("the agent is not ready: %q", waiting)
 		}
 		if n := w.agent.node.Status().Snapshot - published; n > 2 {
-			t.Errorf("%d snapshots published", n)
+			t.Errorf("the agent published %d snapshots, want at most 2", n)
 		}
 	})
 }

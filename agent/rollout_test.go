@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A new agent is not ready until a node answers that answered the old one, and returns the node if none does.
-// A node that has died does not block it.
+// A new agent is not ready until it gets an answer from a node that answered the old agent. If no answer comes, it
+// exits with ErrTrialFailed. It does not wait for a node that has died.
 func TestNewAgentOnTrial(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(*world)
@@ -36,7 +36,7 @@ func TestNewAgentOnTrial(t *testing.T) {
 				w.say(all(good()))
 				w.pass(time.Minute)
 				if waiting := w.waiting(); len(waiting) != 1 || !strings.Contains(waiting[0], "node2 answered the previous one") {
-					t.Fatalf("waiting for %q", waiting)
+					t.Fatalf("the agent waits for %q, want it to wait only for node2", waiting)
 				}
 				c.meanwhile(w)
 				w.pass(time.Minute)

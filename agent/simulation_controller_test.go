@@ -48,7 +48,7 @@ func (r *simReplica) start() {
 	})
 }
 
-// kill ends the replica without a last request.
+// kill stops the replica as a crash would: it cannot send a final request to the API server.
 func (r *simReplica) kill() {
 	r.link.Set(apisim.Faults{Cut: true})
 	r.stop()
@@ -61,7 +61,7 @@ func (r *simReplica) Write(line []byte) (int, error) {
 	if elected || bytes.Contains(line, []byte("no longer elected")) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		// A restore can give the Lease back to an earlier holder.
+		// Restoring the API server from a backup can return the Lease to an earlier holder.
 		if elected && len(r.leaders) > 0 && time.Since(r.restored) > controller.DefaultSettings().Election {
 			r.t.Errorf("%v: %s is elected while %s leads", time.Since(r.began), r.name, r.leaders[0].name)
 		}

@@ -28,14 +28,16 @@ var (
 	podsPerNode = testnet.Size(20, 100)
 )
 
-// The cluster of docs/scale.md. A network spans 100 nodes, or all of a smaller cluster.
+// These constants describe the cluster of docs/scale.md. A network spans 100 nodes, or all nodes of a smaller
+// cluster.
 const (
 	networksPerNode = 10
 	nodesPerNetwork = 100
 	realAgents      = 5
 )
 
-// costCluster has real agents on its first nodes. For the others the test writes what agents would.
+// costCluster runs real agents on its first nodes. For the other nodes, the test writes the objects that their agents
+// would write.
 type costCluster struct{ *simCluster }
 
 // pod returns an endpoint and, for a node without an agent, its bindings.
@@ -76,8 +78,8 @@ func (c costCluster) run(d time.Duration) {
 	}
 }
 
-// measure logs the costs since the last call, divided by per: of the controller, and the mean of the
-// agents. It returns that mean, without the Leases.
+// measure logs the API server load since the last call, divided by per, for the controller and for the average agent.
+// It returns the average agent's load, without Leases.
 func (c costCluster) measure(phase string, per float64) (requests, events float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,7 +94,7 @@ func (c costCluster) measure(phase string, per float64) (requests, events float6
 			events += float64(cost.Events)
 		}
 		if open := n.link.Watches(); open > 9 {
-			c.t.Errorf("%s: %s has %d watches", phase, n.name, open)
+			c.t.Errorf("%s: %s has %d watches, want at most 9", phase, n.name, open)
 		}
 	}
 	var lines []string
@@ -110,7 +112,7 @@ func (c costCluster) measure(phase string, per float64) (requests, events float6
 	return requests / per, events / per
 }
 
-// What an agent costs the API server stays within the bounds of docs/scale.md.
+// The load that an agent puts on the API server stays within the bounds in docs/scale.md.
 func TestCostAtTheAPIServer(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		nodes := *costNodes

@@ -31,7 +31,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// simCluster is the control planes of agents on a simulated API server, in a synctest bubble.
+// simCluster runs the control planes of several agents against a simulated API server, in a synctest bubble.
 type simCluster struct {
 	t        *testing.T
 	server   *apisim.Server
@@ -39,29 +39,29 @@ type simCluster struct {
 	replicas []*simReplica
 	began    time.Time
 
-	mu       sync.Mutex // guards the rest, and what changes in nodes and hosts
+	mu       sync.Mutex // guards the fields below, and the mutable fields of nodes and hosts
 	hosts    []*simHost
 	leaders  []*simReplica
 	restored time.Time // when the database was last restored
 }
 
-// simHost is a host behind the endpoint without a MAC that each node has. It answers probes.
+// simHost is a simulated host that answers probes. It sits behind a node's learning endpoint, which has no fixed MAC.
 type simHost struct {
 	mac   packet.MAC
 	ip    netip.Addr
 	node  *simNode
 	moves []time.Time
-	talks bool // every second; otherwise it is silent
+	talks bool // if true, the host sends a frame every second; otherwise it is silent
 }
 
-// simNode runs the agent's whole API side and its learner. It stands in for the loop and the workers.
+// simNode runs an agent's Kubernetes client code and its learner. It simulates the event loop and the workers.
 type simNode struct {
 	runDir string
 	*simCluster
 	name    string
-	network string // of its hosts
+	network string // the network of this node's hosts
 	link    *apisim.Link
-	skew    atomic.Int64 // of its wall clock
+	skew    atomic.Int64 // the offset of this node's wall clock
 	stop    func()
 
 	state model.State
@@ -114,7 +114,7 @@ func (c *simCluster) close() {
 	for _, r := range c.replicas {
 		r.stop()
 	}
-	time.Sleep(10 * time.Minute) // client-go's goroutines finish their retries
+	time.Sleep(10 * time.Minute) // wait until client-go's goroutines have finished their retries
 }
 
 func (n *simNode) start() {
@@ -158,7 +158,7 @@ func (n *simNode) start() {
 	})
 }
 
-// kill ends the agent without a last request.
+// kill stops the agent as a crash would: it cannot send a final request to the API server.
 func (n *simNode) kill() {
 	n.link.Set(apisim.Faults{Cut: true})
 	n.stop()
@@ -186,7 +186,7 @@ func (n *simNode) apply(k *kube, u update) {
 	k.setPortStates(states)
 }
 
-// speak has the host send an ARP frame. The caller holds the lock.
+// speak makes the host send an ARP frame. The caller must hold the lock.
 func (h *simHost) speak() {
 	n := h.node
 	n.seen[h.mac] = n.Now()
@@ -234,5 +234,5 @@ func (n *simNode) Send(_ int, probe []byte) error {
 	return nil
 }
 
-// healthySummary stands for the status in a node's Lease, which the event loop would supply.
+// healthySummary is a fixed status for a node's Lease. In a real agent the event loop supplies it.
 const healthySummary = `{"ports":100,"peers":499,"peersReached":499,"peersEncrypted":499,"transports":{"udp":499},"droppedLastMinute":0,"ready":true}`

@@ -33,7 +33,7 @@ func (c *simCluster) owners() map[simKey]simOwner {
 	return all
 }
 
-// check is the oracle: it compares objects and agents with what the hosts and endpoints imply.
+// check returns an error unless the API objects and the agents' states match the simulated hosts and endpoints.
 func (c *simCluster) check() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,7 +80,7 @@ func (c *simCluster) check() error {
 	return nil
 }
 
-// knows compares the agent's desired state with the API server.
+// knows returns an error unless the agent's desired state matches the objects in the API server.
 func (n *simNode) knows(owners map[simKey]simOwner, networks []string, ports int) error {
 	if len(n.state.Endpoints) != ports {
 		return fmt.Errorf("has the endpoints %v, want %d", n.state.Endpoints, ports)

@@ -25,28 +25,28 @@ var (
 const (
 	simNodes, simNetworks = 50, 10
 
-	// The bounds of docs/scale.md.
+	// These bounds are from docs/scale.md.
 	settlesWithin  = 3 * time.Minute
 	writesPerEvent = 25
 )
 
-// simulation draws events and faults for a cluster.
+// simulation generates random events and faults for a cluster.
 type simulation struct {
 	*simCluster
 	random *rand.Rand
-	pods   int // ever created
+	pods   int // the number of pods created so far
 	story  []string
 }
 
-// simTotals are the figures of all schedules.
+// simTotals sums up the statistics of all schedules.
 type simTotals struct {
 	schedules, events, writes int
-	mostWrites                float64 // per event, in one schedule
+	mostWrites                float64 // the highest number of writes per event in any schedule
 	slowest, simulated        time.Duration
 }
 
-// Fifty agents come to one owner for each binding, soon and with few writes, and lose no silent
-// host. The seed decides on the events and their times, but not on the agents' jitter.
+// Fifty agents agree on one owner for each binding, quickly and with few writes, and they lose no silent host. The
+// seed determines the events and their times, but not the agents' jitter.
 func TestSimulation(t *testing.T) {
 	var sum simTotals
 	for seed := *firstSeed; seed < *firstSeed+*clusters; seed++ {
@@ -95,7 +95,7 @@ func (s *simulation) note(words ...any) {
 	s.story = append(s.story, fmt.Sprint(time.Since(s.began).Round(time.Millisecond), " ", words))
 }
 
-// pass lets time pass, while hosts talk.
+// pass advances the time by d. Each host that is not silent sends a frame every second.
 func (c *simCluster) pass(d time.Duration) {
 	for ; d > 0; d -= time.Second {
 		c.locked(func() {
@@ -109,7 +109,8 @@ func (c *simCluster) pass(d time.Duration) {
 	}
 }
 
-// duration is mostly short, so that events race, and sometimes longer than a Lease or a binding lives.
+// duration returns a random duration. Most are short, so that events race. A few exceed the lifetime of a Lease or a
+// binding.
 func (s *simulation) duration() time.Duration {
 	most := 10 * time.Millisecond
 	switch x := s.random.IntN(1000); {
@@ -123,7 +124,8 @@ func (s *simulation) duration() time.Duration {
 	return time.Duration(s.random.Int64N(int64(most)))
 }
 
-// schedule has events and faults overlap on the nodes of one network, ends the faults, and checks.
+// schedule runs overlapping events and faults on the nodes of one network. It then ends the faults and checks the
+// cluster.
 func (s *simulation) schedule(sum *simTotals) {
 	network := s.random.IntN(simNetworks)
 	events := 3 + s.random.IntN(5)
@@ -149,7 +151,7 @@ func (s *simulation) schedule(sum *simTotals) {
 	}
 	took, writes := s.settle(), s.takeWrites()
 	if s.t.Failed() || writes > writesPerEvent*events {
-		s.t.Fatalf("%d writes for %d events", writes, events)
+		s.t.Fatalf("%d writes for %d events: too many, or an earlier check failed", writes, events)
 	}
 	sum.schedules = sum.schedules + 1
 	sum.events = sum.events + events
@@ -164,7 +166,7 @@ func (s *simulation) event(n *simNode) {
 	switch {
 	case what < 2:
 		s.addPod(n, n.network, which%4, which/4%3)
-	case what < 3: // the node has to follow another network
+	case what < 3: // a pod in a random network, which the node then has to watch
 		s.addPod(n, simNetwork(which/12%simNetworks), which%4, which/4%3)
 	case what < 5:
 		for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](s.server) {
@@ -181,7 +183,7 @@ func (s *simulation) event(n *simNode) {
 	}
 }
 
-// mayMove keeps a host below the moves that freeze its bindings: two in any window.
+// mayMove reports whether the host can move without getting its bindings frozen. It allows two moves in four minutes.
 func (h *simHost) mayMove() bool {
 	return len(h.moves) < 2 || time.Since(h.moves[len(h.moves)-2]) > 4*time.Minute
 }
@@ -207,7 +209,7 @@ func (s *simulation) addPod(n *simNode, network string, mac, ip int) *v1alpha1.N
 
 type simFault struct {
 	weight   int
-	name, of string // two faults of the same thing do not overlap
+	name, of string // "of" names the affected component; faults of one component never overlap
 	do       func() (undo func())
 }
 
@@ -267,7 +269,7 @@ func (s *simulation) faults(n *simNode) []simFault {
 	}
 }
 
-// takeWrites counts the writes of picot's kinds since the last call, with conflicts, without refreshes.
+// takeWrites counts the writes of picot's objects since the last call. It includes conflicts and excludes refreshes.
 func (s *simulation) takeWrites() (writes int) {
 	links := []*apisim.Link{s.replicas[0].link, s.replicas[1].link}
 	for _, n := range s.nodes {
@@ -283,7 +285,7 @@ func (s *simulation) takeWrites() (writes int) {
 	return writes
 }
 
-// settle waits until the oracle is content twice in a row. Then all hosts fall silent.
+// settle waits until check succeeds twice in a row, and then makes all hosts silent. It returns how long it waited.
 func (s *simulation) settle() time.Duration {
 	began := time.Now()
 	for good := 0; good < 2; {
@@ -326,7 +328,7 @@ func TestThreeStaticClaims(t *testing.T) {
 	}
 }
 
-// A write is repeated if a restore undid it before any watch showed it.
+// The agent repeats a write if a restore of the API server undid it before any watch delivered it.
 func TestWriteUndoneUnseen(t *testing.T) {
 	simulate(t, 0, simNetworks+1, func(s *simulation) {
 		to, restore := s.nodes[simNetworks], s.server.Backup()
@@ -339,7 +341,8 @@ func TestWriteUndoneUnseen(t *testing.T) {
 	})
 }
 
-// Found by seed 54: a shutdown ended up to 20 s late.
+// The agent stops immediately even if the API server is down. Seed 54 of TestSimulation once found a delay of up to
+// 20 s.
 func TestAgentStopsAtOnceWithoutTheServer(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		c := newSimCluster(t, 1)
@@ -349,7 +352,7 @@ func TestAgentStopsAtOnceWithoutTheServer(t *testing.T) {
 		time.Sleep(time.Minute)
 		n.stop()
 		if time.Since(c.began) > time.Minute+time.Second {
-			t.Errorf("it took %v", time.Since(c.began)-time.Minute)
+			t.Errorf("stopping the agent took %v, want at most a second", time.Since(c.began)-time.Minute)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A restart must not lift a policy whose manifest was broken meanwhile.
+// If a policy's manifest is invalid at the start, the agent waits. Otherwise a restart would turn that policy off.
 func TestAgentDoesNotStartWithoutABrokenPolicy(t *testing.T) {
 	const valid = "{apiVersion: k8s.cni.cncf.io/v1beta1, kind: MultiNetworkPolicy, metadata: {name: db, annotations: {k8s.v1.cni.cncf.io/policy-for: red}}}"
 	a := &Agent{desired: make(chan update)}
@@ -28,15 +28,15 @@ func TestAgentDoesNotStartWithoutABrokenPolicy(t *testing.T) {
 	defer cancel()
 	group.Go(func() { _ = a.follow(ctx) })
 	if u := <-a.desired; u.synced || u.findings.Ready() {
-		t.Errorf("synced %t, findings %v", u.synced, u.findings)
+		t.Errorf("with an invalid policy: synced %t, findings %v; want neither synced nor ready", u.synced, u.findings)
 	}
 	write(valid)
 	if u := <-a.desired; !u.synced || len(u.delta.Policies) != 1 {
-		t.Errorf("after the correction: %+v", u)
+		t.Errorf("after the correction, want a synced update with one policy, got %+v", u)
 	}
 }
 
-// Any file may hold a policy, so its name does not matter.
+// The agent waits while any manifest file is unreadable, because any file could contain a policy.
 func TestAgentDoesNotStartWhileAFileIsUnreadable(t *testing.T) {
 	a := &Agent{desired: make(chan update)}
 	a.config.Manifests = t.TempDir()
@@ -48,10 +48,10 @@ func TestAgentDoesNotStartWhileAFileIsUnreadable(t *testing.T) {
 	defer cancel()
 	group.Go(func() { _ = a.follow(ctx) })
 	if u := <-a.desired; u.synced || u.findings.Ready() {
-		t.Fatalf("synced %t, findings %v", u.synced, u.findings)
+		t.Fatalf("with an unreadable file: synced %t, findings %v; want neither synced nor ready", u.synced, u.findings)
 	}
 	testnet.Must(t, os.Remove(path))
 	if u := <-a.desired; !u.synced {
-		t.Errorf("after the file was removed: %+v", u)
+		t.Errorf("after the file was removed, want a synced update, got %+v", u)
 	}
 }

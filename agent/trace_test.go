@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// traces asks an agent as "picot trace" does.
+// traces sends a trace request to the agent, as "picot trace" does, and returns the response.
 func (w *world) traces(r trace.Request) (code int, body string) {
 	w.t.Helper()
 	mux := http.NewServeMux()
@@ -32,7 +32,7 @@ func (w *world) traced(r trace.Request) (got trace.Result) {
 	w.t.Helper()
 	code, body := w.traces(r)
 	if code != http.StatusOK {
-		w.t.Fatalf("%+v: %d %s", r, code, body)
+		w.t.Fatalf("the trace %+v failed with status %d: %s", r, code, body)
 	}
 	if err := json.Unmarshal([]byte(body), &got); err != nil {
 		w.t.Fatal(err)
@@ -40,8 +40,8 @@ func (w *world) traced(r trace.Request) (got trace.Result) {
 	return got
 }
 
-// TestTraceIsOfTheAgentsOwnTablesAndChangesNothing: the ports, uplink, other node and
-// network of the agent, in both families; and status, tables and kernel are as before.
+// A trace uses the agent's real ports, uplink, nodes and network, for IPv4 and IPv6. It does not change the status,
+// the tables or the kernel.
 func TestTraceIsOfTheAgentsOwnTablesAndChangesNothing(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -51,7 +51,7 @@ func TestTraceIsOfTheAgentsOwnTablesAndChangesNothing(t *testing.T) {
 				rows = []any{fdbStatus(w.agent.node.Snapshot()), neighborStatus(w.agent.node.Snapshot()), w.agent.node.Snapshot()}
 			})
 			for i := range s.Nodes {
-				// the probes leave at random times
+				// The agent sends probes at random times, so ignore their results.
 				s.Nodes[i].RTT = 0
 				s.Nodes[i].Answered = 0
 			}
@@ -81,8 +81,9 @@ func TestTraceIsOfTheAgentsOwnTablesAndChangesNothing(t *testing.T) {
 					if got.Out != nil {
 						out = got.Out.Device
 					}
-					if got.Verdict != c.verdict || got.Reason != c.reason || out != c.out || got.Node != "node1" || got.Snapshot != before.Snapshot {
-						t.Errorf("%s: %+v: %s %s by %q", f.name, c.request, got.Verdict, got.Reason, out)
+					wrongResult := got.Verdict != c.verdict || got.Reason != c.reason || out != c.out
+					if wrongResult || got.Node != "node1" || got.Snapshot != before.Snapshot {
+						t.Errorf("%s: wrong trace of %+v: verdict %s, reason %s, output device %q", f.name, c.request, got.Verdict, got.Reason, out)
 					}
 				}
 			}
@@ -93,14 +94,13 @@ func TestTraceIsOfTheAgentsOwnTablesAndChangesNothing(t *testing.T) {
 			t.Errorf("status was\n%+v\nand is\n%+v", before, after)
 		}
 		if !reflect.DeepEqual(rows, now) {
-			t.Error("the tables changed")
+			t.Error("tracing changed the tables")
 		}
 		w.want("after the traces")
 	})
 }
 
-// TestTraceOfAnotherNodesPacketPassesVia: it has the SRH that this node's own spec.via
-// asks others for.
+// When a trace simulates a packet from another node, the packet has an SRH with the segments of this node's spec.via.
 func TestTraceOfAnotherNodesPacketPassesVia(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -111,13 +111,13 @@ func TestTraceOfAnotherNodesPacketPassesVia(t *testing.T) {
 		for _, f := range families {
 			got := w.traced(trace.Request{In: uplinkName, FromNode: "node2", Network: "red", Src: f.of(4).String(), Dst: f.of(1).String()})
 			if want := strings.ReplaceAll("2001:0db8:0009:0000:0000:0000:0000:0001", ":", ""); got.Verdict != "local" || !strings.Contains(got.Frame.Hex, want) {
-				t.Errorf("%s: %s %s, %s", f.name, got.Verdict, got.Reason, got.Frame.Hex)
+				t.Errorf("%s: got verdict %s %s and frame %s, want local delivery of a frame with the via segment", f.name, got.Verdict, got.Reason, got.Frame.Hex)
 			}
 		}
 	})
 }
 
-// TestTraceOfWhatIsNoPort reports which, and what to do.
+// If --in names something that is not a port, the error explains why.
 func TestTraceOfWhatIsNoPort(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -141,7 +141,7 @@ func TestTraceOfWhatIsNoPort(t *testing.T) {
 		rec := httptest.NewRecorder()
 		mux.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, "/trace?"+url.Values{"nonsense": {"1"}}.Encode(), nil))
 		if rec.Code != http.StatusBadRequest {
-			t.Errorf("a parameter that is none: %d", rec.Code)
+			t.Errorf("an unknown parameter got the status %d, want 400", rec.Code)
 		}
 	})
 }
@@ -158,7 +158,7 @@ func TestPanicInATraceOrACaptureClosesNoPort(t *testing.T) {
 				answer := httptest.NewRecorder()
 				handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
 				if answer.Code != http.StatusInternalServerError {
-					t.Errorf("%s: %d %s", path, answer.Code, answer.Body)
+					t.Errorf("%s: got %d %s, want status 500", path, answer.Code, answer.Body)
 				}
 			}
 		}
@@ -168,10 +168,10 @@ func TestPanicInATraceOrACaptureClosesNoPort(t *testing.T) {
 		w.probes("after the panics", good200, good200)
 		w.traced(trace.Request{In: "v1", Dst: "10.0.0.12"})
 		if texts := w.told()["status"]; len(texts) != 2 || !strings.Contains(texts[1], "GET /trace has hit a bug") {
-			t.Errorf("got %q, want one finding for each", texts)
+			t.Errorf("got the findings %q, want one for each panic", texts)
 		}
 		if stacks := strings.Count(strings.Join(w.log.text, ""), "stack="); stacks != 2 {
-			t.Errorf("%d stacks in the log, want one for each", stacks)
+			t.Errorf("%d stack traces in the log, want one for each panic", stacks)
 		}
 	})
 }

@@ -115,7 +115,7 @@ func TestRolloutRefusesSettingsThatCutOffANode(t *testing.T) {
 				err = w.agent.node.CanReplace(&status.Status{Transport: "udp", UDP: &status.Uplink{Up: true, Queues: 1}, Nodes: []status.Node{x.old}}, 0)
 			})
 			if (err == nil) != (x.refusal == "") || (err != nil && !strings.HasPrefix(err.Error(), x.refusal)) {
-				t.Errorf("%+v: %v", x, err)
+				t.Errorf("case %+v: wrong result %v", x, err)
 			}
 		})
 	}
@@ -145,7 +145,8 @@ func TestNewUDPPortMustPassTheTrial(t *testing.T) {
 	}
 }
 
-// A fault of this node silences all other nodes, but gives only one finding.
+// A local fault can make all other nodes unreachable. The agent then reports only that fault, not one finding for
+// each node.
 func TestFaultOfThisNodeHidesItsConsequences(t *testing.T) {
 	for code, plant := range map[finding.Code]func(*world, *model.State){
 		finding.AddressNotLocal:    func(w *world, _ *model.State) { w.routes.SetLinkAddresses(uplinkIndex, parseAddrs("172.16.0.99")...) },

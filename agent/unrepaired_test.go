@@ -17,7 +17,7 @@ import (
 
 const aRefresh = defaultRefresh + defaultRefresh/4 + time.Second
 
-// up sets a device up before any agent came.
+// up sets a device up, as if that had happened before the agent started.
 func (w *world) up(ifindex int) {
 	w.t.Helper()
 	if err := w.devices.Up(ifindex); err != nil {
@@ -26,7 +26,7 @@ func (w *world) up(ifindex int) {
 	w.mutations()
 }
 
-// began is started, no matter what keeps it from being ready.
+// began is like started, but does not require the agent to become ready.
 func (w *world) began() {
 	w.t.Helper()
 	w.start()
@@ -35,24 +35,23 @@ func (w *world) began() {
 	w.pass(applyEvery)
 }
 
-// repairs are all repairs of a port and what it takes to make one, each with a
-// damage that asks for it; ops are what the repair does, the last one the one that
-// is seen to fail. open reports that frames
-// pass the program once the damage is done, so that the device must go down.
+// repairs lists every repair of a port and every step of its first attach, each with the damage that triggers it. The
+// test makes the operations in ops fail, and expects the agent to report the last one. If open is true, the damage
+// lets frames bypass the XDP program, so the agent must set the device down.
 var repairs = []struct {
 	name   string
-	before func(*world) // there is an agent
-	after  func(*world) // it runs
+	before func(*world) // runs before the agent starts
+	after  func(*world) // runs after the agent has started
 	ops    []string
 	open   bool
-	other  bool // there is another way, which repairs it
+	other  bool // true if the agent can repair the damage by other operations
 }{
 	{name: "pin", after: func(w *world) { w.devices.LosePin("v1") }, ops: []string{"pin v1"}},
 	{name: "slot", after: func(w *world) { w.devices.LoseSlot("v1", 0) }, ops: []string{"slot v1/0"}},
 	{name: "settings", after: func(w *world) { w.devices.LoseSilence(101) }, ops: []string{"silence v1"}},
 	{name: "link", after: func(w *world) { w.devices.LoseLink("v1") }, ops: []string{"attach v1"}, open: true},
 	{name: "program in the link", after: func(w *world) { w.devices.ExchangeProgram("v1") }, ops: []string{"exchange v1"}, open: true, other: true},
-	{name: "no one can tell", after: func(*world) {}, ops: []string{"keep v1"}, open: true},
+	{name: "the check itself fails", after: func(*world) {}, ops: []string{"keep v1"}, open: true},
 	{name: "socket", after: func(w *world) {
 		w.ask(func() { w.loseSocket("v1") })
 	}, ops: []string{"open v1/0"}},
@@ -80,7 +79,7 @@ var repairs = []struct {
 	{name: "uplink: program in the link", after: func(w *world) { w.devices.ExchangeProgram(uplinkName) }, ops: []string{"exchange up0"}, other: true},
 }
 
-// unrepaired has the repair fail for ever, with more failing alongside it.
+// unrepaired causes the damage of repairs[i], and makes its repair and the operations in more fail permanently.
 func (w *world) unrepaired(i int, more ...string) {
 	w.t.Helper()
 	m := repairs[i]
@@ -119,10 +118,9 @@ func TestPortOutlastsALackOfFileDescriptors(t *testing.T) {
 	})
 }
 
-// What can never be repaired is named, and closed: by its program, or, where frames
-// may not meet that, by its device being down. The agent continues, without a storm,
-// does the rest, and repairs it once it can. When it ends instead, everything stays
-// closed.
+// If a port cannot be repaired, the agent reports it and keeps it isolated from the host: by the XDP program, or, if
+// frames could bypass that, by setting the device down. The agent serves the other ports, does not flood the log, and
+// repairs the port when it can. If the agent exits instead, the port stays isolated.
 func TestUnrepairablePortIsClosedAndNamed(t *testing.T) {
 	for i, m := range repairs {
 		for _, ends := range []bool{false, true} {
@@ -151,10 +149,10 @@ func TestUnrepairablePortIsClosedAndNamed(t *testing.T) {
 						t.Fatalf("the agent ended: %v", err)
 					}
 					if n := w.devices.Calls() - calls; n > 3000 {
-						t.Errorf("%d calls in ten minutes", n)
+						t.Errorf("%d kernel calls in ten minutes, want at most 3000", n)
 					}
 					if n := w.log.count() - lines; n > 40 {
-						t.Errorf("%d log lines in ten minutes:\n%s", n, strings.Join(w.log.text[lines:], ""))
+						t.Errorf("%d log lines in ten minutes, want at most 40:\n%s", n, strings.Join(w.log.text[lines:], ""))
 					}
 					if ends {
 						w.endInOrder()
@@ -175,7 +173,7 @@ func TestUnrepairablePortIsClosedAndNamed(t *testing.T) {
 	}
 }
 
-// endInOrder ends the agent in order, and then its process.
+// endInOrder shuts the agent down gracefully, and then simulates the exit of its process.
 func (w *world) endInOrder() {
 	w.t.Helper()
 	w.cancel()
@@ -190,8 +188,8 @@ func (w *world) endInOrder() {
 	w.devices.Die()
 }
 
-// What cannot be repaired, is open, and cannot be set down either ends the agent
-// within a bound, and reports which device it is.
+// If a device is open to the host, and the agent can neither repair it nor set it down, the agent exits within a time
+// limit. Its error names the device.
 func TestWhatCannotBeShownClosedEndsTheAgent(t *testing.T) {
 	for i, m := range repairs {
 		if !m.open {
@@ -202,20 +200,20 @@ func TestWhatCannotBeShownClosedEndsTheAgent(t *testing.T) {
 				w.unrepaired(i, "down v1")
 				w.pass(manager.CloseWithin - 2*time.Second)
 				if err, ended := w.ended(); ended {
-					t.Fatalf("ended too early: %v", err)
+					t.Fatalf("the agent exited too early: %v", err)
 				}
 				w.pass(aRefresh + lastRetry)
 				err, ended := w.ended()
 				if !ended || !errors.Is(err, manager.ErrNotClosed) || !strings.Contains(err.Error(), "default/p1") || !strings.Contains(err.Error(), "v1") {
-					t.Fatalf("ended %v: %v", ended, err)
+					t.Fatalf("the agent exited: %v, with %v; want ErrNotClosed naming the endpoint and the device", ended, err)
 				}
 			})
 		})
 	}
 }
 
-// A device with another owner's program is theirs: it is named, and neither set
-// down nor a reason to end, even when its endpoint goes.
+// The agent reports a device that has another owner's XDP program, but leaves it alone. It neither sets the device
+// down nor exits, even when the endpoint is deleted.
 func TestDeviceWithAForeignProgramIsLeftAlone(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.up(101)
@@ -223,7 +221,7 @@ func TestDeviceWithAForeignProgramIsLeftAlone(t *testing.T) {
 		w.began()
 		w.pass(10 * time.Minute)
 		if waiting := strings.Join(w.waiting(), "\n"); !strings.Contains(waiting, "v1") {
-			t.Errorf("not named: %s", waiting)
+			t.Errorf("the agent does not report v1; it reports: %s", waiting)
 		}
 		w.say(model.Diff(good(), without(1)))
 		w.pass(time.Minute)
@@ -232,11 +230,11 @@ func TestDeviceWithAForeignProgramIsLeftAlone(t *testing.T) {
 		}
 		for _, m := range w.mutations() {
 			if strings.HasSuffix(m, " v1") {
-				t.Errorf("%q", m)
+				t.Errorf("the agent changed the foreign device: %q", m)
 			}
 		}
 		if waiting := w.waiting(); len(waiting) > 0 {
-			t.Errorf("waiting: %q", waiting)
+			t.Errorf("the agent is not ready: %q", waiting)
 		}
 	})
 }

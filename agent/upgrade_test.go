@@ -15,9 +15,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A new agent whose sources are away displaces no one, however long it takes,
-// and reports it now and then; it stops waiting when they come, or when the older
-// one ends.
+// A new agent whose sources are unavailable never replaces the old agent, and logs occasionally that it waits. It
+// stops waiting when the sources have synced or the old agent exits.
 func TestNewerAgentWaitsForItsSources(t *testing.T) {
 	for _, older := range []string{"continues", "ends"} {
 		inWorld(t, func(w *world) {
@@ -31,30 +30,30 @@ func TestNewerAgentWaitsForItsSources(t *testing.T) {
 			a.links <- w.links
 			w.pass(time.Hour)
 			if n := w.log.count(); n < 10 || n > 30 {
-				t.Errorf("%d lines of log in an hour", n)
+				t.Errorf("%d log lines in an hour, want 10 to 30", n)
 			}
 			select {
 			case err := <-ended:
-				t.Fatalf("it waits no more: %v", err)
+				t.Fatalf("the new agent stopped waiting too early: %v", err)
 			default:
 			}
 			if older == "ends" {
 				oldEnded.Store(true)
 				w.pass(time.Second)
 				if err := <-ended; !errors.Is(err, upgrade.ErrOldEnded) {
-					t.Errorf("the older one ended: %v", err)
+					t.Errorf("after the old agent exited: got %v, want ErrOldEnded", err)
 				}
 				return
 			}
 			a.desired <- update{delta: all(good()), synced: true}
 			if err := <-ended; err != nil {
-				t.Errorf("in sync: %v", err)
+				t.Errorf("after the sources synced: got %v, want no error", err)
 			}
 		})
 	}
 }
 
-// list lets an agent whose loop does not run yet list the devices and the objects, as before a takeover.
+// list sends the devices and the state s to an agent whose event loop does not run yet, as happens before a takeover.
 func (w *world) list(a *Agent, s model.State) {
 	w.t.Helper()
 	a.links <- w.links

@@ -24,7 +24,7 @@ import (
 const (
 	otherIndex, otherName   = 11, "eth1"
 	tunnelIndex, tunnelName = 12, "wg0"
-	moveAfter               = 20 * time.Second // how long the routes must prefer another device before the uplink moves
+	moveAfter               = 20 * time.Second // how long routes must prefer another device before it becomes the uplink
 )
 
 func parseAddrs(list string) (all []netip.Addr) {
@@ -34,8 +34,8 @@ func parseAddrs(list string) (all []netip.Addr) {
 	return all
 }
 
-// site is a world in which the agent has no --uplink. Both nodes have an address and a key. Besides
-// up0, which leads to node2, the node has a second card and a tunnel.
+// site is a simulated node whose agent runs without --uplink. Both nodes have an address and a key. Besides up0,
+// which leads to node2, the node has a second NIC and a tunnel.
 type site struct {
 	*world
 	state model.State
@@ -72,7 +72,7 @@ func inSite(t *testing.T, test func(*site)) {
 	})
 }
 
-// edit changes an SRv6Node, and tells the agent if one runs.
+// edit changes an SRv6Node, and sends the change to the agent if one runs.
 func (s *site) edit(name string, change func(*model.Node)) {
 	n := s.state.Nodes[name]
 	change(&n)
@@ -83,7 +83,7 @@ func (s *site) edit(name string, change func(*model.Node)) {
 	}
 }
 
-// routeOver sets the kernel's route to the address of node2, and tells the agent if one runs.
+// routeOver sets the kernel's route to the address of node2, and notifies the agent if one runs.
 func (s *site) routeOver(link int, source string) {
 	s.routes.SetPath(netip.MustParseAddr("192.0.2.2"), routes.Path{Link: link, Source: netip.MustParseAddr(source), MTU: 1400, OnLink: true})
 	if s.agent != nil {

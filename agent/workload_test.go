@@ -13,9 +13,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A device that the node uses is not touched at any time: not when its endpoint
-// comes, not at an attempt again, not when the endpoint goes. It is named, and the
-// agent is ready without it.
+// The agent never changes a device that the node uses: not when its endpoint is created, not on a retry, and not when
+// the endpoint is deleted. The agent reports the device and is still ready.
 func TestDeviceTheNodeUsesIsNotTouched(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.up(101)
@@ -25,7 +24,7 @@ func TestDeviceTheNodeUsesIsNotTouched(t *testing.T) {
 		w.say(all(good()))
 		w.pass(10 * time.Minute)
 		if waiting := w.waiting(); len(waiting) > 0 {
-			t.Errorf("not ready: %q", waiting)
+			t.Errorf("the agent is not ready: %q", waiting)
 		}
 		w.problem("default/p1: interface v1: not usable as a workload port", true)
 		w.say(model.Diff(good(), without(1)))
@@ -33,47 +32,47 @@ func TestDeviceTheNodeUsesIsNotTouched(t *testing.T) {
 		w.problem("v1", false)
 		for _, m := range w.mutations() {
 			if strings.Contains(m, " v1") {
-				t.Errorf("%q", m)
+				t.Errorf("the agent changed a device that the node uses: %q", m)
 			}
 		}
 	})
 }
 
-// problem wants a text in the problems of the status, or not.
+// problem checks whether a problem in the agent's status contains text, and fails the test if the result is not want.
 func (w *world) problem(text string, want bool) {
 	w.t.Helper()
 	w.ask(func() {
 		problems := w.agent.status().Findings.Only(finding.Problem).Strings()
 		if got := slices.ContainsFunc(problems, func(p string) bool { return strings.Contains(p, text) }); got != want {
-			w.t.Errorf("%q in the problems: %v; they are %q", text, got, problems)
+			w.t.Errorf("a problem contains %q: %v, want the opposite; the problems are %q", text, got, problems)
 		}
 	})
 }
 
-// A port whose device the node begins to use closes within a refresh, its program
-// stays, and nothing else of the device is touched, even when the endpoint goes.
+// If the node begins to use a port's device, the agent closes the port within one refresh. It keeps the XDP program
+// and changes nothing else on the device, even when the endpoint is deleted.
 func TestPortWhoseDeviceTheNodeBeginsToUse(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
 		w.devices.Use(101, true)
 		w.pass(aRefresh)
-		w.want("the node uses it", "close v1")
+		w.want("when the node uses the device", "close v1")
 		w.problem("default/p1: interface v1: not usable", true)
 		w.devices.Use(101, false)
 		w.pass(lastRetry)
-		w.want("it does not any more", "open v1/0", "slot v1/0")
+		w.want("when the node no longer uses the device", "open v1/0", "slot v1/0")
 		w.healed()
 		w.devices.Use(101, true)
 		w.pass(aRefresh)
 		w.mutations()
 		w.say(model.Diff(good(), without(1)))
 		w.pass(time.Second)
-		w.want("the endpoint goes", "detach v1", "restore v1")
+		w.want("after the endpoint was deleted", "detach v1", "restore v1")
 	})
 }
 
-// What a port changes on its device is put back when the endpoint goes, by this
-// agent or one that starts later.
+// When an endpoint is deleted, the agent restores the device's original settings. An agent that starts later does so
+// too.
 func TestSettingsAreRestoredWhenThePortGoes(t *testing.T) {
 	for _, later := range []bool{false, true} {
 		inWorld(t, func(w *world) {
@@ -90,10 +89,10 @@ func TestSettingsAreRestoredWhenThePortGoes(t *testing.T) {
 			}
 			w.pass(time.Minute)
 			if after := w.devices.State(); !slices.Contains(after, before[1]) {
-				t.Errorf("later %v: before %q, after %q", later, before, after)
+				t.Errorf("with a later agent %v: the settings were not restored: before %q, after %q", later, before, after)
 			}
 			if names := ports.OriginalsIn(w.config.RunDir).Names(); slices.Contains(names, "v1") {
-				t.Errorf("later %v: still recorded: %q", later, names)
+				t.Errorf("with a later agent %v: the original settings of v1 are still recorded: %q", later, names)
 			}
 		})
 	}

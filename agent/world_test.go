@@ -31,22 +31,22 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// world is a node whose kernel is in memory, and agents on it, one after another.
-// It lives in a synctest bubble: time passes only when all others waits.
+// world simulates one node with an in-memory kernel. A test can start several agents on it, one after another. It
+// runs in a synctest bubble, so time advances only while all goroutines are blocked.
 type world struct {
 	t       *testing.T
 	devices *devicetest.Kernel
-	kernel  struct{ device.Kernel } // devices, as the agent calls them: a test may wrap them
+	kernel  struct{ device.Kernel } // the agent calls the fake devices through this field; a test may wrap them
 	routes  *routestest.Kernel
 	links   []linkmon.Event
 	log     *logLines
 	config  Config
-	// underlay answers the probes of other nodes.
+	// underlay answers the probes that the agent sends to other nodes.
 	underlay *fakeUnderlay
 
 	agent  *Agent
 	cancel context.CancelFunc
-	end    chan error // what loop returned
+	end    chan error // receives the result of the agent's event loop
 }
 
 const (
@@ -55,15 +55,15 @@ const (
 	workloads   = 3 // devices v1, v2, v3 with the indexes 101, 102, 103
 )
 
-// The managers promise these limits.
+// These constants repeat limits of the agent's managers, which the tests check.
 const (
 	lastRetry   = 10 * time.Second // the longest backoff
-	earlyRetry  = time.Second      // the shortest time between retries that events cause
-	peersAtOnce = 50               // nodes probed each second
+	earlyRetry  = time.Second      // the shortest time between two retries that are triggered by events
+	peersAtOnce = 50               // the maximum number of nodes that the agent probes per second
 )
 
-// inWorld runs a test in a world with an uplink and the workload devices, which
-// is a good node of a small cluster once its sources reports it.
+// inWorld runs a test on a simulated node that has an uplink and the workload devices. The test must start the agent
+// and send it the desired state.
 func inWorld(t *testing.T, test func(*world)) {
 	t.Helper()
 	apisim.Test(t, func(t *testing.T) {
@@ -102,6 +102,7 @@ func inWorld(t *testing.T, test func(*world)) {
 	})
 }
 
+// plug adds a device to the fake kernel and to the list that listLinks sends.
 func (w *world) plug(index int, name string) {
 	w.devices.AddDevice(index, name, 1)
 	w.links = append(w.links, linkmon.Event{Kind: linkmon.Added, Link: linkmon.Link{
@@ -109,8 +110,8 @@ func (w *world) plug(index int, name string) {
 	}})
 }
 
-// good is the desired state: one network of both families, an endpoint on each
-// workload device, another node with an endpoint of its own.
+// good returns a valid desired state: one dual-stack network, an endpoint on each workload device, and a second node
+// with one endpoint.
 func good() model.State {
 	c := resolve.Candidates{
 		Networks: []model.Network{{
@@ -136,8 +137,8 @@ func good() model.State {
 	return s
 }
 
-// families are the address families, with endpoint i's address. No matter what a test
-// holds of endpoints it holds of both; the underlay is IPv6 only, by SRv6.
+// families lists IPv4 and IPv6, each with a function that returns the address of endpoint i. Tests check endpoints in
+// both families. The underlay is IPv6 only, because it uses SRv6.
 var families = []struct {
 	name string
 	of   func(i int) netip.Addr
@@ -154,23 +155,23 @@ func endpoint(i int) model.Endpoint {
 	}
 }
 
-// all turns nothing into s.
+// all returns the delta that leads from an empty state to s.
 func all(s model.State) model.Delta { return model.Diff(model.NewState(), s) }
 
-// start starts an agent that knows nothing yet.
+// start starts an agent that has not yet received any devices or desired state.
 func (w *world) start() {
 	w.t.Helper()
 	w.create()
 	w.run()
 }
 
-// create is start without running the loop.
+// create builds an agent, but does not run its event loop.
 func (w *world) create() {
 	w.t.Helper()
 	w.kernel.Kernel = w.devices
 	a, err := assemble(platform{devices: &w.kernel, routes: w.routes, close: func() {}}, w.config, []int{1}, &upgrade.Owner{})
 	if err == nil {
-		err = a.newEngine() // never started: no sockets in it
+		err = a.newEngine() // the engine is never started, so it has no sockets
 	}
 	if err != nil {
 		w.t.Fatal(err)
@@ -184,12 +185,12 @@ func (w *world) use(sockets device.Sockets, sender manager.Sender) {
 	w.agent.node.SetDataPath(manager.DataPath{Engine: w.agent.engine, Sockets: sockets, Sender: sender, Prober: w.underlay})
 }
 
-// loseSocket reports that a port's socket cannot send any more. Call it in the loop.
+// loseSocket reports to the agent that a port's socket can no longer send. Call it from the event loop, with ask.
 func (w *world) loseSocket(device string) {
 	w.agent.node.OnSocket(fastpath.SocketEvent{Port: w.agent.node.Ports()[device].ID.Index(), Uplink: -1, State: fastpath.SocketGone})
 }
 
-// run runs the loop of the agent.
+// run starts the agent's event loop in the background.
 func (w *world) run() {
 	var ctx context.Context
 	ctx, w.cancel = context.WithCancel(context.Background())
@@ -198,12 +199,12 @@ func (w *world) run() {
 	go func() { w.end <- w.agent.loop(ctx) }()
 }
 
-// noFrames takes every frame of a repair.
+// noFrames is a sender that discards every frame.
 type noFrames struct{}
 
 func (noFrames) Send(int, []byte) error { return nil }
 
-// die ends the agent as SIGKILL does.
+// die stops the agent without any cleanup, as SIGKILL does.
 func (w *world) die() {
 	if w.agent == nil {
 		return
@@ -217,17 +218,22 @@ func (w *world) die() {
 	w.devices.Die()
 }
 
-func (w *world) listLinks()           { w.agent.links <- w.links }
-func (w *world) say(d model.Delta)    { w.agent.desired <- update{delta: d, synced: true} }
+// listLinks sends the list of devices to the agent.
+func (w *world) listLinks() { w.agent.links <- w.links }
+
+// say sends a change of the desired state to the agent, from a source that has synced.
+func (w *world) say(d model.Delta) { w.agent.desired <- update{delta: d, synced: true} }
+
+// sayNot is like say, but the source has not synced yet.
 func (w *world) sayNot(d model.Delta) { w.agent.desired <- update{delta: d} }
 
-// pass lets time pass.
+// pass advances the simulated time by d, and waits until all goroutines are blocked.
 func (w *world) pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-// started is start with both sources in sync and everything done.
+// started starts an agent, sends it the devices and the state good(), and fails the test unless it becomes ready.
 func (w *world) started() {
 	w.t.Helper()
 	w.start()
@@ -235,18 +241,20 @@ func (w *world) started() {
 	w.say(all(good()))
 	w.pass(time.Second)
 	if waiting := w.waiting(); len(waiting) > 0 {
-		w.t.Fatalf("not ready: %q", waiting)
+		w.t.Fatalf("the agent is not ready: %q", waiting)
 	}
 	w.bound("once ready", good())
 	w.mutations()
 }
 
+// waiting returns the findings that keep the agent from being ready.
 func (w *world) waiting() (list []string) {
 	w.t.Helper()
 	w.ask(func() { list = w.agent.status().Findings.Only(finding.Unready).Sorted().Strings() })
 	return list
 }
 
+// ask runs f in the agent's event loop and waits for it.
 func (w *world) ask(f func()) {
 	w.t.Helper()
 	if err := w.agent.ask(context.Background(), f); err != nil {
@@ -254,51 +262,51 @@ func (w *world) ask(f func()) {
 	}
 }
 
-// mutations are those of both kernels since the last call, sorted.
+// mutations returns the sorted changes of devices and routes in the fake kernel since the last call.
 func (w *world) mutations() []string {
 	m := append(w.devices.Mutations(), w.routes.Mutations()...)
 	slices.Sort(m)
 	return m
 }
 
-// want wants exactly these mutations since the last call, in any order.
+// want fails the test unless the kernel has had exactly these changes, in any order, since the last check.
 func (w *world) want(what string, want ...string) {
 	w.t.Helper()
 	got := w.mutations()
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		w.t.Errorf("%s: mutations\n%s\nwant\n%s", what, strings.Join(got, "\n"), strings.Join(want, "\n"))
+		w.t.Errorf("%s: the changes in the kernel are\n%s\nwant\n%s", what, strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
-// bound wants of the workers' tables that the addresses of those endpoints that are
-// in s lead to their MACs, and those of no other to any: of both families.
+// bound fails the test unless the workers' tables map the IPv4 and IPv6 address of each endpoint in s to its MAC, and
+// have no entry for any other endpoint.
 func (w *world) bound(what string, s model.State) {
 	w.t.Helper()
 	w.ask(func() {
 		snapshot := w.agent.node.Snapshot()
-		net, _ := snapshot.NetworkByID(100) // the zero one has nothing
+		net, _ := snapshot.NetworkByID(100) // if the network is missing, net is zero and has no neighbors
 		for i := 1; i <= workloads+1; i++ {
 			e, want := s.Endpoints[endpoint(i).EndpointKey]
 			for _, f := range families {
 				n, ok := snapshot.Neighbor(net, packet.IPFromAddr(f.of(i)))
 				if ok != want || (ok && n.MAC48() != e.MAC.Uint64()) {
-					w.t.Errorf("%s, %s: endpoint %d known: %t, want %t", what, f.name, i, ok, want)
+					w.t.Errorf("%s, %s: endpoint %d has a neighbor entry: %t, want %t (with its MAC)", what, f.name, i, ok, want)
 				}
 			}
 		}
 	})
 }
 
-// closed wants no workload device open to the host's stack.
+// closed fails the test if frames from any workload device can reach the host's network stack.
 func (w *world) closed(what string) {
 	w.t.Helper()
 	if open := w.devices.Open("v"); len(open) > 0 {
-		w.t.Errorf("%s: %v are open", what, open)
+		w.t.Errorf("%s: frames from %v can reach the host's network stack", what, open)
 	}
 }
 
-// ended is the error the loop ended with, if it has.
+// ended reports whether the event loop has returned, and with which error.
 func (w *world) ended() (err error, ended bool) {
 	select {
 	case err = <-w.end:
@@ -309,7 +317,7 @@ func (w *world) ended() (err error, ended bool) {
 	}
 }
 
-// logLines counts and keeps what is logged.
+// logLines is a writer that stores the agent's log lines.
 type logLines struct {
 	mu   sync.Mutex
 	text []string

@@ -54,7 +54,7 @@ func TestWrongRequestsAreNamed(t *testing.T) {
 		"count=-1":        `--count: invalid value "-1"`,
 		"duration=-1s":    "--duration -1s: give a time",
 		"dropped=perhaps": `--dropped: invalid value "perhaps"`,
-		// Taken for no wish they would show everything.
+		// If the agent ignored these mistakes, the capture would have no filter and show every frame.
 		"prot=v-a":                         `unknown parameter "prot": choose one of id, port,`,
 		"port=v-a&port=v-b":                `parameter "port" is given 2 times: give it once`,
 		"ip=10.0.0.1&ip=10.0.0.1":          `parameter "ip" is given 2 times`,
@@ -86,12 +86,12 @@ func FuzzParseQuery(f *testing.F) {
 			return
 		}
 		if again, err := ParseQuery(r.Query()); err != nil || !reflect.DeepEqual(again.Options(), r.Options()) {
-			t.Fatalf("%+v, then %+v, %v", r, again, err)
+			t.Fatalf("the request %+v was encoded and parsed again as %+v, %v", r, again, err)
 		}
 	})
 }
 
-// frame is Ethernet from 02:..:0a to 02:..:0b with the tags and what follows.
+// frame returns an Ethernet frame from 02:..:0a to 02:..:0b with the given VLAN tags, EtherType and payload.
 func frame(tags []byte, etherType uint16, rest ...byte) []byte {
 	b := append([]byte{2, 0, 0, 0, 0, 0xb, 2, 0, 0, 0, 0, 0xa}, tags...)
 	return append(append(b, byte(etherType>>8), byte(etherType)), rest...)
@@ -148,13 +148,13 @@ func TestAddressesOfFrames(t *testing.T) {
 		for name, b := range frames {
 			want := strings.Contains(" "+x.want+" ", " "+name+" ")
 			if got := a.match(b); got != want {
-				t.Errorf("%+v: %s is %t, want %t", x.r, name, got, want)
+				t.Errorf("%+v: the frame %s matches: %t, want %t", x.r, name, got, want)
 			}
 		}
 	}
 }
 
-// FuzzAddresses: no beginning of a frame makes it look beyond its end.
+// The address filter never reads beyond the end of a truncated frame.
 func FuzzAddresses(f *testing.F) {
 	f.Add(frame(nil, 0x86dd, ipv6("fd00::a", "fd00::b", 58, 135)...))
 	a, err := Request{IP: "::", MAC: "02:00:00:00:00:0a"}.addresses()
@@ -164,8 +164,7 @@ func FuzzAddresses(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, b []byte) { a.match(b) })
 }
 
-// named is a node with port v-a of endpoint default/a in network red, uplink up0,
-// and node2.
+// named supplies the names for a capture: port v-a of endpoint default/a in network red, uplink up0, and node2.
 type named struct {
 	*table.Builder
 	a table.PortID
@@ -196,8 +195,8 @@ func newNamed(t *testing.T) named {
 	return n
 }
 
-// TestFileIsWhole holds, by another reader, that a file has an interface for each
-// device, each frame with its comment, and how many were missed.
+// An independent pcapng reader must find an interface for each device, each frame with its comment, and the number of
+// missed frames.
 func TestFileIsWhole(t *testing.T) {
 	n := newNamed(t)
 	a, up := fastpath.PortDevice(n.a), fastpath.UplinkDevice(0)
@@ -242,7 +241,7 @@ func TestFileIsWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := r.SectionInfo(); s.Application != "picot pcap" || !strings.Contains(s.Comment, "node1") {
-		t.Errorf("section %+v", s)
+		t.Errorf("the section header lacks the application or the node: %+v", s)
 	}
 	for i, f := range frames {
 		data, info, o, err := r.ReadPacketDataWithOptions()
@@ -257,11 +256,11 @@ func TestFileIsWhole(t *testing.T) {
 			t.Errorf("frame %d: %q, want %q", i, o.Comments, f.comment)
 		}
 		if !bytes.Equal(data, f.Data) || info.Length != 100 || !info.Timestamp.Equal(start.Add(time.Duration(i))) {
-			t.Errorf("frame %d: %x %+v", i, data, info)
+			t.Errorf("frame %d has the wrong data, length or time: %x %+v", i, data, info)
 		}
 	}
 	if _, _, err := r.ReadPacketData(); !errors.Is(err, io.EOF) {
-		t.Errorf("after the last frame: %v", err)
+		t.Errorf("after the last frame: got %v, want EOF", err)
 	}
 	for i, want := range []struct{ received, dropped uint64 }{{2 + 6, 6}, {2 + 5, 5}, {1, 0}} {
 		d, err := r.Interface(i)
@@ -271,9 +270,8 @@ func TestFileIsWhole(t *testing.T) {
 	}
 }
 
-// TestMinSnaplenHoldsTheAddresses: the target of a tagged Neighbor Solicitation behind
-// the longest segment list is found in as much of it as a request must keep, and one
-// frame whose inner one is not there at all is not taken for wanted.
+// MinSnaplen is long enough for the address filter to find the target of a tagged Neighbor Solicitation behind the
+// longest segment list. A packet whose inner frame is cut off entirely does not match.
 func TestMinSnaplenHoldsTheAddresses(t *testing.T) {
 	via := make([]netip.Addr, srv6.MaxVia)
 	for i := range via {
@@ -292,7 +290,7 @@ func TestMinSnaplenHoldsTheAddresses(t *testing.T) {
 	inner := frame([]byte{0x88, 0xa8, 0, 5, 0x81, 0, 0, 7}, 0x86dd, ipv6("fd00::a", "ff02::1:ff00:b", 58, ns...)...)
 	b := append(make([]byte, e.Overhead(), 2*MinSnaplen), inner...)
 	e.Push(b, len(inner), 100, 0, 1, 0)
-	b = b[:MinSnaplen] // padded, as a longer one is cut
+	b = b[:MinSnaplen] // pad the frame to the length at which a longer one would be cut
 	r := Request{IP: "fd00::b", MAC: "02:00:00:00:00:0a", Snaplen: MinSnaplen}
 	if err := r.Check(); err != nil {
 		t.Fatal(err)
@@ -304,13 +302,13 @@ func TestMinSnaplenHoldsTheAddresses(t *testing.T) {
 	for i, inner := range []int{e.Overhead(), MinSnaplen + 1} {
 		c := fastpath.Captured{From: fastpath.UplinkDevice(0), Data: b, Len: 1000, Inner: inner}
 		if err := w.Write(&c); err != nil || w.Frames() != 1 {
-			t.Errorf("frame %d: %v, %d frames in the file", i, err, w.Frames())
+			t.Errorf("frame %d: got %v and %d frames in the file, want 1 frame", i, err, w.Frames())
 		}
 	}
 }
 
-// TestShortSnaplenShowsOpenedFrames: of frames from an uplink no inner byte is kept,
-// and no one asks for its addresses.
+// Without an address filter, the capture keeps a packet from an uplink even if the snaplen cuts off its whole inner
+// frame.
 func TestShortSnaplenShowsOpenedFrames(t *testing.T) {
 	w, err := NewWriter(io.Discard, Request{Snaplen: 50}, newNamed(t), "node1", fastpath.UplinkDevice(0))
 	if err != nil {
@@ -318,11 +316,11 @@ func TestShortSnaplenShowsOpenedFrames(t *testing.T) {
 	}
 	c := fastpath.Captured{From: fastpath.UplinkDevice(0), Data: make([]byte, 50), Len: 100, Inner: srv6.BaseOverhead, Verdict: walk.Local}
 	if err := w.Write(&c); err != nil || w.Frames() != 1 {
-		t.Errorf("%v, %d frames in the file", err, w.Frames())
+		t.Errorf("got %v and %d frames in the file, want 1 frame", err, w.Frames())
 	}
 }
 
-// late are names that are known after some questions.
+// late is like named, but returns an endpoint's name only after it has been asked several times.
 type late struct {
 	named
 	questions *int
@@ -336,8 +334,8 @@ func (l late) Endpoint(id table.PortID) string {
 	return l.named.Endpoint(id)
 }
 
-// TestEndpointsAreAskedForUntilKnown: what a port is called may be known only after
-// its first frames; then they reports it, and no one is asked again.
+// A port's endpoint may be unknown during its first frames. The writer asks until it gets the name, then puts the
+// name in the frames' comments and stops asking.
 func TestEndpointsAreAskedForUntilKnown(t *testing.T) {
 	var file bytes.Buffer
 	questions := 0
@@ -372,16 +370,15 @@ func TestEndpointsAreAskedForUntilKnown(t *testing.T) {
 			t.Fatal(err)
 		}
 		if known := i >= 2; strings.Contains(o.Comments[0], "endpoint=default/a") != known {
-			t.Errorf("frame %d: %q", i, o.Comments)
+			t.Errorf("frame %d: the comment is %q, want the endpoint only from frame 2 on", i, o.Comments)
 		}
 	}
 	if questions != 3 {
-		t.Errorf("asked %d times", questions)
+		t.Errorf("the writer asked for the endpoint %d times, want 3", questions)
 	}
 }
 
-// TestCountEndsTheFile: what comes after the last frame wanted is left out, and what
-// no address asks for is not counted.
+// The writer stops after Count frames. Frames that do not match the address filter are not counted.
 func TestCountEndsTheFile(t *testing.T) {
 	n := newNamed(t)
 	var file bytes.Buffer
@@ -399,7 +396,7 @@ func TestCountEndsTheFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if full := i >= 3; w.Full() != full || w.Frames() != []uint64{0, 1, 1, 2, 2, 2}[i] {
-			t.Errorf("after frame %d: full %t, %d frames", i, w.Full(), w.Frames())
+			t.Errorf("after frame %d: wrong state of the writer: full %t, %d frames", i, w.Full(), w.Frames())
 		}
 	}
 }

@@ -14,7 +14,7 @@ const (
 	twoIPv6s = "fd000000000000000000000000000001fd000000000000000000000000000002"
 )
 
-// The frames are cut after their headers, as a capture cuts them.
+// loggedFrames are cut off after their headers, as in a real capture.
 var loggedFrames = []struct{ name, frame, want string }{
 	{"TCP", macs + "0800450005000000000040060000" + twoIPv4s + "04000050", `{"dst":"10.0.0.2","dst-port":80,"protocol":"TCP","src":"10.0.0.1","src-port":1024}`},
 	{"tagged UDP", macs + "8100000586dd6000000005001140" + twoIPv6s + "04000035", `{"dst":"fd00::2","dst-port":53,"protocol":"UDP","src":"fd00::1","src-port":1024}`},
@@ -28,7 +28,7 @@ func TestFlowLogHasHeadersAndNoPayload(t *testing.T) {
 		frame, _ := hex.DecodeString(x.frame)
 		line := headers(frame)
 		if line["src-mac"] != "02:00:00:00:00:01" || line["dst-mac"] != "02:00:00:00:00:02" {
-			t.Errorf("%s: MACs of %v", x.name, line)
+			t.Errorf("%s: wrong MACs in %v", x.name, line)
 		}
 		delete(line, "src-mac")
 		delete(line, "dst-mac")
@@ -38,7 +38,7 @@ func TestFlowLogHasHeadersAndNoPayload(t *testing.T) {
 	}
 }
 
-// No frame of a pod ends the flow log.
+// No frame that a pod can send crashes the flow log.
 func FuzzHeaders(f *testing.F) {
 	for _, x := range loggedFrames {
 		frame, _ := hex.DecodeString(x.frame)

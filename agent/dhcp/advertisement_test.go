@@ -125,7 +125,7 @@ func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go f.server.Run(ctx, p)
-		// The function "after" publishes the fixture, and returns the advertisements of the following time.
+		// after publishes the fixture, and returns the advertisements that the server sends within d.
 		after := func(d time.Duration) (all []string) {
 			p.tables.Store(f.tables(t))
 			f.server.TablesChanged()
@@ -175,7 +175,7 @@ func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 	})
 }
 
-// A frame that causes a panic, and tables that do, end neither the agent nor the server.
+// The server keeps running if a frame or a set of tables causes a panic.
 func TestServerContinuesAfterAPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()
@@ -183,7 +183,7 @@ func TestServerContinuesAfterAPanic(t *testing.T) {
 		p := &path{requests: outbox.NewReader[walk.Punted](), frames: make(chan []byte, 100)}
 		box := outbox.New[walk.Punted](4)
 		p.requests.Add(box)
-		go f.server.Run(t.Context(), p) // its tables are nil
+		go f.server.Run(t.Context(), p) // the tables are still nil, which makes the server panic
 		box.Put(walk.Punted{Port: f.port.ID})
 		synctest.Wait()
 		p.tables.Store(f.tables(t))

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// withNetworkRoutes takes pairs of a destination and a next hop.
+// withNetworkRoutes adds routes to the Network. Its arguments are pairs of a destination and a next hop.
 func withNetworkRoutes(pairs ...string) func(*fixture) {
 	return func(f *fixture) {
 		routes := f.network.Routes
@@ -78,15 +78,16 @@ func TestTooManyRoutesOfTheNetworkDisplaceNoOtherSetting(t *testing.T) {
 		r, p := f.ask4(t, message4(t, dhcpv4.MessageTypeDiscover, dhcpv4.WithOption(dhcpv4.OptMaxMessageSize(limit)),
 			dhcpv4.WithGeneric(dhcpv4.OptionParameterRequestList, []byte{121, 249})))
 		routes := r.ClasslessStaticRoute()
-		if len(p.LinkLayer().LayerPayload()) > int(limit) || len(r.Options[121]) > 255 || len(routes) < 25 || r.DomainSearch() == nil ||
+		tooLong := len(p.LinkLayer().LayerPayload()) > int(limit) || len(r.Options[121]) > 255
+		if tooLong || len(routes) < 25 || r.DomainSearch() == nil ||
 			fmt.Sprint(routes[0].Dest, routes[1].Dest, routes[2].Dest) != "0.0.0.0/0 10.9.0.0/16 172.16.0.0/24" {
-			t.Errorf("a limit of %d: %s", limit, r.Summary())
+			t.Errorf("with a size limit of %d, the reply is too long or lacks options: %s", limit, r.Summary())
 		}
 		if log := f.log.String(); !strings.Contains(log, "first routes of the Network") || strings.Contains(log, "incomplete") {
-			t.Errorf("a limit of %d: the log is %s", limit, log)
+			t.Errorf("with a size limit of %d, want a log line only about the omitted routes, got %s", limit, log)
 		}
 		if all := f.solicit(t); len(all) != 1 || strings.Count(all[0], "route:") != hostroutes.MaxRoutes6 || !strings.Contains(all[0], "route:fd09:1::/48") {
-			t.Errorf("advertised %q", all)
+			t.Errorf("want one advertisement with the maximum number of routes, got %q", all)
 		}
 	}
 }

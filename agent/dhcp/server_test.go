@@ -26,7 +26,8 @@ var (
 	gatewayMAC   = packet.MAC{2, 0, 0, 0, 0, 1}
 )
 
-// fixture is a guest in a dual-stack network with a gateway and default routes. Tests change it before they ask.
+// fixture is a guest in a dual-stack network with a gateway and default routes. Tests change it before they send a
+// request.
 type fixture struct {
 	network model.Network
 	port    table.Port
@@ -64,7 +65,8 @@ func noGateway(f *fixture) {
 
 func noRoutes(f *fixture) { f.network.SetRoutes(nil) }
 
-// withRoutes takes pairs of a destination and a next hop, which may be empty.
+// withRoutes adds routes to the endpoint. Its arguments are pairs of a destination and a next hop, which may be
+// empty.
 func withRoutes(pairs ...string) func(*fixture) {
 	return func(f *fixture) {
 		for i := 0; i < len(pairs); i += 2 {
@@ -85,7 +87,7 @@ func fromGuest(from, to string) envelope {
 	return envelope{fromMAC: guestMAC, toMAC: packet.Broadcast, from: addr(from), to: addr(to)}
 }
 
-// ask returns the only answer to a frame as gopacket decodes it, or nil.
+// ask passes a frame to the server, and returns its only answer decoded by gopacket, or nil if there is none.
 func (f *fixture) ask(t testing.TB, kind walk.Punt, frame []byte) gopacket.Packet {
 	t.Helper()
 	frames := f.server.answer(f.tables(t), f.port.ID, kind, frame)
@@ -93,12 +95,12 @@ func (f *fixture) ask(t testing.TB, kind walk.Punt, frame []byte) gopacket.Packe
 		return nil
 	}
 	if len(frames) > 1 {
-		t.Fatalf("got %d answers", len(frames))
+		t.Fatalf("got %d answers, want at most one", len(frames))
 	}
 	return decode(t, frames[0])
 }
 
-// decode checks the checksums of a frame from the server.
+// decode parses a frame from the server, and fails the test if a checksum is wrong.
 func decode(t testing.TB, frame []byte) gopacket.Packet {
 	t.Helper()
 	p := gopacket.NewPacket(frame, layers.LayerTypeEthernet, gopacket.Default)
@@ -123,7 +125,8 @@ func TestOnlyTheEndpointsMACIsAnswered(t *testing.T) {
 	}
 }
 
-// A request waits in a queue, and meanwhile a port of another tenant may get the index of its port.
+// While a request waits in the queue, its port may be removed and another tenant's port may get the same index. The
+// server must not answer such a request.
 func TestRequestFromARemovedPortIsNotAnswered(t *testing.T) {
 	f := newFixture()
 	frame := fromGuest("fe80::10", "ff02::2").icmp6(solicitation())
@@ -139,7 +142,7 @@ func TestAnswerKeepsVLANTags(t *testing.T) {
 	e.tags = 1<<15 | 7
 	p := newFixture().ask(t, walk.DHCPv4, e.udp(68, 67, message4(t, dhcpv4.MessageTypeDiscover).ToBytes()))
 	if tag, _ := p.Layer(layers.LayerTypeDot1Q).(*layers.Dot1Q); tag == nil || tag.VLANIdentifier != 7 {
-		t.Errorf("got %v", p)
+		t.Errorf("the answer lacks VLAN tag 7: %v", p)
 	}
 }
 

@@ -47,7 +47,9 @@ func (f *fixture) ask4(t testing.TB, m *dhcpv4.DHCPv4) (*dhcpv4.DHCPv4, gopacket
 func TestEachDHCPv4MessageGetsItsAnswer(t *testing.T) {
 	type with = []dhcpv4.Modifier
 	const (
-		discover, request, inform = dhcpv4.MessageTypeDiscover, dhcpv4.MessageTypeRequest, dhcpv4.MessageTypeInform
+		discover = dhcpv4.MessageTypeDiscover
+		request  = dhcpv4.MessageTypeRequest
+		inform   = dhcpv4.MessageTypeInform
 
 		unicast   = " to 02:00:00:00:00:0a 10.0.0.10"
 		broadcast = " to ff:ff:ff:ff:ff:ff 255.255.255.255"
@@ -170,7 +172,7 @@ func FuzzDHCPv4(f *testing.F) {
 			r, err := dhcpv4.FromBytes(decode(t, frame).TransportLayer().LayerPayload())
 			testnet.Must(t, err)
 			if a := r.YourIPAddr.String(); len(frame) > 14+1400 || (a != "0.0.0.0" && a != "10.0.0.10" && a != "10.0.0.11") {
-				t.Errorf("got %d bytes: %s", len(frame), r.Summary())
+				t.Errorf("the reply of %d bytes is too long or offers a wrong address: %s", len(frame), r.Summary())
 			}
 		}
 	})

@@ -119,7 +119,7 @@ func FuzzDHCPv6(f *testing.F) {
 			for _, ia := range r.Options.IANA() {
 				for _, a := range ia.Options.Addresses() {
 					if len(frame) > 14+1400 || (a.ValidLifetime > 0 && !slices.Contains(x.port.Addresses, addrOf(a.IPv6Addr))) {
-						t.Errorf("got %d bytes: %s", len(frame), r.Summary())
+						t.Errorf("the reply of %d bytes is too long or offers a wrong address: %s", len(frame), r.Summary())
 					}
 				}
 			}
@@ -127,7 +127,8 @@ func FuzzDHCPv6(f *testing.F) {
 	})
 }
 
-// withoutClientID removes the identifier that the server copies from the request, and that may be malformed.
+// withoutClientID removes the client identifier from a reply. The server copies it from the request, so it may be
+// malformed.
 func withoutClientID(t *testing.T, reply []byte) []byte {
 	var options dhcpv6.Options
 	testnet.Must(t, options.FromBytesWithParser(reply[headerLen6:], func(code dhcpv6.OptionCode, data []byte) (dhcpv6.Option, error) {

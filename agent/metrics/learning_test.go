@@ -28,7 +28,7 @@ func (c learningCollector) Collect(ch chan<- prometheus.Metric) {
 	})
 }
 
-// gathered are the metrics of a status as a scrape has them: name and label value.
+// gathered scrapes the metrics of a status, and returns their values by metric name and label value.
 func gathered(t *testing.T, s *status.Learning) map[string]float64 {
 	t.Helper()
 	r := prometheus.NewPedanticRegistry()
@@ -52,7 +52,7 @@ func gathered(t *testing.T, s *status.Learning) map[string]float64 {
 	return out
 }
 
-// TestLearningMetrics: every count of the status has its metric.
+// Every counter in the learning status has a metric.
 func TestLearningMetrics(t *testing.T) {
 	s := &status.Learning{
 		Open: true, Entries: 2, Reported: 3, RingFull: 4, Limited: 5, Observations: 6,
@@ -74,10 +74,10 @@ func TestLearningMetrics(t *testing.T) {
 	v := reflect.ValueOf(*s)
 	for i := range v.NumField() {
 		if v.Field(i).IsZero() {
-			t.Errorf("no metric of %s", v.Type().Field(i).Name)
+			t.Errorf("the test does not set the field %s, so its metric is not checked", v.Type().Field(i).Name)
 		}
 	}
 	if got := gathered(t, nil); len(got) != 0 {
-		t.Errorf("of a node that does not learn: %v", got)
+		t.Errorf("a node without learning has the metrics %v, want none", got)
 	}
 }

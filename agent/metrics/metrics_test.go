@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/finding"
 )
 
-// The metrics must report a user's mistake, so the mistake must not fail the scrape.
+// A user's configuration mistake must not make the scrape fail, because the metrics have to report that mistake.
 func TestMistakesDoNotFailTheScrape(t *testing.T) {
 	up := status.Uplink{Device: "eth0", Up: true}
 	for name, s := range map[string]status.Status{

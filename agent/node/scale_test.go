@@ -28,11 +28,10 @@ import (
 
 const uplinkIndex, uplinkName = 10, "up0"
 
-// size is how large a cluster is.
+// size holds the numbers of objects in a cluster.
 type size struct{ networks, nodes, macs int }
 
-// full is the cluster that an agent must keep up with: 100,000 MACs, each with
-// an address of either family.
+// full is the size of the largest cluster that an agent must handle. Each MAC has an IPv4 and an IPv6 address.
 var full = size{networks: 10_000, nodes: 5_000, macs: 100_000}
 
 func (s size) times(n int) size { return size{s.networks * n, s.nodes * n, s.macs * n} }
@@ -53,7 +52,7 @@ func bigNode(i int) *model.Node {
 	return &model.Node{Name: bigName("node", i), Locator: netip.PrefixFrom(netip.AddrFrom16(a), 64), NextHop: netip.MustParseAddr("fd00::fe")}
 }
 
-// bind adds MAC i of a network, and its addresses, behind a node.
+// bind adds to d the bindings of MAC number i and its addresses, on the given network and node.
 func bind(d *model.Delta, network, node string, i int) {
 	mac := packet.MACFromUint64(0x020000000000 + uint64(i))
 	k := model.MACKey(network, mac)
@@ -74,8 +73,8 @@ func emptyDelta() model.Delta {
 	}
 }
 
-// cluster is an agent whose kernel is in memory, and all objects of a cluster of
-// that size, not given to the agent yet.
+// cluster returns an agent with an in-memory kernel, and a delta with all objects of a cluster of size s. The agent
+// has not received the delta yet.
 func cluster(t testing.TB, s size) (*Node, *routestest.Kernel, model.Delta) {
 	t.Helper()
 	devices, kernel := devicetest.New(), routestest.New()
@@ -126,14 +125,14 @@ func reachable(t testing.TB, k *routestest.Kernel, n *model.Node) {
 	k.SetHops(srv6.NewSID(l, srv6.DefaultFunction, 0, 0).Addr(), routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1})
 }
 
-// syncOnce gives the agent a change and applies it.
+// syncOnce sends the agent a change and applies it.
 func syncOnce(a *Node, d model.Delta) {
 	a.OnDesired(d)
 	a.Apply(time.Now())
 }
 
-// oneMore are changes of one object in a cluster of size s; round tells one call
-// from the next.
+// oneMore lists changes of a single object in a cluster of size s. The argument round makes each call's change
+// different.
 var oneMore = []struct {
 	name string
 	make func(t testing.TB, k *routestest.Kernel, s size, round int) model.Delta
@@ -163,8 +162,8 @@ var oneMore = []struct {
 	{"nothing", func(testing.TB, *routestest.Kernel, size, int) model.Delta { return model.Delta{} }},
 }
 
-// TestOneMoreChangeAsksTheKernelOnlyOfItsNode counts what the kernel is asked: a
-// change of bindings or Networks asks for no route, one of an SRv6Node for its own.
+// A change of a binding or a Network causes no route lookup in the kernel. A change of an SRv6Node causes one, for
+// that node.
 func TestOneMoreChangeAsksTheKernelOnlyOfItsNode(t *testing.T) {
 	s := size{networks: 20, nodes: 50, macs: 100}
 	want := map[string]int{"an SRv6Node": 1}
@@ -172,7 +171,7 @@ func TestOneMoreChangeAsksTheKernelOnlyOfItsNode(t *testing.T) {
 		a, kernel, all := cluster(t, s)
 		syncOnce(a, all)
 		if n := kernel.Count(routestest.Lookup); n != s.nodes-1 {
-			t.Fatalf("%d lookups for %d nodes", n, s.nodes)
+			t.Fatalf("%d lookups for %d nodes, want one for each other node", n, s.nodes)
 		}
 		d := c.make(t, kernel, s, 0)
 		syncOnce(a, d)
@@ -187,8 +186,8 @@ func TestOneMoreChangeAsksTheKernelOnlyOfItsNode(t *testing.T) {
 	}
 }
 
-// One more change costs the tables the same work in a small and in a large cluster, and all objects together cost in
-// proportion to their number.
+// A single change costs the same work in a small and in a large cluster. The cost of loading all objects is
+// proportional to their number.
 func TestTablesCostTheSameInALargeCluster(t *testing.T) {
 	const factor = 64
 	small := size{networks: 250, nodes: 250, macs: 500}
@@ -218,8 +217,8 @@ func TestTablesCostTheSameInALargeCluster(t *testing.T) {
 	})
 }
 
-// cpuUsed reports the CPU time of an operation, which, unlike the time it takes,
-// does not depend on what else runs on the machine.
+// cpuUsed starts measuring CPU time, and returns a function that reports it. Unlike elapsed time, CPU time does not
+// depend on the machine's load.
 func cpuUsed(b *testing.B) (report func()) {
 	used := func() int64 {
 		var u unix.Rusage
@@ -232,7 +231,7 @@ func cpuUsed(b *testing.B) (report func()) {
 	return func() { b.ReportMetric(float64(used()-before)/float64(b.N)/1e6, "cpu-ms/op") }
 }
 
-// BenchmarkListToInSync gives an agent all of the full cluster.
+// BenchmarkListToInSync measures how long an agent takes to apply all objects of the full cluster.
 func BenchmarkListToInSync(b *testing.B) {
 	for b.Loop() {
 		b.StopTimer()
@@ -245,7 +244,7 @@ func BenchmarkListToInSync(b *testing.B) {
 	}
 }
 
-// BenchmarkOneMore applies one more change to the full cluster, and none.
+// BenchmarkOneMore measures an apply in the full cluster, with a single change and without any.
 func BenchmarkOneMore(b *testing.B) {
 	a, kernel, all := cluster(b, full)
 	syncOnce(a, all)
@@ -259,7 +258,7 @@ func BenchmarkOneMore(b *testing.B) {
 	}
 }
 
-// foreignVeth reports the life of a veth of another CNI plugin, and applies each step.
+// foreignVeth sends the link events of another CNI plugin's veth (added, up, removed), and applies each.
 func foreignVeth(a *Node) {
 	for _, kind := range []linkmon.Kind{linkmon.Added, linkmon.Up, linkmon.Removed} {
 		a.OnLinks([]linkmon.Event{{Kind: kind, Link: linkmon.Link{Index: 77, Name: "veth77", Type: "veth", Up: kind == linkmon.Up}}})
@@ -278,7 +277,7 @@ func TestForeignDeviceCausesNoLookup(t *testing.T) {
 	before := reads()
 	foreignVeth(a)
 	if n := reads() - before; n != 0 {
-		t.Errorf("%d lookups and lists for a foreign veth", n)
+		t.Errorf("%d kernel reads for a foreign veth, want none", n)
 	}
 	before = kernel.Count(routestest.Lookup)
 	a.OnLinks([]linkmon.Event{{Kind: linkmon.MTUChanged, Link: linkmon.Link{Index: uplinkIndex, Name: uplinkName, MTU: 1500, Up: true}}})
@@ -288,7 +287,7 @@ func TestForeignDeviceCausesNoLookup(t *testing.T) {
 	}
 }
 
-// BenchmarkForeignVeth is a plain pod's start and end among 5,000 nodes: three link events.
+// BenchmarkForeignVeth measures the three link events of a pod that does not use picot, in a cluster of 5,000 nodes.
 func BenchmarkForeignVeth(b *testing.B) {
 	a, _, all := cluster(b, size{nodes: full.nodes})
 	syncOnce(a, a.Admit(all))

@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// toGroup returns a frame of A to a multicast or broadcast address.
+// toGroup returns a frame from host A to a multicast or broadcast address.
 func toGroup(t *testing.T, address string, proto layers.IPProtocol, payload ...byte) []byte {
 	to, mac := Addr(address), packet.Broadcast
 	if to.IsMulticast() {
@@ -157,7 +157,7 @@ func TestAnIdleKernelsFramesGetNoAdvice(t *testing.T) {
 					n.Multicast.Enabled = enabled
 					p.Security = level
 				}); len(trace.Dropped) > 0 {
-					t.Errorf("%s with port security %s, multicast %t: %+v", name, level, enabled, trace.Dropped)
+					t.Errorf("%s with port security %s, multicast %t: unexpected drop report %+v", name, level, enabled, trace.Dropped)
 				}
 			}
 		}
@@ -170,12 +170,12 @@ func TestPortSecurityPassesUnicastWakeOnLAN(t *testing.T) {
 			t.Errorf("to %s: %s %s, want %s", to, trace.Verdict, trace.Reason, want)
 		}
 		if _, trace := explain(t, raw(to, MACUnknown, 8, 0x42), nil); trace.Reason != walk.ReasonSpoofedMAC {
-			t.Errorf("to %s from another MAC: %s %s", to, trace.Verdict, trace.Reason)
+			t.Errorf("to %s from another MAC: got %s %s, want a drop for a spoofed MAC", to, trace.Verdict, trace.Reason)
 		}
 	}
 }
 
-// Programs that repeat their frames must leave room for one that sends a single frame.
+// A single dropped frame is still reported while other programs keep sending frames that are dropped.
 func TestBusyProgramsHideNoSingleFrame(t *testing.T) {
 	n, w := FullNode(t), walk.New(16, walk.DefaultLimits())
 	s := n.Snapshot()
@@ -187,12 +187,12 @@ func TestBusyProgramsHideNoSingleFrame(t *testing.T) {
 			send(udp(t, "ff05::7", port))
 		}
 		if got := w.DroppedFlows.Take(); len(got) != 10 && second == 0 {
-			t.Fatalf("%d reports about 10 causes: %+v", len(got), got)
+			t.Fatalf("%d reports for 10 causes, want 10: %+v", len(got), got)
 		}
 		if second%7 == 0 {
 			send(udp(t, "10.0.0.255", uint16(1000+second)))
 			if got := w.DroppedFlows.Take(); len(got) != 1 {
-				t.Fatalf("after %d seconds a single frame gives %+v", second, got)
+				t.Fatalf("after %d seconds, want one report for a single frame, got %+v", second, got)
 			}
 		}
 	}

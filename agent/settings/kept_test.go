@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// A new pod whose uplink appears late must not fall back to the same settings: it would never be ready.
+// Settings that have worked on this node before count as working. Otherwise a new pod whose uplink appears late would
+// fall back to the same settings, and never become ready.
 func TestUnchangedSettingsCountAsWorking(t *testing.T) {
 	dir := t.TempDir()
 	config := filepath.Join(dir, "agent.yaml")

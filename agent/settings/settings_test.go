@@ -16,7 +16,7 @@ func TestValuesWithoutAFlagFollowTheFlags(t *testing.T) {
 	s.flags = pflag.NewFlagSet("", pflag.ContinueOnError)
 	testnet.Must(t, s.read(""))
 	if s.Limits != want.Limits || s.Learning != want.Learning {
-		t.Errorf("the defaults became %+v and %+v", s.Limits, s.Learning)
+		t.Errorf("reading an empty configuration changed the defaults to %+v and %+v", s.Limits, s.Learning)
 	}
 
 	l := &s.Learning
@@ -28,8 +28,8 @@ func TestValuesWithoutAFlagFollowTheFlags(t *testing.T) {
 	l.ClockSkew = time.Second
 	s.Limits.AnswerRate = 7
 	s.Limits.ErrorRate = 1
-	testnet.Must(t, s.read("")) // the default ProbeQuiet and BackoffMin would be invalid
+	testnet.Must(t, s.read("")) // this would fail if ProbeQuiet and BackoffMin kept their defaults
 	if l.ProbeEvery != time.Second || s.Limits.AnswerBurst != 7 || s.Limits.ErrorBurst != 1 {
-		t.Errorf("got %+v and %+v", s.Limits, s.Learning)
+		t.Errorf("the derived values do not follow the flags: %+v and %+v", s.Limits, s.Learning)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// frames are some of different lengths.
+// frames returns four test frames of different lengths.
 func frames() [][]byte {
 	var all [][]byte
 	for i, n := range []int{60, 61, 1514, 9014} {
@@ -56,7 +56,7 @@ func pcapngFile(t testing.TB, kind layers.LinkType, all ...[]byte) []byte {
 	return file.Bytes()
 }
 
-// bigEndian turns the words of a pcap file of frames around.
+// bigEndian converts a little-endian pcap file of frames() to big-endian.
 func bigEndian(b []byte) []byte {
 	b = bytes.Clone(b)
 	turn := func(at, n int) {
@@ -77,7 +77,7 @@ func bigEndian(b []byte) []byte {
 	return b
 }
 
-// block is a pcapng block of the given byte order.
+// block returns a pcapng block in the given byte order.
 func block(o binary.AppendByteOrder, kind uint32, body []byte) []byte {
 	for len(body)%4 != 0 {
 		body = append(body, 0)
@@ -86,9 +86,16 @@ func block(o binary.AppendByteOrder, kind uint32, body []byte) []byte {
 	return o.AppendUint32(append(b, body...), uint32(len(body)+12))
 }
 
-// oldBlocks is a pcapng file of simple and obsolete packet blocks.
+// oldBlocks returns a pcapng file that uses Simple Packet Blocks and obsolete Packet Blocks.
 func oldBlocks(o binary.AppendByteOrder, all ...[]byte) []byte {
-	const ngSection, ngOrder, ngInterface, ngPacketOld, ngSimple, linkEthernet = 0x0a0d0d0a, 0x1a2b3c4d, 1, 2, 3, 1
+	const (
+		ngSection    = 0x0a0d0d0a
+		ngOrder      = 0x1a2b3c4d
+		ngInterface  = 1
+		ngPacketOld  = 2
+		ngSimple     = 3
+		linkEthernet = 1
+	)
 	section := append(o.AppendUint16(o.AppendUint32(nil, ngOrder), 1), 0, 0, 255, 255, 255, 255, 255, 255, 255, 255)
 	file := block(o, ngSection, section)
 	file = append(file, block(o, ngInterface, o.AppendUint32(append(o.AppendUint16(nil, linkEthernet), 0, 0), 0))...)
@@ -122,12 +129,12 @@ func TestReadCapture(t *testing.T) {
 		for i, want := range frames() {
 			got, err := ReadCapture(bytes.NewReader(file), i+1)
 			if err != nil || !bytes.Equal(got, want) {
-				t.Errorf("%s: frame %d: %d bytes, %v", name, i+1, len(got), err)
+				t.Errorf("%s: frame %d was read wrongly: %d bytes, %v", name, i+1, len(got), err)
 			}
 		}
 		_, err := ReadCapture(bytes.NewReader(file), 5)
 		if !errors.Is(err, ErrCapture) || !strings.Contains(err.Error(), "frame 5 does not exist: the file has 4") {
-			t.Errorf("%s: frame 5: %v", name, err)
+			t.Errorf("%s: for the missing frame 5, got %v, want ErrCapture with the number of frames", name, err)
 		}
 	}
 }
@@ -167,7 +174,7 @@ func TestReadCaptureSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-// Any file yields a frame that can be traced, or an ErrCapture.
+// For any file, ReadCapture returns either a frame that can be traced or an ErrCapture.
 func FuzzReadCapture(f *testing.F) {
 	for _, file := range captures(f) {
 		f.Add(file[:min(len(file), 512)], 1)
@@ -180,12 +187,12 @@ func FuzzReadCapture(f *testing.F) {
 		}
 		got, err := ReadCapture(bytes.NewReader(file), n)
 		if (err != nil && !errors.Is(err, ErrCapture)) || len(got) > walk.MaxLen {
-			t.Errorf("%d bytes, %v", len(got), err)
+			t.Errorf("got %d bytes and %v, want a traceable frame or ErrCapture", len(got), err)
 		}
 	})
 }
 
-// FuzzParseHex holds that what is read prints as what was given.
+// For any input, ParseHex returns either an error or a frame whose length can be traced.
 func FuzzParseHex(f *testing.F) {
 	for _, s := range []string{"", "02", "02:00 0a\n", "xx", "0", "Ff"} {
 		f.Add(s)
@@ -193,12 +200,12 @@ func FuzzParseHex(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		b, err := ParseHex(s)
 		if err == nil && (len(b) == 0 || len(b) > walk.MaxLen) {
-			t.Errorf("%d bytes", len(b))
+			t.Errorf("ParseHex returned an invalid length of %d bytes", len(b))
 		}
 	})
 }
 
-// FuzzTrace has any bytes traced from a port and from an uplink, and any fields.
+// A trace of any bytes or request fields, from a port or an uplink, succeeds or returns ErrRequest.
 func FuzzTrace(f *testing.F) {
 	n := testNode(f)
 	for _, c := range cases() {
@@ -221,13 +228,13 @@ func FuzzTrace(f *testing.F) {
 		}
 		if r, err := ParseQuery(v); err == nil {
 			if _, err := Run(n, r); err != nil && !errors.Is(err, ErrRequest) {
-				t.Errorf("%+v: %v", r, err)
+				t.Errorf("%+v: got %v, want success or ErrRequest", r, err)
 			}
 			r.Frame = hex.EncodeToString(frame)
 			for _, in := range []string{"va", "vc", "up0"} {
 				r := Request{In: in, Frame: r.Frame}
 				if _, err := Run(n, r); err != nil && !errors.Is(err, ErrRequest) {
-					t.Errorf("%+v: %v", r, err)
+					t.Errorf("%+v: got %v, want success or ErrRequest", r, err)
 				}
 			}
 		}
@@ -246,7 +253,7 @@ func TestQueryCarriesTheRequest(t *testing.T) {
 		v, err := url.ParseQuery(bad)
 		testnet.Must(t, err)
 		if _, err := ParseQuery(v); !errors.Is(err, ErrRequest) {
-			t.Errorf("%s: %v", bad, err)
+			t.Errorf("%s: got %v, want ErrRequest", bad, err)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func TestTraceSaysWhyAGuestGetsNoLease(t *testing.T) {
 		testnet.Must(t, b.SetPort(table.Port{ID: bare.ID, Name: bare.Device, Network: 100, MAC: packet.MAC{2, 0, 0, 0, 0, 0x20}, MTU: 1500}))
 	})
 	n.Ports = append(n.Ports, bare)
-	// The client on va has no address yet, which is no fault.
+	// The DHCP client on va has no address yet. The trace must not report that as a fault.
 	n.Pod = func(device string) (Pod, bool) { return Pod{MAC: "02:00:00:00:00:0a"}, device == "va" }
 	for name, x := range map[string]struct {
 		Request

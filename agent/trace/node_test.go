@@ -22,8 +22,8 @@ func locator(t testing.TB, s string) srv6.Locator {
 	return l
 }
 
-// testNode is node1 with ports va and vb in network red, isolated by segments, vc in
-// blue with mac+ip security; node2 has host d of red, node3 no way to it.
+// testNode returns node1 with three ports: va and vb in network red, which isolates by segments, and vc in network
+// blue with mac+ip security. node2 has host d of red, and node3 is unreachable.
 func testNode(t testing.TB, changes ...func(*table.Builder)) Node {
 	t.Helper()
 	b := table.NewBuilder()

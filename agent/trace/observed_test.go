@@ -10,7 +10,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A packet is not called forwarded while its sender gets no answer to ARP or ND for the destination.
+// A trace does not report a packet as forwarded if the sender's ARP or ND request for the destination would get no
+// answer.
 func TestUnansweredARPComesBeforeThePacket(t *testing.T) {
 	node2 := testNode(t).Snapshot.Nodes
 	n := testNode(t, func(b *table.Builder) {
@@ -36,7 +37,7 @@ func TestUnansweredARPComesBeforeThePacket(t *testing.T) {
 	}
 }
 
-// A pod must have its endpoint's address, unless a guest behind it has the endpoint's MAC.
+// A trace reports a pod that lacks its endpoint's address, unless the endpoint's MAC belongs to a VM inside that pod.
 func TestPodWithoutItsAddressIsAFault(t *testing.T) {
 	for name, x := range map[string]struct {
 		Pod
@@ -51,7 +52,7 @@ func TestPodWithoutItsAddressIsAFault(t *testing.T) {
 		got, err := Run(n, Request{In: "va", Dst: "10.0.0.11"})
 		testnet.Must(t, err)
 		if len(got.Faults) != x.faults {
-			t.Errorf("%s: %q", name, got.Faults)
+			t.Errorf("%s: wrong number of faults: %q", name, got.Faults)
 		}
 	}
 }

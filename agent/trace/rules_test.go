@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// nodeWithPolicies is testNode with policies that select va and vb. They may receive TCP on 5432 from members, and all
-// from 10.0.0.13. If egress is true, they may send only to 5432.
+// nodeWithPolicies is testNode with policies that select va and vb. These may receive TCP on port 5432 from the
+// network's workloads, and anything from 10.0.0.13. If egress is true, they may send only to port 5432.
 func nodeWithPolicies(t *testing.T, egress bool) Node {
 	sql := []model.PolicyPort{{Protocol: packet.ProtoTCP, First: 5432, Last: 5432}}
 	return testNode(t, func(b *table.Builder) {
@@ -87,7 +87,7 @@ func TestTraceNamesAMisspelledPort(t *testing.T) {
 	testnet.Must(t, err)
 	d := r.Rules[len(r.Rules)-1]
 	if !strings.Contains(d.Text, `spec.ingress[0] of policy default/db names the port "sqll"`) {
-		t.Errorf("the trace says: %s", d.Text)
+		t.Errorf("the trace does not name the misspelled port: %s", d.Text)
 	}
 	policies := []*model.Policy{{Ingress: model.Direction{Rules: []model.PolicyRule{{Ports: []model.PolicyPort{{Protocol: packet.ProtoTCP, Name: "sql"}}}}}}}
 	if text := unknownPortName(policies, model.NewProfile(nil, []model.NamedPort{{Name: "sql", Protocol: packet.ProtoTCP, Port: 5432}})); text != "" {
@@ -95,7 +95,8 @@ func TestTraceNamesAMisspelledPort(t *testing.T) {
 	}
 }
 
-// The sender's ingress is isolated, so the reply passes only if it is traced as one, with the ports of the request.
+// The reply to an allowed packet passes. The sender's ingress is isolated, so the trace must treat the packet as a
+// reply, with the request's ports.
 func TestReplyToAnAllowedPacketPasses(t *testing.T) {
 	n := nodeWithPolicies(t, false)
 	for _, request := range []Request{

@@ -24,7 +24,7 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files again")
 
-// cases are requests of both families, and what the walk must report about them.
+// cases returns IPv4 and IPv6 trace requests, each with its expected verdict and drop reason.
 func cases() []traceCase {
 	return []traceCase{
 		{"local", Request{In: "va", Dst: "10.0.0.11"}, "local", ""},
@@ -89,8 +89,7 @@ type traceCase struct {
 	verdict, reason string
 }
 
-// TestRun holds the verdicts, and that a query carries a request whole, against the
-// golden files of what is printed.
+// Each request gets its expected verdict, and the printed trace matches its golden file.
 func TestRun(t *testing.T) {
 	n := testNode(t)
 	for _, c := range cases() {
@@ -101,13 +100,14 @@ func TestRun(t *testing.T) {
 				t.Errorf("%s %s, want %s %s", got.Verdict, got.Reason, c.verdict, c.reason)
 			}
 			if got.Meaning == "" || (got.Reason != "" && got.Check == "") {
-				t.Errorf("says too little: %+v", got)
+				t.Errorf("the result lacks its meaning or its advice: %+v", got)
 			}
 			var out, short bytes.Buffer
 			testnet.Must(t, Print(&out, got, true), Print(&short, got, false))
 			lines := strings.Split(strings.TrimSpace(short.String()), "\n")
 			tooWide := slices.ContainsFunc(lines, func(line string) bool { return len(line) > 100 })
-			if !strings.Contains(lines[0], c.verdict) || tooWide || len(lines) > 22 || (c.reason == "" && len(lines) > 8) {
+			tooLong := len(lines) > 22 || (c.reason == "" && len(lines) > 8)
+			if !strings.Contains(lines[0], c.verdict) || tooWide || tooLong {
 				t.Errorf("want a short text that begins with the verdict:\n%s", &short)
 			}
 			golden(t, c.name, out.Bytes())
@@ -129,8 +129,7 @@ func golden(t *testing.T, name string, got []byte) {
 	}
 }
 
-// TestMadeFramesAreWellFormed: no case is malformed by accident, and the frame given
-// as hex comes to the same verdict.
+// Each frame that a trace builds from fields is well-formed, and gives the same result when it is passed as hex.
 func TestMadeFramesAreWellFormed(t *testing.T) {
 	n := testNode(t)
 	for _, c := range cases() {
@@ -156,7 +155,8 @@ func TestMadeFramesAreWellFormed(t *testing.T) {
 	}
 }
 
-// The next node is asked about the frame that it gets, which the gateway may have addressed to a next hop.
+// A trace passes on to the next node the frame that is really sent. The gateway may have rewritten its destination
+// MAC.
 func TestInnerFrameIsTheOneThatIsSent(t *testing.T) {
 	n, routed := testNode(t), 0
 	for _, c := range cases() {
@@ -185,13 +185,13 @@ func TestSizeIsTheIPPackets(t *testing.T) {
 			got, err := Run(n, Request{In: "va", Dst: dst, Proto: proto, Size: "200"})
 			testnet.Must(t, err)
 			if got.Frame.Length != 214 || got.Verdict != "local" {
-				t.Errorf("%s %s: %d bytes, %s", dst, proto, got.Frame.Length, got.Verdict)
+				t.Errorf("%s %s: got %d bytes and the verdict %s, want 214 and local", dst, proto, got.Frame.Length, got.Verdict)
 			}
 		}
 	}
 }
 
-// TestOutIsWhatLeaves: the outer headers, the answer's MTU, the answer.
+// A trace shows the frame that leaves the node: its outer headers, the MTU in an ICMP error, or the ARP or ND reply.
 func TestOutIsWhatLeaves(t *testing.T) {
 	n := testNode(t)
 	run := func(r Request) *Result {
@@ -199,14 +199,15 @@ func TestOutIsWhatLeaves(t *testing.T) {
 		got, err := Run(n, r)
 		testnet.Must(t, err)
 		if got.Out == nil {
-			t.Fatalf("%+v: nothing leaves: %s %s", r, got.Verdict, got.Reason)
+			t.Fatalf("%+v: the trace has no outgoing frame: %s %s", r, got.Verdict, got.Reason)
 		}
 		return got
 	}
 	o := run(Request{In: "va", Dst: "10.0.0.13"}).Out
-	if o.Device != "up0" || o.Node != "node2" || o.MTU != 1500 || o.Outer.SID != "2001:db8:0:2:d20:0:6400:7" ||
-		!strings.HasPrefix(o.Outer.Source, "2001:db8:0:1::") || o.Outer.NextHop != "02:00:00:00:01:02" || o.Outer.Length != 40+14+28 {
-		t.Errorf("%+v %+v", o, o.Outer)
+	wrongPath := o.Device != "up0" || o.Node != "node2" || o.MTU != 1500
+	wrongAddresses := o.Outer.SID != "2001:db8:0:2:d20:0:6400:7" || !strings.HasPrefix(o.Outer.Source, "2001:db8:0:1::")
+	if wrongPath || wrongAddresses || o.Outer.NextHop != "02:00:00:00:01:02" || o.Outer.Length != 40+14+28 {
+		t.Errorf("wrong output %+v or outer header %+v", o, o.Outer)
 	}
 	for dst, says := range map[string]string{"10.0.0.13": "ICMP fragmentation needed, MTU 1446", "fd00:10::d": "ICMPv6 Packet Too Big, MTU 1446"} {
 		if o := run(Request{In: "va", Dst: dst, Size: "1447"}).Out; o.Device != "va" || !strings.Contains(o.Frame.Text, says) {
@@ -223,8 +224,8 @@ func TestOutIsWhatLeaves(t *testing.T) {
 	}
 }
 
-// TestFromNodePassesVia: another node's packet comes with the SRH that this node's via
-// has it put there, all of it passed, and is taken; sources are fixed where they are.
+// A traced packet from another node has an SRH with this node's spec.via and no segments left, and is delivered. With
+// FixedSource, its outer source is the sender's fixed address.
 func TestFromNodePassesVia(t *testing.T) {
 	n := testNode(t)
 	n.Via = []netip.Addr{netip.MustParseAddr("2001:db8:9::1"), netip.MustParseAddr("2001:db8:8::1")}
@@ -246,15 +247,15 @@ func TestFromNodePassesVia(t *testing.T) {
 			}
 		}
 		if d, s := ip.Destination().Addr(), ip.Source().Addr(); d != self || s != netip.MustParseAddr("2001:db8:0:2::1") {
-			t.Errorf("%s: from %s to %s", f.name, s, d)
+			t.Errorf("%s: wrong outer addresses: from %s to %s", f.name, s, d)
 		}
 		if got.Verdict != "local" || got.Out == nil || got.Out.Device != "va" || !slices.ContainsFunc(got.Notes, func(s string) bool { return strings.Contains(s, "spec.via of node1") }) {
-			t.Errorf("%s: %+v", f.name, got)
+			t.Errorf("%s: want delivery to va and a note about spec.via, got %+v", f.name, got)
 		}
 	}
 }
 
-// TestWrongRequestsNameTheFieldAndTheRemedy, each with one error.
+// Each wrong request gets one error, which names the field and the remedy.
 func TestWrongRequestsNameTheFieldAndTheRemedy(t *testing.T) {
 	n := testNode(t)
 	for _, c := range []struct {
@@ -319,7 +320,7 @@ func TestUnknownDestinationIsAVerdict(t *testing.T) {
 	}
 }
 
-// A trace shows the UDP headers.
+// With the UDP transport, a trace shows the outer UDP headers.
 func TestTraceShowsTheUDPTransport(t *testing.T) {
 	n := testNode(t, func(b *table.Builder) {
 		node2 := locator(t, "2001:db8:0:2::/64")

@@ -26,9 +26,8 @@ func (n onePort) Ports() map[string]ports.Port {
 	return map[string]ports.Port{"v1": {ID: n.id, Endpoint: model.EndpointKey{Namespace: "default", Name: "p1"}}}
 }
 
-// TestCaptureAsksForEndpointsAgain: a port that came a moment after others is known
-// with the next question; and a loop that is busy is waited for once, not for each
-// frame.
+// A capture finds the endpoint of a newly added port at its next lookup. If the event loop is busy, the capture waits
+// for it once, not once per frame.
 func TestCaptureAsksForEndpointsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		id, busy := table.NewPortID(1, 1), false
@@ -57,10 +56,10 @@ func TestCaptureAsksForEndpointsAgain(t *testing.T) {
 		time.Sleep(lookupInterval)
 		busy = true
 		if d := took(""); d != lookupInterval {
-			t.Errorf("a busy loop is waited for %v, want %v", d, lookupInterval)
+			t.Errorf("the capture waited %v for a busy event loop, want %v", d, lookupInterval)
 		}
 		if d := took(""); d != 0 {
-			t.Errorf("the next frame waits %v", d)
+			t.Errorf("the next frame waited %v, want no wait", d)
 		}
 		busy = false
 		time.Sleep(lookupInterval)
@@ -68,8 +67,7 @@ func TestCaptureAsksForEndpointsAgain(t *testing.T) {
 	})
 }
 
-// TestCaptureRefusesUnknownParameters: a filter that is misspelt or given twice does
-// not show every frame.
+// The server rejects a filter parameter that is misspelt, repeated or empty. Ignoring it would capture every frame.
 func TestCaptureRefusesUnknownParameters(t *testing.T) {
 	mux := http.NewServeMux()
 	new(Server).Handle(context.Background(), mux)
@@ -79,7 +77,7 @@ func TestCaptureRefusesUnknownParameters(t *testing.T) {
 		rec := httptest.NewRecorder()
 		mux.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, "/capture?"+query, nil))
 		if rec.Code != http.StatusBadRequest || !strings.Contains(rec.Body.String(), say) {
-			t.Errorf("%s: %d %q", query, rec.Code, rec.Body)
+			t.Errorf("%s: got %d %q, want status 400 with the reason", query, rec.Code, rec.Body)
 		}
 	}
 }

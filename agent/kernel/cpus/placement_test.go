@@ -72,13 +72,13 @@ func TestCPULimitThatPausesPollingWorkersIsReported(t *testing.T) {
 		for _, polling := range []bool{true, false} {
 			config := Settings{Workers: 2, Polling: polling}
 			if got := config.place(root, make([]int, c.cpus), ""); (len(got.Findings) > 0) != (c.throttled && polling) {
-				t.Errorf("%s, polling %t: got %+v", name, polling, got)
+				t.Errorf("%s, polling %t: wrong findings in %+v", name, polling, got)
 			}
 		}
 	}
 }
 
-// An agent that starts itself again inherits the affinity from which it removed its workers' CPUs.
+// An agent that restarts itself inherits a CPU affinity without its workers' CPUs. It must still find those CPUs.
 func TestOwnedCPUsAreFoundAfterTheyWereReserved(t *testing.T) {
 	if inChild(t) {
 		return

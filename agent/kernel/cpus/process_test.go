@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inChild runs this test alone in a process of its own, whose threads it may
-// change, and is false there.
+// inChild reruns the test in a child process, where the test may change the threads' affinity. It returns true in the
+// parent, which must then return, and false in the child.
 func inChild(t *testing.T) bool {
 	t.Helper()
 	const mark = "PICOT_TEST_CHILD"
@@ -26,27 +26,26 @@ func inChild(t *testing.T) bool {
 	cmd := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), mark+"=1")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v:\n%s", err, out)
+		t.Errorf("the child process failed with %v:\n%s", err, out)
 	}
 	return true
 }
 
-// Threads that are there and threads that start later keep off the workers' CPUs,
-// and each worker adds a P.
+// Neither existing nor new threads run on the workers' CPUs, and GOMAXPROCS grows by one for each worker.
 func TestThreadsKeepOffTheWorkersCPUs(t *testing.T) {
 	if inChild(t) {
 		return
 	}
 	own, cpu := ownCPUs(t)
 	if own.Count() < 2 {
-		t.Fatalf("%d CPU to run on: this test needs two", own.Count())
+		t.Fatalf("the process has %d CPU, but this test needs two", own.Count())
 	}
 	before := runtime.GOMAXPROCS(0)
 	if err := Reserve(1, []int{cpu}); err != nil {
 		t.Fatal(err)
 	}
 	if got := runtime.GOMAXPROCS(0); got != before+1 {
-		t.Errorf("%d Ps, want %d", got, before+1)
+		t.Errorf("GOMAXPROCS is %d, want %d", got, before+1)
 	}
 	own.Clear(cpu)
 	had := len(threads(t))
@@ -61,7 +60,7 @@ func TestThreadsKeepOffTheWorkersCPUs(t *testing.T) {
 		<-locked
 	}
 	if now := len(threads(t)); now < had+4 {
-		t.Errorf("%d threads, then %d: none started", had, now)
+		t.Errorf("the process had %d threads and now has %d, want at least 4 more", had, now)
 	}
 	for _, tid := range threads(t) {
 		var set unix.CPUSet
@@ -69,14 +68,14 @@ func TestThreadsKeepOffTheWorkersCPUs(t *testing.T) {
 			t.Fatal(err)
 		}
 		if set != own {
-			t.Errorf("thread %d may not run on exactly the CPUs without the worker's", tid)
+			t.Errorf("the affinity of thread %d is not the process's CPUs minus the worker's CPU", tid)
 		}
 	}
 	close(let)
 	done.Wait()
 }
 
-// With no other CPU, and with workers bound to none, all threads stay where they are.
+// The threads keep their affinity if the workers take all CPUs, or if the workers are not pinned.
 func TestThreadsStayWithoutOtherCPUs(t *testing.T) {
 	if inChild(t) {
 		return
@@ -93,12 +92,12 @@ func TestThreadsStayWithoutOtherCPUs(t *testing.T) {
 			t.Fatal(err)
 		}
 		if now, _ := ownCPUs(t); now != own {
-			t.Errorf("--cpus %v: other CPUs than before", cpus)
+			t.Errorf("--cpus %v changed the thread's affinity", cpus)
 		}
 	}
 }
 
-// ownCPUs are those this thread may run on, and the last of them.
+// ownCPUs returns the CPUs on which this thread may run, and the highest of them.
 func ownCPUs(t *testing.T) (set unix.CPUSet, last int) {
 	t.Helper()
 	if err := unix.SchedGetaffinity(0, &set); err != nil {

@@ -18,11 +18,11 @@ import (
 
 var now = time.Unix(1000, 0)
 
-// world is a real map that counts and can fail.
+// world is the map that the tracker writes to. It records each operation, and fails for chosen keys.
 type world struct {
 	m     map[string]int
 	ops   []string
-	fails map[string]error // by key
+	fails map[string]error // the error that an operation on each key returns
 }
 
 func (w *world) Write(k string, v int) error {
@@ -81,7 +81,7 @@ func TestApplyWritesTheDifferenceOnly(t *testing.T) {
 				t.SetDesired("b", i)
 			}
 		}, "b=99"},
-		{"removed behind our back", abc, func(t *Tracker[string, int]) { t.DeleteActual("c") }, "c=3"},
+		{"removed by another process", abc, func(t *Tracker[string, int]) { t.DeleteActual("c") }, "c=3"},
 		{"desired replaced", abc, func(t *Tracker[string, int]) {
 			t.ReplaceDesired(maps.All(map[string]int{"a": 1, "d": 4}))
 		}, "d=4 -b -c"},
@@ -101,11 +101,11 @@ func TestApplyWritesTheDifferenceOnly(t *testing.T) {
 				t.Errorf("ops %q, want %q", got, c.want)
 			}
 			if r.Mutations() != ops || !k.InSync() {
-				t.Errorf("result %+v of %d ops, in sync %v", r, ops, k.InSync())
+				t.Errorf("wrong result %+v for %d operations; in sync: %v", r, ops, k.InSync())
 			}
 			k.Apply(now, w)
 			if got := w.take(); got != "" {
-				t.Errorf("second apply: %q", got)
+				t.Errorf("the second apply did %q, want nothing", got)
 			}
 		})
 	}
@@ -120,13 +120,13 @@ func TestFailingKeyStopsNoOther(t *testing.T) {
 		boom := errors.New("boom")
 		w.fails = map[string]error{bad: boom}
 		if r := k.Apply(now, w); r.Mutations() != 3 || r.Failed != 1 {
-			t.Fatalf("%s fails: %+v", bad, r)
+			t.Fatalf("while %s fails, want 3 changes and 1 failure, got %+v", bad, r)
 		}
 		f := k.Failures()
 		if len(f) != 1 || f[0].Key != bad || !errors.Is(f[0].Err, boom) || f[0].Failures != 1 {
-			t.Fatalf("%s fails: named %+v", bad, f)
+			t.Fatalf("want one reported failure of %s, got %+v", bad, f)
 		}
-		// Backoff: 1, 2, 4, 4 ... seconds; not tried in between.
+		// The tracker retries after 1, 2, 4, 4 and 4 seconds, and not in between.
 		at := now
 		for i, wait := range []time.Duration{1, 2, 4, 4, 4} {
 			next, ok := k.NextRetry()
@@ -134,33 +134,33 @@ func TestFailingKeyStopsNoOther(t *testing.T) {
 				t.Fatalf("retry %d at %v, want %v", i, next, want)
 			}
 			if r := k.Apply(next.Add(-1), w); r.Failed != 0 || r.Waiting != 1 {
-				t.Fatalf("tried too early: %+v", r)
+				t.Fatalf("the tracker retried too early: %+v", r)
 			}
 			at = next
 			if r := k.Apply(at, w); r.Failed != 1 {
-				t.Fatalf("not tried when due: %+v", r)
+				t.Fatalf("the tracker did not retry when the retry was due: %+v", r)
 			}
 		}
-		// A new wish is tried at once; the count of failures stays.
+		// The tracker tries a new desired value immediately, and keeps counting the key's failures.
 		if bad != "x" {
 			k.SetDesired(bad, 77)
 			if r := k.Apply(at, w); r.Failed != 1 || k.Failures()[0].Failures != 7 {
-				t.Fatalf("new value: %+v, %+v", r, k.Failures())
+				t.Fatalf("after a new value, want a seventh failure, got %+v, %+v", r, k.Failures())
 			}
 		}
 		w.fails = nil
 		next, _ := k.NextRetry()
 		if r := k.Apply(next, w); r.Mutations() != 1 || !k.InSync() || len(k.Failures()) != 0 {
-			t.Fatalf("healed: %+v, failures %+v", r, k.Failures())
+			t.Fatalf("after the fault ended, want one change and no failure, got %+v, %+v", r, k.Failures())
 		}
 		if _, ok := k.NextRetry(); ok {
-			t.Fatal("a retry is due with nothing failing")
+			t.Fatal("a retry is scheduled although nothing fails")
 		}
 	}
 }
 
-// A failed write may have half happened: back to the old wish must write again,
-// unless the writer says nothing changed.
+// A failed write may have had a partial effect. So if the desired value returns to the old one, the tracker writes it
+// again, unless the writer reported that the failed write changed nothing.
 func TestUncertainOutcomeIsRewritten(t *testing.T) {
 	for _, certain := range []bool{false, true} {
 		k := newTracker(retry.Backoff{})
@@ -187,9 +187,8 @@ func TestUncertainOutcomeIsRewritten(t *testing.T) {
 	}
 }
 
-// Against the obvious model: after any sequence of wishes, foreign changes,
-// read-backs and failures, an apply without failures and with a fresh read-back
-// leaves the world as desired, with exactly the different keys written.
+// The test runs a random sequence of desired values, external changes, reads and failures. After a fresh read, one
+// successful apply must reach the desired state, and write only the keys that differ.
 func TestAgainstModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	keys := []string{"a", "b", "c", "d", "e"}
@@ -207,10 +206,10 @@ func TestAgainstModel(t *testing.T) {
 			case 2:
 				delete(desired, key)
 				k.DeleteDesired(key)
-			case 3: // a foreign change, seen
+			case 3: // another process changes a key, and the tracker sees it
 				w.m[key] = v
 				k.SetActual(key, v)
-			case 4: // a foreign deletion, unseen
+			case 4: // another process deletes a key, and the tracker does not see it
 				delete(w.m, key)
 			case 5:
 				k.ReplaceActual(maps.All(w.m))
@@ -236,10 +235,10 @@ func TestAgainstModel(t *testing.T) {
 		w.take()
 		k.Apply(at.Add(time.Hour), w)
 		if len(w.ops) != len(want) {
-			t.Fatalf("round %d: %d ops %v for %v", round, len(w.ops), w.ops, want)
+			t.Fatalf("round %d: got %d operations %v, want one for each of %v", round, len(w.ops), w.ops, want)
 		}
 		if !maps.Equal(w.m, desired) || !k.InSync() {
-			t.Fatalf("round %d: world %v, desired %v", round, w.m, desired)
+			t.Fatalf("round %d: the map is %v, want %v", round, w.m, desired)
 		}
 	}
 }

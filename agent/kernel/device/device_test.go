@@ -20,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// Kinds of devices that may have a workload behind them, and those that have not,
-// those included that the kernel of the end-to-end test lacks.
+// Only some kinds of devices may become workload ports. The test includes kinds that the kernel of the end-to-end
+// tests lacks.
 func TestKindsThatMayBecomePorts(t *testing.T) {
 	ether := netlink.LinkAttrs{Name: "x", EncapType: "ether"}
 	other := netlink.LinkAttrs{Name: "x", EncapType: "none"}
@@ -55,14 +55,14 @@ func TestKindsThatMayBecomePorts(t *testing.T) {
 		t.Run(fmt.Sprintf("%s %s", c.link.Type(), c.link.Attrs().EncapType), func(t *testing.T) {
 			err := checkKind(c.link)
 			if (c.may && err != nil) || (!c.may && !errors.Is(err, ErrWorkload)) {
-				t.Errorf("may %v: %v", c.may, err)
+				t.Errorf("the kind is allowed: %v, but checkKind returned %v", c.may, err)
 			}
 		})
 	}
 }
 
-// A device with a master, members or devices stacked on it may not become a port. The two
-// ends of a veth pair in one namespace are each other's parent, which is no stack.
+// A device may not become a port if it has a master, members, or devices stacked on it. The two ends of a veth pair
+// in one namespace name each other as parent, but do not count as stacked.
 func TestStackedDevicesMayNotBecomePorts(t *testing.T) {
 	links := []linkmon.Link{
 		{Index: 1, Name: "veth0", Parent: 2}, {Index: 2, Name: "veth1", Parent: 1}, {Index: 3, Name: "alone"},
@@ -71,26 +71,26 @@ func TestStackedDevicesMayNotBecomePorts(t *testing.T) {
 	}
 	for i, why := range []string{"", "", "", "member is a member of it", "a member of bridge", "a master, the device with index 99", "vlan is stacked on it", ""} {
 		err := CheckStack(links[i], slices.Values(links))
-		if (why == "" && err != nil) || (why != "" && (!errors.Is(err, ErrWorkload) || !strings.Contains(err.Error(), why))) {
+		refused := errors.Is(err, ErrWorkload) && strings.Contains(err.Error(), why)
+		if (why == "" && err != nil) || (why != "" && !refused) {
 			t.Errorf("%s: %v, want %q", links[i].Name, err, why)
 		}
 	}
 }
 
-// Of network cards only the representors of functions may.
+// A physical NIC's device may become a port only if it is the representor of a virtual function or a subfunction.
 func TestRepresentors(t *testing.T) {
 	for name, is := range map[string]bool{
 		"pf0vf0": true, "pf1vf12": true, "c1pf0vf3": true, "pf0sf88": true, "c2pf1sf1": true,
 		"": false, "p0": false, "p1": false, "pf0": false, "c1pf0": false, "pf0vf": false, "p0s1": false,
 	} {
 		if representor.MatchString(name) != is {
-			t.Errorf("%q: %v", name, !is)
+			t.Errorf("%q counts as a representor: %v, want the opposite", name, !is)
 		}
 	}
 }
 
-// TestPortTakesFramesToEveryHost: a representor would drop frames to a MAC that is not
-// its own, unless some program happened to make it promiscuous.
+// picot makes each port promiscuous. Otherwise a representor would drop frames for any MAC but its own.
 func TestPortTakesFramesToEveryHost(t *testing.T) {
 	ns := testnet.New(t, "port")
 	ns.IP(t, "link add pod type veth peer name inside")
@@ -105,7 +105,8 @@ func TestPortTakesFramesToEveryHost(t *testing.T) {
 	}
 }
 
-// Restore would add the kernel's own link-local address as a static one, which stays when the MAC changes.
+// The saved settings omit the link-local address that the kernel generated. Restore would add it as a static address,
+// which would stay after a change of the MAC.
 func TestSettingsLeaveOutTheGeneratedAddress(t *testing.T) {
 	ns := testnet.New(t, "settings")
 	ns.IP(t, "link add pod type veth peer name inside")
@@ -130,8 +131,8 @@ func TestSettingsLeaveOutTheGeneratedAddress(t *testing.T) {
 	})
 }
 
-// BenchmarkAttached is what an agent spends when a program may be lost, on a node with 500 veth
-// ports whose other ends are in the same network namespace: 1,000 devices.
+// BenchmarkAttached measures the check for lost XDP programs on a node with 1,000 devices: 500 veth pairs with both
+// ends in the node's network namespace.
 func BenchmarkAttached(b *testing.B) {
 	testnet.RequireRoot(b)
 	ns := testnet.New(b, "attached")

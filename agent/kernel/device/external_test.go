@@ -118,7 +118,8 @@ func TestOnlyConfiguredAddressesAndRoutesAreTheNodesUse(t *testing.T) {
 	}
 }
 
-// The switch sends the frames in order, so the last one shows that the others are not coming.
+// The socket of an external port receives only untagged and priority-tagged frames. Frames arrive in order, so once
+// the last one has arrived, the missing ones were filtered.
 func TestExternalSocketGetsOnlyUntaggedFramesFromTheSwitch(t *testing.T) {
 	ns := testnet.New(t, "node")
 	ns.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1")
@@ -131,7 +132,7 @@ func TestExternalSocketGetsOnlyUntaggedFramesFromTheSwitch(t *testing.T) {
 		fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
 		testnet.Must(t, err)
 		defer unix.Close(fd)
-		// Frames that one CPU sends arrive in order.
+		// Pin the thread to one CPU, so that its frames arrive in order.
 		var all, one unix.CPUSet
 		testnet.Must(t, unix.SchedGetaffinity(0, &all))
 		for cpu := 0; one.Count() == 0; cpu++ {
@@ -166,7 +167,8 @@ func TestExternalSocketGetsOnlyUntaggedFramesFromTheSwitch(t *testing.T) {
 	}
 }
 
-// Linux accepts a packet for any of its addresses on every device, also on one without an address.
+// Linux accepts a packet for any local address on every device, even on one without an address. So the guard must
+// drop all packets on a spare device except DHCP replies.
 func TestGuardOfASpareDevicePassesOnlyDHCPAnswers(t *testing.T) {
 	node, host := testnet.New(t, "node"), testnet.New(t, "host")
 	testnet.Veth(t, testnet.End{NS: node, Name: "ext0", MAC: "02:00:00:00:00:01"}, testnet.End{NS: host, Name: "eth0", Addrs: []string{"192.0.2.2/24"}})
@@ -210,7 +212,7 @@ func TestGuardOfASpareDevicePassesOnlyDHCPAnswers(t *testing.T) {
 		inFront, err := Netlink{}.GuardSpare(node.Link(t, "ext0").Attrs().Index)
 		testnet.Must(t, err)
 		if lostBefore || !guard.Lost() {
-			t.Errorf("the guard counts as lost: alone %t, behind another program %t", lostBefore, guard.Lost())
+			t.Errorf("guard.Lost() is %t when alone and %t behind another program, want false and true", lostBefore, guard.Lost())
 		}
 		testnet.Must(t, inFront.Close(), guard.Close())
 		send(other, "after the guard")

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestNoKindOfDeviceOfTheNodeMayBecomeAPort makes a device of every kind that a node may
-// have and that is no workload's. Each is refused, and a veth among them is not.
+// The test creates one device of each kind that the node itself may use. picot refuses each as a port, but accepts an
+// unused veth.
 func TestNoKindOfDeviceOfTheNodeMayBecomeAPort(t *testing.T) {
 	ns := testnet.New(t, "kinds")
 	for _, d := range testnet.AddNodeDevices(t, ns.Path()) {
@@ -29,7 +29,8 @@ func TestNoKindOfDeviceOfTheNodeMayBecomeAPort(t *testing.T) {
 	}
 }
 
-// picot removes a zeroconf address at once, so the program that has added it adds its routes to a device without it.
+// picot removes a zeroconf address from a port immediately, but the zeroconf daemon may still add its routes
+// afterwards. Those routes must not close the port.
 func TestZeroconfRouteWithoutItsAddressClosesNoPort(t *testing.T) {
 	ns := testnet.New(t, "zeroconf")
 	ns.IP(t, "link add pod index 50 up type veth peer name inside")
@@ -49,7 +50,7 @@ func TestZeroconfRouteWithoutItsAddressClosesNoPort(t *testing.T) {
 	}
 }
 
-// usable is what the agent asks before it touches a device.
+// usable runs the checks that the agent makes before it turns a device into a port.
 func usable(t *testing.T, ns *testnet.NS, name string) (err error) {
 	t.Helper()
 	ns.Run(t, func() {

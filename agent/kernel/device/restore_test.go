@@ -70,7 +70,7 @@ func TestPinOfAnotherNamespaceChangesNoDevice(t *testing.T) {
 	})
 	pins, err := Netlink{}.Pins(dir)
 	if err != nil || len(pins) != 1 {
-		t.Fatalf("pins %v: %v", pins, err)
+		t.Fatalf("want one pin, got %v, %v", pins, err)
 	}
 	remove := func() error { return Netlink{}.RemovePin(pins[0]) }
 	err = other.Do(remove)
@@ -80,7 +80,8 @@ func TestPinOfAnotherNamespaceChangesNoDevice(t *testing.T) {
 	testnet.Must(t, own.Do(remove))
 }
 
-// The node may begin to use a port's device at any time after the agent has checked it.
+// The node may begin to use a port's device after the agent has checked it. The agent must then leave the device up
+// and keep its addresses.
 func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
 	for _, address := range []string{"192.0.2.1/24", "2001:db8::1/64"} {
 		ns, dir := testnet.New(t, "used"), testnet.BPFFS(t)
@@ -107,7 +108,7 @@ func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
 func TestOnlyTheExactNameMakesAVLANDevicePicots(t *testing.T) {
 	for name, want := range map[string]bool{"picot2.100": true, "eth0.100": false, "picot3.100": false, "picot2.10": false, "picot2.1000": false} {
 		if got := IsOwnVLAN(linkmon.Link{Name: name, Parent: 2, VLAN: 100}); got != want {
-			t.Errorf("VLAN 100 on device 2 with the name %s: got %t", name, got)
+			t.Errorf("VLAN 100 on device 2 with the name %s: IsOwnVLAN is %t, want the opposite", name, got)
 		}
 	}
 }

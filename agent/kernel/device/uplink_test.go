@@ -54,7 +54,8 @@ func FuzzParseSelectors(f *testing.F) {
 			return
 		}
 		s := all[0]
-		if s.String() != entry || !s.IsSet() || (s.IsName() && (!s.Matches(entry, nil) || s.Matches(entry+"x", nil))) {
+		matchesWrongly := s.IsName() && (!s.Matches(entry, nil) || s.Matches(entry+"x", nil))
+		if s.String() != entry || !s.IsSet() || matchesWrongly {
 			t.Errorf("%q was parsed as %+v", entry, s)
 		}
 	})

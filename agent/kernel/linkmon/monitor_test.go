@@ -21,13 +21,13 @@ func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
 const patience = testnet.Patience
 
-// watch follows a namespace and keeps what was reported.
+// watch runs a monitor on a network namespace, and records its events and errors.
 type watch struct {
 	mu     sync.Mutex
 	calls  int
 	events []Event
 	errs   []error
-	gate   chan struct{} // when not nil, each call waits for it
+	gate   chan struct{} // if not nil, the event handler blocks on this channel in each call
 }
 
 func start(t *testing.T, n *testnet.NS, o Options) *watch {
@@ -81,7 +81,7 @@ func startGated(t *testing.T, n *testnet.NS, o Options, gate chan struct{}) *wat
 	return w
 }
 
-// expect waits for an event that reads as want and forgets everything up to it.
+// expect waits for an event whose text is want, and discards all events up to that one.
 func (w *watch) expect(t *testing.T, want string) Event {
 	t.Helper()
 	var found Event
@@ -95,7 +95,7 @@ func (w *watch) expect(t *testing.T, want string) Event {
 				return nil
 			}
 		}
-		return fmt.Errorf("only heard: %s", script(w.events))
+		return fmt.Errorf("the only events were: %s", script(w.events))
 	})
 	return found
 }
@@ -106,7 +106,7 @@ func TestRealLinks(t *testing.T) {
 	w := start(t, n, Options{Resync: time.Hour})
 	w.expect(t, "added lo")
 	if e := w.expect(t, "added old"); !e.Link.Up || e.Link.Type != "veth" || e.Link.MTU != 1500 {
-		t.Errorf("existing link: %+v", e.Link)
+		t.Errorf("the existing link is %+v, want a veth that is up with MTU 1500", e.Link)
 	}
 
 	n.IP(t, "link add v0 type veth peer name v1")
@@ -114,27 +114,27 @@ func TestRealLinks(t *testing.T) {
 	n.Up(t, "v0")
 	n.Up(t, "v1")
 	w.expect(t, "up v0")
-	n.Down(t, "v1") // takes the carrier of v0
+	n.Down(t, "v1") // v0 loses its carrier when its peer goes down
 	if e := w.expect(t, "down v0"); !e.Link.Admin || e.Link.Carrier {
-		t.Errorf("carrier down: %+v", e.Link)
+		t.Errorf("after the loss of the carrier, the link is %+v", e.Link)
 	}
 	n.Up(t, "v1")
 	w.expect(t, "up v0")
 	n.Down(t, "v0")
 	if e := w.expect(t, "down v0"); e.Link.Admin {
-		t.Errorf("admin down: %+v", e.Link)
+		t.Errorf("after it was set down, the link is %+v", e.Link)
 	}
 	n.IP(t, "link set v0 mtu 1400")
 	if e := w.expect(t, "mtu-changed v0"); e.Link.MTU != 1400 || e.Old.MTU != 1500 {
-		t.Errorf("mtu: %d, was %d", e.Link.MTU, e.Old.MTU)
+		t.Errorf("the MTU is %d and was %d, want 1400 and 1500", e.Link.MTU, e.Old.MTU)
 	}
 	n.IP(t, "link set v0 name w0")
 	if e := w.expect(t, "renamed w0"); e.Old.Name != "v0" {
-		t.Errorf("renamed from %q", e.Old.Name)
+		t.Errorf("the old name is %q, want v0", e.Old.Name)
 	}
 	n.IP(t, "link set w0 address 02:00:00:00:00:77")
 	if e := w.expect(t, "changed w0"); e.Link.MAC != "02:00:00:00:00:77" {
-		t.Errorf("mac %q", e.Link.MAC)
+		t.Errorf("the MAC is %q, want the new one", e.Link.MAC)
 	}
 	n.IP(t, "link set w0 netns "+other.Name)
 	w.expect(t, "removed w0")
@@ -143,11 +143,11 @@ func TestRealLinks(t *testing.T) {
 	n.IP(t, "link del w0")
 	w.expect(t, "removed w0")
 	if len(w.errs) != 0 {
-		t.Errorf("errors: %v", w.errs)
+		t.Errorf("the monitor reported errors: %v", w.errs)
 	}
 }
 
-// A bridge port that leaves its bridge is still a link.
+// When a device leaves its bridge, the monitor reports a change of the device, not its removal.
 func TestBridgePortLeaving(t *testing.T) {
 	n := testnet.New(t, "br")
 	n.IP(t, "link add br0 type bridge")
@@ -157,20 +157,19 @@ func TestBridgePortLeaving(t *testing.T) {
 	w.expect(t, "added v0")
 	n.IP(t, "link set v0 nomaster")
 	if e := w.expect(t, "changed v0"); e.Link.Master != 0 {
-		t.Errorf("master %d", e.Link.Master)
+		t.Errorf("the master is %d, want none", e.Link.Master)
 	}
 	n.IP(t, "link set v0 mtu 1300")
 	w.expect(t, "mtu-changed v0")
 	for _, e := range w.events {
 		if e.Kind == Removed {
-			t.Errorf("heard %s", e)
+			t.Errorf("unexpected removal event: %s", e)
 		}
 	}
 }
 
-// The name comes back at once on another device. Whether one batch has both
-// messages is the scheduler's choice, so both ways to tell it are right: the old
-// index is reported as gone not later than the new one as added.
+// A device is deleted, and a new one gets its name immediately. The two messages may or may not arrive in one batch.
+// Either way, the monitor must not report the new index before the removal of the old one.
 func TestSameNameNewIndex(t *testing.T) {
 	n := testnet.New(t, "same")
 	n.IP(t, "link add v0 type veth peer name v1")
@@ -182,7 +181,7 @@ func TestSameNameNewIndex(t *testing.T) {
 	if fresh == old {
 		t.Fatalf("the kernel reused index %d", old)
 	}
-	testnet.Eventually(t, patience, "old gone, then new there", func() error {
+	testnet.Eventually(t, patience, "the removal of the old device and then the new device", func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		gone := false
@@ -192,17 +191,17 @@ func TestSameNameNewIndex(t *testing.T) {
 			}
 			if e.Link.Index == fresh && (e.Kind == Added || e.Kind == Replaced) {
 				if !gone {
-					t.Fatalf("new one told first: %s", script(w.events))
+					t.Fatalf("the new device was reported before the removal of the old one: %s", script(w.events))
 				}
 				return nil
 			}
 		}
-		return fmt.Errorf("heard: %s", script(w.events))
+		return fmt.Errorf("the events were: %s", script(w.events))
 	})
 }
 
-// The socket overflows while the handler is busy: the monitor subscribes again and
-// finds what it missed, the deletion too.
+// If the netlink socket overflows while the handler is busy, the monitor subscribes again and reports the changes
+// that it missed, including deletions.
 func TestOverflowResubscribes(t *testing.T) {
 	n := testnet.New(t, "nobufs")
 	n.IP(t, "link add gone type veth peer name gone-peer")
@@ -228,7 +227,7 @@ func TestOverflowResubscribes(t *testing.T) {
 				mtu = e.Link.MTU
 			}
 		}
-		if mtu != 1234 { // within one batch removals are reported first
+		if mtu != 1234 { // the MTU change follows the removal, because a batch reports removals first
 			return fmt.Errorf("mtu %d", mtu)
 		}
 		return nil
@@ -240,8 +239,8 @@ func TestOverflowResubscribes(t *testing.T) {
 	}
 }
 
-// A deletion no one announced is found by the periodic dump. The lost message is
-// played by a tracker that never got it.
+// The periodic dump finds a deletion whose netlink message was lost. The test simulates this by giving the tracker a
+// device that does not exist.
 func TestPeriodicDumpFindsLostDeletion(t *testing.T) {
 	n := testnet.New(t, "dump")
 	n.IP(t, "link add v0 type veth peer name v1")
@@ -257,7 +256,7 @@ func TestPeriodicDumpFindsLostDeletion(t *testing.T) {
 	defer cancel()
 	planted, found := false, false
 	m.session(ctx, tracker, func(events []Event) {
-		if !planted { // after the session's first dump: only a later one can find it
+		if !planted { // add the fake device after the first dump, so that only a periodic dump can notice that it is missing
 			planted = true
 			tracker.Update(time.Now(), ghost)
 			tracker.Flush(time.Now())

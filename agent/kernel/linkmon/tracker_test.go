@@ -22,7 +22,7 @@ func with(l Link, change func(*Link)) Link {
 	return l
 }
 
-// script writes events the way the tables below read.
+// script formats events as the text that the test tables expect.
 func script(events []Event) string {
 	var s []string
 	for _, e := range events {
@@ -66,7 +66,7 @@ func TestTrackerEvents(t *testing.T) {
 				l.Admin = false
 			}))
 		}, "changed a(1)"},
-		{"blip within one batch", []Link{up(1, "a")}, func(k *Tracker, now time.Time) {
+		{"short loss of the carrier within one batch", []Link{up(1, "a")}, func(k *Tracker, now time.Time) {
 			k.Update(now, with(up(1, "a"), down))
 			k.Update(now, up(1, "a"))
 		}, ""},
@@ -105,7 +105,7 @@ func TestTrackerEvents(t *testing.T) {
 			k := NewTracker(defaultDamping)
 			k.Replace(epoch, c.first)
 			if got, _ := k.Flush(epoch); len(got) != len(c.first) {
-				t.Fatalf("first flush: %s", script(got))
+				t.Fatalf("the first flush returned %s, want one event for each link", script(got))
 			}
 			c.then(k, epoch.Add(time.Minute))
 			got, due := k.Flush(epoch.Add(time.Minute))
@@ -113,10 +113,10 @@ func TestTrackerEvents(t *testing.T) {
 				t.Errorf("got  %s\nwant %s", script(got), c.want)
 			}
 			if !due.IsZero() {
-				t.Errorf("something settles, due %v", due)
+				t.Errorf("the tracker wants another flush at %v, want none", due)
 			}
 			if again, _ := k.Flush(epoch.Add(time.Hour)); len(again) != 0 {
-				t.Errorf("told twice: %s", script(again))
+				t.Errorf("the tracker reported events twice: %s", script(again))
 			}
 		})
 	}
@@ -129,7 +129,7 @@ func TestDampingHoldsUpNeverDown(t *testing.T) {
 	k.Update(now, up(1, "a"))
 	k.Flush(now)
 	var told []string
-	for range 5 { // down for 100 ms, up for 100 ms
+	for range 5 { // in each flap the link is down for 100 ms and up for 100 ms
 		for _, carrier := range []bool{false, true} {
 			now = now.Add(100 * time.Millisecond)
 			k.Update(now, with(up(1, "a"), func(l *Link) { l.Carrier = carrier }))
@@ -138,31 +138,31 @@ func TestDampingHoldsUpNeverDown(t *testing.T) {
 		}
 	}
 	want := []string{"down a(1)", "up a(1)", "down a(1)", "up a(1)", "down a(1)", "", "", "", "", ""}
-	// From the third flap on, changes of the raw carrier are reported, Up is not.
+	// From the third flap on, the tracker reports carrier changes but no longer reports the link as up.
 	for i := 5; i < len(want); i++ {
 		want[i] = "changed a(1)"
 	}
 	if !slices.Equal(told, want) {
-		t.Fatalf("told %q\nwant %q", told, want)
+		t.Fatalf("got the events %q\nwant %q", told, want)
 	}
 	_, due := k.Flush(now)
 	if !due.Equal(now.Add(d.Hold)) {
 		t.Fatalf("due %v, want %v", due, now.Add(d.Hold))
 	}
 	if early, _ := k.Flush(due.Add(-time.Millisecond)); len(early) != 0 {
-		t.Fatalf("told before it settled: %s", script(early))
+		t.Fatalf("the tracker reported events before the hold time ended: %s", script(early))
 	}
 	settled, next := k.Flush(due)
 	if script(settled) != "up a(1)" || !next.IsZero() {
-		t.Fatalf("settled: %s, next %v", script(settled), next)
+		t.Fatalf("after the hold time: got %s and the next flush at %v, want the link up and no further flush", script(settled), next)
 	}
-	// Quiet for a window: a new flap passes at once.
+	// After a whole damping window without flaps, the tracker reports the next flap immediately.
 	now = due.Add(time.Minute)
 	k.Update(now, with(up(1, "a"), func(l *Link) { l.Carrier = false }))
 	k.Flush(now)
 	k.Update(now, up(1, "a"))
 	if again, _ := k.Flush(now); script(again) != "up a(1)" {
-		t.Fatalf("after a quiet time: %s", script(again))
+		t.Fatalf("after a time without flaps: got %s, want the link up", script(again))
 	}
 }
 
@@ -173,13 +173,13 @@ func TestDampingOff(t *testing.T) {
 	for i := range 50 {
 		k.Update(epoch, with(up(1, "a"), func(l *Link) { l.Carrier = i%2 == 1 }))
 		if events, due := k.Flush(epoch); len(events) != 1 || !due.IsZero() {
-			t.Fatalf("flap %d: %s, due %v", i, script(events), due)
+			t.Fatalf("flap %d: got %s and the next flush at %v, want one event and no further flush", i, script(events), due)
 		}
 	}
 }
 
-// A consumer that only follows events ends with the kernel's picture, no matter what
-// the order of messages and dumps.
+// A consumer that only applies the events ends up with the same links as the kernel, for any order of messages and
+// dumps.
 func TestEventsRebuildThePicture(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 300 {

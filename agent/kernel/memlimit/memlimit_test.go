@@ -9,7 +9,8 @@ import (
 	"testing/fstest"
 )
 
-// The tests in test/e2e use real cgroups, but only those of the machine's version.
+// The free memory is the smallest that any visible cgroup allows. This test simulates cgroup v1 and v2, because
+// test/e2e can use only the machine's version.
 func TestRoomIsTheLeastOfAllVisibleCgroups(t *testing.T) {
 	const mib = 1 << 20
 	// Each cgroup uses 100 MiB, of which 30 are caches and 20 are shared memory.
@@ -46,10 +47,10 @@ func TestRoomIsTheLeastOfAllVisibleCgroups(t *testing.T) {
 				}
 			}
 			if err := check(root, c.room*mib, c.shared*mib); err != nil {
-				t.Errorf("%d MiB are refused: %v", c.room, err)
+				t.Errorf("check refused %d MiB, which should fit: %v", c.room, err)
 			}
 			if err := check(root, c.room*mib+1, c.shared*mib); errors.Is(err, ErrNoRoom) != (c.room > 0) {
-				t.Errorf("one byte more than %d MiB: %v", c.room, err)
+				t.Errorf("for one byte more than %d MiB, check returned the wrong result %v", c.room, err)
 			}
 		})
 	}

@@ -35,7 +35,8 @@ func (u *underlay) configure(t *testing.T, ns *testnet.NS, script string) {
 		%s`, ip, u.iptables, u.nodeAt.Addr(), u.peerAt.Addr(), u.podAt, script))
 }
 
-// Both nodes have the firewall, which treats the ports of VXLAN and picot alike. A VXLAN device is the control.
+// picot's UDP packets pass every firewall that VXLAN passes. Both nodes run the firewall, which treats both UDP ports
+// alike. A VXLAN device shows that the firewall lets VXLAN through.
 func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 	testnet.RequireDeviceType(t, "vxlan")
 	const ufw = `for chain in INPUT OUTPUT; do
@@ -79,7 +80,8 @@ func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 	}
 }
 
-// firewalld accepts every connection whose destination was translated.
+// firewalld accepts every connection whose destination was translated. The guard's NAT rule must not open the
+// firewall in this way.
 func TestGuardOpensNoFirewall(t *testing.T) {
 	inBothFamilies(t, "firewalld", func(t *testing.T, u *underlay) {
 		u.configure(t, u.node, `only input "ct state established,related accept; ct status dnat accept; $ports counter"`)
@@ -94,8 +96,8 @@ func TestGuardOpensNoFirewall(t *testing.T) {
 	})
 }
 
-// For a Service with a node's address and picot's port, kube-proxy adds such rules on every node. The first packet
-// shows that they work, and leaves a diverted connection behind.
+// kube-proxy adds such DNAT rules on every node if a Service has a node's address and picot's port. They must not
+// affect picot's packets. The first packet proves that the rules work, and leaves a diverted conntrack entry.
 func TestDNATNeitherDivertsNorStopsPicotsPackets(t *testing.T) {
 	const iptables = `for chain in PREROUTING OUTPUT; do $iptables -t nat -A $chain -d $node -p udp --dport 4754 -j DNAT --to-destination $pod; done`
 	for name, service := range map[string]string{
@@ -119,7 +121,7 @@ func TestDNATNeitherDivertsNorStopsPicotsPackets(t *testing.T) {
 			send(t, sender, ofPicot)
 			send(t, open(t, u.peer, netip.AddrPortFrom(u.peerAt.Addr(), udp.FirstSourcePort-1), u.nodeAt), ofOthers)
 			if got := receive(t, pod); got != ofOthers {
-				t.Fatalf("the Service's pod received %q", got)
+				t.Fatalf("the Service's pod received %q, want the packet from another port", got)
 			}
 			receive(t, agent)
 		})

@@ -28,7 +28,7 @@ const (
 	ofOthers = "from another port"
 )
 
-// underlay is a node between another node and a pod of the primary network.
+// underlay has three namespaces: a node, its peer node, and a pod of the node's primary network.
 type underlay struct {
 	peer, node, pod       *testnet.NS
 	peerAt, nodeAt, podAt netip.AddrPort
@@ -96,7 +96,8 @@ func keep(t *testing.T, ns *testnet.NS, port uint16) (written bool) {
 	return len(tables) > 0
 }
 
-// Each pod gets picot's packet without the guard, which shows that its attack works. With the guard the agent gets it.
+// Without the guard, each attacking pod receives picot's packet, which proves that the attack works. With the guard,
+// the agent receives it.
 func TestNoPodDivertsPicotsPackets(t *testing.T) {
 	var unconnected netip.AddrPort
 	for name, attack := range map[string]func(*testing.T, *underlay, *net.UDPConn) *net.UDPConn{
@@ -122,7 +123,7 @@ func TestNoPodDivertsPicotsPackets(t *testing.T) {
 			keep(t, u.node, port)
 			send(t, peer, ofPicot)
 			if got := receive(t, agent); got != ofPicot {
-				t.Errorf("the agent received %q", got)
+				t.Errorf("the agent received %q, want picot's packet", got)
 			}
 		})
 	}
@@ -140,7 +141,7 @@ func TestGuardIsWrittenOnlyIfItDiffers(t *testing.T) {
 	want := sh(list)
 	for damage, differs := range map[string]bool{
 		"nft add table inet other":                    false,
-		"edit ''":                                     false, // writes the same chain again
+		"edit ''":                                     false, // recreates the chain without a change
 		"nft flush ruleset":                           true,
 		"nft flush table $T":                          true,
 		"nft add table $T '{ flags dormant; }'":       true,
@@ -186,7 +187,8 @@ func TestTablesOfOthersAreNotGuards(t *testing.T) {
 
 func TestGuardPassesPathMTUErrors(t *testing.T) {
 	for _, ipv6 := range []bool{false, true} {
-		// In this test the namespace "pod" sends to "peer", and "node" is a router with a narrow link.
+		// In this test the namespace "pod" sends to "peer", and "node" is a router whose outgoing link has a small
+		// MTU.
 		u := newUnderlay(t, ipv6)
 		u.node.IP(t, "link set eth0 mtu 1300")
 		u.configure(t, u.pod, `only input "ct state related accept"`)
@@ -195,7 +197,7 @@ func TestGuardPassesPathMTUErrors(t *testing.T) {
 		send(t, c, ofPicot+strings.Repeat(".", 1400))
 		testnet.Must(t, c.SetReadDeadline(time.Now().Add(time.Minute)))
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, unix.EMSGSIZE) {
-			t.Errorf("IPv6 %t: the socket reports %v", ipv6, err)
+			t.Errorf("IPv6 %t: the socket reports %v, want EMSGSIZE", ipv6, err)
 		}
 	}
 }

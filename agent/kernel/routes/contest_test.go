@@ -11,14 +11,13 @@ import (
 	"picot.dev/picot/agent/kernel/routes/routestest"
 )
 
-// contested is whether the driver names a contest.
+// contested reports whether the driver has detected another program that keeps removing its routes or rules.
 func contested(d *routes.Driver) bool {
 	return errors.Is(errors.Join(d.Failures()...), routes.ErrContested)
 }
 
-// What another program removes once or rarely is written again at once. What it
-// removes again and again is a named failure, and written ever more slowly, every 5
-// seconds at last, until it stays.
+// If another program removes a route or rule occasionally, the driver restores it immediately. If that happens
+// repeatedly, the driver reports a failure and backs off to one write every 5 seconds, until the entry stays.
 func TestRoutesThatKeepVanishingAreNamedAndWrittenSlowly(t *testing.T) {
 	guard := routes.Route{Table: owner.GuardTable, Prefix: self, Metric: owner.Metric}
 	rule := routes.Rule{Priority: owner.Priority, Protocol: owner.Protocol, Mark: owner.Mark, Not: true, Table: owner.GuardTable}
@@ -32,34 +31,34 @@ func TestRoutesThatKeepVanishingAreNamedAndWrittenSlowly(t *testing.T) {
 			mustSet(t, d, wanted())
 			apply(t, d, now)
 			at := now
-			for range 4 { // rarely
+			for range 4 { // remove the entry once an hour
 				at = at.Add(time.Hour)
 				lose(k)
 				d.Resync()
 				if r := apply(t, d, at); r.Mutations != 1 || contested(d) {
-					t.Fatalf("rarely: %+v, contested %v", r, contested(d))
+					t.Fatalf("after an occasional removal: got %+v and contested %v, want one write and no contest", r, contested(d))
 				}
 			}
 			written := 0
-			for range 60 * 100 { // a minute of a fight
+			for range 60 * 100 { // remove the entry every 10 ms for a minute
 				at = at.Add(10 * time.Millisecond)
 				lose(k)
 				d.Resync()
 				written += apply(t, d, at).Mutations
 			}
 			if written < 10 || written > 30 || !contested(d) {
-				t.Errorf("written %d times in a minute, contested %v", written, contested(d))
+				t.Errorf("the driver wrote %d times in a minute and contested is %v, want 10 to 30 and true", written, contested(d))
 			}
 			next, ok := d.NextRetry()
 			if !ok || next.Sub(at) > 5*time.Second {
-				t.Errorf("next retry %v after, %v", next.Sub(at), ok)
+				t.Errorf("the next retry is in %v (scheduled: %v), want at most 5 s", next.Sub(at), ok)
 			}
 			apply(t, d, next)
-			at = next.Add(2 * time.Minute) // it stays
+			at = next.Add(2 * time.Minute) // the entry is not removed for two minutes
 			d.Resync()
 			apply(t, d, at)
 			if contested(d) || !d.InSync() {
-				t.Errorf("it stays: contested %v, in sync %v", contested(d), d.InSync())
+				t.Errorf("after the removals ended: contested %v and in sync %v, want false and true", contested(d), d.InSync())
 			}
 		})
 	}

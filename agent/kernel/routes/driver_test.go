@@ -27,9 +27,8 @@ var (
 	self  = netip.MustParsePrefix("2001:db8:0:1::/64")
 )
 
-// wanted has a node with a configured next hop and one that FRR leads to. Routes,
-// rules, next hops and neighbours are IPv6 here and everywhere: SRv6 has no other
-// underlay, whichever family the workloads speak (RFC 8986).
+// wanted returns a desired state with two nodes: one has a configured next hop, and the other has a route from FRR.
+// All addresses are IPv6, because SRv6 needs an IPv6 underlay even for IPv4 workloads (RFC 8986).
 func wanted() routes.Desired {
 	return routes.Desired{Self: self, Nodes: []routes.NodeRoute{
 		{Locator: netip.MustParsePrefix("2001:db8:0:2::/64"), NextHop: netip.MustParseAddr("fd00::fe")},
@@ -37,7 +36,8 @@ func wanted() routes.Desired {
 	}}
 }
 
-// mutations of wanted from nothing: two for self, two guards, one route, 3 rules.
+// fromNothing is the number of changes that wanted() needs in an empty kernel: two routes for the node's own locator,
+// two guard routes, one next-hop route and three rules.
 const fromNothing = 8
 
 func apply(t *testing.T, d *routes.Driver, at time.Time) routes.Report {
@@ -61,7 +61,7 @@ func TestDriverFromScratchAndRestart(t *testing.T) {
 	d := routes.NewDriver(k, owner)
 	mustSet(t, d, wanted())
 	if r := apply(t, d, now); r.Mutations != fromNothing || !d.InSync() {
-		t.Fatalf("from nothing: %+v, in sync %v\n%s", r, d.InSync(), strings.Join(k.Mutations(), "\n"))
+		t.Fatalf("wrong result for an empty kernel: %+v, in sync %v\n%s", r, d.InSync(), strings.Join(k.Mutations(), "\n"))
 	}
 	k.Mutations()
 	for _, again := range []*routes.Driver{d, routes.NewDriver(k, owner)} {
@@ -69,13 +69,12 @@ func TestDriverFromScratchAndRestart(t *testing.T) {
 		again.Resync()
 		apply(t, again, now)
 		if m := k.Mutations(); len(m) != 0 {
-			t.Errorf("same state, yet: %q", m)
+			t.Errorf("a restart with the same state changed the kernel: %q", m)
 		}
 	}
 }
 
-// Before anything is wanted nothing is swept: a caller that is not in sync does not call
-// Set; and a kernel that cannot be read is not written.
+// The driver writes nothing while it cannot read the kernel's routes or rules.
 func TestDriverUnreadableKernelIsNotWritten(t *testing.T) {
 	for _, op := range []routestest.Op{routestest.Routes, routestest.Rules} {
 		k := routestest.New()
@@ -83,19 +82,19 @@ func TestDriverUnreadableKernelIsNotWritten(t *testing.T) {
 		mustSet(t, d, wanted())
 		k.FailNext(op, 1)
 		if _, err := d.Apply(now); !errors.Is(err, routestest.ErrInjected) {
-			t.Fatalf("%s fails: %v", op, err)
+			t.Fatalf("while %s fails, Apply returned %v, want the injected error", op, err)
 		}
 		if m := k.Mutations(); len(m) != 0 {
-			t.Fatalf("%s failed, yet: %q", op, m)
+			t.Fatalf("%s failed, but the driver changed the kernel: %q", op, m)
 		}
 		if r := apply(t, d, now); r.Mutations != fromNothing {
-			t.Fatalf("then: %+v", r)
+			t.Fatalf("the next Apply did not write everything: %+v", r)
 		}
 	}
 }
 
-// k of n resources wrong: exactly k mutations; foreign ones untouched; what an
-// old locator or a changed rule left is swept.
+// If k routes or rules are wrong, the driver makes exactly k changes. It removes its own outdated entries, and leaves
+// those of other owners alone.
 func TestDriverRepairsExactlyWhatIsWrong(t *testing.T) {
 	old := routes.Route{Table: owner.GuardTable, Prefix: netip.MustParsePrefix("2001:db8:dead::/64"),
 		Metric: owner.Metric, Protocol: owner.Protocol, Unreachable: true}
@@ -120,7 +119,7 @@ func TestDriverRepairsExactlyWhatIsWrong(t *testing.T) {
 		{"a lost guard", func(k *routestest.Kernel) { k.LoseRule(guard) }, []string{"add-rule 70 table 28778"}},
 		{"an old locator", func(k *routestest.Kernel) { k.PlantRoute(old) }, []string{"delete-route 2001:db8:dead::/64 table 28778"}},
 		{"an old rule", func(k *routestest.Kernel) { k.PlantRule(oldRule) }, []string{"delete-rule 42 table 28778"}},
-		{"foreign ones", func(k *routestest.Kernel) {
+		{"entries of other owners", func(k *routestest.Kernel) {
 			k.PlantRoute(foreign)
 			k.PlantRule(foreignRule)
 		}, nil},
@@ -130,7 +129,7 @@ func TestDriverRepairsExactlyWhatIsWrong(t *testing.T) {
 				k.PlantRoute(routes.Route{Table: table, Prefix: old.Prefix, Metric: owner.Metric, Protocol: owner.Protocol, Unreachable: true})
 			}
 		}, nil},
-		{"all of it, made before broken", func(k *routestest.Kernel) {
+		{"everything at once, additions before deletions", func(k *routestest.Kernel) {
 			k.LoseRoute(node2)
 			k.PlantRoute(old)
 			k.PlantRoute(foreign)
@@ -153,8 +152,8 @@ func TestDriverRepairsExactlyWhatIsWrong(t *testing.T) {
 	}
 }
 
-// Another mark, other tables, metric and priorities: what the earlier
-// configuration made is recognised and goes, after the new is there.
+// After a change of the mark, tables, metric and priorities, the driver first adds the new entries, and then removes
+// those of the earlier configuration.
 func TestDriverSweepsAnEarlierConfiguration(t *testing.T) {
 	k := routestest.New()
 	d := routes.NewDriver(k, owner)
@@ -170,22 +169,22 @@ func TestDriverSweepsAnEarlierConfiguration(t *testing.T) {
 	d = routes.NewDriver(k, moved)
 	mustSet(t, d, wanted())
 	if r := apply(t, d, now); r.Mutations != 2*fromNothing {
-		t.Errorf("%+v", r)
+		t.Errorf("want all entries added and all old ones deleted, got %+v", r)
 	}
 	log := k.Mutations()
 	for i, m := range log {
 		if strings.HasPrefix(m, "delete") != (i >= fromNothing) {
-			t.Errorf("not made before broken: %q", log)
+			t.Errorf("the driver deleted an entry before it had added all new ones: %q", log)
 			break
 		}
 	}
 	if left, _ := k.Routes(owner.Table, owner.GuardTable); len(left) != 0 {
-		t.Errorf("left: %+v", left)
+		t.Errorf("the old tables still have routes: %+v", left)
 	}
 }
 
-// Fail operation i, once and for ever, for every i: the rest lands in the same
-// apply, i stays dirty and is named, and it heals.
+// If some writes fail, the driver completes the others in the same apply. It reports the failed ones, and retries
+// them until they succeed.
 func TestDriverFailEveryOperation(t *testing.T) {
 	for _, op := range []routestest.Op{routestest.AddRoute, routestest.AddRule} {
 		for _, n := range []int{1, 2, 3, -1} {
@@ -196,21 +195,21 @@ func TestDriverFailEveryOperation(t *testing.T) {
 				k.FailNext(op, n)
 				r := apply(t, d, now)
 				if r.Mutations+r.Failed != fromNothing || r.Failed == 0 || len(d.Failures()) != r.Failed || d.InSync() {
-					t.Fatalf("%+v, named %v", r, d.Failures())
+					t.Fatalf("the result %+v does not match the reported failures %v", r, d.Failures())
 				}
 				for _, err := range d.Failures() {
 					if !errors.Is(err, routestest.ErrInjected) {
-						t.Errorf("named as %v", err)
+						t.Errorf("the reported failure is %v, want the injected error", err)
 					}
 				}
-				// Not tried again before it is due.
+				// The driver does not retry before the backoff ends.
 				due, ok := d.NextRetry()
 				if early := apply(t, d, due.Add(-1)); !ok || early.Failed != 0 || early.Waiting != r.Failed {
-					t.Errorf("before %v: %+v", due, early)
+					t.Errorf("before the retry at %v, want all failed writes waiting, got %+v", due, early)
 				}
 				k.FailNext(op, 0)
 				if healed := apply(t, d, due); healed.Mutations != r.Failed || !d.InSync() {
-					t.Errorf("healed: %+v", healed)
+					t.Errorf("after the fault ended, want all failed writes done, got %+v", healed)
 				}
 			})
 		}
@@ -223,17 +222,17 @@ func TestDriverFailEveryOperation(t *testing.T) {
 		d.Clear()
 		k.FailNext(op, 1)
 		if r := apply(t, d, now); r.Failed != 1 || r.Mutations != fromNothing-1 {
-			t.Errorf("%s: %+v", op, r)
+			t.Errorf("while %s fails once, want exactly one failure, got %+v", op, r)
 		}
 		due, _ := d.NextRetry()
 		if r := apply(t, d, due); r.Mutations != 1 || !d.InSync() {
-			t.Errorf("%s healed: %+v", op, r)
+			t.Errorf("the retry of %s did not succeed: %+v", op, r)
 		}
 	}
 }
 
-// A foreign route with the same key as picot's is not replaced; the error names the
-// repair and nothing else stops.
+// The driver does not replace another owner's route that has the same key as its own. It reports the conflict, and
+// writes all other entries.
 func TestDriverDoesNotReplaceForeignRoute(t *testing.T) {
 	k := routestest.New()
 	planted := routes.Route{Table: owner.Table, Prefix: netip.MustParsePrefix("2001:db8:0:2::/64"),
@@ -242,10 +241,10 @@ func TestDriverDoesNotReplaceForeignRoute(t *testing.T) {
 	d := routes.NewDriver(k, owner)
 	mustSet(t, d, wanted())
 	if r := apply(t, d, now); r.Failed != 1 || r.Mutations != fromNothing-1 {
-		t.Fatalf("%+v", r)
+		t.Fatalf("want one failure and all other entries written, got %+v", r)
 	}
 	if errs := d.Failures(); len(errs) != 1 || !strings.Contains(errs[0].Error(), "protocol 186") {
-		t.Errorf("named as %v", errs)
+		t.Errorf("the failures are %v, want one that names protocol 186", errs)
 	}
 	if all, _ := k.Routes(owner.Table); !slices.Contains(all, planted) {
 		t.Errorf("the foreign route is gone: %v", all)
@@ -283,7 +282,7 @@ func TestDriverRefusesBadInputAndKeepsTheRest(t *testing.T) {
 	d := routes.NewDriver(routestest.New(), owner)
 	twice := routes.NodeRoute{Locator: loc, NextHop: netip.MustParseAddr("fd00::1")}
 	if err := d.Set(routes.Desired{Nodes: []routes.NodeRoute{twice, twice}}); err == nil {
-		t.Error("two nodes with one locator were taken")
+		t.Error("Set accepted two nodes with the same locator")
 	}
 }
 
@@ -308,7 +307,7 @@ func TestCheckUplink(t *testing.T) {
 		err := routes.CheckUplink(c.link, c.master)
 		if c.remedy == "" {
 			if err != nil {
-				t.Errorf("%s: %v", c.name, err)
+				t.Errorf("%s: got %v, want no error", c.name, err)
 			}
 		} else if !errors.Is(err, routes.ErrUplink) || !strings.Contains(err.Error(), c.remedy) {
 			t.Errorf("%s: %v, want %q in it", c.name, err, c.remedy)

@@ -29,7 +29,7 @@ const patience = testnet.Patience
 //	node1 eth1 fd00:b::1 ---- fd00:b::fe rb
 type lab struct {
 	node1, router, node2 *testnet.NS
-	kernel               *routes.Netlink // of node1
+	kernel               *routes.Netlink // the netlink handle of node1
 }
 
 func newLab(t *testing.T) *lab {
@@ -91,17 +91,17 @@ func TestKernelECMPResolvesAndFollows(t *testing.T) {
 		t.Errorf("want both gateways managed:\n%s", show)
 	}
 
-	// The other side is gone: its carrier, so the kernel's next hop.
+	// When the router's link goes down, eth1 loses its carrier, and the kernel stops using that next hop.
 	l.router.Down(t, "rb")
 	if got := l.resolved(t, r, 1); got[0] != a {
-		t.Errorf("after eth1 lost its carrier: %+v", got)
+		t.Errorf("after eth1 lost its carrier, want only the next hop on eth0, got %+v", got)
 	}
 	l.router.Up(t, "rb")
-	l.router.Addr(t, "rb", "fd00:b::fe/64") // lost with the link
+	l.router.Addr(t, "rb", "fd00:b::fe/64") // the kernel removed this address when the link went down
 	l.node1.IP(t, "-6 route replace 2001:db8:0:2::/64 mtu 1450 nexthop via fd00:a::fe dev eth0 weight 1 nexthop via fd00:b::fe dev eth1 weight 2")
 	l.resolved(t, r, 2)
 
-	// Deleted behind our back: made again.
+	// If another process deletes a neighbour entry, the resolver recreates it.
 	l.node1.IP(t, "neigh del fd00:a::fe dev eth0")
 	l.resolved(t, r, 2)
 	if show := l.node1.IP(t, "neigh show"); strings.Count(show, "managed") != 2 {
@@ -111,12 +111,12 @@ func TestKernelECMPResolvesAndFollows(t *testing.T) {
 		t.Fatal(err, r.Failures())
 	}
 	if show := l.node1.IP(t, "neigh show"); strings.Contains(show, "managed") {
-		t.Errorf("left managed:\n%s", show)
+		t.Errorf("neighbour entries are still managed:\n%s", show)
 	}
 }
 
-// One next hop on link and a plain gateway; a neighbour that does not answer is
-// unresolved until it does, without anybody sending traffic.
+// A next hop that does not answer is unresolved. It becomes resolved as soon as it answers, without any traffic to
+// it.
 func TestKernelNeighborGoesAndComes(t *testing.T) {
 	l := newLab(t)
 	for name, ms := range map[string]string{"base_reachable_time_ms": "500", "retrans_time_ms": "100", "interval_probe_time_ms": "200"} {
@@ -129,13 +129,13 @@ func TestKernelNeighborGoesAndComes(t *testing.T) {
 	r := routes.NewResolver(l.kernel, owner)
 	res := resolve(t, r, time.Now(), sid2)[sid2]
 	if !errors.Is(res.Err, routes.ErrUnresolved) {
-		t.Fatalf("no one answers, yet %+v", res)
+		t.Fatalf("the gateway does not answer, so want ErrUnresolved, got %+v", res)
 	}
 	l.router.Addr(t, "ra", "fd00:a::fe/64")
 	l.resolved(t, r, 1)
 
-	// The router's card is replaced and says nothing: the kernel's own probing, not
-	// our traffic, finds the new one. The control is a neighbour no one manages.
+	// The router silently changes its MACs. The kernel's own probes must find the new MAC of the managed neighbour.
+	// For comparison, an unmanaged neighbour must keep its old MAC.
 	l.node1.Exec(t, "ping", "-c1", "-W240", "fd00:b::fe")
 	l.router.IP(t, "link set rb address 02:00:00:00:00:78")
 	l.router.IP(t, "link set ra address 02:00:00:00:00:77")
@@ -147,18 +147,18 @@ func TestKernelNeighborGoesAndComes(t *testing.T) {
 		return nil
 	})
 	if show := l.node1.IP(t, "neigh show fd00:b::fe"); strings.Contains(show, "02:00:00:00:00:78") {
-		t.Errorf("control: the unmanaged neighbour's new MAC was found too: %s", show)
+		t.Errorf("the kernel also found the new MAC of the unmanaged neighbour, so the test proves nothing: %s", show)
 	}
-	// On link: the target is its own gateway.
+	// A target on the local link is its own next hop.
 	onLink := netip.MustParseAddr("fd00:a::fe")
 	if hops := resolve(t, r, time.Now(), sid2, onLink)[onLink].NextHops; len(hops) != 1 || hops[0].Gateway != onLink {
-		t.Errorf("on link: %+v", hops)
+		t.Errorf("for a target on the link, want itself as the next hop, got %+v", hops)
 	}
-	// A permanent entry stays permanent.
+	// The resolver uses a permanent neighbour entry without changing it.
 	l.node1.IP(t, "neigh replace fd00:b::9 dev eth1 lladdr 02:00:00:00:00:99 nud permanent")
 	static := netip.MustParseAddr("fd00:b::9")
 	if hops := resolve(t, r, time.Now(), sid2, static)[static].NextHops; len(hops) != 1 {
-		t.Errorf("permanent: %+v", hops)
+		t.Errorf("for a permanent neighbour, want one next hop, got %+v", hops)
 	}
 	if show := l.node1.IP(t, "neigh show fd00:b::9"); !strings.Contains(show, "PERMANENT") || strings.Contains(show, "managed") {
 		t.Errorf("the permanent entry became: %s", show)
@@ -173,16 +173,16 @@ func TestKernelRouteErrorsAreNamed(t *testing.T) {
 			l.node1.IP(t, setup)
 		}
 		if res := resolve(t, r, time.Now(), sid2)[sid2]; res.Err == nil || errors.Is(res.Err, routes.ErrUnresolved) || len(res.NextHops) != 0 {
-			t.Errorf("after %q: %+v", setup, res)
+			t.Errorf("after %q, want a routing error and no next hop, got %+v", setup, res)
 		}
 	}
 	local := netip.MustParseAddr("fd00:a::1")
 	if res := resolve(t, r, time.Now(), local)[local]; res.Err == nil {
-		t.Errorf("own address: %+v", res)
+		t.Errorf("for the node's own address, want an error, got %+v", res)
 	}
 }
 
-// addPod gives node1 a pod that it routes for.
+// addPod adds a pod whose traffic node1 routes.
 func (l *lab) addPod(t *testing.T) *testnet.NS {
 	t.Helper()
 	pod := testnet.New(t, "pod")
@@ -195,7 +195,7 @@ func (l *lab) addPod(t *testing.T) *testnet.NS {
 	return pod
 }
 
-// send reports what the kernel of n does with a UDP packet to dst under the mark.
+// send sends a UDP packet with the given fwmark from namespace n to dst, and returns the kernel's error.
 func send(t *testing.T, n *testnet.NS, dst netip.Addr, mark uint32) error {
 	t.Helper()
 	return n.Do(func() error {
@@ -218,7 +218,7 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 	l.node1.IP(t, "-6 route add 2001:db8:0:2::/64 via fd00:a::fe dev eth0")
 	l.router.IP(t, "-6 route add 2001:db8::/32 via fd00:c::2")
 	l.node2.Addr(t, "lo", sid2.String()+"/128", frr.String()+"/128")
-	// Foreign ones that must survive everything below.
+	// Add a route and a rule of another owner. They must survive all steps below.
 	l.node1.IP(t, "-6 route add 2001:db8:f::/64 via fd00:a::fe dev eth0 table 28777")
 	l.node1.IP(t, "-6 rule add pref 70 to 2001:db8:f::/64 lookup 28777")
 	foreign := func() string {
@@ -229,7 +229,7 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 	want := wanted()
 	want.Nodes[0].NextHop = gwA
 	pod := l.addPod(t)
-	// The control: without the guard the host and a pod do reach locators.
+	// First prove that, without the guard, the host and a pod can reach the locators.
 	for _, n := range []*testnet.NS{l.node1, pod} {
 		for _, dst := range []netip.Addr{sid2, frr} {
 			n.Exec(t, "ping", "-c1", "-W240", dst.String())
@@ -238,14 +238,14 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 	d := routes.NewDriver(l.kernel, owner)
 	mustSet(t, d, want)
 	if r := apply(t, d, time.Now()); r.Mutations != fromNothing || r.Failed != 0 {
-		t.Fatalf("%+v, %v", r, d.Failures())
+		t.Fatalf("the first Apply returned %+v with the failures %v, want all entries written", r, d.Failures())
 	}
 
 	t.Run("same state is no mutation", func(t *testing.T) {
 		fresh := routes.NewDriver(l.kernel, owner)
 		mustSet(t, fresh, want)
 		if r := apply(t, fresh, time.Now()); r != (routes.Report{}) {
-			t.Errorf("restart: %+v\n%s%s", r, l.node1.IP(t, "-6 route show table all"), l.node1.IP(t, "-6 rule"))
+			t.Errorf("after a restart, want no change, got %+v\n%s%s", r, l.node1.IP(t, "-6 route show table all"), l.node1.IP(t, "-6 rule"))
 		}
 	})
 	t.Run("who may send where", func(t *testing.T) {
@@ -257,17 +257,17 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 			ok   bool
 		}{
 			{"host to a node with a next hop", sid2, 0, false},
-			{"host to a node FRR leads to", frr, 0, false},
-			{"host to our own locator", own, 0, false},
+			{"host to a node with a route from FRR", frr, 0, false},
+			{"host to its own locator", own, 0, false},
 			{"host with another mark", sid2, owner.Mark + 1, false},
-			{"we to a node with a next hop", sid2, owner.Mark, true},
-			{"we to a node FRR leads to", frr, owner.Mark, true},
-			{"we to our own locator", own, owner.Mark, false},
-			{"host elsewhere", gwA, 0, true},
-			{"we elsewhere", gwA, owner.Mark, true},
+			{"picot to a node with a next hop", sid2, owner.Mark, true},
+			{"picot to a node with a route from FRR", frr, owner.Mark, true},
+			{"picot to its own locator", own, owner.Mark, false},
+			{"host to another address", gwA, 0, true},
+			{"picot to another address", gwA, owner.Mark, true},
 		} {
 			if err := send(t, l.node1, c.dst, c.mark); (err == nil) != c.ok {
-				t.Errorf("%s: %v", c.what, err)
+				t.Errorf("%s: wrong result of sending: %v", c.what, err)
 			} else if !c.ok && !errors.Is(err, unix.EHOSTUNREACH) && !errors.Is(err, unix.ENETUNREACH) {
 				t.Errorf("%s: %v, want unreachable", c.what, err)
 			}
@@ -276,14 +276,14 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 	t.Run("a routed pod may not either", func(t *testing.T) {
 		for _, dst := range []netip.Addr{sid2, frr, netip.MustParseAddr("2001:db8:0:1:d20::")} {
 			if out, err := pod.Try("ping", "-c1", "-W240", dst.String()); err == nil || !strings.Contains(out, "nreachable") {
-				t.Errorf("ping %s from a pod: %v: %s", dst, err, out)
+				t.Errorf("ping %s from a pod: got %v, want unreachable: %s", dst, err, out)
 			}
 		}
 	})
 	t.Run("the resolver follows our own route", func(t *testing.T) {
 		r := routes.NewResolver(l.kernel, owner)
 		if hops := l.resolved(t, r, 1); hops[0].Gateway != gwA || hops[0].LinkIndex != l.index(t, "eth0") {
-			t.Errorf("%+v", hops)
+			t.Errorf("the next hops are %+v, want the gateway on eth0", hops)
 		}
 		if _, err := r.Resolve(time.Now(), nil); err != nil || len(r.Failures()) > 0 {
 			t.Error(err, r.Failures())
@@ -294,7 +294,7 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 		l.node1.IP(t, "-6 rule del pref 70 not fwmark 0x7069636f/0xffffffff lookup 28778")
 		d.Resync()
 		if r := apply(t, d, time.Now()); r.Mutations != 2 || r.Failed != 0 {
-			t.Errorf("%+v, %v", r, d.Failures())
+			t.Errorf("Apply returned %+v with the failures %v, want two changes", r, d.Failures())
 		}
 	})
 	t.Run("another next hop, and a node gone", func(t *testing.T) {
@@ -302,10 +302,10 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 		want.Nodes[0].NextHop = gwB
 		mustSet(t, d, want)
 		if r := apply(t, d, time.Now()); r.Mutations != 2 || r.Failed != 0 {
-			t.Errorf("%+v, %v", r, d.Failures())
+			t.Errorf("Apply returned %+v with the failures %v, want two changes", r, d.Failures())
 		}
 		if show := l.node1.IP(t, "-6 route show table 28777 2001:db8:0:2::/64"); strings.Count(show, "via") != 1 || !strings.Contains(show, "fd00:b::fe") {
-			t.Errorf("route is now:\n%s", show)
+			t.Errorf("want only the new next hop, got the route:\n%s", show)
 		}
 	})
 	t.Run("an unusable next hop stops nothing else", func(t *testing.T) {
@@ -314,13 +314,13 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 			Locator: netip.MustParsePrefix("2001:db8:0:8::/64"), NextHop: netip.MustParseAddr("fd99::1"), Uplink: 9999,
 		}}, want.Nodes...)
 		mustSet(t, d, bad)
-		if r := apply(t, d, time.Now()); r.Mutations != 1 || r.Failed != 1 || len(d.Failures()) != 1 { // its guard lands
-			t.Errorf("%+v, %v", r, d.Failures())
+		if r := apply(t, d, time.Now()); r.Mutations != 1 || r.Failed != 1 || len(d.Failures()) != 1 { // the one change is the new node's guard route
+			t.Errorf("Apply returned %+v with the failures %v, want one change and one failure", r, d.Failures())
 		}
 	})
 	d.Clear()
 	if r := apply(t, d, time.Now().Add(time.Hour)); r.Failed != 0 || !d.InSync() {
-		t.Errorf("clear: %+v, %v", r, d.Failures())
+		t.Errorf("after Clear, Apply returned %+v with the failures %v, want none", r, d.Failures())
 	}
 	if left := l.node1.IP(t, "-6 route show table all proto 112"); left != "" {
 		t.Errorf("routes left behind:\n%s", left)
@@ -364,7 +364,7 @@ func TestWatchSignals(t *testing.T) {
 		}
 	}
 	signalled("start")
-	quiet := func() { // until nothing of the set-up is on its way
+	quiet := func() { // waits until the setup causes no more signals
 		for {
 			select {
 			case <-changed:
@@ -374,7 +374,7 @@ func TestWatchSignals(t *testing.T) {
 		}
 	}
 	quiet()
-	for _, change := range []string{ // among them all that a pod of another CNI plugin causes
+	for _, change := range []string{ // irrelevant changes, including all that another CNI plugin makes for a pod
 		"neigh replace fd00:a::78 dev eth0 lladdr 02:00:00:00:00:78 nud permanent",
 		"link add pod0 up type veth peer name pod1",
 		"link set pod1 up",
@@ -390,7 +390,7 @@ func TestWatchSignals(t *testing.T) {
 		l.node1.IP(t, change)
 		select {
 		case <-changed:
-			t.Errorf("%s: signalled", change)
+			t.Errorf("%s: Watch signalled an irrelevant change", change)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
@@ -417,15 +417,15 @@ func TestWatchSignals(t *testing.T) {
 	}
 }
 
-// The refusals on devices the kernel made; of a kind it has no module for, on what
-// netlink would report about one.
+// CheckUplink refuses unsuitable kinds of real devices. If the kernel lacks the module for a kind, the test uses the
+// data that netlink would report.
 func TestCheckUplinkOnRealDevices(t *testing.T) {
 	l := newLab(t)
 	if err := routes.CheckUplink(l.node1.Link(t, "eth0"), nil); err != nil {
-		t.Errorf("veth: %v", err)
+		t.Errorf("CheckUplink refused a veth: %v", err)
 	}
 	if err := routes.CheckUplink(l.node1.Link(t, "lo"), nil); !errors.Is(err, routes.ErrUplink) {
-		t.Errorf("lo: %v", err)
+		t.Errorf("for lo: got %v, want ErrUplink", err)
 	}
 	up0 := netlink.LinkAttrs{Name: "up0", EncapType: "ether"}
 	for _, c := range []struct {
@@ -448,13 +448,14 @@ func TestCheckUplinkOnRealDevices(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			if err := routes.CheckUplink(device, nil); !errors.Is(err, routes.ErrUplink) {
-				t.Errorf("%v", err)
+				t.Errorf("got %v, want ErrUplink", err)
 			}
 		})
 	}
 }
 
-// The node needs its addresses, routers, links and TCP peers. A route to a locator is none of them.
+// A locator must not cover the node's addresses, routers, on-link prefixes or TCP peers. A mere route to the locator
+// is not a conflict.
 func TestAddressesInUse(t *testing.T) {
 	l := newLab(t)
 	for _, change := range []string{

@@ -83,7 +83,7 @@ func TestICMPErrorIsReportedButLeavesThePathAlone(t *testing.T) {
 			return reported
 		})
 		if p := l.path(t, to); p.MTU != 1600 {
-			t.Errorf("after the error about %s: %+v", to, p)
+			t.Errorf("the ICMP error about %s changed the path's MTU: %+v", to, p)
 		}
 	}
 }
@@ -120,7 +120,7 @@ func TestPathBehindARouterNeedsAGlobalSource(t *testing.T) {
 	l.node1.IP(t, "-6 addr flush scope global")
 	l.node1.IP(t, "-6 route add default via fe80::1 dev eth0")
 	if p := l.path(t, "fd00:c::2"); !errors.Is(p.Err, routes.ErrNoSource) {
-		t.Errorf("got %+v", p)
+		t.Errorf("got %+v, want ErrNoSource", p)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestKernelResolvesALinkLocalNextHop(t *testing.T) {
 	l := newDualStackLab(t)
 	r := routes.NewResolver(l.kernel, owner)
 	if hop := l.resolved(t, r, 1)[0]; !hop.Default {
-		t.Errorf("by the default route: %+v", hop)
+		t.Errorf("want a next hop from the default route, got %+v", hop)
 	}
 	l.router.Addr(t, "rb", "fe80::b/64")
 	want, eth1 := wanted(), l.index(t, "eth1")
@@ -141,7 +141,7 @@ func TestKernelResolvesALinkLocalNextHop(t *testing.T) {
 		t.Fatal(d.Failures())
 	}
 	if hop := l.resolved(t, r, 1)[0]; hop.Default || hop.LinkIndex != eth1 || hop.DstMAC.String() != "02:00:00:00:00:0b" {
-		t.Errorf("by picot's route: %+v", hop)
+		t.Errorf("want the next hop from picot's route over eth1, got %+v", hop)
 	}
 }
 

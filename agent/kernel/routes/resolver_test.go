@@ -47,10 +47,10 @@ func TestResolverNeighborsComeOneByOne(t *testing.T) {
 	r := routes.NewResolver(k, owner)
 	res := resolve(t, r, now, sid2)[sid2]
 	if !errors.Is(res.Err, routes.ErrUnresolved) || res.Missing != 2 {
-		t.Fatalf("nothing resolved: %+v", res)
+		t.Fatalf("without neighbours, want ErrUnresolved and 2 missing next hops, got %+v", res)
 	}
 	if m := k.Mutations(); !slices.Equal(m, []string{"manage {3 fd00:a::fe}", "manage {4 fd00:b::fe}"}) {
-		t.Fatalf("resolution started by %q", m)
+		t.Fatalf("the kernel changes are %q, want both gateways managed", m)
 	}
 	b := neighbor(4, gwB, 0xb)
 	b.Managed = true
@@ -59,7 +59,7 @@ func TestResolverNeighborsComeOneByOne(t *testing.T) {
 	res = resolve(t, r, now, sid2)[sid2]
 	wantB := routes.NextHop{LinkIndex: 4, Gateway: gwB, DstMAC: b.MAC, SrcMAC: packet.MAC{2, 0, 0, 0, 1, 4}, MTU: 1400, Weight: 2}
 	if res.Err != nil || res.Missing != 1 || !slices.Equal(res.NextHops, []routes.NextHop{wantB}) {
-		t.Fatalf("one resolved: %+v", res)
+		t.Fatalf("with one neighbour, want one next hop and one missing, got %+v", res)
 	}
 	a := neighbor(3, gwA, 0xa)
 	a.Managed = true
@@ -68,41 +68,41 @@ func TestResolverNeighborsComeOneByOne(t *testing.T) {
 	res = resolve(t, r, now, sid2)[sid2]
 	wantA := routes.NextHop{LinkIndex: 3, Gateway: gwA, DstMAC: a.MAC, SrcMAC: packet.MAC{2, 0, 0, 0, 1, 3}, MTU: 1500, Weight: 1}
 	if res.Missing != 0 || !slices.Equal(res.NextHops, []routes.NextHop{wantA, wantB}) {
-		t.Fatalf("both resolved: %+v", res)
+		t.Fatalf("with both neighbours, want both next hops, got %+v", res)
 	}
 	if m := k.Mutations(); len(m) != 0 {
-		t.Errorf("nothing left to do, yet: %q", m)
+		t.Errorf("the resolver changed the kernel without need: %q", m)
 	}
 	if !r.Relevant(a.NeighborKey) || r.Relevant(routes.NeighborKey{Link: 3, IP: gwB}) {
 		t.Error("Relevant does not know the gateways in use")
 	}
-	// A fresh process with the same targets changes nothing.
+	// A new resolver with the same targets changes nothing in the kernel.
 	resolve(t, routes.NewResolver(k, owner), now, sid2)
 	if m := k.Mutations(); len(m) != 0 {
-		t.Errorf("restart: %q", m)
+		t.Errorf("a restart changed the kernel: %q", m)
 	}
-	// One that no longer answers is asked for at once, and once.
+	// When a neighbour stops answering, the resolver immediately asks the kernel to resolve it, but only once.
 	mute := a
 	mute.Usable = false
 	k.SetNeighbor(mute)
 	resolve(t, r, now, sid2)
 	if m := k.Mutations(); !slices.Equal(m, []string{"manage {3 fd00:a::fe}"}) {
-		t.Errorf("a next hop that no longer answers: %q", m)
+		t.Errorf("after a next hop stopped answering, got %q, want one new request for it", m)
 	}
 	resolve(t, r, now, sid2)
 	if m := k.Mutations(); len(m) != 0 {
-		t.Errorf("asked for again: %q", m)
+		t.Errorf("the resolver repeated its request: %q", m)
 	}
 	k.SetNeighbor(a)
 	resolve(t, r, now, sid2)
-	// A target that goes takes our flags with it.
+	// When a target is removed, the resolver stops managing its neighbour entries.
 	resolve(t, r, now)
 	if m := k.Mutations(); !slices.Equal(m, []string{"unmanage {3 fd00:a::fe}", "unmanage {4 fd00:b::fe}"}) {
-		t.Errorf("released by %q", m)
+		t.Errorf("after the target was removed, got %q, want both gateways unmanaged", m)
 	}
 }
 
-// Static entries, and entries another process manages, are used but not touched.
+// The resolver uses static neighbour entries and those that another process manages, but does not change them.
 func TestResolverLeavesForeignNeighborsAlone(t *testing.T) {
 	static, theirs := neighbor(3, gwA, 0xa), neighbor(4, gwB, 0xb)
 	static.Fixed = true
@@ -113,13 +113,13 @@ func TestResolverLeavesForeignNeighborsAlone(t *testing.T) {
 	k.SetNeighbor(theirs)
 	r := routes.NewResolver(k, owner)
 	if res := resolve(t, r, now, sid2)[sid2]; len(res.NextHops) != 2 {
-		t.Errorf("%+v", res)
+		t.Errorf("want two next hops, got %+v", res)
 	}
 	if _, err := r.Resolve(now, nil); err != nil || len(r.Failures()) > 0 {
 		t.Error(err, r.Failures())
 	}
 	if m := k.Mutations(); len(m) != 0 {
-		t.Errorf("touched: %q", m)
+		t.Errorf("the resolver changed foreign entries: %q", m)
 	}
 	if left, err := owner.Find(k); err != nil || len(left.Neighbors) > 0 {
 		t.Errorf("a cleanup would change %+v, %v", left.Neighbors, err)
@@ -133,10 +133,10 @@ func TestResolverFaults(t *testing.T) {
 
 	k.FailNext(routestest.Neighbors, 1)
 	if _, err := r.Resolve(now, []netip.Addr{sid2}); !errors.Is(err, routestest.ErrInjected) {
-		t.Fatalf("unreadable table: %v", err)
+		t.Fatalf("with an unreadable neighbour table: got %v, want the injected error", err)
 	}
 	if m := k.Mutations(); len(m) != 0 {
-		t.Fatalf("unreadable table, yet: %q", m)
+		t.Fatalf("the neighbour table is unreadable, but the resolver changed the kernel: %q", m)
 	}
 
 	k.FailNext(routestest.Manage, 1)
@@ -146,23 +146,23 @@ func TestResolverFaults(t *testing.T) {
 		t.Errorf("one neighbour failing stopped the other: %+v", res[sid2])
 	}
 	if res[lost].Err == nil || !strings.Contains(res[lost].Err.Error(), "unreachable") {
-		t.Errorf("no route: %+v", res[lost])
+		t.Errorf("for a target without a route, want unreachable, got %+v", res[lost])
 	}
 	if f := r.Failures(); len(f) != 1 || f[0].Key.IP != gwA {
-		t.Errorf("named %+v", f)
+		t.Errorf("the failures are %+v, want only the first gateway", f)
 	}
 	due, ok := r.NextRetry()
 	if !ok {
-		t.Fatal("no retry due")
+		t.Fatal("no retry is scheduled")
 	}
 	k.Mutations()
 	resolve(t, r, due, sid2)
 	if m := k.Mutations(); !slices.Equal(m, []string{"manage {3 fd00:a::fe}"}) {
-		t.Errorf("retried by %q", m)
+		t.Errorf("the retry did %q, want the first gateway managed", m)
 	}
 
 	k.FailNext(routestest.Link, -1)
 	if res := resolve(t, r, due, sid2)[sid2]; !errors.Is(res.Err, routestest.ErrInjected) {
-		t.Errorf("links unreadable: %+v", res)
+		t.Errorf("with unreadable links, want the injected error, got %+v", res)
 	}
 }

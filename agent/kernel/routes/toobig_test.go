@@ -19,7 +19,7 @@ func FuzzQuotedDestination(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 			if to, ok := quotedDestination(family, b); ok && (!to.IsValid() || to.Addr().Is4() != (family == unix.AF_INET)) {
-				t.Errorf("family %d: %s", family, to)
+				t.Errorf("family %d: the destination %s is invalid or of the other family", family, to)
 			}
 		}
 	})

@@ -23,7 +23,7 @@ func testCheckpoint(dir string) *File {
 	return New(dir, "node1")
 }
 
-// manyEntries are hosts of another node, each with an address of either family.
+// manyEntries returns the bindings of many hosts on another node. Each host has an IPv4 and an IPv6 address.
 func manyEntries(from, to int) model.Delta {
 	d := model.Delta{FDB: map[model.Key]*model.Binding{}, Neighbors: map[model.Key]*model.Binding{}}
 	for i := from; i < to; i++ {
@@ -38,7 +38,7 @@ func manyEntries(from, to int) model.Delta {
 	return d
 }
 
-// change applies a change and has it written.
+// change applies d to the state s, and writes it to the checkpoint.
 func (c *File) change(t *testing.T, s *model.State, d model.Delta) {
 	t.Helper()
 	c.Note(d, s)
@@ -59,13 +59,12 @@ func mustLoad(t *testing.T, dir string) model.State {
 	return s
 }
 
-// TestCheckpointFollows: what is loaded is what was last written, whole or
-// appended, things that went included.
+// Load returns the last written state, including deletions, whether the file was rewritten or appended to.
 func TestCheckpointFollows(t *testing.T) {
 	dir := t.TempDir()
 	c, s := testCheckpoint(dir), model.NewState()
 	if _, ok, err := c.Load(); ok || err != nil {
-		t.Fatalf("a checkpoint of nothing: %v, %v", ok, err)
+		t.Fatalf("Load in an empty directory returned %v, %v; want no checkpoint and no error", ok, err)
 	}
 	steps := []model.Delta{manyEntries(0, 1100), manyEntries(10, 20), model.Diff(model.NewState(), someState()), manyEntries(1090, 1110)}
 	gone := manyEntries(100, 200)
@@ -93,15 +92,15 @@ func TestCheckpointFollows(t *testing.T) {
 		}
 		whole = now
 	}
-	// As much again: the file is written again, and does not grow for ever.
+	// After many appended changes the file is rewritten, so that it does not grow forever.
 	for i := range 3 {
 		c.change(t, &s, manyEntries(i, i+500))
 	}
 	if now, statErr := os.Stat(c.path); statErr != nil || os.SameFile(whole, now) {
-		t.Errorf("4,500 values later the file is still the same, %v", statErr)
+		t.Errorf("the file was not rewritten after 4,500 appended values (stat: %v)", statErr)
 	}
 	if got := mustLoad(t, dir); !reflect.DeepEqual(got, s) {
-		t.Error("it is not the state")
+		t.Error("the rewritten checkpoint differs from the state")
 	}
 	c.Note(manyEntries(7000, 7001), &s)
 	s.Apply(manyEntries(7000, 7001))
@@ -109,10 +108,10 @@ func TestCheckpointFollows(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := mustLoad(t, dir); !reflect.DeepEqual(got, s) {
-		t.Error("what was last said is not there after the end")
+		t.Error("after closing, the checkpoint lacks the last change")
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, ".checkpoint-*")); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("temporary files are left: %v", left)
 	}
 }
 
@@ -124,12 +123,12 @@ func TestCheckpointOfAnotherNodeIsNotTaken(t *testing.T) {
 	mustLoad(t, dir)
 	other := New(dir, "node2")
 	if got, ok, err := other.Load(); ok || err != nil || len(got.FDB) != 0 {
-		t.Errorf("node2 takes node1's: %d entries, %t, %v", len(got.FDB), ok, err)
+		t.Errorf("node2 loaded node1's checkpoint: %d entries, %t, %v", len(got.FDB), ok, err)
 	}
 }
 
-// TestCheckpointCutOff: a process may die in the middle of appending. Anything that is
-// there of the last part, the state before it is taken.
+// A process may die while it appends a change. Load then ignores the incomplete change, and returns the state before
+// it.
 func TestCheckpointCutOff(t *testing.T) {
 	dir := t.TempDir()
 	c, s := testCheckpoint(dir), model.NewState()
@@ -142,38 +141,38 @@ func TestCheckpointCutOff(t *testing.T) {
 	c.change(t, &s, manyEntries(10, 11))
 	all, err := os.ReadFile(c.path)
 	if err != nil || len(all) <= len(before) {
-		t.Fatalf("%d bytes, then %d, %v", len(before), len(all), err)
+		t.Fatalf("the file had %d bytes and now has %d (%v), want it to grow", len(before), len(all), err)
 	}
 	for n := len(before); n < len(all); n++ {
 		if err := os.WriteFile(c.path, all[:n], 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if got := mustLoad(t, dir); !reflect.DeepEqual(got, want) {
-			t.Fatalf("cut off at %d of %d: %d entries", n, len(all), len(got.FDB))
+			t.Fatalf("with the file cut off at byte %d of %d, Load returned a wrong state with %d entries", n, len(all), len(got.FDB))
 		}
 	}
-	// What is no checkpoint of this node is none.
+	// Load ignores a file that is not a checkpoint.
 	for name, raw := range map[string]string{"nothing": "", "text": "no checkpoint"} {
 		if err := os.WriteFile(c.path, []byte(raw), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, ok, _ := c.Load(); ok {
-			t.Errorf("%s is taken", name)
+			t.Errorf("Load accepted a file that contains %s", name)
 		}
 	}
 }
 
-// TestCheckpointAfterAnError: a write that failed is made up for by a whole one.
+// After a failed write, the next write saves the whole state.
 func TestCheckpointAfterAnError(t *testing.T) {
 	dir := t.TempDir()
 	c, s := testCheckpoint(dir), model.NewState()
 	c.change(t, &s, manyEntries(0, 5))
-	if err := c.file.Close(); err != nil { // the disk is gone
+	if err := c.file.Close(); err != nil { // closing the file makes the next write fail
 		t.Fatal(err)
 	}
 	c.change(t, &s, manyEntries(5, 6))
 	if got := len(mustLoad(t, dir).FDB); got != 5 {
-		t.Fatalf("%d entries from a file that could not be written", got)
+		t.Fatalf("%d entries after a failed write, want the earlier 5", got)
 	}
 	c.change(t, &s, manyEntries(6, 7))
 	if got := mustLoad(t, dir); !reflect.DeepEqual(got, s) {
@@ -181,7 +180,7 @@ func TestCheckpointAfterAnError(t *testing.T) {
 	}
 }
 
-// BenchmarkCheckpointOneChange is one change of a state of 200,000 bindings.
+// BenchmarkCheckpointOneChange measures writing one change when the state has 200,000 bindings.
 func BenchmarkCheckpointOneChange(b *testing.B) {
 	c, s := testCheckpoint(b.TempDir()), model.NewState()
 	d := manyEntries(0, 65536)
@@ -198,8 +197,8 @@ func BenchmarkCheckpointOneChange(b *testing.B) {
 	}
 }
 
-// A run directory that takes no checkpoint is one finding until it is repaired; what a
-// process left that died while it wrote is removed by the next one that writes.
+// If the checkpoint cannot be written, the agent reports one finding until the fault is repaired. The next write also
+// removes the temporary file of a process that died while writing.
 func TestCheckpointThatCannotBeWritten(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "run")
 	c, s := New(dir, "node1"), someState()
@@ -207,7 +206,7 @@ func TestCheckpointThatCannotBeWritten(t *testing.T) {
 		c.change(t, &s, manyEntries(i, i+1))
 	}
 	if n := len(c.Findings()); n != 1 {
-		t.Errorf("%d findings: %q", n, c.Findings())
+		t.Errorf("got %d findings, want one: %q", n, c.Findings())
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -219,10 +218,10 @@ func TestCheckpointThatCannotBeWritten(t *testing.T) {
 	c.change(t, &s, manyEntries(5, 6))
 	c.close()
 	if n := len(c.Findings()); n != 0 {
-		t.Errorf("%d findings: %q", n, c.Findings())
+		t.Errorf("after the repair got %d findings, want none: %q", n, c.Findings())
 	}
 	if _, err := os.Stat(half); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("half a checkpoint: %v", err)
+		t.Errorf("the half-written checkpoint was not removed (stat: %v)", err)
 	}
 	if got := mustLoad(t, dir); len(got.FDB) != len(s.FDB) {
 		t.Errorf("%d entries, want %d", len(got.FDB), len(s.FDB))
@@ -235,11 +234,11 @@ func TestCheckpointThatCannotBeWritten(t *testing.T) {
 	err := <-c.writing
 	c.writing <- err
 	if next := c.Sync(now, s); next.Sub(now) != retryInterval {
-		t.Errorf("the next try comes after %v", next.Sub(now))
+		t.Errorf("the next attempt comes after %v, want the retry interval", next.Sub(now))
 	}
 }
 
-// someState has objects of every kind.
+// someState returns a state with objects of every kind.
 func someState() model.State {
 	s := model.NewState()
 	s.Networks["red"] = model.Network{Name: "red", ID: 100, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
@@ -261,7 +260,7 @@ func TestCheckpointOnAFullDisk(t *testing.T) {
 	defer c.close()
 	c.change(t, &s, manyEntries(0, 10))
 	before := len(s.FDB)
-	for _, d := range []model.Delta{manyEntries(10, 320), manyEntries(320, 1000)} { // appended, then written whole
+	for _, d := range []model.Delta{manyEntries(10, 320), manyEntries(320, 1000)} { // the first change is appended; the second causes a rewrite
 		c.change(t, &s, d)
 		if got := len(mustLoad(t, dir).FDB); len(c.Findings()) != 1 || got < before || len(Incomplete(dir)) > 0 {
 			t.Fatalf("findings: %q, %d entries of %d before, left over: %v", c.Findings(), got, before, Incomplete(dir))
@@ -281,16 +280,16 @@ func TestCheckpointKeepsPublicKeysAndIsPrivate(t *testing.T) {
 	node := &model.Node{Name: "node2", Receives: &model.Receives{PublicKey: model.PublicKey{7}}}
 	c.change(t, &s, model.Delta{Nodes: map[string]*model.Node{node.Name: node}})
 	if got := mustLoad(t, dir).Nodes[node.Name]; got.Key() != node.Key() {
-		t.Errorf("the checkpoint has the node %+v", got)
+		t.Errorf("the checkpoint lost the node's public key: %+v", got)
 	}
 	info, err := os.Stat(c.path)
 	testnet.Must(t, err)
 	if info.Mode().Perm() != 0o600 {
-		t.Errorf("the checkpoint has mode %v", info.Mode())
+		t.Errorf("the checkpoint has mode %v, want 0600", info.Mode())
 	}
 }
 
-// An agent that crashes just after a policy has taken effect must find it again.
+// A policy is written to the checkpoint immediately, so that it survives a crash just after it took effect.
 func TestPolicyIsWrittenAtOnce(t *testing.T) {
 	dir := t.TempDir()
 	c, s := testCheckpoint(dir), model.NewState()
@@ -305,7 +304,7 @@ func TestPolicyIsWrittenAtOnce(t *testing.T) {
 	s.Apply(d)
 	c.Sync(time.Now(), s)
 	if c.writing == nil {
-		t.Fatal("the write waits")
+		t.Fatal("the write of the policy was delayed")
 	}
 	c.finishWrite(<-c.writing)
 	if lost := model.Diff(s, mustLoad(t, dir)); lost.Len() > 0 {
@@ -314,7 +313,8 @@ func TestPolicyIsWrittenAtOnce(t *testing.T) {
 	testnet.Must(t, c.Flush(s))
 }
 
-// A crash must not bring back the old labels of a remote pod. Other changes of bindings are collected.
+// New labels of a remote pod are written immediately, so that a crash cannot bring back the old ones. Other changes
+// of bindings are batched.
 func TestLabelsOfARemotePodAreWrittenAtOnce(t *testing.T) {
 	web := model.Binding{Node: "node2", Static: true, Profile: "web"}
 	relabelled := web
@@ -347,13 +347,14 @@ func TestLabelsOfARemotePodAreWrittenAtOnce(t *testing.T) {
 		}
 		c.Sync(c.next.Add(-time.Second), s)
 		if (c.writing != nil) != x.atOnce {
-			t.Errorf("%s: written at once: %t", x.name, !x.atOnce)
+			t.Errorf("%s: written immediately: %t, want the opposite", x.name, !x.atOnce)
 		}
 		testnet.Must(t, c.Flush(s))
 	}
 }
 
-// The run directory is in memory, and a tenant can edit a large policy as often as it likes.
+// The checkpoint must stay small even if a tenant edits a large policy very often, because the run directory is in
+// memory.
 func TestEditsOfALargePolicyDoNotFillTheDisk(t *testing.T) {
 	c, s := testCheckpoint(t.TempDir()), model.NewState()
 	defer c.close()

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/fastpath/srv6"
 )
 
-// No damaged checkpoint crashes the agent, neither when it is read nor when the tables get it: the
-// next agent would read it again.
+// A damaged checkpoint must not crash the agent, neither on loading nor when the tables are built from it. Every
+// restart would read the same file and crash again.
 func FuzzCheckpoint(f *testing.F) {
 	s := someState()
 	c := testCheckpoint(f.TempDir())

@@ -27,7 +27,7 @@ func TestWatchedCounterMustMove(t *testing.T) {
 			time.Sleep(step.wait)
 			n += step.steps
 			if got := w.Findings("node1"); got.Ready() == step.hung {
-				t.Errorf("%s: %q", step.name, got)
+				t.Errorf("%s: wrong findings %q", step.name, got)
 			}
 		}
 	})

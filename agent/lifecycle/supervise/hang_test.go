@@ -21,7 +21,7 @@ func TestOnlyAHungAgentIsReplaced(t *testing.T) {
 		name   string
 		count  func(since time.Duration) uint64
 		waits  func(since time.Duration) waits
-		within time.Duration // 0 means never
+		within time.Duration // the time within which the hang must be detected; 0 if it is not a hang
 	}{
 		{"idle", idle, free, 0},
 		{"slow to start, or replaced", func(time.Duration) uint64 { return 0 }, free, 0},

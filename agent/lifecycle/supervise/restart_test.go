@@ -16,14 +16,15 @@ import (
 	"time"
 )
 
-// An agent that crashes several times in a row is back within seconds; one that always crashes ends its container.
+// The supervisor restarts an agent within seconds, even after several crashes in a row. If the agent crashes at every
+// start, the supervisor exits, which ends the container.
 func TestCrashedAgentIsStartedAgain(t *testing.T) {
 	crash := errors.New("exit status 2")
 	for _, c := range []struct {
 		name  string
-		lives []time.Duration // how long each agent runs until it crashes; the one after the last ends in order
+		lives []time.Duration // how long each agent runs before it crashes; the next agent then exits normally
 		runs  int
-		down  time.Duration // how long none ran, at most
+		down  time.Duration // the longest allowed total time without an agent
 		fails bool
 	}{
 		{"never", nil, 1, 0, false},
@@ -46,14 +47,15 @@ func TestCrashedAgentIsStartedAgain(t *testing.T) {
 					return crash
 				})
 				if down := time.Since(began) - up; (err != nil) != c.fails || runs != c.runs || down > c.down {
-					t.Errorf("%d agents in %v, none for %v, then %v; want %d, none for %v, failure %v", runs, up, down, err, c.runs, c.down, c.fails)
+					t.Errorf("%d agents ran for %v, with %v of downtime and the result %v; want %d agents, at most %v, and failure %v", runs, up, down, err, c.runs, c.down, c.fails)
 				}
 			})
 		})
 	}
 }
 
-// "kubectl picot status" shows the last line of the log as the cause, also between two starts.
+// The supervisor logs nothing after the agent's own error, because "kubectl picot status" shows the last log line as
+// the cause.
 func TestAgentsOwnErrorStaysTheLastLine(t *testing.T) {
 	for failure, lines := range map[error]int{ErrPrinted: 0, errors.New("signal: killed"): maxCrashes} {
 		synctest.Test(t, func(t *testing.T) {
@@ -66,7 +68,8 @@ func TestAgentsOwnErrorStaysTheLastLine(t *testing.T) {
 	}
 }
 
-// TestAgentOfAPodEndsInOrder: deleting a pod is no failure of its agent. This test runs itself as the agent.
+// When its pod is deleted, the agent exits normally, and that does not count as a failure. The test binary plays the
+// agent.
 func TestAgentOfAPodEndsInOrder(t *testing.T) {
 	const key = "PICOT_TEST_RUNS"
 	if file := os.Getenv(key); file != "" {

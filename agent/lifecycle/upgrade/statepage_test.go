@@ -16,7 +16,7 @@ import (
 	"picot.dev/picot/internal/optiontest"
 )
 
-// unixPair is a connection and its other end.
+// unixPair returns the two ends of a Unix socket connection.
 func unixPair(t *testing.T) (a, b *net.UnixConn) {
 	t.Helper()
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -36,8 +36,8 @@ func unixPair(t *testing.T) (a, b *net.UnixConn) {
 	return conns[0], conns[1]
 }
 
-// Who waits for the state learns that it is written, also by one who is gone since,
-// that the writer is gone without, or that nothing comes.
+// A new agent that waits for the old agent's state gets the state if it was written, even if the old agent has exited
+// since. It gets EOF if the old agent exited without writing, and otherwise a timeout.
 func TestStateIsAwaited(t *testing.T) {
 	h := &fastpath.Handover{Config: optiontest.Override(fastpath.DefaultConfig(), fastpath.Config{Workers: 1, MaxPorts: 2})}
 	for name, c := range map[string]struct {
@@ -45,10 +45,10 @@ func TestStateIsAwaited(t *testing.T) {
 		within      time.Duration
 		want        error
 	}{
-		"written":                    {write: true, within: time.Minute},
-		"written by one who is gone": {write: true, gone: true, within: time.Minute},
-		"gone":                       {gone: true, within: time.Minute, want: io.EOF},
-		"nothing comes":              {within: 10 * time.Millisecond, want: os.ErrDeadlineExceeded},
+		"written":                              {write: true, within: time.Minute},
+		"written before the old agent exited":  {write: true, gone: true, within: time.Minute},
+		"the old agent exited without writing": {gone: true, within: time.Minute, want: io.EOF},
+		"nothing comes":                        {within: 10 * time.Millisecond, want: os.ErrDeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			page, err := newStatePage(h)
@@ -65,10 +65,10 @@ func TestStateIsAwaited(t *testing.T) {
 				}
 			}()
 			if err := page.await(newer, c.within); !errors.Is(err, c.want) {
-				t.Errorf("%v, want %v", err, c.want)
+				t.Errorf("await returned %v, want %v", err, c.want)
 			}
 			if !page.take() || page.take() {
-				t.Error("the token can be taken once")
+				t.Error("take must succeed exactly once")
 			}
 			if err := page.close(); err != nil {
 				t.Error(err)

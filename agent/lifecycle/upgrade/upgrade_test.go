@@ -26,7 +26,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// pair are the two ends of a conversation.
+// pair returns the two ends of a Unix socket connection.
 func pair(t *testing.T) (ours, theirs *net.UnixConn) {
 	t.Helper()
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -46,7 +46,8 @@ func pair(t *testing.T) (ours, theirs *net.UnixConn) {
 	return ends[0], ends[1]
 }
 
-// An agent leaves for who means it and still waits, for no one else.
+// A running agent exits on request only if the requester is of the same node and network namespace, names no other
+// agent instance, and is still connected.
 func TestWhoMayHaveAnAgentLeave(t *testing.T) {
 	for name, c := range map[string]struct {
 		hello   hello
@@ -54,11 +55,11 @@ func TestWhoMayHaveAnAgentLeave(t *testing.T) {
 		leaves  bool
 	}{
 		"of another node":         {hello: hello{Node: "node2"}},
-		"means another agent":     {hello: hello{Node: "node1", Instance: "another"}},
+		"names another agent":     {hello: hello{Node: "node1", Instance: "another"}},
 		"of another namespace":    {hello: hello{Node: "node1", Home: environment{Cookie: 1 << 60}}},
-		"gone by now":             {hello: hello{Node: "node1"}, hangsUp: true},
+		"has disconnected":        {hello: hello{Node: "node1"}, hangsUp: true},
 		"waits":                   {hello: hello{Node: "node1"}, leaves: true},
-		"waits, means this agent": {hello: hello{Node: "node1", Instance: "this"}, leaves: true},
+		"waits, names this agent": {hello: hello{Node: "node1", Instance: "this"}, leaves: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &Server{Owner: &Owner{config: *testConfig(t)}, InLoop: atOnce}
@@ -67,19 +68,19 @@ func TestWhoMayHaveAnAgentLeave(t *testing.T) {
 				_ = theirs.Close()
 			}
 			if err := s.leave(t.Context(), ours, c.hello, func() bool { return true }); s.Replaced() != c.leaves || (err == nil) != c.leaves {
-				t.Errorf("replaced %t, error %v", s.Replaced(), err)
+				t.Errorf("wrong result: replaced %t, error %v", s.Replaced(), err)
 			}
 		})
 	}
 }
 
-// A new agent and the running agent are at environment in one place, or the text names what
-// differs, both values and the remedy; what one of them does not say fits.
+// If a new agent's environment differs from the running agent's, the message names the difference, both values and
+// the remedy. An unknown value never counts as a difference.
 func TestHomesThatDiffer(t *testing.T) {
 	here := environment{Netns: 40, Cookie: 5, PinDev: unix.Mkdev(0, 31), PinIno: 7, Boot: "b1"}
 	for name, c := range map[string]struct {
 		change func(*environment)
-		want   []string // none: they fit
+		want   []string // the texts that the message must contain; empty if the environments match
 	}{
 		"the same":             {change: func(*environment) {}},
 		"nothing is known":     {change: func(h *environment) { *h = environment{} }},
@@ -94,7 +95,7 @@ func TestHomesThatDiffer(t *testing.T) {
 			c.change(&newer)
 			got := newer.differs(here)
 			if (got == "") != (len(c.want) == 0) {
-				t.Fatalf("%q", got)
+				t.Fatalf("differs returned %q; want a message only for different environments", got)
 			}
 			for _, want := range c.want {
 				if !strings.Contains(got, want) {
@@ -120,8 +121,8 @@ func testConfig(t testing.TB) *Config {
 	return c
 }
 
-// Whether an agent lives the pins' lock says. A process that ends is waited for,
-// and a directory that a cleanup removed meanwhile is made again.
+// The lock on the pin directory shows whether an agent runs. lockPins waits for an agent that is exiting, and
+// recreates the directory if a cleanup has removed it meanwhile.
 func TestLockOfThePins(t *testing.T) {
 	c := testConfig(t)
 	held, err := lockPins(c, 0)
@@ -129,31 +130,30 @@ func TestLockOfThePins(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := lockPins(c, 0); !errors.Is(err, ErrRuns) {
-		t.Errorf("alongside a living one: %v", err)
+		t.Errorf("while an agent holds the lock: got %v, want ErrRuns", err)
 	}
 	ending := held
 	time.AfterFunc(50*time.Millisecond, func() { _ = ending.Close() })
 	held, err = lockPins(c, time.Minute)
 	if err != nil {
-		t.Fatalf("after it ended: %v", err)
+		t.Fatalf("lockPins failed after the holder exited: %v", err)
 	}
 	if err := os.Remove(c.PinDir()); err != nil {
 		t.Fatal(err)
 	}
 	next, err := lockPins(c, 0)
 	if err != nil {
-		t.Fatalf("after a cleanup: %v", err)
+		t.Fatalf("lockPins failed after a cleanup: %v", err)
 	}
 	if _, err := lockPins(c, 0); !errors.Is(err, ErrRuns) {
-		t.Errorf("alongside it: %v", err)
+		t.Errorf("while the new directory is locked: got %v, want ErrRuns", err)
 	}
 	if err := errors.Join(held.Close(), next.Close()); err != nil {
 		t.Error(err)
 	}
 }
 
-// What answers at the takeover socket and is no agent keeps none from starting,
-// and lets none start alongside a running agent.
+// If another program listens on the takeover socket, an agent can still start, but not while another agent runs.
 func TestOtherProgramsAtTheTakeoverSocket(t *testing.T) {
 	for name, answer := range map[string]string{
 		"hangs up": "", "garbage": "garbage in, garbage out", "a huge message": "\x04\x00\x00\x00x", "an empty message": "\x00\x00\x00\x00",
@@ -177,22 +177,21 @@ func TestOtherProgramsAtTheTakeoverSocket(t *testing.T) {
 			}()
 			older, pins, err := takeOverOrLock(c)
 			if older != nil || pins == nil || err != nil {
-				t.Fatalf("no one lives: %v, %v, %v", older, pins, err)
+				t.Fatalf("without a running agent, want only the lock, got %v, %v, %v", older, pins, err)
 			}
 			defer pins.Close()
 			if name != "garbage" {
-				return // one wait for a running agent is enough
+				return // the check below waits for a timeout, so run it for one case only
 			}
 			if _, err := stopOldAndLock(c, ""); !errors.Is(err, ErrRuns) {
-				t.Errorf("another process lives: %v", err)
+				t.Errorf("while another process holds the lock: got %v, want ErrRuns", err)
 			}
 		})
 	}
 }
 
-// A new agent that found a socket whose device had just gone asks the old agent
-// again, which then is the one it takes over from; if there is none any more it
-// reports it.
+// If a socket's device disappears during a takeover, the new agent restarts the takeover with a new connection to the
+// old agent. If the old agent has exited, it gets ErrOldEnded.
 func TestTakeoverBeginsAgain(t *testing.T) {
 	c := testConfig(t)
 	engine, err := fastpath.New(c.Engine)
@@ -219,8 +218,9 @@ func TestTakeoverBeginsAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := b.old
-	if again == first || !first.closed || again.offer.Instance != c.Instance || b.pins != again.pins || again.mem == nil || b.OldEnded() {
-		t.Errorf("first %+v, then %+v", first, again)
+	reconnected := again != first && first.closed && again.offer.Instance == c.Instance
+	if !reconnected || b.pins != again.pins || again.mem == nil || b.OldEnded() {
+		t.Errorf("the takeover did not restart properly: the first connection is %+v, the second %+v", first, again)
 	}
 	cancel()
 	stop()
@@ -228,17 +228,17 @@ func TestTakeoverBeginsAgain(t *testing.T) {
 		t.Error(err)
 	}
 	if err := b.restartTakeover(unix.EBUSY); !errors.Is(err, ErrOldEnded) || !again.closed {
-		t.Errorf("the old agent ended: %v", err)
+		t.Errorf("after the old agent exited: got %v, want ErrOldEnded and a closed connection", err)
 	}
-	pins, err := lockPins(c, 0) // nothing of it is held any more
+	pins, err := lockPins(c, 0) // succeeds only if the failed takeover has released the lock
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = pins.Close()
 }
 
-// A killed agent's socket takes connections until the kernel has closed all its descriptors: it must not
-// keep the next agent from starting. One that lives and says nothing does.
+// A killed agent's socket accepts connections until the kernel has closed all its descriptors. That must not block
+// the next agent. But the socket of a running agent counts as in use, even if that agent does not answer.
 func TestControlSocketOfADeadProcessIsFree(t *testing.T) {
 	for name, c := range map[string]struct {
 		close bool
@@ -262,7 +262,7 @@ func TestControlSocketOfADeadProcessIsFree(t *testing.T) {
 				accepted <- conn
 			}()
 			if got := inUse(path, c.wait); got != c.want {
-				t.Errorf("held %v, want %v", got, c.want)
+				t.Errorf("inUse returned %v, want %v", got, c.want)
 			}
 			_ = (<-accepted).Close()
 		})
@@ -298,16 +298,16 @@ func TestSuccessorListensWhileTheOldAgentStillRuns(t *testing.T) {
 	conn.Close()
 	endNew()
 	if _, err := os.Stat(path); err == nil {
-		t.Error("the socket is still there")
+		t.Error("the socket file still exists after the new agent ended")
 	}
 }
 
-// A user without root who binds the name of the namespace's lock neither keeps the agent from starting
-// nor passes for it. Root's process does both.
+// A non-root process that binds the name of the namespace's lock cannot block the agent's start or pose as an agent.
+// A root process can.
 func TestLocalUserCannotBlockTheStart(t *testing.T) {
 	for name, x := range map[string]struct {
 		uid     uintptr
-		backlog int // -1: it does not listen
+		backlog int // the listen backlog, or -1 if the socket does not listen
 		want    error
 	}{"binds": {65534, -1, nil}, "listens": {65534, 10, nil}, "has no room": {65534, 0, nil}, "root": {0, 10, ErrRuns}} {
 		t.Run(name, func(t *testing.T) {
@@ -335,7 +335,7 @@ func TestLocalUserCannotBlockTheStart(t *testing.T) {
 	}
 }
 
-// No bytes at the takeover socket crash an agent, or make it leave for another node.
+// No input on the takeover socket crashes the agent, or makes it exit for an agent of another node.
 func FuzzTakeoverSocket(f *testing.F) {
 	for _, h := range []hello{{Node: "node1", Leave: true}, {Format: takeoverFormat, Node: "node1", Geometry: "other", Home: environment{Boot: "b"}}} {
 		var b bytes.Buffer
@@ -353,17 +353,17 @@ func FuzzTakeoverSocket(f *testing.F) {
 		ours, theirs := pair(t)
 		_, _ = theirs.Write(sent[:min(len(sent), 4096)])
 		if len(sent) < 4 || int(binary.BigEndian.Uint32(sent)) > min(len(sent), 4096)-4 {
-			_ = theirs.CloseWrite() // or the agent waits for the rest
+			_ = theirs.CloseWrite() // otherwise the agent would wait for the rest of the message
 		}
 		_ = s.handOver(t.Context(), ours)
 		if s.Replaced() && !bytes.Contains(sent, []byte("node1")) {
-			t.Error("the agent left")
+			t.Error("the agent gave up the node for a request that does not name it")
 		}
 	})
 }
 
-// A second start of the same build is refused also if the running agent's loop is slow, and the new one
-// needs long to read its own program.
+// The running agent refuses a second start of the same build, even if its event loop is slow and the new agent takes
+// long to read its own binary.
 func TestBusyAgentStillAnswers(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t)

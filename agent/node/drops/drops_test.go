@@ -29,7 +29,7 @@ func TestDropsCountForOneMinute(t *testing.T) {
 		{"its counter begins again", 15, counters{a: 1007, b: 1}, 28},
 		{"it is gone", 60, counters{a: 1007}, 28},
 		{"a minute after the first", 65, counters{a: 1007}, 21},
-		{"after all", 75, counters{a: 1007}, 0},
+		{"after all drops have expired", 75, counters{a: 1007}, 0},
 	} {
 		current, reason := reading{}, int(walk.ReasonSpoofedIP)
 		for device, n := range c.counters {
@@ -38,7 +38,7 @@ func TestDropsCountForOneMinute(t *testing.T) {
 		d.read(time.Unix(c.second, 0), func() reading { return current })
 		sum := d.lastMinute(current)
 		if got := sum[a][reason] + sum[b][reason]; got != c.want {
-			t.Errorf("%s: %d, want %d", c.name, got, c.want)
+			t.Errorf("%s: %d drops in the last minute, want %d", c.name, got, c.want)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestExpectedDropsAreLeftOut(t *testing.T) {
 		got := reading{}
 		got.count(fastpath.UplinkDevice(0), c)
 		if counted := len(got) > 0; counted == (r.Info().Severity == walk.Expected) {
-			t.Errorf("%v counts: %t", r, counted)
+			t.Errorf("the drop reason %v is counted: %t, want the opposite", r, counted)
 		}
 	}
 }

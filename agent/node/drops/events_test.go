@@ -21,7 +21,7 @@ func TestWorkloadsCauseFewEvents(t *testing.T) {
 		name             string
 		namespaces, pods int
 		varies           bool
-		atLeast, atMost  int // the Events in one hour
+		atLeast, atMost  int // bounds for the number of Events in one hour
 		othersKeepTheirs bool
 	}{
 		{"one flow", 1, 1, false, 3, 3, true},
@@ -56,7 +56,7 @@ func TestWorkloadsCauseFewEvents(t *testing.T) {
 		}
 		l.expire(now.Add(2 * time.Hour))
 		if len(l.recorded)+len(l.budgets) > 0 {
-			t.Errorf("%s: state remains: %v", c.name, l)
+			t.Errorf("%s: the limiter still has state after two hours: %v", c.name, l)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func TestDiscoveryIsNoWarningAndHidesNone(t *testing.T) {
 		l.allow(now, e.Namespace, fmt.Sprint(i), walk.DroppedFlow{Port: table.NewPortID(i+1, 1), Cause: walk.CauseMulticast, Protocol: protocol.MDNS})
 	}
 	if !l.allow(now, e.Namespace, e.Name, walk.DroppedFlow{Cause: walk.CauseMulticast, Protocol: protocol.VRRP}) {
-		t.Error("the discovery of many pods hides a warning")
+		t.Error("Events about the discovery traffic of many pods suppressed a warning")
 	}
 	for id, warning := range map[protocol.ID]bool{protocol.MDNS: false, protocol.LLMNR: false, protocol.SSDP: false, protocol.VRRP: true, protocol.Unknown: true} {
 		d := walk.DroppedFlow{Reason: walk.ReasonSegment, Protocol: id}

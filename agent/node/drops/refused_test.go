@@ -15,9 +15,10 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// play returns the state after each sample: B if the port is blocked, f if it has only a finding, and else a dot.
-// In the script, x stands for forged frames, o for requests outside the prefixes, g for a good frame, X and O for
-// both kinds together, and a dot for silence. c changes the port's security, and s makes the port a migration's target.
+// play runs a script with one letter per sample, and returns the port's state after each: B if it is blocked, f if it
+// only has a finding, and otherwise a dot. In the script, x is forged frames, o is requests outside the prefixes, and
+// g is a good frame. X and O are x and o together with a good frame, and a dot is silence. c changes the port's
+// security settings, and s makes the port the target of a migration.
 func play(script string) string {
 	var port table.Port
 	var counters fastpath.Counters
@@ -72,7 +73,7 @@ func TestPortIsBlockedOnlyWhileNothingPasses(t *testing.T) {
 	}
 }
 
-// Each change is a write of the endpoint's status.
+// A workload cannot toggle its port's readiness often, because each change causes a write of the endpoint's status.
 func TestWorkloadCannotChangeItsReadinessOften(t *testing.T) {
 	for period := 1; period < 200; period++ {
 		script := strings.Repeat(strings.Repeat("x", period)+"g", 720)[:time.Hour/dropsEvery]
@@ -95,7 +96,7 @@ func TestWorkloadCannotChangeItsFindingOften(t *testing.T) {
 		texts[s.found.Cause] = true
 	}
 	if len(texts) < 2 || len(texts) > 10 {
-		t.Errorf("the finding had %d texts in an hour", len(texts))
+		t.Errorf("the finding had %d different texts in an hour, want 2 to 10", len(texts))
 	}
 }
 

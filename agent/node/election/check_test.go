@@ -13,10 +13,10 @@ import (
 // lan simulates the hosts behind the external port.
 type lan struct {
 	up         []packet.IP // the hosts that answer
-	onlyProbes bool        // true if they ignore requests from a link-local address
+	onlyProbes bool        // true if the hosts ignore requests from a link-local address
 	known      []packet.IP // the hosts that the holder has learned
-	wanted     []packet.IP // the addresses for which members keep asking
-	talking    packet.IP   // the address from which broadcasts keep coming
+	wanted     []packet.IP // the addresses that the network's workloads keep trying to resolve
+	talking    packet.IP   // the address of a host that keeps sending broadcasts
 
 	requests, broadcasts, probes int
 }
@@ -26,14 +26,18 @@ type nic struct {
 	check         Check
 	deaf, mute    bool // true if the switch drops the frames to the node, or those from it
 	answered      Host
-	report, ahead Report // what the other nodes read in this round and in the next
+	report, ahead Report // the reports that the other nodes read in this round and in the next
 }
 
 func (n *nic) cut() { n.deaf, n.mute = true, true }
 
-var server, router, nobody = packet.IPFrom4(200), packet.IPFrom4(254), packet.IPFrom4(99)
+var (
+	server = packet.IPFrom4(200)
+	router = packet.IPFrom4(254)
+	nobody = packet.IPFrom4(99)
+)
 
-// checkLink runs a round of a node's check.
+// checkLink runs one round of a node's check of the external link.
 func (c *cluster) checkLink(n *node) {
 	f := LinkFacts{
 		Open: n.open, Answered: n.answered, Outside: func(ip packet.IP) bool { return ip != packet.IP{} },
@@ -57,14 +61,15 @@ func (c *cluster) checkLink(n *node) {
 		if r.Probe {
 			c.probes++
 		}
-		if !n.deaf && !n.mute && slices.Contains(c.up, r.Target) && (r.Probe || !c.onlyProbes) {
+		connected := !n.deaf && !n.mute
+		if connected && slices.Contains(c.up, r.Target) && (r.Probe || !c.onlyProbes) {
 			n.answered = Host{r.Target, packet.MAC{2}}
 		}
 	}
 	n.report, n.ahead = n.ahead, n.check.Report()
 }
 
-// meet lets the holder find the server.
+// meet runs the cluster until the holder of the external port has found the server on the LAN.
 func (c *cluster) meet() {
 	c.up = []packet.IP{server}
 	c.wanted = []packet.IP{server}
@@ -73,16 +78,17 @@ func (c *cluster) meet() {
 	c.run(10 * time.Second)
 }
 
-// wantLost checks which nodes report that no outside host answers. If the holder does, the Lease must record that too.
+// wantLost fails the test unless exactly the given nodes report that no outside host answers. If the holder is one of
+// them, the Lease must record that too.
 func (c *cluster) wantLost(nodes ...*node) {
 	c.t.Helper()
 	for _, n := range c.nodes {
 		if want := slices.Contains(nodes, n); n.check.Lost() != want {
-			c.t.Errorf("%s is lost: %t", n.name, !want)
+			c.t.Errorf("%s reports that no outside host answers: %t, want the opposite", n.name, !want)
 		}
 	}
 	if (c.lease.Reason != "") != slices.Contains(nodes, c.holder()) {
-		c.t.Errorf("the Lease is %+v", c.lease)
+		c.t.Errorf("the Lease must have a reason exactly if its holder is cut off from the link, got %+v", c.lease)
 	}
 }
 
@@ -160,7 +166,8 @@ func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
 		if c.requests > 0 {
 			t.Errorf("%d requests on a link without known hosts", c.requests)
 		}
-		// The holder's own answers make the requests of members look like those of a host.
+		// The holder answers for absent addresses, so the workloads' requests can look like traffic from an outside
+		// host.
 		c.wanted = []packet.IP{nobody}
 		c.talking = nobody
 		c.stays(h)
@@ -179,7 +186,8 @@ func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
 		}
 		c.wantLost()
 
-		// The only host goes and returns in silence, at every phase of the nodes' requests.
+		// The only host leaves and returns without announcing itself. Vary the time away, to hit every phase of the
+		// nodes' requests.
 		term := c.lease.Term
 		for away := Round; away < 30*time.Second; away += Round {
 			c.up = nil
@@ -210,7 +218,7 @@ func TestACandidateWithoutTheVLANIsReportedAndChosenLast(t *testing.T) {
 			c.kill(h)
 			c.settles(takeoverWithin, h)
 			if c.holder() != good {
-				t.Errorf("%s has taken the port", c.lease.Node)
+				t.Errorf("%s has taken the port, want the node that reaches the VLAN", c.lease.Node)
 			}
 		})
 	}
@@ -222,13 +230,14 @@ func TestNoProbeIsSentWhileAHostChecksItsAddress(t *testing.T) {
 		f := LinkFacts{Open: true, Probing: true, Wanted: []packet.IP{server}, Outside: func(ip packet.IP) bool { return ip == server }, Known: func() []packet.IP { return nil }}
 		for _, r := range c.Step(f) {
 			if r.Probe {
-				t.Fatalf("round %d: %+v", c.round, r)
+				t.Fatalf("round %d: unexpected probe %+v", c.round, r)
 			}
 		}
 	}
 }
 
-// A switch with ARP inspection can drop the checks and still pass the traffic of members.
+// A holder does not report a lost link while traffic arrives. A switch with ARP inspection can drop the holder's
+// checks and still pass the workloads' traffic.
 func TestAHolderIsNotLostWhileTrafficArrives(t *testing.T) {
 	for _, traffic := range []bool{false, true} {
 		var c Check
@@ -236,7 +245,7 @@ func TestAHolderIsNotLostWhileTrafficArrives(t *testing.T) {
 			c.Step(LinkFacts{Open: true, Traffic: traffic, Outside: func(ip packet.IP) bool { return ip == server }, Known: func() []packet.IP { return []packet.IP{server} }})
 		}
 		if c.Lost() == traffic {
-			t.Errorf("traffic: %t, lost: %t", traffic, c.Lost())
+			t.Errorf("traffic arrives: %t, the link counts as lost: %t; want them to differ", traffic, c.Lost())
 		}
 	}
 }

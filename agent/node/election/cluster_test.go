@@ -26,7 +26,7 @@ type node struct {
 
 	lease         external.Lease // the node's cache of the Lease
 	listed, open  bool
-	asked, before []string // the nodes that it asked in the last round, and in the round before
+	asked, before []string // the nodes that this node queried in the last round, and in the round before
 	opens         int
 	announcements int
 }
@@ -86,7 +86,8 @@ func (c *cluster) store(l external.Lease) {
 	c.lease, c.lease.Version = l, strconv.Itoa(c.version)
 }
 
-// step runs one round on all nodes. They all see the Lease of the round's start, so their writes can conflict.
+// step runs one election round on all nodes. All nodes see the Lease as it was at the start of the round, so their
+// writes can conflict.
 func (c *cluster) step() {
 	watched := c.lease
 	for _, n := range c.nodes {
@@ -108,7 +109,9 @@ func (c *cluster) step() {
 		if a.Announce {
 			n.announcements++
 		}
-		n.open, n.asked, n.before = a.Open, a.Ask, n.asked
+		n.open = a.Open
+		n.before = n.asked
+		n.asked = a.Ask
 	}
 	c.mostActive = max(c.mostActive, len(c.active()))
 }
@@ -129,14 +132,15 @@ func (c *cluster) facts(n *node) Facts {
 	return f
 }
 
-// write applies the rules of the API server and of the admission policy picot-lease.
+// write stores a node's Lease, with the API server's version check and the rules of the admission policy picot-lease.
 func (c *cluster) write(n *node, l external.Lease) {
 	c.writes++
 	if n.lease.Version != c.lease.Version {
 		return
 	}
-	foreign := (l.Node != n.name && l.Node != "") || (l.Node == "" && c.lease.Node != "" && c.lease.Node != n.name)
-	if foreign && l.Holder != c.lease.Holder {
+	namesAnother := l.Node != n.name && l.Node != ""
+	releasesAnother := l.Node == "" && c.lease.Node != "" && c.lease.Node != n.name
+	if (namesAnother || releasesAnother) && l.Holder != c.lease.Holder {
 		c.t.Fatalf("%s replaces %+v by %+v, which the admission policy refuses", n.name, c.lease, l)
 	}
 	c.store(l)
@@ -167,7 +171,10 @@ func (c *cluster) settles(within time.Duration, except ...*node) {
 	for range within / Round {
 		c.step()
 		if h := c.holder(); h != nil && h.open && !slices.Contains(except, h) && !slices.ContainsFunc(c.nodes, func(n *node) bool {
-			return n.election != nil && !slices.Contains(except, n) && (n.election.Holder() != c.lease.Holder || (n.open && n != h))
+			if n.election == nil || slices.Contains(except, n) {
+				return false
+			}
+			return n.election.Holder() != c.lease.Holder || (n.open && n != h)
 		}) {
 			return
 		}
@@ -189,7 +196,7 @@ func (c *cluster) stays(h *node) (writes int) {
 	return c.writes - writes
 }
 
-// quiet is like stays, and also allows no write.
+// quiet is like stays, but also fails the test if any node writes the Lease.
 func (c *cluster) quiet(h *node) {
 	c.t.Helper()
 	c.run(time.Second)

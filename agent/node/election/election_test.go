@@ -15,7 +15,8 @@ import (
 // takeoverWithin leaves three of the promised ten seconds for the API server and for opening the port.
 const takeoverWithin = 7 * time.Second
 
-// inClusters runs a test in settled clusters of several sizes, from the size "least". The node h is the holder.
+// inClusters runs a test in stable clusters of several sizes, with at least "least" nodes. The node h holds the
+// Lease.
 func inClusters(t *testing.T, least int, test func(t *testing.T, c *cluster, h *node)) {
 	for _, size := range []int{1, 2, 3, 10} {
 		for _, network := range []string{"red", "blue"} {
@@ -156,9 +157,9 @@ func TestASplitUnderlayMovesNothing(t *testing.T) {
 			n.island = i % 2
 		}
 		if len(c.nodes) == 3 && h == c.nodes[1] {
-			c.nodes[0].island = 1 // a holder that is alone is the subject of the next test
+			c.nodes[0].island = 1 // isolate another node; the next test covers an isolated holder
 		}
-		// Each challenge is one write of each candidate at most, and one of the holder.
+		// Each challenge costs at most one Lease write per candidate, and one by the holder.
 		if writes, most := c.stays(h), 4*len(c.nodes); writes > most {
 			t.Errorf("%d writes in half a minute, want at most %d", writes, most)
 		}
@@ -239,7 +240,7 @@ func TestAStaleHolderThatIsCutOffAnnouncesNothing(t *testing.T) {
 		c.start(h, saved)
 		c.quiet(c.holder())
 		if h.announcements > 0 {
-			t.Error("the former holder drew the inside MACs to its port")
+			t.Error("the former holder announced the inside MACs on its port")
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// askedLink counts the requests that reach all hosts of the link, by their target.
+// askedLink counts the ARP and ND requests that are sent to all hosts on the link, by target address.
 type askedLink struct {
 	device.Listener
 	asked map[packet.IP]int
@@ -51,7 +51,7 @@ func TestALearnedMACIsNotAnnouncedFromTheCheckpoint(t *testing.T) {
 	n := newEdgeNode(t, 0, d)
 	n.run(10 * time.Second)
 	if len(n.sent) != 1 || n.sent[static] == 0 {
-		t.Fatalf("before the API server has answered, the announcements are %v", n.sent)
+		t.Fatalf("before the API server has answered, want only the static MAC announced, got %v", n.sent)
 	}
 	d = model.Delta{}
 	d.SetBinding(model.MACKey("red", left), nil)
@@ -59,14 +59,14 @@ func TestALearnedMACIsNotAnnouncedFromTheCheckpoint(t *testing.T) {
 	n.OnUpdate(&manager.Update{Listed: true})
 	n.run(10 * time.Second)
 	if n.sent[stays] != announceTimes || n.sent[left] > 0 {
-		t.Errorf("afterwards they are %v", n.sent)
+		t.Errorf("after the API server has answered, wrong announcements: %v", n.sent)
 	}
 }
 
 func TestAHolderAsksTheLinkForALearnedMACThatHasLeft(t *testing.T) {
 	mac := packet.MAC{2, 0, 0, 0, 0, 1}
 	type change struct {
-		address bool // false for the FDBEntry
+		address bool // true if the change is to the address's binding, false if to the MAC's
 		to      *model.Binding
 	}
 	outside := model.ExternalEndpoint("red")

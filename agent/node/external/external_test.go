@@ -28,7 +28,7 @@ import (
 )
 
 // edgeNode is the only node of a cluster, in simulated time. It holds the external port of the network red. It also
-// stands in for the API server, the workers and the other nodes.
+// simulates the API server, the workers and the other nodes.
 type edgeNode struct {
 	*Manager
 	kernel   *interruptedKernel
@@ -79,7 +79,7 @@ func (n *edgeNode) Send(_ int, frame []byte) error {
 	return nil
 }
 
-// newEdgeNode returns a node that has just opened the port. The delta d may hold the network's bindings.
+// newEdgeNode returns a node that has just opened its external port. The delta d may contain the network's bindings.
 func newEdgeNode(t *testing.T, vlan uint16, d model.Delta) *edgeNode {
 	n := &edgeNode{kernel: &interruptedKernel{Kernel: devicetest.New()}, now: time.Now(), sent: map[packet.MAC]int{}}
 	c := manager.Config{
@@ -137,7 +137,7 @@ func TestADeletedNetworkLeavesNothingOnItsHolder(t *testing.T) {
 	}
 }
 
-// A candidate needs the VLAN device to check the link.
+// A candidate for the external port keeps its VLAN device, because it needs the device to check the link.
 func TestACandidateHasItsVLANDeviceWhileItIsSelected(t *testing.T) {
 	n := newEdgeNode(t, 7, model.Delta{})
 	n.lease.Holder = model.Holder{Node: "other", Term: n.lease.Term + 1}
@@ -205,7 +205,8 @@ func TestAHolderWithoutFileDescriptorsReportsAClosedPort(t *testing.T) {
 	}
 }
 
-// The guard blocks the node's own traffic on a device. So it must go when an administrator gives the device an address.
+// The guard blocks the node's own traffic on a device. So the agent must remove it when an administrator gives the
+// device an address.
 func TestADeviceIsGuardedOnlyWhileTheNodeDoesNotUseIt(t *testing.T) {
 	n := newEdgeNode(t, 0, model.Delta{})
 	for _, step := range []struct {

@@ -17,10 +17,10 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// snooper is a switch that counts the MLD reports of a node.
+// snooper simulates a switch with MLD snooping, and counts the node's MLD reports.
 type snooper struct {
 	queries [][]byte
-	others  [][]byte       // ARP and ND between other hosts
+	others  [][]byte       // ARP and ND frames between other hosts, which the node overhears
 	v1, v2  map[string]int // the number of reports of each group
 	frames  int
 }
@@ -61,7 +61,7 @@ func (s *snooper) Send(frame []byte) error {
 	return nil
 }
 
-// query queues a query for a group. It has the headers of a report.
+// query queues an MLD query for a group. It builds the frame from a report, which has the same headers.
 func (s *snooper) query(version int, group string) {
 	const headers = 62
 	b, n := make([]byte, arpnd.ReportLen), 20+4*version
@@ -86,7 +86,7 @@ func TestAHolderReportsTheInsideGroupsAtALimitedRate(t *testing.T) {
 	for i := range members {
 		d.SetBinding(key(1+i), inside)
 	}
-	d.SetBinding(key(1<<24+1), inside) // in the same group as the first member
+	d.SetBinding(key(1<<24+1), inside) // this address has the same solicited-node group as the first one
 	n := newEdgeNode(t, 0, d)
 	s := &n.kernel.link
 	want := func(what string, within time.Duration, v1, v2 int) {

@@ -17,7 +17,7 @@ func TestOnlyTheARPProbesOfHostsPauseTheCheck(t *testing.T) {
 		b := make([]byte, arpnd.ProbeLen)
 		n.kernel.link.others = [][]byte{b[:arpnd.BuildProbe(b, arpnd.Prober{MAC: from}, packet.IPFrom4(10<<24|1), packet.Broadcast)]}
 		if got := n.linkFacts(n.all["red"], &network).Probing; got != want {
-			t.Errorf("a probe from %v pauses the check: %t", from, got)
+			t.Errorf("a probe from %v pauses the check: %t, want the opposite", from, got)
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// rig is a manager with real tables and one port, on a clock of its own.
+// rig is a manager with real tables, one port and a simulated clock.
 type rig struct {
 	*Manager
 	t        *testing.T
@@ -31,7 +31,7 @@ type rig struct {
 	endpoint model.Endpoint
 	port     table.Port
 
-	answers model.Groups // the host reports these when it is asked in their VLAN
+	answers model.Groups // the groups that the host reports when it gets a query in their VLAN
 	queries int
 	writes  int
 	wanted  map[model.Key]model.Groups
@@ -106,7 +106,7 @@ func (r *rig) report(c group.Change, g model.Groups) {
 	}
 }
 
-// run does what the event loop does for that long: it calls Apply only when the manager asks for it.
+// run simulates the event loop for the duration d. It calls Apply only when the manager asks for it.
 func (r *rig) run(d time.Duration) {
 	for end := r.now.Add(d); r.now.Before(end); r.now = r.now.Add(50 * time.Millisecond) {
 		if r.ReadReports(r.now) || (!r.due.IsZero() && !r.now.Before(r.due)) {
@@ -115,7 +115,7 @@ func (r *rig) run(d time.Duration) {
 	}
 }
 
-// want runs for d, and checks the groups of the FDBEntries.
+// want advances the time by d, and fails the test unless the FDBEntries then list the given groups.
 func (r *rig) want(d time.Duration, want string) {
 	r.t.Helper()
 	r.run(d)
@@ -144,7 +144,7 @@ func TestMembersStayWhileTheyAnswerAndCauseNoWrite(t *testing.T) {
 	r.writes, r.queries = 0, 0
 	r.run(20 * group.QueryInterval)
 	if r.writes != 0 || r.queries != 20*4 {
-		t.Errorf("%d writes and %d queries", r.writes, r.queries)
+		t.Errorf("got %d writes and %d queries, want no write and 80 queries", r.writes, r.queries)
 	}
 	r.answers = "ff02::fb"
 	r.want(group.QueryInterval, "1=239.1.1.1,239.2.2.2@100,ff02::fb")
@@ -194,7 +194,7 @@ func TestMembershipEnds(t *testing.T) {
 			r.queries = 0
 			r.want(2*group.QueryInterval, "")
 			if r.queries != 0 || !r.due.IsZero() {
-				t.Errorf("%d queries, and more work at %v", r.queries, r.due)
+				t.Errorf("got %d queries and more work scheduled at %v, want neither", r.queries, r.due)
 			}
 		})
 	}
@@ -232,7 +232,7 @@ func TestEndpointWithoutMACUsesOneLearnedEntry(t *testing.T) {
 	r.setEndpoint()
 	r.setEntry(5, "n1", 7, "")
 	r.want(5*time.Second, "5=239.1.1.1")
-	r.answers = "239.2.2.2" // a second host arrives
+	r.answers = "239.2.2.2" // a second host appears behind the port and joins another group
 	r.setEntry(2, "n1", 7, "")
 	r.want(2*time.Second, "5=239.1.1.1,239.2.2.2")
 	r.setEntry(5, "n2", 7, "")
@@ -245,24 +245,24 @@ func TestOnePortHasFewGroupsAndCausesFewWrites(t *testing.T) {
 		return model.Groups(netip.AddrFrom4([4]byte{239, 1, byte(i >> 8), byte(i)}).String())
 	}
 	r.writes, r.queries = 0, 0
-	for i := range 1200 { // one minute
+	for i := range 1200 { // 1200 steps of 50 ms are one minute
 		r.report(group.Join, nth(i))
 		r.report(group.Leave, nth(i))
 		r.run(50 * time.Millisecond)
 		if g := r.wanted[entryKey(1)]; len(r.ports[r.port.ID].joined) > model.MaxGroups || !strings.Contains(string(g), "239.0.0.0") {
-			t.Fatalf("the port has %v", g)
+			t.Fatalf("the port has too many groups or has lost its first one: %v", g)
 		}
 	}
 	if r.writes > writeBurst+20 || r.queries > 2*61 {
-		t.Errorf("%d writes and %d queries", r.writes, r.queries)
+		t.Errorf("%d writes and %d queries exceed the rate limits", r.writes, r.queries)
 	}
 	r.want(10*time.Second, "1=239.0.0.0")
 	if f := r.Findings(); len(f) != 1 || !strings.Contains(f[0].Cause, "refused the group 239.1.0.31 in Network red") {
-		t.Errorf("findings %v", f)
+		t.Errorf("the findings are %v, want one about the refused group", f)
 	}
 	r.run(group.MembershipInterval)
 	if len(r.Findings()) > 0 {
-		t.Errorf("later findings %v", r.Findings())
+		t.Errorf("the findings did not expire: %v", r.Findings())
 	}
 }
 
@@ -275,19 +275,19 @@ func TestWithManifestsAnUnlistedJoinIsAFinding(t *testing.T) {
 	r.setEntry(1, "n1", 7, r.endpoint.Groups)
 	r.run(time.Second)
 	if f := r.Findings(); len(f) != 1 || !strings.Contains(f[0].Cause, "joined ff02::fb, but") || !strings.Contains(f[0].Remedy, "spec.groups") {
-		t.Errorf("findings %v", f)
+		t.Errorf("the findings are %v, want one about the unlisted group", f)
 	}
 	var rows []string
 	for _, m := range r.Members() {
 		rows = append(rows, m.Group+" "+m.Endpoint+" "+m.State)
 	}
 	if !slices.Equal(rows, []string{"239.1.1.1 default/a member", "ff02::fb default/a waiting"}) {
-		t.Errorf("rows %q", rows)
+		t.Errorf("wrong rows in the list of groups: %q", rows)
 	}
 	r.endpoint.Groups = r.answers
 	r.setEndpoint()
 	r.run(time.Second)
 	if len(r.Findings()) > 0 {
-		t.Errorf("after the remedy: %v", r.Findings())
+		t.Errorf("findings remain after the remedy: %v", r.Findings())
 	}
 }

@@ -17,10 +17,10 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// step is the time that each datagram is on its way.
+// step is the simulated one-way delay of each datagram.
 const step = 10 * time.Millisecond
 
-// cluster connects Managers by a network in memory, in simulated time.
+// cluster connects several Managers through an in-memory network, in simulated time.
 type cluster struct {
 	t        testing.TB
 	now      time.Time
@@ -28,10 +28,10 @@ type cluster struct {
 	lifetime time.Duration
 	nodes    []*node
 	inFlight []flight
-	recorded []flight          // all datagrams of the Managers
-	lose     func(flight) bool // if set, it selects the datagrams of the Managers that are lost
-	nonces   map[string]bool   // the key and the IV of each sealed packet
-	lost     int               // the packets of workloads that were sealed, but not delivered
+	recorded []flight          // every datagram that the Managers have sent
+	lose     func(flight) bool // if set, returns true for each Manager datagram that the network must drop
+	nonces   map[string]bool   // the key and IV of every encrypted packet, to detect reuse
+	lost     int               // the number of workload packets that were encrypted but not delivered
 }
 
 type flight struct {
@@ -40,15 +40,15 @@ type flight struct {
 	workload bool
 }
 
-// node is a Manager with a stand-in for its workers.
+// node is a Manager together with simulated workers.
 type node struct {
 	*Manager
 	c        *cluster
 	name     string
 	address  netip.AddrPort
 	id       Identity
-	skew     time.Duration // the error of its clock
-	busy     time.Duration // the real time that its Manager has worked in run
+	skew     time.Duration // the offset of this node's clock
+	busy     time.Duration // the real time that this node's Manager has used during run
 	ring     *esp.Keyring
 	receiver esp.Receiver
 	box      *outbox.Box[esp.Message]
@@ -88,7 +88,7 @@ func (n *node) newIdentity() {
 	}
 }
 
-// restart replaces the agent by one without sessions. In a large cluster, only the first node knows all others.
+// restart replaces the agent with one that has no sessions. In a large cluster, only the first node knows all others.
 func (n *node) restart() {
 	config := manager.Config{NodeName: n.name, KeyLifetime: n.c.lifetime, Log: slog.New(slog.DiscardHandler)}
 	n.Manager = New(config, tables.New(tables.Config{NodeName: n.name}), n.id)
@@ -117,7 +117,7 @@ func (n *node) learn(name string, object *model.Node) {
 	n.OnUpdate(&manager.Update{Desired: d})
 }
 
-// upgrade replaces the agent by one that inherits its sessions.
+// upgrade replaces the agent with one that inherits its sessions.
 func (n *node) upgrade() {
 	offered := n.Offer(n.c.now)
 	state := make([]byte, n.ring.StateLen())
@@ -127,7 +127,7 @@ func (n *node) upgrade() {
 	n.ring.Restore(state)
 }
 
-// seal returns a workload's packet for another node, or nil if there is no session.
+// seal returns an encrypted workload packet for another node, or nil if there is no session.
 func (n *node) seal(to *node) []byte {
 	s := n.ring.SessionTo(to.name)
 	if s == nil {
@@ -152,7 +152,7 @@ func (n *node) open(b []byte) esp.Verdict {
 	return v
 }
 
-// run lets time pass. With traffic, the first two nodes send each other a packet in every step.
+// run advances the time by d. If traffic is true, the first two nodes send each other a packet in every step.
 func (c *cluster) run(d time.Duration, traffic bool) {
 	for range d / step {
 		c.now = c.now.Add(step)

@@ -22,12 +22,12 @@ import (
 func TestSimultaneousHandshakesEndInOneSession(t *testing.T) {
 	c, a, b := connectedPair(t, DefaultLifetime)
 	if n := len(a.peers[b.name].sessions); n != 2 {
-		t.Fatalf("%d sessions, want one of each initiator", n)
+		t.Fatalf("%d sessions, want two: one started by each node", n)
 	}
 	sent := len(c.recorded)
 	c.run(2*keepReplaced, true)
 	if n, m := len(a.peers[b.name].sessions), len(b.peers[a.name].sessions); n != 1 || m != 1 || c.lost > 0 || len(c.recorded) > sent {
-		t.Errorf("%d and %d sessions, %d lost packets, %d further messages", n, m, c.lost, len(c.recorded)-sent)
+		t.Errorf("%d and %d sessions, %d lost packets, %d further messages; want one session each and nothing else", n, m, c.lost, len(c.recorded)-sent)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestKeysChangeWithoutLoss(t *testing.T) {
 				_, out := a.ring.SessionTo(b.name).Directions()
 				used[*out.Key] = true
 				if n := len(a.peers[b.name].sessions); n > 3*maxSessions {
-					t.Fatalf("%d sessions", n)
+					t.Fatalf("%d sessions, which is above the limit", n)
 				}
 			}
 			if c.lost > 0 || len(used) < 10 {
@@ -66,7 +66,8 @@ func TestKeysChangeWithoutLoss(t *testing.T) {
 	}
 }
 
-// Otherwise a later theft of the memory would open recorded packets, and a peer could fill the memory with sessions.
+// Ended sessions must be freed. Otherwise an attacker who later reads the memory could decrypt recorded packets, and
+// a peer could fill the memory with sessions.
 func TestEndedSessionsLeaveTheMemory(t *testing.T) {
 	c, a, b := connectedPair(t, time.Second)
 	used := map[weak.Pointer[esp.Session]]bool{}
@@ -90,7 +91,7 @@ func TestKeysChangeByVolume(t *testing.T) {
 	before := a.ring.SessionTo(b.name)
 	state := make([]byte, a.ring.StateLen())
 	a.ring.Save(state)
-	state[9+4] = maxVolume >> 32 // the volume of the first sender, after the head of the only record
+	state[9+4] = maxVolume >> 32 // sets the first sender's traffic volume, which follows the header of the only record
 	a.ring.Restore(state)
 	if before.Volume() < maxVolume {
 		t.Fatalf("the volume is only %d", before.Volume())
@@ -123,7 +124,7 @@ func TestRestartedNodeRefusesAllThatWasSentBefore(t *testing.T) {
 			old := a.seal(b)
 			b.skew = skew
 			b.restart()
-			// The attacker repeats all handshakes, in the hope that the node derives an old key again.
+			// An attacker replays all handshakes, to make the node derive an old key again.
 			for _, f := range slices.Clone(c.recorded) {
 				if f.to == b {
 					c.inFlight = append(c.inFlight, f)
@@ -210,13 +211,13 @@ func TestFailedTakeoverLeavesTheNewAgentNoSession(t *testing.T) {
 	a.upgrade()
 	heir, heirRing := a.Manager, a.ring
 
-	// The new agent has loaded the sequence numbers, but the old one keeps the token and continues.
+	// The new agent has loaded the sequence numbers, but the takeover fails and the old agent continues.
 	a.Manager, a.ring = old, oldRing
 	c.run(time.Second, true)
 	if c.lost > 0 {
 		t.Errorf("the old agent lost %d packets", c.lost)
 	}
-	// Then the new agent starts cold. seal fails the test if a nonce repeats.
+	// Then the new agent starts without inherited sessions. seal fails the test if a nonce repeats.
 	a.Manager = heir
 	a.ring = heirRing
 	a.OnUpdate(&manager.Update{DataPath: &manager.DataPath{Handshaker: a}})
@@ -232,7 +233,7 @@ func TestKeyOfLowOrderGetsNoSession(t *testing.T) {
 	sent := len(c.recorded)
 	c.run(time.Second, false)
 	if a.seal(b) != nil || len(c.recorded) > sent {
-		t.Error("the node gets packets")
+		t.Error("the agent sends packets to a node whose key has low order")
 	}
 }
 
@@ -245,20 +246,21 @@ func TestIdentityIsCreatedOnceAndStaysPrivate(t *testing.T) {
 	}
 	group.Wait()
 	if slices.ContainsFunc(ids, func(id Identity) bool { return id.Public.IsZero() || id.Public != ids[0].Public }) {
-		t.Fatalf("keys: %v", ids)
+		t.Fatalf("concurrent calls returned different or empty keys: %v", ids)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the file: %v, %v", info, err)
+		t.Errorf("the key file is %v (%v), want mode 0600", info, err)
 	}
 	if err := os.WriteFile(path, []byte("c2hvcnQ=\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := LoadIdentity(path); err == nil || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), "c2hvcnQ") {
-		t.Errorf("a damaged file: %v", err)
+		t.Errorf("for a damaged file, got %v; want an error with the path but without the contents", err)
 	}
 }
 
-// A compromised node can wrap any message, and put any terms into a valid one.
+// A compromised node can send any bytes, and put any parameters into a valid handshake message. Neither may disturb the
+// sessions between other nodes.
 func FuzzMessage(f *testing.F) {
 	f.Add([]byte{initiation}, uint32(0), byte(0), uint64(0))
 	f.Add([]byte{response}, uint32(256), byte(255), ^uint64(0))
@@ -284,8 +286,8 @@ func FuzzMessage(f *testing.F) {
 	})
 }
 
-// BenchmarkPeers measures the event loop of one node with 500 peers, each with one worker. Neither the time of the
-// peers nor that of the workers and system calls counts.
+// BenchmarkPeers measures the event loop of one node that has 500 peers with one worker each. It excludes the time
+// spent in peers, workers and system calls.
 func BenchmarkPeers(b *testing.B) {
 	const peers = 500
 	c := newCluster(b, 1+peers, DefaultLifetime)

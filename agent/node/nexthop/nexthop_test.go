@@ -26,8 +26,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// hopSite is up to four nodes with real tables and walks, in simulated time. Node i has one host with the address
-// 10.0.0.(10+i). Hosts 1 and 2 are the next hops of the default route, and the others are clients.
+// hopSite simulates up to four nodes with real tables and packet processing, in simulated time. Node i has one host
+// with the address 10.0.0.(10+i). Hosts 1 and 2 are the next hops of the default route, and the others are clients.
 type hopSite struct {
 	t     *testing.T
 	now   time.Time
@@ -35,13 +35,13 @@ type hopSite struct {
 	dirs  [4]string
 	state model.Delta
 
-	side           [4]bool // the nodes that reach each other, but neither the rest nor the API server
-	broken         [2]int  // two nodes that do not reach each other
+	side           [4]bool // true for the nodes that are cut off together from the other nodes and the API server
+	broken         [2]int  // two nodes that cannot reach each other
 	skew           [4]time.Duration
 	noAPI, noPings bool
 }
 
-// part cuts the given nodes off, and connects all others.
+// part cuts the given nodes off from the rest, and reconnects all other nodes.
 func (s *hopSite) part(nodes ...int) {
 	for i := range s.side {
 		s.side[i] = slices.Contains(nodes, i)
@@ -49,10 +49,14 @@ func (s *hopSite) part(nodes ...int) {
 }
 
 func (s *hopSite) connects(a, b int) bool {
-	return !s.nodes[a].off && !s.nodes[b].off && s.side[a] == s.side[b] && s.broken != [2]int{a, b} && s.broken != [2]int{b, a}
+	return !s.nodes[a].off &&
+		!s.nodes[b].off &&
+		s.side[a] == s.side[b] &&
+		s.broken != [2]int{a, b} &&
+		s.broken != [2]int{b, a}
 }
 
-// hopNode is an agent, and stands in for its workers and its host.
+// hopNode is one node's agent. It also simulates the node's workers and its host.
 type hopNode struct {
 	*Manager
 	site    *hopSite
@@ -63,9 +67,9 @@ type hopNode struct {
 
 	off, frozen, unready bool
 	stalled              bool       // true if the workers run, but the event loop does not
-	stopped              bool       // true if only the node's kernel runs
-	mute                 netip.Addr // an address for which the host does not answer
-	deaf                 packet.MAC // an outside host that does not answer
+	stopped              bool       // true if the agent and its workers have stopped, but the kernel still runs
+	mute                 netip.Addr // an address for which the host does not answer ARP
+	deaf                 packet.MAC // the MAC of an outside host that does not answer ARP
 }
 
 func hopName(i int) string        { return fmt.Sprintf("n%d", i) }
@@ -89,7 +93,7 @@ func hopSRv6Node(i int) *model.Node {
 	return &model.Node{Name: hopName(i), Locator: hopLocator(i).Prefix(), Addresses: []netip.Addr{netip.AddrFrom4([4]byte{172, 30, 0, byte(i)})}}
 }
 
-// newHopSite returns three nodes with a route that spreads its flows.
+// newHopSite returns three nodes with a default route that spreads its flows over hosts 1 and 2.
 func newHopSite(t *testing.T) *hopSite {
 	s := newSiteOf(t, []int{0, 1, 2}, walktest.SpreadRoute("0.0.0.0/0", hopAddress(1), hopAddress(2)))
 	s.run(2*startGrace, "1 2")
@@ -187,7 +191,7 @@ func walkFrame(b []byte) []walk.Frame {
 
 func (n *hopNode) Echoes() *outbox.Reader[walk.EchoAnswer] { return n.echoes }
 
-// SendUplink passes a query through the walk of its destination, and the reply through the node's own.
+// SendUplink lets the destination node's data path process a query, and this node's data path process the reply.
 func (n *hopNode) SendUplink(_ int, _ uint64, frame []byte) (*atomic.Int64, error) {
 	n.queries++
 	to, f := n.site.nodes[frame[5]-10], walkFrame(frame)
@@ -198,7 +202,7 @@ func (n *hopNode) SendUplink(_ int, _ uint64, frame []byte) (*atomic.Int64, erro
 	return new(atomic.Int64), nil
 }
 
-// Send passes the host's ARP reply through the walk.
+// Send receives the agent's ARP request, and passes the host's reply to the node's data path.
 func (n *hopNode) Send(port int, request []byte) error {
 	s := n.tables.Last()
 	host := packet.MAC(request)
@@ -223,7 +227,8 @@ func (n *hopNode) learn(d model.Delta) {
 	n.tables.Compile()
 }
 
-// round runs the client's node first, so that it gets all news as late as possible.
+// round runs one query round on all nodes. The client's node runs first, so it learns of each change as late as
+// possible.
 func (s *hopSite) round() {
 	s.now = s.now.Add(peers.QueryEvery)
 	for _, n := range s.nodes {
@@ -254,7 +259,7 @@ func (n *hopNode) used(ip string) string {
 	return strings.Join(slices.Compact(hosts), " ")
 }
 
-// run lets time pass, and fails unless exactly the given hosts get flows all the while.
+// run advances the time by d, and fails the test unless exactly the given hosts get flows during all that time.
 func (s *hopSite) run(d time.Duration, hosts string) {
 	s.t.Helper()
 	for began := s.now; ; s.round() {
@@ -267,7 +272,7 @@ func (s *hopSite) run(d time.Duration, hosts string) {
 	}
 }
 
-// change fails unless the hosts that get flows change once, within the given time.
+// change fails the test unless the flows move directly to the hosts "to" within the given time.
 func (s *hopSite) change(within time.Duration, to string) {
 	s.t.Helper()
 	for began, from := s.now, s.used("192.0.2.1"); s.used("192.0.2.1") == from && s.now.Sub(began) < within; {
@@ -414,7 +419,7 @@ func TestRouteWithoutALivingNextHopUsesThoseWithAPort(t *testing.T) {
 	}
 	s.nodes[2].frozen = false
 	s.nodes[2].plug(false)
-	s.change(time.Second, "2") // it need not prove itself first, because no other is alive
+	s.change(time.Second, "2") // host 2 gets flows without the usual waiting time, because no other next hop is alive
 	wantProblem("")
 }
 
@@ -458,7 +463,7 @@ func TestWhoCountsAsANextHop(t *testing.T) {
 			s.apply(d)
 			net, _ := n.tables.Last().NetworkByID(100)
 			if r := n.tables.Last().Networks[net].Router(hopAddress(2)); r.MAC.IsZero() == c.counts || (len(n.Findings().Strings()) == 0) != c.counts {
-				t.Errorf("the next hop is %+v with the problems %q", r, n.Findings().Strings())
+				t.Errorf("the next hop was wrongly accepted or refused: %+v with the problems %q", r, n.Findings().Strings())
 			}
 		})
 	}
@@ -471,7 +476,7 @@ func TestNodeWithoutPortsOrRoutesAsksNothing(t *testing.T) {
 	before := s.nodes[0].queries
 	s.round()
 	if s.nodes[0].queries != before {
-		t.Error("a node without a port in the network asks")
+		t.Error("a node without a port in the network sent queries")
 	}
 	red := *s.state.Networks["red"]
 	red.SetRoutes(nil)

@@ -44,7 +44,7 @@ func (s *hopSite) pass(d time.Duration) {
 	}
 }
 
-// addMembers gives a node further members.
+// addMembers adds count more hosts of the network to a node.
 func (s *hopSite) addMembers(node, count int) {
 	var d model.Delta
 	for i := range count {
@@ -53,8 +53,8 @@ func (s *hopSite) addMembers(node, count int) {
 	s.apply(d)
 }
 
-// disagreement returns an error unless the given nodes, or else all, use the host for both routes. A node may wait
-// if mayWait is true.
+// disagreement returns an error unless the given nodes (by default all) use the given host for both routes. If
+// mayWait is true, a node may also use no host.
 func (s *hopSite) disagreement(host string, mayWait bool, nodes ...int) error {
 	if nodes == nil {
 		nodes = []int{0, 1, 2, 3}
@@ -71,7 +71,7 @@ func (s *hopSite) disagreement(host string, mayWait bool, nodes ...int) error {
 	return nil
 }
 
-// hold lets time pass, and fails unless the nodes use the host in every round.
+// hold advances the time by d, and fails the test unless the nodes use the given host in every round.
 func (s *hopSite) hold(d time.Duration, host string, nodes ...int) {
 	s.t.Helper()
 	for began := s.now; ; s.round() {
@@ -84,7 +84,7 @@ func (s *hopSite) hold(d time.Duration, host string, nodes ...int) {
 	}
 }
 
-// settle fails unless the nodes use the host within the given time, and then keep it.
+// settle fails the test unless the nodes switch to the given host within the given time, and then keep using it.
 func (s *hopSite) settle(within time.Duration, host string, nodes ...int) {
 	s.t.Helper()
 	for began := s.now; s.disagreement(host, false, nodes...) != nil && s.now.Sub(began) < within; {
@@ -93,7 +93,7 @@ func (s *hopSite) settle(within time.Duration, host string, nodes ...int) {
 	s.hold(10*time.Second, host, nodes...)
 }
 
-// restart replaces a node's agent with one that has its port at once, as in an upgrade.
+// restart replaces a node's agent with one that has its port immediately, as in an upgrade.
 func (s *hopSite) restart(i int) { s.start(i).plug(false) }
 
 func TestActiveNextHopStaysUntilItFails(t *testing.T) {
@@ -137,7 +137,7 @@ func TestActiveNextHopStaysUntilItFails(t *testing.T) {
 	} {
 		for node := range 3 {
 			if node == 2 && name == "restarts and reaches no node for 8 s" {
-				continue // for the other nodes, this one is dead
+				continue // skip this case: the other nodes would rightly consider node 2 dead
 			}
 			t.Run(fmt.Sprintf("the agent of node %d %s", node, name), func(t *testing.T) {
 				s := newStandbySite(t, 0, 1, 2)
@@ -241,7 +241,7 @@ func TestStandbyTakesOverAndIsNotPreempted(t *testing.T) {
 	}
 }
 
-// With two nodes, neither can ask a third which of them is cut off.
+// In a partition between only two nodes, neither can ask a third node which side is cut off.
 func TestAfterAPartitionOfTwoNodes(t *testing.T) {
 	for _, c := range []struct {
 		name            string
@@ -312,7 +312,8 @@ func (s *hopSite) join(i int) {
 	s.restart(i)
 }
 
-// The first connections must not begin through a router that then loses the race.
+// Routers that start together must agree on the active one before any traffic flows, so that no connection starts
+// through the router that then loses.
 func TestRoutersThatStartTogetherAgreeBeforeTheFirstPacket(t *testing.T) {
 	for delay := range 8 {
 		s := newSiteOf(t, []int{0, 1, 2}, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2)))
@@ -384,7 +385,7 @@ func TestPingTellsWhetherAKernelAnswers(t *testing.T) {
 	}
 	for _, address := range []string{"10.0.0.3", "2001:db8::1"} {
 		if answers(address) {
-			t.Errorf("%s answers", address)
+			t.Errorf("%s answers, although no host has that address", address)
 		}
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// newOutsideSite returns a site in which the hosts 1 and 2 are behind the external port, and host 2 is active. Node 1
-// holds the port, and the nodes 0 and 3 have members. Node 2 has none, so it does not know the bindings.
+// newOutsideSite returns a site in which hosts 1 and 2 are behind the external port, and host 2 is active. Node 1
+// holds the port. Nodes 0 and 3 have workloads in the network. Node 2 has none, so it does not know the bindings.
 func newOutsideSite(t *testing.T) *hopSite {
 	s := newSiteOf(t, []int{0, 1, 2, 3}, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2)), walktest.Route("198.51.100.0/24", secondAddress(2), secondAddress(1)))
 	s.state.Networks["red"].External.Device = "ext0"
@@ -56,7 +56,8 @@ func outsideBindings(hosts ...int) (d model.Delta) {
 	return d
 }
 
-// followHolder makes the node send the frames for the outside to the holder, or open the port if it is the holder.
+// followHolder tells the node which node holds the external port. The holder opens the port; other nodes forward to
+// it.
 func (n *hopNode) followHolder(holder int) {
 	where := table.Holder{Node: hopName(holder)}
 	if holder == n.index {
@@ -97,7 +98,7 @@ func TestActiveNextHopOutsideOutlastsTheHolder(t *testing.T) {
 		},
 	} {
 		for _, oldRuns := range []bool{false, true} {
-			for _, lag := range []int{-3, 0, 1, 4} { // the number of rounds by which the members follow later
+			for _, lag := range []int{-3, 0, 1, 4} { // how many rounds after the new holder the other nodes learn of the change
 				t.Run(fmt.Sprintf("%s, old holder runs %v, lag %d", name, oldRuns, lag), func(t *testing.T) {
 					s := newOutsideSite(t)
 					s.nodes[1].stopped = !oldRuns
@@ -137,7 +138,8 @@ func TestStandbyOutsideTakesOverIfTheActiveFailsWithTheHolder(t *testing.T) {
 	s.hold(10*time.Second, "1")
 }
 
-// Node 3 has no ticket to copy, because the holder leaves while it still waits for the silent node 1.
+// The active next hop stays when the external port moves twice. Node 3 cannot copy the next hops' order (their
+// tickets), because the second holder leaves while it still waits for the silent node 1.
 func TestActiveNextHopOutsideOutlastsTwoHoldersInARow(t *testing.T) {
 	s := newOutsideSite(t)
 	s.nodes[2].learn(s.state)

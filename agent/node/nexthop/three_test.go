@@ -14,7 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// newSiteOfThree returns a site with the routers 1 to 3 and clocks that differ by up to a day, and its active host.
+// newSiteOfThree returns a site with three routers, and the number of the active one. The nodes' clocks are off by up
+// to a day.
 func newSiteOfThree(t *testing.T, r *rand.Rand) (s *hopSite, active string) {
 	s = newSiteOf(t, []int{0, 1, 2, 3}, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2), hopAddress(3)))
 	for i := range s.nodes {
@@ -25,7 +26,7 @@ func newSiteOfThree(t *testing.T, r *rand.Rand) (s *hopSite, active string) {
 	return s, s.used("192.0.2.1")
 }
 
-// disturb gives node i a random fault, or ends one, and lets some time pass.
+// disturb starts or ends a random fault on node i, and advances the time a little.
 func (s *hopSite) disturb(r *rand.Rand, i int) {
 	n := s.nodes[i]
 	faults := []func(){

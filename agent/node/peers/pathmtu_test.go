@@ -40,7 +40,7 @@ func (r *pathRig) SendUplink(uplink int, flow uint64, frame []byte) (*atomic.Int
 	return r.rig.SendUplink(uplink, flow, frame)
 }
 
-// second runs one round of probes, and returns the path MTU.
+// second advances the time by one second, runs one round of probes, and returns the path MTU.
 func (r *pathRig) second() int {
 	r.now = r.now.Add(time.Second)
 	r.arrived = nil
@@ -56,7 +56,8 @@ func (r *pathRig) second() int {
 	return r.sessions["n1"].mtu
 }
 
-// Each round of probes finds a queue that has room for the short probe and some more bytes, but not for the long one.
+// Losses from congestion must not lower the path MTU. In each round, a queue has room for the short probe and a
+// random number of further bytes, but not for the long probe.
 func TestFullQueueDoesNotLowerThePathMTU(t *testing.T) {
 	random, room := rand.New(rand.NewPCG(1, 2)), 0
 	r := newPathRig(t, model.Node{}, func(_ uint64, size int) bool {

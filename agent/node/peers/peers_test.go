@@ -25,10 +25,10 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// rig is a Manager whose other nodes are reached by UDP, and answer only when a test does that for them.
+// rig is a Manager that reaches its peers over UDP. The peers answer only when a test injects a reply.
 type rig struct {
 	*Manager
-	Underlay // the methods that the tests do not need
+	Underlay // nil; supplies the interface methods that the tests never call
 	now      time.Time
 	hops     map[string][]table.NextHop
 	asked    []Asked
@@ -39,7 +39,7 @@ type rig struct {
 
 func locator(i int) srv6.Locator { return srv6.Locator{Hi: 0x20010db8_00000001 + uint64(i), Bits: 64} }
 
-// newRig returns a rig that asks each node the given number of questions. The nodes are copies of template.
+// newRig returns a rig that sends the given number of questions to each node. The nodes are copies of template.
 func newRig(t *testing.T, nodes, questions int, template model.Node) *rig {
 	r := &rig{now: time.Now(), hops: map[string][]table.NextHop{}, box: outbox.New[walk.EchoAnswer](16), reader: outbox.NewReader[walk.EchoAnswer]()}
 	r.reader.Add(r.box)
@@ -82,7 +82,7 @@ func (r *rig) SendUplink(int, uint64, []byte) (*atomic.Int64, error) {
 	return at, nil
 }
 
-// run runs rounds, and returns the number of packets that they sent.
+// run runs the given number of query rounds, and returns the number of packets sent.
 func (r *rig) run(rounds int, probe bool) int {
 	r.packets = 0
 	for i := range rounds {

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// testNode has the endpoints a/v1 and a/v2, whose devices have the same names.
+// testNode is a node with the endpoints a/v1 and a/v2 on the devices v1 and v2.
 type testNode struct {
 	*Manager
 	fake *devicetest.Kernel
@@ -43,7 +43,7 @@ func newTestNode(t *testing.T) *testNode {
 	return n
 }
 
-// setV1 sends an event about the device v1.
+// setV1 sends the manager a link event for the device v1.
 func (n *testNode) setV1(kind linkmon.Kind, mtu int, admin bool) {
 	events := []linkmon.Event{{Kind: kind, Link: linkmon.Link{Name: "v1", Index: 1, MTU: mtu, Admin: admin, Up: admin}}}
 	n.list.Apply(events)
@@ -93,7 +93,7 @@ func TestEachFaultOfAPortIsOneFindingUntilItIsFixed(t *testing.T) {
 			n.config.MaxPorts = 4
 			n.setV1(linkmon.Added, 1500, true)
 			if got := n.settle(); len(got) > 0 {
-				t.Errorf("left after the fix: %q", got)
+				t.Errorf("findings remain after the fix: %q", got)
 			}
 			if r := n.Apply(n.now); r != (manager.Result{}) {
 				t.Errorf("an idle manager returns %+v", r)
@@ -102,12 +102,13 @@ func TestEachFaultOfAPortIsOneFindingUntilItIsFixed(t *testing.T) {
 	}
 }
 
-// A pod's device is down until the agent sets it up, and the event about that arrives later.
+// The agent does not report a new port as down. A pod's device is down until the agent sets it up, and the link event
+// for that arrives later.
 func TestANewPortIsNotReportedAsDown(t *testing.T) {
 	n := newTestNode(t)
 	n.setV1(linkmon.Added, 1500, false)
 	if got := n.settle(); len(got) > 0 {
-		t.Errorf("before the link event: %q", got)
+		t.Errorf("before the link event, want no findings, got %q", got)
 	}
 	n.OnUpdate(&manager.Update{Probe: true, Programs: func() map[int]uint32 { return nil }})
 	if got := n.settle(); len(got.WithCode(finding.PortDown)) != 1 {
@@ -115,7 +116,8 @@ func TestANewPortIsNotReportedAsDown(t *testing.T) {
 	}
 }
 
-// A worker may notice the end of a pod before the link event arrives.
+// The agent logs no warning when a socket's device was deleted. A worker may notice that a pod has ended before the
+// link event arrives.
 func TestADeletedDeviceIsNoWarning(t *testing.T) {
 	for state, warns := range map[fastpath.SocketState]bool{fastpath.SocketGone: false, fastpath.SocketPoisoned: true} {
 		n := newTestNode(t)

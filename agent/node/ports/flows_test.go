@@ -87,7 +87,7 @@ func TestAPortKeepsItsFlowsAndInheritsNone(t *testing.T) {
 		"first policy": {func(t *testing.T, n *testNode) {
 			n.isolate(false)
 			if _, err := os.Stat(n.fileOfV1()); n.flowsOfV1() != nil || err != nil {
-				t.Errorf("the table outlasts the policy, or had no file: %v", err)
+				t.Errorf("the flow table remains after the policy was deleted, or had no file: %v", err)
 			}
 			n.isolate(true)
 		}, false, true},
@@ -117,7 +117,7 @@ func TestAPortKeepsItsFlowsAndInheritsNone(t *testing.T) {
 			n.change(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{v1: nil}})
 			n.settle()
 			if _, err := os.Stat(n.fileOfV1()); err == nil {
-				t.Error("the file outlasts its endpoint")
+				t.Error("the flow file remains after its endpoint was deleted")
 			}
 			n.change(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{v1: &e}})
 		}, false, false},
@@ -127,13 +127,13 @@ func TestAPortKeepsItsFlowsAndInheritsNone(t *testing.T) {
 			n.isolate(true)
 			table := n.flowsOfV1()
 			if table == nil || table.PicksUp() {
-				t.Fatal("a new pod has no table, or one that picks up")
+				t.Fatal("a new pod has no flow table, or one that accepts existing connections")
 			}
 			checker.Check(table, &flow.Packet{}, allowAll{}, 0)
 			c.event(t, n)
 			table = n.flowsOfV1()
 			if kept := checker.Tracks(table, &flow.Packet{}, allowAll{}, 0); kept != c.kept || table.PicksUp() != c.picksUp {
-				t.Errorf("flow kept: %t, picks up: %t; want %t, %t", kept, table.PicksUp(), c.kept, c.picksUp)
+				t.Errorf("flow kept: %t, existing connections accepted: %t; want %t, %t", kept, table.PicksUp(), c.kept, c.picksUp)
 			}
 		})
 	}
@@ -147,7 +147,7 @@ func TestFlowsOfAPodThatEndedWithoutAnAgentAreRemoved(t *testing.T) {
 	n.setV1(linkmon.Removed, 0, false)
 	n.flowsOfV1()
 	if _, err := os.Stat(n.fileOfV1()); err == nil {
-		t.Error("the file outlasts its device")
+		t.Error("the flow file remains after its device was deleted")
 	}
 }
 
@@ -174,7 +174,7 @@ func TestAPortWithoutAFileTracksInMemory(t *testing.T) {
 		}
 		n.isolate(true)
 		if list := n.settle(); len(list) == 0 || list[0].Code != finding.FlowTableSmall || !strings.Contains(list[0].Remedy, remedy) || n.flowsOfV1() == nil {
-			t.Fatalf("%s: findings %v, table %p", remedy, list, n.flowsOfV1())
+			t.Fatalf("%s: got the findings %v and the table %p, want that remedy and a table in memory", remedy, list, n.flowsOfV1())
 		}
 		full = false
 		testnet.Must(t, os.RemoveAll(dir))

@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The settings of a device are found again under each name that the kernel allows.
+// The agent can save and find a device's original settings for every device name that the kernel allows.
 func TestSettingsAreRecordedUnderAnyName(t *testing.T) {
 	b, k := Originals{t.TempDir()}, devicetest.New()
 	devices := []string{"%2ev1", ".v1", "..v", "a.b", "v1"}
@@ -37,11 +37,11 @@ func TestSettingsAreRecordedUnderAnyName(t *testing.T) {
 		}
 	}
 	if names := b.Names(); len(names) > 0 {
-		t.Errorf("left after all were dropped: %q", names)
+		t.Errorf("records remain after all were deleted: %q", names)
 	}
 }
 
-// A device that only has the name of an earlier port must not get that port's settings.
+// A new device that reuses the name of an earlier port must not get that port's saved settings.
 func TestSettingsAreRestoredOnlyToTheirOwnDevice(t *testing.T) {
 	boot, err := bootID()
 	testnet.Must(t, err)

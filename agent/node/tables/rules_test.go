@@ -55,7 +55,8 @@ func attach(t testing.TB, ts *Tables, name string) table.PortID {
 	return id
 }
 
-// In each case the local pod db allows the app web, and the sender has segment 7 on the node "other".
+// In each case, a policy lets the local pod db receive from pods with the label app=web. The sender has segment 7 on
+// the node "other".
 func TestPoliciesFollowTheDesiredState(t *testing.T) {
 	owned := func(name, label string, static bool, revision string) *model.Binding {
 		return &model.Binding{
@@ -101,7 +102,8 @@ func TestPoliciesFollowTheDesiredState(t *testing.T) {
 	} {
 		for _, merged := range []bool{false, true} {
 			ts := New(Config{NodeName: "n"})
-			// This entry keeps the node's index, by which the test names the sender.
+			// The entry with MAC 9 keeps the node "other" in the tables, because the test identifies the sender by
+			// that node's index.
 			for _, d := range (steps{policy("red"), team("a"), red(100), endpoint("db", "n", 1, app("db")), entry(9, &model.Binding{Node: "other"})}) {
 				ts.Apply(d)
 			}
@@ -128,7 +130,7 @@ func TestPoliciesFollowTheDesiredState(t *testing.T) {
 			}
 			ts.Apply(model.Diff(ts.state, model.NewState()))
 			if len(ts.rosters)+len(ts.policies) != 0 {
-				t.Errorf("%s: left over: %v, %v", name, ts.rosters, ts.policies)
+				t.Errorf("%s: state remains after all objects were deleted: %v, %v", name, ts.rosters, ts.policies)
 			}
 		}
 	}
@@ -167,10 +169,14 @@ func TestRulesThatAreTooLargeAreAFinding(t *testing.T) {
 	}
 }
 
-// BenchmarkRules has 10,000 pods with a unique label each, of which 100 are local, and 1,000 policies. All are in
-// one namespace, and all policies select all local pods. Each change includes its snapshot.
+// BenchmarkRules uses 10,000 pods with a unique label each, of which 100 are local, and 1,000 policies. All are in
+// one namespace, and all policies select all local pods. The time of each change includes building its snapshot.
 func BenchmarkRules(b *testing.B) {
-	const pods, local, policies = 10000, 100, 1000
+	const (
+		pods     = 10000
+		local    = 100
+		policies = 1000
+	)
 	profile := func(pod, app int) model.Profile {
 		return model.NewProfile(map[string]string{"pod": fmt.Sprint(pod), "app": fmt.Sprint(app), "tier": "x"}, nil)
 	}
@@ -232,7 +238,7 @@ func BenchmarkRules(b *testing.B) {
 		sender := s.FDB(p.Net, macKey(500).MAC.Uint64())
 		for b.Loop() {
 			if !s.Permits(p, sender, rules.Query{Service: rules.PortService(6, 1500)}) {
-				b.Fatal("denied")
+				b.Fatal("the policy denied a packet that it must allow")
 			}
 		}
 	})

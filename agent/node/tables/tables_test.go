@@ -11,9 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// TestNetworkChangesItsID: a network's entries go with it from one ID to another
-// and back, or away and back; meanwhile its port was made again. What was kept
-// under the ID before must not hold the MAC against its owner.
+// A network's entries follow it when its ID changes and changes back, or when it is deleted and recreated. The port
+// is recreated meanwhile, and no stale entry under the old ID may keep the MAC from it.
 func TestNetworkChangesItsID(t *testing.T) {
 	red := func(id uint32) model.Delta {
 		return model.Delta{Networks: map[string]*model.Network{"red": {Name: "red", ID: id, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00::/64")}}}}
@@ -57,26 +56,26 @@ func TestNetworkChangesItsID(t *testing.T) {
 			s := ts.Compile()
 			net, ok := s.NetworkByID(100)
 			if !ok {
-				t.Fatal("the network is not there")
+				t.Fatal("the snapshot lacks the network")
 			}
 			if at := s.FDB(net, mac.Uint64()); at.Kind() != table.KindLocal || s.Ports[at.Index()].Name != "v" {
-				t.Errorf("the MAC is at %v", at)
+				t.Errorf("the MAC is at %v, want the local port v", at)
 			}
 			for _, ip := range ips {
 				if n, ok := s.Neighbor(net, packet.IPFromAddr(ip)); !ok || n.MAC48() != mac.Uint64() {
-					t.Errorf("%s is not known", ip)
+					t.Errorf("%s has no neighbor entry with the right MAC", ip)
 				}
 			}
-			// Nothing is left under an ID the network had.
+			// After all objects are deleted, no entry remains under the network's earlier ID.
 			ts.Apply(model.Diff(ts.state, model.NewState()))
 			ts.DeletePort(key)
 			ts.Apply(red(100))
 			s = ts.Compile()
 			for p := range s.AllFDB() {
-				t.Errorf("left over: %+v", p)
+				t.Errorf("stale FDB entry: %+v", p)
 			}
 			for p := range s.AllNeighbors() {
-				t.Errorf("left over: %+v", p)
+				t.Errorf("stale neighbor entry: %+v", p)
 			}
 		})
 	}

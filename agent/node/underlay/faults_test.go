@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A transient error in a read of the kernel must not change the paths to a node.
+// If reading from the kernel fails temporarily, the paths to a node must not change.
 func TestPathsToANodeOutlastAFailedRead(t *testing.T) {
 	for op, errno := range map[routestest.Op]unix.Errno{
 		routestest.Paths: unix.EMFILE, routestest.Neighbors: unix.EINTR, routestest.Lookup: unix.ENOBUFS,
@@ -41,9 +41,10 @@ func TestPathsToANodeOutlastAFailedRead(t *testing.T) {
 					}
 				}
 				if transport == model.UDP && op != routestest.Paths {
-					return // this transport makes no such read
+					return // the UDP transport does not use this kernel operation
 				}
-				// The agent must ask again by itself, because it has missed the changes of that time.
+				// When reads work again, the agent must repeat its lookup without an event, because it may have
+				// missed changes.
 				p.kernel.FailWith(op, 0, nil)
 				p.kernel.SetPath(peer4, routes.Path{})
 				p.kernel.SetHops(sidOf(t, p.peer))

@@ -11,10 +11,10 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A checkpoint does not bring back a locator that covers the node's address, and the rules that an
-// earlier agent made for it go before the API server answers.
+// The agent refuses a locator from the checkpoint that covers the node's own address. It removes an earlier agent's
+// routes for that locator without waiting for the API server.
 func TestCheckpointWithALocatorInUse(t *testing.T) {
-	for _, node := range []int{0, 1} { // this node's, and another's
+	for _, node := range []int{0, 1} { // node 0 is this node, and node 1 is another one
 		a, kernel, all := cluster(t, 3)
 		owner, bad := routes.DefaultOwner(), bigNode(node).Locator
 		kernel.PlantRoute(routes.Route{Table: owner.GuardTable, Prefix: bad, Metric: owner.Metric, Protocol: owner.Protocol, Unreachable: true})
@@ -26,16 +26,17 @@ func TestCheckpointWithALocatorInUse(t *testing.T) {
 		}
 		for _, r := range left.Routes {
 			if r.Prefix == bad {
-				t.Errorf("node %d: route %+v", node, r)
+				t.Errorf("node %d: the route %+v for the refused locator remains", node, r)
 			}
 		}
 		if p := a.problems(); strings.Count(p, "\n") != 1 || !strings.Contains(p, "it covers the on-link prefix") {
-			t.Errorf("node %d: problems %q", node, p)
+			t.Errorf("node %d: the problems are %q, want one about the locator", node, p)
 		}
 	}
 }
 
-// A locator that covers the API server stays refused while the node has no connection to it.
+// A locator that covers the API server's address stays refused, even after the node has lost its connection to that
+// server.
 func TestLocatorThatCoversAConnection(t *testing.T) {
 	a, kernel, all := cluster(t, 3)
 	a.syncOnce(a.Admit(all))
@@ -53,6 +54,6 @@ func TestLocatorThatCoversAConnection(t *testing.T) {
 	}
 	a.syncOnce(a.Admit(model.Delta{Nodes: map[string]*model.Node{n.Name: nil}}))
 	if p := a.refusals(); len(p) > 0 {
-		t.Errorf("after the SRv6Node is deleted: %q", p)
+		t.Errorf("refusals remain after the SRv6Node was deleted: %q", p)
 	}
 }

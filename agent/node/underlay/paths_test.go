@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// meshIndex is the index of a device that cannot be an uplink, such as that of WireGuard.
+// meshIndex is the index of a device that cannot be an uplink, such as a WireGuard device.
 const meshIndex = 77
 
 var (
@@ -60,7 +60,7 @@ func newPair(t *testing.T, transport model.Transport, changes ...func(*manager.C
 	return p
 }
 
-// lookUp gives the agent both nodes, and returns the path that it finds to the other node.
+// lookUp sends both SRv6Nodes to the agent, and returns the path that it finds to the other node.
 func (p *pair) lookUp() tables.Path {
 	p.onDesired(p.Admit(model.Delta{Nodes: map[string]*model.Node{p.self.Name: p.self, p.peer.Name: p.peer}}))
 	return p.after(0)
@@ -235,7 +235,7 @@ func TestAgentWaitsBrieflyForASourceAddress(t *testing.T) {
 	p.lookUp()
 	p.kernel.SetPath(peer4, onLink)
 	if got := p.after(500 * time.Millisecond); len(got.NextHops) != 1 {
-		t.Errorf("after duplicate address detection: %+v", got)
+		t.Errorf("after duplicate address detection, want one next hop, got %+v", got)
 	}
 	p.kernel.SetPath(peer4, routes.Path{Err: routes.ErrNoSource})
 	p.lookUp()
@@ -252,6 +252,6 @@ func TestUDPSkipsAnIPv6AddressOnAKernelWithoutIPv6(t *testing.T) {
 	p.publish(peer6)
 	p.kernel.SetPath(peer6, onLink)
 	if got := p.lookUp(); len(got.NextHops) > 0 || !strings.Contains(p.problems(), "no IPv6") {
-		t.Errorf("got %+v and %q", got, p.problems())
+		t.Errorf("got %+v and %q, want no next hop and a problem about IPv6", got, p.problems())
 	}
 }

@@ -25,7 +25,7 @@ import (
 
 const uplinkIndex, uplinkName = 10, "up0"
 
-// rig is a Manager on kernels in memory.
+// rig is a Manager with in-memory fakes of the kernel.
 type rig struct {
 	*Manager
 	devices *devicetest.Kernel
@@ -40,7 +40,7 @@ func bigNode(i int) *model.Node {
 	return &model.Node{Name: fmt.Sprint("node-", i), Locator: netip.PrefixFrom(netip.AddrFrom16(a), 64), NextHop: netip.MustParseAddr("fd00::fe")}
 }
 
-// sidOf returns the address by which the agent asks the kernel for the route to a node's locator.
+// sidOf returns the address that the agent looks up in the kernel to find the route to a node's locator.
 func sidOf(t testing.TB, n *model.Node) netip.Addr {
 	l, err := srv6.LocatorFrom(n.Locator)
 	if err != nil {
@@ -53,7 +53,8 @@ func reachable(t testing.TB, k *routestest.Kernel, n *model.Node) {
 	k.SetHops(sidOf(t, n), routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1})
 }
 
-// cluster returns the Manager of a native node with one uplink, and SRv6Nodes that it does not know yet.
+// cluster returns a Manager with the native transport and one uplink, and a delta with SRv6Nodes that it has not
+// received yet.
 func cluster(t testing.TB, nodes int, changes ...func(*manager.Config)) (*rig, *routestest.Kernel, model.Delta) {
 	devices, kernel := devicetest.New(), routestest.New()
 	devices.AddDevice(uplinkIndex, uplinkName, 1)
@@ -92,13 +93,13 @@ func (r *rig) apply(now time.Time) {
 	r.tables.Compile()
 }
 
-// syncOnce gives the Manager a change and applies it.
+// syncOnce sends the Manager a change and applies it.
 func (r *rig) syncOnce(d model.Delta) {
 	r.onDesired(d)
 	r.apply(time.Now())
 }
 
-// problems returns the findings that are more than notes, each with its code.
+// problems returns the findings of severity Problem or higher, one per line with its code.
 func (r *rig) problems() (text string) {
 	for _, f := range r.Findings().AtLeast(finding.Problem) {
 		text += fmt.Sprintln(f.Code, f)

@@ -42,7 +42,7 @@ func (p *pair) wantOnly(t *testing.T, transport model.Transport) {
 	}
 }
 
-// restartWith ends the agent as a crash does, and starts one with the given transport on the same kernel.
+// restartWith simulates a crash of the agent, and starts a new one with the given transport on the same kernel.
 func (p *pair) restartWith(t *testing.T, transport model.Transport) *pair {
 	p.devices.Die()
 	next := newPair(t, transport, func(c *manager.Config) {
@@ -118,7 +118,7 @@ func TestFailedRemovalOfTheOtherTransportIsReportedAndRetried(t *testing.T) {
 	p.after(manager.LastRetry)
 	p.wantOnly(t, model.UDP)
 	if p.problems() != "" {
-		t.Errorf("after the retry: %q", p.problems())
+		t.Errorf("problems remain after the retry: %q", p.problems())
 	}
 }
 

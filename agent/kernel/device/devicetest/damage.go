@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"picot.dev/picot/xsk/xdp"
 )
@@ -116,7 +117,7 @@ func (k *Kernel) Open(prefix string) []string {
 	defer k.mu.Unlock()
 	var open []string
 	for _, d := range k.devices {
-		if d.up && (d.link == nil || d.link.exchanged) && len(d.name) >= len(prefix) && d.name[:len(prefix)] == prefix {
+		if d.up && (d.link == nil || d.link.exchanged) && strings.HasPrefix(d.name, prefix) {
 			open = append(open, d.name)
 		}
 	}

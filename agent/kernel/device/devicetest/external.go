@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// NodeUse implements device.Kernel. The node uses a device after [Kernel.Use].
+// NodeUse implements device.Kernel. It reports that the node uses the device if a test has called [Kernel.Use].
 func (k *Kernel) NodeUse(ifindex int, _ []netip.Addr) (use device.Use, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -52,7 +52,7 @@ func (g spareGuard) Close() error {
 	return g.k.mutate("unguard "+g.device, func() {})
 }
 
-// Listen implements device.Kernel. The link has no hosts.
+// Listen implements device.Kernel. The listener never receives a frame.
 func (k *Kernel) Listen(ifindex int) (device.Listener, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -167,7 +167,7 @@ func (k *Kernel) mutate(op string, do func()) error {
 	return nil
 }
 
-// change is like mutate, but also names the operation if it succeeds.
+// change is like mutate, but on success it also returns the name of the operation.
 func (k *Kernel) change(op string, do func()) ([]string, error) {
 	if err := k.mutate(op, do); err != nil {
 		return nil, err
@@ -383,7 +383,7 @@ func (k *Kernel) RemovePin(pin xdp.Pin) error {
 	defer k.mu.Unlock()
 	l := k.pins[pin.Name]
 	if l == nil {
-		return fmt.Errorf("remove pin %s: there is none", pin.Name)
+		return fmt.Errorf("remove pin %s: no such pin", pin.Name)
 	}
 	return k.mutate("remove-pin "+pin.Name, func() {
 		if d := k.devices[l.ifindex]; d != nil {

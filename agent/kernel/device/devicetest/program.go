@@ -111,7 +111,7 @@ func (p *program) fill(queue, fd int) error {
 		return fmt.Errorf("slot %s/%d: a tc program has no slots", p.l.name, queue)
 	}
 	if !p.k.isSocket(fd) {
-		return fmt.Errorf("slot %s/%d: descriptor %d is no socket", p.l.name, queue, fd)
+		return fmt.Errorf("slot %s/%d: descriptor %d is not a socket", p.l.name, queue, fd)
 	}
 	return p.k.mutate(fmt.Sprintf("slot %s/%d", p.l.name, queue), func() { p.l.slots[queue] = fd })
 }

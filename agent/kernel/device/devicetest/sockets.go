@@ -129,8 +129,8 @@ func (k *Kernel) UplinkMTU(int) int { return fastpath.MaxMTU }
 // SendOn implements device.Sockets.
 func (k *Kernel) SendOn(int, string, int) {}
 
-// OpenUDP implements device.Sockets. The operation is named "open udp PORT". If a test makes it fail, the port
-// is in use.
+// OpenUDP implements device.Sockets. The operation is named "open udp PORT". If a test makes it fail, it returns
+// udp.ErrPortInUse.
 func (k *Kernel) OpenUDP(port uint16) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// newTransport returns a Transport on a kernel in memory. inCluster is false for an agent that reads manifests.
+// newTransport returns a Transport with an in-memory kernel. inCluster is false for an agent that reads manifests.
 func newTransport(inCluster bool) (*Transport, *devicetest.Kernel) {
 	k := devicetest.New()
 	c := manager.Config{NodeName: "n", UDPPort: model.DefaultUDPPort, Learns: inCluster, Devices: k, Log: slog.New(slog.DiscardHandler)}
@@ -75,7 +75,7 @@ func TestPortOfTheOldAgentStaysOpenForAWhile(t *testing.T) {
 	}
 }
 
-// The agent keeps the nftables rules of a UDP port while the port is open, and removes them whenever it closes.
+// The agent keeps the nftables rules of a UDP port while the port is open, and removes them when the port closes.
 func TestOnlyPortsInUseStayGuarded(t *testing.T) {
 	u, k := newTransport(true)
 	testnet.Must(t, k.OpenUDP(5000))
@@ -96,8 +96,8 @@ func TestOnlyPortsInUseStayGuarded(t *testing.T) {
 	expect("when the old port is closed", 4754)
 }
 
-// After a failed takeover the agent starts with a new data path, whose workers need the tables before the port
-// opens.
+// After a failed takeover, the agent starts a new data path. Its UDP port counts as not yet open, because its workers
+// must get their tables first.
 func TestNewDataPathWaitsForItsPort(t *testing.T) {
 	u, _ := newTransport(true)
 	u.Sync(time.Now(), true)

@@ -10,8 +10,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// Other nodes keep the MAC of an uplink that was replaced for some time, so for that time frames to any
-// host are taken: a zero MAC.
+// After an uplink is replaced, other nodes keep sending to its old MAC for some time. During that time the uplink
+// accepts frames for any MAC, which the zero MAC stands for.
 func TestReplacedUplinkTakesFramesToItsOldMAC(t *testing.T) {
 	const first, second = "02:00:00:00:00:01", "02:00:00:00:00:02"
 	mac := func(s string) packet.MAC {
@@ -26,9 +26,9 @@ func TestReplacedUplinkTakesFramesToItsOldMAC(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		after time.Duration
-		link  string // its MAC; empty: the device is not there
+		link  string // the uplink's MAC; empty if the device is missing
 		want  packet.MAC
-		again time.Duration // when to ask again; 0: not
+		again time.Duration // when the agent must check again; 0 if it need not
 	}{
 		{"at the start", 0, first, mac(first), 0},
 		{"later", time.Hour, first, mac(first), 0},
