@@ -160,7 +160,7 @@ func (s *simulation) schedule(sum *simTotals) {
 	sum.mostWrites = max(sum.mostWrites, float64(writes)/float64(events))
 }
 
-// event is what workloads do. Pods have few MACs and addresses, so that they often claim the same.
+// event simulates a random action of a workload. Pods share a few MACs and addresses, so that they often conflict.
 func (s *simulation) event(n *simNode) {
 	what, which := s.random.IntN(7), s.random.IntN(1<<20)
 	switch {
@@ -307,7 +307,8 @@ func (s *simulation) settle() time.Duration {
 	return time.Since(began)
 }
 
-// Each time the holder goes, one of the other claims takes its place and the rest report the conflict.
+// Three endpoints claim the same MAC or address. Each time its owner is deleted, one of the others gets it, and the
+// rest report the conflict.
 func TestThreeStaticClaims(t *testing.T) {
 	for _, c := range []struct {
 		name        string

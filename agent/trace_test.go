@@ -91,7 +91,7 @@ func TestTraceIsOfTheAgentsOwnTablesAndChangesNothing(t *testing.T) {
 		w.pass(time.Second)
 		after, now := state()
 		if !reflect.DeepEqual(before, after) {
-			t.Errorf("status was\n%+v\nand is\n%+v", before, after)
+			t.Errorf("tracing changed the status: it was\n%+v\nand is\n%+v", before, after)
 		}
 		if !reflect.DeepEqual(rows, now) {
 			t.Error("tracing changed the tables")

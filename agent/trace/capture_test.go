@@ -161,7 +161,7 @@ func TestReadCaptureSaysWhatIsWrong(t *testing.T) {
 		{"number 0", file, 0, "the first is 1"},
 		{"cooked", pcapFile(t, layers.LinkTypeLinuxSLL, one), 1, "link type 113, not Ethernet"},
 		{"cooked, pcapng", pcapngFile(t, layers.LinkTypeLinuxSLL, one), 1, "link type 113, not Ethernet"},
-		{"snapped", cut.Bytes(), 1, "only 60 of 1514 bytes"},
+		{"cut by the snaplen", cut.Bytes(), 1, "only 60 of 1514 bytes"},
 		{"too long", pcapFile(t, layers.LinkTypeEthernet, long), 1, "at most"},
 		{"cut off", file[:len(file)-1], 1, "truncated"},
 		{"cut off, pcapng", ng[:len(ng)-1], 1, "truncated"},

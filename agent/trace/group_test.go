@@ -44,7 +44,7 @@ func TestTraceListsTheCopiesOfAGroup(t *testing.T) {
 		var out strings.Builder
 		testnet.Must(t, Print(&out, r, false))
 		if !regexp.MustCompile(c.want).MatchString(strings.Join(strings.Fields(out.String()), " ")) {
-			t.Errorf("no %q in\n%s", c.want, &out)
+			t.Errorf("the trace does not match %q:\n%s", c.want, &out)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func TestTraceNamesThePolicyAndTheRule(t *testing.T) {
 		var out strings.Builder
 		testnet.Must(t, Print(&out, r, false))
 		if !regexp.MustCompile(c.want).MatchString(strings.Join(strings.Fields(out.String()), " ")) {
-			t.Errorf("%s: no %q in\n%s", c.name, c.want, &out)
+			t.Errorf("%s: the trace does not match %q:\n%s", c.name, c.want, &out)
 		}
 	}
 }

@@ -97,7 +97,7 @@ func TestRun(t *testing.T) {
 			got, err := Run(n, c.request)
 			testnet.Must(t, err)
 			if got.Verdict != c.verdict || got.Reason != c.reason {
-				t.Errorf("%s %s, want %s %s", got.Verdict, got.Reason, c.verdict, c.reason)
+				t.Errorf("the verdict and reason are %s %s, want %s %s", got.Verdict, got.Reason, c.verdict, c.reason)
 			}
 			if got.Meaning == "" || (got.Reason != "" && got.Check == "") {
 				t.Errorf("the result lacks its meaning or its advice: %+v", got)
@@ -377,7 +377,7 @@ func TestAPortWithoutAProtocolMeansTCPExceptForAGroup(t *testing.T) {
 		var out strings.Builder
 		testnet.Must(t, Print(&out, r, false))
 		if !strings.Contains(out.String(), want+" 49152 > 5432") {
-			t.Errorf("to %s: no %s in\n%s", dst, want, &out)
+			t.Errorf("to %s: the trace does not show the protocol %s:\n%s", dst, want, &out)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func TestApplyWritesTheDifferenceOnly(t *testing.T) {
 		{"from nothing", nil, func(*Tracker[string, int]) {}, "a=1 b=2 c=3"},
 		{"restart with the same state", abc, func(*Tracker[string, int]) {}, ""},
 		{"one wrong, one missing, one orphan", map[string]int{"a": 1, "b": 9, "x": 5}, func(*Tracker[string, int]) {}, "b=2 c=3 -x"},
-		{"make before break", map[string]int{"0": 1}, func(*Tracker[string, int]) {}, "a=1 b=2 c=3 -0"},
+		{"writes come before deletions", map[string]int{"0": 1}, func(*Tracker[string, int]) {}, "a=1 b=2 c=3 -0"},
 		{"deleted and made again", abc, func(t *Tracker[string, int]) {
 			t.DeleteDesired("b")
 			t.SetDesired("b", 2)

@@ -84,7 +84,7 @@ func TestKernelECMPResolvesAndFollows(t *testing.T) {
 	b := routes.NextHop{LinkIndex: l.index(t, "eth1"), Gateway: gwB, DstMAC: packet.MAC{2, 0, 0, 0, 0, 0x0b}, SrcMAC: packet.MAC{2, 0, 0, 0, 1, 1}, MTU: 1450, Weight: 2}
 	for _, want := range []routes.NextHop{a, b} {
 		if got[0] != want && got[1] != want {
-			t.Errorf("missing %+v in %+v", want, got)
+			t.Errorf("the next hop %+v is missing from %+v", want, got)
 		}
 	}
 	if show := l.node1.IP(t, "neigh show"); strings.Count(show, "managed") != 2 {
@@ -360,7 +360,7 @@ func TestWatchSignals(t *testing.T) {
 		select {
 		case <-changed:
 		case <-time.After(patience):
-			t.Fatalf("%s: no signal", what)
+			t.Fatalf("%s: Watch did not signal the change", what)
 		}
 	}
 	signalled("start")
@@ -413,7 +413,7 @@ func TestWatchSignals(t *testing.T) {
 	}
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("Watch ended with %v", err)
+		t.Errorf("Watch returned %v, want context.Canceled", err)
 	}
 }
 
@@ -445,7 +445,7 @@ func TestCheckUplinkOnRealDevices(t *testing.T) {
 				defer l.node1.IP(t, "link del up0")
 				device = l.node1.Link(t, "up0")
 			case c.told == nil || !strings.Contains(out, "Unknown device type"):
-				t.Fatalf("%v: %s", err, out)
+				t.Fatalf("cannot create the device: %v: %s", err, out)
 			}
 			if err := routes.CheckUplink(device, nil); !errors.Is(err, routes.ErrUplink) {
 				t.Errorf("got %v, want ErrUplink", err)

@@ -269,7 +269,7 @@ func TestCheckpointOnAFullDisk(t *testing.T) {
 	testnet.Must(t, unix.Mount("", dir, "", unix.MS_REMOUNT, "size=4m"))
 	c.change(t, &s, model.Delta{})
 	if got := len(mustLoad(t, dir).FDB); len(c.Findings()) > 0 || got != len(s.FDB) {
-		t.Errorf("findings: %q, %d of %d entries", c.Findings(), got, len(s.FDB))
+		t.Errorf("with free space again: findings %q and %d entries, want no finding and %d", c.Findings(), got, len(s.FDB))
 	}
 }
 

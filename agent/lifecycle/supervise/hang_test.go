@@ -31,7 +31,7 @@ func TestOnlyAHungAgentIsReplaced(t *testing.T) {
 		{"waits for a lock of the kernel", stuck, func(time.Duration) waits { return waits{inKernel: true} }, 0},
 		{"waits for the reader of its log", stuck, func(time.Duration) waits { return waits{forLog: true} }, 0},
 		{"hangs", stuck, free, 11 * time.Second},
-		{"sleeps on a busy node", stuck, func(since time.Duration) waits { return waits{forCPU: since} }, 11 * time.Second},
+		{"sleeps forever on a busy node", stuck, func(since time.Duration) waits { return waits{forCPU: since} }, 11 * time.Second},
 		{"spins on a busy node", stuck, func(since time.Duration) waits { return waits{forCPU: since / 4, runnable: true} }, 14 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {

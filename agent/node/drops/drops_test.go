@@ -26,9 +26,9 @@ func TestDropsCountForOneMinute(t *testing.T) {
 		{"before the next reading", 4, counters{a: 1005}, 5},
 		{"new drops", 5, counters{a: 1007}, 7},
 		{"a new port", 10, counters{a: 1007, b: 20}, 27},
-		{"its counter begins again", 15, counters{a: 1007, b: 1}, 28},
-		{"it is gone", 60, counters{a: 1007}, 28},
-		{"a minute after the first", 65, counters{a: 1007}, 21},
+		{"the new port's counter is reset", 15, counters{a: 1007, b: 1}, 28},
+		{"the new port is removed", 60, counters{a: 1007}, 28},
+		{"a minute after the first drops", 65, counters{a: 1007}, 21},
 		{"after all drops have expired", 75, counters{a: 1007}, 0},
 	} {
 		current, reason := reading{}, int(walk.ReasonSpoofedIP)

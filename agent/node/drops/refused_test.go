@@ -57,15 +57,15 @@ func play(script string) string {
 
 func TestPortIsBlockedOnlyWhileNothingPasses(t *testing.T) {
 	for name, c := range map[string]struct{ script, want string }{
-		"wrong from the start":      {"x....g.", "..BBB.."},
-		"wrong later":               {"gxxx.g", "...BB."},
-		"forged among good":         {"XXxXxxXX", "........"},
-		"one burst of a good port":  {"gx.....", "......."},
-		"the second time is slower": {"xxxgxxxxx", "..B.....B"},
-		"remedy applied":            {"xxxc..", "..B..."},
-		"dormant":                   {"sxxxx", "....."},
-		"outside the prefixes":      {"ooog", "ffBf"},
-		"outside, and others pass":  {"OOOO", "ffff"},
+		"wrong from the start":                   {"x....g.", "..BBB.."},
+		"wrong later":                            {"gxxx.g", "...BB."},
+		"forged frames among good ones":          {"XXxXxxXX", "........"},
+		"one burst of a good port":               {"gx.....", "......."},
+		"the second time is slower":              {"xxxgxxxxx", "..B.....B"},
+		"remedy applied":                         {"xxxc..", "..B..."},
+		"dormant":                                {"sxxxx", "....."},
+		"outside the prefixes":                   {"ooog", "ffBf"},
+		"outside the prefixes, with good frames": {"OOOO", "ffff"},
 	} {
 		if got := play(c.script); got != c.want {
 			t.Errorf("%s: %s gives %s, want %s", name, c.script, got, c.want)
@@ -105,7 +105,7 @@ func TestFirstRemedyForAnAddressOfAnotherNetworkIsANewLease(t *testing.T) {
 	n.Prefixes = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/24")}
 	for _, reason := range []walk.DropReason{walk.ReasonSpoofedIP, walk.ReasonUnansweredUnknown} {
 		if f := new(suspect).describe(walk.Refusal{Reason: reason, IP: packet.IPFrom4(0x0a000009)}, &n); !strings.HasPrefix(f.Remedy, "renew") {
-			t.Errorf("%v: got the remedy %q", reason, f.Remedy)
+			t.Errorf("%v: got the remedy %q, want one that begins with renew", reason, f.Remedy)
 		}
 	}
 }

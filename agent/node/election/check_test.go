@@ -106,23 +106,23 @@ func TestACandidateReplacesAHolderWithoutTheVLAN(t *testing.T) {
 			c.meet()
 			h.deaf = true
 		},
-		"only probes": func(c *cluster, h *node) {
+		"hosts answer only probes": func(c *cluster, h *node) {
 			c.onlyProbes = true
 			c.meet()
 			h.cut()
 		},
-		"and the host that it asks": func(c *cluster, h *node) {
+		"the host that it checks also fails": func(c *cluster, h *node) {
 			c.meet()
 			c.up = []packet.IP{router}
 			c.known = []packet.IP{router}
 			h.cut()
 		},
-		"never had it, a member asks": func(c *cluster, h *node) {
+		"never had the VLAN, a workload asks": func(c *cluster, h *node) {
 			c.up = []packet.IP{server}
 			c.wanted = []packet.IP{nobody, server}
 			h.cut()
 		},
-		"never had it, a host asks": func(c *cluster, h *node) {
+		"never had the VLAN, an outside host asks": func(c *cluster, h *node) {
 			c.up = []packet.IP{server}
 			c.talking = server
 			h.cut()
@@ -166,8 +166,8 @@ func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
 		if c.requests > 0 {
 			t.Errorf("%d requests on a link without known hosts", c.requests)
 		}
-		// The holder answers for absent addresses, so the workloads' requests can look like traffic from an outside
-		// host.
+		// The holder's own answers can make a workload's requests look like traffic from an outside host.
+		// That must not move the external port.
 		c.wanted = []packet.IP{nobody}
 		c.talking = nobody
 		c.stays(h)

@@ -163,12 +163,12 @@ func TestAHolderAnnouncesOnlyInsideMACsAtALimitedRate(t *testing.T) {
 		before := n.total
 		n.run(announceEvery)
 		if n.total-before > announceBatch {
-			t.Fatalf("%d announcements within %v", n.total-before, announceEvery)
+			t.Fatalf("%d announcements within %v exceed the rate limit", n.total-before, announceEvery)
 		}
 	}
 	for i := range inside {
 		if got := n.sent[mac(i)]; got != announceTimes {
-			t.Fatalf("%s was announced %d times", mac(i), got)
+			t.Fatalf("%s was announced %d times, want announceTimes", mac(i), got)
 		}
 	}
 	if len(n.sent) != inside {

@@ -22,7 +22,7 @@ import (
 func secondAddress(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(30 - i)}) }
 
 // newStandbySite returns a site of the given nodes in which host 2 is active. Host 1 has the lower addresses and MAC,
-// so it would win each choice that forgets the past.
+// so it would become active if a node ignored which host was active before.
 func newStandbySite(t *testing.T, nodes ...int) *hopSite {
 	s := newSiteOf(t, nodes, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2)), walktest.Route("198.51.100.0/24", secondAddress(2), secondAddress(1)))
 	var d model.Delta
@@ -167,12 +167,12 @@ func TestFaultElsewhereLeavesTheActiveNextHop(t *testing.T) {
 			s.hold(time.Minute, "2")
 			s.broken = [2]int{}
 		},
-		"the client's node loses the active": func(s *hopSite) {
+		"the client's node loses the active router": func(s *hopSite) {
 			s.broken = [2]int{0, 2}
 			s.hold(time.Minute, "2")
 			s.broken = [2]int{}
 		},
-		"the standby's node loses its memory": func(s *hopSite) {
+		"the standby's node loses its saved state": func(s *hopSite) {
 			s.forget(1)
 			s.restart(1)
 			s.pass(time.Second)
@@ -208,10 +208,10 @@ func TestStandbyTakesOverAndIsNotPreempted(t *testing.T) {
 		fail   func(s *hopSite, failed bool)
 		within time.Duration
 	}{
-		"link down":           {func(s *hopSite, failed bool) { s.nodes[2].plug(failed) }, 750 * time.Millisecond},
-		"frozen guest":        {func(s *hopSite, failed bool) { s.nodes[2].frozen = failed }, 2250 * time.Millisecond},
-		"one address is mute": {func(s *hopSite, failed bool) { s.nodes[2].mute = map[bool]netip.Addr{true: secondAddress(2)}[failed] }, 2250 * time.Millisecond},
-		"partition":           {func(s *hopSite, failed bool) { s.side[2] = failed }, 5750 * time.Millisecond},
+		"link down":                   {func(s *hopSite, failed bool) { s.nodes[2].plug(failed) }, 750 * time.Millisecond},
+		"frozen guest":                {func(s *hopSite, failed bool) { s.nodes[2].frozen = failed }, 2250 * time.Millisecond},
+		"one address does not answer": {func(s *hopSite, failed bool) { s.nodes[2].mute = map[bool]netip.Addr{true: secondAddress(2)}[failed] }, 2250 * time.Millisecond},
+		"partition":                   {func(s *hopSite, failed bool) { s.side[2] = failed }, 5750 * time.Millisecond},
 		"partition, no API": {func(s *hopSite, failed bool) {
 			s.side[2] = failed
 			s.noAPI = true
@@ -252,7 +252,7 @@ func TestAfterAPartitionOfTwoNodes(t *testing.T) {
 	}{
 		{"the active's node was cut off", 2, false, 1, 3, "1"},
 		{"the standby's node was cut off", 1, false, 1, 1, "2"},
-		{"nobody has used the standby", 2, false, 0, 1, "2"},
+		{"no workload has used the standby", 2, false, 0, 1, "2"},
 		{"no API, most members are with the standby", 2, true, 2, 1, "1"},
 		{"no API, most members are with the active", 1, true, 1, 2, "2"},
 	} {

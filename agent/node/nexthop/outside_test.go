@@ -74,14 +74,14 @@ func TestActiveNextHopOutsideOutlastsTheHolder(t *testing.T) {
 	// Each fault lasts for the first second after the port has opened.
 	for name, fault := range map[string]func(s *hopSite, begins bool){
 		"no fault": func(*hopSite, bool) {},
-		"the active answers late": func(s *hopSite, begins bool) {
+		"the active router answers late": func(s *hopSite, begins bool) {
 			s.nodes[2].deaf = (packet.MAC{})
 			if begins {
 				s.nodes[2].deaf = hopMAC(2)
 			}
 		},
 		"the new holder's queries are lost": func(s *hopSite, begins bool) { s.side[2] = begins },
-		"the active's bindings come late": func(s *hopSite, begins bool) {
+		"the active router's bindings come late": func(s *hopSite, begins bool) {
 			d := outsideBindings(2)
 			if begins {
 				clear(d.Neighbors)
@@ -132,7 +132,7 @@ func TestStandbyOutsideTakesOverIfTheActiveFailsWithTheHolder(t *testing.T) {
 	for _, n := range s.nodes {
 		n.followHolder(2)
 	}
-	// The standby must first answer the new holder for two seconds.
+	// The standby router becomes active only after it has answered the port's new holder for two seconds.
 	s.settle((startRounds+settleRounds)*peers.QueryEvery, "1", 0, 3)
 	s.nodes[2].deaf = packet.MAC{}
 	s.hold(10*time.Second, "1")
@@ -156,7 +156,8 @@ func TestActiveNextHopOutsideOutlastsTwoHoldersInARow(t *testing.T) {
 	s.hold(0, "2")
 }
 
-// The new holder's clock is behind, so it must read the active's ticket before it gives the standby one.
+// A standby router that returns while the external port moves stays the standby. Routers are ordered by a timestamp
+// (their ticket), and the new holder's clock is behind. So it must read the active router's ticket first.
 func TestStandbyOutsideThatReturnsWithANewHolderStandsBy(t *testing.T) {
 	s := newOutsideSite(t)
 	s.nodes[1].deaf = hopMAC(1)

@@ -108,7 +108,7 @@ func TestAPortKeepsItsFlowsAndInheritsNone(t *testing.T) {
 			testnet.Must(t, os.Remove(n.fileOfV1()))
 		}, false, true},
 		"another workload on the device": {func(_ *testing.T, n *testNode) { n.changeV1(func(e *model.Endpoint) { e.Segment++ }) }, false, false},
-		"the same while no agent runs": {func(t *testing.T, n *testNode) {
+		"another workload while no agent runs": {func(t *testing.T, n *testNode) {
 			n.restart(t)
 			n.changeV1(func(e *model.Endpoint) { e.MAC[5]++ })
 		}, false, false},

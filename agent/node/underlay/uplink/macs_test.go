@@ -32,9 +32,9 @@ func TestReplacedUplinkTakesFramesToItsOldMAC(t *testing.T) {
 	}{
 		{"at the start", 0, first, mac(first), 0},
 		{"later", time.Hour, first, mac(first), 0},
-		{"gone", time.Hour + time.Second, "", packet.MAC{}, 0},
-		{"there again", time.Hour + 2*time.Second, first, mac(first), 0},
-		{"gone once more", time.Hour + 3*time.Second, "", packet.MAC{}, 0},
+		{"the device is removed", time.Hour + time.Second, "", packet.MAC{}, 0},
+		{"the device returns", time.Hour + 2*time.Second, first, mac(first), 0},
+		{"the device is removed again", time.Hour + 3*time.Second, "", packet.MAC{}, 0},
 		{"another device", time.Hour + 4*time.Second, second, packet.MAC{}, time.Hour + 4*time.Second + staleMACTime},
 		{"just before other nodes forget", time.Hour + 3*time.Second + staleMACTime, second, packet.MAC{}, time.Hour + 4*time.Second + staleMACTime},
 		{"other nodes have forgotten", time.Hour + 4*time.Second + staleMACTime, second, mac(second), 0},
