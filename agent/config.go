@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/guard"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/learning/learner"
 )
 
@@ -113,7 +113,7 @@ type Config struct {
 
 // locatorPool returns the pool from which the controller allocates locators, or "" if there is none.
 func (c *Config) locatorPool() string {
-	if c.LocatorPool == "none" || (c.LocatorPool == controller.DefaultLocatorPool && c.fromManifests()) {
+	if c.LocatorPool == "none" || (c.LocatorPool == clusterwide.DefaultLocatorPool && c.fromManifests()) {
 		return ""
 	}
 	return c.LocatorPool
@@ -146,7 +146,7 @@ func DefaultConfig() Config {
 	return Config{
 		BPFFS: "/sys/fs/bpf/picot", RunDir: control.DefaultRunDir, StateDir: "/var/lib/picot",
 		Workers: cpus.Auto, MaxPorts: engine.MaxPorts, Limits: engine.Limits,
-		LocatorPool: controller.DefaultLocatorPool, Transport: model.DefaultTransport, UDPPort: model.DefaultUDPPort, KeyLifetime: keys.DefaultLifetime,
+		LocatorPool: clusterwide.DefaultLocatorPool, Transport: model.DefaultTransport, UDPPort: model.DefaultUDPPort, KeyLifetime: keys.DefaultLifetime,
 		Function: srv6.DefaultFunction, Owner: routes.DefaultOwner(),
 		CNI: true, Takeover: upgrade.Auto, Learning: learner.DefaultConfig(), Leases: defaultLeases(),
 		Refresh: defaultRefresh, SweepGrace: time.Minute, DeletionHold: 5 * time.Second,

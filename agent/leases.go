@@ -6,11 +6,11 @@ import (
 	"context"
 	"time"
 
-	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/clusterwide"
 )
 
 // Leases holds the timing of the Leases. The agent uses Interval and Stale. It only checks the others, which the
-// controller reads from the same configuration file; see [controller.Settings].
+// controller reads from the same configuration file; see [clusterwide.Settings].
 type Leases struct {
 	Interval         time.Duration // the interval between renewals of this node's Lease
 	Stale            time.Duration // a Lease that is not renewed for this long is stale
@@ -18,13 +18,13 @@ type Leases struct {
 }
 
 func defaultLeases() Leases {
-	s := controller.DefaultSettings()
+	s := clusterwide.DefaultSettings()
 	return Leases{Interval: 10 * time.Second, Stale: s.Stale, Forget: s.Forget, Election: s.Election}
 }
 
 // ControllerSettings returns the settings that the controller uses.
-func (c *Config) ControllerSettings() controller.Settings {
-	return controller.Settings{LocatorPool: c.LocatorPool, Stale: c.Leases.Stale, Forget: c.Leases.Forget, Election: c.Leases.Election}
+func (c *Config) ControllerSettings() clusterwide.Settings {
+	return clusterwide.Settings{LocatorPool: c.LocatorPool, Stale: c.Leases.Stale, Forget: c.Leases.Forget, Election: c.Leases.Election}
 }
 
 const minLeaseInterval = 100 * time.Millisecond

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/test/lab/testnet"
 )
@@ -32,7 +33,7 @@ func (c *simCluster) addReplica() {
 
 func (r *simReplica) start() {
 	replica, err := controller.New(controller.Options{
-		Config: r.link.Config(), Node: r.name, Settings: controller.DefaultSettings(), Log: slog.New(slog.NewTextHandler(r, nil)),
+		Config: r.link.Config(), Node: r.name, Settings: clusterwide.DefaultSettings(), Log: slog.New(slog.NewTextHandler(r, nil)),
 	})
 	testnet.Must(r.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -62,7 +63,7 @@ func (r *simReplica) Write(line []byte) (int, error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		// Restoring the API server from a backup can return the Lease to an earlier holder.
-		if elected && len(r.leaders) > 0 && time.Since(r.restored) > controller.DefaultSettings().Election {
+		if elected && len(r.leaders) > 0 && time.Since(r.restored) > clusterwide.DefaultSettings().Election {
 			r.t.Errorf("%v: %s is elected while %s leads", time.Since(r.began), r.name, r.leaders[0].name)
 		}
 		r.leaders = slices.DeleteFunc(r.leaders, func(x *simReplica) bool { return x == r })

@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
-	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/clusterwide"
 )
 
 const (
@@ -379,7 +379,7 @@ func TestStatusPatchRemovesWithdrawnFields(t *testing.T) {
 
 func TestLocatorPoolDefaultAppliesOnlyWithAnAPIServer(t *testing.T) {
 	for _, c := range []struct{ pool, manifests, want string }{
-		{controller.DefaultLocatorPool, "", controller.DefaultLocatorPool}, {"none", "", ""}, {controller.DefaultLocatorPool, "/etc/picot", ""}, {"none", "/etc/picot", ""},
+		{clusterwide.DefaultLocatorPool, "", clusterwide.DefaultLocatorPool}, {"none", "", ""}, {clusterwide.DefaultLocatorPool, "/etc/picot", ""}, {"none", "/etc/picot", ""},
 	} {
 		config := DefaultConfig()
 		config.LocatorPool = c.pool

@@ -25,6 +25,7 @@ import (
 	"picot.dev/picot/internal/finding/publish"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller"
 )
 
@@ -118,7 +119,7 @@ func (c *controllerFlags) options() (o controller.Options, err error) {
 	}
 	o.Settings = s.ControllerSettings()
 	o.Covers = (&routes.OwnAddresses{Node: o.Node, Protocol: s.Owner.Protocol}).Covers
-	o.Reread = func() (controller.Settings, error) {
+	o.Reread = func() (clusterwide.Settings, error) {
 		s, err := c.load()
 		return s.ControllerSettings(), err
 	}

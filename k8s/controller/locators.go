@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -20,6 +19,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/k8s/writer"
 )
@@ -35,9 +35,6 @@ type Locators struct {
 	// returns a description of that address, or "". Covers may be nil.
 	Covers func(netip.Prefix) string
 }
-
-// locatorBits is the prefix length of the locators that the controller chooses.
-const locatorBits = 64
 
 // nodeSpec has the fields of an SRv6Node that the locator allocator reads.
 type nodeSpec struct {
@@ -279,13 +276,13 @@ func (p *allocator) annotated(name string, h *host, stored map[string]srv6Node) 
 // fromPodCIDR returns the last /64 of a Node's pod CIDR, because CNI plugins allocate pod addresses from the
 // start of the range.
 func (p *allocator) fromPodCIDR(name string, h *host, stored map[string]srv6Node) (netip.Prefix, error) {
-	if !h.podCIDR.IsValid() || h.podCIDR.Bits() >= locatorBits {
+	if !h.podCIDR.IsValid() || h.podCIDR.Bits() >= clusterwide.LocatorBits {
 		return netip.Prefix{}, locatorError{
-			cause:  fmt.Sprintf("the Node has no IPv6 pod CIDR shorter than /%d", locatorBits),
+			cause:  fmt.Sprintf("the Node has no IPv6 pod CIDR shorter than /%d", clusterwide.LocatorBits),
 			remedy: "set --node-cidr-mask-size-ipv6 of kube-controller-manager, or give --locator-pool a prefix",
 		}
 	}
-	l := subnet(h.podCIDR, 1<<min(locatorBits-h.podCIDR.Bits(), 63)-1)
+	l := subnet(h.podCIDR, 1<<min(clusterwide.LocatorBits-h.podCIDR.Bits(), 63)-1)
 	if why := p.conflict(name, l, stored); why != "" {
 		return netip.Prefix{}, locatorError{
 			cause:  fmt.Sprintf("%s, of the Node's pod CIDR, %s", l, why),
@@ -300,7 +297,7 @@ func (p *allocator) fromPodCIDR(name string, h *host, stored map[string]srv6Node
 func (p *allocator) fromPool(name string, stored map[string]srv6Node) (netip.Prefix, error) {
 	hash := fnv.New64a()
 	_, _ = hash.Write([]byte(name))
-	count := uint64(1) << min(locatorBits-p.o.Pool.Bits(), 32)
+	count := uint64(1) << min(clusterwide.LocatorBits-p.o.Pool.Bits(), 32)
 	first := hash.Sum64() % count
 	for i := range min(count, 1<<16) {
 		if l := subnet(p.o.Pool, (first+i)%count); p.conflict(name, l, stored) == "" {
@@ -308,7 +305,7 @@ func (p *allocator) fromPool(name string, stored map[string]srv6Node) (netip.Pre
 		}
 	}
 	return netip.Prefix{}, locatorError{
-		cause:  fmt.Sprintf("--locator-pool %s has no free /%d", p.o.Pool, locatorBits),
+		cause:  fmt.Sprintf("--locator-pool %s has no free /%d", p.o.Pool, clusterwide.LocatorBits),
 		remedy: "delete SRv6Nodes that are no longer needed, or give a shorter prefix",
 	}
 }
@@ -320,23 +317,7 @@ func subnet(p netip.Prefix, n uint64) netip.Prefix {
 		b[i] |= byte(n)
 		n >>= 8
 	}
-	return netip.PrefixFrom(netip.AddrFrom16(b), locatorBits)
-}
-
-// parseLocators parses the value of --locator-pool, which is an IPv6 prefix, "podCIDR" or "none".
-func parseLocators(s string) (l Locators, err error) {
-	switch {
-	case s == "", s == "none":
-		return l, nil
-	case strings.EqualFold(s, "podCIDR"):
-		l.PodCIDR = true
-		return l, nil
-	}
-	l.Pool, err = netip.ParsePrefix(s)
-	if err != nil || !isGlobalPrefix(l.Pool, 16, locatorBits) {
-		return l, fmt.Errorf("%q: give a global IPv6 prefix of 16 to %d bits without host bits, such as 2001:db8:1::/48, or podCIDR", s, locatorBits)
-	}
-	return l, nil
+	return netip.PrefixFrom(netip.AddrFrom16(b), clusterwide.LocatorBits)
 }
 
 // isGlobalPrefix reports whether p is a global IPv6 prefix without host bits, with a length of minBits to maxBits.

@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller/reclaim"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/k8s/source"
@@ -83,11 +84,11 @@ type srv6Node struct {
 }
 
 func newNodes(o Options, api *client.Client) (*nodes, error) {
-	locators, err := parseLocators(o.LocatorPool)
+	pool, podCIDR, err := clusterwide.ParseLocatorPool(o.LocatorPool)
 	if err != nil {
 		return nil, err
 	}
-	locators.Covers = o.Covers
+	locators := Locators{Pool: pool, PodCIDR: podCIDR, Covers: o.Covers}
 	n := &nodes{
 		stale: o.Stale, log: o.Log, client: api, elected: time.Now(), agents: newAgentPods(o, api), renewed: map[string]int64{},
 		writer:    writer.New[string](writer.Options{API: api, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log}),
@@ -95,7 +96,7 @@ func newNodes(o Options, api *client.Client) (*nodes, error) {
 		exists: map[string]bool{}, lease: map[string]string{}, stored: map[string]srv6Node{},
 		found: map[string]bool{}, dirty: map[string]bool{}, verdicts: map[string]reclaim.Verdict{}, deletedAt: map[string]time.Time{},
 	}
-	times := o.times()
+	times := reclaim.Options{Stale: o.Stale, Forget: o.Forget}
 	times.MayForward = n.mayForward // nodes.check holds n.mu while the detector calls it
 	n.detector, err = reclaim.New(times)
 	return n, err

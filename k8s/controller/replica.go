@@ -19,6 +19,7 @@ import (
 	"picot.dev/picot/internal/finding/publish"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller/active"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/k8s/ipam"
@@ -34,9 +35,9 @@ type Options struct {
 	Node   string // the name of the node on which the replica runs
 	// Namespace is the namespace in which picot is installed. Empty means [v1alpha1.SystemNamespace].
 	Namespace string
-	Settings
+	clusterwide.Settings
 	// Reread returns the settings with which the replica would start now. Any goroutine may call it.
-	Reread func() (Settings, error)
+	Reread func() (clusterwide.Settings, error)
 	// Covers describes an address within a locator that this node must be able to reach, or returns "".
 	Covers func(locator netip.Prefix) string
 	Rate   float64 // maximum number of writes of one kind per second; 0 means 20

@@ -16,12 +16,13 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller/active"
 	"picot.dev/picot/test/lab/testnet"
 )
 
 func testOptions() Options {
-	return Options{Node: "n1", Settings: DefaultSettings(), Log: slog.New(slog.DiscardHandler)}
+	return Options{Node: "n1", Settings: clusterwide.DefaultSettings(), Log: slog.New(slog.DiscardHandler)}
 }
 
 // startReplica runs a replica on a simulated API server until stop is called.
@@ -48,7 +49,7 @@ func TestEachFaultIsOneFindingUntilItIsFixed(t *testing.T) {
 		o.LocatorPool = "none"
 		var file atomic.Value
 		file.Store(o.Settings)
-		o.Reread = func() (Settings, error) { return file.Load().(Settings), nil }
+		o.Reread = func() (clusterwide.Settings, error) { return file.Load().(clusterwide.Settings), nil }
 		r, stop := startReplica(t, link, o)
 		defer stop()
 
@@ -79,7 +80,7 @@ func TestEachFaultIsOneFindingUntilItIsFixed(t *testing.T) {
 			{finding.NoLocator, func() { node("typo") }, func() { node("2001:db8::/64") }},
 			{finding.PrefixOverlapsCluster, func() { node("", "10.0.0.0/16") }, func() { node("") }},
 			{finding.NoExternalHolder, func() { red(&v1alpha1.External{ExternalLink: v1alpha1.ExternalLink{Device: "eth1"}}) }, func() { red(nil) }},
-			{finding.ControllerRestartNeeded, func() { file.Store(DefaultSettings()) }, func() { file.Store(o.Settings) }},
+			{finding.ControllerRestartNeeded, func() { file.Store(clusterwide.DefaultSettings()) }, func() { file.Store(o.Settings) }},
 			{finding.NoController, func() { link.Set(apisim.Faults{Cut: true}) }, func() { link.Set(apisim.Faults{}) }},
 		} {
 			if list := after(c.plant); len(list) != 1 || list[0].Code != c.code {

@@ -23,6 +23,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/test/lab/testnet"
 )
@@ -40,7 +41,7 @@ func startController(t *testing.T, s *apitest.Server, o controller.Options) *rep
 	o.Node = "control"
 	o.Rate = 1000
 	o.Log = testLog(t)
-	o.Settings = optiontest.Override(controller.Settings{Stale: stale, Forget: time.Hour, Election: 5 * time.Second}, o.Settings)
+	o.Settings = optiontest.Override(clusterwide.Settings{Stale: stale, Forget: time.Hour, Election: 5 * time.Second}, o.Settings)
 	r, err := controller.New(o)
 	testnet.Must(t, err)
 	run, stop := context.WithCancel(ctx())

@@ -25,6 +25,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/k8s/lease"
 	"picot.dev/picot/test/lab/testnet"
@@ -117,7 +118,7 @@ func (f *fleet) silence(names ...string) {
 }
 
 // lead runs a replica of the controller until the test ends or stop is called.
-func (f *fleet) lead(s controller.Settings) (stop func()) {
+func (f *fleet) lead(s clusterwide.Settings) (stop func()) {
 	f.t.Helper()
 	return startController(f.t, f.s, controller.Options{Settings: s}).end
 }
@@ -264,7 +265,7 @@ func TestNodes(t *testing.T) {
 		for i, n := range f.names {
 			b[i] = f.settle(n, net)
 		}
-		f.lead(controller.Settings{Stale: stale})
+		f.lead(clusterwide.Settings{Stale: stale})
 		f.alive(metav1.ConditionTrue, f.names...)
 		t.Run("silent", func(t *testing.T) {
 			f.silence(f.names[1])
@@ -307,13 +308,13 @@ func TestNodes(t *testing.T) {
 	t.Run("silent for long", func(t *testing.T) {
 		f := startFleet(t, s, "long", 4, true)
 		b := f.settle(f.names[1], net)
-		end := f.lead(controller.Settings{Stale: stale, Forget: time.Hour})
+		end := f.lead(clusterwide.Settings{Stale: stale, Forget: time.Hour})
 		f.alive(metav1.ConditionTrue, f.names...)
 		f.silence(f.names[1])
 		f.alive(metav1.ConditionFalse, f.names[1])
 		f.still(b, "lnshfL", metav1.ConditionFalse)
 		end() // the next replica must count the silence from its own start
-		f.lead(controller.Settings{Stale: stale, Forget: stale * 2})
+		f.lead(clusterwide.Settings{Stale: stale, Forget: stale * 2})
 		f.untilHas(b, "shfL")
 		f.silence()
 		f.alive(metav1.ConditionTrue, f.names[1])
@@ -323,7 +324,7 @@ func TestNodes(t *testing.T) {
 	t.Run("named by bindings alone", func(t *testing.T) {
 		f := startFleet(t, s, "named", 2, true)
 		b := f.settle("long-forgotten", net)
-		f.lead(controller.Settings{Stale: stale})
+		f.lead(clusterwide.Settings{Stale: stale})
 		f.untilHas(b, "shf")
 		f.untilGoneWithEndpoint(b)
 	})
@@ -343,7 +344,7 @@ func testSuccessorOfADeadNode(s *apitest.Server, net string) func(t *testing.T) 
 	return func(t *testing.T) {
 		f := startFleet(t, s, "off", 4, true)
 		b, other := f.settle(f.names[1], net), f.settle(f.names[1], net)
-		f.lead(controller.Settings{Stale: stale})
+		f.lead(clusterwide.Settings{Stale: stale})
 		f.alive(metav1.ConditionTrue, f.names...)
 		endpoints := client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}
 		testnet.Must(t, f.c.Delete(ctx(), endpoints, b.endpoint, "", ""))
@@ -366,7 +367,7 @@ func testWithoutNodeObjects(s *apitest.Server, net string) func(t *testing.T) {
 	return func(t *testing.T) {
 		f := startFleet(t, s, "bare", 4, false)
 		b := f.settle(f.names[1], net)
-		f.lead(controller.Settings{Stale: stale})
+		f.lead(clusterwide.Settings{Stale: stale})
 		f.alive(metav1.ConditionTrue, f.names...)
 		f.silence(f.names[1])
 		f.alive(metav1.ConditionFalse, f.names[1])

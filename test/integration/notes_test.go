@@ -7,7 +7,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/k8s/controller"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/lease"
 )
 
@@ -18,7 +18,7 @@ func TestControllerThatSeesNoRenewalDeletesNothing(t *testing.T) {
 	s := server(t)
 	f := startFleet(t, s, "deaf", 2, true)
 	b := f.settle(f.names[1], "red")
-	f.lead(controller.Settings{})
+	f.lead(clusterwide.Settings{})
 	f.alive(metav1.ConditionTrue, f.names...)
 	f.silence(f.names...)
 	s.Delete(t, "/api/v1/nodes/"+b.node)
@@ -40,7 +40,7 @@ func TestOneAgentsNotesDeleteNoBindings(t *testing.T) {
 		f.notes = map[string]string{f.names[1]: second, f.names[2]: third}
 	}
 	others("no-note", "no-note")
-	f.lead(controller.Settings{})
+	f.lead(clusterwide.Settings{})
 	f.alive(metav1.ConditionTrue, f.names...)
 	f.silence(b.node)
 	s.Delete(t, "/api/v1/nodes/"+b.node)

@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/test/lab/testnet"
 )
@@ -79,7 +80,7 @@ func TestSRv6NodesAreMade(t *testing.T) {
 	nodeObject(t, s, "by-hand", `picot.dev/locator: "2001:db8:bb::/64"`, "2001:db8:ff::9")
 	cl := controllerClient(t, s)
 	pool := netip.MustParsePrefix("2001:db8:1::/60")
-	startController(t, s, controller.Options{Settings: controller.Settings{LocatorPool: pool.String(), Stale: time.Second}})
+	startController(t, s, controller.Options{Settings: clusterwide.Settings{LocatorPool: pool.String(), Stale: time.Second}})
 	locators := map[string]string{}
 	for i := range 4 {
 		name := fmt.Sprintf("n%d", i)

@@ -23,10 +23,10 @@ package reclaim
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
+
+	"picot.dev/picot/k8s/clusterwide"
 )
 
 // Options are the timeouts of a Detector. Start from [DefaultOptions].
@@ -40,21 +40,7 @@ type Options struct {
 
 // DefaultOptions returns the default timeouts.
 func DefaultOptions() Options {
-	return Options{Stale: 40 * time.Second, Forget: time.Hour}
-}
-
-// ErrOptions is wrapped by every error of [Options.Validate].
-var ErrOptions = errors.New("reclaim options")
-
-// Validate returns an error if a timeout is out of range.
-func (o Options) Validate() error {
-	if o.Stale <= 0 {
-		return fmt.Errorf("%w: a Lease is stale after %v: must be positive", ErrOptions, o.Stale)
-	}
-	if o.Forget < o.Stale {
-		return fmt.Errorf("%w: a Lease is stale after %v and its node's bindings go after %v: the second must be longer", ErrOptions, o.Stale, o.Forget)
-	}
-	return nil
+	return Options{Stale: clusterwide.DefaultStale, Forget: clusterwide.DefaultForget}
 }
 
 // Scope selects which objects of a node are deleted.
@@ -109,7 +95,7 @@ type tracked struct {
 // New returns a Detector. The Detector judges no node until the caller has reported, with
 // [Detector.Watching], that the watches of Nodes and Leases work.
 func New(o Options) (*Detector, error) {
-	if err := o.Validate(); err != nil {
+	if err := clusterwide.CheckTimes(o.Stale, o.Forget); err != nil {
 		return nil, err
 	}
 	return &Detector{opt: o, nodes: map[string]*tracked{}, watchingSince: -1}, nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/k8s/clusterwide"
 )
 
 const second = int64(time.Second)
@@ -176,8 +177,8 @@ func TestStalledWatch(t *testing.T) {
 
 func TestOptions(t *testing.T) {
 	for _, o := range []Options{{Stale: time.Hour, Forget: time.Minute}, {Stale: -1}} {
-		if _, err := New(optiontest.Override(DefaultOptions(), o)); !errors.Is(err, ErrOptions) {
-			t.Errorf("%+v: got the error %v, want ErrOptions", o, err)
+		if _, err := New(optiontest.Override(DefaultOptions(), o)); !errors.Is(err, clusterwide.ErrTimes) {
+			t.Errorf("%+v: got the error %v, want clusterwide.ErrTimes", o, err)
 		}
 	}
 }
