@@ -115,8 +115,7 @@ func TestKernelECMPResolvesAndFollows(t *testing.T) {
 	}
 }
 
-// A next hop that does not answer is unresolved. It becomes resolved as soon as it answers, without any traffic to
-// it.
+// A silent next hop is unresolved. It becomes resolved as soon as it answers, without any traffic to it.
 func TestKernelNeighborGoesAndComes(t *testing.T) {
 	l := newLab(t)
 	for name, ms := range map[string]string{"base_reachable_time_ms": "500", "retrans_time_ms": "100", "interval_probe_time_ms": "200"} {
@@ -454,8 +453,7 @@ func TestCheckUplinkOnRealDevices(t *testing.T) {
 	}
 }
 
-// A locator must not cover the node's addresses, routers, on-link prefixes or TCP peers. A mere route to the locator
-// is not a conflict.
+// A locator must not cover the node's addresses, routers, on-link prefixes or TCP peers. It may cover a mere route.
 func TestAddressesInUse(t *testing.T) {
 	l := newLab(t)
 	for _, change := range []string{
