@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// answer is the whole way from a frame to its answer, as a worker goes it.
+// answer parses a request, decides and writes the reply, as a worker does. It returns the reply's length.
 func answer(chunk []byte, n int, v *View) int {
 	var l packet.Layout
 	var m Message
@@ -53,7 +53,7 @@ func TestNoAllocations(t *testing.T) {
 	bucket := NewBucket(1000, 100, 0)
 	for name, frame := range map[string][]byte{"ARP": request().frame(t), "NS": ns().frame(t), "DAD NS": dad().frame(t)} {
 		if got := testing.AllocsPerRun(100, func() { answer(chunk, copy(chunk, frame), &v) }); got != 0 {
-			t.Errorf("%s: %v allocations", name, got)
+			t.Errorf("%s: %v allocations, want 0", name, got)
 		}
 	}
 	if got := testing.AllocsPerRun(100, func() {
@@ -62,6 +62,6 @@ func TestNoAllocations(t *testing.T) {
 		BuildProbe(chunk, Prober{MAC: model.ReservedMAC()}, owner6, owner)
 		bucket.Take(1)
 	}); got != 0 {
-		t.Errorf("builders: %v allocations", got)
+		t.Errorf("builders: %v allocations, want 0", got)
 	}
 }

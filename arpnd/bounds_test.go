@@ -23,12 +23,13 @@ func TestARPReplyNeedsAWholeRequestAndRoom(t *testing.T) {
 	l, m := mustParse(t, frame)
 	for _, x := range []struct{ length, room, want int }{{42, 42, 42}, {41, 42, 0}, {42, 41, 0}} {
 		if got := Reply(bytes.Clone(frame)[:x.room:x.room], x.length, &l, &m, model.ReservedMAC(), false); got != x.want {
-			t.Errorf("%+v: %d bytes", x, got)
+			t.Errorf("%+v: Reply returned the wrong length %d", x, got)
 		}
 	}
 }
 
-// A frame proves its source address once it has a whole IP header, and strongly only if it is unicast.
+// A frame is evidence of its source IP address only if its IP header is complete. A unicast frame is stronger evidence
+// than a multicast one.
 func TestEvidenceNeedsAWholeIPHeader(t *testing.T) {
 	for etherType, header := range map[uint16]int{packet.EtherTypeIPv4: 20, packet.EtherTypeIPv6: 40} {
 		for dst, whole := range map[packet.MAC]Class{{2, 1, 1, 1, 1, 1}: Packet, {1, 0, 0x5e, 0, 0, 2}: Weak} {
@@ -44,24 +45,25 @@ func TestEvidenceNeedsAWholeIPHeader(t *testing.T) {
 	}
 }
 
-// From four bytes of ICMPv6 on a solicitation is recognised, and refused until its fixed part is whole.
+// A Neighbor Solicitation is recognised once it has four bytes of ICMPv6. It is refused as malformed until its fixed
+// part is complete.
 func TestShortSolicitations(t *testing.T) {
 	frame := ns().frame(t)
 	l, _ := mustParse(t, frame)
 	if !parsePlainNS(frame, &l, new(Message)) {
-		t.Error("the usual solicitation does not take the short path")
+		t.Error("parsePlainNS does not recognise an ordinary solicitation")
 	}
 	for n := range 24 {
 		l.L3Len = packet.IPv6Len + n
 		if got := Parse(frame[:l.L4+n], &l, new(Message)); (got == OK) != (n < 4) {
-			t.Errorf("%d bytes: %v", n, got)
+			t.Errorf("%d bytes of ICMPv6: Parse returned the wrong result %v", n, got)
 		}
 	}
 }
 
 func TestUnknownValuesHaveOneName(t *testing.T) {
 	if a, b := numOutcomes.String(), Outcome(200).String(); a == "" || a != b {
-		t.Errorf("%q and %q", a, b)
+		t.Errorf("two unknown values are named %q and %q, want one non-empty name", a, b)
 	}
 }
 
@@ -77,7 +79,8 @@ func TestSlowestBuckets(t *testing.T) {
 	}
 }
 
-// UDP from port 34560 begins like a solicitation.
+// Only ICMPv6 is parsed as Neighbor Discovery. A UDP header with the source port 34560 begins with the same bytes as a
+// Neighbor Solicitation.
 func TestOnlyICMPv6IsNeighborDiscovery(t *testing.T) {
 	frame := ns().frame(t)
 	frame[packet.EthernetLen+6] = packet.ProtoUDP

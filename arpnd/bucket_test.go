@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// N10: answers are limited per port.
+// The tests in this file cover rule N10 of docs/arp-ndp.md: each port has a rate limit for answers.
 
 func taken(b *Bucket, now int64, tries int) (n int) {
 	for range tries {
@@ -25,18 +25,18 @@ func TestN10_BucketBurstThenRate(t *testing.T) {
 		t.Errorf("burst: %d", got)
 	}
 	if b.Take(1000 + 99_999_999) {
-		t.Error("a token before its time")
+		t.Error("got a token before 100 ms had passed")
 	}
 	if !b.Take(1000 + 100_000_000) {
-		t.Error("no token at its time")
+		t.Error("got no token after 100 ms")
 	}
 	if got := taken(&b, 1000+3600*second, 10); got != 3 {
-		t.Errorf("after an hour: %d, not the burst", got)
+		t.Errorf("after an hour: got %d tokens, want the burst of 3", got)
 	}
 }
 
-// TestBucketDoesNotDrift: a rate that divides nothing is kept to the token over
-// an hour of odd steps.
+// A token bucket keeps its rate over an hour of irregular time steps, even if the rate does not divide a second
+// evenly.
 func TestBucketDoesNotDrift(t *testing.T) {
 	const rate = 7
 	b := NewBucket(rate, 1, 0)
@@ -46,9 +46,9 @@ func TestBucketDoesNotDrift(t *testing.T) {
 		if b.Take(now) {
 			got++
 		}
-		now += 1 + r.Int64N(second/rate/50) // far finer than a token, so none is lost to the cap
+		now += 1 + r.Int64N(second/rate/50) // steps much shorter than one token's time, so that the bucket rarely overflows
 	}
-	// Less than one step's worth of each token may be lost to the full bucket.
+	// For each token, the full bucket may discard less than one step's refill, so allow a small shortfall.
 	want := 3600 * rate
 	if got > want+1 || got < want-want/40 {
 		t.Errorf("%d tokens, want %d", got, want)
@@ -56,7 +56,7 @@ func TestBucketDoesNotDrift(t *testing.T) {
 	exact := NewBucket(3, 5, 0)
 	got = taken(&exact, 0, 5)
 	for i := int64(1); i <= 3_000_000; i++ {
-		exact.refill(i * 1000) // 3e-6 of a token each: a float would round
+		exact.refill(i * 1000) // each step adds 3e-6 of a token, which floating point would round
 	}
 	got += taken(&exact, 3*second, 100)
 	if got != 10 {
@@ -64,8 +64,7 @@ func TestBucketDoesNotDrift(t *testing.T) {
 	}
 }
 
-// TestBucketAgainstExactModel: never more tokens than burst + rate * time, and
-// never fewer when asked for at leisure.
+// A bucket never gives more tokens than burst + rate * time.
 func TestBucketAgainstExactModel(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -86,7 +85,7 @@ func TestBucketAgainstExactModel(t *testing.T) {
 }
 
 func TestBucketClock(t *testing.T) {
-	t.Run("jitter mints nothing", func(t *testing.T) {
+	t.Run("clock jitter creates no tokens", func(t *testing.T) {
 		b := NewBucket(1000, 5, second)
 		taken(&b, second, 5)
 		for range 1000 {
@@ -95,7 +94,7 @@ func TestBucketClock(t *testing.T) {
 			}
 		}
 	})
-	t.Run("a step back does not starve", func(t *testing.T) {
+	t.Run("tokens keep coming after the clock steps back", func(t *testing.T) {
 		b := NewBucket(1000, 5, 3600*second)
 		taken(&b, 3600*second, 5)
 		if b.Take(0) {
@@ -118,9 +117,9 @@ func TestBucketOff(t *testing.T) {
 	none := NewBucket(0, 0, 0)
 	once := NewBucket(0, 2, 0)
 	if zero.Take(second) || none.Take(second) {
-		t.Error("an empty bucket gives")
+		t.Error("a bucket without rate and burst gave a token")
 	}
 	if got := taken(&once, 3600*second, 10); got != 2 {
-		t.Errorf("rate 0, burst 2: %d", got)
+		t.Errorf("rate 0, burst 2: got %d tokens, want 2", got)
 	}
 }

@@ -10,13 +10,14 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// built runs a builder on a dirty buffer and has the frame checked.
+// built calls a frame builder on a buffer that is filled with garbage. It checks the frame, and returns it with its
+// parsed form.
 func built(t *testing.T, build func([]byte) int) (packet.Layout, Message, []byte) {
 	t.Helper()
 	buf := bytes.Repeat([]byte{0xff}, 256)
 	n := build(buf)
 	if n == 0 {
-		t.Fatal("nothing built")
+		t.Fatal("the builder wrote no frame")
 	}
 	l, m := mustParse(t, buf[:n])
 	oracle(t, buf[:n], &l, &m)
@@ -24,7 +25,7 @@ func built(t *testing.T, build func([]byte) int) (packet.Layout, Message, []byte
 		t.Errorf("%d bytes behind the packet", n-l.End())
 	}
 	if build(buf[:n-1]) != 0 && n != GARPLen+int(l.Tags)*packet.VLANLen {
-		t.Error("built without room")
+		t.Error("the builder wrote a frame into a buffer that is too short")
 	}
 	return l, m, buf[:n]
 }
@@ -37,7 +38,7 @@ func TestBuildGARP(t *testing.T) {
 		t.Errorf("got %x", frame)
 	}
 	if BuildGARP(make([]byte, GARPLen-1), owner4, owner) != 0 || BuildGARP(make([]byte, 256), owner6, owner) != 0 {
-		t.Error("built without room or for IPv6")
+		t.Error("BuildGARP accepted a buffer that is too short, or an IPv6 address")
 	}
 }
 
@@ -51,12 +52,12 @@ func TestBuildUnsolicitedNA(t *testing.T) {
 		}
 	}
 	if BuildUnsolicitedNA(make([]byte, 256), owner4, owner, false) != 0 {
-		t.Error("built for IPv4")
+		t.Error("BuildUnsolicitedNA accepted an IPv4 address")
 	}
 }
 
-// TestBuildProbe: everything unicast, from the gateway if there is one; IPv6
-// never from ::, which would be DAD.
+// A probe is always unicast, and has the gateway as its sender if there is one. An IPv6 probe never has the source ::,
+// because that would be duplicate address detection.
 func TestBuildProbe(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
@@ -85,7 +86,7 @@ func TestBuildProbe(t *testing.T) {
 	}
 }
 
-// TestBuildProbeTagged: the same probe behind the tags the host's frames carry.
+// A probe for a host that sends VLAN tags has the same tags, and is otherwise unchanged.
 func TestBuildProbeTagged(t *testing.T) {
 	for _, tags := range []string{"81000064", "88a800c881000064"} {
 		tagged := append(make([]byte, 12), append(unhex(t, tags), 0, 0)...)

@@ -8,7 +8,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// held is the View of an address that owner holds on another port.
+// held returns the View of an address that the host "owner" holds on another port.
 func held() View { return View{Known: true, MAC: owner} }
 
 func viewed(edit func(*View)) View {
@@ -17,7 +17,7 @@ func viewed(edit func(*View)) View {
 	return v
 }
 
-// decision is one row: a frame, what the tables say, what must come of it.
+// decision is one test case: a frame, the result of the table lookups, and the expected outcome.
 type decision struct {
 	name  string
 	frame func(testing.TB) []byte
@@ -36,7 +36,7 @@ func decide(t *testing.T, rows []decision) {
 			if !NeedsView(&m) {
 				bare := View{GatewayMAC: tc.view.GatewayMAC}
 				if got := Decide(&m, &bare); got != tc.want {
-					t.Errorf("without the view it did not need: %v, want %v", got, tc.want)
+					t.Errorf("Decide without a View, which NeedsView says is not needed = %v, want %v", got, tc.want)
 				}
 			}
 		})
@@ -59,22 +59,21 @@ func dadWith(edit func(*nd)) func(testing.TB) []byte {
 	return n.frame
 }
 
-// TestA3_NoReplyToOwnBinding: RFC 9161 3.3 (b). Row 1 (OVN 9fcb6a184): a probe or
-// DAD NS from the owning port. Row 2 (openwrt 14309): the owner's MAC asks for
-// its own address from another port. Row 14 (OVN 005d3abfb): its own NS does not
-// come back to it.
+// picot does not answer a host's request for its own address (RFC 9161 3.3 (b)). The cases come from bugs in other
+// projects: a probe or DAD NS from the owner's port (OVN 9fcb6a184), a request from the owner's MAC on another port
+// (openwrt 14309), and the owner's own NS (OVN 005d3abfb).
 func TestA3_NoReplyToOwnBinding(t *testing.T) {
 	ownPort := viewed(func(v *View) { v.OwnPort = true })
 	decide(t, []decision{
-		{"row 1: probe from the owning port", arpFrom(owner, packet.Broadcast, none4, owner4), ownPort, UnansweredSamePort},
-		{"row 1: DAD NS from the owning port", dadWith(func(n *nd) { n.src = owner }), ownPort, UnansweredSamePort},
+		{"probe from the owning port", arpFrom(owner, packet.Broadcast, none4, owner4), ownPort, UnansweredSamePort},
+		{"DAD NS from the owning port", dadWith(func(n *nd) { n.src = owner }), ownPort, UnansweredSamePort},
 		{"another MAC on the owning port", arpFrom(third, packet.Broadcast, asker4, owner4), ownPort, UnansweredSamePort},
 		{"NS of another MAC on the owning port", ns().frame, ownPort, UnansweredSamePort},
-		{"row 2: the owner asks from another port", arpFrom(owner, packet.Broadcast, none4, owner4), held(), UnansweredOwnAddress},
-		{"row 2: the owner's DAD on another port", dadWith(func(n *nd) { n.src = owner }), held(), UnansweredOwnAddress},
-		{"row 2: the owner's MAC only as sha", arp{op: 1, src: third, sha: owner, dst: packet.Broadcast, spa: none4, tpa: owner4}.frame, held(), UnansweredOwnAddress},
-		{"row 2: the owner's MAC only as SLLAO", nsWith(func(n *nd) { n.opts = lladdr(1, owner) }), held(), UnansweredOwnAddress},
-		{"row 14: own NS", nsWith(func(n *nd) {
+		{"the owner asks from another port", arpFrom(owner, packet.Broadcast, none4, owner4), held(), UnansweredOwnAddress},
+		{"the owner's DAD on another port", dadWith(func(n *nd) { n.src = owner }), held(), UnansweredOwnAddress},
+		{"the owner's MAC only as sha", arp{op: 1, src: third, sha: owner, dst: packet.Broadcast, spa: none4, tpa: owner4}.frame, held(), UnansweredOwnAddress},
+		{"the owner's MAC only as SLLAO", nsWith(func(n *nd) { n.opts = lladdr(1, owner) }), held(), UnansweredOwnAddress},
+		{"own NS", nsWith(func(n *nd) {
 			n.src = owner
 			n.opts = lladdr(1, owner)
 		}), ownPort, UnansweredSamePort},
@@ -86,13 +85,13 @@ func TestA3_NoReplyToOwnBinding(t *testing.T) {
 	})
 }
 
-// TestA4_ProbeForAnothersAddress: answered (RFC 5227 2.1.1, 2.5).
+// picot answers an ARP probe for an address that another host owns (RFC 5227 2.1.1, 2.5).
 func TestA4_ProbeForAnothersAddress(t *testing.T) {
 	decide(t, []decision{{"probe", arpFrom(asker, packet.Broadcast, none4, owner4), held(), Answer}})
 }
 
-// TestA4_N7_UnicastProbesAreDecidedHere: one that reached a host which probes for
-// the same address would take it away (RFC 5227 2.1.1, RFC 4862 5.4.3).
+// picot never forwards a unicast ARP probe or DAD NS, but answers or drops it itself. If it reached a host that is
+// probing for the same address, that host would give the address up (RFC 5227 2.1.1, RFC 4862 5.4.3).
 func TestA4_N7_UnicastProbesAreDecidedHere(t *testing.T) {
 	for _, dst := range []packet.MAC{owner, third} {
 		for name, frame := range map[string]func(testing.TB) []byte{
@@ -108,7 +107,7 @@ func TestA4_N7_UnicastProbesAreDecidedHere(t *testing.T) {
 	}
 }
 
-// TestA5_AnnouncementsAreNotAnswered: RFC 5227 2.3; likewise an NA no one asked for.
+// picot answers neither an ARP announcement (RFC 5227 2.3) nor an unsolicited Neighbor Advertisement.
 func TestA5_AnnouncementsAreNotAnswered(t *testing.T) {
 	free := View{}
 	decide(t, []decision{
@@ -121,8 +120,8 @@ func TestA5_AnnouncementsAreNotAnswered(t *testing.T) {
 	})
 }
 
-// TestA6_N6_UnicastRequests: forwarded to the owner no matter what is known, so that
-// one answer comes (RFC 9161 3.3 (c)); to our gateway MAC: decided here.
+// A unicast request is forwarded regardless of the tables, so that the sender gets only the owner's answer (RFC 9161
+// 3.3 (c)). picot handles a request to the gateway's MAC itself.
 func TestA6_N6_UnicastRequests(t *testing.T) {
 	toOwner := func(n *nd) { n.dst = owner }
 	toGateway := func(n *nd) { n.dst = gateway }
@@ -144,23 +143,24 @@ func TestA6_N6_UnicastRequests(t *testing.T) {
 	})
 }
 
-// TestA7_Silence: rows 15 (kube-ovn 4145: endpoint down) and 16 (vpp 982: an
-// unknown address of the prefix).
+// picot does not answer for an endpoint that is down (kube-ovn 4145), or for an unknown address of the network's
+// prefix (vpp 982).
 func TestA7_Silence(t *testing.T) {
 	for _, family := range []struct {
 		name  string
 		frame func(testing.TB) []byte
 	}{{"ARP", request().frame}, {"NS", ns().frame}, {"DAD NS", dad().frame}} {
 		decide(t, []decision{
-			{family.name + " row 16: unknown", family.frame, View{}, UnansweredUnknown},
-			{family.name + " row 15: owner down", family.frame, viewed(func(v *View) { v.OwnerDown = true }), UnansweredPortDown},
+			{family.name + " unknown", family.frame, View{}, UnansweredUnknown},
+			{family.name + " owner down", family.frame, viewed(func(v *View) { v.OwnerDown = true }), UnansweredPortDown},
 			{family.name + " node dead", family.frame, viewed(func(v *View) { v.NodeDead = true }), UnansweredNodeDown},
 			{family.name + " all well", family.frame, held(), Answer},
 		})
 	}
 }
 
-// TestA8_ShaDiffers: answered; that nothing is learned is held by TestEvidence.
+// An ARP request is answered even if its sender MAC field differs from the Ethernet source. TestEvidence checks that
+// nothing is learned from it.
 func TestA8_ShaDiffers(t *testing.T) {
 	decide(t, []decision{
 		{"ARP", arp{op: 1, src: asker, sha: third, dst: packet.Broadcast, spa: asker4, tpa: owner4}.frame, held(), Answer},
@@ -173,8 +173,7 @@ func TestA8_ShaDiffers(t *testing.T) {
 	}
 }
 
-// TestN5_RouterFlag: the gateway is a router no matter what the Neighbor says (RFC 9161
-// section 3.2.1).
+// The gateway's Neighbor Advertisement has the Router flag regardless of any Neighbor entry (RFC 9161 section 3.2.1).
 func TestN5_RouterFlag(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
@@ -191,7 +190,7 @@ func TestN5_RouterFlag(t *testing.T) {
 	} {
 		mac, router := tc.view.Answer()
 		if mac != tc.mac || router != tc.router {
-			t.Errorf("%s: %v %v", tc.name, mac, router)
+			t.Errorf("%s: got the wrong MAC or Router flag: %v %v", tc.name, mac, router)
 		}
 		answer := reply(t, ns().frame(t), 0, mac, router)
 		if _, m := mustParse(t, answer); m.Router != tc.router {
@@ -200,17 +199,17 @@ func TestN5_RouterFlag(t *testing.T) {
 	}
 }
 
-// TestN7_DADDefended: row 4 (calico PR 13199) a DAD NS for another's address is
-// defended while the owner's node lives, and only then (RFC 4862 section 5.4.3).
+// picot answers duplicate address detection for another host's address only while the owner's node is alive (RFC 4862
+// section 5.4.3). See calico PR 13199 for such a bug.
 func TestN7_DADDefended(t *testing.T) {
 	decide(t, []decision{
-		{"row 4: alive", dad().frame, held(), Answer},
+		{"alive", dad().frame, held(), Answer},
 		{"dead node", dad().frame, viewed(func(v *View) { v.NodeDead = true }), UnansweredNodeDown},
 		{"for the gateway's address", dad().frame, View{Gateway: true, GatewayMAC: gateway}, Answer},
 	})
 }
 
-// TestN9_LinkLocal: a link-local target is answered like any other.
+// A request for a link-local address is answered like a request for any other address.
 func TestN9_LinkLocal(t *testing.T) {
 	ll := addr("fe80::ff:fe00:b")
 	to, dst := solicitedNode(ll)
@@ -250,7 +249,7 @@ func TestNotARequest(t *testing.T) {
 	})
 }
 
-// TestNames: counters and drop reasons are named after these.
+// Each value needs a distinct name, because counters and drop reasons use these names.
 func TestNames(t *testing.T) {
 	seen := map[string]bool{}
 	check := func(s string) {
@@ -269,6 +268,6 @@ func TestNames(t *testing.T) {
 		check(i.String())
 	}
 	if Outcome(200).String() != "invalid" || Class(9).String() != "invalid" {
-		t.Error("out of range")
+		t.Error("a value out of range is not named invalid")
 	}
 }

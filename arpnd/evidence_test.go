@@ -30,8 +30,7 @@ var (
 	allRouters = packet.MAC{0x33, 0x33, 0, 0, 0, 2}
 )
 
-// TestEvidence holds what learning may conclude: A4, A5, A8, N7, N8 and the
-// classes of docs/arp-ndp.md.
+// Each ARP or ND message gives learning the class of evidence that docs/arp-ndp.md defines (rules A4, A5, A8, N7, N8).
 func TestEvidence(t *testing.T) {
 	ll := addr("fe80::a")
 	naOf := func(edit func(*nd)) func(testing.TB) []byte {
@@ -60,7 +59,7 @@ func TestEvidence(t *testing.T) {
 		{"unicast ARP request", arpFrom(asker, owner, asker4, owner4), strong(asker4)},
 		{"ARP reply", arp{op: 2, src: owner, dst: asker, spa: owner4, tpa: asker4}.frame, strong(owner4)},
 		{"A4: probe makes no Neighbor", arpFrom(asker, packet.Broadcast, none4, owner4), macWeak},
-		{"A5: announcement, row 7", arpFrom(asker, packet.Broadcast, asker4, asker4), strong(asker4)},
+		{"A5: announcement", arpFrom(asker, packet.Broadcast, asker4, asker4), strong(asker4)},
 		{"A8: sha differs", arp{op: 1, src: asker, sha: third, dst: packet.Broadcast, spa: asker4, tpa: owner4}.frame, nothing},
 		{"spa multicast", arpFrom(asker, packet.Broadcast, addr("224.0.0.1"), owner4), macWeak},
 		{"spa broadcast", arpFrom(asker, packet.Broadcast, addr("255.255.255.255"), owner4), macWeak},
@@ -76,7 +75,7 @@ func TestEvidence(t *testing.T) {
 		{"A8: SLLAO differs", nsWith(func(n *nd) { n.opts = lladdr(1, third) }), nothing},
 		{"A8: a second SLLAO differs", nsWith(func(n *nd) { n.opts = append(n.opts, lladdr(1, third)...) }), nothing},
 		{"N7: DAD NS", dad().frame, macWeak},
-		{"NA, row 7", na().frame, strong(owner6)},
+		{"NA", na().frame, strong(owner6)},
 		{"NA for another address of the sender", naOf(func(n *nd) { n.from = addr("fe80::b") }), strong(owner6)},
 		{"NA without TLLAO", naOf(func(n *nd) { n.opts = nil }), strong(owner6)},
 		{"N8: optimistic NA", naOf(func(n *nd) { n.flags = 0 }), weak(owner6)},
@@ -110,7 +109,7 @@ func TestEvidence(t *testing.T) {
 func TestEvidenceOfNothing(t *testing.T) {
 	m := Message{EtherSrc: asker}
 	if class, _, ok := Evidence(&m); class != None || ok {
-		t.Errorf("%v %v", class, ok)
+		t.Errorf("got the evidence %v %v, want none", class, ok)
 	}
 }
 

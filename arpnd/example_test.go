@@ -9,14 +9,14 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A pod asks for 10.0.0.11. The table has a binding for it, so the node answers in its place.
+// A pod asks for 10.0.0.11. The table has a binding for that address, so the node answers on behalf of its owner.
 func Example() {
-	frame := make([]byte, 42, 128) // with room for a longer answer
+	frame := make([]byte, 42, 128) // the spare capacity leaves room for a longer answer
 	copy(frame, []byte{
-		0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 2, 0, 0, 0, 0, 0x0a, 8, 6, // broadcast, from the pod, ARP
-		0, 1, 8, 0, 6, 4, 0, 1, // request
-		2, 0, 0, 0, 0, 0x0a, 10, 0, 0, 10, // sender
-		0, 0, 0, 0, 0, 0, 10, 0, 0, 11, // target
+		0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 2, 0, 0, 0, 0, 0x0a, 8, 6, // Ethernet: broadcast, the pod's MAC, type ARP
+		0, 1, 8, 0, 6, 4, 0, 1, // ARP header of a request
+		2, 0, 0, 0, 0, 0x0a, 10, 0, 0, 10, // sender MAC and IP address
+		0, 0, 0, 0, 0, 0, 10, 0, 0, 11, // target MAC and IP address
 	})
 	var layout packet.Layout
 	var request arpnd.Message

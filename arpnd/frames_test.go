@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The cast: an asker, the owner of an address, a third host, the gateway.
+// The tests use these hosts: one that asks, the owner of the requested address, a third host, and the gateway.
 var (
 	asker   = packet.MAC{0x02, 0, 0, 0, 0, 0x0a}
 	owner   = packet.MAC{0x02, 0, 0, 0, 0, 0x0b}
@@ -36,13 +36,13 @@ func addr(s string) packet.IP { return packet.IPFromAddr(netip.MustParseAddr(s))
 
 func wire(ip packet.IP) net.IP { return ip.Addr().AsSlice() }
 
-// solicitedNode is ff02::1:ffXX:XXXX and the Ethernet group it maps to.
+// solicitedNode returns the solicited-node multicast address of ip (ff02::1:ffXX:XXXX), and its multicast MAC.
 func solicitedNode(ip packet.IP) (packet.IP, packet.MAC) {
 	low := ip.Lo & 0xffffff
 	return packet.IP{Hi: 0xff02 << 48, Lo: 0x1ff<<24 | low}, packet.MACFromUint64(0x3333ff<<24 | low)
 }
 
-// link returns Ethernet and VLAN layers; of several tags the outer is 802.1ad.
+// link returns the Ethernet and VLAN layers of a frame. If there are several tags, the outer one is 802.1ad.
 func link(src, dst packet.MAC, tags []uint16, inner layers.EthernetType) []gopacket.SerializableLayer {
 	types := make([]layers.EthernetType, len(tags)+1)
 	for i := range tags {
@@ -59,11 +59,11 @@ func link(src, dst packet.MAC, tags []uint16, inner layers.EthernetType) []gopac
 	return ls
 }
 
-// arp is an ARP frame; src is the Ethernet source as well as sha.
+// arp describes an ARP frame. The field src is the Ethernet source, and by default also the ARP sender MAC.
 type arp struct {
 	op       uint16
 	src, dst packet.MAC
-	sha      packet.MAC // if not src
+	sha      packet.MAC // the ARP sender MAC, if it differs from src
 	tha      packet.MAC
 	spa, tpa packet.IP
 	tags     []uint16
@@ -86,18 +86,18 @@ func (a arp) frame(t testing.TB) []byte {
 	return testnet.Serialize(t, append(link(a.src, a.dst, a.tags, etherType), body)...)
 }
 
-// nd is a Neighbor Discovery frame.
+// nd describes a Neighbor Discovery frame.
 type nd struct {
 	typ, code uint8
 	src, dst  packet.MAC
 	from, to  packet.IP
 	target    packet.IP
-	flags     uint8 // of an NA
+	flags     uint8 // the flags of a Neighbor Advertisement
 	opts      []byte
-	hop       uint8  // 0: 255
-	fixed     []byte // instead of 4 reserved bytes and the target
+	hop       uint8  // the hop limit; 0 means 255
+	fixed     []byte // if set, replaces the 4 reserved bytes and the target address
 	ext       []gopacket.SerializableLayer
-	next      layers.IPProtocol // first extension header
+	next      layers.IPProtocol // the type of the first extension header
 	tags      []uint16
 }
 
@@ -123,7 +123,7 @@ func (n nd) frame(t testing.TB) []byte {
 	return testnet.Serialize(t, ls...)
 }
 
-// wire6 keeps a mapped address 16 bytes long.
+// wire6 converts ip to a net.IP of 16 bytes, even if it is an IPv4-mapped address.
 func wire6(ip packet.IP) net.IP {
 	b := make([]byte, 16)
 	ip.Put((*[16]byte)(b))
@@ -132,31 +132,31 @@ func wire6(ip packet.IP) net.IP {
 
 func lladdr(typ byte, mac packet.MAC) []byte { return append([]byte{typ, 1}, mac[:]...) }
 
-// ns is the ordinary multicast NS for owner6.
+// ns returns an ordinary multicast Neighbor Solicitation for the address owner6.
 func ns() nd {
 	to, dst := solicitedNode(owner6)
 	return nd{typ: 135, src: asker, dst: dst, from: asker6, to: to, target: owner6, opts: lladdr(1, asker)}
 }
 
-// dad is the NS with which the asker tries to take owner6.
+// dad returns the Neighbor Solicitation of duplicate address detection (DAD) for the address owner6.
 func dad() nd {
 	n := ns()
 	n.from, n.opts = none6, nil
 	return n
 }
 
-// na is an unsolicited NA of the owner.
+// na returns an unsolicited Neighbor Advertisement from the owner.
 func na() nd {
 	return nd{typ: 136, src: owner, dst: packet.MAC{0x33, 0x33, 0, 0, 0, 1}, from: owner6, to: allNodes6,
 		target: owner6, flags: 0x20, opts: lladdr(2, owner)}
 }
 
-// request is the ordinary broadcast ARP request for owner4.
+// request returns an ordinary broadcast ARP request for the address owner4.
 func request() arp {
 	return arp{op: 1, src: asker, dst: packet.Broadcast, spa: asker4, tpa: owner4}
 }
 
-// parse wants the frame to be well-formed up to the layout.
+// parse returns the result of Parse for a frame. It fails the test if packet.Parse refuses the frame's headers.
 func parse(t testing.TB, frame []byte) (packet.Layout, Message, Malformed) {
 	t.Helper()
 	var l packet.Layout
@@ -180,7 +180,8 @@ func mustParse(t testing.TB, frame []byte) (packet.Layout, Message) {
 	return l, m
 }
 
-// reply answers a frame inside a chunk whose every other byte is fill.
+// reply copies a request into a buffer whose other bytes have the value "fill", and returns the answer that Reply
+// writes.
 func reply(t testing.TB, frame []byte, fill byte, mac packet.MAC, router bool) []byte {
 	t.Helper()
 	l, m := mustParse(t, frame)

@@ -21,8 +21,8 @@ func FuzzReply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, frame []byte, router bool) { roundTrip(t, frame, router) })
 }
 
-// FuzzReplyChecksummed is FuzzReply with the ICMPv6 checksum and hop limit of
-// the input put right, so that the checks behind them are reached.
+// FuzzReplyChecksummed is like FuzzReply, but first corrects the input's ICMPv6 checksum and hop limit, so that the
+// fuzzer reaches the later checks.
 func FuzzReplyChecksummed(f *testing.F) {
 	for _, frame := range seeds(f) {
 		f.Add(frame, false)
@@ -92,18 +92,18 @@ func roundTrip(t *testing.T, frame []byte, router bool) {
 	if m.Op != ARPRequest && m.Op != NS {
 		chunk := append(bytes.Clone(frame), make([]byte, 200)...)
 		if n := Reply(chunk, len(frame), &l, &m, owner, router); n != 0 || !bytes.Equal(chunk[:len(frame)], before) {
-			t.Fatalf("answered %v", m.Op)
+			t.Fatalf("Reply answered %v, which is not a request", m.Op)
 		}
 		return
 	}
 	answer := reply(t, frame, 0x00, owner, router)
 	if again := reply(t, frame, 0xff, owner, router); !bytes.Equal(answer, again) {
-		t.Fatalf("the answer depends on what lay behind the request\n%x\n%x", answer, again)
+		t.Fatalf("the answer depends on the buffer's bytes after the request\n%x\n%x", answer, again)
 	}
 	checkAnswer(t, before, answer, &l, &m, router)
 }
 
-// checkAnswer parses the answer again and holds it against the request.
+// checkAnswer parses the answer, and fails the test unless it matches the request.
 func checkAnswer(t *testing.T, asked, answer []byte, l *packet.Layout, m *Message, router bool) {
 	t.Helper()
 	al, am := mustParse(t, answer)

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// A pod's real stack on one end of a veth, this package on the other.
+// host is a veth pair with a pod's real network stack at one end. This package answers ARP and ND at the other end.
 type host struct {
 	*testnet.NS
 	wire *wiretest.Wire
@@ -26,17 +26,17 @@ type host struct {
 	mu       sync.Mutex
 	bindings map[packet.IP]View
 	outcomes map[Outcome]int
-	heard    []Message // what was neither answered nor a request
+	heard    []Message // the messages from the pod that are not requests and got no answer
 }
 
 func newGuest(t *testing.T) *host {
 	t.Helper()
 	node := testnet.New(t, "node")
-	node.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1") // the host end does not speak
+	node.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1") // so that the node's end sends no IPv6 packets of its own
 	pod := testnet.New(t, "pod")
 	testnet.Veth(t, testnet.End{NS: node, Name: "host0"},
 		testnet.End{NS: pod, Name: "eth0", MAC: asker.String(), Addrs: []string{"10.0.0.10/24", "fd00:10::a/64"}})
-	// The pod asks until this test answers, however late.
+	// Make the pod repeat its requests for a long time, so that a slow machine does not fail the test.
 	pod.Sysctl(t, "net.ipv4.neigh.eth0.mcast_solicit", "240")
 	pod.Sysctl(t, "net.ipv6.neigh.eth0.mcast_solicit", "240")
 	s := &host{NS: pod, outcomes: map[Outcome]int{}, bindings: map[packet.IP]View{
@@ -86,7 +86,7 @@ func (s *host) neighbor(t *testing.T, ip string, want ...string) {
 	})
 }
 
-// resolve makes the pod resolve both owner addresses. No one answers its pings.
+// resolve makes the pod resolve the owner's IPv4 and IPv6 addresses by pinging them. The pings get no reply.
 func (s *host) resolve(t *testing.T) {
 	t.Helper()
 	for _, ip := range []string{"10.0.0.11", "fd00:10::b"} {
@@ -110,13 +110,12 @@ func TestKernelResolves(t *testing.T) {
 		}
 	}
 	if out, err := s.Try("arping", "-c1", "-w2", "-I", "eth0", "10.0.0.99"); err == nil {
-		t.Errorf("row 16: an unknown address answers: %s", out)
+		t.Errorf("arping got an answer for an unknown address: %s", out)
 	}
 	testnet.Until(t, "the request for the unknown address is seen", func() bool { return s.count(UnansweredUnknown) > 0 })
 }
 
-// TestKernelDuplicateAddress: rows 1, 3 and 4 on a real stack. A pod that takes
-// another's address is warned; one that takes its own is not.
+// Duplicate address detection in a real Linux stack fails for another host's address, and succeeds for the pod's own.
 func TestKernelDuplicateAddress(t *testing.T) {
 	for _, optimistic := range []string{"0", "1"} {
 		t.Run("optimistic "+optimistic, func(t *testing.T) {
@@ -131,7 +130,7 @@ func TestKernelDuplicateAddress(t *testing.T) {
 			testnet.Until(t, "the pod's own address is usable", func() bool {
 				return s.IP(t, "-6 addr show dev eth0 to fd00:10::a -tentative") != ""
 			})
-			s.Sysctl(t, "net.ipv6.conf.eth0.dad_transmits", "240") // the pod asks until this test answers, however late
+			s.Sysctl(t, "net.ipv6.conf.eth0.dad_transmits", "240") // the pod repeats DAD for a long time, in case the machine is slow
 			s.IP(t, "-6 addr add fd00:10::b/64 dev eth0")
 			testnet.Until(t, "the other's address is refused", func() bool {
 				return s.IP(t, "-6 addr show dev eth0 to fd00:10::b dadfailed") != ""
@@ -151,7 +150,7 @@ func TestKernelDuplicateAddress(t *testing.T) {
 	})
 }
 
-// TestKernelCacheIsRepaired: row 13, the part a guest sees.
+// An announcement from picot updates a stale entry in the neighbour cache of a real Linux stack.
 func TestKernelCacheIsRepaired(t *testing.T) {
 	s := newGuest(t)
 	s.resolve(t)
@@ -161,13 +160,12 @@ func TestKernelCacheIsRepaired(t *testing.T) {
 	s.wire.Send(t, frame[:BuildUnsolicitedNA(frame, owner6, third, false)])
 	s.neighbor(t, "fd00:10::b", third.String())
 	if out := s.IP(t, "-6 neigh show fd00:10::b dev eth0"); strings.Contains(out, "router") {
-		t.Errorf("still a router: %s", out)
+		t.Errorf("the pod still lists the neighbour as a router: %s", out)
 	}
 }
 
-// TestKernelAnswersProbes: each form of the probe makes a silent host prove that
-// it lives. Linux answers a unicast NS without TLLAO and with O=0, which is weak
-// evidence: it refreshes, and that is all a probe is for.
+// A real Linux stack answers each form of picot's probe. Its answer to a unicast NS has no link-layer address option
+// and no Override flag. That is weak evidence, but it is enough to refresh a binding.
 func TestKernelAnswersProbes(t *testing.T) {
 	s := newGuest(t)
 	for _, tc := range []struct {
@@ -186,7 +184,7 @@ func TestKernelAnswersProbes(t *testing.T) {
 			frame := make([]byte, 256)
 			n := BuildProbe(frame, tc.from, tc.ip, asker)
 			testnet.Eventually(t, 10*time.Second, "answer", func() error {
-				// Again and again: a link just up may not answer at once.
+				// Send the probe on each attempt, because a link that has just come up may lose the first ones.
 				s.wire.Send(t, frame[:n])
 				s.mu.Lock()
 				defer s.mu.Unlock()
@@ -197,11 +195,11 @@ func TestKernelAnswersProbes(t *testing.T) {
 						return nil
 					}
 				}
-				return fmt.Errorf("heard %+v", s.heard)
+				return fmt.Errorf("the pod's answer is not among the messages %+v", s.heard)
 			})
 		})
 	}
 	if out := s.IP(t, "-4 neigh show dev eth0"); strings.Contains(out, model.ReservedMAC().String()) {
-		t.Errorf("the pod remembers who probed without an address: %s", out)
+		t.Errorf("the pod cached the sender of a probe that has no sender address: %s", out)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// listenerQuery returns a query for a group with a message of n bytes. It has the headers of a report.
+// listenerQuery returns an MLD query for a group, with a message of n bytes. It reuses the headers of an MLD report.
 func listenerQuery(group string, n int) []byte {
 	const headers = 62
 	b := make([]byte, arpnd.ReportLen)
@@ -66,6 +66,6 @@ func TestAFullListenerReportFitsTheMinimumMTU(t *testing.T) {
 	if !ok || len(b) > packet.EthernetLen+1280 || !slices.EqualFunc(report.MulticastAddressRecords, groups, func(r layers.MLDv2MulticastAddressRecord, g arpnd.Group) bool {
 		return r.MulticastAddress.String() == g.IP().String()
 	}) {
-		t.Errorf("%d bytes: %v", len(b), p)
+		t.Errorf("wrong report of %d bytes: %v", len(b), p)
 	}
 }

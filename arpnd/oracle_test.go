@@ -12,13 +12,12 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// oracle decodes a frame with gopacket and checks everything Parse reports about it.
-// The extension headers of an ND message are cut out first: finding their end is
-// packet.Parse's work and tested there.
+// oracle decodes a frame with gopacket, and fails the test unless the result agrees with that of Parse. It first
+// removes the extension headers of an ND message, which the tests of packet.Parse cover.
 func oracle(t testing.TB, frame []byte, l *packet.Layout, m *Message) {
 	t.Helper()
 	if m.Op == RARP {
-		return // gopacket has no layer for it
+		return // gopacket cannot decode this kind of message
 	}
 	if m.Op >= RS {
 		frame = withoutExtensions(frame, l)

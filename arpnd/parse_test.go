@@ -13,12 +13,13 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// hopByHop is a Hop-by-Hop header of 8 bytes that holds only padding.
+// hopByHop returns a Hop-by-Hop header of 8 bytes that holds only padding.
 func hopByHop() gopacket.SerializableLayer {
 	return gopacket.Payload{58, 0, 1, 4, 0, 0, 0, 0}
 }
 
-// TestA1_ARPHeader: only hrd 1, pro 0x0800, hln 6, pln 4 and 28 bytes (RFC 826).
+// Parse accepts only ARP for Ethernet and IPv4: hardware type 1, protocol 0x0800, address lengths 6 and 4, and at
+// least 28 bytes (RFC 826).
 func TestA1_ARPHeader(t *testing.T) {
 	edit := func(at int, v byte) func([]byte) []byte {
 		return func(b []byte) []byte {
@@ -98,9 +99,8 @@ func TestParseARP(t *testing.T) {
 	}
 }
 
-// TestN1_Malformed holds every check of RFC 4861 7.1.1 (and 6.1.1, 6.1.2, 7.1.2,
-// 8.1 for the other types) and RFC 6980 section 5. Row 5 (CVE-2026-31752, -31682):
-// options that lie about their length are dropped and named, never read past.
+// Parse makes every validity check of RFC 4861 (sections 6.1.1, 6.1.2, 7.1.1, 7.1.2 and 8.1) and RFC 6980 section 5.
+// It refuses an option with a wrong length, and never reads past the message (CVE-2026-31752, -31682).
 func TestN1_Malformed(t *testing.T) {
 	with := func(n nd, edit func(*nd)) nd {
 		edit(&n)
@@ -134,13 +134,13 @@ func TestN1_Malformed(t *testing.T) {
 		{"target IPv4-mapped", with(ns(), func(n *nd) { n.target = owner4 }), NDMapped},
 		{"source IPv4-mapped", with(ns(), func(n *nd) { n.from = asker4 }), NDMapped},
 		{"source multicast", with(ns(), func(n *nd) { n.from = allNodes6 }), NDSource},
-		{"row 5: option length 0", with(ns(), func(n *nd) { n.opts = make([]byte, 8) }), NDOption},
+		{"option length 0", with(ns(), func(n *nd) { n.opts = make([]byte, 8) }), NDOption},
 		{"option length 0 after a good one", with(ns(), func(n *nd) { n.opts = append(n.opts, make([]byte, 8)...) }), NDOption},
-		{"row 5: option past the end", with(ns(), func(n *nd) { n.opts[1] = 2 }), NDOption},
+		{"option past the end", with(ns(), func(n *nd) { n.opts[1] = 2 }), NDOption},
 		{"option of 255 * 8", with(ns(), func(n *nd) { n.opts[1] = 255 }), NDOption},
-		{"row 5: SLLAO cut short", with(ns(), func(n *nd) { n.opts = n.opts[:4] }), NDOption},
-		{"row 5: one byte of an option", with(ns(), func(n *nd) { n.opts = append(n.opts, 14) }), NDOption},
-		{"row 5: SLLAO of 16 bytes", with(ns(), func(n *nd) {
+		{"SLLAO cut short", with(ns(), func(n *nd) { n.opts = n.opts[:4] }), NDOption},
+		{"one byte of an option", with(ns(), func(n *nd) { n.opts = append(n.opts, 14) }), NDOption},
+		{"SLLAO of 16 bytes", with(ns(), func(n *nd) {
 			n.opts = append(n.opts, make([]byte, 8)...)
 			n.opts[1] = 2
 		}), NDOption},
@@ -188,7 +188,7 @@ func TestN1_Malformed(t *testing.T) {
 	}
 }
 
-// TestTooShortForICMPv6: a payload of less than 4 bytes is no Neighbor Discovery.
+// An ICMPv6 payload of less than 4 bytes is not treated as Neighbor Discovery.
 func TestTooShortForICMPv6(t *testing.T) {
 	whole := ns().frame(t)
 	for size := 1; size < 4; size++ {
@@ -196,12 +196,13 @@ func TestTooShortForICMPv6(t *testing.T) {
 		frame[18] = 0
 		frame[19] = byte(size)
 		if _, m, got := parse(t, frame); got != OK || m != (Message{}) {
-			t.Errorf("%d bytes: %v, %+v", size, got, m)
+			t.Errorf("%d bytes: got %v, %+v; want OK and an empty message", size, got, m)
 		}
 	}
 }
 
-// Only routers send Router Advertisements (RFC 4861 section 6.2); in an NA the R flag counts (section 4.4).
+// The sender of a Router Advertisement is a router (RFC 4861 section 6.2). The sender of a Neighbor Advertisement is
+// one if the Router flag is set (section 4.4).
 func TestWhoIsARouter(t *testing.T) {
 	advertisement := nd{typ: 134, src: gateway, dst: packet.MAC{0x33, 0x33, 0, 0, 0, 1}, from: addr("fe80::1"), to: allNodes6, fixed: make([]byte, 12)}
 	router, host := na(), na()
@@ -213,7 +214,7 @@ func TestWhoIsARouter(t *testing.T) {
 		want bool
 	}{{"RA", advertisement, true}, {"NA with R", router, true}, {"NA without R", host, false}} {
 		if _, m := mustParse(t, c.in.frame(t)); m.Router != c.want {
-			t.Errorf("%s: Router is %t", c.name, m.Router)
+			t.Errorf("%s: Router is %t, want the opposite", c.name, m.Router)
 		}
 	}
 }
@@ -236,7 +237,7 @@ func TestWhichAdvertisementsAnnounce(t *testing.T) {
 	}
 }
 
-// TestN1_Checksum: any flipped bit of the message is found (RFC 4443 section 2.3).
+// The checksum detects any flipped bit in an ND message (RFC 4443 section 2.3).
 func TestN1_Checksum(t *testing.T) {
 	frame := ns().frame(t)
 	for at := 14 + 8; at < len(frame); at++ {
@@ -248,7 +249,7 @@ func TestN1_Checksum(t *testing.T) {
 	}
 }
 
-// TestN1_PaddingIsNoOption: what the Ethernet driver padded with is not read.
+// Ethernet padding after an ND message is not parsed as an option.
 func TestN1_PaddingIsNoOption(t *testing.T) {
 	n := ns()
 	n.opts = nil
@@ -258,19 +259,19 @@ func TestN1_PaddingIsNoOption(t *testing.T) {
 	}
 }
 
-// TestN2_OptionsIgnored: unknown options, nonce and reserved bits stop nothing
-// (RFC 4861 7.1.1, RFC 7527 section 4).
+// Unknown options, a nonce and reserved bits are ignored, and the solicitation is still answered (RFC 4861 7.1.1, RFC
+// 7527 section 4).
 func TestN2_OptionsIgnored(t *testing.T) {
 	n := ns()
-	n.opts = append([]byte{14, 1, 1, 2, 3, 4, 5, 6}, n.opts...)               // nonce
-	n.opts = append(n.opts, 253, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) // experimental
+	n.opts = append([]byte{14, 1, 1, 2, 3, 4, 5, 6}, n.opts...)               // a Nonce option
+	n.opts = append(n.opts, 253, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) // an option of an experimental type
 	n.fixed = append([]byte{0xff, 0xff, 0xff, 0xff}, wire6(owner6)...)
 	_, m := mustParse(t, n.frame(t))
 	if !m.HasLLAO || m.SenderMAC != asker || m.ShaMismatch {
 		t.Errorf("SLLAO between unknown options: %+v", m)
 	}
 	if got := Decide(&m, &View{Known: true, MAC: owner}); got != Answer {
-		t.Errorf("Decide = %v", got)
+		t.Errorf("Decide = %v, want Answer", got)
 	}
 }
 
@@ -282,13 +283,13 @@ func TestSecondSLLAOThatContradicts(t *testing.T) {
 	}
 }
 
-// A layout that was made for a longer frame reads nothing behind the end.
+// Parse does not read past the end of a frame, even if the Layout belongs to a longer frame.
 func TestLayoutBeyondTheFrameIsNone(t *testing.T) {
 	for _, frame := range [][]byte{request().frame(t), ns().frame(t)} {
 		l, _, _ := parse(t, frame)
 		var m Message
 		if got := Parse(frame[:l.L3-1], &l, &m); got != OK || m != (Message{}) {
-			t.Errorf("%v %+v", got, m)
+			t.Errorf("got %v %+v, want OK and an empty message", got, m)
 		}
 	}
 }
@@ -302,13 +303,12 @@ func TestOtherFramesAreNone(t *testing.T) {
 		"unknown type": testnet.Serialize(t, append(link(asker, owner, nil, 0x88b5), gopacket.Payload("x"))...),
 	} {
 		if _, m, got := parse(t, frame); got != OK || m != (Message{}) {
-			t.Errorf("%s: %v %+v", name, got, m)
+			t.Errorf("%s: got %v %+v, want OK and an empty message", name, got, m)
 		}
 	}
 }
 
-// TestAskedIsWhatParseFinds: looking ahead at a question names the address Parse
-// reads, and nothing where there is no plain question.
+// For an ordinary request, Asked returns the same target address as Parse. For other frames it returns none.
 func TestAskedIsWhatParseFinds(t *testing.T) {
 	tagged := request()
 	tagged.tags = []uint16{5}
@@ -324,15 +324,15 @@ func TestAskedIsWhatParseFinds(t *testing.T) {
 			t.Errorf("%s: %v", name, ok)
 		}
 		if _, m := mustParse(t, test.frame); ok && ip != m.Target {
-			t.Errorf("%s: %v, Parse reads %v", name, ip, m.Target)
+			t.Errorf("%s: Asked returns %v, but Parse reads %v", name, ip, m.Target)
 		}
 		for n := range test.frame {
-			Asked(test.frame[:n]) // a cut frame is no reason to panic
+			Asked(test.frame[:n]) // Asked must not panic on a truncated frame
 		}
 	}
 }
 
-// The target address of an ARP request ends with its last byte.
+// Asked needs all 28 bytes of an ARP request, because the target address is its last field.
 func TestAskedNeedsTheWholeAddress(t *testing.T) {
 	frame := make([]byte, packet.EthernetLen+28) // RFC 826: 28 bytes with IPv4 addresses
 	frame[12] = 0x08

@@ -10,9 +10,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// TestPlainSolicitationsAreReadAlike: what is read of a solicitation by whole
-// words is what the path of all other messages reads of it, and none is taken for
-// plain that has a fault.
+// The fast parser for ordinary Neighbor Solicitations gives the same result as the general parser, and accepts no
+// malformed message.
 func TestPlainSolicitationsAreReadAlike(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	tagged := ns()
@@ -25,7 +24,7 @@ func TestPlainSolicitationsAreReadAlike(t *testing.T) {
 		for range 20_000 {
 			frame := bytes.Clone(fresh)
 			for range r.IntN(3) {
-				// Few values, so that the ones with a meaning come up.
+				// Choose mostly from a few byte values that have a meaning in these headers.
 				frame[r.IntN(len(frame))] = [...]byte{0, 1, 2, 0x33, 0xff, byte(r.Uint32())}[r.IntN(6)]
 			}
 			frame = frame[:len(frame)-r.IntN(2)*r.IntN(12)]
@@ -55,11 +54,11 @@ func TestPlainSolicitationsAreReadAlike(t *testing.T) {
 		}
 	}
 	if plain < 1000 || faulty < 1000 || other < 1000 {
-		t.Errorf("%d plain, %d faulty, %d others: too few to mean anything", plain, faulty, other)
+		t.Errorf("%d plain, %d malformed and %d other frames, want at least 1000 of each", plain, faulty, other)
 	}
 }
 
-// rightChecksum puts the ICMPv6 checksum of a frame right.
+// rightChecksum corrects the ICMPv6 checksum of a frame.
 func rightChecksum(frame []byte, l *packet.Layout) {
 	body := frame[l.L4:l.End()]
 	body[2], body[3] = 0, 0

@@ -12,7 +12,7 @@ import (
 	"github.com/gopacket/gopacket"
 )
 
-// unhex reads hex digits, blanks ignored.
+// unhex decodes hex digits, and ignores white space.
 func unhex(t *testing.T, s string) []byte {
 	t.Helper()
 	b, err := hex.DecodeString(strings.Join(strings.Fields(s), ""))
@@ -22,8 +22,8 @@ func unhex(t *testing.T, s string) []byte {
 	return b
 }
 
-// TestA1_A2_ReplyBytes: op 2, sha/spa the owner, tha/tpa the asker, Ethernet
-// unicast from the owner's MAC (RFC 826, RFC 9161 3.3, RFC 5227 2.6).
+// An ARP reply has operation 2, the owner as its sender and the requester as its target. It is an Ethernet unicast
+// from the owner's MAC (RFC 826, RFC 9161 3.3, RFC 5227 2.6).
 func TestA1_A2_ReplyBytes(t *testing.T) {
 	want := unhex(t, `02000000000a 02000000000b 0806
 		0001 0800 06 04 0002 02000000000b 0a00000b 02000000000a 0a00000a`)
@@ -32,7 +32,7 @@ func TestA1_A2_ReplyBytes(t *testing.T) {
 	}
 }
 
-// TestA4_ProbeReplyBytes: spa the owner's, tpa 0.0.0.0 as asked (RFC 5227 2.1.1).
+// The reply to an ARP probe has the owner's address as its sender, and 0.0.0.0 as its target (RFC 5227 2.1.1).
 func TestA4_ProbeReplyBytes(t *testing.T) {
 	a := request()
 	a.spa = none4
@@ -43,9 +43,9 @@ func TestA4_ProbeReplyBytes(t *testing.T) {
 	}
 }
 
-// TestN3_N4_SolicitedReplyBytes: source = target, to the asker, S=1 O=1, TLLAO,
-// hop limit 255 (RFC 4861 7.2.4, RFC 9161 3.3 (d)). The checksum was worked out
-// apart from this code.
+// A solicited Neighbor Advertisement goes from the target address to the requester. It has the Solicited and Override
+// flags, the target's link-layer address and hop limit 255 (RFC 4861 7.2.4, RFC 9161 3.3 (d)). The expected checksum
+// was computed independently of this package.
 func TestN3_N4_SolicitedReplyBytes(t *testing.T) {
 	got := reply(t, ns().frame(t), 0xff, owner, false)
 	want := unhex(t, `02000000000a 02000000000b 86dd
@@ -57,8 +57,8 @@ func TestN3_N4_SolicitedReplyBytes(t *testing.T) {
 	}
 }
 
-// TestN3_UnspecifiedSource: row 3 (ndppd PR 52): a DAD NS is answered to ff02::1,
-// 33:33:00:00:00:01, with S=0, never to ::.
+// The answer to duplicate address detection goes to ff02::1 and 33:33:00:00:00:01 without the Solicited flag, and
+// never to ::. See ndppd PR 52 for such a bug.
 func TestN3_UnspecifiedSource(t *testing.T) {
 	got := reply(t, dad().frame(t), 0xff, owner, true)
 	want := unhex(t, `333300000001 02000000000b 86dd
@@ -84,22 +84,23 @@ func independentChecksum(t *testing.T, frame []byte) []byte {
 	return []byte{byte(^sum >> 8), byte(^sum)}
 }
 
-// TestN3_TLLAOWithoutSLLAO: row 6 (inet 1168): the frame grows by the option.
+// The answer has a Target Link-Layer Address option even if the request had no option, so the frame grows by 8 bytes.
+// See inet 1168 for such a bug.
 func TestN3_TLLAOWithoutSLLAO(t *testing.T) {
 	n := ns()
 	n.opts = nil
 	frame := n.frame(t)
 	got := reply(t, frame, 0xff, owner, false)
 	if len(got) != len(frame)+8 {
-		t.Errorf("%d bytes from %d", len(got), len(frame))
+		t.Errorf("the answer has %d bytes and the request %d, want 8 more in the answer", len(got), len(frame))
 	}
 	if _, m := mustParse(t, got); !m.HasLLAO || m.SenderMAC != owner || !m.Override || !m.Solicited {
 		t.Errorf("%+v", m)
 	}
 }
 
-// TestReplyIsFresh: nothing of the request's traffic class, flow label, hop
-// limit, reserved bits, options or extension headers is left in the answer.
+// The answer keeps nothing of the request's traffic class, flow label, hop limit, reserved bits, options or extension
+// headers.
 func TestReplyIsFresh(t *testing.T) {
 	want := reply(t, ns().frame(t), 0, owner, false)
 	noisy := ns()
@@ -116,8 +117,8 @@ func TestReplyIsFresh(t *testing.T) {
 	}
 }
 
-// TestTagsKept: row 21 (cilium 37959): an answer carries the tags of its
-// request, priority included, and is otherwise the untagged answer.
+// An answer has the same VLAN tags and priority as its request, and otherwise equals the untagged answer. See cilium
+// 37959 for such a bug.
 func TestTagsKept(t *testing.T) {
 	for _, tags := range [][]uint16{{7}, {100, 7}, {0}} {
 		a := request()
@@ -140,7 +141,7 @@ func TestTagsKept(t *testing.T) {
 	}
 }
 
-// TestReplyRoom: with one byte too little nothing is written.
+// Reply writes nothing if the buffer is one byte too short for the answer.
 func TestReplyRoom(t *testing.T) {
 	bare := ns()
 	bare.opts = nil
@@ -154,7 +155,7 @@ func TestReplyRoom(t *testing.T) {
 			got := Reply(chunk[:n:room], n, &l, &m, owner, false)
 			wrote := got != 0 || !bytes.Equal(chunk, before)
 			if (room < need && wrote) || (room == need && got != need) {
-				t.Errorf("%s in %d bytes: %d", name, room, got)
+				t.Errorf("%s in a buffer of %d bytes: Reply returned the wrong length %d, or changed the buffer", name, room, got)
 			}
 		}
 	}
@@ -165,7 +166,7 @@ func TestReplyOnlyToRequests(t *testing.T) {
 		l, m := mustParse(t, frame)
 		chunk := append(bytes.Clone(frame), make([]byte, 100)...)
 		if n := Reply(chunk, len(frame), &l, &m, owner, false); n != 0 || !bytes.Equal(chunk[:len(frame)], frame) {
-			t.Errorf("%v answered", m.Op)
+			t.Errorf("Reply answered %v, which is not a request", m.Op)
 		}
 	}
 }

@@ -167,7 +167,7 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 				t.Fatalf("of %d frames, the capture shows %d and missed %d; want it to show all", n, got.RX, missedOf(c))
 			}
 			if got.Verdicts != want.Verdicts || got.Drops != want.Drops {
-				t.Errorf("shown %v %v\ncounted %v %v", got.Verdicts, got.Drops, want.Verdicts, want.Drops)
+				t.Errorf("the capture shows %v %v\nbut the counters have %v %v", got.Verdicts, got.Drops, want.Verdicts, want.Drops)
 			}
 		})
 	}

@@ -64,7 +64,7 @@ func TestAnAdvertisementReachesEachHostOnce(t *testing.T) {
 	r.publishAndWait()
 	r.deliver(r.kernels[r.PortA], RouterFrames(t, packet.MAC{0x33, 0x33, 0, 0, 0, 1}, IPB, IP6B)["RA to all nodes"])
 	if c := r.accounted(r.PortA, 1+remote); c.Verdicts[walk.Local] != 1 || c.Verdicts[walk.Remote] != remote {
-		t.Fatalf("counted %v, drops %v", c.Verdicts, c.Drops)
+		t.Fatalf("got the verdicts %v and drops %v, want one copy for each host", c.Verdicts, c.Drops)
 	}
 	hosts := map[packet.MAC]bool{}
 	for _, b := range r.uplinks[0].Sent() {

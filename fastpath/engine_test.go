@@ -236,7 +236,7 @@ func TestHandoffKeepsOrderAndFrames(t *testing.T) {
 		t.Errorf("%d frames arrived, %d counted as delivered (drops %v)", got, want, c.Drops)
 	}
 	if c.Verdicts[walk.Dropped] > sent/2 {
-		t.Errorf("%d of %d dropped", c.Verdicts[walk.Dropped], sent)
+		t.Errorf("%d of %d frames were dropped, want at most half", c.Verdicts[walk.Dropped], sent)
 	}
 }
 
@@ -333,7 +333,7 @@ func TestJumboFrames(t *testing.T) {
 		}
 		c := r.accounted(r.PortA, 5)
 		if c.Verdicts[walk.Local] != 4 || c.Verdicts[walk.Remote] != 1 {
-			t.Fatalf("%d workers: %+v %v", workers, c.Verdicts, c.Drops)
+			t.Fatalf("%d workers: got the verdicts %+v and drops %v, want 4 local and 1 remote", workers, c.Verdicts, c.Drops)
 		}
 		got := r.kernels[r.PortB].Sent()
 		if len(got) != 4 || !bytes.Equal(got[1], local) || !bytes.Equal(got[0], small) || !bytes.Equal(got[3], small) {
@@ -365,9 +365,9 @@ func TestTooBigIsAnsweredForJumbo(t *testing.T) {
 				t.Fatalf("the sender got %d ICMP errors, want 1", len(got))
 			}
 			if b := got[0]; f.A.Is6() && (b[54] != 2 || binary.BigEndian.Uint32(b[58:]) != 1446) {
-				t.Errorf("Packet Too Big: %x", b)
+				t.Errorf("wrong ICMPv6 Packet Too Big: %x", b)
 			} else if f.A.Is4() && (b[34] != 3 || b[35] != 4 || binary.BigEndian.Uint16(b[40:]) != 1446) {
-				t.Errorf("fragmentation needed: %x", b)
+				t.Errorf("wrong ICMP Fragmentation Needed: %x", b)
 			}
 		})
 	}

@@ -67,7 +67,7 @@ func wantFrames(t *testing.T, who any, k *xsktest.Kernel, outer int, want [][]by
 	}
 	for i := range got {
 		if !bytes.Equal(got[i][outer:], want[i]) {
-			t.Fatalf("%v: frame %d is %x", who, i, got[i])
+			t.Fatalf("%v: frame %d arrived changed: %x", who, i, got[i])
 		}
 	}
 }
@@ -93,7 +93,7 @@ func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
 					r.deliver(r.kernels[r.PortA], toB[2*i+1])
 				}
 				if c := r.accounted(r.PortA, frames*(n+2)); c.Verdicts[walk.Remote] != frames || c.Verdicts[walk.Dropped] != 0 {
-					t.Fatalf("counted %v, drops %v", c.Verdicts, c.Drops)
+					t.Fatalf("got the verdicts %v and drops %v, want every copy forwarded", c.Verdicts, c.Drops)
 				}
 				wantFrames(t, "B", r.kernels[r.PortB], 0, toB)
 				for _, id := range members[1:] {
@@ -108,7 +108,7 @@ func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
 						to[record.To]++
 					}
 					if to[PortDevice(members[n-1])] != frames || to[UplinkDevice(0)] != frames || missedOf(capture) != 0 {
-						t.Errorf("captured %v, missed %d", to, missedOf(capture))
+						t.Errorf("the capture shows the copies %v and missed %d, want every copy shown", to, missedOf(capture))
 					}
 				}
 
@@ -123,7 +123,7 @@ func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
 				if captured {
 					for _, record := range drained(t, capture, n) {
 						if !bytes.Equal(record.data, outer) || record.Inner != srv6.BaseOverhead {
-							t.Errorf("captured %x", record.data)
+							t.Errorf("the captured frame has wrong contents: %x", record.data)
 						}
 					}
 				}
@@ -145,7 +145,7 @@ func TestABurstReachesManyMembersOfAnotherWorker(t *testing.T) {
 		}
 	})
 	if c := r.accounted(r.PortA, frames*(n+1)); c.Verdicts[walk.Dropped] != 0 {
-		t.Fatalf("counted %v, drops %v", c.Verdicts, c.Drops)
+		t.Fatalf("got the verdicts %v and drops %v, want no drop", c.Verdicts, c.Drops)
 	}
 	for _, id := range members {
 		wantFrames(t, id, r.kernels[id], 0, all)
@@ -190,7 +190,7 @@ func TestFragmentingOneCopySparesTheOthers(t *testing.T) {
 	frame := groupFrame(t, MACA, 2000, 1)
 	r.deliver(r.kernels[r.PortA], frame)
 	if c := r.accounted(r.PortA, 5); c.Verdicts[walk.Local] != 3 || c.Verdicts[walk.Remote] != 2 {
-		t.Fatalf("counted %v, drops %v", c.Verdicts, c.Drops)
+		t.Fatalf("got the wrong verdicts %v, with the drops %v", c.Verdicts, c.Drops)
 	}
 	wantFrames(t, "the member with the large MTU", r.kernels[members[1]], 0, [][]byte{frame})
 }
@@ -206,7 +206,7 @@ func TestEachSegmentOfAWholePacketReachesEachMember(t *testing.T) {
 		binary.NativeEndian.PutUint16(h[4:], size)
 		a.write(h, groupFrame(t, MACA, size*segments, 1))
 		if c := r.accounted(r.PortA, 4*segments); c.Verdicts[walk.Local] != 3*segments || c.Verdicts[walk.Remote] != segments {
-			t.Fatalf("counted %v, drops %v", c.Verdicts, c.Drops)
+			t.Fatalf("got the wrong verdicts %v, with the drops %v", c.Verdicts, c.Drops)
 		}
 		var got [][]byte
 		for range segments {

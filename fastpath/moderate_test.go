@@ -51,6 +51,6 @@ func TestWorkerPausesOnlyIfThatKeepsTheRateOfSingleFrames(t *testing.T) {
 		}
 	}
 	if n := testing.AllocsPerRun(20, new(worker).moderate); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }

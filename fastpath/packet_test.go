@@ -150,7 +150,7 @@ func TestHostileVirtioHeadersAreCounted(t *testing.T) {
 				a.write(offload.Header{}, good)
 			}()
 			if got := r.accounted(r.PortA, 3); got.Drops[c.want] != 1 || got.Verdicts[walk.Local] != 2 {
-				t.Errorf("verdicts %v, drops %v", got.Verdicts, got.Drops)
+				t.Errorf("got the verdicts %v and drops %v, want 2 frames forwarded and the bad one dropped", got.Verdicts, got.Drops)
 			}
 		})
 	}
@@ -189,7 +189,7 @@ func TestPacketPortThatIsDownOrGoneDropsWithAReason(t *testing.T) {
 		b.ns.IP(t, step.change)
 		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
 		if c := r.accounted(r.PortA, uint64(i+1)); c.Drops[step.want] != 1 {
-			t.Errorf("%s: drops %v", step.change, c.Drops)
+			t.Errorf("%s: got the drops %v, want one with this step's reason", step.change, c.Drops)
 		}
 	}
 }

@@ -37,6 +37,6 @@ func TestPollingWorkerNeverSleeps(t *testing.T) {
 
 func TestSpinningDoesNotAllocate(t *testing.T) {
 	if n := testing.AllocsPerRun(20, new(worker).spin); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }

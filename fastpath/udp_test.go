@@ -109,7 +109,7 @@ func (p *udpPeer) receive() []byte {
 	testnet.Must(p.t, err)
 	outer, _, verdict := p.opener.Open(keyring(p.session), b[:n], 0)
 	if verdict != esp.Data || packet.IPv6(outer).Destination().Hi != OtherLocator.Hi {
-		p.t.Fatalf("node2 received %x", b[:n])
+		p.t.Fatalf("node2 received an invalid packet: %x", b[:n])
 	}
 	return outer[packet.IPv6Len:]
 }
@@ -216,7 +216,7 @@ func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
 	}
 	got := drained(t, capture, 1)
 	if len(got) != 1 || got[0].From != UplinkDevice(r.UDPUplink()) || !bytes.Equal(got[0].data[packet.EthernetLen:], outer[packet.EthernetLen:]) {
-		t.Errorf("captured %+v", got)
+		t.Errorf("captured %+v, want one packet from the UDP transport", got)
 	}
 }
 
@@ -265,7 +265,7 @@ func TestErrorAboutANativeFrameReturnsByUDP(t *testing.T) {
 	p := useUDP(t, r.Engine, r.Node)
 	r.deliver(r.uplinks[0], Outer(t, UDPFrame(MACA, MACD, true, 5, 1500), nil, uint32(Red), 7))
 	if got := p.receive(); got[packet.EthernetLen+packet.IPv6Len] != packet.ICMPv6PacketTooBig {
-		t.Errorf("node2 received %x", got)
+		t.Errorf("node2 received %x, want a Packet Too Big", got)
 	}
 }
 
@@ -294,7 +294,7 @@ func TestUnsentUDPPacketsHaveTheirReasons(t *testing.T) {
 		r.publishAndWait()
 		r.deliver(r.kernels[r.PortA], UDPFrame(MACD, MACA, false, 5, 1400))
 		if n := r.accounted(r.PortA, uint64(i+1)).Drops[c.reason]; n != 1 {
-			t.Errorf("%d drops for %v", n, c.reason)
+			t.Errorf("%d drops for %v, want 1", n, c.reason)
 		}
 		if got := drained(t, capture, 1)[0]; got.Verdict != walk.Dropped || got.Reason != c.reason {
 			t.Errorf("%v is captured as %v %v", c.reason, got.Verdict, got.Reason)
@@ -325,7 +325,8 @@ func (r *rig) udpSuccessor(p *udpPeer) (e *Engine, h *Handover, state []byte) {
 	return e, h, make([]byte, n)
 }
 
-// probeFrom sends a probe from node2, and returns the engine's answer. It fails the test if the answer reuses a nonce.
+// probeFrom sends a probe from node2, waits for the engine's answer, and returns the probe's datagram. It fails the
+// test if the answer reuses a nonce.
 func (p *udpPeer) probeFrom() []byte {
 	p.t.Helper()
 	probe := p.datagram(0, ProbeFrame(packet.ICMPv6Echo))
@@ -382,7 +383,7 @@ func udpRound(t testing.TB, payload int) func() int {
 func TestUDPRoundDoesNotAllocate(t *testing.T) {
 	burst := udpRound(t, xsk.MaxFrame/2)
 	if n := testing.AllocsPerRun(20, func() { burst() }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }
 

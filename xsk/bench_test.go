@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// BenchmarkRings is one batch through all four rings and the fake's side of
-// them; frame is the time for one.
+// BenchmarkRings measures one batch through all four rings, including the fake kernel's work. It also reports the time
+// per frame.
 func BenchmarkRings(b *testing.B) {
 	const batch = 64
 	m := xsktest.Memory(b, 2, 1024)
@@ -45,7 +45,7 @@ func BenchmarkRings(b *testing.B) {
 	}
 }
 
-// Each ring call alone, the other side replaced by one index store.
+// BenchmarkCall measures each ring operation alone. A single store of a ring index stands in for the kernel's work.
 func BenchmarkCall(b *testing.B) {
 	const batch = 64
 	m := xsktest.Memory(b, 2, 1024)
@@ -75,7 +75,7 @@ func BenchmarkCall(b *testing.B) {
 					k.SetIndex(c.ring, index)
 				}
 				if c.call(s) != batch {
-					b.Fatal("short batch")
+					b.Fatal("the call handled less than a full batch")
 				}
 				if c.ring == xsk.FillRing || c.ring == xsk.TXRing {
 					k.SetIndex(c.ring, index)

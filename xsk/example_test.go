@@ -8,7 +8,7 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// A socket receives a frame. On a real device Open makes the socket; here NewPeer plays the kernel.
+// This example receives one frame. With a real device, Open creates the socket; here NewPeer simulates the kernel.
 func Example() {
 	memory, err := xsk.NewMemory(xsk.MemoryOptions{Shards: 1, ChunksPerShard: 64})
 	if err != nil {
@@ -23,7 +23,7 @@ func Example() {
 	}
 	defer socket.Close()
 
-	socket.Fill([]xsk.Addr{0, xsk.ChunkSize}) // the kernel may write to these chunks
+	socket.Fill([]xsk.Addr{0, xsk.ChunkSize}) // give the kernel two buffers to receive into
 
 	chunk, _ := kernel.TakeFill()
 	at := chunk + xsk.KernelHeadroom

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// Every errno has its rule.
+// Kick maps each errno of the send system call to the right KickResult.
 func TestKickClassification(t *testing.T) {
 	m := xsktest.Memory(t, 1, 8)
 	for errno, want := range map[unix.Errno]xsk.KickResult{
@@ -35,7 +35,7 @@ func TestKickClassification(t *testing.T) {
 			t.Errorf("%v: %v (%v), want %v", errno, got, s.Errno(), want)
 		}
 		if s.Kick() != xsk.KickOK || s.Errno() != 0 {
-			t.Errorf("after %v: %v", errno, s.Errno())
+			t.Errorf("after %v, a successful Kick left the errno %v", errno, s.Errno())
 		}
 	}
 	names := map[string]bool{}
@@ -43,11 +43,11 @@ func TestKickClassification(t *testing.T) {
 		names[k.String()] = true
 	}
 	if len(names) != int(xsk.NumKickResults) || names["invalid"] || xsk.NumKickResults.String() != "invalid" {
-		t.Errorf("names %v", names)
+		t.Errorf("the names of the KickResults are not distinct or complete: %v", names)
 	}
 }
 
-// The fake behaves on each errno as the devices in the tests alongside it.
+// For each errno, the fake kernel behaves like the real devices in veth_test.go.
 func TestFakeErrnos(t *testing.T) {
 	m := xsktest.Memory(t, 1, 64)
 	o := xsk.Options{Fill: 64, Completion: 64, RX: 64, TX: 64}
@@ -62,7 +62,7 @@ func TestFakeErrnos(t *testing.T) {
 	}
 	k.SetDown(false)
 	if got := s.Kick(); got != xsk.KickOK || s.Complete(out[:]) != 1 {
-		t.Errorf("up again: %v", got)
+		t.Errorf("Kick after the device came up again returned %v, or the frame was not completed", got)
 	}
 
 	k.DropBusy(2)
@@ -71,7 +71,7 @@ func TestFakeErrnos(t *testing.T) {
 	}
 	for i, want := range []xsk.KickResult{xsk.KickBusy, xsk.KickBusy, xsk.KickOK} {
 		if got := s.Kick(); got != want || s.Complete(out[:]) != 1 || out[0] != xsk.Addr(i*xsk.ChunkSize+256) {
-			t.Errorf("busy kick %d: %v", i, got)
+			t.Errorf("Kick %d on a busy device returned %v, or did not complete its frame", i, got)
 		}
 	}
 	k.Sent()
@@ -80,17 +80,17 @@ func TestFakeErrnos(t *testing.T) {
 		send(i)
 	}
 	if got := s.Kick(); got != xsk.KickAgain || s.TXQueued() != 50-xsk.KernelTXBudget {
-		t.Errorf("budget: %v, %d queued", got, s.TXQueued())
+		t.Errorf("Kick beyond the budget returned %v with %d frames queued, want KickAgain and the rest queued", got, s.TXQueued())
 	}
 	k.SetBudget(4)
 	s.Kick()
 	if s.TXQueued() != 14 || len(k.Sent()) != 36 {
-		t.Errorf("short budget: %d queued", s.TXQueued())
+		t.Errorf("with a small budget, %d frames are still queued, want 14", s.TXQueued())
 	}
 	k.SetBudget(32)
 	s.Kick()
 	if n := s.Complete(out[:]); n != 50 || s.Outstanding() != 0 {
-		t.Errorf("%d completions", n)
+		t.Errorf("%d completions, want 50", n)
 	}
 
 	k.HoldCompletions()
@@ -103,15 +103,15 @@ func TestFakeErrnos(t *testing.T) {
 	}
 	k.Release(true)
 	if n := s.Complete(out[:]); n != 3 || out[0] != 2*xsk.ChunkSize+256 {
-		t.Errorf("released %v", out[:n])
+		t.Errorf("after Release, got the completions %v, want 3 in reverse order", out[:n])
 	}
 
 	k.Delete()
 	if s.Kick() != xsk.KickGone || s.WakeFill() != xsk.KickGone {
-		t.Error("deleted device")
+		t.Error("Kick or WakeFill on a deleted device did not return KickGone")
 	}
 	if k.Kicks() == 0 || k.WakeFills() != 2 {
-		t.Errorf("%d kicks, %d wakes", k.Kicks(), k.WakeFills())
+		t.Errorf("counted %d calls of Kick and %d of WakeFill, want some and 2", k.Kicks(), k.WakeFills())
 	}
 	if s.Close() != nil || s.Close() == nil {
 		t.Error("closing")
@@ -127,12 +127,12 @@ func TestFakeMultiBuffer(t *testing.T) {
 	want := frame(1, 2*xsk.MaxFrame+1)
 	var d [8]xsk.Desc
 	if !k.Deliver(want) || s.Receive(d[:]) != 3 {
-		t.Fatal("not delivered in three")
+		t.Fatal("the long frame did not arrive in three buffers")
 	}
 	s.Transmit(d[:3])
 	s.Kick()
 	if sent := k.Sent(); len(sent) != 1 || !bytes.Equal(sent[0], want) {
-		t.Error("not the frame")
+		t.Error("the sent frame differs from the received one")
 	}
 	plain, pk := xsktest.New(t, m, m.Whole(), small)
 	plain.Fill(chunks(m.Whole(), 0, 8))
@@ -148,7 +148,7 @@ func TestFakeNeedWakeup(t *testing.T) {
 	m := xsktest.Memory(t, 1, 8)
 	s, _ := xsktest.New(t, m, m.Whole(), small)
 	if !s.NeedWakeupTX() || s.NeedWakeupFill() {
-		t.Error("without need-wakeup: kick always, wake never")
+		t.Error("without XDP_USE_NEED_WAKEUP, NeedWakeupTX must be true and NeedWakeupFill false")
 	}
 	o := small
 	o.NeedWakeup = true
@@ -157,7 +157,7 @@ func TestFakeNeedWakeup(t *testing.T) {
 		for _, tx := range []bool{false, true} {
 			k.SetWakeup(fill, tx)
 			if s.NeedWakeupFill() != fill || s.NeedWakeupTX() != tx {
-				t.Errorf("flags %v %v: %v %v", fill, tx, s.NeedWakeupFill(), s.NeedWakeupTX())
+				t.Errorf("the kernel's flags are fill %v and tx %v, but the socket reports %v and %v", fill, tx, s.NeedWakeupFill(), s.NeedWakeupTX())
 			}
 		}
 	}

@@ -15,14 +15,14 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// veth has no zero-copy: preferring it falls back and reports it, requiring it
-// fails.
+// A veth has no zero-copy mode. If zero-copy is preferred, Open falls back to copy mode and reports that. If it is
+// required, Open fails.
 func TestZeroCopyFallsBackToCopy(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
 	a, b := veth(t, "v", 1, 1500)
 	if _, err := xsk.Open(m, m.Whole(), xsk.Options{IfIndex: a.Attrs().Index, ZeroCopy: xsk.ZeroCopyRequire}); err == nil {
-		t.Fatal("veth in zero-copy mode")
+		t.Fatal("Open succeeded although zero-copy is required and veth has none")
 	} else {
 		t.Log(err)
 	}
@@ -37,7 +37,7 @@ func TestZeroCopyFallsBackToCopy(t *testing.T) {
 	app.receive(t)
 }
 
-// Copy mode always wants a kick to send, and never one to receive.
+// In copy mode, sending always needs a system call (kick), and receiving never does.
 func TestNeedWakeup(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -52,7 +52,7 @@ func TestNeedWakeup(t *testing.T) {
 	app.send(t, frame(1, 64))
 	receiveOne(t, s)
 	if k := s.WakeFill(); k != xsk.KickOK && k != xsk.KickAgain {
-		t.Errorf("WakeFill: %v (%v)", k, s.Errno())
+		t.Errorf("WakeFill = %v (%v), want KickOK or KickAgain", k, s.Errno())
 	}
 }
 
@@ -63,7 +63,7 @@ func TestSendBuffer(t *testing.T) {
 	for queue, want := range map[int]int{0: 1 << 22, 1: 8192 * xsk.ChunkSize} {
 		o := xsk.Options{Queue: queue, SndBuf: want}
 		if queue == 1 {
-			o.SndBuf, o.TX = 0, 8192 // a chunk an entry
+			o.SndBuf, o.TX = 0, 8192 // the default send buffer has the size of one chunk for each tx ring entry
 		}
 		s := open(t, m, m.Whole(), a, o)
 		if got, err := unix.GetsockoptInt(s.FD(), unix.SOL_SOCKET, unix.SO_SNDBUF); err != nil || got != 2*want {
@@ -72,8 +72,7 @@ func TestSendBuffer(t *testing.T) {
 	}
 }
 
-// A frame longer than a chunk: chained descriptors with multi-buffer, both ways;
-// without it dropped into rx_dropped.
+// With multi-buffer, a frame that is longer than a chunk is received and sent as a chain of descriptors.
 func TestMultiBuffer(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 128)
@@ -106,8 +105,8 @@ func TestMultiBuffer(t *testing.T) {
 	if back := app.receive(t); !bytes.Equal(back, want) {
 		t.Errorf("sent %d bytes back", len(back))
 	}
-	// The stray bit: two frames become one. Hence Options is always written,
-	// and refused where multi-buffer was not negotiated.
+	// A stray continuation bit joins two frames into one. That is why Transmit always writes Options, and refuses the
+	// bit if the socket has no multi-buffer support.
 	one := write(m, 100*xsk.ChunkSize, frame(1, 64))
 	two := write(m, 101*xsk.ChunkSize, frame(2, 64))
 	one.Options = xsk.OptionContinues
@@ -119,9 +118,9 @@ func TestMultiBuffer(t *testing.T) {
 	noFaults(t, s)
 }
 
-// A frame of more fragments than a packet holds (MAX_SKB_FRAGS) is not sent. It
-// counts in tx_invalid_descs and is completed all the same, so no chunk is
-// lost; and what is outstanding can be told from the indices alone.
+// The kernel does not send a frame with more than MAX_SKB_FRAGS fragments. It counts the descriptors in
+// tx_invalid_descs and still completes them. So no chunk is lost, and the ring indices alone show how many are
+// outstanding.
 func TestTooManyFragmentsAreCompleted(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -140,7 +139,7 @@ func TestTooManyFragmentsAreCompleted(t *testing.T) {
 	s.Transmit([]xsk.Desc{write(m, 30*xsk.ChunkSize, frame(99, 64))})
 	var out [64]xsk.Addr
 	done := 0
-	testnet.Until(t, "frame behind it", func() bool {
+	testnet.Until(t, "the next frame arrives", func() bool {
 		s.Kick()
 		done += s.Complete(out[:])
 		got := app.tryReceive()
@@ -165,14 +164,14 @@ func TestTooManyFragmentsAreCompleted(t *testing.T) {
 func TestWithoutMultiBuffer(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 128)
-	a, b := veth(t, "v", 1, 3900) // more than MaxFrame, less than a page allows veth's XDP
+	a, b := veth(t, "v", 1, 3900) // an MTU above MaxFrame, but small enough for single-buffer XDP on a veth
 	s := open(t, m, m.Whole(), a, xsk.Options{})
 	app := openPacket(t, b)
 	one := write(m, 0, frame(1, 64))
 	two := write(m, xsk.ChunkSize, frame(2, 64))
 	one.Options = xsk.OptionContinues
 	if n := s.Transmit([]xsk.Desc{one, two}); n != 0 || s.Faults().RejectedTX != 1 {
-		t.Errorf("took %d with a stray bit, faults %+v", n, s.Faults())
+		t.Errorf("Transmit accepted %d descriptors with a stray continuation bit, want 0; faults %+v", n, s.Faults())
 	}
 	one.Options = 0
 	s.Transmit([]xsk.Desc{one, two})
@@ -185,9 +184,9 @@ func TestWithoutMultiBuffer(t *testing.T) {
 	s.Fill(chunks(m.Whole(), 32, 8))
 	app.send(t, frame(3, 3900))
 	statsReach(t, s, func(st xsk.Stats) bool { return st.RXDropped == 1 })
-	app.send(t, frame(4, xsk.MaxFrame)) // the longest that fits
+	app.send(t, frame(4, xsk.MaxFrame)) // the longest frame that fits into one chunk
 	if d := receiveOne(t, s); d.Len != xsk.MaxFrame || uint64(d.Addr)%xsk.ChunkSize != xsk.KernelHeadroom {
-		t.Errorf("%d bytes at %d", d.Len, d.Addr)
+		t.Errorf("received %d bytes at %d, want MaxFrame bytes after the kernel's headroom", d.Len, d.Addr)
 	}
 }
 
@@ -205,14 +204,14 @@ func statsReach(t *testing.T, s *xsk.Socket, ok func(xsk.Stats) bool) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("statistics stay %+v", st)
+			t.Fatalf("the statistics never reached the expected values: %+v", st)
 		}
 		time.Sleep(time.Millisecond)
 	}
 }
 
-// xdp-tutorial#115, #116: bursts lost silently. Each way to lose one has its
-// counter.
+// Each way in which the kernel drops a received frame has a counter in Stats. Without them, bursts are lost silently
+// (xdp-tutorial#115, #116).
 func TestStatsCountEveryLoss(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 128)
@@ -236,8 +235,8 @@ func TestStatsCountEveryLoss(t *testing.T) {
 	t.Logf("%+v", st)
 }
 
-// poll never wakes on a link that goes down, nor on its deletion: anyone who
-// sleeps on a socket needs a timeout and a link monitor.
+// poll does not wake up when the link goes down or is deleted. So a caller that sleeps on a socket needs a timeout and
+// a link monitor.
 func TestPollIsDeafToLinkDown(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -251,13 +250,13 @@ func TestPollIsDeafToLinkDown(t *testing.T) {
 	receiveOne(t, s)
 	down(t, a)
 	if n := pollIn(t, s); n != 0 {
-		t.Errorf("poll woke %d on link down: this kernel tells, unlike those known", n)
+		t.Errorf("poll returned %d when the link went down, want 0 as on all known kernels", n)
 	}
 	if err := netlink.LinkDel(a); err != nil {
 		t.Fatal(err)
 	}
 	if n := pollIn(t, s); n != 0 {
-		t.Errorf("poll woke %d on deletion: this kernel tells, unlike those known", n)
+		t.Errorf("poll returned %d when the link was deleted, want 0 as on all known kernels", n)
 	}
 }
 

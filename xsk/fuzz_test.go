@@ -10,8 +10,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// FuzzHostileKernel writes any words and indices into the kernel's side. Every
-// address that comes out must be readable and in the region.
+// FuzzHostileKernel writes arbitrary entries and indices into the kernel's side of the rings. Every address that the
+// socket returns must be readable and inside its region.
 func FuzzHostileKernel(f *testing.F) {
 	f.Add([]byte{0, 1, 0, 0, 0, 0, 0, 0, 0, 60, 0, 0, 0})
 	f.Add([]byte{4, 255, 255, 255, 255, 255, 255, 255, 255, 9, 0, 0, 0, 1, 0, 48, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0})
@@ -44,13 +44,13 @@ func FuzzHostileKernel(f *testing.F) {
 			script = script[13:]
 			for _, d := range d[:s.Receive(d[:])] {
 				if !r.Contains(d.Addr) {
-					t.Fatalf("received %+v", d)
+					t.Fatalf("received a descriptor outside the region: %+v", d)
 				}
 				m.Frame(d.Addr, int(d.Len))
 			}
 			for _, a := range a[:s.Complete(a[:])] {
 				if !r.Contains(a) {
-					t.Fatalf("completed %d", a)
+					t.Fatalf("got a completion outside the region: %d", a)
 				}
 				m.Chunk(a)
 			}

@@ -16,9 +16,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// In copy mode a completion comes when the packet is freed, not when it is
-// sent: the holder of the packet holds the chunk. Such a packet also holds the
-// queue of a closed socket, which Open waits for.
+// In copy mode, the kernel completes a frame when it frees the packet, not when it sends it. Until then the chunk
+// stays in use. Such a packet also keeps the queue of a closed socket busy, so Open must wait for it.
 func TestCompletionWhenPacketIsFreed(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -31,7 +30,7 @@ func TestCompletionWhenPacketIsFreed(t *testing.T) {
 	s := open(t, m, m.Whole(), a, xsk.Options{})
 	s.Transmit([]xsk.Desc{write(m, 0, frame(1, heldSize)), write(m, xsk.ChunkSize, frame(2, heldSize))})
 	if k := s.Kick(); k != xsk.KickOK || s.TXQueued() != 0 {
-		t.Fatalf("kick: %v (%v), %d queued", k, s.Errno(), s.TXQueued())
+		t.Fatalf("Kick = %v (%v) with %d frames queued, want KickOK and none", k, s.Errno(), s.TXQueued())
 	}
 	if n := s.Complete(make([]xsk.Addr, 2)); n == 2 {
 		t.Fatal("both packets are completed, but the second is held")
@@ -39,7 +38,7 @@ func TestCompletionWhenPacketIsFreed(t *testing.T) {
 	s.Close()
 	o := xsk.Options{IfIndex: a.Attrs().Index, BindTimeout: 200 * time.Millisecond}
 	if _, err := xsk.Open(m, m.Whole(), o); !errors.Is(err, xsk.ErrQueueBusy) {
-		t.Fatalf("queue with a packet in flight: %v", err)
+		t.Fatalf("Open with a packet in flight: got %v, want ErrQueueBusy", err)
 	}
 	released := make(chan error, 1)
 	time.AfterFunc(50*time.Millisecond, func() { released <- release() })
@@ -47,8 +46,8 @@ func TestCompletionWhenPacketIsFreed(t *testing.T) {
 	testnet.Must(t, <-released)
 }
 
-// The bytes in flight are bounded by the send buffer: a small one gives EAGAIN
-// without progress while packets are held, the default one takes a full ring.
+// The send buffer limits the bytes in flight. While the device holds the packets, a small buffer makes Kick return
+// EAGAIN without progress. The default buffer has room for a full ring.
 func TestSendBufferBoundsPacketsInFlight(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -58,7 +57,7 @@ func TestSendBufferBoundsPacketsInFlight(t *testing.T) {
 	bridge(t, b, out)
 	app := openPacket(t, far)
 	warmUp(t, m, a, app)
-	for _, sndbuf := range []int{1, 0} { // 1: the kernel's least
+	for _, sndbuf := range []int{1, 0} { // 1 selects the kernel's minimum, and 0 picot's default
 		release := holdPackets(t, out)
 		s := open(t, m, m.Whole(), a, xsk.Options{SndBuf: sndbuf})
 		for i := range frames {
@@ -108,7 +107,7 @@ func bridge(t *testing.T, in, out netlink.Link) {
 	attrs.Name = "br"
 	br := &netlink.Bridge{LinkAttrs: attrs}
 	if err := netlink.LinkAdd(br); err != nil {
-		t.Fatalf("no bridge: %v", err)
+		t.Fatalf("add a bridge: %v", err)
 	}
 	up(t, br)
 	for _, l := range []netlink.Link{in, out} {

@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// xdp-tutorial#458, RTC-Testbench#57: opening the queue again says EBUSY. Close
-// frees it, and Open waits for the rest.
+// A queue can be opened again right after Close. The kernel returns EBUSY until it has released the old socket
+// (xdp-tutorial#458, RTC-Testbench#57), so Open must wait.
 func TestReopenSameQueue(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 128)
@@ -28,7 +28,7 @@ func TestReopenSameQueue(t *testing.T) {
 		start := time.Now()
 		s := open(t, m, m.Whole(), a, xsk.Options{})
 		t.Logf("open %d took %v", i, time.Since(start).Round(10*time.Microsecond))
-		for j := range 20 { // frames in flight hold the socket too
+		for j := range 20 { // frames in flight also delay the release of the socket
 			s.Transmit([]xsk.Desc{write(m, xsk.Addr(j*xsk.ChunkSize), frame(j, 64))})
 		}
 		s.Kick()
@@ -36,7 +36,7 @@ func TestReopenSameQueue(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := s.Close(); !errors.Is(err, os.ErrClosed) {
-			t.Fatalf("second close: %v", err)
+			t.Fatalf("second Close: got %v, want ErrClosed", err)
 		}
 		if s.FD() != -1 || s.Transmit([]xsk.Desc{{Addr: 0, Len: 64}}) != 0 || s.Fill([]xsk.Addr{0}) != 0 {
 			t.Fatal("a closed socket takes frames")
@@ -46,7 +46,7 @@ func TestReopenSameQueue(t *testing.T) {
 	}
 }
 
-// The queue is another owner's: a clear error, and no socket or descriptor left.
+// If another socket is bound to the queue, Open returns a clear error, and leaks no socket or descriptor.
 func TestOpenBusyQueue(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 2, 64)
@@ -55,10 +55,9 @@ func TestOpenBusyQueue(t *testing.T) {
 	o := xsk.Options{IfIndex: a.Attrs().Index, BindTimeout: 20 * time.Millisecond}
 	_, err := xsk.Open(m, m.Shard(1), o)
 	if !errors.Is(err, xsk.ErrQueueBusy) || !errors.Is(err, unix.EBUSY) {
-		t.Fatalf("second socket on the queue: %v", err)
+		t.Fatalf("open a second socket on the queue: got %v, want ErrQueueBusy", err)
 	}
-	// The control: a mapped ring alone holds the queue, so unmapping first is
-	// what frees it.
+	// A mapped ring alone keeps the queue busy after the socket is closed. That is why Close must unmap the rings.
 	mem, err := unix.Mmap(s.FD(), unix.XDP_PGOFF_TX_RING, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
 		t.Fatal(err)
@@ -66,13 +65,13 @@ func TestOpenBusyQueue(t *testing.T) {
 	s.Close()
 	o.BindTimeout = 100 * time.Millisecond
 	if _, err := xsk.Open(m, m.Shard(1), o); !errors.Is(err, xsk.ErrQueueBusy) {
-		t.Fatalf("queue with a mapped ring: %v", err)
+		t.Fatalf("open a queue whose ring is still mapped: got %v, want ErrQueueBusy", err)
 	}
 	unix.Munmap(mem)
 	open(t, m, m.Shard(1), a, xsk.Options{})
 }
 
-// The wait for a queue ends as soon as it is free.
+// Open waits for a busy queue, and succeeds as soon as the queue is free.
 func TestOpenWaitsForQueue(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 2, 64)
@@ -85,8 +84,8 @@ func TestOpenWaitsForQueue(t *testing.T) {
 	open(t, m, m.Shard(1), a, xsk.Options{})
 }
 
-// A socket handed over keeps its rings: frames that wait in each of the four
-// are found by the adopter, and no chunk is lost.
+// A socket that is handed to another process keeps its rings. The new process finds the entries that wait in all four
+// rings, and no chunk is lost.
 func TestFromFDCarriesOn(t *testing.T) {
 	for name, early := range map[string]bool{"adopted when the other has stopped": false, "before, and reloaded": true} {
 		t.Run(name, func(t *testing.T) { carriesOn(t, early) })
@@ -103,7 +102,7 @@ func carriesOn(t *testing.T, early bool) {
 	slot(t, redirector(t, a, false), old)
 	app := openPacket(t, b)
 
-	// Both descriptors travel, as over SCM_RIGHTS.
+	// Duplicate the descriptors of the memory and the socket, as SCM_RIGHTS would.
 	m2, err := xsk.MemoryFromFD(dup(t, m.FD()), xsk.MemoryOptions{Shards: 2, ChunksPerShard: 64})
 	if err != nil {
 		t.Fatal(err)
@@ -134,10 +133,10 @@ func carriesOn(t *testing.T, early bool) {
 	for i := range 4 {
 		old.Transmit([]xsk.Desc{write(m, r.Base()+xsk.Addr((40+i)*xsk.ChunkSize), frame(100+i, 64))})
 	}
-	old.Kick() // four completions wait
+	old.Kick() // leaves four entries in the completion ring
 	old.Transmit([]xsk.Desc{write(m, r.Base()+50*xsk.ChunkSize, frame(104, 64))})
 	if old.Outstanding() != 5 {
-		t.Fatalf("outstanding %d", old.Outstanding())
+		t.Fatalf("%d frames are outstanding, want 5", old.Outstanding())
 	}
 
 	if err := old.Close(); err != nil {
@@ -156,10 +155,10 @@ func carriesOn(t *testing.T, early bool) {
 	for i := range 4 {
 		d := receiveOne(t, s)
 		if got := m2.Frame(d.Addr, int(d.Len)); !bytes.Equal(got, frame(i+1, 64)) {
-			t.Errorf("frame %d: % x", i+1, got)
+			t.Errorf("frame %d has wrong contents: % x", i+1, got)
 		}
 	}
-	app.send(t, frame(9, 64)) // still in the XSKMAP
+	app.send(t, frame(9, 64)) // the socket must still be in the XSKMAP, and receive this frame
 	if d := receiveOne(t, s); seqOf(m2.Frame(d.Addr, 64)) != 9 {
 		t.Error("not the frame sent after the handover")
 	}
@@ -206,11 +205,11 @@ func TestFromFDRefusesOthers(t *testing.T) {
 		"tx ring too large": {s.FD(), xsk.Options{Fill: 64, Completion: 64, RX: 64, TX: 8192}},
 	} {
 		if _, err := xsk.FromFD(try.fd, m, m.Whole(), try.o); !errors.Is(err, xsk.ErrNotSocket) {
-			t.Errorf("%s adopted: %v", name, err)
+			t.Errorf("FromFD with %s: got %v, want ErrNotSocket", name, err)
 		}
 	}
 	if _, err := xsk.FromFD(s.FD(), m, xsk.Region{}, xsk.Options{}); !errors.Is(err, xsk.ErrMemoryGeometry) {
-		t.Errorf("empty region: %v", err)
+		t.Errorf("FromFD with an empty region returned the wrong error: %v", err)
 	}
 }
 
@@ -246,11 +245,11 @@ func TestOpenRefuses(t *testing.T) {
 		}
 	}
 	if _, err := xsk.Open(m, m.Shard(1), xsk.Options{IfIndex: index}); !errors.Is(err, xsk.ErrMemoryGeometry) {
-		t.Errorf("shard that is not there: %v", err)
+		t.Errorf("Open with a shard that does not exist returned the wrong error: %v", err)
 	}
 }
 
-// A socket belongs to the network namespace of the thread that makes it.
+// A socket belongs to the network namespace of the thread that creates it, so Open fails for a device of another one.
 func TestOpenInWrongNetns(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -260,12 +259,12 @@ func TestOpenInWrongNetns(t *testing.T) {
 		return err
 	})
 	if !errors.Is(err, unix.ENODEV) {
-		t.Fatalf("opened: %v", err)
+		t.Fatalf("Open: got %v, want ENODEV", err)
 	}
 }
 
-// A socket whose device is gone cannot be adopted, and reports it by EBUSY: another
-// process may try again once its owner has closed it.
+// FromFD fails with EBUSY for a socket whose device is gone. The new process may try again after the old one has
+// closed the socket.
 func TestAdoptWithoutDevice(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -278,6 +277,6 @@ func TestAdoptWithoutDevice(t *testing.T) {
 	fd := dup(t, s.FD())
 	defer unix.Close(fd)
 	if _, err := xsk.FromFD(fd, m, m.Whole(), o); !errors.Is(err, unix.EBUSY) || !errors.Is(err, xsk.ErrNotSocket) {
-		t.Errorf("adopted: %v", err)
+		t.Errorf("FromFD: got %v, want EBUSY and ErrNotSocket", err)
 	}
 }

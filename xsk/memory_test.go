@@ -25,11 +25,11 @@ func TestMemoryGeometry(t *testing.T) {
 	for i := range 3 {
 		r := m.Shard(i)
 		if r.Base() != xsk.Addr(i*shard) || m.ShardBase(i) != r.Base() || r.Len() != shard || r.Chunks() != 16 {
-			t.Errorf("shard %d: %+v", i, r)
+			t.Errorf("shard %d has the wrong region %+v", i, r)
 		}
 		last := r.Base() + shard - 1
 		if !r.Contains(r.Base()) || !r.Contains(last) || r.Contains(last+1) || r.Contains(r.Base()-1) {
-			t.Errorf("shard %d: edges", i)
+			t.Errorf("shard %d: Contains is wrong at the region's edges", i)
 		}
 		if m.ShardOf(r.Base()) != i || m.ShardOf(last) != i {
 			t.Errorf("shard of the addresses of shard %d: %d, %d", i, m.ShardOf(r.Base()), m.ShardOf(last))
@@ -40,7 +40,7 @@ func TestMemoryGeometry(t *testing.T) {
 	}
 	for _, i := range []int{-1, 3} {
 		if m.Shard(i) != (xsk.Region{}) || m.Shard(i).Contains(0) {
-			t.Errorf("shard %d is there", i)
+			t.Errorf("shard %d exists, want an empty region", i)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func TestFrameEndsWithItsChunk(t *testing.T) {
 	m := xsktest.Memory(t, 1, 4)
 	f := m.Frame(xsk.ChunkSize+256, 64)
 	if len(f) != 64 || cap(f) != xsk.ChunkSize-256 {
-		t.Errorf("len %d cap %d", len(f), cap(f))
+		t.Errorf("the frame has length %d and capacity %d, want 64 and the rest of its chunk", len(f), cap(f))
 	}
 	c := m.Chunk(xsk.ChunkSize + 300)
 	if len(c) != xsk.ChunkSize || cap(c) != xsk.ChunkSize || &c[256] != &f[0] {
@@ -68,7 +68,7 @@ func TestFrameEndsWithItsChunk(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%s: a slice came back", name)
+					t.Errorf("%s: got a slice, want a panic", name)
 				}
 			}()
 			f()
@@ -90,12 +90,12 @@ func TestMemoryRefusesGeometry(t *testing.T) {
 		t.Errorf("default: %d shards of %d", m.ShardOf(xsk.Addr(m.Len())), m.ChunksPerShard())
 	}
 	if m.Close() != nil || !errors.Is(m.Close(), os.ErrClosed) {
-		t.Error("closing twice")
+		t.Error("want the first Close to succeed, and the second to return ErrClosed")
 	}
 }
 
-// Asked for, huge pages are given or their lack is explained; either way the
-// memory works as a UMEM.
+// If huge pages are requested, the memory either has them or reports why not. In both cases it works as an AF_XDP
+// UMEM.
 func TestHugePagesOrReason(t *testing.T) {
 	inNetns(t)
 	a, b := veth(t, "v", 1, 1500)
@@ -109,7 +109,7 @@ func TestHugePagesOrReason(t *testing.T) {
 		t.Errorf("huge pages %v with reason %v", m.HugePages(), m.HugePagesError())
 	}
 	if m.Len() != 640*xsk.ChunkSize {
-		t.Errorf("%d bytes", m.Len())
+		t.Errorf("the memory has %d bytes, want 640 chunks", m.Len())
 	}
 	s := open(t, m, m.Shard(1), a, xsk.Options{})
 	app := openPacket(t, b)
@@ -118,8 +118,8 @@ func TestHugePagesOrReason(t *testing.T) {
 	app.receive(t)
 }
 
-// With huge pages reserved they are used. The reservation is the machine's, so
-// it is put back.
+// The memory uses huge pages if the system has some reserved. The test restores the system-wide reservation
+// afterwards.
 func TestHugePagesWhenReserved(t *testing.T) {
 	inNetns(t)
 	const knob = "/sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages"
@@ -131,12 +131,12 @@ func TestHugePagesWhenReserved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { // after the memory is closed
+	t.Cleanup(func() { // this cleanup runs after the memory is closed
 		if err := os.WriteFile(knob, before, 0); err != nil {
 			t.Error(err)
 		}
 	})
-	// The kernel looks for room again each time it is asked.
+	// Write the number repeatedly, because the kernel tries to allocate the missing huge pages on each write.
 	want := strconv.Itoa(had + 4)
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		if err := os.WriteFile(knob, []byte(want), 0); err != nil {
@@ -156,10 +156,10 @@ func TestHugePagesWhenReserved(t *testing.T) {
 	}
 	defer m.Close()
 	if !m.HugePages() || m.Len() != 3*608*xsk.ChunkSize {
-		t.Fatalf("huge %v (%v), %d bytes", m.HugePages(), m.HugePagesError(), m.Len())
+		t.Fatalf("huge pages are %v (%v) with %d bytes, want true and 3 shards of 608 chunks", m.HugePages(), m.HugePagesError(), m.Len())
 	}
 	a, b := veth(t, "v", 1, 1500)
-	s := open(t, m, m.Shard(1), a, xsk.Options{}) // starts inside of a huge page
+	s := open(t, m, m.Shard(1), a, xsk.Options{}) // this shard begins in the middle of a huge page
 	app := openPacket(t, b)
 	at := m.ShardBase(1) + 607*xsk.ChunkSize
 	s.Transmit([]xsk.Desc{write(m, at, frame(1, 64))})
@@ -185,7 +185,7 @@ func TestNUMANodeOutOfRangeIsReported(t *testing.T) {
 	}
 	defer m.Close()
 	if m.NUMAError() == nil {
-		t.Error("bound to node 1023")
+		t.Error("NUMAError is nil for the nonexistent node 1023")
 	}
 }
 
@@ -195,10 +195,10 @@ func TestMemoryFromFD(t *testing.T) {
 	fd := dup(t, m.FD())
 	for _, o := range []xsk.MemoryOptions{{Shards: 2, ChunksPerShard: 32}, {Shards: 1, ChunksPerShard: 16}, {Shards: -1}} {
 		if _, err := xsk.MemoryFromFD(fd, o); !errors.Is(err, xsk.ErrMemoryGeometry) {
-			t.Errorf("adopted as %+v: %v", o, err)
+			t.Errorf("MemoryFromFD with %+v: got %v, want ErrMemoryGeometry", o, err)
 		}
 	}
-	// No one who has the descriptor can pull the pages away.
+	// The memfd is sealed, so a process that has the descriptor cannot shrink it.
 	if err := unix.Ftruncate(fd, 0); err == nil {
 		t.Error("the memory can be truncated")
 	}
@@ -208,6 +208,6 @@ func TestMemoryFromFD(t *testing.T) {
 	}
 	defer other.Close()
 	if other.Frame(20*xsk.ChunkSize, 1)[0] != 42 {
-		t.Error("not the same pages")
+		t.Error("the adopted memory does not share the original's pages")
 	}
 }

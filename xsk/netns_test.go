@@ -19,22 +19,22 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// etherType marks the tests' frames: IEEE local experimental.
+// etherType identifies the tests' frames. It is the IEEE's EtherType for local experiments.
 const etherType = 0x88b5
 
-// inNetns moves the test to a network namespace of its own for its whole life.
+// inNetns moves the test's thread into a new network namespace until the test ends.
 func inNetns(t *testing.T) {
 	t.Helper()
 	ns := testnet.New(t, "xsk")
 	runtime.LockOSThread() // never unlocked: the runtime ends the thread
 	testnet.Must(t, unix.Setns(ns.FD(), unix.CLONE_NEWNET))
-	// New devices must not speak by themselves.
+	// Disable IPv6, so that new devices send no packets of their own.
 	if err := os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
 		t.Fatal(err)
 	}
 }
 
-// veth makes a pair of up devices with the given queues and MTU.
+// veth creates a veth pair with the given number of queues and MTU, and sets both ends up.
 func veth(t *testing.T, name string, queues, mtu int) (a, b netlink.Link) {
 	t.Helper()
 	attrs := netlink.NewLinkAttrs()
@@ -77,8 +77,8 @@ func down(t *testing.T, l netlink.Link) {
 	}
 }
 
-// redirector is the smallest XDP program that feeds AF_XDP sockets: the XSKMAP
-// slot of the queue, else XDP_PASS. frags reports that it takes jumbo frames.
+// redirector attaches a minimal XDP program, and returns its XSKMAP. The program redirects each frame to the socket of
+// its queue, or passes it if there is none. If frags is true, it accepts multi-buffer frames.
 func redirector(t *testing.T, l netlink.Link, frags bool) *ebpf.Map {
 	t.Helper()
 	if err := rlimit.RemoveMemlock(); err != nil {
@@ -90,7 +90,7 @@ func redirector(t *testing.T, l netlink.Link, frags bool) *ebpf.Map {
 	}
 	t.Cleanup(func() { m.Close() })
 	spec := &ebpf.ProgramSpec{Type: ebpf.XDP, License: "Apache-2.0", Instructions: asm.Instructions{
-		asm.LoadMem(asm.R2, asm.R1, 16, asm.Word), // xdp_md.rx_queue_index
+		asm.LoadMem(asm.R2, asm.R1, 16, asm.Word), // load xdp_md.rx_queue_index
 		asm.LoadMapPtr(asm.R1, m.FD()),
 		asm.Mov.Imm(asm.R3, 2), // XDP_PASS
 		asm.FnRedirectMap.Call(),
@@ -112,7 +112,7 @@ func redirector(t *testing.T, l netlink.Link, frags bool) *ebpf.Map {
 	return m
 }
 
-// packetSocket is a plain AF_PACKET socket: the peer no one here wrote.
+// packetSocket is a plain AF_PACKET socket. The tests use it as a peer that is independent of this package's code.
 type packetSocket struct{ fd int }
 
 func openPacket(t *testing.T, l netlink.Link) packetSocket {
@@ -155,7 +155,7 @@ func (p packetSocket) receive(t *testing.T) (frame []byte) {
 	return frame
 }
 
-// frame is an Ethernet frame of n bytes whose payload names seq everywhere.
+// frame returns an Ethernet frame of n bytes whose whole payload is derived from the sequence number seq.
 func frame(seq, n int) []byte {
 	b := make([]byte, n)
 	copy(b, []byte{2, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 2, etherType >> 8, etherType & 0xff})

@@ -15,10 +15,10 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// small is four rings of 8.
+// small configures all four rings with 8 entries.
 var small = xsk.Options{Fill: 8, Completion: 8, RX: 8, TX: 8}
 
-// Indices are free-running: start just before the wrap at 2^32 and go across.
+// Ring indices are free-running 32-bit counters. The rings keep working when the indices wrap at 2^32.
 func TestIndexWrap(t *testing.T) {
 	for _, first := range []uint32{0, 1<<32 - 3, 1<<32 - 8, 1<<31 - 5} {
 		m := xsktest.Memory(t, 2, 8)
@@ -27,34 +27,34 @@ func TestIndexWrap(t *testing.T) {
 		free := chunks(r, 0, 8)
 		for seq := range 200 {
 			if n := s.Fill(free); n != len(free) || s.FillFree() != 0 {
-				t.Fatalf("first %d, frame %d: filled %d, free %d", first, seq, n, s.FillFree())
+				t.Fatalf("first index %d, frame %d: Fill accepted %d and left %d entries free, want a full ring", first, seq, n, s.FillFree())
 			}
 			free = free[:0]
 			want := frame(seq, 64+seq)
 			if !k.Deliver(want) {
-				t.Fatalf("first %d: not delivered", first)
+				t.Fatalf("first index %d: the frame was not delivered", first)
 			}
 			var d [8]xsk.Desc
 			if s.Received() != 1 || s.Receive(d[:]) != 1 || !bytes.Equal(m.Frame(d[0].Addr, int(d[0].Len)), want) {
-				t.Fatalf("first %d: frame %d did not come", first, seq)
+				t.Fatalf("first index %d: frame %d did not arrive", first, seq)
 			}
 			if s.Transmit(d[:1]) != 1 || s.TXQueued() != 1 || s.Outstanding() != 1 {
-				t.Fatalf("first %d: not queued", first)
+				t.Fatalf("first index %d: the frame was not queued", first)
 			}
 			if s.Kick() != xsk.KickOK || s.TXQueued() != 0 {
-				t.Fatalf("first %d: not sent", first)
+				t.Fatalf("first index %d: the frame was not sent", first)
 			}
 			var out [8]xsk.Addr
 			if s.Complete(out[:]) != 1 || out[0] != d[0].Addr || s.Outstanding() != 0 {
-				t.Fatalf("first %d: completion %d of %d", first, out[0], d[0].Addr)
+				t.Fatalf("first index %d: got the completion %d, want %d", first, out[0], d[0].Addr)
 			}
 			if sent := k.Sent(); len(sent) != 1 || !bytes.Equal(sent[0], want) {
-				t.Fatalf("first %d: sent % x", first, sent)
+				t.Fatalf("first index %d: sent the wrong frames % x", first, sent)
 			}
 			free = append(free, out[0])
 		}
 		if f := s.Faults(); f != (xsk.Faults{}) {
-			t.Errorf("first %d: %+v", first, f)
+			t.Errorf("first index %d: got the faults %+v, want none", first, f)
 		}
 	}
 }
@@ -63,20 +63,20 @@ func TestFullRings(t *testing.T) {
 	m := xsktest.Memory(t, 1, 16)
 	s, k := xsktest.New(t, m, m.Whole(), small)
 	if n := s.Fill(chunks(m.Whole(), 0, 16)); n != 8 || s.FillFree() != 0 {
-		t.Errorf("filled %d of 8", n)
+		t.Errorf("Fill accepted %d addresses, want 8 and a full ring", n)
 	}
 	descs := make([]xsk.Desc, 16)
 	for i := range descs {
 		descs[i] = xsk.Desc{Addr: xsk.Addr(i * xsk.ChunkSize), Len: 60}
 	}
 	if n := s.Transmit(descs); n != 8 || s.TXFree() != 0 || s.Outstanding() != 8 {
-		t.Errorf("queued %d of 8", n)
+		t.Errorf("Transmit accepted %d descriptors, want 8 and a full ring", n)
 	}
 	s.Kick()
 	if n := s.Transmit(descs[8:]); n != 8 {
 		t.Errorf("queued %d after the kick", n)
 	}
-	if k := s.Kick(); k != xsk.KickAgain { // completion ring is full
+	if k := s.Kick(); k != xsk.KickAgain { // the completion ring is full, so the kernel sends nothing
 		t.Errorf("kick: %v", k)
 	}
 	for range 9 {
@@ -84,18 +84,17 @@ func TestFullRings(t *testing.T) {
 	}
 	st, _ := s.Stats()
 	if s.Received() != 8 || st.RXFillEmpty != 1 {
-		t.Errorf("received %d, %+v", s.Received(), st)
+		t.Errorf("received %d frames with the statistics %+v, want 8 and one empty fill ring", s.Received(), st)
 	}
 	if s.Receive(nil) != 0 || s.Complete(nil) != 0 || s.Fill(nil) != 0 || s.Transmit(nil) != 0 {
-		t.Error("something came of nothing")
+		t.Error("a ring operation on an empty slice returned a count other than 0")
 	}
 	if f := s.Faults(); f != (xsk.Faults{}) {
 		t.Errorf("%+v", f)
 	}
 }
 
-// Anything that the kernel would skip without a completion, which loses the frame,
-// never enters the ring.
+// Transmit refuses every descriptor that the kernel would skip without a completion, because its buffer would be lost.
 func TestTransmitRefuses(t *testing.T) {
 	m := xsktest.Memory(t, 3, 8)
 	r := m.Shard(1)
@@ -113,7 +112,7 @@ func TestTransmitRefuses(t *testing.T) {
 		s, k := xsktest.New(t, m, r, small)
 		good := xsk.Desc{Addr: r.Base() + 4000, Len: 96}
 		if n := s.Transmit([]xsk.Desc{good, d, good}); n != 1 || s.Faults().RejectedTX != 1 || s.Outstanding() != 1 {
-			t.Errorf("%s: took %d, %+v", name, n, s.Faults())
+			t.Errorf("%s: Transmit accepted %d descriptors, want 1; faults %+v", name, n, s.Faults())
 		}
 		s.Kick()
 		if st, _ := s.Stats(); len(k.Sent()) != 1 || st.TXInvalid != 0 {
@@ -128,12 +127,12 @@ func TestFillRefuses(t *testing.T) {
 	for _, a := range []xsk.Addr{0, r.Base() - 1, r.Base() + 8*xsk.ChunkSize, 1 << 63} {
 		s, _ := xsktest.New(t, m, r, small)
 		if n := s.Fill([]xsk.Addr{r.Base(), a, r.Base() + xsk.ChunkSize}); n != 1 || s.Faults().RejectedFill != 1 {
-			t.Errorf("address %d: took %d, %+v", a, n, s.Faults())
+			t.Errorf("address %d: Fill accepted %d addresses, want 1; faults %+v", a, n, s.Faults())
 		}
 	}
 }
 
-// A kernel that lies about addresses cannot make anyone leave the region.
+// If the kernel returns invalid addresses, the socket counts them, and never returns an address outside its region.
 func TestHostileAddresses(t *testing.T) {
 	m := xsktest.Memory(t, 3, 8)
 	r := m.Shard(1)
@@ -142,10 +141,10 @@ func TestHostileAddresses(t *testing.T) {
 	k.CompleteRaw(size, xsk.ChunkSize+300, 1<<63, ^uint64(0), size-1)
 	var out [8]xsk.Addr
 	if n := s.Complete(out[:]); n != 2 || out[0] != r.Base()+xsk.ChunkSize+300 || out[1] != r.Base()+xsk.Addr(size)-1 {
-		t.Errorf("completions %v", out[:n])
+		t.Errorf("got the completions %v, want only the two inside the region", out[:n])
 	}
 	if f := s.Faults(); f.BogusCompletions != 3 || f.ExcessCompletions != 2 || s.Outstanding() != 0 {
-		t.Errorf("%+v, outstanding %d", f, s.Outstanding())
+		t.Errorf("got the wrong faults %+v, or %d outstanding frames", f, s.Outstanding())
 	}
 	k.ReceiveRaw(size, 60, 0)
 	k.ReceiveRaw(^uint64(0), 60, 0)
@@ -157,12 +156,12 @@ func TestHostileAddresses(t *testing.T) {
 	n := s.Receive(d[:])
 	want := []xsk.Desc{
 		{Addr: r.Base() + 256, Len: 60},
-		{Addr: r.Base() + xsk.ChunkSize + 256, Len: 0}, // kept: its chunk must not be lost
+		{Addr: r.Base() + xsk.ChunkSize + 256, Len: 0}, // an empty frame is still returned, so that its chunk is not lost
 		{Addr: r.Base() + 2*xsk.ChunkSize, Len: 0},
 		{Addr: r.Base() + 3*xsk.ChunkSize, Len: xsk.ChunkSize},
 	}
 	if !slices.Equal(d[:n], want) || s.Faults().BogusRX != 4 {
-		t.Errorf("received %v, %+v", d[:n], s.Faults())
+		t.Errorf("received %v with the faults %+v, want the valid descriptors and 4 faults", d[:n], s.Faults())
 	}
 	for _, d := range d[:n] {
 		m.Frame(d.Addr, int(d.Len))
@@ -177,12 +176,11 @@ func TestDuplicateCompletionIsCounted(t *testing.T) {
 	k.CompleteRaw(256, 256)
 	var out [8]xsk.Addr
 	if n := s.Complete(out[:]); n != 3 || s.Faults().ExcessCompletions != 2 || s.Outstanding() != 0 {
-		t.Errorf("%d completions, %+v", n, s.Faults())
+		t.Errorf("%d completions with the faults %+v, want 3, of which 2 are in excess", n, s.Faults())
 	}
 }
 
-// A kernel index that cannot be is ignored and counted; a right one later is
-// taken again.
+// The socket ignores and counts an impossible ring index from the kernel. It works again when the index is valid.
 func TestHostileIndices(t *testing.T) {
 	for _, first := range []uint32{0, 1<<32 - 2} {
 		m := xsktest.Memory(t, 1, 16)
@@ -223,19 +221,20 @@ func TestHostileIndices(t *testing.T) {
 		k.SetIndex(xsk.FillRing, first)
 		k.SetIndex(xsk.TXRing, first)
 		if !k.Deliver(frame(1, 60)) || s.Receive(d[:]) != 1 || s.Kick() != xsk.KickOK || s.Complete(a[:]) != 2 {
-			t.Error("does not go on with sound indices")
+			t.Error("the socket does not work again after the indices became valid")
 		}
 	}
 }
 
-// Random walk against the obvious model: where each chunk is. With two
-// goroutines, the race detector checks the atomics.
+// No chunk is lost in a random sequence of ring operations. A simple model tracks where each chunk is. The test uses
+// two goroutines, so that the race detector checks the atomic accesses.
 func TestNoChunkIsLost(t *testing.T) {
 	const chunkCount = 24
 	m := xsktest.Memory(t, 2, chunkCount)
 	r := m.Shard(1)
 	s, k := xsktest.NewAt(t, m, r, xsk.Options{Fill: 16, Completion: 16, RX: 8, TX: 16}, 1<<32-100)
-	// The device's receive side, on the raw rings: no lock orders the two.
+	// A second goroutine simulates the device's receive side on the raw rings. No lock synchronizes it with the
+	// socket.
 	stop := make(chan struct{})
 	var device sync.WaitGroup
 	device.Go(func() {
@@ -294,7 +293,7 @@ func TestNoChunkIsLost(t *testing.T) {
 			for _, d := range d[:n] {
 				move(d.Addr, "fill", "rx")
 				if m.Frame(d.Addr, int(d.Len))[12] != etherType>>8 {
-					t.Fatal("not a frame")
+					t.Fatal("the received buffer does not hold a test frame")
 				}
 			}
 			rx = append(rx, d[:n]...)
@@ -308,7 +307,7 @@ func TestNoChunkIsLost(t *testing.T) {
 		case 3:
 			s.Kick()
 			k.Sent()
-			runtime.Gosched() // the device's turn, on one core
+			runtime.Gosched() // let the device's goroutine run, even on a single core
 		case 4:
 			n := s.Complete(out[:rnd.IntN(17)])
 			for _, a := range out[:n] {
@@ -320,14 +319,14 @@ func TestNoChunkIsLost(t *testing.T) {
 	close(stop)
 	device.Wait()
 	if f := s.Faults(); f != (xsk.Faults{}) || received < 5000 {
-		t.Errorf("received %d, %+v", received, f)
+		t.Errorf("received %d frames with the faults %+v, want at least 5000 and no fault", received, f)
 	}
 	count := map[string]int{}
 	for _, w := range where {
 		count[w]++
 	}
 	if count["tx"] != s.Outstanding() || count["free"] != len(free) || count["rx"] != len(rx) {
-		t.Errorf("%v, outstanding %d", count, s.Outstanding())
+		t.Errorf("the model's counts %v disagree with the socket, which has %d frames outstanding", count, s.Outstanding())
 	}
 	t.Logf("%d frames round, at the end %v", received, count)
 }

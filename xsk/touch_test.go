@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// Populate and Touch leave what is in the frames as it is, while another process,
-// here another mapping, continues writing to them.
+// Populate and Touch do not change the memory's contents, even while another process writes to it. A second mapping
+// stands in for that process.
 func TestTouchWhileFramesAreWritten(t *testing.T) {
 	const chunks, rounds = 64, 2000
 	m := xsktest.Memory(t, 2, chunks)

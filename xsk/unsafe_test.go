@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// unsafe stays in this package's *_unsafe.go files, in the whole module.
+// In the whole module, only this package's *_unsafe.go files may import unsafe.
 func TestUnsafeStaysInUnsafeFiles(t *testing.T) {
 	root, err := filepath.Abs("..")
 	if err != nil {

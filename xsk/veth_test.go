@@ -29,7 +29,7 @@ func open(t *testing.T, m *xsk.Memory, r xsk.Region, l netlink.Link, o xsk.Optio
 	return s
 }
 
-// slot puts s into the XSKMAP.
+// slot puts the socket s into the XSKMAP.
 func slot(t *testing.T, xsks *ebpf.Map, s *xsk.Socket) {
 	t.Helper()
 	if err := xsks.Put(uint32(0), uint32(s.FD())); err != nil {
@@ -37,7 +37,7 @@ func slot(t *testing.T, xsks *ebpf.Map, s *xsk.Socket) {
 	}
 }
 
-// chunks is n chunks of r from the i-th.
+// chunks returns the addresses of n chunks of the region r, beginning with chunk i.
 func chunks(r xsk.Region, i, n int) []xsk.Addr {
 	out := make([]xsk.Addr, n)
 	for j := range out {
@@ -58,7 +58,7 @@ func write(m *xsk.Memory, a xsk.Addr, b []byte) xsk.Desc {
 	return xsk.Desc{Addr: a, Len: uint32(len(b))}
 }
 
-// completeAll reaps until n completions came.
+// completeAll reads the completion ring until it has n addresses, and returns them.
 func completeAll(t *testing.T, s *xsk.Socket, n int) (done []xsk.Addr) {
 	t.Helper()
 	var out [64]xsk.Addr
@@ -72,13 +72,13 @@ func completeAll(t *testing.T, s *xsk.Socket, n int) (done []xsk.Addr) {
 	return done
 }
 
-// drain kicks and reaps until n frames are completed, as a worker does.
+// drain calls Kick and reads the completion ring, as a worker does, until n frames are completed.
 func drain(t *testing.T, s *xsk.Socket, n int) (done []xsk.Addr) {
 	t.Helper()
 	var out [64]xsk.Addr
 	testnet.Until(t, "drained tx ring", func() bool {
 		if k := s.Kick(); k != xsk.KickOK && k != xsk.KickAgain {
-			t.Fatalf("kick: %v (%v)", k, s.Errno())
+			t.Fatalf("Kick = %v (%v), want KickOK or KickAgain", k, s.Errno())
 		}
 		done = append(done, out[:s.Complete(out[:])]...)
 		return len(done) >= n
@@ -86,8 +86,8 @@ func drain(t *testing.T, s *xsk.Socket, n int) (done []xsk.Addr) {
 	return done
 }
 
-// A workload socket registers its shard, an uplink socket the whole mapping;
-// a frame received by one leaves by the other without a copy, both ways.
+// A workload's socket registers one shard of the memory, and an uplink's socket registers all of it. A workload's
+// frame leaves through the uplink without a copy. A frame from the uplink is copied into the workload's shard.
 func TestShardAndWholeTogether(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 3, 64)
@@ -102,21 +102,21 @@ func TestShardAndWholeTogether(t *testing.T) {
 	upApp := openPacket(t, uplinkPeer)
 
 	if n := podXSK.Fill(chunks(shard, 0, 32)); n != 32 {
-		t.Fatalf("filled %d", n)
+		t.Fatalf("Fill accepted %d addresses, want 32", n)
 	}
-	for seq := range 100 { // more than the fill ring held: chunks come round
+	for seq := range 100 { // more frames than the fill ring holds, so chunks are reused
 		want := frame(seq, 60+seq)
 		podApp.send(t, want)
 		in := receiveOne(t, podXSK)
 		if !shard.Contains(in.Addr) || !bytes.Equal(m.Frame(in.Addr, int(in.Len)), want) {
-			t.Fatalf("frame %d at %d: % x", seq, in.Addr, m.Frame(in.Addr, int(in.Len)))
+			t.Fatalf("frame %d at %d is outside the shard, or has changed: % x", seq, in.Addr, m.Frame(in.Addr, int(in.Len)))
 		}
-		// Grow to the left as encapsulation does, and send from there.
+		// Prepend 54 bytes, as encapsulation does, and send the frame from its new start.
 		out := xsk.Desc{Addr: in.Addr - 54, Len: in.Len + 54}
 		copy(m.Frame(out.Addr, 54), frame(seq, 54))
 		whole := append(frame(seq, 54), want...)
 		if upXSK.Transmit([]xsk.Desc{out}) != 1 || upXSK.Outstanding() != 1 {
-			t.Fatal("not transmitted")
+			t.Fatal("Transmit did not queue the frame")
 		}
 		if done := drain(t, upXSK, 1); done[0] != out.Addr {
 			t.Fatalf("completion %d of frame %d, want the exact address %d", done[0], seq, out.Addr)
@@ -124,14 +124,14 @@ func TestShardAndWholeTogether(t *testing.T) {
 		if got := upApp.receive(t); !bytes.Equal(got, whole) {
 			t.Fatalf("frame %d left as % x", seq, got)
 		}
-		if podXSK.Fill([]xsk.Addr{out.Addr}) != 1 { // any address of the chunk
+		if podXSK.Fill([]xsk.Addr{out.Addr}) != 1 { // Fill accepts any address within a chunk
 			t.Fatal("not filled again")
 		}
 	}
 
-	// uplink -> pod: received anywhere, copied into the pod's shard.
+	// From the uplink to the pod: the frame arrives in another shard, and must be copied into the pod's shard.
 	if n := upXSK.Fill(chunks(m.Shard(2), 0, 8)); n != 8 {
-		t.Fatalf("filled %d", n)
+		t.Fatalf("Fill accepted %d addresses, want 8", n)
 	}
 	want := frame(7, 200)
 	upApp.send(t, want)
@@ -164,8 +164,7 @@ func noFaults(t *testing.T, s *xsk.Socket) {
 	}
 }
 
-// asavie/xdp#9: TX stops after 16, now 32, frames. One kick takes the budget;
-// the loop drains the rest.
+// One Kick sends only the kernel's budget of 32 frames, formerly 16 (asavie/xdp#9). Repeated kicks send the rest.
 func TestKickBudgetAndRekick(t *testing.T) {
 	for _, budget := range []int{0, 64, 256} {
 		inNetns(t)
@@ -180,7 +179,7 @@ func TestKickBudgetAndRekick(t *testing.T) {
 		for i := range n {
 			d := write(m, xsk.Addr(i*xsk.ChunkSize), frame(i, 64))
 			if s.Transmit([]xsk.Desc{d}) != 1 {
-				t.Fatal("ring full")
+				t.Fatal("the tx ring is full")
 			}
 		}
 		first := s.Kick()
@@ -206,8 +205,8 @@ func TestKickBudgetAndRekick(t *testing.T) {
 	}
 }
 
-// asavie/xdp#21, #31: the link goes down under us. ENETDOWN, no crash, and the
-// same socket works once it is up again.
+// While the link is down, Kick reports ENETDOWN and does not crash (asavie/xdp#21, #31). The same socket works again
+// when the link is up.
 func TestKickDownAndUpAgain(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -227,11 +226,10 @@ func TestKickDownAndUpAgain(t *testing.T) {
 	up(t, a)
 	testnet.Until(t, "carrier", func() bool { return linkNamed(t, "v0").Attrs().OperState == netlink.OperUp })
 	if done := drain(t, s, 1); done[0] != 256 {
-		t.Fatalf("completion %d", done[0])
+		t.Fatalf("got the completion %d, want 256", done[0])
 	}
 	app.receive(t)
-	// The peer's queue starts a little after its carrier is back: send again
-	// until one came.
+	// The peer's queue starts shortly after its carrier returns, so send until a frame arrives.
 	var in [1]xsk.Desc
 	testnet.Until(t, "frame received after the flap", func() bool {
 		unix.Write(app.fd, frame(2, 64))
@@ -240,14 +238,14 @@ func TestKickDownAndUpAgain(t *testing.T) {
 	noFaults(t, s)
 }
 
-// EBUSY: the device drops a frame, and completes it. Without carrier that is
-// every frame.
+// EBUSY means that the device dropped one frame, which is still completed. Without a carrier, that happens to every
+// frame.
 func TestKickBusyDropsOneAndCompletesIt(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
 	a, b := veth(t, "v", 1, 1500)
 	s := open(t, m, m.Whole(), a, xsk.Options{})
-	down(t, b) // a loses its carrier
+	down(t, b) // setting b down takes the carrier from its peer a
 	for i := range 3 {
 		s.Transmit([]xsk.Desc{write(m, xsk.Addr(i*xsk.ChunkSize), frame(i, 64))})
 	}
@@ -259,7 +257,7 @@ func TestKickBusyDropsOneAndCompletesIt(t *testing.T) {
 			t.Fatalf("kick %d left %d in the ring: want one dropped a kick", i, s.TXQueued())
 		}
 		if done := completeAll(t, s, 1); done[0] != xsk.Addr(i*xsk.ChunkSize) {
-			t.Fatalf("completion %d", done[0])
+			t.Fatalf("got the completion %d, want the dropped frame's address", done[0])
 		}
 	}
 	if k := s.Kick(); k != xsk.KickOK {
@@ -267,8 +265,8 @@ func TestKickBusyDropsOneAndCompletesIt(t *testing.T) {
 	}
 }
 
-// EAGAIN without progress: the completion ring is full. Nothing is lost, and
-// reaping lets it go on.
+// If the completion ring is full, Kick gets EAGAIN and sends nothing. No frame is lost, and sending continues after
+// the completions are read.
 func TestKickAgainOnFullCompletionRing(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 256)
@@ -284,7 +282,7 @@ func TestKickAgainOnFullCompletionRing(t *testing.T) {
 	})
 	for range 5 {
 		if k := s.Kick(); k != xsk.KickAgain || s.Errno() != unix.EAGAIN || s.TXQueued() != 68 {
-			t.Fatalf("kick: %v (%v), %d queued", k, s.Errno(), s.TXQueued())
+			t.Fatalf("Kick = %v (%v) with %d frames queued, want KickAgain and 68", k, s.Errno(), s.TXQueued())
 		}
 	}
 	drain(t, s, 100)
@@ -295,7 +293,7 @@ func TestKickAgainOnFullCompletionRing(t *testing.T) {
 	}
 }
 
-// ENXIO: the device is deleted under a socket. It stays so; Close works.
+// After its device is deleted, a socket always reports ENXIO. Close still works.
 func TestKickGoneAfterDeletion(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -309,7 +307,7 @@ func TestKickGoneAfterDeletion(t *testing.T) {
 	s.Transmit([]xsk.Desc{write(m, 256, frame(1, 64))})
 	testnet.Until(t, "ENXIO", func() bool { return s.Kick() == xsk.KickGone && s.Errno() == unix.ENXIO })
 	if k := s.WakeFill(); k != xsk.KickGone {
-		t.Errorf("WakeFill: %v (%v)", k, s.Errno())
+		t.Errorf("WakeFill = %v (%v), want KickGone", k, s.Errno())
 	}
 	if _, err := s.Stats(); err != nil {
 		t.Errorf("statistics of a socket without a device: %v", err)

@@ -54,7 +54,7 @@ func TestOnlyTheNextSegmentIsMerged(t *testing.T) {
 	const all = -1
 	for _, c := range []struct {
 		name     string
-		at, want int // at is the index of the changed segment among 70, and want is the number of merged segments
+		at, want int // the index of the changed segment among 70, and the expected number of merged ones
 		change   func(*fields)
 	}{
 		{"up to 64 KiB", 0, 65, nil},

@@ -98,23 +98,23 @@ func TestAllowed(t *testing.T) {
 	}
 }
 
-// Allowed must also decide if it gets only the first buffer of a long frame, which may lack the transport header.
+// No ICMP error is allowed if the first buffer of a long frame ends before the transport header.
 func TestAllowedOfAHead(t *testing.T) {
 	for _, frame := range [][]byte{udp4(100).frame(t), udp6(100).frame(t)} {
 		l := layout(t, frame)
 		if Allowed(frame[:l.L4], &l) {
-			t.Error("allowed")
+			t.Error("Allowed = true, want false")
 		}
 	}
 }
 
-// No ICMP error is sent about ARP or an unknown EtherType, because such a frame is not an IP packet.
+// No ICMP error is sent about a frame that is not an IP packet.
 func TestAllowedNotIP(t *testing.T) {
 	frame := udp4(100).frame(t)
 	frame[12] = 0x88
 	frame[13] = 0xb5
 	l := layout(t, frame)
 	if Allowed(frame, &l) {
-		t.Error("allowed")
+		t.Error("Allowed = true, want false")
 	}
 }

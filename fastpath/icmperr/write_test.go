@@ -56,11 +56,11 @@ func verify(t *testing.T, offending, got []byte, src Source, k kind) {
 	if was.IsIPv4() {
 		ip := p.Layer(layers.LayerTypeIPv4).(*layers.IPv4)
 		if err, sum := ip.VerifyChecksum(); err != nil || !sum.Valid {
-			t.Fatalf("IPv4 checksum: %v %+v", err, sum)
+			t.Fatalf("wrong IPv4 checksum: %v %+v", err, sum)
 		}
 		msg := p.Layer(layers.LayerTypeICMPv4).(*layers.ICMPv4)
 		if err, sum := msg.VerifyChecksum(); err != nil || !sum.Valid {
-			t.Fatalf("ICMPv4 checksum: %v %+v", err, sum)
+			t.Fatalf("wrong ICMPv4 checksum: %v %+v", err, sum)
 		}
 		unfragmented := ip.Flags == layers.IPv4DontFragment && ip.FragOffset == 0 && ip.Id == 0
 		rightFields := ip.TTL == 64 && ip.TOS == 0xc0 && ip.IHL == 5
@@ -77,7 +77,7 @@ func verify(t *testing.T, offending, got []byte, src Source, k kind) {
 			t.Fatal(err)
 		}
 		if err, sum := msg.VerifyChecksum(); err != nil || !sum.Valid {
-			t.Fatalf("ICMPv6 checksum: %v %+v", err, sum)
+			t.Fatalf("wrong ICMPv6 checksum: %v %+v", err, sum)
 		}
 		if ip.HopLimit != 64 || ip.FlowLabel != 0 || !ip.SrcIP.Equal(wire(src.IP)) || !bytes.Equal(ip.DstIP, offending[was.L3+8:was.L3+24]) {
 			t.Fatalf("wrong IPv6 header %+v", ip)

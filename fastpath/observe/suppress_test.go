@@ -223,7 +223,7 @@ func TestSuppressorOptions(t *testing.T) {
 		{Slots: 3}, {Slots: 100}, {Slots: 1 << 21}, {ReReport: 10, ShortSlot: 20}, {Rate: -1}, {Burst: -1}, {ShortSlot: -1},
 	} {
 		if _, err := NewSuppressor(optiontest.Override(DefaultSuppressorOptions(), o)); err == nil {
-			t.Errorf("%+v: no error", o)
+			t.Errorf("NewSuppressor accepted the invalid options %+v", o)
 		}
 	}
 }

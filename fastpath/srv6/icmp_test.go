@@ -108,7 +108,7 @@ func TestEchoReplyRefuses(t *testing.T) {
 		b := spoil(bytes.Clone(good))
 		before := bytes.Clone(b)
 		if n, ok := EchoReply(b); ok || n != 0 || !bytes.Equal(b, before) {
-			t.Errorf("%s: answered %v, changed %v", name, ok, !bytes.Equal(b, before))
+			t.Errorf("%s: answered %v, frame changed %v; want neither", name, ok, !bytes.Equal(b, before))
 		}
 	}
 }
@@ -210,7 +210,7 @@ func TestParameterProblemRefuses(t *testing.T) {
 		b := append(make([]byte, 0, 512), spoil(bytes.Clone(good))...)
 		before := bytes.Clone(b)
 		if n, ok := ParameterProblem(b, 0, 0, self, 512); ok || n != 0 || !bytes.Equal(b, before) {
-			t.Errorf("%s: answered %v", name, ok)
+			t.Errorf("%s: answered %v; want no answer and an unchanged frame", name, ok)
 		}
 	}
 	if n, ok := ParameterProblem(good, 0, 0, self, 60); ok || n != 0 {

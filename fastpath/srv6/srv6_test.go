@@ -202,7 +202,7 @@ func TestEntropyAndLabelAreNeverZero(t *testing.T) {
 	for _, hash := range []uint64{0, 1 << 33, ^uint64(0)} {
 		ip := packet.IPv6(pushed(fixed, inner(60), 1, 1, hash, 0)[14:])
 		if ip.Source().Lo != 1 || ip.FlowLabel() != FlowLabel(hash) {
-			t.Errorf("hash %#x: source %s", hash, ip.Source())
+			t.Errorf("hash %#x: wrong source %s or flow label", hash, ip.Source())
 		}
 	}
 }
@@ -229,7 +229,7 @@ func TestNewEncapRefuses(t *testing.T) {
 		c := good
 		c.Via = []netip.Addr{netip.MustParseAddr(via)}
 		if _, err := NewEncap(c); !errors.Is(err, ErrEncap) {
-			t.Errorf("via %s: %v", via, err)
+			t.Errorf("NewEncap via %s: got %v, want ErrEncap", via, err)
 		}
 	}
 	if _, err := NewEncap(good); err != nil {
@@ -273,7 +273,7 @@ func BenchmarkDecap(b *testing.B) {
 	var o Outer
 	for b.Loop() {
 		if Decap(buf, self, DefaultFunction, &o) != OK {
-			b.Fatal("not ok")
+			b.Fatal("Decap refused the frame")
 		}
 	}
 }

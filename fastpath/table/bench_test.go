@@ -124,7 +124,7 @@ func BenchmarkDecideAndEncap(b *testing.B) {
 				s.FDBBatch(&keys, table.Batch, &out)
 				for i, t := range out {
 					if t.Kind() != table.KindRemote {
-						b.Fatal("not remote")
+						b.Fatal("the FDB entry does not lead to another node")
 					}
 					base := (at + i) * 256
 					frame, l := area[base+64:][:64], &layouts[i]

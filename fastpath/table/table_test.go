@@ -139,7 +139,7 @@ func TestIndexesAreQuarantined(t *testing.T) {
 		t.Errorf("port index reused: %v", err)
 	}
 	if id, err := b.NewPortID(); err != nil || id != NewPortID(2, 1) {
-		t.Errorf("next port %#x, %v", id, err)
+		t.Errorf("NewPortID = %#x, %v; want a new index", id, err)
 	}
 	b.Release(s.Version) // releases only the snapshots before s, so s is still in use
 	if n, o := try(3, 2); n == net || o == node {
@@ -150,7 +150,7 @@ func TestIndexesAreQuarantined(t *testing.T) {
 		t.Errorf("network %d and node %d, want the free %d and %d", n, o, net, node)
 	}
 	if id, err := b.NewPortID(); err != nil || id != NewPortID(1, 2) {
-		t.Errorf("next port %#x, %v", id, err)
+		t.Errorf("NewPortID = %#x, %v; want the freed index with the next generation", id, err)
 	}
 	testnet.Must(t, b.SetPort(Port{ID: NewPortID(1, 2), Name: "veth-b", Network: 2}))
 }

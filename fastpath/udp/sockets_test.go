@@ -214,7 +214,7 @@ func TestNothingIsSentWithoutASession(t *testing.T) {
 		t.Errorf("results: %v", got)
 	}
 	if got := h.receive(0, 2); len(got) != 2 {
-		t.Errorf("%d packets arrived", len(got))
+		t.Errorf("%d packets arrived, want 2", len(got))
 	}
 }
 
@@ -264,7 +264,7 @@ func TestPortOfAnotherProgramIsNotShared(t *testing.T) {
 			_, err := udp.Open(port, receivers)
 			return err
 		}); !errors.Is(err, udp.ErrPortInUse) {
-			t.Errorf("%d receivers: %v", receivers, err)
+			t.Errorf("%d receivers: got %v, want ErrPortInUse", receivers, err)
 		}
 	}
 }

@@ -134,7 +134,7 @@ func TestTraceLeavesTheBucketAlone(t *testing.T) {
 	s, frame := x.Snapshot(), UDPFrame(MACD, MACA, false, 9, 1)
 	for _, want := range []int{burstFrames, 0} {
 		if got, err := walk.TracePort(s, &s.Ports[x.PortA.Index()], walk.DefaultLimits(), frame); err != nil || got.Verdict != walk.Remote {
-			t.Errorf("trace: %v %v, %v", got.Verdict, got.Reason, err)
+			t.Errorf("trace: got %v %v, %v; want the frame forwarded to another node", got.Verdict, got.Reason, err)
 		}
 		if n, _ := x.passed(Case{Frame: frame}); n != want {
 			t.Errorf("%d frames passed after a trace, want %d", n, want)

@@ -121,7 +121,7 @@ func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) [
 	}
 	b.StopTimer()
 	if frames[0].Verdict != want {
-		b.Fatalf("verdict %v, reason %v", frames[0].Verdict, frames[0].Reason)
+		b.Fatalf("unexpected verdict %v, reason %v", frames[0].Verdict, frames[0].Reason)
 	}
 }
 
@@ -146,6 +146,6 @@ func benchmarkUplink(b *testing.B, n *Node) {
 		w.FromUplink(s, 0, frames)
 	}
 	if frames[0].Verdict != walk.Local {
-		b.Fatalf("verdict %v, reason %v", frames[0].Verdict, frames[0].Reason)
+		b.Fatalf("unexpected verdict %v, reason %v", frames[0].Verdict, frames[0].Reason)
 	}
 }

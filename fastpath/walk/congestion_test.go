@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// withECN returns a copy of an untagged IP frame whose ECN field is 0, with that field set.
+// withECN returns a copy of an untagged IP frame with the given ECN field. The frame's own ECN field must be 0.
 func withECN(frame []byte, ecn byte) []byte {
 	b := slices.Clone(frame)
 	if b[14]>>4 == 6 {
@@ -46,13 +46,13 @@ func TestCongestionMarksTheWorkloadsPacketOrDropsIt(t *testing.T) {
 				dropped := f.Verdict == walk.Dropped && f.Reason == walk.ReasonQueueDelay
 				marked := f.Verdict != walk.Dropped && bytes.HasSuffix(f.Bytes(), withECN(c.frame, ce))
 				if !signalled || dropped != (ecn == notECT) || marked == dropped {
-					t.Errorf("%s %s with ECN %d: %v %v: %x", family.Name, c.name, ecn, f.Verdict, f.Reason, f.Bytes())
+					t.Errorf("%s %s with ECN %d: got %v %v, want a drop for Not-ECT and a CE mark otherwise: %x", family.Name, c.name, ecn, f.Verdict, f.Reason, f.Bytes())
 				}
 			}
 		}
 	}
 	if f := x.fromPort(slices.Concat(MACB[:], MACA[:], []byte{0x12, 0x34})); !f.SignalCongestion() || f.Reason != walk.ReasonQueueDelay {
-		t.Errorf("a frame that is not IP: %v %v", f.Verdict, f.Reason)
+		t.Errorf("a frame that is not IP: got %v %v, want a drop", f.Verdict, f.Reason)
 	}
 }
 

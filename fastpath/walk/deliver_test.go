@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A pod's stack leaves the transport checksum to its device: it is complete when the
-// frame leaves, to a port of the node as to another node.
+// A pod's kernel leaves the transport checksum for its device to complete. picot completes it before the frame leaves,
+// to a local port or to another node.
 func TestPartialChecksumsAreCompleted(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -30,7 +30,7 @@ func TestPartialChecksumsAreCompleted(t *testing.T) {
 			whole := UDPTo(t, to.mac, family.D, 9)
 			partial := bytes.Clone(whole)
 			udp := UDPOf(partial)
-			udp = udp[:binary.BigEndian.Uint16(udp[4:])] // Ethernet padding follows
+			udp = udp[:binary.BigEndian.Uint16(udp[4:])] // cut off the Ethernet padding
 			pseudo := packet.PseudoHeader4(packet.IPFromAddr(IPA).V4(), packet.IPFromAddr(IPD).V4(), packet.ProtoUDP, len(udp))
 			if family.D.Is6() {
 				pseudo = packet.PseudoHeader6(packet.IPFromAddr(IP6A), packet.IPFromAddr(IP6D), packet.ProtoUDP, len(udp))
@@ -48,8 +48,8 @@ func TestPartialChecksumsAreCompleted(t *testing.T) {
 	}
 }
 
-// Each port has its own rate of ICMP errors and answers. A port that takes over the
-// index of a deleted one begins with a full one.
+// Each port has its own rate limits for ICMP errors and for ARP or ND answers. A new port that reuses the index of a
+// deleted port starts with full token buckets.
 func TestRatesArePerPort(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -75,14 +75,14 @@ func TestRatesArePerPort(t *testing.T) {
 		name            string
 		port            table.Port
 		answers, errors int
-	}{{"A", a, 2, 3}, {"A again", a, 0, 0}, {"B", b, 2, 3}, {"the next port of A's index", successor, 2, 3}} {
+	}{{"A", a, 2, 3}, {"A again", a, 0, 0}, {"B", b, 2, 3}, {"a new port with A's index", successor, 2, 3}} {
 		if answers, errors := count(c.port); answers != c.answers || errors != c.errors {
 			t.Errorf("%s: %d answers and %d errors, want %d and %d", c.name, answers, errors, c.answers, c.errors)
 		}
 	}
 }
 
-// Ports beyond those that a walk has room for share one rate.
+// A Walk has rate limits for a fixed number of ports. All ports with a higher index share one rate limit.
 func TestPortsBeyondTheWalksRoomShareARate(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -99,7 +99,7 @@ func TestPortsBeyondTheWalksRoomShareARate(t *testing.T) {
 	}
 }
 
-// TestFlowsKeepTheirNextHop: the flows to a node use all of its next hops, each flow one.
+// The flows to a remote node are spread over all its next hops, and each flow always uses the same one.
 func TestFlowsKeepTheirNextHop(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -126,13 +126,13 @@ func TestFlowsKeepTheirNextHop(t *testing.T) {
 		}
 	}
 	if len(used) != 2 || used[MACUnknown] < 8 || used[MACUnknown] > 56 {
-		t.Errorf("flows by next hop: %v", used)
+		t.Errorf("the flows per next hop are %v, want a fair share for each of two", used)
 	}
 }
 
-// The longest frame to another node has the MTU of the next hop with the outer headers,
-// the inner Ethernet header and every tag; the sender of a longer one learns what fits
-// alongside them. A lower MTU of the path counts instead.
+// A frame to another node must fit into the next hop's MTU together with the outer headers, the inner Ethernet header
+// and all VLAN tags. The sender of a longer frame gets an ICMP error with the MTU that remains. If the path MTU is
+// lower, it applies instead.
 func TestTagsAtTheMTUOfTheUnderlay(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -156,17 +156,17 @@ func TestTagsAtTheMTUOfTheUnderlay(t *testing.T) {
 					name := fmt.Sprintf("path %d, %d tags, v6=%t, %d over", path, tags, v6, over)
 					if over == 0 {
 						if f.Verdict != walk.Remote || f.Len != 14+most {
-							t.Errorf("%s: %v %v of %d bytes", name, f.Verdict, f.Reason, f.Len)
+							t.Errorf("%s: got %v %v with %d bytes, want the frame forwarded with the full MTU", name, f.Verdict, f.Reason, f.Len)
 						}
 						continue
 					}
 					if f.Reason != walk.ReasonTooBig || !f.SendsError() {
-						t.Errorf("%s: %v %v reply=%t", name, f.Verdict, f.Reason, f.SendsError())
+						t.Errorf("%s: got %v %v, ICMP error %t; want too_big with an ICMP error", name, f.Verdict, f.Reason, f.SendsError())
 						continue
 					}
 					icmp := f.Bytes()[14+4*tags+header-8:]
 					if mtu := int(binary.BigEndian.Uint16(icmp[6:])); mtu != room {
-						t.Errorf("%s: the sender learns %d, want %d", name, mtu, room)
+						t.Errorf("%s: the ICMP error reports the MTU %d, want %d", name, mtu, room)
 					}
 				}
 			}
@@ -187,7 +187,7 @@ func TestNextHopsShareFlows(t *testing.T) {
 			flows[Run(t, s, p, x.w, Case{Frame: UDPFrame(MACD, MACA, false, port, 20)}).Uplink]++
 		}
 		if slices.Min(flows) < 340 || slices.Max(flows) > 460 {
-			t.Errorf("flows by next hop: %v", flows)
+			t.Errorf("the flows per next hop are %v, want 340 to 460 for each", flows)
 		}
 	}
 }

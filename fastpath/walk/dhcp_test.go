@@ -39,7 +39,8 @@ func (x scene) red() model.Network {
 	return s.Networks[s.Ports[x.PortA.Index()].Net].Network
 }
 
-// withAndWithoutGateway runs a test twice. Port A has the strictest port security, and asks for IPv6.
+// withAndWithoutGateway runs a test twice, in a network with a gateway and in one without. Port A has the strictest
+// port security, and its guest uses IPv6 autoconfiguration.
 func withAndWithoutGateway(t *testing.T, test func(*testing.T, scene)) {
 	for name, node := range map[string]func(testing.TB) *Node{"gateway": FullNode, "no gateway": NewNode} {
 		t.Run(name, func(t *testing.T) {
@@ -107,8 +108,8 @@ func TestOtherRequestsDoNotReachTheAgent(t *testing.T) {
 	})
 }
 
-// Clients resolve the server's addresses with ARP and NDP, by multicast and later by unicast. A Neighbor for one
-// of these addresses has no effect.
+// picot answers multicast and unicast ARP and NDP requests for the addresses of its DHCP server. A Neighbor object for
+// one of these addresses has no effect.
 func TestA9N11_TheServersAddressesResolve(t *testing.T) {
 	withAndWithoutGateway(t, func(t *testing.T, x scene) {
 		n := x.red()
@@ -132,8 +133,8 @@ func TestA9N11_TheServersAddressesResolve(t *testing.T) {
 	})
 }
 
-// However many ports flood, and even if the agent reads nothing, each queue takes another port's requests. At most
-// one request of each port waits before them, besides the first 32.
+// Each request queue to the agent accepts a quiet port's request, however many ports flood it and even if the agent
+// reads nothing. Ahead of that request wait at most 32 requests, plus one for each flooding port.
 func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 	const (
 		ports   = 256
@@ -151,7 +152,7 @@ func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 				p.Guest.AutoconfigureIPv6 = true
 				f := Run(t, s, p, w, Case{Frame: frame})
 				if !f.ToAgent() && f.Reason != walk.ReasonRequestRate {
-					t.Fatalf("port %d: %v %v", port, f.Verdict, f.Reason)
+					t.Fatalf("port %d: got %v %v, want the request passed to the agent or rate-limited", port, f.Verdict, f.Reason)
 				}
 				return f.ToAgent()
 			}
@@ -171,7 +172,8 @@ func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 					}
 				}
 			}
-			// An agent that keeps up gets a port's burst, and then its rate.
+			// If the agent reads the queue in time, it gets a port's burst of requests first, and then requests at the
+			// port's rate.
 			for _, c := range []struct {
 				after int64
 				want  int

@@ -14,7 +14,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// Answers that no node sent, and too many errors, do not take the room of the real answers.
+// Echo replies from unknown addresses and floods of ICMP errors must not fill the queue to the agent. Replies from
+// real nodes must still fit.
 func TestFloodOfAnswersLeavesRoomForRealOnes(t *testing.T) {
 	n := FullNode(t)
 	s, w := n.Snapshot(), walk.New(16, walk.DefaultLimits())
@@ -33,22 +34,23 @@ func TestFloodOfAnswersLeavesRoomForRealOnes(t *testing.T) {
 		return sum
 	}
 	if n := kept(1000, "2001:db8:ff::1", packet.ICMPv6EchoReply, make([]byte, 4)); n != 0 {
-		t.Errorf("%d replies from an unknown address", n)
+		t.Errorf("the agent got %d replies from an unknown address, want 0", n)
 	}
 	if n := kept(1000, "2001:db8:ff::1", packet.ICMPv6Unreachable, append(make([]byte, 4), request[packet.EthernetLen:]...)); n != echoErrorBurst {
 		t.Errorf("%d errors at once, want %d", n, echoErrorBurst)
 	}
 	if n := kept(1000, "2001:db8:0:2::1", packet.ICMPv6EchoReply, make([]byte, 4)); n != 1000 {
-		t.Errorf("%d of 1000 replies of a node", n)
+		t.Errorf("the agent got %d of a known node's 1000 replies, want all", n)
 	}
 }
 
-// A node to which a thousand nodes send answers all their probes, and still has room for its own answers.
+// A node answers the probes of a thousand other nodes. Its queue to the agent still has room for the answers to its
+// own probes.
 func TestProbesOfOtherNodesLeaveRoomForAnswers(t *testing.T) {
 	x := newScene(t)
 	for range 4000 {
 		if f := x.fromUplink(Outer(t, ProbeFrame(packet.ICMPv6Echo), nil, 0, 0)); f.Verdict != walk.Answered {
-			t.Fatalf("a probe is %v", f.Verdict)
+			t.Fatalf("a probe got the verdict %v, want an answer", f.Verdict)
 		}
 	}
 	if n := len(x.w.Echoes.Take()); n != 250 {
@@ -56,7 +58,7 @@ func TestProbesOfOtherNodesLeaveRoomForAnswers(t *testing.T) {
 	}
 }
 
-// When others use up the rate of answers, the agents of known nodes still get theirs.
+// If unknown senders use up the rate limit for echo replies, echo requests from known nodes are still answered.
 func TestPeersAreAnsweredWhileOthersFlood(t *testing.T) {
 	n := FullNode(t)
 	s, w := n.Snapshot(), walk.New(16, walk.DefaultLimits())
@@ -72,12 +74,12 @@ func TestPeersAreAnsweredWhileOthersFlood(t *testing.T) {
 		t.Errorf("the flood is still answered: %v", v)
 	}
 	if v := ask("2001:db8:0:2::1"); v != walk.Answered {
-		t.Errorf("another node's agent: %v", v)
+		t.Errorf("a known node's request got the verdict %v, want an answer", v)
 	}
 }
 
-// A workload that copies the inner frame of a probe or of an answer reaches no agent with it, and a
-// probe reaches no workload, even with its MAC.
+// If a workload sends a copy of a probe or of its answer, no agent receives it. A real probe reaches no workload, even
+// if it is addressed to the workload's MAC.
 func TestWorkloadsNeitherSendNorReceiveProbes(t *testing.T) {
 	x := newScene(t)
 	reported := func() int { return len(x.w.Echoes.Take()) }

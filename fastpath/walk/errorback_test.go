@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// tooLongFrom is an outer frame from node2 whose inner packet, from d to a, has
-// 1,501 bytes; src is the inner source MAC.
+// tooLongFrom returns an encapsulated frame from node2 to host A, whose inner IP packet has 1,501 bytes. The inner
+// source MAC is src.
 func tooLongFrom(t testing.TB, src packet.MAC, from, to netip.Addr) []byte {
 	if from.Is4() {
 		inner := Serialize(t, Ether(MACA, src, layers.EthernetTypeIPv4), IP4(from, to, 253), gopacket.Payload(make([]byte, 1481)))
@@ -29,8 +29,8 @@ func tooLongFrom(t testing.TB, src packet.MAC, from, to netip.Addr) []byte {
 	return Outer(t, Serialize(t, Ether(MACA, src, layers.EthernetTypeIPv6), IP6(from, to, 253), gopacket.Payload(make([]byte, 1461))), nil, uint32(Red), 7)
 }
 
-// A host of another node learns the MTU of the port that its frame is too long
-// for, also if its node routed the frame.
+// If a frame from another node is too long for its port, the sender gets an ICMP error with the port's MTU. This also
+// holds if the sender's node has routed the frame.
 func TestSenderOnAnotherNodeLearnsThePortsMTU(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	for _, v6 := range []bool{false, true} {
@@ -47,7 +47,7 @@ func TestSenderOnAnotherNodeLearnsThePortsMTU(t *testing.T) {
 			}
 			f := Run(t, s, table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: tooLongFrom(t, src, from, to)})
 			if f.Verdict != walk.Dropped || f.Reason != walk.ReasonTooBig || !f.SendsError() {
-				t.Fatalf("v6=%t from %v: %v %v reply=%t", v6, src, f.Verdict, f.Reason, f.SendsError())
+				t.Fatalf("v6=%t from %v: got %v %v, ICMP error %t; want too_big with an ICMP error", v6, src, f.Verdict, f.Reason, f.SendsError())
 			}
 			var o srv6.Outer
 			if r := srv6.Decap(f.Bytes(), OtherLocator, srv6.DefaultFunction, &o); r != srv6.OK {
@@ -55,16 +55,17 @@ func TestSenderOnAnotherNodeLearnsThePortsMTU(t *testing.T) {
 			}
 			in := f.Bytes()[o.Inner:o.End]
 			if !bytes.Equal(in[:6], MACD[:]) || o.Network != uint32(Red) || o.Arg != 7 {
-				t.Errorf("v6=%t from %v: to %x, network %d, segment %d", v6, src, in[:6], o.Network, o.Arg)
+				t.Errorf("v6=%t from %v: the error goes to %x in network %d with segment %d, want host D in red with segment 7", v6, src, in[:6], o.Network, o.Arg)
 			}
 			if mtu := binary.BigEndian.Uint16(in[icmp+6:]); in[icmp] != kind || mtu != 1500 {
-				t.Errorf("v6=%t from %v: ICMP type %d, MTU %d", v6, src, in[icmp], mtu)
+				t.Errorf("v6=%t from %v: got ICMP type %d with MTU %d, want a too-big error with 1500", v6, src, in[icmp], mtu)
 			}
 		}
 	}
 }
 
-// The two directions between two nodes may use different transports.
+// An ICMP error to another node leaves through that node's next hop, and not through the ingress uplink. The two
+// directions between two nodes may use different transports.
 func TestErrorToANodeLeavesByItsNextHop(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	for ingress, next := range []walk.Next{walk.Back, walk.Uplink} {
@@ -77,7 +78,7 @@ func TestErrorToANodeLeavesByItsNextHop(t *testing.T) {
 	}
 }
 
-// A port with an MTU that IPv6 does not allow cannot be told in a Packet Too Big.
+// If a port's MTU is below the IPv6 minimum of 1280, no Packet Too Big is sent, because it cannot report such an MTU.
 func TestNoErrorBelowTheLeastMTU(t *testing.T) {
 	n := FullNode(t)
 	p := n.Snapshot().Ports[n.PortA.Index()]
@@ -85,35 +86,34 @@ func TestNoErrorBelowTheLeastMTU(t *testing.T) {
 	n.Must(n.SetPort(p))
 	f := Run(t, n.Snapshot(), table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: tooLongFrom(t, MACD, IP6D, IP6A)})
 	if f.Reason != walk.ReasonTooBig || f.SendsError() {
-		t.Errorf("%v %v reply=%t", f.Verdict, f.Reason, f.SendsError())
+		t.Errorf("got %v %v, ICMP error %t; want too_big without an ICMP error", f.Verdict, f.Reason, f.SendsError())
 	}
 }
 
-// The uplinks' rate bounds these errors, and none goes to a host that no other
-// node has.
+// ICMP errors to other nodes are subject to the uplinks' rate limit. No error is sent to a host that is not known on
+// another node.
 func TestErrorsToOtherNodesAreBounded(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	w := walk.New(16, optiontest.Override(walk.DefaultLimits(), walk.Limits{ErrorRate: 1, ErrorBurst: 3}))
 	for i := range 5 {
 		f := Run(t, s, table.Port{}, w, Case{Uplink: true, Frame: tooLongFrom(t, MACD, IPD, IPA)})
 		if f.SendsError() != (i < 3) {
-			t.Errorf("frame %d: reply=%t", i, f.SendsError())
+			t.Errorf("frame %d: ICMP error %t, want one for the first 3 frames only", i, f.SendsError())
 		}
 	}
 	for _, src := range []packet.MAC{MACB, MACUnknown, MACUnresolved} {
 		f := Run(t, s, table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: tooLongFrom(t, src, IPD, IPA)})
 		if f.Reason != walk.ReasonTooBig || f.SendsError() {
-			t.Errorf("from %v: %v reply=%t", src, f.Reason, f.SendsError())
+			t.Errorf("from %v: got %v, ICMP error %t; want too_big without an ICMP error", src, f.Reason, f.SendsError())
 		}
 	}
 }
 
-// What a SID answers itself, to echo requests and to faults, has the rate that all
-// uplinks share.
+// Echo replies and ICMP errors that picot sends for its own SIDs are subject to one rate limit for all uplinks.
 func TestAnswersOfASIDAreBounded(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	for _, c := range UplinkCases(t) {
-		if (c.Verdict != walk.Answered && (!c.Reply || c.Reason == walk.ReasonTooBig)) || c.Name == "probe" { // its rate: TestDefaultRatesAndBursts
+		if (c.Verdict != walk.Answered && (!c.Reply || c.Reason == walk.ReasonTooBig)) || c.Name == "probe" { // probes have their own limit; see TestDefaultRatesAndBursts
 			continue
 		}
 		c.Uplink = true
@@ -121,14 +121,14 @@ func TestAnswersOfASIDAreBounded(t *testing.T) {
 		for i := range 5 {
 			f := Run(t, s, table.Port{}, w, c)
 			if answered := f.Verdict == walk.Answered || f.SendsError(); answered != (i < 3) {
-				t.Errorf("%s, frame %d: %v %v reply=%t", c.Name, i, f.Verdict, f.Reason, f.SendsError())
+				t.Errorf("%s, frame %d: got %v %v, ICMP error %t; want an answer for the first 3 frames only", c.Name, i, f.Verdict, f.Reason, f.SendsError())
 			}
 		}
 	}
 }
 
-// No sender gets an ICMP error about an ICMP error (RFC 1122 section 3.2.2, RFC 4443 section
-// 2.4 e) or about a frame that is not IP, from a port as from an uplink.
+// No ICMP error is sent about an ICMP error (RFC 1122 section 3.2.2, RFC 4443 section 2.4 e) or about a frame that is
+// not IP. This holds for frames from ports and from uplinks.
 func TestWhatNoErrorIsSentAbout(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -146,7 +146,7 @@ func TestWhatNoErrorIsSentAbout(t *testing.T) {
 		for _, c := range []Case{{Frame: frame(MACB, MACA)}, {Frame: Outer(t, frame(MACA, MACD), nil, uint32(Red), 7), Uplink: true}} {
 			f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), c)
 			if f.Reason != walk.ReasonTooBig || f.SendsError() {
-				t.Errorf("%s, from an uplink: %t: %v %v reply=%t", name, c.Uplink, f.Verdict, f.Reason, f.SendsError())
+				t.Errorf("%s, from an uplink: %t: got %v %v, ICMP error %t; want too_big without an ICMP error", name, c.Uplink, f.Verdict, f.Reason, f.SendsError())
 			}
 		}
 	}

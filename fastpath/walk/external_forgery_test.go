@@ -15,7 +15,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// The switch would send the traffic for such a MAC to the external port.
+// A workload must not broadcast to the physical network with another host's source MAC. The physical switch would then
+// send that host's traffic to the external port.
 func TestAWorkloadCannotBroadcastOutsideFromTheMACOfAnotherHost(t *testing.T) {
 	for mac, want := range map[packet.MAC]string{
 		macX: "static_mac_conflict", MACD: "static_mac_conflict", GatewayMAC: "static_mac_conflict", MACA: "eth1", macY: "eth1",
@@ -35,7 +36,8 @@ func TestAWorkloadCannotBroadcastOutsideFromTheMACOfAnotherHost(t *testing.T) {
 	}
 }
 
-// One broadcast request from the router's address would redirect all physical hosts to the workload.
+// A workload must not send ARP or ND to the physical network from a learned outside host's address. One broadcast
+// request from the router's address would redirect all physical hosts to the workload.
 func TestAWorkloadCannotClaimTheAddressOfALearnedOutsideHost(t *testing.T) {
 	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
 		for _, mode := range []model.PortSecurity{model.SecurityOff, model.SecurityMAC, model.SecurityMACIP} {
@@ -48,7 +50,8 @@ func TestAWorkloadCannotClaimTheAddressOfALearnedOutsideHost(t *testing.T) {
 	})
 }
 
-// Some guests accept ARP and IP behind a SNAP header (RFC 1042), which the walk does not read.
+// Frames with a SNAP header (RFC 1042) from outside are dropped. Some guests accept ARP and IP behind that header,
+// where picot does not check them.
 func TestAnOutsideHostCannotHideAClaimBehindASNAPHeader(t *testing.T) {
 	x := newWire(t)
 	claim := reply(t, MACA, macY, GatewayIP)
@@ -57,7 +60,8 @@ func TestAnOutsideHostCannotHideAClaimBehindASNAPHeader(t *testing.T) {
 	x.expect(x.fromOutside(frame), "external_not_for_network")
 }
 
-// A Neighbor Advertisement claims its target, which need not be its source.
+// An outside host must not advertise a workload's address. A Neighbor Advertisement asserts its target address, which
+// can differ from its source address.
 func TestAnOutsideHostCannotAdvertiseAnInsideAddressFromItsOwn(t *testing.T) {
 	for _, target := range []netip.Addr{IP6A, IP6D, GatewayIP6} {
 		for dst, to := range map[packet.MAC]netip.Addr{MACB: IP6B, allNodesMAC: Addr("ff02::1")} {
@@ -84,7 +88,7 @@ func TestTheAgentLearnsWhatMembersAskAndWhetherTrafficArrives(t *testing.T) {
 	x := newWire(t)
 	q := x.Snapshot().Ports[x.port.Index()].Questions
 	x.fromPort(request(t, MACA, IPA, ipY))
-	x.fromPort(request(t, MACA, netip.Addr{}, ip6Y)) // duplicate address detection expects no answer
+	x.fromPort(request(t, MACA, netip.Addr{}, ip6Y)) // this is duplicate address detection, which must not count as a request for Y
 	x.fromOutside(request(t, macX, ipX, IPA))
 	x.fromOutside(datagram(t, macY, macX, ipX, ipY))
 	if got := q.TakeLatest(); len(got) != 1 || got[0] != ipOf(ipY) || len(q.TakeLatest()) > 0 || q.TakeTraffic() {

@@ -34,7 +34,7 @@ var (
 	allNodesMAC = packet.MAC{0x33, 0x33, 0, 0, 0, 1}
 )
 
-// wire is a scene in which this node holds the external port of network red.
+// wire is a test scene in which this node holds the external port of network red, its link to a physical network.
 type wire struct {
 	scene
 	port table.PortID
@@ -124,7 +124,7 @@ func request(t testing.TB, src packet.MAC, from, target netip.Addr) []byte {
 	return ICMP6Frame(t, mc, src, Addr("::"), group, 135, append(make([]byte, 4), target.AsSlice()...))
 }
 
-// reply returns the answer of the host at src to a request of the host at dst.
+// reply returns an ARP reply or Neighbor Advertisement for ip, from the host with the MAC src to the one with dst.
 func reply(t testing.TB, dst, src packet.MAC, ip netip.Addr) []byte {
 	if ip.Is4() {
 		return ARPFrame(t, dst, src, 2, ip, IPA)
@@ -214,7 +214,8 @@ func TestFramesFromOutside(t *testing.T) {
 	})
 }
 
-// Each frame has the same fate on the holder, and after it has crossed the underlay to the holder.
+// A frame to the outside gets the expected verdict whether it comes from a local port of the node that holds the
+// external port, or from another node.
 func TestFramesToTheOutside(t *testing.T) {
 	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
 		for name, c := range map[string]struct {
@@ -243,7 +244,7 @@ func TestFramesToTheOutside(t *testing.T) {
 			if c.local == "eth1" {
 				x.Must(x.SetHolder(Red, table.Holder{Node: "node2"}))
 				if got := x.fromPort(c.frame); got.Verdict != walk.Remote || !bytes.Equal(got.Bytes()[srv6.BaseOverhead:][:12], c.frame[:12]) {
-					t.Errorf("%s: %s, want it at the holder", name, x.where(got))
+					t.Errorf("%s: got %s, want the frame sent to the node with the external port", name, x.where(got))
 				}
 				x.Must(x.SetHolder(Red, table.Holder{}))
 				x.expect(x.fromPort(c.frame), "external_not_active")
@@ -331,7 +332,8 @@ func TestOnlyAnAnswerCreatesOrChangesAnOutsideBinding(t *testing.T) {
 		x.expect(x.fromOutside(reply(t, GatewayMAC, macY, f.x)), "external_not_for_network")
 		wantLearned(fmt.Sprint(f.x, " ", macY))
 
-		// A late answer is verified again. So is a request from the new MAC, but its repetition is answered.
+		// A reply that comes too late makes picot ask the host again. So does a request from the new MAC, but picot
+		// answers that request when it is repeated.
 		x.w.Now += int64(4 * time.Second)
 		x.expect(x.fromOutside(reply(t, GatewayMAC, macY, f.x)), "external_not_for_network, asks eth1")
 		x.w.Now += int64(4 * time.Second)
@@ -466,7 +468,7 @@ func TestTheExternalPortDoesNotAllocate(t *testing.T) {
 				x.w.FromPort(s, &s.Ports[port.Index()], frames)
 			}
 		}); n != 0 {
-			t.Errorf("%s: %v allocations", name, n)
+			t.Errorf("%s: %v allocations, want 0", name, n)
 		}
 	}
 }

@@ -32,7 +32,8 @@ func longIP(t testing.TB, dst packet.MAC, field uint16, n int, options ...layers
 	return Serialize(t, Ether(dst, MACA, layers.EthernetTypeIPv4), ip, gopacket.Payload(data))
 }
 
-// unfinished returns a copy of the frame whose transport checksum, at the given offset, is left to the device.
+// unfinished returns a copy of the frame with a partial transport checksum at the given offset, as with checksum
+// offload.
 func unfinished(frame []byte, at int) []byte {
 	var l packet.Layout
 	packet.Parse(frame, &l)
@@ -73,9 +74,9 @@ func cut(t *testing.T, f walk.Frame) (all [][]byte) {
 		}
 		switch got := int(binary.BigEndian.Uint16(ip[6:])); {
 		case !ip.Valid() || ip.TotalLen() != len(ip) || len(ip) > int(f.MTU) || packet.Fold(packet.Sum(ip[:ip.HeaderLen()])) != 0xffff:
-			t.Fatalf("fragment %d of %d bytes has the header %x", len(all), len(ip), ip[:20])
+			t.Fatalf("fragment %d of %d bytes has the wrong header %x", len(all), len(ip), ip[:20])
 		case got>>13 != field>>13 || got&0x1fff*8 != field&0x1fff*8+len(data):
-			t.Fatalf("fragment %d, after %d bytes, has the flags and offset %#x", len(all), len(data), got)
+			t.Fatalf("fragment %d, after %d bytes, has the wrong flags or offset %#x", len(all), len(data), got)
 		case !bytes.Equal(b[:l.L3+2], whole[:l.L3+2]) || ip.ID() != want.ID() || !bytes.Equal(ip[8:10], want[8:10]) || !bytes.Equal(ip[12:20], want[12:20]):
 			t.Fatalf("fragment %d has other headers: %x", len(all), b[:l.L3+20])
 		}
@@ -98,7 +99,7 @@ func TestIPv4WithoutDFIsFragmented(t *testing.T) {
 	for name, c := range map[string]struct {
 		port  table.PortID // 0 for the uplink
 		frame []byte
-		want  []int // the lengths of the frames, less 14
+		want  []int // the lengths of the fragments, without the 14 bytes of the Ethernet header
 	}{
 		"to a port":                   {x.PortA, longIP(t, MACB, 0, 1480), []int{1300, 220}},
 		"to a node":                   {x.PortA, longIP(t, MACD, 0, 3000), []int{1364, 1364, 332}},
@@ -169,7 +170,7 @@ func TestPacketsThatAreNotFragmented(t *testing.T) {
 		"to a closed local one":   {longIP(t, MACDeniedHere, 0, 2000), walk.ReasonSegment},
 	} {
 		if f := Run(t, s, s.Ports[x.PortA.Index()], x.w, Case{Frame: c.frame}); f.Reason != c.want || f.MTU != 0 {
-			t.Errorf("%s: %v %v, MTU %d", name, f.Verdict, f.Reason, f.MTU)
+			t.Errorf("%s: got the wrong result %v %v, with the fragment MTU %d", name, f.Verdict, f.Reason, f.MTU)
 		}
 	}
 }
@@ -206,7 +207,8 @@ func TestTheFirstErrorHasTheFinalMTU(t *testing.T) {
 	})
 }
 
-// FuzzFragmenter checks that each frame that the walk marks becomes valid fragments of the same packet.
+// FuzzFragmenter checks that each frame that the walk marks for fragmentation becomes valid fragments of the same
+// packet.
 func FuzzFragmenter(f *testing.F) {
 	for _, dst := range []packet.MAC{MACB, MACD, GatewayMAC} {
 		f.Add(longIP(f, dst, 0, 1480), uint16(0))
@@ -216,7 +218,8 @@ func FuzzFragmenter(f *testing.F) {
 	s := x.Snapshot()
 	f.Fuzz(func(t *testing.T, frame []byte, more uint16) {
 		frame = bytes.Clone(frame[:min(len(frame), 3800)])
-		// The walk fragments only packets with a correct header checksum, which the fuzzer would not find.
+		// Correct the header checksum. The walk fragments only packets with a correct one, and the fuzzer would rarely
+		// produce it.
 		if l := new(packet.Layout); packet.Parse(frame, l) && l.IsIPv4() {
 			packet.IPv4(frame[l.L3:]).SetChecksum(packet.IPv4(frame[l.L3:]).ComputeChecksum())
 		}

@@ -15,10 +15,9 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// FuzzWalk sends two frames through one walk again and again, while the steps change the tables
-// between them. Each verdict is coherent, and a port's frame never leaves its network, reaches a
-// closed port, or passes port security with a foreign MAC. A relayed frame's copies differ from it only in
-// their unicast destination.
+// FuzzWalk sends two frames repeatedly through one Walk, and changes the tables in between. Each verdict must be
+// consistent. A port's frame must never leave its network, reach a port that is down, or pass port security with a
+// foreign MAC. Copies of a relayed frame may differ from it only in their unicast destination MAC.
 func FuzzWalk(f *testing.F) {
 	cases := AllCases(f)
 	for i, c := range cases {
@@ -74,7 +73,8 @@ func FuzzWalk(f *testing.F) {
 	})
 }
 
-// walkOne checks the verdict of a frame from a port, or from the uplink if that is nil.
+// walkOne processes a frame from the port "from", or from the uplink if "from" is nil. It fails the test if the
+// verdict is inconsistent.
 func walkOne(t *testing.T, w *walk.Walk, s *table.Snapshot, from *table.Port, b []byte) {
 	frames := []walk.Frame{{Buf: make([]byte, xsk.ChunkSize), Off: walk.Headroom, Len: len(b)}}
 	f := &frames[0]
@@ -102,7 +102,7 @@ func walkOne(t *testing.T, w *walk.Walk, s *table.Snapshot, from *table.Port, b 
 	}
 }
 
-// FuzzOutside checks that no frame from outside is flooded, or leaves again.
+// FuzzOutside checks that no frame from outside is flooded, or is sent back out of the external port.
 func FuzzOutside(f *testing.F) {
 	for _, c := range framesFromOutside(f, outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")}) {
 		f.Add(c.frame)

@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// viaGateway is a UDP frame from A to the gateway's MAC with that hop limit.
+// viaGateway returns a UDP frame from host A to the gateway's MAC, with the given TTL or hop limit.
 func viaGateway(t testing.TB, to netip.Addr, hops byte) []byte {
 	b := UDPTo(t, GatewayMAC, to, 9)
 	if to.Is6() {
@@ -32,8 +32,8 @@ func viaGateway(t testing.TB, to netip.Addr, hops byte) []byte {
 	return b
 }
 
-// A packet that may be forwarded once more leaves with one hop less, from the gateway's
-// MAC; one that may not is answered (RFC 1812 section 5.3.1, RFC 8200 section 3).
+// The gateway decrements the TTL or hop limit, and forwards the packet with its own source MAC. If the packet has no
+// hop left, the sender gets an ICMP Time Exceeded (RFC 1812 section 5.3.1, RFC 8200 section 3).
 func TestGatewayTakesOneHop(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -44,12 +44,12 @@ func TestGatewayTakesOneHop(t *testing.T) {
 				f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), Case{Frame: frame})
 				if hops < 2 {
 					if f.Reason != walk.ReasonGatewayTTL || !f.SendsError() {
-						t.Errorf("%v with %d hops: %v %v reply=%t", to, hops, f.Verdict, f.Reason, f.SendsError())
+						t.Errorf("%v with %d hops: got %v %v, ICMP error %t; want a drop for the TTL with an ICMP error", to, hops, f.Verdict, f.Reason, f.SendsError())
 					}
 					continue
 				}
 				if f.Verdict != want {
-					t.Errorf("%v with %d hops: %v %v", to, hops, f.Verdict, f.Reason)
+					t.Errorf("%v with %d hops: got %v %v, want the packet forwarded", to, hops, f.Verdict, f.Reason)
 					continue
 				}
 				b := f.Bytes()
@@ -68,7 +68,8 @@ func TestGatewayTakesOneHop(t *testing.T) {
 	}
 }
 
-// pings is an echo request from A to the gateway's own address, as changed.
+// pings returns a frame from host A to the gateway's own address, with an ICMP message of the given type, code and
+// body.
 func pings(t testing.TB, v6 bool, typ, code byte, body []byte) []byte {
 	if v6 {
 		ip := IP6(IP6A, GatewayIP6, layers.IPProtocolICMPv6)
@@ -79,12 +80,12 @@ func pings(t testing.TB, v6 bool, typ, code byte, body []byte) []byte {
 	}
 	ip := IP4(IPA, GatewayIP, layers.IPProtocolICMPv4)
 	ip.TTL = 3
-	// The header's second word is the identifier and sequence number: the start of body.
+	// The first four bytes of body are the identifier and the sequence number of the ICMP header.
 	icmp := &layers.ICMPv4{TypeCode: layers.CreateICMPv4TypeCode(typ, code), Id: binary.BigEndian.Uint16(body), Seq: binary.BigEndian.Uint16(body[2:])}
 	return Serialize(t, Ether(GatewayMAC, MACA, layers.EthernetTypeIPv4), ip, icmp, gopacket.Payload(body[4:]))
 }
 
-// The gateway's own addresses answer echo requests, whole and of code 0, and nothing else.
+// On its own addresses, the gateway answers only echo requests that are complete, unfragmented and have code 0.
 func TestGatewayAnswersEchoRequestsOnly(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -105,7 +106,7 @@ func TestGatewayAnswersEchoRequestsOnly(t *testing.T) {
 		}
 		f := run(pings(t, v6, request, 0, body))
 		if f.Verdict != walk.Answered {
-			t.Fatalf("v6=%t: %v %v", v6, f.Verdict, f.Reason)
+			t.Fatalf("v6=%t: got %v %v, want an echo reply", v6, f.Verdict, f.Reason)
 		}
 		want := pings(t, v6, reply, 0, body)
 		copy(want, MACA[:])
@@ -124,7 +125,7 @@ func TestGatewayAnswersEchoRequestsOnly(t *testing.T) {
 			t.Errorf("v6=%t:\n got %x\nwant %x", v6, f.Bytes(), want)
 		}
 		short := pings(t, v6, request, 0, body[:4])
-		short = append(short[:l4+7], make([]byte, 32)...) // the packet ends within the ICMP header, the frame does not
+		short = append(short[:l4+7], make([]byte, 32)...) // the IP packet ends within the ICMP header, and padding follows
 		if v6 {
 			short[14+5] = 7
 		} else {
@@ -135,26 +136,25 @@ func TestGatewayAnswersEchoRequestsOnly(t *testing.T) {
 			"UDP": UDPTo(t, GatewayMAC, map[bool]netip.Addr{false: GatewayIP, true: GatewayIP6}[v6], 9),
 		} {
 			if f := run(frame); f.Verdict != walk.Dropped || f.Reason != walk.ReasonGatewayNotIP {
-				t.Errorf("v6=%t, %s: %v %v", v6, name, f.Verdict, f.Reason)
+				t.Errorf("v6=%t, %s: got %v %v, want a drop", v6, name, f.Verdict, f.Reason)
 			}
 		}
 	}
 	fragment := pings(t, false, 8, 0, body)
-	fragment[14+6] = 0x20 // more fragments
+	fragment[14+6] = 0x20 // set the More Fragments flag
 	if f := run(fragment); f.Reason != walk.ReasonGatewayNotIP {
-		t.Errorf("first fragment: %v %v", f.Verdict, f.Reason)
+		t.Errorf("first fragment: got %v %v, want a drop", f.Verdict, f.Reason)
 	}
 }
 
-// The gateway routes to hosts of its network. Groups and link-local addresses are
-// not beyond a router (RFC 4291 section 2.5.6).
+// The gateway does not route packets to multicast or link-local addresses (RFC 4291 section 2.5.6).
 func TestGatewayRoutesNoLocalScope(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
 	for _, to := range []string{"224.0.0.9", "ff0e::9", "fe80::ff:fe00:b"} {
 		f := Run(t, s, s.Ports[n.PortA.Index()], walk.New(16, walk.DefaultLimits()), Case{Frame: viaGateway(t, Addr(to), 64)})
 		if f.Verdict != walk.Dropped || f.Reason != walk.ReasonGatewayNotIP {
-			t.Errorf("to %s: %v %v", to, f.Verdict, f.Reason)
+			t.Errorf("to %s: got %v %v, want a drop", to, f.Verdict, f.Reason)
 		}
 	}
 }

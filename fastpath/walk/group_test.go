@@ -19,8 +19,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// club is a network with multicast and the broadcast port 9. Hosts a to d are on this node, e to g on node2, and h on
-// node3. Each has its name as the label app. All have joined the club's group, except d, g and h.
+// club is a test network with multicast, which also forwards broadcasts to UDP port 9. Hosts a to d are on this node,
+// e to g on node2, and h on node3. Each has its name as the label "app". All have joined the test's multicast group,
+// except d, g and h.
 type club struct {
 	*Node
 	w       *walk.Walk
@@ -96,7 +97,8 @@ func (c *club) unicast(from, to byte, m message) []byte {
 	return m.frame(c.T, hostMAC(to), hostMAC(from), c.address(from), c.address(to))
 }
 
-// each calls visit for all that becomes of a frame at the port of a host, or at the uplink if the host is on node2.
+// each sends a frame from a host, and calls visit for each resulting copy or drop. The frame enters at the host's
+// port, or at the uplink if the host is on node2.
 func (c *club) each(s *table.Snapshot, from byte, frame []byte, visit func(*walk.Frame)) {
 	p := s.PortByID(c.ports[from])
 	if p == nil {
@@ -111,7 +113,7 @@ func (c *club) each(s *table.Snapshot, from byte, frame []byte, visit func(*walk
 	eachCopy(c.w, s, p, 0, &f[0], visit)
 }
 
-// eachCopy calls visit for each copy of frame i of a batch, or for f itself if that is not for a group.
+// eachCopy calls visit for each copy of frame i of a batch, or for f itself if f is not replicated.
 func eachCopy(w *walk.Walk, s *table.Snapshot, from *table.Port, i int, f *walk.Frame, visit func(*walk.Frame)) {
 	if f.Next != walk.Members {
 		visit(f)
@@ -123,7 +125,8 @@ func eachCopy(w *walk.Walk, s *table.Snapshot, from *table.Port, i int, f *walk.
 	}
 }
 
-// fates lists each port, node or drop reason at which a frame ends. "node2/e" is a copy for host e alone.
+// fates sends a frame, and lists the ports, nodes and drop reasons at which its copies end. "node2/e" is a copy to
+// node2 for host e alone.
 func (c *club) fates(from byte, frame []byte) string {
 	var all []string
 	s := c.Snapshot()
@@ -173,15 +176,15 @@ func TestAGroupReachesOnlyItsMembers(t *testing.T) {
 		c.want("all hosts, from another node", 'e', c.to(c.allHosts(), 'e', m), "a b c d")
 		sameMAC := map[bool]netip.Addr{true: Addr("239.129.1.1"), false: Addr("ff08::1:1")}[c.group.Is4()]
 		c.want("another group with the same MAC", 'a', c.to(sameMAC, 'a', m), "group_no_member")
-		c.want("the same from another node", 'e', c.to(sameMAC, 'e', m), "group_no_member")
+		c.want("another group with the same MAC, from another node", 'e', c.to(sameMAC, 'e', m), "group_no_member")
 		narrowed := c.to(c.group, 'e', m)
 		group.Narrow(narrowed, 'b')
-		c.want("for one member", 'e', narrowed, "b")
+		c.want("addressed to one member", 'e', narrowed, "b")
 		group.Narrow(narrowed, 'd')
-		c.want("for one host that is no member", 'e', narrowed, "group_no_member")
+		c.want("addressed to one host that is not a member", 'e', narrowed, "group_no_member")
 		narrowed = c.to(c.group, 'a', m)
 		group.Narrow(narrowed, 'e')
-		c.want("narrowed by a workload", 'a', narrowed, "not_flooded_other")
+		c.want("addressed to one member by a workload", 'a', narrowed, "not_flooded_other")
 
 		c.change('b', func(p *table.Port) { p.Down = true })
 		c.DeleteNode("node2")
@@ -189,8 +192,8 @@ func TestAGroupReachesOnlyItsMembers(t *testing.T) {
 		c.SetNode2(1500)
 		c.network.Multicast = model.Multicast{}
 		c.Must(c.SetNetwork(c.network))
-		c.want("without the setting", 'a', c.to(c.group, 'a', m), "not_flooded_other")
-		c.want("the same from another node", 'e', c.to(c.group, 'e', m), "inner_multicast")
+		c.want("multicast is disabled", 'a', c.to(c.group, 'a', m), "not_flooded_other")
+		c.want("multicast is disabled, from another node", 'e', c.to(c.group, 'e', m), "inner_multicast")
 	})
 }
 
@@ -206,12 +209,12 @@ func TestBroadcastsReachOnlyListedPorts(t *testing.T) {
 	c.want("a host's address", 'a', c.to(c.address('c'), 'a', udp(1, 9)), "not_flooded_other")
 	later := c.to(subnet, 'a', udp(0, 0).part(8, false))
 	c.want("first fragment to another port", 'a', c.to(subnet, 'a', udp(1, 10).part(0, true)), "not_flooded_other")
-	c.want("its rest", 'a', later, "not_flooded_other")
+	c.want("later fragment to another port", 'a', later, "not_flooded_other")
 	c.want("first fragment", 'a', c.to(subnet, 'a', udp(1, 9).part(0, true)), all)
-	c.want("its rest", 'a', later, all)
+	c.want("later fragment", 'a', later, all)
 }
 
-// The other protocols end as in a network without multicast, also from a port without port security.
+// Enabling multicast does not change how ARP, ND and DHCP frames are handled, even from a port without port security.
 func TestGroupsChangeNothingForARPNDAndDHCP(t *testing.T) {
 	with, without := FullNode(t), FullNode(t)
 	s := with.Snapshot()
@@ -277,7 +280,7 @@ func TestCopiesObeyPortSecurityAndIsolation(t *testing.T) {
 		m := udp(1, 2)
 		c.want("another host's MAC", 'a', c.to(c.group, 'e', m), "static_mac_conflict")
 		c.change('a', func(p *table.Port) { p.Security = model.SecurityMACIP })
-		c.want("the same with port security", 'a', c.to(c.group, 'e', m), "spoofed_mac")
+		c.want("another host's MAC, with port security", 'a', c.to(c.group, 'e', m), "spoofed_mac")
 		c.want("another host's address", 'a', m.frame(c.T, group.MAC(packet.IPFromAddr(c.group)), hostMAC('a'), c.address('e'), c.group), "spoofed_ip")
 		isolate := func(from string, to ...string) {
 			c.network.Isolation.Rules = []model.IsolationRule{{From: Apps(from), To: Apps(to...)}}
@@ -286,15 +289,15 @@ func TestCopiesObeyPortSecurityAndIsolation(t *testing.T) {
 		isolate("a", "b", "e")
 		c.want("one member on each node is isolated", 'a', c.to(c.group, 'a', m), "c node2")
 		isolate("a", "e", "f")
-		c.want("all on node2 are", 'a', c.to(c.group, 'a', m), "b c")
+		c.want("all members on node2 are isolated", 'a', c.to(c.group, 'a', m), "b c")
 		isolate("a", "b", "c", "e", "f")
-		c.want("all are", 'a', c.to(c.group, 'a', m), "group_isolated")
+		c.want("all members are isolated", 'a', c.to(c.group, 'a', m), "group_isolated")
 		isolate("e", "b")
 		c.want("the receiving node decides", 'e', c.to(c.group, 'e', m), "a c")
 	})
 }
 
-// A guest that bridges two of its ports returns each copy.
+// If a guest bridges two of its ports, each multicast copy comes back into the network. That loop must end.
 func TestCirclingCopiesEnd(t *testing.T) {
 	c := newClub(t, "239.1.1.1")
 	frame := c.to(c.group, 'z', udp(1, 2))
@@ -316,7 +319,8 @@ func (c *club) addMembers(n int) {
 	}
 }
 
-// passed sends a frame n times, evenly over a time, and returns how many reached host c and how many node2.
+// passed sends a frame n times, evenly spread over a duration. It returns how many copies reached host c, and how many
+// reached node2.
 func (c *club) passed(frame []byte, n int, over time.Duration) (local, remote int) {
 	s := c.Snapshot()
 	for range n {
@@ -360,22 +364,22 @@ func TestNoWorkloadQueriesAnother(t *testing.T) {
 		}
 		c.network.Multicast = model.Multicast{}
 		c.Must(c.SetNetwork(c.network))
-		c.want("without the setting", 'a', frame, "node2")
+		c.want("multicast is disabled", 'a', frame, "node2")
 	})
 }
 
 func TestASenderCausesABoundedNumberOfCopies(t *testing.T) {
 	frameOf := func(c *club, to netip.Addr) []byte {
 		m := udp(1, 9)
-		m.data = append(m.data[:8], make([]byte, 1000-24-42)...) // a rate limit counts 1000 bytes
+		m.data = append(m.data[:8], make([]byte, 1000-24-42)...) // with its overhead, the frame counts as 1000 bytes for rate limits
 		return c.to(to, 'a', m)
 	}
 	for _, x := range []struct {
 		name      string
 		to        string
-		more      int // members besides the club's other four
+		more      int // the number of members to add to the group's four other members
 		bandwidth model.Rate
-		want      int // of 10,000 frames in a second, with the burst
+		want      int // how many of 10,000 frames in one second pass, including the burst
 	}{
 		{"a small group", "239.1.1.1", 0, 0, 10_000},
 		{"members on other nodes count", "239.1.1.1", 97, 0, 1080},
@@ -383,7 +387,7 @@ func TestASenderCausesABoundedNumberOfCopies(t *testing.T) {
 		{"all hosts", "224.0.0.1", 0, 0, 300},
 		{"broadcast", "10.0.0.255", 0, 0, 300},
 		{"the egress limit counts each member, and starves none", "239.1.1.1", 6, 8_000_000, 125},
-		{"also if they exceed its burst", "239.1.1.1", 496, 8_000_000, 3},
+		{"the copies exceed the egress limit's burst", "239.1.1.1", 496, 8_000_000, 3},
 	} {
 		c := newClub(t, "239.1.1.1")
 		c.addMembers(x.more)

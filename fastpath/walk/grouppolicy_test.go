@@ -22,7 +22,8 @@ func block(prefix string, except ...netip.Addr) model.Peer {
 	return p
 }
 
-// allowing returns a direction that allows the peers on a UDP port, or everything with them if that is 0.
+// allowing returns the rules for one direction of a policy. They allow the peers on a UDP port, or on all ports and
+// protocols if port is 0.
 func allowing(port uint16, peers ...model.Peer) model.Direction {
 	r := model.PolicyRule{Peers: peers}
 	if port != 0 {
@@ -37,7 +38,7 @@ func (c *club) allow(host byte, ingress, egress model.Direction) {
 	}))
 }
 
-// blocks returns the prefixes of all addresses and of all groups, in the club's family.
+// blocks returns the prefix of all addresses and the prefix of all multicast groups, in the test's address family.
 func (c *club) blocks() (all, groups string) {
 	if c.group.Is4() {
 		return "0.0.0.0/0", "224.0.0.0/4"
@@ -88,8 +89,8 @@ func TestAMembersUnicastAnswerIsAReply(t *testing.T) {
 				x, answer := &talk{own: c.group}, udp(2, 1)
 				c.allow('a', nothing, egress(c))
 				c.allow('b', allowing(0, pods("a")), nothing)
-				c.want("before the question", 'b', c.unicast('b', 'a', answer), "policy_egress")
-				c.want("before the question", 'f', c.unicast('f', 'a', answer), "policy_ingress")
+				c.want("before the request", 'b', c.unicast('b', 'a', answer), "policy_egress")
+				c.want("before the request", 'f', c.unicast('f', 'a', answer), "policy_ingress")
 				c.fates('a', c.to(c.group, 'a', udp(1, 2)))
 				c.fates('a', c.to(c.group, 'a', x.ping(1)))
 				for _, from := range []byte("bf") {
@@ -99,11 +100,11 @@ func TestAMembersUnicastAnswerIsAReply(t *testing.T) {
 				}
 				c.want("to another host", 'b', c.unicast('b', 'c', answer), "policy_egress")
 				c.want("to another port", 'f', c.unicast('f', 'a', udp(2, 3)), "policy_ingress")
-				c.want("a question back", 'f', c.unicast('f', 'a', x.ping(1)), "policy_ingress")
+				c.want("a request in the other direction", 'f', c.unicast('f', 'a', x.ping(1)), "policy_ingress")
 				c.want("from a local host that was not asked", 'd', c.unicast('d', 'a', answer), "policy_ingress")
-				c.want("from a remote one", 'g', c.unicast('g', 'a', answer), "policy_ingress")
-				c.want("under a member's MAC", 'g', c.unicast('f', 'a', answer), "policy_ingress")
-				c.want("under another's address", 'f', answer.frame(c.T, hostMAC('a'), hostMAC('f'), c.address('g'), c.address('a')), "policy_ingress")
+				c.want("from a remote host that was not asked", 'g', c.unicast('g', 'a', answer), "policy_ingress")
+				c.want("with a member's source MAC", 'g', c.unicast('f', 'a', answer), "policy_ingress")
+				c.want("with another host's source address", 'f', answer.frame(c.T, hostMAC('a'), hostMAC('f'), c.address('g'), c.address('a')), "policy_ingress")
 				c.allow('a', nothing, nothing)
 				c.want("without the rule", 'f', c.unicast('f', 'a', answer), "policy_ingress")
 				c.allow('a', nothing, egress(c))

@@ -42,7 +42,7 @@ func TestOnlyAFlowThatHasLeftReturnsWithAMembersAddress(t *testing.T) {
 				}
 				x.expect(x.fromOutside(back), c.want)
 				if seen := x.w.Observations.Take(); len(seen) > 0 {
-					t.Errorf("learning was told %+v", seen)
+					t.Errorf("got the observations %+v, want none", seen)
 				}
 
 				var l packet.Layout
@@ -106,7 +106,7 @@ func TestARouterOutsideDoesNotLeadAroundTheIsolationRules(t *testing.T) {
 				{From: Apps("open", "other"), To: outside}, {From: append(Apps("open"), outside...), To: Apps("open", "other")},
 			}}
 		})
-		// The rules judge the real sender, whatever source address it uses.
+		// The isolation rules apply to the real sender, regardless of the source address that it uses.
 		for _, from := range []netip.Addr{f.d, f.far} {
 			x.expect(x.fromUplink(Outer(t, datagram(t, macX, MACD, from, f.a), nil, uint32(Red), other)), "segment_denied")
 		}

@@ -15,13 +15,13 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// The limits that docs/arp-ndp.md and docs/drop-reasons.md name.
+// These are the default limits that docs/arp-ndp.md and docs/drop-reasons.md document.
 const (
 	movingBurst    = 100
 	echoErrorBurst = 100
 )
 
-// scene is a walk on the full node, which a test may change between frames.
+// scene combines a Walk with the tables of FullNode. A test may change the tables between frames.
 type scene struct {
 	*Node
 	w *walk.Walk
@@ -45,7 +45,7 @@ func (x scene) changePort(id table.PortID, change func(*table.Port)) {
 
 var ownSID = srv6.NewSID(SelfLocator, srv6.DefaultFunction, 0, 0).Addr()
 
-// Each default limit lets its burst through at once, and then its rate.
+// Each default rate limit passes its burst at once, and then passes frames at its rate.
 func TestDefaultRatesAndBursts(t *testing.T) {
 	x := newScene(t)
 	x.Must(x.SetFDB(Red, table.FDBEntry{MAC: MACVM, Node: "node2", Segment: 7}))
@@ -69,7 +69,7 @@ func TestDefaultRatesAndBursts(t *testing.T) {
 		"errors about echo requests": {icmp("2001:db8:ff::1", 1, request[14:]), 100, echoErrorBurst},
 	} {
 		w := walk.New(16, walk.DefaultLimits())
-		c.Frame = append(slices.Clip(c.Frame), 0, 0) // padding, so that frames differ: repeats have their own limit
+		c.Frame = append(slices.Clip(c.Frame), 0, 0) // padding that makes the frames differ, because identical frames have their own limit
 		count := c.Frame[len(c.Frame)-2:]
 		passed := func() (n int) {
 			for ; n <= c.burst; n++ {
@@ -112,7 +112,8 @@ func (x scene) tooBigAboutAFrame() []byte {
 	return UnderlayICMP(x.T, Addr("2001:db8:ff::1"), ownSID, 2, append([]byte{0, 0, 5, 0}, sent.Bytes()[14:]...))
 }
 
-// What is taken too late is lost beyond a bound, and what is taken comes once.
+// The queue of reports to the agent is bounded, and drops reports when it is full. The agent gets each report only
+// once.
 func TestReportsAreBounded(t *testing.T) {
 	x := newScene(t)
 	tooBig := x.tooBigAboutAFrame()
@@ -133,7 +134,7 @@ func TestReportsAreBounded(t *testing.T) {
 	}
 }
 
-// Messages that the walk reads itself do not use up the rate of its answers.
+// ICMP messages that need no answer do not use up the rate limit for answers.
 func TestReportsCostNoAnswers(t *testing.T) {
 	x := newScene(t)
 	from := func(kind uint8) walk.Frame {
@@ -144,6 +145,6 @@ func TestReportsCostNoAnswers(t *testing.T) {
 		from(129)
 	}
 	if f := from(128); f.Verdict != walk.Answered {
-		t.Errorf("echo request: %v", f.Reason)
+		t.Errorf("the echo request was dropped as %v, want an answer", f.Reason)
 	}
 }

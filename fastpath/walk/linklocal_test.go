@@ -16,7 +16,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// newGuest returns a node whose network has a gateway and does not learn, and whose port A has mac+ip.
+// newGuest returns a node whose network has a gateway and no address learning, and whose port A has port security
+// mac+ip.
 func newGuest(t *testing.T) *learner {
 	l := newLearner(t, observe.DefaultSuppressorOptions())
 	network := l.s.Networks[l.s.Ports[l.PortA.Index()].Net].Network
@@ -75,7 +76,7 @@ func TestPortGetsFewNewLinkLocalAddresses(t *testing.T) {
 	for minute := range 3 {
 		for i := range 2 * model.MaxLinkLocals {
 			if got := try(100*minute + i); got != (i < model.MaxLinkLocals) {
-				t.Errorf("minute %d, address %d: forwarded = %t", minute, i, got)
+				t.Errorf("minute %d, address %d: forwarded = %t, want the opposite", minute, i, got)
 			}
 		}
 		if !try(100*minute) || l.run(UDPFrom(t, MACA, Addr("fe80::a"), IP6D)).Verdict != walk.Remote {
@@ -92,7 +93,7 @@ func TestSolicitationFromAnUnboundAddressGoesToTheOwner(t *testing.T) {
 		t.Errorf("without a Neighbor: %v %v to %v", f.Verdict, f.Reason, packet.MAC(f.Bytes()))
 	}
 	if f := l.run(NSFrame(t, group, MACA, Addr("fe80::a"), solicited, IP6B)); f.Verdict != walk.Answered {
-		t.Errorf("with a Neighbor: %v %v", f.Verdict, f.Reason)
+		t.Errorf("with a Neighbor: got %v %v, want an answer", f.Verdict, f.Reason)
 	}
 }
 
@@ -104,6 +105,6 @@ func TestUnlistedLinkLocalAddressAllocatesNothing(t *testing.T) {
 		frames[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], frame)}
 		l.w.FromPort(l.s, &l.s.Ports[l.PortA.Index()], frames)
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }

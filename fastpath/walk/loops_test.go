@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// sources are frames in either family from a MAC to the VM: a packet, and a unicast
-// question, which is forwarded as well.
+// sources returns IPv4 and IPv6 frames from the MAC src to the test VM: a data packet, and a unicast ARP or ND
+// request, which is also forwarded.
 func sources(t testing.TB, src packet.MAC) map[string][]byte {
 	mc, sol := Solicited(IP6VM)
 	unicast := func(b []byte) []byte {
@@ -29,18 +29,17 @@ func sources(t testing.TB, src packet.MAC) map[string][]byte {
 	}
 }
 
-// TestWhereAMACMayEnter: with port security off, a unicast frame whose source is
-// bound statically elsewhere does not enter. One learned elsewhere enters
-// at a bounded rate, and never uses up another's.
+// Even without port security, a unicast frame is dropped if its source MAC is bound statically to another port or
+// node. If the MAC was learned elsewhere, its frames pass at a limited rate, which does not affect other MACs.
 func TestWhereAMACMayEnter(t *testing.T) {
 	off := func(p *table.Port) { p.Security = model.SecurityOff }
 	for _, c := range []struct {
 		name string
 		src  packet.MAC
-		bind table.FDBEntry // of src; no node and port: as the node has it
+		bind table.FDBEntry // the FDB entry of src; without a node and a port, the test node's entry stays
 		own  bool           // src is the endpoint's own MAC
 		want walk.DropReason
-		most int // that enter; 0: all
+		most int // how many frames pass; 0 means all
 	}{
 		{name: "static, another port", src: MACB, want: walk.ReasonStaticMACConflict},
 		{name: "static, another node", src: MACD, want: walk.ReasonStaticMACConflict},
@@ -90,26 +89,25 @@ func TestWhereAMACMayEnter(t *testing.T) {
 					most = 3 * movingBurst
 				}
 				if entered != most || last != c.want {
-					t.Errorf("%d entered, the last ended as %v; want %d and %v", entered, last, most, c.want)
+					t.Errorf("%d frames passed, and the last had the reason %v; want %d and %v", entered, last, most, c.want)
 				}
 				l.w.Now += int64(time.Second)
 				if f := Run(t, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: frame, Change: change}); (f.Verdict == walk.Local) != (c.want != walk.ReasonStaticMACConflict) {
-					t.Errorf("a second later: %v %v", f.Verdict, f.Reason)
+					t.Errorf("a second later: got %v %v, want the frame forwarded", f.Verdict, f.Reason)
 				}
-				// Frames to groups end as ever; learning hears them.
+				// A broadcast from the MAC gets its usual verdict, so that learning can still see it.
 				if f := Run(t, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: ARPFrame(t, packet.Broadcast, c.src, 1, IPA, IPA), Change: change}); f.Reason != walk.ReasonGroupARP {
-					t.Errorf("a GARP ends as %v", f.Reason)
+					t.Errorf("a gratuitous ARP got the wrong reason %v", f.Reason)
 				}
 			})
 		}
 	}
 }
 
-// TestCirclingFramesEnd: a guest bridges ports A and B. A frame to a host behind
-// it, from a static, a learned or a frozen one, comes round a bounded number of times,
-// with its reason (S12).
+// A guest bridges ports A and B, so a frame to a host behind it comes back. Whether its source MAC is static, learned
+// or frozen, the frame loops a bounded number of times, and is then dropped with the expected reason.
 func TestCirclingFramesEnd(t *testing.T) {
-	const turn = 12_000 // ns: 79,000 times a second
+	const turn = 12_000 // nanoseconds for one pass through the loop, about 80,000 passes per second
 	learned := packet.MAC{2, 0, 0, 0, 0, 0x88}
 	for _, c := range []struct {
 		name   string
@@ -145,7 +143,7 @@ func TestCirclingFramesEnd(t *testing.T) {
 						return
 					}
 					if turns > c.most {
-						t.Fatalf("comes round for the %d. time: %v to %d", turns, f.Verdict, f.Port)
+						t.Fatalf("the frame still loops after %d passes: %v to port %d", turns, f.Verdict, f.Port)
 					}
 				}
 			})
@@ -182,7 +180,8 @@ func (h movedHost) frames(n int) (all [][]byte) {
 	return all
 }
 
-// enters sends a frame, too slowly for the port's rate to matter.
+// enters sends a frame and reports whether it is forwarded. It advances the time so far that the port's rate limit has
+// no effect.
 func (h movedHost) enters(frame []byte) bool {
 	h.w.Now += int64(10 * time.Millisecond)
 	f := Run(h.t, h.s, h.s.Ports[h.PortB.Index()], h.w, Case{Frame: frame, Change: func(p *table.Port) { p.MAC = packet.MAC{} }})
@@ -192,14 +191,14 @@ func (h movedHost) enters(frame []byte) bool {
 	return f.Verdict == walk.Local
 }
 
-// TestSlowlyCirclingFramesEnd: frames that stay below the port's rate end too, also after their
-// binding has followed them to the guest (S12).
+// A loop also ends if its frames stay below the port's rate limit, even after learning has moved their source MAC to
+// the bridging guest's port.
 func TestSlowlyCirclingFramesEnd(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		frames  int
-		follows bool // the binding, after the first frame
-		most    int  // turns
+		follows bool // whether the MAC's binding moves to the guest after the first frame
+		most    int  // the maximum number of passes through the loop
 	}{
 		{"the binding stays", 1, false, 128},
 		{"the binding follows", 1, true, 400},
@@ -209,7 +208,7 @@ func TestSlowlyCirclingFramesEnd(t *testing.T) {
 			h := newMovedHost(t)
 			circling := h.frames(c.frames + 1)
 			if c.follows {
-				h.enters(circling[0]) // this one does not come back
+				h.enters(circling[0]) // this first frame does not loop
 				h.bind(table.FDBEntry{Port: h.PortB})
 			}
 			circling = circling[1:]
@@ -223,8 +222,8 @@ func TestSlowlyCirclingFramesEnd(t *testing.T) {
 	}
 }
 
-// TestMovedHostIsNotALoop: the check for repeats drops none of a moved host's frames if they
-// differ, ten if they are all the same, and then ends.
+// A host that has moved is not mistaken for a loop. None of its frames is dropped if they differ. If they are all
+// identical, ten are dropped and the rest pass.
 func TestMovedHostIsNotALoop(t *testing.T) {
 	for name, c := range map[string]struct{ different, lost int }{"different": {1 << 16, 0}, "the same": {1, 10}} {
 		t.Run(name, func(t *testing.T) {

@@ -94,7 +94,7 @@ func TestWorkloadIsOfferedAnMSSThatFitsThePath(t *testing.T) {
 	}
 }
 
-// A guest may offer more than its port takes, and leave the checksum to its device.
+// picot lowers the MSS that a workload offers to fit its own port's MTU, even if the SYN has a partial checksum.
 func TestWorkloadOffersAnMSSThatFitsItsPort(t *testing.T) {
 	bridged, withOutside := newScene(t), newWire(t).scene
 	bridged.changePort(bridged.PortA, func(p *table.Port) { p.MTU, p.ClampMSS = 1300, true })
@@ -151,7 +151,7 @@ func TestTheMSSFitsTheNetworkInBothDirectionsOfAnExternalPort(t *testing.T) {
 	})
 }
 
-// The receiver would refuse a handshake with TCP-AO whose MSS has changed.
+// The MSS of a SYN with TCP-AO is not changed, because the receiver would then refuse the handshake.
 func TestASignedMSSStays(t *testing.T) {
 	l := nodeWithBridgedB(t, true)
 	ip := IP4(IPA, IPB, layers.IPProtocolTCP)
@@ -161,11 +161,11 @@ func TestASignedMSSStays(t *testing.T) {
 	_ = tcp.SetNetworkLayerForChecksum(ip)
 	sent := Serialize(t, Ether(MACB, MACA, layers.EthernetTypeIPv4), ip, tcp)
 	if f := Run(t, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: sent}); f.Verdict != walk.Local || !bytes.Equal(f.Bytes(), sent) {
-		t.Errorf("%v: %x became %x", f.Verdict, sent, f.Bytes())
+		t.Errorf("got %v, and %x became %x; want the frame forwarded unchanged", f.Verdict, sent, f.Bytes())
 	}
 }
 
-// Lowering the MSS of any frame changes at most that value and the checksum.
+// FuzzClampMSS checks that lowering the MSS of any frame changes at most that value and the checksum.
 func FuzzClampMSS(f *testing.F) {
 	f.Add(tcpToB(f, IPA, IPB, true, 1, 1460))
 	f.Add(tcpToB(f, IP6A, IP6B, true, 0, 1460))
@@ -185,7 +185,7 @@ func FuzzClampMSS(f *testing.F) {
 			}
 		}
 		if changed > 4 {
-			t.Errorf("%x became %x", frame, out.Bytes())
+			t.Errorf("more than 4 bytes changed: %x became %x", frame, out.Bytes())
 		}
 	})
 }

@@ -19,9 +19,8 @@ import (
 
 var mutations = flag.Int("mutations", testnet.Size(1_000_000, 10_000_000), "frames of TestMutatedFrames")
 
-// TestMutatedFrames sends frames mutated from valid ones of every kind through
-// the walk: none panics, each gets one verdict that makes sense, and every drop
-// reason of the walk is hit.
+// The test sends random mutations of valid frames of every kind through the walk. No frame may cause a panic, each
+// must get a consistent verdict, and every drop reason of the walk must occur.
 func TestMutatedFrames(t *testing.T) {
 	n := FullNode(t)
 	snapshots := append(slices.Repeat([]*table.Snapshot{n.Snapshot()}, 7), atTheirLimits(n), relaying(t).Snapshot(), withoutServers(t).Snapshot())
@@ -87,12 +86,12 @@ func TestMutatedFrames(t *testing.T) {
 	}
 	for v, count := range verdicts {
 		if count == 0 {
-			t.Errorf("verdict %v never met", walk.Verdict(v))
+			t.Errorf("no frame got the verdict %v", walk.Verdict(v))
 		}
 	}
 	for reason := range walkReasons() {
-		// Three reasons take more frames: see TestWhereAMACMayEnter, TestRequestsToTheOutsideAreRateLimited and
-		// TestASenderCausesABoundedNumberOfCopies.
+		// Three reasons need more frames than this test sends. TestWhereAMACMayEnter,
+		// TestRequestsToTheOutsideAreRateLimited and TestASenderCausesABoundedNumberOfCopies cover them.
 		if reasons[reason] == 0 && reason != walk.ReasonMACFlapping && reason != walk.ReasonExternalRate && reason != walk.ReasonGroupRate {
 			t.Errorf("no frame was dropped as %q: add a case to walktest/cases.go, or add the settings that cause it to this test's snapshots", reason)
 		}
@@ -112,48 +111,48 @@ func withGroups(t *testing.T) *table.Snapshot {
 	return n.Snapshot()
 }
 
-// incoherent reports what is wrong with a verdict, if anything.
+// incoherent describes why a frame's verdict is inconsistent. It returns "" if the verdict is consistent.
 func incoherent(s *table.Snapshot, f *walk.Frame, uplink bool) string {
 	switch {
 	case f.Verdict >= walk.NumVerdicts || f.Reason >= walk.NumReasons:
 		return "invalid verdict"
 	case (f.Verdict == walk.Dropped || f.Verdict == walk.Consumed) != (f.Reason != walk.ReasonNone):
-		return "a dropped or consumed frame has a reason, and no other frame"
+		return "exactly the dropped and consumed frames must have a reason"
 	case f.Off < 0 || f.Len < 0 || f.Off+f.Len > len(f.Buf):
 		return "frame outside its chunk"
 	case f.Verdict == walk.Local && f.Next != walk.Port, f.Verdict == walk.Remote && f.Next != walk.Uplink,
 		f.Verdict == walk.Answered && f.Next != walk.Back && f.Next != walk.Free:
-		return "the buffer does not follow the verdict"
+		return "the buffer's destination contradicts the verdict"
 	case f.ToAgent() && uplink:
 		return "to the agent from an uplink"
 	case f.Verdict == walk.Remote && uplink:
 		return "from an uplink out of an uplink"
 	case f.Verdict == walk.Local && s.Ports[f.Port].ID == 0:
-		return "to no port"
+		return "forwarded to a port that does not exist"
 	case f.Next != walk.Free && f.Len < 14:
-		return "a runt goes out"
+		return "a frame that is too short is sent"
 	}
 	return ""
 }
 
-// mutate copies frame to b with a few changes and returns its length.
+// mutate copies frame to b with a few random changes, and returns the copy's length.
 func mutate(r *rand.Rand, b, frame []byte) int {
 	n := copy(b, frame)
 	switch r.IntN(8) {
-	case 0: // as it is
-	case 1: // cut
+	case 0: // leave the frame unchanged
+	case 1: // truncate the frame
 		n = r.IntN(n + 1)
-	case 2: // longer, with garbage
+	case 2: // append random bytes
 		more := r.IntN(64)
 		for i := range more {
 			b[n+i] = byte(r.Uint32())
 		}
 		n += more
-	case 3: // garbage behind the addresses
+	case 3: // overwrite the bytes after the MAC addresses
 		for i := 12; i < n; i++ {
 			b[i] = byte(r.Uint32())
 		}
-	default: // some bytes, of the headers more likely
+	default: // change some bytes, most likely in the headers
 		for range 1 + r.IntN(4) {
 			if n == 0 {
 				break

@@ -18,13 +18,13 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// twin is one of many networks that have the same MACs and addresses. Its hosts A and B are on this node, and D is on
-// a node of its own. All three have one segment and one label, which may reach only itself.
+// twin is one of many networks that use the same MACs and IP addresses. Its hosts A and B are on this node, and D is
+// on a separate node. All three have the same segment and label, and isolation lets them reach only each other.
 type twin struct {
 	id, segment uint32
 	a, b        table.PortID
 	locator     srv6.Locator
-	own         packet.MAC // the MAC that the addresses of D have in this network
+	own         packet.MAC // the MAC to which D's IP addresses resolve in this network
 }
 
 // newTwins returns more than 256 networks, ports and nodes. For each bit, two network IDs differ in that bit alone.
@@ -52,7 +52,7 @@ func newTwins(t *testing.T) (*table.Snapshot, []twin) {
 		segment := table.Segment(x.segment)
 		member := Member(fmt.Sprint(i))
 		n.Must(n.SetMember(id, name, segment, member))
-		n.Must(n.SetMember(id, "node2", segment, member)) // the sender of the frames that Outer makes
+		n.Must(n.SetMember(id, "node2", segment, member)) // the function Outer builds frames from node2, so node2 needs this member
 		port := func(mac packet.MAC) table.PortID {
 			p := n.AddEndpoint(name+mac.String(), id, mac)
 			n.Must(n.SetPort(table.Port{ID: p, Name: name + mac.String(), Network: id, MAC: mac, Segment: segment, Member: member, MTU: 1500}))
@@ -70,7 +70,7 @@ func newTwins(t *testing.T) (*table.Snapshot, []twin) {
 	return n.Snapshot(), all
 }
 
-// isFor reports whether a frame has the outer headers for the twin's node, network and segment.
+// isFor reports whether a frame's outer headers name this network, its segment and the node of its host D.
 func (x *twin) isFor(f walk.Frame) bool {
 	var o srv6.Outer
 	return srv6.Decap(f.Bytes(), x.locator, srv6.DefaultFunction, &o) == srv6.OK && o.Network == x.id && o.Arg == x.segment
@@ -84,16 +84,16 @@ func TestFramesFromAPortStayInTheirNetworkAndSegment(t *testing.T) {
 		for _, x := range twins {
 			run := func(frame []byte) walk.Frame { return Run(t, s, s.Ports[x.a.Index()], w, Case{Frame: frame}) }
 			if f := run(UDPFrame(MACB, MACA, v6, 5, 30)); f.Verdict != walk.Local || int(f.Port) != x.b.Index() {
-				t.Fatalf("%+v, to B: %v %v, port %d", x, f.Verdict, f.Reason, f.Port)
+				t.Fatalf("%+v, to B: got %v %v, port %d; want this network's port B", x, f.Verdict, f.Reason, f.Port)
 			}
 			if f := run(UDPFrame(MACD, MACA, v6, 5, 30)); f.Verdict != walk.Remote || !x.isFor(f) {
-				t.Fatalf("%+v, to D: %v %v: %x", x, f.Verdict, f.Reason, f.Bytes())
+				t.Fatalf("%+v, to D: got %v %v, want this network's outer headers: %x", x, f.Verdict, f.Reason, f.Bytes())
 			}
 			if f := run(UDPFrame(MACDenied, MACA, v6, 5, 30)); f.Reason != walk.ReasonSegment {
 				t.Fatalf("%+v, to another segment: %v %v", x, f.Verdict, f.Reason)
 			}
 			if f := run(request); f.Verdict != walk.Answered || !bytes.Contains(f.Bytes(), x.own[:]) {
-				t.Fatalf("%+v, request for D: %v %v: %x", x, f.Verdict, f.Reason, f.Bytes())
+				t.Fatalf("%+v, request for D: got %v %v, want an answer with this network's MAC: %x", x, f.Verdict, f.Reason, f.Bytes())
 			}
 		}
 	}
@@ -105,7 +105,7 @@ func TestFramesFromTheUnderlayStayInTheirNetworkAndSegment(t *testing.T) {
 	w := walk.New(len(s.Ports), walk.DefaultLimits())
 	for _, v6 := range []bool{false, true} {
 		for some := range slices.Chunk(twins, table.Batch) {
-			// With the last value of "bit", the segment is the right one.
+			// Bits 0 to 23 each make the segment ID wrong. With bit 24, it is correct.
 			for bit := range 25 {
 				var frames []walk.Frame
 				for _, x := range some {

@@ -27,11 +27,11 @@ func TestOnlyKnownNodesAskAndAnswerQueries(t *testing.T) {
 	f := x.fromUplink(Outer(t, queryFrame(), nil, 0, 0))
 	reply := slices.Clone(f.Bytes()[srv6.BaseOverhead:])
 	if want := append(ProbeFrame(packet.ICMPv6EchoReply), 1, 0, 0, 0, 9); f.Verdict != walk.Answered || !slices.Equal(reply, want) {
-		t.Fatalf("a query is %v with %x, want %x", f.Verdict, reply, want)
+		t.Fatalf("a query got the verdict %v and the reply %x, want %x", f.Verdict, reply, want)
 	}
 	x.fromUplink(Outer(t, reply, nil, 0, 0))
 	if got := x.w.Echoes.Take(); len(got) != 1 || got[0].Answers != (srv6.Answers{9}) {
-		t.Fatalf("the agent gets %+v", got)
+		t.Fatalf("the agent gets the wrong answers %+v", got)
 	}
 	unknown := func(c *srv6.EncapConfig) { c.Source = MustLocator("2001:db8:0:9::/64") }
 	for kind, inner := range map[string][]byte{"query": queryFrame(), "reply": reply} {
@@ -65,7 +65,7 @@ func TestFloodOfQueriesLeavesRoomForProbes(t *testing.T) {
 		t.Errorf("%d queries are answered at once, with %v allocations each", answered, allocs)
 	}
 	if f := x.fromUplink(Outer(t, ProbeFrame(packet.ICMPv6Echo), nil, 0, 0)); f.Verdict != walk.Answered {
-		t.Errorf("a probe is %v", f.Verdict)
+		t.Errorf("a probe got the verdict %v after the flood, want an answer", f.Verdict)
 	}
 }
 

@@ -23,7 +23,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// learner is a node whose network red learns, and a walk that observes port A.
+// learner is a test node with address learning in network red. Its Walk reports the source addresses that it sees on
+// port A.
 type learner struct {
 	*Node
 	w *walk.Walk
@@ -44,7 +45,7 @@ func newLearner(t testing.TB, o observe.SuppressorOptions) *learner {
 	return &learner{Node: n, w: w, s: n.Snapshot()}
 }
 
-// send walks one frame of port A and returns what was reported.
+// send processes one frame from port A, and returns the observations that it caused.
 func (l *learner) send(frame []byte, change func(*table.Port)) []observe.Observation {
 	l.T.Helper()
 	Run(l.T, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: frame, Change: change})
@@ -60,8 +61,8 @@ func naFrame(t testing.TB, src packet.MAC, from netip.Addr, flags byte) []byte {
 	return ICMP6Frame(t, packet.MAC{0x33, 0x33, 0, 0, 0, 1}, src, from, Addr("ff02::1"), 136, body)
 }
 
-// TestObservationsHaveTheTags: of every kind of frame, so that a probe of the host
-// can carry them.
+// The observation of any kind of frame includes the frame's VLAN tags, so that the agent can probe the host with the
+// same tags.
 func TestObservationsHaveTheTags(t *testing.T) {
 	for name, frame := range map[string][]byte{
 		"UDP": UDPFrom(t, MACVM, Addr("10.0.0.77"), Addr("10.0.0.12")), "NA": naFrame(t, MACVM, Addr("fd00:10::77"), 0x20),
@@ -70,7 +71,7 @@ func TestObservationsHaveTheTags(t *testing.T) {
 			l := newLearner(t, observe.DefaultSuppressorOptions())
 			got := l.send(slices.Concat(frame[:12], tags, frame[12:]), nil)
 			if len(got) != 1 {
-				t.Fatalf("%s, tags %x: reported %+v", name, tags, got)
+				t.Fatalf("%s, tags %x: reported %+v, want one observation", name, tags, got)
 			}
 			b := make([]byte, got[0].Tags.Len())
 			got[0].Tags.Put(b)
@@ -81,8 +82,8 @@ func TestObservationsHaveTheTags(t *testing.T) {
 	}
 }
 
-// TestWhatFramesProve: evidence, address and flags of every kind of frame. What
-// is the endpoint's own proves nothing new.
+// Each kind of frame is reported to learning with the right class of evidence, address and flags. A frame from the
+// endpoint's own addresses is not reported.
 func TestWhatFramesProve(t *testing.T) {
 	mc, sol := Solicited(IP6VM)
 	ownMC, ownSol := Solicited(IP6A)
@@ -99,7 +100,7 @@ func TestWhatFramesProve(t *testing.T) {
 		name   string
 		frame  []byte
 		change func(*table.Port)
-		class  arpnd.Class // None: nothing is reported
+		class  arpnd.Class // the expected class of evidence; None if nothing is reported
 		ip     netip.Addr
 		flags  observe.Flags
 	}{
@@ -164,8 +165,8 @@ func TestWhatFramesProve(t *testing.T) {
 	}
 }
 
-// TestNoLearning: where the network does not learn, the port is not observed or
-// the frame comes from an uplink, nothing is reported.
+// Nothing is reported to learning if the network has learning disabled, the port is not observed, or the frame comes
+// from an uplink.
 func TestNoLearning(t *testing.T) {
 	frame := UDPFrom(t, MACVM, IPVM, IPD)
 	l := newLearner(t, observe.DefaultSuppressorOptions())
@@ -191,8 +192,7 @@ func TestNoLearning(t *testing.T) {
 	}
 }
 
-// TestOneSlotForARoutersAddresses: addresses out of the network's prefixes share
-// the slot of the MAC.
+// Source addresses outside the network's prefixes, as a router sends them, cause only one report for their MAC.
 func TestOneSlotForARoutersAddresses(t *testing.T) {
 	l := newLearner(t, observe.DefaultSuppressorOptions())
 	n := 0
@@ -204,8 +204,8 @@ func TestOneSlotForARoutersAddresses(t *testing.T) {
 	}
 }
 
-// TestSlotCountsOnlyForTheOwner: a host that the snapshot has here is quiet for
-// the re-report interval; once a snapshot has it elsewhere its next frame speaks.
+// A host that is bound to this port is reported only once in each interval. When a new snapshot binds it elsewhere,
+// its next frame is reported at once.
 func TestSlotCountsOnlyForTheOwner(t *testing.T) {
 	const second = 1e9
 	l := newLearner(t, optiontest.Override(observe.DefaultSuppressorOptions(), observe.SuppressorOptions{ReReport: 30 * second, ShortSlot: second}))
@@ -223,7 +223,7 @@ func TestSlotCountsOnlyForTheOwner(t *testing.T) {
 		l.s = l.Snapshot()
 	}
 	step("first", 1)
-	step("nothing came of it", 1)
+	step("the report led to no binding", 1)
 	own(table.FDBEntry{Port: l.PortA})
 	step("the MAC is here, its address not yet", 1)
 	l.Must(l.SetNeighbor(Red, table.NeighborEntry{IP: IPVM, MAC: MACVM}))
@@ -240,7 +240,7 @@ func TestSlotCountsOnlyForTheOwner(t *testing.T) {
 	step("re-report", 1)
 }
 
-// TestObservingDoesNotAllocate: reported, quiet and limited frames.
+// Observing allocates no memory, whether a frame is reported, suppressed or rate-limited.
 func TestObservingDoesNotAllocate(t *testing.T) {
 	l := newLearner(t, observe.DefaultSuppressorOptions())
 	p := &l.s.Ports[l.PortA.Index()]
@@ -253,7 +253,7 @@ func TestObservingDoesNotAllocate(t *testing.T) {
 			fs[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: len(frame)}
 			l.w.FromPort(l.s, p, fs)
 		}); got != 0 {
-			t.Errorf("%v allocations", got)
+			t.Errorf("%v allocations, want 0", got)
 		}
 	}
 	if len(l.w.Observations.Take()) == 0 {
@@ -261,8 +261,8 @@ func TestObservingDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// BenchmarkObserve is what learning adds to the decision about a frame: of the
-// endpoint's own, and of a learned host that has been reported.
+// BenchmarkObserve measures the cost that learning adds to a frame, for the endpoint's own address and for a learned
+// host that has already been reported.
 func BenchmarkObserve(b *testing.B) {
 	for _, c := range []struct {
 		name  string
@@ -295,7 +295,7 @@ func BenchmarkObserve(b *testing.B) {
 	}
 }
 
-// What found the ring full is reported by the host's next frame.
+// If an observation is lost because the ring is full, the host's next frame is reported again.
 func TestFullRingSuppressesNothing(t *testing.T) {
 	l := newLearner(t, optiontest.Override(observe.DefaultSuppressorOptions(), observe.SuppressorOptions{Rate: 1_000_000, Burst: 1_000_000}))
 	reader := outbox.NewReader[observe.Observation]()
@@ -316,7 +316,7 @@ func TestFullRingSuppressesNothing(t *testing.T) {
 	}
 	l.send(nil, nil) // empties the ring
 	if got := l.send(frame, nil); len(got) != 1 {
-		t.Errorf("with room in the ring: %+v", got)
+		t.Errorf("with room in the ring: reported %+v, want one observation", got)
 	}
 }
 

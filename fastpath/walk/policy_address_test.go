@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// withFreeAddress runs a test in both families, with an address of the network that no host has. The network does not
-// learn.
+// withFreeAddress runs a test for IPv4 and IPv6, with an address of the network that no host has. Learning is
+// disabled.
 func withFreeAddress(t *testing.T, test func(x *talk, free netip.Addr)) {
 	for _, f := range Families {
 		t.Run(f.Name, func(t *testing.T) {
@@ -70,7 +70,8 @@ func TestNoOtherNamespaceRepliesFromAVirtualAddress(t *testing.T) {
 	})
 }
 
-// A guest may forward packets without having the role router.
+// A guest may forward other hosts' packets without having the role "router". Policies must judge those packets by
+// their real source, and not by the guest's labels.
 func TestAGuestThatForwardsLendsNoLabels(t *testing.T) {
 	withFreeAddress(t, func(x *talk, address netip.Addr) {
 		x.Must(x.SetFDB(Red, table.FDBEntry{MAC: MACVM, Node: "node2", Segment: 8, Static: true}))

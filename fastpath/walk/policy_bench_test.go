@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// BenchmarkPolicies is the decision about 64-byte UDP frames in 256 flows, with 1,000 policies among 10,000 pods. A
-// local frame passes the policies of two ports. Compare it with BenchmarkDeliverLocally and BenchmarkDecideAndEncapsulate.
+// BenchmarkPolicies measures forwarding 64-byte UDP frames in 256 flows, with 1,000 policies and 10,000 pods. A local
+// frame passes the policies of two ports. Compare it with BenchmarkDeliverLocally and BenchmarkDecideAndEncapsulate.
 func BenchmarkPolicies(b *testing.B) {
 	n := NewNode(b)
 	n.AddPolicies(1000, 10_000)
@@ -45,7 +45,7 @@ func TestPoliciesAllocateNothing(t *testing.T) {
 		}
 		if allocs := testing.AllocsPerRun(100, func() {
 			n++
-			UDPOf(frames[0])[0] = n // a new flow
+			UDPOf(frames[0])[0] = n // another source port makes a new flow
 			for _, b := range frames {
 				x.w.FromPort(s, s.PortByID(x.PortA), load(b))
 			}

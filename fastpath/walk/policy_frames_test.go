@@ -19,11 +19,12 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// talk is a scene in which a policy may select port A, which has the label app=db, and A talks to one other host.
+// talk is a test scene in which port A exchanges frames with one other host. Port A has the label app=db, by which a
+// policy can select it.
 type talk struct {
 	wire
 	flows        *flow.Table
-	mac          packet.MAC // of the other host, which has the label app=open unless it is outside
+	mac          packet.MAC // the other host's MAC; that host has the label app=open unless it is outside
 	own, address netip.Addr
 	tags         []uint16
 }
@@ -37,7 +38,7 @@ func newTalk(t testing.TB, mac packet.MAC, own, address netip.Addr) *talk {
 	return x
 }
 
-// inAllTalks runs a test in both families, with a host on this node, one on another node and one outside.
+// inAllTalks runs a test for IPv4 and IPv6. The other host is on this node, then on another node, and then outside.
 func inAllTalks(t *testing.T, test func(t *testing.T, x *talk)) {
 	for i, f := range Families {
 		for name, x := range map[string]func(*testing.T) *talk{
@@ -69,7 +70,8 @@ var (
 	everything  = model.Direction{Isolates: true, Rules: []model.PolicyRule{{}}}
 )
 
-// onPorts allows the other host, by its label or else its address, on the given ports of all protocols.
+// onPorts returns rules that allow the other host on the given ports of all protocols. They select it by its label, or
+// by its address if it has no label.
 func (x *talk) onPorts(ports ...uint16) model.Direction {
 	r := model.PolicyRule{Peers: []model.Peer{{Pods: Apps("open")[0].Pods}}}
 	if x.mac == macX {
@@ -89,11 +91,11 @@ func (x *talk) allow(ingress, egress model.Direction) {
 	}))
 }
 
-// message is the payload of an IP packet. ICMP stands for ICMPv6, too.
+// message is the payload of an IP packet. In an IPv6 packet, the protocol ICMP becomes ICMPv6.
 type message struct {
 	protocol uint8
 	data     []byte
-	offset   int // in bytes; if it is not 0 or "more" is true, the packet is a fragment
+	offset   int // the fragment offset in bytes; the packet is a fragment if this is not 0 or "more" is true
 	more     bool
 }
 
@@ -170,11 +172,11 @@ func (m message) frame(t testing.TB, dst, src packet.MAC, from, to netip.Addr) [
 	return Serialize(t, Ether(dst, src, layers.EthernetTypeIPv6), IP6(from, to, layers.IPProtocol(m.protocol)), gopacket.Payload(m.data))
 }
 
-// in and out return a frame to port A, and one from it.
+// in returns a frame from the other host to port A, and out returns one in the opposite direction.
 func (x *talk) in(m message) []byte  { return m.frame(x.T, MACA, x.mac, x.address, x.own) }
 func (x *talk) out(m message) []byte { return m.frame(x.T, x.mac, MACA, x.own, x.address) }
 
-// send passes a frame to the walk where the host with its source MAC is.
+// send processes a frame at the port or uplink where the host with its source MAC is attached.
 func (x *talk) send(frame []byte) walk.Frame {
 	s, c := x.Snapshot(), Case{Frame: Tagged(frame, x.tags...)}
 	i, _ := s.NetworkByID(Red)
@@ -189,7 +191,7 @@ func (x *talk) passes(what string, frames ...[]byte) {
 	x.T.Helper()
 	for i, b := range frames {
 		if f := x.send(b); !f.Verdict.Forwards() {
-			x.T.Errorf("%s: frame %d is %v: %v", what, i, f.Verdict, f.Reason)
+			x.T.Errorf("%s: frame %d is %v (%v), want it forwarded", what, i, f.Verdict, f.Reason)
 		}
 	}
 }

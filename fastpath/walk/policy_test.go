@@ -44,7 +44,7 @@ func TestOnlyRepliesPassTheOtherDirection(t *testing.T) {
 		x.denied("another protocol", down(udp(80, 999)))
 		x.passes("UDP and SCTP", up(udp(999, 80)), down(udp(80, 999)), up(sctp(999, 80, 1)), down(sctp(80, 999, 2)), down(sctp(80, 999, 0)))
 		x.denied("other ports", up(tcp(999, 81, flagSYN)), up(tcp(80, 999, flagACK)), down(udp(80, 998)), down(udp(81, 999)), up(x.ping(1)))
-		x.denied("a connection back", down(tcp(80, 999, flagSYN)), down(tcp(80, 999, flagSYN|flagFIN)), down(sctp(80, 999, 1)))
+		x.denied("a new connection in the other direction", down(tcp(80, 999, flagSYN)), down(tcp(80, 999, flagSYN|flagFIN)), down(sctp(80, 999, 1)))
 		x.passes("a reset", up(tcp(7, 80, flagRST)))
 		x.denied("after a reset alone", down(tcp(80, 7, flagACK)))
 		x.w.Now += int64(5 * time.Minute)
@@ -81,7 +81,7 @@ func TestARemovedRuleStopsItsFlowsInBothDirections(t *testing.T) {
 func TestConnectionsArePickedUp(t *testing.T) {
 	inBothRoles(t, []uint16{80}, func(x *talk, up, down func(message) []byte) {
 		x.flows.PickUp()
-		x.passes("the server speaks first", down(tcp(80, 999, flagACK)), down(sctp(80, 999, 0)))
+		x.passes("the server sends first", down(tcp(80, 999, flagACK)), down(sctp(80, 999, 0)))
 		x.denied("no part of an allowed connection", down(tcp(80, 998, flagSYN)), down(tcp(80, 998, flagSYN|flagACK)), down(tcp(81, 998, flagACK)),
 			down(udp(80, 998)), down(sctp(80, 998, 1)))
 		x.w.Now += int64(flow.PickUpFor - time.Minute)
@@ -271,7 +271,7 @@ func TestEachFrameOfABatchHasItsOwnVerdict(t *testing.T) {
 	x.w.FromUplink(x.Snapshot(), 0, frames)
 	for i, f := range frames {
 		if f.Verdict.Forwards() != want[i] {
-			t.Errorf("frame %d is %v (%v)", i, f.Verdict, f.Reason)
+			t.Errorf("frame %d got the wrong verdict %v (%v)", i, f.Verdict, f.Reason)
 		}
 	}
 }
@@ -300,7 +300,8 @@ func withPolicies(t testing.TB) *table.Snapshot {
 	return x.Snapshot()
 }
 
-// FuzzPolicies sends frames to a port that allows only TCP to port 80, and has opened no flow. Another parser reads what passes.
+// FuzzPolicies sends frames to a port that allows only TCP to port 80, and has opened no flow. gopacket decodes each
+// frame that passes, to check that the policy allows it.
 func FuzzPolicies(f *testing.F) {
 	for _, family := range Families {
 		x := newTalk(f, MACD, family.A, family.D)
@@ -326,9 +327,9 @@ func FuzzPolicies(f *testing.F) {
 					break
 				}
 				if kind := layer.LayerType(); layers.LayerClassIPTransport.Contains(kind) || kind == layers.LayerTypeLLC {
-					t.Fatalf("%v passes in %x", kind, b)
+					t.Fatalf("the policy passed a forbidden %v layer in %x", kind, b)
 				} else if kind == layers.LayerTypeICMPv4 || kind == layers.LayerTypeICMPv6 {
-					break // an error may quote a flow
+					break // ignore the packet that an ICMP error quotes
 				}
 			}
 		}

@@ -53,8 +53,8 @@ func TestOnlyFaultsRaiseTheAlert(t *testing.T) {
 	}
 }
 
-// docs/drop-reasons.md lists every drop reason with the explanation that picot trace prints.
-// go generate writes it.
+// docs/drop-reasons.md must list every drop reason with the explanation that picot trace prints. Run go generate to
+// update it.
 func TestDropReasonsDocument(t *testing.T) {
 	const path = "../../docs/drop-reasons.md"
 	severities := map[walk.Severity]string{walk.Expected: "consumed", walk.Notable: "notable", walk.Fault: "fault"}

@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// offer returns a broadcast answer of a DHCP server on port A.
+// offer returns a broadcast reply from a DHCP server on port A to the given client.
 func offer(t testing.TB, client packet.MAC) []byte {
 	return DHCPFrame(t, packet.Broadcast, MACA, client, IPA, AllHosts, 68)
 }
@@ -27,7 +27,8 @@ func advertisement(t testing.TB) []byte {
 	return RouterFrames(t, packet.MAC{0x33, 0x33, 0, 0, 0, 1}, IPB, IP6B)["RA to all nodes"]
 }
 
-// leaveToEndpoints makes network red leave DHCP and Router Advertisements to its endpoints.
+// leaveToEndpoints configures network red so that its endpoints serve DHCP and Router Advertisements, and picot does
+// not.
 func (x scene) leaveToEndpoints() {
 	s := x.Snapshot()
 	i, _ := s.NetworkByID(Red)
@@ -37,8 +38,8 @@ func (x scene) leaveToEndpoints() {
 	x.Must(x.SetNetwork(n))
 }
 
-// addServers makes B and D DHCP servers, and D a router. B and a guest on another node want Router
-// Advertisements. A itself, and an endpoint to whose segment A may not send, have all of these settings.
+// addServers makes B and D DHCP servers, and D a router. B and a guest on another node use IPv6 autoconfiguration. All
+// of these settings also apply to A itself, and to an endpoint from which A is isolated.
 func (x scene) addServers() {
 	x.leaveToEndpoints()
 	const both = model.RoleDHCPServer | model.RoleRouter
@@ -119,7 +120,7 @@ func TestRelayedFramesReachOnlyTheirRecipients(t *testing.T) {
 	}
 	forOther := func(dst packet.MAC) []byte { return DHCPFrame(t, dst, MACA, MACVM, noAddress, AllHosts, 67) }
 	cut := forOther(MACB)[:14+20+16]
-	// the first fragment ends before the client's MAC
+	// Shorten the packet, so that this first fragment ends before the client's MAC in the DHCP message.
 	cut[16] = 0
 	cut[17] = 20 + 16
 	cut[20] = 0x20
@@ -129,35 +130,35 @@ func TestRelayedFramesReachOnlyTheirRecipients(t *testing.T) {
 		reason walk.DropReason
 		to     macs
 	}{
-		"DHCP":                           {guest, discover(t), 0, macs{MACB, MACD}},
-		"DHCP with a VLAN tag":           {guest, Tagged(discover(t), 5), 0, macs{MACB, MACD}},
-		"DHCPv6":                         {plain, solicit(t), 0, macs{MACB, MACD}},
-		"PXE":                            {guest, DHCPFrame(t, packet.Broadcast, MACA, MACA, IPA, AllHosts, 4011), 0, macs{MACB, MACD}},
-		"one server is gone":             {without(MACB), discover(t), 0, macs{MACD}},
-		"no server in reach":             {without(MACB, MACD), discover(t), walk.ReasonNoServer, nil},
-		"one server is down":             {func(x scene) { x.changePort(x.PortB, func(p *table.Port) { p.Down = true }) }, discover(t), walk.ReasonPortDown, macs{MACD}},
-		"request for another client":     {guest, forOther(packet.Broadcast), walk.ReasonSpoofedMAC, nil},
-		"the same by unicast":            {guest, forOther(MACB), walk.ReasonSpoofedMAC, nil},
-		"the same in fragments":          {guest, cut, walk.ReasonSpoofedMAC, nil},
-		"the same from a relay":          {server, forOther(MACB), 0, macs{MACB}},
-		"answer":                         {server, offer(t, MACVM), 0, macs{MACVM}},
-		"answer to a denied segment":     {server, offer(t, MACDenied), walk.ReasonSegment, nil},
-		"answer to all":                  {server, offer(t, packet.Broadcast), walk.ReasonGroupDHCP, nil},
-		"answer without the role":        {router, offer(t, MACVM), walk.ReasonRogueDHCP, nil},
-		"the same without security":      {plain, offer(t, MACVM), walk.ReasonGroupDHCP, nil},
-		"answer where picot serves":      {picotServes, offer(t, MACVM), walk.ReasonGroupDHCP, nil},
-		"other broadcast of a server":    {server, UDPTo(t, packet.Broadcast, AllHosts, 9), walk.ReasonGroupOther, nil},
-		"solicitation":                   {guest, toAllRouters(t), 0, macs{MACD}},
-		"solicitation of a pod":          {plain, toAllRouters(t), walk.ReasonGroupND, nil},
-		"no router in reach":             {without(MACD), toAllRouters(t), walk.ReasonNoServer, nil},
-		"advertisement":                  {router, advertisement(t), 0, macs{MACB, MACVM}},
-		"advertisement without the role": {server, advertisement(t), walk.ReasonRogueRouter, nil},
-		"advertisement without security": {plain, advertisement(t), walk.ReasonGroupRA, nil},
-		"picot advertises":               {picotServes, advertisement(t), walk.ReasonGroupRA, nil},
+		"DHCP":                                     {guest, discover(t), 0, macs{MACB, MACD}},
+		"DHCP with a VLAN tag":                     {guest, Tagged(discover(t), 5), 0, macs{MACB, MACD}},
+		"DHCPv6":                                   {plain, solicit(t), 0, macs{MACB, MACD}},
+		"PXE":                                      {guest, DHCPFrame(t, packet.Broadcast, MACA, MACA, IPA, AllHosts, 4011), 0, macs{MACB, MACD}},
+		"one server is gone":                       {without(MACB), discover(t), 0, macs{MACD}},
+		"no server in reach":                       {without(MACB, MACD), discover(t), walk.ReasonNoServer, nil},
+		"one server is down":                       {func(x scene) { x.changePort(x.PortB, func(p *table.Port) { p.Down = true }) }, discover(t), walk.ReasonPortDown, macs{MACD}},
+		"request for another client":               {guest, forOther(packet.Broadcast), walk.ReasonSpoofedMAC, nil},
+		"unicast request for another client":       {guest, forOther(MACB), walk.ReasonSpoofedMAC, nil},
+		"fragmented request for another client":    {guest, cut, walk.ReasonSpoofedMAC, nil},
+		"relay's request for another client":       {server, forOther(MACB), 0, macs{MACB}},
+		"answer":                                   {server, offer(t, MACVM), 0, macs{MACVM}},
+		"answer to a denied segment":               {server, offer(t, MACDenied), walk.ReasonSegment, nil},
+		"answer to all":                            {server, offer(t, packet.Broadcast), walk.ReasonGroupDHCP, nil},
+		"answer without the role":                  {router, offer(t, MACVM), walk.ReasonRogueDHCP, nil},
+		"answer without the role or port security": {plain, offer(t, MACVM), walk.ReasonGroupDHCP, nil},
+		"answer where picot serves":                {picotServes, offer(t, MACVM), walk.ReasonGroupDHCP, nil},
+		"other broadcast of a server":              {server, UDPTo(t, packet.Broadcast, AllHosts, 9), walk.ReasonGroupOther, nil},
+		"solicitation":                             {guest, toAllRouters(t), 0, macs{MACD}},
+		"solicitation of a pod":                    {plain, toAllRouters(t), walk.ReasonGroupND, nil},
+		"no router in reach":                       {without(MACD), toAllRouters(t), walk.ReasonNoServer, nil},
+		"advertisement":                            {router, advertisement(t), 0, macs{MACB, MACVM}},
+		"advertisement without the role":           {server, advertisement(t), walk.ReasonRogueRouter, nil},
+		"advertisement without security":           {plain, advertisement(t), walk.ReasonGroupRA, nil},
+		"picot advertises":                         {picotServes, advertisement(t), walk.ReasonGroupRA, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := relaying(t)
-			x.Snapshot() // the change must reach tables that were already compiled
+			x.Snapshot() // compile the tables first, so that the change must update them
 			c.change(x)
 			if reason, to := x.recipients(c.frame); reason != c.reason || !slices.Equal(to, c.to) {
 				t.Errorf("got %v %v, want %v %v", reason, to, c.reason, c.to)
@@ -169,7 +170,8 @@ func TestRelayedFramesReachOnlyTheirRecipients(t *testing.T) {
 	}
 }
 
-// The walk reads only the first segment of a long UDP packet, and each further one could name another client.
+// Port security drops a DHCP request that is an unsegmented (GSO) packet. The walk reads only its first segment, and a
+// later one could name another client.
 func TestSegmentsHideNoDHCPRequestFromPortSecurity(t *testing.T) {
 	x := relaying(t)
 	x.changePort(x.PortA, func(p *table.Port) { p.Security = model.SecurityMAC })
@@ -197,7 +199,8 @@ func TestAPacketOfSeveralSegmentsIsNotRelayed(t *testing.T) {
 	}
 }
 
-// leaseRequest returns a DHCP request for the address IPVM. Its host name looks like that option for another address.
+// leaseRequest returns a DHCP request for the address IPVM. Its host name contains bytes that look like a Requested
+// Address option with another address.
 func leaseRequest(t testing.TB) []byte {
 	return DHCPFrame(t, packet.Broadcast, MACA, MACA, noAddress, AllHosts, 67,
 		layers.NewDHCPOption(layers.DHCPOptHostname, []byte{50, 4, 10, 0, 0, 99}), layers.NewDHCPOption(layers.DHCPOptPad, nil),

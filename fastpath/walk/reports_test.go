@@ -32,7 +32,7 @@ func TestReportsReachOnlyTheAgent(t *testing.T) {
 	}{
 		"a join":                   {true, mldReport(t, MACA, "ff02::fb"), "[ff02::fb]"},
 		"a join in a VLAN":         {true, Tagged(mldReport(t, MACA, "ff02::fb"), 100), "[ff02::fb@100]"},
-		"without the setting":      {false, mldReport(t, MACA, "ff02::fb"), "[]"},
+		"multicast is disabled":    {false, mldReport(t, MACA, "ff02::fb"), "[]"},
 		"an idle kernel's group":   {true, mldReport(t, MACA, "ff02::1:ff00:a"), "[]"},
 		"the bridge of a VM's pod": {true, mldReport(t, packet.MAC{2, 5: 0x77}, "ff02::6a"), "[]"},
 	} {

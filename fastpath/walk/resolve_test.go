@@ -18,7 +18,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// An advertisement has the R flag only if its owner is known to be a router (RFC 4861 section 4.4).
+// picot sets the Router flag in a Neighbor Advertisement only if the address's owner is a known router (RFC 4861
+// section 4.4).
 func TestRouterFlagOfAnswers(t *testing.T) {
 	group, sol := Solicited(IP6D)
 	for _, router := range []bool{false, true} {
@@ -35,7 +36,7 @@ func TestRouterFlagOfAnswers(t *testing.T) {
 	}
 }
 
-// ipFrame is a frame of A with an IP packet of this protocol and payload, and no padding.
+// ipFrame returns a frame from host A with an IP packet of the given protocol and payload. It has no padding.
 func ipFrame(t testing.TB, dst packet.MAC, to netip.Addr, proto byte, payload ...byte) []byte {
 	if to.Is4() {
 		return Serialize(t, Ether(dst, MACA, layers.EthernetTypeIPv4), IP4(IPA, to, layers.IPProtocol(proto)), gopacket.Payload(payload))[:34+len(payload)]
@@ -43,7 +44,8 @@ func ipFrame(t testing.TB, dst packet.MAC, to netip.Addr, proto byte, payload ..
 	return Serialize(t, Ether(dst, MACA, layers.EthernetTypeIPv6), IP6(IP6A, to, layers.IPProtocol(proto)), gopacket.Payload(payload))[:54+len(payload)]
 }
 
-// Each protocol is recognized by exactly its own numbers.
+// A multicast frame is counted under a protocol's drop reason only if it has exactly that protocol's port, type or
+// address.
 func TestKindsOfMulticast(t *testing.T) {
 	x := newScene(t)
 	group := packet.Broadcast
@@ -87,7 +89,7 @@ func TestKindsOfMulticast(t *testing.T) {
 	}
 }
 
-// The lookups of one frame or batch leave nothing behind for the next.
+// A frame's verdict does not depend on earlier frames or on the other frames of its batch.
 func TestVerdictsDoNotDependOnOtherFrames(t *testing.T) {
 	x := newScene(t)
 	s := x.Snapshot()

@@ -161,7 +161,7 @@ func TestGatewayReportsWhatItCannotRoute(t *testing.T) {
 	} {
 		f := fromA(t, n, walk.New(16, walk.DefaultLimits()), c.frame)
 		if f.Verdict != walk.Dropped || f.Reason != c.reason || f.SendsError() != (c.icmp != nil) {
-			t.Errorf("%s: %v %v reply=%t", c.name, f.Verdict, f.Reason, f.SendsError())
+			t.Errorf("%s: got the wrong result %v %v, ICMP error %t", c.name, f.Verdict, f.Reason, f.SendsError())
 			continue
 		}
 		if !f.SendsError() {
@@ -195,7 +195,7 @@ func TestFragmentsAndErrorsFollowTheirFlow(t *testing.T) {
 			want := hop(routedUDP(t, MACA, from, to, port))
 			other := hop(routedUDP(t, MACA, from, to, port+1))
 			flows[want]++
-			got := []packet.MAC{ // the fragments of two datagrams alternate
+			got := []packet.MAC{ // interleave the fragments of two datagrams
 				hop(fragment(t, from, to, port, true)), hop(fragment(t, from, to, port+1, true)),
 				hop(fragment(t, from, to, port, false)), hop(fragment(t, from, to, port+1, false)),
 				hop(icmpError(t, from, to, gatewayFrame(t, MACD, to, from, packet.ProtoUDP, udpOf(9, port)))),
@@ -213,7 +213,8 @@ func TestFragmentsAndErrorsFollowTheirFlow(t *testing.T) {
 	}
 }
 
-// A connection that began through the wrong router would break, and an ICMP error would end it at once.
+// While the active next hop is unknown, the gateway drops packets without an ICMP error. A connection that began
+// through the wrong router would break, and an ICMP error would end it at once.
 func TestPacketIsDroppedInSilenceUntilTheActiveNextHopIsKnown(t *testing.T) {
 	n := routedNode(t, Route("0.0.0.0/0", IPB, IPD))
 	w := walk.New(16, walk.DefaultLimits())
@@ -235,7 +236,7 @@ func TestPacketIsDroppedInSilenceUntilTheActiveNextHopIsKnown(t *testing.T) {
 
 func TestNextHopMaySendOnlyFromThePrefixesRoutedToIt(t *testing.T) {
 	n := routedNode(t, Route("0.0.0.0/0", IPD, IPA), Route("10.1.0.0/16", IPD), Route("::/0", IP6A), Route("fd00:1::/32", IP6D))
-	// Host A is down, as a next hop that has only just started is. It may send nevertheless.
+	// Mark next hop A as down, as it is just after its start. It may still send from its routed prefixes.
 	n.SetRouters(Red, []table.Router{{Address: IPA, MAC: MACA}, {Address: IP6A, MAC: MACA}})
 	twin, err := n.NewPortID()
 	n.Must(err)
@@ -272,7 +273,8 @@ func TestNextHopMaySendOnlyFromThePrefixesRoutedToIt(t *testing.T) {
 	}
 }
 
-// A router on the path to a routed prefix reports a smaller MTU from an address that is not in that prefix.
+// A next hop may forward an ICMP error about a packet that was routed to it, from any outside address. A router on the
+// path reports a smaller MTU from an address that is not in the routed prefix.
 func TestNextHopMayPassOnErrorsAboutItsOwnRoutes(t *testing.T) {
 	n := routedNode(t, Route("10.1.0.0/16", IPA), Route("10.2.0.0/16", IPB), Route("fd00:1::/32", IP6A), Route("fd00:2::/32", IP6B))
 	s := n.Snapshot()
@@ -307,13 +309,13 @@ func TestIsolationRulesApplyToTheNextHop(t *testing.T) {
 	for _, mac := range []packet.MAC{MACDenied, MACDeniedHere} {
 		n.SetRouters(Red, []table.Router{{Address: IPD, MAC: mac, Alive: true}})
 		if f := fromA(t, n, walk.New(16, walk.DefaultLimits()), viaGateway(t, Addr("192.168.9.1"), 64)); f.Reason != walk.ReasonSegment {
-			t.Errorf("next hop %s: %v %v", mac, f.Verdict, f.Reason)
+			t.Errorf("next hop %s: got %v %v, want a drop by the isolation rules", mac, f.Verdict, f.Reason)
 		}
 	}
 }
 
-// A packet from outside has passed a next hop and the gateway of another node, and is too long for its port. The
-// error must return through that next hop, and so must not have a link-local source.
+// A packet from outside has passed a next hop and the gateway of another node, and is too long for its port. The ICMP
+// error must return through that next hop, so it must not have a link-local source.
 func TestSenderBehindANextHopLearnsThePortsMTU(t *testing.T) {
 	n := routedNode(t)
 	red := n.Snapshot().Networks[1].Network
@@ -325,7 +327,7 @@ func TestSenderBehindANextHopLearnsThePortsMTU(t *testing.T) {
 		b := f.Bytes()[srv6.BaseOverhead:]
 		isError := f.SendsError() && packet.Parse(b, &l)
 		if !isError || packet.MAC(b) != MACD || l.Source.Addr() != gateway || packet.Destination(b, &l).Addr() != outsideOf(to) {
-			t.Errorf("to %s: %v reply=%t: %x", to, f.Reason, f.SendsError(), b[:64])
+			t.Errorf("to %s: got %v, ICMP error %t, frame %x; want an error from the gateway through host D", to, f.Reason, f.SendsError(), b[:64])
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// levels are those of port security; secured are those that check something.
+// levels lists all levels of port security, and secured lists those that check frames.
 var (
 	levels = []struct {
 		name  string
@@ -26,7 +26,7 @@ var (
 	secured = levels[1:]
 )
 
-// claims are frames of host A to dst that claim addresses of host B.
+// claims returns frames from host A to dst that use addresses of host B as their own.
 func claims(t testing.TB, dst packet.MAC) map[string][]byte {
 	na := append([]byte{0x20, 0, 0, 0}, IP6B.AsSlice()...)
 	na = append(append(na, 2, 1), MACA[:]...)
@@ -38,20 +38,20 @@ func claims(t testing.TB, dst packet.MAC) map[string][]byte {
 	}
 }
 
-// behind puts bytes between the source MAC and the EtherType of a frame.
+// behind returns the frame with the given bytes inserted between the source MAC and the EtherType.
 func behind(frame []byte, header ...byte) []byte {
 	return append(append(append([]byte{}, frame[:12]...), header...), frame[12:]...)
 }
 
-// snap makes an 802.2 SNAP frame of an Ethernet one (RFC 1042).
+// snap converts an Ethernet II frame into an 802.2 SNAP frame (RFC 1042).
 func snap(frame []byte) []byte {
 	length := binary.BigEndian.AppendUint16(nil, uint16(len(frame)-12+6))
 	return behind(frame, append(length, 0xaa, 0xaa, 3, 0, 0, 0)...)
 }
 
-// Receivers unwrap what a parser may stop at: Linux any number of VLAN tags with
-// ID 0, others 802.2 SNAP (CVE-2021-27853). What port security cannot read to the
-// end does not pass: with mac+ip in any encapsulation, with mac in these.
+// Port security drops a frame whose encapsulation it cannot parse, because a receiver might unwrap it: Linux strips
+// any number of VLAN tags with ID 0, and other systems accept 802.2 SNAP (CVE-2021-27853). Level mac+ip drops every
+// unknown encapsulation, and level mac drops those that the table marks.
 func TestPortSecurityDropsWhatItCannotRead(t *testing.T) {
 	vlan, service := []byte{0x81, 0, 0, 0}, []byte{0x88, 0xa8, 0, 0}
 	tags := func(all ...[]byte) func([]byte) []byte {
@@ -78,7 +78,7 @@ func TestPortSecurityDropsWhatItCannotRead(t *testing.T) {
 		{"tag and SNAP", func(f []byte) []byte { return behind(snap(f), vlan...) }, true},
 		{"two tags and SNAP", func(f []byte) []byte { return behind(snap(f), append(vlan, vlan...)...) }, true},
 		{"MPLS", func(f []byte) []byte { return append(behind(f[:12], 0x88, 0x47, 0, 0, 1, 64), f[14:]...) }, false},
-		{"QinQ of old", tags([]byte{0x91, 0, 0, 0}), false},
+		{"pre-standard QinQ", tags([]byte{0x91, 0, 0, 0}), false},
 		{"Cisco tag", tags([]byte{0x89, 9, 1, 1, 0, 1, 0, 0}), false},
 		{"PPPoE", tags([]byte{0x88, 0x64, 0x11, 0, 0, 1, 0, 50}), false},
 		{"transparent Ethernet", func(f []byte) []byte { return append(behind(f[:12], 0x65, 0x58), f...) }, false},
@@ -101,9 +101,9 @@ func TestPortSecurityDropsWhatItCannotRead(t *testing.T) {
 	}
 }
 
-// What a receiver reads behind tags and extension headers is checked there too.
+// Port security also checks the addresses behind VLAN tags and IPv6 extension headers, because a receiver reads them.
 func TestPortSecurityReadsThroughTagsAndExtensionHeaders(t *testing.T) {
-	option := []byte{0, 0, 1, 4, 0, 0, 0, 0} // the next header is filled in
+	option := []byte{0, 0, 1, 4, 0, 0, 0, 0} // a padding-only options header; extend sets its Next Header field
 	extend := func(f []byte, kind byte, header []byte) []byte {
 		h := append([]byte{}, header...)
 		h[0] = f[20]
@@ -151,7 +151,7 @@ func TestPortSecurityReadsThroughTagsAndExtensionHeaders(t *testing.T) {
 			}
 			check(name+", nine extension headers", deep, walk.ReasonMalformed)
 		}
-		// A first fragment that ends before its last header (RFC 7112), in any mode.
+		// A first fragment that ends before its last header is always dropped (RFC 7112).
 		na := frames["NA"]
 		short := extend(extend(na, 60, []byte{0, 3, 1, 28, 0, 0, 0, 0}), 44, []byte{0, 0, 0, 1, 0, 0, 0, 1})[:54+8+8]
 		binary.BigEndian.PutUint16(short[18:], 16)
@@ -159,8 +159,8 @@ func TestPortSecurityReadsThroughTagsAndExtensionHeaders(t *testing.T) {
 	}
 }
 
-// A probe claims nothing for its sender, but a host that probes for the same
-// address gives it up when one reaches it: none does, and the owner is answered for.
+// picot answers an ARP probe or DAD solicitation for the address's owner, even if it is unicast. It must not forward
+// the probe: a host that is probing for the same address would give the address up.
 func TestUnicastProbesAreAnsweredForTheOwner(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -191,24 +191,24 @@ func TestUnicastProbesAreAnsweredForTheOwner(t *testing.T) {
 			}
 		}
 	}
-	// Neither form of ARP but the request may come from 0.0.0.0.
+	// Only an ARP request may have the sender address 0.0.0.0. Other ARP operations with it count as spoofed.
 	for _, op := range []uint16{2, 9} {
 		c := Case{Frame: ARPFrame(t, MACB, MACA, op, none4, IPB), Change: func(p *table.Port) { p.Security = model.SecurityMACIP }}
 		if f := Run(t, s, s.Ports[n.PortA.Index()], w, c); f.Reason != walk.ReasonSpoofedIP {
-			t.Errorf("ARP operation %d from 0.0.0.0: %v %v", op, f.Verdict, f.Reason)
+			t.Errorf("ARP operation %d from 0.0.0.0: got %v %v, want a drop as spoofed", op, f.Verdict, f.Reason)
 		}
 	}
 }
 
-// dhcpFrames are what a DHCP server or relay sends to a client.
+// dhcpFrames returns frames that a DHCP server or relay sends to a client.
 func dhcpFrames(t testing.TB, dst packet.MAC, to4, to6 netip.Addr) map[string][]byte {
 	return map[string][]byte{
 		"DHCP": UDPTo(t, dst, to4, 68), "DHCP to all": UDPTo(t, dst, Addr("255.255.255.255"), 68), "DHCPv6": UDPTo(t, dst, to6, 546),
 	}
 }
 
-// wrapped are a frame as it is, behind one and two VLAN tags, and, of IPv6, behind
-// an extension header.
+// wrapped returns variants of a frame: unchanged, with one and with two VLAN tags, and for IPv6 with an extension
+// header.
 func wrapped(frame []byte) [][]byte {
 	all := [][]byte{frame}
 	if frame[12] == 0x86 {
@@ -223,8 +223,8 @@ func wrapped(frame []byte) [][]byte {
 	return all
 }
 
-// With mac and mac+ip only an endpoint that is declared one is a router or a DHCP
-// server to others (RFC 6105, RFC 7610); with off anybody is.
+// With port security mac or mac+ip, only an endpoint with the matching role may act as a router or DHCP server (RFC
+// 6105, RFC 7610). Without port security, any endpoint may.
 func TestOnlyDeclaredEndpointsAreRoutersAndDHCPServers(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -260,7 +260,7 @@ func TestOnlyDeclaredEndpointsAreRoutersAndDHCPServers(t *testing.T) {
 			}
 		}
 	}
-	// What any host sends is not touched: to servers, and to other ports.
+	// Every host may send UDP to DHCP servers, and to ports that are not DHCP's.
 	for _, frame := range [][]byte{
 		UDPTo(t, MACB, IPB, 67), UDPTo(t, MACB, IP6B, 547), UDPTo(t, MACB, IPB, 546), UDPTo(t, MACB, IP6B, 68),
 		ICMP6Frame(t, MACB, MACA, Addr("fe80::ff:fe00:a"), Addr("ff02::2"), packet.ICMPv6RouterSolicit, make([]byte, 4)),
@@ -268,13 +268,14 @@ func TestOnlyDeclaredEndpointsAreRoutersAndDHCPServers(t *testing.T) {
 	} {
 		c := Case{Frame: frame, Change: func(p *table.Port) { p.Security = model.SecurityMACIP }}
 		if f := Run(t, s, s.Ports[n.PortA.Index()], w, c); f.Verdict != walk.Local {
-			t.Errorf("%x: %v %v", frame, f.Verdict, f.Reason)
+			t.Errorf("%x: got %v %v, want it forwarded", frame, f.Verdict, f.Reason)
 		}
 	}
-	// The first fragment has the ports; an RA in fragments is none (RFC 6980).
+	// A rogue DHCP reply is also dropped if it is fragmented, because the first fragment has the UDP ports. Fragmented
+	// Router Advertisements need no check, because they are invalid (RFC 6980).
 	for _, frame := range [][]byte{UDPTo(t, MACB, IPB, 68), UDPTo(t, MACB, IP6B, 546)} {
 		if frame[12] == 8 {
-			frame[20] = 0x20 // more fragments
+			frame[20] = 0x20 // set the More Fragments flag
 		} else {
 			frame = append(append(append([]byte{}, frame[:54]...), frame[20], 0, 0, 1, 0, 0, 0, 1), frame[54:]...)
 			frame[20] = packet.ProtoFragment
@@ -282,13 +283,13 @@ func TestOnlyDeclaredEndpointsAreRoutersAndDHCPServers(t *testing.T) {
 		}
 		c := Case{Frame: frame, Change: func(p *table.Port) { p.Security = model.SecurityMAC }}
 		if f := Run(t, s, s.Ports[n.PortA.Index()], w, c); f.Reason != walk.ReasonRogueDHCP {
-			t.Errorf("first fragment %x: %v %v", frame, f.Verdict, f.Reason)
+			t.Errorf("first fragment %x: got %v %v, want a drop as rogue DHCP", frame, f.Verdict, f.Reason)
 		}
 	}
 }
 
-// With mac+ip the link-layer addresses inside ARP and ND are the sender's own, in every
-// option (RFC 826, RFC 4861 section 4.6.1). A router's Redirect names another host's.
+// With port security mac+ip, every link-layer address inside an ARP or ND message must be the sender's own (RFC 826,
+// RFC 4861 section 4.6.1). The exception is a router's Redirect, which names another host's.
 func TestPortSecurityChecksLinkLayerAddressesInside(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -312,10 +313,10 @@ func TestPortSecurityChecksLinkLayerAddressesInside(t *testing.T) {
 		frame []byte
 		want  walk.DropReason
 	}{
-		{"ARP", arp, walk.ReasonNone}, {"ARP with another's", lying, walk.ReasonSpoofedMAC},
-		{"NS", ns(own...), walk.ReasonNone}, {"NS without", ns(), walk.ReasonNone}, {"NS with another's", ns(foreign...), walk.ReasonSpoofedMAC},
-		{"NS with another's as second", ns(append(own, foreign...)...), walk.ReasonSpoofedMAC},
-		{"NA", na(IP6A, MACA), walk.ReasonNone}, {"NA with another's", na(IP6A, MACB), walk.ReasonSpoofedMAC},
+		{"ARP", arp, walk.ReasonNone}, {"ARP with another host's MAC", lying, walk.ReasonSpoofedMAC},
+		{"NS", ns(own...), walk.ReasonNone}, {"NS without a MAC option", ns(), walk.ReasonNone}, {"NS with another host's MAC", ns(foreign...), walk.ReasonSpoofedMAC},
+		{"NS with another host's MAC in a second option", ns(append(own, foreign...)...), walk.ReasonSpoofedMAC},
+		{"NA", na(IP6A, MACA), walk.ReasonNone}, {"NA with another host's MAC", na(IP6A, MACB), walk.ReasonSpoofedMAC},
 		{"NA for another's address", na(IP6B, MACA), walk.ReasonSpoofedIP},
 		{"Redirect", ICMP6Frame(t, MACD, MACA, Addr("fe80::ff:fe00:a"), IP6D, packet.ICMPv6Redirect, redirect), walk.ReasonNone},
 	} {
@@ -329,7 +330,8 @@ func TestPortSecurityChecksLinkLayerAddressesInside(t *testing.T) {
 	}
 }
 
-// Port security mac drops SNAP, which can carry IP, but neither other LLC nor a payload that looks like SNAP.
+// Port security mac drops SNAP frames, because they can carry IP. It passes other LLC frames, and payloads that only
+// look like a SNAP header.
 func TestOnlySNAPIsDroppedAsSNAP(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -346,8 +348,8 @@ func TestOnlySNAPIsDroppedAsSNAP(t *testing.T) {
 	}
 }
 
-// The bridge that KubeVirt puts into a VM's pod has a MAC of its own. Its frames are dropped, but only those
-// that claim an address count as spoofed.
+// The bridge that KubeVirt puts into a VM's pod has a MAC of its own. Its frames are dropped, but they count as
+// spoofed only if they assert an IP address.
 func TestBridgeOfAPodRaisesNoAlert(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()

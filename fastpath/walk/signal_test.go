@@ -22,7 +22,8 @@ import (
 
 var macGuest = packet.MAC{2, 0, 0, 0, 7, 7}
 
-// newSignalWire adds a guest on node2 that has the learned address f.y, and makes f.d virtual. Port A lists f.d too.
+// newSignalWire returns a scene with an external port and a guest on node2 that has the learned address f.y. The
+// address f.d is a virtual address, which port A may use too.
 func newSignalWire(t testing.TB, f outsideFamily) wire {
 	x := newWire(t)
 	x.Must(x.SetFDB(Red, table.FDBEntry{MAC: macGuest, Node: "node2", Segment: 7}))
@@ -82,7 +83,7 @@ func TestFramesThatMakePicotAskTheOwner(t *testing.T) {
 			got := x.w.Signals.Take()
 			oneRightSignal := len(got) == 1 && got[0].Kind == c.kind && got[0].IP.Addr() == c.ip
 			if (c.kind == none && len(got) > 0) || (c.kind != none && !oneRightSignal) {
-				t.Errorf("%s: got the signals %+v", name, got)
+				t.Errorf("%s: got the wrong signals %+v", name, got)
 			}
 			if learned := slices.DeleteFunc(x.learned(), func(s string) bool { return s == fmt.Sprint(f.x, " ", macX) }); sent.ToAgent() != c.toAgent || len(learned) > 0 {
 				t.Errorf("%s: %s, passed to the agent: %t, learned %v", name, x.where(sent), sent.ToAgent(), learned)
@@ -98,7 +99,7 @@ func TestADHCPRequestOutsideIsSignalledForAMovableAddress(t *testing.T) {
 		got := x.w.Signals.Take()
 		oneLease := len(got) == 1 && got[0].Kind == observe.Lease && got[0].IP.Addr() == ip && got[0].MAC == macY
 		if len(got) != want || (want == 1 && !oneLease) {
-			t.Errorf("%v: got the signals %+v", ip, got)
+			t.Errorf("%v: got the wrong signals %+v", ip, got)
 		}
 	}
 }
@@ -107,7 +108,7 @@ func TestSignalsAreLimitedAndDoNotAllocate(t *testing.T) {
 	f := outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")}
 	for name, c := range map[string]struct {
 		frame       []byte
-		least, most int // in ten seconds
+		least, most int // the expected range for the number of signals in ten seconds
 	}{
 		"requests": {request(t, MACA, f.a, f.y), 70, 80},
 		"claims":   {announcement(t, MACA, f.x), 70, 80},
@@ -118,7 +119,7 @@ func TestSignalsAreLimitedAndDoNotAllocate(t *testing.T) {
 		s := x.Snapshot()
 		frames := []walk.Frame{{}}
 		buf := make([]byte, 2048)
-		allocations := testing.AllocsPerRun(9, func() { // and one run that warms up
+		allocations := testing.AllocsPerRun(9, func() { // AllocsPerRun adds one warm-up run, which makes 10
 			for range 1000 {
 				x.w.Now += int64(time.Millisecond)
 				frames[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], c.frame)}
@@ -126,7 +127,7 @@ func TestSignalsAreLimitedAndDoNotAllocate(t *testing.T) {
 			}
 		})
 		if n := len(x.w.Signals.Take()); n < c.least || n > c.most || allocations != 0 {
-			t.Errorf("%s: %d signals, %v allocations", name, n, allocations)
+			t.Errorf("%s: %d signals, %v allocations, want 0", name, n, allocations)
 		}
 	}
 }
@@ -145,7 +146,7 @@ func TestNoticeOfAnotherNodeBecomesASignal(t *testing.T) {
 	for n := range inner {
 		x.fromUplink(Outer(t, inner[:n], nil, 0, 0))
 	}
-	x.fromUplink(Outer(t, inner, nil, uint32(Red), 7)) // a workload's frame
+	x.fromUplink(Outer(t, inner, nil, uint32(Red), 7)) // the same bytes from a workload must cause no signal
 	if got := x.w.Signals.Take(); len(got) > 0 {
 		t.Errorf("got %+v from short notices and from a workload", got)
 	}

@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// TestTraceTellsClaims: what learning would be told, of both families, and nothing
-// where nothing is learned.
+// A trace lists the IPv4 and IPv6 addresses that the frame would report to learning. It lists none if learning would
+// get no report.
 func TestTraceTellsClaims(t *testing.T) {
 	n := NewNode(t)
 	network := n.Snapshot().Networks[n.Snapshot().Ports[n.PortA.Index()].Net].Network
@@ -30,7 +30,7 @@ func TestTraceTellsClaims(t *testing.T) {
 			}
 			if !learns {
 				if len(got.Claims) != 0 {
-					t.Errorf("learned %+v", got.Claims)
+					t.Errorf("the trace lists the addresses %+v, want none", got.Claims)
 				}
 				continue
 			}
@@ -44,7 +44,7 @@ func TestTraceTellsClaims(t *testing.T) {
 func TestTraceOfAFrameNobodyTakes(t *testing.T) {
 	s := NewNode(t).Snapshot()
 	if _, err := walk.TracePort(s, &s.Ports[1], walk.DefaultLimits(), make([]byte, walk.MaxLen+1)); err == nil {
-		t.Error("a frame longer than any worker takes was traced")
+		t.Error("TracePort accepted a frame that is longer than any that a worker accepts")
 	}
 	for _, n := range []int{0, 1, 13, 4000, walk.MaxLen} {
 		if got, err := walk.TracePort(s, &s.Ports[1], walk.DefaultLimits(), make([]byte, n)); err != nil || got.Verdict != walk.Dropped {
@@ -88,11 +88,11 @@ func TestTraceReportsWhatTheWalkDoes(t *testing.T) {
 		}
 		sameEgress := got.Port == int(f.Port) && got.Uplink == int(f.Uplink)
 		if got.Verdict != f.Verdict || got.Reason != f.Reason || !sameEgress || !bytes.Equal(got.Out, out) {
-			t.Errorf("%s: traced %+v", c.Name, got)
+			t.Errorf("%s: the trace differs from the walk's result: %+v", c.Name, got)
 		}
 		if c.Uplink && c.Verdict == walk.Local {
 			if got.MAC != packet.MAC(out) || got.FDB.Index() != got.Port || s.Networks[got.Net].ID != got.Outer.Network || got.Net == 0 {
-				t.Errorf("%s: lookups %+v", c.Name, got)
+				t.Errorf("%s: the trace has wrong lookup results: %+v", c.Name, got)
 			}
 		}
 	}

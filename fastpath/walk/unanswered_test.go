@@ -14,7 +14,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// retry returns the source MACs of the answers that port A gets now.
+// retry lets the Walk retry its unanswered ARP and ND requests, and returns the source MACs of the answers to port A.
+// If accept is false, sending the answers fails.
 func (l *learner) retry(accept bool) (from []packet.MAC) {
 	l.w.RetryUnanswered(l.Snapshot(), func(port int, answer []byte) bool {
 		if port != l.PortA.Index() {
@@ -84,7 +85,7 @@ func TestSixteenRequestsAreKeptForThreeSeconds(t *testing.T) {
 		l.Must(l.SetNeighbor(Red, table.NeighborEntry{IP: ip, MAC: MACD}))
 	}
 	if end := int64(3 * time.Second); !l.w.HasUnanswered(end-1) || l.w.HasUnanswered(end) {
-		t.Error("senders do not wait for exactly three seconds")
+		t.Error("an unanswered request is not kept for exactly three seconds")
 	}
 	if got := len(l.retry(true)); got != 16 {
 		t.Errorf("%d answers, want 16", got)

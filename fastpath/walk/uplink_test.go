@@ -24,26 +24,26 @@ func TestUplinkWithoutAKnownMACTakesOnlyUnicast(t *testing.T) {
 	}
 }
 
-// An Ethernet header alone is a frame, on each path.
+// A frame that consists of only an Ethernet header is valid, and is forwarded from a port and from an uplink.
 func TestShortestFrame(t *testing.T) {
 	x := newScene(t)
 	frame := slices.Concat(MACB[:], MACA[:], []byte{0x12, 0x34})
 	for _, f := range []walk.Frame{x.fromPort(frame), x.fromUplink(Outer(t, frame, nil, uint32(Red), 7))} {
 		if f.Verdict != walk.Local || int(f.Port) != x.PortB.Index() || !bytes.Equal(f.Bytes(), frame) {
-			t.Errorf("%v %v to port %d: %x", f.Verdict, f.Reason, f.Port, f.Bytes())
+			t.Errorf("got %v %v to port %d, want the unchanged frame at port B: %x", f.Verdict, f.Reason, f.Port, f.Bytes())
 		}
 	}
 	if inner, network := x.w.Decapsulated(0); inner != 14+40 || network != Red {
 		t.Errorf("inner frame at %d of network %d", inner, network)
 	}
 	if f := x.fromUplink(frame); f.Reason != walk.ReasonOuterMAC {
-		t.Errorf("not to the uplink: %v", f.Reason)
+		t.Errorf("a frame to another outer MAC got the reason %v, want a drop for its MAC", f.Reason)
 	}
 	if inner, network := x.w.Decapsulated(0); inner != 0 || network != 0 {
-		t.Errorf("refused, and yet an inner frame at %d of network %d", inner, network)
+		t.Errorf("a refused frame has an inner frame at offset %d in network %d, want none", inner, network)
 	}
 	if f := x.fromPort(append(frame[:12:12], 8, 0)); f.Reason != walk.ReasonMalformed {
-		t.Errorf("IPv4 without a header: %v", f.Reason)
+		t.Errorf("IPv4 without a header got the reason %v, want malformed", f.Reason)
 	}
 }
 
@@ -56,12 +56,12 @@ func TestInvalidInnerFrames(t *testing.T) {
 		"cut where ECN must be set": congested,
 	} {
 		if f := x.fromUplink(frame); f.Reason != walk.ReasonInner {
-			t.Errorf("%s: %v %v", name, f.Verdict, f.Reason)
+			t.Errorf("%s: got %v %v, want a drop for the inner frame", name, f.Verdict, f.Reason)
 		}
 	}
 }
 
-// RFC 8986 sections 4.1.1 and 4.9, RFC 8200 section 4.2.
+// Each ICMP Parameter Problem has the code that RFC 8986 sections 4.1.1 and 4.9 or RFC 8200 section 4.2 require.
 func TestParameterProblemsHaveTheirCodes(t *testing.T) {
 	codes := map[walk.DropReason]byte{walk.ReasonOuterSegments: 0, walk.ReasonOuterOption: 2, walk.ReasonOuterUpper: 4}
 	for _, c := range UplinkCases(t) {

@@ -12,7 +12,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// Port A shares the addresses that endpoint D holds.
+// A virtual address moves to another endpoint only if that endpoint announces it. Here port A may use the addresses
+// that endpoint D holds now.
 func TestOnlyAnAnnouncementMovesAVirtualAddress(t *testing.T) {
 	group, solicited := Solicited(IP6D)
 	for name, c := range map[string]struct {

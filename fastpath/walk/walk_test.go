@@ -34,7 +34,7 @@ func TestWalk(t *testing.T) {
 	}
 }
 
-// walkReasons are the reasons a walk returns; the others come from the sockets.
+// walkReasons returns the drop reasons that the walk can cause. The other reasons come from the sockets.
 func walkReasons() map[walk.DropReason]bool {
 	all := map[walk.DropReason]bool{}
 	for _, r := range walk.Reasons() {
@@ -50,20 +50,20 @@ func TestEveryDropReasonOfTheWalkIsHit(t *testing.T) {
 	for _, c := range AllCases(t) {
 		delete(missing, c.Reason)
 	}
-	delete(missing, walk.ReasonAnswerRate)   // TestAnswerRateIsHeld
-	delete(missing, walk.ReasonRequestRate)  // TestAFloodOfRequestsDelaysNoOtherPort
-	delete(missing, walk.ReasonOuterRate)    // limits_test.go
-	delete(missing, walk.ReasonNoServer)     // TestRelayedFramesReachOnlyTheirRecipients
-	delete(missing, walk.ReasonMACFlapping)  // TestWhereAMACMayEnter
-	delete(missing, walk.ReasonEgressLimit)  // TestRateLimitsHold
-	delete(missing, walk.ReasonIngressLimit) // TestRateLimitsHold
-	delete(missing, walk.ReasonPolicyEgress) // policy_test.go
+	delete(missing, walk.ReasonAnswerRate)   // covered by TestAnswerRateIsHeld
+	delete(missing, walk.ReasonRequestRate)  // covered by TestAFloodOfRequestsDelaysNoOtherPort
+	delete(missing, walk.ReasonOuterRate)    // covered in limits_test.go
+	delete(missing, walk.ReasonNoServer)     // covered by TestRelayedFramesReachOnlyTheirRecipients
+	delete(missing, walk.ReasonMACFlapping)  // covered by TestWhereAMACMayEnter
+	delete(missing, walk.ReasonEgressLimit)  // covered by TestRateLimitsHold
+	delete(missing, walk.ReasonIngressLimit) // covered by TestRateLimitsHold
+	delete(missing, walk.ReasonPolicyEgress) // covered in policy_test.go
 	delete(missing, walk.ReasonPolicyIngress)
 	for r := walk.ReasonGroupNoMember; r <= walk.ReasonGroupRate; r++ {
-		delete(missing, r) // group_test.go
+		delete(missing, r) // covered in group_test.go
 	}
 	for r := walk.ReasonExternalForeign; r <= walk.ReasonExternalRate; r++ {
-		delete(missing, r) // external_test.go
+		delete(missing, r) // covered in external_test.go
 	}
 	for r := range missing {
 		t.Errorf("no case is dropped as %q: add one to walktest/cases.go, or name the reason's own test above", r)
@@ -91,7 +91,7 @@ func TestAnswerRateIsHeld(t *testing.T) {
 			if f := Run(t, s, s.Ports[n.PortA.Index()], w, ask); f.Verdict == walk.Answered {
 				answered++
 			} else if f.Reason != walk.ReasonAnswerRate {
-				t.Fatalf("dropped for %v", f.Reason)
+				t.Fatalf("the request was dropped as %v, want the rate limit as the reason", f.Reason)
 			}
 		}
 		return answered
@@ -99,13 +99,13 @@ func TestAnswerRateIsHeld(t *testing.T) {
 	if got := count(); got != 3 {
 		t.Errorf("burst of %d answers, want 3", got)
 	}
-	w.Now += 200e6 // a fifth of a second: two tokens
+	w.Now += 200e6 // 200 ms add two tokens to the bucket
 	if got := count(); got != 2 {
 		t.Errorf("%d answers after 200 ms, want 2", got)
 	}
-	// Another port has its own.
+	// Another port has its own rate limit, so its request is still answered.
 	if f := Run(t, s, s.Ports[n.PortB.Index()], w, Case{Frame: ARPFrame(t, packet.Broadcast, MACB, 1, IPB, IPD)}); f.Verdict != walk.Answered {
-		t.Errorf("port B: %v %v", f.Verdict, f.Reason)
+		t.Errorf("port B: got %v %v, want an answer", f.Verdict, f.Reason)
 	}
 }
 
@@ -118,9 +118,9 @@ func TestIsolationBetweenNetworksWithTheSameMACs(t *testing.T) {
 		if f := Run(t, s, s.Ports[n.PortA.Index()], w, c); f.Verdict != walk.Local || int(f.Port) != n.PortB.Index() {
 			t.Errorf("%s in red: %v %v port %d", family.Name, f.Verdict, f.Reason, f.Port)
 		}
-		// Blue has no host B, though red does.
+		// Host B exists only in network red, so its MAC is unknown in network blue.
 		if f := Run(t, s, s.Ports[n.PortC.Index()], w, c); f.Reason != walk.ReasonUnknownUnicast {
-			t.Errorf("%s in blue: %v %v", family.Name, f.Verdict, f.Reason)
+			t.Errorf("%s in blue: got %v %v, want a drop as unknown unicast", family.Name, f.Verdict, f.Reason)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func TestRemoteFrameDecapsulatesToItself(t *testing.T) {
 	for _, frame := range [][]byte{UDPTo(t, MACD, IPD, 9), Tagged(UDPTo(t, MACD, IP6D, 9), 100, 7)} {
 		f := Run(t, s, s.Ports[n.PortA.Index()], w, Case{Frame: frame})
 		if f.Verdict != walk.Remote {
-			t.Fatalf("%v %v", f.Verdict, f.Reason)
+			t.Fatalf("got %v %v, want the frame forwarded to another node", f.Verdict, f.Reason)
 		}
 		var o srv6.Outer
 		if r := srv6.Decap(f.Bytes(), OtherLocator, srv6.DefaultFunction, &o); r != srv6.OK {
@@ -142,7 +142,7 @@ func TestRemoteFrameDecapsulatesToItself(t *testing.T) {
 			t.Errorf("inner frame changed:\n got %x\nwant %x", got, frame)
 		}
 		if o.Network != uint32(Red) || o.Arg != 7 {
-			t.Errorf("network %d segment %d", o.Network, o.Arg)
+			t.Errorf("the SID has network %d and segment %d, want red and 7", o.Network, o.Arg)
 		}
 	}
 }
@@ -168,13 +168,12 @@ func TestWalkDoesNotAllocate(t *testing.T) {
 				w.FromPort(s, p, fs)
 			}
 		}); got != 0 {
-			t.Errorf("%s: %v allocations", c.Name, got)
+			t.Errorf("%s: %v allocations, want 0", c.Name, got)
 		}
 	}
 }
 
-// TestGatewayErrorsGoToTheSender: routed frames that are too long are answered
-// to the host that sent them, not to the gateway itself.
+// If a routed frame is too long, the ICMP error goes to the host that sent it, and not to the gateway's MAC.
 func TestGatewayErrorsGoToTheSender(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -182,11 +181,11 @@ func TestGatewayErrorsGoToTheSender(t *testing.T) {
 	long := Serialize(t, Ether(GatewayMAC, MACA, layers.EthernetTypeIPv4), IP4(IPA, IPD, layers.IPProtocolUDP), gopacket.Payload(make([]byte, 1460)))
 	f := Run(t, s, s.Ports[n.PortA.Index()], w, Case{Frame: DontFragment(long)})
 	if f.Reason != walk.ReasonTooBig || !f.SendsError() {
-		t.Fatalf("%v %v reply=%t", f.Verdict, f.Reason, f.SendsError())
+		t.Fatalf("got %v %v, ICMP error %t; want too_big with an ICMP error", f.Verdict, f.Reason, f.SendsError())
 	}
 	b := f.Bytes()
 	if dst, src := packet.MAC(b[0:6]), packet.MAC(b[6:12]); dst != MACA || src != GatewayMAC {
-		t.Errorf("error from %v to %v", src, dst)
+		t.Errorf("the ICMP error goes from %v to %v, want from the gateway to host A", src, dst)
 	}
 	if quoted := b[14+20+8:]; quoted[8] != long[14+8] {
 		t.Errorf("quoted TTL %d, sent %d", quoted[8], long[14+8])
@@ -207,13 +206,12 @@ func TestGatewayRewritesWhatItRoutes(t *testing.T) {
 		}
 		h := packet.IPv4(b[14:])
 		if packet.MAC(b[0:6]) != to || packet.MAC(b[6:12]) != GatewayMAC || h.TTL() != 63 || packet.Fold(packet.Sum(h[:20])) != 0xffff {
-			t.Errorf("%v: routed frame %x", f.Verdict, b[:34])
+			t.Errorf("%v: the routed frame has wrong headers: %x", f.Verdict, b[:34])
 		}
 	}
 }
 
-// TestOwnLinkLocalIsFreeUnderPortSecurity holds the address that RFC 4291
-// appendix A makes of 02:00:00:00:00:0a.
+// Port security always lets an endpoint use the link-local address that is derived from its MAC (RFC 4291 appendix A).
 func TestOwnLinkLocalIsFreeUnderPortSecurity(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -223,13 +221,13 @@ func TestOwnLinkLocalIsFreeUnderPortSecurity(t *testing.T) {
 	for from, want := range map[string]walk.Verdict{"fe80::ff:fe00:a": walk.Answered, "fe80::ff:fe00:b": walk.Dropped, "::": walk.Answered} {
 		f := Run(t, s, s.Ports[n.PortA.Index()], w, Case{Frame: NSFrame(t, mc, MACA, Addr(from), sol, IP6B), Change: macip})
 		if f.Verdict != want {
-			t.Errorf("from %s: %v %v", from, f.Verdict, f.Reason)
+			t.Errorf("from %s: got the wrong verdict %v %v", from, f.Verdict, f.Reason)
 		}
 	}
 }
 
-// A port's device takes its MTU, 14 bytes and one tag: of two tags the second one
-// is part of the MTU, from a port as from an uplink.
+// A port's device accepts its MTU plus the Ethernet header and one VLAN tag. A second tag counts against the MTU, for
+// frames from a port and from an uplink.
 func TestTagsAtTheMTUOfAPort(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -256,7 +254,7 @@ func TestTagsAtTheMTUOfAPort(t *testing.T) {
 				if b := f.Bytes(); f.SendsError() {
 					icmp := b[14+4*len(c.tags)+header-8:]
 					if mtu := int(binary.BigEndian.Uint16(icmp[6:])); mtu != c.room {
-						t.Errorf("%s: the sender learns %d, want %d", name, mtu, c.room)
+						t.Errorf("%s: the ICMP error reports the MTU %d, want %d", name, mtu, c.room)
 					}
 				}
 				inner := Tagged(DontFragment(UDPFrame(MACA, MACD, v6, 1, payload)), c.tags...)

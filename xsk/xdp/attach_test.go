@@ -17,7 +17,7 @@ func TestWorkloadEmptySlotDrops(t *testing.T) {
 	w.send(t, frame("before"))
 	testnet.Eventually(t, patience, "frame without a program reaches the stack", func() error {
 		if w.stackSaw(t, "before") == 0 {
-			return fmt.Errorf("none yet")
+			return fmt.Errorf("no frame has arrived yet")
 		}
 		return nil
 	})
@@ -81,21 +81,21 @@ func TestUplinkPassesTheHostsOwnTraffic(t *testing.T) {
 		frame("host"),
 		ipv4,
 		inside[:14+39],                // an IPv6 header one byte short
-		tagged(inside, 0x8100, 5),     // a VLAN of the host
+		tagged(inside, 0x8100, 5),     // a VLAN that belongs to the host
 		tagged(inside, 0x88a8, 0x800), // a provider VLAN, with only the highest bit of the ID
 	}
 	w.send(t, passed...)
 	wantCounters(t, p, Counters{Passed: 5})
 
-	stop := w.pushOffloaded(t, 0x8100, 5) // the same VLAN, tag outside the frame
+	stop := w.pushOffloaded(t, 0x8100, 5) // the same VLAN, with the tag in the packet's metadata
 	w.send(t, inside)
 	stop()
 	wantCounters(t, p, Counters{Passed: 6})
 	seen := 0
 	testnet.Eventually(t, patience, "passed frames at the stack", func() error {
 		seen += w.stackSaw(t, "host")
-		if seen != 5 { // the short one has no mark
-			return fmt.Errorf("%d of 5", seen)
+		if seen != 5 { // the truncated frame is not counted, because it lacks the marker text
+			return fmt.Errorf("%d of 5 frames have arrived", seen)
 		}
 		return nil
 	})
@@ -108,7 +108,7 @@ func TestUplinkPassesTheHostsOwnTraffic(t *testing.T) {
 
 func TestDriverWithoutMetadataGetsThePlainProgram(t *testing.T) {
 	ns := testnet.New(t, "ifb")
-	ns.IP(t, "link add d0 type ifb") // its driver has no metadata functions
+	ns.IP(t, "link add d0 type ifb") // the ifb driver has no XDP metadata functions
 	o := AttachOptions{IfIndex: ns.Link(t, "d0").Attrs().Index, Queues: 1, Name: "d0"}
 	ns.Run(t, func() {
 		objs, err := load(&o, nil)
@@ -124,7 +124,7 @@ func TestDriverWithoutMetadataGetsThePlainProgram(t *testing.T) {
 
 func TestDriverWithoutXDPIsRefused(t *testing.T) {
 	ns, dir := testnet.New(t, "ifb"), testnet.BPFFS(t)
-	ns.IP(t, "link add d0 type ifb") // its driver has no XDP
+	ns.IP(t, "link add d0 type ifb") // the ifb driver has no native XDP
 	o := AttachOptions{IfIndex: ns.Link(t, "d0").Attrs().Index, Queues: 1, PinDir: dir, Name: "d0"}
 	ns.Run(t, func() {
 		if _, err := Attach(o); !errors.Is(err, ErrNotNative) || !strings.Contains(err.Error(), "d0") {
@@ -155,7 +155,7 @@ func TestOptionsAreChecked(t *testing.T) {
 			o := good
 			spoil(&o)
 			if _, err := Attach(o); err == nil {
-				t.Errorf("accepted %+v", o)
+				t.Errorf("Attach accepted the invalid options %+v", o)
 			}
 		})
 	}

@@ -39,7 +39,7 @@ func TestEnsureBPFFSMountsOnce(t *testing.T) {
 		t.Errorf("%s in a bpffs: %v, %v", below, in, err)
 	}
 	if n := mountsOn(t, below); n != 0 {
-		t.Errorf("%d mounts on %s, want none: it is in one", n, below)
+		t.Errorf("%d mounts on %s, want none because it is inside a bpffs", n, below)
 	}
 	if err := unix.Unmount(dir, 0); err != nil {
 		t.Error(err)
@@ -61,7 +61,8 @@ func mountsOn(t *testing.T, dir string) (n int) {
 	return n
 }
 
-// What `ip netns exec` does to its command.
+// EnsureBPFFS refuses to mount in a temporary mount namespace, such as `ip netns exec` creates. The pins would vanish
+// with that namespace.
 func TestEnsureBPFFSRefusesAPassingMountNamespace(t *testing.T) {
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "unshare")
@@ -72,7 +73,7 @@ func TestEnsureBPFFSRefusesAPassingMountNamespace(t *testing.T) {
 	mounted := testnet.BPFFS(t)
 	for dir, want := range map[string]string{
 		t.TempDir(): ErrMountNamespace.Error(),
-		mounted:     "fine", // mounted outside, and seen here
+		mounted:     "fine", // this bpffs was mounted outside the namespace, and is visible in it
 	} {
 		cmd := exec.Command("unshare", "--mount", self)
 		cmd.Env = append(os.Environ(), ensureEnv+"="+dir)

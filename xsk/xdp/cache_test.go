@@ -8,8 +8,8 @@ import (
 	"github.com/cilium/ebpf/asm"
 )
 
-// A restart loads one program to compare, no matter what the number of ports; where
-// something differs it loads again and exchanges.
+// After a restart, the agent loads only one program to compare with the running ones, regardless of the number of
+// ports. It loads another only to replace a program that differs.
 func TestCacheSparesLoads(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	o := w.options(Workload)
@@ -20,30 +20,30 @@ func TestCacheSparesLoads(t *testing.T) {
 	if err := o.Cache.Warm(); err != nil {
 		t.Fatal(err)
 	}
-	second := w.attach(t, o) // knows nothing: loads one
+	second := w.attach(t, o) // the cache is empty, so this loads one program
 	if len(o.Cache.known) != 1 {
 		t.Fatalf("known: %v", o.Cache.known)
 	}
-	// From here on the kernel would refuse anything that is loaded.
+	// Make the cached programs invalid, so that any further load fails.
 	for _, p := range o.Cache.spec.Programs {
 		p.Instructions = asm.Instructions{asm.LoadMem(asm.R0, asm.R1, 4096, asm.DWord), asm.Return()}
 	}
 	third := w.attach(t, o)
 	for _, p := range []*Program{second, third} {
 		if l, id := ids(t, p); l != l1 || id != p1 || !p.Reused() {
-			t.Errorf("link %d -> %d, program %d -> %d", l1, l, p1, id)
+			t.Errorf("link %d -> %d, program %d -> %d; want both reused", l1, l, p1, id)
 		}
 	}
 	o.Queues += 4
 	if _, err := w.try(o); err == nil {
-		t.Error("more queues than the map has slots: nothing was loaded")
+		t.Error("Attach loaded no program although there are more queues than map slots")
 	}
 	o.Queues -= 4
 	for name := range o.Cache.known {
 		o.Cache.known[name] = identity{tag: "another"}
 	}
 	if _, err := w.try(o); err == nil {
-		t.Error("the program is not the one known: nothing was loaded")
+		t.Error("Attach loaded no program although the running one differs from the cached one")
 	}
 	o.Cache = NewCache()
 	o.Queues += 4

@@ -17,7 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// startChild runs a process that attaches, and returns how to SIGKILL it.
+// startChild starts a process that attaches the XDP program. It returns a function that kills the process with
+// SIGKILL.
 func (w *wire) startChild(t *testing.T, order childOrder) (kill func()) {
 	t.Helper()
 	env, err := json.Marshal(order)
@@ -47,7 +48,7 @@ func (w *wire) startChild(t *testing.T, order childOrder) (kill func()) {
 	}
 	t.Cleanup(kill)
 	if line, _ := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
-		t.Fatalf("child says %q", line)
+		t.Fatalf("the child printed %q, want ready", line)
 	}
 	return kill
 }
@@ -76,8 +77,7 @@ func TestDeathOfTheProcessOpensNothing(t *testing.T) {
 	}
 }
 
-// pinnedCounters waits until the pinned program, no matter who attached it, has seen
-// at least n frames.
+// pinnedCounters waits until the pinned program has seen at least n frames, and returns its counters.
 func (w *wire) pinnedCounters(t *testing.T, n uint64) (c Counters) {
 	t.Helper()
 	dir, err := pinDirName(portDev)
@@ -92,14 +92,14 @@ func (w *wire) pinnedCounters(t *testing.T, n uint64) (c Counters) {
 	testnet.Eventually(t, patience, "frames in the pinned program", func() (err error) {
 		c, err = readCounters(m)
 		if err == nil && seen(c) < n {
-			err = fmt.Errorf("%d of %d", seen(c), n)
+			err = fmt.Errorf("the program has seen %d of %d frames", seen(c), n)
 		}
 		return err
 	})
 	return c
 }
 
-// The control of the test above: what it looks for can happen.
+// Without a pin, frames leak to the host's stack when the process dies. This shows that the test above can fail.
 func TestControlDeathWithoutPinLeaks(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	kill := w.startChild(t, childOrder{Options: w.options(Workload), Unpin: true})
@@ -108,7 +108,7 @@ func TestControlDeathWithoutPinLeaks(t *testing.T) {
 	testnet.Eventually(t, patience, "a frame leaks to the stack", func() error {
 		w.send(t, frame("secret"))
 		if w.stackSaw(t, "secret") == 0 {
-			return errors.New("none yet")
+			return errors.New("no frame has arrived yet")
 		}
 		return nil
 	})

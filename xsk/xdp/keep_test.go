@@ -16,7 +16,7 @@ import (
 	"github.com/cilium/ebpf/link"
 )
 
-// inodes are those of a pin directory's files: a pin made again has another.
+// inodes returns the inode numbers of the files in a pin directory. A recreated pin has a new number.
 func inodes(t *testing.T, dir string) map[string]uint64 {
 	t.Helper()
 	m := map[string]uint64{}
@@ -30,7 +30,8 @@ func inodes(t *testing.T, dir string) map[string]uint64 {
 	return m
 }
 
-// keep runs Keep and wants it to repair exactly this, and nothing the next time.
+// keep calls Keep twice. It fails the test unless the first call repairs exactly the items in "want", and the second
+// nothing.
 func (w *wire) keep(t *testing.T, p *Program, want ...string) {
 	t.Helper()
 	for _, want := range [][]string{want, nil} {
@@ -60,9 +61,9 @@ func TestKeepMakesMissingPinsAgain(t *testing.T) {
 			before := inodes(t, p.dir)
 			w.keep(t, p)
 			if after := inodes(t, p.dir); fmt.Sprint(after) != fmt.Sprint(before) {
-				t.Errorf("nothing was wrong, yet the pins are others: %v, were %v", after, before)
+				t.Errorf("Keep recreated intact pins: the inodes are %v, and were %v", after, before)
 			}
-			// Twice each: the handle must not believe in its earlier pin.
+			// Remove each pin twice, so that Keep cannot rely on its memory of having pinned the object.
 			for range 2 {
 				for i, file := range []string{pinProgram, pinXSKs, pinCounters, pinLink} {
 					if err := os.Remove(filepath.Join(p.dir, file)); err != nil {
@@ -75,7 +76,7 @@ func TestKeepMakesMissingPinsAgain(t *testing.T) {
 				}
 				w.keep(t, p, all...)
 			}
-			// What is pinned holds what runs: a fresh process takes it over.
+			// The recreated pins refer to the running link and program, so a new process reuses them.
 			if err := p.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -87,7 +88,7 @@ func TestKeepMakesMissingPinsAgain(t *testing.T) {
 	}
 }
 
-// A restart with the same state writes nothing.
+// A restart with the same options does not recreate any pin.
 func TestSameProgramKeepsItsPins(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	p := w.attach(t, w.options(Workload))
@@ -96,14 +97,14 @@ func TestSameProgramKeepsItsPins(t *testing.T) {
 		t.Fatal(err)
 	}
 	if after := inodes(t, w.attach(t, w.options(Workload)).dir); fmt.Sprint(after) != fmt.Sprint(before) {
-		t.Errorf("pins %v, were %v", after, before)
+		t.Errorf("the pins' inodes are %v, want the unchanged %v", after, before)
 	}
 }
 
 func TestKeepPutsOurProgramBack(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	p := w.attach(t, w.options(Workload))
-	o := w.options(Uplink) // passes all but frames for a locator
+	o := w.options(Uplink) // the uplink program passes all frames except those to the locator
 	o.Locator = netip.MustParsePrefix("2001:db8:0:1::/64")
 	var opening *objects
 	w.hostNS.Run(t, func() {
@@ -157,7 +158,7 @@ func TestKeepSaysThatTheLinkIsLost(t *testing.T) {
 		t.Error("a detached program counts as running")
 	}
 	if _, err := p.Keep(); !errors.Is(err, ErrLost) {
-		t.Errorf("after a forced detach: %v", err)
+		t.Errorf("Keep after a forced detach: got %v, want ErrLost", err)
 	}
 	if err := p.Close(); err != nil {
 		t.Fatal(err)
@@ -166,11 +167,11 @@ func TestKeepSaysThatTheLinkIsLost(t *testing.T) {
 	w.keep(t, p)
 	w.hostNS.IP(t, "link delete "+portDev)
 	if _, err := p.Keep(); !errors.Is(err, ErrLost) {
-		t.Errorf("after the device went: %v", err)
+		t.Errorf("Keep after the device was deleted: got %v, want ErrLost", err)
 	}
 }
 
-// Another owner's link in the place of our pin is not ours to remove.
+// If another owner's link is pinned at picot's path, Keep must not remove that pin.
 func TestKeepLeavesAnotherLinksPin(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	p := w.attach(t, w.options(Workload))
@@ -183,7 +184,7 @@ func TestKeepLeavesAnotherLinksPin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := p.Keep(); !errors.Is(err, ErrPinBusy) {
-		t.Errorf("keep over another link's pin: %v", err)
+		t.Errorf("Keep over another link's pin: got %v, want ErrPinBusy", err)
 	}
 }
 

@@ -17,12 +17,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// older is what another build pinned: a workload program of some name that uses
-// maps of some layouts.
+// older describes the workload program that another version of picot has pinned: its name and the layout of its maps.
 type older struct {
 	program string
 	maps    []ebpf.MapSpec
-	untyped bool // loaded without the attach type, as before it had a meaning
+	untyped bool // load the program without an expected attach type, as early versions did
 }
 
 var (
@@ -35,7 +34,7 @@ func with(m ebpf.MapSpec, change func(*ebpf.MapSpec)) ebpf.MapSpec {
 	return m
 }
 
-// load loads it: it touches its maps and drops every frame.
+// load loads the program, which refers to each of its maps and drops every frame.
 func (o older) load(t *testing.T) (*ebpf.Program, []*ebpf.Map) {
 	t.Helper()
 	var code asm.Instructions
@@ -64,7 +63,7 @@ func (o older) load(t *testing.T) (*ebpf.Program, []*ebpf.Map) {
 	return p, maps
 }
 
-// plant attaches it to the port and pins its link and maps at these paths.
+// plant attaches the program o to the port, and pins its link and maps at the given paths.
 func (w *wire) plant(t *testing.T, o older, linkAt string, mapsAt ...string) (linkID link.ID) {
 	t.Helper()
 	program, maps := o.load(t)
@@ -97,7 +96,7 @@ func (w *wire) pin(t *testing.T, o interface{ Pin(string) error }, at string) {
 	}
 }
 
-// pinMap pins a map that no one uses.
+// pinMap pins a map that no program uses.
 func (w *wire) pinMap(t *testing.T, name, at string) {
 	t.Helper()
 	m, err := ebpf.NewMap(&ebpf.MapSpec{Name: name, Type: ebpf.Hash, KeySize: 8, ValueSize: 16, MaxEntries: 3})
@@ -127,7 +126,7 @@ func (w *wire) pinForeignLink(t *testing.T, at string) {
 
 const portDir = "port%2e7"
 
-// files are all paths below the pin directory but the directories.
+// files returns the paths of all files below the pin directory, without the directories.
 func (w *wire) files(t *testing.T) (files []string) {
 	t.Helper()
 	err := filepath.WalkDir(w.pinDir, func(path string, d fs.DirEntry, err error) error {
@@ -146,7 +145,7 @@ func (w *wire) files(t *testing.T) (files []string) {
 	return files
 }
 
-// sweep removes every pin but the port's, as an agent does.
+// sweep removes every pin except the port's, as the agent does.
 func (w *wire) sweep(t *testing.T) {
 	t.Helper()
 	pins, err := List(w.pinDir)
@@ -158,7 +157,7 @@ func (w *wire) sweep(t *testing.T) {
 			continue
 		}
 		if pin.Alive {
-			t.Errorf("%+v lives", pin)
+			t.Errorf("the leftover pin %+v is still attached", pin)
 		}
 		if err := pin.Remove(); err != nil {
 			t.Errorf("%+v: %v", pin, err)
@@ -166,18 +165,17 @@ func (w *wire) sweep(t *testing.T) {
 	}
 }
 
-// What other builds left on the port and in the pin directory is taken over where
-// it can be, by exchanging the program inside the same link, and else makes way;
-// nothing of it is left but what is another owner's.
+// Attach takes over the pins that another version of picot has left. If possible, it replaces the program inside the
+// existing link; otherwise it creates a new link. Afterwards no old pin remains, except those of other owners.
 func TestLeftoversOfOtherBuilds(t *testing.T) {
 	xsks, counters := portDir+"/"+pinXSKs, portDir+"/"+pinCounters
 	whole := []ebpf.MapSpec{goodXSKs, goodCounters}
 	for name, c := range map[string]struct {
 		plant func(*testing.T, *wire)
-		of    *older // on the device
+		of    *older // the old program that is attached to the device
 		maps  []string
-		left  []string // of others
-		fresh bool     // another link: this one cannot be exchanged
+		left  []string // the files of other owners, which must remain
+		fresh bool     // true if Attach must create a new link
 	}{
 		"other counters: fewer":       {of: &older{program: "picot_work_tag", maps: []ebpf.MapSpec{goodXSKs, with(goodCounters, func(m *ebpf.MapSpec) { m.MaxEntries = 3 })}}, maps: []string{xsks, counters}},
 		"other counters: wider":       {of: &older{program: "picot_work_tag", maps: []ebpf.MapSpec{goodXSKs, with(goodCounters, func(m *ebpf.MapSpec) { m.ValueSize = 16 })}}, maps: []string{xsks, counters}},
@@ -199,8 +197,8 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 			w.pinMap(t, "picot_old", "v0/gone1/xsks")
 			testnet.Must(t, os.Symlink("nowhere", filepath.Join(w.pinDir, portDir, pinCounters)))
 		}},
-		"map in the link's place": {fresh: true, plant: func(t *testing.T, w *wire) { w.pinMap(t, "someones", portDir+"/"+pinLink) }},
-		"map in the directory's":  {fresh: true, plant: func(t *testing.T, w *wire) { w.pinMap(t, "someones", portDir) }},
+		"map at the link's path":      {fresh: true, plant: func(t *testing.T, w *wire) { w.pinMap(t, "someones", portDir+"/"+pinLink) }},
+		"map at the directory's path": {fresh: true, plant: func(t *testing.T, w *wire) { w.pinMap(t, "someones", portDir) }},
 		"symbolic link to another directory": {fresh: true, plant: func(t *testing.T, w *wire) {
 			mkdir(t, w, "elsewhere")
 			w.pinMap(t, "someones", "elsewhere/theirs")
@@ -208,7 +206,7 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, left: []string{"elsewhere/theirs"}},
-		"things of others": {fresh: true, plant: func(t *testing.T, w *wire) {
+		"pins of other owners": {fresh: true, plant: func(t *testing.T, w *wire) {
 			w.pinMap(t, "someones", portDir+"/theirs")
 			w.pinMap(t, "picot_old", portDir+"/ours")
 			w.pinMap(t, "someones", "theirs/map")
@@ -229,7 +227,7 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 			}
 			p := w.attach(t, w.options(Workload))
 			if id, _ := ids(t, p); (!c.fresh && link.ID(id) != before) || p.Reused() == c.fresh {
-				t.Errorf("link %d -> %d, reused %v", before, id, p.Reused())
+				t.Errorf("link %d -> %d, reused %v; want a new link only if the old one is unusable", before, id, p.Reused())
 			}
 			w.sweep(t)
 			want := map[string]bool{}
@@ -250,7 +248,7 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 			}
 			w.keep(t, p)
 			w.forwards(t, p)
-			// The next life finds nothing to change.
+			// After another restart, Attach keeps the same link and program.
 			l1, prog1 := ids(t, p)
 			next := w.attach(t, w.options(Workload))
 			if l2, prog2 := ids(t, next); l1 != l2 || prog1 != prog2 {
@@ -269,7 +267,7 @@ func mkdir(t *testing.T, w *wire, at ...string) {
 	}
 }
 
-// forwards wants frames of the port in a socket and its counters right.
+// forwards fails the test unless the port's frames reach an AF_XDP socket and the program counts them.
 func (w *wire) forwards(t *testing.T, p *Program) {
 	t.Helper()
 	before, err := p.Counters()
@@ -309,7 +307,7 @@ func TestForeignLinkInOurPlaceIsLeftAlone(t *testing.T) {
 				}
 			}
 			if files := w.files(t); len(files) != 1 || files[0] != at {
-				t.Errorf("files %q", files)
+				t.Errorf("the pin directory has the files %q, want only the foreign pin", files)
 			}
 			testnet.Eventually(t, patience, "the foreign program is on its device", func() error {
 				return w.hostNS.Do(func() error {
@@ -324,7 +322,7 @@ func TestForeignLinkInOurPlaceIsLeftAlone(t *testing.T) {
 	}
 }
 
-// So is a link of another kind, which may be at work anywhere.
+// A pinned BPF link that is not an XDP link is also left alone, because another program may depend on it.
 func TestLinkOfAnotherKindInOurPlaceIsLeftAlone(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{
@@ -346,23 +344,23 @@ func TestLinkOfAnotherKindInOurPlaceIsLeftAlone(t *testing.T) {
 		t.Errorf("attach: %v", err)
 	}
 	if pins, err := List(w.pinDir); len(pins) > 0 || err != nil {
-		t.Errorf("pins %+v, %v", pins, err)
+		t.Errorf("List = %+v, %v; want no pin", pins, err)
 	}
 	if files := w.files(t); len(files) != 1 {
-		t.Errorf("files %q", files)
+		t.Errorf("the pin directory has the files %q, want only the foreign pin", files)
 	}
 }
 
-// A program of an older build that the kernel does not exchange is said to be so.
+// If the kernel refuses to replace the program of an older version, Attach returns an error that says so.
 func TestProgramThatCannotBeExchanged(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	w.plant(t, older{program: "picot_work_tag", untyped: true}, portDir+"/"+pinLink)
 	if _, err := w.try(w.options(Workload)); !errors.Is(err, ErrExchange) {
-		t.Fatalf("attach: %v", err)
+		t.Fatalf("Attach returned the wrong error: %v", err)
 	}
 	pins, err := List(w.pinDir)
 	if err != nil || len(pins) != 1 || !pins[0].Alive {
-		t.Fatalf("pins %+v, %v", pins, err)
+		t.Fatalf("List = %+v, %v; want one live pin", pins, err)
 	}
 	if err := pins[0].Remove(); err != nil {
 		t.Fatal(err)

@@ -14,16 +14,17 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// childEnv makes the test binary a process that attaches, reports it, and waits to
-// be killed.
+// childEnv is the environment variable that makes the test binary attach a program, print "ready", and wait to be
+// killed.
 const childEnv = "PICOT_XDP_TEST_CHILD"
 
-// ensureEnv makes it a process that reports what EnsureBPFFS reports about a directory.
+// ensureEnv is the environment variable that makes the test binary call EnsureBPFFS on a directory and print the
+// result.
 const ensureEnv = "PICOT_XDP_TEST_ENSURE"
 
 type childOrder struct {
 	Options AttachOptions
-	Unpin   bool // hold the link by its descriptor only
+	Unpin   bool // remove the pins, so that only the process's descriptor holds the link
 	Socket  bool // put an AF_XDP socket into slot 0
 }
 
@@ -71,7 +72,7 @@ func child(order string) error {
 	}
 }
 
-// removePins removes a pin directory, its link as it lives.
+// removePins deletes a pin directory. It does not detach the link.
 func removePins(dir string) error {
 	var errs []error
 	for _, file := range pinFiles {

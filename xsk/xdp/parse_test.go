@@ -15,7 +15,7 @@ func TestLocatorWords(t *testing.T) {
 		{"2001:db8::/32", "2001:db8:1::", "2001:db9::"},
 		{"2001:db8:0:2::/63", "2001:db8:0:3::", "2001:db8:0:4::"},
 		{"2001:db8:0:1::/64", "2001:db8:0:1::", "2001:db8::"},
-		{"2001:db8:0:1:2::3/64", "2001:db8:0:1::", "2001:db8:0:2::"}, // host bits set
+		{"2001:db8:0:1:2::3/64", "2001:db8:0:1::", "2001:db8:0:2::"}, // a locator with host bits set
 	} {
 		prefix, mask := locatorWords(netip.MustParsePrefix(tc.locator))
 		word := func(s string) uint64 {
@@ -38,7 +38,7 @@ func FuzzPinName(f *testing.F) {
 			return
 		}
 		if strings.ContainsAny(dir, "./") || pinUnescape.Replace(dir) != name {
-			t.Errorf("%q -> %q -> %q", name, dir, pinUnescape.Replace(dir))
+			t.Errorf("the name %q is escaped as %q and unescaped as %q; want no dot or slash, and the same name back", name, dir, pinUnescape.Replace(dir))
 		}
 	})
 }

@@ -44,8 +44,8 @@ func TestReuseKeepsLinkProgramAndCounters(t *testing.T) {
 	wantCounters(t, second, Counters{DroppedEmpty: 3})
 }
 
-// A changed locator or more queues exchange the program inside the link; no
-// frame passes in between.
+// If the locator changes or the device gets more queues, Attach replaces the program inside the existing link. No
+// frame bypasses XDP in between.
 func TestChangeExchangesTheProgramWithoutAGap(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	o := w.options(Uplink)
@@ -67,15 +67,14 @@ func TestChangeExchangesTheProgramWithoutAGap(t *testing.T) {
 	if l3, _ := ids(t, third); l3 != l1 || third.slots != 16 {
 		t.Errorf("link %d -> %d, %d slots; want the same link, 16 slots", l1, l3, third.slots)
 	}
-	o.Queues = 2 // fewer fit into what is there
+	o.Queues = 2 // fewer queues fit into the existing map
 	fourth := w.attach(t, o)
 	if l4, p4 := ids(t, fourth); l4 != l1 || fourth.slots != 16 {
 		t.Errorf("link %d -> %d, program %d, %d slots; want the same link, 16 slots", l1, l4, p4, fourth.slots)
 	}
 }
 
-// A planned upgrade: the sockets stay in the map while the program under it
-// is taken over, or exchanged.
+// In a planned upgrade, the sockets stay in the XSKMAP, whether the new process reuses the program or replaces it.
 func TestSocketsStayWhileTheProgramIsTakenOver(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	o := w.options(Uplink)
@@ -100,7 +99,7 @@ func TestAttachWantsABPFFS(t *testing.T) {
 	o := w.options(Workload)
 	o.PinDir = t.TempDir()
 	if _, err := w.try(o); !errors.Is(err, ErrNotBPFFS) {
-		t.Errorf("attach with a pin directory on disk: %v", err)
+		t.Errorf("Attach with a pin directory on disk: got %v, want ErrNotBPFFS", err)
 	}
 }
 
@@ -110,7 +109,7 @@ func TestWorkloadStaysShutWhileProgramsAreExchanged(t *testing.T) {
 	p := w.attach(t, o)
 	stop := w.stream(t, frame("shut"))
 	for range 30 {
-		o.Queues++ // more slots: another map, another program
+		o.Queues++ // more queues need a new map, and so a new program
 		c, err := p.Counters()
 		if err != nil {
 			t.Fatal(err)
@@ -142,10 +141,10 @@ func TestStalePinOfARecreatedDevice(t *testing.T) {
 		t.Fatalf("pins of a deleted device: %+v, %v", pins, err)
 	}
 	if _, err := w.try(w.options(Workload)); !errors.Is(err, ErrNoDevice) {
-		t.Errorf("attach to a deleted device: %v", err)
+		t.Errorf("Attach to a deleted device: got %v, want ErrNoDevice", err)
 	}
 
-	// Same name and, as after a reboot of a pod, the very same index.
+	// Recreate the device with the same name and index, as can happen when a pod restarts.
 	w.hostNS.IP(t, fmt.Sprintf("link add %s index %d type veth peer name %s netns %s", portDev, index, podDev, w.podNS.Name))
 	w.podNS.Up(t, podDev)
 	w.hostNS.Up(t, portDev)
@@ -164,7 +163,7 @@ func TestStalePinOfARecreatedDevice(t *testing.T) {
 	if n := w.stackSaw(t, "again"); n != 0 {
 		t.Errorf("%d frames reached the stack", n)
 	}
-	// The old handle is harmless.
+	// Closing the handle of the old device must not affect the new one.
 	if err := first.Close(); err != nil {
 		t.Error(err)
 	}
@@ -191,20 +190,20 @@ func TestForeignProgramIsLeftAlone(t *testing.T) {
 	o := w.options(Workload)
 	_, err = w.try(o)
 	if !errors.Is(err, ErrForeignProgram) {
-		t.Fatalf("attach over a foreign program: %v", err)
+		t.Fatalf("Attach over a foreign program: got %v, want ErrForeignProgram", err)
 	}
 	t.Log(err)
 	w.send(t, frame("theirs"))
 	testnet.Eventually(t, patience, "the foreign program still passes frames", func() error {
 		if w.stackSaw(t, "theirs") == 0 {
-			return errors.New("none yet")
+			return errors.New("no frame has arrived yet")
 		}
 		return nil
 	})
 	if info, err := l.Info(); err != nil || int(info.XDP().Ifindex) != w.port {
 		t.Errorf("foreign link after the attempt: %+v, %v", info, err)
 	}
-	// Nor is its pin touched, if it happens to stand where ours would.
+	// Attach also leaves the foreign link's pin alone, even if it is at the path that picot would use.
 	dir := filepath.Join(w.pinDir, "theirs")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -214,13 +213,13 @@ func TestForeignProgramIsLeftAlone(t *testing.T) {
 	}
 	o.Name = "theirs"
 	if _, err := w.try(o); !errors.Is(err, ErrForeignProgram) {
-		t.Errorf("attach over a foreign pin: %v", err)
+		t.Errorf("Attach over a foreign pin: got %v, want ErrForeignProgram", err)
 	}
 	if pins, err := List(w.pinDir); err != nil || len(pins) != 0 {
 		t.Errorf("listed a foreign pin: %+v, %v", pins, err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, pinLink)); err != nil {
-		t.Errorf("foreign pin: %v", err)
+		t.Errorf("the foreign pin is gone: %v", err)
 	}
 }
 
@@ -231,9 +230,9 @@ func TestPinOfAnotherLiveDeviceIsKept(t *testing.T) {
 	o := w.options(Workload)
 	o.IfIndex = w.hostNS.Link(t, "other").Attrs().Index
 	if _, err := w.try(o); !errors.Is(err, ErrPinBusy) {
-		t.Errorf("attach another device under the same name: %v", err)
+		t.Errorf("attach another device under the same name: got %v, want ErrPinBusy", err)
 	}
-	// The same index in another namespace is another device.
+	// A device with the same index in another network namespace is a different device.
 	elsewhere := testnet.New(t, "elsewhere")
 	elsewhere.IP(t, fmt.Sprintf("link add twin index %d type ifb", w.port))
 	err := elsewhere.Do(func() error {
@@ -241,7 +240,7 @@ func TestPinOfAnotherLiveDeviceIsKept(t *testing.T) {
 		return err
 	})
 	if !errors.Is(err, ErrPinBusy) {
-		t.Errorf("attach the same index of another namespace: %v", err)
+		t.Errorf("attach the same index of another namespace: got %v, want ErrPinBusy", err)
 	}
 	w.send(t, frame("kept"))
 	wantCounters(t, p, Counters{DroppedEmpty: 1})
@@ -270,7 +269,7 @@ func TestDetachAndRemoveLeaveNothing(t *testing.T) {
 	if err := pins[0].Remove(); err != nil {
 		t.Fatal(err)
 	}
-	// A process that died between pinning the maps and the link leaves this.
+	// Simulate a process that died after it pinned the maps, and before it pinned the link.
 	p = w.attach(t, w.options(Workload))
 	if err := removeFile(filepath.Join(p.dir, pinLink)); err != nil {
 		t.Fatal(err)
@@ -291,15 +290,15 @@ func TestDetachAndRemoveLeaveNothing(t *testing.T) {
 	w.wantNoProgram(t)
 }
 
-// wantNoProgram waits until the port has no program: the kernel detaches a
-// little after the last reference to a link.
+// wantNoProgram waits until the port has no XDP program. The kernel detaches it shortly after the last reference to
+// its link is closed.
 func (w *wire) wantNoProgram(t *testing.T) {
 	t.Helper()
 	testnet.Eventually(t, patience, "device without a program", func() error {
 		return w.hostNS.Do(func() error {
 			d, err := queryDevice(w.port)
 			if err == nil && len(d.programs) != 0 {
-				err = fmt.Errorf("runs %v", d.programs)
+				err = fmt.Errorf("the device still runs the programs %v", d.programs)
 			}
 			return err
 		})

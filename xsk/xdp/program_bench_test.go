@@ -11,8 +11,9 @@ import (
 	"picot.dev/picot/bench/gen"
 )
 
-// BenchmarkProgram: a frame through the source, the veth and the program to the
-// empty slot's drop, on one core; the two differ by the question for a tag.
+// BenchmarkProgram measures a frame from the sender through the veth to the XDP program, which drops it because no
+// socket is attached. All runs on one core. The two cases differ in whether the program asks the driver for a VLAN
+// tag.
 func BenchmarkProgram(b *testing.B) {
 	for _, tags := range []bool{true, false} {
 		name := programName(Workload, tags)

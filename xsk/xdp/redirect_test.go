@@ -17,14 +17,14 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// socket is an AF_XDP socket in one slot, with all its frames in the fill ring.
+// socket is an AF_XDP socket in one slot of the XSKMAP. All its buffers are in the fill ring.
 type socket struct {
 	mem    *xsk.Memory
 	sock   *xsk.Socket
 	closed bool
 }
 
-// openSocket must run in the device's network namespace.
+// openSocket opens an AF_XDP socket on a queue. Call it in the device's network namespace.
 func openSocket(p *Program, ifindex, queue int) (*socket, error) {
 	mem, err := xsk.NewMemory(xsk.MemoryOptions{Shards: 1, ChunksPerShard: 512})
 	if err != nil {
@@ -74,7 +74,7 @@ func (w *wire) open(t *testing.T, p *Program, queue int) *socket {
 	return s
 }
 
-// receive waits for n frames; those of several buffers are put together.
+// receive waits for n frames, and returns them. It joins the buffers of a multi-buffer frame.
 func (s *socket) receive(t *testing.T, n int) [][]byte {
 	t.Helper()
 	var frames [][]byte
@@ -89,7 +89,7 @@ func (s *socket) receive(t *testing.T, n int) [][]byte {
 			}
 		}
 		if len(frames) < n {
-			return fmt.Errorf("%d of %d", len(frames), n)
+			return fmt.Errorf("%d of %d frames have arrived", len(frames), n)
 		}
 		return nil
 	})
@@ -119,7 +119,7 @@ func TestWorkloadRedirectsToTheSlot(t *testing.T) {
 	}
 	w.send(t, frame("frame"))
 	wantCounters(t, p, Counters{Redirected: 21, DroppedEmpty: 5})
-	// A closed socket leaves its slot empty.
+	// When a socket is closed, the kernel removes it from the XSKMAP, and the program drops the queue's frames.
 	if err := s.close(); err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func TestWorkloadRedirectsToTheSlot(t *testing.T) {
 	}
 	for _, queue := range []int{-1, p.slots} {
 		if err := p.SetSocket(queue, 0); err == nil {
-			t.Errorf("queue %d accepted", queue)
+			t.Errorf("SetSocket accepted the invalid queue %d", queue)
 		}
 	}
 	if err := p.SetSocket(1, w.sender); err == nil {
@@ -138,7 +138,7 @@ func TestWorkloadRedirectsToTheSlot(t *testing.T) {
 	}
 }
 
-// A queue whose own slot is empty drops, no matter what the other slots hold.
+// The program drops a frame if its receive queue has no socket in the XSKMAP, even if other queues have one.
 func TestSlotIsThatOfTheReceiveQueue(t *testing.T) {
 	w := newWire(t, 1500, 4)
 	p := w.attach(t, w.options(Workload))
@@ -170,8 +170,8 @@ func TestUplinkRedirectsTheLocatorToTheSlot(t *testing.T) {
 	wantCounters(t, p, Counters{Redirected: 1, Passed: 2})
 }
 
-// A tag with VLAN ID 0 says only a priority: the frame is the underlay's, and the
-// socket gets it untagged. Any other tag is a VLAN of the host.
+// A tag with VLAN ID 0 carries only a priority. Such a frame belongs to the underlay, and the socket gets it without
+// the tag. A frame with any other VLAN ID belongs to the host.
 func TestUplinkTakesPriorityTaggedFrames(t *testing.T) {
 	locator := netip.MustParsePrefix("2001:db8:0:1::/64")
 	inside := ipv6Frame(netip.MustParseAddr("2001:db8:0:1:d20::1"), "inside")
@@ -179,7 +179,7 @@ func TestUplinkTakesPriorityTaggedFrames(t *testing.T) {
 	for _, tc := range []struct {
 		name      string
 		sent      []byte
-		tpid, tci uint16 // of the tag outside the frame; 0: none
+		tpid, tci uint16 // the offloaded VLAN tag in the packet's metadata; 0 means none
 		taken     bool
 	}{
 		{"in the frame", tagged(inside, 0x8100, 0), 0, 0, true},
@@ -197,7 +197,7 @@ func TestUplinkTakesPriorityTaggedFrames(t *testing.T) {
 	} {
 		for _, plain := range []bool{false, true} {
 			if plain && tc.tpid != 0 {
-				continue // the _plain program cannot read a tag outside the frame
+				continue // the _plain program cannot read an offloaded VLAN tag
 			}
 			t.Run(fmt.Sprintf("%s/plain=%t", tc.name, plain), func(t *testing.T) {
 				w := newWire(t, 1500, 1)
@@ -286,15 +286,15 @@ func TestInlineVLANTagsPassUnchanged(t *testing.T) {
 	if !bytes.Equal(got[0], one) || !bytes.Equal(got[1], two) {
 		t.Errorf("got %x and %x", got[0], got[1])
 	}
-	// The sending kernel or the veth may have moved a tag outside the frame;
-	// then it was put back. Either way the frame is whole.
+	// The sending kernel or the veth may have moved a tag into the packet's metadata. The program then inserts it
+	// again, so both frames are redirected without an error.
 	if c, err := p.Counters(); err != nil || c.Redirected != 2 || c.Errors != 0 {
-		t.Errorf("counters %+v, %v", c, err)
+		t.Errorf("the counters are %+v, %v; want 2 redirected frames and no error", c, err)
 	}
 }
 
-// The control of the tests above: without re-insertion the frame enters the
-// untagged network.
+// If the program does not insert an offloaded VLAN tag, the frame arrives untagged. This shows that the tests above
+// can fail.
 func TestControlWithoutReinsertionTheTagIsLost(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	o := w.options(Workload)
@@ -320,15 +320,15 @@ func TestControlWithoutReinsertionTheTagIsLost(t *testing.T) {
 	}
 }
 
-// Before Linux 6.8 the program cannot see a tag outside the frame. The remedy is to have the sender put the tag into
-// the frame.
+// Before Linux 6.8, the program cannot read an offloaded VLAN tag. The sender must then put the tag into the frame
+// itself.
 func TestPlainProgramNeedsTheTagInTheFrame(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	o := w.options(Workload)
 	o.withoutTags = true
 	p := w.attach(t, o)
 	if p.ReadsTags() {
-		t.Error("reports that it reads tags")
+		t.Error("the plain program reports that it reads offloaded tags")
 	}
 	s := w.open(t, p, 0)
 	stop := w.pushOffloaded(t, 0x8100, 100)

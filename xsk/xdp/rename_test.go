@@ -12,20 +12,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The directory of every node name a cluster may have can be made in a bpffs; no
-// two names have the same one, and one without dots is its own.
+// Every valid node name maps to a directory name that a bpffs accepts. No two nodes get the same directory, and a name
+// without dots is unchanged.
 func TestEveryNodeNameHasADirectory(t *testing.T) {
 	w := newWire(t, 1500, 1)
-	longest := strings.Repeat("a.", 126) + "a" // 253 bytes, RFC 1123's most
+	longest := strings.Repeat("a.", 126) + "a" // 253 bytes, the longest name that RFC 1123 allows
 	seen := map[string]string{}
 	for _, node := range []string{"node1", "ip-10-0-0-1.ec2.internal", "ip-10-0-0-1-ec2-internal", "a.b", "a%2eb", "a%b", longest, longest[:252] + "b", strings.Repeat("n", 253)} {
 		dir := DirName(node)
 		if other, twice := seen[dir]; twice {
-			t.Errorf("%q and %q: %q", node, other, dir)
+			t.Errorf("the nodes %q and %q have the same directory %q", node, other, dir)
 		}
 		seen[dir] = node
 		if !strings.ContainsAny(node, ".%") && dir != node {
-			t.Errorf("%q moved to %q", node, dir)
+			t.Errorf("the name %q without dots became %q, want it unchanged", node, dir)
 		}
 		if err := os.MkdirAll(filepath.Join(w.pinDir, dir), 0o700); err != nil {
 			t.Errorf("%q: %v", node, err)
@@ -33,8 +33,8 @@ func TestEveryNodeNameHasADirectory(t *testing.T) {
 	}
 }
 
-// A node that has another name now keeps its programs: the pins of its devices move,
-// those of another network namespace and those a living agent has locked do not.
+// A renamed node keeps its XDP programs, because MoveHere moves its devices' pins to the new directory. It does not
+// move the pins of another network namespace, or those that a running agent has locked.
 func TestRenamedNodeTakesItsPins(t *testing.T) {
 	for _, locked := range []bool{false, true} {
 		w := newWire(t, 1500, 1)
@@ -57,7 +57,7 @@ func TestRenamedNodeTakesItsPins(t *testing.T) {
 		}
 		w.podNS.Run(t, func() {
 			if from, err := MoveHere(after); err != nil || len(from) > 0 {
-				t.Errorf("from another network namespace: %q, %v", from, err)
+				t.Errorf("MoveHere in another network namespace moved %q, %v; want nothing", from, err)
 			}
 		})
 		if locked {
@@ -69,22 +69,22 @@ func TestRenamedNodeTakesItsPins(t *testing.T) {
 				t.Fatal(err)
 			}
 			if from, err := move(); err != nil || len(from) > 0 {
-				t.Errorf("alongside a living agent: %q, %v", from, err)
+				t.Errorf("MoveHere beside a running agent moved %q, %v; want nothing", from, err)
 			}
 			_ = d.Close()
 			continue
 		}
 		from, err := move()
 		if err != nil || !slices.Equal(from, []string{before}) {
-			t.Fatalf("moved from %q, %v", from, err)
+			t.Fatalf("MoveHere moved pins from %q, %v; want the former directory", from, err)
 		}
 		if _, err := os.Stat(before); !os.IsNotExist(err) {
-			t.Errorf("the former directory: %v", err)
+			t.Errorf("the former directory still exists: %v", err)
 		}
 		o.PinDir = after
 		second := w.attach(t, o)
 		if l, p := ids(t, second); l != link || p != program || !second.Reused() {
-			t.Errorf("link %d -> %d, program %d -> %d", link, l, program, p)
+			t.Errorf("link %d -> %d, program %d -> %d; want both reused", link, l, program, p)
 		}
 		pins, err := List(after)
 		if err != nil || len(pins) != 1 || !pins[0].Alive || pins[0].Name != portDev {

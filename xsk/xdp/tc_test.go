@@ -19,7 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// withEachTCHook runs a test with the kernel's best hook, and with the tc filter that Linux before 6.6 needs.
+// withEachTCHook runs a test twice: with the newest tc hook that the kernel has, and with the tc filter that Linux
+// before 6.6 needs.
 func withEachTCHook(t *testing.T, test func(*testing.T, *wire, AttachOptions)) {
 	for name, withoutTCX := range map[string]bool{"default": false, "clsact": true} {
 		t.Run(name, func(t *testing.T) {
@@ -36,7 +37,8 @@ func withEachTCHook(t *testing.T, test func(*testing.T, *wire, AttachOptions)) {
 // network stack got them too.
 func (w *wire) wantClosed(t *testing.T, when string, closed bool) {
 	t.Helper()
-	// The kernel serves a socket for one EtherType after tc, together with the protocols of its stack.
+	// A packet socket that is bound to one EtherType gets frames after tc, like the host's stack. So it shows whether
+	// frames reach the stack.
 	behind := *w
 	behind.stack = packetSocket(t, w.hostNS, w.port)
 	if err := unix.Bind(behind.stack, &unix.SockaddrLinklayer{Protocol: bits.ReverseBytes16(0x88b5), Ifindex: w.port}); err != nil {
@@ -68,7 +70,7 @@ func (w *wire) onlyPin(t *testing.T) (pin Pin) {
 	w.hostNS.Run(t, func() {
 		pins, err := List(w.pinDir)
 		if err != nil || len(pins) != 1 {
-			t.Fatalf("pins %+v, %v", pins, err)
+			t.Fatalf("List = %+v, %v; want one pin", pins, err)
 		}
 		pin = pins[0]
 	})
@@ -90,7 +92,7 @@ func TestTCProgramClosesThePortUntilItsPinIsRemoved(t *testing.T) {
 
 		w.do(t, func() error { return removePins(first.dir) })
 		if repaired, err := w.tryKeep(first); err != nil || !slices.Equal(repaired, []string{"pin program", "pin link"}) {
-			t.Errorf("Keep repaired %q, %v", repaired, err)
+			t.Errorf("Keep repaired %q, %v; want the pins of the program and the link", repaired, err)
 		}
 		w.do(t, first.Close)
 		w.wantClosed(t, "without a process", true)
@@ -102,12 +104,12 @@ func TestTCProgramClosesThePortUntilItsPinIsRemoved(t *testing.T) {
 		pin := w.onlyPin(t)
 		liveWorkloadPin := pin.Alive && pin.TC && pin.Kind == Workload
 		if !liveWorkloadPin || pin.IfIndex != w.port || pin.ProgramID != first.ID() {
-			t.Errorf("pin %+v", pin)
+			t.Errorf("got the pin %+v, want a live tc pin of the port's program", pin)
 		}
 		w.do(t, pin.Remove)
 		w.wantClosed(t, "removed", false)
 		if _, err := w.tryKeep(second); !errors.Is(err, ErrLost) {
-			t.Errorf("Keep after the removal: %v", err)
+			t.Errorf("Keep after the removal: got %v, want ErrLost", err)
 		}
 		if qdiscs := w.hostNS.Exec(t, "tc", "qdisc", "show", "dev", portDev); strings.Contains(qdiscs, "clsact") {
 			t.Errorf("picot left its qdisc: %s", qdiscs)
@@ -141,21 +143,22 @@ func TestTCPinFollowsItsDeviceAndNodeName(t *testing.T) {
 	})
 }
 
-// A change of the mode needs the caller's decision, and an attempt that cannot succeed changes nothing.
+// Attach does not switch between tc and native XDP by itself. It returns an error, and leaves the running program as
+// it is.
 func TestTCAndXDPDoNotReplaceEachOther(t *testing.T) {
 	withEachTCHook(t, func(t *testing.T, w *wire, o AttachOptions) {
 		native := w.attach(t, w.options(Workload))
 		if _, err := w.try(o); !errors.Is(err, ErrMode) {
-			t.Errorf("tc over native XDP: %v", err)
+			t.Errorf("tc over native XDP: got %v, want ErrMode", err)
 		}
 		w.do(t, native.Detach)
 		w.attach(t, o)
 		if _, err := w.try(w.options(Workload)); !errors.Is(err, ErrMode) {
-			t.Errorf("native XDP over tc: %v", err)
+			t.Errorf("native XDP over tc: got %v, want ErrMode", err)
 		}
 		w.hostNS.Exec(t, "ethtool", "-L", portDev, "rx", "1") // a veth refuses XDP with fewer queues than its peer
 		if _, err := w.try(w.options(Workload)); !errors.Is(err, ErrNotNative) {
-			t.Errorf("native XDP over tc on a device that refuses it: %v", err)
+			t.Errorf("native XDP over tc on a device that refuses it: got %v, want ErrNotNative", err)
 		}
 		w.wantClosed(t, "after the attempts", true)
 	})
@@ -213,7 +216,7 @@ func TestTCFilterLeavesForeignQdiscsAndFilters(t *testing.T) {
 				t.Fatalf("Attach: %v", err)
 			}
 			if err == nil {
-				// A filter outlives its pin, so the next Attach must replace it.
+				// A tc filter stays attached after its pin is removed, so the next Attach must replace it.
 				w.do(t, func() error { return errors.Join(removePins(p.dir), p.Close()) })
 				p = w.attach(t, o)
 				w.wantClosed(t, "attached", true)

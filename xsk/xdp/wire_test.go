@@ -26,25 +26,25 @@ const patience = 20 * time.Second
 // kernelTypes is shared by the tests, because parsing the kernel's BTF is by far the slowest part of an Attach.
 var kernelTypes = btf.NewCache()
 
-// wire is a veth pair: pod in one namespace, port (the end under test) in
-// another. Frames are sent from pod by an AF_PACKET socket, and what passes
-// port's XDP program is seen by one at port.
+// wire is a veth pair between two network namespaces. The test sends frames from the pod's end with a packet socket.
+// The other end, the port, runs the XDP program, and a second packet socket there gets the frames that the program
+// passes.
 type wire struct {
 	podNS, hostNS *testnet.NS
-	port          int // ifindex
+	port          int // the port's interface index
 	pinDir        string
-	sender, stack int // packet sockets
+	sender, stack int // the packet sockets at the pod's end and at the port
 }
 
 const (
 	podDev  = "pod"
-	portDev = "port.7" // the dot: bpffs refuses it in a name
+	portDev = "port.7" // the name has a dot, which bpffs does not allow in file names
 )
 
 func newWire(t testing.TB, mtu, queues int) *wire {
 	t.Helper()
 	w := &wire{podNS: testnet.New(t, "pod"), hostNS: testnet.New(t, "host"), pinDir: filepath.Join(testnet.BPFFS(t), "picot")}
-	// No IPv6: the kernels' own chatter would be counted.
+	// Disable IPv6, so that the counters do not include packets that the kernel sends by itself.
 	w.podNS.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1")
 	w.hostNS.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1")
 	w.plug(t, mtu, queues)
@@ -84,7 +84,7 @@ func (w *wire) options(kind Kind) AttachOptions {
 	return AttachOptions{IfIndex: w.port, Kind: kind, Queues: 4, PinDir: w.pinDir, Name: portDev}
 }
 
-// attach attaches to the port and detaches at the test's end.
+// attach attaches the XDP program to the port, and detaches it when the test ends.
 func (w *wire) attach(t *testing.T, o AttachOptions) *Program {
 	t.Helper()
 	p, err := w.try(o)
@@ -101,7 +101,7 @@ func (w *wire) attach(t *testing.T, o AttachOptions) *Program {
 
 func (w *wire) try(o AttachOptions) (p *Program, err error) {
 	if o.Cache == nil {
-		o.Cache = NewCache() // empty, as in a new process
+		o.Cache = NewCache() // an empty cache, as in a new process
 		o.Cache.types = kernelTypes
 	}
 	err = w.hostNS.Do(func() error {
@@ -120,7 +120,8 @@ func (w *wire) send(t *testing.T, frames ...[]byte) {
 	}
 }
 
-// stream sends f until stop is called, which reports how many were sent.
+// stream sends the frame f repeatedly until stop is called. The function stop returns the number of frames that were
+// sent.
 func (w *wire) stream(t *testing.T, f []byte) (stop func() uint64) {
 	t.Helper()
 	quit, sent := make(chan struct{}), make(chan uint64)
@@ -141,7 +142,7 @@ func (w *wire) stream(t *testing.T, f []byte) (stop func() uint64) {
 				sent <- n
 				return
 			}
-			time.Sleep(20 * time.Microsecond) // leaves the CPU to the others
+			time.Sleep(20 * time.Microsecond) // leave CPU time for the other goroutines
 		}
 	}()
 	return func() uint64 {
@@ -150,7 +151,7 @@ func (w *wire) stream(t *testing.T, f []byte) (stop func() uint64) {
 	}
 }
 
-// seen is all frames that met the program.
+// seen returns the total number of frames that the XDP program has processed.
 func seen(c Counters) uint64 { return c.Redirected + c.DroppedEmpty + c.Passed + c.Errors }
 
 // wantSeen waits until the program has seen n frames.
@@ -159,15 +160,15 @@ func wantSeen(t *testing.T, p *Program, n uint64) (c Counters) {
 	testnet.Eventually(t, patience, "frames in the program", func() (err error) {
 		c, err = p.Counters()
 		if err == nil && seen(c) != n {
-			err = fmt.Errorf("%d of %d", seen(c), n)
+			err = fmt.Errorf("the program has seen %d of %d frames", seen(c), n)
 		}
 		return err
 	})
 	return c
 }
 
-// stackSaw returns how many frames with the mark are in the port's packet
-// socket by now, sending aside.
+// stackSaw returns how many frames that contain the text "mark" have reached the port's packet socket. It ignores
+// outgoing frames.
 func (w *wire) stackSaw(t *testing.T, mark string) int {
 	t.Helper()
 	n, buf := 0, make([]byte, 65536)
@@ -188,7 +189,7 @@ func (w *wire) stackSaw(t *testing.T, mark string) int {
 	}
 }
 
-// wantCounters waits until the counters are these.
+// wantCounters waits until the program's counters equal "want".
 func wantCounters(t *testing.T, p *Program, want Counters) {
 	t.Helper()
 	testnet.Eventually(t, patience, "counters", func() error {
@@ -200,7 +201,7 @@ func wantCounters(t *testing.T, p *Program, want Counters) {
 	})
 }
 
-// frame is an Ethernet frame of the local experimental type carrying mark.
+// frame returns an Ethernet frame with the local experimental EtherType, whose payload contains the text "mark".
 func frame(mark string) []byte {
 	f := []byte{2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 1, 0x88, 0xb5}
 	f = append(f, mark...)
@@ -215,11 +216,11 @@ func repeat(f []byte, n int) [][]byte {
 	return fs
 }
 
-// ipv6Frame is an IPv6 frame to dst carrying mark.
+// ipv6Frame returns an IPv6 frame to dst, whose payload contains the text "mark".
 func ipv6Frame(dst netip.Addr, mark string) []byte {
 	f := []byte{2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 1, 0x86, 0xdd, 0x60, 0, 0, 0}
 	f = binary.BigEndian.AppendUint16(f, uint16(len(mark)))
-	f = append(f, 59, 64) // no next header
+	f = append(f, 59, 64) // next header 59 (none), hop limit 64
 	src := netip.MustParseAddr("2001:db8:ffff::1").As16()
 	to := dst.As16()
 	f = append(append(f, src[:]...), to[:]...)
@@ -234,30 +235,29 @@ func tagged(f []byte, tpid, tci uint16) []byte {
 	return append(out, f[12:]...)
 }
 
-// pushOffloaded makes pod's egress put a VLAN tag on every frame the way a tc
-// program does: into the skb's metadata, not into the frame. The returned
-// function takes it away.
+// pushOffloaded adds a VLAN tag to every frame that the pod sends, as a tc program does: in the packet's metadata, and
+// not in the frame. The returned function stops the tagging.
 func (w *wire) pushOffloaded(t *testing.T, tpid, tci uint16) (stop func()) {
 	t.Helper()
 	return w.egress(t, asm.Instructions{
-		asm.Mov.Imm(asm.R2, int32(tpid>>8|tpid<<8)), // in network order
+		asm.Mov.Imm(asm.R2, int32(tpid>>8|tpid<<8)), // the TPID in network byte order
 		asm.Mov.Imm(asm.R3, int32(tci)),
 		asm.FnSkbVlanPush.Call(),
 	})
 }
 
-// steer makes pod's egress choose the transmit queue, and so the port's receive
-// queue of the same number.
+// steer makes the pod send all frames on one transmit queue, so that the port receives them on the queue with the same
+// number.
 func (w *wire) steer(t *testing.T, queue int) (stop func()) {
 	t.Helper()
-	const queueMapping = 12 // offset in struct __sk_buff; the value is queue + 1
+	const queueMapping = 12 // the offset of queue_mapping in struct __sk_buff; its value is the queue + 1
 	return w.egress(t, asm.Instructions{
 		asm.Mov.Imm(asm.R2, int32(queue+1)),
 		asm.StoreMem(asm.R1, queueMapping, asm.R2, asm.Word),
 	})
 }
 
-// egress runs insns (skb in R1) on every frame that leaves pod.
+// egress runs the BPF instructions insns on every frame that the pod sends. They get the skb in register R1.
 func (w *wire) egress(t *testing.T, insns asm.Instructions) (stop func()) {
 	t.Helper()
 	prog, err := ebpf.NewProgram(&ebpf.ProgramSpec{
@@ -277,5 +277,5 @@ func (w *wire) egress(t *testing.T, insns asm.Instructions) (stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func() { _, _ = l.Detach(), l.Close() } // a forked child may hold its descriptor too
+	return func() { _, _ = l.Detach(), l.Close() } // detach explicitly, because a forked child may also hold the link's descriptor
 }

@@ -87,7 +87,7 @@ func (k *Kernel) count(n *int) int {
 	return *n
 }
 
-// InFlight is the number of frames sent and not completed.
+// InFlight returns the number of frames that were sent and are not completed yet.
 func (k *Kernel) InFlight() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
