@@ -36,7 +36,7 @@ func TestEvidenceNeedsAWholeIPHeader(t *testing.T) {
 			frame := append(append(dst[:], 2, 1, 1, 1, 1, 3, 0, 0), bytes.Repeat([]byte{0x20}, header)...)
 			l := packet.Layout{EtherType: etherType, L3: packet.EthernetLen}
 			if class, _, ok := FrameEvidence(frame, &l); class != whole || !ok {
-				t.Errorf("%x: %v, %t", frame, class, ok)
+				t.Errorf("%x: FrameEvidence returned the wrong class %v, or no address (%t)", frame, class, ok)
 			}
 			if class, _, ok := FrameEvidence(frame[:len(frame)-1], &l); class != Weak || ok {
 				t.Errorf("%x without its last byte: %v, %t", frame, class, ok)
@@ -85,6 +85,6 @@ func TestOnlyICMPv6IsNeighborDiscovery(t *testing.T) {
 	frame := ns().frame(t)
 	frame[packet.EthernetLen+6] = packet.ProtoUDP
 	if _, m, malformed := parse(t, frame); malformed != OK || m != (Message{}) {
-		t.Errorf("%v, %+v", malformed, m)
+		t.Errorf("Parse = %v, %+v; want OK and an empty message", malformed, m)
 	}
 }

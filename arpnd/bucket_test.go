@@ -22,7 +22,7 @@ func taken(b *Bucket, now int64, tries int) (n int) {
 func TestN10_BucketBurstThenRate(t *testing.T) {
 	b := NewBucket(10, 3, 1000)
 	if got := taken(&b, 1000, 10); got != 3 {
-		t.Errorf("burst: %d", got)
+		t.Errorf("the burst has %d tokens, want 3", got)
 	}
 	if b.Take(1000 + 99_999_999) {
 		t.Error("got a token before 100 ms had passed")

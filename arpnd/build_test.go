@@ -35,7 +35,7 @@ func TestBuildGARP(t *testing.T) {
 	want := unhex(t, `ffffffffffff 02000000000b 0806
 		0001 0800 06 04 0001 02000000000b 0a00000b 000000000000 0a00000b`)
 	if !bytes.Equal(frame, want) || !m.Announcement {
-		t.Errorf("got %x", frame)
+		t.Errorf("wrong gratuitous ARP %x", frame)
 	}
 	if BuildGARP(make([]byte, GARPLen-1), owner4, owner) != 0 || BuildGARP(make([]byte, 256), owner6, owner) != 0 {
 		t.Error("BuildGARP accepted a buffer that is too short, or an IPv6 address")
@@ -107,6 +107,6 @@ func TestBuildProbeTagged(t *testing.T) {
 
 func TestReservedMACIsALocalAddress(t *testing.T) {
 	if m := model.ReservedMAC(); m.IsGroup() || m[0]&2 == 0 {
-		t.Errorf("%v", m)
+		t.Errorf("the reserved MAC is %v, want a locally administered unicast address", m)
 	}
 }

@@ -225,7 +225,7 @@ func TestN9_LinkLocal(t *testing.T) {
 	})
 	_, m := mustParse(t, reply(t, nsWith(target)(t), 0xff, owner, false))
 	if m.Target != ll || m.Sender != ll {
-		t.Errorf("%+v", m)
+		t.Errorf("parsed %+v, want the link-local address as sender and target", m)
 	}
 }
 

@@ -72,7 +72,7 @@ func (s *host) count(o Outcome) int {
 	return s.outcomes[o]
 }
 
-// neighbor waits until the pod's neighbour cache shows all of want for ip.
+// neighbor waits until the pod's neighbour cache entry for ip contains all the strings in "want".
 func (s *host) neighbor(t *testing.T, ip string, want ...string) {
 	t.Helper()
 	testnet.Eventually(t, 10*time.Second, "neighbour "+ip, func() error {
@@ -106,7 +106,7 @@ func TestKernelResolves(t *testing.T) {
 	} {
 		words := strings.Fields(tc.command)
 		if out := s.Exec(t, words[0], words[1:]...); !strings.Contains(out, tc.want) {
-			t.Errorf("%s: %s", tc.command, out)
+			t.Errorf("%s: the output lacks the expected answer: %s", tc.command, out)
 		}
 	}
 	if out, err := s.Try("arping", "-c1", "-w2", "-I", "eth0", "10.0.0.99"); err == nil {

@@ -39,7 +39,7 @@ func TestListenerQueries(t *testing.T) {
 		"too short":       {frame: listenerQuery("::", 20)},
 	} {
 		if got, ok := arpnd.ParseListenerQuery(c.frame); ok != c.ok || (ok && got != c.want) {
-			t.Errorf("%s: got %+v, %t", name, got, ok)
+			t.Errorf("%s: ParseListenerQuery returned the wrong result %+v, %t", name, got, ok)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func FuzzListenerQuery(f *testing.F) {
 	f.Add(listenerQuery("ff02::1:ff12:3456", 28))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if q, ok := arpnd.ParseListenerQuery(b); ok && q.General && q.Group != 0 {
-			t.Fatalf("%+v", q)
+			t.Fatalf("a general query names a group: %+v", q)
 		}
 	})
 }

@@ -68,7 +68,7 @@ func oracleARP(t testing.TB, p gopacket.Packet, m *Message) {
 	}
 	if m.Op != op || !bytes.Equal(a.SourceHwAddress, m.SenderMAC[:]) ||
 		!bytes.Equal(a.SourceProtAddress, wire(m.Sender)) || !bytes.Equal(a.DstProtAddress, wire(m.Target)) {
-		t.Fatalf("%+v, gopacket %+v", m, a)
+		t.Fatalf("Parse reads %+v, but gopacket reads %+v", m, a)
 	}
 }
 
@@ -83,10 +83,10 @@ func oracleND(t testing.TB, p gopacket.Packet, m *Message) {
 		t.Fatal(err)
 	}
 	if err, sum := icmp.VerifyChecksum(); err != nil || !sum.Valid {
-		t.Fatalf("checksum: %v %+v", err, sum)
+		t.Fatalf("wrong checksum: %v %+v", err, sum)
 	}
 	if ip.HopLimit != 255 || icmp.TypeCode.Code() != 0 || !ip.SrcIP.Equal(wire6(m.Sender)) {
-		t.Fatalf("%+v, gopacket %+v", m, ip)
+		t.Fatalf("Parse reads %+v, but gopacket reads %+v", m, ip)
 	}
 	var opts layers.ICMPv6Options
 	var want layers.ICMPv6Opt

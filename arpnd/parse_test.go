@@ -279,7 +279,7 @@ func TestSecondSLLAOThatContradicts(t *testing.T) {
 	n := ns()
 	n.opts = append(n.opts, lladdr(1, third)...)
 	if _, m := mustParse(t, n.frame(t)); m.SenderMAC != asker || !m.ShaMismatch {
-		t.Errorf("%+v", m)
+		t.Errorf("parsed %+v, want the first option's MAC and ShaMismatch", m)
 	}
 }
 
@@ -321,7 +321,7 @@ func TestAskedIsWhatParseFinds(t *testing.T) {
 	} {
 		ip, ok := Asked(test.frame)
 		if ok != test.ok {
-			t.Errorf("%s: %v", name, ok)
+			t.Errorf("%s: Asked reports %v, want the opposite", name, ok)
 		}
 		if _, m := mustParse(t, test.frame); ok && ip != m.Target {
 			t.Errorf("%s: Asked returns %v, but Parse reads %v", name, ip, m.Target)

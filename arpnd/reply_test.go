@@ -95,7 +95,7 @@ func TestN3_TLLAOWithoutSLLAO(t *testing.T) {
 		t.Errorf("the answer has %d bytes and the request %d, want 8 more in the answer", len(got), len(frame))
 	}
 	if _, m := mustParse(t, got); !m.HasLLAO || m.SenderMAC != owner || !m.Override || !m.Solicited {
-		t.Errorf("%+v", m)
+		t.Errorf("the answer is %+v, want the owner's MAC with the Override and Solicited flags", m)
 	}
 }
 

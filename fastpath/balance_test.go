@@ -23,7 +23,7 @@ import (
 type end struct {
 	s      *stepped
 	name   string
-	port   *steppedPort // nil for an uplink
+	port   *steppedPort // the port, or nil if the device is an uplink
 	number int          // the number of the uplink, or of the port's worker
 	kernel *xsktest.Kernel
 }
@@ -101,7 +101,7 @@ func (w way) send(t *testing.T, v6 bool, lengths []int) (frames [][]byte, size u
 	}
 	for _, length := range lengths {
 		frame := UDPFrame(to, from, v6, 7, length-headers)
-		clear(frame[headers-2 : headers]) // the UDP checksum
+		clear(frame[headers-2 : headers]) // clear the UDP checksum
 		for i := headers; i < length; i += 61 {
 			frame[i] = byte(length + i)
 		}

@@ -15,7 +15,7 @@ type stillClock struct{ now atomic.Int64 }
 // stopClock replaces the clock of an engine whose workers do not run yet.
 func stopClock(e *Engine) *stillClock {
 	c := &stillClock{}
-	c.advance(time.Second) // the time 0 often means "never"
+	c.advance(time.Second) // start above 0, which the engine often uses to mean "never"
 	e.clock = c.now.Load
 	return c
 }

@@ -115,7 +115,8 @@ func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 	}
 }
 
-// After an upgrade a port keeps the rings that an old agent made.
+// A fill ring never grows beyond its size. After an upgrade, a port may have a smaller ring that the old agent
+// created.
 func TestDepthFitsTheRing(t *testing.T) {
 	s := seated(t, 0)
 	s.ring = 1024

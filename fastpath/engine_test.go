@@ -151,7 +151,7 @@ func TestEngineForwardsLocallyAndRemotely(t *testing.T) {
 				r.deliver(a, UDPTo(t, MACUnknown, f.D, 9))
 				c := r.accounted(r.PortA, 4)
 				if c.Verdicts != [walk.NumVerdicts]uint64{1, 1, 1, 1} || c.Drops[walk.ReasonUnknownUnicast] != 1 {
-					t.Errorf("%+v", c.Verdicts)
+					t.Errorf("the verdicts are %+v, want one of each of the first four kinds", c.Verdicts)
 				}
 				if got := b.Sent(); len(got) != 1 || !bytes.Equal(got[0], toB) {
 					t.Errorf("port B got %x, want the frame from A", got)

@@ -302,7 +302,7 @@ func TestAbandonTouchesNothing(t *testing.T) {
 		return waited[0x08] == 1 && waited[0x86] == 1
 	})
 	if c := r.Audit(); c.Total() != len(r.Engine.places) {
-		t.Errorf("%+v", c)
+		t.Errorf("the buffer counts %+v do not add up to all buffers", c)
 	}
 	r.Must(r.Stop())
 

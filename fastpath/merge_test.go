@@ -79,7 +79,7 @@ func TestSegmentsAreMergedInOrder(t *testing.T) {
 					return c.errno
 				}
 			})
-			frame, _ := tcpTo(t, MACB, false, 10*1448) // the first segment has CWR, the last FIN
+			frame, _ := tcpTo(t, MACB, false, 10*1448) // the first segment has the TCP flag CWR, and the last one has FIN
 			var p offload.Packet
 			h := whole(frame, 1448)
 			p.Accept(&h, frame)

@@ -102,7 +102,7 @@ func TestQuestionsOfTheLastSecondsAreAnswered(t *testing.T) {
 				}
 				r.deliver(a, ask(t, MACA))
 				if c := r.accounted(r.PortA, 1); c.Drops[walk.ReasonUnansweredUnknown] != 1 {
-					t.Fatalf("%+v", c.Drops)
+					t.Fatalf("the drops are %+v, want one for an unknown address", c.Drops)
 				}
 				r.RetryUnanswered()
 				if got := a.Sent(); len(got) != 0 {
@@ -121,7 +121,7 @@ func TestQuestionsOfTheLastSecondsAreAnswered(t *testing.T) {
 					t.Errorf("got a second answer %x, or an answer on another port %x", again, other)
 				}
 				if c := r.Counters(r.PortA.Index()); c.Unaccounted() != 0 || c.RX != 1 {
-					t.Errorf("counted: %+v", c)
+					t.Errorf("the counters are %+v, want one frame with a verdict", c)
 				}
 				if n, _ := r.Observations().Counts(); n != 0 {
 					t.Errorf("the request caused %d observations, want 0", n)

@@ -34,7 +34,7 @@ func TestWorkerAsksForAShortSliceAndKeepsAnotherPolicy(t *testing.T) {
 			testnet.Must(t, err)
 			want := *before
 			want.Nice = c.wantNice
-			if c.wantShort && before.Runtime > 0 { // 0 before Linux 6.12
+			if c.wantShort && before.Runtime > 0 { // the kernel reports no time slice before Linux 6.12
 				want.Runtime = uint64(timeSlice)
 			}
 			if *got != want {

@@ -98,7 +98,7 @@ func TestNoFramePassesAFragment(t *testing.T) {
 	forBothRings(t, func(t *testing.T, r *flowRig) {
 		light := r.frame(r.lightFlowBeside(1), 30)
 		fragment := r.frame(r.lightFlowBeside(1), 64)
-		fragment[packet.EthernetLen+6] = 0x20 // more fragments follow
+		fragment[packet.EthernetLen+6] = 0x20 // set the More Fragments flag
 		offer(r.from, r.wrap(r.frame(1, 1000)), 100)
 		offer(r.from, r.wrap(fragment), 1)
 		offer(r.from, r.wrap(light), 1)

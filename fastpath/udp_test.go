@@ -211,7 +211,7 @@ func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
 		received++
 		want[c.reason]++
 		if got := udpAccounted(t, r.Engine, received); got.Drops[c.reason] != want[c.reason] || got.Verdicts[walk.Local] != 1 || got.TX != 0 {
-			t.Fatalf("%s: %+v", c.name, got)
+			t.Fatalf("%s: the counters are %+v, want the packet dropped with its reason", c.name, got)
 		}
 	}
 	got := drained(t, capture, 1)
@@ -234,7 +234,7 @@ func TestReplayBehindAnotherDatagramIsRefusedByTheOtherWorker(t *testing.T) {
 	r.Must(raw.Control(func(fd uintptr) { r.Must(unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_SEGMENT, len(original))) }))
 	p.send(ownPort, slices.Concat(seal(p.session, 2, outer), original))
 	if c := udpAccounted(t, r.Engine, 3); c.Verdicts[walk.Local] != 2 || c.Drops[walk.ReasonUDPForged] != 1 {
-		t.Errorf("%+v", c)
+		t.Errorf("the counters are %+v, want 2 packets forwarded and 1 dropped as forged", c)
 	}
 }
 
@@ -355,7 +355,7 @@ func TestHandoverKeepsUDPPacketsCountersAndSequenceNumbers(t *testing.T) {
 	p.send(ownPort, before)
 	p.probeFrom()
 	if c := udpAccounted(t, e, 24); c.Verdicts[walk.Local] != 21 || c.Drops[walk.ReasonUDPReplayed] != 1 {
-		t.Errorf("%+v", c)
+		t.Errorf("the counters are %+v, want 21 packets forwarded and 1 dropped as replayed", c)
 	}
 	r.Must(e.Stop())
 	r.Must(r.close())

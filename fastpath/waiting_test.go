@@ -80,7 +80,7 @@ func (s *stepped) run(workers ...*worker) {
 	if workers == nil {
 		workers = s.workers
 	}
-	s.time.advance(idleTick) // so that the fill rings grow with the traffic
+	s.time.advance(idleTick) // advance the clock, so that the fill rings grow with the traffic
 	for range 2 + fillRingSize/burst {
 		for _, w := range workers {
 			w.loadSnapshot()

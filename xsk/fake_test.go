@@ -58,7 +58,7 @@ func TestFakeErrnos(t *testing.T) {
 	k.SetDown(true)
 	send(0)
 	if got := s.Kick(); got != xsk.KickDown || s.TXQueued() != 1 || s.WakeFill() != xsk.KickDown || k.Deliver(frame(0, 60)) {
-		t.Errorf("down: %v", got)
+		t.Errorf("a device that is down must neither send nor receive; Kick returned %v", got)
 	}
 	k.SetDown(false)
 	if got := s.Kick(); got != xsk.KickOK || s.Complete(out[:]) != 1 {
@@ -114,7 +114,7 @@ func TestFakeErrnos(t *testing.T) {
 		t.Errorf("counted %d calls of Kick and %d of WakeFill, want some and 2", k.Kicks(), k.WakeFills())
 	}
 	if s.Close() != nil || s.Close() == nil {
-		t.Error("closing")
+		t.Error("want the first Close to succeed, and the second to fail")
 	}
 }
 
@@ -140,7 +140,7 @@ func TestFakeMultiBuffer(t *testing.T) {
 		t.Error("delivered without multi-buffer")
 	}
 	if st, _ := plain.Stats(); st.RXDropped != 1 {
-		t.Errorf("%+v", st)
+		t.Errorf("the statistics are %+v, want one dropped frame", st)
 	}
 }
 

@@ -29,7 +29,7 @@ func TestZeroCopyFallsBackToCopy(t *testing.T) {
 	s := open(t, m, m.Whole(), a, xsk.Options{ZeroCopy: xsk.ZeroCopyPrefer, NeedWakeup: true})
 	got := s.Options()
 	if got.ZeroCopy || len(got.Fallbacks) != 1 || got.Fallbacks[0].What != "zero-copy" || got.Fallbacks[0].Err == nil {
-		t.Fatalf("negotiated %+v", got)
+		t.Fatalf("negotiated %+v, want copy mode with one fallback for zero-copy", got)
 	}
 	app := openPacket(t, b)
 	s.Transmit([]xsk.Desc{write(m, 0, frame(1, 64))})

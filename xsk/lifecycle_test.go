@@ -230,7 +230,7 @@ func TestOpenRefuses(t *testing.T) {
 		"negative send buffer": {IfIndex: index, SndBuf: -1},
 	} {
 		if _, err := xsk.Open(m, m.Whole(), o); !errors.Is(err, xsk.ErrOptions) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrOptions", name, err)
 		}
 	}
 	for name, try := range map[string]struct {

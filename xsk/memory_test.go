@@ -36,7 +36,7 @@ func TestMemoryGeometry(t *testing.T) {
 		}
 	}
 	if m.Whole().Len() != 3*shard || m.Whole().Base() != 0 {
-		t.Errorf("whole: %+v", m.Whole())
+		t.Errorf("Whole = %+v, want all three shards", m.Whole())
 	}
 	for _, i := range []int{-1, 3} {
 		if m.Shard(i) != (xsk.Region{}) || m.Shard(i).Contains(0) {
@@ -79,7 +79,7 @@ func TestFrameEndsWithItsChunk(t *testing.T) {
 func TestMemoryRefusesGeometry(t *testing.T) {
 	for _, o := range []xsk.MemoryOptions{{Shards: -1}, {ChunksPerShard: -2048}, {Shards: 1 << 40}, {Shards: 1 << 20, ChunksPerShard: 1 << 20}} {
 		if m, err := xsk.NewMemory(o); !errors.Is(err, xsk.ErrMemoryGeometry) {
-			t.Errorf("%+v: %v, %v", o, m, err)
+			t.Errorf("NewMemory(%+v) = %v, %v; want ErrMemoryGeometry", o, m, err)
 		}
 	}
 	m, err := xsk.NewMemory(xsk.MemoryOptions{})

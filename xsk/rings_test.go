@@ -77,7 +77,7 @@ func TestFullRings(t *testing.T) {
 		t.Errorf("queued %d after the kick", n)
 	}
 	if k := s.Kick(); k != xsk.KickAgain { // the completion ring is full, so the kernel sends nothing
-		t.Errorf("kick: %v", k)
+		t.Errorf("Kick = %v, want KickAgain", k)
 	}
 	for range 9 {
 		k.Deliver(frame(0, 64))
@@ -90,7 +90,7 @@ func TestFullRings(t *testing.T) {
 		t.Error("a ring operation on an empty slice returned a count other than 0")
 	}
 	if f := s.Faults(); f != (xsk.Faults{}) {
-		t.Errorf("%+v", f)
+		t.Errorf("got the faults %+v, want none", f)
 	}
 }
 
@@ -116,7 +116,7 @@ func TestTransmitRefuses(t *testing.T) {
 		}
 		s.Kick()
 		if st, _ := s.Stats(); len(k.Sent()) != 1 || st.TXInvalid != 0 {
-			t.Errorf("%s: %+v", name, st)
+			t.Errorf("%s: the statistics are %+v, want one frame sent and no invalid descriptor", name, st)
 		}
 	}
 }

@@ -156,11 +156,11 @@ func TestShardAndWholeTogether(t *testing.T) {
 func noFaults(t *testing.T, s *xsk.Socket) {
 	t.Helper()
 	if f := s.Faults(); f != (xsk.Faults{}) {
-		t.Errorf("faults: %+v", f)
+		t.Errorf("got the faults %+v, want none", f)
 	}
 	st, err := s.Stats()
 	if err != nil || st.RXInvalid != 0 || st.TXInvalid != 0 {
-		t.Errorf("statistics: %+v, %v", st, err)
+		t.Errorf("the statistics are %+v, %v; want no invalid descriptor", st, err)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 
 const (
 	ringSize = 1775                 // the most frames that a port's ring holds
-	perFrame = 5 * time.Microsecond // so the reader forwards 200,000 frames per second
+	perFrame = 5 * time.Microsecond // at this cost, the reader forwards 200,000 frames per second
 )
 
 // queue simulates a ring, its sender and its reader. The reader drops a frame each time that CoDel signals congestion.

@@ -129,7 +129,7 @@ func TestAFloodOfFlowsSparesTheOthers(t *testing.T) {
 			for i := range flows {
 				open(2, i, tc.kept, true, 0)
 			}
-			flood := 150_000 // fills the table twice
+			flood := 150_000 // enough flows to fill the table twice
 			if tc.kept != tc.flood && tc.flood == rules.Ingress {
 				flood = 1_000_000
 			}

@@ -22,7 +22,7 @@ func benchmark(b *testing.B, frame []byte, w writer) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if w(chunk, copy(chunk, frame), &l) == 0 {
-			b.Fatal("refused")
+			b.Fatal("no ICMP error was written")
 		}
 	}
 }
@@ -34,7 +34,7 @@ func TestNoAllocations(t *testing.T) {
 	if got := testing.AllocsPerRun(100, func() {
 		if FragNeeded(chunk, copy(chunk, frame4), &l4, from4, 1400) == 0 || PacketTooBig(chunk, copy(chunk, frame6), &l6, from6, 1400) == 0 ||
 			TimeExceeded(chunk, copy(chunk, frame4), &l4, from4) == 0 || HostUnreachable(chunk, copy(chunk, frame6), &l6, from6) == 0 {
-			t.Error("refused")
+			t.Error("no ICMP error was written")
 		}
 	}); got != 0 {
 		t.Errorf("%v allocations, want 0", got)

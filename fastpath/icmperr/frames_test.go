@@ -46,7 +46,7 @@ func wire6(ip packet.IP) net.IP {
 type offence struct {
 	src, dst packet.MAC
 	from, to packet.IP
-	proto    layers.IPProtocol // UDP unless set
+	proto    layers.IPProtocol // the IP protocol; UDP if not set
 	payload  []byte            // the IP payload, used if proto is set
 	size     int               // the length of the UDP payload
 	tags     []uint16

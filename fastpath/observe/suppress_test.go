@@ -121,7 +121,7 @@ func TestSlotIsArmedOnlyIfThePushSucceeded(t *testing.T) {
 func TestObservationLimit(t *testing.T) {
 	s := newSupp(t, SuppressorOptions{Rate: 100, Burst: 10})
 	reported := 0
-	for i := range 100_000 { // 10 s of 10,000 new MACs a second
+	for i := range 100_000 { // 10,000 new MACs per second, for 10 seconds
 		if see(s, uint64(0x020000000000+i), packet.IP{}, arpnd.Strong, 0, false, 1, second+int64(i)*100_000) {
 			reported++
 		}
@@ -295,7 +295,7 @@ func TestSuppressorOptionsAtTheirBounds(t *testing.T) {
 		{Rate: -1, Burst: 1}: false, {Burst: -1}: false, {Rate: second + 1, Burst: 1}: false, {Burst: second + 1}: false,
 	} {
 		if _, err := NewSuppressor(optiontest.Override(DefaultSuppressorOptions(), o)); (err == nil) != ok {
-			t.Errorf("%+v: %v", o, err)
+			t.Errorf("NewSuppressor(%+v) returned the wrong result %v", o, err)
 		}
 	}
 }

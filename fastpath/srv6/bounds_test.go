@@ -50,12 +50,12 @@ func TestZeroLocatorHasNoPrefix(t *testing.T) {
 	}
 }
 
-// The option right after padding is read (RFC 8200 section 4.2).
+// An IPv6 option that directly follows padding is not skipped (RFC 8200 section 4.2).
 func TestOptionAfterPadding(t *testing.T) {
 	var c chain
 	c.options([]byte{0, 0, 1, 1, 0, 0x80, 0, 0})
 	if c.reason != Option || c.pointer != 5 {
-		t.Errorf("%+v", c)
+		t.Errorf("got %+v, want the reason Option with pointer 5", c)
 	}
 }
 
@@ -74,6 +74,6 @@ func TestNoSIDWithoutALocator(t *testing.T) {
 	frame := pushed(encap(t, "2001:db9:0:1::/64", "2001:db8:0:40::/61"), inner(60), 100, 7, 5, 0)
 	clear(frame[38:46])
 	if Decap(frame, Locator{}, DefaultFunction, new(Outer)) == OK {
-		t.Error("decapsulated")
+		t.Error("Decap accepted a frame although the node has no locator")
 	}
 }

@@ -21,11 +21,11 @@ func TestDecapWhatPushWrote(t *testing.T) {
 		b = append(b, 0, 0, 0) // Ethernet padding
 		var o Outer
 		if r := Decap(b, self, DefaultFunction, &o); r != OK {
-			t.Fatalf("%s: %s", bits, r)
+			t.Fatalf("%s: Decap returned %s, want OK", bits, r)
 		}
 		rightSID := o.Network == 0xabcdef && o.Arg == 0x123456 && o.Function == DefaultFunction
 		if !rightSID || o.TOS != 0xba || o.FlowLabel != 99 || o.NextHeader != 143 {
-			t.Errorf("%s: %+v", bits, o)
+			t.Errorf("%s: Decap returned the wrong fields %+v", bits, o)
 		}
 		if o.Src != NewSID(locator(t, "2001:db9:0:1::/64"), 0, 0, 77) || !bytes.Equal(b[o.Inner:o.End], in) {
 			t.Errorf("%s: wrong source %s or inner frame %x", bits, o.Src, b[o.Inner:o.End])

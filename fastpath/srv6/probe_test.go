@@ -104,7 +104,7 @@ func TestUnchangedEchoReplyIsOfAnOlderNode(t *testing.T) {
 	b := errorAbout(append(make([]byte, packet.EthernetLen), echoQuestion+strings.Repeat(" ", packet.IPv6Len)...), packet.ICMPv6EchoReply, 0, 7, 100)
 	b[12], b[13] = 0x86, 0xdd
 	if a, ok := ParseEchoAnswer(b); !ok || !a.EchoOnly {
-		t.Errorf("%+v, %t", a, ok)
+		t.Errorf("ParseEchoAnswer = %+v, %t; want an answer with EchoOnly", a, ok)
 	}
 }
 

@@ -72,7 +72,7 @@ func TestLocatorFrom(t *testing.T) {
 		p := netip.MustParsePrefix(test.prefix)
 		l, err := LocatorFrom(p)
 		if (err == nil) != test.ok || (err != nil && !errors.Is(err, ErrLocator)) {
-			t.Errorf("%s: %v", test.prefix, err)
+			t.Errorf("%s: LocatorFrom returned the wrong result %v", test.prefix, err)
 		}
 		if err == nil && (l.Prefix() != p || (l.String() != test.prefix && test.prefix != "2001:db8:0::/44")) {
 			t.Errorf("%s came back as %s", p, l)
@@ -124,11 +124,11 @@ func TestPushAgainstOracle(t *testing.T) {
 	eth := p.Layer(layers.LayerTypeEthernet).(*layers.Ethernet)
 	ip := p.Layer(layers.LayerTypeIPv6).(*layers.IPv6)
 	if eth.SrcMAC.String() != uplinkMAC.String() || eth.DstMAC.String() != nextHopMAC.String() || eth.EthernetType != layers.EthernetTypeIPv6 {
-		t.Errorf("%+v", eth)
+		t.Errorf("wrong Ethernet header %+v", eth)
 	}
 	rightFirstWord := ip.Version == 6 && ip.TrafficClass == 0xb9 && ip.FlowLabel == 0xfedcb
 	if !rightFirstWord || int(ip.Length) != len(in) || ip.NextHeader != 143 || ip.HopLimit != 64 {
-		t.Errorf("%+v", ip)
+		t.Errorf("wrong IPv6 header %+v", ip)
 	}
 	if ip.SrcIP.String() != "2001:db8:0:8::1234" || ip.DstIP.String() != "2001:db8:0:40:d20:abcd:ef00:7" {
 		t.Errorf("wrong outer addresses %s -> %s", ip.SrcIP, ip.DstIP)
@@ -222,7 +222,7 @@ func TestNewEncapRefuses(t *testing.T) {
 		c := good
 		spoil(&c)
 		if _, err := NewEncap(c); !errors.Is(err, ErrEncap) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrEncap", name, err)
 		}
 	}
 	for _, via := range []string{"::", "ff02::1", "fe80::1", "::ffff:10.0.0.1"} {

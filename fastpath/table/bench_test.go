@@ -69,7 +69,7 @@ func BenchmarkFDB(b *testing.B) {
 				for range table.Batch {
 					x = x*6364136223846793005 + 1442695040888963407
 					if s.FDB(net, 0x020000000000+(x>>32)*uint64(size)>>32) == 0 {
-						b.Fatal("missing")
+						b.Fatal("the FDB entry is missing")
 					}
 				}
 			})

@@ -337,7 +337,7 @@ func TestOrderOfArrivalDoesNotMatter(t *testing.T) {
 // The dictionary behaves like a Go map. The test uses enough keys to make it split and shrink many times.
 func TestDictionaryAgainstMap(t *testing.T) {
 	s := seed{rand.Uint64(), rand.Uint64() | 1}
-	weak := func(k uint64) uint64 { return s.hash1(k) &^ 0xff0 } // many collisions
+	weak := func(k uint64) uint64 { return s.hash1(k) &^ 0xff0 } // clearing 8 bits of the hash causes many collisions
 	for name, hash := range map[string]func(uint64) uint64{"good hash": s.hash1, "weak hash": weak} {
 		t.Run(name, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(5, 6))
@@ -400,7 +400,7 @@ func TestNeighborsWithOneInterfaceIdentifier(t *testing.T) {
 	for i := range 2000 {
 		n, ok := s.Neighbor(net, packet.IPFromAddr(ip(i)))
 		if ok != (i%2 == 1) || (ok && n.MAC() != testMAC(i)) {
-			t.Fatalf("%s: got %s, %t", ip(i), n.MAC(), ok)
+			t.Fatalf("%s: the neighbour lookup returned the wrong result %s, %t", ip(i), n.MAC(), ok)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestConflictsNameBoth(t *testing.T) {
 		{"port index", b.SetPort(Port{ID: NewPortID(1, 2), Name: "veth-b", Network: 1}), []string{"veth-a", "veth-b"}},
 	} {
 		if !errors.Is(test.err, ErrConflict) {
-			t.Errorf("%s: %v", test.name, test.err)
+			t.Errorf("%s: got %v, want ErrConflict", test.name, test.err)
 			continue
 		}
 		for _, w := range test.words {
@@ -106,7 +106,7 @@ func TestInvalidIsRefused(t *testing.T) {
 		"neighbour no MAC": b.SetNeighbor(1, NeighborEntry{IP: testIP(1)}),
 	} {
 		if !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrInvalid", name, err)
 		}
 	}
 	if len(b.networks)+len(b.nodes) != 0 {
@@ -266,7 +266,7 @@ func TestNetworkContains(t *testing.T) {
 	for ip, want := range map[string]bool{"10.0.0.255": true, "10.0.1.0": false, "192.0.2.128": true, "192.0.2.127": false, "::10.0.0.1": false,
 		"fd00:10::ffff": true, "fd00:10:0:1::": false, "fd00:11::ff": true, "fd00:11::7f": false, "fe80::5": true, "ff02::1": false} {
 		if got := s.Networks[1].Contains(packet.IPFromAddr(netip.MustParseAddr(ip))); got != want {
-			t.Errorf("%s: %v", ip, got)
+			t.Errorf("Contains(%s) = %v, want the opposite", ip, got)
 		}
 	}
 	if s.Networks[2].Contains(packet.IPFromAddr(netip.MustParseAddr("fe80::1"))) {

@@ -34,7 +34,7 @@ func TestFrameGetsECNButNotDSCPOfTheUDPPacket(t *testing.T) {
 		frame := make([]byte, 14+60)
 		udp.PutFrame(frame, srv6Packet(60, c.inner, 1, 7), c.outer)
 		if want := slices.Concat(srv6.UDPMAC[:], srv6.UDPMAC[:], []byte{0x86, 0xdd}, srv6Packet(60, c.want, 1, 7)); !bytes.Equal(frame, want) {
-			t.Errorf("%+v: %x", c, frame)
+			t.Errorf("%+v: got the wrong frame %x", c, frame)
 		}
 	}
 }

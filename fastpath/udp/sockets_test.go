@@ -211,7 +211,7 @@ func TestNothingIsSentWithoutASession(t *testing.T) {
 		h.Add(netip.Addr{}, loopbacks[0], s, srv6Packet(100, 0, 1, 0))
 	}
 	if got := h.Flush(h.Sockets); !slices.Equal(got, []unix.Errno{unix.ENOKEY, 0, unix.ENOKEY, 0}) {
-		t.Errorf("results: %v", got)
+		t.Errorf("Flush = %v, want ENOKEY for the first and third packet only", got)
 	}
 	if got := h.receive(0, 2); len(got) != 2 {
 		t.Errorf("%d packets arrived, want 2", len(got))

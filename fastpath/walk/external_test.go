@@ -360,7 +360,7 @@ func TestAStormOutsideTeachesNothingAndSparesLearnedHosts(t *testing.T) {
 		for _, frame := range [][]byte{announcement(t, mac, ip), request(t, mac, ip, IPD), datagram(t, packet.Broadcast, mac, ip, IPA)} {
 			f := x.fromOutside(frame)
 			if f.Verdict == walk.Local || f.Verdict == walk.Remote || (f.SendsRequest() && f.Bytes()[0]&1 != 0) {
-				t.Fatalf("%x: %s", frame, x.where(f))
+				t.Fatalf("%x: got %s, want it neither forwarded nor causing a multicast request", frame, x.where(f))
 			}
 			if f.SendsRequest() {
 				asks++

@@ -97,7 +97,7 @@ func TestIPv4WithoutDFIsFragmented(t *testing.T) {
 		return Serialize(t, Ether(dst, macX, layers.EthernetTypeIPv4), IP4(ipX, IPD, 253), gopacket.Payload(make([]byte, 1480)))
 	}
 	for name, c := range map[string]struct {
-		port  table.PortID // 0 for the uplink
+		port  table.PortID // the ingress port, or 0 for the uplink
 		frame []byte
 		want  []int // the lengths of the fragments, without the 14 bytes of the Ethernet header
 	}{

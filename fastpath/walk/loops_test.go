@@ -77,7 +77,7 @@ func TestWhereAMACMayEnter(t *testing.T) {
 				}
 				entered, last := 0, walk.ReasonNone
 				for i := range 3 * movingBurst {
-					different := append(slices.Clone(frame), byte(i>>8), byte(i)) // identical frames count as a loop
+					different := append(slices.Clone(frame), byte(i>>8), byte(i)) // make each frame different, because identical frames count as a loop
 					f := Run(t, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: different, Change: change})
 					last = f.Reason
 					if f.Verdict == walk.Local {

@@ -129,7 +129,7 @@ func TestTheMSSFitsTheNetworkInBothDirectionsOfAnExternalPort(t *testing.T) {
 			fits = 1364 - 40
 		}
 		for name, c := range map[string]struct {
-			port     table.PortID // 0 for the uplink
+			port     table.PortID // the ingress port, or 0 for the uplink
 			dst, src packet.MAC
 			from, to netip.Addr
 		}{

@@ -147,7 +147,7 @@ func TestWhatFramesProve(t *testing.T) {
 			got := l.send(c.frame, c.change)
 			if c.class == arpnd.None {
 				if len(got) != 0 {
-					t.Fatalf("reported: %+v", got)
+					t.Fatalf("reported %+v, want nothing", got)
 				}
 				return
 			}
@@ -314,7 +314,7 @@ func TestFullRingSuppressesNothing(t *testing.T) {
 	if len(reader.Wait()) != 1 {
 		t.Error("the reader was not woken")
 	}
-	l.send(nil, nil) // empties the ring
+	l.send(nil, nil) // this call also empties the ring of observations
 	if got := l.send(frame, nil); len(got) != 1 {
 		t.Errorf("with room in the ring: reported %+v, want one observation", got)
 	}

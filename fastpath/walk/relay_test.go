@@ -216,7 +216,7 @@ func TestARequestedAddressIsReportedAsTentative(t *testing.T) {
 		c := got.Claims
 		isProbe := len(c) == 1 && c[0].IP.Addr() == IPVM && c[0].Flags == observe.ARPProbe
 		if err != nil || len(c) != want || (want == 1 && !isProbe) {
-			t.Errorf("%s: %+v, %v", security, c, err)
+			t.Errorf("%s: the trace reports the wrong addresses %+v, or the error %v", security, c, err)
 		}
 	}
 }
@@ -245,6 +245,6 @@ func TestTraceListsTheRecipients(t *testing.T) {
 	s := x.Snapshot()
 	got, err := walk.TracePort(s, &s.Ports[x.PortA.Index()], walk.DefaultLimits(), discover(t))
 	if err != nil || got.Verdict != walk.Local || got.FDB.Index() != x.PortB.Index() || !slices.Equal(got.RelayedTo, []packet.MAC{MACB, MACD}) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("the trace is %+v, %v; want the frame relayed to B and D", got, err)
 	}
 }

@@ -35,7 +35,7 @@ func TestTraceTellsClaims(t *testing.T) {
 				continue
 			}
 			if len(got.Claims) != 1 || got.Claims[0].MAC != MACUnknown || got.Claims[0].IP.Is4() == v6 {
-				t.Errorf("v6 %t: %+v", v6, got.Claims)
+				t.Errorf("v6 %t: the trace lists %+v, want the frame's source addresses", v6, got.Claims)
 			}
 		}
 	}

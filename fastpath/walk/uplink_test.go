@@ -34,7 +34,7 @@ func TestShortestFrame(t *testing.T) {
 		}
 	}
 	if inner, network := x.w.Decapsulated(0); inner != 14+40 || network != Red {
-		t.Errorf("inner frame at %d of network %d", inner, network)
+		t.Errorf("the inner frame is at offset %d in network %d, want 54 and red", inner, network)
 	}
 	if f := x.fromUplink(frame); f.Reason != walk.ReasonOuterMAC {
 		t.Errorf("a frame to another outer MAC got the reason %v, want a drop for its MAC", f.Reason)

@@ -82,7 +82,7 @@ func TestUplinkPassesTheHostsOwnTraffic(t *testing.T) {
 		ipv4,
 		inside[:14+39],                // an IPv6 header one byte short
 		tagged(inside, 0x8100, 5),     // a VLAN that belongs to the host
-		tagged(inside, 0x88a8, 0x800), // a provider VLAN, with only the highest bit of the ID
+		tagged(inside, 0x88a8, 0x800), // an 802.1ad tag whose VLAN ID has only its highest bit set
 	}
 	w.send(t, passed...)
 	wantCounters(t, p, Counters{Passed: 5})

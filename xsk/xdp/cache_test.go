@@ -22,7 +22,7 @@ func TestCacheSparesLoads(t *testing.T) {
 	}
 	second := w.attach(t, o) // the cache is empty, so this loads one program
 	if len(o.Cache.known) != 1 {
-		t.Fatalf("known: %v", o.Cache.known)
+		t.Fatalf("the cache knows the programs %v, want one", o.Cache.known)
 	}
 	// Make the cached programs invalid, so that any further load fails.
 	for _, p := range o.Cache.spec.Programs {

@@ -160,7 +160,7 @@ func (w *wire) sweep(t *testing.T) {
 			t.Errorf("the leftover pin %+v is still attached", pin)
 		}
 		if err := pin.Remove(); err != nil {
-			t.Errorf("%+v: %v", pin, err)
+			t.Errorf("remove the pin %+v: %v", pin, err)
 		}
 	}
 }
@@ -239,12 +239,12 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 			}
 			for _, f := range w.files(t) {
 				if !want[f] {
-					t.Errorf("left: %s", f)
+					t.Errorf("the old pin %s was not removed", f)
 				}
 				delete(want, f)
 			}
 			if len(want) > 0 {
-				t.Errorf("gone: %v", want)
+				t.Errorf("these expected pins are missing: %v", want)
 			}
 			w.keep(t, p)
 			w.forwards(t, p)
@@ -313,7 +313,7 @@ func TestForeignLinkInOurPlaceIsLeftAlone(t *testing.T) {
 				return w.hostNS.Do(func() error {
 					d, err := queryDevice(w.hostNS.Link(t, "other").Attrs().Index)
 					if err == nil && len(d.programs) != 1 {
-						err = fmt.Errorf("%v", d.programs)
+						err = fmt.Errorf("the device runs the programs %v, want one", d.programs)
 					}
 					return err
 				})
@@ -341,7 +341,7 @@ func TestLinkOfAnotherKindInOurPlaceIsLeftAlone(t *testing.T) {
 		w.pin(t, l, portDir+"/"+pinLink)
 	})
 	if _, err := w.try(w.options(Workload)); !errors.Is(err, ErrForeignPin) {
-		t.Errorf("attach: %v", err)
+		t.Errorf("Attach: got %v, want ErrForeignPin", err)
 	}
 	if pins, err := List(w.pinDir); len(pins) > 0 || err != nil {
 		t.Errorf("List = %+v, %v; want no pin", pins, err)

@@ -28,7 +28,7 @@ func TestEveryNodeNameHasADirectory(t *testing.T) {
 			t.Errorf("the name %q without dots became %q, want it unchanged", node, dir)
 		}
 		if err := os.MkdirAll(filepath.Join(w.pinDir, dir), 0o700); err != nil {
-			t.Errorf("%q: %v", node, err)
+			t.Errorf("create the directory of node %q: %v", node, err)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestRenamedNodeTakesItsPins(t *testing.T) {
 		}
 		pins, err := List(after)
 		if err != nil || len(pins) != 1 || !pins[0].Alive || pins[0].Name != portDev {
-			t.Errorf("%+v, %v", pins, err)
+			t.Errorf("List = %+v, %v; want the port's live pin", pins, err)
 		}
 	}
 }

@@ -182,10 +182,10 @@ func TestTCProgramRunsBeforeForeignOnes(t *testing.T) {
 	defer foreign.Close()
 	w.wantClosed(t, "foreign program first", false)
 	if _, err := w.tryKeep(p); !errors.Is(err, ErrUnsure) {
-		t.Errorf("Keep: %v", err)
+		t.Errorf("Keep: got %v, want ErrUnsure", err)
 	}
 	if _, err := w.try(o); !errors.Is(err, ErrExchange) {
-		t.Errorf("takeover: %v", err)
+		t.Errorf("take over the filter: got %v, want ErrExchange", err)
 	}
 	w.do(t, p.Detach)
 	w.attach(t, o)
@@ -213,7 +213,7 @@ func TestTCFilterLeavesForeignQdiscsAndFilters(t *testing.T) {
 			before := w.hostNS.Exec(t, "sh", "-ec", "tc qdisc add dev "+portDev+" clsact; "+c.filter+"; "+show)
 			p, err := w.try(o)
 			if (err != nil) != c.refused {
-				t.Fatalf("Attach: %v", err)
+				t.Fatalf("Attach returned the wrong result %v", err)
 			}
 			if err == nil {
 				// A tc filter stays attached after its pin is removed, so the next Attach must replace it.
