@@ -22,8 +22,21 @@ TAG = $(if $(VERSION),v$(VERSION),dev)
 # Archives, packages and man pages carry the time of the commit, so that a second build gives the same bytes.
 EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
-.PHONY: build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
+.PHONY: help build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate soak fuzz demo demo-k8s lint generate check-generated check-reproducible check-vulnerabilities bench bench-check bench-gateway bench-k8s cover clean apiserver ovn
 .PHONY: cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
+
+.DEFAULT_GOAL := help
+help:
+	@echo 'make build         build the programs into bin'
+	@echo 'make demo          run two nodes and their pods in network namespaces, and check them'
+	@echo 'make test          run the unit tests and the main end-to-end tests'
+	@echo 'make test-rest     run the other tests: with the race detector, an API server and OVN'
+	@echo 'make lint          check the formatting, and run the linters'
+	@echo 'make generate      regenerate the CRDs, BPF objects and reference pages'
+	@echo 'make image         build the container image, as bin/picot-image.tar'
+	@echo 'make cluster       start a Kubernetes cluster of two nodes on this machine, with picot'
+	@echo 'make cluster-down  remove that cluster'
+	@echo 'make clean         delete bin and cover.out'
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
