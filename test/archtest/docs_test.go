@@ -26,7 +26,7 @@ func TestDocumentsAreWrapped(t *testing.T) {
 		}
 		src, err := os.ReadFile(filepath.Join(root(), path))
 		if err != nil {
-			continue // deleted, not yet committed
+			continue // the file is deleted, but git still lists it
 		}
 		code := false
 		for i, line := range strings.Split(string(src), "\n") {
@@ -65,9 +65,9 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 	}
 }
 
-// Pages, folders and headings get renamed; the links to them must follow.
+// Each relative link in a Markdown file leads to a file and a heading that exist.
 func TestLinksLeadToFilesAndHeadings(t *testing.T) {
-	link := regexp.MustCompile(`\]\(([^):#]*)(?:#([^)]*))?\)`) // without a colon, so no URL
+	link := regexp.MustCompile(`\]\(([^):#]*)(?:#([^)]*))?\)`) // URLs contain a colon, so they do not match
 	for _, path := range tracked(t) {
 		if filepath.Ext(path) != ".md" {
 			continue

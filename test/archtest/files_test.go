@@ -15,14 +15,15 @@ import (
 	"testing"
 )
 
-// maxLines is where a file is too long to be one thing.
+// maxLines is the largest number of lines that a hand-written file, other than a test, may have.
 const maxLines = 500
 
 // file is a Go source file under version control.
 type file struct {
-	path string // from the repository's root
-	src  []byte
-	ast  *ast.File
+	path      string // relative to the repository's root
+	src       []byte
+	ast       *ast.File
+	positions *token.FileSet
 }
 
 func (f file) test() bool      { return strings.HasSuffix(f.path, "_test.go") }
@@ -44,7 +45,7 @@ func tracked(t *testing.T) []string {
 	cmd.Dir = root()
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("the repository's files, of git: %v: run the tests in a work tree", err)
+		t.Fatalf("list the repository's files with git: %v: run the tests in a git work tree", err)
 	}
 	return strings.Split(strings.TrimRight(string(out), "\x00"), "\x00")
 }
@@ -58,17 +59,18 @@ func goFiles(t *testing.T) []file {
 		}
 		src, err := os.ReadFile(filepath.Join(root(), path))
 		if os.IsNotExist(err) {
-			continue // deleted, not yet committed
+			continue // the file is deleted, but git still lists it
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		parsed, err := parser.ParseFile(token.NewFileSet(), path, src, parser.ParseComments|parser.SkipObjectResolution)
+		positions := token.NewFileSet()
+		parsed, err := parser.ParseFile(positions, path, src, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			t.Errorf("parse: %v", err)
 			continue
 		}
-		files = append(files, file{path, src, parsed})
+		files = append(files, file{path, src, parsed, positions})
 	}
 	if len(files) < 20 {
 		t.Fatalf("only %d Go files found", len(files))
@@ -79,12 +81,12 @@ func goFiles(t *testing.T) []file {
 func TestFilesAreShort(t *testing.T) {
 	for _, f := range goFiles(t) {
 		if lines := bytes.Count(f.src, []byte("\n")); !f.test() && !f.generated() && lines > maxLines {
-			t.Errorf("%s has %d lines, more than %d: give its parts rooms of their own", f.path, lines, maxLines)
+			t.Errorf("%s has %d lines, more than %d: split it into files by topic", f.path, lines, maxLines)
 		}
 	}
 }
 
-// Work at import time hides state and order; say it where it is used.
+// No package has an init function, because code that runs at import time hides its state and its order.
 func TestNoInitFunctions(t *testing.T) {
 	for _, f := range goFiles(t) {
 		if f.generated() {
@@ -109,7 +111,7 @@ func TestTestsWaitForAProcessToStop(t *testing.T) {
 	}
 }
 
-// Every package says what it is for.
+// Every package has a package comment.
 func TestPackagesAreDocumented(t *testing.T) {
 	documented, dirs := map[string]bool{}, map[string]bool{}
 	for _, f := range goFiles(t) {
@@ -129,19 +131,19 @@ func TestPackagesAreDocumented(t *testing.T) {
 	}
 }
 
-// unfinished finds promises and places that do not belong into the repository. The
-// pattern is spelled so that it does not find itself.
+// unfinished matches markers of unfinished work, and paths that exist only on a developer's machine. The pattern
+// is split into several strings, so that it does not match this file.
 var unfinished = regexp.MustCompile(`\bTOD` + `O\b|\bFIX` + `ME\b|\bXX` + `X\b|\.\./sha` + `red\b|\bDES` + `IGN\.md\b|(^|[\s"'(=])/wo` + `rk/|/tmp/pi` + `cot/(RULES|CONTRACT)`)
 
 func TestNothingUnfinishedOrLocal(t *testing.T) {
 	for _, path := range tracked(t) {
 		src, err := os.ReadFile(filepath.Join(root(), path))
 		if err != nil || bytes.IndexByte(src, 0) >= 0 {
-			continue // gone, a link to nowhere, or binary
+			continue // the file is deleted, a broken link, or binary
 		}
 		for i, line := range strings.Split(string(src), "\n") {
 			if found := unfinished.FindString(line); found != "" {
-				t.Errorf("%s:%d: %q", path, i+1, found)
+				t.Errorf("%s:%d: %q marks unfinished work or is a local path: remove it", path, i+1, found)
 			}
 		}
 	}
@@ -152,7 +154,7 @@ func TestNothingUnfinishedOrLocal(t *testing.T) {
 	}
 }
 
-// TestFilesNameTheirLicense: a file that is copied elsewhere keeps its terms.
+// Each hand-written Go file names its license, so that a copy of the file names it too.
 func TestFilesNameTheirLicense(t *testing.T) {
 	const header = "// SPDX-License-Identifier: Apache-2.0\n\n"
 	for _, f := range goFiles(t) {

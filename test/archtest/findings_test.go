@@ -26,8 +26,8 @@ func declaredCodes(files []file) (codes []string) {
 	return codes
 }
 
-// makes calls found for each name from package finding that the node uses for anything but filtering. Filters
-// are comparisons, cases, calls of WithCode and lists of codes. inside is true within package finding.
+// makes calls the function "found" for each name of package finding that the syntax tree uses, except in filters.
+// Filters are comparisons, cases, calls of WithCode and lists of codes. Set "inside" for code of package finding itself.
 func makes(node ast.Node, inside bool, found func(name string)) {
 	ast.Inspect(node, func(n ast.Node) bool {
 		switch n := n.(type) {
@@ -53,7 +53,7 @@ func makes(node ast.Node, inside bool, found func(name string)) {
 	})
 }
 
-// A rule that two packages write would soon give two remedies.
+// Only one package creates the findings of each code. Two packages would soon give different remedies for one fault.
 func TestEachCodeIsMadeInOnePackage(t *testing.T) {
 	files, makers := goFiles(t), map[string][]string{}
 	literal := regexp.MustCompile(`\bCode: +"|finding\.Code\(`)
@@ -78,7 +78,7 @@ func TestEachCodeIsMadeInOnePackage(t *testing.T) {
 	}
 }
 
-// An alert about a code that was renamed would stay silent.
+// Alerts select only finding codes that exist. An alert for a renamed code would never fire.
 func TestAlertsUseCodesThatExist(t *testing.T) {
 	rules, err := os.ReadFile(filepath.Join(root(), "deploy/chart/monitoring/rules.yaml"))
 	selectors := regexp.MustCompile(`code[=!~]+"(.*?)"`).FindAllSubmatch(rules, -1)

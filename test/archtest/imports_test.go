@@ -16,13 +16,13 @@ import (
 
 const module = "picot.dev/picot"
 
-// pkg is what `go list -json` says of a package.
+// pkg is the output of `go list -json` for one package.
 type pkg struct {
 	ImportPath string
 	Dir        string
 	Name       string
 	Standard   bool
-	Deps       []string // transitive
+	Deps       []string // direct and indirect imports
 	Imports    []string
 	GoFiles    []string
 	CgoFiles   []string
@@ -51,7 +51,7 @@ var packages = sync.OnceValues(func() ([]pkg, error) {
 	}
 })
 
-// root is the repository; a test runs in its package's directory.
+// root returns the repository's root. It relies on go test running a test in the directory of its package.
 func root() string {
 	dir, err := filepath.Abs("../..")
 	if err != nil {
@@ -72,13 +72,13 @@ func list(t *testing.T) []pkg {
 	return all
 }
 
-// rule forbids packages (of this module, by path below it, test support aside) to depend, over any
-// number of steps, on others (by full import path). "x" means x and all below it.
+// rule forbids the packages in "from" to depend, directly or indirectly, on those in "to". Each path also stands for
+// all packages below it. Packages that only support tests are exempt.
 type rule struct {
 	name   string
-	from   []string
-	except []string // of from
-	to     []string
+	from   []string // paths relative to the module
+	except []string // the packages in "from" to which the rule does not apply
+	to     []string // full import paths
 }
 
 func ours(rels ...string) []string {
@@ -97,26 +97,36 @@ var generatedClients = []string{
 	"k8s.io/client-go/tools/leaderelection", "k8s.io/client-go/tools/record",
 }
 
+// runningParts are the packages of k8s/ that run as a program or a server. Its other packages are libraries.
+var runningParts = []string{"k8s/controller", "k8s/router", "k8s/cni/server", "k8s/cni/plugin", "k8s/cni/install"}
+
 var rules = []rule{
 	{
-		name: "the data plane's pure part knows neither the cluster nor netlink, logs nor metrics",
+		name: "the data path uses no library for Kubernetes, netlink, logs or metrics",
 		from: []string{"fastpath", "arpnd", "learning", "xsk", "internal/packet", "internal/spsc"},
 		to: []string{"k8s.io", "sigs.k8s.io", "github.com/vishvananda/netlink", "log/slog", "log",
 			"github.com/prometheus"},
 		except: []string{"xsk/xdp", "learning/learner"},
 	},
 	{
-		name: "the XDP loader knows neither the cluster, logs nor metrics",
+		name: "the XDP loader uses no library for Kubernetes, logs or metrics",
 		from: []string{"xsk/xdp"},
 		to:   []string{"k8s.io", "sigs.k8s.io", "log/slog", "github.com/prometheus"},
 	},
-	{name: "the node's binary holds no benchmarks and no peers", from: []string{"cmd/picot"}, to: append(ours("bench"), "github.com/asavie")},
-	{name: "the walk knows no sockets", from: []string{"fastpath/walk"}, to: ours("xsk")},
+	{name: "picot contains no benchmarks and no other AF_XDP library", from: []string{"cmd/picot"}, to: append(ours("bench"), "github.com/asavie")},
+	{name: "package walk uses no sockets", from: []string{"fastpath/walk"}, to: ours("xsk")},
 	{name: "the agent runs no code of the OVN gateway", from: []string{"agent"}, to: append(ours("gateway"), "github.com/ovn-kubernetes")},
 	{
 		name: "the OVN gateway and the lab are programs of their own",
 		from: []string{"cmd/picot"},
 		to:   append(ours("gateway/daemon", "test/lab", "test/lab/demo"), "github.com/ovn-kubernetes", "testing"),
+	},
+	{name: "the agent runs no code of the controller", from: []string{"agent"}, to: ours("k8s/controller")},
+	{name: "the libraries of k8s do not use its programs and servers", from: []string{"k8s"}, except: runningParts, to: ours(runningParts...)},
+	{
+		name: "the image's programs need nothing from test, which .dockerignore leaves out",
+		from: []string{"cmd/picot", "cmd/picot-cni", "cmd/picot-gateway", "cmd/picot-probe"},
+		to:   ours("test"),
 	},
 	{name: "nothing uses client-go's generated clients", from: []string{""}, to: generatedClients},
 	{
@@ -125,33 +135,36 @@ var rules = []rule{
 		to:   append(ours("xsk", "diag/ping", "internal/netns", "internal/netdev"), "github.com/vishvananda", "github.com/cilium"),
 	},
 	{
-		name: "the probes do not start the whole program",
+		name: "picot-probe links no large library, so that it starts quickly",
 		from: []string{"cmd/picot-probe"},
 		to:   append(ours("fastpath", "xsk"), "k8s.io", "sigs.k8s.io/yaml", "github.com/prometheus", "github.com/spf13", "github.com/vishvananda"),
 	},
 }
 
-// under says whether path is one of the prefixes or below one.
+// under reports whether path is one of the prefixes or below one.
 func under(path string, prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(p string) bool {
 		return p == "" || path == p || strings.HasPrefix(path, p+"/")
 	})
 }
 
-// support reports whether a package only serves tests and measurements: it is, or lies
-// below, <what>test, testnet or test/, or is the gateway's benchmark.
+// support reports whether only tests and measurements may use a package. That holds for test/, for the fakes and for the
+// gateway's benchmark. Three packages of the lab are exceptions, because bench and picot-lab use them.
 func support(path string) bool {
 	rel, ok := strings.CutPrefix(path, module+"/")
-	return ok && (rel == "bench/gateway" || slices.ContainsFunc(strings.Split(rel, "/"), func(e string) bool {
-		return strings.HasSuffix(e, "test") || e == "testnet" || e == "apisim"
-	}))
+	if !ok || slices.Contains([]string{"test/lab", "test/lab/demo", "test/lab/labstore"}, rel) {
+		return false
+	}
+	return rel == "bench/gateway" || slices.ContainsFunc(strings.Split(rel, "/"), func(folder string) bool {
+		return strings.HasSuffix(folder, "test") || folder == "apisim"
+	})
 }
 
-// violations returns "package depends on other" for every breach.
+// violations returns a message for each dependency that the rule forbids.
 func (r rule) violations(all []pkg) []string {
 	var bad []string
 	for _, p := range all {
-		if support(p.ImportPath) || !under(p.rel(), r.from) || (len(r.except) > 0 && under(p.rel(), r.except)) {
+		if support(p.ImportPath) || !under(p.rel(), r.from) || under(p.rel(), r.except) {
 			continue
 		}
 		for _, dep := range p.Deps {
@@ -201,49 +214,107 @@ func TestTestsUseNoGeneratedClients(t *testing.T) {
 	}
 }
 
+// testOnlyDependencies returns a message for each dependency of p that only tests may have.
+func testOnlyDependencies(p pkg) (bad []string) {
+	if support(p.ImportPath) {
+		return nil
+	}
+	for _, dep := range p.Deps {
+		if support(dep) {
+			bad = append(bad, p.ImportPath+" depends on "+dep+", which is for tests")
+		}
+	}
+	// Check only direct imports of package testing, because some third-party libraries import it too.
+	if slices.Contains(p.Imports, "testing") {
+		bad = append(bad, p.ImportPath+" imports testing")
+	}
+	return bad
+}
+
 func TestTestSupportIsForTestsOnly(t *testing.T) {
 	for _, p := range list(t) {
-		if support(p.ImportPath) {
-			continue
+		for _, bad := range testOnlyDependencies(p) {
+			t.Error(bad)
 		}
-		for _, dep := range p.Deps {
-			if support(dep) {
-				t.Errorf("%s depends on %s, which is for tests", p.ImportPath, dep)
+	}
+}
+
+func TestSupportRuleCanFail(t *testing.T) {
+	for _, c := range []struct {
+		from, to string
+		allowed  bool
+	}{
+		{"bench", "test/lab", true},
+		{"cmd/picot-lab", "test/lab/demo", true},
+		{"cmd/picot-lab", "test/lab/labstore", true},
+		{"k8s/apitest", "test/lab/testnet", true},
+		{"test/lab", "test/lab/testnet", false},
+		{"bench", "test/lab/ovn", false},
+		{"agent", "agent/kernel/device/devicetest", false},
+		{"k8s/source", "k8s/apisim", false},
+	} {
+		bad := testOnlyDependencies(pkg{ImportPath: module + "/" + c.from, Deps: ours(c.to)})
+		if (len(bad) == 0) != c.allowed {
+			t.Errorf("%s depends on %s: got %q, want allowed: %t", c.from, c.to, bad, c.allowed)
+		}
+	}
+}
+
+// Each path of this module in a rule contains a package. After a move, a rule with the old path would always hold.
+func TestImportRulesNameExistingPackages(t *testing.T) {
+	all := list(t)
+	for _, r := range rules {
+		paths := slices.Concat(r.from, r.except)
+		for _, path := range r.to {
+			if rel, ok := strings.CutPrefix(path, module+"/"); ok {
+				paths = append(paths, rel)
 			}
 		}
-		// Only directly: libraries outside of our hands depend on it too.
-		if slices.Contains(p.Imports, "testing") {
-			t.Errorf("%s imports testing", p.ImportPath)
+		for _, path := range paths {
+			if !slices.ContainsFunc(all, func(p pkg) bool { return under(p.rel(), []string{path}) }) {
+				t.Errorf("the rule %q names %s, which has no package: correct the path", r.name, path)
+			}
 		}
 	}
 }
 
-// A rule that matches no package, or a checker that finds nothing, would hold by
-// accident.
+// Each rule reports each dependency that it forbids, and no rule reports an allowed one.
 func TestImportRulesCanFail(t *testing.T) {
-	breach := map[string]pkg{
-		rules[0].name: {ImportPath: module + "/fastpath/srv6", Deps: []string{"fmt", "log/slog"}},
-		rules[3].name: {ImportPath: module + "/fastpath/walk", Deps: ours("xsk")},
-	}
 	for _, r := range rules {
-		p, ok := breach[r.name]
-		if !ok {
-			continue
-		}
-		if len(r.violations([]pkg{p})) != 1 {
-			t.Errorf("%q does not see %s -> %v", r.name, p.ImportPath, p.Deps)
+		for _, from := range r.from {
+			p := pkg{ImportPath: module + "/" + from, Deps: append([]string{"fmt"}, r.to...)}
+			if got := r.violations([]pkg{p}); len(got) != len(r.to) {
+				t.Errorf("the rule %q reports %q for %s, want one violation for each of %q", r.name, got, from, r.to)
+			}
 		}
 	}
-	fine := pkg{ImportPath: module + "/cmd/picot", Deps: []string{module + "/agent"}}
-	for _, r := range rules {
-		if v := r.violations([]pkg{fine}); len(v) > 0 {
-			t.Errorf("%q refuses %v", r.name, v)
+	for _, c := range []struct {
+		from, to string
+		allowed  bool
+	}{
+		{"fastpath/walk", "xsk", false},
+		{"agent/node", "k8s/controller/reclaim", false},
+		{"k8s/source", "k8s/controller/active", false},
+		{"k8s/cni/api", "k8s/cni/server", false},
+		{"k8s/resolve", "k8s/router", false},
+		{"cmd/picot", "test/lab/labstore", false},
+		{"cmd/picot", "agent", true},
+		{"cmd/picot-lab", "test/lab", true},
+		{"agent", "k8s/clusterwide", true},
+		{"k8s/cni/server", "k8s/router", true},
+		{"k8s/source", "k8s/cni/api", true},
+	} {
+		var bad []string
+		for _, r := range rules {
+			bad = append(bad, r.violations([]pkg{{ImportPath: module + "/" + c.from, Deps: ours(c.to)}})...)
+		}
+		if (len(bad) == 0) != c.allowed {
+			t.Errorf("%s depends on %s: got %q, want allowed: %t", c.from, c.to, bad, c.allowed)
 		}
 	}
 }
 
-// unsafe is used in package xsk only, in files named *_unsafe.go; generated code
-// (deepcopy, bpf2go) does not need it either.
+// Only the files xsk/*_unsafe.go and the tests of xsk import unsafe. The rule also holds for generated code.
 func TestUnsafeStaysInXSK(t *testing.T) {
 	seen := 0
 	for _, f := range goFiles(t) {
@@ -257,7 +328,7 @@ func TestUnsafeStaysInXSK(t *testing.T) {
 		seen++
 	}
 	if seen == 0 {
-		t.Error("no file imports unsafe: is the check still looking at xsk?")
+		t.Error("no file in xsk imports unsafe: correct the path in this test")
 	}
 }
 

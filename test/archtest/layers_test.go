@@ -4,6 +4,7 @@ package archtest
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,60 +16,118 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// floors reads the floor of each top-level folder from the table in CONTRIBUTING.md, so that the table
-// that people read is the rule that is checked.
-func floors(t *testing.T) map[string]int {
+// floorTable holds the floor of each folder in one table of CONTRIBUTING.md.
+type floorTable struct {
+	scope string // the table applies to imports within this folder; "" is the whole module
+	floor map[string]int
+}
+
+// floorTables reads the tables in CONTRIBUTING.md, so that the tests check the same rules that people read.
+func floorTables(t *testing.T) []floorTable {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(root(), "CONTRIBUTING.md"))
 	testnet.Must(t, err)
-	floor := map[string]int{}
-	for _, row := range regexp.MustCompile("(?m)^\\| (\\d) \\| `(\\w+)` \\|").FindAllStringSubmatch(string(page), -1) {
-		floor[row[2]], _ = strconv.Atoi(row[1])
+	read := func(scope, heading string) floorTable {
+		_, section, _ := strings.Cut(string(page), "\n"+heading+"\n")
+		section, _, _ = strings.Cut(section, "\n#")
+		table := floorTable{scope, map[string]int{}}
+		for _, row := range regexp.MustCompile("(?m)^\\| (\\d+) \\| (`[^|]+`) \\|").FindAllStringSubmatch(section, -1) {
+			for folder := range strings.SplitSeq(row[2], ", ") {
+				table.floor[strings.Trim(folder, "`")], _ = strconv.Atoi(row[1])
+			}
+		}
+		if len(table.floor) == 0 {
+			t.Fatalf("CONTRIBUTING.md has no table of floors under %q", heading)
+		}
+		return table
 	}
-	return floor
+	return []floorTable{read("", "## Layout"), read("agent", "### Inside the agent")}
 }
 
-// upwards returns the imports of p that lead to another top-level folder on the same or a higher floor.
-func upwards(p pkg, floor map[string]int) (bad []string) {
-	from, _, _ := strings.Cut(p.rel(), "/")
-	if floor[from] == 0 {
-		return []string{fmt.Sprintf("folder %s has no floor: add it to the table in CONTRIBUTING.md", from)}
+// folderOf returns the folder of the table that contains a package, or "". A row for the table's scope stands only for
+// the package in that folder, so that each new subfolder needs a row.
+func (table floorTable) folderOf(rel string) string {
+	for folder := range table.floor {
+		if rel == folder || (folder != table.scope && under(rel, []string{folder})) {
+			return folder
+		}
+	}
+	return ""
+}
+
+// violations returns a message for each import of p that leads to another folder on the same or a higher floor.
+func (table floorTable) violations(p pkg) (bad []string) {
+	if !under(p.rel(), []string{table.scope}) {
+		return nil
+	}
+	from := table.folderOf(p.rel())
+	if from == "" {
+		return []string{fmt.Sprintf("%s has no floor: add its folder to the table in CONTRIBUTING.md", p.rel())}
 	}
 	for _, path := range p.Imports {
-		rel, ours := strings.CutPrefix(path, module+"/")
-		if to, _, _ := strings.Cut(rel, "/"); ours && to != from && floor[to] >= floor[from] {
-			bad = append(bad, fmt.Sprintf("%s (floor %d) imports %s (floor %d)", p.rel(), floor[from], rel, floor[to]))
+		rel, inModule := strings.CutPrefix(path, module+"/")
+		to := table.folderOf(rel)
+		if inModule && to != from && table.floor[to] >= table.floor[from] {
+			bad = append(bad, fmt.Sprintf("%s (floor %d) imports %s (floor %d): move the shared code to a lower floor",
+				p.rel(), table.floor[from], rel, table.floor[to]))
 		}
 	}
 	return bad
 }
 
 func TestFoldersImportOnlyLowerFloors(t *testing.T) {
-	floor := floors(t)
-	for _, p := range slices.DeleteFunc(slices.Clone(list(t)), func(p pkg) bool { return support(p.ImportPath) }) {
-		for _, bad := range upwards(p, floor) {
-			t.Error(bad)
+	all := slices.DeleteFunc(slices.Clone(list(t)), func(p pkg) bool { return support(p.ImportPath) })
+	for _, table := range floorTables(t) {
+		empty := maps.Clone(table.floor)
+		for _, p := range all {
+			delete(empty, table.folderOf(p.rel()))
+			for _, bad := range table.violations(p) {
+				t.Error(bad)
+			}
+		}
+		for folder := range empty {
+			t.Errorf("CONTRIBUTING.md gives a floor to %s, which has no package: correct the table", folder)
 		}
 	}
 }
 
 func TestFloorRuleCanFail(t *testing.T) {
-	floor := floors(t)
+	tables := floorTables(t)
 	for _, c := range []struct {
 		from, to string
 		allowed  bool
 	}{
 		{"internal/model", "k8s/api/v1alpha1", false},
 		{"fastpath/walk", "learning", false},
-		{"k8s/source", "fastpath/table", false}, // the same floor
+		{"k8s/source", "fastpath/table", false}, // both are on the same floor
 		{"agent", "diag/doctor", false},
-		{"tools", "internal/packet", false}, // not in the table
+		{"tools", "internal/packet", false}, // the table has no folder "tools"
 		{"agent", "agent/node/ports", true},
 		{"agent", "k8s/source", true},
+
+		{"bench", "test/lab", true},
+		{"cmd/picot-lab", "test/lab/demo", true},
+		{"test/lab/demo", "diag/ping", true},
+		{"diag/doctor", "test/lab", false},
+		{"test/lab", "bench/gen", false},
+
+		{"agent/settings", "agent", true},
+		{"agent", "agent/settings", false},
+		{"agent/lifecycle/upgrade", "agent", false},
+		{"agent/lifecycle/upgrade", "agent/node", true},
+		{"agent/trace", "agent/dhcp", false}, // both are on the same floor
+		{"agent/node/ports", "agent/lifecycle/checkpoint", false},
+		{"agent/node/ports", "agent/node/tables", true},
+		{"agent/kernel/device", "agent/node/manager", false},
+		{"agent/remedy", "agent/kernel/routes", false},
+		{"agent/tools", "agent/kernel/routes", false}, // the table has no folder "agent/tools"
 	} {
-		bad := upwards(pkg{ImportPath: module + "/" + c.from, Imports: ours(c.to)}, floor)
+		var bad []string
+		for _, table := range tables {
+			bad = append(bad, table.violations(pkg{ImportPath: module + "/" + c.from, Imports: ours(c.to)})...)
+		}
 		if (len(bad) == 0) != c.allowed {
-			t.Errorf("%s imports %s: %q, want allowed: %v", c.from, c.to, bad, c.allowed)
+			t.Errorf("%s imports %s: got %q, want allowed: %v", c.from, c.to, bad, c.allowed)
 		}
 	}
 }

@@ -37,8 +37,8 @@ func TestAgentPackagesAreSmall(t *testing.T) {
 	}
 }
 
-// managerPackages returns the import paths in the table of managers in docs/architecture.md, from the top, so that
-// the table that people read is the rule that is checked.
+// managerPackages returns the import paths in the table of managers in docs/architecture.md, in the table's
+// order. The tests thus check the same rule that people read.
 func managerPackages(t *testing.T) (order []string) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(root(), "docs/architecture.md"))
@@ -46,7 +46,14 @@ func managerPackages(t *testing.T) (order []string) {
 	_, section, _ := strings.Cut(string(page), "\n## Managers")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(section, -1) {
-		order = append(order, module+"/agent/"+row[1])
+		rel := "agent/node/" + row[1]
+		if row[1] == "node" {
+			rel = "agent/node"
+		}
+		if !slices.ContainsFunc(list(t), func(p pkg) bool { return p.rel() == rel }) {
+			t.Fatalf("the table of managers in docs/architecture.md names %s, which does not exist", rel)
+		}
+		order = append(order, module+"/"+rel)
 	}
 	if len(order) == 0 {
 		t.Fatal("docs/architecture.md has no table of managers")
@@ -54,18 +61,36 @@ func managerPackages(t *testing.T) (order []string) {
 	return order
 }
 
-func TestManagersImportOnlyThoseAboveThem(t *testing.T) {
-	order, all := managerPackages(t), list(t)
+// managerViolations returns a message for each manager that the table lacks, and for each dependency on a later row.
+func managerViolations(order []string, all []pkg) (bad []string) {
 	wiring := all[slices.IndexFunc(all, func(p pkg) bool { return p.rel() == "agent/node" })]
 	for _, p := range all {
 		row := slices.Index(order, p.ImportPath)
 		if row < 0 && slices.Contains(wiring.Imports, p.ImportPath) && slices.Contains(p.Imports, module+"/agent/node/manager") {
-			t.Errorf("%s is a manager: add it to the table in docs/architecture.md", p.rel())
+			bad = append(bad, p.rel()+" is a manager: add it to the table in docs/architecture.md")
 		}
 		for _, dep := range p.Deps {
 			if row >= 0 && slices.Index(order, dep) > row {
-				t.Errorf("%s depends on %s, which is below it in the table in docs/architecture.md", p.rel(), dep)
+				bad = append(bad, fmt.Sprintf("%s depends on %s, which is below it in the table in docs/architecture.md", p.rel(), dep))
 			}
+		}
+	}
+	return bad
+}
+
+func TestManagersImportOnlyThoseAboveThem(t *testing.T) {
+	for _, bad := range managerViolations(managerPackages(t), list(t)) {
+		t.Error(bad)
+	}
+}
+
+func TestManagerOrderCanFail(t *testing.T) {
+	reversed := managerPackages(t)
+	slices.Reverse(reversed)
+	incomplete := slices.DeleteFunc(managerPackages(t), func(path string) bool { return path == module+"/agent/node/ports" })
+	for name, order := range map[string][]string{"in reverse order": reversed, "without the row ports": incomplete} {
+		if len(managerViolations(order, list(t))) == 0 {
+			t.Errorf("the check accepts the table of managers %s", name)
 		}
 	}
 }
@@ -76,7 +101,11 @@ func TestManagersImportOnlyThoseAboveThem(t *testing.T) {
 func TestNoManagerWritesTheFieldsOfAnother(t *testing.T) {
 	c := newOwnership(t)
 	for _, path := range append(ours("agent", "agent/lifecycle/upgrade"), c.managers...) {
-		for _, bad := range c.violations(path, c.parse(path)) {
+		files := c.parse(path)
+		if len(files) == 0 {
+			t.Errorf("%s does not exist: correct the list in this test", path)
+		}
+		for _, bad := range c.violations(path, files) {
 			t.Error(bad)
 		}
 	}
