@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Each failed probe is a warning Event, so only a fault that lasts may fail one.
+// A probe fails only if the fault lasts, because the kubelet records a warning Event for each failed probe.
 func TestProbeFailsOnlyIfTheFaultLasts(t *testing.T) {
 	fault := errors.New("not ready")
 	for _, c := range []struct {
@@ -47,12 +47,12 @@ func TestNewPodIsReadyOnlyAfterItsTrial(t *testing.T) {
 		crashed := errors.New("crashed")
 		for _, probe := range []struct {
 			name           string
-			crashAt, takes time.Duration // the agent is back at the next check
+			crashAt, takes time.Duration // after a crash, the agent runs again at the next check
 			want           error
 		}{
-			{"the agent crashes in its trial", 3 * time.Second, 3 * time.Second, crashed},
-			{"it passes the next trial", time.Hour, trial, nil},
-			{"there is no further trial", retryEvery, 0, nil},
+			{"the agent crashes during the trial period", 3 * time.Second, 3 * time.Second, crashed},
+			{"the agent passes the next trial period", time.Hour, trial, nil},
+			{"later probes have no trial period", retryEvery, 0, nil},
 		} {
 			began := time.Now()
 			err := confirmOnce(t.Context(), func(context.Context) error {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Each probe of the manifests runs this program, and leaves it the time to print why it fails.
+// Each probe in the manifests runs picot-probe, with a timeout that is long enough for it to print why it fails.
 func TestProbesDoNotStartTheWholeProgram(t *testing.T) {
 	body, err := os.ReadFile("../../deploy/install.yaml")
 	probes := regexp.MustCompile(`(?s)Probe:\s+exec: {command: \[([^,]+), (\w+).*?timeoutSeconds: (\d+)`).FindAllStringSubmatch(string(body), -1)

@@ -44,7 +44,7 @@ func TestAgentHelpIsShortAndGrouped(t *testing.T) {
 	})
 }
 
-// A number or duration of 0 is never replaced by its default: the agent uses it or refuses it by name.
+// The agent never replaces a flag's value 0 by the default. It either uses 0, or returns an error that names the flag.
 func TestZeroIsUsedOrRefused(t *testing.T) {
 	allowed := []string{"sweep-grace", "deletion-hold"}
 	agentCommand().Flags().VisitAll(func(f *pflag.Flag) {
@@ -54,10 +54,10 @@ func TestZeroIsUsedOrRefused(t *testing.T) {
 		printed, err := agentSettings(t, f.Name+": 0")
 		if slices.Contains(allowed, f.Name) {
 			if !strings.Contains(printed, f.Name+": 0s\n") {
-				t.Errorf("%s: 0 is not used: %v", f.Name, err)
+				t.Errorf("%s: the agent accepts 0 but does not use it: %v", f.Name, err)
 			}
 		} else if err == nil || !strings.Contains(err.Error(), "--"+f.Name) {
-			t.Errorf("%s: 0 is not refused by name: %v", f.Name, err)
+			t.Errorf("%s: got the error %v for the value 0, want one that names the flag", f.Name, err)
 		}
 	})
 }

@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// TestWrongArguments holds that what is wrong on the command line is said as
-// such, before any agent is asked or started.
+// picot reports a mistake on its command line before it contacts or starts an agent.
 func TestWrongArguments(t *testing.T) {
 	for _, c := range []struct{ line, say string }{
 		{"agent --takeover maybe", "--takeover=auto"},
@@ -33,7 +32,7 @@ func TestWrongArguments(t *testing.T) {
 		{"agent --kubeconfig= --log-level x", "--kubeconfig is given, but empty"},
 		{"agent --sweep-grace 0s --log-level x", "--log-level"},
 		{"agent --deletion-hold 0 --log-level x", "--log-level"},
-		// A wrong node name keeps each of these from touching this machine.
+		// The invalid node name "_" keeps these commands from changing this machine.
 		{"cleanup --node-name _ --route-protocol 2", "--route-protocol: 2 is the number of the kernel"},
 		{"cleanup --node-name _ --route-protocol 186", "--route-protocol: 186 is the number"},
 		{"cleanup --node-name _ --route-table 254", "--route-table: 254 is a table of the node itself"},
@@ -82,7 +81,7 @@ func TestWrongArguments(t *testing.T) {
 			cmd.SetOut(&bytes.Buffer{})
 			cmd.SetErr(&bytes.Buffer{})
 			if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), c.say) {
-				t.Errorf("said %v, want %q", err, c.say)
+				t.Errorf("got the error %v, want one that contains %q", err, c.say)
 			}
 		})
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// agentSettings is what "picot agent --print-config" prints with a file and flags.
+// agentSettings returns the output of "picot agent --print-config" for the given configuration file and flags.
 func agentSettings(t *testing.T, config string, flags ...string) (string, error) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "picot.yaml")
@@ -25,8 +25,8 @@ func agentSettings(t *testing.T, config string, flags ...string) (string, error)
 	return out.String(), err
 }
 
-// A file has the settings by the names of the flags; flags override it; what is printed is a
-// file with the same settings.
+// The configuration file uses the names of the flags, and flags override it. The output of --print-config is a file
+// with the same settings.
 func TestConfigurationFile(t *testing.T) {
 	const file = "uplink: [eth0, eth1]\nmanifests: /etc/picot\nmax-ports: 500\nrefresh: 10s\nmark: 0x10\nfixed-source: true\nlearn-refresh-budget: 0.5\n"
 	got, err := agentSettings(t, file, "--max-ports=600", "--workers", "2")
@@ -36,7 +36,7 @@ func TestConfigurationFile(t *testing.T) {
 	for _, want := range []string{"uplink:\n- eth0\n- eth1\n", "max-ports: 600\n", "workers: 2\n", "refresh: 10s\n", "mark: 16\n",
 		"fixed-source: true\n", "learn-refresh-budget: 0.5\n", "answer-rate: 1000\n", "sweep-grace: 0s\n"} {
 		if !strings.Contains("\n"+got, "\n"+want) {
-			t.Errorf("no %q in\n%s", want, got)
+			t.Errorf("the printed settings lack %q:\n%s", want, got)
 		}
 	}
 	plain, err := agentSettings(t, "kubeconfig: /etc/picot/kubeconfig")
@@ -45,7 +45,7 @@ func TestConfigurationFile(t *testing.T) {
 	}
 	for _, once := range []string{got, plain} {
 		if again, err := agentSettings(t, once); again != once || err != nil {
-			t.Errorf("%v: the printed file gives\n%s\nnot\n%s", err, again, once)
+			t.Errorf("reading the printed settings again (error: %v) gives\n%s\nwant\n%s", err, again, once)
 		}
 	}
 	for config, say := range map[string]string{
@@ -65,7 +65,7 @@ func TestConfigurationFile(t *testing.T) {
 		"gateway-vlan: 7":            `unknown setting "gateway-vlan"`,
 	} {
 		if _, err := agentSettings(t, config); (err == nil) != (say == "") || (err != nil && !strings.Contains(err.Error(), say)) {
-			t.Errorf("%q: %v, want %q", config, err, say)
+			t.Errorf("file %q: got the error %v, want one that contains %q", config, err, say)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestControllerReadsOnlyItsSettingsFromTheAgentsFile(t *testing.T) {
-	const accepted = "kubeconfig /nonexistent" // the error after all settings were accepted
+	const accepted = "kubeconfig /nonexistent" // the command reaches this error only if all settings are valid
 	for _, c := range []struct{ file, flags, want string }{
 		{"locator-pool: typo", "", `--locator-pool: "typo"`},
 		{"locator-pool: typo", "--locator-pool=none", accepted},

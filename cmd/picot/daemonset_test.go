@@ -14,11 +14,11 @@ func TestAgentContainerNeedsNoConfigMap(t *testing.T) {
 	body, err := os.ReadFile("../../deploy/chart/templates/daemonset.yaml")
 	references := regexp.MustCompile(`configMap\w*: {.*`).FindAllString(string(body), -1)
 	if len(references) == 0 {
-		t.Fatalf("no reference to a ConfigMap: %v", err)
+		t.Fatalf("the manifest refers to no ConfigMap (error: %v)", err)
 	}
 	for _, r := range references {
 		if !strings.Contains(r, "optional: true") {
-			t.Errorf("%s is not optional", r)
+			t.Errorf("the reference %s to a ConfigMap is not optional", r)
 		}
 	}
 }
@@ -29,7 +29,7 @@ func TestNoVolumeIsMountedWhereAppArmorForbidsWrites(t *testing.T) {
 	for _, file := range []string{"install.yaml", "uninstall.yaml", "chart/templates/daemonset.yaml"} {
 		body, err := os.ReadFile("../../deploy/" + file)
 		if mount := regexp.MustCompile(`mountPath: /(sys|proc)\b.*`).Find(body); err != nil || mount != nil {
-			t.Errorf("deploy/%s: %s, %v", file, mount, err)
+			t.Errorf("deploy/%s mounts a volume where AppArmor forbids writes: %s (error: %v)", file, mount, err)
 		}
 	}
 }

@@ -97,7 +97,7 @@ func describe(w *strings.Builder, c *cobra.Command) {
 	if len(subcommands) == 0 {
 		return
 	}
-	// A subcommand gets a section only if it has more to say than its row.
+	// A subcommand gets its own section only if its row in the table cannot hold its whole help.
 	var sections strings.Builder
 	w.WriteString("\n| command | purpose |\n| --- | --- |\n")
 	for _, s := range subcommands {

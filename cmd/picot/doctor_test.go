@@ -19,7 +19,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// doctorSays runs picot with a line of arguments.
+// doctorSays runs picot with the arguments in line, and returns its output and its error.
 func doctorSays(t *testing.T, line string) (out string, err error) {
 	t.Helper()
 	cmd, b := root(), &bytes.Buffer{}
@@ -30,7 +30,7 @@ func doctorSays(t *testing.T, line string) (out string, err error) {
 	return b.String(), err
 }
 
-// What is wrong on the command line is one clear error, and nothing is checked.
+// picot doctor reports a mistake on its command line as one error, and then runs no check.
 func TestDoctorRefusesWrongInput(t *testing.T) {
 	for line, say := range map[string]string{
 		"-o xml":                      "--output \"xml\": give table, json or yaml",
@@ -48,17 +48,17 @@ func TestDoctorRefusesWrongInput(t *testing.T) {
 		t.Run(line, func(t *testing.T) {
 			out, err := doctorSays(t, "doctor "+line)
 			if err == nil || !strings.Contains(err.Error(), say) || strings.Contains(err.Error(), "\n") {
-				t.Errorf("said %v, want %q", err, say)
+				t.Errorf("got the error %v, want one that contains %q", err, say)
 			}
 			if strings.Contains(out, "OUTCOME") {
-				t.Errorf("checked all the same: %s", out)
+				t.Errorf("picot doctor ran its checks despite the error: %s", out)
 			}
 		})
 	}
 }
 
-// A CPU that is not there fails, one that is does not; the exit reports whether
-// anything fails, and every form of output says the same.
+// picot doctor reports a CPU in --cpus only if it is unavailable. It exits with an error exactly if it finds a problem,
+// and each output format shows the finding.
 func TestDoctorTellsOfCPUs(t *testing.T) {
 	var set unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &set); err != nil {
@@ -73,13 +73,13 @@ func TestDoctorTellsOfCPUs(t *testing.T) {
 		out, err := doctorSays(t, line+" -o json")
 		var r doctor.Report
 		if jerr := json.Unmarshal([]byte(out), &r); jerr != nil {
-			t.Fatalf("%v: %s", jerr, out)
+			t.Fatalf("parse the JSON output: %v: %s", jerr, out)
 		}
 		if (err != nil) != (r.Problems() > 0) {
-			t.Errorf("%d fail, and the exit says %v", r.Problems(), err)
+			t.Errorf("picot doctor found %d problems and returned %v, want an error exactly if there is a problem", r.Problems(), err)
 		}
 		if got := r.Findings.WithCode(finding.CPUUnavailable); len(got) != want {
-			t.Errorf("CPU %d: %q", cpu, got)
+			t.Errorf("CPU %d: got the findings %q, want one only for an unavailable CPU", cpu, got)
 		}
 	}
 	line := fmt.Sprintf("doctor --node-name n1 --run-dir %s --cpus 1023", t.TempDir())
@@ -88,15 +88,15 @@ func TestDoctorTellsOfCPUs(t *testing.T) {
 	yaml, _ := doctorSays(t, line+" -o yaml")
 	for out, want := range map[string]string{table: "=> give CPUs", quiet: "=> give CPUs", yaml: "code: CPUUnavailable"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("no %q in:\n%s", want, out)
+			t.Errorf("the output lacks %q:\n%s", want, out)
 		}
 	}
 	if strings.Contains(quiet, "\nok ") || !strings.Contains(table, "\nok ") {
-		t.Errorf("quiet is not quieter:\n%s", quiet)
+		t.Errorf("want the passed checks only without -q; the output with -q is:\n%s", quiet)
 	}
 }
 
-// An agent with another --run-dir is reported, with the fix.
+// picot doctor reports an agent that runs with another --run-dir, and prints the fix.
 func TestDoctorTellsOfAnAgentElsewhere(t *testing.T) {
 	testnet.RequireRoot(t)
 	pins := filepath.Join(t.TempDir(), "n1")
@@ -108,23 +108,23 @@ func TestDoctorTellsOfAnAgentElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer lock.Close()
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil { // as an agent does
+	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil { // a running agent holds this lock
 		t.Fatal(err)
 	}
 	runDir := t.TempDir()
 	out, _ := doctorSays(t, fmt.Sprintf("doctor --node-name n1 --bpffs %s --run-dir %s --max-ports 1 -o json", filepath.Dir(pins), runDir))
 	var r doctor.Report
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("parse the JSON output: %v: %s", err, out)
 	}
 	got := r.Findings.WithCode(finding.AgentSettingsDiffer).About(finding.Node("n1"))
 	if len(got) != 1 || !strings.Contains(got[0].Cause, "is running, but does not answer at "+runDir) || !strings.Contains(got[0].Remedy, "--run-dir") {
-		t.Errorf("findings: %q", r.Findings)
+		t.Errorf("got the findings %q, want one about the agent with another --run-dir", r.Findings)
 	}
 }
 
-// A copied command line of an agent is taken, flag by flag, with the same kinds of
-// values; what doctor ignores is not in its help.
+// picot doctor accepts every flag of the agent, so that an operator can copy the agent's command line. Its help hides
+// the flags that it ignores.
 func TestDoctorTakesEveryFlagOfTheAgent(t *testing.T) {
 	values := map[string]string{
 		"bool": "true", "string": "x", "stringSlice": "x,y", "int": "1", "N": "auto", "intSlice": "0,1", "uint8": "7", "uint16": "7", "uint32": "7", "float64": "0.5", "duration": "1s",
@@ -134,7 +134,7 @@ func TestDoctorTakesEveryFlagOfTheAgent(t *testing.T) {
 		n++
 		value, ok := values[a.Value.Type()]
 		if !ok {
-			t.Fatalf("--%s is a %s: give the test a value", a.Name, a.Value.Type())
+			t.Fatalf("the test has no example value for --%s of the type %s: add one", a.Name, a.Value.Type())
 		}
 		lines := [][]string{{"--" + a.Name + "=" + value}, {"--" + a.Name, value}}
 		if a.NoOptDefVal != "" {
@@ -143,26 +143,26 @@ func TestDoctorTakesEveryFlagOfTheAgent(t *testing.T) {
 		for _, line := range lines {
 			cmd := doctorCommand()
 			if err := cmd.ParseFlags(line); err != nil {
-				t.Errorf("%q: %v", line, err)
+				t.Errorf("picot doctor refuses the flags %q: %v", line, err)
 			} else if args := cmd.Flags().Args(); len(args) > 0 {
-				t.Errorf("%q: left %q", line, args)
+				t.Errorf("the flags %q left the arguments %q unparsed", line, args)
 			}
 		}
 	})
 	if n < 50 {
-		t.Errorf("only %d flags", n)
+		t.Errorf("the test found only %d flags of the agent, want at least 50", n)
 	}
 	line := "doctor --node-name n1 --run-dir " + t.TempDir() + " --max-ports 1 --metrics-addr 127.0.0.1:9 --refresh 10s --sweep-grace 0s --fixed-source --takeover" +
 		" --lease-interval 5s --log-level debug --answer-rate 7 --learn-expiry 10m --cpus 1023 -o json"
 	out, err := doctorSays(t, line)
 	if err == nil || !strings.Contains(err.Error(), "has problems") || !strings.Contains(out, `"checks"`) {
-		t.Errorf("a copied command line: %v: %s", err, out)
+		t.Errorf("with an agent's command line: got the error %v, want a report with problems: %s", err, out)
 	}
 	help, err := doctorSays(t, "doctor --help")
 	if err != nil || !strings.Contains(help, "--max-ports") || strings.Contains(help, "--metrics-addr") || strings.Contains(help, "--takeover") {
-		t.Errorf("help: %v: %s", err, help)
+		t.Errorf("want a help with --max-ports and without the ignored flags (error: %v): %s", err, help)
 	}
 	if _, err := doctorSays(t, "doctor --refresh soon"); err == nil || !strings.Contains(err.Error(), "--refresh") {
-		t.Errorf("a value that is none: %v", err)
+		t.Errorf("--refresh soon: got the error %v, want one that names the flag", err)
 	}
 }

@@ -26,11 +26,11 @@ func portsOfTwoNetworks(frames uint64) status.Status {
 	}
 }
 
-// Tables are filtered by network, sorted by a column, and have totals of what is left; the
-// uplinks' frames are not in them twice.
+// picot show filters a table by network and sorts it by a column. The totals cover only the shown ports, and exclude
+// the uplinks, whose frames would count twice.
 func TestShowArrangesTables(t *testing.T) {
 	runDir := answering(t, func() any { return portsOfTwoNetworks(100) })
-	for _, c := range []struct{ line, want string }{ // the first and the interesting column of each row
+	for _, c := range []struct{ line, want string }{ // want has the first columns and one counter of each row
 		{"ports", "1 v-a 200, 2 v-b 3000, 3 v-c 1000, uplink up0 400, total  4200"},
 		{"ports --network red", "1 v-a 200, 3 v-c 1000, total  1200"},
 		{"ports --sort rx", "2 v-b 3000, 3 v-c 1000, uplink up0 400, 1 v-a 200, total  4200"},
@@ -47,7 +47,7 @@ func TestShowArrangesTables(t *testing.T) {
 			cmd.SetOut(&out)
 			if err := cmd.ExecuteContext(t.Context()); err != nil {
 				if !strings.Contains(err.Error(), c.want) {
-					t.Errorf("%v, want %s", err, c.want)
+					t.Errorf("got the error %v, want %s", err, c.want)
 				}
 				return
 			}
@@ -65,7 +65,7 @@ func TestShowArrangesTables(t *testing.T) {
 	}
 }
 
-// With --watch a view comes again and again, from the second time on with rates.
+// With --watch, picot show prints the view repeatedly: first with totals, and then with rates.
 func TestWatchShowsRates(t *testing.T) {
 	asked := uint64(0)
 	runDir := answering(t, func() any {
@@ -82,11 +82,11 @@ func TestWatchShowsRates(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := out.String(); !strings.Contains(s, "frames since the start") || !strings.Contains(s, "frames per second") {
-		t.Errorf("printed\n%s", s)
+		t.Errorf("want totals and then rates, got\n%s", s)
 	}
 }
 
-// until calls then once the text was written.
+// until is a buffer that calls the function "then" after a write that contains the text.
 type until struct {
 	bytes.Buffer
 	text string
@@ -100,7 +100,7 @@ func (u *until) Write(b []byte) (int, error) {
 	return u.Buffer.Write(b)
 }
 
-// The shell completes what the running agent has.
+// Shell completion asks the running agent for the possible values of a flag.
 func TestFlagsAreCompletedByTheAgent(t *testing.T) {
 	runDir := answering(t, func() any { return portsOfTwoNetworks(1) })
 	for line, want := range map[string]string{"show ports --network": "blue\nred\n", "trace --in": "v-a\ndefault/a\n"} {
@@ -110,7 +110,7 @@ func TestFlagsAreCompletedByTheAgent(t *testing.T) {
 		cmd.SetOut(&out)
 		cmd.SetErr(&bytes.Buffer{})
 		if err := cmd.ExecuteContext(t.Context()); err != nil || !strings.HasPrefix(out.String(), want) {
-			t.Errorf("%s: %v\n%s", line, err, &out)
+			t.Errorf("%s: wrong completion (error: %v):\n%s", line, err, &out)
 		}
 	}
 }

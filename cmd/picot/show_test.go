@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/internal/finding"
 )
 
-// answering returns the run directory of an agent that answers everything by what f returns.
+// answering starts a fake agent that answers every request with the result of f, and returns its run directory.
 func answering(t *testing.T, f func() any) string {
 	t.Helper()
 	runDir := t.TempDir()
@@ -32,8 +32,7 @@ func answering(t *testing.T, f func() any) string {
 	return runDir
 }
 
-// TestShowJSONHasWhatTheTableHas asks an agent for each view that is a part of its
-// status: JSON and YAML have that part, and nothing of the others.
+// For each view of the agent's status, the JSON and YAML output contain that view's data and no other view's.
 func TestShowJSONHasWhatTheTableHas(t *testing.T) {
 	s := status.Status{
 		Ports:   []status.Port{{Device: "v-a", Traffic: status.Traffic{Drops: map[string]uint64{"spoofed_ip": 7}, TXBusy: 3}}},
@@ -58,12 +57,12 @@ func TestShowJSONHasWhatTheTableHas(t *testing.T) {
 			}
 			for _, x := range want {
 				if !strings.Contains(out.String(), x) {
-					t.Errorf("%s -o %s has no %q: %s", view, format, x, out.String())
+					t.Errorf("%s -o %s lacks %q: %s", view, format, x, out.String())
 				}
 			}
 			for key := range got {
 				if !slices.Contains(want, key) {
-					t.Errorf("%s -o %s has %q, which the table has not", view, format, key)
+					t.Errorf("%s -o %s contains %q, which belongs to another view", view, format, key)
 				}
 			}
 		}
@@ -89,7 +88,7 @@ func TestStatusFailsUnlessTheAgentIsHealthy(t *testing.T) {
 			cmd.SetArgs(append(strings.Fields(line), "--run-dir", runDir))
 			cmd.SetOut(&out)
 			if err := cmd.ExecuteContext(t.Context()); (err != nil) != fails || !strings.Contains(out.String(), c.printed) {
-				t.Errorf("%s: picot %s: error %v, want one: %t, and %q in\n%s", name, line, err, fails, c.printed, &out)
+				t.Errorf("%s: picot %s: got the error %v, want an error: %t, and want %q in\n%s", name, line, err, fails, c.printed, &out)
 			}
 		}
 	}

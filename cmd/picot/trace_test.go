@@ -14,8 +14,7 @@ import (
 	"picot.dev/picot/internal/control"
 )
 
-// TestTraceWrongArguments: what is wrong with a frame is said before any agent is
-// asked, and once.
+// picot trace reports a mistake in the description of a frame only once, and before it contacts an agent.
 func TestTraceWrongArguments(t *testing.T) {
 	text := filepath.Join(t.TempDir(), "text")
 	if err := os.WriteFile(text, []byte("no capture"), 0o600); err != nil {
@@ -42,13 +41,13 @@ func TestTraceWrongArguments(t *testing.T) {
 			cmd.SetErr(&bytes.Buffer{})
 			err := cmd.ExecuteContext(t.Context())
 			if err == nil || !strings.Contains(err.Error(), c.say) || strings.Contains(err.Error(), "\n") {
-				t.Errorf("said %v, want %q", err, c.say)
+				t.Errorf("got the error %v, want one that contains %q", err, c.say)
 			}
 		})
 	}
 }
 
-// Each request to a stopped agent lasts until its timeout.
+// picot trace sends only one request to an agent that does not answer, because each request waits for its timeout.
 func TestTraceAsksAnAgentThatDoesNotAnswerOnlyOnce(t *testing.T) {
 	runDir := t.TempDir()
 	l, err := net.Listen("unix", control.Socket(runDir))
@@ -66,6 +65,6 @@ func TestTraceAsksAnAgentThatDoesNotAnswerOnlyOnce(t *testing.T) {
 	cmd := root()
 	cmd.SetArgs([]string{"trace", "--in", "va", "--dst", "10.0.0.1", "--run-dir", runDir})
 	if err := cmd.ExecuteContext(t.Context()); err == nil || requests.Load() != 1 {
-		t.Errorf("%d requests, and the error %v; want one of each", requests.Load(), err)
+		t.Errorf("got %d requests and the error %v, want one request and an error", requests.Load(), err)
 	}
 }

@@ -43,7 +43,7 @@ func TestVersionNamesWhatTheBinaryIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v.Kernel != kernel || v.Go != runtime.Version() || v.Version == "" {
-		t.Errorf("picot version -o json: %+v", v)
+		t.Errorf("picot version -o json has missing or wrong fields: %+v", v)
 	}
 	c := root()
 	c.SetArgs([]string{"version", "-o", "xml"})
@@ -63,7 +63,7 @@ func TestVersionLineByBuild(t *testing.T) {
 		{"built without git", cli.Version{Version: "(devel)", Go: "go1", Arch: "linux/amd64", Kernel: "6.18"}, "(devel) commit unknown go1 linux/amd64 kernel 6.18"},
 	} {
 		if got := c.v.String(); got != c.want {
-			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func TestReadersSeeOnlyACompleteFile(t *testing.T) {
 		}
 		text, _ := os.ReadFile(path)
 		if info, err := os.Stat(path); err != nil || string(text) != c.want || info.Mode() != c.mode || len(Incomplete(path)) > 0 {
-			t.Errorf("the file has %q, want %q with mode %v; left: %q; %v", text, c.want, c.mode, Incomplete(path), err)
+			t.Errorf("the file has %q, want %q with mode %v and no temporary file; temporary files: %q; error: %v", text, c.want, c.mode, Incomplete(path), err)
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// listen is an agent that takes connections and never answers.
+// listen starts a fake agent that accepts connections and never answers, and returns its run directory.
 func listen(t *testing.T) (runDir string) {
 	t.Helper()
 	runDir = t.TempDir()
@@ -34,7 +34,7 @@ func listen(t *testing.T) (runDir string) {
 func TestForbiddenSocketWantsRoot(t *testing.T) {
 	err := requestError(t.Context(), "/run/picot/picot.sock", &url.Error{Op: "Get", URL: "http://agent/status", Err: &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.EACCES)}})
 	if want := "agent at /run/picot/picot.sock: permission denied: run this as root"; err.Error() != want {
-		t.Errorf("%q, want %q", err, want)
+		t.Errorf("got the error %q, want %q", err, want)
 	}
 }
 
@@ -42,7 +42,7 @@ func TestSilentAgentIsNamed(t *testing.T) {
 	runDir := listen(t)
 	_, err := get(t.Context(), runDir, "/status", 50*time.Millisecond)
 	if !errors.Is(err, errTimeout) || !strings.Contains(err.Error(), Socket(runDir)) {
-		t.Errorf("%v, want errSilent and the socket", err)
+		t.Errorf("got the error %v, want errTimeout with the socket's path", err)
 	}
 }
 
@@ -52,13 +52,13 @@ func TestCancelledQuestionNamesTheAgent(t *testing.T) {
 	time.AfterFunc(50*time.Millisecond, cancel)
 	_, err := Get(ctx, runDir, "/status")
 	if !errors.Is(err, context.Canceled) || strings.Contains(err.Error(), "http://") {
-		t.Errorf("%v, want context.Canceled and no made-up address", err)
+		t.Errorf("got the error %v, want context.Canceled without the placeholder URL of the request", err)
 	}
 }
 
 func TestNobodyThere(t *testing.T) {
 	if _, err := Get(t.Context(), t.TempDir(), "/status"); !errors.Is(err, ErrNoAgent) {
-		t.Errorf("%v, want ErrNoAgent", err)
+		t.Errorf("got the error %v, want ErrNoAgent", err)
 	}
 }
 
@@ -66,15 +66,15 @@ func TestSilentStreamIsNamed(t *testing.T) {
 	runDir := listen(t)
 	_, err := stream(t.Context(), runDir, "/capture", 50*time.Millisecond)
 	if !errors.Is(err, errTimeout) || !strings.Contains(err.Error(), Socket(runDir)) {
-		t.Errorf("%v, want errSilent and the socket", err)
+		t.Errorf("got the error %v, want errTimeout with the socket's path", err)
 	}
 	if _, err := Stream(t.Context(), t.TempDir(), "/capture"); !errors.Is(err, ErrNoAgent) {
-		t.Errorf("%v, want ErrNoAgent", err)
+		t.Errorf("got the error %v, want ErrNoAgent", err)
 	}
 }
 
-// TestStreamOutlivesTheWait: only its beginning has to come in time; what is no
-// answer is an error.
+// The response timeout applies only to the beginning of a stream. If the agent refuses the request, the caller gets the
+// agent's message as an error.
 func TestStreamOutlivesTheWait(t *testing.T) {
 	runDir := t.TempDir()
 	l, err := net.Listen("unix", Socket(runDir))
@@ -106,10 +106,10 @@ func TestStreamOutlivesTheWait(t *testing.T) {
 		close(waited)
 		body, err := io.ReadAll(res.Body)
 		if string(body) != "first last" || err != nil || res.Trailer.Get("End") != "here" || res.Body.Close() != nil {
-			t.Errorf("%q, %v, trailer %v", body, err, res.Trailer)
+			t.Errorf("got the body %q, the error %v and the trailer %v, want the whole stream and its trailer", body, err, res.Trailer)
 		}
 	})
 	if _, err := stream(t.Context(), runDir, "/other", testnet.Patience); err == nil || !strings.Contains(err.Error(), "no such thing") {
-		t.Errorf("a refusal: %v", err)
+		t.Errorf("refused request: got the error %v, want the agent's message", err)
 	}
 }

@@ -12,14 +12,14 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// One agent lives in a network namespace, and introduces itself to every process there;
-// an agent of another namespace is not in its way.
+// Only one agent can run in a network namespace, and any process there can ask it for its identity. An agent in another
+// namespace does not block it.
 func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 	one, two := testnet.New(t, "one"), testnet.New(t, "two")
 	me := RunningAgent{Node: "ip-10-0-0-1.ec2.internal", BPFFS: "/sys/fs/bpf/picot", RunDir: "/run/picot", PID: os.Getpid()}
 	one.Run(t, func() {
 		if who, err := FindRunningAgent(); who != nil || err != nil {
-			t.Fatalf("before: %v, %v", who, err)
+			t.Fatalf("before an agent runs: got the agent %v and the error %v, want neither", who, err)
 		}
 		lock, err := LockNetns(0)
 		if err != nil {
@@ -31,7 +31,7 @@ func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 			close(ended)
 		}()
 		if who, err := findRunningAgent(testnet.Patience); err != nil || *who != me {
-			t.Errorf("found %v, %v", who, err)
+			t.Errorf("got the agent %v and the error %v, want the running agent", who, err)
 		}
 		if _, err := lockNetns(0, testnet.Patience); !errors.Is(err, ErrAgentRunning) || !strings.Contains(err.Error(), me.Node) || !strings.Contains(err.Error(), me.RunDir) {
 			t.Errorf("a second LockNetns: %v", err)
@@ -39,7 +39,7 @@ func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 		time.AfterFunc(50*time.Millisecond, func() { _ = lock.Close() })
 		next, err := LockNetns(time.Minute)
 		if err != nil {
-			t.Fatalf("after its end: %v", err)
+			t.Fatalf("take the lock after the first agent has released it: %v", err)
 		}
 		<-ended
 		if err := next.Close(); err != nil {
@@ -55,7 +55,7 @@ func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 		two.Run(t, func() {
 			other, err := LockNetns(0)
 			if err != nil {
-				t.Fatalf("in another namespace: %v", err)
+				t.Fatalf("take the lock in another network namespace: %v", err)
 			}
 			if err := other.Close(); err != nil {
 				t.Error(err)

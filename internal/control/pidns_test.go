@@ -11,21 +11,21 @@ import (
 	"testing"
 )
 
-// An agent of the same container is ours; one of another container, seen from its own PID namespace, is not.
+// A process recognises whether the agent runs in its own container, that is, in its own PID namespace.
 func TestOursIsTheAgentOfThisContainer(t *testing.T) {
-	if dir := os.Getenv("PICOT_OURS"); dir != "" { // in a PID namespace of its own, below
+	if dir := os.Getenv("PICOT_OURS"); dir != "" { // this is the child process, which runs in a new PID namespace
 		ours, err := InOwnPIDNamespace(dir)
 		if ours || err != nil {
-			t.Errorf("%v, %v: want another container's", ours, err)
+			t.Errorf("from another PID namespace: got %v and the error %v, want false", ours, err)
 		}
 		return
 	}
 	dir := listen(t)
 	if ours, err := InOwnPIDNamespace(dir); !ours || err != nil {
-		t.Errorf("%v, %v: want ours", ours, err)
+		t.Errorf("from the agent's PID namespace: got %v and the error %v, want true", ours, err)
 	}
 	if _, err := InOwnPIDNamespace(t.TempDir()); !errors.Is(err, ErrNoAgent) {
-		t.Errorf("%v, want ErrNoAgent", err)
+		t.Errorf("got the error %v, want ErrNoAgent", err)
 	}
 	if os.Geteuid() != 0 {
 		t.Skip("a PID namespace needs root")
@@ -34,6 +34,6 @@ func TestOursIsTheAgentOfThisContainer(t *testing.T) {
 	child.Env = append(os.Environ(), "PICOT_OURS="+dir)
 	child.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
 	if out, err := child.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
-		t.Errorf("in another PID namespace: %v\n%s", err, out)
+		t.Errorf("the child process in another PID namespace failed: %v\n%s", err, out)
 	}
 }

@@ -24,7 +24,7 @@ func TestListsFilterWithoutChangingTheirFindings(t *testing.T) {
 		"unchanged": {l, List{note, unready, problem, note}},
 	} {
 		if !slices.Equal(c.got, c.want) {
-			t.Errorf("%s: %#v, want %#v", name, c.got, c.want)
+			t.Errorf("%s: got %#v, want %#v", name, c.got, c.want)
 		}
 	}
 	if l.Ready() || !l.Capped().Ready() {
@@ -39,7 +39,7 @@ func TestRejectedObjectGetsTheCodeOfItsProblem(t *testing.T) {
 	} {
 		f := Of(model.Problem{Object: model.Ref{Kind: "Network", Name: "red"}, Field: "spec.id", Reason: "wrong", Remedy: "change it", Is: is})
 		if f.Code != want || !f.Code.Rejected() || f.String() != "Network red: spec.id: wrong: change it" {
-			t.Errorf("%v: %#v, want the code %s", is, f, want)
+			t.Errorf("%v: got the finding %#v, want the code %s", is, f, want)
 		}
 	}
 }

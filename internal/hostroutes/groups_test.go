@@ -26,7 +26,7 @@ func TestGuestGetsRoutesOnlyToCarriedGroups(t *testing.T) {
 			}
 		}
 		if got := fmt.Sprint(onLink); got != want {
-			t.Errorf("%+v: %s, want %s", m, got, want)
+			t.Errorf("%+v: got the routes %s, want %s", m, got, want)
 		}
 	}
 }

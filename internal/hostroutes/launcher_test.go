@@ -36,7 +36,7 @@ func TestLauncherRoutesHaveTheEffectOfTheLease(t *testing.T) {
 		}
 		for i := range 256 {
 			if a := address(i); a != own.Addr() && nextHop(got, a) != nextHop(offer.Routes, a) {
-				t.Fatalf("%v and %v differ for %s", offer.Routes, got, a)
+				t.Fatalf("the offered routes %v and the launcher's routes %v have different next hops for %s", offer.Routes, got, a)
 			}
 		}
 	}
@@ -48,6 +48,6 @@ func TestLauncherRoutesFitIntoOneOption(t *testing.T) {
 		offer.add(model.Route{To: netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), 32)})
 	}
 	if got := offer.ForLauncher(netip.MustParsePrefix("10.0.0.9/24")); len(got.Routes) != 28 || got.LeftOut != offer.Routes[28].To {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want 28 routes, and the 29th reported as left out", got)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// fixed is a collector of one metric.
+// fixed is a Prometheus collector that always returns the same metric.
 type fixed struct{ prometheus.Metric }
 
 func (fixed) Describe(chan<- *prometheus.Desc)      {}

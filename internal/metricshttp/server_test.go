@@ -13,15 +13,15 @@ import (
 	"time"
 )
 
-// However 300 connections misbehave, few of them stay open, few answers are in progress, and a
-// client with another address is served.
+// When 300 connections misbehave, the server limits the open connections and the answers in progress, and still serves
+// a client with another address.
 func TestHostileClientsAreBounded(t *testing.T) {
 	const endless = "GET /endless HTTP/1.1\r\nHost: node\r\n\r\n"
 	for _, c := range []struct {
 		name      string
-		addresses int    // that the connections come from
-		sends     string // and then the client reads nothing
-		served    string // the path that another client must get
+		addresses int    // the number of source addresses of the 300 connections
+		sends     string // each connection sends this text, and then reads nothing
+		served    string // the server must still answer another client's request for this path
 	}{
 		{"silent", 1, "", "/metrics"},
 		{"header without an end", 1, "GET /metrics HTTP/1.1\r\nX: " + strings.Repeat("x", 4<<10), "/metrics"},
@@ -60,7 +60,7 @@ func TestHostileClientsAreBounded(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer conn.Close()
-				_, _ = io.WriteString(conn, c.sends) // the server may have closed it
+				_, _ = io.WriteString(conn, c.sends) // the server may already have closed the connection
 			}
 			other := &http.Client{Timeout: 4 * time.Minute, Transport: &http.Transport{DialContext: from(200).DialContext, DisableKeepAlives: true}}
 			answer, err := other.Get(fmt.Sprintf("http://%s%s", l.Addr(), c.served))
@@ -69,9 +69,9 @@ func TestHostileClientsAreBounded(t *testing.T) {
 			}
 			answer.Body.Close()
 			if answer.StatusCode != http.StatusOK {
-				t.Errorf("another client got %s", answer.Status)
+				t.Errorf("another client got the status %s, want 200", answer.Status)
 			}
-			// The server has accepted all 300 before the other client's connection.
+			// The server accepts connections in order, so by now it has accepted all 300.
 			if n := l.open.Load(); n > maxConnections {
 				t.Errorf("%d connections are open, want at most %d", n, maxConnections)
 			}

@@ -7,7 +7,7 @@ import "testing"
 func TestRatesAreQuantitiesOfBitsPerSecond(t *testing.T) {
 	for text, want := range map[string]Rate{"": 0, "1000": 1e3, "100M": 100e6, "2.5G": 2.5e9, "1Mi": 1 << 20, "1P": MaxRate} {
 		if got, err := ParseRate(text); got != want || err != nil {
-			t.Errorf("%q: %d, %v, want %d", text, got, err, want)
+			t.Errorf("parse %q: got %d and the error %v, want %d", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"0", "100", "100m", "10K", "100Mbit", "1 G", "-1M", "1e9", "2P", "M"} {
@@ -40,7 +40,7 @@ func TestAPodCanOnlyLowerItsLimit(t *testing.T) {
 		} {
 			n := &Network{Bandwidth: in(c.network), Grants: []Grant{{Namespaces: []string{"a"}, Rights: Rights{Bandwidth: in(c.granted)}}}}
 			if got := n.RightsOf("a", nil).Bandwidth.Lower(in(c.requested)); got != in(c.want) {
-				t.Errorf("%+v: got %+v", c, got)
+				t.Errorf("%+v: got the wrong limits %+v", c, got)
 			}
 		}
 	}

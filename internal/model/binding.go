@@ -129,7 +129,10 @@ type Binding struct {
 // HandsOver reports whether the endpoint e may take over the static binding b in a live migration. It may if
 // e and the owner of b belong to the same instance of a virtual machine.
 func (b *Binding) HandsOver(e *Endpoint) bool {
-	return b.Static && b.InstanceID != "" && b.InstanceID == e.InstanceID && b.Endpoint.Namespace == e.Namespace &&
+	return b.Static &&
+		b.InstanceID != "" &&
+		b.InstanceID == e.InstanceID &&
+		b.Endpoint.Namespace == e.Namespace &&
 		(b.MAC.IsZero() || b.MAC == e.MAC)
 }
 
@@ -137,7 +140,11 @@ func (b *Binding) HandsOver(e *Endpoint) bool {
 // endpoint. Such a binding is not used for forwarding. It names an endpoint without a UID, and is either a
 // Neighbor without a MAC or an FDBEntry with a Reservation.
 func (b *Binding) Reserves(k Key) bool {
-	return b.Static && b.MAC.IsZero() && b.Endpoint.Name != "" && b.Endpoint.UID == "" && (k.IsNeighbor() || b.Reservation != "")
+	return b.Static &&
+		b.MAC.IsZero() &&
+		b.Endpoint.Name != "" &&
+		b.Endpoint.UID == "" &&
+		(k.IsNeighbor() || b.Reservation != "")
 }
 
 // LinkLocal returns the Neighbor for the IPv6 link-local address that is derived from mac (EUI-64). The

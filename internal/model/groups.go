@@ -27,7 +27,10 @@ func IsJoinable(ip packet.IP) bool {
 		return ip.IsMulticast() && ip.V4() > 224<<24|1
 	}
 	const linkScope, solicitedNode = 0xff02 << 48, 0x1ff
-	return ip.IsMulticast() && ip.Hi>>48&0xf > 1 && (ip.Hi != linkScope || (ip.Lo > 1 && ip.Lo>>24 != solicitedNode))
+	if !ip.IsMulticast() || ip.Hi>>48&0xf <= 1 {
+		return false
+	}
+	return ip.Hi != linkScope || (ip.Lo > 1 && ip.Lo>>24 != solicitedNode)
 }
 
 // Membership is a group that a port has joined. Tags are the VLAN tags of its report, which a query must have too.

@@ -21,7 +21,7 @@ func TestGroupsKeepOnlyJoinableMemberships(t *testing.T) {
 		}
 	}
 	if got := ParseGroups("239.1.1.1,239.1.1.1@5,ff02::2").Addresses(); fmt.Sprint(got) != "[239.1.1.1 ff02::2]" {
-		t.Errorf("the addresses are %v", got)
+		t.Errorf("got the wrong group addresses %v", got)
 	}
 }
 

@@ -50,7 +50,8 @@ func (i *Isolation) Allows(from, to Party, namespaces map[string]Namespace) bool
 				return p.Outside == host.Outside
 			}
 			matches, known := p.Namespaces.MatchesNamespace(host.Namespace, namespaces)
-			return (matches || (!known && !i.DefaultDeny)) && (sameNamespace || !p.SameNamespace) && p.Pods.Matches(host.Label)
+			namespaceMatches := matches || (!known && !i.DefaultDeny)
+			return namespaceMatches && (sameNamespace || !p.SameNamespace) && p.Pods.Matches(host.Label)
 		})
 	}
 	return i.DefaultDeny == slices.ContainsFunc(i.Rules, func(r IsolationRule) bool { return names(r.From, from) && names(r.To, to) })

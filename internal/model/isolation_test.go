@@ -29,13 +29,13 @@ func TestIsolationRulesAreExceptionsForWhomTheyName(t *testing.T) {
 		{IsolationPeer{Outside: true}, team, outside, db, true, false},
 		{IsolationPeer{Outside: true}, ownDB, outside, db, false, true},
 		{team, members, guest, db, false, true},
-		{team, members, otherTenant, db, false, false}, // the labels of its namespace are unknown
+		{team, members, otherTenant, db, false, false}, // the labels of otherTenant's namespace are unknown
 	} {
 		rules := []IsolationRule{{From: []IsolationPeer{c.senders}, To: []IsolationPeer{c.receivers}}}
 		deny := Isolation{DefaultDeny: true, Rules: rules}
 		allow := Isolation{Rules: rules}
 		if d, a := deny.Allows(c.from, c.to, namespaces), allow.Allows(c.from, c.to, namespaces); d != c.underDeny || a != c.underAllow {
-			t.Errorf("case %d: allowed under deny: %t, under allow: %t", i, d, a)
+			t.Errorf("case %d: wrong verdict: allowed with default deny: %t, allowed with default allow: %t", i, d, a)
 		}
 	}
 }

@@ -76,7 +76,9 @@ func changing[K comparable, V any](s map[K]V, d map[K]*V) map[K]*V {
 	out := map[K]*V{}
 	for k, v := range d {
 		old, had := s[k]
-		if (v == nil && had) || (v != nil && (!had || !reflect.DeepEqual(old, *v))) {
+		deleted := v == nil && had
+		changed := v != nil && (!had || !reflect.DeepEqual(old, *v))
+		if deleted || changed {
 			out[k] = v
 		}
 	}

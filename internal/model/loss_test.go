@@ -19,7 +19,7 @@ func states(networks, endpoints int) State {
 	return s
 }
 
-// Most is more than half of a kind, and more than one.
+// A loss is a majority if it removes more than half of the objects of one kind, and more than one object.
 func TestMostIsMoreThanHalfAndMoreThanOne(t *testing.T) {
 	for _, c := range []struct {
 		fromNetworks, toNetworks, fromEndpoints, toEndpoints int
@@ -39,25 +39,25 @@ func TestMostIsMoreThanHalfAndMoreThanOne(t *testing.T) {
 		from := states(c.fromNetworks, c.fromEndpoints)
 		l := from.Loss(Diff(from, states(c.toNetworks, c.toEndpoints)))
 		if from.IsMajority(l) != c.most || l.String() != c.text || l.Any() != (c.text != "nothing") {
-			t.Errorf("%+v: %q, most %v", c, l, from.IsMajority(l))
+			t.Errorf("%+v: got the text %q and the majority %v", c, l, from.IsMajority(l))
 		}
 	}
 }
 
-// Changing leaves nothing of a change that was undone.
+// WithoutUnchanged removes the changes that a later change has undone.
 func TestChangingDropsWhatIsUndone(t *testing.T) {
 	from := states(3, 3)
 	from.FDB[Key{Network: "1"}] = &Binding{Segment: 7}
 	from.Neighbors[Key{Network: "1"}] = &Binding{Router: RouterYes}
 	d := Diff(from, NewState())
 	if got := from.WithoutUnchanged(d); got.Len() != d.Len() || got.Len() != 8 {
-		t.Errorf("%d of %d changes left", got.Len(), d.Len())
+		t.Errorf("WithoutUnchanged kept %d of %d changes, want all 8", got.Len(), d.Len())
 	}
 	back := states(3, 3)
 	back.FDB[Key{Network: "1"}] = &Binding{Segment: 7}
 	back.Neighbors[Key{Network: "1"}] = &Binding{Router: RouterYes}
 	d.Merge(Diff(NewState(), back))
 	if got := from.WithoutUnchanged(d); got.Len() != 0 {
-		t.Errorf("left: %+v", got)
+		t.Errorf("all changes were undone, but WithoutUnchanged kept %+v", got)
 	}
 }

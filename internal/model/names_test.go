@@ -23,8 +23,8 @@ func TestBindingNames(t *testing.T) {
 	}
 }
 
-// TestNamesAreInjective draws keys that are close to each other, so that a lossy
-// name would meet itself.
+// Different keys get different object names. The random keys are similar, so that names which omit a part of the key
+// would collide.
 func TestNamesAreInjective(t *testing.T) {
 	subdomain := regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`)
 	r := rand.New(rand.NewPCG(1, 2))
@@ -64,6 +64,6 @@ func TestNamesAreInjective(t *testing.T) {
 		check(NeighborName(n, a), neigh{n, a})
 	}
 	if len(seen) < 10000 {
-		t.Fatalf("only %d keys drawn", len(seen))
+		t.Fatalf("the test generated only %d different keys, which is too few", len(seen))
 	}
 }

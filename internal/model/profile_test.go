@@ -38,7 +38,7 @@ func TestProfileIsWholeOrUnknown(t *testing.T) {
 	labels := many(MaxProfileItems, "x")
 	p := NewProfile(labels, []NamedPort{sql, dns})
 	if !maps.Equal(maps.Collect(p.Labels()), labels) || !slices.Equal(slices.Collect(p.Ports()), []NamedPort{dns, sql}) {
-		t.Errorf("the largest profile has lost something: %q", p)
+		t.Errorf("a profile of the maximum size lost labels or ports: %q", p)
 	}
 	if n := testing.AllocsPerRun(10, func() { p.Label("k99") }); n != 0 {
 		t.Errorf("a lookup allocates %v times", n)

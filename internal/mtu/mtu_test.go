@@ -41,10 +41,10 @@ func TestEachAdviceOfTheRemedyClearsTheFinding(t *testing.T) {
 			return n
 		}
 		if !strings.Contains(text, c.cause) || advised("mtu: ") != c.lower || advised("underlay to ") != c.raise {
-			t.Errorf("%+v: %q", c, text)
+			t.Errorf("%+v: got the wrong finding %q", c, text)
 		}
 		if left := check(c.network, c.pod, c.raise) + check(model.Network{MTU: c.lower}, c.lower, c.underlay); left != "" {
-			t.Errorf("%+v: after the remedy: %q", c, left)
+			t.Errorf("%+v: the advised MTU still causes the finding %q", c, left)
 		}
 	}
 }

@@ -143,7 +143,11 @@ func (ip IP) IsLinkLocal() bool { return (ip.Is4() && ip.V4()>>16 == 169<<8|254)
 // section 2.7, RFC 4291 section 2.5).
 func (ip IP) IsRoutable() bool {
 	if a := ip.V4(); ip.Is4() {
-		return a>>24 != 0 && a>>24 != 127 && a>>16 != 169<<8|254 && a>>28 != 0xe && a != 1<<32-1
+		return a>>24 != 0 && // 0.0.0.0/8
+			a>>24 != 127 && // loopback
+			a>>16 != 169<<8|254 && // link-local
+			a>>28 != 0xe && // multicast
+			a != 1<<32-1 // broadcast
 	}
 	return (ip.Hi != 0 || ip.Lo > 1) && ip.Hi>>56 != 0xff && !ip.IsLinkLocal6()
 }

@@ -174,7 +174,11 @@ func mayBeTunnel(frame []byte, data int) bool {
 // reserved bytes are zero (RFC 7348 section 5). It also accepts the G flag of draft-smith-vxlan-group-policy
 // and the P flag of draft-ietf-nvo3-vxlan-gpe.
 func isVXLAN(h uint64) bool {
-	const flagI, flagG, flagP = 0x08, 0x80, 0x04
+	const (
+		flagI = 0x08
+		flagG = 0x80
+		flagP = 0x04
+	)
 	switch h >> 56 {
 	case flagI:
 		return h>>32&0xffffff == 0 && h&0xff == 0

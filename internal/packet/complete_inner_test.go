@@ -15,16 +15,17 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// tunnel puts something that flow built behind an outer header.
+// tunnel describes one way to encapsulate a test frame.
 type tunnel struct {
 	name string
 	// wrap returns the protocol of the outer IP header and its payload. inner is an Ethernet frame.
 	wrap func(inner []byte) (layers.IPProtocol, []byte)
-	// checksum is where the payload has an outer checksum that covers the inner packet; 0: none.
+	// checksum is the offset, in the outer payload, of a checksum that covers the inner packet. It is 0 if there is
+	// none.
 	checksum int
 }
 
-// behind joins a header and the inner frame, or the inner packet without its Ethernet header.
+// behind returns the header followed by the inner frame. If packet is true, it omits the inner Ethernet header.
 func behind(header []byte, inner []byte, packet bool) []byte {
 	if packet {
 		inner = inner[EthernetLen:]
@@ -53,7 +54,7 @@ func overGRE(flags uint16, rest ...byte) func([]byte) (layers.IPProtocol, []byte
 	}
 }
 
-// tunnels lists those whose carried packet is of the given family.
+// tunnels returns all tunnel types, for an inner packet of the given IP version.
 func tunnels(v6 bool) []tunnel {
 	inIP := layers.IPProtocolIPv4
 	etherType := []byte{0x08, 0x00}
@@ -84,7 +85,7 @@ func tunnels(v6 bool) []tunnel {
 	return all
 }
 
-// frame is inner in the tunnel, over IPv4 or IPv6; its outer checksum is right for what it carries.
+// frame encapsulates inner in the tunnel, over IPv4 or IPv6, and returns the frame with a valid outer checksum.
 func (tn tunnel) frame(t testing.TB, v6 bool, inner []byte) []byte {
 	t.Helper()
 	proto, payload := tn.wrap(inner)
@@ -104,7 +105,7 @@ func (tn tunnel) frame(t testing.TB, v6 bool, inner []byte) []byte {
 	if proto == layers.IPProtocolUDP {
 		pseudo, ok := PseudoHeader(frame, l, len(p))
 		if !ok {
-			t.Fatal("no pseudo-header")
+			t.Fatal("the test cannot compute the outer pseudo-header")
 		}
 		sum = Add(sum, pseudo)
 	}
@@ -112,8 +113,8 @@ func (tn tunnel) frame(t testing.TB, v6 bool, inner []byte) []byte {
 	return frame
 }
 
-// Case S3 of the public reports: a pod's own tunnel leaves the inner checksum to the device, so ping
-// works and TCP and UDP do not.
+// CompleteChecksum completes the inner checksum of a pod's own tunnel. The pod leaves that checksum to its device, so
+// otherwise ping would work through the tunnel, but TCP and UDP would not.
 func TestCompleteChecksumInsideTunnels(t *testing.T) {
 	for _, proto := range []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP} {
 		for _, inner6 := range []bool{false, true} {
@@ -124,21 +125,21 @@ func TestCompleteChecksumInsideTunnels(t *testing.T) {
 						want := tn.frame(t, outer6, carried)
 						got := bytes.Clone(want)
 						if c := CompleteChecksum(got, mustParse(t, got)); c != ChecksumNotNeeded || !bytes.Equal(got, want) {
-							t.Fatalf("a complete frame: %d, changed %v", c, !bytes.Equal(got, want))
+							t.Fatalf("frame with a complete checksum: got the result %d, frame changed: %v; want no change", c, !bytes.Equal(got, want))
 						}
 						partial := bytes.Clone(carried)
 						makePartial(t, partial, mustParse(t, partial))
-						at := len(want) - len(carried) // both end alike
+						at := len(want) - len(carried) // the inner frame is at the end of the outer frame
 						copy(got[at+EthernetLen:], partial[EthernetLen:])
 						if bytes.Equal(got, want) {
-							t.Fatal("the test's own frame is not partial")
+							t.Fatal("the test failed to make the inner checksum partial")
 						}
 						key, l := HashKey{1, 2}, mustParse(t, got)
 						if _, _, complete := ReadFlow(&key, got, l); complete {
-							t.Error("ReadFlow calls it complete")
+							t.Error("ReadFlow reports the partial inner checksum as complete")
 						}
 						if c := CompleteChecksum(got, l); c != ChecksumCompleted || !bytes.Equal(got, want) {
-							t.Fatalf("completed %d\n got %x\nwant %x", c, got, want)
+							t.Fatalf("CompleteChecksum returned %d\n got %x\nwant %x", c, got, want)
 						}
 					})
 				}
@@ -147,8 +148,8 @@ func TestCompleteChecksumInsideTunnels(t *testing.T) {
 	}
 }
 
-// A datagram that only looks like a tunnel, such as a capture that is sent as it is, stays as it was:
-// its own checksum shows it.
+// CompleteChecksum does not change a datagram whose outer checksum is valid, even if its payload looks like a tunnelled
+// packet with a partial checksum. A forwarded packet capture is an example.
 func TestOuterChecksumProtectsWhatLooksLikeATunnel(t *testing.T) {
 	for _, outer6 := range []bool{false, true} {
 		for _, tn := range tunnels(false) {
@@ -161,7 +162,7 @@ func TestOuterChecksumProtectsWhatLooksLikeATunnel(t *testing.T) {
 				frame := tn.frame(t, outer6, carried)
 				want := bytes.Clone(frame)
 				if c := CompleteChecksum(frame, mustParse(t, frame)); c != ChecksumNotNeeded || !bytes.Equal(frame, want) {
-					t.Errorf("completed %d, frame changed %v", c, !bytes.Equal(frame, want))
+					t.Errorf("got the result %d, frame changed: %v; want no change", c, !bytes.Equal(frame, want))
 				}
 			})
 		}
@@ -171,7 +172,7 @@ func TestOuterChecksumProtectsWhatLooksLikeATunnel(t *testing.T) {
 func TestCompleteChecksumInsideNestedTunnels(t *testing.T) {
 	vxlan := tunnels(false)[5]
 	if vxlan.name != "VXLAN" {
-		t.Fatalf("tunnel 5 is %s", vxlan.name)
+		t.Fatalf("tunnel 5 is %s, want VXLAN", vxlan.name)
 	}
 	for depth := 1; depth <= maxNesting+1; depth++ {
 		want := flow{proto: layers.IPProtocolTCP, payload: []byte("deep")}.build(t)
@@ -186,12 +187,12 @@ func TestCompleteChecksumInsideNestedTunnels(t *testing.T) {
 		}
 		CompleteChecksum(got, mustParse(t, got))
 		if !bytes.Equal(got, want) {
-			t.Errorf("%d tunnels\n got %x\nwant %x", depth, got, want)
+			t.Errorf("frame in %d nested tunnels\n got %x\nwant %x", depth, got, want)
 		}
 	}
 }
 
-// FuzzCompleteChecksum: any bytes are taken, and doing it twice does what doing it once does.
+// FuzzCompleteChecksum checks that CompleteChecksum accepts any bytes, and that a second call changes nothing.
 func FuzzCompleteChecksum(f *testing.F) {
 	for _, tn := range append(tunnels(false), tunnels(true)...) {
 		inner := flow{v6: tn.name == "IP in IP", proto: layers.IPProtocolUDP, payload: []byte("x")}.build(f)
@@ -209,7 +210,7 @@ func FuzzCompleteChecksum(f *testing.F) {
 		once := bytes.Clone(frame)
 		CompleteChecksum(frame, &l)
 		if len(frame) != before || (!bytes.Equal(frame, once) && l.Proto != ProtoSCTP) {
-			t.Errorf("the second time changes it again:\n%x\n%x", once, frame)
+			t.Errorf("the second call changed the frame again:\n%x\n%x", once, frame)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/gopacket/gopacket/layers"
 )
 
-// gopacket computed each frame's checksum; the completed one must be the same.
+// CompleteChecksum computes the same checksum as gopacket.
 func TestCompleteChecksumMatchesOracle(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, proto := range []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP, layers.IPProtocolSCTP} {
@@ -29,12 +29,12 @@ func TestCompleteChecksumMatchesOracle(t *testing.T) {
 							got := bytes.Clone(want)
 							l := mustParse(t, got)
 							if c := CompleteChecksum(got, l); c != ChecksumNotNeeded || !bytes.Equal(got, want) {
-								t.Fatalf("a complete checksum: %d, frame changed %v", c, !bytes.Equal(got, want))
+								t.Fatalf("frame with a complete checksum: got the result %d, frame changed: %v; want no change", c, !bytes.Equal(got, want))
 							}
 							makePartial(t, got, l)
-							padded := append(got, 0xde, 0xad) // Ethernet padding is not summed
+							padded := append(got, 0xde, 0xad) // the checksum must not cover Ethernet padding
 							if c := CompleteChecksum(padded, mustParse(t, padded)); c != ChecksumCompleted || !bytes.Equal(padded, append(bytes.Clone(want), 0xde, 0xad)) {
-								t.Fatalf("completed %d\n got %x\nwant %x", c, padded, want)
+								t.Fatalf("CompleteChecksum returned %d\n got %x\nwant %x", c, padded, want)
 							}
 						}
 					})
@@ -44,9 +44,8 @@ func TestCompleteChecksumMatchesOracle(t *testing.T) {
 	}
 }
 
-// TestCompleteChecksumAfterNAT: the kernel of a pod that translates a source address
-// changes an unfinished checksum, too (net/core/utils.c, inet_proto_csum_replace4). It is
-// still finished, as is that of a frame that passed the pod's bridge unchanged.
+// CompleteChecksum also completes a partial checksum that source NAT in the pod has updated (inet_proto_csum_replace4
+// in net/core/utils.c).
 func TestCompleteChecksumAfterNAT(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for _, proto := range []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP} {
@@ -78,14 +77,14 @@ func TestCompleteChecksumAfterNAT(t *testing.T) {
 				}
 				copy(inside, source)
 				if c := CompleteChecksum(got, l); c != ChecksumCompleted || !bytes.Equal(got, want) {
-					t.Fatalf("%v v6=%v: %d\n got %x\nwant %x", proto, v6, c, got, want)
+					t.Fatalf("%v v6=%v: CompleteChecksum returned %d\n got %x\nwant %x", proto, v6, c, got, want)
 				}
 			}
 		}
 	}
 }
 
-// A checksum that is right and looks partial must come out as it was.
+// CompleteChecksum does not change a valid checksum that happens to equal the partial one.
 func TestCompleteChecksumKeepsOneThatLooksPartial(t *testing.T) {
 	frame := flow{proto: layers.IPProtocolTCP, payload: []byte{0, 0}}.build(t)
 	l := mustParse(t, frame)
@@ -99,11 +98,11 @@ func TestCompleteChecksumKeepsOneThatLooksPartial(t *testing.T) {
 	binary.BigEndian.PutUint16(seg[20:], Fold(uint64(^Fold(pseudo))+uint64(^rest)))
 	TCP(seg).SetChecksum(Fold(pseudo))
 	if Fold(Add(pseudo, Sum(seg))) != 0xffff {
-		t.Fatal("the test's own frame is not valid")
+		t.Fatal("the test failed to build a frame with a valid checksum")
 	}
 	want := bytes.Clone(frame)
 	if c := CompleteChecksum(frame, l); c != ChecksumCompleted || !bytes.Equal(frame, want) {
-		t.Fatalf("got %d, frame changed %v", c, !bytes.Equal(frame, want))
+		t.Fatalf("got the result %d, frame changed: %v; want no change", c, !bytes.Equal(frame, want))
 	}
 }
 
@@ -114,16 +113,16 @@ func TestUDPChecksumZero(t *testing.T) {
 		UDP(frame[l.L4:]).SetChecksum(0)
 		want := bytes.Clone(frame)
 		if c := CompleteChecksum(frame, l); c != ChecksumNotNeeded || !bytes.Equal(frame, want) {
-			t.Errorf("v6=%v: no checksum must stay none: %d", v6, c)
+			t.Errorf("v6=%v: got the result %d, want the UDP checksum 0 (no checksum) to stay 0", v6, c)
 		}
-		// A sum of zero is sent as 0xffff.
+		// UDP sends a computed checksum of zero as 0xffff.
 		frame = flow{v6: v6, proto: layers.IPProtocolUDP, payload: []byte{0, 0}}.build(t)
 		old := UDP(frame[l.L4:]).Checksum()
 		binary.BigEndian.PutUint16(frame[l.L4+8:], old)
 		l = mustParse(t, frame)
 		makePartial(t, frame, l)
 		if c := CompleteChecksum(frame, l); c != ChecksumCompleted || UDP(frame[l.L4:]).Checksum() != 0xffff {
-			t.Errorf("v6=%v: %d, checksum %#04x, want 0xffff", v6, c, UDP(frame[l.L4:]).Checksum())
+			t.Errorf("v6=%v: got the result %d and the checksum %#04x, want 0xffff", v6, c, UDP(frame[l.L4:]).Checksum())
 		}
 	}
 }
@@ -138,13 +137,13 @@ func TestFragmentsAreNeverTouched(t *testing.T) {
 			f := mustParse(t, frame)
 			want := bytes.Clone(frame)
 			if c := CompleteChecksum(frame, f); c != ChecksumSkipped || !bytes.Equal(frame, want) {
-				t.Errorf("%v fragment %#x: %d", proto, frag, c)
+				t.Errorf("%v fragment %#x: got the result %d, want the fragment skipped and unchanged", proto, frag, c)
 			}
 			if !f.Fragment || f.FirstFragment != (frag == 0x2000) || (f.L4 != 0) != f.FirstFragment {
-				t.Errorf("%v fragment %#x: layout %+v", proto, frag, f)
+				t.Errorf("%v fragment %#x: got the wrong layout %+v", proto, frag, f)
 			}
 		}
-		// IPv6, an atomic fragment included.
+		// IPv6 fragments are skipped too, even an atomic fragment (offset 0, and no more fragments).
 		six := flow{v6: true, proto: proto, payload: make([]byte, 32)}.build(t)
 		l = mustParse(t, six)
 		makePartial(t, six, l)
@@ -153,14 +152,14 @@ func TestFragmentsAreNeverTouched(t *testing.T) {
 			f := mustParse(t, b)
 			want := bytes.Clone(b)
 			if c := CompleteChecksum(b, f); c != ChecksumSkipped || !bytes.Equal(b, want) || !f.Fragment {
-				t.Errorf("%v IPv6 fragment %#x: %d %+v", proto, frag, c, f)
+				t.Errorf("%v IPv6 fragment %#x: got the result %d and the layout %+v, want the fragment skipped and unchanged", proto, frag, c, f)
 			}
 		}
 	}
 }
 
-// insertExtension puts an extension header behind an untagged IPv6 header; its
-// first byte is filled in.
+// insertExtension inserts an extension header after the IPv6 header of an untagged frame. It sets the extension's Next
+// Header field.
 func insertExtension(frame []byte, kind byte, ext []byte) []byte {
 	const at = EthernetLen + IPv6Len
 	b := append(bytes.Clone(frame[:at]), ext...)
@@ -171,8 +170,7 @@ func insertExtension(frame []byte, kind byte, ext []byte) []byte {
 	return b
 }
 
-// RFC 8200 section 8.1: with a routing header, the pseudo-header has the final
-// destination.
+// With a routing header, the checksum's pseudo-header contains the final destination (RFC 8200 section 8.1).
 func TestCompleteChecksumThroughRoutingHeader(t *testing.T) {
 	final := IP{0xfd00_0010 << 32, 0xcc}
 	for _, test := range []struct {
@@ -206,7 +204,7 @@ func TestCompleteChecksumThroughRoutingHeader(t *testing.T) {
 				t.Fatalf("got %d, want %d", c, test.want)
 			}
 			if test.want == ChecksumCompleted && Fold(Add(pseudo, Sum(seg))) != 0xffff {
-				t.Error("the sum is wrong")
+				t.Error("the completed checksum is wrong")
 			}
 		})
 	}
@@ -218,7 +216,7 @@ func TestShortTransportIsSkipped(t *testing.T) {
 		frame = frame[:EthernetLen+IPv4MinLen+4]
 		IPv4(frame[EthernetLen:]).SetTotalLen(24)
 		if c := CompleteChecksum(frame, mustParse(t, frame)); c != ChecksumSkipped {
-			t.Errorf("protocol %d: %d", proto, c)
+			t.Errorf("protocol %d: CompleteChecksum returned the wrong result %d", proto, c)
 		}
 	}
 }

@@ -17,7 +17,7 @@ var (
 	macB = net.HardwareAddr{2, 0, 0, 0, 0, 0xb}
 )
 
-// flow is one transport over one IP version, to be built by gopacket.
+// flow describes a test frame, which gopacket builds.
 type flow struct {
 	v6      bool
 	proto   layers.IPProtocol
@@ -83,12 +83,12 @@ func mustParse(t testing.TB, frame []byte) *Layout {
 	t.Helper()
 	l := new(Layout)
 	if !Parse(frame, l) {
-		t.Fatalf("does not parse: %x", frame)
+		t.Fatalf("the test frame does not parse: %x", frame)
 	}
 	return l
 }
 
-// makePartial puts into the transport field what a stack leaves for its device.
+// makePartial replaces the frame's transport checksum by the partial one that a kernel with checksum offload sends.
 func makePartial(t testing.TB, frame []byte, l *Layout) {
 	t.Helper()
 	seg := frame[l.L4 : l.L3+l.L3Len]

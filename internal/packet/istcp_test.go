@@ -30,11 +30,11 @@ func TestIsTCPNeedsOnlyTheHeaders(t *testing.T) {
 	} {
 		frame := append(make([]byte, 12), c.afterMACs...)
 		if got := IsTCP(frame); got != c.want {
-			t.Errorf("%s: got %t", c.name, got)
+			t.Errorf("%s: got the wrong result %t", c.name, got)
 		}
 		for n := range frame {
 			if IsTCP(frame[:n]) {
-				t.Errorf("%s: true for the first %d bytes", c.name, n)
+				t.Errorf("%s: the frame counts as TCP although it is cut to %d bytes", c.name, n)
 			}
 		}
 	}

@@ -10,7 +10,7 @@ import (
 func TestLinkLocalAddressFollowsFromTheMAC(t *testing.T) {
 	for _, tt := range []struct {
 		ip  string
-		mac MAC // zero: the address is not derived from a MAC
+		mac MAC // the zero MAC means that the address is not derived from a MAC
 	}{
 		{"fe80::3656:78ff:fe9a:bcde", MAC{0x34, 0x56, 0x78, 0x9a, 0xbc, 0xde}}, // RFC 2464 section 4
 		{"fe80::ff:fe00:1", MAC{2, 0, 0, 0, 0, 1}},

@@ -206,7 +206,10 @@ func parseIPv4(p []byte, l *Layout, quote bool) bool {
 	h := (*[IPv4MinLen]byte)(p)
 	header := int(h[0]&15) * 4
 	total := int(binary.BigEndian.Uint16(h[2:4]))
-	if h[0]>>4 != 4 || header < IPv4MinLen || total < header || (total > len(p) && !quote) {
+	if h[0]>>4 != 4 || header < IPv4MinLen || total < header {
+		return false
+	}
+	if total > len(p) && !quote {
 		return false
 	}
 	l.L3Len = total

@@ -61,9 +61,9 @@ func TestParse(t *testing.T) {
 		{"v6 too many extensions", hop(9, v6), true, Layout{L3: 14, Len: len(v6) + 72, L3Len: 132, EtherType: EtherTypeIPv6, Proto: ProtoDestOpts, ChainBroken: true}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got := Layout{Tags: 77, L4: 77} // of an earlier frame
+			got := Layout{Tags: 77, L4: 77} // Parse must overwrite these values of an earlier frame
 			if ok := Parse(test.frame, &got); ok != test.ok {
-				t.Fatalf("ok = %v", ok)
+				t.Fatalf("Parse returned %v, want the opposite", ok)
 			}
 			switch test.want.EtherType {
 			case EtherTypeIPv4:
@@ -89,17 +89,17 @@ func TestFlowHash(t *testing.T) {
 		same.tags = 1
 		same.options = true
 		if hash(same.build(t)) != base {
-			t.Error("one flow, two hashes")
+			t.Error("two frames of one flow have different hashes")
 		}
 		other := f.build(t)
 		l := mustParse(t, other)
 		other[l.L4]++
 		if hash(other) == base {
-			t.Error("another port, the same hash")
+			t.Error("the hash did not change with the source port")
 		}
 		k2 := HashKey{1, 2}
 		if FlowHash(&k2, f.build(t), l) == base {
-			t.Error("another key, the same hash")
+			t.Error("the hash did not change with the key")
 		}
 	}
 	// All fragments of a packet have one hash, no matter what their next headers say.
@@ -107,18 +107,18 @@ func TestFlowHash(t *testing.T) {
 	first, later := bytes.Clone(v4), bytes.Clone(v4)
 	binary.BigEndian.PutUint16(first[20:], 0x2000)
 	binary.BigEndian.PutUint16(later[20:], 0x0002)
-	later[34]++ // not a port there
+	later[34]++ // a later fragment has payload here, not a port
 	if hash(first) != hash(later) {
-		t.Error("fragments of one packet differ")
+		t.Error("two fragments of one packet have different hashes")
 	}
-	// ICMP echo: identifier and sequence do not count.
+	// The hash of an ICMP echo request ignores its identifier and sequence number.
 	ping := flow{proto: layers.IPProtocolICMPv4, payload: []byte{8, 0, 0, 0, 1, 2, 3, 4}}.build(t)
 	pong := bytes.Clone(ping)
 	pong[38]++
 	if hash(ping) != hash(pong) {
-		t.Error("echo requests of one flow differ")
+		t.Error("two echo requests of one flow have different hashes")
 	}
-	// Bits are usable anywhere: 64 flows give at least 60 labels and sources.
+	// Both the low and the high bits of the hash vary: 64 flows give at least 60 different values in each.
 	low, high := map[uint64]bool{}, map[uint64]bool{}
 	for i := range 64 {
 		f := flow{proto: layers.IPProtocolUDP}.build(t)
@@ -128,29 +128,29 @@ func TestFlowHash(t *testing.T) {
 		high[h>>32&0xffff] = true
 	}
 	if len(low) < 60 || len(high) < 60 {
-		t.Errorf("64 flows: %d and %d values", len(low), len(high))
+		t.Errorf("64 flows gave %d values in the low bits and %d in the high bits, want at least 60 each", len(low), len(high))
 	}
 }
 
 func TestMAC(t *testing.T) {
 	m, err := ParseMAC("02:00:Ab:cD:00:0a")
 	if err != nil || m.String() != "02:00:ab:cd:00:0a" || MACFromUint64(m.Uint64()) != m || m.Uint64() != 0x0200abcd000a {
-		t.Errorf("%v %v", m, err)
+		t.Errorf("ParseMAC returned %v and the error %v, want 02:00:ab:cd:00:0a", m, err)
 	}
 	for _, s := range []string{"", "02-00-00-00-00-01", "02:00:00:00:00:0", "02:00:00:00:00:0g", "2:0:0:0:0:1", "02:00:00:00:00:01:02", "0200.0000.0001", "02:00:00:00:00:001"} {
 		if _, err := ParseMAC(s); err == nil {
-			t.Errorf("%q parses", s)
+			t.Errorf("ParseMAC accepts the invalid address %q", s)
 		}
 	}
 	if !Broadcast.IsGroup() || (MAC{2}).IsGroup() || !(MAC{}).IsZero() {
-		t.Error("kinds of MAC")
+		t.Error("IsGroup or IsZero returns a wrong result")
 	}
 }
 
 func TestEthernetAddresses(t *testing.T) {
 	e := Ethernet(flow{proto: layers.IPProtocolUDP}.build(t))
 	if e.Destination48() != e.Destination().Uint64() || e.Source48() != e.Source().Uint64() || e.Source().String() != macA.String() {
-		t.Errorf("%x %x", e.Destination48(), e.Source48())
+		t.Errorf("the MACs as integers, %x and %x, differ from those in the frame", e.Destination48(), e.Source48())
 	}
 }
 
@@ -158,18 +158,19 @@ func TestIP(t *testing.T) {
 	for _, s := range []string{"0.0.0.0", "10.0.0.1", "224.0.0.1", "255.255.255.255", "239.1.2.3", "::", "::1", "fe80::1", "febf::1", "fec0::1", "ff02::1", "2001:db8::5"} {
 		a := netip.MustParseAddr(s)
 		ip := IPFromAddr(a)
-		if ip.Addr() != a || ip.Is4() != a.Is4() || ip.IsUnspecified() != a.IsUnspecified() || ip.IsMulticast() != a.IsMulticast() ||
-			ip.IsLinkLocal6() != (a.Is6() && a.IsLinkLocalUnicast()) {
-			t.Errorf("%s: %+v", s, ip)
+		sameAddress := ip.Addr() == a && ip.Is4() == a.Is4()
+		sameKind := ip.IsUnspecified() == a.IsUnspecified() && ip.IsMulticast() == a.IsMulticast()
+		if !sameAddress || !sameKind || ip.IsLinkLocal6() != (a.Is6() && a.IsLinkLocalUnicast()) {
+			t.Errorf("%s: the methods of %+v disagree with those of netip.Addr", s, ip)
 		}
 	}
 	if IPFromAddr(netip.MustParseAddr("::ffff:10.0.0.1")) != IPFrom4(0x0a000001) {
-		t.Error("a mapped address is not its IPv4 address")
+		t.Error("an IPv4-mapped address differs from its IPv4 address")
 	}
 }
 
-// No matter what the bytes, every offset stays inside the frame, completion changes
-// nothing but checksum bytes, and gopacket agrees on the transport's place.
+// FuzzParse checks for any input that every offset is inside the frame, that CompleteChecksum changes only checksum
+// bytes, and that gopacket finds the transport header at the same offset.
 func FuzzParse(f *testing.F) {
 	for _, proto := range []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP, layers.IPProtocolSCTP} {
 		for _, v6 := range []bool{false, true} {
@@ -185,18 +186,20 @@ func FuzzParse(f *testing.F) {
 		if !Parse(frame, &l) {
 			return
 		}
-		if l.L3 < 14 || l.L3 > len(frame) || l.End() > len(frame) || (l.L4 != 0 && (l.L4 < l.L3+20 || l.L4 >= l.End())) || l.Len != len(frame) {
-			t.Fatalf("layout %+v of %d bytes", l, len(frame))
+		badL3 := l.L3 < 14 || l.L3 > len(frame) || l.End() > len(frame)
+		badL4 := l.L4 != 0 && (l.L4 < l.L3+20 || l.L4 >= l.End())
+		if badL3 || badL4 || l.Len != len(frame) {
+			t.Fatalf("the layout %+v does not fit the frame of %d bytes", l, len(frame))
 		}
 		k := HashKey{1, 2}
 		h := FlowHash(&k, frame, &l)
 		before := bytes.Clone(frame)
 		done := CompleteChecksum(frame, &l)
 		if done != ChecksumCompleted && !bytes.Equal(before, frame) {
-			t.Fatalf("%d, yet the frame changed", done)
+			t.Fatalf("CompleteChecksum returned %d, but changed the frame", done)
 		}
 		if h != FlowHash(&k, frame, &l) {
-			t.Fatal("completion changed the hash")
+			t.Fatal("CompleteChecksum changed the flow's hash")
 		}
 		if l.IsIPv4() && l.L4 != 0 && l.Proto == ProtoUDP {
 			p := gopacket.NewPacket(frame[l.L3:], layers.LayerTypeIPv4, gopacket.NoCopy)
@@ -217,7 +220,7 @@ func TestNoAllocations(t *testing.T) {
 			CompleteChecksum(frame, &l)
 			FlowHash(&k, frame, &l)
 		}); n != 0 {
-			t.Errorf("%v: %v allocations", proto, n)
+			t.Errorf("%v: got %v allocations, want none", proto, n)
 		}
 	}
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/gopacket/gopacket/layers"
 )
 
-// TestPlainFramesAreReadAlike: what is read of a Plain frame by whole words is
-// what the path of all other frames reads of it: headers, flow, and checksum.
+// The fast code for Plain frames gives the same layout, flow hash and checksum as the general code.
 func TestPlainFramesAreReadAlike(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	key := HashKey{r.Uint64(), r.Uint64()}
@@ -36,7 +35,7 @@ func TestPlainFramesAreReadAlike(t *testing.T) {
 			var got, want Layout
 			ok := Parse(frame, &got)
 			if parse(frame, &want) != ok {
-				t.Fatalf("% x: ok = %v", frame, ok)
+				t.Fatalf("% x: Parse returned %v, but the general parser returned the opposite", frame, ok)
 			}
 			if !ok {
 				continue
@@ -58,10 +57,10 @@ func TestPlainFramesAreReadAlike(t *testing.T) {
 			a, b := bytes.Clone(frame), bytes.Clone(frame)
 			did := CompleteChecksum(a, &got)
 			if did != CompleteChecksum(b, &want) || !bytes.Equal(a, b) {
-				t.Fatalf("% x: %v, and %x instead of %x", frame, did, a, b)
+				t.Fatalf("% x: CompleteChecksum returned %v and the frame %x, but the general code gives %x", frame, did, a, b)
 			}
 			if complete && did != ChecksumNotNeeded {
-				t.Fatalf("% x: said to be complete, but %v", frame, did)
+				t.Fatalf("% x: ReadFlow reports a complete checksum, but CompleteChecksum returned %v", frame, did)
 			}
 			if did == ChecksumCompleted {
 				completed++
@@ -69,12 +68,12 @@ func TestPlainFramesAreReadAlike(t *testing.T) {
 		}
 	}
 	if plain < 1000 || other < 1000 || completed < 1000 {
-		t.Errorf("%d plain frames, %d others, %d completed: too few to mean anything", plain, other, completed)
+		t.Errorf("the test covered too few cases: %d plain frames, %d others, %d completed checksums", plain, other, completed)
 	}
 }
 
-// TestICMPv6IsReadAlike is the same for ICMPv6, which has a short way through
-// Parse for the sake of Neighbor Discovery and is never Plain.
+// Parse has fast code for ICMPv6, to speed up Neighbor Discovery. It gives the same layout as the general code, and
+// never marks the frame as Plain.
 func TestICMPv6IsReadAlike(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	parsed, failed := 0, 0
@@ -85,14 +84,17 @@ func TestICMPv6IsReadAlike(t *testing.T) {
 		}
 		h := (*[EthernetLen + IPv6Len]byte)(frame)
 		binary.BigEndian.PutUint16(h[12:], EtherTypeIPv6)
-		h[14], h[18], h[19], h[20] = 0x60, 0, byte(len(frame)-len(h)), ProtoICMPv6
+		h[14] = 0x60
+		h[18] = 0
+		h[19] = byte(len(frame) - len(h))
+		h[20] = ProtoICMPv6
 		for range r.IntN(3) {
 			frame[12+r.IntN(10)] = byte(r.IntN(64))
 		}
 		var got, want Layout
 		ok := Parse(frame, &got)
 		if parse(frame, &want) != ok {
-			t.Fatalf("% x: ok = %v", frame, ok)
+			t.Fatalf("% x: Parse returned %v, but the general parser returned the opposite", frame, ok)
 		}
 		if !ok {
 			failed++
@@ -102,11 +104,11 @@ func TestICMPv6IsReadAlike(t *testing.T) {
 			t.Fatalf("% x:\n got %+v\nwant %+v", frame, got, want)
 		}
 		if got.Plain && got.Proto == ProtoICMPv6 {
-			t.Fatalf("% x: Plain", frame)
+			t.Fatalf("% x: Parse marked an ICMPv6 frame as Plain", frame)
 		}
 		parsed++
 	}
 	if parsed < 1000 || failed < 1000 {
-		t.Errorf("%d parsed, %d failed: too few to mean anything", parsed, failed)
+		t.Errorf("the test covered too few cases: %d frames parsed, %d did not", parsed, failed)
 	}
 }

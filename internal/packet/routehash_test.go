@@ -13,11 +13,11 @@ func TestRouteHashIsFixed(t *testing.T) {
 		frame, _ := hex.DecodeString("0200000000010200000000020800" + "4500001c0000000040110000" + ends + "00080000")
 		var l Layout
 		if !Parse(frame, &l) || RouteHash(frame, &l) != 0x48528ad04628b96 {
-			t.Errorf("the %s has the hash %#x", name, RouteHash(frame, &l))
+			t.Errorf("the hash of the %s has changed to %#x", name, RouteHash(frame, &l))
 		}
 	}
 	if got := Scramble(0x9e3779b97f4a7c15); got != 0xe220a8397b1dcdaf { // the first output of SplitMix64 with the seed 0
-		t.Errorf("Scramble returns %#x", got)
+		t.Errorf("Scramble returns %#x, want 0xe220a8397b1dcdaf", got)
 	}
 }
 

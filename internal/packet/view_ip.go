@@ -9,8 +9,11 @@ type IPv4 []byte
 
 // Valid reports whether the version is 4 and the header length and total length fit into b.
 func (b IPv4) Valid() bool {
-	return len(b) >= IPv4MinLen && b[0]>>4 == 4 && b.HeaderLen() >= IPv4MinLen &&
-		b.TotalLen() >= b.HeaderLen() && b.TotalLen() <= len(b)
+	return len(b) >= IPv4MinLen &&
+		b[0]>>4 == 4 &&
+		b.HeaderLen() >= IPv4MinLen &&
+		b.TotalLen() >= b.HeaderLen() &&
+		b.TotalLen() <= len(b)
 }
 func (b IPv4) HeaderLen() int       { return int(b[0]&15) * 4 }
 func (b IPv4) TOS() byte            { return b[1] }

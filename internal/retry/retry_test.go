@@ -29,7 +29,7 @@ func TestDelayDoublesUpToMaxAndNeverOverflows(t *testing.T) {
 		{Backoff{s, math.MaxInt64}, 1000, math.MaxInt64},
 	} {
 		if got := c.b.Delay(c.failures); got != c.want {
-			t.Errorf("%+v after %d failures: %v, want %v", c.b, c.failures, got, c.want)
+			t.Errorf("%+v after %d failures: got the delay %v, want %v", c.b, c.failures, got, c.want)
 		}
 	}
 }
@@ -48,7 +48,7 @@ func TestRandomTimesVaryWithinTheirBounds(t *testing.T) {
 			low, high = min(low, d), max(high, d)
 		}
 		if low < c.low || high > c.high || high-low < (c.high-c.low)*3/4 {
-			t.Errorf("%s: %v to %v, want about %v to %v", name, low, high, c.low, c.high)
+			t.Errorf("%s: got delays from %v to %v, want about %v to %v", name, low, high, c.low, c.high)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// startAt moves an empty ring's free-running indexes, to reach their wrap.
+// startAt sets the indexes of an empty ring, so that a test can reach the point where they wrap around.
 func startAt(r *Ring[uint64], index uint32) {
 	r.nextTail = index
 	r.seenHead = index
@@ -38,22 +38,22 @@ func TestFullAndEmpty(t *testing.T) {
 		t.Fatalf("pushed %d into 4 slots", n)
 	}
 	if r.Push(9) || pushSome(r, []uint64{9}) != 0 || r.Free() != 0 {
-		t.Fatal("a full ring took an element")
+		t.Fatal("a full ring accepted an element")
 	}
 	out := make([]uint64, 3)
 	if n := r.PopBatch(out); n != 3 || !slices.Equal(out, []uint64{1, 2, 3}) {
-		t.Fatalf("popped %d: %v", n, out)
+		t.Fatalf("popped %d elements, with the wrong count or order: %v", n, out)
 	}
 	if r.Len() != 1 || r.Free() != 3 {
-		t.Fatalf("len %d free %d", r.Len(), r.Free())
+		t.Fatalf("got the wrong length %d or number of free slots %d", r.Len(), r.Free())
 	}
 	if r.PopBatch(nil) != 0 || pushSome(r, nil) != 0 {
 		t.Fatal("an empty batch moved elements")
 	}
 }
 
-// The ring against a plain slice, one thread, random operations, across the wrap
-// of the 32-bit indexes.
+// In one goroutine, the ring behaves like a plain slice under random operations, also when its 32-bit indexes wrap
+// around.
 func TestAgainstModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, capacity := range []int{1, 2, 8, 64} {
@@ -104,9 +104,8 @@ func TestAgainstModel(t *testing.T) {
 	}
 }
 
-// Two threads with hostile interleavings: tiny ring, wrap of the indexes, random
-// batch sizes, yields at random places. Every element arrives once, in order and
-// whole (the two words of an element always match).
+// With a concurrent producer and consumer, every element arrives once, in order and complete. To provoke races the test
+// uses tiny rings, indexes that wrap around, random batch sizes and random yields.
 func TestHostileInterleaving(t *testing.T) {
 	type element struct{ seq, check uint64 }
 	total := testnet.Size[uint64](20_000, 200_000)
@@ -183,7 +182,7 @@ func TestNoAllocs(t *testing.T) {
 		pushSome(r, batch)
 		r.PopBatch(batch)
 	}); n != 0 {
-		t.Errorf("%v allocations a round", n)
+		t.Errorf("got %v allocations for each round, want none", n)
 	}
 }
 
@@ -206,7 +205,7 @@ func BenchmarkBatch32(b *testing.B) {
 	}
 }
 
-// pushSome publishes as many leading elements as fit, and returns their number.
+// pushSome pushes as many of the first elements of vs as fit into the ring, and returns their number.
 func pushSome[T any](r *Ring[T], vs []T) int {
 	for !r.Stage(vs...) {
 		vs = vs[:len(vs)-1]

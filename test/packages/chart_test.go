@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// allOptions are values with which the chart renders every object that needs no foreign CRD.
+// allOptions are the Helm values with which the chart renders every object that needs no third-party CRD.
 const allOptions = "dedicated.enabled=true,gateway.enabled=true,openshift=true,metrics.enabled=true,metrics.dashboard=true," +
 	"settings.evict-pods=true,settings.remove-startup-taint=true,imagePullSecrets[0].name=registry"
 

@@ -37,7 +37,8 @@ func (s *shell) want(script, text string) {
 	}
 }
 
-// wantDataKept creates a Network. No step may then change or delete it, its CRDs or the settings.
+// wantDataKept creates a Network and runs the steps. It fails the test if a step changes or deletes the Network, the
+// CRDs or the settings.
 func (s *shell) wantDataKept(steps ...string) {
 	s.t.Helper()
 	s.run(`kubectl wait --for=condition=Established crds --all --timeout=2m

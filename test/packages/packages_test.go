@@ -13,15 +13,15 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// run runs a script in the repository's root. Its targets of make write to $BIN, without the profile, for which all
-// dependencies would be compiled again. HELM names another helm than that of scripts/tools.
+// run runs a shell script in the repository's root, and returns its output. In the script, make writes to $BIN and
+// builds without the PGO profile, which would recompile all dependencies. HELM may name another helm program.
 func run(t *testing.T, bin, script string) string {
 	t.Helper()
 	cmd := exec.Command("bash", "-euo", "pipefail", "-c", `make() { command make -s BIN="$BIN" BUILD="go build" "$@" >&2; }
 		helm() { scripts/helm "$@"; }
 		`+script)
 	cmd.Dir = "../.."
-	cmd.Env = append(cmd.Environ(), "BIN="+bin, "ARCH="+runtime.GOARCH, "GOGC=400") // compiles faster
+	cmd.Env = append(cmd.Environ(), "BIN="+bin, "ARCH="+runtime.GOARCH, "GOGC=400") // GOGC=400 speeds up the compiler
 	var errs strings.Builder
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
@@ -48,9 +48,9 @@ func TestPackages(t *testing.T) {
 		"rpm": {"rpm -qlp", "rpm -i --nodeps", "rpm -e"},
 	} {
 		t.Run(format, func(t *testing.T) {
-			// The list is checked because minimal systems do not install man pages.
+			// Check the package's list of files, because minimal systems do not install man pages.
 			if files := run(t, bin, do.list+" $BIN/*."+format); !strings.Contains(files, "/usr/share/man/man1/picot-agent.1.gz") {
-				t.Errorf("want man pages:\n%s", files)
+				t.Errorf("the package lacks the man pages:\n%s", files)
 			}
 			out := run(t, bin, `unshare --mount --net bash -euo pipefail -c '
 				mount -t tmpfs tmpfs /mnt
@@ -69,13 +69,13 @@ func TestPackages(t *testing.T) {
 					`+do.remove+` picot >&2
 					ls -d /etc/picot /usr/lib/picot /usr/bin/picot* 2>/dev/null || true"'`)
 			if !strings.HasPrefix(out, "picot ") || strings.Count(out, "\n") != 1 {
-				t.Errorf("want the version, and nothing left:\n%s", out)
+				t.Errorf("want picot's version in the output, and no file left after the removal:\n%s", out)
 			}
 		})
 	}
 }
 
-// No manifest of a release names another image of picot than the release's, and the chart has the release's version.
+// The manifests of a release name only that release's image of picot, and the chart has the release's version.
 func TestManifestsNameTheReleasedImage(t *testing.T) {
 	bin := t.TempDir()
 	run(t, bin, "make chart VERSION=1.2.3 IMAGE=registry.example.com:5000/p")
@@ -93,7 +93,7 @@ func TestManifestsNameTheReleasedImage(t *testing.T) {
 	}
 }
 
-// A wrong setting of make release gets one error, before anything is built.
+// make release reports an invalid setting with one error, before it builds anything.
 func TestReleaseRefusesWrongSettings(t *testing.T) {
 	for settings, want := range map[string]string{
 		"":                     `invalid VERSION ""`,
@@ -104,7 +104,7 @@ func TestReleaseRefusesWrongSettings(t *testing.T) {
 		"VERSION=0.1.0-rc.1 IMAGE=registry.example.com/picot:v1": `invalid IMAGE "registry.example.com/picot:v1"`,
 	} {
 		out := run(t, t.TempDir(), "! make release "+settings+" 2>&1")
-		if !strings.HasPrefix(out, "release: "+want) || strings.Count(out, "\n") != 2 { // make adds a line
+		if !strings.HasPrefix(out, "release: "+want) || strings.Count(out, "\n") != 2 { // the second line is make's own error
 			t.Errorf("make release %s: want only %q, got\n%s", settings, want, out)
 		}
 	}

@@ -55,7 +55,7 @@ type policy struct {
 
 // objects are the contents of a cluster with the network red.
 type objects struct {
-	Namespaces map[string]map[string]string // the labels of each
+	Namespaces map[string]map[string]string // the labels of each namespace
 	Pods       []*pod
 	Policies   []policy
 }
@@ -195,7 +195,7 @@ func (c *cluster) send(from, to *pod, frame []byte) bool {
 	return arrived
 }
 
-// clientPort is the source port of every flow, so that a flow which a rule no longer allows is still tracked.
+// clientPort is the source port of every flow. A later step thus reuses a tracked flow, even if a rule now denies it.
 const clientPort = 40000
 
 // message is the first packet of a flow, or the reply to it.
@@ -208,7 +208,7 @@ type message struct {
 // frames caches the frame of each message.
 type frames map[message][]byte
 
-// of returns the frame of a message. Besides those with ports, it knows the protocols "echo" and "GRE".
+// of returns the frame of a message. The protocol may be TCP, UDP, SCTP, "echo" or "GRE".
 func (cache frames) of(t *testing.T, m message) []byte {
 	if frame, ok := cache[m]; ok {
 		return frame

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// recorded is a case as the program in the folder cyclonus prints it.
+// recorded is one test case in the output of the program in the folder cyclonus.
 type recorded struct {
 	Name     string
 	Services []service
@@ -22,8 +22,8 @@ type recorded struct {
 	}
 }
 
-// Every flow of every case has the verdict that Cyclonus' matcher gives it, and allowed flows get their replies. Without
-// PICOT_LONG the cases take turns at the layouts, so that each runs on one node in one family and on two in the other.
+// picot gives every flow the same verdict as Cyclonus' matcher, and allowed flows get their replies. Without PICOT_LONG
+// each case runs only twice: on one node with one IP version, and on two nodes with the other.
 func TestCyclonusAgreesWithTheWalk(t *testing.T) {
 	file, err := os.Open("testdata/cyclonus.json.gz")
 	testnet.Must(t, err)
@@ -49,7 +49,8 @@ func TestCyclonusAgreesWithTheWalk(t *testing.T) {
 	}
 }
 
-// replay counts the flows by verdict. It stops at the first wrong one.
+// replay sends the flows of the case, and counts them by verdict. It fails the test and stops at the first wrong
+// verdict.
 func (r *recorded) replay(t *testing.T, c *cluster, cache frames, verdicts map[bool]int) {
 	for n, step := range r.Steps {
 		c.set(&step.objects)

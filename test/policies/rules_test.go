@@ -13,7 +13,8 @@ import (
 	. "picot.dev/picot/fastpath/walk/walktest"
 )
 
-// shop returns the pods web, app, db and old, and a policy. The port "sql" has another number in old than in db.
+// shop returns a cluster with the pods web, app, db and old, and one policy. The named port "sql" has different numbers
+// in old and in db.
 func shop(prefix, spec string) (o objects, pods map[string]*pod) {
 	pods = map[string]*pod{}
 	for i, p := range []*pod{
@@ -33,7 +34,8 @@ func shop(prefix, spec string) (o objects, pods map[string]*pod) {
 	return o, pods
 }
 
-// These are the cases that Cyclonus does not generate or decides wrongly, and some that other programs got wrong.
+// Each policy allows and denies the listed flows. Cyclonus omits or misjudges these cases, or other implementations had
+// bugs in them.
 func TestWhatAPolicyAllows(t *testing.T) {
 	const (
 		data = "podSelector: {matchLabels: {tier: data}}"
@@ -91,7 +93,7 @@ func TestWhatAPolicyAllows(t *testing.T) {
 	}
 }
 
-// want checks the verdicts of a list of flows.
+// want fails the test unless each of the listed flows has the given verdict.
 func (c *cluster) want(pods map[string]*pod, flows string, allowed bool) {
 	for text := range strings.SplitSeq(flows, ", ") {
 		var from, to string

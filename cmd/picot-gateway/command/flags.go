@@ -72,7 +72,9 @@ func (g *gatewayFlags) parse() (c daemon.Config, err error) {
 		}
 		return r
 	}
-	c.OVS, c.NB, c.SB = remote("--ovs-db", g.ovs), remote("--nb-db", g.nb), remote("--sb-db", g.sb)
+	c.OVS = remote("--ovs-db", g.ovs)
+	c.NB = remote("--nb-db", g.nb)
+	c.SB = remote("--sb-db", g.sb)
 	return c, err
 }
 

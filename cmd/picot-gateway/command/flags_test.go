@@ -35,8 +35,9 @@ func TestGatewayFlagsHaveTheControllersDefaults(t *testing.T) {
 	c, err := parseGateway()
 	want := gateway.DefaultConfig()
 	want.Node = "node1"
-	if err != nil || !reflect.DeepEqual(c, want) || c.DisableUDNARPNDPFlood || c.Mode != flows.Overlay || c.Role != flows.Full {
-		t.Errorf("%+v: %v", c, err)
+	defaultFlows := !c.DisableUDNARPNDPFlood && c.Mode == flows.Overlay && c.Role == flows.Full
+	if err != nil || !reflect.DeepEqual(c, want) || !defaultFlows {
+		t.Errorf("without flags: got %+v and the error %v, want the default settings", c, err)
 	}
 }
 
@@ -56,7 +57,7 @@ func TestGatewayFlagErrorsNameTheFlag(t *testing.T) {
 		{"--ipv4=false --ipv6=false", "--ipv4"},
 	} {
 		if _, err := parseGateway(strings.Fields(c.args)...); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v, want %s", c.args, err, c.want)
+			t.Errorf("%s: got the error %v, want %s", c.args, err, c.want)
 		}
 	}
 }
@@ -67,12 +68,13 @@ func TestGatewayFlagsReachTheConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !c.DisableUDNARPNDPFlood || c.Mode != flows.Overlay || c.Cooldown != 20*time.Second || c.VLAN != 7 || len(c.SB.Endpoints) != 2 {
-		t.Errorf("%+v", c)
+	flowsMatch := c.DisableUDNARPNDPFlood && c.Mode == flows.Overlay
+	if !flowsMatch || c.Cooldown != 20*time.Second || c.VLAN != 7 || len(c.SB.Endpoints) != 2 {
+		t.Errorf("got the settings %+v, want the values of the flags", c)
 	}
 }
 
-// The OVN gateway's container sees every directory in which the gateway looks for a database.
+// The OVN gateway's container mounts every directory in which the gateway looks for a database.
 func TestGatewayContainerMountsTheDatabases(t *testing.T) {
 	template, err := os.ReadFile("../../../deploy/chart/templates/daemonset.yaml")
 	if err != nil {

@@ -22,8 +22,8 @@ const intro = "# JSON output\n\n" +
 	"`picot show status -o json` prints a Status; `ports`, `nodes` and `workers` print parts of it.\n" +
 	"`fdb`, `neigh`, `moves`, `routes` and `groups` print a list of FDBEntry, Neighbor, Move, Route and\nGroupMember.\n"
 
-// The document has every field. A documented field stays, also with -update: scripts and other
-// versions of kubectl picot read it.
+// docs/json.md lists every field of the status. The test refuses to remove a documented field, even with -update,
+// because scripts and other versions of kubectl picot read it.
 func TestJSONDocument(t *testing.T) {
 	const path = "../../../docs/json.md"
 	want := intro + "\n| object | field | type | present |\n| --- | --- | --- | --- |\n"
@@ -54,7 +54,7 @@ func TestJSONDocument(t *testing.T) {
 	}
 }
 
-// typeName returns the JSON type, and adds an object to the list unless it is there.
+// typeName returns the name of t's JSON type. If t is an object, it also adds t to objects, unless it is already there.
 func typeName(t reflect.Type, objects *[]reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Pointer:

@@ -12,7 +12,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// However many findings and drops tenants cause, the summary stays small and hides no other code.
+// The summary stays small however many findings and drops the tenants cause, and their findings do not displace those
+// with other codes.
 func TestSummaryIsBounded(t *testing.T) {
 	s := Status{Node: "node1", Findings: finding.List{{Code: finding.NodeSilent, Object: finding.Node("node2"), Severity: finding.Problem}}}
 	for i := range 1000 {
@@ -30,7 +31,7 @@ func TestSummaryIsBounded(t *testing.T) {
 		t.Errorf("want NodeSilent and the number of omitted findings in %q", got.Findings.Strings())
 	}
 	if got.Drops[0].Device != "999" {
-		t.Errorf("the first drops are %+v, want the most", got.Drops[0])
+		t.Errorf("the first entry of the drops is %+v, want the one with the highest count", got.Drops[0])
 	}
 }
 

@@ -24,7 +24,7 @@ import (
 type testCase struct {
 	Name     string
 	Services []service
-	Steps    []json.RawMessage // each is a state
+	Steps    []json.RawMessage // each step is one state of the cluster
 }
 
 // service is a destination port that is probed.
@@ -41,7 +41,7 @@ type pod struct {
 }
 
 type state struct {
-	Namespaces map[string]map[string]string // the labels of each
+	Namespaces map[string]map[string]string // the labels of each namespace
 	Pods       []*pod
 	Policies   []*networkingv1.NetworkPolicy
 	// Verdicts has a string for each sender and receiver, with "+" for each allowed service and "-" for the others.
@@ -53,7 +53,8 @@ type state struct {
 func main() {
 	out := json.NewEncoder(os.Stdout)
 	for _, family := range []struct{ name, prefix string }{{"IPv4", "10.0.%d.%d"}, {"IPv6", "fd00::%x%02x"}} {
-		// The ipBlock cases allow the 256 addresses around this one, except for the 16 around it.
+		// The ipBlock cases allow the block of 256 addresses that contains anchor, except for the block of 16 that
+		// contains it.
 		anchor := newState(family.prefix).Pods[0].Address
 		cases := generator.NewTestCaseGenerator(true, anchor, []string{"x", "y", "z"}, nil, nil).GenerateAllTestCases()
 		var all []testCase
@@ -98,7 +99,8 @@ func (s *state) setNamespace(name string, labels map[string]string) {
 	maps.Copy(s.Namespaces[name], labels)
 }
 
-// addPod adds a pod. The pods take turns at being in an ipBlock's exception, in the rest of it, and outside it.
+// addPod adds a pod. Successive pods get an address in an ipBlock's exception, in the rest of the block, and outside
+// it.
 func (s *state) addPod(namespace, name string, labels map[string]string) {
 	n := 17 + len(s.Pods) + []int{0, 16, 256}[(len(s.Pods)+len(s.Pods)/3)%3]
 	s.Pods = append(s.Pods, &pod{namespace, name, fmt.Sprintf(s.prefix, 1+n/256, n%256), labels, namedPorts(80, 81)})
@@ -197,8 +199,8 @@ func record(name, prefix string, c *generator.TestCase) testCase {
 	return recorded
 }
 
-// mix returns a case in which the policies of other cases come and go, while labels and named ports change. Nearly
-// all generated cases have only one policy and one step.
+// mix returns a case that adds and removes the policies of other cases, while labels and named ports change. It is
+// needed because nearly all generated cases have only one policy and one step.
 func mix(name, prefix string, cases []*generator.TestCase, seed uint64) testCase {
 	var pool []*networkingv1.NetworkPolicy
 	for _, c := range cases {
