@@ -34,7 +34,7 @@ func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 			t.Errorf("got the agent %v and the error %v, want the running agent", who, err)
 		}
 		if _, err := lockNetns(0, testnet.Patience); !errors.Is(err, ErrAgentRunning) || !strings.Contains(err.Error(), me.Node) || !strings.Contains(err.Error(), me.RunDir) {
-			t.Errorf("a second LockNetns: %v", err)
+			t.Errorf("second agent: got the error %v, want ErrAgentRunning with the first agent's node and run directory", err)
 		}
 		time.AfterFunc(50*time.Millisecond, func() { _ = lock.Close() })
 		next, err := LockNetns(time.Minute)
