@@ -20,8 +20,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The source's row takes the timestamp of a follower that uses the same binding. A follower's row with
-// another MAC address does not count.
+// When a follower router uses its copy of a MAC binding, picot writes the copy's timestamp into the source router's
+// row. It ignores a follower's row that has another MAC address.
 func TestSourceRowIsRenewedWhileAFollowerUsesIt(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) {
@@ -46,14 +46,14 @@ func TestSourceRowIsRenewedWhileAFollowerUsesIt(t *testing.T) {
 	}
 	renewed(used)
 
-	// ovn-controller refreshes a copy, which picot does not monitor, and the source's row nears its end.
+	// ovn-controller refreshes a copy, which picot does not monitor, while the source router's row is about to expire.
 	used = time.Now().Add(-5 * time.Second)
 	r.do(r.Learn("b", "172.18.0.1", macA, used), r.Learn("", "172.18.0.1", macA, time.Now().Add(-280*time.Second)))
 	renewed(used)
 }
 
-// Copies outlive the source's row if it vanishes while picot is stopped. The other copies are intact, so
-// only a scan finds them.
+// If a row of the source router is deleted while picot is stopped, its copies remain. picot must find them with a
+// table scan when it starts, and delete them.
 func TestCopiesOfARowThatVanishedUnseenAreDeleted(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -77,13 +77,13 @@ func TestFollowerThatAgesFasterThanTheSourceIsReported(t *testing.T) {
 	}{{300, 300, false}, {300, 600, false}, {300, 0, false}, {0, 0, false}, {600, 300, true}, {0, 300, true}, {100, 100, true}} {
 		g := topology.Group{Source: &topology.Member{MaxAge: time.Duration(c.source) * time.Second}, Followers: []topology.Member{{MaxAge: time.Duration(c.follower) * time.Second}}}
 		if err := r.checkAgeThresholds(topology.State{Groups: []topology.Group{g}}); (err != nil) != c.reported {
-			t.Errorf("source %d s, follower %d s: %v", c.source, c.follower, err)
+			t.Errorf("age threshold %d s at the source and %d s at the follower: unexpected result %v", c.source, c.follower, err)
 		}
 	}
 }
 
-// A query that is not by UUID scans the whole table. With one such query per follower, a start on a large bridge
-// keeps the southbound server busy for minutes.
+// picot needs few table scans at its start, and none afterwards. A query that is not by UUID scans the whole table,
+// and one such query per follower router would keep the southbound server busy for minutes.
 func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 	t.Parallel()
 	const followers = 20
@@ -96,7 +96,8 @@ func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 			want[network+" "+ip] = macA
 		}
 	}
-	// start fails if the controller needs more than the given transactions, plus one for the audit.
+	// start starts the controller, and fails the test if it needs more than the given number of transactions, plus one
+	// for the audit.
 	start := func(what string, most uint64) {
 		t.Helper()
 		r.start(nodes())
@@ -122,13 +123,14 @@ func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 	start("complete copies", followers+1)
 	r.stop()
 
-	// Each address that the source lacks costs one more scan, and at most one transaction to delete its rows.
+	// Each address for which the source router has no row costs one more scan, and at most one transaction to delete
+	// its rows.
 	r.do(r.Learn("net3", "172.18.0.8", macB, time.Now()), r.Learn("net7", "172.18.0.8", macB, time.Now()), r.Learn("net7", "fd00:18:0::9", macB, time.Now()))
 	start("rows that the source lacks", followers+1+2*2)
 }
 
-// agingLab is a lab in which only followers talk to the external hosts, and these hosts never ask for the
-// node's address. So the sources hear nothing from them.
+// agingLab is a lab in which only the follower routers talk to the external hosts, and these hosts never ask for the
+// node's address. So the source routers receive no ARP or NDP from them.
 type agingLab struct{ *labRig }
 
 const (
@@ -136,7 +138,8 @@ const (
 	labFollowers = 4
 )
 
-// labPath leads from the pod of a follower's network to an external host.
+// labPath names a follower router's network, the network of its source router, and the external host that its pod
+// pings.
 type labPath struct{ network, source, ip string }
 
 func labPaths() []labPath {
@@ -200,7 +203,7 @@ func (l agingLab) talk() (stop func() string) {
 	}
 }
 
-// reach waits until every path carries a ping, and returns how long the slowest one took.
+// reach waits until a ping succeeds on every path, and returns how long the slowest path took.
 func (l agingLab) reach(when string) time.Duration {
 	start := time.Now()
 	var wg sync.WaitGroup
@@ -215,7 +218,8 @@ func (l agingLab) reach(when string) time.Duration {
 	return time.Since(start).Round(time.Millisecond)
 }
 
-// freeze stops the aging of rows and OVN's probes, so that only an announcement can correct a row.
+// freeze raises OVN's age threshold, which stops both the expiry of rows and OVN's probes. Then only a gratuitous ARP
+// or NA can correct a row.
 func (l agingLab) freeze() {
 	l.t.Helper()
 	args := []string{"--wait=hv", "--timeout=200", "sync"}
@@ -231,14 +235,16 @@ func (l agingLab) sourceRow(p labPath, column string) string {
 	return strings.TrimSpace(l.Run("ovn-sbctl", "--bare", "--columns="+column, "find", "MAC_Binding", "logical_port="+gr(p.source), `ip="`+p.ip+`"`))
 }
 
-// A follower learns an announced MAC address also after the source's row would have expired.
+// A follower router learns a newly announced MAC address even after the time at which the source router's row would
+// have expired without picot's renewal.
 func TestLabAgingLosesNoAnnouncement(t *testing.T) {
 	t.Parallel()
 	stock, l := newAgingLab(t, false), newAgingLab(t, true)
 	stock.reach("without picot")
 	l.reach("at first")
-	// Unless picot renews them, the source's rows get their last refresh before this time: OVN probes a new row within
-	// two periods of 3/16 of the age, and counts the answer as use for one age.
+	// Unless picot renews the source routers' rows, OVN refreshes them for the last time before lastRefresh. OVN
+	// probes a new row within two periods of 3/16 of the age threshold, and then counts the row as used for one age
+	// threshold.
 	lastRefresh := time.Now().Add(labAge * 25 / 16)
 	stopStock, stop := stock.talk(), l.talk()
 
@@ -262,7 +268,7 @@ func TestLabAgingLosesNoAnnouncement(t *testing.T) {
 	}
 	t.Logf("traffic recovers %v after the announcement of a new MAC address, without picot after %v", took[1], took[0])
 
-	// While picot is down, the sources lose their rows and then ignore a gratuitous ARP.
+	// While picot is stopped, the source routers lose their rows. A router without a row ignores a gratuitous ARP.
 	l.stop()
 	for _, p := range labPaths() {
 		if id := l.sourceRow(p, "_uuid"); id != "" {

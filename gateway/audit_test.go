@@ -15,10 +15,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Only the audit notices a deleted copy. OVN holds a follower's packets for 10 s while it waits for a binding.
+// Only the periodic audit notices that a copied MAC binding was deleted. It must run well within the 10 s for which
+// OVN queues a router's packets while it waits for a binding.
 func TestAuditComesBeforeOVNDropsWaitingPackets(t *testing.T) {
 	if audit := DefaultConfig().Audit; audit > 5*time.Second {
-		t.Errorf("the audit takes %v", audit)
+		t.Errorf("the audit interval is %v, want at most 5s", audit)
 	}
 }
 
@@ -40,7 +41,8 @@ func TestAuditReadsEveryCopyInFewTransactions(t *testing.T) {
 	}
 }
 
-// A server stalls for seconds while it compacts its database. That says nothing about the cost of a read.
+// A database server stalls for seconds while it compacts. picot must not conclude that reads are expensive and
+// postpone the next audit.
 func TestStalledServerDoesNotSuspendTheAudit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -62,7 +64,8 @@ func TestStalledServerDoesNotSuspendTheAudit(t *testing.T) {
 	}
 }
 
-// All rows vanish, and the source has the same binding again before picot looks. Only the row's UUID is new.
+// All rows of an address are deleted, and the source router learns the same binding again before picot notices. picot
+// must see from the row's new UUID that it has to copy the binding again.
 func TestCopiesOfAReplacedRowNeedNoAudit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = time.Hour })

@@ -13,10 +13,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// TestDatabasesRestartUnderChurn: bindings of the source come and change all the
-// time, and a follower's go behind our back, while SB, NB and the controller are
-// killed and come back; then every
-// follower has exactly the source's bindings, and what is right stays untouched.
+// The source router's bindings change all the time and a follower's copies get deleted, while both databases and the
+// controller are killed and restarted. In the end every follower has exactly the source's bindings, and picot rewrites
+// no correct row.
 func TestDatabasesRestartUnderChurn(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = 500 * time.Millisecond })

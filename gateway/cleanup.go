@@ -34,11 +34,11 @@ func Cleanup(ctx context.Context, cfg Config) error {
 // cleanup is one run of [Cleanup] or [Controller.Release]. It opens its own database connections.
 type cleanup struct {
 	connectTimeout time.Duration // how long to wait for the connection to a database
-	// The field "stopped" is the controller that has ended, or nil in a run of Cleanup.
+	// stopped is the controller that has ended, or nil in a run of Cleanup.
 	stopped *Controller
 
 	c *Controller // provides the Open_vSwitch connection and the bridges' drivers; its reconcilers do not run
-	// The field "theirs" reports whether a router port is on a bridge where another program suppresses
+	// theirs reports whether a router port is on a bridge where another program suppresses
 	// flooding. It is set before the channel bridgesDone is closed.
 	theirs      func(port string) bool
 	bridgesDone chan struct{}
@@ -66,7 +66,7 @@ func (u *cleanup) run(ctx context.Context, cfg Config) error {
 	for i, d := range []struct {
 		name, table string
 		remote      db.Remote
-		// The field "watch" selects a table with few rows. Cleanup does not need these rows, but a database
+		// watch selects a table with few rows. Cleanup does not need these rows, but a database
 		// session must monitor at least one table.
 		watch db.Table
 	}{

@@ -39,7 +39,7 @@ type Controller struct {
 	static   *staticReconciler
 
 	health health
-	// The field "cost" holds an int for each bridge name. It is the number of flow table lookups (OpenFlow
+	// cost holds an int for each bridge name. It is the number of flow table lookups (OpenFlow
 	// resubmits) that the switch performs for one ARP reply from the physical network.
 	cost sync.Map
 }
@@ -48,7 +48,7 @@ type Controller struct {
 // the other reconcilers, so it must not be modified afterwards.
 type groups struct {
 	topology.State
-	// The field "own" holds this node's IP addresses on each bridge. On each bridge, one gateway router
+	// own holds this node's IP addresses on each bridge. On each bridge, one gateway router
 	// receives the external ARP and NDP. The map's key is the name of that router's port.
 	own        map[string]map[netip.Addr]bool
 	foreign    map[string]bool // the names of the bridges on which another program already suppresses ARP and NDP flooding
@@ -153,8 +153,13 @@ func (c *Controller) skip(g *groups) func(source string, ip netip.Addr, mac stri
 		}
 	}
 	return func(source string, ip netip.Addr, mac string) bool {
-		return (ip.Is4() && !c.cfg.IPv4) || (ip.Is6() && !c.cfg.IPv6) || g.own[source][ip] || strings.EqualFold(mac, macs[source])
+		return c.familyDisabled(ip) || g.own[source][ip] || strings.EqualFold(mac, macs[source])
 	}
+}
+
+// familyDisabled reports whether the configuration switches off the IP family of ip.
+func (c *Controller) familyDisabled(ip netip.Addr) bool {
+	return (ip.Is4() && !c.cfg.IPv4) || (ip.Is6() && !c.cfg.IPv6)
 }
 
 // resyncInterval is how often a reconciler runs without an event, to find changes that no monitor reported.

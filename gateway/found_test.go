@@ -19,8 +19,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// plant writes static rows as another program would, for addresses that picot would write too and
-// for others.
+// plant inserts static MAC bindings as another program would. Each row has the form "NETWORK IP MAC".
 func (r *labRig) plant(rows ...string) {
 	r.t.Helper()
 	for _, row := range rows {
@@ -29,7 +28,7 @@ func (r *labRig) plant(rows ...string) {
 	}
 }
 
-// allStatic are all rows of the NB table, with their identity.
+// allStatic returns all rows of the table Static_MAC_Binding with their UUIDs, as sorted text.
 func (r *labRig) allStatic() string {
 	r.t.Helper()
 	rows := strings.Split(r.Run("ovn-nbctl", "--format=csv", "--no-headings", "--data=bare", "--columns=_uuid,logical_port,ip,mac,override_dynamic_mac", "list", "Static_MAC_Binding"), "\n")
@@ -41,8 +40,8 @@ func labNodes() Inputs {
 	return Inputs{Synced: true, Nodes: []static.Node{annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16"), annotated("node2", macA, "172.18.0.77/16")}}
 }
 
-// An ovn-kubernetes that stops flooding itself has its own flows, static rows and copied bindings:
-// picot leaves the whole work to it, and its status reports it.
+// If ovn-kubernetes itself suppresses the flooding, with its own flows, static rows and copied bindings, picot writes
+// nothing and says so in its status.
 func TestLabLeavesTheWorkToAnotherOwner(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 2}, "gate-on", func(c *Config) {
@@ -55,35 +54,35 @@ func TestLabLeavesTheWorkToAnotherOwner(t *testing.T) {
 	if !r.Ping("0", ovn.ExtIP4, 1) {
 		t.Fatal("the default network does not reach the external host")
 	}
-	time.Sleep(2 * time.Second) // two sweeps
+	time.Sleep(2 * time.Second) // long enough for two of picot's periodic sweeps
 	if after := r.allStatic(); after != before {
 		t.Errorf("static rows before:\n%s\nafter:\n%s", before, after)
 	}
 	if n := r.writes(); n != 0 {
-		t.Errorf("%d rows written", n)
+		t.Errorf("picot wrote %d rows, want 0", n)
 	}
 	var out strings.Builder
 	if err := r.c.Status().Print(&out); err != nil || !strings.Contains(out.String(), "another program") {
 		t.Errorf("status does not say who does the work: %v\n%s", err, out.String())
 	}
-	// the other owner is replaced by one that floods: the work is picot's now
+	// When ovn-kubernetes floods again, picot takes over the work.
 	r.Script("flows", "gate-off")
-	r.until("picot works", func() error {
+	r.until("picot has written its static rows", func() error {
 		if rows := r.allStatic(); !strings.Contains(rows, gr("2")+",172.18.0.77,"+macA) || !strings.Contains(rows, gr("1")+",172.18.0.77,"+macB) {
 			return fmt.Errorf("%s", rows)
 		}
 		return nil
 	})
-	// the other owner returns, and may rely on every row that it finds
+	// When ovn-kubernetes suppresses the flooding again, it may rely on any existing row, so picot must delete none.
 	before = r.allStatic()
 	r.Script("flows", "gate-on")
-	r.until("picot stands down again", func() error {
+	r.until("picot leaves the work to ovn-kubernetes again", func() error {
 		if st := r.c.Status(); st.StaticLeft != 1 || len(st.Findings) != 0 {
 			return fmt.Errorf("%+v", st)
 		}
 		return nil
 	})
-	// a restart of the switch empties the table, which does not mean that the other owner has gone
+	// A restart of the switch empties the flow table. picot must not conclude that the other program has gone.
 	r.Script("flows", "normal")
 	d := r.c.topology.newDriver("br-ex")
 	r.stop()
@@ -100,12 +99,13 @@ func TestLabLeavesTheWorkToAnotherOwner(t *testing.T) {
 		r.Script("flows", step.flows)
 		done, err := d.Apply(t.Context(), flows.Render(r.c.flowInput(r.c.groups.Load().Groups[0], 0, true)), nil)
 		if err != nil || done.StoodDown != step.stoodDown {
-			t.Errorf("flows %s: picot stands down: %t, want %t: %v", step.flows, done.StoodDown, step.stoodDown, err)
+			t.Errorf("flows %s: StoodDown is %t, want %t; error: %v", step.flows, done.StoodDown, step.stoodDown, err)
 		}
 	}
 }
 
-// A bridge that has only picot's flows keeps working when picot ends.
+// In mode "own" the bridge has only picot's flows. When picot exits, it leaves flows that flood, so that the routers
+// still resolve addresses.
 func TestLabOwnModeFloodsAfterRelease(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1}, "rest", func(c *Config) {
@@ -126,8 +126,8 @@ func TestLabOwnModeFloodsAfterRelease(t *testing.T) {
 	})
 }
 
-// A program that takes over needs the NO_FLOOD bits that picot set. Once it ends, a cleanup still knows what
-// they were.
+// A program that takes over the steering needs the NO_FLOOD bits that picot set, so a cleanup keeps them. After that
+// program's flows are gone, a cleanup restores the original bits.
 func TestLabNoFloodIsRestoredAfterAnotherOwner(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
@@ -143,18 +143,18 @@ func TestLabNoFloodIsRestoredAfterAnotherOwner(t *testing.T) {
 	r.Run("ovs-ofctl", "mod-port", "unix:"+r.Mgmt("br-ex"), fmt.Sprint(follower), "flood")
 	r.start(labNodes())
 	if !noFlood() {
-		t.Fatal("picot does not set the bit")
+		t.Fatal("picot did not set NO_FLOOD on the follower's port")
 	}
 	steering := "table=0,priority=52,arp,in_port=1,dl_dst=" + ovn.NodeMAC
 	r.Run("ovs-ofctl", "add-flow", "unix:"+r.Mgmt("br-ex"), steering+",actions=NORMAL")
-	r.until("picot stands down", func() error {
+	r.until("picot has withdrawn its flows", func() error {
 		if own := r.ownFlows("br-ex"); own != "" {
 			return fmt.Errorf("%s", own)
 		}
 		return nil
 	})
 	r.c.topology.loop.kick()
-	r.until("the status has it", func() error {
+	r.until("picot has recorded that another program steers", func() error {
 		if down, _ := r.c.topology.foreign.Load("br-ex"); down != true {
 			return fmt.Errorf("%v", down)
 		}
@@ -174,14 +174,15 @@ func TestLabNoFloodIsRestoredAfterAnotherOwner(t *testing.T) {
 	}
 }
 
-// Rows of ovn-kubernetes in masquerade subnets of the cluster's own choice stay, gate on or off.
+// picot never deletes a static row of another program, whether the gate is on or off. That includes rows of
+// ovn-kubernetes in a custom masquerade subnet.
 func TestLabKeepsRowsOfOthers(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 2}, "gate-off", func(c *Config) {
 		c.Mode = flows.Overlay
 		c.Static = StaticAlways
 	})
-	for _, n := range []string{"2", "u2"} { // these learned nothing by themselves
+	for _, n := range []string{"2", "u2"} { // delete the bindings that these routers learned themselves
 		r.Run("ovn-sbctl", append([]string{"destroy", "MAC_Binding"}, strings.Fields(r.Run("ovn-sbctl", "--bare", "--columns=_uuid", "find", "MAC_Binding", "logical_port="+gr(n)))...)...)
 	}
 	r.plant("0 10.255.0.4 "+macB, "1 10.255.0.4 "+macB, "2 172.18.0.88 "+macB, "1 172.18.0.77 "+macB)
@@ -193,7 +194,7 @@ func TestLabKeepsRowsOfOthers(t *testing.T) {
 		after := r.allStatic()
 		for row := range strings.Lines(before) {
 			if !strings.Contains(after, row) {
-				t.Errorf("gate %v: gone: %s", gate, row)
+				t.Errorf("gate %v: this row was deleted: %s", gate, row)
 			}
 		}
 		if !gate && after != before {
@@ -203,8 +204,8 @@ func TestLabKeepsRowsOfOthers(t *testing.T) {
 	}
 }
 
-// Without the API the gateway's VLAN is not known. A restart then keeps the flows that are there, and
-// the node its network: the API may lie behind it.
+// picot reads the gateway's VLAN from the Kubernetes API. If it restarts while the API is unreachable, it keeps the
+// existing flows, because the node may need them to reach the API.
 func TestLabVLANIsKeptWithoutTheAPI(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 2, VLAN: 100}, "normal", func(c *Config) { c.VLAN, c.CTMark = -1, labMark })
@@ -227,7 +228,7 @@ func TestLabVLANIsKeptWithoutTheAPI(t *testing.T) {
 		return nil
 	})
 	if f := r.ownFlows("br-ex"); f != "" || r.c.Ready() {
-		t.Errorf("ready %v before the VLAN is known, with the flows:\n%s", r.c.Ready(), f)
+		t.Errorf("before the VLAN is known: ready is %v, want false and no flows, got\n%s", r.c.Ready(), f)
 	}
 	r.stop()
 
@@ -247,7 +248,7 @@ func TestLabVLANIsKeptWithoutTheAPI(t *testing.T) {
 	reachable("without the API")
 }
 
-// state is all that picot could have changed, as text.
+// state returns, as text, every part of the switch and the databases that picot can change.
 func (r *labRig) state() map[string]string {
 	r.t.Helper()
 	sorted := func(text string) string {
@@ -267,7 +268,7 @@ func (r *labRig) state() map[string]string {
 		if first {
 			r.learned[id] = true
 		}
-		if r.learned[id] || db.Owned(id) { // the routers may learn more at any time
+		if r.learned[id] || db.Owned(id) { // skip the rows that the routers have learned since the first call
 			out["SB"] += line
 		}
 	}
@@ -298,8 +299,8 @@ func (r *labRig) state() map[string]string {
 	return out
 }
 
-// After a stop at any moment and in every mode, a cleanup leaves the switch and the databases as they were,
-// with all that others have there.
+// picot may stop at any moment and in any mode. A cleanup then restores the switch and the databases to their original
+// state, and keeps all flows and rows of other programs.
 func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 3, Uplinks: 2, VLAN: 100}, "gate-off", func(c *Config) {
@@ -309,16 +310,16 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	if !r.Ping("0", ovn.ExtIP4, 1) || !r.Ping("u1", ovn.UplinkExtIP4, 1) {
 		t.Fatal("the external hosts are not reached")
 	}
-	for _, n := range []string{"2", "u2"} { // these learned nothing by themselves
+	for _, n := range []string{"2", "u2"} { // delete the bindings that these routers learned themselves
 		r.Run("ovn-sbctl", append([]string{"destroy", "MAC_Binding"}, strings.Fields(r.Run("ovn-sbctl", "--bare", "--columns=_uuid", "find", "MAC_Binding", "logical_port="+gr(n)))...)...)
 	}
 	r.plant("0 10.255.0.4 "+macB, "1 10.255.0.4 "+macB, "2 172.18.0.88 "+macB, "1 172.18.0.77 "+macB, "u2 172.19.0.77 "+macA)
 	r.Run("ovs-ofctl", "add-flow", "unix:"+r.Mgmt("br-ex"), "cookie=0x7,table=0,priority=52,in_port=1,tcp,actions=drop")
 	r.Run("ovs-ofctl", "add-flow", "unix:"+r.Mgmt("br-up1"), "cookie=0x7,table=0,priority=9,in_port=77,actions=drop")
 	control := filepath.Join(filepath.Dir(r.Mgmt("br-ex")), "ovs-vswitchd.ctl")
-	r.Run("ovs-appctl", "-t", control, "fdb/del", "br-up1", "100", ovn.UplinkMAC) // picot pins it
+	r.Run("ovs-appctl", "-t", control, "fdb/del", "br-up1", "100", ovn.UplinkMAC) // picot will add this FDB entry again
 	ports := r.Patches("br-up1")
-	r.Run("ovs-ofctl", "mod-port", "unix:"+r.Mgmt("br-up1"), fmt.Sprint(ports[ovn.PatchName("br-up1", "u1")]), "no-flood") // the source's
+	r.Run("ovs-ofctl", "mod-port", "unix:"+r.Mgmt("br-up1"), fmt.Sprint(ports[ovn.PatchName("br-up1", "u1")]), "no-flood") // picot will clear this bit, because u1 is the source
 	in := labNodes()
 	in.Uplinks = []static.Uplink{{Name: "fast", Node: "node1", Bridge: "br-up1", MAC: ovn.UplinkMAC, Addresses: prefixes([]string{ovn.UplinkNodeIP4 + "/16"})},
 		{Name: "fast", Node: "node2", Bridge: "br-up1", MAC: macB, Addresses: prefixes([]string{"172.19.0.78/16"})}}
@@ -331,7 +332,7 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 			r.cfg.DisableUDNARPNDPFlood = gate
 			for _, after := range testnet.Size([]time.Duration{100 * time.Millisecond, -1}, []time.Duration{0, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, -1}) {
 				r.run(in)
-				if after < 0 { // own mode is not ready alongside flows that flood, but installs its own
+				if after < 0 { // wait for the flows, not for readiness: mode "own" is never ready beside flows that flood
 					r.until("flows and rows", func() error {
 						if !r.c.topology.applied.Load() {
 							return fmt.Errorf("%v", r.c.Findings())
@@ -367,13 +368,13 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	}
 	for _, part := range []string{"NB", "SB", "OVS Interface", "OVS Bridge", "flows br-ex", "flows br-up1", "ports br-up1", "fdb br-up1"} {
 		if !worked[part] {
-			t.Errorf("%s was never changed: this test does not show that it is given back", part)
+			t.Errorf("picot never changed %s, so the test does not show that a cleanup restores it", part)
 		}
 	}
 }
 
-// A bridge that loses its mapping keeps nothing of picot's, whether picot runs then or starts later. A
-// cleanup without the NB database cleans the rest.
+// When a bridge is removed from ovn-bridge-mappings, picot removes its flows and notes from that bridge, at once or at
+// its next start. A cleanup removes the flows even if the northbound database is down.
 func TestLabBridgeWithoutItsMapping(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1, Uplinks: 2}, "rest", func(c *Config) { c.CTMark = labMark })
@@ -392,16 +393,16 @@ func TestLabBridgeWithoutItsMapping(t *testing.T) {
 		}
 		r.VSCtl("set", "Open_vSwitch", ".", "external_ids:ovn-bridge-mappings=physnet:br-ex")
 		r.until("its patch ports are gone", func() error {
-			r.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "sync") // ovn-controller removes none in its first rounds
+			r.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "sync") // ovn-controller removes old ports only when a database change wakes it
 			if n := len(r.Patches("br-up1")); n > 0 {
-				return fmt.Errorf("%d", n)
+				return fmt.Errorf("%d patch ports remain", n)
 			}
 			return nil
 		})
 		if !running {
 			r.start(labNodes())
 		}
-		r.until("br-up1 has nothing of picot's", func() error {
+		r.until("picot's flows and notes on br-up1 are gone", func() error {
 			if left := r.ownFlows("br-up1"); left != "" {
 				return fmt.Errorf("%s", left)
 			}
@@ -422,24 +423,25 @@ func TestLabBridgeWithoutItsMapping(t *testing.T) {
 		t.Errorf("a dead database is not reported: %v", err)
 	}
 	if left := r.ownFlows("br-ex"); left != "" {
-		t.Errorf("left without the NB database:\n%s", left)
+		t.Errorf("a cleanup without the northbound database left these flows:\n%s", left)
 	}
 }
 
-// A bridge of others may refuse the version of OpenFlow that picot needs. Then it has nothing of picot's.
+// Another program's bridge may refuse the OpenFlow version that picot needs. Such a bridge cannot have flows of picot,
+// so a cleanup skips it without an error.
 func TestLabCleanupIgnoresBridgesThatRefusePicot(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{NoPods: true}, "gate-off")
 	r.VSCtl("add-br", "br-old", "--", "set", "bridge", "br-old", "datapath_type="+strings.Trim(strings.TrimSpace(r.VSCtl("get", "bridge", "br-ex", "datapath_type")), `"`), "protocols=OpenFlow10")
 	if _, err := bridge.New(bridge.Options{Bridge: "br-old", Socket: r.Mgmt("br-old")}).Flows(t.Context()); !errors.Is(err, bridge.ErrRejected) {
-		t.Errorf("the bridge is read: %v", err)
+		t.Errorf("reading the bridge returned %v, want an error about the OpenFlow version", err)
 	}
 	if err := Cleanup(t.Context(), r.cfg); err != nil {
 		t.Error(err)
 	}
 }
 
-// Where the gateway cannot work, its status has the reason.
+// If the gateway cannot work, its status gives the reason.
 func TestLabNamesWhatKeepsItFromWorking(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 2}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
@@ -468,7 +470,8 @@ func TestLabNamesWhatKeepsItFromWorking(t *testing.T) {
 	}
 	r.cfg.Mode = flows.Overlay
 
-	// an ovn-kubernetes that sets no NO_FLOOD bits: without them every announcement still reaches all
+	// Some versions of ovn-kubernetes set no NO_FLOOD bits. picot must set them, or every announcement would still
+	// reach all routers.
 	follower := r.Patches("br-ex")[ovn.PatchName("br-ex", "2")]
 	r.Run("ovs-ofctl", "mod-port", "unix:"+r.Mgmt("br-ex"), fmt.Sprint(follower), "flood")
 	r.start(labNodes())

@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// These tests run the controller in the OVN lab: real northd, ovn-controller, vswitchd, pods and
-// an external host. What is another owner's flow there is put in by the lab's script.
+// labRig runs the controller in the OVN lab, which has a real northd, ovn-controller and ovs-vswitchd, pods and an
+// external host. The lab's script installs the flows that ovn-kubernetes would install.
 
 type labRig struct {
 	*ovn.Lab
@@ -28,7 +28,7 @@ type labRig struct {
 	cfg  Config
 	stop func()
 
-	learned map[string]bool // MAC_Binding rows that were there at first; see state
+	learned map[string]bool // the UUIDs of the MAC_Binding rows at the first call of state
 }
 
 func newLab(t *testing.T, o ovn.Options, foreign string, change ...func(*Config)) *labRig {
@@ -37,14 +37,17 @@ func newLab(t *testing.T, o ovn.Options, foreign string, change ...func(*Config)
 	l.Script("flows", foreign)
 	cfg := testConfig(t, "node1", l.OVS(), l.NB(), l.SB())
 	cfg.Ofctl = l.Program("ovs-ofctl")
-	cfg.OVSRunDir, cfg.Sweep, cfg.VLAN, cfg.Log = filepath.Dir(l.Mgmt("br-ex")), time.Second, o.VLAN, slog.New(slog.NewTextHandler(t.Output(), nil))
+	cfg.OVSRunDir = filepath.Dir(l.Mgmt("br-ex"))
+	cfg.Sweep = time.Second
+	cfg.VLAN = o.VLAN
+	cfg.Log = slog.New(slog.NewTextHandler(t.Output(), nil))
 	for _, f := range change {
 		f(&cfg)
 	}
 	return &labRig{Lab: l, t: t, cfg: cfg}
 }
 
-// start runs a controller until stop, and waits until it is ready.
+// start starts a controller and waits until it is ready. The controller runs until r.stop is called or the test ends.
 func (r *labRig) start(in Inputs) {
 	r.t.Helper()
 	r.run(in)
@@ -61,7 +64,7 @@ func (r *labRig) run(in Inputs) {
 	r.c, r.stop = runController(r.t, r.cfg, in)
 }
 
-// ownFlows are picot's flows of a bridge.
+// ownFlows returns picot's flows on a bridge, as sorted text.
 func (r *labRig) ownFlows(br string) string {
 	r.t.Helper()
 	st, err := bridge.New(bridge.Options{Bridge: br, Socket: r.Mgmt(br), Ofctl: r.cfg.Ofctl}).Read(r.t.Context())
@@ -77,13 +80,14 @@ func (r *labRig) until(what string, f func() error) {
 	testnet.Eventually(r.t, 0, what, f)
 }
 
-// sb gives "port ip" -> MAC of the SB table.
+// sb returns the MAC of each row of the southbound table MAC_Binding. The keys have the form "PORT IP".
 func (r *labRig) sb() map[string]string {
 	r.t.Helper()
 	return table(r.Run("ovn-sbctl", "--format=csv", "--no-headings", "--data=bare", "--columns=logical_port,ip,mac", "list", "MAC_Binding"))
 }
 
-// nb gives "port ip" -> MAC of the static rows, without the masquerade ones.
+// nb returns the MAC of each row of the northbound table Static_MAC_Binding, except those for masquerade addresses.
+// The keys have the form "PORT IP".
 func (r *labRig) nb() map[string]string {
 	r.t.Helper()
 	rows := table(r.Run("ovn-nbctl", "--format=csv", "--no-headings", "--data=bare", "--columns=logical_port,ip,mac", "list", "Static_MAC_Binding"))
@@ -145,8 +149,8 @@ func (r *labRig) garp(ip, mac string) {
 	r.Run("ip", "netns", "exec", r.ExtNS(), "arping", "-A", "-c", "1", "-I", "eth0", ip)
 }
 
-// deleteRouter does as ovn-kubernetes: its own static rows go right before the router. Those of picot
-// are picot's to remove, or northd is wedged.
+// deleteRouter deletes a network's router as ovn-kubernetes does, together with the static rows that are not picot's.
+// It fails the test if northd gets stuck, which happens if picot does not remove its own rows.
 func (r *labRig) deleteRouter(network string) {
 	r.t.Helper()
 	args := []string{"--wait=sb", "--timeout=200", "lr-del", strings.TrimPrefix(gr(network), "rtoe-")}
@@ -156,14 +160,14 @@ func (r *labRig) deleteRouter(network string) {
 		}
 	}
 	if out, err := r.Try("ovn-nbctl", args...); err != nil {
-		r.t.Fatalf("northd is wedged: %v %s", err, out)
+		r.t.Fatalf("northd is stuck: %v %s", err, out)
 	}
 }
 
 const newMAC = "06:38:d6:00:00:99"
 
-// Overlay, alongside what a stock ovn-kubernetes renders: every follower gets every binding, buffered
-// packets get through, a new MAC reaches all.
+// In overlay mode, beside the flows of an unmodified ovn-kubernetes, every follower router gets a copy of every
+// binding. Packets that OVN has queued get through, and a new MAC reaches all routers.
 func TestLabOverlayMirror(t *testing.T) {
 	t.Parallel()
 	const n = 10
@@ -171,8 +175,9 @@ func TestLabOverlayMirror(t *testing.T) {
 	r.start(Inputs{Synced: true})
 	udns := numbers(n, "")
 	st := r.c.Status()
-	if len(st.Groups) != 1 || len(st.Groups[0].Followers) != n || st.Groups[0].Source != "default" || len(st.Groups[0].Ingress) != 2 || st.Static != useStatic(StaticAuto, st.OVNVersion) {
-		t.Fatalf("%+v", st)
+	rightGroup := len(st.Groups) == 1 && len(st.Groups[0].Followers) == n && st.Groups[0].Source == "default"
+	if !rightGroup || len(st.Groups[0].Ingress) != 2 || st.Static != useStatic(StaticAuto, st.OVNVersion) {
+		t.Fatalf("unexpected status: %+v", st)
 	}
 	if st.OVNVersion == "" {
 		t.Error("northd's version is not known")
@@ -204,15 +209,15 @@ func TestLabOverlayMirror(t *testing.T) {
 		}
 	})
 	t.Run("a buffered packet of a follower gets through", func(t *testing.T) {
-		// no one has the binding: the follower asks, the source learns from the answer, the mirror
-		// writes, and ovn-controller sends what it kept
+		// No router has the binding. The follower sends an ARP request, the source router learns from the reply, picot
+		// copies the binding, and ovn-controller sends the queued packet.
 		r.ForgetBindings()
 		if !r.Ping("7", ovn.ExtIP4, 1) {
 			t.Error("the first packet of network 7 is lost")
 		}
-		r.everyFollower("learned from a follower's question", ovn.ExtIP4, newMAC, udns...)
+		r.everyFollower("binding learned after a follower's ARP request", ovn.ExtIP4, newMAC, udns...)
 	})
-	t.Run("a deleted router's rows go and no one waits for it", func(t *testing.T) {
+	t.Run("a deleted router's rows are removed and northd continues", func(t *testing.T) {
 		r.deleteRouter("3")
 		r.until("net3 is gone", func() error {
 			if g := r.c.Status().Groups; len(g) != 1 {
@@ -231,9 +236,10 @@ func TestLabOverlayMirror(t *testing.T) {
 	t.Log("\n" + out.String())
 }
 
-// Own mode: steering, NO_FLOOD and static rows; UDN deletion with the router first does not wedge
-// northd; re-designation on an uplink bridge; vswitchd's flows come back. Only a northd before 25.03
-// can be wedged, so this test uses the installed one.
+// In mode "own" picot manages the steering flows, the NO_FLOOD bits and the static rows. Deleting a network must not
+// block northd, and picot must choose a new source router on an uplink bridge when the old one is deleted.
+//
+// Only a northd before 25.03 can be blocked in this way, so the test uses the installed release.
 func TestLabOwnStaticAndRedesignation(t *testing.T) {
 	t.Parallel()
 	const n, ups = 4, 3
@@ -254,7 +260,7 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 		want[gr(u)+" 172.18.0.77"] = macA
 		want[gr(u)+" fd00:18::77"] = macA
 	}
-	for _, u := range []string{"u2", "u3"} { // u1 is the designated source
+	for _, u := range []string{"u2", "u3"} { // u1 is the source router, which gets no static rows
 		want[gr(u)+" 172.19.0.77"] = macB
 	}
 	same := func(what string) {
@@ -269,7 +275,8 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 	same("static rows")
 	r.Run("ovn-nbctl", "--wait=sb", "--timeout=200", "sync")
 	t.Run("a static row beats a dynamic one", func(t *testing.T) {
-		// the router learned another MAC for node2's address by itself: both are in br-int, ours above
+		// The router has learned another MAC for node2's address. br-int gets a flow for each MAC, and the flow of the
+		// static row has the higher priority.
 		dp := strings.TrimSpace(r.Run("ovn-sbctl", "--bare", "--columns=datapath", "find", "Port_Binding", "logical_port="+gr("1")))
 		r.Run("ovn-sbctl", "create", "MAC_Binding", "logical_port="+gr("1"), `ip="172.18.0.77"`, `mac="`+macC+`"`, "datapath="+dp, fmt.Sprintf("timestamp=%d", time.Now().UnixMilli()))
 		r.until("flows", func() error {
@@ -289,17 +296,17 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 		})
 	})
 
-	t.Run("router deleted first: rows go at once and northd is not wedged", func(t *testing.T) {
+	t.Run("router deleted first: its rows are removed at once and northd continues", func(t *testing.T) {
 		r.deleteRouter("2")
 		delete(want, gr("2")+" 172.18.0.77")
 		delete(want, gr("2")+" fd00:18::77")
-		same("rows of the gone router")
+		same("rows of the deleted router")
 		out, err := r.Try("ovn-nbctl", "--wait=sb", "--timeout=200", "sync")
 		if err != nil {
-			t.Fatalf("northd is wedged: %v %s", err, out)
+			t.Fatalf("northd is stuck: %v %s", err, out)
 		}
 	})
-	t.Run("network deleted: rows go before the router", func(t *testing.T) {
+	t.Run("network deleted: its rows are removed before the router", func(t *testing.T) {
 		in.Deleting = []string{"net3"}
 		r.c.SetInputs(in)
 		delete(want, gr("3")+" 172.18.0.77")
@@ -352,17 +359,18 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 		}
 		r.everyFollower("a copy of the source's static binding", "172.19.0.77", macB, "u1")
 	})
-	t.Run("unchanged input is no transaction", func(t *testing.T) {
+	t.Run("unchanged input causes no transaction", func(t *testing.T) {
 		time.Sleep(time.Second)
 		a := r.c.nb.Stats().Transactions.Load()
 		r.c.SetInputs(in)
 		time.Sleep(time.Second)
 		if b := r.c.nb.Stats().Transactions.Load(); a != b {
-			t.Errorf("%d NB transactions", b-a)
+			t.Errorf("got %d northbound transactions, want 0", b-a)
 		}
 	})
-	t.Run("a new process touches nothing that is right", func(t *testing.T) {
-		// ovn-controller removes the patch ports of deleted routers in its own time, and picot their flows
+	t.Run("a new process rewrites no correct row or flow", func(t *testing.T) {
+		// ovn-controller takes some time to remove the patch ports of deleted routers. picot removes their flows after
+		// that.
 		r.until("the deleted routers' patch ports are gone", func() error {
 			r.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "sync")
 			ports := r.Patches("br-ex")
@@ -388,12 +396,12 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 			t.Errorf("before:\n%s\nafter:\n%s", before, after)
 		}
 		if n := r.writes() + r.c.counters.FlowsAdded.Load() + r.c.counters.FlowsDeleted.Load(); n != 0 {
-			t.Errorf("%d rows and flows written", n)
+			t.Errorf("the new process wrote %d rows and flows, want 0", n)
 		}
 	})
 }
 
-// labMark gives the marks ovn-lab.sh uses.
+// labMark returns the conntrack mark that ovn-lab.sh uses for a network.
 func labMark(network string) uint32 {
 	var i uint32
 	switch {
@@ -414,12 +422,13 @@ func (r *labRig) writes() (n uint64) {
 	return n
 }
 
-// Databases and the switch are killed and come back: rows, flows and NO_FLOOD converge, and rows
-// that were right are not written again.
+// After the databases and the switch are killed and restarted, picot restores its rows, flows and NO_FLOOD bits. It
+// does not rewrite rows that are still correct.
 func TestLabRestarts(t *testing.T) {
 	t.Parallel()
 	const n = 3
-	// No binding may become due for a refresh, or expire, however long the test takes: that would be a write too.
+	// The age threshold is so long that no binding expires or needs a refresh during the test. Either would count as a
+	// write.
 	const age = 10 * time.Hour
 	r := newLab(t, ovn.Options{UDNs: n, Age: int(age.Seconds())}, "rest", func(c *Config) {
 		c.Static = StaticAlways
@@ -486,8 +495,8 @@ func TestLabRestarts(t *testing.T) {
 	})
 }
 
-// With many networks (100 with PICOT_LONG=1) an external reply costs a fraction of what it costs with flooding, and
-// all routers get the binding.
+// With many networks (100 with PICOT_LONG=1), an external ARP reply costs at most a tenth of the resubmits that
+// flooding needs, and all routers still get the binding.
 func TestLabManyNetworks(t *testing.T) {
 	t.Parallel()
 	n := testnet.Size(20, 100)
@@ -501,8 +510,8 @@ func TestLabManyNetworks(t *testing.T) {
 	if on*10 > off {
 		t.Errorf("%d resubmits with the gate on, %d off", on, off)
 	}
-	// the external host asks for the node's address: the source learns it from the question
-	// (arping fails because two answer: the router, and the kernel behind LOCAL)
+	// The external host asks for the node's address, and the source router learns the host from that request. arping
+	// exits with an error because it gets two replies: from the router and from the node's kernel.
 	if out, _ := r.Try("ip", "netns", "exec", r.ExtNS(), "arping", "-c", "1", "-I", "eth0", ovn.NodeIP4); !strings.Contains(strings.ToLower(out), ovn.NodeMAC) {
 		t.Fatal(out)
 	}

@@ -16,12 +16,12 @@ import (
 type loop struct {
 	period time.Duration
 	fn     func(ctx context.Context, periodic bool) error
-	// The field "between" is an optional function that does background work while the reconciler is not
+	// between is an optional function that does background work while the reconciler is not
 	// running. It returns how long the loop should wait before calling it again.
 	between func(ctx context.Context) time.Duration
 
 	kicked chan struct{}
-	// The field "since" holds the time, in Unix nanoseconds, of the oldest pending request to run the
+	// since holds the time, in Unix nanoseconds, of the oldest pending request to run the
 	// reconciler. It is 0 if no request is pending.
 	since atomic.Int64
 }

@@ -14,8 +14,9 @@ import (
 	"picot.dev/picot/test/lab/ovn"
 )
 
-// The pods of all networks reach the external host in both families. Without picot
-// they are only counted: floods exceed the switch's limit. PICOT_UDNS lists the numbers of networks to try.
+// With picot, the pods of all networks reach the external host by IPv4 and IPv6. Without picot, flooding can exceed
+// the switch's resubmit limit, so the test only logs how many pods are cut off. PICOT_UDNS lists the numbers of
+// networks to try.
 func TestLabNorthSouth(t *testing.T) {
 	t.Parallel()
 	for text := range strings.FieldsSeq(cmp.Or(os.Getenv("PICOT_UDNS"), "3")) {
@@ -48,7 +49,7 @@ func (r *labRig) cutOff(n int, address string) int {
 	return strings.Count(r.Run("sh", "-c", script+"wait"), "lost")
 }
 
-// What ovn-kubernetes builds on a gateway router works without flooding, too.
+// EgressIPs, Services and ACLs of ovn-kubernetes still work when picot suppresses the flooding.
 func TestLabEgressIPServiceAndACL(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 2}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })

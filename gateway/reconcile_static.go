@@ -109,7 +109,7 @@ func (s *staticReconciler) beingDeleted(rows []static.Row) map[string]bool {
 
 const wakeDelay = 300 * time.Millisecond
 
-// The method wake makes ovn-northd recompute shortly after picot has removed the Static_MAC_Binding rows of a
+// wake makes ovn-northd recompute shortly after picot has removed the Static_MAC_Binding rows of a
 // deleted router. To do so, it inserts and deletes a row for a port that does not exist.
 //
 // The rows of a deleted router can make a transaction of ovn-northd fail. ovn-northd then retries only after
@@ -137,7 +137,7 @@ func (s *staticReconciler) wake(ctx context.Context, sess *db.Session, ports []s
 	return nil
 }
 
-// The method ports returns the role of each router port. The role determines which rows of OVN's
+// ports returns the role of each router port. The role determines which rows of OVN's
 // Static_MAC_Binding table the port gets. A router that has no patch port on a bridge is left out, so its
 // rows stay unchanged.
 func (s *staticReconciler) ports(g *groups, in *Inputs, rows []static.Row, live map[string]bool) []static.Port {
@@ -152,7 +152,8 @@ func (s *staticReconciler) ports(g *groups, in *Inputs, rows []static.Row, live 
 		if !live[r.Port] && r.Port != wakePort {
 			role = static.Gone
 		}
-		if r.Ours && !done[r.Port] && s.isLocalPort(r.Port) && ((!gate && g != nil) || !live[r.Port]) {
+		unwanted := (!gate && g != nil) || !live[r.Port]
+		if r.Ours && !done[r.Port] && s.isLocalPort(r.Port) && unwanted {
 			done[r.Port] = true
 			out = append(out, static.Port{Name: r.Port, Role: role})
 		}
@@ -197,7 +198,7 @@ func staticRows(s *db.Session) []static.Row {
 	return rows
 }
 
-// The method notify tells the mirror reconciler which addresses have a Static_MAC_Binding row. The mirror
+// notify tells the mirror reconciler which addresses have a Static_MAC_Binding row. The mirror
 // reconciler need not copy MAC_Binding rows for these addresses.
 func (s *staticReconciler) notify(held map[string]map[netip.Addr]bool) {
 	if old := s.c.staticAddrs.Swap(&held); old == nil || !reflect.DeepEqual(*old, held) {

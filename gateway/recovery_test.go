@@ -18,7 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// This test measures the tables in docs/gateway.md at the age threshold of ovn-kubernetes. It mostly waits.
+// This test measures the recovery times that docs/gateway.md lists, with the age threshold that ovn-kubernetes uses.
+// It spends most of its time waiting.
 func TestLabRecoveryAtTheRealThreshold(t *testing.T) {
 	if os.Getenv("PICOT_MEASURE") == "" {
 		t.Skip("a measurement of 12 minutes: set PICOT_MEASURE=1")
@@ -34,7 +35,7 @@ func TestLabRecoveryAtTheRealThreshold(t *testing.T) {
 type recoveryLab struct {
 	*labRig
 	mu   sync.Mutex
-	took map[string][]time.Duration // by case
+	took map[string][]time.Duration // the recovery times of each scenario
 }
 
 func newRecoveryLab(t *testing.T, picot bool) *recoveryLab {
@@ -56,8 +57,8 @@ type lanHost struct {
 	ips []string
 }
 
-// addHost adds a host that asks for the node's addresses once, so that the source learns it. OVN learns nothing
-// from a Neighbor Solicitation, so for IPv6 the host pings the node, which then asks for the host's address.
+// addHost adds a host that sends one ARP request for the node, so that the source router learns the host. OVN learns
+// nothing from a Neighbor Solicitation, so for IPv6 the host pings the node, which then asks for the host's address.
 func (l *recoveryLab) addHost(n int) lanHost {
 	l.t.Helper()
 	h := lanHost{testnet.New(l.t, fmt.Sprint("h", n)), []string{fmt.Sprint("172.18.9.", n), fmt.Sprint("fd00:18::9:", n)}}
@@ -130,7 +131,8 @@ func (l *recoveryLab) countRequests(name, target string) (count func() string) {
 }
 
 func (l *recoveryLab) measure() {
-	// The hosts change their addresses one after the other, to meet every phase of OVN's probes.
+	// The hosts change their MACs one after the other, so that the changes fall at different times between two of
+	// OVN's probes.
 	const hosts, step = 10, 37 * time.Second
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -159,6 +161,6 @@ func (l *recoveryLab) measure() {
 	wg.Wait()
 	for what, took := range l.took {
 		slices.Sort(took)
-		l.t.Logf("%s: least %v, median %v, most %v of %d", what, took[0], took[len(took)/2], took[len(took)-1], len(took))
+		l.t.Logf("%s: minimum %v, median %v, maximum %v of %d", what, took[0], took[len(took)/2], took[len(took)-1], len(took))
 	}
 }

@@ -23,8 +23,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// ofctl stands for ovs-ofctl: it prints dump for dump-flows, and notes its arguments. It gives what was
-// noted.
+// ofctl replaces ovs-ofctl by a script that logs its arguments and answers dump-flows with dump. The returned function
+// reads the log.
 func (r *rig) ofctl(dump string) func() string {
 	r.t.Helper()
 	dir := r.t.TempDir()
@@ -38,21 +38,22 @@ func (r *rig) ofctl(dump string) func() string {
 	}
 }
 
-// The node's own addresses are bound nowhere, no matter which MAC the source has for them, nor a family that
-// is off.
+// picot does not copy a binding for one of the node's own addresses, whatever its MAC. Nor does it copy a binding of a
+// disabled IP family.
 func TestOwnAddressesAndFamiliesOffAreNotCopied(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.IPv6 = false })
 	r.base("a")
 	now := time.Now()
 	r.do(r.Learn("", "172.18.0.2", macB, now), r.Learn("", "fd00:18::9", macA, now), r.Learn("", "172.18.0.9", macA, now))
-	r.start(Inputs{Synced: true}) // the Node object is not there: the router's port has the address
+	r.start(Inputs{Synced: true}) // there is no Node object, so picot must find the node's address on the router's port
 	r.has("copied", r.Dynamic, map[string]string{"default 172.18.0.2": macB, "default fd00:18::9": macA, "default 172.18.0.9": macA, "a 172.18.0.9": macA})
 	r.quiet("copied")
 	r.has("still", r.Dynamic, map[string]string{"default 172.18.0.2": macB, "default fd00:18::9": macA, "default 172.18.0.9": macA, "a 172.18.0.9": macA})
 }
 
-// A process that starts keeps the source that the flows name, not the first by name.
+// A new process keeps the source router that the existing flows point to, instead of choosing the first router by
+// name.
 func TestSourceIsRecalledFromTheFlows(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -69,12 +70,12 @@ func TestSourceIsRecalledFromTheFlows(t *testing.T) {
 	})
 	for _, g := range r.c.Status().Groups {
 		if g.Bridge == "br-up1" && g.Source != "u2" {
-			t.Errorf("the source is %s", g.Source)
+			t.Errorf("the source is %s, want u2", g.Source)
 		}
 	}
 }
 
-// Flooding stops only once the bindings are copied.
+// picot installs the flows that stop the flooding only after it has copied the MAC bindings.
 func TestFlowsWaitForTheMirror(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Mode = flows.Overlay })
@@ -89,7 +90,7 @@ func TestFlowsWaitForTheMirror(t *testing.T) {
 		return nil
 	})
 	if strings.Contains(asked(), "add-flows") {
-		t.Fatalf("flows without the southbound database:\n%s", asked())
+		t.Fatalf("picot added flows while the southbound database was down:\n%s", asked())
 	}
 	r.do(r.SB.Start())
 	testnet.Eventually(t, 0, "flows", func() error {
@@ -100,7 +101,7 @@ func TestFlowsWaitForTheMirror(t *testing.T) {
 	})
 }
 
-// A bridge that gets its first router later floods until the bindings are copied there, too.
+// If a bridge gets its first router while picot runs, it also keeps flooding until picot has copied the MAC bindings.
 func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Mode = flows.Overlay })
@@ -130,12 +131,12 @@ func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 			return fmt.Errorf("%v", r.c.Findings())
 		})
 	}
-	is(errMirrorFirst, bridge.ErrUnreachable) // there is no switch: this is how a change of the bridge ends
+	is(errMirrorFirst, bridge.ErrUnreachable) // the test has no switch, so an attempt to change the flows would report ErrUnreachable
 	r.do(r.SB.Start())
 	is(bridge.ErrUnreachable, nil)
 }
 
-// A problem that outlived its bridge would keep the gateway from becoming ready again.
+// When a bridge is removed, picot drops its findings. Otherwise the gateway would never become ready again.
 func TestProblemsOfABridgeEndWithIt(t *testing.T) {
 	t.Parallel()
 	cfg := newRigConfig(t)
@@ -152,7 +153,8 @@ func TestProblemsOfABridgeEndWithIt(t *testing.T) {
 	}
 }
 
-// northd sleeps after a commit that failed on a deleted router's rows, until something changes.
+// If northd's commit fails because of a deleted router's static rows, northd waits for the next database change. picot
+// wakes it by inserting and deleting a dummy row.
 func TestNorthdIsWokenAfterADeletedRouter(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -163,16 +165,17 @@ func TestNorthdIsWokenAfterADeletedRouter(t *testing.T) {
 	transactions := &r.c.nb.Stats().Transactions
 	before := transactions.Load()
 	r.do(r.RemoveRouter("a"))
-	testnet.Eventually(t, 0, "the rows go, and another row comes and goes", func() error {
+	testnet.Eventually(t, 0, "picot has deleted the router's rows, and inserted and deleted the dummy row", func() error {
 		if n := transactions.Load() - before; n != 3 {
-			return fmt.Errorf("%d transactions", n)
+			return fmt.Errorf("got %d transactions, want 3", n)
 		}
 		return nil
 	})
-	r.has("nothing stays", r.Static, map[string]string{"b 172.18.0.3": macA})
+	r.has("the dummy row is gone", r.Static, map[string]string{"b 172.18.0.3": macA})
 }
 
-// Agents that share a database see each other's rows that wake northd. An agent that removes one wakes no one.
+// Gateways that share a database see each other's dummy rows, which exist only to wake northd. A gateway that removes
+// such a row must not insert another one.
 func TestRowThatWakesNorthdIsRemovedSilently(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -190,12 +193,13 @@ func TestRowThatWakesNorthdIsRemovedSilently(t *testing.T) {
 		})
 		r.stop()
 		if !r.c.static.wakeAt.IsZero() {
-			t.Errorf("gate %v: northd is to be woken again", gate)
+			t.Errorf("gate %v: picot plans to wake northd again", gate)
 		}
 	}
 }
 
-// A router may be made again between the plan and the write: its rows are tried with its new datapath.
+// A router may be re-created between the plan and the write. picot then retries the refused rows with the router's new
+// datapath.
 func TestRefusedRowsAreTriedWithTheNewDatapath(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -215,12 +219,12 @@ func TestRefusedRowsAreTriedWithTheNewDatapath(t *testing.T) {
 		ops = append(ops, mirror.Op{Kind: mirror.Insert, Port: port, IP: prefixes([]string{ip + "/32"})[0].Addr(), MAC: macA, Timestamp: 1, Datapath: "00000000-0000-4000-8000-000000000001"})
 	}
 	if again, err := m.write(t.Context(), s, ops); err != nil || len(again.keys) != 0 {
-		t.Errorf("refused: %+v %v", again, err)
+		t.Errorf("rows were refused: %+v, error: %v", again, err)
 	}
 	r.has("written", r.Dynamic, map[string]string{"a 172.18.0.7": macA, "a 172.18.0.8": macA})
 }
 
-// What happened to the rows while the database was away is not guessed from before.
+// After it reconnects to the database, picot reads the rows again, because they may have changed during the outage.
 func TestNewSessionStartsFromTheDatabase(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = time.Hour })
@@ -238,7 +242,8 @@ func TestNewSessionStartsFromTheDatabase(t *testing.T) {
 	r.has("after", r.Dynamic, want)
 }
 
-// Each scan of MAC_Binding stops the server. Addresses with static bindings are no reason for one.
+// picot reads the rows for addresses with static bindings by UUID. It must not scan the table MAC_Binding, because a
+// scan blocks the server.
 func TestStaticAddressesCauseNoScan(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

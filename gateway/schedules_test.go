@@ -20,13 +20,13 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// world is what random schedules change, and from which follows what must be there at rest.
+// world is a lab that the test changes at random. It also records the changes, from which the expected rows follow.
 type world struct {
 	*labRig
 	rng     *rand.Rand
-	nodes   map[string]string // address of a node -> its MAC
-	foreign map[string]string // "network address" of another owner's static row -> UUID
-	udns    int               // followers, or one more
+	nodes   map[string]string // the MAC of each other node, by its IP address
+	foreign map[string]string // the UUIDs of another program's static rows, by "NETWORK IP"
+	udns    int               // the current number of user-defined networks: followers or followers+1
 }
 
 const followers = 3
@@ -41,8 +41,8 @@ func (w *world) inputs() Inputs {
 
 func (w *world) address() string { return fmt.Sprintf("172.18.0.%d", 70+w.rng.IntN(5)) }
 
-// flows writes the flows of ovn-kubernetes. It retries, since the patch ports go for a moment when
-// the southbound database is emptied.
+// flows installs the flows of ovn-kubernetes. It retries, because the patch ports briefly disappear when the
+// southbound database is emptied.
 func (w *world) flows(mode string) {
 	w.until("flows "+mode, func() error {
 		_, err := w.TryScript("flows", mode)
@@ -50,7 +50,7 @@ func (w *world) flows(mode string) {
 	})
 }
 
-// step does one thing that happens on a node, and names it.
+// step performs one random event on the node, such as a crash or a new network, and returns its description.
 func (w *world) step() string {
 	switch w.rng.IntN(13) {
 	case 0:
@@ -66,7 +66,7 @@ func (w *world) step() string {
 		return "ovn-kubernetes replaces the flows"
 	case 3:
 		w.Run("ovn-sbctl", "--all", "destroy", "MAC_Binding")
-		return "all bindings go"
+		return "all bindings are deleted"
 	case 4:
 		ip := w.address()
 		w.nodes[ip] = []string{macA, macB, macC}[w.rng.IntN(3)]
@@ -86,7 +86,7 @@ func (w *world) step() string {
 		}
 		network, ip, _ := strings.Cut(key, " ")
 		out, err := w.Try("ovn-nbctl", "create", "Static_MAC_Binding", "logical_port="+gr(network), `ip="`+ip+`"`, `mac="`+macB+`"`, "override_dynamic_mac=true")
-		if err != nil { // picot has one there
+		if err != nil { // picot already has a row for this port and address
 			return "another owner is refused a row for " + key
 		}
 		w.foreign[key] = strings.TrimSpace(out)
@@ -110,20 +110,20 @@ func (w *world) step() string {
 		if w.udns == followers {
 			w.udns++
 			w.Script("network", "4")
-			return "a network comes"
+			return "a network is created"
 		}
 		w.udns--
 		w.deleteRouter("4")
 		// northd 26.03.1 crashes if it sees the removal of one switch and the addition of another at once.
 		w.Run("ovn-nbctl", "--wait=sb", "--timeout=200", "ls-del", "ext_net4_node1", "--", "ls-del", "net4_node1")
-		return "a network goes"
+		return "a network is deleted"
 	}
 	w.flows("gate-on")
 	w.flows("gate-off")
 	return "another owner stops flooding for a moment"
 }
 
-// wrong gives what is not as it must be at rest.
+// wrong returns an error if the flows or rows differ from those expected once picot has caught up.
 func (w *world) wrong() error {
 	if !w.c.Ready() {
 		return fmt.Errorf("not ready: %v", w.c.Findings())
@@ -156,9 +156,9 @@ func (w *world) wrong() error {
 		return fmt.Errorf("static rows of others %v, want %v; ours %v, want %v", theirs, wantTheirs, ours, wantOurs)
 	}
 	if n := strings.Count(w.ownFlows("br-ex"), "\n"); n != 8 {
-		return fmt.Errorf("%d flows", n)
+		return fmt.Errorf("picot has %d flows, want 8", n)
 	}
-	// It fails if there are differences, and prints them.
+	// Ignore the error: diff-flows exits with an error whenever it prints differences.
 	diff, _ := w.Try("ovs-ofctl", "-O", "OpenFlow13", "diff-flows", filepath.Join(w.Dir(), "lab", "flows.gate-off"), "unix:"+w.Mgmt("br-ex"))
 	if strings.Count(diff, "cookie=0x7069636f74") != 8 || strings.Count(strings.TrimSpace(diff), "\n") != 7 {
 		return fmt.Errorf("the flows differ from those of ovn-kubernetes by more than picot's:\n%s", diff)
@@ -173,9 +173,11 @@ func (w *world) wrong() error {
 	return nil
 }
 
-// After any order of what happens on a node, nothing of others was touched and every router has what it
-// needs. PICOT_SCHEDULES sets how many orders are tried, PICOT_SEED the first. With PICOT_RAFT the northbound
-// database is a cluster, whose servers need a machine that is not overloaded.
+// After any sequence of random events, the flows and rows of other programs are unchanged, and every router has the
+// bindings that it needs.
+//
+// PICOT_SCHEDULES sets the number of sequences, and PICOT_SEED the first seed. With PICOT_RAFT the northbound database
+// is a Raft cluster, which needs a machine that is not overloaded.
 func TestLabRandomSchedules(t *testing.T) {
 	t.Parallel()
 	count, seed := testnet.Size(2, 3), uint64(1)
@@ -202,7 +204,7 @@ func TestLabRandomSchedules(t *testing.T) {
 		}
 		what := fmt.Sprintf("seed %d: %s", seed, strings.Join(steps, "; "))
 		r.until(what, w.wrong)
-		t.Log(seed, "is right")
+		t.Log(seed, "passed")
 		seed++
 	}
 }

@@ -22,8 +22,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// These tests run the whole controller on three real ovsdb-servers with hand-made rows, without
-// northd and without a switch: the flows half reports that it has no switch, and continues.
+// The tests in this file run the whole controller against three real ovsdb-servers with hand-made rows. There is no
+// northd and no switch. The controller reports the missing switch and continues.
 
 const (
 	macA = "02:00:00:00:00:0a"
@@ -48,14 +48,16 @@ func newRig(t *testing.T, change ...func(*Config)) *rig {
 	}
 	t.Cleanup(s.Close)
 	r := &rig{Site: s, t: t, cfg: testConfig(t, "n1", s.OVS.Remote(), s.NB.Remote(), s.SB.Remote())}
-	r.cfg.Static, r.cfg.OVSRunDir, r.cfg.Sweep = StaticAlways, s.Dir(), 200*time.Millisecond
+	r.cfg.Static = StaticAlways
+	r.cfg.OVSRunDir = s.Dir()
+	r.cfg.Sweep = 200 * time.Millisecond
 	for _, f := range change {
 		f(&r.cfg)
 	}
 	return r
 }
 
-// testConfig suppresses flooding in mode own, without a VLAN.
+// testConfig returns a configuration that suppresses flooding in mode "own", without a VLAN.
 func testConfig(t *testing.T, node, ovs, nb, sb string) Config {
 	t.Helper()
 	c := DefaultConfig()
@@ -79,7 +81,7 @@ func remote(t *testing.T, s string) db.Remote {
 	return rem
 }
 
-// start runs a controller until the test ends or stop.
+// start starts a controller, which runs until r.stop is called or the test ends.
 func (r *rig) start(in ...Inputs) {
 	r.t.Helper()
 	r.c, r.stop = runController(r.t, r.cfg, in...)
@@ -115,7 +117,7 @@ func (r *rig) do(errs ...error) {
 	}
 }
 
-// network makes a network of the default bridge with the addresses of the node.
+// network adds the named networks to the bridge br-ex. Their routers have the node's addresses.
 func (r *rig) network(names ...string) {
 	r.t.Helper()
 	for _, n := range names {
@@ -123,14 +125,14 @@ func (r *rig) network(names ...string) {
 	}
 }
 
-// base makes br-ex with the default network and more.
+// base creates the bridge br-ex with the default network and the named networks.
 func (r *rig) base(names ...string) {
 	r.t.Helper()
 	r.do(r.AddBridge("br-ex", "eth0"), r.Map("physnet:br-ex,fast:br-up1"))
 	r.network(append([]string{""}, names...)...)
 }
 
-// has waits until a table holds exactly these MACs, by "network ip".
+// has waits until a table holds exactly the MACs in want, whose keys have the form "NETWORK IP". It returns the rows.
 func (r *rig) has(what string, table func() (map[string]gatewaytest.Binding, error), want map[string]string) map[string]gatewaytest.Binding {
 	r.t.Helper()
 	var rows map[string]gatewaytest.Binding
@@ -152,7 +154,8 @@ func (r *rig) has(what string, table func() (map[string]gatewaytest.Binding, err
 	return rows
 }
 
-// quiet checks that nothing is written for a while: two sweeps and a nudge.
+// quiet waits until the controller has stopped writing. It then triggers all reconcilers, and fails the test if they
+// write anything.
 func (r *rig) quiet(what string) {
 	r.t.Helper()
 	testnet.Eventually(r.t, 0, "settled", func() error {
@@ -205,9 +208,9 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 	r.base("a", "b")
 	began := time.Now()
 	r.do(r.Learn("", "172.18.0.1", macA, time.Now()), r.Learn("", "172.18.0.2", gatewaytest.MAC, time.Now()),
-		r.Learn("", "fe80::438:d6ff:fe0b:4ba7", gatewaytest.MAC, time.Now()), // the node's own, by its MAC
+		r.Learn("", "fe80::438:d6ff:fe0b:4ba7", gatewaytest.MAC, time.Now()), // the node's own link-local address, recognised by its MAC
 		r.Learn("", "169.254.0.4", macC, time.Now()), r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true), r.PutStatic(topology.RouterPort("b", "n1"), "169.254.0.4", macC, true),
-		r.Learn("a", "172.18.0.8", macC, time.Now())) // a row of a's own, which no announcement could reach
+		r.Learn("a", "172.18.0.8", macC, time.Now())) // only router a has this row, so no announcement could update it
 	r.start(nodes())
 	rest := map[string]string{"default 172.18.0.1": macA, "default 172.18.0.2": gatewaytest.MAC, "default 169.254.0.4": macC,
 		"default fe80::438:d6ff:fe0b:4ba7": gatewaytest.MAC}
@@ -216,7 +219,7 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 		maps.Copy(m, more)
 		return m
 	}
-	r.has("rows there before", r.Dynamic, with(map[string]string{"a 172.18.0.1": macA, "b 172.18.0.1": macA}))
+	r.has("rows that existed before the start", r.Dynamic, with(map[string]string{"a 172.18.0.1": macA, "b 172.18.0.1": macA}))
 	r.quiet("initial")
 
 	r.do(r.Learn("", "fd00:18::1", macB, time.Now()))
@@ -228,7 +231,7 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 	now := map[string]string{"a 172.18.0.1": macC, "b 172.18.0.1": macC, "a fd00:18::1": macB, "b fd00:18::1": macB}
 	r.has("MAC change", r.Dynamic, with(now))
 
-	// ADD over an existing row that the mirror did not write
+	// The source router learns an address for which a follower already has a row that picot did not write.
 	r.do(r.Learn("a", "172.18.0.9", macC, time.Now()), r.Learn("", "172.18.0.9", macA, time.Now()))
 	rest["default 172.18.0.9"] = macA
 	maps.Copy(now, map[string]string{"a 172.18.0.9": macA, "b 172.18.0.9": macA})
@@ -246,8 +249,9 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 		}
 	}
 	st := r.c.Status()
-	if len(st.Groups) != 1 || st.Groups[0].Source != "default" || len(st.Groups[0].Followers) != 2 || st.Groups[0].Bindings != 3 || st.Groups[0].Lacking != 0 {
-		t.Errorf("%+v", st.Groups)
+	rightGroup := len(st.Groups) == 1 && st.Groups[0].Source == "default" && len(st.Groups[0].Followers) == 2
+	if !rightGroup || st.Groups[0].Bindings != 3 || st.Groups[0].Lacking != 0 {
+		t.Errorf("unexpected groups in the status: %+v", st.Groups)
 	}
 	if _, err := json.Marshal(st); err != nil {
 		t.Error(err)
@@ -265,7 +269,7 @@ func TestMirroringTimestampRefreshAndCooldown(t *testing.T) {
 	r.start(nodes())
 	want := map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA}
 	first := r.has("mirrored", r.Dynamic, want)["a 172.18.0.1"]
-	r.do(r.Learn("", "172.18.0.1", macA, time.Now().Add(time.Millisecond))) // OVN refreshes the source
+	r.do(r.Learn("", "172.18.0.1", macA, time.Now().Add(time.Millisecond))) // OVN refreshes the source router's row
 	if now := r.has("within the cooldown", r.Dynamic, want)["a 172.18.0.1"]; now != first && time.Now().UnixMilli() < first.Timestamp+2000 {
 		t.Fatalf("written within the cooldown: %+v", now)
 	}
@@ -282,7 +286,7 @@ func TestMirroringTimestampRefreshAndCooldown(t *testing.T) {
 	})
 	r.quiet("refreshed once")
 	if n := r.c.counters.MirrorWrites[2].Load(); n != 1 {
-		t.Errorf("%d refreshes", n)
+		t.Errorf("got %d refreshes, want 1", n)
 	}
 }
 
@@ -295,18 +299,18 @@ func TestMirroringNewFollowerWaitsForItsPortBindingAndGetsAllRows(t *testing.T) 
 	want := map[string]string{"default 172.18.0.1": macA, "default 172.18.0.7": macB, "a 172.18.0.1": macA, "a 172.18.0.7": macB}
 	r.has("before", r.Dynamic, want)
 	r.do(r.AddRouter("late", 300, "172.18.0.2/16"), r.AddPatch("br-ex", topology.LocalnetPort("br-ex", "late", "n1"), 77))
-	testnet.Eventually(t, 0, "late follows", func() error {
+	testnet.Eventually(t, 0, "the network late has become a follower", func() error {
 		if g := r.c.Status().Groups; len(g) != 1 || len(g[0].Followers) != 2 {
 			return fmt.Errorf("%+v", g)
 		}
 		return nil
 	})
-	r.has("late waits", r.Dynamic, want)
+	r.has("no copies before the port binding exists", r.Dynamic, want)
 	r.do(r.Bind("late"))
 	want["late 172.18.0.1"] = macA
 	want["late 172.18.0.7"] = macB
-	r.has("late has all", r.Dynamic, want)
-	// re-created with a new datapath
+	r.has("all copies after the port binding exists", r.Dynamic, want)
+	// The router is re-created with a new datapath.
 	r.do(r.Unbind("late"), r.Bind("late"))
 	r.has("refilled", r.Dynamic, want)
 }
@@ -335,14 +339,14 @@ func TestMirroringConvergesAfterOutageWithRowsDeletedMeanwhile(t *testing.T) {
 	})
 	after := r.has("after the outage", r.Dynamic, want)
 	if after["a 172.18.0.1"] != before["a 172.18.0.1"] {
-		t.Error("a right row was rewritten")
+		t.Error("a correct row was rewritten")
 	}
-	// behind our back, with the session alive: the audit finds it
+	// Delete copies while picot stays connected. Its periodic audit must notice that.
 	if _, err := r.Delete(db.Southbound, db.TableMACBinding, "logical_port", topology.RouterPort("a", "n1")); err != nil {
 		t.Fatal(err)
 	}
-	r.has("after rows went behind our back", r.Dynamic, want)
-	r.quiet("after all")
+	r.has("after another client deleted copies", r.Dynamic, want)
+	r.quiet("at the end")
 }
 
 func TestDeadDatabaseBlocksNoOther(t *testing.T) {
@@ -353,16 +357,16 @@ func TestDeadDatabaseBlocksNoOther(t *testing.T) {
 	r.do(r.Learn("", "172.18.0.1", macA, time.Now()))
 	r.has("static", r.Static, map[string]string{"a 172.18.0.3": macB})
 	r.has("mirrored", r.Dynamic, map[string]string{"default 172.18.0.1": macA, "a 172.18.0.1": macA})
-	// SB hangs: NB continues
+	// While the southbound database hangs, picot still writes to the northbound database.
 	resume := testnet.Pause(t, r.SB.PID())
 	r.c.SetInputs(nodes(annotated("n2", macC, "172.18.0.3/16")))
 	r.has("static while SB hangs", r.Static, map[string]string{"a 172.18.0.3": macC})
 	resume()
-	// NB dead: SB continues
+	// While the northbound database is down, picot still writes to the southbound database.
 	r.NB.Kill()
 	r.do(r.Learn("", "172.18.0.1", macB, time.Now()))
 	r.has("mirror while NB is dead", r.Dynamic, map[string]string{"default 172.18.0.1": macB, "a 172.18.0.1": macB})
-	// OVS dead: both go on
+	// While the OVS database is down, picot still writes to both OVN databases.
 	r.do(r.NB.Start())
 	r.OVS.Kill()
 	r.do(r.Learn("", "172.18.0.1", macC, time.Now()))
@@ -376,11 +380,11 @@ func TestStaticThroughTheDatabase(t *testing.T) {
 	r := newRig(t)
 	r.base("a", "b")
 	gr := func(n string) string { return topology.RouterPort(n, "n1") }
-	r.do(r.PutStatic(gr("a"), "169.254.0.4", macC, true), r.PutStatic(gr(""), "169.254.0.4", macC, true), // masquerade
+	r.do(r.PutStatic(gr("a"), "169.254.0.4", macC, true), r.PutStatic(gr(""), "169.254.0.4", macC, true), // masquerade rows of ovn-kubernetes
 		r.PutStatic(gr("a"), "172.18.0.66", macC, true), r.PutStatic("rtoj-GR_n1", "100.64.0.9", macC, false),
-		r.LeaveStatic("rtoe-GR_a_n2", "172.18.0.66", macC),                                         // another node's
-		r.LeaveStatic(gr("dead"), "172.18.0.3", macC), r.LeaveStatic(gr("a"), "172.18.0.67", macC)) // leftovers
-	r.start(Inputs{}) // not synced: only what is gone goes
+		r.LeaveStatic("rtoe-GR_a_n2", "172.18.0.66", macC),                                         // a row of another node's picot
+		r.LeaveStatic(gr("dead"), "172.18.0.3", macC), r.LeaveStatic(gr("a"), "172.18.0.67", macC)) // rows of an earlier picot process
+	r.start(Inputs{}) // before the Nodes are known, picot removes only the rows of deleted routers
 	base := map[string]string{"a 169.254.0.4": macC, "default 169.254.0.4": macC, "a 172.18.0.66": macC, "rtoj-GR 100.64.0.9": macC, "a_n2 172.18.0.66": macC}
 	with := func(more map[string]string) map[string]string {
 		m := maps.Clone(base)
@@ -393,7 +397,7 @@ func TestStaticThroughTheDatabase(t *testing.T) {
 	rows := r.has("on-link node addresses", r.Static, want)
 	for k, v := range rows {
 		if !v.Override && k != "rtoj-GR 100.64.0.9" {
-			t.Errorf("%s: no override", k)
+			t.Errorf("%s: override_dynamic_mac is not set", k)
 		}
 	}
 	r.quiet("static")
@@ -403,22 +407,22 @@ func TestStaticThroughTheDatabase(t *testing.T) {
 	if n := r.c.nb.Stats().Transactions.Load(); n != before {
 		t.Errorf("%d transactions for unchanged input", n-before)
 	}
-	// node deleted
+	// The other nodes are deleted.
 	r.c.SetInputs(nodes())
 	r.has("node gone", r.Static, with(nil))
 }
 
-// A follower learns nothing by itself: it has a static or a copied binding of every neighbour, on
-// each bridge for itself.
+// A follower router gets no ARP replies, so it needs a static or a copied binding for every neighbour. Each bridge has
+// its own neighbours.
 func TestEveryNeighbourHasAStaticOrACopiedRow(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.base("a", "b")
 	r.uplink("u1", "u2")
-	r.do(r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true)) // as ovn-kubernetes, on one router only
+	r.do(r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true)) // a masquerade row of ovn-kubernetes, on one router only
 	now := time.Now()
 	r.do(r.Learn("", "172.18.0.3", macA, now), r.Learn("", "172.18.0.4", macB, now), r.Learn("", "169.254.0.4", macC, now), r.Learn("", "169.254.7.1", macC, now),
-		r.Learn("u1", "172.18.0.3", macC, now), r.Learn("u1", "172.18.0.2", macC, now)) // other hosts on the other bridge
+		r.Learn("u1", "172.18.0.3", macC, now), r.Learn("u1", "172.18.0.2", macC, now)) // on the other bridge these addresses belong to other hosts
 	bare := annotated("n3", macB, "172.18.0.4/16")
 	bare.L3Gateway = ""
 	r.start(nodes(annotated("n2", macA, "172.18.0.3/16"), bare))
@@ -429,7 +433,7 @@ func TestEveryNeighbourHasAStaticOrACopiedRow(t *testing.T) {
 	r.has("copied", r.Dynamic, want)
 	r.quiet("both")
 
-	// the node loses its annotation before picot starts again, then has one
+	// When node n2 is deleted, copies replace its static rows. When it returns, static rows replace the copies.
 	r.c.SetInputs(nodes(bare))
 	want["a 172.18.0.3"] = macA
 	want["b 172.18.0.3"] = macA
@@ -440,7 +444,7 @@ func TestEveryNeighbourHasAStaticOrACopiedRow(t *testing.T) {
 	r.has("static instead of copied", r.Dynamic, want)
 }
 
-// A heartbeat of a node makes no one work: the same inputs wake no reconciler.
+// Unchanged inputs, as after a Node's heartbeat, wake no reconciler.
 func TestUnchangedInputsWakeNoOne(t *testing.T) {
 	t.Parallel()
 	c, err := New(newRigConfig(t))
@@ -461,13 +465,13 @@ func TestUnchangedInputsWakeNoOne(t *testing.T) {
 		woken()
 		c.SetInputs(fresh())
 		if woken() {
-			t.Errorf("%s: woken by the same inputs", name)
+			t.Errorf("%s: unchanged inputs woke a reconciler", name)
 		}
 		in := fresh()
 		change(&in)
 		c.SetInputs(in)
 		if !woken() {
-			t.Errorf("%s: a change wakes no one", name)
+			t.Errorf("%s: a change woke no reconciler", name)
 		}
 	}
 }
@@ -484,17 +488,18 @@ func TestStaticUDNDeletion(t *testing.T) {
 			r.has("before", r.Static, map[string]string{"a 169.254.0.4": macC, "a 172.18.0.3": macA, "b 172.18.0.3": macA})
 			if routerFirst {
 				r.do(r.RemoveRouter("a"))
-				r.has("rows go at once", r.Static, map[string]string{"a 169.254.0.4": macC, "b 172.18.0.3": macA})
+				r.has("rows are removed at once", r.Static, map[string]string{"a 169.254.0.4": macC, "b 172.18.0.3": macA})
 				return
 			}
 			in.Deleting = []string{"a"}
 			r.c.SetInputs(in)
-			r.has("rows go before the router", r.Static, map[string]string{"a 169.254.0.4": macC, "b 172.18.0.3": macA})
+			r.has("rows are removed before the router", r.Static, map[string]string{"a 169.254.0.4": macC, "b 172.18.0.3": macA})
 		})
 	}
 }
 
-// ovn-kubernetes removes its masquerade rows right before a router: our rows go then, not after.
+// ovn-kubernetes removes a router's masquerade rows just before it deletes the router. picot removes its own static
+// rows at that moment, instead of waiting for the deletion.
 func TestStaticRowsGoWithTheMasqueradeRows(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -508,8 +513,8 @@ func TestStaticRowsGoWithTheMasqueradeRows(t *testing.T) {
 	r.has("gone before the router", r.Static, map[string]string{"b 172.18.0.3": macA})
 }
 
-// The source's row ages out and is learned again with another UUID; followers' rows aged out too,
-// unseen. Without traffic of their own they must have it back at once, not at the next audit.
+// The source router's row and the copies expire, and the source learns the address again. picot must restore the
+// copies at once, without waiting for its next audit.
 func TestMirroringReAddReachesFollowersWhoseRowsAgedOut(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = time.Hour })
@@ -540,7 +545,7 @@ func TestStaticConvergesAfterRowsGoBehindOurBack(t *testing.T) {
 	}
 	after := r.has("put back", r.Static, want)
 	if before["b 172.18.0.3"] != after["b 172.18.0.3"] {
-		t.Error("a right row was rewritten")
+		t.Error("a correct row was rewritten")
 	}
 	r.NB.Kill()
 	r.do(r.NB.Start())
@@ -562,29 +567,30 @@ func TestGateOffRemovesOurStaticRows(t *testing.T) {
 	r.stop()
 	r.cfg.DisableUDNARPNDPFlood = false
 	r.start(in)
-	r.has("swept", r.Static, map[string]string{"a 169.254.0.4": macC})
+	r.has("picot's rows are removed with the gate off", r.Static, map[string]string{"a 169.254.0.4": macC})
 	r.do(r.PutStatic(topology.RouterPort("a", "n1"), "172.18.0.9", macB, true))
 	time.Sleep(time.Second)
 	r.has("later rows of another owner remain", r.Static, map[string]string{"a 169.254.0.4": macC, "a 172.18.0.9": macB})
-	r.do(r.LeaveStatic(topology.RouterPort("late", "n1"), "172.18.0.3", macA)) // seen only now
+	r.do(r.LeaveStatic(topology.RouterPort("late", "n1"), "172.18.0.3", macA)) // a row of picot that appears after the start
 	r.network("late")
-	r.has("ours go whenever they are seen", r.Static, map[string]string{"a 169.254.0.4": macC, "a 172.18.0.9": macB})
+	r.has("picot's rows are removed whenever they appear", r.Static, map[string]string{"a 169.254.0.4": macC, "a 172.18.0.9": macB})
 	if r.c.sb != nil {
-		t.Error("gate off opens an SB client")
+		t.Error("picot connected to the southbound database although the gate is off")
 	}
 }
 
-// Before 25.03 node addresses are mirrored like any other, but never the node's own.
+// With OVN before 25.03, picot writes no static rows. It copies the bindings of other nodes like any others, but never
+// those of its own node.
 func TestOldOVNMirrorsNodeAddresses(t *testing.T) {
 	t.Parallel()
 	for version, static := range map[string]bool{"23.03.1-20.27.0-70.6": false, "24.09.9-x": false, "25.03.0-20.41.0-78.8": true, "26.03.0-x": true, "": false, "garbage": false} {
 		if useStatic(StaticAuto, version) != static {
-			t.Errorf("%q", version)
+			t.Errorf("useStatic gives the wrong result for version %q", version)
 		}
 	}
 	r := newRig(t, func(c *Config) { c.Static = StaticAuto })
 	r.base("a")
-	r.do(r.LeaveStatic(topology.RouterPort("a", "n1"), "172.18.0.3", macC)) // of a life with static rows
+	r.do(r.LeaveStatic(topology.RouterPort("a", "n1"), "172.18.0.3", macC)) // left by an earlier process that wrote static rows
 	r.do(r.Learn("", "172.18.0.3", macA, time.Now()), r.Learn("", "172.18.0.2", gatewaytest.MAC, time.Now()))
 	r.start(nodes(annotated("n2", macA, "172.18.0.3/16")))
 	r.has("mirrored", r.Dynamic, map[string]string{"default 172.18.0.3": macA, "default 172.18.0.2": gatewaytest.MAC, "a 172.18.0.3": macA})
@@ -629,23 +635,24 @@ func TestRedesignationSwitchesMirrorAndStaticTogether(t *testing.T) {
 		return fmt.Errorf("%+v", r.c.Status().Groups)
 	})
 	r.do(r.Learn("u2", "172.19.0.7", macC, time.Now()))
-	// The pods of u1 may run for a long time yet. Its static binding is gone, so it gets a copy of the source's.
+	// The network u1 is being deleted, but its pods may still run for a long time. Its router has lost its static
+	// binding, so it gets a copy of the new source router's binding.
 	dyn["u1 172.19.0.3"] = macB
 	dyn["u1 172.19.0.7"] = macC
 	dyn["u2 172.19.0.7"] = macC
 	dyn["u3 172.19.0.7"] = macC
-	r.has("the new source's rows go to the rest", r.Dynamic, dyn)
-	// the old source goes
+	r.has("the new source's rows are copied to the other routers", r.Dynamic, dyn)
+	// The old source router is deleted.
 	r.do(r.RemoveRouter("u1"), r.Unbind("u1"), r.RemovePatch("br-up1", topology.LocalnetPort("br-up1", "u1", "n1")))
 	maps.DeleteFunc(dyn, func(row, _ string) bool { return strings.HasPrefix(row, "u1 ") })
 	r.has("the old source is gone", r.Dynamic, dyn)
-	// u2 was a follower: the row it has is corrected and removed, not added
+	// u2 got its static row as a follower. As the source it gets no new rows, but picot still maintains that one.
 	r.has("u2 keeps its row", r.Static, stat)
 	in.Uplinks = in.Uplinks[:1]
 	r.c.SetInputs(in)
 	r.has("removed from the designated source too", r.Static, map[string]string{"a 172.18.0.3": macA})
 	if r.c.counters.SourceChanges.Load() != 1 {
-		t.Errorf("%d re-designations", r.c.counters.SourceChanges.Load())
+		t.Errorf("the source changed %d times, want 1", r.c.counters.SourceChanges.Load())
 	}
 }
 
@@ -657,14 +664,14 @@ func TestUplinkRepointedToAnotherBridge(t *testing.T) {
 	r.start(uplinked(nodes(annotated("n2", macA, "172.18.0.3/16"))))
 	r.do(r.Learn("u1", "172.19.0.1", macB, time.Now()))
 	r.has("static before", r.Static, map[string]string{"a 172.18.0.3": macA, "m 172.18.0.3": macA})
-	// m moves from br-ex to br-up1, with the addresses it has there
+	// The network m moves from br-ex to br-up1, and gets an address in that bridge's subnet.
 	r.do(r.RemovePatch("br-ex", topology.LocalnetPort("br-ex", "m", "n1")), r.RemoveRouter("m"), r.Unbind("m"),
 		r.AddNetwork("br-up1", "m", "172.19.0.2/16"))
 	r.has("static after", r.Static, map[string]string{"a 172.18.0.3": macA, "m 172.19.0.3": macB})
 	r.has("dynamic after", r.Dynamic, map[string]string{"u1 172.19.0.1": macB, "m 172.19.0.1": macB})
 }
 
-// ofport may come later, and again after a port was made again.
+// A patch port may get its OpenFlow number some time after it was created. picot renders its steering flows only then.
 func TestOFPortComesLater(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -753,13 +760,13 @@ func TestDPUHostOpensNoClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c.nb != nil || c.sb != nil || c.ovs != nil {
-		t.Fatal("a client was made")
+		t.Fatal("a DPU host created a database client")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	c.Run(ctx)
 	if !c.Ready() || len(c.Samples()) == 0 {
-		t.Error("not ready")
+		t.Error("a DPU host is not ready, or has no metrics")
 	}
 }
 
@@ -767,7 +774,7 @@ func TestMinAge(t *testing.T) {
 	t.Parallel()
 	for option, want := range map[string]int{"": 0, "0": 0, "300": 300, "192.168.0.0/16:300;fd00::/8:60;900": 60, "10.0.0.0/8:0;120": 120, "x": 0} {
 		if got := minAge(option); got != time.Duration(want)*time.Second {
-			t.Errorf("%q: %v", option, got)
+			t.Errorf("minAge(%q) = %v, which is wrong", option, got)
 		}
 	}
 }
@@ -779,11 +786,11 @@ func TestCleanupRemovesStaticRowsAndNothingElse(t *testing.T) {
 	r.do(r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true), r.PutStatic("rtoj-GR_n1", "100.64.0.9", macC, false),
 		r.LeaveStatic(topology.RouterPort("a", "n1"), "172.18.0.3", macA), r.Learn("", "172.18.0.1", macA, time.Now()))
 	ctx := testnet.Within(t, 20*time.Second)
-	// there is no switch here, and that must be said, but not stop the rest
+	// The test has no switch. Cleanup must report that, and still clean the databases.
 	if err := Cleanup(ctx, r.cfg); err == nil || !strings.Contains(err.Error(), "br-ex") {
 		t.Error(err)
 	}
-	r.has("only ours went", r.Static, map[string]string{"a 169.254.0.4": macC, "rtoj-GR 100.64.0.9": macC})
+	r.has("only picot's rows were removed", r.Static, map[string]string{"a 169.254.0.4": macC, "rtoj-GR 100.64.0.9": macC})
 	r.has("SB untouched", r.Dynamic, map[string]string{"default 172.18.0.1": macA})
 }
 
@@ -799,10 +806,10 @@ func TestExplainReadsAndWritesNothing(t *testing.T) {
 		}
 		steer := slices.ContainsFunc(set, func(f flows.Flow) bool { return f.Priority == 52 })
 		if steer != gate {
-			t.Errorf("gate %v:\n%s", gate, set)
+			t.Errorf("gate %v: want steering flows only with the gate on, got\n%s", gate, set)
 		}
 	}
 	if _, err := Explain(ctx, r.cfg, "br-none", true); err == nil {
-		t.Error("no such bridge")
+		t.Error("Explain returned no error for a bridge that does not exist")
 	}
 }

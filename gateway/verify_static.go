@@ -61,7 +61,7 @@ func (s *staticReconciler) addresses(t topology.Group, in *Inputs, rows []static
 		claims, v.contested = static.Uplinked(s.c.cfg.Node, t.Bridge, in.Uplinks)
 	}
 	unused := func(ip netip.Addr) bool {
-		return (len(t.Followers) == 0 && t.Default) || (ip.Is4() && !s.c.cfg.IPv4) || (ip.Is6() && !s.c.cfg.IPv6) ||
+		return (len(t.Followers) == 0 && t.Default) || s.c.familyDisabled(ip) ||
 			!slices.ContainsFunc(members, func(m topology.Member) bool { return onLink(m, ip) })
 	}
 	v.contested = slices.DeleteFunc(v.contested, func(c static.Contested) bool { return unused(c.IP) })

@@ -140,7 +140,10 @@ func useStatic(policy StaticPolicy, version string) bool {
 	}
 	year, err1 := strconv.Atoi(parts[0])
 	month, err2 := strconv.Atoi(parts[1])
-	return err1 == nil && err2 == nil && (year > 25 || (year == 25 && month >= 3))
+	if err1 != nil || err2 != nil {
+		return false
+	}
+	return year > 25 || (year == 25 && month >= 3)
 }
 
 // routerPorts returns the names of all router ports in the northbound database.

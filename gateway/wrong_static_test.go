@@ -25,7 +25,7 @@ func (r *labRig) firstAnswer(network, address string) time.Duration {
 	return time.Since(start).Round(time.Millisecond)
 }
 
-// problem waits until the status has a problem with all these words, while the gateway is ready.
+// problem waits until the gateway is ready and its findings contain all the given words.
 func (r *labRig) problem(words ...string) {
 	r.t.Helper()
 	r.until("the problem is reported", func() error {
@@ -39,8 +39,9 @@ func (r *labRig) problem(words ...string) {
 	})
 }
 
-// Only a follower talks to an address that the Kubernetes objects describe wrongly. A wrong static binding
-// would cut it off for ever, so the test needs no limit on the times that it logs.
+// If a Node or UplinkState has a wrong address or MAC, a follower router still reaches that address, because ARP
+// overrides the static binding. A wrong binding would block the traffic for ever, so the test needs no time limits and
+// only logs the times.
 func TestLabARPWinsOverWrongNodes(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1, Uplinks: 2, VLAN: 100, Release: ovn.Newest}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
@@ -79,7 +80,7 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 	}
 	r.problem("dead and new", "172.18.0.12", "172.18.0.13 answers from "+ovn.ExtMAC)
 
-	// A node changes its MAC address while its Node stays as it was, because the API server is down.
+	// A node changes its MAC address, but its Node object stays the same because the API server is down.
 	change := func(address, mac string) time.Duration {
 		// A router ignores the announcement until the switch has the flows of its binding.
 		r.until("the source has a binding", func() error {
@@ -98,7 +99,7 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 	in.Uplinks = nil
 	r.c.SetInputs(in)
 	r.until("the right binding is in effect", r.hasStatic("172.18.0.14", ovn.ExtMAC))
-	r.until("corrected Nodes are no problem", func() error {
+	r.until("the findings are gone after the Nodes were corrected", func() error {
 		if p := r.c.Status().Findings; len(p) > 0 {
 			return fmt.Errorf("%q", p)
 		}
@@ -138,11 +139,12 @@ func (r *labRig) hasStatic(address, mac string) func() error {
 	}
 }
 
-// ovn-kubernetes with --exgw-interface gives each router a second port on a second bridge. That bridge, a broken
-// bridge and a router that picot does not recognise neither keep picot from being ready nor lose traffic.
+// With --exgw-interface, ovn-kubernetes gives each router a second port on a second bridge. picot becomes ready and
+// loses no traffic despite that bridge, a broken bridge, and a router that it does not recognise.
 func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	t.Parallel()
-	// The uplink bridge of the lab becomes the second bridge, and network 2 the unknown one.
+	// The lab's uplink bridge plays the second bridge. Network 2 loses its label, so picot does not recognise its
+	// router.
 	r := newLab(t, ovn.Options{UDNs: 2, Uplinks: 1, Release: ovn.Newest}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
 	r.VSCtl("set", "Open_vSwitch", ".", `external_ids:ovn-bridge-mappings="physnet:br-ex,exgwphysnet:br-up1"`)
 	script := "--wait=hv remove Logical_Router_Port " + gr("2") + " external_ids k8s.ovn.org/network"
@@ -167,7 +169,7 @@ func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 
 	r.start(labNodes())
 	if st := r.c.Status(); len(st.Groups) != 1 || len(st.Findings) != 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("want one group and no findings, got %+v", st)
 	}
 	if own, ports := r.ownFlows("br-up1"), r.Run("ovs-ofctl", "dump-ports-desc", "unix:"+r.Mgmt("br-up1")); own != "" || strings.Contains(ports, "NO_FLOOD") {
 		t.Errorf("picot has changed the second bridge:\n%s%s", own, ports)
@@ -196,8 +198,8 @@ func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	}
 }
 
-// The source writes no row for an answer that agrees with its static binding. Followers reach such an address
-// all the same, and also one for which the source's static binding is wrong.
+// If an ARP reply agrees with a static binding of the source router, OVN writes no MAC_Binding row that picot could
+// copy. Followers must still reach that address, and also one for which the source's static binding is wrong.
 func TestLabStaticBindingOnlyAtTheSource(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })

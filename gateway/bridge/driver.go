@@ -270,7 +270,7 @@ func distinct(s flows.Set) error {
 	return nil
 }
 
-// The function bits compares the bridge's ports with the desired NO_FLOOD bits. It returns the ports on which
+// bits compares the bridge's ports with the desired NO_FLOOD bits. It returns the ports on which
 // the bit must be set, those on which it must be cleared, and the desired ports that do not exist.
 func bits(have map[uint32]Port, want map[uint32]bool) (set, clear []uint32, missing []uint32) {
 	for _, n := range slices.Sorted(maps.Keys(want)) {

@@ -26,14 +26,14 @@ func flow(t *testing.T, line string) flows.Flow {
 	return f
 }
 
-// ofctl changes the bridge as another owner would.
+// ofctl runs ovs-ofctl on the bridge, to change it as another program would.
 func (r *rig) ofctl(args ...string) {
 	r.t.Helper()
 	r.Run("ovs-ofctl", append([]string{"-O", "OpenFlow13", args[0], "unix:" + r.Mgmt(r.bridge)}, args[1:]...)...)
 }
 
-// TestDriver holds what the driver promises, on a switch without OVN. The parts share a
-// bridge, and each leaves it with the flows of no one.
+// TestDriver tests the driver on a switch without OVN. The subtests share one bridge, and each starts with an empty
+// flow table.
 func TestDriver(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 4, Bare: true})
@@ -67,8 +67,8 @@ func TestDriver(t *testing.T) {
 	}
 }
 
-// The switch prints every rendered flow exactly as it was rendered: read back they compare
-// equal, and unchanged input costs no mutation, also for a driver with no memory.
+// The switch prints every flow exactly as picot rendered it. So unchanged input causes no write, even by a newly
+// started driver.
 func testUnchanged(t *testing.T, r *rig) {
 	for name, change := range map[string]func(*flows.Input){
 		"gate off": func(in *flows.Input) { in.Gate = false },
@@ -85,7 +85,7 @@ func testUnchanged(t *testing.T, r *rig) {
 	} {
 		in := r.input(true, change)
 		if c := r.apply(in); c.Empty() || len(c.Held) != 0 || len(c.Missing) != 0 {
-			t.Fatalf("%s: changes %+v", name, c)
+			t.Fatalf("%s: got the changes %+v, want some, with no held flow and no missing port", name, c)
 		}
 		s := r.read()
 		same(t, name, s.Own, flows.Render(in))
@@ -96,13 +96,13 @@ func testUnchanged(t *testing.T, r *rig) {
 		}
 		fresh := bridge.New(bridge.Options{Bridge: r.bridge, Socket: r.Mgmt(r.bridge)})
 		if c, err := fresh.Apply(t.Context(), flows.Render(in), flows.NoFlood(in)); err != nil || !c.Empty() {
-			t.Errorf("%s, again: %+v %v", name, c, err)
+			t.Errorf("%s: a new driver made the changes %+v, want none; error: %v", name, c, err)
 		}
 	}
 }
 
-// The lab's own rendering, written independently in shell, has the same section; it leaves
-// out BFD, and what lies outside the section is not compared.
+// picot renders the same flows as the lab's shell script, which was written independently. The comparison leaves out
+// the BFD flows, which the script lacks, and the script's flows that picot does not manage.
 func testReference(t *testing.T, r *rig) {
 	for mode, gate := range map[string]bool{"gate-off": false, "gate-on": true} {
 		theirs, err := flows.ParseSet(r.Script("render", mode, "br-ex"))
@@ -125,7 +125,7 @@ func testOnOffOn(t *testing.T, r *rig) {
 	r.Script("flows", "rest")
 	others := r.read().Foreign
 	if len(others) < 10 {
-		t.Fatalf("only %d flows of others", len(others))
+		t.Fatalf("the bridge has %d flows of other programs, want at least 10", len(others))
 	}
 	for _, gate := range []bool{true, false, true} {
 		in := r.input(gate)
@@ -145,20 +145,20 @@ func testOnOffOn(t *testing.T, r *rig) {
 func testHeld(t *testing.T, r *rig) {
 	in := r.input(true)
 	port := in.Patches[1].OFPort
-	r.ofctl("add-flow", "cookie=0xdeff105,priority=0,actions=NORMAL")                                 // as ours
-	r.ofctl("add-flow", fmt.Sprintf("cookie=0xdeff105,priority=9,in_port=%d,actions=output:1", port)) // not as ours
+	r.ofctl("add-flow", "cookie=0xdeff105,priority=0,actions=NORMAL")                                 // the same actions as picot's flow
+	r.ofctl("add-flow", fmt.Sprintf("cookie=0xdeff105,priority=9,in_port=%d,actions=output:1", port)) // other actions than picot's flow
 	others := r.read().Foreign
 	c := r.apply(in)
 	if len(c.Held) != 1 || c.Held[0].Match != fmt.Sprintf("in_port=%d", port) {
-		t.Errorf("held %s", c.Held)
+		t.Errorf("got the held flows %s, want only the one whose actions differ", c.Held)
 	}
 	same(t, "others' flows", r.read().Foreign, others)
 	if c := r.apply(in); !c.Empty() {
-		t.Errorf("again: %+v", c)
+		t.Errorf("the second Apply made the changes %+v, want none", c)
 	}
 	r.ofctl("del-flows", "cookie=0xdeff105/-1")
 	if c := r.apply(in); len(c.Added) != 2 || len(c.Held) != 0 {
-		t.Errorf("after the other owner left: %+v", c)
+		t.Errorf("after the other program's flows were deleted: got %+v, want 2 flows added and none held", c)
 	}
 	same(t, "own flows", r.read().Own, flows.Render(in))
 }
@@ -173,25 +173,26 @@ func testBadLine(t *testing.T, r *rig) {
 		desired := append(flows.Render(r.input(true)), bad)
 		c, err := r.driver.Apply(t.Context(), desired, nil)
 		if !errors.Is(err, bridge.ErrRejected) || !strings.Contains(err.Error(), "br-ex") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrRejected with the bridge's name", name, err)
 		}
 		t.Logf("%s: %v", name, err)
 		if !c.Empty() {
-			t.Errorf("%s: %+v", name, c)
+			t.Errorf("%s: got the changes %+v, want none", name, c)
 		}
 		same(t, name, r.read().Own, before.Own)
 	}
 	twice := flows.Render(r.input(true))
 	twice = append(twice, twice[0])
 	if _, err := r.driver.Apply(t.Context(), twice, nil); !errors.Is(err, flows.ErrInvalid) {
-		t.Errorf("two flows with one key: %v", err)
+		t.Errorf("two flows with one key: got %v, want ErrInvalid", err)
 	}
 	if c := r.apply(r.input(true)); c.Empty() {
-		t.Error("a good set after a bad one changed nothing")
+		t.Error("valid flows were not installed after invalid ones had been rejected")
 	}
 }
 
-// If the flows cannot be changed, the followers have NO_FLOOD already and no one lost it.
+// The driver sets NO_FLOOD bits before it changes the flows, and clears bits only afterwards. So if the flows are
+// rejected, the new bit is set and the old bit is still set.
 func testBitOrder(t *testing.T, r *rig) {
 	in := r.input(true)
 	follower, other := in.Patches[1].OFPort, in.Patches[2].OFPort
@@ -201,10 +202,10 @@ func testBitOrder(t *testing.T, r *rig) {
 	bad := flows.Set{{Priority: 1, Cookie: flows.Cookie, Match: "nonsense=1", Actions: "drop"}}
 	c, err := r.driver.Apply(t.Context(), bad, map[uint32]bool{follower: true, other: false, 4242: true})
 	if err == nil {
-		t.Fatal("a bad flow was taken")
+		t.Fatal("the driver accepted an invalid flow")
 	}
 	if !slices.Equal(c.Missing, []uint32{4242}) {
-		t.Errorf("missing ports %v", c.Missing)
+		t.Errorf("got the missing ports %v, want 4242", c.Missing)
 	}
 	ports := r.read().Ports
 	if !ports[follower].NoFlood || !ports[other].NoFlood {
@@ -216,7 +217,7 @@ func testStandDown(t *testing.T, r *rig) {
 	in := r.input(true, func(in *flows.Input) { in.Mode = flows.Overlay })
 	r.Script("flows", "gate-off")
 	if c := r.apply(in); c.StoodDown || len(c.Added) != 8 {
-		t.Fatalf("alongside a gate that is off: %+v", c)
+		t.Fatalf("beside ovn-kubernetes with its gate off: got %+v, want 8 flows added", c)
 	}
 	others := r.read().Foreign
 	events := make(chan bridge.Event, 100)
@@ -228,7 +229,7 @@ func testStandDown(t *testing.T, r *rig) {
 		t.Fatal(err)
 	}
 	r.Script("replace", file)
-	testnet.Until(t, "standing down is reported", func() bool { return stoodDown(events) })
+	testnet.Until(t, "the driver reports that it has withdrawn its flows", func() bool { return stoodDown(events) })
 	s := r.read()
 	same(t, "own flows", s.Own, nil)
 	want, err := flows.ParseSet(theirs)
@@ -237,11 +238,11 @@ func testStandDown(t *testing.T, r *rig) {
 	}
 	same(t, "their flows", s.Foreign, want)
 	if c := r.apply(in); !c.StoodDown || !c.Empty() {
-		t.Errorf("again: %+v", c)
+		t.Errorf("second Apply: got %+v, want StoodDown and no changes", c)
 	}
 
 	r.Script("flows", "gate-off")
-	testnet.Until(t, "steering again", func() bool { return len(r.read().Own) == 8 })
+	testnet.Until(t, "the driver has installed its flows again", func() bool { return len(r.read().Own) == 8 })
 	same(t, "their flows", r.read().Foreign, others)
 }
 
@@ -254,12 +255,13 @@ func stoodDown(events chan bridge.Event) bool {
 	}
 }
 
-// A new process finds what an earlier version, mode or gate left by the cookie alone.
+// A new process recognises, by their cookie alone, the flows that an earlier version or another mode left behind, and
+// removes them.
 func testLeftovers(t *testing.T, r *rig) {
 	old := flows.Cookie + 7
 	r.ofctl("add-flow", fmt.Sprintf("cookie=%#x,table=7,priority=1,actions=drop", old))
 	r.ofctl("add-flow", fmt.Sprintf("cookie=%#x,priority=0,actions=NORMAL", old))
-	r.ofctl("add-flow", "cookie=0x7069636f00000001,table=7,priority=2,actions=drop") // not ours
+	r.ofctl("add-flow", "cookie=0x7069636f00000001,table=7,priority=2,actions=drop") // this cookie is not picot's
 	r.apply(r.input(false))
 	in := r.input(true, func(in *flows.Input) { in.Mode = flows.Overlay })
 	fresh := bridge.New(bridge.Options{Bridge: r.bridge, Socket: r.Mgmt(r.bridge)})
@@ -298,7 +300,8 @@ func testRedesignation(t *testing.T, r *rig) {
 	same(t, "own flows", s.Own, flows.Render(in))
 }
 
-// The bridge MAC is pinned to the host's port, no matter who learned or pinned it elsewhere.
+// The driver creates a static FDB entry for the bridge's MAC on the host's port, even if the MAC already has an entry
+// on another port.
 func testHostEntry(t *testing.T, r *rig) {
 	in := r.input(true)
 	control := func(args ...string) string {
@@ -312,7 +315,7 @@ func testHostEntry(t *testing.T, r *rig) {
 		t.Errorf("not pinned to LOCAL: %s", control("fdb/show", "br-ex"))
 	}
 	if c := r.apply(in); !c.Empty() {
-		t.Errorf("again: %+v", c)
+		t.Errorf("the second Apply made the changes %+v, want none", c)
 	}
 	dpu := r.input(true, func(in *flows.Input) {
 		in.Role = flows.DPU
@@ -341,6 +344,6 @@ func testHostEntry(t *testing.T, r *rig) {
 	})
 	r.driver.SetHost(flows.Host(gone))
 	if _, err := r.driver.Apply(t.Context(), flows.Render(in), nil); !errors.Is(err, bridge.ErrRejected) {
-		t.Errorf("a host port that does not exist: %v", err)
+		t.Errorf("host port that does not exist: got %v, want ErrRejected", err)
 	}
 }

@@ -29,7 +29,7 @@ func newRig(t *testing.T, br string, o ovn.Options) *rig {
 	return &rig{l, t, br, o, bridge.New(bridge.Options{Bridge: br, Socket: l.Mgmt(br), Ofctl: l.Program("ovs-ofctl")})}
 }
 
-// input describes the bridge as the gateway controller would.
+// input returns the description of the bridge that the gateway controller would pass to flows.Render.
 func (r *rig) input(gate bool, change ...func(*flows.Input)) flows.Input {
 	r.t.Helper()
 	in := flows.Input{
@@ -91,7 +91,7 @@ func (r *rig) ofport(iface string) uint32 {
 	return n
 }
 
-// apply renders and installs.
+// apply renders the flows for in, installs them on the bridge, and returns the changes.
 func (r *rig) apply(in flows.Input) bridge.Changes {
 	r.t.Helper()
 	r.driver.SetHost(flows.Host(in))
@@ -111,7 +111,7 @@ func (r *rig) read() bridge.State {
 	return s
 }
 
-// same fails the test unless two sets hold the same flows, and shows those only one has.
+// same fails the test unless both sets hold the same flows, and prints the differences.
 func same(t *testing.T, what string, got, want flows.Set) {
 	t.Helper()
 	count := map[flows.Flow]int{}

@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A secondary localnet's patch port is an ingress port while OVN keeps it: removed, its four
-// flows go; re-created, four come with its new number. Its NO_FLOOD bit is never touched.
+// The patch port of a secondary localnet network has four steering flows. picot removes them when OVN removes the
+// port, and adds them again with the port's new number. It never sets the port's NO_FLOOD bit.
 func TestLocalnetComesAndGoes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 2, Localnets: 1, NoPods: true})
@@ -31,18 +31,18 @@ func TestLocalnetComesAndGoes(t *testing.T) {
 	r.apply(in)
 	old := in.Ingress[0].OFPort
 	if s := r.read(); steering(s.Own, old) != 4 || steering(s.Own, in.Uplink.OFPort) != 4 || s.Ports[old].NoFlood {
-		t.Errorf("port %d: NO_FLOOD %v\n%s", old, s.Ports[old].NoFlood, s.Own)
+		t.Errorf("port %d has NO_FLOOD %v, want false, and 4 steering flows each for it and the uplink:\n%s", old, s.Ports[old].NoFlood, s.Own)
 	}
 
 	r.Run("ovn-nbctl", "lsp-del", lsp)
 	testnet.Until(t, "the patch port is gone", func() bool {
-		r.Run("ovn-nbctl", "--wait=hv", "sync") // shortly after its start ovn-controller removes no port, and later waits for news
+		r.Run("ovn-nbctl", "--wait=hv", "sync") // ovn-controller removes old ports only when a database change wakes it
 		_, ok := r.Patches("br-ex")[patch]
 		return !ok
 	})
 	r.apply(r.input(true))
 	if s := r.read(); steering(s.Own, old) != 0 || steering(s.Own, in.Uplink.OFPort) != 4 {
-		t.Errorf("after its removal\n%s", s.Own)
+		t.Errorf("want steering flows only for the uplink after the patch port was removed, got\n%s", s.Own)
 	}
 
 	r.Run("ovn-nbctl", "lsp-add", "lnet1_ovn_localnet_switch", lsp, "--", "lsp-set-addresses", lsp, "unknown",
@@ -52,10 +52,10 @@ func TestLocalnetComesAndGoes(t *testing.T) {
 	r.apply(in)
 	s := r.read()
 	if n := steering(s.Own, in.Ingress[0].OFPort); n != 4 {
-		t.Errorf("re-created as port %d it has %d steering flows", in.Ingress[0].OFPort, n)
+		t.Errorf("the re-created port %d has %d steering flows, want 4", in.Ingress[0].OFPort, n)
 	}
 	same(t, "own flows", s.Own, flows.Render(in))
 	if _, text := r.Trace("br-ex", arpReply(in.Ingress[0].OFPort)); strings.Count(text, `bridge("br-int")`) != 1 {
-		t.Errorf("an ARP reply from it enters br-int %d times", strings.Count(text, `bridge("br-int")`))
+		t.Errorf("an ARP reply from the patch port enters br-int %d times, want 1", strings.Count(text, `bridge("br-int")`))
 	}
 }

@@ -12,7 +12,8 @@ import (
 
 const theirs = 0xdeff105
 
-// table is the slow, obvious switch: one flow a key, an add replaces, a strict delete minds the cookie.
+// table is a simple model of a switch's flow table. It holds one flow per key. An add replaces the flow, and a strict
+// delete removes it only if the cookie matches.
 type table map[flows.Key]flows.Flow
 
 func (tb table) apply(c Changes) {
@@ -40,8 +41,8 @@ func (tb table) state() State {
 	return s
 }
 
-// Random tables and wishes: nothing of others changes, what is ours becomes what was asked
-// for unless another holds its key, and a second look finds nothing to do.
+// For random flow tables and random desired flows, the plan changes no flow of another program. It installs exactly
+// the desired flows, except where another program has a flow with the same key. A second plan is empty.
 func TestPlanAgainstAModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	random := func(cookie uint64) flows.Flow {
@@ -73,27 +74,27 @@ func TestPlanAgainstAModel(t *testing.T) {
 		tb.apply(c)
 		for k, f := range before {
 			if !flows.Owned(f.Cookie) && tb[k] != f {
-				t.Fatalf("another owner's %s became %s", f, tb[k])
+				t.Fatalf("the flow %s of another program became %s", f, tb[k])
 			}
 		}
 		for k, f := range tb {
 			if flows.Owned(f.Cookie) && wish[k] != f {
-				t.Fatalf("no one asked for %s", f)
+				t.Fatalf("the flow %s is installed but not desired", f)
 			}
 		}
 		for k, f := range wish {
 			_, held := before[k]
 			held = held && !flows.Owned(before[k].Cookie)
 			if tb[k] != f && !held && !c.StoodDown {
-				t.Fatalf("%s is not there", f)
+				t.Fatalf("the desired flow %s is not installed", f)
 			}
 		}
 		if again := plan(tb.state(), desired); again.touches() {
-			t.Fatalf("a second look changes %+v", again.changes)
+			t.Fatalf("the second plan has the changes %+v, want none", again.changes)
 		}
 	}
 	if stoodDown == 0 || stoodDown == 5000 {
-		t.Errorf("stood down %d times of 5000: the model does not cover both", stoodDown)
+		t.Errorf("the driver withdrew its flows in %d of 5000 runs, want some but not all", stoodDown)
 	}
 }
 

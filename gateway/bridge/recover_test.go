@@ -17,9 +17,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Parts of TestDriver: what is lost or changed behind the driver's back comes back.
+// This file holds the subtests of TestDriver in which something else changes or deletes flows, and the driver restores
+// them.
 
-// Drift is found by the flow monitor, and NO_FLOOD, which it does not cover, at the refresh.
+// The driver repairs changed flows as soon as its flow monitor reports them. The monitor does not report NO_FLOOD
+// bits, so the driver repairs those at its periodic refresh.
 func testDrift(t *testing.T, r *rig) {
 	r.driver = bridge.New(bridge.Options{Bridge: r.bridge, Socket: r.Mgmt(r.bridge), Refresh: 300 * time.Millisecond})
 	in := r.input(true)
@@ -36,13 +38,13 @@ func testDrift(t *testing.T, r *rig) {
 	r.ofctl("mod-flows", fmt.Sprintf("cookie=%#x/-1,in_port=%s,actions=output:1", flows.Cookie, follower))
 	testnet.Until(t, "changed flows are right again", right)
 	r.ofctl("add-flow", fmt.Sprintf("cookie=%#x,priority=3,actions=drop", flows.Cookie))
-	testnet.Until(t, "a flow no one asked for is gone", right)
+	testnet.Until(t, "the unwanted flow is deleted", right)
 	r.Run("ovs-ofctl", "mod-port", "unix:"+r.Mgmt(r.bridge), follower, "flood")
 	testnet.Until(t, "NO_FLOOD is set again", right)
 }
 
-// Steering flows come back at once in every shape they have, and exactly: the comparison that
-// follows finds nothing to write.
+// The driver restores deleted steering flows at once, with and without a VLAN. It restores them exactly, so the full
+// comparison that follows writes nothing.
 func testRepair(t *testing.T, r *rig) {
 	for name, change := range map[string]func(*flows.Input){
 		"plain": func(*flows.Input) {},
@@ -70,7 +72,7 @@ func testRepair(t *testing.T, r *rig) {
 					e := <-events
 					restored += e.Restored
 					if !e.Changes.Empty() || e.Err != nil {
-						t.Errorf("the comparison after the repair: %+v", e)
+						t.Errorf("the comparison after the repair reported %+v, want no changes and no error", e)
 					}
 				}
 			}
@@ -78,7 +80,7 @@ func testRepair(t *testing.T, r *rig) {
 				readEvents()
 				return restored >= len(want) || t.Failed()
 			})
-			time.Sleep(2 * settleTime) // a wrong comparison would report its changes now
+			time.Sleep(2 * settleTime) // give the driver time for its full comparison
 			readEvents()
 			if restored != len(want) {
 				t.Errorf("%d flows restored at once, want %d", restored, len(want))
@@ -87,7 +89,7 @@ func testRepair(t *testing.T, r *rig) {
 	}
 }
 
-// settleTime is how long after an update the driver compares everything.
+// settleTime is the delay between a change of the flow table and the driver's full comparison.
 const settleTime = 200 * time.Millisecond
 
 func testRecreatedPort(t *testing.T, r *rig) {
@@ -102,7 +104,7 @@ func testRecreatedPort(t *testing.T, r *rig) {
 	}
 	c, err := r.driver.Apply(t.Context(), flows.Render(old), flows.NoFlood(old))
 	if err != nil || !slices.Equal(c.Missing, []uint32{old.Patches[2].OFPort}) {
-		t.Errorf("with the old number: missing %v, %v", c.Missing, err)
+		t.Errorf("Apply with the old port number: got the missing ports %v and the error %v, want only that port", c.Missing, err)
 	}
 	r.apply(in)
 	s := r.read()
@@ -140,12 +142,12 @@ func testSwitchRestart(t *testing.T, r *rig) {
 		reset = reset || (e.Reset && e.Err == nil)
 	}
 	if !reset {
-		t.Error("no event told of the restart")
+		t.Error("no event reported the restart")
 	}
 }
 
-// carries reports whether the bridge behaves as want, also by foreign flows: a switch
-// that starts brings a NORMAL flow of its own.
+// carries reports whether the bridge has every flow in want, with any cookie. The cookie is ignored because a switch
+// that starts installs its own NORMAL flow.
 func carries(s bridge.State, want flows.Set) bool {
 	have := map[flows.Key]string{}
 	for _, f := range append(s.Foreign, s.Own...) {
@@ -159,7 +161,8 @@ func carries(s bridge.State, want flows.Set) bool {
 	return true
 }
 
-// Another owner replaces the whole table every second; nothing of it is changed.
+// Another program replaces the whole flow table every second. The driver restores its own flows each time, and changes
+// none of that program's.
 func testReplaceStress(t *testing.T, r *rig) {
 	r.Script("flows", "gate-off")
 	others := r.read().Foreign
@@ -172,7 +175,7 @@ func TestUnreachable(t *testing.T) {
 	d := bridge.New(bridge.Options{Bridge: "br-none", Socket: filepath.Join(t.TempDir(), "none.mgmt")})
 	for _, noFlood := range []map[uint32]bool{nil, {1: true}} {
 		if _, err := d.Apply(t.Context(), nil, noFlood); !errors.Is(err, bridge.ErrUnreachable) && !strings.Contains(err.Error(), "install openvswitch") {
-			t.Errorf("%v", err)
+			t.Errorf("got %v, want ErrUnreachable", err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), testnet.Patience)

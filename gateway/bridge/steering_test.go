@@ -16,13 +16,13 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// arpReply is what the external host sends a gateway router that asked for its address.
+// arpReply describes, for ofproto/trace, the external host's unicast ARP reply to a gateway router.
 func arpReply(inPort uint32) string {
 	return fmt.Sprintf("in_port=%d,dl_src=%s,dl_dst=%s,arp,arp_op=2,arp_spa=%s,arp_tpa=%s,arp_sha=%[2]s,arp_tha=%[3]s",
 		inPort, ovn.ExtMAC, ovn.NodeMAC, ovn.ExtIP4, ovn.NodeIP4)
 }
 
-// advertisement is its IPv6 counterpart.
+// advertisement describes, for ofproto/trace, a Neighbor Advertisement from the external host to the MAC dst.
 func advertisement(inPort uint32, dst string) string {
 	return fmt.Sprintf("in_port=%d,dl_src=%s,dl_dst=%s,icmp6,icmpv6_type=136,ipv6_src=%s,ipv6_dst=%s,nw_ttl=255,nd_target=%[4]s,nd_tll=%[2]s",
 		inPort, ovn.ExtMAC, dst, ovn.ExtIP6, ovn.NodeIP6)
@@ -67,7 +67,7 @@ func (r *rig) packets(match string) int {
 	return 0
 }
 
-// bind writes the binding the mirror would give a follower.
+// bind writes a MAC binding for the router of a network, as picot does when it copies a binding.
 func (r *rig) bind(net, ip string) {
 	r.t.Helper()
 	port := "rtoe-GR_net" + net + "_node1"
@@ -76,8 +76,8 @@ func (r *rig) bind(net, ip string) {
 		"mac="+strconv.Quote(ovn.ExtMAC), "datapath="+dp, fmt.Sprintf("timestamp=%d", time.Now().UnixMilli()))
 }
 
-// An external host's unicast ARP reply and NA reach the source router and the node, and no
-// follower, no matter what port they come in by. Real frames: pods ping, kernels answer.
+// An external host's unicast ARP reply or NA reaches only the source router and the node, and no follower router,
+// whichever port it arrives on. The test uses real frames: pods ping and kernels answer.
 func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 10, Localnets: 1})
@@ -100,7 +100,7 @@ func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 	sent := reach(r.input(false))
 	for _, p := range r.input(false).Patches {
 		if sent[p.OFPort] == 0 {
-			t.Fatalf("gate off: %s got no frame, so that none proves nothing", p.Name)
+			t.Fatalf("gate off: %s got no frame, so the test cannot show that the gate stops any", p.Name)
 		}
 	}
 	in := r.input(true)
@@ -108,12 +108,12 @@ func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 	for _, m := range []string{"arp,in_port=%d,dl_dst=%s", "icmp6,in_port=%d,dl_dst=%s,icmp_type=136"} {
 		match := fmt.Sprintf(m, in.Uplink.OFPort, ovn.NodeMAC)
 		if n := r.packets(match); n == 0 {
-			t.Errorf("no frame took the flow %s", match)
+			t.Errorf("no frame matched the flow %s", match)
 		}
 	}
 	for _, p := range in.Patches {
 		if n := sent[p.OFPort]; p.Source != (n > 0) {
-			t.Errorf("%s got %d frames", p.Name, n)
+			t.Errorf("%s got %d frames, want frames only at the source router", p.Name, n)
 		}
 	}
 	if n := sent[flows.PortLocal]; n < 2 {
@@ -129,7 +129,7 @@ func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 			t.Errorf("%s enters br-int %d times:\n%s", name, strings.Count(text, `bridge("br-int")`), text)
 		}
 	}
-	// A follower has no binding yet; with the mirror's row it reaches the host outside.
+	// The router of network 7 has no MAC binding yet. Once it has a copied binding, it reaches the external host.
 	r.bind("7", ovn.ExtIP4)
 	r.bind("7", ovn.ExtIP6)
 	for _, ext := range []string{ovn.ExtIP4, ovn.ExtIP6} {
@@ -137,7 +137,8 @@ func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 	}
 }
 
-// The same with a gateway VLAN: the tag is matched and left on, or the host is not reached.
+// With a gateway VLAN, ARP replies also reach only the source router and the node. The steering flows must match the
+// VLAN tag and keep it, or the node would not get the reply.
 func TestVLANReachesSourceAndHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 2, VLAN: 100})
@@ -162,12 +163,13 @@ func TestVLANReachesSourceAndHost(t *testing.T) {
 	after := r.sent()
 	for _, p := range in.Patches[1:] {
 		if n := after[p.OFPort] - before[p.OFPort]; n != 0 {
-			t.Errorf("%s got %d frames", p.Name, n)
+			t.Errorf("%s got %d frames, want 0", p.Name, n)
 		}
 	}
 }
 
-// On an uplink bridge a designated router is the source, and another takes over.
+// An uplink bridge has no default network, so picot chooses one router as the source of ARP replies. Only that router
+// gets frames, also after picot has chosen another one.
 func TestUplinkBridge(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-up1", ovn.Options{Uplinks: 3})
@@ -187,14 +189,14 @@ func TestUplinkBridge(t *testing.T) {
 		after := r.sent()
 		for _, p := range in.Patches {
 			if n := after[p.OFPort] - before[p.OFPort]; !p.Source && n != 0 {
-				t.Errorf("source %d: %s got %d frames", source, p.Name, n)
+				t.Errorf("source %d: the follower %s got %d frames, want 0", source, p.Name, n)
 			}
 		}
 	}
 }
 
-// In overlay mode a stock node's flows lie below ours: neither a unicast reply nor an
-// announcement to everyone reaches more than the source.
+// In overlay mode picot's flows have a higher priority than the flooding flows of an unmodified ovn-kubernetes. So
+// unicast replies and broadcast announcements reach only the source router.
 func TestOverlayHidesTheFanout(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 10, NoPods: true})
@@ -207,19 +209,19 @@ func TestOverlayHidesTheFanout(t *testing.T) {
 	}
 	for name, p := range packets {
 		if _, text := r.Trace("br-ex", p); strings.Count(text, `bridge("br-int")`) < 11 {
-			t.Errorf("%s without us enters br-int %d times, so this proves nothing", name, strings.Count(text, `bridge("br-int")`))
+			t.Errorf("without picot, %s enters br-int %d times, want at least 11", name, strings.Count(text, `bridge("br-int")`))
 		}
 	}
 	r.apply(in)
 	for name, p := range packets {
 		if _, text := r.Trace("br-ex", p); strings.Count(text, `bridge("br-int")`) != 1 {
-			t.Errorf("%s enters br-int %d times", name, strings.Count(text, `bridge("br-int")`))
+			t.Errorf("%s enters br-int %d times, want 1", name, strings.Count(text, `bridge("br-int")`))
 		}
 	}
 }
 
-// What one ARP reply costs, and what that does to the last network. ovs-vswitchd gives up a
-// packet after 4,096 resubmits.
+// With the gate on, the number of OpenFlow resubmits for one ARP reply does not depend on the number of networks. With
+// the gate off it exceeds the limit of ovs-vswitchd, 4,096, and the last network loses its connectivity.
 func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 	t.Parallel()
 	testnet.SkipInCore(t, "OVN")
@@ -232,7 +234,7 @@ func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 			in := r.input(false)
 			last := slices.MaxFunc(in.Patches, func(a, b flows.Patch) int { return int(a.OFPort) - int(b.OFPort) })
 			if last.Default {
-				t.Fatal("the default network has the last port: it would be cut off")
+				t.Fatal("the default network has the highest port number, but the test needs a user-defined network there")
 			}
 			r.Pod(last.Network)
 			for _, gate := range []bool{false, true} {
@@ -242,7 +244,7 @@ func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 				cost[gate] = append(cost[gate], hops)
 				t.Logf("gate %v: %d resubmits, br-int entered %d times", gate, hops, strings.Count(text, `bridge("br-int")`))
 				if over := strings.Contains(text, "over 4096 resubmit"); over != (!gate && n == many) {
-					t.Errorf("gate %v: over the limit is %v", gate, over)
+					t.Errorf("gate %v: resubmit limit exceeded: %v, want the opposite", gate, over)
 				}
 				r.Run("ovn-sbctl", "--all", "destroy", "MAC_Binding")
 				if gate {
@@ -261,7 +263,7 @@ func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 		})
 	}
 	if on := cost[true]; len(on) != 2 || on[0] != on[1] {
-		t.Errorf("gate on: %v resubmits", on)
+		t.Errorf("gate on: got %v resubmits, want two equal numbers", on)
 	}
 	if off := cost[false]; len(off) != 2 || off[1] < 4096 {
 		t.Errorf("gate off: %v resubmits, want over 4096 at %d", off, many)
@@ -293,7 +295,7 @@ func TestManyPatchPorts(t *testing.T) {
 		}
 	})
 	if !carries(r.read(), set) {
-		t.Error("the bridge does not carry the rendered set")
+		t.Error("the bridge lacks some of the rendered flows")
 	}
 	if got, text := r.Trace("br-ex", arpReply(in.Uplink.OFPort)); got != want || strings.Count(text, `bridge("br-int")`) != 1 {
 		t.Errorf("%d resubmits with many networks, %d with 10; br-int entered %d times", got, want, strings.Count(text, `bridge("br-int")`))
@@ -322,7 +324,8 @@ func TestManyPatchPorts(t *testing.T) {
 	})
 }
 
-// A DPU reaches its host by a representor, here a veth: table 1 and NORMAL deliver there.
+// On a DPU the host is behind a representor port, for which this test uses a veth. Packets for the bridge's MAC must
+// leave by that port.
 func TestDPURepresentor(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 2, Bare: true})
@@ -341,10 +344,10 @@ func TestDPURepresentor(t *testing.T) {
 	testnet.Until(t, "an IP packet for the bridge MAC leaves by the representor", func() bool {
 		return r.sent()[in.Host.OFPort] > before[in.Host.OFPort]
 	})
-	// By trace, not by LOCAL's counter: kernels send a router solicitation whenever they like.
+	// Use a trace instead of the counter of port LOCAL, because the kernel may send a Router Solicitation at any time.
 	packet := fmt.Sprintf("in_port=%d,dl_src=%s,dl_dst=%s,udp,nw_src=%s,nw_dst=%s,nw_ttl=64,udp_src=53,udp_dst=53",
 		in.Uplink.OFPort, ovn.ExtMAC, ovn.NodeMAC, ovn.ExtIP4, ovn.NodeIP4)
 	if _, text := r.Trace("br-ex", packet); strings.Contains(text, "LOCAL") || !strings.Contains(text, fmt.Sprintf("output:%d\n", in.Host.OFPort)) {
-		t.Errorf("want it at the representor only:\n%s", text)
+		t.Errorf("want the packet to leave only by the representor, got\n%s", text)
 	}
 }

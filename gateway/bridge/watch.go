@@ -93,7 +93,7 @@ func (d *Driver) follow(ctx context.Context, again bool, onChange func(Event)) e
 
 	// Check the whole bridge once, because the flow monitor does not report changes from before its start.
 	d.check(ctx, Event{Watching: true, Reset: again}, onChange)
-	// The channel "settled" triggers a check of the whole bridge. It fires checkDelay after the first change
+	// settled triggers a check of the whole bridge. It fires checkDelay after the first change
 	// of the flow table, and further changes do not postpone it.
 	var settled <-chan time.Time
 	refresh := time.NewTimer(retry.Jitter(d.opt.Refresh, 0.1))

@@ -25,15 +25,15 @@ import (
 
 var replacements = flag.Int("replacements", testnet.Size(5, 20), "how often the table is replaced under stress")
 
-// observer is an independent flow monitor that keeps the times our flows went and came.
+// observer is a flow monitor that is independent of the driver. It records for how long picot's flows were missing.
 type observer struct {
 	mu      sync.Mutex
-	missing map[string]bool // our flows that are not on the bridge, as it saw them
+	missing map[string]bool // picot's flows that are now missing from the bridge
 	since   time.Time
 	gaps    []time.Duration
 }
 
-// observe starts the observer when all flows of picot are on the bridge.
+// observe starts an observer. All of picot's flows must be on the bridge at that time.
 func observe(t *testing.T, r *rig) *observer {
 	t.Helper()
 	o := &observer{missing: map[string]bool{}}
@@ -76,7 +76,7 @@ func observe(t *testing.T, r *rig) *observer {
 	return o
 }
 
-// event notes one update. Adding a flow that is there is an update too and changes nothing.
+// event records one line of the flow monitor. It ignores the addition of a flow that was not missing.
 func (o *observer) event(line string, at time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -107,7 +107,7 @@ func quantile(d []time.Duration, q float64) time.Duration {
 	return d[min(len(d)-1, int(q*float64(len(d))))]
 }
 
-// watch runs the driver's Watch until the test ends, and returns when it is in force.
+// watch runs the driver's Watch until the test ends, and returns once the flow monitor is active.
 func (r *rig) watch(onChange func(bridge.Event)) {
 	r.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -131,11 +131,11 @@ func (r *rig) watch(onChange func(bridge.Event)) {
 	select {
 	case <-watching:
 	case <-time.After(testnet.Patience):
-		r.t.Fatal("the flow monitor does not come into force")
+		r.t.Fatal("the flow monitor did not start")
 	}
 }
 
-// ovnKubernetes writes down what a stock ovn-kubernetes would replace the table with.
+// ovnKubernetes writes the flows of an unmodified ovn-kubernetes into a file, and returns the file's path.
 func ovnKubernetes(t *testing.T, r *rig, mode string) (file string) {
 	t.Helper()
 	file = filepath.Join(r.Dir(), "ovnk."+mode)
@@ -145,8 +145,8 @@ func ovnKubernetes(t *testing.T, r *rig, mode string) (file string) {
 	return file
 }
 
-// measureReplace lets another owner replace the table with mode's flows every period, and
-// measures how long ours were gone each time.
+// measureReplace replaces the whole flow table once per period, as ovn-kubernetes does, and logs for how long picot's
+// flows were missing. It fails the test unless the bridge ends up with the flows in want and others.
 func measureReplace(t *testing.T, r *rig, mode string, period time.Duration, rounds int, others, want flows.Set) {
 	t.Helper()
 	file := ovnKubernetes(t, r, mode)
@@ -180,7 +180,7 @@ func measureReplace(t *testing.T, r *rig, mode string, period time.Duration, rou
 		len(gaps), period, quantile(gaps, .5), quantile(gaps, .99), quantile(gaps, 1), quantile(took, .5), quantile(took, 1), load)
 }
 
-// The way it runs alongside a stock ovn-kubernetes, which replaces the table every 15 s.
+// Overlay mode works beside an unmodified ovn-kubernetes, which replaces the flow table every 15 s.
 func TestOverlayBesideOVN(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 10, NoPods: true})

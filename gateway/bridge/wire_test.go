@@ -23,12 +23,12 @@ func FuzzParseUpdates(f *testing.F) {
 	binary.BigEndian.PutUint64(u[16:], flows.Cookie)
 	f.Add(full)
 	f.Add(full[:len(full)-1])
-	f.Add(append(full, 0, 8, 0, 3, 0, 0, 0, 1)) // abbreviated
+	f.Add(append(full, 0, 8, 0, 3, 0, 0, 0, 1)) // with an abbreviated update at the end
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, body []byte) {
 		for _, u := range parseUpdates(body) {
 			if u.steering() && u.event > updateModified {
-				t.Errorf("%+v names a flow", u)
+				t.Errorf("the update %+v counts as a steering flow, but its event is not add, delete or modify", u)
 			}
 		}
 	})
@@ -45,11 +45,12 @@ func TestParseUpdates(t *testing.T) {
 	binary.BigEndian.PutUint16(u[26:], 3)
 	got := parseUpdates(body)
 	if len(got) != 2 || got[0] != (update{updateDeleted, flows.PrioritySteer, 0, flows.Cookie}) || got[1].steering() {
-		t.Errorf("%+v", got)
+		t.Errorf("got %+v, want a deleted steering flow and one other update", got)
 	}
 }
 
-// Flows with anything a repair cannot encode are left to the full check, never encoded wrongly.
+// flowMod refuses a flow with a field or action that it cannot encode, instead of encoding it wrongly. The driver's
+// full comparison restores such flows later.
 func TestFlowModRefusesWhatItDoesNotKnow(t *testing.T) {
 	for _, f := range []flows.Flow{
 		{Match: "arp,in_port=1,nw_ttl=3", Actions: "NORMAL"},
@@ -67,18 +68,18 @@ func TestFlowModRefusesWhatItDoesNotKnow(t *testing.T) {
 	}
 	b, ok := flowMod(flows.Flow{Match: "icmp6,in_port=1,dl_vlan=7,dl_dst=01:00:00:00:00:00/01:00:00:00:00:00,icmp_type=136", Actions: "output:3,LOCAL"})
 	if !ok || len(b)%8 != 0 {
-		t.Errorf("encoded %v, %d bytes", ok, len(b))
+		t.Errorf("valid flow: encoded is %v with %d bytes, want true and a multiple of 8", ok, len(b))
 	}
 }
 
-// A switch that hangs, hangs up, or talks nonsense gives an error in bounded time.
+// If the switch hangs, closes the connection or sends invalid messages, the driver returns an error in bounded time.
 func TestHostileSwitch(t *testing.T) {
 	for name, reply := range map[string][]byte{
-		"silent":          nil,
-		"hangs up":        {},
-		"short header":    {1, 0, 0, 4, 0, 0, 0, 1},
-		"error for hello": {1, 1, 0, 12, 0, 0, 0, 1, 0, 0, 0, 0},
-		"hello, then cut": {1, 0, 0, 8, 0, 0, 0, 1, 1, 17, 0, 40, 0, 0},
+		"silent":                          nil,
+		"closes the connection":           {},
+		"short header":                    {1, 0, 0, 4, 0, 0, 0, 1},
+		"error for hello":                 {1, 1, 0, 12, 0, 0, 0, 1, 0, 0, 0, 0},
+		"hello, then a truncated message": {1, 0, 0, 8, 0, 0, 0, 1, 1, 17, 0, 40, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			socket := filepath.Join(t.TempDir(), "s")
@@ -104,13 +105,13 @@ func TestHostileSwitch(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 			defer cancel()
 			if _, err := d.ports(ctx); !errors.Is(err, ErrUnreachable) {
-				t.Errorf("%v", err)
+				t.Errorf("got %v, want ErrUnreachable", err)
 			}
 		})
 	}
 }
 
-// A repair over a connection the switch has dropped meanwhile dials again, once.
+// If the switch has closed the connection, the repair of flows connects again, once.
 func TestRepairRedials(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
@@ -120,7 +121,7 @@ func TestRepairRedials(t *testing.T) {
 	defer l.Close()
 	mods := make(chan int, 3)
 	go func() {
-		for range 2 { // each connection serves one barrier, then hangs up
+		for range 2 { // the fake switch closes each connection after one barrier
 			nc, err := l.Accept()
 			if err != nil {
 				return
@@ -155,7 +156,7 @@ func TestRepairRedials(t *testing.T) {
 		t.Fatalf("%d flows sent before they were lost", n)
 	}
 	if n, err := r.repair(t.Context()); n != 1 || err != nil {
-		t.Errorf("repaired %d, %v", n, err)
+		t.Errorf("repaired %d flows, want 1; error: %v", n, err)
 	}
 	if n := <-mods; n != 1 {
 		t.Errorf("the switch got %d flows, want the steering flow", n)

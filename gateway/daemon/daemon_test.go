@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// testConfig names databases that do not exist.
+// testConfig returns a configuration whose database sockets do not exist.
 func testConfig(t *testing.T, node, runDir string) Config {
 	t.Helper()
 	c := Config{Config: gateway.DefaultConfig(), Manifests: t.TempDir(), RunDir: runDir}
@@ -42,7 +42,7 @@ func (w logWriter) Write(line []byte) (int, error) {
 
 // In a surge rollout a node has two pods, but only one OVN gateway may write to OVN.
 func TestNewGatewayWaitsForTheOldOne(t *testing.T) {
-	runDir, err := os.MkdirTemp("", "gateway") // t.TempDir is too long for a socket
+	runDir, err := os.MkdirTemp("", "gateway") // the path of t.TempDir is too long for a unix socket
 	testnet.Must(t, err)
 	t.Cleanup(func() { testnet.Must(t, os.RemoveAll(runDir)) })
 	start := func(c Config) (stop func()) {
@@ -78,16 +78,16 @@ func TestNewGatewayWaitsForTheOldOne(t *testing.T) {
 	<-waiting
 	answers("old")
 	if err := Cleanup(t.Context(), c, false); !errors.Is(err, ErrRunning) {
-		t.Errorf("cleanup while a gateway runs: %v", err)
+		t.Errorf("Cleanup while a gateway runs: got %v, want ErrRunning", err)
 	}
 	stopOld()
 	answers("new")
 	if h := control.ReadGatewayHealth(t.Context(), runDir, "node1"); h == nil || h.Ready {
-		t.Errorf("health without databases: %+v", h)
+		t.Errorf("health without databases: got %+v, want not ready", h)
 	}
 	stopNew()
 	if h := control.ReadGatewayHealth(t.Context(), runDir, "node1"); h != nil {
-		t.Errorf("health after an orderly end: %+v", h)
+		t.Errorf("health after a clean exit: got %+v, want nil", h)
 	}
 }
 
@@ -99,8 +99,8 @@ func TestEverySampleIsADescribedMetric(t *testing.T) {
 	d.update(ovnkube.Update{})
 	r := prometheus.NewPedanticRegistry()
 	testnet.Must(t, r.Register(newCollector(d)))
-	const perBridge = 4 // the metrics that exist only for bridges with gateway routers
+	const perBridge = 4 // the number of metrics that exist only for bridges with gateway routers
 	if families, err := r.Gather(); err != nil || len(families) != len(gateway.Metrics())-perBridge {
-		t.Errorf("%d metrics: %v", len(families), err)
+		t.Errorf("gathered %d metrics, want all but those of bridges; error: %v", len(families), err)
 	}
 }

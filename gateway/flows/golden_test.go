@@ -14,7 +14,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// brEx returns br-ex with the default network and n user-defined ones, gate off.
+// brEx returns the Input for the bridge br-ex with the default network and n user-defined networks. Its gate is off,
+// so the bridge floods ARP and NDP.
 func brEx(n int, change ...func(*Input)) Input {
 	in := Input{
 		Bridge: "br-ex", MAC: net.HardwareAddr{0x06, 0x38, 0xd6, 0x0b, 0x4b, 0xa7},
@@ -34,7 +35,7 @@ func brEx(n int, change ...func(*Input)) Input {
 	return in
 }
 
-// brUp returns an uplink bridge with two user-defined networks, the first their source.
+// brUp returns the Input for an uplink bridge with two user-defined networks. The router of the first is the source.
 func brUp(change ...func(*Input)) Input {
 	in := brEx(2, func(in *Input) {
 		in.Bridge = "br-up1"
@@ -60,8 +61,8 @@ func localnet(in *Input) {
 	in.Ingress = []Port{{"patch-lnet1_ovn_localnet_port-to-br-int", 30}}
 }
 
-// goldens are the sets kept under testdata; the gate-off ones are the flows a stock
-// ovn-kubernetes renders today, in sorted order.
+// goldens holds the Input for each golden file in testdata. The files "gate-off*" have the flows that an unmodified
+// ovn-kubernetes renders, in sorted order.
 var goldens = map[string]Input{
 	"gate-off":          brEx(2),
 	"gate-off-vlan":     brEx(2, vlan),

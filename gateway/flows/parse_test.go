@@ -4,7 +4,7 @@ package flows
 
 import "testing"
 
-// What is rendered is spelled canonically: printing and reading it back changes nothing.
+// Render returns flows in canonical form: printing a flow and parsing it again does not change it.
 func TestRenderedFlowsAreCanonical(t *testing.T) {
 	for name, in := range goldens {
 		for _, f := range Render(in) {
@@ -38,7 +38,7 @@ func TestParseSpellings(t *testing.T) {
 	}
 }
 
-// Anything that parses is stable: its canonical spelling parses to itself.
+// If a line parses, printing the flow and parsing it again gives the same flow.
 func FuzzParse(f *testing.F) {
 	for _, in := range goldens {
 		for _, fl := range Render(in) {
@@ -53,7 +53,7 @@ func FuzzParse(f *testing.F) {
 		}
 		twice, err := Parse(once.String())
 		if err != nil || twice != once {
-			t.Fatalf("%q: %q then %q (%v)", line, once, twice, err)
+			t.Fatalf("%q was parsed as %q, and that as %q (%v)", line, once, twice, err)
 		}
 	})
 }

@@ -230,7 +230,7 @@ func inPort(p Port) string        { return "in_port=" + portName(p.OFPort) }
 func icmp6(typ int) []string      { return []string{"icmp6", fmt.Sprintf("icmp_type=%d", typ)} }
 func (r *renderer) toMAC() string { return "dl_dst=" + r.mac }
 
-// The method resolution returns the OpenFlow matches for address resolution: ARP, Router Advertisements,
+// resolution returns the OpenFlow matches for address resolution: ARP, Router Advertisements,
 // Neighbor Solicitations and Neighbor Advertisements.
 func (r *renderer) resolution() [][]string {
 	var m [][]string
@@ -340,7 +340,7 @@ func (r *renderer) common() {
 	r.add(1, 0, []string{"NORMAL"})
 }
 
-// The method known adds the flows for connections that conntrack has marked as belonging to the router behind
+// known adds the flows for connections that conntrack has marked as belonging to the router behind
 // the patch port p. The flows send the packets of these connections to that router.
 func (r *renderer) known(ip string, p Patch) {
 	if p.CTMark == 0 {

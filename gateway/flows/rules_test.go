@@ -16,9 +16,8 @@ func pick(s Set, table uint8, priority uint16) Set {
 	return slices.DeleteFunc(slices.Clone(s), func(f Flow) bool { return f.Table != table || f.Priority != priority })
 }
 
-// The gate-off set, written out by hand from what a stock ovn-kubernetes renders for the
-// default network (port 4) and two user-defined ones (9, 10), uplink 1; its unsorted patch
-// order, spaces and "output:NORMAL" are spelled canonically by Parse.
+// stock holds, written by hand, the flows that an unmodified ovn-kubernetes renders for the default network (port 4),
+// two user-defined networks (ports 9 and 10) and the uplink (port 1). Parse converts them to canonical form.
 const stock = `
 priority=12, table=0, arp, arp_op=1, arp_tpa=172.18.0.2, actions=output:4,NORMAL
 priority=12, table=0, icmp6, icmpv6_type=135, nd_target=fd00:18::2, actions=output:4,NORMAL
@@ -68,12 +67,16 @@ func TestGateOffIsTodaysSetExactly(t *testing.T) {
 	}
 }
 
-// Gate on removes the fan-out, adds the steering, and leaves every other flow as it was.
+// Turning the gate on removes the flows that flood ARP and NDP to all routers, and adds the steering flows. All other
+// flows stay the same.
 func TestGateOnChangesOnlyFanoutAndSteering(t *testing.T) {
 	off, on := Render(brEx(2)), Render(brEx(2, gate))
 	fanout := func(f Flow) bool {
-		return (f.Table == 0 && (f.Priority == 12 || f.Priority == 11 || (f.Priority == 10 && strings.HasPrefix(f.Match, "dl_dst=")))) ||
-			(f.Table == 1 && f.Priority == 14)
+		if f.Table != 0 {
+			return f.Table == 1 && f.Priority == 14
+		}
+		toBridgeMAC := f.Priority == 10 && strings.HasPrefix(f.Match, "dl_dst=")
+		return f.Priority == 12 || f.Priority == 11 || toBridgeMAC
 	}
 	if n := len(slices.DeleteFunc(slices.Clone(off), func(f Flow) bool { return !fanout(f) })); n != 7 {
 		t.Errorf("gate off has %d fan-out flows, want 7", n)
@@ -128,7 +131,7 @@ func TestVLANAddsOnlyItsMatch(t *testing.T) {
 		plain := pick(Render(brEx(2, gate, mode, localnet)), 0, PrioritySteer)
 		tagged := pick(Render(brEx(2, gate, mode, localnet, vlan)), 0, PrioritySteer)
 		if len(plain) == 0 || len(plain) != len(tagged) {
-			t.Fatalf("%d and %d steering flows", len(plain), len(tagged))
+			t.Fatalf("got %d steering flows without a VLAN and %d with one, want the same number above 0", len(plain), len(tagged))
 		}
 		for i, f := range tagged {
 			f.Match = strings.Replace(f.Match, "dl_vlan=100,", "", 1)
@@ -139,19 +142,20 @@ func TestVLANAddsOnlyItsMatch(t *testing.T) {
 	}
 }
 
-// NORMAL switches in the VLAN the frame carries: with the tag stripped the host is not reached.
+// No flow strips the VLAN tag before the action NORMAL. NORMAL forwards within the frame's VLAN, so an untagged frame
+// would not reach the host.
 func TestNoStripBeforeNormal(t *testing.T) {
 	for name, in := range goldens {
 		in.VLAN = 100
 		for _, f := range Render(in) {
 			if strings.Contains(f.Actions, "strip") && (f.Table == 0 || strings.Contains(f.Actions, "NORMAL")) {
-				t.Errorf("%s: %s", name, f)
+				t.Errorf("%s: the flow strips the VLAN tag: %s", name, f)
 			}
 		}
 	}
 }
 
-// Without a source that can receive ARP and NDP all routers must get them.
+// If no source router can receive ARP and NDP, the bridge must flood them to all routers, as with the gate off.
 func TestWithoutAUsableSourceTheGateIsOff(t *testing.T) {
 	for name, change := range map[string]func(*Input){
 		"number not known yet": func(in *Input) { in.Patches[0].OFPort = 0 },
@@ -176,7 +180,7 @@ func TestWithoutAUsableSourceTheGateIsOff(t *testing.T) {
 	}
 }
 
-// A port without a number appears nowhere: no empty output, no port 0, no -1.
+// No flow refers to a port that has no OpenFlow number yet: there is no empty output, no port 0 and no port -1.
 func TestNoFlowNamesAPortWithoutNumber(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 500 {
@@ -189,11 +193,11 @@ func TestNoFlowNamesAPortWithoutNumber(t *testing.T) {
 		for _, f := range Render(in) {
 			for a := range strings.SplitSeq(f.Actions, ",") {
 				if a == "" || a == "output:" || a == "output:0" || strings.Contains(a, "429496729") {
-					t.Fatalf("%s", f)
+					t.Fatalf("invalid output port in %s", f)
 				}
 			}
 			if p := Field(f.Match, "in_port"); p == "0" || len(p) > 5 {
-				t.Fatalf("%s", f)
+				t.Fatalf("invalid in_port in %s", f)
 			}
 		}
 	}
@@ -207,7 +211,7 @@ func TestOrderDoesNotDependOnInputOrder(t *testing.T) {
 		r.Shuffle(len(in.Patches), func(i, j int) { in.Patches[i], in.Patches[j] = in.Patches[j], in.Patches[i] })
 		in.Ingress = append(in.Ingress, in.Uplink) // a repeated ingress port changes nothing
 		if got := Render(in).String(); got != want {
-			t.Fatal("the order of the patches shows")
+			t.Fatal("the flows depend on the order of the patch ports")
 		}
 	}
 }
@@ -215,12 +219,12 @@ func TestOrderDoesNotDependOnInputOrder(t *testing.T) {
 func TestUplinkBridgeSteersFromItsUplinkAlone(t *testing.T) {
 	for _, f := range pick(Render(brUp(gate)), 0, PrioritySteer) {
 		if Field(f.Match, "in_port") != "1" || f.Actions != "output:9,NORMAL" {
-			t.Errorf("%s", f)
+			t.Errorf("want a flow from port 1 to port 9 and NORMAL, got %s", f)
 		}
 	}
 }
 
-// What one ARP reply costs does not grow with the networks.
+// The steering flows are the same for 10 and for 500 networks, so the cost of an ARP reply does not grow.
 func TestSteeringDoesNotGrowWithNetworks(t *testing.T) {
 	few := pick(Render(brEx(10, gate)), 0, PrioritySteer)
 	many := pick(Render(brEx(500, gate)), 0, PrioritySteer)
@@ -233,10 +237,10 @@ func TestDPUHostRendersNothing(t *testing.T) {
 	for _, g := range []bool{false, true} {
 		in := brEx(2, func(in *Input) { in.Gate, in.Role = g, DPUHost })
 		if s := Render(in); s != nil {
-			t.Errorf("%s", s)
+			t.Errorf("want no flows, got %s", s)
 		}
 		if bits := NoFlood(in); bits != nil {
-			t.Errorf("NO_FLOOD %v", bits)
+			t.Errorf("got the NO_FLOOD bits %v, want none", bits)
 		}
 	}
 }
@@ -246,13 +250,13 @@ func TestDPUUsesTheRepresentorAndIPv4Alone(t *testing.T) {
 		toHost := 0
 		for _, f := range Render(brEx(2, dpu, func(in *Input) { in.Gate = g })) {
 			if strings.Contains(f.Match+f.Actions, "LOCAL") || strings.Contains(f.Match, "6,") {
-				t.Errorf("gate %v: %s", g, f)
+				t.Errorf("gate %v: the flow uses LOCAL or IPv6: %s", g, f)
 			}
 			if f.Table == 1 && strings.HasSuffix(f.Actions, "output:2") {
 				toHost++
 			}
 		}
-		if toHost != 2 { // BFD and the bridge MAC
+		if toHost != 2 { // one flow for BFD, and one for the bridge's MAC
 			t.Errorf("gate %v: %d flows to the representor, want 2", g, toHost)
 		}
 	}
@@ -261,12 +265,13 @@ func TestDPUUsesTheRepresentorAndIPv4Alone(t *testing.T) {
 func TestDPUWaitsForItsRepresentor(t *testing.T) {
 	for _, f := range Render(brEx(2, gate, dpu, func(in *Input) { in.Host.OFPort = 0 })) {
 		if strings.Contains(f.Actions, "LOCAL") || f.Actions == "" || (f.Table == 1 && f.Priority == prioToHost) {
-			t.Errorf("%s", f)
+			t.Errorf("the representor has no port number, but a flow leads to the host: %s", f)
 		}
 	}
 }
 
-// In overlay mode nothing but the steering is ours, and the fan-out below it cannot match.
+// In overlay mode picot renders only steering flows. They also match multicast destinations, so that no ARP or NDP
+// frame reaches the flooding flows of ovn-kubernetes.
 func TestOverlayIsSteeringAlone(t *testing.T) {
 	s := Render(brEx(2, gate, overlay, localnet))
 	if len(s) != 16 || len(pick(s, 0, PrioritySteer)) != 16 {
@@ -277,7 +282,7 @@ func TestOverlayIsSteeringAlone(t *testing.T) {
 		if strings.HasSuffix(Field(f.Match, "dl_dst"), "/01:00:00:00:00:00") {
 			groups++
 			if f.Actions != "NORMAL" {
-				t.Errorf("%s", f)
+				t.Errorf("want only the action NORMAL for a multicast destination, got %s", f)
 			}
 		}
 	}
@@ -285,7 +290,7 @@ func TestOverlayIsSteeringAlone(t *testing.T) {
 		t.Errorf("%d flows for group addresses, want 8", groups)
 	}
 	if s := Render(brEx(2, overlay)); len(s) != 0 {
-		t.Errorf("gate off: %s", s)
+		t.Errorf("gate off: got %s, want no flows", s)
 	}
 }
 
@@ -294,18 +299,18 @@ func TestNoFlood(t *testing.T) {
 		in   Input
 		want map[uint32]bool
 	}{
-		"gate on: followers, never the source, never a localnet": {brEx(2, gate, localnet), map[uint32]bool{4: false, 9: true, 10: true}},
-		"gate off: today's":             {brEx(2), map[uint32]bool{4: false, 9: true, 10: true}},
-		"uplink bridge, gate on":        {brUp(gate), map[uint32]bool{9: false, 10: true}},
-		"uplink bridge, gate off: none": {brUp(), map[uint32]bool{9: false, 10: false}},
-		"uplink bridge, re-designated": {brUp(gate, func(in *Input) {
+		"gate on: set for followers, not for the source or a localnet": {brEx(2, gate, localnet), map[uint32]bool{4: false, 9: true, 10: true}},
+		"gate off: as ovn-kubernetes sets them":                        {brEx(2), map[uint32]bool{4: false, 9: true, 10: true}},
+		"uplink bridge, gate on":                                       {brUp(gate), map[uint32]bool{9: false, 10: true}},
+		"uplink bridge, gate off: none":                                {brUp(), map[uint32]bool{9: false, 10: false}},
+		"uplink bridge with another source": {brUp(gate, func(in *Input) {
 			in.Patches[0].Source = false
 			in.Patches[1].Source = true
 		}), map[uint32]bool{9: true, 10: false}},
-		"overlay: the default network's is theirs":    {brEx(2, gate, overlay), map[uint32]bool{9: true, 10: true}},
-		"overlay, gate off: all theirs":               {brUp(overlay), nil},
-		"overlay on an uplink bridge: no one's, ours": {brUp(gate, overlay), map[uint32]bool{9: false, 10: true}},
-		"a port without a number waits":               {brEx(2, gate, func(in *Input) { in.Patches[1].OFPort = 0 }), map[uint32]bool{4: false, 10: true}},
+		"overlay: the default network's bit is left to ovn-kubernetes": {brEx(2, gate, overlay), map[uint32]bool{9: true, 10: true}},
+		"overlay, gate off: all bits are left to ovn-kubernetes":       {brUp(overlay), nil},
+		"overlay on an uplink bridge: picot sets all bits":             {brUp(gate, overlay), map[uint32]bool{9: false, 10: true}},
+		"a port without a number is left out":                          {brEx(2, gate, func(in *Input) { in.Patches[1].OFPort = 0 }), map[uint32]bool{4: false, 10: true}},
 	} {
 		if got := NoFlood(tt.in); fmt.Sprint(got) != fmt.Sprint(tt.want) || (got == nil) != (tt.want == nil) {
 			t.Errorf("%s: %v, want %v", name, got, tt.want)
@@ -373,12 +378,12 @@ func TestHost(t *testing.T) {
 		in   Input
 		want string
 	}{
-		"the bridge's own port":  {brEx(1), "br-ex 65534 0"},
-		"in the gateway's VLAN":  {brEx(1, vlan), "br-ex 65534 100"},
-		"a DPU's representor":    {brEx(1, dpu), "pf0hpf 2 0"},
-		"not there yet":          {brEx(1, dpu, func(in *Input) { in.Host.OFPort = 0 }), "none"},
-		"overlay: another's":     {brEx(1, gate, overlay), "none"},
-		"the host side of a DPU": {brEx(1, func(in *Input) { in.Role = DPUHost }), "none"},
+		"the bridge's own port":                  {brEx(1), "br-ex 65534 0"},
+		"in the gateway's VLAN":                  {brEx(1, vlan), "br-ex 65534 100"},
+		"a DPU's representor":                    {brEx(1, dpu), "pf0hpf 2 0"},
+		"the representor has no port number yet": {brEx(1, dpu, func(in *Input) { in.Host.OFPort = 0 }), "none"},
+		"overlay: left to ovn-kubernetes":        {brEx(1, gate, overlay), "none"},
+		"the host side of a DPU":                 {brEx(1, func(in *Input) { in.Role = DPUHost }), "none"},
 	} {
 		got := "none"
 		if h := Host(tt.in); h != nil {
@@ -390,7 +395,8 @@ func TestHost(t *testing.T) {
 	}
 }
 
-// A new process learns the VLAN from the flows of the last one, in every mode.
+// A new process can read the gateway's VLAN from the flows that the previous process left, in every mode that has
+// flows.
 func TestVLANIsToldByTheFlows(t *testing.T) {
 	for _, vlan := range []uint16{0, 100} {
 		for _, gate := range []bool{false, true} {
@@ -402,7 +408,7 @@ func TestVLANIsToldByTheFlows(t *testing.T) {
 				})
 				got, ok := VLAN(Render(in))
 				if want := mode == Own || gate; ok != want || (got != vlan && want) {
-					t.Errorf("VLAN %d, gate %v, %v: %d %v", vlan, gate, mode, got, ok)
+					t.Errorf("VLAN %d, gate %v, mode %v: the flows yield VLAN %d, found %v", vlan, gate, mode, got, ok)
 				}
 			}
 		}

@@ -122,8 +122,8 @@ func where(column string, v any) []ovsdb.Condition {
 	return []ovsdb.Condition{db.Equal(column, v)}
 }
 
-// The function everywhere returns a "where" clause that matches every row. An empty clause does not work,
-// because libovsdb omits it and the server then rejects the operation.
+// everywhere returns a "where" clause that matches every row. An empty clause does not work, because libovsdb omits it
+// and the server then rejects the operation.
 func everywhere() []ovsdb.Condition {
 	return []ovsdb.Condition{ovsdb.NewCondition("_uuid", ovsdb.ConditionNotEqual, ovsdb.UUID{GoUUID: "00000000-0000-0000-0000-000000000000"})}
 }

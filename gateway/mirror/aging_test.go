@@ -21,13 +21,13 @@ const (
 // node simulates OVN 26.03 with three routers and one neighbour, by the rules at the top of aging.go.
 type node struct {
 	*fake
-	mirror     *Mirror // nil without picot
+	mirror     *Mirror // nil in a simulation without picot
 	rng        *rand.Rand
 	now, visit time.Time
 	next       time.Time            // when the reconciler runs again
 	mac        string               // the neighbour's MAC address; empty if it is dead
-	sent       map[string]time.Time // by row: when it was inserted or last used for sending
-	received   map[string]time.Time // by row: when a packet last came from its address and MAC
+	sent       map[string]time.Time // for each row, when it was inserted or last used to send a packet
+	received   map[string]time.Time // for each row, when the last packet came from its IP address and MAC
 	sources    []Row                // the source's rows at the last run of the reconciler
 
 	probes, misses int // a miss is a packet of router f1 that found no row
@@ -38,7 +38,7 @@ type traffic int
 
 const (
 	idle     traffic = iota
-	sendOnly         // as with a next hop, whose own address is not the source of the replies
+	sendOnly         // f1 only sends, as to a next hop: the replies have other source addresses
 	bothWays
 )
 
@@ -54,7 +54,7 @@ func newNode(picot bool, seed uint64) *node {
 	return n
 }
 
-// answer delivers the neighbour's ARP reply: to all routers, or with picot only to the source.
+// answer delivers the neighbour's ARP reply. Without picot all routers get it, and with picot only the source router.
 func (n *node) answer() {
 	for _, port := range routers() {
 		if n.mac == "" || (n.mirror != nil && port != "src") {
@@ -74,10 +74,11 @@ func (n *node) answer() {
 	}
 }
 
-// age does the work of northd and, once per period, of ovn-controller.
+// age deletes expired rows as northd does. Once per period it also refreshes or probes the rows as ovn-controller
+// does.
 func (n *node) age() {
 	visit, probes := !n.now.Before(n.visit), n.probes
-	// The time of a visit varies a little, so ovn-controller often finds a timestamp not quite one period old.
+	// ovn-controller's timer is not exact, so it often finds a timestamp that is slightly less than one period old.
 	at := n.visit.Add(-time.Duration(n.rng.IntN(20)) * time.Millisecond)
 	for id, r := range n.rows {
 		if n.sent[id].IsZero() {
@@ -102,8 +103,8 @@ func (n *node) age() {
 	}
 }
 
-// reconcile runs the mirror only when the controller would: after a change at the source, when it is due, and
-// once per sweep.
+// reconcile runs the Mirror only when the controller would: after the source router's rows have changed, at the time
+// that the Mirror asked for, and at each periodic sweep.
 func (n *node) reconcile() {
 	in := input(n.now, []Group{{Source: "src", Followers: routers()[1:], MaxAge: maxAge}})
 	if r, ok := n.get("src", neighbour); ok {
@@ -120,7 +121,8 @@ func (n *node) reconcile() {
 	n.sources, n.next = in.Sources, n.mirror.Totals().Next
 }
 
-// runUntil simulates at most the given time, and returns how long it took until done, if set, returned true.
+// runUntil advances the simulation until done returns true or limit has passed, and returns the elapsed time. done may
+// be nil.
 func (n *node) runUntil(limit time.Duration, tr traffic, done func() bool) time.Duration {
 	start := n.now
 	for ; n.now.Sub(start) < limit && (done == nil || !done()); n.now = n.now.Add(time.Second) {
@@ -143,8 +145,8 @@ func (n *node) runUntil(limit time.Duration, tr traffic, done func() bool) time.
 	return n.now.Sub(start)
 }
 
-// compare runs a scenario at many phases of ovn-controller's period, and returns the sum and the maximum of
-// its results, without and with picot.
+// compare runs a scenario once for each seed, which shifts ovn-controller's timer. It returns the sum and the maximum
+// of the results: at index 0 without picot, and at index 1 with it.
 func compare(scenario func(*node) float64) (sum, most [2]float64) {
 	for seed := range uint64(seeds) {
 		for i, picot := range []bool{false, true} {
@@ -172,7 +174,7 @@ func TestSteadyTrafficNeverLosesItsRowOrTheSources(t *testing.T) {
 }
 
 func TestRowsExpireNoLaterThanWithoutPicot(t *testing.T) {
-	for _, mac := range []string{macA, ""} { // the neighbour is no longer used, or it dies while in use
+	for _, mac := range []string{macA, ""} { // with macA the neighbour becomes idle, and with "" it dies while in use
 		_, most := compare(func(n *node) float64 {
 			n.runUntil(3*maxAge, bothWays, nil)
 			n.mac = mac
@@ -203,7 +205,8 @@ func TestSilentChangeOfAMACIsFoundNoLaterThanWithoutPicot(t *testing.T) {
 	}
 }
 
-// A follower probes once per period while it uses a copy, and during a copy's first age.
+// Copied bindings cause a bounded number of OVN's ARP probes. A follower router probes once per period, but only while
+// it sends to the neighbour or while the copy is younger than the age threshold.
 func TestProbesOfCopiesAreBounded(t *testing.T) {
 	const ages = 10
 	perAge := float64(maxAge) / float64(period)
@@ -219,8 +222,9 @@ func TestProbesOfCopiesAreBounded(t *testing.T) {
 	}
 }
 
-// The neighbour silently changes its MAC address while only the source has heard of it. OVN probes a binding
-// whose timestamp is older than one period, and visits the bindings once per period.
+// A neighbour that only the source router has talked to changes its MAC without announcing it. A follower finds the
+// new MAC within two periods: OVN checks the bindings once per period, and probes those that are older than one
+// period.
 func TestFirstContactFindsANewMACWithinTwoPeriods(t *testing.T) {
 	var longest time.Duration
 	for seed := range uint64(seeds) {

@@ -291,8 +291,8 @@ func (m *Mirror) Totals() Totals { return m.totals }
 // parseIP parses a unicast IP address. It rejects zones, IPv4-mapped addresses and the unspecified address.
 func parseIP(s string) (netip.Addr, bool) {
 	ip, err := netip.ParseAddr(s)
-	ok := err == nil && ip.Zone() == "" && !ip.Is4In6() && !ip.IsUnspecified() && !ip.IsMulticast()
-	return ip, ok
+	plain := err == nil && ip.Zone() == "" && !ip.Is4In6()
+	return ip, plain && !ip.IsUnspecified() && !ip.IsMulticast()
 }
 
 // canonicalMAC returns the canonical spelling of a MAC address, or s unchanged if s is invalid.

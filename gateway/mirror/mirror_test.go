@@ -16,11 +16,11 @@ const (
 	macB = "02:00:00:00:00:0b"
 )
 
-// fake is the table as the database would have it: the ops' other side.
+// fake simulates the database table MAC_Binding. It executes the operations that a Mirror plans.
 type fake struct {
 	rows   map[string]Row // by UUID
 	next   int
-	refuse map[string]bool // "port ip" the database refuses
+	refuse map[string]bool // the keys "PORT IP" for which the database refuses writes
 }
 
 func (f *fake) run(m *Mirror, at time.Time, ops []Op) {
@@ -92,7 +92,7 @@ func src(ip, mac string, at time.Time) Row {
 	return Row{"s-" + ip, "src", ip, mac, "dp-src", at.UnixMilli()}
 }
 
-// settle plans and runs until nothing is left, and gives the kinds of all ops.
+// settle plans and executes operations until the plan is empty, and returns the number of operations of each kind.
 func settle(t *testing.T, m *Mirror, f *fake, in Input) map[Kind]int {
 	t.Helper()
 	kinds := map[Kind]int{}
@@ -106,7 +106,7 @@ func settle(t *testing.T, m *Mirror, f *fake, in Input) map[Kind]int {
 		}
 		f.run(m, in.Now, ops)
 	}
-	t.Fatal("does not settle")
+	t.Fatal("the plan is still not empty after 5 rounds")
 	return nil
 }
 
@@ -131,11 +131,11 @@ func TestMirrorAddReachesEveryFollower(t *testing.T) {
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 6})
 	for _, p := range []string{"f1", "f2", "f3"} {
 		if r, ok := f.get(p, "fd00::1"); !ok || r.MAC != macB || r.Datapath != "dp-"+p || r.Timestamp != t0.UnixMilli() {
-			t.Errorf("%s: %+v", p, r)
+			t.Errorf("%s: wrong or missing copy: %+v", p, r)
 		}
 	}
 	if tt := m.Totals(); tt.Desired != 6 {
-		t.Errorf("%+v", tt)
+		t.Errorf("got the totals %+v, want 6 desired rows", tt)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestMirrorReplayOfSameMACIsIdempotent(t *testing.T) {
 	in := input(t0, one("f1"), src("10.0.0.1", macA, t0))
 	settle(t, m, f, in)
 	want(t, settle(t, m, f, in), nil)
-	// the same row with another UUID: deleted and learned again
+	// The source router's row is deleted and learned again, so only its UUID differs.
 	again := src("10.0.0.1", "02:00:00:00:00:0A", t0.Add(time.Second))
 	again.UUID = "other"
 	want(t, settle(t, m, f, input(t0.Add(time.Second), one("f1"), again)), nil)
@@ -153,10 +153,10 @@ func TestMirrorReplayOfSameMACIsIdempotent(t *testing.T) {
 func TestMirrorMACChangeIsImmediate(t *testing.T) {
 	m, f := fresh("f1", "f2")
 	settle(t, m, f, input(t0, one("f1", "f2"), src("10.0.0.1", macA, t0)))
-	at := t0.Add(time.Second) // well within the cooldown
+	at := t0.Add(time.Second) // much earlier than the next refresh is allowed
 	want(t, settle(t, m, f, input(at, one("f1", "f2"), src("10.0.0.1", macB, at))), map[Kind]int{Change: 2})
 	if r, _ := f.get("f2", "10.0.0.1"); r.MAC != macB || r.Timestamp != at.UnixMilli() {
-		t.Errorf("%+v", r)
+		t.Errorf("the copy is %+v, want the new MAC and timestamp", r)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestManyDeletionsDoNotDelayANewBinding(t *testing.T) {
 	in := input(t0, one("f1"), src("fd00::1", macA, t0))
 	ops := m.Plan(in)
 	if len(ops) != maxRoutine+1 || ops[maxRoutine].Kind != Insert || !m.Totals().Next.Equal(t0) {
-		t.Fatalf("%d writes, and the next at %v", len(ops), m.Totals().Next)
+		t.Fatalf("got %d writes and the next run at %v, want maxRoutine deletions, one insert and an immediate run", len(ops), m.Totals().Next)
 	}
 	f.run(m, t0, ops)
 	want(t, settle(t, m, f, in), map[Kind]int{Delete: 1})
@@ -214,31 +214,31 @@ func TestMirrorAddOverExistingRowUpdates(t *testing.T) {
 	m.Load([]string{"f1"}, []Row{f.rows["u"]})
 	want(t, settle(t, m, f, input(t0, one("f1"), src("10.0.0.1", macB, t0))), map[Kind]int{Change: 1})
 	if r := f.rows["u"]; r.MAC != macB {
-		t.Errorf("%+v", r)
+		t.Errorf("the row is %+v, want the source's MAC", r)
 	}
 }
 
 func TestMirrorUpdateThatHitsNoRowInserts(t *testing.T) {
 	m, f := fresh("f1")
 	settle(t, m, f, input(t0, one("f1"), src("10.0.0.1", macA, t0)))
-	clear(f.rows) // aged out behind our back
+	clear(f.rows) // the rows expire, and the Mirror does not notice
 	want(t, settle(t, m, f, input(t0, one("f1"), src("10.0.0.1", macB, t0))), map[Kind]int{Change: 1, Insert: 1})
 	if r, ok := f.get("f1", "10.0.0.1"); !ok || r.MAC != macB {
-		t.Errorf("%+v", r)
+		t.Errorf("the row is %+v, want the source's new MAC", r)
 	}
 }
 
-// The source's row aged out and was learned again, and the followers' rows had aged out too: the
-// new row must reach them although no one told of their deletes.
+// The source router's row expires and is learned again. A follower's copy has expired too, but the Mirror was not
+// notified. The Mirror must check the copies and insert the missing one.
 func TestMirrorReAddUpsertsFollowersThatExpiredAlone(t *testing.T) {
 	m, f := fresh("f1", "f2")
 	in := input(t0, one("f1", "f2"), src("10.0.0.1", macA, t0))
 	if got := m.Appeared(in); len(got) != 0 {
-		t.Fatal("the first call after a reset:", got)
+		t.Fatal("the first call of Appeared must return nothing, got", got)
 	}
 	settle(t, m, f, in)
 	if got := m.Appeared(in); len(got) != 0 {
-		t.Fatal("nothing new:", got)
+		t.Fatal("Appeared must return nothing for unchanged rows, got", got)
 	}
 	m.Appeared(input(t0, one("f1", "f2")))
 	for id, r := range f.rows {
@@ -258,7 +258,7 @@ func TestMirrorReAddUpsertsFollowersThatExpiredAlone(t *testing.T) {
 		left = append(left, r)
 	}
 	if !m.Check([]Key{{"f1", got[0]}, {"f2", got[0]}}, left) {
-		t.Error("a row that is gone is a change")
+		t.Error("Check reported no change although a row is gone")
 	}
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1, Refresh: 1})
 	if got := m.Appeared(in); len(got) != 0 {
@@ -275,16 +275,16 @@ func TestMulticastMACIsCopied(t *testing.T) {
 func TestMirrorSkips(t *testing.T) {
 	m, f := fresh("f1")
 	in := input(t0, one("f1"),
-		src("172.18.0.2", macA, t0),      // own node
-		src("172.18.0.3", macA, t0),      // another node
-		src("169.254.0.4", macA, t0),     // masquerade
-		src("fd00::5", macA, t0),         // family off
-		src("nonsense", macA, t0),        // bad IP
-		src("10.0.0.300", macA, t0),      // bad IP
-		src("::ffff:10.0.0.1", macA, t0), // IPv4 inside IPv6
-		src("fe80::1%eth0", macA, t0),    // zone
-		src("224.0.0.1", macA, t0),       // group
-		src("10.0.0.1", "nonsense", t0),  // bad MAC
+		src("172.18.0.2", macA, t0),      // this node's address
+		src("172.18.0.3", macA, t0),      // another node's address
+		src("169.254.0.4", macA, t0),     // a masquerade address
+		src("fd00::5", macA, t0),         // IPv6 is disabled
+		src("nonsense", macA, t0),        // invalid IP address
+		src("10.0.0.300", macA, t0),      // invalid IP address
+		src("::ffff:10.0.0.1", macA, t0), // an IPv4-mapped IPv6 address
+		src("fe80::1%eth0", macA, t0),    // an address with a zone
+		src("224.0.0.1", macA, t0),       // a multicast address
+		src("10.0.0.1", "nonsense", t0),  // invalid MAC address
 		src("10.0.0.3", "00:00:00:00:00:00", t0),
 		Row{"x", "foreign", "10.0.0.4", macA, "d", 1},
 		src("10.0.0.5", macA, t0))
@@ -297,11 +297,11 @@ func TestMirrorSkips(t *testing.T) {
 		t.Error("the one good row is missing")
 	}
 	if n := m.GroupTotals(in)["src"].Bindings; n != 1 {
-		t.Errorf("%d bindings", n)
+		t.Errorf("got %d bindings, want 1", n)
 	}
 }
 
-// An address has a static or a mirrored row on each follower, never both and never none.
+// Each follower router has exactly one row of picot for an address: either a static row or a copied one.
 func TestMirrorStaticRowTakesThePlaceOfTheMirroredOne(t *testing.T) {
 	m, f := fresh("f1", "f2")
 	in := input(t0, one("f1", "f2"), src("10.0.0.1", macA, t0), src("10.0.0.2", macA, t0))
@@ -312,12 +312,12 @@ func TestMirrorStaticRowTakesThePlaceOfTheMirroredOne(t *testing.T) {
 	fixed["f1"] = map[netip.Addr]bool{netip.MustParseAddr("10.0.0.1"): true}
 	want(t, settle(t, m, f, in), map[Kind]int{Delete: 1})
 	if _, ok := f.get("f1", "10.0.0.1"); ok || len(f.rows) != 3 || m.Totals().Desired != 3 || m.GroupTotals(in)["src"].Lacking != 0 {
-		t.Errorf("%v %+v %+v", f.rows, m.Totals(), m.GroupTotals(in))
+		t.Errorf("want no copy beside the static row, got the rows and totals %v %+v %+v", f.rows, m.Totals(), m.GroupTotals(in))
 	}
 	delete(fixed, "f1")
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1})
 
-	// A row that the router learned itself stays, and follows the neighbour as it would with flooding.
+	// picot keeps a row that the router learned itself, and updates its MAC as flooding would have done.
 	f.rows["learned"] = Row{"learned", "f3", "10.0.0.1", macB, "dp-f3", 5}
 	m.Load([]string{"f3"}, []Row{f.rows["learned"]})
 	fixed["f3"] = map[netip.Addr]bool{netip.MustParseAddr("10.0.0.1"): true, netip.MustParseAddr("10.0.0.2"): true}
@@ -335,7 +335,7 @@ func TestMirrorIPv6TextIsNormalised(t *testing.T) {
 	m.Load([]string{"f1", "f2"}, []Row{f.rows["u"]})
 	want(t, settle(t, m, f, input(t0, one("f1", "f2"), src("fd00:0::0:1", macA, t0))), map[Kind]int{Insert: 1})
 	if _, ok := f.get("f2", "fd00::1"); !ok {
-		t.Error("not written in the usual spelling")
+		t.Error("the copy does not have the canonical form of the IPv6 address")
 	}
 }
 
@@ -344,7 +344,7 @@ func TestMirrorTwoSpellingsOfOneAddressAreOneBinding(t *testing.T) {
 	in := input(t0, one("f1"), src("fd00:0::1", macA, t0.Add(-time.Minute)), src("fd00::1", macB, t0))
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1})
 	if r, _ := f.get("f1", "fd00::1"); r.MAC != macB {
-		t.Error("the newer row counts")
+		t.Error("the copy does not have the MAC of the newer row")
 	}
 	want(t, settle(t, m, f, in), nil)
 }
@@ -378,10 +378,10 @@ func TestMirrorNewFollowerGetsAllRows(t *testing.T) {
 	settle(t, m, f, input(t0, one("f1"), rows...))
 	in := input(t0, one("f1", "f2"), rows...)
 	if ops := m.Plan(in); len(ops) != 0 {
-		t.Fatal("rows of a port that was not read must not be guessed")
+		t.Fatal("the Mirror planned writes for a port whose rows it has not read")
 	}
 	if m.Known("f2") {
-		t.Fatal("f2 was never loaded")
+		t.Fatal("f2 counts as known although its rows were never loaded")
 	}
 	m.Load([]string{"f2"}, nil)
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 3})
@@ -394,7 +394,7 @@ func TestMirrorFollowerWithoutPortBindingWaits(t *testing.T) {
 	in.Datapath = func(p string) string { return dp[p] }
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1})
 	if n := m.GroupTotals(in)["src"].Lacking; n != 1 {
-		t.Errorf("%d copies are lacking", n)
+		t.Errorf("%d copies are missing, want 1", n)
 	}
 	dp["f2"] = "d2"
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1})
@@ -404,17 +404,17 @@ func TestMirrorRecreatedRouterIsRefilled(t *testing.T) {
 	m, f := fresh("f1")
 	in := input(t0, one("f1"), src("10.0.0.1", macA, t0), src("10.0.0.2", macA, t0))
 	settle(t, m, f, in)
-	clear(f.rows) // northd removes a datapath's rows with it
+	clear(f.rows) // northd deletes a datapath's rows together with the datapath
 	in.Datapath = func(string) string { return "new" }
 	want(t, settle(t, m, f, in), map[Kind]int{Change: 2, Insert: 2})
 	if r, _ := f.get("f1", "10.0.0.2"); r.Datapath != "new" {
-		t.Errorf("%+v", r)
+		t.Errorf("the row is %+v, want the new datapath", r)
 	}
-	// and when the old rows outlive it, they move
+	// If the old rows still exist when the datapath changes, the Mirror moves them to the new datapath.
 	in.Datapath = func(string) string { return "newer" }
 	want(t, settle(t, m, f, in), map[Kind]int{Change: 2})
 	if len(f.rows) != 2 {
-		t.Errorf("%d rows", len(f.rows))
+		t.Errorf("got %d rows, want 2", len(f.rows))
 	}
 }
 
@@ -425,16 +425,20 @@ func TestMirrorCooldown(t *testing.T) {
 	want(t, settle(t, m, f, input(at(149), one("f1"), src("10.0.0.1", macA, at(140)))), nil)
 	want(t, settle(t, m, f, input(at(150), one("f1"), src("10.0.0.1", macA, at(140)))), map[Kind]int{Refresh: 1})
 	want(t, settle(t, m, f, input(at(289), one("f1"), src("10.0.0.1", macA, at(288)))), nil)
-	// a change bypasses it
+	// A new MAC is copied at once, even during the cooldown.
 	want(t, settle(t, m, f, input(at(289), one("f1"), src("10.0.0.1", macB, at(289)))), map[Kind]int{Change: 1})
-	// a source that was not seen again refreshes nothing: the follower's row may age
+	// While the source router's timestamp stays the same, the copy is not refreshed and may expire.
 	want(t, settle(t, m, f, input(at(900), one("f1"), src("10.0.0.1", macB, at(289)))), nil)
 }
 
-// With the source refreshed now and then, and a sweep every 10 s, no follower's row ever gets as
-// old as the threshold.
+// If OVN refreshes the source router's row regularly and picot sweeps every 10 s, no copy ever reaches the age
+// threshold at which it would expire.
 func TestMirrorCooldownNeverReachesExpiry(t *testing.T) {
-	const threshold, sweep, cooldown = 300, 10, 150
+	const (
+		threshold = 300
+		sweep     = 10
+		cooldown  = 150
+	)
 	for _, every := range []int{1, 7, 60, 149, 151, 225} {
 		m, f := fresh("f1")
 		refreshes := 0
@@ -446,7 +450,8 @@ func TestMirrorCooldownNeverReachesExpiry(t *testing.T) {
 				t.Fatalf("source every %d s: the row is %d ms old at %d s", every, now.UnixMilli()-r.Timestamp, s)
 			}
 		}
-		// A copied timestamp can already be old, but two refreshes always advance it by a cooldown.
+		// A copied timestamp may already be old, so one refresh may advance it only a little. Two refreshes always
+		// advance it by at least the cooldown.
 		if refreshes > 2*7200/(cooldown-sweep) {
 			t.Errorf("source every %d s: %d refreshes in two hours", every, refreshes)
 		}
@@ -459,7 +464,7 @@ func TestMirrorRefusedRowBacksOffAndOthersGo(t *testing.T) {
 	in := input(t0, one("f1", "f2", "f3"), src("10.0.0.1", macA, t0))
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 3})
 	if len(f.rows) != 2 {
-		t.Fatal("the others must have their rows")
+		t.Fatal("one refused row kept the other followers from getting theirs")
 	}
 	tries := []int{}
 	for s := 1; s <= 300; s++ {
@@ -470,13 +475,13 @@ func TestMirrorRefusedRowBacksOffAndOthersGo(t *testing.T) {
 		}
 	}
 	if len(tries) < 5 || len(tries) > 10 || tries[1]-tries[0] >= tries[4]-tries[3] {
-		t.Fatalf("tried at %v", tries)
+		t.Fatalf("retried at the seconds %v, want 5 to 10 retries with growing intervals", tries)
 	}
 	f.refuse = nil
 	in.Now = t0.Add(400 * time.Second)
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1})
 	if m.Totals().Retrying != 0 {
-		t.Error("still retrying")
+		t.Error("the row still counts as retrying after it was written")
 	}
 }
 
@@ -485,7 +490,7 @@ func TestMirrorRefusedInsertFindsTheRowAfterReading(t *testing.T) {
 	f.refuse["f1 10.0.0.1"] = true
 	in := input(t0, one("f1"), src("10.0.0.1", macA, t0))
 	settle(t, m, f, in)
-	// the router had learned it by itself meanwhile
+	// Meanwhile the router has learned the address itself.
 	f.refuse = nil
 	f.rows["own"] = Row{"own", "f1", "10.0.0.1", macB, "dp-f1", 7}
 	m.Load([]string{"f1"}, []Row{f.rows["own"]})
@@ -500,7 +505,7 @@ func TestMirrorGroupsNeverMix(t *testing.T) {
 	a, _ := f.get("f1", "10.0.0.1")
 	b, _ := f.get("g1", "10.0.0.1")
 	if _, leaked := f.get("f1", "10.0.0.2"); a.MAC != macA || b.MAC != macB || leaked {
-		t.Errorf("%+v %+v leaked %v", a, b, leaked)
+		t.Errorf("each follower must have only the rows of its own source: got %+v and %+v, row of the other group: %v", a, b, leaked)
 	}
 }
 
@@ -508,17 +513,17 @@ func TestMirrorRedesignation(t *testing.T) {
 	m, f := fresh("u2", "u3")
 	f.rows["x"] = Row{"x", "u1", "10.0.0.1", macA, "dp-u1", 1}
 	settle(t, m, f, input(t0, []Group{{Source: "u1", Followers: []string{"u2", "u3"}}}, Row{"x", "u1", "10.0.0.1", macA, "d", 1}))
-	// u3 is the source now and has what it was given; u1 follows
+	// u3 becomes the source router and keeps the copy that it has. u1 becomes a follower.
 	m.Retain(map[string]bool{"u1": true, "u2": true})
 	m.Load([]string{"u1"}, []Row{{"x", "u1", "10.0.0.1", macA, "dp-u1", 1}})
 	r, _ := f.get("u3", "10.0.0.1")
 	in := input(t0.Add(time.Second), []Group{{Source: "u3", Followers: []string{"u1", "u2"}}}, r, Row{"z", "u3", "10.0.0.9", macB, "dp-u3", t0.UnixMilli()})
 	got := settle(t, m, f, in)
 	if got[Insert] != 2 {
-		t.Errorf("%v: the new source's row goes to the rest", got)
+		t.Errorf("got the operations %v, want 2 inserts of the new source's row", got)
 	}
 	if m.Known("u3") {
-		t.Error("the source is not a follower")
+		t.Error("the new source still counts as a follower")
 	}
 }
 
@@ -557,12 +562,12 @@ func BenchmarkPlanUnchanged(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if len(m.Plan(in)) != 0 {
-			b.Fatal("not settled")
+			b.Fatal("the plan is not empty")
 		}
 	}
 }
 
-// No matter what the rows of the database hold, the mirror comes to rest and writes only valid rows.
+// Whatever the source router's rows contain, the Mirror writes only valid rows and its plan becomes empty.
 func FuzzRows(f *testing.F) {
 	f.Add("10.0.0.1", macA, "fd00::1", macB, t0.UnixMilli())
 	f.Add("fd00:0::1", macA, "FD00::1", "02:00:00:00:00:0B", int64(-1))
@@ -574,7 +579,7 @@ func FuzzRows(f *testing.F) {
 		for _, r := range db.rows {
 			ip, err := netip.ParseAddr(r.IP)
 			if mac, _ := net.ParseMAC(r.MAC); err != nil || ip.Zone() != "" || len(mac) != 6 || seen[ip] {
-				t.Errorf("wrote %+v", db.rows)
+				t.Errorf("the Mirror wrote an invalid or duplicate row: %+v", db.rows)
 			}
 			seen[ip] = true
 		}
@@ -612,7 +617,8 @@ func TestCheckAndTotalsFollowTheRow(t *testing.T) {
 	}
 }
 
-// A refused row waits for its next try, unless its port was forgotten meanwhile.
+// The Mirror waits before it retries a row that the database refused. If it has forgotten the port meanwhile, it
+// retries at once.
 func TestForgottenPortStartsAnew(t *testing.T) {
 	for name, forget := range map[string]func(*Mirror){"reset": (*Mirror).Reset, "gone": func(m *Mirror) { m.Retain(nil) }, "kept": func(m *Mirror) { m.Retain(map[string]bool{"f": true}) }} {
 		m := New(time.Minute)

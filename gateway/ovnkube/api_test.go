@@ -23,7 +23,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Nodes come and go as a real API server says; a kind it does not serve is known to be empty.
+// WatchAPI reports the Nodes that are created and deleted on a real API server. It treats a kind that the server does
+// not have as an empty list.
 func TestGatewayFollowsTheNodesOfTheAPI(t *testing.T) {
 	server := apitest.Start(t, apitest.Options{})
 	config, err := client.Config(server.Kubeconfig)
@@ -36,7 +37,7 @@ func TestGatewayFollowsTheNodesOfTheAPI(t *testing.T) {
 	}
 	var mu sync.Mutex
 	var last gateway.Inputs
-	why := "nothing said yet"
+	why := "no update yet"
 	report := func(u Update) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -84,8 +85,8 @@ func TestGatewayFollowsTheNodesOfTheAPI(t *testing.T) {
 	has("a node leaves", "[] []")
 }
 
-// A network counts as being deleted from the first moment, while its finalizers keep it: its static
-// bindings must go before its routers do.
+// A network counts as being deleted as soon as it has a deletion timestamp, while finalizers still keep the object.
+// picot must remove the network's static bindings before its routers are deleted.
 func TestGatewayLearnsOfDeletedNetworks(t *testing.T) {
 	server := apitest.Start(t, apitest.Options{Bare: true})
 	config, err := client.Config(server.Kubeconfig)
@@ -150,7 +151,8 @@ func networks(api dynamic.Interface, resource string) dynamic.ResourceInterface 
 	return all.Namespace("default")
 }
 
-// BenchmarkHeartbeat is one more status of a node that changes nothing for the gateway, with 500 nodes.
+// BenchmarkHeartbeat measures one status update of a Node that changes nothing for the gateway, in a cluster of 500
+// nodes.
 func BenchmarkHeartbeat(b *testing.B) {
 	config := gateway.DefaultConfig()
 	config.Node = "node0"

@@ -38,7 +38,8 @@ func readDir(t *testing.T, r *dirReader, text string) Update {
 	return r.read()
 }
 
-// Other kinds, and the other fields of a Node, are skipped.
+// The reader of a manifest directory returns Nodes and UplinkStates. It skips other kinds, and the fields that picot
+// does not need.
 func TestDirectoryIsRead(t *testing.T) {
 	list := "apiVersion: v1\nkind: List\nitems:\n- " + strings.ReplaceAll(strings.ReplaceAll(foreign, "\n", "\n  "), "  ---\n  ", "- ")
 	for name, text := range map[string]string{"documents": foreign + "---\n---\napiVersion: picot.dev/v1alpha1\nkind: Network\n", "list": list} {
@@ -49,14 +50,14 @@ func TestDirectoryIsRead(t *testing.T) {
 			t.Errorf("%s: got %s", name, got)
 		}
 		if u := readDir(t, r, ""); len(u.Nodes)+len(u.Uplinks) > 0 {
-			t.Errorf("%s: removed objects stay: %+v", name, u)
+			t.Errorf("%s: objects remain after they were removed from the file: %+v", name, u)
 		}
 	}
 }
 
 func TestMissingDirectoryRemovesNothing(t *testing.T) {
 	if u := (&dirReader{dir: filepath.Join(t.TempDir(), "missing")}).read(); u.Synced || u.Findings.Ready() {
-		t.Errorf("before the first read: %+v", u)
+		t.Errorf("directory missing from the start: got %+v, want not synced and not ready", u)
 	}
 	r := &dirReader{dir: t.TempDir()}
 	readDir(t, r, foreign)
@@ -64,7 +65,7 @@ func TestMissingDirectoryRemovesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if u := r.read(); !u.Synced || len(u.Nodes) != 1 || len(u.Findings) != 1 {
-		t.Errorf("after the first read: %+v", u)
+		t.Errorf("directory removed later: got %+v, want the last node and one finding", u)
 	}
 }
 

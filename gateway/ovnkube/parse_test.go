@@ -15,10 +15,10 @@ func TestParseNode(t *testing.T) {
 		"spec":{"podCIDR":"10.1.0.0/24"},"status":{"addresses":[{"type":"Hostname","address":"node2"},
 		{"type":"InternalIP","address":"172.18.0.3"},{"type":"InternalIP","address":"fd00:18::3"}],"images":[{"names":["a"]}]}}`))
 	if err != nil || n.Name != "node2" || fmt.Sprint(n.InternalIPs) != "[172.18.0.3 fd00:18::3]" || n.L3Gateway == "" {
-		t.Fatalf("%+v %v", n, err)
+		t.Fatalf("wrong node or error: %+v %v", n, err)
 	}
 	if _, err := parseCheckedNode([]byte(`{"metadata":{"name":"node2","annotations":{"k8s.ovn.org/l3-gateway-config":"{"}}}`)); err == nil {
-		t.Error("a malformed annotation was taken")
+		t.Error("a malformed annotation was accepted")
 	}
 }
 
@@ -29,7 +29,7 @@ func TestParseUplink(t *testing.T) {
 		t.Fatal(got, err)
 	}
 	if _, err := ParseUplink([]byte(`{"spec":{"uplinkName":"fast","nodeName":"node2"}}`)); err != nil {
-		t.Errorf("a state without a status yet: %v", err)
+		t.Errorf("an UplinkState without a status was rejected: %v", err)
 	}
 }
 
@@ -66,10 +66,10 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"spec":{"uplinkName":"a","nodeName":"b"},"status":{"ipAddresses":["::/0"]}}`))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if n, err := parseCheckedNode(raw); err == nil && n.Name == "" {
-			t.Error("a node without a name")
+			t.Error("a Node without a name was accepted")
 		}
 		if u, err := ParseUplink(raw); err == nil && (u.Name == "" || u.Node == "") {
-			t.Error("an uplink of no one")
+			t.Error("an UplinkState without an uplink name or a node name was accepted")
 		}
 	})
 }

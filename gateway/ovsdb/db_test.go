@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// run runs a DB for the time of a test.
+// run starts a DB that runs until the test ends.
 func run(t *testing.T, o Options, tables ...Table) *DB {
 	t.Helper()
 	d := New(o, tables...)
@@ -72,18 +72,17 @@ func TestSessionWatchesWritesAndCounts(t *testing.T) {
 	testnet.Until(t, "row in the cache", func() bool { return len(Rows[StaticMACBinding](s, TableStaticMACBinding)) == 1 })
 	testnet.Until(t, "kick", func() bool { return kicks.Load() > before })
 	if _, err := s.Transact(t.Context(), insertStatic(1)); !errors.Is(err, ErrRejected) {
-		t.Fatalf("a duplicate is rejected, got %v", err)
+		t.Fatalf("duplicate row: got %v, want ErrRejected", err)
 	}
 	if s.Err() != nil {
 		t.Fatal("a rejected transaction must not end the session:", s.Err())
 	}
 	if st := d.Stats(); st.Transactions.Load() != 2 || st.Rejected.Load() != 1 {
-		t.Fatalf("transactions %d rejected %d", st.Transactions.Load(), st.Rejected.Load())
+		t.Fatalf("got %d transactions and %d rejected ones, want 2 and 1", st.Transactions.Load(), st.Rejected.Load())
 	}
 }
 
-// After an outage the next session holds what the database holds, without a trace of rows that
-// went meanwhile.
+// After an outage, the new session's cache does not contain rows that were deleted in the meantime.
 func TestReconnectForgetsRowsDeletedMeanwhile(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote())}, Table{Name: TableStaticMACBinding})
@@ -94,7 +93,7 @@ func TestReconnectForgetsRowsDeletedMeanwhile(t *testing.T) {
 	srv.Kill()
 	testnet.Until(t, "the session ends with its server", func() bool { return d.Session() == nil })
 	if _, err := first.Transact(t.Context(), insertStatic(3)); !errors.Is(err, ErrGone) {
-		t.Fatalf("a dead session must report it at once, got %v", err)
+		t.Fatalf("transaction on a closed session: got %v, want ErrGone", err)
 	}
 	testnet.Until(t, "the error names the database and the remote", func() bool {
 		err := d.Err()
@@ -110,7 +109,7 @@ func TestReconnectForgetsRowsDeletedMeanwhile(t *testing.T) {
 	}
 	second := session(t, d)
 	if second.ID <= first.ID {
-		t.Fatalf("session %d after %d", second.ID, first.ID)
+		t.Fatalf("the new session has the ID %d, want more than %d", second.ID, first.ID)
 	}
 	testnet.Until(t, "one row left", func() bool { return len(Rows[StaticMACBinding](second, TableStaticMACBinding)) == 1 })
 	if d.Err() != nil {
@@ -118,7 +117,7 @@ func TestReconnectForgetsRowsDeletedMeanwhile(t *testing.T) {
 	}
 }
 
-// libovsdb drops events past 65,536; the cache does not lose rows.
+// libovsdb drops events when more than 65,536 are queued. The cache must still have all rows.
 func TestMoreRowsThanTheEventBuffer(t *testing.T) {
 	const rows = 66_000
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
@@ -141,7 +140,7 @@ func TestMoreRowsThanTheEventBuffer(t *testing.T) {
 	}
 }
 
-// One bad row costs a few transactions and no other row.
+// If the server refuses one row of a batch, Batch still writes all other rows, with only a few more transactions.
 func TestBatchSavesAllButTheBadRow(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote())}, Table{Name: TableStaticMACBinding})
@@ -162,11 +161,11 @@ func TestBatchSavesAllButTheBadRow(t *testing.T) {
 	for i, o := range out {
 		switch {
 		case i == 37 && (o.Err == nil || o.Done), i == 50 && (o.Done || o.Err != nil), i != 37 && i != 50 && !o.Done:
-			t.Errorf("row %d: %+v", i, o)
+			t.Errorf("row %d has the wrong outcome %+v", i, o)
 		}
 	}
 	if asked < 2 {
-		t.Error("a refused row must be built again")
+		t.Error("Batch did not build the operation of the refused row again")
 	}
 	if n := d.Stats().Transactions.Load(); n > 20 {
 		t.Errorf("%d transactions for one bad row in 100", n)
@@ -174,7 +173,7 @@ func TestBatchSavesAllButTheBadRow(t *testing.T) {
 	testnet.Until(t, "99 rows", func() bool { return len(Rows[StaticMACBinding](s, TableStaticMACBinding)) == 99 })
 }
 
-// A server that accepts and then says nothing ends the session within the deadline.
+// If the server accepts the connection but stops answering, the session ends when the transaction's deadline passes.
 func TestHungServerMissesTheDeadline(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote()), TransactTimeout: 200 * time.Millisecond, ProbeInterval: time.Hour}, Table{Name: TableNBGlobal})
@@ -199,7 +198,8 @@ func TestProbeFindsHungServer(t *testing.T) {
 	session(t, d)
 }
 
-// A server that is busy for many probe intervals keeps its session: a new one would read all rows again.
+// A session survives a server that is busy for many probe intervals, because a new session would have to read all rows
+// again.
 func TestBusyServerKeepsItsSession(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote()), ProbeInterval: 20 * time.Millisecond}, Table{Name: TableNBGlobal})
@@ -242,7 +242,7 @@ func TestConditionalWatchSeesOnlySourcePorts(t *testing.T) {
 	old := d.Session()
 	d.Watch([]Table{{Name: TableMACBinding, Where: where("c")}, {Name: TablePortBinding}})
 	if d.Session() == old {
-		t.Error("the session that watches other rows is still given")
+		t.Error("Session still returns the old session after Watch changed the conditions")
 	}
 	<-s.Done()
 	next := session(t, d)
@@ -253,11 +253,11 @@ func TestConditionalWatchSeesOnlySourcePorts(t *testing.T) {
 	d.Watch([]Table{{Name: TableMACBinding, Where: where("c")}, {Name: TablePortBinding}})
 	time.Sleep(20 * time.Millisecond)
 	if next.Err() != nil {
-		t.Fatal("the same watch must not end the session")
+		t.Fatal("Watch with unchanged conditions ended the session")
 	}
 }
 
-// The first endpoint that serves is taken; when it dies, the next.
+// The DB connects to the first server in the list that answers. When that server dies, it connects to the next.
 func TestSeveralEndpoints(t *testing.T) {
 	a := ovsdbtest.Start(t, ovsdbtest.NB)
 	b := ovsdbtest.Start(t, ovsdbtest.NB)
@@ -289,7 +289,7 @@ func freePort(t *testing.T) int {
 	return l.Addr().(*net.TCPAddr).Port
 }
 
-// What is wrong with a database is said with its name, no matter what it is.
+// Every connection error names the database and the cause.
 func TestClearErrors(t *testing.T) {
 	nb := ovsdbtest.Start(t, ovsdbtest.NB)
 	old := ovsdbtest.Start(t, schemaWithout(t, ovsdbtest.SB, "MAC_Binding", "timestamp"))
@@ -332,12 +332,12 @@ func TestParseRemote(t *testing.T) {
 		}
 	}
 	if _, err := ParseRemote("ssl:a:1", Files{}); err == nil {
-		t.Error("ssl without files")
+		t.Error("an ssl remote without certificate files was accepted")
 	}
 }
 
-// A session that is stopped while the first rows arrive ends, and shares nothing with the reader
-// that is still filling them in (the race detector's part).
+// A session that is cancelled while its first rows arrive must end. The race detector checks that it shares no data
+// with the goroutine that still reads the rows.
 func TestCancelWhileTheRowsArrive(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	s := session(t, run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote())}, Table{Name: TableStaticMACBinding}))
@@ -356,12 +356,12 @@ func TestCancelWhileTheRowsArrive(t *testing.T) {
 			defer close(done)
 			d.Run(ctx)
 		}()
-		time.Sleep(time.Duration(i) * time.Millisecond) // a spread over the start, not a wait for anything
+		time.Sleep(time.Duration(i) * time.Millisecond) // cancel at a different point of the start in each round
 		cancel()
 		select {
 		case <-done:
 		case <-time.After(testnet.Patience):
-			t.Fatalf("cancelled after %d ms: does not stop", i)
+			t.Fatalf("Run did not return when it was cancelled after %d ms", i)
 		}
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// Servers and clients hash a row by the first 32 bits of its UUID: these must differ.
+// picot recognises its own rows by their UUID. The first 32 bits of these UUIDs must vary, because OVSDB servers and
+// clients use them as the row's hash.
 func TestOurRowsAreKnownByTheirUUID(t *testing.T) {
 	form := regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 	first := map[string]bool{}
@@ -24,7 +25,7 @@ func TestOurRowsAreKnownByTheirUUID(t *testing.T) {
 	}
 	for _, id := range []string{"", "picot", "1a571c31-6465-484c-8dcf-1aa4df84808f", "7069636f-7401-484c-8dcf-1aa4df84808f"} {
 		if Owned(id) {
-			t.Errorf("%q is not ours", id)
+			t.Errorf("%q counts as a UUID of picot, but is not one", id)
 		}
 	}
 }

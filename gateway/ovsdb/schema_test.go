@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/gateway/ovsdb/ovsdbtest"
 )
 
-// The hand-kept models fit the real schemas: every table and column exists with that
-// type, and every column of an index is in the model (libovsdb needs them).
+// The hand-written models match the real database schemas: every table and column exists with the same type. Each
+// model also has all columns of the table's indexes, because libovsdb needs them.
 func TestModelsFitTheSchemas(t *testing.T) {
 	for database, file := range map[string]string{OpenVSwitch: ovsdbtest.OVS, Northbound: ovsdbtest.NB, Southbound: ovsdbtest.SB} {
 		t.Run(database, func(t *testing.T) {
@@ -55,7 +55,7 @@ func TestModelsFitTheSchemas(t *testing.T) {
 	}
 }
 
-// A clone shares nothing with its row, so a cached row is never changed by its reader.
+// A clone of a row shares no map, slice or pointer with the row, so a reader cannot change the cache.
 func TestClonesShareNothing(t *testing.T) {
 	n := 7
 	mac := "02:00:00:00:00:01"
@@ -80,7 +80,7 @@ func TestClonesShareNothing(t *testing.T) {
 					t.Errorf("%T.%s is shared", row, v.Type().Field(i).Name)
 				}
 			case reflect.String:
-				// every string field matters to Equal
+				// Equal must notice a change of any string field other than Type.
 				old := w.Field(i).String()
 				w.Field(i).SetString(old + "x")
 				if model.Equal(row, c) && v.Type().Field(i).Name != "Type" {

@@ -42,7 +42,8 @@ func newAuthority(t *testing.T, dir, name string) authority {
 	return authority{cert, key, writePEM(t, filepath.Join(dir, name+".pem"), "CERTIFICATE", der)}
 }
 
-// issue makes a certificate without any host name, as ovs-pki does.
+// issue creates a certificate without a subject alternative name, as ovs-pki does, and returns the paths of the
+// certificate and its key.
 func (a authority) issue(t *testing.T, dir, name string) (cert, key string) {
 	t.Helper()
 	k, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -79,10 +80,10 @@ func TestSSLRemoteAndRefusedCertificates(t *testing.T) {
 		want  error
 	}{
 		{"accepted", Files{CA: good.file, Certificate: clientCert, Key: clientKey}, nil},
-		{"we refuse the server", Files{CA: bad.file, Certificate: clientCert, Key: clientKey}, ErrCertificate},
-		{"the server refuses us", Files{CA: good.file, Certificate: otherCert, Key: otherKey}, ErrCertificate},
-		{"another name", Files{CA: good.file, Certificate: clientCert, Key: clientKey, ServerName: "elsewhere"}, ErrCertificate},
-		{"no file", Files{CA: dir + "/none", Certificate: clientCert, Key: clientKey}, os.ErrNotExist},
+		{"the client refuses the server", Files{CA: bad.file, Certificate: clientCert, Key: clientKey}, ErrCertificate},
+		{"the server refuses the client", Files{CA: good.file, Certificate: otherCert, Key: otherKey}, ErrCertificate},
+		{"wrong server name", Files{CA: good.file, Certificate: clientCert, Key: clientKey, ServerName: "elsewhere"}, ErrCertificate},
+		{"missing CA file", Files{CA: dir + "/none", Certificate: clientCert, Key: clientKey}, os.ErrNotExist},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r, err := ParseRemote(fmt.Sprintf("ssl:127.0.0.1:%d", port), c.files)
@@ -103,7 +104,7 @@ func TestSSLRemoteAndRefusedCertificates(t *testing.T) {
 	}
 }
 
-// schemaWithout writes a schema that lacks one column.
+// schemaWithout writes a copy of a schema without one column, and returns its path.
 func schemaWithout(t *testing.T, file, table, column string) string {
 	t.Helper()
 	var s map[string]any

@@ -36,7 +36,11 @@ type Uplink struct {
 
 // Equal reports whether all fields of the two uplinks are equal.
 func (u Uplink) Equal(o Uplink) bool {
-	return u.Name == o.Name && u.Node == o.Node && u.Bridge == o.Bridge && u.MAC == o.MAC && slices.Equal(u.Addresses, o.Addresses)
+	return u.Name == o.Name &&
+		u.Node == o.Node &&
+		u.Bridge == o.Bridge &&
+		u.MAC == o.MAC &&
+		slices.Equal(u.Addresses, o.Addresses)
 }
 
 // Address is an IP address of another node, with that node's MAC address.

@@ -109,7 +109,7 @@ func Plan(in Input) []Op {
 	return slices.Concat(gone, deletes, updates, inserts)
 }
 
-// The type "wanted" holds the Static_MAC_Binding rows that one router port should have. Most ports need the
+// wanted holds the Static_MAC_Binding rows that one router port should have. Most ports need the
 // same rows, so Plan computes them once and reuses them for the following ports where possible.
 type wanted struct {
 	valid     bool
@@ -134,11 +134,13 @@ func (w *wanted) update(in Input, p Port) {
 			}
 		}
 	}
-	same := w.valid && len(addresses) == len(w.addresses) && (len(addresses) == 0 || &addresses[0] == &w.addresses[0]) && slices.Equal(networks, w.networks)
+	sameSlice := len(addresses) == len(w.addresses) && (len(addresses) == 0 || &addresses[0] == &w.addresses[0])
+	same := w.valid && sameSlice && slices.Equal(networks, w.networks)
 	if !same {
 		*w = wanted{valid: true, addresses: addresses, networks: networks, byText: make(map[string]int, len(addresses))}
 		for _, a := range addresses {
-			if (a.IP.Is4() && !in.IPv4) || (a.IP.Is6() && !in.IPv6) || !onLink(networks, a.IP) {
+			familyDisabled := (a.IP.Is4() && !in.IPv4) || (a.IP.Is6() && !in.IPv6)
+			if familyDisabled || !onLink(networks, a.IP) {
 				continue
 			}
 			mac, err := packet.ParseMAC(a.MAC)

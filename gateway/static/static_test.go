@@ -28,7 +28,7 @@ func in(rows []Row, ports ...Port) Input {
 	return Input{Ports: ports, Rows: rows, IPv4: true, IPv6: true}
 }
 
-// apply gives the table after ops.
+// apply returns the rows that result from executing ops.
 func apply(rows []Row, ops []Op) []Row {
 	rows = slices.Clone(rows)
 	for i, op := range ops {
@@ -77,7 +77,7 @@ func TestStaticNodeIPsOnEveryFollowerWithOverride(t *testing.T) {
 	rows := apply(nil, ops)
 	for _, r := range rows {
 		if !r.Override || r.MAC != macA {
-			t.Errorf("%+v", r)
+			t.Errorf("got %+v, want override_dynamic_mac and the node's MAC", r)
 		}
 	}
 	wantKinds(t, Plan(in(rows, follower("f1", two...), follower("f2", two...))), 0, 0, 0)
@@ -96,7 +96,7 @@ func TestStaticMACOrIPChange(t *testing.T) {
 	ops = Plan(in(rows, follower("f1", Address{addr("172.18.0.9"), macB}, Address{two[1].IP, macB})))
 	wantKinds(t, ops, 1, 0, 1)
 	if ops[0].Kind != Delete {
-		t.Error("deletes come first")
+		t.Error("the first operation is not the delete")
 	}
 }
 
@@ -157,7 +157,7 @@ func TestStaticGoneRouterLosesItsRowsFirst(t *testing.T) {
 	ops := Plan(in(rows, follower("f1"), Port{Name: "gone", Role: Gone}))
 	wantKinds(t, ops, 3, 0, 0)
 	if ops[0].Port != "gone" || ops[1].Port != "gone" {
-		t.Error("the rows that wedge northd go first:", ops)
+		t.Error("the rows of the deleted router block northd, so they must be deleted first; got", ops)
 	}
 }
 
@@ -186,17 +186,17 @@ func TestStaticAnnotationMissingOrMalformedKeepsLastGoodState(t *testing.T) {
 		n2.L3Gateway = bad
 		errs := b.SetNodes([]Node{good[0], n2})
 		if (len(errs) == 1) != (bad != "") || (bad != "" && !errors.Is(errs[0], ErrAnnotation)) {
-			t.Errorf("%q: %v", bad, errs)
+			t.Errorf("annotation %q: unexpected errors %v", bad, errs)
 		}
 		if got := first(b.Others()); !slices.Equal(got, want) {
-			t.Errorf("%q: %v", bad, got)
+			t.Errorf("annotation %q: got %v, want the last valid addresses", bad, got)
 		}
 	}
 	b.SetNodes(good[:1])
 	if got := first(b.Others()); len(got) != 0 {
-		t.Error("a deleted node is forgotten:", got)
+		t.Error("the addresses of a deleted node remain:", got)
 	}
-	// and does not come back with its old annotation
+	// If a node of that name is created again, the cache must not reuse the old annotation.
 	b.SetNodes([]Node{good[0], {Name: "n2", InternalIPs: good[1].InternalIPs}})
 	if got := first(b.Others()); len(got) != 0 {
 		t.Error(got)
@@ -223,7 +223,7 @@ func TestAnnotationGivesMACAndVLAN(t *testing.T) {
 
 func TestStaticNeverTheLocalNodesOwnAddresses(t *testing.T) {
 	b := NewNodeCache("n1")
-	twin := node("n2", macA, "172.18.0.2") // claims ours
+	twin := node("n2", macA, "172.18.0.2") // n2 claims this node's address
 	b.SetNodes([]Node{node("n1", macB, "172.18.0.2"), twin})
 	if got := first(b.Others()); len(got) != 0 {
 		t.Error(got)
@@ -273,7 +273,7 @@ func BenchmarkPlanUnchanged250k(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if len(Plan(in(rows, ports...))) != 0 {
-			b.Fatal("not settled")
+			b.Fatal("the plan is not empty")
 		}
 	}
 }

@@ -78,7 +78,7 @@ func TestRequestsAreUnicastFirstAndBackOff(t *testing.T) {
 	}
 	v.Learn(nil)
 	if got := v.Requests(now, 0, 9, map[netip.Addr]bool{two[0].IP: true}); !slices.Equal(got, two[1:]) {
-		t.Errorf("after the binding has expired: %v", got)
+		t.Errorf("after the binding has expired: got the requests %v, want one unicast request", got)
 	}
 }
 
@@ -91,6 +91,6 @@ func TestLearnedAddressIsAskedByUnicastTwicePerAge(t *testing.T) {
 		sent = append(sent, v.Requests(time.Unix(int64(i), 0), 300*time.Second, 9, nil)...)
 	}
 	if !slices.Equal(sent, slices.Repeat([]Address{{two[0].IP, macB}}, 4)) {
-		t.Errorf("in ten minutes: %v", sent)
+		t.Errorf("got the requests %v in ten minutes, want 4 to the learned MAC", sent)
 	}
 }

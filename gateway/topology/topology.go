@@ -255,7 +255,7 @@ func isDefault(in Input, br Bridge, members []Member) bool {
 	return slices.ContainsFunc(members, func(m Member) bool { return m.Network == "" && m.Port != "" })
 }
 
-// The function source chooses the router that receives a bridge's external ARP and NDP. It returns the
+// source chooses the router that receives a bridge's external ARP and NDP. It returns the
 // router's index in members, or -1 if no router qualifies.
 //
 // On the default network's bridge, it chooses the default network's router. On any other bridge it keeps the
@@ -294,7 +294,8 @@ func uplinks(br Bridge, host string) ([]Ingress, string) {
 		if br.Uplink != "" && p.Name == br.Uplink {
 			return devices(p), ""
 		}
-		if p.Name == br.Name || p.Name == host || len(p.Interfaces) == 0 || p.Localnet != "" ||
+		leadsToHost := p.Name == br.Name || p.Name == host
+		if leadsToHost || len(p.Interfaces) == 0 || p.Localnet != "" ||
 			slices.ContainsFunc(p.Interfaces, func(i Interface) bool { return virtual[i.Type] }) {
 			continue
 		}

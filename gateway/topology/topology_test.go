@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-const node = "node_a" // holds the separator
+const node = "node_a" // the underscore is also the separator in OVN's port names
 
 func patch(bridge, network string, no int) Port {
 	lsp := LocalnetPort(bridge, network, node)
@@ -70,22 +70,24 @@ func names(ms []Member) (out []string) {
 func TestDefaultNetworkIsTheSourceOnItsBridge(t *testing.T) {
 	s := compute([]Bridge{brEx(patch("br-ex", "a-net/x", 3), patch("br-ex", "", 2), patch("br-ex", "net_b", 4))}, router("a-net/x"), router(""), router("net_b"))
 	g := group(t, s, "br-ex")
-	if !g.Default || g.Source == nil || g.Source.Network != "" || g.Source.OFPort != 2 || !slices.Equal(names(g.Followers), []string{"a-net/x", "net_b"}) {
-		t.Fatalf("%+v", g)
+	rightSource := g.Source != nil && g.Source.Network == "" && g.Source.OFPort == 2
+	if !g.Default || !rightSource || !slices.Equal(names(g.Followers), []string{"a-net/x", "net_b"}) {
+		t.Fatalf("unexpected group: %+v", g)
 	}
 	if g.Followers[0].Port != "rtoe-GR_a.net.x_node_a" || g.Followers[0].Patch != "patch-br-ex_a.net.x_node_a-to-br-int" {
-		t.Errorf("names: %+v", g.Followers[0])
+		t.Errorf("the follower has the wrong port names: %+v", g.Followers[0])
 	}
 	if len(g.Uplinks) != 1 || g.Uplinks[0] != (Ingress{"eth0", 1}) {
-		t.Errorf("%+v", g.Uplinks)
+		t.Errorf("want the uplink eth0, got %+v", g.Uplinks)
 	}
 }
 
-// Patch ports may appear in any order at start: no user network is ever the source on br-ex.
+// Patch ports may appear in any order. On br-ex only the default network's router may be the source, so the bridge has
+// no source until that router's port exists.
 func TestDefaultBridgeWaitsForTheDefaultNetwork(t *testing.T) {
 	s := compute([]Bridge{brEx(patch("br-ex", "blue", 3))}, router("blue"), router(""))
 	if g := group(t, s, "br-ex"); g.Source != nil || len(g.Followers) != 1 || !g.Default {
-		t.Fatalf("%+v", g)
+		t.Fatalf("want no source and one follower, got %+v", g)
 	}
 	if len(s.Findings) != 1 {
 		t.Error(s.Findings)
@@ -114,28 +116,28 @@ func TestUplinkBridgeDesignatesTheFirstAndKeepsIt(t *testing.T) {
 	}
 	in.Bridges[0].Ports = append(in.Bridges[0].Ports, patch("br-up1", "u1", 7))
 	if got := src(); got != "u2" {
-		t.Fatal("a designated source stays:", got)
+		t.Fatal("the source must not change when a network is added; got", got)
 	}
 	in.Bridges[0] = upBridge(patch("br-up1", "u1", 7), patch("br-up1", "u2", 0), patch("br-up1", "u3", 6))
 	if got := src(); got != "u2" {
-		t.Fatal("a port being numbered again is still there:", got)
+		t.Fatal("the source must not change while its port waits for a number; got", got)
 	}
 	in.Bridges[0] = upBridge(patch("br-up1", "u1", 7), patch("br-up1", "u2", -1), patch("br-up1", "u3", 6))
 	if got := src(); got != "u1" {
-		t.Fatal("a port that cannot be opened is not:", got)
+		t.Fatal("a port that cannot be opened must not be the source; got", got)
 	}
 	in.Deleting = map[string]bool{"u1": true}
 	if got := src(); got != "u3" {
-		t.Fatal("a network being deleted is no source:", got)
+		t.Fatal("a network that is being deleted must not be the source; got", got)
 	}
 	in.Deleting = nil
 	in.Routers = []Router{router("u1")}
 	if got := src(); got != "u1" {
-		t.Fatal("a network without a router is no source:", got)
+		t.Fatal("a network without a router must not be the source; got", got)
 	}
 	in.Routers = nil
 	if s := Compute(in); len(s.Groups)+len(s.Findings) != 0 {
-		t.Fatalf("a bridge without a known router is left alone: %+v", s)
+		t.Fatalf("want no group and no finding for a bridge without a known router, got %+v", s)
 	}
 }
 
@@ -144,7 +146,7 @@ func TestRedesignationMakesTheOldSourceAFollower(t *testing.T) {
 		Deleting: map[string]bool{"u1": true}, Bridges: []Bridge{upBridge(patch("br-up1", "u1", 5), patch("br-up1", "u2", 6))}}
 	g := group(t, Compute(in), "br-up1")
 	if g.Source.Network != "u2" || !slices.Equal(names(g.Followers), []string{"u1"}) {
-		t.Fatalf("%+v", g)
+		t.Fatalf("want the source u2 and the follower u1, got %+v", g)
 	}
 }
 
@@ -152,10 +154,10 @@ func TestGroupsNeverMix(t *testing.T) {
 	s := compute([]Bridge{brEx(patch("br-ex", "", 2), patch("br-ex", "a", 3)), upBridge(patch("br-up1", "u1", 2), patch("br-up1", "u2", 3))},
 		router(""), router("a"), router("u1"), router("u2"))
 	if g := group(t, s, "br-ex"); !slices.Equal(names(g.Followers), []string{"a"}) {
-		t.Errorf("%+v", g)
+		t.Errorf("br-ex: want only the follower a, got %+v", g)
 	}
 	if g := group(t, s, "br-up1"); !slices.Equal(names(g.Followers), []string{"u2"}) || g.Default {
-		t.Errorf("%+v", g)
+		t.Errorf("br-up1: want only the follower u2, got %+v", g)
 	}
 }
 
@@ -166,10 +168,10 @@ func TestUplinkRepointedMovesTheNetworkToTheOtherGroup(t *testing.T) {
 	before := Compute(Input{Node: node, Bridges: a, Routers: rs, DefaultBridge: "br-ex"})
 	after := Compute(Input{Node: node, Bridges: b, Routers: rs, DefaultBridge: "br-ex", Previous: before.Designated()})
 	if g := group(t, after, "br-up1"); g.Source.Network != "u1" || !slices.Equal(names(g.Followers), []string{"a"}) {
-		t.Fatalf("%+v", g)
+		t.Fatalf("br-up1: want the source u1 and the follower a, got %+v", g)
 	}
 	if g := group(t, after, "br-ex"); len(g.Followers) != 0 {
-		t.Fatalf("%+v", g)
+		t.Fatalf("br-ex: want no followers, got %+v", g)
 	}
 }
 
@@ -178,30 +180,30 @@ func TestIngressOnDefaultBridgeIsUplinkAndLocalnets(t *testing.T) {
 	g := group(t, s, "br-ex")
 	want := []Ingress{{"patch-dead_ovn_localnet_port-to-br-int", -1}, {"patch-late_ovn_localnet_port-to-br-int", 0}, {"patch-vlan.net_ovn_localnet_port-to-br-int", 9}}
 	if !slices.Equal(g.Localnets, want) {
-		t.Fatalf("%+v", g.Localnets)
+		t.Fatalf("unexpected localnet ports: %+v", g.Localnets)
 	}
 }
 
 func TestIngressOnUplinkBridgeIsPhysOnly(t *testing.T) {
 	s := compute([]Bridge{upBridge(patch("br-up1", "u1", 2), localnet("l", 9))}, router("u1"))
 	if g := group(t, s, "br-up1"); len(g.Localnets) != 0 || len(g.Uplinks) != 1 {
-		t.Fatalf("%+v", g)
+		t.Fatalf("want one uplink and no localnet ports, got %+v", g)
 	}
 }
 
-// Ports of routers that the NB database does not know (yet, or any more), and br-int's own ends,
-// are no ingress.
+// Two kinds of port never count as ingress from the physical network: the patch port of a router that is missing from
+// the northbound database, and the br-int end of a patch.
 func TestIngressIsNeverARouterPatchNorABrIntPeer(t *testing.T) {
 	peer := localnet("l", 4)
 	peer.Name = "patch-br-int-to-l_ovn_localnet_port"
-	tricky := patch("br-ex", "x_ovn_localnet_port", 8) // a router of a network named like a localnet port
+	tricky := patch("br-ex", "x_ovn_localnet_port", 8) // the router of a network whose name looks like a localnet port
 	s := compute([]Bridge{brEx(patch("br-ex", "", 2), patch("br-ex", "unborn", 3), peer, tricky)}, router(""))
 	g := group(t, s, "br-ex")
 	if len(g.Localnets) != 0 {
-		t.Fatalf("%+v", g.Localnets)
+		t.Fatalf("want no localnet ports, got %+v", g.Localnets)
 	}
 	if len(g.Followers) != 2 || g.Followers[0].Port != "" {
-		t.Fatalf("an unborn router's patch still follows, without a logical port: %+v", g.Followers)
+		t.Fatalf("want the patch ports of unknown routers as followers without a logical port, got %+v", g.Followers)
 	}
 }
 
@@ -211,26 +213,26 @@ func TestUplinkIsFoundWithoutItsName(t *testing.T) {
 	in := Input{Node: node, Bridges: []Bridge{br}, Routers: []Router{router("")}, DefaultBridge: "br-ex", HostPort: "pf0hpf"}
 	g := group(t, Compute(in), "br-ex")
 	if !slices.Equal(g.Uplinks, []Ingress{{"bond0", 7}, {"bond0x", 8}}) {
-		t.Fatalf("every device of a bond: %+v", g.Uplinks)
+		t.Fatalf("want both devices of the bond as uplinks, got %+v", g.Uplinks)
 	}
 	if g.Host == nil || *g.Host != (Ingress{"pf0hpf", 9}) {
-		t.Fatalf("%+v", g.Host)
+		t.Fatalf("want the host port pf0hpf, got %+v", g.Host)
 	}
 	in.HostPort = ""
 	s := Compute(in)
 	if len(group(t, s, "br-ex").Uplinks) != 0 || len(s.Findings) != 1 || !strings.Contains(s.Findings[0].Error(), "bond0, pf0hpf") {
-		t.Fatalf("%+v", s.Findings)
+		t.Fatalf("want one finding that names both possible uplinks, got %+v", s.Findings)
 	}
 	br.Uplink = "eth9"
 	in.Bridges[0] = br
 	if s := Compute(in); len(s.Findings) != 1 || !strings.Contains(s.Findings[0].Cause, "eth9") {
-		t.Fatalf("%+v", s.Findings)
+		t.Fatalf("want one finding about eth9, got %+v", s.Findings)
 	}
 }
 
 func TestBridgesWithoutRoutersAreNoGroup(t *testing.T) {
 	if s := compute([]Bridge{brEx(localnet("l", 3)), {Name: "br-int"}}, router("")); len(s.Groups) != 0 {
-		t.Fatalf("%+v", s)
+		t.Fatalf("want no groups, got %+v", s)
 	}
 }
 
@@ -242,8 +244,8 @@ func TestSecondBridgeOfARouterIsLeftAlone(t *testing.T) {
 		"the default network":          {"", []string{""}},
 		"all networks":                 {"", []string{"", "a", "u1"}},
 		"a network of the main bridge": {"", []string{"a"}},
-		"mapped, a network of uplinks": {"br-ex2", []string{"u1"}},
-		"an unknown router":            {"", []string{"x"}},
+		"a network of an uplink bridge, on the mapped egress bridge": {"br-ex2", []string{"u1"}},
+		"an unknown router": {"", []string{"x"}},
 	} {
 		second := Bridge{Name: "br-ex2"}
 		for i, n := range c.networks {
@@ -254,7 +256,7 @@ func TestSecondBridgeOfARouterIsLeftAlone(t *testing.T) {
 		want := Compute(in)
 		in.Bridges = append(in.Bridges, second)
 		if got := Compute(in); !reflect.DeepEqual(got, want) || len(got.Groups) != 2 {
-			t.Errorf("%s: %+v", name, got)
+			t.Errorf("%s: the second bridge changed the result to %+v", name, got)
 		}
 	}
 }
@@ -262,7 +264,7 @@ func TestSecondBridgeOfARouterIsLeftAlone(t *testing.T) {
 func TestDefaultBridgeByPatchWhileMappingsAreUnknown(t *testing.T) {
 	s := Compute(Input{Node: node, Bridges: []Bridge{brEx(patch("br-ex", "", 2), patch("br-ex", "a", 3))}, Routers: []Router{router(""), router("a")}})
 	if g := group(t, s, "br-ex"); !g.Default || g.Source.Network != "" {
-		t.Fatalf("%+v", g)
+		t.Fatalf("want the default network as the source, got %+v", g)
 	}
 }
 
@@ -276,7 +278,7 @@ func TestSameInputSameState(t *testing.T) {
 		slices.Reverse(bridges[i].Ports)
 	}
 	if b := compute(bridges, rs...); !reflect.DeepEqual(a, b) {
-		t.Fatalf("\n%+v\n%+v", a, b)
+		t.Fatalf("the result depends on the order of the input:\n%+v\n%+v", a, b)
 	}
 }
 

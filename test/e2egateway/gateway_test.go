@@ -70,11 +70,12 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 		})
 	}
 	st := s.show()
-	if len(st.Groups) != 1 || len(st.Groups[0].Followers) != networks || st.Groups[0].Source != "default" || st.Groups[0].Bindings == 0 || !st.Gate {
+	rightGroup := len(st.Groups) == 1 && len(st.Groups[0].Followers) == networks && st.Groups[0].Source == "default"
+	if !rightGroup || st.Groups[0].Bindings == 0 || !st.Gate {
 		t.Errorf("picot show gateway: %+v", st)
 	}
 	if st.MirrorLagMaxMs > 1000 {
-		t.Errorf("%.0f ms from the source's binding to the followers'", st.MirrorLagMaxMs)
+		t.Errorf("copying a binding to the followers took %.0f ms, want at most 1000", st.MirrorLagMaxMs)
 	}
 	t.Logf("mirror lag %.1f ms, at most %.1f ms; %d steering flows", st.MirrorLagMs, st.MirrorLagMaxMs, flows)
 	ping := func(when string) {
@@ -104,9 +105,9 @@ func TestGatewayRunsNextToTheAgent(t *testing.T) {
 		t.Errorf("%d steering flows after the restart, %d before", n, flows)
 	}
 
-	// SIGKILL's opposite for a database: it hangs up and does not come back.
+	// Kill the southbound database, and leave it down.
 	s.Run("sh", "-c", "kill -9 $(cat "+s.SB()[len("unix:"):len(s.SB())-len("sb.sock")]+"ovsdb-sb.pid)")
-	testnet.Eventually(t, 30*time.Second, "the dead database is named", func() error {
+	testnet.Eventually(t, 30*time.Second, "the status names the dead database", func() error {
 		st, err := control.Status(context.Background(), s.runDir)
 		if err != nil {
 			return err

@@ -121,7 +121,7 @@ func (s *site) unchanged(when string, want changes) {
 	}
 }
 
-// working waits until an OVN gateway is ready and has written the static binding of node2.
+// working waits until an OVN gateway is ready and has written its flows and the static binding of node2.
 func (s *site) working() {
 	s.t.Helper()
 	testnet.Eventually(s.t, 0, "the OVN gateway works", func() error {
@@ -163,7 +163,7 @@ func TestStoppedGatewayIsAsGoodAsNone(t *testing.T) {
 	working := s.changes()
 	next := s.startGateway()
 	s.logged(next, "waiting for the other")
-	// The successor is paused, so that it cannot repair what the old process removes.
+	// Pause the new process, so that it cannot hide a fault by restoring flows or rows that the old process removes.
 	resume := testnet.Pause(t, next.PID())
 	testnet.Must(t, old.Stop(t.Context()))
 	s.unchanged("during an upgrade", working)
@@ -200,7 +200,8 @@ func TestAnotherOwnerKeepsWhatItMayRelyOn(t *testing.T) {
 	s.working()
 	want := s.changes()
 	want.flows = ""
-	// The other owner writes only flows. It relies on picot's NO_FLOOD bits and static binding.
+	// replace installs the flows of an ovn-kubernetes with its gate on or off. That program writes only flows, and
+	// relies on picot's NO_FLOOD bits and static binding.
 	replace := func(mode string) {
 		for _, br := range []string{"br-ex", "br-up1"} {
 			file := filepath.Join(t.TempDir(), "flows")
@@ -235,13 +236,13 @@ func TestAnotherOwnerKeepsWhatItMayRelyOn(t *testing.T) {
 	}
 	s.unchanged("after a cleanup", want)
 
-	// The other owner floods again, and picot corrects its binding.
+	// ovn-kubernetes floods again, so picot takes over and corrects its static binding.
 	process = s.startGateway()
 	status("another program")
 	replace("gate-off")
 	s.working()
 
-	// The other owner returns, and chooses a follower of picot as its source.
+	// ovn-kubernetes steers ARP again, and chooses one of picot's follower routers as its source.
 	source := s.Patches("br-up1")[ovn.PatchName("br-up1", "u2")]
 	s.Run("ovs-ofctl", "add-flow", "unix:"+s.Mgmt("br-up1"), fmt.Sprintf("priority=52,arp,dl_dst=%s,actions=output:%d,NORMAL", ovn.UplinkMAC, source))
 	testnet.Eventually(t, 0, "the new source receives broadcasts", func() error {

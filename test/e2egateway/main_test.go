@@ -46,7 +46,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// site is the lab with an agent and an OVN gateway in the node's namespace.
+// site is an OVN lab in whose node namespace the tests start an agent and an OVN gateway.
 type site struct {
 	*ovn.Lab
 	t         *testing.T
@@ -120,19 +120,23 @@ func (s *site) startGateway(more ...string) *lab.Agent {
 	return s.start(picotGateway, slices.Concat([]string{"--manifests=" + s.manifests}, s.flags, more)...)
 }
 
-// ready waits until data path and gateway are.
+// ready waits until the agent and the OVN gateway are both ready.
 func (s *site) ready() {
 	s.t.Helper()
 	testnet.Eventually(s.t, 60*time.Second, "agent and gateway ready", func() error {
 		st, err := control.Status(context.Background(), s.runDir)
-		if err == nil && (!st.Ready || len(st.Ports) != 2 || st.GatewayReady == nil || !*st.GatewayReady) {
-			err = fmt.Errorf("ready %v, findings %q", st.Ready, st.Findings)
+		if err != nil {
+			return err
 		}
-		return err
+		gatewayReady := st.GatewayReady != nil && *st.GatewayReady
+		if !st.Ready || len(st.Ports) != 2 || !gatewayReady {
+			return fmt.Errorf("ready %v, findings %q", st.Ready, st.Findings)
+		}
+		return nil
 	})
 }
 
-// show is picot show gateway -o json.
+// show returns the parsed output of "picot show gateway -o json".
 func (s *site) show() report.Status {
 	s.t.Helper()
 	var st report.Status
@@ -142,13 +146,13 @@ func (s *site) show() report.Status {
 	return st
 }
 
-// binding gives the MAC a network's router has for an address.
+// binding returns the MAC that a router port has for an IP address in the table MAC_Binding.
 func (s *site) binding(port, ip string) string {
 	s.t.Helper()
 	return strings.TrimSpace(s.Run("ovn-sbctl", "--bare", "--columns=mac", "find", "MAC_Binding", "logical_port="+port, `ip="`+ip+`"`))
 }
 
-// rows are all rows of followers with their identity and time.
+// rows returns all rows of the table MAC_Binding, with their UUIDs and timestamps.
 func (s *site) rows() string {
 	s.t.Helper()
 	return s.Run("ovn-sbctl", "--format=csv", "--columns=_uuid,logical_port,ip,mac,timestamp", "list", "MAC_Binding")
