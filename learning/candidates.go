@@ -267,12 +267,14 @@ func (c *Core) changeOwner(e *entry, old *model.Binding) {
 		c.askForUsed(e)
 	}
 	p := c.portOf[old.Endpoint.EndpointKey]
-	if old.Node != c.node || p == nil || p.Endpoint.IsExternal() || !c.movable(e) ||
-		old.MAC == e.b.MAC || old.Endpoint == e.b.Endpoint {
+	wasLocalWorkload := old.Node == c.node && p != nil && !p.Endpoint.IsExternal()
+	if !wasLocalWorkload || !c.movable(e) || old.MAC == e.b.MAC || old.Endpoint == e.b.Endpoint {
 		return
 	}
 	x := c.addClaimant(e, p)
-	x.mac, x.tags, x.next = old.MAC, c.tagsOf(e.key.Network, old.MAC), c.now.Mono+claimEvery
+	x.mac = old.MAC
+	x.tags = c.tagsOf(e.key.Network, old.MAC)
+	x.next = c.now.Mono + claimEvery
 }
 
 // askForUsed is called when the MAC f has a new owner. If that is a local claimant, it is asked for the addresses that

@@ -8,9 +8,9 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// claimAll stands for k8s/bindings on every node: it stores what the endpoints claim, and
-// deletes what they claim no longer. The holder of a static binding keeps it; when it
-// goes, another claimant gets it, the node's own first.
+// claimAll simulates package k8s/bindings on every node. It stores the static bindings that the endpoints claim, and
+// deletes those that they no longer claim. When a binding's endpoint is deleted, another endpoint that claims it gets
+// it, preferably one on the same node. claimAll reports whether it changed anything.
 func (s *sim) claimAll() (did bool) {
 	if !s.unclaimed {
 		return false
@@ -42,15 +42,16 @@ func (s *sim) claimAll() (did bool) {
 	return did
 }
 
-// claim stores the static binding of a key for its holder, or else for the first
-// endpoint that claims it, from a node on.
+// claim stores the static binding k for the endpoint that already has it, or else for the first endpoint that claims
+// it. The search begins at the node with the index first. claim reports whether it changed anything.
 func (s *sim) claim(k model.Key, first int) bool {
 	have, ok := s.store[k]
 	for i := range s.nodes {
 		n := s.nodes[(first+i)%len(s.nodes)]
 		for _, name := range sortedNames(n.eps) {
 			ep := n.eps[name]
-			if n.cut || !slices.Contains(staticKeys(&ep), k) || (ok && have.Static && have.Endpoint.UID != ep.UID) {
+			heldByAnother := ok && have.Static && have.Endpoint.UID != ep.UID
+			if n.cut || !slices.Contains(staticKeys(&ep), k) || heldByAnother {
 				continue
 			}
 			b := model.Binding{Static: true, Node: n.name, Endpoint: ep.EndpointRef}

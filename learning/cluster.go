@@ -228,8 +228,9 @@ func (c *Core) recreate(e *entry) {
 	seen := e.seen
 	tags := e.tags
 	c.clearBinding(e)
-	if old.Static || old.Node != c.node || old.Endpoint.IsExternal() || e.inFlight.Op == model.OpDelete || e.want.class != arpnd.None ||
-		seen == 0 || c.now.Mono-seen >= c.opt.Expiry.Nanoseconds() {
+	learnedHere := !old.Static && old.Node == c.node && !old.Endpoint.IsExternal()
+	expired := seen == 0 || c.now.Mono-seen >= c.opt.Expiry.Nanoseconds()
+	if !learnedHere || e.inFlight.Op == model.OpDelete || e.want.class != arpnd.None || expired {
 		return
 	}
 	n := c.local(e)

@@ -30,7 +30,7 @@ type Core struct {
 	node string
 	open bool
 	now  Now
-	// The field "next" is the monotonic time at which Core.reconcile must check the current address again.
+	// next is the monotonic time at which Core.reconcile must check the current address again.
 	// Core.reconcile works on one MAC or IP address at a time. Core.wakeAt sets the field.
 	next int64
 
@@ -105,7 +105,7 @@ type port struct {
 	// tentatives counts the IP addresses for which a host on this port has run duplicate address detection.
 	// An address counts until picot has probed whether the host really uses it.
 	tentatives int
-	// The map "probing" lists the MACs of hosts that are checking an address with ARP probes. Such a host
+	// probing lists the MACs of hosts that are checking an address with ARP probes. Such a host
 	// would mistake picot's own probe from 0.0.0.0 for an address conflict. The value is the time until which
 	// picot sends the host no such probe.
 	probing map[packet.MAC]int64
@@ -124,7 +124,7 @@ type entry struct {
 	key       model.Key
 	have      bool // true if the cluster stores a binding for this MAC or IP address; the field b holds it
 	forgotten bool
-	// The field b is the binding that the cluster stores, or a zero Binding if there is none. Other code
+	// b is the binding that the cluster stores, or a zero Binding if there is none. Other code
 	// shares the Binding, so it must never be modified.
 	b     *model.Binding
 	since int64 // the monotonic time at which the binding got its current node and MAC
@@ -150,7 +150,7 @@ type localState struct {
 	fails    int
 	retryAt  int64
 
-	// The field "written" is the monotonic time at which this node last wrote the binding's lastObserved.
+	// written is the monotonic time at which this node last wrote the binding's lastObserved.
 	// writtenSeen is the arrival time of the host's newest frame before that write.
 	written, writtenSeen int64
 	queued               bool
@@ -170,7 +170,7 @@ type localState struct {
 // pendingClaim records a MAC or an IP address that was seen in a frame on a local port, and whose binding is
 // not stored in the API server yet.
 type pendingClaim struct {
-	// The field class rates how reliably the frame shows that its sender is on the port. It is arpnd.None if
+	// class rates how reliably the frame shows that its sender is on the port. It is arpnd.None if
 	// there is no pending claim.
 	class  arpnd.Class
 	port   table.PortID
@@ -380,8 +380,8 @@ func (c *Core) entry(k model.Key) *entry {
 	return e
 }
 
-// The method local returns the localState of the entry e, which the caller may modify. To save memory, all
-// entries without local state share one empty localState. If e is such an entry, the method first allocates a
+// local returns the localState of the entry e, which the caller may modify. To save memory, all
+// entries without local state share one empty localState. If e is such an entry, local first allocates a
 // separate localState for it.
 func (c *Core) local(e *entry) *localState {
 	if e.localState == c.noState {

@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// lab is a sim with one network and one port on each node.
+// lab returns a simulated cluster with one network, in which each node has one port named "vm".
 func lab(t testing.TB, o Options, nodes ...string) *sim {
 	s := newSim(t, o, nodes...)
 	s.setNetwork(model.Network{Name: modelNet, Prefixes: modelPrefixes, LinkLocal: true, Learning: model.Learning{Enabled: true}})
@@ -51,13 +51,13 @@ func TestLimitsOfAPort(t *testing.T) {
 	if got := a.core.Stats().AddressLimit; got != 97 || s.events[EventAddressLimit] != 1 || len(s.store) != 13 {
 		t.Errorf("%d addresses refused with %d events, %d bindings, want 97 with 1, 13", got, s.events[EventAddressLimit], len(s.store))
 	}
-	// Another port has limits of its own.
+	// The limits apply to each port separately.
 	addPort(s, a, "other")
 	s.observe(a, "other", macN(5000), ipN(200), arpnd.Strong, 0)
 	if len(s.store) != 15 {
 		t.Errorf("the other port learned nothing")
 	}
-	// Room again, told again.
+	// Taking the port down deletes its bindings. When it reaches the limit again, the Core reports a second event.
 	s.setPort(a, "vm", false)
 	s.setPort(a, "vm", true)
 	for i := range 20 {
@@ -76,7 +76,7 @@ func TestLimitsOfAPort(t *testing.T) {
 	}
 }
 
-// Before a node knows how many there are, it refreshes as if it were alone, not without limit.
+// A node that does not yet know the number of nodes uses the cluster's whole budget for refreshes, but no more.
 func TestBudgetBeforeOtherNodesAreKnown(t *testing.T) {
 	c, err := NewCore("A", optiontest.Override(DefaultOptions(), Options{RefreshBudget: 50}))
 	if err != nil {
@@ -87,8 +87,8 @@ func TestBudgetBeforeOtherNodesAreKnown(t *testing.T) {
 	}
 }
 
-// 10,000 bindings on two nodes: refreshes stay within 100 a second together, the
-// interval stretches, nothing expires, and creates and takeovers do not wait.
+// With 10,000 bindings on two nodes, the refreshes of both nodes together stay within the budget of 100 per second.
+// Each binding is refreshed less often, but none expires. Creates and takeovers do not wait behind refreshes.
 func TestRefreshBudget(t *testing.T) {
 	s := lab(t, Options{MaxMACs: 10_000}, "A", "B")
 	const each = 5000
@@ -104,7 +104,7 @@ func TestRefreshBudget(t *testing.T) {
 	if s.ops[model.OpCreate] != 2*each {
 		t.Fatalf("%d creates at once, want %d", s.ops[model.OpCreate], 2*each)
 	}
-	for round := range 20 { // 600 s: each is seen every 30 s
+	for round := range 20 { // 600 s in total, and each host sends a frame every 30 s
 		before := s.ops[model.OpRefresh]
 		s.advance(15 * time.Second)
 		if round > 4 {
@@ -131,7 +131,8 @@ func TestRefreshBudget(t *testing.T) {
 	}
 }
 
-// The entry is refreshed between the decision to delete it and the delete.
+// A silent host sends a frame, and its binding is refreshed, just after the node decided to delete the binding. The
+// delete must fail, and the node must not repeat it.
 func TestSweepOfAnEntryRefreshedMeanwhile(t *testing.T) {
 	s := lab(t, Options{}, "A")
 	a := s.nodes[0]
@@ -153,11 +154,12 @@ func TestSweepOfAnEntryRefreshedMeanwhile(t *testing.T) {
 	}
 	s.advance(200 * time.Second)
 	if _, ok := s.store[k]; !ok || s.ops[model.OpDelete] != 1 {
-		t.Errorf("the entry is there: %v, %d deletes tried", ok, s.ops[model.OpDelete])
+		t.Errorf("the binding exists: %v, after %d deletes; want true and 1", ok, s.ops[model.OpDelete])
 	}
 }
 
-// The data plane saw what its ring had no room to tell.
+// Before it deletes a binding, the Core asks the data path when it last saw the host. The data path may have seen
+// frames that it could not report because its ring was full.
 func TestSweepAsksTheDataPlane(t *testing.T) {
 	s := lab(t, Options{}, "A")
 	a := s.nodes[0]
@@ -166,15 +168,15 @@ func TestSweepAsksTheDataPlane(t *testing.T) {
 	s.verbose = testing.Verbose()
 	s.advance(200 * time.Second)
 	if !supp.Quiet(macN(1).Uint64(), ipN(1), arpnd.Strong, 0, 1, s.mono) && supp.Due(true, 1, s.mono) {
-		supp.Arm(s.mono) // but the Core gets no observation
+		supp.Arm(s.mono) // the data path records the frame, but the Core gets no observation
 	}
 	s.advance(299 * time.Second)
 	if s.ops[model.OpDelete] != 0 || len(s.store) != 2 {
-		t.Fatalf("%d deletes, %d left", s.ops[model.OpDelete], len(s.store))
+		t.Fatalf("before the expiry: %d deletes and %d bindings, want 0 and 2", s.ops[model.OpDelete], len(s.store))
 	}
 	s.advance(2 * time.Second)
 	if s.ops[model.OpDelete] != 2 || len(s.store) != 0 {
-		t.Errorf("%d deletes, %d left", s.ops[model.OpDelete], len(s.store))
+		t.Errorf("after the expiry: %d deletes and %d bindings, want 2 and 0", s.ops[model.OpDelete], len(s.store))
 	}
 }
 
@@ -195,19 +197,20 @@ func TestNoDeleteWithoutAnAnswer(t *testing.T) {
 		out := c.Take()
 		asks += len(out.Asks)
 		if len(out.Writes) != 0 {
-			t.Fatalf("at %d s: %+v", now.Mono/second, out.Writes)
+			t.Fatalf("at %d s the Core wrote %+v without an answer from the data path", now.Mono/second, out.Writes)
 		}
 	}
 	if asks < 300 {
-		t.Errorf("asked %d times in 400 s", asks)
+		t.Errorf("the Core asked the data path %d times in 400 s, want at least 300", asks)
 	}
 	c.LastSeen(k, 0, false, now)
 	if out := c.Take(); len(out.Writes) != 1 || out.Writes[0].Op != model.OpDelete || out.Writes[0].From != (model.Version{UID: "x", ResourceVersion: "1"}) {
-		t.Errorf("after the answer: %+v", out)
+		t.Errorf("after the data path's answer: got %+v, want one delete", out)
 	}
 }
 
-// Nothing happens before everything is known.
+// The Core writes nothing and sends no probes until its gate opens, which happens once the agent knows the cluster's
+// state.
 func TestShutGate(t *testing.T) {
 	c, _ := NewCore("A", DefaultOptions())
 	now := Now{Mono: second, Wall: simWall}
@@ -217,7 +220,7 @@ func TestShutGate(t *testing.T) {
 	now.Mono += 1000 * second
 	c.Tick(now)
 	if out := c.Take(); len(out.Writes)+len(out.Asks)+len(out.Probes) > 0 || c.Next() != 0 {
-		t.Fatalf("behind a shut gate: %+v, next %d", out, c.Next())
+		t.Fatalf("with the gate closed: got %+v and a timer at %d, want neither", out, c.Next())
 	}
 	c.Gate(true, now)
 	if out := c.Take(); len(out.Writes) != 1 || out.Writes[0].Op != model.OpDelete || out.Writes[0].Key != model.MACKey(modelNet, macN(1)) {
@@ -236,7 +239,7 @@ func TestGatewayIsNotLearned(t *testing.T) {
 	s.observe(a, "vm", packet.Broadcast, ipN(3), arpnd.Strong, 0)
 	s.observe(a, "vm", packet.MAC{}, ipN(3), arpnd.Strong, 0)
 	if len(s.store) != 0 {
-		t.Fatalf("learned %v", s.store)
+		t.Fatalf("learned %v, want nothing", s.store)
 	}
 	s.observe(a, "vm", macN(1), gw, arpnd.Strong, 0)
 	if _, ok := s.store[model.IPKey(modelNet, gw)]; ok || len(s.store) != 1 {
@@ -253,11 +256,11 @@ func TestRefreshDirtiesNothing(t *testing.T) {
 	b.FrozenUntil = 4
 	b.Version = model.Version{UID: "u", ResourceVersion: "9"}
 	if !a.Same(b) {
-		t.Error("bookkeeping makes a difference")
+		t.Error("Same treats a change of timestamps, move counts or versions as a difference")
 	}
 	for _, c := range []model.Binding{{}, {Node: "B", MAC: a.MAC, Segment: 3}, {Node: "A", MAC: a.MAC}, {Node: "A", Segment: 3}} {
 		if a.Same(c) {
-			t.Errorf("%+v makes no difference", c)
+			t.Errorf("Same overlooks the difference to %+v", c)
 		}
 	}
 }
@@ -287,13 +290,13 @@ func TestMovesAreRemembered(t *testing.T) {
 	}
 	moves := s.nodes[0].core.Moves()
 	if len(moves) != 225 || moves[0].Key != model.MACKey(modelNet, macN(75)) || moves[0].From.Node != "A" || moves[0].To.Node != "B" {
-		t.Errorf("%d moves, the last %+v", len(moves), moves[0])
+		t.Errorf("got %d moves, the newest being %+v; want 225, the newest from A to B", len(moves), moves[0])
 	}
 }
 
-// Random events with everything that goes wrong between nodes: late watches, slow
-// and failing writes, conflicts, cuts, clocks. The sim holds the rules of every
-// write; here, that it all comes to rest where the hosts are.
+// Hosts move at random while watches are late, writes fail or conflict, nodes lose the API server and clocks jump.
+// Once the faults end, every binding must point to its host's node and stop changing. The simulation also checks each
+// write.
 func TestChaosConverges(t *testing.T) {
 	seeds := min(*modelSeeds/4, 500)
 	if testing.Short() {
@@ -327,7 +330,7 @@ func TestChaosConverges(t *testing.T) {
 			}
 			s.advance(time.Duration(rnd.Int64N(400)) * time.Millisecond)
 		}
-		// Quiet: the network heals, each host continues talking where it is.
+		// The faults end, and each host keeps sending frames from its last port.
 		s.fail = nil
 		for _, n := range s.nodes {
 			n.cut = false
@@ -354,7 +357,7 @@ func TestChaosConverges(t *testing.T) {
 			}
 		}
 		if s.ops[model.OpDelete] != deletes || s.ops[model.OpTakeOver] != moves {
-			t.Fatalf("seed %d: at rest, %d deletes and %d moves", seed, s.ops[model.OpDelete]-deletes, s.ops[model.OpTakeOver]-moves)
+			t.Fatalf("seed %d: %d deletes and %d moves although no host moved", seed, s.ops[model.OpDelete]-deletes, s.ops[model.OpTakeOver]-moves)
 		}
 	}
 }

@@ -39,7 +39,8 @@ func (c *Core) reconcile(e *entry) {
 		delete(c.failed, e)
 	}
 	c.releaseLocal(e)
-	if !e.have && e.want.class == arpnd.None && e.tentative.port == 0 && e.inFlight.Seq == 0 && e.deletedUID == "" && len(c.staticClaims[e.key]) == 0 {
+	pending := e.want.class != arpnd.None || e.tentative.port != 0 || e.inFlight.Seq != 0 || e.deletedUID != ""
+	if !e.have && !pending && len(c.staticClaims[e.key]) == 0 {
 		c.timers.set(e, 0)
 		e.forgotten = true
 		delete(c.entries, e.key)

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// lostTo is a core whose takeover of another node's binding is answered with a conflict:
-// the server has current.
+// lostTo returns a Core that has tried to write the binding k, and has got a conflict because the API server holds the
+// binding current.
 func lostTo(t *testing.T, k model.Key, class arpnd.Class, current model.Binding) *Core {
 	t.Helper()
 	c, _, now := restoredCore(t)
@@ -25,12 +25,12 @@ func lostTo(t *testing.T, k model.Key, class arpnd.Class, current model.Binding)
 			return c
 		}
 	}
-	t.Fatalf("nothing is written of %+v", k)
+	t.Fatalf("the Core did not write %+v", k)
 	return nil
 }
 
-// TestClaimEndsWithNewsOfItsHolder: what another node stored meanwhile may take away the
-// right to a claim that is under way.
+// A node gives up its pending claim if a write conflict shows that the binding is now frozen or belongs to another
+// host.
 func TestClaimEndsWithNewsOfItsHolder(t *testing.T) {
 	mac := model.MACKey(modelNet, macN(1))
 	ip := model.IPKey(modelNet, ipN(1))
@@ -50,22 +50,22 @@ func TestClaimEndsWithNewsOfItsHolder(t *testing.T) {
 			tt.change(&b)
 			c := lostTo(t, tt.key, tt.class, b)
 			if w := c.entries[tt.key].want; w != (pendingClaim{}) {
-				t.Errorf("still claimed: %+v", w)
+				t.Errorf("the claim is still pending: %+v", w)
 			}
 			for _, w := range c.Take().Writes {
 				if w.Key == tt.key {
-					t.Errorf("written again: %+v", w)
+					t.Errorf("the Core wrote the binding again: %+v", w)
 				}
 			}
 			if s := c.Stats(); tt.count(&s) != 1 {
-				t.Errorf("counted %d times: %+v", tt.count(&s), s)
+				t.Errorf("the refusal was counted %d times, want 1: %+v", tt.count(&s), s)
 			}
 		})
 	}
 }
 
-// TestClaimFollowsItsHost: a claim belongs to the port that made it last, and goes with
-// that one, while an earlier one is still being written.
+// If two ports claim the same MAC, the pending claim belongs to the later port and ends only when that port goes down.
+// That also holds while the earlier port's write is in progress.
 func TestClaimFollowsItsHost(t *testing.T) {
 	c, k, now := restoredCore(t)
 	other := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm2"}, UID: "u2"}
@@ -75,7 +75,7 @@ func TestClaimFollowsItsHost(t *testing.T) {
 	c.Observe(observe.Observation{Port: 8, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
 	c.SetPort(Port{ID: 7, Endpoint: model.EndpointKey{Namespace: "default", Name: "vm"}}, now)
 	if got := c.entries[k].want.port; got != 8 || len(c.wanted[7]) != 0 || len(c.wanted[8]) != 1 {
-		t.Fatalf("wanted by port %d; %d claims of port 7, %d of port 8", got, len(c.wanted[7]), len(c.wanted[8]))
+		t.Fatalf("the claim belongs to port %d; port 7 has %d claims and port 8 has %d; want only one claim, of port 8", got, len(c.wanted[7]), len(c.wanted[8]))
 	}
 	c.SetPort(Port{ID: 8, Endpoint: other.EndpointKey}, now)
 	if got := c.entries[k].want; got != (pendingClaim{}) {
@@ -83,8 +83,7 @@ func TestClaimFollowsItsHost(t *testing.T) {
 	}
 }
 
-// TestAnswersOfOtherWritesAreIgnored: only the answer to the write that is under way
-// changes anything.
+// The Core ignores a write result unless its key and sequence number match the write in progress.
 func TestAnswersOfOtherWritesAreIgnored(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -93,16 +92,16 @@ func TestAnswersOfOtherWritesAreIgnored(t *testing.T) {
 	c.onDone(model.MACKey(modelNet, macN(9)), w.Seq, stored, now)
 	c.onDone(k, w.Seq+1, stored, now)
 	if b, _ := c.Holds(k); b.Node != "B" || c.entries[k].inFlight.Seq != w.Seq {
-		t.Errorf("binding %+v, write %+v under way", b, c.entries[k].inFlight)
+		t.Errorf("the results of other writes changed the binding to %+v, or the write in progress to %+v", b, c.entries[k].inFlight)
 	}
 	c.onDone(k, w.Seq, stored, now)
 	if b, _ := c.Holds(k); b.Node != "A" {
-		t.Errorf("binding %+v after its own answer", b)
+		t.Errorf("after the matching result the binding is %+v, want it on node A", b)
 	}
 }
 
-// TestNetworkThatIsNotHostedKeepsItsBindings: nothing is learned in it, and nothing that
-// was is deleted, until its endpoint goes.
+// After a network is removed from the node, the Core learns nothing more in it. It keeps the bindings that it has
+// learned until their port goes down.
 func TestNetworkThatIsNotHostedKeepsItsBindings(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -113,22 +112,22 @@ func TestNetworkThatIsNotHostedKeepsItsBindings(t *testing.T) {
 	c.Take()
 	c.NetworkGone(modelNet, now)
 	if got := c.entries[pending].want; got != (pendingClaim{}) {
-		t.Errorf("still claimed: %+v", got)
+		t.Errorf("the claim is still pending: %+v", got)
 	}
 	now.Mono += 1000 * second
 	c.Observe(observe.Observation{Port: 7, MAC: macN(2), Class: arpnd.Strong, Time: now.Mono}, now)
 	c.Tick(now)
 	if w := c.Take().Writes; len(w) > 0 {
-		t.Errorf("written without the network: %+v", w)
+		t.Errorf("wrote %+v after the network was removed, want nothing", w)
 	}
 	c.SetPort(Port{ID: 7, Endpoint: model.EndpointKey{Namespace: "default", Name: "vm"}}, now)
 	if w := c.Take().Writes; len(w) != 1 || w[0].Op != model.OpDelete || w[0].Key != k {
-		t.Errorf("with its port: %+v, want its delete", w)
+		t.Errorf("after the port went down: wrote %+v, want the binding's delete", w)
 	}
 }
 
-// TestManyProbingHostsQuietTheWholePort: the memory of who probes is bounded; what does
-// not fit keeps picot from probing anybody on that port for the time.
+// A port remembers a limited number of hosts that send ARP probes. When one more host probes, picot holds back its own
+// probes to all hosts on that port for the quiet time.
 func TestManyProbingHostsQuietTheWholePort(t *testing.T) {
 	p := &port{probing: map[packet.MAC]int64{}}
 	for i := range maxProbing {
@@ -136,15 +135,15 @@ func TestManyProbingHostsQuietTheWholePort(t *testing.T) {
 	}
 	p.noteProbing(macN(0), 11, 11, 5)
 	if p.allQuiet != 0 || p.probing[macN(0)] != 16 || len(p.probing) != maxProbing {
-		t.Errorf("a host that is known: %d, %d of %d", p.allQuiet, p.probing[macN(0)], len(p.probing))
+		t.Errorf("after a known host probed again: the port is quiet until %d and the host until %d, with %d hosts; want 0, 16 and maxProbing", p.allQuiet, p.probing[macN(0)], len(p.probing))
 	}
 	p.noteProbing(macN(maxProbing), 12, 12, 5)
 	if p.allQuiet != 17 || len(p.probing) != maxProbing {
-		t.Errorf("one too many: all quiet until %d, want 17; %d remembered", p.allQuiet, len(p.probing))
+		t.Errorf("after one host too many: the port is quiet until %d, want 17; it remembers %d hosts", p.allQuiet, len(p.probing))
 	}
 	p.noteProbing(macN(maxProbing), 15, 15, 5)
 	if len(p.probing) != 2 || p.probing[macN(maxProbing)] != 20 {
-		t.Errorf("after the time of all but one: %v", p.probing)
+		t.Errorf("after all quiet times but one have ended: got %v, want 2 hosts", p.probing)
 	}
 }
 
@@ -159,8 +158,8 @@ func TestVersionsThatAreNoNumbersAreNotOlder(t *testing.T) {
 	}
 }
 
-// TestProbesFromAGatewayDisturbNobody: only a probe without a source looks like that of
-// another host that wants the address.
+// picot delays only its ARP probes from 0.0.0.0, because a host that is checking its address would take one for a
+// conflict. Probes from the gateway's address and IPv6 probes need no delay.
 func TestProbesFromAGatewayDisturbNobody(t *testing.T) {
 	p := &port{probing: map[packet.MAC]int64{macN(1): 70}, allQuiet: 50}
 	ip6 := packet.IP{Hi: 0xfd00 << 48, Lo: 1}
@@ -176,13 +175,13 @@ func TestProbesFromAGatewayDisturbNobody(t *testing.T) {
 		{"an IPv6 address", nil, ip6, 0},
 	} {
 		if got := p.earliestProbe(&model.Network{Gateway: model.Gateway{Addresses: addrs(tt.gateway...)}}, tt.ip, macN(1)); got != tt.want {
-			t.Errorf("%s: not before %d, want %d", tt.name, got, tt.want)
+			t.Errorf("%s: the earliest probe is at %d, want %d", tt.name, got, tt.want)
 		}
 	}
 }
 
-// TestDeleteThatCameTooLate: an object of the same name that was made after the one that
-// was deleted stays known.
+// The result of this node's delete arrives after another node has created a new binding with the same name. The Core
+// must keep the new binding.
 func TestDeleteThatCameTooLate(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -197,8 +196,8 @@ func TestDeleteThatCameTooLate(t *testing.T) {
 	}
 }
 
-// TestClaimsOfAnEndpointFollowIt: an address that it claims no longer is its twin's alone,
-// and free after that.
+// Two endpoints claim the same static addresses. When one drops an address, only the other endpoint's claim remains.
+// When that endpoint is deleted too, no claim remains.
 func TestClaimsOfAnEndpointFollowIt(t *testing.T) {
 	c, _, now := restoredCore(t)
 	e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm"}, UID: "u"}, Network: modelNet, MAC: macN(5), Addresses: addrs(ipN(5), ipN(6))}
@@ -219,8 +218,7 @@ func TestClaimsOfAnEndpointFollowIt(t *testing.T) {
 	}
 }
 
-// TestAddressesThatWaitToBeAskedForAreBounded: a port that checks many addresses has no
-// more than some of them asked for.
+// A host runs duplicate address detection for many addresses. picot queues probes for at most 64 of them per port.
 func TestAddressesThatWaitToBeAskedForAreBounded(t *testing.T) {
 	c, _, now := restoredCore(t)
 	c.SetNetwork(model.Network{Name: modelNet, Learning: model.Learning{Enabled: true}, Prefixes: modelPrefixes}, now)
@@ -232,7 +230,7 @@ func TestAddressesThatWaitToBeAskedForAreBounded(t *testing.T) {
 	}
 }
 
-// TestFreezeEndsToTheNanosecond: from its end on, a host that moves is believed again.
+// A frozen binding cannot move one nanosecond before its freeze ends, and can move exactly at the end.
 func TestFreezeEndsToTheNanosecond(t *testing.T) {
 	for _, k := range []model.Key{model.MACKey(modelNet, macN(2)), model.IPKey(modelNet, ipN(2))} {
 		for _, tt := range []struct {
@@ -242,7 +240,7 @@ func TestFreezeEndsToTheNanosecond(t *testing.T) {
 			c, mac, now := restoredCore(t)
 			c.SetNetwork(model.Network{Name: modelNet, Learning: model.Learning{Enabled: true}, Prefixes: modelPrefixes}, now)
 			o := observe.Observation{Port: 7, MAC: macN(1), IP: k.IP, Class: arpnd.Strong}
-			if k.IsNeighbor() { // of a host that is here
+			if k.IsNeighbor() { // for an IP address, first learn the host's MAC on this node
 				c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
 				c.onDone(mac, c.Take().Writes[0].Seq, model.Result{Version: model.Version{UID: "o", ResourceVersion: "900"}}, now)
 			} else {
@@ -254,14 +252,13 @@ func TestFreezeEndsToTheNanosecond(t *testing.T) {
 			o.Time = now.Mono
 			c.Observe(o, now)
 			if got := c.Take().Writes; len(got) != tt.writes || (len(got) > 0 && got[0].Key != k) {
-				t.Errorf("%+v, %d ns before the end: %+v, want %d writes", k, tt.early, got, tt.writes)
+				t.Errorf("%+v, %d ns before the freeze ends: got %+v, want %d writes", k, tt.early, got, tt.writes)
 			}
 		}
 	}
 }
 
-// TestDeletedBindingTakesNoMemory: once the cache shows that a binding of this node is
-// gone, nothing of it is left.
+// Once the watch confirms that a binding of this node is deleted, the Core keeps no entry for it.
 func TestDeletedBindingTakesNoMemory(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -270,18 +267,18 @@ func TestDeletedBindingTakesNoMemory(t *testing.T) {
 	c.onDone(k, c.Take().Writes[0].Seq, model.Result{}, now)
 	c.onGone(k, "o", now)
 	if e := c.entries[k]; e != nil {
-		t.Errorf("left: %+v %+v", *e, *e.localState)
+		t.Errorf("the Core still has the entry %+v %+v", *e, *e.localState)
 	}
 }
 
-// TestNewLifeOfABindingBeginsAfresh: what was asked of one that another process deleted
-// is not done to the one that is made again.
+// An operator asks to release a frozen binding, but another process deletes the binding first. The Core must not apply
+// the release to a new binding with the same key.
 func TestNewLifeOfABindingBeginsAfresh(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
 	c.onDone(k, c.Take().Writes[0].Seq, model.Result{Version: model.Version{UID: "o", ResourceVersion: "900"}}, now)
 	if _, ok := c.Release(k, now); !ok {
-		t.Fatal("not released")
+		t.Fatal("Release did not find the binding")
 	}
 	c.onDone(k, c.Take().Writes[0].Seq, model.Result{Outcome: model.Failed}, now)
 	c.onGone(k, "o", now)
@@ -302,12 +299,11 @@ func TestNewLifeOfABindingBeginsAfresh(t *testing.T) {
 	}
 }
 
-// TestAnswerForAForgottenBindingIsLeftAlone: the data plane may answer after the binding
-// it was asked about is gone.
+// The Core ignores the data path's answer about a binding that no longer exists.
 func TestAnswerForAForgottenBindingIsLeftAlone(t *testing.T) {
 	c, _, now := restoredCore(t)
 	c.LastSeen(model.MACKey(modelNet, macN(99)), now.Mono, true, now)
 	if w := c.Take().Writes; len(w) > 0 {
-		t.Errorf("written: %+v", w)
+		t.Errorf("wrote %+v, want nothing", w)
 	}
 }

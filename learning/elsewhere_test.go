@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// elsewhere is a core whose static claims another process writes, with one endpoint
-// that claims MAC 1 and address 1.
+// elsewhere returns a Core with one endpoint, which has the static MAC 1 and address 1. As in the agent, the Core does
+// not write static bindings: the test stores them.
 func elsewhere(t *testing.T) (*Core, model.Endpoint, Now) {
 	t.Helper()
 	c, err := NewCore("A", DefaultOptions())
@@ -29,8 +29,8 @@ func elsewhere(t *testing.T) (*Core, model.Endpoint, Now) {
 	return c, ep, now
 }
 
-// TestClaimsElsewhereAreHeeded: what an endpoint claims is neither written nor
-// learned, before and after it is stored, and an orphan is left alone.
+// The Core never writes a binding for an endpoint's static MAC or address, before or after k8s/bindings has stored it.
+// Nor does it delete that binding when the endpoint is deleted.
 func TestClaimsElsewhereAreHeeded(t *testing.T) {
 	c, ep, now := elsewhere(t)
 	o := observe.Observation{IP: ipN(1), Time: now.Mono, Port: 1<<16 | 1, MAC: macN(1), Class: arpnd.Strong}
@@ -40,22 +40,22 @@ func TestClaimsElsewhereAreHeeded(t *testing.T) {
 	c.Observe(o, now)
 	c.EndpointGone(ep.EndpointKey, now)
 	if out := c.Take(); len(out.Writes) > 0 {
-		t.Errorf("wrote %+v", out.Writes)
+		t.Errorf("wrote %+v, want nothing", out.Writes)
 	}
 	c.onGone(model.MACKey(modelNet, macN(1)), "x", now)
 	c.Tick(now)
 	if out := c.Take(); len(out.Writes) > 0 {
-		t.Errorf("wrote %+v", out.Writes)
+		t.Errorf("wrote %+v, want nothing", out.Writes)
 	}
 }
 
-// TestDeletedByOthers: an own binding that another process deleted comes back if its
-// host was seen within the expiry, and only if no one else has it.
+// If another process deletes a binding that this node learned, the node creates it again. It does so only if the host
+// was seen within the expiry time, its port is up, and no other node has the binding.
 func TestDeletedByOthers(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		after int64 // silence before the delete
-		other bool  // another node has it at once
+		after int64 // how long the host is silent before the delete
+		other bool  // true if another node creates the binding right after the delete
 		down  bool
 		want  bool
 	}{
@@ -70,7 +70,7 @@ func TestDeletedByOthers(t *testing.T) {
 			c.Observe(observe.Observation{Time: now.Mono, Port: 1<<16 | 1, MAC: macN(2), Class: arpnd.Strong}, now)
 			w := c.Take().Writes
 			if len(w) != 1 || w[0].Op != model.OpCreate {
-				t.Fatalf("wrote %+v", w)
+				t.Fatalf("wrote %+v, want one create", w)
 			}
 			b := w[0].New
 			b.Version = model.Version{UID: "x", ResourceVersion: "5"}
@@ -79,7 +79,7 @@ func TestDeletedByOthers(t *testing.T) {
 			now.Mono += tt.after
 			c.SetPort(Port{ID: 1<<16 | 1, Endpoint: ep.EndpointKey, Up: !tt.down}, now)
 			c.Take()
-			c.Gate(!tt.other, now) // so that both are heard together
+			c.Gate(!tt.other, now) // close the gate, so that the Core sees the delete and the new binding together
 			c.onGone(k, "x", now)
 			if tt.other {
 				c.onStored(k, &model.Binding{Node: "B", Version: model.Version{UID: "y", ResourceVersion: "7"}}, now)
@@ -93,8 +93,8 @@ func TestDeletedByOthers(t *testing.T) {
 	}
 }
 
-// TestDeletedByOthersIsToldByAConflict: that a binding was deleted may be told by
-// the answer to a refresh, before the watch tells it. It comes back all the same.
+// A refresh may fail with a conflict because the binding was deleted, before the watch reports the deletion. The Core
+// still creates the binding again.
 func TestDeletedByOthersIsToldByAConflict(t *testing.T) {
 	c, _, now := elsewhere(t)
 	o := observe.Observation{IP: ipN(2), Time: now.Mono, Port: 1<<16 | 1, MAC: macN(2), Class: arpnd.Strong}
@@ -114,7 +114,7 @@ func TestDeletedByOthersIsToldByAConflict(t *testing.T) {
 	if len(refreshes) != 2 || refreshes[0].Op != model.OpRefresh || refreshes[1].Op != model.OpRefresh {
 		t.Fatalf("wrote %+v, want two refreshes", refreshes)
 	}
-	now.Mono += 100 * second // silent since, but not for the expiry
+	now.Mono += 100 * second // the host is silent, but for less than the expiry time
 	for _, w := range refreshes {
 		c.onDone(w.Key, w.Seq, model.Result{Outcome: model.Conflict, Known: true}, now)
 	}
@@ -124,24 +124,24 @@ func TestDeletedByOthersIsToldByAConflict(t *testing.T) {
 	made := map[model.Key]bool{}
 	for _, w := range c.Take().Writes {
 		if w.Op != model.OpCreate {
-			t.Errorf("wrote %+v", w)
+			t.Errorf("wrote %+v, want a create", w)
 		}
 		made[w.Key] = true
 	}
 	if !made[model.MACKey(modelNet, macN(2))] || !made[model.IPKey(modelNet, ipN(2))] || len(made) != 2 {
-		t.Errorf("made %v again", made)
+		t.Errorf("created %v again, want the MAC and the address", made)
 	}
 }
 
-// TestWeakFramesKeepAClaim: a host that is still there keeps its claim for as long as
-// the API server takes to answer, also by frames that would prove nothing alone.
+// A pending claim does not expire during a slow write as long as the host sends frames, even frames that are only weak
+// evidence.
 func TestWeakFramesKeepAClaim(t *testing.T) {
 	c, _, now := elsewhere(t)
 	o := observe.Observation{Time: now.Mono, Port: 1<<16 | 1, MAC: macN(2), Class: arpnd.Strong}
 	c.Observe(o, now)
 	w := c.Take().Writes
 	if len(w) != 1 {
-		t.Fatalf("wrote %+v", w)
+		t.Fatalf("wrote %+v, want one write", w)
 	}
 	o.Class = arpnd.Weak
 	for range 5 {
@@ -157,19 +157,18 @@ func TestWeakFramesKeepAClaim(t *testing.T) {
 	}
 }
 
-// TestPortBeforeItsEndpoint: what a port sees before its endpoint is known is counted, and
-// nothing else.
+// If a port reports a frame before its endpoint is known, the Core only counts the frame and learns nothing.
 func TestPortBeforeItsEndpoint(t *testing.T) {
 	c, _, now := elsewhere(t)
 	c.SetPort(Port{ID: 1<<16 | 2, Endpoint: model.EndpointKey{Namespace: "default", Name: "later"}, Up: true}, now)
 	c.Observe(observe.Observation{Time: now.Mono, Port: 1<<16 | 2, MAC: macN(2), Class: arpnd.Strong}, now)
 	if w := c.Take().Writes; len(w) > 0 || c.Stats().NoPort != 1 {
-		t.Errorf("wrote %+v, counted %+v", w, c.Stats())
+		t.Errorf("wrote %+v with the counters %+v, want no write and NoPort 1", w, c.Stats())
 	}
 }
 
-// TestBindingWithoutAPortExpires: after a restart the port of a binding may never come
-// back. Then no data plane can be asked, and the binding goes after the expiry.
+// After a restart, the port of a learned binding may never return. The Core then cannot ask the data path about the
+// host, and deletes the binding after the expiry time.
 func TestBindingWithoutAPortExpires(t *testing.T) {
 	c, _, now := elsewhere(t)
 	ep := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "later"}, UID: "l"}, Network: modelNet}
@@ -184,7 +183,7 @@ func TestBindingWithoutAPortExpires(t *testing.T) {
 	}
 }
 
-// TestProbesCarryTheTags: of the last frame of that host and address.
+// A probe carries the VLAN tags of the last frame that the host sent from that address.
 func TestProbesCarryTheTags(t *testing.T) {
 	c, _, now := elsewhere(t)
 	o := observe.Observation{IP: ipN(2), Time: now.Mono, Port: 1<<16 | 1, MAC: macN(2), Class: arpnd.Strong}
@@ -208,7 +207,7 @@ func TestProbesCarryTheTags(t *testing.T) {
 	for _, tags := range []packet.Tags{0x8064, 0, 0x806480c8} {
 		probed(tags)
 	}
-	// Lost and back at another's word, it is still behind them.
+	// Another process deletes the bindings, and the Core creates them again. The probes must still carry the tags.
 	k := model.IPKey(modelNet, ipN(2))
 	c.onGone(model.MACKey(modelNet, macN(2)), "", now)
 	c.onGone(k, "", now)
@@ -221,16 +220,16 @@ func TestProbesCarryTheTags(t *testing.T) {
 	p := c.Take().Probes
 	for i := range p {
 		if p[i].Tags != 0x806480c8 {
-			t.Errorf("probe %+v of a binding that was made again", p[i])
+			t.Errorf("after the binding was created again, the probe %+v has the wrong tags", p[i])
 		}
 	}
 	if len(p) == 0 {
-		t.Error("no probe of a binding that was made again")
+		t.Error("no probe was sent after the binding was created again")
 	}
 }
 
-// TestLimitCountsWritesUnderWay: claims that were given up because their port
-// went down still count while their writes may come true.
+// A write in progress counts against its port's MAC limit even after the port went down, because the write may still
+// succeed.
 func TestLimitCountsWritesUnderWay(t *testing.T) {
 	c, ep, now := elsewhere(t)
 	wrote := map[model.Key]model.Write{}
@@ -246,7 +245,7 @@ func TestLimitCountsWritesUnderWay(t *testing.T) {
 		}
 	}
 	if len(wrote) != 256 {
-		t.Errorf("%d creates under way, the limit is 256", len(wrote))
+		t.Errorf("%d creates are in progress, want the limit of 256", len(wrote))
 	}
 	for k, w := range wrote {
 		c.onDone(k, w.Seq, model.Result{Outcome: model.Failed}, now)
@@ -254,6 +253,6 @@ func TestLimitCountsWritesUnderWay(t *testing.T) {
 	now.Mono += second
 	c.Observe(observe.Observation{Time: now.Mono, Port: 1<<16 | 1, MAC: macN(5000), Class: arpnd.Strong}, now)
 	if w := c.Take().Writes; len(w) == 0 {
-		t.Error("failed creates count for ever")
+		t.Error("failed creates still count against the limit")
 	}
 }

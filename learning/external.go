@@ -19,7 +19,9 @@ import (
 const (
 	// These limits of an external port suit a /22 in which each host also has several IPv6 addresses. One MAC may
 	// have many addresses, as that of a load balancer does.
-	outsideMACs, addressesPerOutsideHost, outsideAddressesPerMAC = 2048, 4, 1024
+	outsideMACs             = 2048
+	addressesPerOutsideHost = 4
+	outsideAddressesPerMAC  = 1024
 
 	// Every searchEvery, the holder asks the outside for at most searchAtOnce next hops that have no binding.
 	searchEvery, searchAtOnce = 2 * second, 64
@@ -71,7 +73,10 @@ func (c *Core) mayCross(e *entry, n *model.Network, ep *model.Endpoint) bool {
 // changesSides reports whether a host with the given MAC behind the endpoint ep would move the binding of e from
 // the outside to the inside, or back. An address that follows its MAC does not count.
 func changesSides(e *entry, n *model.Network, ep *model.Endpoint, mac packet.MAC) bool {
-	return n.External.Enabled() && e != nil && e.have && e.b.Endpoint.IsExternal() != ep.IsExternal() &&
+	return n.External.Enabled() &&
+		e != nil &&
+		e.have &&
+		e.b.Endpoint.IsExternal() != ep.IsExternal() &&
 		!(e.key.IsNeighbor() && e.b.MAC == mac)
 }
 

@@ -35,6 +35,6 @@ func TestAnExternalPortHasRoomForASlash22AndNoMore(t *testing.T) {
 		answer(2000+i%3000, packet.IP{Hi: 0xfd00 << 48, Lo: uint64(2000 + i)})
 	}
 	if p := c.ports[1]; p.macs != outsideMACs || p.allAddresses > addressesPerOutsideHost*outsideMACs || c.Stats().ChangeLimit == 0 {
-		t.Errorf("%d MACs and %d addresses; %+v", p.macs, p.allAddresses, c.Stats())
+		t.Errorf("the external port has %d MACs and %d addresses, want both at their limits; counters %+v", p.macs, p.allAddresses, c.Stats())
 	}
 }

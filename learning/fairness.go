@@ -132,9 +132,14 @@ func (p *pace) take(now, cost, burst int64) bool {
 const (
 	// A workload port has 100 claims and probes per second, and an external port 500. A node sends 200 probes per
 	// second to hosts that have not claimed the address.
-	probeCost, outsideProbeCost, learnedProbeCost, probeBurst = second / 100, second / 500, second / 200, 2 * second
+	probeCost        = second / 100
+	outsideProbeCost = second / 500
+	learnedProbeCost = second / 200
+	probeBurst       = 2 * second
 	// The silent hosts of one port cause 5 searches per second on all nodes, and at most 100 notices.
-	searchCost, noticeCost, searchBurst = second / 5, second / 100, 12 * second
+	searchCost  = second / 5
+	noticeCost  = second / 100
+	searchBurst = 12 * second
 )
 
 func (p *port) takeProbe(now int64) bool {

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// twoPorts is a node with the ports "hostile" and "other" in one network.
+// twoPorts returns a script for one node with the ports "hostile" and "other" in one network.
 func twoPorts(t *testing.T) *script {
 	r := &script{t: t}
 	r.lines("nodes A", "network red 10.0.0.0/16", "endpoint A hostile", "endpoint A other")
@@ -28,7 +28,8 @@ func (r *script) lines(lines ...string) {
 	}
 }
 
-// Within its limits a port may have 16,384 addresses. It gets them slowly, and delays no other port.
+// A port may learn up to 16,384 addresses, but its writes are rate-limited. Another port's writes do not wait for
+// them.
 func TestOnePortCausesFewWrites(t *testing.T) {
 	r := twoPorts(t)
 	const seconds = 10
@@ -43,7 +44,8 @@ func TestOnePortCausesFewWrites(t *testing.T) {
 	r.lines("garp A other 02:00:00:00:00:01 10.0.0.1", "neigh 10.0.0.1 A/other/02:00:00:00:00:01")
 }
 
-// An address whose MAC changes all the time would make every claim of a pod a conflict.
+// A learned address changes its MAC at most once per second. Otherwise the binding would change so often that a pod's
+// write to claim the address would always conflict.
 func TestAddressChangesItsMACOnceASecond(t *testing.T) {
 	r := twoPorts(t)
 	for i := range 200 {
@@ -62,12 +64,13 @@ func TestLearnedAddressGoesWhenTheGatewayGetsIt(t *testing.T) {
 	r.lines("neigh 10.0.0.1 none")
 }
 
-// group selects the members with a value of the label "group".
+// group returns an isolation peer that selects the pods whose label "group" has the given value.
 func group(value string) []model.IsolationPeer {
 	return []model.IsolationPeer{{Pods: model.Selector{{Key: "group", Operator: model.OpIn, Values: []string{value}}}}}
 }
 
-// A host may move between such endpoints even if the rules deny all traffic, as a migrating VM does.
+// In an isolated network, a MAC may move only between endpoints that the isolation rules treat alike. It may do so
+// even if the rules deny all traffic between them, so that a VM can migrate.
 func TestIsolatedMACMovesOnlyBetweenEndpointsThatTheRulesTreatAlike(t *testing.T) {
 	in := func(namespace, name string) model.EndpointRef {
 		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: name}}
@@ -92,7 +95,7 @@ func TestIsolatedMACMovesOnlyBetweenEndpointsThatTheRulesTreatAlike(t *testing.T
 	} {
 		e := &entry{key: model.MACKey("red", macN(1)), have: true, b: &model.Binding{Endpoint: in("a", "vm"), Profile: c.holder}}
 		if got := core.isolated(e, n, &model.Endpoint{EndpointRef: c.at, Profile: c.claimant}, macN(1)); got != c.want {
-			t.Errorf("%+v: isolated %t", c, got)
+			t.Errorf("%+v: isolated returned %t", c, got)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// wantFindings checks the codes of all findings of a node.
+// wantFindings fails the test unless the node's findings have exactly the given codes.
 func (s *sim) wantFindings(n *simNode, codes ...string) {
 	s.t.Helper()
 	got := n.core.Findings(s.now(n))

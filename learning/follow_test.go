@@ -12,9 +12,9 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// TestAddressesGoWithTheirMAC: a host goes A, B, A within moments, announces
-// itself once each time and is silent then. However long writes and news take, its
-// MAC and all its addresses end on A, long before anything expires.
+// A host moves from node A to B and back within moments, announces itself once each time, and then stays silent.
+// However the writes and watch events are delayed, its MAC and all its addresses end up on A long before they would
+// expire.
 func TestAddressesGoWithTheirMAC(t *testing.T) {
 	mac := macN(1)
 	for seed := range uint64(2000) {
@@ -26,7 +26,7 @@ func TestAddressesGoWithTheirMAC(t *testing.T) {
 			s.observe(a, "vm", mac, ipN(2), arpnd.Strong, observe.Announce)
 		}
 		s.advance(time.Second)
-		s.hosts[host{"A", "vm", mac, ipN(1)}] = true // it answers who asks
+		s.hosts[host{"A", "vm", mac, ipN(1)}] = true // the host answers probes on node A
 		s.jitter = func() int64 { return r.Int64N(100 * int64(time.Millisecond)) }
 		s.frame(b, "vm", mac, ipN(1), arpnd.Strong, observe.Announce)
 		s.advance(time.Duration(r.IntN(150)) * time.Millisecond)

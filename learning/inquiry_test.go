@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// signal is a worker's signal about a frame from a port.
+// signal passes a node's Core the signal that a worker would send for a frame from the named port.
 func (s *sim) signal(n *simNode, ep string, kind observe.SignalKind, mac packet.MAC, ip packet.IP) {
 	n.core.Signal(observe.Signal{Kind: kind, Network: n.nets[0].Name, Port: n.ports[ep], MAC: mac, IP: ip}, s.now(n))
 }
@@ -24,16 +24,20 @@ func (s *sim) signalAnswer(n *simNode, h host) bool {
 	f, known := n.core.Holds(model.MACKey(n.nets[0].Name, h.mac))
 	nb, bound := n.core.Holds(model.IPKey(n.nets[0].Name, h.ip))
 	s.signal(n, h.ep, observe.Answer, h.mac, h.ip)
-	return !(known && f.Endpoint.IsExternal() != outside) && (!bound || nb.MAC == h.mac || (outside && nb.Endpoint.IsExternal()))
+	macOnOtherSide := known && f.Endpoint.IsExternal() != outside
+	mayHaveAddress := !bound || nb.MAC == h.mac || (outside && nb.Endpoint.IsExternal())
+	return !macOnOtherSide && mayHaveAddress
 }
 
-// carryOutInquiries stands for the underlay, and for k8s/bindings.
+// carryOutInquiries delivers a node's notices to the other nodes, as the underlay would. It also moves virtual
+// addresses, as k8s/bindings would.
 func (s *sim) carryOutInquiries(n *simNode, out *Intents) {
 	s.notices = s.notices + len(out.Notices)
 	s.defences = s.defences + len(out.Defences)
 	for _, m := range out.Notices {
 		for _, to := range s.nodes {
-			if (to.name == m.Node || (m.Node == "" && to.up["outside"])) && !to.apart && !n.apart {
+			addressed := to.name == m.Node || (m.Node == "" && to.up["outside"])
+			if addressed && !to.apart && !n.apart {
 				to.core.Signal(observe.Signal{Kind: m.Kind, Network: m.Network, IP: m.IP, MAC: m.MAC, Node: n.name}, s.now(to))
 			}
 		}
@@ -48,15 +52,15 @@ func (s *sim) take(n *simNode, name string, k model.Key) {
 	s.set(k, model.Binding{Static: true, Virtual: true, Node: n.name, Endpoint: n.eps[name].EndpointRef, MAC: n.eps[name].MAC})
 }
 
-// inquiry carries out one line of a script, or returns false:
+// inquiry executes one line of a script. It returns false if the line has none of these commands:
 //
-//	virtual NODE NAME IP               the endpoint lists the address
-//	announce NODE NAME IP              and takes it over
-//	request|routed NODE IP             a client needs the address
-//	claim|check NODE NAME MAC [IP]     a signal from a port
-//	lease NODE NAME MAC IP             a DHCP request
-//	apart|joined NODE                  from the underlay
-//	defences N                         so many so far
+//	virtual NODE NAME IP            add a virtual address to the endpoint
+//	announce NODE NAME IP           move the virtual address to the endpoint
+//	request|routed NODE IP          a client asks for the address by ARP, or sends to it through the gateway
+//	claim|check NODE NAME MAC [IP]  a host claims the address, or checks it for duplicates
+//	lease NODE NAME MAC IP          a host requests the address by DHCP
+//	apart|joined NODE               disconnect the node from the underlay, or reconnect it
+//	defences N                      check how often picot has defended an address against such a check
 func (r *script) inquiry(w []string) bool {
 	s := r.sim
 	switch w[0] {
@@ -96,13 +100,14 @@ func (r *script) inquiry(w []string) bool {
 	return true
 }
 
-// A tenant asks for addresses as fast as it can, from all nodes. Another host's move still takes two seconds.
+// A tenant sends ARP requests as fast as it can, from all nodes. They cause a bounded number of probes and notices,
+// and no writes. Another address still moves to its new host within two seconds.
 func TestRequestsAreNotMultipliedIntoProbesOrWrites(t *testing.T) {
 	const seconds = 20
 	for name, c := range map[string]struct {
 		addresses             int
 		answer                bool
-		mostProbes, mostNotes int // per second
+		mostProbes, mostNotes int // the maximum numbers of probes and notices per second
 	}{
 		"one owner that answers": {addresses: 1, answer: true, mostProbes: 2, mostNotes: 12},
 		"one silent owner":       {addresses: 1, mostProbes: 4, mostNotes: 12},
@@ -134,13 +139,13 @@ func TestRequestsAreNotMultipliedIntoProbesOrWrites(t *testing.T) {
 			flood(seconds * time.Second)
 			probes := int(a.core.Stats().Probes + b.core.Stats().Probes)
 			if probes > c.mostProbes*seconds || s.notices > c.mostNotes*seconds || s.ops != writes {
-				t.Errorf("%d probes, %d notices and the writes %v after %v in %d s", probes, s.notices, s.ops, writes, seconds)
+				t.Errorf("%d probes and %d notices, and the write counts are %v (before: %v) after %d s; want bounded numbers and no new writes", probes, s.notices, s.ops, writes, seconds)
 			}
 			s.hosts[host{"B", "vm", macN(3), ipN(250)}] = true
 			s.observe(b, "vm", macN(3), ipN(250), arpnd.Packet, 0)
 			flood(2 * time.Second)
 			if got := s.store[model.IPKey(modelNet, ipN(250))].MAC; got != macN(3) {
-				t.Errorf("%v has the address", got)
+				t.Errorf("%v has the address, want the new host", got)
 			}
 		})
 	}

@@ -58,7 +58,8 @@ func (c *Core) superseded(e *entry) bool {
 func (c *Core) followGuest(e, f *entry) {
 	ep := c.endpoints[f.b.Endpoint.EndpointKey]
 	p := c.portOf[f.b.Endpoint.EndpointKey]
-	if f.b.Static && e.key.IP.IsLinkLocal6() && p != nil && ep != nil && ep.PortSecurity.Enforced() {
+	securedPort := p != nil && ep != nil && ep.PortSecurity.Enforced()
+	if f.b.Static && e.key.IP.IsLinkLocal6() && securedPort {
 		c.addClaim(e, pendingClaim{class: arpnd.Packet, port: p.ID, at: c.now.Mono, mac: e.b.MAC, router: e.b.Router})
 	}
 }

@@ -11,10 +11,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// TestForeignBindingsAreCheap holds what a Core keeps of other nodes' bindings:
-// the binding and its place in the map, and no part of its own.
+// A Core uses little memory for a binding of another node: only the binding and its map entry, and no localState.
 func TestForeignBindingsAreCheap(t *testing.T) {
-	const entries, most = 20_000, 400 // bytes each, texts not counted
+	const entries, most = 20_000, 400 // at most 400 bytes per binding, without its strings
 	c, err := NewCore("n1", DefaultOptions())
 	if err != nil {
 		t.Fatal(err)
@@ -46,15 +45,15 @@ func TestForeignBindingsAreCheap(t *testing.T) {
 	}
 	for k, e := range c.entries {
 		if e.localState != c.noState {
-			t.Fatalf("%s, another node's, has a part of its own", k)
+			t.Fatalf("%s belongs to another node, but has its own localState", k)
 		}
 	}
-	// One that was this node's for a while is as cheap again.
+	// A binding that was on this node for a while frees its localState when it moves away.
 	k := keys[0]
 	theirs := model.Binding{Node: "n2", Version: model.Version{UID: "x", ResourceVersion: "100001"}}
 	c.onStored(k, &model.Binding{Node: "n1", Version: model.Version{UID: "x", ResourceVersion: "100000"}}, now)
 	c.onStored(k, new(theirs), now)
-	for _, w := range c.Take().Writes { // n1 has no such endpoint: a delete, too late
+	for _, w := range c.Take().Writes { // n1 tries to delete the binding, but n2 has already taken it back
 		c.onDone(k, w.Seq, model.Result{Outcome: model.Conflict, Known: true, Current: &theirs}, now)
 	}
 	c.onStored(k, new(theirs), now)
@@ -62,7 +61,7 @@ func TestForeignBindingsAreCheap(t *testing.T) {
 		t.Errorf("%s went back to the other node and keeps a localState: %+v", k, *e.localState)
 	}
 	if *c.noState != (localState{}) {
-		t.Errorf("the common part was written: %+v", *c.noState)
+		t.Errorf("the shared empty localState was modified: %+v", *c.noState)
 	}
 	runtime.KeepAlive(versions)
 }

@@ -18,9 +18,10 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The model is the contract, read slowly: one truth for the whole cluster, no
-// messages, no caches, every rule a loop over everything. It is written from the
-// rules and shares no code with the Core.
+// truth is one binding in the reference model.
+//
+// The model is a slow and simple version of the learning rules, and shares no code with the Core. It has one table for
+// the whole cluster, without messages or caches.
 
 type truth struct {
 	static      bool
@@ -28,11 +29,11 @@ type truth struct {
 	mac         packet.MAC
 	segment     uint32
 	router      model.Router
-	seen        int64 // s
+	seen        int64 // when the host was last seen, in seconds
 	moves       int
 	movesSince  int64
 	frozenUntil int64
-	since       int64 // when the node and MAC came to be these
+	since       int64 // when the binding got its current node and MAC, in seconds
 }
 
 type modelEndpoint struct {
@@ -44,18 +45,19 @@ type modelEndpoint struct {
 }
 
 type slowModel struct {
-	now       int64 // s
+	now       int64 // the current time, in seconds
 	learning  bool
 	maxMACs   int
 	maxIPs    int
 	nodes     []string
-	endpoints []*modelEndpoint // in the order they came
+	endpoints []*modelEndpoint // in the order of their creation
 	truth     map[model.Key]*truth
-	restarted map[string]int64 // when a node began to know anything
-	dead      map[string]bool  // nodes that others think are not alive
+	restarted map[string]int64 // when each node's agent last restarted
+	dead      map[string]bool  // the nodes that the other nodes consider dead
 }
 
-// frozen: it stays where it is, unless that is a node others think is dead.
+// frozen reports whether a freeze keeps the given node from taking the binding t. The freeze of a dead node does not
+// count.
 func (m *slowModel) frozen(t *truth, node string) bool {
 	return m.now < t.frozenUntil && (t.node == node || !m.dead[t.node])
 }
@@ -73,7 +75,7 @@ func (m *slowModel) endpoint(node, name string) *modelEndpoint {
 	return nil
 }
 
-// belongs: the address is in a prefix, or link-local.
+// belongs reports whether ip is in one of the network's prefixes, or is IPv6 link-local.
 func belongs(ip packet.IP) bool {
 	a := ip.Addr()
 	for _, p := range modelPrefixes {
@@ -94,13 +96,13 @@ func (m *slowModel) observe(node, name string, mac packet.MAC, ip packet.IP, cla
 	switch {
 	case f != nil && f.static:
 		if !at(f) {
-			return // a static entry is never touched, nor the host believed
+			return // ignore a frame from a MAC that is static at another endpoint
 		}
 	case f != nil && at(f):
 		f.seen = m.now
 	default:
 		if f != nil && (!strong || m.frozen(f, node)) {
-			return // weak never moves; frozen stays
+			return // weak evidence moves no binding, and a frozen binding cannot move
 		}
 		learned := 0
 		for k, t := range m.truth {
@@ -114,8 +116,9 @@ func (m *slowModel) observe(node, name string, mac packet.MAC, ip packet.IP, cla
 		m.give(model.MACKey(modelNet, mac), node, name, packet.MAC{}, model.RouterUnknown)
 		m.truth[model.MACKey(modelNet, mac)].segment = ep.segment
 		if strong {
-			for k, t := range m.truth { // addresses come along
-				if k.IsNeighbor() && !t.static && t.mac == mac && !at(t) && !m.frozen(t, node) {
+			for k, t := range m.truth { // the MAC's IP addresses move with it
+				learnedForMAC := k.IsNeighbor() && !t.static && t.mac == mac
+				if learnedForMAC && !at(t) && !m.frozen(t, node) {
 					m.give(k, node, name, mac, t.router)
 				}
 			}
@@ -126,6 +129,7 @@ func (m *slowModel) observe(node, name string, mac packet.MAC, ip packet.IP, cla
 	}
 	k := model.IPKey(modelNet, ip)
 	n := m.truth[k]
+	hasLiveOwner := n != nil && n.mac != mac && (n.node == node || !m.dead[n.node])
 	switch {
 	case n != nil && n.static, m.derived(ip):
 		return
@@ -137,8 +141,8 @@ func (m *slowModel) observe(node, name string, mac packet.MAC, ip packet.IP, cla
 		return
 	case !strong, n != nil && m.frozen(n, node):
 		return
-	case class == arpnd.Packet && n != nil && n.mac != mac && (n.node == node || !m.dead[n.node]):
-		return // only an answer could take the address, and the model's hosts answer no probe
+	case class == arpnd.Packet && hasLiveOwner:
+		return // a data packet takes an address only if its sender answers a probe, and these hosts never do
 	}
 	if m.full(ep, mac) {
 		return
@@ -149,7 +153,7 @@ func (m *slowModel) observe(node, name string, mac packet.MAC, ip packet.IP, cla
 	m.give(k, node, name, mac, router)
 }
 
-// derived: the address is the link-local one of a static MAC.
+// derived reports whether ip is the EUI-64 link-local address of a static MAC.
 func (m *slowModel) derived(ip packet.IP) bool {
 	for k, t := range m.truth {
 		if t.static && !k.IsNeighbor() && ip.Addr() == slowEUI64(k.MAC) {
@@ -168,19 +172,20 @@ func (m *slowModel) dropDerived() {
 	}
 }
 
-// full: the MAC has all the addresses it may have at the endpoint.
+// full reports whether the MAC has reached its limit of learned addresses at the endpoint.
 func (m *slowModel) full(ep *modelEndpoint, mac packet.MAC) bool {
 	learned := 0
 	for k, t := range m.truth {
-		if k.IsNeighbor() && !t.static && t.node == ep.node && t.ep == ep.name && t.mac == mac {
+		atEndpoint := t.node == ep.node && t.ep == ep.name
+		if k.IsNeighbor() && !t.static && atEndpoint && t.mac == mac {
 			learned++
 		}
 	}
 	return learned >= m.maxIPs
 }
 
-// give creates or moves a learned binding. Another MAC at the same endpoint is no
-// move.
+// give creates a learned binding, or moves it to the given endpoint. A new MAC at the same endpoint does not count as
+// a move.
 func (m *slowModel) give(k model.Key, node, ep string, mac packet.MAC, router model.Router) {
 	t := &truth{node: node, ep: ep, mac: mac, router: router, seen: m.now}
 	if old := m.truth[k]; old != nil && old.node == node && old.ep == ep {
@@ -204,11 +209,12 @@ func (m *slowModel) give(k model.Key, node, ep string, mac packet.MAC, router mo
 	m.truth[k] = t
 }
 
-// adopt brings addresses to where their MAC has been for a re-report.
+// adopt moves each learned address to the node of its MAC, once the two have been on different nodes for 30 s.
 func (m *slowModel) adopt() {
 	for k, t := range m.truth {
 		f := m.truth[model.MACKey(modelNet, t.mac)]
-		if !k.IsNeighbor() || t.static || f == nil || f.static || f.node == t.node || m.frozen(t, f.node) || m.now < max(t.since, f.since, m.restarted[f.node])+30 {
+		bothLearned := k.IsNeighbor() && !t.static && f != nil && !f.static
+		if !bothLearned || f.node == t.node || m.frozen(t, f.node) || m.now < max(t.since, f.since, m.restarted[f.node])+30 {
 			continue
 		}
 		seen := max(f.seen, m.restarted[f.node])
@@ -221,7 +227,7 @@ func slowEUI64(mac packet.MAC) netip.Addr {
 	return netip.MustParseAddr(fmt.Sprintf("fe80::%02x%02x:%02xff:fe%02x:%02x%02x", mac[0]^2, mac[1], mac[2], mac[3], mac[4], mac[5]))
 }
 
-// second lets one pass.
+// second advances the model by one second, which ends freezes and expires bindings.
 func (m *slowModel) second() {
 	m.now++
 	for k, t := range m.truth {
@@ -235,7 +241,7 @@ func (m *slowModel) second() {
 		}
 		if k.IsNeighbor() && k.IP.Addr().IsLinkLocalUnicast() && k.IP.Addr().Is6() {
 			if f := m.truth[model.MACKey(modelNet, t.mac)]; f != nil && f.static && f.node == t.node && f.ep == t.ep {
-				continue // written once, lives with its port
+				continue // a link-local address of a static MAC does not expire
 			}
 		}
 		if m.now-t.seen >= 300 {
@@ -273,7 +279,7 @@ func (m *slowModel) add(e *modelEndpoint) {
 
 func (m *slowModel) claim(e *modelEndpoint, k model.Key) {
 	if t := m.truth[k]; t != nil && t.static {
-		return // the holder stays
+		return // the endpoint that has the static binding keeps it
 	}
 	t := &truth{static: true, node: e.node, ep: e.name}
 	if k.IsNeighbor() {
@@ -295,8 +301,8 @@ func (m *slowModel) remove(e *modelEndpoint) {
 	}
 }
 
-// free deletes a static binding; who was refused is tried again, first on the
-// node that freed it, then on those behind it, as the sim's news goes round.
+// free deletes a static binding, and gives it to another endpoint that claims it. Like the simulation, it tries the
+// node named first, and then the following nodes in order.
 func (m *slowModel) free(k model.Key, first string) {
 	delete(m.truth, k)
 	at := slices.Index(m.nodes, first)
@@ -310,7 +316,7 @@ func (m *slowModel) free(k model.Key, first string) {
 	}
 }
 
-// walk drives a sim and the model with the same random events.
+// walk applies the same random events to the simulated cluster and to the reference model.
 type walk struct {
 	t    *testing.T
 	rnd  *rand.Rand
@@ -319,7 +325,7 @@ type walk struct {
 	macs []packet.MAC
 	ips  []packet.IP
 	log  []string
-	op   map[model.Key]bool // the operator's
+	op   map[model.Key]bool // the static bindings that an operator has added
 }
 
 func newWalk(t *testing.T, seed uint64) *walk {
@@ -450,7 +456,7 @@ func (w *walk) observe(node *simNode, name string) {
 		flags = observe.Advert | observe.AdvertRouter | observe.Announce
 	}
 	if t := w.m.truth[model.IPKey(modelNet, ip)]; t != nil && t.ep == name && t.mac != mac && t.since == w.m.now {
-		w.m.second() // the model has no delayed writes: see TestAddressChangesItsMACOnceASecond
+		w.m.second() // wait a second, because the Core limits how often an address changes its MAC and the model does not
 		w.sim.advance(time.Second)
 	}
 	w.note("%s %s/%s %v %v router %d", class, node.name, name, mac, ip, router)
@@ -519,7 +525,7 @@ func (w *walk) release(node *simNode) {
 	w.sim.pump()
 }
 
-// operator adds a static entry of his own where nothing is, or takes one away.
+// operator adds a static FDB entry for an unused MAC, as an operator would, or removes one that it added before.
 func (w *walk) operator() {
 	k := model.MACKey(modelNet, w.mac())
 	if w.op[k] && w.m.truth[k] != nil && w.m.truth[k].ep == "" {
@@ -559,7 +565,7 @@ func (w *walk) compare() bool {
 			bad("%v:\n got %+v\nwant %+v", k, got, *t)
 		}
 		if ep := w.m.endpoint(t.node, t.ep); ep != nil && b.Endpoint.UID != w.sim.node(t.node).eps[t.ep].UID {
-			bad("%v: of another life of %s/%s", k, t.node, t.ep)
+			bad("%v: refers to an earlier endpoint named %s/%s", k, t.node, t.ep)
 		}
 	}
 	for k, b := range w.sim.store {
@@ -576,12 +582,13 @@ func (w *walk) compare() bool {
 	return ok
 }
 
-// checkCounts counts again what the Core counts as it goes.
+// checkCounts recounts each port's MACs and addresses, and calls bad if the Core's running counts differ or it keeps
+// unneeded state.
 func checkCounts(bad func(string, ...any), c *Core) {
 	macs, addresses := map[*port]int{}, map[*port]int{}
 	for k, e := range c.entries {
 		if !e.have && len(c.staticClaims[k]) == 0 && e.tentative.port == 0 {
-			bad("%s remembers %v for nothing", c.node, k)
+			bad("%s keeps an unused entry for %v", c.node, k)
 		}
 		if e.have && !e.b.Static && e.b.Node == c.node {
 			p := c.portOf[e.b.Endpoint.EndpointKey]
@@ -602,7 +609,7 @@ func checkCounts(bad func(string, ...any), c *Core) {
 		}
 	}
 	if len(c.wanted) != 0 {
-		bad("%s still wants %v", c.node, c.wanted)
+		bad("%s still has the pending claims %v", c.node, c.wanted)
 	}
 }
 
@@ -615,7 +622,7 @@ func sinceStart(wall int64) int64 {
 
 var modelSeeds = flag.Int("seeds", testnet.Size(400, 2000), "random walks of the model tests")
 
-// Random events at quiescence: after each, the cluster holds what the model does.
+// After each of many random events, the simulated cluster has the same bindings as the reference model.
 func TestModel(t *testing.T) {
 	seeds := *modelSeeds
 	if testing.Short() {
@@ -624,7 +631,7 @@ func TestModel(t *testing.T) {
 	moves, frozen := 0, 0
 	for seed := range seeds + 1 {
 		if seed == seeds {
-			seed = 3510 // it failed once
+			seed = 3510 // the last round uses a seed that once found a bug
 		}
 		w := newWalk(t, uint64(seed))
 		for range 150 {
@@ -642,6 +649,6 @@ func TestModel(t *testing.T) {
 	}
 	t.Logf("%d seeds: %d moves, %d freezes", seeds, moves, frozen)
 	if moves < seeds || frozen < seeds/20 {
-		t.Errorf("only %d moves and %d freezes: the walk does not go where the rules are", moves, frozen)
+		t.Errorf("only %d moves and %d freezes: the random events exercise these rules too rarely", moves, frozen)
 	}
 }

@@ -153,11 +153,13 @@ func (c *Core) followOrphan(e *entry) {
 // MAC is learned on this node or is the static MAC of a VM on this node. If so, and if the MAC's port is up,
 // it returns the MAC's entry and that port. Otherwise it returns nil.
 func (c *Core) orphanNeighbor(e *entry) (*entry, *port) {
-	if !e.key.IsNeighbor() || !e.have || e.b.Static || e.b.Node == c.node || e.want.class != arpnd.None {
+	learnedElsewhere := e.have && !e.b.Static && e.b.Node != c.node
+	if !e.key.IsNeighbor() || !learnedElsewhere || e.want.class != arpnd.None {
 		return nil, nil
 	}
 	f := c.entries[model.MACKey(e.key.Network, e.b.MAC)]
-	if f == nil || !f.have || (f.b.Static && f.b.InstanceID == "") || f.b.Node != c.node {
+	macIsHere := f != nil && f.have && f.b.Node == c.node
+	if !macIsHere || (f.b.Static && f.b.InstanceID == "") {
 		return nil, nil
 	}
 	if p := c.portOf[f.b.Endpoint.EndpointKey]; p != nil && p.Up {
@@ -219,8 +221,7 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *obser
 	case e != nil && e.have && c.now.Mono < c.frozen(e):
 		c.stats.Frozen++
 		return
-	case class == arpnd.Packet && e != nil && (!e.wantedBy(p, o.MAC) || (e.have && e.b.MAC != o.MAC && !c.ownerDown(e))),
-		c.keepsSide(e, n, ep, o.MAC):
+	case class == arpnd.Packet && e != nil && c.hasRival(e, p, o.MAC), c.keepsSide(e, n, ep, o.MAC):
 		c.stats.Contested++
 		c.contest(e, n, p, o, 0)
 		return
@@ -338,7 +339,7 @@ func (c *Core) updateCounts(e *entry) {
 	switch {
 	case e.want.class != arpnd.None:
 		id, mac = e.want.port, e.want.mac
-	case e.inFlight.Seq != 0 && (e.inFlight.Op == model.OpCreate || e.inFlight.Op == model.OpTakeOver || e.inFlight.Op == model.OpUpdate) && !e.inFlight.New.Static:
+	case e.inFlight.Seq != 0 && setsOwner(e.inFlight.Op) && !e.inFlight.New.Static:
 		// The binding is no longer wanted, but an unfinished write to the API server may still store it.
 		// Until that write ends, the binding counts against its port's limit of learned addresses.
 		if p := c.portOf[e.inFlight.New.Endpoint.EndpointKey]; p != nil {
@@ -389,4 +390,15 @@ func (p *port) rearmEvent(kind EventKind, count int) {
 	if count*4 < p.reported[kind]*3 {
 		p.reported[kind] = 0
 	}
+}
+
+// hasRival reports whether a host other than mac on port p has a pending claim for the address of e, or has the
+// address and is not known to be down.
+func (c *Core) hasRival(e *entry, p *port, mac packet.MAC) bool {
+	return !e.wantedBy(p, mac) || (e.have && e.b.MAC != mac && !c.ownerDown(e))
+}
+
+// setsOwner reports whether a write of this kind can give a binding to a host.
+func setsOwner(op model.Op) bool {
+	return op == model.OpCreate || op == model.OpTakeOver || op == model.OpUpdate
 }

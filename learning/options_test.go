@@ -46,7 +46,7 @@ func TestOptionsInequality(t *testing.T) {
 	}
 }
 
-// TestDefaults: those of the documentation of Options and SuppressorOptions.
+// DefaultOptions returns the values that the documentation of Options states.
 func TestDefaults(t *testing.T) {
 	want := Options{
 		ReReport: 30 * time.Second, Refresh: time.Minute, Probe: 100 * time.Second, ProbeEvery: 50 * time.Second, Expiry: 5 * time.Minute,
@@ -57,26 +57,26 @@ func TestDefaults(t *testing.T) {
 		t.Errorf("got %+v\nwant %+v", got, want)
 	}
 	if got := (Options{Probe: 100 * time.Second, Expiry: 100 * time.Second}).DefaultProbeEvery(); got != time.Millisecond {
-		t.Errorf("without time for probes: every %v", got)
+		t.Errorf("with no time between the first probe and the expiry: the probe interval is %v, want 1ms", got)
 	}
 }
 
-// TestOptionsAtTheirBounds: each inequality to the nanosecond.
+// Validate enforces each inequality between the options exactly, to the nanosecond.
 func TestOptionsAtTheirBounds(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(*Options)
 		ok     bool
 	}{
-		"throttles at the expiry":    {func(o *Options) { o.Expiry, o.Probe = 150, 100 }, false},
-		"throttles below the expiry": {func(o *Options) { o.Expiry, o.Probe = 151, 100 }, true},
-		"probed while it talks":      {func(o *Options) { o.Probe = 30 }, false},
-		"probed when silent":         {func(o *Options) { o.Probe = 31 }, true},
-		"no time to ask":             {func(o *Options) { o.Probe = 299 }, false},
-		"time to ask":                {func(o *Options) { o.Probe, o.ProbeQuiet = 298, 1 }, true},
-		"no time after a probe":      {func(o *Options) { o.Probe = 290 }, false},
-		"time after a probe":         {func(o *Options) { o.Probe = 289 }, true},
-		"backoff above the worst":    {func(o *Options) { o.BackoffMin = 31 }, false},
-		"backoff at the worst":       {func(o *Options) { o.BackoffMin = 30 }, true},
+		"the delays add up to the expiry":                {func(o *Options) { o.Expiry, o.Probe = 150, 100 }, false},
+		"the delays add up to less than the expiry":      {func(o *Options) { o.Expiry, o.Probe = 151, 100 }, true},
+		"probe time equal to the re-report interval":     {func(o *Options) { o.Probe = 30 }, false},
+		"probe time above the re-report interval":        {func(o *Options) { o.Probe = 31 }, true},
+		"no time to ask the data path":                   {func(o *Options) { o.Probe = 299 }, false},
+		"just enough time to ask the data path":          {func(o *Options) { o.Probe, o.ProbeQuiet = 298, 1 }, true},
+		"no time for the quiet period before the expiry": {func(o *Options) { o.Probe = 290 }, false},
+		"just enough time for the quiet period":          {func(o *Options) { o.Probe = 289 }, true},
+		"minimum backoff above the maximum":              {func(o *Options) { o.BackoffMin = 31 }, false},
+		"minimum backoff equal to the maximum":           {func(o *Options) { o.BackoffMin = 30 }, true},
 		"smallest limits": {func(o *Options) {
 			o.MaxMoves = 1
 			o.MaxMACs = 1

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// However long an outage lasts, it costs few writes, and all bindings are stored soon after it. A binding that
-// the API server always refuses does not keep the others waiting for long.
+// An outage of the API server causes few write attempts, however long it lasts, and all bindings are stored soon after
+// it ends. A binding that the server always refuses does not delay the others for long.
 func TestWritesFollowTheEndOfAnOutage(t *testing.T) {
 	const hosts = 50
 	for _, seconds := range []int{7, 14, 19, 27, 60, 200} {

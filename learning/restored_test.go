@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// coreWithPort is node A's core with an open gate and port 7 in a network that learns.
+// coreWithPort returns a Core for node A that is ready to write. It has port 7, in a network with learning enabled.
 func coreWithPort() (*Core, model.EndpointRef, Now) {
 	c, _ := NewCore("A", DefaultOptions())
 	now := Now{Mono: second, Wall: simWall}
@@ -23,7 +23,8 @@ func coreWithPort() (*Core, model.EndpointRef, Now) {
 	return c, ref, now
 }
 
-// restoredCore is a core with a port, and an entry of another node of version 500.
+// restoredCore returns a Core like coreWithPort that also knows an FDB entry of node B with resource version 500, and
+// that entry's key.
 func restoredCore(t *testing.T) (*Core, model.Key, Now) {
 	t.Helper()
 	c, _, now := coreWithPort()
@@ -32,9 +33,8 @@ func restoredCore(t *testing.T) (*Core, model.Key, Now) {
 	return c, k, now
 }
 
-// TestOlderAnswersAreBackedOff: an API server restored from a backup answers each
-// conflict with a state older than the cache shows. The core writes again with
-// backoff, not as fast as the server answers.
+// An API server that was restored from a backup answers each write with a conflict, and with a state older than the
+// Core knows. The Core must retry with backoff, not as fast as the server answers.
 func TestOlderAnswersAreBackedOff(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -52,9 +52,8 @@ func TestOlderAnswersAreBackedOff(t *testing.T) {
 	}
 }
 
-// TestConflictsAreBackedOff: for every answer of the API server, and however often the
-// cache changes meanwhile, a few conflicts in a row are followed by a write
-// at once, and no more.
+// The Core retries a failed write immediately only a few times, and then backs off. That holds for every kind of
+// answer from the API server, however often the binding changes meanwhile.
 func TestConflictsAreBackedOff(t *testing.T) {
 	k := model.MACKey(modelNet, macN(1))
 	at := func(node string, version int) *model.Binding {
@@ -70,19 +69,19 @@ func TestConflictsAreBackedOff(t *testing.T) {
 		{"the same state", func(_ *Core, _ int, _ Now) model.Result {
 			return model.Result{Outcome: model.Conflict, Known: true, Current: at("B", 500)}
 		}},
-		{"nothing there", func(*Core, int, Now) model.Result { return model.Result{Outcome: model.Conflict, Known: true} }},
-		{"nothing there, then something", func(_ *Core, i int, _ Now) model.Result {
+		{"the binding does not exist", func(*Core, int, Now) model.Result { return model.Result{Outcome: model.Conflict, Known: true} }},
+		{"the binding exists at every second answer", func(_ *Core, i int, _ Now) model.Result {
 			r := model.Result{Outcome: model.Conflict, Known: true}
 			if i%2 == 1 {
 				r.Current = at("B", 500)
 			}
 			return r
 		}},
-		{"failures, and news of the binding", func(c *Core, i int, now Now) model.Result {
+		{"failures, and watch events for the binding", func(c *Core, i int, now Now) model.Result {
 			c.onStored(k, at("B", 600+i), now)
 			return model.Result{Outcome: model.Failed}
 		}},
-		{"failures, and the binding comes and goes", func(c *Core, i int, now Now) model.Result {
+		{"failures, and the binding is deleted and created", func(c *Core, i int, now Now) model.Result {
 			c.onGone(k, "", now)
 			c.onStored(k, at("B", 600+i), now)
 			return model.Result{Outcome: model.Failed}
@@ -107,8 +106,7 @@ func TestConflictsAreBackedOff(t *testing.T) {
 	}
 }
 
-// TestFailuresOfAnotherNodesBindingAreForgotten: a conflict that another node won leaves
-// nothing behind.
+// When another node wins a write conflict, the Core resets its failure count and backoff for that binding.
 func TestFailuresOfAnotherNodesBindingAreForgotten(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -116,19 +114,18 @@ func TestFailuresOfAnotherNodesBindingAreForgotten(t *testing.T) {
 	won := model.Binding{Node: "B", Static: true, Version: model.Version{UID: "o", ResourceVersion: "600"}}
 	c.onDone(k, w[0].Seq, model.Result{Outcome: model.Conflict, Known: true, Current: &won}, now)
 	if e := c.entries[k]; e.fails != 0 || e.retryAt != 0 {
-		t.Errorf("%d failures, wait until %d", e.fails, e.retryAt)
+		t.Errorf("got %d failures and a retry at %d, want 0 and 0", e.fails, e.retryAt)
 	}
 }
 
-// TestRestoredClusterIsTheTruth: after a restore the core believes what Set passes,
-// versions lower than those of its own writes included, and nothing that it wrote
-// since the backup.
+// After the API server is restored from a backup, the Core accepts the restored bindings although their versions are
+// lower. It forgets its own writes since the backup.
 func TestRestoredClusterIsTheTruth(t *testing.T) {
 	old := model.Binding{Node: "B", Endpoint: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "x"}, UID: "x"}, Version: model.Version{UID: "o", ResourceVersion: "20"}}
 	tests := []struct {
 		name  string
 		write func(c *Core, k model.Key, now Now)
-		has   bool // Set passes what the backup has
+		has   bool // true if the backup contains the binding
 	}{
 		{"a takeover was stored", func(c *Core, k model.Key, now Now) {
 			c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)

@@ -19,7 +19,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// TestScripts runs the scenarios of testdata. A line is a command; see run.
+// TestScripts runs each scenario in testdata. [script.run] describes the commands.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) < 10 {
@@ -64,36 +64,45 @@ func (r *script) fatalf(format string, args ...any) {
 	r.t.Fatalf("line %d: "+format, append([]any{r.line}, args...)...)
 }
 
-// run carries out one line:
+// run executes one line of a script. These commands set up the cluster:
 //
-//	nodes A B ...                      a cluster with default options
-//	network NAME PREFIX...             hosted on every node
-//	external [NEXTHOP...]              gives the network an external port, whose name is "outside"
-//	endpoint NODE NAME [MAC [IP...]]   with its port, up; a MAC is claimed
-//	endpoint-gone NODE NAME
-//	port NODE NAME up|down|gone
-//	segment NODE NAME N
-//	secure NODE NAME                   port security mac+ip
-//	isolation FROM>TO...               only these segments may send to each other
-//	strong|packet|weak|garp|rarp|na|probe|dad NODE NAME MAC [IP]   a frame; of probe and dad the IP is what they check
-//	+DURATION                          time passes
+//	nodes A B ...                    create the nodes, with default options
+//	network NAME PREFIX...           create a network on every node; later commands refer to it
+//	external [NEXTHOP...]            give the network an external port, whose name is "outside"
+//	endpoint NODE NAME [MAC [IP...]] create an endpoint whose port is up; MAC and IP are static
+//	endpoint-gone NODE NAME          delete the endpoint
+//	port NODE NAME up|down|gone      change the state of a port, or remove it
+//	group NODE NAME N                set the endpoint's label "group"
+//	secure NODE NAME                 set the endpoint's port security to mac+ip
+//	isolation FROM>TO...             allow traffic only between these groups
+//	learning on|off                  switch learning on or off
+//	static MAC NODE/NAME             store a static FDB entry as an operator would; "no-static MAC" deletes it
+//
+// These commands cause events:
+//
+//	strong|packet|weak|garp|rarp|na|probe|dad NODE NAME MAC [IP]
+//	                                 send a frame of that kind; for probe and dad, IP is the checked address
+//	+DURATION                        advance the time
 //	every DURATION for DURATION COMMAND...
-//	host NODE NAME MAC IP              answers probes, until no-host
-//	cut|heal NODE                      from the API
-//	dead|alive NODE                    as the cluster sees it
-//	watch NODE DURATION                watch events come so late
-//	api NODE DURATION                  writes are answered so late
-//	clock NODE DURATION                the wall clock steps
-//	restart NODE                       no memory but the cluster's
-//	upgrade NODE                       the same, but the claims are passed on
-//	clear NODE MAC                     release
-//	learning on|off
-//	static MAC NODE/NAME               another owner's static FDB entry, or no-static MAC
-//	fdb MAC none|NODE/NAME[/static]    what the cluster must have
-//	neigh IP none|NODE/NAME/MAC[/static]
-//	event KIND N                       so many so far
-//	writes OP N                        so many since the last such line of that OP
-//	probes N                           sent so far, by all nodes
+//	                                 repeat a command
+//	host NODE NAME MAC IP            let a host answer probes; "no-host" with the same arguments stops that
+//	cut|heal NODE                    disconnect the node from the API server, or reconnect it
+//	dead|alive NODE                  set whether the nodes consider this node alive
+//	watch NODE DURATION              delay the node's watch events
+//	api NODE DURATION                delay the answers to the node's writes
+//	clock NODE DURATION              step the node's wall clock
+//	restart NODE                     restart the agent, which loses its pending claims
+//	upgrade NODE                     restart the agent, and pass its pending claims on
+//	clear NODE MAC                   end the freeze of a MAC
+//
+// These commands check the result:
+//
+//	fdb MAC none|NODE/NAME[/static]       the stored FDB entry
+//	neigh IP none|NODE/NAME/MAC[/static]  the stored Neighbor
+//	findings NODE [CODE...]               the node's findings
+//	event KIND N                          the number of such events so far
+//	writes OP N                           the number of such writes since the last check of that OP
+//	probes N                              the number of probes that all nodes have sent so far
 //
 // [script.inquiry] has further commands.
 func (r *script) run(w []string) {

@@ -18,9 +18,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// sim is a cluster: nodes with a Core and Suppressors each, an API server that
-// holds preconditions, a watch per node, and hosts that answer probes. It checks
-// the rules that hold for every write, no matter what the scenario.
+// sim simulates a cluster. Each node has a Core, a Suppressor per port and a watch. The API server enforces the
+// preconditions of writes, and hosts answer probes. In every scenario, sim also checks the rules that all writes must
+// obey.
 type sim struct {
 	t     testing.TB
 	mono  int64
@@ -33,19 +33,20 @@ type sim struct {
 	events  map[EventKind]int
 	ops     [model.NumOps]int
 	told    []Event
-	fail    func(*simNode, model.Write) model.Outcome // Stored: no failure
+	fail    func(*simNode, model.Write) model.Outcome // if set, chooses each write's outcome; model.Stored means no failure
 	verbose bool
-	unknown bool         // conflicts do not report what there is
-	jitter  func() int64 // nil, or what a write's answer and each kind's news take longer
+	unknown bool         // true if a conflict does not return the stored binding
+	jitter  func() int64 // if set, returns an extra delay for each write result and watch event
 	dead    map[string]bool
-	skewed  bool // the clocks differ, frozenUntil means little
-	// unclaimed: an endpoint, a static binding or a node's link to the API changed.
+	skewed  bool // true if the nodes' clocks differ, so timestamps cannot be checked
+	// unclaimed is true if claimAll must run again, because an endpoint, a static binding or a node's connection to
+	// the API server has changed.
 	unclaimed bool
 
 	notices, defences int
 }
 
-// host answers probes at a port.
+// host is a simulated host behind a port. It answers probes for its IP address.
 type host struct {
 	node, ep string
 	mac      packet.MAC
@@ -56,11 +57,11 @@ type simNode struct {
 	name    string
 	index   int
 	core    *Core
-	skew    int64 // us
+	skew    int64 // the offset of the node's wall clock, in microseconds
 	queue   []simEvent
 	delay   int64
 	cut     bool
-	apart   bool // the node gets and sends no notices
+	apart   bool // true if the node can neither send nor receive notices over the underlay
 	ports   map[string]table.PortID
 	supp    map[table.PortID]*observe.Suppressor
 	version uint64
@@ -68,9 +69,9 @@ type simNode struct {
 	nets    []model.Network
 	eps     map[string]model.Endpoint
 	up      map[string]bool
-	latest  [2]int64      // of the news of FDB entries and Neighbors, which come in order each
-	held    []model.Write // not answered yet
-	lag     int64         // until the API answers a write
+	latest  [2]int64      // the time of the last watch event for FDB entries and for Neighbors; each kind arrives in order
+	held    []model.Write // the writes that the API server has not answered yet
+	lag     int64         // how long the API server takes to answer a write, in nanoseconds
 	sent    []int64
 }
 
@@ -96,7 +97,7 @@ func newSim(t testing.TB, o Options, names ...string) *sim {
 	return s
 }
 
-// start makes a fresh process on a node: no memory but the cluster's.
+// start simulates the start of a node's agent. The new Core knows only the state that is stored in the cluster.
 func (s *sim) start(n *simNode) {
 	core, err := NewCore(n.name, s.opt)
 	if err != nil {
@@ -132,7 +133,7 @@ func (s *sim) start(n *simNode) {
 	s.pump()
 }
 
-// setAlive is the cluster's view of a node, which may be wrong.
+// setAlive tells all nodes that the named node is alive or dead. It does not stop or start that node.
 func (s *sim) setAlive(name string, alive bool) {
 	if alive {
 		delete(s.dead, name)
@@ -215,13 +216,14 @@ func (s *sim) portGone(n *simNode, ep string) {
 	s.pump()
 }
 
-// observe is an observation, past suppression.
+// observe passes an observation directly to a node's Core, bypassing the port's Suppressor.
 func (s *sim) observe(n *simNode, ep string, mac packet.MAC, ip packet.IP, class arpnd.Class, flags observe.Flags) {
 	n.core.Observe(observe.Observation{Port: n.ports[ep], MAC: mac, IP: ip, Class: class, Flags: flags, Time: s.mono}, s.now(n))
 	s.pump()
 }
 
-// frame is what a worker does with one.
+// frame handles a frame as a worker does: it passes an observation to the Core unless the port's Suppressor filters it
+// out.
 func (s *sim) frame(n *simNode, ep string, mac packet.MAC, ip packet.IP, class arpnd.Class, flags observe.Flags) {
 	id, ok := n.ports[ep]
 	if !ok {
@@ -247,15 +249,16 @@ func (s *sim) frame(n *simNode, ep string, mac packet.MAC, ip packet.IP, class a
 	}
 }
 
-// here is what the node's snapshot would say.
+// here reports whether the node's forwarding tables already bind the MAC and the IP address to the endpoint.
 func (n *simNode) here(ep string, mac packet.MAC, ip packet.IP) bool {
 	network := n.eps[ep].Network
 	f, ok := n.core.Holds(model.MACKey(network, mac))
 	nb, bound := n.core.Holds(model.IPKey(network, ip))
-	return ok && f.Node == n.name && f.Endpoint.Name == ep && (ip == packet.IP{} || (bound && nb.MAC == mac))
+	macIsHere := ok && f.Node == n.name && f.Endpoint.Name == ep
+	return macIsHere && (ip == packet.IP{} || (bound && nb.MAC == mac))
 }
 
-// advance lets time pass, in steps, each node ticking when it asked for it.
+// advance moves the simulated time forward by d, and calls each Core's Tick at the times that the Core asks for.
 func (s *sim) advance(d time.Duration) {
 	for end := s.mono + d.Nanoseconds(); ; {
 		next := end
@@ -275,7 +278,7 @@ func (s *sim) advance(d time.Duration) {
 			if at := n.core.Next(); at != 0 && at <= s.mono {
 				n.core.Tick(s.now(n))
 				if again := n.core.Next(); again != 0 && again <= s.mono && len(n.core.refresh) == 0 {
-					s.t.Fatalf("node %s asks for %d at %d, just after its tick: it would spin", n.name, again, s.mono)
+					s.t.Fatalf("node %s asks for a tick at %d, right after its tick at %d, so it would spin", n.name, again, s.mono)
 				}
 			}
 		}
@@ -286,15 +289,14 @@ func (s *sim) advance(d time.Duration) {
 	}
 }
 
-// pump carries out intents and delivers watch events until nothing is left to do
-// at this time.
+// pump executes the Cores' writes and probes and delivers watch events, until nothing more is due at the current time.
 func (s *sim) pump() {
 	rounds := 0
 	for again := true; again; {
 		again = s.claimAll()
 		rounds++
 		if rounds > 10_000 {
-			s.t.Fatalf("the nodes do not come to rest: %v writes, %v events", s.ops, s.events)
+			s.t.Fatalf("the nodes never stop writing: %v writes, %v events", s.ops, s.events)
 		}
 		for _, n := range s.nodes {
 			again = s.carryOut(n) || again
@@ -319,7 +321,7 @@ func (s *sim) pump() {
 func (s *sim) carryOut(n *simNode) bool {
 	out := n.core.Take()
 	if *n.core.noState != (localState{}) {
-		s.t.Fatalf("%s writes to the part of entries it has nothing to do with: %+v", n.name, *n.core.noState)
+		s.t.Fatalf("%s modified the shared empty localState: %+v", n.name, *n.core.noState)
 	}
 	for _, e := range out.Events {
 		s.events[e.Kind]++
@@ -346,8 +348,9 @@ func (s *sim) carryOut(n *simNode) bool {
 	for _, p := range out.Probes {
 		s.logf("%s probes %v", n.name, p)
 		for h := range s.hosts {
-			if h.node == n.name && n.ports[h.ep] == p.Port && (h.mac == p.MAC || p.MAC.IsZero()) && h.ip == p.IP {
-				class := arpnd.Weak // Linux: a unicast NS is answered with O=0
+			atPort := h.node == n.name && n.ports[h.ep] == p.Port
+			if atPort && (h.mac == p.MAC || p.MAC.IsZero()) && h.ip == p.IP {
+				class := arpnd.Weak // Linux answers a unicast NS without the Override flag, which is weak evidence
 				if p.IP.Is4() {
 					class = arpnd.Strong
 				}
@@ -361,7 +364,7 @@ func (s *sim) carryOut(n *simNode) bool {
 	return len(out.Writes)+len(out.Asks)+len(out.Probes)+len(out.Notices)+len(out.Takes) > 0
 }
 
-// answer lets the API server work off what n sent.
+// answer lets the simulated API server answer the writes of node n that are due. It reports whether there were any.
 func (s *sim) answer(n *simNode) bool {
 	did := false
 	for len(n.held) > 0 && n.sent[0] <= s.mono {
@@ -379,7 +382,7 @@ func (s *sim) answer(n *simNode) bool {
 	return did
 }
 
-// serve is the API server.
+// serve executes one write as the API server would, and returns its result.
 func (s *sim) serve(n *simNode, w model.Write) model.Result {
 	outcome := model.Stored
 	if s.fail != nil {
@@ -414,7 +417,7 @@ func (s *sim) serve(n *simNode, w model.Write) model.Result {
 	return model.Result{Outcome: outcome, Version: b.Version}
 }
 
-// admit holds what is true of every write.
+// admit fails the test if the write w breaks a rule that every write must obey.
 func (s *sim) admit(n *simNode, w model.Write, have model.Binding, ok bool) {
 	bad := func(format string, args ...any) {
 		s.t.Helper()
@@ -437,13 +440,15 @@ func (s *sim) admit(n *simNode, w model.Write, have model.Binding, ok bool) {
 			bad("a refresh changes more than lastObserved: %+v", w.New)
 		}
 		if w.New.LastObserved <= have.LastObserved && !s.skewed {
-			bad("a refresh says nothing new")
+			bad("a refresh does not advance lastObserved")
 		}
 	}
 	if have.Static || w.New.Static {
 		bad("writes a static binding")
 	}
-	if frozen := have.FrozenUntil > simWall+s.mono/1000; w.Op == model.OpTakeOver && frozen && !s.skewed && (have.Node == n.name || !s.dead[have.Node]) {
+	frozen := have.FrozenUntil > simWall+s.mono/1000
+	ownerAlive := have.Node == n.name || !s.dead[have.Node]
+	if w.Op == model.OpTakeOver && frozen && !s.skewed && ownerAlive {
 		bad("moves while frozen")
 	}
 }
@@ -474,7 +479,7 @@ func (s *sim) notify(e simEvent) {
 	}
 }
 
-// put is what another process writes, and remove what it deletes.
+// put stores a binding as another process would, and delivers the watch events.
 func (s *sim) put(k model.Key, b model.Binding) {
 	s.set(k, b)
 	s.pump()

@@ -10,7 +10,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// What the watch tells from before our own last write changes nothing.
+// The Core ignores a watch event that is older than its own last write of the binding.
 func TestLateNewsAfterOurOwnWrite(t *testing.T) {
 	c, ref, now := coreWithPort()
 	k := model.MACKey(modelNet, macN(1))
@@ -19,7 +19,7 @@ func TestLateNewsAfterOurOwnWrite(t *testing.T) {
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
 	w := c.Take().Writes
 	if len(w) != 1 || w[0].Op != model.OpTakeOver || w[0].From != other.Version {
-		t.Fatalf("%+v", w)
+		t.Fatalf("want one takeover, got %+v", w)
 	}
 	c.onDone(k, w[0].Seq, model.Result{Version: model.Version{UID: "o", ResourceVersion: "9"}}, now)
 	late := other
@@ -27,36 +27,37 @@ func TestLateNewsAfterOurOwnWrite(t *testing.T) {
 	late.Version.ResourceVersion = "8"
 	c.onStored(k, new(late), now)
 	if b, _ := c.Holds(k); b.Node != "A" {
-		t.Errorf("after late news the core believes %+v", b)
+		t.Errorf("after the old watch event the Core has %+v, want the binding on node A", b)
 	}
 	c.Take()
 
-	// Deleted by us: news of that life changes nothing, a new life counts.
+	// After this node has deleted the binding, the Core ignores events for the deleted object, but accepts a new
+	// object with the same key.
 	c.SetPort(Port{ID: 7, Endpoint: ref.EndpointKey}, now)
 	w = c.Take().Writes
 	if len(w) != 1 || w[0].Op != model.OpDelete || w[0].From != (model.Version{UID: "o", ResourceVersion: "9"}) {
-		t.Fatalf("%+v", w)
+		t.Fatalf("want one delete, got %+v", w)
 	}
 	c.onDone(k, w[0].Seq, model.Result{}, now)
 	ours := model.Binding{Node: "A", Endpoint: ref, Version: model.Version{UID: "o", ResourceVersion: "9"}}
 	c.onStored(k, new(ours), now)
 	if _, ok := c.Holds(k); ok || len(c.Take().Writes) != 0 {
-		t.Error("a binding we deleted is back")
+		t.Error("an old watch event brought the deleted binding back")
 	}
 	other.Version = model.Version{UID: "p", ResourceVersion: "12"}
 	c.onStored(k, new(other), now)
 	c.onGone(k, "o", now)
 	if b, ok := c.Holds(k); !ok || b.Node != "B" {
-		t.Errorf("the news of the old life's end took the new one: %+v, %v", b, ok)
+		t.Errorf("the delete event of the old object removed the new one: %+v, %v", b, ok)
 	}
 	c.onGone(k, "p", now)
 	if _, ok := c.Holds(k); ok || len(c.entries) != 0 {
-		t.Errorf("%d entries remembered for nothing", len(c.entries))
+		t.Errorf("the Core still has %d entries, want 0", len(c.entries))
 	}
 }
 
-// News of an object from before this node deleted it is ignored until the cache shows that
-// very object gone, not one before it.
+// After this node has deleted a binding, the Core ignores watch events for that object until the watch reports its
+// deletion. The deletion of an earlier object with the same key does not count.
 func TestNewsOfADeletedObjectIsIgnored(t *testing.T) {
 	c, ep, now := elsewhere(t)
 	k := model.MACKey(modelNet, macN(2))
@@ -78,12 +79,12 @@ func TestNewsOfADeletedObjectIsIgnored(t *testing.T) {
 		}
 		c.onStored(k, new(b), now)
 		if _, held := c.Holds(k); held != (gone == "x") {
-			t.Errorf("after the end of %q: held is %t", gone, held)
+			t.Errorf("after the delete event for UID %q: the Core holds the binding: %t", gone, held)
 		}
 	}
 }
 
-// BenchmarkObserveRefresh is what the core pays for a claim that is true already.
+// BenchmarkObserveRefresh measures an observation that only confirms an existing binding.
 func BenchmarkObserveRefresh(b *testing.B) {
 	s := lab(b, Options{MaxMACs: 2000}, "A")
 	a := s.nodes[0]

@@ -10,14 +10,14 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// The type tentative describes an address that a local host is about to use. The host has checked that no other
+// tentative describes an address that a local host is about to use. The host has checked that no other
 // host has the address, by duplicate address detection (RFC 4862 section 5.4) or an ARP probe (RFC 5227
 // section 2.1). It may then use the address without announcing it.
 type tentative struct {
 	port table.PortID // the port of the host that checked the address for duplicates, or 0 if no host did
 	mac  packet.MAC
 	tags packet.Tags
-	// The field next is the monotonic time at which picot next probes whether the host has kept the address.
+	// next is the monotonic time at which picot next probes whether the host has kept the address.
 	// After the last probe, it is the time at which picot stops waiting for an answer.
 	next  int64
 	asked int
@@ -44,8 +44,9 @@ func (c *Core) noteTentative(p *port, n *model.Network, o *observe.Observation) 
 	if o.Flags&observe.ARPProbe != 0 {
 		c.contest(e, n, p, o, leaseQuiet) // the workers report a DHCP request as an ARP probe
 	}
-	if _, static := c.staticHolder(k, e); static || (e != nil && (e.have || e.want.class != arpnd.None)) ||
-		c.staticLinkLocal(n, o.IP) || c.atAddressLimit(p, n, e, o.MAC) {
+	_, static := c.staticHolder(k, e)
+	taken := e != nil && (e.have || e.want.class != arpnd.None)
+	if static || taken || c.staticLinkLocal(n, o.IP) || c.atAddressLimit(p, n, e, o.MAC) {
 		return
 	}
 	if (e == nil || e.tentative.port != p.ID) && p.tentatives >= maxTentative {
@@ -74,7 +75,8 @@ func (c *Core) probeTentative(e *entry) {
 		return
 	}
 	p, n := c.ports[v.port], c.networks[e.key.Network]
-	open := p != nil && p.Up && n != nil && !e.have && e.want.class == arpnd.None && len(c.staticClaims[e.key]) == 0
+	free := !e.have && e.want.class == arpnd.None && len(c.staticClaims[e.key]) == 0
+	open := p != nil && p.Up && n != nil && free
 	if open {
 		ep := c.endpoints[p.Endpoint]
 		open = ep != nil && learns(n, ep, e.key.IP) && c.atPort(model.MACKey(n.Name, v.mac), ep, p)

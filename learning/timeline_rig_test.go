@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/internal/optiontest"
 )
 
-// timeline drives the core of node A, which has the ports 7 and 8, and writes down everything that it
-// does and counts, with the time. The model tests see only where bindings end up.
+// timeline drives the Core of node A, which has the ports 7 and 8. It logs every write, probe, event and counter
+// change with its time. The model tests, in contrast, check only where the bindings end up.
 type timeline struct {
 	*Core
 	t       *testing.T
@@ -30,10 +30,10 @@ type timeline struct {
 	stored  map[model.Key]model.Binding
 	version int
 
-	hold    bool // writes wait in pending
+	hold    bool // if true, writes stay unanswered in pending until release is called
 	pending []model.Write
-	fail    bool // writes fail
-	mute    bool // the data path does not answer
+	fail    bool // if true, all writes fail
+	mute    bool // if true, the data path does not answer when the Core asks for a host's last frame
 }
 
 func macKey(i int) model.Key { return model.MACKey(modelNet, macN(i)) }
@@ -47,7 +47,8 @@ func learningNetwork() model.Network {
 	return model.Network{Name: modelNet, Learning: model.Learning{Enabled: true}, Prefixes: modelPrefixes}
 }
 
-// newTimeline also checks at the end that the core keeps nothing once all is gone.
+// newTimeline returns a timeline at time 0. When the test ends, it deletes all ports, endpoints and bindings, and
+// checks that the Core keeps no state.
 func newTimeline(t *testing.T, o Options) *timeline {
 	c, err := NewCore("A", optiontest.Override(DefaultOptions(), o))
 	if err != nil {
@@ -77,7 +78,7 @@ func (l *timeline) end() {
 	}
 	for k, e := range l.entries {
 		if e.seen != 0 && e.b.Node != "A" {
-			l.t.Errorf("%v is not this node's, but has a last frame", k)
+			l.t.Errorf("%v belongs to another node, but the Core still has the time of its last frame", k)
 		}
 	}
 	l.PortGone(7, l.time())
@@ -90,7 +91,7 @@ func (l *timeline) end() {
 	}
 	left := []int{len(l.entries), len(l.ports), len(l.portOf), len(l.endpoints), len(l.staticClaims), len(l.held), len(l.bound), len(l.members), len(l.wanted), len(l.timers), cap(l.refresh)}
 	if slices.Max(left) > 0 || *l.noState != (localState{}) {
-		l.t.Errorf("left in the core: %v, %+v", left, *l.noState)
+		l.t.Errorf("the Core still has state after everything was deleted: table sizes %v, shared localState %+v", left, *l.noState)
 	}
 }
 
@@ -109,7 +110,7 @@ func (l *timeline) note(what ...any) {
 	l.log = append(l.log, strings.TrimSpace(fmt.Sprint(l.elapsed, " ", fmt.Sprintln(what...))))
 }
 
-// collect notes and answers what the core wants, until it wants nothing more.
+// collect logs and answers the Core's writes, probes, events and questions, until the Core has no more.
 func (l *timeline) collect() {
 	for out := l.Take(); !reflect.ValueOf(out).IsZero(); out = l.Take() {
 		for _, e := range out.Events {
@@ -176,7 +177,8 @@ func (l *timeline) release() {
 	l.collect()
 }
 
-// store changes the API server; the watch does not show it.
+// store writes a binding into the simulated API server without sending a watch event. It returns the binding with its
+// new version.
 func (l *timeline) store(k model.Key, b model.Binding) model.Binding {
 	l.version++
 	b.Version = model.Version{UID: cmp.Or(l.stored[k].Version.UID, fmt.Sprint("uid", l.version)), ResourceVersion: fmt.Sprint(l.version)}
@@ -194,7 +196,7 @@ func atB(mac int) model.Binding {
 	return model.Binding{Node: "B", Endpoint: refOf(9), MAC: macN(mac)}
 }
 
-// put is a write of another node.
+// put stores a binding as another node would, and sends the Core the watch event.
 func (l *timeline) put(k model.Key, b model.Binding) {
 	l.onStored(k, new(l.store(k, b)), l.time())
 	l.collect()
@@ -205,7 +207,8 @@ func (l *timeline) setUp(port table.PortID, up bool) {
 	l.collect()
 }
 
-// frame is from the host with these numbers; ip 0: it has no address.
+// frame reports a frame from the MAC and the IP address with the given numbers. If ip is 0, the frame has no IP
+// address.
 func (l *timeline) frame(class arpnd.Class, port table.PortID, mac, ip int, flags ...observe.Flags) {
 	o := observe.Observation{Port: port, MAC: macN(mac), Class: class, Time: l.time().Mono, Flags: cmp.Or(flags...)}
 	if ip != 0 {
@@ -216,18 +219,18 @@ func (l *timeline) frame(class arpnd.Class, port table.PortID, mac, ip int, flag
 	l.collect()
 }
 
-// learn has host 1 learned at port 7, and forgets the log.
+// learn makes the Core learn MAC 1 and the given IP address on port 7, and then clears the log.
 func (l *timeline) learn(ip int) {
 	l.frame(arpnd.Strong, 7, 1, ip)
 	l.log = nil
 }
 
-// until lets the time pass, with a tick whenever the core asks for one.
+// until advances the time to end, and calls Tick whenever the Core asks for it.
 func (l *timeline) until(end time.Duration) {
 	l.collect()
 	for ticks := 0; l.Next() != 0 && time.Duration(l.Next()-1000*second) <= end; ticks++ {
 		if ticks > 1000 {
-			l.t.Fatal("the core does not come to rest")
+			l.t.Fatal("the Core asks for ticks without end")
 		}
 		l.elapsed = max(l.elapsed, time.Duration(l.Next()-1000*second))
 		l.Tick(l.time())
@@ -236,7 +239,7 @@ func (l *timeline) until(end time.Duration) {
 	l.elapsed = end
 }
 
-// want compares the log since the last call with entries separated by commas, in any order.
+// want fails the test unless the log since the last call has exactly the given comma-separated entries, in any order.
 func (l *timeline) want(entries string) {
 	l.t.Helper()
 	l.collect()

@@ -13,7 +13,9 @@ import (
 )
 
 const (
-	strong, weak, data = arpnd.Strong, arpnd.Weak, arpnd.Packet
+	strong = arpnd.Strong
+	weak   = arpnd.Weak
+	data   = arpnd.Packet
 
 	sec = time.Second
 )
@@ -26,15 +28,15 @@ func runTimelines(t *testing.T, o Options, all map[string]func(*timeline)) {
 
 func TestTimelineOfSilence(t *testing.T) {
 	runTimelines(t, Options{}, map[string]func(*timeline){
-		"four probes, then the data path is asked": func(l *timeline) {
+		"a silent host is probed, then the data path is asked, then the bindings are deleted": func(l *timeline) {
 			l.learn(1)
 			l.until(101 * sec)
-			l.setUp(7, true) // checks all again
+			l.setUp(7, true) // makes the Core check the port's bindings again, which must cause no extra probe
 			l.until(time.Hour)
 			l.want("1m40s probe ip1 mac1 7, 2m30s probe ip1 mac1 7, 3m20s probe ip1 mac1 7, 4m10s probe ip1 mac1 7, 5m0s probe ip1 mac1 7, " +
 				"5m0s ask mac1, 5m0s ask ip1, 5m0s delete mac1, 5m0s delete ip1")
 		},
-		"only the data path's answer to a question counts": func(l *timeline) {
+		"the Core ignores a last-seen time that it did not ask for": func(l *timeline) {
 			l.learn(0)
 			l.mute = true
 			l.until(100 * sec)
@@ -42,12 +44,12 @@ func TestTimelineOfSilence(t *testing.T) {
 			l.until(301500 * time.Millisecond)
 			l.setUp(7, true)
 			l.want("5m0s ask mac1, 5m1s ask mac1")
-			l.LastSeen(macKey(1), l.time().Mono+second, true, l.time()) // not later than now
+			l.LastSeen(macKey(1), l.time().Mono+second, true, l.time()) // a time in the future, which the Core must treat as now
 			l.mute = false
 			l.until(time.Hour)
 			l.want("5m1.5s refresh mac1 7, 10m1.5s ask mac1, 10m1.5s delete mac1")
 		},
-		"an answer is used once": func(l *timeline) {
+		"the data path is asked again before each delete": func(l *timeline) {
 			l.learn(0)
 			l.mute = true
 			l.until(300 * sec)
@@ -55,7 +57,7 @@ func TestTimelineOfSilence(t *testing.T) {
 			l.until(301 * sec)
 			l.want("5m0s ask mac1, 5m0s refresh mac1 7, 5m0.5s ask mac1")
 		},
-		"a binding found at the start lives from then on": func(l *timeline) {
+		"a stored binding's expiry counts from when the Core first sees it": func(l *timeline) {
 			l.until(10 * sec)
 			l.put(macKey(1), model.Binding{Node: "A", Endpoint: refOf(7)})
 			l.until(20 * sec)
@@ -67,14 +69,14 @@ func TestTimelineOfSilence(t *testing.T) {
 			l.until(time.Hour)
 			l.want("1m10s refresh mac1 7, 5m20s ask mac1, 5m20s delete mac1")
 		},
-		"without its port a binding expires unasked": func(l *timeline) {
+		"a binding without a port expires without a question to the data path": func(l *timeline) {
 			l.SetEndpoint(model.Endpoint{EndpointRef: refOf(6), Network: modelNet}, l.time())
 			l.put(ipKey(1), model.Binding{Node: "A", Endpoint: refOf(6), MAC: macN(1)})
 			l.until(time.Hour)
 			l.want("5m0s delete ip1")
 			l.EndpointGone(refOf(6).EndpointKey, l.time())
 		},
-		"nothing happens behind a shut gate": func(l *timeline) {
+		"nothing expires while the gate is closed": func(l *timeline) {
 			l.learn(0)
 			l.Gate(false, l.time())
 			l.until(400 * sec)
@@ -106,7 +108,7 @@ func TestTimelineOfIgnoredFrames(t *testing.T) {
 			l.frame(strong, 7, 1, 1)
 			l.want("0s Gateway 1, 0s create mac1 7, 0s Gateway 2, 0s OutOfPrefix 1")
 		},
-		"static claims, also before they are stored": func(l *timeline) {
+		"static MACs and addresses are not learned, even before they are stored": func(l *timeline) {
 			l.SetEndpoint(model.Endpoint{EndpointRef: refOf(8), Network: modelNet, MAC: macN(8), Addresses: addrs(ipN(8))}, l.time())
 			l.frame(strong, 7, 8, 8)
 			l.frame(strong, 7, 1, 8)
@@ -115,7 +117,7 @@ func TestTimelineOfIgnoredFrames(t *testing.T) {
 			l.frame(strong, 7, 3, 3)
 			l.want("0s Static 1, 0s create mac1 7, 0s Static 2, 0s create ip2 8, 0s Static 3")
 		},
-		"a static claim ends those that wait": func(l *timeline) {
+		"a static claim cancels pending claims of the same address": func(l *timeline) {
 			l.Gate(false, l.time())
 			l.learn(1)
 			l.frame(weak, 7, 1, 2, observe.DAD)
@@ -138,11 +140,11 @@ func TestTimelineOfIgnoredFrames(t *testing.T) {
 		},
 		"frozen bindings": func(l *timeline) {
 			b := atB(2)
-			b.FrozenUntil = simWall + 1e12 // by a clock that is ahead
+			b.FrozenUntil = simWall + 1e12 // set by a node whose clock is far ahead
 			l.put(macKey(2), b)
 			l.put(ipKey(2), b)
 			l.until(539 * sec)
-			l.frame(strong, 7, 2, 2) // its address is not counted
+			l.frame(strong, 7, 2, 2) // the MAC and the address are both frozen, but the frame counts only once
 			l.frame(strong, 7, 1, 2)
 			l.want("8m59s Frozen 1, 8m59s create mac1 7, 8m59s Frozen 2")
 			l.until(540 * sec)
@@ -154,7 +156,7 @@ func TestTimelineOfIgnoredFrames(t *testing.T) {
 
 func TestTimelineOfLimits(t *testing.T) {
 	runTimelines(t, Options{MaxMACs: 8, MaxAddresses: 1}, map[string]func(*timeline){
-		"an event, and the next one after a fall below three quarters": func(l *timeline) {
+		"a second limit event needs a fall below three quarters of the limit": func(l *timeline) {
 			oldest, next := 1, 1
 			for _, x := range []struct {
 				free int
@@ -172,7 +174,7 @@ func TestTimelineOfLimits(t *testing.T) {
 				l.want(x.want)
 			}
 		},
-		"addresses count for each MAC": func(l *timeline) {
+		"the address limit applies to each MAC": func(l *timeline) {
 			l.learn(1)
 			l.frame(strong, 7, 1, 2)
 			l.frame(weak, 7, 1, 3, observe.DAD)
@@ -182,7 +184,7 @@ func TestTimelineOfLimits(t *testing.T) {
 			l.until(10 * sec)
 			l.want("0s address limit mac1 7, 0s AddressLimit 1, 0s create mac2 7, 0s update ip1 7, 0s create ip2 7, 0s address limit mac1 7, 0s AddressLimit 2")
 		},
-		"dropped observations make an event in ten minutes": func(l *timeline) {
+		"dropped observations cause at most one event in ten minutes": func(l *timeline) {
 			for _, at := range []time.Duration{0, 599 * sec, 600 * sec} {
 				l.until(at)
 				l.ObservationsDropped(7, 0, l.time())
@@ -203,23 +205,23 @@ func TestTimelineOfMoves(t *testing.T) {
 			l.put(ipKey(2), model.Binding{Node: "B", Static: true})
 			l.want("0s lost mac1 7, 0s probe ip1 mac1 7, 0s lost ip1 7")
 			if m := l.Moves(); len(m) != 2 || m[0].Key != ipKey(1) || m[0].From.Node != "A" || m[0].To.Node != "B" {
-				l.t.Errorf("moves: %+v", m)
+				l.t.Errorf("got the moves %+v, want 2, the newest being that of ip1 from A to B", m)
 			}
 		},
-		"not behind a shut gate": func(l *timeline) {
+		"the old port is not probed while the gate is closed": func(l *timeline) {
 			l.learn(1)
 			l.Gate(false, l.time())
 			l.put(macKey(1), atB(0))
 			l.want("0s lost mac1 7")
 		},
-		"not if it is down": func(l *timeline) {
+		"the old port is not probed if it is down": func(l *timeline) {
 			l.learn(1)
 			l.hold = true
 			l.setUp(7, false)
 			l.put(macKey(1), atB(0))
 			l.want("0s delete mac1, 0s delete ip1, 0s lost mac1 7")
 		},
-		"not while its host probes": func(l *timeline) {
+		"the old port is not probed while its host sends ARP probes": func(l *timeline) {
 			l.learn(1)
 			l.frame(weak, 7, 1, 0, observe.ARPProbe)
 			l.put(macKey(1), atB(0))
@@ -231,11 +233,11 @@ func TestTimelineOfMoves(t *testing.T) {
 			l.until(10 * sec)
 			l.put(ipKey(1), atB(1))
 			l.until(20 * sec)
-			l.put(ipKey(1), atB(1)) // a refresh
+			l.put(ipKey(1), atB(1)) // node B refreshes the binding, which must not restart the 30 s
 			l.until(50 * sec)
 			l.want("40s takeover ip1 7, 40s moved ip1 7")
 		},
-		"not to an endpoint without a port": func(l *timeline) {
+		"an address does not follow its MAC to an endpoint without a port": func(l *timeline) {
 			l.SetEndpoint(model.Endpoint{EndpointRef: refOf(6), Network: modelNet}, l.time())
 			l.put(macKey(1), model.Binding{Node: "A", Endpoint: refOf(6)})
 			l.put(ipKey(1), atB(1))
@@ -243,20 +245,20 @@ func TestTimelineOfMoves(t *testing.T) {
 			l.EndpointGone(refOf(6).EndpointKey, l.time())
 			l.want("50s delete mac1")
 		},
-		"at once if it is older than the MAC's move": func(l *timeline) {
+		"an address follows its MAC at once if it was written before the MAC moved": func(l *timeline) {
 			old := l.store(ipKey(1), atB(1))
 			l.learn(0)
 			l.onStored(ipKey(1), new(old), l.time())
 			l.want("0s takeover ip1 7, 0s moved ip1 7")
 		},
-		"30 s after a MAC that came without it": func(l *timeline) {
+		"an address follows 30 s after its MAC was learned from a weak frame": func(l *timeline) {
 			l.put(ipKey(1), atB(1))
 			l.until(10 * sec)
 			l.frame(weak, 7, 1, 0)
 			l.until(50 * sec)
 			l.want("10s create mac1 7, 40s takeover ip1 7, 40s moved ip1 7")
 		},
-		"when its freeze ends, or its node dies": func(l *timeline) {
+		"a frozen address follows its MAC when the freeze ends or its node dies": func(l *timeline) {
 			b := atB(1)
 			b.FrozenUntil = simWall + 40e6
 			l.put(ipKey(1), b)
@@ -269,14 +271,14 @@ func TestTimelineOfMoves(t *testing.T) {
 			l.NodeAlive("B", false, l.time())
 			l.want("0s create mac1 7, 40s takeover ip1 7, 40s moved ip1 7, 50s takeover ip2 7, 50s moved ip2 7")
 		},
-		"one move too many within the window freezes": func(l *timeline) {
+		"one move too many within the window freezes the binding": func(l *timeline) {
 			l.learn(0)
 			l.frame(strong, 8, 1, 0)
 			l.frame(strong, 7, 1, 0)
 			l.log = nil
 			l.until(180 * sec)
 			l.frame(strong, 8, 1, 0)
-			l.NodeAlive("A", false, l.time()) // it knows better
+			l.NodeAlive("A", false, l.time()) // node A must ignore the report that it is dead itself
 			l.frame(strong, 7, 1, 0)
 			l.want("3m0s takeover mac1 8, 3m0s moved mac1 8, 3m0s frozen mac1 8, 3m0s Frozen 1")
 			l.until(450 * sec)
@@ -308,14 +310,14 @@ func TestTimelineOfQuestions(t *testing.T) {
 			answer(l, 8, 2)
 			l.want("2.05s Observations 5, 2.05s takeover ip1 8, 2.05s moved ip1 8")
 		},
-		"a host is not silent while the workers send no probe": func(l *timeline) {
+		"a host does not count as silent until the data path confirms it": func(l *timeline) {
 			contested(l)
 			l.mute = true
 			l.until(3 * sec)
 			answer(l, 8, 2)
 			l.want("1.35s ask ip1, 2.35s ask ip1")
 		},
-		"a host that answers is asked once per second": func(l *timeline) {
+		"an owner that answers is probed at most once per second": func(l *timeline) {
 			contested(l)
 			answer(l, 7, 1)
 			l.frame(data, 8, 2, 1)
@@ -324,7 +326,7 @@ func TestTimelineOfQuestions(t *testing.T) {
 			l.until(20 * sec)
 			l.want("1s Contested 3, 2s probe ip1 mac1 7, 4s probe ip1 mac2 8")
 		},
-		"the data path saw the host": func(l *timeline) {
+		"the owner keeps the address if the data path has seen it": func(l *timeline) {
 			contested(l)
 			l.mute = true
 			l.until(2 * sec)
@@ -332,13 +334,13 @@ func TestTimelineOfQuestions(t *testing.T) {
 			l.until(20 * sec)
 			l.want("1.35s ask ip1, 4s probe ip1 mac2 8")
 		},
-		"the address moves meanwhile": func(l *timeline) {
+		"the owner is no longer probed after the address has moved": func(l *timeline) {
 			contested(l)
 			l.put(ipKey(1), model.Binding{Node: "A", Endpoint: refOf(7), MAC: macN(3)})
 			l.until(20 * sec)
 			l.want("4s probe ip1 mac2 8")
 		},
-		"a host of another node is not asked, a dead one loses": func(l *timeline) {
+		"a data packet takes another node's address only if that node is dead": func(l *timeline) {
 			l.learn(0)
 			l.put(ipKey(2), model.Binding{Node: "B", Endpoint: refOf(8), MAC: macN(2)})
 			l.frame(data, 7, 1, 2)
@@ -346,15 +348,15 @@ func TestTimelineOfQuestions(t *testing.T) {
 			l.frame(data, 7, 1, 2)
 			l.want("0s Contested 1, 0s takeover ip2 7, 0s moved ip2 7")
 		},
-		"a checked address is asked for three times": func(l *timeline) {
+		"an address in duplicate address detection is probed three times": func(l *timeline) {
 			l.learn(0)
 			l.frame(weak, 7, 1, 1, observe.DAD)
-			l.frame(weak, 7, 1, 1) // before the question
+			l.frame(weak, 7, 1, 1) // this frame comes before the first probe, so it is no answer
 			l.until(6 * sec)
-			l.frame(weak, 7, 1, 1) // too late
+			l.frame(weak, 7, 1, 1) // this frame comes too long after the last probe to be an answer
 			l.want("0s Weak 1, 1.5s probe ip1 mac1 7, 3s probe ip1 mac1 7, 4.5s probe ip1 mac1 7, 6s Weak 2")
 		},
-		"10 s after the last ARP probe, and only its host's answer counts": func(l *timeline) {
+		"the probe waits 10 s after the host's last ARP probe, and only that host's answer counts": func(l *timeline) {
 			l.learn(0)
 			l.frame(weak, 7, 1, 1, observe.ARPProbe)
 			l.until(2 * sec)
@@ -365,7 +367,7 @@ func TestTimelineOfQuestions(t *testing.T) {
 			l.until(20 * sec)
 			l.want("12s probe ip1 mac1 7, 12s create mac2 7, 12s Weak 1, 12s create ip1 7")
 		},
-		"not if the address or the host is elsewhere by then": func(l *timeline) {
+		"no probe is sent if the address or the host has moved to another node": func(l *timeline) {
 			l.frame(weak, 7, 1, 1, observe.DAD)
 			l.frame(weak, 7, 2, 2, observe.DAD)
 			l.put(ipKey(1), atB(9))

@@ -31,7 +31,7 @@ func TestTimelineOfWrites(t *testing.T) {
 			l.until(6 * sec)
 			l.want("2s create mac1 7, 3s delete mac1, 5s delete mac1")
 		},
-		"news shorten the wait five times": func(l *timeline) {
+		"a watch event ends the backoff at most five times": func(l *timeline) {
 			l.fail = true
 			l.learn(0)
 			for range 7 {
@@ -40,7 +40,7 @@ func TestTimelineOfWrites(t *testing.T) {
 			l.until(11 * sec)
 			l.want("0s takeover mac1 7, 0s takeover mac1 7, 0s takeover mac1 7, 0s takeover mac1 7, 0s takeover mac1 7, 10s takeover mac1 7")
 		},
-		"the same state is no news, a deletion is": func(l *timeline) {
+		"an unchanged binding does not end the backoff, but its deletion does": func(l *timeline) {
 			l.put(macKey(1), atB(0))
 			l.fail = true
 			l.learn(0)
@@ -50,7 +50,7 @@ func TestTimelineOfWrites(t *testing.T) {
 			l.remove(macKey(1))
 			l.want("1s create mac1 7")
 		},
-		"failures are forgotten with their claim": func(l *timeline) {
+		"the backoff is reset when the claim ends": func(l *timeline) {
 			l.put(macKey(1), atB(0))
 			l.fail = true
 			l.learn(0)
@@ -60,7 +60,7 @@ func TestTimelineOfWrites(t *testing.T) {
 			l.until(6 * sec)
 			l.want("3s takeover mac1 8, 5s takeover mac1 8")
 		},
-		"a failed refresh waits": func(l *timeline) {
+		"a failed refresh is not retried at once": func(l *timeline) {
 			l.learn(0)
 			l.until(60 * sec)
 			l.fail = true
@@ -88,41 +88,41 @@ func TestTimelineOfWrites(t *testing.T) {
 			l.frame(strong, 7, 1, 0)
 			l.want("0s create mac1 7, 0s Conflicts 1, 0s Weak 1, 0s takeover mac1 7, 0s moved mac1 7")
 		},
-		"a deleted binding comes back, and lives no longer for it": func(l *timeline) {
+		"a deleted binding is created again, and keeps its expiry time": func(l *timeline) {
 			l.learn(0)
 			l.until(100 * sec)
 			l.remove(macKey(1))
 			l.until(time.Hour)
 			l.want("1m40s create mac1 7, 5m0s ask mac1, 5m0s delete mac1")
 		},
-		"also if a refresh finds it gone": func(l *timeline) {
+		"a binding is created again if a refresh finds it deleted": func(l *timeline) {
 			l.learn(0)
 			delete(l.stored, macKey(1))
 			l.until(60 * sec)
 			l.frame(weak, 7, 1, 0)
 			l.want("1m0s refresh mac1 7, 1m0s Conflicts 1, 1m0s create mac1 7")
 		},
-		"not if it has expired": func(l *timeline) {
+		"an expired binding is not created again": func(l *timeline) {
 			l.learn(0)
 			l.mute = true
 			l.until(300 * sec)
 			l.remove(macKey(1))
 			l.want("5m0s ask mac1")
 		},
-		"claims end with learning": func(l *timeline) {
+		"pending claims end when learning is switched off": func(l *timeline) {
 			l.Gate(false, l.time())
 			l.learn(1)
 			l.SetNetwork(model.Network{Name: modelNet, Prefixes: modelPrefixes}, l.time())
 			l.Gate(true, l.time())
 		},
-		"the claim of an address ends with its prefix": func(l *timeline) {
+		"the claim of an address ends when its prefix is removed": func(l *timeline) {
 			l.Gate(false, l.time())
 			l.learn(1)
 			l.SetNetwork(model.Network{Name: modelNet, Learning: model.Learning{Enabled: true}}, l.time())
 			l.Gate(true, l.time())
 			l.want("0s create mac1 7")
 		},
-		"and when its MAC moves on": func(l *timeline) {
+		"the claim of an address ends when its MAC moves to another port": func(l *timeline) {
 			l.Gate(false, l.time())
 			l.learn(1)
 			l.frame(strong, 8, 1, 0)
@@ -132,7 +132,7 @@ func TestTimelineOfWrites(t *testing.T) {
 	})
 }
 
-// Each input brings the time with it: the next decision is not made by an older one.
+// Every input method of the Core updates the Core's clock, so that no decision uses an outdated time.
 func TestEveryInputSetsTheClock(t *testing.T) {
 	l := newTimeline(t, Options{})
 	for i, input := range []func(Now){
@@ -150,12 +150,13 @@ func TestEveryInputSetsTheClock(t *testing.T) {
 		l.elapsed += sec
 		input(l.time())
 		if l.now != l.time() {
-			t.Errorf("input %d", i)
+			t.Errorf("input %d did not update the Core's clock", i)
 		}
 	}
 }
 
-// Refreshes that exceed the budget wait in line, each once, and only while they are needed.
+// Refreshes that exceed the budget wait in a queue. Each binding is queued at most once, and is skipped if it no
+// longer needs the refresh.
 func TestTimelineOfRefreshes(t *testing.T) {
 	l := newTimeline(t, Options{RefreshBudget: 1})
 	for _, at := range []time.Duration{0, 60 * sec, 60*sec + 1} {
@@ -166,7 +167,7 @@ func TestTimelineOfRefreshes(t *testing.T) {
 	}
 	l.log = nil
 	if s := l.Stats(); s.RefreshesQueue != 6 || s.Entries != 15 {
-		t.Errorf("%d of %d wait, want 6 of 15", s.RefreshesQueue, s.Entries)
+		t.Errorf("%d of %d bindings wait for a refresh, want 6 of 15", s.RefreshesQueue, s.Entries)
 	}
 	l.put(macKey(11), atB(0))
 	l.remove(macKey(11))
@@ -174,7 +175,7 @@ func TestTimelineOfRefreshes(t *testing.T) {
 	l.put(macKey(13), model.Binding{Node: "A", Static: true})
 	l.log = nil
 	l.elapsed = 60200 * time.Millisecond
-	l.frame(weak, 7, 1, 1, observe.DAD) // its probe does not wait for the next refresh
+	l.frame(weak, 7, 1, 1, observe.DAD) // the probe for this address must not wait behind the queued refreshes
 	l.until(62 * sec)
 	l.put(ipKey(1), atB(99))
 	l.Gate(false, l.time())

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// However timers are set, moved and removed, the first one is the earliest.
+// However timers are set, moved and removed, the heap keeps the earliest one first.
 func TestTimersComeInOrder(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	var heap timers
@@ -19,18 +19,18 @@ func TestTimersComeInOrder(t *testing.T) {
 		e, at := entries[r.IntN(len(entries))], max(0, r.Int64N(100)-20)
 		heap.set(e, at)
 		if e.wake != at {
-			t.Fatalf("set to %d, is %d", at, e.wake)
+			t.Fatalf("the timer was set to %d, but is at %d", at, e.wake)
 		}
 		first := heap.due(r.Int64N(30))
 		for i, e := range heap {
 			if e == first || e.place != i || e.wake < max(1, heap[(i-1)/2].wake) {
-				t.Fatalf("timer %d of %d: %+v", i, len(heap), *e.localState)
+				t.Fatalf("timer %d of %d is misplaced in the heap: %+v", i, len(heap), *e.localState)
 			}
 		}
 	}
 }
 
-// Nodes share the budget, and a pause saves up no more than 8 refreshes.
+// The nodes share the refresh budget equally. After a pause, a node may send a burst of at most 8 extra refreshes.
 func TestBudgetAfterAPause(t *testing.T) {
 	for nodes, interval := range map[int]int64{0: second / 10, 1: second / 10, 5: second / 2} {
 		var b budget
@@ -39,7 +39,7 @@ func TestBudgetAfterAPause(t *testing.T) {
 		for ; n < 100 && b.take(100*second); n++ {
 		}
 		if n != 1+8 || b.take(100*second+interval-1) || !b.take(100*second+interval) {
-			t.Errorf("%d nodes: %d at once, the next at %d", nodes, n, b.next)
+			t.Errorf("%d nodes: %d refreshes at once, want 9; the next is allowed at %d", nodes, n, b.next)
 		}
 	}
 }

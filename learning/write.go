@@ -61,8 +61,8 @@ func (c *Core) queueRefresh(e *entry) {
 func (c *Core) sendRefreshes() {
 	for c.open && len(c.refresh) > 0 {
 		e := c.refresh[0]
-		still := !e.forgotten && e.have && !e.b.Static && e.b.Node == c.node && e.inFlight.Seq == 0 &&
-			e.seen > e.writtenSeen && c.now.Mono >= e.retryAt
+		learnedHere := !e.forgotten && e.have && !e.b.Static && e.b.Node == c.node
+		still := learnedHere && e.inFlight.Seq == 0 && e.seen > e.writtenSeen && c.now.Mono >= e.retryAt
 		if still && !c.budget.take(c.now.Mono) {
 			return
 		}
@@ -192,8 +192,9 @@ func (c *Core) retrySoon(e *entry) {
 // resetFailures resets the count of failed API writes for the entry e once its retry delay has passed. It
 // does nothing if this node owns the binding, or if a write of the binding is in flight.
 func (c *Core) resetFailures(e *entry) {
+	noFailures := e.fails == 0 && e.retryAt == 0
 	switch {
-	case (e.fails == 0 && e.retryAt == 0) || e.inFlight.Seq != 0 || (e.have && e.b.Node == c.node):
+	case noFailures || e.inFlight.Seq != 0 || (e.have && e.b.Node == c.node):
 	case c.now.Mono < e.retryAt:
 		c.wakeAt(e.retryAt)
 	default:

@@ -18,7 +18,7 @@ type Feed struct {
 
 	mu       sync.Mutex
 	messages []*model.Feedback
-	// The map latest points to each binding's queued update, so that a newer update of the same binding can
+	// latest points to each binding's queued update, so that a newer update of the same binding can
 	// overwrite it instead of growing the queue.
 	latest map[model.Key]*model.Feedback
 }

@@ -269,7 +269,8 @@ func (l *Learner) step() (more bool) {
 	l.source.Signals().Drain(drainBatch, func(s observe.Signal) { l.guarded(func() { l.signal(s) }) })
 	l.core.Tick(l.now)
 	l.dispatch(l.core.Take())
-	return n == drainBatch || len(feedback) > 0 || len(in.calls) > 0 || in.desired != nil || in.ports != nil
+	hadInput := len(feedback) > 0 || len(in.calls) > 0 || in.desired != nil || in.ports != nil
+	return n == drainBatch || hadInput
 }
 
 // observe converts an observation's time to the learner's clock and passes it on to the Core. If the

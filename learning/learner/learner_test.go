@@ -24,11 +24,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// recorder is a sink that keeps what it gets.
+// recorder stores the writes, events and migrations that a Learner reports.
 type recorder struct {
 	writes []model.Write
 	events []learning.Event
-	// migrated are the dormant endpoints whose workload spoke.
+	// migrated lists the dormant endpoints at which the Learner saw a migrating VM arrive.
 	migrated []model.EndpointRef
 }
 
@@ -36,20 +36,20 @@ func (r *recorder) Write(w model.Write)                  { r.writes = append(r.w
 func (r *recorder) Event(e learning.Event)               { r.events = append(r.events, e) }
 func (r *recorder) Migrated(e model.EndpointRef, _ bool) { r.migrated = append(r.migrated, e) }
 
-// bench is a learner whose steps the test makes, in network red with the
-// endpoint vm on port 1. Its hosts speak one family.
+// learnBench is a Learner that the test runs step by step. It uses the network "red", with the endpoint "vm" on port
+// 1. All its hosts use the same IP family.
 type learnBench struct {
 	*Learner
 	t    *testing.T
 	sink *recorder
-	of   func(n int) netip.Addr // the host's address
+	of   func(n int) netip.Addr // returns the IP address of host number n
 }
 
 const benchPort = table.PortID(1<<16 | 1)
 
 var benchEndpoint = model.EndpointKey{Namespace: "default", Name: "vm"}
 
-// learnInBoth runs a test with hosts of IPv4, and with hosts of IPv6.
+// learnInBoth runs a test twice: with IPv4 hosts and with IPv6 hosts.
 func learnInBoth(t *testing.T, test func(*testing.T, func() *learnBench)) {
 	for name, format := range map[string]string{"v4": "10.0.0.%d", "v6": "fd00:10::%d"} {
 		t.Run(name, func(t *testing.T) {
@@ -84,7 +84,7 @@ func newLearnBench(t *testing.T) *learnBench {
 	return &learnBench{Learner: l, t: t, sink: r}
 }
 
-// all steps until nothing waits.
+// all runs the Learner until it has no more input to process.
 func (b *learnBench) all() {
 	for b.step() {
 	}
@@ -110,7 +110,7 @@ func (b *learnBench) port(id table.PortID, up bool) {
 	b.onPorts(map[table.PortID]learning.Port{id: {ID: id, Endpoint: benchEndpoint, Up: up}}, true)
 }
 
-// frame has the port's worker report a frame of the host with that number.
+// frame passes the Learner an observation of a frame from host number n, as a worker would.
 func (b *learnBench) frame(n int) {
 	b.post(func() {
 		b.observe(observe.Observation{
@@ -119,12 +119,12 @@ func (b *learnBench) frame(n int) {
 	})
 }
 
-// both are the lines of a host's two bindings.
+// both returns the expected writes of the operation op for the MAC and the IP address of host number n.
 func (b *learnBench) both(op string, n int) []string {
 	return []string{fmt.Sprintf("%s red %v", op, packet.MACFromUint64(2<<40|uint64(n))), fmt.Sprintf("%s red %v", op, b.of(n))}
 }
 
-// wrote takes the writes so far as text.
+// wrote processes all pending input, and returns the writes since the last call as text.
 func (b *learnBench) wrote() (all []string) {
 	b.all()
 	for _, w := range b.sink.writes {
@@ -147,8 +147,8 @@ func (b *learnBench) want(what string, want ...string) {
 	}
 }
 
-// TestNothingIsWrittenBeforeTheGates: whichever of sources, ports and the right to
-// write comes last, the claims made before are written then.
+// The Learner writes nothing until it knows the desired state, knows its ports and is allowed to write. Whichever of
+// these comes last, it then writes the claims that it has collected.
 func TestNothingIsWrittenBeforeTheGates(t *testing.T) {
 	steps := []func(*learnBench){
 		func(b *learnBench) {
@@ -167,15 +167,15 @@ func TestNothingIsWrittenBeforeTheGates(t *testing.T) {
 				}
 			}
 			b.frame(7)
-			b.want("before the last gate")
+			b.want("before the last condition holds")
 			steps[last](b)
-			b.want("after it", b.both("create", 7)...)
+			b.want("after all conditions hold", b.both("create", 7)...)
 		}
 	})
 }
 
-// TestFirstFramesOfAPortAreKept: a host that speaks once, before its port is
-// known to be up or its network's bindings are listed, is learned.
+// A host may send its only frame before the Learner knows that its port is up, or before its network's bindings are
+// listed. The host is still learned.
 func TestFirstFramesOfAPortAreKept(t *testing.T) {
 	learnInBoth(t, func(t *testing.T, bench func() *learnBench) { firstFrames(t, bench()) })
 }
@@ -198,7 +198,7 @@ func firstFrames(t *testing.T, b *learnBench) {
 	}
 	b.all()
 	if len(b.early) != maxEarly {
-		t.Errorf("%d observations kept of a port no one knows", len(b.early))
+		t.Errorf("kept %d observations of an unknown port, want maxEarly", len(b.early))
 	}
 	b.post(func() {
 		b.now.Mono += earlyFor + b.skew
@@ -206,7 +206,7 @@ func firstFrames(t *testing.T, b *learnBench) {
 	})
 	b.all()
 	if len(b.early) != 0 {
-		t.Errorf("%d observations kept for ever", len(b.early))
+		t.Errorf("%d early observations never expired", len(b.early))
 	}
 }
 
@@ -218,7 +218,8 @@ func (b *learnBench) Gone(k model.Key, uid string) {
 	b.opts.Feed.Add(model.Feedback{Kind: model.BindingGone, Key: k, Binding: &model.Binding{Version: model.Version{UID: uid}}})
 }
 
-// store is what the cluster makes of a write; it returns what it has then.
+// store simulates a successful write: it sends the Learner the watch event and the write's result. It returns the
+// stored binding.
 func (b *learnBench) store(w model.Write) model.Binding {
 	w.New.Version = model.Version{UID: w.Key.String(), ResourceVersion: "5"}
 	b.Set(w.Key, w.New)
@@ -226,7 +227,7 @@ func (b *learnBench) store(w model.Write) model.Binding {
 	return w.New
 }
 
-// oneHost lets everything in, and a first frame come.
+// oneHost gives the Learner all that it needs to write, and then reports one frame of host 7.
 func (b *learnBench) oneHost() {
 	b.red(true)
 	b.endpoint()
@@ -236,8 +237,8 @@ func (b *learnBench) oneHost() {
 	b.all()
 }
 
-// TestRecreatedPortKeepsItsBindings: sockets that had to be made again are another
-// port; what was learned stays. A port that goes takes it along.
+// When a port's sockets are re-created, the port gets a new ID but keeps its learned bindings. When the port is
+// removed, its bindings are deleted.
 func TestRecreatedPortKeepsItsBindings(t *testing.T) {
 	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
 		b := bench()
@@ -247,14 +248,14 @@ func TestRecreatedPortKeepsItsBindings(t *testing.T) {
 		}
 		b.wrote()
 		b.port(benchPort+1<<16, true)
-		b.want("made again")
+		b.want("after the port was re-created")
 		b.onPorts(nil, true)
 		b.want("gone", b.both("delete", 7)...)
 	})
 }
 
-// TestStandbyEndpointMigrates: the first frame of the workload tells that it has
-// arrived; what its stack says before tells nothing, and nothing of it is learned.
+// The first real frame of a VM at a dormant endpoint shows that the VM has migrated there. A frame that is only weak
+// evidence does not. Neither kind creates a learned binding.
 func TestStandbyEndpointMigrates(t *testing.T) {
 	b := newLearnBench(t)
 	own := packet.MAC{2, 0, 0, 0, 0, 9}
@@ -277,8 +278,8 @@ func TestStandbyEndpointMigrates(t *testing.T) {
 	}
 }
 
-// TestInboxKeepsTheLatest: what waits for a learner that is busy does not grow with
-// how often something changes, and the learner ends with the latest state.
+// The queue of a busy Learner does not grow with the number of changes to one object, and the Learner ends up with the
+// latest state.
 func TestInboxKeepsTheLatest(t *testing.T) {
 	b := newLearnBench(t)
 	b.red(true)
@@ -313,8 +314,7 @@ func TestInboxKeepsTheLatest(t *testing.T) {
 	}
 }
 
-// TestLearningStatusCounts: what a host and its move make shows in the status,
-// the metrics and the list of moves.
+// A learned host and its move to another node appear in the status counters and in the list of moves.
 func TestLearningStatusCounts(t *testing.T) {
 	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
 		synctest.Test(t, func(t *testing.T) { learningStatusCounts(t, bench()) })
@@ -346,8 +346,9 @@ func learningStatusCounts(t *testing.T, b *learnBench) {
 	if s == nil {
 		t.Fatal("no status")
 	}
-	if !s.Open || s.Entries != 2 || s.Observations != 1 || s.Writes["create"] != 2 || s.Events["lost"] != 2 || s.Writes["takeover"] != 0 {
-		t.Errorf("status %+v", s)
+	rightActions := s.Writes["create"] == 2 && s.Writes["takeover"] == 0 && s.Events["lost"] == 2
+	if !s.Open || s.Entries != 2 || s.Observations != 1 || !rightActions {
+		t.Errorf("unexpected counters in the status: status %+v", s)
 	}
 	moves, err := b.Moves(ctx)
 	if err != nil {
@@ -386,7 +387,8 @@ func TestNothingIsLearnedOnceAConditionEnds(t *testing.T) {
 	}
 }
 
-// The feed replaces a queued state of a binding with a newer one, but must not move it before other news.
+// The Feed replaces a queued state of a binding with a newer one. It must not do so across the result of a write to
+// that binding, or across a restore of the API server.
 func TestFeedKeepsStatesBehindAnswersAndRestores(t *testing.T) {
 	k := model.MACKey("red", packet.MAC{2, 0, 0, 0, 0, 7})
 	for _, between := range []model.Feedback{
@@ -394,7 +396,7 @@ func TestFeedKeepsStatesBehindAnswersAndRestores(t *testing.T) {
 	} {
 		f, want := NewFeed(), 3
 		if between.Kind == model.BindingStored {
-			want = 2 // the news of another network stays, and the two states become one
+			want = 2 // the two states are merged, and the other network's message remains
 		}
 		f.Add(model.Feedback{Kind: model.BindingStored, Key: k})
 		f.Add(between)
@@ -416,7 +418,8 @@ func TestLearningContinuesAfterAPanic(t *testing.T) {
 	testnet.Until(t, "the learner to answer", func() bool { return b.Status(ctx) != nil })
 }
 
-// A message is queued only once, so one that the learner skipped would be missing until the agent restarts.
+// A panic while the Learner handles one input must not lose the inputs queued behind it. Each is queued only once, and
+// would be missing until the agent restarts.
 func TestPanicCostsOnlyItsOwnInput(t *testing.T) {
 	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
 		b := bench()

@@ -10,7 +10,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// startFrom makes the bench begin with the claims in a file.
+// startFrom makes the Learner load the claims that an earlier agent saved in a file.
 func (b *learnBench) startFrom(file string) *learnBench {
 	b.opts.ClaimsFile = file
 	b.tick()
@@ -18,7 +18,7 @@ func (b *learnBench) startFrom(file string) *learnBench {
 	return b
 }
 
-// open lets everything in. The port has another ID than in earlier agents.
+// open gives the Learner all that it needs to write. The port gets another ID than in the earlier agent.
 func (b *learnBench) open() {
 	b.red(true)
 	b.endpoint()
