@@ -17,7 +17,7 @@ func TestOnlyPingsSentBesideTheStreamsCountAndLostOnesAreSlow(t *testing.T) {
 `
 	for _, c := range []struct {
 		name     string
-		from, to int64 // in milliseconds
+		from, to int64 // the start and the end of the TCP streams, in milliseconds
 		want     []float64
 	}{
 		{"before and after the streams", 101_500, 105_800, []float64{2000, lostPing, lostPing, 500_000}},

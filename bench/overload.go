@@ -53,7 +53,9 @@ func benchOverload(ctx context.Context, s *session) (err error) {
 		if err != nil {
 			return err
 		}
-		peaks, beyond, factors = append(peaks, peak), append(beyond, x.perSecond()), append(factors, float64(x.offered)/x.elapsed.Seconds()/peak)
+		peaks = append(peaks, peak)
+		beyond = append(beyond, x.perSecond())
+		factors = append(factors, float64(x.offered)/x.elapsed.Seconds()/peak)
 	}
 	r := compared("overload", "rate at 3 x the peak load / peak", "delivered/s", beyond, peaks, atLeast(0.95))
 	factor := spreadOf(factors).Median

@@ -20,7 +20,10 @@ import (
 
 // All AF_XDP forwarders in the benchmarks use the same ring and batch sizes as the real agent.
 const (
-	ringFill, ringRX, ringTX, ringCompletion = 2048, 2048, 512, 512
+	ringFill       = 2048
+	ringRX         = 2048
+	ringTX         = 512
+	ringCompletion = 512
 
 	txBudget  = 256
 	batchSize = 64  // the number of frames that a worker processes as one batch

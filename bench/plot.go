@@ -52,7 +52,14 @@ func fileName(s string) string {
 
 // plot draws a comparison as SVG. Each run is a dot, and a line joins the two runs of a pair.
 func plot(r Row) []byte {
-	const width, height, left, right, top, bottom = 640, 300, 70, 20, 46, 40
+	const (
+		width  = 640
+		height = 300
+		left   = 70
+		right  = 20
+		top    = 46
+		bottom = 40
+	)
 	var b bytes.Buffer
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">`+"\n", width, height)
 	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="#fff"/>`+"\n", width, height)

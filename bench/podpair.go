@@ -24,9 +24,17 @@ const (
 
 // These are the port drivers and the transports of picot, and their peers.
 const (
-	afXDP, afPacket, bridge, routed       = "af_xdp", "af_packet", "bridge", "routed"
-	byUDP, byNative, byVXLAN, byWireGuard = "udp", "native", "vxlan", "wireguard-go"
-	ovsTSO                                = "ovs+tso"
+	afXDP    = "af_xdp"
+	afPacket = "af_packet"
+	bridge   = "bridge"
+	routed   = "routed"
+
+	byUDP       = "udp"
+	byNative    = "native"
+	byVXLAN     = "vxlan"
+	byWireGuard = "wireguard-go"
+
+	ovsTSO = "ovs+tso"
 )
 
 // connection describes how two pods are connected.

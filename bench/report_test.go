@@ -70,11 +70,11 @@ func TestReportDirectory(t *testing.T) {
 		if _, err := d.Token(); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
-			t.Fatalf("the plot is no XML: %v", err)
+			t.Fatalf("the plot is not valid XML: %v", err)
 		}
 	}
 	if n := bytes.Count(svg, []byte("<circle")); n != 2*3+2 {
-		t.Errorf("%d dots, want one a run and two in the legend", n)
+		t.Errorf("the plot has %d dots, want one per run and two in the legend", n)
 	}
 }
 
@@ -103,9 +103,9 @@ BenchmarkPicot/agent/alone 1 24.94 %-of-a-core
 
 func TestReportHasNoVerdictWithoutASoundMeasurement(t *testing.T) {
 	s := &session{report: &Report{}}
-	s.add(rowOf("Gbit/s", 0.1, 0.9, 1, 1.1, 5)) // outliers are no noise
+	s.add(rowOf("Gbit/s", 0.1, 0.9, 1, 1.1, 5)) // two outliers do not make a measurement too noisy
 	s.add(rowOf("Gbit/s", 0.7, 0.8, 1, 1.2, 1.3))
-	s.add(rowOf("Gbit/s", 7, 8, 10, 12, 13)) // this noise cannot change the outcome
+	s.add(rowOf("Gbit/s", 7, 8, 10, 12, 13)) // noisy, but every run is far above the goal
 	s.add(memory{user: 1 << 20, kernel: 1 << 10}.row(1))
 	s.add(memory{user: 2 << 20, kernel: -1 << 20}.row(1))
 	for i, want := range []Outcome{Pass, NotMeaningful, Pass, Pass, NotMeaningful} {
@@ -123,11 +123,11 @@ func TestRateOfTheSourceIsALowerBound(t *testing.T) {
 		ours, peer []sample
 		want       Outcome
 	}{
-		"both saturated, faster":  {run(30, 20), run(30, 10), Pass},
-		"both saturated, slower":  {run(30, 10), run(30, 20), Fail},
-		"ours waits, and is fast": {run(20, 20), run(30, 10), Pass},
-		"ours waits, and is slow": {run(10, 10), run(30, 20), NotMeaningful},
-		"the peer waits":          {run(30, 20), run(10, 10), NotMeaningful},
+		"both saturated, faster":                     {run(30, 20), run(30, 10), Pass},
+		"both saturated, slower":                     {run(30, 10), run(30, 20), Fail},
+		"picot is limited by the source, and faster": {run(20, 20), run(30, 10), Pass},
+		"picot is limited by the source, and slower": {run(10, 10), run(30, 20), NotMeaningful},
+		"the peer is limited by the source":          {run(30, 20), run(10, 10), NotMeaningful},
 	} {
 		if r := comparedRates("veth", name, "frames/s", c.ours, c.peer, atLeast(1)); r.Outcome != c.want {
 			t.Errorf("%s: %s (%s), want %s", name, r.Outcome, r.Note, c.want)

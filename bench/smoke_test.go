@@ -15,9 +15,9 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// smoke runs one benchmark as shortly as it goes. It holds that it runs, that
-// frames arrive and that all rows are there; never a figure. The row of wireguard-go runs
-// only if PICOT_WIREGUARD_GO names that program.
+// smoke runs one benchmark very briefly. It fails the test unless the benchmark runs, frames arrive and the report has
+// the given number of rows. It never checks a measured value. The row of wireguard-go runs only if PICOT_WIREGUARD_GO
+// names that program.
 func smoke(t *testing.T, name, binary string, rows int, options ...func(*Config)) *Report {
 	t.Helper()
 	testnet.RequireRoot(t)
@@ -49,8 +49,8 @@ func smoke(t *testing.T, name, binary string, rows int, options ...func(*Config)
 			t.Logf("%s: skipped: %s", r.Name, r.Note)
 			continue
 		}
-		// A difference of two latencies may be below 0, and nothing may be lost. So may a difference
-		// of the whole machine's memory.
+		// Some results may be zero or negative: lost frames, retransmissions, and a difference of two latencies or of
+		// two memory readings.
 		none := r.Goal == atMost(0) || r.Unit == retransmitUnit || (r.Unit == "MiB" && r.Outcome == NotMeaningful)
 		if r.Ours.N == 0 || (r.Ours.Median <= 0 && !none) || r.Figure.N == 0 {
 			t.Errorf("%s has no figure: %+v", r.Name, r)
@@ -101,7 +101,7 @@ func TestOpenVSwitchWithoutTSOIsAnError(t *testing.T) {
 	testnet.Must(t, p.connect(t.Context(), &session{pins: t.TempDir(), report: &Report{}}))
 	testnet.Must(t, script(p.pods[0], "ethtool -K v0 tso off"))
 	if _, err := p.measure(t.Context(), oneStream, time.Second); !errors.Is(err, errWrongPath) {
-		t.Errorf("single segments passed as TSO: %v", err)
+		t.Errorf("a run without TSO was accepted for the TSO row: %v", err)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestTrafficOnAnotherPathThanTheRowNamesIsAnError(t *testing.T) {
 	}
 }
 
-// The whole of Run, surroundings included, with the cheapest benchmark.
+// Run, including its setup and cleanup, leaves no temporary directory behind. The test uses the cheapest benchmark.
 func TestRunLeavesNothingBehind(t *testing.T) {
 	testnet.RequireRoot(t)
 	before, err := filepath.Glob(filepath.Join(os.TempDir(), "picot-bench-*"))
@@ -149,7 +149,8 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// On kernels with br_netfilter that took the bridge a third of its time.
+// The benchmarks' namespaces disable bridge netfilter. On kernels with br_netfilter it would cost the Linux bridge a
+// third of its time, and make the comparison unfair.
 func TestPeersDoNotFilter(t *testing.T) {
 	testnet.RequireRoot(t)
 	s, err := newNamespace()

@@ -35,14 +35,14 @@ func TestQuantileInterpolatesAndKeepsItsInput(t *testing.T) {
 	}
 }
 
-// The ratio is taken pair by pair: a drift both sides share must not show.
+// The ratio is computed for each pair of runs, so that a drift that affects both sides does not change it.
 func TestRatioIsByPairs(t *testing.T) {
 	ours, peer := []float64{10, 100, 1000}, []float64{5, 50, 500}
 	if s := spreadOf(ratios(ours, peer)); s != (Spread{2, 2, 2, 3}) {
-		t.Errorf("%+v", s)
+		t.Errorf("want a ratio of 2 for all pairs, got %+v", s)
 	}
 	if r := ratios([]float64{1, 1}, []float64{0, 2}); len(r) != 1 || r[0] != 0.5 {
-		t.Errorf("a pair without a peer's figure: %v", r)
+		t.Errorf("got %v, want the pair whose peer measured 0 to be left out", r)
 	}
 }
 
@@ -60,7 +60,8 @@ func TestGoals(t *testing.T) {
 	}
 }
 
-// A bare forwarder slower than 0.9 of the bridge says nothing about picot.
+// If the bare AF_XDP forwarder reaches less than 0.9 of the Linux bridge's rate, picot's comparison with that
+// forwarder is marked as not meaningful.
 func TestWeakPeerTakesTheDecisionBack(t *testing.T) {
 	for bare, want := range map[float64]Outcome{0.8: NotMeaningful, 0.95: Pass} {
 		s := &session{report: &Report{}}
@@ -79,17 +80,17 @@ func TestWeakPeerTakesTheDecisionBack(t *testing.T) {
 			t.Errorf("bare at %v of the bridge: picot/bare is %q, want %q", bare, got, want)
 		}
 		if got := s.report.Rows[2].Outcome; got != Pass {
-			t.Errorf("picot/bridge does not depend on it: %q", got)
+			t.Errorf("the row picot/bridge is %q, want it to pass whatever the bare forwarder does", got)
 		}
 	}
 }
 
 func TestChooseKnowsItsNames(t *testing.T) {
 	if b, err := choose([]string{"ports", "veth"}); err != nil || len(b) != 2 || b[0].Name != "ports" {
-		t.Errorf("%v %v", b, err)
+		t.Errorf("got %v and the error %v, want the two benchmarks in the given order", b, err)
 	}
 	if _, err := choose([]string{"nosuch"}); err == nil {
-		t.Error("an unknown name was taken")
+		t.Error("an unknown name was accepted")
 	}
 	if _, err := choose([]string{"ports/1000"}); err == nil {
 		t.Error("a benchmark that cannot run single rows accepted a row's name")

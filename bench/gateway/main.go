@@ -76,7 +76,10 @@ func run(followers, neighbours, nodes int) error {
 	cfg.Node = "n1"
 	cfg.DisableUDNARPNDPFlood = true
 	cfg.NetworkSegmentation = true
-	cfg.Mode, cfg.VLAN, cfg.Static, cfg.OVSRunDir = flows.Own, 0, gateway.StaticAlways, s.Dir()
+	cfg.Mode = flows.Own
+	cfg.VLAN = 0
+	cfg.Static = gateway.StaticAlways
+	cfg.OVSRunDir = s.Dir()
 	for _, r := range []struct {
 		to     *ovsdb.Remote
 		remote string

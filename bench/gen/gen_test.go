@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
 const patience = 20 * time.Second
 
-// rig is a veth pair: a source at src, a sink at dst.
+// rig is a veth pair between two namespaces. Tests send frames from the device src and count them at the device dst.
 type rig struct {
 	from, to *testnet.NS
 	src, dst int
@@ -84,7 +84,7 @@ func (r *rig) sink(t testing.TB, o SinkOptions) *Sink {
 	return s
 }
 
-// sources are the kinds of source.
+// sources holds the constructor of each kind of frame source.
 var sources = map[string]func(int, Options) (Source, error){
 	"kernel":  func(i int, o Options) (Source, error) { return NewGenerator(i, o) },
 	"fastest": New,
@@ -170,7 +170,7 @@ func TestEveryFrameArrivesInOrder(t *testing.T) {
 	}
 }
 
-// What the sink counts for frames that arrive in this order.
+// The sink counts late, duplicate, stale and lost frames by their sequence numbers.
 func TestSinkFollowsTheSequence(t *testing.T) {
 	r := newRig(t, 1)
 	o := options(t, udp4(60, 1))
@@ -185,7 +185,8 @@ func TestSinkFollowsTheSequence(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Late: 2 and 137; twice: 2 and 137; 100 is too far behind 200 to say.
+	// 2 and 137 each arrive late, and then again. 100 is stale: it is too far behind 200 to tell which of the two it
+	// is.
 	want := Flow{Frames: 10, Next: 201, Late: 2, Duplicate: 2, Stale: 1, Queues: 1}
 	if flows[0] != want {
 		t.Errorf("flow %+v, want %+v", flows[0], want)
@@ -209,18 +210,18 @@ func TestSinkPassesFramesWithoutAStamp(t *testing.T) {
 	})
 }
 
-// All sources write the same frames, with valid checksums. The receiver is a
-// packet socket behind an end that receives in NAPI by GRO alone.
+// All kinds of source send identical frames with valid checksums. A packet socket captures them, on a veth end whose
+// NAPI is enabled by GRO instead of an XDP program.
 func TestFramesAreValidAndTheSameFromAllSources(t *testing.T) {
 	for name, u := range map[string]UDP{"IPv4": udp4(60, 3), "IPv6": udp6(90, 3), "IPv4 long": udp4(1514, 3)} {
 		t.Run(name, func(t *testing.T) {
 			o := options(t, u)
 			o.Refresh = true
-			// The last bytes of the destination address count too, in IPv6.
+			// For IPv6, also vary the last bytes of the destination address, which the UDP checksum covers.
 			if u.Src.Addr().Is6() {
 				o.Fields = append(o.Fields, Field{Offset: 52, Base: 0xfffe, Summed: true})
 			}
-			o.Fields = append(o.Fields, Field{Offset: 10, Base: 0x0100}) // source MAC
+			o.Fields = append(o.Fields, Field{Offset: 10, Base: 0x0100}) // also vary the source MAC
 			kinds := []string{"socket", "ring", "fastest"}
 			got := make([][][]byte, len(kinds))
 			for i, kind := range kinds {
@@ -279,7 +280,8 @@ func packetSocket(t *testing.T, r *rig) int {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// A live frame counts as a whole page, so the default holds about 50.
+		// Enlarge the receive buffer. The kernel charges a whole page for each generated frame, so the default holds
+		// only about 50.
 		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20); err != nil {
 			t.Fatal(err)
 		}
@@ -310,7 +312,8 @@ func receive(t *testing.T, fd, n int) (frames [][]byte) {
 	return frames
 }
 
-// The trap that ReceiveInNAPI is for: frames to an end without NAPI vanish.
+// A veth end without NAPI silently drops the frames of the kernel's generator. This test shows that ReceiveInNAPI is
+// still needed.
 func TestControlWithoutNAPINothingArrives(t *testing.T) {
 	r := newRig(t, 1)
 	capture := packetSocket(t, r)
@@ -352,7 +355,7 @@ func TestLoadEnds(t *testing.T) {
 	before := wantFrames(t, sink, byTime.Frames+late.Frames).Frames
 	ctx, cancel := context.WithTimeout(t.Context(), testnet.Patience)
 	go func() {
-		defer cancel() // once the first frame has arrived
+		defer cancel() // end the run once its first frame has arrived
 		for c, err := sink.Counts(); err == nil && c.Frames == before && ctx.Err() == nil; c, err = sink.Counts() {
 			time.Sleep(time.Millisecond)
 		}
@@ -362,7 +365,7 @@ func TestLoadEnds(t *testing.T) {
 		t.Errorf("by context: %+v, %v", byContext, err)
 	}
 	byRate := send(t, source, Load{Count: 500, Rate: 10_000})
-	// More than 500 where a signal interrupted the kernel's run: it is repeated.
+	// The source may send more than 500 frames, because it repeats a run in the kernel that a signal has interrupted.
 	if byRate.Frames < 500 || byRate.Elapsed < 49*time.Millisecond {
 		t.Errorf("500 frames at 10,000 a second: %+v", byRate)
 	}
@@ -392,7 +395,8 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 }
 
-// BenchmarkSourceToSink: frames a second, veth to sink, one core.
+// BenchmarkSourceToSink measures how many frames per second each source sends over a veth pair to the sink, on one
+// core.
 func BenchmarkSourceToSink(b *testing.B) {
 	for _, c := range []struct {
 		name, kind string

@@ -30,7 +30,8 @@ func pod(name, node string, phase corev1.PodPhase, waits string) corev1.Pod {
 	return p
 }
 
-// A node is shown by the pod that can answer, whichever the API server lists first.
+// If a node has two agent pods, agentsOf chooses the one that is running, in whichever order the API server lists
+// them.
 func TestNodeIsServedByItsRunningAgent(t *testing.T) {
 	running := pod("old", "node1", corev1.PodRunning, "")
 	crashing := pod("new", "node1", corev1.PodRunning, "CrashLoopBackOff")
@@ -41,12 +42,12 @@ func TestNodeIsServedByItsRunningAgent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			got := agentsOf(pods)
 			if len(got) != 1 || got[0].pod != "old" || got[0].problem != "" || got[0].image != "picot:v1" {
-				t.Errorf("%+v", got)
+				t.Errorf("want only the running pod, got %+v", got)
 			}
 		})
 	}
 	if got := agentsOf([]corev1.Pod{crashing}); len(got) != 1 || !strings.Contains(got[0].problem, "CrashLoopBackOff") {
-		t.Errorf("only a crashing pod: %+v", got)
+		t.Errorf("node with only a crashing pod: got %+v, want a problem with CrashLoopBackOff", got)
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// The table has a row for each pair and family, each failure its cause, and the exit status
-// and the JUnit file agree with it.
+// The connectivity report has a row for each pair of nodes and IP family, and prints the cause of each failure. The
+// returned error and the JUnit file agree with it.
 func TestFailedChecksHaveTheirCause(t *testing.T) {
 	good := []check{
 		{from: "node1", to: "node2", family: "IPv4", name: "ping", detail: "50µs", transport: "udp"},

@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// testOn returns a connectivity test whose API server is serve.
+// testOn returns a connectivity test that talks to a fake API server, whose requests go to the handler serve.
 func testOn(t *testing.T, serve http.HandlerFunc) *connectivity {
 	t.Helper()
 	server := httptest.NewServer(serve)
@@ -39,18 +39,19 @@ func answerWith(w http.ResponseWriter, object any) {
 	_ = json.NewEncoder(w).Encode(object)
 }
 
-// Without the pod of the other network isolation is not checked, so the test fails.
+// If the pod in the second network does not start, isolation cannot be checked. The connectivity test must report that
+// as a failure.
 func TestMissingIsolationCheckIsAFailure(t *testing.T) {
 	test := testOn(t, http.NotFound)
 	test.pods = []*testPod{{name: "other", node: "node1", problem: "the pod is Pending"}}
 	got := test.run(t.Context())
 	if len(got) != 1 || !strings.Contains(got[0].problem, "the pod is Pending") || got[0].cause != "agent on node1: the agent is stopped" {
-		t.Errorf("%+v", got)
+		t.Errorf("want one failure with the pod's problem and its cause, got %+v", got)
 	}
 }
 
-// A request that fails because the time is up changes nothing: ready pods stay ready, and
-// the others keep their reason.
+// When the wait for the test's pods times out during a request, the last known state remains: ready pods stay ready,
+// and the others keep their problem.
 func TestEndOfTheWaitKeepsWhatWasSeen(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	passes := 0
@@ -90,10 +91,11 @@ func TestEndOfTheWaitKeepsWhatWasSeen(t *testing.T) {
 	}
 }
 
-// A namespace whose creation got no answer may exist. One that was refused is not the test's.
+// If the request to create the namespace got no answer, the namespace may exist, so cleanUp deletes it. If the request
+// was refused, cleanUp must not delete a namespace that may be someone else's.
 func TestCleanUpAfterFailedCreation(t *testing.T) {
 	for name, x := range map[string]struct {
-		status  int // of the creation; 0: the connection breaks
+		status  int // the HTTP status of the create request; 0 breaks the connection
 		deleted bool
 	}{
 		"answer lost":    {0, true},
@@ -131,7 +133,8 @@ func TestCleanUpAfterFailedCreation(t *testing.T) {
 	}
 }
 
-// A pod whose sandbox has failed three times is not waited for, and its state is printed meanwhile.
+// The connectivity test stops waiting for a pod whose sandbox has failed three times, and prints the pod's state while
+// it waits.
 func TestWaitEndsForAPodThatKeepsFailing(t *testing.T) {
 	var events []corev1.Event
 	test := testOn(t, func(w http.ResponseWriter, r *http.Request) {
@@ -157,11 +160,12 @@ func TestWaitEndsForAPodThatKeepsFailing(t *testing.T) {
 	}
 }
 
-// A running pod refuses connections until its server listens. That is no fault of the network.
+// The checks wait until a running pod's echo server listens. Before that the pod refuses connections, which would look
+// like a network fault.
 func TestChecksWaitForTheEchoServer(t *testing.T) {
 	slow := &testPod{name: "slow"}
 	running := slow.object("picot")
-	started := running.Spec.Containers[0].StartupProbe == nil // as the kubelet reports it before the first probe
+	started := running.Spec.Containers[0].StartupProbe == nil // before the first probe, the kubelet reports "started" only if there is no startup probe
 	running.Status = corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{{Started: &started}}}
 	test := testOn(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/pods") {

@@ -37,7 +37,8 @@ func webEndpoint(node string) v1alpha1.NetworkEndpoint {
 	}
 }
 
-// Each fault is named with its cause, in the table and in JSON. Notes and drops leave the cluster ready.
+// "kubectl picot status" names each fault with its cause, both in the table and in JSON. Notes and dropped frames do
+// not make the cluster unready.
 func TestStatusNamesTheCause(t *testing.T) {
 	stuck := func(annotation string) func(*facts, *status.Status) {
 		return func(f *facts, _ *status.Status) {

@@ -13,7 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The result of a trace names the cause, or where picot's part ends and which pod to check.
+// The result of a trace names the reason for a drop. If picot would deliver the packet, the result says so and names
+// the pod to check next.
 func TestResultOfATrace(t *testing.T) {
 	for _, x := range []struct {
 		name   string

@@ -64,7 +64,8 @@ func TestStatusNamesNodesWithoutRoomForAnUpgrade(t *testing.T) {
 	}
 }
 
-// The API server fills in the default strategy, which has no surge, and takes missing requests from the limits.
+// readLoads works with the defaults that a real API server fills in: an update strategy without surge, and resource
+// requests copied from the limits.
 func TestLoadsComeFromTheAPIServer(t *testing.T) {
 	s := apitest.Start(t, apitest.Options{})
 	c := &cluster{core: s.Client(t).Core(), system: "picot-system"}
@@ -85,7 +86,8 @@ func TestLoadsComeFromTheAPIServer(t *testing.T) {
 	}
 }
 
-// The operator must act on each of these nodes, so their list is never shortened.
+// The status lists every node that has no room for an upgrade. It never shortens that list, because the operator must
+// act on each node.
 func TestAllNodesWithoutRoomAreNamed(t *testing.T) {
 	var all collected
 	for _, node := range []string{"a", "b", "c", "d"} {

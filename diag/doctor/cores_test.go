@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// Each fault of a node with dedicated cores causes one note with its remedy, and no other.
+// On a node with dedicated cores, each fault causes exactly one note, with its remedy.
 func TestFaultsOfDedicatedCores(t *testing.T) {
 	const addresses, ports = xsk.HashSourceAddress, xsk.HashSourceAddress | xsk.HashSourcePort
 	for name, x := range map[string]struct {
@@ -31,16 +31,16 @@ func TestFaultsOfDedicatedCores(t *testing.T) {
 			c.CPUs = nil
 			h.WorkerWaiting = 0.4
 		}, "", ""},
-		"normal pages":        {func(c *Config, _ *Host, _ *RSS) { c.OnNormalPages = true }, finding.HugePagesMissing, "hugepages-2Mi: 40Mi"},
-		"one worker's queues": {func(_ *Config, _ *Host, r *RSS) { r.Table = []uint32{0, 2} }, finding.RSSUneven, "ethtool -X up0 equal 4"},
-		"a silent driver":     {func(_ *Config, _ *Host, r *RSS) { *r = RSS{} }, "", ""},
-		"a fixed source":      {func(c *Config, _ *Host, _ *RSS) { c.FixedSource = true }, finding.RSSUneven, "--fixed-source"},
+		"normal pages":                       {func(c *Config, _ *Host, _ *RSS) { c.OnNormalPages = true }, finding.HugePagesMissing, "hugepages-2Mi: 40Mi"},
+		"RSS uses only one worker's queues":  {func(_ *Config, _ *Host, r *RSS) { r.Table = []uint32{0, 2} }, finding.RSSUneven, "ethtool -X up0 equal 4"},
+		"the driver reports no RSS settings": {func(_ *Config, _ *Host, r *RSS) { *r = RSS{} }, "", ""},
+		"a fixed source":                     {func(c *Config, _ *Host, _ *RSS) { c.FixedSource = true }, finding.RSSUneven, "--fixed-source"},
 		"a fixed source with the flow label": {func(c *Config, _ *Host, r *RSS) {
 			c.FixedSource = true
 			r.Fields[unix.IPV6_FLOW] = xsk.HashFlowLabel
 		}, "", ""},
-		"no ports, but no UDP": {func(_ *Config, _ *Host, r *RSS) { r.Fields[unix.UDP_V4_FLOW] = addresses }, "", ""},
-		"no ports": {func(c *Config, _ *Host, r *RSS) {
+		"RSS ignores ports, but the transport is native": {func(_ *Config, _ *Host, r *RSS) { r.Fields[unix.UDP_V4_FLOW] = addresses }, "", ""},
+		"RSS ignores ports with the UDP transport": {func(c *Config, _ *Host, r *RSS) {
 			c.Transport = model.UDP
 			r.Fields[unix.UDP_V4_FLOW] = addresses
 		}, finding.RSSUneven, "ethtool -N up0 rx-flow-hash udp4 sdfn"},

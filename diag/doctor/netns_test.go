@@ -29,7 +29,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// node is a node's namespace alongside its router's.
+// node is the network namespace of a node that doctor examines. far is the namespace at the other end of its devices.
 type node struct {
 	t       *testing.T
 	ns, far *testnet.NS
@@ -51,7 +51,7 @@ func newNode(t *testing.T) *node {
 	n := &node{t: t, ns: testnet.New(t, "node"), far: testnet.New(t, "far")}
 	testnet.Veth(t, testnet.End{NS: n.ns, Name: "up0", Addrs: []string{"2001:db8:1::2/64"}}, testnet.End{NS: n.far, Name: "r0"})
 	n.plug(1, 1)
-	n.far.Exec(t, "ethtool", "-K", "r0", "gro", "on") // after it is up: docs/decisions/tools.md
+	n.far.Exec(t, "ethtool", "-K", "r0", "gro", "on") // enable GRO only after the device is up; docs/decisions/tools.md says why
 	n.c = Config{
 		Node: "node1", Uplinks: []string{"up0"}, Manifests: t.TempDir(), BPFFS: testnet.BPFFS(t), RunDir: t.TempDir(),
 		Owner: routes.DefaultOwner(), Workers: 1, MaxPorts: 16, Transport: model.Native, UDPPort: model.DefaultUDPPort,
@@ -61,20 +61,21 @@ func newNode(t *testing.T) *node {
 	return n
 }
 
-// plug makes a pod's veth with these numbers of queues. Its host end is down, as the agent wants it.
+// plug creates a pod's veth pair, with the given numbers of queues on the node's end and on the pod's end. The node's
+// end stays down, as the agent requires.
 func (n *node) plug(here, there int) {
 	n.t.Helper()
 	testnet.Veth(n.t, testnet.End{NS: n.ns, Name: "w0", Down: true, Queues: here}, testnet.End{NS: n.far, Name: "p0", Queues: there})
 }
 
-// edit returns a step that writes the objects, with pairs of old and new text replaced.
+// edit returns a function that writes the node's manifests. pairs lists old and new strings to replace in them.
 func edit(pairs ...string) func(*node) {
 	return func(n *node) {
 		testnet.Must(n.t, os.WriteFile(filepath.Join(n.c.Manifests, "all.yaml"), []byte(strings.NewReplacer(pairs...).Replace(objects)), 0o600))
 	}
 }
 
-// sh returns a step that runs a script on the node.
+// sh returns a function that runs a shell script in the node's namespace.
 func sh(script string) func(*node) { return func(n *node) { n.ns.Exec(n.t, "sh", "-ec", script) } }
 
 func (n *node) findings() (list finding.List) {
@@ -106,7 +107,7 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 		code   finding.Code
 		object string
 		remedy string      // a part of the printed remedy
-		follow func(*node) // if nil, that part is a command, which the test runs
+		follow func(*node) // applies the remedy; if nil, the test runs the field remedy as a shell command
 	}{
 		{"foreign XDP program", func(n *node) { foreignXDP(n.t, n.ns, "up0", unix.XDP_FLAGS_DRV_MODE) },
 			finding.UplinkHasForeignProgram, "up0", "ip link set dev up0 xdp off", nil},
@@ -179,8 +180,8 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 	}
 }
 
-// While an agent runs that doctor cannot ask, its programs look foreign. No remedy may then remove one, or set a
-// device down.
+// If an agent runs but doctor cannot query it, the agent's XDP programs look like another program's. doctor must then
+// not advise removing a program or setting a device down.
 func TestNoRemedyHarmsALivingAgent(t *testing.T) {
 	for code, plant := range map[finding.Code]func(*Config){
 		finding.AgentSilent: func(c *Config) {
@@ -199,7 +200,7 @@ func TestNoRemedyHarmsALivingAgent(t *testing.T) {
 	}
 }
 
-// unownedProgram is a program without an owner.
+// unownedProgram loads an XDP program that passes every frame and does not belong to picot.
 func unownedProgram(t *testing.T) *ebpf.Program {
 	t.Helper()
 	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{
@@ -212,7 +213,8 @@ func unownedProgram(t *testing.T) *ebpf.Program {
 	return p
 }
 
-// foreignXDP puts one on a device, in the mode of these flags of linux/if_link.h.
+// foreignXDP attaches an XDP program that is not picot's to a device, by netlink. flags are the XDP_FLAGS_* of
+// linux/if_link.h.
 func foreignXDP(t *testing.T, ns *testnet.NS, device string, flags int) {
 	t.Helper()
 	p := unownedProgram(t)
@@ -228,7 +230,7 @@ func foreignXDP(t *testing.T, ns *testnet.NS, device string, flags int) {
 	})
 }
 
-// foreignLink has a bpf_link put it there.
+// foreignLink attaches an XDP program that is not picot's to a device, by a bpf_link.
 func foreignLink(t *testing.T, ns *testnet.NS, device string) (l link.Link) {
 	t.Helper()
 	p := unownedProgram(t)
@@ -246,7 +248,7 @@ func foreignLink(t *testing.T, ns *testnet.NS, device string) (l link.Link) {
 	return l
 }
 
-// hold binds an AF_XDP socket as a foreign process would.
+// hold binds an AF_XDP socket to the device, as another process would.
 func (n *node) hold(device string) (s *xsk.Socket) {
 	n.t.Helper()
 	mem, err := xsk.NewMemory(xsk.MemoryOptions{ChunksPerShard: 64})
@@ -263,7 +265,8 @@ func (n *node) hold(device string) (s *xsk.Socket) {
 	return s
 }
 
-// A directory that is not in a bpffs is reported, and is in one after the printed fix.
+// doctor reports a pin directory that is not on a BPF file system. The check passes after the mount that the remedy
+// suggests.
 func TestNoBPFFSAndItsRemedy(t *testing.T) {
 	testnet.RequireRoot(t)
 	dir := t.TempDir()
@@ -275,13 +278,13 @@ func TestNoBPFFSAndItsRemedy(t *testing.T) {
 	}
 	x := check()
 	if x.Outcome == OK || !strings.Contains(x.fault.Remedy, "mount -t bpf bpf "+dir) {
-		t.Fatalf("%+v", x)
+		t.Fatalf("want a failed check whose remedy is the mount command, got %+v", x)
 	}
 	if err := unix.Mount("bpf", dir, "bpf", 0, ""); err != nil {
 		t.Fatal(err)
 	}
 	defer unix.Unmount(dir, unix.MNT_DETACH)
 	if x := check(); x.Outcome != OK {
-		t.Errorf("mounted: %+v", x)
+		t.Errorf("after the mount: got %+v, want OK", x)
 	}
 }

@@ -14,12 +14,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The limits are the agent's, no matter what this process may; without an agent they are
-// this process's.
+// doctor reports the resource limits of the agent's process, not its own. It uses its own only if there is no agent.
 func TestLimitsAreTheAgents(t *testing.T) {
 	testnet.RequireRoot(t)
 	agent := exec.CommandContext(t.Context(), "sh", "-c", "ulimit -Sl 32 && ulimit -Hl 48 && ulimit -Sn 200 && ulimit -Hn 300 && exec sleep 60")
-	agent.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}} // no CAP_IPC_LOCK
+	agent.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}} // run as "nobody", without CAP_IPC_LOCK
 	if err := agent.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -51,9 +50,9 @@ func TestLimitsAreTheAgents(t *testing.T) {
 		t.Fatal(err)
 	}
 	want = Process{LockAny: has[0].Effective&(1<<unix.CAP_IPC_LOCK) != 0, Memlock: lock.Cur, Files: files.Max}
-	for _, pid := range []int{0, 1 << 30} { // no agent, one that cannot be seen
+	for _, pid := range []int{0, 1 << 30} { // no agent, and an agent whose process is not visible
 		if got := of(pid); got != want {
-			t.Errorf("of process %d: %+v, want this one's: %+v", pid, got, want)
+			t.Errorf("limits for PID %d: got %+v, want those of this process: %+v", pid, got, want)
 		}
 	}
 }
@@ -63,11 +62,11 @@ func TestLimitsAsTheKernelPrintsThem(t *testing.T) {
 		"Max locked memory         65536                unlimited            bytes     \n" +
 		"Max open files            1024                 x                    files     \n"
 	if soft, hard, err := limitIn(text, "Max locked memory"); soft != 65536 || hard != unix.RLIM_INFINITY || err != nil {
-		t.Errorf("%d, %d, %v", soft, hard, err)
+		t.Errorf("got the limits %d and %d and the error %v, want 65536 and unlimited", soft, hard, err)
 	}
 	for _, name := range []string{"Max open files", "Max pending signals"} {
 		if _, _, err := limitIn(text, name); err == nil {
-			t.Errorf("%s is read", name)
+			t.Errorf("limitIn returned no error for %s", name)
 		}
 	}
 }

@@ -25,7 +25,10 @@ func (d *Device) read(c *Config) {
 		return
 	}
 	a := l.Attrs()
-	d.Index, d.MTU, d.Kind, d.Up = a.Index, a.MTU, l.Type(), a.RawFlags&unix.IFF_UP != 0
+	d.Index = a.Index
+	d.MTU = a.MTU
+	d.Kind = l.Type()
+	d.Up = a.RawFlags&unix.IFF_UP != 0
 	x, err := netdev.ReadXDP(d.Index)
 	d.XDPKnown = err == nil
 	d.Native = x.Native

@@ -21,10 +21,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// What the agent does is done, for real, and nothing of it stays.
+// doctor's sandbox really performs each kernel operation that the agent needs, and leaves no mount, device or
+// directory behind.
 func TestSandboxDoesItAllAndLeavesNothing(t *testing.T) {
 	testnet.RequireRoot(t)
-	t.Setenv("TMPDIR", t.TempDir()) // others try theirs elsewhere
+	t.Setenv("TMPDIR", t.TempDir()) // so that the test does not see the directories of other doctor runs
 	state := func() string {
 		mounts, _ := os.ReadFile("/proc/self/mountinfo")
 		links, err := netlink.LinkList()
@@ -47,15 +48,15 @@ func TestSandboxDoesItAllAndLeavesNothing(t *testing.T) {
 	}
 	for _, s := range steps {
 		if s.Err != nil || s.Skipped || s.Note == "" {
-			t.Errorf("%+v", s)
+			t.Errorf("the step did not succeed: %+v", s)
 		}
 	}
 	if after := state(); after != "true false false 0" {
-		t.Errorf("after: %s", after)
+		t.Errorf("the sandbox left something behind: %s", after)
 	}
 }
 
-// Without rights nothing is called well that was not tried.
+// Without capabilities, doctor reports each kernel check as not checked, never as passed.
 func TestWithoutRightsNothingIsWell(t *testing.T) {
 	testnet.RequireRoot(t)
 	done := make(chan []Step)
@@ -66,12 +67,12 @@ func TestWithoutRightsNothingIsWell(t *testing.T) {
 	for _, s := range <-done {
 		x := stepCheck(subject{}, &Host{}, s).fault
 		if x.Code != finding.NotChecked || x.Severity != finding.Note || !strings.Contains(x.Remedy, "root") {
-			t.Errorf("%+v", x)
+			t.Errorf("want a NotChecked note that suggests root, got %+v", x)
 		}
 	}
 }
 
-// dropCapabilities takes all of them from the calling thread, which ends.
+// dropCapabilities removes all capabilities from the calling thread. That thread must exit afterwards.
 func dropCapabilities(t *testing.T) {
 	t.Helper()
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
@@ -81,8 +82,8 @@ func dropCapabilities(t *testing.T) {
 	}
 }
 
-// What the kernel forbids fails where the capabilities are said to be there, and
-// what needs it names it; else it could not be checked.
+// If the kernel denies an operation although the process has the capabilities, the check fails, and the checks that
+// depend on it name it. If capabilities are missing, doctor reports the operation as not checked instead.
 func TestForbiddenFailsUnlessCapabilitiesAreMissing(t *testing.T) {
 	testnet.RequireRoot(t)
 	done := make(chan []Step)
@@ -91,7 +92,7 @@ func TestForbiddenFailsUnlessCapabilitiesAreMissing(t *testing.T) {
 		if err := leaveNamespaces(); err != nil {
 			t.Error(err)
 		}
-		dropCapabilities(t) // as lockdown would, with EPERM for each
+		dropCapabilities(t) // every operation now fails with EPERM, as under kernel lockdown
 		s.run()
 		s.close()
 		done <- s.steps
@@ -102,20 +103,21 @@ func TestForbiddenFailsUnlessCapabilitiesAreMissing(t *testing.T) {
 		first := map[string]string{stepSocket: stepVeth, stepWorkload: stepVeth, stepUplink: stepVeth, stepSlot: stepWorkload, stepFrame: stepSlot, stepManaged: stepVeth}[s.Name]
 		switch {
 		case first != "" && (there.Outcome != NotApplicable || !strings.Contains(there.Found, first)):
-			t.Errorf("needs %s: %+v", first, there)
+			t.Errorf("want a check that is not applicable because it needs %s, got %+v", first, there)
 		case first == "" && s.Name != stepBPFFS && there.fault.Code != finding.KernelDenies:
-			t.Errorf("with capabilities: %+v", there)
+			t.Errorf("with capabilities: got %+v, want KernelDenies", there)
 		case first == "" && (missing.fault.Code != finding.NotChecked || !strings.Contains(missing.fault.Remedy, "as root")):
-			t.Errorf("without: %+v", missing)
+			t.Errorf("without capabilities: got %+v, want NotChecked", missing)
 		}
 	}
 }
 
-// The kernel refuses a program with EACCES, too, and that is no want of rights.
+// The BPF verifier also rejects a program with EACCES. doctor must report that as a missing kernel feature, not as
+// missing privileges.
 func TestARefusedProgramFails(t *testing.T) {
 	testnet.RequireRoot(t)
 	_, err := ebpf.NewProgram(&ebpf.ProgramSpec{
-		Type: ebpf.XDP, License: "GPL", Instructions: asm.Instructions{asm.Return()}, // R0 was never set
+		Type: ebpf.XDP, License: "GPL", Instructions: asm.Instructions{asm.Return()}, // invalid: returns without setting R0
 	})
 	if !errors.Is(err, fs.ErrPermission) {
 		t.Fatalf("the verifier says %v, want EACCES", err)
@@ -123,7 +125,7 @@ func TestARefusedProgramFails(t *testing.T) {
 	for _, h := range []*Host{{}, {Capabilities: errors.New("CAP_BPF missing")}} {
 		x := stepCheck(subject{}, h, Step{Name: stepWorkload, Err: fmt.Errorf("attach: %w", err)})
 		if x.fault.Code != finding.KernelFeatureMissing || x.fault.Remedy != stepRemedies[stepWorkload] {
-			t.Errorf("%+v", x)
+			t.Errorf("want KernelFeatureMissing, got %+v", x)
 		}
 	}
 }

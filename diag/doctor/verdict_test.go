@@ -22,7 +22,7 @@ import (
 
 func prefix(s string) netip.Prefix { return netip.MustParsePrefix(s) }
 
-// well is a node on which nothing is wrong: two native uplinks, a port, an agent.
+// well returns the configuration and facts of a healthy node, with two native uplinks, one port and a running agent.
 func well() (*Config, *Facts) {
 	o := routes.DefaultOwner()
 	c := &Config{Node: "node1", BPFFS: "/sys/fs/bpf/picot", RunDir: "/run/picot", Owner: o, Workers: 1, MaxPorts: 16, CPUs: []int{1}, HugePages: true}
@@ -63,7 +63,7 @@ func TestAWellNodeHasNothingToFix(t *testing.T) {
 	r := Evaluate(well())
 	for _, x := range r.Checks {
 		if x.Found == "" || x.Part == "" || x.Check == "" {
-			t.Errorf("says nothing: %+v", x)
+			t.Errorf("a check has an empty text: %+v", x)
 		}
 	}
 	if len(r.Findings) > 0 || len(r.Checks) < 35 {
@@ -71,7 +71,7 @@ func TestAWellNodeHasNothingToFix(t *testing.T) {
 	}
 }
 
-// onDevice changes one device of the facts.
+// onDevice returns a function that applies change to the named device in the Facts.
 func onDevice(name string, change func(*Device)) func(*Config, *Facts) {
 	return func(_ *Config, f *Facts) {
 		change(&f.Devices[slices.IndexFunc(f.Devices, func(d Device) bool { return d.Name == name })])
@@ -88,7 +88,7 @@ func failStep(name string, err error) func(*Config, *Facts) {
 	}
 }
 
-// alone is a node whose agent does not run.
+// alone changes the facts to those of a node on which no agent runs.
 func alone(f *Facts) {
 	f.Agent = Agent{Err: errors.New("no agent answers")}
 	f.Routing.Rules = nil
@@ -119,8 +119,8 @@ func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 			f.Steps[3].Err = unix.EPERM
 			f.Steps[3].Skipped = true
 		}, note, finding.NotChecked, "node1", "not checked", "as root"},
-		{"leftovers not told", func(_ *Config, f *Facts) { f.Agent.LeftErr = unix.EIO }, note, finding.NotChecked, "node1", "not checked: input/output error", "fix the reported error"},
-		{"a build that cannot be seen", func(_ *Config, f *Facts) { f.Agent.Build = "" }, note, finding.NotChecked, "node1", "not visible", "PID namespace"},
+		{"leftovers cannot be listed", func(_ *Config, f *Facts) { f.Agent.LeftErr = unix.EIO }, note, finding.NotChecked, "node1", "not checked: input/output error", "fix the reported error"},
+		{"the agent's build is not visible", func(_ *Config, f *Facts) { f.Agent.Build = "" }, note, finding.NotChecked, "node1", "not visible", "PID namespace"},
 		{"memlock", func(_ *Config, f *Facts) {
 			f.Host.Process.LockAny = false
 			f.Host.Process.Memlock = 64 << 10
@@ -139,17 +139,17 @@ func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 		}, note, finding.HugePagesMissing, "node1", "3 huge pages are free, 20 needed", "echo 20 >/sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages"},
 		{"a CPU that is not there", func(_ *Config, f *Facts) { f.Host.CPUs = errors.New("pin a thread to CPU 900") }, problem, finding.CPUUnavailable, "node1", "900", "--cpus"},
 		{"no bpffs", func(_ *Config, f *Facts) { f.Host.BPFFS.Mounted = false }, note, finding.BPFFSNotMounted, "/sys/fs/bpf/picot", "no bpffs", "mount -t bpf bpf /sys/fs/bpf"},
-		{"a bpffs that would end", func(_ *Config, f *Facts) { f.Host.BPFFS = BPFFS{Err: xdp.ErrMountNamespace} }, problem, finding.BPFFSUnusable, "/sys/fs/bpf/picot", "mount namespace", "process 1"},
+		{"a bpffs in a private mount namespace", func(_ *Config, f *Facts) { f.Host.BPFFS = BPFFS{Err: xdp.ErrMountNamespace} }, problem, finding.BPFFSUnusable, "/sys/fs/bpf/picot", "mount namespace", "process 1"},
 		{"run directory", func(_ *Config, f *Facts) { f.Host.RunDir = unix.EROFS }, problem, finding.RunDirectoryUnusable, "/run/picot", "read-only", "--run-dir"},
 		{"duplicate address", onDevice("up0", func(d *Device) { d.Addresses[0].Failed = true }), problem, finding.UplinkAddressDuplicate, "up0", "duplicate", "address of its own"},
 		{"tentative address", onDevice("up0", func(d *Device) { d.Addresses[0].Tentative = true }), note, finding.UplinkAddressTentative, "up0", "tentative", "again"},
-		{"queues the agent has not", onDevice("up0", func(d *Device) { d.Queues = 4 }), problem, finding.QueuesWithoutSockets, "up0", "4 receive queues, but the agent has sockets on 1", "ethtool -L up0"},
-		{"a port's queues", onDevice("veth-a", func(d *Device) { d.Queues = 2 }), problem, finding.QueuesWithoutSockets, "veth-a", "2 receive queues, but the agent has sockets on 1", "ethtool -L veth-a rx 1"},
+		{"uplink queues without sockets", onDevice("up0", func(d *Device) { d.Queues = 4 }), problem, finding.QueuesWithoutSockets, "up0", "4 receive queues, but the agent has sockets on 1", "ethtool -L up0"},
+		{"port queues without sockets", onDevice("veth-a", func(d *Device) { d.Queues = 2 }), problem, finding.QueuesWithoutSockets, "veth-a", "2 receive queues, but the agent has sockets on 1", "ethtool -L veth-a rx 1"},
 		{"LRO", onDevice("up0", func(d *Device) { d.Features["rx-lro"] = true }), note, finding.ReceiveMerging, "up0", "rx-lro", "ethtool -K up0 lro off"},
-		{"tags not told", onDevice("up0", func(d *Device) { d.Tags, d.Kind = false, "" }), note, finding.VLANTagsStripped, "up0", "strips tags", "ethtool -K up0 rx-vlan-offload off"},
+		{"VLAN tags are stripped and not reported", onDevice("up0", func(d *Device) { d.Tags, d.Kind = false, "" }), note, finding.VLANTagsStripped, "up0", "strips tags", "ethtool -K up0 rx-vlan-offload off"},
 		{"no guard rule", func(_ *Config, f *Facts) { f.Routing.Rules = f.Routing.Rules[1:] }, problem, finding.GuardMissing, "node1", "rule 70 to table 28778", "ip monitor"},
 		{"no guard route", func(_ *Config, f *Facts) { f.Routing.Routes = f.Routing.Routes[1:] }, problem, finding.GuardMissing, "node1", "unreachable 2001:db8:0:1::/64", "--refresh"},
-		{"no own unreachable", func(_ *Config, f *Facts) { f.Routing.Routes = f.Routing.Routes[:2] }, problem, finding.GuardMissing, "node1", "unreachable 2001:db8:0:1::/64 in table 28777", "--refresh"},
+		{"no unreachable route for the own locator", func(_ *Config, f *Facts) { f.Routing.Routes = f.Routing.Routes[:2] }, problem, finding.GuardMissing, "node1", "unreachable 2001:db8:0:1::/64 in table 28777", "--refresh"},
 		{"another build", func(_ *Config, f *Facts) { f.Agent.SameBuild = false }, note, finding.AgentBuildDiffers, "node1", "another build: v1", "takes over"},
 		{"another node", func(_ *Config, f *Facts) { f.Agent.Status.Node = "node7" }, problem, finding.AgentSettingsDiffer, "node1", "node7", "--node-name"},
 		{"leftovers", func(_ *Config, f *Facts) { f.Agent.Leftovers = []string{"pin of workload device x"} }, note, finding.Leftovers, "node1", "device x", "picot cleanup"},
@@ -188,14 +188,17 @@ func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 				t.Fatalf("findings %q, want one", got)
 			}
 			f := got[0]
-			if f.Code != c.code || f.Severity != c.severity || f.Object.Name != c.object || !strings.Contains(f.Cause, c.cause) || !strings.Contains(f.Remedy, c.remedy) {
+			rightKind := f.Code == c.code && f.Severity == c.severity && f.Object.Name == c.object
+			rightText := strings.Contains(f.Cause, c.cause) && strings.Contains(f.Remedy, c.remedy)
+			if !rightKind || !rightText {
 				t.Errorf("got %s %s: %s", f.Severity, f.Code, f)
 			}
 		})
 	}
 }
 
-// A kernel before 6.1 is a problem, and one before 6.8 a note, no matter what its distributor adds to the version.
+// doctor reports a kernel before 6.1 as a problem, and one before 6.8 as a note. It ignores the suffix that a
+// distribution adds to the version.
 func TestKernelVersion(t *testing.T) {
 	for want, releases := range map[finding.Severity][]string{
 		finding.Problem: {"6.0.19", "5.15.0-91-generic"},

@@ -55,7 +55,8 @@ func TestRunCountsRepliesAndSendErrors(t *testing.T) {
 	}
 }
 
-// The process may get no CPU until its deadline has passed.
+// A reply that is already in the socket counts even after the deadline, because the process may have got no CPU until
+// then.
 func TestReplyThatWaitsInTheSocketIsNotLost(t *testing.T) {
 	ns := loopback(t)
 	for _, to := range []string{"127.0.0.1", "::1"} {

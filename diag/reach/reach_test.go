@@ -30,7 +30,7 @@ func served(t *testing.T, at netip.Addr) (client, server *testnet.NS) {
 	server.Addr(t, "net1", "10.0.0.2/24", "fd00::2/64")
 	client.Up(t, "net1")
 	server.Up(t, "net1")
-	client.Sysctl(t, "net.ipv4.ping_group_range", "0 2147483647") // the kubelet sets it in the pods
+	client.Sysctl(t, "net.ipv4.ping_group_range", "0 2147483647") // allow ping sockets, as the kubelet does in the test's pods
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- server.Do(func() error { return Serve(ctx) }) }()
@@ -47,8 +47,8 @@ func served(t *testing.T, at netip.Addr) (client, server *testnet.NS) {
 	return client, server
 }
 
-// Each check of a pod succeeds on a good path in both families, also without capabilities,
-// and fails with what was seen on a path with a fault.
+// On a good path, every check succeeds for IPv4 and IPv6. On a path with a fault, the affected check fails and says
+// what it observed.
 func TestChecksSeeWhatIsWrong(t *testing.T) {
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "ip6tables", "iptables")
@@ -75,7 +75,7 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 				}
 				timeout := echoTimeout
 				if x.failing == "" {
-					timeout = testnet.Patience // only here must the echo server answer in time
+					timeout = testnet.Patience // wait long when the check must succeed, so that a slow machine does not fail it
 				}
 				var failing []string
 				client.Run(t, func() {
@@ -101,7 +101,7 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 	}
 }
 
-// A client that never closes its connection does not keep the server's socket open.
+// When Serve returns, it has closed all connections, even one that the client keeps open.
 func TestServerClosesItsConnections(t *testing.T) {
 	testnet.RequireRoot(t)
 	ns := testnet.New(t, "server")

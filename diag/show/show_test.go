@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/internal/control/status"
 )
 
-// TestShowMoves: a line for each, with who had it and who has it, and until when a
-// binding that moved too often stays.
+// "picot show moves" prints one line per move, with the old and the new owner. For a binding that moved too often, it
+// also prints when the freeze ends.
 func TestShowMoves(t *testing.T) {
 	at := time.Date(2026, 3, 1, 12, 0, 0, 250e6, time.UTC)
 	frozen := at.Add(9 * time.Minute)
@@ -43,11 +43,12 @@ func TestShowMoves(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
 	}
 	if err := decoded(printMoves)(&out, []byte(`{"no": "list"}`)); err == nil {
-		t.Error("printed what is no list of moves")
+		t.Error("printMoves accepted JSON that is not a list of moves")
 	}
 }
 
-// The kernel counts a frame that found the fill ring empty in two counters. The table has it once.
+// The kernel counts a frame that found the fill ring empty in two counters. The table of drops must show that frame
+// only once.
 func TestFullRingIsCountedOnce(t *testing.T) {
 	socket := status.SocketStats{RXDropped: 105, FillEmpty: 100, RingFull: 7}
 	got := drops(&status.Status{Ports: []status.Port{{Device: "v-a", Traffic: status.Traffic{Socket: socket}}}})
@@ -82,13 +83,13 @@ func TestRatesPerSecond(t *testing.T) {
 		}
 	}
 	before, now := counters(100), counters(300)
-	now.Ports[0].Traffic = status.Traffic{RX: 50} // it counts again from zero
+	now.Ports[0].Traffic = status.Traffic{RX: 50} // this port's counter has restarted from zero
 	r := perSecond(&now, &before, 2*time.Second)
 	if r.Ports[0].RX != 25 || r.Ports[1].RX != 3000 || r.Ports[1].Drops["spoofed_ip"] != 1500 || r.Uplinks[0].RX != 400 {
-		t.Errorf("%+v", r)
+		t.Errorf("wrong rates: %+v", r)
 	}
 	if now.Ports[1].RX != 9000 {
-		t.Error("the counters themselves were changed")
+		t.Error("perSecond modified its input")
 	}
 }
 

@@ -76,7 +76,9 @@ func perSecond(s, before *status.Status, took time.Duration) status.Status {
 		old[u.Device] = u.Traffic
 	}
 	r := *s
-	r.Ports, r.Uplinks, r.UDP = slices.Clone(s.Ports), slices.Clone(s.AllUplinks()), nil
+	r.Ports = slices.Clone(s.Ports)
+	r.Uplinks = slices.Clone(s.AllUplinks())
+	r.UDP = nil
 	for i := range r.Ports {
 		r.Ports[i].Traffic = trafficRate(r.Ports[i].Traffic, old[r.Ports[i].Device], took)
 	}
