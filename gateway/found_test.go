@@ -174,7 +174,7 @@ func TestLabNoFloodIsRestoredAfterAnotherOwner(t *testing.T) {
 	}
 }
 
-// picot never deletes a static row of another program, whether the gate is on or off. That includes rows of
+// picot never deletes a static row of another program, whether flood suppression is on or off. That includes rows of
 // ovn-kubernetes in a custom masquerade subnet.
 func TestLabKeepsRowsOfOthers(t *testing.T) {
 	t.Parallel()

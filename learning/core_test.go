@@ -209,8 +209,8 @@ func TestNoDeleteWithoutAnAnswer(t *testing.T) {
 	}
 }
 
-// The Core writes nothing and sends no probes until its gate opens, which happens once the agent knows the cluster's
-// state.
+// The Core writes nothing and sends no probes until Gate(true) resumes it, which happens once the agent knows the
+// cluster's state.
 func TestShutGate(t *testing.T) {
 	c, _ := NewCore("A", DefaultOptions())
 	now := Now{Mono: second, Wall: simWall}

@@ -220,8 +220,8 @@ func TestOverlayHidesTheFanout(t *testing.T) {
 	}
 }
 
-// With the gate on, the number of OpenFlow resubmits for one ARP reply does not depend on the number of networks. With
-// the gate off it exceeds the limit of ovs-vswitchd, 4,096, and the last network loses its connectivity.
+// With flood suppression on, the number of OpenFlow resubmits for one ARP reply does not depend on the number of
+// networks. With flooding it exceeds the limit of ovs-vswitchd, 4,096, and the last network loses its connectivity.
 func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 	t.Parallel()
 	testnet.SkipInCore(t, "OVN")

@@ -14,8 +14,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// brEx returns the Input for the bridge br-ex with the default network and n user-defined networks. Its gate is off,
-// so the bridge floods ARP and NDP.
+// brEx returns the Input for the bridge br-ex with the default network and n user-defined networks. Flood suppression
+// (Input.Gate) is off, so the bridge floods ARP and NDP.
 func brEx(n int, change ...func(*Input)) Input {
 	in := Input{
 		Bridge: "br-ex", MAC: net.HardwareAddr{0x06, 0x38, 0xd6, 0x0b, 0x4b, 0xa7},

@@ -67,8 +67,8 @@ func TestGateOffIsTodaysSetExactly(t *testing.T) {
 	}
 }
 
-// Turning the gate on removes the flows that flood ARP and NDP to all routers, and adds the steering flows. All other
-// flows stay the same.
+// Turning flood suppression (the gate) on removes the flows that flood ARP and NDP to all routers, and adds the
+// steering flows. All other flows stay the same.
 func TestGateOnChangesOnlyFanoutAndSteering(t *testing.T) {
 	off, on := Render(brEx(2)), Render(brEx(2, gate))
 	fanout := func(f Flow) bool {
@@ -155,7 +155,8 @@ func TestNoStripBeforeNormal(t *testing.T) {
 	}
 }
 
-// If no source router can receive ARP and NDP, the bridge must flood them to all routers, as with the gate off.
+// If no source router can receive ARP and NDP, the bridge must flood them to all routers, as if flood suppression were
+// off.
 func TestWithoutAUsableSourceTheGateIsOff(t *testing.T) {
 	for name, change := range map[string]func(*Input){
 		"number not known yet": func(in *Input) { in.Patches[0].OFPort = 0 },

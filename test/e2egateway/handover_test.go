@@ -200,8 +200,8 @@ func TestAnotherOwnerKeepsWhatItMayRelyOn(t *testing.T) {
 	s.working()
 	want := s.changes()
 	want.flows = ""
-	// replace installs the flows of an ovn-kubernetes with its gate on or off. That program writes only flows, and
-	// relies on picot's NO_FLOOD bits and static binding.
+	// replace installs the flows of an ovn-kubernetes that suppresses flooding ("gate-on") or not ("gate-off"). That
+	// program writes only flows, and relies on picot's NO_FLOOD bits and static binding.
 	replace := func(mode string) {
 		for _, br := range []string{"br-ex", "br-up1"} {
 			file := filepath.Join(t.TempDir(), "flows")
