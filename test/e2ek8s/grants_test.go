@@ -46,7 +46,8 @@ func (c *cluster) wantRights(m *member, limit uint64, roles string) {
 	})
 }
 
-// Cases B7 and B8: a VM has its grant after a restart and a migration, and a router is not held to the limit of one member.
+// A VM keeps its granted roles and rate limit after a restart and after a migration. A changed grant applies to running
+// pods, and a router is exempt from the Network's default rate limit.
 func TestGrantsOutlivePodsAndReachRunningOnes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -82,7 +83,8 @@ grants:
 	c.wantRights(target, 10e6, "[]")
 }
 
-// Case B8, by traffic. The test checks only a lower bound on time and the router's drops, so a slow machine passes.
+// Each pod has its own rate limit, and the router that they all send to has none. The test checks only a minimum
+// transfer time and the router's drop counter, so it also passes on a slow machine.
 func TestMembersDoNotShareOneLimitAtTheirRouter(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -151,7 +153,7 @@ grants:
 	c.wantIdentity(owner, identity{mac, "10.0.0.100", "10.0.0.100"})
 	c.attachAll([]*member{pod("granted", "any").asking("", "10.0.0.5"), pod("modest", "none")})
 
-	// A pod that asks for a MAC that is taken is no problem of the cluster.
+	// A pod that asks for a MAC in use causes a finding, but its severity must be lower than Problem.
 	twin := pod("twin", "").asking(mac)
 	added := make(chan error, 1)
 	go func() {
@@ -166,13 +168,14 @@ grants:
 	})
 	testnet.Must(t, err)
 	if len(s.Findings.WithCode(finding.ObjectConflict).AtLeast(finding.Problem)) > 0 {
-		t.Errorf("findings %q", s.Findings.Strings())
+		t.Errorf("the MAC conflict is reported as a problem of the cluster: %q", s.Findings.Strings())
 	}
 	c.detachAll([]*member{owner})
 	testnet.Must(t, <-added)
 }
 
-// Case B5: while the agent is down, the owner of a namespace marks a refused endpoint as joined.
+// The owner of a namespace cannot join a Network that does not select that namespace. Here the owner tries to mark its
+// endpoint as Ready while the agent is down.
 func TestOwnerOfANamespaceJoinsNoForeignNetwork(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -181,7 +184,7 @@ func TestOwnerOfANamespaceJoinsNoForeignNetwork(t *testing.T) {
 	const joined = `{"status": {"conditions": [{"type": "Ready", "status": "True", "reason": "Programmed", "message": "", "lastTransitionTime": "2020-01-01T00:00:00Z"}]}}`
 	_, err := c.server.TenantClient(t).Endpoints("default").Patch(t.Context(), "a", k8stypes.MergePatchType, []byte(joined), metav1.PatchOptions{}, "status")
 	if !strings.Contains(fmt.Sprint(err), apitest.TenantRefusal) {
-		t.Errorf("the tenant's write of the status: %v", err)
+		t.Errorf("the tenant patched the endpoint's status: got %v, want a refusal", err)
 	}
 	c.start(0)
 	c.wantEndpointCondition("a", "Ready=False NamespaceNotSelected")

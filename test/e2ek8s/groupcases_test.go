@@ -23,12 +23,12 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// groupHost is a pod whose kernel joins groups. It records which frames its device gets.
+// groupHost is a pod that joins multicast groups. It counts the multicast frames that its interface receives.
 type groupHost struct {
 	*plugged
 	wire *wire
 	// The wire's mutex guards these fields.
-	datagrams map[netip.Addr]int // by their group
+	datagrams map[netip.Addr]int // the number of received datagrams, by group
 	reports   int                // the IGMP and MLD reports of other hosts
 }
 
@@ -53,7 +53,8 @@ func (c *cluster) addGroupHost(n *lab.Node, name, annotations string) *groupHost
 	return h
 }
 
-// wantOnly checks that the host has seen no report, and the datagrams of no other group.
+// wantOnly fails the test if the host has received another host's IGMP or MLD report, or a datagram for a group that is
+// not listed.
 func (h *groupHost) wantOnly(groups ...netip.Addr) {
 	h.c.t.Helper()
 	h.wire.mu.Lock()
@@ -68,14 +69,14 @@ func (h *groupHost) wantOnly(groups ...netip.Addr) {
 	}
 }
 
-// groupSocket is a socket that has joined a group. It reads numbered datagrams, and fails the test unless they come
-// once and in order.
+// groupSocket is a socket that has joined a multicast group. It reads numbered datagrams, and fails the test if one is
+// duplicated or out of order.
 type groupSocket struct {
 	*net.UDPConn
 	host  *groupHost
 	group netip.Addr
 	count atomic.Int64
-	lost  atomic.Int64 // between the first datagram and the last
+	lost  atomic.Int64 // the number of datagrams missing between the first and the last received one
 }
 
 func (h *groupHost) join(group netip.Addr) *groupSocket {
@@ -156,11 +157,12 @@ func (h *groupHost) sendTo(groups ...netip.Addr) {
 	}()
 }
 
-// wantNoCopies waits until five frames of the host in a row have ended at its port, because their group has no member.
+// wantNoCopies waits until the agent has discarded five multicast frames of the host in a row because their group has
+// no member.
 func (h *groupHost) wantNoCopies() {
 	h.c.t.Helper()
 	var since status.Port
-	h.wantPort("its frames find no member", func(p status.Port) bool {
+	h.wantPort("its multicast frames are discarded as group_no_member", func(p status.Port) bool {
 		if since.Endpoint == "" || p.Local != since.Local || p.Remote != since.Remote {
 			since = p
 		}
@@ -168,7 +170,7 @@ func (h *groupHost) wantNoCopies() {
 	})
 }
 
-// wantGroup waits until the FDBEntry of the host lists the group, or does not.
+// wantGroup waits until the host's FDBEntry lists the group or, if listed is false, no longer lists it.
 func (h *groupHost) wantGroup(group netip.Addr, listed bool) {
 	h.c.t.Helper()
 	h.c.eventually(time.Minute, fmt.Sprintf("%s to be a member of %s: %t", h.name, group, listed), func() error {
@@ -178,7 +180,7 @@ func (h *groupHost) wantGroup(group netip.Addr, listed bool) {
 				return nil
 			}
 		}
-		return errors.New("its FDBEntry says otherwise")
+		return errors.New("the host's FDBEntry does not have the expected groups")
 	})
 }
 
@@ -189,8 +191,9 @@ func newGroupCluster(t *testing.T, args ...string) *cluster {
 	return c
 }
 
-// With IGMPv1, IGMPv2 and MLDv1 a host that hears another member's report sends none itself. So each version has two
-// members on one node, and a third on the other.
+// Multicast reaches the members of a group, and no other host, with every IGMP and MLD version. With IGMPv1, IGMPv2 and
+// MLDv1, a host suppresses its report if it receives that of another member. So the test puts two members of each
+// version on one node, and a third on the other node.
 func TestGroupsReachTheirMembersInEveryVersion(t *testing.T) {
 	t.Parallel()
 	c := newGroupCluster(t)
@@ -199,7 +202,7 @@ func TestGroupsReachTheirMembersInEveryVersion(t *testing.T) {
 	joined := map[*groupHost][]netip.Addr{}
 	var leaving, staying []*groupSocket
 	for version := 1; version <= 3; version++ {
-		// The groups of each family have the same MAC.
+		// The three groups of each address family map to the same multicast MAC.
 		groups := []netip.Addr{netip.MustParseAddr(fmt.Sprintf("23%d.1.1.1", 3+version)), netip.MustParseAddr(fmt.Sprintf("ff15::%d:0:101", version))}
 		for i, n := range []*lab.Node{c.n2, c.n2, c.n1} {
 			h := c.addGroupHost(n, fmt.Sprintf("v%d-%d", version, i), "")
@@ -207,7 +210,7 @@ func TestGroupsReachTheirMembersInEveryVersion(t *testing.T) {
 			h.Sysctl(t, "net.ipv6.conf.net1.force_mld_version", fmt.Sprint(max(version-1, 1)))
 			joined[h] = groups
 			for _, group := range groups {
-				if s := h.join(group); i == 0 && version > 1 { // IGMPv1 cannot leave
+				if s := h.join(group); i == 0 && version > 1 { // IGMPv1 has no Leave message
 					leaving = append(leaving, s)
 				} else {
 					staying = append(staying, s)
@@ -235,7 +238,7 @@ func TestGroupsReachTheirMembersInEveryVersion(t *testing.T) {
 		}
 	}
 
-	t.Log("both agents restart while the API server is away")
+	t.Log("both agents restart while the API server is unreachable")
 	c.way.Cut()
 	for _, n := range c.Nodes() {
 		testnet.Must(t, n.Stop(testnet.Within(t, time.Minute)), n.Start(testnet.Within(t, time.Minute)))
@@ -251,7 +254,8 @@ func TestGroupsReachTheirMembersInEveryVersion(t *testing.T) {
 	}
 }
 
-// No member in this test sends a leave.
+// picot stops forwarding a group's traffic when the endpoint or the node of its last member is deleted, although no
+// member sends a Leave message.
 func TestCopiesEndWithTheLastMember(t *testing.T) {
 	t.Parallel()
 	c := newGroupCluster(t, mortal...)
@@ -260,7 +264,7 @@ func TestCopiesEndWithTheLastMember(t *testing.T) {
 	silent := c.addGroupHost(c.n2, "silent", "")
 	sender.sendTo(group)
 
-	t.Log("a host that never reports is a member only by the annotation, and until its endpoint ends")
+	t.Log("a host that sends no IGMP report is a member only if it has the annotation, until its endpoint is deleted")
 	listed := c.addGroupHost(c.n2, "listed", "picot.dev/groups: red=224.0.0.200")
 	for _, h := range []*groupHost{silent, listed} {
 		h.Sysctl(t, "net.ipv4.igmp_link_local_mcast_reports", "0")

@@ -21,8 +21,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// plugged is a pod that the CNI plugin has attached. If the pod runs a guest, "host" is the guest, and otherwise
-// the pod itself.
+// plugged is a pod that the CNI plugin has attached. Its field host is the network stack that uses the interface: the
+// guest's if the pod runs one, and otherwise the pod's own.
 type plugged struct {
 	*member
 	host   *sandbox
@@ -43,7 +43,7 @@ func (c *cluster) plug(n *lab.Node, name, annotations, fields string) *plugged {
 	return p
 }
 
-// wantPort waits until the pod's port has a property.
+// wantPort waits until the status of the pod's port satisfies the function has.
 func (p *plugged) wantPort(what string, has func(status.Port) bool) {
 	p.c.t.Helper()
 	p.c.eventually(time.Minute, p.name+": "+what, func() error {
@@ -57,7 +57,7 @@ func (p *plugged) wantPort(what string, has func(status.Port) bool) {
 	})
 }
 
-// wantOutput waits until the output of ip(8) in the pod's host contains a text.
+// wantOutput runs ip(8) with args in p.host until the output contains text.
 func (p *plugged) wantOutput(args, text string) {
 	p.c.t.Helper()
 	p.c.eventually(time.Minute, fmt.Sprintf("%s: ip %s shows %q", p.name, args, text), func() error {
@@ -108,8 +108,9 @@ func TestGuestsAsTheyAre(t *testing.T) {
 	}
 }
 
-// Guests on taps get an ICMP error. Guests behind a bridge get it only for packets that they leave to their device
-// to segment, and their TCP works without it.
+// guestsKeepAHigherMTU checks that TCP works between guests whose MTU is higher than the Network's. A guest on a tap
+// gets an ICMP error and lowers its path MTU. A guest behind a bridge gets that error only with segmentation offload,
+// so the test turns the offload off and checks that TCP works without the error.
 func (c *cluster) guestsKeepAHigherMTU(network string, bridged bool) {
 	t, name := c.t, fmt.Sprint(network, "-", bridged)
 	from := c.guestWithMTU(c.n1, name+"-from", network, bridged, 1500)
@@ -132,11 +133,13 @@ func (c *cluster) guestsKeepAHigherMTU(network string, bridged bool) {
 	}
 }
 
-// Under mac+ip, and without learning, a pod on another node resolves a guest's own link-local address, and cannot
-// take it.
+// guestChoosesItsLinkLocalAddress checks that a guest can use a link-local address of its own choice, with port
+// security mac+ip and without learning. A pod on another node can resolve that address, but cannot take it over.
 func (c *cluster) guestChoosesItsLinkLocalAddress() {
 	const address = "fe80::1234"
-	t, guest, other := c.t, c.plug(c.n1, "windows", "", `"network": "red"`), c.plug(c.n2, "other", "", `"network": "red"`)
+	t := c.t
+	guest := c.plug(c.n1, "windows", "", `"network": "red"`)
+	other := c.plug(c.n2, "other", "", `"network": "red"`)
 	for _, p := range []*plugged{guest, other} {
 		p.Sysctl(t, "net.ipv6.conf.net1.accept_dad", "1")
 	}
@@ -144,14 +147,16 @@ func (c *cluster) guestChoosesItsLinkLocalAddress() {
 	guest.IP(t, "address add "+address+"/64 dev net1")
 	c.pings(other.host, address+"%net1")
 	other.IP(t, "address add "+address+"/64 dev net1 nodad")
-	_, _ = other.Try("ping", "-c", "1", "-W", "0.1", "-I", address+"%net1", "ff02::1%net1") // the frame is only to be counted
+	// The ping fails. It only has to increase the drop counter.
+	_, _ = other.Try("ping", "-c", "1", "-W", "0.1", "-I", address+"%net1", "ff02::1%net1")
 	other.wantPort("spoofed_ip is counted", func(port status.Port) bool { return port.Drops["spoofed_ip"] > 0 })
 	if n := c.neighbor(netip.MustParseAddr(address)); n == nil || string(n.Status.MAC) != guest.mac {
-		t.Errorf("the Neighbor of the guest's address is %+v", n)
+		t.Errorf("the guest's link-local address is not bound to its MAC: %+v", n)
 	}
 }
 
-// Two pods on different nodes share an address of each family, as keepalived does.
+// virtualAddressFollowsAnnouncements checks that a virtual address moves to the pod that announces it. Two pods on
+// different nodes share an IPv4 and an IPv6 address, as with keepalived.
 func (c *cluster) virtualAddressFollowsAnnouncements() {
 	const annotation, red = `picot.dev/virtual-addresses: "red=10.0.0.100, red=fd00:10::100"`, `"network": "red"`
 	t := c.t
@@ -166,7 +171,8 @@ func (c *cluster) virtualAddressFollowsAnnouncements() {
 	for _, master := range []int{1, 0} {
 		p, began := servers[master], time.Now()
 		for _, ip := range addresses {
-			_, _ = servers[1-master].Try("ip", "address", "delete", netip.PrefixFrom(ip, ip.BitLen()).String(), "dev", "net1") // it has none at first
+			// This fails in the first round, in which the other server does not have the address.
+			_, _ = servers[1-master].Try("ip", "address", "delete", netip.PrefixFrom(ip, ip.BitLen()).String(), "dev", "net1")
 			p.announce(ip)
 		}
 		for _, client := range clients {
@@ -189,7 +195,7 @@ func (c *cluster) virtualAddressFollowsAnnouncements() {
 	testnet.Must(t, servers[0].del(servers[0].list, servers[0].sandbox))
 	clients[0].wantOutput("neighbour show "+addresses[0].String(), servers[1].mac)
 	if c.neighbor(addresses[0]).UID != before {
-		t.Error("the address was free for a moment after its holder had ended")
+		t.Error("the Neighbor of the virtual address was recreated when the pod that had the address was deleted")
 	}
 }
 

@@ -21,8 +21,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// startInPod runs the agent of a node as its pod does: with --in-cluster, and so under a supervisor. It returns a
-// function that finds the process of the agent.
+// startInPod starts a node's agent as its pod would: with --in-cluster, which runs it under a supervisor process. The
+// returned function returns the agent's current PID.
 func (c *cluster) startInPod(n *lab.Node) (agent func() int) {
 	c.t.Helper()
 	args := n.Args()
@@ -40,7 +40,7 @@ func (c *cluster) startInPod(n *lab.Node) (agent func() int) {
 	cmd.Stdout = log
 	cmd.Stderr = log
 	testnet.Must(c.t, cmd.Start())
-	c.t.Cleanup(func() { _ = cmd.Wait() }) // the error only reports the signal
+	c.t.Cleanup(func() { _ = cmd.Wait() }) // Wait only reports that the process was killed
 	return func() (pid int) {
 		out, _ := netns.Output(n.Command(c.t.Context(), "pgrep", "-P", strconv.Itoa(cmd.Process.Pid)))
 		pid, _ = strconv.Atoi(strings.TrimSpace(out))
@@ -48,7 +48,7 @@ func (c *cluster) startInPod(n *lab.Node) (agent func() int) {
 	}
 }
 
-// stopWorker stops only the first worker of an agent, as a debugger does, until the agent ends.
+// stopWorker suspends the agent's first worker thread with ptrace, until the agent exits. Other threads keep running.
 func stopWorker(t *testing.T, pid int) {
 	t.Helper()
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid))
@@ -71,7 +71,8 @@ func stopWorker(t *testing.T, pid int) {
 	testnet.Must(t, <-attached)
 }
 
-// No kubelet runs here, so only the supervisor can help. TestOnlyAHungAgentIsReplaced has the exact times.
+// The supervisor replaces an agent that is suspended, and one whose worker thread hangs. No kubelet runs here that
+// could restart them. TestOnlyAHungAgentIsReplaced checks the exact timing.
 func TestHungAgentIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -59,7 +59,7 @@ func (c *cluster) wantShown(n *lab.Node, view string, reasons ...string) {
 	})
 }
 
-// wantNoDrops checks that all nodes have counted their pods' chatter and their probes, and show no drop.
+// wantNoDrops checks that every node counts MLD reports and path probes as consumed, and shows no dropped frames.
 func (c *cluster) wantNoDrops() {
 	c.t.Helper()
 	for _, n := range c.Nodes() {
@@ -114,12 +114,12 @@ func TestAHealthyClusterLooksHealthy(t *testing.T) {
 			c.detachAll([]*member{source.member})
 			c.wantGone("source.net1")
 
-			// Real losses must stay visible. Discovery is one, but causes no warning.
+			// Real drops must still be shown. A dropped SSDP discovery packet is such a drop, but it causes no warning.
 			_, _ = target.guest.Try("bash", "-c", "ip route add 239.0.0.0/8 dev eth0; echo >/dev/udp/239.255.255.250/1900")
 			_, _ = target.guest.Try("ping", "-c", "1", "-W", "0.1", "10.0.0.201")
 			c.wantShown(c.n2, "drops", "not_flooded_other", "unanswered_unknown_address")
 
-			// And back, with KubeVirt's bridge.
+			// Migrate the guest back to node1, this time behind KubeVirt's bridge.
 			back := c.addLauncher(c.n1, "back", instance, "veth")
 			back.bindBridge(t)
 			target.pause()

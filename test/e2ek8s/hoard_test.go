@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestAnnouncementsHarmNoOtherWorkload: a workload without port security keeps announcing all
-// free addresses of a pool, and those of a host that it may not reach.
+// A workload without port security cannot harm others with ARP and NDP announcements. It keeps announcing the free
+// addresses of the pool, and the addresses of a host from which it is isolated.
 func TestAnnouncementsHarmNoOtherWorkload(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
@@ -58,7 +58,7 @@ func TestAnnouncementsHarmNoOtherWorkload(t *testing.T) {
 			l.reaches(l.c, p)
 		}
 	})
-	t.Run("nothing moves against the isolation rules", func(t *testing.T) {
+	t.Run("an isolated pod cannot take over the addresses of a host", func(t *testing.T) {
 		l.wantHolder(victim, "node1", victim.v4, victim.v6)
 		l.eventually(20*time.Second, "node2 to count the claims", func() error {
 			s, err := l.n2.Status(testnet.Within(t, 10*time.Second))

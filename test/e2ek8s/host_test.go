@@ -20,24 +20,25 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// wire is a pod's device seen as a wire: any host's frames can be sent into it,
-// and all that come are seen.
+// wire is a raw packet socket on a pod's interface. A test uses it to send frames with any source address, and to see
+// all frames that the interface receives.
 type wire struct {
 	t  *testing.T
 	fd int
 
 	mu   sync.Mutex
-	hear func(frame []byte) // guarded by mu; called for each frame that comes
+	hear func(frame []byte) // guarded by mu; called for each received frame
 	done chan struct{}
 }
 
-// newWire opens the device of a pod.
+// newWire opens a raw packet socket on the pod's interface.
 func (c *cluster) newWire(p *lab.Pod) *wire {
 	c.t.Helper()
 	return c.newWireAt(p.Do, lab.PodDevice)
 }
 
-// newWireAt opens a device of the namespace in which inside runs what it is given.
+// newWireAt opens a raw packet socket on a device. The function inside must run its argument in the device's network
+// namespace.
 func (c *cluster) newWireAt(inside func(func() error) error, device string) *wire {
 	c.t.Helper()
 	w := &wire{t: c.t, hear: func([]byte) {}, done: make(chan struct{})}
@@ -88,7 +89,7 @@ func (c *cluster) newWireAt(inside func(func() error) error, device string) *wir
 	return w
 }
 
-// onFrame sets what is done with each frame that comes.
+// onFrame sets the function that is called for each received frame.
 func (w *wire) onFrame(f func(frame []byte)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -98,17 +99,17 @@ func (w *wire) onFrame(f func(frame []byte)) {
 func (w *wire) send(frame []byte) {
 	w.t.Helper()
 	if _, err := unix.Write(w.fd, frame); err != nil {
-		w.t.Fatalf("sending into the wire: %v", err)
+		w.t.Fatalf("send a raw frame: %v", err)
 	}
 }
 
-// host is a made-up host: what it is called on a wire.
+// host is the MAC and the IP addresses of a simulated host. Its methods build the frames that such a host sends.
 type host struct {
 	mac    net.HardwareAddr
 	v4, v6 netip.Addr
 }
 
-// hostN is the n-th host of red, 0 to 99.
+// hostN returns simulated host number n (0 to 99) of the Network red.
 func hostN(n int) host {
 	return host{
 		mac: net.HardwareAddr{2, 0, 0, 1, 0, byte(n)},
@@ -123,7 +124,7 @@ func ethernet(dst, src net.HardwareAddr, typ layers.EthernetType) *layers.Ethern
 	return &layers.Ethernet{DstMAC: dst, SrcMAC: src, EthernetType: typ}
 }
 
-// arp is a broadcast ARP request.
+// arp returns a broadcast ARP request with the sender address spa and the target address tpa.
 func (s host) arp(t *testing.T, spa, tpa netip.Addr) []byte {
 	t.Helper()
 	return testnet.Serialize(t, ethernet(broadcastMAC, s.mac, layers.EthernetTypeARP), &layers.ARP{
@@ -134,7 +135,7 @@ func (s host) arp(t *testing.T, spa, tpa netip.Addr) []byte {
 
 func (s host) garp(t *testing.T) []byte { return s.arp(t, s.v4, s.v4) }
 
-// rarp is what a hypervisor sends for a guest that has moved.
+// rarp returns the RARP frame that a hypervisor sends after it has migrated a guest.
 func (s host) rarp(t *testing.T) []byte {
 	t.Helper()
 	return testnet.Serialize(t, ethernet(broadcastMAC, s.mac, 0x8035), &layers.ARP{
@@ -151,15 +152,14 @@ func (s host) icmp6(t *testing.T, from, to netip.Addr, group net.HardwareAddr, t
 	return testnet.Serialize(t, ethernet(group, s.mac, layers.EthernetTypeIPv6), ip, i, gopacket.Payload(body))
 }
 
-// na is an unsolicited neighbour advertisement; flags 0x20: Override.
+// na returns an unsolicited Neighbor Advertisement. The flag 0x20 is Override.
 func (s host) na(t *testing.T, flags byte) []byte {
 	t.Helper()
 	body := append(append([]byte{flags, 0, 0, 0}, s.v6.AsSlice()...), 2, 1)
 	return s.icmp6(t, s.v6, netip.MustParseAddr("ff02::1"), net.HardwareAddr{0x33, 0x33, 0, 0, 0, 1}, 136, append(body, s.mac...))
 }
 
-// dad is the neighbour solicitation by which a host checks whether its address is
-// free.
+// dad returns the Neighbor Solicitation that the host sends for duplicate address detection.
 func (s host) dad(t *testing.T) []byte {
 	t.Helper()
 	b := s.v6.As16()
@@ -167,7 +167,7 @@ func (s host) dad(t *testing.T) []byte {
 	return s.icmp6(t, netip.IPv6Unspecified(), to, net.HardwareAddr{0x33, 0x33, 0xff, b[13], b[14], b[15]}, 135, append(make([]byte, 4), b[:]...))
 }
 
-// ns asks for the owner of an address.
+// ns returns a Neighbor Solicitation for the target address.
 func (s host) ns(t *testing.T, target netip.Addr) []byte {
 	t.Helper()
 	b := target.As16()
@@ -176,7 +176,8 @@ func (s host) ns(t *testing.T, target netip.Addr) []byte {
 	return s.icmp6(t, s.v6, to, net.HardwareAddr{0x33, 0x33, 0xff, b[13], b[14], b[15]}, 135, append(body, s.mac...))
 }
 
-// chatter is what a host that is not running yet may send: MLD, RS, a probe, DAD.
+// chatter returns the frames that a network stack sends before it uses its addresses: an MLD report, a Router
+// Solicitation, an ARP probe and a DAD solicitation.
 func (s host) chatter(t *testing.T) [][]byte {
 	t.Helper()
 	ll := netip.MustParseAddr("fe80::1234")
@@ -187,7 +188,7 @@ func (s host) chatter(t *testing.T) [][]byte {
 	}
 }
 
-// udp is a datagram to a host whose MAC is known.
+// udp returns a frame with a UDP datagram to the given MAC and IPv4 address.
 func (s host) udp(t *testing.T, mac string, to netip.Addr) []byte {
 	t.Helper()
 	dst, err := net.ParseMAC(mac)
@@ -198,8 +199,7 @@ func (s host) udp(t *testing.T, mac string, to netip.Addr) []byte {
 	return testnet.Serialize(t, ethernet(dst, s.mac, layers.EthernetTypeIPv4), ip, u, gopacket.Payload("x"))
 }
 
-// repeat sends frames in turn every so often until the returned function is
-// called.
+// repeat sends one frame per interval, cycling through the frames, until stop is called or the test ends.
 func (w *wire) repeat(every time.Duration, frames ...[]byte) (stop func()) {
 	end, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -211,7 +211,7 @@ func (w *wire) repeat(every time.Duration, frames ...[]byte) (stop func()) {
 			case <-end:
 				return
 			case <-tick.C:
-				_, _ = unix.Write(w.fd, frames[i%len(frames)]) // a full queue: the next one
+				_, _ = unix.Write(w.fd, frames[i%len(frames)]) // if the queue is full, the next tick sends again
 			}
 		}
 	}()

@@ -25,7 +25,11 @@ import (
 )
 
 // These are the names that KubeVirt gives to the interfaces lan, a and b of a VM in its pods.
-const ifLAN, ifA, ifB = "pod094a367b026", "podca978112ca1", "pod3e23e816003"
+const (
+	ifLAN = "pod094a367b026"
+	ifA   = "podca978112ca1"
+	ifB   = "pod3e23e816003"
+)
 
 // setInterfaces writes interfaces, each as NAME=NETWORK, into a VirtualMachine and its instance.
 func (c *cluster) setInterfaces(vm string, interfaces ...string) {
@@ -40,7 +44,7 @@ func (c *cluster) setInterfaces(vm string, interfaces ...string) {
 	c.server.Patch(c.t, apitest.Instances+vm, spec)
 }
 
-// in returns an interface of the pod of m, which is not attached yet.
+// in returns another interface of the same pod, in the given network. The interface is not attached yet.
 func (m *member) in(network, ifname, deviceType string) *member {
 	conf := *m.conf
 	conf.IfName = ifname
@@ -53,7 +57,7 @@ type card struct {
 	id identity
 }
 
-// addCard gives a launcher pod a tap in a network.
+// addCard attaches a tap interface in the given network to a launcher pod.
 func (c *cluster) addCard(pod *member, network, ifname string) card {
 	c.t.Helper()
 	p := &launcherPod{member: pod.in(network, ifname, "tap"), tap: ifname}
@@ -64,7 +68,7 @@ func (c *cluster) addCard(pod *member, network, ifname string) card {
 	return card{p, identity{p.mac(), ips[0].Address.IP.String(), ips[len(ips)-1].Address.IP.String()}}
 }
 
-// works runs the guest on a card, and checks that it exchanges packets with an address.
+// works starts the guest on this interface, and checks that it can ping the peer over IPv4 and IPv6.
 func (k card) works(t *testing.T, peer identity) {
 	t.Helper()
 	k.resume(t)
@@ -80,8 +84,8 @@ func (c *cluster) wantCard(k card, want identity) {
 	}
 }
 
-// newTwoNetworks starts a cluster with KubeVirt's kinds and the networks red and blue, and returns a pod in each.
-// Pods may not choose their MAC in blue.
+// newTwoNetworks starts a cluster with KubeVirt's CRDs and the Networks red and blue. It returns the MAC and the
+// addresses of one pod in each Network. Pods may not choose their MAC in blue.
 func newTwoNetworks(t *testing.T) (c *cluster, red, blue identity) {
 	c = newCluster(t)
 	c.addRed()
@@ -106,14 +110,14 @@ func TestInterfaceKeepsItsMACInAnotherNetwork(t *testing.T) {
 	c.setInterfaces("db", "lan=blue")
 	cancelled := c.addCard(c.ownedPod(c.n2, "cancelled", instance), "blue", ifLAN)
 	if cancelled.id.mac != source.id.mac || !strings.HasPrefix(cancelled.id.v4, "10.1.0.") {
-		t.Fatalf("the target got %v, and the source has %v", cancelled.id, source.id)
+		t.Fatalf("the target got %v, want an address in blue and the MAC of the source %v", cancelled.id, source.id)
 	}
 	(&askingVM{c: c, name: "db"}).wantEvents("LeaseOutdated: interface lan moves to Network blue")
 	c.pings(source.guest, red.v4)
 	c.stopPod(cancelled.member)
 	c.pings(source.guest, red.v4)
 
-	t.Log("the next one succeeds")
+	t.Log("the next migration succeeds")
 	target := c.addCard(c.ownedPod(c.n2, "target", instance), "blue", ifLAN)
 	c.wantCard(target, cancelled.id)
 	source.pause()
@@ -150,7 +154,7 @@ func TestStoppedVMBringsOnlyAPermittedMAC(t *testing.T) {
 	c.stopPod(chosen.member)
 	pod = c.ownedPod(c.n2, "second", c.restartVM("db"))
 	if moved := c.addCard(pod, "blue", ifA); moved.id.mac != given.id.mac {
-		t.Errorf("got %v after %v", moved.id, given.id)
+		t.Errorf("the MAC changed with the Network: got %v, had %v", moved.id, given.id)
 	}
 	c.wantRefused(pod.in("blue", ifB, "tap"), types.ErrTryAgainLater, "delete NetworkEndpoint vm.db.red."+ifB)
 }
@@ -161,12 +165,12 @@ func TestTwoInterfacesOfAVMShareANetwork(t *testing.T) {
 	instance := c.server.StartVM(t, "db")
 	c.setInterfaces("db", "a=red", "b=red")
 
-	t.Log("the first pod has the names of an early KubeVirt")
+	t.Log("the first pod has the interface names of an old KubeVirt version")
 	pod := c.ownedPod(c.n1, "source", instance)
 	a := c.addCard(pod, "red", "net1")
 	b := c.addCard(pod, "red", "net2")
 	if a.id.mac == b.id.mac || a.id.v4 == b.id.v4 || a.id.v6 == b.id.v6 {
-		t.Fatalf("the interfaces got %v and %v", a.id, b.id)
+		t.Fatalf("the two interfaces share a MAC or an address: %v and %v", a.id, b.id)
 	}
 	a.works(t, red)
 	b.works(t, a.id)
@@ -238,11 +242,12 @@ routes: [{to: 10.9.0.0/16, via: [10.20.0.2]}]`), c.AddNetwork("other", 101, []st
 	c.start(0)
 	for _, x := range []struct {
 		file, vm string
-		before   string   // the network of the interface lan in a pod that runs already
-		unlisted string   // the request for an interface that is not in the annotation
-		want     []string // for each interface: its reservation, the interface in that, and the MAC that the guest had
+		before   string // the network of the interface lan in an earlier pod of the VM, if there is one
+		unlisted string // the request for an interface that is not in the annotation
+		// For each interface: the name of its reservation, the reservation's spec.interface, and the guest's MAC.
+		want []string
 	}{
-		// No pod runs already, as if the guest came from the network of another plugin.
+		// The VM has no earlier pod in picot, as if the guest migrated from the network of another CNI plugin.
 		{"network-changed.yaml", "fedora", "", "", []string{"vm.fedora.other " + ifLAN + " e6:fb:03:5d:0b:f7"}},
 		{"two-interfaces-one-network.yaml", "two", "", "", []string{"vm.two.machines " + ifA, "vm.two.machines." + ifB + " " + ifB}},
 		{"hotplug-before-migration.yaml", "br", "machines", "", []string{"vm.br.machines " + ifLAN + " c6:18:b9:7e:8f:67", "vm.br.other pod7f5d1618e7d"}},
@@ -278,7 +283,8 @@ routes: [{to: 10.9.0.0/16, via: [10.20.0.2]}]`), c.AddNetwork("other", 101, []st
 	}
 }
 
-// A guest does not notice that a migration has moved it to another network, and keeps its lease.
+// A guest does not notice that a migration has moved it to another Network, and tries to keep its old DHCP lease. It
+// must end up with a lease of the new Network.
 func TestGuestReplacesTheLeaseOfAnotherNetwork(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -316,7 +322,8 @@ func TestGuestReplacesTheLeaseOfAnotherNetwork(t *testing.T) {
 	}
 	for _, g := range guests {
 		wantLease(g, "10.1.0.1")
-		// The other clients retry at random times, and can miss the last eighth of so short a lease.
+		// Only systemd-networkd must get a NAK. The other clients retry at random times, so they may send no request in
+		// the last eighth of this short lease.
 		if g.client.name == "networkd" && !slices.ContainsFunc(g.packets(moved), isNAK) {
 			t.Errorf("%s got no NAK, so it had to wait until its lease ended", g.Name)
 		}

@@ -25,7 +25,7 @@ type keptLab struct {
 	*cluster
 	a, b     *member
 	last     *v1alpha1.NetworkEndpoint // the endpoint of a
-	bindings []string                  // UIDs
+	bindings []string                  // the UIDs of the FDBEntry and the Neighbors of pod a
 }
 
 const (
@@ -61,7 +61,7 @@ func (l *keptLab) bindingUIDs() (uids []string) {
 	return uids
 }
 
-// stream pings a from b until it is ended.
+// stream starts a continuous ping from pod b to pod a.
 func (l *keptLab) stream() flood {
 	out, err := os.Create(filepath.Join(l.t.TempDir(), "ping"))
 	testnet.Must(l.t, err)
@@ -81,7 +81,8 @@ func (l *keptLab) forceDelete(pod string) {
 	}
 }
 
-// wantRecreated waits for a new, ready object with the old spec. No binding may have been deleted meanwhile.
+// wantRecreated waits until the endpoint of pod a is recreated with its old spec and is ready. It fails the test if the
+// pod's FDBEntry or Neighbors were deleted meanwhile.
 func (l *keptLab) wantRecreated() {
 	l.t.Helper()
 	l.eventually(30*time.Second, "a new endpoint", func() error {
@@ -111,7 +112,7 @@ func (l *keptLab) wantRecreated() {
 	}
 }
 
-// wantAddressTaken starts a pod on node2 that asks for the address of a.
+// wantAddressTaken checks that a new pod on node2 is refused when it asks for the address of pod a.
 func (l *keptLab) wantAddressTaken(name string) {
 	l.t.Helper()
 	s := l.b.cri.sandbox(name, "")
@@ -120,7 +121,8 @@ func (l *keptLab) wantAddressTaken(name string) {
 	wantCode(l.t, "a pod that asks for the address", err, types.ErrTryAgainLater, "belongs to endpoint default/a.net1")
 }
 
-// A running pod loses no frame when its endpoint is deleted, and deleting it gives a tenant nothing.
+// If the endpoint of a running pod is deleted, the agent recreates it with the same spec, and the pod loses no traffic.
+// So a tenant gains nothing by deleting it.
 func TestDeletedEndpointOfARunningPodIsRecreated(t *testing.T) {
 	t.Parallel()
 	l := newKeptLab(t, "")
@@ -129,7 +131,7 @@ func TestDeletedEndpointOfARunningPodIsRecreated(t *testing.T) {
 	l.wantRecreated()
 	l.wantPodEvent("a", "NetworkEndpointRecreated", "a.net1")
 
-	t.Log("an administrator's change stays, and a change of the Pod has no effect")
+	t.Log("the recreated endpoint keeps an administrator's edit, and ignores new annotations of the Pod")
 	l.server.Patch(t, keptPath, `{"spec": {"hostname": "edited"}}`)
 	l.last.Spec.Hostname = "edited"
 	l.server.Patch(t, podsPath+"a", `{"metadata": {"annotations": {"picot.dev/keep-addresses": "true", "picot.dev/gro": "false"}}}`)
@@ -142,9 +144,9 @@ func TestDeletedEndpointOfARunningPodIsRecreated(t *testing.T) {
 	l.wantProblemsOf(l.n1, "Pod ")
 	stream.end(t)
 
-	t.Log("an agent that lost its run directory's records makes them again")
+	t.Log("the agent recreates the attachment records that were deleted from its run directory")
 	testnet.Must(t, l.n1.Kill(), os.RemoveAll(filepath.Join(l.n1.RunDir(), "attachments")), l.n1.Start(testnet.Within(t, time.Minute)))
-	testnet.Until(t, "a record", func() bool {
+	testnet.Until(t, "the attachment record to be recreated", func() bool {
 		files, _ := filepath.Glob(filepath.Join(l.n1.RunDir(), "attachments", "*.json"))
 		return len(files) == 1
 	})
@@ -166,7 +168,8 @@ func TestDeletedEndpointOfARunningPodIsRecreated(t *testing.T) {
 	l.wantNothing()
 }
 
-// While an agent is down, its pod's address goes to no other pod, however the endpoint is deleted.
+// While an agent is down, no other pod can get the address of its running pod, even if the endpoint is deleted by
+// force.
 func TestEndpointIsDeletedWhileItsAgentIsDown(t *testing.T) {
 	t.Parallel()
 	l := newKeptLab(t, "", mortal...)
@@ -175,7 +178,7 @@ func TestEndpointIsDeletedWhileItsAgentIsDown(t *testing.T) {
 	l.server.Delete(t, keptPath)
 	l.forceDelete("ended")
 	l.server.Delete(t, "/apis/picot.dev/v1alpha1/namespaces/default/networkendpoints/ended.net1")
-	l.wantGone("ended.net1") // the controller has cleared up after node1
+	l.wantGone("ended.net1") // shows that the controller has cleaned up for the dead node1
 	l.wantAddressTaken("thief-1")
 
 	l.server.Patch(t, keptPath, `{"metadata": {"finalizers": null}}`)
@@ -191,8 +194,8 @@ func TestEndpointIsDeletedWhileItsAgentIsDown(t *testing.T) {
 	l.wantNothing()
 }
 
-// Foreground deletion and the deletion of a namespace delete an endpoint while its pod terminates. The
-// network stays until DEL, or until the Pod is deleted by force.
+// A terminating pod keeps its network until CNI DEL, or until the Pod is deleted by force. This holds even if its
+// endpoint is deleted first, as happens with foreground deletion and with the deletion of a namespace.
 func TestTerminatingPodKeepsItsNetwork(t *testing.T) {
 	t.Parallel()
 	l := newKeptLab(t, "")
@@ -219,7 +222,8 @@ func TestTerminatingPodKeepsItsNetwork(t *testing.T) {
 	l.wantNothing()
 }
 
-// A static pod keeps running when its Pod is deleted, and Kubernetes deletes the endpoint with the Pod.
+// A static pod keeps running when its mirror Pod is deleted. It must keep its network too, although Kubernetes deletes
+// the endpoint together with the mirror Pod.
 func TestStaticPodOutlivesItsPod(t *testing.T) {
 	t.Parallel()
 	const mirror = "kubernetes.io/config.mirror: hash"

@@ -20,8 +20,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// wantKeyInCheckpoint waits until a node's checkpoint has the present key of another node, and the bindings of two
-// pods. The checkpoint must not have the node's private key.
+// wantKeyInCheckpoint waits until the checkpoint of node n has the current public key of the other node, and the
+// bindings of two pods. It fails the test if the checkpoint contains the private key of n.
 func (c *cluster) wantKeyInCheckpoint(n, of *lab.Node) {
 	c.t.Helper()
 	id, err := keys.LoadIdentity(keys.Path(c.StateDir(), of.Name))
@@ -45,7 +45,8 @@ func (c *cluster) wantKeyInCheckpoint(n, of *lab.Node) {
 	}
 }
 
-// A reinstalled node rejoins by itself, a killed agent needs no API server, and a deleted node is refused.
+// With the encrypted UDP transport, a reinstalled node rejoins with a new key, a killed agent restarts without the API
+// server, and the packets of a deleted node are rejected.
 func TestKeysThroughANodesLife(t *testing.T) {
 	t.Parallel()
 	c := newClusterOn(t, lab.Options{Transport: model.UDP, Families: lab.IPv4, Discover: true}, apitest.Options{})
@@ -78,7 +79,7 @@ func TestKeysThroughANodesLife(t *testing.T) {
 		restart(n)
 		c.reaches(a, b)
 	}
-	// Like a compromised node, node2 will not act on its deletion.
+	// Cut node2 off from the API server, so that it keeps sending after its deletion, as a compromised node would.
 	c.way[2].Cut()
 	c.server.Restart(t)
 	testnet.Must(t, c.n1.WaitReady(testnet.Within(t, time.Minute), 1))

@@ -15,13 +15,19 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// wantLabels waits until the FDBEntry of pod a has the labels, and returns it. Its segment must not have changed.
+// wantLabels waits until the FDBEntry of pod a has the given labels, and returns the entry. "unknown" stands for an
+// entry whose labels are nil. The test fails if the entry's segment has changed.
 func (l *keptLab) wantLabels(want string) (entry v1alpha1.FDBEntry) {
 	l.t.Helper()
 	l.eventually(30*time.Second, "the labels "+want, func() error {
 		_, fdb, _ := l.lists()
 		for _, entry = range fdb {
-			if s := entry.Status; s.Endpoint.Name == "a.net1" && ((s.Labels == nil && want == "unknown") || (s.Labels != nil && *s.Labels == want)) {
+			s := entry.Status
+			got := "unknown"
+			if s.Labels != nil {
+				got = *s.Labels
+			}
+			if s.Endpoint.Name == "a.net1" && got == want {
 				return nil
 			}
 		}
@@ -39,7 +45,7 @@ func TestFDBEntryFollowsThePodsLabels(t *testing.T) {
 	label := func(labels string) { l.server.Patch(t, podsPath+"a", `{"metadata": {"labels": {`+labels+`}}}`) }
 	before := l.wantLabels("")
 
-	t.Log("a change is one write, and neither a crash nor the loss of the agent's files brings the old labels back")
+	t.Log("each label change causes one write, and neither a crash nor the loss of the agent's files brings the old labels back")
 	label(`"app": "db"`)
 	l.wantLabels("app=db")
 	testnet.Must(t, l.n1.Kill(), os.RemoveAll(filepath.Join(l.n1.RunDir(), "attachments")), os.RemoveAll(filepath.Join(l.n1.RunDir(), "checkpoint")))
@@ -52,7 +58,7 @@ func TestFDBEntryFollowsThePodsLabels(t *testing.T) {
 		t.Errorf("the endpoint has changed: %+v, %v", e, err)
 	}
 
-	t.Log("a pod cannot hide a label behind too many others")
+	t.Log("a pod with too many labels loses its port, so it cannot evade a policy")
 	var many []string
 	for i := range model.MaxProfileItems {
 		many = append(many, fmt.Sprintf(`"a%d": "x"`, i))

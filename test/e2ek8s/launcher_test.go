@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// launcherPod is a pod as KubeVirt makes it for a guest.
+// launcherPod simulates a virt-launcher pod, in which KubeVirt runs a guest.
 type launcherPod struct {
 	*member
 	result *current.Result
@@ -46,8 +46,8 @@ func (c *cluster) addLauncher(n *lab.Node, name, instance, deviceType string) *l
 
 func (p *launcherPod) mac() string { return p.result.Interfaces[1].Mac }
 
-// bindBridge does what KubeVirt's bindings bridge and managedTap do after ADD. An empty bridge stands in for
-// the dummy device.
+// bindBridge moves the pod's interface into a bridge with a tap, as KubeVirt's bindings "bridge" and "managedTap" do
+// after CNI ADD. An empty bridge replaces KubeVirt's dummy device.
 func (p *launcherPod) bindBridge(t *testing.T) {
 	t.Helper()
 	for _, command := range []string{
@@ -61,7 +61,7 @@ func (p *launcherPod) bindBridge(t *testing.T) {
 	p.tap = "tap1"
 }
 
-// resume runs the guest in this pod. The guest sends nothing that shows its arrival.
+// resume starts the guest in this pod. The guest does not announce its MAC or its addresses.
 func (p *launcherPod) resume(t *testing.T) {
 	t.Helper()
 	p.file = openTap(t, p.Do, p.tap, 0)
@@ -83,7 +83,8 @@ func (p *launcherPod) announce(t *testing.T) {
 	})
 }
 
-// owns returns an error unless a MAC or an address is bound to the pod, and has counted no move.
+// owns returns an error unless key, a MAC or an IP address, is bound to the pod's endpoint. For an IP address, the move
+// counter of the Neighbor must also be zero.
 func (p *launcherPod) owns(key string) error {
 	_, fdb, neighbors := p.c.lists()
 	want := p.name + "." + p.conf.IfName
@@ -110,7 +111,8 @@ func (p *launcherPod) serves(peers []*member) {
 	}
 }
 
-// wantNoAlarm checks that no warning Event, problem of a pod or an endpoint, or spoofed frame was reported.
+// wantNoAlarm fails the test if a pod or an endpoint has a warning Event or a finding, or if a port has dropped a frame
+// with a spoofed MAC.
 func (c *cluster) wantNoAlarm() {
 	c.t.Helper()
 	var events corev1.EventList
@@ -134,7 +136,7 @@ func (c *cluster) wantNoAlarm() {
 	}
 }
 
-// The pods of a KubeVirt VM pass its traffic on with no change to picot's objects by hand.
+// When a KubeVirt VM migrates, its traffic moves to the new launcher pod without any manual change to picot's objects.
 func TestLaunchersMigrateTheirGuest(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--learn-moves", "1")
@@ -153,14 +155,14 @@ func TestLaunchersMigrateTheirGuest(t *testing.T) {
 	testnet.Must(t, err)
 	peerAddress := string(peer.Spec.Addresses[0])
 
-	t.Log("the target's ADD needs no agent at the source, its own stack moves nothing, and its DEL changes nothing")
+	t.Log("a cancelled migration: ADD works while the source's agent is down, and the traffic stays at the source")
 	testnet.Must(t, c.n1.Kill())
 	target := c.addLauncher(c.n2, "cancelled", instance, "veth")
 	testnet.Must(t, c.n1.Start(testnet.Within(t, time.Minute)))
 	if target.mac() != source.mac() || !slices.Equal(addressesOf(target.result), addressesOf(source.result)) {
 		t.Fatalf("the target got %v, and the source has %v", target.result, source.result)
 	}
-	_, _ = target.Try("ping", "-c", "1", "-W", "0.1", peerAddress) // the reply goes to the guest
+	_, _ = target.Try("ping", "-c", "1", "-W", "0.1", peerAddress) // fails, because the reply goes to the source pod
 	testnet.Must(t, c.n1.WaitReady(testnet.Within(t, time.Minute), 2))
 	source.serves(peers)
 	c.wantReason("cancelled.net1", "Standby")
@@ -168,7 +170,7 @@ func TestLaunchersMigrateTheirGuest(t *testing.T) {
 	c.wantGone("cancelled.net1")
 	testnet.Must(t, source.owns(source.mac()))
 
-	t.Log("a migration fails after the switch")
+	t.Log("a migration fails after the traffic has moved to the target")
 	target = c.addLauncher(c.n2, "failed", instance, "tap")
 	target.resume(t)
 	target.announce(t)
@@ -179,7 +181,7 @@ func TestLaunchersMigrateTheirGuest(t *testing.T) {
 	source.serves(peers)
 	c.detachAll([]*member{target.member})
 
-	t.Log("there and back, with a learned address, while the earlier pods still have their endpoints")
+	t.Log("the guest migrates to node2 and back, with a learned address, while the earlier pods still have their endpoints")
 	source.guest.Addr(t, "eth0", "10.0.0.200/24")
 	c.eventually(20*time.Second, "the guest's second address to be learned", func() error {
 		_, _ = source.guest.Try("ping", "-c", "1", "-W", "0.1", "-I", "10.0.0.200", peerAddress)
@@ -191,7 +193,7 @@ func TestLaunchersMigrateTheirGuest(t *testing.T) {
 		target.bindBridge(t)
 		source.pause()
 		target.resume(t)
-		c.wantOnlyReady(source.name+".net1", target.name+".net1") // as long as a paused guest stays silent
+		c.wantOnlyReady(source.name+".net1", target.name+".net1") // the source stays Ready until the guest announces itself
 		target.announce(t)
 		target.serves(peers)
 		c.wantOnlyReady(target.name+".net1", source.name+".net1")
@@ -248,7 +250,8 @@ func TestCNIHotPlug(t *testing.T) {
 	}
 	for _, unplug := range []func() error{
 		func() error { return second.del(second.list, second.sandbox) },
-		func() error { return c.runtime(c.n1).gc(second.list, first.sandbox) }, // a new runtime: libcni sends DEL for what it remembers
+		// Use a new runtime, because libcni's GC would send DEL for the attachments in its cache.
+		func() error { return c.runtime(c.n1).gc(second.list, first.sandbox) },
 	} {
 		c.attachAll([]*member{second})
 		wantListed("net1", "net2")

@@ -26,21 +26,21 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// quick are short times for the learning tests. They leave the expiry at its default, so that a busy machine expires
-// no host. A test of the expiry sets its own.
+// quick holds agent flags that shorten the learning timers. It keeps the default expiry time, so that no host expires
+// on a busy machine. Tests of the expiry set that flag themselves.
 var quick = []string{
 	"--learn-report=400ms", "--learn-short=100ms", "--learn-refresh=1s", "--learn-probe=1500ms",
 	"--learn-backoff=500ms", "--learn-skew=500ms",
 }
 
-// patient are the default times, for tests in which nothing is to expire.
+// patient holds agent flags that restore the default learning timers, for tests in which no host may expire.
 var patient = []string{"--learn-report=30s", "--learn-refresh=60s", "--learn-probe=100s", "--learn-expiry=300s"}
 
 // quickRefresh is the value of --learn-refresh in quick.
 const quickRefresh = time.Second
 
-// learnLab is a cluster whose pods vm1 and vm2 have no MAC of their own: what is
-// behind them is learned. c, on node1, is a static third.
+// learnLab is a cluster for tests of MAC learning. The endpoints of the pods vm1 and vm2 list no MAC, so the agents
+// learn the hosts behind them. The pod c on node1 has a static MAC and static addresses.
 type learnLab struct {
 	*cluster
 	vm1, vm2, c *lab.Pod
@@ -72,7 +72,7 @@ func newLearnLab(t *testing.T, args ...string) *learnLab {
 	return l
 }
 
-// fdbEntry and neighbor are objects of red, nil if there are none.
+// fdbEntry returns the FDBEntry of a MAC in the Network red, or nil if there is none.
 func (c *cluster) fdbEntry(mac net.HardwareAddr) *v1alpha1.FDBEntry {
 	c.t.Helper()
 	var o v1alpha1.FDBEntry
@@ -95,7 +95,7 @@ func (c *cluster) neighbor(ip netip.Addr) *v1alpha1.Neighbor {
 	return &o
 }
 
-// holder is the managing node of a learned MAC, "" if no one has it.
+// holder returns the node that manages the FDBEntry of a MAC, or "" if there is no such entry.
 func (c *cluster) holder(mac net.HardwareAddr) string {
 	c.t.Helper()
 	if f := c.fdbEntry(mac); f != nil && f.Status != nil {
@@ -104,8 +104,8 @@ func (c *cluster) holder(mac net.HardwareAddr) string {
 	return ""
 }
 
-// wantHolder waits until a host's MAC and the addresses named are learned on
-// node, and every node's table reports it.
+// wantHolder waits until the host's MAC and the given addresses are learned on the named node, and every node forwards
+// that MAC to it.
 func (c *cluster) wantHolder(s host, node string, ips ...netip.Addr) {
 	c.t.Helper()
 	c.eventually(20*time.Second, fmt.Sprintf("%s %v on %s", s.mac, ips, node), func() error {
@@ -115,7 +115,8 @@ func (c *cluster) wantHolder(s host, node string, ips ...netip.Addr) {
 		}
 		for _, ip := range ips {
 			n := c.neighbor(ip)
-			if n == nil || n.Spec.Source != "learned" || n.Status == nil || n.Status.ManagingNode != node || string(n.Status.MAC) != s.mac.String() {
+			learned := n != nil && n.Spec.Source == "learned" && n.Status != nil
+			if !learned || n.Status.ManagingNode != node || string(n.Status.MAC) != s.mac.String() {
 				return fmt.Errorf("Neighbor %+v", n)
 			}
 		}
@@ -128,7 +129,7 @@ func (c *cluster) wantHolder(s host, node string, ips ...netip.Addr) {
 	})
 }
 
-// forwards reports that a node's table has a MAC at node.
+// forwards returns an error unless the forwarding table of n locates the MAC on the named node.
 func (c *cluster) forwards(n *lab.Node, mac net.HardwareAddr, node string) error {
 	got, err := c.tables(n)
 	if err != nil {
@@ -139,13 +140,13 @@ func (c *cluster) forwards(n *lab.Node, mac net.HardwareAddr, node string) error
 			if (e.Kind == "local") == (n.Name == node) && (n.Name == node || e.Where == node) {
 				return nil
 			}
-			return fmt.Errorf("%s has it at %+v", n.Name, e)
+			return fmt.Errorf("%s forwards the MAC to the wrong node: %+v", n.Name, e)
 		}
 	}
 	return fmt.Errorf("%s does not know %s", n.Name, mac)
 }
 
-// wantNobody waits until nothing is left of a host.
+// wantNobody waits until the host's FDBEntry and Neighbors are deleted.
 func (c *cluster) wantNobody(limit time.Duration, s host) {
 	c.t.Helper()
 	c.eventually(limit, s.mac.String()+" to be forgotten", func() error {
@@ -156,14 +157,14 @@ func (c *cluster) wantNobody(limit time.Duration, s host) {
 	})
 }
 
-// percentiles are p50 and p99.
+// percentiles sorts the durations, and formats their median and their 99th percentile.
 func percentiles(all []time.Duration) string {
 	slices.Sort(all)
 	at := func(p int) time.Duration { return all[min(len(all)-1, len(all)*p/100)].Round(100 * time.Microsecond) }
 	return fmt.Sprintf("p50 %v, p99 %v of %d", at(50), at(99), len(all))
 }
 
-// roundTrip measures a request to the API server.
+// roundTrip times 50 requests to the API server, and returns the percentiles as text.
 func (c *cluster) roundTrip() string {
 	c.t.Helper()
 	var round []time.Duration
@@ -175,8 +176,8 @@ func (c *cluster) roundTrip() string {
 	return percentiles(round)
 }
 
-// TestMoves: hosts move from node1 to node2 and announce it by GARP, RARP or
-// unsolicited NA. What a third pod sends follows; the time is printed.
+// When a host moves from node1 to node2 and announces this by gratuitous ARP, RARP or an unsolicited Neighbor
+// Advertisement, the traffic of a third pod follows it. The test logs how long that takes.
 func TestMoves(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
@@ -212,12 +213,12 @@ func TestMoves(t *testing.T) {
 	testnet.Must(t, err)
 	testnet.Must(t, json.Unmarshal(body, &moves))
 	if len(moves) < 2*number || moves[0].Node != "node2" || moves[0].FromNode != "node1" || moves[0].Network != "red" {
-		t.Errorf("picot show moves: %d, the newest %+v", len(moves), moves[0])
+		t.Errorf("picot show moves lists %d moves, want two per host, and the newest from node1 to node2: %+v", len(moves), moves[0])
 	}
 }
 
-// timeMove has c send to a host all the while and returns how long after the
-// announcement on w2 the first datagram is there.
+// timeMove makes pod c send datagrams to the host continuously, and sends the announcement from w2. It returns the time
+// from the announcement until the first datagram arrives at w2.
 func (l *learnLab) timeMove(s host, to netip.Addr, announcement []byte) time.Duration {
 	l.t.Helper()
 	heard := func(w *wire) chan time.Time {
@@ -247,7 +248,7 @@ func (l *learnLab) timeMove(s host, to netip.Addr, announcement []byte) time.Dur
 			case <-stop:
 				return
 			case <-time.After(time.Millisecond):
-				_, _ = conn.Write([]byte("x")) // refused while the address resolves
+				_, _ = conn.Write([]byte("x")) // may fail while the address is not resolved yet
 			}
 		}
 	}()
@@ -270,7 +271,7 @@ func (l *learnLab) timeMove(s host, to netip.Addr, announcement []byte) time.Dur
 	return wait(after, "after").Sub(began)
 }
 
-// isUDP reports that a frame carries UDP over IPv4 or IPv6.
+// isUDP reports whether a frame carries UDP over IPv4 or IPv6.
 func isUDP(b []byte) bool {
 	switch {
 	case len(b) > 34 && b[12] == 8 && b[13] == 0:
@@ -281,14 +282,14 @@ func isUDP(b []byte) bool {
 	return false
 }
 
-// TestLivesAndEnds: for longer than the expiry one host sends one way and two
-// others only answer, one of them behind a VLAN tag. They stay, with few writes; one
-// that is dead goes, and a static binding is not touched.
+// A learned host expires only if it is dead. For longer than the expiry time, one host only sends, and two others only
+// answer probes, one of them with a VLAN tag. Their bindings must stay, with few API writes. The bindings of a dead
+// host must be deleted, and a static binding must not be written.
 func TestLivesAndEnds(t *testing.T) {
 	t.Parallel()
 	const expiry = 12 * time.Second
 	l := newLearnLab(t, "--learn-expiry="+expiry.String())
-	// A real stack that no one has speak after its first word: it answers.
+	// This host is a real network stack. After it has been learned, it only answers probes.
 	silent := l.silentHost()
 	steady := hostN(1)
 	dead := hostN(2)
@@ -307,12 +308,12 @@ func TestLivesAndEnds(t *testing.T) {
 	diedAt := time.Now()
 	began, written := time.Now(), len(l.writes())
 	l.wantNobody(20*time.Second, dead)
-	t.Logf("the dead host went %v after its last frame; the expiry is %v", time.Since(diedAt).Round(10*time.Millisecond), expiry)
-	time.Sleep(time.Until(began.Add(expiry * 3 / 2))) // the span is the test
+	t.Logf("the dead host expired %v after its last frame; the expiry is %v", time.Since(diedAt).Round(10*time.Millisecond), expiry)
+	time.Sleep(time.Until(began.Add(expiry * 3 / 2))) // the live hosts must outlast the expiry time
 	l.wantHolder(steady, "node1", steady.v4)
 	l.wantHolder(silent, "node2", silent.v4, silent.v6)
 	l.wantHolder(tagged, "node1", tagged.v4)
-	since := l.writes()[written:] // first, so that the span covers them all
+	since := l.writes()[written:] // read before the clock, so that span covers all these writes
 	span := time.Since(began)
 	most := int(span/quickRefresh) + 2
 	for object, what := range map[string]string{
@@ -332,7 +333,7 @@ func TestLivesAndEnds(t *testing.T) {
 	l.wantReachable(silent)
 }
 
-// deviceMAC is the MAC of a pod's device.
+// deviceMAC returns the MAC of a pod's interface.
 func (c *cluster) deviceMAC(p *lab.Pod) (mac net.HardwareAddr) {
 	c.t.Helper()
 	testnet.Must(c.t, p.Do(func() error {
@@ -345,7 +346,7 @@ func (c *cluster) deviceMAC(p *lab.Pod) (mac net.HardwareAddr) {
 	return mac
 }
 
-// reasons are those of the Events of an endpoint.
+// reasons returns the reasons of an endpoint's Events.
 func (c *cluster) reasons(endpoint string) (all []string) {
 	c.t.Helper()
 	scheme := runtime.NewScheme()
@@ -371,7 +372,7 @@ func (c *cluster) wantEvent(endpoint, reason string) {
 	c.t.Helper()
 	c.eventually(20*time.Second, "an Event "+reason+" of "+endpoint, func() error {
 		if got := c.reasons(endpoint); !slices.Contains(got, reason) {
-			return fmt.Errorf("there are %v", got)
+			return fmt.Errorf("got Events with the reasons %v", got)
 		}
 		return nil
 	})

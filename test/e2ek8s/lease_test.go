@@ -33,7 +33,7 @@ type bridgedVM struct {
 	client  dhcpClient
 	ns      *testnet.NS
 	offered []netlink.Route // the IPv4 routes of the pod's interface after ADD
-	// offers and acks select the messages that the pod's DHCP server sends.
+	// offers and acks switch the pod's DHCP server on for DHCPOFFER and for DHCPACK messages.
 	offers, acks atomic.Bool
 	acked        atomic.Int32
 	stop         func()
@@ -54,7 +54,9 @@ func newLeaseCluster(t *testing.T, networks map[string]string) *cluster {
 
 // addBridgedVM attaches a VM's pod. Its address ends in the given number, and "config" is added to the CNI configuration.
 func (c *cluster) addBridgedVM(number int, network, binding, config string) *bridgedVM {
-	t, r, name := c.t, c.runtime(c.n1), fmt.Sprint("vm", number)
+	t := c.t
+	r := c.runtime(c.n1)
+	name := fmt.Sprint("vm", number)
 	c.server.CreateVM(t, name)
 	instance := c.server.StartVM(t, name)
 	c.server.Patch(t, apitest.Instances+name, `{"spec": {"networks": [{"name": "lan", "multus": {"networkName": "x"}}],
@@ -77,7 +79,7 @@ func (c *cluster) addBridgedVM(number int, network, binding, config string) *bri
 	return v
 }
 
-// connectGuest makes the pod's bridge and the guest's card lan.
+// connectGuest creates the pod's bridge, and connects the guest's interface "lan" to it.
 func (v *bridgedVM) connectGuest(t *testing.T, client dhcpClient) {
 	v.bindBridge(t)
 	v.client = client
@@ -90,8 +92,9 @@ func (v *bridgedVM) connectGuest(t *testing.T, client dhcpClient) {
 	v.IP(t, "link set guest master k6t")
 }
 
-// serveLikeKubeVirt runs the DHCP server of the binding bridge. It names the next hop of the interface's first route as
-// the router, leaves out the routes that contain the guest's address, and puts the default route last.
+// serveLikeKubeVirt imitates the DHCP server of KubeVirt's bridge binding. The server offers the next hop of the
+// interface's first route as the router, omits routes that contain the guest's address, and puts the default route
+// last.
 func (v *bridgedVM) serveLikeKubeVirt(t *testing.T) {
 	address := v.result.IPs[0].Address
 	var routes, last dhcpv4.Routes
@@ -139,14 +142,16 @@ func (v *bridgedVM) serveLikeKubeVirt(t *testing.T) {
 			switch {
 			case err != nil:
 				continue
-			case m.MessageType() == dhcpv4.MessageTypeRequest && v.acks.Load(): // whichever server it names
+			// Like KubeVirt, acknowledge a request even if it names another server.
+			case m.MessageType() == dhcpv4.MessageTypeRequest && v.acks.Load():
 				kind = dhcpv4.MessageTypeAck
 				v.acked.Add(1)
 			case m.MessageType() != dhcpv4.MessageTypeDiscover || !v.offers.Load():
 				continue
 			}
 			if reply, err := dhcpv4.NewReplyFromRequest(m, append(settings, dhcpv4.WithMessageType(kind))...); err == nil {
-				_, _ = conn.WriteTo(reply.ToBytes(), &net.UDPAddr{IP: net.IPv4bcast, Port: 68}) // the client asks again
+				// If the write fails, the client retries.
+				_, _ = conn.WriteTo(reply.ToBytes(), &net.UDPAddr{IP: net.IPv4bcast, Port: 68})
 			}
 		}
 	}()
@@ -157,12 +162,13 @@ func (v *bridgedVM) reboot(t *testing.T) {
 	v.stop()
 	v.ns.Exec(t, "sh", "-ec", "ip link set lan down; ip address flush lan; ip link set lan up")
 	client := v.client
-	client.script = "echo noarp >>/etc/dhcpcd.conf\n" + client.script // its probes take five seconds
+	client.script = "echo noarp >>/etc/dhcpcd.conf\n" + client.script // dhcpcd's ARP probes take five seconds
 	cmd := v.ns.Start(t, "unshare", client.unshareArgs(t.TempDir())...)
 	v.stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
 }
 
-// wantRoutes waits until the guest has its address, and sends to each destination as given. "" means no route.
+// wantRoutes waits until the guest has its address and the wanted routes. want maps a destination to a part of the
+// output of "ip route get", or to "" if there must be no route.
 func (v *bridgedVM) wantRoutes(t *testing.T, when string, want map[string]string) {
 	t.Helper()
 	testnet.Eventually(t, 0, fmt.Sprintf("the routes of %s with %s %s", v.name, v.client.name, when), func() error {
@@ -193,7 +199,8 @@ func (c *cluster) wantPodFindings(code finding.Code, want map[string]string) {
 	})
 }
 
-// With the binding bridge, each of four clients boots five times in each of two Networks.
+// With KubeVirt's bridge binding, a guest gets the same routes whether picot or the pod's own DHCP server answers. Each
+// of four DHCP clients boots five times in each of two Networks.
 func TestGuestGetsTheSameRoutesFromBothDHCPServers(t *testing.T) {
 	t.Parallel()
 	const gateway = "via 10.0.0.1 dev lan"
@@ -271,7 +278,9 @@ func (v *bridgedVM) renewAtThePod(t *testing.T) {
 	})
 }
 
-// Each of four clients boots three times. The default routes of the guest's other card lose against any from picot.
+// A guest with two interfaces keeps the default routes of its other interface, unless the Network has default routes.
+// The other interface's routes have a high metric, so any default route from picot would win. Each of four DHCP clients
+// boots three times.
 func TestGuestWithTwoCardsKeepsItsWayOut(t *testing.T) {
 	t.Parallel()
 	c := newLeaseCluster(t, map[string]string{"red": leaseGateway + "dhcp: {leaseSeconds: 20}"})
@@ -292,7 +301,7 @@ ip route add default dev out metric 9000; ip -6 route add default dev out metric
 			v.wantRoutes(t, "without a default route", closed)
 		}
 	}
-	// The other two clients leave their routes to scripts, which do not follow such changes.
+	// Only two of the DHCP clients update their routes on renewal. The scripts of the other two do not.
 	following := all[1:3]
 	c.server.Patch(t, redPath, `{"spec": {"routes": [{"to": "0.0.0.0/0", "via": ["10.0.0.2"]}, {"to": "::/0", "via": ["fd00:10::2"]}]}}`)
 	for _, v := range following {

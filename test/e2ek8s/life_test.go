@@ -12,9 +12,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestLifeOfEndpoints: pods of API objects reach each other, their bindings are
-// exactly what the objects imply, and a deleted one leaves nothing. Each write is
-// made once: finalizer, status, 1 + n creates; 1 + n deletes, finalizer.
+// Pods with NetworkEndpoints reach each other, their bindings match the endpoints exactly, and a deleted endpoint
+// leaves nothing behind. The agent makes each write once. For a new endpoint it adds the finalizer, writes the status,
+// and creates one FDBEntry and one Neighbor per address. For a deleted one it deletes these and removes the finalizer.
 func TestLifeOfEndpoints(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -64,8 +64,8 @@ func TestLifeOfEndpoints(t *testing.T) {
 	}
 }
 
-// wantWritesSince is wantWrites for all writes but the first few. It waits for the wanted
-// ones: the last may be under way, and the server logs a write after it is stored.
+// wantWritesSince compares the API writes with want, skipping the first "written" entries of the audit log. It waits
+// for missing writes, because the API server logs a write only after it has stored it.
 func (c *cluster) wantWritesSince(written int, what string, want map[string]int) {
 	c.t.Helper()
 	var got map[string]int

@@ -16,9 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestNodesGetTheirSRv6Nodes: no SRv6Node is written by hand. The controller makes
-// them, one from an annotation and one from --locator-pool, and pods on both nodes reach
-// each other. Each agent reports the MTU of its uplink.
+// The controller creates the SRv6Node of each node, and pods on both nodes reach each other. One locator comes from an
+// annotation, and the other from --locator-pool. Each agent reports the MTU of its uplink.
 func TestNodesGetTheirSRv6Nodes(t *testing.T) {
 	t.Parallel()
 	// The lab's underlay routes this /64 to its second node.

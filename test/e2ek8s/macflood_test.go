@@ -19,18 +19,17 @@ import (
 )
 
 const (
-	// floodFrames is the frames of one wave. Two waves have a random source each:
-	// a million hosts.
+	// floodFrames is the number of frames in one burst. In two bursts each frame has a random source MAC, which
+	// simulates a million hosts.
 	floodFrames = 500_000
 	floodMACs   = 256 // the default limit of learned MACs per port
 )
 
-// TestMACFlood: a pod sends from a million MACs, as fast as it can. Its limits
-// hold, the API sees no more than the budget, memory stays, and the frames of
-// other pods go on as they do under the same flood from one MAC.
+// A pod sends frames from a million MACs as fast as it can. The agent must enforce the port's learning limits, stay
+// within its API write rate, use little extra memory, and keep forwarding the frames of other pods.
 func TestMACFlood(t *testing.T) {
 	t.Parallel()
-	// The ordinary times: what is learned stays for the length of the test.
+	// Use the default timers, so that no learned MAC expires during the test.
 	l := newLearnLab(t, append(patient, "--learn-short=1s")...)
 	d := l.addPod(l.n1, "d")
 	l.wantReady(d)
@@ -39,7 +38,7 @@ func TestMACFlood(t *testing.T) {
 	stop := l.udpFlood(l.c, d)
 	defer stop()
 	began, written := time.Now(), len(l.writes())
-	var single, random []float64 // of c's frames a second
+	var single, random []float64 // the frames per second that pod c delivers during each burst
 	for range 2 {
 		single = append(single, l.wave(floodFrames/5, false))
 		random = append(random, l.wave(floodFrames, true))
@@ -60,7 +59,7 @@ func TestMACFlood(t *testing.T) {
 		slices.Max(single), slices.Max(random), 100*slices.Max(random)/slices.Max(single))
 	t.Logf("a million hosts in %v: %d reported, %d times no room, %d held back; %d API writes, %d bindings made; %d KiB more memory",
 		span.Round(time.Millisecond), s.Learning.Reported, s.Learning.RingFull, s.Learning.Limited, len(spent), made, grown)
-	// The share is logged, not checked: the flood and other work take CPU time from the same machine.
+	// The ratio of the two rates is only logged, because it depends on the load of the machine.
 	if slices.Min(random) == 0 {
 		t.Errorf("a flood from random MACs stops other pods: %v frames/s", random)
 	}
@@ -68,7 +67,7 @@ func TestMACFlood(t *testing.T) {
 		t.Errorf("%d writes in %v, the budget is %d", len(spent), span, most)
 	}
 	if made == 0 || s.Learning.Limited == 0 || s.Learning.Refused["mac limit"] == 0 {
-		t.Errorf("the flood met no limit: %d made, %+v", made, s.Learning)
+		t.Errorf("want learned MACs and both learning limits reached: %d FDBEntries created, %+v", made, s.Learning)
 	}
 	if grown > 96<<10 {
 		t.Errorf("the agent grew by %d KiB", grown)
@@ -81,14 +80,14 @@ func TestMACFlood(t *testing.T) {
 		}
 	}
 	if there > floodMACs {
-		t.Errorf("%d bindings behind the port, at most %d may be", there, floodMACs)
+		t.Errorf("the port has %d learned MACs, want at most %d", there, floodMACs)
 	}
 	l.wantEvent("vm1", "LearningLimit")
 	l.reaches(l.c, d)
 }
 
-// wave sends one wave out of vm1 and returns how many of c's frames were
-// delivered a second meanwhile.
+// wave sends a burst of frames from vm1, from random source MACs or from one. It returns how many frames per second pod
+// c delivered during the burst.
 func (l *learnLab) wave(frames int, random bool) float64 {
 	l.t.Helper()
 	s := hostN(20)
@@ -101,14 +100,15 @@ func (l *learnLab) wave(frames int, random bool) float64 {
 			seed ^= seed >> 7
 			seed ^= seed << 17
 			binary.BigEndian.PutUint32(frame[8:12], uint32(seed))
-			frame[29] = byte(seed >> 40) // of the source address; no one checks its sum
+			// Vary the last byte of the source IP address too. The agent does not verify the IP checksum.
+			frame[29] = byte(seed >> 40)
 		}
 		_, _ = unix.Write(l.w1.fd, frame)
 	}
 	return float64(l.delivered(l.c)-before) / time.Since(began).Seconds()
 }
 
-// delivered is how many frames of a pod went to others of its node.
+// delivered returns how many frames of a pod were forwarded to other pods on the same node.
 func (l *learnLab) delivered(p *lab.Pod) uint64 {
 	l.t.Helper()
 	s, err := p.Node.Status(testnet.Within(l.t, 20*time.Second))
@@ -120,7 +120,7 @@ func (l *learnLab) delivered(p *lab.Pod) uint64 {
 	return s.Ports[i].Local
 }
 
-// udpFlood has from send datagrams to another pod until stop.
+// udpFlood sends UDP datagrams from one pod to another until stop is called.
 func (l *learnLab) udpFlood(from, to *lab.Pod) (stop func()) {
 	l.t.Helper()
 	var conn net.Conn
@@ -136,7 +136,7 @@ func (l *learnLab) udpFlood(from, to *lab.Pod) (stop func()) {
 			case <-end:
 				return
 			default:
-				_, _ = conn.Write(payload) // refused: no one listens
+				_, _ = conn.Write(payload) // may fail, because the destination port is closed
 			}
 		}
 	}()

@@ -29,14 +29,13 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// picot is the binary under test, built once; the CNI plugin is alongside it, in
-// pluginDir, under the name by which runtimes call it.
+// picot is the path of the binary under test, which is built once. pluginDir is the directory of the CNI plugins.
 var picot, pluginDir string
 
-// servers lends an API server to each test that needs no special one.
+// servers is a pool of API servers for the tests that need no special options.
 var servers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy}}
 
-// policyServers does the same for the tests that need only the CRD of MultiNetworkPolicy.
+// policyServers is a pool of API servers that also have the MultiNetworkPolicy CRD.
 var policyServers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy, Policies: true}}
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -44,13 +43,15 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 func run(m *testing.M) int {
 	defer servers.Close()
 	defer policyServers.Close()
-	// Turn off client-go's own slow check of idle connections, in the agents too. Only picot's check can then replace
-	// a silent connection, so no test needs a deadline to tell the two apart.
+	// Turn off client-go's slow health check of idle connections; the agents inherit this setting. Then only picot's
+	// own check can replace a connection that stopped responding, so no test needs a deadline to prove which check did
+	// it.
 	if err := os.Setenv("HTTP2_READ_IDLE_TIMEOUT_SECONDS", "0"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	// A virtual machine of test/lab/vm is too slow to compile. The tests that it runs need no plugin.
+	// The virtual machines of test/lab/vm are too slow to compile picot, so they get a prebuilt binary. The tests that
+	// run there need no CNI plugin.
 	picot = os.Getenv("PICOT_BINARY")
 	if picot != "" && os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
 		return m.Run()
@@ -82,7 +83,7 @@ func buildPrograms(dir string) (err error) {
 	if err := errors.Join(os.Mkdir(pluginDir, 0o755), exec.Command("cp", plugin, filepath.Join(pluginDir, "picot")).Run()); err != nil {
 		return err
 	}
-	// Reference plugins, for chains and addresses.
+	// Build the reference CNI plugins, which the tests use in plugin chains and for IPAM.
 	reference := exec.Command("go", "build", "-modfile=../../scripts/tools/go.mod", "-o", pluginDir,
 		"github.com/containernetworking/plugins/plugins/main/ptp", "github.com/containernetworking/plugins/plugins/ipam/host-local",
 		"github.com/containernetworking/plugins/plugins/main/host-device")
@@ -92,19 +93,19 @@ func buildPrograms(dir string) (err error) {
 	return nil
 }
 
-// cluster is an API server and two nodes whose agents follow it, each with the
-// token of its own node. Each node also runs a replica of the controller.
+// cluster is an API server and two nodes. Each node runs a replica of the controller, and an agent that authenticates
+// with the token of that node.
 type cluster struct {
 	*lab.Lab
 	t      *testing.T
 	server *apitest.Server
-	way    ways           // to the server, for all but api
-	api    *client.Client // the administrator's
+	way    ways           // proxies to the API server; only the client in api bypasses them
+	api    *client.Client // a client with administrator rights
 	dir    string         // the directory of the kubeconfig files
 	n1, n2 *lab.Node
 }
 
-// ways are ways to the server that can be cut: the lab's own, then each node's.
+// ways are proxies to the API server, which a test can cut. Index 0 is the lab's proxy, and index i is that of node i.
 type ways []*apitest.Proxy
 
 func (w ways) Cut() {
@@ -130,14 +131,13 @@ rules:
 - level: None
 `
 
-// newCluster makes the nodes; their agents are not started.
+// newCluster creates the API server and the nodes. It does not start the agents.
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	return newClusterWith(t, apitest.Options{})
 }
 
-// newClusterWith is newCluster with a server of a kind, and arguments of the
-// agents.
+// newClusterWith is like newCluster, but takes options for the API server and arguments for the agents.
 func newClusterWith(t *testing.T, o apitest.Options, args ...string) *cluster {
 	t.Helper()
 	return newClusterOn(t, underlayFor(model.Transport(os.Getenv("PICOT_TRANSPORT"))), o, args...)
@@ -213,7 +213,7 @@ func lastLines(s string, n int) string {
 	return strings.Join(all[max(0, len(all)-n):], "\n")
 }
 
-// writeKubeconfig writes a file that reports what config does.
+// writeKubeconfig writes the server address and the credentials of config to a kubeconfig file.
 func writeKubeconfig(t *testing.T, file string, config *rest.Config) {
 	t.Helper()
 	k := clientcmdapi.NewConfig()
@@ -226,7 +226,7 @@ func writeKubeconfig(t *testing.T, file string, config *rest.Config) {
 	testnet.Must(t, clientcmd.WriteToFile(*k, file))
 }
 
-// start starts both agents and waits until each has that many ports.
+// start starts all agents, and waits until each is ready with the given number of ports.
 func (c *cluster) start(ports int) {
 	c.t.Helper()
 	for _, n := range c.Nodes() {
@@ -237,14 +237,14 @@ func (c *cluster) start(ports int) {
 	}
 }
 
-// addRed adds the network all tests use.
+// addRed adds the Network "red", which most tests use.
 func (c *cluster) addRed() {
 	c.t.Helper()
 	testnet.Must(c.t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 }
 
-// addPod adds a pod to red whose name is one of a to f, from which its
-// addresses follow.
+// addPod adds a pod to the Network red. By default the MAC and the addresses are derived from the name, which must then
+// be a letter from a to f.
 func (c *cluster) addPod(n *lab.Node, name string, change ...func(*lab.PodOptions)) *lab.Pod {
 	c.t.Helper()
 	o := lab.PodOptions{
@@ -259,7 +259,7 @@ func (c *cluster) addPod(n *lab.Node, name string, change ...func(*lab.PodOption
 	return p
 }
 
-// fourPods adds red with pods a and b on node1, c and d on node2, and starts.
+// fourPods adds the Network red, pods a and b on node1, and pods c and d on node2. Then it starts the agents.
 func (c *cluster) fourPods() (pods [4]*lab.Pod) {
 	c.t.Helper()
 	c.addRed()
@@ -270,7 +270,7 @@ func (c *cluster) fourPods() (pods [4]*lab.Pod) {
 	return pods
 }
 
-// fourReadyPods is fourPods, and waits until the endpoints are ready and have their bindings.
+// fourReadyPods calls fourPods, and waits until the endpoints are ready and have their FDBEntries and Neighbors.
 func (c *cluster) fourReadyPods() [4]*lab.Pod {
 	c.t.Helper()
 	pods := c.fourPods()
@@ -281,7 +281,7 @@ func (c *cluster) fourReadyPods() [4]*lab.Pod {
 	return pods
 }
 
-// reaches waits until from reaches to over IPv4 and IPv6.
+// reaches waits until the first pod can ping every address of the second pod.
 func (c *cluster) reaches(from, to *lab.Pod) {
 	c.t.Helper()
 	for _, a := range to.Addresses {
@@ -292,16 +292,16 @@ func (c *cluster) reaches(from, to *lab.Pod) {
 	}
 }
 
-// eventually polls until f is satisfied.
+// eventually calls f until it returns nil, and fails the test if the time limit passes first.
 func (c *cluster) eventually(limit time.Duration, what string, f func() error) {
 	c.t.Helper()
 	testnet.Eventually(c.t, limit, what, f)
 }
 
-// flood is a ping that continues until it is ended.
+// flood is a ping process that sends a request every 10 ms until the test calls end.
 type flood struct {
 	cmd *exec.Cmd
-	out string // the file that it prints to
+	out string // the file that has ping's output
 }
 
 func (c *cluster) flood(from *lab.Pod, to string) flood {
@@ -316,7 +316,7 @@ func (c *cluster) flood(from *lab.Pod, to string) flood {
 	return f
 }
 
-// floods are floods to each pod in both families.
+// floods starts a continuous ping from one pod to every address of the other pods.
 func (c *cluster) floods(from *lab.Pod, to ...*lab.Pod) (all []flood) {
 	c.t.Helper()
 	for _, p := range to {
@@ -327,14 +327,13 @@ func (c *cluster) floods(from *lab.Pod, to ...*lab.Pod) (all []flood) {
 	return all
 }
 
-// singles is how many pings of a flood may be lost: one every 10 ms, so forwarding
-// that stops for 40 ms loses more. A starved machine drops single frames in the
-// kernel's rings, where they are counted.
+// singles is the number of pings that a flood may lose. A flood sends one every 10 ms, so an outage of 40 ms exceeds
+// this limit. The limit is not zero because an overloaded machine drops single frames in the kernel's rings.
 const singles = 3
 
 var echoReply = regexp.MustCompile(`bytes from \S+ icmp_seq=(\d+) `)
 
-// replies returns how many replies came so far, the highest number among them, and ping's output.
+// replies returns the number of replies so far, their highest sequence number, and ping's output.
 func (f flood) replies(t *testing.T) (count, highest int, out string) {
 	t.Helper()
 	b, err := os.ReadFile(f.out)
@@ -346,12 +345,12 @@ func (f flood) replies(t *testing.T) (count, highest int, out string) {
 	return count, highest, string(b)
 }
 
-// end stops the flood: forwarding never stopped, and nothing came twice. Requests after the last
-// reply are not lost: they may be waiting for a busy agent.
+// end stops the ping. It fails the test if a reply was duplicated or too many were lost. Requests after the last reply
+// do not count as lost, because they may still be queued at a busy agent.
 func (f flood) end(t *testing.T) {
 	t.Helper()
 	_, before, _ := f.replies(t)
-	testnet.Until(t, "the flood to be answered still", func() bool {
+	testnet.Until(t, "another reply to the continuous ping", func() bool {
 		_, now, _ := f.replies(t)
 		return now > before
 	})

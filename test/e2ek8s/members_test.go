@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// joinGroups joins groups with the workload's own kernel, until the returned function is called. Without a device
-// the workload's routes choose one.
+// joinGroups makes a workload's kernel join multicast groups, until leave is called. If device is empty, the workload's
+// routes select the interface.
 func (c *cluster) joinGroups(inside func(func() error) error, device string, groups ...string) (leave func()) {
 	c.t.Helper()
 	var sockets []*net.UDPConn
@@ -68,7 +68,8 @@ func (c *cluster) switchMulticast(value string) {
 		"red", "", []byte(`{"spec":{"multicast":`+value+`}}`), &v1alpha1.Network{}))
 }
 
-// The hosts join before the Network has the setting, so only their answers to queries can make them members.
+// picot tracks joins and leaves with every IGMP and MLD version, also across an upgrade and a crash of the agent. The
+// hosts join before multicast is enabled in the Network, so picot must discover them with queries.
 func TestMembersOfAllVersionsJoinStayAndLeave(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -111,7 +112,7 @@ func TestMembersOfAllVersionsJoinStayAndLeave(t *testing.T) {
 	c.wantGroupRows(c.n2, append(all, "a 239.2.2.2 - member")...)
 	for _, p := range []*lab.Pod{a, b, v1} {
 		if got := countWrites(c.writes()[written:], name("red", p.MAC))["patch fdbentries"]; got > 0 != (p == a) || got > 1 {
-			t.Errorf("an upgrade, a restart and a join of a wrote the FDBEntry of %s %d times", p.Name, got)
+			t.Errorf("the FDBEntry of pod %s was patched %d times, want once for pod a and never for the others", p.Name, got)
 		}
 	}
 
@@ -122,7 +123,8 @@ func TestMembersOfAllVersionsJoinStayAndLeave(t *testing.T) {
 	c.wantGroupRows(c.n2, stay...)
 }
 
-// The source's kernel does not leave, and the target's does not know the first group: it must come with the MAC.
+// A guest's multicast memberships move with its MAC in a migration. The source's kernel sends no Leave, and the
+// target's kernel never joins the first group, so only picot can move that membership.
 func TestMembershipFollowsAMigration(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -152,14 +154,14 @@ func TestPodGetsRoutesToGroupsAndItsListedGroups(t *testing.T) {
 	list := r.chain("10.88.1.0/24")
 	_, err := r.add(list, r.chained("bad", `picot.dev/networks: red, picot.dev/groups: "red=10.0.0.1"`))
 	if err == nil || !strings.Contains(err.Error(), "write multicast addresses like") {
-		t.Errorf("a unicast address as a group: %v", err)
+		t.Errorf("ADD with a unicast address as a group: got %v, want an error that asks for multicast addresses", err)
 	}
 	s := r.chained("a", `picot.dev/networks: red, picot.dev/groups: "red=224.0.0.251"`)
 	_, err = r.add(list, s)
 	testnet.Must(t, err, r.check(list, s))
 	wantPaths(t, s, map[string]string{"239.1.1.1": "dev net1", "ff05::5": "dev net1", "255.255.255.255": "dev net1", "239.1.1.1 oif eth0": "dev eth0"})
 	if rules := s.IP(t, "rule"); strings.Contains(rules, "7069") {
-		t.Errorf("the routes to groups have caused rules: %s", rules)
+		t.Errorf("the multicast routes should need no policy routing rule, but the pod has: %s", rules)
 	}
 	groups := []string{"ff05::5"}
 	want := []string{"a.net1 224.0.0.251 - member", "a.net1 ff05::5 - member"}

@@ -21,7 +21,7 @@ func TestMemoryLimitIsNamedInTheErrorOfAPod(t *testing.T) {
 	a := c.startPod(c.n1, "a", "")
 
 	pod.SetLimit(int(pod.Used()) + 14)
-	// The first pod waits for its port in vain, and the second is refused before it gets an endpoint.
+	// Pod b times out while it waits for its port. Pod c is then refused before it gets an endpoint.
 	for _, name := range []string{"b", "c"} {
 		_, err := a.add(a.list, a.cri.sandbox(name, ""))
 		wantCode(t, "pod "+name, err, types.ErrTryAgainLater, "raise the limit")

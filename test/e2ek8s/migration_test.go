@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// wantReason waits until the condition Ready of an endpoint has a reason.
+// wantReason waits until the Ready condition of an endpoint has the given reason.
 func (c *cluster) wantReason(endpoint, reason string) {
 	c.t.Helper()
 	c.eventually(20*time.Second, endpoint+" to be "+reason, func() error {
@@ -32,8 +32,8 @@ func (c *cluster) wantReason(endpoint, reason string) {
 	})
 }
 
-// migrateTo makes the target of a live migration: a pod with the MAC and the
-// addresses of from. It is refused until both endpoints have the same instance ID.
+// migrateTo creates the target of a live migration: a pod with the same MAC and addresses as the source pod. It checks
+// that the target is refused as a duplicate until both endpoints have the same instance ID.
 func (c *cluster) migrateTo(from *lab.Pod, name string, to *lab.Node) *lab.Pod {
 	c.t.Helper()
 	target := c.addPod(to, name, func(o *lab.PodOptions) {
@@ -53,11 +53,9 @@ func (c *cluster) setInstance(p *lab.Pod) {
 		p.Name, "", []byte(`{"spec":{"instanceID":"vm"}}`), &v1alpha1.NetworkEndpoint{}))
 }
 
-// TestMigrationOfStaticMAC: a workload without a Pod is live-migrated. Its target
-// port is open and gets nothing while the workload runs at the source, even if the
-// target's stack does DAD; with the workload's first frame there, all goes to the
-// target. If it is silent, the deletion of the source's endpoint has the same effect;
-// if the target's goes, the source has all again.
+// A workload without a Pod object can be live-migrated. The target port gets none of its frames while it runs at the
+// source, even if the target does duplicate address detection. Its first announcement moves the traffic to the target.
+// If it sends none, deleting the source's endpoint does so. Deleting the target's endpoint moves the traffic back.
 func TestMigrationOfStaticMAC(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -72,7 +70,7 @@ func TestMigrationOfStaticMAC(t *testing.T) {
 	for _, m := range []struct {
 		name     string
 		to       *lab.Node
-		announce func() []byte // nil: the workload is silent
+		announce func() []byte // nil if the workload sends no announcement
 		v6       bool
 		fails    bool // the target's endpoint is deleted, not the source's
 	}{

@@ -24,8 +24,8 @@ func (c *cluster) deleteNetwork(name string) error {
 	return c.api.Delete(c.t.Context(), client.Resource{Name: v1alpha1.ResourceNetworks}, name, "", "")
 }
 
-// Values that agents do not know reach them with the CRDs of a newer version. Traffic continues,
-// also after an upgrade and a restart.
+// An edit that makes an object invalid does not interrupt traffic, even after an upgrade or a restart of the agent.
+// Agents can see such invalid values when the CRDs of a newer version are installed.
 func TestInvalidEditsEndNoTraffic(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -42,7 +42,7 @@ func TestInvalidEditsEndNoTraffic(t *testing.T) {
 	patch(nodes, "node2", `{"spec": {"via": ["ff02::1"]}}`)
 	c.wantNetworkCondition("red", "Ready=False Invalid")
 	c.wantEndpointCondition("a", "Accepted=False Invalid")
-	c.eventually(0, "the SRv6Node to report it", func() error {
+	c.eventually(0, "the SRv6Node to be marked as invalid", func() error {
 		var n v1alpha1.SRv6Node
 		return errors.Join(c.api.Get(t.Context(), nodes, "node2", &n), hasCondition(n.Status.Conditions, "Accepted=False Invalid"))
 	})
@@ -73,7 +73,7 @@ func TestNetworkInUseIsProtected(t *testing.T) {
 		{`"prefixes": null`, "is in use"},
 		{`"prefixes": ["10.0.0.0/23", "fd00:10::/64", "10.7.0.0/24"]`, ""},
 		{`"prefixes": ["10.0.0.0/23", "fd00:10::/64"]`, ""},
-		{`"gateway": {"addresses": ["10.0.0.12"], "mac": "02:00:00:00:00:fe"}`, ""}, // of pod c
+		{`"gateway": {"addresses": ["10.0.0.12"], "mac": "02:00:00:00:00:fe"}`, ""}, // the address of pod c
 		{`"gateway": null`, "gateway address 10.0.0.12 is in use"},
 	} {
 		if err := c.patchRed(`{"spec": {` + x.spec + `}}`); x.refusal == "" {
@@ -85,14 +85,14 @@ func TestNetworkInUseIsProtected(t *testing.T) {
 	c.wantProblemWith(c.n2, "10.0.0.12 is used by NetworkEndpoint default/c")
 	c.reaches(pods[0], pods[2])
 
-	// An endpoint that may not join does not keep a network.
+	// An endpoint that the Network has refused does not block the deletion of that Network.
 	c.server.Apply(t, fmt.Sprintf(networkObject, "closed", "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}")+
 		"---\napiVersion: picot.dev/v1alpha1\nkind: NetworkEndpoint\nmetadata: {name: squatter}\nspec: {network: closed, nodeName: node1}\n")
 	c.wantEndpointCondition("squatter", "Ready=False NamespaceNotSelected")
 	c.wantNetworkCondition("closed", "InUse=False NoEndpoints")
 	testnet.Must(t, c.deleteNetwork("closed"))
 	c.wantNetworkGone("closed")
-	// A network is free once its last endpoint is gone.
+	// The deletion of a Network completes when its last endpoint is deleted.
 	c.server.Apply(t, fmt.Sprintf(networkObject, "blue", "namespaceSelector: {}")+
 		"---\napiVersion: picot.dev/v1alpha1\nkind: NetworkEndpoint\nmetadata: {name: last}\nspec: {network: blue, nodeName: node1, interface: none}\n")
 	c.wantNetworkCondition("blue", "InUse=True HasEndpoints")
@@ -101,14 +101,15 @@ func TestNetworkInUseIsProtected(t *testing.T) {
 	c.server.Delete(t, endpointsPath+"last")
 	c.wantNetworkGone("blue")
 
-	// The annotation ends the wait for the members.
+	// With the annotation allow-disruption, the deletion completes although the Network still has endpoints.
 	testnet.Must(t, c.deleteNetwork("red"))
 	c.wantControllerFindings(finding.NetworkTerminating)
 	c.server.Patch(t, redPath, allowDisruption)
 	c.wantNetworkGone("red")
 }
 
-// A prefix that overlaps addresses of the cluster is reported, whichever came first, until it is changed.
+// picot reports a Network whose prefix overlaps the cluster's service, pod or node addresses, whichever of the two was
+// created first. The report is cleared when the prefix is changed.
 func TestOverlapWithTheClusterIsReported(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -136,7 +137,7 @@ func TestOverlapWithTheClusterIsReported(t *testing.T) {
 		})
 	}
 	c.server.Patch(t, "/apis/picot.dev/v1alpha1/networks/pods", `{"spec": {"prefixes": ["10.245.0.0/16"]}}`)
-	c.eventually(0, "no overlap of the others", func() error {
+	c.eventually(0, "the Networks pods and red to have no Overlap condition", func() error {
 		for _, name := range []string{"pods", "red"} {
 			if x := meta.FindStatusCondition(c.network(name).Status.Conditions, v1alpha1.ConditionOverlap); x != nil {
 				return fmt.Errorf("%s: %s", name, x.Message)

@@ -53,7 +53,7 @@ func (l *namesLab) run(cmd *exec.Cmd) *exec.Cmd {
 	return cmd
 }
 
-// startNames starts a replica with the account of deploy/options/names.yaml.
+// startNames starts a replica of picot-names with the service account of deploy/options/names.yaml.
 func (l *namesLab) startNames() *exec.Cmd {
 	dir := l.t.TempDir()
 	writeKubeconfig(l.t, filepath.Join(dir, "kubeconfig"), l.server.TokenConfig(l.t, "picot-names", ""))
@@ -82,7 +82,8 @@ func (l *namesLab) startDNS() {
 	}}
 }
 
-// relay passes the connections to a loopback address of a namespace on to that address of the test's namespace.
+// relay listens on a loopback address in the given namespace, and forwards each TCP connection to the same address in
+// the test's own namespace.
 func relay(t *testing.T, from *testnet.NS, address string) {
 	var in net.Listener
 	testnet.Must(t, from.Do(func() (err error) {
@@ -174,7 +175,8 @@ func (l *namesLab) wantServiceEvent(service, reason, remedy string) {
 	})
 }
 
-// The real CoreDNS answers from the slices that picot writes for the endpoints of real agents.
+// A real CoreDNS resolves a Service to the addresses that its pods have in the Network. It reads them from the
+// EndpointSlices that picot writes.
 func TestServicesNameTheirNetwork(t *testing.T) {
 	t.Parallel()
 	l := &namesLab{cluster: newCluster(t)}
@@ -208,7 +210,8 @@ dhcp: {dnsServers: [10.96.0.10], searchDomains: [svc.cluster.local]}`))
 	l.checkRights()
 }
 
-// checkPods leaves the Service db with one ready pod, and returns that pod's addresses.
+// checkPods checks that DNS records follow the labels and the readiness of pods. It leaves the Service db with one
+// ready pod, and returns that pod's addresses.
 func (l *namesLab) checkPods() identity {
 	t := l.t
 	l.addService("db", "red", "db", "clusterIP: None")
@@ -219,7 +222,7 @@ func (l *namesLab) checkPods() identity {
 	l.server.Apply(t, `{apiVersion: v1, kind: Pod, metadata: {name: db-0, labels: {app: db}},
   spec: {hostname: db-0, subdomain: db, nodeName: node2, containers: [{name: c, image: none}]}}`)
 	db := l.identityOf(member)
-	// A tenant can write these two, so they must supply no address.
+	// A tenant can forge the network-status annotation and status.podIP, so picot must publish no address from them.
 	l.runningPod("forger", `labels: {app: db}, annotations: {`+networkStatus+`: '[{"name": "red", "ips": ["10.0.0.1"]}]'}`, "")
 	l.server.Patch(t, podsPath+"forger/status", `{"status": {"podIP": "10.0.0.1"}}`)
 	l.setReady("forger", corev1.ConditionTrue)
@@ -229,10 +232,10 @@ func (l *namesLab) checkPods() identity {
 	l.wantRecords("db-0.db", db)
 	_, srv, err := l.resolver.LookupSRV(t.Context(), "sql", "tcp", "db"+zone)
 	if err != nil || len(srv) == 0 || srv[0].Target != "db-0.db"+zone || srv[0].Port != 5432 {
-		t.Errorf("SRV records %v, %v", srv, err)
+		t.Errorf("SRV lookup of db: got %v, %v, want db-0 with port 5432", srv, err)
 	}
 	if names, err := l.resolver.LookupAddr(t.Context(), db.v4); !slices.Equal(names, []string{"db-0.db" + zone}) {
-		t.Errorf("PTR records %v, %v", names, err)
+		t.Errorf("PTR lookup: got %v, %v, want the name of db-0", names, err)
 	}
 	for _, change := range []struct{ add, remove func() }{
 		{func() { l.setReady("a", corev1.ConditionTrue) }, func() { l.setReady("a", corev1.ConditionFalse) }},
@@ -253,7 +256,7 @@ func (l *namesLab) checkPods() identity {
 	return db
 }
 
-// foreignSlice returns a slice in JSON. The argument "more" holds further fields of its metadata.
+// foreignSlice returns an EndpointSlice as JSON. The argument "more" holds further fields of its metadata.
 func foreignSlice(name, labels, more string) string {
 	return fmt.Sprintf(`{"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
   "endpoints": [{"addresses": ["10.88.0.5"]}], "metadata": {"name": %q, "labels": {%s}%s}}`, name, labels, more)
@@ -272,12 +275,13 @@ func (l *namesLab) checkMistakes() {
 	l.wantServiceEvent("converted", "ServiceHasOldAddresses", "delete the Service")
 	for _, service := range []string{"selecting", "balanced", "typo"} {
 		if _, versions := l.published(service); len(versions) > 0 {
-			l.t.Errorf("%s has %d slices", service, len(versions))
+			l.t.Errorf("the invalid Service %s has %d EndpointSlices, want none", service, len(versions))
 		}
 	}
 }
 
-// checkGuest follows the recipe of docs/names.md with a real DHCP client and the C library's resolver.
+// checkGuest checks that a guest resolves a Service with the setup of docs/names.md. It uses a real DHCP client and the
+// C library's resolver.
 func (l *namesLab) checkGuest(g *dhcpGuest, db identity) {
 	g.boot()
 	r := l.runtime(l.n2)
@@ -296,7 +300,7 @@ func (l *namesLab) checkGuest(g *dhcpGuest, db identity) {
 	})
 }
 
-// checkVM migrates and restarts a VM, whose pods have other names than it has.
+// checkVM checks that a VM's DNS name survives a migration and a restart, although its pods have other names.
 func (l *namesLab) checkVM() {
 	l.addService("vms", "red", "vm", "clusterIP: None")
 	l.server.CreateVM(l.t, "oracle")
@@ -327,7 +331,7 @@ func (l *namesLab) checkVM() {
 	l.wantRecords("vms", vm)
 }
 
-// checkRights shows that only picot-names writes slices, and none that kube-proxy would use.
+// checkRights checks that only picot-names may write EndpointSlices, and that it may write none that kube-proxy uses.
 func (l *namesLab) checkRights() {
 	const managed, headless = `"endpointslice.kubernetes.io/managed-by": "picot.dev"`, `"service.kubernetes.io/headless": ""`
 	const ours = managed + ", " + headless

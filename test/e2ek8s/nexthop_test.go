@@ -22,8 +22,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// In these tests each next hop has the routed addresses itself. A connection that moves to another next hop is
-// therefore reset, as it would be behind NAT.
+// In these tests each next hop acts as the destination server itself. So a TCP connection that moves to another next
+// hop is reset, as it would be behind NAT.
 
 const hopGateway = `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}` + "\n"
 
@@ -32,7 +32,8 @@ var (
 	hopServers  = []string{"192.0.2.1:7", "[2001:db8:9::1]:7"}
 )
 
-// serveRouted gives a host the routed addresses, and answers each byte that it gets there with the host's letter.
+// serveRouted gives a pod the addresses of hopServers, and runs a TCP server there. The server answers each byte with
+// the given letter, which identifies the pod.
 func (c *cluster) serveRouted(p *lab.Pod, letter byte) {
 	c.t.Helper()
 	_, err := p.Run(c.t.Context(), "sh", "-ec", "ip link set lo up; ip addr add 192.0.2.1 dev lo; ip addr add 2001:db8:9::1 dev lo")
@@ -60,7 +61,7 @@ func (c *cluster) routeByGateway(p *lab.Pod) {
 	testnet.Must(c.t, err)
 }
 
-// hopOf returns the letter of the next hop that has the connection.
+// hopOf sends a byte on the connection, and returns the letter of the next hop that answers.
 func hopOf(conn net.Conn, limit time.Duration) (byte, error) {
 	b := []byte{0}
 	err := conn.SetDeadline(time.Now().Add(limit))
@@ -73,8 +74,8 @@ func hopOf(conn net.Conn, limit time.Duration) (byte, error) {
 	return b[0], err
 }
 
-// connectRouted opens 24 connections in a row, and returns them by the letter of their next hop. It starts again
-// when one fails, or unless exactly the given next hops get connections in each address family.
+// connectRouted opens 12 connections per address family, and returns them by the letter of their next hop. It retries
+// until all connections succeed, and each family uses exactly the next hops in letters.
 func (c *cluster) connectRouted(from *lab.Pod, letters string) (byHop map[byte][]net.Conn) {
 	c.t.Helper()
 	limit := 200 * time.Millisecond // it grows with each attempt, so that a slow machine also succeeds
@@ -121,8 +122,8 @@ func (c *cluster) wantNextHop(n *lab.Node, address, reason string) {
 	testnet.Must(c.t, err)
 }
 
-// Next hop c of a route that spreads its flows fails and returns in several ways. The test only logs the times,
-// because they depend on the machine's load; package nexthop limits them.
+// A route that spreads its flows stops using a failed next hop, and uses it again after the repair. The test only logs
+// the failover times, because they depend on the machine's load. The tests of package nexthop check them.
 func TestSpreadFlowsAvoidAFailedNextHop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -167,7 +168,8 @@ func TestSpreadFlowsAvoidAFailedNextHop(t *testing.T) {
 	}
 }
 
-// The pods of the namespace default are tenants, until the Network gives them the role router.
+// Only a pod with the role router can become a next hop, or get the address of one. The pods in this test are ordinary
+// tenants until the Network grants them that role.
 func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -182,7 +184,8 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		return &member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox(name, annotations)}
 	}
 
-	// Tenants have addresses before these become next hops: by request, as a virtual address and by learning.
+	// Tenants get three addresses before a route names them as next hops: one by request, one as a virtual address, and
+	// one by learning.
 	early := pod(c.n2, "early", `picot.dev/virtual-addresses: "red=10.0.0.21"`).asking("", "10.0.0.20")
 	c.attachAll([]*member{early})
 	wire := c.newWire(thief)
@@ -223,15 +226,16 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		c.detachAll([]*member{m})
 	}
 	claim("10.0.0.2")
-	learned("10.0.0.23") // the agent has now also seen the claim before this one
+	learned("10.0.0.23") // shows that the agent has also processed the earlier claim of 10.0.0.2
 	if got := c.identityOf(pod(c.n1, "plain", "")).v4; got == "10.0.0.2" || got == "10.0.0.3" {
-		t.Errorf("an ordinary pod has got %s", got)
+		t.Errorf("an ordinary pod got the next-hop address %s", got)
 	}
 	if n := c.neighbor(netip.MustParseAddr("10.0.0.2")); n != nil {
-		t.Fatalf("a tenant has got a binding: %+v", n.Status)
+		t.Fatalf("a tenant got a binding for a next-hop address: %+v", n.Status)
 	}
 
-	// Two replicas get one address of each route, a third has to wait, and it gets those of the one that it replaces.
+	// Two router pods each get one next-hop address of each route. A third pod has to wait until the first one stops,
+	// and then gets its addresses.
 	c.server.Patch(t, redPath, `{"spec": {"grants": [{"namespaces": ["default"], "roles": ["router"]}]}}`)
 	for _, n := range c.Nodes() {
 		c.wantNextHop(n, "10.0.0.20", "it answers")
@@ -257,7 +261,8 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		c.server.Patch(t, podsPath+"three/status", `{"status": {"conditions": [{"type": "ContainersReady", "status": "`+state+`"}]}}`)
 	}
 	ready("False")
-	three.Sysctl(t, "net.ipv4.conf.all.arp_ignore", "8") // it answers no request until the agent has seen the Pod
+	// The pod ignores ARP requests until the agent has seen that its Pod is not ready.
+	three.Sysctl(t, "net.ipv4.conf.all.arp_ignore", "8")
 	c.attachAll([]*member{three})
 	testnet.Must(t, differ(addresses(three), freed))
 
@@ -273,8 +278,8 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	}
 }
 
-// Two routers outside have never sent a frame. One fails, and later a third host takes over its addresses with
-// another MAC, as a VRRP backup does.
+// Routers behind the external port work as next hops, although they send no frame by themselves. One router fails, and
+// later a third host takes over its addresses with another MAC, as a VRRP backup does.
 func TestNextHopsBehindTheExternalPort(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(newCluster(t), hopGateway+

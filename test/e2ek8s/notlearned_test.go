@@ -16,14 +16,13 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestWhatIsNotLearned: addresses out of the network's prefixes, probes, DAD,
-// sources that are zero or a group, what picot itself sent: no Neighbor, and no
-// FDBEntry where there is no host. Static bindings are not touched, and a
-// migration target that only chatters moves nothing.
+// The agent learns no address from outside the Network's prefixes, from ARP probes or DAD, or from a zero or multicast
+// source. It learns no zero or multicast MAC, and nothing from its own probes. Frames never change a static binding,
+// and the startup frames of a migration target do not move a MAC.
 func TestWhatIsNotLearned(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t)
-	// Else node2 may try to learn c's keys.
+	// Wait for node2 to get the static bindings of pod c. Otherwise it might try to learn c's MAC and addresses.
 	l.eventually(20*time.Second, "node2 to know c", func() error { return l.knows(l.n2, l.c.MAC, true) })
 	written := len(l.writes())
 	router := hostN(10)
@@ -31,7 +30,7 @@ func TestWhatIsNotLearned(t *testing.T) {
 	dad := hostN(12)
 	zero := hostN(13)
 	group := hostN(14)
-	last := map[string][]byte{} // by MAC, to send again
+	last := map[string][]byte{} // the last frame of each MAC, kept for resending
 	send := func(s host, frame []byte) {
 		last[s.mac.String()] = frame
 		l.w1.send(frame)
@@ -55,7 +54,7 @@ func TestWhatIsNotLearned(t *testing.T) {
 	for _, s := range noHosts {
 		l.w1.send(s.udp(t, l.c.MAC, l.c.IP4()))
 	}
-	// c's keys, claimed from everywhere but its own port.
+	// Claim the MAC and the addresses of pod c from the two other ports.
 	mac, err := net.ParseMAC(l.c.MAC)
 	testnet.Must(t, err)
 	thief := host{mac: mac, v4: l.c.IP4(), v6: l.c.IP6()}
@@ -67,7 +66,7 @@ func TestWhatIsNotLearned(t *testing.T) {
 			w.send(s.na(t, 0x20))
 		}
 	}
-	// A silent host is probed; its wire gives every probe back.
+	// The agent probes a host that has gone silent. Reflect every probe back to the agent, as a loop would.
 	probe := model.ReservedMAC()
 	reflected := make(chan struct{}, 100)
 	l.w1.onFrame(func(b []byte) {
@@ -83,7 +82,7 @@ func TestWhatIsNotLearned(t *testing.T) {
 	hush := l.w1.repeat(50*time.Millisecond, silent.garp(t), silent.na(t, 0x20))
 	l.wantHolder(silent, "node1", silent.v4, silent.v6)
 	hush()
-	// The source of a migration still sends; the target chatters.
+	// Simulate a migration: the source still sends data, and the target sends only startup frames such as DAD.
 	moving := hostN(19)
 	stop := l.w1.repeat(20*time.Millisecond, moving.udp(t, l.c.MAC, l.c.IP4()))
 	defer stop()
@@ -94,18 +93,18 @@ func TestWhatIsNotLearned(t *testing.T) {
 		select {
 		case <-reflected:
 		case <-time.After(testnet.Patience):
-			t.Fatal("no probe came")
+			t.Fatal("the agent sent no probe to the silent host")
 		}
 	}
 	l.staysAt(moving, "node1", 2*time.Second)
 	if f := l.fdbEntry(moving.mac); f.Status.Moves != 0 {
-		t.Errorf("chatter moved it: %+v", f.Status)
+		t.Errorf("the startup frames of the migration target moved the MAC: %+v", f.Status)
 	}
 	for _, s := range []host{router, prober, dad, zero, group} {
 		l.eventually(10*time.Second, s.mac.String()+" to be learned", func() error {
 			if l.holder(s.mac) != "node1" && countWrites(l.writes()[written:], name("red", s.mac.String()))["create fdbentries"] == 0 {
-				l.w1.send(last[s.mac.String()]) // an agent that stalled has forgotten it
-				return fmt.Errorf("it is not")
+				l.w1.send(last[s.mac.String()]) // resend, because a stalled agent may have discarded the frame
+				return fmt.Errorf("the MAC is not learned yet")
 			}
 			return nil
 		})
@@ -119,12 +118,12 @@ func TestWhatIsNotLearned(t *testing.T) {
 	_, fdb, neighbors := l.lists()
 	for _, f := range fdb {
 		if !hosts[string(f.Spec.MAC)] {
-			t.Errorf("learned: %s on %s", f.Name, f.Status.ManagingNode)
+			t.Errorf("unexpected FDBEntry %s on %s", f.Name, f.Status.ManagingNode)
 		}
 	}
 	for _, n := range neighbors {
 		if ip := netip.MustParseAddr(string(n.Spec.IP)); !addresses[ip.String()] && !ip.IsLinkLocalUnicast() {
-			t.Errorf("learned: %s at %s", n.Name, n.Status.MAC)
+			t.Errorf("unexpected Neighbor %s at %s", n.Name, n.Status.MAC)
 		}
 	}
 	for _, key := range []string{l.c.MAC, l.c.IP4().String(), l.c.IP6().String()} {

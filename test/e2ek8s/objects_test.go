@@ -47,7 +47,7 @@ func (c *cluster) lists() (endpoints []v1alpha1.NetworkEndpoint, fdb []v1alpha1.
 	return e.Items, f.Items, n.Items
 }
 
-// binding is what an FDBEntry or a Neighbor says, for comparison.
+// binding holds the fields of an FDBEntry or a Neighbor that the tests compare.
 type binding struct {
 	Name, Label, Network, Key, MAC string
 	Source                         v1alpha1.Source
@@ -65,7 +65,7 @@ func bindingOf(m *metav1.ObjectMeta, network v1alpha1.NetworkName, key string, s
 	return b
 }
 
-// stored are all bindings there are.
+// stored returns all FDBEntries and Neighbors in the API server, sorted by name.
 func (c *cluster) stored() []binding {
 	c.t.Helper()
 	_, fdb, neighbors := c.lists()
@@ -96,7 +96,7 @@ func (c *cluster) stored() []binding {
 	return out
 }
 
-// name is a binding's name by docs: the key after the network's name.
+// name returns the documented object name of the binding for a MAC or an IP address in a network.
 func name(network, key string) string {
 	a, err := netip.ParseAddr(key)
 	switch {
@@ -108,7 +108,7 @@ func name(network, key string) string {
 	return network + "." + key
 }
 
-// implied are the bindings that follow from the endpoints and nothing else.
+// implied returns the FDBEntries and Neighbors that should exist for the current endpoints, sorted by name.
 func (c *cluster) implied() []binding {
 	c.t.Helper()
 	endpoints, _, _ := c.lists()
@@ -135,8 +135,7 @@ func (c *cluster) implied() []binding {
 	return out
 }
 
-// wantImplied waits until the bindings are exactly those that the endpoints
-// imply.
+// wantImplied waits until the stored FDBEntries and Neighbors are exactly those that the endpoints should have.
 func (c *cluster) wantImplied(limit time.Duration) {
 	c.t.Helper()
 	c.eventually(limit, "the bindings that the endpoints imply", func() error {
@@ -151,13 +150,13 @@ func differ[T any](got, want []T) error {
 	n := min(len(got), len(want))
 	for i := range n {
 		if !reflect.DeepEqual(got[i], want[i]) {
-			return fmt.Errorf("%d of %d; the first that differs is %+v, want %+v", len(got), len(want), got[i], want[i])
+			return fmt.Errorf("got %d items, want %d; the first that differs is %+v, want %+v", len(got), len(want), got[i], want[i])
 		}
 	}
-	return fmt.Errorf("%d, want %d", len(got), len(want))
+	return fmt.Errorf("got %d items, want %d", len(got), len(want))
 }
 
-// wantReady waits until an endpoint's status is that of one that is carried.
+// wantReady waits until the pod's endpoint is Ready, names its port, has no conflict and has picot's finalizer.
 func (c *cluster) wantReady(p *lab.Pod) {
 	c.t.Helper()
 	c.eventually(20*time.Second, p.Name+" to be ready", func() error {
@@ -198,7 +197,7 @@ func (c *cluster) wantAllColumns() {
 // wantGone waits until an endpoint is gone.
 func (c *cluster) wantGone(name string) {
 	c.t.Helper()
-	c.eventually(20*time.Second, "endpoint "+name+" to go", func() error {
+	c.eventually(20*time.Second, "endpoint "+name+" to be deleted", func() error {
 		e, err := c.endpoint(name)
 		if apierrors.IsNotFound(err) {
 			return nil
@@ -207,9 +206,9 @@ func (c *cluster) wantGone(name string) {
 	})
 }
 
-var errThere = fmt.Errorf("it is there")
+var errThere = fmt.Errorf("it still exists")
 
-// tables are what a node forwards by.
+// tables holds the forwarding tables of a node.
 type tables struct {
 	FDB       []status.FDBEntry
 	Neighbors []status.Neighbor
@@ -260,9 +259,8 @@ func (c *cluster) writes() []write {
 	return out
 }
 
-// countWrites counts writes by "verb resource[/subresource]", those of one
-// object if it is named; refused ones are counted as
-// "code N: ...".
+// countWrites counts writes by "verb resource[/subresource]". If object is not empty, it counts only the writes to that
+// object. The key of a failed write begins with "code N: ".
 func countWrites(all []write, object string) map[string]int {
 	out := map[string]int{}
 	for _, w := range all {
@@ -281,8 +279,8 @@ func countWrites(all []write, object string) map[string]int {
 	return out
 }
 
-// wantWrites compares counted writes. Conflicts change nothing and are not
-// compared, nor are the controller's writes of Networks and SRv6Nodes, which come at any time.
+// wantWrites fails the test unless the write counts are equal. It ignores writes that failed with a conflict, and the
+// controller's writes to Networks and SRv6Nodes, which can happen at any time.
 func wantWrites(t *testing.T, what string, got, want map[string]int) {
 	t.Helper()
 	maps.DeleteFunc(got, func(k string, n int) bool {

@@ -17,14 +17,14 @@ import (
 // A change to the random choices in this file changes the schedule of each seed. Then run scripts/planted for the
 // patches that name a seed.
 
-// step is a part of a schedule. Its time does not count how long the earlier steps took, so the seed alone decides
-// on the order.
+// step is one action of a schedule. Its start time excludes the time that earlier steps took to run, so the order of
+// the steps depends only on the seed.
 type step struct {
 	at time.Duration
 	do func()
 }
 
-// after adds a step that follows the current one by so many milliseconds.
+// after schedules a step to run ms milliseconds after the current step.
 func (o *oracle) after(ms int, do func()) {
 	o.steps = append(o.steps, step{o.now + time.Duration(ms)*time.Millisecond, do})
 	slices.SortStableFunc(o.steps, func(a, b step) int { return int(a.at - b.at) })
@@ -48,8 +48,8 @@ func (o *oracle) logf(format string, args ...any) {
 
 func pick[T any](o *oracle, from ...T) T { return from[o.random.IntN(len(from))] }
 
-// schedule runs four events of hosts, and mostly also two faults that overlap. Some schedules lose a router or a
-// node for good.
+// schedule runs four random host events and, for most seeds, two overlapping faults. For some seeds it also stops a
+// router or a node permanently.
 func (o *oracle) schedule() {
 	const window = 4000 // all events and faults begin within so many milliseconds
 	o.began = time.Now()
@@ -83,10 +83,10 @@ func (o *oracle) schedule() {
 	o.logf("the faults have ended")
 }
 
-// leases returns the numbers that the mobile hosts take. There are more of them than hosts.
+// leases returns the address numbers that the mobile hosts can use. There are more numbers than hosts.
 func leases() []number { return []number{101, 102, 103, 104, 105, 106, 107, 108} }
 
-// hostEvent changes one or two hosts, on picot and on the bridge.
+// hostEvent applies a random change to one or two hosts, both on picot and on the reference bridge.
 func (o *oracle) hostEvent() {
 	if p := pick(o, o.pairs...); !p.busy && o.random.IntN(3) == 0 {
 		o.vrrpEvent(p)
@@ -152,7 +152,8 @@ func (o *oracle) vrrpEvent(p *vrrpPair) {
 		o.both(p.master, (*hostCopy).down)
 		sometimesLater("has its link again", func() { o.both(p.master, (*hostCopy).up) })
 	default:
-		// A backup that hears its master again steps back in silence. A master that hears its backup announces.
+		// Split brain can end in two ways. If the backup receives advertisements again first, it gives up the address
+		// without an announcement. If the master receives them first, it announces the address.
 		o.logf("split brain: %s and %s do not hear each other", p.master.name, p.backup.name)
 		o.unannounced[p.number] = true
 		order := []*twin{p.backup, p.master}
@@ -183,12 +184,13 @@ func (o *oracle) crashRouter(r *natRouter) {
 	o.logf("the container of %s crashes", r.name)
 	testnet.Must(o.t, r.process.Process.Kill())
 	_ = r.process.Wait() // the error only reports the signal
-	// It is ready only while its node's agent runs, which a later step may have to resume.
+	// Do not wait for the router to be ready: that needs its node's agent, which may be suspended until a later step.
 	o.after(2000, func() { r.process = runRouter(o.t, r.sandbox) })
 }
 
-// losePower ends a node for good, and with it its hosts on the bridge. Its port on the physical switch keeps its
-// carrier. The node may also have run the API server to which the others are connected.
+// losePower stops a node permanently, and also the copies of its hosts on the reference bridge. The node's port on the
+// physical switch keeps its carrier. For some seeds the other nodes also lose their API server connections, as if the
+// API server had run on this node.
 func (o *oracle) losePower() {
 	n := o.doomed
 	o.logf("%s loses power", n.Name)
@@ -218,8 +220,8 @@ func (o *oracle) silenceServer() {
 	}
 }
 
-// startFault begins one of the fault campaign's faults, or one of two others, and ends it after so many milliseconds.
-// It leaves out those that replace a host's device, or that need much CPU time.
+// startFault injects a random fault at node n, and repairs it after ms milliseconds. It chooses among the faults of the
+// fault campaign and two more, but skips those that replace a host's device or need much CPU time.
 func (o *oracle) startFault(n *lab.Node, ms int) {
 	guest := o.mobile[slices.Index(o.Nodes(), n)]
 	all := append(o.faults(&witness{Pod: guest.pod, network: "red"}),
@@ -245,11 +247,13 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 		}
 		o.logf("fault: %s (%s, %s)", name, n.Name, guest.name)
 		o.broken[f.of] = true
-		if f.harm.hits != nil || name == "agent stopped" { // which lasts longer here than in the fault campaign
+		// "agent stopped" can lose frames here, because it lasts longer than in the fault campaign.
+		if f.harm.hits != nil || name == "agent stopped" {
 			o.lossy = true
 			o.deaf[n] = o.deaf[n] || strings.HasPrefix(f.of, "agent") || name == "endpoint deleted" || name == "device renamed"
 		}
-		// A node that is cut off for long has really failed, but one without its agent or the API server has not.
+		// Sometimes double the length of an agent or API server fault. Other faults stay short, because a node that is
+		// unreachable for long rightly counts as dead.
 		if pick(o, true, false, false) && (f.of == "API server" || strings.HasPrefix(f.of, "agent")) {
 			ms *= 2
 		}

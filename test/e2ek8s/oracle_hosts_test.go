@@ -21,13 +21,13 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Each host exists twice. These are the indexes of its copies.
+// Each host exists twice: once on picot and once on a reference Linux bridge. These constants index the two copies.
 const (
 	onPicot  = iota // in the Network, or behind its external port
 	onBridge        // on one Linux bridge with all other hosts
 )
 
-// A number stands for one address of each family, such as 10.0.0.101 and fd00:10::101.
+// number identifies a pair of an IPv4 and an IPv6 address. For example, 101 means 10.0.0.101 and fd00:10::101.
 type number int
 
 const (
@@ -46,16 +46,16 @@ func (n number) strings() []string {
 	return []string{n.addresses()[0].String(), n.addresses()[1].String()}
 }
 
-// twin is a host with its two copies.
+// twin is a host that exists twice: on picot and on the reference Linux bridge.
 type twin struct {
 	name   string
-	node   *lab.Node // nil for a host outside
-	pod    *lab.Pod  // nil for a host outside, and for a pod of the CNI plugin
+	node   *lab.Node // nil for a host behind the external port
+	pod    *lab.Pod  // nil for a host behind the external port, and for a pod of the CNI plugin
 	copies [2]*hostCopy
 	mac    net.HardwareAddr
 	number number // 0 while the host has no address
-	manner manner // how the host took that number
-	mute   bool   // it has not sent a frame from any address, except to answer
+	manner manner // what the host sent when it got its addresses
+	mute   bool   // the host has only sent replies so far
 	dead   bool   // its node has lost power
 }
 
@@ -70,8 +70,8 @@ func (o *oracle) newMAC() net.HardwareAddr {
 	return net.HardwareAddr{2, 0, 0, 2, 0, o.macs}
 }
 
-// addTwin adds a host to a node, or without a node to the physical switch. A listed host has its MAC and addresses
-// in its endpoint.
+// addTwin adds a host to a node or, if node is nil, to the physical switch. If listed is true, the host's endpoint
+// lists its MAC and addresses; otherwise picot has to learn them.
 func (o *oracle) addTwin(name string, node *lab.Node, n number, listed bool) *twin {
 	h := &twin{name: name, node: node, mac: o.newMAC(), number: n}
 	var p *lab.Pod
@@ -106,14 +106,14 @@ func (o *oracle) openCopy(path, device string) *hostCopy {
 	testnet.Must(o.t, err)
 	o.t.Cleanup(func() { ns.Close() })
 	link, err := ns.Netlink().LinkByName(device)
-	// Linux trusts a neighbour entry for a random time of 15 to 45 s, which would differ between the two copies.
-	// So that time never ends by itself, and expireWrongEntries ends it.
+	// Linux keeps a neighbour entry reachable for a random time of 15 to 45 s, which would differ between the two
+	// copies of the host. So set a very long time here, and let expireWrongEntries expire the entries.
 	testnet.Must(o.t, err, ns.Sysctl("net.ipv4.neigh."+device+".base_reachable_time_ms=3600000",
 		"net.ipv6.neigh."+device+".base_reachable_time_ms=3600000", "net.ipv6.conf."+device+".keep_addr_on_down=1"))
 	return &hostCopy{Namespace: ns, link: link}
 }
 
-// both changes the two copies of a host.
+// both applies a change to the host's copy on picot and to its copy on the reference bridge.
 func (o *oracle) both(h *twin, change func(c *hostCopy) error) {
 	o.t.Helper()
 	testnet.Must(o.t, change(h.copies[onPicot]), change(h.copies[onBridge]))
@@ -137,7 +137,8 @@ func (o *oracle) release(h *twin) (n number) {
 	return n
 }
 
-// replace switches a host off, and puts one with another MAC in its place. It returns the number of the old host.
+// replace simulates a new machine: it removes the host's addresses, sets its link down and changes its MAC. It returns
+// the number of the removed addresses.
 func (o *oracle) replace(h *twin, mac net.HardwareAddr) number {
 	n := o.release(h)
 	h.mac, h.mute = mac, true
@@ -145,17 +146,17 @@ func (o *oracle) replace(h *twin, mac net.HardwareAddr) number {
 	return n
 }
 
-// manner is what a host sends when it takes a number.
+// manner describes which frames a host sends when it gets new addresses.
 type manner string
 
 const (
 	announces manner = "announces it"             // by gratuitous ARP and an unsolicited advertisement
 	checks    manner = "checks it for duplicates" // by the kernel's DAD; for IPv4 it announces
-	talks     manner = "sends from it"            // it becomes a client
+	talks     manner = "sends from it"            // the host starts to send datagrams to the clients
 	silent    manner = "sends nothing but its answers"
 )
 
-// take gives a host a number in place of its own, and switches it on.
+// take replaces the host's addresses with those of number n, and sets its link up.
 func (o *oracle) take(h *twin, n number, m manner) {
 	o.release(h)
 	h.number = n
@@ -179,7 +180,7 @@ func (o *oracle) take(h *twin, n number, m manner) {
 			}
 		}
 		announce()
-		o.after(300, announce) // the first one can precede the link's carrier
+		o.after(300, announce) // repeat, because the link may have had no carrier yet
 	}
 }
 
@@ -203,16 +204,17 @@ func (o *oracle) announce(h *twin, n number, withIPv6 bool) {
 	})
 }
 
-// vrrpPair is two hosts that share a number by keepalived. The master has the higher priority, and preempts.
+// vrrpPair is two hosts that share virtual addresses with keepalived. The master has the higher priority, and preempts.
 type vrrpPair struct {
 	master, backup *twin
 	number         number
-	listed         bool // the endpoints list the number as their virtual addresses
-	busy           bool // the pair has had its event
+	listed         bool // the endpoints list the shared addresses in virtualAddresses
+	busy           bool // the schedule has already run an event on this pair
 	stopMaster     func()
 }
 
-// vrrpUnicast configures one address. keepalived repeats its announcements once, and by default not later.
+// vrrpUnicast is the keepalived configuration for one address. keepalived repeats its gratuitous ARP once, after a
+// second, and then sends no more.
 const vrrpUnicast = `vrrp_instance i%[1]d {
   interface %[2]s
   virtual_router_id %[1]d
@@ -230,7 +232,7 @@ const vrrpUnicast = `vrrp_instance i%[1]d {
 }
 `
 
-// startKeepalived starts it in both copies of one host of a pair.
+// startKeepalived starts keepalived in both copies of the host h, which is the master or the backup of the pair.
 func (o *oracle) startKeepalived(p *vrrpPair, h *twin) (stop func()) {
 	priority, peer := 200, p.backup
 	if h == p.backup {
@@ -244,14 +246,14 @@ func (o *oracle) startKeepalived(p *vrrpPair, h *twin) (stop func()) {
 		}
 		file := filepath.Join(o.t.TempDir(), "keepalived")
 		cmd := c.Command(context.Background(), "keepalived", "--dont-fork", "--no-syslog", "--vrrp", "-f", file, "-p", file+".pid", "-r", file+"-vrrp.pid")
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it has a child
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // lets the cleanup kill keepalived's child too
 		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), cmd.Start()); err != nil {
 			return err
 		}
 		o.t.Cleanup(func() {
-			_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL)
+			_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // fails if keepalived has already exited
 			_ = cmd.Wait()
-		}) // it may have ended
+		})
 		running = append(running, cmd)
 		return nil
 	})
@@ -262,7 +264,7 @@ func (o *oracle) startKeepalived(p *vrrpPair, h *twin) (stop func()) {
 	}
 }
 
-// dropVRRP makes a host deaf to its peer's advertisements.
+// dropVRRP makes the host drop all incoming VRRP advertisements, until undo is called.
 func (o *oracle) dropVRRP(h *twin) (undo func()) {
 	nft := func(command string) {
 		o.both(h, func(c *hostCopy) error {

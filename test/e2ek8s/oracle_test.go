@@ -33,37 +33,38 @@ var (
 // flows for that time, and then waits for the late ones.
 const healWithin = 15 * time.Second
 
-// oracle runs one schedule on a cluster, and the events of its hosts also on a Linux bridge (docs/reliability.md).
+// oracle runs a random schedule of host events and faults on a cluster. It applies the same host events to a Linux
+// bridge, which serves as the reference (see docs/reliability.md).
 type oracle struct {
 	*campaign
 	seed        int
 	random      *rand.Rand
-	lan, bridge *lab.Switch // the switch behind the external port, and the oracle
+	lan, bridge *lab.Switch // the switch behind the external port, and the reference bridge
 	internet    *testnet.NS // behind the routers
 	hosts       []*twin
 	clients     []*twin // one on each node, then one outside; they never change
-	mobile      []*twin // an unlisted guest on each node, then three hosts outside
+	mobile      []*twin // hosts whose addresses change: a guest on each node, then three outside
 	pairs       []*vrrpPair
 	routers     []*natRouter
-	macs        byte                  // how many have been used
-	movable     map[netip.Addr]number // the addresses that can change their host
+	macs        byte                  // the number of MACs that newMAC has returned
+	movable     map[netip.Addr]number // the addresses that can move to another host
 	probes      probes
 	connections connections
 
 	began       time.Time
-	now         time.Duration // of the current step
+	now         time.Duration // the scheduled time of the current step
 	steps       []step
-	broken      map[string]bool    // by fault.of
-	doomed      *lab.Node          // loses power in this schedule
+	broken      map[string]bool    // the components that have had a fault, by fault.of
+	doomed      *lab.Node          // the node that loses power in this schedule, or nil
 	lossy       bool               // a fault may have destroyed frames
 	deaf        map[*lab.Node]bool // a fault may have destroyed frames of this node's guests before its agent saw them
-	unannounced map[number]bool    // it has moved without an announcement
+	unannounced map[number]bool    // addresses that have moved without an announcement
 	outages     []outage
 	expired     map[cached]bool
-	probesFirst bool // a host asks the old MAC three times before it asks everybody
+	probesFirst bool // hosts send three unicast probes to the old MAC before they broadcast
 }
 
-// newOracle builds a cluster of three nodes, of which the first two can hold the external port and have a router.
+// newOracle builds a cluster of three nodes. The first two each run a router pod, and can own the external port.
 func newOracle(t *testing.T, seed int) *oracle {
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "nft", "keepalived", "unshare", "setpriv")
@@ -102,7 +103,7 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10
 	return o
 }
 
-// addHosts starts the agents, and adds all hosts. The digit in the name of a host inside is that of its node.
+// addHosts starts the agents, and adds all hosts. The name of a host on a node ends in the number of that node.
 func (o *oracle) addHosts() {
 	for i, n := range o.Nodes() {
 		client := o.addTwin(fmt.Sprint("client", i+1), n, number(11+i), true)
@@ -116,7 +117,8 @@ func (o *oracle) addHosts() {
 	for i := range 3 {
 		o.mobile = append(o.mobile, o.addTwin(fmt.Sprint("lan", i+1), nil, leases()[3+i], false))
 	}
-	// No endpoint lists the address of the second pair, and each of its hosts is inside or outside.
+	// The virtual addresses of the second VRRP pair must be learned. Each host of that pair is randomly placed on a
+	// node or behind the external port.
 	var pods, others []*twin
 	for i, n := range []*lab.Node{o.n1, o.n2} {
 		if o.random.IntN(3) == 0 {
@@ -182,11 +184,11 @@ func (o *oracle) wantAllFlows() {
 
 // tally counts the flows and connections of schedules.
 type tally struct {
-	flows, healed            int           // flows that both deliver, and those of them that had moved or stopped
-	slowest                  time.Duration // the longest time by which picot followed the bridge
-	frozen, mute, onDeadNode int           // exempt flows
-	survived                 int           // connections
-	ended, cutOff            int           // exempt connections
+	flows, healed            int           // flows that picot and the bridge deliver; those that had moved or stopped
+	slowest                  time.Duration // the longest time that picot needed beyond that of the bridge
+	frozen, mute, onDeadNode int           // flows that are exempt from the check, by reason
+	survived                 int           // connections that survived the faults
+	ended, cutOff            int           // connections that are exempt from the check, by reason
 }
 
 func (s *tally) add(o tally) {
@@ -200,7 +202,8 @@ func (s tally) String() string {
 		s.flows, s.healed, s.slowest.Seconds(), s.frozen, s.mute, s.onDeadNode, s.survived, s.ended, s.cutOff)
 }
 
-// compare sorts the flows that the bridge delivers. It returns false while one of them still has time.
+// compare counts the flows that picot delivers as the bridge does, and returns the others as late. decided is false
+// while picot may still recover a flow within healWithin.
 func (o *oracle) compare(end time.Time) (sum tally, late map[probeFlow]string, decided bool) {
 	late = map[probeFlow]string{}
 	for f, d := range o.probes.current() {
@@ -233,7 +236,8 @@ func (o *oracle) describe(d delivery) string {
 	return fmt.Sprintf("%s answers since %.1f s", d.by, max(0, d.since.Sub(o.began).Seconds()))
 }
 
-// checkFlows watches for the whole time that picot may take, so that it also sees a flow that stops late.
+// checkFlows fails the test unless picot delivers the same flows as the bridge after the faults. It watches for at
+// least healWithin, so that it also notices a flow that stops later.
 func (o *oracle) checkFlows(end time.Time) tally {
 	for ; ; time.Sleep(probeEvery) {
 		o.expireWrongEntries()
@@ -272,9 +276,9 @@ func (o *oracle) withoutExempt(late map[probeFlow]string, sum *tally) (failed []
 	return failed
 }
 
-// heldAddresses returns the addresses that picot may not move now. They, or the MACs of their hosts, are frozen or
-// belong to the dead node. That fault has not ended, and until the node counts as down only an announcement from
-// inside takes its bindings (docs/learning.md).
+// heldAddresses returns the addresses that picot is not allowed to move at present, because their binding or that of
+// their host's MAC is frozen or belongs to the dead node. Until that node is declared down, only an announcement from a
+// host on another node can take over its bindings (see docs/learning.md).
 func (o *oracle) heldAddresses() (frozen, onDeadNode map[netip.Addr]bool) {
 	frozen = map[netip.Addr]bool{}
 	onDeadNode = map[netip.Addr]bool{}
@@ -289,7 +293,8 @@ func (o *oracle) heldAddresses() (frozen, onDeadNode map[netip.Addr]bool) {
 				h = p.master
 			}
 		}
-		if o.doomed != nil && node == o.doomed.Name && h != nil && e != nil && e.Namespace == lab.EndpointNamespace {
+		nodeIsDead := o.doomed != nil && node == o.doomed.Name
+		if nodeIsDead && h != nil && e != nil && e.Namespace == lab.EndpointNamespace {
 			onDeadNode[a] = onDeadNode[a] || h.node == nil || o.unannounced[n] || o.deaf[h.node]
 		}
 	}
@@ -311,8 +316,8 @@ func (o *oracle) heldAddresses() (frozen, onDeadNode map[netip.Addr]bool) {
 	return frozen, onDeadNode
 }
 
-// checkConnections wants an echo after the faults on each connection whose client and router still exist. With one
-// router nothing else ends a connection, because TCP repeats what a fault destroys.
+// checkConnections fails the test if a TCP connection broke although its client and its router still exist. With a
+// single router such a connection would survive, because TCP retransmits lost segments.
 func (o *oracle) checkConnections(end time.Time) (sum tally) {
 	var broken []string
 	o.eventually(0, "each connection to carry a byte or to break", func() error {
@@ -328,7 +333,7 @@ func (o *oracle) checkConnections(end time.Time) (sum tally) {
 				broken = append(broken, fmt.Sprintf("%s through %s, open from %.1f s to %.1f s: %v", c.client.name, r.name,
 					c.opened.Sub(o.began).Seconds(), state.at.Sub(o.began).Seconds(), state.err))
 			case state.at.Before(end):
-				return fmt.Errorf("%s waits", c.name)
+				return fmt.Errorf("the connection from %s has had no echo since the faults ended", c.name)
 			default:
 				sum.survived++
 			}
@@ -349,9 +354,9 @@ type outage struct {
 	from, to time.Time
 }
 
-// looksDead reports whether the underlay has cut a node off for so long that no other node can tell it from a dead
-// one. Its router is then replaced after 5 s (docs/routing.md). The paths need about a second to return. On a busy
-// machine they may need any time, so without -bridge-timed every cut counts.
+// looksDead reports whether an underlay fault has cut a node off for so long that the other nodes must treat it as
+// dead. They replace its router after 5 s (see docs/routing.md), and the paths need about a second to recover, so the
+// limit is 4 s. Recovery can take any time on a busy machine, so without -bridge-timed every underlay fault counts.
 func (o *oracle) looksDead(n *lab.Node) bool {
 	all := slices.DeleteFunc(slices.Clone(o.outages), func(x outage) bool { return x.node != nil && x.node != n })
 	for _, first := range all {
@@ -379,8 +384,9 @@ func (o *oracle) logTables() {
 	}
 }
 
-// Once the faults have ended, picot delivers what a Linux bridge with the same hosts delivers. With -bridge-timed it
-// does so at most 15 s later. Two NAT routers break no connection that one router would keep.
+// After the faults have ended, picot delivers the same flows as a Linux bridge with the same hosts. With -bridge-timed,
+// picot may need at most 15 s longer than the bridge. With two NAT routers, no connection may break that would survive
+// with a single router.
 func TestHealsLikeABridge(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex

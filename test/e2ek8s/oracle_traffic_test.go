@@ -31,7 +31,7 @@ const (
 	echoPort   = 7
 )
 
-// probeFlow is the datagrams from one address of a host to another address, and their echoes.
+// probeFlow identifies a stream of UDP probes from one address of a host to another address, and their echoes.
 type probeFlow struct {
 	sender   string
 	from, to netip.Addr
@@ -39,17 +39,17 @@ type probeFlow struct {
 
 func (f probeFlow) String() string { return fmt.Sprintf("%s: %s to %s", f.sender, f.from, f.to) }
 
-// delivery is the last uninterrupted run of a flow's echoes from one host.
+// delivery records which host answers a flow, and since when it has answered without interruption.
 type delivery struct {
 	by    string
 	since time.Time
-	round int // of the last echo
+	round int // the probe round of the last echo
 }
 
 // probes sends the same datagrams on picot and on the bridge, through the hosts' own network stacks.
 type probes struct {
 	sync.Mutex
-	flows map[probeFlow]*twin // with their senders
+	flows map[probeFlow]*twin // the sending host of each flow
 	round int
 	seen  map[probeFlow][2]delivery
 }
@@ -108,7 +108,7 @@ func (p *probes) sendRound() {
 	}
 }
 
-// current returns the deliveries of all flows. That of an interrupted flow is zero.
+// current returns who answers each flow, on picot and on the bridge. An interrupted flow has the zero delivery.
 func (p *probes) current() map[probeFlow][2]delivery {
 	p.Lock()
 	defer p.Unlock()
@@ -125,8 +125,8 @@ func (p *probes) current() map[probeFlow][2]delivery {
 	return all
 }
 
-// updateFlows lets each host that talks send to all numbers. Most hosts only answer, because a host's own traffic
-// shows picot where it is.
+// updateFlows recomputes which hosts send probes to which addresses. Most hosts only answer, because their own traffic
+// would show picot where they are and so hide a stale binding.
 func (o *oracle) updateFlows() {
 	flows := map[probeFlow]*twin{}
 	add := func(h *twin, from number, targets []number) {
@@ -148,7 +148,7 @@ func (o *oracle) updateFlows() {
 			add(h, h.number, []number{serverNumber})
 		}
 	}
-	// A fault can destroy the only frame that an unlisted host has sent. So such a host keeps sending.
+	// A fault can drop the only frame from which picot could learn a host. So after such a fault it keeps sending.
 	for _, h := range o.mobile {
 		if h.manner == talks || (!h.mute && o.deaf[h.node]) {
 			add(h, h.number, clients)
@@ -166,16 +166,16 @@ func (o *oracle) updateFlows() {
 	o.probes.flows = flows
 }
 
-// cached is a neighbour entry of a host.
+// cached is an entry in the neighbour cache of a host.
 type cached struct {
 	host *hostCopy
 	ip   netip.Addr
 	mac  string
 }
 
-// expireWrongEntries ends the time for which a host trusts a wrong neighbour entry, but only once for each entry: if
-// picot then gives the same wrong answer, a real host would keep it for at least 15 s more. It leaves an entry
-// alone if every move of its address was announced and no fault can have destroyed the announcement.
+// expireWrongEntries expires the entries with a wrong MAC in the hosts' neighbour caches. It expires each entry only
+// once: if picot gives the same wrong answer again, a real host would keep it for at least another 15 s. It skips an
+// entry if every move of its address was announced and no fault can have dropped the announcement.
 func (o *oracle) expireWrongEntries() {
 	for side := range 2 {
 		right := map[cached]bool{}
@@ -191,12 +191,15 @@ func (o *oracle) expireWrongEntries() {
 		}
 		for _, h := range o.hosts {
 			c := h.copies[side]
-			entries, _ := c.Netlink().NeighList(c.link.Attrs().Index, netlink.FAMILY_ALL) // the next call repeats an interrupted dump
+			// If the dump is interrupted, the next call of this method repeats it.
+			entries, _ := c.Netlink().NeighList(c.link.Attrs().Index, netlink.FAMILY_ALL)
 			for _, e := range entries {
 				ip, _ := netip.AddrFromSlice(e.IP)
 				entry := cached{c, ip.Unmap(), e.HardwareAddr.String()}
 				n, moves := o.movable[entry.ip]
-				if !moves || entry.mac == "" || right[cached{nil, entry.ip, entry.mac}] || o.expired[entry] || (!o.lossy && !o.unannounced[n]) {
+				wrong := moves && entry.mac != "" && !right[cached{nil, entry.ip, entry.mac}]
+				announced := !o.lossy && !o.unannounced[n]
+				if !wrong || announced || o.expired[entry] {
 					continue
 				}
 				o.expired[entry] = true
@@ -220,7 +223,8 @@ type natRouter struct {
 	ended   bool
 }
 
-// addRouter starts a router with addresses in the cluster that no earlier one had.
+// addRouter starts a router pod on a node. Its addresses in the cluster network differ from those of all earlier
+// routers.
 func (o *oracle) addRouter(n *lab.Node) *natRouter {
 	i, runtime := len(o.routers)+1, o.runtime(n)
 	r := &natRouter{sources: []string{fmt.Sprintf("10.88.%d.2", i), fmt.Sprintf("fd88:%d::2", i)}, member: &member{
@@ -288,7 +292,8 @@ func (all *connections) current() map[natConnection]connectionState {
 	return maps.Clone(all.state)
 }
 
-// keep opens a connection, and sends a byte in each round until it breaks. One that does not open is not recorded.
+// keep opens a TCP connection, and exchanges a byte in each probe round until the connection breaks. It records the
+// state of the connection, unless the connection could not be opened.
 func (all *connections) keep(ctx context.Context, client *twin, server netip.Addr) {
 	var conn net.Conn
 	if client.copies[onPicot].Do(func() (err error) {

@@ -14,11 +14,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// rounds is how many random orders are tried, after the worst one.
+// rounds is the number of random orders that the test tries, after the natural and the reverse order.
 const rounds = 6
 
-// TestOrderOfArrival: no matter what order network, locators, endpoints and another
-// node's bindings arrive in, both nodes end with the same tables.
+// Each node builds the same forwarding tables, in whatever order the Network, the SRv6Nodes, the endpoints and the
+// bindings of another node are created.
 func TestOrderOfArrival(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -29,7 +29,7 @@ func TestOrderOfArrival(t *testing.T) {
 	for _, n := range []*lab.Node{c.n1, c.n2} {
 		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
-	// A plain one: there is a way to it.
+	// node3 runs no agent. It exists only so that the underlay has a route to it.
 	_, err := c.AddNode(lab.NodeOptions{Name: "node3", NoAgent: true})
 	testnet.Must(t, err)
 	locator := func(name string, number int) func() error {
@@ -56,7 +56,7 @@ func TestOrderOfArrival(t *testing.T) {
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
 	var first [2]tables
-	c.clear(pods) // the nodes' own locators are there since they were added
+	c.clear(pods) // delete the SRv6Nodes that the lab created with the nodes
 	for round := range rounds + 2 {
 		order := r.Perm(len(steps))
 		switch round {
@@ -67,7 +67,7 @@ func TestOrderOfArrival(t *testing.T) {
 		}
 		for _, i := range order {
 			testnet.Must(t, steps[i]())
-			time.Sleep(time.Duration(r.IntN(60)) * time.Millisecond) // so that some arrive alone
+			time.Sleep(time.Duration(r.IntN(60)) * time.Millisecond) // so that the agents see some changes one by one
 		}
 		for i, n := range []*lab.Node{c.n1, c.n2} {
 			testnet.Must(t, n.WaitReady(testnet.Within(t, 30*time.Second), 2))
@@ -83,8 +83,8 @@ func TestOrderOfArrival(t *testing.T) {
 				if round > 0 {
 					return errors.Join(differ(got.FDB, first[i].FDB), differ(got.Neighbors, first[i].Neighbors))
 				}
-				// 2 local, 2 of the other node, 1 planted; addresses: v4, v6 and the
-				// link-local one of each.
+				// Expect five MACs: two on this node, two on the other, and one on node3. Each has an IPv4, an IPv6 and
+				// a link-local address.
 				if len(got.FDB) != 5 || len(got.Neighbors) != 15 {
 					return fmt.Errorf("%d FDB entries, %d neighbours", len(got.FDB), len(got.Neighbors))
 				}
@@ -98,7 +98,7 @@ func TestOrderOfArrival(t *testing.T) {
 	}
 }
 
-// clear deletes every object and waits until no node has anything of them.
+// clear deletes all objects, and waits until both agents have no table entries, ports or locator.
 func (c *cluster) clear(pods []*lab.Pod) {
 	c.t.Helper()
 	for _, p := range pods {

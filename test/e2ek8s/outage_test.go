@@ -16,9 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestServerAway: the API server is killed under floods of pings and comes back.
-// No ping is lost, no binding is lost, doubled or written again, and what changes
-// afterwards is carried.
+// The API server is killed and restarted during continuous pings. The pings must not be interrupted, no binding may be
+// lost, duplicated or rewritten, and the agents must apply later changes.
 func TestServerAway(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -30,10 +29,10 @@ func TestServerAway(t *testing.T) {
 	floods := c.floods(a, pods[1], pods[2])
 	before, written := c.stored(), len(c.writes())
 	c.server.Kill(t)
-	time.Sleep(testnet.Size(15*time.Second, time.Minute)) // the span is the test
+	time.Sleep(testnet.Size(15*time.Second, time.Minute)) // the length of the outage
 	for _, n := range c.Nodes() {
 		if s, err := n.Status(testnet.Within(t, 10*time.Second)); err != nil || !s.Ready || len(s.Ports) != 2 {
-			t.Errorf("%s while the server is away: ready %t, %d ports, %v", n.Name, s.Ready, len(s.Ports), err)
+			t.Errorf("%s while the server is down: ready %t, %d ports, %v", n.Name, s.Ready, len(s.Ports), err)
 		}
 	}
 	c.server.Restart(t)
@@ -56,9 +55,8 @@ func TestServerAway(t *testing.T) {
 	})
 }
 
-// TestAgentsRestartWhileServerIsAway: one agent is stopped and one is killed
-// while the API server is away. New ones forward from their checkpoints, sweep
-// and write nothing, and go on with what changed when the server is back.
+// One agent is stopped and one is killed while the API server is down. The new agents forward from their checkpoints,
+// remove no pinned BPF object and rewrite no API object. They apply new changes when the API server is back.
 func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -81,7 +79,7 @@ func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 		_, err := n.WaitStatus(testnet.Within(t, 30*time.Second), func(s status.Status) error {
 			if s.Ready {
-				return errors.New("it says it is in sync with a server that is away")
+				return errors.New("the agent reports that it is ready, although the API server is down")
 			}
 			for _, p := range s.Ports {
 				if !p.Up || p.Error != "" || len(p.Sockets) == 0 {
@@ -105,7 +103,7 @@ func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	}
 	for _, n := range []*lab.Node{c.n1, c.n2} {
 		if strings.Contains(n.Log(), "removed leftover pin") || !strings.Contains(n.Log(), "forwarding from the checkpoint") {
-			t.Errorf("%s swept, or did not start from its checkpoint:\n%s", n.Name, n.Log())
+			t.Errorf("%s removed a pinned BPF object, or did not start from its checkpoint:\n%s", n.Name, n.Log())
 		}
 	}
 	floods := c.floods(pods[0], pods[2])
@@ -123,7 +121,8 @@ func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	}
 }
 
-// wantCheckpoint waits until a node's checkpoint has all bindings, and everything that the nodes have published.
+// wantCheckpoint waits until a node's checkpoint has all bindings and the published state of every node, including the
+// public key if the transport is UDP.
 func (c *cluster) wantCheckpoint(n *lab.Node) {
 	c.t.Helper()
 	c.eventually(0, "a complete checkpoint of "+n.Name, func() error {

@@ -27,7 +27,8 @@ func pair(n int) []netip.Addr {
 	return []netip.Addr{netip.MustParseAddr(fmt.Sprint("10.0.0.", n)), netip.MustParseAddr(fmt.Sprint("fd00:10::", n))}
 }
 
-// change adds or deletes addresses without any announcement. The host does not use them as its source by itself.
+// change runs "ip address add" or "ip address delete" in a pod. The pod does not announce an added address, and does
+// not choose it as a source address.
 func (c *cluster) change(p *lab.Pod, verb string, addresses ...netip.Addr) {
 	c.t.Helper()
 	for _, a := range addresses {
@@ -70,7 +71,8 @@ func (c *cluster) answers(what string, client *lab.Pod, addresses ...netip.Addr)
 	group.Wait()
 }
 
-// keepalived runs one VRRP instance for each address in p, with unicast to its peer.
+// keepalived starts keepalived in pod p, with one VRRP instance per address. It sends advertisements to peer by
+// unicast.
 func (c *cluster) keepalived(p, peer *lab.Pod, priority int, addresses ...netip.Addr) {
 	c.t.Helper()
 	dir, config := c.t.TempDir(), ""
@@ -88,7 +90,7 @@ func (c *cluster) keepalived(p, peer *lab.Pod, priority int, addresses ...netip.
 	c.serve(p, "keepalived", "--dont-fork", "--log-console", "--no-syslog", "--vrrp", "-f", file, "-p", pid, "-r", pid+"-vrrp")
 }
 
-// has waits until p has all of the addresses, or none.
+// has waits until pod p has all of the addresses or, if want is false, none of them.
 func (c *cluster) has(p *lab.Pod, want bool, addresses ...netip.Addr) {
 	c.t.Helper()
 	for _, a := range addresses {
@@ -100,7 +102,8 @@ func (c *cluster) has(p *lab.Pod, want bool, addresses ...netip.Addr) {
 
 const ignoreVRRP = "nft 'add table inet t; add chain inet t in { type filter hook input priority 0; }; add rule inet t in meta l4proto 112 drop'"
 
-// Both routers were master. The backup hears the master first and steps back, so the master never announces again.
+// After a VRRP split brain, picot binds the virtual addresses to the master again. The backup gives them up first, so
+// the master never sends a new announcement.
 func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -117,14 +120,14 @@ func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 	c.reaches(backup, master)
 	c.reaches(client, master)
 
-	// The holder of a virtual address never had it.
+	// Add each virtual address, without an announcement, to the pod that picot has not bound it to.
 	for _, a := range pair(102) {
-		testnet.Until(t, "the address has a holder", func() bool { return c.neighbor(a) != nil && c.neighbor(a).Status.MAC != "" })
+		testnet.Until(t, "the virtual address to be bound to a MAC", func() bool { return c.neighbor(a) != nil && c.neighbor(a).Status.MAC != "" })
 		c.change(map[string]*lab.Pod{master.MAC: backup, backup.MAC: master}[string(c.neighbor(a).Status.MAC)], "add", a)
 	}
-	c.answers("the holder never had the address", client, pair(102)...)
+	c.answers("the address was bound to the wrong pod", client, pair(102)...)
 
-	addresses := append(pair(100), pair(101)...) // the second two are learned
+	addresses := append(pair(100), pair(101)...) // no endpoint lists pair(101), so picot must learn it
 	c.keepalived(master, backup, 200, addresses...)
 	c.has(master, true, addresses...)
 	c.bound(master.MAC, addresses...)
@@ -139,10 +142,11 @@ func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 	began := time.Now()
 	c.bound(master.MAC, addresses...)
 	t.Logf("without a client, all addresses are back after %v", time.Since(began).Round(10*time.Millisecond))
-	c.answers("then", client, addresses...)
+	c.answers("after the split brain", client, addresses...)
 }
 
-// An address goes from one host to another, which says nothing. Then one client needs it.
+// An address moves to another host, which does not announce it. picot must find the new host when a client sends to the
+// address.
 func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(newClusterOn(t, underlayFor(model.UDP), apitest.Options{}, noRoutineProbes...),
@@ -159,10 +163,10 @@ func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 		from, to, client *lab.Pod
 	}{
 		{"a physical host is replaced", old, spare, l.far},
-		{"the same behind the gateway", old, spare, routed},
+		{"a physical host is replaced, and the client uses the gateway", old, spare, routed},
 		{"from the outside to a guest", old, guest2, l.near},
 		{"from a guest to the outside", guest2, spare, l.far},
-		{"the same for an outside client", guest2, spare, visitor},
+		{"from a guest to the outside, and the client is outside", guest2, spare, visitor},
 		{"two guests swap", guest1, guest2, visitor},
 		{"the other half of the swap", guest2, guest1, routed},
 	}
@@ -190,7 +194,9 @@ func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 	for _, p := range []*lab.Pod{l.near, l.far, visitor} {
 		l.sh(p.Host, "ip neighbour flush dev eth0")
 	}
-	for _, a := range pair(103) { // the visitor does not ask for this address, so only an announcement corrects it
+	// Give the visitor a stale entry with the old MAC. It does not broadcast a request for this address, so only an
+	// announcement can correct the entry.
+	for _, a := range pair(103) {
 		l.sh(visitor.Host, fmt.Sprint("ip neighbour replace ", a, " lladdr ", guest2.MAC, " dev eth0 nud stale"))
 	}
 	for i, c := range cases {
@@ -235,7 +241,7 @@ func TestGuestAndPhysicalHostTakeEachOthersPlace(t *testing.T) {
 	l.has(guest, true, leased)
 	l.answers("the guest has the lease", l.near, leased)
 
-	// Duplicate address detection fails while the owner is there, and not after it has left.
+	// The guest's duplicate address detection fails while the physical host has the address, and succeeds afterwards.
 	checked := pair(102)[1]
 	l.change(physical, "add", checked)
 	l.answers("before", l.near, checked)
@@ -259,7 +265,7 @@ func TestGuestAndPhysicalHostTakeEachOthersPlace(t *testing.T) {
 	l.has(guest, false, virtual...)
 	l.answers("keepalived is outside again", l.near, virtual...)
 
-	// A host crosses the port with its MAC, in both directions.
+	// A host moves with its MAC from behind the external port to a pod, and back.
 	const create = "ip link add link eth0 name moved address 02:00:00:00:77:01 type macvlan; echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore\n" +
 		"ip link set moved up; ip address add 10.0.0.103/32 dev moved; ip route add 10.0.0.10 dev moved; arping -U -c1 -I moved 10.0.0.103 >/dev/null &"
 	for _, p := range []*lab.Pod{server, guest, server} {

@@ -37,19 +37,20 @@ func (c *cluster) wantPeers(want ...string) {
 	testnet.Must(c.t, err)
 }
 
-// Nodes that never had picot, or no longer have it, cause no problem. Only their pods that ask for a network do.
+// A node without a picot agent is not reported as a problem. Only its pods that ask for a Network are reported.
 func TestNodesWithoutPicot(t *testing.T) {
 	t.Parallel()
 	c := newClusterOn(t, lab.Options{Transport: model.UDP}, apitest.Options{}, append([]string{"--locator-pool=fd70::/48"}, mortal...)...)
 	annotate := func(node string, address any) {
 		c.server.Patch(t, "/api/v1/nodes/"+node, fmt.Sprintf(`{"metadata": {"annotations": {%q: "%s"}}}`, v1alpha1.AddressAnnotation, address))
 	}
-	// The DaemonSet selects a node or not.
+	// place sets the label of a node's agent pod, to simulate whether the DaemonSet runs on that node.
 	place := func(n *lab.Node, label string) {
 		c.server.Patch(t, "/api/v1/namespaces/picot-system/pods/picot-agent-"+n.Name, `{"metadata": {"labels": {"app.kubernetes.io/name": `+label+`}}}`)
 	}
 	annotate(c.n2.Name, c.n2.Address)
-	testnet.Must(t, c.api.SRv6Nodes().Delete(t.Context(), c.n2.Name, metav1.DeleteOptions{})) // the controller makes its own
+	// Delete the lab's SRv6Node, so that the controller creates its own.
+	testnet.Must(t, c.api.SRv6Nodes().Delete(t.Context(), c.n2.Name, metav1.DeleteOptions{}))
 	free := c.n2.Address
 	for name, os := range map[string]string{"windows": "windows", "excluded": "linux"} {
 		c.server.Apply(t, fmt.Sprintf("apiVersion: v1\nkind: Node\nmetadata: {name: %s, labels: {kubernetes.io/os: %s}}", name, os))
@@ -58,7 +59,8 @@ func TestNodesWithoutPicot(t *testing.T) {
 	}
 	c.start(0)
 
-	// While the agents run from packages, any Linux node may still get one.
+	// Without DaemonSet pods, the controller assumes that agents are installed as packages, and expects one on every
+	// Linux node.
 	_, err := c.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
 		if len(s.Findings.About(finding.Node("excluded"))) == 0 {
 			return fmt.Errorf("findings %v, want one about the node without an agent", s.Findings)

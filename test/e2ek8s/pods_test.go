@@ -93,7 +93,8 @@ func (c *cluster) wantPodEvent(pod, reason, text string) {
 	})
 }
 
-// wantProblemsOf waits until a node's problems that begin with a prefix match these patterns, one each.
+// wantProblemsOf waits until the node's findings that begin with prefix match the regular expressions, with one finding
+// per expression. Without expressions it waits until there is no such finding.
 func (c *cluster) wantProblemsOf(n *lab.Node, prefix string, patterns ...string) {
 	c.t.Helper()
 	c.eventually(30*time.Second, "the problems of "+n.Name, func() error {
@@ -156,7 +157,8 @@ func (c *cluster) addDefinitions(plugins ...string) {
 	}
 }
 
-// A running pod that lacks an interface has an Event, is a problem and is counted, until that is over.
+// picot reports a running pod that lacks a requested interface with an Event, a finding and a metric. The finding and
+// the metric are cleared when the pod gets the interface or is deleted.
 func TestPodsWithoutTheirInterfacesAreReported(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--metrics-addr", metricsAddr)
@@ -217,10 +219,10 @@ func TestPodsWithoutTheirInterfacesAreReported(t *testing.T) {
 		}
 	}
 	if got := c.podObject("cut").Annotations[networkStatus]; strings.Contains(got, "net1") {
-		t.Errorf("network status of a pod that lost net1: %s", got)
+		t.Errorf("the network status still lists the deleted interface net1: %s", got)
 	}
 
-	c.attachAll([]*member{early}) // its next sandbox
+	c.attachAll([]*member{early}) // as if the kubelet had recreated the pod's sandbox
 	c.wantPodEvent("early", "NetworkInterfacesReady", "")
 	for pod := range faults {
 		if pod != "early" {
@@ -238,7 +240,8 @@ func (c *cluster) applyOption(file string) {
 	c.server.Apply(c.t, string(text))
 }
 
-// With --evict-pods a pod is evicted if its replacement can have the interface, and the replacement is not.
+// With --evict-pods, the agent evicts a pod that lacks its interface, if a replacement pod could get the interface. It
+// does not evict the replacement too.
 func TestPodsWithoutTheirInterfacesAreEvictedOnce(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--evict-pods")
@@ -263,8 +266,8 @@ func TestPodsWithoutTheirInterfacesAreEvictedOnce(t *testing.T) {
 	}
 }
 
-// With --remove-startup-taint a ready agent removes its taint and no other. An agent's token can write no
-// more than that on Nodes, and than one annotation on Pods.
+// With --remove-startup-taint, a ready agent removes picot's taint from its Node. The agent's token allows no other
+// change to Nodes, and on Pods only a change of the network-status annotation.
 func TestAgentsWriteLittleOnPodsAndNodes(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--remove-startup-taint")
@@ -277,12 +280,12 @@ func TestAgentsWriteLittleOnPodsAndNodes(t *testing.T) {
 	c.wantProblemsOf(c.n1, "Node node1: remove the taint", "apply deploy/options/startup-taint.yaml")
 	agent := c.server.AgentConfig(t, "node1")
 	if code, text := c.request(agent, http.MethodPost, podsPath+"here/eviction", "{}"); code != http.StatusForbidden {
-		t.Errorf("eviction without the option: %d %s", code, text)
+		t.Errorf("eviction without evict-pods.yaml: got %d %s, want 403", code, text)
 	}
 
 	c.applyOption("startup-taint.yaml")
 	for range 2 { // a Node that registers again has the taint again
-		c.eventually(30*time.Second, "the taint to go", func() error {
+		c.eventually(30*time.Second, "the taint to be removed", func() error {
 			var node corev1.Node
 			c.read("/api/v1/nodes/node1", &node)
 			if len(node.Spec.Taints) != 1 || node.Spec.Taints[0].Key != "other" {
@@ -308,7 +311,8 @@ func TestAgentsWriteLittleOnPodsAndNodes(t *testing.T) {
 		{podsPath + "here", status, "cannot patch"},
 		{podsPath + "here/status", status, ""},
 	} {
-		c.eventually(30*time.Second, x.path+" "+x.patch, func() error { // a new policy takes a moment
+		// Retry, because the API server needs a moment to apply a new admission policy.
+		c.eventually(30*time.Second, x.path+" "+x.patch, func() error {
 			code, text := c.request(agent, http.MethodPatch, x.path+"?dryRun=All", x.patch)
 			if (code == http.StatusOK) != (x.refusal == "") || !strings.Contains(text, x.refusal) {
 				return fmt.Errorf("%d %s, want %q", code, text, x.refusal)
@@ -318,7 +322,8 @@ func TestAgentsWriteLittleOnPodsAndNodes(t *testing.T) {
 	}
 }
 
-// A full node is a problem, refuses further pods at once and stays ready. GC asks the API server for no list.
+// A node whose ports are all in use reports a problem, and refuses further pods at once. CNI GC frees a port, and does
+// not list all endpoints from the API server.
 func TestFullNodeAndGC(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--max-ports=2", "--metrics-addr", metricsAddr)
@@ -337,12 +342,12 @@ func TestFullNodeAndGC(t *testing.T) {
 	}
 	c.lists()
 	before := lists()
-	const rounds = 10 // the controller lists once
+	const rounds = 10 // more than one, because the controller may list the endpoints once
 	for range rounds {
 		testnet.Must(t, c.runtime(c.n2).gc(c.runtime(c.n2).list("1.1.0", `"network": "red"`)))
 	}
 	if n := lists() - before; before == 0 || n >= rounds {
-		t.Errorf("%d lists of all endpoints before GC, and %d for %d calls of it", before, n, rounds)
+		t.Errorf("LIST requests for all endpoints: %d before GC (want some), and %d during %d GC calls (want fewer)", before, n, rounds)
 	}
 	c.wantGauge(c.n1, "picot_ports_used", 2)
 	c.wantGauge(c.n1, "picot_ports_max", 2)

@@ -23,7 +23,8 @@ import (
 // stack is a network namespace in which a test opens sockets.
 type stack interface{ Do(func() error) error }
 
-// onBothPaths runs a test with each driver and each transport. It passes a line for the Network's spec.
+// onBothPaths runs a test twice: with AF_XDP and native SRv6, and with AF_PACKET and UDP. The test must add the
+// argument spec to its Network's spec, which selects the driver.
 func onBothPaths(t *testing.T, test func(c *cluster, spec string)) {
 	t.Parallel()
 	for name, path := range map[string]struct {
@@ -105,7 +106,7 @@ func (c *cluster) waitAllowed(from stack, to []netip.Addr, port uint16) {
 // tryDenied tries a TCP port until it answers, or until a policy has dropped a frame of an attempt.
 func (c *cluster) tryDenied(from stack, to netip.Addr, port uint16) (denied bool) {
 	c.t.Helper()
-	testnet.Until(c.t, fmt.Sprintf("a verdict about %s, port %d", to, port), func() bool {
+	testnet.Until(c.t, fmt.Sprintf("%s, port %d to answer or to be denied", to, port), func() bool {
 		before := c.denials()
 		denied = !answered(from, to, port, 100*time.Millisecond)
 		return !denied || c.denials() > before
@@ -221,7 +222,7 @@ func repeatedly(t *testing.T, f func() error) (stop func() error) {
 	return stop
 }
 
-// chat exchanges datagrams in turns until the returned function is called. One lost frame fails the test.
+// chat exchanges UDP datagrams between client and server until end is called. end fails the test if one was lost.
 func (c *cluster) chat(client, server stack, to []netip.Addr, port uint16) (end func()) {
 	c.t.Helper()
 	var flows []conversation

@@ -33,7 +33,8 @@ func (c *cluster) allowWebToDB(name, ports string) {
 
 const sqlPorts = "{port: 5432}, {port: 5432, protocol: UDP}"
 
-// After each event the server speaks first, on connections from before the first policy and from after it.
+// Allowed connections survive new policies, agent crashes, upgrades and migrations. After each event the server sends
+// first, which the policies permit only on an established connection.
 func TestConnectionsSurviveUnderPolicies(t *testing.T) {
 	onBothPaths(t, func(c *cluster, spec string) {
 		t := c.t
@@ -60,7 +61,8 @@ func TestConnectionsSurviveUnderPolicies(t *testing.T) {
 			for _, v := range connections {
 				testnet.Must(t, say(v.server, v.client, 8000, testnet.Patience), say(v.client, v.server, 8000, testnet.Patience))
 			}
-			for _, v := range flows { // picot never picks up a UDP flow, so this needs the table
+			// picot cannot recognize a UDP flow from a reply, so this works only if its flow table has survived.
+			for _, v := range flows {
 				testnet.Must(t, say(v.server, v.client, 8, testnet.Patience))
 			}
 			c.wantDenied(web, db.Addresses, 22)
@@ -98,7 +100,8 @@ func as(p *lab.Pod) func(*lab.PodOptions) {
 	return func(o *lab.PodOptions) { o.MAC, o.Addresses = p.MAC, []string{p.IP4().String(), p.IP6().String()} }
 }
 
-// moveGuest gives a pod's network stack the device of a migration's target, and announces its MAC there.
+// moveGuest simulates a live migration. It moves the target pod's interface into the guest's network namespace, and
+// sends RARP from it until the source endpoint is marked as Migrated.
 func (c *cluster) moveGuest(guest, target *lab.Pod) {
 	c.t.Helper()
 	c.wantReason(target.Name, "Standby")
@@ -109,8 +112,8 @@ func (c *cluster) moveGuest(guest, target *lab.Pod) {
 	c.wantReason(guest.Name, "Migrated")
 }
 
-// While everything is denied a pod still finds its neighbours and gets a lease. An allowed flow gets its fragments
-// and its ICMP errors. Agents that start without the API server have the same rules.
+// ARP, NDP and DHCP work even if policies deny all traffic. The fragments and ICMP errors of an allowed flow pass too.
+// Agents that restart without the API server enforce the same policies.
 func TestWhatPassesAnIsolatedPort(t *testing.T) {
 	testnet.RequireTool(t, "busybox", "rdisc6")
 	onBothPaths(t, func(c *cluster, spec string) {
@@ -126,7 +129,7 @@ func TestWhatPassesAnIsolatedPort(t *testing.T) {
 			c.waitOutput(web.Host, "ip neighbour show "+a.String(), true, db.MAC)
 		}
 		if out := c.sh(web.Host, "busybox udhcpc -f -q -i eth0 -s /bin/true 2>&1", "rdisc6 -1 -r 30 eth0"); !strings.Contains(out, "lease of "+web.IP4().String()) {
-			t.Errorf("no lease:\n%s", out)
+			t.Errorf("the isolated pod got no DHCP lease:\n%s", out)
 		}
 
 		c.allowWebToDB("sql", sqlPorts)
@@ -144,7 +147,7 @@ func TestWhatPassesAnIsolatedPort(t *testing.T) {
 		}
 
 		for _, n := range c.Nodes() {
-			testnet.Must(t, n.Stop(testnet.Within(t, 0))) // it writes its checkpoint
+			testnet.Must(t, n.Stop(testnet.Within(t, 0))) // the agent writes its checkpoint when it stops
 		}
 		c.way.Cut()
 		defer c.way.Restore()
@@ -185,13 +188,14 @@ func (p *labelled) attach() *labelled {
 	return p
 }
 
-// Changes of labels and rules stop what is no longer allowed, and cost other flows no frame.
+// A change of labels or policies blocks the flows that are no longer allowed, and drops no frame of other flows.
 func TestChangesOfPoliciesHarmNoOtherFlow(t *testing.T) {
 	onBothPaths(t, func(c *cluster, spec string) {
 		t := c.t
 		testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, spec))
 		c.addPolicy("closed", "podSelector: {}, policyTypes: [Ingress]")
-		// Each pair of versions has a policy of its own, and a port that shows when it holds.
+		// Each combination of web and db versions has its own policy. That policy also opens a TCP port of its own,
+		// which shows the test when the policy is in effect.
 		version := func(app string, n int) string {
 			return fmt.Sprintf(`podSelector: {matchLabels: {app: %s, version: "%d"}}`, app, n)
 		}
@@ -281,8 +285,9 @@ func (k *talker) talk(t *testing.T, to []netip.Addr, port uint16) (stop func() e
 	})
 }
 
-// Denied datagrams are sent from and to a pod before it has its interface. They belong to a flow that an earlier pod
-// with the same labels, MAC and addresses has opened.
+// Policies apply to a new pod from its first frame. The test sends denied datagrams from and to the pod even before it
+// has its interface. An earlier pod with the same labels, MAC and addresses had opened their flow, and the new pod must
+// not inherit that flow.
 func TestNewPodIsFilteredFromItsFirstFrame(t *testing.T) {
 	onBothPaths(t, func(c *cluster, spec string) {
 		t := c.t
@@ -352,8 +357,8 @@ func TestOnlyAnIPBlockMatchesRoutedAndOutsideHosts(t *testing.T) {
 	})
 }
 
-// A pod with a label of its own causes the same five writes as any pod, so 10,000 of them cause no more than without
-// policies. A new policy causes none.
+// Labels and policies cause no extra API writes. A pod with a unique label causes the same five writes as any other
+// pod, and a new policy causes none.
 func TestLabelsAndPoliciesCauseNoWrites(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{Policies: true})

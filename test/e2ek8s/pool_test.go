@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestFullPoolIsAProblem: the Network's status, a problem and a metric show a pool that endpoints
-// have filled, until it has room again. A learned address does not count.
+// When endpoints have used up an address pool, the Network's status, a finding and a metric show this until an address
+// is free again. A learned address does not count as allocated.
 func TestFullPoolIsAProblem(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)

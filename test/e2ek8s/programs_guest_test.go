@@ -46,7 +46,8 @@ func converse(inside func(func() error) error, network, address, text string) (s
 	return string(answer), errors.Join(err, readErr)
 }
 
-// qemuPod is a launcher pod with the binding managedTap, whose bridge snoops IGMP and MLD too.
+// qemuPod is a launcher pod that runs QEMU with KubeVirt's binding managedTap. The pod's bridge does IGMP and MLD
+// snooping.
 type qemuPod struct {
 	*plugged
 	files string
@@ -73,7 +74,8 @@ func (p *qemuPod) execute(command, until string) {
 	}
 }
 
-// A QEMU guest and a pod run keepalived. The guest migrates as the backup and as the master, and neither changes its state.
+// A QEMU guest and a pod run keepalived. The guest migrates once as the backup and once as the master, and the VRRP
+// state of both must stay the same.
 func TestKeepalivedInAGuestThatMigrates(t *testing.T) {
 	t.Parallel()
 	if !testnet.Long() {
@@ -138,8 +140,8 @@ func TestKeepalivedInAGuestThatMigrates(t *testing.T) {
 		t.Cleanup(stop)
 		return stop
 	}
-	// wantMaster waits until the client reaches both addresses at the master. A backup that hears no master takes over
-	// after four seconds, so the client then pings for longer.
+	// wantMaster waits until the client reaches both addresses at the master, and checks that the backup stays a
+	// backup. A backup takes over after four seconds without advertisements, so the client pings for longer than that.
 	wantMaster := func(master *plugged, backupLog func() string) {
 		t.Helper()
 		for _, address := range []string{"10.0.0.100", "fd00:10::100"} {

@@ -20,11 +20,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// everyday is a program of testdata/program.
+// everyday describes a common network program that the script testdata/program can run.
 type everyday struct {
 	name     string
-	protocol string   // the word by which an Event must name its frames
-	needs    []string // the settings that its Events must name, sorted; it must not work with fewer
+	protocol string   // a word that at least one Event about its dropped frames must contain
+	needs    []string // the settings that it needs and that its Events must recommend, sorted
 }
 
 const setMulticast = "spec.multicast: {}"
@@ -93,7 +93,8 @@ func startProgram(t *testing.T, name string, hosts [2]*testnet.NS) *programRun {
 	return r
 }
 
-// works reports whether the program has done its job. It then stops the program.
+// works reports whether the program has exited successfully in host b, and if so stops it in host a. It fails the test
+// if the program has failed in b or exited in a.
 func (r *programRun) works(t *testing.T, name string) bool {
 	t.Helper()
 	select {
@@ -123,14 +124,15 @@ func awaitPrograms(t *testing.T, works func(i int) bool) {
 			if done[i] {
 				t.Logf("%s works after %v", p.name, time.Since(began).Round(time.Second))
 			} else {
-				err = errors.Join(err, fmt.Errorf("%s does not", p.name))
+				err = errors.Join(err, fmt.Errorf("%s does not work yet", p.name))
 			}
 		}
 		return err
 	})
 }
 
-// The control for TestEverydayProgramsWorkAfterFollowingTheEvents.
+// All programs work on a plain Linux bridge. This is the control experiment for
+// TestEverydayProgramsWorkAfterFollowingTheEvents.
 func TestEverydayProgramsWorkOnALinuxBridge(t *testing.T) {
 	t.Parallel()
 	requireEverydayPrograms(t)
@@ -150,7 +152,7 @@ func TestEverydayProgramsWorkOnALinuxBridge(t *testing.T) {
 	awaitPrograms(t, func(i int) bool { return runs[i].works(t, everydayPrograms[i].name) })
 }
 
-// deployment is a program in two pods on two nodes, with a Network of its own. All have the program's name.
+// deployment runs a program in two pods on two nodes. The pods and their Network are named after the program.
 type deployment struct {
 	everyday
 	c    *cluster
@@ -189,14 +191,14 @@ func (d *deployment) createPods() {
 	d.run = startProgram(t, d.name, [2]*testnet.NS{d.pods[0].NS, d.pods[1].NS})
 }
 
-// The remedies that the test's user understands. The first group is the setting.
+// These expressions match the fixes that an Event can recommend. The first capture group is the setting to apply.
 var (
 	multicastRemedy = regexp.MustCompile(`set (spec\.multicast: \{\}) in Network`)
 	broadcastRemedy = regexp.MustCompile(`add (\d+) to spec\.multicast\.broadcastPorts of Network`)
 	addressRemedy   = regexp.MustCompile(`picot\.dev/virtual-addresses: ([\w-]+=[0-9a-f.:]*[0-9a-f])`)
 )
 
-// follow does what an Event says, unless that is done already.
+// follow applies the fix that an Event recommends, unless it was applied before.
 func (d *deployment) follow(e corev1.Event) {
 	c, t := d.c, d.c.t
 	isNew := func(remedy *regexp.Regexp) (string, bool) {
@@ -252,7 +254,8 @@ func (d *deployment) check(events []corev1.Event) {
 	}
 }
 
-// Each program starts in a Network with default settings. The test changes only what the Events of its pods say.
+// The Events of a pod are enough to make common network programs work. Each program starts in a Network with default
+// settings, and the test applies only the fixes that the Events recommend.
 func TestEverydayProgramsWorkAfterFollowingTheEvents(t *testing.T) {
 	t.Parallel()
 	requireEverydayPrograms(t)

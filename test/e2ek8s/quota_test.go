@@ -17,18 +17,16 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-var errGone = errors.New("it is not there")
+var errGone = errors.New("it does not exist yet")
 
 const (
 	quota     = 16 << 20
-	nearly    = 768 << 10 // of the quota, left for the endpoints
-	queueable = 20        // keys a node may have queued for an endpoint, at most: there are 4
+	nearly    = 768 << 10 // the bytes of the quota that stay free for new endpoints
+	queueable = 20        // the most writes that a node may queue per endpoint; an endpoint needs 4
 )
 
-// TestEtcdFull: etcd runs out of a quota of 16 MiB while endpoints are being
-// bound, under floods of pings, and gets space again. No ping is lost, queues are
-// no longer than what there is to write, no binding is lost or doubled, and in
-// the end all is as it must be.
+// etcd exceeds its quota of 16 MiB while endpoints are being created, and later gets space again. Continuous pings must
+// not be interrupted, the agents' write queues must stay bounded, and in the end every binding must exist exactly once.
 func TestEtcdFull(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{Quota: quota})
@@ -60,7 +58,7 @@ func TestEtcdFull(t *testing.T) {
 	if !c.server.EtcdStatus(t).NoSpace {
 		t.Fatal("etcd is not full")
 	}
-	// Something that every agent wants to write down: a device goes.
+	// Delete a pod's device, so that its agent has a status change to write.
 	testnet.Must(t, c.n2.DelDevice(testnet.Within(t, 10*time.Second), pods[3].Device))
 	for end := time.Now().Add(testnet.Size(5*time.Second, 20*time.Second)); time.Now().Before(end); time.Sleep(time.Second) {
 		for _, n := range c.Nodes() {
@@ -69,7 +67,7 @@ func TestEtcdFull(t *testing.T) {
 			case err != nil || !n.Running() || s.API == nil:
 				t.Fatalf("%s while etcd is full: %v", n.Name, err)
 			case s.API.Queued["static"] > queueable*(made+4) || s.API.Queued["learned"] > 0:
-				t.Errorf("%s: queues %v of %d endpoints", n.Name, s.API.Queued, made)
+				t.Errorf("%s: the write queues %v are too long for %d endpoints", n.Name, s.API.Queued, made)
 			}
 		}
 	}
@@ -81,8 +79,8 @@ func TestEtcdFull(t *testing.T) {
 	}
 	c.server.Free(t)
 	freed := time.Now()
-	// etcd stores the first writes beyond its quota and refuses them all the
-	// same: the last endpoint may be there, and a retry finds it done.
+	// etcd can store the first write beyond its quota and still return an error. So the endpoint whose creation failed
+	// may exist.
 	endpoints, _, _ := c.lists()
 	all := len(endpoints)
 	if all != made+4 && all != made+5 {
@@ -117,7 +115,7 @@ func TestEtcdFull(t *testing.T) {
 	done := countWrites(c.writes(), "")
 	for k, want := range map[string]int{
 		"create fdbentries": all, "create neighbors": 2 * all,
-		"patch networkendpoints": all, "patch networkendpoints/status": all + 1, // d's twice
+		"patch networkendpoints": all, "patch networkendpoints/status": all + 1, // the status of pod d is written twice
 	} {
 		if failed := done["code 500: "+k]; done[k] > want || done[k]+failed < want {
 			t.Errorf("%s: %d went through, %d were refused, want %d", k, done[k], failed, want)
@@ -125,13 +123,13 @@ func TestEtcdFull(t *testing.T) {
 	}
 	for _, k := range []string{"delete fdbentries", "delete neighbors"} {
 		if done[k] > 0 {
-			t.Errorf("%s: %d, and no endpoint went", k, done[k])
+			t.Errorf("%s: got %d requests, want none because no endpoint was deleted", k, done[k])
 		}
 	}
 	t.Logf("writes: %v", done)
 }
 
-// unwritten counts the agents' writes that the server failed at.
+// unwritten counts the writes of picot that the API server answered with a 5xx error.
 func (c *cluster) unwritten() (n int) {
 	for _, w := range c.writes() {
 		if w.Code >= 500 {
@@ -141,7 +139,7 @@ func (c *cluster) unwritten() (n int) {
 	return n
 }
 
-// allTold waits until each of so many endpoints has a status.
+// allTold waits until the given number of endpoints exists, and each has a status.
 func (c *cluster) allTold(endpoints int) {
 	c.t.Helper()
 	c.eventually(settleWait, "every endpoint to have its status", func() error {
@@ -153,7 +151,7 @@ func (c *cluster) allTold(endpoints int) {
 			}
 		}
 		if told != endpoints || len(list) != endpoints {
-			return fmt.Errorf("%d of %d, want %d", told, len(list), endpoints)
+			return fmt.Errorf("%d of %d endpoints have a status, want %d", told, len(list), endpoints)
 		}
 		return nil
 	})
@@ -162,8 +160,8 @@ func (c *cluster) allTold(endpoints int) {
 func fdbMAC(f status.FDBEntry) string      { return f.MAC }
 func neighborMAC(n status.Neighbor) string { return n.MAC }
 
-// ofMany returns what is of manyEndpoint's endpoints: their devices are not
-// there, so what a node has of them follows from the objects alone.
+// ofMany returns the table entries of the endpoints that manyEndpoint made. These endpoints have no devices, so their
+// entries depend only on the API objects.
 func ofMany[T any](in []T, mac func(T) string) (out []T) {
 	for _, x := range in {
 		if strings.HasPrefix(mac(x), "02:00:00:01:") {

@@ -38,8 +38,8 @@ func (c *cluster) workloadFindings(n *lab.Node) finding.List {
 	return slices.DeleteFunc(s.Findings.AtLeast(finding.Workload), func(f finding.Finding) bool { return f.Object.Namespace != "default" })
 }
 
-// wantDropped lets a pod's guest ping until the endpoint is not Ready. The condition and the node's only finding must
-// then contain all the words.
+// wantDropped makes the pod's guest ping until its endpoint is not Ready because its frames are dropped. The node must
+// then have exactly one finding, with the same message as the condition, and that message must contain all the words.
 func (c *cluster) wantDropped(n *lab.Node, p *launcherPod, address string, code finding.Code, words ...string) {
 	c.t.Helper()
 	c.eventually(90*time.Second, p.name+" to have all frames dropped", func() error {
@@ -50,8 +50,10 @@ func (c *cluster) wantDropped(n *lab.Node, p *launcherPod, address string, code 
 		}
 		ready := meta.FindStatusCondition(e.Status.Conditions, "Ready")
 		found := c.workloadFindings(n)
-		if ready.Status != "False" || ready.Reason != "FramesDropped" || len(found) != 1 || found[0].Code != code || found[0].Severity != finding.Workload ||
-			found[0].Text() != ready.Message || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(ready.Message, w) }) {
+		dropped := ready.Status == "False" && ready.Reason == "FramesDropped"
+		reported := len(found) == 1 && found[0].Code == code && found[0].Severity == finding.Workload
+		lacksWord := slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(ready.Message, w) })
+		if !dropped || !reported || found[0].Text() != ready.Message || lacksWord {
 			return fmt.Errorf("condition %+v, findings %v", ready, found)
 		}
 		return nil
@@ -125,8 +127,8 @@ func TestGuestsInANetworkWithoutPrefixesGetARemedyThatWorks(t *testing.T) {
 	c.wantCleared(c.n1, a, "192.168.1.2")
 }
 
-// A pod and a guest reach a metadata service through its own routes. The default routes lead to the same pod, and do
-// not carry other link-local addresses.
+// A pod and a guest reach a metadata service at a link-local address, if the Network has an explicit route for it. The
+// default routes have the same next hop, but must not forward to other link-local addresses.
 func TestExplicitRouteLeadsToAMetadataService(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -168,7 +170,7 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2]}, {to: "::/0", via: ["fd00:10::2"]}, {t
 		}
 		return nil
 	})
-	// No other member can answer in the service's name.
+	// Another pod cannot send from the addresses of the metadata service.
 	pod.Addr(t, "net1", "169.254.169.254/32", "fe80::a9fe:a9fe/64")
 	for from, to := range map[string]string{"169.254.169.254": "10.0.0.10", "fe80::a9fe:a9fe%net1": "fd00:10::10"} {
 		_, _ = pod.Try("ping", "-c", "1", "-W", "1", "-I", from, to)

@@ -82,8 +82,8 @@ func pxeDiscover(t *testing.T, mac net.HardwareAddr) []byte {
 	})
 }
 
-// A guest gets usable leases and a default route from dnsmasq on another node, and a PXE offer from a second
-// dnsmasq on its own node. Other pods hear nothing of this.
+// A guest gets usable leases and a default route from dnsmasq on another node, and a PXE offer from a second dnsmasq on
+// its own node. Another pod receives none of these DHCP messages and Router Advertisements.
 func TestServersInsideTheNetwork(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -102,7 +102,7 @@ grants:
 		o.Spec = "autoconfigureIPv6: true"
 	})
 	other := c.addPod(c.n1, "d")
-	// The guest's link-local address does not follow from its MAC, so the server can reach it only once it is learned.
+	// Give the guest a link-local address that is not derived from its MAC, so that picot has to learn it.
 	for _, args := range []string{"link set eth0 addrgenmode none", "-6 address flush dev eth0", "address add fe80::c0ff:ee/64 dev eth0 nodad"} {
 		_, err := guest.Run(testnet.Within(t, time.Minute), "ip", strings.Fields(strings.ReplaceAll(args, "eth0", lab.PodDevice))...)
 		testnet.Must(t, err)
@@ -153,9 +153,9 @@ grants:
 	}
 	stop()
 	if routes, err := guest.Run(testnet.Within(t, time.Minute), "ip", "-6", "route", "show", "default"); !strings.Contains(routes, "via fe80::ff:fe00:a") {
-		t.Errorf("the guest's default route: %q, %v", routes, err)
+		t.Errorf("the guest's default route is %q (%v), want one via the router pod", routes, err)
 	}
 	if all := otherHeard(); all != "" {
-		t.Errorf("another pod got:\n%s", all)
+		t.Errorf("another pod received DHCP messages or Router Advertisements:\n%s", all)
 	}
 }

@@ -38,13 +38,13 @@ func (c *cluster) ownedPod(n *lab.Node, name, metadata string) *member {
 	return m
 }
 
-// asking makes a pod ask for a MAC, unless that is empty, and for addresses.
+// asking makes a pod request the given MAC and IP addresses. An empty mac requests no particular MAC.
 func (m *member) asking(mac string, ips ...string) *member {
 	m.conf.CapabilityArgs = map[string]any{"mac": mac, "ips": ips}
 	return m
 }
 
-// identityOf attaches a pod, and returns what its interface got.
+// identityOf attaches a pod, and returns the MAC and the addresses of its interface.
 func (c *cluster) identityOf(m *member) identity {
 	c.t.Helper()
 	c.attachAll([]*member{m})
@@ -80,8 +80,8 @@ func (c *cluster) restartVM(name string) string {
 	return c.server.StartVM(c.t, name)
 }
 
-// wantReserved waits until a reservation has the bindings of this identity and no others, and no endpoint uses
-// them. It returns their UIDs. The zero identity stands for no bindings.
+// wantReserved waits until a reservation holds exactly the MAC and the addresses of id, and no endpoint uses them. It
+// returns the UIDs of their bindings. With the zero identity it waits until the reservation has no bindings.
 func (c *cluster) wantReserved(reservation string, id identity) (uids []string) {
 	c.t.Helper()
 	c.eventually(time.Minute, "the bindings of "+reservation, func() error {
@@ -116,8 +116,8 @@ func (c *cluster) wantReserved(reservation string, id identity) (uids []string) 
 	return uids
 }
 
-// wantOwner checks which object Kubernetes would delete a reservation with. The test's API server has no
-// garbage collector.
+// wantOwner checks the owner reference of a reservation. The test's API server has no garbage collector, so the test
+// cannot check that the reservation is deleted with its owner.
 func (c *cluster) wantOwner(reservation, reservedFor, uid string) {
 	c.t.Helper()
 	e, err := c.endpoint(reservation)
@@ -152,7 +152,7 @@ func TestStoppedVMKeepsItsMACAndAddresses(t *testing.T) {
 	c.stopPod(first)
 	uids := c.wantReserved(reservation, id)
 
-	t.Log("nor do pods or learned hosts")
+	t.Log("new pods and learned hosts cannot get the reserved MAC and addresses either")
 	peer := c.ownedPod(c.n2, "peer", "{}")
 	c.identityOf(peer)
 	c.wantRefused(c.ownedPod(c.n2, "late", "{}"), types.ErrTryAgainLater, "no free address")
@@ -169,7 +169,7 @@ func TestStoppedVMKeepsItsMACAndAddresses(t *testing.T) {
 	stop()
 	c.wantReserved(reservation, id)
 
-	t.Log("it starts on the other node, under another interface name, and that node dies")
+	t.Log("the VM starts on the other node, under another interface name, and that node dies")
 	second := c.ownedPod(c.n2, "second", c.restartVM("db"))
 	second.conf.IfName = ifLAN
 	c.wantIdentity(second, id)
@@ -185,7 +185,7 @@ func TestStoppedVMKeepsItsMACAndAddresses(t *testing.T) {
 		t.Errorf("the bindings were deleted and made again: UIDs %v, then %v", uids, now)
 	}
 
-	t.Log("deleting the reservation releases them")
+	t.Log("deleting the reservation releases the MAC and the addresses")
 	c.server.Delete(t, endpointsPath+reservation)
 	c.wantReserved(reservation, identity{})
 	c.wantReason("b", "Programmed")
@@ -211,7 +211,7 @@ func TestReservationFollowsChangesOfVMAndNetwork(t *testing.T) {
 	c.stopPod(blue)
 	c.wantReserved("vm.db.blue", blueID)
 
-	t.Log("a second pod cannot change what the running one has")
+	t.Log("a second pod cannot change the MAC or the addresses of the running pod")
 	c.wantRefused(c.ownedPod(c.n2, "other-ip", launcher).asking("", "fd00:10::77"), types.ErrTryAgainLater, "but not fd00:10::77")
 	c.wantRefused(c.ownedPod(c.n2, "other-mac", launcher).asking("02:00:00:00:00:77"), types.ErrTryAgainLater, "but not 02:00:00:00:00:77")
 	c.stopPod(first)
@@ -227,7 +227,7 @@ func TestReservationFollowsChangesOfVMAndNetwork(t *testing.T) {
 	c.wantIdentity(edited, id)
 	c.stopPod(edited)
 
-	t.Log("a VM that is recreated before its reservation is collected takes that over")
+	t.Log("a VM that is recreated before its reservation is collected keeps that reservation")
 	c.server.Delete(t, apitest.VirtualMachines+"db")
 	c.server.CreateVM(t, "db")
 	launcher = c.restartVM("db")
@@ -242,7 +242,7 @@ func TestReservationFollowsChangesOfVMAndNetwork(t *testing.T) {
 	renumbered := c.ownedPod(c.n2, "renumbered", launcher)
 	now := c.identityOf(renumbered)
 	if now.mac != id.mac || now.v6 != id.v6 || !strings.HasPrefix(now.v4, "10.2.0.") {
-		t.Errorf("got %v after %v", now, id)
+		t.Errorf("only the IPv4 address should change, to the new prefix: got %v, had %v", now, id)
 	}
 	c.stopPod(renumbered)
 
@@ -266,7 +266,7 @@ func TestWhoGetsAReservation(t *testing.T) {
 		t.Helper()
 		c.identityOf(c.ownedPod(c.n1, name, metadata))
 		if e, err := c.endpoint(name + ".net1"); err != nil || e.Spec.Reservation != "" {
-			t.Errorf("%s has the reservation %q: %v", name, e.Spec.Reservation, err)
+			t.Errorf("%s has the reservation %q (error: %v), want none", name, e.Spec.Reservation, err)
 		}
 	}
 
@@ -284,7 +284,7 @@ func TestWhoGetsAReservation(t *testing.T) {
 	c.identityOf(c.ownedPod(c.n1, "bare", apitest.LauncherMetadata("bare", uid)))
 	c.wantOwner("vmi.bare.red", "VirtualMachineInstance/bare", uid)
 
-	t.Log("a StatefulSet that asks")
+	t.Log("a pod of a StatefulSet gets a reservation only with the annotation keep-addresses")
 	const set = `"ownerReferences": [{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "web", "uid": "2", "controller": true}]`
 	const keep = `"annotations": {"picot.dev/keep-addresses": "true"}`
 	wantNone("web-1", `{"metadata": {`+set+`}}`)

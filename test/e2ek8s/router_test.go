@@ -28,7 +28,8 @@ func connectCluster(t *testing.T, s *sandbox, outside *testnet.NS, number int) {
 	s.IP(t, fmt.Sprintf("route add default via fd88:%d::1", number))
 }
 
-// runRouter runs picot router with the rights of the example's container.
+// runRouter starts "picot router" with only the capability NET_ADMIN and a read-only /proc/sys, as in the example's
+// container.
 func runRouter(t *testing.T, s *sandbox, args ...string) *exec.Cmd {
 	return s.Start(t, "unshare", append([]string{"--mount", "sh", "-ec", `mount -n --bind -o ro /proc/sys /proc/sys
 exec setpriv --no-new-privs --bounding-set=-all,+net_admin "$0" router "$@"`, picot}, args...)...)
@@ -129,8 +130,8 @@ func (s stream) exchange(t *testing.T) {
 	}
 }
 
-// Members reach a server outside through the routers that run, also from a prefix that the Network got later. A
-// connection survives a crash of its router, and a terminated router gets no more flows.
+// Pods reach an outside server through the running NAT routers, even from a prefix that was added to the Network later.
+// A connection survives a crash of its router, and a terminated router gets no new flows.
 func TestRouterPodsMasqueradeTheirNetwork(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -163,7 +164,7 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10
 	c.server.Patch(t, redPath, `{"spec": {"prefixes": ["10.0.0.0/24", "fd00:10::/64", "10.0.1.0/24", "fd00:11::/64"]}}`)
 	add(one, late, "10.0.1.9", "fd00:11::9")
 
-	// The function "onlyThrough" waits until many flows in a row leave through the router with the given number.
+	// onlyThrough waits until 16 connections in a row leave through the router with the given number.
 	onlyThrough := func(number int) (streams []stream) {
 		t.Helper()
 		testnet.Eventually(t, 0, fmt.Sprint("all flows to take router ", number), func() error {
@@ -197,7 +198,7 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10
 	onlyThrough(2)[0].exchange(t)
 }
 
-// A pod with an interface in each of two networks carries the routes of each to the other, without NAT.
+// A router pod with an interface in each of two Networks forwards traffic between them, without NAT.
 func TestRouterPodJoinsTwoNetworks(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -274,7 +275,7 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 		"192.168.1.1": "via 10.0.0.1 dev net1", "192.168.1.1 from 10.88.1.2": "dev eth0",
 	})
 
-	// Of two networks with the same route the first is preferred, unless a socket has the address of the second.
+	// If two networks have the same route, the pod uses the first network, unless the source address is in the second.
 	second := &sandbox{pod.NS, new(*pod.conf), pod.name}
 	second.conf.IfName = "net2"
 	second.conf.CapabilityArgs = map[string]any{"ips": []string{"10.0.0.77"}}
@@ -283,7 +284,8 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 	wantPaths(t, pod, map[string]string{"192.168.1.1": "dev net1", "192.168.1.1 from 10.0.0.77": "via 10.0.0.1 dev net2"})
 	testnet.Must(t, r.check(blue, second), r.del(blue, second))
 
-	// A pod without default routes gets the Network's. A next hop gets no route to its own destinations.
+	// A pod without default routes gets those of the Network. A pod that is the next hop of a route does not get that
+	// route.
 	alone, hop := r.sandbox("alone", ""), r.sandbox("hop", "")
 	connectCluster(t, hop, outside, 2)
 	hop.conf.CapabilityArgs["ips"] = []string{"10.0.0.3"}
@@ -294,21 +296,21 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 	wantPaths(t, alone, map[string]string{"192.0.2.1": "via 10.0.0.1 dev net1", "2001:db8::1": "via fd00:10::1 dev net1"})
 	wantPaths(t, hop, map[string]string{"192.168.7.1": "dev eth0", "192.168.6.1": "dev net1", "192.168.200.1": "dev net1"})
 
-	// CHECK ignores a change of the Network, and notices a lost route.
+	// CNI CHECK succeeds after the Network's routes have changed, but fails if a route was deleted in the pod.
 	c.server.Patch(t, strings.Replace(redPath, "red", "blue", 1), `{"spec": {"routes": [{"to": "198.51.100.0/24", "via": ["10.0.0.3"]}]}}`)
 	testnet.Must(t, r.check(blue, alone), r.check(red, pod))
 	pod.IP(t, "route delete 172.35.1.0/24")
 	if err := r.check(red, pod); err == nil || !strings.Contains(err.Error(), "lost the route to 172.35.1.0/24") {
-		t.Errorf("CHECK without a route: %v", err)
+		t.Errorf("CHECK after a route was deleted: got %v, want an error that names the route", err)
 	}
 	testnet.Must(t, r.del(red, pod))
 	if rules := pod.IP(t, "rule"); strings.Contains(rules, "7069") {
-		t.Errorf("rules after DEL:\n%s", rules)
+		t.Errorf("DEL left picot's routing rules in the pod:\n%s", rules)
 	}
 }
 
-// Each client gets the first routes of a Network that has too many, and all its other settings. It uses these routes
-// although it prefers the default route of a second interface.
+// If a Network has too many routes for a DHCP message, each client gets the first routes and all other settings. The
+// client uses these routes even if a second interface has the preferred default route.
 func TestRealDHCPClientsGetTheNetworksRoutes(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -345,7 +347,7 @@ routes: [{to: 10.96.0.0/12, via: [10.0.0.2]}, `+manyRoutes(200)+defaultRoutes+`]
 		})
 		g.shell("ip route prepend default dev spare-end")
 		if got := g.shell("ip route get 192.0.2.1; ip route get 10.96.0.10"); !strings.Contains(got, "192.0.2.1 dev spare-end") || !strings.Contains(got, "10.96.0.10 via 10.0.0.1") {
-			t.Errorf("%s routes:\n%s", g.Name, got)
+			t.Errorf("%s uses the wrong routes:\n%s", g.Name, got)
 		}
 	}
 }

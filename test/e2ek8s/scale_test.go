@@ -29,17 +29,16 @@ import (
 // metricsAddr is where the agents serve metrics, in their own namespaces.
 const metricsAddr = "127.0.0.1:9464"
 
-// TestScale measures a real agent that starts where one network has PICOT_SCALE
-// FDB entries and twice as many neighbors of another node, with PICOT_WATCHES
-// further watches open: how long until all is in the tables that it forwards by,
-// the memory it takes, and the cost of one more change. 100000 and 4000 are the
-// sizes of the acceptance; the server then needs about 5 GB. Without a size it is
-// no measurement: a small one shows that all of it works.
+// TestScale measures how long an agent needs to program a large network, how much memory it uses, and the cost of one
+// more change. The network has PICOT_SCALE FDBEntries and twice as many Neighbors, all on another node, and
+// PICOT_WATCHES further watches are open. The target sizes are 100000 and 4000, for which the API server needs about 5
+// GB. Without PICOT_SCALE the test uses a small size, and only shows that the measurement works.
 func TestScale(t *testing.T) {
 	t.Parallel()
 	entries, _ := strconv.Atoi(os.Getenv("PICOT_SCALE"))
 	watches, _ := strconv.Atoi(os.Getenv("PICOT_WATCHES"))
-	changes, rest := 50, 45*time.Second // two looks of the agent at the kernel, checkpoints
+	// The pause is long enough for the agent to check the kernel twice and to write checkpoints.
+	changes, rest := 50, 45*time.Second
 	if entries == 0 {
 		entries = 300
 		watches = 20
@@ -54,7 +53,7 @@ func TestScale(t *testing.T) {
 	t.Logf("%d objects stored in %v", 3*entries, time.Since(began).Round(time.Second))
 	c.open(watches)
 
-	// What an agent takes that has nothing to carry but one port.
+	// Measure the start of an agent that has only one local port.
 	server := cpu(c.server.PID)
 	testnet.Must(t, c.n1.Launch(testnet.Within(t, 20*time.Second)))
 	began = time.Now()
@@ -116,7 +115,7 @@ func TestScale(t *testing.T) {
 		took[changes/2].Round(time.Millisecond), took[changes-1].Round(time.Millisecond), (m["process_cpu_seconds_total"]-used)/float64(changes)*1000, watches)
 }
 
-// cpu is the CPU time a process has used.
+// cpu returns the CPU time that a process has used.
 func cpu(pid int) time.Duration {
 	raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	_, rest, _ := strings.Cut(string(raw), ") ") // proc(5): the name may have spaces
@@ -129,7 +128,7 @@ func cpu(pid int) time.Duration {
 	return time.Duration(user+system) * (time.Second / 100) // USER_HZ
 }
 
-// memory is a field of a process's status, in bytes.
+// memory returns a field of /proc/PID/status, in bytes.
 func memory(pid int, field string) int64 {
 	raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	for line := range strings.Lines(string(raw)) {
@@ -141,7 +140,7 @@ func memory(pid int, field string) int64 {
 	return 0
 }
 
-// metrics are an agent's metrics that have no labels.
+// metrics returns an agent's metrics by their name, which includes any labels.
 func (c *cluster) metrics(n *lab.Node) (map[string]float64, error) { return metricsAt(n, metricsAddr) }
 
 func metricsAt(n *lab.Node, address string) (map[string]float64, error) {
@@ -170,7 +169,7 @@ func metricsAt(n *lab.Node, address string) (map[string]float64, error) {
 	return out, lines.Err()
 }
 
-// bulk names the i-th host of node2.
+// bulk returns the MAC, the addresses and the endpoint of generated host number i on node2.
 func bulk(i int) (mac string, ips [2]netip.Addr, ref *v1alpha1.EndpointReference) {
 	return fmt.Sprintf("06:00:00:%02x:%02x:%02x", i>>16&255, i>>8&255, i&255),
 		[2]netip.Addr{
@@ -187,7 +186,8 @@ func (c *cluster) entry(i int) *v1alpha1.FDBEntry {
 		Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node2", Endpoint: ref}}
 }
 
-// fill stores the bindings of another node, as a server would have stored them.
+// fill writes the FDBEntries and Neighbors of node2 directly into etcd, in the form in which the API server stores
+// them.
 func (c *cluster) fill(entries int) {
 	c.t.Helper()
 	stored := func(m *metav1.ObjectMeta) {
@@ -232,11 +232,11 @@ func (c *cluster) fill(entries int) {
 	})
 }
 
-// open opens watches of other networks, as other nodes would.
+// open opens watches on the FDBEntries of other networks, to simulate other nodes.
 func (c *cluster) open(watches int) {
 	c.t.Helper()
 	at := client.Resource{Name: v1alpha1.ResourceFDBEntries}
-	// From now on: a watch from nowhere begins with every object.
+	// Get the current resource version. A watch without one would first send every existing object.
 	var now v1alpha1.FDBEntryList
 	testnet.Must(c.t, c.api.List(testnet.Within(c.t, time.Minute), at, metav1.ListOptions{Limit: 1}, &now))
 	began := time.Now()

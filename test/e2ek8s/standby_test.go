@@ -23,8 +23,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// natSite has two nodes, each with a member and a pod that runs picot router. The Network is written as the guide
-// does. Router i masquerades behind 10.88.i.2 and fd88:i::2, and forwards port 2222 to the first member.
+// natSite is a cluster of two nodes, each with a client pod (a "member") and a pod that runs "picot router". Router i
+// masquerades behind 10.88.i.2 and fd88:i::2, and forwards port 2222 to the first member.
 type natSite struct {
 	*cluster
 	outside          *testnet.NS
@@ -141,7 +141,7 @@ type busyConnections struct {
 	t         *testing.T
 	exchanges [40]atomic.Int64
 	broken    [40]atomic.Bool
-	routers   []int // the routers that they began through
+	routers   []int // the routers through which the connections were opened
 }
 
 // open opens 40 connections of both families from the members.
@@ -168,7 +168,7 @@ func (s *natSite) open(members ...*sandbox) *busyConnections {
 	return b
 }
 
-// survive fails the test unless each connection still carries bytes, for two seconds.
+// survive fails the test unless each connection keeps exchanging data for another two seconds.
 func (b *busyConnections) survive(event string) {
 	b.t.Helper()
 	var before [40]int64
@@ -192,7 +192,8 @@ func (s *natSite) pause(n *lab.Node, d time.Duration) {
 	time.Sleep(d) // the length of the fault
 }
 
-// With one router, connections survive all of these faults.
+// Connections through a NAT router survive when agents are suspended or killed. They would survive with a single
+// router, so the standby router must not take over.
 func TestNATConnectionsSurviveTheFaultsOfAgents(t *testing.T) {
 	t.Parallel()
 	// With the lab's native SRv6, a node publishes no address that another could ping.
@@ -201,21 +202,21 @@ func TestNATConnectionsSurviveTheFaultsOfAgents(t *testing.T) {
 	n := s.Nodes()[b.routers[0]]
 	s.pause(n, 3*time.Second)
 	b.survive("the agent stopped for 3 s")
-	// Only the answers of the node's kernel tell this from a dead node.
+	// After so long, only the ping replies of the node's kernel show the other node that this one is not dead.
 	s.pause(n, 7*time.Second)
 	b.survive("the agent stopped for 7 s")
 	s.way.Cut()
 	for _, n := range s.Nodes() {
 		testnet.Must(t, n.Kill(), n.Start(testnet.Within(t, 0)))
 	}
-	b.survive("both agents were killed while the API server was away")
+	b.survive("both agents were killed while the API server was unreachable")
 }
 
 func TestReturningRouterTakesNoConnection(t *testing.T) {
 	t.Parallel()
 	s := newNATSite(newCluster(t))
 	first := s.open(s.members...).routers[0]
-	// A router that drops all frames is as good as frozen.
+	// Simulate a hung router by dropping all frames that it receives.
 	s.routers[first].Exec(t, "nft", "table netdev fault { chain in { type filter hook ingress device net1 priority 0; policy drop; }; }")
 	s.takeOver("no answer", 1-first, s.members...)
 	b := s.open(s.members...)
@@ -280,17 +281,18 @@ func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
 	if routers := s.open(s.members...).routers; len(routers) != 1 {
 		t.Errorf("the members use the routers %v, want one for both nodes and families", routers)
 	}
-	// A Service also selects the standby.
+	// Forwarded ports must work through both routers, because a Service also sends connections to the standby router.
 	for _, to := range []string{"10.88.1.2:2222", "10.88.2.2:2222", "[fd88:1::2]:2222", "[fd88:2::2]:2222"} {
 		openStream(t, s.outside, s.members[0].NS, to, ":22").exchange(t)
 	}
 }
 
-// The node that checks two outside routers changes, and it has no member of the network.
+// The active one of two external routers stays active when the external port moves to another node. The nodes that own
+// the port, and so probe the routers, have no pod in the Network.
 func TestActiveRouterOutsideOutlastsTheHolder(t *testing.T) {
 	t.Parallel()
 	l := newHolderLab(t)
-	// The active router has the higher addresses and MAC, so it would lose each choice that forgets the past.
+	// The active router has the higher addresses and MAC, so a new election would choose the other router.
 	active, err := l.sw.AddHost("active", "02:00:00:00:01:02", "10.0.0.201", "fd00:10::201")
 	testnet.Must(t, err)
 	l.serveRouted(active, 'x')
@@ -315,7 +317,7 @@ func TestActiveRouterOutsideOutlastsTheHolder(t *testing.T) {
 	holder, next := l.holder(l.Nodes()...)
 	testnet.Must(t, holder.Stop(testnet.Within(t, 0)))
 	l.wantSwitchPort(next)
-	// Until the new holder has checked both routers, the pod's node uses the order of the old one.
+	// Wait until the port's new owner has probed both routers. Until then, the pod's node uses the old owner's choice.
 	for _, a := range []string{"10.0.0.200", "10.0.0.201", "fd00:10::200", "fd00:10::201"} {
 		l.wantNextHop(next, a, "it answers")
 	}

@@ -36,8 +36,8 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: picot-st
 subjects: [{kind: ServiceAccount, name: tenant, namespace: picot-system}]
 `
 
-// With a role that only reads, kubectl picot status shows the agents' findings and drops, and an agent that has just
-// fallen silent. A tenant sees nothing.
+// With a read-only role, "kubectl picot status" shows the agents' findings and drops, and reports an agent that has
+// just stopped responding. A tenant's request is forbidden.
 func TestStatusNeedsOnlyToRead(t *testing.T) {
 	t.Parallel()
 	c := newClusterOn(t, underlayFor(model.UDP), apitest.Options{}, "--lease-interval=1s")
@@ -80,7 +80,7 @@ spec: {serviceAccountName: watcher, containers: [{name: names, image: none}]}`)
 	testnet.Must(t, shows("watcher", `problems:.*Service default/db, because pod names is Pending`))
 	c.server.Patch(t, "/api/v1/namespaces/picot-system/pods/names/status", `{"status": {"phase": "Running"}}`)
 	if err := shows("watcher", "NamesNotRunning"); err == nil {
-		t.Error("picot-names runs, but is reported")
+		t.Error("picot-names is running, but the status reports NamesNotRunning")
 	}
 
 	c.sh(pods[0], "ip neigh replace 10.0.0.99 lladdr 02:00:00:00:00:99 dev eth0", "ping -c 1 -W 0.1 10.0.0.99 || true")

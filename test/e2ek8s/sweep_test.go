@@ -15,12 +15,12 @@ import (
 	"time"
 )
 
-// deletes is a webhook for every delete of a binding: the API server has
-// read the object and found the delete's preconditions true, but not deleted it.
+// deletes is an admission webhook that can delay the deletion of an FDBEntry or a Neighbor. The API server calls it
+// after it has checked the request's preconditions, and before it deletes the object.
 type deletes struct {
 	mu   sync.Mutex
-	held map[string]func() // guarded by mu; by object, run once before the delete continues
-	done map[string]bool   // guarded by mu; what was run
+	held map[string]func() // guarded by mu; by object name, a function to run once before the deletion
+	done map[string]bool   // guarded by mu; the objects whose function has run
 }
 
 func (c *cluster) newDeletes() *deletes {
@@ -71,7 +71,7 @@ func (d *deletes) serve(w http.ResponseWriter, r *http.Request) {
 		"response": map[string]any{"uid": review.Request.UID, "allowed": true}})
 }
 
-// before has f run between the next delete's list and its deed.
+// before makes the webhook run f once, just before the API server next deletes the named object.
 func (d *deletes) before(object string, f func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -84,9 +84,8 @@ func (d *deletes) ran(object string) bool {
 	return d.done[object]
 }
 
-// TestRefreshedAgainstSweep: what is refreshed, or taken over, between the list of
-// a sweep and its delete survives, whether its own node sweeps or the controller
-// does.
+// The cleanup of stale bindings must not delete a binding that was refreshed or taken over after the cleanup listed it.
+// This holds for the cleanup by the controller and for that by the binding's own node.
 func TestRefreshedAgainstSweep(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append([]string{"--learn-expiry=6s"}, mortal...)...)
@@ -97,10 +96,10 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 		at    *wire
 		to    string
 		sweep func(s host) (stop func())
-		// meanwhile makes the change, and is what the delete waits for.
+		// meanwhile changes the binding while the webhook delays its deletion.
 		meanwhile func(s host)
 	}{
-		{"the controller, a refresh", l.w2, "node2", func(s host) func() {
+		{"the controller deletes a binding that is refreshed", l.w2, "node2", func(s host) func() {
 			stop := l.w2.repeat(50*time.Millisecond, s.garp(t))
 			l.server.Patch(t, "/api/v1/nodes/node2", `{"spec":{"taints":[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]}}`)
 			return stop
@@ -108,7 +107,7 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 			l.server.Patch(t, "/api/v1/nodes/node2", `{"spec":{"taints":null}}`)
 			l.wantAlive(l.n2, l.n1, true)
 		}},
-		{"its own node, a takeover", l.w1, "node2", func(host) func() { return func() {} }, func(s host) {
+		{"an agent deletes a binding that another node takes over", l.w1, "node2", func(host) func() { return func() {} }, func(s host) {
 			l.w2.repeat(50*time.Millisecond, s.garp(t))
 		}},
 	} {
@@ -118,7 +117,8 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 			if tt.at == l.w2 {
 				from = "node2"
 			}
-			// It speaks until the delete is held: one word may be forgotten, or expire too soon.
+			// Repeat the announcement until the webhook is set up. A single one could be missed, or could expire too
+			// soon.
 			hush := tt.at.repeat(50*time.Millisecond, s.garp(t))
 			defer hush()
 			l.wantHolder(s, from, s.v4)
@@ -140,17 +140,17 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 			l.eventually(30*time.Second, "a delete of "+object+" to be refused", func() error {
 				got := countWrites(l.writes()[written:], object)
 				if got["code 409: delete fdbentries"] == 0 {
-					return fmt.Errorf("writes %v, something happened before the delete: %t", got, d.ran(object))
+					return fmt.Errorf("writes %v, the webhook has run: %t", got, d.ran(object))
 				}
 				return nil
 			})
 			l.wantHolder(s, tt.to, s.v4)
 			if now := l.fdbEntry(s.mac); now.UID != uid {
-				t.Errorf("it was deleted, and made again")
+				t.Errorf("the FDBEntry was deleted and recreated")
 			}
 			for what, n := range countWrites(l.writes()[written:], object) {
 				if strings.HasPrefix(what, "delete") {
-					t.Errorf("%d of %s came through", n, what)
+					t.Errorf("%d requests to %s succeeded, want none", n, what)
 				}
 			}
 		})

@@ -10,9 +10,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestTakeoverWritesNothing: new agents take both nodes' places under floods.
-// Nothing is lost, nothing is written again, and what changes afterwards is carried
-// by the newer ones.
+// New agents take over on both nodes during continuous pings. The pings must not be interrupted, no object may be
+// rewritten, and the new agents must apply later changes.
 func TestTakeoverWritesNothing(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -36,7 +35,8 @@ func TestTakeoverWritesNothing(t *testing.T) {
 	})
 }
 
-// The old agent cannot release the node's Lease, because its connection to the API server has fallen silent.
+// A new agent does not wait for the node's Lease to expire if the old agent has exited. Here the old agent cannot
+// release the Lease, because its connection to the API server has stopped responding.
 func TestNewAgentDoesNotWaitForTheLeaseOfOneThatHasEnded(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -20,9 +20,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestCreatorOfEndpointsTakesNothingOfANode: the owner of a namespace
-// names a device of a node, of every kind. The API server refuses it; in a cluster
-// without that policy the agent does. No address, link, route, rule or setting changes.
+// The owner of a namespace cannot take over a node's own devices by naming them in endpoints. The admission policy
+// refuses such an endpoint, and without that policy the agent refuses it. The node's addresses, links, routes, rules
+// and settings must not change.
 func TestCreatorOfEndpointsTakesNothingOfANode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

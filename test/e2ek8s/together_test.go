@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// powerOff ends the programs of a node without a last request.
+// powerOff kills a node's controller and agent, so that neither can send a last request to the API server.
 func (c *cluster) powerOff(n *lab.Node) {
 	c.t.Helper()
 	if slices.Contains(c.Controllers(), n) {
@@ -26,8 +26,9 @@ func (c *cluster) powerOff(n *lab.Node) {
 	testnet.Must(c.t, n.Kill())
 }
 
-// The node that dies holds the external port and a virtual address, and also ran the API server that the others use.
-// client-go's own check of connections is off (see run), so picot's must act. TestSilentConnectionIsReplaced has the exact times.
+// The external port and a virtual address fail over even if their node dies together with the API server that the other
+// nodes use. client-go's health check is off in these tests, so picot's own check must replace the dead connections.
+// TestSilentConnectionIsReplaced checks the exact timing.
 func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 	t.Parallel()
 	l := newHolderLab(t)
@@ -63,8 +64,8 @@ func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 	t.Logf("the external port moved after %v", time.Since(began).Round(100*time.Millisecond))
 }
 
-// One of three nodes is off for repair, and a second one dies, with both replicas of the controller between them. The
-// pods that Kubernetes starts on the third get the addresses of those that they replace.
+// Two of three nodes die, and with them both replicas of the controller. Replacement pods on the third node must get
+// the addresses of the pods that they replace.
 func TestReplacedPodsStartWhileTwoOfThreeNodesAreDead(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, mortal...)
@@ -91,7 +92,7 @@ func TestReplacedPodsStartWhileTwoOfThreeNodesAreDead(t *testing.T) {
 	s, err := last.Status(t.Context())
 	testnet.Must(t, err)
 	if !s.Ready || len(s.Findings.WithCode(finding.NodeDown)) != 2 {
-		t.Errorf("the last node is ready: %t, with %q", s.Ready, s.Findings.Strings())
+		t.Errorf("the last node has ready=%t and the findings %q, want it ready with two NodeDown findings", s.Ready, s.Findings.Strings())
 	}
 
 	// These pods are deleted by force, and the test does the work of Kubernetes' garbage collector.
@@ -100,7 +101,8 @@ func TestReplacedPodsStartWhileTwoOfThreeNodesAreDead(t *testing.T) {
 		testnet.Must(t, pods.Delete(t.Context(), pod, *metav1.NewDeleteOptions(0)))
 		c.server.Delete(t, endpointsPath+pod+".net1")
 	}
-	// A ReplicaSet replaces an evicted pod, which then waits for ever for its kubelet.
+	// An evicted pod stays Terminating forever, because its kubelet is dead. Its ReplicaSet creates a replacement
+	// anyway.
 	testnet.Must(t, pods.Delete(t.Context(), "web-a", *metav1.NewDeleteOptions(30)))
 	c.wantGone("launcher.net1")
 	c.wantIdentity(c.ownedPod(last, "launcher2", c.restartVM("vm")), vm)

@@ -44,7 +44,7 @@ func (c *cluster) wantConnected(nodes ...*lab.Node) {
 	}
 }
 
-// register leaves a node as a kubelet would: its Node has an InternalIP, and it has no SRv6Node.
+// register makes a node look newly registered by its kubelet: its Node has an InternalIP, and it has no SRv6Node.
 func (c *cluster) register(n *lab.Node) {
 	c.t.Helper()
 	testnet.Must(c.t, c.RemoveManifest("node-"+n.Name))
@@ -96,8 +96,8 @@ func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	}
 }
 
-// Two nodes on one link of an IPv4 cluster need only the setting transport for native SRv6. They use their link-local
-// addresses as next hops.
+// Native SRv6 works between two nodes on one link of an IPv4 cluster, with no setting other than the transport. The
+// nodes use their IPv6 link-local addresses as next hops.
 func TestNativeSRv6WorksOnAnIPv4Link(t *testing.T) {
 	t.Parallel()
 	c := newClusterOn(t, lab.Options{Transport: model.Native, Underlay: lab.Shared, Families: lab.IPv4, Discover: true}, apitest.Options{})

@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A guest announces itself once, while its agent cannot store the bindings. They are stored later, also if
-// that agent ends.
+// A guest announces itself once, while its agent cannot reach the API server. Its bindings must be stored later, even
+// if that agent crashes or is upgraded first.
 func TestOneAnnouncementIsEnough(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(t *testing.T, l *learnLab, announce func()){
@@ -37,7 +37,7 @@ func TestOneAnnouncementIsEnough(t *testing.T) {
 		"outage for longer than --learn-report": func(_ *testing.T, l *learnLab, announce func()) {
 			l.way[1].Cut()
 			announce()
-			time.Sleep(2 * time.Second) // the span is the test
+			time.Sleep(2 * time.Second) // the outage must last longer than --learn-report
 			l.way[1].Restore()
 		},
 	} {

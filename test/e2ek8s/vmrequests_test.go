@@ -21,11 +21,12 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// askingVM is a started VM, of which KubeVirt made the instance and the pod's annotations.
+// askingVM is a started VM that requests network settings with annotations. Its instance and its pod's annotations come
+// from a recording of KubeVirt.
 type askingVM struct {
 	c           *cluster
 	name        string
-	annotations map[string]string // those of its pods
+	annotations map[string]string // the annotations of the VM's pods
 }
 
 func (c *cluster) startAskingVM(name, file string, template map[string]string) *askingVM {
@@ -110,7 +111,7 @@ func TestVMGetsItsRequestOrAnEvent(t *testing.T) {
 		}
 	}
 
-	t.Log("a VM gets what it asks for, also on a tap")
+	t.Log("a VM gets the requested address, MAC, route and bandwidth, also on a tap")
 	good := c.startAskingVM("good", "hotplug-before-migration.yaml", map[string]string{key: `[{"interface": "lan", "ips": ["10.0.0.50"],
 		"mac": "02:00:00:00:00:50", "routes": [{"dst": "10.9.0.0/16", "gw": "10.0.0.9"}], "bandwidth": {"egressRate": "10M"}}]`})
 	source := good.pod(c.n1, "source", red+`, "deviceType": "tap"`)
@@ -119,7 +120,7 @@ func TestVMGetsItsRequestOrAnEvent(t *testing.T) {
 	e, err := c.endpoint("source.pod094a367b026")
 	testnet.Must(t, err)
 	if s := e.Spec; s.MAC != "02:00:00:00:00:50" || len(s.Routes) != 1 || s.RequestedBandwidth == nil {
-		t.Errorf("the endpoint has %+v", s)
+		t.Errorf("the endpoint lacks the requested MAC, route or bandwidth: %+v", s)
 	}
 	if out := source.IP(t, "-details address show pod094a367b026"); !strings.Contains(out, "10.0.0.50") || !strings.Contains(out, "user ") {
 		t.Errorf("the tap lacks its owner or the guest's address:\n%s", out)
@@ -141,7 +142,7 @@ func TestVMGetsItsRequestOrAnEvent(t *testing.T) {
 		"entry for an interface wan", "(it has lan in red)", "names Network blue")
 	c.wantPodEvent("plain", "RequestIgnored", "unknown annotation picot.dev/network ")
 	if got := good.events(); len(got) > 0 {
-		t.Errorf("events of a healthy VM: %q", got)
+		t.Errorf("a VM with valid requests has the Events %q, want none", got)
 	}
 
 	t.Log("a migration's target keeps the guest's address, and a hot-plugged interface gets that of the template")
