@@ -24,9 +24,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestKindIsAbsent: a CRD that is not installed stops no network. Agents that start
-// without it report which one and how to repair that; those that had everything before
-// forward from their checkpoints. Once it is installed they go on unaided.
+// A missing CRD does not stop forwarding. An agent that starts without the CRD reports its name and the fix, and
+// forwards from its checkpoint if it has one. When the CRD is installed, the agents become ready without a restart.
 func TestKindIsAbsent(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -50,7 +49,7 @@ func TestKindIsAbsent(t *testing.T) {
 	for _, n := range c.Nodes() {
 		testnet.Must(t, n.Kill())
 	}
-	c.removeKind(v1alpha1.ResourceNeighbors) // and every object of it
+	c.removeKind(v1alpha1.ResourceNeighbors) // this also deletes all Neighbors
 	for _, n := range c.Nodes() {
 		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
@@ -70,8 +69,8 @@ func TestKindIsAbsent(t *testing.T) {
 	c.reaches(a, b)
 }
 
-// wantAbsent waits until both agents name a kind that is not installed, as what
-// they wait for, and have that many ports up.
+// wantAbsent waits until both agents are unready, report that the CRD of the resource is missing, and have the given
+// number of ports up.
 func (c *cluster) wantAbsent(resource string, ports int) {
 	c.t.Helper()
 	name := resource + "." + v1alpha1.Group + ": "
@@ -95,7 +94,7 @@ func (c *cluster) wantAbsent(resource string, ports int) {
 	}
 }
 
-// removeKind takes a CRD out of the server, and its objects.
+// removeKind deletes a CRD and its objects from the API server.
 func (c *cluster) removeKind(resource string) {
 	c.t.Helper()
 	c.server.Delete(c.t, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/"+resource+"."+v1alpha1.Group)
@@ -107,7 +106,7 @@ func (c *cluster) removeKind(resource string) {
 	})
 }
 
-// installKind puts it back.
+// installKind installs the CRD of a resource, and waits until the API server serves it.
 func (c *cluster) installKind(resource string) {
 	c.t.Helper()
 	text, err := os.ReadFile(filepath.Join(apitest.Root(), "deploy/chart/templates/crd", v1alpha1.Group+"_"+resource+".yaml"))

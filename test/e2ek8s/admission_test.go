@@ -32,7 +32,7 @@ func (c *cluster) network(name string) (n v1alpha1.Network) {
 	return n
 }
 
-// hasCondition checks for a condition that is written as "Type=Status Reason".
+// hasCondition returns an error unless the list has the wanted condition, which has the form "Type=Status Reason".
 func hasCondition(list []metav1.Condition, want string) error {
 	kind, _, _ := strings.Cut(want, "=")
 	if x := meta.FindStatusCondition(list, kind); x == nil || fmt.Sprintf("%s=%s %s", kind, x.Status, x.Reason) != want {
@@ -77,8 +77,8 @@ func (c *cluster) restartAgent(n *lab.Node, ports int) {
 	testnet.Must(c.t, n.WaitReady(testnet.Within(c.t, time.Minute), ports))
 }
 
-// The selector holds for the plugin, alone and in a chain, and for endpoints that are written by
-// hand. Endpoints that have joined stay, also over a restart of their agent.
+// A Network's namespaceSelector applies to the CNI plugin, alone or in a chain, and to manually created endpoints. An
+// endpoint that has already joined stays connected when the selector changes, even after its agent restarts.
 func TestOnlySelectedNamespacesJoin(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -95,7 +95,7 @@ func TestOnlySelectedNamespacesJoin(t *testing.T) {
 		chained := r.sandbox(name+"-chained", "picot.dev/networks: red")
 		chained.conf.IfName = "eth0"
 		_, err = r.add(r.chain(fmt.Sprintf("10.88.%d.0/24", len(name))), chained)
-		wantCode(t, "a pod that names it in its annotation", err, types.ErrInvalidNetworkConfig, text)
+		wantCode(t, "a pod that names the network in its annotation", err, types.ErrInvalidNetworkConfig, text)
 	}
 	refused("early", "Network red does not select Namespace default")
 	if _, fdb, neighbors := c.lists(); len(fdb)+len(neighbors) > 0 {
@@ -108,7 +108,7 @@ func TestOnlySelectedNamespacesJoin(t *testing.T) {
 	id := c.network("red").Status.ID
 	c.server.Apply(t, fmt.Sprintf(networkObject, "thief", fmt.Sprintf("namespaceSelector: {}, id: %d", id)))
 	c.wantNetworkCondition("thief", "Ready=False DuplicateID")
-	wantError(t, "another id", c.patchRed(`{"spec": {"id": 5}}`), "id is immutable")
+	wantError(t, "changing the Network's ID", c.patchRed(`{"spec": {"id": 5}}`), "id is immutable")
 	testnet.Must(t, c.patchRed(fmt.Sprintf(`{"spec": {"id": %d}}`, id)))
 
 	testnet.Must(t, c.patchRed(`{"spec": {"namespaceSelector": {"matchLabels": {"team": "b"}}}}`))
@@ -117,10 +117,10 @@ func TestOnlySelectedNamespacesJoin(t *testing.T) {
 	c.wantProblemWith(c.n1, "stays connected")
 	c.reaches(a, b)
 
-	// A stored Network may be older than a rule of the CRD.
+	// Store a Network without a selector, as if it had been created before the CRD required one.
 	const crd, required = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/networks.picot.dev", "/spec/versions/0/schema/openAPIV3Schema/properties/spec/required"
 	c.server.JSONPatch(t, crd, `[{"op": "remove", "path": "`+required+`"}]`)
-	c.eventually(0, "a Network without a selector", func() error { return c.patchRed(`{"spec": {"namespaceSelector": null}}`) })
+	c.eventually(0, "the API server to accept a Network without a selector", func() error { return c.patchRed(`{"spec": {"namespaceSelector": null}}`) })
 	c.server.JSONPatch(t, crd, `[{"op": "add", "path": "`+required+`", "value": ["namespaceSelector"]}]`)
 	c.wantNetworkCondition("red", "Ready=False InvalidSelector")
 	c.restartAgent(c.n1, 1)
@@ -133,8 +133,8 @@ func (c *cluster) patchRed(patch string) error {
 	return c.api.Patch(c.t.Context(), client.Resource{Name: v1alpha1.ResourceNetworks}, "red", "", []byte(patch), &v1alpha1.Network{})
 }
 
-// A pod cannot send from another address, whether it has a veth or a tap, and after it has removed
-// the labels of its endpoint. The Network can allow it.
+// By default a pod cannot send from an IP address that is not its own. This holds for a veth and for a tap, and also
+// when the endpoint's labels have been removed. With "portSecurity: mac" the Network allows any source address.
 func TestPodsCannotSpoofByDefault(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -161,11 +161,11 @@ func TestPodsCannotSpoofByDefault(t *testing.T) {
 	for s, source := range sources {
 		c.pings(s, "10.0.0.99")
 		if spoof(s, source) == nil {
-			t.Errorf("%s is answered at %s", s.name, source)
+			t.Errorf("%s got a reply to a ping from the spoofed address %s, want none", s.name, source)
 		}
 	}
 	testnet.Must(t, c.patchRed(`{"spec": {"portSecurity": "mac"}}`))
 	for s, source := range sources {
-		c.eventually(0, s.name+" to be answered at "+source, func() error { return spoof(s, source) })
+		c.eventually(0, s.name+" to get a reply to a ping from "+source, func() error { return spoof(s, source) })
 	}
 }

@@ -21,9 +21,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestNodeLosesOnlyTheAPIServer: node1, which started first and has the active replica, is cut off from the
-// API server. Its pod and its learned host are answered for while it forwards, also without its objects
-// and after restarts, and no longer. Its pod's address is not given again.
+// node1, which runs the active controller replica, loses its connection to the API server. As long as node1 forwards,
+// node2 answers ARP and NDP for node1's pod and learned host, even after node1's Node and Lease are deleted and the
+// agents restart. node2 stops answering when node1's agent is killed. The pod's address is never allocated again.
 func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	t.Parallel()
 	const forget = 4 * time.Second
@@ -47,7 +47,7 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 		allocator := ipam.New(l.api, "node2")
 		_, err := allocator.Allocate(testnet.Within(t, time.Minute), "red", types.NamespacedName{Namespace: "default", Name: "later"}, "", []netip.Addr{c.v4})
 		if !errors.Is(err, ipam.ErrTaken) {
-			t.Errorf("asking for the address of an existing endpoint: %v", err)
+			t.Errorf("allocating the address of an existing endpoint: got %v, want ErrTaken", err)
 		}
 	}
 
@@ -60,14 +60,14 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 		}
 		return err
 	})
-	time.Sleep(forget) // the span is the test
-	reachable("its Lease is stale")
+	time.Sleep(forget) // node1's bindings must survive for longer than --lease-forget
+	reachable("node1's Lease is stale")
 	l.wantNote(l.n2, lease.AnsweringAnnotation, "node1")
 
 	l.server.Delete(t, "/api/v1/nodes/node1")
 	l.server.Delete(t, "/apis/coordination.k8s.io/v1/namespaces/picot-nodes/leases/node1")
 	time.Sleep(forget)
-	reachable("its Node and its Lease are deleted")
+	reachable("node1's Node and Lease are deleted")
 	addressIsKept()
 
 	// Keep node2 stopped until node1 forwards again. On a busy machine a restart can outlast five probes, and

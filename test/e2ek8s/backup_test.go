@@ -34,8 +34,8 @@ func (c *cluster) backUp(collections ...string) (all []backedUp) {
 	return all
 }
 
-// restore creates an object as Velero does: with a new UID and its finalizers, without its owners, and only if it does
-// not exist. The argument "renames" holds pairs of an old and a new text.
+// restore creates an object as Velero does: with a new UID, with its finalizers, without its owners, and only if it
+// does not exist. renames holds pairs of an old and a new string, which restore replaces in the object's JSON.
 func (c *cluster) restore(o backedUp, withStatus bool, renames ...string) {
 	c.t.Helper()
 	object := o.DeepCopy()
@@ -70,8 +70,8 @@ func (c *cluster) endPods(all ...*member) {
 	}
 }
 
-// The backup holds a pod that is restored, a pod that is not, and a running VM. All three were on node1, and the
-// restored ones start on node2.
+// Restoring the objects of a backup gives the same result in any order. The backup holds a pod that is restored, a pod
+// that is not, and a running VM. All three were on node1, and the restored ones start on node2.
 func TestRestoreInAnyOrderGivesTheSameResult(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, mortal...)
@@ -143,10 +143,10 @@ func TestHintTakesNothingFromAnotherWorkload(t *testing.T) {
 	l.server.Apply(t, fmt.Sprintf(`{apiVersion: picot.dev/v1alpha1, kind: NetworkEndpoint, metadata: {name: vm.db.red},
   spec: {network: red, reservedFor: VirtualMachine/db, mac: %q, addresses: [%s, "fd00:10::2"]}}`, l.last.Spec.MAC, keptAddress))
 	if id := l.identityOf(l.ownedPod(l.n2, "vm", l.server.StartVM(t, "db"))); id.mac == string(l.last.Spec.MAC) || id.v4 == keptAddress || id.v6 == "fd00:10::2" {
-		t.Errorf("the VM got %v", id)
+		t.Errorf("the VM got %v, want no MAC or address that is already in use", id)
 	}
 
-	t.Log("an endpoint whose tenant removes its owner stays, and a copy of it goes")
+	t.Log("picot keeps an endpoint whose owner reference was removed, and deletes a restored copy of it")
 	l.server.Patch(t, keptPath, `{"metadata": {"ownerReferences": null}}`)
 	l.restore(l.backUp("namespaces/default/networkendpoints")[0], false, "a.net1", "copy.net1")
 	l.wantGone("copy.net1")
@@ -156,14 +156,14 @@ func TestHintTakesNothingFromAnotherWorkload(t *testing.T) {
 	stream.end(t)
 }
 
-// A backup of another cluster has the SRv6Nodes and Leases of nodes that do not exist here.
+// picot deletes restored SRv6Nodes and Leases whose nodes do not exist, such as those from another cluster's backup.
 func TestRestoredObjectsOfUnknownNodesAreRemoved(t *testing.T) {
 	t.Parallel()
 	l := newKeptLab(t, "", mortal...)
 	stream := l.stream()
 	specs := map[string]string{
 		"unreachable":  `locator: "2001:db8:77::/64", addresses: [198.51.100.7]`,
-		"same-locator": `locator: "2001:db8:0:1::/64"`, // that of node1
+		"same-locator": `locator: "2001:db8:0:1::/64"`, // the same locator as node1
 	}
 	for node, spec := range specs {
 		l.server.Apply(t, fmt.Sprintf(`

@@ -20,8 +20,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestBadObjectsPastTheServer: with the CRDs' validation gone, objects that are
-// wrong are refused by the agents, with a reason; nothing else suffers.
+// When the CRDs' validation is removed, the agents reject invalid objects and report the reason. Valid endpoints keep
+// working.
 func TestBadObjectsPastTheServer(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -41,24 +41,24 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 			&v1alpha1.Network{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork},
 				ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.NamespaceSelector{}, ID: id, Prefixes: []v1alpha1.Prefix{v1alpha1.Prefix(prefix)}}})
 	}
-	// The server takes the new schema a little later.
+	// The API server needs a moment to apply the new schema.
 	c.eventually(30*time.Second, "the validation to be gone", func() error { return endpoint("text", "02-zz") })
 	bad := map[string]string{"text": "mac", "upper": "mac", "group": "mac", "mapped": "addresses", "zone": "addresses"}
 	testnet.Must(t, endpoint("upper", "02:00:00:00:00:AB"))
 	testnet.Must(t, endpoint("group", "ff:ff:ff:ff:ff:ff"))
 	testnet.Must(t, endpoint("mapped", "02:00:00:00:01:01", "::ffff:10.0.0.9"))
 	testnet.Must(t, endpoint("zone", "02:00:00:00:01:02", "fe80::1%eth0"))
-	c.eventually(30*time.Second, "bad networks to go through", func() error { return network("hostbits", 7, "10.7.0.1/24") })
+	c.eventually(30*time.Second, "the API server to accept an invalid Network", func() error { return network("hostbits", 7, "10.7.0.1/24") })
 	testnet.Must(t, network("big", 1<<24, "10.8.0.0/24"))
 	fdb := &v1alpha1.FDBEntry{ObjectMeta: objectMeta("red.nonsense"), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindFDBEntry},
 		Spec: v1alpha1.FDBEntrySpec{Network: "red", MAC: "nonsense", Source: "guessed"}, Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node2"}}
-	c.eventually(30*time.Second, "a bad FDBEntry to go through", func() error {
+	c.eventually(30*time.Second, "the API server to accept an invalid FDBEntry", func() error {
 		return c.api.Create(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, fdb)
 	})
 	neighbor := &v1alpha1.Neighbor{ObjectMeta: objectMeta("red.mapped"), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor},
 		Spec:   v1alpha1.NeighborSpec{Network: "red", IP: "::ffff:10.0.0.12", Source: "static"},
 		Status: &v1alpha1.NeighborStatus{ManagingNode: "node2", MAC: "02:00:00:00:00:0C"}}
-	c.eventually(30*time.Second, "a bad Neighbor to go through", func() error {
+	c.eventually(30*time.Second, "the API server to accept an invalid Neighbor", func() error {
 		return c.api.Create(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceNeighbors}, neighbor)
 	})
 	for name, field := range bad {
@@ -78,14 +78,14 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 		all := strings.Join(s.Findings.Only(finding.Problem).Strings(), "\n")
 		for _, want := range []string{"Network hostbits", "Network big", "FDBEntry red.nonsense", "Neighbor red.mapped"} {
 			if !strings.Contains(all, want) {
-				return fmt.Errorf("nothing said of %s in %q", want, all)
+				return fmt.Errorf("no problem mentions %s: %q", want, all)
 			}
 		}
 		return nil
 	})
 	testnet.Must(t, err)
-	// Each of the two reports it itself, by its managing node.
-	c.eventually(20*time.Second, "the bad bindings to report what is wrong with them", func() error {
+	// The managing node writes the error to the Ready condition of the invalid FDBEntry and of the invalid Neighbor.
+	c.eventually(20*time.Second, "the invalid bindings to have the error in their conditions", func() error {
 		var f v1alpha1.FDBEntry
 		var n v1alpha1.Neighbor
 		err := errors.Join(c.api.Get(testnet.Within(t, 10*time.Second), client.Resource{Name: v1alpha1.ResourceFDBEntries}, fdb.Name, &f),
@@ -100,7 +100,7 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 		}
 		return nil
 	})
-	// What is wrong with a network for all nodes the controller says.
+	// The controller reports the errors of a Network that affect all nodes.
 	testnet.Must(t, network("twin", 100, "10.9.0.0/24"))
 	for name, kind := range map[string]string{"hostbits": "Ready=False Invalid", "big": "Ready=False Invalid", "twin": "Ready=False DuplicateID", "red": "Ready=True Valid"} {
 		c.eventually(time.Minute, "Network "+name+" to have "+kind, func() error {
@@ -122,7 +122,7 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 		got, err := c.tables(n)
 		testnet.Must(t, err)
 		if !n.Running() || len(got.FDB) != 4 || strings.Contains(n.Log(), "panic") {
-			t.Errorf("%s: %+v", n.Name, got.FDB)
+			t.Errorf("%s has the FDB %+v, want 4 entries and a running agent that logged no panic", n.Name, got.FDB)
 		}
 	}
 }

@@ -15,10 +15,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestGuestBridgesTwoPorts: what comes out of one port of a guest for a host behind
-// it goes into the guest's other port, as in a bridge that does not know the host.
-// A frame from a static host comes round once, one from a learned host a bounded
-// number of times; both end with a reason (S12).
+// picot ends the forwarding loop that a guest creates by bridging two of its ports. A frame from a static host passes
+// through the guest once, and a frame from a learned host a limited number of times. Then the agent drops the frame and
+// counts the reason.
 func TestGuestBridgesTwoPorts(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
@@ -28,7 +27,7 @@ func TestGuestBridgesTwoPorts(t *testing.T) {
 	l.w1.send(m.na(t, 0x20))
 	l.wantHolder(m, "node1", m.v4, m.v6)
 	c, static := l.newWire(l.c), hostOf(t, l.c)
-	// A host for each frame: the loop moves its binding to the guest.
+	// Each frame needs its own learned host, because the loop moves the sender's binding to the guest's port.
 	learned := []host{hostN(91), hostN(92), hostN(93), hostN(94)}
 	for _, s := range learned {
 		l.w2.send(s.garp(t))
@@ -39,13 +38,13 @@ func TestGuestBridgesTwoPorts(t *testing.T) {
 		name   string
 		wire   *wire
 		from   []host
-		most   int64 // turns
+		most   int64 // how often the frame may pass through the guest
 		reason string
-		delay  time.Duration // of the guest, for each turn
+		delay  time.Duration // how long the guest holds the frame on each pass
 	}{
 		{"static", c, []host{static, static}, 1, "static_mac_conflict", 0},
 		{"learned", l.w2, learned[:2], 1000, "mac_flapping", 0},
-		// Below the port's rate, and the binding follows the frame to the guest.
+		// This loop stays below the port's rate limit, and the sender's binding has time to move to the guest's port.
 		{"learned, slowly bridged", l.w2, learned[2:], 1000, "mac_flapping", 5 * time.Millisecond},
 	} {
 		for i, from := range s.from {
@@ -60,23 +59,23 @@ func TestGuestBridgesTwoPorts(t *testing.T) {
 			})
 			before := l.dropped(l.n1, "vm3", s.reason)
 			s.wire.send(frame)
-			l.eventually(20*time.Second, fmt.Sprintf("frame %d from a %s host to end", i, s.name), func() error {
+			l.eventually(20*time.Second, fmt.Sprintf("frame %d from a %s host to be dropped", i, s.name), func() error {
 				if n := l.dropped(l.n1, "vm3", s.reason) - before; n == 0 {
-					return fmt.Errorf("%d turns so far, nothing dropped as %s", turns.Load(), s.reason)
+					return fmt.Errorf("%d passes so far, nothing dropped as %s", turns.Load(), s.reason)
 				}
 				return nil
 			})
 			if n := turns.Load(); n == 0 || n > s.most {
-				t.Errorf("frame %d from a %s host came round %d times, want 1 to %d", i, s.name, n, s.most)
+				t.Errorf("frame %d from a %s host passed through the guest %d times, want 1 to %d", i, s.name, n, s.most)
 			} else {
-				t.Logf("frame %d from a %s host: %d turns", i, s.name, n)
+				t.Logf("frame %d from a %s host: %d passes", i, s.name, n)
 			}
 			l.w1.onFrame(func([]byte) {})
 		}
 	}
 }
 
-// dropped is how many frames of a pod's port ended for a reason.
+// dropped returns how many frames a node has dropped at a pod's port for the given reason.
 func (l *learnLab) dropped(n *lab.Node, pod, reason string) uint64 {
 	l.t.Helper()
 	s, err := n.Status(testnet.Within(l.t, 10*time.Second))

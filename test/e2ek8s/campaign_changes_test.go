@@ -116,7 +116,8 @@ func (c *campaign) checkRules(n *lab.Node) error {
 	return testnet.Changed(want, got)
 }
 
-// expect sets what the flows must and may do while the nodes change from c.rules to the given ones.
+// expect records for each flow whether its frames must arrive, and whether they may, while the nodes change from
+// c.rules to next.
 func (c *campaign) expect(next networkRules) {
 	l := &c.ledger
 	l.Lock()
@@ -130,12 +131,12 @@ func (c *campaign) expect(next networkRules) {
 	}
 }
 
-// A call is a UDP flow in which the client falls silent once the server has heard it. The server then keeps sending,
-// so its replies pass only for as long as the flow tables remember the call.
+// A call is a UDP exchange in which the client stops sending once the server has received a request. The server then
+// keeps sending, so its replies pass only for as long as the flow tables have an entry for the call.
 type call struct {
 	request *taggedFlow
 	// The ledger's lock guards the following fields.
-	began          []int // the first round of each attempt; each has a new port at the client
+	began          []int // the first round of each attempt; each attempt uses a new client port
 	dialing, heard bool
 }
 
@@ -145,7 +146,7 @@ func (k *call) clientPort(round int) int {
 	return firstClientPort + attempts%(firstEphemeralPort-firstClientPort)
 }
 
-// hangUp ends the calls that a function selects by their requests. The method settle begins them again.
+// hangUp ends each call for whose request the function returns true. settle starts these calls again.
 func (c *campaign) hangUp(ends func(request *taggedFlow) bool) {
 	c.ledger.Lock()
 	defer c.ledger.Unlock()
@@ -154,8 +155,8 @@ func (c *campaign) hangUp(ends func(request *taggedFlow) bool) {
 	}
 }
 
-// settle expects exactly what the current rules allow, and begins the allowed calls that are not open. The servers of
-// the calls that the rules no longer allow keep sending for one quiet phase, which settle runs.
+// settle makes the test expect exactly the flows that the current rules allow, starts the allowed calls that are not
+// open, and runs one quiet phase. If the rules no longer allow a call, its server keeps sending until that phase ends.
 func (c *campaign) settle(rounds int) {
 	c.expect(c.rules)
 	l := &c.ledger
@@ -181,7 +182,7 @@ func (c *campaign) settle(rounds int) {
 	c.hangUp(func(request *taggedFlow) bool { return !request.may })
 }
 
-// coverage counts the flows of quiet phases that have a policy at one of their ends.
+// coverage counts the flows that were checked in quiet phases and whose sender or receiver a policy selects.
 type coverage struct{ allowed, denied, replies, stoppedReplies int }
 
 func (c *campaign) countVerdicts() {
@@ -190,7 +191,9 @@ func (c *campaign) countVerdicts() {
 	defer l.Unlock()
 	for _, f := range l.flows {
 		switch {
-		case f.to == nil || f.to == f.from || separated(f.from, f.to) || (!f.from.guarded && !f.to.guarded) || !l.runs(f) || !f.sends():
+		case f.to == nil || f.to == f.from || separated(f.from, f.to): // always dropped
+		case !f.from.guarded && !f.to.guarded: // no policy applies
+		case !l.runs(f) || !f.sends(): // no frame was sent
 		case f.isReply() && f.must:
 			c.checked.replies++
 		case f.isReply():

@@ -23,11 +23,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A fault breaks something at a pod or its node. undo is what the operator or the runtime does later;
-// all else is left to the agents.
+// A fault breaks something at a pod or its node. Its undo function does the repair that an operator or the container
+// runtime would do later. The agents must repair everything else.
 type fault struct {
 	name string
-	of   string // two faults of the same thing do not overlap
+	of   string // the component that the fault breaks; two faults of one component never overlap
 	harm harm
 	do   func() (undo func())
 }
@@ -41,7 +41,8 @@ func (c *campaign) prepareFaults() {
 	}
 }
 
-// shell is a fault of commands on a node or on the router.
+// shell returns a fault's do function, which runs a shell command on a node or on the router. undo reverses the
+// command.
 func (c *campaign) shell(n testnet.Commander, do, undo string) func() func() {
 	return func() func() {
 		c.sh(n, do)
@@ -54,7 +55,7 @@ func (c *campaign) afterwards(f func()) (undo func()) {
 	return func() { c.pending = append(c.pending, f) }
 }
 
-// endFaults completes the faults that have been undone.
+// endFaults waits for the running agent upgrades, and then runs the undo steps that were postponed.
 func (c *campaign) endFaults() {
 	for _, done := range c.upgrades {
 		testnet.Must(c.t, <-done)
@@ -86,21 +87,22 @@ const unblockAll = "nft flush set ip6 faults blocked"
 // block returns the command that makes the router drop the packets of a protocol.
 func block(protocol string) string { return "nft add element ip6 faults blocked { " + protocol + " }" }
 
-// blocked is the fault of a router that drops the packets of one transport.
+// blocked returns a fault's do function, which makes the router drop the packets of one IP protocol.
 func (c *campaign) blocked(protocol string) func() func() {
 	return c.shell(c.Underlay(), block(protocol), unblockAll)
 }
 
-// podGroup is a setting of the pods' devices that is not the default, and that picot changes and has to restore.
+// podGroup puts the pods' devices into a device group other than the default. picot changes the group, and must restore
+// it.
 const podGroup = "group 5"
 
-// plug is the command that gives the pod a new device.
+// plug returns the command that gives the pod a new veth pair.
 func (p *witness) plug(device string) string {
 	return fmt.Sprintf("ip link add %s "+podGroup+" %s type veth peer name eth0 netns %s address %s %[2]s; nsenter --net=%[5]s ip link set eth0 up",
 		device, "mtu 1446 numtxqueues 1 numrxqueues 1", filepath.Base(p.Netns()), p.MAC, p.Netns())
 }
 
-// churn is what happens to pods on a healthy node.
+// churn returns the faults that happen to pods on a healthy node.
 func (c *campaign) churn(p *witness) []fault {
 	n, set := p.Node, "ip link set "+p.Device
 	inPod := "nsenter --net=" + p.Netns() + " ip link set eth0"
@@ -110,7 +112,7 @@ func (c *campaign) churn(p *witness) []fault {
 		{"MTU of the port lowered", p.Name, atPod(p), c.shell(n, set+" mtu 1300", set+" mtu 1446")},
 		{"endpoint deleted", "API server", portReplaced(p), func() func() {
 			testnet.Must(c.t, p.RemoveEndpoint())
-			return c.afterwards(func() { // the endpoint goes only when its agent runs
+			return c.afterwards(func() { // the deletion completes only while the node's agent runs
 				c.wantGone(p.Name)
 				testnet.Must(c.t, p.WriteEndpoint())
 			})
@@ -148,7 +150,7 @@ func (c *campaign) faults(p *witness) []fault {
 			router+"link set "+p.Device+" promisc off arp on "+podGroup+"; "+router+"link set "+p.Device+" netns "+filepath.Base(n.Netns()))},
 		{"foreign XDP program", p.Name, portReplaced(p), func() func() { return c.foreignProgram(p) }},
 		{"pins deleted", p.Name, harm{}, func() func() {
-			_ = os.RemoveAll(filepath.Join(c.BPFFS(), n.Name, p.Device)) // the agent restores them meanwhile
+			_ = os.RemoveAll(filepath.Join(c.BPFFS(), n.Name, p.Device)) // may fail, because the agent recreates the pins at the same time
 			return func() {}
 		}},
 		// The agents reopen their ports one by one. So each of the two changes interrupts a flow at both of its ports.
@@ -183,7 +185,7 @@ func (c *campaign) faults(p *witness) []fault {
 			done := make(chan error, 1)
 			ctx := testnet.Within(c.t, time.Minute)
 			go func() { done <- n.TakeOver(ctx) }()
-			return func() { c.upgrades = append(c.upgrades, done) } // it may wait for the API server
+			return func() { c.upgrades = append(c.upgrades, done) } // do not wait here: the new agent may need the API server
 		}},
 		{"no file descriptors", agent, atNode(n), limit(unix.RLIMIT_NOFILE)},
 		{"log and checkpoint cannot grow", agent, harm{}, limit(unix.RLIMIT_FSIZE)},
@@ -202,7 +204,7 @@ func (c *campaign) faults(p *witness) []fault {
 	}...)
 }
 
-// rareFaults take long, or need ptrace or a cgroup. Every tenth schedule begins with one.
+// rareFaults returns the faults that take long, or need ptrace or a cgroup. Every tenth schedule begins with one.
 func (c *campaign) rareFaults(p *witness) []fault {
 	n, agent := p.Node, "agent of "+p.Node.Name
 	offline := func(f func(testing.TB)) {
@@ -255,21 +257,21 @@ func (c *campaign) overflow(n *lab.Node) (undo func()) {
 	return undo
 }
 
-// crowd starts further agents of the same node, which have to give up.
+// crowd starts ten more agents on the same node, and fails the test unless each exits with an error.
 func (c *campaign) crowd(n *lab.Node) (undo func()) {
 	var group sync.WaitGroup
 	ctx := testnet.Within(c.t, time.Minute)
 	for range 10 {
 		group.Go(func() {
 			if out, err := n.Command(ctx, picot, n.Args()...).CombinedOutput(); err == nil || ctx.Err() != nil {
-				c.t.Errorf("a further agent was not refused: %v: %s", err, out)
+				c.t.Errorf("an additional agent on the node did not exit with an error: %v: %s", err, out)
 			}
 		})
 	}
 	return group.Wait
 }
 
-// foreignProgram replaces a pod's device by one with an XDP program, which the agent must leave there.
+// foreignProgram replaces a pod's device with one that has another owner's XDP program. The agent must not detach it.
 func (c *campaign) foreignProgram(p *witness) (undo func()) {
 	c.sh(p.Node, "ip link del "+p.Device+"; "+p.plug("x"+p.Name))
 	attached := testnet.ForeignXDP(c.t, p.Node.Netns(), "x"+p.Name)
@@ -284,10 +286,10 @@ func (c *campaign) foreignProgram(p *witness) (undo func()) {
 
 // stall stops the thread of one worker.
 func (c *campaign) stall(n *lab.Node) (undo func()) {
-	// Not the main thread: the lab, which waits for the process, would get the news of its stop.
+	// Do not stop the main thread: the lab waits for the process, and would receive the stop notification.
 	thread, err := strconv.Atoi(strings.Split(c.sh(n, fmt.Sprintf("cd /proc/%d/task; grep -l picot-w */comm | grep -vw %[1]d", n.PID())), "/")[0])
 	testnet.Must(c.t, err)
-	runtime.LockOSThread() // the tracer is a thread
+	runtime.LockOSThread() // all ptrace calls must come from the same thread
 	testnet.Must(c.t, errors.Join(unix.PtraceSeize(thread), unix.PtraceInterrupt(thread)))
 	_, err = unix.Wait4(thread, nil, unix.WALL, nil)
 	testnet.Must(c.t, err)
@@ -297,14 +299,14 @@ func (c *campaign) stall(n *lab.Node) (undo func()) {
 	}
 }
 
-// limitMemory moves the agent to a cgroup in which it can grow by 256 KiB. The kernel then fails
-// its allocations or kills it, and in that case it is started again.
+// limitMemory moves the agent to a cgroup in which it can grow by only 256 KiB. The kernel then fails its allocations
+// or kills it. undo removes the limit, and restarts the agent if it was killed.
 func (c *campaign) limitMemory(n *lab.Node) (undo func()) {
 	root := "/sys/fs/cgroup/memory"
 	limit := "memory.limit_in_bytes"
 	line := ".*:memory:"
 	if _, err := os.Stat(root); err != nil {
-		// version 2
+		// The machine uses cgroup v2.
 		root = "/sys/fs/cgroup"
 		limit = "memory.max"
 		line = "0::"
@@ -313,7 +315,7 @@ func (c *campaign) limitMemory(n *lab.Node) (undo func()) {
 	group, pid := filepath.Join(root, c.Tag()), n.PID()
 	c.sh(n, fmt.Sprintf("mkdir %s; cd %[1]s; echo 256K >%s; echo %d >cgroup.procs", group, limit, pid))
 	release := func() {
-		_ = os.WriteFile(home+"/cgroup.procs", []byte(strconv.Itoa(pid)), 0) // fails if it was killed
+		_ = os.WriteFile(home+"/cgroup.procs", []byte(strconv.Itoa(pid)), 0) // fails if the kernel has killed the agent
 		c.eventually(time.Minute, "the cgroup to be empty", func() error { return os.Remove(group) })
 	}
 	release = sync.OnceFunc(release)

@@ -16,15 +16,19 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// In each round, every flow sends one frame. The frame's tag holds the numbers of the flow and the round, which
-// determine its length and all other bytes. A routed frame has IPv6, and a bridged one IPv4 or, without a port, no IP.
+// In each round, every flow sends one frame. The frame's tag holds the flow number and the round number, which
+// determine its length and all other bytes. Routed frames carry IPv6. Bridged frames carry IPv4 if the flow has a TCP
+// or UDP port, and otherwise no IP header.
 //
 // The two directions between two pods have different EtherTypes and IP protocols, so that neither is a reply to the
 // other. They have the same TCP ports, because a SYN is never a reply.
 const (
 	taggedType, otherTaggedType         = 0x88b5, 0x88b6 // for local experiments (IEEE 802)
-	taggedProtocol, otherTaggedProtocol = 59, 63         // no next header; any local network
-	ipv4Len, ipv6Len, tcpLen, udpLen    = 20, 40, 20, 8
+	taggedProtocol, otherTaggedProtocol = 59, 63         // IANA's "no next header" and "any local network"
+	ipv4Len                             = 20
+	ipv6Len                             = 40
+	tcpLen                              = 20
+	udpLen                              = 8
 	tagLen                              = 6
 
 	// Tagged frames have no ephemeral port, unlike the pods' own connections.
@@ -43,17 +47,17 @@ const (
 	campaignGateway = "02:00:00:00:00:01" // the MAC of the gateway of both networks
 )
 
-// taggedFlow is the tagged frames from one pod to one MAC, address or port of its network.
+// taggedFlow is the stream of tagged frames from one pod to one MAC, address or port in its network.
 type taggedFlow struct {
 	from, to *witness // "to" is nil for broadcast
 	routed   bool
 	protocol corev1.Protocol // empty if the flow has no port
-	port     int             // of the server
+	port     int             // the server's port
 	call     *call           // set if the protocol is UDP
 
 	// The ledger's lock guards the following fields.
-	got        []bool // by round
-	must, may  bool   // the result of verdict
+	got        []bool // for each round, whether its frame has arrived
+	must, may  bool   // whether the frames must arrive, and whether they may
 	deniedFrom int    // if "may" is false, the first round whose frame must not arrive
 }
 
@@ -72,7 +76,13 @@ func (f *taggedFlow) isReply() bool { return f.call != nil && f.call.request != 
 
 // sends reports whether the flow has a frame in the next round.
 func (f *taggedFlow) sends() bool {
-	return f.call == nil || (f.isReply() && f.call.heard) || (!f.isReply() && f.call.dialing)
+	switch {
+	case f.call == nil:
+		return true
+	case f.isReply():
+		return f.call.heard
+	}
+	return f.call.dialing
 }
 
 // due reports whether picot has to deliver a frame of the flow in each round.
@@ -91,8 +101,8 @@ func (f *taggedFlow) addressOf(p *witness) netip.Addr {
 	return netip.Addr{}
 }
 
-// addFlows adds the flows from one pod: to broadcast, to each MAC of its network, and through the gateway to each
-// other pod. Within each half of the network it adds two flows of TCP SYNs, and a call.
+// addFlows adds the flows from one pod: to broadcast, to each MAC of its network, and through the gateway to each other
+// pod. If both pods are in the group "right", or neither is, it also adds two flows of TCP SYNs and a call.
 func (c *campaign) addFlows(from *witness) {
 	l := &c.ledger
 	l.flows = append(l.flows, &taggedFlow{from: from})
@@ -143,7 +153,7 @@ func (f *taggedFlow) headers(round int) (ethernet, ip, transport []byte) {
 	}
 	switch {
 	case f.protocol == corev1.ProtocolTCP:
-		const syn = 0x5002 // with the length of the header
+		const syn = 0x5002 // the TCP data offset and the SYN flag
 		protocol = unix.IPPROTO_TCP
 		transport = words(f.port, f.port, 0, 0, 0, 0, syn, 0, 0, 0)
 	case f.isReply():

@@ -25,7 +25,7 @@ type harm struct {
 	// gaps is how often the fault may interrupt a flow without a counted drop. It is 0, unless the fault destroys
 	// counters or queued frames, as killing an agent does.
 	gaps int
-	// forgets is true if the flow tables of the flows' ports may be lost. They must survive all other faults.
+	// forgets is true if the fault may destroy the flow tables of the affected ports. All other faults must keep them.
 	forgets bool
 }
 
@@ -89,13 +89,14 @@ func (d drops) addTraffic(place string, t status.Traffic) {
 	}
 }
 
-// Every pod sends broadcast and forbidden frames all the time, so their drops would excuse any loss.
+// Drops of broadcast and forbidden frames do not count as an explanation for lost frames. Every pod sends such frames
+// all the time, so these drops would hide any real loss.
 func TestExpectedDropsExcuseNoLoss(t *testing.T) {
 	for reason, want := range map[string]int{"not_flooded_other": 0, "segment_denied": 0, "policy_ingress": 0, "policy_egress": 0, "same_port": 0, "too_big": 1} {
 		d := drops{}
 		d.addTraffic("port", status.Traffic{Drops: map[string]uint64{reason: 1}})
 		if got := d["port: "+reason]; got != want {
-			t.Errorf("a drop as %s excuses %d lost frames, want %d", reason, got, want)
+			t.Errorf("one drop with the reason %s explains %d lost frames, want %d", reason, got, want)
 		}
 	}
 }
@@ -139,7 +140,7 @@ func (c *campaign) readDrops() drops {
 }
 
 func (c *campaign) linksOf(h *lab.Host) (links []netlink.Link) {
-	c.eventually(20*time.Second, "the list of devices", func() error { // a change of a device interrupts the list
+	c.eventually(20*time.Second, "the list of devices", func() error { // a device change interrupts the netlink dump
 		return h.Do(func() (err error) {
 			links, err = netlink.LinkList()
 			return err
@@ -165,9 +166,9 @@ func (f *taggedFlow) gaps(first, end int) (lengths []int) {
 
 // loss counts missing frames by their possible cause.
 type loss struct {
-	unharmed  int // no fault explains them, so only a full queue can
-	harmed    int // a fault explains them, and some counter has to show them
-	uncounted int // they are in the gaps that faults may cause without a counter
+	unharmed  int // frames of flows that no fault affects; only a full queue may drop them
+	harmed    int // frames of flows that a fault affects; a drop counter must include them
+	uncounted int // frames that a fault may lose without a counted drop
 }
 
 // lossOf classifies the frames that are missing in the rounds [first, end). It also returns a description of each
@@ -207,7 +208,7 @@ func (l *ledger) lossOf(first, end int, harms []harm) (sum loss, flows []string)
 // faults explain. The argument "before" holds the counters at the start of these rounds.
 func (c *campaign) wantLossExplained(first, end int, before drops, harms []harm) {
 	var missing loss
-	c.eventually(20*time.Second, "a counted reason for each missing frame", func() error { // frames may be on their way
+	c.eventually(20*time.Second, "a counted reason for each missing frame", func() error { // frames may still be in flight
 		var flows []string
 		missing, flows = c.ledger.lossOf(first, end, harms)
 		counted := c.readDrops().since(before)

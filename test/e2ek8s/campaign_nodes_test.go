@@ -74,11 +74,12 @@ func (c *campaign) leave() {
 	c.setAbsent(c.visitor)
 }
 
-// uninstall ends the agent of a node and runs picot cleanup. The node then has to be as it was before picot.
+// uninstall stops a node's agent and runs picot cleanup. It fails the test unless the node's kernel state is then the
+// same as before picot ran.
 func (c *campaign) uninstall(n *lab.Node) {
 	testnet.Must(c.t, n.Stop(c.t.Context()))
 	c.sh(n, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s --state-dir %s", picot, n.Name, c.BPFFS(), n.RunDir(), c.StateDir()))
-	c.eventually(20*time.Second, n.Name+" to be as before picot", func() error { return testnet.Changed(c.pristine[n], c.kernelOf(n)) })
+	c.eventually(20*time.Second, n.Name+" to have the same state as before picot ran", func() error { return testnet.Changed(c.pristine[n], c.kernelOf(n)) })
 }
 
 // showKernel is a script that prints the kernel state that [testnet.NodeState] omits. It mounts a new sysfs, because

@@ -19,10 +19,14 @@ import (
 // This file decides which of the campaign's flows the rules allow. It reads the policies as Kubernetes defines them,
 // and uses none of picot's code.
 
-// isolationOf returns a network's spec.isolation. Both forms keep the two groups apart, and leave a pod without a group
-// alone.
+// isolationOf returns a network's spec.isolation. red allows by default and blue denies by default, with the same
+// effect: the groups left and right cannot reach each other, and a pod without a group is not restricted.
 func isolationOf(network string) string {
-	const left, right, neither = "matchLabels: {group: left}", "matchLabels: {group: right}", "matchExpressions: [{key: group, operator: DoesNotExist}]"
+	const (
+		left    = "matchLabels: {group: left}"
+		right   = "matchLabels: {group: right}"
+		neither = "matchExpressions: [{key: group, operator: DoesNotExist}]"
+	)
 	rule := func(from, to string) string {
 		return "{from: [{namespaceSelector: {}, podSelector: {" + from + "}}], to: [{sameNamespace: true, podSelector: {" + to + "}}]}, "
 	}
@@ -42,11 +46,13 @@ type ruleSet struct {
 	stage    string                                    // the namespace's label that has the network's name as its key
 }
 
-// guardedPods is a requirement in the podSelector of every policy. The other pods show what happens without policies.
+// guardedPods is a requirement in the podSelector of every policy. Pods that it does not match test forwarding without
+// policies.
 const guardedPods = "matchExpressions: [{key: guarded, operator: In, values: ['true']}]"
 
-// firstRules lets the pod "a" reach all of its group. The policy "guard" never changes. It allows nothing, but because
-// of it each guarded pod always has a flow table, and each agent follows the namespace's labels.
+// firstRules returns a network's initial rules, which let the pod "a" reach all pods of its group. The policy "guard"
+// never changes and allows nothing. It ensures that each guarded pod always has a flow table, and that each agent
+// watches the namespace's labels.
 func firstRules(network string, pods []*witness) ruleSet {
 	s := ruleSet{apps: map[*witness]string{}, stage: "live", policies: map[string]networkingv1.NetworkPolicySpec{
 		network + "-guard": policySpec("podSelector: {" + guardedPods + "}, ingress: [{from: [{namespaceSelector: {matchLabels: {" + network + ": never}}}]}]"),
@@ -61,7 +67,7 @@ func firstRules(network string, pods []*witness) ruleSet {
 
 func policySpec(text string) (spec networkingv1.NetworkPolicySpec) {
 	if err := yaml.UnmarshalStrict([]byte("{"+text+"}"), &spec); err != nil {
-		panic(err) // all texts are made in this file
+		panic(err) // the YAML comes from this file, so an error is a bug in the test
 	}
 	return spec
 }
@@ -112,8 +118,8 @@ func randomPolicy(r *rand.Rand, network string) networkingv1.NetworkPolicySpec {
 		oneOf(r, "", ", egress: "+rules("to"), ", policyTypes: [Ingress], egress: "+rules("to")))
 }
 
-// mixtures returns the rules that a node may have while one ruleSet replaces another, because each kind of object
-// arrives on its own.
+// mixtures returns every combination of old and new policies, pod labels and namespace labels. A node may have any of
+// them during a change, because it receives each kind of object separately.
 func mixtures(old, next ruleSet) (all []ruleSet) {
 	both := [2]ruleSet{old, next}
 	for i := range 8 {
@@ -130,8 +136,8 @@ func (s ruleSet) labelsOf(p *witness) labels.Set {
 	return set
 }
 
-// verdict reports whether picot must deliver a flow while each node has one of the given rules, and whether it may.
-// The rules for a reply are those for its request.
+// verdict reports whether picot must deliver a flow, and whether it may, while each node has one of the possible rule
+// sets. A reply gets the same verdict as its request.
 func verdict(f *taggedFlow, possible []ruleSet) (must, may bool) {
 	if f.to == nil || f.to == f.from || separated(f.from, f.to) {
 		return false, false

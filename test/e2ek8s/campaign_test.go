@@ -27,22 +27,22 @@ var (
 	soakFor   = flag.Duration("soak", 5*time.Second, "duration of TestSoak")
 )
 
-// campaign is a cluster under tagged traffic, in which faults come and go (docs/reliability.md).
+// campaign is a cluster whose pods send tagged frames while the test injects and undoes faults (docs/reliability.md).
 type campaign struct {
 	*cluster
 	visitor *lab.Node // a third node, which joins and leaves the cluster
 	pods    []*witness
 	targets []*witness // the pods that get faults
 	ledger  ledger
-	rules   networkRules // as last written
+	rules   networkRules // the rules that the test last wrote to the API server
 	// The state of each node's kernel before picot ran there, and before the first fault.
 	pristine map[*lab.Node][]string
 	kernel   map[*lab.Node][]string
-	count    map[string]int // of faults by name
+	count    map[string]int // how often each fault was injected, by name
 	lost     loss
 	checked  coverage
 
-	// What a schedule ends with.
+	// The work that endFaults completes at the end of a schedule.
 	upgrades []chan error
 	pending  []func()
 }
@@ -58,8 +58,8 @@ func (c *cluster) publishAddress(n *lab.Node) {
 	c.server.Patch(c.t, nodesPath+n.Name, fmt.Sprintf(`{"spec": {"addresses": [%q]}}`, n.Address))
 }
 
-// newCampaign has two networks with the same MACs and addresses, and two groups that may not reach each other. Their
-// rules are those with which the schedule of the given seed begins.
+// newCampaign starts a cluster with two networks that use the same MACs and addresses. Each network has two groups of
+// pods that may not reach each other. The rules are those with which the schedule of the given seed begins.
 func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	testnet.RequireTool(t, "nft", "ethtool")
 	args := []string{"--workers=2", "--max-ports=8", "--refresh=2s", "--sweep-grace=1s"}
@@ -109,7 +109,7 @@ func (c *campaign) addWitnesses() {
 		} {
 			w := &witness{network: network, group: at.group, guarded: at.guarded, sqlPort: 5432 + j%2, labels: map[string]string{}}
 			w.Pod = c.addPod(at.node, at.name, func(o *lab.PodOptions) {
-				// writeRules writes it
+				// writeRules creates the endpoint later.
 				o.Name = network + "-" + at.name
 				o.Network = network
 				o.Labels = w.labels
@@ -134,9 +134,9 @@ func (c *campaign) writeNetwork(network string, offloads bool) {
 			"isolation: ", isolationOf(network), "\noffloads: ", offloads)))
 }
 
-// schedule has two to four faults overlap, undoes them in another order, and checks the result. The seed decides on
-// the faults, the pauses between them, and a change of the rules meanwhile. The function visit, if set, also adds or
-// removes a node.
+// schedule injects two to four overlapping faults, undoes them in random order, and checks the result. The seed selects
+// the faults, the pauses between them, and a change of the rules during the faults. visit, if set, adds or removes a
+// node.
 func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, visit func()) {
 	r := rand.New(rand.NewPCG(uint64(seed), 0))
 	pause := func() { time.Sleep(time.Duration(r.ExpFloat64() * float64(150*time.Millisecond))) }
@@ -180,10 +180,10 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, vis
 		pause()
 	}
 	c.endFaults()
-	c.writeRules(rules) // unless it has done so already
+	c.writeRules(rules) // writes nothing if the rules were written above
 	c.wantObjects()
 	for _, n := range []*lab.Node{c.n1, c.n2} {
-		c.eventually(20*time.Second, "the kernel of "+n.Name, func() error { return c.checkKernel(n) })
+		c.eventually(20*time.Second, "the kernel state of "+n.Name+" to be restored", func() error { return c.checkKernel(n) })
 	}
 	c.wantLossExplained(firstRound, c.wantTraffic(), counters, harms)
 	c.settle(4 * fewLengths)
@@ -192,10 +192,10 @@ func (c *campaign) schedule(seed int, first, choices func(*witness) []fault, vis
 // wantObjects waits until the agents' tables and the bindings in the API server match the pods and the rules.
 func (c *campaign) wantObjects() {
 	for _, n := range c.members() {
-		c.eventually(20*time.Second, "the agent of "+n.Name, func() error { return c.checkNode(n) })
-		c.eventually(time.Minute, "the rules of "+n.Name, func() error { return c.checkRules(n) })
+		c.eventually(20*time.Second, "the tables of "+n.Name+" to match the pods", func() error { return c.checkNode(n) })
+		c.eventually(time.Minute, n.Name+" to apply the current rules", func() error { return c.checkRules(n) })
 	}
-	c.eventually(20*time.Second, "the bindings", func() error {
+	c.eventually(20*time.Second, "the bindings to match the pods", func() error {
 		var got, want []string
 		for _, b := range c.stored() {
 			got = append(got, fmt.Sprintln(b.Network, b.Key, b.Node, b.Endpoint.Name))
@@ -217,7 +217,7 @@ func (c *campaign) checkNode(n *lab.Node) error {
 	if err != nil || !s.Ready || len(s.Findings.Only(finding.Problem)) > 0 {
 		return fmt.Errorf("%s: findings %q: %w", n.Name, s.Findings, cmp.Or(err, errThere))
 	}
-	if f := s.Frames; f.Free+f.Fill != f.Total { // holds between two rounds of traffic
+	if f := s.Frames; f.Free+f.Fill != f.Total { // between two rounds of traffic, no chunk is in use
 		return fmt.Errorf("%s: chunks are missing: %+v", n.Name, f)
 	}
 	tables, err := c.tables(n)
@@ -242,7 +242,7 @@ func (c *campaign) checkNode(n *lab.Node) error {
 	}
 	segments := map[string]int32{}
 	for _, b := range c.stored() {
-		segments[b.Endpoint.Name] = max(segments[b.Endpoint.Name], b.Segment) // a Neighbor has none
+		segments[b.Endpoint.Name] = max(segments[b.Endpoint.Name], b.Segment) // a Neighbor has no segment
 	}
 	for _, p := range c.podsOf(c.members()...) {
 		where := p.Node.Name
@@ -271,8 +271,8 @@ func transportOf(seed int) model.Transport {
 	return []model.Transport{model.Native, model.UDP}[(seed+22)/25%2]
 }
 
-// After overlapping faults the agents restore everything by themselves. Meanwhile they deliver no frame to the wrong
-// pod or against the rules, and lose none without a reason.
+// After overlapping faults, the agents repair everything without help. Meanwhile they deliver no frame to the wrong pod
+// or against the rules, and a drop counter or a fault explains every lost frame.
 func TestCampaign(t *testing.T) {
 	t.Parallel()
 	end := *firstSeed + *schedules
@@ -307,7 +307,7 @@ func (c *campaign) runSchedules(firstSeed, lastSeed int) {
 	c.finish(lastSeed - firstSeed + 1)
 }
 
-// usage is what an agent holds; RSS in MiB.
+// usage holds the resources that an agent uses. RSS is in MiB.
 type usage struct{ RSS, Files, Goroutines int }
 
 func (c *campaign) usageOf(n *lab.Node) (u usage) {
@@ -324,7 +324,8 @@ func (c *campaign) usageOf(n *lab.Node) (u usage) {
 	return u
 }
 
-// While the pods of one network come and go the agents do not grow, and the other network loses nothing.
+// While the pods of one network are removed and added repeatedly, the agents leak no memory, files or goroutines, and
+// the other network keeps working.
 func TestSoak(t *testing.T) {
 	t.Parallel()
 	for _, transport := range []model.Transport{model.UDP, model.Native} {
@@ -339,7 +340,7 @@ func (c *campaign) soak() {
 	c.settle(fewLengths)
 	red, blue := c.targets[:5], c.targets[5:]
 	c.targets = red
-	stop := c.mixedTraffic(blue[:3]) // firstRules allow that
+	stop := c.mixedTraffic(blue[:3]) // the initial rules allow this traffic
 	seed := 0
 	run := func(d time.Duration) {
 		for end := time.Now().Add(d); time.Now().Before(end); seed++ {
@@ -351,11 +352,11 @@ func (c *campaign) soak() {
 	run(*soakFor * 9 / 10)
 	stop()
 	for i, n := range c.members() {
-		c.eventually(time.Minute, n.Name+" to hold no more than before", func() error {
-			// The margins are for garbage.
+		c.eventually(time.Minute, n.Name+" to use no more resources than before", func() error {
+			// The margins allow for resources that are unused but not yet released.
 			was, is := before[i], c.usageOf(n)
 			if is.RSS > was.RSS+32 || is.Files > was.Files+4 || is.Goroutines > was.Goroutines+50 {
-				return fmt.Errorf("%+v, before %+v", is, was)
+				return fmt.Errorf("got %+v, want about %+v", is, was)
 			}
 			c.t.Logf("%s: %+v after a tenth of the time, %+v at the end", n.Name, was, is)
 			return nil

@@ -33,16 +33,16 @@ type witness struct {
 	socket  int
 }
 
-// ledger is what all witnesses sent and got.
+// ledger records the frames that all witnesses have sent and received.
 type ledger struct {
 	flows   []*taggedFlow // does not change after startTraffic
-	calls   []*call       // likewise
+	calls   []*call       // does not change after startTraffic
 	sending sync.Mutex    // held by the goroutine that calls sendRound
 
 	sync.Mutex           // guards the following fields
 	rounds     int       // the number of rounds that have begun
-	absent     *lab.Node // a node that is not in the cluster: its pods neither send nor are sent to
-	refused    drops     // the frames of allowed flows that the sender's socket did not take
+	absent     *lab.Node // a node that is not in the cluster: no flow to or from its pods runs
+	refused    drops     // the frames of allowed flows that the sender's socket refused to send
 	delivered  int
 	wrong      []string
 }
@@ -68,7 +68,7 @@ func (c *campaign) startTraffic() {
 	slices.SortStableFunc(c.ledger.flows, func(a, b *taggedFlow) int { return cmp.Compare(a.from.Name, b.from.Name) })
 	c.expect(c.rules)
 	for _, w := range c.pods {
-		testnet.Must(c.t, w.Do(func() (err error) { // bound to no device, the socket outlives them
+		testnet.Must(c.t, w.Do(func() (err error) { // not bound to a device, so the socket survives a device's deletion
 			all := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ALL))
 			w.socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, int(all))
 			return errors.Join(err, unix.SetsockoptInt(w.socket, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20),
@@ -150,8 +150,8 @@ func (l *ledger) receive(to *witness, socket *os.File) {
 	}
 }
 
-// complete returns an error unless all allowed frames of the rounds [first, end) have arrived. It ends the
-// test if any frame has arrived elsewhere, changed, or twice.
+// complete returns an error unless all allowed frames of the rounds [first, end) have arrived. It ends the test if any
+// frame has arrived at the wrong pod, against the rules, modified, or twice.
 func (c *campaign) complete(first, end int) error {
 	l := &c.ledger
 	l.Lock()
@@ -172,9 +172,9 @@ func (c *campaign) complete(first, end int) error {
 // wantTraffic waits until fewLengths consecutive new rounds have arrived completely. It returns the following round.
 func (c *campaign) wantTraffic() (end int) {
 	first := c.ledger.nextRound()
-	c.eventually(20*time.Second, "traffic", func() (err error) {
+	c.eventually(20*time.Second, "all allowed frames to arrive", func() (err error) {
 		err = errors.New("too few rounds were sent")
-		// Try older rounds too, because on a slow machine the newest frames are always still on their way.
+		// Try older rounds too, because on a slow machine the newest frames are always still in flight.
 		for end = first + fewLengths; end <= c.ledger.nextRound(); end++ {
 			err = c.complete(end-fewLengths, end)
 			if err == nil {
@@ -193,19 +193,19 @@ func (c *campaign) quietPhase(rounds int) {
 	l := &c.ledger
 	l.sending.Lock()
 	defer l.sending.Unlock()
-	// The first burst is one round, which waits behind the frames that are still on their way.
+	// The first burst has only one round, because earlier frames may still be in the queues.
 	for n := 1; rounds > 0; rounds, n = rounds-n, burst {
 		first := l.nextRound()
 		for range n {
 			l.sendRound()
 		}
-		c.eventually(20*time.Second, "every frame of a quiet phase", func() error { return c.complete(first, first+n) })
+		c.eventually(20*time.Second, "every frame of a quiet phase to arrive", func() error { return c.complete(first, first+n) })
 	}
 }
 
 // mixedTraffic adds ARP, NDP, ping and TCP from the first pod to the others, until stop is called.
 func (c *campaign) mixedTraffic(pods []*witness) (stop func()) {
-	c.sh(pods[0], "sysctl -w net.ipv4.neigh.eth0.mcast_solicit=60 net.ipv6.neigh.eth0.mcast_solicit=60") // on a slow machine
+	c.sh(pods[0], "sysctl -w net.ipv4.neigh.eth0.mcast_solicit=60 net.ipv6.neigh.eth0.mcast_solicit=60") // a slow machine needs more tries
 	exchanges := 0
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var group sync.WaitGroup
@@ -222,7 +222,7 @@ func (c *campaign) mixedTraffic(pods []*witness) (stop func()) {
 	return func() {
 		cancel()
 		group.Wait()
-		c.t.Logf("between the steady pods: %d pings and TCP connections", exchanges)
+		c.t.Logf("between the pods without faults: %d pings and TCP connections", exchanges)
 	}
 }
 

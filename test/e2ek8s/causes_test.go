@@ -16,7 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A VM sends single frames that picot drops by design, while a pod stays idle.
+// For each kind of frame that picot drops by design, the Event, picot trace and picot show drops give the same remedy.
+// A VM sends such frames. An idle pod gets no Event.
 func TestEventTraceAndDropsGiveOneRemedy(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{})
@@ -61,7 +62,7 @@ func TestEventTraceAndDropsGiveOneRemedy(t *testing.T) {
 			c.eventually(time.Minute, "the Event "+x.event+" of the "+kind, func() error {
 				got := events(kind, "app")
 				if !slices.ContainsFunc(got, func(e string) bool { return strings.HasPrefix(e, x.event) && strings.HasSuffix(e, remedy) }) {
-					return fmt.Errorf("there are %q", got)
+					return fmt.Errorf("the Events are %q", got)
 				}
 				return nil
 			})

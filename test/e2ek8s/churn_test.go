@@ -23,12 +23,12 @@ import (
 )
 
 const (
-	churnRate  = 50 // creates and deletes a second, in the rate at which they are begun
+	churnRate  = 50 // create and delete requests that the test starts per second
 	settleWait = 4 * time.Minute
 )
 
-// manyEndpoint is the i-th endpoint: of the nodes in turn, an address of each
-// family, behind a device that is not there.
+// manyEndpoint returns endpoint number i. The endpoints alternate between the two nodes. Each has an IPv4 and an IPv6
+// address, and names a device that does not exist.
 func manyEndpoint(i int) *v1alpha1.NetworkEndpoint {
 	host := i + 1 // 0 is the network's address
 	return &v1alpha1.NetworkEndpoint{
@@ -43,9 +43,9 @@ func manyEndpoint(i int) *v1alpha1.NetworkEndpoint {
 	}
 }
 
-// TestChurn: 100 endpoints, then creates and deletes for four seconds (1000 and a minute in a long run). The
-// bindings are exactly what the endpoints imply, both nodes' tables exactly what
-// the bindings say, and no write was made twice.
+// After many endpoints are created and deleted, the bindings match the endpoints, both nodes' tables match the
+// bindings, and no write was repeated. The test starts with 100 endpoints and changes them for four seconds (1000
+// endpoints and one minute in a long run).
 func TestChurn(t *testing.T) {
 	t.Parallel()
 	many := testnet.Size(100, 1000)
@@ -76,7 +76,7 @@ func TestChurn(t *testing.T) {
 	}
 	t.Logf("%d endpoints created in %v", many, time.Since(began).Round(time.Second))
 	c.wantImplied(settleWait)
-	t.Logf("all bound after %v", time.Since(began).Round(time.Second))
+	t.Logf("all endpoints have their bindings after %v", time.Since(began).Round(time.Second))
 
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -90,9 +90,9 @@ func TestChurn(t *testing.T) {
 	began = time.Now()
 	tick := time.NewTicker(time.Second / churnRate)
 	defer tick.Stop()
-	var mu sync.Mutex // of live, the endpoints that may be deleted
+	var mu sync.Mutex // guards live, the endpoints that may be deleted
 	errs = make(chan error, churnOps)
-	inFlight := make(chan struct{}, 16) // else requests pile up on a slow machine until etcd times out
+	inFlight := make(chan struct{}, 16) // without a limit, etcd times out on a slow machine
 	for op := range churnOps {
 		<-tick.C
 		inFlight <- struct{}{}
@@ -125,7 +125,7 @@ func TestChurn(t *testing.T) {
 		testnet.Must(t, <-errs)
 	}
 	ended := time.Now()
-	c.eventually(settleWait, "the deleted endpoints to go", func() error {
+	c.eventually(settleWait, "the deleted endpoints to disappear", func() error {
 		endpoints, _, _ := c.lists()
 		if len(endpoints) != len(live) {
 			return fmt.Errorf("%d endpoints, want %d", len(endpoints), len(live))
@@ -133,7 +133,7 @@ func TestChurn(t *testing.T) {
 		return nil
 	})
 	c.wantImplied(settleWait)
-	t.Logf("converged %v after the last of them", time.Since(ended).Round(10*time.Millisecond))
+	t.Logf("converged %v after the last request", time.Since(ended).Round(10*time.Millisecond))
 	for _, n := range c.Nodes() {
 		var got tables
 		c.eventually(time.Minute, "the tables of "+n.Name, func() (err error) {
@@ -154,24 +154,23 @@ func TestChurn(t *testing.T) {
 	}
 	total := countWrites(c.writes(), "")
 	t.Logf("writes: %v", total)
-	// An endpoint may be deleted before its status is written, or before it was
-	// bound at all: what follows holds for every history.
+	// An endpoint may be deleted before it gets its status or its bindings. The following limits hold in either case.
 	if n := total["create fdbentries"]; n != total["delete fdbentries"]+len(live) || n > next {
-		t.Errorf("%d FDB entries created of %d endpoints, %d deleted, %d there", n, next, total["delete fdbentries"], len(live))
+		t.Errorf("%d FDB entries were created for %d endpoints and %d were deleted, but %d endpoints remain", n, next, total["delete fdbentries"], len(live))
 	}
 	if n := total["create neighbors"]; n != total["delete neighbors"]+2*len(live) || n > 2*next {
-		t.Errorf("%d neighbours created of %d endpoints, %d deleted, %d endpoints there", n, next, total["delete neighbors"], len(live))
+		t.Errorf("%d neighbours were created for %d endpoints and %d were deleted, but %d endpoints remain", n, next, total["delete neighbors"], len(live))
 	}
 	if n := total["patch networkendpoints"]; n > next+deleted {
-		t.Errorf("%d writes of finalizers for %d endpoints and %d deletes", n, next, deleted)
+		t.Errorf("%d writes of finalizers for %d endpoints and %d deletes, want at most one for each", n, next, deleted)
 	}
 	if n := total["patch networkendpoints/status"]; n > next {
-		t.Errorf("%d writes of status for %d endpoints", n, next)
+		t.Errorf("%d writes of status for %d endpoints, want at most one for each", n, next)
 	}
 }
 
-// computed is what a node's tables must be, from the API's objects alone: the
-// own endpoints' devices are not there, so only others' entries are forwarded to.
+// computed returns the tables that a node must have, derived only from the objects in the API server. The FDB has only
+// remote entries, because the devices of the local endpoints do not exist.
 func (c *cluster) computed(node string) tables {
 	c.t.Helper()
 	_, fdb, neighbors := c.lists()
@@ -187,7 +186,7 @@ func (c *cluster) computed(node string) tables {
 			out.FDB = append(out.FDB, status.FDBEntry{Network: string(f.Spec.Network), MAC: mac.String(), Kind: "remote",
 				Where: s.ManagingNode, Segment: uint32(s.Segment), Static: f.Spec.Source == "static"})
 		}
-		// The network has IPv6: a static MAC has its EUI-64 link-local address.
+		// In a network with IPv6, the agent adds the EUI-64 link-local address of each static MAC.
 		eui := netip.AddrFrom16([16]byte{0xfe, 0x80, 8: mac[0] ^ 2, mac[1], mac[2], 0xff, 0xfe, mac[3], mac[4], mac[5]})
 		out.Neighbors = append(out.Neighbors, status.Neighbor{Network: string(f.Spec.Network), IP: eui.String(), MAC: mac.String(), Static: true})
 	}

@@ -22,7 +22,7 @@ func objectMeta(name string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Name: name, Labels: map[string]string{"picot.dev/network": "red"}}
 }
 
-// plant writes an FDBEntry and its Neighbors of red, and returns their UIDs by key.
+// plant creates an FDBEntry and its Neighbors in the network red, and returns their UIDs by MAC or IP address.
 func (c *cluster) plant(source v1alpha1.Source, node, mac string, ips ...string) (uids map[string]string) {
 	c.t.Helper()
 	ref := &v1alpha1.EndpointReference{Namespace: "default", Name: "elsewhere"}
@@ -41,12 +41,12 @@ func (c *cluster) plant(source v1alpha1.Source, node, mac string, ips ...string)
 	return uids
 }
 
-// A host of another node, with an address of either family.
+// remoteMAC and remoteIPs belong to a host on another node.
 const remoteMAC = "02:00:00:00:00:33"
 
 var remoteIPs = []string{"10.0.0.33", "fd00:10::33"}
 
-// uproot deletes what plant wrote, as far as it is there.
+// uproot deletes the objects that plant created. It ignores those that no longer exist.
 func (c *cluster) uproot(mac string, ips ...string) error {
 	remove := func(kind, key string) error {
 		err := c.api.Delete(testnet.Within(c.t, 10*time.Second), client.Resource{Name: kind}, name("red", key), "", "")
@@ -62,8 +62,8 @@ func (c *cluster) uproot(mac string, ips ...string) error {
 	return err
 }
 
-// TestStaticClaimsLearned: what another node learned under an endpoint's keys
-// becomes static and this node's, the same objects in one write each.
+// If another node has learned an endpoint's MAC and addresses, the endpoint's node takes these bindings over and makes
+// them static. It patches each object once, and does not recreate it.
 func TestStaticClaimsLearned(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -72,10 +72,10 @@ func TestStaticClaimsLearned(t *testing.T) {
 	ips := []string{"10.0.0.10", "fd00:10::a"}
 	uids := c.plant(v1alpha1.SourceLearned, "node2", mac, ips...)
 	pods := []*lab.Pod{c.addPod(c.n1, "a"), c.addPod(c.n2, "c")}
-	// node2 later: what it learned behind an endpoint that is not there it would
-	// delete, and may do so first.
+	// Start node2 later. It would delete the learned bindings, whose endpoint does not exist, before node1 can claim
+	// them.
 	testnet.Must(t, c.n1.Start(testnet.Within(t, 20*time.Second)))
-	c.eventually(20*time.Second, "the claim", func() error {
+	c.eventually(20*time.Second, "node1 to make the bindings static", func() error {
 		_, fdb, neighbors := c.lists()
 		for _, f := range fdb {
 			if f.Spec.MAC == mac && f.Spec.Source != v1alpha1.SourceStatic {
@@ -94,7 +94,7 @@ func TestStaticClaimsLearned(t *testing.T) {
 		testnet.Must(t, p.Node.WaitReady(testnet.Within(t, time.Minute), 1))
 		c.wantReady(p)
 	}
-	// The Network owns what an agent creates; the planted ones had no owner.
+	// The Network owns the bindings that an agent creates. The bindings that the test created have no owner.
 	want := c.implied()
 	for i := range want {
 		if uids[want[i].Key] != "" {
@@ -105,12 +105,12 @@ func TestStaticClaimsLearned(t *testing.T) {
 	_, fdb, neighbors := c.lists()
 	for _, f := range fdb {
 		if f.Spec.MAC == mac && string(f.UID) != uids[mac] {
-			t.Errorf("FDBEntry %s was made again", f.Name)
+			t.Errorf("FDBEntry %s was recreated, want it patched", f.Name)
 		}
 	}
 	for _, n := range neighbors {
 		if uid := uids[string(n.Spec.IP)]; uid != "" && string(n.UID) != uid {
-			t.Errorf("Neighbor %s was made again", n.Name)
+			t.Errorf("Neighbor %s was recreated, want it patched", n.Name)
 		}
 	}
 	all := c.writes()
@@ -126,8 +126,8 @@ func TestStaticClaimsLearned(t *testing.T) {
 	c.reaches(pods[1], pods[0])
 }
 
-// TestTwoStaticClaims: of two endpoints with one MAC the holder stays and goes
-// on; the other reports why it does not, and takes over when the holder goes.
+// If two endpoints have the same MAC, the first keeps the MAC and stays reachable. The second reports a conflict, and
+// gets the MAC when the first is deleted.
 func TestTwoStaticClaims(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -141,27 +141,28 @@ func TestTwoStaticClaims(t *testing.T) {
 		}
 		conflict := meta.FindStatusCondition(e.Status.Conditions, "Conflict")
 		ready := meta.FindStatusCondition(e.Status.Conditions, "Ready")
-		if conflict == nil || conflict.Status != "True" || conflict.Message == "" || conflict.ObservedGeneration != e.Generation ||
+		reported := conflict != nil && conflict.Status == "True" && conflict.Message != ""
+		if !reported || conflict.ObservedGeneration != e.Generation ||
 			ready == nil || ready.Status != "False" {
 			return fmt.Errorf("conditions %+v", e.Status.Conditions)
 		}
 		return nil
 	}
-	c.eventually(20*time.Second, "the loser to report it", refused)
+	c.eventually(20*time.Second, "the second endpoint to report the conflict", refused)
 	held := 0
 	for _, b := range c.stored() {
 		if b.Key == a.MAC {
 			held++
 			if b.Endpoint.Name != "a" || b.Node != "node1" {
-				t.Errorf("the holder lost its MAC: %+v", b)
+				t.Errorf("the first endpoint lost its MAC: %+v", b)
 			}
 		}
 		if b.Endpoint.Name == "f" {
-			t.Errorf("the loser holds %+v", b)
+			t.Errorf("the second endpoint has the binding %+v, want none", b)
 		}
 	}
 	if held != 1 {
-		t.Errorf("%d entries of %s", held, a.MAC)
+		t.Errorf("got %d FDB entries for %s, want 1", held, a.MAC)
 	}
 	c.reaches(d, a)
 	testnet.Must(t, c.DeletePod(testnet.Within(t, 20*time.Second), a))

@@ -25,7 +25,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// cri is a container runtime of one node, as far as CNI goes.
+// cri simulates the CNI calls of one node's container runtime.
 type cri struct {
 	c    *cluster
 	node *lab.Node
@@ -37,12 +37,12 @@ func (c *cluster) runtime(n *lab.Node) *cri {
 	return &cri{c, n, libcni.NewCNIConfigWithCacheDir([]string{pluginDir}, filepath.Join(c.t.TempDir(), "cache"), plugins)}
 }
 
-// patientExec calls the plugin again if the agent did not answer its first question within 800 ms,
+// patientExec calls the plugin again if the agent did not answer the plugin's first request within 800 ms,
 // as happens on a busy machine. The plugin has changed nothing by then. All other errors are returned.
 type patientExec struct {
 	invoke.Exec
 	t      *testing.T
-	runDir string // of the node's agent
+	runDir string // the run directory of the node's agent
 }
 
 var agentWasSlow = regexp.MustCompile(`^ask the agent of this node: agent at .*(context deadline exceeded|i/o timeout)$`)
@@ -57,7 +57,7 @@ func (e patientExec) ExecPlugin(ctx context.Context, path string, stdin []byte, 
 	}
 }
 
-// sandbox is a pod as its runtime has it: a Pod object and a network namespace.
+// sandbox is a pod as the container runtime sees it: a Pod object and a network namespace.
 type sandbox struct {
 	*testnet.NS
 	conf *libcni.RuntimeConf
@@ -75,7 +75,7 @@ func (r *cri) sandbox(name, annotations string) *sandbox {
 	r.c.t.Helper()
 	r.c.server.Apply(r.c.t, fmt.Sprintf(podObject, name, annotations, r.node.Name))
 	ns := testnet.New(r.c.t, name)
-	passed := map[string]string{} // as containerd does
+	passed := map[string]string{} // containerd passes the pod's annotations to the plugin
 	testnet.Must(r.c.t, yaml.Unmarshal([]byte("{"+annotations+"}"), &passed))
 	return &sandbox{ns, &libcni.RuntimeConf{
 		ContainerID: "container-of-" + name, NetNS: ns.Path(), IfName: "net1", CapabilityArgs: map[string]any{cniapi.PodAnnotations: passed},
@@ -83,7 +83,7 @@ func (r *cri) sandbox(name, annotations string) *sandbox {
 	}, name}
 }
 
-// list is a network configuration with this plugin.
+// list returns a CNI configuration whose only plugin is picot, with the given additional JSON fields.
 func (r *cri) list(version, fields string) *libcni.NetworkConfigList {
 	r.c.t.Helper()
 	l, err := libcni.NetworkConfFromBytes([]byte(fmt.Sprintf(
@@ -131,7 +131,7 @@ func (c *cluster) pings(from *sandbox, address string) {
 	})
 }
 
-// Pods in different prefixes of a network reach each other by its gateway.
+// Pods in different prefixes of a network reach each other through its gateway.
 func TestCNIPodsReachOtherPrefixes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -153,14 +153,14 @@ func TestCNIPodsReachOtherPrefixes(t *testing.T) {
 	c.pings(a, "fd00:11::a")
 	c.pings(b, "10.0.0.10")
 	if out := a.IP(t, "route show default"); out != "" {
-		t.Errorf("an unwanted default route: %q", out)
+		t.Errorf("got the default route %q, want none", out)
 	}
 }
 
-// wantNothing waits until no endpoint, binding, device or chunk of a pod is left.
+// wantNothing waits until all endpoints, bindings, pod devices and ports are gone, and the agents have no chunk in use.
 func (c *cluster) wantNothing() {
 	c.t.Helper()
-	c.eventually(30*time.Second, "endpoints, bindings and devices to go", func() error {
+	c.eventually(30*time.Second, "endpoints, bindings and devices to be deleted", func() error {
 		endpoints, fdb, neighbors := c.lists()
 		if len(endpoints)+len(fdb)+len(neighbors) > 0 {
 			return fmt.Errorf("%d endpoints, %d FDB entries, %d neighbours", len(endpoints), len(fdb), len(neighbors))
@@ -181,8 +181,8 @@ func (c *cluster) wantNothing() {
 	})
 }
 
-// Pods that the CNI plugin attaches reach each other over two nodes in both address
-// families; DEL leaves nothing, and may come again.
+// Pods that the CNI plugin attaches on different nodes reach each other over IPv4 and IPv6. DEL removes everything that
+// ADD created, and can be repeated.
 func TestCNIAttachesPods(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -199,26 +199,26 @@ func TestCNIAttachesPods(t *testing.T) {
 	result, err := one.add(listA, a)
 	testnet.Must(t, err)
 	if len(result.Interfaces) != 2 || len(result.IPs) != 2 || len(result.Routes) != 1 {
-		t.Fatalf("result %+v", result)
+		t.Fatalf("unexpected result of ADD: %+v", result)
 	}
 	if i := result.Interfaces[1]; i.Name != "net1" || i.Mac != "02:00:00:00:00:0a" || i.Mtu != 1400 || i.Sandbox != a.Path() {
-		t.Errorf("interface %+v", i)
+		t.Errorf("unexpected interface in the result of ADD: %+v", i)
 	}
 	if ip := result.IPs[0]; ip.Address.String() != "10.0.0.10/24" || ip.Gateway.String() != "10.0.0.1" || *ip.Interface != 1 {
-		t.Errorf("address %+v", ip)
+		t.Errorf("unexpected address in the result of ADD: %+v", ip)
 	}
 	if out := a.IP(t, "route show default"); !strings.Contains(out, "via 10.0.0.1 dev net1") {
-		t.Errorf("default route: %q", out)
+		t.Errorf("got the default route %q, want one via 10.0.0.1 on net1", out)
 	}
 	result, err = two.add(listB, b)
 	testnet.Must(t, err)
 	if len(result.IPs) != 2 || result.Interfaces[1].Mac == "" {
-		t.Fatalf("result %+v", result)
+		t.Fatalf("unexpected result of ADD: %+v", result)
 	}
 	if out := b.IP(t, "route show default"); out != "" || len(result.Routes) > 0 {
-		t.Errorf("an unwanted default route: %q, %v", out, result.Routes)
+		t.Errorf("got the default route %q and the CNI routes %v, want none", out, result.Routes)
 	}
-	for _, ip := range result.IPs { // as the cluster allocated them
+	for _, ip := range result.IPs { // the addresses that picot allocated for b
 		c.pings(a, ip.Address.IP.String())
 	}
 	c.pings(b, "10.0.0.10")
@@ -226,9 +226,11 @@ func TestCNIAttachesPods(t *testing.T) {
 	e, err := c.endpoint("a.net1")
 	testnet.Must(t, err)
 	if o := e.OwnerReferences; len(o) != 1 || o[0].Kind != "Pod" || o[0].Name != "a" {
-		t.Errorf("owners of the endpoint: %+v", o)
+		t.Errorf("the endpoint has the owners %+v, want only Pod a", o)
 	}
-	if b := e.Spec.RequestedBandwidth; b == nil || b.Ingress != "" || b.Egress != "10000000" || e.Spec.GRO == nil || *e.Spec.GRO {
+	rate := e.Spec.RequestedBandwidth
+	hasRate := rate != nil && rate.Ingress == "" && rate.Egress == "10000000"
+	if !hasRate || e.Spec.GRO == nil || *e.Spec.GRO {
 		t.Errorf("the endpoint lacks the pod's rate limit or GRO setting: %+v", e.Spec)
 	}
 
@@ -236,14 +238,14 @@ func TestCNIAttachesPods(t *testing.T) {
 		testnet.Must(t, one.del(listA, a))
 		testnet.Must(t, two.del(listB, b))
 	}
-	// A pod of that name on the other node has the same MAC and addresses.
+	// A pod with the same name gets the same MAC and addresses on the other node.
 	moved := &sandbox{testnet.New(t, "moved"), b.conf, b.name}
 	moved.conf.NetNS = moved.Path()
 	moved.conf.ContainerID = "another-container"
 	again, err := one.add(listA, moved)
 	testnet.Must(t, err)
 	if fmt.Sprint(addressesOf(again)) != fmt.Sprint(addressesOf(result)) || again.Interfaces[1].Mac != result.Interfaces[1].Mac {
-		t.Errorf("after it moved: %v %s, before %v %s", addressesOf(again), again.Interfaces[1].Mac, addressesOf(result), result.Interfaces[1].Mac)
+		t.Errorf("the moved pod has %v %s, want %v %s", addressesOf(again), again.Interfaces[1].Mac, addressesOf(result), result.Interfaces[1].Mac)
 	}
 	testnet.Must(t, one.del(listA, moved))
 	c.wantNothing()
@@ -256,7 +258,7 @@ func addressesOf(r *current.Result) (list []string) {
 	return list
 }
 
-// The plugin names the versions of the specification from 0.3.1 to 1.1, and attaches a pod with each.
+// The plugin reports that it supports the CNI versions 0.3.1 to 1.1.0, and attaches a pod with each.
 func TestCNIVersions(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -270,9 +272,9 @@ func TestCNIVersions(t *testing.T) {
 		s := r.sandbox(fmt.Sprint("v", i), "")
 		result, err := r.add(list, s)
 		if err != nil || len(result.IPs) != 2 || !slices.Contains(info.SupportedVersions(), version) {
-			t.Fatalf("%s of %q: %+v, %v", version, info.SupportedVersions(), result, err)
+			t.Fatalf("version %s (supported: %q): ADD returned %+v, %v, want two addresses", version, info.SupportedVersions(), result, err)
 		}
-		if i > 0 { // CHECK came with 0.4.0
+		if i > 0 { // CHECK exists since CNI 0.4.0
 			testnet.Must(t, r.check(list, s))
 		}
 		testnet.Must(t, r.del(list, s))
@@ -280,7 +282,7 @@ func TestCNIVersions(t *testing.T) {
 	c.wantNothing()
 }
 
-// wantCode checks the code of a CNI error, and a part of its text.
+// wantCode fails the test unless err is a CNI error that has the given code and contains text.
 func wantCode(t *testing.T, what string, err error, code uint, text string) {
 	t.Helper()
 	var e *types.Error
@@ -289,8 +291,8 @@ func wantCode(t *testing.T, what string, err error, code uint, text string) {
 	}
 }
 
-// What is wrong with a call, its configuration or the node is in the error, with the
-// code by which runtimes know whether to try again; nothing is left behind.
+// When a CNI call fails, the error names the cause, and its code shows the runtime whether to retry. A failed call
+// leaves no endpoint or device behind.
 func TestCNIErrors(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -304,7 +306,7 @@ func TestCNIErrors(t *testing.T) {
 	wantCode(t, "ADD without an agent", err, types.ErrTryAgainLater, "no agent answers")
 	err = r.node.Do(func() error { return r.cni.GetStatusNetworkList(context.Background(), red) })
 	wantCode(t, "STATUS without an agent", err, 51, "no agent answers")
-	t.Logf("both took %v", time.Since(began))
+	t.Logf("ADD and STATUS took %v", time.Since(began))
 	testnet.Must(t, r.del(red, s))
 
 	c.start(0)
@@ -338,7 +340,7 @@ func TestCNIErrors(t *testing.T) {
 	c.wantNothing()
 }
 
-// chain is a network configuration with a primary plugin of others before this one.
+// chain returns a CNI configuration in which picot follows the primary plugin ptp.
 func (r *cri) chain(subnet string) *libcni.NetworkConfigList {
 	r.c.t.Helper()
 	l, err := libcni.NetworkConfFromBytes([]byte(fmt.Sprintf(`{"cniVersion": "1.1.0", "name": "pods", "plugins": [
@@ -348,9 +350,9 @@ func (r *cri) chain(subnet string) *libcni.NetworkConfigList {
 	return l
 }
 
-// Behind another plugin a pod's annotation names its networks, several of them; a pod
-// without it has what the other plugin gave it. What DEL, a lost network namespace, GC
-// and the agent's own search leave of it is nothing.
+// When picot is chained after another plugin, a pod's annotation lists its networks. A pod without the annotation gets
+// only the other plugin's interface. GC deletes the endpoints of unknown pods, the agent deletes endpoints whose
+// devices are gone, and DEL succeeds without a network namespace.
 func TestCNINetworksByAnnotation(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -371,7 +373,7 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 	result, err := one.add(list1, a)
 	testnet.Must(t, err)
 	if got := fmt.Sprint(addressesOf(result)); got != "[10.88.1.2/24]" || len(result.Interfaces) != 2 {
-		t.Errorf("addresses %s, interfaces %v, want those of the plugin before", got, result.Interfaces)
+		t.Errorf("addresses %s, interfaces %v, want those of the previous plugin", got, result.Interfaces)
 	}
 	_, err = two.add(list2, b)
 	testnet.Must(t, err)
@@ -394,14 +396,14 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 	testnet.Must(t, one.check(list1, plain))
 	a.IP(t, "link set other0 address 02:00:00:00:00:99")
 	if err := one.check(list1, a); err == nil || !strings.Contains(err.Error(), "of Network blue") {
-		t.Errorf("CHECK of a pod with another MAC: %v", err)
+		t.Errorf("CHECK of a pod with a changed MAC: got %v, want an error that names Network blue", err)
 	}
 
 	testnet.Must(t, one.gc(list1, a, plain))
 	if endpoints, _, _ := c.lists(); len(endpoints) != 4 {
 		t.Errorf("%d endpoints after a GC that knows all pods, want 4", len(endpoints))
 	}
-	testnet.Must(t, c.runtime(c.n1).gc(list1, plain)) // a new one: libcni sends DEL for what it remembers
+	testnet.Must(t, c.runtime(c.n1).gc(list1, plain)) // a new runtime, because libcni would send DEL for its cached pods
 	c.eventually(20*time.Second, "GC to delete the endpoints of a", func() error {
 		endpoints, _, _ := c.lists()
 		if len(endpoints) != 2 || endpoints[0].Spec.NodeName != c.n2.Name {
@@ -409,7 +411,7 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 		}
 		return nil
 	})
-	// The runtime of b is gone with its network namespace, and nothing comes.
+	// The devices of b disappear without a DEL, as when its network namespace is lost.
 	b.IP(t, "link delete net1")
 	b.IP(t, "link delete other0")
 	c.eventually(2*time.Minute, "the agent to delete endpoints without a device", func() error {
@@ -429,7 +431,8 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 	c.wantNothing()
 }
 
-// An IPAM plugin gives addresses and routes. DEL returns them to it, also if Pod and Network were deleted.
+// An IPAM plugin can assign a pod's addresses and routes. DEL releases the addresses, even if the Pod and the Network
+// have been deleted.
 func TestCNIDelegatesAddresses(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -444,7 +447,7 @@ func TestCNIDelegatesAddresses(t *testing.T) {
 	}
 	c.pings(all[0].sandbox, "10.0.0.51")
 	if out := all[0].IP(t, "route show 10.9.0.0/16"); !strings.Contains(out, "via 10.0.0.1 ") {
-		t.Errorf("route of the IPAM plugin: %q", out)
+		t.Errorf("the IPAM plugin's route is %q, want one via 10.0.0.1", out)
 	}
 	leases := func() (count int) {
 		for _, n := range c.Nodes() {

@@ -21,15 +21,15 @@ import (
 
 var atOnce = flag.Int("at-once", 200, "how many of its pods TestCNIBurst attaches at once")
 
-// member is a pod of a burst, on its node.
+// member is a pod together with its node's runtime and its CNI configuration.
 type member struct {
 	*cri
 	list *libcni.NetworkConfigList
 	*sandbox
-	took time.Duration // for the ADD that succeeded
+	took time.Duration // the duration of the last ADD
 }
 
-// members makes n pods, on both nodes in turn.
+// members creates n pods without interfaces, alternating between the two nodes.
 func (c *cluster) members(n int) []*member {
 	runtimes := []*cri{c.runtime(c.n1), c.runtime(c.n2)}
 	all := make([]*member, n)
@@ -40,7 +40,7 @@ func (c *cluster) members(n int) []*member {
 	return all
 }
 
-// attachAll attaches all at once. What fails is tried again as a kubelet does: DEL, then
+// attachAll attaches the pods concurrently. After the error "try again later" it retries as a kubelet does: DEL, then
 // ADD for a new container.
 func (c *cluster) attachAll(all []*member) {
 	c.t.Helper()
@@ -85,7 +85,8 @@ func (c *cluster) detachAll(all []*member) {
 	group.Wait()
 }
 
-// 40 pods that come at once (200 in a long run) get an address each, and leave nothing when they go at once.
+// When 40 pods (200 in a long run) are attached concurrently, each gets its own addresses. Detaching them concurrently
+// leaves nothing behind.
 func TestCNIBurst(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--max-ports="+strconv.Itoa(testnet.Size(40, 256)))
@@ -100,7 +101,7 @@ func TestCNIBurst(t *testing.T) {
 	for _, e := range endpoints {
 		for _, a := range e.Spec.Addresses {
 			if other := seen[string(a)]; other != "" {
-				t.Errorf("%s and %s have %s", e.Name, other, a)
+				t.Errorf("%s and %s both have the address %s", e.Name, other, a)
 			}
 			seen[string(a)] = e.Name
 		}
@@ -108,15 +109,15 @@ func TestCNIBurst(t *testing.T) {
 	if len(endpoints) != len(all) || len(seen) != 2*len(all) {
 		t.Errorf("%d endpoints with %d addresses, want %d and %d", len(endpoints), len(seen), len(all), 2*len(all))
 	}
-	c.pings(all[1].sandbox, string(endpoints[0].Spec.Addresses[0])) // p0, on the other node
+	c.pings(all[1].sandbox, string(endpoints[0].Spec.Addresses[0])) // the address of p0, which is on the other node
 	slices.SortFunc(all, func(a, b *member) int { return int(a.took - b.took) })
-	t.Logf("ADD took %v, 99 of 100 at most %v", all[len(all)/2].took, all[len(all)*99/100].took)
+	t.Logf("duration of ADD: median %v, 99th percentile %v", all[len(all)/2].took, all[len(all)*99/100].took)
 	c.detachAll(all)
 	c.wantNothing()
 }
 
-// Pods come up by themselves when their agent is killed while they are attached, and
-// end without one; nothing is left once it is back.
+// All pods get attached although their agent is killed three times meanwhile. DEL succeeds without an agent, and the
+// restarted agent deletes the remaining endpoints.
 func TestCNIAgentIsKilled(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -127,7 +128,7 @@ func TestCNIAgentIsKilled(t *testing.T) {
 	go func() {
 		var err error
 		for range 3 {
-			time.Sleep(200 * time.Millisecond) // anywhere in their way
+			time.Sleep(200 * time.Millisecond) // kill the agent at an arbitrary point of the ADD calls
 			err = errors.Join(err, c.n1.Kill(), c.n1.Launch(testnet.Within(t, time.Minute)))
 		}
 		killed <- err
@@ -140,7 +141,7 @@ func TestCNIAgentIsKilled(t *testing.T) {
 	testnet.Must(t, c.n1.Kill())
 	c.detachAll(all)
 	testnet.Must(t, c.n1.Start(testnet.Within(t, time.Minute)))
-	c.eventually(2*time.Minute, "the agent to delete what its pods left", func() error {
+	c.eventually(2*time.Minute, "the agent to delete the endpoints of the detached pods", func() error {
 		if endpoints, _, _ := c.lists(); len(endpoints) > 0 {
 			return fmt.Errorf("%d endpoints", len(endpoints))
 		}

@@ -26,7 +26,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// offer is the alias of a device that the pods of the tests may have.
+// offer holds the arguments of "ip link set" that make a node's device available to the test pods' namespace.
 const offer = " alias picot.dev/allowed-namespaces=other,default"
 
 // ip runs commands of ip(8) on the runtime's node.
@@ -38,7 +38,7 @@ func (r *cri) ip(commands ...string) {
 	}
 }
 
-// openTap opens a tap device as QEMU does, in the namespace that do enters.
+// openTap opens a tap device as QEMU does. The function "do" selects the network namespace.
 func openTap(t *testing.T, do func(func() error) error, name string, flags uint16) (f *os.File) {
 	t.Helper()
 	testnet.Must(t, do(func() error {
@@ -59,8 +59,8 @@ func openTap(t *testing.T, do func(func() error) error, name string, flags uint1
 	return f
 }
 
-// boot plays a hypervisor: it copies frames between a tap device and a guest, which has the
-// MAC and the addresses of an ADD's result. stop closes the tap.
+// boot simulates a hypervisor: it copies frames between a tap device and a guest, which gets the MAC and the addresses
+// from the result of ADD. stop closes the tap.
 func boot(t *testing.T, tap *os.File, result *current.Result) (guest *sandbox, stop func()) {
 	t.Helper()
 	guest = &sandbox{NS: testnet.New(t, "guest"), name: "the guest"}
@@ -76,7 +76,7 @@ func boot(t *testing.T, tap *os.File, result *current.Result) (guest *sandbox, s
 				if err != nil {
 					return
 				}
-				_, _ = to.Write(frame[:n]) // a device that is down takes none
+				_, _ = to.Write(frame[:n]) // the write fails while the device is down
 			}
 		})
 	}
@@ -88,7 +88,8 @@ func boot(t *testing.T, tap *os.File, result *current.Result) (guest *sandbox, s
 	return guest, stop
 }
 
-// peer attaches a pod to red on node2. reached checks that another one reaches it in both families.
+// peer attaches a pod to red on node2. The returned function fails the test unless a sandbox can ping that pod over
+// IPv4 and IPv6, and exchange TCP data with it.
 func (c *cluster) peer() (m *member, reached func(from *sandbox)) {
 	r := c.runtime(c.n2)
 	m = &member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox("peer", "")}
@@ -102,7 +103,8 @@ func (c *cluster) peer() (m *member, reached func(from *sandbox)) {
 	}
 }
 
-// uploads sends 1 MiB by TCP, which a guest leaves to its tap to segment, and reads it back.
+// uploads sends 1 MiB over TCP to an echo server, and fails the test unless the same bytes return. If the sender is a
+// guest, this tests TCP segmentation offload on its tap.
 func uploads(t *testing.T, from, to *sandbox, address string) {
 	t.Helper()
 	var listener net.Listener
@@ -123,9 +125,9 @@ func uploads(t *testing.T, from, to *sandbox, address string) {
 	sent := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
 	got := make([]byte, 1<<20)
 	go func() { _, _ = io.Copy(echo, echo) }()
-	go func() { _, _ = conn.Write(sent) }() // the read fails if this does
+	go func() { _, _ = conn.Write(sent) }() // if the write fails, the read below fails too
 	if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, sent) {
-		t.Errorf("%s does not get back what it sent to %s: %v", from.name, to.name, err)
+		t.Errorf("%s did not get a correct echo from %s: %v", from.name, to.name, err)
 	}
 }
 
@@ -154,7 +156,7 @@ func TestCNITap(t *testing.T) {
 		if out := vm.IP(t, "-oneline address show"); strings.Count(out, "inet") != strings.Count(out, "scope host") {
 			t.Errorf("the pod has addresses of its own:\n%s", out)
 		}
-		// The tap with several queues is in a Network with offloads. Its running port changes the driver.
+		// The multi-queue tap is tested in a Network with offloads, so its open port must switch to the other driver.
 		offloads := flags != 0
 		testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, fmt.Sprint("offloads: ", offloads)))
 		for _, n := range []*lab.Node{c.n1, c.n2} {
@@ -180,7 +182,7 @@ func TestCNITap(t *testing.T) {
 	list := r.list("1.1.0", `"network": "red", "deviceType": "tap"`)
 	vm.conf.CapabilityArgs = map[string]any{"ips": []string{"10.0.0.99"}}
 	_, err := r.add(list, vm)
-	wantCode(t, "the address of the peer", err, types.ErrTryAgainLater, "address is taken")
+	wantCode(t, "ADD with the address of another pod", err, types.ErrTryAgainLater, "address is taken")
 	if now := devices(); now != empty {
 		t.Errorf("devices of the pod after an ADD that failed:\n%s", now)
 	}
@@ -199,10 +201,10 @@ func TestCNITap(t *testing.T) {
 	c.wantNothing()
 }
 
-// A device of the node is the port of one pod at a time. After DEL and GC it is as before.
+// An existing device of the node can be the port of only one pod at a time. DEL and GC restore the device's settings.
 func TestCNIExistingDevice(t *testing.T) {
 	t.Parallel()
-	c := newClusterWith(t, apitest.Options{}, "--sweep-grace=1ms") // else a new agent restores devices after a minute
+	c := newClusterWith(t, apitest.Options{}, "--sweep-grace=1ms") // by default a restarted agent waits a minute before it restores devices
 	c.addRed()
 	c.start(0)
 	peer, reached := c.peer()
@@ -231,10 +233,10 @@ func TestCNIExistingDevice(t *testing.T) {
 
 	// The tap need not be open at ADD.
 	_, err = r.add(list, a)
-	testnet.Must(t, err, c.runtime(c.n1).gc(list)) // a new one: libcni sends DEL for what it remembers
+	testnet.Must(t, err, c.runtime(c.n1).gc(list)) // a new runtime, because libcni would send DEL for its cached pods
 	restored("GC")
 
-	// After a DEL without an agent the next pod gets the device.
+	// The next pod gets the device even if the agent was down during DEL.
 	_, err = r.add(list, a)
 	testnet.Must(t, err, c.n1.Kill(), r.del(list, a), c.n1.Start(testnet.Within(t, time.Minute)))
 	c.attachAll([]*member{{cri: r, list: list, sandbox: b}})
@@ -249,7 +251,7 @@ func TestCNIExistingDevice(t *testing.T) {
 	result, err = r.add(list, a)
 	testnet.Must(t, err)
 	if i := result.Interfaces[*result.IPs[0].Interface]; len(result.Interfaces) != 2 || i.Name != "net1" || i.Mac != "02:00:00:00:0f:00" {
-		t.Errorf("result %+v", result)
+		t.Errorf("unexpected result of ADD: %+v", result)
 	}
 	reached(a)
 	testnet.Must(t, r.check(list, a))
@@ -261,8 +263,8 @@ func TestCNIExistingDevice(t *testing.T) {
 	c.wantNothing()
 }
 
-// A tenant writes the network configuration. It gets no device that the node uses, that is not
-// offered to its namespace, or that is a port already.
+// A tenant's CNI configuration cannot take a device that the node uses, that is not offered to the tenant's namespace,
+// or that is already a port.
 func TestCNITakesNoDeviceOfOthers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

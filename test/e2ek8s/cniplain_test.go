@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// chained makes a pod whose eth0 comes from the plugin before picot.
+// chained creates a pod whose eth0 will come from the plugin that precedes picot in the chain.
 func (r *cri) chained(name, annotations string) *sandbox {
 	s := r.sandbox(name, annotations)
 	s.conf.IfName = "eth0"
@@ -28,8 +28,9 @@ func (r *cri) status(l *libcni.NetworkConfigList) error {
 	return r.node.Do(func() error { return r.cni.GetStatusNetworkList(r.c.t.Context(), l) })
 }
 
-// Every verb succeeds for a pod without picot's annotation, in every state of agent and API server, and also if the
-// runtime passes no annotations. A pod that is known to ask for picot does not start without it.
+// Every CNI command succeeds for a pod that requests no picot network, in every state of the agent and the API server,
+// even if the runtime passes no annotations. If the plugin knows that a pod requests a network, ADD fails until the
+// agent is ready.
 func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -57,7 +58,7 @@ func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 	refused := func(state string, status uint) {
 		t.Helper()
 		_, err := r.add(list, asks)
-		wantCode(t, state+": ADD of a pod that asks", err, types.ErrTryAgainLater, "agent")
+		wantCode(t, state+": ADD of a pod that requests a network", err, types.ErrTryAgainLater, "agent")
 		wantCode(t, state+": STATUS without another plugin", r.status(alone), status, "agent")
 		testnet.Must(t, r.del(list, asks), r.gc(list))
 	}
@@ -68,7 +69,7 @@ func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 	plainPodsWork("the API server has no such Pod", static)
 	late := r.chained("late", "picot.dev/networks: red")
 	late.conf.CapabilityArgs = nil
-	c.eventually(time.Minute, "the agent to supply the annotation", func() error { // a slow one is not waited for
+	c.eventually(time.Minute, "the agent to supply the annotation", func() error { // the plugin does not wait for a slow agent
 		_, err := r.add(list, late)
 		testnet.Must(t, err)
 		defer func() { testnet.Must(t, r.del(list, late)) }()
@@ -84,7 +85,7 @@ func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 	plainPodsWork("no API server", plain, unknown)
 	testnet.Must(t, c.n1.Kill(), c.n1.Launch(testnet.Within(t, time.Minute)))
 	plainPodsWork("starting agent", plain, unknown)
-	c.eventually(time.Minute, "the new agent to answer", func() error { // Launch does not wait for that
+	c.eventually(time.Minute, "the new agent to answer", func() error { // Launch returns before the agent answers
 		_, err := c.n1.Status(t.Context())
 		return err
 	})
@@ -92,7 +93,8 @@ func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 	refused("agent started without an API server", 50)
 }
 
-// After picot was deleted and only its files are left, pods still get the cluster's current configuration.
+// The plugin updates its copy of the primary CNI configuration by itself. So pods get the current configuration even if
+// picot was deleted and only its files remain on the node.
 func TestCNIPluginUpdatesItsCopyOfTheConfiguration(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -104,7 +106,8 @@ func TestCNIPluginUpdatesItsCopyOfTheConfiguration(t *testing.T) {
 		return os.WriteFile(filepath.Join(n.ConfDir, "10-pods.conf"), fmt.Appendf(nil, `{"cniVersion": "1.0.0", "name": "pods", "type": %q,
 			"ipam": {"type": "host-local", "dataDir": %q, "subnet": %q}}`, kind, leases, subnet), 0o600)
 	}
-	// start tries twice, as a kubelet would, with the first configuration of the directory.
+	// start runs ADD with the configuration that picot installed. Like a kubelet, it retries after a failure, but only
+	// once.
 	start := func(name string) (address string, err error) {
 		s := r.chained(name, "")
 		for range 2 {
@@ -112,7 +115,7 @@ func TestCNIPluginUpdatesItsCopyOfTheConfiguration(t *testing.T) {
 			testnet.Must(t, failed)
 			result, failed := r.add(list, s)
 			_ = r.del(list, s)
-			if failed == nil { // DEL fails in a plugin that is gone
+			if failed == nil { // only ADD counts: DEL fails if the primary plugin was uninstalled
 				return addressesOf(result)[0], nil
 			}
 			err = failed

@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// wantPaths checks the output of ip route get for each of its arguments.
+// wantPaths runs "ip route get" with each key of paths, and fails the test unless the output contains the key's value.
 func wantPaths(t *testing.T, s *sandbox, paths map[string]string) {
 	t.Helper()
 	for args, want := range paths {
@@ -19,8 +19,8 @@ func wantPaths(t *testing.T, s *sandbox, paths map[string]string) {
 	}
 }
 
-// isDefaultGateway takes the default routes of a pod that has some. Replies still leave by eth0, and after DEL
-// the pod's routing is as before.
+// With isDefaultGateway, picot's gateway overrides the pod's existing default routes. Packets from eth0's addresses
+// still leave through eth0, and DEL restores the pod's routes and rules.
 func TestCNIDefaultGatewayReplacesThatOfEth0(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -31,13 +31,13 @@ func TestCNIDefaultGatewayReplacesThatOfEth0(t *testing.T) {
 	for _, args := range []string{
 		"link add eth0 type veth peer name far", "link set far addrgenmode none up", "link set eth0 addrgenmode none up",
 		"address add 10.88.0.2/32 dev eth0", "address add fd88::2/64 dev eth0 nodad",
-		"route add 169.254.1.1 dev eth0", "route add default via 169.254.1.1", "route add default via fd88::1", // as Calico does
+		"route add 169.254.1.1 dev eth0", "route add default via 169.254.1.1", "route add default via fd88::1", // routes like Calico's
 	} {
 		s.IP(t, args)
 	}
 	routing := func() (all string) {
 		for line := range strings.Lines(s.IP(t, "route show table all") + "\n" + s.IP(t, "-4 rule") + "\n" + s.IP(t, "-6 rule")) {
-			if !strings.Contains(line, "table local") { // the kernel adds these later
+			if !strings.Contains(line, "table local") { // the kernel adds local routes asynchronously
 				all += strings.TrimSpace(strings.Replace(line, " linkdown", "", 1)) + "\n"
 			}
 		}
@@ -57,8 +57,8 @@ func TestCNIDefaultGatewayReplacesThatOfEth0(t *testing.T) {
 	}
 }
 
-// Without Multus a pod gets the addresses, the MAC and the routes of its annotation. It is reached in both of two
-// networks that have the same prefixes and routes.
+// Without Multus, a pod gets the addresses, the MAC and the routes that its annotation requests. This works even for
+// two networks that have the same prefixes and routes.
 func TestCNIAnnotationAsksForAddressesAndRoutes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -78,7 +78,7 @@ func TestCNIAnnotationAsksForAddressesAndRoutes(t *testing.T) {
 		testnet.Must(t, err, r.check(list, s))
 	}
 	if out := a.IP(t, "address show data0"); !strings.Contains(out, "02:00:00:00:00:05") || !strings.Contains(out, "10.0.0.5/24") || !strings.Contains(out, "fd00:10::5/64") {
-		t.Errorf("data0 is %s", out)
+		t.Errorf("data0 lacks the requested MAC or addresses: %s", out)
 	}
 	wantPaths(t, a, map[string]string{
 		"10.9.0.1": "via 10.0.1.9 dev data0", "10.9.0.1 from 10.0.0.6": "via 10.0.0.1 dev net2", "fd09::1": "via fd00:10::1 dev data0",

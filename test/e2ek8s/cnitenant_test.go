@@ -15,7 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// nextIndex returns the index of a new device of the node. The kernel counts up, also for devices that are gone again.
+// nextIndex creates a temporary device on the node, and returns its ifindex. The kernel does not reuse an ifindex, so
+// the difference between two results shows how many devices were created in between.
 func (r *cri) nextIndex() (index int) {
 	r.c.t.Helper()
 	testnet.Must(r.c.t, r.node.Do(func() error {
@@ -29,7 +30,7 @@ func (r *cri) nextIndex() (index int) {
 	return index
 }
 
-// A pod that asks for too much, or for something that it may not have, costs the node no device.
+// The plugin rejects an invalid or forbidden request before it creates any device on the node.
 func TestCNIRefusesBeforeItMakesAnything(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -59,7 +60,7 @@ func TestCNIRefusesBeforeItMakesAnything(t *testing.T) {
 		_, err := r.add(chain, s)
 		wantCode(t, x[1], err, types.ErrInvalidNetworkConfig, x[1])
 		if made := r.nextIndex() - before - 1; made != 1 {
-			t.Errorf("%s: %d devices were made, want only that of the plugin before", x[1], made)
+			t.Errorf("%s: %d devices were created, want only the previous plugin's device", x[1], made)
 		}
 		testnet.Must(t, r.del(chain, s))
 	}
@@ -80,11 +81,12 @@ func TestCNIRefusesBeforeItMakesAnything(t *testing.T) {
 	before := r.nextIndex()
 	wantCode(t, "one interface too many", add("more", "red"), types.ErrInvalidNetworkConfig, "at most 8")
 	if made := r.nextIndex() - before - 1; made != 0 {
-		t.Errorf("%d devices were made for one interface too many", made)
+		t.Errorf("%d devices were created for a rejected interface, want 0", made)
 	}
 }
 
-// A tenant writes the network configuration, and the plugin runs as root.
+// The plugin runs as root, so a tenant's CNI configuration must not choose the programs that it runs, the files that it
+// uses, or the agent that it trusts.
 func TestCNIConfigurationChoosesNothingThatRootTrusts(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -111,17 +113,18 @@ func TestCNIConfigurationChoosesNothingThatRootTrusts(t *testing.T) {
 		testnet.Must(t, r.del(list, s), r.gc(list))
 	}
 
-	// The other node's agent stands for a false one. Keys in another case would override those of the runtime.
+	// runDir points to node2's agent, which acts as a fake agent here. Go matches JSON keys case-insensitively, so the
+	// keys with unusual case could override the runtime's keys.
 	list := r.list("1.1.0", fmt.Sprintf(`"network": "red", "runDir": %q, "runtimeconfig": {"mac": "02:00:00:00:00:66"},
 		"cni.dev/valid-attachmentſ": [], "IPAM": {"dataDir": %q}, %s`, c.n2.RunDir(), dir, hostLocal(`"subnet": "10.0.0.0/24"`)))
 	s.conf.CapabilityArgs = map[string]any{"mac": "02:00:00:00:00:0a"}
 	_, err := r.add(list, s)
 	testnet.Must(t, err, r.gc(list, s), r.check(list, s))
 	if e, err := c.endpoint("a.net1"); err != nil || e.Spec.NodeName != c.n1.Name || e.Spec.MAC != "02:00:00:00:00:0a" {
-		t.Errorf("endpoint %+v, %v", e, err)
+		t.Errorf("got the endpoint %+v, %v, want one on node1 with the runtime's MAC", e, err)
 	}
 	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
-		t.Errorf("the tenant's directory has %v, %v", files, err)
+		t.Errorf("the tenant's directory has %v, %v, want no files", files, err)
 	}
 	testnet.Must(t, r.del(list, s))
 	c.wantNothing()

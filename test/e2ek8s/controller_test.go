@@ -61,8 +61,8 @@ func (c *cluster) wantNote(agent *lab.Node, annotation, nodes string) {
 	})
 }
 
-// Without the controller an agent restarts, new pods get their addresses, and a VM migrates. Only a new Network
-// waits for its ID.
+// While no controller runs, an agent can restart, new pods get their addresses, and a VM can migrate. Only a new
+// Network must wait for the controller, which assigns its ID.
 func TestExistingNetworksWorkWithoutTheController(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, mortal...)
@@ -104,14 +104,14 @@ func TestExistingNetworksWorkWithoutTheController(t *testing.T) {
 	testnet.Until(t, "the new Network to get an ID", func() bool { return c.network("blue").Status.ID != 0 })
 }
 
-// The active replica and the agent of its node die together, without a last request. The other replica takes over,
-// and treats that node like any other dead node.
+// When the active controller replica and the agent on its node die together, the other replica takes over and handles
+// that node like any other dead node.
 func TestNodeOfTheActiveReplicaDies(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, slices.Concat(patient, mortal, []string{"--lease-forget=4s"})...)
 	l.wantAlive(l.n1, l.n2, true)
 	l.wantAlive(l.n2, l.n1, true)
-	for _, n := range l.Controllers() { // a replica that stands by is ready too
+	for _, n := range l.Controllers() { // a standby replica must be ready too
 		l.eventually(time.Minute, "a ready replica on "+n.Name, func() error {
 			_, err := n.Run(t.Context(), picot, "controller", "check", "--run-dir", n.Controller.RunDir())
 			return err
@@ -136,7 +136,7 @@ func TestNodeOfTheActiveReplicaDies(t *testing.T) {
 	l.wantAlive(dying, other, false)
 	l.wantNobody(time.Minute, learned)
 	if got := l.holder(hostOf(t, pod).mac); got != dying.Name {
-		t.Errorf("the MAC of an existing endpoint belongs to %q", got)
+		t.Errorf("the MAC of an existing endpoint belongs to %q, want the dead node", got)
 	}
 	testnet.Must(t, pod.RemoveEndpoint())
 	l.wantGone(pod.Name)

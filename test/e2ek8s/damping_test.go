@@ -18,8 +18,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// answers has a wire answer ARP requests for a host, as one that is there and
-// hears frames with exactly these tags.
+// answers makes a wire reply to ARP requests for a host. It replies only to requests with exactly the given VLAN tags.
 func (w *wire) answers(s host, tags ...byte) {
 	plain := testnet.Serialize(w.t, ethernet(broadcastMAC, s.mac, layers.EthernetTypeARP), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 2,
@@ -30,7 +29,7 @@ func (w *wire) answers(s host, tags ...byte) {
 		if len(b) < 42+len(tags) || !bytes.Equal(b[12:12+len(tags)], tags) {
 			return
 		}
-		arp := b[12+len(tags):] // and its EtherType
+		arp := b[12+len(tags):] // starts at the EtherType
 		if arp[0] != 8 || arp[1] != 6 || arp[9] != 1 || !bytes.Equal(arp[26:30], s.v4.AsSlice()) {
 			return
 		}
@@ -40,17 +39,17 @@ func (w *wire) answers(s host, tags ...byte) {
 	})
 }
 
-// staysAt checks for a while that a host does not move.
+// staysAt fails the test unless the host's MAC stays on the given node for the whole duration.
 func (c *cluster) staysAt(s host, node string, span time.Duration) {
 	c.t.Helper()
 	for end := time.Now().Add(span); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		if got := c.holder(s.mac); got != node {
-			c.t.Fatalf("%s went to %q, was to stay on %s", s.mac, got, node)
+			c.t.Fatalf("%s moved to %q, want it to stay on %s", s.mac, got, node)
 		}
 	}
 }
 
-// frozen reports whether a host's MAC and address are held where they are.
+// frozen reports whether the bindings of a host's MAC and IPv4 address are frozen, so that they cannot move.
 func (c *cluster) frozen(s host) (mac, ip bool) {
 	c.t.Helper()
 	if f := c.fdbEntry(s.mac); f != nil && f.Status != nil {
@@ -62,8 +61,8 @@ func (c *cluster) frozen(s host) (mac, ip bool) {
 	return mac, ip
 }
 
-// shuttle announces a host on both nodes in turn until it is frozen, and
-// returns where.
+// shuttle announces a host on the two nodes alternately until its bindings are frozen. It returns the index of the node
+// that then has the host, and the number of moves.
 func (l *learnLab) shuttle(s host, next int) (node int, moves int) {
 	l.t.Helper()
 	wires, nodes := []*wire{l.w1, l.w2}, []*lab.Node{l.n1, l.n2}
@@ -71,14 +70,14 @@ func (l *learnLab) shuttle(s host, next int) (node int, moves int) {
 		next = 1 - next
 		l.eventually(20*time.Second, fmt.Sprintf("move %d of %s", moves, s.mac), func() error {
 			wires[next].send(s.garp(l.t))
-			time.Sleep(150 * time.Millisecond) // more than the short slot
+			time.Sleep(150 * time.Millisecond) // longer than the interval in which the agent ignores a repeated announcement
 			f, n := l.fdbEntry(s.mac), l.neighbor(s.v4)
 			if f == nil || n == nil || f.Status.ManagingNode != nodes[next].Name || n.Status.ManagingNode != nodes[next].Name {
-				return fmt.Errorf("it is at %+v, %+v", f, n)
+				return fmt.Errorf("the host's bindings are %+v and %+v", f, n)
 			}
 			return nil
 		})
-		// Both agents catch up: an announcement that is read late would be one more move.
+		// Wait for both agents, because an announcement that an agent reads late would count as another move.
 		l.wantHolder(s, nodes[next].Name, s.v4)
 		f, n := l.fdbEntry(s.mac), l.neighbor(s.v4)
 		l.t.Logf("move %d to %s: MAC %d until %v, address %d until %v", moves, nodes[next].Name, f.Status.Moves, f.Status.FrozenUntil, n.Status.Moves, n.Status.FrozenUntil)
@@ -90,9 +89,9 @@ func (l *learnLab) shuttle(s host, next int) (node int, moves int) {
 	return 0, 0
 }
 
-// TestDamping: A, B, A within a second ends on A. A host that moves more than
-// five times is frozen where it is, with an Event; its owner continues forwarding,
-// the other cannot take it, until it is released by command.
+// A host that moves to node2 and back within a second ends on node1. A host that moves more than five times is frozen
+// on its current node, and an Event reports that. This node keeps forwarding to the host, and the other node cannot
+// take it over until "picot fdb clear" releases it.
 func TestDamping(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append(patient, "--learn-freeze=10m", "--learn-move-window=10m")...)
@@ -103,7 +102,7 @@ func TestDamping(t *testing.T) {
 	l.w2.send(s.garp(t))
 	time.Sleep(50 * time.Millisecond)
 	l.w1.send(s.garp(t))
-	l.eventually(20*time.Second, "A, B, A to end on A", func() error {
+	l.eventually(20*time.Second, "the host to move to node2 and back to node1", func() error {
 		if f := l.fdbEntry(s.mac); f == nil || f.Status.ManagingNode != "node1" || f.Status.Moves < 2 {
 			return fmt.Errorf("FDBEntry %+v", f)
 		}
@@ -123,20 +122,20 @@ func TestDamping(t *testing.T) {
 	wires := []*wire{l.w1, l.w2}
 	nodes := []*lab.Node{l.n1, l.n2}
 	pods := []string{"vm1", "vm2"}
-	wires[at].answers(s) // or its address would expire while the test checks it
+	wires[at].answers(s) // keeps the host's address from expiring during the checks
 	l.wantEvent(pods[at], "Frozen")
 	stop := wires[1-at].repeat(50*time.Millisecond, s.garp(t), s.udp(t, l.c.MAC, l.c.IP4()))
 	l.staysAt(s, nodes[at].Name, 2*time.Second)
 	l.reachesHost(s, wires[at])
 	stop()
 	if out, err := nodes[1-at].Run(testnet.Within(t, 10*time.Second), picot, "fdb", "clear", "red", s.mac.String(), "--run-dir", nodes[1-at].RunDir()); err == nil {
-		t.Errorf("the other node cleared it: %s", out)
+		t.Errorf("picot fdb clear succeeded on the node that does not have the host, want an error: %s", out)
 	}
 	for _, key := range []string{s.mac.String(), s.v4.String()} {
 		_, err := nodes[at].Run(testnet.Within(t, 10*time.Second), picot, "fdb", "clear", "red", key, "--run-dir", nodes[at].RunDir())
 		testnet.Must(t, err)
 	}
-	l.eventually(20*time.Second, "the release by command", func() error {
+	l.eventually(20*time.Second, "picot fdb clear to release the host", func() error {
 		if mac, ip := l.frozen(s); mac || ip {
 			return fmt.Errorf("frozen: MAC %t, address %t", mac, ip)
 		}
@@ -144,10 +143,10 @@ func TestDamping(t *testing.T) {
 	})
 	l.wantEvent(pods[at], "Released")
 	wires[at].onFrame(func([]byte) {})
-	l.shuttle(s, at) // the host moves again
+	l.shuttle(s, at) // the released host can move again
 }
 
-// TestFreezeEndsByItself: a frozen host is released after --learn-freeze, and can then move.
+// A frozen host is released after --learn-freeze, and can then move.
 func TestFreezeEndsByItself(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append(patient, "--learn-freeze=20s", "--learn-move-window=10m")...)
@@ -158,23 +157,23 @@ func TestFreezeEndsByItself(t *testing.T) {
 	l.wantHolder(s, "node1", s.v4)
 	at, _ := l.shuttle(s, 0)
 	frozenAt := time.Now()
-	// Its owner keeps it alive; time releases it, and only time.
+	// Keep the host sending, so that its binding cannot expire and only the end of the freeze releases it.
 	stop := wires[at].repeat(50*time.Millisecond, s.udp(t, l.c.MAC, l.c.IP4()))
 	defer stop()
-	l.eventually(time.Minute, "the release by time", func() error {
+	l.eventually(time.Minute, "the freeze to end", func() error {
 		if mac, ip := l.frozen(s); mac || ip {
 			return fmt.Errorf("frozen: MAC %t, address %t", mac, ip)
 		}
 		return nil
 	})
-	t.Logf("released by time after %v of 20 s", time.Since(frozenAt).Round(10*time.Millisecond))
+	t.Logf("the freeze of 20 s ended after %v", time.Since(frozenAt).Round(10*time.Millisecond))
 	stop()
-	// More than once: a datagram that the old owner reads late takes the MAC back.
+	// Repeat the announcement, because the old node takes the MAC back if it reads one of the datagrams late.
 	defer wires[1-at].repeat(50*time.Millisecond, s.garp(t))()
 	l.wantHolder(s, nodes[1-at].Name, s.v4)
 }
 
-// reachesHost waits until what c sends to a host comes out of a wire.
+// reachesHost waits until a UDP datagram from pod c to the host arrives on the given wire.
 func (l *learnLab) reachesHost(s host, w *wire) {
 	l.t.Helper()
 	came := make(chan struct{}, 1)
@@ -187,7 +186,7 @@ func (l *learnLab) reachesHost(s host, w *wire) {
 		}
 	})
 	defer w.onFrame(func([]byte) {})
-	l.eventually(20*time.Second, "a datagram of c for "+s.mac.String(), func() error {
+	l.eventually(20*time.Second, "a datagram from pod c to reach "+s.mac.String(), func() error {
 		err := l.c.Do(func() error {
 			conn, err := net.Dial("udp", netip.AddrPortFrom(s.v4, 9).String())
 			if err != nil {
@@ -204,7 +203,7 @@ func (l *learnLab) reachesHost(s host, w *wire) {
 		case <-came:
 			return nil
 		case <-time.After(200 * time.Millisecond):
-			return fmt.Errorf("nothing came")
+			return fmt.Errorf("no datagram arrived")
 		}
 	})
 }

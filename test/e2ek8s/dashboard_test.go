@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Each panel of the Grafana dashboard and each alert has data of a real agent or controller, by a real Prometheus.
-// Alerts fire while the other node is away, and clear when it is back.
+// A real Prometheus that scrapes an agent and a controller has data for each Grafana panel and each alert. Alerts fire
+// while the other node's agent is stopped, and clear when it runs again.
 func TestDashboardAndAlerts(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "prometheus", "promtool")
@@ -38,7 +38,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 		_ = prometheus.Process.Kill()
 		_ = prometheus.Wait()
 	}()
-	for _, to := range []string{pods[1].IP4().String(), "10.0.0.250"} { // the second one gives a drop reason
+	for _, to := range []string{pods[1].IP4().String(), "10.0.0.250"} { // no host has the second address, so picot counts drops
 		ping := pods[0].Command(t.Context(), "ping", "-q", "-i", "0.1", to)
 		testnet.Must(t, ping.Start())
 		defer func() {
@@ -53,8 +53,8 @@ func TestDashboardAndAlerts(t *testing.T) {
 		return nil
 	})
 	testnet.Must(t, err)
-	testnet.Must(t, c.n2.Stop(testnet.Within(t, time.Minute))) // probes are lost
-	overflow := func() {                                       // more frames than a ring holds
+	testnet.Must(t, c.n2.Stop(testnet.Within(t, time.Minute))) // node1's probes to node2 now get no reply
+	overflow := func() {                                       // sends more frames than a ring holds while the agent is paused
 		defer testnet.Pause(t, c.n1.PID())()
 		_, err := pods[0].Run(t.Context(), "bash", "-ec", "ip neigh replace 10.0.0.99 lladdr "+pods[1].MAC+" dev eth0; for i in {1..3000}; do echo; done >/dev/udp/10.0.0.99/9")
 		testnet.Must(t, err)
@@ -76,8 +76,8 @@ func TestDashboardAndAlerts(t *testing.T) {
 		}
 		return err
 	}
-	// The other node is a problem, and has metrics of its probes, only until its Lease is stale. A slow machine
-	// needs longer than that for all queries, so they include the past.
+	// node1 reports node2 as a problem, and exports probe metrics for it, only until node2's Lease is stale. On a slow
+	// machine the queries take longer than that, so they also search the last 15 minutes.
 	ever := func(expr string) string { return "last_over_time((" + expr + ")[15m:1s])" }
 	for _, p := range dashboard.Panels {
 		for _, x := range p.Targets {
@@ -95,7 +95,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 	for _, selector := range regexp.MustCompile(`\b(picot|go)_\w+(\{.*?\})?`).FindAllString(rules, -1) {
 		// Only the findings of this incident have a time series. archtest checks the codes in the selectors.
 		if !strings.HasPrefix(selector, "picot_findings{") {
-			await(ever(strings.Replace(selector, "!~", "=~", 1))) // the drops here are those that raise no alert
+			await(ever(strings.Replace(selector, "!~", "=~", 1))) // invert the match: this test causes only drops that raise no alert
 		}
 	}
 	const incident = `ALERTS{alertstate="firing", alertname=~"PicotNodeUnreachable|PicotHasProblems"}`

@@ -23,12 +23,12 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// mortal are Leases of which a dozen renewals may be late before a node is dead.
-// Of two nodes one may be: the share that may be silent never rounds to no one.
+// mortal holds the flags for short Leases: a node counts as dead after it misses 12 renewals. This works with only two
+// nodes, because the limit on the share of dead nodes always allows one.
 var mortal = []string{"--lease-interval=250ms", "--lease-stale=3s", "--election-lease=3s"}
 
-// cutOff cuts a node's network: the path to the API server, and the underlay in
-// both directions. Its device stays up, as behind a switch that died.
+// cutOff disconnects a node from the API server, and from the underlay in both directions. Its uplink stays up, as it
+// would behind a failed switch.
 func (c *cluster) cutOff(n *lab.Node) (restore func()) {
 	c.t.Helper()
 	way := c.way[1+slices.Index(c.Nodes(), n)]
@@ -53,8 +53,7 @@ func (c *cluster) cutOff(n *lab.Node) (restore func()) {
 	}
 }
 
-// wantAlive waits until the condition Alive of a node is as said, and another node
-// has heard.
+// wantAlive waits until the condition Alive of node n has the given value, and the agent on the node "at" agrees.
 func (c *cluster) wantAlive(n, at *lab.Node, alive bool) {
 	c.t.Helper()
 	c.eventually(30*time.Second, fmt.Sprintf("Alive of %s to be %t", n.Name, alive), func() error {
@@ -71,21 +70,20 @@ func (c *cluster) wantAlive(n, at *lab.Node, alive bool) {
 		}
 		for _, x := range s.Nodes {
 			if x.Node == n.Name && x.Alive != alive {
-				return fmt.Errorf("%s says %+v", at.Name, x)
+				return fmt.Errorf("%s reports %+v", at.Name, x)
 			}
 		}
 		return nil
 	})
 }
 
-// asker asks for addresses on a wire in every way there is, and counts who
-// answers.
+// asker sends ARP requests, Neighbor Solicitations and DAD probes on a wire, and counts the answers.
 type asker struct {
 	host
 	w *wire
 
 	mu      sync.Mutex
-	answers map[string]int // guarded by mu; by "ARP", "NS" or "DAD", and the address
+	answers map[string]int // guarded by mu; the key is "ARP", "NS" or "DAD", followed by the address
 }
 
 func newAsker(w *wire, s host) *asker {
@@ -95,9 +93,9 @@ func newAsker(w *wire, s host) *asker {
 		switch {
 		case len(b) >= 42 && b[12] == 8 && b[13] == 6 && b[21] == 2:
 			key = "ARP " + netip.AddrFrom4([4]byte(b[28:32])).String()
-		case len(b) >= 78 && b[12] == 0x86 && b[13] == 0xdd && b[20] == 58 && b[54] == 136 && b[0] == 0x33:
+		case isNeighborAdvertisementFrame(b) && b[0] == 0x33:
 			key = "DAD " + netip.AddrFrom16([16]byte(b[62:78])).String()
-		case len(b) >= 78 && b[12] == 0x86 && b[13] == 0xdd && b[20] == 58 && b[54] == 136:
+		case isNeighborAdvertisementFrame(b):
 			key = "NS " + netip.AddrFrom16([16]byte(b[62:78])).String()
 		default:
 			return
@@ -109,7 +107,7 @@ func newAsker(w *wire, s host) *asker {
 	return a
 }
 
-// ask asks once for a host's addresses.
+// ask sends one ARP request, one Neighbor Solicitation and one DAD probe for a host's addresses.
 func (a *asker) ask(t *testing.T, who host) {
 	t.Helper()
 	a.w.send(a.arp(t, a.v4, who.v4))
@@ -117,8 +115,7 @@ func (a *asker) ask(t *testing.T, who host) {
 	a.w.send(host{mac: a.mac, v6: who.v6}.dad(t))
 }
 
-// take returns how often a host was answered for since the last take, by each
-// way of asking.
+// take returns the numbers of ARP, NS and DAD answers for a host's addresses, and resets them.
 func (a *asker) take(who host) (n [3]int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -129,7 +126,7 @@ func (a *asker) take(who host) (n [3]int) {
 	return n
 }
 
-// wantAnswers waits until a host is answered for in every way.
+// wantAnswers waits until ARP requests, Neighbor Solicitations and DAD probes for a host all get an answer.
 func (l *learnLab) wantAnswers(a *asker, who host) {
 	l.t.Helper()
 	a.take(who)
@@ -141,14 +138,14 @@ func (l *learnLab) wantAnswers(a *asker, who host) {
 			got[i] += n
 		}
 		if slices.Min(got[:]) == 0 {
-			return fmt.Errorf("to ARP, NS and DAD NS: %v", got)
+			return fmt.Errorf("got %v answers to ARP, NS and DAD, want at least one of each", got)
 		}
 		return nil
 	})
 }
 
-// wantSilence asks for hosts for a while, and for one that is there as often:
-// that one alone is answered for.
+// wantSilence fails the test if a request for one of the hosts in "gone" gets an answer. It sends the same requests for
+// the live host "there", and requires answers to those.
 func (l *learnLab) wantSilence(a *asker, there host, gone ...host) {
 	l.t.Helper()
 	for _, s := range append(gone, there) {
@@ -164,19 +161,19 @@ func (l *learnLab) wantSilence(a *asker, there host, gone ...host) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		if got := a.take(there); slices.Min(got[:]) == 0 {
-			return fmt.Errorf("to ARP, NS and DAD NS: %v", got)
+			return fmt.Errorf("got %v answers to ARP, NS and DAD, want at least one of each", got)
 		}
 		return nil
 	})
 	for _, s := range gone {
 		if got := a.take(s); got != [3]int{} {
-			l.t.Errorf("%s of a dead node was answered for, to ARP, NS and DAD NS, %v times of %d", s.mac, got, asked)
+			l.t.Errorf("host %s on a dead node: got %v answers to ARP, NS and DAD in %d tries, want none", s.mac, got, asked)
 		}
 	}
 }
 
-// leavesFor waits until a frame of c for a host leaves node1 for node2. The UDP transport encrypts the frame, so the
-// test recognises it by its length.
+// leavesFor waits until node1 sends a frame from pod c for the host to node2. The UDP transport encrypts the frame, so
+// the test recognises it by its length.
 func (l *learnLab) leavesFor(s host) {
 	l.t.Helper()
 	underlay := l.newWireAt(l.Underlay().Do, l.n1.RouterIf)
@@ -198,18 +195,19 @@ func (l *learnLab) leavesFor(s host) {
 	})
 	frame := make([]byte, length)
 	copy(frame, hostOf(l.t, l.c).udp(l.t, s.mac.String(), s.v4))
-	l.eventually(20*time.Second, "a frame for "+s.mac.String()+" on its way to node2", func() error {
+	l.eventually(20*time.Second, "a frame for "+s.mac.String()+" to be sent to node2", func() error {
 		from.send(frame)
 		select {
 		case <-came:
 			return nil
 		case <-time.After(200 * time.Millisecond):
-			return errors.New("nothing came")
+			return errors.New("no such frame was captured")
 		}
 	})
 }
 
-// silentHost gives vm2's own stack addresses: it speaks once, then only answers.
+// silentHost adds addresses to vm2's kernel, and announces them until picot has learned them. After that the host only
+// answers requests.
 func (l *learnLab) silentHost() host {
 	l.t.Helper()
 	return l.silentHostAt(l.vm2, l.w2, "node2")
@@ -229,7 +227,7 @@ func (l *learnLab) silentHostAt(vm *lab.Pod, w *wire, node string) host {
 	return s
 }
 
-// wantReachable waits until c reaches a host by both its addresses.
+// wantReachable waits until pod c can ping a host over IPv4 and IPv6.
 func (l *learnLab) wantReachable(s host) {
 	l.t.Helper()
 	for _, a := range []netip.Addr{s.v4, s.v6} {
@@ -240,8 +238,7 @@ func (l *learnLab) wantReachable(s host) {
 	}
 }
 
-// freeze keeps a host where it is for as long as that may be, as too many moves
-// would.
+// freeze marks a host's bindings as frozen for an hour, as if the host had moved too often.
 func (l *learnLab) freeze(s host) {
 	l.t.Helper()
 	patch := []byte(fmt.Sprintf(`{"status":{"frozenUntil":%q}}`, time.Now().Add(time.Hour).UTC().Format("2006-01-02T15:04:05.000000Z")))
@@ -251,10 +248,9 @@ func (l *learnLab) freeze(s host) {
 	}
 }
 
-// TestDeadNode: the network of a node is cut. Its hosts go on being forwarded
-// to but are neither answered for nor defended, and one that shows up elsewhere is
-// taken over at once, were it frozen. The node comes back, and with it the hosts that are
-// still there.
+// When a node loses its network, the other node keeps forwarding to its hosts, but answers no ARP, NS or DAD for them.
+// A host that appears on the other node moves there at once, even if it is frozen. When the node returns, its remaining
+// hosts are reachable again.
 func TestDeadNode(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, mortal...)
@@ -281,26 +277,26 @@ func TestDeadNode(t *testing.T) {
 	stop()
 	began := time.Now()
 	l.wantAlive(l.n2, l.n1, false)
-	t.Logf("Alive went false %v after the cut, a Lease is stale after 3 s", time.Since(began).Round(10*time.Millisecond))
+	t.Logf("Alive became false %v after the disconnection; a Lease is stale after 3 s", time.Since(began).Round(10*time.Millisecond))
 	l.wantSilence(a, c, silent, moving)
 	for _, s := range []host{silent, moving} {
 		testnet.Must(t, l.forwards(l.n1, s.mac, "node2"))
 		l.leavesFor(s)
 	}
 	if got := []string{l.holder(silent.mac), l.holder(moving.mac)}; !slices.Equal(got, []string{"node2", "node2"}) {
-		t.Errorf("the bindings of a node that is merely silent went to %q", got)
+		t.Errorf("the bindings of the disconnected node are on %q, want them to stay on node2", got)
 	}
 
 	began = time.Now()
 	stop = l.w1.repeat(200*time.Millisecond, moving.garp(t), moving.na(t, 0x20))
 	defer stop()
-	l.eventually(20*time.Second, "node1 to have the host that came", func() error {
+	l.eventually(20*time.Second, "node1 to take over the host that moved", func() error {
 		if got := l.holder(moving.mac); got != "node1" {
-			return fmt.Errorf("%q has it", got)
+			return fmt.Errorf("the host's MAC is on %q", got)
 		}
 		return l.forwards(l.n1, moving.mac, "node1")
 	})
-	t.Logf("taken over %v after its first word, which it repeats every 200 ms", time.Since(began).Round(time.Millisecond))
+	t.Logf("node1 took the host over %v after its first announcement (repeated every 200 ms)", time.Since(began).Round(time.Millisecond))
 
 	restore()
 	l.wantAlive(l.n2, l.n1, true)
@@ -311,12 +307,13 @@ func TestDeadNode(t *testing.T) {
 	l.wantEvent("vm1", "Moved")
 }
 
-// TestNodeDeleted: of a silent node whose Node object is deleted the learned bindings
-// go, and nothing of the others'. Its endpoints keep their addresses. When it comes back after all, its
-// silent hosts and its endpoints are reachable as before.
+// When the Node object of a disconnected node is deleted, picot deletes that node's learned bindings. Its endpoints
+// keep their addresses, and the other node keeps its bindings. If the node returns, its silent hosts and its endpoints
+// are reachable again.
 func TestNodeDeleted(t *testing.T) {
 	t.Parallel()
-	// With the quick times, node2 has only 400 ms to write its silent host again.
+	// Use the long learning timers. With the short ones, node2 would have only 400 ms to write its silent host's
+	// bindings again.
 	l := newLearnLab(t, slices.Concat(patient, mortal)...)
 	silent, d := l.silentHost(), l.addPod(l.n2, "d")
 	l.wantReady(d)
@@ -341,27 +338,27 @@ func TestNodeDeleted(t *testing.T) {
 	}
 	others := of("node1")
 	if got := of("node2"); len(got) < 6 || !slices.Equal(kept("node2"), []string{"d", "vm2"}) {
-		t.Fatalf("node2 has %q, finalizers of %q", got, kept("node2"))
+		t.Fatalf("node2 has the bindings %q and finalizers on %q, want at least 6 bindings, and finalizers on d and vm2", got, kept("node2"))
 	}
 
 	restore := l.cutOff(l.n2)
 	l.server.Delete(t, "/api/v1/nodes/node2")
-	l.eventually(30*time.Second, "what node2 learned to go", func() error {
+	l.eventually(30*time.Second, "node2's learned bindings to be deleted", func() error {
 		if b := of("node2"); slices.ContainsFunc(b, func(s string) bool { return strings.HasPrefix(s, "learned") }) {
-			return fmt.Errorf("there are %q", b)
+			return fmt.Errorf("node2 has the bindings %q", b)
 		}
 		return l.knows(l.n1, silent.mac.String(), false)
 	})
 	if b, f := of("node2"), kept("node2"); len(b) != 3 || len(f) != 2 {
-		t.Errorf("node2 has %q, finalizers of %q: want the static bindings of d, and both finalizers", b, f)
+		t.Errorf("node2 has the bindings %q and finalizers on %q, want the static bindings of d, and both finalizers", b, f)
 	}
 	l.wantAlive(l.n2, l.n1, false)
 	for _, x := range others {
 		if !strings.HasPrefix(x, string(v1alpha1.SourceStatic)) {
-			continue // what was learned there may have fallen silent
+			continue // a learned binding may have expired meanwhile
 		}
 		if !slices.Contains(of("node1"), x) {
-			t.Errorf("node1 lost %s", x)
+			t.Errorf("node1 lost the binding %s", x)
 		}
 	}
 

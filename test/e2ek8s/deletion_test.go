@@ -21,7 +21,7 @@ const picotPath = "/apis/picot.dev/v1alpha1/"
 
 func (c *cluster) wantNotFound(path string) {
 	c.t.Helper()
-	c.eventually(0, path+" to go", func() error {
+	c.eventually(0, path+" to be deleted", func() error {
 		if code, text := c.request(c.server.Config(), http.MethodGet, path, ""); code != http.StatusNotFound {
 			return fmt.Errorf("status %d: %s", code, text)
 		}
@@ -39,18 +39,19 @@ func (c *cluster) wantProtected(network string) {
 	testnet.Until(c.t, "the finalizer of "+network, func() bool { return slices.Contains(c.network(network).Finalizers, v1alpha1.NetworkFinalizer) })
 }
 
-// ownedBy returns the merge patch that gives a Pod a controller of the API group apps.
+// ownedBy returns a merge patch that sets a Pod's annotations and its owner, such as a ReplicaSet or a StatefulSet.
 func ownedBy(kind, name, annotations string) string {
 	return fmt.Sprintf(`{"metadata": {"annotations": {%s}, "ownerReferences":
 		[{"apiVersion": "apps/v1", "kind": %q, "name": %q, "uid": %[3]q, "controller": true}]}}`, annotations, kind, name)
 }
 
-// A chart creates and deletes a Network together with its workloads, in no particular order.
+// A Network and its workloads can be created and deleted in any order, as a Helm chart does. A deleted Network stays
+// until its last endpoint is gone.
 func TestDeletedNetworkGoesAfterItsLastMember(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	c.start(0)
-	t.Log("a pod comes before its Network, and that before the label of the namespace")
+	t.Log("the pod is created first, then its Network, and then the namespace's label")
 	a := c.ownedPod(c.n1, "a", "{}")
 	c.wantRefused(a, types.ErrTryAgainLater, "Network red does not exist")
 	c.server.Apply(t, fmt.Sprintf(networkObject, "red", "namespaceSelector: {matchLabels: {team: red}}, prefixes: [10.0.0.0/24]"))
@@ -60,7 +61,7 @@ func TestDeletedNetworkGoesAfterItsLastMember(t *testing.T) {
 	c.identityOf(a)
 	id := c.identityOf(db)
 
-	t.Log("kubectl replace drops the finalizer, which returns")
+	t.Log("picot restores the finalizer after kubectl replace has removed it")
 	c.wantProtected("red")
 	c.server.Patch(t, redPath, `{"metadata": {"finalizers": null}}`)
 	c.wantProtected("red")

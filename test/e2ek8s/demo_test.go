@@ -11,7 +11,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestDemo: every check of the demo holds with an API server in place of files.
+// Every check of the demo passes when the agents read from an API server instead of manifest files.
 func TestDemo(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)

@@ -18,7 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A VM on one node sends to a pod on the other. Each tool must name the policy that denies a frame.
+// picot flows and the Events name the policy that denies a flow, and picot trace names the policy that allows one. In
+// this test a VM on one node sends to a pod on the other.
 func TestDeniedFlowsAreExplained(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{Policies: true})
@@ -59,7 +60,7 @@ spec:
 		var list corev1.EventList
 		c.read("/api/v1/namespaces/default/events?fieldSelector=reason=EgressDenied", &list)
 		if !slices.ContainsFunc(list.Items, func(e corev1.Event) bool { return e.InvolvedObject.Kind == "VirtualMachine" }) {
-			return fmt.Errorf("there are %v", list.Items)
+			return fmt.Errorf("the Events are %v", list.Items)
 		}
 		return nil
 	})

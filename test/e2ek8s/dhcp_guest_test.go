@@ -28,8 +28,8 @@ type dhcpClient struct {
 	ipv6     bool   // true if the client speaks DHCPv6
 }
 
-// dhcpClients lists the clients. The shell stays the first process, because a client that changes its user would
-// outlive unshare.
+// dhcpClients lists the clients. Each script keeps the shell as PID 1, because unshare cannot kill a client that has
+// changed its user ID.
 func dhcpClients() []dhcpClient {
 	return []dhcpClient{
 		{"dhclient", `mkdir /var/lib/dhcp; dhclient -4 -d lan & dhclient -6 -d lan & wait`, "etc/resolv.conf", true},
@@ -54,8 +54,8 @@ while sleep 8; do kill -USR1 $!; done`, "etc/resolv.conf", false},
 	}
 }
 
-// dhcpGuest is a network namespace that stands in for a VM. Its device lan is a bridge, whose member is the
-// cable to one of its two ports.
+// dhcpGuest is a network namespace that simulates a VM. Its device "lan" is a bridge. To migrate the guest, a test
+// replaces the bridge's member eth0 (on node1) with eth1 (on node2).
 type dhcpGuest struct {
 	*lab.Pod
 	t       *testing.T
@@ -78,7 +78,8 @@ routes: [{to: 10.9.0.0/16, via: 10.0.0.9}, {to: "fd09::/48"}]`, name),
 	var err error
 	g.Pod, err = c.AddPod(g.options)
 	testnet.Must(c.t, err)
-	// The spare veth keeps the bridge's carrier up while the cable is moved: a guest does not notice a migration.
+	// The spare veth keeps the bridge's carrier up while its member is replaced, because a real guest does not notice a
+	// migration.
 	g.shell(`sysctl -w net.ipv6.conf.default.disable_ipv6=1 net.ipv6.conf.eth0.disable_ipv6=1 net.ipv4.conf.all.rp_filter=1
 ip address flush eth0
 ip link add lan address ` + g.MAC + ` type bridge mcast_snooping 0

@@ -25,9 +25,9 @@ import (
 
 const shortLease = 20 * time.Second
 
-// Each client boots without settings, in a network with a gateway and in one without. Then the API server
-// becomes unreachable, the second node's agent restarts, and the guests move to dormant ports on that node.
-// There they must renew their leases with the server that they know.
+// Real DHCP clients get their configuration from picot, in a network with a gateway and in one without. Then the API
+// server becomes unreachable, the second node's agent restarts, and the guests move to dormant ports on that node.
+// There they must renew their leases with the same server identifier.
 func TestRealDHCPClientsGetAndRenewLeases(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -101,7 +101,7 @@ func (g *dhcpGuest) isConfigured() error {
 		}
 	}
 	if strings.Count(state, "inet6 fd00") > 1 {
-		return fmt.Errorf("the guest made up an address:\n%s", state)
+		return fmt.Errorf("the guest has an IPv6 address that DHCPv6 did not assign:\n%s", state)
 	}
 	if g.options.Network == "routed" && g.client.ipv6 {
 		_, err := g.Run(testnet.Within(g.t, 0), "sh", "-ec", "ping -c1 -W2 10.0.0.1; ping -c1 -W2 fd00:10::1")
@@ -110,7 +110,8 @@ func (g *dhcpGuest) isConfigured() error {
 	return nil
 }
 
-// renewal4 returns the transaction ID of a DHCPv4 message, and whether it asks one server to renew a lease or grants one.
+// renewal4 returns the transaction ID of a DHCPv4 message. It also reports whether the message is a unicast DHCPREQUEST
+// (asks) or a DHCPACK (grants).
 func renewal4(p gopacket.Packet) (id string, asks, grants bool) {
 	m, err := dhcpv4.FromBytes(p.TransportLayer().LayerPayload())
 	if err != nil {
@@ -164,7 +165,7 @@ func (c *cluster) askLikeWindows(g *dhcpGuest) {
 	t, w := c.t, c.newWireAt(g.Do, "lan")
 	mac, err := net.ParseMAC(g.MAC)
 	testnet.Must(t, err)
-	// The function "exchange" repeats a request until the guest gets a reply for which check returns nil.
+	// exchange repeats a request until the guest gets a reply for which check returns nil.
 	exchange := func(what string, frame []byte, check func(payload []byte) error) {
 		t.Helper()
 		began := time.Now()
@@ -205,11 +206,20 @@ func (c *cluster) askLikeWindows(g *dhcpGuest) {
 		testnet.Must(t, udp.SetNetworkLayerForChecksum(ip))
 		exchange(fmt.Sprint(step.ask, " ", i), testnet.Serialize(t, eth, ip, udp, gopacket.Payload(m.ToBytes())), func(payload []byte) error {
 			r, err := dhcpv4.FromBytes(payload)
-			if err == nil && (r.TransactionID != m.TransactionID || r.MessageType() != step.want || (step.want != dhcpv4.MessageTypeNak &&
-				(r.YourIPAddr.String() != g.IP4().String() || r.HostName() != g.Name || len(r.ClasslessStaticRoute()) != 2 || !slices.Equal(r.Options[121], r.Options[249])))) {
-				err = fmt.Errorf("got %s", r.Summary())
+			if err != nil {
+				return err
 			}
-			return err
+			if r.TransactionID != m.TransactionID || r.MessageType() != step.want {
+				return fmt.Errorf("got %s", r.Summary())
+			}
+			if step.want == dhcpv4.MessageTypeNak {
+				return nil
+			}
+			hasIdentity := r.YourIPAddr.String() == g.IP4().String() && r.HostName() == g.Name
+			if !hasIdentity || len(r.ClasslessStaticRoute()) != 2 || !slices.Equal(r.Options[121], r.Options[249]) {
+				return fmt.Errorf("got %s", r.Summary())
+			}
+			return nil
 		})
 	}
 	// The options are elapsed time, client ID, IA_NA, a partial FQDN, vendor class and option request.

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// failures runs picot doctor with the node's agent's flags and returns its findings, without the notes.
+// failures runs picot doctor with the flags of a node's agent, and returns the findings that are at least problems.
 func (c *cluster) failures(n *lab.Node) finding.List {
 	c.t.Helper()
 	args := append([]string{"doctor", "-o", "json"}, n.Args()[1:]...)
@@ -27,7 +27,7 @@ func (c *cluster) failures(n *lab.Node) finding.List {
 	testnet.Must(c.t, json.Unmarshal(out, &r))
 	failed := r.Findings.AtLeast(finding.Problem)
 	if (err != nil) != (len(failed) > 0) {
-		c.t.Errorf("%d fail, and it ended with %v", len(failed), err)
+		c.t.Errorf("picot doctor found %d problems and exited with %v, want an error if and only if there is a problem", len(failed), err)
 	}
 	return failed
 }

@@ -15,7 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// addOpenPod adds a pod to node1 whose MACs are learned, alongside vm1 and c.
+// addOpenPod adds a pod to node1 that has no static MAC or address, so that picot must learn them. It returns the pod's
+// wire.
 func (l *learnLab) addOpenPod(name string) *wire {
 	l.t.Helper()
 	p := l.addPod(l.n1, name, func(o *lab.PodOptions) { o.MAC, o.Addresses = "", nil })
@@ -23,7 +24,7 @@ func (l *learnLab) addOpenPod(name string) *wire {
 	return l.newWire(p)
 }
 
-// host gives a pod's own stack addresses that it never speaks of, and announces them.
+// host adds the addresses of host number n to a pod's kernel, and announces them until picot has learned them.
 func (l *learnLab) host(p *lab.Pod, w *wire, n int) host {
 	l.t.Helper()
 	s := hostN(n)
@@ -32,19 +33,19 @@ func (l *learnLab) host(p *lab.Pod, w *wire, n int) host {
 		_, err := p.Run(testnet.Within(l.t, 10*time.Second), "ip", "addr", "add", a, "dev", lab.PodDevice, "nodad")
 		testnet.Must(l.t, err)
 	}
-	stop := w.repeat(150*time.Millisecond, s.garp(l.t), s.na(l.t, 0x20)) // a busy agent forgets a single one
+	stop := w.repeat(150*time.Millisecond, s.garp(l.t), s.na(l.t, 0x20)) // a busy agent may miss a single announcement
 	defer stop()
 	l.wantHolder(s, p.Node.Name, s.v4, s.v6)
 	return s
 }
 
-// as is a host with another's addresses.
+// as returns a host with the MAC of s and the IP addresses of o.
 func (s host) as(o host) host {
 	s.v4, s.v6 = o.v4, o.v6
 	return s
 }
 
-// hostOf is a pod as a host.
+// hostOf returns a pod's MAC and addresses as a host.
 func hostOf(t *testing.T, p *lab.Pod) host {
 	t.Helper()
 	mac, err := net.ParseMAC(p.MAC)
@@ -52,20 +53,20 @@ func hostOf(t *testing.T, p *lab.Pod) host {
 	return host{mac, p.IP4(), p.IP6()}
 }
 
-// packets are ordinary packets to another host in both families.
+// packets returns an IPv4 UDP datagram and an ICMPv6 echo request from s to another host.
 func (s host) packets(t *testing.T, to host) [][]byte {
 	t.Helper()
 	return [][]byte{s.udp(t, to.mac.String(), to.v4), s.icmp6(t, s.v6, to.v6, to.mac, 128, make([]byte, 4))}
 }
 
-// questioner asks for addresses as a pod does, past its stack.
+// questioner sends ARP requests and Neighbor Solicitations from a pod, bypassing the pod's network stack.
 type questioner struct {
 	*wire
 	host
 	answers chan resolution
 }
 
-// resolution is what an ARP reply or a solicited neighbour advertisement says.
+// resolution holds the IP address and the MAC from an ARP reply or a solicited Neighbor Advertisement.
 type resolution struct {
 	ip  netip.Addr
 	mac net.HardwareAddr
@@ -85,18 +86,24 @@ func (l *learnLab) newQuestioner(p *lab.Pod) *questioner {
 	return a
 }
 
-// parseAnswer reads a frame, and reports whether it is an answer to a question.
+// isNeighborAdvertisementFrame reports whether a frame holds an ICMPv6 Neighbor Advertisement.
+func isNeighborAdvertisementFrame(b []byte) bool {
+	isIPv6 := len(b) >= 78 && b[12] == 0x86 && b[13] == 0xdd
+	return isIPv6 && b[20] == 58 && b[54] == 136
+}
+
+// parseAnswer parses a frame, and reports whether it is an ARP reply or a solicited Neighbor Advertisement.
 func parseAnswer(b []byte) (resolution, bool) {
 	switch {
 	case len(b) >= 42 && b[12] == 8 && b[13] == 6:
 		return resolution{netip.AddrFrom4([4]byte(b[28:32])), bytes.Clone(b[22:28])}, b[21] == 2
-	case len(b) >= 78 && b[12] == 0x86 && b[13] == 0xdd && b[20] == 58 && b[54] == 136:
+	case isNeighborAdvertisementFrame(b):
 		return resolution{netip.AddrFrom16([16]byte(b[62:78])), bytes.Clone(b[6:12])}, b[58]&0x40 != 0
 	}
 	return resolution{}, false
 }
 
-// ask returns which MAC has an address, by the first answer.
+// ask sends one ARP request or Neighbor Solicitation for target, and returns the MAC in the first answer.
 func (a *questioner) ask(target netip.Addr, wait time.Duration) (net.HardwareAddr, error) {
 	a.t.Helper()
 	if target.Is4() {
@@ -107,12 +114,12 @@ func (a *questioner) ask(target netip.Addr, wait time.Duration) (net.HardwareAdd
 	return a.answer(target, wait)
 }
 
-// answer waits for the answer to a question for target.
+// answer waits for an answer about target, and returns its MAC.
 func (a *questioner) answer(target netip.Addr, wait time.Duration) (net.HardwareAddr, error) {
 	for end := time.After(wait); ; {
 		select {
 		case r := <-a.answers:
-			if r.ip == target { // the pod's own stack asks too
+			if r.ip == target { // skip the answers to requests of the pod's kernel
 				return r.mac, nil
 			}
 		case <-end:
@@ -121,21 +128,21 @@ func (a *questioner) answer(target netip.Addr, wait time.Duration) (net.Hardware
 	}
 }
 
-// wantUnmoved checks that a host's addresses have never changed hands.
+// wantUnmoved fails the test unless a host's addresses are bound to its MAC, have never moved, and are not frozen.
 func (l *learnLab) wantUnmoved(s host) {
 	l.t.Helper()
 	for _, ip := range []netip.Addr{s.v4, s.v6} {
 		n := l.neighbor(ip)
-		if n == nil || n.Status == nil || string(n.Status.MAC) != s.mac.String() || n.Status.Moves != 0 || n.Status.FrozenUntil != nil {
-			l.t.Errorf("%s is at %+v, want %s without a move", ip, n, s.mac)
+		bound := n != nil && n.Status != nil && string(n.Status.MAC) == s.mac.String()
+		if !bound || n.Status.Moves != 0 || n.Status.FrozenUntil != nil {
+			l.t.Errorf("%s has the Neighbor %+v, want the MAC %s without a move", ip, n, s.mac)
 		}
 	}
 }
 
-// TestPacketsTakeNoAddress: a router forwards the packets of two hosts, real
-// servers on the balancer's node and on another answer in its name. All these carry
-// another's address and their own MAC. The addresses stay with who answers ARP and NS
-// for them: of 40 answers none is wrong (S7, S8).
+// Data packets do not take an IP address away from the host that answers ARP and NS for it. Routers, and servers behind
+// a load balancer, send packets with their own MAC and another host's source address. The test sends such packets on
+// both nodes for 40 rounds, and checks the ARP and NS answers after each.
 func TestPacketsTakeNoAddress(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t)
@@ -151,28 +158,28 @@ func TestPacketsTakeNoAddress(t *testing.T) {
 		for _, b := range far.as(a).packets(t, c.host) {
 			l.w2.send(b)
 		}
-		time.Sleep(120 * time.Millisecond) // more than the short slot: each round claims again
+		time.Sleep(120 * time.Millisecond) // long enough that the agent does not ignore the next round as a repeat
 		for _, s := range []host{a, d} {
 			for _, ip := range []netip.Addr{s.v4, s.v6} {
 				if mac, err := c.ask(ip, testnet.Patience); err != nil || mac.String() != s.mac.String() {
-					t.Fatalf("%s is said to be at %s (%v), want %s", ip, mac, err, s.mac)
+					t.Fatalf("%s resolves to %s (%v), want %s", ip, mac, err, s.mac)
 				}
 			}
 		}
 	}
-	// Or their MACs would expire while the test checks.
+	// Keep sending, so that the senders' MACs do not expire during the checks.
 	defer w3.repeat(150*time.Millisecond, near.as(a).packets(t, c.host)...)()
 	defer l.w2.repeat(150*time.Millisecond, far.as(a).packets(t, c.host)...)()
 	l.wantUnmoved(a)
 	l.wantUnmoved(d)
-	// Their own MACs are where they are.
+	// picot still learns each sender's MAC on the sender's node.
 	l.wantHolder(near, "node1")
 	l.wantHolder(far, "node2")
 }
 
-// TestTwoMACsOfOnePort: a router announces its virtual MAC time and again, and sends
-// packets, and ARP and NS now and then, with its device's. That is no move. When it
-// fails, the other router has MAC and addresses with its first announcement (S9).
+// A VRRP router announces its addresses with the virtual MAC, but sends packets, ARP requests and NS with its device's
+// MAC. picot does not count that as a move. After a failover, the other router's first announcement moves the MAC and
+// the announced address.
 func TestTwoMACsOfOnePort(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append(slices.Clone(patient), "--learn-refresh=1s")...)
@@ -193,12 +200,14 @@ func TestTwoMACsOfOnePort(t *testing.T) {
 		}
 	}
 	ended := time.Now()
-	stop := l.w1.repeat(150*time.Millisecond, v.garp(t), v.na(t, 0x20)) // or it would expire while the test checks
-	// A write of the device's MAC may be under way until a later announcement is stored.
+	stop := l.w1.repeat(150*time.Millisecond, v.garp(t), v.na(t, 0x20)) // keeps the bindings from expiring during the checks
+	// A write that binds the address to the device's MAC may still be pending. Wait until a later announcement is
+	// stored.
 	for _, ip := range []netip.Addr{v.v4, v.v6} {
 		l.eventually(20*time.Second, "a later announcement of "+ip.String()+" to be stored", func() error {
 			n := l.neighbor(ip)
-			if n == nil || n.Status == nil || string(n.Status.MAC) != v.mac.String() || n.Status.LastObserved == nil || !n.Status.LastObserved.After(ended) {
+			bound := n != nil && n.Status != nil && string(n.Status.MAC) == v.mac.String()
+			if !bound || n.Status.LastObserved == nil || !n.Status.LastObserved.After(ended) {
 				return fmt.Errorf("Neighbor %+v", n)
 			}
 			return nil
@@ -213,13 +222,13 @@ func TestTwoMACsOfOnePort(t *testing.T) {
 	l.wantHolder(v, "node2", v.v4, v.v6)
 	for _, ip := range []netip.Addr{v.v4, v.v6} {
 		if n := l.neighbor(ip); n.Status.Moves != 1 {
-			t.Errorf("the failover of %s counts as %d moves", ip, n.Status.Moves)
+			t.Errorf("the failover of %s counts as %d moves, want 1", ip, n.Status.Moves)
 		}
 	}
 }
 
-// TestSilentHost: a host checks its addresses when it boots and says nothing after
-// that. It is asked once it has them, and is reached (S10).
+// A host that sends only duplicate address probes at boot is still learned: the agent later sends it ARP and NS
+// requests for the probed addresses. Other pods then reach the host.
 func TestSilentHost(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
@@ -233,7 +242,7 @@ func TestSilentHost(t *testing.T) {
 	run("sysctl", "-w", "net.ipv6.conf."+lab.PodDevice+".accept_dad=1", "net.ipv6.conf."+lab.PodDevice+".dad_transmits=1",
 		"net.ipv4.conf."+lab.PodDevice+".arp_notify=0", "net.ipv6.conf."+lab.PodDevice+".ndisc_notify=0")
 	run("ip", "addr", "add", s.v6.String()+"/64", "dev", lab.PodDevice)
-	l.w1.send(s.arp(t, netip.IPv4Unspecified(), s.v4)) // what its boot script's arping does
+	l.w1.send(s.arp(t, netip.IPv4Unspecified(), s.v4)) // an ARP probe, as arping sends in a boot script
 	run("ip", "addr", "add", s.v4.String()+"/24", "dev", lab.PodDevice)
 	l.wantHolder(s, "node1", s.v4, s.v6)
 	for _, ip := range []netip.Addr{s.v4, s.v6} {
@@ -244,8 +253,8 @@ func TestSilentHost(t *testing.T) {
 	}
 }
 
-// TestFirstContact: a pod asks for a host that is learned a moment later, on its own
-// node or on another. It has the answer before it would ask again; here it never does (S11).
+// A pod sends one ARP request or NS for a host that is learned a moment later, on the same node or on another. The pod
+// gets the answer without repeating its request.
 func TestFirstContact(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
@@ -258,30 +267,30 @@ func TestFirstContact(t *testing.T) {
 		if i%2 == 1 {
 			w, node = l.w2, "node2"
 		}
-		// Not to the pod: its stack would answer, and so ask for the address itself until it gets it.
+		// Do not send to pod c. Its kernel would reply, and would first send its own requests for the host's address.
 		packets := s.packets(t, hostN(69))
 		ip, speaks := s.v4, packets[0]
 		if i%4 > 1 {
 			ip, speaks = s.v6, packets[1]
 		}
 		if mac, err := c.ask(ip, 50*time.Millisecond); err == nil {
-			t.Fatalf("%s is at %s before it has spoken", ip, mac)
+			t.Fatalf("%s resolves to %s before the host has sent a packet, want no answer", ip, mac)
 		}
 		began := time.Now()
 		w.send(speaks)
 		mac, err := c.answer(ip, 4*time.Second)
 		if err != nil {
-			// A busy machine may have made the binding after the asker's three seconds.
+			// The agent remembers a request for three seconds. On a busy machine, creating the binding may take longer.
 			l.wantHolder(s, node, ip)
 			continue
 		}
 		if mac.String() != s.mac.String() {
-			t.Fatalf("%s is said to be at %s, want %s", ip, mac, s.mac)
+			t.Fatalf("%s resolves to %s, want %s", ip, mac, s.mac)
 		}
 		took = append(took, time.Since(began))
 	}
 	if len(took) == 0 {
-		t.Fatal("no question was answered without being asked again")
+		t.Fatal("none of the 20 requests was answered after its host was learned")
 	}
 	t.Logf("from a host's first packet to the answer: %s", percentiles(took))
 }

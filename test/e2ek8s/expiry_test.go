@@ -19,21 +19,21 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestWatchExpired: the agents' ways to the API server are cut under floods of
-// pings, the world changes, and the server forgets its history: their
-// watches are refused with 410. No ping is lost, what changed meanwhile is carried, and
-// nothing is written but for that.
+// The agents recover from expired watches without interrupting traffic. While they are disconnected from the API
+// server, objects change and the server compacts its history, so it rejects their watches with status 410. The agents
+// then apply the missed changes, and write only the objects that these changes require.
 func TestWatchExpired(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--log-level", "debug")
-	// Without its Node, a replica that becomes active late would delete what is planted for node3.
+	// Create the Node node3. Without it, a controller replica would delete the bindings that the test creates for
+	// node3.
 	c.server.Apply(t, "apiVersion: v1\nkind: Node\nmetadata: {name: node3}\n")
 	pods := c.fourReadyPods()
 	a := pods[0]
 	for _, to := range pods[1:] {
 		c.reaches(a, to)
 	}
-	// A binding of another node that goes while no one looks.
+	// The test will delete these bindings of node3 while the agents are disconnected.
 	c.plant(v1alpha1.SourceLearned, "node3", remoteMAC, remoteIPs...)
 	for _, n := range c.Nodes() {
 		c.eventually(20*time.Second, n.Name+" to know the learned host", func() error { return c.knows(n, remoteMAC, true) })
@@ -80,7 +80,7 @@ func TestWatchExpired(t *testing.T) {
 	for _, f := range floods {
 		f.end(t)
 	}
-	c.wantWritesSince(written, "the time after the cut", map[string]int{
+	c.wantWritesSince(written, "the time after the disconnection", map[string]int{
 		"patch networkendpoints": 2, "patch networkendpoints/status": 1, "create fdbentries": 1, "create neighbors": 2,
 		"delete fdbentries": 1, "delete neighbors": 2,
 	})
@@ -93,7 +93,7 @@ func TestWatchExpired(t *testing.T) {
 func (c *cluster) interruptWatches(n *lab.Node) {
 	c.t.Helper()
 	way := c.way[1+slices.Index(c.Nodes(), n)]
-	c.eventually(0, n.Name+" to keep a watch for later", func() error {
+	c.eventually(0, n.Name+" to retry its watch without listing again", func() error {
 		before := len(n.Log())
 		testnet.Must(c.t, n.Refuse())
 		way.Cut()
@@ -118,8 +118,8 @@ func (c *cluster) interruptWatches(n *lab.Node) {
 	})
 }
 
-// knows reports an error unless a node forwards to a MAC and has addresses of both
-// families bound to it, or has nothing of it.
+// knows returns an error unless a node's tables match want. If want is true, they must have the MAC with an IPv4 and an
+// IPv6 address. If it is false, they must have none of the three.
 func (c *cluster) knows(n *lab.Node, mac string, want bool) error {
 	got, err := c.tables(n)
 	if err != nil {

@@ -52,8 +52,9 @@ func (c *cluster) activeAndStandby() (active, standby *lab.Node) {
 	return active, standby
 }
 
-// A spare device is closed to the node only while an agent runs and the node does not use it. No pod gets the
-// identity of a host behind it.
+// picot blocks the node's own traffic on an external port's device only while the agent runs and the node has no
+// address of its own there, other than a link-local one. No pod can get the MAC or the address of a host behind the
+// port.
 func TestSpareDeviceRemainsTheNodes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -99,7 +100,7 @@ func TestSpareDeviceRemainsTheNodes(t *testing.T) {
 	})
 	c.reaches(a, outside)
 	if x := c.failures(active); len(x) != 1 || !strings.Contains(x[0].Cause, "192.0.2.1/24") || !strings.Contains(x[0].Remedy, "spec.external.vlan") {
-		t.Errorf("doctor reports %+v", x)
+		t.Errorf("picot doctor reports %+v, want one problem that names the node's address and suggests a VLAN", x)
 	}
 
 	testnet.Must(t, standby.Kill())
@@ -145,8 +146,9 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	c.wantVLANClosed(outside, active)
 	c.wantVLANClosed(outside, standby)
 
-	// The switch must learn the new place of a pod that sends nothing, although the old link stays up. The bond
-	// changes its member three times, because the announcements of the newly opened port can explain two moves.
+	// After a bond failover, the switch must learn the new port of a silent pod, although the old link stays up. The
+	// test fails over three times, because picot's announcements after opening the external port could cause the first
+	// two moves.
 	const fdb = "bridge fdb show br br0"
 	c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev "+active.Name)
 	for _, to := range []struct{ member, prefix string }{{"ext1", "backup-"}, {"ext0", ""}, {"ext1", "backup-"}} {
@@ -164,7 +166,7 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 
 	c.wantVLANClosed(outside, active)
 	if out := c.sh(active.Host, fmt.Sprintf("%s cleanup --node-name %s --bpffs %s --run-dir %s --state-dir %s", picot, active.Name, c.BPFFS(), active.RunDir(), c.StateDir())); !strings.Contains(out, "VLAN device picot") {
-		t.Errorf("picot cleanup prints:\n%s", out)
+		t.Errorf("picot cleanup does not mention the VLAN device:\n%s", out)
 	}
 	c.server.Patch(t, redPath, `{"metadata": {"annotations": {"picot.dev/allow-disruption": "true"}}, "spec": {"external": null}}`)
 	for _, n := range c.Nodes() {
@@ -205,6 +207,6 @@ func (c *cluster) wantVLANClosed(outside *lab.Pod, n *lab.Node) {
 	size, err := in.Read(b)
 	testnet.Must(c.t, err)
 	if got := string(b[:size]); got != "eth0" {
-		c.t.Errorf("%s has received a datagram from %s", n.Name, got)
+		c.t.Errorf("%s has received a datagram sent on %s, want only the untagged one", n.Name, got)
 	}
 }

@@ -20,8 +20,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The external port of red leads to the nodes' own link. Its members pose as node1, and send a frame of the Network
-// blue to node2, as native SRv6 and inside UDP.
+// A pod cannot inject frames into another Network, even if its own Network's external port is connected to the underlay
+// link. Pods of red send node2 a frame for the Network blue, as native SRv6 with node1's source address, and inside
+// UDP.
 func TestMemberCannotEnterAnotherNetworkThroughTheNodesLink(t *testing.T) {
 	t.Parallel()
 	const blue, mark = 200, "forged frame"
@@ -57,13 +58,13 @@ func TestMemberCannotEnterAnotherNetworkThroughTheNodesLink(t *testing.T) {
 				w := l.newWire(member)
 				ethernet := slices.Concat(mac(uplink), mac(member.MAC), []byte{0x86, 0xdd})
 				w.send(slices.Concat(ethernet, native))
-				testnet.Until(t, "the holder refuses the SRv6 packet", func() bool {
+				testnet.Until(t, "node1 drops the SRv6 packet", func() bool {
 					return l.dropped(l.n1, "external_locator") > uint64(i) || entered.Load() > 0
 				})
 				if transport == model.UDP {
 					before := l.dropped(l.n2, "udp_")
 					w.send(slices.Concat(ethernet, udpPacket(member.IP6(), l.n2.Address, append(bytes.Repeat([]byte{1}, 16), native...))))
-					testnet.Until(t, "node2 refuses the UDP packet", func() bool { return l.dropped(l.n2, "udp_") > before })
+					testnet.Until(t, "node2 drops the UDP packet", func() bool { return l.dropped(l.n2, "udp_") > before })
 				}
 			}
 			l.reaches(l.near, l.far)

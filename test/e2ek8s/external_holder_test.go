@@ -21,8 +21,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// holderLab has three nodes and a server behind a switch. node1 and node2 may hold the external port of red. The
-// only pod is on node3, so a holder watches the bindings only because of the port.
+// holderLab has three nodes and a server behind a switch. Either node1 or node2 can be the holder, the node on which
+// red's external port is active. The only pod is on node3, so the holder watches the bindings only because of that
+// port.
 type holderLab struct {
 	*cluster
 	sw          *lab.Switch
@@ -36,7 +37,7 @@ func newHolderLab(t *testing.T) *holderLab {
 	return l
 }
 
-// newSilentHolderLab returns a lab with a holder, in which the server has not sent a frame yet.
+// newSilentHolderLab returns a holderLab in which the external port is active and the server has not sent a frame yet.
 func newSilentHolderLab(t *testing.T) *holderLab {
 	t.Helper()
 	l := &holderLab{cluster: newCluster(t)}
@@ -78,8 +79,8 @@ func (l *holderLab) wantCondition(reason, text string) {
 	})
 }
 
-// holder waits until exactly one of the given nodes is active and all of them follow it. It returns that node, and
-// the other one of node1 and node2.
+// holder waits until exactly one of the given nodes has the external port active, and all of them name it as the
+// holder. It returns the holder, and whichever of node1 and node2 is not the holder.
 func (l *holderLab) holder(among ...*lab.Node) (active, standby *lab.Node) {
 	l.t.Helper()
 	l.eventually(time.Minute, "the nodes to agree on one holder", func() error {
@@ -95,7 +96,7 @@ func (l *holderLab) holder(among ...*lab.Node) (active, standby *lab.Node) {
 			}
 		}
 		if len(actives) != 1 || !slices.Equal(actives, slices.Compact(followed)) {
-			return fmt.Errorf("active are %v, and followed are %v", actives, followed)
+			return fmt.Errorf("the port is active on %v, and the nodes name %v as the holder", actives, followed)
 		}
 		return nil
 	})
@@ -105,7 +106,7 @@ func (l *holderLab) holder(among ...*lab.Node) (active, standby *lab.Node) {
 	return l.n2, l.n1
 }
 
-// term waits until a node has the port open, and returns its term.
+// term waits until the external port is active on a node, and returns the node's election term.
 func (l *holderLab) term(n *lab.Node) uint64 {
 	l.t.Helper()
 	s, err := n.WaitStatus(testnet.Within(l.t, 0), func(s status.Status) error {
@@ -124,15 +125,15 @@ func (l *holderLab) wantSwitchPort(n *lab.Node) {
 	l.eventually(time.Minute, "the switch to have the pod's MAC at "+n.Name, func() error {
 		out, err := l.sw.Run(testnet.Within(l.t, 10*time.Second), "bridge", "fdb", "show", "dev", n.Name)
 		if err == nil && !strings.Contains(out, l.pod.MAC) {
-			err = fmt.Errorf("it has %s", out)
+			err = fmt.Errorf("the switch port has the FDB entries %s", out)
 		}
 		return err
 	})
 }
 
-// outage causes a fault while the server pings the pod, and logs how long the pings were lost. The server keeps
-// the pod's MAC for good and the pod only replies, so only an announcement can redirect the switch. The election's
-// own tests limit the time, because here it depends on the machine's load.
+// outage causes a fault while the server pings the pod, and logs how long the pings were lost. The server has a
+// permanent neighbour entry for the pod and the pod only replies, so only picot's announcement can update the switch.
+// The time has no limit here, because it depends on the machine's load; the election's own tests check it.
 func (l *holderLab) outage(name string, fault func(), back func()) {
 	l.t.Helper()
 	_, err := l.server.Run(l.t.Context(), "ip", "neigh", "replace", l.pod.IP4().String(), "lladdr", l.pod.MAC, "dev", lab.PodDevice)
@@ -170,8 +171,8 @@ func TestExternalPortFailsOver(t *testing.T) {
 		active, standby = standby, active
 	}
 
-	// An upgrade loses no ping, and keeps the term. The other node is unplugged meanwhile, because it would rightly
-	// take the port from a holder that a busy machine stalls.
+	// An upgrade of the holder's agent loses no ping and keeps the election term. The other node is unplugged
+	// meanwhile, because it would correctly take the port over if a busy machine stalled the holder.
 	testnet.Must(t, l.sw.Unplug(standby.Name))
 	term, floods := l.term(active), l.floods(l.server, l.pod)
 	testnet.Must(t, active.TakeOver(testnet.Within(t, time.Minute)))
@@ -249,14 +250,14 @@ func TestExternalPortOutlastsTheAPIServerAndASecondHolder(t *testing.T) {
 		underlay("del", rule...)
 	}
 	if active, _ := l.holder(l.Nodes()...); active != second {
-		t.Fatalf("the lower term of %s has won", active.Name)
+		t.Fatalf("%s holds the port although its election term is lower", active.Name)
 	}
 	l.wantSwitchPort(second)
 	l.reaches(l.server, l.pod)
 }
 
-// wantEachFrameOnce makes the switch flood the server's frames to all nodes. It checks that the stale holder
-// forwards them too, that the pod gets each once, and that none returns to the switch.
+// wantEachFrameOnce makes the switch flood the server's frames to all nodes. It checks that the stale holder forwards
+// them too, that the pod gets each frame once, and that no frame returns to the server.
 func (l *holderLab) wantEachFrameOnce(stale *lab.Node) {
 	l.t.Helper()
 	flood := func(learning string) {

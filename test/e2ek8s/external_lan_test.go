@@ -18,7 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Each pod routes everything to the physical router, which sends the packets for one pod to picot's gateway.
+// Pods reach each other through a physical router behind the external port. Each pod sends all traffic to that router,
+// which forwards the packets for one of the pods to picot's gateway.
 func TestMembersReachEachOtherThroughARouterOutside(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(newCluster(t), `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}`)
@@ -47,7 +48,8 @@ func TestMembersReachEachOtherThroughARouterOutside(t *testing.T) {
 		t.Errorf("%d returning packets were dropped", n)
 	}
 
-	// A host poses as one pod, from the router's MAC, while that pod's pings pass the router.
+	// An outside host forges a packet with the router's MAC and a pod's source address, just after that pod's real ping
+	// has passed through the router. picot must drop the forged packet.
 	var forged atomic.Int64
 	mac, err := net.ParseMAC(router.MAC)
 	testnet.Must(t, err)
@@ -60,7 +62,7 @@ func TestMembersReachEachOtherThroughARouterOutside(t *testing.T) {
 	testnet.Must(t, err)
 	l.succeeds(l.far, "ping -c1 -W1 "+l.near.IP6().String())
 	l.newWire(forger).send(slices.Concat(to, mac, []byte{0x86, 0xdd}, udpPacket(l.far.IP6(), l.near.IP6(), []byte("forged"))))
-	testnet.Until(t, "the holder decides the forged packet", func() bool { return l.dropped(l.n1, "external_inside_source") > 0 || forged.Load() > 0 })
+	testnet.Until(t, "node1 drops or delivers the forged packet", func() bool { return l.dropped(l.n1, "external_inside_source") > 0 || forged.Load() > 0 })
 	if forged.Load() > 0 {
 		t.Error("the forged packet has arrived")
 	}
@@ -103,12 +105,13 @@ func TestExternalPortLeavesASwitchPortWithoutTheVLAN(t *testing.T) {
 	l.reaches(l.server, l.pod)
 }
 
-// The first holder never had the VLAN, so no outside host is known.
+// The external port moves to a node whose switch port has the VLAN, even if the first holder never had the VLAN and so
+// has learned no outside host.
 func TestExternalPortFindsTheNodeWithTheVLAN(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]func(l *holderLab){
-		"a member asks": func(l *holderLab) { l.succeeds(l.pod, "ping -c1 -W1 "+l.server.IP6().String()) },
-		"a host asks":   func(l *holderLab) { l.succeeds(l.server, "ping -c1 -W1 "+l.pod.IP4().String()) },
+		"a pod sends first":           func(l *holderLab) { l.succeeds(l.pod, "ping -c1 -W1 "+l.server.IP6().String()) },
+		"an outside host sends first": func(l *holderLab) { l.succeeds(l.server, "ping -c1 -W1 "+l.pod.IP4().String()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -129,7 +132,7 @@ func TestMembersAreReachableThroughASnoopingSwitch(t *testing.T) {
 			t.Parallel()
 			l := newSilentHolderLab(t)
 			l.cluster.server.Patch(t, redPath, `{"spec": {"allocation": {"ranges": ["10.0.0.0/26", "fd00:10::/122"]}, "gateway": {"addresses": ["fd00:10::1"]}}}`)
-			// The switch asks every second, and forgets a group after four.
+			// The switch sends an MLD query every second, and forgets a group after four seconds.
 			l.sh(l.sw.Host, "sysctl -w net.ipv6.conf.br0.accept_dad=0 net.ipv6.conf.br0.disable_ipv6=0",
 				"ip link set br0 type bridge mcast_mld_version "+version+" mcast_query_interval 100 mcast_startup_query_interval 100"+
 					" mcast_query_response_interval 50 mcast_membership_interval 400",
@@ -146,17 +149,18 @@ func TestMembersAreReachableThroughASnoopingSwitch(t *testing.T) {
 					l.succeeds(l.server, "ip neigh flush dev eth0; ping -c1 -W1 -I eth0 "+a.String())
 				}
 			}
-			// Only answers to queries keep the groups for this long.
-			testnet.Until(t, "the switch has asked eight times", func() bool { return queries.Load() >= 8 })
+			// After eight queries, the switch has only the groups for which picot has answered the queries.
+			testnet.Until(t, "the switch has sent eight MLD queries", func() bool { return queries.Load() >= 8 })
 			mac, err := net.ParseMAC(l.pod.MAC)
 			testnet.Must(t, err)
 			linkLocal := netip.MustParseAddr(fmt.Sprintf("fe80::%02x%02x:%02xff:fe%02x:%02x%02x", mac[0]^2, mac[1], mac[2], mac[3], mac[4], mac[5]))
 			resolves(l.pod.IP6(), linkLocal, netip.MustParseAddr("fd00:10::1"))
 
-			// From now on the switch hardly asks, so the holder must report by itself.
+			// From now on the switch sends a query only every five minutes, so the holder must send unsolicited MLD
+			// reports.
 			l.sh(l.sw.Host, "ip link set br0 type bridge mcast_membership_interval 60000 mcast_query_interval 30000")
 			asked := queries.Load()
-			testnet.Until(t, "the switch has asked for the last time", func() bool { return queries.Load() > asked })
+			testnet.Until(t, "the switch has sent its last MLD query", func() bool { return queries.Load() > asked })
 			late := l.addPod(l.pod.Node, "b")
 			resolves(late.IP6())
 			active, standby := l.holder(l.Nodes()...)

@@ -25,8 +25,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The LAN has the MTU 1500 and the Network 1364. The servers ignore ICMP errors, and one of them sends through the
-// gateway. The members are on the holder's node and on another, and one has a still smaller MTU.
+// TFTP, UDP and TCP work between a LAN with the MTU 1500 and a Network with the MTU 1364, even if the LAN's servers
+// ignore ICMP errors. One server sends through the gateway. The guests are on the external port's node and on another
+// node, and one guest has an even smaller MTU.
 func TestALANWithALargerMTU(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -64,7 +65,7 @@ func TestALANWithALargerMTU(t *testing.T) {
 					for _, ip := range guest.Addresses {
 						out, _ := asker.Run(testnet.Within(t, time.Minute), "ping", "-c1", "-W200", "-Mdo", "-s1452", ip.String())
 						if !strings.Contains(strings.ReplaceAll(out, " ", ""), "mtu=1364") {
-							t.Errorf("the first error does not have the final MTU:\n%s", out)
+							t.Errorf("the first ICMP error does not report the Network's MTU of 1364:\n%s", out)
 						}
 					}
 				}
@@ -116,8 +117,8 @@ func wantImage(t *testing.T, server, guest *lab.Pod, image []byte) {
 	}
 }
 
-// wantDatagrams sends UDP without DF, which the guest's kernel must reassemble. The server leaves its checksums and
-// its segmentation to the device.
+// wantDatagrams sends UDP datagrams without the DF bit from the server, and fails the test unless the guest receives
+// them intact. The server uses checksum and segmentation offload.
 func wantDatagrams(t *testing.T, server, guest *lab.Pod) {
 	const recordRouteAndStreamID = "\x07\x07\x04\x00\x00\x00\x00" + "\x88\x04\x00\x01" + "\x00"
 	for _, c := range []struct {

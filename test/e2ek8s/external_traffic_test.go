@@ -34,7 +34,8 @@ type outsideLab struct {
 	near, far *lab.Pod
 }
 
-// newOutsideLab adds red with further lines of its spec. The caller must call begin.
+// newOutsideLab adds a switch, two pods and the Network red, whose spec gets the given extra lines. The caller must
+// call begin.
 func newOutsideLab(c *cluster, spec string) *outsideLab {
 	c.t.Helper()
 	sw, err := c.AddSwitch()
@@ -96,7 +97,7 @@ func (l *outsideLab) bindingWrites() int {
 
 func (l *outsideLab) wantLearned(ip netip.Addr, mac string) {
 	l.t.Helper()
-	testnet.Until(l.t, ip.String()+" is learned outside", func() bool {
+	testnet.Until(l.t, ip.String()+" is learned on the external port", func() bool {
 		n := l.neighbor(ip)
 		return n != nil && string(n.Status.MAC) == mac && n.Status.Endpoint.Namespace == model.ExternalEndpoint("red").Namespace
 	})
@@ -128,7 +129,7 @@ routes: [{to: 192.0.2.0/24, via: [10.0.0.254]}, {to: "2001:db8:77::/48", via: ["
 				}
 			}
 
-			// The gateway of node2 needs a silent host, and a silent next hop.
+			// node2's gateway must resolve a host and a next hop that have not sent any frame yet.
 			l.sh(l.far.Host, `ip route add 10.0.0.203 via 10.0.0.1; ip route add fd00:10::203 via fd00:10::1
 				ip route add 192.0.2.0/24 via 10.0.0.1; ip route add 2001:db8:77::/48 via fd00:10::1`)
 			l.reaches(l.far, routed)
@@ -141,7 +142,7 @@ routes: [{to: 192.0.2.0/24, via: [10.0.0.254]}, {to: "2001:db8:77::/48", via: ["
 			})
 			testnet.Must(t, err)
 
-			// A physical host finds that a pod's addresses are taken.
+			// A physical host's duplicate address detection finds that a pod's addresses are in use.
 			l.succeeds(client, "! arping -D -c1 -w1 -I eth0 "+l.far.IP4().String())
 			l.sh(client.Host, "sysctl -w net.ipv6.conf.eth0.accept_dad=1; ip addr add "+l.far.IP6().String()+"/128 dev eth0")
 			l.succeeds(client, "ip addr show dev eth0 | grep dadfailed || { ip addr del "+l.far.IP6().String()+"/128 dev eth0; ip addr add "+
@@ -151,7 +152,7 @@ routes: [{to: 192.0.2.0/24, via: [10.0.0.254]}, {to: "2001:db8:77::/48", via: ["
 			l.sh(client.Host, "ip neigh replace 10.0.0.12 lladdr 02:00:00:00:09:99 dev eth0 nud stale")
 			l.succeeds(client, "ip neigh show 10.0.0.12 | grep "+l.addPod(l.n2, "c").MAC)
 
-			// First contact needs no API server.
+			// A pod reaches a new physical host even while the API server is unreachable.
 			late := l.host(204)
 			l.way.Cut()
 			l.reaches(l.far, late)
@@ -162,7 +163,8 @@ routes: [{to: 192.0.2.0/24, via: [10.0.0.254]}, {to: "2001:db8:77::/48", via: ["
 	}
 }
 
-// storm returns broadcasts from random MACs, which claim random addresses of red, also those of real hosts.
+// storm returns broadcast and multicast frames from random MACs. They claim random addresses of red, including those of
+// real hosts.
 func storm(t *testing.T, asked *lab.Pod) (frames [][]byte) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 1000 {
@@ -214,16 +216,16 @@ func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
 	after := l.port()
 	t.Logf("%d frames in %v caused %d writes", after.RX-before.RX, time.Since(began).Round(time.Millisecond), l.bindingWrites()-writes)
 	if after.Local != before.Local || after.Remote != before.Remote || heard.Load() != 0 {
-		t.Errorf("the pods heard %d frames; the port was %+v and is %+v", heard.Load(), before, after)
+		t.Errorf("the pods received %d storm frames, want none forwarded; port before: %+v, after: %+v", heard.Load(), before, after)
 	}
 	// The storm makes the three real hosts defend their addresses, so picot may learn their MACs and three addresses each.
 	if got := l.bindingWrites() - writes; got > 3*4 {
-		t.Errorf("the storm caused %d writes", got)
+		t.Errorf("the storm caused %d writes, want at most 12", got)
 	}
 	if _, fdb, _ := l.lists(); slices.ContainsFunc(fdb, func(e v1alpha1.FDBEntry) bool { return strings.HasPrefix(string(e.Spec.MAC), "02:ba") }) {
 		t.Errorf("picot has learned a forged MAC: %+v", fdb)
 	}
-	l.eventually(time.Minute, "every frame is accounted for", func() error {
+	l.eventually(time.Minute, "the port's counters to add up to the received frames", func() error {
 		p := l.port()
 		sum := p.Local + p.Remote + p.Answered + p.Consumed
 		for _, n := range p.Drops {
@@ -250,7 +252,7 @@ func (l *outsideLab) wantFDBEntry(h *lab.Pod) {
 	testnet.Until(l.t, h.MAC+" is learned", func() bool { return l.fdbEntry(mac) != nil })
 }
 
-// A guest on another node gets usable leases and a default route from dnsmasq outside.
+// A guest on another node gets usable leases and a default route from a dnsmasq behind the external port.
 func TestServersBehindTheExternalPort(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -279,7 +281,7 @@ func TestServersBehindTheExternalPort(t *testing.T) {
 	guest.Addresses = []netip.Addr{netip.MustParseAddr("10.0.0.100"), netip.MustParseAddr("fd00:10::100")}
 	l.reaches(other, guest)
 	if all := heard(); all != "" {
-		t.Errorf("another pod got:\n%s", all)
+		t.Errorf("another pod received DHCP messages or Router Advertisements, want none:\n%s", all)
 	}
 }
 
@@ -297,7 +299,8 @@ const vrrpInstance = `vrrp_instance i%[1]d {
 }
 `
 
-// A pod on another node follows more failovers of keepalived than would freeze the address of a workload.
+// A pod on another node reaches the virtual addresses after each of eight keepalived failovers behind the external
+// port. These failovers do not count as moves; so many moves would freeze a workload's address.
 func TestVRRPFailoverOutsideIsFollowed(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
