@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// What a workload port sends that goes nowhere is on the books by its reason, to
-// the frame; the books would notice one that is not.
+// The agent counts each frame that it drops at a workload port under the right reason. The accounting check fails if
+// a frame is not counted.
 func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -51,7 +51,7 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 			testnet.Eventually(t, patience, "the drops are counted", func() error {
 				now, _ := port(s.status(s.n1), s.a1.Device)
 				if n := now.Ended(c.reason) - was.Ended(c.reason); n != times {
-					return fmt.Errorf("%d of %d; all: %v", n, times, now.Drops)
+					return fmt.Errorf("got %d drops, want %d; all drops: %v", n, times, now.Drops)
 				}
 				return nil
 			})
@@ -59,11 +59,11 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 	}
 	s.books()
 
-	// The control: each way a frame could vanish is a breach.
+	// As a control, falsify the counters in each way in which a frame could vanish. lab.Account must notice each.
 	good := s.still(s.n1)
 	testnet.Must(t, lab.Account(before, good))
 	if s.Offloads() {
-		return // the rest is about XDP; test/lab has the control for af_packet
+		return // the remaining checks need XDP; test/lab tests the accounting of af_packet
 	}
 	for what, tamper := range map[string]func(*status.Port, *status.Frames, *lab.Device){
 		"a verdict missing": func(p *status.Port, _ *status.Frames, _ *lab.Device) { p.Local-- },
@@ -78,7 +78,7 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 			f.Free--
 			f.Total--
 		},
-		"a frame under way": func(_ *status.Port, f *status.Frames, _ *lab.Device) { f.Batch++ },
+		"a frame in flight": func(_ *status.Port, f *status.Frames, _ *lab.Device) { f.Batch++ },
 	} {
 		bad := s.still(s.n1)
 		for i := range bad.Status.Ports {
@@ -89,7 +89,7 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 			}
 		}
 		if lab.Account(before, bad) == nil {
-			t.Errorf("the books do not notice: %s", what)
+			t.Errorf("lab.Account returned no error for the case %q", what)
 		}
 	}
 }

@@ -27,17 +27,16 @@ import (
 	"picot.dev/picot/xsk/xdp"
 )
 
-// site is a cluster of two nodes with running agents, a1 and a2 on the first, b1
-// on the second, all in network red, for tests that break something in it. The
-// agents make the routes to each other themselves.
+// site is a cluster of two nodes, for tests that inject faults. Pods a1 and a2 run on the first node and b1 on the
+// second, all in network red. The agents create the routes between the nodes.
 type site struct {
 	cluster
 	n1, n2     *lab.Node
 	a1, a2, b1 *lab.Pod
-	base       map[*lab.Node]lab.Sample // where each node's books begin
+	base       map[*lab.Node]lab.Sample // the counters from which each node's frame accounting starts
 }
 
-// patience is for what happens within moments on an idle machine.
+// patience is the timeout for events that take only a moment on an idle machine.
 const patience = 4 * time.Minute
 
 // pingPatience is ping's -W, in seconds, where an answer or an ICMP error is expected. Only a
@@ -51,7 +50,7 @@ func newSite(t *testing.T, o ...lab.NodeOptions) *site {
 	return s
 }
 
-// buildSite is newSite with the agents not started.
+// buildSite is like newSite, but does not start the agents.
 func buildSite(t *testing.T, o ...lab.NodeOptions) *site {
 	t.Helper()
 	testnet.RequireRoot(t)
@@ -61,11 +60,13 @@ func buildSite(t *testing.T, o ...lab.NodeOptions) *site {
 		var err error
 		*n, err = s.AddNode(o[i])
 		s.must(err)
-		// What a network manager does: the address outlives a flap.
+		// Keep the uplink's address when the link goes down. On a real node, a network manager would restore it.
 		_, err = (*n).Run(s.ctx, "sysctl", "-qw", "net.ipv6.conf."+lab.UplinkDevice+".keep_addr_on_down=1")
 		s.must(err)
 	}
-	s.a1, s.a2, s.b1 = s.addPod(s.n1, 1), s.addPod(s.n1, 2), s.addPod(s.n2, 3)
+	s.a1 = s.addPod(s.n1, 1)
+	s.a2 = s.addPod(s.n1, 2)
+	s.b1 = s.addPod(s.n2, 3)
 	return s
 }
 
@@ -77,7 +78,7 @@ func (s *site) startAll() {
 	s.ready()
 }
 
-// ready waits until every endpoint's port is up and every node has its ways.
+// ready waits until the port of every pod is up, and every node has a next hop to the other nodes.
 func (s *site) ready() {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
@@ -93,7 +94,7 @@ func (s *site) ready() {
 	}
 }
 
-// addPod adds pod<number> with the MAC 02:..:<number> and addresses that end so.
+// addPod adds the pod p<number> to network red. Its MAC ends in the number, and its IP addresses in 10 + number.
 func (s *site) addPod(n *lab.Node, number int) *lab.Pod {
 	s.t.Helper()
 	p, err := s.AddPod(lab.PodOptions{
@@ -106,7 +107,7 @@ func (s *site) addPod(n *lab.Node, number int) *lab.Pod {
 	return p
 }
 
-// at waits for a status that satisfies check.
+// at waits until check accepts the status of the node's agent, and returns that status.
 func (s *site) at(n *lab.Node, what string, check func(status.Status) error) status.Status {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
@@ -127,10 +128,10 @@ func port(st status.Status, device string) (status.Port, bool) {
 	return status.Port{}, false
 }
 
-// netnsOf is the name by which `ip` knows a pod's or node's namespace.
+// netnsOf returns the name that ip(8) uses for the network namespace at path.
 func netnsOf(path string) string { return filepath.Base(path) }
 
-// ip runs `ip` with the words of args in a namespace, which must work.
+// ip runs ip(8) in a namespace with the space-separated arguments, and fails the test on an error.
 func (s *site) ip(namespace, args string) string {
 	s.t.Helper()
 	out, err := netns.Output(exec.CommandContext(s.ctx, "ip", append([]string{"-n", netnsOf(namespace)}, strings.Fields(args)...)...))
@@ -140,8 +141,8 @@ func (s *site) ip(namespace, args string) string {
 	return out
 }
 
-// reach wants v4 and v6 echoes between two pods, both ways, ten in a row without
-// loss in a while, and from then on.
+// reach waits until one pod gets replies to ten pings in a row from another, and then fails the test if one of ten
+// further pings is lost. It does this for IPv4 and for IPv6.
 func (s *site) reach(from, to *lab.Pod) {
 	s.t.Helper()
 	ended := false
@@ -158,14 +159,14 @@ func (s *site) reach(from, to *lab.Pod) {
 		})
 		before := s.samples(from.Node, to.Node)
 		if _, err := testnet.Echoes(s.ctx, from, 10, "-i", "0.01", "-w", pingPatience, a); err != nil {
-			s.t.Errorf("%s to %s, once it works: %v\nwhat counted meanwhile:", from.Name, to.Name, err)
+			s.t.Errorf("pings from %s to %s failed after they had worked: %v\nthese counters changed:", from.Name, to.Name, err)
 			s.counted(before)
 		}
 	}
 	ended = true
 }
 
-// explain logs what there is to know of a way that does not work.
+// explain logs the counters and the state of the pods and nodes, to show why one pod does not reach another.
 func (s *site) explain(from, to *lab.Pod) {
 	s.t.Helper()
 	before := s.samples(s.Nodes()...)
@@ -200,7 +201,7 @@ func (s *site) samples(nodes ...*lab.Node) map[*lab.Node]lab.Sample {
 	return all
 }
 
-// counted logs all that nodes and the kernel under them counted since before.
+// counted logs each counter of the agents and their devices that has changed since the given samples.
 func (s *site) counted(before map[*lab.Node]lab.Sample) {
 	s.t.Helper()
 	for n, was := range before {
@@ -215,7 +216,7 @@ func (s *site) counted(before map[*lab.Node]lab.Sample) {
 	}
 }
 
-// flat is a sample by the path of each value.
+// flat returns the values of a sample as a map. Each key is the JSON path of its value.
 func (s *site) flat(sample lab.Sample) map[string]any {
 	s.t.Helper()
 	flat := map[string]any{}
@@ -242,7 +243,7 @@ func (s *site) flat(sample lab.Sample) map[string]any {
 	return flat
 }
 
-// reachAll is reach over every way there is, one direction each.
+// reachAll checks that pings work within the first node, and from each node to the other.
 func (s *site) reachAll() {
 	s.t.Helper()
 	s.reach(s.a1, s.a2)
@@ -250,7 +251,7 @@ func (s *site) reachAll() {
 	s.reach(s.b1, s.a2)
 }
 
-// cutOff wants that from cannot reach to at all.
+// cutOff fails the test if one pod gets any ping reply from the other, over IPv4 or IPv6.
 func (s *site) cutOff(from, to *lab.Pod) {
 	s.t.Helper()
 	s.must(inBoth(func(f family) error {
@@ -261,14 +262,14 @@ func (s *site) cutOff(from, to *lab.Pod) {
 	}))
 }
 
-// flood starts a flood that may lose frames. Its payload is the family's mark.
+// flood starts a ping flood that may lose frames. Its payload contains the marker and the name of the family.
 func (s *site) flood(by family, from, to *lab.Pod, marker string) *flood {
 	s.t.Helper()
 	return startFlood(s.t, by, from, to, floodOptions{mark: by.mark(marker)})
 }
 
-// everywhere starts floods of both families over local and remote ways. The end
-// wants that each had traffic.
+// everywhere starts IPv4 and IPv6 ping floods within a node and between the nodes. The returned function stops them,
+// and fails the test if a flood got no reply.
 func (s *site) everywhere() (stop func()) {
 	s.t.Helper()
 	v4, v6 := families[0], families[1]
@@ -280,29 +281,29 @@ func (s *site) everywhere() (stop func()) {
 		s.t.Helper()
 		for _, f := range all {
 			if sent, answered := f.stop(); answered == 0 {
-				s.t.Errorf("flood %s: none of %d was answered: there was no traffic", f.name, sent)
+				s.t.Errorf("flood %s: none of %d requests was answered", f.name, sent)
 			}
 		}
 	}
 }
 
-// books holds the accounts of every port of every node since they were opened,
-// and that no frame of the pool is missing.
+// books fails the test unless every agent runs, has counted every frame since the sample in s.base, and has lost no
+// frame buffer.
 func (s *site) books() {
 	s.t.Helper()
 	for _, n := range s.Nodes() {
 		if !n.Running() {
-			s.t.Errorf("%s: its agent is gone; its log ends:\n%s", n.Name, n.LogTail())
+			s.t.Errorf("%s: the agent is not running; its log ends with:\n%s", n.Name, n.LogTail())
 			continue
 		}
 		if _, err := n.Account(s.ctx, s.base[n]); err != nil {
-			s.t.Errorf("accounts: %v\nwhat counted since they were opened:", err)
+			s.t.Errorf("frame accounting: %v\nthese counters changed since its start:", err)
 			s.counted(map[*lab.Node]lab.Sample{n: s.base[n]})
 		}
 	}
 }
 
-// reopen begins a node's books with what was counted while its agent was dead.
+// reopen restarts a node's frame accounting from a sample that was taken while no agent ran.
 func (s *site) reopen(n *lab.Node, dead lab.Sample) {
 	s.t.Helper()
 	st := s.status(n)
@@ -312,12 +313,12 @@ func (s *site) reopen(n *lab.Node, dead lab.Sample) {
 		if !ok {
 			s.t.Fatalf("no port %s", dead.Status.Ports[i].Device)
 		}
-		dead.Status.Ports[i].Port = now.Port // a new life numbers again
+		dead.Status.Ports[i].Port = now.Port // the new agent process assigns new port numbers
 	}
 	s.base[n] = dead
 }
 
-// deadSample is what the kernel has counted on a node without an agent.
+// deadSample returns the kernel's counters of a node on which no agent runs.
 func (s *site) deadSample(n *lab.Node) lab.Sample {
 	s.t.Helper()
 	var out lab.Sample
@@ -340,14 +341,14 @@ func (s *site) deadSample(n *lab.Node) lab.Sample {
 	return out
 }
 
-// quiet is deadSample once nothing is counted any more.
+// quiet waits until the counters of a node without an agent stop changing, and returns them.
 func (s *site) quiet(n *lab.Node) lab.Sample {
 	s.t.Helper()
 	var last, now lab.Sample
-	testnet.Eventually(s.t, patience, n.Name+" is quiet", func() error {
+	testnet.Eventually(s.t, patience, n.Name+"'s counters stop changing", func() error {
 		last, now = now, s.deadSample(n)
 		if !reflect.DeepEqual(last, now) {
-			return fmt.Errorf("counters move: %+v, %+v", last.Devices, now.Devices)
+			return fmt.Errorf("the counters changed from %+v to %+v", last.Devices, now.Devices)
 		}
 		return nil
 	})
@@ -356,7 +357,7 @@ func (s *site) quiet(n *lab.Node) lab.Sample {
 
 func (s *site) pinDir(n *lab.Node) string { return filepath.Join(s.BPFFS(), xdp.DirName(n.Name)) }
 
-// pins are what the node has pinned.
+// pins returns the XDP attachments that the node's agent has pinned in the bpffs.
 func (s *site) pins(n *lab.Node) []xdp.Pin {
 	s.t.Helper()
 	pins, err := xdp.List(s.pinDir(n))
@@ -372,7 +373,7 @@ func (s *site) pinnedUplinks() int {
 	return 1
 }
 
-// pinNames are the devices with a pin.
+// pinNames returns the node's pins by device name.
 func (s *site) pinNames(n *lab.Node) map[string]xdp.Pin {
 	names := map[string]xdp.Pin{}
 	for _, p := range s.pins(n) {
@@ -399,7 +400,7 @@ func (s *site) pinnedCounters(n *lab.Node, device string) *status.XDP {
 	return c
 }
 
-// held is what an agent's process holds of the machine.
+// held describes the resources that an agent's process uses.
 type held struct{ fds, rss, threads int }
 
 func (s *site) held(n *lab.Node) held {
@@ -423,12 +424,12 @@ func (s *site) held(n *lab.Node) held {
 	return h
 }
 
-// holdsNoMore wants that the agent comes back to at most as many descriptors.
+// holdsNoMore waits until the agent has no more open file descriptors than before.
 func (s *site) holdsNoMore(n *lab.Node, before held) {
 	s.t.Helper()
-	testnet.Eventually(s.t, patience, n.Name+" has no descriptor more than before", func() error {
+	testnet.Eventually(s.t, patience, n.Name+" has no more file descriptors than before", func() error {
 		if now := s.held(n); now.fds > before.fds {
-			return fmt.Errorf("%d, was %d", now.fds, before.fds)
+			return fmt.Errorf("got %d, want at most %d", now.fds, before.fds)
 		}
 		return nil
 	})

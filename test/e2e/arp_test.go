@@ -65,7 +65,7 @@ func newDuoWith(t *testing.T, prefixes []string, spec string, pod func(*lab.PodO
 	return d
 }
 
-// run runs a command in a pod that must succeed.
+// run runs a command in a pod, and fails the test if the command fails.
 func (d *duo) run(p *lab.Pod, args ...string) string {
 	d.t.Helper()
 	out, err := p.Run(testnet.Within(d.t, 60*time.Second), args[0], args[1:]...)
@@ -75,7 +75,7 @@ func (d *duo) run(p *lab.Pod, args ...string) string {
 	return out
 }
 
-// fails runs a command in a pod that must not succeed.
+// fails runs a command in a pod, and fails the test if the command succeeds.
 func (d *duo) fails(p *lab.Pod, args ...string) string {
 	d.t.Helper()
 	out, err := p.Run(testnet.Within(d.t, 60*time.Second), args[0], args[1:]...)
@@ -85,8 +85,8 @@ func (d *duo) fails(p *lab.Pod, args ...string) string {
 	return out
 }
 
-// arping runs arping(8) until it has printed so many replies with the MAC of the target. Its own limit of replies would
-// allow only one second for each.
+// arping runs arping(8) until it has printed the given number of replies with the target's MAC. It does not use
+// arping's own count option, which would allow only one second for each reply.
 func (d *duo) arping(from, to *lab.Pod, replies int) {
 	d.t.Helper()
 	ctx, stop := context.WithCancel(d.t.Context())
@@ -109,7 +109,7 @@ func (d *duo) arping(from, to *lab.Pod, replies int) {
 
 func isARP(f []byte) bool { return len(f) >= 42 && f[12] == 8 && f[13] == 6 }
 
-// icmp6 is the ICMPv6 type of an untagged frame, 0 if it is none.
+// icmp6 returns the ICMPv6 type of an untagged frame, or 0 if the frame is not ICMPv6.
 func icmp6(f []byte) byte {
 	if len(f) > 54 && f[12] == 0x86 && f[13] == 0xdd && f[20] == 58 {
 		return f[54]
@@ -126,8 +126,9 @@ func macBytes(t *testing.T, s string) []byte {
 	return m
 }
 
-// watchOthers captures on every pod and, at its end, fails the test if any of
-// them got a frame to a group, or an ARP request or NS that was not for it.
+// watchOthers captures frames in every pod. At the end of the test, it fails the test if a pod received an ARP
+// request or Neighbor Solicitation for another MAC, or any broadcast or multicast except a Neighbor Advertisement to
+// all nodes.
 func (d *duo) watchOthers() {
 	d.t.Helper()
 	for _, p := range d.Pods() {
@@ -137,11 +138,11 @@ func (d *duo) watchOthers() {
 			for _, f := range c.all(func(f captured) bool { return !f.outgoing }) {
 				allNodesNA := icmp6(f.data) == 136 && bytes.Equal(f.data[:6], []byte{0x33, 0x33, 0, 0, 0, 1})
 				if isGroup(f.data) && !allNodesNA {
-					d.t.Errorf("pod %s got a group frame: %x", p.Name, f.data)
+					d.t.Errorf("pod %s got a broadcast or multicast frame: %x", p.Name, f.data)
 				}
 				request := (isARP(f.data) && f.data[21] == 1) || icmp6(f.data) == 135
 				if request && !bytes.Equal(f.data[:6], mac) {
-					d.t.Errorf("pod %s got another owner's request: %x", p.Name, f.data)
+					d.t.Errorf("pod %s got a request for another MAC: %x", p.Name, f.data)
 				}
 			}
 		})
@@ -161,13 +162,13 @@ func TestAddressResolutionToolsAreAnswered(t *testing.T) {
 		if !strings.Contains(strings.ToLower(out), to.MAC) {
 			t.Errorf("ndisc6 %s:\n%s", v6, out)
 		}
-		// -D: another process has it. arping reports it with status 1.
+		// arping -D probes for a duplicate address. It must fail here, because another pod owns the address.
 		out = d.fails(d.a, "arping", "-D", "-w", pingPatience, "-I", lab.PodDevice, v4)
 		if !strings.Contains(strings.ToLower(out), to.MAC) {
 			t.Errorf("arping -D %s does not name the owner:\n%s", v4, out)
 		}
 	}
-	// Announcements of one's own address, and the probe for it: silence.
+	// A pod gets no reply when it announces its own address, or probes for it.
 	for _, mode := range []string{"-U", "-A"} {
 		out, _ := d.a.Run(testnet.Within(t, 20*time.Second), "arping", mode, "-c", "2", "-w", "3", "-I", lab.PodDevice, d.a.IP4().String())
 		if strings.Contains(out, "reply from") {
@@ -175,7 +176,7 @@ func TestAddressResolutionToolsAreAnswered(t *testing.T) {
 		}
 	}
 	d.run(d.a, "arping", "-D", "-c", "2", "-w", "3", "-I", lab.PodDevice, d.a.IP4().String())
-	// Unknown: silence.
+	// A request for an unknown address gets no reply.
 	out := d.fails(d.a, "arping", "-c", "2", "-w", "2", "-I", lab.PodDevice, "10.0.0.99")
 	if !strings.Contains(out, "Received 0 response") {
 		t.Errorf("arping of an unknown address:\n%s", out)
@@ -183,8 +184,7 @@ func TestAddressResolutionToolsAreAnswered(t *testing.T) {
 	d.fails(d.a, "ndisc6", "-1", "-r", "2", "-w", "500", "fd00:10::99", lab.PodDevice)
 }
 
-// TestNeighbourFlushUnderTraffic: the caches are emptied again and again while
-// pings run.
+// No ping is lost when the sender's neighbour entry is deleted repeatedly.
 func TestNeighbourFlushUnderTraffic(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -220,9 +220,8 @@ func TestNeighbourFlushUnderTraffic(t *testing.T) {
 	}
 }
 
-// TestReachabilityIsConfirmed: with short NUD timers, neighbours stay reachable
-// through idle time and traffic; the owner answers each unicast
-// probe itself.
+// Neighbours stay reachable with short timers for neighbour unreachability detection, during idle time and during
+// traffic. The unicast probes reach the pod that owns the address.
 func TestReachabilityIsConfirmed(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -241,8 +240,8 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 		d.run(d.a, "ping", "-6", "-c", "1", "-W", pingPatience, d.c.IP6().String())
 	}
 	ping()
-	time.Sleep(testnet.Size(3*time.Second, 20*time.Second)) // idle: entries go stale
-	// Traffic makes the pod probe them. A busy machine may need more rounds for that.
+	time.Sleep(testnet.Size(3*time.Second, 20*time.Second)) // without traffic, the neighbour entries become stale
+	// Traffic makes the pod probe its stale neighbour entries. A busy machine may need more rounds for that.
 	var probes, solicitations int
 	for round := 0; round < testnet.Size(6, 40) || (min(probes, solicitations) == 0 && round < 60); round++ {
 		ping()
@@ -251,7 +250,7 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 		solicitations = len(owner.all(func(f captured) bool { return !f.outgoing && icmp6(f.data) == 135 }))
 	}
 	if probes == 0 || solicitations == 0 {
-		t.Errorf("the owner saw %d unicast ARP requests and %d NS: nothing was confirmed", probes, solicitations)
+		t.Errorf("the owner saw %d unicast ARP requests and %d Neighbor Solicitations, want at least one of each", probes, solicitations)
 	}
 	state := d.run(d.a, "ip", "neigh", "show", "dev", lab.PodDevice)
 	if strings.Contains(state, "FAILED") || strings.Contains(state, "INCOMPLETE") {
@@ -260,7 +259,7 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 	t.Logf("%d ARP probes and %d NS reached the owner", probes, solicitations)
 }
 
-// TestDuplicateIsToldAndTheOwnerNever: case rows 1, 3, 4, 14.
+// Duplicate address detection (DAD) fails in a pod that takes another pod's address, and never in the owner.
 func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 	t.Parallel()
 	for _, optimistic := range []bool{false, true} {
@@ -271,7 +270,7 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 					d.run(p, "sysctl", "-qw", "net.ipv6.conf."+lab.PodDevice+".optimistic_dad=1")
 				}
 			}
-			// Every pod's own addresses are through DAD.
+			// Wait until the addresses of every pod have passed DAD.
 			for _, p := range d.Pods() {
 				testnet.Eventually(t, 10*time.Second, "DAD of pod "+p.Name, func() error {
 					out := d.run(p, "ip", "-6", "addr", "show", "dev", lab.PodDevice)
@@ -281,10 +280,10 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 					return nil
 				})
 			}
-			// DAD waits that long after its one probe, and ignores a later answer.
+			// Make DAD wait a minute after its only probe, because it ignores an answer that comes later.
 			retrans := "net.ipv6.neigh." + lab.PodDevice + ".retrans_time_ms="
 			d.run(d.a, "sysctl", "-qw", retrans+"60000")
-			// a takes addresses of b (same node) and c (the other node).
+			// Pod a takes the addresses of pod b, on the same node, and of pod c, on the other node.
 			for _, victim := range []*lab.Pod{d.b, d.c} {
 				taken := victim.IP6().String()
 				d.run(d.a, "ip", "-6", "addr", "add", taken+"/64", "dev", lab.PodDevice)
@@ -299,7 +298,7 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 				}
 				d.run(d.a, "ip", "-6", "addr", "del", taken+"/64", "dev", lab.PodDevice)
 			}
-			// The owner takes its own again: no one contradicts.
+			// When pod a adds its own address again, DAD must succeed.
 			d.run(d.a, "sysctl", "-qw", retrans+"1000")
 			own := d.a.IP6().String()
 			d.run(d.a, "ip", "-6", "addr", "del", own+"/64", "dev", lab.PodDevice)
@@ -318,7 +317,8 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 	}
 }
 
-// TestDADAnswerGoesToAllNodesOnThatPortOnly holds N3 on the wire.
+// The agent answers a duplicate address probe with a Neighbor Advertisement to all nodes (ff02::1), and sends it only
+// to the port that asked.
 func TestDADAnswerGoesToAllNodesOnThatPortOnly(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -341,24 +341,25 @@ func TestDADAnswerGoesToAllNodesOnThatPortOnly(t *testing.T) {
 		t.Errorf("Ethernet addresses %x, want %x", f[:12], want)
 	}
 	if dst := netip.AddrFrom16([16]byte(f[38:54])); dst != netip.MustParseAddr("ff02::1") {
-		t.Errorf("to %v", dst)
+		t.Errorf("advertisement destination: got %v, want ff02::1", dst)
 	}
 	if flags := f[58] & 0xe0; flags != 0x20 {
-		t.Errorf("flags %#x, want only O", flags)
+		t.Errorf("advertisement flags: got %#x, want only Override", flags)
 	}
 	for i, c := range captures[1:] {
 		if n := len(c.all(func(f captured) bool { return !f.outgoing && (icmp6(f.data) == 136 || icmp6(f.data) == 135) })); n != 0 {
 			t.Errorf("pod %d saw %d ND messages", i+1, n)
 		}
 	}
-	// Without an SLLAO, unicast source: solicited, with a TLLAO.
+	// A solicitation with a unicast source and no source link-layer address option gets a solicited advertisement
+	// with the owner's MAC.
 	sendRaw(t, d.a.Netns(), lab.PodDevice, solicitation(t, d.a.MAC, d.a.IP6(), target, false))
 	testnet.Eventually(t, 5*time.Second, "solicited NA", func() error {
 		for _, c := range captures[0].all(na) {
 			f := c.data
 			if f[58]&0x40 != 0 {
 				if len(f) < 86 || f[78] != 2 || f[79] != 1 || !bytes.Equal(f[80:86], macBytes(t, d.c.MAC)) {
-					t.Fatalf("NA without the owner's TLLAO: %x", f)
+					t.Fatalf("the advertisement lacks the owner's link-layer address: %x", f)
 				}
 				return nil
 			}
@@ -367,7 +368,8 @@ func TestDADAnswerGoesToAllNodesOnThatPortOnly(t *testing.T) {
 	})
 }
 
-// solicitation is an NS for target to its solicited-node group.
+// solicitation returns a Neighbor Solicitation to the target's solicited-node group. If sllao is true, it has a
+// source link-layer address option.
 func solicitation(t *testing.T, mac string, from, target netip.Addr, sllao bool) []byte {
 	t.Helper()
 	a := target.As16()
@@ -407,7 +409,7 @@ func putICMP6Sum(f []byte) {
 	binary.BigEndian.PutUint16(f[56:], ^uint16(sum))
 }
 
-// TestMalformedNDIsCountedAndHarmless: case row 5, on the wire.
+// The agent counts a Neighbor Solicitation with a malformed option as a drop, and does not answer it.
 func TestMalformedNDIsCountedAndHarmless(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -417,7 +419,7 @@ func TestMalformedNDIsCountedAndHarmless(t *testing.T) {
 	zero[79] = 0
 	past := append([]byte{}, base...)
 	past[79] = 4
-	short := append([]byte{}, base[:82]...) // SLLAO cut to 4 bytes
+	short := append([]byte{}, base[:82]...) // cut the link-layer address option to 4 bytes
 	short[19] = 28
 	for _, f := range [][]byte{zero, past, short} {
 		putICMP6Sum(f)
@@ -427,7 +429,7 @@ func TestMalformedNDIsCountedAndHarmless(t *testing.T) {
 	if n := len(c.all(func(f captured) bool { return !f.outgoing && icmp6(f.data) == 136 })); n != 0 {
 		t.Errorf("%d malformed solicitations were answered", n)
 	}
-	// Unknown options and a nonce do not stop an answer.
+	// The agent still answers a solicitation that has a nonce and an unknown option.
 	nonce := append(append([]byte{}, base...), 14, 1, 1, 2, 3, 4, 5, 6, 250, 1, 0, 0, 0, 0, 0, 0)
 	nonce[19] += 16
 	putICMP6Sum(nonce)
@@ -440,7 +442,7 @@ func TestMalformedNDIsCountedAndHarmless(t *testing.T) {
 	})
 }
 
-// waitDrops waits until a pod's port counts n drops for a reason.
+// waitDrops waits until a pod's port has counted exactly the wanted number of drops for a reason.
 func (d *duo) waitDrops(n *lab.Node, p *lab.Pod, reason string, want uint64) {
 	d.t.Helper()
 	_, err := n.WaitStatus(testnet.Within(d.t, 10*time.Second), func(s status.Status) error {
@@ -457,7 +459,8 @@ func (d *duo) waitDrops(n *lab.Node, p *lab.Pod, reason string, want uint64) {
 	testnet.Must(d.t, err)
 }
 
-// TestUnicastRequestGetsExactlyTheOwnersReply: A6 and N6.
+// A unicast ARP request or Neighbor Solicitation gets exactly one reply, which comes from the pod that owns the
+// address.
 func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -473,8 +476,9 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 		copy(ns[:6], macBytes(t, to.MAC))
 		sendRaw(t, d.a.Netns(), lab.PodDevice, arp, ns)
 		replies := func(f captured) bool {
-			// Seconds later, the owner of the previous round answers the probes of pod a's own stack.
-			return !f.outgoing && bytes.Equal(f.data[6:12], macBytes(t, to.MAC)) && ((isARP(f.data) && f.data[21] == 2) || icmp6(f.data) == 136)
+			// Check the sender, because the previous round's target may still answer probes from pod a's kernel.
+			fromOwner := !f.outgoing && bytes.Equal(f.data[6:12], macBytes(t, to.MAC))
+			return fromOwner && ((isARP(f.data) && f.data[21] == 2) || icmp6(f.data) == 136)
 		}
 		own := func(f captured) bool {
 			return f.outgoing && ((isARP(f.data) && f.data[21] == 2) || icmp6(f.data) == 136)
@@ -485,8 +489,8 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 			}
 			return nil
 		})
-		// This frame follows the replies, so a further reply would arrive before it. It is no IP packet, which
-		// would make pod a resolve the sender's address.
+		// This frame follows the replies, so a further reply would arrive before it. It is not an IP packet, because
+		// that would make pod a resolve the sender's address.
 		last := []byte(strings.Repeat("last frame", 5))
 		sendRaw(t, to.Netns(), lab.PodDevice, ether(t, to, d.a, 0x88b5, last))
 		testnet.Until(t, "the last frame arrives", func() bool {
@@ -497,12 +501,12 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 		}
 		sent := owner.all(own)
 		if len(sent) != 2 {
-			t.Errorf("the owner %s sent %d replies: they are not its own", to.Name, len(sent))
+			t.Errorf("the owner %s sent %d replies, want 2", to.Name, len(sent))
 		}
 	}
 }
 
-// TestOwnerDownIsSilent: case row 15.
+// The agent does not answer ARP requests for a pod while the link of that pod is down.
 func TestOwnerDownIsSilent(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -522,16 +526,15 @@ func TestOwnerDownIsSilent(t *testing.T) {
 	d.arping(d.a, d.b, 1)
 }
 
-// TestMovedAddressIsReachedThoughCachesHaveTheOldMAC: case row 13. The pod goes and its
-// address comes back with a new MAC on the other node; every node's pods, which
-// have the old MAC in their caches for an hour, reach the new one.
+// A pod is deleted, and a pod on the other node takes its addresses with a new MAC. All other pods must reach the new
+// pod, although their neighbour caches would keep the old MAC for an hour.
 func TestMovedAddressIsReachedThoughCachesHaveTheOldMAC(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
 	v4, v6 := d.b.IP4().String(), d.b.IP6().String()
 	others := []*lab.Pod{d.a, d.c, d.d}
 	for _, p := range others {
-		// Caches that would not find out by themselves.
+		// Keep neighbour entries valid for an hour, so that the pod does not discover the new MAC by itself.
 		for _, f := range []string{"ipv4", "ipv6"} {
 			d.run(p, "sysctl", "-qw", fmt.Sprintf("net.%s.neigh.%s.base_reachable_time_ms=3600000", f, lab.PodDevice))
 		}
@@ -556,7 +559,7 @@ func TestMovedAddressIsReachedThoughCachesHaveTheOldMAC(t *testing.T) {
 	t.Logf("all six reached pod %s on its new node %v after it was up", e.Name, time.Since(up))
 }
 
-// TestTaggedRequestGetsTheSameTags: case row 21.
+// The reply to an ARP request has the same VLAN tags as the request.
 func TestTaggedRequestGetsTheSameTags(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)

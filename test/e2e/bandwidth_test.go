@@ -28,7 +28,7 @@ func podsWith(t *testing.T, networkSpec, spec string) (c *cluster, local, pod, r
 	return c, local, pod, remote
 }
 
-// withEachDriver runs a test with a Network's spec for each port driver.
+// withEachDriver runs a test once for each port driver, and passes it the Network spec that selects the driver.
 func withEachDriver(t *testing.T, test func(t *testing.T, networkSpec string)) {
 	for driver, spec := range map[string]string{"af_xdp": "offloads: false", "af_packet": "offloads: true"} {
 		t.Run(driver, func(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// packetSocket opens an AF_PACKET socket on a device, with the tag the kernel
-// took out of a frame as auxiliary data.
+// packetSocket opens an AF_PACKET socket on a device. The socket gets as auxiliary data the VLAN tag that the kernel
+// removes from a frame.
 func packetSocket(t *testing.T, path, device string) int {
 	t.Helper()
 	fd := -1
@@ -44,8 +44,7 @@ func packetSocket(t *testing.T, path, device string) int {
 
 func htons(v uint16) uint16 { return v<<8 | v>>8 }
 
-// captured is one frame a device received or sent, with its tag, if any, back in
-// place.
+// captured is one frame that a device received or sent, including its VLAN tag.
 type captured struct {
 	data     []byte
 	outgoing bool
@@ -113,7 +112,7 @@ func startCapture(t *testing.T, path, device string) *capture {
 	return c
 }
 
-// all returns the frames so far for which keep holds.
+// all returns the frames captured so far for which keep returns true.
 func (c *capture) all(keep func(captured) bool) (out []captured) {
 	var frames []captured
 	c.drain(func() { frames = c.frames })
@@ -125,7 +124,7 @@ func (c *capture) all(keep func(captured) bool) (out []captured) {
 	return out
 }
 
-// sendRaw sends frames from a device as they are.
+// sendRaw sends frames unchanged on a device in the namespace at path.
 func sendRaw(t *testing.T, path, device string, frames ...[]byte) {
 	t.Helper()
 	fd := packetSocket(t, path, device)

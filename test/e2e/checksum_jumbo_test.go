@@ -12,12 +12,12 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Frames of several buffers, on two workers and four queues: whole, with
-// checksums that hold, on a node and between nodes.
+// Frames that span several buffers arrive complete and with correct checksums, within a node and between nodes. Each
+// agent has two workers and four uplink queues.
 func TestChecksumsOfJumboFrames(t *testing.T) {
 	t.Parallel()
 	t.Run("frames of 9000 bytes", func(t *testing.T) { checksumsOfJumboFrames(t, 9000, 8900) })
-	// The kernel does not send that much at once: picot cuts TCP packets.
+	// This MTU exceeds the largest frame that picot can send, so picot must segment the TCP packets.
 	t.Run("frames of 65000 bytes", func(t *testing.T) { checksumsOfJumboFrames(t, 65100, 65000) })
 }
 
@@ -41,7 +41,7 @@ func checksumsOfJumboFrames(t *testing.T, underlay, mtu int) {
 	pods := c.Pods()
 	for _, to := range []*lab.Pod{pods[1], pods[2]} {
 		for i, a := range to.Addresses {
-			// Exactly what fits.
+			// Ping with the largest packet that needs no fragmentation.
 			fits := min(mtu, fastpath.MaxMTU-srv6.BaseOverhead)
 			c.ping(pods[0], 5, "-i", "0.01", "-M", "do", "-s", fmt.Sprint(fits-28-20*i), a.String())
 			c.transfer(pods[0], to, a, false)
@@ -54,7 +54,7 @@ func checksumsOfJumboFrames(t *testing.T, underlay, mtu int) {
 			}
 		}
 	}
-	if mtu <= fastpath.MaxMTU { // segments are counted as frames
+	if mtu <= fastpath.MaxMTU { // with a larger MTU, the agent counts each segment as a frame
 		c.account()
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// ether puts an Ethernet header from one pod to another before an IP packet.
+// ether returns an Ethernet frame from one pod to another with the given payload.
 func ether(t *testing.T, from, to *lab.Pod, etherType uint16, payload []byte) []byte {
 	t.Helper()
 	dst, err := packet.ParseMAC(to.MAC)
@@ -25,9 +25,8 @@ func ether(t *testing.T, from, to *lab.Pod, etherType uint16, payload []byte) []
 	return append(binary.BigEndian.AppendUint16(b, etherType), payload...)
 }
 
-// ipFrame is an IP packet of a protocol between the pods' addresses of a family.
-// fragment is the IPv4 fragment word (flags and offset/8); for IPv6 it becomes a
-// fragment header. 0: no fragment.
+// ipFrame returns a frame with an IPv4 or IPv6 packet from one pod to another. fragment holds the flags and the
+// offset as in an IPv4 header. For IPv6, a value other than 0 adds a Fragment header.
 func ipFrame(t *testing.T, from, to *lab.Pod, v6 bool, protocol byte, fragment uint16, payload []byte) []byte {
 	t.Helper()
 	if !v6 {
@@ -58,8 +57,7 @@ func ipFrame(t *testing.T, from, to *lab.Pod, v6 bool, protocol byte, fragment u
 	return ether(t, from, to, 0x86dd, append(b, payload...))
 }
 
-// sctp is an SCTP packet with one DATA chunk and that CRC field (RFC 9260
-// sections 3.1 and 3.3.1).
+// sctp returns an SCTP packet with one DATA chunk and the given CRC field (RFC 9260 sections 3.1 and 3.3.1).
 func sctp(port uint16, crc uint32, data string) []byte {
 	b := binary.BigEndian.AppendUint16(nil, port)
 	b = binary.BigEndian.AppendUint16(b, 5000)
@@ -73,9 +71,8 @@ func sctp(port uint16, crc uint32, data string) []byte {
 	return append(b, make([]byte, -len(data)&3)...)
 }
 
-// An SCTP packet whose CRC field is zero was left to the device; it arrives
-// complete, as tshark reckons. One with another value is the sender's: it
-// arrives as it was, even if it is wrong.
+// picot computes the CRC of an SCTP packet whose CRC field is zero, because the sender left that work to the device.
+// It leaves any other value unchanged, even a wrong one. tshark verifies the CRCs.
 func TestSCTPZeroCRCIsCompleted(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -111,8 +108,7 @@ func TestSCTPZeroCRCIsCompleted(t *testing.T) {
 	c.account()
 }
 
-// isIP reports that an untagged frame is an IP packet of the protocol; behind a
-// fragment header, too.
+// isIP reports whether an untagged frame is an IP packet or fragment of the given protocol.
 func isIP(b []byte, protocol byte) bool {
 	if len(b) < 54 {
 		return false
@@ -126,8 +122,8 @@ func isIP(b []byte, protocol byte) bool {
 	return false
 }
 
-// A fragment holds a part of what its checksum is over: it arrives byte for byte
-// as it was sent, no matter what stands where a checksum would be.
+// picot forwards a fragment unchanged, whatever its checksum field holds, because the checksum covers the whole
+// datagram.
 func TestFragmentsPassUntouched(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -141,7 +137,7 @@ func TestFragmentsPassUntouched(t *testing.T) {
 			}
 			udp := make([]byte, 1208)
 			copy(udp, []byte{0x10, 0x00, 0x20, 0x00, 0x04, 0xb8})
-			// As a stack leaves it to the device, had this not been a fragment.
+			// Write only the pseudo-header sum, as a sender does that leaves the checksum to its device.
 			binary.BigEndian.PutUint16(udp[6:], packet.Fold(pseudo))
 			for i := range udp[8:] {
 				udp[8+i] = byte(i)
@@ -166,12 +162,12 @@ func TestFragmentsPassUntouched(t *testing.T) {
 					}
 				}
 				if n != 1 {
-					return fmt.Errorf("%d times came\n% x", n, w)
+					return fmt.Errorf("this fragment arrived %d times, want once:\n% x", n, w)
 				}
 			}
 			return nil
 		})
-		// And a stack puts together what a stack took apart.
+		// Pings that the sender's kernel fragments must work too.
 		for _, a := range to.Addresses {
 			c.ping(pods[0], 5, "-i", "0.01", "-s", "4000", a.String())
 		}

@@ -16,9 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A pod at the kernel's default offload settings leaves checksums to the device.
-// Its TCP and UDP get through, to its own node and to another, with not one
-// checksum error in either stack.
+// With the kernel's default offload settings, a pod leaves checksums to its device. Its TCP and UDP packets must
+// arrive without checksum errors, on the same node and on another one.
 func TestChecksumsOfStacksAtDefaultOffloads(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "nstat", "ethtool")
@@ -86,7 +85,7 @@ func (c *cluster) transfer(from, to *lab.Pod, address netip.Addr, udp bool) {
 
 var nstatLine = regexp.MustCompile(`(?m)^(\S*InCsumErrors)\s+(\d+)`)
 
-// checksumErrors are a stack's counters of them, by protocol.
+// checksumErrors returns the checksum error counters of a pod's kernel, by name.
 func (c *cluster) checksumErrors(p *lab.Pod) map[string]int {
 	c.t.Helper()
 	out, err := p.Run(c.ctx, "nstat", "-az")

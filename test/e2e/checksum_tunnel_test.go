@@ -19,10 +19,10 @@ import (
 // overlay is a VXLAN device that a pod makes over its own interface.
 type overlay struct {
 	outer    family
-	checksum bool // of the outer UDP header
+	checksum bool // whether the outer UDP header has a checksum
 }
 
-// between makes the device in both pods; inner addresses of a and b are .1 and .2.
+// between creates the VXLAN device in both pods. The inner addresses end in 1 for pod a and in 2 for pod b.
 func (o overlay) between(c *cluster, a, b *lab.Pod) {
 	c.t.Helper()
 	args := []string{map[bool]string{false: "noudpcsum", true: "udpcsum"}[o.checksum]}
@@ -41,7 +41,7 @@ func (o overlay) between(c *cluster, a, b *lab.Pod) {
 	}
 }
 
-// remove takes the device out of both pods.
+// remove deletes the VXLAN device in the given pods.
 func (o overlay) remove(c *cluster, pods ...*lab.Pod) {
 	c.t.Helper()
 	for _, p := range pods {
@@ -56,7 +56,7 @@ func ipIn(c *cluster, p *lab.Pod, args ...string) {
 	c.must(err)
 }
 
-// repeats sends 800 bytes from a socket of a to one of b and wants them back.
+// repeats sends 800 bytes from pod a to an echo server in pod b. It returns an error unless the same bytes come back.
 func repeats(c *cluster, a, b *lab.Pod, network string, to netip.Addr) error {
 	var conn net.Conn
 	var answer func() error
@@ -128,8 +128,8 @@ func repeats(c *cluster, a, b *lab.Pod, network string, to netip.Addr) error {
 	return err
 }
 
-// Case S3 of the public reports: ping works inside a pod's own VXLAN, and TCP and UDP are lost, since the
-// pod leaves the inner checksum to its device. All 48 combinations work.
+// Ping, TCP and UDP work inside a VXLAN tunnel between two pods, in all 48 combinations. A pod leaves the inner
+// checksum to its device, so TCP and UDP would fail unless picot completed that checksum.
 func TestChecksumsInsideAPodsOwnTunnel(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)

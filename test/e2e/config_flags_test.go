@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A setting that cannot be used ends the agent at once, with the flag and the
-// repair; an agent that runs already is not disturbed.
+// An agent with an invalid setting exits at once, and its error names the flag and the remedy. An agent that is
+// already running is not disturbed.
 func TestBadSettingsAreRefused(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "setpriv")
@@ -51,7 +51,7 @@ func TestBadSettingsAreRefused(t *testing.T) {
 			out, err := s.n1.Run(ctx, c.run[0], c.run[1:]...)
 			var exit *exec.ExitError
 			if !errors.As(err, &exit) || exit.ExitCode() != 1 {
-				t.Errorf("ended with %v", err)
+				t.Errorf("the agent ended with %v, want exit status 1", err)
 			}
 			if err := holds(out, c.words); err != nil {
 				t.Error(err)
@@ -62,9 +62,8 @@ func TestBadSettingsAreRefused(t *testing.T) {
 	s.books()
 }
 
-// Devices whose frames never pass an AF_XDP socket are no uplinks; the fix is
-// said. One that comes later is taken when it comes. The good uplink carries all
-// the while.
+// The agent refuses VLAN, bond and bridge devices as uplinks, and reports a remedy. It attaches an uplink that
+// appears later. The valid uplink carries traffic the whole time.
 func TestUplinksThatAreNone(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t, lab.NodeOptions{Args: []string{"--uplink", "vlan0,bond0,bridge0,late0"}})
@@ -94,7 +93,7 @@ func TestUplinksThatAreNone(t *testing.T) {
 	s.ip(ns, "link add late0 type veth peer name latep netns "+netnsOf(s.UnderlayNetns()))
 	s.ip(s.UnderlayNetns(), "link set latep master br0 up")
 	s.ip(ns, "link set late0 up")
-	s.at(s.n1, "the late uplink is taken", func(st status.Status) error {
+	s.at(s.n1, "the agent attaches the late uplink", func(st status.Status) error {
 		for _, u := range st.Uplinks {
 			if u.Device == "late0" && u.Queues > 0 && u.Error == "" {
 				return nil
@@ -106,7 +105,7 @@ func TestUplinksThatAreNone(t *testing.T) {
 	s.reachAll()
 }
 
-// An agent whose only uplink comes later starts without it.
+// An agent starts even if its only uplink is missing, and attaches the uplink when it appears.
 func TestUplinkMissingAtStart(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t)
@@ -125,9 +124,8 @@ func TestUplinkMissingAtStart(t *testing.T) {
 	s.books()
 }
 
-// While the manifest directory cannot be listed, nothing is known to be unwanted:
-// a restarted agent touches nothing, reports what it waits for, and continues when the
-// directory is there.
+// A restarted agent that cannot list the manifest directory leaves its pins and devices unchanged, because it cannot
+// know which are still needed. It reports the problem, and continues when the directory is back.
 func TestManifestDirectoryMissingAtStart(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -145,7 +143,7 @@ func TestManifestDirectoryMissingAtStart(t *testing.T) {
 		t.Errorf("pins: %v, were %v", after, before)
 	}
 	if out := s.ip(s.n1.Netns(), "-o link show "+s.a1.Device); !strings.Contains(out, "UP") {
-		t.Errorf("the device was touched: %s", out)
+		t.Errorf("the port's device is no longer up: %s", out)
 	}
 	s.must(os.Rename(away, s.Manifests()))
 	s.ready()
@@ -155,8 +153,8 @@ func TestManifestDirectoryMissingAtStart(t *testing.T) {
 	}
 }
 
-// A pin that no one wants any more is swept, but not while a manifest is refused:
-// it may be the one that wants it.
+// The agent removes a pin that no endpoint needs, but not while a manifest is invalid: that manifest may describe the
+// endpoint of the pin.
 func TestSweepWaitsForRefusedManifests(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -177,14 +175,14 @@ func TestSweepWaitsForRefusedManifests(t *testing.T) {
 		t.Errorf("pins: %v", pins)
 	}
 	s.must(s.WriteManifest("endpoint-p1", string(good)))
-	testnet.Eventually(t, patience, "the unwanted pin is swept", func() error {
+	testnet.Eventually(t, patience, "the agent removes the unused pin", func() error {
 		if pins := s.pinNames(s.n1); len(pins) != 1+s.pinnedUplinks() {
 			return fmt.Errorf("%v", pins)
 		}
 		return nil
 	})
 	if out := s.ip(s.n1.Netns(), "-o link show "+s.a2.Device); strings.Contains(out, "UP,") || strings.Contains(out, ",UP") {
-		t.Errorf("its device is up without the program: %s", out)
+		t.Errorf("the removed endpoint's device is still up: %s", out)
 	}
 	s.reach(s.a1, s.b1)
 }

@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// shown is the line of `picot show status` that has all the words.
+// shown returns an error unless one line of `picot show status` contains all the words.
 func (s *site) shown(n *lab.Node, words ...string) error {
 	out, err := n.Run(s.ctx, picot, "show", "status", "--run-dir", n.RunDir())
 	if err != nil {
@@ -27,10 +27,10 @@ func (s *site) shown(n *lab.Node, words ...string) error {
 	return holds(out, words)
 }
 
-// holds looks for one line with all the words.
+// holds returns an error unless one line of the text contains all the words.
 func holds(text string, words []string) error {
 	for line := range strings.Lines(text) {
-		line = strings.ReplaceAll(line, `\"`, `"`) // slog's quoting
+		line = strings.ReplaceAll(line, `\"`, `"`) // undo the escaping of quotes in log lines
 		all := true
 		for _, w := range words {
 			all = all && strings.Contains(line, w)
@@ -42,7 +42,7 @@ func holds(text string, words []string) error {
 	return fmt.Errorf("no line with all of %q in:\n%s", words, text)
 }
 
-// told wants a line with all the words in `picot show status` and in the log.
+// told waits until both `picot show status` and the agent's log have a line that contains all the words.
 func (s *site) told(n *lab.Node, words ...string) {
 	s.t.Helper()
 	testnet.Eventually(s.t, patience, "picot show status", func() error { return s.shown(n, words...) })
@@ -54,7 +54,7 @@ func tailOf(text string, lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// repaired wants that the words are gone from `picot show status`.
+// repaired waits until no line of `picot show status` contains all the words.
 func (s *site) repaired(n *lab.Node, words ...string) {
 	s.t.Helper()
 	testnet.Eventually(s.t, patience, "the problem is gone", func() error {
@@ -65,7 +65,7 @@ func (s *site) repaired(n *lab.Node, words ...string) {
 	})
 }
 
-// carries wants echoes over the local and the remote way, in both families, at once.
+// carries fails the test unless pod a1 can ping a2 and b1 over IPv4 and IPv6 at the first attempt.
 func (s *site) carries() {
 	s.t.Helper()
 	for _, to := range []*lab.Pod{s.a2, s.b1} {
@@ -79,8 +79,8 @@ func manifest(kind, name, spec string) string {
 	return fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: %s\nmetadata: {name: %s}\nspec: %s\n", kind, name, spec)
 }
 
-// What is wrong in a manifest is said with file, line, field and fix, in the log
-// and by `picot show status`; all else continues; a repaired file heals.
+// The log and `picot show status` report an error in a manifest with file, line, field and remedy. All other objects
+// keep working, and the report disappears when the file is corrected.
 func TestBadManifestCostsOnlyItself(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -90,7 +90,7 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, text string
-		words      []string // file:line, field, reason, repair
+		words      []string // the texts that the report must contain, such as file, line, field and remedy
 	}{
 		{"overlapping network IDs", manifest("Network", "blue", `{id: 100, prefixes: [10.1.0.0/24]}`),
 			[]string{"Network blue", "bad.yaml:4: spec.id: ", "Network red", "give each network a unique id"}},
@@ -148,7 +148,7 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 			s.repaired(s.n1, "endpoint-p1.yaml")
 		})
 	}
-	t.Run("a directory that is gone takes nothing with it", func(t *testing.T) {
+	t.Run("a missing directory deletes no objects", func(t *testing.T) {
 		s := *s
 		s.t = t
 		away := s.Manifests() + "-away"
@@ -165,9 +165,9 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 	s.books()
 }
 
-// A manifest that is emptied and written again in place costs no frame: the agent holds
-// the deletions until the objects are back. What is lost otherwise has a reason, at the
-// port or in the XDP program; ping's own count would include what a busy machine loses.
+// No frame is lost when a manifest is truncated and rewritten in place, because the agent delays the deletions until
+// the objects are back. The test reads the drop counters of the agent and the XDP program, because ping would also
+// count the frames that a busy machine loses.
 func TestManifestWrittenInPlaceLosesNoFrame(t *testing.T) {
 	t.Parallel()
 	long := lab.NodeOptions{Args: []string{"--deletion-hold", "1m"}} // longer than a busy machine's delays
@@ -180,12 +180,12 @@ func TestManifestWrittenInPlaceLosesNoFrame(t *testing.T) {
 		file := filepath.Join(s.Manifests(), name+".yaml")
 		good, err := os.ReadFile(file)
 		s.must(err)
-		s.must(os.Truncate(file, 0)) // : > f
+		s.must(os.Truncate(file, 0)) // as a shell does before it writes to a redirected file
 		s.told(s.n1, "deleted", name+".yaml shrank while it was being written")
 		for _, f := range floods {
 			f.flows()
 		}
-		s.must(os.WriteFile(file, good, 0o600)) // cat > f: the inode stays
+		s.must(os.WriteFile(file, good, 0o600)) // this rewrites the file in place, with the same inode
 		s.repaired(s.n1, "shrank while it was being written")
 		if after := s.status(s.n1).Snapshot; after != before {
 			t.Errorf("%s: snapshot %d, was %d: something was removed", name, after, before)
@@ -199,24 +199,23 @@ func TestManifestWrittenInPlaceLosesNoFrame(t *testing.T) {
 	}
 	for _, f := range floods {
 		if sent, answered := f.stop(); answered == 0 {
-			t.Errorf("flood %s: none of %d was answered: there was no traffic", f.name, sent)
+			t.Errorf("flood %s: none of %d requests was answered", f.name, sent)
 		}
 	}
 	if text := s.n1.Log(); strings.Contains(text, "delayed deletions applied") {
-		t.Errorf("node1 took deletions:\n%s", tailOf(text, 40))
+		t.Errorf("node1 applied the delayed deletions:\n%s", tailOf(text, 40))
 	}
 	s.books()
 }
 
 var (
-	// losses are the counters of frames that did not get where they should: a port without a
-	// socket, and every reason of the agent.
+	// losses matches the counters of undelivered frames: those of the XDP program, and all drop reasons of the agent.
 	losses = regexp.MustCompile(`\.xdp\.(droppedEmpty|errors)$|\.ports\..*\.xdp\.passed$|\.drops\.`)
-	// otherLosses are those of full queues, where a worker or receiver had no CPU.
+	// otherLosses matches the drops at full queues, which occur when a worker or receiver gets no CPU time.
 	otherLosses = regexp.MustCompile(`\.drops\.(queue_delay|tx_ring_full|receiver_backlog|uplink_backlog|no_free_frame|handoff_ring_full)$`)
 )
 
-// lost names what nodes lost frames to since before, but for what a busy machine loses.
+// lost lists the loss counters that have changed since the given samples, except those that a busy machine raises.
 func (s *site) lost(before map[*lab.Node]lab.Sample) (list []string) {
 	s.t.Helper()
 	for n, now := range s.samples(slices.Collect(maps.Keys(before))...) {
@@ -232,7 +231,7 @@ func (s *site) lost(before map[*lab.Node]lab.Sample) (list []string) {
 
 var carrierChanges = regexp.MustCompile(`"carrier_changes":\d+`)
 
-// carrierChanges tells whether a port was down between two calls: its pod loses the carrier.
+// carrierChanges returns the number of carrier changes of each pod's device. The text changes if a port goes down.
 func (s *site) carrierChanges() string {
 	s.t.Helper()
 	var all []string
@@ -242,7 +241,7 @@ func (s *site) carrierChanges() string {
 	return strings.Join(all, ", ")
 }
 
-// A workload device with another owner's XDP program is left alone and named.
+// The agent reports a workload device that has a foreign XDP program, and leaves that program attached.
 func TestForeignProgramOnWorkloadDevice(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -250,10 +249,10 @@ func TestForeignProgramOnWorkloadDevice(t *testing.T) {
 	s.must(s.WriteManifest("theirs", manifest("NetworkEndpoint", "x", `{nodeName: node1, network: red, mac: "02:00:00:00:00:99", interface: theirs}`)))
 	s.told(s.n1, "NetworkEndpoint default/x", "theirs.yaml:1: interface theirs: ", "foreign XDP program", "remove the pin of its link")
 	if out := s.ip(s.n1.Netns(), "link show theirs"); !strings.Contains(out, "prog/xdp") {
-		t.Errorf("its program is gone: %s", out)
+		t.Errorf("the foreign XDP program is gone: %s", out)
 	}
 	if st := s.status(s.n1); st.Ready {
-		t.Error("ready with a port that is not")
+		t.Error("the agent is ready, although one of its ports is not attached")
 	}
 	s.carries()
 	s.must(s.RemoveManifest("theirs"))

@@ -32,8 +32,7 @@ func demoCommand(t *testing.T, args ...string) *exec.Cmd {
 	return exec.CommandContext(testnet.Within(t, demoTimeout), program, append([]string{"demo", "--picot", picot}, args...)...)
 }
 
-// left is what a demo of that process has on the machine: namespaces, mounts,
-// its directory, and processes that name it.
+// left lists the namespaces, mounts, directories and processes that belong to the demo with the given process ID.
 func left(t *testing.T, pid int) []string {
 	t.Helper()
 	tag := "picot-lab-" + strconv.Itoa(pid) + "-"
@@ -102,7 +101,7 @@ func TestDemoEveryCheckHolds(t *testing.T) {
 	for _, c := range r.Checks {
 		t.Logf("%t %s: %s", c.OK, c.Name, c.Detail)
 		if !c.OK || c.Detail == "" {
-			t.Errorf("%s does not hold: %s", c.Name, c.Detail)
+			t.Errorf("the check %s failed or has no detail: %s", c.Name, c.Detail)
 		}
 	}
 	if err != nil || !r.OK {
@@ -163,8 +162,8 @@ func TestDemoNoticesAReadableUnderlay(t *testing.T) {
 	}
 }
 
-// started runs a demo until its output has that text, or until something is on
-// the machine if text is empty.
+// started starts a demo, and waits until its output contains the text. If the text is empty, it waits until the demo
+// has created its first resources.
 func started(t *testing.T, text string, args ...string) *exec.Cmd {
 	t.Helper()
 	testnet.RequireRoot(t)
@@ -216,14 +215,14 @@ func TestDemoInterrupted(t *testing.T) {
 	}
 }
 
-// What a killed demo left, agents included, the next lab sweeps.
+// The next lab removes everything that a killed demo left behind, including its agents.
 func TestDemoKilledIsSweptByTheNext(t *testing.T) {
 	t.Parallel()
 	cmd := started(t, "agents-ready")
 	testnet.Must(t, cmd.Process.Kill())
 	_ = cmd.Wait() // it was killed
 	if len(left(t, cmd.Process.Pid)) == 0 {
-		t.Fatal("nothing was left: the test shows nothing")
+		t.Fatal("the killed demo left nothing behind, so the test cannot check the cleanup")
 	}
 	newLab(t, lab.Routed)
 	nothingLeft(t, cmd.Process.Pid)
@@ -239,7 +238,7 @@ func TestDemoKeepAndDown(t *testing.T) {
 	out, err := cmd.Output()
 	pid := cmd.Process.Pid
 	t.Cleanup(func() {
-		// By name: other demos on this machine are not this test's to remove.
+		// Remove the demo by name, so that other demos on this machine keep running.
 		_, name, _ := strings.Cut(stderr.String(), "demo --down ")
 		down, err := exec.Command(cmd.Path, "demo", "--down", strings.TrimSpace(name)).CombinedOutput()
 		if err != nil || !strings.Contains(string(down), "picot-lab-"+strconv.Itoa(pid)+"-") {
@@ -250,15 +249,16 @@ func TestDemoKeepAndDown(t *testing.T) {
 	if r := oneObject(t, out); err != nil || !r.OK {
 		t.Fatalf("ok %t, %v: %s", r.OK, err, out)
 	}
-	// Another lab's sweep leaves it alone.
+	// A new lab removes the leftovers of other labs, but must not remove the kept demo.
 	newLab(t, lab.Routed)
 	ran := 0
 	for line := range strings.Lines(stderr.String()) {
 		_, command, ok := strings.Cut(line, "nsenter ")
+		_, showArgs, showsState := strings.Cut(line, picot+" show ")
 		if ok && strings.Contains(command, " ping ") {
 			command = "nsenter " + strings.Replace(command, " ping ", " ping -c2 -i0.1 ", 1)
-		} else if _, command, ok = strings.Cut(line, picot+" show "); ok {
-			command = picot + " show " + command
+		} else if showsState {
+			command = picot + " show " + showArgs
 		} else {
 			continue
 		}
@@ -275,7 +275,7 @@ func TestDemoKeepAndDown(t *testing.T) {
 func TestDemoNeedsRoot(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t) // to become another user
-	// Where anybody may execute it.
+	// Copy the program to a directory from which any user may execute it.
 	dir, err := os.MkdirTemp("", "picot-e2e-")
 	testnet.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })

@@ -37,7 +37,7 @@ func (c *cluster) doctor(n *lab.Node, args ...string) finding.List {
 	return withoutTrustNote(r.Findings)
 }
 
-// withoutTrustNote removes the note that every native node has.
+// withoutTrustNote removes the finding NativeTrustsLink, which every node with native SRv6 reports.
 func withoutTrustNote(list finding.List) finding.List {
 	return slices.DeleteFunc(list, func(f finding.Finding) bool { return f.Code == finding.NativeTrustsLink })
 }
@@ -76,7 +76,7 @@ func twoWellNodes(t *testing.T, transport model.Transport) *cluster {
 		o.MTU = mtu
 		_, err := c.AddPod(o)
 		c.must(err)
-		c.on(c.Underlay(), "ethtool -K "+n.RouterIf+" gro on") // see docs/decisions/tools.md
+		c.on(c.Underlay(), "ethtool -K "+n.RouterIf+" gro on") // docs/decisions/tools.md explains why the uplink's peer needs GRO
 	}
 	return c
 }
@@ -104,7 +104,7 @@ func TestDoctorBesideAnAgent(t *testing.T) {
 	}
 	c.account()
 
-	// Only a stopped agent leaves its guard incomplete for long enough.
+	// Pause the agent, or it would restore the deleted routing rule before doctor runs.
 	resume := testnet.Pause(t, node.PID())
 	c.on(node, "ip -6 rule del pref 70")
 	got := c.examine(node)

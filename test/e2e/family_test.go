@@ -12,21 +12,20 @@ import (
 	"picot.dev/picot/test/lab"
 )
 
-// family is one of the address families workloads speak. What a test wants of
-// one it wants of the other; between the nodes there is IPv6 only (SRv6).
+// family is an IP address family of the pods. Tests use it to run the same checks for IPv4 and IPv6.
 type family struct {
-	name string // also what a mark of its frames ends with
+	name string // "v4" or "v6"
 	of   func(*lab.Pod) netip.Addr
 }
 
-// families are both, for tables.
+// families lists IPv4 and IPv6, for table-driven tests.
 var families = []family{{"v4", (*lab.Pod).IP4}, {"v6", (*lab.Pod).IP6}}
 
-// mark tells the frames of a family apart from others with the same marker; it is
-// at most the 16 bytes a ping repeats.
+// mark appends the family's name to a marker, so that a capture can distinguish IPv4 from IPv6 frames. The result
+// must fit in the 16 bytes of a ping pattern.
 func (f family) mark(marker string) string { return marker + f.name }
 
-// inBoth runs do for both families at once and returns what failed, by family.
+// inBoth calls do for IPv4 and IPv6 concurrently, and returns the errors, each with the name of its family.
 func inBoth(do func(family) error) error {
 	errs := make([]error, len(families))
 	var group sync.WaitGroup

@@ -9,8 +9,7 @@ import (
 	"picot.dev/picot/test/lab"
 )
 
-// A link that goes down and up, at either end, costs what was under way and
-// nothing else: the agent lives, traffic resumes, every frame is accounted for.
+// When either end of a link goes down and up, the agent keeps running, traffic resumes, and every frame is counted.
 func TestLinkFlapUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -30,7 +29,7 @@ func TestLinkFlapUnderTraffic(t *testing.T) {
 			stop := s.everywhere()
 			for range 4 {
 				s.ip(f.netns, "link set "+f.device+" down")
-				time.Sleep(30 * time.Millisecond) // a while of traffic against the closed door
+				time.Sleep(30 * time.Millisecond) // let the floods run while the link is down
 				s.ip(f.netns, "link set "+f.device+" up")
 				time.Sleep(70 * time.Millisecond)
 			}
@@ -41,7 +40,7 @@ func TestLinkFlapUnderTraffic(t *testing.T) {
 		})
 	}
 	if s.n1.PID() != pid1 || s.n2.PID() != pid2 || pid1 == 0 || pid2 == 0 {
-		t.Error("an agent ended")
+		t.Error("an agent exited during the link flaps")
 	}
 	s.holdsNoMore(s.n1, before1)
 	s.holdsNoMore(s.n2, before2)

@@ -15,8 +15,8 @@ import (
 
 var mtuSaid = regexp.MustCompile(`mtu[ =:]+(\d+)`)
 
-// A device's new MTU counts from the next frame on: what does not fit is dropped,
-// counted, and its sender told how much fits; when the MTU is back, all fits.
+// The agent applies a device's new MTU while traffic flows. It drops and counts a packet that is too big, and reports
+// the MTU to the sender by ICMP. When the old MTU is restored, such packets pass again.
 func TestMTUChangeUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -24,7 +24,7 @@ func TestMTUChangeUnderTraffic(t *testing.T) {
 	stop := s.everywhere()
 	for _, c := range []struct {
 		name, device string
-		mtu, fits    int // fits: the longest inner IP packet
+		mtu, fits    int // the device's new MTU, and the longest IP packet that the pod can then send
 		back         int
 		to           *lab.Pod
 	}{
@@ -40,7 +40,7 @@ func TestMTUChangeUnderTraffic(t *testing.T) {
 			}
 			before := dropped()
 			s.ip(s.n1.Netns(), fmt.Sprintf("link set %s mtu %d", c.device, c.mtu))
-			s.at(s.n1, "the MTU is seen", func(st status.Status) error {
+			s.at(s.n1, "the agent reports the new MTU", func(st status.Status) error {
 				mtu := st.Uplinks[0].MTU
 				if p, ok := port(st, c.device); ok {
 					mtu = p.MTU
@@ -50,7 +50,7 @@ func TestMTUChangeUnderTraffic(t *testing.T) {
 				}
 				return nil
 			})
-			headers := map[string]int{"v4": 28, "v6": 48} // of IP and ICMP
+			headers := map[string]int{"v4": 28, "v6": 48} // the length of the IP and ICMP headers together
 			probe := func(f family, length int) (string, error) {
 				s.forget()
 				return s.a1.Run(s.ctx, "ping", "-c1", "-W", pingPatience, "-M", "do", "-s", strconv.Itoa(length-headers[f.name]), f.of(c.to).String())
@@ -69,11 +69,11 @@ func TestMTUChangeUnderTraffic(t *testing.T) {
 				}
 			}
 			if n := dropped() - before; n < 2 {
-				t.Errorf("%d frames counted as too big", n)
+				t.Errorf("%d frames counted as too big, want at least 2", n)
 			}
 			s.ip(s.n1.Netns(), fmt.Sprintf("link set %s mtu %d", c.device, c.back))
 			for _, f := range families {
-				testnet.Eventually(t, patience, "what did not fit does again in "+f.name, func() error {
+				testnet.Eventually(t, patience, "the long packet passes again over "+f.name, func() error {
 					_, err := probe(f, c.fits+1)
 					return err
 				})
@@ -85,7 +85,7 @@ func TestMTUChangeUnderTraffic(t *testing.T) {
 	s.books()
 }
 
-// forget makes a1's stack forget the path MTUs it learned.
+// forget clears the path MTUs that pod a1 has learned.
 func (s *site) forget() {
 	s.t.Helper()
 	s.ip(s.a1.Netns(), "route flush cache")

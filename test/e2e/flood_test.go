@@ -154,7 +154,7 @@ func (f *flood) counts() (sent, answered int) {
 	return f.sent, len(f.answered)
 }
 
-// flows waits for 100 further replies.
+// flows waits until the flood has received 100 more replies.
 func (f *flood) flows() {
 	f.t.Helper()
 	_, before := f.counts()
@@ -164,7 +164,7 @@ func (f *flood) flows() {
 	})
 }
 
-// pause sends nothing while the function runs.
+// pause suspends the flood while the given function runs.
 func (f *flood) pause(during func()) {
 	f.sending.Lock()
 	defer f.sending.Unlock()

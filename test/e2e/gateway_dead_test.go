@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// An OVN gateway whose databases are not there, or take a connection and say nothing, never stops
-// L2, and neither does its crash: L2 carries, changes and starts again.
+// The agent keeps forwarding when the OVN gateway's databases are missing or never answer, and when the gateway
+// crashes. It can also still change ports and restart.
 func TestDeadDatabasesNeverStopL2(t *testing.T) {
 	t.Parallel()
 	for name, address := range map[string]func(t *testing.T, dir, db string) string{
@@ -41,7 +41,7 @@ func TestDeadDatabasesNeverStopL2(t *testing.T) {
 			gateway := exec.CommandContext(t.Context(), testnet.Program(t, "picot-gateway"), args...)
 			s.must(gateway.Start())
 			inTrouble := func(want string) {
-				s.at(s.n1, "the gateway is in trouble, L2 is not", func(st status.Status) error {
+				s.at(s.n1, "the agent is ready and reports the gateway's problem", func(st status.Status) error {
 					if !st.Ready || st.GatewayReady == nil || *st.GatewayReady {
 						return fmt.Errorf("ready %t, gateway %v", st.Ready, st.GatewayReady)
 					}

@@ -17,8 +17,8 @@ const gatewaySpec = `gateway:
   addresses: ["10.0.0.1", "10.0.1.1", "fd00:10::1", "fd00:11::1"]
   mac: "02:00:00:00:00:fe"`
 
-// newRouted is a duo whose pods a, c are in one pair of prefixes and b, d in
-// another, with the network's gateway as their default route.
+// newRouted returns two nodes whose pods a and c are in one subnet of each family, and b and d in another. Each pod
+// has a default route through the network's gateway.
 func newRouted(t *testing.T) *duo {
 	t.Helper()
 	prefixes := []string{"10.0.0.0/24", "10.0.1.0/24", "fd00:10::/64", "fd00:11::/64"}
@@ -33,20 +33,21 @@ func newRouted(t *testing.T) *duo {
 	return d
 }
 
-// TestGatewayRoutes: IP -> Neighbor -> FDB -> port or node, on every node.
+// The network's gateway routes between subnets, within a node and between nodes. It also answers pings and sends ICMP
+// errors.
 func TestGatewayRoutes(t *testing.T) {
 	t.Parallel()
 	d := newRouted(t)
 	d.watchOthers()
-	// a is in the first prefixes, b and d in the second: same node, other node.
+	// Pods b (same node) and d (other node) are in another subnet than pod a. Pod c is in the same subnet.
 	for _, to := range []*lab.Pod{d.b, d.d, d.c} {
 		d.run(d.a, "ping", "-c", "2", "-W", pingPatience, to.IP4().String())
 		d.run(d.a, "ping", "-6", "-c", "2", "-W", pingPatience, to.IP6().String())
 	}
-	// One hop is used.
+	// The gateway decrements the TTL.
 	out := d.run(d.a, "ping", "-c", "1", "-W", pingPatience, d.d.IP4().String())
 	if !strings.Contains(out, "ttl=62") && !strings.Contains(out, "ttl=63") {
-		t.Errorf("no hop was counted:\n%s", out)
+		t.Errorf("the TTL of the reply was not decremented:\n%s", out)
 	}
 	for _, to := range []netip.Addr{d.d.IP4(), d.d.IP6()} {
 		gw := map[bool]string{true: "10.0.0.1", false: "fd00:10::1"}[to.Is4()]
@@ -85,7 +86,7 @@ func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 		}
 	}
 	c := startCapture(t, d.a.Netns(), lab.PodDevice)
-	for _, f := range families { // from here on no entry is incomplete
+	for _, f := range families { // resolve the gateway first, so that no neighbour entry is incomplete later
 		d.run(d.a, "ping", "-c", "1", "-W", pingPatience, f.of(d.d).String())
 	}
 	gw := macBytes(t, "02:00:00:00:00:fe")
@@ -96,7 +97,7 @@ func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 	span := testnet.Size(20*time.Second, 2*time.Minute)
 	enough := testnet.Size(8, 50)
 	for began := time.Now(); time.Since(began) < span || (len(c.all(isProbe)) < enough && time.Since(began) < span+patience); {
-		// UDP gives the stack no hint that the way works: it must probe.
+		// Unlike TCP, UDP does not confirm that a neighbour is reachable, so the pod's kernel must probe.
 		for _, to := range []string{d.d.IP4().String(), d.d.IP6().String()} {
 			d.run(d.a, "bash", "-c", fmt.Sprintf("echo x >/dev/udp/%s/9", to))
 		}
@@ -123,7 +124,7 @@ func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 		}
 	}
 	if out := d.run(d.a, "ip", "-6", "neigh", "show", "dev", lab.PodDevice); !strings.Contains(out, "router") {
-		t.Errorf("the gateway is no router:\n%s", out)
+		t.Errorf("the pod's neighbour table does not mark the gateway as a router:\n%s", out)
 	}
 	t.Logf("%d unicast probes, %d answers", len(probes), len(answers))
 }

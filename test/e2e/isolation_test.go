@@ -19,7 +19,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// isolate writes network red with an isolation, "" for none.
+// isolate rewrites the Network red with the given spec.isolation, or without one if the text is empty.
 func (c *cluster) isolate(isolation string) {
 	c.t.Helper()
 	extra := "mtu: 1446"
@@ -42,14 +42,14 @@ func (o outcome) String() string {
 	return fmt.Sprintf("arrived %t, answered %t", o.arrived, o.answered)
 }
 
-// trial pings one address and looks for the requests in the target's pod.
+// trial describes a ping from one pod to an address of another, and its expected outcome.
 type trial struct {
 	from, to *lab.Pod
 	address  netip.Addr
 	want     outcome
 }
 
-// trials are those between two pods, over both families.
+// trials returns an IPv4 trial and an IPv6 trial from one pod to another.
 func trials(from, to *lab.Pod, want outcome) (all []trial) {
 	for _, f := range families {
 		all = append(all, trial{from, to, f.of(to), want})
@@ -61,8 +61,8 @@ const trialPings = 3
 
 var echoes = regexp.MustCompile(`(\d+) packets transmitted, (\d+) received`)
 
-// run makes all trials at once and reports which came out otherwise. The number
-// makes their marks different from those of any other run. An expected frame has wait to arrive.
+// run runs all trials concurrently, and returns an error that lists those with an unexpected outcome. number makes
+// the payloads differ from those of other runs. wait is the timeout for a frame that should arrive.
 func (c *cluster) run(number int, all []trial, wait time.Duration) error {
 	watches := make([]*watch, len(all))
 	marks := make([]string, len(all))
@@ -75,7 +75,7 @@ func (c *cluster) run(number int, all []trial, wait time.Duration) error {
 	for i, x := range all {
 		group.Go(func() {
 			seconds := "1"
-			if x.want.answered && wait == patience { // no second try follows
+			if x.want.answered && wait == patience { // the caller will not retry, so wait long for the reply
 				seconds = pingPatience
 			}
 			out, _ := x.from.Run(c.ctx, "ping", "-q", "-c", fmt.Sprint(trialPings), "-i0.05", "-W", seconds, "-p", hex.EncodeToString([]byte(marks[i])), x.address.String())
@@ -105,8 +105,8 @@ func (c *cluster) denied(p *lab.Pod) uint64 {
 	return portOf(c.t, c.status(p.Node), p.Device).Drops["segment_denied"]
 }
 
-// The isolation rules on the sending side, toward a pod of the same node and of
-// another one, v4 and v6 alike, changed while everything runs.
+// The sender's node enforces the isolation rules for local and remote targets, over IPv4 and IPv6. The rules change
+// while the agents run.
 func TestIsolationOnTheSendingSide(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, lab.Routed)
@@ -116,7 +116,7 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 			c.node(lab.NodeOptions{})
 		}
 		o := podOptions(c.Nodes()[(number-1)/2], number)
-		o.Labels = map[string]string{"group": fmt.Sprint(2 - number%2)} // 1, 2, 1, 2
+		o.Labels = map[string]string{"group": fmt.Sprint(2 - number%2)} // odd pods are in group 1, even pods in group 2
 		p, err := c.AddPod(o)
 		c.must(err)
 		pods = append(pods, p)
@@ -132,7 +132,7 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 	number := 0
 	for _, policy := range []struct {
 		name, isolation                          string
-		toTwo, toFarOne, toFarTwo, fromTwo       outcome // from pod1; pod2 to pod1
+		toTwo, toFarOne, toFarTwo, fromTwo       outcome // the outcomes of pings from pod1; fromTwo is that of pod2's ping to pod1
 		deniedAtOne, deniedAtTwo, deniedAtFarTwo bool
 	}{
 		{name: "none", toTwo: yes, toFarOne: yes, toFarTwo: yes, fromTwo: yes},
@@ -149,14 +149,14 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 			c.isolate(policy.isolation)
 			all := append(append(append(trials(one, two, policy.toTwo), trials(one, farOne, policy.toFarOne)...),
 				trials(one, farTwo, policy.toFarTwo)...), trials(two, one, policy.fromTwo)...)
-			testnet.Eventually(t, patience, "the policy", func() error {
+			testnet.Eventually(t, patience, "the policy takes effect", func() error {
 				number++
 				return c.run(number, all, 5*time.Second)
 			})
 			before := map[*lab.Pod]uint64{one: c.denied(one), two: c.denied(two), farTwo: c.denied(farTwo)}
 			number++
 			if err := c.run(number, all, patience); err != nil {
-				t.Errorf("once it held: %v", err)
+				t.Errorf("after the policy took effect: %v", err)
 			}
 			for p, want := range map[*lab.Pod]bool{one: policy.deniedAtOne, two: policy.deniedAtTwo, farTwo: policy.deniedAtFarTwo} {
 				if want {
@@ -170,8 +170,8 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 	c.account()
 }
 
-// The receiver believes the segment in the SID, not the sender: one that enforces
-// nothing, the kernel's SRv6, is denied here.
+// The receiver's node also enforces the isolation rules, by the source segment in the SID. The sender here is the
+// kernel's SRv6, which enforces nothing.
 func TestIsolationOnTheReceivingSide(t *testing.T) {
 	t.Parallel()
 	k := newKernelPeer(t)
@@ -190,18 +190,18 @@ func TestIsolationOnTheReceivingSide(t *testing.T) {
 				fmt.Sprintf("ip -6 route replace %s/128 %s", k.pod.IP6(), via))
 			allowed := segment == member
 			all := trials(k.host, k.pod, outcome{allowed, allowed})
-			testnet.Eventually(t, patience, "the policy", func() error {
+			testnet.Eventually(t, patience, "the policy takes effect", func() error {
 				number++
 				return k.run(number, all, 5*time.Second)
 			})
 			before := denied()
 			number++
 			if err := k.run(number, all, patience); err != nil {
-				t.Errorf("once it held: %v", err)
+				t.Errorf("after the policy took effect: %v", err)
 			}
 			if allowed {
 				if n := denied() - before; n != 0 {
-					t.Errorf("%d denied", n)
+					t.Errorf("%d frames were denied, want none", n)
 				}
 				return
 			}

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// watch checks every frame any device of a namespace shows to packet sockets,
-// which is what its stack sees or sends, for frames with one of some markers.
+// watch counts the frames that contain given markers, on all devices of a namespace. It uses a packet socket, so it
+// sees the frames that the namespace's network stack receives or sends.
 type watch struct {
 	tap
 	name  string
@@ -53,8 +53,7 @@ func (w *watch) count(marker string) (n int, first time.Time) {
 	return n, first
 }
 
-// watchAll watches everywhere a frame of a1 might come out: the node's stack and
-// its other devices, the underlay, the other pods.
+// watchAll watches every namespace that a frame from pod a1 could reach: both nodes, the underlay and the other pods.
 func (s *site) watchAll(markers ...string) []*watch {
 	s.t.Helper()
 	return []*watch{
@@ -66,9 +65,9 @@ func (s *site) watchAll(markers ...string) []*watch {
 	}
 }
 
-// everyKind is frames from a1 to anything that might take one: the other pods, the
-// host's end itself, its stack, groups, unknown hosts; each of both families, with
-// their marks, and of neither, with the marker.
+// everyKind returns frames from pod a1 to every kind of destination: the other pods, the host end of its veth,
+// broadcast, multicast and an unknown MAC. Each destination gets an IPv4, an IPv6 and a non-IP frame. All contain the
+// marker, which in IP frames is followed by the family's name.
 func (s *site) everyKind(marker string) [][]byte {
 	s.t.Helper()
 	host := s.hostMAC(s.a1.Device)

@@ -18,7 +18,7 @@ func (s *site) cleanup(args ...string) (string, error) {
 		"cleanup", "--node-name", s.n1.Name, "--bpffs", s.BPFFS(), "--run-dir", s.n1.RunDir(), "--state-dir", s.StateDir()}, args...)...)
 }
 
-// plantForeign attaches an XDP program of no one we know to a new device.
+// plantForeign creates a device on node 1, and attaches an XDP program that does not belong to picot.
 func plantForeign(t *testing.T, s *site, device string) {
 	t.Helper()
 	s.ip(s.n1.Netns(), "link add "+device+" type veth peer name "+device+"p")
@@ -26,14 +26,14 @@ func plantForeign(t *testing.T, s *site, device string) {
 	testnet.ForeignXDP(t, s.n1.Netns(), device)
 }
 
-// ours is what of picot's is in node 1's kernel, as iproute2 and bpffs show it.
+// ours lists picot's routes, rules, neighbours, XDP programs, pins and control socket on node 1, one on each line.
 func (s *site) ours() string {
 	s.t.Helper()
 	ns := s.n1.Netns()
 	var b strings.Builder
 	for _, show := range []string{
 		"-6 route show table all", "-6 rule show", "-6 neigh show",
-		"-4 route show table all", "-4 rule show", "-4 neigh show", // never: the underlay is IPv6
+		"-4 route show table all", "-4 rule show", "-4 neigh show", // these should list nothing of picot's, because the underlay is IPv6
 	} {
 		for line := range strings.Lines(s.ip(ns, show)) {
 			if strings.Contains(line, "proto 112") || strings.Contains(line, "managed") {
@@ -57,9 +57,8 @@ func (s *site) ours() string {
 	return b.String()
 }
 
-// Cleanup removes everything of a stopped agent, and nothing of anybody else, in
-// either family; what is the agent's of routes, rules and neighbours is IPv6. It
-// refuses while the agent runs. What it closed stays closed.
+// picot cleanup removes everything that a stopped agent left, and no foreign object of either address family. It
+// refuses to run while the agent runs. Afterwards the workload ports are down and pass no frames.
 func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -89,7 +88,7 @@ func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 	}
 	planted := foreign()
 	if strings.Count(planted, "\n") != 6 {
-		t.Fatalf("planted: %s", planted)
+		t.Fatalf("want 6 foreign routes and rules, got: %s", planted)
 	}
 
 	for _, args := range [][]string{{"--dry-run"}, nil, {"--run-dir", t.TempDir()},
@@ -105,11 +104,11 @@ func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 	before := s.ours()
 	s.must(s.n1.Stop(s.ctx))
 	left := s.ours() + "control socket\n"
-	// A neighbour's state may change by itself; it is the same kind of thing.
+	// Compare only the numbers of lines, because the state of a neighbour entry can change by itself.
 	if strings.Count(left, "\n") < strings.Count(before, "\n") {
-		t.Errorf("SIGTERM took something away:\n%s\nbefore:\n%s", left, before)
+		t.Errorf("stopping the agent removed some of its kernel state; now:\n%s\nbefore:\n%s", left, before)
 	}
-	s.must(os.WriteFile(filepath.Join(s.n1.RunDir(), "picot.sock"), nil, 0o600)) // as after SIGKILL
+	s.must(os.WriteFile(filepath.Join(s.n1.RunDir(), "picot.sock"), nil, 0o600)) // a killed agent would leave its socket file behind
 
 	list, err := s.cleanup("--dry-run")
 	s.must(err)
@@ -130,10 +129,10 @@ func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 		t.Errorf("listed:\n%s\ndone:\n%s", list, done)
 	}
 	if rest := s.ours(); rest != "" {
-		t.Errorf("left:\n%s", rest)
+		t.Errorf("cleanup left these objects:\n%s", rest)
 	}
 	if now := foreign(); now != planted {
-		t.Errorf("foreign things:\n%s\nwere:\n%s", now, planted)
+		t.Errorf("cleanup changed the foreign routes and rules to:\n%s\nwere:\n%s", now, planted)
 	}
 	for _, p := range []*lab.Pod{s.a1, s.a2} {
 		if out := s.ip(ns, "-o link show "+p.Device); strings.Contains(out, "UP,") || strings.Contains(out, ",UP") || strings.Contains(out, "PROMISC") {
@@ -142,10 +141,10 @@ func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 	}
 	s.sendFromA1(s.everyKind(dead))
 	if n, _ := w.count(dead); n > 0 {
-		t.Errorf("%d frames passed", n)
+		t.Errorf("%d frames reached the node's stack, want none", n)
 	}
 	if again, err := s.cleanup(); err != nil || again != "" {
-		t.Errorf("a second time: %v: %s", err, again)
+		t.Errorf("a second cleanup must succeed without output, got %v: %s", err, again)
 	}
 	if pins := s.pins(s.n2); len(pins) != 2 {
 		t.Errorf("node 2's pins: %v", pins)

@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/xsk/xdp"
 )
 
-// hostMAC is the MAC of a device in node 1.
+// hostMAC returns the MAC address of a device on node 1.
 func (s *site) hostMAC(device string) []byte {
 	s.t.Helper()
 	_, rest, _ := strings.Cut(s.ip(s.n1.Netns(), "-o link show "+device), "link/ether ")
@@ -41,7 +41,7 @@ func (s *site) sendDead() {
 	}
 }
 
-// ids are the kernel's IDs of link and program of every pin.
+// ids returns the kernel's link ID and program ID of every pin, by device name.
 func ids(pins []xdp.Pin) map[string][2]uint32 {
 	m := map[string][2]uint32{}
 	for _, p := range pins {
@@ -50,9 +50,8 @@ func ids(pins []xdp.Pin) map[string][2]uint32 {
 	return m
 }
 
-// While the agent is dead nothing of a workload port comes out anywhere, in either
-// family, however it died; an agent that starts again takes over the very same
-// programs and forwards, unaided, while the floods never stop.
+// After SIGKILL or SIGTERM, no frame from a workload port reaches the node, the underlay or another pod. A new agent
+// takes over the same XDP programs, and the running ping floods resume by themselves.
 func TestDeadAgentIsClosed(t *testing.T) {
 	t.Parallel()
 	for _, end := range []struct {
@@ -80,7 +79,8 @@ func TestDeadAgentIsClosed(t *testing.T) {
 			s.sendDead()
 			for _, w := range watches {
 				for _, m := range marks {
-					// Node 2 is alive, and b1 may still answer what came before.
+					// Outside node 1, allow a few flood frames: node 2 still runs, and b1 may answer earlier
+					// requests.
 					if n, _ := w.count(m); n > 0 && !(m != dead && w.name != watches[0].name && n < 50) {
 						t.Errorf("%s: %d frames with %q while the agent is dead", w.name, n, m)
 					}
@@ -120,8 +120,7 @@ func TestDeadAgentIsClosed(t *testing.T) {
 	}
 }
 
-// floodAll floods from a1 over the local and the remote way in both families, and
-// waits until all four flow.
+// floodAll starts IPv4 and IPv6 ping floods from pod a1 to a2 and b1, and waits until all four arrive.
 func (s *site) floodAll() (floods []*flood) {
 	s.t.Helper()
 	for _, to := range []*lab.Pod{s.a2, s.b1} {
@@ -137,7 +136,7 @@ func (s *site) floodAll() (floods []*flood) {
 	return floods
 }
 
-// watchFloods watches where the floods of floodAll end.
+// watchFloods watches pods a2 and b1 for the frames of floodAll.
 func (s *site) watchFloods() (all []*watch) {
 	s.t.Helper()
 	for _, p := range []*lab.Pod{s.a2, s.b1} {
@@ -146,7 +145,8 @@ func (s *site) watchFloods() (all []*watch) {
 	return all
 }
 
-// flows waits for so many frames of a family's flood, and says when the first came.
+// flows waits until the watch has seen the given number of frames of a family's flood. It returns the time of the
+// first.
 func (w *watch) flows(t *testing.T, f family, frames int) (first time.Time) {
 	t.Helper()
 	testnet.Eventually(t, patience, f.name+" flows to "+w.name, func() error {
@@ -160,13 +160,13 @@ func (w *watch) flows(t *testing.T, f family, frames int) (first time.Time) {
 	return first
 }
 
-// The control: without the pin the death of the process opens the port, and the
-// watches see it in both families.
+// This is the control for TestDeadAgentIsClosed. Without the pinned link, the XDP program is detached when the agent
+// dies, and IPv4 and IPv6 frames reach the node's stack.
 func TestControlUnpinnedDeadAgentLeaks(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.reachAll()
-	testnet.Pause(t, s.n1.PID()) // or it would restore the pin
+	testnet.Pause(t, s.n1.PID()) // a running agent would restore the pin
 	s.must(os.Remove(filepath.Join(s.pinDir(s.n1), s.a1.Device, "link")))
 	s.must(s.n1.Kill())
 	w := watchNetns(t, "node1's stack", s.n1.Netns(), families[0].mark(dead), families[1].mark(dead))
@@ -181,7 +181,7 @@ func TestControlUnpinnedDeadAgentLeaks(t *testing.T) {
 	}
 }
 
-// A port plugged while the agent is down stays shut, and comes up with the agent.
+// A port that is created while no agent runs stays down, and comes up when the agent starts.
 func TestPortPluggedWhileAgentIsDownStaysShut(t *testing.T) {
 	t.Parallel()
 	for name, stop := range map[string]func(*site) error{
@@ -191,7 +191,7 @@ func TestPortPluggedWhileAgentIsDownStaysShut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
 			s.must(stop(s))
-			// One more pod, and one whose device is another by now.
+			// Add a new pod, and recreate the device of an existing one.
 			added := s.addPod(s.n1, 4)
 			s.must(s.a2.DelDevice(s.ctx))
 			s.remake(s.a2)
@@ -208,7 +208,7 @@ func TestPortPluggedWhileAgentIsDownStaysShut(t *testing.T) {
 				s.cutOff(p, s.b1)
 			}
 			if n, _ := w.count(dead); n > 0 {
-				t.Errorf("%d frames passed", n)
+				t.Errorf("%d frames reached the node's stack, want none", n)
 			}
 			s.must(s.n1.Start(s.ctx))
 			s.ready()

@@ -20,9 +20,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// plantOlder puts a program of another build on a device of node 1, with a slot
-// map as it is today and a counter map of another layout, and pins link and maps
-// in a directory.
+// plantOlder attaches an XDP program to a device of node 1, as another build of picot would. The socket map has the
+// current layout, and the counter map a different one. It pins the link and the maps in dir.
 func (s *site) plantOlder(device, program string, counters ebpf.MapType, dir string) (linkID uint32) {
 	s.t.Helper()
 	slots, err := ebpf.NewMap(&ebpf.MapSpec{Name: "picot_xsks", Type: ebpf.XSKMap, KeySize: 4, ValueSize: 4, MaxEntries: 64})
@@ -63,7 +62,7 @@ func (s *site) plantOlder(device, program string, counters ebpf.MapType, dir str
 	return linkID
 }
 
-// pinMap pins a map no one uses.
+// pinMap creates a BPF map that no program uses, and pins it at path.
 func (s *site) pinMap(name, path string) {
 	s.t.Helper()
 	m, err := ebpf.NewMap(&ebpf.MapSpec{Name: name, Type: ebpf.Hash, KeySize: 8, ValueSize: 16, MaxEntries: 3})
@@ -72,9 +71,8 @@ func (s *site) pinMap(name, path string) {
 	s.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), m.Pin(path)))
 }
 
-// An agent that finds what other builds left, with maps of other layouts and under
-// other names, comes up and forwards over the very same
-// links; what no one wants goes, and what is another owner's stays.
+// An agent takes over the XDP links of other builds, even if their maps have other layouts and names. It removes
+// picot's unused pins, and keeps foreign ones.
 func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t)
@@ -82,7 +80,7 @@ func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 	s.ip(s.n1.Netns(), "link add old0 type veth peer name old0p")
 	s.ip(s.n1.Netns(), "link set old0 up")
 	for _, d := range []string{s.a1.Device, s.a2.Device} {
-		s.ip(s.n1.Netns(), "link set "+d+" up") // as the earlier life left it
+		s.ip(s.n1.Netns(), "link set "+d+" up") // an earlier agent would have left the device up
 	}
 	links := map[string]uint32{
 		s.a1.Device:      s.plantOlder(s.a1.Device, "picot_work_tag", ebpf.Array, filepath.Join(own, s.a1.Device)),
@@ -94,7 +92,7 @@ func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 	theirs := []string{filepath.Join(own, "theirs", "map"), filepath.Join(own, s.a1.Device, "theirs"),
 		filepath.Join(s.BPFFS(), "foreign", "map"), filepath.Join(s.BPFFS(), "picot_map")}
 	for i, path := range theirs {
-		s.pinMap([]string{"someones", "someones", "picot_other", "picot_other"}[i], path) // outside, no name makes it ours
+		s.pinMap([]string{"someones", "someones", "picot_other", "picot_other"}[i], path) // outside the agent's directory, even a map named picot_* is foreign
 	}
 
 	s.startAll()
@@ -104,7 +102,7 @@ func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 			t.Errorf("%s: link %d is %+v now", device, id, pin)
 		}
 	}
-	testnet.Eventually(t, patience, "the rest is swept", func() error {
+	testnet.Eventually(t, patience, "the agent removes the unused pins", func() error {
 		want := map[string]bool{}
 		for _, device := range []string{s.a1.Device, s.a2.Device, lab.UplinkDevice} {
 			for _, f := range []string{"link", "program", "xsks", "counters"} {
@@ -129,7 +127,7 @@ func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 	}
 }
 
-// filesBelow wants no file below dir that is not wanted, and no empty directory.
+// filesBelow returns an error if dir contains an empty directory, or a file that is not in want.
 func filesBelow(dir string, want map[string]bool) error {
 	var errs []error
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
@@ -145,7 +143,7 @@ func filesBelow(dir string, want map[string]bool) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// missing wants every wanted file to be there.
+// missing returns an error if a file in want does not exist.
 func missing(want map[string]bool) error {
 	var errs []error
 	for path := range want {

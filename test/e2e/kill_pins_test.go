@@ -20,11 +20,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// quickly has an agent check the kernel often, so that a test need not wait.
+// quickly makes an agent check the kernel's state every 200 ms, so that a test need not wait long.
 var quickly = lab.NodeOptions{Args: []string{"--refresh", "200ms"}}
 
-// A pin another process removed is back, of the very same link; so the death of the agent
-// opens nothing. The watch of the pins tells at once, without a refresh.
+// When another process removes a pin, the agent pins the same link again without waiting for the periodic refresh. So
+// the port stays closed when the agent dies.
 func TestRemovedPinIsMadeAgainAndDeathOpensNothing(t *testing.T) {
 	t.Parallel()
 	for what, path := range map[string]func(dir string) string{
@@ -36,14 +36,14 @@ func TestRemovedPinIsMadeAgainAndDeathOpensNothing(t *testing.T) {
 			s.reachAll()
 			before := ids(s.pins(s.n1))
 			dir := filepath.Join(s.pinDir(s.n1), s.a1.Device)
-			// Moved first: it goes in one step, no matter what is repaired meanwhile.
+			// Rename before deleting, so that the removal is atomic and does not race with the agent's repair.
 			taken := filepath.Join(s.BPFFS(), "taken")
 			s.must(errors.Join(os.Rename(path(dir), taken), os.RemoveAll(taken)))
 			testnet.Eventually(t, patience, "the pin is back", func() error {
 				_, err := os.Stat(filepath.Join(dir, "link"))
 				return err
 			})
-			// The pins of program and maps come first, so all are there.
+			// The agent pins the program and the maps before the link, so all pins exist now.
 			if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
 				t.Errorf("link and program IDs %v, were %v", after, before)
 			}
@@ -62,7 +62,7 @@ func TestRemovedPinIsMadeAgainAndDeathOpensNothing(t *testing.T) {
 	}
 }
 
-// SIGTERM checks the pins a last time.
+// On SIGTERM, the agent restores missing pins before it exits.
 func TestOrderlyEndMakesAMissingPinAgain(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
@@ -75,8 +75,7 @@ func TestOrderlyEndMakesAMissingPinAgain(t *testing.T) {
 	s.wantPortClosed(t)
 }
 
-// A slot another process emptied is filled again within one refresh, of a port as of an
-// uplink.
+// When another process deletes a socket from the XDP socket map of a port or an uplink, the agent puts it back.
 func TestEmptiedSlotIsFilledAgain(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, quickly)
@@ -96,8 +95,8 @@ func TestEmptiedSlotIsFilledAgain(t *testing.T) {
 	}
 }
 
-// A program detached by force leaves the device open to the host's stack: within a
-// second, without a refresh, the device is set down and made a port again.
+// When another process detaches a port's XDP program, the pod's frames can reach the node's stack. The agent attaches
+// a new program without waiting for the periodic refresh.
 func TestProgramTakenOffByForceComesBack(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
@@ -106,7 +105,7 @@ func TestProgramTakenOffByForceComesBack(t *testing.T) {
 	l, err := link.LoadPinnedLink(filepath.Join(s.pinDir(s.n1), s.a1.Device, "link"), nil)
 	s.must(err)
 	s.must(errors.Join(l.Detach(), l.Close()))
-	testnet.Eventually(t, patience, "another program is there", func() error {
+	testnet.Eventually(t, patience, "the agent attaches a new program", func() error {
 		if now, ok := s.pinNames(s.n1)[s.a1.Device]; !ok || !now.Alive || now.LinkID == before[s.a1.Device][0] {
 			return fmt.Errorf("%+v", now)
 		}
@@ -118,8 +117,8 @@ func TestProgramTakenOffByForceComesBack(t *testing.T) {
 	s.wantPortClosed(t)
 }
 
-// A bpffs that was unmounted lazily is mounted again where it was, and everything
-// pinned again, without a refresh; so the death of the agent opens nothing.
+// After a lazy unmount of the bpffs, the agent mounts a new one and restores all pins, without waiting for the
+// periodic refresh. So the ports stay closed when the agent dies.
 func TestUnmountedBPFFSIsMountedAgain(t *testing.T) {
 	t.Parallel()
 	slow := lab.NodeOptions{Args: []string{"--refresh", "1h"}}
@@ -135,7 +134,7 @@ func TestUnmountedBPFFSIsMountedAgain(t *testing.T) {
 	})
 	s.ready()
 	s.reachAll()
-	// The pins of the new bpffs are watched, too.
+	// The agent also notices the removal of a pin from the new bpffs.
 	path := filepath.Join(s.pinDir(s.n1), s.a1.Device, "link")
 	s.must(os.Remove(path))
 	testnet.Eventually(t, patience, "a removed pin is back", func() error {
@@ -149,8 +148,8 @@ func TestUnmountedBPFFSIsMountedAgain(t *testing.T) {
 	s.reachAll()
 }
 
-// A pin that cannot be made again, since another owner's link is in its place, is named;
-// the port continues. At the end its device is down, for nothing would hold it closed.
+// When a foreign link occupies the path of a port's pin, the agent reports that and keeps forwarding. When it exits,
+// it sets the device down, because no pinned program would drop the port's frames.
 func TestPinThatCannotBeMadeAgainIsClosedAtTheEnd(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, quickly)
@@ -160,7 +159,7 @@ func TestPinThatCannotBeMadeAgainIsClosedAtTheEnd(t *testing.T) {
 	s.plantOlder("other0", "someones", ebpf.PerCPUArray, theirs)
 	place := filepath.Join(s.pinDir(s.n1), s.a1.Device, "link")
 	s.must(os.Rename(filepath.Join(theirs, "link"), place))
-	s.at(s.n1, "the pin is named", func(st status.Status) error {
+	s.at(s.n1, "the agent reports the foreign pin", func(st status.Status) error {
 		if text := strings.Join(st.Findings.Only(finding.Unready).Strings(), "\n"); !strings.Contains(text, s.a1.Device) || !strings.Contains(text, "the pin belongs to another existing device") {
 			return fmt.Errorf("waiting: %s", text)
 		}
@@ -176,12 +175,12 @@ func TestPinThatCannotBeMadeAgainIsClosedAtTheEnd(t *testing.T) {
 		t.Errorf("the port's device is up: %s", out)
 	}
 	if n, _ := w.count(dead); n > 0 {
-		t.Errorf("%d frames passed", n)
+		t.Errorf("%d frames reached the node's stack, want none", n)
 	}
 	if out := s.ip(s.n1.Netns(), "link show other0"); !strings.Contains(out, "prog/xdp") {
 		t.Errorf("the foreign program is gone: %s", out)
 	}
-	// Once the place is free, all comes back.
+	// After the foreign pin is moved away, a new agent attaches the port again.
 	s.must(os.Rename(place, filepath.Join(theirs, "link")))
 	s.must(s.n1.Start(s.ctx))
 	s.ready()
@@ -194,6 +193,6 @@ func (s *site) wantPortClosed(t *testing.T) {
 	w := watchNetns(t, "node1's stack", s.n1.Netns(), dead)
 	s.sendDead()
 	if n, _ := w.count(dead); n > 0 {
-		t.Errorf("%d frames passed", n)
+		t.Errorf("%d frames reached the node's stack, want none", n)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Signals that mean no end end no agent, nor does a log pipe without a reader;
-// an orderly end logs its reason, and what stays.
+// The agent survives SIGUSR1, SIGUSR2, SIGPIPE, SIGHUP and a log pipe without a reader. When it exits normally, it
+// logs the reason, and that the workload ports are closed.
 func TestSignalsThatEndNoAgent(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -56,7 +56,7 @@ func TestSignalsThatEndNoAgent(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	s.must(write.Close())
-	s.must(read.Close()) // from now on each line is a broken pipe
+	s.must(read.Close()) // from now on, each write to the log fails with EPIPE
 	s.reachAll()
 	s.must(cmd.Process.Signal(syscall.SIGTERM))
 	if err := <-ended; err != nil {

@@ -15,9 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Locators that end inside of a byte: pings between the nodes, all frames over
-// SRv6, and the node's own network alongside it untouched, before picot, with it,
-// and after its death.
+// Locators work even if their length is not a multiple of 8. The pods' pings travel between the right SIDs, and the
+// nodes' own TCP works while the agents run and after one was killed.
 func TestLocatorLengths(t *testing.T) {
 	t.Parallel()
 	for _, pair := range [][2]string{
@@ -41,20 +40,20 @@ func TestLocatorLengths(t *testing.T) {
 				src, dst := outerAddr(t, r[0]), outerAddr(t, r[1])
 				forth := nodes[0].Locator.Contains(src) && nodes[1].Locator.Contains(dst)
 				if back := nodes[1].Locator.Contains(src) && nodes[0].Locator.Contains(dst); !forth && !back {
-					t.Errorf("on the wire: %s -> %s", src, dst)
+					t.Errorf("the packet from %s to %s is not between the two locators", src, dst)
 				}
 				if forth {
 					there++
 				}
 				// Bits between the locator's end and the function stay zero.
 				b := dst.As16()
-				clear(b[13:]) // the sender's segment
+				clear(b[13:]) // ignore the last three bytes, which hold the sender's segment
 				if want := c.sid(map[bool]*lab.Node{true: nodes[1], false: nodes[0]}[forth], 0); netip.AddrFrom16(b) != want {
 					t.Errorf("destination %s, want %s", dst, want)
 				}
 			}
 			if there < 20 {
-				t.Errorf("%d frames forth, want 20", there)
+				t.Errorf("%d frames went from the first node to the second, want at least 20", there)
 			}
 			c.hostTCP(nodes[0], nodes[1])
 			c.account()
@@ -64,7 +63,7 @@ func TestLocatorLengths(t *testing.T) {
 	}
 }
 
-// outerAddr is the first of tshark's comma-separated addresses.
+// outerAddr returns the address of the outer header, which is the first in tshark's comma-separated list.
 func outerAddr(t *testing.T, s string) netip.Addr {
 	t.Helper()
 	for i := range s {
@@ -78,7 +77,7 @@ func outerAddr(t *testing.T, s string) netip.Addr {
 	return a
 }
 
-// hostTCP sends the nodes' own TCP, as ssh would, between their addresses.
+// hostTCP checks that a TCP connection between the nodes' own addresses works, as ssh would need it.
 func (c *cluster) hostTCP(from, to *lab.Node) {
 	c.t.Helper()
 	var listener net.Listener

@@ -14,8 +14,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// refused pings a SID and wants the kernel to say at once that it is not to be
-// reached.
+// refused pings a SID, and fails the test unless ping reports the SID as unreachable.
 func (c *cluster) refused(who string, from testnet.Commander, sid netip.Addr, args ...string) {
 	c.t.Helper()
 	out, err := from.Command(c.ctx, "ping", append(append([]string{"-c", "1", "-i", "0.1", "-w", pingPatience}, args...), sid.String())...).CombinedOutput()
@@ -24,10 +23,9 @@ func (c *cluster) refused(who string, from testnet.Commander, sid netip.Addr, ar
 	}
 }
 
-// No one but picot gets into a locator: not the host, not a pod the host routes
-// for, neither the others' nor the node's own. The SIDs themselves answer an
-// echo request that comes over the underlay (RFC 9259). A locator is IPv6, so is
-// what the guard keeps out; what goes between the pods is of both families.
+// The guard, picot's routing rules, keeps a node and the pods that it routes from sending to any locator, including
+// the node's own. A SID still answers an echo request from the underlay (RFC 9259), and picot still carries the pods'
+// IPv4 and IPv6 traffic.
 func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, lab.Routed)
@@ -35,7 +33,7 @@ func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 		c.pod(c.node(lab.NodeOptions{}), i+1)
 	}
 	node, peer := c.Nodes()[0], c.Nodes()[1]
-	// A pod whose packets the host routes.
+	// Add a pod that the node's kernel routes, and that picot does not manage.
 	routed, err := c.AddPod(lab.PodOptions{Name: "routed", Node: node, Addresses: []string{"fd77::2"}, NoEndpoint: true})
 	c.must(err)
 	c.on(node, "sysctl -qw net.ipv6.conf.all.forwarding=1",
@@ -43,19 +41,18 @@ func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 	c.on(routed, "ip -6 route add default via fd77::1")
 	c.on(c.Underlay(), fmt.Sprintf("ip -6 route add fd77::/64 via %s", node.Address))
 	c.on(peer, fmt.Sprintf("ip -6 route add fd77::/64 via %s", peer.Router))
-	// With a default route the node's own locator would leave it, and come back.
+	// With a default route, a packet to the node's own locator would go to the router and come back.
 	c.on(node, fmt.Sprintf("ip -6 route add default via %s", node.Router))
-	// Before there is an agent the underlay carries it: what is refused below is
-	// refused by the guard.
+	// As a control, the pings reach the underlay before the agent starts. So only the guard can refuse them later.
 	before := c.dump(c.Underlay(), node.RouterIf, "ip6 dst net "+peer.Locator.String())
 	_, _ = routed.Run(c.ctx, "ping", "-c", "1", "-W", "1", c.sid(peer, 7).String())
 	_, _ = node.Run(c.ctx, "ping", "-c", "1", "-W", "1", c.sid(peer, 7).String())
 	if n := len(before.tshark("", "ipv6.src")); n < 2 {
-		t.Fatalf("without a guard %d frames reach the underlay, want 2: the rest would show nothing", n)
+		t.Fatalf("without a guard %d frames reach the underlay, want at least 2", n)
 	}
 	c.start(1)
 
-	// The agents probe one another, from their locators.
+	// Exclude packets from the locators, because the agents send probes to each other from there.
 	wire := c.dump(c.Underlay(), node.RouterIf, fmt.Sprintf("(ip6 dst net %[1]s or ip6 dst net %[2]s) and not (ip6 src net %[1]s or ip6 src net %[2]s)", peer.Locator, node.Locator))
 	for _, sid := range []netip.Addr{c.sid(peer, 7), c.sid(peer, 0), peer.Locator.Addr().Next()} {
 		c.refused("host", node, sid)
@@ -66,12 +63,12 @@ func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 		c.refused("routed pod, its node's own", routed, sid)
 	}
 	if rows := wire.tshark("", "ipv6.src", "ipv6.dst"); len(rows) != 0 {
-		t.Errorf("on the underlay nevertheless: %v", rows)
+		t.Errorf("packets to a locator reached the underlay despite the guard: %v", rows)
 	}
-	// Everything else continues.
+	// The routed pod still reaches addresses outside the locators.
 	c.ping(routed, 2, "-i", "0.1", peer.Address.String())
 
-	// With picot's mark a ping goes out, to the others' SIDs only.
+	// A ping with picot's firewall mark reaches the SIDs of other nodes, but not those of its own node.
 	mark := strconv.Itoa(int(routes.DefaultOwner().Mark))
 	c.ping(node, 3, "-m", mark, "-i", "0.1", c.sid(peer, 7).String())
 	c.refused("host, its own, marked", node, c.sid(node, 7), "-m", mark)

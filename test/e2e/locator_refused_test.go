@@ -27,7 +27,8 @@ func (s *site) reports(n *lab.Node, text string) status.Status {
 	return got
 }
 
-// A locator never takes an address away from the hosts, and another node's mistake does not make an agent unready.
+// An agent refuses a locator that covers a node's address. An error in another node's SRv6Node does not make the
+// agent unready.
 func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -54,7 +55,7 @@ func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 	hostsReach(s.n2.Address)
 	s.answered("with a refused locator")
 
-	// An agent that starts with it has no locator, and removes the program for the last one.
+	// An agent that starts with the refused locator has none, and removes the XDP program for the previous one.
 	s.must(s.n2.Kill())
 	s.must(s.n2.Start(s.ctx))
 	if got := s.reports(s.n2, "is refused"); got.Ready || got.Locator != "" {
@@ -64,13 +65,13 @@ func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 	write(s.n2.Name, s.n2.Locator.String(), s.n2.Address)
 	s.answered("after the correction")
 
-	// A next hop that is not on the link.
+	// The agent reports another node's next hop that is not on the link, and stays ready.
 	write("third", "2001:db8:0:3::/64", "2001:db8:dead::1")
 	if got := s.reports(s.n1, "spec.nextHop 2001:db8:dead::1 is not on a link of this node"); !got.Ready {
 		t.Errorf("not ready: %q", got.Findings)
 	}
 
-	// Addresses that appear later, in the node's own locator and in another one.
+	// The agents also report node addresses that are added later inside a locator, their own or another node's.
 	run(s.n1, "ip addr add 2001:db8:0:2::1/64 dev up0 nodad")
 	run(s.n2, "ip addr add 2001:db8:0:2::2/64 dev up0 nodad")
 	s.reports(s.n1, "it covers the node's address 2001:db8:0:2::")

@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// picot is the binary under test: PICOT_BINARY, or built once.
+// picot is the path of the binary under test. TestMain builds the binary unless PICOT_BINARY names one.
 var picot = os.Getenv("PICOT_BINARY")
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -53,8 +53,9 @@ func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
 	return newLabWith(t, lab.Options{Underlay: underlay, ExtraMTU: lab.RoomForUDP})
 }
 
-// underlayMTU returns the smallest MTU with which a lab's transport carries an SRv6 packet of the given length. ESP pads
-// its packets to a multiple of 4, so both transports fit the same packets only if the length is 2 less than one.
+// underlayMTU returns the smallest MTU with which a lab's transport carries an SRv6 packet of the given length. ESP
+// pads its packets to a multiple of 4 bytes, so both transports have the same limit only if length + 2 is a multiple
+// of 4.
 func underlayMTU(l *lab.Lab, length int) int {
 	if l.Transport() == model.UDP {
 		return (length + model.UDPOverhead6 + 3) / 4 * 4

@@ -44,10 +44,12 @@ func buildMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options
 	return s
 }
 
-// addThreePods adds a1, a2 and b1.
+// addThreePods adds the pods a1 and a2 to the first node and b1 to the second, and waits for their ports.
 func (s *site) addThreePods() {
 	s.t.Helper()
-	s.a1, s.a2, s.b1 = s.addPod(s.n1, 1), s.addPod(s.n1, 2), s.addPod(s.n2, 3)
+	s.a1 = s.addPod(s.n1, 1)
+	s.a2 = s.addPod(s.n1, 2)
+	s.b1 = s.addPod(s.n2, 3)
 	s.ready()
 }
 
@@ -127,7 +129,8 @@ func TestMemoryFollowsThePorts(t *testing.T) {
 	}
 }
 
-// With PICOT_PREVIOUS_BUILD, the old agent may have allocated all frame memory.
+// After an upgrade, closing ports also frees the memory that the kernel charged to the old agent's pod. With
+// PICOT_PREVIOUS_BUILD, the old agent may have allocated all frame memory.
 func TestMemoryOfTheOldPodIsReturnedAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	oldPod, oldContainer := testnet.PodCgroups(t)

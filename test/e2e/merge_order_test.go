@@ -41,7 +41,7 @@ func TestAFlowKeepsItsOrderWithAnySettingOfTheReceiver(t *testing.T) {
 	}
 	c := newCluster(t, lab.Routed)
 	n := c.node(lab.NodeOptions{Workers: 1})
-	senders := []*lab.Pod{c.pod(n, 1), virtualize(c, c.pod(n, 2), 0).Pod} // the second has the driver af_packet
+	senders := []*lab.Pod{c.pod(n, 1), virtualize(c, c.pod(n, 2), 0).Pod} // the port of the second sender uses the driver af_packet
 	for i := range receivers {
 		c.pod(n, 3+i)
 	}

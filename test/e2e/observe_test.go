@@ -32,7 +32,8 @@ func jsonLines(t *testing.T, text string) (all []map[string]any) {
 	return all
 }
 
-// The flow log has a sample of the frames within its rate, and a single drop among many frames.
+// The flow log samples frames and keeps to its rate limit, but still reports a single drop among many forwarded
+// frames.
 func TestFlowLog(t *testing.T) {
 	t.Parallel()
 	c, n, a, _, far := pcapCluster(t)
@@ -44,11 +45,11 @@ func TestFlowLog(t *testing.T) {
 		c.must(err)
 		defer out.Close()
 		k := c.captureBy("flows", n, out, args...)
-		for range pings / 50 { // the rings hold so few, however late the agents run
+		for range pings / 50 { // 50 pings fit in the rings, even if the agents get no CPU for a while
 			c.ping(a, 50, "-i", "0.002", far.IP4().String())
 		}
 		_, _ = a.Run(c.ctx, "ping", "-c1", "-W0.1", "10.0.0.99")
-		c.ping(a, 1, far.IP6().String()) // follows the dropped one
+		c.ping(a, 1, far.IP6().String()) // this reply shows that the agent has processed the ping before it
 		c.must(k.cmd.Process.Signal(os.Interrupt))
 		c.must(k.cmd.Wait())
 		text, err := os.ReadFile(out.Name())
@@ -74,7 +75,8 @@ func TestFlowLog(t *testing.T) {
 	}
 }
 
-// A changed configuration file applies without a restart, as far as it can; a wrong one changes nothing.
+// The agent applies a changed configuration file while it runs, and reports the settings that need a restart. An
+// invalid file changes nothing.
 func TestConfigurationIsReloaded(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "picot.yaml")
@@ -106,7 +108,7 @@ func TestConfigurationIsReloaded(t *testing.T) {
 		return refused > 0
 	}
 	if limited() || strings.Contains(s.n1.Log(), `"INFO"`) {
-		t.Fatal("the settings of the start do not apply")
+		t.Fatal("the agent does not use its initial answer rate and log level")
 	}
 	change("answer-rate: 1\nrefresh: 7s", string(finding.RestartNeeded))
 	change("answer-rat: 1000", "did you mean answer-rate?")
@@ -124,7 +126,8 @@ func TestConfigurationIsReloaded(t *testing.T) {
 	}
 }
 
-// Attaches, changes and upgrades are timed. Profiles are at the control socket only.
+// The metrics report the durations of port attachments, changes and upgrades. Only the control socket serves
+// profiles.
 func TestTimingsAndProfiles(t *testing.T) {
 	t.Parallel()
 	const address = "127.0.0.1:9415"

@@ -33,7 +33,7 @@ func TestOffloadedPacketsArriveAsThroughABridge(t *testing.T) {
 			t.Parallel()
 			c := &cluster{Lab: newLabWith(t, o), t: t, ctx: testnet.Within(t, wholeTest)}
 			c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
-			// 4 bytes for a VLAN tag
+			// The uplinks' MTU has 4 extra bytes for a VLAN tag.
 			n1 := c.node(lab.NodeOptions{MTU: 1504})
 			n2 := c.node(lab.NodeOptions{MTU: 1504})
 			veth, tap := c.pod(n1, 1), virtualize(c, c.pod(n1, 2), 0).Pod

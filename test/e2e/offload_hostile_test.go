@@ -54,7 +54,7 @@ func forgeries(t *testing.T, from, to, victim *lab.Pod) []attack {
 	advert := ndMessage(t, from, to, linkLocal(t, from), to.IP6(), packet.ICMPv6RouterAdvert, 0, 0, 0, 64, 0, 7, 8, 0, 0, 0, 0, 0, 0, 0, 0)
 	hidden := ipFrame(t, from, to, true, unix.IPPROTO_DSTOPTS, 0,
 		[]byte{packet.ProtoUDP, 0, 1, 4, 0, 0, 0, 0, 547 >> 8, 547 & 0xff, 546 >> 8, 546 & 0xff, 0, 12, 0, 1, 7, 0, 0, 0})
-	const dontFragment = 0x4000 // no checksum can write the value 0
+	const dontFragment = 0x4000 // the forged field must not be 0, because a checksum cannot produce that value
 	dhcp := ipFrame(t, from, to, false, packet.ProtoUDP, dontFragment, []byte{0, 67, 0, 68, 0, 16, 0, 0, 2, 1, 6, 0, 0, 0, 0, 0})
 	return []attack{
 		forgery("IPv4 source", "spoofed_ip", probes(t, &thief, to, 0)[0], 28, last(from.IP4())),

@@ -31,7 +31,12 @@ func (h virtioHeader) forTap(frame []byte) []byte {
 	return h.before(append(make([]byte, tapHeaderLen-binary.Size(h)), frame...))
 }
 
-const tcpFIN, tcpPSH, tcpACK, tcpCWR = 0x01, 0x08, 0x10, 0x80
+const (
+	tcpFIN = 0x01
+	tcpPSH = 0x08
+	tcpACK = 0x10
+	tcpCWR = 0x80
+)
 
 // offloaded describes a packet whose sender leaves the checksum, and perhaps the segmentation, to its device.
 type offloaded struct {
@@ -115,7 +120,7 @@ func (o offloaded) ipHeaders(source, target netip.Addr, n int) ([]byte, uint16) 
 		binary.BigEndian.PutUint16(b[4:], uint16(len(b)-packet.IPv6Len+n))
 		return b, packet.EtherTypeIPv6
 	}
-	b := append([]byte{0x45, class, 0, 0, 0xff, 0xfe, 0x40, 0, 64, o.protocol, 0, 0}, addresses...) // the ID wraps, too
+	b := append([]byte{0x45, class, 0, 0, 0xff, 0xfe, 0x40, 0, 64, o.protocol, 0, 0}, addresses...) // the IP ID wraps around within a long packet
 	if o.options {
 		b[0] = 0x47
 		b = append(b, 1, 1, 1, 1, 0x94, 4, 0, 0) // four NOPs and a Router Alert

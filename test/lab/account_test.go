@@ -29,10 +29,10 @@ func fresh() Sample {
 
 func TestAccountSeesEachBreach(t *testing.T) {
 	if err := Account(Sample{}, fresh()); err != nil {
-		t.Fatalf("the sound sample: %v", err)
+		t.Fatalf("a consistent sample was refused: %v", err)
 	}
 	if err := Account(fresh(), fresh()); err != nil {
-		t.Fatalf("nothing happened: %v", err)
+		t.Fatalf("two equal samples were refused: %v", err)
 	}
 	for want, change := range map[string]func(s *Sample, p *status.Port){
 		"local + remote":         func(s *Sample, p *status.Port) { p.Local++ },
@@ -51,7 +51,7 @@ func TestAccountSeesEachBreach(t *testing.T) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
-	// Another device of that name counts from zero.
+	// A recreated device has a new index, and its counters start from zero.
 	s := fresh()
 	set(&s, func(d *Device) { d.Index++ })
 	if err := Account(fresh(), s); err != nil {
@@ -113,7 +113,7 @@ func TestAccountOfRealTraffic(t *testing.T) {
 			t.Errorf("%s: %d frames received for 1000 pings", n.Name, got)
 		}
 	}
-	// The sweep leaves the living alone; a pod's end takes its namespace along.
+	// sweep must not remove a running lab. Deleting a pod then removes its port from the agent.
 	testnet.Must(t, sweep(ctx))
 	testnet.Must(t, nodes[0].WaitReady(ctx, 1))
 	testnet.Must(t, l.DeletePod(ctx, pods[0]))

@@ -38,7 +38,7 @@ func newLab(t *testing.T, o Options) *Lab {
 	return l
 }
 
-// remains is what of a lab is still on the machine.
+// remains lists the namespaces, mounts and directories of a lab that still exist.
 func remains(t *testing.T, l *Lab) []string {
 	t.Helper()
 	var left []string
@@ -93,7 +93,7 @@ func TestRoutedAndSharedUnderlay(t *testing.T) {
 			for _, n := range nodes {
 				testnet.Must(t, n.Stop(ctx))
 				if n.Running() || n.PID() != 0 {
-					t.Error("runs after Stop")
+					t.Error("the agent still runs after Stop")
 				}
 				if !strings.Contains(n.Log(), "picot agent started") {
 					t.Errorf("log: %s", n.Log())

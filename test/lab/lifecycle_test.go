@@ -45,7 +45,7 @@ func TestKillAndStartAgain(t *testing.T) {
 	}
 	testnet.Must(t, nodes[0].Start(ctx))
 	testnet.Must(t, nodes[0].WaitReady(ctx, 1))
-	// The pod remembers for a while that its question was not answered.
+	// Retry, because the pod's kernel remembers the failed ARP resolution for a while.
 	testnet.Eventually(t, time.Minute, "a ping", func() error {
 		_, err := pods[0].Run(ctx, "ping", "-c1", "-W5", pods[1].IP4().String())
 		return err
@@ -61,17 +61,17 @@ func TestPlainNode(t *testing.T) {
 	if err := a.Start(t.Context()); err == nil {
 		t.Error("an agent started on a plain node")
 	}
-	// Its locator is reachable: a local SID of the other kernel answers.
+	// The lab routes the locator of a node without an agent, so an address in that locator answers pings.
 	if _, err := b.Run(t.Context(), "ip", "addr", "add", "2001:db8:1000::1/128", "dev", "lo"); err != nil {
 		t.Fatal(err)
 	}
-	// The kernel makes an address usable a little after it took it.
+	// Retry, because a new address becomes usable only after a short delay.
 	testnet.Eventually(t, time.Minute, "a ping", func() error {
 		_, err := a.Run(t.Context(), "ping", "-c1", "-W5", "2001:db8:1000::1")
 		return err
 	})
 	testnet.Must(t, l.Close())
-	testnet.Must(t, l.Close()) // again does nothing
+	testnet.Must(t, l.Close()) // a second Close does nothing
 	if left := remains(t, l); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
@@ -91,8 +91,8 @@ func TestNoLabForAnEndedContext(t *testing.T) {
 	}
 }
 
-// A lab of a dead process goes, with what runs in it, unless it was kept; that of
-// a living one stays.
+// sweep removes the lab of an exited process and kills the processes in it, unless the lab was kept on purpose. It
+// does not remove the lab of a running process.
 func TestSweep(t *testing.T) {
 	testnet.RequireRoot(t)
 	dead := exec.Command("true")
@@ -111,7 +111,7 @@ func TestSweep(t *testing.T) {
 		testnet.Must(t, sleeper.Start())
 		testnet.Eventually(t, time.Minute, "nsenter enters", func() error {
 			if len(netns.Processes(tag+"-x")) == 0 {
-				return errors.New("no one is there")
+				return errors.New("the namespace has no process yet")
 			}
 			return nil
 		})
@@ -121,7 +121,7 @@ func TestSweep(t *testing.T) {
 				t.Errorf("a kept lab was swept: %v", err)
 			}
 		}
-		if kept { // only this one: another user may keep a lab
+		if kept { // remove only this lab, because another user may have kept one too
 			all, err := Found()
 			testnet.Must(t, err)
 			i := slices.IndexFunc(all, func(l Leftover) bool { return l.Tag == tag })
@@ -133,7 +133,7 @@ func TestSweep(t *testing.T) {
 			testnet.Must(t, sweep(t.Context()))
 		}
 		if err := sleeper.Wait(); err == nil {
-			t.Error("its process went on")
+			t.Error("the process in the removed lab was not killed")
 		}
 		for _, path := range []string{netns.Path(tag + "-x"), dir} {
 			if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
@@ -142,7 +142,7 @@ func TestSweep(t *testing.T) {
 		}
 	}
 	if len(remains(t, living)) == 0 {
-		t.Error("a living lab was swept")
+		t.Error("sweep removed the lab of a running process")
 	}
 }
 

@@ -18,7 +18,7 @@ func TestScriptIsClean(t *testing.T) {
 	}
 }
 
-// A lab is all there, and when its test ends nothing of it is: no process, namespace or file.
+// Start creates a complete lab, and the end of the test removes all its processes, namespaces and files.
 func TestLabLeavesNothing(t *testing.T) {
 	for name, o := range map[string]Options{"bare": {UDNs: 2, Bare: true}, "whole": {UDNs: 2, Localnets: 1, Uplinks: 1}} {
 		var l *Lab
@@ -39,7 +39,7 @@ func TestLabLeavesNothing(t *testing.T) {
 			}
 		})
 		if l == nil {
-			return // not wanted, or failed
+			return // the subtest was skipped, or the lab did not start
 		}
 		if _, err := os.Stat(l.Dir()); !os.IsNotExist(err) {
 			t.Errorf("%s: %s is left (%v)", name, l.Dir(), err)
@@ -75,12 +75,12 @@ func (l *Lab) namespaces(t *testing.T) (names []string) {
 	return names
 }
 
-// A test that is killed takes its lab with it.
+// The lab is removed even if its test process is killed.
 func TestLabGoesWithItsTest(t *testing.T) {
 	if os.Getenv("OVN_LAB_VICTIM") != "" {
 		l := Start(t, Options{Bare: true})
 		os.Stdout.WriteString("lab " + l.dir + " " + l.tag + "\n")
-		select {} // until killed
+		select {} // wait until the parent test kills this process
 	}
 	require(t)
 	cmd := exec.Command(os.Args[0], "-test.run=^TestLabGoesWithItsTest$", "-test.v")
@@ -101,7 +101,7 @@ func TestLabGoesWithItsTest(t *testing.T) {
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait()
 	if l == nil {
-		t.Fatal("the victim brought no lab up")
+		t.Fatal("the child test process did not start a lab")
 	}
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		_, err := os.Stat(l.dir)
@@ -115,7 +115,8 @@ func TestLabGoesWithItsTest(t *testing.T) {
 	}
 }
 
-// On a busy machine the revalidators are late, and a packet would pass by a cached flow of a deleted binding.
+// After ForgetBindings, the router resolves its neighbour again. The test pauses the revalidators of Open vSwitch, as
+// a busy machine would, so that a cached flow could still use the deleted binding.
 func TestRouterAsksAgainAfterForgetBindings(t *testing.T) {
 	l := Start(t, Options{})
 	l.Script("flows", "gate-off")
@@ -129,7 +130,8 @@ func TestRouterAsksAgainAfterForgetBindings(t *testing.T) {
 	l.Sync()
 	l.Run("ovs-appctl", "-t", l.path("ovs-vswitchd.ctl"), "revalidator/pause")
 	defer l.Run("ovs-appctl", "-t", l.path("ovs-vswitchd.ctl"), "revalidator/resume")
-	// The host must not ask for the node, because the router would learn from that question.
+	// Give the external host a static entry for the node, or the router would learn the binding from the host's ARP
+	// request.
 	l.Run("ip", "-n", l.ExtNS(), "neigh", "replace", NodeIP4, "lladdr", NodeMAC, "dev", "eth0")
 	ping()
 	l.ForgetBindings()

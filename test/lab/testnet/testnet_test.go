@@ -69,11 +69,11 @@ func TestVethOptionsAndPing(t *testing.T) {
 	a.Exec(t, "ping", "-c1", "-W240", "10.0.0.2")
 	a.Exec(t, "ping", "-c1", "-W240", "fd00::2")
 	if _, err := a.Try("ping", "-c1", "-W1", "10.0.0.3"); err == nil {
-		t.Error("an address no one has answered")
+		t.Error("a ping to an unassigned address was answered")
 	}
 }
 
-// What io.Copy keeps open for its next call is no leak; a forgotten pipe is one.
+// Leftovers reports a pipe that a test forgot to close, but not the pipe that io.Copy keeps for reuse.
 func TestLeftoversNamesForgottenPipesOnly(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -147,7 +147,7 @@ func TestLeftoversSeesEachKind(t *testing.T) {
 	}
 }
 
-// What a killed run left goes; what a living process has stays.
+// sweepDead removes the namespaces and mounts of an exited process, and keeps those of a running one.
 func TestSweepDead(t *testing.T) {
 	RequireRoot(t)
 	dead := exec.Command("true")
