@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// pcapCluster is two nodes: pods 1 and 2 on the first, whose workers are two so that
-// each has one, pod 3 on the other. Pod 1 is held to its addresses.
+// pcapCluster starts two nodes. The first has two workers and the pods a and b, one for each worker. The second has the
+// pod far. Pod a has the port security mac+ip.
 func pcapCluster(t *testing.T) (c *cluster, n *lab.Node, a, b, far *lab.Pod) {
 	t.Helper()
 	testnet.RequireTool(t, "tshark", "arping", "ping", "ip")
@@ -56,7 +56,7 @@ type pcap struct {
 	stderr *lockedBuffer
 }
 
-// pcap starts one for a node and waits until it is on.
+// pcap runs "picot pcap" on a node, and waits until the agent has started the capture.
 func (c *cluster) pcap(n *lab.Node, stdout *os.File, args ...string) *pcap {
 	c.t.Helper()
 	return c.captureBy("pcap", n, stdout, args...)
@@ -77,27 +77,28 @@ func (c *cluster) captureBy(command string, n *lab.Node, stdout *os.File, args .
 	})
 	testnet.Eventually(c.t, patience, "the capture started", func() error {
 		if strings.Count(n.Log(), "capture started") == begun {
-			return fmt.Errorf("it says %q", k.stderr)
+			return fmt.Errorf("the command printed %q", k.stderr)
 		}
 		return nil
 	})
 	return k
 }
 
-// pcapRefused runs a capture that cannot begin and returns what it says.
+// pcapRefused runs "picot pcap", fails the test if the command succeeds, and returns its output.
 func (c *cluster) pcapRefused(n *lab.Node, args ...string) string {
 	c.t.Helper()
 	out, err := exec.CommandContext(c.ctx, picot, append([]string{"pcap", "--run-dir", n.RunDir(), "-w", filepath.Join(c.t.TempDir(), "none")}, args...)...).CombinedOutput()
 	if err == nil {
-		c.t.Errorf("pcap %v succeeded", args)
+		c.t.Errorf("pcap %v succeeded, want an error", args)
 	}
 	return string(out)
 }
 
-// pcapOff waits until no capture runs: then a new one is not refused.
+// pcapOff waits until no capture runs on the node. It tests that by starting a short capture, because the agent allows
+// only one at a time.
 func (c *cluster) pcapOff(n *lab.Node, within time.Duration) {
 	c.t.Helper()
-	testnet.Eventually(c.t, within, "the capture is off", func() error {
+	testnet.Eventually(c.t, within, "the capture has ended", func() error {
 		cmd := exec.CommandContext(c.ctx, picot, "pcap", "--run-dir", n.RunDir(), "-w", filepath.Join(c.t.TempDir(), "probe"), "--duration", "1ms")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
@@ -106,7 +107,7 @@ func (c *cluster) pcapOff(n *lab.Node, within time.Duration) {
 	})
 }
 
-// commented is a frame of a capture as tshark reads it.
+// commented holds the fields that tshark prints for one captured frame, including picot's comment on the frame.
 type commented struct{ comment, device, protocols, arp string }
 
 func readCommented(t *testing.T, ctx context.Context, args ...string) (all []commented) {
@@ -122,17 +123,16 @@ func readCommented(t *testing.T, ctx context.Context, args ...string) (all []com
 	for line := range strings.Lines(stdout.String()) {
 		f := strings.Split(strings.TrimRight(line, "\n"), "\t")
 		if len(f) != 4 {
-			t.Fatalf("tshark: %q", line)
+			t.Fatalf("tshark printed %q, want 4 fields", line)
 		}
 		all = append(all, commented{f[0], f[1], f[2], f[3]})
 	}
 	return all
 }
 
-// TestPcapTellsWhatBecameOfFrames holds, by tshark's reading, that frames delivered
-// here and sent to another node and come from there, answered and dropped ones are in
-// a live capture with their verdict, reason, port, network and target; and that a
-// capture by filter has nothing else.
+// A capture contains the frames that the agent delivers locally, sends to or receives from another node, answers or
+// drops. tshark shows each frame's verdict, reason, port, network and destination. A capture with a filter contains
+// only the matching frames.
 func TestPcapTellsWhatBecameOfFrames(t *testing.T) {
 	t.Parallel()
 	c, n, a, b, far := pcapCluster(t)
@@ -143,18 +143,18 @@ func TestPcapTellsWhatBecameOfFrames(t *testing.T) {
 	}
 	_, err := a.Run(c.ctx, "arping", "-f", "-w", pingPatience, "-I", lab.PodDevice, b.IP4().String())
 	c.must(err)
-	// Addresses that are not the pod's: the kernel repeats its questions by itself.
+	// Pod a pings from addresses that it does not own, so port security drops the packets.
 	for _, spoofed := range []struct{ address, to string }{{"10.0.0.99/24", b.IP4().String()}, {"fd00:10::99/64", b.IP6().String()}} {
 		_, err := a.Run(c.ctx, "ip", "addr", "add", spoofed.address, "dev", lab.PodDevice, "nodad")
 		c.must(err)
 		if out, err := a.Run(c.ctx, "ping", "-c", "5", "-i", "0.05", "-W", "1", "-I", strings.Split(spoofed.address, "/")[0], spoofed.to); err == nil {
-			t.Errorf("a ping from %s is answered:\n%s", spoofed.address, out)
+			t.Errorf("a ping from %s was answered, want no answer:\n%s", spoofed.address, out)
 		}
 	}
-	c.ping(a, 1, b.IP4().String()) // follows the dropped frames
+	c.ping(a, 1, b.IP4().String()) // when this ping returns, the agent has processed all earlier frames
 	c.must(all.cmd.Process.Signal(os.Interrupt))
 	if err := all.cmd.Wait(); err != nil || !strings.Contains(all.stderr.String(), "frames captured, 0 missed (stopped)") {
-		t.Errorf("the capture's end: %v: %s", err, all.stderr)
+		t.Errorf("the interrupted capture ended with %v, want success and no missed frames: %s", err, all.stderr)
 	}
 	frames := readCommented(t, c.ctx, "-r", file)
 	from := "port=" + a.Device + " endpoint=default/pod1 network=red"
@@ -166,7 +166,7 @@ func TestPcapTellsWhatBecameOfFrames(t *testing.T) {
 		{"verdict=remote " + from + " to=" + uplinkName(c.Lab) + " node=node2 sid=2001:db8:0:2:", a.Device, "ipv6:icmpv6:data", ""},
 		{"verdict=local " + back, uplinkName(c.Lab), "ipv6:eth:ethertype:ip:icmp:data", ""},
 		{"verdict=local " + back, uplinkName(c.Lab), "ipv6:eth:ethertype:ipv6:icmpv6:data", ""},
-		{"verdict=answered " + from + " to=" + a.Device, a.Device, "arp", "1"}, // as it was asked
+		{"verdict=answered " + from + " to=" + a.Device, a.Device, "arp", "1"}, // the capture has the request, not the reply
 		{"verdict=dropped reason=spoofed_ip " + from, a.Device, "ip:icmp:data", ""},
 		{"verdict=dropped reason=spoofed_ip " + from, a.Device, "ipv6:icmpv6:data", ""},
 	} {
@@ -177,7 +177,7 @@ func TestPcapTellsWhatBecameOfFrames(t *testing.T) {
 			}
 		}
 		if found == 0 {
-			t.Errorf("no frame is %+v", want)
+			t.Errorf("no captured frame matches %+v", want)
 		}
 	}
 	if t.Failed() {
@@ -190,22 +190,22 @@ func TestPcapTellsWhatBecameOfFrames(t *testing.T) {
 	c.account()
 }
 
-// traces holds that "picot trace" reports about a captured frame the result.
+// traces checks that "picot trace" reports the same drop reason as the capture for a frame with a spoofed address.
 func (c *cluster) traces(n *lab.Node, file string, frames []commented) {
 	c.t.Helper()
 	number := 1 + slices.IndexFunc(frames, func(f commented) bool { return strings.Contains(f.comment, "reason=spoofed_ip") })
 	if number == 0 {
-		return // said above
+		return // the caller has already reported that no such frame was captured
 	}
 	out, err := exec.CommandContext(c.ctx, picot, "trace", "--run-dir", n.RunDir(), "--in", frames[number-1].device,
 		"--read", file, "--number", fmt.Sprint(number)).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "dropped spoofed_ip") {
-		c.t.Errorf("trace of frame %d, %+v: %v\n%s", number, frames[number-1], err, out)
+		c.t.Errorf("trace of frame %d, %+v: %v, want the drop reason spoofed_ip:\n%s", number, frames[number-1], err, out)
 	}
 }
 
-// pcapFilters pipes captures into tshark, as a user does, while a pings b and far and
-// is dropped for another's address.
+// pcapFilters checks that captures with filters contain only matching frames. It pipes each capture into tshark, as a
+// user would. Meanwhile pod a pings b and far, and also sends pings from a spoofed address.
 func (c *cluster) pcapFilters(n *lab.Node, a, b, far *lab.Pod) {
 	c.t.Helper()
 	for _, x := range []struct {
@@ -245,7 +245,7 @@ func (c *cluster) pcapFilters(n *lab.Node, a, b, far *lab.Pod) {
 				c.must(err)
 				return nil
 			default:
-				return fmt.Errorf("it says %q", k.stderr)
+				return fmt.Errorf("the command printed %q", k.stderr)
 			}
 		})
 		if err := tshark.Wait(); err != nil {
@@ -257,14 +257,14 @@ func (c *cluster) pcapFilters(n *lab.Node, a, b, far *lab.Pod) {
 		}
 		for _, l := range lines {
 			if !x.holds(commented{comment: l}) {
-				c.t.Errorf("%v: %s", x.args, l)
+				c.t.Errorf("%v: captured a frame that does not match the filter: %s", x.args, l)
 			}
 		}
 	}
 }
 
-// TestPcapEndsWithItsReader: however the reader ends, the capture is off soon
-// and the pods' pings are answered throughout.
+// The agent ends a capture when the process that reads it is killed, closes its pipe or stops reading. The pods lose no
+// ping meanwhile.
 func TestPcapEndsWithItsReader(t *testing.T) {
 	t.Parallel()
 	c, n, a, b, far := pcapCluster(t)
@@ -291,13 +291,13 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 	}
 	killed := c.pcap(n, reader())
 	if out := c.pcapRefused(n); !strings.Contains(out, "another capture runs since") {
-		t.Errorf("a second one: %s", out)
+		t.Errorf("a second capture printed %q, want a refusal because another capture runs", out)
 	}
 	c.must(killed.cmd.Process.Kill())
 	_ = killed.cmd.Wait()
 	c.pcapOff(n, patience)
 
-	// The end of the pipe closes, and no frame comes that would tell.
+	// The reader closes the pipe. No frame matches the filter, so the command must notice that without a failed write.
 	r, w, err := os.Pipe()
 	c.must(err)
 	left := c.pcap(n, w, "--network", "red", "--mac", "02:00:00:00:00:77")
@@ -306,7 +306,7 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 	_ = left.cmd.Wait()
 	c.pcapOff(n, patience)
 
-	// A reader that takes nothing.
+	// The test pauses the command, so it reads no more frames from the agent.
 	slow := c.pcap(n, reader())
 	testnet.Pause(t, slow.cmd.Process.Pid)
 	_, err = a.Run(c.ctx, "ping", "-q", "-f", "-c", "2000", "-s", "1300", "-W", pingPatience, b.IP4().String())
@@ -321,19 +321,18 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 		"--network red --mac x": `--mac: not a MAC address: "x"`,
 	} {
 		if out := c.pcapRefused(n, strings.Fields(line)...); !strings.Contains(out, say) {
-			t.Errorf("%s: %s", line, out)
+			t.Errorf("%s: the command printed %q, want %q", line, out, say)
 		}
 	}
 
-	// The only port goes.
+	// A capture of a single port ends when that port is deleted.
 	gone := c.pcap(n, nil, "-w", filepath.Join(t.TempDir(), "gone.pcapng"), "--port", b.Device)
 	c.must(c.DeletePod(c.ctx, b))
 	if err := gone.cmd.Wait(); err != nil || !strings.Contains(gone.stderr.String(), "(port "+b.Device+" is gone)") {
-		t.Errorf("a port that went: %v: %s", err, gone.stderr)
+		t.Errorf("the capture of a deleted port ended with %v, want success and a message that the port is gone: %s", err, gone.stderr)
 	}
 
-	// The agent ends, for a newer one's sake and by itself: so does the capture, and
-	// it reports it.
+	// When the agent is replaced or stopped, the capture ends and the command prints the reason.
 	replaced := c.pcap(n, nil, "-w", filepath.Join(t.TempDir(), "replaced.pcapng"))
 	c.must(n.TakeOver(c.ctx))
 	replaced.endsWithTheAgent(t)
@@ -341,7 +340,7 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 	last := c.pcap(n, nil, "-w", filepath.Join(t.TempDir(), "last.pcapng"))
 	stop()
 	if err := <-pings; err != nil {
-		t.Errorf("while captures ended: %v", err)
+		t.Errorf("pings failed while the captures were ending: %v", err)
 	}
 	c.account()
 	c.must(n.Stop(c.ctx))
@@ -352,6 +351,6 @@ func (k *pcap) endsWithTheAgent(t *testing.T) {
 	t.Helper()
 	_ = k.cmd.Wait()
 	if s := k.stderr.String(); !strings.Contains(s, "ended the capture") && !strings.Contains(s, "the agent stopped") {
-		t.Errorf("the agent's end: %s", s)
+		t.Errorf("the command printed %q, want a message that the agent ended the capture or stopped", s)
 	}
 }

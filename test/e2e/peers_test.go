@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// What keeps packets from another node is a problem of the agent with the likely cause,
-// until it is repaired. The faults are at the router between the nodes, and at the node.
+// When a fault blocks the packets between two nodes, the agent reports a problem with the likely cause until the fault
+// is repaired. The test creates faults on the router between the nodes, and then stops the second node's agent.
 func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "ip6tables")
@@ -27,12 +27,15 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 			t.Fatalf("%s: %v\n%s", script, err, out)
 		}
 	}
-	// problem waits until the status of the first node has exactly this about the other.
+	// problem waits until the first node reports a problem with this text about the second node. With an empty text, it
+	// waits until no problem is reported.
 	problem := func(want string) status.Node {
 		t.Helper()
 		s, err := d.n1.WaitStatus(testnet.Within(t, 2*time.Minute), func(s status.Status) error {
 			text := strings.Join(s.Findings.Only(finding.Problem).Strings(), "\n")
-			if n := s.Nodes[0]; n.Answered == 0 || (n.Error == "") != (want == "") || !strings.Contains(n.Error, want) || (text == "") != (want == "") || !strings.Contains(text, want) {
+			matches := func(got string) bool { return (got == "") == (want == "") && strings.Contains(got, want) }
+			n := s.Nodes[0]
+			if n.Answered == 0 || !matches(n.Error) || !matches(text) {
 				return fmt.Errorf("want %q: %+v, problems %q", want, n, s.Findings)
 			}
 			return nil
@@ -61,7 +64,7 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 	}
 	testnet.Must(t, d.n2.Stop(testnet.Within(t, 20*time.Second)))
 	if n := problem("Node node2: it does not answer: check that its agent runs"); n.RecentLoss == 0 {
-		t.Errorf("no loss: %+v", n)
+		t.Errorf("the status shows no lost probes to the stopped node: %+v", n)
 	}
 	testnet.Must(t, d.n2.Start(testnet.Within(t, 20*time.Second)))
 	problem("")

@@ -19,7 +19,7 @@ import (
 
 var (
 	chaosFor  = flag.Duration("chaos", testnet.Size(15*time.Second, time.Minute), "how long TestChaosSettles breaks things")
-	chaosSeed = flag.Uint64("chaos-seed", 1, "seed of what it breaks")
+	chaosSeed = flag.Uint64("chaos-seed", 1, "seed for the random choices of TestChaosSettles")
 )
 
 // chaos is a site that the test breaks at random.
@@ -28,14 +28,13 @@ type chaos struct {
 	r       *rand.Rand
 	extra   []*lab.Pod
 	number  int
-	removed map[*lab.Pod]bool // without their endpoint
+	removed map[*lab.Pod]bool // the pods whose NetworkEndpoint the test has removed
 	done    map[string]int
 }
 
-// TestChaosSettles plugs, unplugs, flaps, kills, restarts and edits manifests at
-// random under traffic. When it is over all pods reach each other, every frame is
-// accounted for and nothing is left behind. The choices follow from -chaos-seed
-// alone; their timing does not.
+// The cluster recovers from random faults under traffic. The test adds and deletes pods, flaps links, kills and
+// restarts agents, and edits manifests. Afterwards all pods must reach each other, the frame counters must add up, and
+// the agents must have leaked nothing. The flag -chaos-seed fixes the sequence of random numbers, but not the timing.
 func TestChaosSettles(t *testing.T) {
 	t.Parallel()
 	length := *chaosFor
@@ -53,7 +52,7 @@ func TestChaosSettles(t *testing.T) {
 		c.step()
 		time.Sleep(time.Duration(c.r.IntN(200)) * time.Millisecond)
 	}
-	t.Logf("done: %v", c.done)
+	t.Logf("steps performed: %v", c.done)
 	stop()
 	c.settle()
 	s.ready()
@@ -68,12 +67,12 @@ func TestChaosSettles(t *testing.T) {
 		s.must(s.DeletePod(s.ctx, p))
 	}
 	for _, n := range s.Nodes() {
-		s.at(n, "only the first pods are left", func(st status.Status) error {
+		s.at(n, "only the ports of the original pods remain", func(st status.Status) error {
 			if want := map[*lab.Node]int{s.n1: 2, s.n2: 1}[n]; len(st.Ports) != want || len(s.pinNames(n)) != want+s.pinnedUplinks() {
 				return fmt.Errorf("%d ports, pins %v", len(st.Ports), s.pinNames(n))
 			}
 			if st.Frames.Total != totals[n] {
-				return fmt.Errorf("%d frames, the first life had %d", st.Frames.Total, totals[n])
+				return fmt.Errorf("the pool has %d frames, want %d as at the start", st.Frames.Total, totals[n])
 			}
 			if len(st.Findings.Only(finding.Problem)) > 0 {
 				return fmt.Errorf("problems: %v", st.Findings)
@@ -83,18 +82,18 @@ func TestChaosSettles(t *testing.T) {
 		s.base[n] = s.still(n)
 		s.holdsNoMore(n, before[n])
 		if now := s.held(n); now.rss > before[n].rss+32<<10 {
-			t.Errorf("%s: %d KiB resident, were %d", n.Name, now.rss, before[n].rss)
+			t.Errorf("%s: resident memory grew to %d KiB from %d KiB", n.Name, now.rss, before[n].rss)
 		}
 	}
 	s.reachAll()
 	s.books()
 }
 
-// still samples until nothing moves any more, and no frame is under way.
+// still waits until the node's counters stop changing and no frame is in flight, and returns the last sample.
 func (s *site) still(n *lab.Node) lab.Sample {
 	s.t.Helper()
 	var last, now lab.Sample
-	testnet.Eventually(s.t, patience, n.Name+" is still", func() (err error) {
+	testnet.Eventually(s.t, patience, n.Name+" is idle", func() (err error) {
 		last = now
 		now, err = n.Sample(s.ctx)
 		if err != nil {
@@ -103,11 +102,11 @@ func (s *site) still(n *lab.Node) lab.Sample {
 		f := now.Status.Frames
 		if !reflect.DeepEqual(last.Status.Ports, now.Status.Ports) || !reflect.DeepEqual(last.Status.Uplinks, now.Status.Uplinks) ||
 			!reflect.DeepEqual(last.Devices, now.Devices) || f.Batch+f.TX+f.Handoff > 0 {
-			return fmt.Errorf("counters move; frames %+v", f)
+			return fmt.Errorf("the counters are still changing, or frames are in flight: %+v", f)
 		}
 		for _, p := range now.Status.Ports {
 			if p.RX != p.Local+p.Remote+p.Answered+p.Consumed+p.Dropped {
-				return fmt.Errorf("%s: received is not the sum of the verdicts: %+v", p.Device, p.Traffic)
+				return fmt.Errorf("%s: the number of received frames differs from the sum of all verdicts: %+v", p.Device, p.Traffic)
 			}
 		}
 		return nil
@@ -117,7 +116,7 @@ func (s *site) still(n *lab.Node) lab.Sample {
 
 func (c *chaos) step() {
 	c.t.Helper()
-	// No state of the network lasts long: there must be traffic to break.
+	// Repair the Network often, so that traffic flows during most faults.
 	if c.r.IntN(3) == 0 {
 		c.repair()
 	}
@@ -163,7 +162,8 @@ func (c *chaos) flap() {
 	}[c.r.IntN(4)]
 	c.ip(at[0], "link set "+at[1]+" down")
 	time.Sleep(time.Duration(c.r.IntN(30)) * time.Millisecond)
-	// A workload device comes up by its agent only: no one else brings it up.
+	// Leave the node's end of a pod's veth down if the agent is dead or the endpoint is removed. In that state only the
+	// agent may bring the device up.
 	if (p.Node.Running() && !c.removed[p]) || at[1] != p.Device {
 		c.ip(at[0], "link set "+at[1]+" up")
 	}
@@ -172,7 +172,7 @@ func (c *chaos) flap() {
 func (c *chaos) kill() {
 	c.t.Helper()
 	for _, n := range c.Nodes() {
-		if !n.Running() { // dead since an earlier step: other things happened meanwhile
+		if !n.Running() { // an earlier step killed this agent, so start it again
 			c.must(n.Launch(c.ctx))
 			return
 		}
@@ -184,7 +184,7 @@ func (c *chaos) restart() {
 	c.t.Helper()
 	n := c.anyNode()
 	if n.Running() {
-		// One that has only just begun may end before it can end in order.
+		// An agent that has just started may have no signal handler yet, so SIGTERM can kill it.
 		if err := n.Stop(c.ctx); err != nil && !strings.Contains(err.Error(), "signal: terminated") {
 			c.t.Error(err)
 		}
@@ -202,7 +202,7 @@ func (c *chaos) deleteDevice() {
 
 func (c *chaos) endpoint() {
 	c.t.Helper()
-	for p := range c.removed { // one at a time, or no one could talk
+	for p := range c.removed { // restore the removed endpoint first, so that at most one is missing
 		c.must(p.WriteEndpoint())
 		delete(c.removed, p)
 		return
@@ -224,14 +224,14 @@ func (c *chaos) editNetwork() {
 	c.must(c.AddNetwork("red", 100+c.r.IntN(2), []string{"10.0.0.0/24", "fd00:10::/64"}, extra[c.r.IntN(len(extra))]))
 }
 
-// repair puts the network's manifest right.
+// repair removes the invalid manifest and restores the original Network.
 func (c *chaos) repair() {
 	c.t.Helper()
 	c.must(c.RemoveManifest("chaos"))
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 1446"))
 }
 
-// settle undoes what is broken, as anyone who runs a cluster would.
+// settle restores all manifests and starts the dead agents, as an operator would.
 func (c *chaos) settle() {
 	c.t.Helper()
 	c.repair()

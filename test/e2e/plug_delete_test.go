@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// remake makes a pod's device again, under the same names, as a CNI would.
+// remake recreates a pod's veth pair with the same names and addresses, as a CNI plugin would.
 func (s *site) remake(p *lab.Pod) {
 	s.t.Helper()
 	s.ip(p.Node.Netns(), fmt.Sprintf("link add %s mtu 1446 type veth peer name %s netns %s address %s mtu 1446",
@@ -28,15 +28,15 @@ func (s *site) remake(p *lab.Pod) {
 	s.ip(p.Netns(), "link set "+lab.PodDevice+" up")
 }
 
-// indexOf is a device's index.
+// indexOf returns the interface index of a device.
 func (s *site) indexOf(netns, device string) string {
 	s.t.Helper()
 	index, _, _ := strings.Cut(s.ip(netns, "-o link show "+device), ":")
 	return index
 }
 
-// A workload device that is deleted under traffic leaves no socket, descriptor or
-// pin; its successor of the same name works unaided.
+// When a pod's device is deleted under traffic, the agent releases its sockets, file descriptors and BPF pins. A new
+// device with the same name then works without manual steps.
 func TestPodDeviceDeletedUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -59,11 +59,11 @@ func TestPodDeviceDeletedUnderTraffic(t *testing.T) {
 			}
 			return nil
 		})
-		s.reach(s.b1, s.a2) // the others notice nothing
+		s.reach(s.b1, s.a2) // the other pods are not affected
 		s.cutOff(s.b1, s.a1)
 		s.remake(s.a1)
 		if s.indexOf(s.n1.Netns(), s.a1.Device) == index {
-			t.Fatal("the same index: this is no other device")
+			t.Fatal("the recreated device has the old interface index, want a new one")
 		}
 		s.ready()
 		s.reachAll()
@@ -73,14 +73,16 @@ func TestPodDeviceDeletedUnderTraffic(t *testing.T) {
 	s.holdsNoMore(s.n1, before)
 }
 
-// An uplink that is deleted under traffic leaves nothing behind either. Its successor has another MAC, and works
-// as soon as it has the node's address. With native SRv6, the agent adds the routes and accepts frames to the old MAC.
+// When the uplink is deleted under traffic, the agent leaks no file descriptor. The recreated uplink has another MAC,
+// and works as soon as it has the node's address. With native SRv6, the agent adds the routes again and accepts frames
+// to the old MAC.
 func TestUplinkDeletedUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.reachAll()
 	if s.Transport() == model.Native {
-		// After about half a minute node2's kernel would give up the old MAC, and frames are lost until it has the new one.
+		// Make node2 keep node1's old MAC. Otherwise the neighbour entry expires after about 30 seconds, and frames are
+		// lost until the kernel has resolved the new MAC.
 		s.ip(s.n2.Netns(), fmt.Sprintf("neigh change %s dev %s nud permanent", s.n1.Address, lab.UplinkDevice))
 	}
 	before := s.held(s.n1)

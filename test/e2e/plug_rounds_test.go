@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Pods that come and go, and links that flap, leave nothing behind in the agent:
-// no descriptor, thread, pin or memory.
+// Adding a pod, flapping its link and deleting it 20 times leaks no file descriptor, thread, BPF pin or memory in the
+// agent.
 func TestTwentyRoundsLeaveNothing(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -35,7 +35,7 @@ func TestTwentyRoundsLeaveNothing(t *testing.T) {
 			return nil
 		})
 	}
-	round() // what is made once is made now
+	round() // warm up, so that one-time allocations do not count as leaks
 	before := s.held(s.n1)
 	spaces := len(s.namespaces())
 	for range 20 {
@@ -44,17 +44,17 @@ func TestTwentyRoundsLeaveNothing(t *testing.T) {
 	s.holdsNoMore(s.n1, before)
 	after := s.held(s.n1)
 	t.Logf("before %+v, after %+v", before, after)
-	if after.threads > before.threads+4 { // the Go runtime makes some as it likes
-		t.Errorf("%d threads, were %d", after.threads, before.threads)
+	if after.threads > before.threads+4 { // the Go runtime may start a few more threads at any time
+		t.Errorf("the number of threads grew to %d from %d", after.threads, before.threads)
 	}
 	if after.rss > before.rss+16<<10 {
-		t.Errorf("%d KiB resident, were %d", after.rss, before.rss)
+		t.Errorf("resident memory grew to %d KiB from %d KiB", after.rss, before.rss)
 	}
 	if pins := s.pinNames(s.n1); len(pins) != 2+s.pinnedUplinks() {
-		t.Errorf("pins: %v", pins)
+		t.Errorf("the pins are %v, want only those of the two original pods and of a native uplink", pins)
 	}
 	if n := len(s.namespaces()); n != spaces {
-		t.Errorf("%d namespaces, were %d", n, spaces)
+		t.Errorf("the lab has %d network namespaces, want %d as before", n, spaces)
 	}
 	s.reachAll()
 	s.books()
@@ -74,8 +74,8 @@ func (s *site) namespaces() []string {
 	return names
 }
 
-// A pod that goes and comes back under the same name and device on the same
-// node, and one that moves to the other node, work at once.
+// A pod is reachable again after it is deleted and recreated with the same name and device name, on the same node or on
+// the other one.
 func TestPodComesBackAndMoves(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -94,7 +94,7 @@ func TestPodComesBackAndMoves(t *testing.T) {
 		f.stop()
 	}
 	s.books()
-	testnet.Eventually(t, patience, "no pin without a device", func() error {
+	testnet.Eventually(t, patience, "the pins of deleted devices are removed", func() error {
 		for _, n := range s.Nodes() {
 			for _, p := range s.pins(n) {
 				if !p.Alive {

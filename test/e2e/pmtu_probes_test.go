@@ -46,13 +46,14 @@ func (p *pair) pathMTU(want int) {
 	}
 }
 
-// pingOfSize sends one IPv4 packet of the given size from pod a, which has forgotten its path MTUs, to pod b.
+// pingOfSize clears pod a's cached path MTUs, and sends one IPv4 ping of the given size from pod a to pod b.
 func (p *pair) pingOfSize(size int) (string, error) {
 	p.on(p.a, "ip route flush cache")
 	return p.a.Run(p.ctx, "ping", "-c1", "-W", pingPatience, "-M", "do", "-s", fmt.Sprint(size-28), p.b.IP4().String())
 }
 
-// A pod of the primary network floods its node with errors about picot's port. The kernel believes them.
+// Forged ICMP errors do not lower picot's path MTU. A pod of the primary network floods its node with "packet too big"
+// errors about picot's UDP port, until the node's kernel caches the false MTU.
 func TestForgedICMPErrorHasNoEffect(t *testing.T) {
 	t.Parallel()
 	for name, families := range map[string]lab.Families{"IPv4": lab.IPv4, "IPv6": lab.IPv6} {
@@ -75,7 +76,7 @@ func TestForgedICMPErrorHasNoEffect(t *testing.T) {
 			defer conn.Close()
 			testnet.Until(t, "the kernel has cached the forged MTU", func() bool {
 				for range 1000 {
-					_, _ = conn.Write(message) // the check below shows whether any has arrived
+					_, _ = conn.Write(message) // a failed write is harmless: the test checks the route afterwards
 				}
 				route, err := p.n1.Run(p.ctx, "ip", "route", "get", to.String())
 				return err == nil && strings.Contains(route, fmt.Sprint(" ", mtu))
@@ -92,7 +93,8 @@ func TestForgedICMPErrorHasNoEffect(t *testing.T) {
 	}
 }
 
-// A path that drops long packets without an ICMP error is found, also by the next agent, and so is its repair.
+// The agents' probes find the MTU of a path that drops long packets without an ICMP error. That MTU still applies after
+// an upgrade, and the probes notice when the path is repaired.
 func TestProbesFindANarrowPath(t *testing.T) {
 	t.Parallel()
 	const fits = 1304
@@ -117,10 +119,10 @@ func TestProbesFindANarrowPath(t *testing.T) {
 			p.pathMTU(mtu)
 			for range 2 {
 				if out, _ := p.pingOfSize(fits + 1); !strings.Contains(out, fmt.Sprint("mtu = ", fits)) {
-					t.Errorf("the sender is not told %d:\n%s", fits, out)
+					t.Errorf("ping got no ICMP error with the MTU %d:\n%s", fits, out)
 				}
 				if out, err := p.pingOfSize(fits); err != nil {
-					t.Errorf("%d bytes: %v\n%s", fits, err, out)
+					t.Errorf("ping of %d bytes: %v\n%s", fits, err, out)
 				}
 				p.must(p.n1.TakeOver(p.ctx))
 			}
@@ -135,7 +137,8 @@ func TestProbesFindANarrowPath(t *testing.T) {
 	}
 }
 
-// Pods have the MTU 1386, which stops fitting. A connection that exists goes on, and new ones work without ICMP.
+// TCP keeps working when the underlay's MTU becomes too small for the pods' MTU of 1386. Existing connections continue,
+// and new ones work even if the pods drop ICMP errors.
 func TestPodsWithTooLargeAnMTUKeepTCP(t *testing.T) {
 	t.Parallel()
 	for driver, offloads := range map[string]bool{"af_xdp": false, "af_packet": true} {

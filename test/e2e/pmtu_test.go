@@ -42,8 +42,9 @@ func (d *duo) iperf(from, to *lab.Pod, args ...string) {
 
 func jumbo(o *lab.PodOptions) { o.MTU = 9000 }
 
-// TestSendersSettleOnTheWaysMTU: pods have 9,000 bytes, the way between nodes
-// about 1,446. Locally the whole length is used; TCP and UDP to the other node settle.
+// Senders learn the path MTU to another node. The pods have an MTU of 9,000, and the path between the nodes carries
+// about 1,446 bytes. Packets within a node keep their full length, while TCP and UDP to the other node adapt to the
+// path.
 func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "tracepath")
@@ -63,17 +64,17 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 		if v6 {
 			headers = 48
 		}
-		// Local: 9,000 bytes in one piece.
+		// Within the node, a packet of 9,000 bytes arrives without fragmentation.
 		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(9000-headers), ip(d.b))
-		// Remote: told what fits, then it works.
+		// A long packet to the other node gets an ICMP error with the path MTU. A packet of that size then arrives.
 		out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "1", "-W", pingPatience, "-s", fmt.Sprint(9000-headers), ip(d.c))
 		if err == nil || !strings.Contains(out, fmt.Sprint(fits)) {
-			t.Errorf("ping of 9000 bytes to the other node: %v\n%s", err, out)
+			t.Errorf("ping of 9000 bytes to the other node: %v, want an ICMP error with the path MTU:\n%s", err, out)
 		}
 		d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(fits-headers), ip(d.c))
 		out = d.run(d.b, "tracepath", "-n", ip(d.c))
 		if !strings.Contains(out, fmt.Sprint("pmtu ", fits)) {
-			t.Errorf("tracepath:\n%s", out)
+			t.Errorf("tracepath does not report the path MTU %d:\n%s", fits, out)
 		}
 		for _, to := range []*lab.Pod{d.b, d.c} {
 			testnet.Must(t, lab.Upload(d.a, to, netip.MustParseAddr(ip(to)), 2<<20))
@@ -86,8 +87,8 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 	}
 }
 
-// TestUnderlayLowersThePathMTU: a router with a narrow link says Packet Too Big.
-// The probes confirm that, and the pods are then told the smaller size.
+// When a router's link has a small MTU, the router sends Packet Too Big. The agent confirms that MTU with probes, and
+// then reports the smaller size to the pods in ICMP errors.
 func TestUnderlayLowersThePathMTU(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -96,7 +97,7 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	full := fmt.Sprint(1446 - 28)
-	// The first ones are lost: the router drops them and reports why.
+	// The first pings are lost: the router drops them and sends an ICMP error to the node.
 	_, _ = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", full, d.c.IP4().String())
 	_, err = d.n1.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
 		for _, n := range s.Nodes {
@@ -109,16 +110,16 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 	testnet.Must(t, err)
 	out, err = d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", full, d.c.IP4().String())
 	if err == nil || !strings.Contains(out, "1348") {
-		t.Errorf("ping after the path MTU was lowered: %v\n%s", err, out)
+		t.Errorf("ping after the path MTU was lowered: %v, want an ICMP error with the MTU 1348:\n%s", err, out)
 	}
 	d.run(d.a, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1348-28), d.c.IP4().String())
 	testnet.Must(t, lab.Upload(d.a, d.c, d.c.IP6(), 2<<20))
-	// The other direction was never narrow on its first link.
+	// Packets of the reduced size also pass in the other direction.
 	d.run(d.c, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1348-28), d.a.IP4().String())
 }
 
-// TestTooNarrowForIPv6IsACondition: a Packet Too Big below 1280 is never sent;
-// the status reports what to raise.
+// The agent never sends a Packet Too Big with an MTU below 1280, the minimum of IPv6. Instead its status reports that
+// the MTU of the underlay must be raised.
 func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -140,20 +141,20 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	testnet.Must(t, err)
 	c := startCapture(t, d.a.Netns(), lab.PodDevice)
 	if out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-6", "-M", "do", "-c", "3", "-i", "0.3", "-W", "1", "-s", fmt.Sprint(1300-48), d.c.IP6().String()); err == nil {
-		t.Errorf("a packet too long for the way arrived:\n%s", out)
+		t.Errorf("a packet longer than the path MTU arrived:\n%s", out)
 	}
 	if n := len(c.all(func(f captured) bool { return !f.outgoing && icmp6(f.data) == 2 })); n != 0 {
-		t.Errorf("%d Packet Too Big below 1280", n)
+		t.Errorf("the pod got %d Packet Too Big messages, want none for a path MTU below 1280", n)
 	}
-	// IPv4 has no such floor.
+	// IPv4 allows an MTU below 1280, so an IPv4 sender does get an ICMP error.
 	out, err := d.a.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1300-28), d.c.IP4().String())
 	if err == nil || !strings.Contains(out, "1268") {
-		t.Errorf("IPv4: %v\n%s", err, out)
+		t.Errorf("IPv4 ping: %v, want an ICMP error with the MTU 1268:\n%s", err, out)
 	}
 }
 
-// TestSenderLearnsASmallerRemoteReceiver: the device of c, on the other node, takes
-// 1,300 bytes. A sender learns that from the node of c as it does from its own.
+// Pod c has an MTU of 1,300. A sender learns that MTU from an ICMP error, whether it is on the same node as c or on
+// another.
 func TestSenderLearnsASmallerRemoteReceiver(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", func(o *lab.PodOptions) {
@@ -165,10 +166,10 @@ func TestSenderLearnsASmallerRemoteReceiver(t *testing.T) {
 		for to, headers := range map[string]int{d.c.IP4().String(): 28, d.c.IP6().String(): 48} {
 			out, err := from.Run(testnet.Within(t, 20*time.Second), "ping", "-M", "do", "-c", "3", "-i", "0.3", "-W", pingPatience, "-s", fmt.Sprint(1400-headers), to)
 			if err == nil || !strings.Contains(out, "1300") {
-				t.Errorf("%s sends 1400 bytes to %s: %v\n%s", from.Name, to, err, out)
+				t.Errorf("%s sends 1400 bytes to %s: %v, want an ICMP error with the MTU 1300:\n%s", from.Name, to, err, out)
 			}
 			if out := d.run(from, "ip", "route", "get", to); !strings.Contains(out, "mtu 1300") {
-				t.Errorf("%s knows no path MTU to %s: %s", from.Name, to, out)
+				t.Errorf("%s has not cached the path MTU 1300 to %s: %s", from.Name, to, out)
 			}
 			d.run(from, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1300-headers), to)
 		}

@@ -17,7 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// securedDuo is a duo all of whose endpoints have that port security. Those with the label app=router are routers.
+// securedDuo starts a duo whose Network has the given level of port security. Pods with the label app=router may act as
+// routers.
 func securedDuo(t *testing.T, level string, pod func(*lab.PodOptions)) *duo {
 	return newDuo(t, fmt.Sprintf("portSecurity: %q\ngrants: [{namespaces: [default], podLabels: {app: router}, roles: [router]}]", level), pod)
 }
@@ -29,12 +30,12 @@ func (d *duo) port(n *lab.Node, p *lab.Pod) status.Port {
 	return portOf(d.t, s, p.Device)
 }
 
-// linkLocal is the address a pod's kernel makes of its MAC.
+// linkLocal returns the IPv6 link-local address that a pod's kernel derives from its MAC.
 func linkLocal(t *testing.T, p *lab.Pod) netip.Addr {
 	return packet.MAC(macBytes(t, p.MAC)).LinkLocal().Addr()
 }
 
-// arpMessage is an ARP packet from a pod to another's MAC.
+// arpMessage returns an ARP frame from one pod to the MAC of another.
 func arpMessage(t *testing.T, from, to *lab.Pod, op uint16, spa, tpa netip.Addr) []byte {
 	b := make([]byte, packet.ARPLen)
 	m := packet.ARP(b)
@@ -45,8 +46,8 @@ func arpMessage(t *testing.T, from, to *lab.Pod, op uint16, spa, tpa netip.Addr)
 	return ether(t, from, to, packet.EtherTypeARP, b)
 }
 
-// ndMessage is a Neighbor Discovery message from a pod to another's MAC; body begins
-// at the ICMPv6 type.
+// ndMessage returns a Neighbor Discovery frame from one pod to the MAC of another. The body begins with the ICMPv6
+// type.
 func ndMessage(t *testing.T, from, to *lab.Pod, src, dst netip.Addr, body ...byte) []byte {
 	b := make([]byte, packet.IPv6Len, packet.IPv6Len+len(body))
 	h := packet.IPv6(b)
@@ -62,15 +63,14 @@ func ndMessage(t *testing.T, from, to *lab.Pod, src, dst netip.Addr, body ...byt
 	return ether(t, from, to, packet.EtherTypeIPv6, append(b, body...))
 }
 
-// neighbourAdvert claims target for the MAC of from.
+// neighbourAdvert returns a Neighbor Advertisement in which the sending pod claims the target address for its own MAC.
 func neighbourAdvert(t *testing.T, from, to *lab.Pod, target netip.Addr) []byte {
 	body := append([]byte{packet.ICMPv6NeighAdvert, 0, 0, 0, 0x20, 0, 0, 0}, target.AsSlice()...)
 	body = append(append(body, 2, 1), macBytes(t, from.MAC)...)
 	return ndMessage(t, from, to, linkLocal(t, from), to.IP6(), body...)
 }
 
-// cameFrom is how many frames of a pod, of those that keep says, a capture at another
-// pod saw come in.
+// cameFrom counts the incoming frames in a capture that have pod p's source MAC and for which keep returns true.
 func cameFrom(t *testing.T, k *capture, p *lab.Pod, keep func([]byte) bool) int {
 	mac := macBytes(t, p.MAC)
 	return len(k.all(func(f captured) bool {
@@ -80,8 +80,8 @@ func cameFrom(t *testing.T, k *capture, p *lab.Pod, keep func([]byte) bool) int 
 
 func isTagged(f []byte) bool { return f[12] == 0x81 && f[13] == 0 }
 
-// Case S1, after CVE-2021-27853: Linux removes any number of VLAN tags with ID 0, so
-// behind three of them address claims that port security does not read would arrive.
+// VLAN tags with ID 0 cannot hide spoofed addresses from port security (CVE-2021-27853). Linux removes any number of
+// such tags, so the receiver would accept a spoofed frame behind three of them. Port security must drop such frames.
 func TestVLAN0TagsDoNotHideClaimsFromPortSecurity(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"off", "mac+ip"} {
@@ -90,20 +90,20 @@ func TestVLAN0TagsDoNotHideClaimsFromPortSecurity(t *testing.T) {
 			for _, target := range []struct{ at, victim *lab.Pod }{{d.c, d.b}, {d.b, d.c}} {
 				seen := startCapture(t, target.at.Netns(), lab.PodDevice)
 				for _, p := range []*lab.Pod{target.at, target.victim} {
-					d.run(p, "ip", "neigh", "flush", "all") // what the case before left
+					d.run(p, "ip", "neigh", "flush", "all") // remove the entries from the previous iteration
 				}
 				testnet.Must(t, pingBoth(testnet.Within(t, 20*time.Second), target.at, target.victim, "-c", "2", "-W", pingPatience))
 				v4 := ipFrame(t, target.victim, target.at, false, 253, 0, []byte("claims"))
 				copy(v4[6:12], macBytes(t, d.a.MAC))
 				frames := [][]byte{v4,
-					ndMessage(t, d.a, target.at, target.victim.IP6(), target.at.IP6(), 200, 0, 0, 0, 1, 2, 3, 4), // an experiment's type
+					ndMessage(t, d.a, target.at, target.victim.IP6(), target.at.IP6(), 200, 0, 0, 0, 1, 2, 3, 4), // ICMPv6 type 200 is for experiments
 					arpMessage(t, d.a, target.at, packet.ARPReply, target.victim.IP4(), target.at.IP4()),
 					neighbourAdvert(t, d.a, target.at, target.victim.IP6())}
 				tag := vlanTag{cTag, 0}
 				const rounds = 3
 				before := d.port(d.n1, d.a).Drops["unsupported_encapsulation"]
 				for range rounds {
-					time.Sleep(1100 * time.Millisecond) // the kernel's locktime of an ARP entry
+					time.Sleep(1100 * time.Millisecond) // Linux does not replace an ARP entry younger than 1 s (locktime)
 					for _, f := range frames {
 						sendRaw(t, d.a.Netns(), lab.PodDevice, withTags(f, tag, tag, tag))
 					}
@@ -112,17 +112,17 @@ func TestVLAN0TagsDoNotHideClaimsFromPortSecurity(t *testing.T) {
 				if level == "mac+ip" {
 					want, dropped = 0, uint64(rounds*len(frames))
 				}
-				testnet.Eventually(t, patience, "all frames are decided about", func() error {
+				testnet.Eventually(t, patience, "all frames are delivered or dropped", func() error {
 					got := d.port(d.n1, d.a).Drops["unsupported_encapsulation"] - before
 					if came := cameFrom(t, seen, d.a, isTagged); came != want || got != dropped {
-						return fmt.Errorf("%d arrived, want %d; %d dropped as unreadable, want %d", came, want, got, dropped)
+						return fmt.Errorf("%d arrived, want %d; %d dropped as unsupported_encapsulation, want %d", came, want, got, dropped)
 					}
 					return nil
 				})
 				for _, f := range families {
 					out := d.run(target.at, "ip", "neigh", "show", f.of(target.victim).String())
 					if stolen := strings.Contains(out, d.a.MAC); stolen != (level == "off") {
-						t.Errorf("%s: neighbour entry of the victim: %s", f.name, out)
+						t.Errorf("%s: the victim's neighbour entry is %q, want the attacker's MAC only with port security off", f.name, out)
 					}
 				}
 			}
@@ -130,8 +130,9 @@ func TestVLAN0TagsDoNotHideClaimsFromPortSecurity(t *testing.T) {
 	}
 }
 
-// A probe for an address that a host is just probing for takes it away where it
-// arrives. A unicast one does not.
+// A host that is running duplicate address detection (DAD) gives up its address if it receives another host's probe for
+// that address. So picot answers such probes itself and does not deliver them, even if they are sent to the host's own
+// MAC.
 func TestUnicastProbeTakesNoAddress(t *testing.T) {
 	t.Parallel()
 	d := securedDuo(t, "mac+ip", func(o *lab.PodOptions) { o.DAD = true })
@@ -147,7 +148,7 @@ func TestUnicastProbeTakesNoAddress(t *testing.T) {
 		d.run(victim, "ip", "-6", "addr", "add", address, "dev", lab.PodDevice)
 		sent := uint64(0)
 		// DAD takes a second and a random delay of up to one more (RFC 4862 section 5.4.2).
-		testnet.Eventually(t, patience, "the address of "+victim.Name+" is through DAD", func() error {
+		testnet.Eventually(t, patience, "the address of "+victim.Name+" passes duplicate address detection", func() error {
 			for range 5 {
 				sendRaw(t, d.a.Netns(), lab.PodDevice, dad, probe)
 				sent += 2
@@ -173,8 +174,8 @@ func TestUnicastProbeTakesNoAddress(t *testing.T) {
 	}
 }
 
-// Case S2, after CVE-2020-10749: a Router Advertisement to a host's MAC makes the
-// sender its default route. Only an endpoint that is declared a router may.
+// With port security, only a pod with the role router can become another pod's default router (CVE-2020-10749). The
+// test sends the Router Advertisements directly to the victim's MAC.
 func TestOnlyADeclaredRouterBecomesTheDefaultRoute(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -205,7 +206,7 @@ func TestOnlyADeclaredRouterBecomesTheDefaultRoute(t *testing.T) {
 				if !c.route {
 					want, dropped = 0, uint64(len(frames))
 				}
-				testnet.Eventually(t, patience, "all Router Advertisements are decided about", func() error {
+				testnet.Eventually(t, patience, "all Router Advertisements are delivered or dropped", func() error {
 					got := d.port(d.n1, d.a).Drops["rogue_router"] - before.Drops["rogue_router"]
 					came := cameFrom(t, seen, d.a, func(f []byte) bool { return isTagged(f) || icmp6(f) == packet.ICMPv6RouterAdvert })
 					if came != want || got != dropped {
@@ -216,7 +217,7 @@ func TestOnlyADeclaredRouterBecomesTheDefaultRoute(t *testing.T) {
 				testnet.Eventually(t, patience, "the default route of "+victim.Name, func() error {
 					out := d.run(victim, "ip", "-6", "route", "show", "default")
 					if strings.Contains(out, router.String()) != c.route {
-						return fmt.Errorf("want one by %v: %t: %q", router, c.route, out)
+						return fmt.Errorf("the default routes are %q; want a route via %v: %t", out, router, c.route)
 					}
 					return nil
 				})
@@ -225,7 +226,8 @@ func TestOnlyADeclaredRouterBecomesTheDefaultRoute(t *testing.T) {
 	}
 }
 
-// Case B4: whatever its port security, a member does not replace the MAC of a static address in another's cache.
+// At every level of port security, picot drops ARP replies and Neighbor Advertisements in which a pod claims the static
+// address of another pod or of the gateway.
 func TestNoLevelLetsAMemberClaimAStaticAddress(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"off", "mac", "mac+ip"} {

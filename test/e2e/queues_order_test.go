@@ -16,7 +16,7 @@ import (
 	"picot.dev/picot/test/lab"
 )
 
-// load is what one queue carried.
+// load holds the frame counts of one queue.
 type load struct{ received, sent uint64 }
 
 func queuesOf(sockets []status.Socket) map[int]load {
@@ -27,9 +27,8 @@ func queuesOf(sockets []status.Socket) map[int]load {
 	return all
 }
 
-// direct joins the uplinks of the first two nodes by one veth pair, in place of
-// the lab's bridge: from one agent's socket into the other's, with no stack in
-// between that could reorder.
+// direct connects the uplinks of the first two nodes with one veth pair instead of the lab's bridge. Frames then pass
+// from one agent's socket to the other's, and no network stack between them can reorder them.
 func (c *cluster) direct(queues int) {
 	c.t.Helper()
 	a, b := c.Nodes()[0], c.Nodes()[1]
@@ -49,15 +48,15 @@ func (c *cluster) direct(queues int) {
 	}
 }
 
-// A million frames of 128 flows, over two workers and four queues on each node:
-// none of a flow is early, late or there twice; what is lost is counted; and
-// every queue, both workers and the hand-off between them carried their part.
+// No flow is reordered or duplicated when a million frames of 128 flows cross two nodes with two workers and four
+// queues each. Every lost frame is counted. Each queue, each worker and the hand-off between the workers must carry a
+// share of the frames.
 func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 	t.Parallel()
 	const (
 		queues, flows = 4, 64
 		perPair       = 500_000
-		rate          = 50_000 // frames a second and pair: the machine may be busy
+		rate          = 50_000 // frames per second for each pair of pods; low enough for a busy machine
 	)
 	c := newCluster(t, lab.Shared)
 	for range 2 {
@@ -127,23 +126,23 @@ func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 		counts, err := s.Counts()
 		c.must(err)
 		came += counts.Frames
-		t.Logf("%s -> %s: %d frames came, %+v", pairs[i][0].Name, pairs[i][1].Name, counts.Frames, sum)
+		t.Logf("%s -> %s: %d frames arrived, %+v", pairs[i][0].Name, pairs[i][1].Name, counts.Frames, sum)
 		if sum.Flows != flows || sum.Late != 0 || sum.Duplicate != 0 || sum.Stale != 0 {
-			t.Errorf("%s -> %s: of %d flows: %d late, %d twice, %d far behind", pairs[i][0].Name, pairs[i][1].Name,
+			t.Errorf("%s -> %s: %d flows arrived, with %d late, %d duplicate and %d very late frames; want all flows in order", pairs[i][0].Name, pairs[i][1].Name,
 				sum.Flows, sum.Late, sum.Duplicate, sum.Stale)
 		}
 	}
 	if came > sent {
-		t.Errorf("%d frames came of %d", came, sent)
+		t.Errorf("%d frames arrived, but only %d were sent", came, sent)
 	}
 	if counted := c.lost(before, after); sent-came > counted {
-		t.Errorf("%d frames sent, %d came, but only %d losses are counted", sent, came, counted)
+		t.Errorf("%d frames sent, %d arrived, but only %d losses are counted", sent, came, counted)
 	}
 	shares(t, "sender", came, before[0].Status, after[0].Status, func(s status.Socket) uint64 { return s.Sent })
 	shares(t, "receiver", came, before[1].Status, after[1].Status, func(s status.Socket) uint64 { return s.Received })
 }
 
-// flow makes a generator in one pod toward a sink in another.
+// flow creates a traffic generator in one pod, and a sink for its frames in another.
 func (c *cluster) flow(from, to *lab.Pod, flows int) (sink *gen.Sink, source gen.Source) {
 	c.t.Helper()
 	src, err := packet.ParseMAC(from.MAC)
@@ -190,7 +189,7 @@ func (c *cluster) lost(before, after [2]lab.Sample) (n uint64) {
 				traffic(u.Traffic)
 			}
 			for _, d := range s.Devices {
-				n += d.RXDrops // in the ring before XDP, and at the sockets
+				n += d.RXDrops // includes drops in the device's receive ring and at the AF_XDP sockets
 			}
 			return n
 		}
@@ -199,8 +198,8 @@ func (c *cluster) lost(before, after [2]lab.Sample) (n uint64) {
 	return n
 }
 
-// shares wants more than a tenth of the frames at each queue of the uplink, at
-// each worker's queues, and in the hand-off.
+// shares fails the test unless each uplink queue, each worker and the hand-off between the workers carried more than a
+// tenth of the frames.
 func shares(t *testing.T, side string, frames uint64, before, after status.Status, count func(status.Socket) uint64) {
 	t.Helper()
 	byWorker := map[int]uint64{}
@@ -213,18 +212,18 @@ func shares(t *testing.T, side string, frames uint64, before, after status.Statu
 		byWorker[s.Worker] += n
 		t.Logf("%s: queue %d (worker %d) carried %.1f %%", side, s.Queue, s.Worker, 100*float64(n)/float64(frames))
 		if n <= frames/10 {
-			t.Errorf("%s: queue %d carried %d of %d", side, s.Queue, n, frames)
+			t.Errorf("%s: queue %d carried %d of %d frames, want more than a tenth", side, s.Queue, n, frames)
 		}
 	}
 	handed := uint64(0)
 	for i, w := range after.Workers {
 		handed += w.HandedOver - before.Workers[i].HandedOver
 		if byWorker[w.Worker] <= frames/10 {
-			t.Errorf("%s: worker %d carried %d of %d", side, w.Worker, byWorker[w.Worker], frames)
+			t.Errorf("%s: worker %d carried %d of %d frames, want more than a tenth", side, w.Worker, byWorker[w.Worker], frames)
 		}
 	}
 	t.Logf("%s: %.1f %% handed over", side, 100*float64(handed)/float64(frames))
 	if handed <= frames/10 {
-		t.Errorf("%s: %d of %d frames were handed over", side, handed, frames)
+		t.Errorf("%s: %d of %d frames were handed to another worker, want more than a tenth", side, handed, frames)
 	}
 }

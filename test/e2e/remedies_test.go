@@ -25,24 +25,25 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// plantedFault is a fault of twoWellNodes, the finding that node1 must have for it, and the steps of its remedy.
+// plantedFault describes a fault that the test creates in a cluster from twoWellNodes, the finding that node1 must
+// report for it, and the commands that repair it.
 type plantedFault struct {
 	name  string
 	early bool // the fault exists before the agents start
 	local bool // the fault cannot affect the probes, so the test does not wait for them
-	host  bool // the fault is one of the host, which only doctor reports
+	host  bool // the fault is in the host's configuration, so only "picot doctor" reports it
 
-	plant string // a script for node1, which can use faultShell
-	// hold plants a fault that no script can. If it returns a function, calling that follows the remedy.
+	plant string // a shell script that creates the fault; it runs on node1 and can call faultShell's functions
+	// hold creates a fault that a script cannot create. It returns a function that repairs the fault, or nil.
 	hold func(*cluster) func() error
 
 	code   finding.Code
 	object string
 	remedy string // a regular expression that the printed remedy must match
-	follow string // a script like plant, whose arguments are the groups of that match
+	follow string // a shell script that applies the remedy; its arguments are the groups captured from the remedy
 }
 
-// faultShell has the functions for the scripts of a plantedFault.
+// faultShell defines the shell functions that the scripts of a plantedFault can call.
 const faultShell = `
 router() { nsenter --net=$ROUTER "$@"; }
 edit() { sed "$2" $MANIFESTS/$1.yaml >$SAVED/new; mv $SAVED/new $MANIFESTS/$1.yaml; }
@@ -64,8 +65,8 @@ side_link() {
 }
 `
 
-// Each fault gives exactly one finding, which is the same in the status and in doctor. Following its remedy as
-// printed clears it, and the pods then reach each other with packets of their full MTU.
+// Each fault causes exactly one finding, which is the same in the agent's status and in "picot doctor". Applying the
+// printed remedy clears the finding, and the pods then reach each other with packets of their full MTU.
 func TestEachFaultGivesOneFindingThatItsRemedyClears(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "ip", "tc", "nft", "ethtool", "ping")
@@ -120,7 +121,7 @@ func (x plantedFault) run(c *cluster) {
 		c.must(release())
 	}
 	c.well(node)
-	size := strconv.Itoa(c.status(node).Ports[0].MTU - 28) // less the headers of IPv4 and ICMP
+	size := strconv.Itoa(c.status(node).Ports[0].MTU - 28) // the IPv4 and ICMP headers take 28 bytes
 	testnet.Eventually(t, time.Minute, "the longest packet arrives", func() error {
 		_, err := c.Pods()[0].Run(c.ctx, "ping", "-c1", "-W1", "-Mdo", "-s", size, c.Pods()[1].IP4().String())
 		return err
@@ -132,8 +133,8 @@ func (x plantedFault) isAllOf(list finding.List) bool {
 	return len(list) == 1 && list[0].Code == x.code && list[0].Object.String() == x.object
 }
 
-// awaitProbes waits until the probes have had their chance to report a fault a second time: one more is answered,
-// enough are lost, or none can be sent.
+// awaitProbes waits until one more probe is answered, several are lost, or none can be sent. If the probes caused a
+// second finding for the same fault, that finding would exist by then.
 func (c *cluster) awaitProbes(n *lab.Node) {
 	c.t.Helper()
 	const enoughLost = 6

@@ -16,8 +16,8 @@ import (
 // ownVeth is a name that the CNI plugin could give to a device.
 const ownVeth = "picot0123456789"
 
-// newRepairPair starts a pair whose first agent never refreshes, so that only the kernel's events cause repairs.
-// That node has a second pod, behind ownVeth.
+// newRepairPair starts a pair whose first agent refreshes only once an hour, so that only kernel events trigger
+// repairs. It also returns a second pod on that node, whose device is named ownVeth.
 func newRepairPair(t *testing.T, o lab.Options) (*pair, *lab.Pod) {
 	p := newPair(t, o, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
 	options := podOptions(p.n1, 3)
@@ -101,7 +101,8 @@ func TestChangesByOtherProgramsAreRepairedAndLogged(t *testing.T) {
 	}
 }
 
-// The agent repairs each object 20 times at once, and then twice a second.
+// When another program keeps undoing a repair, the agent repeats the repair 20 times without delay, and then only twice
+// a second.
 func TestProgramThatUndoesEachRepairSlowsTheRepairsDown(t *testing.T) {
 	t.Parallel()
 	p, _ := newRepairPair(t, lab.Options{Transport: model.UDP})
@@ -110,7 +111,7 @@ func TestProgramThatUndoesEachRepairSlowsTheRepairsDown(t *testing.T) {
 		// The change fails until the agent has undone the previous one.
 		p.on(p.n1, "for i in $(seq 30); do until "+change+"; do sleep 0.02; done; done")
 		if took := time.Since(began); took < 3*time.Second {
-			t.Errorf("%s: 29 repairs took only %v", change, took)
+			t.Errorf("%s: 29 repairs took only %v, want at least 3 s", change, took)
 		}
 	}
 }

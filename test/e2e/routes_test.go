@@ -77,7 +77,7 @@ func answerWithName(t *testing.T, p *lab.Pod, address string) {
 	}()
 }
 
-// whoAnswers sends a datagram of the given size from a UDP port of pod a, and returns the name in the answer.
+// whoAnswers sends a datagram of the given size from a UDP port of pod a, and returns the name of the pod that answers.
 func (d *duo) whoAnswers(address string, port, size int) string {
 	d.t.Helper()
 	var c *net.UDPConn
@@ -106,8 +106,8 @@ func TestRoutesCarryTrafficOutOfTheNetwork(t *testing.T) {
 	d := newRoutedToOutside(t)
 	d.waitAlive(8)
 
-	// The longest prefix leads to a next hop on the same node, and to one on another. Wrong checksums in routed
-	// segments would stop these transfers.
+	// The route with the longest prefix wins. One next hop is on the sender's node, and one is on the other node. These
+	// transfers would stall if routed segments had wrong checksums.
 	for n, hop := range map[int]*lab.Pod{2: d.b, 3: d.c} {
 		for _, to := range routedAddresses(n) {
 			d.iperf(d.a, hop, "-c", to, "-n", "2M", "--bidir")
@@ -119,12 +119,12 @@ func TestRoutesCarryTrafficOutOfTheNetwork(t *testing.T) {
 		}
 	}
 
-	// Pod d has the same addresses, but is not a next hop.
+	// Pod d also has the routed addresses, but is not a next hop, so it may not send from them.
 	d.run(d.d, "ip", "neigh", "replace", "10.0.0.10", "lladdr", d.a.MAC, "dev", lab.PodDevice)
 	d.fails(d.d, "ping", "-c", "1", "-W", "0.1", "-I", "192.0.2.1", "10.0.0.10")
 	d.waitDrops(d.n2, d.d, "spoofed_ip", 1)
 
-	// Flows are spread, and a datagram in fragments stays with its flow.
+	// Flows are spread over both next hops. A fragmented datagram reaches the same next hop as the rest of its flow.
 	const firstPort, flows = 20000, 16
 	for _, to := range routedAddresses(1) {
 		answerWithName(t, d.b, to)
@@ -143,7 +143,7 @@ func TestRoutesCarryTrafficOutOfTheNetwork(t *testing.T) {
 		})
 	}
 
-	// A wrong route leaves the others in effect. Then one next hop goes, and the other gets all flows.
+	// An invalid route does not affect the other routes. When one next hop is then removed, the other gets all flows.
 	testnet.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, routesSpec+"- {to: 0.0.0.0/0, via: [10.9.0.1]}"))
 	_, err := d.n1.WaitStatus(testnet.Within(t, patience), func(s status.Status) error {
 		if all := strings.Join(s.Findings.Only(finding.Problem).Strings(), "\n"); !strings.Contains(all, "spec.routes[7].via[0]: 10.9.0.1 is outside") {
@@ -159,7 +159,7 @@ func TestRoutesCarryTrafficOutOfTheNetwork(t *testing.T) {
 	for _, to := range routedAddresses(1) {
 		for port := firstPort; port < firstPort+flows; port++ {
 			if got := d.whoAnswers(to, port, 1); got != "b" {
-				t.Errorf("port %d to %s reaches pod %s", port, to, got)
+				t.Errorf("port %d to %s reaches pod %s, want b", port, to, got)
 			}
 		}
 	}

@@ -21,14 +21,14 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// cluster is a lab for one test. Its end checks that no frame got lost.
+// cluster is the lab of one test, with helpers that fail the test on an error.
 type cluster struct {
 	*lab.Lab
 	t   *testing.T
 	ctx context.Context
 }
 
-// newCluster makes a lab without nodes that has network red.
+// newCluster creates a lab with the Network red and no nodes.
 func newCluster(t *testing.T, underlay lab.Underlay) *cluster {
 	t.Helper()
 	testnet.RequireTool(t, "ip", "nsenter", "sysctl", "ping", "ethtool")
@@ -37,7 +37,7 @@ func newCluster(t *testing.T, underlay lab.Underlay) *cluster {
 	return c
 }
 
-// fourPods adds two nodes with two pods each, starts the agents and waits.
+// fourPods creates a cluster of two nodes with two pods each, starts the agents and waits until they are ready.
 func fourPods(t *testing.T, o ...lab.NodeOptions) *cluster {
 	t.Helper()
 	c := newCluster(t, lab.Routed)
@@ -63,7 +63,7 @@ func (c *cluster) node(o lab.NodeOptions) *lab.Node {
 	return n
 }
 
-// pod adds pod<number> with MAC 02:..:<number> and the addresses .1<number>.
+// pod adds pod N to a node. The pod has the MAC 02:00:00:00:00:0N and the addresses 10.0.0.1N and fd00:10::1N.
 func (c *cluster) pod(n *lab.Node, number int) *lab.Pod {
 	c.t.Helper()
 	p, err := c.AddPod(podOptions(n, number))
@@ -78,7 +78,7 @@ func podOptions(n *lab.Node, number int) lab.PodOptions {
 	}
 }
 
-// start starts every agent and waits until it has that many ports.
+// start starts all agents, and waits until each is ready with the given number of ports.
 func (c *cluster) start(ports int) {
 	c.t.Helper()
 	for _, n := range c.agents() {
@@ -89,7 +89,7 @@ func (c *cluster) start(ports int) {
 	}
 }
 
-// agents are the nodes with an agent: the plain ones route nothing by picot.
+// agents returns the nodes that run an agent.
 func (c *cluster) agents() []*lab.Node {
 	var all []*lab.Node
 	for _, n := range c.Nodes() {
@@ -100,7 +100,7 @@ func (c *cluster) agents() []*lab.Node {
 	return all
 }
 
-// plain names the nodes of tests that run without an agent.
+// plain holds the names of the nodes that run no agent.
 var plain = map[string]bool{"linux": true}
 
 func (c *cluster) status(n *lab.Node) status.Status {
@@ -121,7 +121,7 @@ func portOf(t *testing.T, s status.Status, device string) status.Port {
 	return status.Port{}
 }
 
-// account holds the books of every port of every node, since its start.
+// account checks on every node that the frame counters of each port add up, counted from the agent's start.
 func (c *cluster) account() {
 	c.t.Helper()
 	for _, n := range c.agents() {
@@ -131,10 +131,10 @@ func (c *cluster) account() {
 	}
 }
 
-// ping sends echo requests from a pod, a node or the underlay, and wants each answered once.
+// ping sends echo requests from a pod, a node or the underlay, and fails the test unless each gets exactly one reply.
 func (c *cluster) ping(from testnet.Commander, count int, args ...string) {
 	c.t.Helper()
-	args = append([]string{"-w", "240"}, args...) // a busy machine stretches the intervals
+	args = append([]string{"-w", "240"}, args...) // a long deadline, because ping runs slowly on a busy machine
 	if _, err := testnet.Echoes(c.ctx, from, count, args...); err != nil {
 		c.t.Error(err)
 	}
@@ -167,7 +167,7 @@ func (b *lockedBuffer) String() string {
 	return b.buf.String()
 }
 
-// noProbes is the filter that leaves out the agents' probes, whose SID has network 0.
+// noProbes is a tcpdump filter that excludes the agents' probes. The destination SID of a probe has the network ID 0.
 const noProbes = "ip6[34:4] & 0xffffff00 != 0"
 
 // dump starts a tcpdump on a device and waits until it listens.
@@ -187,7 +187,7 @@ func (c *cluster) dump(where testnet.Commander, device string, filter ...string)
 	})
 	testnet.Eventually(c.t, 10*time.Second, "tcpdump on "+device, func() error {
 		if s := k.stderr.String(); !strings.Contains(s, "listening on") {
-			return fmt.Errorf("it says %q", s)
+			return fmt.Errorf("tcpdump printed %q", s)
 		}
 		return nil
 	})
@@ -196,15 +196,15 @@ func (c *cluster) dump(where testnet.Commander, device string, filter ...string)
 
 var dumpCounts = regexp.MustCompile(`(\d+) packets? captured\D+(\d+) packets? received by filter\D+(\d+) packets? dropped by kernel`)
 
-// stop ends the capture once all that the kernel has for it is in the file.
+// stop waits until tcpdump has written all pending packets to the file, and then ends it.
 func (k *dump) stop() {
 	t := k.c.t
 	t.Helper()
 	if k.cmd.ProcessState != nil {
 		return
 	}
-	// It sleeps only when it has read everything. Its counts do not show that: "received by filter" includes
-	// packets from before the filter was set, which it never captures.
+	// Wait until tcpdump sleeps, which means that it has read all packets. Its counters cannot show that: "received by
+	// filter" includes packets from before the filter was set, which tcpdump never captures.
 	testnet.Eventually(t, 20*time.Second, "tcpdump to catch up", func() error {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", k.cmd.Process.Pid))
 		if err == nil && !bytes.Contains(stat, []byte("(tcpdump) S ")) {
@@ -218,12 +218,12 @@ func (k *dump) stop() {
 	}
 	m := dumpCounts.FindAllStringSubmatch(k.stderr.String(), -1)
 	if len(m) == 0 || m[len(m)-1][3] != "0" {
-		t.Errorf("the capture is not whole: %s", k.stderr)
+		t.Errorf("tcpdump lost packets or printed no counters: %s", k.stderr)
 	}
 }
 
-// tshark stops the capture and reads fields of the frames that match, a row a
-// frame, a tab between fields and commas between several values of one.
+// tshark stops the capture, and returns one row for each frame that matches the display filter. A row has one string
+// for each field. If a field has several values, commas separate them.
 func (k *dump) tshark(filter string, fields ...string) [][]string {
 	k.c.t.Helper()
 	k.stop()

@@ -13,18 +13,17 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The Linux kernel's own SRv6 is the other node, with no picot there:
+// kernelPeer is a cluster whose second node runs the Linux kernel's SRv6 instead of picot:
 //
 //	pod1 ── node1 (picot) ── router ── linux ── veth ── host
 //
-//	picot  -> kernel   End.DX2 takes our encapsulation off and sends the frame out
+//	picot  -> kernel   End.DX2 removes picot's encapsulation and sends the frame out
 //	                   of the veth
-//	kernel -> picot    a route with l2encap puts the host's frame, as it came,
-//	                   behind an SRH; its source is in the node's locator
+//	kernel -> picot    a route with l2encap puts the host's unchanged frame
+//	                   behind an SRH; the outer source is in the node's locator
 //
-// The l2encap keeps the Ethernet header a frame was received with
-// (net/ipv6/seg6_iptunnel.c): its destination is the kernel router's own MAC on
-// that veth. It is the pod's MAC here, so that the pod's stack takes the frame.
+// l2encap keeps the Ethernet header of the received frame (net/ipv6/seg6_iptunnel.c), so the inner destination is the
+// MAC of the Linux node's veth. The test gives that veth the pod's MAC, so that the pod accepts the frame.
 type kernelPeer struct {
 	*cluster
 	pod, host *lab.Pod
@@ -44,14 +43,14 @@ func newKernelPeer(t *testing.T) *kernelPeer {
 		"sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.default.rp_filter=0",
 		fmt.Sprintf("ip link set %s address %s up", k.host.Device, k.pod.MAC),
 		fmt.Sprintf("sysctl -qw net.ipv4.conf.%s.rp_filter=0", k.host.Device),
-		// A checksum the host left to the device stays undone on a chain of
-		// veths. On a wire it does not: the last device before it fills it in.
+		// A veth device never computes an offloaded checksum, but a real network card does. Turn the offload off, so
+		// that the kernel computes the checksum.
 		"ethtool -K "+lab.UplinkDevice+" tx off")
 	c.start(1)
 	return k
 }
 
-// sid is where a frame of network red from a segment continues on a node.
+// sid returns the SID on node n for frames of the network red from the given segment.
 func (c *cluster) sid(n *lab.Node, segment uint32) netip.Addr {
 	c.t.Helper()
 	l, err := srv6.LocatorFrom(n.Locator)
@@ -59,14 +58,14 @@ func (c *cluster) sid(n *lab.Node, segment uint32) netip.Addr {
 	return srv6.NewSID(l, srv6.DefaultFunction, 100, segment).Addr()
 }
 
-// decapsulate has the kernel take off what picot sends from any segment.
+// decapsulate adds a route with which the Linux node decapsulates picot's packets from any segment.
 func (k *kernelPeer) decapsulate() {
 	k.t.Helper()
 	k.on(k.linux, fmt.Sprintf("ip -6 route add %s/104 encap seg6local action End.DX2 oif %s dev %s",
 		k.sid(k.linux, 0), k.host.Device, lab.UplinkDevice))
 }
 
-// encapsulate has the kernel send what the host has for the pod to picot.
+// encapsulate adds routes with which the Linux node sends the host's packets for the pod to picot over SRv6.
 func (k *kernelPeer) encapsulate(mode string, source netip.Addr) {
 	k.t.Helper()
 	via := fmt.Sprintf("encap seg6 mode %s segs %s dev %s", mode, k.sid(k.pod.Node, 7), lab.UplinkDevice)
@@ -74,7 +73,7 @@ func (k *kernelPeer) encapsulate(mode string, source netip.Addr) {
 		fmt.Sprintf("ip sr tunsrc set %s", source),
 		fmt.Sprintf("ip route add %s/32 %s", k.pod.IP4(), via),
 		fmt.Sprintf("ip -6 route add %s/128 %s", k.pod.IP6(), via))
-	// No one answers ARP or ND for the pod here.
+	// The host needs static neighbour entries, because the Linux node does not answer ARP or ND for the pod.
 	for _, a := range k.pod.Addresses {
 		k.on(k.host, fmt.Sprintf("ip neigh add %s lladdr %s dev %s", a, k.pod.MAC, lab.PodDevice))
 	}
@@ -90,8 +89,8 @@ func (c *cluster) on(where testnet.Commander, lines ...string) {
 	}
 }
 
-// Both of the kernel's encapsulations: with an SRH, and without one for the one
-// segment (RFC 8986 sections 5.3 and 5.4).
+// picot exchanges traffic with the Linux kernel's SRv6 in both of the kernel's modes: with a Segment Routing Header,
+// and in the reduced mode without one (RFC 8986 sections 5.3 and 5.4).
 func TestKernelSRv6BothWays(t *testing.T) {
 	t.Parallel()
 	for mode, segmentsLeft := range map[string]string{"l2encap": "0", "l2encap.red": ""} {
@@ -109,7 +108,7 @@ func kernelBothWays(t *testing.T, mode, segmentsLeft string) {
 	for _, a := range k.host.Addresses {
 		k.ping(k.pod, 20, "-i", "0.01", a.String())
 	}
-	// The other way a flow begins, with all sizes that fit.
+	// Now the host behind the Linux node pings the pod, with small and large packets.
 	for _, size := range []string{"0", "56", "1300"} {
 		for _, a := range k.pod.Addresses {
 			k.ping(k.host, 5, "-i", "0.01", "-s", size, a.String())
@@ -122,7 +121,7 @@ func kernelBothWays(t *testing.T, mode, segmentsLeft string) {
 	ours := wire.tshark(fmt.Sprintf("ipv6.dst == %s/104", k.sid(k.linux, 0)), "ipv6.nxt")
 	theirs := wire.tshark(fmt.Sprintf("ipv6.src == %s", source), "ipv6.routing.segleft")
 	if len(ours) < 70 || len(theirs) < 70 {
-		t.Errorf("on the wire: %d frames of picot's, %d of the kernel's; want 70 of each", len(ours), len(theirs))
+		t.Errorf("on the wire: %d frames from picot and %d from the kernel; want at least 70 of each", len(ours), len(theirs))
 	}
 	for _, r := range theirs {
 		if r[0] != segmentsLeft {
@@ -131,13 +130,13 @@ func kernelBothWays(t *testing.T, mode, segmentsLeft string) {
 	}
 	for name, n := range k.checksumErrors(k.pod) {
 		if n != 0 {
-			t.Errorf("%s: %d", name, n)
+			t.Errorf("the pod's checksum error counter %s is %d, want 0", name, n)
 		}
 	}
 	k.account()
 }
 
-// A source outside of every known locator is refused, no matter who sends.
+// picot drops an SRv6 packet whose outer source address is in no known locator.
 func TestKernelSRv6FromUnknownSourceIsRefused(t *testing.T) {
 	t.Parallel()
 	k := newKernelPeer(t)
@@ -146,11 +145,11 @@ func TestKernelSRv6FromUnknownSourceIsRefused(t *testing.T) {
 	k.must(inBoth(func(f family) error {
 		out, err := k.host.Run(k.ctx, "ping", "-q", "-c", "3", "-i", "0.05", "-W", "1", f.of(k.pod).String())
 		if err == nil || !strings.Contains(out, "100% packet loss") {
-			return fmt.Errorf("it got through:\n%s", out)
+			return fmt.Errorf("want a loss of 100%% for pings from an unknown source:\n%s", out)
 		}
 		return nil
 	}))
-	testnet.Until(t, "six packets are dropped for their source", func() bool {
+	testnet.Until(t, "six packets are dropped as outer_source_unknown", func() bool {
 		return k.status(k.pod.Node).Uplinks[0].Drops["outer_source_unknown"] >= 6
 	})
 	k.account()

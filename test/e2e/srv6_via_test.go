@@ -9,9 +9,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A node with a segment list is reached over it: the kernel of the router, an
-// End of RFC 8986 section 4.1, takes our SRH on its way, and the node behind it
-// takes the frame out of an SRH whose segments are used up.
+// Packets to a node with spec.via travel through the listed segments. The router's kernel processes picot's Segment
+// Routing Header as an End (RFC 8986 section 4.1). The destination node then decapsulates the packet, which has no
+// segments left.
 func TestViaKernelEnd(t *testing.T) {
 	t.Parallel()
 	testnet.RequireKernelSRv6(t)

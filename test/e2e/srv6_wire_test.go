@@ -16,14 +16,14 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// What stands on the underlay reads, for tshark, as Ethernet in IPv6: nothing
-// malformed, no warning, for every kind of inner frame.
+// tshark decodes picot's packets on the underlay as Ethernet in IPv6 for every kind of inner frame. It finds no
+// malformed packet and gives no warning.
 func TestTsharkReadsOurEncapsulation(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
 	pods := c.Pods()
 	from, to := pods[0], pods[2]
-	// Neighbours first, so that what is captured is what is sent below.
+	// Resolve the neighbours before the capture starts, so that it contains no address resolution.
 	for _, a := range to.Addresses {
 		c.ping(from, 1, a.String())
 	}
@@ -58,39 +58,43 @@ func TestTsharkReadsOurEncapsulation(t *testing.T) {
 			return v
 		}
 		if !strings.HasPrefix(protocols, "eth:ethertype:ipv6:eth:ethertype:") {
-			t.Errorf("read as %s", protocols)
+			t.Errorf("tshark decoded a packet as %s, want Ethernet in IPv6", protocols)
 		}
 		kinds[strings.TrimPrefix(protocols, "eth:ethertype:ipv6:eth:ethertype:")]++
 		if first(1) != "143" || first(5) != "64" {
-			t.Errorf("%s: next header %s, hop limit %s", protocols, first(1), first(5))
+			t.Errorf("%s: next header %s, hop limit %s; want 143 and 64", protocols, first(1), first(5))
 		}
 		if label := atoi(t, first(2)); label == 0 {
-			t.Errorf("%s: flow label 0", protocols)
+			t.Errorf("%s: the flow label is 0, want another value", protocols)
 		}
 		if want := atoi(t, r[7]) - 14 - 40; atoi(t, first(6)) != want {
 			t.Errorf("%s: payload length %s, want %d", protocols, first(6), want)
 		}
 		src := netip.MustParseAddr(first(4))
-		if b := src.As16(); !from.Node.Locator.Contains(src) || b[8] != 0 || b[9] != 0 || (b[14] == 0 && b[15] == 0) {
+		b := src.As16()
+		hasFunction := b[8] != 0 || b[9] != 0
+		hasEntropy := b[14] != 0 || b[15] != 0
+		if !from.Node.Locator.Contains(src) || hasFunction || !hasEntropy {
 			t.Errorf("%s: source %s: want function 0 and entropy in %s", protocols, src, from.Node.Locator)
 		}
-		// Severity above "note": a ping without its answer in the capture is one.
+		// Fail only on warnings and errors. tshark also adds harmless notes, for example to a ping whose reply is not
+		// in the capture.
 		for s := range strings.SplitSeq(r[8], ",") {
 			if s != "" && atoi(t, s) >= 0x00600000 {
-				t.Errorf("%s: expert mark %s", protocols, r[8])
+				t.Errorf("%s: tshark reports a warning or an error, with the severity %s", protocols, r[8])
 			}
 		}
 		if r[9] != "" {
-			t.Errorf("%s: malformed", protocols)
+			t.Errorf("%s: tshark reports a malformed packet", protocols)
 		}
-		inner := r[12] // IPv4's; IPv6's is the second value of the class
+		inner := r[12] // the DSCP of an inner IPv4 header; that of inner IPv6 is the second value in r[3]
 		if outer, v6, ok := strings.Cut(r[3], ","); ok {
 			inner = v6
 			if outer != v6 {
-				t.Errorf("%s: DSCP %s outside, %s inside", protocols, outer, v6)
+				t.Errorf("%s: the outer DSCP is %s, want the inner DSCP %s", protocols, outer, v6)
 			}
 		} else if inner != "" && outer != inner {
-			t.Errorf("%s: DSCP %s outside, %s inside", protocols, outer, inner)
+			t.Errorf("%s: the outer DSCP is %s, want the inner DSCP %s", protocols, outer, inner)
 		}
 		if strings.Contains(protocols, "icmp") && !strings.Contains(r[0], "vlan") && inner == fmt.Sprint(dscp) {
 			kinds["marked ping"]++
@@ -102,14 +106,14 @@ func TestTsharkReadsOurEncapsulation(t *testing.T) {
 		"ieee8021ad:ethertype:vlan:ethertype:ip:udp:data": 1, "ieee8021ad:ethertype:vlan:ethertype:ipv6:udp:data": 1,
 	} {
 		if kinds[kind] < least {
-			t.Errorf("%d frames read as %s, want %d: %v", kinds[kind], kind, least, kinds)
+			t.Errorf("%d frames decoded as %s, want %d: %v", kinds[kind], kind, least, kinds)
 		}
 	}
 	c.account()
 }
 
-// unicastARP is a request as a stack sends it to confirm a neighbour: it is
-// forwarded, and the owner answers.
+// unicastARP returns a unicast ARP request, as a host sends to confirm a neighbour. picot forwards such a request, and
+// the owner of the address answers it.
 func unicastARP(t *testing.T, from, to *lab.Pod) []byte {
 	t.Helper()
 	b := []byte{0, 1, 8, 0, 6, 4, 0, 1}
@@ -119,12 +123,16 @@ func unicastARP(t *testing.T, from, to *lab.Pod) []byte {
 	return append(frame, b...)
 }
 
-// One flow keeps one label and one outer source, so that no router takes it
-// apart; many flows show many of both, so that routers and NICs that hash either
-// spread them, and the receiver's queues share the work.
+// All packets of a flow have the same flow label and outer source address, so routers keep them on one path. Different
+// flows have different labels and sources, so routers and NICs that hash either field spread the flows over paths and
+// receive queues.
 func TestFlowEntropy(t *testing.T) {
 	t.Parallel()
-	const flows, each, queues = 64, 5, 4
+	const (
+		flows  = 64
+		each   = 5
+		queues = 4
+	)
 	c := fourPods(t, lab.NodeOptions{Queues: queues, Workers: 2}, lab.NodeOptions{Queues: queues, Workers: 2})
 	pods := c.Pods()
 	from, to := pods[0], pods[2]
@@ -141,7 +149,7 @@ func TestFlowEntropy(t *testing.T) {
 		frames = append(frames, f)
 	}
 	// A busy machine may lose some of a burst: send until enough arrived.
-	testnet.Eventually(t, 20*time.Second, "the frames", func() error {
+	testnet.Eventually(t, 20*time.Second, "enough frames arrive", func() error {
 		sendRaw(t, from.Netns(), lab.PodDevice, frames...)
 		if n := portOf(t, c.status(to.Node), to.Device).TX; n < flows*each {
 			return fmt.Errorf("%d of %d", n, flows*each)
@@ -156,7 +164,7 @@ func TestFlowEntropy(t *testing.T) {
 		label, _, _ := strings.Cut(r[1], ",")
 		source, _, _ := strings.Cut(r[2], ",")
 		if old, ok := perFlow[r[0]]; ok && old != label+source {
-			t.Errorf("flow %s has two faces: %s and %s", r[0], old, label+source)
+			t.Errorf("flow %s changed its flow label or outer source from %s to %s", r[0], old, label+source)
 		}
 		perFlow[r[0]] = label + source
 		labels[label] = true

@@ -21,14 +21,14 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The kernel skips generic XDP for packets that tc has redirected. So a veth without native XDP
-// gets the driver af_packet. That driver's tc program is skipped in turn for
-// packets that have passed an ifb device.
+// A pod cannot reach its node's network stack by redirecting packets with tc. The kernel skips generic XDP for
+// redirected packets, so a veth without native XDP gets the driver af_packet. The test also sends packets through an
+// ifb device, because the kernel skips that driver's tc program for them.
 func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name     string
-		rxQueues int // at the node's end; the pod's end has two transmit queues
+		rxQueues int // receive queues at the node's end of the veth; the pod's end has two transmit queues
 		driver   string
 	}{
 		{"native XDP", 2, status.DriverXDP},
@@ -85,8 +85,9 @@ func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 				tc filter add dev %[1]s egress protocol ip u32 indev in1 match u32 0 0 action mirred egress redirect dev ifb9`, lab.PodDevice))
 			s.must(err)
 			s.must(pod.Do(send))
-			// A ping follows the pod's datagrams, so the node's own datagram must be the first that the socket has. The
-			// datagrams may have filled the port's ring, so the first pings may be lost.
+			// When this ping returns, the pod's datagrams have been processed. If none reached the node, the node's own
+			// datagram is the first in the socket. The datagrams may have filled the port's ring, so the first pings
+			// may be lost.
 			_, err = pod.Run(s.ctx, "ping", "-c1", "-w", pingPatience, s.a2.IP4().String())
 			s.must(err)
 			_, err = node.WriteTo([]byte("from the node"), node.LocalAddr())
@@ -95,13 +96,14 @@ func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 			got := make([]byte, 64)
 			n, from, err := node.ReadFrom(got)
 			if err != nil || string(got[:n]) != "from the node" {
-				t.Errorf("a socket of the node got %q from %v (%v)", got[:n], from, err)
+				t.Errorf("a socket of the node got %q from %v (%v), want only the node's own datagram", got[:n], from, err)
 			}
 		})
 	}
 }
 
-// Each of 300 clients sends most of a megabyte of header, and then nothing.
+// Clients of the metrics port cannot make the agent use much memory. Each of 300 clients sends 900 KiB of an HTTP
+// header and never finishes the request.
 func TestMetricsClientsCostBoundedMemory(t *testing.T) {
 	t.Parallel()
 	const address = "127.0.0.1:9415"
@@ -132,12 +134,12 @@ func TestMetricsClientsCostBoundedMemory(t *testing.T) {
 	after := peakMiB()
 	t.Logf("the agent's peak memory went from %d to %d MiB", before, after)
 	if after-before > 40 {
-		t.Errorf("the clients cost %d MiB, want at most 40", after-before)
+		t.Errorf("the agent's peak memory grew by %d MiB, want at most 40", after-before)
 	}
 }
 
-// Every pod can reach the metrics port. It has only metrics and health, and names no workload and no address, also
-// while the agent has findings about them.
+// Every pod can reach the metrics port, so the port serves only metrics and health checks. Its responses contain no
+// workload name and no address, even while the agent has findings about them.
 func TestMetricsPortNamesNoTenant(t *testing.T) {
 	t.Parallel()
 	const address, nextHop = "127.0.0.1:9415", "10.77.0.9"
@@ -164,10 +166,11 @@ func TestMetricsPortNamesNoTenant(t *testing.T) {
 	}
 	for _, path := range []string{"/", "/status", "/fdb", "/neighbors", "/routes"} {
 		if out := get(path); !strings.Contains(out, "404 Not Found") {
-			t.Errorf("%s is served: %.200s", path, out)
+			t.Errorf("%s returned %.200q, want 404 Not Found", path, out)
 		}
 	}
-	// The lab names a device after its pod. The CNI plugin uses a hash.
+	// The pattern allows the bare pod name, because the lab uses it in device names. In production, the CNI plugin uses
+	// a hash there.
 	private := regexp.MustCompile(`.*(default/payroll|10\.77\.|192\.168\.77\.|02:00:00:).*`)
 	for path, want := range map[string]string{
 		"/metrics": `picot_route_next_hops{network="routed",state="absent"} 1`, "/livez": `"ready"`, "/readyz": `"ready"`, "/healthz": `"ready"`,

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Where the tables let a packet pass and it does not arrive, picot trace names the cause: from the
-// drops that were counted, the probes, and the pod's side of its veth.
+// When the forwarding tables allow a packet but it does not arrive, "picot trace" names the cause. It uses the drop
+// counters, the probes between the nodes, and the state of the pod's interface.
 func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 	t.Parallel()
 	d := newTracing(t)
@@ -26,7 +26,7 @@ func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 	from := func(p *lab.Pod, to string) []string { return []string{"--in", "default/" + p.Name, "--dst", to} }
 	a, b := d.a.IP4().String(), d.b.IP4().String()
 	if out, err := d.picot(from(d.a, b)...); err != nil || regexp.MustCompile(`FAULT|DROPS`).MatchString(out) {
-		t.Errorf("without a fault: %v\n%s", err, out)
+		t.Errorf("trace without a fault: %v, want no FAULT or DROPS line:\n%s", err, out)
 	}
 	stale := in(d.UnderlayNetns(), fmt.Sprintf("ip -6 neigh replace %s lladdr 02:00:00:00:77:77 dev %s", d.n1.Address, d.n1.RouterIf))
 	for _, x := range []struct {
@@ -38,7 +38,7 @@ func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 			from(d.s, a), `VERDICT +local.*DROPS +from default/c: \d+ dropped as spoofed_ip`},
 		{"the target lacks its IPv4 address", in(d.b.Netns(), "ip -4 addr flush dev eth0"),
 			from(d.a, b), `FAULT +default/b lacks its address 10.0.0.11 inside the pod: add it to eth0.*picot's part ends`},
-		{"it still has the other one", "true", from(d.a, "fd00:10::11"), `port of this node\nisolation[^\n]*\nframe`},
+		{"the target still has its IPv6 address", "true", from(d.a, "fd00:10::11"), `port of this node\nisolation[^\n]*\nframe`},
 		{"the sender lacks its IPv6 address", in(d.b.Netns(), "ip -6 addr flush dev eth0"),
 			from(d.b, "fd00:10::10"), `FAULT +default/b lacks its address fd00:10::11`},
 		{"the sender's interface is down", in(d.b.Netns(), "ip link set eth0 down"), from(d.b, a), `FAULT +\S+ of default/b is down`},
@@ -46,11 +46,11 @@ func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 		{"the router has a stale MAC for this node", stale,
 			[]string{"--in", lab.UplinkDevice, "--from-node", "node2", "--network", "red", "--src", d.c.IP4().String(), "--dst", a},
 			`VERDICT +local.*DROPS +from uplink up0: \d+ dropped as outer_wrong_mac.*ip -6 neigh`},
-		{"so the probes get no answer", "true", from(d.a, d.c.IP4().String()), `VERDICT +remote.*FAULT +the underlay has a problem: Node node2: it does not answer`},
+		{"the stale MAC leaves the probes unanswered", "true", from(d.a, d.c.IP4().String()), `VERDICT +remote.*FAULT +the underlay has a problem: Node node2: it does not answer`},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			run(t, x.fault)
-			testnet.Eventually(t, 0, "the cause", func() error {
+			testnet.Eventually(t, 0, "the trace names the cause", func() error {
 				if out, _ := d.in(t).picot(append(x.args, "-v")...); !regexp.MustCompile("(?s)" + x.want).MatchString(out) {
 					return fmt.Errorf("no %q in\n%s", x.want, out)
 				}

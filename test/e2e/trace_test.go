@@ -36,8 +36,8 @@ const privateIsApart = `isolation:
     to: [{namespaceSelector: {}, podSelector: {matchLabels: {group: open}}}]
 `
 
-// tracing is two nodes in network red. The first has a, b and s, which has port security mac+ip. The second has c, and
-// the private x. The pods may send more than the underlay takes.
+// tracing is a lab with two nodes in the network red. The first node has the pods a, b and s; s has the port security
+// mac+ip. The second has c and x; x is in the isolated group private. The pods' MTU is too large for the underlay.
 type tracing struct {
 	*lab.Lab
 	t             *testing.T
@@ -75,7 +75,7 @@ func newTracing(t *testing.T) *tracing {
 	return d
 }
 
-// in is d for a subtest.
+// in returns a copy of d that reports failures to the subtest t.
 func (d *tracing) in(t *testing.T) *tracing {
 	one := *d
 	one.t = t
@@ -88,7 +88,7 @@ func (d *tracing) picot(args ...string) (string, error) {
 	return d.n1.Run(testnet.Within(d.t, 30*time.Second), picot, args...)
 }
 
-// trace asks the first node's agent as "picot trace" does, in much less time.
+// trace requests a trace directly from the first node's agent, which is much faster than running "picot trace".
 func (d *tracing) trace(args ...string) (r trace.Result) {
 	d.t.Helper()
 	query := url.Values{}
@@ -103,7 +103,7 @@ func (d *tracing) trace(args ...string) (r trace.Result) {
 	return r
 }
 
-// traffic is what a device of the first node counted.
+// traffic returns the counters of a port or an uplink of the first node.
 func (d *tracing) traffic(device string) status.Traffic {
 	d.t.Helper()
 	s, err := d.n1.Status(testnet.Within(d.t, 10*time.Second))
@@ -122,7 +122,7 @@ func (d *tracing) traffic(device string) status.Traffic {
 	return status.Traffic{}
 }
 
-// cell is the counter a verdict belongs to.
+// cell returns the value of the counter that matches a trace's verdict and reason.
 func cell(t status.Traffic, r trace.Result) uint64 {
 	switch r.Verdict {
 	case "local":
@@ -139,9 +139,8 @@ func cell(t status.Traffic, r trace.Result) uint64 {
 	return t.Drops[r.Reason]
 }
 
-// TestTraceComesTrue: what a trace reports about a frame becomes of it when it is sent, by
-// the counters of a real agent; what it says would leave, leaves; and that it was
-// asked is counted nowhere.
+// A trace predicts how the agent handles a frame. When the test really sends the frame, the predicted counter increases
+// and the predicted output frame appears. The trace itself changes no counter.
 func TestTraceComesTrue(t *testing.T) {
 	t.Parallel()
 	d := newTracing(t)
@@ -192,10 +191,10 @@ func TestTraceComesTrue(t *testing.T) {
 		captures[p.Device] = startCapture(t, p.Netns(), lab.PodDevice)
 	}
 	wire := startCapture(t, d.UnderlayNetns(), d.n1.RouterIf)
-	// The traces first, all of them, on books that stand still: a host says little
-	// on its own, so a few tries find it silent.
+	// Run all traces first, and check that they change no counter. The pods occasionally send frames of their own, so
+	// this may take several attempts.
 	results := make([]trace.Result, len(rows))
-	testnet.Eventually(t, patience, "the books stand still while frames are traced", func() error {
+	testnet.Eventually(t, patience, "the counters do not change while frames are traced", func() error {
 		before := d.books()
 		for i, r := range rows {
 			in := lab.UplinkDevice
@@ -205,7 +204,7 @@ func TestTraceComesTrue(t *testing.T) {
 			results[i] = d.trace(append(strings.Fields(r.args), "--in", in)...)
 		}
 		if after := d.books(); !reflect.DeepEqual(before, after) {
-			return fmt.Errorf("they were %+v and are %+v", before, after)
+			return fmt.Errorf("the status changed from %+v to %+v", before, after)
 		}
 		return nil
 	})
@@ -224,7 +223,7 @@ func TestTraceComesTrue(t *testing.T) {
 				d.addressed(frame)
 			}
 			before := d.traffic(got.In.Device)
-			testnet.Eventually(t, patience, "it comes true: "+r.args, func() error {
+			testnet.Eventually(t, patience, "the agent handles the frame as traced: "+r.args, func() error {
 				sendRaw(t, netns, from, frame)
 				now := d.traffic(got.In.Device)
 				if n := cell(now, got) - cell(before, got); n == 0 {
@@ -238,7 +237,7 @@ func TestTraceComesTrue(t *testing.T) {
 	t.Run("captured by picot", d.capturedByPicot)
 }
 
-// books are the first node's, except for what changes by itself.
+// books returns the first node's status without the fields that change even when there is no traffic.
 func (d *tracing) books() any {
 	d.t.Helper()
 	s, err := d.n1.Status(testnet.Within(d.t, 10*time.Second))
@@ -249,7 +248,7 @@ func (d *tracing) books() any {
 	return s
 }
 
-// leaves looks for what a trace said would leave.
+// leaves returns an error if the trace predicts an output frame and the capture on the output device lacks that frame.
 func leaves(got trace.Result, captures map[string]*capture, wire *capture) error {
 	if got.Out == nil {
 		return nil
@@ -268,7 +267,7 @@ func leaves(got trace.Result, captures map[string]*capture, wire *capture) error
 	return nil
 }
 
-// addressed gives a frame from the underlay the Ethernet addresses of the node's link.
+// addressed sets a frame's destination MAC to that of the first node's uplink.
 func (d *tracing) addressed(frame []byte) {
 	d.t.Helper()
 	testnet.Must(d.t, d.n1.Do(func() error {
@@ -280,7 +279,7 @@ func (d *tracing) addressed(frame []byte) {
 	}))
 }
 
-// elsewhere is an IPv6 packet to the node's link: no SID.
+// elsewhere returns a frame with a UDP packet to the first node's own IPv6 address, which is not a SID.
 func elsewhere(t *testing.T, d *tracing) []byte {
 	t.Helper()
 	f := append([]byte{2, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 2, 0x86, 0xdd, 0x60, 0, 0, 0, 0, 8, 17, 64}, d.n1.Router.AsSlice()...)
@@ -288,8 +287,8 @@ func elsewhere(t *testing.T, d *tracing) []byte {
 	return binary.BigEndian.AppendUint16(f[:len(f)-2], 1)
 }
 
-// capturesAndErrors: a frame of a capture is traced as it came; and what is wrong is
-// said by one error.
+// capturesAndErrors checks that "picot trace" reads a frame from a pcap file, explains invalid arguments, and sets its
+// exit status with --exit-code.
 func (d *tracing) capturesAndErrors(t *testing.T) {
 	d = d.in(t)
 	frame, err := hex.DecodeString(d.trace("--in", lab.UplinkDevice, "--from-node", "node2", "--network", "red", "--src", "10.0.0.13", "--dst", "10.0.0.10").Frame.Hex)
@@ -304,11 +303,11 @@ func (d *tracing) capturesAndErrors(t *testing.T) {
 	testnet.Must(t, err)
 	testnet.Must(t, json.Unmarshal([]byte(out), &got))
 	if got.Verdict != "local" || got.Out.Device != d.a.Device {
-		t.Errorf("%+v", got)
+		t.Errorf("trace of the file = %+v, want local delivery to pod a", got)
 	}
 	out, err = d.picot("--in", lab.UplinkDevice, "--read", file, "-o", "yaml")
 	if err != nil || !strings.Contains(out, "\nverdict: local\n") {
-		t.Errorf("yaml: %v\n%s", err, out)
+		t.Errorf("trace with -o yaml: %v, want the verdict local:\n%s", err, out)
 	}
 	for args, say := range map[string]string{
 		"--in up0 --read " + file + " --number 2": "frame 2 does not exist: the file has 1",
@@ -323,7 +322,7 @@ func (d *tracing) capturesAndErrors(t *testing.T) {
 	}
 	out, err = d.picot("-v", "--in", "default/a", "--dst", "10.0.0.13", "--size", "1500")
 	if err != nil || !strings.Contains(out, "dropped too_big") || !strings.Contains(out, "ICMP fragmentation needed, MTU 1446") {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("trace of 1500 bytes: %v, want the drop reason too_big and an ICMP error:\n%s", err, out)
 	}
 	for to, code := range map[string]int{"default/b": 0, "default/e": 2, "default/none": 1} {
 		_, err := d.picot("--in", "default/a", "--dst", to, "--exit-code")
@@ -335,7 +334,8 @@ func (d *tracing) capturesAndErrors(t *testing.T) {
 	}
 }
 
-// capturedByPicot: a frame that "picot pcap" shows as dropped is traced to the same end.
+// capturedByPicot captures a dropped frame with "picot pcap", and checks that a trace of the file equals the trace of
+// the original frame.
 func (d *tracing) capturedByPicot(t *testing.T) {
 	d = d.in(t)
 	file := filepath.Join(t.TempDir(), "drops.pcapng")

@@ -51,8 +51,9 @@ func startPairWith(t *testing.T, transport model.Transport) *pair {
 	return p
 }
 
-// A new agent with the other transport leaves the old one running, and no frame is lost. Its message says to stop all
-// agents. After that the nodes use the new transport, and their kernels are like those of nodes that always had it.
+// The transport changes only after all agents have stopped. A new agent with the other transport exits and prints that
+// advice, while the old agent keeps forwarding without loss. After all agents restart, the first node's kernel state
+// equals that of a node that always used the new transport.
 func TestTransportChangesOnlyWhenAllAgentsStop(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

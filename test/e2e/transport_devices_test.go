@@ -59,7 +59,8 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 	}
 }
 
-// When the nodes' addresses are those of a WireGuard mesh, picot's packets leave the link beneath the mesh.
+// When the nodes' addresses belong to a WireGuard mesh, picot's packets travel inside the mesh, and none appears
+// directly on the uplink.
 func TestUDPTravelsThroughAWireGuardMesh(t *testing.T) {
 	t.Parallel()
 	testnet.RequireDeviceType(t, "wireguard")

@@ -10,8 +10,9 @@ import (
 	"picot.dev/picot/test/lab"
 )
 
-// The second node's firewall admits only new connections from the first node's address, and that node's kernel
-// prefers another source. Both nodes also have the DNAT rules of a Service for picot's port.
+// The UDP transport sends from the node's configured address, and NAT rules do not affect it. In this test node1's
+// kernel prefers another source address, which node2's firewall rejects. Both nodes also have DNAT rules for picot's
+// port, as a Service would create.
 func TestUDPComesFromTheNodesAddress(t *testing.T) {
 	t.Parallel()
 	for ip, c := range map[string]struct {

@@ -34,7 +34,8 @@ func (p *pair) srv6Packet(mark string) []byte {
 	return slices.Concat(header, []byte{143, 64}, p.n2.Locator.Addr().Next().AsSlice(), p.sid(p.n1, 7).AsSlice(), frame)
 }
 
-// intercept returns the datagram in which node2 has sealed a frame with genuineMark. The router keeps it from node1.
+// intercept sends a frame with genuineMark from pod b, and returns the encrypted UDP payload that node2 sends for it.
+// The router drops that packet, so node1 never receives it.
 func (p *pair) intercept() []byte {
 	frame := ether(p.t, p.b, p.a, 0x88b5, append([]byte(genuineMark), make([]byte, 333)...))
 	length := udpLen(frame)
@@ -51,8 +52,8 @@ func (p *pair) intercept() []byte {
 	return found[0].data[len(found[0].data)-length+8:]
 }
 
-// forgeries returns, by the reason for which node1 must drop them, the datagrams that an attacker can make who has
-// intercepted one, and knows its content.
+// forgeries returns datagrams that an attacker could build from an intercepted datagram whose plaintext is known. The
+// map's key is the reason for which node1 must drop them.
 func (p *pair) forgeries(genuine []byte) map[string][][]byte {
 	packet := p.srv6Packet(forgedMark)
 	spi := binary.BigEndian.Uint32(genuine)
@@ -124,7 +125,7 @@ func (p *pair) primaryPod(n *lab.Node, number int, masquerade bool) *lab.Pod {
 	} else {
 		p.on(p.Underlay(), fmt.Sprintf("ip route add %s0/24 via %s", v4, n.Addresses[0]), fmt.Sprintf("ip route add %s/64 via %s", v6, n.Address))
 	}
-	// The pod does reach node1, which also resolves the neighbours on the path.
+	// Check that the pod reaches node1. The pings also resolve the neighbours on the path.
 	for _, a := range p.n1.Addresses {
 		p.ping(pod, 1, a.String())
 	}
@@ -155,7 +156,7 @@ func TestForgedPacketsReachNoNetwork(t *testing.T) {
 	}
 	p.forgeUDP(p.Underlay(), p.n1.RouterIf, forged)
 	p.sendNative(p.Underlay(), p.srv6Packet(forgedMark))
-	// The unchanged datagram does arrive, from any sender, so the victim would see a frame.
+	// As a control, send the unchanged datagram. It must arrive, which proves that the test can see a delivered frame.
 	p.sendUDP(p.Underlay(), p.n1.Addresses[0], intercepted)
 	p.onlyTheGenuineFrameArrives(victim)
 }
@@ -170,7 +171,8 @@ func TestPrimaryPodsCannotSendNativeSRv6(t *testing.T) {
 	for _, pod := range p.primaryPods() {
 		p.sendNative(pod.Host, p.srv6Packet(forgedMark))
 	}
-	// The same packet does arrive from the underlay, so the victim would see a frame.
+	// As a control, send the same kind of packet from the underlay. It must arrive, which proves that the test can see
+	// a delivered frame.
 	p.sendNative(p.Underlay(), p.srv6Packet(genuineMark))
 	p.onlyTheGenuineFrameArrives(victim)
 }

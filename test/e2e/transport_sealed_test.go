@@ -42,7 +42,8 @@ func newSealedPair(t *testing.T, o lab.NodeOptions) *pair {
 
 func (p *pair) site() *site { return &site{cluster: *p.cluster, n1: p.n1, n2: p.n2} }
 
-// markedFlows is the number of frames that sendMarked sends. They are enough to use all source ports several times.
+// markedFlows is the number of frames that sendMarked sends. It is large enough to use each UDP source port several
+// times.
 const markedFlows = 128
 
 // sendMarked sends long frames with sealedMark from pod b to pod a, each in a flow of its own. It returns a function
@@ -64,7 +65,8 @@ func (p *pair) sendMarked() (arrived func() int) {
 	return arrived
 }
 
-// awaitNewKeys calls meanwhile again and again, until a node has changed its keys so many times.
+// awaitNewKeys waits until a node has changed its session keys the given number of times. While it waits, it repeatedly
+// calls the function meanwhile.
 func (p *pair) awaitNewKeys(n *lab.Node, changes uint64, meanwhile func()) {
 	p.t.Helper()
 	before := p.status(n).Nodes[0].Sessions
@@ -74,7 +76,8 @@ func (p *pair) awaitNewKeys(n *lab.Node, changes uint64, meanwhile func()) {
 	})
 }
 
-// sessionKeys returns node1's keys by their SPIs. An agent gives them only to its successor, so the test poses as one.
+// sessionKeys returns node1's session keys by SPI. An agent passes its keys only to a new agent during an upgrade, so
+// the test pretends to be a new agent.
 func (p *pair) sessionKeys() map[uint32]*esp.Key {
 	p.t.Helper()
 	all := map[uint32]*esp.Key{}
@@ -88,8 +91,8 @@ func (p *pair) sessionKeys() map[uint32]*esp.Key {
 	return all
 }
 
-// A capture of the underlay has nothing of the workloads' frames or of the SRv6 header. With the keys, tshark
-// authenticates and decrypts every packet.
+// A capture on the underlay shows neither the workloads' frames nor the SRv6 header in clear text. Given the keys,
+// tshark authenticates and decrypts every packet as standard ESP.
 func TestUnderlayCarriesOnlyStandardESP(t *testing.T) {
 	t.Parallel()
 	p := newSealedPair(t, lab.NodeOptions{Workers: 2})
@@ -98,7 +101,7 @@ func TestUnderlayCarriesOnlyStandardESP(t *testing.T) {
 	sessions := p.sessionKeys()
 	wire := p.dump(p.Underlay(), p.n1.RouterIf, "udp")
 	p.sendMarked()
-	for size := range 4 { // each length of the padding
+	for size := range 4 { // four sizes cover all lengths of ESP padding
 		p.ping(p.a, 1, "-s", fmt.Sprint(100+size), p.b.IP6().String())
 	}
 	wire.stop()
@@ -135,7 +138,8 @@ func TestUnderlayCarriesOnlyStandardESP(t *testing.T) {
 	}
 }
 
-// No output and no file of an agent has its private key or a session's key, also after an upgrade.
+// The private key appears only in the key file, and the session keys appear in no output or file of the agent, even
+// after an upgrade.
 func TestNoKeyLeavesTheAgent(t *testing.T) {
 	t.Parallel()
 	p := newSealedPair(t, lab.NodeOptions{Args: []string{"--log-level=debug"}})
@@ -191,7 +195,7 @@ func TestNoKeyLeavesTheAgent(t *testing.T) {
 	}
 }
 
-// A new agent whose key the other nodes do not know leaves the old one running.
+// A new agent refuses to take over if the other nodes do not know its key. The old agent keeps running.
 func TestUpgradeToAnUnknownKeyIsRefused(t *testing.T) {
 	t.Parallel()
 	p := newSealedPair(t, lab.NodeOptions{})
@@ -202,14 +206,15 @@ func TestUpgradeToAnUnknownKeyIsRefused(t *testing.T) {
 	next.Stderr = out
 	p.must(next.Start())
 	defer func() { _, _ = next.Process.Kill(), next.Wait() }()
-	testnet.Until(t, "one agent gives up", func() bool { return strings.Contains(out.String(), "keeps forwarding") || !p.n1.Running() })
+	testnet.Until(t, "the new or the old agent exits", func() bool { return strings.Contains(out.String(), "keeps forwarding") || !p.n1.Running() })
 	if !strings.Contains(out.String(), "--state-dir holds another key") {
-		t.Fatalf("the new agent says:\n%s", out)
+		t.Fatalf("the new agent's output does not mention the other key:\n%s", out)
 	}
 	p.carriesTCP()
 }
 
-// A host on the underlay records node2's packets and handshakes, and sends them to node1 again.
+// An agent counts replayed and random packets, delivers none of them, and loses no real traffic. The attacker is a host
+// on the underlay that records node2's packets and handshakes, and sends them to node1 again.
 func TestReplaysAndGarbageAreOnlyCounted(t *testing.T) {
 	t.Parallel()
 	p := newSealedPair(t, lab.NodeOptions{Workers: 4})
@@ -219,14 +224,14 @@ func TestReplaysAndGarbageAreOnlyCounted(t *testing.T) {
 			return len(f.data) >= udpPayloadAt+esp.Overhead && bytes.Equal(f.data[26:30], p.n2.Addresses[0].AsSlice()) && keep(f.data[udpPayloadAt:])
 		}) {
 			frame := slices.Clone(f.data)
-			clear(frame[udpPayloadAt-2 : udpPayloadAt]) // the sender has left the checksum to its device
+			clear(frame[udpPayloadAt-2 : udpPayloadAt]) // clear the UDP checksum, which is incomplete because of offload
 			frames = append(frames, frame)
 			payloads = append(payloads, frame[udpPayloadAt:])
 		}
 		return frames, payloads
 	}
 	p.start(1)
-	// Each restart of node2 gives the attacker one more initiation.
+	// Each restart of node2 lets the attacker record one more handshake initiation.
 	for range 5 {
 		before := p.status(p.n1).Nodes[0].Sessions
 		p.must(p.n2.Kill())
@@ -283,7 +288,8 @@ func TestReplaysAndGarbageAreOnlyCounted(t *testing.T) {
 			_, handshakes := recorded(func(b []byte) bool { return binary.BigEndian.Uint32(b) == 0 })
 			_, all := recorded(func([]byte) bool { return true })
 			flood := slices.Concat(slices.Repeat(handshakes, 10), packets)
-			// Garbage begins like a handshake or like the latest packet, so that it gets as far as it can.
+			// Each random packet begins like a handshake or like the latest packet, so that it passes as many checks as
+			// possible.
 			for i := range 200 {
 				garbage := slices.Clone([][]byte{handshakes[0], all[len(all)-1]}[i%2])
 				_, _ = rand.Read(garbage[i%25:])

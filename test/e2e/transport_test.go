@@ -109,7 +109,7 @@ func (p *pair) startStream() *stream {
 
 var stampedReply = regexp.MustCompile(`\[([\d.]+)\] \d+ bytes from \S+ icmp_seq=(\d+) `)
 
-// flows waits for 50 further replies.
+// flows waits until the stream has received 50 more ping replies.
 func (s *stream) flows() {
 	s.t.Helper()
 	replies := func() int { return strings.Count(s.out.String(), "bytes from") }
@@ -151,14 +151,15 @@ func TestBlockedNativeIsAFindingWithoutFallback(t *testing.T) {
 		p.must(err)
 	}
 	if out, err := p.a.Run(p.ctx, "ping", "-c1", "-W1", p.b.IP4().String()); err == nil {
-		t.Errorf("a ping passes:\n%s", out)
+		t.Errorf("a ping passed although native SRv6 is blocked:\n%s", out)
 	}
 	unblock()
 	p.bothUse(model.Native)
 	p.carriesTCP()
 }
 
-// Agents without --uplink find their uplinks. With UDP any device will do, and they leave it as it is.
+// Agents without --uplink find their uplinks. With the UDP transport any kind of device works, and the agent does not
+// change it.
 func TestAgentsFindTheirUplinks(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -188,7 +189,7 @@ func TestAgentsFindTheirUplinks(t *testing.T) {
 			p.bothUse(c.want)
 			p.carriesTCP()
 			if after := uplink(); (after == before) != (c.want == model.UDP) {
-				t.Errorf("the uplink has %q, and had %q", after, before)
+				t.Errorf("the uplink's settings are %q and were %q; want a change with native SRv6 only", after, before)
 			}
 			p.account()
 		})

@@ -15,7 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// These tests also hold for native SRv6. PICOT_TRANSPORT=native runs all tests over that transport.
+// TestOverNative runs a selection of other tests over native SRv6. PICOT_TRANSPORT=native runs all tests over that
+// transport.
 func TestOverNative(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
@@ -54,7 +55,8 @@ func inBothUnderlays(t *testing.T, test func(*testing.T, *pair)) {
 	}
 }
 
-// The packets of the UDP transport suit routers and their tools, and follow the signals of routers.
+// The UDP transport works across a router: its packets are standard ESP in UDP, it passes the router's congestion marks
+// on to the pods, and it adapts to the path MTU.
 func TestUDPBehindARouter(t *testing.T) {
 	t.Parallel()
 	inBothUnderlays(t, func(_ *testing.T, p *pair) {
@@ -69,7 +71,11 @@ func TestUDPBehindARouter(t *testing.T) {
 // that each flow keeps one of several source ports. It tells the encrypted flows apart by their lengths.
 func (p *pair) checkUDPHeaders() {
 	t := p.t
-	const flows, rounds, class = 64, 2, 46<<2 | 2 // The traffic class is DSCP 46 with ECT(0).
+	const (
+		flows  = 64
+		rounds = 2
+		class  = 46<<2 | 2 // DSCP 46 with ECT(0)
+	)
 	wire := p.dump(p.Underlay(), p.n1.RouterIf, "-Q", "in", "udp")
 	delivered := startCapture(t, p.b.Netns(), lab.PodDevice)
 	portsByLength := map[int][]string{}
@@ -90,7 +96,9 @@ func (p *pair) checkUDPHeaders() {
 	}
 	pings := 0
 	for _, r := range wire.tshark("esp", "frame.protocols", "udp.srcport", "udp.dstport", "udp.length", classField, "ip.flags.df", "_ws.malformed") {
-		if r[0] != "eth:ethertype:"+outer+":udp:udpencap:esp" || r[6] != "" || atoi(t, r[2]) != model.DefaultUDPPort || (outer == "ip" && r[5] != "1") {
+		validESP := r[0] == "eth:ethertype:"+outer+":udp:udpencap:esp" && r[6] == ""
+		mayFragment := outer == "ip" && r[5] != "1"
+		if !validESP || atoi(t, r[2]) != model.DefaultUDPPort || mayFragment {
 			t.Errorf("want ESP in UDP to the default port, with the Don't Fragment bit: %q", r)
 		}
 		if ports, isFlow := portsByLength[atoi(t, r[3])]; isFlow {
@@ -124,7 +132,7 @@ func (p *pair) checkTrace() {
 	}
 }
 
-// checkCongestionMark checks that a router's mark in the outer header reaches the pod (RFC 6040 section 4.2).
+// checkCongestionMark checks that a router's ECN congestion mark in the outer header reaches the pod (RFC 6040 section 4.2).
 func (p *pair) checkCongestionMark() {
 	const mark = " -t mangle -A FORWARD -m tos --tos 2/3 -j TOS --or-tos 3"
 	p.on(p.Underlay(), "iptables"+mark, "ip6tables"+mark)
@@ -151,7 +159,7 @@ func (p *pair) checkPathMTU() {
 		}
 		return err
 	})
-	// A veth device silently drops what is too long for the other end, so node2 has to know the MTU, too.
+	// A veth device silently drops packets that exceed its peer's MTU, so node2's uplink needs the smaller MTU too.
 	p.on(p.n2, fmt.Sprintf("ip link set %s mtu %d", lab.UplinkDevice, narrow))
 	p.ping(p.a, 3, "-i", "0.01", "-M", "do", "-s", fmt.Sprint(fits-28), to)
 	p.must(lab.Upload(p.a, p.b, p.b.IP6(), 1<<20))

@@ -18,14 +18,14 @@ import (
 
 const troubleshooting = "../../docs/troubleshooting.md"
 
-// part is a heading of the page, or a block with commands and what they print.
+// part matches a section heading of the page, or a console block with commands and their output.
 var part = regexp.MustCompile("(?m)^## (.+)$|(?ms)^```console\n(.*?)^```$")
 
-// varies is what differs from run to run: numbers, MACs, times, and the width of columns.
+// varies matches the output that differs between runs: numbers, MACs, durations and the spaces between columns.
 var varies = regexp.MustCompile(`([0-9a-f]{2}:){5}[0-9a-f]{2}|\b0x[0-9a-f]+\b|\b[0-9.]+(µs|ms|s)\b|\b\d+\b| +`)
 
-// The commands of docs/troubleshooting.md print what the page has, while the fault is there that
-// each section is about. PICOT_UPDATE=1 writes the page.
+// The commands in docs/troubleshooting.md print the output that the page shows. For each section, the test first
+// creates the fault that the section describes. PICOT_UPDATE=1 rewrites the page with the actual output.
 func TestTroubleshootingPage(t *testing.T) {
 	t.Parallel()
 	d := &duo{Lab: newLab(t, lab.Routed), t: t}

@@ -12,9 +12,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// An agent that is started where it could not work is no upgrade: it prints what
-// differs, with both values and the remedy, and ends; the living one forwards on,
-// asked for its sockets or to leave for a cold start.
+// A new agent refuses to take over if it has another network namespace or BPF filesystem than the running agent. It
+// prints the difference and the remedy, and exits. The running agent keeps forwarding, even if the new settings would
+// need a cold start.
 func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -33,38 +33,38 @@ func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
 		want string
 	}{
 		{"another network namespace", s.n2, same, "network namespace: the new agent's is net:["},
-		{"another network namespace, and does not fit", s.n2, with("--workers", "2"), "hostNetwork: true"},
+		{"another network namespace, and settings that need a cold start", s.n2, with("--workers", "2"), "hostNetwork: true"},
 		{"another network namespace, and other pins", s.n2, with("--bpffs", testnet.BPFFS(t)), "hostNetwork: true"},
 		{"another bpffs", s.n1, with("--bpffs", testnet.BPFFS(t)), "pin directory: the new agent's is inode"},
-		{"another bpffs, and does not fit", s.n1, slices.Concat(with("--bpffs", testnet.BPFFS(t)), []string{"--max-ports", "17"}), "--bpffs"},
+		{"another bpffs, and settings that need a cold start", s.n1, slices.Concat(with("--bpffs", testnet.BPFFS(t)), []string{"--max-ports", "17"}), "--bpffs"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cmd := c.node.Command(testnet.Within(t, patience), picot, slices.Concat(c.args, []string{"--takeover=always"})...)
 			text, err := cmd.CombinedOutput()
 			out := string(text)
 			if err == nil || !strings.Contains(out, c.want) || !strings.Contains(out, "the running agent, which keeps forwarding") {
-				t.Errorf("it ended with %v:\n%s", err, out)
+				t.Errorf("the new agent ended with %v, want a refusal that gives the reason:\n%s", err, out)
 			}
 			if strings.Count(out, "picot: ") != 1 || strings.Contains(out, "cold start") {
-				t.Errorf("more than one clear error:\n%s", out)
+				t.Errorf("want exactly one error message and no cold start, got:\n%s", out)
 			}
 			if s.n1.PID() != pid {
-				t.Fatalf("process %d, was %d", s.n1.PID(), pid)
+				t.Fatalf("the agent's process ID is %d, want %d as before", s.n1.PID(), pid)
 			}
 			s.reachAll()
 		})
 	}
 	if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
-		t.Errorf("link and program IDs: %v, were %v", after, before)
+		t.Errorf("link and program IDs: %v, want %v as before", after, before)
 	}
 	s.books()
-	s.must(s.n1.TakeOver(s.ctx)) // one from here still works
+	s.must(s.n1.TakeOver(s.ctx)) // a new agent with the right namespace and bpffs can still take over
 	s.ready()
 	s.reachAll()
 }
 
-// An agent with a name and directories of its own does not start where one lives: they
-// would fight over routes and guard. It prints who lives there.
+// A second agent refuses to start in a network namespace that already has one, even with its own node name and
+// directories. The two would overwrite each other's routes and rules. The error names the running agent.
 func TestSecondAgentOfANetworkNamespaceIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -76,7 +76,7 @@ func TestSecondAgentOfANetworkNamespaceIsRefused(t *testing.T) {
 	cmd := s.n1.Command(testnet.Within(t, patience), picot, args...)
 	out, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "this network namespace already has an agent: node node1, process") {
-		t.Errorf("it ended with %v:\n%s", err, out)
+		t.Errorf("the new agent ended with %v, want a refusal that gives the reason:\n%s", err, out)
 	}
 	s.reachAll()
 	s.books()

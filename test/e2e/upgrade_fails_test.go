@@ -24,8 +24,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A new agent that does not fit the living one has it leave, and starts cold:
-// the pins keep the ports closed in between, and the programs stay the same.
+// If a new agent's settings do not allow it to reuse the old agent's sockets, it asks the old agent to exit and opens
+// new sockets (a cold start). The pinned XDP programs stay attached throughout.
 func TestUpgradeThatDoesNotFitIsAColdStart(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -40,30 +40,30 @@ func TestUpgradeThatDoesNotFitIsAColdStart(t *testing.T) {
 	s.must(next.Start())
 	ended := make(chan error, 1)
 	go func() { ended <- next.Wait() }()
-	testnet.Eventually(t, patience, "the old agent leaves", func() error {
+	testnet.Eventually(t, patience, "the old agent exits", func() error {
 		if s.n1.Running() {
 			return errNone
 		}
 		return nil
 	})
 	for _, to := range []*lab.Pod{s.a2, s.b1} {
-		testnet.Eventually(t, patience, "the newer one forwards to "+to.Name, func() error {
+		testnet.Eventually(t, patience, "the new agent forwards to "+to.Name, func() error {
 			return pingBoth(s.ctx, s.a1, to, "-c1", "-W1")
 		})
 	}
 	if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
-		t.Errorf("link and program IDs: %v, were %v", after, before)
+		t.Errorf("link and program IDs: %v, want %v as before", after, before)
 	}
 	s.must(next.Process.Signal(syscall.SIGTERM))
 	if err := <-ended; err != nil || !strings.Contains(log.String(), "no takeover: cold start") || !strings.Contains(log.String(), "geometry") {
-		t.Errorf("the new agent: %v\n%s", err, log.String())
+		t.Errorf("the new agent ended with %v, want success and a log line about a cold start because of the geometry:\n%s", err, log.String())
 	}
 	s.must(s.n1.Start(s.ctx))
 	s.ready()
 	s.reachAll()
 }
 
-// pretender is a new agent that stops in the middle of its upgrade.
+// pretender plays a new agent on the takeover socket, so that a test can abort an upgrade at any step.
 type pretender struct {
 	t    *testing.T
 	conn *net.UnixConn
@@ -90,14 +90,14 @@ func (p *pretender) hear(v any) {
 	testnet.Must(p.t, gob.NewDecoder(bytes.NewReader(body)).Decode(v))
 }
 
-// skip reads the byte that carries descriptors; the kernel closes them.
+// skip reads the byte that carries file descriptors, and discards them. The kernel closes them.
 func (p *pretender) skip() {
 	p.t.Helper()
 	_, err := io.ReadFull(p.conn, make([]byte, 1))
 	testnet.Must(p.t, err)
 }
 
-// descriptors reads that byte and keeps them.
+// descriptors reads the byte that carries file descriptors, and returns them. They stay open until the test ends.
 func (p *pretender) descriptors() (fds []int) {
 	p.t.Helper()
 	oob := make([]byte, unix.CmsgSpace(4*250))
@@ -106,7 +106,7 @@ func (p *pretender) descriptors() (fds []int) {
 	messages, err := unix.ParseSocketControlMessage(oob[:oobn])
 	testnet.Must(p.t, err)
 	if n != 1 || len(messages) != 1 {
-		p.t.Fatalf("%d bytes with %d messages of descriptors", n, len(messages))
+		p.t.Fatalf("read %d bytes and %d control messages, want one of each", n, len(messages))
 	}
 	fds, err = unix.ParseUnixRights(&messages[0])
 	testnet.Must(p.t, err)
@@ -118,7 +118,7 @@ func (p *pretender) descriptors() (fds []int) {
 	return fds
 }
 
-// format is agent.takeoverFormat.
+// format is the version of the takeover protocol. It must equal the agent's version.
 const format = 6
 
 type greeting struct {
@@ -127,7 +127,8 @@ type greeting struct {
 	Always         bool
 }
 
-// greet says hello and returns why that is refused.
+// greet sends the first message of a takeover to node1's agent. It returns the client, and the agent's reason if the
+// agent refuses.
 func (s *site) greet(g greeting) (*pretender, string) {
 	s.t.Helper()
 	conn := s.dialTakeover()
@@ -140,7 +141,8 @@ func (s *site) greet(g greeting) (*pretender, string) {
 	return p, o.Refused
 }
 
-// dialTakeover connects to node1's agent from its network namespace: the agent refuses others.
+// dialTakeover connects to the takeover socket of node1's agent. It dials from node1's network namespace, because the
+// agent refuses clients from other namespaces.
 func (s *site) dialTakeover() (conn *net.UnixConn) {
 	s.t.Helper()
 	s.must(s.n1.Do(func() (err error) {
@@ -158,17 +160,17 @@ type oldSockets struct {
 	Sessions []struct{ In, Out esp.Direction }
 }
 
-// breakOff begins a takeover of node1, and hangs up after 0, 1 or 2 further steps.
+// breakOff begins a takeover of node1, and closes the connection after 0, 1 or 2 steps beyond the greeting.
 func (s *site) breakOff(steps int) (ready oldSockets) {
 	s.t.Helper()
 	_, no := s.greet(greeting{Format: format, Node: s.n1.Name, Always: true})
 	m := geometryPattern.FindStringSubmatch(no)
 	if m == nil {
-		s.t.Fatalf("no geometry: %q", no)
+		s.t.Fatalf("the refusal %q does not contain the agent's geometry", no)
 	}
 	p, no := s.greet(greeting{Format: format, Node: s.n1.Name, Geometry: m[1], Always: true})
 	if no != "" {
-		s.t.Fatalf("refused: %s", no)
+		s.t.Fatalf("the agent refused the takeover: %s", no)
 	}
 	p.skip()
 	var fds []int
@@ -180,7 +182,7 @@ func (s *site) breakOff(steps int) (ready oldSockets) {
 	if steps > 1 {
 		p.say("go")
 		written := []unix.PollFd{{Fd: int32(fds[len(fds)-1]), Events: unix.POLLIN}}
-		testnet.Eventually(s.t, patience, "the workers stand still", func() error {
+		testnet.Eventually(s.t, patience, "the old agent's workers have paused", func() error {
 			if n, err := unix.Poll(written, 1000); n != 1 {
 				return fmt.Errorf("%d ready: %w", n, err)
 			}
@@ -191,27 +193,26 @@ func (s *site) breakOff(steps int) (ready oldSockets) {
 	return ready
 }
 
-// An upgrade that breaks off at any step leaves the old agent forwarding: of
-// another version, before the sockets went over, with them, and when its workers
-// stood still already.
+// The old agent keeps forwarding when an upgrade is aborted at any step: because of another protocol version, before
+// the sockets are passed, after they are passed, or after the old workers have paused.
 func TestUpgradeThatBreaksOffChangesNothing(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.reachAll()
 	before := ids(s.pins(s.n1))
 	if _, no := s.greet(greeting{Format: format + 1, Node: s.n1.Name}); !strings.Contains(no, "takeover format") {
-		t.Errorf("another format: %q", no)
+		t.Errorf("the refusal of another protocol version is %q, want it to name the takeover format", no)
 	}
 	for _, steps := range []int{0, 1, 2} {
 		if ready := s.breakOff(steps); steps > 0 && len(ready.Ports) != 2 {
-			t.Errorf("ports: %+v", ready.Ports)
+			t.Errorf("the old agent passed the ports %+v, want 2", ready.Ports)
 		}
 		s.reachAll()
 	}
 	if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
-		t.Errorf("link and program IDs: %v, were %v", after, before)
+		t.Errorf("link and program IDs: %v, want %v as before", after, before)
 	}
-	s.must(s.n1.TakeOver(s.ctx)) // and a real one still works
+	s.must(s.n1.TakeOver(s.ctx)) // a real upgrade still works after the aborted ones
 	s.ready()
 	s.reachAll()
 	s.books()

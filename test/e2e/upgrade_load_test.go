@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// numbered is UDP frames with a sequence number from one pod to another.
+// numbered is a stream of UDP frames with sequence numbers from one pod to another.
 type numbered struct {
 	name   string
 	source *gen.Ring
@@ -43,7 +43,7 @@ func (s *site) numbered(by family, from, to *lab.Pod) *numbered {
 	index := func() int {
 		l, err := net.InterfaceByName(lab.PodDevice)
 		if err != nil {
-			return 0 // refused
+			return 0 // an invalid index, so the caller fails
 		}
 		return l.Index
 	}
@@ -60,10 +60,14 @@ func (s *site) numbered(by family, from, to *lab.Pod) *numbered {
 	return n
 }
 
-// sendNumbered sends frames until ctx ends, and returns their number. It sends about 300 per second, but waits while many are
-// on their way: on a busy machine a worker may wait so long for a CPU that its rings would overflow.
+// sendNumbered sends about 300 frames per second until ctx ends, and returns their number. It pauses while many frames
+// are in flight, because on a busy machine a worker may wait so long for a CPU that its rings would overflow.
 func sendNumbered(ctx context.Context, n *numbered) (sent uint64, err error) {
-	const rate, atOnce, window = 300, 16, 32
+	const (
+		rate   = 300
+		atOnce = 16
+		window = 32
+	)
 	for ctx.Err() == nil {
 		flows, err := n.sink.Flows()
 		if err != nil {
@@ -82,8 +86,8 @@ func sendNumbered(ctx context.Context, n *numbered) (sent uint64, err error) {
 	return sent, nil
 }
 
-// sender returns the function that sends each of so many streams. PICOT_UPGRADE_RATE gives all streams together a fixed
-// number of frames per second, for a machine that does nothing else.
+// sender returns the function that sends one stream. If PICOT_UPGRADE_RATE is set, all streams together send that many
+// frames per second, which needs an idle machine.
 func sender(t *testing.T, streams int) func(context.Context, *numbered) (uint64, error) {
 	text := os.Getenv("PICOT_UPGRADE_RATE")
 	if text == "" {
@@ -97,10 +101,8 @@ func sender(t *testing.T, streams int) func(context.Context, *numbered) (uint64,
 	}
 }
 
-// Ten upgrades in a row under numbered frames of both families, from pod to pod on
-// one node with two workers, several shards, and to another node and back: none
-// lost, none twice, none out of order; and the programs on the devices are the same ones all
-// the while.
+// Ten upgrades in a row lose, duplicate and reorder no frame, and the devices keep the same XDP programs. Numbered IPv4
+// and IPv6 frames flow within a node that has two workers, and in both directions between the nodes.
 func TestUpgradesUnderNumberedFrames(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, lab.NodeOptions{Workers: 2})
@@ -117,20 +119,21 @@ func TestUpgradesUnderNumberedFrames(t *testing.T) {
 		s.numbered(v6, s.a2, p4), s.numbered(v6, p7, p6), s.numbered(v6, s.b1, p7),
 	}
 	if pins := s.pins(s.n1); len(pins) != 5+s.pinnedUplinks() {
-		t.Fatalf("pins: %v", ids(pins))
+		t.Fatalf("the pins are %v, want those of five pods and of a native uplink", ids(pins))
 	}
 	s.upgradeUnder(streams, func(*lab.Node) {})
 }
 
-// upgradeUnder upgrades the agents ten times, and checks that the streams lose nothing. It calls upgraded each time.
+// upgradeUnder upgrades the agents ten times, and checks that the streams lose nothing. It calls the function
+// upgraded after each upgrade.
 func (s *site) upgradeUnder(streams []*numbered, upgraded func(*lab.Node)) {
 	before := ids(s.pins(s.n1))
 	s.upgradeTenTimes(streams, upgraded)
 	if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
-		s.t.Errorf("link and program IDs after the upgrades: %v, were %v", after, before)
+		s.t.Errorf("link and program IDs after the upgrades: %v, want %v as before", after, before)
 	}
 	for _, n := range s.Nodes() {
-		s.at(n, "no frame astray", func(st status.Status) error {
+		s.at(n, "no frame remains in a batch or a hand-off queue", func(st status.Status) error {
 			if st.Frames.Batch != 0 || st.Frames.Handoff != 0 {
 				return fmt.Errorf("%+v", st.Frames)
 			}
@@ -173,7 +176,7 @@ func (s *site) upgradeTenTimes(streams []*numbered, upgraded func(*lab.Node)) {
 	}
 }
 
-// arrived waits until a stream's sink has so many frames, and returns the sink's counts.
+// arrived waits until a stream's sink has received the wanted number of frames, and returns its counts.
 func (s *site) arrived(n *numbered, want uint64) (f gen.Flow) {
 	s.t.Helper()
 	testnet.Eventually(s.t, patience, "all frames arrive: "+n.name, func() error {
@@ -207,7 +210,7 @@ func (s *site) socketLosses() (n uint64) {
 	return n
 }
 
-// logPauses prints how long no one forwarded, and holds that it was measured.
+// logPauses logs how long forwarding paused in each upgrade. It fails the test unless the agents logged ten pauses.
 func (s *site) logPauses() {
 	s.t.Helper()
 	var all []time.Duration

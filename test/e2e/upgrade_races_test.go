@@ -17,10 +17,10 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// said waits until node 1's log has text, after what it had at from.
+// said waits until node1's log contains the text after the byte offset from.
 func (s *site) said(from int, text string) {
 	s.t.Helper()
-	testnet.Eventually(s.t, patience, "the log says "+text, func() error {
+	testnet.Eventually(s.t, patience, "the log contains "+text, func() error {
 		if !strings.Contains(s.n1.Log()[from:], text) {
 			return errNone
 		}
@@ -28,8 +28,8 @@ func (s *site) said(from int, text string) {
 	})
 }
 
-// answered waits until pings of both families come back, from this node's other
-// pod and from the other node.
+// answered waits until pod a1 gets IPv4 and IPv6 ping replies from a pod on its own node and from one on the other
+// node.
 func (s *site) answered(when string) {
 	s.t.Helper()
 	for _, to := range []fmt.Stringer{s.a2.IP4(), s.a2.IP6(), s.b1.IP4(), s.b1.IP6()} {
@@ -40,9 +40,8 @@ func (s *site) answered(when string) {
 	}
 }
 
-// What happens to one agent while another prepares to take its place ends with
-// one of them forwarding, unaided: never with none, never with a live one that
-// had to go for nothing.
+// After each race or failure during an upgrade, one agent forwards without manual steps. A running agent never exits
+// unless a new agent is there to replace it.
 func TestUpgradeRaces(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -51,15 +50,15 @@ func TestUpgradeRaces(t *testing.T) {
 	_, no := s.greet(greeting{Format: format, Node: s.n1.Name, Always: true})
 	m := geometryPattern.FindStringSubmatch(no)
 	if m == nil {
-		t.Fatalf("no geometry: %q", no)
+		t.Fatalf("the refusal %q does not contain the agent's geometry", no)
 	}
 	hello := greeting{Format: format, Node: s.n1.Name, Geometry: m[1], Always: true}
 
-	// One that greets and never continues keeps no other one waiting. When that has
-	// the place, it learns it, and does not displace it.
+	// A client that begins a takeover and then stays idle does not block a real upgrade. The idle client's connection
+	// is closed when the new agent has taken over.
 	idle, no := s.greet(hello)
 	if no != "" {
-		t.Fatalf("refused: %s", no)
+		t.Fatalf("the agent refused the takeover: %s", no)
 	}
 	idle.skip()
 	from := len(s.n1.Log())
@@ -67,14 +66,14 @@ func TestUpgradeRaces(t *testing.T) {
 	s.ready()
 	s.must(idle.conn.SetDeadline(time.Now().Add(patience)))
 	if _, err := idle.conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("the second client got: %v", err)
+		t.Errorf("the idle client's read returned %v, want EOF", err)
 	}
 	if log := s.n1.Log()[from:]; strings.Contains(log, "cold start") || !strings.Contains(log, "took over") {
-		t.Errorf("alongside one that waits:\n%s", log)
+		t.Errorf("want a takeover without a cold start despite the idle client, got the log:\n%s", log)
 	}
-	s.answered("after a takeover alongside one that waits")
+	s.answered("after a takeover with an idle client")
 
-	// A question that lay there while the agent stood still is from no one.
+	// A client asks the paused agent to exit, and disconnects. When the agent resumes, it must ignore that request.
 	from = len(s.n1.Log())
 	resume := testnet.Pause(t, s.n1.PID())
 	conn := s.dialTakeover()
@@ -86,22 +85,22 @@ func TestUpgradeRaces(t *testing.T) {
 	resume()
 	s.said(from, "the new agent is gone")
 	if !s.n1.Running() {
-		t.Fatal("it left for no one")
+		t.Fatal("the agent exited although the client that requested it had disconnected")
 	}
-	s.answered("after a question of no one")
+	s.answered("after a request from a disconnected client")
 	s.books()
 
-	// The older one dies while a newer one prepares.
+	// The old agent is killed while the new agent prepares to take over.
 	from = len(s.n1.Log())
 	old, tookOver := s.n1.PID(), make(chan error, 1)
 	go func() { tookOver <- s.n1.TakeOver(s.ctx) }()
 	s.said(from, "a new agent prepares")
 	_ = syscall.Kill(old, syscall.SIGKILL)
-	<-tookOver // it may have been faster
+	<-tookOver // ignore the result: the takeover may finish before or after the kill
 	s.ready()
-	s.answered("after the older one's death")
+	s.answered("after the old agent was killed")
 
-	// Another program at the socket keeps none from starting.
+	// An agent starts even if another program listens on the takeover socket.
 	s.must(s.n1.Kill())
 	path := filepath.Join(s.n1.RunDir(), "takeover.sock")
 	s.must(os.Remove(path))
@@ -116,20 +115,20 @@ func TestUpgradeRaces(t *testing.T) {
 	}()
 	s.must(s.n1.Start(s.ctx))
 	s.ready()
-	s.answered("alongside another program")
+	s.answered("with another program on the takeover socket")
 
-	// A run directory that takes no socket is found out before the older one goes.
+	// If the run directory is read-only, the new agent fails before the old agent exits.
 	dir := s.n1.RunDir()
 	s.must(syscall.Mount(dir, dir, "", syscall.MS_BIND, ""))
 	defer func() { s.must(syscall.Unmount(dir, syscall.MNT_DETACH)) }()
 	s.must(syscall.Mount("", dir, "", syscall.MS_REMOUNT|syscall.MS_BIND|syscall.MS_RDONLY, ""))
 	out, err := s.n1.Command(s.ctx, picot, append(s.n1.Args(), "--takeover")...).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "--run-dir: ") || !s.n1.Running() {
-		t.Errorf("run directory read-only: %v: %s", err, out)
+		t.Errorf("with a read-only run directory, the new agent ended with %v; want a --run-dir error and the old agent running: %s", err, out)
 	}
-	s.answered("after a newer one that could not")
+	s.answered("after a new agent failed to start")
 
 	if after := ids(s.pins(s.n1)); fmt.Sprint(after) != fmt.Sprint(before) {
-		t.Errorf("link and program IDs: %v, were %v", after, before)
+		t.Errorf("link and program IDs: %v, want %v as before", after, before)
 	}
 }

@@ -20,7 +20,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// agentWith prepares another agent of node 1. changes are pairs of a flag and its value.
+// agentWith returns the command for a new agent on node1. The arguments are pairs of a flag and its value, which
+// replace or extend the node's usual flags.
 func (s *site) agentWith(changes ...string) *exec.Cmd {
 	args := append(s.n1.Args(), "--takeover=always")
 	for change := range slices.Chunk(changes, 2) {
@@ -33,7 +34,7 @@ func (s *site) agentWith(changes ...string) *exec.Cmd {
 	return s.n1.Command(testnet.Within(s.t, patience), picot, args...)
 }
 
-// startWith starts such an agent, and waits until check accepts the status of node 1.
+// startWith starts a new agent on node1 with the changed flags, and waits until check accepts the node's status.
 func (s *site) startWith(check func(status.Status) bool, changes ...string) (stop func()) {
 	s.t.Helper()
 	cmd := s.agentWith(changes...)
@@ -63,8 +64,8 @@ func (s *site) awaitStatus(check func(status.Status) bool) {
 	})
 }
 
-// A new agent with settings that would end traffic exits with the reason, and the old one keeps forwarding,
-// whether or not the two could hand over.
+// A new agent whose settings would stop traffic prints the reason and exits, and the old agent keeps forwarding. This
+// applies both to a takeover of the sockets and to a cold start.
 func TestUpgradeToWrongSettingsIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -84,9 +85,9 @@ func TestUpgradeToWrongSettingsIsRefused(t *testing.T) {
 		{"--sid-function", "7", "the other nodes use 0xd20"},
 		{"--manifests", t.TempDir(), "2 ports would close"},
 	} {
-		for _, workers := range []string{"1", "2"} { // 2 needs a cold start
+		for _, workers := range []string{"1", "2"} { // changing to 2 workers needs a cold start
 			if c.flag == "--manifests" && workers == "1" {
-				continue // it takes 15 s
+				continue // skip this combination, which takes 15 s
 			}
 			out, err := s.agentWith(c.flag, c.value, "--workers", workers).CombinedOutput()
 			if err == nil || !strings.Contains(string(out), c.want) || !strings.Contains(string(out), "keeps forwarding") || s.n1.PID() != pid {
@@ -94,14 +95,15 @@ func TestUpgradeToWrongSettingsIsRefused(t *testing.T) {
 			}
 		}
 	}
-	s.answered("after all of them")
+	s.answered("after all refused upgrades")
 
-	// A further uplink is a good change.
+	// A new agent with an additional uplink is accepted.
 	s.startWith(func(x status.Status) bool { return x.Ready && len(x.Uplinks) == 2 }, "--uplink", "up0,other0")
 	s.answered("with two uplinks")
 }
 
-// A link that is down is no fault of the new agent's settings, and must not stop a rollout.
+// An upgrade succeeds while the uplink is down. The new agent's settings did not cause that fault, so it must not stop
+// a rollout.
 func TestUpgradeWhileTheUplinkIsDown(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -119,7 +121,8 @@ func TestUpgradeRepairsABrokenNode(t *testing.T) {
 	s.answered("after the repair")
 }
 
-// An agent starts with the settings that worked: its pod's after a restart, and the node's in a new pod.
+// An agent with invalid settings falls back to the last settings that worked. After a container restart it reads the
+// copy kept in its pod, and in a new pod it reads the copy in the node's state directory.
 func TestStartWithAWrongConfigurationFile(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -13,12 +13,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// pausePattern finds how long no one forwarded in the log of one who took over.
+// pausePattern extracts from a new agent's log how long forwarding paused during the takeover.
 var pausePattern = regexp.MustCompile(`msg="took over".* pause=(\S+)`)
 
-// TestTakeoverLosesNothing: under streams of pings, of both families on one node and
-// to the other, a second agent takes the first one's place, again and again; not one
-// ping is lost and the sockets' own loss counters stay 0.
+// Repeated takeovers lose no ping, and the sockets' loss counters stay 0. The pings use IPv4 and IPv6, within a node
+// and between nodes.
 func TestTakeoverLosesNothing(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -39,7 +38,7 @@ func TestTakeoverLosesNothing(t *testing.T) {
 				}
 			}
 			if s.Frames.Batch != 0 || s.Frames.Handoff != 0 {
-				return fmt.Errorf("frames astray: %+v", s.Frames)
+				return fmt.Errorf("frames remain in a batch or a hand-off queue: %+v", s.Frames)
 			}
 			return nil
 		})
@@ -47,7 +46,7 @@ func TestTakeoverLosesNothing(t *testing.T) {
 	}
 	pauses := pausePattern.FindAllStringSubmatch(d.n1.Log(), -1)
 	if len(pauses) != 5 {
-		t.Errorf("%d takeovers in the log of node1", len(pauses))
+		t.Errorf("%d takeovers in the log of node1, want 5", len(pauses))
 	}
 	for _, p := range pauses {
 		t.Logf("pause %s", p[1])

@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Case S4, after vpp 103, and its neighbour: an outer packet counts if its frame is for
-// the uplink's own MAC, with a priority tag or without a tag. Others are counted.
+// The uplink accepts an SRv6 packet only if its frame is addressed to the uplink's own MAC, with or without a priority
+// tag (VLAN 0). Frames to other MACs are dropped and counted as outer_wrong_mac.
 func TestUplinkTakesFramesToItsOwnMAC(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -49,7 +49,7 @@ func TestUplinkTakesFramesToItsOwnMAC(t *testing.T) {
 		change  func([]byte) []byte
 		arrives bool
 	}{
-		{"as it was", to48(packet.MAC(outers[0][:6])), true},
+		{"unchanged", to48(packet.MAC(outers[0][:6])), true},
 		{"VLAN 0", tags(vlanTag{cTag, 0}), true},
 		{"VLAN 0 with priority 3", tags(vlanTag{cTag, 0x6000}), true},
 		{"VLAN 0 twice", tags(vlanTag{cTag, 0x6000}, vlanTag{cTag, 0}), true},
@@ -69,7 +69,7 @@ func TestUplinkTakesFramesToItsOwnMAC(t *testing.T) {
 			if !x.arrives {
 				wantArrived, wantDropped = was, dropped+uint64(len(outers))
 			}
-			testnet.Eventually(t, 10*time.Second, "the frames are decided about", func() error {
+			testnet.Eventually(t, 10*time.Second, "the frames are delivered or dropped", func() error {
 				if a, d := len(arrived(seen)), hosts(); a != wantArrived || d != wantDropped {
 					return fmt.Errorf("%d arrived, want %d; %d dropped, want %d", a, wantArrived, d, wantDropped)
 				}

@@ -8,8 +8,8 @@ import (
 	"picot.dev/picot/test/lab"
 )
 
-// An uplink may receive on more queues than it sends on, as virtio-net does under XDP. No flow
-// goes to a queue that does not send.
+// An uplink may have more receive queues than transmit queues, as virtio-net has with XDP. The agent must send only on
+// the queues that can transmit.
 func TestUplinkWithFewerTransmitQueues(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t, lab.NodeOptions{Queues: 8, Workers: 2})

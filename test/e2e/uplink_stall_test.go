@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A shaper behind the first node's uplink holds its frames, like a card that has stopped sending. The pod that
-// sends to the other node loses only those frames, and the status names the uplink until it sends again.
+// When an uplink stops sending, only the frames to other nodes are lost, and the status reports the uplink until it
+// sends again. A traffic shaper in the underlay simulates the stalled network card by holding the first node's frames.
 func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "tc")
@@ -43,11 +43,11 @@ func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 	}
 	shaper("qdisc add dev " + s.n2.RouterIf + " root tbf rate 8bit burst 2k limit 16m")
 
-	// The sender loses more frames than its shard has chunks.
+	// Send until more frames are dropped than the shard has buffers, so that a leak would use up all of them.
 	flood := s.dialUDP(s.a1, s.b1)
 	testnet.Eventually(t, patience, "the sender's frames are dropped", func() error {
 		for range 200 {
-			_, _ = flood.Write(make([]byte, 1400)) // the counter below shows whether enough were sent
+			_, _ = flood.Write(make([]byte, 1400)) // a failed write is harmless: the test checks the drop counter
 		}
 		if p, _ := port(s.status(s.n1), s.a1.Device); p.Drops["uplink_backlog"] < 3000 {
 			return fmt.Errorf("drops %v", p.Drops)
@@ -64,7 +64,7 @@ func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 	}
 	for _, p := range st.Ports {
 		if p.Drops["no_free_frame"] > 0 || (p.Device != s.a1.Device && p.Drops["uplink_backlog"] > 0) {
-			t.Errorf("port %s: drops %v", p.Device, p.Drops)
+			t.Errorf("port %s has the drops %v, want no_free_frame to be 0, and uplink_backlog only at the sender", p.Device, p.Drops)
 		}
 	}
 

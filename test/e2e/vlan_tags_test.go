@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// vlanTag is a TPID and a TCI.
+// vlanTag is a VLAN tag: its protocol identifier (TPID), and its control information (TCI) with priority and VLAN ID.
 type vlanTag struct{ tpid, tci uint16 }
 
 const (
@@ -29,7 +29,7 @@ const (
 	sTag = 0x88a8
 )
 
-// withTags puts tags, the outer one first, into an untagged frame.
+// withTags returns a copy of a frame with the VLAN tags inserted, the outermost first.
 func withTags(frame []byte, tags ...vlanTag) []byte {
 	out := append([]byte{}, frame[:12]...)
 	for _, t := range tags {
@@ -39,8 +39,8 @@ func withTags(frame []byte, tags ...vlanTag) []byte {
 	return append(out, frame[12:]...)
 }
 
-// vlanCases are tags with priority, drop eligibility, the ends of the range, and
-// QinQ in both layouts that are in use.
+// vlanCases lists the tags to test: one with a priority, one with all bits set, an 802.1ad tag, and double tags (QinQ)
+// with either type of outer tag.
 var vlanCases = [][]vlanTag{
 	{{cTag, 0x6064}},
 	{{cTag, 0xffff}},
@@ -49,12 +49,12 @@ var vlanCases = [][]vlanTag{
 	{{cTag, 0xb00a}, {cTag, 11}},
 }
 
-// probes are an IPv4 and an IPv6 UDP frame, each with a payload of its own.
+// probes returns an IPv4 and an IPv6 UDP frame. Their payload is "vlan probe" and the given number.
 func probes(t *testing.T, from, to *lab.Pod, number int) [][]byte {
 	t.Helper()
 	var all [][]byte
 	for _, v6 := range []bool{false, true} {
-		udp := []byte{0x30, 0x39, 0x30, 0x39, 0, 24, 0, 0} // IPv4 may go without a checksum
+		udp := []byte{0x30, 0x39, 0x30, 0x39, 0, 24, 0, 0} // the UDP checksum is optional in IPv4
 		udp = fmt.Appendf(udp, "vlan probe %4d ", number)
 		if v6 {
 			pseudo := packet.PseudoHeader6(packet.IPFromAddr(from.IP6()), packet.IPFromAddr(to.IP6()), 17, len(udp))
@@ -65,7 +65,7 @@ func probes(t *testing.T, from, to *lab.Pod, number int) [][]byte {
 	return all
 }
 
-// arrived are the frames with a probe in them that a capture saw come in.
+// arrived returns the incoming frames of a capture that contain the text "vlan probe".
 func arrived(k *capture) []captured {
 	return k.all(func(f captured) bool { return !f.outgoing && bytes.Contains(f.data, []byte("vlan probe")) })
 }
@@ -83,7 +83,7 @@ func whole(k *capture, want [][]byte) error {
 	return testnet.Changed(wanted, got)
 }
 
-// A tag in the frame itself arrives as it was sent.
+// VLAN tags that the sender writes into the frame's bytes arrive unchanged.
 func TestVLANInlineTagsSurvive(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -102,13 +102,13 @@ func TestVLANInlineTagsSurvive(t *testing.T) {
 	c.account()
 }
 
-// pushTags tags what leaves a pod, as tc would: the last tag stays alongside the
-// frame, where the device is to put it in. The returned function ends that.
+// pushTags attaches a tc program that adds VLAN tags to each frame that a pod sends. The kernel keeps the outermost tag
+// in the packet's metadata, as with VLAN offload. The returned function detaches the program.
 func pushTags(t *testing.T, p *lab.Pod, tags []vlanTag) (remove func()) {
 	t.Helper()
 	code := asm.Instructions{asm.Mov.Reg(asm.R6, asm.R1)}
 	for i := range tags {
-		tag := tags[len(tags)-1-i] // the inner one first
+		tag := tags[len(tags)-1-i] // push the innermost tag first
 		code = append(code,
 			asm.Mov.Reg(asm.R1, asm.R6),
 			asm.Mov.Imm(asm.R2, int32(tag.tpid>>8|tag.tpid<<8)),
@@ -128,12 +128,13 @@ func pushTags(t *testing.T, p *lab.Pod, tags []vlanTag) (remove func()) {
 		l, err = link.AttachTCX(link.TCXOptions{Interface: device.Index, Program: prog, Attach: ebpf.AttachTCXEgress})
 		return err
 	}))
-	// Close alone leaves it attached while a child of another test has the descriptor, between fork and exec.
+	// Detach explicitly. Close alone would leave the program attached while another test's child process holds a copy
+	// of the descriptor, between fork and exec.
 	return func() { testnet.Must(t, errors.Join(l.Detach(), l.Close())) }
 }
 
-// sendOffloaded sends probes whose tags a tc program pushes, and returns them as
-// they are to arrive.
+// sendOffloaded sends test frames to which a tc program adds the VLAN tags. It returns the tagged frames that the
+// receiver must get.
 func sendOffloaded(t *testing.T, from, to *lab.Pod) [][]byte {
 	t.Helper()
 	var want [][]byte
@@ -148,7 +149,8 @@ func sendOffloaded(t *testing.T, from, to *lab.Pod) [][]byte {
 	return want
 }
 
-// A tag that travels outside the frame is put back into it, and arrives.
+// With VLAN offload, the kernel keeps a tag in the packet's metadata. picot inserts that tag into the frame, so the
+// receiver gets it.
 func TestVLANOffloadedTagsSurvive(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -159,13 +161,13 @@ func TestVLANOffloadedTagsSurvive(t *testing.T) {
 		testnet.Eventually(t, 10*time.Second, "tags at "+to.Name, func() error { return whole(seen, want) })
 	}
 	if x := portOf(t, c.status(pods[0].Node), pods[0].Device).XDP; !c.Offloads() && x.Tags < uint64(4*len(vlanCases)) {
-		t.Errorf("%d tags put back, want %d at least", x.Tags, 4*len(vlanCases))
+		t.Errorf("%d tags were reinserted, want %d at least", x.Tags, 4*len(vlanCases))
 	}
 	c.account()
 }
 
-// The control of the test before: under a program that only redirects, the same
-// frames enter the untagged network, and the same check reports it.
+// This is the negative control for TestVLANOffloadedTagsSurvive. With an XDP program that only redirects, the frames
+// lose their outer tag, and the check that both tests use must detect that.
 func TestControlVLANWithoutReinsertionLeaks(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -184,17 +186,17 @@ func TestControlVLANWithoutReinsertionLeaks(t *testing.T) {
 		})
 	}
 	if whole(seen, want) == nil {
-		t.Error("the frames came tagged: nothing would notice a missing re-insertion")
+		t.Error("the frames kept their tags, so TestVLANOffloadedTagsSurvive could not detect a lost tag")
 	}
 	for i, f := range arrived(seen) {
 		if outer := want[i][12:16]; bytes.Equal(f.data[12:16], outer) {
-			t.Errorf("frame %d came with its outer tag: % x", i, f.data[:22])
+			t.Errorf("frame %d arrived with its outer tag, want the tag lost: % x", i, f.data[:22])
 		}
 	}
 }
 
-// replaceByBareRedirect puts a program on a pod's port that knows no tags. The returned
-// function reports whether it is still there.
+// replaceByBareRedirect replaces the XDP program of a pod's port with one that only redirects and does not reinsert
+// VLAN tags. The returned function reports whether that program is still attached.
 func (c *cluster) replaceByBareRedirect(p *lab.Pod) (replaced func() bool) {
 	c.t.Helper()
 	dir := filepath.Join(c.BPFFS(), p.Node.Name, p.Device)
@@ -224,8 +226,8 @@ func (c *cluster) replaceByBareRedirect(p *lab.Pod) (replaced func() bool) {
 	return func() bool { return program(func(link.Link) {}) == bare }
 }
 
-// A frame of the device's full MTU takes one tag more. With two tags the sender
-// learns the 4 bytes less that fit; nothing is lost without a reason.
+// A packet of the full MTU arrives with one VLAN tag. With two tags it is too long, and the sender gets an ICMP error
+// with an MTU that is 4 bytes smaller.
 func TestVLANTagsAtFullMTU(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t, lab.NodeOptions{MTU: 1600}, lab.NodeOptions{MTU: 1600})
@@ -244,10 +246,9 @@ func (c *cluster) checkTagsAtFullMTU(from, to *lab.Pod) {
 			room -= 4 // a packet socket has no extra room for this kind of tag
 		}
 		for _, v6 := range []bool{false, true} {
-			// DF
 			header := 20
 			kind := byte(3)
-			flags := uint16(0x4000)
+			flags := uint16(0x4000) // Don't Fragment
 			if v6 {
 				header = 40
 				kind = 2
@@ -265,9 +266,9 @@ func (c *cluster) checkTagsAtFullMTU(from, to *lab.Pod) {
 			if room == mtu {
 				want = append(want, want[0])
 			}
-			testnet.Eventually(t, 10*time.Second, fmt.Sprintf("%x v6=%t: what fits", tags, v6), func() error { return whole(seen, want) })
+			testnet.Eventually(t, 10*time.Second, fmt.Sprintf("%x v6=%t: the packets that fit arrive", tags, v6), func() error { return whole(seen, want) })
 			errors := 2 - len(want)
-			testnet.Eventually(t, 10*time.Second, fmt.Sprintf("%x v6=%t: ICMP errors with %d", tags, v6, room), func() error {
+			testnet.Eventually(t, 10*time.Second, fmt.Sprintf("%x v6=%t: ICMP errors with the MTU %d", tags, v6, room), func() error {
 				got := told.all(func(f captured) bool {
 					icmp := 14 + 4*len(tags) + header
 					return !f.outgoing && len(f.data) > icmp+8 && f.data[icmp] == kind && int(binary.BigEndian.Uint16(f.data[icmp+6:])) == room

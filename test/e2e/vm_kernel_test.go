@@ -2,8 +2,8 @@
 
 //go:build vm
 
-// These tests need the network cards and modules of test/lab/vm: make test-kernels runs them.
-// What they log by fact becomes docs/requirements.md.
+// These tests need the network cards and kernel modules of test/lab/vm, and "make test-kernels" runs them. The values
+// that they log with the function fact go into docs/requirements.md.
 
 package e2e
 
@@ -62,7 +62,8 @@ func TestKernelLongestPackets(t *testing.T) {
 	fact(t, "doctor warns of", strings.Join(warnings, ", "))
 }
 
-// Frames of a pod's VLAN device keep their tag, if need be after doctor's remedy.
+// Frames from a pod's VLAN device keep their tag. If "picot doctor" reports that this kernel strips tags, the test
+// first turns VLAN offload off in the pods.
 func TestKernelVLANDevices(t *testing.T) {
 	c := fourPods(t)
 	needed, remedy := "work", ""
@@ -78,13 +79,13 @@ func TestKernelVLANDevices(t *testing.T) {
 		_, err := p.Run(c.ctx, "sh", "-ec", remedy+script)
 		c.must(err)
 	}
-	c.ping(c.Pods()[0], 3, "-i", "0.1", "10.5.0.2") // rp_filter drops what arrives without its tag
+	c.ping(c.Pods()[0], 3, "-i", "0.1", "10.5.0.2") // rp_filter drops packets that arrive without their tag
 	c.ping(c.Pods()[0], 3, "-i", "0.1", "10.5.0.3")
 	fact(t, "VLAN devices in pods", needed)
 }
 
-// Agents forward over real drivers, through an upgrade, a kill under load and a change of the MTU. The
-// node's own packets pass all the while, and no chunk gets lost.
+// Agents forward over real NIC drivers after an upgrade, a kill under load and a change of the MTU. After each step the
+// node's own packets pass too, and no packet buffer has leaked.
 func TestKernelDrivers(t *testing.T) {
 	for _, driver := range strings.Fields(os.Getenv("DRIVERS")) {
 		t.Run(driver, func(t *testing.T) {
@@ -115,7 +116,7 @@ func TestKernelDrivers(t *testing.T) {
 				t.Errorf("the uplink is in %s mode, want %s", got, want)
 			}
 			if driver == "igb" {
-				return // it refuses a larger MTU under XDP
+				return // igb refuses a larger MTU while an XDP program is attached
 			}
 			for _, n := range c.Nodes() {
 				_, err := n.Run(c.ctx, "ip", "link", "set", lab.UplinkDevice, "mtu", "3000")
@@ -138,7 +139,8 @@ func cards(t *testing.T, driver string) (names []string) {
 	return []string{filepath.Base(paths[0]), filepath.Base(paths[1])}
 }
 
-// carries checks that the longest packets of pods and nodes arrive, and TCP, and that all chunks come back.
+// carries checks that full-size packets pass between the nodes and between the pods, that TCP works, and that no packet
+// buffer has leaked.
 func (c *cluster) carries(after string, mtu int) {
 	c.t.Helper()
 	nodes, pods := c.Nodes(), c.Pods()

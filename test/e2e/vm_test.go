@@ -43,7 +43,7 @@ func hosts(numbers ...int) (all []string) {
 	return all
 }
 
-// guestCase is something that a guest does with its own network stack, once for each target.
+// guestCase is a test case that runs in a virtual machine's network stack, once for each target address.
 type guestCase struct {
 	name    string
 	targets []string
@@ -53,12 +53,12 @@ type guestCase struct {
 
 var guestCases = []guestCase{
 	{name: "a long stream", targets: hosts(localHost, remoteHost), do: echoStream},
-	{name: "T1 a receiver with a smaller MTU", targets: hosts(narrowHost), do: echoStream},
-	{name: "T1 a router with a smaller MTU", targets: []string{"10.9.0.2", "fd00:9::2"}, do: echoStream},
-	{name: "T1 an ICMP error from picot", targets: hosts(greedyHost), do: echoStream, tooBig: true},
-	{name: "T2 just over one segment", targets: hosts(localHost, remoteHost), do: echoJustOverOneSegment},
-	{name: "T3 UDP segmentation", targets: hosts(localHost, remoteHost), do: echoDatagrams},
-	{name: "T4 the guest's own VXLAN", targets: []string{"172.31.2.2", "fd31:2::2", "172.31.3.3", "fd31:3::3"}, do: echoStream},
+	{name: "a receiver with a smaller MTU", targets: hosts(narrowHost), do: echoStream},
+	{name: "a router with a smaller MTU", targets: []string{"10.9.0.2", "fd00:9::2"}, do: echoStream},
+	{name: "an ICMP error from picot", targets: hosts(greedyHost), do: echoStream, tooBig: true},
+	{name: "just over one segment", targets: hosts(localHost, remoteHost), do: echoJustOverOneSegment},
+	{name: "UDP segmentation", targets: hosts(localHost, remoteHost), do: echoDatagrams},
+	{name: "the guest's own VXLAN", targets: []string{"172.31.2.2", "fd31:2::2", "172.31.3.3", "fd31:3::3"}, do: echoStream},
 }
 
 // run runs the case in the calling thread's network namespace.
@@ -87,8 +87,8 @@ func guestTunnel(peer, own, other int) string {
 var guestSetup = "ip route add 10.9.0.0/24 via 10.0.0.16; ip route add fd00:9::/64 via fd00:10::16\n" +
 	guestTunnel(localHost, guestHost, localHost) + guestTunnel(remoteHost, guestHost, remoteHost)
 
-// guestCluster returns a cluster with all hosts of the cases, and the pod whose place the guest takes. The
-// agents are not started.
+// guestCluster returns a cluster with all hosts that guestCases need, and the pod that the guest will replace. It does
+// not start the agents.
 func guestCluster(t *testing.T) (*cluster, *lab.Pod) {
 	c := newCluster(t, lab.Routed)
 	n1, n2 := c.node(lab.NodeOptions{}), c.node(lab.NodeOptions{})
@@ -121,20 +121,21 @@ func guestCluster(t *testing.T) (*cluster, *lab.Pod) {
 	return c, pods[guestHost]
 }
 
-// A virtual machine leaves segmentation and checksums to its host. Its packets reach the pods of both nodes,
-// in both families, with the segment size that it chose.
+// A virtual machine offloads segmentation and checksums to its host. Its IPv4 and IPv6 packets reach the pods of both
+// nodes, with the segment size that the guest chose.
 func TestVirtualMachineWithOffloads(t *testing.T) {
 	t.Parallel()
 	c, pod := guestCluster(t)
 	vm := virtualize(c, pod, tunAll)
 	c.start(3)
-	// A new tunnel sends at once. Before the agents run, its ARP request would fail, and the first connection with it.
+	// Create the tunnels only after the agents have started. A new tunnel sends an ARP request at once, and if that
+	// request failed, the first connection would fail too.
 	c.on(vm, guestSetup)
 	for _, g := range guestCases {
 		whole, before := vm.whole.Load(), c.sizeDrops()
 		c.must(vm.Do(g.run))
 		if vm.whole.Load() == whole && !c.guestCuts(vm, g) {
-			t.Errorf("%s: the guest sent no packet with a segment size, so the case shows nothing", g.name)
+			t.Errorf("%s: the guest sent no GSO packet, so the case does not test segmentation offload", g.name)
 		}
 		if n := c.sizeDrops() - before; (n > 0) != g.tooBig {
 			t.Errorf("%s: picot refused %d frames: %v", g.name, n, portOf(t, c.status(vm.Node), vm.Device).Drops)
@@ -147,9 +148,13 @@ func TestVirtualMachineWithOffloads(t *testing.T) {
 	c.account()
 }
 
-// guestCuts reports whether the kernel's taps lack the offload that a case is about.
+// guestCuts reports whether the guest must segment a case's packets itself, because this kernel's tap devices lack the
+// offload.
 func (c *cluster) guestCuts(vm *guest, g guestCase) bool {
-	feature := map[string]string{"T3": "tx-udp-segmentation", "T4": "tx-udp_tnl-segmentation"}[g.name[:2]]
+	feature := map[string]string{
+		"UDP segmentation":      "tx-udp-segmentation",
+		"the guest's own VXLAN": "tx-udp_tnl-segmentation",
+	}[g.name]
 	out, err := vm.Run(c.ctx, "ethtool", "-k", lab.PodDevice)
 	c.must(err)
 	return feature != "" && strings.Contains(out, feature+": off")
@@ -240,7 +245,7 @@ func echo(conn net.Conn, n int) error {
 		return fmt.Errorf("%d of %d bytes returned: %w", read, n, err)
 	}
 	if !bytes.Equal(got, sent) {
-		return errors.New("other bytes returned")
+		return errors.New("the echoed bytes differ from those sent")
 	}
 	return <-written
 }
@@ -293,15 +298,15 @@ func echoUDP(conn net.Conn, n, size int) error {
 
 var usedQueue = regexp.MustCompile(`parent \S*:[1-4] .*\n Sent [1-9]`)
 
-// echoOnFourQueues is case T5. It sends new flows until each of the guest's four queues has carried one, and
-// checks that all of them return.
+// echoOnFourQueues sends new UDP flows until each of the guest's four transmit queues has carried one. It checks that
+// every datagram is echoed.
 func echoOnFourQueues() error {
 	var stats string
 	for range 20 {
 		for _, target := range slices.Repeat(hosts(localHost, remoteHost), 4) {
 			to := netip.AddrPortFrom(netip.MustParseAddr(target), echoPort)
 			if err := withConn("udp", to, func(conn net.Conn, _ int) error { return echoUDP(conn, 100, 100) }); err != nil {
-				return fmt.Errorf("T5 queues enabled later, to %s: %w", target, err)
+				return fmt.Errorf("queues enabled later, to %s: %w", target, err)
 			}
 		}
 		var err error

@@ -13,9 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// mayBePorts are devices with no user but the workload behind them. Those that are
-// down were up before: the kernel gives a device its queueing discipline when it
-// first comes up, and never takes it away.
+// mayBePorts lists devices that the node does not use, so the agent may make them ports. Devices that must be down are
+// first set up once, because the kernel adds a permanent queueing discipline when a device first comes up.
 var mayBePorts = []struct{ device, make string }{
 	{"vethdown", "link add DEV type veth peer name p-DEV; link set DEV up; link set DEV down"},
 	{"vethup", "link add DEV type veth peer name p-DEV; link set p-DEV up; link set DEV up"},
@@ -28,7 +27,8 @@ var mayBePorts = []struct{ device, make string }{
 	{"tapup", "tuntap add DEV mode tap; link set DEV up"},
 }
 
-// plug makes a device.
+// plug creates a device on node1. It runs ip commands that are separated by semicolons, with DEV replaced by the
+// device's name.
 func (s *site) plug(device, commands string) {
 	s.t.Helper()
 	for c := range strings.SplitSeq(commands, ";") {
@@ -39,8 +39,7 @@ func (s *site) plug(device, commands string) {
 	}
 }
 
-// endpointOn writes or, with remove, removes a NetworkEndpoint of node 1 that
-// names a device.
+// endpointOn writes a NetworkEndpoint for a device of node1. If remove is true, it removes that endpoint instead.
 func (s *site) endpointOn(device string, remove bool) {
 	s.t.Helper()
 	name := "on-" + device
@@ -52,9 +51,8 @@ func (s *site) endpointOn(device string, remove bool) {
 		"spec: {network: red, nodeName: %s, interface: %s}\n", name, s.n1.Name, device)))
 }
 
-// A NetworkEndpoint that names a device the node uses takes nothing from the node,
-// neither while it exists nor when it goes; the refusal is in the status with its
-// reason, and the node stays ready.
+// The agent refuses a NetworkEndpoint that names a device which the node itself uses. Neither creating nor deleting the
+// endpoint changes the device. The status gives the reason, and the node stays ready.
 func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -78,7 +76,7 @@ func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
 		return nil
 	})
 	testnet.SameNodeState(t, "with the endpoints", ns, before)
-	s.must(s.n1.Kill()) // a later agent knows no more than the kernel says
+	s.must(s.n1.Kill()) // the next agent must reach the same decision from the kernel's state alone
 	s.must(s.n1.Start(s.ctx))
 	s.ready()
 	s.reachAll()
@@ -98,8 +96,8 @@ func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
 	s.reachAll()
 }
 
-// A device that becomes a port gets back what it was when its endpoint goes,
-// whether the agent that made it a port does it, a later one, or a cleanup.
+// A port's device gets its original settings back when the port is removed. This applies whether the same agent, a
+// restarted agent or "picot cleanup" removes the port.
 func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
 	t.Parallel()
 	restart := func(s *site) {
@@ -145,14 +143,14 @@ func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
 				last := before
 				before = testnet.NodeState(t, s.n1.Netns(), devices...)
 				if before != last {
-					return errors.New("not yet")
+					return errors.New("the devices' state is still changing")
 				}
 				return nil
 			})
 			for _, d := range mayBePorts {
 				s.endpointOn(d.device, false)
 			}
-			s.at(s.n1, "all are ports", func(st status.Status) error {
+			s.at(s.n1, "all devices are ports", func(st status.Status) error {
 				for _, d := range mayBePorts {
 					wantPacket := d.device == "vethpacket" || strings.HasPrefix(d.device, "tap")
 					if p, _ := port(st, d.device); len(p.Sockets) == 0 || p.Error != "" || (p.Driver == status.DriverPacket) != wantPacket {
@@ -163,7 +161,7 @@ func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
 			})
 			for _, d := range devices {
 				if out := s.ip(s.n1.Netns(), "addr show "+d); strings.Contains(out, "inet") {
-					t.Errorf("a port with an address: %s", out)
+					t.Errorf("a port's device has an IP address, want none: %s", out)
 				}
 			}
 			end(s)
@@ -179,8 +177,8 @@ func (s *site) unplugAll() {
 	}
 }
 
-// A port whose device the node begins to use is closed and named, and what the
-// administrator set stays; without it the port works again.
+// When an administrator adds an IP address to a port's device, the agent closes the port, reports the reason and keeps
+// the address. The port works again after the address is removed.
 func TestPortThatTheNodeBeginsToUse(t *testing.T) {
 	t.Parallel()
 	for family, address := range map[string]string{"v4": "192.0.2.1/24", "v6": "2001:db8:1::1/64"} {
@@ -188,10 +186,11 @@ func TestPortThatTheNodeBeginsToUse(t *testing.T) {
 			s := newSite(t, lab.NodeOptions{Args: []string{"--refresh", "200ms"}})
 			s.reachAll()
 			ns := s.n1.Netns()
-			s.at(s.n1, "the port is closed and named", func(st status.Status) error {
+			s.at(s.n1, "the port is closed and its error names the address", func(st status.Status) error {
 				p, _ := port(st, s.a1.Device)
 				if len(p.Sockets) > 0 || !strings.Contains(p.Error, "uses its address "+address) {
-					// Until the agent sees the address it switches IPv6 off, which takes the address away.
+					// Add the address on each attempt. Until the agent notices the address, it keeps disabling IPv6 on
+					// the device, which removes an IPv6 address.
 					_, err := s.n1.Run(s.ctx, "sh", "-c", "sysctl -qw net.ipv6.conf."+s.a1.Device+".disable_ipv6=0; ip addr replace "+address+" dev "+s.a1.Device)
 					return fmt.Errorf("%+v, %w", p, errors.Join(errNone, err))
 				}
