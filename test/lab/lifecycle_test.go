@@ -159,7 +159,7 @@ func TestTagOf(t *testing.T) {
 
 func TestUploadReportsWhyItCannotConnect(t *testing.T) {
 	l := newLab(t, Options{})
-	_, pods := twoNodes(t, l, NodeOptions{})
+	_, pods := twoNodes(t, l, NodeOptions{NoAgent: true})
 	_, err := pods[0].Run(t.Context(), "ip", "route", "add", "prohibit", pods[1].IP4().String())
 	testnet.Must(t, err)
 	if err := Upload(pods[0], pods[1], pods[1].IP4(), 1); !errors.Is(err, unix.EACCES) {

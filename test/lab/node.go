@@ -168,7 +168,7 @@ func (n *Node) WriteSRv6Node() error {
 	if o.Transport != model.Native || o.Discover {
 		spec = append(spec, "addresses: "+flow(n.Addresses))
 	}
-	if n.lab.api == nil && (o.Transport != model.Native || o.Discover) {
+	if n.lab.api == nil && !n.options.NoAgent && (o.Transport != model.Native || o.Discover) {
 		key, err := n.PublicKey()
 		if err != nil {
 			return err
