@@ -212,7 +212,7 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 		if known {
 			s.lost = int64(sent-sentBefore) - int64(frames)
 		}
-		if (settled && s.lost == 0) || waitedEnough(ended, frames) {
+		if (settled && s.lost == 0) || waitedEnough(ctx, ended, frames) {
 			break
 		}
 		time.Sleep(5 * time.Millisecond)
@@ -224,7 +224,10 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 }
 
 // waitedEnough reports whether a benchmark may stop waiting for the frames that it has sent until the given time.
-func waitedEnough(since time.Time, arrived uint64) bool {
+func waitedEnough(ctx context.Context, since time.Time, arrived uint64) bool {
+	if ctx.Err() != nil {
+		return true
+	}
 	if arrived == 0 {
 		return time.Since(since) > patience
 	}

@@ -268,7 +268,7 @@ func (a *liveAgent) through(ctx context.Context, st *stream, send func() (gen.Re
 			return p, err
 		}
 		arrived := after.arrived - before.arrived
-		if arrived >= r.Frames || waitedEnough(ended, arrived) {
+		if arrived >= r.Frames || waitedEnough(ctx, ended, arrived) {
 			break
 		}
 	}
