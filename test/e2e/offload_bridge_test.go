@@ -24,9 +24,9 @@ import (
 func TestOffloadedPacketsArriveAsThroughABridge(t *testing.T) {
 	t.Parallel()
 	for name, o := range map[string]lab.Options{
-		"af_packet, native":    {Offloads: true},
+		"af_packet, native":    {Transport: model.Native, Offloads: true},
 		"af_packet, UDP":       {Offloads: true, Transport: model.UDP, ExtraMTU: lab.RoomForUDP},
-		"both drivers, native": {},
+		"both drivers, native": {Transport: model.Native},
 		"both drivers, UDP":    {Transport: model.UDP, ExtraMTU: lab.RoomForUDP},
 	} {
 		t.Run(name, func(t *testing.T) {
