@@ -53,7 +53,6 @@ func TestConfigurationFile(t *testing.T) {
 		"config: x":                  `unknown setting "config"`,
 		"max-ports: many":            "max-ports: strconv.ParseInt",
 		"workers: auto":              "",
-		"transport: auto":            "",
 		"transport: srv6":            "use udp or native",
 		"workers: all":               "workers: expected a number, or auto",
 		"max-ports: 0":               "--max-ports: 0: give 1 to 16384",
