@@ -35,7 +35,8 @@ func TestMutatedFrames(t *testing.T) {
 	}
 	seed := uint64(20261130)
 	r := rand.New(rand.NewPCG(seed, seed))
-	w := walk.New(16, walk.Limits{AnswerRate: 1000, AnswerBurst: 100, ErrorRate: 1000, ErrorBurst: 100})
+	// The frames ask for about one answer per millisecond, so they exceed this limit with any seed.
+	w := walk.New(16, walk.Limits{AnswerRate: 200, AnswerBurst: 10, ErrorRate: 1000, ErrorBurst: 100})
 	bufs := make([][]byte, table.Batch)
 	for i := range bufs {
 		bufs[i] = make([]byte, 4096)
