@@ -9,8 +9,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// During a burst of a thousand updates, the number of applies and snapshots depends on the elapsed time, not on the
-// number of updates. The last update wins.
+// During a burst of a thousand updates, the elapsed time determines how often the agent applies its state and publishes
+// new tables. The number of updates does not matter. The last update wins.
 func TestBurstOfUpdatesIsBounded(t *testing.T) {
 	const updates = 1000
 	for name, pause := range map[string]time.Duration{"at once": 0, "over a second": time.Second / updates} {

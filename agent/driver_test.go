@@ -30,7 +30,7 @@ func (w *world) startWith(s model.State) {
 	w.pass(time.Second)
 }
 
-// drivers checks that v1, v2 and v3 are working ports with these drivers.
+// drivers checks that v1, v2 and v3 are working ports, and that they use the drivers in want.
 func (w *world) drivers(when string, want ...string) {
 	w.t.Helper()
 	var ports []status.Port
@@ -46,7 +46,7 @@ func (w *world) drivers(when string, want ...string) {
 	w.closed(when)
 }
 
-// stepsOn returns the kernel's changes of one device since the last call, in order.
+// stepsOn returns the operations that the agent has made on one device since the last call, in order.
 func (w *world) stepsOn(device string) (steps string) {
 	for _, m := range w.devices.Mutations() {
 		if verb, object, _ := strings.Cut(m, " "); strings.HasPrefix(object, device) {
@@ -56,8 +56,8 @@ func (w *world) stepsOn(device string) (steps string) {
 	return strings.TrimSpace(steps)
 }
 
-// A tap and a device without native XDP use af_packet in any Network. Neither a restart nor a change of the
-// Network interrupts them.
+// A tap and a device without native XDP use the driver af_packet in any Network. Neither a restart of the agent nor a
+// change of the Network interrupts their traffic.
 func TestDeviceChoosesItsDriver(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.links[1].Link.Type = "tuntap"
@@ -80,7 +80,8 @@ func TestDeviceChoosesItsDriver(t *testing.T) {
 	})
 }
 
-// The device is down while it has no program, and the old socket is closed before the new one is opened.
+// A change of spec.offloads changes a port's driver. During that change the device is down while it has no XDP program,
+// and the agent closes the old socket before it opens the new one.
 func TestOffloadsChangeTheDriverWithoutOpeningThePort(t *testing.T) {
 	for _, c := range []struct {
 		name, driver, steps string
@@ -127,8 +128,8 @@ func TestLostTCProgramIsReplacedWithinASecond(t *testing.T) {
 	})
 }
 
-// The agent must not set down a device that the node uses. So it must keep the XDP program there, or else the
-// workload could reach the node.
+// The agent must not set down a device that the node itself uses. So it must not replace that device's XDP program
+// either: while the device had no program, the workload could reach the node.
 func TestDeviceThatTheNodeUsesKeepsItsProgramWhenOffloadsChange(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()

@@ -22,8 +22,8 @@ func object(op string) string {
 	return name
 }
 
-// firstApply returns the fake kernel's operations that a new agent tries, and those that it completes, to apply
-// good().
+// firstApply lets a new agent apply the state good(). It returns the operations that the agent tried on the fake
+// kernel, and those that succeeded.
 func firstApply(t *testing.T) (tried, done []string) {
 	inWorld(t, func(w *world) {
 		w.start()
@@ -88,8 +88,8 @@ func TestOneFailingOperationStopsNoOther(t *testing.T) {
 	}
 }
 
-// othersLanded fails the test unless the agent made every change in done, except those on the device of the failing
-// op.
+// othersLanded fails the test unless the agent has made every change in the list "done". It ignores the changes of the
+// device on which the operation op fails.
 func (w *world) othersLanded(op string, done []string) {
 	w.t.Helper()
 	got := w.mutations()
@@ -110,7 +110,8 @@ func (w *world) othersLanded(op string, done []string) {
 	}
 }
 
-// named fails the test if op still fails but the agent does not report it as a reason for not being ready.
+// named checks that the agent reports the failure of op as a reason for not being ready. It checks nothing if the
+// argument "fails" is false.
 func (w *world) named(op string, fails bool) {
 	w.t.Helper()
 	waiting := strings.Join(w.waiting(), "\n")

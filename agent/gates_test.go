@@ -25,8 +25,8 @@ func orders(n int) (all [][]int) {
 	return all
 }
 
-// The agent changes nothing in the kernel until every source has sent its full list, in any order. Then it makes each
-// change once.
+// The agent changes nothing in the kernel until every source of its state has sent a full list. The sources may do so
+// in any order. The agent then makes each change once.
 func TestNothingIsTouchedBeforeAllGatesAreOpen(t *testing.T) {
 	half := func(first bool) model.Delta {
 		d := all(good())
@@ -101,7 +101,7 @@ func TestNothingIsTouchedBeforeAllGatesAreOpen(t *testing.T) {
 // own locator, one guard route, one next hop, three rules and one managed neighbor.
 const fromNothing = 5*workloads + 3 + 2 + 1 + 1 + 3 + 1
 
-// As long as one source has not sent its full list, the agent changes nothing and is not ready.
+// The agent is not ready, and changes nothing, while any source of its state has not sent a full list.
 func TestSilentSourceKeepsTheGateShut(t *testing.T) {
 	for name, speak := range map[string]func(*world){
 		"no list of links": func(w *world) { w.say(all(good())) },

@@ -22,8 +22,8 @@ func without(i int) model.State {
 	return s
 }
 
-// If a stale list omits an endpoint whose device still exists, the agent closes the port. But during the grace period
-// it keeps the XDP program and leaves the device unchanged.
+// If a stale list from the API server omits an endpoint whose device still exists, the agent closes the port. But for a
+// grace period the agent keeps the XDP program and leaves the device unchanged.
 func TestStaleListSweepsNothingWithinTheGracePeriod(t *testing.T) {
 	const grace = time.Minute
 	for _, restored := range []bool{false, true} {
@@ -103,9 +103,9 @@ func TestUnwantedIsSweptAfterTheGracePeriod(t *testing.T) {
 	})
 }
 
-// A later list can also be stale, for example if the API server lags or was restored from a backup. During the grace
-// period, the agent removes no kernel state of its local devices, regardless of the kind of object that the list
-// omits. It closes the ports whose endpoint or network is missing, and applies changes of other nodes immediately.
+// A later list can also be stale, for example if the API server lags or was restored from a backup. Whatever the list
+// omits, the agent removes no kernel state of its local devices during the grace period. But the agent does close the
+// ports whose endpoint or network is missing, and it applies changes of other nodes immediately.
 func TestStaleRelistSweepsNothingWithinTheGracePeriod(t *testing.T) {
 	const grace = time.Minute
 	for _, c := range []struct {
@@ -171,8 +171,8 @@ func TestRelistCountsAfterTheGracePeriod(t *testing.T) {
 	})
 }
 
-// When an endpoint is deleted, the agent removes the pins that an earlier agent left for it, even if it never
-// attached that port itself.
+// When an endpoint is deleted, the agent removes the BPF pins that an earlier agent left for the endpoint's port. It
+// removes them even if it never attached that port itself.
 func TestPinsThatWereNeverAdoptedGo(t *testing.T) {
 	for name, links := range map[string]int{"the device was gone at the start": workloads, "the device disappeared during the attach": workloads + 1} {
 		t.Run(name, func(t *testing.T) {

@@ -44,7 +44,8 @@ func (w *world) probes(what string, live, ready int) {
 
 const good200, bad503 = http.StatusOK, http.StatusServiceUnavailable
 
-// The health endpoints detect a hung event loop without help from that loop. They recover when the loop runs again.
+// The health endpoints detect a hung event loop without help from that loop. They report success again when the loop
+// resumes.
 func TestHungLoopIsSeen(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start()
@@ -127,8 +128,8 @@ func TestHealthDetailNamesEachResource(t *testing.T) {
 	})
 }
 
-// If a source's watch fails after the source was in sync, the agent is not ready and
-// prints the remedy, until the watch succeeds.
+// If the watch on a source of state fails after the first sync, the agent prints the remedy. The agent is not ready
+// until the watch works again.
 func TestFailingWatchMakesTheAgentNotReady(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start()
@@ -161,8 +162,8 @@ func TestBriefStatusGivesTheSameSummary(t *testing.T) {
 	})
 }
 
-// The supervisor receives heartbeats while the event loop and the workers run, and none while one of them is stuck. A
-// loop that waits for the new agent during a takeover, or that has ended, does not count as hung.
+// The supervisor receives heartbeats while the event loop and the workers run, and none while any of them is stuck. The
+// loop does not count as stuck if it has ended, or if it waits for the new agent during an upgrade.
 func TestPulseStopsWithTheLoopOrAWorker(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var count, worker atomic.Uint64

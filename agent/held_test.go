@@ -70,7 +70,8 @@ func holding5(w *world) {
 	w.mutations()
 }
 
-// If lost objects return before the deletion hold ends, the agent changes neither the kernel nor its tables.
+// The agent delays suspicious deletions for some time (the deletion hold). If the lost objects return within that time,
+// the agent changes neither the kernel nor its tables.
 func TestObjectsThatComeBackWithinTheHoldNeverWent(t *testing.T) {
 	for _, c := range accidents {
 		t.Run(c.name, func(t *testing.T) {
@@ -105,8 +106,8 @@ func TestObjectsThatComeBackWithinTheHoldNeverWent(t *testing.T) {
 	}
 }
 
-// If lost objects do not return, the agent deletes them when the hold ends, and applies all updates that arrived
-// meanwhile.
+// If lost objects do not return, the agent deletes them when the delay for suspicious deletions ends. It then also
+// applies all updates that arrived meanwhile.
 func TestObjectsThatStayAwayGoAfterTheHold(t *testing.T) {
 	for _, c := range accidents {
 		t.Run(c.name, func(t *testing.T) {
@@ -135,8 +136,8 @@ func TestObjectsThatStayAwayGoAfterTheHold(t *testing.T) {
 	}
 }
 
-// During the deletion hold, the agent ignores a half-written file that has all objects again, but one of them
-// truncated.
+// While the agent delays suspicious deletions, it ignores a half-written file in which all objects are back but one
+// object is truncated.
 func TestCutObjectIsNotTakenWithinTheHold(t *testing.T) {
 	inWorld(t, func(w *world) {
 		holding5(w)
@@ -197,8 +198,8 @@ func (storedRows) Network(name string) (model.Network, bool) {
 	return model.Network{}, name == "red"
 }
 
-// The removal of an endpoint counts as intentional, unless its object or its network has vanished from the API
-// server.
+// When an endpoint leaves the desired state, the agent counts that as an intentional deletion. The exception is an
+// endpoint whose object or network has vanished from the API server.
 func TestEndpointsThatAnAPIClientDeletesAreMeant(t *testing.T) {
 	key := model.EndpointKey{Namespace: "default", Name: "p"}
 	of := func(network string) resolve.Endpoint {

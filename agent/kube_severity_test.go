@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// A tenant's IPAM plugin can return any address, so a bad address of a starting pod is reported only as a workload
-// finding.
+// A tenant's IPAM plugin can return any address. So the agent reports a bad address of a starting pod as a fault of
+// that workload, not as a problem of the cluster.
 func TestAddressOfAStartingPodIsNoProblemOfTheCluster(t *testing.T) {
 	n := &model.Network{Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
 	for _, address := range []string{"10.0.0.0", "10.0.0.255", "192.0.2.1"} {
@@ -34,7 +34,8 @@ func TestAddressOfAStartingPodIsNoProblemOfTheCluster(t *testing.T) {
 	}
 }
 
-// A tenant can add labels to a running pod, so too many labels are reported only as a workload finding.
+// A tenant can add labels to a running pod. So the agent reports too many labels as a fault of that workload, not as a
+// problem of the cluster.
 func TestTooManyLabelsAreNoProblemOfTheCluster(t *testing.T) {
 	p := model.Problem{Field: resolve.LabelsField, Is: model.ErrInvalid}
 	got := findingOf(p, func(model.EndpointKey) (resolve.Endpoint, bool) {

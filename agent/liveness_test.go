@@ -46,8 +46,8 @@ func (w *world) answersForNode2() (alive bool) {
 	return alive
 }
 
-// keepsAnswering checks ten times per second, for the duration d, that the workers still answer for node2's
-// addresses.
+// keepsAnswering checks ten times per second, for the duration d, that the workers still answer ARP and NDP requests
+// for node2's addresses.
 func (w *world) keepsAnswering(d time.Duration) {
 	w.t.Helper()
 	for since := time.Duration(0); since < d; since += 100 * time.Millisecond {
@@ -86,8 +86,8 @@ func TestNodeWithAStaleLeaseIsAnsweredForWhileItForwards(t *testing.T) {
 	})
 }
 
-// The agent keeps answering for a node that renews its Lease, even if all probes are lost: only one of many paths may
-// be broken.
+// The agent keeps answering ARP and NDP for the addresses of a node that renews its Lease, even if all probes to that
+// node are lost. The probes may have used the only broken path among many.
 func TestNodeThatRenewsItsLeaseIsAnsweredFor(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -118,7 +118,8 @@ func TestOneGoodPathProvesThatANodeForwards(t *testing.T) {
 	}
 }
 
-// An agent that starts among 2,000 nodes needs 40 s to probe them all, so it probes a node with a stale Lease first.
+// An agent that starts among 2,000 nodes needs 40 s to probe them all. So it first probes the nodes whose Lease is
+// stale.
 func TestNodeWithAStaleLeaseIsProbedFirst(t *testing.T) {
 	inWorld(t, func(w *world) {
 		many := changed(func(c *resolve.Candidates) {

@@ -29,7 +29,7 @@ type group struct {
 	Rules []map[string]any `json:"rules"`
 }
 
-// alerts returns the rule file that deploy/chart/monitoring gives to the Prometheus Operator.
+// alerts returns the Prometheus rule file that deploy/chart/monitoring installs for the Prometheus Operator.
 func alerts(t *testing.T) groups {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(monitoring, "rules.yaml"))
@@ -81,7 +81,7 @@ func promtool(t *testing.T, dir string, args ...string) {
 	}
 }
 
-// Each alert fires while its fault lasts, and ends with it (rules_test.yaml).
+// Each alert fires while its fault lasts, and stops when the fault ends. The cases are in rules_test.yaml.
 func TestAlertsFireAndClear(t *testing.T) {
 	dir := t.TempDir()
 	writeRules(t, dir, alerts(t))

@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// slowUplink is a fake kernel that opens an uplink's socket slowly, and calls look so that the test can inspect the
-// agent then.
+// slowUplink is a fake kernel that opens an uplink's socket slowly. It calls the function "look" meanwhile, so that the
+// test can inspect the agent.
 type slowUplink struct {
 	*devicetest.Kernel
 	takes time.Duration
@@ -27,7 +27,8 @@ func (k slowUplink) OpenUplink(uplink, queue, ifindex int) (int, error) {
 }
 
 // A port does not wait for the uplink or for other ports. The agent first attaches the ports that can carry traffic,
-// and publishes them to the workers before it opens the uplink's socket. It attaches the rest without a pause.
+// and gives them to the workers before it opens the uplink's socket. It then attaches the remaining ports without a
+// pause.
 func TestFirstPortsForwardBeforeAllIsAttached(t *testing.T) {
 	const each, uplink = ports.AttachFor * 3 / 4, 5 * time.Second
 	inWorld(t, func(w *world) {

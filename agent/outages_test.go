@@ -57,8 +57,8 @@ func (w *world) toNode2(hops ...routes.Hop) {
 	w.agent.routes <- struct{}{}
 }
 
-// told returns the problems that the status and /readyz report, keyed by source. It fails the test if the metrics
-// count a different number.
+// told returns the problems that the status and /readyz report, keyed by source. It fails the test if the metrics show
+// a different number of problems.
 func (w *world) told() map[string][]string {
 	w.t.Helper()
 	all := map[string][]string{}
@@ -189,7 +189,7 @@ func wide() model.State {
 }
 
 // The agent logs an object's problem once, even if the object moves to another line of its file. When a Network's id
-// changes, it logs the old and the new id.
+// changes, the agent logs the old and the new id.
 func TestLogOfManifestsSaysWhatChanged(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()

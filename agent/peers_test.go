@@ -22,8 +22,8 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// fakeUnderlay answers probes and echo requests after a millisecond. If fault returns an answer, that answer is used
-// instead; an answer of type 0 means that the probe is lost.
+// fakeUnderlay answers probes and echo requests after a millisecond. If the function "fault" returns an answer, that
+// answer replaces the normal one. An answer of type 0 means that the probe is lost.
 type fakeUnderlay struct {
 	start    time.Time
 	echoes   *outbox.Box[walk.EchoAnswer]
@@ -168,7 +168,7 @@ func TestNodeThatPacketsDoNotReachIsNamed(t *testing.T) {
 	}
 }
 
-// The agent names an ICMPv6 error as the cause of lost probes only while a router keeps sending that error.
+// The agent reports an ICMPv6 error as the cause of lost probes only while a router keeps sending that error.
 func TestFindingFollowsAChangeOfTheCause(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -221,8 +221,8 @@ func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 	}
 }
 
-// Another SRv6 implementation, such as that of Linux, answers only echo requests. The agent reports no problem for
-// such a node, even while the node switches to or from picot. It still detects real faults of that node.
+// Another SRv6 implementation, such as that of Linux, answers only echo requests. The agent reports no problem for such
+// a node, even while the node switches to or from picot. The agent still detects real faults of that node.
 func TestNodeThatAnswersOnlyEchoRequestsIsReached(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -315,7 +315,7 @@ func TestProbesArePaced(t *testing.T) {
 	})
 }
 
-// In a large cluster an agent probes a limited number of nodes each second, and each in turn.
+// In a large cluster, an agent probes only a limited number of nodes each second, and all nodes get their turn.
 func TestProbesOfManyNodesAreSpread(t *testing.T) {
 	const nodes = 800
 	inWorld(t, func(w *world) {

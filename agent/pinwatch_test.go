@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// When a pin is removed in any way, the watch reports the pin's device. It does not report new pins.
+// When a BPF pin is removed in any way, the watch reports the pin's device. The watch does not report new pins.
 func TestPinWatchNamesTheDevice(t *testing.T) {
 	dir := testnet.BPFFS(t) // the test uses only directories, so it needs no BPF programs
 	testnet.Must(t, os.Mkdir(filepath.Join(dir, "there"), 0o700))

@@ -23,7 +23,7 @@ func TestPreflight(t *testing.T) {
 	}
 	defer l.Close()
 	missing := filepath.Join(t.TempDir(), "kubeconfig")
-	full := t.TempDir() // a non-empty directory in here blocks the path of the socket
+	full := t.TempDir() // a non-empty directory will occupy the socket's path in this directory
 	if err := os.MkdirAll(filepath.Join(full, "takeover.sock", "x"), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -37,8 +37,8 @@ func (l frameLog) Send(port int, frame []byte) error {
 	return nil
 }
 
-// A new MAC of an endpoint's addresses is announced to every other port of this node,
-// once: by gratuitous ARP and by unsolicited NA.
+// When an endpoint's addresses get a new MAC, the agent announces the MAC once to every other port of this node. It
+// sends a gratuitous ARP and an unsolicited Neighbor Advertisement.
 func TestNewMACIsToldInBothFamilies(t *testing.T) {
 	for name, tt := range map[string]struct {
 		endpoint int

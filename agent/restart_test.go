@@ -178,7 +178,7 @@ func TestLeftoversOfEarlierLivesAreRecognised(t *testing.T) {
 	})
 }
 
-// If k kernel objects are damaged, the agent repairs them within one refresh, with exactly k changes.
+// If k kernel objects are damaged, the agent repairs them by its next periodic check (refresh), with exactly k changes.
 func TestOnlyWhatIsWrongIsRepaired(t *testing.T) {
 	owner := routes.DefaultOwner()
 	hop := routes.Route{Table: owner.Table, Prefix: netip.MustParsePrefix("2001:db8:0:2::/64"), Metric: owner.Metric}
@@ -215,8 +215,8 @@ func TestOnlyWhatIsWrongIsRepaired(t *testing.T) {
 	}
 }
 
-// If another process detaches the XDP program, the device is open to the host. Within one refresh, the agent sets the
-// device down and rebuilds the port.
+// If another process detaches the XDP program, the workload can reach the host's network stack. By its next periodic
+// check (refresh), the agent sets the device down and rebuilds the port.
 func TestDetachedProgramIsAttachedAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()

@@ -56,7 +56,7 @@ func (r *simReplica) kill() {
 	r.link.Set(apisim.Faults{})
 }
 
-// Write reads a line of the replica's log, and checks that only one replica is active.
+// Write receives a line of the replica's log. It uses the line to check that only one replica is active.
 func (r *simReplica) Write(line []byte) (int, error) {
 	elected := bytes.Contains(line, []byte("msg=elected "))
 	if elected || bytes.Contains(line, []byte("no longer elected")) {

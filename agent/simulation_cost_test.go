@@ -78,8 +78,8 @@ func (c costCluster) run(d time.Duration) {
 	}
 }
 
-// measure logs the API server load since the last call, divided by per, for the controller and for the average agent.
-// It returns the average agent's load, without Leases.
+// measure logs the load on the API server since the last call, divided by the argument "per". It logs one value for the
+// controller and one for the average agent, and returns the average agent's load without Leases.
 func (c costCluster) measure(phase string, per float64) (requests, events float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,8 +140,8 @@ func TestCostAtTheAPIServer(t *testing.T) {
 				t.Errorf("%s: %.2f requests and %.2f events, want at most %d and %d", phase, r, e, requests, events)
 			}
 		}
-		// Replacing a pod takes no simulated time. The controller counts addresses at whole seconds, and would
-		// otherwise count them in the very instant between the deletions and the creations.
+		// Shift the test by half a second. Replacing a pod takes no simulated time, and the controller counts addresses
+		// at whole seconds. Without the shift it would count between the deletions and the creations.
 		time.Sleep(time.Second / 2)
 		c.run(2 * time.Minute)
 		atMost("at rest, per second", 120, 0, 0)

@@ -45,7 +45,8 @@ type simCluster struct {
 	restored time.Time // when the database was last restored
 }
 
-// simHost is a simulated host that answers probes. It sits behind a node's learning endpoint, which has no fixed MAC.
+// simHost is a simulated host that answers probes. It sits behind an endpoint that has no fixed MAC, so the node must
+// learn the host's MAC and address.
 type simHost struct {
 	mac   packet.MAC
 	ip    netip.Addr

@@ -49,7 +49,7 @@ func (c *simCluster) check() error {
 		claim(h.node.network, by.mac, by)
 		claim(h.node.network, h.ip.String(), by)
 	}
-	networks, ports := map[string][]string{}, map[string]int{} // by node
+	networks, ports := map[string][]string{}, map[string]int{} // both maps are keyed by node name
 	for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](c.server) {
 		network := string(e.Spec.Network)
 		by := simOwner{e.Spec.NodeName, e.Name, string(e.Spec.MAC), true}

@@ -38,15 +38,15 @@ type simulation struct {
 	story  []string
 }
 
-// simTotals sums up the statistics of all schedules.
+// simTotals sums up the statistics of all schedules. A schedule is one random sequence of events and faults.
 type simTotals struct {
 	schedules, events, writes int
 	mostWrites                float64 // the highest number of writes per event in any schedule
 	slowest, simulated        time.Duration
 }
 
-// Fifty agents agree on one owner for each binding, quickly and with few writes, and they lose no silent host. The
-// seed determines the events and their times, but not the agents' jitter.
+// Fifty agents agree on one owner for each binding, quickly and with few writes. They never forget a host that is
+// present but silent. The seed determines the events and their times, but not the agents' jitter.
 func TestSimulation(t *testing.T) {
 	var sum simTotals
 	for seed := *firstSeed; seed < *firstSeed+*clusters; seed++ {
@@ -63,7 +63,7 @@ func TestSimulation(t *testing.T) {
 		sum.schedules, sum.simulated.Round(time.Minute), sum.events, sum.writes, sum.mostWrites, sum.slowest)
 }
 
-// simulate runs a test on a cluster at rest that has one silent host on each node.
+// simulate runs a test on an idle cluster that has one silent host on each node.
 func simulate(t *testing.T, seed, nodes int, test func(*simulation)) {
 	apisim.Test(t, func(t *testing.T) {
 		s := &simulation{simCluster: newSimCluster(t, simNetworks), random: rand.New(rand.NewPCG(uint64(seed), 0))}
@@ -183,7 +183,8 @@ func (s *simulation) event(n *simNode) {
 	}
 }
 
-// mayMove reports whether the host can move without getting its bindings frozen. It allows two moves in four minutes.
+// mayMove reports whether the host can move now. picot freezes the bindings of a host that moves too often, so mayMove
+// allows only two moves in four minutes.
 func (h *simHost) mayMove() bool {
 	return len(h.moves) < 2 || time.Since(h.moves[len(h.moves)-2]) > 4*time.Minute
 }
@@ -307,8 +308,8 @@ func (s *simulation) settle() time.Duration {
 	return time.Since(began)
 }
 
-// Three endpoints claim the same MAC or address. Each time its owner is deleted, one of the others gets it, and the
-// rest report the conflict.
+// Three endpoints claim the same MAC or address. Each time the endpoint that owns it is deleted, another endpoint
+// becomes the owner, and any remaining endpoint reports the conflict.
 func TestThreeStaticClaims(t *testing.T) {
 	for _, c := range []struct {
 		name        string
@@ -329,7 +330,8 @@ func TestThreeStaticClaims(t *testing.T) {
 	}
 }
 
-// The agent repeats a write if a restore of the API server undid it before any watch delivered it.
+// A restore of the API server from a backup can undo a write before any watch has delivered it. The agent then repeats
+// the write.
 func TestWriteUndoneUnseen(t *testing.T) {
 	simulate(t, 0, simNetworks+1, func(s *simulation) {
 		to, restore := s.nodes[simNetworks], s.server.Backup()

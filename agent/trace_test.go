@@ -117,7 +117,7 @@ func TestTraceOfAnotherNodesPacketPassesVia(t *testing.T) {
 	})
 }
 
-// If --in names something that is not a port, the error explains why.
+// If the value of --in is not a port, the error explains why.
 func TestTraceOfWhatIsNoPort(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -146,7 +146,7 @@ func TestTraceOfWhatIsNoPort(t *testing.T) {
 	})
 }
 
-// If a request causes a panic in the event loop, it gets an error, and the agent keeps running.
+// If a request causes a panic in the event loop, the client gets an error, and the agent keeps running.
 func TestPanicInATraceOrACaptureClosesNoPort(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()

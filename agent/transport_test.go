@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// bothTransports returns the good state with the given number of further nodes. The kernel has the routes that
-// either transport needs.
+// bothTransports returns the state good() with the given number of additional nodes. It also gives the kernel the
+// routes for both transports, UDP and native SRv6.
 func (w *world) bothTransports(further int, changes ...func(*resolve.Candidates)) model.State {
 	s := changed(func(c *resolve.Candidates) {
 		for i := range further {
@@ -47,7 +47,8 @@ func (w *world) bothTransports(further int, changes ...func(*resolve.Candidates)
 // testKey is the public key of every node. These tests have no handshakes, because they simulate the probes.
 var testKey = model.PublicKey{9}
 
-// startWithBoth starts an agent in an underlay that loses the given probes, and lets a tenth of a second pass.
+// startWithBoth starts an agent with routes for both transports, and lets 100 ms pass. The underlay loses the probes
+// for which the function "lost" returns true.
 func (w *world) startWithBoth(lost func([]byte) bool) {
 	w.start()
 	w.loseProbes(lost)
@@ -121,8 +122,8 @@ func TestRolloutRefusesSettingsThatCutOffANode(t *testing.T) {
 	}
 }
 
-// After a change of --udp-port, the other nodes answer to the old port until they have read the new one. The
-// new agent must not be ready before answers reach the new port.
+// After a change of --udp-port, the other nodes send their answers to the old port until they learn of the new port.
+// The new agent must not be ready before answers reach the new port.
 func TestNewUDPPortMustPassTheTrial(t *testing.T) {
 	for _, blocked := range []bool{false, true} {
 		inWorld(t, func(w *world) {

@@ -26,7 +26,7 @@ func (w *world) up(ifindex int) {
 	w.mutations()
 }
 
-// began is like started, but does not require the agent to become ready.
+// began starts an agent as the method started does, but does not require the agent to become ready.
 func (w *world) began() {
 	w.t.Helper()
 	w.start()
@@ -79,7 +79,8 @@ var repairs = []struct {
 	{name: "uplink: program in the link", after: func(w *world) { w.devices.ExchangeProgram(uplinkName) }, ops: []string{"exchange up0"}, other: true},
 }
 
-// unrepaired causes the damage of repairs[i], and makes its repair and the operations in more fail permanently.
+// unrepaired causes the damage of repairs[i]. It makes the repair operations fail permanently, and also the operations
+// in the argument "more".
 func (w *world) unrepaired(i int, more ...string) {
 	w.t.Helper()
 	m := repairs[i]
@@ -103,7 +104,7 @@ func (w *world) unrepaired(i int, more ...string) {
 	}
 }
 
-// A check that cannot run for lack of file descriptors does not show that the program is gone.
+// If the agent cannot check a port for lack of file descriptors, it must not conclude that the XDP program is gone.
 func TestPortOutlastsALackOfFileDescriptors(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -118,9 +119,9 @@ func TestPortOutlastsALackOfFileDescriptors(t *testing.T) {
 	})
 }
 
-// If a port cannot be repaired, the agent reports it and keeps it isolated from the host: by the XDP program, or, if
-// frames could bypass that, by setting the device down. The agent serves the other ports, does not flood the log, and
-// repairs the port when it can. If the agent exits instead, the port stays isolated.
+// If a port cannot be repaired, the agent reports it and keeps it isolated from the host. Normally the XDP program
+// isolates the port. If frames could bypass the program, the agent sets the device down. The agent serves the other
+// ports, does not flood the log, and repairs the port when it can. The port stays isolated if the agent exits.
 func TestUnrepairablePortIsClosedAndNamed(t *testing.T) {
 	for i, m := range repairs {
 		for _, ends := range []bool{false, true} {
@@ -188,8 +189,8 @@ func (w *world) endInOrder() {
 	w.devices.Die()
 }
 
-// If a device is open to the host, and the agent can neither repair it nor set it down, the agent exits within a time
-// limit. Its error names the device.
+// If a workload can reach the host through a device, and the agent can neither repair the device nor set it down, the
+// agent exits within a time limit. The error contains the device's name.
 func TestWhatCannotBeShownClosedEndsTheAgent(t *testing.T) {
 	for i, m := range repairs {
 		if !m.open {

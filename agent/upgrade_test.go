@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A new agent whose sources are unavailable never replaces the old agent, and logs occasionally that it waits. It
-// stops waiting when the sources have synced or the old agent exits.
+// A new agent never replaces the old agent while it cannot read its desired state, and it logs occasionally that it is
+// waiting. The wait ends when the new agent has read that state, or when the old agent exits.
 func TestNewerAgentWaitsForItsSources(t *testing.T) {
 	for _, older := range []string{"continues", "ends"} {
 		inWorld(t, func(w *world) {
@@ -63,12 +63,13 @@ func (w *world) list(a *Agent, s model.State) {
 	}
 }
 
-// The old agent keeps working after its first offer, so it may rebuild a port while the new agent prepares.
+// In an upgrade, the old agent first offers a list of its ports to the new agent, and keeps working. So the old agent
+// may rebuild a port while the new agent prepares.
 func TestNewAgentFollowsPortsThatTheOldOneRebuilds(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		from, to model.State
-		early    bool // the new agent inherits the first offer before the change
+		early    bool // true if the new agent takes the offered list of ports before the port changes
 	}{
 		{"to af_packet, before the first offer is used", good(), withOffloads(), false},
 		{"to af_xdp, before the first offer is used", withOffloads(), good(), false},
@@ -106,7 +107,8 @@ func TestNewAgentFollowsPortsThatTheOldOneRebuilds(t *testing.T) {
 	}
 }
 
-// Updates queue up during a takeover, and the old agent has applied them already. The new agent must not undo that.
+// Updates queue up in the new agent during a takeover, and the old agent has applied them already. The new agent's
+// first apply must include these updates, or it would undo the old agent's changes.
 func TestFirstPassIncludesQueuedUpdates(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.startWith(withOffloads())

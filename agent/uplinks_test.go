@@ -34,8 +34,8 @@ func parseAddrs(list string) (all []netip.Addr) {
 	return all
 }
 
-// site is a simulated node whose agent runs without --uplink. Both nodes have an address and a key. Besides up0,
-// which leads to node2, the node has a second NIC and a tunnel.
+// site is a simulated node whose agent runs without --uplink. The node has the device up0, which leads to node2, a
+// second NIC and a tunnel. This node and node2 each have an address and a public key.
 type site struct {
 	*world
 	state model.State
@@ -116,8 +116,8 @@ func (s *site) status() (st status.Status) {
 	return st
 }
 
-// wantUplink fails the test unless the agent's uplink is the given device. The argument "idle" is a part of
-// the reason why the uplink is not attached, or "" for an attached uplink.
+// wantUplink fails the test unless the agent's uplink is the given device. If the uplink must be attached, "idle" is
+// empty. Otherwise "idle" is a text that the reported reason must contain.
 func (s *site) wantUplink(device, idle string) {
 	s.t.Helper()
 	got := s.status().Uplinks
@@ -359,7 +359,8 @@ func TestUplinkFlagThatMatchesNothingIsAFault(t *testing.T) {
 	}
 }
 
-// A merge patch keeps the fields that it omits, so the patch must name every field that the node withdraws.
+// A merge patch leaves omitted fields unchanged. So the patch must explicitly clear every field that the node
+// withdraws.
 func TestStatusPatchRemovesWithdrawnFields(t *testing.T) {
 	udp := &model.Receives{Transport: model.UDP, Addresses: parseAddrs("fd00::1"), UDPPort: 4754, PublicKey: testKey}
 	native := &model.Receives{Transport: model.Native, Addresses: []netip.Addr{}, LinkLocal: netip.MustParseAddr("fe80::1")}

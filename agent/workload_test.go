@@ -38,7 +38,8 @@ func TestDeviceTheNodeUsesIsNotTouched(t *testing.T) {
 	})
 }
 
-// problem checks whether a problem in the agent's status contains text, and fails the test if the result is not want.
+// problem fails the test unless a problem in the agent's status contains text. If want is false, no problem may contain
+// text.
 func (w *world) problem(text string, want bool) {
 	w.t.Helper()
 	w.ask(func() {
@@ -49,8 +50,8 @@ func (w *world) problem(text string, want bool) {
 	})
 }
 
-// If the node begins to use a port's device, the agent closes the port within one refresh. It keeps the XDP program
-// and changes nothing else on the device, even when the endpoint is deleted.
+// If the node itself begins to use a port's device, the agent closes the port by its next periodic check (refresh). The
+// agent keeps the XDP program and changes nothing else on the device, even when the endpoint is deleted.
 func TestPortWhoseDeviceTheNodeBeginsToUse(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -71,8 +72,8 @@ func TestPortWhoseDeviceTheNodeBeginsToUse(t *testing.T) {
 	})
 }
 
-// When an endpoint is deleted, the agent restores the device's original settings. An agent that starts later does so
-// too.
+// When an endpoint is deleted, the agent restores the device's original settings. An agent that starts later also
+// restores them.
 func TestSettingsAreRestoredWhenThePortGoes(t *testing.T) {
 	for _, later := range []bool{false, true} {
 		inWorld(t, func(w *world) {
@@ -98,7 +99,8 @@ func TestSettingsAreRestoredWhenThePortGoes(t *testing.T) {
 	}
 }
 
-// Networks or segments whose numbers differ only in a high bit must stay separate.
+// Network IDs and segments (the numbers that identify endpoints in the SRv6 header) have 24 bits. The tables must keep
+// all bits, so that two numbers that differ only in a high bit stay separate.
 func TestTablesHaveEveryBitOfNetworkIDsAndSegments(t *testing.T) {
 	const id, segment = 1<<24 - 1, 1<<24 - 2
 	s := good()

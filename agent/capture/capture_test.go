@@ -164,7 +164,8 @@ func FuzzAddresses(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, b []byte) { a.match(b) })
 }
 
-// named supplies the names for a capture: port v-a of endpoint default/a in network red, uplink up0, and node2.
+// named supplies the names that a capture shows. It knows the port v-a (endpoint default/a, network red), the uplink
+// up0 and the node node2.
 type named struct {
 	*table.Builder
 	a table.PortID
@@ -270,8 +271,8 @@ func TestFileIsWhole(t *testing.T) {
 	}
 }
 
-// MinSnaplen is long enough for the address filter to find the target of a tagged Neighbor Solicitation behind the
-// longest segment list. A packet whose inner frame is cut off entirely does not match.
+// MinSnaplen is long enough for the address filter in the worst case: a VLAN-tagged Neighbor Solicitation behind the
+// longest SRv6 segment list. The filter does not match a packet whose inner frame is cut off entirely.
 func TestMinSnaplenHoldsTheAddresses(t *testing.T) {
 	via := make([]netip.Addr, srv6.MaxVia)
 	for i := range via {
@@ -320,7 +321,7 @@ func TestShortSnaplenShowsOpenedFrames(t *testing.T) {
 	}
 }
 
-// late is like named, but returns an endpoint's name only after it has been asked several times.
+// late is like the type named, but it returns an endpoint's name only after several calls.
 type late struct {
 	named
 	questions *int
@@ -334,8 +335,8 @@ func (l late) Endpoint(id table.PortID) string {
 	return l.named.Endpoint(id)
 }
 
-// A port's endpoint may be unknown during its first frames. The writer asks until it gets the name, then puts the
-// name in the frames' comments and stops asking.
+// A port's endpoint may be unknown during the port's first frames. The writer repeats the lookup until it gets the
+// endpoint's name, and from then on puts that name in the frames' comments.
 func TestEndpointsAreAskedForUntilKnown(t *testing.T) {
 	var file bytes.Buffer
 	questions := 0

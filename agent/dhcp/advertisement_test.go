@@ -103,7 +103,7 @@ func TestLongAdvertisementIsSplit(t *testing.T) {
 	}
 }
 
-// path is a data path that collects the server's frames.
+// path is a fake data path that collects the frames that the server sends.
 type path struct {
 	requests *outbox.Reader[walk.Punted]
 	tables   atomic.Pointer[table.Snapshot]
@@ -125,7 +125,7 @@ func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go f.server.Run(ctx, p)
-		// after publishes the fixture, and returns the advertisements that the server sends within d.
+		// after gives the server the fixture's current tables, and returns the advertisements that it sends within d.
 		after := func(d time.Duration) (all []string) {
 			p.tables.Store(f.tables(t))
 			f.server.TablesChanged()

@@ -135,7 +135,7 @@ func TestClasslessRoutesIncludeTheDefaultRoute(t *testing.T) {
 	}
 }
 
-// manySettings gives the guest the longest lists that the API allows.
+// manySettings gives the guest the longest lists of settings that the API allows.
 func manySettings(f *fixture) {
 	f.network.DHCP.SearchDomains = nil
 	for i := range 6 {

@@ -127,8 +127,8 @@ func FuzzDHCPv6(f *testing.F) {
 	})
 }
 
-// withoutClientID removes the client identifier from a reply. The server copies it from the request, so it may be
-// malformed.
+// withoutClientID removes the client identifier from a reply. The server copies the identifier from the request, so the
+// identifier may be malformed.
 func withoutClientID(t *testing.T, reply []byte) []byte {
 	var options dhcpv6.Options
 	testnet.Must(t, options.FromBytesWithParser(reply[headerLen6:], func(code dhcpv6.OptionCode, data []byte) (dhcpv6.Option, error) {

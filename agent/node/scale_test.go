@@ -162,8 +162,8 @@ var oneMore = []struct {
 	{"nothing", func(testing.TB, *routestest.Kernel, size, int) model.Delta { return model.Delta{} }},
 }
 
-// A change of a binding or a Network causes no route lookup in the kernel. A change of an SRv6Node causes one, for
-// that node.
+// A change of a binding or a Network causes no route lookup in the kernel. A change of an SRv6Node causes one lookup,
+// for the changed node.
 func TestOneMoreChangeAsksTheKernelOnlyOfItsNode(t *testing.T) {
 	s := size{networks: 20, nodes: 50, macs: 100}
 	want := map[string]int{"an SRv6Node": 1}
@@ -266,7 +266,7 @@ func foreignVeth(a *Node) {
 	}
 }
 
-// A device of another program causes no route lookup. A change of the uplink causes one for each node.
+// A device of another program causes no route lookup. A change of the uplink causes one lookup for each node.
 func TestForeignDeviceCausesNoLookup(t *testing.T) {
 	s := size{nodes: 50}
 	a, kernel, all := cluster(t, s)

@@ -175,7 +175,7 @@ func TestPortSecurityPassesUnicastWakeOnLAN(t *testing.T) {
 	}
 }
 
-// A single dropped frame is still reported while other programs keep sending frames that are dropped.
+// The report still includes a single dropped frame while other programs keep sending many frames that picot drops.
 func TestBusyProgramsHideNoSingleFrame(t *testing.T) {
 	n, w := FullNode(t), walk.New(16, walk.DefaultLimits())
 	s := n.Snapshot()

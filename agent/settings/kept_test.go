@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Settings that have worked on this node before count as working. Otherwise a new pod whose uplink appears late would
-// fall back to the same settings, and never become ready.
+// The agent remembers which settings have worked on this node, and trusts them in a new pod. Otherwise a new pod whose
+// uplink appears late would "fall back" to identical settings, and never become ready.
 func TestUnchangedSettingsCountAsWorking(t *testing.T) {
 	dir := t.TempDir()
 	config := filepath.Join(dir, "agent.yaml")

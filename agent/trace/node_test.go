@@ -22,8 +22,9 @@ func locator(t testing.TB, s string) srv6.Locator {
 	return l
 }
 
-// testNode returns node1 with three ports: va and vb in network red, which isolates by segments, and vc in network
-// blue with mac+ip security. node2 has host d of red, and node3 is unreachable.
+// testNode returns node1 with three ports. The ports va and vb are in network red, which has isolation rules between
+// namespaces. The port vc is in network blue, and has the port security mac+ip. node2 has host d of network red, and
+// node3 is unreachable.
 func testNode(t testing.TB, changes ...func(*table.Builder)) Node {
 	t.Helper()
 	b := table.NewBuilder()

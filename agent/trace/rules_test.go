@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// nodeWithPolicies is testNode with policies that select va and vb. These may receive TCP on port 5432 from the
-// network's workloads, and anything from 10.0.0.13. If egress is true, they may send only to port 5432.
+// nodeWithPolicies is like testNode, but adds policies for the ports va and vb. Both ports may receive TCP on port 5432
+// from the network's workloads, and anything from 10.0.0.13. If egress is true, they may send only to port 5432.
 func nodeWithPolicies(t *testing.T, egress bool) Node {
 	sql := []model.PolicyPort{{Protocol: packet.ProtoTCP, First: 5432, Last: 5432}}
 	return testNode(t, func(b *table.Builder) {
@@ -95,8 +95,8 @@ func TestTraceNamesAMisspelledPort(t *testing.T) {
 	}
 }
 
-// The reply to an allowed packet passes. The sender's ingress is isolated, so the trace must treat the packet as a
-// reply, with the request's ports.
+// The reply to an allowed packet passes. A policy restricts the ingress of the original sender, so the trace must treat
+// the packet as a reply, with the TCP or UDP ports of the request.
 func TestReplyToAnAllowedPacketPasses(t *testing.T) {
 	n := nodeWithPolicies(t, false)
 	for _, request := range []Request{

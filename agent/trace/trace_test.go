@@ -155,8 +155,8 @@ func TestMadeFramesAreWellFormed(t *testing.T) {
 	}
 }
 
-// A trace passes on to the next node the frame that is really sent. The gateway may have rewritten its destination
-// MAC.
+// When a trace continues on the next node, it uses the frame that the first node really sends. The gateway may have
+// rewritten that frame's destination MAC.
 func TestInnerFrameIsTheOneThatIsSent(t *testing.T) {
 	n, routed := testNode(t), 0
 	for _, c := range cases() {
@@ -224,8 +224,8 @@ func TestOutIsWhatLeaves(t *testing.T) {
 	}
 }
 
-// A traced packet from another node has an SRH with this node's spec.via and no segments left, and is delivered. With
-// FixedSource, its outer source is the sender's fixed address.
+// A traced packet from another node is delivered. Its Segment Routing Header (SRH) lists this node's spec.via, with
+// Segments Left 0. With FixedSource, the packet's outer source is the sender's fixed address.
 func TestFromNodePassesVia(t *testing.T) {
 	n := testNode(t)
 	n.Via = []netip.Addr{netip.MustParseAddr("2001:db8:9::1"), netip.MustParseAddr("2001:db8:8::1")}
@@ -255,7 +255,7 @@ func TestFromNodePassesVia(t *testing.T) {
 	}
 }
 
-// Each wrong request gets one error, which names the field and the remedy.
+// Each invalid request gets one error, which contains the name of the wrong field and the remedy.
 func TestWrongRequestsNameTheFieldAndTheRemedy(t *testing.T) {
 	n := testNode(t)
 	for _, c := range []struct {
@@ -309,7 +309,7 @@ func TestWrongRequestsNameTheFieldAndTheRemedy(t *testing.T) {
 	}
 }
 
-// For a destination without a binding the verdict is that of the sender's ARP or ND request.
+// If picot knows no MAC for the destination address, the trace shows what happens to the sender's ARP or ND request.
 func TestUnknownDestinationIsAVerdict(t *testing.T) {
 	n := testNode(t)
 	for _, question := range []Request{{In: "va", ARPFor: "10.0.0.99"}, {In: "va", NDFor: "fd00:10::99"}} {

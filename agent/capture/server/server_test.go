@@ -26,8 +26,8 @@ func (n onePort) Ports() map[string]ports.Port {
 	return map[string]ports.Port{"v1": {ID: n.id, Endpoint: model.EndpointKey{Namespace: "default", Name: "p1"}}}
 }
 
-// A capture finds the endpoint of a newly added port at its next lookup. If the event loop is busy, the capture waits
-// for it once, not once per frame.
+// A capture finds the endpoint of a newly added port at its next lookup. If the agent's event loop is busy, the capture
+// waits for the loop only once, not once per frame.
 func TestCaptureAsksForEndpointsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		id, busy := table.NewPortID(1, 1), false

@@ -78,7 +78,8 @@ func TestCPULimitThatPausesPollingWorkersIsReported(t *testing.T) {
 	}
 }
 
-// An agent that restarts itself inherits a CPU affinity without its workers' CPUs. It must still find those CPUs.
+// An agent that restarts itself inherits a CPU affinity that excludes its workers' CPUs. The agent must still find
+// those CPUs.
 func TestOwnedCPUsAreFoundAfterTheyWereReserved(t *testing.T) {
 	if inChild(t) {
 		return

@@ -31,7 +31,7 @@ func inChild(t *testing.T) bool {
 	return true
 }
 
-// Neither existing nor new threads run on the workers' CPUs, and GOMAXPROCS grows by one for each worker.
+// No other thread, existing or new, runs on the workers' CPUs. GOMAXPROCS grows by one for each worker.
 func TestThreadsKeepOffTheWorkersCPUs(t *testing.T) {
 	if inChild(t) {
 		return

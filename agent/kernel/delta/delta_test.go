@@ -159,8 +159,8 @@ func TestFailingKeyStopsNoOther(t *testing.T) {
 	}
 }
 
-// A failed write may have had a partial effect. So if the desired value returns to the old one, the tracker writes it
-// again, unless the writer reported that the failed write changed nothing.
+// A failed write may have had a partial effect. So if the desired value changes back to the old value, the tracker
+// writes the old value again. It skips that write if the writer reported that the failed write changed nothing.
 func TestUncertainOutcomeIsRewritten(t *testing.T) {
 	for _, certain := range []bool{false, true} {
 		k := newTracker(retry.Backoff{})

@@ -27,7 +27,7 @@ func TestCheckOfAPortDoesNotGrowWithTheNode(t *testing.T) {
 		address := &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP("fe80::1"))}
 		testnet.Must(t, ns.Netlink().LinkAdd(other), ns.Netlink().AddrAdd(other, address))
 	}
-	// Other goroutines may allocate too, so the smallest result counts.
+	// Other goroutines may allocate too, so the test uses the smallest of several measurements.
 	smallest := uint64(math.MaxUint64)
 	ns.Run(t, func() {
 		for range 10 {

@@ -20,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// Only some kinds of devices may become workload ports. The test includes kinds that the kernel of the end-to-end
-// tests lacks.
+// Only some kinds of devices may become workload ports. This test also covers kinds that the end-to-end tests cannot
+// create, because their kernel lacks them.
 func TestKindsThatMayBecomePorts(t *testing.T) {
 	ether := netlink.LinkAttrs{Name: "x", EncapType: "ether"}
 	other := netlink.LinkAttrs{Name: "x", EncapType: "none"}
@@ -61,8 +61,8 @@ func TestKindsThatMayBecomePorts(t *testing.T) {
 	}
 }
 
-// A device may not become a port if it has a master, members, or devices stacked on it. The two ends of a veth pair
-// in one namespace name each other as parent, but do not count as stacked.
+// A device may not become a port if it has a master, members, or devices stacked on it. If both ends of a veth pair are
+// in one namespace, each has the other as its parent link. That does not count as stacking.
 func TestStackedDevicesMayNotBecomePorts(t *testing.T) {
 	links := []linkmon.Link{
 		{Index: 1, Name: "veth0", Parent: 2}, {Index: 2, Name: "veth1", Parent: 1}, {Index: 3, Name: "alone"},
@@ -105,8 +105,8 @@ func TestPortTakesFramesToEveryHost(t *testing.T) {
 	}
 }
 
-// The saved settings omit the link-local address that the kernel generated. Restore would add it as a static address,
-// which would stay after a change of the MAC.
+// The saved settings omit the link-local address that the kernel generated. Otherwise Restore would add that address as
+// a static one, and it would remain after a change of the MAC.
 func TestSettingsLeaveOutTheGeneratedAddress(t *testing.T) {
 	ns := testnet.New(t, "settings")
 	ns.IP(t, "link add pod type veth peer name inside")

@@ -118,8 +118,8 @@ func TestOnlyConfiguredAddressesAndRoutesAreTheNodesUse(t *testing.T) {
 	}
 }
 
-// The socket of an external port receives only untagged and priority-tagged frames. Frames arrive in order, so once
-// the last one has arrived, the missing ones were filtered.
+// The socket of an external port receives only untagged and priority-tagged frames. Frames arrive in order, so any
+// frame that is still missing after the last frame was filtered out.
 func TestExternalSocketGetsOnlyUntaggedFramesFromTheSwitch(t *testing.T) {
 	ns := testnet.New(t, "node")
 	ns.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1")
@@ -167,8 +167,8 @@ func TestExternalSocketGetsOnlyUntaggedFramesFromTheSwitch(t *testing.T) {
 	}
 }
 
-// Linux accepts a packet for any local address on every device, even on one without an address. So the guard must
-// drop all packets on a spare device except DHCP replies.
+// Linux accepts a packet for any local address on every device, even on a device without an address. So on a device
+// that the node does not use, picot's filter (the guard) must drop all packets except DHCP replies.
 func TestGuardOfASpareDevicePassesOnlyDHCPAnswers(t *testing.T) {
 	node, host := testnet.New(t, "node"), testnet.New(t, "host")
 	testnet.Veth(t, testnet.End{NS: node, Name: "ext0", MAC: "02:00:00:00:00:01"}, testnet.End{NS: host, Name: "eth0", Addrs: []string{"192.0.2.2/24"}})

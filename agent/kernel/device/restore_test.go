@@ -104,7 +104,7 @@ func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
 	}
 }
 
-// picot deletes its own VLAN devices, so it must not mistake another one for its own.
+// picot deletes the VLAN devices that it has created, so it must not mistake another VLAN device for one of them.
 func TestOnlyTheExactNameMakesAVLANDevicePicots(t *testing.T) {
 	for name, want := range map[string]bool{"picot2.100": true, "eth0.100": false, "picot3.100": false, "picot2.10": false, "picot2.1000": false} {
 		if got := IsOwnVLAN(linkmon.Link{Name: name, Parent: 2, VLAN: 100}); got != want {

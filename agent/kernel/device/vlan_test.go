@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// The node has its address on a bond. Frames of picot's VLAN on that bond reach the port's socket through either
-// member, and never the node.
+// The node has its address on a bond. Frames of picot's VLAN reach the port's socket through either member of the bond.
+// They never reach the node's network stack.
 func TestVLANDeviceOnABondIsClosedToTheNode(t *testing.T) {
 	testnet.RequireDeviceType(t, "bond", "vlan")
 	node, host := testnet.New(t, "node"), testnet.New(t, "host")

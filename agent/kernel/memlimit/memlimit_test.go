@@ -9,8 +9,8 @@ import (
 	"testing/fstest"
 )
 
-// The free memory is the smallest that any visible cgroup allows. This test simulates cgroup v1 and v2, because
-// test/e2e can use only the machine's version.
+// The available memory is the smallest amount that any visible cgroup still allows. This test simulates both cgroup v1
+// and v2, because test/e2e can use only the version that the machine runs.
 func TestRoomIsTheLeastOfAllVisibleCgroups(t *testing.T) {
 	const mib = 1 << 20
 	// Each cgroup uses 100 MiB, of which 30 are caches and 20 are shared memory.

@@ -22,8 +22,8 @@ func inBothFamilies(t *testing.T, name string, test func(*testing.T, *underlay))
 	}
 }
 
-// configure runs a firewall's script in ns. The script's function "only HOOK RULES" adds a chain that drops all
-// packets except neighbour discovery, those inside VXLAN, and those that the rules accept.
+// configure runs a script that sets up a firewall in ns. The script can call "only HOOK RULES" to add a chain that
+// drops packets by default. That chain accepts neighbour discovery, packets inside VXLAN, and whatever RULES accept.
 func (u *underlay) configure(t *testing.T, ns *testnet.NS, script string) {
 	ip := "ip"
 	if u.nodeAt.Addr().Is6() {
@@ -80,8 +80,8 @@ func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 	}
 }
 
-// firewalld accepts every connection whose destination was translated. The guard's NAT rule must not open the
-// firewall in this way.
+// firewalld accepts every connection whose destination was translated. picot protects its UDP port with a NAT rule, and
+// that rule must not open the firewall in this way.
 func TestGuardOpensNoFirewall(t *testing.T) {
 	inBothFamilies(t, "firewalld", func(t *testing.T, u *underlay) {
 		u.configure(t, u.node, `only input "ct state established,related accept; ct status dnat accept; $ports counter"`)
@@ -96,8 +96,9 @@ func TestGuardOpensNoFirewall(t *testing.T) {
 	})
 }
 
-// kube-proxy adds such DNAT rules on every node if a Service has a node's address and picot's port. They must not
-// affect picot's packets. The first packet proves that the rules work, and leaves a diverted conntrack entry.
+// If a Service has a node's address and picot's UDP port, kube-proxy adds DNAT rules for it on every node. These rules
+// must not affect picot's packets. The test's first packet proves that the rules work, and leaves a conntrack entry
+// that points to the pod.
 func TestDNATNeitherDivertsNorStopsPicotsPackets(t *testing.T) {
 	const iptables = `for chain in PREROUTING OUTPUT; do $iptables -t nat -A $chain -d $node -p udp --dport 4754 -j DNAT --to-destination $pod; done`
 	for name, service := range map[string]string{

@@ -96,8 +96,8 @@ func keep(t *testing.T, ns *testnet.NS, port uint16) (written bool) {
 	return len(tables) > 0
 }
 
-// Without the guard, each attacking pod receives picot's packet, which proves that the attack works. With the guard,
-// the agent receives it.
+// Without the guard (picot's nftables rules for its UDP port), the attacking pod receives picot's packet. This proves
+// that the attack works. With the guard, the agent receives the packet.
 func TestNoPodDivertsPicotsPackets(t *testing.T) {
 	var unconnected netip.AddrPort
 	for name, attack := range map[string]func(*testing.T, *underlay, *net.UDPConn) *net.UDPConn{

@@ -16,8 +16,8 @@ func contested(d *routes.Driver) bool {
 	return errors.Is(errors.Join(d.Failures()...), routes.ErrContested)
 }
 
-// If another program removes a route or rule occasionally, the driver restores it immediately. If that happens
-// repeatedly, the driver reports a failure and backs off to one write every 5 seconds, until the entry stays.
+// If another program removes a route or rule occasionally, the driver restores it immediately. If the removals repeat,
+// the driver reports a failure and writes only once every 5 seconds, until the removals stop.
 func TestRoutesThatKeepVanishingAreNamedAndWrittenSlowly(t *testing.T) {
 	guard := routes.Route{Table: owner.GuardTable, Prefix: self, Metric: owner.Metric}
 	rule := routes.Rule{Priority: owner.Priority, Protocol: owner.Protocol, Mark: owner.Mark, Not: true, Table: owner.GuardTable}

@@ -228,7 +228,8 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 	want := wanted()
 	want.Nodes[0].NextHop = gwA
 	pod := l.addPod(t)
-	// First prove that, without the guard, the host and a pod can reach the locators.
+	// First prove that the host and a pod can reach the locators before picot has installed its blocking (guard)
+	// routes.
 	for _, n := range []*testnet.NS{l.node1, pod} {
 		for _, dst := range []netip.Addr{sid2, frr} {
 			n.Exec(t, "ping", "-c1", "-W240", dst.String())
@@ -453,7 +454,8 @@ func TestCheckUplinkOnRealDevices(t *testing.T) {
 	}
 }
 
-// A locator must not cover the node's addresses, routers, on-link prefixes or TCP peers. It may cover a mere route.
+// A locator (a node's SRv6 prefix) must not contain the node's addresses, routers, on-link prefixes or TCP peers. It
+// may contain a prefix that the node only reaches through a router.
 func TestAddressesInUse(t *testing.T) {
 	l := newLab(t)
 	for _, change := range []string{

@@ -145,7 +145,7 @@ func TestKernelResolvesALinkLocalNextHop(t *testing.T) {
 	}
 }
 
-// The agent takes the absence of any IPv6 address, even ::1, as the sign that IPv6 is disabled.
+// If the node has no IPv6 address at all, not even ::1, the agent concludes that IPv6 is disabled.
 func TestDisabledIPv6LeavesNoAddress(t *testing.T) {
 	l := newDualStackLab(t)
 	l.node1.Sysctl(t, "net.ipv6.conf.all.disable_ipv6", "1")

@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/control"
 )
 
-// An agent that was replaced starts again only when no agent has the node: not while its successor lives, hangs, or
-// has yet to lock the node.
+// A replaced agent starts again only when no other agent runs on the node. It keeps waiting while its successor runs,
+// hangs, or has not yet taken the node's lock.
 func TestStandByEndsWhenTheSuccessorIsGone(t *testing.T) {
 	lives := func() (*control.RunningAgent, error) { return &control.RunningAgent{Node: "node1"}, nil }
 	hangs := func() (*control.RunningAgent, error) {
@@ -23,7 +23,7 @@ func TestStandByEndsWhenTheSuccessorIsGone(t *testing.T) {
 	type find = func() (*control.RunningAgent, error)
 	for _, c := range []struct {
 		name  string
-		finds []find // what each look finds; the last one stays
+		finds []find // the result of each search for a running agent; the last result repeats
 		ends  bool
 	}{
 		{"it lives", []find{lives}, false},

@@ -46,8 +46,8 @@ func pair(t *testing.T) (ours, theirs *net.UnixConn) {
 	return ends[0], ends[1]
 }
 
-// A running agent exits on request only if the requester is of the same node and network namespace, names no other
-// agent instance, and is still connected.
+// A running agent exits on request only if the requester belongs to the same node and network namespace, and is still
+// connected. It also ignores a request that is addressed to another agent instance.
 func TestWhoMayHaveAnAgentLeave(t *testing.T) {
 	for name, c := range map[string]struct {
 		hello   hello
@@ -74,8 +74,8 @@ func TestWhoMayHaveAnAgentLeave(t *testing.T) {
 	}
 }
 
-// If a new agent's environment differs from the running agent's, the message names the difference, both values and
-// the remedy. An unknown value never counts as a difference.
+// If a new agent's environment differs from the running agent's, the error message says what differs, and includes both
+// values and the remedy. An unknown value never counts as a difference.
 func TestHomesThatDiffer(t *testing.T) {
 	here := environment{Netns: 40, Cookie: 5, PinDev: unix.Mkdev(0, 31), PinIno: 7, Boot: "b1"}
 	for name, c := range map[string]struct {
@@ -153,7 +153,8 @@ func TestLockOfThePins(t *testing.T) {
 	}
 }
 
-// If another program listens on the takeover socket, an agent can still start, but not while another agent runs.
+// An agent can start even if another program listens on the takeover socket. It still cannot start while another agent
+// runs.
 func TestOtherProgramsAtTheTakeoverSocket(t *testing.T) {
 	for name, answer := range map[string]string{
 		"hangs up": "", "garbage": "garbage in, garbage out", "a huge message": "\x04\x00\x00\x00x", "an empty message": "\x00\x00\x00\x00",
@@ -191,7 +192,7 @@ func TestOtherProgramsAtTheTakeoverSocket(t *testing.T) {
 }
 
 // If a socket's device disappears during a takeover, the new agent restarts the takeover with a new connection to the
-// old agent. If the old agent has exited, it gets ErrOldEnded.
+// old agent. If the old agent has exited by then, the new agent gets ErrOldEnded.
 func TestTakeoverBeginsAgain(t *testing.T) {
 	c := testConfig(t)
 	engine, err := fastpath.New(c.Engine)
@@ -237,8 +238,9 @@ func TestTakeoverBeginsAgain(t *testing.T) {
 	_ = pins.Close()
 }
 
-// A killed agent's socket accepts connections until the kernel has closed all its descriptors. That must not block
-// the next agent. But the socket of a running agent counts as in use, even if that agent does not answer.
+// A killed agent's socket accepts connections until the kernel has closed all of that agent's descriptors. Such a
+// socket must not block the next agent. But the socket of a running agent counts as in use, even if that agent does not
+// answer.
 func TestControlSocketOfADeadProcessIsFree(t *testing.T) {
 	for name, c := range map[string]struct {
 		close bool
@@ -269,8 +271,8 @@ func TestControlSocketOfADeadProcessIsFree(t *testing.T) {
 	}
 }
 
-// An old agent that has handed over and is slow to end does not block its successor, and
-// does not remove the successor's socket. One that has not handed over keeps its socket.
+// An old agent that has handed over but exits slowly does not block its successor, and does not remove the successor's
+// socket. An old agent that has not handed over keeps its own socket.
 func TestSuccessorListensWhileTheOldAgentStillRuns(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "picot.sock")
 	listen := func(a *Owner) func() {
@@ -302,8 +304,8 @@ func TestSuccessorListensWhileTheOldAgentStillRuns(t *testing.T) {
 	}
 }
 
-// A non-root process that binds the name of the namespace's lock cannot block the agent's start or pose as an agent.
-// A root process can.
+// The agent locks its network namespace by binding an abstract Unix socket. A non-root process that binds the same name
+// can neither block the agent's start nor pose as an agent. A root process can do both.
 func TestLocalUserCannotBlockTheStart(t *testing.T) {
 	for name, x := range map[string]struct {
 		uid     uintptr
@@ -362,8 +364,8 @@ func FuzzTakeoverSocket(f *testing.F) {
 	})
 }
 
-// The running agent refuses a second start of the same build, even if its event loop is slow and the new agent takes
-// long to read its own binary.
+// The running agent refuses a second start of the same build. This works even if its event loop is slow, and even if
+// the new agent needs a long time to read its own binary.
 func TestBusyAgentStillAnswers(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t)

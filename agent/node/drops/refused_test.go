@@ -15,10 +15,12 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// play runs a script with one letter per sample, and returns the port's state after each: B if it is blocked, f if it
-// only has a finding, and otherwise a dot. In the script, x is forged frames, o is requests outside the prefixes, and
-// g is a good frame. X and O are x and o together with a good frame, and a dot is silence. c changes the port's
-// security settings, and s makes the port the target of a migration.
+// play runs a script in which each letter is one sample of a port's traffic. It returns one letter for the port's state
+// after each sample: B for blocked, f for only a reported finding, and otherwise a dot.
+//
+// The script's letters are: x for forged frames, o for requests outside the prefixes, g for a good frame, and a dot for
+// silence. X and O are like x and o, but add a good frame. c changes the port's security settings, and s makes the port
+// the target of a migration.
 func play(script string) string {
 	var port table.Port
 	var counters fastpath.Counters

@@ -14,7 +14,7 @@ import (
 type lan struct {
 	up         []packet.IP // the hosts that answer
 	onlyProbes bool        // true if the hosts ignore requests from a link-local address
-	known      []packet.IP // the hosts that the holder has learned
+	known      []packet.IP // the hosts that the node with the external port has learned
 	wanted     []packet.IP // the addresses that the network's workloads keep trying to resolve
 	talking    packet.IP   // the address of a host that keeps sending broadcasts
 
@@ -24,9 +24,9 @@ type lan struct {
 // nic is a node's connection to the LAN.
 type nic struct {
 	check         Check
-	deaf, mute    bool // true if the switch drops the frames to the node, or those from it
+	deaf, mute    bool // deaf: the switch drops the frames to the node; mute: it drops those from the node
 	answered      Host
-	report, ahead Report // the reports that the other nodes read in this round and in the next
+	report, ahead Report // the node's report as the other nodes read it in this round, and in the next round
 }
 
 func (n *nic) cut() { n.deaf, n.mute = true, true }
@@ -69,7 +69,7 @@ func (c *cluster) checkLink(n *node) {
 	n.report, n.ahead = n.ahead, n.check.Report()
 }
 
-// meet runs the cluster until the holder of the external port has found the server on the LAN.
+// meet runs the cluster until the node that holds the external port has found the server on the LAN.
 func (c *cluster) meet() {
 	c.up = []packet.IP{server}
 	c.wanted = []packet.IP{server}
@@ -78,8 +78,8 @@ func (c *cluster) meet() {
 	c.run(10 * time.Second)
 }
 
-// wantLost fails the test unless exactly the given nodes report that no outside host answers. If the holder is one of
-// them, the Lease must record that too.
+// wantLost fails the test unless exactly the given nodes report that no outside host answers. If one of these nodes
+// holds the external port, the Lease must record the fault too.
 func (c *cluster) wantLost(nodes ...*node) {
 	c.t.Helper()
 	for _, n := range c.nodes {
@@ -166,8 +166,8 @@ func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
 		if c.requests > 0 {
 			t.Errorf("%d requests on a link without known hosts", c.requests)
 		}
-		// The holder's own answers can make a workload's requests look like traffic from an outside host.
-		// That must not move the external port.
+		// The node that holds the external port answers workloads' requests. Its own answers can make these requests
+		// look like traffic from an outside host. That must not move the external port to another node.
 		c.wanted = []packet.IP{nobody}
 		c.talking = nobody
 		c.stays(h)
@@ -186,8 +186,8 @@ func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
 		}
 		c.wantLost()
 
-		// The only host leaves and returns without announcing itself. Vary the time away, to hit every phase of the
-		// nodes' requests.
+		// The only host leaves, and returns without announcing itself. The test varies the length of the absence, so
+		// that the host returns at every point in the nodes' cycle of requests.
 		term := c.lease.Term
 		for away := Round; away < 30*time.Second; away += Round {
 			c.up = nil
@@ -236,8 +236,8 @@ func TestNoProbeIsSentWhileAHostChecksItsAddress(t *testing.T) {
 	}
 }
 
-// A holder does not report a lost link while traffic arrives. A switch with ARP inspection can drop the holder's
-// checks and still pass the workloads' traffic.
+// The node that holds the external port does not report a lost link while traffic arrives. A switch with ARP inspection
+// can drop that node's link checks and still pass the workloads' traffic.
 func TestAHolderIsNotLostWhileTrafficArrives(t *testing.T) {
 	for _, traffic := range []bool{false, true} {
 		var c Check

@@ -45,8 +45,8 @@ type cluster struct {
 	mostActive int
 }
 
-// newCluster starts a cluster in which all nodes are selected, and waits for its first holder. The name of the
-// network changes the order in which the candidates act.
+// newCluster starts a cluster in which every node may hold the external port, and waits until one node holds it. The
+// name of the network determines the order in which the nodes compete for the port.
 func newCluster(t *testing.T, network string, size int) *cluster {
 	c := &cluster{t: t, network: network, byName: map[string]*node{}}
 	for i := range size {
@@ -74,7 +74,7 @@ func (c *cluster) start(n *node, saved model.Holder) {
 	n.before = nil
 }
 
-// kill ends a node's agent, and returns the holder that the agent has saved.
+// kill ends a node's agent. It returns the agent's saved record of which node holds the external port.
 func (c *cluster) kill(n *node) model.Holder {
 	saved := n.election.Holder()
 	n.election, n.open = nil, false
@@ -156,16 +156,16 @@ func (c *cluster) active() []*node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return !n.open })
 }
 
-// holder returns the node that the Lease names.
+// holder returns the node that holds the external port according to the Lease.
 func (c *cluster) holder() *node { return c.byName[c.lease.Node] }
 
-// other returns a node that the Lease does not name.
+// other returns a node that does not hold the Lease.
 func (c *cluster) other() *node {
 	return c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n != c.holder() })]
 }
 
-// settles waits until the Lease's holder is the only active node and all running agents follow it. It ignores the
-// given nodes.
+// settles waits until only the Lease's holder has the external port open, and all running agents agree on that holder.
+// It ignores the nodes in "except".
 func (c *cluster) settles(within time.Duration, except ...*node) {
 	c.t.Helper()
 	for range within / Round {
@@ -182,8 +182,8 @@ func (c *cluster) settles(within time.Duration, except ...*node) {
 	c.t.Fatalf("the nodes do not agree on one holder after %v: the Lease is %+v, and %d nodes are active", within, c.lease, len(c.active()))
 }
 
-// stays runs the cluster for half a minute, in which the node h must stay active in the same term. It returns the
-// number of attempted writes.
+// stays runs the cluster for half a minute, and checks that the node h keeps the external port without a new election.
+// It returns the number of attempted writes of the Lease.
 func (c *cluster) stays(h *node) (writes int) {
 	c.t.Helper()
 	term, writes := h.election.Holder(), c.writes

@@ -12,7 +12,8 @@ import (
 	"picot.dev/picot/k8s/external"
 )
 
-// takeoverWithin leaves three of the promised ten seconds for the API server and for opening the port.
+// takeoverWithin is the time allowed for electing a new node. picot promises a failover within ten seconds, and the
+// other three seconds are reserved for the API server and for opening the port.
 const takeoverWithin = 7 * time.Second
 
 // inClusters runs a test in stable clusters of several sizes, with at least "least" nodes. The node h holds the
@@ -142,7 +143,7 @@ func TestTheHolderStays(t *testing.T) {
 
 func TestACandidateThatIsCutOffDoesNotTakeThePort(t *testing.T) {
 	inClusters(t, 3, func(_ *testing.T, c *cluster, h *node) {
-		// Without the API server the holder could not answer a challenge.
+		// The holder h has no API server, so it could not defend its Lease if the cut-off node challenged it.
 		cut := c.other()
 		cut.island, h.noAPI = 1, true
 		c.quiet(h)
@@ -159,7 +160,8 @@ func TestASplitUnderlayMovesNothing(t *testing.T) {
 		if len(c.nodes) == 3 && h == c.nodes[1] {
 			c.nodes[0].island = 1 // isolate another node; the next test covers an isolated holder
 		}
-		// Each challenge costs at most one Lease write per candidate, and one by the holder.
+		// A candidate that cannot reach the holder challenges it by writing the Lease. Each challenge costs at most one
+		// write per candidate, and one write by the holder.
 		if writes, most := c.stays(h), 4*len(c.nodes); writes > most {
 			t.Errorf("%d writes in half a minute, want at most %d", writes, most)
 		}

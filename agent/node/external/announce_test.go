@@ -66,7 +66,7 @@ func TestALearnedMACIsNotAnnouncedFromTheCheckpoint(t *testing.T) {
 func TestAHolderAsksTheLinkForALearnedMACThatHasLeft(t *testing.T) {
 	mac := packet.MAC{2, 0, 0, 0, 0, 1}
 	type change struct {
-		address bool // true if the change is to the address's binding, false if to the MAC's
+		address bool // true changes the binding of the IP address; false changes the binding of the MAC
 		to      *model.Binding
 	}
 	outside := model.ExternalEndpoint("red")

@@ -193,7 +193,8 @@ func TestAnInterruptedCheckOfTheDeviceChangesNothing(t *testing.T) {
 	}
 }
 
-// A holder that cannot open its port must leave it to another node, even if it cannot check the device either.
+// If the elected node cannot open the external port, it must leave the port to another node. This applies even if the
+// node cannot check the device either.
 func TestAHolderWithoutFileDescriptorsReportsAClosedPort(t *testing.T) {
 	n := newEdgeNode(t, 0, model.Delta{})
 	x := n.all["red"]
@@ -205,8 +206,8 @@ func TestAHolderWithoutFileDescriptorsReportsAClosedPort(t *testing.T) {
 	}
 }
 
-// The guard blocks the node's own traffic on a device. So the agent must remove it when an administrator gives the
-// device an address.
+// picot's filter on a device (the guard) blocks the node's own traffic. So the agent must remove the filter when an
+// administrator gives the device an address.
 func TestADeviceIsGuardedOnlyWhileTheNodeDoesNotUseIt(t *testing.T) {
 	n := newEdgeNode(t, 0, model.Delta{})
 	for _, step := range []struct {

@@ -53,7 +53,7 @@ func (r *rig) Reply(_ table.PortID, frame []byte) error {
 
 func entryKey(n byte) model.Key { return model.MACKey("red", packet.MAC{2, 5: n}) }
 
-// newRig returns a rig whose endpoint has no FDBEntry yet.
+// newRig returns a rig whose endpoint has no FDBEntry object yet.
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, now: time.Unix(1e9, 0), reader: outbox.NewReader[walk.GroupReport](), box: outbox.New[walk.GroupReport](256), wanted: map[model.Key]model.Groups{}}
 	r.reader.Add(r.box)
@@ -106,7 +106,7 @@ func (r *rig) report(c group.Change, g model.Groups) {
 	}
 }
 
-// run simulates the event loop for the duration d. It calls Apply only when the manager asks for it.
+// run simulates the event loop for the duration d. It calls Apply only when the manager requests a call.
 func (r *rig) run(d time.Duration) {
 	for end := r.now.Add(d); r.now.Before(end); r.now = r.now.Add(50 * time.Millisecond) {
 		if r.ReadReports(r.now) || (!r.due.IsZero() && !r.now.Before(r.due)) {

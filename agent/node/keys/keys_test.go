@@ -91,7 +91,8 @@ func TestKeysChangeByVolume(t *testing.T) {
 	before := a.ring.SessionTo(b.name)
 	state := make([]byte, a.ring.StateLen())
 	a.ring.Save(state)
-	state[9+4] = maxVolume >> 32 // sets the first sender's traffic volume, which follows the header of the only record
+	// Raise the traffic volume of the first sender to the limit. That field follows the header of the only record.
+	state[9+4] = maxVolume >> 32
 	a.ring.Restore(state)
 	if before.Volume() < maxVolume {
 		t.Fatalf("the volume is only %d", before.Volume())
@@ -286,8 +287,8 @@ func FuzzMessage(f *testing.F) {
 	})
 }
 
-// BenchmarkPeers measures the event loop of one node that has 500 peers with one worker each. It excludes the time
-// spent in peers, workers and system calls.
+// BenchmarkPeers measures the time that one node's event loop needs for 500 peers with one worker each. It excludes the
+// time spent in peers, workers and system calls.
 func BenchmarkPeers(b *testing.B) {
 	const peers = 500
 	c := newCluster(b, 1+peers, DefaultLifetime)

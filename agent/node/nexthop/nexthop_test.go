@@ -240,7 +240,7 @@ func (s *hopSite) round() {
 	}
 }
 
-// used returns the numbers of the hosts that get the client's flows to ip, such as "1 2".
+// used returns the numbers of the next-hop hosts to which the client's node sends flows for ip, such as "1 2".
 func (s *hopSite) used(ip string) string { return s.nodes[0].used(ip) }
 
 func (n *hopNode) used(ip string) string {
@@ -272,7 +272,8 @@ func (s *hopSite) run(d time.Duration, hosts string) {
 	}
 }
 
-// change fails the test unless the flows move directly to the hosts "to" within the given time.
+// change fails the test unless the flows move to the hosts in "to" within the given time, without using other hosts in
+// between.
 func (s *hopSite) change(within time.Duration, to string) {
 	s.t.Helper()
 	for began, from := s.now, s.used("192.0.2.1"); s.used("192.0.2.1") == from && s.now.Sub(began) < within; {

@@ -17,12 +17,12 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// secondAddress returns the address that host 1 or 2 has for a second route. The order of these addresses is the
-// reverse of the first ones, as it can be for IPv4 and IPv6.
+// secondAddress returns the address that host 1 or 2 has for a second route. Host 1 has the lower first address but the
+// higher second address. The same can happen with IPv4 and IPv6 addresses.
 func secondAddress(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(30 - i)}) }
 
-// newStandbySite returns a site of the given nodes in which host 2 is active. Host 1 has the lower addresses and MAC,
-// so it would become active if a node ignored which host was active before.
+// newStandbySite returns a simulated cluster of the given nodes, in which host 2 is the active next hop. Host 1 has the
+// lower address and MAC, so it would become active if a node ignored which host was active before.
 func newStandbySite(t *testing.T, nodes ...int) *hopSite {
 	s := newSiteOf(t, nodes, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2)), walktest.Route("198.51.100.0/24", secondAddress(2), secondAddress(1)))
 	var d model.Delta
@@ -241,13 +241,13 @@ func TestStandbyTakesOverAndIsNotPreempted(t *testing.T) {
 	}
 }
 
-// In a partition between only two nodes, neither can ask a third node which side is cut off.
+// When a cluster of only two nodes is partitioned, neither node can ask a third node which side is cut off.
 func TestAfterAPartitionOfTwoNodes(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		cutOff          int // the node that does not reach the API server
 		noAPI           bool
-		standby, active int // the members on the node of each
+		standby, active int // the number of extra hosts on the standby router's node, and on the active router's node
 		want            string
 	}{
 		{"the active's node was cut off", 2, false, 1, 3, "1"},
@@ -312,8 +312,8 @@ func (s *hopSite) join(i int) {
 	s.restart(i)
 }
 
-// Routers that start together must agree on the active one before any traffic flows, so that no connection starts
-// through the router that then loses.
+// Routers that start together must agree on the active router before any traffic flows. Otherwise a connection could
+// start through a router that then becomes the standby.
 func TestRoutersThatStartTogetherAgreeBeforeTheFirstPacket(t *testing.T) {
 	for delay := range 8 {
 		s := newSiteOf(t, []int{0, 1, 2}, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2)))

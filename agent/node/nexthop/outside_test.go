@@ -15,8 +15,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// newOutsideSite returns a site in which hosts 1 and 2 are behind the external port, and host 2 is active. Node 1
-// holds the port. Nodes 0 and 3 have workloads in the network. Node 2 has none, so it does not know the bindings.
+// newOutsideSite returns a simulated cluster in which hosts 1 and 2 are behind the external port, and host 2 is the
+// active next hop. Node 1 holds the external port. Nodes 0 and 3 have workloads in the network. Node 2 has no workload
+// there, so it does not know the network's bindings.
 func newOutsideSite(t *testing.T) *hopSite {
 	s := newSiteOf(t, []int{0, 1, 2, 3}, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2)), walktest.Route("198.51.100.0/24", secondAddress(2), secondAddress(1)))
 	s.state.Networks["red"].External.Device = "ext0"
@@ -56,8 +57,8 @@ func outsideBindings(hosts ...int) (d model.Delta) {
 	return d
 }
 
-// followHolder tells the node which node holds the external port. The holder opens the port; other nodes forward to
-// it.
+// followHolder tells node n which node holds the external port. If n is that node, it opens the port. Otherwise n
+// forwards external traffic to that node.
 func (n *hopNode) followHolder(holder int) {
 	where := table.Holder{Node: hopName(holder)}
 	if holder == n.index {
@@ -98,7 +99,8 @@ func TestActiveNextHopOutsideOutlastsTheHolder(t *testing.T) {
 		},
 	} {
 		for _, oldRuns := range []bool{false, true} {
-			for _, lag := range []int{-3, 0, 1, 4} { // how many rounds after the new holder the other nodes learn of the change
+			// lag is the number of rounds by which the other nodes learn of the move later than the port's new node.
+			for _, lag := range []int{-3, 0, 1, 4} {
 				t.Run(fmt.Sprintf("%s, old holder runs %v, lag %d", name, oldRuns, lag), func(t *testing.T) {
 					s := newOutsideSite(t)
 					s.nodes[1].stopped = !oldRuns
@@ -132,14 +134,14 @@ func TestStandbyOutsideTakesOverIfTheActiveFailsWithTheHolder(t *testing.T) {
 	for _, n := range s.nodes {
 		n.followHolder(2)
 	}
-	// The standby router becomes active only after it has answered the port's new holder for two seconds.
+	// The standby router becomes active only after it has answered the external port's new node for two seconds.
 	s.settle((startRounds+settleRounds)*peers.QueryEvery, "1", 0, 3)
 	s.nodes[2].deaf = packet.MAC{}
 	s.hold(10*time.Second, "1")
 }
 
-// The active next hop stays when the external port moves twice. Node 3 cannot copy the next hops' order (their
-// tickets), because the second holder leaves while it still waits for the silent node 1.
+// The active next hop stays the same when the external port moves twice, from node 1 to node 2 to node 3. Node 3 cannot
+// copy the order of the next hops from node 2, because node 2 stops while it still waits for the silent node 1.
 func TestActiveNextHopOutsideOutlastsTwoHoldersInARow(t *testing.T) {
 	s := newOutsideSite(t)
 	s.nodes[2].learn(s.state)
@@ -156,8 +158,9 @@ func TestActiveNextHopOutsideOutlastsTwoHoldersInARow(t *testing.T) {
 	s.hold(0, "2")
 }
 
-// A standby router that returns while the external port moves stays the standby. Routers are ordered by a timestamp
-// (their ticket), and the new holder's clock is behind. So it must read the active router's ticket first.
+// A standby router stays the standby if it returns while the external port moves to a new node. Routers are ordered by
+// a timestamp (their ticket), and the new node's clock is behind. So the new node must read the active router's ticket
+// first.
 func TestStandbyOutsideThatReturnsWithANewHolderStandsBy(t *testing.T) {
 	s := newOutsideSite(t)
 	s.nodes[1].deaf = hopMAC(1)

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// newSiteOfThree returns a site with three routers, and the number of the active one. The nodes' clocks are off by up
-// to a day.
+// newSiteOfThree returns a simulated cluster with three routers, and the number of the active router. The nodes' clocks
+// are wrong by up to a day.
 func newSiteOfThree(t *testing.T, r *rand.Rand) (s *hopSite, active string) {
 	s = newSiteOf(t, []int{0, 1, 2, 3}, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2), hopAddress(3)))
 	for i := range s.nodes {

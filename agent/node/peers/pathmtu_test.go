@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// pathRig is a rig with one other node, which answers the probes that the function "passes" lets through.
+// pathRig is a rig with one other node. That node answers a probe only if the function "passes" returns true for it.
 type pathRig struct {
 	*rig
 	passes  func(flow uint64, size int) bool
@@ -56,8 +56,8 @@ func (r *pathRig) second() int {
 	return r.sessions["n1"].mtu
 }
 
-// Losses from congestion must not lower the path MTU. In each round, a queue has room for the short probe and a
-// random number of further bytes, but not for the long probe.
+// Losses from congestion must not lower the path MTU. In each round, a simulated queue has room for the short probe and
+// a random number of further bytes, but not for the long probe.
 func TestFullQueueDoesNotLowerThePathMTU(t *testing.T) {
 	random, room := rand.New(rand.NewPCG(1, 2)), 0
 	r := newPathRig(t, model.Node{}, func(_ uint64, size int) bool {

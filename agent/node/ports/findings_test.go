@@ -103,7 +103,7 @@ func TestEachFaultOfAPortIsOneFindingUntilItIsFixed(t *testing.T) {
 }
 
 // The agent does not report a new port as down. A pod's device is down until the agent sets it up, and the link event
-// for that arrives later.
+// that shows the device as up arrives later.
 func TestANewPortIsNotReportedAsDown(t *testing.T) {
 	n := newTestNode(t)
 	n.setV1(linkmon.Added, 1500, false)

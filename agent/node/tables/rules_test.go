@@ -55,8 +55,8 @@ func attach(t testing.TB, ts *Tables, name string) table.PortID {
 	return id
 }
 
-// In each case, a policy lets the local pod db receive from pods with the label app=web. The sender has segment 7 on
-// the node "other".
+// In each case, a policy lets the local pod db receive from pods with the label app=web. The sender runs on the node
+// "other", and has the number 7 (its segment) in the SRv6 header.
 func TestPoliciesFollowTheDesiredState(t *testing.T) {
 	owned := func(name, label string, static bool, revision string) *model.Binding {
 		return &model.Binding{

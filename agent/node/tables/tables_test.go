@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A network's entries follow it when its ID changes and changes back, or when it is deleted and recreated. The port
-// is recreated meanwhile, and no stale entry under the old ID may keep the MAC from it.
+// A network keeps its table entries when its ID changes and changes back, or when it is deleted and recreated. The test
+// recreates the port meanwhile. A stale entry under the old ID must not prevent the new port from getting its MAC.
 func TestNetworkChangesItsID(t *testing.T) {
 	red := func(id uint32) model.Delta {
 		return model.Delta{Networks: map[string]*model.Network{"red": {Name: "red", ID: id, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00::/64")}}}}

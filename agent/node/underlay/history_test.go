@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// After each change of one node, the kernel has the routes, rules and neighbours that a new agent would install
-// for the remaining nodes.
+// After each change of one node, the kernel has exactly the routes, rules and neighbours that a newly started agent
+// would install.
 func TestKernelStateDoesNotDependOnEarlierNodes(t *testing.T) {
 	otherRouter := netip.MustParseAddr("fd00::fd")
 	start := func() (*rig, *routestest.Kernel, model.Delta) {

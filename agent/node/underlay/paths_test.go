@@ -32,8 +32,8 @@ var (
 	overMesh     = routes.Path{Link: meshIndex, MTU: 1420, OnLink: true}
 )
 
-// pair is an agent and one other node with the same transport. The other node has an IPv4 address on the uplink's
-// link. The kernel has a resolved route to its locator.
+// pair is an agent and one other node with the same transport. The other node has an IPv4 address on the uplink's link.
+// The kernel has a resolved route to the other node's locator (its SRv6 prefix).
 type pair struct {
 	*rig
 	kernel     *routestest.Kernel
@@ -148,9 +148,11 @@ func TestUDPGoesToTheFirstUsableAddress(t *testing.T) {
 func TestRouteToALocatorIsChosenForEachNode(t *testing.T) {
 	other := netip.MustParseAddr("fe80::9")
 	for _, c := range []struct {
-		name    string
-		change  func(*pair)
-		gateway netip.Addr // the zero value if picot must leave the locator to the main table
+		name   string
+		change func(*pair)
+		// gateway is the expected next hop of picot's own route to the locator. It is zero if picot must add no such
+		// route.
+		gateway netip.Addr
 		link    int
 	}{
 		{"on the link", func(*pair) {}, peerLinkLocal, uplinkIndex},

@@ -96,8 +96,8 @@ func TestOnlyPortsInUseStayGuarded(t *testing.T) {
 	expect("when the old port is closed", 4754)
 }
 
-// After a failed takeover, the agent starts a new data path. Its UDP port counts as not yet open, because its workers
-// must get their tables first.
+// After a failed takeover, the agent starts a new data path. The UDP port then counts as not yet open, because the new
+// workers must get their tables first.
 func TestNewDataPathWaitsForItsPort(t *testing.T) {
 	u, _ := newTransport(true)
 	u.Sync(time.Now(), true)

@@ -10,8 +10,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// After an uplink is replaced, other nodes keep sending to its old MAC for some time. During that time the uplink
-// accepts frames for any MAC, which the zero MAC stands for.
+// After an uplink is replaced, other nodes keep sending to the old uplink's MAC for some time. During that time the new
+// uplink accepts frames for any MAC. The zero MAC means "any MAC" here.
 func TestReplacedUplinkTakesFramesToItsOldMAC(t *testing.T) {
 	const first, second = "02:00:00:00:00:01", "02:00:00:00:00:02"
 	mac := func(s string) packet.MAC {
