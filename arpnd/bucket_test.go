@@ -48,7 +48,8 @@ func TestBucketDoesNotDrift(t *testing.T) {
 		}
 		now += 1 + r.Int64N(second/rate/50) // steps much shorter than one token's time, so that the bucket rarely overflows
 	}
-	// For each token, the full bucket may discard less than one step's refill, so allow a small shortfall.
+	// The bucket is sometimes full, and then discards less than one step's refill per token. So the test allows
+	// slightly fewer tokens than the exact rate.
 	want := 3600 * rate
 	if got > want+1 || got < want-want/40 {
 		t.Errorf("%d tokens, want %d", got, want)

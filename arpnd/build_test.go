@@ -56,7 +56,7 @@ func TestBuildUnsolicitedNA(t *testing.T) {
 	}
 }
 
-// A probe is always unicast, and has the gateway as its sender if there is one. An IPv6 probe never has the source ::,
+// A probe is always unicast. Its sender is the gateway, if the network has one. An IPv6 probe never has the source ::,
 // because that would be duplicate address detection.
 func TestBuildProbe(t *testing.T) {
 	for _, tc := range []struct {

@@ -90,8 +90,8 @@ func TestA4_ProbeForAnothersAddress(t *testing.T) {
 	decide(t, []decision{{"probe", arpFrom(asker, packet.Broadcast, none4, owner4), held(), Answer}})
 }
 
-// picot never forwards a unicast ARP probe or DAD NS, but answers or drops it itself. If it reached a host that is
-// probing for the same address, that host would give the address up (RFC 5227 2.1.1, RFC 4862 5.4.3).
+// picot never forwards a unicast ARP probe or DAD NS, but answers or drops it itself. If such a probe reached a host
+// that is probing for the same address, that host would give the address up (RFC 5227 2.1.1, RFC 4862 5.4.3).
 func TestA4_N7_UnicastProbesAreDecidedHere(t *testing.T) {
 	for _, dst := range []packet.MAC{owner, third} {
 		for name, frame := range map[string]func(testing.TB) []byte{
@@ -160,7 +160,7 @@ func TestA7_Silence(t *testing.T) {
 }
 
 // An ARP request is answered even if its sender MAC field differs from the Ethernet source. TestEvidence checks that
-// nothing is learned from it.
+// picot learns nothing from such a request.
 func TestA8_ShaDiffers(t *testing.T) {
 	decide(t, []decision{
 		{"ARP", arp{op: 1, src: asker, sha: third, dst: packet.Broadcast, spa: asker4, tpa: owner4}.frame, held(), Answer},
@@ -200,7 +200,7 @@ func TestN5_RouterFlag(t *testing.T) {
 }
 
 // picot answers duplicate address detection for another host's address only while the owner's node is alive (RFC 4862
-// section 5.4.3). See calico PR 13199 for such a bug.
+// section 5.4.3). Calico's PR 13199 describes a related bug.
 func TestN7_DADDefended(t *testing.T) {
 	decide(t, []decision{
 		{"alive", dad().frame, held(), Answer},

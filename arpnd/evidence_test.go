@@ -30,7 +30,8 @@ var (
 	allRouters = packet.MAC{0x33, 0x33, 0, 0, 0, 2}
 )
 
-// Each ARP or ND message gives learning the class of evidence that docs/arp-ndp.md defines (rules A4, A5, A8, N7, N8).
+// Each ARP or ND message is weaker or stronger evidence of who owns an address. The class of evidence must be the one
+// that docs/arp-ndp.md defines (rules A4, A5, A8, N7, N8).
 func TestEvidence(t *testing.T) {
 	ll := addr("fe80::a")
 	naOf := func(edit func(*nd)) func(testing.TB) []byte {

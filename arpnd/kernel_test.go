@@ -165,7 +165,8 @@ func TestKernelCacheIsRepaired(t *testing.T) {
 }
 
 // A real Linux stack answers each form of picot's probe. Its answer to a unicast NS has no link-layer address option
-// and no Override flag. That is weak evidence, but it is enough to refresh a binding.
+// and no Override flag. Such an answer is only weak evidence of the address's owner, but it is enough to refresh a
+// binding.
 func TestKernelAnswersProbes(t *testing.T) {
 	s := newGuest(t)
 	for _, tc := range []struct {

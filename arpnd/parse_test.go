@@ -201,8 +201,8 @@ func TestTooShortForICMPv6(t *testing.T) {
 	}
 }
 
-// The sender of a Router Advertisement is a router (RFC 4861 section 6.2). The sender of a Neighbor Advertisement is
-// one if the Router flag is set (section 4.4).
+// The sender of a Router Advertisement is a router (RFC 4861 section 6.2). The sender of a Neighbor Advertisement is a
+// router only if the Router flag is set (section 4.4).
 func TestWhoIsARouter(t *testing.T) {
 	advertisement := nd{typ: 134, src: gateway, dst: packet.MAC{0x33, 0x33, 0, 0, 0, 1}, from: addr("fe80::1"), to: allNodes6, fixed: make([]byte, 12)}
 	router, host := na(), na()
@@ -308,7 +308,7 @@ func TestOtherFramesAreNone(t *testing.T) {
 	}
 }
 
-// For an ordinary request, Asked returns the same target address as Parse. For other frames it returns none.
+// For an ordinary request, Asked returns the same target address as Parse. For other frames Asked returns no address.
 func TestAskedIsWhatParseFinds(t *testing.T) {
 	tagged := request()
 	tagged.tags = []uint16{5}
