@@ -149,8 +149,8 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// The benchmarks' namespaces disable bridge netfilter. On kernels with br_netfilter it would cost the Linux bridge a
-// third of its time, and make the comparison unfair.
+// The benchmarks' namespaces disable bridge netfilter. On kernels with br_netfilter, filtering would use a third of the
+// Linux bridge's time, and make the comparison unfair.
 func TestPeersDoNotFilter(t *testing.T) {
 	testnet.RequireRoot(t)
 	s, err := newNamespace()

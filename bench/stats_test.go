@@ -35,7 +35,8 @@ func TestQuantileInterpolatesAndKeepsItsInput(t *testing.T) {
 	}
 }
 
-// The ratio is computed for each pair of runs, so that a drift that affects both sides does not change it.
+// The ratio is computed for each pair of runs. So the ratio stays the same if the machine's speed drifts and affects
+// both runs of a pair.
 func TestRatioIsByPairs(t *testing.T) {
 	ours, peer := []float64{10, 100, 1000}, []float64{5, 50, 500}
 	if s := spreadOf(ratios(ours, peer)); s != (Spread{2, 2, 2, 3}) {

@@ -185,8 +185,8 @@ func TestSinkFollowsTheSequence(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// 2 and 137 each arrive late, and then again. 100 is stale: it is too far behind 200 to tell which of the two it
-	// is.
+	// Frames 2 and 137 each arrive late, and then arrive a second time. Frame 100 counts as stale: it is so far behind
+	// frame 200 that the sink cannot tell whether it is late or a duplicate.
 	want := Flow{Frames: 10, Next: 201, Late: 2, Duplicate: 2, Stale: 1, Queues: 1}
 	if flows[0] != want {
 		t.Errorf("flow %+v, want %+v", flows[0], want)
@@ -210,8 +210,8 @@ func TestSinkPassesFramesWithoutAStamp(t *testing.T) {
 	})
 }
 
-// All kinds of source send identical frames with valid checksums. A packet socket captures them, on a veth end whose
-// NAPI is enabled by GRO instead of an XDP program.
+// All kinds of source send identical frames with valid checksums. A packet socket captures the frames on the receiving
+// veth end. That end needs NAPI, which the test enables with GRO instead of an XDP program.
 func TestFramesAreValidAndTheSameFromAllSources(t *testing.T) {
 	for name, u := range map[string]UDP{"IPv4": udp4(60, 3), "IPv6": udp6(90, 3), "IPv4 long": udp4(1514, 3)} {
 		t.Run(name, func(t *testing.T) {
@@ -347,7 +347,7 @@ func TestLoadEnds(t *testing.T) {
 	if byTime.Frames == 0 || byTime.Elapsed < 20*time.Millisecond {
 		t.Errorf("by duration: %+v", byTime)
 	}
-	// The first frame of this load is due only after the load's duration.
+	// This load is so short that it ends before its first frame is due. The source must still send a frame.
 	late := send(t, source, Load{Duration: time.Microsecond, Rate: 1000})
 	if late.Frames == 0 {
 		t.Errorf("by a short duration: %+v", late)
@@ -365,7 +365,7 @@ func TestLoadEnds(t *testing.T) {
 		t.Errorf("by context: %+v, %v", byContext, err)
 	}
 	byRate := send(t, source, Load{Count: 500, Rate: 10_000})
-	// The source may send more than 500 frames, because it repeats a run in the kernel that a signal has interrupted.
+	// The source may send more than 500 frames, because it restarts the kernel's generator if a signal interrupts it.
 	if byRate.Frames < 500 || byRate.Elapsed < 49*time.Millisecond {
 		t.Errorf("500 frames at 10,000 a second: %+v", byRate)
 	}
