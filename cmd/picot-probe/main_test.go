@@ -40,14 +40,15 @@ func TestProbeFailsOnlyIfTheFaultLasts(t *testing.T) {
 	}
 }
 
-// A rollout deletes the old pod as soon as the new one is ready, so an agent that fails soon must not count as ready.
+// A rollout deletes the old pod as soon as the new pod is ready. So an agent that crashes shortly after its start must
+// not count as ready.
 func TestNewPodIsReadyOnlyAfterItsTrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		marker := filepath.Join(t.TempDir(), "marker")
 		crashed := errors.New("crashed")
 		for _, probe := range []struct {
 			name           string
-			crashAt, takes time.Duration // after a crash, the agent runs again at the next check
+			crashAt, takes time.Duration // when the agent crashes (for one check only), and how long the probe must take
 			want           error
 		}{
 			{"the agent crashes during the trial period", 3 * time.Second, 3 * time.Second, crashed},

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// Each probe in the manifests runs picot-probe, with a timeout that is long enough for it to print why it fails.
+// Each probe in the manifests runs picot-probe. The probe's timeout is long enough for picot-probe to print the reason
+// for a failure.
 func TestProbesDoNotStartTheWholeProgram(t *testing.T) {
 	body, err := os.ReadFile("../../deploy/install.yaml")
 	probes := regexp.MustCompile(`(?s)Probe:\s+exec: {command: \[([^,]+), (\w+).*?timeoutSeconds: (\d+)`).FindAllStringSubmatch(string(body), -1)

@@ -44,7 +44,7 @@ func TestAgentHelpIsShortAndGrouped(t *testing.T) {
 	})
 }
 
-// The agent never replaces a flag's value 0 by the default. It either uses 0, or returns an error that names the flag.
+// The agent never replaces a flag's value 0 by the default. It either uses 0, or returns an error with the flag's name.
 func TestZeroIsUsedOrRefused(t *testing.T) {
 	allowed := []string{"sweep-grace", "deletion-hold"}
 	agentCommand().Flags().VisitAll(func(f *pflag.Flag) {

@@ -54,7 +54,8 @@ func TestCommandLineReference(t *testing.T) {
 	}
 }
 
-// make packages runs this test with -man. The pages are the same for all architectures, so it runs only once.
+// "make packages" runs this test with -man to write the man pages. The pages are the same for all architectures, so
+// make runs the test only once.
 func TestManPages(t *testing.T) {
 	dir := cmp.Or(*manDir, t.TempDir())
 	c := root()

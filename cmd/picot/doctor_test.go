@@ -57,8 +57,8 @@ func TestDoctorRefusesWrongInput(t *testing.T) {
 	}
 }
 
-// picot doctor reports a CPU in --cpus only if it is unavailable. It exits with an error exactly if it finds a problem,
-// and each output format shows the finding.
+// picot doctor reports a CPU in --cpus only if that CPU is unavailable. It exits with an error if and only if it finds
+// a problem. Each output format shows the finding.
 func TestDoctorTellsOfCPUs(t *testing.T) {
 	var set unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &set); err != nil {
