@@ -13,7 +13,7 @@ import (
 )
 
 // The connectivity report has a row for each pair of nodes and IP family, and prints the cause of each failure. The
-// returned error and the JUnit file agree with it.
+// returned error and the JUnit file agree with the report.
 func TestFailedChecksHaveTheirCause(t *testing.T) {
 	good := []check{
 		{from: "node1", to: "node2", family: "IPv4", name: "ping", detail: "50µs", transport: "udp"},

@@ -50,8 +50,8 @@ func TestMissingIsolationCheckIsAFailure(t *testing.T) {
 	}
 }
 
-// When the wait for the test's pods times out during a request, the last known state remains: ready pods stay ready,
-// and the others keep their problem.
+// If the wait for the test's pods times out during an API request, each pod keeps its last known state. Ready pods stay
+// ready, and the other pods keep their reported problem.
 func TestEndOfTheWaitKeepsWhatWasSeen(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	passes := 0
@@ -165,7 +165,8 @@ func TestWaitEndsForAPodThatKeepsFailing(t *testing.T) {
 func TestChecksWaitForTheEchoServer(t *testing.T) {
 	slow := &testPod{name: "slow"}
 	running := slow.object("picot")
-	started := running.Spec.Containers[0].StartupProbe == nil // before the first probe, the kubelet reports "started" only if there is no startup probe
+	// Until the first probe has run, the kubelet reports a container as started only if it has no startup probe.
+	started := running.Spec.Containers[0].StartupProbe == nil
 	running.Status = corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{{Started: &started}}}
 	test := testOn(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/pods") {

@@ -37,7 +37,7 @@ func webEndpoint(node string) v1alpha1.NetworkEndpoint {
 	}
 }
 
-// "kubectl picot status" names each fault with its cause, both in the table and in JSON. Notes and dropped frames do
+// "kubectl picot status" prints each fault with its cause, both in the table and in JSON. Notes and dropped frames do
 // not make the cluster unready.
 func TestStatusNamesTheCause(t *testing.T) {
 	stuck := func(annotation string) func(*facts, *status.Status) {

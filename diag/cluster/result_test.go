@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The result of a trace names the reason for a drop. If picot would deliver the packet, the result says so and names
-// the pod to check next.
+// The result of a trace shows the reason for a drop. If picot would deliver the packet, the result says so, and tells
+// the user which pod to check next.
 func TestResultOfATrace(t *testing.T) {
 	for _, x := range []struct {
 		name   string
@@ -89,7 +89,7 @@ func TestATraceBeginsWithItsAnswerAndFitsAScreen(t *testing.T) {
 func TestTraceOfAGroupSaysThatItFollowsOneCopy(t *testing.T) {
 	for _, x := range []struct {
 		name            string
-		sender, another int // the number of copies that each node makes
+		sender, another int // the number of copies that the sending node makes, and that another node makes
 		says            bool
 	}{{"unicast", 0, 0, false}, {"one member", 1, 1, false}, {"two nodes", 2, 1, true}, {"two members on one node", 1, 2, true}} {
 		var out strings.Builder

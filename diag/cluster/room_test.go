@@ -86,8 +86,8 @@ func TestLoadsComeFromTheAPIServer(t *testing.T) {
 	}
 }
 
-// The status lists every node that has no room for an upgrade. It never shortens that list, because the operator must
-// act on each node.
+// The status lists every node that lacks the resources to run a second agent pod during an upgrade. The list is never
+// shortened, because the operator must act on each node.
 func TestAllNodesWithoutRoomAreNamed(t *testing.T) {
 	var all collected
 	for _, node := range []string{"a", "b", "c", "d"} {

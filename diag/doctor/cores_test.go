@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// On a node with dedicated cores, each fault causes exactly one note, with its remedy.
+// On a node whose workers have dedicated CPU cores, doctor prints exactly one note for each fault, with its remedy.
 func TestFaultsOfDedicatedCores(t *testing.T) {
 	const addresses, ports = xsk.HashSourceAddress, xsk.HashSourceAddress | xsk.HashSourcePort
 	for name, x := range map[string]struct {

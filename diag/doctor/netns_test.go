@@ -96,7 +96,8 @@ func (n *node) waitWell() {
 	})
 }
 
-// Before any agent runs, each fault of a real node gives one finding, and following the remedy clears it.
+// On a real node where no agent runs yet, doctor reports exactly one finding for each fault. Applying the printed
+// remedy clears the finding.
 func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 	var held io.Closer
 	release := func(n *node) { testnet.Must(n.t, held.Close()) }
@@ -106,8 +107,9 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 		plant  func(*node)
 		code   finding.Code
 		object string
-		remedy string      // a part of the printed remedy
-		follow func(*node) // applies the remedy; if nil, the test runs the field remedy as a shell command
+		remedy string // a part of the printed remedy
+		// follow applies the remedy. If it is nil, the test runs the text in the field "remedy" as a shell command.
+		follow func(*node)
 	}{
 		{"foreign XDP program", func(n *node) { foreignXDP(n.t, n.ns, "up0", unix.XDP_FLAGS_DRV_MODE) },
 			finding.UplinkHasForeignProgram, "up0", "ip link set dev up0 xdp off", nil},

@@ -14,7 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// doctor reports the resource limits of the agent's process, not its own. It uses its own only if there is no agent.
+// doctor reports the resource limits of the agent's process. It reports the limits of its own process only if there is
+// no agent.
 func TestLimitsAreTheAgents(t *testing.T) {
 	testnet.RequireRoot(t)
 	agent := exec.CommandContext(t.Context(), "sh", "-c", "ulimit -Sl 32 && ulimit -Hl 48 && ulimit -Sn 200 && ulimit -Hn 300 && exec sleep 60")

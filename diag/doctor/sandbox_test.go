@@ -82,8 +82,9 @@ func dropCapabilities(t *testing.T) {
 	}
 }
 
-// If the kernel denies an operation although the process has the capabilities, the check fails, and the checks that
-// depend on it name it. If capabilities are missing, doctor reports the operation as not checked instead.
+// If the kernel denies an operation although the process has the capabilities, that operation's check fails. Each check
+// that depends on the failed check refers to it by name. If capabilities are missing, doctor reports the operation as
+// not checked instead.
 func TestForbiddenFailsUnlessCapabilitiesAreMissing(t *testing.T) {
 	testnet.RequireRoot(t)
 	done := make(chan []Step)

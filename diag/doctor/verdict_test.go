@@ -95,8 +95,8 @@ func alone(f *Facts) {
 	f.Routing.Routes = nil
 }
 
-// Each fault of the host gives exactly one finding. This table has the faults that a test cannot plant on a real
-// node, such as those of the kernel or of a network card.
+// doctor reports exactly one finding for each fault of the host. This table has the faults that a test cannot cause on
+// a real node, such as faults of the kernel or of a network card.
 func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 	const problem, note = finding.Problem, finding.Note
 	for _, c := range []struct {
@@ -197,7 +197,7 @@ func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 	}
 }
 
-// doctor reports a kernel before 6.1 as a problem, and one before 6.8 as a note. It ignores the suffix that a
+// doctor reports a kernel before 6.1 as a problem, and a kernel before 6.8 as a note. It ignores the suffix that a
 // distribution adds to the version.
 func TestKernelVersion(t *testing.T) {
 	for want, releases := range map[finding.Severity][]string{

@@ -55,8 +55,8 @@ func TestRunCountsRepliesAndSendErrors(t *testing.T) {
 	}
 }
 
-// A reply that is already in the socket counts even after the deadline, because the process may have got no CPU until
-// then.
+// A reply that is already in the socket counts even after the deadline, because the process may not have been scheduled
+// in time to read it.
 func TestReplyThatWaitsInTheSocketIsNotLost(t *testing.T) {
 	ns := loopback(t)
 	for _, to := range []string{"127.0.0.1", "::1"} {
