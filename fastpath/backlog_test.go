@@ -12,8 +12,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// Two slow ports never finish sending their frames. The engine drops the frames beyond their backlog limit, and counts
-// them with that reason. A third port of the same memory shard forwards bursts meanwhile, and loses nothing.
+// Two slow ports never finish sending their frames. The engine drops the frames beyond each port's backlog limit, and
+// counts them with that drop reason. Meanwhile a third port forwards bursts and loses nothing, although it uses the
+// same pool of buffers (shard).
 func TestSlowTargetsLeaveRoomForOthers(t *testing.T) {
 	for _, workers := range []int{1, 2} { // with 2 workers, another worker owns the slow ports
 		for _, f := range Families {

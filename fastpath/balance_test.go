@@ -129,7 +129,8 @@ func (w way) arrived() (frames [][]byte, size uint64) {
 	return frames, size
 }
 
-// wantChunksBack checks that each chunk is either in a fill ring, or in its shard's free list exactly once.
+// wantChunksBack checks that each buffer (chunk) is either in a fill ring, or exactly once in the free list of its pool
+// (shard).
 func wantChunksBack(t *testing.T, e *Engine) {
 	t.Helper()
 	listed := make([]bool, len(e.places))
@@ -192,8 +193,8 @@ func TestFramesOfEveryLengthPassEveryWayAndAreCounted(t *testing.T) {
 	}
 }
 
-// starve reserves all chunks of a shard, so that none is spare. The effect lasts until the engine divides the shard
-// among its sockets again.
+// starve reserves all buffers of a pool (shard), so that no buffer is spare. The effect lasts until the engine divides
+// the pool among its sockets again.
 func starve(s *shard) { s.reserved += s.total }
 
 func TestEveryObstacleCountsItsDropsAndFreesTheirChunks(t *testing.T) {

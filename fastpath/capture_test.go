@@ -43,8 +43,8 @@ func missedOf(c *Capture) (n uint64) {
 	return n
 }
 
-// A capture shows each frame once, with the bytes that it had before the worker rewrote it, its verdict, and its
-// ingress and egress device. This holds for IPv4 and IPv6, and for an egress port on any worker.
+// A capture shows each frame once, with its verdict, its ingress and egress device, and its bytes before the worker
+// rewrote them. This holds for IPv4 and IPv6, and for an egress port on any worker.
 func TestCaptureShowsFramesAsTheyCame(t *testing.T) {
 	group, sol := Solicited(IP6D)
 	asks := map[string][]byte{"v4": ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPD), "v6": NSFrame(t, group, MACA, IP6A, sol, IP6D)}
@@ -100,8 +100,8 @@ func TestCaptureShowsFramesAsTheyCame(t *testing.T) {
 	}
 }
 
-// A capture shows as many frames of each verdict and drop reason as the ports' counters. This includes frames that are
-// dropped because a tx ring is full, no buffer is free, or the handoff to another worker fails.
+// For each verdict and drop reason, a capture shows as many frames as the ports' counters count. This includes frames
+// that are dropped because a tx ring is full, no buffer is free, or the handoff to another worker fails.
 func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		t.Run(fmt.Sprint(workers), func(t *testing.T) {
@@ -226,7 +226,7 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 		to.round()
 	}
 
-	// Send one frame, and withhold its entry in the completion ring.
+	// Send one frame. The fake kernel does not yet report it in the completion ring.
 	var owed uint64
 	b.OnKick = func() unix.Errno {
 		if addr, _, _, ok := b.TakeTX(); ok {
@@ -249,8 +249,8 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 		}
 		return unix.EAGAIN
 	}
-	// The worker copies the next frame before it flushes the ring. It copies the later frames into the two freed
-	// chunks.
+	// The worker copies the next frame before it flushes the tx ring. It copies the later frames into the two freed
+	// buffers.
 	send(maxStaged + 3)
 	if k := e.Counters(n.PortA.Index()); k.Drops[walk.ReasonTXFull] != 2 || k.Verdicts[walk.Local] != maxStaged+2 {
 		t.Fatalf("%d frames were sent, and the drops are %v; want 2 drops for the full tx ring", k.Verdicts[walk.Local], k.Drops)

@@ -72,7 +72,8 @@ func TestSingleRequestInAStandingQueueIsSpared(t *testing.T) {
 	s := newStepped(t, 1)
 	p, w := s.port(0), s.workers[0]
 	w.loadSnapshot()
-	bulk, request := p.frame(MACD, 1400), p.frame(MACD, 1100) // both are so long that the worker does not move the requests ahead in the queue
+	// The worker moves short frames ahead in the queue. Both frames here are too long for that.
+	bulk, request := p.frame(MACD, 1400), p.frame(MACD, 1100)
 	k, requests := w.byPort[p.id.Index()], 0
 	for range 30 {
 		for k.xs.Received() < 3*burst && offer(p.queues[0], bulk, 9) == 9 {

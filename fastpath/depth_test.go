@@ -21,10 +21,10 @@ type seats struct {
 	ring    int    // the number of entries in the fill and rx rings
 }
 
-// fullShard is the maximum number of ports in a memory shard.
+// fullShard is the maximum number of ports that share one pool of buffers (a shard).
 const fullShard = 4
 
-// seated returns an engine with the given number of ports in one shard of the default size.
+// seated returns an engine with the given number of ports, which share one pool of buffers (shard) of the default size.
 func seated(t *testing.T, ports int) *seats {
 	t.Helper()
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 1, MaxPorts: fullShard}))
@@ -62,8 +62,8 @@ func (s *seats) join() {
 	s.socks = e.shards[0].members
 }
 
-// carry lets each given port receive frames at the given rate for the duration d. The engine has no tables, so it
-// drops them.
+// carry lets each given port receive frames at the given rate for the duration d. The engine has no tables, so it drops
+// the frames.
 func (s *seats) carry(rate int, d time.Duration, ports ...int) {
 	s.Helper()
 	const step = 5 * time.Millisecond
@@ -86,8 +86,9 @@ func (s *seats) carry(rate int, d time.Duration, ports ...int) {
 	}
 }
 
-// A port's fill ring grows until it can absorb the port's traffic while the worker is delayed. The shard's size limits
-// the depth. The ring does not grow if the rate is so high that no depth would help.
+// A port's fill ring gets more buffers (depth) until it can absorb the port's traffic while the worker is delayed. The
+// size of the buffer pool (shard) limits the depth. The depth does not grow if the rate is so high that no depth would
+// help.
 func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 	alone := seated(t, 1).socks[0].shard
 	share, most := alone.share, alone.share+alone.borrowLimit*7/8
@@ -115,8 +116,8 @@ func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 	}
 }
 
-// A fill ring never grows beyond its size. After an upgrade, a port may have a smaller ring that the old agent
-// created.
+// The number of buffers in a fill ring never exceeds the ring's size. After an upgrade, a port may still have a smaller
+// ring that the old agent created.
 func TestDepthFitsTheRing(t *testing.T) {
 	s := seated(t, 0)
 	s.ring = 1024
@@ -127,7 +128,8 @@ func TestDepthFitsTheRing(t *testing.T) {
 	}
 }
 
-// A short pause in the traffic hardly shrinks the fill ring. A lower rate over a long time does shrink it.
+// A short pause in the traffic hardly reduces the number of buffers in the fill ring. A lower rate over a long time
+// does reduce that number.
 func TestDepthOutlastsAGap(t *testing.T) {
 	s := seated(t, 1)
 	k := s.socks[0]
@@ -144,8 +146,8 @@ func TestDepthOutlastsAGap(t *testing.T) {
 	}
 }
 
-// Busy ports share their shard's spare buffers equally. A port that had borrowed all of them before the others became
-// busy returns the excess as it receives frames.
+// Busy ports share the spare buffers of their pool (shard) equally. One port may have borrowed all spare buffers before
+// the others became busy. That port returns the excess as it receives frames.
 func TestBusyPortsShareTheGrowth(t *testing.T) {
 	s := seated(t, 2)
 	s.carry(100_000, time.Second, 0)
@@ -157,8 +159,8 @@ func TestBusyPortsShareTheGrowth(t *testing.T) {
 	}
 }
 
-// A port that was busy while it was alone in its shard, and is idle now, keeps its buffers. Ports that are added later
-// still get their minimum share, and enough buffers remain for frames in flight.
+// A port keeps its many buffers after it becomes idle, if it got them while it was alone in its pool (shard). Ports
+// that are added later still get their minimum share, and enough buffers remain for frames in flight.
 func TestPortsJoinBesideADeepIdleRing(t *testing.T) {
 	s := seated(t, 1)
 	s.carry(100_000, time.Second, 0)
@@ -180,8 +182,8 @@ func TestPortsJoinBesideADeepIdleRing(t *testing.T) {
 	}
 }
 
-// An idle port with a deep fill ring leaves spare buffers for the next busy port. It does not use another port's
-// share.
+// An idle port with many buffers in its fill ring leaves spare buffers for the next busy port. The idle port does not
+// use another port's share.
 func TestIdlePortKeepsNobodyFromGrowing(t *testing.T) {
 	s := seated(t, 3)
 	s.carry(12_000, time.Second, 0)
@@ -201,8 +203,8 @@ func TestIdlePortKeepsNobodyFromGrowing(t *testing.T) {
 	}
 }
 
-// A deep fill ring keeps its depth when the shard is divided again, as happens when ports are added or removed, and in
-// an upgrade.
+// A fill ring keeps its number of buffers when the engine divides the pool (shard) again. The engine does that when
+// ports are added or removed, and in an upgrade.
 func TestDepthOutlastsNewNeighbours(t *testing.T) {
 	s := seated(t, 2)
 	k := s.socks[0]

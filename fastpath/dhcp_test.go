@@ -46,7 +46,8 @@ func TestTheAgentAnswersARequestOnItsPort(t *testing.T) {
 	}
 }
 
-// A Router Advertisement for many hosts takes the worker several rounds. Each host gets one copy, and each is counted.
+// The worker needs several rounds to send a Router Advertisement to many hosts. Each host gets one copy, and each copy
+// is counted.
 func TestAnAdvertisementReachesEachHostOnce(t *testing.T) {
 	const remote = 3 * burst
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})

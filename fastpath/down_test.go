@@ -15,10 +15,11 @@ func TestRoundsAloneTendSockets(t *testing.T) {
 	defer resume()
 	w := r.workers[0]
 	k := w.byPort[r.PortB.Index()]
-	k.active = false // as if the socket were idle and left to epoll, so polling does not refill its ring
+	// Mark the socket as idle. The worker then waits for it with epoll, and polling does not refill its ring.
+	k.active = false
 	w.active = slices.DeleteFunc(w.active, func(a *sock) bool { return a == k })
 	w.setState(k, SocketDown)
-	k.shard.filled(k, -k.inFill) // as if the kernel had used all buffers of the fill ring
+	k.shard.filled(k, -k.inFill) // simulate that the kernel has used all buffers of the fill ring
 	r.time.advance(idleTick)
 	w.round()
 	if k.state != SocketUp || k.inFill == 0 {

@@ -23,7 +23,7 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// rig is a running engine with fake AF_XDP sockets. An xsktest.Kernel simulates the kernel's side of each in memory.
+// rig is a running engine with fake AF_XDP sockets. For each socket, an xsktest.Kernel simulates the kernel in memory.
 type rig struct {
 	*Engine
 	*Node
@@ -178,8 +178,8 @@ func TestEngineForwardsLocallyAndRemotely(t *testing.T) {
 	}
 }
 
-// TestHandoffKeepsOrderAndFrames sends numbered flows of both families from A, on one
-// worker, to B on the other, and out of both uplink queues.
+// TestHandoffKeepsOrderAndFrames sends numbered IPv4 and IPv6 flows from port A to port B, which belongs to another
+// worker, and to both uplink queues.
 func TestHandoffKeepsOrderAndFrames(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{2}})
 	if r.places[r.PortA].Worker == r.places[r.PortB].Worker {
@@ -241,7 +241,8 @@ func TestHandoffKeepsOrderAndFrames(t *testing.T) {
 }
 
 func TestFullTXRingDropsAndIsCounted(t *testing.T) {
-	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}, ChunksPerShard: 4096}) // so many buffers that the target's tx ring fills before its backlog limit is reached
+	// With this many buffers, the target's tx ring fills before the target reaches its backlog limit.
+	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}, ChunksPerShard: 4096})
 	b := r.kernels[r.PortB]
 	b.HoldCompletions()
 	errs := make([]unix.Errno, 100000)
@@ -260,8 +261,8 @@ func TestFullTXRingDropsAndIsCounted(t *testing.T) {
 	}
 }
 
-// While port B finishes no frame and port A's frames pile up, every socket of the shard keeps its minimum of receive
-// buffers.
+// Port B never completes a transmission, so the frames from port A pile up. Every socket that shares the pool of
+// buffers (shard) must still keep its minimum of receive buffers.
 func TestPortKeepsItsFloor(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	r.kernels[r.PortB].HoldCompletions()

@@ -120,8 +120,8 @@ func TestSegmentsAreFragmentedWithoutAllocating(t *testing.T) {
 	})
 }
 
-// Each packet in this test becomes three fragments. They all count against the number of frames that a port may send
-// in one round.
+// Each packet in this test becomes three fragments. Every fragment counts against the number of frames that a port may
+// send in one round.
 func TestFragmentsCountTowardsAPortsShareOfTheWorker(t *testing.T) {
 	const packets, rounds = 220, 2
 	for _, driver := range []string{"af_xdp", "af_packet"} {
@@ -144,7 +144,7 @@ func TestFragmentsCountTowardsAPortsShareOfTheWorker(t *testing.T) {
 				w.serve()
 			}
 			w.flushAll()
-			// A worker can exceed the port's share by one read, and deducts the excess in the next round.
+			// A worker can exceed the port's share of frames by one batch, and deducts the excess in the next round.
 			if n := k.row[cellRX].Load(); n < burst || n > rounds*burst+2*batch {
 				t.Errorf("%d frames in %d rounds", n, rounds)
 			}

@@ -132,8 +132,8 @@ func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
 	}
 }
 
-// A burst of multicast frames reaches all members on another worker. If each copy were handed over by itself, the ring
-// between the workers would overflow.
+// A burst of multicast frames reaches all group members on another worker. If the sending worker handed over each copy
+// separately, the ring between the workers would overflow.
 func TestABurstReachesManyMembersOfAnotherWorker(t *testing.T) {
 	const n, frames = 2*maxListed + 12, 30
 	r, members := newGroupRig(t, 2, n)
@@ -218,7 +218,8 @@ func TestEachSegmentOfAWholePacketReachesEachMember(t *testing.T) {
 	}
 }
 
-// In one round, a worker reads only so many multicast frames from a port that their copies add up to one burst.
+// A port may send only one burst of frames in each round of its worker. Each copy of a multicast frame counts against
+// that limit.
 func TestCopiesCountTowardsTheSendersShareOfTheWorker(t *testing.T) {
 	r := newRound(t, UDPTo(t, MACB, IPB, 9))
 	joinGroup(r.Node, r.PortB)

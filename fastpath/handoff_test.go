@@ -18,8 +18,8 @@ import (
 )
 
 // A worker may hand over a frame for a port that exists only in its own, newer snapshot of the tables. The receiving
-// worker must then load the newer snapshot and deliver the frame; with its older one it would index out of range. If
-// the port has been deleted meanwhile, the frame is dropped and counted.
+// worker must then load the newer snapshot and deliver the frame. With the older snapshot, the port's index would be
+// out of range. If the port has been deleted meanwhile, the frame is dropped and counted.
 func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -86,7 +86,8 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 	}
 }
 
-// A frame that does not fit into the ring to another worker is counted, and all of its chunks are free at once.
+// If a frame does not fit into the ring to another worker, the drop is counted, and all of the frame's buffers are
+// freed immediately.
 func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 	for name, frame := range map[string][]byte{
 		"one chunk to a port":      UDPFrame(MACB, MACA, false, 7, 100),
@@ -125,8 +126,8 @@ func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 	}
 }
 
-// A port's index is reused, possibly in another network. The new port must not get a frame that still waits for
-// the old one.
+// A port's index is reused, possibly in another network. The new port must not get a frame that was queued for the old
+// port.
 func TestHandoffForAnEarlierPortWithTheSameIndexIsDropped(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	from := r.workers[r.places[r.PortA].Worker]
@@ -143,7 +144,7 @@ func TestHandoffForAnEarlierPortWithTheSameIndexIsDropped(t *testing.T) {
 	}
 }
 
-// A frame has one drop reason, even if the worker that must send the ICMP error about it drops that error too.
+// A dropped frame is counted with only one drop reason, even if the ICMP error about that frame is dropped too.
 func TestUnsentICMPErrorIsNoSecondDrop(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{2}})
 	r.UseQueues(0, 1)

@@ -54,7 +54,7 @@ func (r *rig) succeed(h *Handover) *Engine {
 
 func yes() error { return nil }
 
-// bareRig is like newRig, but does not check the buffers at cleanup, because another engine takes them over.
+// bareRig is like newRig, but does not check the buffers at cleanup, because another engine takes the buffers over.
 func bareRig(t *testing.T, c Config) *rig {
 	t.Helper()
 	c.ChunksPerShard = 512
@@ -79,8 +79,9 @@ func bareRig(t *testing.T, c Config) *rig {
 	return r
 }
 
-// A handover to a new engine loses no IPv4 or IPv6 frame, and sends none twice. This covers frames that wait in an rx
-// ring, sent frames without a completion yet, and a jumbo frame of which only the first half has been read.
+// A handover to a new engine loses no IPv4 or IPv6 frame, and sends none twice. The test covers frames that wait in an
+// rx ring, and sent frames that the kernel has not completed yet. It also covers a jumbo frame that the old engine has
+// only half read.
 func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := bareRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -184,7 +185,8 @@ func TestFreeFramesComeAsInANewEngine(t *testing.T) {
 	}
 }
 
-// A worker reports its start time even if its thread first runs after the other workers were released.
+// In an upgrade, new workers wait until the engine releases them. A worker must report its start time even if its
+// thread first runs after that release.
 func TestWorkerLateForTheHold(t *testing.T) {
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 2, MaxPorts: 2, PortsPerShard: 2, ChunksPerShard: 256}))
 	if err != nil {

@@ -19,7 +19,7 @@ type queue struct {
 	now, cpu  time.Duration   // the wall clock, and the reader's CPU time
 	next      time.Duration   // the time at which the sender sends its next frame
 	frames    []time.Duration // the arrival time of each waiting frame
-	waits     []time.Duration // how long each forwarded frame took
+	waits     []time.Duration // how long each forwarded frame waited in the ring
 	dropped   int
 	overflown int
 }
@@ -115,8 +115,8 @@ func TestBurstAfterAnOverloadLosesNothing(t *testing.T) {
 func TestStandingQueueIsSignalledOnlyIfLongAndSlow(t *testing.T) {
 	for name, c := range map[string]struct {
 		window int
-		round  time.Duration // the time in which the reader takes 256 frames
-		want   int           // the number of signals within 1.6 intervals
+		round  time.Duration // the time that the reader needs to read 256 frames
+		want   int           // the expected number of congestion signals within 1.6 CoDel intervals
 	}{
 		"long and slow":  {1000, Target, 2},
 		"long but fast":  {1000, Target / 8, 0},

@@ -27,7 +27,7 @@ func permit(directions ...rules.Direction) *only {
 	return &o
 }
 
-// nth returns a packet of flow n with the given host.
+// nth returns a packet of flow number n between the local address and the given remote host.
 func nth(host uint32, n int, protocol uint16, k kind, d rules.Direction) *Packet {
 	return &Packet{
 		Direction: d, Local: packet.IPFrom4(1), Remote: packet.IPFrom4(host), protocol: protocol, kind: k,
@@ -35,7 +35,8 @@ func nth(host uint32, n int, protocol uint16, k kind, d rules.Direction) *Packet
 	}
 }
 
-// tracked returns how many of the first n flows with a host are in the table. It tests each flow with a reply packet.
+// tracked returns how many of the first n flows with the given remote host are in the table. It tests each flow with a
+// reply packet.
 func tracked(c *Checker, t *Table, host uint32, n int, protocol uint16, opener rules.Direction, now time.Duration) (count int) {
 	r := permit(opener)
 	for i := range n {

@@ -53,8 +53,9 @@ func segment(t testing.TB, v6 bool, i int, change func(*fields)) []byte {
 func TestOnlyTheNextSegmentIsMerged(t *testing.T) {
 	const all = -1
 	for _, c := range []struct {
-		name     string
-		at, want int // the index of the changed segment among 70, and the expected number of merged ones
+		name string
+		// at is the index of the changed segment among 70 segments. want is the expected number of merged segments.
+		at, want int
 		change   func(*fields)
 	}{
 		{"up to 64 KiB", 0, 65, nil},
