@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// These tests need bonds, VLAN devices and WireGuard. They skip on a kernel without them, and make
-// test-kernels runs them on Debian's kernels.
+// These tests need bonds, VLAN devices and WireGuard. They skip on a kernel that lacks these devices. "make
+// test-kernels" runs the tests on Debian's kernels.
 
 package e2e
 
@@ -51,7 +51,8 @@ func TestBondFailsOverDuringAStream(t *testing.T) {
 			s.flows()
 			lost, pause := s.losses()
 			t.Logf("the stream paused for %v and lost %d requests", pause, lost)
-			s.stop() // the counters add up only on an idle node
+			// Stop the stream, because the frame counters balance only while no frame is in flight.
+			s.stop()
 			p.carriesTCP()
 			p.bothUse(model.UDP)
 			p.account()

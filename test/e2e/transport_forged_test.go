@@ -108,8 +108,8 @@ func (p *pair) sendNative(from *lab.Host, packet []byte) {
 	}))
 }
 
-// primaryPod adds a pod of the primary network, whose packets its node routes. The number selects the
-// pod's subnets.
+// primaryPod adds a pod of the cluster's primary network. The node's kernel routes that pod's packets. The argument
+// "number" selects the pod's subnets.
 func (p *pair) primaryPod(n *lab.Node, number int, masquerade bool) *lab.Pod {
 	p.t.Helper()
 	v4 := fmt.Sprintf("10.244.%d.", number)
@@ -139,8 +139,8 @@ func (*pair) routerOf(n *lab.Node) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
-// A sender without a node's key gets no frame into a network, from any source address. The node counts
-// the sender's UDP packets and does not answer them.
+// A sender that lacks a node's key cannot inject a frame into a network, whatever source address it uses. The receiving
+// node counts the sender's UDP packets and does not answer them.
 func TestForgedPacketsReachNoNetwork(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, lab.Options{Families: lab.DualStack, Discover: true})
@@ -161,7 +161,7 @@ func TestForgedPacketsReachNoNetwork(t *testing.T) {
 	p.onlyTheGenuineFrameArrives(victim)
 }
 
-// Native SRv6 trusts the underlay, so each node must keep the pods of the primary network from sending it.
+// Native SRv6 trusts the underlay, so each node must prevent the pods of the primary network from sending SRv6 packets.
 func TestPrimaryPodsCannotSendNativeSRv6(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, lab.Options{Transport: model.Native, Families: lab.DualStack, Discover: true})

@@ -30,7 +30,8 @@ const (
 	udpPayloadAt = 14 + 20 + 8
 )
 
-// newSealedPair returns a pair whose nodes send single UDP packets over IPv4. It does not start the agents.
+// newSealedPair returns two nodes that use the encrypted UDP transport over IPv4. UDP segmentation offload is off, so a
+// capture shows each packet separately. It does not start the agents.
 func newSealedPair(t *testing.T, o lab.NodeOptions) *pair {
 	t.Helper()
 	p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.IPv4, Discover: true}, o, o)
@@ -288,8 +289,8 @@ func TestReplaysAndGarbageAreOnlyCounted(t *testing.T) {
 			_, handshakes := recorded(func(b []byte) bool { return binary.BigEndian.Uint32(b) == 0 })
 			_, all := recorded(func([]byte) bool { return true })
 			flood := slices.Concat(slices.Repeat(handshakes, 10), packets)
-			// Each random packet begins like a handshake or like the latest packet, so that it passes as many checks as
-			// possible.
+			// Each random packet begins with the bytes of a real handshake or of the latest real packet, so that it
+			// passes as many of the agent's checks as possible.
 			for i := range 200 {
 				garbage := slices.Clone([][]byte{handshakes[0], all[len(all)-1]}[i%2])
 				_, _ = rand.Read(garbage[i%25:])

@@ -41,7 +41,7 @@ func newPair(t *testing.T, o lab.Options, nodes ...lab.NodeOptions) *pair {
 	return p
 }
 
-// addPod adds a pod to the network red. The nodes take turns, beginning with the first.
+// addPod adds a pod to the network red. The pods alternate between the two nodes, beginning with the first node.
 func (p *pair) addPod() *lab.Pod {
 	p.t.Helper()
 	count := len(p.Pods())
@@ -58,7 +58,7 @@ func (p *pair) setMTU(mtu int) {
 	p.must(p.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, fmt.Sprint("mtu: ", mtu)))
 }
 
-// bothUse waits until both agents use a transport, have a path to each other, and have no problem.
+// bothUse waits until both agents use the given transport, reach each other, and report no problem.
 func (p *pair) bothUse(transport model.Transport) {
 	p.t.Helper()
 	for _, n := range []*lab.Node{p.n1, p.n2} {
@@ -117,8 +117,8 @@ func (s *stream) flows() {
 	testnet.Until(s.t, "the stream flows", func() bool { return replies() >= before+50 })
 }
 
-// losses returns the number of requests that got no reply although a later one did, and the longest time
-// between two replies.
+// losses returns the number of ping requests that got no reply although a later request got one. It also returns the
+// longest time between two replies.
 func (s *stream) losses() (lost int, longest time.Duration) {
 	s.t.Helper()
 	var last float64
@@ -135,7 +135,8 @@ func (s *stream) losses() (lost int, longest time.Duration) {
 	return highest - len(replies), longest.Round(time.Millisecond)
 }
 
-// When a firewall drops next header 143, each node reports that once, and no frame travels by UDP instead.
+// When a firewall drops native SRv6 (IPv6 next header 143), each node reports exactly one problem. The agents do not
+// fall back to UDP.
 func TestBlockedNativeIsAFindingWithoutFallback(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, lab.Options{Transport: model.Native, Families: lab.DualStack, Discover: true})
@@ -158,8 +159,8 @@ func TestBlockedNativeIsAFindingWithoutFallback(t *testing.T) {
 	p.carriesTCP()
 }
 
-// Agents without --uplink find their uplinks. With the UDP transport any kind of device works, and the agent does not
-// change it.
+// Agents without --uplink find their uplinks. With the UDP transport any kind of device can be the uplink, and the
+// agent does not change that device.
 func TestAgentsFindTheirUplinks(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -196,7 +197,7 @@ func TestAgentsFindTheirUplinks(t *testing.T) {
 	}
 }
 
-// moveAddresses moves the addresses of a node in a Shared underlay to another device.
+// moveAddresses moves a node's addresses from one device to another. The underlay must be of the kind lab.Shared.
 func (p *pair) moveAddresses(n *lab.Node, from, to string) {
 	p.t.Helper()
 	p.on(n, "ip addr flush scope global dev "+from)

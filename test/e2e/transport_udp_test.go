@@ -45,7 +45,8 @@ func inBothUnderlays(t *testing.T, test func(*testing.T, *pair)) {
 			t.Parallel()
 			p := newPair(t, lab.Options{Transport: model.UDP, Families: families, Discover: true})
 			p.forwardRule("meta l4proto != { udp, icmp, ipv6-icmp } drop")
-			// A veth device passes a batch of UDP packets on as one large packet. A real wire has single packets.
+			// A veth device forwards a batch of UDP packets as one large packet. Turn that off, because a real link
+			// carries each packet separately.
 			p.on(p.n1, "ethtool -K "+lab.UplinkDevice+" tx-udp-segmentation off")
 			p.start(1)
 			p.bothUse(model.UDP)
@@ -67,8 +68,9 @@ func TestUDPBehindARouter(t *testing.T) {
 	})
 }
 
-// checkUDPHeaders checks that tshark decodes the packets as ESP, that the outer header has the inner DSCP and ECN, and
-// that each flow keeps one of several source ports. It tells the encrypted flows apart by their lengths.
+// checkUDPHeaders checks that tshark decodes the packets as ESP, and that the outer header has the inner DSCP and ECN.
+// It also checks that each flow always uses the same one of several source ports. The flows are encrypted, so it
+// identifies them by their packet lengths.
 func (p *pair) checkUDPHeaders() {
 	t := p.t
 	const (
@@ -123,7 +125,7 @@ func (p *pair) checkUDPHeaders() {
 // udpLen returns the length in the UDP header of the packet that carries a frame.
 func udpLen(frame []byte) int { return 8 + esp.SealedLen(40+len(frame)) }
 
-// checkTrace checks that picot trace names the transport and the other node's address.
+// checkTrace checks that "picot trace" prints the transport and the other node's address.
 func (p *pair) checkTrace() {
 	out, err := p.n1.Run(p.ctx, picot, "trace", "-v", "--run-dir", p.n1.RunDir(), "--in", p.a.Device, "--dst", p.b.IP4().String())
 	to := netip.AddrPortFrom(p.n2.Addresses[0], model.DefaultUDPPort).String()
@@ -194,8 +196,8 @@ func TestUpgradesOverUDP(t *testing.T) {
 	}
 }
 
-// With the UDP transport, an agent changes neither the uplink nor the routing tables, and picot cleanup
-// removes what remains of the agent.
+// With the UDP transport, an agent changes neither the uplink nor the routing tables. "picot cleanup" removes
+// everything that the stopped agent has left on the node.
 func TestUDPLeavesTheNodeAlone(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.IPv4, Discover: true})

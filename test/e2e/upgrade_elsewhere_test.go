@@ -12,9 +12,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A new agent refuses to take over if it has another network namespace or BPF filesystem than the running agent. It
+// A new agent refuses to take over if its network namespace or BPF filesystem differs from the running agent's. It
 // prints the difference and the remedy, and exits. The running agent keeps forwarding, even if the new settings would
-// need a cold start.
+// need a cold start (an upgrade that opens new sockets).
 func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -63,8 +63,8 @@ func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
 	s.reachAll()
 }
 
-// A second agent refuses to start in a network namespace that already has one, even with its own node name and
-// directories. The two would overwrite each other's routes and rules. The error names the running agent.
+// A second agent refuses to start in a network namespace where an agent already runs, even with its own node name and
+// directories. The two agents would overwrite each other's routes and rules. The error identifies the running agent.
 func TestSecondAgentOfANetworkNamespaceIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -90,14 +90,16 @@ func (p *pretender) hear(v any) {
 	testnet.Must(p.t, gob.NewDecoder(bytes.NewReader(body)).Decode(v))
 }
 
-// skip reads the byte that carries file descriptors, and discards them. The kernel closes them.
+// skip reads the one-byte message that passes file descriptors, but does not accept the descriptors. The kernel closes
+// them.
 func (p *pretender) skip() {
 	p.t.Helper()
 	_, err := io.ReadFull(p.conn, make([]byte, 1))
 	testnet.Must(p.t, err)
 }
 
-// descriptors reads the byte that carries file descriptors, and returns them. They stay open until the test ends.
+// descriptors reads the one-byte message that passes file descriptors, and returns the descriptors. They stay open
+// until the test ends.
 func (p *pretender) descriptors() (fds []int) {
 	p.t.Helper()
 	oob := make([]byte, unix.CmsgSpace(4*250))
@@ -154,13 +156,14 @@ func (s *site) dialTakeover() (conn *net.UnixConn) {
 
 var geometryPattern = regexp.MustCompile(`this agent has (.*)$`)
 
-// oldSockets is the part of the old agent's list of sockets that the tests read.
+// oldSockets holds the fields that the tests need from the old agent's list of sockets.
 type oldSockets struct {
 	Ports    []struct{ Device string }
 	Sessions []struct{ In, Out esp.Direction }
 }
 
-// breakOff begins a takeover of node1, and closes the connection after 0, 1 or 2 steps beyond the greeting.
+// breakOff begins a takeover of node1's agent, and then closes the connection. It closes after the greeting (steps is
+// 0), after it has received the sockets (1), or after the old agent's workers have paused (2).
 func (s *site) breakOff(steps int) (ready oldSockets) {
 	s.t.Helper()
 	_, no := s.greet(greeting{Format: format, Node: s.n1.Name, Always: true})

@@ -112,7 +112,7 @@ func TestUpgradesUnderNumberedFrames(t *testing.T) {
 	p7 := s.addPod(s.n1, 7)
 	s.ready()
 	s.reachAll()
-	// Each pod sends one stream and has one sink.
+	// Each pod sends one stream and receives one stream.
 	v4, v6 := families[0], families[1]
 	streams := []*numbered{
 		s.numbered(v4, s.a1, s.a2), s.numbered(v4, p4, p5), s.numbered(v4, p5, s.b1), s.numbered(v4, p6, s.a1),
@@ -176,7 +176,7 @@ func (s *site) upgradeTenTimes(streams []*numbered, upgraded func(*lab.Node)) {
 	}
 }
 
-// arrived waits until a stream's sink has received the wanted number of frames, and returns its counts.
+// arrived waits until a stream's receiver has got the wanted number of frames, and returns the receiver's counters.
 func (s *site) arrived(n *numbered, want uint64) (f gen.Flow) {
 	s.t.Helper()
 	testnet.Eventually(s.t, patience, "all frames arrive: "+n.name, func() error {

@@ -40,8 +40,8 @@ func (s *site) answered(when string) {
 	}
 }
 
-// After each race or failure during an upgrade, one agent forwards without manual steps. A running agent never exits
-// unless a new agent is there to replace it.
+// After each race or failure during an upgrade, one agent forwards traffic, and no operator has to intervene. A running
+// agent never exits unless a new agent is there to replace it.
 func TestUpgradeRaces(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

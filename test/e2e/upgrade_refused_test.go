@@ -65,7 +65,7 @@ func (s *site) awaitStatus(check func(status.Status) bool) {
 }
 
 // A new agent whose settings would stop traffic prints the reason and exits, and the old agent keeps forwarding. This
-// applies both to a takeover of the sockets and to a cold start.
+// applies whether the new agent would reuse the old sockets (a takeover) or open new ones (a cold start).
 func TestUpgradeToWrongSettingsIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -102,8 +102,8 @@ func TestUpgradeToWrongSettingsIsRefused(t *testing.T) {
 	s.answered("with two uplinks")
 }
 
-// An upgrade succeeds while the uplink is down. The new agent's settings did not cause that fault, so it must not stop
-// a rollout.
+// An upgrade succeeds while the uplink is down. The new agent's settings did not cause that fault, so the fault must
+// not stop a rollout.
 func TestUpgradeWhileTheUplinkIsDown(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -131,7 +131,8 @@ func TestStartWithAWrongConfigurationFile(t *testing.T) {
 	config := filepath.Join(dir, "agent.yaml")
 	kept := filepath.Join(dir, "kept.yaml")
 	state := filepath.Join(dir, "state")
-	if s.Transport() == model.UDP { // the other node knows the key in the lab's state directory
+	// Move node1's key into this test's state directory, because node2 knows only that key.
+	if s.Transport() == model.UDP {
 		s.must(os.Mkdir(state, 0o700))
 		s.must(os.Rename(keys.Path(s.StateDir(), s.n1.Name), keys.Path(state, s.n1.Name)))
 	}
@@ -167,7 +168,8 @@ func TestStartWithAWrongConfigurationFile(t *testing.T) {
 	}
 }
 
-// An agent without --uplink finds the device that the old agent was given, and takes over its sockets.
+// A new agent without --uplink finds the same uplink that the old agent's flag specified, and takes over the old
+// agent's sockets.
 func TestUpgradeToNoUplinkSettingIsATakeover(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

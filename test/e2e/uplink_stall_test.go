@@ -23,14 +23,16 @@ import (
 func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "tc")
-	s := buildSite(t, lab.NodeOptions{Args: []string{"--max-ports", "4"}}) // all ports share one shard
+	// With so few ports, all ports share one pool of packet buffers (a shard).
+	s := buildSite(t, lab.NodeOptions{Args: []string{"--max-ports", "4"}})
 	a3, a4 := s.addPod(s.n1, 4), s.addPod(s.n1, 5)
 	s.startAll()
 	s.reach(s.a1, s.b1)
-	// The shaper also stops Neighbor Discovery, so the nodes must not forget each other's MAC.
+	// The shaper also blocks Neighbor Discovery, so give each node a permanent neighbour entry for the other node.
 	s.ip(s.n1.Netns(), fmt.Sprintf("neigh change %s dev %s nud permanent", s.n2.Address, lab.UplinkDevice))
 	s.ip(s.n2.Netns(), fmt.Sprintf("neigh change %s dev %s nud permanent", s.n1.Address, lab.UplinkDevice))
-	// If the kernel has br_netfilter, the bridge would report each IPv6 frame as sent before the shaper gets it.
+	// Turn br_netfilter off if the kernel has it. Otherwise the bridge would report each IPv6 frame as sent before the
+	// shaper gets the frame.
 	if err := s.Underlay().Do(func() error {
 		return os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-ip6tables", []byte("0"), 0)
 	}); !errors.Is(err, os.ErrNotExist) {
@@ -43,7 +45,8 @@ func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 	}
 	shaper("qdisc add dev " + s.n2.RouterIf + " root tbf rate 8bit burst 2k limit 16m")
 
-	// Send until more frames are dropped than the shard has buffers, so that a leak would use up all of them.
+	// Send until the dropped frames outnumber the shard's buffers. If each drop leaked a buffer, no buffer would be
+	// left.
 	flood := s.dialUDP(s.a1, s.b1)
 	testnet.Eventually(t, patience, "the sender's frames are dropped", func() error {
 		for range 200 {

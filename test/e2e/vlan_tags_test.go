@@ -174,7 +174,8 @@ func TestControlVLANWithoutReinsertionLeaks(t *testing.T) {
 	from, to := c.Pods()[0], c.Pods()[2]
 	var seen *capture
 	var want [][]byte
-	for replaced := func() bool { return false }; !replaced(); { // the agent puts its program back within a second
+	// The agent restores its own XDP program within a second. If it did so during the attempt, try again.
+	for replaced := func() bool { return false }; !replaced(); {
 		replaced = c.replaceByBareRedirect(from)
 		seen = startCapture(t, to.Netns(), lab.PodDevice)
 		want = sendOffloaded(t, from, to)
@@ -243,7 +244,8 @@ func (c *cluster) checkTagsAtFullMTU(from, to *lab.Pod) {
 	for _, tags := range vlanCases {
 		room := mtu - 4*(len(tags)-1)
 		if c.Offloads() && tags[0].tpid == sTag {
-			room -= 4 // a packet socket has no extra room for this kind of tag
+			// The kernel allows a packet socket 4 extra bytes for an 802.1Q tag, but not for an 802.1ad tag.
+			room -= 4
 		}
 		for _, v6 := range []bool{false, true} {
 			header := 20

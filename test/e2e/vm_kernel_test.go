@@ -2,8 +2,8 @@
 
 //go:build vm
 
-// These tests need the network cards and kernel modules of test/lab/vm, and "make test-kernels" runs them. The values
-// that they log with the function fact go into docs/requirements.md.
+// These tests need the network cards and kernel modules of test/lab/vm, and "make test-kernels" runs them.
+// docs/requirements.md lists the values that the tests log with the prefix "FACT".
 
 package e2e
 
@@ -26,7 +26,8 @@ import (
 
 func fact(t *testing.T, name string, value any) { t.Logf("FACT %s: %v", name, value) }
 
-// The longest packets that the kernel allows arrive, and doctor and the agent name the limit.
+// The longest packets that the kernel allows arrive. If the kernel limits the MTU, "picot doctor" and the agent report
+// that limit.
 func TestKernelLongestPackets(t *testing.T) {
 	most := fastpath.KernelMTU()
 	c := newCluster(t, lab.Routed)
@@ -84,8 +85,8 @@ func TestKernelVLANDevices(t *testing.T) {
 	fact(t, "VLAN devices in pods", needed)
 }
 
-// Agents forward over real NIC drivers after an upgrade, a kill under load and a change of the MTU. After each step the
-// node's own packets pass too, and no packet buffer has leaked.
+// Agents forward over real NIC drivers after an upgrade, after a kill under load, and after a change of the MTU. After
+// each step, the nodes' own traffic still works, and no packet buffer has leaked.
 func TestKernelDrivers(t *testing.T) {
 	for _, driver := range strings.Fields(os.Getenv("DRIVERS")) {
 		t.Run(driver, func(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The cases of TestVirtualMachineWithOffloads also hold for a guest of QEMU with a virtio-net card. The guest
-// runs this test again, so the test binary must be inside the repository.
+// The cases of TestVirtualMachineWithOffloads also pass in a QEMU guest with a virtio-net card. The guest runs the same
+// test binary, so that binary must be inside the repository.
 func TestQEMUGuest(t *testing.T) {
 	if os.Getenv("PICOT_INSIDE_GUEST") != "" {
 		actAsGuest(t)

@@ -25,13 +25,13 @@ import (
 	"picot.dev/picot/test/lab"
 )
 
-// These are the hosts that a guest talks to. Each has the addresses 10.0.0.1N and fd00:10::1N.
+// These constants number the guest and the hosts that it talks to. Host N has the addresses 10.0.0.1N and fd00:10::1N.
 const (
 	guestHost = iota + 1
 	localHost
 	remoteHost
 	narrowHost // on the other node, with an MTU of 1300
-	greedyHost // on the guest's node, with an MTU of 1300, but it asks for longer TCP segments
+	greedyHost // on the guest's node; it advertises a TCP MSS that is too large for its MTU of 1300
 	routerHost // on the other node; its second link has an MTU of 1280
 )
 
@@ -72,7 +72,7 @@ func (g guestCase) run() error {
 }
 
 // guestTunnel returns the commands for one end of the VXLAN tunnel between the guest and a peer. The tunnel to
-// the local host uses IPv4 without an outer checksum, and that to the remote host uses IPv6 with one.
+// localHost uses IPv4 without an outer UDP checksum. The tunnel to remoteHost uses IPv6 with that checksum.
 func guestTunnel(peer, own, other int) string {
 	outer := hosts(other)[0] + " noudpcsum"
 	if peer == remoteHost {
@@ -121,8 +121,8 @@ func guestCluster(t *testing.T) (*cluster, *lab.Pod) {
 	return c, pods[guestHost]
 }
 
-// A virtual machine offloads segmentation and checksums to its host. Its IPv4 and IPv6 packets reach the pods of both
-// nodes, with the segment size that the guest chose.
+// A virtual machine offloads segmentation and checksums to its host. The guest's IPv4 and IPv6 packets reach the pods
+// of both nodes, with the segment size that the guest chose.
 func TestVirtualMachineWithOffloads(t *testing.T) {
 	t.Parallel()
 	c, pod := guestCluster(t)
@@ -254,7 +254,8 @@ func echoStream(to netip.AddrPort) error {
 	return withConn("tcp", to, func(conn net.Conn, _ int) error { return echo(conn, 2<<20) })
 }
 
-// echoJustOverOneSegment sends packets that are longer than one segment by no more than two VLAN tags.
+// echoJustOverOneSegment sends TCP data that exceeds the MSS by 1 to 8 bytes, which is at most the size of two VLAN
+// tags.
 func echoJustOverOneSegment(to netip.AddrPort) error {
 	return withConn("tcp", to, func(conn net.Conn, fd int) error {
 		mss, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_MAXSEG)
@@ -298,8 +299,8 @@ func echoUDP(conn net.Conn, n, size int) error {
 
 var usedQueue = regexp.MustCompile(`parent \S*:[1-4] .*\n Sent [1-9]`)
 
-// echoOnFourQueues sends new UDP flows until each of the guest's four transmit queues has carried one. It checks that
-// every datagram is echoed.
+// echoOnFourQueues sends new UDP flows until each of the guest's four transmit queues has carried a flow. It checks
+// that every datagram is echoed.
 func echoOnFourQueues() error {
 	var stats string
 	for range 20 {

@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// mayBePorts lists devices that the node does not use, so the agent may make them ports. Devices that must be down are
-// first set up once, because the kernel adds a permanent queueing discipline when a device first comes up.
+// mayBePorts lists devices that the node does not use, so the agent may use them as ports. Even a device that must be
+// down is brought up once, because the kernel adds a permanent queueing discipline when a device first comes up.
 var mayBePorts = []struct{ device, make string }{
 	{"vethdown", "link add DEV type veth peer name p-DEV; link set DEV up; link set DEV down"},
 	{"vethup", "link add DEV type veth peer name p-DEV; link set p-DEV up; link set DEV up"},
@@ -51,8 +51,8 @@ func (s *site) endpointOn(device string, remove bool) {
 		"spec: {network: red, nodeName: %s, interface: %s}\n", name, s.n1.Name, device)))
 }
 
-// The agent refuses a NetworkEndpoint that names a device which the node itself uses. Neither creating nor deleting the
-// endpoint changes the device. The status gives the reason, and the node stays ready.
+// The agent refuses a NetworkEndpoint for a device that the node itself uses. Neither creating nor deleting the
+// endpoint changes the device. The status shows the reason, and the node stays ready.
 func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -76,7 +76,8 @@ func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
 		return nil
 	})
 	testnet.SameNodeState(t, "with the endpoints", ns, before)
-	s.must(s.n1.Kill()) // the next agent must reach the same decision from the kernel's state alone
+	// Restart the agent. The new agent must reach the same decision from the kernel's state alone.
+	s.must(s.n1.Kill())
 	s.must(s.n1.Start(s.ctx))
 	s.ready()
 	s.reachAll()

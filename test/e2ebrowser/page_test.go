@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package e2ebrowser tests the status page in a browser. It is separate from test/e2e so that make test need
-// not compile the browser's client library.
+// Package e2ebrowser tests the status page in a browser. It is separate from test/e2e so that "make test" does not have
+// to compile the browser's client library.
 package e2ebrowser
 
 import (
@@ -129,7 +129,7 @@ func TestStatusPage(t *testing.T) {
 	}
 }
 
-// browse starts a browser and picot page for a node, and returns the URL of the page.
+// browse starts a browser, runs "picot page" for a node, and returns the URL of the page.
 func browse(t *testing.T, picot string, n *lab.Node) (context.Context, string) {
 	t.Helper()
 	server := exec.CommandContext(t.Context(), picot, "page", "--run-dir", n.RunDir())

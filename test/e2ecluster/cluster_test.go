@@ -22,11 +22,11 @@ var nodes = []string{"node1", "node2"}
 type cluster struct {
 	killed time.Time // when a test last killed a program
 	name   string
-	// running is true if PICOT_CLUSTER names an existing cluster. The tests neither start nor stop such a cluster.
+	// running is true if PICOT_CLUSTER selects an existing cluster. The tests neither start nor stop such a cluster.
 	running bool
-	// loaded is true while the shared cluster runs and has the images.
+	// loaded is true while the shared cluster is up and its nodes have the container images.
 	loaded bool
-	// files is a directory with kubectl-picot, the images, and the manifests as a release has them.
+	// files is a directory with kubectl-picot, the container images, and the manifests in their released form.
 	files string
 }
 
@@ -63,8 +63,9 @@ func start(t *testing.T) *cluster {
 	return c
 }
 
-// startOn returns a new cluster on an underlay of test/lab/cluster, whose nodes have picot's image. The cluster ends with
-// the test. It replaces the shared cluster, because two clusters at once overload a small machine.
+// startOn returns a new cluster with the given underlay (see test/lab/cluster). Its nodes have picot's image, and it
+// stops when the test ends. startOn first stops the shared cluster, because two clusters at once overload a small
+// machine.
 func startOn(t *testing.T, underlay string) *cluster {
 	t.Helper()
 	c := prepare(t)
@@ -78,7 +79,7 @@ func startOn(t *testing.T, underlay string) *cluster {
 	return c
 }
 
-// requireClusterTests skips the test unless make test-cluster runs it.
+// requireClusterTests skips the test unless it was started by "make test-cluster".
 func requireClusterTests(t *testing.T) {
 	t.Helper()
 	if os.Getenv("PICOT_TEST_CLUSTER") == "" {
@@ -86,7 +87,7 @@ func requireClusterTests(t *testing.T) {
 	}
 }
 
-// prepare builds the programs and picot's image when the first test calls it.
+// prepare builds the programs and picot's image. Only the first call does this work.
 func prepare(t *testing.T) *cluster {
 	t.Helper()
 	requireClusterTests(t)

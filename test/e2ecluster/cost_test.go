@@ -18,7 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// These are the bounds of docs/operations.md#sizing. Memory is in MiB, and CPU time in percent of a core.
+// These are the resource limits that docs/operations.md#sizing promises. Memory is in MiB, and CPU time in percent of a
+// core.
 const (
 	maxWithoutPorts = 120
 	maxPerPort      = 6
@@ -30,12 +31,13 @@ const (
 	portsPerPod = 5 // the number of interfaces per pod in testdata/idle.yaml
 )
 
-// With the default settings, the agent's pod on a server with 64 queues and 64 CPUs takes memory only for its open
-// ports, and little CPU time. The pod's cgroup also counts install-cni, the probes and the kernel's memory.
+// With the default settings, the agent's pod uses memory only for its open ports, and uses little CPU time. This holds
+// even on a server with 64 queues and 64 CPUs. The pod's cgroup also counts install-cni, the kubelet's probes and the
+// kernel's memory.
 func TestCostFollowsUse(t *testing.T) {
 	c := startOn(t, "many-queues")
-	// Delete the agents' pods instead of rolling them out, because after a takeover the inherited memory stays charged
-	// to the old pod.
+	// Delete the agents' pods instead of starting a rollout. In a rollout the new agent inherits memory from the old
+	// agent, and that memory stays charged to the old pod's cgroup.
 	c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
 		kubectl -n picot-system set env daemonset/picot-agent GOMAXPROCS=64
 		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent
@@ -68,7 +70,7 @@ func TestCostFollowsUse(t *testing.T) {
 	})
 }
 
-// openPorts starts or ends idle pods on node1, and waits until its agent has this number of ports.
+// openPorts starts or deletes idle pods on node1, and waits until node1's agent has the given number of ports.
 func (c *cluster) openPorts(t *testing.T, ports int) {
 	t.Helper()
 	c.run(t, fmt.Sprintf("kubectl scale deployment/idle --replicas=%d; kubectl rollout status deployment/idle --timeout=5m", ports/portsPerPod))
@@ -119,8 +121,8 @@ func (g podCgroup) read(t *testing.T, file, key string) float64 {
 	return n
 }
 
-// memory returns the pod's memory in MiB without the page cache. The kernel counts shared memory as page cache,
-// but cannot reclaim it, so it is included.
+// memory returns the pod's memory in MiB, without the page cache but with shared memory. The kernel counts shared
+// memory as page cache, although it cannot reclaim that memory.
 func (g podCgroup) memory(t *testing.T) float64 {
 	t.Helper()
 	usage := "memory.usage_in_bytes"

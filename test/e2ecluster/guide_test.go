@@ -17,8 +17,8 @@ type guide struct {
 }
 
 var (
-	// part matches a heading or a block of shell commands, which may be indented in a list. Other code blocks are only
-	// examples.
+	// part matches a heading or a block of shell commands, which may be indented in a list. The tests do not run any
+	// other kind of code block.
 	part   = regexp.MustCompile("(?m)^## (.+)$|(?ms)^( *)```sh\n(.*?)^ *```$")
 	indent = regexp.MustCompile(`(?m)^   `)
 )

@@ -16,8 +16,8 @@ import (
 )
 
 // The commands of the installation guide work: pods reach each other across all nodes, an upgrade loses no packet, and
-// the uninstall restores the cluster's original state. This test needs a cluster without picot, so no test in a file
-// whose name sorts earlier may install picot.
+// the uninstall restores the cluster's original state. This test needs a cluster without picot. Go runs test files in
+// alphabetical order, so no test in an earlier file may install picot.
 func TestInstallationGuide(t *testing.T) {
 	g := readGuide(t)
 	c := start(t)
@@ -123,7 +123,8 @@ func (c *cluster) pingAllPairs(t *testing.T, pods []pod) {
 	}
 }
 
-// upgradeToBroken rolls out a version that exits at once, and rolls it back when one node has tried it.
+// upgradeToBroken starts a rollout of an agent version that exits at once. It rolls back after one node has tried to
+// run that version.
 func (c *cluster) upgradeToBroken(t *testing.T) {
 	t.Helper()
 	c.run(t, `cd test/e2ecluster
@@ -136,8 +137,8 @@ func (c *cluster) upgradeToBroken(t *testing.T) {
 // pingReply matches the sequence number in a line of ping's output.
 var pingReply = regexp.MustCompile(`seq=(\d+) `)
 
-// pingDuring pings between pods on different nodes, 20 times a second, from before f starts until after it returns.
-// It fails the test if a request before the last answered one got no reply.
+// pingDuring pings between pods on different nodes, 20 times a second, from before f starts until after f returns. It
+// fails the test if a request got no reply although a later request got one.
 func (c *cluster) pingDuring(t *testing.T, pods []pod, f func()) {
 	t.Helper()
 	from := pods[0]

@@ -18,11 +18,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// podInterface is KubeVirt's name for the pod's interface in the network that the example's VM calls "lan": "pod" and
-// the first 11 hex digits of that name's SHA-256.
+// podInterface is KubeVirt's name for the pod's interface in the example VM's network "lan". The name is "pod" followed
+// by the first 11 hex digits of the SHA-256 of "lan".
 const podInterface = "pod094a367b026"
 
-// recordings is the directory with the objects and devices of a real KubeVirt.
+// recordings is the directory with the API objects and network devices that were recorded from a real KubeVirt.
 const recordings = root + "/k8s/apitest/testdata/kubevirt/"
 
 // interfaces holds the interface list of the example's VM for each KubeVirt network binding.
@@ -50,7 +50,7 @@ func (c *cluster) createRecorded(t *testing.T, file, kind, name, patch string) s
 		"kubectl create -f - -o jsonpath={.metadata.uid}\n%s\nEND\n%s\nEND", patchType, objects[i], patch))
 }
 
-// buildGuest returns a directory with the guest and its launcher.
+// buildGuest returns a directory with the files of the test's VM, and the launcher that starts QEMU.
 func buildGuest(t *testing.T) string {
 	t.Helper()
 	files := t.TempDir()
@@ -72,7 +72,7 @@ type kubeVirt struct {
 	running     *launcher // the pod in which the guest runs
 }
 
-// installKubeVirt installs picot with Multus, and stubs of KubeVirt's kinds.
+// installKubeVirt installs picot with Multus, and stubs of KubeVirt's CRDs.
 func (c *cluster) installKubeVirt(t *testing.T) *kubeVirt {
 	t.Helper()
 	c.installWithMultus(t)
@@ -82,7 +82,7 @@ func (c *cluster) installKubeVirt(t *testing.T) *kubeVirt {
 	return &kubeVirt{c: c, files: buildGuest(t), binding: "managedTap", network: "machines"}
 }
 
-// launcher is a launcher pod with its QEMU. The exported fields fill testdata/vm/pod.yaml.
+// launcher is the pod in which a VM's QEMU process runs. The exported fields fill the template testdata/vm/pod.yaml.
 type launcher struct {
 	*qemu
 	veth                                               *capture // the frames on the pod's veth; set only for a migration's target
@@ -90,8 +90,8 @@ type launcher struct {
 	SourceNode, Migration, MigrationUID                string // set only for a migration's target
 }
 
-// With KubeVirt's bridge binding, two DHCP servers answer the guest: picot's, at the gateway's address, and KubeVirt's
-// in the pod.
+// With KubeVirt's bridge binding, two DHCP servers answer the guest. picot's server has the gateway's address, and
+// KubeVirt's server runs in the pod.
 const picotServer, podServer = "10.20.0.1", "169.254.75.10"
 
 // start starts the VM on a node.
@@ -139,7 +139,7 @@ func (k *kubeVirt) stop(t *testing.T) {
 
 func randomSuffix() string { return strings.ToLower(rand.Text()[:5]) }
 
-// launch creates a launcher pod, sets up its devices from outside, and waits until its QEMU runs.
+// launch creates a launcher pod, configures the pod's network devices from outside the pod, and waits until QEMU runs.
 func (k *kubeVirt) launch(t *testing.T, l *launcher) *launcher {
 	t.Helper()
 	l.Name = "virt-launcher-fedora-" + randomSuffix()
@@ -162,7 +162,8 @@ func (k *kubeVirt) launch(t *testing.T, l *launcher) *launcher {
 	return l
 }
 
-// deviceFacts matches those parts of the output of "ip -d link" that are the same in all pods of a binding.
+// deviceFacts matches the parts of the output of "ip -d link" that are the same in all pods with the same KubeVirt
+// network binding.
 var deviceFacts = regexp.MustCompile(`(?m): [\w-]+[:@]|<[A-Z_,-]+>| master \S+| learning \w+|^ +(veth|bridge)\b|tun type tap .* user`)
 
 // checkDevices compares the devices of the running pod with those recorded from a real KubeVirt. With the tap binding,
@@ -203,7 +204,7 @@ func (k *kubeVirt) markMigrated(t *testing.T, target *launcher) {
 		"annotations": {"kubevirt.io/migration-target-ready-timestamp": %q}}}'`, target.Name, target.Node, time.Now().UTC()))
 }
 
-// endMigration marks the target pod, and ends the source pod.
+// endMigration marks the target pod as the one that runs the guest, and ends the source pod.
 func (k *kubeVirt) endMigration(t *testing.T, target *launcher) {
 	t.Helper()
 	k.markMigrated(t, target)
@@ -212,7 +213,8 @@ func (k *kubeVirt) endMigration(t *testing.T, target *launcher) {
 	k.running = target
 }
 
-// awaitEnd waits until the kubelet has ended a pod whose QEMU has exited. The pod stays, as Succeeded.
+// awaitEnd waits until the kubelet has ended a pod whose QEMU has exited. The Pod object remains, in the phase
+// Succeeded.
 func (k *kubeVirt) awaitEnd(t *testing.T, l *launcher) {
 	t.Helper()
 	k.c.run(t, "kubectl wait --timeout=4m --for=condition=PodReadyToStartContainers=false pod/"+l.Name+

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// With Multus, a pod gets the addresses, the MAC and the interface name that it asks for, and its network status lists
-// them. Forty pods reach each other as they do without Multus.
+// With Multus, a pod gets the addresses, the MAC and the interface name that it requests, and its network status lists
+// them. Forty pods reach each other, just as in the test without Multus.
 func TestMultus(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -55,8 +55,8 @@ func TestMultus(t *testing.T) {
 	c.scale(t, 0, 0)
 }
 
-// installWithMultus installs picot for Multus, and Multus. It removes Multus at the end of the test, because the
-// other tests run without it. If the cluster has Multus already, Multus stays.
+// installWithMultus installs Multus, and installs picot with the settings for Multus. It removes Multus at the end of
+// the test, because the other tests run without Multus. If the cluster had Multus before the test, Multus stays.
 func (c *cluster) installWithMultus(t *testing.T) {
 	t.Helper()
 	c.run(t, c.applyWith("cni.multus=true")+`

@@ -4,8 +4,8 @@ package e2ecluster
 
 import "testing"
 
-// The order of creation and deletion does not matter. The test creates a Deployment with a fixed address before its
-// Network, rolls it out, and deletes it after the Network.
+// The order of creation and deletion does not matter. The test creates a Deployment with a fixed address before it
+// creates the Network. It then rolls the Deployment out, deletes the Network, and deletes the Deployment last.
 func TestDeploymentAndItsNetworkInAnyOrder(t *testing.T) {
 	c := start(t)
 	c.install(t)

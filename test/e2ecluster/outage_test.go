@@ -67,8 +67,8 @@ func TestNodeIsDrained(t *testing.T) {
 	c.checkBindings(t, c.peers(t))
 }
 
-// When a node is removed, all its objects are deleted and its pods start on another node. When it rejoins, it gets the
-// same locator again.
+// When a node is removed, all its objects are deleted and its pods start on another node. When the node rejoins, it
+// gets the same SRv6 locator again.
 func TestNodeIsRemoved(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -151,8 +151,8 @@ const collect = `sandboxes=$(ctr -n k8s.io containers ls -q "labels.\"io.cri-con
 	exit 1`
 
 // checkPorts waits until exactly this number of pods have endpoints, and the nodes have only these pods' devices. The
-// kubelets and container runtimes clean up after ended pods with a delay. If a killed runtime has forgotten a pod, CNI
-// GC cleans up.
+// kubelets and container runtimes clean up after ended pods with a delay. If a killed runtime has forgotten a pod, the
+// CNI command GC removes that pod's device and endpoint.
 func (c *cluster) checkPorts(t *testing.T, pods int) {
 	t.Helper()
 	var want, got []string
@@ -179,5 +179,5 @@ func (c *cluster) checkPorts(t *testing.T, pods int) {
 	t.Errorf("the endpoints of %d pods have the devices %q, but the nodes have %q", pods, want, got)
 }
 
-// port matches the name of the node's end of a pod's veth in the output of ip.
+// port matches, in the output of ip, the name of a pod's veth device on the node's side.
 var port = regexp.MustCompile(`: (picot[0-9a-f]+)@`)

@@ -9,8 +9,8 @@ import (
 	"picot.dev/picot/test/lab/ovn"
 )
 
-// The deployment overlay "gateway" gives the OVN gateway's container all the mounts and rights that it needs: the
-// container finds its node's OVN, installs its flows and copies bindings. A node without OVN stays ready.
+// The deployment overlay "gateway" gives the OVN gateway's container all the mounts and rights that it needs. The
+// container finds OVN on its node, installs its flows and copies MAC bindings. A node without OVN stays ready.
 func TestGatewayOverlay(t *testing.T) {
 	c := start(t)
 	c.install(t)

@@ -70,7 +70,7 @@ func TestTwoHundredPodsLeaveNothing(t *testing.T) {
 	})
 }
 
-// A pod of a StatefulSet that moves to the other node keeps its MAC and addresses, and the others reach it there.
+// A pod of a StatefulSet that moves to the other node keeps its MAC and addresses, and the other pods reach it there.
 func TestStatefulSetPodMoves(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -97,12 +97,13 @@ func TestStatefulSetPodMoves(t *testing.T) {
 	}
 }
 
-// A rolling upgrade of all agents, its rollback, and a rollout of a crashing version lose no packet of a numbered
-// stream between two nodes. PICOT_RATE sets the packets per second.
+// A stream of numbered packets between two nodes loses nothing during a rolling upgrade of all agents, its rollback,
+// and a rollout of a crashing version. PICOT_RATE sets the packets per second.
 func TestUpgradeUnderNumberedPackets(t *testing.T) {
 	c := start(t)
 	c.install(t)
-	c.run(t, "kubectl -n peers set resources deployment/peers --requests=cpu=300m") // or the sender cannot keep its rate
+	// Without this CPU request, the sender cannot keep its packet rate.
+	c.run(t, "kubectl -n peers set resources deployment/peers --requests=cpu=300m")
 	c.scale(t, 2, 0)
 	var ends []v1alpha1.NetworkEndpoint
 	for _, endpoints := range c.peers(t) {
@@ -150,8 +151,8 @@ func (c *cluster) startPeer(t *testing.T, in v1alpha1.NetworkEndpoint, args stri
 	return c.startPeerScript(t, "kubectl -n peers exec -i "+pod+" -- /peer "+args)
 }
 
-// startCounter starts "peer count" in the network namespace of an endpoint's pod. Its large socket buffer needs
-// CAP_NET_ADMIN, which the pod does not have, so the node runs it.
+// startCounter starts "peer count" in the network namespace of an endpoint's pod. The command runs on the node, because
+// its large socket buffer needs CAP_NET_ADMIN, which the pod does not have.
 func (c *cluster) startCounter(t *testing.T, in v1alpha1.NetworkEndpoint) peerCommand {
 	t.Helper()
 	namespace := c.on(t, in.Spec.NodeName, "ip link show "+in.Spec.Interface+` | grep -oP "link-netns \K\S+"`)
@@ -182,7 +183,8 @@ func (p peerCommand) read(t *testing.T, values ...any) {
 	}
 }
 
-// install installs picot as the guide does, unless it is installed. The nodes use native SRv6.
+// install installs picot with the commands of the installation guide, unless picot is already installed. The nodes use
+// native SRv6.
 func (c *cluster) install(t *testing.T) {
 	t.Helper()
 	c.run(t, "kubectl apply -f deploy/data.yaml\n"+useTransport(model.Native)+`
@@ -197,7 +199,7 @@ func (c *cluster) applyWith(values string) string {
 	return fmt.Sprintf("scripts/render-chart %[1]s --set %[2]s; kubectl apply -f %[1]s/data.yaml -f %[1]s/install.yaml", c.files+"/rendered", values)
 }
 
-// transportSetting is a command that prints the line with the transport in the agents' settings, if there is one.
+// transportSetting is a command that prints the line "transport:" of the agents' settings, if that line exists.
 const transportSetting = `kubectl -n picot-system get configmap picot --ignore-not-found -o jsonpath='{.data.agent\.yaml}' | sed -n '/^transport:/p'`
 
 // writeSettings returns a script that replaces the agents' settings. The shell expands the text.
@@ -211,8 +213,8 @@ func configure(settings string) string {
 	return writeSettings(settings + "\n$(" + transportSetting + ")")
 }
 
-// useTransport returns a script that changes the transport as an operator does: it sets the value, and deletes all
-// agents' pods at once. The script does nothing if the value is set already.
+// useTransport returns a script that changes the transport as an operator would: it changes the setting, and deletes
+// all agents' pods at once. The script does nothing if that transport is already set.
 func useTransport(transport model.Transport) string {
 	setting := "transport: " + string(transport)
 	return `if [ "$(` + transportSetting + `)" != "` + setting + `" ]; then
@@ -267,8 +269,8 @@ func (c *cluster) get(t *testing.T, objects string, list any) {
 	}
 }
 
-// checkPeers checks the number of pods, that each pod reaches exactly the pods that it is allowed to, and that the API
-// server has exactly their bindings.
+// checkPeers checks the number of pods, and that each pod reaches exactly the pods that it may reach. It also checks
+// that the API server has the FDBEntries and Neighbors of these pods, and no others.
 func (c *cluster) checkPeers(t *testing.T, want int) map[string][]v1alpha1.NetworkEndpoint {
 	t.Helper()
 	pods := c.peers(t)
@@ -298,8 +300,8 @@ func (c *cluster) checkPeers(t *testing.T, want int) map[string][]v1alpha1.Netwo
 	return pods
 }
 
-// questionsOf returns the input of "peer check" for a pod, which lists the addresses to contact, and the number of
-// checks.
+// questionsOf returns the input of "peer check" for a pod: a list of the addresses to contact. It also returns the
+// number of checks that this input causes.
 func questionsOf(name string, pods map[string][]v1alpha1.NetworkEndpoint) (text string, asked int) {
 	var east v1alpha1.IPAddress
 	for other, endpoints := range pods {
@@ -319,7 +321,8 @@ func questionsOf(name string, pods map[string][]v1alpha1.NetworkEndpoint) (text 
 			}
 		}
 	}
-	return text + fmt.Sprintf("net2 %s -\n", east), asked + 3 // an address of the network east must not answer in west
+	// The last line checks that an address of the network east does not answer in the network west.
+	return text + fmt.Sprintf("net2 %s -\n", east), asked + 3
 }
 
 // checkBindings compares FDBEntries and Neighbors with the endpoints.

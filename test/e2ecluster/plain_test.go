@@ -10,7 +10,8 @@ import (
 )
 
 // Pods that do not use picot can start and end while the agent hangs, and after picot was deleted. They get the current
-// configuration of the cluster's own CNI plugin. Deleting picot prints the step that completes the uninstall.
+// configuration of the cluster's own CNI plugin. When picot is deleted, a message shows the step that completes the
+// uninstall.
 func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 	c := start(t)
 	c.install(t)

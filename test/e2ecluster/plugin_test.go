@@ -13,12 +13,14 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The connectivity test succeeds on a healthy cluster, names the likely cause of each injected fault, and leaves
-// nothing behind.
+// The connectivity test of "kubectl picot" succeeds on a healthy cluster, prints the likely cause of each injected
+// fault, and leaves nothing behind.
 func TestConnectivityTestNamesTheCause(t *testing.T) {
 	c := start(t)
 	c.install(t)
-	c.scale(t, 0, 0) // the pods of other tests would determine the size of the agents' long probes
+	// Delete the pods of other tests, because they would determine the size of the probes with which the agents check
+	// the path MTU.
+	c.scale(t, 0, 0)
 	c.run(t, "kubectl picot status --wait 1m")
 	const objects = "kubectl get namespaces,networks -o name"
 	before := c.run(t, objects)
@@ -82,8 +84,8 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 	}
 }
 
-// Each command of kubectl picot works, also with an agent of the previous version. While one node is down, it prints
-// the answers of the other nodes. Without an API server or without rights, it prints a one-line error.
+// Each command of "kubectl picot" works, even with an agent of the previous version. While one node is down, the plugin
+// prints the answers of the other nodes. Without an API server or without rights, the plugin prints a one-line error.
 func TestPluginCommands(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -134,8 +136,8 @@ func TestPluginCommands(t *testing.T) {
 	c.run(t, "test/lab/cluster/cluster on node1; kubectl picot status --wait 3m")
 }
 
-// downgrade replaces a node's agent by that of the Git revision PICOT_PREVIOUS. The default is the
-// latest release or, before there is one, the last commit.
+// downgrade replaces a node's agent with the agent built from the Git revision PICOT_PREVIOUS. The default revision is
+// the latest release, or the last commit if there is no release yet.
 func (c *cluster) downgrade(t *testing.T, node string) {
 	t.Helper()
 	c.run(t, fmt.Sprintf(`git archive --prefix=source/ "${PICOT_PREVIOUS:-$(git describe --abbrev=0 --match 'v*' HEAD~ 2>/dev/null || echo HEAD)}" | tar -x -C %[1]s

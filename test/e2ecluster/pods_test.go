@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// slowPod is a Deployment whose pod in the network west ignores SIGTERM for its grace period.
+// slowPod is a script that creates a Deployment in the network west. The pod ignores SIGTERM, so it runs until its
+// grace period ends.
 const slowPod = `kubectl create namespace %[1]s
 	kubectl -n %[1]s wait --for=create serviceaccount/default
 	kubectl -n %[1]s apply -f - <<<'{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "slow"}, "spec": {
@@ -19,8 +20,8 @@ const slowPod = `kubectl create namespace %[1]s
 			"containers": [{"name": "c", "image": "busybox:1.35", "command": ["sh", "-c", "until [ -e /tmp/end ]; do sleep 1; done"]}]}}}}'
 	`
 
-// During a foreground deletion or the deletion of its namespace, a pod keeps its network until it has ended. The
-// deletion then completes.
+// During a foreground deletion, or while its namespace is being deleted, a pod keeps its network until the pod has
+// ended. The deletion then completes.
 func TestDeletionKeepsTheNetworkForTheGracePeriod(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -35,8 +36,8 @@ func TestDeletionKeepsTheNetworkForTheGracePeriod(t *testing.T) {
 		address[namespace] = c.run(t, "kubectl -n "+namespace+" get nep -o jsonpath='{.items[0].spec.addresses[0]}'")
 		c.run(t, fmt.Sprintf(`timeout 60 bash -c 'until kubectl -n %s get pods -o yaml | grep -A1 network-status | grep -F %s; do sleep 1; done'`, namespace, address[namespace]))
 	}
-	// Wait until Kubernetes' garbage collector knows picot's CRDs, which takes up to 30 s. It then deletes this
-	// endpoint, whose owner does not exist.
+	// Wait until Kubernetes' garbage collector knows picot's CRDs, which takes up to 30 s. The test detects that moment
+	// with an endpoint whose owner does not exist: the garbage collector then deletes this endpoint.
 	c.run(t, `kubectl -n watcher create -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "NetworkEndpoint", "spec": {"network": "west", "nodeName": "node1"},
 			"metadata": {"name": "garbage", "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "none", "uid": "none"}]}}'
 		timeout 120 bash -c 'while kubectl -n watcher get nep garbage; do sleep 1; done'`)

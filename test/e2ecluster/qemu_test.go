@@ -59,8 +59,8 @@ func dialQEMU(t *testing.T, files string) *qemu {
 	return q
 }
 
-// read reads one message, and reports whether it is the result of a command. It records an event under its name, and a
-// change of a migration's status under the new status.
+// read reads one message from QEMU, and reports whether it is the result of a command. If the message is an event, read
+// stores its time in q.events. The key is the event's name or, for a migration event, the new status.
 func (q *qemu) read(t *testing.T) (result bool) {
 	t.Helper()
 	var m struct {
@@ -90,7 +90,7 @@ func (q *qemu) execute(t *testing.T, command, arguments string) {
 	}
 }
 
-// await waits for an event or a status of the migration, and returns its time.
+// await waits until QEMU reports the given event or migration status, and returns the time of that report.
 func (q *qemu) await(t *testing.T, event string) time.Time {
 	t.Helper()
 	for q.events[event].IsZero() {
@@ -110,7 +110,7 @@ func (q *qemu) quit(t *testing.T) {
 func (q *qemu) beginMigration(t *testing.T, target *qemu) {
 	t.Helper()
 	clear(q.events)
-	uri := fmt.Sprintf(`"uri": "unix:%s.migration"`, filepath.Base(target.files)) // both run in that directory
+	uri := fmt.Sprintf(`"uri": "unix:%s.migration"`, filepath.Base(target.files)) // both QEMU processes run in the socket's directory
 	target.execute(t, "migrate-incoming", uri)
 	q.execute(t, "migrate-set-parameters", `"max-bandwidth": 100000`)
 	q.execute(t, "migrate", uri)
@@ -120,7 +120,8 @@ func (q *qemu) beginMigration(t *testing.T, target *qemu) {
 // pause is the time in which a migrating guest runs in neither QEMU.
 type pause struct{ from, to time.Time }
 
-// copyRest copies the rest of the guest at QEMU's default rate of 128 MiB/s, and returns when the target has it.
+// copyRest copies the rest of the guest's memory at QEMU's default rate of 128 MiB/s, and returns when the target has
+// received everything.
 func (q *qemu) copyRest(t *testing.T, target *qemu) {
 	t.Helper()
 	q.execute(t, "migrate-set-parameters", `"max-bandwidth": 134217728`)

@@ -10,8 +10,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// The chart works in any namespace, and in a cluster where some nodes cannot run picot. Pods keep running and get their
-// networks back after an uninstall, and after an upgrade without surge on a node that has no room for a second agent.
+// The chart works in any namespace, and in a cluster where some nodes cannot run picot. Running pods survive an
+// uninstall, and get their networks back when picot is installed again. They also survive an upgrade that stops the old
+// agent first (no surge), on a node that has no room for a second agent.
 func TestPodsOutliveAHelmRelease(t *testing.T) {
 	c := startOn(t, "dual-stack")
 	helm := c.helm(t) + "--namespace network "

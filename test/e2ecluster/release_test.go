@@ -71,7 +71,8 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// installPlugin installs the kubectl plugin for this machine by the release's krew manifest, and returns its version.
+// installPlugin installs the kubectl plugin for this machine, as the release's krew manifest describes. It returns the
+// plugin's version.
 func (c *cluster) installPlugin(t *testing.T, release string) (version string) {
 	t.Helper()
 	var manifest struct {

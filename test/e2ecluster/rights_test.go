@@ -69,8 +69,8 @@ func TestNamespaceLimitsItsPods(t *testing.T) {
 		test -z "$(kubectl -n limited get nep -o name)"`)
 }
 
-// The agents' tokens allow them to take the Lease of an external port, and to hand it over when the device loses its
-// carrier.
+// The agents' tokens allow them to acquire the Lease of an external port, and to pass the Lease to another node when
+// the device loses its carrier.
 func TestAgentsMayHoldAnExternalPort(t *testing.T) {
 	c := start(t)
 	c.install(t)

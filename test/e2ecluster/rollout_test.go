@@ -8,7 +8,7 @@ import (
 )
 
 // A rollout with a wrong uplink stops at the first node and loses no packet. A node whose agent restarts meanwhile
-// keeps its settings. During the corrected rollout the old pod stays ready until the new one is available.
+// keeps its settings. During the corrected rollout, the old agent's pod stays ready until the new pod is available.
 func TestRolloutWithAWrongUplink(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -20,8 +20,8 @@ func TestRolloutWithAWrongUplink(t *testing.T) {
 			c.run(t, rollOut(defaultSettings))
 		}
 		c.run(t, k+`patch daemonset picot-agent -p '{"spec":{"minReadySeconds":0}}'`)
-		// The DaemonSet controller's timer is still set to the earlier, longer delay. Changing the DaemonSet makes it
-		// check the pods again.
+		// The DaemonSet controller still waits for the earlier, longer minReadySeconds. A change to the DaemonSet makes
+		// the controller check the pods again.
 		c.await(t, k+"annotate --overwrite daemonset picot-agent checked=$SECONDS && "+k+"rollout status daemonset/picot-agent --timeout=10s")
 	})
 	logged := func(text string) {
@@ -41,7 +41,8 @@ func TestRolloutWithAWrongUplink(t *testing.T) {
 		t.Errorf("pods %q, want %q and one new one", pods, old)
 	}
 
-	// If the other node's container ends now, Kubernetes replaces its pod by one with the wrong uplink.
+	// Kill the agent on the node that the rollout has not reached. Kubernetes then replaces its pod with a pod that has
+	// the wrong uplink.
 	other := strings.TrimSpace(c.run(t, agents+`-o jsonpath='{range .items[*]}{.spec.nodeName}{"\n"}{end}' | sort | uniq -u`))
 	c.on(t, other, `kill $(pgrep -o -f "^/picot agent")`)
 	logged("forwarding with the last settings that worked: --uplink eht0")

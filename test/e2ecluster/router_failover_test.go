@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// attemptInterval is the time between two new connections of a pod in one family, and between two packets of a flow.
+	// attemptInterval is the time between two new connections of a pod in one address family. It is also the time
+	// between two packets of a flow.
 	attemptInterval = 50 * time.Millisecond
 	// maxFailover is how long new connections may fail after a router has failed.
 	maxFailover = 3 * time.Second
@@ -83,8 +84,9 @@ func (c *cluster) awaitStandby(t *testing.T) {
 	c.run(t, inRouters+"wait --for=jsonpath={.status.currentHealthy}=2 pdb/office --timeout=4m")
 }
 
-// checkDrains drains the routers from both nodes in turn, beginning with the active one. The eviction API must keep the
-// second router until the first node is back, and new connections must never fail for longer than maxFailover.
+// checkDrains drains the router pods from one node and then from the other, beginning with the active router's node.
+// Kubernetes must refuse to evict the second router until the first node is uncordoned. New connections must never fail
+// for longer than maxFailover.
 func (s *site) checkDrains(t *testing.T, pods ...member) {
 	first := s.nodeOf(t, s.activeRouter(t, pods[0]))
 	second := map[string]string{"node1": "node2", "node2": "node1"}[first]
@@ -119,8 +121,8 @@ func (s *site) checkDrains(t *testing.T, pods ...member) {
 	}
 }
 
-// The node of the active router loses power. The standby takes over, and a third node gets a new standby while the dead
-// pod still has its addresses.
+// The node of the active router loses power. The standby router takes over. A new standby starts on a third node,
+// although the dead router's pod still holds its addresses.
 func TestRoutersSurviveADeadNode(t *testing.T) {
 	t.Setenv("PICOT_CLUSTER_NODES", "3")
 	c := startOn(t, "dual-stack")
@@ -205,8 +207,9 @@ func (tr *routedTraffic) keepConnecting(ctx context.Context, m member, address s
 	}
 }
 
-// keepFlow opens a flow like openFlow, and uses it until ctx ends. It fails the test if a packet is lost, or if the server
-// sees another source address or port, which would end a TCP connection. The flow is UDP, because TCP would hide a loss.
+// keepFlow opens a flow like openFlow, and sends on it until ctx ends. It fails the test if a packet is lost, or if the
+// source address or port that the server sees changes. Such a change would break a TCP connection. The flow is UDP,
+// because TCP would hide a loss.
 func (tr *routedTraffic) keepFlow(ctx context.Context, t *testing.T, m member, address string, through func(source string) bool) {
 	t.Helper()
 	flow := openFlow(t, m, address, through)
@@ -226,7 +229,8 @@ func (tr *routedTraffic) keepFlow(ctx context.Context, t *testing.T, m member, a
 	})
 }
 
-// openFlow opens UDP flows from a pod to serveEcho, until the server sees one with a source address that "through" accepts.
+// openFlow opens UDP flows from a pod to serveEcho, until the function "through" accepts the source address that the
+// server sees. It returns that flow.
 func openFlow(t *testing.T, m member, address string, through func(source string) bool) (flow net.Conn) {
 	t.Helper()
 	testnet.Eventually(t, 2*time.Minute, "a flow from "+m.name+" to "+address+" through the wanted router", func() (err error) {
@@ -243,7 +247,7 @@ func openFlow(t *testing.T, m member, address string, through func(source string
 	return flow
 }
 
-// askSource returns the address and port from which serveEcho receives a UDP flow.
+// askSource sends a datagram on a UDP flow, and returns the source address and port that serveEcho sees.
 func askSource(flow net.Conn, timeout time.Duration) (string, error) {
 	_ = flow.SetDeadline(time.Now().Add(timeout))
 	if _, err := flow.Write([]byte{0}); err != nil {

@@ -41,7 +41,8 @@ func TestRouter(t *testing.T) {
 		c.install(t)
 		s := c.startSite(t)
 		c.run(t, "kubectl apply -f "+routerExample+"; sed s/office/twin/ "+routerExample+" | kubectl apply -f -")
-		// The pod "twin" has the same addresses and the same node as "first", in a network with the same prefixes.
+		// The pod "twin" has the same addresses and node as the pod "first". It is in another network with the same
+		// prefixes.
 		c.run(t, memberPod("first", "office", "node1", 9)+memberPod("twin", "twin", "node1", 9)+memberPod("second", "office", "node2", 10)+
 			inRouters+"rollout status deployment --timeout=4m; kubectl wait --for=condition=Ready pod/first pod/twin pod/second --timeout=4m")
 		first := c.podMember(t, "first", "office")
@@ -76,7 +77,8 @@ type site struct {
 	clusterIPs []string // the Service's addresses, one of each family
 }
 
-// startSite starts the server. At the end of the test it deletes the pods, the routers and their Networks.
+// startSite starts the server pod and its Service. When the test ends, it deletes the pods, the routers and their
+// Networks.
 func (c *cluster) startSite(t *testing.T) *site {
 	t.Helper()
 	t.Cleanup(func() {
@@ -107,8 +109,8 @@ func (c *cluster) podNamespace(t *testing.T, pod string) string {
 	return "/proc/" + strings.TrimSpace(c.run(t, "lsns --type net --noheadings --output NS,PID | awk '$1 == "+inode+" {print $2}'")) + "/ns/net"
 }
 
-// serveEcho serves echoPort in a network namespace until the test ends. It answers each UDP packet with the sender's
-// address and port. On a TCP connection it writes them as a line, and then returns its input.
+// serveEcho listens on echoPort in a network namespace until the test ends. It answers each UDP packet with the
+// sender's address and port. On a TCP connection it writes that address and port as one line, and then echoes all data.
 func serveEcho(t *testing.T, namespace string) {
 	t.Helper()
 	var tcp net.Listener
@@ -161,14 +163,16 @@ type member struct {
 	shell func(command string) string
 }
 
-// memberPod returns a script that creates a pod whose default routes lead into a network. Its addresses end in host.
+// memberPod returns a script that creates a pod whose default routes lead into a network. The argument "host" is the
+// last number of the pod's addresses.
 func memberPod(name, network, node string, host int) string {
 	return fmt.Sprintf(`kubectl run %s --image=busybox:1.35 --overrides='{"spec": {"nodeName": %q, "terminationGracePeriodSeconds": 0}}' \
 		--annotations='picot.dev/networks=[{"name": %q, "ips": ["10.30.0.%[4]d", "fd00:300::%[4]d"], "default-route": []}]' -- sleep 3600
 		`, name, node, network, host)
 }
 
-// podMember returns the member for a pod of memberPod. Its connections fail if the pod's routes choose eth0 for them.
+// podMember returns the member for a pod that memberPod created. Its dial function returns an error if the pod's routes
+// send the connection through eth0.
 func (c *cluster) podMember(t *testing.T, name, network string) member {
 	t.Helper()
 	m := member{name: name, network: network, namespace: c.podNamespace(t, name)}
@@ -184,8 +188,9 @@ func (c *cluster) podMember(t *testing.T, name, network string) member {
 	return m
 }
 
-// exposeGuest lets the routers forward a port to the guest's shell, and gives that port a Service. It checks that a pod
-// without picot reaches the guest through each router in both families. The returned member uses that Service.
+// exposeGuest makes the routers forward a TCP port to the guest's shell, and creates a Service for that port. It checks
+// that a pod without picot reaches the guest through each router, over IPv4 and IPv6. The returned member uses that
+// Service.
 func (s *site) exposeGuest(t *testing.T, k *kubeVirt) member {
 	t.Helper()
 	vm := k.endpoint(t).Addresses
@@ -293,8 +298,8 @@ func (s *site) checkWayOut(t *testing.T, m member) {
 	}
 }
 
-// echo sends 256 KiB over a connection to serveEcho, and compares them with their echo. It returns the source address that
-// the server saw.
+// echo sends 256 KiB over a connection to serveEcho, and checks that the same bytes return. It returns the source
+// address that the server saw.
 func echo(conn net.Conn) (source string, err error) {
 	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	input := bufio.NewReader(conn)
@@ -323,7 +328,8 @@ func hostOf(text string) string {
 	return host
 }
 
-// checkTraces checks that the trace of a packet to the outside ends at the router that the member's flows take.
+// checkTraces traces a packet from the member to the outside. The trace must end at the router that really carries the
+// member's flows.
 func (s *site) checkTraces(t *testing.T, m member) {
 	t.Helper()
 	want := "picot would deliver it to pod picot-routers/" + s.activeRouter(t, m)
@@ -332,7 +338,7 @@ func (s *site) checkTraces(t *testing.T, m member) {
 	}
 }
 
-// activeRouter returns the name of the pod through which a pod reaches the Service.
+// activeRouter returns the name of the router pod through which the member reaches the Service.
 func (s *site) activeRouter(t *testing.T, m member) (name string) {
 	t.Helper()
 	routers := s.routers(t, m.network)

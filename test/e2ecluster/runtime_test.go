@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// Debian's containerd looks for plugins in /usr/lib/cni, even if /opt/cni/bin has them too. Pods without picot's
-// networks must still start. The status must name the right directory, and its remedy must make picot work.
+// Debian's containerd looks for CNI plugins in /usr/lib/cni, even if /opt/cni/bin has them too. Pods without picot's
+// networks must still start. The status must show the right directory, and picot must work after the printed remedy is
+// applied.
 func TestRuntimeWithAnotherDirectory(t *testing.T) {
 	c := startOn(t, "dual-stack")
 	restartContainerd := func(node, binDir string) {

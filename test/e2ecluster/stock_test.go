@@ -8,10 +8,9 @@ import (
 	"testing"
 )
 
-// On an unprepared node with a distribution's default settings, picot needs only the one chart value that its finding
-// names. It then passes the connectivity test, an upgrade without loss, a reboot and its removal. After each step, a
-// pod without picot starts and ends. make test-stock runs this test. The timeouts are long, because QEMU emulates the
-// node's CPU.
+// On a node with a distribution's default settings, picot needs only one chart value, and its status says which. picot
+// then passes the connectivity test, an upgrade without loss, a reboot and an uninstall. After each step, a pod without
+// picot starts and ends. "make test-stock" runs this test. The timeouts are long, because QEMU emulates the node's CPU.
 func TestStockNode(t *testing.T) {
 	s := &stockTest{cluster: startOn(t, "dual-stack")}
 	s.run(t, s.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+s.files+"/"+nextTag+".tar; test/lab/cluster/cluster stock")
@@ -37,10 +36,11 @@ func TestStockNode(t *testing.T) {
 	}
 }
 
-// stockBinDir is the only chart value that this cluster needs. The other nodes use its first directory.
+// stockBinDir lists the directories of the CNI plugins, and is the only chart value that this cluster needs. The stock
+// node uses the second directory, and the other nodes use the first.
 const stockBinDir = "/opt/cni/bin:/usr/lib/cni"
 
-// stockTest has the steps of TestStockNode.
+// stockTest is the cluster of TestStockNode. Its methods are the steps of that test.
 type stockTest struct{ *cluster }
 
 func (s *stockTest) installWithDefaults(t *testing.T) {
@@ -80,7 +80,8 @@ func (s *stockTest) upgrade(t *testing.T) {
 }
 
 func (s *stockTest) reboot(t *testing.T) {
-	s.try("test/lab/cluster/cluster exec stock systemctl reboot") // the node may close the connection first
+	// Ignore an error, because the rebooting node may close the connection before the command returns.
+	s.try("test/lab/cluster/cluster exec stock systemctl reboot")
 	s.run(t, `kubectl wait pod/server --for=jsonpath='{.status.containerStatuses[0].restartCount}'=1 --timeout=20m
 		kubectl picot status --node-timeout 3m --wait 10m`)
 	s.pingServer(t)

@@ -18,8 +18,8 @@ import (
 
 var migrations = flag.Int("migrations", 2, "the number of migrations in TestMigrationTimes, at most 40")
 
-// A guest migrates between two nodes again and again, while a pod on node1 sends to it. The test logs how long each step of
-// each switch took. It needs an idle machine.
+// A guest migrates between two nodes repeatedly, while a pod on node1 sends to the guest. For each migration, the test
+// logs how long each step of moving the traffic took. The test needs an idle machine.
 func TestMigrationTimes(t *testing.T) {
 	if *migrations < 1 || *migrations > 40 { // the sequence numbers of the pings suffice for ten minutes
 		t.Fatalf("invalid -migrations %d: want 1..40", *migrations)
@@ -74,8 +74,8 @@ func logRange(t *testing.T, name string, times []time.Duration) {
 		name, n, times[0].Milliseconds(), ((times[(n-1)/2] + times[n/2]) / 2).Milliseconds(), times[n-1].Milliseconds())
 }
 
-// watchFDB starts a watch of the FDBEntries, as the agents do. The returned function reports when an entry first named
-// an endpoint.
+// watchFDB starts a watch of the FDBEntries, like the agents' own watch. The returned function returns the time at
+// which an FDBEntry first pointed to the given endpoint.
 func (c *cluster) watchFDB(t *testing.T) func(t *testing.T, endpoint string) time.Time {
 	t.Helper()
 	cmd := c.command(`exec kubectl get fdb --watch -o jsonpath='{.status.endpoint.name}{"\n"}'`)

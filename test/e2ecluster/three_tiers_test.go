@@ -9,9 +9,8 @@ import (
 	"testing"
 )
 
-// The commands of docs/policies.md set up examples/three-tiers.yaml. Except for the administrator's commands, they run
-// as a user who has the role admin in one namespace. DNS names and policies work before, during and after a rollout of
-// db.
+// The commands of docs/policies.md set up examples/three-tiers.yaml. The tenant's commands run as a user who has the
+// role admin in only one namespace. DNS names and policies work before, during and after a rollout of db.
 func TestThreeTiers(t *testing.T) {
 	g := readPage(t, "policies.md")
 	c := startOn(t, "dual-stack")
@@ -73,7 +72,7 @@ func TestThreeTiers(t *testing.T) {
 		kubectl -n tiers rollout status deployment/db --timeout=3m >/dev/null
 		kubectl -n tiers wait --for=delete $old --timeout=3m >/dev/null`)
 	results := slices.Compact(slices.Sorted(strings.Lines(log)))
-	// Both the old and the new pod of db must have answered web.
+	// The pod web must have received answers from both the old and the new pod of db.
 	want := []string{"app 5432 nc: timed out", "web 22 nc: timed out", "web 5432 db-", "web 5432 db-"}
 	if !slices.EqualFunc(results, want, strings.HasPrefix) {
 		t.Errorf("during the rollout: %q, want %q", results, want)

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// kubectl picot names faults that are in the underlay, in a pod and in a rollout.
+// "kubectl picot" reports the cause of faults in the underlay, in a pod and in a rollout.
 func TestToolsNameTheCause(t *testing.T) {
 	c := start(t)
 	c.install(t)

@@ -38,7 +38,7 @@ type traffic struct {
 	echoed    int    // the number of bytes that the guest has returned over TCP
 	streamErr error
 	frames    map[[sha256.Size]byte]bool // the TCP and ICMP frames that have arrived in a watched pod
-	twice     int                        // how many of them arrived again, in any of these pods
+	twice     int                        // how many of these frames arrived a second time
 }
 
 type ping struct{ sent, answered time.Time }
@@ -74,7 +74,7 @@ func startTraffic(t *testing.T, client, guest string) *traffic {
 	return tr
 }
 
-// stream sends blocks of several segments, and compares them with their echo, until the connection fails.
+// stream sends blocks of several TCP segments each, and checks that the same bytes return, until the connection fails.
 func (tr *traffic) stream(conn net.Conn) {
 	block, echo := make([]byte, 4096), make([]byte, 4096)
 	for err := error(nil); err == nil; time.Sleep(pingInterval) {
@@ -93,7 +93,8 @@ func (tr *traffic) stream(conn net.Conn) {
 	}
 }
 
-// sendPings sends ICMP echo requests whose sequence number is their index in tr.pings. That is enough for ten minutes.
+// sendPings sends ICMP echo requests whose sequence number is their index in tr.pings. The 16-bit sequence numbers last
+// for ten minutes.
 func (tr *traffic) sendPings(ctx context.Context, conn net.Conn) {
 	const echoRequest = 8
 	ticks := time.Tick(pingInterval)
@@ -137,8 +138,8 @@ func (tr *traffic) seenAt(c *capture) capture {
 	return *c
 }
 
-// watch records the TCP and ICMP frames that arrive on a pod's veth other than eth0. No two of them are equal unless the
-// network copied one, because a TCP retransmission has a new IPv4 ID.
+// watch records the TCP and ICMP frames that arrive on a pod's additional veth (not eth0). Two of these frames are
+// equal only if the network duplicated a frame, because a TCP retransmission has a new IPv4 ID.
 func (tr *traffic) watch(t *testing.T, pod string) *capture {
 	t.Helper()
 	var socket *os.File
@@ -238,16 +239,17 @@ func (tr *traffic) settle(t *testing.T) (number int) {
 // outage describes the losses in a series of pings. The first and the last ping of the series were answered.
 type outage struct {
 	lost int
-	// added is the time outside the guest's pause in which pings were lost. It counts up to the first ping that was
-	// answered again, so it is up to one pingInterval too high.
+	// added is how long pings were lost while the guest was not paused. The measurement ends at the next answered ping,
+	// so it may be too high by up to one pingInterval.
 	added time.Duration
 	// silence is the longest time without an answer. It includes the time that the resumed guest needs to answer.
 	silence time.Duration
-	// firstLost is when the first lost ping was sent, and answeredAgain when the first answer after the last lost one came.
+	// firstLost is when the first lost ping was sent. answeredAgain is when the first answer after the last lost ping
+	// arrived.
 	firstLost, answeredAgain time.Time
 }
 
-// outage evaluates the pings between two results of settle.
+// outage evaluates the pings with the sequence numbers from first to last. Both numbers are results of settle.
 func (tr *traffic) outage(first, last int, p pause) (o outage) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -270,8 +272,8 @@ func (tr *traffic) outage(first, last int, p pause) (o outage) {
 	return o
 }
 
-// checkMigration logs the losses during a migration, using the pings between two results of settle. It fails the test
-// if the network added more than 100 ms to QEMU's pause.
+// checkMigration logs the losses during a migration. first and last are sequence numbers that settle returned. It fails
+// the test if pings were lost for more than 100 ms outside QEMU's pause of the guest.
 func (tr *traffic) checkMigration(t *testing.T, name string, first, last int, p pause) outage {
 	t.Helper()
 	o := tr.outage(first, last, p)

@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The unedited install.yaml gives working networks over the UDP transport on each underlay of test/lab/cluster. On some
+// With the unedited install.yaml, networks work over the UDP transport on each underlay of test/lab/cluster. On some
 // underlays the test then changes the transport to native SRv6. Each underlay gets a new cluster.
 func TestUnderlays(t *testing.T) {
 	for _, x := range []struct {

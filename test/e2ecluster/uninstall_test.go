@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// The test installs picot, applies invalid settings and objects, and uninstalls it, in three different ways. The
-// mistakes must not lose a packet of a stream, and pods without picot's networks must be able to start throughout.
+// The test installs and uninstalls picot in three different ways. In the first round it also applies invalid settings
+// and objects, which must not cause any packet loss. Pods without picot's networks must be able to start throughout.
 func TestInstallBreakUninstall(t *testing.T) {
 	c := start(t)
 	defer c.keepStartingPlainPods(t)()
@@ -42,7 +42,7 @@ func TestInstallBreakUninstall(t *testing.T) {
 					t.Errorf("%d packets were sent during the mistakes, and %d arrived", sent, arrived)
 				}
 			}
-			// The stream ends with this subtest. Its receiver would otherwise keep the pod's network namespace.
+			// The stream ends with this subtest. Otherwise its receiver would keep the pod's network namespace alive.
 			t.Run("uninstall under traffic", func(t *testing.T) {
 				c.streamBetweenPeers(t)
 				c.run(t, "cd "+c.files+"\n"+way.uninstall+"\n"+readGuide(t).commands["Delete the data"][0])
@@ -57,8 +57,8 @@ func TestInstallBreakUninstall(t *testing.T) {
 	}
 }
 
-// helm returns the start of a helm command, which runs in the network of the API server. HELM names another helm than
-// that of scripts/tools.
+// helm returns the beginning of a helm command line, which runs in the API server's network namespace. It uses the helm
+// of scripts/tools, unless the environment variable HELM selects another.
 func (c *cluster) helm(t *testing.T) string {
 	t.Helper()
 	return fmt.Sprintf("nsenter --net --target $(cat %[1]s/control/pid) env KUBECONFIG=%[1]s/control/admin.kubeconfig %[2]s ", c.dir(),
@@ -79,7 +79,8 @@ func (c *cluster) checkUninstalled(t *testing.T) {
 	}
 }
 
-// makeMistakes makes one mistake of each kind, checks that it is refused or reported, and corrects it.
+// makeMistakes applies one invalid setting or object of each kind. It checks that each is refused or reported, and then
+// corrects it.
 func (c *cluster) makeMistakes(t *testing.T) {
 	t.Helper()
 	const k = "kubectl -n picot-system "

@@ -18,16 +18,16 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// machinesPatch gives the example's Network a pool of four addresses in each family, a prefix that the guest reaches
-// through the gateway, and DNS settings. It lets the client be a next hop.
+// machinesPatch changes the example's Network. It adds a pool of four addresses in each family, a prefix that the guest
+// reaches through the gateway, and DNS settings. It also allows the client pod to be a route's next hop.
 const machinesPatch = `{"spec": {"prefixes": ["10.20.0.0/24", "10.21.0.0/24", "fd00:20::/64"],
 	"gateway": {"addresses": ["10.20.0.1", "10.21.0.1", "fd00:20::1"]},
 	"allocation": {"ranges": ["10.20.0.8/30", "fd00:20::8/126"]},
 	"grants": [{"namespaces": ["default"], "podLabels": {"run": "client"}, "roles": ["router"]}],
 	"dhcp": {"dnsServers": ["10.20.0.53"], "searchDomains": ["example.org"]}}}`
 
-// A QEMU guest without network settings gets them from picot, keeps its addresses while it is stopped, and migrates live.
-// KubeVirt does not run: its kinds are stubs, and the test creates the launcher pods.
+// A QEMU guest without network settings gets them from picot, keeps its addresses while it is stopped, and migrates
+// live. KubeVirt itself does not run: its CRDs are stubs, and the test creates the launcher pods.
 func TestVirtualMachine(t *testing.T) {
 	c := start(t)
 	k := c.installKubeVirt(t)
@@ -43,8 +43,8 @@ func TestVirtualMachine(t *testing.T) {
 	}
 }
 
-// createVM applies the example VM with the given KubeVirt network binding, and deletes it when the test ends. It
-// returns the result of startClient.
+// createVM applies the example VM with the given KubeVirt network binding, and deletes the VM when the test ends. It
+// also starts the client pod, and returns the path of that pod's network namespace.
 func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
 	t.Helper()
 	c := k.c
@@ -67,8 +67,8 @@ func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
 	c.run(t, fmt.Sprintf(`sed 's/"type": "picot"/&, "deviceType": "%s"/; s/interfaces: .*/interfaces: %s/' examples/virtual-machine.yaml | kubectl apply -f -
 		kubectl patch network machines --type=merge -p '%s'`, deviceType, interfaces[binding], machinesPatch))
 	client = c.startClient(t)
-	// Guests get a default route only if the Network has one. No packet uses the route, so its next hop can be any
-	// running pod.
+	// Guests get a default route only if the Network has a default route. No packet uses this route, so its next hop
+	// can be any running pod.
 	var e v1alpha1.NetworkEndpoint
 	c.get(t, "nep client.net1", &e)
 	c.run(t, fmt.Sprintf(`kubectl patch network machines --type=merge -p '{"spec": {"routes": [{"to": "0.0.0.0/0", "via": [%q]}, {"to": "::/0", "via": [%q]}]}}'`,
@@ -93,8 +93,8 @@ func (c *cluster) startClient(t *testing.T) string {
 	return "/proc/" + strings.TrimSpace(c.run(t, fmt.Sprintf("pgrep -xf 'sleep %d'", seconds))) + "/ns/net"
 }
 
-// bootsAndKeepsItsAddresses starts the VM on node1, stops it, lets other pods empty the pool, and starts it on node2. It
-// returns the VM's MAC and addresses.
+// bootsAndKeepsItsAddresses starts the VM on node1 and stops it. Other pods then use up the address pool, and the VM
+// starts again on node2. The function returns the VM's MAC and addresses.
 func (k *kubeVirt) bootsAndKeepsItsAddresses(t *testing.T, client string) v1alpha1.NetworkEndpointSpec {
 	k.dhcpServer = picotServer
 	k.start(t, "node1")
@@ -126,7 +126,8 @@ func (k *kubeVirt) migrates(t *testing.T, client string, vm v1alpha1.NetworkEndp
 	// ended.
 	complete := func(name string, first int, target *launcher) {
 		paused := k.running.finishMigration(t, target.qemu)
-		tr.settle(t) // traffic must move on the guest's announcement, before the source pod ends
+		// The guest's announcement alone must move the traffic to the target, so check before the source pod ends.
+		tr.settle(t)
 		k.endMigration(t, target)
 		tr.checkMigration(t, name, first, tr.settle(t), paused)
 	}
@@ -184,8 +185,8 @@ func (k *kubeVirt) migratesToAnotherNetwork(t *testing.T, tr *traffic, before v1
 	k.c.await(t, "kubectl exec neighbor -- ping -c 1 -W 1 "+string(after.Addresses[0]))
 }
 
-// migratesSlowly checks that frames from the target pod's own devices do not move the traffic early. It also checks
-// that the traffic does not return to a source pod that stays for ten seconds after the switch.
+// migratesSlowly checks that frames from the target pod's own devices do not attract the traffic before the guest has
+// moved. It also checks that the traffic does not return to a source pod that stays for ten seconds after the move.
 func (k *kubeVirt) migratesSlowly(t *testing.T, tr *traffic) {
 	first, target := tr.settle(t), k.beginMigration(t, tr)
 	testnet.Eventually(t, time.Minute, "the target's bridge and veth to send frames", func() error {
@@ -206,8 +207,8 @@ func (k *kubeVirt) migratesSlowly(t *testing.T, tr *traffic) {
 	tr.checkMigration(t, "and back", first, tr.settle(t), paused)
 }
 
-// migratesPaused migrates a paused guest, which announces itself only when it is resumed. The test resumes it once
-// before the source pod ends, and once afterwards.
+// migratesPaused migrates a paused guest, which announces its MAC only when it is resumed. In one migration the test
+// resumes the guest before the source pod ends, and in another afterwards.
 func (k *kubeVirt) migratesPaused(t *testing.T, tr *traffic) {
 	for _, sourceEnded := range []bool{false, true} {
 		first, target := tr.settle(t), k.beginMigration(t, tr)
@@ -248,7 +249,7 @@ func (k *kubeVirt) endpoint(t *testing.T) v1alpha1.NetworkEndpointSpec {
 	return e.Spec
 }
 
-// checkGuest waits until the guest reports the right settings, over each of its addresses.
+// checkGuest queries the guest at each of its addresses, and waits until the guest reports the right network settings.
 func (k *kubeVirt) checkGuest(t *testing.T, client string, vm v1alpha1.NetworkEndpointSpec) {
 	t.Helper()
 	mtu := k.c.run(t, "kubectl get network machines -o jsonpath={.status.mtu}")

@@ -11,7 +11,7 @@ import (
 )
 
 // The guest of TestVirtualMachine migrates between network namespaces on a Linux bridge, without picot and without a
-// cluster. The logged times are the baseline for picot's times.
+// cluster. The test logs the outages, for comparison with those of a migration with picot.
 func TestMigrationOnALinuxBridge(t *testing.T) {
 	requireClusterTests(t)
 	files := buildGuest(t)
@@ -19,7 +19,8 @@ func TestMigrationOnALinuxBridge(t *testing.T) {
 	bridge.IP(t, "link add br0 up type bridge")
 	attach := func(name, mac string) *testnet.NS {
 		ns := testnet.New(t, name)
-		ns.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1") // or the bridge would learn the guest's MAC too early
+		// Disable IPv6. Otherwise the bridge would learn the guest's MAC too early.
+		ns.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1")
 		bridge.IP(t, fmt.Sprintf("link add %s up master br0 type veth peer %s address %s netns %s", name, podInterface, mac, ns.Name))
 		return ns
 	}

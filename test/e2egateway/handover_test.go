@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The external host of br-ex also plays a second node, for whose address picot writes static bindings.
+// The external host on br-ex also simulates a second node. picot writes static MAC bindings for that node's address.
 const (
 	node2IP = "172.18.0.77"
 	node2   = `apiVersion: v1
@@ -34,7 +34,8 @@ status: {addresses: [{type: InternalIP, address: ` + node2IP + `}]}
 	otherMAC = "06:38:d6:00:00:99"
 )
 
-// neighbour is an address of an external host, and the follower that talks to it.
+// neighbour is the address of an external host, and the network whose router talks to that host. This router is a
+// follower: it does not learn MACs itself, and picot copies them to it from another router.
 type neighbour struct{ network, ip string }
 
 var neighbours = []neighbour{{"1", ovn.ExtIP4}, {"1", node2IP}, {"u2", ovn.UplinkExtIP4}}
@@ -54,11 +55,11 @@ func (s *site) hostOf(network string) (ns, nodeIP, nodeMAC string) {
 	return s.ExtNS(), ovn.NodeIP4, ovn.NodeMAC
 }
 
-// move changes the MAC address of the external hosts, which announce it once. The hosts send no ARP requests,
-// because a router would learn the new address from those too.
+// move changes the MAC address of the external hosts, which announce the new MAC once. The hosts send no ARP requests,
+// because a router would learn the new MAC from those requests too.
 func (s *site) move(mac string) (began time.Time) {
 	s.t.Helper()
-	// A router ignores the announcement until the switch has the flows of its binding.
+	// A router ignores the announcement until Open vSwitch has the flows for the router's existing MAC binding.
 	s.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "sync")
 	began = time.Now()
 	for _, network := range []string{"1", "u2"} {
@@ -69,7 +70,7 @@ func (s *site) move(mac string) (began time.Time) {
 	return began
 }
 
-// reach waits until each neighbour answers its follower.
+// reach waits until each external host answers the router of its network.
 func (s *site) reach(all ...neighbour) {
 	s.t.Helper()
 	for _, n := range all {
@@ -80,8 +81,8 @@ func (s *site) reach(all ...neighbour) {
 	}
 }
 
-// recovery changes the MAC address of the known neighbours and adds new neighbours. It returns the time until the
-// followers reach all of them.
+// recovery changes the MAC address of the known external hosts and adds new hosts. It returns how long the networks'
+// routers need to reach all of these hosts.
 func (s *site) recovery(newHost int) time.Duration {
 	s.t.Helper()
 	added := []neighbour{{"1", fmt.Sprint("172.18.1.", newHost)}, {"u2", fmt.Sprint("172.19.1.", newHost)}}
@@ -97,7 +98,7 @@ func (s *site) recovery(newHost int) time.Duration {
 	return took.Round(time.Millisecond)
 }
 
-// changes describes the state that picot changes, apart from copied bindings.
+// changes describes the state of OVN and Open vSwitch that picot changes, except for the copied MAC bindings.
 type changes struct{ flows, noFlood, static string }
 
 func (s *site) changes() (c changes) {
@@ -200,8 +201,9 @@ func TestAnotherOwnerKeepsWhatItMayRelyOn(t *testing.T) {
 	s.working()
 	want := s.changes()
 	want.flows = ""
-	// replace installs the flows of an ovn-kubernetes that suppresses flooding ("gate-on") or not ("gate-off"). That
-	// program writes only flows, and relies on picot's NO_FLOOD bits and static binding.
+	// replace installs the flows that ovn-kubernetes writes when it suppresses flooding ("gate-on") or does not
+	// suppress it ("gate-off"). This ovn-kubernetes writes only flows, and relies on picot's NO_FLOOD bits and static
+	// binding.
 	replace := func(mode string) {
 		for _, br := range []string{"br-ex", "br-up1"} {
 			file := filepath.Join(t.TempDir(), "flows")
@@ -236,13 +238,14 @@ func TestAnotherOwnerKeepsWhatItMayRelyOn(t *testing.T) {
 	}
 	s.unchanged("after a cleanup", want)
 
-	// ovn-kubernetes floods again, so picot takes over and corrects its static binding.
+	// ovn-kubernetes stops suppressing the flooding, so picot takes over and corrects its own static binding.
 	process = s.startGateway()
 	status("another program")
 	replace("gate-off")
 	s.working()
 
-	// ovn-kubernetes steers ARP again, and chooses one of picot's follower routers as its source.
+	// ovn-kubernetes suppresses flooding again. It sends ARP to a router whose port picot has marked NO_FLOOD, so picot
+	// must clear that mark.
 	source := s.Patches("br-up1")[ovn.PatchName("br-up1", "u2")]
 	s.Run("ovs-ofctl", "add-flow", "unix:"+s.Mgmt("br-up1"), fmt.Sprintf("priority=52,arp,dl_dst=%s,actions=output:%d,NORMAL", ovn.UplinkMAC, source))
 	testnet.Eventually(t, 0, "the new source receives broadcasts", func() error {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package e2egateway tests the OVN gateway as it is run: a real process next to an agent, in the OVN lab. It needs root.
+// Package e2egateway tests the OVN gateway as it is deployed: as a real process next to an agent. The tests run in the
+// OVN lab and need root.
 package e2egateway
 
 import (
@@ -46,13 +47,13 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// site is an OVN lab in whose node namespace the tests start an agent and an OVN gateway.
+// site is an OVN lab. The tests start an agent and an OVN gateway in the network namespace of its node.
 type site struct {
 	*ovn.Lab
 	t         *testing.T
 	runDir    string
 	manifests string
-	flags     []string // for "picot-gateway" and its subcommands
+	flags     []string // the flags for "picot-gateway" and its subcommands
 }
 
 func newSite(t *testing.T, o ovn.Options) *site {

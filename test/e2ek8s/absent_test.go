@@ -24,8 +24,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A missing CRD does not stop forwarding. An agent that starts without the CRD reports its name and the fix, and
-// forwards from its checkpoint if it has one. When the CRD is installed, the agents become ready without a restart.
+// A missing CRD does not stop forwarding. An agent that starts without the CRD reports the CRD's name and the fix. If
+// the agent has a checkpoint (its saved state), it forwards with that state. When the CRD is installed, the agents
+// become ready without a restart.
 func TestKindIsAbsent(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

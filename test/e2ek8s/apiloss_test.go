@@ -22,15 +22,17 @@ import (
 )
 
 // node1, which runs the active controller replica, loses its connection to the API server. As long as node1 forwards,
-// node2 answers ARP and NDP for node1's pod and learned host, even after node1's Node and Lease are deleted and the
-// agents restart. node2 stops answering when node1's agent is killed. The pod's address is never allocated again.
+// node2 answers ARP and NDP for node1's pod and learned host. That continues even after node1's Node and Lease are
+// deleted and the agents restart. node2 stops answering when node1's agent is killed. The pod's address is never
+// allocated again.
 func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	t.Parallel()
 	const forget = 4 * time.Second
 	l := newLearnLab(t, slices.Concat(patient, mortal, []string{"--lease-forget=" + forget.String()})...)
 	d := l.addPod(l.n2, "d")
 	l.wantReady(d)
-	learned := l.silentHostAt(l.vm1, l.w1, "node1") // a real stack: picot defends an address only while its owner answers
+	// This host needs a real network stack, because picot protects a learned address only while its owner answers.
+	learned := l.silentHostAt(l.vm1, l.w1, "node1")
 	l.wantAlive(l.n1, l.n2, true)
 	a, c := newAsker(l.w2, hostN(30)), hostOf(l.t, l.c)
 	reachable := func(when string) {
@@ -70,8 +72,8 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	reachable("node1's Node and Lease are deleted")
 	addressIsKept()
 
-	// Keep node2 stopped until node1 forwards again. On a busy machine a restart can outlast five probes, and
-	// node2 would then rightly count node1 as down and delete its bindings.
+	// Keep node2's agent stopped until node1 forwards again. On a busy machine, node1 can miss five of node2's probes
+	// during a restart. node2 would then correctly treat node1 as down, and delete node1's bindings.
 	testnet.Must(t, l.n2.Kill(), l.n1.Kill())
 	testnet.Must(t, l.n1.Start(testnet.Within(t, time.Minute)))
 	_, err := l.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {

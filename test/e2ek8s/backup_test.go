@@ -54,7 +54,8 @@ func (c *cluster) restore(o backedUp, withStatus bool, renames ...string) {
 			return fmt.Errorf("status %d: %s", code, answer)
 		}
 		if code == http.StatusCreated && withStatus {
-			// Like Velero, ignore a refusal: the kind may lack the subresource, or picot may have been faster.
+			// Like Velero, ignore an error: the kind may have no status subresource, or picot may have written the
+			// status first.
 			c.request(c.server.Config(), http.MethodPatch, o.collection+o.GetName()+"/status", body)
 		}
 		return nil
@@ -70,8 +71,8 @@ func (c *cluster) endPods(all ...*member) {
 	}
 }
 
-// Restoring the objects of a backup gives the same result in any order. The backup holds a pod that is restored, a pod
-// that is not, and a running VM. All three were on node1, and the restored ones start on node2.
+// Restoring the objects of a backup gives the same result in any order. The backup holds two pods and a running VM, all
+// on node1. The VM and one of the pods are restored, and start on node2.
 func TestRestoreInAnyOrderGivesTheSameResult(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, mortal...)

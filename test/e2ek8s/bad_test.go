@@ -84,7 +84,7 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 		return nil
 	})
 	testnet.Must(t, err)
-	// The managing node writes the error to the Ready condition of the invalid FDBEntry and of the invalid Neighbor.
+	// The node that manages the invalid FDBEntry and the invalid Neighbor writes the error to their Ready conditions.
 	c.eventually(20*time.Second, "the invalid bindings to have the error in their conditions", func() error {
 		var f v1alpha1.FDBEntry
 		var n v1alpha1.Neighbor
@@ -100,7 +100,7 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 		}
 		return nil
 	})
-	// The controller reports the errors of a Network that affect all nodes.
+	// If an error in a Network affects all nodes, the controller reports it.
 	testnet.Must(t, network("twin", 100, "10.9.0.0/24"))
 	for name, kind := range map[string]string{"hostbits": "Ready=False Invalid", "big": "Ready=False Invalid", "twin": "Ready=False DuplicateID", "red": "Ready=True Valid"} {
 		c.eventually(time.Minute, "Network "+name+" to have "+kind, func() error {

@@ -16,8 +16,8 @@ import (
 )
 
 // picot ends the forwarding loop that a guest creates by bridging two of its ports. A frame from a static host passes
-// through the guest once, and a frame from a learned host a limited number of times. Then the agent drops the frame and
-// counts the reason.
+// through the guest only once. A frame from a learned host passes a limited number of times. Then the agent drops the
+// frame, and counts the drop with its reason.
 func TestGuestBridgesTwoPorts(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)

@@ -25,7 +25,8 @@ import (
 // networkRules holds the rules of each network.
 type networkRules map[string]ruleSet
 
-// changedRules returns the rules with which a schedule ends. Only the networks of c.targets change.
+// changedRules returns the rules that must apply at the end of a schedule (one sequence of faults). It changes only the
+// rules of networks that have a pod in c.targets.
 func (c *campaign) changedRules(old networkRules, seed int) networkRules {
 	next := maps.Clone(old)
 	for i, network := range []string{"red", "blue"} {
@@ -86,8 +87,8 @@ func policyObject(name, network string, spec networkingv1.NetworkPolicySpec) *po
 	return o
 }
 
-// checkRules returns an error until a node's checkpoint has the current rules. The agent has then applied them, and
-// no restart brings back older ones.
+// checkRules returns an error unless a node's checkpoint (the agent's saved state) has the current rules. If it has
+// them, the agent has applied these rules, and a restart cannot bring back older rules.
 func (c *campaign) checkRules(n *lab.Node) error {
 	state, ok, err := checkpoint.New(n.RunDir(), n.Name).Load()
 	if !ok {
@@ -116,8 +117,8 @@ func (c *campaign) checkRules(n *lab.Node) error {
 	return testnet.Changed(want, got)
 }
 
-// expect records for each flow whether its frames must arrive, and whether they may, while the nodes change from
-// c.rules to next.
+// expect records, for each flow, whether its frames must arrive and whether they may arrive. These expectations apply
+// while the nodes change from c.rules to next.
 func (c *campaign) expect(next networkRules) {
 	l := &c.ledger
 	l.Lock()
@@ -146,7 +147,7 @@ func (k *call) clientPort(round int) int {
 	return firstClientPort + attempts%(firstEphemeralPort-firstClientPort)
 }
 
-// hangUp ends each call for whose request the function returns true. settle starts these calls again.
+// hangUp ends each call for which ends(request) is true. The method settle starts these calls again.
 func (c *campaign) hangUp(ends func(request *taggedFlow) bool) {
 	c.ledger.Lock()
 	defer c.ledger.Unlock()
@@ -155,8 +156,9 @@ func (c *campaign) hangUp(ends func(request *taggedFlow) bool) {
 	}
 }
 
-// settle makes the test expect exactly the flows that the current rules allow, starts the allowed calls that are not
-// open, and runs one quiet phase. If the rules no longer allow a call, its server keeps sending until that phase ends.
+// settle makes the test expect exactly the flows that the current rules allow, and starts the allowed calls that are
+// not open. It then runs one quiet phase (traffic without faults). If the rules no longer allow a call, the call's
+// server keeps sending until that phase ends.
 func (c *campaign) settle(rounds int) {
 	c.expect(c.rules)
 	l := &c.ledger
@@ -182,7 +184,8 @@ func (c *campaign) settle(rounds int) {
 	c.hangUp(func(request *taggedFlow) bool { return !request.may })
 }
 
-// coverage counts the flows that were checked in quiet phases and whose sender or receiver a policy selects.
+// coverage counts the flows that the test checked while there was no fault. It counts a flow only if a policy selects
+// the sender or the receiver.
 type coverage struct{ allowed, denied, replies, stoppedReplies int }
 
 func (c *campaign) countVerdicts() {

@@ -55,7 +55,7 @@ func (c *campaign) afterwards(f func()) (undo func()) {
 	return func() { c.pending = append(c.pending, f) }
 }
 
-// endFaults waits for the running agent upgrades, and then runs the undo steps that were postponed.
+// endFaults waits until the agent upgrades in progress have finished, and then runs the postponed undo steps.
 func (c *campaign) endFaults() {
 	for _, done := range c.upgrades {
 		testnet.Must(c.t, <-done)
@@ -66,7 +66,8 @@ func (c *campaign) endFaults() {
 	c.upgrades, c.pending = nil, nil
 }
 
-// wantDriver waits until the ports of a network have the driver for this value of spec.offloads.
+// wantDriver waits until all ports of a network use the driver af_packet if offloads is true, or until none uses it if
+// offloads is false.
 func (c *campaign) wantDriver(network string, offloads bool) {
 	for _, n := range c.members() {
 		_, err := n.WaitStatus(c.t.Context(), func(s status.Status) error {
@@ -92,8 +93,8 @@ func (c *campaign) blocked(protocol string) func() func() {
 	return c.shell(c.Underlay(), block(protocol), unblockAll)
 }
 
-// podGroup puts the pods' devices into a device group other than the default. picot changes the group, and must restore
-// it.
+// podGroup is the argument of "ip link set" that puts a pod's device into a non-default device group. picot changes the
+// group, and must restore it later.
 const podGroup = "group 5"
 
 // plug returns the command that gives the pod a new veth pair.
@@ -153,10 +154,12 @@ func (c *campaign) faults(p *witness) []fault {
 			_ = os.RemoveAll(filepath.Join(c.BPFFS(), n.Name, p.Device)) // may fail, because the agent recreates the pins at the same time
 			return func() {}
 		}},
-		// The agents reopen their ports one by one. So each of the two changes interrupts a flow at both of its ports.
+		// This fault changes the driver twice, and the agents reopen their ports one by one. Each change thus
+		// interrupts a flow at both of its ports, which makes four interruptions.
 		{"port driver changed", "API server", inNetwork(p.network).uncounted(4), func() func() {
 			c.writeNetwork(p.network, !c.hasOffloads(p.network))
-			return c.afterwards(func() { // without the wait, a slow agent could change the driver in the next quiet phase
+			// Wait for each change. Otherwise a slow agent could change the driver later, when the test allows no loss.
+			return c.afterwards(func() {
 				c.wantDriver(p.network, !c.hasOffloads(p.network))
 				c.writeNetwork(p.network, c.hasOffloads(p.network))
 				c.wantDriver(p.network, c.hasOffloads(p.network))
@@ -204,7 +207,8 @@ func (c *campaign) faults(p *witness) []fault {
 	}...)
 }
 
-// rareFaults returns the faults that take long, or need ptrace or a cgroup. Every tenth schedule begins with one.
+// rareFaults returns the faults that take long, or need ptrace or a cgroup. Every tenth schedule begins with one of
+// these faults.
 func (c *campaign) rareFaults(p *witness) []fault {
 	n, agent := p.Node, "agent of "+p.Node.Name
 	offline := func(f func(testing.TB)) {
@@ -246,7 +250,8 @@ func (c *campaign) killControllers(nodes []*lab.Node) (undo func()) {
 	}
 }
 
-// overflow fills the netlink sockets of a stopped agent, so that it misses the faults that follow.
+// overflow pauses an agent and fills its netlink sockets, so that the agent misses the kernel's notifications about the
+// next faults.
 func (c *campaign) overflow(n *lab.Node) (undo func()) {
 	undo = testnet.Pause(c.t, n.PID())
 	c.sh(n, `dropped() { awk '{ sum += $9 } END { print sum }' /proc/net/netlink; }
@@ -271,7 +276,8 @@ func (c *campaign) crowd(n *lab.Node) (undo func()) {
 	return group.Wait
 }
 
-// foreignProgram replaces a pod's device with one that has another owner's XDP program. The agent must not detach it.
+// foreignProgram replaces a pod's device with a device that has another owner's XDP program. The agent must not detach
+// that program.
 func (c *campaign) foreignProgram(p *witness) (undo func()) {
 	c.sh(p.Node, "ip link del "+p.Device+"; "+p.plug("x"+p.Name))
 	attached := testnet.ForeignXDP(c.t, p.Node.Netns(), "x"+p.Name)
@@ -286,7 +292,8 @@ func (c *campaign) foreignProgram(p *witness) (undo func()) {
 
 // stall stops the thread of one worker.
 func (c *campaign) stall(n *lab.Node) (undo func()) {
-	// Do not stop the main thread: the lab waits for the process, and would receive the stop notification.
+	// Do not stop the main thread. The lab calls wait on the agent's process, and would receive the ptrace stop
+	// notification.
 	thread, err := strconv.Atoi(strings.Split(c.sh(n, fmt.Sprintf("cd /proc/%d/task; grep -l picot-w */comm | grep -vw %[1]d", n.PID())), "/")[0])
 	testnet.Must(c.t, err)
 	runtime.LockOSThread() // all ptrace calls must come from the same thread
@@ -299,8 +306,8 @@ func (c *campaign) stall(n *lab.Node) (undo func()) {
 	}
 }
 
-// limitMemory moves the agent to a cgroup in which it can grow by only 256 KiB. The kernel then fails its allocations
-// or kills it. undo removes the limit, and restarts the agent if it was killed.
+// limitMemory moves the agent to a cgroup in which its memory can grow by only 256 KiB. The kernel then refuses the
+// agent's allocations or kills the agent. undo removes the limit, and restarts the agent if it was killed.
 func (c *campaign) limitMemory(n *lab.Node) (undo func()) {
 	root := "/sys/fs/cgroup/memory"
 	limit := "memory.limit_in_bytes"

@@ -20,8 +20,8 @@ import (
 // determine its length and all other bytes. Routed frames carry IPv6. Bridged frames carry IPv4 if the flow has a TCP
 // or UDP port, and otherwise no IP header.
 //
-// The two directions between two pods have different EtherTypes and IP protocols, so that neither is a reply to the
-// other. They have the same TCP ports, because a SYN is never a reply.
+// The two directions between two pods use different EtherTypes and IP protocols, so that picot does not treat one
+// direction as the reply to the other. Their TCP ports can be the same, because a SYN is never a reply.
 const (
 	taggedType, otherTaggedType         = 0x88b5, 0x88b6 // for local experiments (IEEE 802)
 	taggedProtocol, otherTaggedProtocol = 59, 63         // IANA's "no next header" and "any local network"
@@ -31,15 +31,16 @@ const (
 	udpLen                              = 8
 	tagLen                              = 6
 
-	// Tagged frames have no ephemeral port, unlike the pods' own connections.
+	// Tagged frames use ports below the ephemeral range, so they differ from the pods' own connections.
 	firstClientPort, firstEphemeralPort = 10000, 32768
 	// ignoreTagged is the command that keeps a pod's kernel from answering tagged frames.
 	ignoreTagged = `nft 'table inet tagged { chain input { type filter hook prerouting priority 0
 		meta l4proto 63 drop; meta l4proto { tcp, udp } th sport < 32768 th dport < 32768 drop; }; }'`
 
 	shortestFrame, longestFrame = packet.EthernetLen + tagLen, packet.EthernetLen + 1446
-	// allLengths is the number of rounds in which each flow has a frame of every length. The length grows by
-	// lengthStep with each round and wraps around, so any fewLengths rounds in a row have short and long frames.
+	// allLengths is the number of rounds that a flow needs to send a frame of every length. The length grows by
+	// lengthStep with each round and wraps around. So fewLengths consecutive rounds always include both short and long
+	// frames.
 	allLengths = longestFrame - shortestFrame + 1
 	lengthStep = 97
 	fewLengths = allLengths/lengthStep + 2
@@ -57,7 +58,7 @@ type taggedFlow struct {
 
 	// The ledger's lock guards the following fields.
 	got        []bool // for each round, whether its frame has arrived
-	must, may  bool   // whether the frames must arrive, and whether they may
+	must, may  bool   // whether the frames must arrive, and whether they may arrive
 	deniedFrom int    // if "may" is false, the first round whose frame must not arrive
 }
 
@@ -90,7 +91,8 @@ func (f *taggedFlow) due() bool { return f.must && (f.call == nil || (f.isReply(
 
 func (f *taggedFlow) arrived(round int) bool { return round < len(f.got) && f.got[round] }
 
-// addressOf returns the address that one of the flow's pods has in its frames. It is zero if they have no IP header.
+// addressOf returns the IP address of pod p in the flow's frames. It returns the zero address if these frames have no
+// IP header.
 func (f *taggedFlow) addressOf(p *witness) netip.Addr {
 	switch {
 	case f.routed:
@@ -102,7 +104,8 @@ func (f *taggedFlow) addressOf(p *witness) netip.Addr {
 }
 
 // addFlows adds the flows from one pod: to broadcast, to each MAC of its network, and through the gateway to each other
-// pod. If both pods are in the group "right", or neither is, it also adds two flows of TCP SYNs and a call.
+// pod. If both pods are in the group "right", or both are outside it, addFlows also adds two flows of TCP SYNs and a
+// UDP exchange (see the type call).
 func (c *campaign) addFlows(from *witness) {
 	l := &c.ledger
 	l.flows = append(l.flows, &taggedFlow{from: from})
@@ -176,7 +179,7 @@ func (f *taggedFlow) headers(round int) (ethernet, ip, transport []byte) {
 	return slices.Concat(parsedMAC(mac), parsedMAC(f.from.MAC), words(etherType)), ip, transport
 }
 
-// tagged writes the frame that a flow sends in a round to buffer, and returns it. The caller holds the lock.
+// tagged builds in buffer the frame that a flow sends in a round, and returns that frame. The caller holds the lock.
 func (l *ledger) tagged(buffer []byte, flow, round int) []byte {
 	ethernet, ip, transport := l.flows[flow].headers(round)
 	frame := append(append(append(buffer[:0], ethernet...), ip...), transport...)

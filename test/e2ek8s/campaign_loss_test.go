@@ -31,7 +31,7 @@ type harm struct {
 
 func (h harm) uncounted(gaps int) harm { return harm{hits: h.hits, gaps: gaps} }
 
-// portReplaced is the harm of a fault after which a pod has a new port.
+// portReplaced returns the loss that a fault may cause if it replaces a pod's port with a new port.
 func portReplaced(p *witness) harm { return harm{hits: atPod(p).hits, gaps: 1, forgets: true} }
 
 func atPod(p *witness) harm {
@@ -171,8 +171,8 @@ type loss struct {
 	uncounted int // frames that a fault may lose without a counted drop
 }
 
-// lossOf classifies the frames that are missing in the rounds [first, end). It also returns a description of each
-// flow whose loss must show in a counter.
+// lossOf classifies the frames that are missing in the rounds [first, end). It also describes each flow whose lost
+// frames must appear in a drop counter.
 func (l *ledger) lossOf(first, end int, harms []harm) (sum loss, flows []string) {
 	l.Lock()
 	defer l.Unlock()
@@ -189,7 +189,8 @@ func (l *ledger) lossOf(first, end int, harms []harm) (sum loss, flows []string)
 		gaps := f.gaps(first, end)
 		for i, n := range gaps {
 			switch {
-			case i >= len(gaps)-excused, harmed && excused > 0: // one fault may have destroyed the counters of another
+			// A fault that destroys counters may also have destroyed the count of another fault's drops.
+			case i >= len(gaps)-excused, harmed && excused > 0:
 				sum.uncounted += n
 			case harmed:
 				sum.harmed += n

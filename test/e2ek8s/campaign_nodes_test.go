@@ -34,8 +34,8 @@ func (c *campaign) setAbsent(n *lab.Node) {
 	c.ledger.absent = n
 }
 
-// visitorHop returns the next hop from the node n to the visitor, the node that joins and leaves. No other route uses
-// this next hop, so the agent of n must remove its neighbour entry when the visitor leaves.
+// visitorHop returns the next hop from node n to the visitor (the third node, which joins and leaves the cluster). No
+// other route uses this next hop, so the agent of n must remove the next hop's neighbour entry when the visitor leaves.
 func visitorHop(n *lab.Node) string { return n.Router.Prev().String() }
 
 // routesOf returns the commands that add the routes of a node, as a routing daemon does.
@@ -51,7 +51,7 @@ func (c *campaign) other(n *lab.Node) *lab.Node {
 	return c.n1
 }
 
-// join adds the visitor and its pods to the cluster.
+// join adds the third node (the visitor) and its pods to the cluster.
 func (c *campaign) join() {
 	testnet.Must(c.t, c.visitor.WriteSRv6Node())
 	c.publishAddress(c.visitor)
@@ -62,7 +62,8 @@ func (c *campaign) join() {
 	c.setAbsent(nil)
 }
 
-// leave deletes the visitor's endpoints, uninstalls picot there, and removes the visitor from the cluster.
+// leave removes the third node (the visitor) from the cluster. It first deletes that node's endpoints, and uninstalls
+// picot there.
 func (c *campaign) leave() {
 	c.hangUp(atNode(c.visitor).hits)
 	for _, p := range c.podsOf(c.visitor) {
@@ -95,8 +96,8 @@ const showKernel = `ip -6 neigh show nud all | awk '/managed/ { print "managed n
 	unshare -m sh -ec 'mount -t sysfs sysfs /sys; cd /sys/class/net
 		grep . */gro_flush_timeout */napi_defer_hard_irqs */threaded; printf "%s\n" */queues/*'`
 
-// incidental matches the parts of a node's state that differ after a fault has replaced a device or its program, and
-// the link-local addresses, which follow from the MACs.
+// incidental matches the parts of a node's state that the comparison ignores. These are the values that change when a
+// fault replaces a device or its XDP program, and the link-local addresses, which depend on the MACs.
 var incidental = regexp.MustCompile(`(?m)^\d+: |@if\d+|link/ether \S+|link-netns\S* \S+|qdisc no\w+|(xdp id|load_time|btf_id) \d+|^.*fe80::.*$`)
 
 // kernelOf lists a node's devices with their settings and programs, and its routes, rules, managed neighbours,
@@ -118,18 +119,21 @@ func (c *campaign) kernelOf(n *lab.Node) []string {
 	return lines
 }
 
-// checkKernel compares a node with its state before the first fault, when the visitor had never been in the cluster.
+// checkKernel compares a node's kernel state with the state before the first fault. At that time the third node (the
+// visitor) had not yet joined the cluster.
 func (c *campaign) checkKernel(n *lab.Node) error {
 	want := c.kernel[n]
 	if c.ledger.absent == nil && c.Transport() == model.Native {
 		want = append(slices.Clone(want), "managed neighbour "+visitorHop(n))
 		for _, line := range c.kernel[n] {
-			if strings.HasPrefix(line, "unreachable "+c.other(n).Locator.String()) { // the guard route
+			// The agent adds an "unreachable" route for each other node's locator, so expect one for the visitor too.
+			if strings.HasPrefix(line, "unreachable "+c.other(n).Locator.String()) {
 				want = append(want, strings.Replace(line, c.other(n).Locator.String(), c.visitor.Locator.String(), 1))
 			}
 		}
 	}
-	// A port that has had the driver af_packet keeps two of its settings until it is no longer a port (docs/operations.md).
+	// After a port has used the driver af_packet, its device keeps two settings (NOARP and the device group) until the
+	// port is removed (docs/operations.md).
 	kept := strings.NewReplacer("NOARP,", "", fmt.Sprint("group ", portguard.WorkloadGroup), podGroup)
 	now := c.kernelOf(n)
 	for i, line := range now {

@@ -46,8 +46,8 @@ type ruleSet struct {
 	stage    string                                    // the namespace's label that has the network's name as its key
 }
 
-// guardedPods is a requirement in the podSelector of every policy. Pods that it does not match test forwarding without
-// policies.
+// guardedPods is a requirement in the podSelector of every policy. No policy applies to pods without this label, so
+// these pods test forwarding without policies.
 const guardedPods = "matchExpressions: [{key: guarded, operator: In, values: ['true']}]"
 
 // firstRules returns a network's initial rules, which let the pod "a" reach all pods of its group. The policy "guard"
@@ -74,8 +74,8 @@ func policySpec(text string) (spec networkingv1.NetworkPolicySpec) {
 
 func oneOf[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
-// changed returns the rules after a change of one policy, of the label of one of the given pods, and sometimes of the
-// namespace's label.
+// changed returns a copy of the rules with random changes: to one policy, to the label of one of the given pods, and
+// sometimes to the namespace's label.
 func (s ruleSet) changed(r *rand.Rand, pods []*witness) ruleSet {
 	p := oneOf(r, pods...)
 	next := ruleSet{maps.Clone(s.policies), maps.Clone(s.apps), oneOf(r, "live", "live", "test")}
@@ -119,7 +119,7 @@ func randomPolicy(r *rand.Rand, network string) networkingv1.NetworkPolicySpec {
 }
 
 // mixtures returns every combination of old and new policies, pod labels and namespace labels. A node may have any of
-// them during a change, because it receives each kind of object separately.
+// these combinations during a change, because it receives each kind of object separately.
 func mixtures(old, next ruleSet) (all []ruleSet) {
 	both := [2]ruleSet{old, next}
 	for i := range 8 {
@@ -136,8 +136,8 @@ func (s ruleSet) labelsOf(p *witness) labels.Set {
 	return set
 }
 
-// verdict reports whether picot must deliver a flow, and whether it may, while each node has one of the possible rule
-// sets. A reply gets the same verdict as its request.
+// verdict reports whether picot must deliver a flow, and whether picot may deliver it. Each node may have any of the
+// possible rule sets. A reply gets the same verdict as its request.
 func verdict(f *taggedFlow, possible []ruleSet) (must, may bool) {
 	if f.to == nil || f.to == f.from || separated(f.from, f.to) {
 		return false, false
@@ -181,7 +181,8 @@ func (s ruleSet) permits(f *taggedFlow, direction networkingv1.PolicyType) bool 
 	return !isolated
 }
 
-// selects reports whether a selector matches. A missing one matches everything here, because there is one namespace.
+// selects reports whether a selector matches the labels. A nil selector matches everything here, because the test has
+// only one namespace.
 func selects(selector *metav1.LabelSelector, set labels.Set) bool {
 	parsed, err := metav1.LabelSelectorAsSelector(selector)
 	return selector == nil || (err == nil && parsed.Matches(set))

@@ -32,34 +32,35 @@ type campaign struct {
 	*cluster
 	visitor *lab.Node // a third node, which joins and leaves the cluster
 	pods    []*witness
-	targets []*witness // the pods that get faults
+	targets []*witness // the pods at which the test injects faults
 	ledger  ledger
 	rules   networkRules // the rules that the test last wrote to the API server
-	// The state of each node's kernel before picot ran there, and before the first fault.
+	// pristine is each node's kernel state before picot ran there, and kernel is that state before the first fault.
 	pristine map[*lab.Node][]string
 	kernel   map[*lab.Node][]string
 	count    map[string]int // how often each fault was injected, by name
 	lost     loss
 	checked  coverage
 
-	// The work that endFaults completes at the end of a schedule.
+	// upgrades and pending hold the agent upgrades and undo steps that endFaults completes at the end of a schedule.
 	upgrades []chan error
 	pending  []func()
 }
 
-// newFaultyCluster returns a cluster for faults. Its uplinks have the same MTU with both transports.
+// newFaultyCluster returns a cluster for tests that inject faults. Its uplinks have the same MTU with both transports.
 func newFaultyCluster(t *testing.T, transport model.Transport, args ...string) *cluster {
 	return newClusterOn(t, lab.Options{Transport: transport, ExtraMTU: lab.RoomForUDP}, apitest.Options{}, args...)
 }
 
-// publishAddress gives a node's SRv6Node the address of its uplink, as the controller does in a real cluster. The
-// lab leaves it out for native SRv6, and the other nodes then cannot ping the node's kernel.
+// publishAddress writes the address of a node's uplink to its SRv6Node, as the controller does in a real cluster. With
+// native SRv6 the lab omits that address, and without it the other nodes cannot ping the node's kernel.
 func (c *cluster) publishAddress(n *lab.Node) {
 	c.server.Patch(c.t, nodesPath+n.Name, fmt.Sprintf(`{"spec": {"addresses": [%q]}}`, n.Address))
 }
 
 // newCampaign starts a cluster with two networks that use the same MACs and addresses. Each network has two groups of
-// pods that may not reach each other. The rules are those with which the schedule of the given seed begins.
+// pods that may not reach each other. The policies and labels are those that the schedule with the given seed expects
+// at its start.
 func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	testnet.RequireTool(t, "nft", "ethtool")
 	args := []string{"--workers=2", "--max-ports=8", "--refresh=2s", "--sweep-grace=1s"}
@@ -93,9 +94,9 @@ func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	return c
 }
 
-// addWitnesses adds the networks and their pods. Equal MACs are on the same node and in the same group, so a node
-// that looks up a frame in the wrong network delivers it to a wrong pod. Only the two pods "e" are on different nodes,
-// so that such a lookup on the sending node also has an effect.
+// addWitnesses adds the two networks and their pods. Each MAC exists in both networks, and its two pods are on the same
+// node and in the same group. So a lookup in the wrong network delivers a frame to a wrong pod, which reports the
+// frame. Only the two pods "e" are on different nodes, to reveal a wrong lookup on the sending node too.
 func (c *campaign) addWitnesses() {
 	for i, network := range []string{"red", "blue"} {
 		c.writeNetwork(network, c.hasOffloads(network))
@@ -124,8 +125,8 @@ func (c *campaign) addWitnesses() {
 	c.targets = c.podsOf(c.n1, c.n2)
 }
 
-// hasOffloads reports whether a network has spec.offloads between the schedules. The pods of blue use the port
-// driver af_packet, and those of red use af_xdp.
+// hasOffloads returns the value that a network's spec.offloads has while no fault is active. By default the pods of
+// blue use the port driver af_packet, and the pods of red use af_xdp.
 func (c *campaign) hasOffloads(network string) bool { return network == "blue" || c.Offloads() }
 
 func (c *campaign) writeNetwork(network string, offloads bool) {
@@ -217,7 +218,8 @@ func (c *campaign) checkNode(n *lab.Node) error {
 	if err != nil || !s.Ready || len(s.Findings.Only(finding.Problem)) > 0 {
 		return fmt.Errorf("%s: findings %q: %w", n.Name, s.Findings, cmp.Or(err, errThere))
 	}
-	if f := s.Frames; f.Free+f.Fill != f.Total { // between two rounds of traffic, no chunk is in use
+	// Between two rounds of traffic, no packet buffer is in use.
+	if f := s.Frames; f.Free+f.Fill != f.Total {
 		return fmt.Errorf("%s: chunks are missing: %+v", n.Name, f)
 	}
 	tables, err := c.tables(n)
@@ -242,7 +244,8 @@ func (c *campaign) checkNode(n *lab.Node) error {
 	}
 	segments := map[string]int32{}
 	for _, b := range c.stored() {
-		segments[b.Endpoint.Name] = max(segments[b.Endpoint.Name], b.Segment) // a Neighbor has no segment
+		// Only an FDBEntry has an SRv6 segment number. For a Neighbor the field is 0.
+		segments[b.Endpoint.Name] = max(segments[b.Endpoint.Name], b.Segment)
 	}
 	for _, p := range c.podsOf(c.members()...) {
 		where := p.Node.Name
@@ -265,8 +268,8 @@ func (c *campaign) finish(schedules int) {
 	c.t.Logf("%d schedules, %d frames arrived, missing: %+v; flows under policies: %+v; faults: %v", schedules, c.ledger.delivered, c.lost, c.checked, c.count)
 }
 
-// transportOf returns the transport of a schedule. It changes every 25 seeds, so that few clusters have to be built.
-// The default seeds, 0 to 4, cover both transports.
+// transportOf returns the transport for the schedule with this seed. The transport changes only every 25 seeds, because
+// each change needs a new cluster. The default seeds, 0 to 4, cover both transports.
 func transportOf(seed int) model.Transport {
 	return []model.Transport{model.Native, model.UDP}[(seed+22)/25%2]
 }
@@ -289,11 +292,11 @@ func TestCampaign(t *testing.T) {
 	}
 }
 
-// runSchedules runs the schedules of a range of seeds, and then removes picot.
+// runSchedules runs one schedule (a sequence of faults) for each seed in the range, and then removes picot.
 func (c *campaign) runSchedules(firstSeed, lastSeed int) {
 	c.settle(allLengths)
 	for seed := firstSeed; seed <= lastSeed; seed++ {
-		// The visitor is in the cluster after two of every four schedules.
+		// The third node (the visitor) joins the cluster for two schedules, and then leaves it for two schedules.
 		var visit func()
 		if absent := c.ledger.absent != nil; absent != (seed%4 < 2) {
 			visit = map[bool]func(){true: c.join, false: c.leave}[absent]

@@ -22,7 +22,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// witness is a pod that sends tagged frames, and checks each one that it gets.
+// witness is a pod that sends tagged frames, and checks each tagged frame that it receives.
 type witness struct {
 	*lab.Pod
 	network string
@@ -33,7 +33,7 @@ type witness struct {
 	socket  int
 }
 
-// ledger records the frames that all witnesses have sent and received.
+// ledger records the frames that all pods of the campaign have sent and received.
 type ledger struct {
 	flows   []*taggedFlow // does not change after startTraffic
 	calls   []*call       // does not change after startTraffic
@@ -68,7 +68,8 @@ func (c *campaign) startTraffic() {
 	slices.SortStableFunc(c.ledger.flows, func(a, b *taggedFlow) int { return cmp.Compare(a.from.Name, b.from.Name) })
 	c.expect(c.rules)
 	for _, w := range c.pods {
-		testnet.Must(c.t, w.Do(func() (err error) { // not bound to a device, so the socket survives a device's deletion
+		// Do not bind the socket to a device, so that it still works after a fault has deleted the device.
+		testnet.Must(c.t, w.Do(func() (err error) {
 			all := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ALL))
 			w.socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, int(all))
 			return errors.Join(err, unix.SetsockoptInt(w.socket, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20),
@@ -169,7 +170,8 @@ func (c *campaign) complete(first, end int) error {
 	return nil
 }
 
-// wantTraffic waits until fewLengths consecutive new rounds have arrived completely. It returns the following round.
+// wantTraffic waits until all frames of fewLengths consecutive new rounds have arrived. It returns the number of the
+// round that follows them.
 func (c *campaign) wantTraffic() (end int) {
 	first := c.ledger.nextRound()
 	c.eventually(20*time.Second, "all allowed frames to arrive", func() (err error) {
@@ -186,8 +188,8 @@ func (c *campaign) wantTraffic() (end int) {
 	return end
 }
 
-// quietPhase sends a number of rounds while there is no fault, and every frame has to arrive. Even a slow machine
-// loses none, because fewer frames are in flight than the shortest queue holds (256, in a veth).
+// quietPhase sends a number of rounds while there is no fault, and every frame has to arrive. Even a slow machine loses
+// no frame, because fewer frames are in flight than the shortest queue holds (256, in a veth).
 func (c *campaign) quietPhase(rounds int) {
 	const burst = 5
 	l := &c.ledger

@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// For each kind of frame that picot drops by design, the Event, picot trace and picot show drops give the same remedy.
-// A VM sends such frames. An idle pod gets no Event.
+// For each kind of frame that picot drops by design, the Event, "picot trace" and "picot show drops" print the same
+// remedy. In this test a VM sends such frames, and an idle pod must get no Event.
 func TestEventTraceAndDropsGiveOneRemedy(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{})

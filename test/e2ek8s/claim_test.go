@@ -126,8 +126,8 @@ func TestStaticClaimsLearned(t *testing.T) {
 	c.reaches(pods[1], pods[0])
 }
 
-// If two endpoints have the same MAC, the first keeps the MAC and stays reachable. The second reports a conflict, and
-// gets the MAC when the first is deleted.
+// If two endpoints have the same MAC, the first endpoint keeps the MAC and stays reachable. The second endpoint reports
+// a conflict, and gets the MAC when the first is deleted.
 func TestTwoStaticClaims(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -37,8 +37,8 @@ func (c *cluster) runtime(n *lab.Node) *cri {
 	return &cri{c, n, libcni.NewCNIConfigWithCacheDir([]string{pluginDir}, filepath.Join(c.t.TempDir(), "cache"), plugins)}
 }
 
-// patientExec calls the plugin again if the agent did not answer the plugin's first request within 800 ms,
-// as happens on a busy machine. The plugin has changed nothing by then. All other errors are returned.
+// patientExec calls the plugin again if the agent did not answer the plugin's first request within 800 ms, as happens
+// on a busy machine. The retry is safe, because the plugin has changed nothing by then. All other errors are returned.
 type patientExec struct {
 	invoke.Exec
 	t      *testing.T
@@ -109,7 +109,7 @@ func (r *cri) del(l *libcni.NetworkConfigList, s *sandbox) error {
 	return r.node.Do(func() error { return r.cni.DelNetworkList(context.Background(), l, s.conf) })
 }
 
-// gc executes GC with the sandboxes that the runtime still knows.
+// gc executes the CNI command GC, and passes the given sandboxes as the pods that still exist.
 func (r *cri) gc(l *libcni.NetworkConfigList, known ...*sandbox) error {
 	args := &libcni.GCArgs{}
 	for _, s := range known {
@@ -157,7 +157,8 @@ func TestCNIPodsReachOtherPrefixes(t *testing.T) {
 	}
 }
 
-// wantNothing waits until all endpoints, bindings, pod devices and ports are gone, and the agents have no chunk in use.
+// wantNothing waits until all endpoints, bindings, pod devices and ports are gone, and the agents have no packet buffer
+// in use.
 func (c *cluster) wantNothing() {
 	c.t.Helper()
 	c.eventually(30*time.Second, "endpoints, bindings and devices to be deleted", func() error {
@@ -403,7 +404,8 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 	if endpoints, _, _ := c.lists(); len(endpoints) != 4 {
 		t.Errorf("%d endpoints after a GC that knows all pods, want 4", len(endpoints))
 	}
-	testnet.Must(t, c.runtime(c.n1).gc(list1, plain)) // a new runtime, because libcni would send DEL for its cached pods
+	// Use a new runtime. With the old runtime, libcni would itself send DEL for the pods in its cache.
+	testnet.Must(t, c.runtime(c.n1).gc(list1, plain))
 	c.eventually(20*time.Second, "GC to delete the endpoints of a", func() error {
 		endpoints, _, _ := c.lists()
 		if len(endpoints) != 2 || endpoints[0].Spec.NodeName != c.n2.Name {

@@ -104,7 +104,7 @@ func (c *cluster) peer() (m *member, reached func(from *sandbox)) {
 }
 
 // uploads sends 1 MiB over TCP to an echo server, and fails the test unless the same bytes return. If the sender is a
-// guest, this tests TCP segmentation offload on its tap.
+// guest, this tests TCP segmentation offload on the guest's tap device.
 func uploads(t *testing.T, from, to *sandbox, address string) {
 	t.Helper()
 	var listener net.Listener
@@ -156,7 +156,8 @@ func TestCNITap(t *testing.T) {
 		if out := vm.IP(t, "-oneline address show"); strings.Count(out, "inet") != strings.Count(out, "scope host") {
 			t.Errorf("the pod has addresses of its own:\n%s", out)
 		}
-		// The multi-queue tap is tested in a Network with offloads, so its open port must switch to the other driver.
+		// The multi-queue tap is tested in a Network with offloads. The agent must then move the already open port to
+		// another driver.
 		offloads := flags != 0
 		testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, fmt.Sprint("offloads: ", offloads)))
 		for _, n := range []*lab.Node{c.n1, c.n2} {
@@ -209,7 +210,7 @@ func TestCNIExistingDevice(t *testing.T) {
 	c.start(0)
 	peer, reached := c.peer()
 	r := c.runtime(c.n1)
-	// The kernel gives a device its qdisc when it is up for the first time.
+	// Bring the device up once, because the kernel adds a device's qdisc when the device first comes up.
 	r.ip("tuntap add vm0 mode tap vnet_hdr", "link set vm0 up", "link set vm0 down"+offer)
 	before := testnet.NodeState(t, c.n1.Netns(), "vm0")
 	restored := func(what string) {
@@ -231,9 +232,10 @@ func TestCNIExistingDevice(t *testing.T) {
 	testnet.Must(t, r.del(list, a), r.del(list, a))
 	restored("DEL")
 
-	// The tap need not be open at ADD.
+	// ADD succeeds even if no hypervisor has opened the tap yet.
 	_, err = r.add(list, a)
-	testnet.Must(t, err, c.runtime(c.n1).gc(list)) // a new runtime, because libcni would send DEL for its cached pods
+	// Use a new runtime for GC. With the old runtime, libcni would itself send DEL for the pods in its cache.
+	testnet.Must(t, err, c.runtime(c.n1).gc(list))
 	restored("GC")
 
 	// The next pod gets the device even if the agent was down during DEL.
@@ -243,7 +245,7 @@ func TestCNIExistingDevice(t *testing.T) {
 	testnet.Must(t, r.check(list, b), r.del(list, b))
 	restored("DEL of the next pod")
 
-	// As with SR-IOV: another plugin moves the port's other end into the pod, and back.
+	// Simulate SR-IOV: rep0 is the representor, and another plugin moves its peer vf0 into the pod and back.
 	r.ip("link add rep0 type veth peer name vf0", "link set rep0 mtu 1446"+offer, "link set vf0 mtu 1446 address 02:00:00:00:0f:00")
 	list, err = libcni.NetworkConfFromBytes([]byte(`{"cniVersion": "1.1.0", "name": "sriov", "plugins": [
 		{"type": "host-device", "device": "vf0"}, {"type": "picot", "network": "red", "device": "rep0"}]}`))
@@ -263,8 +265,8 @@ func TestCNIExistingDevice(t *testing.T) {
 	c.wantNothing()
 }
 
-// A tenant's CNI configuration cannot take a device that the node uses, that is not offered to the tenant's namespace,
-// or that is already a port.
+// A tenant's CNI configuration cannot take a device if the node uses it, if it is not offered to the tenant's
+// namespace, or if it is already a port.
 func TestCNITakesNoDeviceOfOthers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

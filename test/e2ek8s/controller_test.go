@@ -49,7 +49,7 @@ func (c *cluster) wantControllerFindings(want ...finding.Code) {
 	})
 }
 
-// wantNote waits until an annotation of an agent's Lease names exactly the given nodes.
+// wantNote waits until an annotation of an agent's Lease lists exactly the given nodes.
 func (c *cluster) wantNote(agent *lab.Node, annotation, nodes string) {
 	c.t.Helper()
 	c.eventually(time.Minute, fmt.Sprintf("%s of %s to be %q", annotation, agent.Name, nodes), func() error {

@@ -18,7 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// answers makes a wire reply to ARP requests for a host. It replies only to requests with exactly the given VLAN tags.
+// answers makes this raw socket reply to ARP requests for a host. It replies only to requests with exactly the given
+// VLAN tags.
 func (w *wire) answers(s host, tags ...byte) {
 	plain := testnet.Serialize(w.t, ethernet(broadcastMAC, s.mac, layers.EthernetTypeARP), &layers.ARP{
 		AddrType: layers.LinkTypeEthernet, Protocol: layers.EthernetTypeIPv4, HwAddressSize: 6, ProtAddressSize: 4, Operation: 2,
@@ -89,9 +90,9 @@ func (l *learnLab) shuttle(s host, next int) (node int, moves int) {
 	return 0, 0
 }
 
-// A host that moves to node2 and back within a second ends on node1. A host that moves more than five times is frozen
-// on its current node, and an Event reports that. This node keeps forwarding to the host, and the other node cannot
-// take it over until "picot fdb clear" releases it.
+// A host that moves to node2 and back within a second ends up on node1. If a host moves more than five times, picot
+// freezes its bindings on the current node, and an Event reports that. This node keeps forwarding to the host. The host
+// cannot move to the other node until "picot fdb clear" releases it.
 func TestDamping(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append(patient, "--learn-freeze=10m", "--learn-move-window=10m")...)
@@ -168,12 +169,13 @@ func TestFreezeEndsByItself(t *testing.T) {
 	})
 	t.Logf("the freeze of 20 s ended after %v", time.Since(frozenAt).Round(10*time.Millisecond))
 	stop()
-	// Repeat the announcement, because the old node takes the MAC back if it reads one of the datagrams late.
+	// Repeat the announcement, because the old node takes the MAC back if it reads one of the host's earlier datagrams
+	// late.
 	defer wires[1-at].repeat(50*time.Millisecond, s.garp(t))()
 	l.wantHolder(s, nodes[1-at].Name, s.v4)
 }
 
-// reachesHost waits until a UDP datagram from pod c to the host arrives on the given wire.
+// reachesHost waits until a UDP datagram from pod c to the host arrives at the raw socket w.
 func (l *learnLab) reachesHost(s host, w *wire) {
 	l.t.Helper()
 	came := make(chan struct{}, 1)

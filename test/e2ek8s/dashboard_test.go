@@ -76,8 +76,8 @@ func TestDashboardAndAlerts(t *testing.T) {
 		}
 		return err
 	}
-	// node1 reports node2 as a problem, and exports probe metrics for it, only until node2's Lease is stale. On a slow
-	// machine the queries take longer than that, so they also search the last 15 minutes.
+	// node1 reports node2 as a problem, and exports probe metrics for node2, only until node2's Lease is stale. On a
+	// slow machine that happens before the queries finish, so the queries also search the last 15 minutes.
 	ever := func(expr string) string { return "last_over_time((" + expr + ")[15m:1s])" }
 	for _, p := range dashboard.Panels {
 		for _, x := range p.Targets {
@@ -93,7 +93,8 @@ func TestDashboardAndAlerts(t *testing.T) {
 
 	await := func(expr string) { c.eventually(3*time.Minute, expr, func() error { return hasData(expr) }) }
 	for _, selector := range regexp.MustCompile(`\b(picot|go)_\w+(\{.*?\})?`).FindAllString(rules, -1) {
-		// Only the findings of this incident have a time series. archtest checks the codes in the selectors.
+		// Skip picot_findings, which has a time series only for the findings that this test causes. The package
+		// archtest checks the finding codes in these selectors.
 		if !strings.HasPrefix(selector, "picot_findings{") {
 			await(ever(strings.Replace(selector, "!~", "=~", 1))) // invert the match: this test causes only drops that raise no alert
 		}
@@ -106,7 +107,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 	await(`picot_ready == 1 unless on () ALERTS{alertstate="firing", alertname=~"PicotNode.*|PicotHasProblems"}`)
 }
 
-// quickRules returns the alerts as a rule file of Prometheus, with seconds instead of minutes.
+// quickRules returns picot's alerts as a Prometheus rule file. It changes their durations from minutes to seconds.
 func quickRules(t *testing.T) string {
 	text, err := os.ReadFile("../../deploy/chart/monitoring/rules.yaml")
 	testnet.Must(t, err)

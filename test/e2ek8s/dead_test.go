@@ -23,8 +23,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// mortal holds the flags for short Leases: a node counts as dead after it misses 12 renewals. This works with only two
-// nodes, because the limit on the share of dead nodes always allows one.
+// mortal holds the flags for short Leases: a node counts as dead after it misses 12 renewals. picot limits the share of
+// nodes that it marks dead, but always allows one dead node. So this works even with only two nodes.
 var mortal = []string{"--lease-interval=250ms", "--lease-stale=3s", "--election-lease=3s"}
 
 // cutOff disconnects a node from the API server, and from the underlay in both directions. Its uplink stays up, as it
@@ -53,7 +53,8 @@ func (c *cluster) cutOff(n *lab.Node) (restore func()) {
 	}
 }
 
-// wantAlive waits until the condition Alive of node n has the given value, and the agent on the node "at" agrees.
+// wantAlive waits until the condition Alive of node n has the given value, and the agent on the node "at" has the same
+// view of n.
 func (c *cluster) wantAlive(n, at *lab.Node, alive bool) {
 	c.t.Helper()
 	c.eventually(30*time.Second, fmt.Sprintf("Alive of %s to be %t", n.Name, alive), func() error {
@@ -77,7 +78,7 @@ func (c *cluster) wantAlive(n, at *lab.Node, alive bool) {
 	})
 }
 
-// asker sends ARP requests, Neighbor Solicitations and DAD probes on a wire, and counts the answers.
+// asker sends ARP requests, Neighbor Solicitations and DAD probes from a pod's raw socket, and counts the answers.
 type asker struct {
 	host
 	w *wire
@@ -144,8 +145,8 @@ func (l *learnLab) wantAnswers(a *asker, who host) {
 	})
 }
 
-// wantSilence fails the test if a request for one of the hosts in "gone" gets an answer. It sends the same requests for
-// the live host "there", and requires answers to those.
+// wantSilence fails the test if an ARP, NS or DAD request for one of the hosts in "gone" gets an answer. As a control,
+// it sends the same requests for the live host "there", and these must get answers.
 func (l *learnLab) wantSilence(a *asker, there host, gone ...host) {
 	l.t.Helper()
 	for _, s := range append(gone, there) {
@@ -172,8 +173,8 @@ func (l *learnLab) wantSilence(a *asker, there host, gone ...host) {
 	}
 }
 
-// leavesFor waits until node1 sends a frame from pod c for the host to node2. The UDP transport encrypts the frame, so
-// the test recognises it by its length.
+// leavesFor waits until node1 forwards to node2 a frame that pod c sends to host s. The UDP transport encrypts the
+// frame, so the test recognises the frame by its length.
 func (l *learnLab) leavesFor(s host) {
 	l.t.Helper()
 	underlay := l.newWireAt(l.Underlay().Do, l.n1.RouterIf)
@@ -213,7 +214,7 @@ func (l *learnLab) silentHost() host {
 	return l.silentHostAt(l.vm2, l.w2, "node2")
 }
 
-// silentHostAt is like silentHost, for the given guest and its wire on a node.
+// silentHostAt is like silentHost, but uses the given guest, its raw socket w, and its node.
 func (l *learnLab) silentHostAt(vm *lab.Pod, w *wire, node string) host {
 	l.t.Helper()
 	s := host{mac: l.deviceMAC(vm), v4: netip.MustParseAddr("10.0.0.90"), v6: netip.MustParseAddr("fd00:10::90")}
@@ -248,9 +249,9 @@ func (l *learnLab) freeze(s host) {
 	}
 }
 
-// When a node loses its network, the other node keeps forwarding to its hosts, but answers no ARP, NS or DAD for them.
-// A host that appears on the other node moves there at once, even if it is frozen. When the node returns, its remaining
-// hosts are reachable again.
+// When a node loses its network, the other node keeps forwarding frames to the dead node's hosts, but answers no ARP,
+// NS or DAD for these hosts. If such a host appears on the live node, its bindings move there at once, even if they are
+// frozen. When the dead node returns, its remaining hosts are reachable again.
 func TestDeadNode(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, mortal...)
@@ -307,9 +308,9 @@ func TestDeadNode(t *testing.T) {
 	l.wantEvent("vm1", "Moved")
 }
 
-// When the Node object of a disconnected node is deleted, picot deletes that node's learned bindings. Its endpoints
-// keep their addresses, and the other node keeps its bindings. If the node returns, its silent hosts and its endpoints
-// are reachable again.
+// When the Node object of a disconnected node is deleted, picot deletes that node's learned bindings. That node's
+// endpoints keep their addresses, and the other node's bindings remain. If the deleted node returns, its silent hosts
+// and its endpoints are reachable again.
 func TestNodeDeleted(t *testing.T) {
 	t.Parallel()
 	// Use the long learning timers. With the short ones, node2 would have only 400 ms to write its silent host's

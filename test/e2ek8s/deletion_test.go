@@ -45,8 +45,8 @@ func ownedBy(kind, name, annotations string) string {
 		[{"apiVersion": "apps/v1", "kind": %q, "name": %q, "uid": %[3]q, "controller": true}]}}`, annotations, kind, name)
 }
 
-// A Network and its workloads can be created and deleted in any order, as a Helm chart does. A deleted Network stays
-// until its last endpoint is gone.
+// A Network and its workloads can be created and deleted in any order, as happens with a Helm chart. A deleted Network
+// stays until its last endpoint is gone.
 func TestDeletedNetworkGoesAfterItsLastMember(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -105,7 +105,8 @@ func TestRolloutWithAFixedAddressNamesRecreate(t *testing.T) {
 	c.wantIdentity(next.asking(id.mac, id.v4, id.v6), id)
 }
 
-// wantCRDMissing waits until both agents are unready for a missing CRD, or until both are ready.
+// wantCRDMissing waits until both agents are unready because a CRD is missing. If missing is false, it waits until both
+// agents are ready.
 func (c *cluster) wantCRDMissing(missing bool) {
 	c.t.Helper()
 	for _, n := range c.Nodes() {

@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// picot flows and the Events name the policy that denies a flow, and picot trace names the policy that allows one. In
-// this test a VM on one node sends to a pod on the other.
+// "picot flows" and the Events show which policy denies a flow, and "picot trace" shows which policy allows a flow. In
+// this test a VM on one node sends to a pod on the other node.
 func TestDeniedFlowsAreExplained(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{Policies: true})

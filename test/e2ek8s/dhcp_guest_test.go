@@ -37,7 +37,8 @@ func dhcpClients() []dhcpClient {
 		{"networkd", `mkdir -p /run/systemd/netif /etc/systemd/network; chown systemd-network /run/systemd/netif
 printf '[Match]\nName=lan\n[Network]\nDHCP=ipv4\n[DHCPv4]\nUseMTU=yes\nUseDomains=yes\n' >/etc/systemd/network/lan.network
 SYSTEMD_LOG_TARGET=console /lib/systemd/systemd-networkd & wait`, "run/systemd/netif/state", true},
-		// udhcpc leaves the configuration to a script. It raises a short lease to two minutes, so a signal makes it renew.
+		// udhcpc runs a script to configure the interface. It treats a short lease as two minutes long, so the test
+		// sends a signal to make udhcpc renew earlier.
 		{"udhcpc", `cat >/run/configure <<'END'
 #!/bin/sh
 [ "$1" = bound ] || [ "$1" = renew ] || exit 0
@@ -99,7 +100,8 @@ sysctl -w net.ipv6.conf.lan.accept_ra_rt_info_max_plen=64 net.ipv6.conf.lan.disa
 	return g
 }
 
-// addTarget gives the guest a dormant port on the second node, as the start of a migration does.
+// addTarget adds a port for the guest on the second node, as the start of a migration does. The port is dormant: it is
+// not in use until the guest moves there.
 func (c *cluster) addTarget(g *dhcpGuest) string {
 	o := g.options
 	o.Name = g.Name + "t"
@@ -168,7 +170,8 @@ func (g *dhcpGuest) packets(since time.Time) (all []gopacket.Packet) {
 	return all
 }
 
-// expiry returns when the guest's kernel will remove an address, or the zero time if it does not have it.
+// expiry returns when the guest's kernel will remove an address. It returns the zero time if the guest does not have
+// that address.
 func (g *dhcpGuest) expiry(a netip.Addr) time.Time {
 	var links []struct {
 		Addresses []struct {

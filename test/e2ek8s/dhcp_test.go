@@ -25,9 +25,9 @@ import (
 
 const shortLease = 20 * time.Second
 
-// Real DHCP clients get their configuration from picot, in a network with a gateway and in one without. Then the API
-// server becomes unreachable, the second node's agent restarts, and the guests move to dormant ports on that node.
-// There they must renew their leases with the same server identifier.
+// Real DHCP clients get their configuration from picot, in a network with a gateway and in a network without one. Then
+// the API server becomes unreachable, the second node's agent restarts, and the guests migrate to ports that were
+// prepared on that node. There the guests must renew their leases with the same server identifier.
 func TestRealDHCPClientsGetAndRenewLeases(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -121,7 +121,7 @@ func renewal4(p gopacket.Packet) (id string, asks, grants bool) {
 	return m.TransactionID.String(), unicast && m.MessageType() == dhcpv4.MessageTypeRequest, m.MessageType() == dhcpv4.MessageTypeAck
 }
 
-// renewal6 is renewal4 for DHCPv6.
+// renewal6 is like renewal4, but for DHCPv6.
 func renewal6(p gopacket.Packet) (id string, asks, grants bool) {
 	m, err := dhcpv6.MessageFromBytes(p.TransportLayer().LayerPayload())
 	if err != nil {
@@ -130,8 +130,8 @@ func renewal6(p gopacket.Packet) (id string, asks, grants bool) {
 	return m.TransactionID.String(), m.MessageType == dhcpv6.MessageTypeRenew, m.MessageType == dhcpv6.MessageTypeReply
 }
 
-// hasRenewed checks that the guest's latest exchange for an address is a renewal that was granted after the given
-// time, and that the client then extended the address.
+// hasRenewed checks that the guest's latest DHCP exchange for an address is a renewal, and that it was granted after
+// the given time. It also checks that the client then extended the address's lifetime.
 func (g *dhcpGuest) hasRenewed(a netip.Addr, since time.Time, renewal func(gopacket.Packet) (string, bool, bool)) error {
 	var latest string
 	var asked time.Time
@@ -153,14 +153,14 @@ func (g *dhcpGuest) hasRenewed(a netip.Addr, since time.Time, renewal func(gopac
 	if asked.IsZero() || !granted {
 		return errors.New("the latest exchange is not a granted renewal")
 	}
-	// A client renews after half of its lease, so without the renewal the address would expire earlier than this.
+	// A client renews after half of its lease. Without the renewal, less than three quarters of the lease would remain.
 	if expiry.Before(asked.Add(shortLease * 3 / 4)) {
 		return fmt.Errorf("%s was renewed at %v, but expires at %v", a, asked, expiry)
 	}
 	return nil
 }
 
-// askLikeWindows gets and renews both leases with the options that the clients of Windows send.
+// askLikeWindows requests and renews a DHCPv4 and a DHCPv6 lease, with the options that Windows clients send.
 func (c *cluster) askLikeWindows(g *dhcpGuest) {
 	t, w := c.t, c.newWireAt(g.Do, "lan")
 	mac, err := net.ParseMAC(g.MAC)

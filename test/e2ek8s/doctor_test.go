@@ -14,7 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// failures runs picot doctor with the flags of a node's agent, and returns the findings that are at least problems.
+// failures runs "picot doctor" with the flags of a node's agent, and returns the findings of severity Problem or
+// higher.
 func (c *cluster) failures(n *lab.Node) finding.List {
 	c.t.Helper()
 	args := append([]string{"doctor", "-o", "json"}, n.Args()[1:]...)

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// addOpenPod adds a pod to node1 that has no static MAC or address, so that picot must learn them. It returns the pod's
-// wire.
+// addOpenPod adds a pod to node1. The pod has no static MAC or address, so picot must learn them. addOpenPod returns a
+// raw socket on the pod's interface.
 func (l *learnLab) addOpenPod(name string) *wire {
 	l.t.Helper()
 	p := l.addPod(l.n1, name, func(o *lab.PodOptions) { o.MAC, o.Addresses = "", nil })
@@ -140,9 +140,9 @@ func (l *learnLab) wantUnmoved(s host) {
 	}
 }
 
-// Data packets do not take an IP address away from the host that answers ARP and NS for it. Routers, and servers behind
-// a load balancer, send packets with their own MAC and another host's source address. The test sends such packets on
-// both nodes for 40 rounds, and checks the ARP and NS answers after each.
+// Data packets do not take an IP address away from the host that answers ARP and NS for that address. Routers, and
+// servers behind a load balancer, send packets with their own MAC and another host's source address. The test sends
+// such packets on both nodes for 40 rounds, and checks the ARP and NS answers after each round.
 func TestPacketsTakeNoAddress(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t)
@@ -253,8 +253,8 @@ func TestSilentHost(t *testing.T) {
 	}
 }
 
-// A pod sends one ARP request or NS for a host that is learned a moment later, on the same node or on another. The pod
-// gets the answer without repeating its request.
+// A pod sends one ARP request or NS for a host. picot learns that host a moment later, on the same node or on another
+// node. The pod then gets the answer without repeating its request.
 func TestFirstContact(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
@@ -267,7 +267,7 @@ func TestFirstContact(t *testing.T) {
 		if i%2 == 1 {
 			w, node = l.w2, "node2"
 		}
-		// Do not send to pod c. Its kernel would reply, and would first send its own requests for the host's address.
+		// Do not send to pod c. To reply, its kernel would send its own ARP or NS requests for the host's address.
 		packets := s.packets(t, hostN(69))
 		ip, speaks := s.v4, packets[0]
 		if i%4 > 1 {

@@ -88,8 +88,8 @@ func TestWatchExpired(t *testing.T) {
 
 // interruptWatches cuts a node off from the API server in such a way that its agent will resume a watch later.
 //
-// client-go resumes a watch only if its next connection is refused. After any other error it lists again, which
-// happens now and then on a busy machine. Then interruptWatches lets the agent reconnect, and tries again.
+// client-go resumes a watch only if its next connection is refused. After any other error, client-go lists all objects
+// again. That sometimes happens on a busy machine, and interruptWatches then lets the agent reconnect and tries again.
 func (c *cluster) interruptWatches(n *lab.Node) {
 	c.t.Helper()
 	way := c.way[1+slices.Index(c.Nodes(), n)]
@@ -118,8 +118,8 @@ func (c *cluster) interruptWatches(n *lab.Node) {
 	})
 }
 
-// knows returns an error unless a node's tables match want. If want is true, they must have the MAC with an IPv4 and an
-// IPv6 address. If it is false, they must have none of the three.
+// knows checks a node's tables for a MAC. If want is true, the tables must contain the MAC, its IPv4 address and its
+// IPv6 address. If want is false, they must contain none of the three.
 func (c *cluster) knows(n *lab.Node, mac string, want bool) error {
 	got, err := c.tables(n)
 	if err != nil {

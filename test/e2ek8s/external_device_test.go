@@ -18,7 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// waitOutput waits until the output of a shell command contains text, or until it does not.
+// waitOutput waits until the output of a shell command contains text. If contains is false, it waits until the output
+// no longer contains text.
 func (c *cluster) waitOutput(h *lab.Host, command string, contains bool, text string) {
 	c.t.Helper()
 	c.eventually(time.Minute, fmt.Sprintf("%s prints %q: %v", command, text, contains), func() error {
@@ -35,7 +36,8 @@ func (c *cluster) shareRed(external string) {
 	testnet.Must(c.t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "allocation: {ranges: [10.0.0.0/26]}\nexternal: "+external))
 }
 
-// activeAndStandby waits until a node of two holds the external port of red.
+// activeAndStandby waits until the external port of the network red is active on node1 or node2. It returns that node
+// and the other node.
 func (c *cluster) activeAndStandby() (active, standby *lab.Node) {
 	c.t.Helper()
 	testnet.Until(c.t, "a node holds the external port", func() bool {
@@ -52,8 +54,8 @@ func (c *cluster) activeAndStandby() (active, standby *lab.Node) {
 	return active, standby
 }
 
-// picot blocks the node's own traffic on an external port's device only while the agent runs and the node has no
-// address of its own there, other than a link-local one. No pod can get the MAC or the address of a host behind the
+// picot blocks the node's own traffic on an external port's device only under two conditions: the agent runs, and the
+// node has at most a link-local address on that device. No pod can get the MAC or the address of a host behind the
 // port.
 func TestSpareDeviceRemainsTheNodes(t *testing.T) {
 	t.Parallel()
@@ -110,8 +112,8 @@ func TestSpareDeviceRemainsTheNodes(t *testing.T) {
 	}
 }
 
-// The nodes have their own addresses on a bond, and the external port is a VLAN on it. This test needs a kernel
-// with bonds and VLANs: make test-kernels runs it in a virtual machine.
+// The nodes have their own addresses on a bond, and the external port is a VLAN on that bond. This test needs a kernel
+// with bonds and VLANs, so "make test-kernels" runs it in a virtual machine.
 func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	t.Parallel()
 	testnet.RequireDeviceType(t, "bond", "vlan")
@@ -133,7 +135,8 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	c.shareRed("{device: bond0, vlan: 100}")
 	pods := map[*lab.Node]*lab.Pod{c.n1: c.addPod(c.n1, "a"), c.n2: c.addPod(c.n2, "b")}
 	idle := c.addPod(c.n1, "c")
-	c.sh(idle.Host, "echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6") // so that it sends no Router Solicitations
+	// Disable IPv6, so that the idle pod sends no Router Solicitations.
+	c.sh(idle.Host, "echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6")
 	c.start(1)
 	active, standby := c.activeAndStandby()
 	pod := pods[standby]
@@ -147,8 +150,8 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	c.wantVLANClosed(outside, standby)
 
 	// After a bond failover, the switch must learn the new port of a silent pod, although the old link stays up. The
-	// test fails over three times, because picot's announcements after opening the external port could cause the first
-	// two moves.
+	// test fails over three times, because the first two failovers could succeed by chance: picot also announces the
+	// pod after it opens the external port.
 	const fdb = "bridge fdb show br br0"
 	c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev "+active.Name)
 	for _, to := range []struct{ member, prefix string }{{"ext1", "backup-"}, {"ext0", ""}, {"ext1", "backup-"}} {
@@ -184,8 +187,8 @@ func (c *cluster) logRecovery(from, to *lab.Pod, what string, fault func() error
 	c.t.Logf("traffic is back %v after %s", time.Since(began).Round(10*time.Millisecond), what)
 }
 
-// wantVLANClosed sends a datagram to the node's address in the VLAN and then one without a tag. Only the second
-// may arrive.
+// wantVLANClosed sends two datagrams to the node: the first in the VLAN, and the second without a VLAN tag. Only the
+// second may arrive.
 func (c *cluster) wantVLANClosed(outside *lab.Pod, n *lab.Node) {
 	c.t.Helper()
 	c.waitOutput(n.Host, "ip -o link show type vlan", true, "@bond0")

@@ -21,9 +21,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// holderLab has three nodes and a server behind a switch. Either node1 or node2 can be the holder, the node on which
-// red's external port is active. The only pod is on node3, so the holder watches the bindings only because of that
-// port.
+// holderLab has three nodes, and a server behind a switch. The external port of the network red is active on either
+// node1 or node2, and that node is called the holder. The only pod is on node3, so the external port is the holder's
+// only reason to watch red's bindings.
 type holderLab struct {
 	*cluster
 	sw          *lab.Switch
@@ -49,7 +49,8 @@ func newSilentHolderLab(t *testing.T) *holderLab {
 	testnet.Must(t, err, l.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
 		"allocation: {ranges: [10.0.0.0/26]}\nexternal: {device: ext0, nodeSelector: {matchLabels: {edge: 'yes'}}}"))
 	l.pod = l.addPod(n3, "a")
-	// node3 starts first and so has the active replica, which keeps the status current while other nodes fail.
+	// node3 starts first, so it runs the active controller replica. That replica keeps the status current while other
+	// nodes fail.
 	testnet.Must(t, n3.Start(testnet.Within(t, time.Minute)))
 	l.wantCondition("NoNodeSelected", "spec.external.nodeSelector")
 	for _, n := range []*lab.Node{l.n1, l.n2} {
@@ -79,8 +80,8 @@ func (l *holderLab) wantCondition(reason, text string) {
 	})
 }
 
-// holder waits until exactly one of the given nodes has the external port active, and all of them name it as the
-// holder. It returns the holder, and whichever of node1 and node2 is not the holder.
+// holder waits until the external port is active on exactly one of the given nodes (the holder), and all given nodes
+// agree on which one. It returns the holder, and whichever of node1 and node2 is not the holder.
 func (l *holderLab) holder(among ...*lab.Node) (active, standby *lab.Node) {
 	l.t.Helper()
 	l.eventually(time.Minute, "the nodes to agree on one holder", func() error {
@@ -119,7 +120,7 @@ func (l *holderLab) term(n *lab.Node) uint64 {
 	return s.External[0].Term
 }
 
-// wantSwitchPort waits until the switch has the pod's MAC on the port of a node.
+// wantSwitchPort waits until the switch has learned the pod's MAC on the switch port that leads to node n.
 func (l *holderLab) wantSwitchPort(n *lab.Node) {
 	l.t.Helper()
 	l.eventually(time.Minute, "the switch to have the pod's MAC at "+n.Name, func() error {
@@ -132,8 +133,9 @@ func (l *holderLab) wantSwitchPort(n *lab.Node) {
 }
 
 // outage causes a fault while the server pings the pod, and logs how long the pings were lost. The server has a
-// permanent neighbour entry for the pod and the pod only replies, so only picot's announcement can update the switch.
-// The time has no limit here, because it depends on the machine's load; the election's own tests check it.
+// permanent neighbour entry for the pod, and the pod only replies. So only picot's announcement can update the switch.
+// The test sets no limit on the outage, because it depends on the machine's load. The tests of the election check the
+// timing.
 func (l *holderLab) outage(name string, fault func(), back func()) {
 	l.t.Helper()
 	_, err := l.server.Run(l.t.Context(), "ip", "neigh", "replace", l.pod.IP4().String(), "lladdr", l.pod.MAC, "dev", lab.PodDevice)
@@ -171,8 +173,9 @@ func TestExternalPortFailsOver(t *testing.T) {
 		active, standby = standby, active
 	}
 
-	// An upgrade of the holder's agent loses no ping and keeps the election term. The other node is unplugged
-	// meanwhile, because it would correctly take the port over if a busy machine stalled the holder.
+	// Upgrading the agent on the external port's active node loses no ping and keeps the election term. The standby
+	// node is unplugged meanwhile, because it would correctly take the port over if a busy machine stalled the active
+	// node.
 	testnet.Must(t, l.sw.Unplug(standby.Name))
 	term, floods := l.term(active), l.floods(l.server, l.pod)
 	testnet.Must(t, active.TakeOver(testnet.Within(t, time.Minute)))
@@ -185,7 +188,7 @@ func TestExternalPortFailsOver(t *testing.T) {
 	testnet.Must(t, l.sw.Plug(standby.Name))
 	active, standby = l.holder(l.Nodes()...)
 
-	// The link to the switch stays up, so the switch keeps the pod's MAC at the dead node.
+	// The dead node's link to the switch stays up, so the switch still sends the pod's frames to the dead node.
 	moves("power loss", func() { testnet.Must(t, active.Kill()) })
 	testnet.Must(t, standby.Start(testnet.Within(t, time.Minute)))
 	l.holder(l.Nodes()...)
@@ -221,8 +224,8 @@ func TestExternalPortOutlastsTheAPIServerAndASecondHolder(t *testing.T) {
 	l.reaches(l.pod, l.server)
 	l.reaches(l.server, l.pod)
 
-	// The first holder loses the underlay and the API server, and so cannot learn that it was replaced. Then only
-	// the other nodes' packets to it stay blocked: its frames reach them, but no answer reaches it.
+	// The first node that held the external port lost the underlay and the API server, so it cannot learn that it was
+	// replaced. Now block only the other nodes' packets to that node: its frames reach them, but it gets no answer.
 	underlay := func(verb string, rule ...string) {
 		t.Helper()
 		_, err := l.Underlay().Run(t.Context(), "ip", slices.Concat([]string{"-6", "rule", verb, "pref", "1"}, rule, []string{"blackhole"})...)
@@ -242,8 +245,8 @@ func TestExternalPortOutlastsTheAPIServerAndASecondHolder(t *testing.T) {
 	l.reaches(l.pod, l.server)
 	l.wantEachFrameOnce(first)
 
-	// The switch has the pod's MAC at the first holder, as if that node had announced it. Only the second holder's
-	// announcement can move it, because the pod is silent.
+	// Make the switch send the pod's frames to the node that first held the external port, as if that node had
+	// announced the pod. The pod is silent, so only an announcement from the new active node can correct the switch.
 	_, err := l.sw.Run(t.Context(), "bridge", "fdb", "replace", l.pod.MAC, "dev", first.Name, "master", "dynamic")
 	testnet.Must(t, err)
 	for _, rule := range towards {
@@ -256,8 +259,9 @@ func TestExternalPortOutlastsTheAPIServerAndASecondHolder(t *testing.T) {
 	l.reaches(l.server, l.pod)
 }
 
-// wantEachFrameOnce makes the switch flood the server's frames to all nodes. It checks that the stale holder forwards
-// them too, that the pod gets each frame once, and that no frame returns to the server.
+// wantEachFrameOnce makes the switch flood the server's frames to all nodes. The node "stale" wrongly believes that it
+// still holds the external port, so it must forward the frames too. The pod must still get each frame only once, and no
+// frame may return to the server.
 func (l *holderLab) wantEachFrameOnce(stale *lab.Node) {
 	l.t.Helper()
 	flood := func(learning string) {

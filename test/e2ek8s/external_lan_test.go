@@ -68,7 +68,8 @@ func TestMembersReachEachOtherThroughARouterOutside(t *testing.T) {
 	}
 }
 
-// setVLAN makes the switch drop or pass all frames of a node's port, which keeps its carrier.
+// setVLAN makes the switch pass (present is true) or drop all frames on the switch port of a node. The link keeps its
+// carrier.
 func (l *holderLab) setVLAN(n *lab.Node, present bool) {
 	l.t.Helper()
 	state := "0" // BR_STATE_DISABLED
@@ -105,8 +106,8 @@ func TestExternalPortLeavesASwitchPortWithoutTheVLAN(t *testing.T) {
 	l.reaches(l.server, l.pod)
 }
 
-// The external port moves to a node whose switch port has the VLAN, even if the first holder never had the VLAN and so
-// has learned no outside host.
+// The external port moves to a node whose switch port has the VLAN. This works even if the first active node never had
+// the VLAN, and so has learned no outside host.
 func TestExternalPortFindsTheNodeWithTheVLAN(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]func(l *holderLab){
@@ -156,8 +157,8 @@ func TestMembersAreReachableThroughASnoopingSwitch(t *testing.T) {
 			linkLocal := netip.MustParseAddr(fmt.Sprintf("fe80::%02x%02x:%02xff:fe%02x:%02x%02x", mac[0]^2, mac[1], mac[2], mac[3], mac[4], mac[5]))
 			resolves(l.pod.IP6(), linkLocal, netip.MustParseAddr("fd00:10::1"))
 
-			// From now on the switch sends a query only every five minutes, so the holder must send unsolicited MLD
-			// reports.
+			// From now on the switch sends a query only every five minutes, so the node that holds the external port
+			// must send unsolicited MLD reports.
 			l.sh(l.sw.Host, "ip link set br0 type bridge mcast_membership_interval 60000 mcast_query_interval 30000")
 			asked := queries.Load()
 			testnet.Until(t, "the switch has sent its last MLD query", func() bool { return queries.Load() > asked })

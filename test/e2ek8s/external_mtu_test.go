@@ -74,8 +74,8 @@ func TestALANWithALargerMTU(t *testing.T) {
 	}
 }
 
-// bridgedGuest adds a pod with the given MTU. Its addresses are on a device with the MTU 1500 behind a bridge, like
-// those of a KubeVirt guest that ignores the MTU from DHCP.
+// bridgedGuest adds a pod with the given MTU. The pod's addresses are on a device behind a bridge, and that device has
+// the MTU 1500. This simulates a KubeVirt guest that ignores the MTU from DHCP.
 func (l *outsideLab) bridgedGuest(n *lab.Node, name string, mtu int) *lab.Pod {
 	l.t.Helper()
 	p := l.addPod(n, name, func(o *lab.PodOptions) {
@@ -93,7 +93,7 @@ func (l *outsideLab) bridgedGuest(n *lab.Node, name string, mtu int) *lab.Pod {
 
 func randomBytes(n int) []byte {
 	b := make([]byte, n)
-	_, _ = rand.Read(b) // it cannot fail
+	_, _ = rand.Read(b) // rand.Read cannot fail
 	return b
 }
 
@@ -159,7 +159,8 @@ func wantDatagrams(t *testing.T, server, guest *lab.Pod) {
 	}
 }
 
-// wantStreams lets each side open a TCP connection in each family, and sends in each direction.
+// wantStreams opens TCP connections from the guest and from the server, over IPv4 and IPv6, and checks that data
+// arrives in both directions.
 func wantStreams(t *testing.T, server, guest *lab.Pod) {
 	for _, ends := range [][2]*lab.Pod{{guest, server}, {server, guest}} {
 		for _, ip := range ends[1].Addresses {

@@ -148,7 +148,7 @@ routes: [{to: 192.0.2.0/24, via: [10.0.0.254]}, {to: "2001:db8:77::/48", via: ["
 			l.succeeds(client, "ip addr show dev eth0 | grep dadfailed || { ip addr del "+l.far.IP6().String()+"/128 dev eth0; ip addr add "+
 				l.far.IP6().String()+"/128 dev eth0; sleep 1; ip addr show dev eth0 | grep dadfailed; }")
 
-			// A new pod is announced, so a physical host replaces the MAC that it has cached for the address.
+			// picot announces a new pod, so a physical host replaces the MAC that it has cached for the pod's address.
 			l.sh(client.Host, "ip neigh replace 10.0.0.12 lladdr 02:00:00:00:09:99 dev eth0 nud stale")
 			l.succeeds(client, "ip neigh show 10.0.0.12 | grep "+l.addPod(l.n2, "c").MAC)
 
@@ -163,8 +163,8 @@ routes: [{to: 192.0.2.0/24, via: [10.0.0.254]}, {to: "2001:db8:77::/48", via: ["
 	}
 }
 
-// storm returns broadcast and multicast frames from random MACs. They claim random addresses of red, including those of
-// real hosts.
+// storm returns broadcast and multicast frames from random MACs. The frames claim random addresses of the network red,
+// including the addresses of real hosts.
 func storm(t *testing.T, asked *lab.Pod) (frames [][]byte) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 1000 {
@@ -218,7 +218,8 @@ func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
 	if after.Local != before.Local || after.Remote != before.Remote || heard.Load() != 0 {
 		t.Errorf("the pods received %d storm frames, want none forwarded; port before: %+v, after: %+v", heard.Load(), before, after)
 	}
-	// The storm makes the three real hosts defend their addresses, so picot may learn their MACs and three addresses each.
+	// The random frames make the three real hosts defend their addresses. So picot may write four bindings for each
+	// host: its MAC and three addresses.
 	if got := l.bindingWrites() - writes; got > 3*4 {
 		t.Errorf("the storm caused %d writes, want at most 12", got)
 	}
@@ -300,7 +301,7 @@ const vrrpInstance = `vrrp_instance i%[1]d {
 `
 
 // A pod on another node reaches the virtual addresses after each of eight keepalived failovers behind the external
-// port. These failovers do not count as moves; so many moves would freeze a workload's address.
+// port. picot must not count these failovers as moves, because it freezes an address that moves so often.
 func TestVRRPFailoverOutsideIsFollowed(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -356,7 +357,8 @@ func (f *failover) reset() {
 	}
 }
 
-// message returns the index of the address that a frame announces, or from which it answers a ping.
+// message returns the index of the virtual address in a frame, which is either an announcement or a ping reply.
+// announces is true for an announcement.
 func (f *failover) message(frame []byte) (i int, announces bool) {
 	var l packet.Layout
 	var m arpnd.Message

@@ -22,7 +22,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// wantRights waits until a pod's port has the given rate limit in both directions, and its FDBEntry the given roles.
+// wantRights waits until a pod's port has the given rate limit in both directions, and the pod's FDBEntry has the given
+// roles.
 func (c *cluster) wantRights(m *member, limit uint64, roles string) {
 	c.t.Helper()
 	name := m.name + ".net1"
@@ -83,7 +84,7 @@ grants:
 	c.wantRights(target, 10e6, "[]")
 }
 
-// Each pod has its own rate limit, and the router that they all send to has none. The test checks only a minimum
+// Each pod has its own rate limit, and the router that they all send to has no limit. The test checks only a minimum
 // transfer time and the router's drop counter, so it also passes on a slow machine.
 func TestMembersDoNotShareOneLimitAtTheirRouter(t *testing.T) {
 	t.Parallel()

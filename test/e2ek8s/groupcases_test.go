@@ -101,7 +101,8 @@ func (h *groupHost) join(group netip.Addr) *groupSocket {
 			if err != nil {
 				return
 			}
-			if string(b[8:n]) != group.String() { // Go binds the socket to the wildcard address
+			// Skip datagrams for other groups, which arrive too because Go binds the socket to the wildcard address.
+			if string(b[8:n]) != group.String() {
 				continue
 			}
 			number := int64(binary.BigEndian.Uint64(b))
@@ -129,7 +130,8 @@ func wantDatagramsAt(t *testing.T, sockets ...*groupSocket) {
 	}
 }
 
-// sendTo sends numbered datagrams to the groups until the test ends. It names no device, so the pod's routes choose it.
+// sendTo sends numbered datagrams to the groups until the test ends. It does not specify a device, so the pod's routes
+// choose the device.
 func (h *groupHost) sendTo(groups ...netip.Addr) {
 	t := h.c.t
 	var socket *net.UDPConn
@@ -192,8 +194,8 @@ func newGroupCluster(t *testing.T, args ...string) *cluster {
 }
 
 // Multicast reaches the members of a group, and no other host, with every IGMP and MLD version. With IGMPv1, IGMPv2 and
-// MLDv1, a host suppresses its report if it receives that of another member. So the test puts two members of each
-// version on one node, and a third on the other node.
+// MLDv1, a host suppresses its report if it receives another member's report. So the test puts two members of each
+// version on one node, and a third member on the other node.
 func TestGroupsReachTheirMembersInEveryVersion(t *testing.T) {
 	t.Parallel()
 	c := newGroupCluster(t)

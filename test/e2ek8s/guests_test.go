@@ -21,8 +21,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// plugged is a pod that the CNI plugin has attached. Its field host is the network stack that uses the interface: the
-// guest's if the pod runs one, and otherwise the pod's own.
+// plugged is a pod that the CNI plugin has attached. Its field host is the network stack that uses the interface. That
+// is the guest's stack if the pod runs a VM, and otherwise the pod's own stack.
 type plugged struct {
 	*member
 	host   *sandbox
@@ -30,7 +30,7 @@ type plugged struct {
 	result *current.Result
 }
 
-// plug attaches a new pod. The argument "fields" holds its network configuration.
+// plug attaches a new pod. The argument "fields" holds additional JSON fields for the CNI configuration.
 func (c *cluster) plug(n *lab.Node, name, annotations, fields string) *plugged {
 	c.t.Helper()
 	r := c.runtime(n)
@@ -68,8 +68,8 @@ func (p *plugged) wantOutput(args, text string) {
 	})
 }
 
-// guestWithMTU starts a guest that ignores its network's MTU. It is on the plugin's tap, or behind a bridge like
-// KubeVirt's.
+// guestWithMTU starts a guest that ignores its network's MTU. The guest uses the tap device that the CNI plugin
+// creates. If bridged is true, the guest is behind a bridge instead, as with KubeVirt.
 func (c *cluster) guestWithMTU(n *lab.Node, name, network string, bridged bool, mtu int) *plugged {
 	c.t.Helper()
 	fields, tap := `"deviceType": "tap", `, "net1"
@@ -147,7 +147,7 @@ func (c *cluster) guestChoosesItsLinkLocalAddress() {
 	guest.IP(t, "address add "+address+"/64 dev net1")
 	c.pings(other.host, address+"%net1")
 	other.IP(t, "address add "+address+"/64 dev net1 nodad")
-	// The ping fails. It only has to increase the drop counter.
+	// This ping is expected to fail. Its only purpose is to increase the drop counter.
 	_, _ = other.Try("ping", "-c", "1", "-W", "0.1", "-I", address+"%net1", "ff02::1%net1")
 	other.wantPort("spoofed_ip is counted", func(port status.Port) bool { return port.Drops["spoofed_ip"] > 0 })
 	if n := c.neighbor(netip.MustParseAddr(address)); n == nil || string(n.Status.MAC) != guest.mac {
@@ -171,7 +171,7 @@ func (c *cluster) virtualAddressFollowsAnnouncements() {
 	for _, master := range []int{1, 0} {
 		p, began := servers[master], time.Now()
 		for _, ip := range addresses {
-			// This fails in the first round, in which the other server does not have the address.
+			// This command fails in the first round, because the other server does not have the address yet.
 			_, _ = servers[1-master].Try("ip", "address", "delete", netip.PrefixFrom(ip, ip.BitLen()).String(), "dev", "net1")
 			p.announce(ip)
 		}

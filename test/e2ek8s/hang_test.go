@@ -60,7 +60,8 @@ func stopWorker(t *testing.T, pid int) {
 	testnet.Must(t, err)
 	attached := make(chan error)
 	go func() {
-		runtime.LockOSThread() // the thread is the tracer, and ends with the goroutine
+		// This thread becomes the ptrace tracer. It stays locked, so it ends with the goroutine.
+		runtime.LockOSThread()
 		attached <- unix.PtraceAttach(tid)
 		for status := unix.WaitStatus(0x7f); status.Stopped(); {
 			if _, err := unix.Wait4(tid, &status, unix.WALL, nil); err != nil && err != unix.EINTR { //nolint:errorlint // a plain errno
@@ -71,8 +72,8 @@ func stopWorker(t *testing.T, pid int) {
 	testnet.Must(t, <-attached)
 }
 
-// The supervisor replaces an agent that is suspended, and one whose worker thread hangs. No kubelet runs here that
-// could restart them. TestOnlyAHungAgentIsReplaced checks the exact timing.
+// The supervisor replaces an agent that is suspended, and an agent whose worker thread hangs. This test has no kubelet
+// that could restart the agent instead. TestOnlyAHungAgentIsReplaced checks the exact timing.
 func TestHungAgentIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
