@@ -454,8 +454,7 @@ func TestCheckUplinkOnRealDevices(t *testing.T) {
 	}
 }
 
-// A locator (a node's SRv6 prefix) must not contain the node's addresses, routers, on-link prefixes or TCP peers. It
-// may contain a prefix that the node only reaches through a router.
+// A locator must not contain the node's addresses, routers, on-link prefixes or TCP peers. Routed prefixes are allowed.
 func TestAddressesInUse(t *testing.T) {
 	l := newLab(t)
 	for _, change := range []string{
