@@ -51,9 +51,9 @@ func (e *Engine) Frames() Census {
 			}
 			for _, k := range w.socks {
 				if k != nil {
-					c.Fill = c.Fill + k.inFill
-					c.Batch = c.Batch + len(k.parts)
-					c.TX = c.TX + k.outstanding()
+					c.Fill += k.inFill
+					c.Batch += len(k.parts)
+					c.TX += k.outstanding()
 				}
 			}
 		})
