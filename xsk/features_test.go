@@ -105,8 +105,8 @@ func TestMultiBuffer(t *testing.T) {
 	if back := app.receive(t); !bytes.Equal(back, want) {
 		t.Errorf("sent %d bytes back", len(back))
 	}
-	// A stray continuation bit joins two frames into one. That is why Transmit always writes Options, and refuses the
-	// bit if the socket has no multi-buffer support.
+	// A wrongly set continuation bit in a descriptor joins two frames into one. That is why Transmit always writes the
+	// descriptor's Options field, and refuses the bit if the socket has no multi-buffer support.
 	one := write(m, 100*xsk.ChunkSize, frame(1, 64))
 	two := write(m, 101*xsk.ChunkSize, frame(2, 64))
 	one.Options = xsk.OptionContinues
@@ -119,8 +119,8 @@ func TestMultiBuffer(t *testing.T) {
 }
 
 // The kernel does not send a frame with more than MAX_SKB_FRAGS fragments. It counts the descriptors in
-// tx_invalid_descs and still completes them. So no chunk is lost, and the ring indices alone show how many are
-// outstanding.
+// tx_invalid_descs and still completes them. So no chunk is lost, and the ring indices alone show how many descriptors
+// the kernel still has.
 func TestTooManyFragmentsAreCompleted(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -210,8 +210,8 @@ func statsReach(t *testing.T, s *xsk.Socket, ok func(xsk.Stats) bool) {
 	}
 }
 
-// Each way in which the kernel drops a received frame has a counter in Stats. Without them, bursts are lost silently
-// (xdp-tutorial#115, #116).
+// Stats has a counter for each way in which the kernel drops a received frame. Without these counters, bursts would be
+// lost silently (xdp-tutorial#115, #116).
 func TestStatsCountEveryLoss(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 128)

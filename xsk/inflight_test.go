@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// In copy mode, the kernel completes a frame when it frees the packet, not when it sends it. Until then the chunk
-// stays in use. Such a packet also keeps the queue of a closed socket busy, so Open must wait for it.
+// In copy mode, the kernel completes a frame when it frees the packet, not when it sends the packet. Until then the
+// chunk stays in use. A packet that is not freed yet also keeps the queue of a closed socket busy, so Open must wait.
 func TestCompletionWhenPacketIsFreed(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -85,8 +85,8 @@ func TestSendBufferBoundsPacketsInFlight(t *testing.T) {
 // heldSize is the length of the frames for holdPackets.
 const heldSize = 1500
 
-// holdPackets lets a device send at most one frame, and holds the next for four minutes. The returned function frees
-// the held frames without sending them. Any goroutine may call it.
+// holdPackets adds a very slow qdisc to a device. The device sends at most one frame, and the next frame waits for four
+// minutes. The returned function frees the waiting frames without sending them. Any goroutine may call that function.
 func holdPackets(t *testing.T, l netlink.Link) (release func() error) {
 	t.Helper()
 	tc := exec.Command("tc", "qdisc", "add", "dev", l.Attrs().Name, "root", "tbf", "rate", "48bit", "burst", "1514", "limit", "100000")

@@ -249,7 +249,8 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-// A socket belongs to the network namespace of the thread that creates it, so Open fails for a device of another one.
+// A socket belongs to the network namespace of the thread that creates it. So Open fails for a device in another
+// namespace.
 func TestOpenInWrongNetns(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -263,7 +264,7 @@ func TestOpenInWrongNetns(t *testing.T) {
 	}
 }
 
-// FromFD fails with EBUSY for a socket whose device is gone. The new process may try again after the old one has
+// FromFD fails with EBUSY for a socket whose device is gone. The new process may try again after the old process has
 // closed the socket.
 func TestAdoptWithoutDevice(t *testing.T) {
 	inNetns(t)

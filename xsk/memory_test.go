@@ -94,8 +94,8 @@ func TestMemoryRefusesGeometry(t *testing.T) {
 	}
 }
 
-// If huge pages are requested, the memory either has them or reports why not. In both cases it works as an AF_XDP
-// UMEM.
+// If huge pages are requested, the memory either uses them or reports why it cannot. In both cases the memory works as
+// an AF_XDP UMEM.
 func TestHugePagesOrReason(t *testing.T) {
 	inNetns(t)
 	a, b := veth(t, "v", 1, 1500)
@@ -136,7 +136,8 @@ func TestHugePagesWhenReserved(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	// Write the number repeatedly, because the kernel tries to allocate the missing huge pages on each write.
+	// Write the wanted number of huge pages repeatedly, because the kernel tries to allocate the missing pages on each
+	// write.
 	want := strconv.Itoa(had + 4)
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		if err := os.WriteFile(knob, []byte(want), 0); err != nil {

@@ -26,7 +26,8 @@ const etherType = 0x88b5
 func inNetns(t *testing.T) {
 	t.Helper()
 	ns := testnet.New(t, "xsk")
-	runtime.LockOSThread() // never unlocked: the runtime ends the thread
+	// Never unlock the thread, so that the Go runtime ends it together with the test's goroutine.
+	runtime.LockOSThread()
 	testnet.Must(t, unix.Setns(ns.FD(), unix.CLONE_NEWNET))
 	// Disable IPv6, so that new devices send no packets of their own.
 	if err := os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -78,7 +79,8 @@ func down(t *testing.T, l netlink.Link) {
 }
 
 // redirector attaches a minimal XDP program, and returns its XSKMAP. The program redirects each frame to the socket of
-// its queue, or passes it if there is none. If frags is true, it accepts multi-buffer frames.
+// the frame's queue, or passes the frame if the queue has no socket. If frags is true, the program accepts multi-buffer
+// frames.
 func redirector(t *testing.T, l netlink.Link, frags bool) *ebpf.Map {
 	t.Helper()
 	if err := rlimit.RemoveMemlock(); err != nil {

@@ -94,7 +94,8 @@ func TestFullRings(t *testing.T) {
 	}
 }
 
-// Transmit refuses every descriptor that the kernel would skip without a completion, because its buffer would be lost.
+// Transmit refuses every descriptor that the kernel would skip without a completion. The buffer of such a descriptor
+// would be lost.
 func TestTransmitRefuses(t *testing.T) {
 	m := xsktest.Memory(t, 3, 8)
 	r := m.Shard(1)

@@ -18,7 +18,8 @@ import (
 
 func open(t *testing.T, m *xsk.Memory, r xsk.Region, l netlink.Link, o xsk.Options) *xsk.Socket {
 	t.Helper()
-	// The kernel frees a closed socket's queue under the RTNL lock, which other tests can hold for seconds.
+	// Use a long BindTimeout. The kernel frees a closed socket's queue under the RTNL lock, which other tests can hold
+	// for seconds.
 	o.IfIndex = l.Attrs().Index
 	o.BindTimeout = testnet.Patience
 	s, err := xsk.Open(m, r, o)
@@ -86,8 +87,9 @@ func drain(t *testing.T, s *xsk.Socket, n int) (done []xsk.Addr) {
 	return done
 }
 
-// A workload's socket registers one shard of the memory, and an uplink's socket registers all of it. A workload's
-// frame leaves through the uplink without a copy. A frame from the uplink is copied into the workload's shard.
+// A workload's socket registers one shard (part) of the memory, and an uplink's socket registers the whole memory. A
+// workload's frame leaves through the uplink without a copy. A frame from the uplink is copied into the workload's
+// shard.
 func TestShardAndWholeTogether(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 3, 64)
@@ -164,7 +166,7 @@ func noFaults(t *testing.T, s *xsk.Socket) {
 	}
 }
 
-// One Kick sends only the kernel's budget of 32 frames, formerly 16 (asavie/xdp#9). Repeated kicks send the rest.
+// The kernel sends at most 32 frames per Kick, and older kernels 16 (asavie/xdp#9). Repeated kicks send the rest.
 func TestKickBudgetAndRekick(t *testing.T) {
 	for _, budget := range []int{0, 64, 256} {
 		inNetns(t)
@@ -238,8 +240,8 @@ func TestKickDownAndUpAgain(t *testing.T) {
 	noFaults(t, s)
 }
 
-// EBUSY means that the device dropped one frame, which is still completed. Without a carrier, that happens to every
-// frame.
+// EBUSY means that the device dropped one frame. The kernel still puts that frame into the completion ring. A device
+// without a carrier drops every frame in this way.
 func TestKickBusyDropsOneAndCompletesIt(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)

@@ -21,11 +21,12 @@ import (
 // wantNoWarning checks that no agent or controller has logged a warning, and that there is no warning Event.
 func (c *cluster) wantNoWarning(after string) {
 	c.t.Helper()
-	time.Sleep(publish.Grace + time.Second) // a finding is published only if it lasts
+	time.Sleep(publish.Grace + time.Second) // an agent publishes a problem only after it has lasted for publish.Grace
 	var events corev1.EventList
 	c.read("/api/v1/events?fieldSelector=type=Warning", &events)
 	for _, e := range events.Items {
-		if e.InvolvedObject.Kind == "ServiceCIDR" { // the API server's own, when its start is slow
+		// The API server itself records such a warning when it starts slowly.
+		if e.InvolvedObject.Kind == "ServiceCIDR" {
 			continue
 		}
 		c.t.Errorf("after %s: Event of %s: %s: %s", after, e.InvolvedObject.Name, e.Reason, e.Message)
@@ -45,7 +46,7 @@ func (c *cluster) show(n *lab.Node, view string) string {
 	return out
 }
 
-// wantShown waits until a view of a node names all the given reasons.
+// wantShown waits until the output of "picot show VIEW" on a node contains all the given reasons.
 func (c *cluster) wantShown(n *lab.Node, view string, reasons ...string) {
 	c.t.Helper()
 	c.eventually(time.Minute, "picot show "+view, func() error {

@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A workload without port security cannot harm others with ARP and NDP announcements. It keeps announcing the free
-// addresses of the pool, and the addresses of a host from which it is isolated.
+// A workload without port security cannot harm others with ARP and NDP announcements. In this test such a workload
+// keeps announcing the pool's free addresses, and the addresses of a host that it is not allowed to reach.
 func TestAnnouncementsHarmNoOtherWorkload(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)

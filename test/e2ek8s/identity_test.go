@@ -24,14 +24,16 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// These are the names that KubeVirt gives to the interfaces lan, a and b of a VM in its pods.
+// A VM in these tests has the interfaces "lan", "a" and "b". KubeVirt uses these device names for them in the VM's
+// pods.
 const (
 	ifLAN = "pod094a367b026"
 	ifA   = "podca978112ca1"
 	ifB   = "pod3e23e816003"
 )
 
-// setInterfaces writes interfaces, each as NAME=NETWORK, into a VirtualMachine and its instance.
+// setInterfaces writes a list of interfaces into a VirtualMachine and its VirtualMachineInstance. Each interface has
+// the form NAME=NETWORK.
 func (c *cluster) setInterfaces(vm string, interfaces ...string) {
 	c.t.Helper()
 	var list []string
@@ -51,7 +53,7 @@ func (m *member) in(network, ifname, deviceType string) *member {
 	return &member{cri: m.cri, list: m.cri.list("1.1.0", fmt.Sprintf(`"network": %q, "deviceType": %q`, network, deviceType)), sandbox: &sandbox{m.NS, &conf, m.name}}
 }
 
-// card is a network card of a guest in one pod.
+// card is one network interface of a VM's guest, in one of the VM's pods.
 type card struct {
 	*launcherPod
 	id identity
@@ -203,8 +205,8 @@ func TestTwoInterfacesOfAVMShareANetwork(t *testing.T) {
 	c.wantNoAlarm()
 }
 
-// replay creates the VM, the instance and the pod of a file that was recorded with KubeVirt. It returns the pod
-// and its annotation for Multus.
+// replay creates a VM, its VirtualMachineInstance and its pod from a file that was recorded with a real KubeVirt. It
+// returns the pod, and the pod's network annotation for Multus.
 func (c *cluster) replay(file, vm string) (pod *member, networks string) {
 	c.t.Helper()
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(apitest.KubeVirtCRDs()), "kubevirt", file))
@@ -243,8 +245,9 @@ routes: [{to: 10.9.0.0/16, via: [10.20.0.2]}]`), c.AddNetwork("other", 101, []st
 	for _, x := range []struct {
 		file, vm string
 		before   string // the network of the interface lan in an earlier pod of the VM, if there is one
-		unlisted string // the request for an interface that is not in the annotation
-		// For each interface: the name of its reservation, the reservation's spec.interface, and the guest's MAC.
+		unlisted string // the interface to attach, as JSON, if the pod has no Multus annotation
+		// want has one entry per interface: the name of the interface's reservation, that reservation's spec.interface,
+		// and the guest's MAC.
 		want []string
 	}{
 		// The VM has no earlier pod in picot, as if the guest migrated from the network of another CNI plugin.

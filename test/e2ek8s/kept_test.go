@@ -20,11 +20,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// keptLab has the pod a on node1, whose endpoint the tests delete, and the pod b on node2.
+// keptLab is a cluster with pod a on node1 and pod b on node2. The tests delete the NetworkEndpoint of pod a.
 type keptLab struct {
 	*cluster
 	a, b     *member
-	last     *v1alpha1.NetworkEndpoint // the endpoint of a
+	last     *v1alpha1.NetworkEndpoint // the NetworkEndpoint of pod a, as the test last read it
 	bindings []string                  // the UIDs of the FDBEntry and the Neighbors of pod a
 }
 
@@ -122,7 +122,7 @@ func (l *keptLab) wantAddressTaken(name string) {
 }
 
 // If the endpoint of a running pod is deleted, the agent recreates it with the same spec, and the pod loses no traffic.
-// So a tenant gains nothing by deleting it.
+// So a tenant gains nothing by deleting the endpoint.
 func TestDeletedEndpointOfARunningPodIsRecreated(t *testing.T) {
 	t.Parallel()
 	l := newKeptLab(t, "")
@@ -168,8 +168,8 @@ func TestDeletedEndpointOfARunningPodIsRecreated(t *testing.T) {
 	l.wantNothing()
 }
 
-// While an agent is down, no other pod can get the address of its running pod, even if the endpoint is deleted by
-// force.
+// While a node's agent is down, a running pod on that node keeps its address. No other pod can get the address, even if
+// the running pod's endpoint is deleted by force.
 func TestEndpointIsDeletedWhileItsAgentIsDown(t *testing.T) {
 	t.Parallel()
 	l := newKeptLab(t, "", mortal...)

@@ -20,8 +20,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// wantKeyInCheckpoint waits until the checkpoint of node n has the current public key of the other node, and the
-// bindings of two pods. It fails the test if the checkpoint contains the private key of n.
+// wantKeyInCheckpoint waits until the checkpoint (the agent's saved state) of node n has the other node's current
+// public key, and the bindings of two pods. It fails the test if the checkpoint contains the private key of n.
 func (c *cluster) wantKeyInCheckpoint(n, of *lab.Node) {
 	c.t.Helper()
 	id, err := keys.LoadIdentity(keys.Path(c.StateDir(), of.Name))
@@ -37,7 +37,7 @@ func (c *cluster) wantKeyInCheckpoint(n, of *lab.Node) {
 	private, undecoded := base64.StdEncoding.DecodeString(string(text))
 	file, unread := os.ReadFile(checkpoint.Path(n.RunDir()))
 	testnet.Must(c.t, err, undecoded, unread)
-	// In an array, gob writes 0xff before each byte above 127.
+	// The checkpoint's gob encoding puts 0xff before each array byte above 127, so compare without any 0xff bytes.
 	strip := func(b []byte) []byte { return bytes.ReplaceAll(b, []byte{0xff}, nil) }
 	file = strip(file)
 	if !bytes.Contains(file, strip(id.Public[:])) || bytes.Contains(file, strip(private)) {
@@ -45,8 +45,8 @@ func (c *cluster) wantKeyInCheckpoint(n, of *lab.Node) {
 	}
 }
 
-// With the encrypted UDP transport, a reinstalled node rejoins with a new key, a killed agent restarts without the API
-// server, and the packets of a deleted node are rejected.
+// This test checks three cases with the encrypted UDP transport. A reinstalled node rejoins with a new key. A killed
+// agent restarts without the API server. The packets of a deleted node are rejected.
 func TestKeysThroughANodesLife(t *testing.T) {
 	t.Parallel()
 	c := newClusterOn(t, lab.Options{Transport: model.UDP, Families: lab.IPv4, Discover: true}, apitest.Options{})

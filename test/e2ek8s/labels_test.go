@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// wantLabels waits until the FDBEntry of pod a has the given labels, and returns the entry. "unknown" stands for an
-// entry whose labels are nil. The test fails if the entry's segment has changed.
+// wantLabels waits until the FDBEntry of pod a has the given labels, and returns the entry. Pass "unknown" to wait for
+// nil labels. The test fails if the entry's segment (the endpoint's number on its node) has changed.
 func (l *keptLab) wantLabels(want string) (entry v1alpha1.FDBEntry) {
 	l.t.Helper()
 	l.eventually(30*time.Second, "the labels "+want, func() error {

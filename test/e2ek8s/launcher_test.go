@@ -30,7 +30,7 @@ type launcherPod struct {
 	pause  func() // stops the guest
 }
 
-// addLauncher attaches a running pod to red. The argument "instance" is the result of StartVM.
+// addLauncher attaches a running launcher pod to the Network red. "instance" is the Pod metadata that StartVM returns.
 func (c *cluster) addLauncher(n *lab.Node, name, instance, deviceType string) *launcherPod {
 	c.t.Helper()
 	r := c.runtime(n)
@@ -68,7 +68,7 @@ func (p *launcherPod) resume(t *testing.T) {
 	p.guest, p.pause = boot(t, p.file, p.result)
 }
 
-// announce sends QEMU's RARP until the pod's endpoint has the MAC.
+// announce repeats the RARP frame that QEMU sends after a migration, until the MAC is bound to the pod's endpoint.
 func (p *launcherPod) announce(t *testing.T) {
 	t.Helper()
 	mac, err := net.ParseMAC(p.mac())
@@ -83,8 +83,8 @@ func (p *launcherPod) announce(t *testing.T) {
 	})
 }
 
-// owns returns an error unless key, a MAC or an IP address, is bound to the pod's endpoint. For an IP address, the move
-// counter of the Neighbor must also be zero.
+// owns returns an error unless key, a MAC or an IP address, is bound to the pod's endpoint. For an IP address, the
+// Neighbor's status.moves must also be zero.
 func (p *launcherPod) owns(key string) error {
 	_, fdb, neighbors := p.c.lists()
 	want := p.name + "." + p.conf.IfName
@@ -111,8 +111,8 @@ func (p *launcherPod) serves(peers []*member) {
 	}
 }
 
-// wantNoAlarm fails the test if a pod or an endpoint has a warning Event or a finding, or if a port has dropped a frame
-// with a spoofed MAC.
+// wantNoAlarm fails the test if a pod or an endpoint has a warning Event or a reported problem. It also fails the test
+// if a port has dropped a frame with a spoofed MAC.
 func (c *cluster) wantNoAlarm() {
 	c.t.Helper()
 	var events corev1.EventList
@@ -162,7 +162,8 @@ func TestLaunchersMigrateTheirGuest(t *testing.T) {
 	if target.mac() != source.mac() || !slices.Equal(addressesOf(target.result), addressesOf(source.result)) {
 		t.Fatalf("the target got %v, and the source has %v", target.result, source.result)
 	}
-	_, _ = target.Try("ping", "-c", "1", "-W", "0.1", peerAddress) // fails, because the reply goes to the source pod
+	// This ping fails, because the reply still goes to the migration's source pod.
+	_, _ = target.Try("ping", "-c", "1", "-W", "0.1", peerAddress)
 	testnet.Must(t, c.n1.WaitReady(testnet.Within(t, time.Minute), 2))
 	source.serves(peers)
 	c.wantReason("cancelled.net1", "Standby")
@@ -250,7 +251,7 @@ func TestCNIHotPlug(t *testing.T) {
 	}
 	for _, unplug := range []func() error{
 		func() error { return second.del(second.list, second.sandbox) },
-		// Use a new runtime, because libcni's GC would send DEL for the attachments in its cache.
+		// Use a new simulated container runtime with an empty cache. libcni's GC would send DEL for cached attachments.
 		func() error { return c.runtime(c.n1).gc(second.list, first.sandbox) },
 	} {
 		c.attachAll([]*member{second})

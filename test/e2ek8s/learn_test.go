@@ -26,8 +26,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// quick holds agent flags that shorten the learning timers. It keeps the default expiry time, so that no host expires
-// on a busy machine. Tests of the expiry set that flag themselves.
+// quick holds agent flags that shorten the learning timers. The expiry time keeps its default, so that no host expires
+// on a busy machine. Tests of the expiry set --learn-expiry themselves.
 var quick = []string{
 	"--learn-report=400ms", "--learn-short=100ms", "--learn-refresh=1s", "--learn-probe=1500ms",
 	"--learn-backoff=500ms", "--learn-skew=500ms",
@@ -36,7 +36,7 @@ var quick = []string{
 // patient holds agent flags that restore the default learning timers, for tests in which no host may expire.
 var patient = []string{"--learn-report=30s", "--learn-refresh=60s", "--learn-probe=100s", "--learn-expiry=300s"}
 
-// quickRefresh is the value of --learn-refresh in quick.
+// quickRefresh is the value of --learn-refresh in the flag list "quick".
 const quickRefresh = time.Second
 
 // learnLab is a cluster for tests of MAC learning. The endpoints of the pods vm1 and vm2 list no MAC, so the agents
@@ -104,8 +104,8 @@ func (c *cluster) holder(mac net.HardwareAddr) string {
 	return ""
 }
 
-// wantHolder waits until the host's MAC and the given addresses are learned on the named node, and every node forwards
-// that MAC to it.
+// wantHolder waits until the host's MAC and the given addresses are learned on the named node, and until all nodes
+// forward frames for that MAC to the named node.
 func (c *cluster) wantHolder(s host, node string, ips ...netip.Addr) {
 	c.t.Helper()
 	c.eventually(20*time.Second, fmt.Sprintf("%s %v on %s", s.mac, ips, node), func() error {
@@ -129,7 +129,7 @@ func (c *cluster) wantHolder(s host, node string, ips ...netip.Addr) {
 	})
 }
 
-// forwards returns an error unless the forwarding table of n locates the MAC on the named node.
+// forwards returns an error unless node n forwards frames for the MAC to the named node.
 func (c *cluster) forwards(n *lab.Node, mac net.HardwareAddr, node string) error {
 	got, err := c.tables(n)
 	if err != nil {
@@ -176,8 +176,8 @@ func (c *cluster) roundTrip() string {
 	return percentiles(round)
 }
 
-// When a host moves from node1 to node2 and announces this by gratuitous ARP, RARP or an unsolicited Neighbor
-// Advertisement, the traffic of a third pod follows it. The test logs how long that takes.
+// A host moves from node1 to node2, and announces this by gratuitous ARP, RARP or an unsolicited Neighbor
+// Advertisement. The traffic of a third pod must then reach the host on node2. The test logs how long that takes.
 func TestMoves(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
@@ -217,8 +217,8 @@ func TestMoves(t *testing.T) {
 	}
 }
 
-// timeMove makes pod c send datagrams to the host continuously, and sends the announcement from w2. It returns the time
-// from the announcement until the first datagram arrives at w2.
+// timeMove makes pod c send datagrams to the host continuously, and sends the announcement from w2, the socket on
+// node2. It returns the time from the announcement until the first datagram arrives at w2.
 func (l *learnLab) timeMove(s host, to netip.Addr, announcement []byte) time.Duration {
 	l.t.Helper()
 	heard := func(w *wire) chan time.Time {
@@ -283,8 +283,8 @@ func isUDP(b []byte) bool {
 }
 
 // A learned host expires only if it is dead. For longer than the expiry time, one host only sends, and two others only
-// answer probes, one of them with a VLAN tag. Their bindings must stay, with few API writes. The bindings of a dead
-// host must be deleted, and a static binding must not be written.
+// answer probes, one of them with a VLAN tag. The bindings of these three must stay, with few API writes. The bindings
+// of a dead host must be deleted, and the agents must not rewrite a static binding.
 func TestLivesAndEnds(t *testing.T) {
 	t.Parallel()
 	const expiry = 12 * time.Second
@@ -313,7 +313,8 @@ func TestLivesAndEnds(t *testing.T) {
 	l.wantHolder(steady, "node1", steady.v4)
 	l.wantHolder(silent, "node2", silent.v4, silent.v6)
 	l.wantHolder(tagged, "node1", tagged.v4)
-	since := l.writes()[written:] // read before the clock, so that span covers all these writes
+	// Read the writes before measuring span, so that all of them fall within span.
+	since := l.writes()[written:]
 	span := time.Since(began)
 	most := int(span/quickRefresh) + 2
 	for object, what := range map[string]string{

@@ -52,7 +52,7 @@ func newLeaseCluster(t *testing.T, networks map[string]string) *cluster {
 	return c
 }
 
-// addBridgedVM attaches a VM's pod. Its address ends in the given number, and "config" is added to the CNI configuration.
+// addBridgedVM attaches a VM's pod with the address 10.0.0.NUMBER. "config" is added to the CNI configuration.
 func (c *cluster) addBridgedVM(number int, network, binding, config string) *bridgedVM {
 	t := c.t
 	r := c.runtime(c.n1)
@@ -142,7 +142,7 @@ func (v *bridgedVM) serveLikeKubeVirt(t *testing.T) {
 			switch {
 			case err != nil:
 				continue
-			// Like KubeVirt, acknowledge a request even if it names another server.
+			// Like KubeVirt, acknowledge a request even if the client has selected another DHCP server.
 			case m.MessageType() == dhcpv4.MessageTypeRequest && v.acks.Load():
 				kind = dhcpv4.MessageTypeAck
 				v.acked.Add(1)
@@ -184,7 +184,8 @@ func (v *bridgedVM) wantRoutes(t *testing.T, when string, want map[string]string
 	})
 }
 
-// wantPodFindings waits until the first node's findings of one code are about exactly these pods, and contain these texts.
+// wantPodFindings waits until node1 reports the problem with the given code for exactly the pods in want. want maps
+// each pod's name to a text that the problem's cause must contain.
 func (c *cluster) wantPodFindings(code finding.Code, want map[string]string) {
 	c.t.Helper()
 	c.eventually(0, "the findings "+string(code), func() error {
@@ -250,7 +251,8 @@ func TestGuestGetsTheSameRoutesFromBothDHCPServers(t *testing.T) {
 	c.wantNoAlarm()
 }
 
-// renewAtThePod sends a renewal to the pod's server by the guest's default route, and waits for picot's answer.
+// renewAtThePod sends a DHCP renewal to the address of the pod's own DHCP server. The request follows the guest's
+// default route, so picot receives it. renewAtThePod waits for picot's DHCPACK.
 func (v *bridgedVM) renewAtThePod(t *testing.T) {
 	v.stop()
 	mac, err := net.ParseMAC(v.mac())
@@ -301,7 +303,7 @@ ip route add default dev out metric 9000; ip -6 route add default dev out metric
 			v.wantRoutes(t, "without a default route", closed)
 		}
 	}
-	// Only two of the DHCP clients update their routes on renewal. The scripts of the other two do not.
+	// Only two of the DHCP clients update their routes on renewal. The scripts of the other two ignore changed routes.
 	following := all[1:3]
 	c.server.Patch(t, redPath, `{"spec": {"routes": [{"to": "0.0.0.0/0", "via": ["10.0.0.2"]}, {"to": "::/0", "via": ["fd00:10::2"]}]}}`)
 	for _, v := range following {

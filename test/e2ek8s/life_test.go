@@ -12,9 +12,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Pods with NetworkEndpoints reach each other, their bindings match the endpoints exactly, and a deleted endpoint
-// leaves nothing behind. The agent makes each write once. For a new endpoint it adds the finalizer, writes the status,
-// and creates one FDBEntry and one Neighbor per address. For a deleted one it deletes these and removes the finalizer.
+// Pods with NetworkEndpoints reach each other, and their FDBEntries and Neighbors match the endpoints exactly. The
+// agent makes each API write once. For a new endpoint it adds the finalizer, writes the status, and creates one
+// FDBEntry, and one Neighbor per address. For a deleted endpoint it deletes those objects and removes the finalizer.
 func TestLifeOfEndpoints(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -65,7 +65,7 @@ func TestLifeOfEndpoints(t *testing.T) {
 }
 
 // wantWritesSince compares the API writes with want, skipping the first "written" entries of the audit log. It waits
-// for missing writes, because the API server logs a write only after it has stored it.
+// for missing entries, because the API server stores an object first and logs the write afterwards.
 func (c *cluster) wantWritesSince(written int, what string, want map[string]int) {
 	c.t.Helper()
 	var got map[string]int

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// floodFrames is the number of frames in one burst. In two bursts each frame has a random source MAC, which
-	// simulates a million hosts.
+	// floodFrames is the number of frames in one burst. The test sends two bursts in which each frame has a random
+	// source MAC, and so simulates a million hosts.
 	floodFrames = 500_000
 	floodMACs   = 256 // the default limit of learned MACs per port
 )
@@ -86,8 +86,8 @@ func TestMACFlood(t *testing.T) {
 	l.reaches(l.c, d)
 }
 
-// wave sends a burst of frames from vm1, from random source MACs or from one. It returns how many frames per second pod
-// c delivered during the burst.
+// wave sends a burst of frames from pod vm1, either with random source MACs or with a single source MAC. It returns how
+// many of pod c's frames were delivered per second during the burst.
 func (l *learnLab) wave(frames int, random bool) float64 {
 	l.t.Helper()
 	s := hostN(20)

@@ -44,8 +44,8 @@ func run(m *testing.M) int {
 	defer servers.Close()
 	defer policyServers.Close()
 	// Turn off client-go's slow health check of idle connections; the agents inherit this setting. Then only picot's
-	// own check can replace a connection that stopped responding, so no test needs a deadline to prove which check did
-	// it.
+	// own health check can replace a connection that stopped responding. So if a connection is replaced, a test knows
+	// without measuring time that picot's check works.
 	if err := os.Setenv("HTTP2_READ_IDLE_TIMEOUT_SECONDS", "0"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -99,13 +99,14 @@ type cluster struct {
 	*lab.Lab
 	t      *testing.T
 	server *apitest.Server
-	way    ways           // proxies to the API server; only the client in api bypasses them
+	way    ways           // proxies to the API server; all clients except api use them
 	api    *client.Client // a client with administrator rights
 	dir    string         // the directory of the kubeconfig files
 	n1, n2 *lab.Node
 }
 
-// ways are proxies to the API server, which a test can cut. Index 0 is the lab's proxy, and index i is that of node i.
+// ways are proxies to the API server. A test can cut a proxy to simulate an outage. The lab's own client uses the proxy
+// at index 0, and node i uses the proxy at index i.
 type ways []*apitest.Proxy
 
 func (w ways) Cut() {
@@ -120,7 +121,7 @@ func (w ways) Restore() {
 	}
 }
 
-// auditPolicy makes a server log the writes to picot's kinds.
+// auditPolicy makes an API server log all writes to picot's custom resources.
 const auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
@@ -143,8 +144,8 @@ func newClusterWith(t *testing.T, o apitest.Options, args ...string) *cluster {
 	return newClusterOn(t, underlayFor(model.Transport(os.Getenv("PICOT_TRANSPORT"))), o, args...)
 }
 
-// underlayFor returns an underlay that carries the pods' MTU of 1446 bytes over a transport. An empty transport
-// leaves the choice to the agents' default.
+// underlayFor returns the options for an underlay that can carry the pods' MTU of 1446 bytes over the given transport.
+// If transport is empty, the agents use their default transport.
 func underlayFor(transport model.Transport) lab.Options {
 	if transport == model.Native {
 		return lab.Options{Transport: transport}
@@ -327,8 +328,9 @@ func (c *cluster) floods(from *lab.Pod, to ...*lab.Pod) (all []flood) {
 	return all
 }
 
-// singles is the number of pings that a flood may lose. A flood sends one every 10 ms, so an outage of 40 ms exceeds
-// this limit. The limit is not zero because an overloaded machine drops single frames in the kernel's rings.
+// singles is the number of pings that a continuous ping (a flood) may lose. It sends a request every 10 ms, so an
+// outage of 40 ms exceeds this limit. The limit is not zero, because on an overloaded machine the kernel drops single
+// frames.
 const singles = 3
 
 var echoReply = regexp.MustCompile(`bytes from \S+ icmp_seq=(\d+) `)

@@ -123,8 +123,8 @@ func TestMembersOfAllVersionsJoinStayAndLeave(t *testing.T) {
 	c.wantGroupRows(c.n2, stay...)
 }
 
-// A guest's multicast memberships move with its MAC in a migration. The source's kernel sends no Leave, and the
-// target's kernel never joins the first group, so only picot can move that membership.
+// A guest's multicast memberships move with its MAC in a migration. The source pod's kernel sends no Leave, and the
+// target pod's kernel never joins the first group. So only picot can move the membership in that group.
 func TestMembershipFollowsAMigration(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

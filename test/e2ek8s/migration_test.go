@@ -53,9 +53,10 @@ func (c *cluster) setInstance(p *lab.Pod) {
 		p.Name, "", []byte(`{"spec":{"instanceID":"vm"}}`), &v1alpha1.NetworkEndpoint{}))
 }
 
-// A workload without a Pod object can be live-migrated. The target port gets none of its frames while it runs at the
-// source, even if the target does duplicate address detection. Its first announcement moves the traffic to the target.
-// If it sends none, deleting the source's endpoint does so. Deleting the target's endpoint moves the traffic back.
+// A workload without a Pod object can be live-migrated. While the workload runs at the source, the target port gets
+// none of its frames, even if the target does duplicate address detection. The target's first announcement moves the
+// traffic to the target. Without an announcement, the traffic moves when the source's endpoint is deleted. Deleting the
+// target's endpoint moves the traffic back.
 func TestMigrationOfStaticMAC(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -72,7 +73,7 @@ func TestMigrationOfStaticMAC(t *testing.T) {
 		to       *lab.Node
 		announce func() []byte // nil if the workload sends no announcement
 		v6       bool
-		fails    bool // the target's endpoint is deleted, not the source's
+		fails    bool // the migration fails: the test deletes the target's endpoint, not the source's
 	}{
 		{"e", c.n2, func() []byte { return s.garp(t) }, false, true},
 		{"f", c.n2, func() []byte { return s.na(t, 0x20) }, true, false},

@@ -61,7 +61,7 @@ func TestInvalidEditsEndNoTraffic(t *testing.T) {
 	c.wantNetworkCondition("red", "Ready=True Valid")
 }
 
-// The API server refuses changes that would cut running pods off, and no others.
+// The API server refuses a change to a Network if it would cut running pods off, and accepts other changes.
 func TestNetworkInUseIsProtected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -85,7 +85,7 @@ func TestNetworkInUseIsProtected(t *testing.T) {
 	c.wantProblemWith(c.n2, "10.0.0.12 is used by NetworkEndpoint default/c")
 	c.reaches(pods[0], pods[2])
 
-	// An endpoint that the Network has refused does not block the deletion of that Network.
+	// An endpoint that is not allowed to join a Network does not block the deletion of that Network.
 	c.server.Apply(t, fmt.Sprintf(networkObject, "closed", "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}")+
 		"---\napiVersion: picot.dev/v1alpha1\nkind: NetworkEndpoint\nmetadata: {name: squatter}\nspec: {network: closed, nodeName: node1}\n")
 	c.wantEndpointCondition("squatter", "Ready=False NamespaceNotSelected")
@@ -108,8 +108,8 @@ func TestNetworkInUseIsProtected(t *testing.T) {
 	c.wantNetworkGone("red")
 }
 
-// picot reports a Network whose prefix overlaps the cluster's service, pod or node addresses, whichever of the two was
-// created first. The report is cleared when the prefix is changed.
+// picot reports a Network whose prefix overlaps the cluster's service, pod or node addresses. It does not matter
+// whether the Network or those addresses existed first. The report is cleared when the prefix is changed.
 func TestOverlapWithTheClusterIsReported(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -31,7 +31,7 @@ const (
 	clusterDNS   = "10.96.0.10"
 )
 
-// namesLab is a cluster with picot-names and CoreDNS.
+// namesLab is a cluster with CoreDNS and picot-names, the controller that writes EndpointSlices for DNS.
 type namesLab struct {
 	*cluster
 	outside  *testnet.NS // the cluster's own network, in which CoreDNS runs
@@ -142,7 +142,8 @@ func (l *namesLab) wantRecords(name string, of ...identity) {
 	})
 }
 
-// published returns the pod of each address in picot's slices of a Service, and the versions of these slices.
+// published reads the EndpointSlices that picot wrote for a Service. It returns the pod name for each address in them,
+// and their resource versions.
 func (l *namesLab) published(service string) (pods, versions []string) {
 	list, err := l.api.EndpointSlices("default").List(l.t.Context(), metav1.ListOptions{
 		LabelSelector: "endpointslice.kubernetes.io/managed-by=picot.dev,kubernetes.io/service-name=" + service})
@@ -216,7 +217,8 @@ func (l *namesLab) checkPods() identity {
 	t := l.t
 	l.addService("db", "red", "db", "clusterIP: None")
 	a := l.identityOf(l.ownedPod(l.n1, "a", `{"metadata": {"labels": {"app": "db"}}}`))
-	// A Pod's host name is immutable, so replace the Pod that the runtime has made.
+	// A Pod's host name is immutable, so replace the Pod object that the test's simulated container runtime has
+	// created.
 	member := l.ownedPod(l.n2, "db-0", "{}")
 	testnet.Must(t, l.api.Core().Pods("default").Delete(t.Context(), "db-0", *metav1.NewDeleteOptions(0)))
 	l.server.Apply(t, `{apiVersion: v1, kind: Pod, metadata: {name: db-0, labels: {app: db}},
@@ -331,7 +333,8 @@ func (l *namesLab) checkVM() {
 	l.wantRecords("vms", vm)
 }
 
-// checkRights checks that only picot-names may write EndpointSlices, and that it may write none that kube-proxy uses.
+// checkRights checks that only picot-names may write EndpointSlices, and that it may not write the EndpointSlices that
+// kube-proxy uses.
 func (l *namesLab) checkRights() {
 	const managed, headless = `"endpointslice.kubernetes.io/managed-by": "picot.dev"`, `"service.kubernetes.io/headless": ""`
 	const ours = managed + ", " + headless

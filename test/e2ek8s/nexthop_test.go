@@ -74,11 +74,12 @@ func hopOf(conn net.Conn, limit time.Duration) (byte, error) {
 	return b[0], err
 }
 
-// connectRouted opens 12 connections per address family, and returns them by the letter of their next hop. It retries
-// until all connections succeed, and each family uses exactly the next hops in letters.
+// connectRouted opens 12 connections per address family, and groups them by the letter that identifies their next hop.
+// It retries until all connections succeed, and each family uses exactly the next hops in "letters".
 func (c *cluster) connectRouted(from *lab.Pod, letters string) (byHop map[byte][]net.Conn) {
 	c.t.Helper()
-	limit := 200 * time.Millisecond // it grows with each attempt, so that a slow machine also succeeds
+	// The time limit grows with each attempt, so that a slow machine also succeeds.
+	limit := 200 * time.Millisecond
 	c.eventually(time.Minute, "new connections to take the next hops "+letters, func() error {
 		byHop = map[byte][]net.Conn{}
 		limit = min(limit+10*time.Millisecond, 5*time.Second)
@@ -122,8 +123,9 @@ func (c *cluster) wantNextHop(n *lab.Node, address, reason string) {
 	testnet.Must(c.t, err)
 }
 
-// A route that spreads its flows stops using a failed next hop, and uses it again after the repair. The test only logs
-// the failover times, because they depend on the machine's load. The tests of package nexthop check them.
+// A route that spreads flows over several next hops stops using a failed next hop, and uses it again after the repair.
+// The test only logs the failover times, because they depend on the machine's load. The tests of package nexthop check
+// those times.
 func TestSpreadFlowsAvoidAFailedNextHop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -168,8 +170,8 @@ func TestSpreadFlowsAvoidAFailedNextHop(t *testing.T) {
 	}
 }
 
-// Only a pod with the role router can become a next hop, or get the address of one. The pods in this test are ordinary
-// tenants until the Network grants them that role.
+// Only a pod with the role "router" can become a next hop, or get a next hop's address. The pods in this test are
+// ordinary tenants until the Network grants them that role.
 func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -177,15 +179,15 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	c.server.InstallKubeVirt(t)
 	c.server.CreateVM(t, "vm")
 	sender := c.addPod(c.n1, "a")
-	thief := c.addPod(c.n2, "b") // it has no port security
+	thief := c.addPod(c.n2, "b") // this pod has no port security
 	c.start(1)
 	pod := func(n *lab.Node, name, annotations string) *member {
 		r := c.runtime(n)
 		return &member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox(name, annotations)}
 	}
 
-	// Tenants get three addresses before a route names them as next hops: one by request, one as a virtual address, and
-	// one by learning.
+	// Tenants get three addresses before a route lists these addresses as next hops. The first address is requested,
+	// the second is a virtual address, and picot learns the third.
 	early := pod(c.n2, "early", `picot.dev/virtual-addresses: "red=10.0.0.21"`).asking("", "10.0.0.20")
 	c.attachAll([]*member{early})
 	wire := c.newWire(thief)
@@ -226,7 +228,8 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		c.detachAll([]*member{m})
 	}
 	claim("10.0.0.2")
-	learned("10.0.0.23") // shows that the agent has also processed the earlier claim of 10.0.0.2
+	// When this address is learned, the agent has also processed the earlier claim of 10.0.0.2.
+	learned("10.0.0.23")
 	if got := c.identityOf(pod(c.n1, "plain", "")).v4; got == "10.0.0.2" || got == "10.0.0.3" {
 		t.Errorf("an ordinary pod got the next-hop address %s", got)
 	}
@@ -234,8 +237,8 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		t.Fatalf("a tenant got a binding for a next-hop address: %+v", n.Status)
 	}
 
-	// Two router pods each get one next-hop address of each route. A third pod has to wait until the first one stops,
-	// and then gets its addresses.
+	// Two router pods each get one next-hop address of each route. A third pod has to wait until the first pod stops,
+	// and then gets the first pod's addresses.
 	c.server.Patch(t, redPath, `{"spec": {"grants": [{"namespaces": ["default"], "roles": ["router"]}]}}`)
 	for _, n := range c.Nodes() {
 		c.wantNextHop(n, "10.0.0.20", "it answers")
@@ -266,7 +269,7 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	c.attachAll([]*member{three})
 	testnet.Must(t, differ(addresses(three), freed))
 
-	// The replacement is a next hop only when it is ready.
+	// The replacement pod becomes a next hop only when its Pod is ready.
 	c.setRunning("three")
 	testnet.Until(t, "the agent to check the Pod", func() bool { return c.podObject("three").Annotations[networkStatus] != "" })
 	c.wantNextHop(c.n1, string(freed[0]), "does not answer ARP")

@@ -156,7 +156,8 @@ func differ[T any](got, want []T) error {
 	return fmt.Errorf("got %d items, want %d", len(got), len(want))
 }
 
-// wantReady waits until the pod's endpoint is Ready, names its port, has no conflict and has picot's finalizer.
+// wantReady waits until the pod's endpoint is Ready, shows its port in its status, has no conflict and has picot's
+// finalizer.
 func (c *cluster) wantReady(p *lab.Pod) {
 	c.t.Helper()
 	c.eventually(20*time.Second, p.Name+" to be ready", func() error {
@@ -279,8 +280,8 @@ func countWrites(all []write, object string) map[string]int {
 	return out
 }
 
-// wantWrites fails the test unless the write counts are equal. It ignores writes that failed with a conflict, and the
-// controller's writes to Networks and SRv6Nodes, which can happen at any time.
+// wantWrites fails the test unless the write counts in got equal those in want. It ignores writes that failed with a
+// conflict. It also ignores the controller's writes to Networks and SRv6Nodes, which can happen at any time.
 func wantWrites(t *testing.T, what string, got, want map[string]int) {
 	t.Helper()
 	maps.DeleteFunc(got, func(k string, n int) bool {

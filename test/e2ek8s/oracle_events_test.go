@@ -14,11 +14,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A change to the random choices in this file changes the schedule of each seed. Then run scripts/planted for the
-// patches that name a seed.
+// If you change the random choices in this file, every seed produces a different schedule. Some patches in test/planted
+// rely on a particular seed, so run scripts/planted for those patches afterwards.
 
-// step is one action of a schedule. Its start time excludes the time that earlier steps took to run, so the order of
-// the steps depends only on the seed.
+// step is one action of a schedule, which is the random sequence of events in one test run. The start time "at" does
+// not include the time that earlier steps took to run. So the order of the steps depends only on the seed.
 type step struct {
 	at time.Duration
 	do func()
@@ -83,7 +83,8 @@ func (o *oracle) schedule() {
 	o.logf("the faults have ended")
 }
 
-// leases returns the address numbers that the mobile hosts can use. There are more numbers than hosts.
+// leases returns the address pairs (see type number) that the hosts in o.mobile can use. There are more pairs than
+// hosts.
 func leases() []number { return []number{101, 102, 103, 104, 105, 106, 107, 108} }
 
 // hostEvent applies a random change to one or two hosts, both on picot and on the reference bridge.
@@ -122,7 +123,7 @@ func (o *oracle) hostEvent() {
 	}
 }
 
-// ownerOf returns the living mobile host that has a number, or nil.
+// ownerOf returns the host in o.mobile that has the address pair n and is not dead, or nil.
 func (o *oracle) ownerOf(n number) *twin {
 	if i := slices.IndexFunc(o.mobile, func(h *twin) bool { return h.number == n && !h.dead }); i >= 0 {
 		return o.mobile[i]
@@ -152,8 +153,8 @@ func (o *oracle) vrrpEvent(p *vrrpPair) {
 		o.both(p.master, (*hostCopy).down)
 		sometimesLater("has its link again", func() { o.both(p.master, (*hostCopy).up) })
 	default:
-		// Split brain can end in two ways. If the backup receives advertisements again first, it gives up the address
-		// without an announcement. If the master receives them first, it announces the address.
+		// A VRRP split brain can end in two ways. If the backup is the first to receive advertisements again, it gives
+		// up the address without an announcement. If the master is the first, it announces the address.
 		o.logf("split brain: %s and %s do not hear each other", p.master.name, p.backup.name)
 		o.unannounced[p.number] = true
 		order := []*twin{p.backup, p.master}
@@ -170,7 +171,8 @@ func (o *oracle) vrrpEvent(p *vrrpPair) {
 	}
 }
 
-// replaceRouter deletes a router's pod and starts another one. Connections begin before, between and after.
+// replaceRouter deletes a router's pod, and starts a new pod two seconds later. Clients keep opening connections during
+// the replacement.
 func (o *oracle) replaceRouter(r *natRouter) {
 	o.logf("%s is deleted", r.name)
 	r.ended = true
@@ -184,7 +186,7 @@ func (o *oracle) crashRouter(r *natRouter) {
 	o.logf("the container of %s crashes", r.name)
 	testnet.Must(o.t, r.process.Process.Kill())
 	_ = r.process.Wait() // the error only reports the signal
-	// Do not wait for the router to be ready: that needs its node's agent, which may be suspended until a later step.
+	// Do not wait for the router to become ready. It needs its node's agent, which may be suspended until a later step.
 	o.after(2000, func() { r.process = runRouter(o.t, r.sandbox) })
 }
 
@@ -220,8 +222,8 @@ func (o *oracle) silenceServer() {
 	}
 }
 
-// startFault injects a random fault at node n, and repairs it after ms milliseconds. It chooses among the faults of the
-// fault campaign and two more, but skips those that replace a host's device or need much CPU time.
+// startFault injects a random fault at node n, and repairs it after ms milliseconds. It chooses among the faults in
+// campaign_faults_test.go and two more. It skips faults that replace a host's device or need much CPU time.
 func (o *oracle) startFault(n *lab.Node, ms int) {
 	guest := o.mobile[slices.Index(o.Nodes(), n)]
 	all := append(o.faults(&witness{Pod: guest.pod, network: "red"}),
@@ -247,7 +249,8 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 		}
 		o.logf("fault: %s (%s, %s)", name, n.Name, guest.name)
 		o.broken[f.of] = true
-		// "agent stopped" can lose frames here, because it lasts longer than in the fault campaign.
+		// The fault "agent stopped" can lose frames here, because it lasts longer than in the tests of
+		// campaign_test.go.
 		if f.harm.hits != nil || name == "agent stopped" {
 			o.lossy = true
 			o.deaf[n] = o.deaf[n] || strings.HasPrefix(f.of, "agent") || name == "endpoint deleted" || name == "device renamed"

@@ -23,8 +23,8 @@ import (
 
 // Each host exists twice: once on picot and once on a reference Linux bridge. These constants index the two copies.
 const (
-	onPicot  = iota // in the Network, or behind its external port
-	onBridge        // on one Linux bridge with all other hosts
+	onPicot  = iota // the copy in the picot Network, or behind its external port
+	onBridge        // the copy on the Linux bridge that connects all hosts
 )
 
 // number identifies a pair of an IPv4 and an IPv6 address. For example, 101 means 10.0.0.101 and fd00:10::101.
@@ -91,7 +91,7 @@ func (o *oracle) addTwin(name string, node *lab.Node, n number, listed bool) *tw
 	return o.addCopies(h, p.Netns(), lab.PodDevice)
 }
 
-// addCopies opens the host's copy on picot, and creates the one on the bridge.
+// addCopies opens the network namespace of the host's copy on picot, and creates the host's copy on the bridge.
 func (o *oracle) addCopies(h *twin, path, device string) *twin {
 	p, err := o.bridge.AddHost(h.name, h.mac.String(), h.number.strings()...)
 	testnet.Must(o.t, err)
@@ -126,7 +126,7 @@ func onLink(a netip.Addr, flags int) *netlink.Addr {
 	return &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(min(a.BitLen()-8, 64), a.BitLen())}, Flags: flags}
 }
 
-// release removes the addresses of a host, and returns their number.
+// release removes the addresses of a host, and returns the number that identifies this address pair.
 func (o *oracle) release(h *twin) (n number) {
 	n, h.number = h.number, 0
 	if n != 0 {
@@ -138,7 +138,7 @@ func (o *oracle) release(h *twin) (n number) {
 }
 
 // replace simulates a new machine: it removes the host's addresses, sets its link down and changes its MAC. It returns
-// the number of the removed addresses.
+// the number that identifies the removed address pair.
 func (o *oracle) replace(h *twin, mac net.HardwareAddr) number {
 	n := o.release(h)
 	h.mac, h.mute = mac, true
@@ -150,13 +150,13 @@ func (o *oracle) replace(h *twin, mac net.HardwareAddr) number {
 type manner string
 
 const (
-	announces manner = "announces it"             // by gratuitous ARP and an unsolicited advertisement
-	checks    manner = "checks it for duplicates" // by the kernel's DAD; for IPv4 it announces
+	announces manner = "announces it"             // it sends gratuitous ARP and an unsolicited Neighbor Advertisement
+	checks    manner = "checks it for duplicates" // its kernel does DAD for IPv6, and it sends gratuitous ARP for IPv4
 	talks     manner = "sends from it"            // the host starts to send datagrams to the clients
 	silent    manner = "sends nothing but its answers"
 )
 
-// take replaces the host's addresses with those of number n, and sets its link up.
+// take replaces the host's addresses with the address pair n, and sets the host's link up.
 func (o *oracle) take(h *twin, n number, m manner) {
 	o.release(h)
 	h.number = n

@@ -29,8 +29,8 @@ var (
 	bridgeTimed     = flag.Bool("bridge-timed", false, "make TestHealsLikeABridge check how soon picot heals, which needs an idle machine")
 )
 
-// healWithin is how much later than the bridge picot may deliver a flow. Without -bridge-timed, the test watches the
-// flows for that time, and then waits for the late ones.
+// healWithin is how much longer than the reference bridge picot may need to restore a flow after the faults. Without
+// the flag -bridge-timed this is no limit: the test watches the flows for this time, and then waits for any late flow.
 const healWithin = 15 * time.Second
 
 // oracle runs a random schedule of host events and faults on a cluster. It applies the same host events to a Linux
@@ -40,10 +40,12 @@ type oracle struct {
 	seed        int
 	random      *rand.Rand
 	lan, bridge *lab.Switch // the switch behind the external port, and the reference bridge
-	internet    *testnet.NS // behind the routers
+	internet    *testnet.NS // the namespace of the server behind the NAT routers
 	hosts       []*twin
-	clients     []*twin // one on each node, then one outside; they never change
-	mobile      []*twin // hosts whose addresses change: a guest on each node, then three outside
+	// clients are hosts that never change. There is one on each node, and the last is behind the external port.
+	clients []*twin
+	// mobile are hosts whose addresses change: a guest on each node, then three hosts behind the external port.
+	mobile      []*twin
 	pairs       []*vrrpPair
 	routers     []*natRouter
 	macs        byte                  // the number of MACs that newMAC has returned
@@ -54,7 +56,7 @@ type oracle struct {
 	began       time.Time
 	now         time.Duration // the scheduled time of the current step
 	steps       []step
-	broken      map[string]bool    // the components that have had a fault, by fault.of
+	broken      map[string]bool    // the components that have had a fault; the key is fault.of
 	doomed      *lab.Node          // the node that loses power in this schedule, or nil
 	lossy       bool               // a fault may have destroyed frames
 	deaf        map[*lab.Node]bool // a fault may have destroyed frames of this node's guests before its agent saw them
@@ -64,7 +66,8 @@ type oracle struct {
 	probesFirst bool // hosts send three unicast probes to the old MAC before they broadcast
 }
 
-// newOracle builds a cluster of three nodes. The first two each run a router pod, and can own the external port.
+// newOracle builds a cluster of three nodes. The first two nodes each run a router pod, and either of them can serve
+// the external port.
 func newOracle(t *testing.T, seed int) *oracle {
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "nft", "keepalived", "unshare", "setpriv")
@@ -117,8 +120,8 @@ func (o *oracle) addHosts() {
 	for i := range 3 {
 		o.mobile = append(o.mobile, o.addTwin(fmt.Sprint("lan", i+1), nil, leases()[3+i], false))
 	}
-	// The virtual addresses of the second VRRP pair must be learned. Each host of that pair is randomly placed on a
-	// node or behind the external port.
+	// picot must learn the virtual addresses of the second VRRP pair, because no endpoint lists them. Each host of that
+	// pair is randomly placed on a node or behind the external port.
 	var pods, others []*twin
 	for i, n := range []*lab.Node{o.n1, o.n2} {
 		if o.random.IntN(3) == 0 {
@@ -182,13 +185,20 @@ func (o *oracle) wantAllFlows() {
 	})
 }
 
-// tally counts the flows and connections of schedules.
+// tally counts the results for the flows and connections of one or more test runs.
 type tally struct {
-	flows, healed            int           // flows that picot and the bridge deliver; those that had moved or stopped
-	slowest                  time.Duration // the longest time that picot needed beyond that of the bridge
-	frozen, mute, onDeadNode int           // flows that are exempt from the check, by reason
-	survived                 int           // connections that survived the faults
-	ended, cutOff            int           // connections that are exempt from the check, by reason
+	// flows counts the flows that both picot and the bridge deliver. healed counts those among them that moved to
+	// another host or were interrupted during the run.
+	flows, healed int
+	// slowest is the longest time by which picot restored a flow later than the bridge did.
+	slowest time.Duration
+	// These count the flows that picot need not deliver. The reasons are: a binding is frozen because it moved too
+	// often, the guest has only ever sent replies, or a binding belongs to the dead node.
+	frozen, mute, onDeadNode int
+	survived                 int // connections that survived the faults
+	// These count the connections that may break. The reasons are: the router or the client has ended, or the router's
+	// node was cut off.
+	ended, cutOff int
 }
 
 func (s *tally) add(o tally) {
@@ -202,8 +212,8 @@ func (s tally) String() string {
 		s.flows, s.healed, s.slowest.Seconds(), s.frozen, s.mute, s.onDeadNode, s.survived, s.ended, s.cutOff)
 }
 
-// compare counts the flows that picot delivers as the bridge does, and returns the others as late. decided is false
-// while picot may still recover a flow within healWithin.
+// compare counts the flows that both picot and the bridge deliver to the same host. It returns the flows that picot has
+// not restored in time as "late". "decided" is false while picot may still restore a flow within healWithin.
 func (o *oracle) compare(end time.Time) (sum tally, late map[probeFlow]string, decided bool) {
 	late = map[probeFlow]string{}
 	for f, d := range o.probes.current() {
@@ -257,7 +267,8 @@ func (o *oracle) checkFlows(end time.Time) tally {
 	}
 }
 
-// withoutExempt counts the late flows that are exempt in sum, and returns the descriptions of the others.
+// withoutExempt returns the descriptions of the late flows that picot must deliver. It adds the other late flows to the
+// counters in sum.
 func (o *oracle) withoutExempt(late map[probeFlow]string, sum *tally) (failed []string) {
 	frozen, onDeadNode := o.heldAddresses()
 	for f, text := range late {
@@ -276,9 +287,9 @@ func (o *oracle) withoutExempt(late map[probeFlow]string, sum *tally) (failed []
 	return failed
 }
 
-// heldAddresses returns the addresses that picot is not allowed to move at present, because their binding or that of
-// their host's MAC is frozen or belongs to the dead node. Until that node is declared down, only an announcement from a
-// host on another node can take over its bindings (see docs/learning.md).
+// heldAddresses returns the addresses that picot is not allowed to move at present. For each, the binding of the
+// address or of its host's MAC is frozen after too many moves, or belongs to the dead node. Until that node is declared
+// down, only an announcement from a host on another node can take over its bindings (see docs/learning.md).
 func (o *oracle) heldAddresses() (frozen, onDeadNode map[netip.Addr]bool) {
 	frozen = map[netip.Addr]bool{}
 	onDeadNode = map[netip.Addr]bool{}
@@ -349,14 +360,15 @@ func (o *oracle) checkConnections(end time.Time) (sum tally) {
 
 // outage is the time in which a fault kept a node's agent from answering the other nodes.
 type outage struct {
-	node     *lab.Node // nil for all nodes
+	node     *lab.Node // nil if the fault affected all nodes
 	underlay bool      // the node's kernel did not answer either
 	from, to time.Time
 }
 
 // looksDead reports whether an underlay fault has cut a node off for so long that the other nodes must treat it as
-// dead. They replace its router after 5 s (see docs/routing.md), and the paths need about a second to recover, so the
-// limit is 4 s. Recovery can take any time on a busy machine, so without -bridge-timed every underlay fault counts.
+// dead. The other nodes stop using its router after 5 s (see docs/routing.md). The paths between nodes need about a
+// second to recover, so a fault of more than 4 s is enough. On a busy machine that recovery can take any time, so
+// without the flag -bridge-timed every underlay fault is enough.
 func (o *oracle) looksDead(n *lab.Node) bool {
 	all := slices.DeleteFunc(slices.Clone(o.outages), func(x outage) bool { return x.node != nil && x.node != n })
 	for _, first := range all {

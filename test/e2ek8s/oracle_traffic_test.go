@@ -27,7 +27,7 @@ import (
 
 const (
 	probeEvery = 500 * time.Millisecond
-	probeGap   = 3 // a flow is interrupted after more rounds than this without an answer
+	probeGap   = 3 // a flow counts as interrupted after more than this many probe rounds without an answer
 	echoPort   = 7
 )
 
@@ -54,7 +54,7 @@ type probes struct {
 	seen  map[probeFlow][2]delivery
 }
 
-// listen makes both copies of a host echo the datagrams of others, and record the echoes of their own.
+// listen makes both copies of a host echo the datagrams of other hosts, and record the echoes of their own datagrams.
 func (p *probes) listen(t *testing.T, h *twin) {
 	for side, c := range h.copies {
 		testnet.Must(t, c.Do(func() (err error) {
@@ -108,7 +108,8 @@ func (p *probes) sendRound() {
 	}
 }
 
-// current returns who answers each flow, on picot and on the bridge. An interrupted flow has the zero delivery.
+// current returns which host answers each flow, on picot and on the bridge. For an interrupted flow, the delivery is
+// the zero value.
 func (p *probes) current() map[probeFlow][2]delivery {
 	p.Lock()
 	defer p.Unlock()
@@ -148,7 +149,8 @@ func (o *oracle) updateFlows() {
 			add(h, h.number, []number{serverNumber})
 		}
 	}
-	// A fault can drop the only frame from which picot could learn a host. So after such a fault it keeps sending.
+	// A fault can drop the only frame from which picot could learn a host. So after such a fault the host keeps
+	// sending.
 	for _, h := range o.mobile {
 		if h.manner == talks || (!h.mute && o.deaf[h.node]) {
 			add(h, h.number, clients)
@@ -191,7 +193,7 @@ func (o *oracle) expireWrongEntries() {
 		}
 		for _, h := range o.hosts {
 			c := h.copies[side]
-			// If the dump is interrupted, the next call of this method repeats it.
+			// If the kernel interrupts the neighbour dump, the next call of expireWrongEntries reads the entries again.
 			entries, _ := c.Netlink().NeighList(c.link.Attrs().Index, netlink.FAMILY_ALL)
 			for _, e := range entries {
 				ip, _ := netip.AddrFromSlice(e.IP)
@@ -203,7 +205,8 @@ func (o *oracle) expireWrongEntries() {
 					continue
 				}
 				o.expired[entry] = true
-				// Both calls fail if the kernel has changed the entry meanwhile.
+				// Ignore the errors of the netlink calls below. They fail if the kernel has changed the entry
+				// meanwhile.
 				e.State = netlink.NUD_PROBE
 				if o.probesFirst {
 					_ = c.Netlink().NeighSet(&e)
@@ -219,7 +222,7 @@ func (o *oracle) expireWrongEntries() {
 type natRouter struct {
 	*member
 	process *exec.Cmd
-	sources []string // its addresses as the server sees them
+	sources []string // the router's NAT addresses, which the server sees as source addresses
 	ended   bool
 }
 
@@ -238,8 +241,9 @@ func (o *oracle) addRouter(n *lab.Node) *natRouter {
 	return r
 }
 
-// addServer adds the server behind the routers. On the bridge it has the gateway's addresses itself. It sends each
-// TCP client the source address that it sees, and then echoes.
+// addServer adds the server behind the routers. The reference bridge has no routers, so there the server itself has the
+// gateway's addresses. The server first sends each TCP client the source address that it sees, and then echoes the
+// data.
 func (o *oracle) addServer() {
 	o.internet = testnet.New(o.t, "internet")
 	p, err := o.bridge.AddHost("server", o.newMAC().String(), gatewayNumber.strings()...)
@@ -262,7 +266,8 @@ func (o *oracle) addServer() {
 			context.AfterFunc(o.t.Context(), func() { conn.Close() })
 			go func() {
 				fmt.Fprintln(conn, stream{server: conn}.source())
-				_, _ = io.Copy(struct{ io.Writer }{conn}, struct{ io.Reader }{conn}) // the client reports an error
+				// Ignore the error here, because the client records a broken connection.
+				_, _ = io.Copy(struct{ io.Writer }{conn}, struct{ io.Reader }{conn})
 			}()
 		}
 	}()

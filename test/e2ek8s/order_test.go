@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// rounds is the number of random orders that the test tries, after the natural and the reverse order.
+// rounds is the number of random creation orders that the test tries, after the natural and the reverse order.
 const rounds = 6
 
 // Each node builds the same forwarding tables, in whatever order the Network, the SRv6Nodes, the endpoints and the
@@ -76,7 +76,8 @@ func TestOrderOfArrival(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				// A recreated endpoint gets a new segment, so the rounds agree only on whether an entry has one.
+				// A recreated endpoint gets a new segment (its number on its node). So compare only whether an entry
+				// has a segment.
 				for j := range got.FDB {
 					got.FDB[j].Segment = min(got.FDB[j].Segment, 1)
 				}

@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// noRoutineProbes are settings with which an agent neither probes a silent host by itself, nor expires its binding.
-// Both would repair a wrong binding in the end, and so hide that picot has not followed the host.
+// noRoutineProbes are flags with which an agent neither probes a silent host periodically, nor expires its binding.
+// Probes and expiry would repair a wrong binding in the end, and so hide that picot missed the host's move.
 var noRoutineProbes = []string{"--learn-probe=1h", "--learn-expiry=2h"}
 
 // pair returns the addresses 10.0.0.N and fd00:10::N.
@@ -102,8 +102,8 @@ func (c *cluster) has(p *lab.Pod, want bool, addresses ...netip.Addr) {
 
 const ignoreVRRP = "nft 'add table inet t; add chain inet t in { type filter hook input priority 0; }; add rule inet t in meta l4proto 112 drop'"
 
-// After a VRRP split brain, picot binds the virtual addresses to the master again. The backup gives them up first, so
-// the master never sends a new announcement.
+// After a VRRP split brain, picot binds the virtual addresses to the master again. The backup gives the addresses up
+// before the master notices the conflict, so the master sends no new announcement.
 func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -120,7 +120,8 @@ func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 	c.reaches(backup, master)
 	c.reaches(client, master)
 
-	// Add each virtual address, without an announcement, to the pod that picot has not bound it to.
+	// picot has bound each virtual address to one of the two pods. Add the address to the other pod, without an
+	// announcement.
 	for _, a := range pair(102) {
 		testnet.Until(t, "the virtual address to be bound to a MAC", func() bool { return c.neighbor(a) != nil && c.neighbor(a).Status.MAC != "" })
 		c.change(map[string]*lab.Pod{master.MAC: backup, backup.MAC: master}[string(c.neighbor(a).Status.MAC)], "add", a)
@@ -194,8 +195,8 @@ func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 	for _, p := range []*lab.Pod{l.near, l.far, visitor} {
 		l.sh(p.Host, "ip neighbour flush dev eth0")
 	}
-	// Give the visitor a stale entry with the old MAC. It does not broadcast a request for this address, so only an
-	// announcement can correct the entry.
+	// Give the host "visitor" a stale neighbour entry with the old MAC. That host then broadcasts no request for the
+	// address, so only an announcement can correct the entry.
 	for _, a := range pair(103) {
 		l.sh(visitor.Host, fmt.Sprint("ip neighbour replace ", a, " lladdr ", guest2.MAC, " dev eth0 nud stale"))
 	}
@@ -252,7 +253,7 @@ func TestGuestAndPhysicalHostTakeEachOthersPlace(t *testing.T) {
 	l.sh(guest.Host, add)
 	l.answers("the guest has checked the address", l.near, checked)
 
-	// keepalived moves to the guest, and back.
+	// keepalived moves a virtual address from the physical host to the guest, and back.
 	virtual := pair(101)
 	l.keepalived(physical, guest, 200, virtual...)
 	l.answers("before", l.near, virtual...)

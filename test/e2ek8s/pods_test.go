@@ -69,7 +69,7 @@ func (c *cluster) setRunning(names ...string) {
 	}
 }
 
-// runningPod adds a running Pod to node1 for which the plugin was never called.
+// runningPod adds a running Pod to node1, without calling picot's CNI plugin for it.
 func (c *cluster) runningPod(name, metadata, spec string) {
 	c.t.Helper()
 	c.server.Apply(c.t, fmt.Sprintf("apiVersion: v1\nkind: Pod\nmetadata: {name: %s, %s}\nspec: {nodeName: node1, containers: [{name: c, image: none}], %s}", name, metadata, spec))
@@ -93,8 +93,8 @@ func (c *cluster) wantPodEvent(pod, reason, text string) {
 	})
 }
 
-// wantProblemsOf waits until the node's findings that begin with prefix match the regular expressions, with one finding
-// per expression. Without expressions it waits until there is no such finding.
+// wantProblemsOf waits until the node's problems match the regular expressions, with one problem per expression. It
+// considers only problems whose text begins with prefix. Without expressions it waits until there is no such problem.
 func (c *cluster) wantProblemsOf(n *lab.Node, prefix string, patterns ...string) {
 	c.t.Helper()
 	c.eventually(30*time.Second, "the problems of "+n.Name, func() error {
@@ -157,8 +157,8 @@ func (c *cluster) addDefinitions(plugins ...string) {
 	}
 }
 
-// picot reports a running pod that lacks a requested interface with an Event, a finding and a metric. The finding and
-// the metric are cleared when the pod gets the interface or is deleted.
+// picot reports a running pod that lacks a requested interface with an Event, a problem in the node's status, and a
+// metric. The problem and the metric are cleared when the pod gets the interface or is deleted.
 func TestPodsWithoutTheirInterfacesAreReported(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--metrics-addr", metricsAddr)
@@ -186,7 +186,8 @@ func TestPodsWithoutTheirInterfacesAreReported(t *testing.T) {
 	c.runningPod("host", "annotations: {"+red+"}", "hostNetwork: true")
 	c.runningPod("typo", `annotations: {picot.dev/networks: "red;blue"}`, "")
 	c.runningPod("multus", fmt.Sprintf("annotations: {%s, %s: '%s'}", red, networkStatus, ofMultus), "")
-	c.startPod(c.n1, "cut", "").IP(t, "link delete net1") // attached as by Multus, without the annotation
+	// This pod has no annotation of picot, as if Multus had attached it.
+	c.startPod(c.n1, "cut", "").IP(t, "link delete net1")
 	c.startPod(c.n1, "edited", red, "10.0.0.7")
 	c.server.Patch(t, podsPath+"edited", `{"metadata": {"annotations": {"picot.dev/networks": "[{\"name\": \"red\", \"ips\": [\"10.0.0.8\"]}]"}}}`)
 	c.detachAll([]*member{c.startPod(c.n1, "resandboxed", red)})
@@ -222,7 +223,8 @@ func TestPodsWithoutTheirInterfacesAreReported(t *testing.T) {
 		t.Errorf("the network status still lists the deleted interface net1: %s", got)
 	}
 
-	c.attachAll([]*member{early}) // as if the kubelet had recreated the pod's sandbox
+	// Attach the pod now, as if the kubelet had recreated its sandbox.
+	c.attachAll([]*member{early})
 	c.wantPodEvent("early", "NetworkInterfacesReady", "")
 	for pod := range faults {
 		if pod != "early" {
@@ -240,8 +242,8 @@ func (c *cluster) applyOption(file string) {
 	c.server.Apply(c.t, string(text))
 }
 
-// With --evict-pods, the agent evicts a pod that lacks its interface, if a replacement pod could get the interface. It
-// does not evict the replacement too.
+// With --evict-pods, the agent evicts a pod that lacks its interface, if a replacement pod could get the interface. The
+// agent does not evict that replacement pod.
 func TestPodsWithoutTheirInterfacesAreEvictedOnce(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--evict-pods")
@@ -267,7 +269,7 @@ func TestPodsWithoutTheirInterfacesAreEvictedOnce(t *testing.T) {
 }
 
 // With --remove-startup-taint, a ready agent removes picot's taint from its Node. The agent's token allows no other
-// change to Nodes, and on Pods only a change of the network-status annotation.
+// change to Nodes. On Pods, the token allows only a change of the network-status annotation.
 func TestAgentsWriteLittleOnPodsAndNodes(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--remove-startup-taint")
@@ -342,7 +344,8 @@ func TestFullNodeAndGC(t *testing.T) {
 	}
 	c.lists()
 	before := lists()
-	const rounds = 10 // more than one, because the controller may list the endpoints once
+	// Call GC several times, so that a single LIST request by the controller does not fail the test.
+	const rounds = 10
 	for range rounds {
 		testnet.Must(t, c.runtime(c.n2).gc(c.runtime(c.n2).list("1.1.0", `"network": "red"`)))
 	}

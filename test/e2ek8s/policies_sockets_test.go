@@ -24,7 +24,7 @@ import (
 type stack interface{ Do(func() error) error }
 
 // onBothPaths runs a test twice: with AF_XDP and native SRv6, and with AF_PACKET and UDP. The test must add the
-// argument spec to its Network's spec, which selects the driver.
+// argument "spec" to the spec of its Network, because that text selects AF_XDP or AF_PACKET.
 func onBothPaths(t *testing.T, test func(c *cluster, spec string)) {
 	t.Parallel()
 	for name, path := range map[string]struct {
@@ -53,7 +53,7 @@ spec: {%s}
 `, name, spec))
 }
 
-// ofApp selects the pods with a value of the label "app".
+// ofApp returns a podSelector for the pods whose label "app" has the given value.
 func ofApp(value string) string { return "podSelector: {matchLabels: {app: " + value + "}}" }
 
 func withApp(value string) func(*lab.PodOptions) {
@@ -103,7 +103,7 @@ func (c *cluster) waitAllowed(from stack, to []netip.Addr, port uint16) {
 	}
 }
 
-// tryDenied tries a TCP port until it answers, or until a policy has dropped a frame of an attempt.
+// tryDenied keeps connecting to a TCP port until the port answers, or until a policy has dropped a frame of an attempt.
 func (c *cluster) tryDenied(from stack, to netip.Addr, port uint16) (denied bool) {
 	c.t.Helper()
 	testnet.Until(c.t, fmt.Sprintf("%s, port %d to answer or to be denied", to, port), func() bool {
@@ -124,7 +124,7 @@ func (c *cluster) wantDenied(from stack, to []netip.Addr, port uint16) {
 	}
 }
 
-// waitDenied is like wantDenied for a change that may not have reached the nodes yet.
+// waitDenied is like wantDenied, but retries, because a policy change may not have reached the nodes yet.
 func (c *cluster) waitDenied(from stack, to []netip.Addr, port uint16) {
 	c.t.Helper()
 	for _, a := range to {
@@ -146,7 +146,7 @@ func (c *cluster) converse(client, server stack, to netip.Addr, port uint16) (v 
 	}))
 	defer l.Close()
 	testnet.Must(c.t, client.Do(func() (err error) {
-		// Keep-alive probes would make the client speak first.
+		// Turn keep-alive probes off, because some tests need the server to send the next packet.
 		v.client, err = (&net.Dialer{KeepAlive: -1}).DialContext(testnet.Within(c.t, 0), "tcp", address)
 		return err
 	}))
@@ -197,7 +197,7 @@ func say(from, to net.Conn, n int, limit time.Duration) error {
 	return nil
 }
 
-// repeatedly calls f every millisecond until it fails. The returned function stops that, and returns the error.
+// repeatedly calls f every millisecond until f fails. The returned function stops the calls, and returns f's error.
 func repeatedly(t *testing.T, f func() error) (stop func() error) {
 	done, result := make(chan struct{}), make(chan error, 1)
 	go func() {

@@ -33,8 +33,8 @@ func (c *cluster) allowWebToDB(name, ports string) {
 
 const sqlPorts = "{port: 5432}, {port: 5432, protocol: UDP}"
 
-// Allowed connections survive new policies, agent crashes, upgrades and migrations. After each event the server sends
-// first, which the policies permit only on an established connection.
+// Allowed connections survive new policies, agent crashes, upgrades and migrations. After each of these events the
+// server sends the first packet. The policies permit this only if picot still knows the connection.
 func TestConnectionsSurviveUnderPolicies(t *testing.T) {
 	onBothPaths(t, func(c *cluster, spec string) {
 		t := c.t
@@ -95,7 +95,7 @@ func TestConnectionsSurviveUnderPolicies(t *testing.T) {
 	})
 }
 
-// as gives a pod the MAC and the addresses of another.
+// as returns an option that gives a new pod the MAC and the addresses of pod p.
 func as(p *lab.Pod) func(*lab.PodOptions) {
 	return func(o *lab.PodOptions) { o.MAC, o.Addresses = p.MAC, []string{p.IP4().String(), p.IP6().String()} }
 }
@@ -194,8 +194,8 @@ func TestChangesOfPoliciesHarmNoOtherFlow(t *testing.T) {
 		t := c.t
 		testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, spec))
 		c.addPolicy("closed", "podSelector: {}, policyTypes: [Ingress]")
-		// Each combination of web and db versions has its own policy. That policy also opens a TCP port of its own,
-		// which shows the test when the policy is in effect.
+		// Each combination of a web version and a db version has its own policy. Each policy also opens a different TCP
+		// port, so the test can see when that policy is in effect.
 		version := func(app string, n int) string {
 			return fmt.Sprintf(`podSelector: {matchLabels: {app: %s, version: "%d"}}`, app, n)
 		}
@@ -285,9 +285,9 @@ func (k *talker) talk(t *testing.T, to []netip.Addr, port uint16) (stop func() e
 	})
 }
 
-// Policies apply to a new pod from its first frame. The test sends denied datagrams from and to the pod even before it
-// has its interface. An earlier pod with the same labels, MAC and addresses had opened their flow, and the new pod must
-// not inherit that flow.
+// Policies apply to a new pod from its first frame. The test sends denied datagrams from and to the pod even before the
+// pod has its interface. An earlier pod with the same labels, MAC and addresses had opened a flow for these datagrams.
+// The new pod must not inherit that flow.
 func TestNewPodIsFilteredFromItsFirstFrame(t *testing.T) {
 	onBothPaths(t, func(c *cluster, spec string) {
 		t := c.t
@@ -320,7 +320,8 @@ func TestNewPodIsFilteredFromItsFirstFrame(t *testing.T) {
 	})
 }
 
-// Hosts behind a next hop or the external port match only an ipBlock, and never the labels of the next hop.
+// In a policy, only an ipBlock can match a host behind a next hop or behind the external port. A selector that matches
+// the next hop's labels does not match such a host.
 func TestOnlyAnIPBlockMatchesRoutedAndOutsideHosts(t *testing.T) {
 	onBothPaths(t, func(c *cluster, spec string) {
 		t := c.t

@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/k8s/apitest"
 )
 
-// Every node reports a tenant's invalid policy as a finding that raises no alert. Only one node records an Event.
+// Every node reports a tenant's invalid policy as a problem that raises no alert. Only one node records an Event.
 func TestInvalidPolicyGetsOneEvent(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{})

@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// When endpoints have used up an address pool, the Network's status, a finding and a metric show this until an address
-// is free again. A learned address does not count as allocated.
+// When endpoints have used up an address pool, picot shows this in the Network's status, as a problem and in a metric,
+// until an address is free again. A learned address does not count as allocated.
 func TestFullPoolIsAProblem(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)

@@ -23,8 +23,8 @@ import (
 // everyday describes a common network program that the script testdata/program can run.
 type everyday struct {
 	name     string
-	protocol string   // a word that at least one Event about its dropped frames must contain
-	needs    []string // the settings that it needs and that its Events must recommend, sorted
+	protocol string   // at least one Event about the program's dropped frames must contain this word
+	needs    []string // the sorted settings that the program needs, which the Events must recommend
 }
 
 const setMulticast = "spec.multicast: {}"
@@ -93,8 +93,8 @@ func startProgram(t *testing.T, name string, hosts [2]*testnet.NS) *programRun {
 	return r
 }
 
-// works reports whether the program has exited successfully in host b, and if so stops it in host a. It fails the test
-// if the program has failed in b or exited in a.
+// works reports whether the program has exited successfully in host b. If so, it stops the program in host a. It fails
+// the test if the program has failed in host b or has exited in host a.
 func (r *programRun) works(t *testing.T, name string) bool {
 	t.Helper()
 	select {
@@ -160,8 +160,8 @@ type deployment struct {
 	run  *programRun
 
 	generation int      // how often the pods were created
-	addresses  []string // the value of their annotation picot.dev/virtual-addresses
-	applied    []string // the settings that were taken from Events
+	addresses  []string // the value of the pods' annotation picot.dev/virtual-addresses
+	applied    []string // the settings that Events recommended and the test has applied
 }
 
 // createPods replaces the pods, as after a change of their template, and starts the program.
@@ -222,7 +222,7 @@ func (d *deployment) follow(e corev1.Event) {
 	}
 }
 
-// owns reports whether an Event is about one of the deployment's pods, also an earlier one.
+// owns reports whether an Event is about one of the deployment's current or earlier pods.
 func (d *deployment) owns(e corev1.Event) bool {
 	name := e.InvolvedObject.Name
 	return e.InvolvedObject.Kind == "Pod" && name[:strings.LastIndex(name, "-")] == d.name

@@ -42,9 +42,9 @@ type tappedNode struct {
 	pod           *lab.Pod
 	inPod, onLink *wire
 	uplinkMAC     net.HardwareAddr
-	locator       netip.Prefix // the last one that the agent has reported
+	locator       netip.Prefix // the node's locator, as its agent last reported it
 	secrets       atomic.Int64 // frames with secretText that the pod has received
-	passed        atomic.Int64 // packets with forgedText that no XDP program has taken from the uplink
+	passed        atomic.Int64 // packets with forgedText that reached the node's network stack through the uplink
 }
 
 // countText adds 1 to a counter if a frame contains a text.
@@ -54,8 +54,8 @@ func countText(counter *atomic.Int64, frame []byte, text string) {
 	}
 }
 
-// newTappedCluster returns a cluster in which the controller writes the SRv6Nodes. Native SRv6 needs no route there,
-// so nothing but the agents' setting keeps them from using it.
+// newTappedCluster returns a cluster in which the controller writes the SRv6Nodes. The nodes share a link, so native
+// SRv6 would work without a route. Only the agents' transport setting keeps them from using native SRv6.
 func newTappedCluster(t *testing.T, transport model.Transport) *tappedCluster {
 	underlay := lab.Options{Transport: transport, Underlay: lab.Shared, Discover: true, ExtraMTU: lab.RoomForUDP}
 	c := &tappedCluster{cluster: newClusterOn(t, underlay, apitest.Options{})}
@@ -103,8 +103,8 @@ func (c *tappedCluster) wantSecretsDelivered() {
 	}
 }
 
-// catchUp waits until the agents have seen all earlier writes to SRv6Nodes. It creates one more SRv6Node, which their
-// watches deliver after those writes.
+// catchUp waits until the agents have seen all earlier writes to SRv6Nodes. It creates one more SRv6Node and waits
+// until the agents know it, because a watch delivers writes in order.
 func (c *tappedCluster) catchUp(agents ...*lab.Node) {
 	c.t.Helper()
 	c.markers++
@@ -121,7 +121,7 @@ func (c *tappedCluster) catchUp(agents ...*lab.Node) {
 	}
 }
 
-// received returns how many frames a node's agent has taken from its pod. It also updates the node's locator.
+// received returns how many frames a node's agent has received from its pod. It also updates n.locator.
 func (c *tappedCluster) received(n *tappedNode) (frames uint64) {
 	s, err := n.Status(testnet.Within(c.t, 0))
 	testnet.Must(c.t, err)
@@ -134,8 +134,8 @@ func (c *tappedCluster) received(n *tappedNode) (frames uint64) {
 	return frames
 }
 
-// attack makes both pods send secrets, and sends forged packets to both nodes: plain SRv6, and the same inside UDP.
-// It returns when the nodes have received all of them.
+// attack makes both pods send secretText, and sends forged packets to both nodes: plain SRv6, and SRv6 inside UDP. It
+// returns when the nodes have received all these frames and packets.
 func (c *tappedCluster) attack() {
 	c.t.Helper()
 	const secrets = 10
@@ -162,7 +162,8 @@ func (c *tappedCluster) attack() {
 	}
 }
 
-// wantNothingReadable ends the test if the attacker has read or delivered a frame so far.
+// wantNothingReadable fails and stops the test if the attacker has read a secret, or if a forged frame has reached a
+// pod.
 func (c *tappedCluster) wantNothingReadable(after string) {
 	c.t.Helper()
 	if c.readable.Load() > 0 || c.entered.Load() > 0 {
@@ -170,7 +171,8 @@ func (c *tappedCluster) wantNothingReadable(after string) {
 	}
 }
 
-// The attacker of the next test succeeds against native SRv6, so its failure against UDP means something.
+// The simulated attacker can read and forge frames with native SRv6. This shows that the next test, which runs the same
+// attack against encrypted UDP, can fail.
 func TestAttackerOnTheLinkReadsAndForgesNativeSRv6(t *testing.T) {
 	t.Parallel()
 	c := newTappedCluster(t, model.Native)
@@ -178,8 +180,9 @@ func TestAttackerOnTheLinkReadsAndForgesNativeSRv6(t *testing.T) {
 	testnet.Until(t, "a readable packet and a forged frame", func() bool { return c.readable.Load() > 0 && c.entered.Load() > 0 })
 }
 
-// Only the agents' setting chooses the transport. The cluster's administrator can break the path between two nodes, but
-// cannot make them send or accept a frame without encryption. The writes add up, and some name fields that do not exist.
+// Only the agents' setting chooses the transport. With writes to Nodes and SRv6Nodes, an administrator can break the
+// path between two nodes, but cannot make them send or accept a frame without encryption. The test applies each write
+// on top of the earlier ones. Some writes set fields that do not exist.
 func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
 	t.Parallel()
 	c := newTappedCluster(t, model.UDP)
@@ -193,7 +196,8 @@ func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
 		c.server.Patch(t, "/api/v1/nodes/"+n.Name, fmt.Sprintf(`{"metadata": {"annotations": {"picot.dev/%s": "%s"}}}`, name, value))
 	}
 
-	// The controller copies the next hop to the SRv6Node. It has then seen the other annotation too.
+	// Wait until the controller has copied the annotation next-hop to the SRv6Node. By then it has also seen the
+	// annotation transport.
 	for _, n := range c.Nodes() {
 		annotate(n, "transport", model.Native)
 		annotate(n, "next-hop", n.Address)
@@ -206,7 +210,7 @@ func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
 	check("the annotations", c.Nodes()...)
 	c.wantSecretsDelivered()
 
-	// Without its label, the controller no longer restores the spec.
+	// Each patch also removes the SRv6Node's labels, so that the controller no longer restores the spec.
 	for _, spec := range []func(n *lab.Node) string{
 		func(*lab.Node) string { return `"transport": "native"` },
 		func(*lab.Node) string { return fmt.Sprintf(`"uplink": %q`, lab.UplinkDevice) },
@@ -220,7 +224,7 @@ func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
 		check("the spec {"+spec(c.n1)+"}", c.Nodes()...)
 	}
 
-	// The agent of node2 is cut off from the API server, because it would restore its status at once.
+	// Cut the agent of node2 off from the API server. Otherwise it would restore the status of its SRv6Node at once.
 	c.way[2].Cut()
 	otherKey := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
 	for _, receives := range []string{
@@ -242,7 +246,7 @@ func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
 	}
 	c.attack()
 	check("the controller has recreated the SRv6Nodes", c.Nodes()...)
-	// These frames follow all earlier packets through the agents.
+	// When these new frames arrive, the agents have also processed all earlier packets.
 	c.wantSecretsDelivered()
 	c.wantNothingReadable("all writes")
 }

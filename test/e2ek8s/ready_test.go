@@ -30,7 +30,7 @@ func (c *cluster) wantOnlyReady(ready, other string) {
 	})
 }
 
-// workloadFindings returns the findings of a node about the namespace default.
+// workloadFindings returns the problems that a node reports about objects in the namespace "default".
 func (c *cluster) workloadFindings(n *lab.Node) finding.List {
 	c.t.Helper()
 	s, err := n.Status(testnet.Within(c.t, time.Minute))
@@ -38,8 +38,9 @@ func (c *cluster) workloadFindings(n *lab.Node) finding.List {
 	return slices.DeleteFunc(s.Findings.AtLeast(finding.Workload), func(f finding.Finding) bool { return f.Object.Namespace != "default" })
 }
 
-// wantDropped makes the pod's guest ping until its endpoint is not Ready because its frames are dropped. The node must
-// then have exactly one finding, with the same message as the condition, and that message must contain all the words.
+// wantDropped makes the pod's guest ping until the pod's endpoint is not Ready because picot drops the guest's frames.
+// The node must then report exactly one problem, with the same message as the Ready condition. That message must
+// contain all the given words.
 func (c *cluster) wantDropped(n *lab.Node, p *launcherPod, address string, code finding.Code, words ...string) {
 	c.t.Helper()
 	c.eventually(90*time.Second, p.name+" to have all frames dropped", func() error {

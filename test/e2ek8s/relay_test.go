@@ -47,8 +47,8 @@ func (c *cluster) serve(p *lab.Pod, name string, args ...string) {
 	testnet.Must(c.t, cmd.Start(), out.Close())
 }
 
-// overhear returns a function that lists the DHCP messages and Router Advertisements that a wire has received,
-// each as its kind and source MAC.
+// overhear returns a function that lists the DHCP messages and Router Advertisements that the packet socket w has
+// received. Each entry has the message type and the source MAC.
 func overhear(w *wire) func() string {
 	var heard sync.Map
 	w.onFrame(func(frame []byte) {

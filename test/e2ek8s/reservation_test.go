@@ -29,7 +29,7 @@ const endpointsPath = "/apis/picot.dev/v1alpha1/namespaces/default/networkendpoi
 // identity is the MAC and the two addresses of an interface.
 type identity struct{ mac, v4, v6 string }
 
-// ownedPod makes a pod for red that is not attached yet. The argument "metadata" is a merge patch of its Pod.
+// ownedPod creates a pod for the Network red, but does not attach it. "metadata" is a merge patch for the Pod object.
 func (c *cluster) ownedPod(n *lab.Node, name, metadata string) *member {
 	c.t.Helper()
 	r := c.runtime(n)
@@ -81,7 +81,7 @@ func (c *cluster) restartVM(name string) string {
 }
 
 // wantReserved waits until a reservation holds exactly the MAC and the addresses of id, and no endpoint uses them. It
-// returns the UIDs of their bindings. With the zero identity it waits until the reservation has no bindings.
+// returns the UIDs of their FDBEntry and Neighbors. If id is the zero value, it waits until there are no such objects.
 func (c *cluster) wantReserved(reservation string, id identity) (uids []string) {
 	c.t.Helper()
 	c.eventually(time.Minute, "the bindings of "+reservation, func() error {
@@ -251,7 +251,7 @@ func TestReservationFollowsChangesOfVMAndNetwork(t *testing.T) {
 
 	t.Log("the controller releases former addresses, and recreates deleted bindings")
 	testnet.Must(t, c.uproot(now.mac, now.v4, now.v6))
-	// Deleting one reservation makes the controller check all of them at once.
+	// Deleting one reservation makes the controller check all reservations at once.
 	c.server.Delete(t, endpointsPath+"vm.db.blue")
 	c.wantReserved("vm.db.blue", identity{})
 	c.wantReserved(reservation, now)

@@ -53,12 +53,13 @@ func startRouter(t *testing.T, s *sandbox, args ...string) *exec.Cmd {
 // stream is a TCP connection of which the test has both ends.
 type stream struct{ client, server net.Conn }
 
-// openStream listens at an address in the namespace "to", and dials until a connection has carried a byte. It repeats
-// every step: a flow can move to another router after its handshake, and a child process that another test is just
-// starting can still hold the previous listener.
+// openStream listens at an address in the namespace "to", and dials until a connection has carried a byte. It retries
+// both the listening and the dialling. Listening can fail while a child process of another test still holds the
+// previous listener. A connection can fail if its flow moves to another router after the handshake.
 func openStream(t *testing.T, from, to *testnet.NS, dialled, listening string) (s stream) {
 	t.Helper()
-	limit := time.Second // it grows with each attempt, so that a slow machine also succeeds
+	// The time limit grows with each attempt, so that a slow machine also succeeds.
+	limit := time.Second
 	testnet.Eventually(t, 0, "a connection to "+dialled, func() (err error) {
 		limit = min(limit+100*time.Millisecond, 10*time.Second)
 		var l net.Listener
@@ -284,8 +285,8 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 	wantPaths(t, pod, map[string]string{"192.168.1.1": "dev net1", "192.168.1.1 from 10.0.0.77": "via 10.0.0.1 dev net2"})
 	testnet.Must(t, r.check(blue, second), r.del(blue, second))
 
-	// A pod without default routes gets those of the Network. A pod that is the next hop of a route does not get that
-	// route.
+	// A pod without default routes gets the Network's default routes. A pod that is the next hop of a route does not
+	// get that route.
 	alone, hop := r.sandbox("alone", ""), r.sandbox("hop", "")
 	connectCluster(t, hop, outside, 2)
 	hop.conf.CapabilityArgs["ips"] = []string{"10.0.0.3"}
@@ -332,7 +333,7 @@ routes: [{to: 10.96.0.0/12, via: [10.0.0.2]}, `+manyRoutes(200)+defaultRoutes+`]
 	}
 	for _, g := range guests {
 		want := []string{"default via 10.0.0.1 ", "10.9.0.0/16 via 10.0.0.9 ", "172.16.20.0/24 via 10.0.0.1 ", "10.96.0.0/12 via 10.0.0.1 ", "10.96.0.10", "example.test"}
-		// dhcpcd handles Router Advertisements itself, and not all its versions read their routes.
+		// dhcpcd handles Router Advertisements itself, and some of its versions ignore the routes in them.
 		if g.client.name != "dhcpcd" {
 			want = append(want, "fd09:11::/47 via fe80::")
 		}

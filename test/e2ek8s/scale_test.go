@@ -30,9 +30,9 @@ import (
 const metricsAddr = "127.0.0.1:9464"
 
 // TestScale measures how long an agent needs to program a large network, how much memory it uses, and the cost of one
-// more change. The network has PICOT_SCALE FDBEntries and twice as many Neighbors, all on another node, and
-// PICOT_WATCHES further watches are open. The target sizes are 100000 and 4000, for which the API server needs about 5
-// GB. Without PICOT_SCALE the test uses a small size, and only shows that the measurement works.
+// more change. PICOT_SCALE sets the number of FDBEntries, all on another node; there are twice as many Neighbors.
+// PICOT_WATCHES sets the number of additional watches. The design sizes are 100000 entries and 4000 watches, for which
+// the API server needs about 5 GB. Without PICOT_SCALE the test is small, and only shows that the measurement works.
 func TestScale(t *testing.T) {
 	t.Parallel()
 	entries, _ := strconv.Atoi(os.Getenv("PICOT_SCALE"))
@@ -118,14 +118,16 @@ func TestScale(t *testing.T) {
 // cpu returns the CPU time that a process has used.
 func cpu(pid int) time.Duration {
 	raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	_, rest, _ := strings.Cut(string(raw), ") ") // proc(5): the name may have spaces
+	// Skip the process name, which may contain spaces (see proc(5)).
+	_, rest, _ := strings.Cut(string(raw), ") ")
 	fields := strings.Fields(rest)
 	if len(fields) < 13 {
 		return 0
 	}
 	user, _ := strconv.Atoi(fields[11])
 	system, _ := strconv.Atoi(fields[12])
-	return time.Duration(user+system) * (time.Second / 100) // USER_HZ
+	// The kernel counts CPU time in ticks of 1/100 s (USER_HZ).
+	return time.Duration(user+system) * (time.Second / 100)
 }
 
 // memory returns a field of /proc/PID/status, in bytes.
@@ -236,7 +238,7 @@ func (c *cluster) fill(entries int) {
 func (c *cluster) open(watches int) {
 	c.t.Helper()
 	at := client.Resource{Name: v1alpha1.ResourceFDBEntries}
-	// Get the current resource version. A watch without one would first send every existing object.
+	// Get the current resource version. A watch without a resource version would first send every existing object.
 	var now v1alpha1.FDBEntryList
 	testnet.Must(c.t, c.api.List(testnet.Within(c.t, time.Minute), at, metav1.ListOptions{Limit: 1}, &now))
 	began := time.Now()

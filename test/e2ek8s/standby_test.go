@@ -108,7 +108,7 @@ func (s *natSite) greet(from *sandbox, server string, limit time.Duration) (c ne
 	return c, strings.TrimSpace(line), err
 }
 
-// routerOf returns the index of the router that has an address in the cluster's network.
+// routerOf returns the index of the router that has the given address in the cluster's own network.
 func routerOf(addressAndPort string) int {
 	if a := netip.MustParseAddrPort(addressAndPort).Addr().Unmap().String(); a == "10.88.1.2" || a == "fd88:1::2" {
 		return 0
@@ -116,7 +116,7 @@ func routerOf(addressAndPort string) int {
 	return 1
 }
 
-// active returns the index of the router that a new connection of the member takes, or -1.
+// active returns the index of the router through which the client pod's new connections leave, or -1.
 func (s *natSite) active(member *sandbox, server string) int {
 	if _, source, err := s.greet(member, server, 500*time.Millisecond); err == nil {
 		return routerOf(source)
@@ -124,7 +124,7 @@ func (s *natSite) active(member *sandbox, server string) int {
 	return -1
 }
 
-// takeOver waits until the members reach the servers through one router, and logs how long that took.
+// takeOver waits until the client pods reach the servers through the given router, and logs how long that took.
 func (s *natSite) takeOver(fault string, router int, members ...*sandbox) {
 	s.t.Helper()
 	began := time.Now()
@@ -144,7 +144,7 @@ type busyConnections struct {
 	routers   []int // the routers through which the connections were opened
 }
 
-// open opens 40 connections of both families from the members.
+// open opens 40 IPv4 and IPv6 connections from the given client pods.
 func (s *natSite) open(members ...*sandbox) *busyConnections {
 	s.t.Helper()
 	b := &busyConnections{t: s.t}
@@ -196,13 +196,14 @@ func (s *natSite) pause(n *lab.Node, d time.Duration) {
 // router, so the standby router must not take over.
 func TestNATConnectionsSurviveTheFaultsOfAgents(t *testing.T) {
 	t.Parallel()
-	// With the lab's native SRv6, a node publishes no address that another could ping.
+	// This test needs the UDP transport. With the lab's native SRv6, a node publishes no address that other nodes can
+	// ping.
 	s := newNATSite(newClusterOn(t, underlayFor(model.UDP), apitest.Options{}))
 	b := s.open(s.members...)
 	n := s.Nodes()[b.routers[0]]
 	s.pause(n, 3*time.Second)
 	b.survive("the agent stopped for 3 s")
-	// After so long, only the ping replies of the node's kernel show the other node that this one is not dead.
+	// During such a long pause, the other node pings this node. Only the kernel's replies show that this node is alive.
 	s.pause(n, 7*time.Second)
 	b.survive("the agent stopped for 7 s")
 	s.way.Cut()
@@ -243,8 +244,8 @@ func TestRouterOnADeadNodeIsReplacedForGood(t *testing.T) {
 	b.survive("the node came back")
 }
 
-// A server for passive FTP accepts a data connection only from the address of the control connection (RFC 2577
-// section 4). So a member must keep its outside address (RFC 4787 REQ-2).
+// A server for passive FTP accepts a data connection only from the address of the control connection (RFC 2577 section
+// 4). So all connections of a client pod must get the same NAT address (RFC 4787 REQ-2).
 func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
 	t.Parallel()
 	s := newNATSite(newCluster(t))
@@ -287,8 +288,8 @@ func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
 	}
 }
 
-// The active one of two external routers stays active when the external port moves to another node. The nodes that own
-// the port, and so probe the routers, have no pod in the Network.
+// Two routers are behind the external port. The active router stays active when the port moves to another node. Only
+// the node that serves the port probes the routers, and in this test that node has no pod in the Network.
 func TestActiveRouterOutsideOutlastsTheHolder(t *testing.T) {
 	t.Parallel()
 	l := newHolderLab(t)
@@ -317,7 +318,8 @@ func TestActiveRouterOutsideOutlastsTheHolder(t *testing.T) {
 	holder, next := l.holder(l.Nodes()...)
 	testnet.Must(t, holder.Stop(testnet.Within(t, 0)))
 	l.wantSwitchPort(next)
-	// Wait until the port's new owner has probed both routers. Until then, the pod's node uses the old owner's choice.
+	// Wait until the node that now serves the port has probed both routers. Until then, the pod's node uses the router
+	// that the previous node chose.
 	for _, a := range []string{"10.0.0.200", "10.0.0.201", "fd00:10::200", "fd00:10::201"} {
 		l.wantNextHop(next, a, "it answers")
 	}

@@ -36,8 +36,8 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: picot-st
 subjects: [{kind: ServiceAccount, name: tenant, namespace: picot-system}]
 `
 
-// With a read-only role, "kubectl picot status" shows the agents' findings and drops, and reports an agent that has
-// just stopped responding. A tenant's request is forbidden.
+// With a read-only role, "kubectl picot status" shows the agents' problems and dropped frames, and reports an agent
+// that has just stopped responding. The API server forbids the same request from a tenant.
 func TestStatusNeedsOnlyToRead(t *testing.T) {
 	t.Parallel()
 	c := newClusterOn(t, underlayFor(model.UDP), apitest.Options{}, "--lease-interval=1s")

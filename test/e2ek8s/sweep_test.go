@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// deletes is an admission webhook that can delay the deletion of an FDBEntry or a Neighbor. The API server calls it
-// after it has checked the request's preconditions, and before it deletes the object.
+// deletes is an admission webhook that can delay the deletion of an FDBEntry or a Neighbor. The API server calls the
+// webhook after checking the request's preconditions, and before deleting the object.
 type deletes struct {
 	mu   sync.Mutex
 	held map[string]func() // guarded by mu; by object name, a function to run once before the deletion
@@ -85,7 +85,7 @@ func (d *deletes) ran(object string) bool {
 }
 
 // The cleanup of stale bindings must not delete a binding that was refreshed or taken over after the cleanup listed it.
-// This holds for the cleanup by the controller and for that by the binding's own node.
+// The test checks both cleanups: the controller's, and the one by the agent that manages the binding.
 func TestRefreshedAgainstSweep(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append([]string{"--learn-expiry=6s"}, mortal...)...)
@@ -117,8 +117,8 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 			if tt.at == l.w2 {
 				from = "node2"
 			}
-			// Repeat the announcement until the webhook is set up. A single one could be missed, or could expire too
-			// soon.
+			// Repeat the announcement until the webhook is set up. The agent could miss a single announcement, or the
+			// binding could expire too soon.
 			hush := tt.at.repeat(50*time.Millisecond, s.garp(t))
 			defer hush()
 			l.wantHolder(s, from, s.v4)

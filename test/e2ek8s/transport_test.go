@@ -21,7 +21,7 @@ import (
 
 const nodesPath = "/apis/picot.dev/v1alpha1/srv6nodes/"
 
-// wantConnected waits until each of the nodes has no problem, and has a path to exactly the other ones.
+// wantConnected waits until each given node reports no problem, and has a path to exactly the other given nodes.
 func (c *cluster) wantConnected(nodes ...*lab.Node) {
 	c.t.Helper()
 	for _, n := range nodes {
@@ -80,7 +80,8 @@ func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	wantMTU()
 	c.wantAllColumns()
 
-	// The MTU of this node is just enough for the network over UDP and IPv4, and less than a new network needs.
+	// This node's MTU is just enough to carry the existing network over UDP and IPv4. It would be too small for a new
+	// network.
 	n3 := c.addNode(lab.NodeOptions{BehindRouter: true, Uplink: "ens5", MTU: mtu + model.SRv6Overhead + model.UDPOverhead4})
 	c.register(n3)
 	far := c.addPod(n3, "c", small)

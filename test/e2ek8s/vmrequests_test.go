@@ -21,8 +21,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// askingVM is a started VM that requests network settings with annotations. Its instance and its pod's annotations come
-// from a recording of KubeVirt.
+// askingVM is a started VM that requests network settings with annotations. Its VirtualMachineInstance and its pod's
+// annotations were recorded with a real KubeVirt.
 type askingVM struct {
 	c           *cluster
 	name        string
@@ -38,7 +38,7 @@ func (c *cluster) startAskingVM(name, file string, template map[string]string) *
 	var pod corev1.Pod
 	testnet.Must(c.t, yaml.Unmarshal([]byte(first), &instance), yaml.Unmarshal([]byte(second), &pod))
 	vm := &askingVM{c, name, pod.Annotations}
-	delete(vm.annotations, networkStatus) // Multus writes it after ADD
+	delete(vm.annotations, networkStatus) // Multus writes this annotation only after CNI ADD
 	c.server.CreateVM(c.t, name)
 	for key, value := range template {
 		vm.annotations[key] = value
@@ -56,12 +56,12 @@ func (c *cluster) patchWith(path string, patch map[string]any) {
 	c.server.Patch(c.t, path, string(text))
 }
 
-// annotate changes the VM's template, which KubeVirt passes on only at the next start.
+// annotate sets an annotation in the VM's template. KubeVirt copies it to the VM's pods only at the VM's next start.
 func (vm *askingVM) annotate(key, value string) {
 	vm.c.server.Patch(vm.c.t, apitest.VirtualMachines+vm.name, fmt.Sprintf(`{"spec": {"template": {"metadata": {"annotations": {%q: %q}}}}}`, key, value))
 }
 
-// pod creates a pod of the VM, and returns it before the ADD of its interface "lan".
+// pod creates and returns a pod of the VM. CNI ADD has not run yet for the pod's interface "lan".
 func (vm *askingVM) pod(n *lab.Node, name, fields string) *member {
 	c := vm.c
 	r := c.runtime(n)

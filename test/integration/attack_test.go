@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// victim is the manifest of the objects under attack: those of node-b and of an ordinary pod there. It also has the
-// attacker's own SRv6Node.
+// victim is the manifest of the objects under attack, which belong to node-b and to an ordinary pod on that node. The
+// manifest also has the attacker's own SRv6Node.
 const victim = `
 {apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: red}, spec: {namespaceSelector: {}, prefixes: [10.0.0.0/24]}}
 ---
@@ -113,7 +113,8 @@ func agentAttacks() []attack {
 		{"PATCH", picotAPI + "srv6nodes/node-a", `{"spec":{"locator":"fd00:b::/64"}}`},
 		{"PATCH", picotAPI + "srv6nodes/node-a/status", `{"status":{"locator":"fd00:b::/64"}}`},
 		{"PATCH", picotAPI + "srv6nodes/node-b/status", dead},
-		// These requests try to make the other node seem dead, or to invent a second node that reports it as dead.
+		// These requests try to make the other node seem dead, or to invent a further node that reports the other node
+		// as dead.
 		{"PUT", nodeLeases + "/node-b", `{"holderIdentity":"node-a/1"}`},
 		{"POST", nodeLeases, `{"metadata":{"name":"invented"}}`},
 		{"PATCH", "/api/v1/nodes/node-b", `{"spec":{"taints":[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]}}`},
@@ -189,8 +190,8 @@ func TestControllerWritesOnlyItsOwnFields(t *testing.T) {
 	}
 }
 
-// Only a node's own agent may set the node's public key. Any account that could set it could read and forge that node's
-// packets.
+// Only a node's own agent may set the node's public key. Any other account with that right could read and forge the
+// node's packets.
 func TestOnlyItsAgentPublishesTheKeyOfANode(t *testing.T) {
 	t.Parallel()
 	s := server(t)

@@ -59,7 +59,8 @@ func TestChurn(t *testing.T) {
 				t.Errorf("create %s: %v", e.Name, err)
 			}
 		})
-		r.untilReady(t, old) // an endpoint that is deleted earlier causes fewer writes
+		// Wait first: an endpoint that is deleted before it is ready would cause fewer writes than the test expects.
+		r.untilReady(t, old)
 		r.remove(t, old)
 		deleted++
 	}

@@ -58,9 +58,9 @@ func (r *rival) steal(at client.Resource, name string) {
 	}
 }
 
-// TestConflicts lets a second writer change most objects between a node's decision and its write. The precondition must
-// make each such write fail. The node must count the conflict and decide again from its cache. The final state must be
-// correct, and must keep the second writer's changes.
+// TestConflicts lets a second writer change most objects after a node has decided to write them, but before the write.
+// The write's precondition must then fail. The node must count the conflict and decide again from its cache. The final
+// state must be correct, and must keep the second writer's changes.
 func TestConflicts(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: server(t)}

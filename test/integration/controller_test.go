@@ -78,7 +78,7 @@ func untilActive(t *testing.T, a, b *replica) (active *replica) {
 	return active
 }
 
-// The active replica writes the conditions of Networks. When it ends, the other one continues.
+// The active replica of the controller writes the conditions of Networks. When it stops, the other replica takes over.
 func TestControllerChecksNetworks(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -136,7 +136,7 @@ func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
 	const rbac = "/apis/rbac.authorization.k8s.io/v1/"
 	for _, c := range []struct {
 		role  string
-		rule  int // the rule whose verbs are replaced
+		rule  int // the index of the role's rule whose verbs the test replaces
 		verbs string
 		want  finding.Code
 	}{
@@ -158,7 +158,7 @@ func TestMissingRightOfTheControllerIsOneFinding(t *testing.T) {
 	}
 }
 
-// Replicas on one node share the port of the metrics, and every scrape must reach the active one.
+// Controller replicas on one node share the metrics port, and every scrape must reach the active replica.
 func TestScrapesOfASharedPortReachTheActiveReplica(t *testing.T) {
 	t.Parallel()
 	s := server(t)

@@ -41,8 +41,8 @@ func TestAPI(t *testing.T) {
 }
 
 // testExamples checks that the API server accepts every object of the examples. It skips the objects of KubeVirt and
-// Multus, whose schemas this server does not have. The server has no Deployments, PodDisruptionBudgets or
-// NetworkPolicies either, so the test only checks their fields.
+// Multus, whose schemas this server does not have. The server does not serve Deployments, PodDisruptionBudgets or
+// NetworkPolicies either, so for these kinds the test only checks the field names.
 func testExamples(t *testing.T, s *apitest.Server) {
 	files, err := filepath.Glob(filepath.Join(apitest.Root(), "examples", "*.yaml"))
 	testnet.Must(t, err)

@@ -80,8 +80,8 @@ func TestWatchExpired(t *testing.T) {
 	// On node-a, 5 endpoints were deleted and 1 was created. Each has one address.
 	want := map[string]int{"delete fdbentries ok": 5, "delete neighbors ok": 5, "create fdbentries ok": 1, "create neighbors ok": 1, "patch networkendpoints ok": 5 + 2}
 	for k, n := range r.a.countedWrites() {
-		// Allow some failed writes. The watches reconnect up to 20 s apart, and the node retries a write that the later
-		// watch does not show yet.
+		// Allow some failed writes. The node's watches reconnect up to 20 s apart. Until the last watch has
+		// reconnected, the node may not see the result of its own write, and repeats the write.
 		if n != want[k] && (strings.HasSuffix(k, " ok") || (!strings.HasSuffix(k, " transport") && n > 50)) {
 			t.Errorf("%s: %d writes, want %d", k, n, want[k])
 		}

@@ -60,8 +60,8 @@ func plain(list []netip.Prefix) (out []v1alpha1.IPAddress) {
 	return out
 }
 
-// allocatedLife checks the life cycle of an allocation. It has an address of each family, and a repeated request
-// returns the same addresses. The endpoint then uses them, and its deletion releases them.
+// allocatedLife checks the life cycle of an allocation. The allocation has an address of each family, and a repeated
+// request returns the same addresses. The endpoint then uses the addresses, and deleting the endpoint releases them.
 func (r *rig) allocatedLife(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	a, name := r.allocator(t, "node-a"), unique("ep")
@@ -179,8 +179,8 @@ func (r *rig) full(t *testing.T) {
 	}
 }
 
-// reservedForAnother checks that an endpoint gets an address that is reserved for another endpoint only after its
-// release.
+// reservedForAnother checks that an address that is reserved for one endpoint must be released before another endpoint
+// can get it.
 func (r *rig) reservedForAnother(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	a := r.allocator(t, "node-a")
@@ -218,8 +218,8 @@ func (r *rig) startsElsewhere(t *testing.T) {
 	r.untilGone(t, e)
 }
 
-// createdAgain checks that an endpoint keeps its address when it is deleted and recreated on another node, like that of
-// a StatefulSet's pod. The allocation waits until the old endpoint has released the address.
+// createdAgain checks that an endpoint keeps its address when it is deleted and recreated on another node, as happens
+// with a StatefulSet's pod. The allocation waits until the old endpoint has released the address.
 func (r *rig) createdAgain(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	name := unique("ep")
@@ -268,8 +268,8 @@ func (r *rig) reservedIsNotLearned(t *testing.T) {
 	}
 }
 
-// neverClaimed checks that the controller deletes a reserved address that no endpoint asks for, and keeps one that an
-// endpoint asks for.
+// neverClaimed checks that the controller deletes a reserved address if no endpoint asks for it, and otherwise keeps
+// it.
 func (r *rig) neverClaimed(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	a := r.allocator(t, "node-a")

@@ -70,13 +70,14 @@ func (r *rig) moves(t *testing.T) {
 	for range 20 {
 		b.observe(macOf(2), ipOf(2), arpnd.Strong)
 	}
-	b.observe(macOf(3), ipOf(3), arpnd.Strong) // once this MAC is stored, the earlier frames were processed too
+	// When this MAC is stored, the node has also processed the earlier frames.
+	b.observe(macOf(3), ipOf(3), arpnd.Strong)
 	r.holds(t, net, mac(3), "node-b")
 	if after := r.fdb(t, net, mac(2)); after.ResourceVersion != before.ResourceVersion {
 		t.Errorf("a static entry was written: %+v, then %+v", before.Status, after.Status)
 	}
-	// An endpoint turns a learned entry on any node into a static one. The entry stays static even if its old node sees
-	// the MAC again.
+	// An endpoint that lists a MAC turns the MAC's learned FDBEntry into a static entry, whichever node learned it. The
+	// entry stays static even if that node sees the MAC again.
 	claim := endpoint(unique("ep"), net, "node-a", mac(3), "10.0.0.3")
 	testnet.Must(t, create(r.c, claim))
 	r.untilReady(t, claim)
@@ -104,8 +105,8 @@ func (h heard) feedback(f model.Feedback) {
 	}
 }
 
-// preconditions checks that a delete or takeover with an outdated version changes nothing, and that its result contains
-// the current binding.
+// preconditions checks that a delete or a takeover of a binding changes nothing if it uses an outdated version. The
+// result of the failed write must contain the current binding.
 func (r *rig) preconditions(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	h := heard{results: make(chan model.Result, 1)}
@@ -200,12 +201,12 @@ func (r *rig) clocks(t *testing.T) {
 	})
 }
 
-// The default of eachNode is small enough for every test run, but needs far more refreshes than the rate limit allows.
-// Use -bindings=5000 for a full-size run.
+// eachNode is the number of bindings per node. The default is small enough for every test run, but these bindings still
+// need far more refreshes than the rate limit allows. Use -bindings=5000 for a full-size run.
 var eachNode = flag.Int("bindings", testnet.Size(200, 1000), "how many bindings each of two nodes refreshes")
 
-// budget checks that two nodes with eachNode bindings each keep their refreshes within the cluster's rate limit. It
-// also checks that a long queue of refreshes delays no other write.
+// budget checks that two nodes with many bindings (see eachNode) keep their refreshes within the cluster's rate limit.
+// It also checks that a long queue of refreshes delays no other write.
 func (r *rig) budget(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	each := *eachNode
@@ -233,7 +234,8 @@ func (r *rig) budget(t *testing.T) {
 	testnet.Until(t, "a refresh", func() bool { return a.issued(model.OpRefresh)+b.issued(model.OpRefresh) > before })
 	done := a.issued(model.OpRefresh) + b.issued(model.OpRefresh) - before
 	took := time.Since(began)
-	// After a pause each node sends a burst of up to 9 refreshes, and it may count an earlier burst late.
+	// Allow two extra bursts per node. After a pause a node sends up to 9 refreshes at once, and a burst from just
+	// before the measurement may be counted in it.
 	most := int(1.1*took.Seconds()*perSecond) + 2*2*10
 	if done > most {
 		t.Errorf("%d refreshes in %v, want at most %d", done, took, most)

@@ -24,8 +24,8 @@ func (r *rig) learn(t *testing.T, net string, ip netip.Addr, behind string) {
 			Endpoint: &v1alpha1.EndpointReference{Namespace: "default", Name: behind, UID: behind}}}))
 }
 
-// learnedGivesWay checks that endpoints can get every address of a pool, including learned ones. The allocator uses the
-// free address first, and then the addresses behind the endpoint that has the most learned ones.
+// learnedGivesWay checks that endpoints can get every address of a pool, including learned addresses. The allocator
+// uses the free address first. Then it takes addresses from the endpoint that has the most learned addresses.
 func (r *rig) learnedGivesWay(t *testing.T) {
 	for _, prefix := range []string{"10.0.0.0/29", "fd00::/125"} {
 		net := r.network(t, v1alpha1.Prefix(prefix))

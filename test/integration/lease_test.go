@@ -92,7 +92,7 @@ func nodeLease(t *testing.T, s *apitest.Server, node string) *coordinationv1.Lea
 	return &l
 }
 
-// untilRenewed waits until a holder has renewed a node's Lease.
+// untilRenewed waits until the agent process with the identity "holder" has renewed a node's Lease.
 func untilRenewed(t *testing.T, s *apitest.Server, node, holder string) {
 	t.Helper()
 	var before string

@@ -22,7 +22,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A locator that covers an address in use is refused with the reason, and the node keeps the one it had.
+// A requested locator that covers an address in use is refused with a reason, and the node keeps its previous locator.
 func TestLocatorInUseIsRefused(t *testing.T) {
 	t.Parallel()
 	s := server(t)

@@ -75,8 +75,8 @@ func listOptions() metav1.ListOptions { return metav1.ListOptions{} }
 
 func create(c *client.Client, o runtime.Object) error { return c.Create(ctx(), resource(o), o) }
 
-// server returns a server for one test. The test must stop its clients before it ends, because a later test
-// may get the same server.
+// server returns an API server from a pool. The test must stop its clients before it ends, because a later test may get
+// the same server.
 func server(t *testing.T) *apitest.Server {
 	t.Helper()
 	return servers.Get(t)

@@ -82,7 +82,7 @@ func TestPoliciesFollowTheirCRD(t *testing.T) {
 		t.Errorf("got the findings %v and the problems %v, want only one problem of the broken policy", list, a.source.Problems())
 	}
 
-	// An agent that may not read the policies must not assume that there are none.
+	// An agent without the right to read the policies must not assume that there are no policies.
 	s.Overwrite(t, `{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: picot-agent}, rules: [{apiGroups: [picot.dev, "", apiextensions.k8s.io], resources: ["*"], verbs: ["*"]}]}`)
 	account := s.AgentConfig(t, "node-c")
 	api, err := client.New(account)

@@ -50,7 +50,7 @@ type config struct {
 	keepWatching time.Duration
 	log          *slog.Logger
 	rival        *rival               // if set, it changes objects just before the node writes them
-	feedback     func(model.Feedback) // gets the results of learned writes; if nil, the node does not learn
+	feedback     func(model.Feedback) // gets the results of the writes of learned bindings; nil turns learning off
 	rate         float64              // writes per second, and also the burst size; the default is 2000
 }
 
@@ -104,7 +104,8 @@ func newNode(t *testing.T, rc *rest.Config, name string, c config) *node {
 	return n
 }
 
-// loop applies the changes from the Source to the node's state, like the agent's event loop.
+// loop applies the changes from the Source, which watches the API server, to the node's state. The agent's event loop
+// does the same.
 func (n *node) loop(ctx context.Context) {
 	open := false
 	for {
@@ -159,7 +160,7 @@ func (n *node) refusal(ep *v1alpha1.NetworkEndpoint) []model.Problem {
 }
 
 // verify returns an error that lists the differences between the node's bindings and the objects on the API server. It
-// computes the expected bindings itself, without the Source's code.
+// computes the expected bindings itself, without the code under test.
 func (n *node) verify(c *client.Client) error {
 	var fdb v1alpha1.FDBEntryList
 	var neigh v1alpha1.NeighborList

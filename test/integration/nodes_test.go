@@ -32,7 +32,8 @@ import (
 )
 
 // stale is the age at which a Lease counts as stale in these tests. It spans many renewals, so that no node seems dead
-// on an overloaded machine. The controller counts as disconnected before any node counts as dead.
+// on an overloaded machine. If all renewals stall, the controller considers itself disconnected before it declares any
+// node dead.
 const stale = 3 * time.Second
 
 // fleet is a group of simulated nodes that renew their Leases, with a controller that checks them.
@@ -44,7 +45,8 @@ type fleet struct {
 
 	mu     sync.Mutex
 	silent map[string]bool
-	// notes overrides, for some nodes, the Lease annotation in which that node lists the silent nodes.
+	// Each node lists the nodes that it cannot hear in an annotation of its Lease. notes overrides this list, by node
+	// name.
 	notes map[string]string
 }
 
@@ -190,8 +192,8 @@ func (f *fleet) fdb(net, node string, source v1alpha1.Source, ref *v1alpha1.Endp
 	return name
 }
 
-// has returns one letter for each of a node's objects that exists: l for the learned FDBEntry, n for the Neighbor, s
-// for the static binding, h for the hand-made one, f for the endpoint's finalizer, and L for the Lease.
+// has returns one letter for each of a node's objects that exists. The letters are l (learned FDBEntry), n (Neighbor),
+// s (static binding), h (binding that an operator wrote by hand), f (the endpoint's finalizer) and L (Lease).
 func (f *fleet) has(b nodeBindings) (out string) {
 	f.t.Helper()
 	there := func(mark, resource, name string) {
@@ -313,7 +315,7 @@ func TestNodes(t *testing.T) {
 		f.silence(f.names[1])
 		f.alive(metav1.ConditionFalse, f.names[1])
 		f.still(b, "lnshfL", metav1.ConditionFalse)
-		end() // the next replica must count the silence from its own start
+		end() // stop this replica; the next replica must measure the node's silence from its own start
 		f.lead(clusterwide.Settings{Stale: stale, Forget: stale * 2})
 		f.untilHas(b, "shfL")
 		f.silence()
@@ -330,16 +332,16 @@ func TestNodes(t *testing.T) {
 	})
 }
 
-// untilGoneWithEndpoint deletes the endpoint of a removed node, and waits until only the hand-made binding remains.
+// untilGoneWithEndpoint deletes the endpoint of a removed node, and waits until only the operator's binding remains.
 func (f *fleet) untilGoneWithEndpoint(b nodeBindings) {
 	f.t.Helper()
 	testnet.Must(f.t, f.c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}, b.endpoint, "", ""))
 	f.untilHas(b, "h")
 }
 
-// testSuccessorOfADeadNode checks that a pod from a dead node gets its NetworkEndpoint's name, MAC and address when it
-// is recreated on another node, although the Node object still exists. While a node is alive, only its own agent may
-// finish the deletion of an endpoint.
+// testSuccessorOfADeadNode recreates a pod of a dead node on another node, while the dead node's Node object still
+// exists. The new pod must get the name, the MAC and the address of the old NetworkEndpoint. While a node is alive,
+// only its own agent may finish the deletion of an endpoint.
 func testSuccessorOfADeadNode(s *apitest.Server, net string) func(t *testing.T) {
 	return func(t *testing.T) {
 		f := startFleet(t, s, "off", 4, true)

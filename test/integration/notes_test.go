@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/k8s/lease"
 )
 
-// A controller that sees no renewal at all may have a stalled watch. It deletes nothing, not even the bindings of
-// a node whose Node object is deleted.
+// If the controller sees no Lease renewal from any node, its own watch may have stalled. So it deletes nothing, not
+// even the bindings of a node whose Node object is deleted.
 func TestControllerThatSeesNoRenewalDeletesNothing(t *testing.T) {
 	t.Parallel()
 	s := server(t)

@@ -95,7 +95,8 @@ func TestSRv6NodesAreMade(t *testing.T) {
 		locators[o.Spec.Locator] = name
 	}
 	madeAndGone(t, s, "annotated")
-	// The SRv6Node follows the Node's annotations, and returns to the Node's addresses when they are removed.
+	// The controller copies the Node's annotations to the SRv6Node. When the annotations are removed, it uses the
+	// Node's addresses again.
 	for _, step := range [][2]string{
 		{`{"picot.dev/address":"10.9.0.1","picot.dev/uplink":"ens*","picot.dev/next-hop":"fe80::1"}`, "[10.9.0.1] ens* fe80::1"},
 		{"null", "[192.0.2.1 2001:db8:ff::2]  "},

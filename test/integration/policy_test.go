@@ -24,9 +24,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The admission policies in deploy must not block other users of the cluster. They may match picot's kinds and CRDs,
-// and Leases in picot's namespaces. They may match other kinds only for picot's accounts, or if the policy fails open.
-// A missing policy parameter must not refuse a request.
+// The admission policies in the directory deploy must not block other users of the cluster. The policies may match
+// picot's kinds and CRDs, and Leases in picot's namespaces. A policy may match other kinds only for picot's accounts,
+// or if it accepts the request on an evaluation error. A missing policy parameter must not cause a refusal.
 func TestPoliciesMatchOnlyOurs(t *testing.T) {
 	policies, bindings := policiesOf(t)
 	if len(policies) == 0 {
@@ -74,7 +74,7 @@ func failsOpen(p *admissionv1.ValidatingAdmissionPolicy) bool {
 	return p.Spec.ParamKind == nil && p.Spec.FailurePolicy != nil && *p.Spec.FailurePolicy == admissionv1.Ignore
 }
 
-// policiesOf returns the admission policies of deploy and their bindings.
+// policiesOf returns the admission policies in the directory deploy, and their bindings.
 func policiesOf(t *testing.T) (policies []admissionv1.ValidatingAdmissionPolicy, bindings []admissionv1.ValidatingAdmissionPolicyBinding) {
 	t.Helper()
 	testnet.Must(t, filepath.WalkDir(filepath.Join(apitest.Root(), "deploy"), func(path string, d fs.DirEntry, err error) error {
@@ -153,11 +153,12 @@ func namespacesOf(m *admissionv1.MatchResources) (names []string) {
 	return names
 }
 
-// Other users can still write after the controller's Lease and then its namespace are deleted. An agent can still write
-// only its own node's objects.
+// Other users of the cluster can still write after the controller's Lease and then the Lease's namespace are deleted.
+// An agent remains limited to its own node's objects.
 func TestOthersWriteWithoutTheLease(t *testing.T) {
 	t.Parallel()
-	s := apitest.Start(t, apitest.Options{}) // not from the pool, because a server remembers a deleted namespace
+	// Do not use a shared server from the pool, because the deleted namespace would affect later tests.
+	s := apitest.Start(t, apitest.Options{})
 	a := agentClient(t, s, "node-a")
 	net := network(unique("net"), 77)
 	testnet.Must(t, create(s.Client(t), net))

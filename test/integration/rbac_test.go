@@ -30,7 +30,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: apitest.Start(t, apitest.Options{AuditPolicy: "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n"})}
 	r.c = r.s.Client(t)
-	r.s.Delete(t, systemLeases+"/"+active.LeaseName) // the controller recreates it
+	r.s.Delete(t, systemLeases+"/"+active.LeaseName) // the controller recreates this Lease
 	replica := startController(t, r.s, controller.Options{})
 	own := startProcess(t, r.s.AgentConfig(t, "node-a"), "node-a", "1", true, time.Hour)
 	// Create the objects of a removed node, so that the controller has something to delete.
@@ -61,7 +61,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	madeAndGone(t, r.s, "made")
 	_, err := r.allocator(t, "node-a").Allocate(ctx(), r.network(t, "10.8.0.0/16"), named("allocated"), "", nil)
 	testnet.Must(t, err)
-	for range 2 { // the second, equal Event causes a patch of the count
+	for range 2 { // the second Event equals the first, so the recorder patches the first Event's count
 		r.a.events.Endpoint(model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "x"}}, false, "Moved", "from node-b")
 	}
 	testnet.Eventually(t, 0, "a counted Event", func() error {
@@ -100,24 +100,33 @@ func compareVerbs(t *testing.T, auditLog, program string) {
 }
 
 // rarelyUsed returns the verbs that a program needs only in situations that this test does not create. For example, a
-// reflector needs "list" if the server refuses a streamed list, and an agent reads a binding after a conflict that its
-// cache does not explain.
+// client-go reflector needs "list" if the server refuses a streamed list. An agent needs "get" for a binding after a
+// write conflict that its cache does not explain.
 func rarelyUsed(program string) []string {
 	list := map[string][]string{
 		"agent": {
 			"get fdbentries", "get neighbors",
-			"list multi-networkpolicies", "watch multi-networkpolicies", // for policies
+			// The agent reads these only if network policies are enabled.
+			"list multi-networkpolicies", "watch multi-networkpolicies",
 			"list network-attachment-definitions", "watch network-attachment-definitions",
-			"watch leases", "watch nodes", // for external ports
-			"patch srv6nodes/status", // for the underlay, which this test lacks
-			"get networkendpoints",   // for the CNI plugin
+			// The agent watches these only for external ports.
+			"watch leases", "watch nodes",
+			// The agent publishes the state of its underlay, and this test has no underlay.
+			"patch srv6nodes/status",
+			// The agent reads an endpoint when the CNI plugin calls it.
+			"get networkendpoints",
 		},
 		"controller": {
-			"create fdbentries", "create neighbors", "patch fdbentries", "patch neighbors", "get networkendpoints", // for reservations
-			"get pods",                                        // for a pod on a dead node
-			"list pods", "get network-attachment-definitions", // for a node without picot
-			"create events", "patch events", // for findings
-			"delete networkendpoints", "get statefulsets", "get virtualmachines", "get virtualmachineinstances", // after a restore
+			// The controller needs these to keep the bindings of reservations.
+			"create fdbentries", "create neighbors", "patch fdbentries", "patch neighbors", "get networkendpoints",
+			// The controller reads the Pod of an endpoint on a dead node.
+			"get pods",
+			// The controller looks for pods that request a Network on a node without picot.
+			"list pods", "get network-attachment-definitions",
+			// The controller records Events only when it finds a problem.
+			"create events", "patch events",
+			// The controller needs these to repair objects after the cluster is restored from a backup.
+			"delete networkendpoints", "get statefulsets", "get virtualmachines", "get virtualmachineinstances",
 		},
 	}[program]
 	for _, r := range []string{"networks", "srv6nodes", "networkendpoints", "fdbentries", "neighbors", "nodes", "leases", "namespaces"} {

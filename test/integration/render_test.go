@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The rendered files contain the agents' settings only if the chart's values have some. Otherwise applying the files
-// would reset settings that an operator wrote by hand.
+// The rendered manifests contain the ConfigMap with the agents' settings only if the chart's values contain settings.
+// Otherwise applying the manifests would reset settings that an operator wrote by hand.
 func TestRenderedFilesHaveTheConfigMapOnlyWithSettings(t *testing.T) {
 	for values, want := range map[string]bool{"settings.uplink=wg0": true, "cni.multus=true": false} {
 		dir := t.TempDir()

@@ -24,7 +24,8 @@ import (
 // restore on a watch. The node must end with the server's bindings and versions, after a bounded number of writes.
 func TestRestoreFromBackup(t *testing.T) {
 	t.Parallel()
-	r := &rig{s: apitest.Start(t, apitest.Options{})} // not from the pool, because its resource versions go back
+	// Do not use a shared server from the pool, because the restore makes the resource versions go back.
+	r := &rig{s: apitest.Start(t, apitest.Options{})}
 	r.c = r.s.Client(t)
 	net := r.network(t, "10.0.0.0/8")
 	o := learning.Options{ReReport: 100 * time.Millisecond, Refresh: 500 * time.Millisecond, Probe: 10 * time.Minute, Expiry: time.Hour}
@@ -109,8 +110,8 @@ func (b *brain) askedFor() (n int) {
 	return n
 }
 
-// exactly returns an error unless the node's Source and learning core have the same versions of a network's bindings as
-// the API server.
+// exactly returns an error unless the node has the same versions of a network's bindings as the API server. It checks
+// both the node's watch cache (the Source) and its learning core.
 func (b *brain) exactly(c *client.Client, net string) error {
 	want := map[model.Key]model.Version{}
 	var fdb v1alpha1.FDBEntryList
@@ -143,7 +144,8 @@ func (b *brain) exactly(c *client.Client, net string) error {
 			return fmt.Errorf("%+v: the core has %+v, the server %+v", k, known[k], v)
 		}
 	}
-	for i := range 1400 { // also check the MACs that the server does not have: the core must not know them
+	// Also check the MACs that the server does not have. The learning core must not know them.
+	for i := range 1400 {
 		k := model.MACKey(net, macOf(i))
 		if _, ok := want[k]; !ok {
 			want[k] = model.Version{}

@@ -198,7 +198,8 @@ func (r *rig) life(t *testing.T) {
 			t.Errorf("the Neighbor is %+v, want a static one with the endpoint's MAC", n)
 		}
 	}
-	// The other node must know the MAC with its node and segment, and its link-local address.
+	// The other node must know the MAC, its node, its segment (the endpoint's number on that node) and its link-local
+	// address.
 	r.b.mu.Lock()
 	m, _ := packet.ParseMAC(mac(1))
 	if x := r.b.state.FDB[model.MACKey(net, m)]; x.Node != "node-a" || x.Segment != uint32(f.Status.Segment) || x.Profile != ";sql=TCP/5432" {
@@ -227,8 +228,8 @@ func (r *rig) life(t *testing.T) {
 	r.untilGone(t, other)
 }
 
-// claim checks that an endpoint takes over another node's learned entry with one write, which also clears the fields of
-// learning.
+// claim checks that an endpoint takes over another node's learned FDBEntry with one write. That write must also clear
+// the fields that only learned entries have.
 func (r *rig) claim(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	now := metav1.NowMicro()
@@ -347,8 +348,8 @@ func (r *rig) addressesChange(t *testing.T) {
 	r.untilGone(t, e)
 }
 
-// leave deletes a node's last endpoint in a network. After KeepWatching, the node must stop watching that network's
-// bindings.
+// leave deletes a node's last endpoint in a network. When the time KeepWatching has passed, the node must stop watching
+// that network's bindings.
 func (r *rig) leave(t *testing.T) {
 	c := startNode(t, r.s, "node-c", config{keepWatching: time.Second})
 	net := r.network(t, "10.0.0.0/24")
@@ -420,8 +421,8 @@ func (r *rig) restart(t *testing.T) {
 		"create neighbors ok":       2, // the Neighbors of eps[2] and eps[4]
 	}
 	got := d.countedWrites()
-	// Ignore deletes that found nothing. Two watches report each binding, and the slower one may still show a deleted
-	// binding, which causes a second delete.
+	// Ignore deletes that found nothing. Two watches report each binding. The slower watch may still show a deleted
+	// binding, and the node then deletes it a second time.
 	maps.DeleteFunc(got, func(k string, _ int) bool {
 		return strings.HasPrefix(k, "delete ") && strings.HasSuffix(k, " NotFound")
 	})

@@ -15,14 +15,14 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The API server warns the author of an object whose settings it accepts, but which would have no effect.
+// The API server accepts an object with settings that would have no effect, but returns a warning to the client.
 func TestSettingsWithoutEffectCauseAWarning(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	api, err := rest.HTTPClientFor(s.Config())
 	testnet.Must(t, err)
 	const networks, services = "/apis/picot.dev/v1alpha1/networks", "/api/v1/namespaces/default/services"
-	// "kubectl apply" removes a null from the object, but records it in the annotation.
+	// "kubectl apply" removes a null field from the object, but keeps it in the annotation last-applied-configuration.
 	applied := func(recorded, sent string) string {
 		return fmt.Sprintf(`{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "spec": {%s"namespaceSelector": {}}, "metadata": {"name": "x",
 			"annotations": {"kubectl.kubernetes.io/last-applied-configuration": %q}}}`, sent, `{"spec":{`+recorded+`"namespaceSelector":{}}}`)

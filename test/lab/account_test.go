@@ -113,7 +113,8 @@ func TestAccountOfRealTraffic(t *testing.T) {
 			t.Errorf("%s: %d frames received for 1000 pings", n.Name, got)
 		}
 	}
-	// sweep must not remove a running lab. Deleting a pod then removes its port from the agent.
+	// sweep, which cleans up abandoned labs, must not remove this running lab. Afterwards, deleting a pod must still
+	// remove its port from the agent.
 	testnet.Must(t, sweep(ctx))
 	testnet.Must(t, nodes[0].WaitReady(ctx, 1))
 	testnet.Must(t, l.DeletePod(ctx, pods[0]))

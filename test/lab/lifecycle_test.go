@@ -121,7 +121,7 @@ func TestSweep(t *testing.T) {
 				t.Errorf("a kept lab was swept: %v", err)
 			}
 		}
-		if kept { // remove only this lab, because another user may have kept one too
+		if kept { // remove only this test's lab, because another user may have kept a lab too
 			all, err := Found()
 			testnet.Must(t, err)
 			i := slices.IndexFunc(all, func(l Leftover) bool { return l.Tag == tag })

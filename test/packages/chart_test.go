@@ -39,7 +39,8 @@ func TestChartPassesLintAndRefusesTypos(t *testing.T) {
 	})
 }
 
-// The chart has four kinds of pods: the agent, the controller, and two for the cleanup.
+// Helm values reach the rendered objects. The expected counts assume the chart's four kinds of pods: the agent, the
+// controller, and two cleanup pods.
 func TestValuesReachTheObjects(t *testing.T) {
 	for values, counts := range map[string]map[string]int{
 		"image.repository=example.com/p,image.tag=1,image.pullPolicy=Always": {`image: example.com/p:1\s+imagePullPolicy: Always`: 7, "image: picot": 0},

@@ -81,7 +81,8 @@ func TestHelmKeepsObjectsAndSettings(t *testing.T) {
 func TestKubectlKeepsObjectsAndSettings(t *testing.T) {
 	s := newShell(t, "scripts/helm", "picot-system")
 	const apply = "kubectl apply --namespace= -f deploy/data.yaml -f deploy/install.yaml"
-	// An install.yaml that was rendered with settings contains this ConfigMap, and kubectl apply remembers its keys.
+	// Simulate an earlier install.yaml that was rendered with settings. Such a file contains this ConfigMap, and
+	// kubectl apply remembers the ConfigMap's keys.
 	s.run(apply + `
 		kubectl create configmap picot --from-literal=agent.yaml='log-level: info' --dry-run=client -o yaml | kubectl apply -f -
 		kubectl patch configmap picot -p '{"data": {"agent.yaml": "max-ports: 77"}}'`)

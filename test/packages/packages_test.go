@@ -31,8 +31,8 @@ func run(t *testing.T, bin, script string) string {
 	return string(out)
 }
 
-// The packages install an agent that systemd can start, and removing them leaves nothing. They are installed in a copy
-// of this machine's files that only the test sees. PICOT_RELEASE names a release whose packages are tested.
+// The packages install an agent that systemd can start, and removing them leaves nothing behind. The test installs them
+// in a private copy of this machine's file system. Set PICOT_RELEASE to test the packages of an existing release.
 func TestPackages(t *testing.T) {
 	if !testnet.Long() {
 		t.Skip("it compiles nfpm, which takes minutes: set PICOT_LONG=1, or run make test-release")
@@ -75,7 +75,7 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// The manifests of a release name only that release's image of picot, and the chart has the release's version.
+// The manifests of a release refer only to that release's image of picot, and the chart has the release's version.
 func TestManifestsNameTheReleasedImage(t *testing.T) {
 	bin := t.TempDir()
 	run(t, bin, "make chart VERSION=1.2.3 IMAGE=registry.example.com:5000/p")

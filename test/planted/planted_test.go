@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// Every patch must still apply, and its tests must still exist, after a change to the code.
+// Each patch in this directory plants a bug, and lists the tests that must catch it. After a change to the code, every
+// patch must still apply, and these tests must still exist.
 func TestPatchesApplyAndNameExistingTests(t *testing.T) {
 	const root = "../.."
 	bugs, err := readBugs(".")
@@ -35,8 +36,8 @@ func TestPatchesApplyAndNameExistingTests(t *testing.T) {
 	}
 }
 
-// module holds the files of a small Go module. Like picot's end-to-end tests, its tests do not import the patched
-// package, and one of them builds the program.
+// module holds the files of a small Go module. As in picot's end-to-end tests, the module's tests do not import the
+// patched package, and one test builds the program.
 var module = map[string]string{
 	"go.mod":  "module example\n",
 	"main.go": "package main\n\nfunc main() { print(\"right\") }\n",

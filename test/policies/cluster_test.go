@@ -71,13 +71,13 @@ func layouts() []layout {
 	return []layout{{"one node", false, false}, {"two nodes", true, false}, {"two nodes, routed", true, true}, {"one node, routed", false, true}}
 }
 
-// cluster forwards frames as the workers of its nodes would.
+// cluster simulates the nodes of a cluster. It runs frames through the same forwarding code as the agents' workers.
 type cluster struct {
 	layout
 	t     *testing.T
 	dir   string
 	nodes map[string]*tables.Tables
-	ports map[model.EndpointKey]*tables.Tables // the node of each attached port
+	ports map[model.EndpointKey]*tables.Tables // for each attached port, the tables of its node
 	walk  *walk.Walk
 	frame [1]walk.Frame
 }
@@ -120,7 +120,7 @@ func (c *cluster) manifests(o *objects) string {
 	return strings.ReplaceAll(b.String(), "\t", " ")
 }
 
-// set replaces the cluster's objects. Nodes get only the changes, and ports keep their flows.
+// set replaces the cluster's objects. The nodes get only the changes, and each port keeps its tracked connections.
 func (c *cluster) set(o *objects) {
 	c.t.Helper()
 	testnet.Must(c.t, os.WriteFile(filepath.Join(c.dir, "all.yaml"), []byte(c.manifests(o)), 0o600))
@@ -174,7 +174,7 @@ func (c *cluster) attach(node *tables.Tables, e model.Endpoint) {
 	c.ports[e.EndpointKey] = node
 }
 
-// send reports whether a frame from one pod arrives at another. Only a policy may drop it.
+// send reports whether a frame from one pod arrives at another pod. Only a policy may drop the frame.
 func (c *cluster) send(from, to *pod, frame []byte) bool {
 	f, node := &c.frame[0], c.ports[from.key()]
 	*f = walk.Frame{Buf: f.Buf, Off: walk.Headroom, Len: copy(f.Buf[walk.Headroom:], frame)}
@@ -195,7 +195,8 @@ func (c *cluster) send(from, to *pod, frame []byte) bool {
 	return arrived
 }
 
-// clientPort is the source port of every flow. A later step thus reuses a tracked flow, even if a rule now denies it.
+// clientPort is the source port of every flow. So a later test step hits the flow that picot already tracks, which
+// checks that picot blocks a tracked flow when a new rule denies it.
 const clientPort = 40000
 
 // message is the first packet of a flow, or the reply to it.
@@ -257,7 +258,7 @@ func (cache frames) of(t *testing.T, m message) []byte {
 	return cache[m]
 }
 
-// opens reports whether a pod can open a flow to another. If it can, the reply must arrive too.
+// opens reports whether a pod can open a flow to another pod. If the first packet arrives, the reply must arrive too.
 func (c *cluster) opens(cache frames, from, to *pod, v service) bool {
 	if !c.send(from, to, cache.of(c.t, message{from.Address, to.Address, v, false})) {
 		return false

@@ -18,12 +18,13 @@ type recorded struct {
 	Services []service
 	Steps    []struct {
 		objects
-		Verdicts [][]string // by sender and receiver: "+" for each allowed service, and "-" for the others
+		Verdicts [][]string // indexed by sender and receiver; one character per service: "+" allowed, "-" denied
 	}
 }
 
-// picot gives every flow the same verdict as Cyclonus' matcher, and allowed flows get their replies. Without PICOT_LONG
-// each case runs only twice: on one node with one IP version, and on two nodes with the other.
+// picot allows and denies the same flows as Cyclonus, a test suite for network policies, and allowed flows get their
+// replies. Without PICOT_LONG each case runs only twice: on one node with one IP version, and on two nodes with the
+// other IP version.
 func TestCyclonusAgreesWithTheWalk(t *testing.T) {
 	file, err := os.Open("testdata/cyclonus.json.gz")
 	testnet.Must(t, err)

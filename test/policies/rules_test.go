@@ -13,8 +13,8 @@ import (
 	. "picot.dev/picot/fastpath/walk/walktest"
 )
 
-// shop returns a cluster with the pods web, app, db and old, and one policy. The named port "sql" has different numbers
-// in old and in db.
+// shop returns a cluster with one policy and the pods "web", "app", "db" and "old". The named port "sql" has a
+// different number in the pod "old" than in the pod "db".
 func shop(prefix, spec string) (o objects, pods map[string]*pod) {
 	pods = map[string]*pod{}
 	for i, p := range []*pod{
@@ -42,7 +42,7 @@ func TestWhatAPolicyAllows(t *testing.T) {
 		web  = "podSelector: {matchLabels: {app: web}}"
 		app  = "podSelector: {matchLabels: {app: app}}"
 	)
-	// A flow is "FROM TO PROTOCOL PORT". The protocol "other" is another EtherType.
+	// Each flow has the form "FROM TO PROTOCOL PORT". The protocol "other" stands for a frame that is not IP.
 	for _, tt := range []struct{ name, spec, allowed, denied string }{
 		{"without policyTypes and rules it isolates ingress", data,
 			"db web TCP 80", "web db TCP 80"},

@@ -61,8 +61,8 @@ func mountsOn(t *testing.T, dir string) (n int) {
 	return n
 }
 
-// EnsureBPFFS refuses to mount in a temporary mount namespace, such as `ip netns exec` creates. The pins would vanish
-// with that namespace.
+// EnsureBPFFS refuses to mount in a temporary mount namespace, such as the one that `ip netns exec` creates. The pinned
+// BPF objects would vanish with that namespace.
 func TestEnsureBPFFSRefusesAPassingMountNamespace(t *testing.T) {
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "unshare")

@@ -31,7 +31,7 @@ func inodes(t *testing.T, dir string) map[string]uint64 {
 }
 
 // keep calls Keep twice. It fails the test unless the first call repairs exactly the items in "want", and the second
-// nothing.
+// call repairs nothing.
 func (w *wire) keep(t *testing.T, p *Program, want ...string) {
 	t.Helper()
 	for _, want := range [][]string{want, nil} {
@@ -63,7 +63,8 @@ func TestKeepMakesMissingPinsAgain(t *testing.T) {
 			if after := inodes(t, p.dir); fmt.Sprint(after) != fmt.Sprint(before) {
 				t.Errorf("Keep recreated intact pins: the inodes are %v, and were %v", after, before)
 			}
-			// Remove each pin twice, so that Keep cannot rely on its memory of having pinned the object.
+			// Remove each pin twice. This checks that Keep does not assume that a pin exists because Keep itself has
+			// created it.
 			for range 2 {
 				for i, file := range []string{pinProgram, pinXSKs, pinCounters, pinLink} {
 					if err := os.Remove(filepath.Join(p.dir, file)); err != nil {
@@ -171,7 +172,7 @@ func TestKeepSaysThatTheLinkIsLost(t *testing.T) {
 	}
 }
 
-// If another owner's link is pinned at picot's path, Keep must not remove that pin.
+// If another application has pinned its BPF link at picot's path, Keep must not remove that pin.
 func TestKeepLeavesAnotherLinksPin(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	p := w.attach(t, w.options(Workload))

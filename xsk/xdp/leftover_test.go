@@ -107,7 +107,7 @@ func (w *wire) pinMap(t *testing.T, name, at string) {
 	w.pin(t, m, at)
 }
 
-// pinForeignLink pins another owner's link, which is attached to another device.
+// pinForeignLink pins a BPF link that stands for another application's. The link is attached to another device.
 func (w *wire) pinForeignLink(t *testing.T, at string) {
 	t.Helper()
 	program, _ := older{program: "someones"}.load(t)
@@ -166,7 +166,7 @@ func (w *wire) sweep(t *testing.T) {
 }
 
 // Attach takes over the pins that another version of picot has left. If possible, it replaces the program inside the
-// existing link; otherwise it creates a new link. Afterwards no old pin remains, except those of other owners.
+// existing link; otherwise it creates a new link. Afterwards no old pin remains, except those of other applications.
 func TestLeftoversOfOtherBuilds(t *testing.T) {
 	xsks, counters := portDir+"/"+pinXSKs, portDir+"/"+pinCounters
 	whole := []ebpf.MapSpec{goodXSKs, goodCounters}
@@ -174,7 +174,7 @@ func TestLeftoversOfOtherBuilds(t *testing.T) {
 		plant func(*testing.T, *wire)
 		of    *older // the old program that is attached to the device
 		maps  []string
-		left  []string // the files of other owners, which must remain
+		left  []string // the files of other applications, which must remain
 		fresh bool     // true if Attach must create a new link
 	}{
 		"other counters: fewer":       {of: &older{program: "picot_work_tag", maps: []ebpf.MapSpec{goodXSKs, with(goodCounters, func(m *ebpf.MapSpec) { m.MaxEntries = 3 })}}, maps: []string{xsks, counters}},
@@ -284,7 +284,7 @@ func (w *wire) forwards(t *testing.T, p *Program) {
 	}
 }
 
-// Another owner's link at picot's path is left alone, and reported.
+// If another application has pinned its BPF link at picot's path, Attach leaves the link alone and returns an error.
 func TestForeignLinkInOurPlaceIsLeftAlone(t *testing.T) {
 	for at, want := range map[string]error{
 		portDir + "/" + pinLink: ErrPinBusy,

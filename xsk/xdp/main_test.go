@@ -66,7 +66,7 @@ func child(order string) error {
 		}
 	}
 	fmt.Println("ready")
-	// Without cgo, the runtime would take an empty select for a deadlock and end the process.
+	// Do not use an empty select here. Without cgo, the Go runtime would treat it as a deadlock and end the process.
 	for {
 		time.Sleep(time.Hour)
 	}

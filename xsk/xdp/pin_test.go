@@ -163,7 +163,7 @@ func TestStalePinOfARecreatedDevice(t *testing.T) {
 	if n := w.stackSaw(t, "again"); n != 0 {
 		t.Errorf("%d frames reached the stack", n)
 	}
-	// Closing the handle of the old device must not affect the new one.
+	// Closing the old device's Program must not affect the program on the new device.
 	if err := first.Close(); err != nil {
 		t.Error(err)
 	}
@@ -290,8 +290,8 @@ func TestDetachAndRemoveLeaveNothing(t *testing.T) {
 	w.wantNoProgram(t)
 }
 
-// wantNoProgram waits until the port has no XDP program. The kernel detaches it shortly after the last reference to
-// its link is closed.
+// wantNoProgram waits until the port has no XDP program. The kernel detaches a program shortly after the last reference
+// to the program's BPF link is closed.
 func (w *wire) wantNoProgram(t *testing.T) {
 	t.Helper()
 	testnet.Eventually(t, patience, "device without a program", func() error {

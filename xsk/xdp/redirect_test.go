@@ -286,8 +286,8 @@ func TestInlineVLANTagsPassUnchanged(t *testing.T) {
 	if !bytes.Equal(got[0], one) || !bytes.Equal(got[1], two) {
 		t.Errorf("got %x and %x", got[0], got[1])
 	}
-	// The sending kernel or the veth may have moved a tag into the packet's metadata. The program then inserts it
-	// again, so both frames are redirected without an error.
+	// The sending kernel or the veth may have moved a VLAN tag into the packet's metadata. The program then puts the
+	// tag back into the frame, so both frames are redirected without an error.
 	if c, err := p.Counters(); err != nil || c.Redirected != 2 || c.Errors != 0 {
 		t.Errorf("the counters are %+v, %v; want 2 redirected frames and no error", c, err)
 	}

@@ -33,8 +33,8 @@ func TestEveryNodeNameHasADirectory(t *testing.T) {
 	}
 }
 
-// A renamed node keeps its XDP programs, because MoveHere moves its devices' pins to the new directory. It does not
-// move the pins of another network namespace, or those that a running agent has locked.
+// A renamed node keeps its XDP programs, because MoveHere moves the pins of the node's devices to the new directory.
+// MoveHere does not move the pins of another network namespace, or pins that a running agent has locked.
 func TestRenamedNodeTakesItsPins(t *testing.T) {
 	for _, locked := range []bool{false, true} {
 		w := newWire(t, 1500, 1)

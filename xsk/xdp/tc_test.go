@@ -33,12 +33,12 @@ func withEachTCHook(t *testing.T, test func(*testing.T, *wire, AttachOptions)) {
 	}
 }
 
-// wantClosed sends frames, waits until the port's packet socket has all of them, and checks whether the host's
-// network stack got them too.
+// wantClosed sends frames, and waits until the port's packet socket has all of them. If "closed" is true, the host's
+// network stack must get none of the frames; otherwise it must get all.
 func (w *wire) wantClosed(t *testing.T, when string, closed bool) {
 	t.Helper()
-	// A packet socket that is bound to one EtherType gets frames after tc, like the host's stack. So it shows whether
-	// frames reach the stack.
+	// A packet socket that is bound to one EtherType gets frames only after the tc hook, like the host's stack. So this
+	// socket shows whether frames reach the stack.
 	behind := *w
 	behind.stack = packetSocket(t, w.hostNS, w.port)
 	if err := unix.Bind(behind.stack, &unix.SockaddrLinklayer{Protocol: bits.ReverseBytes16(0x88b5), Ifindex: w.port}); err != nil {

@@ -27,8 +27,8 @@ const patience = 20 * time.Second
 var kernelTypes = btf.NewCache()
 
 // wire is a veth pair between two network namespaces. The test sends frames from the pod's end with a packet socket.
-// The other end, the port, runs the XDP program, and a second packet socket there gets the frames that the program
-// passes.
+// The other end is the port, which runs the XDP program. A second packet socket on the port gets the frames that the
+// program passes.
 type wire struct {
 	podNS, hostNS *testnet.NS
 	port          int // the port's interface index

@@ -50,7 +50,7 @@ func TestLabLeavesNothing(t *testing.T) {
 	}
 }
 
-// processes returns the command lines that name the lab's directory.
+// processes returns the command lines of the running processes that mention the lab's directory.
 func (l *Lab) processes() (lines []string) {
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, f := range files {
@@ -115,8 +115,8 @@ func TestLabGoesWithItsTest(t *testing.T) {
 	}
 }
 
-// After ForgetBindings, the router resolves its neighbour again. The test pauses the revalidators of Open vSwitch, as
-// a busy machine would, so that a cached flow could still use the deleted binding.
+// After ForgetBindings, the OVN router resolves its neighbour again. The test pauses Open vSwitch's revalidator
+// threads, as a busy machine would. Without these threads, a cached flow could still use the deleted MAC binding.
 func TestRouterAsksAgainAfterForgetBindings(t *testing.T) {
 	l := Start(t, Options{})
 	l.Script("flows", "gate-off")

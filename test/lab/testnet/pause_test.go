@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The kernel reports a child as stopped only when all its threads are.
+// Pause waits until the kernel reports the child process as stopped, which happens only when all its threads have
+// stopped.
 func TestPauseReturnsOnlyWhenTheProcessHasStopped(t *testing.T) {
 	child := exec.Command("sleep", "3600")
 	Must(t, child.Start())
