@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Release keeps a reserved address that an endpoint begins to use meanwhile. That can happen before Release lists the
-// reservations, or before it deletes them.
+// Release keeps a reserved address if an endpoint begins to use it while Release runs. The endpoint may begin before
+// Release lists the reservations, or before Release deletes them.
 func TestReleaseKeepsAReservationThatAnEndpointBeginsToUse(t *testing.T) {
 	const requestTime = time.Second
 	for usedAfter, want := range map[time.Duration]int{requestTime / 2: 1, requestTime * 3 / 2: 1, time.Hour: 0} {

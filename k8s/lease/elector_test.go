@@ -115,13 +115,14 @@ func (s *server) run(t *testing.T, count int, lead func(replica string, ctx cont
 // request's deadline, and repeatedly disconnects the leader.
 func TestNeverTwoLeaders(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
-		var slow sync.Map // the replicas whose answers all arrive too late
+		// slow holds the names of the replicas that get every answer from the API server too late.
+		var slow sync.Map
 		s := &server{late: func(replica string) time.Duration {
 			if _, ok := slow.Load(replica); ok {
 				return time.Minute
 			}
 			switch rand.N(8) {
-			case 0: // this answer may tell a replica that it is elected after its term has ended
+			case 0: // with this delay, a replica may learn that it was elected only after its term has ended
 				return rand.N(time.Minute)
 			case 1, 2:
 				return rand.N(5 * time.Second)
@@ -144,7 +145,7 @@ func TestNeverTwoLeaders(t *testing.T) {
 			time.Sleep(10 * time.Minute)
 			slow.Clear()
 			if replica := leader.Load(); replica != nil {
-				slow.Store(replica, true) // its writes are stored, but the answers arrive too late
+				slow.Store(replica, true) // the server stores the replica's writes, but answers too late
 			}
 		}
 		stop()
@@ -172,7 +173,7 @@ func TestNodeGetsItsLeaseFromAServerThatIsSlowerThanItsInterval(t *testing.T) {
 	})
 }
 
-// TestTakeOver measures how long no replica leads after a leader is cut off.
+// TestTakeOver measures how long there is no leader after the leader loses its connection to the API server.
 func TestTakeOver(t *testing.T) {
 	for _, count := range []int{2, 3} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {

@@ -29,8 +29,8 @@ func TestFree(t *testing.T) {
 	}
 }
 
-// The age of a Lease counts from when this process first saw that version, so the clocks of other machines do not
-// matter.
+// The age of a Lease counts from the moment when this process first saw the Lease's current version. So the clocks of
+// other machines do not matter.
 func TestAgeIsOurOwn(t *testing.T) {
 	var o observer
 	t0 := time.Unix(1000, 0)

@@ -29,7 +29,8 @@ func TestNotesAreBoundedAndEndWithTheLease(t *testing.T) {
 	}
 }
 
-// A node name that is repeated in an annotation counts once. Otherwise one agent could count as two witnesses.
+// If an annotation lists a node name twice, the name counts once. Otherwise one agent's report could count as the
+// reports of two agents.
 func TestRepeatedNameIsOneNote(t *testing.T) {
 	if notes := NotesOf(map[string]string{SilentAnnotation: "a,a,,a"}); len(notes.Silent) != 1 || len(notes.Answering) != 0 {
 		t.Errorf("got the notes %+v, want one silent node", notes)

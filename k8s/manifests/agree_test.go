@@ -40,8 +40,8 @@ func apiEndpoint(name, node, device string, mac int, ips ...v1alpha1.IPAddress) 
 		Network: "red", NodeName: node, Interface: device, MAC: v1alpha1.MACAddress(fmt.Sprintf("02:00:00:00:00:%02x", mac)), Addresses: ips}}
 }
 
-// conflict is a series of writes after which node1 rejects one field of one object. The loser's
-// name sorts before the winner's, so the order of a list does not reveal the winner.
+// conflict is a series of writes after which node1 rejects one field of one object. The name of the rejected object
+// sorts before the name of the accepted object, so choosing the first by name gives the wrong result.
 type conflict struct {
 	name   string
 	writes []apisim.Object
@@ -84,7 +84,8 @@ type outcome struct {
 func outcomeOf(s model.State, problems []string) outcome {
 	o := outcome{s.Networks, s.Nodes, map[string]model.Endpoint{}, problems}
 	for _, e := range s.Endpoints {
-		// The segment is derived from the UID, which only the API server assigns.
+		// The segment (the number that identifies an endpoint's frames) is derived from the UID. Only the API server
+		// assigns UIDs, so ignore both fields.
 		e.UID, e.Segment = "", 0
 		if e.Node == "node1" {
 			o.Endpoints[e.Name] = e
@@ -103,7 +104,7 @@ func follow(t *testing.T, api *client.Client, node string) *source.Source {
 	return s
 }
 
-// inCluster makes the writes in a cluster, and returns the result of node1's agent.
+// inCluster writes the objects of c to an API server, and returns the outcome that node1's agent computes.
 func inCluster(t *testing.T, c conflict) (agent outcome) {
 	apisim.Test(t, func(t *testing.T) {
 		server := apisim.New()
@@ -137,7 +138,7 @@ func inCluster(t *testing.T, c conflict) (agent outcome) {
 	return agent
 }
 
-// inManifests makes the writes in a directory that an agent watches, and returns the agent's result.
+// inManifests writes the objects of c to a directory that an agent watches, and returns the agent's state and errors.
 func inManifests(t *testing.T, dir string, c conflict) (manifests.State, []manifests.Error) {
 	type result struct {
 		state manifests.State

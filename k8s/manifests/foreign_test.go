@@ -26,7 +26,7 @@ spec: {uplinkName: fast, nodeName: node2}
 status: {macAddress: "06:38:d6:00:00:03", ipAddresses: [172.19.0.3/16], ovsBridge: {name: br-up1}}
 `
 
-// The agent skips the object kinds of the OVN gateway, because both may read the same directory.
+// The agent skips the object kinds of the OVN gateway, because the agent and the gateway may read the same directory.
 func TestKindsOfTheOVNGatewayAreSkipped(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "nodes.yaml", foreign, "lab.yaml", lab)

@@ -78,7 +78,7 @@ func red(id int) string {
 	return fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: red}\nspec: {id: %d}\n", id)
 }
 
-// replace replaces a file atomically. With write, Watch could see an empty file for a moment.
+// replace replaces a file atomically. The helper write is not atomic, so Watch could see an empty file for a moment.
 func replace(t *testing.T, dir, name, text string) {
 	t.Helper()
 	write(t, dir, ".new", text)
@@ -94,11 +94,11 @@ func TestWatchFollowsEditors(t *testing.T) {
 	write(t, dir, "red.yaml", red(2)) // some editors overwrite the file in place
 	f.untilID(t, "a write in place", 2)
 
-	write(t, dir, ".red.yaml.swp", red(3)) // some write a second file and rename it over the first
+	write(t, dir, ".red.yaml.swp", red(3)) // some editors write a second file and rename it over the first
 	testnet.Must(t, os.Rename(filepath.Join(dir, ".red.yaml.swp"), path))
 	f.untilID(t, "a rename over the file", 3)
 
-	testnet.Must(t, os.Rename(path, path+"~")) // some rename the file to a backup and write a new one
+	testnet.Must(t, os.Rename(path, path+"~")) // some editors rename the file to a backup and write a new file
 	write(t, dir, "red.yaml", red(4))
 	f.untilID(t, "a backup and a new file", 4)
 
@@ -172,8 +172,8 @@ func TestWatchSurvivesItsDirectory(t *testing.T) {
 	f.untilID(t, "a change in it", 4)
 }
 
-// Watch notices a change of a file in another directory that a symbolic link points to, although inotify does not
-// report it.
+// A manifest may be a symbolic link to a file in another directory. Watch notices a change of that file, although
+// inotify does not report the change.
 func TestWatchLooksWhereInotifyIsBlind(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	write(t, elsewhere, "target", red(1))

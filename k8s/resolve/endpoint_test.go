@@ -21,8 +21,8 @@ func TestWhichBindingsAnEndpointMayUse(t *testing.T) {
 	for _, c := range []struct {
 		owner model.EndpointRef
 		node  string
-		// want holds whether the endpoints stored, kept and manifest own the binding, and whether the binding is
-		// reserved for the endpoint stored.
+		// want holds four results. The first three say whether the endpoint "stored", "kept" or "manifest" owns the
+		// binding. The fourth says whether the binding is reserved for the endpoint "stored".
 		want [4]bool
 	}{
 		{ref("a", "pod", "uid"), "n1", [4]bool{true, true, true, false}},

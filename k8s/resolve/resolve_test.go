@@ -52,8 +52,8 @@ func endpoint(name, net, node string, m int, ips ...string) model.Endpoint {
 	return e
 }
 
-// wantProblems checks that list has, in order, one problem for each pair of
-// object and field.
+// wantProblems checks that list has exactly the wanted problems, in order. want identifies each problem by its object
+// and its field.
 func wantProblems(t *testing.T, list []model.Problem, want ...string) {
 	t.Helper()
 	var got []string
@@ -81,13 +81,13 @@ func TestDuplicateNetworkID(t *testing.T) {
 	if len(s.Networks) != 2 || s.Networks["a"].ID != 1 || !errors.Is(&list[0], model.ErrDuplicate) {
 		t.Errorf("got the networks %v, want a with ID 1, one other, and a duplicate error", s.Networks)
 	}
-	// The Network that has the ID keeps it, regardless of the order of the input.
+	// The Network that already has the ID keeps it, regardless of the order of the input.
 	s2, list := r.Resolve(Candidates{Networks: []model.Network{b, a, c}})
 	wantProblems(t, list, "Network b spec.id")
 	if _, ok := s2.Networks["a"]; !ok {
 		t.Error("Network a lost its ID")
 	}
-	// The refused Network gets the ID when its holder is deleted.
+	// The refused Network gets the ID when the Network that had the ID is deleted.
 	s3, list := r.Resolve(Candidates{Networks: []model.Network{b, c}})
 	wantProblems(t, list)
 	if _, ok := s3.Networks["b"]; !ok {

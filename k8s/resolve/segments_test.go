@@ -15,8 +15,8 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-// colliding returns two names that hash to the same segment at the first attempt. The function seed returns the input
-// of the hash for a name.
+// colliding returns two names whose first hash gives the same segment (the number that identifies an endpoint's
+// frames). The function seed returns the input of the hash for a name.
 func colliding(seed func(name string) string) (a, b string) {
 	seen := map[uint32]string{}
 	for i := 0; ; i++ {
@@ -30,7 +30,7 @@ func colliding(seed func(name string) string) (a, b string) {
 	}
 }
 
-// podEndpoint returns the endpoint of a pod on node n1 that started with the label app=old.
+// podEndpoint returns the endpoint of a pod on node n1. The pod had the label app=old when it started.
 func podEndpoint(name string, stored uint32) *v1alpha1.NetworkEndpoint {
 	return &v1alpha1.NetworkEndpoint{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID("uid-" + name), Labels: map[string]string{cniapi.Label: "id"}},

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// side holds the addresses of one address family in a site.
+// side holds the addresses that the test topology (see site) uses in one address family.
 type side struct{ member, inside, outside, node, server, second string }
 
 func families() []side {
@@ -34,8 +34,9 @@ func families() []side {
 	}
 }
 
-// site is a test topology with a prepared router between a member of the network and a node. The node also plays the
-// server outside. It has a route into the network, such as a hostile pod would add.
+// site is a test topology of three network namespaces: a member of the network, a router pod, and a node. The node also
+// acts as a server outside the cluster. The node has a route into the network, like a route that a hostile pod would
+// add.
 type site struct {
 	t                 *testing.T
 	member, pod, node *testnet.NS
@@ -57,7 +58,7 @@ func newSite(t *testing.T, networkMTU int) *site {
 	return s
 }
 
-// addNetwork gives the router an interface in a network, and returns that network's member.
+// addNetwork connects the router to one more network, and returns the namespace of a new member of that network.
 func (s *site) addNetwork(name string, number, mtu int) *testnet.NS {
 	member := testnet.New(s.t, "member")
 	addresses := func(host int) []string {
@@ -318,7 +319,8 @@ func TestRouterAnswersAndIsReadyOnlyWhileItRuns(t *testing.T) {
 	s.send(pod, "10.244.0.5:53", "open")
 	s.wantNext(member, "open")
 	s.waitReady()
-	// The router must become unready when it gets no liveness checks from its node, because it could not take over.
+	// The router must become unready when it gets no liveness checks from its node. Without them, it could not replace
+	// a router that fails.
 	s.member.IP(t, "link set lan down")
 	testnet.Until(t, "the router to be unready", func() bool {
 		_, err := s.dial(s.node, "tcp", at("10.244.0.5", ReadyPort))

@@ -14,8 +14,8 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-// selecting returns the Network red, which admits the namespaces that have the given label. If key is empty, it has no
-// selector.
+// selecting returns the Network red, which admits the namespaces that have the given label. If key is empty, the
+// Network has no selector.
 func selecting(key, value string) *v1alpha1.Network {
 	n := network("red", 1, 1, "10.0.0.0/24")
 	n.Spec.NamespaceSelector.MatchLabels = map[string]string{key: value}

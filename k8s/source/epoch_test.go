@@ -24,8 +24,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// restorable is a fake API server whose state can be replaced by an older one. Like the real server, it accepts a watch
-// from a version that it has not reached, and sends no events on it.
+// restorable is a fake API server whose state can be replaced by an older state. Like the real server, it accepts a
+// watch that starts at a future resource version, and sends no events on that watch.
 type restorable struct {
 	mu      sync.Mutex
 	version int
@@ -93,12 +93,12 @@ func at(t *testing.T, version int, m *metav1.ObjectMeta, o any) string {
 	return string(raw)
 }
 
-// After a restore of etcd from a backup, the Source lists all objects again and calls Restored. Each case shows the
-// restore to the watches in a different way.
+// After a restore of etcd from a backup, the Source lists all objects again and calls Restored. The cases differ in how
+// the Source's watches can notice the restore.
 func TestRestoredServerIsReadAgain(t *testing.T) {
 	tests := []struct {
 		name    string
-		version int  // the server's version after the restore; before, it was 5000
+		version int  // the server's resource version after the restore; it was 5000 before
 		expired bool // whether the watches end with the error that their version has expired
 	}{
 		{"the watch breaks and stays silent", 2000, false},

@@ -51,8 +51,8 @@ func (s *Source) host(name string, mac int, there bool) {
 	signal(s.hosted)
 }
 
-// A steady stream of new networks does not keep earlier ones from syncing. The test adds a network every 0.7 s, and a
-// list takes 2 s. Each network must be in sync after at most two rounds of lists.
+// Networks that are added all the time do not keep earlier networks from syncing. The test adds a network every 0.7 s,
+// and a list request takes 2 s. Each network must be in sync after at most two rounds of list requests.
 func TestNewNetworksDoNotKeepOthersFromSync(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		const list, every = 2 * time.Second, 700 * time.Millisecond
@@ -73,8 +73,8 @@ func TestNewNetworksDoNotKeepOthersFromSync(t *testing.T) {
 	})
 }
 
-// A node keeps watching a network's bindings for five minutes after its last endpoint there is deleted, so that a
-// restarting pod need not wait for them.
+// After a node's last endpoint in a network is deleted, the node watches that network's bindings for five more minutes.
+// So a pod that restarts need not wait until the bindings are listed again.
 func TestNetworkOutlivesItsLastEndpoint(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		s, end := followed(t, 10*time.Second)

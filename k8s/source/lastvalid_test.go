@@ -109,7 +109,8 @@ func TestWrongRouteTakesNoNetworkInUseAway(t *testing.T) {
 			}
 			o.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionInUse, Status: c.inUse}}
 		}), false)
-		// The Network must have no routes at all, or the default route would attract the packets of the invalid route.
+		// The Network must have no routes at all. Otherwise packets for the invalid route's prefix would follow the
+		// default route.
 		if n, ok := p.State().Networks["red"]; ok != c.want || len(n.Routes) > 0 || len(p.allProblems()) != 1 {
 			t.Errorf("%+v: got the networks %v and the problems %v", c, p.State().Networks, p.allProblems())
 		}

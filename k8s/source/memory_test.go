@@ -20,7 +20,7 @@ import (
 // The cache may use 150 MB per 100,000 bindings, including the deltas that the agent has not read yet. The test
 // measures the live heap, with two neighbors for each FDB entry.
 func TestMemoryOfBindings(t *testing.T) {
-	// The two sizes differ by a power of two, so that the maps, which grow by doubling, are equally full.
+	// One size is the other times a power of two. Maps grow by doubling, so they are equally full at both sizes.
 	entries := testnet.Size(100_000/32, 100_000)
 	budget := uint64(entries) * (150 << 20) / 100_000
 	p := newProjection("n1")

@@ -6,7 +6,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// setFDB passes a whole FDBEntry to the projection, as a list response does.
+// setFDB passes a whole FDBEntry to the projection (the Source's in-memory view), as a list response does.
 func (p *projection) setFDB(o *v1alpha1.FDBEntry, v views, gone bool) {
 	p.fdb.apply(fdbRecord(o), v, gone)
 }

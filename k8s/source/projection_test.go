@@ -174,8 +174,8 @@ func checkScene(t *testing.T, s model.State) {
 	for k, n := range s.Neighbors {
 		ips = append(ips, fmt.Sprint(k.Name(), n.Derived))
 	}
-	// The FDB has the MACs 1, 2, 4 and 5 in red, and 8 in blue. Each of red's three static MACs adds a link-local
-	// neighbor.
+	// The FDB has the MACs 1, 2, 4 and 5 in network red, and MAC 8 in network blue. Each of the three static MACs in
+	// red also has a neighbor entry for its link-local address.
 	if len(macs) != 5 || len(ips) != 4+3 {
 		t.Errorf("got the FDB %v and the neighbors %v, want 5 and 7 entries", macs, ips)
 	}
@@ -245,8 +245,8 @@ func TestViewsMergeByName(t *testing.T) {
 	}
 }
 
-// A change of only lastObserved updates the cache but produces no delta, because no forwarding table contains that
-// field.
+// If only a binding's field lastObserved changes, the cache is updated but the agent gets no delta. No forwarding table
+// contains that field.
 func TestSightingsDirtyNothing(t *testing.T) {
 	p := newProjection("n1")
 	put(p, network("red", 1, 1), false)
@@ -316,8 +316,8 @@ func TestOwnBindingsAreFiledByEndpoint(t *testing.T) {
 	}
 }
 
-// An endpoint may have the MAC of another endpoint only as the target of a migration: both must have the same
-// namespace and instance ID. Its port is then dormant.
+// An endpoint may have the MAC of another endpoint only if it is the target of a VM's migration. Both endpoints must
+// have the same namespace and instance ID. The target's port is then dormant: it waits for the VM to arrive.
 func TestMigrationTarget(t *testing.T) {
 	for _, c := range []struct {
 		name, source, target, namespace string

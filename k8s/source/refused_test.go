@@ -10,7 +10,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// An endpoint's problem states whether its Network is invalid or does not exist, in any order of events.
+// The problem that is reported for an endpoint says whether its Network is invalid or does not exist. The order of the
+// watch events does not matter.
 func TestEndpointNamesTheStateOfItsNetwork(t *testing.T) {
 	p := newProjection("n1")
 	bad := network("red", -1, 1, "10.0.0.0/24")

@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Relists counts each list after the first, no later than Take returns that list's changes. So the caller can tell
-// whether a list or a watch event removed a node.
+// Relists counts how often the Source has listed the objects again. The count rises before Take returns the changes
+// from that list. So the caller knows whether a list or a watch event removed a node.
 func TestRelistIsCountedWithWhatItChanges(t *testing.T) {
 	expire := make(chan struct{})
 	var lists atomic.Int64

@@ -48,8 +48,8 @@ func setPolicy(p *projection, i int) {
 	p.SetPolicy(model.PolicyKey{Namespace: meta.Namespace, Name: meta.Name}, &policy.Object{ObjectMeta: meta})
 }
 
-// singleChanges lists changes of one object in a cluster of n Networks. The argument round makes each call's change
-// different.
+// singleChanges lists ways to change one object in a cluster of n Networks. The argument "round" varies the change, so
+// that no two calls make the same change.
 var singleChanges = []struct {
 	name string
 	do   func(p *projection, n, round int)
@@ -128,8 +128,9 @@ func BenchmarkOneChangeOfMany(b *testing.B) {
 	}
 }
 
-// Incremental resolving gives the same state as resolving all objects at once. The test compares both after each of
-// many random changes to Networks with colliding IDs and SRv6Nodes with overlapping locators.
+// Resolving one change at a time gives the same state as resolving all objects at once. The test makes many random
+// changes to Networks with colliding IDs and to SRv6Nodes with overlapping locators. It compares the two states after
+// each change.
 func TestChangesResolveLikeTheWhole(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range testnet.Size(15, 50) {

@@ -9,8 +9,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// Processing a refresh of lastObserved allocates only the entry's name. Every node processes each refresh in its
-// networks, while it holds the Source's lock.
+// When only an entry's lastObserved changes, the Source allocates memory only for the entry's name. This must be cheap,
+// because every node in the network processes each such update while it holds the Source's lock.
 func TestRefreshOfAnEntryAllocatesOnlyItsName(t *testing.T) {
 	p := newProjection("n1")
 	notified := 0

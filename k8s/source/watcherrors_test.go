@@ -19,17 +19,19 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// The Source reports a list or watch that has failed for WatchFailureTimeout, until it succeeds again. Changes signals
-// both the start and the end.
+// When list or watch requests have failed for WatchFailureTimeout, the Source reports a problem until they succeed
+// again. The channel from Changes gets a signal when the problem appears and when it disappears.
 func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 	forbidden := apierrors.NewForbidden(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, "", errors.New("no role"))
 	networks := view{resource: "networks"}
 	for _, c := range []struct {
-		name          string
-		errs          []error
-		remedy        string
-		fails         request
-		between, ends *request // successful requests: one between the failures, and one that ends the report
+		name   string
+		errs   []error
+		remedy string
+		fails  request
+		// between and ends are requests that succeed. The first comes between the failures, and the second clears the
+		// reported problem.
+		between, ends *request
 	}{
 		{"a list is forbidden", []error{forbidden}, "chart or manifests", request{networks, false}, nil, &request{networks, false}},
 		{"a list is forbidden, then a streamed one succeeds", []error{forbidden}, "chart or manifests", request{networks, false}, nil, &request{networks, true}},

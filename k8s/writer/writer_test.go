@@ -23,8 +23,8 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// world is a fake of both the Writer's decider and the API server. For each key it holds three numbers: the desired,
-// the stored and the cached value.
+// world is a fake with two roles: it decides what the Writer must write, and it acts as the API server. For each key it
+// holds three numbers: the desired, the stored and the cached value.
 type world struct {
 	mu     sync.Mutex
 	want   map[int]int
@@ -151,7 +151,7 @@ func TestCoalesces(t *testing.T) {
 	})
 }
 
-// The Writer makes no new decision for a key until the cache shows its previous write.
+// After it has written a key, the Writer does not decide about that key again until the cache shows the write.
 func TestWaitsForItsOwnWrite(t *testing.T) {
 	run(t, Options{}, func(t *testing.T, w *world, q *Writer[int]) {
 		w.lazy = true
@@ -201,11 +201,12 @@ func TestBacksOffWithACap(t *testing.T) {
 		w.set(q, 1, 5, Static)
 		for range 600 {
 			time.Sleep(100 * time.Millisecond)
-			q.Enqueue(1, Static) // events do not shorten the wait
+			q.Enqueue(1, Static) // new events must not shorten the backoff
 		}
 		synctest.Wait()
 		n := w.count()
-		if n < 10 || n > 25 { // about 7 tries until the backoff is at its maximum, then one every 5 to 10 s
+		// Expect about 7 tries until the backoff reaches its maximum, and then one try every 5 to 10 s.
+		if n < 10 || n > 25 {
 			t.Errorf("%d tries in a minute, want 10 to 25", n)
 		}
 		w.mu.Lock()
@@ -294,7 +295,8 @@ func TestLearnedClassIsBounded(t *testing.T) {
 	})
 }
 
-// The Writer limits the log lines for many failures with the same cause, but still logs a different cause.
+// When many writes fail with the same cause, the Writer logs only a few of them. It still logs a failure with a
+// different cause.
 func TestOneCauseIsLoggedNowAndThen(t *testing.T) {
 	var lines atomic.Int32
 	log := slog.New(slog.NewTextHandler(lineCounter{&lines}, nil))
@@ -328,8 +330,8 @@ func (c lineCounter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Refreshes have the lowest priority. While they use up the rate limit, a key of any other class is written next, and
-// so is a queued refresh whose class is raised.
+// Refreshes have the lowest priority. Even when they use up the rate limit, the Writer writes a key of any other class
+// next. It does the same for a queued refresh that is enqueued again with a higher priority.
 func TestNothingWaitsBehindRefreshes(t *testing.T) {
 	run(t, Options{Rate: 10, Burst: 1, Workers: 4}, func(t *testing.T, w *world, q *Writer[int]) {
 		for k := range 500 {
@@ -351,8 +353,8 @@ func TestNothingWaitsBehindRefreshes(t *testing.T) {
 	})
 }
 
-// After a conflict, the Writer decides again at once if the cache has changed during the write, because the cache then
-// already shows the conflicting change.
+// After a write fails with a conflict, the Writer decides again at once if the cache changed during the write. The
+// cache then already shows the change that caused the conflict.
 func TestConflictIsDecidedAgainOnceTheCacheChanged(t *testing.T) {
 	for name, changed := range map[string]bool{"cache changed": true, "cache did not": false} {
 		t.Run(name, func(t *testing.T) {
@@ -400,9 +402,9 @@ func (c *staleCache) Delete(context.Context, client.Resource, string, string, st
 	return c.answer
 }
 
-// The Writer does not repeat a delete while the watch reconnects. After an outage, a watch backs off for up to 20 s, is
-// refused with status 410, and backs off again. The Writer repeats the delete later, because a restore of etcd can
-// bring the object back.
+// The Writer does not repeat a delete while the watch reconnects. Reconnecting after an outage is slow: the watch backs
+// off for up to 20 s, is refused with status 410, and backs off again. After that time the Writer does repeat the
+// delete, because a restore of etcd can bring the object back.
 func TestDeleteIsNotRepeatedWhileTheWatchReconnects(t *testing.T) {
 	for name, answer := range map[string]error{"deleted": nil, "already gone": apierrors.NewNotFound(gr, "x")} {
 		t.Run(name, func(t *testing.T) {
@@ -441,7 +443,7 @@ func TestRaisedKeyHasOneTurn(t *testing.T) {
 	})
 }
 
-// racing is a fake like world, but the desired value changes during the Writer's first decision.
+// racing is a fake API server in which the desired value changes while the Writer makes its first decision.
 type racing struct {
 	*world
 	change func()
