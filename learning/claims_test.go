@@ -9,8 +9,8 @@ import (
 )
 
 // claimAll simulates package k8s/bindings on every node. It stores the static bindings that the endpoints claim, and
-// deletes those that they no longer claim. When a binding's endpoint is deleted, another endpoint that claims it gets
-// it, preferably one on the same node. claimAll reports whether it changed anything.
+// deletes the bindings that they no longer claim. If another endpoint claims a deleted binding, that endpoint gets the
+// binding; an endpoint on the same node is preferred. claimAll reports whether it changed anything.
 func (s *sim) claimAll() (did bool) {
 	if !s.unclaimed {
 		return false
@@ -43,7 +43,7 @@ func (s *sim) claimAll() (did bool) {
 }
 
 // claim stores the static binding k for the endpoint that already has it, or else for the first endpoint that claims
-// it. The search begins at the node with the index first. claim reports whether it changed anything.
+// it. The search begins at s.nodes[first]. claim reports whether it changed anything.
 func (s *sim) claim(k model.Key, first int) bool {
 	have, ok := s.store[k]
 	for i := range s.nodes {

@@ -57,7 +57,8 @@ func TestLimitsOfAPort(t *testing.T) {
 	if len(s.store) != 15 {
 		t.Errorf("the other port learned nothing")
 	}
-	// Taking the port down deletes its bindings. When it reaches the limit again, the Core reports a second event.
+	// Taking the port down deletes its bindings. When the port reaches the limit again, the Core reports a second
+	// event.
 	s.setPort(a, "vm", false)
 	s.setPort(a, "vm", true)
 	for i := range 20 {
@@ -76,7 +77,8 @@ func TestLimitsOfAPort(t *testing.T) {
 	}
 }
 
-// A node that does not yet know the number of nodes uses the cluster's whole budget for refreshes, but no more.
+// The nodes share one rate limit (the budget) for refreshing bindings. A node that does not yet know the number of
+// nodes uses the whole budget, but no more.
 func TestBudgetBeforeOtherNodesAreKnown(t *testing.T) {
 	c, err := NewCore("A", optiontest.Override(DefaultOptions(), Options{RefreshBudget: 50}))
 	if err != nil {
@@ -158,8 +160,8 @@ func TestSweepOfAnEntryRefreshedMeanwhile(t *testing.T) {
 	}
 }
 
-// Before it deletes a binding, the Core asks the data path when it last saw the host. The data path may have seen
-// frames that it could not report because its ring was full.
+// Before it deletes a binding, the Core asks the data path for the time of the host's last frame. The data path may
+// have seen frames that it could not report, because its ring to the Core was full.
 func TestSweepAsksTheDataPlane(t *testing.T) {
 	s := lab(t, Options{}, "A")
 	a := s.nodes[0]

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// lostTo returns a Core that has tried to write the binding k, and has got a conflict because the API server holds the
-// binding current.
+// lostTo returns a Core whose write of the binding k has failed with a conflict. The argument "current" is the binding
+// that the API server had stored instead.
 func lostTo(t *testing.T, k model.Key, class arpnd.Class, current model.Binding) *Core {
 	t.Helper()
 	c, _, now := restoredCore(t)
@@ -29,8 +29,8 @@ func lostTo(t *testing.T, k model.Key, class arpnd.Class, current model.Binding)
 	return nil
 }
 
-// A node gives up its pending claim if a write conflict shows that the binding is now frozen or belongs to another
-// host.
+// A pending claim is a binding that a node still wants to write. The node gives up the claim if a write conflict shows
+// that the binding is now frozen (it may not move) or belongs to another host.
 func TestClaimEndsWithNewsOfItsHolder(t *testing.T) {
 	mac := model.MACKey(modelNet, macN(1))
 	ip := model.IPKey(modelNet, ipN(1))
@@ -64,8 +64,8 @@ func TestClaimEndsWithNewsOfItsHolder(t *testing.T) {
 	}
 }
 
-// If two ports claim the same MAC, the pending claim belongs to the later port and ends only when that port goes down.
-// That also holds while the earlier port's write is in progress.
+// If two ports claim the same MAC, the pending claim belongs to the port that saw the MAC last. The claim ends only
+// when that port goes down. This also holds while the write for the other port is in progress.
 func TestClaimFollowsItsHost(t *testing.T) {
 	c, k, now := restoredCore(t)
 	other := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm2"}, UID: "u2"}
@@ -100,8 +100,8 @@ func TestAnswersOfOtherWritesAreIgnored(t *testing.T) {
 	}
 }
 
-// After a network is removed from the node, the Core learns nothing more in it. It keeps the bindings that it has
-// learned until their port goes down.
+// After a network is removed from the node, the Core learns nothing more in that network. The Core keeps each binding
+// that it has already learned until the binding's port goes down.
 func TestNetworkThatIsNotHostedKeepsItsBindings(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -126,8 +126,8 @@ func TestNetworkThatIsNotHostedKeepsItsBindings(t *testing.T) {
 	}
 }
 
-// A port remembers a limited number of hosts that send ARP probes. When one more host probes, picot holds back its own
-// probes to all hosts on that port for the quiet time.
+// picot sends no ARP probes to a host for a while after that host has sent an ARP probe itself. A port remembers a
+// limited number of such hosts. If there are more, picot pauses its probes to all hosts on that port.
 func TestManyProbingHostsQuietTheWholePort(t *testing.T) {
 	p := &port{probing: map[packet.MAC]int64{}}
 	for i := range maxProbing {
@@ -158,8 +158,8 @@ func TestVersionsThatAreNoNumbersAreNotOlder(t *testing.T) {
 	}
 }
 
-// picot delays only its ARP probes from 0.0.0.0, because a host that is checking its address would take one for a
-// conflict. Probes from the gateway's address and IPv6 probes need no delay.
+// picot delays only its ARP probes from 0.0.0.0. A host that is checking its own address would mistake such a probe for
+// an address conflict. Probes from the gateway's address and IPv6 probes need no delay.
 func TestProbesFromAGatewayDisturbNobody(t *testing.T) {
 	p := &port{probing: map[packet.MAC]int64{macN(1): 70}, allQuiet: 50}
 	ip6 := packet.IP{Hi: 0xfd00 << 48, Lo: 1}
@@ -271,8 +271,8 @@ func TestDeletedBindingTakesNoMemory(t *testing.T) {
 	}
 }
 
-// An operator asks to release a frozen binding, but another process deletes the binding first. The Core must not apply
-// the release to a new binding with the same key.
+// An operator asks to end the freeze of a binding, but another process deletes the binding first. The Core must not
+// apply the operator's request to a new binding with the same key.
 func TestNewLifeOfABindingBeginsAfresh(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -299,7 +299,8 @@ func TestNewLifeOfABindingBeginsAfresh(t *testing.T) {
 	}
 }
 
-// The Core ignores the data path's answer about a binding that no longer exists.
+// The Core asks the data path when it last saw a host. The Core ignores the answer if the host's binding no longer
+// exists.
 func TestAnswerForAForgottenBindingIsLeftAlone(t *testing.T) {
 	c, _, now := restoredCore(t)
 	c.LastSeen(model.MACKey(modelNet, macN(99)), now.Mono, true, now)

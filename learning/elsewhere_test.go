@@ -49,8 +49,8 @@ func TestClaimsElsewhereAreHeeded(t *testing.T) {
 	}
 }
 
-// If another process deletes a binding that this node learned, the node creates it again. It does so only if the host
-// was seen within the expiry time, its port is up, and no other node has the binding.
+// If another process deletes a binding that this node learned, the node creates the binding again. It does so only if
+// the host was seen within the expiry time, the host's port is up, and no other node has the binding.
 func TestDeletedByOthers(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -79,7 +79,7 @@ func TestDeletedByOthers(t *testing.T) {
 			now.Mono += tt.after
 			c.SetPort(Port{ID: 1<<16 | 1, Endpoint: ep.EndpointKey, Up: !tt.down}, now)
 			c.Take()
-			c.Gate(!tt.other, now) // close the gate, so that the Core sees the delete and the new binding together
+			c.Gate(!tt.other, now) // pause the Core, so that it sees the delete and the new binding together
 			c.onGone(k, "x", now)
 			if tt.other {
 				c.onStored(k, &model.Binding{Node: "B", Version: model.Version{UID: "y", ResourceVersion: "7"}}, now)
@@ -133,8 +133,8 @@ func TestDeletedByOthersIsToldByAConflict(t *testing.T) {
 	}
 }
 
-// A pending claim does not expire during a slow write as long as the host sends frames, even frames that are only weak
-// evidence.
+// A claim that waits for a slow write does not expire while the host sends frames. Even frames of the class Weak, which
+// cannot move a binding, keep the claim alive.
 func TestWeakFramesKeepAClaim(t *testing.T) {
 	c, _, now := elsewhere(t)
 	o := observe.Observation{Time: now.Mono, Port: 1<<16 | 1, MAC: macN(2), Class: arpnd.Strong}
@@ -167,8 +167,8 @@ func TestPortBeforeItsEndpoint(t *testing.T) {
 	}
 }
 
-// After a restart, the port of a learned binding may never return. The Core then cannot ask the data path about the
-// host, and deletes the binding after the expiry time.
+// After the agent restarts, the port of a learned binding may no longer exist. The Core then cannot ask the data path
+// about the host, and deletes the binding after the expiry time.
 func TestBindingWithoutAPortExpires(t *testing.T) {
 	c, _, now := elsewhere(t)
 	ep := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "later"}, UID: "l"}, Network: modelNet}

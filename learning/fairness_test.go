@@ -28,8 +28,8 @@ func (r *script) lines(lines ...string) {
 	}
 }
 
-// A port may learn up to 16,384 addresses, but its writes are rate-limited. Another port's writes do not wait for
-// them.
+// A port may learn up to 16,384 addresses, but the writes for these addresses are rate-limited. They do not delay the
+// writes for another port.
 func TestOnePortCausesFewWrites(t *testing.T) {
 	r := twoPorts(t)
 	const seconds = 10
@@ -69,8 +69,8 @@ func group(value string) []model.IsolationPeer {
 	return []model.IsolationPeer{{Pods: model.Selector{{Key: "group", Operator: model.OpIn, Values: []string{value}}}}}
 }
 
-// In an isolated network, a MAC may move only between endpoints that the isolation rules treat alike. It may do so
-// even if the rules deny all traffic between them, so that a VM can migrate.
+// In a network with isolation rules, a MAC may move only between endpoints that the rules treat alike. The MAC may move
+// even if the rules deny all traffic between the two endpoints, so that a VM can migrate.
 func TestIsolatedMACMovesOnlyBetweenEndpointsThatTheRulesTreatAlike(t *testing.T) {
 	in := func(namespace, name string) model.EndpointRef {
 		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: name}}

@@ -18,7 +18,8 @@ func (s *sim) signal(n *simNode, ep string, kind observe.SignalKind, mac packet.
 	n.core.Signal(observe.Signal{Kind: kind, Network: n.nets[0].Name, Port: n.ports[ep], MAC: mac, IP: ip}, s.now(n))
 }
 
-// signalAnswer signals a host's answer to a probe, and reports whether a worker also passes it on as an observation.
+// signalAnswer tells the Core that a host has answered a probe. It reports whether a worker would also send the Core an
+// observation of that frame, from which the Core can learn.
 func (s *sim) signalAnswer(n *simNode, h host) bool {
 	outside := h.ep == "outside"
 	f, known := n.core.Holds(model.MACKey(n.nets[0].Name, h.mac))
@@ -29,8 +30,8 @@ func (s *sim) signalAnswer(n *simNode, h host) bool {
 	return !macOnOtherSide && mayHaveAddress
 }
 
-// carryOutInquiries delivers a node's notices to the other nodes, as the underlay would. It also moves virtual
-// addresses, as k8s/bindings would.
+// carryOutInquiries delivers a node's notices (messages about the owner of an address) to the other nodes, as the
+// underlay would. It also moves virtual addresses, as package k8s/bindings would.
 func (s *sim) carryOutInquiries(n *simNode, out *Intents) {
 	s.notices = s.notices + len(out.Notices)
 	s.defences = s.defences + len(out.Defences)
@@ -100,8 +101,8 @@ func (r *script) inquiry(w []string) bool {
 	return true
 }
 
-// A tenant sends ARP requests as fast as it can, from all nodes. They cause a bounded number of probes and notices,
-// and no writes. Another address still moves to its new host within two seconds.
+// A tenant sends ARP requests as fast as it can, from all nodes. The requests cause a bounded number of probes and of
+// notices to other nodes, and no writes. Meanwhile another address still moves to its new host within two seconds.
 func TestRequestsAreNotMultipliedIntoProbesOrWrites(t *testing.T) {
 	const seconds = 20
 	for name, c := range map[string]struct {

@@ -48,7 +48,7 @@ func TestForeignBindingsAreCheap(t *testing.T) {
 			t.Fatalf("%s belongs to another node, but has its own localState", k)
 		}
 	}
-	// A binding that was on this node for a while frees its localState when it moves away.
+	// When a binding moves from this node to another, the Core frees the binding's localState.
 	k := keys[0]
 	theirs := model.Binding{Node: "n2", Version: model.Version{UID: "x", ResourceVersion: "100001"}}
 	c.onStored(k, &model.Binding{Node: "n1", Version: model.Version{UID: "x", ResourceVersion: "100000"}}, now)

@@ -56,8 +56,8 @@ type slowModel struct {
 	dead      map[string]bool  // the nodes that the other nodes consider dead
 }
 
-// frozen reports whether a freeze keeps the given node from taking the binding t. The freeze of a dead node does not
-// count.
+// frozen reports whether the binding t is frozen, so that the given node may not take it. Other nodes ignore the freeze
+// if the binding's node is dead.
 func (m *slowModel) frozen(t *truth, node string) bool {
 	return m.now < t.frozenUntil && (t.node == node || !m.dead[t.node])
 }
@@ -102,7 +102,7 @@ func (m *slowModel) observe(node, name string, mac packet.MAC, ip packet.IP, cla
 		f.seen = m.now
 	default:
 		if f != nil && (!strong || m.frozen(f, node)) {
-			return // weak evidence moves no binding, and a frozen binding cannot move
+			return // a frame of the class Weak moves no binding, and a frozen binding cannot move
 		}
 		learned := 0
 		for k, t := range m.truth {
@@ -142,7 +142,9 @@ func (m *slowModel) observe(node, name string, mac packet.MAC, ip packet.IP, cla
 	case !strong, n != nil && m.frozen(n, node):
 		return
 	case class == arpnd.Packet && hasLiveOwner:
-		return // a data packet takes an address only if its sender answers a probe, and these hosts never do
+		// A data packet moves an existing address only if its sender answers a probe. The hosts in this test never
+		// answer probes.
+		return
 	}
 	if m.full(ep, mac) {
 		return
@@ -209,7 +211,8 @@ func (m *slowModel) give(k model.Key, node, ep string, mac packet.MAC, router mo
 	m.truth[k] = t
 }
 
-// adopt moves each learned address to the node of its MAC, once the two have been on different nodes for 30 s.
+// adopt moves a learned address to the node of its MAC, once the address and the MAC have been on different nodes for
+// 30 s.
 func (m *slowModel) adopt() {
 	for k, t := range m.truth {
 		f := m.truth[model.MACKey(modelNet, t.mac)]
@@ -301,8 +304,8 @@ func (m *slowModel) remove(e *modelEndpoint) {
 	}
 }
 
-// free deletes a static binding, and gives it to another endpoint that claims it. Like the simulation, it tries the
-// node named first, and then the following nodes in order.
+// free deletes a static binding, and gives it to another endpoint that claims it. Like the simulation, it searches the
+// node "first", and then the following nodes in order.
 func (m *slowModel) free(k model.Key, first string) {
 	delete(m.truth, k)
 	at := slices.Index(m.nodes, first)

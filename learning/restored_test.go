@@ -11,7 +11,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// coreWithPort returns a Core for node A that is ready to write. It has port 7, in a network with learning enabled.
+// coreWithPort returns a Core for node A that is ready to write. The node has one port, with the ID 7, in a network
+// with learning enabled.
 func coreWithPort() (*Core, model.EndpointRef, Now) {
 	c, _ := NewCore("A", DefaultOptions())
 	now := Now{Mono: second, Wall: simWall}
@@ -23,8 +24,8 @@ func coreWithPort() (*Core, model.EndpointRef, Now) {
 	return c, ref, now
 }
 
-// restoredCore returns a Core like coreWithPort that also knows an FDB entry of node B with resource version 500, and
-// that entry's key.
+// restoredCore is like coreWithPort, but the Core also knows an FDB entry of node B with resource version 500.
+// restoredCore also returns the key of that entry.
 func restoredCore(t *testing.T) (*Core, model.Key, Now) {
 	t.Helper()
 	c, _, now := coreWithPort()
@@ -33,8 +34,8 @@ func restoredCore(t *testing.T) (*Core, model.Key, Now) {
 	return c, k, now
 }
 
-// An API server that was restored from a backup answers each write with a conflict, and with a state older than the
-// Core knows. The Core must retry with backoff, not as fast as the server answers.
+// An API server that was restored from a backup answers each write with a conflict. The binding in the answer is older
+// than the binding that the Core knows. The Core must retry with backoff, not as fast as the server answers.
 func TestOlderAnswersAreBackedOff(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)

@@ -18,9 +18,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// sim simulates a cluster. Each node has a Core, a Suppressor per port and a watch. The API server enforces the
-// preconditions of writes, and hosts answer probes. In every scenario, sim also checks the rules that all writes must
-// obey.
+// sim simulates a cluster. Each node has a Core, a watch, and for each port a Suppressor, which filters out repeated
+// observations. The API server enforces the preconditions of writes, and hosts answer probes. In every scenario, sim
+// also checks the rules that all writes must obey.
 type sim struct {
 	t     testing.TB
 	mono  int64
@@ -69,10 +69,12 @@ type simNode struct {
 	nets    []model.Network
 	eps     map[string]model.Endpoint
 	up      map[string]bool
-	latest  [2]int64      // the time of the last watch event for FDB entries and for Neighbors; each kind arrives in order
-	held    []model.Write // the writes that the API server has not answered yet
-	lag     int64         // how long the API server takes to answer a write, in nanoseconds
-	sent    []int64
+	// latest holds the delivery time of the last watch event for FDB entries, and of the last for Neighbors. The
+	// simulation uses these times to keep the events of each kind in order.
+	latest [2]int64
+	held   []model.Write // the writes that the API server has not answered yet
+	lag    int64         // how long the API server takes to answer a write, in nanoseconds
+	sent   []int64
 }
 
 type simEvent struct {
@@ -350,7 +352,9 @@ func (s *sim) carryOut(n *simNode) bool {
 		for h := range s.hosts {
 			atPort := h.node == n.name && n.ports[h.ep] == p.Port
 			if atPort && (h.mac == p.MAC || p.MAC.IsZero()) && h.ip == p.IP {
-				class := arpnd.Weak // Linux answers a unicast NS without the Override flag, which is weak evidence
+				// Linux answers a unicast Neighbor Solicitation without setting the Override flag. Such an answer has
+				// the class Weak.
+				class := arpnd.Weak
 				if p.IP.Is4() {
 					class = arpnd.Strong
 				}

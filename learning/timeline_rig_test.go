@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/internal/optiontest"
 )
 
-// timeline drives the Core of node A, which has the ports 7 and 8. It logs every write, probe, event and counter
-// change with its time. The model tests, in contrast, check only where the bindings end up.
+// timeline drives the Core of node A, which has the ports 7 and 8. It logs every write, probe, event and counter change
+// with its time. (The tests in model_test.go check only the resulting bindings, not the times.)
 type timeline struct {
 	*Core
 	t       *testing.T
@@ -47,8 +47,8 @@ func learningNetwork() model.Network {
 	return model.Network{Name: modelNet, Learning: model.Learning{Enabled: true}, Prefixes: modelPrefixes}
 }
 
-// newTimeline returns a timeline at time 0. When the test ends, it deletes all ports, endpoints and bindings, and
-// checks that the Core keeps no state.
+// newTimeline returns a timeline at time 0. When the test ends, the timeline deletes all ports, endpoints and bindings,
+// and checks that the Core keeps no state.
 func newTimeline(t *testing.T, o Options) *timeline {
 	c, err := NewCore("A", optiontest.Override(DefaultOptions(), o))
 	if err != nil {

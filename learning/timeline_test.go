@@ -31,7 +31,8 @@ func TestTimelineOfSilence(t *testing.T) {
 		"a silent host is probed, then the data path is asked, then the bindings are deleted": func(l *timeline) {
 			l.learn(1)
 			l.until(101 * sec)
-			l.setUp(7, true) // makes the Core check the port's bindings again, which must cause no extra probe
+			// This makes the Core check the port's bindings again. The check must cause no extra probe.
+			l.setUp(7, true)
 			l.until(time.Hour)
 			l.want("1m40s probe ip1 mac1 7, 2m30s probe ip1 mac1 7, 3m20s probe ip1 mac1 7, 4m10s probe ip1 mac1 7, 5m0s probe ip1 mac1 7, " +
 				"5m0s ask mac1, 5m0s ask ip1, 5m0s delete mac1, 5m0s delete ip1")
@@ -44,7 +45,8 @@ func TestTimelineOfSilence(t *testing.T) {
 			l.until(301500 * time.Millisecond)
 			l.setUp(7, true)
 			l.want("5m0s ask mac1, 5m1s ask mac1")
-			l.LastSeen(macKey(1), l.time().Mono+second, true, l.time()) // a time in the future, which the Core must treat as now
+			// The data path reports a time in the future. The Core must use the current time instead.
+			l.LastSeen(macKey(1), l.time().Mono+second, true, l.time())
 			l.mute = false
 			l.until(time.Hour)
 			l.want("5m1.5s refresh mac1 7, 10m1.5s ask mac1, 10m1.5s delete mac1")
@@ -140,11 +142,12 @@ func TestTimelineOfIgnoredFrames(t *testing.T) {
 		},
 		"frozen bindings": func(l *timeline) {
 			b := atB(2)
-			b.FrozenUntil = simWall + 1e12 // set by a node whose clock is far ahead
+			b.FrozenUntil = simWall + 1e12 // a node whose clock is far ahead has set this time
 			l.put(macKey(2), b)
 			l.put(ipKey(2), b)
 			l.until(539 * sec)
-			l.frame(strong, 7, 2, 2) // the MAC and the address are both frozen, but the frame counts only once
+			// The MAC and the address are both frozen, but the Core must count the frame only once.
+			l.frame(strong, 7, 2, 2)
 			l.frame(strong, 7, 1, 2)
 			l.want("8m59s Frozen 1, 8m59s create mac1 7, 8m59s Frozen 2")
 			l.until(540 * sec)
@@ -233,7 +236,7 @@ func TestTimelineOfMoves(t *testing.T) {
 			l.until(10 * sec)
 			l.put(ipKey(1), atB(1))
 			l.until(20 * sec)
-			l.put(ipKey(1), atB(1)) // node B refreshes the binding, which must not restart the 30 s
+			l.put(ipKey(1), atB(1)) // node B refreshes the binding, which must not restart the wait of 30 s
 			l.until(50 * sec)
 			l.want("40s takeover ip1 7, 40s moved ip1 7")
 		},

@@ -155,7 +155,7 @@ func TestEveryInputSetsTheClock(t *testing.T) {
 	}
 }
 
-// Refreshes that exceed the budget wait in a queue. Each binding is queued at most once, and is skipped if it no
+// Refreshes that exceed the rate limit wait in a queue. Each binding is queued at most once, and is skipped if it no
 // longer needs the refresh.
 func TestTimelineOfRefreshes(t *testing.T) {
 	l := newTimeline(t, Options{RefreshBudget: 1})

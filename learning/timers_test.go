@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// However timers are set, moved and removed, the heap keeps the earliest one first.
+// The heap keeps the earliest timer first, after any sequence of setting, moving and removing timers.
 func TestTimersComeInOrder(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	var heap timers
@@ -30,7 +30,8 @@ func TestTimersComeInOrder(t *testing.T) {
 	}
 }
 
-// The nodes share the refresh budget equally. After a pause, a node may send a burst of at most 8 extra refreshes.
+// The nodes share the rate limit for refreshes equally. After a pause, a node may send a burst of at most 8 extra
+// refreshes.
 func TestBudgetAfterAPause(t *testing.T) {
 	for nodes, interval := range map[int]int64{0: second / 10, 1: second / 10, 5: second / 2} {
 		var b budget

@@ -28,7 +28,7 @@ import (
 type recorder struct {
 	writes []model.Write
 	events []learning.Event
-	// migrated lists the dormant endpoints at which the Learner saw a migrating VM arrive.
+	// migrated lists the endpoints at which the Learner saw a migrating VM arrive.
 	migrated []model.EndpointRef
 }
 
@@ -147,8 +147,8 @@ func (b *learnBench) want(what string, want ...string) {
 	}
 }
 
-// The Learner writes nothing until it knows the desired state, knows its ports and is allowed to write. Whichever of
-// these comes last, it then writes the claims that it has collected.
+// The Learner writes nothing until it knows the desired state, knows its ports and is allowed to write. When all three
+// conditions hold, in any order, it writes the bindings of the hosts that it has seen so far.
 func TestNothingIsWrittenBeforeTheGates(t *testing.T) {
 	steps := []func(*learnBench){
 		func(b *learnBench) {
@@ -254,8 +254,8 @@ func TestRecreatedPortKeepsItsBindings(t *testing.T) {
 	})
 }
 
-// The first real frame of a VM at a dormant endpoint shows that the VM has migrated there. A frame that is only weak
-// evidence does not. Neither kind creates a learned binding.
+// A dormant endpoint waits for a migrating VM. The VM's first frame there shows that the VM has arrived, unless the
+// frame has the class Weak. In neither case does the frame create a learned binding.
 func TestStandbyEndpointMigrates(t *testing.T) {
 	b := newLearnBench(t)
 	own := packet.MAC{2, 0, 0, 0, 0, 9}
@@ -387,8 +387,8 @@ func TestNothingIsLearnedOnceAConditionEnds(t *testing.T) {
 	}
 }
 
-// The Feed replaces a queued state of a binding with a newer one. It must not do so across the result of a write to
-// that binding, or across a restore of the API server.
+// The Feed replaces a queued state of a binding with a newer state. It must keep both states if one of these messages
+// is queued between them: the result of a write to that binding, or a restore of the API server.
 func TestFeedKeepsStatesBehindAnswersAndRestores(t *testing.T) {
 	k := model.MACKey("red", packet.MAC{2, 0, 0, 0, 0, 7})
 	for _, between := range []model.Feedback{
@@ -418,8 +418,8 @@ func TestLearningContinuesAfterAPanic(t *testing.T) {
 	testnet.Until(t, "the learner to answer", func() bool { return b.Status(ctx) != nil })
 }
 
-// A panic while the Learner handles one input must not lose the inputs queued behind it. Each is queued only once, and
-// would be missing until the agent restarts.
+// A panic while the Learner handles one input must not lose the inputs that are queued behind it. No input is sent
+// twice, so a lost input would be missing until the agent restarts.
 func TestPanicCostsOnlyItsOwnInput(t *testing.T) {
 	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
 		b := bench()

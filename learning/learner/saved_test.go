@@ -18,7 +18,7 @@ func (b *learnBench) startFrom(file string) *learnBench {
 	return b
 }
 
-// open gives the Learner all that it needs to write. The port gets another ID than in the earlier agent.
+// open gives the Learner all that it needs to write. The port's ID differs from its ID in the earlier agent.
 func (b *learnBench) open() {
 	b.red(true)
 	b.endpoint()
