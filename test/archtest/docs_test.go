@@ -14,11 +14,11 @@ import (
 	"unicode/utf8"
 )
 
-// maxDocLine is the longest line of prose in a document.
+// maxDocLine is the largest length that a line of prose in a document may have.
 const maxDocLine = 100
 
-// Prose in Markdown files is wrapped, so that a terminal and a diff show it well. Tables and code
-// are not.
+// Prose in Markdown files is wrapped, so that a terminal and a diff show it well. Tables and code blocks may have
+// longer lines.
 func TestDocumentsAreWrapped(t *testing.T) {
 	for _, path := range tracked(t) {
 		if filepath.Ext(path) != ".md" {
@@ -40,7 +40,7 @@ func TestDocumentsAreWrapped(t *testing.T) {
 	}
 }
 
-// The tests that the threat model and the decisions name as their evidence exist.
+// The threat model and the design decisions cite tests as evidence. Each cited test must exist.
 func TestDocumentsNameExistingTests(t *testing.T) {
 	var tests []byte
 	pages := map[string][]byte{}

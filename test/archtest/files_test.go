@@ -38,7 +38,7 @@ func (f file) imports(path string) bool {
 	return false
 }
 
-// tracked lists the files of the repository, also new ones that are not ignored.
+// tracked lists the files of the repository, including new files that git does not ignore.
 func tracked(t *testing.T) []string {
 	t.Helper()
 	cmd := exec.Command("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
@@ -86,7 +86,7 @@ func TestFilesAreShort(t *testing.T) {
 	}
 }
 
-// No package has an init function, because code that runs at import time hides its state and its order.
+// No package has an init function, because such a function sets state invisibly and in an order that is hard to see.
 func TestNoInitFunctions(t *testing.T) {
 	for _, f := range goFiles(t) {
 		if f.generated() {
@@ -100,8 +100,8 @@ func TestNoInitFunctions(t *testing.T) {
 	}
 }
 
-// A process keeps running for a moment after kill(2) returns, so a test that only sends the signal
-// races with it.
+// A process keeps running for a moment after kill(2) returns. So a test that sends a stop signal must also wait until
+// the process has stopped.
 func TestTestsWaitForAProcessToStop(t *testing.T) {
 	signal := regexp.MustCompile(`\.SIGSTO[P]|\bkill -STO[P]`) // the brackets keep this line from matching
 	for _, f := range goFiles(t) {
@@ -154,7 +154,7 @@ func TestNothingUnfinishedOrLocal(t *testing.T) {
 	}
 }
 
-// Each hand-written Go file names its license, so that a copy of the file names it too.
+// Each hand-written Go file states its license, so that the license stays known when somebody copies the file.
 func TestFilesNameTheirLicense(t *testing.T) {
 	const header = "// SPDX-License-Identifier: Apache-2.0\n\n"
 	for _, f := range goFiles(t) {

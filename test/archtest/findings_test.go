@@ -26,8 +26,9 @@ func declaredCodes(files []file) (codes []string) {
 	return codes
 }
 
-// makes calls the function "found" for each name of package finding that the syntax tree uses, except in filters.
-// Filters are comparisons, cases, calls of WithCode and lists of codes. Set "inside" for code of package finding itself.
+// makes calls the function "found" for each identifier of package finding that the syntax tree uses. It skips uses that
+// only select existing findings: comparisons, switch cases, calls of WithCode and lists of codes. Set "inside" if the
+// tree belongs to package finding itself.
 func makes(node ast.Node, inside bool, found func(name string)) {
 	ast.Inspect(node, func(n ast.Node) bool {
 		switch n := n.(type) {

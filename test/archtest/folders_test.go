@@ -66,8 +66,8 @@ func unmapped(files []string, readme, top, sub string) (missing []string) {
 	return missing
 }
 
-// The README of each large folder has a row for each of its folders. TestLinksLeadToFilesAndHeadings finds the rows
-// of deleted folders.
+// The README of each large folder has a table row for each subfolder. If a row remains for a deleted folder,
+// TestLinksLeadToFilesAndHeadings reports it.
 func TestReadmesListAllFolders(t *testing.T) {
 	files := tracked(t)
 	for top, subs := range map[string][]string{

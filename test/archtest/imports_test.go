@@ -148,8 +148,8 @@ func under(path string, prefixes []string) bool {
 	})
 }
 
-// support reports whether only tests and measurements may use a package. That holds for test/, for the fakes and for the
-// gateway's benchmark. Three packages of the lab are exceptions, because bench and picot-lab use them.
+// support reports whether only tests and measurements may use a package. Such packages are those in test/, the fakes
+// and the gateway's benchmark. Three packages in test/lab are exceptions, because bench and picot-lab use them.
 func support(path string) bool {
 	rel, ok := strings.CutPrefix(path, module+"/")
 	if !ok || slices.Contains([]string{"test/lab", "test/lab/demo", "test/lab/labstore"}, rel) {
@@ -199,7 +199,7 @@ func TestPicotHasFewDependencies(t *testing.T) {
 	}
 }
 
-// One test that imports a generated client would add minutes to the first make test.
+// No test may import a generated Kubernetes client, because compiling one would add minutes to the first "make test".
 func TestTestsUseNoGeneratedClients(t *testing.T) {
 	cmd := exec.Command("go", "list", "-deps", "-test", "./...")
 	cmd.Dir = root()
@@ -260,7 +260,8 @@ func TestSupportRuleCanFail(t *testing.T) {
 	}
 }
 
-// Each path of this module in a rule contains a package. After a move, a rule with the old path would always hold.
+// Each path in an import rule must contain a package, if the path is in this module. Otherwise a rule could never fail
+// after its packages have moved.
 func TestImportRulesNameExistingPackages(t *testing.T) {
 	all := list(t)
 	for _, r := range rules {

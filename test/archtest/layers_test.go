@@ -16,7 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// floorTable holds the floor of each folder in one table of CONTRIBUTING.md.
+// floorTable holds one table of CONTRIBUTING.md, which puts each folder on a floor (a layer). A package may import only
+// from its own folder and from lower floors.
 type floorTable struct {
 	scope string // the table applies to imports within this folder; "" is the whole module
 	floor map[string]int
@@ -44,8 +45,8 @@ func floorTables(t *testing.T) []floorTable {
 	return []floorTable{read("", "## Layout"), read("agent", "### Inside the agent")}
 }
 
-// folderOf returns the folder of the table that contains a package, or "". A row for the table's scope stands only for
-// the package in that folder, so that each new subfolder needs a row.
+// folderOf returns the folder in the table that contains a package, or "". The row for the scope itself, such as
+// "agent", does not cover subfolders. So each new subfolder needs its own row.
 func (table floorTable) folderOf(rel string) string {
 	for folder := range table.floor {
 		if rel == folder || (folder != table.scope && under(rel, []string{folder})) {

@@ -37,8 +37,8 @@ func TestAgentPackagesAreSmall(t *testing.T) {
 	}
 }
 
-// managerPackages returns the import paths in the table of managers in docs/architecture.md, in the table's
-// order. The tests thus check the same rule that people read.
+// managerPackages returns the import paths of the managers, each of which owns one part of a node's state. It reads
+// them, in order, from the table in docs/architecture.md, so that the tests check the same rule that people read.
 func managerPackages(t *testing.T) (order []string) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(root(), "docs/architecture.md"))
@@ -61,7 +61,8 @@ func managerPackages(t *testing.T) (order []string) {
 	return order
 }
 
-// managerViolations returns a message for each manager that the table lacks, and for each dependency on a later row.
+// managerViolations returns a message for each manager that the table lacks, and for each manager that depends on a
+// manager further down in the table.
 func managerViolations(order []string, all []pkg) (bad []string) {
 	wiring := all[slices.IndexFunc(all, func(p pkg) bool { return p.rel() == "agent/node" })]
 	for _, p := range all {
@@ -95,9 +96,9 @@ func TestManagerOrderCanFail(t *testing.T) {
 	}
 }
 
-// The compiler keeps other packages from unexported fields. This test closes the remaining ways: exported fields and
-// variables, and writes through the pointers and maps that a method returns or an update carries. It does not follow
-// a map that was first copied into a variable.
+// No manager may change the state of another. The compiler already protects unexported fields. This test checks
+// exported fields and variables, and writes through pointers and maps that come from a method or an update. It misses a
+// write to a map that was first copied into a variable.
 func TestNoManagerWritesTheFieldsOfAnother(t *testing.T) {
 	c := newOwnership(t)
 	for _, path := range append(ours("agent", "agent/lifecycle/upgrade"), c.managers...) {
@@ -161,7 +162,7 @@ func (c *ownership) parse(path string) (files []*ast.File) {
 	return files
 }
 
-// check ignores type errors, because the types of other modules are missing.
+// check type-checks a package. It ignores type errors, because the types of other modules are missing.
 func (c *ownership) check(path string, files []*ast.File, info *types.Info) *types.Package {
 	config := types.Config{Importer: c, IgnoreFuncBodies: info == nil, Error: func(error) {}}
 	p, _ := config.Check(path, c.files, files, info)
@@ -229,7 +230,7 @@ func written(n ast.Node) []ast.Expr {
 }
 
 // foreign reports whether a write to e changes a value that the package at path does not own. The argument "indirect"
-// is true if the write has already passed a pointer, map or slice, so that it does not just change a copy of e.
+// is true if the write goes through a pointer, map or slice. Such a write changes shared data, not just a copy of e.
 func (c *ownership) foreign(path string, info *types.Info, e ast.Expr, indirect bool) bool {
 	var outer ast.Expr
 	switch e := ast.Unparen(e).(type) {
@@ -262,7 +263,7 @@ func (c *ownership) owner(t *types.Named) string {
 	case "agent/node/manager.Update":
 		return module + "/agent/node"
 	case "agent/node/manager.Inventory":
-		return "" // each manager adds its part
+		return "" // every manager may add its own entries to the Inventory
 	}
 	if path := t.Obj().Pkg().Path(); slices.Contains(c.managers, path) {
 		return path

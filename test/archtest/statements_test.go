@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// These are the messages of packedLines. Each names the fault and the remedy.
+// These are the messages that packedLines returns. Each states the fault and the remedy.
 const (
 	statementInHeader = "statement in the header of an if or switch: move it to a line of its own"
 	threeValues       = "three or more values are assigned at once: give each a line of its own"
@@ -81,7 +81,8 @@ func binary(n ast.Node, op token.Token) *ast.BinaryExpr {
 	return nil
 }
 
-// No hand-written line hides work in the header of an if, assigns a row of values, or relies on the precedence of &&.
+// No hand-written line hides work in the header of an if, assigns three or more values at once, or mixes && and ||
+// without brackets.
 func TestOneThoughtOnALine(t *testing.T) {
 	for _, f := range goFiles(t) {
 		if f.generated() {
