@@ -59,7 +59,8 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 	}
 	s.books()
 
-	// As a control, falsify the counters in each way in which a frame could vanish. lab.Account must notice each.
+	// To prove that the check can fail, falsify the counters as if a frame had vanished, in each possible way.
+	// lab.Account must notice every falsification.
 	good := s.still(s.n1)
 	testnet.Must(t, lab.Account(before, good))
 	if s.Offloads() {

@@ -39,8 +39,8 @@ type site struct {
 // patience is the timeout for events that take only a moment on an idle machine.
 const patience = 4 * time.Minute
 
-// pingPatience is ping's -W, in seconds, where an answer or an ICMP error is expected. Only a
-// failure waits that long.
+// pingPatience is ping's timeout (-W) in seconds, for pings that expect a reply or an ICMP error. Only a failing test
+// waits that long.
 const pingPatience = "60"
 
 func newSite(t *testing.T, o ...lab.NodeOptions) *site {
@@ -382,8 +382,8 @@ func (s *site) pinNames(n *lab.Node) map[string]xdp.Pin {
 	return names
 }
 
-// pinnedCounters reads a pinned program's counters; the order is that of enum
-// outcome in xsk/xdp/bpf/picot.c.
+// pinnedCounters reads the counters of a pinned XDP program. They are stored in the order of "enum outcome" in
+// xsk/xdp/bpf/picot.c.
 func (s *site) pinnedCounters(n *lab.Node, device string) *status.XDP {
 	s.t.Helper()
 	m, err := ebpf.LoadPinnedMap(filepath.Join(s.pinDir(n), device, "counters"), nil)

@@ -97,7 +97,7 @@ func (d *duo) arping(from, to *lab.Pod, replies int) {
 	testnet.Must(d.t, cmd.Start())
 	defer func() {
 		stop()
-		_ = cmd.Wait() // it was killed
+		_ = cmd.Wait() // Wait returns an error, because the test has killed arping
 	}()
 	testnet.Eventually(d.t, patience, "the replies to arping", func() error {
 		if strings.Count(strings.ToLower(out.String()), to.MAC) < replies {
@@ -126,9 +126,9 @@ func macBytes(t *testing.T, s string) []byte {
 	return m
 }
 
-// watchOthers captures frames in every pod. At the end of the test, it fails the test if a pod received an ARP
-// request or Neighbor Solicitation for another MAC, or any broadcast or multicast except a Neighbor Advertisement to
-// all nodes.
+// watchOthers captures frames in every pod. At the end, it fails the test if a pod received an ARP request or Neighbor
+// Solicitation for another MAC. Any broadcast or multicast also fails the test, except a Neighbor Advertisement to all
+// nodes.
 func (d *duo) watchOthers() {
 	d.t.Helper()
 	for _, p := range d.Pods() {
@@ -220,8 +220,8 @@ func TestNeighbourFlushUnderTraffic(t *testing.T) {
 	}
 }
 
-// Neighbours stay reachable with short timers for neighbour unreachability detection, during idle time and during
-// traffic. The unicast probes reach the pod that owns the address.
+// Neighbours stay reachable when the timers of neighbour unreachability detection are short, both with and without
+// traffic. The kernel's unicast probes reach the pod that owns the address.
 func TestReachabilityIsConfirmed(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -229,7 +229,7 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 	for _, family := range []string{"ipv4", "ipv6"} {
 		for name, value := range map[string]string{
 			"base_reachable_time_ms": "1500", "delay_first_probe_time": "1", "gc_stale_time": "5",
-			"ucast_solicit": "60", // the usual 3 would give a busy agent only three seconds
+			"ucast_solicit": "60", // with the default of 3 probes, a busy agent would have only three seconds
 		} {
 			d.run(d.a, "sysctl", "-qw", fmt.Sprintf("net.%s.neigh.%s.%s=%s", family, lab.PodDevice, name, value))
 		}
@@ -259,7 +259,8 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 	t.Logf("%d ARP probes and %d NS reached the owner", probes, solicitations)
 }
 
-// Duplicate address detection (DAD) fails in a pod that takes another pod's address, and never in the owner.
+// Duplicate address detection (DAD) fails in a pod that takes another pod's address. It never fails in the pod that
+// owns the address.
 func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 	t.Parallel()
 	for _, optimistic := range []bool{false, true} {
@@ -280,7 +281,7 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 					return nil
 				})
 			}
-			// Make DAD wait a minute after its only probe, because it ignores an answer that comes later.
+			// Make DAD wait a minute after its only probe. The kernel ignores an answer that arrives after the wait.
 			retrans := "net.ipv6.neigh." + lab.PodDevice + ".retrans_time_ms="
 			d.run(d.a, "sysctl", "-qw", retrans+"60000")
 			// Pod a takes the addresses of pod b, on the same node, and of pod c, on the other node.
@@ -489,8 +490,8 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 			}
 			return nil
 		})
-		// This frame follows the replies, so a further reply would arrive before it. It is not an IP packet, because
-		// that would make pod a resolve the sender's address.
+		// Send a last frame as a marker: any extra reply would arrive before it. The marker is not an IP packet,
+		// because an IP packet would make pod a resolve the sender's address.
 		last := []byte(strings.Repeat("last frame", 5))
 		sendRaw(t, to.Netns(), lab.PodDevice, ether(t, to, d.a, 0x88b5, last))
 		testnet.Until(t, "the last frame arrives", func() bool {

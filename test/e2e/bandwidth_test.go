@@ -42,7 +42,8 @@ func withEachDriver(t *testing.T, test func(t *testing.T, networkSpec string)) {
 func TestRateLimitsSlowAStream(t *testing.T) {
 	t.Parallel()
 	withEachDriver(t, func(t *testing.T, networkSpec string) {
-		const size, atLeast = 750_000, 500 * time.Millisecond // 8M is 1,000,000 bytes per second, and the burst is 250,000
+		// The limit of 8 Mbit/s is 1,000,000 bytes per second, and the first 250,000 bytes may pass as a burst.
+		const size, atLeast = 750_000, 500 * time.Millisecond
 		c, local, pod, remote := podsWith(t, networkSpec+"\nbandwidth: {ingress: 10G, egress: 20G}", "requestedBandwidth: {ingress: 8M, egress: 8M}")
 		for _, x := range [][2]*lab.Pod{{pod, local}, {pod, remote}, {local, pod}, {remote, pod}} {
 			began := time.Now()

@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// packetSocket opens an AF_PACKET socket on a device. The socket gets as auxiliary data the VLAN tag that the kernel
-// removes from a frame.
+// packetSocket opens an AF_PACKET socket on a device. If the kernel removes a frame's VLAN tag, the socket gets the tag
+// as auxiliary data.
 func packetSocket(t *testing.T, path, device string) int {
 	t.Helper()
 	fd := -1
@@ -66,7 +66,8 @@ func (p *tap) start(t *testing.T, fd int, record func(captured)) {
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		for ctx.Err() == nil {
-			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 50) // drain finds out whether a frame has come
+			// Ignore the result of Poll, because drain checks whether a frame has arrived.
+			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 50)
 			p.drain(func() {})
 		}
 	})
@@ -79,7 +80,7 @@ func (p *tap) start(t *testing.T, fd int, record func(captured)) {
 }
 
 // drain records the frames that wait in the socket, and then calls a function with the lock held. So the function sees
-// every frame that the kernel has delivered, however little CPU time the reading goroutine has had.
+// every frame that the kernel has delivered, even if the reading goroutine has had no CPU time.
 func (p *tap) drain(then func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

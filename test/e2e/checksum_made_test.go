@@ -137,7 +137,7 @@ func TestFragmentsPassUntouched(t *testing.T) {
 			}
 			udp := make([]byte, 1208)
 			copy(udp, []byte{0x10, 0x00, 0x20, 0x00, 0x04, 0xb8})
-			// Write only the pseudo-header sum, as a sender does that leaves the checksum to its device.
+			// Write only the sum of the pseudo-header, like a sender that leaves the checksum to its device.
 			binary.BigEndian.PutUint16(udp[6:], packet.Fold(pseudo))
 			for i := range udp[8:] {
 				udp[8+i] = byte(i)

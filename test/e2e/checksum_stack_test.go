@@ -65,11 +65,11 @@ func (c *cluster) transfer(from, to *lab.Pod, address netip.Addr, udp bool) {
 	}))
 	defer out.Close()
 	c.must(in.SetReadDeadline(time.Now().Add(patience)))
-	// So few datagrams are on their way at once that no ring or socket buffer can overflow.
+	// Send only a few datagrams at once, so that no ring or socket buffer can overflow.
 	const rounds, atOnce = 20, 32
 	sent, got := make([]byte, 1200), make([]byte, 1500)
 	for range rounds {
-		_, _ = rand.Read(sent) // it never fails
+		_, _ = rand.Read(sent) // rand.Read never fails
 		for range atOnce {
 			_, err := out.Write(sent)
 			c.must(err)

@@ -128,8 +128,9 @@ func repeats(c *cluster, a, b *lab.Pod, network string, to netip.Addr) error {
 	return err
 }
 
-// Ping, TCP and UDP work inside a VXLAN tunnel between two pods, in all 48 combinations. A pod leaves the inner
-// checksum to its device, so TCP and UDP would fail unless picot completed that checksum.
+// Ping, TCP and UDP work inside a VXLAN tunnel between two pods. The test varies the peer's node, the inner and outer
+// IP family, and the outer checksum. A pod leaves the inner checksum to its device, so TCP and UDP would fail unless
+// picot completed that checksum.
 func TestChecksumsInsideAPodsOwnTunnel(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -150,7 +151,8 @@ func TestChecksumsInsideAPodsOwnTunnel(t *testing.T) {
 						return err
 					})
 					tried++
-					// Before both devices are up, a kernel counts an outer checksum of 0 over IPv6 as an error.
+					// Count errors only from now on. Until both VXLAN devices are up, a kernel counts an outer UDP
+					// checksum of 0 over IPv6 as an error.
 					before := []map[string]int{c.checksumErrors(a), c.checksumErrors(b)}
 					for _, network := range []string{"tcp", "udp"} {
 						tried++

@@ -124,8 +124,8 @@ func TestUplinkMissingAtStart(t *testing.T) {
 	s.books()
 }
 
-// A restarted agent that cannot list the manifest directory leaves its pins and devices unchanged, because it cannot
-// know which are still needed. It reports the problem, and continues when the directory is back.
+// A restarted agent that cannot list the manifest directory leaves its BPF pins and devices unchanged, because it
+// cannot know which of them are still needed. It reports the problem, and continues when the directory is back.
 func TestManifestDirectoryMissingAtStart(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -153,8 +153,8 @@ func TestManifestDirectoryMissingAtStart(t *testing.T) {
 	}
 }
 
-// The agent removes a pin that no endpoint needs, but not while a manifest is invalid: that manifest may describe the
-// endpoint of the pin.
+// The agent removes a BPF pin that no endpoint needs. It waits while any manifest is invalid, because that manifest may
+// describe the endpoint that needs the pin.
 func TestSweepWaitsForRefusedManifests(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

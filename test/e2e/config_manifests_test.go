@@ -170,7 +170,8 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 // count the frames that a busy machine loses.
 func TestManifestWrittenInPlaceLosesNoFrame(t *testing.T) {
 	t.Parallel()
-	long := lab.NodeOptions{Args: []string{"--deletion-hold", "1m"}} // longer than a busy machine's delays
+	// The agent waits a minute before it applies a deletion, which is longer than any delay on a busy machine.
+	long := lab.NodeOptions{Args: []string{"--deletion-hold", "1m"}}
 	s := newSite(t, long, long)
 	s.reachAll()
 	floods := s.floodAll()
@@ -180,7 +181,7 @@ func TestManifestWrittenInPlaceLosesNoFrame(t *testing.T) {
 		file := filepath.Join(s.Manifests(), name+".yaml")
 		good, err := os.ReadFile(file)
 		s.must(err)
-		s.must(os.Truncate(file, 0)) // as a shell does before it writes to a redirected file
+		s.must(os.Truncate(file, 0)) // a shell also truncates a file before it redirects output to it
 		s.told(s.n1, "deleted", name+".yaml shrank while it was being written")
 		for _, f := range floods {
 			f.flows()

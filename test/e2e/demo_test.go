@@ -136,7 +136,7 @@ func failedChecks(t *testing.T, transport model.Transport, prepare func(*demo.Cl
 	return slices.DeleteFunc(r.Checks, func(check demo.Check) bool { return check.OK })
 }
 
-// A pod without its IPv6 address fails exactly the checks that need that address.
+// If a pod lacks its IPv6 address, the demo fails exactly the checks that need that address.
 func TestDemoSaysWhatIsBroken(t *testing.T) {
 	t.Parallel()
 	failed := failedChecks(t, model.UDP, func(c *demo.Cluster) {
@@ -153,7 +153,7 @@ func TestDemoSaysWhatIsBroken(t *testing.T) {
 	}
 }
 
-// Native SRv6 is readable, so it must fail the demo's check of the encryption, and no other.
+// Native SRv6 is not encrypted, so the demo's check of the encryption must fail. All other checks must pass.
 func TestDemoNoticesAReadableUnderlay(t *testing.T) {
 	t.Parallel()
 	failed := failedChecks(t, model.Native, func(*demo.Cluster) {})
@@ -220,7 +220,7 @@ func TestDemoKilledIsSweptByTheNext(t *testing.T) {
 	t.Parallel()
 	cmd := started(t, "agents-ready")
 	testnet.Must(t, cmd.Process.Kill())
-	_ = cmd.Wait() // it was killed
+	_ = cmd.Wait() // Wait returns an error, because the test has killed the demo
 	if len(left(t, cmd.Process.Pid)) == 0 {
 		t.Fatal("the killed demo left nothing behind, so the test cannot check the cleanup")
 	}
@@ -249,7 +249,7 @@ func TestDemoKeepAndDown(t *testing.T) {
 	if r := oneObject(t, out); err != nil || !r.OK {
 		t.Fatalf("ok %t, %v: %s", r.OK, err, out)
 	}
-	// A new lab removes the leftovers of other labs, but must not remove the kept demo.
+	// A new lab removes the leftovers of other labs, but must not remove a demo that was told to keep running.
 	newLab(t, lab.Routed)
 	ran := 0
 	for line := range strings.Lines(stderr.String()) {
@@ -274,7 +274,7 @@ func TestDemoKeepAndDown(t *testing.T) {
 
 func TestDemoNeedsRoot(t *testing.T) {
 	t.Parallel()
-	testnet.RequireRoot(t) // to become another user
+	testnet.RequireRoot(t) // the test needs root to switch to another user
 	// Copy the program to a directory from which any user may execute it.
 	dir, err := os.MkdirTemp("", "picot-e2e-")
 	testnet.Must(t, err)

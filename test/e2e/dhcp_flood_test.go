@@ -20,8 +20,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// renewer returns a DHCP client's socket in a pod, which is connected to picot's server, and a request that renews
-// the pod's address.
+// renewer opens a DHCP client's socket in a pod, and connects it to picot's DHCP server. It returns the socket and a
+// request that renews the pod's address.
 func (s *site) renewer(p *lab.Pod) (conn *net.UDPConn, request []byte) {
 	s.t.Helper()
 	server := (&model.Network{ID: 100}).ServerLinkLocal4()
@@ -39,8 +39,9 @@ func (s *site) renewer(p *lab.Pod) (conn *net.UDPConn, request []byte) {
 	})
 }
 
-// While three ports flood the agent, a fourth never has to repeat a request, and every frame is counted. The
-// network has no gateway. TestAFloodOfRequestsDelaysNoOtherPort in fastpath/walk bounds the wait.
+// While three ports flood the agent with DHCP requests, a fourth port never has to repeat a request, and every frame is
+// counted. The network has no gateway. TestAFloodOfRequestsDelaysNoOtherPort in fastpath/walk checks how long a port
+// waits for its answer.
 func TestAFloodOfDHCPRequestsCostsOnlyItsSenders(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t)

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Both transports work with the settings of real nodes and switches that the other tests do not have; see
-// test/lab/README.md.
+// Both transports work with settings that are common on real nodes and switches, but that the other tests do not use.
+// See test/lab/README.md.
 func TestSettingsOfDistributions(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -38,8 +38,8 @@ func TestSettingsOfDistributions(t *testing.T) {
 	}
 }
 
-// startWithStrictFilter gives nodes and pods the rp_filter of Red Hat's distributions. The nodes also forward, as
-// those of Kubernetes do.
+// startWithStrictFilter sets a strict rp_filter on nodes and pods, as Red Hat's distributions do. It also turns on IP
+// forwarding on the nodes, as Kubernetes does.
 func (p *pair) startWithStrictFilter() {
 	for _, pod := range p.Pods() {
 		p.must(pod.Sysctl("net.ipv4.conf.all.rp_filter=1"))
@@ -68,7 +68,7 @@ func (p *pair) startWithTentativeAddresses() {
 }
 
 // startWithRouterAdvertisements replaces the nodes' static routes with an advertised default route. Each node also gets
-// a temporary address (RFC 8981), which its kernel prefers as a source to the address that the other node knows.
+// a temporary address (RFC 8981). The kernel prefers it as the source address, but the other node does not know it.
 func (p *pair) startWithRouterAdvertisements() {
 	testnet.RequireTool(p.t, "dnsmasq")
 	for _, n := range p.Nodes() {
@@ -78,7 +78,7 @@ func (p *pair) startWithRouterAdvertisements() {
 	router := p.Underlay().Command(p.t.Context(), "dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--port=0", "--leasefile-ro",
 		"--dhcp-range=2001:db8:f:1::,ra-only", "--dhcp-range=2001:db8:f:2::,ra-only")
 	p.must(router.Start())
-	p.t.Cleanup(func() { _ = router.Wait() }) // the end of the test has killed it
+	p.t.Cleanup(func() { _ = router.Wait() }) // the router's process is killed when the test ends
 	for _, n := range p.Nodes() {
 		p.awaitAddress(n, "temporary -tentative")
 	}

@@ -57,8 +57,9 @@ func (c *cluster) well(n *lab.Node) {
 	})
 }
 
-// twoWellNodes returns two routed nodes with one pod each, whose agents do not run yet. With UDP they have only
-// IPv4, and find their uplinks themselves. The Network has the largest MTU that fits.
+// twoWellNodes returns two nodes with a router between them and one pod each. Their agents do not run yet. With the UDP
+// transport, the nodes have only IPv4 addresses and the agents detect their uplinks. The Network has the largest MTU
+// that the underlay allows.
 func twoWellNodes(t *testing.T, transport model.Transport) *cluster {
 	t.Helper()
 	options := lab.Options{Underlay: lab.Routed, Transport: transport}
@@ -81,8 +82,8 @@ func twoWellNodes(t *testing.T, transport model.Transport) *cluster {
 	return c
 }
 
-// Doctor finds the agent of its namespace even with wrong flags, and does not disturb it. It names an agent that
-// hangs, and the pins of one that was killed.
+// "picot doctor" finds the agent in its network namespace even if doctor gets wrong flags, and does not disturb the
+// agent. It reports an agent that hangs, and the BPF pins that a killed agent has left.
 func TestDoctorBesideAnAgent(t *testing.T) {
 	t.Parallel()
 	c := twoWellNodes(t, model.Native)

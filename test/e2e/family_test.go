@@ -40,8 +40,8 @@ func inBoth(do func(family) error) error {
 	return errors.Join(errs...)
 }
 
-// pingBoth pings a pod in both families at once, with the same arguments; the
-// error names the families in which it does not answer.
+// pingBoth pings a pod over IPv4 and IPv6 at once, with the same arguments. The error lists the families in which the
+// pod does not answer.
 func pingBoth(ctx context.Context, from, to *lab.Pod, args ...string) error {
 	return inBoth(func(f family) error {
 		out, err := from.Run(ctx, "ping", append(append([]string{"-q"}, args...), f.of(to).String())...)

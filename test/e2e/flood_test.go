@@ -22,15 +22,15 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// floodWindow is the number of requests that a flood sends ahead of the replies. ping(8) keeps its rate while an agent
-// waits for a CPU, and so overflows the agent's rings on a busy machine.
+// floodWindow is the largest number of requests for which a flood awaits a reply. ping(8) has no such limit: it keeps
+// sending while an agent waits for a CPU, and so overflows the agent's rings on a busy machine.
 const floodWindow = 16
 
 // floodOptions configure a flood.
 type floodOptions struct {
 	mark string // the payload, by which captures recognise the flood
-	// lossless makes the flood wait for as long as its window is full. Otherwise it then sends ten requests per
-	// second, so that it resumes after an outage.
+	// lossless makes the flood send nothing while floodWindow requests are unanswered. If it is false, the flood still
+	// sends ten requests per second in that state, so that it resumes after an outage.
 	lossless bool
 }
 
@@ -41,13 +41,13 @@ type flood struct {
 	name    string
 	conn    *net.IPConn
 	to      *net.IPAddr
-	tag     []byte // random bytes that tell this flood's replies from other ICMP messages
+	tag     []byte // random bytes that distinguish this flood's replies from other ICMP messages
 	end     func() // stops the sender, and waits for it
 	sending sync.Mutex
 
 	mu       sync.Mutex // guards the fields below
 	sent     int
-	highest  int // the highest number of an answered request
+	highest  int // the highest sequence number of an answered request
 	answered map[int]bool
 	twice    int // the number of duplicate replies
 }
@@ -180,8 +180,8 @@ func (f *flood) stop() (sent, answered int) {
 	return sent, answered
 }
 
-// startLosslessFloods starts a flood in each family from one pod to each of the others, and waits until all flow. The
-// function that it returns stops them, and checks that each request was answered exactly once.
+// startLosslessFloods starts an IPv4 and an IPv6 flood from one pod to each of the others, and waits until all floods
+// get replies. The returned function stops the floods, and checks that each request was answered exactly once.
 func startLosslessFloods(t *testing.T, from *lab.Pod, others ...*lab.Pod) (wantNoLoss func()) {
 	t.Helper()
 	var all []*flood

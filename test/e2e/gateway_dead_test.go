@@ -17,7 +17,7 @@ import (
 )
 
 // The agent keeps forwarding when the OVN gateway's databases are missing or never answer, and when the gateway
-// crashes. It can also still change ports and restart.
+// crashes. The agent can also still change ports and restart.
 func TestDeadDatabasesNeverStopL2(t *testing.T) {
 	t.Parallel()
 	for name, address := range map[string]func(t *testing.T, dir, db string) string{

@@ -17,8 +17,8 @@ const gatewaySpec = `gateway:
   addresses: ["10.0.0.1", "10.0.1.1", "fd00:10::1", "fd00:11::1"]
   mac: "02:00:00:00:00:fe"`
 
-// newRouted returns two nodes whose pods a and c are in one subnet of each family, and b and d in another. Each pod
-// has a default route through the network's gateway.
+// newRouted returns two nodes with four pods. Pods a and c share an IPv4 and an IPv6 subnet, and pods b and d share
+// other subnets. Each pod has a default route through the network's gateway.
 func newRouted(t *testing.T) *duo {
 	t.Helper()
 	prefixes := []string{"10.0.0.0/24", "10.0.1.0/24", "fd00:10::/64", "fd00:11::/64"}
@@ -80,7 +80,7 @@ func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 	for _, f := range []string{"ipv4", "ipv6"} {
 		for name, value := range map[string]string{
 			"base_reachable_time_ms": "1000", "delay_first_probe_time": "1", "retrans_time_ms": "200",
-			"ucast_solicit": "300", "mcast_solicit": "300", // the usual 3 would give a busy agent only 600 ms
+			"ucast_solicit": "300", "mcast_solicit": "300", // with the default of 3 probes, a busy agent would have only 600 ms
 		} {
 			d.run(d.a, "sysctl", "-qw", fmt.Sprintf("net.%s.neigh.%s.%s=%s", f, lab.PodDevice, name, value))
 		}

@@ -16,11 +16,12 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// These are offloads of a tap device (linux/if_tun.h). The kernel leaves that work to the tap's reader.
+// These are the offload flags of a tap device (linux/if_tun.h). With a flag set, the kernel leaves the checksum or the
+// segmentation to the program that reads the tap.
 const (
 	tunTCP     = unix.TUN_F_CSUM | unix.TUN_F_TSO4 | unix.TUN_F_TSO6 | unix.TUN_F_TSO_ECN
-	tunUDP     = unix.TUN_F_USO4 | unix.TUN_F_USO6 // since Linux 6.2
-	tunTunnels = 0x80 | 0x100                      // TUN_F_UDP_TUNNEL_GSO and its checksum, since Linux 6.17
+	tunUDP     = unix.TUN_F_USO4 | unix.TUN_F_USO6 // these flags exist since Linux 6.2
+	tunTunnels = 0x80 | 0x100                      // TUN_F_UDP_TUNNEL_GSO and TUN_F_UDP_TUNNEL_GSO_CSUM (Linux 6.17)
 	tunAll     = tunTCP | tunUDP | tunTunnels
 )
 
@@ -28,8 +29,8 @@ const (
 // (struct virtio_net_hdr_v1_hash_tunnel in linux/virtio_net.h).
 const tapHeaderLen = 24
 
-// openTap opens one more queue of a tap device in the namespace that do enters, and creates the device if it
-// is missing. It leaves out the offloads that the kernel lacks.
+// openTap opens one more queue of a tap device, and creates the device if it is missing. The function "do" runs code in
+// the device's network namespace. openTap leaves out the offloads that the kernel lacks.
 func openTap(t *testing.T, do func(func() error) error, device string, offloads int) (f *os.File) {
 	t.Helper()
 	testnet.Must(t, do(func() error {
@@ -62,7 +63,7 @@ type guest struct {
 	t        *testing.T
 	offloads int          // the offloads of the packets that the guest accepts
 	port     *os.File     // the first queue of the node's tap
-	whole    atomic.Int64 // the number of packets that the guest has sent with a segment size
+	whole    atomic.Int64 // the number of unsegmented (GSO) packets that the guest has sent
 }
 
 // virtualize turns a pod into a guest with one queue. The guest uses all offloads when it sends.
@@ -76,7 +77,7 @@ func virtualize(c *cluster, p *lab.Pod, offloads int) *guest {
 	return g
 }
 
-// addQueue adds a queue to both taps, and returns that of the node's tap.
+// addQueue adds a queue to both taps, and returns the new queue of the node's tap.
 func (g *guest) addQueue() *os.File {
 	g.t.Helper()
 	var relays sync.WaitGroup
@@ -88,7 +89,8 @@ func (g *guest) addQueue() *os.File {
 	return outer
 }
 
-// relay copies packets from one tap to another until the first is closed, and counts those with a segment size.
+// relay copies packets from one tap to another until the first is closed. It counts the unsegmented (GSO) packets in
+// whole.
 func relay(from, to *os.File, whole *atomic.Int64) {
 	for b := make([]byte, 1<<17); ; {
 		n, err := from.Read(b)

@@ -29,7 +29,7 @@ func (c *cluster) isolate(isolation string) {
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, extra))
 }
 
-// oneWay returns an isolation whose only rule is about the frames from one group of pods to another.
+// oneWay returns a spec.isolation with a single rule, which matches the frames from one group of pods to another.
 func oneWay(byDefault string, from, to int) string {
 	const group = `[{namespaceSelector: {}, podSelector: {matchLabels: {group: "%d"}}}]`
 	return fmt.Sprintf("{default: %s, rules: [{from: "+group+", to: "+group+"}]}", byDefault, from, to)
@@ -131,8 +131,10 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 	noAnswer := outcome{arrived: true}
 	number := 0
 	for _, policy := range []struct {
-		name, isolation                          string
-		toTwo, toFarOne, toFarTwo, fromTwo       outcome // the outcomes of pings from pod1; fromTwo is that of pod2's ping to pod1
+		name, isolation string
+		// The fields toTwo, toFarOne and toFarTwo are the outcomes of pings from pod1 to pod2, pod3 and pod4. fromTwo
+		// is the outcome of a ping from pod2 to pod1.
+		toTwo, toFarOne, toFarTwo, fromTwo       outcome
 		deniedAtOne, deniedAtTwo, deniedAtFarTwo bool
 	}{
 		{name: "none", toTwo: yes, toFarOne: yes, toFarTwo: yes, fromTwo: yes},
@@ -170,8 +172,8 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 	c.account()
 }
 
-// The receiver's node also enforces the isolation rules, by the source segment in the SID. The sender here is the
-// kernel's SRv6, which enforces nothing.
+// The receiver's node also enforces the isolation rules. It identifies the sender by the segment, an endpoint's number
+// in the SID. In this test the kernel's SRv6 sends the packets, and it enforces no rules.
 func TestIsolationOnTheReceivingSide(t *testing.T) {
 	t.Parallel()
 	k := newKernelPeer(t)

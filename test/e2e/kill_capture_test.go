@@ -66,8 +66,8 @@ func (s *site) watchAll(markers ...string) []*watch {
 }
 
 // everyKind returns frames from pod a1 to every kind of destination: the other pods, the host end of its veth,
-// broadcast, multicast and an unknown MAC. Each destination gets an IPv4, an IPv6 and a non-IP frame. All contain the
-// marker, which in IP frames is followed by the family's name.
+// broadcast, multicast and an unknown MAC. Each destination gets an IPv4, an IPv6 and a non-IP frame. All frames
+// contain the marker. In IP frames, "v4" or "v6" follows the marker.
 func (s *site) everyKind(marker string) [][]byte {
 	s.t.Helper()
 	host := s.hostMAC(s.a1.Device)

@@ -28,8 +28,8 @@ const (
 	dead  = "dead--marker-"
 )
 
-// sendDead sends many frames of every kind from pod a1, and waits until the program of its port has dropped them all.
-// It waits after each round, so that the device's ring cannot overflow.
+// sendDead sends many frames of every kind from pod a1 while no agent runs. It waits until the XDP program of the pod's
+// port has dropped them all. It also waits after each round, so that the device's ring cannot overflow.
 func (s *site) sendDead() {
 	s.t.Helper()
 	frames := s.everyKind(dead)
@@ -50,8 +50,8 @@ func ids(pins []xdp.Pin) map[string][2]uint32 {
 	return m
 }
 
-// After SIGKILL or SIGTERM, no frame from a workload port reaches the node, the underlay or another pod. A new agent
-// takes over the same XDP programs, and the running ping floods resume by themselves.
+// After the agent gets SIGKILL or SIGTERM, no frame from a workload port reaches the node, the underlay or another pod.
+// A new agent takes over the same XDP programs, and the running ping floods resume by themselves.
 func TestDeadAgentIsClosed(t *testing.T) {
 	t.Parallel()
 	for _, end := range []struct {
@@ -145,8 +145,8 @@ func (s *site) watchFloods() (all []*watch) {
 	return all
 }
 
-// flows waits until the watch has seen the given number of frames of a family's flood. It returns the time of the
-// first.
+// flows waits until the watch has seen the given number of frames of the IPv4 or IPv6 flood. It returns the time of the
+// first frame.
 func (w *watch) flows(t *testing.T, f family, frames int) (first time.Time) {
 	t.Helper()
 	testnet.Eventually(t, patience, f.name+" flows to "+w.name, func() error {
@@ -160,8 +160,8 @@ func (w *watch) flows(t *testing.T, f family, frames int) (first time.Time) {
 	return first
 }
 
-// This is the control for TestDeadAgentIsClosed. Without the pinned link, the XDP program is detached when the agent
-// dies, and IPv4 and IPv6 frames reach the node's stack.
+// This test proves that TestDeadAgentIsClosed can fail. Without the pinned link, the XDP program is detached when the
+// agent dies, and IPv4 and IPv6 frames reach the node's stack.
 func TestControlUnpinnedDeadAgentLeaks(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

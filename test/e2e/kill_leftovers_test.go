@@ -21,7 +21,7 @@ import (
 )
 
 // plantOlder attaches an XDP program to a device of node 1, as another build of picot would. The socket map has the
-// current layout, and the counter map a different one. It pins the link and the maps in dir.
+// current layout, and the counter map has a different layout. plantOlder pins the link and the maps in dir.
 func (s *site) plantOlder(device, program string, counters ebpf.MapType, dir string) (linkID uint32) {
 	s.t.Helper()
 	slots, err := ebpf.NewMap(&ebpf.MapSpec{Name: "picot_xsks", Type: ebpf.XSKMap, KeySize: 4, ValueSize: 4, MaxEntries: 64})

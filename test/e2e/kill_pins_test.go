@@ -23,8 +23,8 @@ import (
 // quickly makes an agent check the kernel's state every 200 ms, so that a test need not wait long.
 var quickly = lab.NodeOptions{Args: []string{"--refresh", "200ms"}}
 
-// When another process removes a pin, the agent pins the same link again without waiting for the periodic refresh. So
-// the port stays closed when the agent dies.
+// When another process removes a BPF pin, the agent pins the same link again without waiting for the periodic refresh.
+// So the port's XDP program still drops all frames after the agent dies.
 func TestRemovedPinIsMadeAgainAndDeathOpensNothing(t *testing.T) {
 	t.Parallel()
 	for what, path := range map[string]func(dir string) string{
@@ -117,8 +117,8 @@ func TestProgramTakenOffByForceComesBack(t *testing.T) {
 	s.wantPortClosed(t)
 }
 
-// After a lazy unmount of the bpffs, the agent mounts a new one and restores all pins, without waiting for the
-// periodic refresh. So the ports stay closed when the agent dies.
+// After a lazy unmount of the bpffs, the agent mounts a new bpffs and restores all pins, without waiting for the
+// periodic refresh. So the ports' XDP programs still drop all frames after the agent dies.
 func TestUnmountedBPFFSIsMountedAgain(t *testing.T) {
 	t.Parallel()
 	slow := lab.NodeOptions{Args: []string{"--refresh", "1h"}}
@@ -148,8 +148,8 @@ func TestUnmountedBPFFSIsMountedAgain(t *testing.T) {
 	s.reachAll()
 }
 
-// When a foreign link occupies the path of a port's pin, the agent reports that and keeps forwarding. When it exits,
-// it sets the device down, because no pinned program would drop the port's frames.
+// When another program's link is pinned at the path of a port's pin, the agent reports a problem and keeps forwarding.
+// When the agent exits, it sets the device down, because no pinned program would drop the port's frames.
 func TestPinThatCannotBeMadeAgainIsClosedAtTheEnd(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, quickly)

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Locators work even if their length is not a multiple of 8. The pods' pings travel between the right SIDs, and the
-// nodes' own TCP works while the agents run and after one was killed.
+// A locator (a node's SRv6 prefix) works even if its length is not a multiple of 8. The pods' pings travel between the
+// right SIDs. TCP between the nodes' own addresses works while the agents run, and after an agent was killed.
 func TestLocatorLengths(t *testing.T) {
 	t.Parallel()
 	for _, pair := range [][2]string{
@@ -45,9 +45,9 @@ func TestLocatorLengths(t *testing.T) {
 				if forth {
 					there++
 				}
-				// Bits between the locator's end and the function stay zero.
+				// In the SID, the bits between the end of the locator and the function field must be zero.
 				b := dst.As16()
-				clear(b[13:]) // ignore the last three bytes, which hold the sender's segment
+				clear(b[13:]) // ignore the last three bytes, which identify the sending endpoint
 				if want := c.sid(map[bool]*lab.Node{true: nodes[1], false: nodes[0]}[forth], 0); netip.AddrFrom16(b) != want {
 					t.Errorf("destination %s, want %s", dst, want)
 				}

@@ -23,9 +23,9 @@ func (c *cluster) refused(who string, from testnet.Commander, sid netip.Addr, ar
 	}
 }
 
-// The guard, picot's routing rules, keeps a node and the pods that it routes from sending to any locator, including
-// the node's own. A SID still answers an echo request from the underlay (RFC 9259), and picot still carries the pods'
-// IPv4 and IPv6 traffic.
+// picot adds routing rules, called the guard. They keep a node, and the pods that its kernel routes, from sending to
+// any locator, including the node's own. A SID still answers an echo request from the underlay (RFC 9259), and picot
+// still carries the pods' IPv4 and IPv6 traffic.
 func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, lab.Routed)
@@ -43,7 +43,8 @@ func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 	c.on(peer, fmt.Sprintf("ip -6 route add fd77::/64 via %s", peer.Router))
 	// With a default route, a packet to the node's own locator would go to the router and come back.
 	c.on(node, fmt.Sprintf("ip -6 route add default via %s", node.Router))
-	// As a control, the pings reach the underlay before the agent starts. So only the guard can refuse them later.
+	// Check that the pings reach the underlay before the agent starts. If they are refused later, the cause must be
+	// picot's routing rules.
 	before := c.dump(c.Underlay(), node.RouterIf, "ip6 dst net "+peer.Locator.String())
 	_, _ = routed.Run(c.ctx, "ping", "-c", "1", "-W", "1", c.sid(peer, 7).String())
 	_, _ = node.Run(c.ctx, "ping", "-c", "1", "-W", "1", c.sid(peer, 7).String())

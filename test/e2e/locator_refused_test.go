@@ -47,7 +47,7 @@ func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 		run(s.n1, fmt.Sprint("ping -c1 -w60 ", address))
 	}
 
-	// The nodes keep the locator that worked.
+	// When node2's locator is changed to one that covers its address, both nodes keep using the previous locator.
 	write(s.n2.Name, "2001:db8:f::/64", s.n2.Address)
 	for _, n := range []*lab.Node{s.n1, s.n2} {
 		s.reports(n, "locator 2001:db8:f::/64 is refused on node "+n.Name+": it covers the node's address")
@@ -55,7 +55,8 @@ func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 	hostsReach(s.n2.Address)
 	s.answered("with a refused locator")
 
-	// An agent that starts with the refused locator has none, and removes the XDP program for the previous one.
+	// An agent that starts while its locator is refused has no locator. It removes the XDP program for the previous
+	// locator.
 	s.must(s.n2.Kill())
 	s.must(s.n2.Start(s.ctx))
 	if got := s.reports(s.n2, "is refused"); got.Ready || got.Locator != "" {
@@ -65,13 +66,14 @@ func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 	write(s.n2.Name, s.n2.Locator.String(), s.n2.Address)
 	s.answered("after the correction")
 
-	// The agent reports another node's next hop that is not on the link, and stays ready.
+	// If another node's next hop is not on a local link, the agent reports a problem and stays ready.
 	write("third", "2001:db8:0:3::/64", "2001:db8:dead::1")
 	if got := s.reports(s.n1, "spec.nextHop 2001:db8:dead::1 is not on a link of this node"); !got.Ready {
 		t.Errorf("not ready: %q", got.Findings)
 	}
 
-	// The agents also report node addresses that are added later inside a locator, their own or another node's.
+	// An agent also reports a problem if its node later gets an address inside a locator. The locator may belong to
+	// that node or to another node.
 	run(s.n1, "ip addr add 2001:db8:0:2::1/64 dev up0 nodad")
 	run(s.n2, "ip addr add 2001:db8:0:2::2/64 dev up0 nodad")
 	s.reports(s.n1, "it covers the node's address 2001:db8:0:2::")

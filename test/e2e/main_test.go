@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package e2e tests whole clusters: real agents, real stacks in network
-// namespaces. It needs root.
+// Package e2e tests whole clusters, with real agents and real network stacks in network namespaces. It needs root.
 package e2e
 
 import (
@@ -41,7 +40,7 @@ func run(m *testing.M) int {
 	return testnet.Main(m)
 }
 
-// wholeTest bounds all steps of a test together. Only a test that hangs reaches it.
+// wholeTest is the timeout for all steps of a test together. Only a test that hangs reaches it.
 const wholeTest = 20 * time.Minute
 
 // newLab makes an empty lab. When the test ends, it closes the lab, and prints the agents' logs if the test failed.
@@ -53,9 +52,9 @@ func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
 	return newLabWith(t, lab.Options{Underlay: underlay, ExtraMTU: lab.RoomForUDP})
 }
 
-// underlayMTU returns the smallest MTU with which a lab's transport carries an SRv6 packet of the given length. ESP
-// pads its packets to a multiple of 4 bytes, so both transports have the same limit only if length + 2 is a multiple
-// of 4.
+// underlayMTU returns the smallest MTU with which a lab's transport carries an SRv6 packet of the given length. The UDP
+// transport encrypts with ESP, which pads to a multiple of 4 bytes. So unless length + 2 is a multiple of 4, a slightly
+// longer packet also fits with that transport.
 func underlayMTU(l *lab.Lab, length int) int {
 	if l.Transport() == model.UDP {
 		return (length + model.UDPOverhead6 + 3) / 4 * 4
@@ -73,7 +72,7 @@ var nativeOnly = regexp.MustCompile("^Test(" + strings.Join([]string{
 }, "|") + ")")
 
 // overNative reports whether a test that does not choose a transport uses native SRv6 instead of the agent's default,
-// UDP. All tests do with PICOT_TRANSPORT=native.
+// UDP. With PICOT_TRANSPORT=native, all such tests use native SRv6.
 func overNative(t *testing.T) bool {
 	return os.Getenv("PICOT_TRANSPORT") == string(model.Native) || nativeOnly.MatchString(t.Name())
 }
@@ -83,8 +82,8 @@ var afXDPOnly = regexp.MustCompile("^Test(" + strings.Join([]string{
 	"ControlUnpinned", "ControlVLAN", "DeadAgentIsClosed", "EachFaultGives", "RedirectedPackets",
 }, "|") + ")")
 
-// withAFPacket reports whether a test's Networks have spec.offloads, so that its pods use the port driver
-// af_packet. The subtests of TestWithAFPacket do, and all tests do with PICOT_DRIVER=af_packet.
+// withAFPacket reports whether a test's Networks have spec.offloads, so that its pods use the port driver af_packet.
+// The subtests of TestWithAFPacket always use that driver. PICOT_DRIVER=af_packet selects it for other tests too.
 func withAFPacket(t *testing.T) bool {
 	return os.Getenv("PICOT_DRIVER") == "af_packet" || strings.HasPrefix(t.Name(), "TestWithAFPacket/")
 }

@@ -14,15 +14,16 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// These bounds are in MiB. The agent's process alone must stay well below the 120 MiB of a pod without ports.
+// These are limits for the agent's memory, in MiB. The agent's whole pod may use 120 MiB without ports, so the process
+// alone must use much less.
 const (
 	memoryWithoutPorts = 50
 	memoryPerPort      = 6
 	memoryWith110Ports = 380
 )
 
-// newMeteredSite starts two nodes without pods. The first has the default --max-ports, and its agent runs in the
-// given cgroup.
+// newMeteredSite starts two nodes without pods. The first node's agent has the default --max-ports. It runs in the
+// given cgroup, so that the test can measure its memory.
 func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) *site {
 	t.Helper()
 	s := buildMeteredSite(t, in, queues, o)
@@ -53,7 +54,8 @@ func (s *site) addThreePods() {
 	s.ready()
 }
 
-// setIdlePorts gives the first node n ports that lead to no pod. It creates the devices from the number "from" on.
+// setIdlePorts gives the first node n ports that lead to no pod. The devices with numbers below "from" must already
+// exist; setIdlePorts creates the others.
 func (s *site) setIdlePorts(from, n int) {
 	s.t.Helper()
 	endpoints := make([]string, n)
@@ -67,8 +69,8 @@ func (s *site) setIdlePorts(from, n int) {
 	s.must(s.WriteManifest("idle", strings.Join(endpoints, "---\n")))
 }
 
-// wantPorts waits until the first node has opened or refused n ports, and has no problem except one with the given
-// code, which may be empty. It returns the number of open ports.
+// wantPorts waits until the first node has opened or refused n ports in total. The node must have no problem other than
+// one with the given code, which may be empty. wantPorts returns the number of open ports.
 func (s *site) wantPorts(n int, code finding.Code) (open int) {
 	s.t.Helper()
 	s.at(s.n1, "the ports are open or refused", func(st status.Status) error {
@@ -129,8 +131,8 @@ func TestMemoryFollowsThePorts(t *testing.T) {
 	}
 }
 
-// After an upgrade, closing ports also frees the memory that the kernel charged to the old agent's pod. With
-// PICOT_PREVIOUS_BUILD, the old agent may have allocated all frame memory.
+// After an upgrade, closing ports also frees the memory that the kernel charged to the old agent's pod. If
+// PICOT_PREVIOUS_BUILD selects an older build, the old agent may have allocated all its frame buffers in advance.
 func TestMemoryOfTheOldPodIsReturnedAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	oldPod, oldContainer := testnet.PodCgroups(t)
@@ -140,7 +142,8 @@ func TestMemoryOfTheOldPodIsReturnedAfterAnUpgrade(t *testing.T) {
 	s.setIdlePorts(0, 20)
 	s.wantPorts(22, "")
 
-	// The inherited ports alone need more than the new pod's limit, although the kernel charges them to the old pod.
+	// The ports that the new agent takes over need more memory than the new pod's limit. The kernel still charges that
+	// memory to the old pod.
 	newPod.SetLimit(100)
 	s.n1.SetCgroup(newContainer.Dir)
 	s.must(s.n1.TakeOver(s.ctx))
@@ -175,7 +178,8 @@ func TestMemoryLimitRefusesPortsUntilThereIsRoom(t *testing.T) {
 				s.must(lab.Upload(way[0], way[1], way[1].IP4(), 16<<20))
 			}
 
-			// After a restart, the refused ports must not take the memory of those that were open.
+			// After a restart, the agent must open the same ports as before. The ports that it had refused must not use
+			// up the memory first.
 			s.must(s.n1.Stop(s.ctx))
 			s.must(s.n1.Start(s.ctx))
 			s.wantPorts(42, finding.MemoryLimitReached)
@@ -200,7 +204,8 @@ func TestMemoryOfNativeSRv6IsRefusedUntilThereIsRoom(t *testing.T) {
 		t.Errorf("the findings are %q, want %s", got, finding.UplinkExceedsMemoryLimit)
 	}
 
-	// The chart requests 800 MiB for native SRv6, of which 70 are for the rest of the pod and for the API client.
+	// The chart requests 800 MiB for native SRv6. The test subtracts 70 MiB for the rest of the pod and for the API
+	// client.
 	pod.SetLimit(730)
 	s.addThreePods()
 	idle := testnet.Size(2, 108)

@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A veth has several receive paths, and its settings decide which one a packet takes. None of them lets long
-// packets and single frames of one flow overtake each other.
+// A veth has several receive paths, and its settings decide which path a packet takes. On every path, the packets of
+// one flow must keep their order, even when long (GSO) packets alternate with single frames.
 func TestAFlowKeepsItsOrderWithAnySettingOfTheReceiver(t *testing.T) {
 	t.Parallel()
 	const (
@@ -26,7 +26,7 @@ func TestAFlowKeepsItsOrderWithAnySettingOfTheReceiver(t *testing.T) {
 		forward  = gro + "ethtool -K eth0 rx-udp-gro-forwarding on; "
 		threaded = "echo 1 > threaded; "
 	)
-	// Each receiver gets traffic before its settings change, so that picot cannot rely on what it saw at first.
+	// Each receiver gets traffic before its settings change. So the test fails if picot reads the settings only once.
 	receivers := []struct {
 		name, pod, node string
 	}{
@@ -78,7 +78,8 @@ func (c *cluster) reorderedBursts(from, to *lab.Pod, at *capture, protocol byte,
 	fd := packetSocket(c.t, from.Netns(), lab.PodDevice)
 	defer unix.Close(fd)
 	c.must(unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1))
-	// Each payload byte is the number of its packet, so the last byte of a frame tells its place in the burst.
+	// Each payload byte holds the number of its packet, so the last byte of a frame shows the frame's place in the
+	// burst.
 	var burst [][]byte
 	var headers, total int
 	for i := range packets {
@@ -119,8 +120,8 @@ func (c *cluster) reorderedBursts(from, to *lab.Pod, at *capture, protocol byte,
 	return reordered
 }
 
-// writeOnOneCPU writes packets without changing the CPU. The kernel has a receive queue for each CPU, so a
-// sender that moves can reorder its own packets.
+// writeOnOneCPU writes all packets from the same CPU. The kernel has a receive queue for each CPU, so a sender that
+// moves to another CPU can reorder its own packets.
 func writeOnOneCPU(fd int, packets [][]byte) error {
 	done := make(chan error)
 	go func() {

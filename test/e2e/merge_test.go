@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A stream arrives byte for byte, from this node and from another. Its segments are merged unless the
-// port has no TSO.
+// A TCP stream arrives unchanged, from the same node and from another node. picot merges its segments into long
+// packets, unless the receiver's port has no TSO.
 func TestMergedSegmentsArriveIntact(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
@@ -38,7 +38,8 @@ func TestMergedSegmentsReachAVirtualMachine(t *testing.T) {
 	c.streamsTo(vm, true)
 }
 
-// streamsTo sends from the first pod to each address of another, and checks whether segments are merged.
+// streamsTo sends a TCP stream from the first pod to each address of the pod "to". It checks that picot merges segments
+// only if wantMerged is true.
 func (c *cluster) streamsTo(to *lab.Pod, wantMerged bool) {
 	merged := func() uint64 {
 		ports := c.status(to.Node).Ports
@@ -47,7 +48,8 @@ func (c *cluster) streamsTo(to *lab.Pod, wantMerged bool) {
 	for _, a := range to.Addresses {
 		before := merged()
 		testnet.Eventually(c.t, time.Minute, "a stream to "+a.String(), func() error {
-			c.must(lab.Upload(c.Pods()[0], to, a, 8<<20+1)) // a worker that keeps up with the sender has nothing to merge
+			// The upload may need several tries, because a worker merges segments only when it falls behind the sender.
+			c.must(lab.Upload(c.Pods()[0], to, a, 8<<20+1))
 			if n := merged() - before; (n > 0) != wantMerged {
 				return fmt.Errorf("%d segments were merged", n)
 			}
@@ -56,7 +58,7 @@ func (c *cluster) streamsTo(to *lab.Pod, wantMerged bool) {
 	}
 }
 
-// With gro: false an endpoint gets no packet above its MTU, and the other endpoints still do.
+// An endpoint with "gro: false" gets no packet above its MTU. The other endpoints still get such merged packets.
 func TestAnEndpointWithoutGROGetsNoLongPackets(t *testing.T) {
 	t.Parallel()
 	withEachDriver(t, func(t *testing.T, networkSpec string) {
@@ -68,7 +70,8 @@ func TestAnEndpointWithoutGROGetsNoLongPackets(t *testing.T) {
 		testnet.Eventually(t, time.Minute, "a long packet to the other endpoint", func() error {
 			c.must(lab.Upload(local, pod, pod.IP4(), size))
 			c.must(lab.Upload(remote, pod, pod.IP6(), size))
-			c.must(lab.Upload(pod, local, local.IP4(), size)) // a worker that keeps up with the sender has nothing to merge
+			// The upload may need several tries, because a worker merges segments only when it falls behind the sender.
+			c.must(lab.Upload(pod, local, local.IP4(), size))
 			if len(atLocal.all(long)) == 0 || len(atPod.all(func(f captured) bool { return !f.outgoing })) < 2*size/1446 {
 				return fmt.Errorf("%s got no long packet, or the capture of %s is incomplete", local.Name, pod.Name)
 			}

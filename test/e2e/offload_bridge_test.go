@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// For every kind of offloaded packet, a receiver without offloads gets the same frames from picot as from a
-// Linux bridge with VXLAN. The sender's kernel passes each packet to both.
+// For every kind of offloaded packet, a receiver without offloads gets the same frames from picot as from a Linux
+// bridge with VXLAN. The sender's kernel passes each packet both to picot and to the bridge.
 func TestOffloadedPacketsArriveAsThroughABridge(t *testing.T) {
 	t.Parallel()
 	for name, o := range map[string]lab.Options{
@@ -63,8 +63,8 @@ func (c *cluster) logDropsOnFailure() {
 	}
 }
 
-// mirrorToBridge copies all that a pod sends to two Linux bridges that VXLAN connects. It returns captures of
-// a receiver without offloads on the first bridge and of one on the second.
+// mirrorToBridge creates two Linux bridges, connects them with VXLAN, and copies all that a pod sends to the first
+// bridge. Each bridge has a receiver without offloads. mirrorToBridge returns a capture at each receiver.
 func (c *cluster) mirrorToBridge(from *lab.Pod) (local, remote *capture) {
 	t := c.t
 	first := testnet.New(t, "bridge1")
@@ -94,8 +94,8 @@ func (c *cluster) waitForwarding(ns *testnet.NS) {
 	})
 }
 
-// offloadedTunnels creates the VXLAN devices that offloadedKinds names. Without addresses, they send nothing
-// by themselves.
+// offloadedTunnels is a script that creates the VXLAN devices for the packets of offloadedKinds. The devices have no
+// addresses, so they send nothing by themselves.
 const offloadedTunnels = `sysctl -qw net.ipv6.conf.default.disable_ipv6=1
 	ip link add vx4 up mtu 1350 type vxlan id 1 dstport 4789 remote 10.0.0.99 noudpcsum
 	ip link add vx4sum up mtu 1350 type vxlan id 2 dstport 4790 remote 10.0.0.99 udpcsum

@@ -19,7 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// These tests of the port driver af_xdp also hold for af_packet. PICOT_DRIVER=af_packet runs all tests with it.
+// TestWithAFPacket repeats some tests with the port driver af_packet instead of af_xdp. Set PICOT_DRIVER=af_packet to
+// use af_packet in the other tests too.
 func TestWithAFPacket(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
@@ -52,8 +53,8 @@ func (s *site) useOffloads(offloads bool) {
 	}
 }
 
-// intruder is a pod that sends UDP datagrams to the network stack of its own node: in both families, and both
-// directly and through a tc redirection, for which the kernel skips generic XDP.
+// intruder is a pod that sends UDP datagrams to the network stack of its own node. It has four paths: IPv4 and IPv6,
+// each sent directly and through a tc redirection. The kernel skips generic XDP for redirected packets.
 type intruder struct {
 	c     *cluster
 	pod   *lab.Pod
@@ -111,8 +112,8 @@ func (c *cluster) listenOnNode(n *lab.Node) *lockedBuffer {
 	return &got
 }
 
-// checkOnlyPicotKeptThemOut removes picot from the first node. The intruders' datagrams must then arrive, and
-// must be the first that do.
+// checkOnlyPicotKeptThemOut removes picot from the first node. The intruders' datagrams must then reach the node, and
+// no datagram may have reached it earlier.
 func (s *site) checkOnlyPicotKeptThemOut(got *lockedBuffer, intruders ...*intruder) {
 	s.must(s.n1.Stop(s.ctx))
 	_, err := s.cleanup()
@@ -134,8 +135,8 @@ func (s *site) checkOnlyPicotKeptThemOut(got *lockedBuffer, intruders ...*intrud
 	}
 }
 
-// Nothing from an af_packet port reaches its node, whether the agent runs or not. Without an agent, nothing
-// reaches another pod either, not even later.
+// No frame from an af_packet port reaches the node's network stack, whether the agent runs or not. A frame that is sent
+// while no agent runs never reaches another pod, not even after an agent starts.
 func TestAFPacketPortIsClosed(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t)
@@ -203,8 +204,8 @@ func (s *site) underStreams(f func()) {
 	f()
 }
 
-// TCP connections survive changes of spec.offloads and upgrades. No frame arrives twice, and the ports are
-// never open to the node.
+// TCP connections survive changes of spec.offloads, and upgrades of the agent. No frame arrives twice, and no frame
+// from a pod ever reaches the node's network stack.
 func TestDriverChangesUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t)

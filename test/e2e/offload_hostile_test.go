@@ -30,8 +30,9 @@ type attack struct {
 	reason string // the reason for which picot drops it
 }
 
-// forgery returns an attack whose frame has the value "honest" in the 16 bits at an offset. Completing the
-// checksum writes the original value of the frame "forged" there. The last two bytes adjust the sum.
+// forgery returns an attack that hides a forged 16-bit field, at the offset "at" of the frame "forged". The field is
+// sent with the value "honest", but the virtio header asks for a checksum in that place. Two extra bytes at the frame's
+// end make that checksum equal to the forged value.
 func forgery(name, reason string, forged []byte, at int, honest uint16) attack {
 	frame := slices.Concat(forged, make([]byte, 2+len(forged)%2))
 	binary.BigEndian.PutUint16(frame[at:], honest)
@@ -40,8 +41,8 @@ func forgery(name, reason string, forged []byte, at int, honest uint16) attack {
 	return attack{name, virtioHeader{Flags: unix.VIRTIO_NET_HDR_F_NEEDS_CSUM, ChecksumStart: uint16(at)}, frame, reason}
 }
 
-// forgeries returns frames that pass port security until their checksum is completed. Most of them then claim
-// the address of the pod "victim".
+// forgeries returns frames that pass port security as they are sent, but violate it once their checksum is completed.
+// Most of the completed frames claim an address of the pod "victim".
 func forgeries(t *testing.T, from, to, victim *lab.Pod) []attack {
 	last := func(a netip.Addr) uint16 {
 		b := a.As16()
@@ -92,7 +93,7 @@ func lies(t *testing.T, from, to *lab.Pod) (all []attack) {
 	return all
 }
 
-// A virtio header does not get a frame past port security, and picot counts each packet that it refuses.
+// A guest cannot bypass port security with a crafted virtio header. picot counts each packet that it refuses.
 func TestHostileVirtioHeaders(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, lab.Routed)
@@ -121,7 +122,7 @@ func TestHostileVirtioHeaders(t *testing.T) {
 			})
 		}
 		c.ping(vm, 1, to.IP4().String())
-		// These bytes begin the payload of the long packets.
+		// The payload of the long packets begins with these bytes.
 		if n := cameFrom(t, seen, vm.Pod, func(f []byte) bool { return bytes.Contains(f, []byte{0, 7, 14, 21}) }); n > 0 {
 			t.Errorf("%d frames of the attacks reached %s", n, to.Name)
 		}
@@ -135,7 +136,8 @@ func TestHostileVirtioHeaders(t *testing.T) {
 	c.account()
 }
 
-// checkForgeriesPassABridge is the control: behind a Linux bridge, each forgery violates port security.
+// checkForgeriesPassABridge proves that the attacks are real: after it has passed a Linux bridge, each forged frame
+// violates port security.
 func (c *cluster) checkForgeriesPassABridge(attacks []attack) {
 	t, sender := c.t, c.Pods()[0]
 	ns := testnet.New(t, "bridge")
@@ -183,7 +185,7 @@ func (c *cluster) sendRandomHeaders(vm *guest, to *lab.Pod, attacks []attack) {
 				Flags: uint8(oneOf(0, 1, 1, 1, 2)), GSOType: uint8(oneOf(0, 0, 1, 3, 4, 5, 0x81)), HeaderLen: oneOf(0, 14, 54, 86),
 				GSOSize: oneOf(8, 100, 1000, 65000), ChecksumStart: oneOf(34, 54, r.IntN(90)), ChecksumOffset: oneOf(6, 16, r.IntN(30)),
 			}
-			_, _ = vm.port.Write(h.forTap(frames[r.IntN(len(frames))])) // the kernel itself refuses many
+			_, _ = vm.port.Write(h.forTap(frames[r.IntN(len(frames))])) // the kernel itself refuses many of these headers
 		}
 		testnet.Eventually(c.t, patience, "the agents catch up", func() error {
 			_, err := testnet.Echoes(c.ctx, vm, 1, "-w", "1", to.IP4().String())

@@ -20,13 +20,13 @@ type virtioHeader struct {
 	HeaderLen, GSOSize, ChecksumStart, ChecksumOffset uint16
 }
 
-// before returns the header followed by a frame, as a packet socket takes them.
+// before returns the header followed by a frame, in the format for writing to a packet socket.
 func (h virtioHeader) before(frame []byte) []byte {
-	b, _ := binary.Append(nil, binary.LittleEndian, h) // it cannot fail for this type
+	b, _ := binary.Append(nil, binary.LittleEndian, h) // Append cannot fail for this type
 	return append(b, frame...)
 }
 
-// forTap returns the header followed by a frame, as the tests' taps take them.
+// forTap returns the header followed by a frame, in the format for writing to the tests' taps.
 func (h virtioHeader) forTap(frame []byte) []byte {
 	return h.before(append(make([]byte, tapHeaderLen-binary.Size(h)), frame...))
 }
@@ -54,7 +54,7 @@ type offloaded struct {
 	tunnel        string    // the VXLAN device that the packet is sent through
 }
 
-// segments returns the number of frames that the packet stands for.
+// segments returns the number of frames that result from segmenting the packet.
 func (o offloaded) segments() int {
 	if o.size == 0 {
 		return 1
@@ -71,7 +71,7 @@ func (o offloaded) build(t *testing.T, from, to *lab.Pod, v6 bool) (virtioHeader
 	var l4 []byte
 	switch o.protocol {
 	case packet.ProtoTCP:
-		// The sequence number wraps within a long packet. The options are two NOPs and a timestamp.
+		// The TCP sequence number wraps around within a long packet. The TCP options are two NOPs and a timestamp.
 		l4 = []byte{0x30, 0x39, 0, 9, 0xff, 0xff, 0xf8, 0, 0, 0, 0, 1, 8 << 4, tcpACK | o.flags, 1, 0, 0, 0, 0, 0, 1, 1, 8, 10, 1, 2, 3, 4, 5, 6, 7, 8}
 		h.ChecksumOffset = 16
 		h.GSOType = map[bool]uint8{false: unix.VIRTIO_NET_HDR_GSO_TCPV4, true: unix.VIRTIO_NET_HDR_GSO_TCPV6}[v6]
@@ -104,7 +104,7 @@ func (o offloaded) build(t *testing.T, from, to *lab.Pod, v6 bool) (virtioHeader
 	return h, frame
 }
 
-// ipHeaders returns the IP headers for n further bytes, and their EtherType.
+// ipHeaders returns the IP headers for a payload of n bytes, and their EtherType.
 func (o offloaded) ipHeaders(source, target netip.Addr, n int) ([]byte, uint16) {
 	var class byte
 	if o.flags&tcpCWR != 0 {

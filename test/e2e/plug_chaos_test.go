@@ -22,7 +22,7 @@ var (
 	chaosSeed = flag.Uint64("chaos-seed", 1, "seed for the random choices of TestChaosSettles")
 )
 
-// chaos is a site that the test breaks at random.
+// chaos is a cluster of two nodes in which the test creates random faults.
 type chaos struct {
 	*site
 	r       *rand.Rand

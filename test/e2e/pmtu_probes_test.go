@@ -109,7 +109,8 @@ func TestProbesFindANarrowPath(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := newPair(t, c.Options)
-			// A veth device passes a batch of UDP packets on as one large packet. A real wire has single packets.
+			// Turn UDP segmentation offload off. With it, a veth passes a batch of UDP packets as one large packet,
+			// which cannot happen on a real wire.
 			for _, n := range p.Nodes() {
 				p.on(n, "ethtool -K "+lab.UplinkDevice+" tx-udp-segmentation off")
 			}

@@ -51,7 +51,7 @@ func TestSendersSettleOnTheWaysMTU(t *testing.T) {
 	d := newDuo(t, "", jumbo)
 	fits := 1446
 	if d.Transport() == model.UDP {
-		fits += 2 // lab.RoomForUDP includes ESP's padding, which this packet does not need
+		fits += 2 // lab.RoomForUDP includes room for ESP's padding, but a packet of this length needs no padding
 	}
 	for _, v6 := range []bool{false, true} {
 		ip := func(p *lab.Pod) string {
@@ -118,8 +118,8 @@ func TestUnderlayLowersThePathMTU(t *testing.T) {
 	d.run(d.c, "ping", "-M", "do", "-c", "2", "-W", pingPatience, "-s", fmt.Sprint(1348-28), d.a.IP4().String())
 }
 
-// The agent never sends a Packet Too Big with an MTU below 1280, the minimum of IPv6. Instead its status reports that
-// the MTU of the underlay must be raised.
+// The agent never sends a Packet Too Big with an MTU below 1280, the minimum of IPv6. Instead, the agent's status
+// reports that the MTU of the underlay must be raised.
 func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)

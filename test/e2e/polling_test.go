@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab"
 )
 
-// A polling agent forwards within its node and to another one, and a new agent whose worker polls on the same CPU
-// takes over its sockets.
+// An agent with --polling forwards frames within its node and to another node. A new agent can take over the sockets,
+// although its worker polls on the same CPU as the old agent's worker.
 func TestPollingAgentIsUpgradedOnItsCPU(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, lab.Routed)

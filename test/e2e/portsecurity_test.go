@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// securedDuo starts a duo whose Network has the given level of port security. Pods with the label app=router may act as
-// routers.
+// securedDuo starts two nodes with two pods each, in a Network with the given level of port security. Pods with the
+// label app=router may act as routers.
 func securedDuo(t *testing.T, level string, pod func(*lab.PodOptions)) *duo {
 	return newDuo(t, fmt.Sprintf("portSecurity: %q\ngrants: [{namespaces: [default], podLabels: {app: router}, roles: [router]}]", level), pod)
 }
@@ -81,7 +81,7 @@ func cameFrom(t *testing.T, k *capture, p *lab.Pod, keep func([]byte) bool) int 
 func isTagged(f []byte) bool { return f[12] == 0x81 && f[13] == 0 }
 
 // VLAN tags with ID 0 cannot hide spoofed addresses from port security (CVE-2021-27853). Linux removes any number of
-// such tags, so the receiver would accept a spoofed frame behind three of them. Port security must drop such frames.
+// such tags, so the receiver would accept a spoofed frame that has three of them. Port security must drop such frames.
 func TestVLAN0TagsDoNotHideClaimsFromPortSecurity(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"off", "mac+ip"} {
@@ -131,8 +131,8 @@ func TestVLAN0TagsDoNotHideClaimsFromPortSecurity(t *testing.T) {
 }
 
 // A host that is running duplicate address detection (DAD) gives up its address if it receives another host's probe for
-// that address. So picot answers such probes itself and does not deliver them, even if they are sent to the host's own
-// MAC.
+// that address. So picot answers such probes itself and does not deliver them, even if they are sent by unicast to the
+// host's MAC.
 func TestUnicastProbeTakesNoAddress(t *testing.T) {
 	t.Parallel()
 	d := securedDuo(t, "mac+ip", func(o *lab.PodOptions) { o.DAD = true })

@@ -92,7 +92,8 @@ func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
 			var all run
-			// A busy machine loses frames, so the source sends more until enough have arrived to show a reordering.
+			// A busy machine loses frames. So the source keeps sending until enough frames have arrived to reveal any
+			// reordering.
 			for arrived := uint64(0); all.err == nil && (all.Frames < perPair || arrived < 1000*flows); {
 				r, err := s.Run(c.ctx, gen.Load{Count: perPair / 10, Rate: rate})
 				counts, countErr := sinks[i].Counts()

@@ -6,8 +6,8 @@ import (
 	"picot.dev/picot/internal/finding"
 )
 
-// The kernel removes the routes of a device that is set down, and its IPv6 addresses. The scripts below restore
-// them, as a node's network manager does.
+// When a device is set down, the kernel removes its routes and its IPv6 addresses. The scripts below restore both, as a
+// node's network manager does.
 
 func faultsOverUDP() []plantedFault {
 	return []plantedFault{

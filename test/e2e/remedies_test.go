@@ -25,12 +25,12 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// plantedFault describes a fault that the test creates in a cluster from twoWellNodes, the finding that node1 must
-// report for it, and the commands that repair it.
+// plantedFault describes a fault that the test creates in a cluster from twoWellNodes. It also holds the finding that
+// node1 must report for the fault, and the commands that repair the fault.
 type plantedFault struct {
 	name  string
 	early bool // the fault exists before the agents start
-	local bool // the fault cannot affect the probes, so the test does not wait for them
+	local bool // the fault cannot affect the probes between the nodes, so the test does not wait for them
 	host  bool // the fault is in the host's configuration, so only "picot doctor" reports it
 
 	plant string // a shell script that creates the fault; it runs on node1 and can call faultShell's functions
@@ -133,8 +133,8 @@ func (x plantedFault) isAllOf(list finding.List) bool {
 	return len(list) == 1 && list[0].Code == x.code && list[0].Object.String() == x.object
 }
 
-// awaitProbes waits until one more probe is answered, several are lost, or none can be sent. If the probes caused a
-// second finding for the same fault, that finding would exist by then.
+// awaitProbes waits until one more probe to the other node is answered, several probes are lost, or no probe can be
+// sent. If the probes caused a second finding for the same fault, that finding would exist by then.
 func (c *cluster) awaitProbes(n *lab.Node) {
 	c.t.Helper()
 	const enoughLost = 6

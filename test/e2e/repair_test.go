@@ -13,11 +13,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// ownVeth is a name that the CNI plugin could give to a device.
+// ownVeth is a device name of the form that picot's CNI plugin uses.
 const ownVeth = "picot0123456789"
 
-// newRepairPair starts a pair whose first agent refreshes only once an hour, so that only kernel events trigger
-// repairs. It also returns a second pod on that node, whose device is named ownVeth.
+// newRepairPair starts two nodes. The first node's agent checks the kernel's state only once an hour, so that only
+// kernel events trigger repairs. newRepairPair also returns a second pod on that node, whose device is named ownVeth.
 func newRepairPair(t *testing.T, o lab.Options) (*pair, *lab.Pod) {
 	p := newPair(t, o, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
 	options := podOptions(p.n1, 3)
@@ -41,14 +41,14 @@ func TestChangesByOtherProgramsAreRepairedAndLogged(t *testing.T) {
 	const show = `for table in $(nft list tables | cut -d' ' -f3 | sort); do nft -s list table inet $table; done
 		ip -6 rule; ip -6 route show table all proto 112; ip route
 		for d in $OWN $GIVEN; do ip address show $d; cat /proc/sys/net/ipv6/conf/$d/disable_ipv6; done`
-	// dhcpcd and avahi-autoipd add an address and a default route when no DHCP server answers. The second command
-	// fails if the agent is faster.
+	// zeroconf adds an address and a default route, as dhcpcd and avahi-autoipd do when no DHCP server answers. Adding
+	// the route fails if the agent has already removed the address.
 	const zeroconf = "ip address add 169.254.7.7/16 dev $D; ip route add default dev $D src 169.254.7.7 metric 1001 || true"
 	ofDevices := []string{
 		"D=$OWN; " + zeroconf,
 		"D=$GIVEN; " + zeroconf,
 		"ip address add 10.0.0.99/24 dev $OWN",
-		"ip route add default dev $OWN metric 1001", // avahi-autoipd does this even if its address is gone
+		"ip route add default dev $OWN metric 1001", // avahi-autoipd adds this route even if its address is gone
 		"sysctl -w net.ipv6.conf.$GIVEN.disable_ipv6=0",
 		"ip link set $GIVEN promisc off",
 		"ip link set $OWN master br0",
@@ -65,7 +65,8 @@ func TestChangesByOtherProgramsAreRepairedAndLogged(t *testing.T) {
 			`nft 'flush table inet picot-ports; add rule inet picot-ports prerouting accept comment "workloads must not reach the node"'`,
 			"nft add table inet picot-ports '{ flags dormant; }'",
 			"nft insert rule inet picot-udp-4754 zone-in drop",
-			// The notifications of this transaction overflow the agent's socket before the last one.
+			// This transaction causes so many netlink notifications that the agent's socket overflows. The agent
+			// therefore misses the last notification, which is about picot's table.
 			`(echo add table ip proxy; seq -f 'add chain ip proxy c%g' 10000; echo flush table inet picot-udp-4754) | nft -f -; nft delete table ip proxy`,
 			"ip link set $OWN arp on group 0",
 		}},
@@ -78,7 +79,7 @@ func TestChangesByOtherProgramsAreRepairedAndLogged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p, pod := newRepairPair(t, c.options)
 			state := func() []string {
-				out, _ := p.n1.Run(p.ctx, "sh", "-c", variables+show) // a missing object shows in the output
+				out, _ := p.n1.Run(p.ctx, "sh", "-c", variables+show) // ignore the error, because the output already shows that an object is missing
 				return strings.Split(out, "\n")
 			}
 			testnet.Until(t, "both ports have a carrier", func() bool { return strings.Count(fmt.Sprint(state()), "state UP") == 2 })
@@ -108,7 +109,7 @@ func TestProgramThatUndoesEachRepairSlowsTheRepairsDown(t *testing.T) {
 	p, _ := newRepairPair(t, lab.Options{Transport: model.UDP})
 	for _, change := range []string{"nft delete table inet picot-udp-4754", "ip address add 169.254.7.7/16 dev " + ownVeth} {
 		began := time.Now()
-		// The change fails until the agent has undone the previous one.
+		// The command fails until the agent has undone the previous change, so the script retries it.
 		p.on(p.n1, "for i in $(seq 30); do until "+change+"; do sleep 0.02; done; done")
 		if took := time.Since(began); took < 3*time.Second {
 			t.Errorf("%s: 29 repairs took only %v, want at least 3 s", change, took)

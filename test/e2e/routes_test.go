@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Pods b and c are the next hops, on different nodes. Each has the routed addresses on its loopback device,
-// so an answer shows which of them a flow reached.
+// routesSpec has routes whose next hops are the pods b and c, on different nodes. Both pods have the routed addresses
+// on their loopback devices, so an answer shows which pod a flow has reached.
 const routesSpec = `portSecurity: mac+ip
 gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
 routes:
@@ -119,7 +119,7 @@ func TestRoutesCarryTrafficOutOfTheNetwork(t *testing.T) {
 		}
 	}
 
-	// Pod d also has the routed addresses, but is not a next hop, so it may not send from them.
+	// Pod d also has the routed addresses. It is not a next hop, so it may not use them as source addresses.
 	d.run(d.d, "ip", "neigh", "replace", "10.0.0.10", "lladdr", d.a.MAC, "dev", lab.PodDevice)
 	d.fails(d.d, "ping", "-c", "1", "-W", "0.1", "-I", "192.0.2.1", "10.0.0.10")
 	d.waitDrops(d.n2, d.d, "spoofed_ip", 1)

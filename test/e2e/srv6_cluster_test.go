@@ -149,7 +149,7 @@ type dump struct {
 	decode []string // further arguments of tshark
 }
 
-// lockedBuffer may be read while a command still writes to it.
+// lockedBuffer is a buffer that the test may read while a command still writes to it.
 type lockedBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer // guarded by mu
@@ -203,8 +203,8 @@ func (k *dump) stop() {
 	if k.cmd.ProcessState != nil {
 		return
 	}
-	// Wait until tcpdump sleeps, which means that it has read all packets. Its counters cannot show that: "received by
-	// filter" includes packets from before the filter was set, which tcpdump never captures.
+	// Wait until tcpdump sleeps, which means that it has read all packets. Its counters cannot show whether it has read
+	// them all: "received by filter" includes packets from before the filter was set, which tcpdump never captures.
 	testnet.Eventually(t, 20*time.Second, "tcpdump to catch up", func() error {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", k.cmd.Process.Pid))
 		if err == nil && !bytes.Contains(stat, []byte("(tcpdump) S ")) {

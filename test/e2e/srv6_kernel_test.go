@@ -50,7 +50,8 @@ func newKernelPeer(t *testing.T) *kernelPeer {
 	return k
 }
 
-// sid returns the SID on node n for frames of the network red from the given segment.
+// sid returns the SID on node n for frames of the network red. segment is the number that identifies the sending
+// endpoint.
 func (c *cluster) sid(n *lab.Node, segment uint32) netip.Addr {
 	c.t.Helper()
 	l, err := srv6.LocatorFrom(n.Locator)
@@ -58,7 +59,7 @@ func (c *cluster) sid(n *lab.Node, segment uint32) netip.Addr {
 	return srv6.NewSID(l, srv6.DefaultFunction, 100, segment).Addr()
 }
 
-// decapsulate adds a route with which the Linux node decapsulates picot's packets from any segment.
+// decapsulate adds a route with which the Linux node decapsulates picot's packets from any endpoint.
 func (k *kernelPeer) decapsulate() {
 	k.t.Helper()
 	k.on(k.linux, fmt.Sprintf("ip -6 route add %s/104 encap seg6local action End.DX2 oif %s dev %s",

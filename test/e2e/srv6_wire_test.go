@@ -87,7 +87,8 @@ func TestTsharkReadsOurEncapsulation(t *testing.T) {
 		if r[9] != "" {
 			t.Errorf("%s: tshark reports a malformed packet", protocols)
 		}
-		inner := r[12] // the DSCP of an inner IPv4 header; that of inner IPv6 is the second value in r[3]
+		// r[12] is the DSCP of an inner IPv4 header. The DSCP of an inner IPv6 header is the second value in r[3].
+		inner := r[12]
 		if outer, v6, ok := strings.Cut(r[3], ","); ok {
 			inner = v6
 			if outer != v6 {

@@ -22,8 +22,8 @@ import (
 )
 
 // A pod cannot reach its node's network stack by redirecting packets with tc. The kernel skips generic XDP for
-// redirected packets, so a veth without native XDP gets the driver af_packet. The test also sends packets through an
-// ifb device, because the kernel skips that driver's tc program for them.
+// redirected packets, so picot uses the port driver af_packet on a veth without native XDP. The test also sends packets
+// through an ifb device, because such packets bypass the tc program that guards an af_packet port.
 func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -79,15 +79,16 @@ func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 				return err
 			}
 			s.must(pod.Do(send))
-			// The filter must not match a packet that returns from ifb, because that would clear its mark.
+			// The filter must not match a packet that returns from ifb. A match would clear the flag that makes the
+			// packet skip tc once.
 			_, err = pod.Run(s.ctx, "sh", "-ec", fmt.Sprintf(`ip link add ifb9 up type ifb
 				tc qdisc add dev %[1]s clsact
 				tc filter add dev %[1]s egress protocol ip u32 indev in1 match u32 0 0 action mirred egress redirect dev ifb9`, lab.PodDevice))
 			s.must(err)
 			s.must(pod.Do(send))
-			// When this ping returns, the pod's datagrams have been processed. If none reached the node, the node's own
-			// datagram is the first in the socket. The datagrams may have filled the port's ring, so the first pings
-			// may be lost.
+			// When this ping returns, the pod's datagrams have been processed. If none of them reached the node, the
+			// first datagram in the socket is one that the node sends to itself. The pod's datagrams may have filled
+			// the port's ring, so the first pings may be lost.
 			_, err = pod.Run(s.ctx, "ping", "-c1", "-w", pingPatience, s.a2.IP4().String())
 			s.must(err)
 			_, err = node.WriteTo([]byte("from the node"), node.LocalAddr())
@@ -169,8 +170,8 @@ func TestMetricsPortNamesNoTenant(t *testing.T) {
 			t.Errorf("%s returned %.200q, want 404 Not Found", path, out)
 		}
 	}
-	// The pattern allows the bare pod name, because the lab uses it in device names. In production, the CNI plugin uses
-	// a hash there.
+	// The pattern does not match the pod's name without its namespace, because the lab uses that name in device names.
+	// In production, the CNI plugin puts a hash into device names instead.
 	private := regexp.MustCompile(`.*(default/payroll|10\.77\.|192\.168\.77\.|02:00:00:).*`)
 	for path, want := range map[string]string{
 		"/metrics": `picot_route_next_hops{network="routed",state="absent"} 1`, "/livez": `"ready"`, "/readyz": `"ready"`, "/healthz": `"ready"`,

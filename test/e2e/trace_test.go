@@ -36,8 +36,9 @@ const privateIsApart = `isolation:
     to: [{namespaceSelector: {}, podSelector: {matchLabels: {group: open}}}]
 `
 
-// tracing is a lab with two nodes in the network red. The first node has the pods a, b and s; s has the port security
-// mac+ip. The second has c and x; x is in the isolated group private. The pods' MTU is too large for the underlay.
+// tracing is a lab with two nodes in the network red. The first node has the pods a, b and s; pod s has the port
+// security mac+ip. The second node has the pods c and x; pod x is in the isolated group "private". The pods' MTU is too
+// large for the underlay.
 type tracing struct {
 	*lab.Lab
 	t             *testing.T

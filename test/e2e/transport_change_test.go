@@ -40,8 +40,8 @@ func (p *pair) kernelState() []string {
 	return strings.Split(out, "\n")
 }
 
-// startPairWith starts a pair whose agents could use either transport. Its nodes share a link, so that native agents
-// add routes and neighbours of their own.
+// startPairWith starts two nodes with the given transport, on an underlay that suits both transports. The nodes share a
+// link, so that agents with native SRv6 add their own routes and neighbour entries.
 func startPairWith(t *testing.T, transport model.Transport) *pair {
 	t.Helper()
 	p := newPair(t, lab.Options{Transport: transport, Underlay: lab.Shared, Families: lab.DualStack, Discover: true})
@@ -51,9 +51,9 @@ func startPairWith(t *testing.T, transport model.Transport) *pair {
 	return p
 }
 
-// The transport changes only after all agents have stopped. A new agent with the other transport exits and prints that
-// advice, while the old agent keeps forwarding without loss. After all agents restart, the first node's kernel state
-// equals that of a node that always used the new transport.
+// The transport can change only after all agents have stopped. A new agent with the other transport exits and tells the
+// operator to stop all agents, while the old agent keeps forwarding without loss. After all agents restart, the first
+// node's kernel state is the same as on a node that always used the new transport.
 func TestTransportChangesOnlyWhenAllAgentsStop(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -90,13 +90,15 @@ func TestTransportChangesOnlyWhenAllAgentsStop(t *testing.T) {
 	}
 }
 
-// wantRolloutRefused checks that an agent with another transport does not replace that of the first node, and that the
+// wantRolloutRefused checks that an agent with another transport does not replace the first node's agent, and that the
 // pods lose no frame meanwhile.
 func (p *pair) wantRolloutRefused(transport model.Transport) {
 	p.t.Helper()
 	wantNoLoss := startLosslessFloods(p.t, p.a, p.b)
 	pid, before := p.n1.PID(), p.kernelState()
-	for _, workers := range []string{"1", "2"} { // with 2, the new agent would ask the old one to leave for a cold start
+	// With 2 workers the new agent cannot take over the old agent's sockets, so it would normally ask the old agent to
+	// exit. It must not ask if the transports differ.
+	for _, workers := range []string{"1", "2"} {
 		out, err := p.site().agentWith("--transport", string(transport), "--workers", workers).CombinedOutput()
 		if err == nil || p.n1.PID() != pid {
 			p.t.Fatalf("with %s workers, the new agent has replaced the old one: %v\n%s", workers, err, out)
