@@ -66,7 +66,8 @@ func TestPortsShareAKick(t *testing.T) {
 			r.deliver(r.kernels[r.PortB], UDPFrame(MACD, MACB, true, 1, 22))
 		}
 		before := r.uplinks[0].Kicks()
-		for _, w := range slices.Backward(r.workers) { // run worker 0 last, because it owns the uplink
+		// Run worker 0 last. It owns the uplink, so it sends the frames of the other workers.
+		for _, w := range slices.Backward(r.workers) {
 			for _, k := range w.socks {
 				w.activate(k)
 			}

@@ -33,15 +33,16 @@ func openPort(t *testing.T, e *Engine, port int) error {
 	return e.AddPort(port, 0, at, xs)
 }
 
-// The kernel registers and releases only whole pages, which have up to 64 KiB on arm64.
+// The kernel registers and releases only whole pages, which have up to 64 KiB on arm64. So each shard (a block of frame
+// buffers) must consist of whole pages.
 func TestShardsAreWholePagesOfEverySize(t *testing.T) {
 	if size := DefaultConfig().ChunksPerShard * xsk.ChunkSize; size%(64<<10) != 0 {
 		t.Errorf("a shard has %d bytes, want a multiple of 64 KiB", size)
 	}
 }
 
-// The memory reserve must cover the workers' buffers, rings and UDP shards. The kernel allocates their pages only
-// under traffic, long after the memory limit was checked.
+// The memory reserve must cover the workers' buffers and rings, and the buffers of the UDP transport. The kernel
+// allocates these pages only under traffic, long after the memory limit was checked.
 func TestReserveCoversTheMemoryOfTheWorkers(t *testing.T) {
 	for _, workers := range []int{1, 8, 32, 64} {
 		c := optiontest.Override(DefaultConfig(), Config{Workers: workers, UplinkQueues: []int{workers}})
@@ -70,7 +71,8 @@ func TestOnlyShardsInUseHavePages(t *testing.T) {
 		shards int
 	}{
 		{"two ports open", func() error { return errors.Join(openPort(t, e, 1), openPort(t, e, 2)) }, 2},
-		{"another process allocates all pages", e.mem.Populate, 3}, // the shard of the UDP transport keeps its pages
+		// Three shards keep their pages: those of the two ports, and that of the UDP transport.
+		{"another process allocates all pages", e.mem.Populate, 3},
 		{"a port closes while its frame waits", func() error {
 			waiting, _ = e.shards[0].take()
 			return e.RemovePort(1)

@@ -36,7 +36,7 @@ func (r *rig) fakePacketSocket(port table.PortID) (sent func() int) {
 	}
 }
 
-// Once a port has a packet socket, its TCP frames use only that, and all other frames only the tx ring.
+// Once a port has a packet socket, TCP frames to the port use only that socket. All other frames use only the tx ring.
 func TestEachFlowUsesOneSocket(t *testing.T) {
 	r := newRig(t, Config{Workers: 1})
 	sent := r.fakePacketSocket(r.PortB)
@@ -55,8 +55,8 @@ func TestEachFlowUsesOneSocket(t *testing.T) {
 	}
 }
 
-// Consecutive TCP segments leave as one merged packet, in order with the other frames. If the device refuses that
-// packet, they leave one by one. Each segment is counted either way.
+// Consecutive TCP segments leave as one merged packet, in order with the other frames. If the device refuses the merged
+// packet, the segments leave one by one. In both cases the counters count each segment.
 func TestSegmentsAreMergedInOrder(t *testing.T) {
 	for _, c := range []struct {
 		name   string

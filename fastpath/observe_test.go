@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A worker reports a new source MAC to learning, with the time of the engine's clock. It also remembers when it last
-// saw each address, until the port is removed.
+// A worker reports a new source MAC for address learning, with the time of the engine's clock. The worker also
+// remembers when it last saw each address, until the port is removed.
 func TestEngineReportsAndRemembers(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := newStillRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -70,7 +70,8 @@ func TestEngineReportsAndRemembers(t *testing.T) {
 	}
 }
 
-// Limited lists exactly those ports whose observations were rate-limited, with the number that each did not report.
+// Limited lists exactly those ports that exceeded the rate limit for reports of source addresses. For each port it
+// returns the number of reports that were dropped.
 func TestLimitedNamesThePortsThatReportLess(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	network := r.Snapshot().Networks[r.Snapshot().Ports[r.PortB.Index()].Net].Network

@@ -84,7 +84,8 @@ func (g *guest) read() (offload.Header, []byte) {
 	return offload.Header(b), b[xsk.VirtioHeaderLen:n]
 }
 
-// partial returns a virtio header that asks for a checksum from start to the end of the frame, at start+offset.
+// partial returns a virtio header that asks the device to complete a checksum. The checksum covers the bytes from start
+// to the end of the frame, and is stored at start+offset.
 func partial(start, offset uint16) (h offload.Header) {
 	h[0] = unix.VIRTIO_NET_HDR_F_NEEDS_CSUM
 	binary.NativeEndian.PutUint16(h[6:], start)
@@ -156,8 +157,8 @@ func TestHostileVirtioHeadersAreCounted(t *testing.T) {
 	}
 }
 
-// A port that has sent packets with tiny segments gets only short reads. A few ordinary frames in between do not
-// restore the long reads.
+// After a port has sent GSO packets with tiny segments, the worker reads only a few packets at a time from it. A few
+// ordinary frames in between do not make the worker read many packets at a time again.
 func TestPortWithTinySegmentsGetsShortTurns(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1})
 	a, w := r.plugTap(r.PortA, 0), r.workers[0]
@@ -218,8 +219,8 @@ func TestPacketPortsDoNotAllocate(t *testing.T) {
 	})
 }
 
-// In an upgrade, the old and the new process share the packet socket. Packets that arrive while neither forwards wait
-// there.
+// In an upgrade, the old and the new process share the packet socket. Packets that arrive while neither process
+// forwards wait in that socket.
 func TestHandoverKeepsThePacketSocket(t *testing.T) {
 	r := bareRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	a, b := r.plugTap(r.PortA, 0), r.plugTap(r.PortB, 0)

@@ -23,11 +23,11 @@ type flowRig struct {
 	k        *sock
 	from, to *xsktest.Kernel
 	frame    func(flow uint16, size int) []byte // builds a frame as a workload sends it
-	wrap     func([]byte) []byte                // adds the outer headers if the ring is an uplink's
+	wrap     func([]byte) []byte                // adds the outer headers if the ring belongs to an uplink
 	skip     int                                // the length of the outer headers of a sent frame
 }
 
-// forBothRings runs f on the ring of a port, and on that of an uplink.
+// forBothRings runs f twice: with the rx ring of a port, and with the rx ring of an uplink.
 func forBothRings(t *testing.T, f func(t *testing.T, r *flowRig)) {
 	t.Run("port", func(t *testing.T) {
 		s := newStepped(t, 1)
@@ -63,7 +63,7 @@ func (r *flowRig) turn() (sent [][]byte) {
 	return sent
 }
 
-// lightFlowBeside returns the number of a flow that hashes to another class than the heavy flow.
+// lightFlowBeside returns the number of a flow whose hash class differs from the hash class of the flow "heavy".
 func (r *flowRig) lightFlowBeside(heavy uint16) uint16 {
 	class := func(flow uint16) uint8 {
 		var l packet.Layout

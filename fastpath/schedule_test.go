@@ -12,8 +12,8 @@ import (
 	. "picot.dev/picot/fastpath/walk/walktest"
 )
 
-// onSend makes each system call for the uplink take perFrame for each frame that it sends. It passes
-// those frames to f.
+// onSend simulates a slow uplink: each system call advances the clock by perFrame for each frame that it sends. onSend
+// also passes the sent frames to f.
 func (s *stepped) onSend(perFrame time.Duration, f func(sent [][]byte)) {
 	peer := s.uplink.Peer()
 	kick := peer.OnKick
@@ -64,8 +64,8 @@ func TestCostlyFramesDoNotMakeATurnLonger(t *testing.T) {
 	var turns []int
 	s.onSend(turnTime/minBatch, func(sent [][]byte) { turns = append(turns, len(sent)) })
 	s.run()
-	// The worker shrinks its batches only after two slow turns, because a single one may be caused by waiting for a
-	// CPU.
+	// The worker shrinks its batches only after two slow batches. A single batch may be slow only because the worker
+	// had to wait for a CPU.
 	if len(turns) < 3 || turns[0] != batch || turns[1] != batch || slices.Max(turns[2:]) != minBatch {
 		t.Errorf("the turns had %v frames, want %d twice and %d from the third on", turns, batch, minBatch)
 	}

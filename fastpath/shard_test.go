@@ -10,8 +10,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// The last port that is added to a shard still gets its share of buffers. Idle ports never return buffers, so the
-// earlier ports must not take those that later or busy ports need.
+// Several ports share the frame buffers of one shard, and the port that is added last still gets its share. Idle ports
+// never return buffers, so the earlier ports must not take the buffers that later or busy ports need.
 func TestLastPortOfAShardHasItsShare(t *testing.T) {
 	const seats = fullShard
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: 1, MaxPorts: seats}))

@@ -119,8 +119,8 @@ func (r *rig) sent() (all [][]byte) {
 	return all
 }
 
-// A trace has no side effects. It uses up no token of the port's rate limit for answers, and reports nothing to
-// learning. The first real request is still answered and reported.
+// A trace has no side effects. It does not count against the port's rate limit for answers, and reports nothing for
+// address learning. The first real request is still answered and reported.
 func TestTraceUsesNothingUp(t *testing.T) {
 	l := walk.Limits{AnswerRate: 1, AnswerBurst: 1, ErrorRate: 1, ErrorBurst: 1}
 	for i, f := range Families {

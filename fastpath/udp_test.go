@@ -121,7 +121,8 @@ func (r *rig) publishAndWait() {
 	r.Must(r.Quiesce(r.t.Context(), s.Version))
 }
 
-// udpAccounted waits until the UDP transport has received this many packets, and each has its verdict.
+// udpAccounted waits until the UDP transport has received "want" packets, and the workers have counted a verdict for
+// each.
 func udpAccounted(t *testing.T, e *Engine, want uint64) (c Counters) {
 	t.Helper()
 	testnet.Until(t, fmt.Sprint("the verdicts of ", want, " UDP packets"), func() bool {
@@ -131,7 +132,8 @@ func udpAccounted(t *testing.T, e *Engine, want uint64) (c Counters) {
 	return c
 }
 
-// With two workers, ports A and B are on different ones, so one of them gets its frames by a handoff.
+// With two workers, ports A and B belong to different workers. So the worker that receives a UDP packet must hand the
+// frames for one of the ports over to the other worker.
 func TestUDPCarriesFramesBothWaysWithoutAnyDevice(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := newRig(t, Config{Workers: workers})
@@ -220,8 +222,8 @@ func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
 	}
 }
 
-// A replayed datagram is refused even if it reaches another worker. That can happen because the kernel passes all
-// datagrams of one GSO message to the socket that it has chosen for the first.
+// A replayed datagram is refused even if it reaches another worker than the original did. That can happen because the
+// kernel chooses a socket for the first datagram of a GSO message, and passes all its datagrams to that socket.
 func TestReplayBehindAnotherDatagramIsRefusedByTheOtherWorker(t *testing.T) {
 	r := newRig(t, Config{Workers: 4, UplinkQueues: []int{1}})
 	p := useUDP(t, r.Engine, r.Node)
@@ -302,7 +304,8 @@ func TestUnsentUDPPacketsHaveTheirReasons(t *testing.T) {
 	}
 }
 
-// udpSuccessor returns an engine that is prepared to take over r's sockets and its session with p.
+// udpSuccessor returns a new engine that is prepared to take over from r, as in an upgrade. The new engine gets r's
+// sockets, and r's session with the peer p.
 func (r *rig) udpSuccessor(p *udpPeer) (e *Engine, h *Handover, state []byte) {
 	h, fds := r.Offer()
 	if len(fds) != h.Descriptors() {
@@ -335,8 +338,8 @@ func (p *udpPeer) probeFrom() []byte {
 	return probe
 }
 
-// UDP packets that arrive while neither engine forwards wait in the sockets. The new engine is configured with another
-// UDP port, and receives on both the old and the new one.
+// During an upgrade, UDP packets that arrive while neither engine forwards wait in the sockets. The new engine is
+// configured with another UDP port, and receives on both the old and the new port.
 func TestHandoverKeepsUDPPacketsCountersAndSequenceNumbers(t *testing.T) {
 	r := bareRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	p := useUDP(t, r.Engine, r.Node)

@@ -89,7 +89,7 @@ func (s *stepped) run(workers ...*worker) {
 	}
 }
 
-// offer has a device receive n copies of a frame at once, and returns how many found room in its fill ring.
+// offer delivers n copies of a frame to a device at once, and returns how many of them got a buffer from its fill ring.
 func offer(k *xsktest.Kernel, frame []byte, n int) (taken int) {
 	for taken < n && k.Deliver(frame) {
 		taken++
@@ -101,7 +101,7 @@ func (p *steppedPort) frame(to packet.MAC, size int) []byte {
 	return UDPFrame(to, p.mac, false, 7, size)
 }
 
-// flood makes a port send more frames to another node than its shard has chunks.
+// flood makes a port send more frames to another node than the port's shard has buffers.
 func (s *stepped) flood(p *steppedPort, size int) {
 	for range 16 {
 		offer(p.queues[0], p.frame(MACD, size), burst)
@@ -190,7 +190,8 @@ func TestStalledUplinkCostsOnlyTheSendersRemoteFrames(t *testing.T) {
 	}
 }
 
-// The frames at a stalled uplink may wait forever, and must not stop their sender after its path has changed.
+// Frames may wait forever at a stalled uplink. They must not block the port that sent them, once that port's traffic
+// uses another uplink.
 func TestStalledUplinkLeavesTheOtherUplinkUsable(t *testing.T) {
 	for workers := 1; workers <= 2; workers++ {
 		s := newStepped(t, workers)
@@ -227,8 +228,8 @@ func TestSegmentsOfWholePacketsHaveTheSameBound(t *testing.T) {
 	testnet.Until(t, "another port of the shard receives", func() bool { return len(r.kernels[r.PortB].Sent()) == 1 })
 }
 
-// A worker sleeps only briefly while its uplink is sending. No event reports that the device has finished, and the
-// frames count against their sender's limit until the worker notices.
+// A worker sleeps only briefly while its uplink is sending, because no event reports that the device has finished.
+// Until the worker notices that, the sent frames still count against their port's limit of waiting frames.
 func TestWorkerSleepsBrieflyWhileItsUplinkSendsABurst(t *testing.T) {
 	s := newStepped(t, 2)
 	p := s.port(1)
@@ -274,8 +275,8 @@ func TestSenderLeavesRoomInTheRingToASlowWorker(t *testing.T) {
 	}
 }
 
-// A new port that reuses the index and shard slot of a removed port is not charged for that port's waiting frames.
-// Those frames do not reduce the buffers for incoming traffic either.
+// A new port may reuse the index and the buffers of a removed port. The removed port's unsent frames must not count
+// against the new port's limit, and must not reduce the buffers for incoming traffic.
 func TestWaitingFramesOfARemovedPort(t *testing.T) {
 	s := newStepped(t, 1)
 	a, b := s.port(0), s.port(0)

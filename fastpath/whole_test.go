@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// tcpTo returns a TCP frame from host A with n bytes of payload. The packet is not yet segmented, as when a virtual
-// machine with TSO passes it to its host.
+// tcpTo returns a TCP frame from host A with n bytes of payload. The packet is not yet segmented, like a packet that a
+// virtual machine with TSO passes to its host.
 func tcpTo(t testing.TB, dst packet.MAC, v6 bool, n int) (frame, payload []byte) {
 	payload = make([]byte, n)
 	for i := range payload {
@@ -40,7 +40,8 @@ func tcpTo(t testing.TB, dst packet.MAC, v6 bool, n int) (frame, payload []byte)
 	return Serialize(t, Ether(dst, MACA, layers.EthernetTypeIPv4), ip, tcp, gopacket.Payload(payload)), payload
 }
 
-// whole returns the virtio header with which a guest asks to cut a frame of tcpTo into segments of the given size.
+// whole returns the virtio header with which a guest asks to split a frame into segments of the given size. The frame
+// must come from tcpTo.
 func whole(frame []byte, size int) offload.Header {
 	var l packet.Layout
 	packet.Parse(frame, &l)
@@ -142,8 +143,8 @@ func TestWholePacketsStayWholeForAPortThatTakesThem(t *testing.T) {
 	}
 }
 
-// The segments of this packet need more buffers than the shards of both ports have free. The worker must send the
-// queued segments to free buffers, and drop none.
+// The segments of this packet need more buffers than are free for both ports together. The worker must send the queued
+// segments, so that their buffers become free again. It must not drop any segment.
 func TestQueuedFramesAreSentBeforeOneIsDroppedForLackOfChunks(t *testing.T) {
 	const size, n = 100, 250
 	r := newRig(t, Config{Workers: 1, ChunksPerShard: 128})

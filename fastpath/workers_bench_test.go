@@ -17,9 +17,9 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// BenchmarkWorkers gives each worker a port that sends to a port of the same worker, or of the next one. One or two
-// threads call the workers' rounds and simulate the kernel; ns/frame is per thread. If it grows with the second thread
-// although no frame is handed over, the workers share cache lines.
+// BenchmarkWorkers gives each worker a port that sends to a port of the same worker, or of the next worker. One or two
+// threads call the workers' rounds and simulate the kernel. The result ns/frame is per thread. If a second thread
+// raises that result although no frame passes between workers, then the workers share cache lines.
 func BenchmarkWorkers(b *testing.B) {
 	for _, workers := range []int{1, 2, 4, 8, 16} {
 		for handoff := range min(workers, 2) {
@@ -50,8 +50,8 @@ func BenchmarkWorkers(b *testing.B) {
 	}
 }
 
-// busyWorkers returns one function for each worker. It delivers a batch of frames, runs one round, and returns the
-// batch's size.
+// busyWorkers returns one function for each worker. Each function delivers a batch of frames, runs one round of its
+// worker, and returns the batch's size.
 func busyWorkers(b *testing.B, workers, handoff int) (e *Engine, steps []func() int) {
 	n := NewNode(b)
 	e, err := New(optiontest.Override(DefaultConfig(), Config{Workers: workers, MaxPorts: 8 * workers}))

@@ -20,8 +20,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// When a follower router uses its copy of a MAC binding, picot writes the copy's timestamp into the source router's
-// row. It ignores a follower's row that has another MAC address.
+// Only one router of a bridge, the source, receives ARP and NDP. The other routers, the followers, get copies of its
+// MAC bindings. When a follower uses its copy, picot writes the copy's timestamp into the source's row. picot ignores a
+// follower's row that has another MAC address.
 func TestSourceRowIsRenewedWhileAFollowerUsesIt(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) {
@@ -46,14 +47,15 @@ func TestSourceRowIsRenewedWhileAFollowerUsesIt(t *testing.T) {
 	}
 	renewed(used)
 
-	// ovn-controller refreshes a copy, which picot does not monitor, while the source router's row is about to expire.
+	// ovn-controller refreshes a copied binding while the original row is about to expire. picot does not monitor
+	// copies, so it gets no event.
 	used = time.Now().Add(-5 * time.Second)
 	r.do(r.Learn("b", "172.18.0.1", macA, used), r.Learn("", "172.18.0.1", macA, time.Now().Add(-280*time.Second)))
 	renewed(used)
 }
 
-// If a row of the source router is deleted while picot is stopped, its copies remain. picot must find them with a
-// table scan when it starts, and delete them.
+// If an original MAC binding is deleted while picot is stopped, its copies on the other routers remain. When picot
+// starts, it must find the copies with a table scan, and delete them.
 func TestCopiesOfARowThatVanishedUnseenAreDeleted(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -82,8 +84,8 @@ func TestFollowerThatAgesFasterThanTheSourceIsReported(t *testing.T) {
 	}
 }
 
-// picot needs few table scans at its start, and none afterwards. A query that is not by UUID scans the whole table,
-// and one such query per follower router would keep the southbound server busy for minutes.
+// picot needs few table scans at its start, and none afterwards. A query that is not by UUID scans the whole table, and
+// one such query for each router would keep the southbound server busy for minutes.
 func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 	t.Parallel()
 	const followers = 20
@@ -96,8 +98,8 @@ func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 			want[network+" "+ip] = macA
 		}
 	}
-	// start starts the controller, and fails the test if it needs more than the given number of transactions, plus one
-	// for the audit.
+	// start starts the controller, and fails the test if it needs more than the given number of transactions. One more
+	// transaction is allowed for the audit, picot's periodic check of the copied bindings.
 	start := func(what string, most uint64) {
 		t.Helper()
 		r.start(nodes())
@@ -119,7 +121,7 @@ func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 	r.has("copied", r.Dynamic, want)
 	r.stop()
 
-	// Each follower's copies are read by UUID. Then one query lists the addresses.
+	// picot needs one query by UUID for the copied bindings of each router, and one more query to list the addresses.
 	start("complete copies", followers+1)
 	r.stop()
 
@@ -129,8 +131,9 @@ func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 	start("rows that the source lacks", followers+1+2*2)
 }
 
-// agingLab is a lab in which only the follower routers talk to the external hosts, and these hosts never ask for the
-// node's address. So the source routers receive no ARP or NDP from them.
+// agingLab is a lab in which only the follower routers, which have copied bindings, talk to the external hosts. These
+// hosts never ask for the node's address. So the source routers, which have the original bindings, receive no ARP or
+// NDP from the hosts.
 type agingLab struct{ *labRig }
 
 const (
@@ -138,8 +141,8 @@ const (
 	labFollowers = 4
 )
 
-// labPath names a follower router's network, the network of its source router, and the external host that its pod
-// pings.
+// labPath describes one ping: the network of the pod, the network whose router has the original MAC bindings, and the
+// address of the external host.
 type labPath struct{ network, source, ip string }
 
 func labPaths() []labPath {
@@ -183,7 +186,7 @@ func (l agingLab) pinNode() {
 		ovn.NodeIP4, ovn.NodeIP6, ovn.NodeMAC, ovn.UplinkNodeIP4, ovn.UplinkNodeIP6, ovn.UplinkMAC))
 }
 
-// talk pings on every path until the returned function is called, which returns ping's statistics.
+// talk pings on every path until the test calls stop. stop returns ping's statistics.
 func (l agingLab) talk() (stop func() string) {
 	l.t.Helper()
 	var pings []*exec.Cmd
@@ -235,16 +238,16 @@ func (l agingLab) sourceRow(p labPath, column string) string {
 	return strings.TrimSpace(l.Run("ovn-sbctl", "--bare", "--columns="+column, "find", "MAC_Binding", "logical_port="+gr(p.source), `ip="`+p.ip+`"`))
 }
 
-// A follower router learns a newly announced MAC address even after the time at which the source router's row would
-// have expired without picot's renewal.
+// picot renews an original MAC binding while another router uses a copy of it. So that router still learns a newly
+// announced MAC address after the time at which the original would have expired.
 func TestLabAgingLosesNoAnnouncement(t *testing.T) {
 	t.Parallel()
 	stock, l := newAgingLab(t, false), newAgingLab(t, true)
 	stock.reach("without picot")
 	l.reach("at first")
-	// Unless picot renews the source routers' rows, OVN refreshes them for the last time before lastRefresh. OVN
-	// probes a new row within two periods of 3/16 of the age threshold, and then counts the row as used for one age
-	// threshold.
+	// Unless picot renews the original bindings, OVN refreshes them for the last time before lastRefresh. OVN checks
+	// its bindings every 3/16 of the age threshold, and probes a new binding within two checks. It then counts the
+	// binding as used for one more age threshold. The sum is 22/16, and lastRefresh adds one more check.
 	lastRefresh := time.Now().Add(labAge * 25 / 16)
 	stopStock, stop := stock.talk(), l.talk()
 

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Only the periodic audit notices that a copied MAC binding was deleted. It must run well within the 10 s for which
-// OVN queues a router's packets while it waits for a binding.
+// Only the audit, picot's periodic check of the copied MAC bindings, notices that a copy was deleted. OVN queues a
+// router's packets for only 10 s while it waits for a binding, so the audit must run well within that time.
 func TestAuditComesBeforeOVNDropsWaitingPackets(t *testing.T) {
 	if audit := DefaultConfig().Audit; audit > 5*time.Second {
 		t.Errorf("the audit interval is %v, want at most 5s", audit)
@@ -41,8 +41,8 @@ func TestAuditReadsEveryCopyInFewTransactions(t *testing.T) {
 	}
 }
 
-// A database server stalls for seconds while it compacts. picot must not conclude that reads are expensive and
-// postpone the next audit.
+// A database server stalls for seconds while it compacts. picot must not conclude that reads are expensive, and must
+// not postpone its next check of the copied bindings (the audit).
 func TestStalledServerDoesNotSuspendTheAudit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -64,8 +64,8 @@ func TestStalledServerDoesNotSuspendTheAudit(t *testing.T) {
 	}
 }
 
-// All rows of an address are deleted, and the source router learns the same binding again before picot notices. picot
-// must see from the row's new UUID that it has to copy the binding again.
+// A MAC binding and all its copies are deleted, and the router learns the same binding again before picot notices.
+// picot must see from the row's new UUID that it has to copy the binding again.
 func TestCopiesOfAReplacedRowNeedNoAudit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = time.Hour })

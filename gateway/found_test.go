@@ -126,8 +126,8 @@ func TestLabOwnModeFloodsAfterRelease(t *testing.T) {
 	})
 }
 
-// A program that takes over the steering needs the NO_FLOOD bits that picot set, so a cleanup keeps them. After that
-// program's flows are gone, a cleanup restores the original bits.
+// Another program may take over the steering of ARP and NDP. It then needs the NO_FLOOD bits that picot set, so a
+// cleanup keeps these bits. After that program's flows are gone, a cleanup restores the original bits.
 func TestLabNoFloodIsRestoredAfterAnotherOwner(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
@@ -319,7 +319,8 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	control := filepath.Join(filepath.Dir(r.Mgmt("br-ex")), "ovs-vswitchd.ctl")
 	r.Run("ovs-appctl", "-t", control, "fdb/del", "br-up1", "100", ovn.UplinkMAC) // picot will add this FDB entry again
 	ports := r.Patches("br-up1")
-	r.Run("ovs-ofctl", "mod-port", "unix:"+r.Mgmt("br-up1"), fmt.Sprint(ports[ovn.PatchName("br-up1", "u1")]), "no-flood") // picot will clear this bit, because u1 is the source
+	// picot will clear this bit, because it chooses the router of u1 to receive ARP and NDP.
+	r.Run("ovs-ofctl", "mod-port", "unix:"+r.Mgmt("br-up1"), fmt.Sprint(ports[ovn.PatchName("br-up1", "u1")]), "no-flood")
 	in := labNodes()
 	in.Uplinks = []static.Uplink{{Name: "fast", Node: "node1", Bridge: "br-up1", MAC: ovn.UplinkMAC, Addresses: prefixes([]string{ovn.UplinkNodeIP4 + "/16"})},
 		{Name: "fast", Node: "node2", Bridge: "br-up1", MAC: macB, Addresses: prefixes([]string{"172.19.0.78/16"})}}
@@ -332,7 +333,9 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 			r.cfg.DisableUDNARPNDPFlood = gate
 			for _, after := range testnet.Size([]time.Duration{100 * time.Millisecond, -1}, []time.Duration{0, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, -1}) {
 				r.run(in)
-				if after < 0 { // wait for the flows, not for readiness: mode "own" is never ready beside flows that flood
+				// Wait for the flows, not for readiness. In mode "own", picot never becomes ready while the bridge has
+				// another program's flooding flows.
+				if after < 0 {
 					r.until("flows and rows", func() error {
 						if !r.c.topology.applied.Load() {
 							return fmt.Errorf("%v", r.c.Findings())
@@ -373,8 +376,8 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	}
 }
 
-// When a bridge is removed from ovn-bridge-mappings, picot removes its flows and notes from that bridge, at once or at
-// its next start. A cleanup removes the flows even if the northbound database is down.
+// When a bridge is removed from ovn-bridge-mappings, picot removes its flows and its stored state from that bridge, at
+// once or at its next start. A cleanup removes the flows even if the northbound database is down.
 func TestLabBridgeWithoutItsMapping(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1, Uplinks: 2}, "rest", func(c *Config) { c.CTMark = labMark })

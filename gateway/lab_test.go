@@ -144,13 +144,14 @@ func numbers(n int, prefix string) (out []string) {
 // garp makes the external host announce an address with a MAC.
 func (r *labRig) garp(ip, mac string) {
 	r.t.Helper()
-	r.Sync() // a router ignores the announcement until the switch has the flows of its binding
+	// A router ignores the announcement until the switch has the flows for the router's existing MAC binding.
+	r.Sync()
 	r.Run("ip", "-n", r.ExtNS(), "link", "set", "eth0", "address", mac)
 	r.Run("ip", "netns", "exec", r.ExtNS(), "arping", "-A", "-c", "1", "-I", "eth0", ip)
 }
 
 // deleteRouter deletes a network's router as ovn-kubernetes does, together with the static rows that are not picot's.
-// It fails the test if northd gets stuck, which happens if picot does not remove its own rows.
+// It fails the test if northd gets stuck. northd gets stuck if picot does not remove its own rows.
 func (r *labRig) deleteRouter(network string) {
 	r.t.Helper()
 	args := []string{"--wait=sb", "--timeout=200", "lr-del", strings.TrimPrefix(gr(network), "rtoe-")}
@@ -166,8 +167,9 @@ func (r *labRig) deleteRouter(network string) {
 
 const newMAC = "06:38:d6:00:00:99"
 
-// In overlay mode, beside the flows of an unmodified ovn-kubernetes, every follower router gets a copy of every
-// binding. Packets that OVN has queued get through, and a new MAC reaches all routers.
+// In overlay mode picot works beside the flows of an unmodified ovn-kubernetes. It copies every MAC binding of one
+// router (the source) to all other routers (the followers). Packets that OVN has queued get through, and a new MAC
+// reaches all routers.
 func TestLabOverlayMirror(t *testing.T) {
 	t.Parallel()
 	const n = 10
@@ -260,7 +262,8 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 		want[gr(u)+" 172.18.0.77"] = macA
 		want[gr(u)+" fd00:18::77"] = macA
 	}
-	for _, u := range []string{"u2", "u3"} { // u1 is the source router, which gets no static rows
+	// The router of u1 receives ARP and NDP itself, so it gets no static rows.
+	for _, u := range []string{"u2", "u3"} {
 		want[gr(u)+" 172.19.0.77"] = macB
 	}
 	same := func(what string) {
@@ -427,8 +430,8 @@ func (r *labRig) writes() (n uint64) {
 func TestLabRestarts(t *testing.T) {
 	t.Parallel()
 	const n = 3
-	// The age threshold is so long that no binding expires or needs a refresh during the test. Either would count as a
-	// write.
+	// The age threshold is so long that no binding expires or needs a refresh during the test. Both events would make
+	// picot write a row, and the test counts the writes.
 	const age = 10 * time.Hour
 	r := newLab(t, ovn.Options{UDNs: n, Age: int(age.Seconds())}, "rest", func(c *Config) {
 		c.Static = StaticAlways

@@ -57,8 +57,8 @@ type lanHost struct {
 	ips []string
 }
 
-// addHost adds a host that sends one ARP request for the node, so that the source router learns the host. OVN learns
-// nothing from a Neighbor Solicitation, so for IPv6 the host pings the node, which then asks for the host's address.
+// addHost adds a host that sends one ARP request for the node, so that OVN learns the host's MAC. OVN learns nothing
+// from a Neighbor Solicitation. So for IPv6 the host pings the node, and the node then asks for the host's MAC.
 func (l *recoveryLab) addHost(n int) lanHost {
 	l.t.Helper()
 	h := lanHost{testnet.New(l.t, fmt.Sprint("h", n)), []string{fmt.Sprint("172.18.9.", n), fmt.Sprint("fd00:18::9:", n)}}
@@ -81,7 +81,7 @@ func (l *recoveryLab) keepPinging(network, ip string) {
 	l.t.Cleanup(func() { _ = cmd.Wait() })
 }
 
-// record notes how long a network's pod takes to reach each address of a host.
+// record measures and stores how long a network's pod needs to reach each address of a host.
 func (l *recoveryLab) record(what, network string, h lanHost) {
 	var wg sync.WaitGroup
 	for i, ip := range h.ips {
@@ -99,7 +99,8 @@ func (l *recoveryLab) record(what, network string, h lanHost) {
 	wg.Wait()
 }
 
-// changeMAC waits for the given time, gives the host a new MAC address while its link is down, and records the recovery.
+// changeMAC waits for the given time, and then gives the host a new MAC address while its link is down. It records how
+// long the pod needs to reach the host again.
 func (l *recoveryLab) changeMAC(after time.Duration, what, network string, h lanHost, n int) {
 	time.Sleep(after)
 	if out, err := h.Try("sh", "-ec", fmt.Sprintf("ip link set lan down; ip link set lan address 02:00:00:00:09:%02x; ip link set lan up", n)); err != nil {
@@ -108,7 +109,8 @@ func (l *recoveryLab) changeMAC(after time.Duration, what, network string, h lan
 	l.record(what, network, h)
 }
 
-// deleteRows deletes the rows of network 3 for a host again and again, and records each recovery.
+// deleteRows repeatedly deletes the MAC bindings that the router of network 3 has for a host. Each time it records how
+// long the pod needs to reach the host again.
 func (l *recoveryLab) deleteRows(h lanHost) {
 	for i := range 8 {
 		time.Sleep(time.Duration(i+1) * 3700 * time.Millisecond)

@@ -52,8 +52,8 @@ func TestOwnAddressesAndFamiliesOffAreNotCopied(t *testing.T) {
 	r.has("still", r.Dynamic, map[string]string{"default 172.18.0.2": macB, "default fd00:18::9": macA, "default 172.18.0.9": macA, "a 172.18.0.9": macA})
 }
 
-// A new process keeps the source router that the existing flows point to, instead of choosing the first router by
-// name.
+// After a restart, picot keeps sending ARP and NDP to the router that the existing flows point to. It does not choose
+// the first router by name again.
 func TestSourceIsRecalledFromTheFlows(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -101,7 +101,8 @@ func TestFlowsWaitForTheMirror(t *testing.T) {
 	})
 }
 
-// If a bridge gets its first router while picot runs, it also keeps flooding until picot has copied the MAC bindings.
+// If a bridge gets its first router while picot runs, that bridge also keeps flooding until picot has copied the MAC
+// bindings.
 func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Mode = flows.Overlay })
@@ -175,7 +176,7 @@ func TestNorthdIsWokenAfterADeletedRouter(t *testing.T) {
 }
 
 // Gateways that share a database see each other's dummy rows, which exist only to wake northd. A gateway that removes
-// such a row must not insert another one.
+// such a row must not insert a new dummy row.
 func TestRowThatWakesNorthdIsRemovedSilently(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -20,7 +20,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// world is a lab that the test changes at random. It also records the changes, from which the expected rows follow.
+// world is a lab that the test changes at random. It records the changes, so that the test can compute the expected
+// rows.
 type world struct {
 	*labRig
 	rng     *rand.Rand

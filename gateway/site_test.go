@@ -208,7 +208,8 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 	r.base("a", "b")
 	began := time.Now()
 	r.do(r.Learn("", "172.18.0.1", macA, time.Now()), r.Learn("", "172.18.0.2", gatewaytest.MAC, time.Now()),
-		r.Learn("", "fe80::438:d6ff:fe0b:4ba7", gatewaytest.MAC, time.Now()), // the node's own link-local address, recognised by its MAC
+		// picot recognises this link-local address as the node's own, because the binding has the node's MAC.
+		r.Learn("", "fe80::438:d6ff:fe0b:4ba7", gatewaytest.MAC, time.Now()),
 		r.Learn("", "169.254.0.4", macC, time.Now()), r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true), r.PutStatic(topology.RouterPort("b", "n1"), "169.254.0.4", macC, true),
 		r.Learn("a", "172.18.0.8", macC, time.Now())) // only router a has this row, so no announcement could update it
 	r.start(nodes())
@@ -231,7 +232,7 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 	now := map[string]string{"a 172.18.0.1": macC, "b 172.18.0.1": macC, "a fd00:18::1": macB, "b fd00:18::1": macB}
 	r.has("MAC change", r.Dynamic, with(now))
 
-	// The source router learns an address for which a follower already has a row that picot did not write.
+	// picot must copy a new binding to router a, which already has a row for that address that picot did not write.
 	r.do(r.Learn("a", "172.18.0.9", macC, time.Now()), r.Learn("", "172.18.0.9", macA, time.Now()))
 	rest["default 172.18.0.9"] = macA
 	maps.Copy(now, map[string]string{"a 172.18.0.9": macA, "b 172.18.0.9": macA})
@@ -341,7 +342,7 @@ func TestMirroringConvergesAfterOutageWithRowsDeletedMeanwhile(t *testing.T) {
 	if after["a 172.18.0.1"] != before["a 172.18.0.1"] {
 		t.Error("a correct row was rewritten")
 	}
-	// Delete copies while picot stays connected. Its periodic audit must notice that.
+	// Delete copied bindings while picot stays connected. picot's periodic check (the audit) must notice the deletion.
 	if _, err := r.Delete(db.Southbound, db.TableMACBinding, "logical_port", topology.RouterPort("a", "n1")); err != nil {
 		t.Fatal(err)
 	}
@@ -380,10 +381,10 @@ func TestStaticThroughTheDatabase(t *testing.T) {
 	r := newRig(t)
 	r.base("a", "b")
 	gr := func(n string) string { return topology.RouterPort(n, "n1") }
-	r.do(r.PutStatic(gr("a"), "169.254.0.4", macC, true), r.PutStatic(gr(""), "169.254.0.4", macC, true), // masquerade rows of ovn-kubernetes
+	r.do(r.PutStatic(gr("a"), "169.254.0.4", macC, true), r.PutStatic(gr(""), "169.254.0.4", macC, true), // ovn-kubernetes writes these rows for its masquerade address
 		r.PutStatic(gr("a"), "172.18.0.66", macC, true), r.PutStatic("rtoj-GR_n1", "100.64.0.9", macC, false),
 		r.LeaveStatic("rtoe-GR_a_n2", "172.18.0.66", macC),                                         // a row of another node's picot
-		r.LeaveStatic(gr("dead"), "172.18.0.3", macC), r.LeaveStatic(gr("a"), "172.18.0.67", macC)) // rows of an earlier picot process
+		r.LeaveStatic(gr("dead"), "172.18.0.3", macC), r.LeaveStatic(gr("a"), "172.18.0.67", macC)) // an earlier picot process left these rows
 	r.start(Inputs{}) // before the Nodes are known, picot removes only the rows of deleted routers
 	base := map[string]string{"a 169.254.0.4": macC, "default 169.254.0.4": macC, "a 172.18.0.66": macC, "rtoj-GR 100.64.0.9": macC, "a_n2 172.18.0.66": macC}
 	with := func(more map[string]string) map[string]string {
@@ -412,14 +413,15 @@ func TestStaticThroughTheDatabase(t *testing.T) {
 	r.has("node gone", r.Static, with(nil))
 }
 
-// A follower router gets no ARP replies, so it needs a static or a copied binding for every neighbour. Each bridge has
-// its own neighbours.
+// Only one router of a bridge receives ARP replies. So every other router needs a static or a copied binding for every
+// neighbour. Each bridge has its own neighbours.
 func TestEveryNeighbourHasAStaticOrACopiedRow(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.base("a", "b")
 	r.uplink("u1", "u2")
-	r.do(r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true)) // a masquerade row of ovn-kubernetes, on one router only
+	// Only one router has the row that ovn-kubernetes writes for its masquerade address.
+	r.do(r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true))
 	now := time.Now()
 	r.do(r.Learn("", "172.18.0.3", macA, now), r.Learn("", "172.18.0.4", macB, now), r.Learn("", "169.254.0.4", macC, now), r.Learn("", "169.254.7.1", macC, now),
 		r.Learn("u1", "172.18.0.3", macC, now), r.Learn("u1", "172.18.0.2", macC, now)) // on the other bridge these addresses belong to other hosts
@@ -433,7 +435,8 @@ func TestEveryNeighbourHasAStaticOrACopiedRow(t *testing.T) {
 	r.has("copied", r.Dynamic, want)
 	r.quiet("both")
 
-	// When node n2 is deleted, copies replace its static rows. When it returns, static rows replace the copies.
+	// When node n2 is deleted, copied bindings replace the static rows for its addresses. When n2 returns, static rows
+	// replace the copies.
 	r.c.SetInputs(nodes(bare))
 	want["a 172.18.0.3"] = macA
 	want["b 172.18.0.3"] = macA
@@ -444,7 +447,7 @@ func TestEveryNeighbourHasAStaticOrACopiedRow(t *testing.T) {
 	r.has("static instead of copied", r.Dynamic, want)
 }
 
-// Unchanged inputs, as after a Node's heartbeat, wake no reconciler.
+// Setting the same inputs again wakes no reconciler. That happens, for example, after each heartbeat of a Node.
 func TestUnchangedInputsWakeNoOne(t *testing.T) {
 	t.Parallel()
 	c, err := New(newRigConfig(t))
@@ -513,8 +516,8 @@ func TestStaticRowsGoWithTheMasqueradeRows(t *testing.T) {
 	r.has("gone before the router", r.Static, map[string]string{"b 172.18.0.3": macA})
 }
 
-// The source router's row and the copies expire, and the source learns the address again. picot must restore the
-// copies at once, without waiting for its next audit.
+// A MAC binding and its copies expire, and the router learns the address again. picot must restore the copies at once,
+// without waiting for its next periodic check.
 func TestMirroringReAddReachesFollowersWhoseRowsAgedOut(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = time.Hour })
@@ -579,8 +582,8 @@ func TestGateOffRemovesOurStaticRows(t *testing.T) {
 	}
 }
 
-// With OVN before 25.03, picot writes no static rows. It copies the bindings of other nodes like any others, but never
-// those of its own node.
+// With OVN before 25.03, picot writes no static rows. It copies the MAC bindings for other nodes like the bindings for
+// any other host. It never copies the bindings for its own node.
 func TestOldOVNMirrorsNodeAddresses(t *testing.T) {
 	t.Parallel()
 	for version, static := range map[string]bool{"23.03.1-20.27.0-70.6": false, "24.09.9-x": false, "25.03.0-20.41.0-78.8": true, "26.03.0-x": true, "": false, "garbage": false} {
@@ -590,7 +593,8 @@ func TestOldOVNMirrorsNodeAddresses(t *testing.T) {
 	}
 	r := newRig(t, func(c *Config) { c.Static = StaticAuto })
 	r.base("a")
-	r.do(r.LeaveStatic(topology.RouterPort("a", "n1"), "172.18.0.3", macC)) // left by an earlier process that wrote static rows
+	// An earlier picot process, which wrote static rows, has left this row.
+	r.do(r.LeaveStatic(topology.RouterPort("a", "n1"), "172.18.0.3", macC))
 	r.do(r.Learn("", "172.18.0.3", macA, time.Now()), r.Learn("", "172.18.0.2", gatewaytest.MAC, time.Now()))
 	r.start(nodes(annotated("n2", macA, "172.18.0.3/16")))
 	r.has("mirrored", r.Dynamic, map[string]string{"default 172.18.0.3": macA, "default 172.18.0.2": gatewaytest.MAC, "a 172.18.0.3": macA})
@@ -646,7 +650,8 @@ func TestRedesignationSwitchesMirrorAndStaticTogether(t *testing.T) {
 	r.do(r.RemoveRouter("u1"), r.Unbind("u1"), r.RemovePatch("br-up1", topology.LocalnetPort("br-up1", "u1", "n1")))
 	maps.DeleteFunc(dyn, func(row, _ string) bool { return strings.HasPrefix(row, "u1 ") })
 	r.has("the old source is gone", r.Dynamic, dyn)
-	// u2 got its static row as a follower. As the source it gets no new rows, but picot still maintains that one.
+	// u2 got its static row before it became the source router, which receives ARP itself. The source gets no new
+	// static rows, but picot still maintains the existing row.
 	r.has("u2 keeps its row", r.Static, stat)
 	in.Uplinks = in.Uplinks[:1]
 	r.c.SetInputs(in)
@@ -671,7 +676,8 @@ func TestUplinkRepointedToAnotherBridge(t *testing.T) {
 	r.has("dynamic after", r.Dynamic, map[string]string{"u1 172.19.0.1": macB, "m 172.19.0.1": macB})
 }
 
-// A patch port may get its OpenFlow number some time after it was created. picot renders its steering flows only then.
+// A patch port may get its OpenFlow number some time after it was created. picot renders the flows for that port only
+// when the port has its number.
 func TestOFPortComesLater(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -13,7 +13,7 @@ import (
 	"picot.dev/picot/test/lab/ovn"
 )
 
-// firstAnswer returns how long the pod of a network waits for the first answer from an address.
+// firstAnswer returns how long the pod of a network waits for the first answer to a ping to an address.
 func (r *labRig) firstAnswer(network, address string) time.Duration {
 	r.t.Helper()
 	start := time.Now()
@@ -39,9 +39,9 @@ func (r *labRig) problem(words ...string) {
 	})
 }
 
-// If a Node or UplinkState has a wrong address or MAC, a follower router still reaches that address, because ARP
-// overrides the static binding. A wrong binding would block the traffic for ever, so the test needs no time limits and
-// only logs the times.
+// If a Node or UplinkState has a wrong address or MAC, the routers still reach that address, because ARP overrides the
+// static binding. A wrong binding would block the traffic for ever, so the test needs no time limits and only logs the
+// times.
 func TestLabARPWinsOverWrongNodes(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1, Uplinks: 2, VLAN: 100, Release: ovn.Newest}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
@@ -82,7 +82,7 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 
 	// A node changes its MAC address, but its Node object stays the same because the API server is down.
 	change := func(address, mac string) time.Duration {
-		// A router ignores the announcement until the switch has the flows of its binding.
+		// A router ignores the announcement until the switch has the flows for the router's existing MAC binding.
 		r.until("the source has a binding", func() error {
 			if rows := r.sb(); rows[gr("0")+" "+address] == "" {
 				return fmt.Errorf("%v", rows)
@@ -91,7 +91,8 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 		})
 		r.Sync()
 		r.Run("ip", "-n", r.ExtNS(), "link", "set", "eth0", "address", mac)
-		// arping runs for another second, so start it in the background to keep that out of the measured time.
+		// arping runs for one more second after it has sent. Start it in the background, so that the measured time does
+		// not include that second.
 		r.Run("sh", "-c", "nsenter --net=/run/netns/"+r.ExtNS()+" arping -A -c 1 -I eth0 "+address+" >/dev/null 2>&1 &")
 		return r.firstAnswer("1", address)
 	}
@@ -143,8 +144,8 @@ func (r *labRig) hasStatic(address, mac string) func() error {
 // loses no traffic despite that bridge, a broken bridge, and a router that it does not recognise.
 func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	t.Parallel()
-	// The lab's uplink bridge plays the second bridge. Network 2 loses its label, so picot does not recognise its
-	// router.
+	// The lab's uplink bridge acts as the second bridge. The test removes the label of network 2, so picot does not
+	// recognise that network's router.
 	r := newLab(t, ovn.Options{UDNs: 2, Uplinks: 1, Release: ovn.Newest}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
 	r.VSCtl("set", "Open_vSwitch", ".", `external_ids:ovn-bridge-mappings="physnet:br-ex,exgwphysnet:br-up1"`)
 	script := "--wait=hv remove Logical_Router_Port " + gr("2") + " external_ids k8s.ovn.org/network"
@@ -198,8 +199,9 @@ func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	}
 }
 
-// If an ARP reply agrees with a static binding of the source router, OVN writes no MAC_Binding row that picot could
-// copy. Followers must still reach that address, and also one for which the source's static binding is wrong.
+// Only the source router receives ARP replies. If a reply agrees with a static binding of that router, OVN writes no
+// MAC_Binding row that picot could copy. The other routers must still reach that address. They must also reach an
+// address for which the source's static binding is wrong.
 func TestLabStaticBindingOnlyAtTheSource(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })

@@ -16,8 +16,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// newPod returns a network namespace that stands for a pod. Each IP packet that it sends to the peer is answered with
-// the ICMP error that w4 or w6 writes.
+// newPod returns a network namespace that simulates a pod. Each IP packet that the pod sends to the MAC "peer" is
+// answered with an ICMP error, which w4 writes for IPv4 and w6 for IPv6.
 func newPod(t *testing.T, w4, w6 writer) *testnet.NS {
 	t.Helper()
 	node, pod := testnet.New(t, "node"), testnet.New(t, "pod")
@@ -40,7 +40,8 @@ func newPod(t *testing.T, w4, w6 writer) *testnet.NS {
 	return pod
 }
 
-// podMAC is computed here because a local variable hides "pod" in newPod.
+// podMAC is the package-level variable "pod" as text. newPod cannot use "pod", because its local variable has that
+// name.
 var podMAC = pod.String()
 
 func first(out string, _ error) string { return out }

@@ -140,8 +140,8 @@ func TestQuoteIsAsReceived(t *testing.T) {
 	}
 }
 
-// No Packet Too Big reports an MTU below 1280, because senders ignore it (RFC 8201 section 4). No Fragmentation Needed
-// reports an MTU below 68 (RFC 791), or one that does not fit into its field.
+// A Packet Too Big never reports an MTU below 1280, because senders ignore such a message (RFC 8201 section 4). A
+// Fragmentation Needed never reports an MTU below 68 (RFC 791), or an MTU that is too large for its field.
 func TestMTUBounds(t *testing.T) {
 	for _, tc := range []struct {
 		o    offence

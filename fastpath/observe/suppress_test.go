@@ -20,8 +20,8 @@ func newSupp(t testing.TB, o SuppressorOptions) *Suppressor {
 	return s
 }
 
-// see passes one frame's source addresses to the Suppressor, and reports whether they would be sent to learning. It
-// assumes that the ring to learning has room.
+// see passes one frame's source addresses to the Suppressor, and reports whether the worker would report them for
+// address learning. It assumes that the queue for these reports has room.
 func see(s *Suppressor, mac uint64, ip packet.IP, class arpnd.Class, flags Flags, here bool, version uint64, now int64) bool {
 	if s.Quiet(mac, ip, class, flags, version, now) || !s.Due(here, version, now) {
 		return false
@@ -93,7 +93,8 @@ func TestSuppressionSlots(t *testing.T) {
 	}
 }
 
-// If the ring to learning is full, the address is not marked as reported, so the next frame tries again.
+// If the queue of reports for address learning is full, the address is not marked as reported. So the next frame from
+// that address causes a new report.
 func TestSlotIsArmedOnlyIfThePushSucceeded(t *testing.T) {
 	s := newSupp(t, SuppressorOptions{})
 	ring := spsc.New[Observation](1)
@@ -138,7 +139,8 @@ func TestObservationLimit(t *testing.T) {
 func TestObservationLimitOfKnownClaims(t *testing.T) {
 	s := newSupp(t, SuppressorOptions{Rate: 1, Burst: 2})
 	at := int64(second)
-	for i, want := range []bool{true, true, false} { // each call has a new snapshot version, which makes a new report due
+	// Each call has a new snapshot version, so the Suppressor would report the address each time without the limit.
+	for i, want := range []bool{true, true, false} {
 		if got := see(s, 1, packet.IP{}, arpnd.Strong, 0, false, uint64(i), at); got != want {
 			t.Errorf("claim %d: reported %v, want %v", i, got, want)
 		}
@@ -165,7 +167,8 @@ func TestMACFloodIsBounded(t *testing.T) {
 	}
 	before, reported := remembered(), 0
 	i := 0
-	allocs := testing.AllocsPerRun(19, func() { // AllocsPerRun adds one warm-up run, which makes 20
+	// AllocsPerRun adds one warm-up run, so the function runs 20 times.
+	allocs := testing.AllocsPerRun(19, func() {
 		for end := i + 100_000; i < end; i++ {
 			if see(flooded, uint64(0x020000000000+i*7919), packet.IP{}, arpnd.Strong, 0, false, 1, second+int64(i)*1000) {
 				reported++
@@ -264,7 +267,8 @@ func BenchmarkMACFlood(b *testing.B) {
 	}
 }
 
-// If a new snapshot confirms an address, the Suppressor compares the address with that snapshot only once.
+// A new snapshot of the tables may show that a reported address is now bound to its port. The Suppressor then checks
+// the address against that snapshot only once, and does not report it again.
 func TestConfirmedClaimIsQuietUnderTheNewSnapshot(t *testing.T) {
 	s, err := NewSuppressor(DefaultSuppressorOptions())
 	if err != nil {

@@ -191,8 +191,8 @@ func TestChecksumIsCompletedWhereTheHeaderSays(t *testing.T) {
 	}
 }
 
-// FuzzAccept checks that no header makes a segment whose addresses or ports differ from those of the first, which
-// is the only one that port security sees. A packet that leaves whole must stand for the same segments.
+// FuzzAccept checks that, with any virtio header, all segments of a packet have the same addresses and ports. Port
+// security checks only the first segment. A packet that leaves unsegmented must describe the same segments.
 func FuzzAccept(f *testing.F) {
 	for _, s := range shapes() {
 		h, frame, _ := s.whole(f, 100, 40)

@@ -14,7 +14,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// world is a simple, slow reference model. It evaluates the policies from scratch for each query.
+// world holds the test's policies and endpoints. It is a simple, slow reference model, which evaluates the policies
+// from scratch for each query.
 type world struct {
 	namespaces map[string]model.Namespace
 	policies   map[model.PolicyKey]*model.Policy
@@ -181,7 +182,8 @@ func (d dice) isolation() model.Isolation {
 		}
 		return model.IsolationPeer{SameNamespace: d.IntN(3) == 0, Namespaces: d.namespaces(), Pods: d.selector()}
 	}
-	// Add rules that match nothing, so that the other rules fall into the second word of the compiled bit sets.
+	// Add rules that match nothing. The compiled rules use one bit per rule, so the other rules then move into the
+	// second 64-bit word.
 	unmatched := []model.IsolationPeer{{Namespaces: model.NamespaceNamed("none")}}
 	rules := slices.Repeat([]model.IsolationRule{{From: unmatched, To: unmatched}}, oneOf(d, 0, 62))
 	return model.Isolation{DefaultDeny: d.IntN(2) == 0, Rules: append(rules, several(d, 0, 4, func() model.IsolationRule {
@@ -263,8 +265,8 @@ func (r *result) check(t *testing.T, d dice, seen map[string]int) {
 	}
 }
 
-// After any sequence of changes, the compiled rules agree with the reference model. The test checks each result again
-// after later changes, because workers may still use it then.
+// After any sequence of changes, the compiled rules agree with the reference model. The test checks each compiled
+// result again after later changes, because workers may still use an older result.
 func TestEveryOrderOfChangesAgreesWithTheSlowModel(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(20) {

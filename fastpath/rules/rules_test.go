@@ -11,7 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// portWith returns the port of a member with this profile, under one policy with the given ingress rules.
+// portWith returns the compiled rules for the port of an endpoint with this profile. One policy with the given ingress
+// rules selects the endpoint.
 func portWith(profile model.Profile, rules ...model.PolicyRule) *Port {
 	c := NewCompiler(nil)
 	c.SetPolicy(&model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Ingress: model.Direction{Isolates: true, Rules: rules}})
@@ -69,8 +70,8 @@ func TestRulesThatAreTooLargeAllowNothing(t *testing.T) {
 	}
 }
 
-// Each of a thousand rules matches only its own member and ports. They need several words of the bit sets, and all
-// their port ranges overlap.
+// Each of a thousand rules matches only its own endpoint and ports. The port ranges of all rules overlap. With one bit
+// per rule, the compiled rules need several 64-bit words.
 func TestAThousandRulesStayApart(t *testing.T) {
 	const n = 1000
 	c := NewCompiler(nil)

@@ -33,7 +33,8 @@ func TestDecapWhatPushWrote(t *testing.T) {
 	}
 }
 
-// withSRH inserts a Segment Routing Header after the outer IPv6 header. The list is in the order of the header.
+// withSRH inserts a Segment Routing Header after the outer IPv6 header. The SIDs in list are in the order in which that
+// header stores them, so the final SID comes first.
 func withSRH(frame []byte, left, last byte, list []SID, tlvs []byte) []byte {
 	srh := []byte{frame[20], byte(2*len(list) + len(tlvs)/8), 4, left, last, 0, 0, 0}
 	for _, s := range list {

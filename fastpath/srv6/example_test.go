@@ -9,7 +9,8 @@ import (
 	"picot.dev/picot/fastpath/srv6"
 )
 
-// A SID consists of the locator of the destination node, the function, the network ID and the sender's segment ID.
+// A SID consists of the locator of the destination node, the function, the network ID and the segment ID. The segment
+// ID identifies the sending endpoint on its node.
 func ExampleNewSID() {
 	locator, err := srv6.LocatorFrom(netip.MustParsePrefix("2001:db8:0:2::/64"))
 	if err != nil {

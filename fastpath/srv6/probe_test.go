@@ -30,8 +30,8 @@ func errorAbout(frame []byte, kind, code byte, rest uint32, quoted int) []byte {
 	return b
 }
 
-// A peer answers an echo request of any length that fits, with or without intermediate SIDs. The reply carries the
-// request's token, and so does a router's ICMP error about the request.
+// A peer answers an echo request of any length that fits, with or without intermediate SIDs. The reply contains the
+// token that identifies the request. A router's ICMP error about the request also contains that token.
 func TestEchoRequestIsAnswered(t *testing.T) {
 	const token = 0xdeadbeef
 	self := locator(t, "2001:db8:0:1::/64")
@@ -109,7 +109,7 @@ func TestUnchangedEchoReplyIsOfAnOlderNode(t *testing.T) {
 }
 
 // A probe and its answer have the same outer headers as a workload's frame, except for the network ID. The answer
-// carries the probe's token, and so does a router's ICMP error about the probe.
+// contains the token that identifies the probe. A router's ICMP error about the probe also contains that token.
 func TestProbeLooksLikeData(t *testing.T) {
 	const token, hash = 0xdeadbeef, 0x1234_5678_9abc_def0
 	self := locator(t, "2001:db8:0:1::/64")

@@ -67,7 +67,7 @@ func TestOlderAgentAnswersAQueryAsAProbe(t *testing.T) {
 	if !ok || a.Type != packet.ICMPv6Echo {
 		t.Fatalf("type %d is answered: %t", a.Type, ok)
 	}
-	// The reply must parse the same if the rest of the query follows it in the frame, as Ethernet padding would.
+	// The reply must be parsed with the same result when the query's remaining bytes follow it, like Ethernet padding.
 	for _, reply := range [][]byte{frame[:size], frame} {
 		if o, _ := received(t, reply, asker); ParseAnswers(reply, o) != (Answers{}) {
 			t.Errorf("the reply has the answers %v", ParseAnswers(reply, o))

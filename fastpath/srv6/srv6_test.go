@@ -51,7 +51,8 @@ func inner(n int) []byte {
 	return b
 }
 
-// pushed encapsulates the frame "in". The buffer is filled with garbage first, so that unwritten header bytes show.
+// pushed encapsulates the frame "in". It first fills the buffer with garbage, so that a test notices any header byte
+// that Push does not write.
 func pushed(e *Encap, in []byte, network, segment uint32, hash uint64, tos byte) []byte {
 	b := bytes.Repeat([]byte{0xa5}, e.Overhead()+len(in))
 	copy(b[e.Overhead():], in)

@@ -43,8 +43,8 @@ func fill(b testing.TB, entries int) *table.Builder {
 
 var sizes = []int{1_000, 1_000_000}
 
-// perFrame benchmarks f, which handles one batch. Besides the mean, it reports the tenth percentile of many short
-// measurements, which other load on the machine affects less.
+// perFrame benchmarks f, which handles one batch. It reports the mean time, and the tenth percentile of many short
+// measurements. Other load on the machine affects the percentile less than the mean.
 func perFrame(b *testing.B, f func()) {
 	const batches = 32
 	var slices []float64

@@ -32,8 +32,8 @@ func tableOf(prefixes []netip.Prefix) prefixTable {
 	return newPrefixTable(list)
 }
 
-// compareWithModel looks up the first and the last address of each prefix, and the addresses next to them. A
-// match can change only there.
+// compareWithModel compares a prefixTable with longestMatch. It looks up the first and the last address of each prefix,
+// and the addresses next to these two. The longest match can change only at these addresses.
 func compareWithModel(t *testing.T, prefixes []netip.Prefix) {
 	t.Helper()
 	table := tableOf(prefixes)
@@ -54,8 +54,8 @@ func compareWithModel(t *testing.T, prefixes []netip.Prefix) {
 	}
 }
 
-// prefixesOf makes a prefix of each three bytes: the length, and two bytes that repeat in the address. So few
-// different addresses cause many nested and adjacent prefixes.
+// prefixesOf makes one prefix from every three bytes of data. The first byte is the prefix length, and the other two
+// are repeated to fill the address. There are few such addresses, so many prefixes are nested or adjacent.
 func prefixesOf(data []byte, addressLen int) (prefixes []netip.Prefix) {
 	for ; len(data) >= 3; data = data[3:] {
 		b := slices.Repeat(data[1:2], addressLen)
@@ -94,7 +94,7 @@ func FuzzLongestPrefix(f *testing.F) {
 	})
 }
 
-// BenchmarkLongestPrefix looks up addresses of random prefixes among 10,000, and builds their table.
+// BenchmarkLongestPrefix measures building a table of 10,000 random prefixes, and looking up addresses in it.
 func BenchmarkLongestPrefix(b *testing.B) {
 	for _, addressLen := range []int{4, 16} {
 		r := rand.New(rand.NewPCG(1, 2))

@@ -181,7 +181,8 @@ func step(t *testing.T, rng *rand.Rand, b *Builder, m *slowModel) {
 	t.Helper()
 	id := testNetworks[rng.IntN(len(testNetworks))]
 	port := NewPortID(1+rng.IntN(5), 1)
-	portOrStale := NewPortID(port.Index(), 1+uint16(rng.IntN(4)/3)<<15) // sometimes a stale ID, with a generation that no port has
+	// Sometimes use a stale port ID: it has a valid index, but a generation number that no port has.
+	portOrStale := NewPortID(port.Index(), 1+uint16(rng.IntN(4)/3)<<15)
 	mac := testMAC(1 + rng.IntN(20) + rng.IntN(2)<<47)
 	var err error
 	switch rng.IntN(16) {
@@ -383,7 +384,7 @@ func TestDictionaryAgainstMap(t *testing.T) {
 	}
 }
 
-// Hosts of several prefixes that share the interface identifier are distinguished.
+// The table distinguishes IPv6 addresses that have different prefixes and the same interface identifier.
 func TestNeighborsWithOneInterfaceIdentifier(t *testing.T) {
 	b := NewBuilder()
 	if err := b.SetNetwork(model.Network{ID: 9, Name: "net"}); err != nil {

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// routedNetwork returns a network whose default route has the given number of next hops, and these next hops.
+// routedNetwork returns a network whose default route has the given number of next hops. It also returns the next hops.
 func routedNetwork(hops int) (n model.Network, routers []Router) {
 	route := model.NetworkRoute{To: netip.MustParsePrefix("0.0.0.0/0"), Spread: true}
 	for i := range byte(hops) {

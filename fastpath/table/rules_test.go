@@ -104,7 +104,8 @@ func TestAnIsolationRuleAffectsOnlyWhatItNames(t *testing.T) {
 	}
 }
 
-// A member of a known class changes the rules of no network, so its snapshot need not visit the other networks.
+// A new endpoint with the same namespace and labels as a known endpoint changes no policy rules. So building the next
+// snapshot must not read the other networks.
 func TestKnownMemberCostsTheSameAmongManyNetworks(t *testing.T) {
 	testnet.InOwnProcess(t, func() {
 		member := rules.Member{Namespace: "shop", Profile: model.NewProfile(nil, nil)}

@@ -77,8 +77,8 @@ func (h *host) send(to netip.AddrPort, packets ...[]byte) {
 	}
 }
 
-// receive waits for n packets at one receiving socket. Each must be authentic, and have the traffic class of its
-// SRv6 header in its IP header.
+// receive waits for n packets at one receiving socket. Each packet must pass authentication, and its outer IP header
+// must have the same traffic class as the SRv6 packet inside.
 func (h *host) receive(socket, n int) (all [][]byte) {
 	h.t.Helper()
 	testnet.Until(h.t, fmt.Sprint(n, " packets"), func() bool {
@@ -109,8 +109,8 @@ func bindShared(t testing.TB, ns *testnet.NS, port int) (fd int, err error) {
 	return fd, unix.Bind(fd, &unix.SockaddrInet6{Port: port})
 }
 
-// stayOnOneCPU pins the test to a CPU, because the loopback device keeps the order only of packets that one CPU
-// has sent. The pinned thread ends with the test.
+// stayOnOneCPU pins the test to a CPU, because the loopback device keeps packets in order only if the same CPU sends
+// them all. The pinned thread ends with the test.
 func stayOnOneCPU(t *testing.T) {
 	t.Helper()
 	runtime.LockOSThread()
@@ -305,7 +305,7 @@ func TestBufferHoldsAPauseAndOverflowIsCounted(t *testing.T) {
 	}
 }
 
-// exchange sends n packets of the given number of flows, and receives those that have arrived.
+// exchange sends n packets that are spread over the given flows, and receives the packets that have arrived.
 func (h *host) exchange(flows [][]byte, n int) {
 	for i := range n {
 		h.Add(netip.Addr{}, loopbacks[0], h.session, flows[i%len(flows)])

@@ -107,8 +107,8 @@ func TestAPacketCountsAsItsSegments(t *testing.T) {
 	}
 }
 
-// A change of a port refills its token bucket only if the rate changes. Otherwise a workload could refill it, for
-// example by setting its link down.
+// A change of a port refills its token bucket only if the rate changes. Otherwise a workload could refill the bucket,
+// for example by setting its link down.
 func TestOnlyANewRateRefillsTheBucket(t *testing.T) {
 	x := newScene(t)
 	c := Case{Frame: UDPFrame(MACD, MACA, false, 9, 1)}
@@ -148,7 +148,8 @@ func TestRateLimitsDoNotAllocate(t *testing.T) {
 	s, frame := x.Snapshot(), UDPFrame(MACB, MACA, false, 9, 1)
 	frames := []walk.Frame{{Buf: frame, Len: len(frame)}}
 	allocs := testing.AllocsPerRun(20, func() {
-		x.w.Now += int64(time.Second) // a second refills the token bucket
+		// One second is enough to refill the token bucket.
+		x.w.Now += int64(time.Second)
 		for range burstFrames * 4 / 3 {
 			x.w.FromPort(s, &s.Ports[x.PortA.Index()], frames)
 		}

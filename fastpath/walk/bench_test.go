@@ -86,16 +86,16 @@ func BenchmarkAnswer(b *testing.B) {
 	}
 }
 
-// benchmarkWalk processes frames from port A of n. It uses only as many buffers as the batches of four ports, so that
-// it does not measure the cache misses that the kernel's copying causes.
+// benchmarkWalk measures processing frames from port A of n. It uses only enough buffers for the batches of four ports,
+// so the result leaves out the cache misses that the kernel's copying causes.
 func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) []byte) {
 	s := n.Snapshot()
 	port := s.Ports[n.PortA.Index()]
 	port.Security = model.SecurityMACIP
 	w := walk.New(16, optiontest.Override(walk.DefaultLimits(), walk.Limits{AnswerRate: 1 << 31, AnswerBurst: 1 << 31}))
 	const ring = 4 * table.Batch
-	// An answer and a routed frame are rewritten, so they must be restored. That allows more different frames than
-	// the ring holds.
+	// picot overwrites a frame that it answers or routes, so the benchmark must copy a fresh frame into the buffer each
+	// time. It can then use more different frames than the ring holds.
 	rewritten := want == walk.Answered || packet.MAC(frame(0)) == GatewayMAC
 	frames := make([]walk.Frame, ring)
 	fresh := make([][]byte, 16*ring)

@@ -82,7 +82,7 @@ func TestRatesArePerPort(t *testing.T) {
 	}
 }
 
-// A Walk has rate limits for a fixed number of ports. All ports with a higher index share one rate limit.
+// A Walk has separate rate limits for a fixed number of ports. All ports beyond that number share one rate limit.
 func TestPortsBeyondTheWalksRoomShareARate(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -131,8 +131,8 @@ func TestFlowsKeepTheirNextHop(t *testing.T) {
 }
 
 // A frame to another node must fit into the next hop's MTU together with the outer headers, the inner Ethernet header
-// and all VLAN tags. The sender of a longer frame gets an ICMP error with the MTU that remains. If the path MTU is
-// lower, it applies instead.
+// and all VLAN tags. The sender of a longer frame gets an ICMP error with the MTU that remains for its packets. If the
+// path MTU is lower than the next hop's MTU, picot uses the path MTU.
 func TestTagsAtTheMTUOfTheUnderlay(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()

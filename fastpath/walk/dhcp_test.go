@@ -133,8 +133,9 @@ func TestA9N11_TheServersAddressesResolve(t *testing.T) {
 	})
 }
 
-// Each request queue to the agent accepts a quiet port's request, however many ports flood it and even if the agent
-// reads nothing. Ahead of that request wait at most 32 requests, plus one for each flooding port.
+// Workers pass DHCP requests and Router Solicitations to the agent in queues. Each queue accepts a quiet port's
+// request, however many ports flood it and even if the agent reads nothing. At most 32 requests, plus one for each
+// flooding port, are ahead of the quiet port's request.
 func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 	const (
 		ports   = 256
@@ -172,8 +173,8 @@ func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 					}
 				}
 			}
-			// If the agent reads the queue in time, it gets a port's burst of requests first, and then requests at the
-			// port's rate.
+			// If the agent reads the queue in time, it first gets a full burst of a port's requests. After that, the
+			// port's rate limit decides how many requests the agent gets.
 			for _, c := range []struct {
 				after int64
 				want  int

@@ -78,8 +78,8 @@ func TestPeersAreAnsweredWhileOthersFlood(t *testing.T) {
 	}
 }
 
-// If a workload sends a copy of a probe or of its answer, no agent receives it. A real probe reaches no workload, even
-// if it is addressed to the workload's MAC.
+// If a workload sends a copy of a probe between nodes, or of a probe's answer, no agent receives the copy. A real probe
+// reaches no workload, even if it is addressed to the workload's MAC.
 func TestWorkloadsNeitherSendNorReceiveProbes(t *testing.T) {
 	x := newScene(t)
 	reported := func() int { return len(x.w.Echoes.Take()) }

@@ -78,7 +78,8 @@ func TestErrorToANodeLeavesByItsNextHop(t *testing.T) {
 	}
 }
 
-// If a port's MTU is below the IPv6 minimum of 1280, no Packet Too Big is sent, because it cannot report such an MTU.
+// If a port's MTU is below the IPv6 minimum of 1280, picot sends no Packet Too Big. That message must not report an MTU
+// below 1280.
 func TestNoErrorBelowTheLeastMTU(t *testing.T) {
 	n := FullNode(t)
 	p := n.Snapshot().Ports[n.PortA.Index()]
@@ -90,8 +91,8 @@ func TestNoErrorBelowTheLeastMTU(t *testing.T) {
 	}
 }
 
-// ICMP errors to other nodes are subject to the uplinks' rate limit. No error is sent to a host that is not known on
-// another node.
+// The uplinks' rate limit applies to ICMP errors that go to other nodes. picot sends no error to a host unless it knows
+// the node of that host.
 func TestErrorsToOtherNodesAreBounded(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	w := walk.New(16, optiontest.Override(walk.DefaultLimits(), walk.Limits{ErrorRate: 1, ErrorBurst: 3}))

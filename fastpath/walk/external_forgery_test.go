@@ -36,8 +36,8 @@ func TestAWorkloadCannotBroadcastOutsideFromTheMACOfAnotherHost(t *testing.T) {
 	}
 }
 
-// A workload must not send ARP or ND to the physical network from a learned outside host's address. One broadcast
-// request from the router's address would redirect all physical hosts to the workload.
+// A workload must not send ARP or ND to the physical network with the address of a host that picot has learned there.
+// One broadcast request with the router's address would redirect all physical hosts to the workload.
 func TestAWorkloadCannotClaimTheAddressOfALearnedOutsideHost(t *testing.T) {
 	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
 		for _, mode := range []model.PortSecurity{model.SecurityOff, model.SecurityMAC, model.SecurityMACIP} {

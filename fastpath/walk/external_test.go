@@ -23,7 +23,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// Host X is a learned outside host. Host Y is outside too, but has no bindings.
+// Hosts X and Y are on the physical network. picot has learned the MAC and addresses of X, but not those of Y.
 var (
 	macX        = packet.MAC{2, 0, 0, 0, 9, 1}
 	ipX         = Addr("10.0.0.201")
@@ -99,7 +99,8 @@ func (x wire) expect(f walk.Frame, want string) {
 	}
 }
 
-// learned returns the claims that the walk has reported since the last call, and that can create a binding.
+// learned returns the addresses that were reported for learning since the last call. It leaves out the reports that
+// cannot create a binding.
 func (x wire) learned() (list []string) {
 	for _, o := range x.w.Observations.Take() {
 		if o.Class > arpnd.Weak {
@@ -109,7 +110,8 @@ func (x wire) learned() (list []string) {
 	return list
 }
 
-// request returns an ARP request or Neighbor Solicitation. An invalid sender makes it a probe.
+// request returns an ARP request or Neighbor Solicitation. If "from" is the zero address, the request is a probe for
+// duplicate addresses.
 func request(t testing.TB, src packet.MAC, from, target netip.Addr) []byte {
 	switch {
 	case target.Is4() && from.IsValid():
@@ -124,7 +126,7 @@ func request(t testing.TB, src packet.MAC, from, target netip.Addr) []byte {
 	return ICMP6Frame(t, mc, src, Addr("::"), group, 135, append(make([]byte, 4), target.AsSlice()...))
 }
 
-// reply returns an ARP reply or Neighbor Advertisement for ip, from the host with the MAC src to the one with dst.
+// reply returns an ARP reply or Neighbor Advertisement for ip, with the source MAC src and the destination MAC dst.
 func reply(t testing.TB, dst, src packet.MAC, ip netip.Addr) []byte {
 	if ip.Is4() {
 		return ARPFrame(t, dst, src, 2, ip, IPA)
@@ -214,8 +216,8 @@ func TestFramesFromOutside(t *testing.T) {
 	})
 }
 
-// A frame to the outside gets the expected verdict whether it comes from a local port of the node that holds the
-// external port, or from another node.
+// A frame to the physical network gets the expected verdict on the node that holds the external port. The test sends
+// each frame from a local port and from another node.
 func TestFramesToTheOutside(t *testing.T) {
 	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
 		for name, c := range map[string]struct {
@@ -332,8 +334,8 @@ func TestOnlyAnAnswerCreatesOrChangesAnOutsideBinding(t *testing.T) {
 		x.expect(x.fromOutside(reply(t, GatewayMAC, macY, f.x)), "external_not_for_network")
 		wantLearned(fmt.Sprint(f.x, " ", macY))
 
-		// A reply that comes too late makes picot ask the host again. So does a request from the new MAC, but picot
-		// answers that request when it is repeated.
+		// If the host's reply comes too late, picot asks the host again. A request from the host's new MAC also makes
+		// picot ask the host. picot answers that request only when the host repeats it.
 		x.w.Now += int64(4 * time.Second)
 		x.expect(x.fromOutside(reply(t, GatewayMAC, macY, f.x)), "external_not_for_network, asks eth1")
 		x.w.Now += int64(4 * time.Second)

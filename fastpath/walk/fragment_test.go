@@ -32,8 +32,8 @@ func longIP(t testing.TB, dst packet.MAC, field uint16, n int, options ...layers
 	return Serialize(t, Ether(dst, MACA, layers.EthernetTypeIPv4), ip, gopacket.Payload(data))
 }
 
-// unfinished returns a copy of the frame with a partial transport checksum at the given offset, as with checksum
-// offload.
+// unfinished returns a copy of the frame with a partial transport checksum at the given offset. A kernel with checksum
+// offload sends such frames.
 func unfinished(frame []byte, at int) []byte {
 	var l packet.Layout
 	packet.Parse(frame, &l)
@@ -43,8 +43,8 @@ func unfinished(frame []byte, at int) []byte {
 	return frame
 }
 
-// cut returns the fragments of f, without their outer headers. It checks that each is valid and fits f.MTU, and that
-// together they are the packet in f.
+// cut returns the fragments of f, without their outer headers. It checks that each fragment is valid and fits f.MTU,
+// and that the fragments reassemble to the packet in f.
 func cut(t *testing.T, f walk.Frame) (all [][]byte) {
 	t.Helper()
 	inner := func(f walk.Frame) []byte {
@@ -218,8 +218,8 @@ func FuzzFragmenter(f *testing.F) {
 	s := x.Snapshot()
 	f.Fuzz(func(t *testing.T, frame []byte, more uint16) {
 		frame = bytes.Clone(frame[:min(len(frame), 3800)])
-		// Correct the header checksum. The walk fragments only packets with a correct one, and the fuzzer would rarely
-		// produce it.
+		// Correct the IPv4 header checksum. picot fragments only packets with a correct checksum, and the fuzzer would
+		// rarely produce one.
 		if l := new(packet.Layout); packet.Parse(frame, l) && l.IsIPv4() {
 			packet.IPv4(frame[l.L3:]).SetChecksum(packet.IPv4(frame[l.L3:]).ComputeChecksum())
 		}

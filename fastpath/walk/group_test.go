@@ -113,7 +113,8 @@ func (c *club) each(s *table.Snapshot, from byte, frame []byte, visit func(*walk
 	eachCopy(c.w, s, p, 0, &f[0], visit)
 }
 
-// eachCopy calls visit for each copy of frame i of a batch, or for f itself if f is not replicated.
+// eachCopy calls visit for each copy of f, which is frame i of a batch. If picot makes no copies of f, eachCopy calls
+// visit for f itself.
 func eachCopy(w *walk.Walk, s *table.Snapshot, from *table.Port, i int, f *walk.Frame, visit func(*walk.Frame)) {
 	if f.Next != walk.Members {
 		visit(f)
@@ -125,8 +126,8 @@ func eachCopy(w *walk.Walk, s *table.Snapshot, from *table.Port, i int, f *walk.
 	}
 }
 
-// fates sends a frame, and lists the ports, nodes and drop reasons at which its copies end. "node2/e" is a copy to
-// node2 for host e alone.
+// fates sends a frame, and lists where each copy ends: at a port, at a node, or with a drop reason. "node2/e" stands
+// for a copy that goes to node2 and is addressed only to host e.
 func (c *club) fates(from byte, frame []byte) string {
 	var all []string
 	s := c.Snapshot()
@@ -371,13 +372,14 @@ func TestNoWorkloadQueriesAnother(t *testing.T) {
 func TestASenderCausesABoundedNumberOfCopies(t *testing.T) {
 	frameOf := func(c *club, to netip.Addr) []byte {
 		m := udp(1, 9)
-		m.data = append(m.data[:8], make([]byte, 1000-24-42)...) // with its overhead, the frame counts as 1000 bytes for rate limits
+		// With its overhead, the frame counts as 1000 bytes for rate limits.
+		m.data = append(m.data[:8], make([]byte, 1000-24-42)...)
 		return c.to(to, 'a', m)
 	}
 	for _, x := range []struct {
 		name      string
 		to        string
-		more      int // the number of members to add to the group's four other members
+		more      int // how many members the test adds to the four that already receive the frame
 		bandwidth model.Rate
 		want      int // how many of 10,000 frames in one second pass, including the burst
 	}{

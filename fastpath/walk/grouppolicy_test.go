@@ -22,8 +22,8 @@ func block(prefix string, except ...netip.Addr) model.Peer {
 	return p
 }
 
-// allowing returns the rules for one direction of a policy. They allow the peers on a UDP port, or on all ports and
-// protocols if port is 0.
+// allowing returns the rules for one direction of a policy. The rules allow traffic with the peers on one UDP port, or
+// on all ports and protocols if port is 0.
 func allowing(port uint16, peers ...model.Peer) model.Direction {
 	r := model.PolicyRule{Peers: peers}
 	if port != 0 {

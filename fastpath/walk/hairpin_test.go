@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// In these tests host X is the router.
+// In these tests, host X is the router on the physical network.
 
 func TestOnlyAFlowThatHasLeftReturnsWithAMembersAddress(t *testing.T) {
 	inBothFamilies(t, func(t *testing.T, f outsideFamily) {

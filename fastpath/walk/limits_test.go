@@ -45,7 +45,7 @@ func (x scene) changePort(id table.PortID, change func(*table.Port)) {
 
 var ownSID = srv6.NewSID(SelfLocator, srv6.DefaultFunction, 0, 0).Addr()
 
-// Each default rate limit passes its burst at once, and then passes frames at its rate.
+// Each default rate limit passes a full burst of frames at once, and then passes frames at the configured rate.
 func TestDefaultRatesAndBursts(t *testing.T) {
 	x := newScene(t)
 	x.Must(x.SetFDB(Red, table.FDBEntry{MAC: MACVM, Node: "node2", Segment: 7}))
@@ -69,7 +69,8 @@ func TestDefaultRatesAndBursts(t *testing.T) {
 		"errors about echo requests": {icmp("2001:db8:ff::1", 1, request[14:]), 100, echoErrorBurst},
 	} {
 		w := walk.New(16, walk.DefaultLimits())
-		c.Frame = append(slices.Clip(c.Frame), 0, 0) // padding that makes the frames differ, because identical frames have their own limit
+		// Add padding to make the frames differ, because identical frames have a separate limit.
+		c.Frame = append(slices.Clip(c.Frame), 0, 0)
 		count := c.Frame[len(c.Frame)-2:]
 		passed := func() (n int) {
 			for ; n <= c.burst; n++ {

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// sources returns IPv4 and IPv6 frames from the MAC src to the test VM: a data packet, and a unicast ARP or ND
-// request, which is also forwarded.
+// sources returns IPv4 and IPv6 frames from the MAC src to the test VM: a data packet, and a unicast ARP or ND request.
+// picot forwards such a request like a data packet.
 func sources(t testing.TB, src packet.MAC) map[string][]byte {
 	mc, sol := Solicited(IP6VM)
 	unicast := func(b []byte) []byte {
@@ -36,7 +36,7 @@ func TestWhereAMACMayEnter(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		src  packet.MAC
-		bind table.FDBEntry // the FDB entry of src; without a node and a port, the test node's entry stays
+		bind table.FDBEntry // the FDB entry to set for src; ignored if it has neither a node nor a port
 		own  bool           // src is the endpoint's own MAC
 		want walk.DropReason
 		most int // how many frames pass; 0 means all
@@ -95,7 +95,7 @@ func TestWhereAMACMayEnter(t *testing.T) {
 				if f := Run(t, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: frame, Change: change}); (f.Verdict == walk.Local) != (c.want != walk.ReasonStaticMACConflict) {
 					t.Errorf("a second later: got %v %v, want the frame forwarded", f.Verdict, f.Reason)
 				}
-				// A broadcast from the MAC gets its usual verdict, so that learning can still see it.
+				// A broadcast from the MAC gets its usual verdict, so that the agent can still learn where the MAC is.
 				if f := Run(t, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: ARPFrame(t, packet.Broadcast, c.src, 1, IPA, IPA), Change: change}); f.Reason != walk.ReasonGroupARP {
 					t.Errorf("a gratuitous ARP got the wrong reason %v", f.Reason)
 				}
@@ -104,8 +104,9 @@ func TestWhereAMACMayEnter(t *testing.T) {
 	}
 }
 
-// A guest bridges ports A and B, so a frame to a host behind it comes back. Whether its source MAC is static, learned
-// or frozen, the frame loops a bounded number of times, and is then dropped with the expected reason.
+// A guest bridges ports A and B, so a frame to a host behind the guest comes back into the network. The frame loops a
+// bounded number of times, and is then dropped with the expected reason. This holds whether its source MAC is static,
+// learned, or frozen (no longer allowed to move).
 func TestCirclingFramesEnd(t *testing.T) {
 	const turn = 12_000 // nanoseconds for one pass through the loop, about 80,000 passes per second
 	learned := packet.MAC{2, 0, 0, 0, 0, 0x88}
@@ -180,8 +181,8 @@ func (h movedHost) frames(n int) (all [][]byte) {
 	return all
 }
 
-// enters sends a frame and reports whether it is forwarded. It advances the time so far that the port's rate limit has
-// no effect.
+// enters sends a frame and reports whether picot forwards it. It advances the clock far enough that the port's rate
+// limit has no effect.
 func (h movedHost) enters(frame []byte) bool {
 	h.w.Now += int64(10 * time.Millisecond)
 	f := Run(h.t, h.s, h.s.Ports[h.PortB.Index()], h.w, Case{Frame: frame, Change: func(p *table.Port) { p.MAC = packet.MAC{} }})
@@ -222,8 +223,8 @@ func TestSlowlyCirclingFramesEnd(t *testing.T) {
 	}
 }
 
-// A host that has moved is not mistaken for a loop. None of its frames is dropped if they differ. If they are all
-// identical, ten are dropped and the rest pass.
+// picot does not mistake a host that has moved for a loop. If the host's frames differ, picot drops none of them. If
+// the frames are all identical, picot drops ten and forwards the rest.
 func TestMovedHostIsNotALoop(t *testing.T) {
 	for name, c := range map[string]struct{ different, lost int }{"different": {1 << 16, 0}, "the same": {1, 10}} {
 		t.Run(name, func(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 
 var mutations = flag.Int("mutations", testnet.Size(1_000_000, 10_000_000), "frames of TestMutatedFrames")
 
-// The test sends random mutations of valid frames of every kind through the walk. No frame may cause a panic, each
-// must get a consistent verdict, and every drop reason of the walk must occur.
+// The test sends random mutations of valid frames of every kind through a Walk. No frame may cause a panic, and each
+// frame must get a consistent verdict. Every drop reason that a Walk can return must occur.
 func TestMutatedFrames(t *testing.T) {
 	n := FullNode(t)
 	snapshots := append(slices.Repeat([]*table.Snapshot{n.Snapshot()}, 7), atTheirLimits(n), relaying(t).Snapshot(), withoutServers(t).Snapshot())
@@ -100,7 +100,7 @@ func TestMutatedFrames(t *testing.T) {
 	t.Logf("verdicts %v", verdicts)
 }
 
-// withGroups returns a snapshot with multicast, in which the only member of 239.1.1.1 is isolated.
+// withGroups returns a snapshot with multicast. The group 239.1.1.1 has one member, which is isolated from the sender.
 func withGroups(t *testing.T) *table.Snapshot {
 	n := FullNode(t)
 	s := n.Snapshot()

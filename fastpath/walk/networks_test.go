@@ -18,8 +18,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// twin is one of many networks that use the same MACs and IP addresses. Its hosts A and B are on this node, and D is
-// on a separate node. All three have the same segment and label, and isolation lets them reach only each other.
+// twin is one of many networks that use the same MACs and IP addresses. Its hosts A and B are on this node, and D is on
+// a separate node. All three have the same label and the same segment ID (the number of an endpoint on its node).
+// Isolation lets them reach only each other.
 type twin struct {
 	id, segment uint32
 	a, b        table.PortID
@@ -27,7 +28,8 @@ type twin struct {
 	own         packet.MAC // the MAC to which D's IP addresses resolve in this network
 }
 
-// newTwins returns more than 256 networks, ports and nodes. For each bit, two network IDs differ in that bit alone.
+// newTwins returns tables with more than 256 networks, ports and nodes. For each bit of a network ID, there are two
+// networks whose IDs differ only in that bit.
 func newTwins(t *testing.T) (*table.Snapshot, []twin) {
 	n, all := NewNode(t), make([]twin, 5*table.Batch)
 	for i := range all {
@@ -70,7 +72,8 @@ func newTwins(t *testing.T) (*table.Snapshot, []twin) {
 	return n.Snapshot(), all
 }
 
-// isFor reports whether a frame's outer headers name this network, its segment and the node of its host D.
+// isFor reports whether a frame's outer headers contain this network's ID and segment ID, and lead to the node of host
+// D.
 func (x *twin) isFor(f walk.Frame) bool {
 	var o srv6.Outer
 	return srv6.Decap(f.Bytes(), x.locator, srv6.DefaultFunction, &o) == srv6.OK && o.Network == x.id && o.Arg == x.segment
@@ -105,7 +108,8 @@ func TestFramesFromTheUnderlayStayInTheirNetworkAndSegment(t *testing.T) {
 	w := walk.New(len(s.Ports), walk.DefaultLimits())
 	for _, v6 := range []bool{false, true} {
 		for some := range slices.Chunk(twins, table.Batch) {
-			// Bits 0 to 23 each make the segment ID wrong. With bit 24, it is correct.
+			// Flipping any of the bits 0 to 23 makes the segment ID wrong. Bit 24 is outside the ID, so the last round
+			// sends the correct ID.
 			for bit := range 25 {
 				var frames []walk.Frame
 				for _, x := range some {

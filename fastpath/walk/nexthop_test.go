@@ -15,7 +15,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// queryFrame returns the inner frame of a query for the external port of network red, with token 7.
+// queryFrame returns the inner frame of a query with token 7. The query asks a node about the external port of network
+// red.
 func queryFrame() []byte {
 	return slices.Concat(ProbeFrame(packet.ICMPv6Echo), []byte{1, byte(srv6.AskExternalPort), 0, 0, byte(Red)}, make([]byte, 16))
 }

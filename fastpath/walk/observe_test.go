@@ -82,8 +82,8 @@ func TestObservationsHaveTheTags(t *testing.T) {
 	}
 }
 
-// Each kind of frame is reported to learning with the right class of evidence, address and flags. A frame from the
-// endpoint's own addresses is not reported.
+// For each kind of frame, the report for address learning has the right address, flags and class (how strong the
+// evidence is). A frame from the endpoint's own addresses is not reported.
 func TestWhatFramesProve(t *testing.T) {
 	mc, sol := Solicited(IP6VM)
 	ownMC, ownSol := Solicited(IP6A)
@@ -192,7 +192,8 @@ func TestNoLearning(t *testing.T) {
 	}
 }
 
-// Source addresses outside the network's prefixes, as a router sends them, cause only one report for their MAC.
+// A router forwards packets with many source addresses outside the network's prefixes. These packets cause only one
+// report, for the router's MAC.
 func TestOneSlotForARoutersAddresses(t *testing.T) {
 	l := newLearner(t, observe.DefaultSuppressorOptions())
 	n := 0
@@ -204,8 +205,8 @@ func TestOneSlotForARoutersAddresses(t *testing.T) {
 	}
 }
 
-// A host that is bound to this port is reported only once in each interval. When a new snapshot binds it elsewhere,
-// its next frame is reported at once.
+// A host that is bound to this port is reported only once in each interval. When a new snapshot binds the host to
+// another place, the host's next frame is reported at once.
 func TestSlotCountsOnlyForTheOwner(t *testing.T) {
 	const second = 1e9
 	l := newLearner(t, optiontest.Override(observe.DefaultSuppressorOptions(), observe.SuppressorOptions{ReReport: 30 * second, ShortSlot: second}))

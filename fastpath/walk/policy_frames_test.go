@@ -24,7 +24,7 @@ import (
 type talk struct {
 	wire
 	flows        *flow.Table
-	mac          packet.MAC // the other host's MAC; that host has the label app=open unless it is outside
+	mac          packet.MAC // the other host's MAC; a host inside the cluster has the label app=open
 	own, address netip.Addr
 	tags         []uint16
 }
@@ -70,8 +70,8 @@ var (
 	everything  = model.Direction{Isolates: true, Rules: []model.PolicyRule{{}}}
 )
 
-// onPorts returns rules that allow the other host on the given ports of all protocols. They select it by its label, or
-// by its address if it has no label.
+// onPorts returns rules that allow the other host on the given ports of all protocols. The rules select the host by its
+// label, or by its address if it has no label.
 func (x *talk) onPorts(ports ...uint16) model.Direction {
 	r := model.PolicyRule{Peers: []model.Peer{{Pods: Apps("open")[0].Pods}}}
 	if x.mac == macX {

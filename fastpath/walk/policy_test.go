@@ -20,8 +20,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// inBothRoles runs a test with port A as the server of the allowed ports, and as their client. "up" returns a frame
-// from the client, and "down" one from the server. The other direction allows nothing.
+// inBothRoles runs a test twice. First port A is a server, and its policy allows only incoming connections to the given
+// ports. Then A is a client, and its policy allows only outgoing connections to these ports. "up" returns a frame from
+// the client, and "down" returns a frame from the server.
 func inBothRoles(t *testing.T, ports []uint16, test func(x *talk, up, down func(message) []byte)) {
 	t.Run("server", func(t *testing.T) {
 		inAllTalks(t, func(_ *testing.T, x *talk) {
@@ -300,8 +301,8 @@ func withPolicies(t testing.TB) *table.Snapshot {
 	return x.Snapshot()
 }
 
-// FuzzPolicies sends frames to a port that allows only TCP to port 80, and has opened no flow. gopacket decodes each
-// frame that passes, to check that the policy allows it.
+// FuzzPolicies sends frames to an endpoint that has opened no connection, and whose policy allows only TCP to port 80.
+// gopacket decodes each frame that passes, to check that the policy allows that frame.
 func FuzzPolicies(f *testing.F) {
 	for _, family := range Families {
 		x := newTalk(f, MACD, family.A, family.D)

@@ -27,8 +27,7 @@ func advertisement(t testing.TB) []byte {
 	return RouterFrames(t, packet.MAC{0x33, 0x33, 0, 0, 0, 1}, IPB, IP6B)["RA to all nodes"]
 }
 
-// leaveToEndpoints configures network red so that its endpoints serve DHCP and Router Advertisements, and picot does
-// not.
+// leaveToEndpoints configures network red so that its endpoints serve DHCP and Router Advertisements instead of picot.
 func (x scene) leaveToEndpoints() {
 	s := x.Snapshot()
 	i, _ := s.NetworkByID(Red)
@@ -38,8 +37,8 @@ func (x scene) leaveToEndpoints() {
 	x.Must(x.SetNetwork(n))
 }
 
-// addServers makes B and D DHCP servers, and D a router. B and a guest on another node use IPv6 autoconfiguration. All
-// of these settings also apply to A itself, and to an endpoint from which A is isolated.
+// addServers makes B and D DHCP servers, and D a router. B and a guest on another node use IPv6 autoconfiguration. Two
+// more endpoints have both roles and use autoconfiguration: A itself, and an endpoint from which A is isolated.
 func (x scene) addServers() {
 	x.leaveToEndpoints()
 	const both = model.RoleDHCPServer | model.RoleRouter
@@ -170,8 +169,8 @@ func TestRelayedFramesReachOnlyTheirRecipients(t *testing.T) {
 	}
 }
 
-// Port security drops a DHCP request that is an unsegmented (GSO) packet. The walk reads only its first segment, and a
-// later one could name another client.
+// Port security drops a DHCP request that is an unsegmented (GSO) packet. picot reads only the first segment, and a
+// later segment could contain another client's MAC.
 func TestSegmentsHideNoDHCPRequestFromPortSecurity(t *testing.T) {
 	x := relaying(t)
 	x.changePort(x.PortA, func(p *table.Port) { p.Security = model.SecurityMAC })

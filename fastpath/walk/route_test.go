@@ -213,8 +213,8 @@ func TestFragmentsAndErrorsFollowTheirFlow(t *testing.T) {
 	}
 }
 
-// While the active next hop is unknown, the gateway drops packets without an ICMP error. A connection that began
-// through the wrong router would break, and an ICMP error would end it at once.
+// While the gateway does not know which next hop is active, it drops packets without an ICMP error. A connection that
+// began through the wrong router would break later. An ICMP error would end the connection at once.
 func TestPacketIsDroppedInSilenceUntilTheActiveNextHopIsKnown(t *testing.T) {
 	n := routedNode(t, Route("0.0.0.0/0", IPB, IPD))
 	w := walk.New(16, walk.DefaultLimits())
@@ -236,7 +236,8 @@ func TestPacketIsDroppedInSilenceUntilTheActiveNextHopIsKnown(t *testing.T) {
 
 func TestNextHopMaySendOnlyFromThePrefixesRoutedToIt(t *testing.T) {
 	n := routedNode(t, Route("0.0.0.0/0", IPD, IPA), Route("10.1.0.0/16", IPD), Route("::/0", IP6A), Route("fd00:1::/32", IP6D))
-	// Mark next hop A as down, as it is just after its start. It may still send from its routed prefixes.
+	// Mark next hop A as down, which is its state just after it has started. A may still send packets with source
+	// addresses in the prefixes that are routed to it.
 	n.SetRouters(Red, []table.Router{{Address: IPA, MAC: MACA}, {Address: IP6A, MAC: MACA}})
 	twin, err := n.NewPortID()
 	n.Must(err)
@@ -273,8 +274,8 @@ func TestNextHopMaySendOnlyFromThePrefixesRoutedToIt(t *testing.T) {
 	}
 }
 
-// A next hop may forward an ICMP error about a packet that was routed to it, from any outside address. A router on the
-// path reports a smaller MTU from an address that is not in the routed prefix.
+// A next hop may forward an ICMP error about a packet that was routed to that next hop. The error may have any source
+// address outside the network, because a router further along the path sends Packet Too Big from its own address.
 func TestNextHopMayPassOnErrorsAboutItsOwnRoutes(t *testing.T) {
 	n := routedNode(t, Route("10.1.0.0/16", IPA), Route("10.2.0.0/16", IPB), Route("fd00:1::/32", IP6A), Route("fd00:2::/32", IP6B))
 	s := n.Snapshot()
@@ -314,8 +315,8 @@ func TestIsolationRulesApplyToTheNextHop(t *testing.T) {
 	}
 }
 
-// A packet from outside has passed a next hop and the gateway of another node, and is too long for its port. The ICMP
-// error must return through that next hop, so it must not have a link-local source.
+// A packet from outside has passed a next hop and the gateway of another node, and is too long for its destination
+// port. The ICMP error must return through that next hop, so the error must not have a link-local source address.
 func TestSenderBehindANextHopLearnsThePortsMTU(t *testing.T) {
 	n := routedNode(t)
 	red := n.Snapshot().Networks[1].Network

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// levels lists all levels of port security, and secured lists those that check frames.
+// levels lists all levels of port security, and secured lists all levels except "off".
 var (
 	levels = []struct {
 		name  string
@@ -49,9 +49,9 @@ func snap(frame []byte) []byte {
 	return behind(frame, append(length, 0xaa, 0xaa, 3, 0, 0, 0)...)
 }
 
-// Port security drops a frame whose encapsulation it cannot parse, because a receiver might unwrap it: Linux strips
-// any number of VLAN tags with ID 0, and other systems accept 802.2 SNAP (CVE-2021-27853). Level mac+ip drops every
-// unknown encapsulation, and level mac drops those that the table marks.
+// Port security drops a frame whose encapsulation it cannot parse, because a receiver might unwrap the frame. Linux
+// strips any number of VLAN tags with ID 0, and other systems accept 802.2 SNAP (CVE-2021-27853). Level mac+ip drops
+// every unknown encapsulation. Level mac drops only those that are marked in the test cases below.
 func TestPortSecurityDropsWhatItCannotRead(t *testing.T) {
 	vlan, service := []byte{0x81, 0, 0, 0}, []byte{0x88, 0xa8, 0, 0}
 	tags := func(all ...[]byte) func([]byte) []byte {
@@ -159,8 +159,8 @@ func TestPortSecurityReadsThroughTagsAndExtensionHeaders(t *testing.T) {
 	}
 }
 
-// picot answers an ARP probe or DAD solicitation for the address's owner, even if it is unicast. It must not forward
-// the probe: a host that is probing for the same address would give the address up.
+// picot answers an ARP probe or DAD solicitation on behalf of the address's owner, even if the probe is unicast. picot
+// must not forward the probe: a host that is probing for the same address would give the address up.
 func TestUnicastProbesAreAnsweredForTheOwner(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -191,7 +191,8 @@ func TestUnicastProbesAreAnsweredForTheOwner(t *testing.T) {
 			}
 		}
 	}
-	// Only an ARP request may have the sender address 0.0.0.0. Other ARP operations with it count as spoofed.
+	// Only an ARP request may have the sender address 0.0.0.0. Any other ARP message with that address counts as
+	// spoofed.
 	for _, op := range []uint16{2, 9} {
 		c := Case{Frame: ARPFrame(t, MACB, MACA, op, none4, IPB), Change: func(p *table.Port) { p.Security = model.SecurityMACIP }}
 		if f := Run(t, s, s.Ports[n.PortA.Index()], w, c); f.Reason != walk.ReasonSpoofedIP {
@@ -289,7 +290,7 @@ func TestOnlyDeclaredEndpointsAreRoutersAndDHCPServers(t *testing.T) {
 }
 
 // With port security mac+ip, every link-layer address inside an ARP or ND message must be the sender's own (RFC 826,
-// RFC 4861 section 4.6.1). The exception is a router's Redirect, which names another host's.
+// RFC 4861 section 4.6.1). The exception is a router's Redirect, which contains the link-layer address of another host.
 func TestPortSecurityChecksLinkLayerAddressesInside(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -348,8 +349,8 @@ func TestOnlySNAPIsDroppedAsSNAP(t *testing.T) {
 	}
 }
 
-// The bridge that KubeVirt puts into a VM's pod has a MAC of its own. Its frames are dropped, but they count as
-// spoofed only if they assert an IP address.
+// The bridge that KubeVirt puts into a VM's pod has a MAC of its own. picot drops the bridge's frames, but counts them
+// as spoofed only if they claim an IP address.
 func TestBridgeOfAPodRaisesNoAlert(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()

@@ -108,7 +108,7 @@ func TestSignalsAreLimitedAndDoNotAllocate(t *testing.T) {
 	f := outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")}
 	for name, c := range map[string]struct {
 		frame       []byte
-		least, most int // the expected range for the number of signals in ten seconds
+		least, most int // the expected range for the number of signals (reports to address learning) in ten seconds
 	}{
 		"requests": {request(t, MACA, f.a, f.y), 70, 80},
 		"claims":   {announcement(t, MACA, f.x), 70, 80},
@@ -119,7 +119,8 @@ func TestSignalsAreLimitedAndDoNotAllocate(t *testing.T) {
 		s := x.Snapshot()
 		frames := []walk.Frame{{}}
 		buf := make([]byte, 2048)
-		allocations := testing.AllocsPerRun(9, func() { // AllocsPerRun adds one warm-up run, which makes 10
+		// AllocsPerRun adds one warm-up run, so the function runs 10 times.
+		allocations := testing.AllocsPerRun(9, func() {
 			for range 1000 {
 				x.w.Now += int64(time.Millisecond)
 				frames[0] = walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], c.frame)}

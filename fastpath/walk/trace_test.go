@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A trace lists the IPv4 and IPv6 addresses that the frame would report to learning. It lists none if learning would
-// get no report.
+// A trace lists the IPv4 and IPv6 addresses that the frame would report for address learning. The list is empty if the
+// frame would cause no report.
 func TestTraceTellsClaims(t *testing.T) {
 	n := NewNode(t)
 	network := n.Snapshot().Networks[n.Snapshot().Ports[n.PortA.Index()].Net].Network

@@ -67,8 +67,8 @@ func TestDriver(t *testing.T) {
 	}
 }
 
-// The switch prints every flow exactly as picot rendered it. So unchanged input causes no write, even by a newly
-// started driver.
+// The switch prints every flow exactly as picot rendered it. So the driver writes nothing if its input is unchanged,
+// even if the driver has just started.
 func testUnchanged(t *testing.T, r *rig) {
 	for name, change := range map[string]func(*flows.Input){
 		"gate off": func(in *flows.Input) { in.Gate = false },
@@ -145,8 +145,10 @@ func testOnOffOn(t *testing.T, r *rig) {
 func testHeld(t *testing.T, r *rig) {
 	in := r.input(true)
 	port := in.Patches[1].OFPort
-	r.ofctl("add-flow", "cookie=0xdeff105,priority=0,actions=NORMAL")                                 // the same actions as picot's flow
-	r.ofctl("add-flow", fmt.Sprintf("cookie=0xdeff105,priority=9,in_port=%d,actions=output:1", port)) // other actions than picot's flow
+	// This flow of another program has the same actions as picot's flow.
+	r.ofctl("add-flow", "cookie=0xdeff105,priority=0,actions=NORMAL")
+	// This flow of another program has different actions from picot's flow.
+	r.ofctl("add-flow", fmt.Sprintf("cookie=0xdeff105,priority=9,in_port=%d,actions=output:1", port))
 	others := r.read().Foreign
 	c := r.apply(in)
 	if len(c.Held) != 1 || c.Held[0].Match != fmt.Sprintf("in_port=%d", port) {
@@ -191,8 +193,8 @@ func testBadLine(t *testing.T, r *rig) {
 	}
 }
 
-// The driver sets NO_FLOOD bits before it changes the flows, and clears bits only afterwards. So if the flows are
-// rejected, the new bit is set and the old bit is still set.
+// The driver sets NO_FLOOD bits before it changes the flows, and clears bits only afterwards. So if the switch rejects
+// the flows, both ports have the bit: the port that should get it, and the port that should lose it.
 func testBitOrder(t *testing.T, r *rig) {
 	in := r.input(true)
 	follower, other := in.Patches[1].OFPort, in.Patches[2].OFPort

@@ -12,8 +12,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The patch port of a secondary localnet network has four steering flows. picot removes them when OVN removes the
-// port, and adds them again with the port's new number. It never sets the port's NO_FLOOD bit.
+// The patch port of a secondary localnet network has four steering flows, which send ARP and NDP to only one router.
+// picot removes these flows when OVN removes the port, and adds them again when the port returns with a new number.
+// picot never sets the port's NO_FLOOD bit.
 func TestLocalnetComesAndGoes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 2, Localnets: 1, NoPods: true})

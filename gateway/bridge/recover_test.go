@@ -20,8 +20,8 @@ import (
 // This file holds the subtests of TestDriver in which something else changes or deletes flows, and the driver restores
 // them.
 
-// The driver repairs changed flows as soon as its flow monitor reports them. The monitor does not report NO_FLOOD
-// bits, so the driver repairs those at its periodic refresh.
+// The driver repairs changed flows as soon as its flow monitor reports them. The monitor does not report NO_FLOOD bits,
+// so the driver repairs these bits at its periodic refresh.
 func testDrift(t *testing.T, r *rig) {
 	r.driver = bridge.New(bridge.Options{Bridge: r.bridge, Socket: r.Mgmt(r.bridge), Refresh: 300 * time.Millisecond})
 	in := r.input(true)
@@ -43,8 +43,8 @@ func testDrift(t *testing.T, r *rig) {
 	testnet.Until(t, "NO_FLOOD is set again", right)
 }
 
-// The driver restores deleted steering flows at once, with and without a VLAN. It restores them exactly, so the full
-// comparison that follows writes nothing.
+// The driver at once restores the deleted flows that steer ARP and NDP, with and without a VLAN. The restored flows are
+// exact, so the driver's next comparison of the whole flow table writes nothing.
 func testRepair(t *testing.T, r *rig) {
 	for name, change := range map[string]func(*flows.Input){
 		"plain": func(*flows.Input) {},
@@ -89,7 +89,8 @@ func testRepair(t *testing.T, r *rig) {
 	}
 }
 
-// settleTime is the delay between a change of the flow table and the driver's full comparison.
+// settleTime is how long the driver waits after a change before it compares the whole flow table with the desired
+// flows.
 const settleTime = 200 * time.Millisecond
 
 func testRecreatedPort(t *testing.T, r *rig) {
@@ -162,7 +163,7 @@ func carries(s bridge.State, want flows.Set) bool {
 }
 
 // Another program replaces the whole flow table every second. The driver restores its own flows each time, and changes
-// none of that program's.
+// no flow of the other program.
 func testReplaceStress(t *testing.T, r *rig) {
 	r.Script("flows", "gate-off")
 	others := r.read().Foreign

@@ -76,8 +76,9 @@ func (r *rig) bind(net, ip string) {
 		"mac="+strconv.Quote(ovn.ExtMAC), "datapath="+dp, fmt.Sprintf("timestamp=%d", time.Now().UnixMilli()))
 }
 
-// An external host's unicast ARP reply or NA reaches only the source router and the node, and no follower router,
-// whichever port it arrives on. The test uses real frames: pods ping and kernels answer.
+// An external host's unicast ARP reply or NA reaches only the node and the one router that picot has chosen (the
+// source). This holds for every port on which the frame can arrive. The test uses real frames: pods ping and kernels
+// answer.
 func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 10, Localnets: 1})
@@ -137,8 +138,8 @@ func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 	}
 }
 
-// With a gateway VLAN, ARP replies also reach only the source router and the node. The steering flows must match the
-// VLAN tag and keep it, or the node would not get the reply.
+// With a gateway VLAN, ARP replies also reach only the node and the one chosen router (the source). The flows that
+// steer the replies must match the VLAN tag and keep it, or the node would not get the reply.
 func TestVLANReachesSourceAndHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 2, VLAN: 100})
@@ -168,8 +169,8 @@ func TestVLANReachesSourceAndHost(t *testing.T) {
 	}
 }
 
-// An uplink bridge has no default network, so picot chooses one router as the source of ARP replies. Only that router
-// gets frames, also after picot has chosen another one.
+// An uplink bridge has no default network, so picot chooses one of the bridge's routers to receive ARP replies. Only
+// that router gets the frames. When picot chooses another router, only the new router gets them.
 func TestUplinkBridge(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-up1", ovn.Options{Uplinks: 3})
@@ -196,7 +197,7 @@ func TestUplinkBridge(t *testing.T) {
 }
 
 // In overlay mode picot's flows have a higher priority than the flooding flows of an unmodified ovn-kubernetes. So
-// unicast replies and broadcast announcements reach only the source router.
+// unicast replies and broadcast announcements reach only the router that picot has chosen (the source).
 func TestOverlayHidesTheFanout(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "br-ex", ovn.Options{UDNs: 10, NoPods: true})
@@ -221,7 +222,8 @@ func TestOverlayHidesTheFanout(t *testing.T) {
 }
 
 // With flood suppression on, the number of OpenFlow resubmits for one ARP reply does not depend on the number of
-// networks. With flooding it exceeds the limit of ovs-vswitchd, 4,096, and the last network loses its connectivity.
+// networks. With flooding, the resubmits exceed the limit of ovs-vswitchd, 4,096, and the last network loses its
+// connectivity.
 func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 	t.Parallel()
 	testnet.SkipInCore(t, "OVN")

@@ -23,7 +23,8 @@ func FuzzParseUpdates(f *testing.F) {
 	binary.BigEndian.PutUint64(u[16:], flows.Cookie)
 	f.Add(full)
 	f.Add(full[:len(full)-1])
-	f.Add(append(full, 0, 8, 0, 3, 0, 0, 0, 1)) // with an abbreviated update at the end
+	// This input ends with an abbreviated update of the flow monitor.
+	f.Add(append(full, 0, 8, 0, 3, 0, 0, 0, 1))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, body []byte) {
 		for _, u := range parseUpdates(body) {
@@ -49,8 +50,8 @@ func TestParseUpdates(t *testing.T) {
 	}
 }
 
-// flowMod refuses a flow with a field or action that it cannot encode, instead of encoding it wrongly. The driver's
-// full comparison restores such flows later.
+// flowMod refuses a flow with a field or action that it cannot encode, instead of encoding it wrongly. The driver
+// restores such flows later, when it compares the whole flow table.
 func TestFlowModRefusesWhatItDoesNotKnow(t *testing.T) {
 	for _, f := range []flows.Flow{
 		{Match: "arp,in_port=1,nw_ttl=3", Actions: "NORMAL"},
@@ -111,7 +112,7 @@ func TestHostileSwitch(t *testing.T) {
 	}
 }
 
-// If the switch has closed the connection, the repair of flows connects again, once.
+// If the switch has closed the connection, the driver reconnects once to repair the flows.
 func TestRepairRedials(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)

@@ -35,7 +35,8 @@ func brEx(n int, change ...func(*Input)) Input {
 	return in
 }
 
-// brUp returns the Input for an uplink bridge with two user-defined networks. The router of the first is the source.
+// brUp returns the Input for an uplink bridge with two user-defined networks. The router of the first network is the
+// source, which receives external ARP and NDP.
 func brUp(change ...func(*Input)) Input {
 	in := brEx(2, func(in *Input) {
 		in.Bridge = "br-up1"

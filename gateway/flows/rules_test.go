@@ -67,8 +67,8 @@ func TestGateOffIsTodaysSetExactly(t *testing.T) {
 	}
 }
 
-// Turning flood suppression (the gate) on removes the flows that flood ARP and NDP to all routers, and adds the
-// steering flows. All other flows stay the same.
+// Turning flood suppression (the gate) on removes the flows that flood ARP and NDP to all routers. It adds the flows
+// that steer ARP and NDP to one router. All other flows stay the same.
 func TestGateOnChangesOnlyFanoutAndSteering(t *testing.T) {
 	off, on := Render(brEx(2)), Render(brEx(2, gate))
 	fanout := func(f Flow) bool {
@@ -155,8 +155,8 @@ func TestNoStripBeforeNormal(t *testing.T) {
 	}
 }
 
-// If no source router can receive ARP and NDP, the bridge must flood them to all routers, as if flood suppression were
-// off.
+// If no router can be chosen to receive ARP and NDP, the bridge must flood these packets to all routers, as if flood
+// suppression were off.
 func TestWithoutAUsableSourceTheGateIsOff(t *testing.T) {
 	for name, change := range map[string]func(*Input){
 		"number not known yet": func(in *Input) { in.Patches[0].OFPort = 0 },
@@ -225,7 +225,7 @@ func TestUplinkBridgeSteersFromItsUplinkAlone(t *testing.T) {
 	}
 }
 
-// The steering flows are the same for 10 and for 500 networks, so the cost of an ARP reply does not grow.
+// The flows that steer ARP and NDP are the same for 10 and for 500 networks, so the cost of an ARP reply does not grow.
 func TestSteeringDoesNotGrowWithNetworks(t *testing.T) {
 	few := pick(Render(brEx(10, gate)), 0, PrioritySteer)
 	many := pick(Render(brEx(500, gate)), 0, PrioritySteer)
@@ -271,8 +271,8 @@ func TestDPUWaitsForItsRepresentor(t *testing.T) {
 	}
 }
 
-// In overlay mode picot renders only steering flows. They also match multicast destinations, so that no ARP or NDP
-// frame reaches the flooding flows of ovn-kubernetes.
+// In overlay mode picot renders only the flows that steer ARP and NDP to one router. These flows also match multicast
+// destinations, so that no ARP or NDP frame reaches the flooding flows of ovn-kubernetes.
 func TestOverlayIsSteeringAlone(t *testing.T) {
 	s := Render(brEx(2, gate, overlay, localnet))
 	if len(s) != 16 || len(pick(s, 0, PrioritySteer)) != 16 {

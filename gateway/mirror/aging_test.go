@@ -30,7 +30,7 @@ type node struct {
 	received   map[string]time.Time // for each row, when the last packet came from its IP address and MAC
 	sources    []Row                // the source's rows at the last run of the reconciler
 
-	probes, misses int // a miss is a packet of router f1 that found no row
+	probes, misses int // a miss is a packet for which router f1 had no MAC binding
 }
 
 // traffic is what router f1 exchanges with the neighbour. The other routers are idle.
@@ -38,7 +38,7 @@ type traffic int
 
 const (
 	idle     traffic = iota
-	sendOnly         // f1 only sends, as to a next hop: the replies have other source addresses
+	sendOnly         // f1 only sends, as to a next-hop router, whose packets have other source IP addresses
 	bothWays
 )
 
@@ -54,7 +54,8 @@ func newNode(picot bool, seed uint64) *node {
 	return n
 }
 
-// answer delivers the neighbour's ARP reply. Without picot all routers get it, and with picot only the source router.
+// answer delivers the neighbour's ARP reply. Without picot all routers get the reply, and with picot only the router
+// "src" gets it.
 func (n *node) answer() {
 	for _, port := range routers() {
 		if n.mac == "" || (n.mirror != nil && port != "src") {
@@ -145,8 +146,8 @@ func (n *node) runUntil(limit time.Duration, tr traffic, done func() bool) time.
 	return n.now.Sub(start)
 }
 
-// compare runs a scenario once for each seed, which shifts ovn-controller's timer. It returns the sum and the maximum
-// of the results: at index 0 without picot, and at index 1 with it.
+// compare runs a scenario once for each seed. The seed shifts ovn-controller's timer. compare returns the sum and the
+// maximum of the results: at index 0 without picot, and at index 1 with picot.
 func compare(scenario func(*node) float64) (sum, most [2]float64) {
 	for seed := range uint64(seeds) {
 		for i, picot := range []bool{false, true} {
@@ -174,7 +175,8 @@ func TestSteadyTrafficNeverLosesItsRowOrTheSources(t *testing.T) {
 }
 
 func TestRowsExpireNoLaterThanWithoutPicot(t *testing.T) {
-	for _, mac := range []string{macA, ""} { // with macA the neighbour becomes idle, and with "" it dies while in use
+	// With macA the neighbour becomes idle. With "" the neighbour dies while a router still sends to it.
+	for _, mac := range []string{macA, ""} {
 		_, most := compare(func(n *node) float64 {
 			n.runUntil(3*maxAge, bothWays, nil)
 			n.mac = mac
@@ -205,8 +207,9 @@ func TestSilentChangeOfAMACIsFoundNoLaterThanWithoutPicot(t *testing.T) {
 	}
 }
 
-// Copied bindings cause a bounded number of OVN's ARP probes. A follower router probes once per period, but only while
-// it sends to the neighbour or while the copy is younger than the age threshold.
+// Copied bindings cause a bounded number of ARP probes. OVN checks its bindings periodically, and a router with a copy
+// probes once per check. It probes only while it sends to the neighbour, or while the copy is younger than the age
+// threshold.
 func TestProbesOfCopiesAreBounded(t *testing.T) {
 	const ages = 10
 	perAge := float64(maxAge) / float64(period)
@@ -222,9 +225,9 @@ func TestProbesOfCopiesAreBounded(t *testing.T) {
 	}
 }
 
-// A neighbour that only the source router has talked to changes its MAC without announcing it. A follower finds the
-// new MAC within two periods: OVN checks the bindings once per period, and probes those that are older than one
-// period.
+// A neighbour changes its MAC without announcing it. A router that has a copy of the old binding, but has never used
+// it, finds the new MAC within two periods. OVN checks the bindings once per period, and probes the bindings that are
+// older than one period.
 func TestFirstContactFindsANewMACWithinTwoPeriods(t *testing.T) {
 	var longest time.Duration
 	for seed := range uint64(seeds) {

@@ -228,8 +228,8 @@ func TestMirrorUpdateThatHitsNoRowInserts(t *testing.T) {
 	}
 }
 
-// The source router's row expires and is learned again. A follower's copy has expired too, but the Mirror was not
-// notified. The Mirror must check the copies and insert the missing one.
+// An original MAC binding expires and is learned again. One router's copy has expired too, but the Mirror was not
+// notified. The Mirror must check the copies and insert the missing copy.
 func TestMirrorReAddUpsertsFollowersThatExpiredAlone(t *testing.T) {
 	m, f := fresh("f1", "f2")
 	in := input(t0, one("f1", "f2"), src("10.0.0.1", macA, t0))
@@ -301,7 +301,7 @@ func TestMirrorSkips(t *testing.T) {
 	}
 }
 
-// Each follower router has exactly one row of picot for an address: either a static row or a copied one.
+// picot writes exactly one row for each router and address: either a static binding or a copied binding.
 func TestMirrorStaticRowTakesThePlaceOfTheMirroredOne(t *testing.T) {
 	m, f := fresh("f1", "f2")
 	in := input(t0, one("f1", "f2"), src("10.0.0.1", macA, t0), src("10.0.0.2", macA, t0))
@@ -425,14 +425,14 @@ func TestMirrorCooldown(t *testing.T) {
 	want(t, settle(t, m, f, input(at(149), one("f1"), src("10.0.0.1", macA, at(140)))), nil)
 	want(t, settle(t, m, f, input(at(150), one("f1"), src("10.0.0.1", macA, at(140)))), map[Kind]int{Refresh: 1})
 	want(t, settle(t, m, f, input(at(289), one("f1"), src("10.0.0.1", macA, at(288)))), nil)
-	// A new MAC is copied at once, even during the cooldown.
+	// A new MAC is copied at once, even during the cooldown (the minimum time between two refreshes of a copy).
 	want(t, settle(t, m, f, input(at(289), one("f1"), src("10.0.0.1", macB, at(289)))), map[Kind]int{Change: 1})
 	// While the source router's timestamp stays the same, the copy is not refreshed and may expire.
 	want(t, settle(t, m, f, input(at(900), one("f1"), src("10.0.0.1", macB, at(289)))), nil)
 }
 
-// If OVN refreshes the source router's row regularly and picot sweeps every 10 s, no copy ever reaches the age
-// threshold at which it would expire.
+// If OVN refreshes the original binding regularly and picot checks all copies every 10 s, no copy ever becomes old
+// enough to expire.
 func TestMirrorCooldownNeverReachesExpiry(t *testing.T) {
 	const (
 		threshold = 300
@@ -450,8 +450,8 @@ func TestMirrorCooldownNeverReachesExpiry(t *testing.T) {
 				t.Fatalf("source every %d s: the row is %d ms old at %d s", every, now.UnixMilli()-r.Timestamp, s)
 			}
 		}
-		// A copied timestamp may already be old, so one refresh may advance it only a little. Two refreshes always
-		// advance it by at least the cooldown.
+		// The timestamp that picot copies may already be old, so one refresh may advance the copy's timestamp only a
+		// little. Two refreshes always advance the copy's timestamp by at least the cooldown.
 		if refreshes > 2*7200/(cooldown-sweep) {
 			t.Errorf("source every %d s: %d refreshes in two hours", every, refreshes)
 		}
@@ -513,7 +513,8 @@ func TestMirrorRedesignation(t *testing.T) {
 	m, f := fresh("u2", "u3")
 	f.rows["x"] = Row{"x", "u1", "10.0.0.1", macA, "dp-u1", 1}
 	settle(t, m, f, input(t0, []Group{{Source: "u1", Followers: []string{"u2", "u3"}}}, Row{"x", "u1", "10.0.0.1", macA, "d", 1}))
-	// u3 becomes the source router and keeps the copy that it has. u1 becomes a follower.
+	// The router of u3 becomes the source of the bindings, and keeps its copied row. The old source, u1, now gets
+	// copies.
 	m.Retain(map[string]bool{"u1": true, "u2": true})
 	m.Load([]string{"u1"}, []Row{{"x", "u1", "10.0.0.1", macA, "dp-u1", 1}})
 	r, _ := f.get("u3", "10.0.0.1")
@@ -567,7 +568,7 @@ func BenchmarkPlanUnchanged(b *testing.B) {
 	}
 }
 
-// Whatever the source router's rows contain, the Mirror writes only valid rows and its plan becomes empty.
+// Whatever the original MAC bindings contain, the Mirror writes only valid rows, and finally has nothing left to write.
 func FuzzRows(f *testing.F) {
 	f.Add("10.0.0.1", macA, "fd00::1", macB, t0.UnixMilli())
 	f.Add("fd00:0::1", macA, "FD00::1", "02:00:00:00:00:0B", int64(-1))
@@ -617,8 +618,8 @@ func TestCheckAndTotalsFollowTheRow(t *testing.T) {
 	}
 }
 
-// The Mirror waits before it retries a row that the database refused. If it has forgotten the port meanwhile, it
-// retries at once.
+// The Mirror waits before it retries a row that the database refused. If the Mirror has forgotten the row's router port
+// in the meantime, it retries the row at once.
 func TestForgottenPortStartsAnew(t *testing.T) {
 	for name, forget := range map[string]func(*Mirror){"reset": (*Mirror).Reset, "gone": func(m *Mirror) { m.Retain(nil) }, "kept": func(m *Mirror) { m.Retain(map[string]bool{"f": true}) }} {
 		m := New(time.Minute)

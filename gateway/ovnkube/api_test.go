@@ -23,8 +23,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// WatchAPI reports the Nodes that are created and deleted on a real API server. It treats a kind that the server does
-// not have as an empty list.
+// WatchAPI reports the Nodes that are created and deleted on a real API server. If the server does not know a resource
+// kind, WatchAPI treats that kind as an empty list.
 func TestGatewayFollowsTheNodesOfTheAPI(t *testing.T) {
 	server := apitest.Start(t, apitest.Options{})
 	config, err := client.Config(server.Kubeconfig)

@@ -336,8 +336,8 @@ func TestParseRemote(t *testing.T) {
 	}
 }
 
-// A session that is cancelled while its first rows arrive must end. The race detector checks that it shares no data
-// with the goroutine that still reads the rows.
+// A session that is cancelled while its first rows arrive must end. The race detector checks that the ending session
+// shares no data with the goroutine that still reads the rows.
 func TestCancelWhileTheRowsArrive(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	s := session(t, run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote())}, Table{Name: TableStaticMACBinding}))

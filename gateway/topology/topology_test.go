@@ -82,8 +82,8 @@ func TestDefaultNetworkIsTheSourceOnItsBridge(t *testing.T) {
 	}
 }
 
-// Patch ports may appear in any order. On br-ex only the default network's router may be the source, so the bridge has
-// no source until that router's port exists.
+// Patch ports may appear in any order. On br-ex only the default network's router may be the source, which receives
+// external ARP and NDP. So the bridge has no source until that router's port exists.
 func TestDefaultBridgeWaitsForTheDefaultNetwork(t *testing.T) {
 	s := compute([]Bridge{brEx(patch("br-ex", "blue", 3))}, router("blue"), router(""))
 	if g := group(t, s, "br-ex"); g.Source != nil || len(g.Followers) != 1 || !g.Default {

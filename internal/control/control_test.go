@@ -96,7 +96,7 @@ func TestStreamOutlivesTheWait(t *testing.T) {
 	})}
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { _ = server.Close() })
-	// The simulated time stands still while the client waits for its socket.
+	// synctest's clock stands still while the client waits for its socket, so a slow machine cannot cause a timeout.
 	synctest.Test(t, func(t *testing.T) {
 		res, err := Stream(t.Context(), runDir, "/capture")
 		if err != nil {

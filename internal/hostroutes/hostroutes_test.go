@@ -11,7 +11,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A host must send an address to the gateway exactly if the longest route to that address leads to another next hop.
+// A host must send a packet to the gateway exactly if the longest route that matches its destination leads to another
+// next hop than the host itself.
 func TestHostSendsToTheGatewayWhatOtherNextHopsCarry(t *testing.T) {
 	self := netip.MustParseAddr("10.0.0.2")
 	other := netip.MustParseAddr("10.0.0.3")

@@ -19,7 +19,8 @@ func states(networks, endpoints int) State {
 	return s
 }
 
-// A loss is a majority if it removes more than half of the objects of one kind, and more than one object.
+// The removal of objects counts as the loss of a majority if more than half of the objects of one kind are removed. The
+// removal of a single object never counts.
 func TestMostIsMoreThanHalfAndMoreThanOne(t *testing.T) {
 	for _, c := range []struct {
 		fromNetworks, toNetworks, fromEndpoints, toEndpoints int

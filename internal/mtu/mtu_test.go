@@ -19,7 +19,7 @@ func TestEachAdviceOfTheRemedyClearsTheFinding(t *testing.T) {
 		cause         string
 		network       model.Network
 		pod, underlay int
-		lower, raise  int // the advised MTUs of the Network and of the underlay; 0 if there is no such advice
+		lower, raise  int // the MTUs that the advice suggests for the Network and for the underlay; 0 for no suggestion
 	}{
 		{"", model.Network{MTU: 1406}, 1406, 1500, 0, 0},
 		{"", model.Network{MTU: 9000}, 9000, 0, 0, 0},

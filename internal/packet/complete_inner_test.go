@@ -113,8 +113,8 @@ func (tn tunnel) frame(t testing.TB, v6 bool, inner []byte) []byte {
 	return frame
 }
 
-// CompleteChecksum completes the inner checksum of a pod's own tunnel. The pod leaves that checksum to its device, so
-// otherwise ping would work through the tunnel, but TCP and UDP would not.
+// CompleteChecksum completes the inner checksum of a tunnel that a pod runs itself. The pod leaves that checksum to its
+// device. Without this step, ping would work through the tunnel, but TCP and UDP would fail.
 func TestCompleteChecksumInsideTunnels(t *testing.T) {
 	for _, proto := range []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP} {
 		for _, inner6 := range []bool{false, true} {

@@ -84,7 +84,7 @@ func TestCompleteChecksumAfterNAT(t *testing.T) {
 	}
 }
 
-// CompleteChecksum does not change a valid checksum that happens to equal the partial one.
+// CompleteChecksum does not change a valid checksum that happens to equal the partial checksum.
 func TestCompleteChecksumKeepsOneThatLooksPartial(t *testing.T) {
 	frame := flow{proto: layers.IPProtocolTCP, payload: []byte{0, 0}}.build(t)
 	l := mustParse(t, frame)

@@ -102,7 +102,7 @@ func TestFlowHash(t *testing.T) {
 			t.Error("the hash did not change with the key")
 		}
 	}
-	// All fragments of a packet have one hash, no matter what their next headers say.
+	// All fragments of a packet have the same flow hash, whatever their Next Header fields contain.
 	v4 := flow{proto: layers.IPProtocolUDP, payload: make([]byte, 64)}.build(t)
 	first, later := bytes.Clone(v4), bytes.Clone(v4)
 	binary.BigEndian.PutUint16(first[20:], 0x2000)

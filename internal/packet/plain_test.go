@@ -11,7 +11,8 @@ import (
 	"github.com/gopacket/gopacket/layers"
 )
 
-// The fast code for Plain frames gives the same layout, flow hash and checksum as the general code.
+// Parse has fast code for the most common frames, which it marks as Plain. That code returns the same layout, flow hash
+// and checksum as the general code.
 func TestPlainFramesAreReadAlike(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	key := HashKey{r.Uint64(), r.Uint64()}

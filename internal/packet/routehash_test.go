@@ -21,7 +21,8 @@ func TestRouteHashIsFixed(t *testing.T) {
 	}
 }
 
-// FuzzRouteHash checks that no frame makes RouteHash or FragmentKey read beyond it, and that padding changes neither.
+// FuzzRouteHash checks that RouteHash and FragmentKey never read beyond the end of a frame, and that padding does not
+// change their results.
 func FuzzRouteHash(f *testing.F) {
 	const macs, addresses6 = "020000000001020000000002", "fd000000000000000000000000000001fd000000000000000000000000000002"
 	for _, text := range []string{

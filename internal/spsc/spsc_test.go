@@ -205,7 +205,7 @@ func BenchmarkBatch32(b *testing.B) {
 	}
 }
 
-// pushSome pushes as many of the first elements of vs as fit into the ring, and returns their number.
+// pushSome pushes elements from the start of vs until the ring is full, and returns how many it pushed.
 func pushSome[T any](r *Ring[T], vs []T) int {
 	for !r.Stage(vs...) {
 		vs = vs[:len(vs)-1]

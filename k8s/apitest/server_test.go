@@ -16,7 +16,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// "make apiserver" runs this test first, so that a wrong path to a program causes one error instead of one in every
+// "make apiserver" runs this test first. A wrong path to a program then causes one error, instead of an error in every
 // test.
 func TestEnvironmentNamesPrograms(t *testing.T) {
 	_, err := findPrebuilt(os.Getenv)

@@ -177,8 +177,8 @@ func TestRestoreOfAnUnseenWriteIsNoticed(t *testing.T) {
 	}
 }
 
-// One endpoint causes so many writes that the node's rate limit delays them for seconds. The writes of another endpoint
-// do not wait for them.
+// One endpoint causes so many writes that the node's rate limit delays them for seconds. The writes for another
+// endpoint do not have to wait behind the delayed writes.
 func TestWritesOfOneEndpointDelayNoOther(t *testing.T) {
 	vm := pod("vm", 0)
 	vm.Spec.MAC = ""
@@ -202,14 +202,15 @@ func TestWritesOfOneEndpointDelayNoOther(t *testing.T) {
 	})
 }
 
-// The learning core has its own backoff, so the writer must not delay the write that follows a failed one.
+// The code that learns addresses has its own backoff, so the writer must not add a delay after a failed write.
 func TestWriterAddsNoBackoffToLearnedWrites(t *testing.T) {
 	forBothKinds(t, func(r *rig, k model.Key, b model.Binding) {
 		r.link.Set(apisim.Faults{Cut: true})
 		const tries = 10
 		for seq := range uint64(tries) {
 			r.learned.Write(model.Write{Seq: seq + 1, Op: model.OpCreate, Key: k, New: b})
-			time.Sleep(40 * time.Millisecond) // less than the writer's shortest backoff
+			// This pause is shorter than the writer's shortest backoff.
+			time.Sleep(40 * time.Millisecond)
 		}
 		r.locked(func() {
 			if len(r.results) != tries {
@@ -227,8 +228,8 @@ func (r *rig) pending() int {
 	return len(r.learned.pending)
 }
 
-// After a restore of etcd, a conflict reports the binding's restored version. With the higher version from before the
-// restore, the learning core would ignore later watch events as outdated.
+// After a restore of etcd, the result of a conflicting write contains the binding's restored resource version. With the
+// higher version from before the restore, the code that learns addresses would ignore later watch events as outdated.
 func TestConflictAfterARestoreHasTheRestoredVersion(t *testing.T) {
 	forBothKinds(t, func(r *rig, k model.Key, b model.Binding) {
 		want := r.write(model.OpCreate, k, b).Version

@@ -46,7 +46,8 @@ func TestMigrationTargetWaitsForItsWorkload(t *testing.T) {
 		r.want(0, "a:Standby mac1=x 10.0.0.1/mac1=x")
 		r.sends(e, true)
 		r.want(3, "a:Programmed mac1=a 10.0.0.1/mac1=a")
-		r.sends(e, true) // a repeated announcement must not undo the next migration
+		// The guest announces itself again. That must not move the bindings back here after the VM's next migration.
+		r.sends(e, true)
 		r.Put(entry.DeepCopy())
 		r.want(1, "a:Migrated mac1=x 10.0.0.1/mac1=a")
 		r.sends(e, false)
@@ -69,8 +70,8 @@ func TestRestartedAgentAcceptsAnyFrameAtTheTarget(t *testing.T) {
 	})
 }
 
-// When a VM returns to a node, the endpoint of its earlier pod can still exist there. The bindings then go to the
-// endpoint from which the guest sends.
+// When a VM returns to a node, the endpoint of its earlier pod can still exist there. The VM's MAC and addresses are
+// then bound to the endpoint from which the guest sends.
 func TestGuestChoosesAmongTheEndpointsOfANode(t *testing.T) {
 	entry, neighbor := elsewhere()
 	a, b := launcher("a"), launcher("b")

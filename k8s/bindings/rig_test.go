@@ -30,7 +30,7 @@ type rig struct {
 	*apisim.Server
 	t       *testing.T
 	link    *apisim.Link
-	api     *client.Client // the test's own client, which plays all other writers
+	api     *client.Client // the test's own client, which simulates all other writers
 	static  *Static
 	learned *Learned
 

@@ -47,8 +47,8 @@ func TestBindingsFollowTheirEndpoint(t *testing.T) {
 	})
 }
 
-// An FDBEntry shows its endpoint's current roles and IPv6 autoconfiguration setting. Other nodes use these fields to
-// relay DHCP messages and Router Advertisements, so a revoked role must disappear at once.
+// An FDBEntry shows its endpoint's current roles (router, DHCP server) and IPv6 autoconfiguration setting. Other nodes
+// use these fields to relay DHCP messages and Router Advertisements, so a revoked role must disappear at once.
 func TestFDBEntryRepeatsRolesAndAutoconfiguration(t *testing.T) {
 	inRig(t, nil, func(r *rig) {
 		r.Put(pod("a", 1))
@@ -90,7 +90,7 @@ func TestReadyOfANewInterfaceWaitsForItsPort(t *testing.T) {
 		r.Put(pod("a", 1))
 		r.want(3, "a:Programmed mac1=a")
 		r.patch(endpoints, "a", `{"spec":{"interface":"other"}}`)
-		time.Sleep(time.Second) // the time is simulated
+		time.Sleep(time.Second) // the clock is simulated, so this takes no real time
 		behind := func() int64 {
 			e := apisim.All[*v1alpha1.NetworkEndpoint](r.Server)[0]
 			return e.Generation - e.Status.Conditions[0].ObservedGeneration
@@ -116,7 +116,8 @@ func TestFinalizerGoesAfterPortAndBindings(t *testing.T) {
 			r.want(3, "a:Programmed mac1=a")
 			r.locked(func() { r.open = !portFirst })
 			if portFirst {
-				r.link.Set(apisim.Faults{WatchLag: 700 * time.Millisecond}) // the deleted binding stays in the cache that long
+				// The deleted binding stays in the agent's cache for the time WatchLag.
+				r.link.Set(apisim.Faults{WatchLag: 700 * time.Millisecond})
 			}
 			r.Delete(e)
 			r.want(1, "a:Programmed")

@@ -27,7 +27,8 @@ func TestVirtualAddressFollowsItsAnnouncements(t *testing.T) {
 	_, remote := others("n2", v1alpha1.SourceStatic)
 	remote.Status.Virtual = true
 	a, b := sharer("a", 2), sharer("b", 3)
-	a.Spec.Reservation = "vm" // the reservation of a VM does not keep its virtual addresses
+	// Endpoint a belongs to a VM. The VM's reservation must not include the virtual address.
+	a.Spec.Reservation = "vm"
 	const both = "a:Programmed b:Programmed mac2=a mac3=b "
 	inRig(t, []apisim.Object{remote, a, b}, func(r *rig) {
 		r.want(6, both+"10.0.0.1/mac1=x")
@@ -38,7 +39,8 @@ func TestVirtualAddressFollowsItsAnnouncements(t *testing.T) {
 		}
 		r.announces(a, false)
 		r.want(0, both+"10.0.0.1/mac2=a")
-		r.Put(remote.DeepCopy()) // an old announcement does not bring the address back
+		// Another node takes the address. The earlier announcement of a must not bring the address back to this node.
+		r.Put(remote.DeepCopy())
 		r.want(0, both+"10.0.0.1/mac1=x")
 		r.announces(b, true)
 		r.want(1, both+"10.0.0.1/mac3=b")

@@ -99,8 +99,8 @@ type wires struct {
 	accepted chan net.Conn
 
 	mu sync.Mutex
-	// dialed counts the connections. The first connections, as many as "silent", discard their data. All others delay
-	// it until the time "paused".
+	// dialed counts the connections. The first connections discard their data, and silent is their number. All later
+	// connections delay their data until the time "paused".
 	dialed, silent int
 	paused         time.Time
 }
@@ -161,7 +161,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 		name        string
 		silent      int           // how many connections discard their data, including new ones
 		pause, slow time.Duration // how long the server is stopped, and how long it takes for a write
-		within      time.Duration // the time limit until a write has succeeded and all watches work
+		within      time.Duration // a write must succeed, and all watches must work, within this time
 		connections int32         // the maximum number of new connections
 	}{
 		{name: "the server dies", silent: 1, within: 6 * time.Second, connections: 1},
@@ -176,7 +176,8 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 				var s counting
 				w := &wires{ctx: t.Context(), accepted: make(chan net.Conn, 100)}
 				c := s.start(t, w, &rest.Config{Dial: w.dial})
-				t.Cleanup(func() { time.Sleep(time.Minute) }) // lets client-go's retries end
+				// Give client-go's retries time to end before the test does.
+				t.Cleanup(func() { time.Sleep(time.Minute) })
 				time.Sleep(time.Minute + time.Millisecond)
 				if connections, watches := s.connections.Swap(0), s.watches.Swap(0); connections != 1 || watches != watchers {
 					t.Fatalf("an idle client has opened %d connections and %d watches, want one connection and each watch once", connections, watches)
@@ -208,9 +209,9 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 	}
 }
 
-// The client replaces a dead connection also without HTTP/2. HTTP/1.1 has no ping, so the kernel must notice that the
-// server acknowledges nothing. Without picot's socket options that takes minutes for a watch, and a write times out
-// after 30 s.
+// The client also replaces a dead connection without HTTP/2. HTTP/1.1 has no ping, so the kernel must notice that the
+// server acknowledges nothing. Without picot's socket options, the kernel needs minutes to notice that on a watch, and
+// a write times out after 30 s.
 func TestSilentConnectionIsReplacedWithoutHTTP2(t *testing.T) {
 	testnet.RequireRoot(t)
 	t.Parallel()

@@ -20,7 +20,7 @@ import (
 
 func errorOf[T any](_ T, err error) error { return err }
 
-// Each method sends the request of the Kubernetes API conventions, and returns the API server's error. Lists,
+// Each method sends the request that the Kubernetes API conventions require, and returns the API server's error. Lists,
 // watches and logs have no default timeout.
 func TestTypedRequests(t *testing.T) {
 	requests := make(chan string, 1)

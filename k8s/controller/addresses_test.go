@@ -23,7 +23,7 @@ func TestAttachmentFollowsTheNode(t *testing.T) {
 	current := attachment{"10.7.0.1", "eth7", "fe80::7"}
 	for name, c := range map[string]struct {
 		internal, external string
-		key, value         string // an annotation of the Node
+		key, value         string // the key and value of an annotation on the Node
 		current, want      attachment
 		problem            string
 	}{

@@ -50,8 +50,8 @@ func (s *refusing) RoundTrip(r *http.Request) (*http.Response, error) {
 		Body: io.NopCloser(strings.NewReader(body)), Request: r}, nil
 }
 
-// The controller lists all bindings (the census) to find nodes that no longer exist. If the lists fail, it retries with
-// a backoff, and stops after the first success.
+// The controller lists all bindings (the census) to find nodes that no longer exist. If listing fails, the controller
+// retries with a backoff, and stops after the first success.
 func TestFailedCensusIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := &refusing{left: 8}

@@ -92,7 +92,8 @@ func TestOnlyUnchangedGarbageIsCollected(t *testing.T) {
 		c.stored["n1"] = srv6Node{parsed: &model.Node{Dead: true}}
 		return deadNode("n1", reclaim.Nothing, reclaim.Nothing)(ctx, c)
 	}
-	// The periodic cleanup is not due yet.
+	// soonAfter runs a cleanup just after an endpoint was deleted on the given node, before the periodic cleanup is
+	// due.
 	soonAfter := func(deletedOn string) cleanup {
 		return func(ctx context.Context, c *cleaner) error {
 			c.nextCleanup["n1"] = time.Now().Add(time.Minute)

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/k8s/apisim"
 )
 
-// Each condition has the generation of the spec that it describes. kubectl wait ignores a condition of an earlier
-// generation, and trusts one of the current generation.
+// Each condition has the generation of the spec that it describes. kubectl wait ignores a condition with an earlier
+// generation, and trusts a condition with the current generation.
 func TestConditionsNameTheGenerationThatTheyDescribe(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		server := apisim.New()
@@ -40,7 +40,8 @@ func TestConditionsNameTheGenerationThatTheyDescribe(t *testing.T) {
 		red.Spec.Prefixes = []v1alpha1.Prefix{"invalid"}
 		n1.Generation = 2
 		n1.Spec.Uplink = "eth1"
-		// The delayed write of the address count must not set the generation of the invalid spec.
+		// The controller writes the number of used addresses with a delay. That write must not give the condition
+		// PoolFull the generation of the invalid spec.
 		server.Put(&v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: "red.10.0.0.5"}, Status: &v1alpha1.NeighborStatus{ManagingNode: "n1"},
 			Spec: v1alpha1.NeighborSpec{Network: "red", IP: "10.0.0.5", Source: v1alpha1.SourceStatic}})
 		time.Sleep(2 * poolRound)

@@ -23,7 +23,8 @@ func prefix(s string) netip.Prefix {
 	return netip.MustParsePrefix(s)
 }
 
-// TestLocatorOfANode checks which source a node's locator comes from, and how the controller resolves conflicts.
+// TestLocatorOfANode checks where a node's locator (its SRv6 prefix) comes from, and how the controller resolves
+// conflicts.
 func TestLocatorOfANode(t *testing.T) {
 	// This pool has room for two locators.
 	pool := Locators{Pool: prefix("2001:db8:1::/63")}
@@ -94,8 +95,8 @@ func written(t *testing.T, op writer.Op) string {
 	return ""
 }
 
-// Nodes whose new SRv6Nodes are not in the cache yet get different locators. A repeated decision gives each Node the
-// same locator again.
+// Nodes get different locators even if their new SRv6Nodes are not in the cache yet. If the controller processes a Node
+// again, the Node gets the same locator again.
 func TestLocatorsInFlightAreTaken(t *testing.T) {
 	p := newAllocator(Locators{Pool: prefix("2001:db8:1::/62")}, slog.New(slog.DiscardHandler))
 	got := map[string]string{}

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/k8s/apisim"
 )
 
-// An invalid Network does not take the ID of a valid one, even if it is older. Age would otherwise decide between
-// Networks that were created while no controller was active, because they have no status.id.
+// An invalid Network does not take the ID of a valid Network, even if the invalid one is older. Networks that were
+// created while no controller was active have no status.id, so normally the older Network would get the ID.
 func TestInvalidNetworkDoesNotTakeTheIDOfAValidOne(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		network := func(name string, id int32, age time.Duration, gateway v1alpha1.IPAddress) *v1alpha1.Network {

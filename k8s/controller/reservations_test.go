@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The controller recreates the missing bindings of stopped VMs at once. Uninstalling picot deletes these bindings, so
-// after a new installation pods could take the addresses.
+// The controller at once recreates the missing bindings that reserve the addresses of stopped VMs. Uninstalling picot
+// deletes these bindings, so after a new installation pods could otherwise take the addresses.
 func TestControllerRestoresReservationsAtOnce(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		server, log := apisim.New(), slog.New(slog.DiscardHandler)
@@ -37,7 +37,8 @@ func TestControllerRestoresReservationsAtOnce(t *testing.T) {
 		defer cancel()
 		var group sync.WaitGroup
 		group.Go(func() { r.run(term) })
-		time.Sleep(time.Second) // the first check ends before the endpoints are listed
+		// Let the controller's first check end before the endpoints are listed.
+		time.Sleep(time.Second)
 		group.Go(func() { r.networks.Run(term) })
 		group.Go(func() { r.users.endpoints.Run(term) })
 		group.Wait()

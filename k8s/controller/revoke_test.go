@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/k8s/apisim"
 )
 
-// Deleting a node's Node and SRv6Node revokes its key, in either order. Meanwhile the node's agent keeps renewing its
-// Lease, and publishes its key in every new SRv6Node.
+// Deleting a node's Node and SRv6Node, in either order, revokes the node's encryption key. Meanwhile the node's agent
+// keeps renewing its Lease, and publishes its key in every new SRv6Node.
 func TestRevocationNeedsNoOrder(t *testing.T) {
 	type steps = []any
 	const (

@@ -26,12 +26,13 @@ import (
 )
 
 // kubeVirt adds KubeVirt's objects to an API server: a VM with the interface lan, and a NetworkAttachmentDefinition for
-// each Network. The fields vm and instance hold the interface's network, or one of "removed", "absent", "missing" and
-// "error".
+// each Network. The fields vm and instance describe the VirtualMachine and the VirtualMachineInstance. Each holds the
+// interface's network, or "removed" (no such interface), "absent" (the interface is unplugged), "missing" (no such
+// object) or "error" (the object cannot be read).
 type kubeVirt struct {
 	http.RoundTripper
 	vm, instance string
-	restored     time.Time // if set, the VM has the interface in red from this time on
+	restored     time.Time // if set, the VM's interface is in network red from this time on
 }
 
 func (k kubeVirt) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -70,7 +71,7 @@ func TestReservationLastsAsLongAsItsInterface(t *testing.T) {
 	for _, c := range []struct {
 		name, vm, instance   string
 		restoredAfter        time.Duration
-		reserved, used, want string // lists of networks
+		reserved, used, want string // networks: reserved at the start, used by a pod, and still reserved at the end
 	}{
 		{"stopped", "red", "missing", 0, "red", "", "red"},
 		{"removed from a stopped VM", "removed", "missing", 0, "red", "", ""},

@@ -33,7 +33,8 @@ func TestOnlyTheFirstOfTwoNodesTakesALease(t *testing.T) {
 					testnet.Must(t, err)
 					l := New(Options{Client: api, Namespace: "picot-system", NetworkUID: func(string) string { return "uid" }, Log: slog.New(slog.DiscardHandler)})
 					go l.Run(t.Context())
-					l.Get("red") // starts the watch
+					// The first call of Get starts the watch.
+					l.Get("red")
 					time.Sleep(2 * time.Minute)
 					return l
 				}

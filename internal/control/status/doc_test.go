@@ -23,7 +23,7 @@ const intro = "# JSON output\n\n" +
 	"`fdb`, `neigh`, `moves`, `routes` and `groups` print a list of FDBEntry, Neighbor, Move, Route and\nGroupMember.\n"
 
 // docs/json.md lists every field of the status. The test refuses to remove a documented field, even with -update,
-// because scripts and other versions of kubectl picot read it.
+// because scripts and other versions of kubectl picot may read that field.
 func TestJSONDocument(t *testing.T) {
 	const path = "../../../docs/json.md"
 	want := intro + "\n| object | field | type | present |\n| --- | --- | --- | --- |\n"
@@ -54,7 +54,8 @@ func TestJSONDocument(t *testing.T) {
 	}
 }
 
-// typeName returns the name of t's JSON type. If t is an object, it also adds t to objects, unless it is already there.
+// typeName returns the name of t's JSON type. If t is an object, typeName also adds t to objects, unless t is already
+// there.
 func typeName(t reflect.Type, objects *[]reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Pointer:

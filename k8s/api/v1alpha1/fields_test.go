@@ -69,7 +69,7 @@ func rows(path string, parent field) (text string) {
 	return text
 }
 
-// kubernetesType returns the name of a type that Kubernetes documents, and is empty for all others.
+// kubernetesType returns the name of the field's type if Kubernetes documents that type, and "" otherwise.
 func (f field) kubernetesType() string {
 	if _, ok := f.Properties["matchExpressions"]; ok {
 		return "label selector"

@@ -56,7 +56,7 @@ func TestConfigurationExistsOnlyIfTheRuntimeFindsThePlugin(t *testing.T) {
 	const grpcUnavailable = "14"
 	for name, c := range map[string]struct {
 		grpcStatus                   string // the status of containerd's answer; if empty, no containerd runs
-		bin, conf                    string // the directories in that answer; OURS stands for the installer's
+		bin, conf                    string // the directories in containerd's answer; OURS stands for the installer's directory
 		installed, noPods, noPrimary bool
 		want                         finding.Code
 		names                        string
@@ -99,8 +99,8 @@ func TestConfigurationExistsOnlyIfTheRuntimeFindsThePlugin(t *testing.T) {
 	}
 }
 
-// The installer chooses, from a list of directories, the one that the container runtime uses. So one list works for
-// nodes of different kinds. Uninstall removes the plugin from any of them.
+// The installer gets a list of directories, and chooses the directory that the container runtime uses. So one list
+// works for nodes of different kinds. Uninstall removes the plugin from any directory in the list.
 func TestPluginIsInstalledInTheDirectoryThatTheRuntimeUses(t *testing.T) {
 	for name, c := range map[string]struct {
 		runtime string // the directories in containerd's answer; if empty, the node has no containerd

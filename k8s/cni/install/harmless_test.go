@@ -72,7 +72,7 @@ func TestRenamedConfigurationOfMultusIsReported(t *testing.T) {
 }
 
 // Refresh reports no change when another program has edited picot's copy of the CNI configuration. A reported change
-// fails the pod's start, so no pod could start while that program keeps editing.
+// makes the pod's start fail. If Refresh reported such edits, no pod could start while that program keeps editing.
 func TestEditOfTheCopyFailsNoPod(t *testing.T) {
 	n := node(t, map[string]string{"10-primary.conflist": primaryList})
 	testnet.Must(t, n.Install(plugin(t), true))
@@ -92,7 +92,7 @@ func mount(t *testing.T, source, dir string, flags uintptr) {
 }
 
 // If a directory is full or otherwise unusable, the installer removes picot's CNI configuration. The runtime must never
-// use a configuration that is out of date, or that names a plugin which it cannot execute.
+// use an outdated configuration, or a configuration with a plugin that the runtime cannot execute.
 func TestUnusableDirectoryStopsNoPod(t *testing.T) {
 	fill := func(dir string) { _ = os.WriteFile(filepath.Join(dir, "fill"), make([]byte, 1<<20), 0o600) }
 	for name, c := range map[string]struct {

@@ -131,7 +131,8 @@ func TestUninstallRemovesWhatALateRefreshWrote(t *testing.T) {
 		done := make(chan error)
 		go func() { done <- n.Uninstall(t.Context(), func(string) {}) }()
 		synctest.Wait()
-		_, err := n.sync() // the last step of Refresh
+		// Call sync, the last step of Refresh, as a running plugin would.
+		_, err := n.sync()
 		testnet.Must(t, err, <-done)
 		if got := describe(n); got != "none" {
 			t.Errorf("the binary is gone, but the runtime still has the chain %q", got)

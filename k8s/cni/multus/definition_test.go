@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A NetworkAttachmentDefinition that uses picot must never be classified as another plugin's, because the agent
-// silently ignores policies for such definitions.
+// A NetworkAttachmentDefinition that uses picot must never be mistaken for a definition of another plugin. The agent
+// silently ignores the policies for the definitions of other plugins.
 func TestDefinitionIsAnotherPluginsOnlyWithoutPicot(t *testing.T) {
 	for config, want := range map[string]string{
 		`{"type": "picot", "network": "red"}`: "red true",

@@ -38,7 +38,7 @@ func TestFalseAgentGetsNoDeviceDeleted(t *testing.T) {
 	}))
 	t.Setenv("PICOT_RUN_DIR", dir)
 	config := []byte(`{"cniVersion": "1.1.0", "name": "n", "network": "red"}`)
-	// The simulated time stands still while the plugin waits for its socket, so its short timeouts do not pass.
+	// synctest's clock stands still while the plugin waits for its socket, so a slow machine cannot cause a timeout.
 	synctest.Test(t, func(*testing.T) {
 		err = node.Do(func() error { return add(&skel.CmdArgs{Netns: pod.Path(), IfName: "net1", StdinData: config}) })
 	})

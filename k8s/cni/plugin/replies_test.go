@@ -43,7 +43,8 @@ func podBehindNode(t *testing.T) (pod, client, network *testnet.NS) {
 	node.Sysctl(t, "net.ipv6.conf.all.forwarding", "1")
 	node.Exec(t, "nft", services)
 	pod.Sysctl(t, "net.ipv4.conf.all.rp_filter", "1")
-	pod.Exec(t, "ethtool", "-K", "eth0", "tx", "off") // so that the receivers verify the checksums
+	// Turn checksum offload off, so that the receivers verify the checksums.
+	pod.Exec(t, "ethtool", "-K", "eth0", "tx", "off")
 	return pod, client, network
 }
 
@@ -79,7 +80,9 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 			for to, from := range map[string]*testnet.NS{
 				"10.96.0.9": client, "[fd96::9]": client, "10.88.0.2": client, "[fd88::2]": client, "10.0.0.5": network, "[fd00::5]": network,
 			} {
-				for _, size := range []int{11, 2000, 5000} { // these sizes fit both MTUs, only one, and neither
+				// The first size fits the MTUs of both interfaces, the second fits only one MTU, and the third fits
+				// neither.
+				for _, size := range []int{11, 2000, 5000} {
 					if err := echo(from, "udp", to+":53", size); err != nil {
 						t.Fatalf("a request of %d bytes to %s got no answer: %v", size, to, err)
 					}

@@ -28,8 +28,8 @@ func openAs(user uintptr, netns ns.NetNS, name string, flags uint16) (fd int, er
 			if err != nil {
 				return err
 			}
-			// Open /dev/net/tun before dropping privileges, because on this machine only root may be able to. In a
-			// cluster, the device plugin gives each pod its own.
+			// Open /dev/net/tun before dropping privileges, because on some machines only root may open it. In a
+			// cluster, the device plugin gives each pod its own /dev/net/tun.
 			fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
 			if err != nil {
 				return err

@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A device that the plugin did not create still exists after its pod has ended. It belongs to an endpoint only while
-// that endpoint's attachment holds the device's lock.
+// A device that the plugin did not create still exists after its pod has ended. Such a device belongs to an endpoint
+// only while the endpoint's CNI attachment holds the lock for that device.
 func TestEndpointLosesADeviceWithItsClaim(t *testing.T) {
 	locks := cniapi.DeviceLocksIn(t.TempDir())
 	s := &Server{o: Options{DeviceLocks: locks, Exists: func(string) (bool, error) { return true, nil }}}
@@ -35,8 +35,8 @@ func TestEndpointLosesADeviceWithItsClaim(t *testing.T) {
 	}
 }
 
-// GC does not delete a new pod's endpoint that has the name of an ended pod's endpoint, even if the agent's cache still
-// holds the old one.
+// A new pod's endpoint may have the same name as the endpoint of an ended pod. GC does not delete the new endpoint,
+// even if the agent's cache still holds the old endpoint.
 func TestGCDeletesOnlyTheEndpointThatItSaw(t *testing.T) {
 	for _, replaced := range []bool{false, true} {
 		apisim.Test(t, func(t *testing.T) {
@@ -62,15 +62,15 @@ func TestGCDeletesOnlyTheEndpointThatItSaw(t *testing.T) {
 	}
 }
 
-// No cleanup of endpoints may delete those of other pods, other CNI configurations or other nodes, or those that users
-// created.
+// A cleanup deletes only the endpoints of ended pods. It must keep the endpoints of other pods, other CNI
+// configurations and other nodes, and the endpoints that users created.
 func TestOnlyTheEndpointsOfEndedPodsAreDeleted(t *testing.T) {
 	ids := map[string]string{
 		"ended": cniapi.ID("red", "ended", "net1"), "running": cniapi.ID("red", "running", "net1"), "blue": cniapi.ID("blue", "ended", "net1"),
 		"elsewhere": cniapi.ID("red", "elsewhere", "net1"), "manual": "",
 	}
-	// sweep runs one sweep for each argument. The argument is the result of the lookup of the device of the endpoint
-	// "ended".
+	// sweep runs the periodic cleanup once for each argument. In that run, looking up the device of the endpoint
+	// "ended" returns the argument: nil if the device exists, missing, or another error.
 	missing := errors.New("missing")
 	unreadable := errors.New("too many open files")
 	sweep := func(results ...error) func(*testing.T, *Server) {

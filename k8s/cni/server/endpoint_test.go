@@ -73,8 +73,8 @@ func (holding) RoundTrip(*http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// A pod releases its request slot while it waits for an endpoint that its tenant can delay. Otherwise one tenant's pods
-// could occupy all slots of the node.
+// A pod's start needs one of the node's few slots for API requests. The agent releases that slot while the pod waits
+// for an endpoint that its tenant can delay. Otherwise one tenant's pods could occupy all slots.
 func TestTenantCannotHoldATurn(t *testing.T) {
 	r := &cniapi.Request{Pod: cniapi.Pod{Namespace: "default", Name: "pod"}}
 	for name, wait := range map[string]func(context.Context, *Server, func()){

@@ -12,8 +12,8 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-// The cache truncates huge annotations, and the agent reports them. A tenant can change annotations while the pod runs,
-// and the agent parses them at every check.
+// The cache truncates huge pod annotations, and the agent reports the truncation. The limit is needed because a tenant
+// can change annotations while the pod runs, and the agent parses them at every check.
 func TestHugeAnnotationsAreCutAndReported(t *testing.T) {
 	for _, key := range []string{cniapi.NetworksAnnotation, multusNetworksKey, statusKey} {
 		whole := &corev1.Pod{}

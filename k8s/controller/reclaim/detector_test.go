@@ -63,8 +63,8 @@ func (w *ward) set(name string, change func(*Node)) {
 	w.r.Set(s, true, w.now)
 }
 
-// want checks the verdict for one node. It also checks that all nodes that renew their Leases are alive and keep their
-// objects.
+// want checks whether a node counts as alive, and which of its objects may be deleted. It also checks that all nodes
+// that renew their Leases are alive and keep their objects.
 func (w *ward) want(name string, alive bool, goes Scope) {
 	w.t.Helper()
 	for _, j := range w.r.Verdicts(w.now) {
@@ -109,7 +109,8 @@ func TestGoneAndOutOfService(t *testing.T) {
 	w.want("n02", false, All)
 	w.set("n03", func(s *Node) { s.Exists, s.Lease = false, "" })
 	w.silent["n03"] = true
-	w.want("n03", true, Nothing) // its agent may be about to create the Lease again
+	// The node still counts as alive, because its agent may be about to create the Lease again.
+	w.want("n03", true, Nothing)
 	w.pass(50 * time.Second)
 	w.want("n03", false, All)
 	w.set("n03", func(s *Node) { s.Exists, s.Lease = true, "0" })
@@ -123,7 +124,7 @@ func TestGoneAndOutOfService(t *testing.T) {
 }
 
 // Nodes that stop renewing their Leases at the same time count as dead. But no timeout deletes their bindings, because
-// they may be one side of a partition and still reach each other.
+// these nodes may be on one side of a network partition and still reach each other.
 func TestNothingGoesOfNodesThatMayReachEachOther(t *testing.T) {
 	w := newWard(t, 10)
 	w.silent["n09"] = true
@@ -145,7 +146,8 @@ func TestNothingGoesOfNodesThatMayReachEachOther(t *testing.T) {
 	w.want("n01", false, Learned)
 }
 
-// The hour after which a dead node's learned bindings are deleted starts again when the watch of the Leases breaks.
+// The controller deletes a dead node's learned bindings after an hour. That hour starts again when the watch of the
+// Leases breaks.
 func TestWatchBreaks(t *testing.T) {
 	w := newWard(t, 10)
 	w.silent["n01"] = true
@@ -164,7 +166,7 @@ func TestWatchBreaks(t *testing.T) {
 	w.want("n01", false, Learned)
 }
 
-// If the watch is down for hours, no node counts as dead when it resumes.
+// If the watch of the Leases is down for hours, no node counts as dead when the watch resumes.
 func TestStalledWatch(t *testing.T) {
 	w := newWard(t, 3)
 	w.r.Watching(false, w.now)
@@ -211,8 +213,8 @@ func TestAnyNumberOfNodesMayBeDead(t *testing.T) {
 	}
 }
 
-// Each verdict changes exactly at its time limit. The active replica reports a working watch at every check, and that
-// must not restart the timers.
+// The verdict about a node changes exactly when its time limit has passed. At every check, the active replica reports
+// that its watch works. These reports must not restart the timers.
 func TestVerdictAtTheLimits(t *testing.T) {
 	const stale, forget = 40 * second, 3600 * second
 	leased := Node{Exists: true, Lease: "1"}
@@ -234,7 +236,7 @@ func TestVerdictAtTheLimits(t *testing.T) {
 		// Nothing is deleted shortly after a watch has started, because etcd may just have been restored.
 		{Node{}, true, true, stale, Nothing, "never"},
 		{Node{}, true, true, stale + 1, All, "neither"},
-		// Deleting the Lease of a dead node does not keep it alive.
+		// A dead node still counts as dead after its Lease is deleted.
 		{Node{Exists: true, HadLease: true}, true, false, stale + 1, Nothing, "is stale"},
 	} {
 		d, _ := New(DefaultOptions())
