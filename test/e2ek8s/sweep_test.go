@@ -19,7 +19,7 @@ import (
 // webhook after checking the request's preconditions, and before deleting the object.
 type deletes struct {
 	mu   sync.Mutex
-	held map[string]func() // guarded by mu; by object name, a function to run once before the deletion
+	held map[string]func() // maps an object's name to a function that runs once before its deletion; guarded by mu
 	done map[string]bool   // guarded by mu; the objects whose function has run
 }
 
