@@ -50,7 +50,20 @@ func tracked(t *testing.T) []string {
 	return strings.Split(strings.TrimRight(string(out), "\x00"), "\x00")
 }
 
+// parsedFiles holds the result of goFiles, because parsing the repository takes seconds. These tests do not run in
+// parallel.
+var parsedFiles []file
+
+// goFiles returns the Go files of the repository. The caller must not change them.
 func goFiles(t *testing.T) []file {
+	t.Helper()
+	if parsedFiles == nil {
+		parsedFiles = parseGoFiles(t)
+	}
+	return parsedFiles
+}
+
+func parseGoFiles(t *testing.T) []file {
 	t.Helper()
 	var files []file
 	for _, path := range tracked(t) {
