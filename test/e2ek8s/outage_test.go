@@ -130,8 +130,10 @@ func (c *cluster) wantCheckpoint(n *lab.Node) {
 		if err != nil {
 			return err
 		}
-		if got, want := len(s.FDB)+len(s.Neighbors), len(c.stored()); got != want {
-			return fmt.Errorf("it has %d of %d bindings", got, want)
+		// The agent derives a link-local address from each MAC.
+		_, fdb, neighbors := c.lists()
+		if len(s.FDB) != len(fdb) || len(s.Neighbors) != len(neighbors)+len(fdb) {
+			return fmt.Errorf("it has %d of %d MACs, and %d of %d addresses", len(s.FDB), len(fdb), len(s.Neighbors), len(neighbors)+len(fdb))
 		}
 		for _, node := range c.Nodes() {
 			saved := s.Nodes[node.Name]
