@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -189,10 +190,18 @@ func (s *Server) Restart(t testing.TB) {
 // Config returns a client configuration with an administrator's rights.
 func (s *Server) Config() *rest.Config { return rest.CopyConfig(s.admin) }
 
-// Client returns a client with an administrator's rights.
+// Client returns a client with an administrator's rights. Unlike an agent's client, it keeps a connection that is
+// silent for some seconds, because a busy machine can stall the server for that long.
 func (s *Server) Client(t testing.TB) *client.Client {
 	t.Helper()
-	c, err := client.New(s.admin)
+	secure, err := rest.TLSConfigFor(s.admin)
+	testnet.Must(t, err)
+	patient := &http.Transport{TLSClientConfig: secure, ForceAttemptHTTP2: true}
+	t.Cleanup(patient.CloseIdleConnections)
+	config := s.Config()
+	config.TLSClientConfig = rest.TLSClientConfig{}
+	config.Transport = patient
+	c, err := client.New(config)
 	testnet.Must(t, err)
 	return c
 }
