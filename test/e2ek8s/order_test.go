@@ -30,18 +30,20 @@ func TestOrderOfArrival(t *testing.T) {
 		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
 	// node3 runs no agent. It exists only so that the underlay has a route to it.
-	_, err := c.AddNode(lab.NodeOptions{Name: "node3", NoAgent: true})
+	n3, err := c.AddNode(lab.NodeOptions{Name: "node3", NoAgent: true})
 	testnet.Must(t, err)
-	locator := func(name string, number int) func() error {
+	writeNode := func(n *lab.Node) func() error {
+		const manifest = "apiVersion: picot.dev/v1alpha1\nkind: SRv6Node\nmetadata: {name: %s}\nspec: {locator: %q, addresses: [%q]}\n"
 		return func() error {
-			return c.WriteManifest("node-"+name, fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: SRv6Node\nmetadata: {name: %s}\nspec: {locator: \"2001:db8:0:%d::/64\"}\n", name, number))
+			return c.WriteManifest("node-"+n.Name, fmt.Sprintf(manifest, n.Name, n.Locator, n.Address))
 		}
 	}
 	steps := []func() error{
 		func() error {
 			c.addRed()
 			return nil
-		}, locator("node1", 1), locator("node2", 2), locator("node3", 3),
+		},
+		writeNode(c.n1), writeNode(c.n2), writeNode(n3),
 		func() error {
 			c.plant(v1alpha1.SourceStatic, "node3", remoteMAC, remoteIPs...)
 			return nil
