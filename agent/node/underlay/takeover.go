@@ -28,9 +28,6 @@ func (m *Manager) CanReplace(old *status.Status, function uint16) error {
 	if err := m.checkClusterSettings(old, function); err != nil {
 		return err
 	}
-	if err := m.uplinks.CanReplace(old); err != nil {
-		return err
-	}
 	return m.transport.CanReplace(old, function)
 }
 

@@ -18,21 +18,16 @@ import (
 // CanReplace returns an error if a device that the old agent has not attached cannot be an uplink, or if the route
 // to a node that the old agent reaches leaves by none of this agent's uplinks.
 func (t *Transport) CanReplace(old *status.Status, _ uint16) error {
-	var added []uplink.Device
-	for _, d := range t.uplinks.All() {
-		l, exists := t.uplinks.Link(d)
-		if !exists || old.Uplink(d.Name) != nil {
-			continue
-		}
-		if err := t.config.Devices.CheckUplink(l.Index); err != nil {
-			return t.uplinks.Describe(d, err)
-		}
-		added = append(added, d)
+	if err := t.uplinks.CanReplace(old, t.config.Devices.CheckUplink); err != nil {
+		return err
 	}
 	if err := t.checkRoutes(old); err != nil {
 		return err
 	}
-	for _, d := range added {
+	for _, d := range t.uplinks.All() {
+		if _, exists := t.uplinks.Link(d); !exists || old.Uplink(d.Name) != nil {
+			continue
+		}
 		if err := t.tryProgram(d); err != nil {
 			return err
 		}

@@ -122,8 +122,13 @@ func (t *Transport) Report(s *status.Status) {
 	}
 }
 
-// CanReplace returns an error if this agent's key or --udp-port would cut off a node that the old agent reaches.
+// CanReplace returns an error if this agent's uplinks, key or --udp-port would cut off a node that the old agent
+// reaches.
 func (t *Transport) CanReplace(old *status.Status, _ uint16) error {
+	anyDevice := func(int) error { return nil }
+	if err := t.uplinks.CanReplace(old, anyDevice); err != nil {
+		return err
+	}
 	key := t.tables.Self().PublicKey
 	for _, n := range old.ReachedNodes() {
 		node, known := t.tables.State().Nodes[n.Node]

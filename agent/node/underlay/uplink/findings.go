@@ -84,9 +84,9 @@ func (f *Finder) KeepsAll(old *status.Status) bool {
 	return !slices.ContainsFunc(old.Uplinks, func(u status.Uplink) bool { return !f.Has(u.Device) })
 }
 
-// CanReplace returns an error if an uplink that the old agent lacks is missing or is a workload's port, or if this
-// agent gives up an uplink while none of its own is up.
-func (f *Finder) CanReplace(old *status.Status) error {
+// CanReplace returns an error if an uplink that the old agent lacks is missing, is a workload's port or fails the
+// transport's check of a device. It also does so if this agent gives up an uplink while none of its own is up.
+func (f *Finder) CanReplace(old *status.Status, check func(ifindex int) error) error {
 	up := len(f.config.Uplinks) == 0
 	for _, d := range f.All() {
 		l, exists := f.Link(d)
@@ -98,6 +98,10 @@ func (f *Finder) CanReplace(old *status.Status) error {
 			return f.Describe(d, fmt.Errorf("%w: correct the name; the running agent uses %s", device.ErrNoMatch, inUse))
 		case exists && slices.ContainsFunc(old.Ports, func(p status.Port) bool { return p.Device == d.Name }):
 			return f.Describe(d, errors.New("the device is a workload's port: give the device that leads to the other nodes"))
+		case exists:
+			if err := check(l.Index); err != nil {
+				return f.Describe(d, err)
+			}
 		}
 	}
 	if !up && (len(old.Uplinks) == 0 || !f.KeepsAll(old)) {
