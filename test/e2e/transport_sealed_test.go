@@ -31,7 +31,7 @@ const (
 )
 
 // newSealedPair returns two nodes that use the encrypted UDP transport over IPv4. UDP segmentation offload is off, so a
-// capture shows each packet separately. It does not start the agents.
+// capture shows each packet separately. newSealedPair does not start the agents.
 func newSealedPair(t *testing.T, o lab.NodeOptions) *pair {
 	t.Helper()
 	p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.IPv4, Discover: true}, o, o)
@@ -66,8 +66,8 @@ func (p *pair) sendMarked() (arrived func() int) {
 	return arrived
 }
 
-// awaitNewKeys waits until a node has changed its session keys the given number of times. While it waits, it repeatedly
-// calls the function meanwhile.
+// awaitNewKeys waits until a node has changed its session keys the given number of times. During the wait, it
+// repeatedly calls the function that is passed as "meanwhile".
 func (p *pair) awaitNewKeys(n *lab.Node, changes uint64, meanwhile func()) {
 	p.t.Helper()
 	before := p.status(n).Nodes[0].Sessions
@@ -161,7 +161,8 @@ func TestNoKeyLeavesTheAgent(t *testing.T) {
 	trace, err := p.n1.Run(p.ctx, picot, "trace", "-v", "--run-dir", p.n1.RunDir(), "--in", p.a.Device, "--dst", p.b.IP4().String())
 	p.must(err)
 	outputs["picot trace"] = []byte(trace)
-	// The lab's directory has the logs, the run directories with the capture, and the state directory.
+	// Search the lab's directory too. It contains the logs, the agents' run directories with the packet capture, and
+	// the state directory.
 	p.must(filepath.WalkDir(p.Dir(), func(path string, d fs.DirEntry, err error) error {
 		if path == p.BPFFS() {
 			return filepath.SkipDir
@@ -266,7 +267,7 @@ func TestReplaysAndGarbageAreOnlyCounted(t *testing.T) {
 	}
 	replay := func() int {
 		sendRaw(t, p.UnderlayNetns(), p.n1.RouterIf, frames...)
-		for range 8 { // each time from another source port
+		for range 8 { // each repetition uses another UDP source port
 			p.sendUDP(p.Underlay(), p.n1.Addresses[0], packets...)
 		}
 		return 9 * len(packets)

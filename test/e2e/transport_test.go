@@ -26,7 +26,7 @@ type pair struct {
 	a, b   *lab.Pod
 }
 
-// anyTransportMTU is the MTU of a network that fits both transports on an underlay with an MTU of 1500.
+// anyTransportMTU is a network MTU that is small enough for both transports on an underlay with an MTU of 1500.
 const anyTransportMTU = 1500 - model.SRv6Overhead - model.UDPOverhead6
 
 // newPair creates a pair, but does not start its agents.
@@ -80,8 +80,8 @@ func (p *pair) carriesTCP() {
 	p.must(lab.Upload(p.b, p.a, p.a.IP6(), 1<<20))
 }
 
-// forwardRule adds an nftables rule for the packets that the underlay's router forwards. The function that it
-// returns removes the rule.
+// forwardRule adds an nftables rule for the packets that the underlay's router forwards. The returned function removes
+// the rule.
 func (p *pair) forwardRule(rule string) (remove func()) {
 	p.t.Helper()
 	p.on(p.Underlay(), "nft 'table inet test { chain forward { type filter hook forward priority 0; "+rule+"; }; }'")

@@ -69,8 +69,8 @@ func TestUDPBehindARouter(t *testing.T) {
 }
 
 // checkUDPHeaders checks that tshark decodes the packets as ESP, and that the outer header has the inner DSCP and ECN.
-// It also checks that each flow always uses the same one of several source ports. The flows are encrypted, so it
-// identifies them by their packet lengths.
+// It also checks that the flows use several source ports, and that each flow keeps its source port. The packets are
+// encrypted, so the test tells the flows apart by their packet lengths.
 func (p *pair) checkUDPHeaders() {
 	t := p.t
 	const (

@@ -18,7 +18,7 @@ import (
 
 const troubleshooting = "../../docs/troubleshooting.md"
 
-// part matches a section heading of the page, or a console block with commands and their output.
+// part matches a section heading of docs/troubleshooting.md, or a console block with commands and their output.
 var part = regexp.MustCompile("(?m)^## (.+)$|(?ms)^```console\n(.*?)^```$")
 
 // varies matches the output that differs between runs: numbers, MACs, durations and the spaces between columns.

@@ -12,9 +12,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A new agent refuses to take over if its network namespace or BPF filesystem differs from the running agent's. It
-// prints the difference and the remedy, and exits. The running agent keeps forwarding, even if the new settings would
-// need a cold start (an upgrade that opens new sockets).
+// A new agent refuses to take over if its network namespace or BPF filesystem differs from the running agent's. The new
+// agent prints the difference and the remedy, and exits. The running agent keeps forwarding, even if the new settings
+// would need a cold start (an upgrade that opens new sockets).
 func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -24,8 +24,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// If a new agent's settings do not allow it to reuse the old agent's sockets, it asks the old agent to exit and opens
-// new sockets (a cold start). The pinned XDP programs stay attached throughout.
+// If a new agent's settings do not fit the old agent's sockets, the new agent asks the old agent to exit, and opens new
+// sockets (a cold start). The pinned XDP programs stay attached throughout.
 func TestUpgradeThatDoesNotFitIsAColdStart(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -63,7 +63,7 @@ func TestUpgradeThatDoesNotFitIsAColdStart(t *testing.T) {
 	s.reachAll()
 }
 
-// pretender plays a new agent on the takeover socket, so that a test can abort an upgrade at any step.
+// pretender pretends to be a new agent on the takeover socket, so that a test can abort an upgrade at any step.
 type pretender struct {
 	t    *testing.T
 	conn *net.UnixConn
@@ -90,8 +90,8 @@ func (p *pretender) hear(v any) {
 	testnet.Must(p.t, gob.NewDecoder(bytes.NewReader(body)).Decode(v))
 }
 
-// skip reads the one-byte message that passes file descriptors, but does not accept the descriptors. The kernel closes
-// them.
+// skip reads the one-byte message that passes file descriptors, but does not accept the descriptors. The kernel then
+// closes the descriptors.
 func (p *pretender) skip() {
 	p.t.Helper()
 	_, err := io.ReadFull(p.conn, make([]byte, 1))
@@ -162,8 +162,9 @@ type oldSockets struct {
 	Sessions []struct{ In, Out esp.Direction }
 }
 
-// breakOff begins a takeover of node1's agent, and then closes the connection. It closes after the greeting (steps is
-// 0), after it has received the sockets (1), or after the old agent's workers have paused (2).
+// breakOff begins a takeover of node1's agent, and then closes the connection. The argument "steps" selects the moment:
+// 0 is after the first message, 1 is after the sockets were received, and 2 is after the old agent's workers have
+// paused.
 func (s *site) breakOff(steps int) (ready oldSockets) {
 	s.t.Helper()
 	_, no := s.greet(greeting{Format: format, Node: s.n1.Name, Always: true})

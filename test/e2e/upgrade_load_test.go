@@ -60,8 +60,9 @@ func (s *site) numbered(by family, from, to *lab.Pod) *numbered {
 	return n
 }
 
-// sendNumbered sends about 300 frames per second until ctx ends, and returns their number. It pauses while many frames
-// are in flight, because on a busy machine a worker may wait so long for a CPU that its rings would overflow.
+// sendNumbered sends about 300 frames per second until ctx ends, and returns the number of sent frames. It pauses while
+// many frames are in flight. Otherwise a worker's rings could overflow on a busy machine, while the worker waits for a
+// CPU.
 func sendNumbered(ctx context.Context, n *numbered) (sent uint64, err error) {
 	const (
 		rate   = 300
@@ -124,8 +125,8 @@ func TestUpgradesUnderNumberedFrames(t *testing.T) {
 	s.upgradeUnder(streams, func(*lab.Node) {})
 }
 
-// upgradeUnder upgrades the agents ten times, and checks that the streams lose nothing. It calls the function
-// upgraded after each upgrade.
+// upgradeUnder upgrades the agents ten times, and checks that the streams lose nothing. After each upgrade, it calls
+// the function that is passed as "upgraded".
 func (s *site) upgradeUnder(streams []*numbered, upgraded func(*lab.Node)) {
 	before := ids(s.pins(s.n1))
 	s.upgradeTenTimes(streams, upgraded)
@@ -191,8 +192,8 @@ func (s *site) arrived(n *numbered, want uint64) (f gen.Flow) {
 	return f
 }
 
-// socketLosses returns the number of frames for which the sockets of both nodes had no room. The sockets keep that
-// count across upgrades.
+// socketLosses returns the number of frames that the sockets of both nodes have dropped for lack of space. The sockets
+// keep that count across upgrades.
 func (s *site) socketLosses() (n uint64) {
 	s.t.Helper()
 	for _, node := range s.Nodes() {

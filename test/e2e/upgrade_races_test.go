@@ -73,7 +73,8 @@ func TestUpgradeRaces(t *testing.T) {
 	}
 	s.answered("after a takeover with an idle client")
 
-	// A client asks the paused agent to exit, and disconnects. When the agent resumes, it must ignore that request.
+	// A client asks the paused agent to exit, and disconnects. When the agent resumes, the agent must ignore that
+	// request.
 	from = len(s.n1.Log())
 	resume := testnet.Pause(t, s.n1.PID())
 	conn := s.dialTakeover()

@@ -121,8 +121,8 @@ func TestUpgradeRepairsABrokenNode(t *testing.T) {
 	s.answered("after the repair")
 }
 
-// An agent with invalid settings falls back to the last settings that worked. After a container restart it reads the
-// copy kept in its pod, and in a new pod it reads the copy in the node's state directory.
+// An agent with invalid settings falls back to the last settings that worked. After a container restart, the agent
+// reads a copy of these settings from its pod. In a new pod, the agent reads the copy in the node's state directory.
 func TestStartWithAWrongConfigurationFile(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -168,8 +168,8 @@ func TestStartWithAWrongConfigurationFile(t *testing.T) {
 	}
 }
 
-// A new agent without --uplink finds the same uplink that the old agent's flag specified, and takes over the old
-// agent's sockets.
+// The old agent has the flag --uplink, and the new agent does not. The new agent finds the same uplink by itself, and
+// takes over the old agent's sockets.
 func TestUpgradeToNoUplinkSettingIsATakeover(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

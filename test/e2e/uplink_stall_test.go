@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// When an uplink stops sending, only the frames to other nodes are lost, and the status reports the uplink until it
+// When an uplink stops sending, only the frames to other nodes are lost. The status reports the fault until the uplink
 // sends again. A traffic shaper in the underlay simulates the stalled network card by holding the first node's frames.
 func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 	t.Parallel()

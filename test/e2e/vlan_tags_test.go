@@ -39,8 +39,8 @@ func withTags(frame []byte, tags ...vlanTag) []byte {
 	return append(out, frame[12:]...)
 }
 
-// vlanCases lists the tags to test: one with a priority, one with all bits set, an 802.1ad tag, and double tags (QinQ)
-// with either type of outer tag.
+// vlanCases lists the tags to test: a tag with a priority, a tag with all bits set, an 802.1ad tag, and double tags
+// (QinQ) with either type of outer tag.
 var vlanCases = [][]vlanTag{
 	{{cTag, 0x6064}},
 	{{cTag, 0xffff}},
@@ -70,8 +70,8 @@ func arrived(k *capture) []captured {
 	return k.all(func(f captured) bool { return !f.outgoing && bytes.Contains(f.data, []byte("vlan probe")) })
 }
 
-// whole returns an error unless exactly the wanted frames have arrived. Their order does not matter: they belong to
-// several flows, which the UDP transport sends from different ports.
+// whole returns an error unless exactly the wanted frames have arrived. The order does not matter, because the frames
+// belong to several flows, and the UDP transport sends different flows from different ports.
 func whole(k *capture, want [][]byte) error {
 	var wanted, got []string
 	for _, f := range want {
@@ -115,7 +115,7 @@ func pushTags(t *testing.T, p *lab.Pod, tags []vlanTag) (remove func()) {
 			asm.Mov.Imm(asm.R3, int32(tag.tci)),
 			asm.FnSkbVlanPush.Call())
 	}
-	code = append(code, asm.Mov.Imm(asm.R0, -1), asm.Return()) // TCX_NEXT
+	code = append(code, asm.Mov.Imm(asm.R0, -1), asm.Return()) // -1 is TCX_NEXT, which passes the frame on
 	prog, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, AttachType: ebpf.AttachTCXEgress, Instructions: code, License: "GPL"})
 	testnet.Must(t, err)
 	defer prog.Close()
@@ -167,14 +167,14 @@ func TestVLANOffloadedTagsSurvive(t *testing.T) {
 }
 
 // This is the negative control for TestVLANOffloadedTagsSurvive. With an XDP program that only redirects, the frames
-// lose their outer tag, and the check that both tests use must detect that.
+// lose their outer tag. Both tests use the same check, and here that check must detect the missing tag.
 func TestControlVLANWithoutReinsertionLeaks(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)
 	from, to := c.Pods()[0], c.Pods()[2]
 	var seen *capture
 	var want [][]byte
-	// The agent restores its own XDP program within a second. If it did so during the attempt, try again.
+	// The agent restores its own XDP program within a second. If that happened during the attempt, try again.
 	for replaced := func() bool { return false }; !replaced(); {
 		replaced = c.replaceByBareRedirect(from)
 		seen = startCapture(t, to.Netns(), lab.PodDevice)
@@ -206,9 +206,9 @@ func (c *cluster) replaceByBareRedirect(p *lab.Pod) (replaced func() bool) {
 	defer xsks.Close()
 	prog, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.XDP, AttachType: ebpf.AttachXDP, Flags: 1 << 5 /* BPF_F_XDP_HAS_FRAGS */, License: "GPL",
 		Instructions: asm.Instructions{
-			asm.LoadMem(asm.R2, asm.R1, 16, asm.Word), // rx_queue_index
+			asm.LoadMem(asm.R2, asm.R1, 16, asm.Word), // load the field rx_queue_index
 			asm.LoadMapPtr(asm.R1, xsks.FD()),
-			asm.Mov.Imm(asm.R3, 1), // XDP_DROP
+			asm.Mov.Imm(asm.R3, 1), // 1 is XDP_DROP, the action if the queue has no socket
 			asm.FnRedirectMap.Call(),
 			asm.Return(),
 		}})
@@ -227,8 +227,8 @@ func (c *cluster) replaceByBareRedirect(p *lab.Pod) (replaced func() bool) {
 	return func() bool { return program(func(link.Link) {}) == bare }
 }
 
-// A packet of the full MTU arrives with one VLAN tag. With two tags it is too long, and the sender gets an ICMP error
-// with an MTU that is 4 bytes smaller.
+// A packet of the full MTU arrives with one VLAN tag. With two tags the packet is too long, and the sender gets an ICMP
+// error with an MTU that is 4 bytes smaller.
 func TestVLANTagsAtFullMTU(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t, lab.NodeOptions{MTU: 1600}, lab.NodeOptions{MTU: 1600})
@@ -250,7 +250,7 @@ func (c *cluster) checkTagsAtFullMTU(from, to *lab.Pod) {
 		for _, v6 := range []bool{false, true} {
 			header := 20
 			kind := byte(3)
-			flags := uint16(0x4000) // Don't Fragment
+			flags := uint16(0x4000) // the IPv4 flag Don't Fragment
 			if v6 {
 				header = 40
 				kind = 2

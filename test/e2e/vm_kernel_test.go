@@ -26,8 +26,8 @@ import (
 
 func fact(t *testing.T, name string, value any) { t.Logf("FACT %s: %v", name, value) }
 
-// The longest packets that the kernel allows arrive. If the kernel limits the MTU, "picot doctor" and the agent report
-// that limit.
+// Packets of the largest size that the kernel allows are delivered. If the kernel limits the MTU, "picot doctor" and
+// the agent report that limit.
 func TestKernelLongestPackets(t *testing.T) {
 	most := fastpath.KernelMTU()
 	c := newCluster(t, lab.Routed)

@@ -51,7 +51,7 @@ func actAsGuest(t *testing.T) {
 	for _, g := range guestCases {
 		testnet.Must(t, g.run())
 	}
-	// Without transmit packet steering, the guest's only CPU uses all queues.
+	// Turn transmit packet steering (XPS) off, so that the guest's only CPU sends on all queues.
 	sh("ethtool -L " + lab.PodDevice + " combined 4; echo 0 | tee /sys/class/net/eth0/queues/tx-*/xps_cpus")
 	testnet.Must(t, echoOnFourQueues())
 }

@@ -30,9 +30,9 @@ const (
 	guestHost = iota + 1
 	localHost
 	remoteHost
-	narrowHost // on the other node, with an MTU of 1300
-	greedyHost // on the guest's node; it advertises a TCP MSS that is too large for its MTU of 1300
-	routerHost // on the other node; its second link has an MTU of 1280
+	narrowHost // runs on the other node, and has an MTU of 1300
+	greedyHost // runs on the guest's node, and advertises a TCP MSS that is too large for its MTU of 1300
+	routerHost // runs on the other node, and has a second link with an MTU of 1280
 )
 
 // hosts returns both addresses of each of the numbered hosts.
@@ -83,7 +83,7 @@ func guestTunnel(peer, own, other int) string {
 		`, peer, own, outer)
 }
 
-// guestSetup holds the commands that prepare a guest for the cases, once it has its addresses.
+// guestSetup holds the commands that prepare a guest for guestCases. They run after the guest has got its addresses.
 var guestSetup = "ip route add 10.9.0.0/24 via 10.0.0.16; ip route add fd00:9::/64 via fd00:10::16\n" +
 	guestTunnel(localHost, guestHost, localHost) + guestTunnel(remoteHost, guestHost, remoteHost)
 
@@ -232,7 +232,7 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-// echo writes n bytes to a stream at once, and checks that the same bytes return.
+// echo writes n bytes to a stream in one call, and checks that the same bytes return.
 func echo(conn net.Conn, n int) error {
 	sent := randomBytes(n)
 	got := make([]byte, n)
@@ -266,7 +266,8 @@ func echoJustOverOneSegment(to netip.AddrPort) error {
 	})
 }
 
-// echoDatagrams sends 2 and then 40 datagrams with one system call each, and checks that each of them returns.
+// echoDatagrams sends a batch of 2 datagrams and then a batch of 40, each batch with one system call. It checks that
+// every datagram returns.
 func echoDatagrams(to netip.AddrPort) error {
 	const size = 1200
 	return withConn("udp", to, func(conn net.Conn, fd int) error {
@@ -277,7 +278,7 @@ func echoDatagrams(to netip.AddrPort) error {
 	})
 }
 
-// echoUDP writes n bytes at once, and checks that they return as datagrams of the given size, in any order.
+// echoUDP writes n bytes in one call, and checks that the bytes return as datagrams of the given size, in any order.
 func echoUDP(conn net.Conn, n, size int) error {
 	sent := randomBytes(n)
 	if _, err := conn.Write(sent); err != nil {

@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// mayBePorts lists devices that the node does not use, so the agent may use them as ports. Even a device that must be
-// down is brought up once, because the kernel adds a permanent queueing discipline when a device first comes up.
+// mayBePorts lists devices that the node does not use, so the agent may use them as ports. The commands bring every
+// device up at least once, because the kernel adds a permanent queueing discipline when a device first comes up.
 var mayBePorts = []struct{ device, make string }{
 	{"vethdown", "link add DEV type veth peer name p-DEV; link set DEV up; link set DEV down"},
 	{"vethup", "link add DEV type veth peer name p-DEV; link set p-DEV up; link set DEV up"},
@@ -27,8 +27,8 @@ var mayBePorts = []struct{ device, make string }{
 	{"tapup", "tuntap add DEV mode tap; link set DEV up"},
 }
 
-// plug creates a device on node1. It runs ip commands that are separated by semicolons, with DEV replaced by the
-// device's name.
+// plug creates a device on node1 with the given ip commands, which are separated by semicolons. It replaces DEV in the
+// commands with the device's name.
 func (s *site) plug(device, commands string) {
 	s.t.Helper()
 	for c := range strings.SplitSeq(commands, ";") {
@@ -190,8 +190,8 @@ func TestPortThatTheNodeBeginsToUse(t *testing.T) {
 			s.at(s.n1, "the port is closed and its error names the address", func(st status.Status) error {
 				p, _ := port(st, s.a1.Device)
 				if len(p.Sockets) > 0 || !strings.Contains(p.Error, "uses its address "+address) {
-					// Add the address on each attempt. Until the agent notices the address, it keeps disabling IPv6 on
-					// the device, which removes an IPv6 address.
+					// Add the address on each attempt. Until the agent notices the address, the agent keeps disabling
+					// IPv6 on the device, and that removes any IPv6 address.
 					_, err := s.n1.Run(s.ctx, "sh", "-c", "sysctl -qw net.ipv6.conf."+s.a1.Device+".disable_ipv6=0; ip addr replace "+address+" dev "+s.a1.Device)
 					return fmt.Errorf("%+v, %w", p, errors.Join(errNone, err))
 				}
