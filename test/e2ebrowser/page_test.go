@@ -29,7 +29,7 @@ func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 // duo is a lab with two nodes, and a pod on each.
 type duo struct {
 	*lab.Lab
-	picot  string // the path of the program
+	picot  string // the path of the picot binary
 	n1, n2 *lab.Node
 	a, b   *lab.Pod
 }
@@ -52,8 +52,8 @@ func newDuo(t *testing.T) *duo {
 	return &duo{Lab: l, picot: picot}
 }
 
-// The status page shows the state of a real agent in a browser, with live rates. Its search works with the keyboard
-// alone, and the page loads nothing from other servers.
+// The status page shows the state of a real agent in a browser, with live rates. The page's search works with the
+// keyboard alone, and the page loads nothing from other servers.
 func TestStatusPage(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "chromium")
@@ -108,7 +108,7 @@ func TestStatusPage(t *testing.T) {
 		row("ports", `c[1] === "default/web" && parseFloat(c[4]) > 10`),
 		row("drops", `c[0] === "unknown_unicast" && parseFloat(c[2]) > 0`),
 		row("nodes", `c[0] === "node2" && c[3].endsWith("ms")`),
-		// Press Tab three times to move the focus past the button and the scrollable table of ports to the search
+		// Press Tab three times. The focus passes the button and the scrollable table of ports, and reaches the search
 		// field.
 		chromedp.KeyEvent(kb.Tab), chromedp.KeyEvent(kb.Tab), chromedp.KeyEvent(kb.Tab),
 		chromedp.KeyEvent(d.b.IP4().String()),
