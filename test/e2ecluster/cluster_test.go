@@ -63,9 +63,9 @@ func start(t *testing.T) *cluster {
 	return c
 }
 
-// startOn returns a new cluster with the given underlay (see test/lab/cluster). Its nodes have picot's image, and it
-// stops when the test ends. startOn first stops the shared cluster, because two clusters at once overload a small
-// machine.
+// startOn returns a new cluster with the given underlay (see test/lab/cluster). The cluster's nodes have picot's image,
+// and the cluster stops when the test ends. startOn first stops the shared cluster, because two clusters at once
+// overload a small machine.
 func startOn(t *testing.T, underlay string) *cluster {
 	t.Helper()
 	c := prepare(t)
@@ -118,8 +118,8 @@ func (c *cluster) explainFailure(t *testing.T) {
 	})
 }
 
-// down stops the cluster, unless it existed before the tests. It returns an error if the cluster leaves anything
-// behind.
+// down stops the cluster, unless the cluster existed before the tests. down returns an error if the cluster leaves
+// anything behind.
 func (c *cluster) down() error {
 	if c.running {
 		return nil

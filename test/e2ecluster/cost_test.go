@@ -31,9 +31,9 @@ const (
 	portsPerPod = 5 // the number of interfaces per pod in testdata/idle.yaml
 )
 
-// With the default settings, the agent's pod uses memory only for its open ports, and uses little CPU time. This holds
-// even on a server with 64 queues and 64 CPUs. The pod's cgroup also counts install-cni, the kubelet's probes and the
-// kernel's memory.
+// With the default settings, the agent's pod uses memory only for its open ports, and uses little CPU time. This is
+// true even on a server with 64 queues and 64 CPUs. The test measures the pod's cgroup, which also counts install-cni,
+// the kubelet's probes and the kernel's memory.
 func TestCostFollowsUse(t *testing.T) {
 	c := startOn(t, "many-queues")
 	// Delete the agents' pods instead of starting a rollout. In a rollout the new agent inherits memory from the old
@@ -85,7 +85,7 @@ func (c *cluster) openPorts(t *testing.T, ports int) {
 
 // podCgroup is the cgroup of a pod, in version 1 or 2.
 type podCgroup struct {
-	path      string // relative to the root of a hierarchy
+	path      string // the cgroup's path, relative to the root of a cgroup hierarchy
 	v2        bool
 	requested float64 // the memory requests of all containers, in MiB
 }
@@ -122,7 +122,7 @@ func (g podCgroup) read(t *testing.T, file, key string) float64 {
 }
 
 // memory returns the pod's memory in MiB, without the page cache but with shared memory. The kernel counts shared
-// memory as page cache, although it cannot reclaim that memory.
+// memory as page cache, although shared memory cannot be reclaimed.
 func (g podCgroup) memory(t *testing.T) float64 {
 	t.Helper()
 	usage := "memory.usage_in_bytes"
@@ -144,7 +144,7 @@ func (g podCgroup) cpuTime(t *testing.T) time.Duration {
 	return time.Duration(g.read(t, "cpuacct.usage", ""))
 }
 
-// checkMemory waits until the pod's memory is within the bound, and returns it.
+// checkMemory waits until the pod's memory use is within the bound, and returns that memory use.
 func (g podCgroup) checkMemory(t *testing.T, when string, bound float64) (used float64) {
 	t.Helper()
 	testnet.Eventually(t, time.Minute, "the pod's memory "+when, func() error {
@@ -158,7 +158,7 @@ func (g podCgroup) checkMemory(t *testing.T, when string, bound float64) (used f
 	return used
 }
 
-// checkCPU measures the pod's CPU time for a minute, which is a multiple of each probe's period.
+// checkCPU measures the pod's CPU time for a minute. A minute is a multiple of the period of each kubelet probe.
 func (g podCgroup) checkCPU(t *testing.T, when string) {
 	t.Helper()
 	began, before := time.Now(), g.cpuTime(t)

@@ -54,7 +54,7 @@ func TestInstallationGuide(t *testing.T) {
 }
 
 // After the first steps of the installation guide, pods on two nodes reach each other. An upgrade then loses none of
-// their packets. make test-cluster-short runs this test.
+// the pods' packets. "make test-cluster-short" runs this test.
 func TestInstallAndUpgrade(t *testing.T) {
 	g := readGuide(t)
 	c := startOn(t, "dual-stack")
@@ -172,8 +172,8 @@ func (c *cluster) pingDuring(t *testing.T, pods []pod, f func()) {
 	}
 }
 
-// snapshot lists the kinds of objects, files, devices and routes that picot adds to the API server and the nodes. It
-// omits the devices of the primary CNI plugin, which appear with the first pod.
+// snapshot lists the objects, files, devices and routes on the API server and the nodes, of the kinds that picot
+// creates. It omits the devices of the primary CNI plugin, which appear with the first pod.
 func (c *cluster) snapshot(t *testing.T) string {
 	t.Helper()
 	all := c.run(t, `kubectl api-resources -o name | sort

@@ -66,7 +66,7 @@ type kubeVirt struct {
 	c           *cluster
 	files       string // the result of buildGuest
 	binding     string
-	dhcpServer  string    // with KubeVirt's bridge binding: the DHCP server that answers the guest first
+	dhcpServer  string    // selects the DHCP server that answers the guest first with KubeVirt's bridge binding
 	instanceUID string    // the UID of the VirtualMachineInstance
 	network     string    // the NetworkAttachmentDefinition of the VM's interface
 	running     *launcher // the pod in which the guest runs
@@ -162,8 +162,7 @@ func (k *kubeVirt) launch(t *testing.T, l *launcher) *launcher {
 	return l
 }
 
-// deviceFacts matches the parts of the output of "ip -d link" that are the same in all pods with the same KubeVirt
-// network binding.
+// deviceFacts matches those parts of the output of "ip -d link" that depend only on the pod's KubeVirt network binding.
 var deviceFacts = regexp.MustCompile(`(?m): [\w-]+[:@]|<[A-Z_,-]+>| master \S+| learning \w+|^ +(veth|bridge)\b|tun type tap .* user`)
 
 // checkDevices compares the devices of the running pod with those recorded from a real KubeVirt. With the tap binding,

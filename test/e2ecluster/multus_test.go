@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// With Multus, a pod gets the addresses, the MAC and the interface name that it requests, and its network status lists
-// them. Forty pods reach each other, just as in the test without Multus.
+// With Multus, a pod gets the addresses, the MAC and the interface name that it requests, and the pod's network status
+// lists these values. Forty pods reach each other, just as in the test without Multus.
 func TestMultus(t *testing.T) {
 	c := start(t)
 	c.install(t)

@@ -67,8 +67,8 @@ func TestNodeIsDrained(t *testing.T) {
 	c.checkBindings(t, c.peers(t))
 }
 
-// When a node is removed, all its objects are deleted and its pods start on another node. When the node rejoins, it
-// gets the same SRv6 locator again.
+// When a node is removed, all its objects are deleted and its pods start on another node. When the removed node
+// rejoins, it gets the same SRv6 locator again.
 func TestNodeIsRemoved(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -86,7 +86,7 @@ func TestNodeIsRemoved(t *testing.T) {
 	if after := c.run(t, locator); after != before {
 		t.Errorf("node2 had the locator %s, and has %s", before, after)
 	}
-	c.scale(t, 12, 0) // the new pods start on the empty node
+	c.scale(t, 12, 0) // the new pods start on node2, which has rejoined and has no pods yet
 	c.checkPeers(t, 12)
 }
 
@@ -138,8 +138,8 @@ func (c *cluster) awaitAPI(t *testing.T) {
 	c.run(t, "timeout 120 bash -c 'until kubectl get --raw /readyz; do sleep 0.5; done'")
 }
 
-// collect is a script that runs the CNI plugin's GC on a node as soon as the agent answers. GC removes the attachments
-// of pods that the container runtime does not know.
+// collect is a script that runs the CNI command GC on a node as soon as the agent answers. GC removes the network
+// attachments of pods that the container runtime does not know.
 const collect = `sandboxes=$(ctr -n k8s.io containers ls -q "labels.\"io.cri-containerd.kind\"==sandbox")
 	valid=$(for s in $sandboxes; do echo "{\"containerID\": \"$s\", \"ifname\": \"eth0\"}"; done | paste -sd,)
 	name=$(sed -n "s/^  \"name\": \(.*\),/\1/p" /etc/cni/net.d/00-picot.conflist)

@@ -174,7 +174,7 @@ func (c *cluster) startPeerScript(t *testing.T, script string) peerCommand {
 	return peerCommand{input, bufio.NewReader(out)}
 }
 
-// read scans the next line that the command prints.
+// read reads the next line that the command prints, and parses the line into values.
 func (p peerCommand) read(t *testing.T, values ...any) {
 	t.Helper()
 	line, _ := p.out.ReadString('\n')
@@ -202,13 +202,14 @@ func (c *cluster) applyWith(values string) string {
 // transportSetting is a command that prints the line "transport:" of the agents' settings, if that line exists.
 const transportSetting = `kubectl -n picot-system get configmap picot --ignore-not-found -o jsonpath='{.data.agent\.yaml}' | sed -n '/^transport:/p'`
 
-// writeSettings returns a script that replaces the agents' settings. The shell expands the text.
+// writeSettings returns a script that replaces the agents' settings with text. The shell expands variables and commands
+// in that text.
 func writeSettings(text string) string {
 	return `kubectl -n picot-system create configmap picot --from-literal=agent.yaml="` + text + `" --dry-run=client -o yaml | kubectl apply -f -`
 }
 
-// configure returns a script that replaces the agents' settings by one line of YAML. It keeps the transport, which a
-// rollout cannot change.
+// configure returns a script that replaces the agents' settings with one line of YAML. The script keeps the current
+// transport setting, because a rollout cannot change the transport.
 func configure(settings string) string {
 	return writeSettings(settings + "\n$(" + transportSetting + ")")
 }

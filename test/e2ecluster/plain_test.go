@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// Pods that do not use picot can start and end while the agent hangs, and after picot was deleted. They get the current
-// configuration of the cluster's own CNI plugin. When picot is deleted, a message shows the step that completes the
-// uninstall.
+// Pods that do not use picot can start and end while the agent hangs, and after picot was deleted. These pods get the
+// current configuration of the cluster's own CNI plugin. When picot is deleted, a message shows the step that completes
+// the uninstall.
 func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -30,7 +30,8 @@ func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 	// Stop the supervisor too, because it would replace the stopped agent.
 	agents := ` -f "^/picot agent" --nslist net --ns $(cat ` + c.dir() + "/node1/pid)"
 	c.run(t, "pkill -STOP"+agents)
-	resume := sync.OnceFunc(func() { c.try("pkill -CONT" + agents) }) // the liveness probe may have killed the processes
+	// Ignore a failure of pkill, because the liveness probe may have killed the processes.
+	resume := sync.OnceFunc(func() { c.try("pkill -CONT" + agents) })
 	defer resume()
 	plainPod("hung")
 	resume()

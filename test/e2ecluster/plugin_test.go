@@ -18,8 +18,7 @@ import (
 func TestConnectivityTestNamesTheCause(t *testing.T) {
 	c := start(t)
 	c.install(t)
-	// Delete the pods of other tests, because they would determine the size of the probes with which the agents check
-	// the path MTU.
+	// Delete the pods of other tests. Otherwise these pods would determine the size of the agents' path MTU probes.
 	c.scale(t, 0, 0)
 	c.run(t, "kubectl picot status --wait 1m")
 	const objects = "kubectl get namespaces,networks -o name"

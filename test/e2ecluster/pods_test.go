@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// slowPod is a script that creates a Deployment in the network west. The pod ignores SIGTERM, so it runs until its
-// grace period ends.
+// slowPod is a script that creates a Deployment in the network west. The Deployment's pod ignores SIGTERM, so the pod
+// runs until its grace period ends.
 const slowPod = `kubectl create namespace %[1]s
 	kubectl -n %[1]s wait --for=create serviceaccount/default
 	kubectl -n %[1]s apply -f - <<<'{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "slow"}, "spec": {
@@ -20,8 +20,8 @@ const slowPod = `kubectl create namespace %[1]s
 			"containers": [{"name": "c", "image": "busybox:1.35", "command": ["sh", "-c", "until [ -e /tmp/end ]; do sleep 1; done"]}]}}}}'
 	`
 
-// During a foreground deletion, or while its namespace is being deleted, a pod keeps its network until the pod has
-// ended. The deletion then completes.
+// A pod keeps its network until the pod has ended, even during a foreground deletion or the deletion of the pod's
+// namespace. The deletion then completes.
 func TestDeletionKeepsTheNetworkForTheGracePeriod(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -56,7 +56,7 @@ func TestDeletionKeepsTheNetworkForTheGracePeriod(t *testing.T) {
 		kubectl wait --for=delete namespace/whole --timeout=3m`)
 }
 
-// A pod that starts on a node without picot's CNI files is reported once the agent runs.
+// If a pod starts on a node that does not have picot's CNI files yet, picot reports that pod once the agent runs.
 func TestPodThatStartedBeforeTheCNIFiles(t *testing.T) {
 	c := start(t)
 	c.install(t)

@@ -19,8 +19,8 @@ import (
 
 // qemu controls one QEMU process of testdata/vm/launcher through QMP, QEMU's JSON protocol. Only one goroutine may use it.
 type qemu struct {
-	files  string // the path of its sockets and its console, without the extension
-	netns  string // the path of its network namespace
+	files  string // the path of QEMU's socket and console files, without the extension
+	netns  string // the path of QEMU's network namespace
 	pid    int32
 	conn   net.Conn
 	input  *json.Decoder
@@ -59,8 +59,9 @@ func dialQEMU(t *testing.T, files string) *qemu {
 	return q
 }
 
-// read reads one message from QEMU, and reports whether it is the result of a command. If the message is an event, read
-// stores its time in q.events. The key is the event's name or, for a migration event, the new status.
+// read reads one message from QEMU, and reports whether the message is the result of a command. If the message is an
+// event, read stores the event's time in q.events. The key is the event's name or, for a migration event, the new
+// status.
 func (q *qemu) read(t *testing.T) (result bool) {
 	t.Helper()
 	var m struct {
@@ -120,7 +121,7 @@ func (q *qemu) beginMigration(t *testing.T, target *qemu) {
 // pause is the time in which a migrating guest runs in neither QEMU.
 type pause struct{ from, to time.Time }
 
-// copyRest copies the rest of the guest's memory at QEMU's default rate of 128 MiB/s, and returns when the target has
+// copyRest copies the rest of the guest's memory at QEMU's default rate of 128 MiB/s. It waits until the target has
 // received everything.
 func (q *qemu) copyRest(t *testing.T, target *qemu) {
 	t.Helper()
@@ -128,7 +129,7 @@ func (q *qemu) copyRest(t *testing.T, target *qemu) {
 	target.await(t, "completed")
 }
 
-// finishMigration is like copyRest, but for a guest that is not paused. It returns when the guest runs at the target.
+// finishMigration is like copyRest, but for a guest that is not paused. It waits until the guest runs at the target.
 func (q *qemu) finishMigration(t *testing.T, target *qemu) pause {
 	t.Helper()
 	q.copyRest(t, target)

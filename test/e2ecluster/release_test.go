@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The files of a release suffice to install picot, to test it with the kubectl plugin, and to uninstall it: first with
-// install.yaml, then with the chart. PICOT_RELEASE is the absolute path of the release.
+// The files of a release are enough to install picot, to test picot with the kubectl plugin, and to uninstall picot.
+// The test uses install.yaml first, and then the chart. PICOT_RELEASE is the absolute path of the release.
 func TestRelease(t *testing.T) {
 	requireClusterTests(t)
 	release := os.Getenv("PICOT_RELEASE")

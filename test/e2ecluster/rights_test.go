@@ -54,7 +54,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 	}
 }
 
-// A pod cannot join a Network that does not select its namespace, and an Event gives the reason.
+// A pod cannot join a Network that does not select the pod's namespace, and an Event shows the reason.
 func TestNamespaceLimitsItsPods(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -70,7 +70,7 @@ func TestNamespaceLimitsItsPods(t *testing.T) {
 }
 
 // The agents' tokens allow them to acquire the Lease of an external port, and to pass the Lease to another node when
-// the device loses its carrier.
+// the external port's device loses its carrier.
 func TestAgentsMayHoldAnExternalPort(t *testing.T) {
 	c := start(t)
 	c.install(t)

@@ -41,8 +41,8 @@ func TestRolloutWithAWrongUplink(t *testing.T) {
 		t.Errorf("pods %q, want %q and one new one", pods, old)
 	}
 
-	// Kill the agent on the node that the rollout has not reached. Kubernetes then replaces its pod with a pod that has
-	// the wrong uplink.
+	// Kill the agent on the node that the rollout has not reached. Kubernetes then replaces that agent's pod with a pod
+	// that has the wrong uplink.
 	other := strings.TrimSpace(c.run(t, agents+`-o jsonpath='{range .items[*]}{.spec.nodeName}{"\n"}{end}' | sort | uniq -u`))
 	c.on(t, other, `kill $(pgrep -o -f "^/picot agent")`)
 	logged("forwarding with the last settings that worked: --uplink eht0")

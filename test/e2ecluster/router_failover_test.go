@@ -24,8 +24,9 @@ const (
 	maxFailover = 3 * time.Second
 )
 
-// checkFailover kills the active router of the network "office" in several ways, while pods on both nodes use the Service.
-// New connections must work again within maxFailover, and must not lose a packet when the replacement starts.
+// checkFailover kills the active router of the network "office" in several ways, while pods on both nodes use the
+// Service. New connections must work again within maxFailover, and must not lose a packet when the replacement router
+// starts.
 func (s *site) checkFailover(t *testing.T, pods ...member) {
 	for _, x := range []struct{ name, kill string }{
 		{"forced deletion", inRouters + "delete pod $pod --force"},
@@ -170,7 +171,8 @@ func TestRoutersSurviveADeadNode(t *testing.T) {
 	t.Logf("new connections failed for %v", tr.lastFailure.Sub(tr.firstFailure).Round(time.Millisecond))
 }
 
-// routedTraffic counts flows and new connections through routers. Read its counters after its workers have ended.
+// routedTraffic counts flows and new connections through routers. Read the counters only after the goroutines in the
+// field "workers" have ended.
 type routedTraffic struct {
 	workers sync.WaitGroup
 
@@ -207,9 +209,9 @@ func (tr *routedTraffic) keepConnecting(ctx context.Context, m member, address s
 	}
 }
 
-// keepFlow opens a flow like openFlow, and sends on it until ctx ends. It fails the test if a packet is lost, or if the
-// source address or port that the server sees changes. Such a change would break a TCP connection. The flow is UDP,
-// because TCP would hide a loss.
+// keepFlow opens a flow like openFlow, and sends on that flow until ctx ends. It fails the test if a packet is lost, or
+// if the server sees another source address or port than before. Such a change would break a TCP connection. The flow
+// is UDP, because TCP would hide a loss.
 func (tr *routedTraffic) keepFlow(ctx context.Context, t *testing.T, m member, address string, through func(source string) bool) {
 	t.Helper()
 	flow := openFlow(t, m, address, through)
@@ -229,8 +231,8 @@ func (tr *routedTraffic) keepFlow(ctx context.Context, t *testing.T, m member, a
 	})
 }
 
-// openFlow opens UDP flows from a pod to serveEcho, until the function "through" accepts the source address that the
-// server sees. It returns that flow.
+// openFlow opens UDP flows from a pod to serveEcho, and passes the source address that the server sees to the function
+// "through". It returns the first flow for which "through" returns true.
 func openFlow(t *testing.T, m member, address string, through func(source string) bool) (flow net.Conn) {
 	t.Helper()
 	testnet.Eventually(t, 2*time.Minute, "a flow from "+m.name+" to "+address+" through the wanted router", func() (err error) {

@@ -77,8 +77,8 @@ type site struct {
 	clusterIPs []string // the Service's addresses, one of each family
 }
 
-// startSite starts the server pod and its Service. When the test ends, it deletes the pods, the routers and their
-// Networks.
+// startSite starts the server pod and its Service. The pods, the routers and the routers' Networks are deleted when the
+// test ends.
 func (c *cluster) startSite(t *testing.T) *site {
 	t.Helper()
 	t.Cleanup(func() {
@@ -171,8 +171,8 @@ func memberPod(name, network, node string, host int) string {
 		`, name, node, network, host)
 }
 
-// podMember returns the member for a pod that memberPod created. Its dial function returns an error if the pod's routes
-// send the connection through eth0.
+// podMember returns the member for a pod that memberPod created. The member's dial function returns an error if the
+// pod's routes send the connection through eth0.
 func (c *cluster) podMember(t *testing.T, name, network string) member {
 	t.Helper()
 	m := member{name: name, network: network, namespace: c.podNamespace(t, name)}
@@ -236,8 +236,8 @@ func (s *site) exposeGuest(t *testing.T, k *kubeVirt) member {
 	}
 }
 
-// routers returns the names of a network's router pods, by their addresses in the cluster's network. It leaves out pods
-// that are terminating.
+// routers returns the names of a network's router pods, keyed by the pods' addresses in the cluster's primary network.
+// It leaves out pods that are terminating.
 func (c *cluster) routers(t *testing.T, network string) map[string]string {
 	t.Helper()
 	var pods corev1.PodList
@@ -253,8 +253,8 @@ func (c *cluster) routers(t *testing.T, network string) map[string]string {
 	return names
 }
 
-// checkWayOut checks that a member reaches the Service and the server outside the cluster through one of its routers,
-// in both address families and with full-size packets.
+// checkWayOut checks that a member (a pod or a guest) reaches the Service and the server outside the cluster through a
+// router of the member's network. It uses both address families and full-size packets.
 func (s *site) checkWayOut(t *testing.T, m member) {
 	t.Helper()
 	routers := s.routers(t, m.network)
@@ -328,8 +328,8 @@ func hostOf(text string) string {
 	return host
 }
 
-// checkTraces traces a packet from the member to the outside. The trace must end at the router that really carries the
-// member's flows.
+// checkTraces traces a packet from m (a pod or a guest) to the server outside the cluster. The trace must end at the
+// router that really carries the flows of m.
 func (s *site) checkTraces(t *testing.T, m member) {
 	t.Helper()
 	want := "picot would deliver it to pod picot-routers/" + s.activeRouter(t, m)
@@ -338,7 +338,7 @@ func (s *site) checkTraces(t *testing.T, m member) {
 	}
 }
 
-// activeRouter returns the name of the router pod through which the member reaches the Service.
+// activeRouter returns the name of the router pod through which m (a pod or a guest) reaches the Service.
 func (s *site) activeRouter(t *testing.T, m member) (name string) {
 	t.Helper()
 	routers := s.routers(t, m.network)

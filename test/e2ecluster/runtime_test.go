@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Debian's containerd looks for CNI plugins in /usr/lib/cni, even if /opt/cni/bin has them too. Pods without picot's
+// Debian's containerd looks for CNI plugins in /usr/lib/cni, even if /opt/cni/bin has plugins too. Pods without picot's
 // networks must still start. The status must show the right directory, and picot must work after the printed remedy is
 // applied.
 func TestRuntimeWithAnotherDirectory(t *testing.T) {
@@ -26,7 +26,7 @@ func TestRuntimeWithAnotherDirectory(t *testing.T) {
 			kubectl wait --for=condition=Ready pod/plain --timeout=2m
 			kubectl delete pod plain --timeout=2m`)
 	}
-	// The nodes share this machine's /usr, so node1 gets a copy of the directory. node2 keeps /opt/cni/bin.
+	// The nodes share this machine's /usr, so node1 gets its own copy of /usr/lib/cni. node2 keeps using /opt/cni/bin.
 	c.on(t, "node1", "cp -a /usr/lib/cni /var/lib/cni-plugins && mount --bind /var/lib/cni-plugins /usr/lib/cni")
 	restartContainerd("node1", "/usr/lib/cni")
 	c.run(t, "kubectl apply -f deploy/data.yaml -f deploy/install.yaml")
@@ -36,7 +36,7 @@ func TestRuntimeWithAnotherDirectory(t *testing.T) {
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
 	c.run(t, "cd "+c.files+"\n"+strings.Join(readGuide(t).commands["First networks, first pods"], ""))
 
-	// The directory can also change while picot is installed.
+	// The runtime's plugin directory can also change while picot is installed.
 	restartContainerd("node1", "/opt/cni/bin")
 	c.await(t, "test/lab/cluster/cluster exec node1 test -x /opt/cni/bin/picot")
 	restartContainerd("node1", "/var/lib/cni-plugins")

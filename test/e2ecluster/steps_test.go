@@ -25,7 +25,7 @@ import (
 )
 
 // steps maps the name of a pod to the step of CNI ADD at which the test blocks that pod. The first and last steps are
-// just before and after the plugin runs. The others are writes to the API server.
+// just before and after the plugin runs. The other steps are writes to the API server.
 var steps = map[string]string{
 	"step1": "before",
 	"step2": "CREATE neighbors", // reserves an address
@@ -67,7 +67,7 @@ func TestProgramsKilledAtEachStepOfAdd(t *testing.T) {
 type holder struct {
 	mu      sync.Mutex
 	armed   context.Context
-	waiting map[string]int // the number of blocked requests, by pod
+	waiting map[string]int // the number of blocked requests for each pod name
 }
 
 func (h *holder) arm() (release func()) {
@@ -116,7 +116,7 @@ func (h *holder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(review)
 }
 
-// holdAtSteps runs a holder on the control machine until the test ends.
+// holdAtSteps runs a holder (the server that blocks requests) on the control machine until the test ends.
 func (c *cluster) holdAtSteps(t *testing.T) *holder {
 	h := &holder{waiting: map[string]int{}}
 	h.arm()()

@@ -8,9 +8,10 @@ import (
 	"testing"
 )
 
-// On a node with a distribution's default settings, picot needs only one chart value, and its status says which. picot
-// then passes the connectivity test, an upgrade without loss, a reboot and an uninstall. After each step, a pod without
-// picot starts and ends. "make test-stock" runs this test. The timeouts are long, because QEMU emulates the node's CPU.
+// On a node with a distribution's default settings (a stock node), picot needs only one chart value, and picot's status
+// shows that value. picot then passes the connectivity test, an upgrade without loss, a reboot and an uninstall. After
+// each step, a pod without picot starts and ends. "make test-stock" runs this test. The timeouts are long, because QEMU
+// emulates the node's CPU.
 func TestStockNode(t *testing.T) {
 	s := &stockTest{cluster: startOn(t, "dual-stack")}
 	s.run(t, s.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+s.files+"/"+nextTag+".tar; test/lab/cluster/cluster stock")
@@ -117,7 +118,8 @@ func (s *stockTest) startPod(t *testing.T, name, node, flags string) {
 		kubectl wait --for=condition=Ready pod/%[1]s --timeout=5m`, name, node, flags))
 }
 
-// pingServer waits until the pod on the stock node answers the pod on node1, and returns its address.
+// pingServer waits until the pod on the stock node answers pings from the pod on node1. It returns the address of the
+// pod on the stock node.
 func (s *stockTest) pingServer(t *testing.T) string {
 	t.Helper()
 	address := s.run(t, "kubectl get networkendpoint server.net1 -o jsonpath='{.spec.addresses[0]}'")

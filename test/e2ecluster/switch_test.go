@@ -21,7 +21,8 @@ var migrations = flag.Int("migrations", 2, "the number of migrations in TestMigr
 // A guest migrates between two nodes repeatedly, while a pod on node1 sends to the guest. For each migration, the test
 // logs how long each step of moving the traffic took. The test needs an idle machine.
 func TestMigrationTimes(t *testing.T) {
-	if *migrations < 1 || *migrations > 40 { // the sequence numbers of the pings suffice for ten minutes
+	// Limit the number of migrations, because the pings run out of sequence numbers after ten minutes.
+	if *migrations < 1 || *migrations > 40 {
 		t.Fatalf("invalid -migrations %d: want 1..40", *migrations)
 	}
 	k := start(t).installKubeVirt(t)
@@ -107,7 +108,8 @@ func (c *cluster) watchFDB(t *testing.T) func(t *testing.T, endpoint string) tim
 
 var fdbWriteMetric = regexp.MustCompile(`(?m)^apiserver_request_duration_seconds_(count|sum)\{.*resource="fdbentries".*verb="(?:PATCH|POST|DELETE)".*\} (\S+)$`)
 
-// fdbWrites returns how many writes of FDBEntries the API server has answered, and how many seconds they took in all.
+// fdbWrites returns how many writes of FDBEntries the API server has answered, and the total duration of these writes
+// in seconds.
 func (c *cluster) fdbWrites(t *testing.T) (count, seconds float64) {
 	t.Helper()
 	totals := map[string]float64{}

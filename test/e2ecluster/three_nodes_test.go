@@ -41,7 +41,7 @@ func TestThreeNodes(t *testing.T) {
 	check("node2", "node3")
 }
 
-// resolvesServices checks that a pod of the namespace default resolves a Service's name with its own resolv.conf.
+// resolvesServices checks that a pod of the namespace default resolves a Service's name with the pod's own resolv.conf.
 func (c *cluster) resolvesServices(t *testing.T, pod string) {
 	t.Helper()
 	c.await(t, "kubectl exec "+pod+` -- nslookup -type=a kubernetes.default.svc.cluster.local | grep -x 'Address: 10\.96\.0\.1'`)

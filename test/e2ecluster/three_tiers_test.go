@@ -26,8 +26,8 @@ func TestThreeTiers(t *testing.T) {
 	tenant(`test "$(kubectl auth can-i create networks.picot.dev 2>/dev/null)" = no`)
 	t.Log(tenant(strings.Join(g.commands["Three tiers"], "")))
 
-	// Each server answers with the name of its pod. A denied connection uses an open port and an existing DNS name, so
-	// only the policy can make it fail.
+	// Each server answers with the name of its pod. The connections that must be denied use an open port and an
+	// existing DNS name, so only the policy can make such a connection fail.
 	connect := func(from, to string) string {
 		return fmt.Sprintf(`kubectl -n tiers exec deployment/%s -- sh -c 'nc -w 3 %s </dev/null 2>&1 || true'`, from, to)
 	}

@@ -28,8 +28,9 @@ import (
 // pingInterval is the time between two pings, and between two blocks of the TCP stream.
 const pingInterval = 10 * time.Millisecond
 
-// traffic is a TCP stream and pings from a client to a guest. Both run until the test ends. The test process sends them
-// from the client's network namespace, so their times are comparable with those of QEMU's events.
+// traffic is a TCP stream and pings from a client to a guest. Both run until the test ends. The test process itself
+// sends the traffic, from the client's network namespace. So the recorded times are comparable with the times of QEMU's
+// events.
 type traffic struct {
 	workers sync.WaitGroup
 
@@ -93,8 +94,8 @@ func (tr *traffic) stream(conn net.Conn) {
 	}
 }
 
-// sendPings sends ICMP echo requests whose sequence number is their index in tr.pings. The 16-bit sequence numbers last
-// for ten minutes.
+// sendPings sends ICMP echo requests. The sequence number of each request is its index in tr.pings. The 16-bit sequence
+// numbers run out after ten minutes.
 func (tr *traffic) sendPings(ctx context.Context, conn net.Conn) {
 	const echoRequest = 8
 	ticks := time.Tick(pingInterval)
@@ -128,10 +129,10 @@ func (tr *traffic) receivePings(conn *net.IPConn) {
 type capture struct {
 	announced time.Time // when the pod first sent a RARP, which only QEMU does
 	delivered time.Time // when the first TCP or ICMP frame arrived
-	chatter   int       // how many frames the pod sent before that RARP
+	chatter   int       // how many frames the pod sent before its first RARP
 }
 
-// seenAt returns a copy of a capture that the method watch is still updating.
+// seenAt returns a copy of a capture. It takes the lock, because traffic.watch is still updating the capture.
 func (tr *traffic) seenAt(c *capture) capture {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -205,8 +206,8 @@ func (tr *traffic) record(c *capture, frame []byte, outgoing bool, at time.Time)
 	}
 }
 
-// settle waits until 100 new pings in a row were answered and the TCP stream has advanced. It returns the number of the
-// last of these pings. It fails the test if the stream broke or a frame arrived twice.
+// settle waits until 100 new pings in a row were answered and the TCP stream has advanced. It returns the sequence
+// number of the last of these pings. It fails the test if the stream broke or a frame arrived twice.
 func (tr *traffic) settle(t *testing.T) (number int) {
 	t.Helper()
 	const inARow = 100
@@ -240,7 +241,7 @@ func (tr *traffic) settle(t *testing.T) (number int) {
 type outage struct {
 	lost int
 	// added is how long pings were lost while the guest was not paused. The measurement ends at the next answered ping,
-	// so it may be too high by up to one pingInterval.
+	// so the value may be too high by up to one pingInterval.
 	added time.Duration
 	// silence is the longest time without an answer. It includes the time that the resumed guest needs to answer.
 	silence time.Duration

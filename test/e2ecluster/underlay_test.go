@@ -21,7 +21,7 @@ func TestUnderlays(t *testing.T) {
 	for _, x := range []struct {
 		name, underlay string
 		foreignXDP     bool
-		forge          bool // whether a pod also sends packets to the UDP port
+		forge          bool // whether a pod also sends forged packets to the UDP transport's port
 		want           model.Transport
 	}{
 		{name: "only-ipv4", underlay: "ipv4", forge: true, want: model.UDP},
@@ -69,8 +69,8 @@ func TestUnderlays(t *testing.T) {
 	}
 }
 
-// forgeFromAPod sends ESP packets with a guessed SPI from a pod of the primary network on node1.
-// The receiving agent must drop each of them, also if the packet has node1's address as its source.
+// forgeFromAPod sends ESP packets with a guessed SPI from a pod of the primary network on node1. The receiving agent
+// must drop each packet, even if the packet has node1's address as its source.
 func (c *cluster) forgeFromAPod(t *testing.T) {
 	t.Helper()
 	c.run(t, `kubectl run forger --image=busybox:1.35 --overrides='{"spec": {"nodeName": "node1"}}' -- sleep 777

@@ -42,7 +42,8 @@ func TestInstallBreakUninstall(t *testing.T) {
 					t.Errorf("%d packets were sent during the mistakes, and %d arrived", sent, arrived)
 				}
 			}
-			// The stream ends with this subtest. Otherwise its receiver would keep the pod's network namespace alive.
+			// The packet stream ends with this subtest. Otherwise the stream's receiver would keep the pod's network
+			// namespace alive.
 			t.Run("uninstall under traffic", func(t *testing.T) {
 				c.streamBetweenPeers(t)
 				c.run(t, "cd "+c.files+"\n"+way.uninstall+"\n"+readGuide(t).commands["Delete the data"][0])
@@ -57,8 +58,8 @@ func TestInstallBreakUninstall(t *testing.T) {
 	}
 }
 
-// helm returns the beginning of a helm command line, which runs in the API server's network namespace. It uses the helm
-// of scripts/tools, unless the environment variable HELM selects another.
+// helm returns the beginning of a command line that runs helm in the API server's network namespace. The helm binary
+// comes from scripts/tools, unless the environment variable HELM selects another binary.
 func (c *cluster) helm(t *testing.T) string {
 	t.Helper()
 	return fmt.Sprintf("nsenter --net --target $(cat %[1]s/control/pid) env KUBECONFIG=%[1]s/control/admin.kubeconfig %[2]s ", c.dir(),
@@ -79,8 +80,8 @@ func (c *cluster) checkUninstalled(t *testing.T) {
 	}
 }
 
-// makeMistakes applies one invalid setting or object of each kind. It checks that each is refused or reported, and then
-// corrects it.
+// makeMistakes applies one invalid setting or object of each kind. It checks that each mistake is refused or reported,
+// and then corrects the mistake.
 func (c *cluster) makeMistakes(t *testing.T) {
 	t.Helper()
 	const k = "kubectl -n picot-system "
@@ -95,7 +96,7 @@ func (c *cluster) makeMistakes(t *testing.T) {
 	c.run(t, rollOut("uplink: eht0"))
 	reported("--uplink eht0")
 
-	const hosts = "fd00:30::/64" // the nodes' own addresses
+	const hosts = "fd00:30::/64" // this prefix contains the nodes' own addresses
 	c.run(t, "kubectl annotate node node2 picot.dev/locator="+hosts)
 	c.run(t, `kubectl patch srv6node node1 --type=merge -p '{"spec":{"locator":"`+hosts+`"}}'`)
 	reported(hosts)

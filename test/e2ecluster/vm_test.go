@@ -18,16 +18,18 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// machinesPatch changes the example's Network. It adds a pool of four addresses in each family, a prefix that the guest
-// reaches through the gateway, and DNS settings. It also allows the client pod to be a route's next hop.
+// machinesPatch changes the example's Network. The patch adds a pool of four addresses in each family, DNS settings,
+// and a prefix that the guest reaches through the gateway. The patch also allows the client pod to be a route's next
+// hop.
 const machinesPatch = `{"spec": {"prefixes": ["10.20.0.0/24", "10.21.0.0/24", "fd00:20::/64"],
 	"gateway": {"addresses": ["10.20.0.1", "10.21.0.1", "fd00:20::1"]},
 	"allocation": {"ranges": ["10.20.0.8/30", "fd00:20::8/126"]},
 	"grants": [{"namespaces": ["default"], "podLabels": {"run": "client"}, "roles": ["router"]}],
 	"dhcp": {"dnsServers": ["10.20.0.53"], "searchDomains": ["example.org"]}}}`
 
-// A QEMU guest without network settings gets them from picot, keeps its addresses while it is stopped, and migrates
-// live. KubeVirt itself does not run: its CRDs are stubs, and the test creates the launcher pods.
+// A QEMU guest has no network settings of its own, and gets its settings from picot. The guest keeps its addresses
+// while it is stopped, and migrates live. KubeVirt itself does not run: its CRDs are stubs, and the test creates the
+// launcher pods.
 func TestVirtualMachine(t *testing.T) {
 	c := start(t)
 	k := c.installKubeVirt(t)
@@ -83,7 +85,8 @@ func podInMachines(name string, seconds int) string {
 		`, name, seconds)
 }
 
-// startClient starts the pod that sends to the guest, on node1, and returns the path of its network namespace.
+// startClient starts a pod on node1 that sends traffic to the guest. It returns the path of that pod's network
+// namespace.
 func (c *cluster) startClient(t *testing.T) string {
 	t.Helper()
 	seconds := 1_000_000 + os.Getpid() // a unique sleep time lets the test find the pod's process
@@ -185,8 +188,9 @@ func (k *kubeVirt) migratesToAnotherNetwork(t *testing.T, tr *traffic, before v1
 	k.c.await(t, "kubectl exec neighbor -- ping -c 1 -W 1 "+string(after.Addresses[0]))
 }
 
-// migratesSlowly checks that frames from the target pod's own devices do not attract the traffic before the guest has
-// moved. It also checks that the traffic does not return to a source pod that stays for ten seconds after the move.
+// migratesSlowly checks that the traffic stays with the source pod until the guest has moved, even if the target pod's
+// own devices send frames. After the move, the source pod remains for ten seconds, and the traffic must not return to
+// that pod.
 func (k *kubeVirt) migratesSlowly(t *testing.T, tr *traffic) {
 	first, target := tr.settle(t), k.beginMigration(t, tr)
 	testnet.Eventually(t, time.Minute, "the target's bridge and veth to send frames", func() error {
@@ -207,8 +211,8 @@ func (k *kubeVirt) migratesSlowly(t *testing.T, tr *traffic) {
 	tr.checkMigration(t, "and back", first, tr.settle(t), paused)
 }
 
-// migratesPaused migrates a paused guest, which announces its MAC only when it is resumed. In one migration the test
-// resumes the guest before the source pod ends, and in another afterwards.
+// migratesPaused migrates a paused guest twice. Such a guest announces its MAC only when it is resumed. The test
+// resumes the guest once before the source pod ends, and once after the source pod has ended.
 func (k *kubeVirt) migratesPaused(t *testing.T, tr *traffic) {
 	for _, sourceEnded := range []bool{false, true} {
 		first, target := tr.settle(t), k.beginMigration(t, tr)
