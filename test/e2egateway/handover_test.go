@@ -35,7 +35,7 @@ status: {addresses: [{type: InternalIP, address: ` + node2IP + `}]}
 )
 
 // neighbour is the address of an external host, and the network whose router talks to that host. This router is a
-// follower: it does not learn MACs itself, and picot copies them to it from another router.
+// follower: it does not learn MACs itself, and picot copies another router's MAC bindings to the follower.
 type neighbour struct{ network, ip string }
 
 var neighbours = []neighbour{{"1", ovn.ExtIP4}, {"1", node2IP}, {"u2", ovn.UplinkExtIP4}}
@@ -70,7 +70,7 @@ func (s *site) move(mac string) (began time.Time) {
 	return began
 }
 
-// reach waits until each external host answers the router of its network.
+// reach waits until each external host answers the router of the network that is listed with that host.
 func (s *site) reach(all ...neighbour) {
 	s.t.Helper()
 	for _, n := range all {
@@ -177,7 +177,7 @@ func TestStoppedGatewayIsAsGoodAsNone(t *testing.T) {
 	s.unchanged("after SIGTERM", stock)
 	t.Log("after SIGTERM, picot ends in", stopped, "and traffic recovers in", s.recovery(2))
 
-	// The DaemonSet is deleted during a rollout. The waiting process ends before it has taken over.
+	// The DaemonSet is deleted during a rollout. The new process ends while it still waits to take over.
 	old = s.startGateway()
 	s.working()
 	next = s.startGateway()
@@ -201,8 +201,8 @@ func TestAnotherOwnerKeepsWhatItMayRelyOn(t *testing.T) {
 	s.working()
 	want := s.changes()
 	want.flows = ""
-	// replace installs the flows that ovn-kubernetes writes when it suppresses flooding ("gate-on") or does not
-	// suppress it ("gate-off"). This ovn-kubernetes writes only flows, and relies on picot's NO_FLOOD bits and static
+	// replace installs the flows that ovn-kubernetes writes when it suppresses flooding ("gate-on") or allows flooding
+	// ("gate-off"). The simulated ovn-kubernetes writes only flows, and relies on picot's NO_FLOOD bits and static
 	// binding.
 	replace := func(mode string) {
 		for _, br := range []string{"br-ex", "br-up1"} {
@@ -244,8 +244,8 @@ func TestAnotherOwnerKeepsWhatItMayRelyOn(t *testing.T) {
 	replace("gate-off")
 	s.working()
 
-	// ovn-kubernetes suppresses flooding again. It sends ARP to a router whose port picot has marked NO_FLOOD, so picot
-	// must clear that mark.
+	// ovn-kubernetes suppresses flooding again, and sends ARP to a router whose port picot has marked NO_FLOOD. So
+	// picot must clear that mark.
 	source := s.Patches("br-up1")[ovn.PatchName("br-up1", "u2")]
 	s.Run("ovs-ofctl", "add-flow", "unix:"+s.Mgmt("br-up1"), fmt.Sprintf("priority=52,arp,dl_dst=%s,actions=output:%d,NORMAL", ovn.UplinkMAC, source))
 	testnet.Eventually(t, 0, "the new source receives broadcasts", func() error {

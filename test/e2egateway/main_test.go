@@ -47,7 +47,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// site is an OVN lab. The tests start an agent and an OVN gateway in the network namespace of its node.
+// site is an OVN lab. The tests start an agent and an OVN gateway in the network namespace of the lab's node.
 type site struct {
 	*ovn.Lab
 	t         *testing.T
