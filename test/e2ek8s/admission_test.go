@@ -133,7 +133,7 @@ func (c *cluster) patchRed(patch string) error {
 	return c.api.Patch(c.t.Context(), client.Resource{Name: v1alpha1.ResourceNetworks}, "red", "", []byte(patch), &v1alpha1.Network{})
 }
 
-// By default a pod cannot send from an IP address that is not its own. This holds for a veth and for a tap, and also
+// By default a pod cannot send from an IP address that is not its own. This is true for a veth and for a tap, and also
 // when the endpoint's labels have been removed. With "portSecurity: mac" the Network allows any source address.
 func TestPodsCannotSpoofByDefault(t *testing.T) {
 	t.Parallel()

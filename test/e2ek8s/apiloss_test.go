@@ -31,7 +31,8 @@ func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	l := newLearnLab(t, slices.Concat(patient, mortal, []string{"--lease-forget=" + forget.String()})...)
 	d := l.addPod(l.n2, "d")
 	l.wantReady(d)
-	// This host needs a real network stack, because picot protects a learned address only while its owner answers.
+	// This host needs a real network stack, because picot protects a learned address only while the address's owner
+	// answers ARP and NDP.
 	learned := l.silentHostAt(l.vm1, l.w1, "node1")
 	l.wantAlive(l.n1, l.n2, true)
 	a, c := newAsker(l.w2, hostN(30)), hostOf(l.t, l.c)

@@ -34,8 +34,8 @@ func (c *cluster) backUp(collections ...string) (all []backedUp) {
 	return all
 }
 
-// restore creates an object as Velero does: with a new UID, with its finalizers, without its owners, and only if it
-// does not exist. renames holds pairs of an old and a new string, which restore replaces in the object's JSON.
+// restore creates an object as Velero does: with a new UID, with its finalizers, without its owners, and only if the
+// object does not exist. renames holds pairs of an old and a new string, which restore replaces in the object's JSON.
 func (c *cluster) restore(o backedUp, withStatus bool, renames ...string) {
 	c.t.Helper()
 	object := o.DeepCopy()

@@ -133,7 +133,8 @@ func (c *campaign) expect(next networkRules) {
 }
 
 // A call is a UDP exchange in which the client stops sending once the server has received a request. The server then
-// keeps sending, so its replies pass only for as long as the flow tables have an entry for the call.
+// keeps sending, so the server's replies pass only while picot's connection tracking (the flow tables) has an entry for
+// the call.
 type call struct {
 	request *taggedFlow
 	// The ledger's lock guards the following fields.
@@ -147,7 +148,7 @@ func (k *call) clientPort(round int) int {
 	return firstClientPort + attempts%(firstEphemeralPort-firstClientPort)
 }
 
-// hangUp ends each call for which ends(request) is true. The method settle starts these calls again.
+// hangUp ends each call (UDP exchange) for which ends(request) is true. campaign.settle starts these calls again.
 func (c *campaign) hangUp(ends func(request *taggedFlow) bool) {
 	c.ledger.Lock()
 	defer c.ledger.Unlock()
@@ -156,9 +157,9 @@ func (c *campaign) hangUp(ends func(request *taggedFlow) bool) {
 	}
 }
 
-// settle makes the test expect exactly the flows that the current rules allow, and starts the allowed calls that are
-// not open. It then runs one quiet phase (traffic without faults). If the rules no longer allow a call, the call's
-// server keeps sending until that phase ends.
+// settle makes the test expect exactly the flows that the current rules allow. It starts each allowed call (UDP
+// exchange) that is not open, and then runs one quiet phase (traffic without faults). If the rules no longer allow a
+// call, the call's server keeps sending until that phase ends.
 func (c *campaign) settle(rounds int) {
 	c.expect(c.rules)
 	l := &c.ledger
@@ -194,7 +195,7 @@ func (c *campaign) countVerdicts() {
 	defer l.Unlock()
 	for _, f := range l.flows {
 		switch {
-		case f.to == nil || f.to == f.from || separated(f.from, f.to): // always dropped
+		case f.to == nil || f.to == f.from || separated(f.from, f.to): // picot always drops this flow
 		case !f.from.guarded && !f.to.guarded: // no policy applies
 		case !l.runs(f) || !f.sends(): // no frame was sent
 		case f.isReply() && f.must:

@@ -23,8 +23,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A fault breaks something at a pod or its node. Its undo function does the repair that an operator or the container
-// runtime would do later. The agents must repair everything else.
+// A fault breaks something at a pod or at the pod's node. The fault's undo function does the repair that an operator or
+// the container runtime would do later. The agents must repair everything else.
 type fault struct {
 	name string
 	of   string // the component that the fault breaks; two faults of one component never overlap
@@ -32,7 +32,7 @@ type fault struct {
 	do   func() (undo func())
 }
 
-// prepareFaults gives the router and the first two nodes the rules, routes and settings that the faults change.
+// prepareFaults creates, on the router and the first two nodes, the rules, routes and settings that the faults change.
 func (c *campaign) prepareFaults() {
 	c.sh(c.Underlay(), "nft 'table ip6 faults { set blocked { type inet_proto; }; chain forward { type filter hook forward priority 0; meta l4proto @blocked counter drop; }; }'")
 	for _, n := range []*lab.Node{c.n1, c.n2} {
@@ -147,7 +147,8 @@ func (c *campaign) faults(p *witness) []fault {
 	return append(c.churn(p), []fault{
 		{"device renamed", p.Name, portReplaced(p), c.shell(n, set+" name x"+p.Name, "ip link set x"+p.Name+" name "+p.Device)},
 		{"device moved", p.Name, portReplaced(p), c.shell(n, set+" netns "+filepath.Base(c.UnderlayNetns()),
-			// No agent can restore the settings of a device that has left the node.
+			// The test restores the device's settings itself, because no agent can do so after the device has left the
+			// node.
 			router+"link set "+p.Device+" promisc off arp on "+podGroup+"; "+router+"link set "+p.Device+" netns "+filepath.Base(n.Netns()))},
 		{"foreign XDP program", p.Name, portReplaced(p), func() func() { return c.foreignProgram(p) }},
 		{"pins deleted", p.Name, harm{}, func() func() {
@@ -276,8 +277,8 @@ func (c *campaign) crowd(n *lab.Node) (undo func()) {
 	return group.Wait
 }
 
-// foreignProgram replaces a pod's device with a device that has another owner's XDP program. The agent must not detach
-// that program.
+// foreignProgram replaces a pod's device with a device that has an XDP program from other software. The agent must not
+// detach that program.
 func (c *campaign) foreignProgram(p *witness) (undo func()) {
 	c.sh(p.Node, "ip link del "+p.Device+"; "+p.plug("x"+p.Name))
 	attached := testnet.ForeignXDP(c.t, p.Node.Netns(), "x"+p.Name)
@@ -292,8 +293,8 @@ func (c *campaign) foreignProgram(p *witness) (undo func()) {
 
 // stall stops the thread of one worker.
 func (c *campaign) stall(n *lab.Node) (undo func()) {
-	// Do not stop the main thread. The lab calls wait on the agent's process, and would receive the ptrace stop
-	// notification.
+	// Do not stop the main thread. The lab calls wait(2) on the agent's process, and that call would receive the ptrace
+	// stop notification.
 	thread, err := strconv.Atoi(strings.Split(c.sh(n, fmt.Sprintf("cd /proc/%d/task; grep -l picot-w */comm | grep -vw %[1]d", n.PID())), "/")[0])
 	testnet.Must(c.t, err)
 	runtime.LockOSThread() // all ptrace calls must come from the same thread
@@ -306,8 +307,8 @@ func (c *campaign) stall(n *lab.Node) (undo func()) {
 	}
 }
 
-// limitMemory moves the agent to a cgroup in which its memory can grow by only 256 KiB. The kernel then refuses the
-// agent's allocations or kills the agent. undo removes the limit, and restarts the agent if it was killed.
+// limitMemory moves the agent to a cgroup in which the agent's memory can grow by only 256 KiB. The kernel then refuses
+// the agent's allocations or kills the agent. undo removes the limit, and restarts the agent if it was killed.
 func (c *campaign) limitMemory(n *lab.Node) (undo func()) {
 	root := "/sys/fs/cgroup/memory"
 	limit := "memory.limit_in_bytes"

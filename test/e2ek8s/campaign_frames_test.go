@@ -16,14 +16,14 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// In each round, every flow sends one frame. The frame's tag holds the flow number and the round number, which
-// determine its length and all other bytes. Routed frames carry IPv6. Bridged frames carry IPv4 if the flow has a TCP
-// or UDP port, and otherwise no IP header.
+// In each round, every flow sends one frame. The frame's tag is a marker in the payload with the flow number and the
+// round number. These two numbers determine the frame's length and all other bytes. Routed frames carry IPv6. Bridged
+// frames carry IPv4 if the flow has a TCP or UDP port, and otherwise no IP header.
 //
 // The two directions between two pods use different EtherTypes and IP protocols, so that picot does not treat one
 // direction as the reply to the other. Their TCP ports can be the same, because a SYN is never a reply.
 const (
-	taggedType, otherTaggedType         = 0x88b5, 0x88b6 // for local experiments (IEEE 802)
+	taggedType, otherTaggedType         = 0x88b5, 0x88b6 // IEEE 802 reserves these EtherTypes for experiments
 	taggedProtocol, otherTaggedProtocol = 59, 63         // IANA's "no next header" and "any local network"
 	ipv4Len                             = 20
 	ipv6Len                             = 40
@@ -31,7 +31,7 @@ const (
 	udpLen                              = 8
 	tagLen                              = 6
 
-	// Tagged frames use ports below the ephemeral range, so they differ from the pods' own connections.
+	// Tagged frames use ports below the ephemeral range, so these ports differ from those of the pods' own connections.
 	firstClientPort, firstEphemeralPort = 10000, 32768
 	// ignoreTagged is the command that keeps a pod's kernel from answering tagged frames.
 	ignoreTagged = `nft 'table inet tagged { chain input { type filter hook prerouting priority 0
@@ -57,7 +57,7 @@ type taggedFlow struct {
 	call     *call           // set if the protocol is UDP
 
 	// The ledger's lock guards the following fields.
-	got        []bool // for each round, whether its frame has arrived
+	got        []bool // whether the frame of each round has arrived
 	must, may  bool   // whether the frames must arrive, and whether they may arrive
 	deniedFrom int    // if "may" is false, the first round whose frame must not arrive
 }
@@ -103,8 +103,8 @@ func (f *taggedFlow) addressOf(p *witness) netip.Addr {
 	return netip.Addr{}
 }
 
-// addFlows adds the flows from one pod: to broadcast, to each MAC of its network, and through the gateway to each other
-// pod. If both pods are in the group "right", or both are outside it, addFlows also adds two flows of TCP SYNs and a
+// addFlows adds the flows from one pod: to broadcast, to each MAC of the pod's network, and through the gateway to each
+// other pod. If both pods are in the group "right", or neither pod is, addFlows also adds two flows of TCP SYNs and a
 // UDP exchange (see the type call).
 func (c *campaign) addFlows(from *witness) {
 	l := &c.ledger

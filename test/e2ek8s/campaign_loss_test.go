@@ -25,7 +25,8 @@ type harm struct {
 	// gaps is how often the fault may interrupt a flow without a counted drop. It is 0, unless the fault destroys
 	// counters or queued frames, as killing an agent does.
 	gaps int
-	// forgets is true if the fault may destroy the flow tables of the affected ports. All other faults must keep them.
+	// forgets is true if the fault may destroy the flow tables (connection tracking) of the affected ports. All other
+	// faults must keep these tables.
 	forgets bool
 }
 
@@ -57,7 +58,7 @@ func atRouter() harm {
 // drops holds counters of dropped frames. Each key has the form "place: reason".
 type drops map[string]int
 
-// fullQueue matches the keys of the drops that a slow machine can cause without any fault.
+// fullQueue matches the names of those drop counters that can grow on a slow machine without any fault.
 var fullQueue = regexp.MustCompile(`^(node|router).*: device$|: (socket|queue_delay|\w+_full|\w+_backlog|no_free_frame|no buffer space available)$`)
 
 // since returns the increase of each counter that has grown. A counter that is lower than before has restarted at 0.
@@ -74,8 +75,8 @@ func (d drops) since(before drops) drops {
 	return grown
 }
 
-// addTraffic adds the drops of a port or uplink. It omits the expected drops: those of forbidden flows, and of
-// the pods' broadcast and multicast.
+// addTraffic adds the drops of a port or uplink to d. It omits the expected drops, which are the frames of forbidden
+// flows and the pods' broadcast and multicast.
 func (d drops) addTraffic(place string, t status.Traffic) {
 	forbidden := []walk.DropReason{walk.ReasonSegment, walk.ReasonPolicyIngress, walk.ReasonPolicyEgress, walk.ReasonSamePort}
 	for name, n := range t.Drops {
@@ -101,14 +102,15 @@ func TestExpectedDropsExcuseNoLoss(t *testing.T) {
 	}
 }
 
-// numberAfter returns the number that follows a label in the output of a command, or 0 without the label.
+// numberAfter returns the number that follows a label in the output of a command, or 0 if the label is missing.
 func numberAfter(label, output string) (n int) {
 	_, rest, _ := strings.Cut(output, label)
 	_, _ = fmt.Sscanf(rest, "%d", &n)
 	return n
 }
 
-// readDrops reads the counters of the agents and their sockets, of all devices, of the router's rule and of the senders.
+// readDrops reads the drop counters of the agents, the agents' sockets, all devices, the router's firewall rule and the
+// sending pods.
 func (c *campaign) readDrops() drops {
 	c.ledger.Lock()
 	d := maps.Clone(c.ledger.refused)
@@ -140,7 +142,8 @@ func (c *campaign) readDrops() drops {
 }
 
 func (c *campaign) linksOf(h *lab.Host) (links []netlink.Link) {
-	c.eventually(20*time.Second, "the list of devices", func() error { // a device change interrupts the netlink dump
+	// Retry, because a device change interrupts the netlink dump.
+	c.eventually(20*time.Second, "the list of devices", func() error {
 		return h.Do(func() (err error) {
 			links, err = netlink.LinkList()
 			return err
@@ -209,7 +212,8 @@ func (l *ledger) lossOf(first, end int, harms []harm) (sum loss, flows []string)
 // faults explain. The argument "before" holds the counters at the start of these rounds.
 func (c *campaign) wantLossExplained(first, end int, before drops, harms []harm) {
 	var missing loss
-	c.eventually(20*time.Second, "a counted reason for each missing frame", func() error { // frames may still be in flight
+	// Retry, because frames may still be in flight.
+	c.eventually(20*time.Second, "a counted reason for each missing frame", func() error {
 		var flows []string
 		missing, flows = c.ledger.lossOf(first, end, harms)
 		counted := c.readDrops().since(before)

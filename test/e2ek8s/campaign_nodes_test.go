@@ -51,7 +51,7 @@ func (c *campaign) other(n *lab.Node) *lab.Node {
 	return c.n1
 }
 
-// join adds the third node (the visitor) and its pods to the cluster.
+// join adds the third node (the visitor) and that node's pods to the cluster.
 func (c *campaign) join() {
 	testnet.Must(c.t, c.visitor.WriteSRv6Node())
 	c.publishAddress(c.visitor)
@@ -100,8 +100,8 @@ const showKernel = `ip -6 neigh show nud all | awk '/managed/ { print "managed n
 // fault replaces a device or its XDP program, and the link-local addresses, which depend on the MACs.
 var incidental = regexp.MustCompile(`(?m)^\d+: |@if\d+|link/ether \S+|link-netns\S* \S+|qdisc no\w+|(xdp id|load_time|btf_id) \d+|^.*fe80::.*$`)
 
-// kernelOf lists a node's devices with their settings and programs, and its routes, rules, managed neighbours,
-// nftables and pins.
+// kernelOf lists a node's devices with their settings and programs. It also lists the node's routes, rules, managed
+// neighbours, nftables and BPF pins.
 func (c *campaign) kernelOf(n *lab.Node) []string {
 	state := testnet.NodeState(c.t, n.Netns()) + "\n" + c.sh(n, showKernel+"; cd "+c.BPFFS()+"; find . -path './"+n.Name+"*'")
 	lines := strings.Split(incidental.ReplaceAllString(state, ""), "\n")
@@ -132,8 +132,8 @@ func (c *campaign) checkKernel(n *lab.Node) error {
 			}
 		}
 	}
-	// After a port has used the driver af_packet, its device keeps two settings (NOARP and the device group) until the
-	// port is removed (docs/operations.md).
+	// After a port has used the driver af_packet, the port's device keeps two settings (NOARP and the device group)
+	// until the port is removed (docs/operations.md).
 	kept := strings.NewReplacer("NOARP,", "", fmt.Sprint("group ", portguard.WorkloadGroup), podGroup)
 	now := c.kernelOf(n)
 	for i, line := range now {

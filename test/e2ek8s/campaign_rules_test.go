@@ -41,18 +41,18 @@ func separated(a, b *witness) bool { return a.group != "" && b.group != "" && a.
 
 // ruleSet is the part of one network's rules that the campaign changes. Do not change the maps of a ruleSet.
 type ruleSet struct {
-	policies map[string]networkingv1.NetworkPolicySpec // by name
+	policies map[string]networkingv1.NetworkPolicySpec // keyed by the policy's name
 	apps     map[*witness]string                       // each pod's label "app"
-	stage    string                                    // the namespace's label that has the network's name as its key
+	stage    string                                    // the value of the namespace label whose key is the network's name
 }
 
-// guardedPods is a requirement in the podSelector of every policy. No policy applies to pods without this label, so
-// these pods test forwarding without policies.
+// guardedPods is part of the podSelector of every policy, and requires the label "guarded". No policy applies to pods
+// without this label, so these pods test forwarding without policies.
 const guardedPods = "matchExpressions: [{key: guarded, operator: In, values: ['true']}]"
 
 // firstRules returns a network's initial rules, which let the pod "a" reach all pods of its group. The policy "guard"
-// never changes and allows nothing. It ensures that each guarded pod always has a flow table, and that each agent
-// watches the namespace's labels.
+// never changes and allows nothing. Because of that policy, each pod with the label "guarded" always has a flow table,
+// and each agent watches the namespace's labels.
 func firstRules(network string, pods []*witness) ruleSet {
 	s := ruleSet{apps: map[*witness]string{}, stage: "live", policies: map[string]networkingv1.NetworkPolicySpec{
 		network + "-guard": policySpec("podSelector: {" + guardedPods + "}, ingress: [{from: [{namespaceSelector: {matchLabels: {" + network + ": never}}}]}]"),
@@ -119,7 +119,7 @@ func randomPolicy(r *rand.Rand, network string) networkingv1.NetworkPolicySpec {
 }
 
 // mixtures returns every combination of old and new policies, pod labels and namespace labels. A node may have any of
-// these combinations during a change, because it receives each kind of object separately.
+// these combinations during a change, because the node receives each kind of object separately.
 func mixtures(old, next ruleSet) (all []ruleSet) {
 	both := [2]ruleSet{old, next}
 	for i := range 8 {
@@ -136,8 +136,8 @@ func (s ruleSet) labelsOf(p *witness) labels.Set {
 	return set
 }
 
-// verdict reports whether picot must deliver a flow, and whether picot may deliver it. Each node may have any of the
-// possible rule sets. A reply gets the same verdict as its request.
+// verdict reports whether picot must deliver a flow, and whether picot may deliver the flow. Each node may have any of
+// the rule sets in "possible". A reply gets the same verdict as its request.
 func verdict(f *taggedFlow, possible []ruleSet) (must, may bool) {
 	if f.to == nil || f.to == f.from || separated(f.from, f.to) {
 		return false, false

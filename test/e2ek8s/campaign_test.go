@@ -38,11 +38,12 @@ type campaign struct {
 	// pristine is each node's kernel state before picot ran there, and kernel is that state before the first fault.
 	pristine map[*lab.Node][]string
 	kernel   map[*lab.Node][]string
-	count    map[string]int // how often each fault was injected, by name
+	count    map[string]int // how often each fault was injected, keyed by the fault's name
 	lost     loss
 	checked  coverage
 
-	// upgrades and pending hold the agent upgrades and undo steps that endFaults completes at the end of a schedule.
+	// upgrades and pending hold the agent upgrades and undo steps that endFaults completes at the end of a schedule (a
+	// sequence of faults).
 	upgrades []chan error
 	pending  []func()
 }
@@ -52,15 +53,15 @@ func newFaultyCluster(t *testing.T, transport model.Transport, args ...string) *
 	return newClusterOn(t, lab.Options{Transport: transport, ExtraMTU: lab.RoomForUDP}, apitest.Options{}, args...)
 }
 
-// publishAddress writes the address of a node's uplink to its SRv6Node, as the controller does in a real cluster. With
-// native SRv6 the lab omits that address, and without it the other nodes cannot ping the node's kernel.
+// publishAddress writes the address of a node's uplink to the node's SRv6Node, as the controller does in a real
+// cluster. With native SRv6 the lab omits that address, but the other nodes need the address to ping the node's kernel.
 func (c *cluster) publishAddress(n *lab.Node) {
 	c.server.Patch(c.t, nodesPath+n.Name, fmt.Sprintf(`{"spec": {"addresses": [%q]}}`, n.Address))
 }
 
 // newCampaign starts a cluster with two networks that use the same MACs and addresses. Each network has two groups of
-// pods that may not reach each other. The policies and labels are those that the schedule with the given seed expects
-// at its start.
+// pods, and one group may not reach the other. The seed selects a schedule (a sequence of faults), and the cluster gets
+// the initial policies and labels of that schedule.
 func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	testnet.RequireTool(t, "nft", "ethtool")
 	args := []string{"--workers=2", "--max-ports=8", "--refresh=2s", "--sweep-grace=1s"}
@@ -81,7 +82,7 @@ func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	c.writeRules(rules)
 	c.prepareFaults()
 	for _, n := range c.Nodes() {
-		// Without segmentation offload, a packet that the kernel counts as dropped is one frame.
+		// Turn segmentation offload off, so that each packet in the kernel's drop counters is exactly one frame.
 		c.sh(n, "ip link set up0 gso_max_segs 1")
 		c.pristine[n] = c.kernelOf(n)
 	}
@@ -94,9 +95,9 @@ func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	return c
 }
 
-// addWitnesses adds the two networks and their pods. Each MAC exists in both networks, and its two pods are on the same
-// node and in the same group. So a lookup in the wrong network delivers a frame to a wrong pod, which reports the
-// frame. Only the two pods "e" are on different nodes, to reveal a wrong lookup on the sending node too.
+// addWitnesses adds the two networks and their pods. Each MAC exists in both networks, and the two pods with that MAC
+// are on the same node and in the same group. So a lookup in the wrong network delivers a frame to a wrong pod, which
+// reports the frame. Only the two pods "e" are on different nodes, to reveal a wrong lookup on the sending node too.
 func (c *campaign) addWitnesses() {
 	for i, network := range []string{"red", "blue"} {
 		c.writeNetwork(network, c.hasOffloads(network))
@@ -244,7 +245,8 @@ func (c *campaign) checkNode(n *lab.Node) error {
 	}
 	segments := map[string]int32{}
 	for _, b := range c.stored() {
-		// Only an FDBEntry has an SRv6 segment number. For a Neighbor the field is 0.
+		// Only an FDBEntry has a segment (the number by which other nodes recognise an endpoint's frames). For a
+		// Neighbor the field is 0.
 		segments[b.Endpoint.Name] = max(segments[b.Endpoint.Name], b.Segment)
 	}
 	for _, p := range c.podsOf(c.members()...) {
@@ -268,14 +270,14 @@ func (c *campaign) finish(schedules int) {
 	c.t.Logf("%d schedules, %d frames arrived, missing: %+v; flows under policies: %+v; faults: %v", schedules, c.ledger.delivered, c.lost, c.checked, c.count)
 }
 
-// transportOf returns the transport for the schedule with this seed. The transport changes only every 25 seeds, because
-// each change needs a new cluster. The default seeds, 0 to 4, cover both transports.
+// transportOf returns the transport for the schedule (sequence of faults) with this seed. The transport changes only
+// every 25 seeds, because each change needs a new cluster. The default seeds, 0 to 4, cover both transports.
 func transportOf(seed int) model.Transport {
 	return []model.Transport{model.Native, model.UDP}[(seed+22)/25%2]
 }
 
-// After overlapping faults, the agents repair everything without help. Meanwhile they deliver no frame to the wrong pod
-// or against the rules, and a drop counter or a fault explains every lost frame.
+// After overlapping faults, the agents repair everything without help. Meanwhile the agents deliver no frame to the
+// wrong pod or against the rules, and a drop counter or a fault explains every lost frame.
 func TestCampaign(t *testing.T) {
 	t.Parallel()
 	end := *firstSeed + *schedules
@@ -296,7 +298,7 @@ func TestCampaign(t *testing.T) {
 func (c *campaign) runSchedules(firstSeed, lastSeed int) {
 	c.settle(allLengths)
 	for seed := firstSeed; seed <= lastSeed; seed++ {
-		// The third node (the visitor) joins the cluster for two schedules, and then leaves it for two schedules.
+		// The third node (the visitor) joins the cluster for two schedules, and then stays away for two schedules.
 		var visit func()
 		if absent := c.ledger.absent != nil; absent != (seed%4 < 2) {
 			visit = map[bool]func(){true: c.join, false: c.leave}[absent]

@@ -26,10 +26,10 @@ import (
 type witness struct {
 	*lab.Pod
 	network string
-	group   string            // its label for spec.isolation, or empty
-	guarded bool              // true if policies select it
-	sqlPort int               // its TCP port with the name "sql"
-	labels  map[string]string // the map from which WriteEndpoint takes its labels
+	group   string            // the pod's group in spec.isolation, or empty
+	guarded bool              // true if policies select the pod
+	sqlPort int               // the pod's TCP port with the name "sql"
+	labels  map[string]string // the map from which WriteEndpoint reads the pod's labels
 	socket  int
 }
 
@@ -68,7 +68,7 @@ func (c *campaign) startTraffic() {
 	slices.SortStableFunc(c.ledger.flows, func(a, b *taggedFlow) int { return cmp.Compare(a.from.Name, b.from.Name) })
 	c.expect(c.rules)
 	for _, w := range c.pods {
-		// Do not bind the socket to a device, so that it still works after a fault has deleted the device.
+		// Do not bind the socket to a device, so that the socket still works after a fault has deleted the device.
 		testnet.Must(c.t, w.Do(func() (err error) {
 			all := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ALL))
 			w.socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, int(all))
@@ -130,7 +130,7 @@ func (l *ledger) receive(to *witness, socket *os.File) {
 		f, want := l.flows[flow], l.tagged(scratch, flow, round)
 		if f.routed {
 			copy(want, slices.Concat(parsedMAC(to.MAC), parsedMAC(campaignGateway)))
-			want[packet.EthernetLen+7]-- // the hop limit
+			want[packet.EthernetLen+7]-- // the gateway decrements the hop limit
 		}
 		switch {
 		case f.to != to || (!f.may && round >= f.deniedFrom):
@@ -189,7 +189,7 @@ func (c *campaign) wantTraffic() (end int) {
 }
 
 // quietPhase sends a number of rounds while there is no fault, and every frame has to arrive. Even a slow machine loses
-// no frame, because fewer frames are in flight than the shortest queue holds (256, in a veth).
+// no frame, because the frames in flight fit into the shortest queue (256 frames, in a veth).
 func (c *campaign) quietPhase(rounds int) {
 	const burst = 5
 	l := &c.ledger
@@ -228,7 +228,7 @@ func (c *campaign) mixedTraffic(pods []*witness) (stop func()) {
 	}
 }
 
-// exchange resolves an address, pings it, and sends 64 KiB to it by TCP.
+// exchange resolves an address, pings that address, and sends 64 KiB to it over TCP.
 func exchange(from, to *lab.Pod, a netip.Addr) error {
 	if _, err := from.Run(context.Background(), "sh", "-ec", "ip neigh flush all; ping -c 1 -W 60 "+a.String()); err != nil {
 		return err

@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	churnRate  = 50 // create and delete requests that the test starts per second
+	churnRate  = 50 // the number of create and delete requests that the test starts per second
 	settleWait = 4 * time.Minute
 )
 
 // manyEndpoint returns endpoint number i. The endpoints alternate between the two nodes. Each has an IPv4 and an IPv6
-// address, and names a device that does not exist.
+// address, and refers to a device that does not exist.
 func manyEndpoint(i int) *v1alpha1.NetworkEndpoint {
-	host := i + 1 // 0 is the network's address
+	host := i + 1 // skip host number 0, which is the network's own address
 	return &v1alpha1.NetworkEndpoint{
 		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
 		ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("many-%d", i)},
@@ -154,7 +154,8 @@ func TestChurn(t *testing.T) {
 	}
 	total := countWrites(c.writes(), "")
 	t.Logf("writes: %v", total)
-	// An endpoint may be deleted before it gets its status or its bindings. The following limits hold in either case.
+	// An endpoint may be deleted before it gets its status or its bindings. The following limits apply to such
+	// endpoints too.
 	if n := total["create fdbentries"]; n != total["delete fdbentries"]+len(live) || n > next {
 		t.Errorf("%d FDB entries were created for %d endpoints and %d were deleted, but %d endpoints remain", n, next, total["delete fdbentries"], len(live))
 	}

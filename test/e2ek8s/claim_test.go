@@ -63,7 +63,7 @@ func (c *cluster) uproot(mac string, ips ...string) error {
 }
 
 // If another node has learned an endpoint's MAC and addresses, the endpoint's node takes these bindings over and makes
-// them static. It patches each object once, and does not recreate it.
+// them static. The endpoint's node patches each object once, and does not recreate any object.
 func TestStaticClaimsLearned(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -72,8 +72,8 @@ func TestStaticClaimsLearned(t *testing.T) {
 	ips := []string{"10.0.0.10", "fd00:10::a"}
 	uids := c.plant(v1alpha1.SourceLearned, "node2", mac, ips...)
 	pods := []*lab.Pod{c.addPod(c.n1, "a"), c.addPod(c.n2, "c")}
-	// Start node2 later. It would delete the learned bindings, whose endpoint does not exist, before node1 can claim
-	// them.
+	// Start node2 later. Otherwise node2 would delete the learned bindings before node1 can claim them, because the
+	// endpoint in these bindings does not exist.
 	testnet.Must(t, c.n1.Start(testnet.Within(t, 20*time.Second)))
 	c.eventually(20*time.Second, "node1 to make the bindings static", func() error {
 		_, fdb, neighbors := c.lists()

@@ -259,7 +259,7 @@ func addressesOf(r *current.Result) (list []string) {
 	return list
 }
 
-// The plugin reports that it supports the CNI versions 0.3.1 to 1.1.0, and attaches a pod with each.
+// The plugin reports that it supports the CNI versions 0.3.1 to 1.1.0, and attaches a pod with each of these versions.
 func TestCNIVersions(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -292,8 +292,8 @@ func wantCode(t *testing.T, what string, err error, code uint, text string) {
 	}
 }
 
-// When a CNI call fails, the error names the cause, and its code shows the runtime whether to retry. A failed call
-// leaves no endpoint or device behind.
+// When a CNI call fails, the error states the cause, and the error code shows the runtime whether to retry. A failed
+// call leaves no endpoint or device behind.
 func TestCNIErrors(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -413,7 +413,7 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 		}
 		return nil
 	})
-	// The devices of b disappear without a DEL, as when its network namespace is lost.
+	// The devices of pod b disappear without a DEL, as happens when a pod's network namespace is lost.
 	b.IP(t, "link delete net1")
 	b.IP(t, "link delete other0")
 	c.eventually(2*time.Minute, "the agent to delete endpoints without a device", func() error {

@@ -85,8 +85,8 @@ func (c *cluster) detachAll(all []*member) {
 	group.Wait()
 }
 
-// When 40 pods (200 in a long run) are attached concurrently, each gets its own addresses. Detaching them concurrently
-// leaves nothing behind.
+// When 40 pods (200 in a long run) are attached concurrently, each pod gets its own addresses. Detaching the pods
+// concurrently leaves nothing behind.
 func TestCNIBurst(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--max-ports="+strconv.Itoa(testnet.Size(40, 256)))

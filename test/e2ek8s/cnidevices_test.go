@@ -26,7 +26,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// offer holds the arguments of "ip link set" that make a node's device available to the test pods' namespace.
+// offer holds the arguments of "ip link set" that make a node's device available to the Kubernetes namespace of the
+// test's pods.
 const offer = " alias picot.dev/allowed-namespaces=other,default"
 
 // ip runs commands of ip(8) on the runtime's node.
@@ -59,8 +60,8 @@ func openTap(t *testing.T, do func(func() error) error, name string, flags uint1
 	return f
 }
 
-// boot simulates a hypervisor: it copies frames between a tap device and a guest, which gets the MAC and the addresses
-// from the result of ADD. stop closes the tap.
+// boot simulates a hypervisor: it copies frames between a tap device and a guest. The guest gets the MAC and the
+// addresses from the result of ADD. stop closes the tap.
 func boot(t *testing.T, tap *os.File, result *current.Result) (guest *sandbox, stop func()) {
 	t.Helper()
 	guest = &sandbox{NS: testnet.New(t, "guest"), name: "the guest"}
@@ -138,7 +139,7 @@ func wantError(t *testing.T, what string, err error, text string) {
 	}
 }
 
-// A hypervisor in the pod opens the tap that the plugin made, and its guest reaches another node.
+// A hypervisor in the pod opens the tap that the plugin created, and the hypervisor's guest reaches another node.
 func TestCNITap(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -156,8 +157,8 @@ func TestCNITap(t *testing.T) {
 		if out := vm.IP(t, "-oneline address show"); strings.Count(out, "inet") != strings.Count(out, "scope host") {
 			t.Errorf("the pod has addresses of its own:\n%s", out)
 		}
-		// The multi-queue tap is tested in a Network with offloads. The agent must then move the already open port to
-		// another driver.
+		// The multi-queue tap is tested in a Network with offloads. When the test turns offloads on, the agent must
+		// move the port that is already open to another driver.
 		offloads := flags != 0
 		testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, fmt.Sprint("offloads: ", offloads)))
 		for _, n := range []*lab.Node{c.n1, c.n2} {
@@ -265,8 +266,8 @@ func TestCNIExistingDevice(t *testing.T) {
 	c.wantNothing()
 }
 
-// A tenant's CNI configuration cannot take a device if the node uses it, if it is not offered to the tenant's
-// namespace, or if it is already a port.
+// A tenant's CNI configuration cannot claim a device that the node uses, that is not offered to the tenant's namespace,
+// or that is already a port.
 func TestCNITakesNoDeviceOfOthers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -94,7 +94,7 @@ func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 }
 
 // The plugin updates its copy of the primary CNI configuration by itself. So pods get the current configuration even if
-// picot was deleted and only its files remain on the node.
+// picot was deleted and only picot's files remain on the node.
 func TestCNIPluginUpdatesItsCopyOfTheConfiguration(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -115,7 +115,8 @@ func TestCNIPluginUpdatesItsCopyOfTheConfiguration(t *testing.T) {
 			testnet.Must(t, failed)
 			result, failed := r.add(list, s)
 			_ = r.del(list, s)
-			if failed == nil { // only ADD counts: DEL fails if the primary plugin was uninstalled
+			// Check only the result of ADD, because DEL fails if the primary plugin was uninstalled.
+			if failed == nil {
 				return addressesOf(result)[0], nil
 			}
 			err = failed

@@ -31,7 +31,7 @@ func TestCNIDefaultGatewayReplacesThatOfEth0(t *testing.T) {
 	for _, args := range []string{
 		"link add eth0 type veth peer name far", "link set far addrgenmode none up", "link set eth0 addrgenmode none up",
 		"address add 10.88.0.2/32 dev eth0", "address add fd88::2/64 dev eth0 nodad",
-		"route add 169.254.1.1 dev eth0", "route add default via 169.254.1.1", "route add default via fd88::1", // routes like Calico's
+		"route add 169.254.1.1 dev eth0", "route add default via 169.254.1.1", "route add default via fd88::1", // Calico creates such routes
 	} {
 		s.IP(t, args)
 	}

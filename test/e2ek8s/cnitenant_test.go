@@ -85,8 +85,8 @@ func TestCNIRefusesBeforeItMakesAnything(t *testing.T) {
 	}
 }
 
-// The plugin runs as root. So a tenant's CNI configuration must not choose which programs the plugin runs, which files
-// it uses, or which agent it trusts.
+// The plugin runs as root. So a tenant's CNI configuration must not choose the programs that the plugin runs, the files
+// that the plugin uses, or the agent that the plugin trusts.
 func TestCNIConfigurationChoosesNothingThatRootTrusts(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -113,8 +113,9 @@ func TestCNIConfigurationChoosesNothingThatRootTrusts(t *testing.T) {
 		testnet.Must(t, r.del(list, s), r.gc(list))
 	}
 
-	// This configuration tries to redirect the plugin to node2's agent with runDir. It also has keys in unusual upper
-	// or lower case. These could override the runtime's keys, because Go matches JSON keys case-insensitively.
+	// This configuration tries to redirect the plugin to node2's agent with runDir. The configuration also has keys in
+	// unusual upper or lower case. These keys could override the runtime's keys, because Go matches JSON keys
+	// case-insensitively.
 	list := r.list("1.1.0", fmt.Sprintf(`"network": "red", "runDir": %q, "runtimeconfig": {"mac": "02:00:00:00:00:66"},
 		"cni.dev/valid-attachmentſ": [], "IPAM": {"dataDir": %q}, %s`, c.n2.RunDir(), dir, hostLocal(`"subnet": "10.0.0.0/24"`)))
 	s.conf.CapabilityArgs = map[string]any{"mac": "02:00:00:00:00:0a"}

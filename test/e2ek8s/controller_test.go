@@ -104,8 +104,8 @@ func TestExistingNetworksWorkWithoutTheController(t *testing.T) {
 	testnet.Until(t, "the new Network to get an ID", func() bool { return c.network("blue").Status.ID != 0 })
 }
 
-// When the active controller replica and the agent on its node die together, the other replica takes over and handles
-// that node like any other dead node.
+// When the active controller replica and the agent on the same node die together, the other replica takes over and
+// handles that node like any other dead node.
 func TestNodeOfTheActiveReplicaDies(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, slices.Concat(patient, mortal, []string{"--lease-forget=4s"})...)

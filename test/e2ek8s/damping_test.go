@@ -91,8 +91,8 @@ func (l *learnLab) shuttle(s host, next int) (node int, moves int) {
 }
 
 // A host that moves to node2 and back within a second ends up on node1. If a host moves more than five times, picot
-// freezes its bindings on the current node, and an Event reports that. This node keeps forwarding to the host. The host
-// cannot move to the other node until "picot fdb clear" releases it.
+// freezes the host's bindings on the current node, and an Event reports the freeze. This node keeps forwarding to the
+// host. The host cannot move to the other node until "picot fdb clear" releases the host.
 func TestDamping(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append(patient, "--learn-freeze=10m", "--learn-move-window=10m")...)
@@ -158,7 +158,7 @@ func TestFreezeEndsByItself(t *testing.T) {
 	l.wantHolder(s, "node1", s.v4)
 	at, _ := l.shuttle(s, 0)
 	frozenAt := time.Now()
-	// Keep the host sending, so that its binding cannot expire and only the end of the freeze releases it.
+	// Keep the host sending, so that its binding cannot expire. Then only the end of the freeze can release the host.
 	stop := wires[at].repeat(50*time.Millisecond, s.udp(t, l.c.MAC, l.c.IP4()))
 	defer stop()
 	l.eventually(time.Minute, "the freeze to end", func() error {
@@ -169,8 +169,8 @@ func TestFreezeEndsByItself(t *testing.T) {
 	})
 	t.Logf("the freeze of 20 s ended after %v", time.Since(frozenAt).Round(10*time.Millisecond))
 	stop()
-	// Repeat the announcement, because the old node takes the MAC back if it reads one of the host's earlier datagrams
-	// late.
+	// Repeat the announcement. The old node may read one of the host's earlier datagrams late, and would then take the
+	// MAC back.
 	defer wires[1-at].repeat(50*time.Millisecond, s.garp(t))()
 	l.wantHolder(s, nodes[1-at].Name, s.v4)
 }

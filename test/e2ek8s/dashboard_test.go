@@ -19,15 +19,16 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A real Prometheus that scrapes an agent and a controller has data for each Grafana panel and each alert. Alerts fire
-// while the other node's agent is stopped, and clear when it runs again.
+// A real Prometheus scrapes an agent and a controller, and then has data for each Grafana panel and each alert. Alerts
+// fire while the other node's agent is stopped, and clear when that agent runs again.
 func TestDashboardAndAlerts(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "prometheus", "promtool")
 	const metrics, server = "127.0.0.1:9415", "127.0.0.1:9090"
 	c := newClusterWith(t, apitest.Options{}, "--metrics-addr", metrics)
 	pods := c.fourPods()
-	testnet.Must(t, c.n2.Controller.Kill()) // Prometheus reaches only node1, so that replica must be the active one
+	// Prometheus reaches only node1, so node1's controller replica must be the active replica.
+	testnet.Must(t, c.n2.Controller.Kill())
 	dir, rules := t.TempDir(), quickRules(t)
 	testnet.Must(t, os.WriteFile(filepath.Join(dir, "rules.yaml"), []byte(rules), 0o600))
 	testnet.Must(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(
@@ -77,7 +78,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 		return err
 	}
 	// node1 reports node2 as a problem, and exports probe metrics for node2, only until node2's Lease is stale. On a
-	// slow machine that happens before the queries finish, so the queries also search the last 15 minutes.
+	// slow machine the Lease becomes stale before the queries finish, so the queries also search the last 15 minutes.
 	ever := func(expr string) string { return "last_over_time((" + expr + ")[15m:1s])" }
 	for _, p := range dashboard.Panels {
 		for _, x := range p.Targets {
@@ -96,7 +97,9 @@ func TestDashboardAndAlerts(t *testing.T) {
 		// Skip picot_findings, which has a time series only for the findings that this test causes. The package
 		// archtest checks the finding codes in these selectors.
 		if !strings.HasPrefix(selector, "picot_findings{") {
-			await(ever(strings.Replace(selector, "!~", "=~", 1))) // invert the match: this test causes only drops that raise no alert
+			// The selector excludes the drop reasons that raise no alert. Invert it, because this test causes only such
+			// drops.
+			await(ever(strings.Replace(selector, "!~", "=~", 1)))
 		}
 	}
 	const incident = `ALERTS{alertstate="firing", alertname=~"PicotNodeUnreachable|PicotHasProblems"}`

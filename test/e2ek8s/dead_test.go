@@ -23,12 +23,13 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// mortal holds the flags for short Leases: a node counts as dead after it misses 12 renewals. picot limits the share of
-// nodes that it marks dead, but always allows one dead node. So this works even with only two nodes.
+// mortal holds the flags for short Leases: a node counts as dead after it misses 12 renewals. picot marks only a
+// limited fraction of all nodes as dead, but always allows one dead node. So a node can count as dead even in a cluster
+// of two nodes.
 var mortal = []string{"--lease-interval=250ms", "--lease-stale=3s", "--election-lease=3s"}
 
-// cutOff disconnects a node from the API server, and from the underlay in both directions. Its uplink stays up, as it
-// would behind a failed switch.
+// cutOff disconnects a node from the API server, and from the underlay in both directions. The node's uplink stays up,
+// as it would behind a failed switch.
 func (c *cluster) cutOff(n *lab.Node) (restore func()) {
 	c.t.Helper()
 	way := c.way[1+slices.Index(c.Nodes(), n)]
@@ -83,8 +84,9 @@ type asker struct {
 	host
 	w *wire
 
-	mu      sync.Mutex
-	answers map[string]int // guarded by mu; the key is "ARP", "NS" or "DAD", followed by the address
+	mu sync.Mutex
+	// mu guards answers. Each key is "ARP", "NS" or "DAD", followed by the address.
+	answers map[string]int
 }
 
 func newAsker(w *wire, s host) *asker {
@@ -116,7 +118,7 @@ func (a *asker) ask(t *testing.T, who host) {
 	a.w.send(host{mac: a.mac, v6: who.v6}.dad(t))
 }
 
-// take returns the numbers of ARP, NS and DAD answers for a host's addresses, and resets them.
+// take returns the numbers of ARP, NS and DAD answers for a host's addresses, and resets these counters.
 func (a *asker) take(who host) (n [3]int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -145,8 +147,8 @@ func (l *learnLab) wantAnswers(a *asker, who host) {
 	})
 }
 
-// wantSilence fails the test if an ARP, NS or DAD request for one of the hosts in "gone" gets an answer. As a control,
-// it sends the same requests for the live host "there", and these must get answers.
+// wantSilence fails the test if an ARP, NS or DAD request for one of the hosts in "gone" gets an answer. For
+// comparison, it sends the same requests for the live host "there", and these requests must get answers.
 func (l *learnLab) wantSilence(a *asker, there host, gone ...host) {
 	l.t.Helper()
 	for _, s := range append(gone, there) {
@@ -173,8 +175,8 @@ func (l *learnLab) wantSilence(a *asker, there host, gone ...host) {
 	}
 }
 
-// leavesFor waits until node1 forwards to node2 a frame that pod c sends to host s. The UDP transport encrypts the
-// frame, so the test recognises the frame by its length.
+// leavesFor waits until node1 forwards a frame from pod c for host s to node2. The UDP transport encrypts the frame, so
+// the test recognises the frame by its length.
 func (l *learnLab) leavesFor(s host) {
 	l.t.Helper()
 	underlay := l.newWireAt(l.Underlay().Do, l.n1.RouterIf)
@@ -250,8 +252,8 @@ func (l *learnLab) freeze(s host) {
 }
 
 // When a node loses its network, the other node keeps forwarding frames to the dead node's hosts, but answers no ARP,
-// NS or DAD for these hosts. If such a host appears on the live node, its bindings move there at once, even if they are
-// frozen. When the dead node returns, its remaining hosts are reachable again.
+// NS or DAD for these hosts. If such a host appears on the live node, the host's bindings move there at once, even if
+// they are frozen. When the dead node returns, its remaining hosts are reachable again.
 func TestDeadNode(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, mortal...)
@@ -313,8 +315,8 @@ func TestDeadNode(t *testing.T) {
 // and its endpoints are reachable again.
 func TestNodeDeleted(t *testing.T) {
 	t.Parallel()
-	// Use the long learning timers. With the short ones, node2 would have only 400 ms to write its silent host's
-	// bindings again.
+	// Use the long learning timers. With the short timers, node2 would have only 400 ms to write the bindings of its
+	// silent host again.
 	l := newLearnLab(t, slices.Concat(patient, mortal)...)
 	silent, d := l.silentHost(), l.addPod(l.n2, "d")
 	l.wantReady(d)

@@ -28,8 +28,8 @@ type dhcpClient struct {
 	ipv6     bool   // true if the client speaks DHCPv6
 }
 
-// dhcpClients lists the clients. Each script keeps the shell as PID 1, because unshare cannot kill a client that has
-// changed its user ID.
+// dhcpClients lists the clients. Each script keeps the shell as PID 1, because unshare cannot kill a DHCP client that
+// has changed its user ID.
 func dhcpClients() []dhcpClient {
 	return []dhcpClient{
 		{"dhclient", `mkdir /var/lib/dhcp; dhclient -4 -d lan & dhclient -6 -d lan & wait`, "etc/resolv.conf", true},
@@ -37,7 +37,7 @@ func dhcpClients() []dhcpClient {
 		{"networkd", `mkdir -p /run/systemd/netif /etc/systemd/network; chown systemd-network /run/systemd/netif
 printf '[Match]\nName=lan\n[Network]\nDHCP=ipv4\n[DHCPv4]\nUseMTU=yes\nUseDomains=yes\n' >/etc/systemd/network/lan.network
 SYSTEMD_LOG_TARGET=console /lib/systemd/systemd-networkd & wait`, "run/systemd/netif/state", true},
-		// udhcpc runs a script to configure the interface. It treats a short lease as two minutes long, so the test
+		// udhcpc runs a script to configure the interface. udhcpc treats a short lease as two minutes long, so the test
 		// sends a signal to make udhcpc renew earlier.
 		{"udhcpc", `cat >/run/configure <<'END'
 #!/bin/sh
@@ -65,7 +65,7 @@ type dhcpGuest struct {
 	dir     string // holds the guest's /etc and /run, its log and its capture
 }
 
-// addDHCPGuest adds an unconfigured guest on the first node. Its addresses end in the given number.
+// addDHCPGuest adds an unconfigured guest on the first node. The guest's addresses end in the given number.
 func (c *cluster) addDHCPGuest(client dhcpClient, network string, number int) *dhcpGuest {
 	name := fmt.Sprint(client.name, number)
 	g := &dhcpGuest{t: c.t, client: client, dir: c.t.TempDir(), options: lab.PodOptions{
@@ -79,8 +79,8 @@ routes: [{to: 10.9.0.0/16, via: 10.0.0.9}, {to: "fd09::/48"}]`, name),
 	var err error
 	g.Pod, err = c.AddPod(g.options)
 	testnet.Must(c.t, err)
-	// The spare veth keeps the bridge's carrier up while its member is replaced, because a real guest does not notice a
-	// migration.
+	// The spare veth keeps the bridge's carrier up while the test replaces eth0 with eth1. A real guest does not lose
+	// its carrier in a migration either.
 	g.shell(`sysctl -w net.ipv6.conf.default.disable_ipv6=1 net.ipv6.conf.eth0.disable_ipv6=1 net.ipv4.conf.all.rp_filter=1
 ip address flush eth0
 ip link add lan address ` + g.MAC + ` type bridge mcast_snooping 0
@@ -136,8 +136,8 @@ func (g *dhcpGuest) background(name string, args ...string) {
 // boot starts the guest's client.
 func (g *dhcpGuest) boot() { g.background("unshare", g.client.unshareArgs(g.dir)...) }
 
-// unshareArgs returns the arguments with which unshare runs the client. The client has its own /etc, /run, /var/lib
-// and host name, so it cannot change those of the machine. A read-only /sys tells it that there is no udev to wait for.
+// unshareArgs returns the arguments with which unshare runs the client. The client has its own /etc, /run, /var/lib and
+// host name, so it cannot change those of the machine. /sys is read-only, so the client does not wait for udev.
 func (c dhcpClient) unshareArgs(dir string) []string {
 	return []string{"--mount", "--uts", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", `cd "$0"; mkdir etc run
 for f in passwd group nsswitch.conf alternatives dhcp dhcpcd.conf; do cp -a /etc/$f etc; done

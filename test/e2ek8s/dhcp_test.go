@@ -130,8 +130,8 @@ func renewal6(p gopacket.Packet) (id string, asks, grants bool) {
 	return m.TransactionID.String(), m.MessageType == dhcpv6.MessageTypeRenew, m.MessageType == dhcpv6.MessageTypeReply
 }
 
-// hasRenewed checks that the guest's latest DHCP exchange for an address is a renewal, and that it was granted after
-// the given time. It also checks that the client then extended the address's lifetime.
+// hasRenewed checks that the guest's latest DHCP exchange for an address is a renewal, and that the renewal was granted
+// after the given time. hasRenewed also checks that the client then extended the address's lifetime.
 func (g *dhcpGuest) hasRenewed(a netip.Addr, since time.Time, renewal func(gopacket.Packet) (string, bool, bool)) error {
 	var latest string
 	var asked time.Time

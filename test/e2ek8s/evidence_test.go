@@ -128,7 +128,8 @@ func (a *questioner) answer(target netip.Addr, wait time.Duration) (net.Hardware
 	}
 }
 
-// wantUnmoved fails the test unless a host's addresses are bound to its MAC, have never moved, and are not frozen.
+// wantUnmoved fails the test unless a host's addresses are bound to the host's MAC, have never moved, and are not
+// frozen.
 func (l *learnLab) wantUnmoved(s host) {
 	l.t.Helper()
 	for _, ip := range []netip.Addr{s.v4, s.v6} {
@@ -158,7 +159,8 @@ func TestPacketsTakeNoAddress(t *testing.T) {
 		for _, b := range far.as(a).packets(t, c.host) {
 			l.w2.send(b)
 		}
-		time.Sleep(120 * time.Millisecond) // long enough that the agent does not ignore the next round as a repeat
+		// Wait long enough that the agent does not ignore the next round as a repeat.
+		time.Sleep(120 * time.Millisecond)
 		for _, s := range []host{a, d} {
 			for _, ip := range []netip.Addr{s.v4, s.v6} {
 				if mac, err := c.ask(ip, testnet.Patience); err != nil || mac.String() != s.mac.String() {
@@ -178,8 +180,8 @@ func TestPacketsTakeNoAddress(t *testing.T) {
 }
 
 // A VRRP router announces its addresses with the virtual MAC, but sends packets, ARP requests and NS with its device's
-// MAC. picot does not count that as a move. After a failover, the other router's first announcement moves the MAC and
-// the announced address.
+// MAC. picot does not count the second MAC as a move of the addresses. After a failover, the other router's first
+// announcement moves the virtual MAC and the announced address.
 func TestTwoMACsOfOnePort(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append(slices.Clone(patient), "--learn-refresh=1s")...)
@@ -227,8 +229,8 @@ func TestTwoMACsOfOnePort(t *testing.T) {
 	}
 }
 
-// A host that sends only duplicate address probes at boot is still learned: the agent later sends it ARP and NS
-// requests for the probed addresses. Other pods then reach the host.
+// picot learns a host even if the host sends only duplicate address probes at boot. The agent later sends ARP and NS
+// requests for the probed addresses to the host. Other pods then reach the host.
 func TestSilentHost(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
@@ -267,7 +269,8 @@ func TestFirstContact(t *testing.T) {
 		if i%2 == 1 {
 			w, node = l.w2, "node2"
 		}
-		// Do not send to pod c. To reply, its kernel would send its own ARP or NS requests for the host's address.
+		// Do not send these packets to pod c. To reply, the pod's kernel would send its own ARP or NS requests for the
+		// host's address.
 		packets := s.packets(t, hostN(69))
 		ip, speaks := s.v4, packets[0]
 		if i%4 > 1 {

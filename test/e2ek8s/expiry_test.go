@@ -19,9 +19,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The agents recover from expired watches without interrupting traffic. While they are disconnected from the API
-// server, objects change and the server compacts its history, so it rejects their watches with status 410. The agents
-// then apply the missed changes, and write only the objects that these changes require.
+// The agents recover from expired watches without interrupting traffic. While the agents are disconnected from the API
+// server, objects change and the server compacts its history. The server therefore rejects the agents' watches with
+// status 410. The agents then apply the missed changes, and write only the objects that these changes require.
 func TestWatchExpired(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--log-level", "debug")
@@ -86,7 +86,7 @@ func TestWatchExpired(t *testing.T) {
 	})
 }
 
-// interruptWatches cuts a node off from the API server in such a way that its agent will resume a watch later.
+// interruptWatches cuts a node off from the API server in such a way that the node's agent will resume a watch later.
 //
 // client-go resumes a watch only if its next connection is refused. After any other error, client-go lists all objects
 // again. That sometimes happens on a busy machine, and interruptWatches then lets the agent reconnect and tries again.

@@ -54,9 +54,9 @@ func (c *cluster) activeAndStandby() (active, standby *lab.Node) {
 	return active, standby
 }
 
-// picot blocks the node's own traffic on an external port's device only under two conditions: the agent runs, and the
-// node has at most a link-local address on that device. No pod can get the MAC or the address of a host behind the
-// port.
+// picot blocks the node's own traffic on an external port's device only if two conditions are both true: the agent
+// runs, and the node has at most a link-local address on that device. No pod can get the MAC or the address of a host
+// behind the port.
 func TestSpareDeviceRemainsTheNodes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -149,9 +149,9 @@ func TestExternalPortOnAVLANOfABond(t *testing.T) {
 	c.wantVLANClosed(outside, active)
 	c.wantVLANClosed(outside, standby)
 
-	// After a bond failover, the switch must learn the new port of a silent pod, although the old link stays up. The
-	// test fails over three times, because the first two failovers could succeed by chance: picot also announces the
-	// pod after it opens the external port.
+	// After a bond failover, the switch must learn the new switch port of a silent pod, although the old link stays up.
+	// picot also announces the pod after opening the external port, so the first two failovers could succeed by chance.
+	// The test therefore fails over three times.
 	const fdb = "bridge fdb show br br0"
 	c.waitOutput(sw.Host, fdb, true, idle.MAC+" dev "+active.Name)
 	for _, to := range []struct{ member, prefix string }{{"ext1", "backup-"}, {"ext0", ""}, {"ext1", "backup-"}} {

@@ -20,9 +20,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A pod cannot inject frames into another Network, even if its own Network's external port is connected to the underlay
-// link. Pods of red send node2 a frame for the Network blue, as native SRv6 with node1's source address, and inside
-// UDP.
+// A pod cannot inject frames into another Network, even if the external port of the pod's own Network is connected to
+// the underlay link. Pods of the Network red send node2 a frame for the Network blue in two ways: as native SRv6 with
+// node1's source address, and inside UDP.
 func TestMemberCannotEnterAnotherNetworkThroughTheNodesLink(t *testing.T) {
 	t.Parallel()
 	const blue, mark = 200, "forged frame"
@@ -75,7 +75,7 @@ func TestMemberCannotEnterAnotherNetworkThroughTheNodesLink(t *testing.T) {
 	}
 }
 
-// dropped returns the number of frames that a node has dropped for the reasons that begin with a prefix.
+// dropped returns the number of frames that a node has dropped, for all drop reasons whose name begins with prefix.
 func (l *outsideLab) dropped(n *lab.Node, prefix string) (sum uint64) {
 	s, err := n.Status(l.t.Context())
 	testnet.Must(l.t, err)
@@ -103,7 +103,7 @@ func ipv6Packet(from, to netip.Addr, next byte, payload []byte) []byte {
 	return slices.Concat(header, []byte{next, 64}, from.AsSlice(), to.AsSlice(), payload)
 }
 
-// udpPacket returns an IPv6 packet for the port of the UDP transport.
+// udpPacket returns an IPv6 UDP packet whose destination port is the port of picot's UDP transport.
 func udpPacket(from, to netip.Addr, payload []byte) []byte {
 	be := binary.BigEndian
 	u := append(be.AppendUint16(be.AppendUint32(nil, 61000<<16|model.DefaultUDPPort), uint16(8+len(payload))), 0, 0)

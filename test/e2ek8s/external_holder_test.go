@@ -134,8 +134,8 @@ func (l *holderLab) wantSwitchPort(n *lab.Node) {
 
 // outage causes a fault while the server pings the pod, and logs how long the pings were lost. The server has a
 // permanent neighbour entry for the pod, and the pod only replies. So only picot's announcement can update the switch.
-// The test sets no limit on the outage, because it depends on the machine's load. The tests of the election check the
-// timing.
+// The test sets no limit on the outage, because its length depends on the machine's load. The tests of the election
+// check the timing.
 func (l *holderLab) outage(name string, fault func(), back func()) {
 	l.t.Helper()
 	_, err := l.server.Run(l.t.Context(), "ip", "neigh", "replace", l.pod.IP4().String(), "lladdr", l.pod.MAC, "dev", lab.PodDevice)
@@ -174,8 +174,8 @@ func TestExternalPortFailsOver(t *testing.T) {
 	}
 
 	// Upgrading the agent on the external port's active node loses no ping and keeps the election term. The standby
-	// node is unplugged meanwhile, because it would correctly take the port over if a busy machine stalled the active
-	// node.
+	// node is unplugged meanwhile. Otherwise the standby node would correctly take the port over if a busy machine
+	// stalled the active node.
 	testnet.Must(t, l.sw.Unplug(standby.Name))
 	term, floods := l.term(active), l.floods(l.server, l.pod)
 	testnet.Must(t, active.TakeOver(testnet.Within(t, time.Minute)))
@@ -224,8 +224,9 @@ func TestExternalPortOutlastsTheAPIServerAndASecondHolder(t *testing.T) {
 	l.reaches(l.pod, l.server)
 	l.reaches(l.server, l.pod)
 
-	// The first node that held the external port lost the underlay and the API server, so it cannot learn that it was
-	// replaced. Now block only the other nodes' packets to that node: its frames reach them, but it gets no answer.
+	// The node that first held the external port lost the underlay and the API server, so that node cannot learn that
+	// it was replaced. Now block only the packets to that node. Its frames then reach the other nodes, but it gets no
+	// answer.
 	underlay := func(verb string, rule ...string) {
 		t.Helper()
 		_, err := l.Underlay().Run(t.Context(), "ip", slices.Concat([]string{"-6", "rule", verb, "pref", "1"}, rule, []string{"blackhole"})...)
@@ -260,8 +261,8 @@ func TestExternalPortOutlastsTheAPIServerAndASecondHolder(t *testing.T) {
 }
 
 // wantEachFrameOnce makes the switch flood the server's frames to all nodes. The node "stale" wrongly believes that it
-// still holds the external port, so it must forward the frames too. The pod must still get each frame only once, and no
-// frame may return to the server.
+// still holds the external port, so that node must forward the frames too. The pod must still get each frame only once,
+// and no frame may return to the server.
 func (l *holderLab) wantEachFrameOnce(stale *lab.Node) {
 	l.t.Helper()
 	flood := func(learning string) {

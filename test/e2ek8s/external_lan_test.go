@@ -107,7 +107,7 @@ func TestExternalPortLeavesASwitchPortWithoutTheVLAN(t *testing.T) {
 }
 
 // The external port moves to a node whose switch port has the VLAN. This works even if the first active node never had
-// the VLAN, and so has learned no outside host.
+// the VLAN, and so has learned no host behind the external port.
 func TestExternalPortFindsTheNodeWithTheVLAN(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]func(l *holderLab){

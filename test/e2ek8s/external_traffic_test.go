@@ -45,7 +45,8 @@ func newOutsideLab(c *cluster, spec string) *outsideLab {
 	return &outsideLab{cluster: c, sw: sw, near: c.addPod(c.n1, "a"), far: c.addPod(c.n2, "b")}
 }
 
-// begin starts the agents, and waits until the external port is open, node2 knows that, and the pods reach each other.
+// begin starts the agents. It waits until the external port is open, node2 knows about the open port, and the pods
+// reach each other.
 func (l *outsideLab) begin() {
 	l.t.Helper()
 	l.start(1)
@@ -90,7 +91,7 @@ func (c *cluster) succeeds(p *lab.Pod, script string) {
 	})
 }
 
-// bindingWrites returns the number of the agents' writes of FDBEntries and Neighbors so far.
+// bindingWrites returns how many times the agents have written an FDBEntry or a Neighbor so far.
 func (l *outsideLab) bindingWrites() int {
 	return len(slices.DeleteFunc(l.writes(), func(w write) bool { return w.Resource != "fdbentries" && w.Resource != "neighbors" }))
 }
@@ -124,7 +125,7 @@ routes: [{to: 192.0.2.0/24, via: [10.0.0.254]}, {to: "2001:db8:77::/48", via: ["
 				l.wantLearned(server.Addresses[i], server.MAC)
 				for _, pod := range []*lab.Pod{l.far, l.near} {
 					testnet.Must(t, lab.Upload(client, pod, pod.Addresses[i], 4<<20), lab.Upload(pod, server, server.Addresses[i], 4<<20))
-					// The first packet is too long for the pod. The ICMP error makes the host fragment the next one.
+					// The first packet is too long for the pod. The ICMP error makes the host fragment the next packet.
 					l.succeeds(client, "ping -c1 -W1 -s1452 "+pod.Addresses[i].String())
 				}
 			}
@@ -219,7 +220,7 @@ func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
 		t.Errorf("the pods received %d storm frames, want none forwarded; port before: %+v, after: %+v", heard.Load(), before, after)
 	}
 	// The random frames make the three real hosts defend their addresses. So picot may write four bindings for each
-	// host: its MAC and three addresses.
+	// host: one for the MAC, and three for the addresses.
 	if got := l.bindingWrites() - writes; got > 3*4 {
 		t.Errorf("the storm caused %d writes, want at most 12", got)
 	}
@@ -273,7 +274,8 @@ func TestServersBehindTheExternalPort(t *testing.T) {
 	config := filepath.Join(dir, "config")
 	testnet.WriteProgram(t, script, []byte(leaseScript))
 	testnet.Must(t, os.WriteFile(config, []byte("initial-interval 1; backoff-cutoff 2; retry 1;\n"), 0o600))
-	l.succeeds(guest, "ip -6 addr show dev eth0 -tentative | grep fe80::") // dhclient -6 exits without a link-local address
+	// Wait for a link-local address, because dhclient -6 exits if the interface has none.
+	l.succeeds(guest, "ip -6 addr show dev eth0 -tentative | grep fe80::")
 	for _, family := range []string{"-4", "-6"} {
 		l.serve(guest, "dhclient", family, "-d", "--no-pid", "-sf", script, "-cf", config, "-lf", filepath.Join(dir, "leases"+family), lab.PodDevice)
 	}
@@ -286,7 +288,8 @@ func TestServersBehindTheExternalPort(t *testing.T) {
 	}
 }
 
-// vrrpInstance configures one address of keepalived. Its arguments are an ID, the address and an option.
+// vrrpInstance is a format string for the keepalived configuration of one address. The format's arguments are an ID,
+// the address and an option.
 const vrrpInstance = `vrrp_instance i%[1]d {
   interface eth0
   virtual_router_id %[1]d
@@ -301,7 +304,7 @@ const vrrpInstance = `vrrp_instance i%[1]d {
 `
 
 // A pod on another node reaches the virtual addresses after each of eight keepalived failovers behind the external
-// port. picot must not count these failovers as moves, because it freezes an address that moves so often.
+// port. picot must not count these failovers as moves, because picot would freeze an address after so many moves.
 func TestVRRPFailoverOutsideIsFollowed(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -344,7 +347,8 @@ func TestVRRPFailoverOutsideIsFollowed(t *testing.T) {
 	}
 }
 
-// failover records when each of three addresses is announced on the link, and when it next answers a pod's ping.
+// failover records two times for each of three addresses: when the address is announced on the link, and when the
+// address next answers a pod's ping.
 type failover struct {
 	addresses           []netip.Addr
 	announced, answered [3]atomic.Int64 // Unix nanoseconds, or 0

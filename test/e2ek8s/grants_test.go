@@ -84,8 +84,8 @@ grants:
 	c.wantRights(target, 10e6, "[]")
 }
 
-// Each pod has its own rate limit, and the router that they all send to has no limit. The test checks only a minimum
-// transfer time and the router's drop counter, so it also passes on a slow machine.
+// Each pod has its own rate limit. All pods send to one router, which has no limit. The test checks only a minimum
+// transfer time and the router's drop counter, so the test also passes on a slow machine.
 func TestMembersDoNotShareOneLimitAtTheirRouter(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -100,7 +100,8 @@ grants: [{namespaces: [default], podLabels: {app: router}, roles: [router]}]`))
 		c.routeByGateway(m)
 		c.wantNextHop(m.Node, "10.0.0.10", "it answers")
 	}
-	const size, atLeast = 400_000, 2 * time.Second // 1M is 125,000 bytes per second, and the burst is 128 KiB
+	// The rate limit of 1 Mbit/s is 125,000 bytes per second, and the burst is 128 KiB.
+	const size, atLeast = 400_000, 2 * time.Second
 	done := make(chan error)
 	for _, m := range members {
 		go func() {
@@ -154,7 +155,8 @@ grants:
 	c.wantIdentity(owner, identity{mac, "10.0.0.100", "10.0.0.100"})
 	c.attachAll([]*member{pod("granted", "any").asking("", "10.0.0.5"), pod("modest", "none")})
 
-	// A pod that asks for a MAC in use causes a finding, but its severity must be lower than Problem.
+	// A pod that requests a MAC that is already in use causes a finding. The finding's severity must be lower than
+	// Problem.
 	twin := pod("twin", "").asking(mac)
 	added := make(chan error, 1)
 	go func() {
@@ -175,8 +177,8 @@ grants:
 	testnet.Must(t, <-added)
 }
 
-// The owner of a namespace cannot join a Network that does not select that namespace. Here the owner tries to mark its
-// endpoint as Ready while the agent is down.
+// The owner of a namespace cannot join a Network that does not select that namespace. Here the owner tries to mark an
+// endpoint in that namespace as Ready while the agent is down.
 func TestOwnerOfANamespaceJoinsNoForeignNetwork(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -28,8 +28,8 @@ type groupHost struct {
 	*plugged
 	wire *wire
 	// The wire's mutex guards these fields.
-	datagrams map[netip.Addr]int // the number of received datagrams, by group
-	reports   int                // the IGMP and MLD reports of other hosts
+	datagrams map[netip.Addr]int // the number of received datagrams for each group
+	reports   int                // the number of IGMP and MLD reports received from other hosts
 }
 
 const groupPort = 5001
@@ -69,8 +69,8 @@ func (h *groupHost) wantOnly(groups ...netip.Addr) {
 	}
 }
 
-// groupSocket is a socket that has joined a multicast group. It reads numbered datagrams, and fails the test if one is
-// duplicated or out of order.
+// groupSocket is a socket that has joined a multicast group. It reads numbered datagrams, and fails the test if a
+// datagram is duplicated or out of order.
 type groupSocket struct {
 	*net.UDPConn
 	host  *groupHost
@@ -159,8 +159,8 @@ func (h *groupHost) sendTo(groups ...netip.Addr) {
 	}()
 }
 
-// wantNoCopies waits until the agent has discarded five multicast frames of the host in a row because their group has
-// no member.
+// wantNoCopies waits until the agent has discarded five multicast frames in a row from the host, because the frames'
+// group has no member.
 func (h *groupHost) wantNoCopies() {
 	h.c.t.Helper()
 	var since status.Port
@@ -172,7 +172,8 @@ func (h *groupHost) wantNoCopies() {
 	})
 }
 
-// wantGroup waits until the host's FDBEntry lists the group or, if listed is false, no longer lists it.
+// wantGroup waits until the host's FDBEntry lists the group. If listed is false, it waits until the FDBEntry no longer
+// lists the group.
 func (h *groupHost) wantGroup(group netip.Addr, listed bool) {
 	h.c.t.Helper()
 	h.c.eventually(time.Minute, fmt.Sprintf("%s to be a member of %s: %t", h.name, group, listed), func() error {
@@ -256,8 +257,8 @@ func TestGroupsReachTheirMembersInEveryVersion(t *testing.T) {
 	}
 }
 
-// picot stops forwarding a group's traffic when the endpoint or the node of its last member is deleted, although no
-// member sends a Leave message.
+// picot stops forwarding a group's traffic when the endpoint or the node of the group's last member is deleted,
+// although no member sends a Leave message.
 func TestCopiesEndWithTheLastMember(t *testing.T) {
 	t.Parallel()
 	c := newGroupCluster(t, mortal...)

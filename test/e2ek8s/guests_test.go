@@ -21,8 +21,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// plugged is a pod that the CNI plugin has attached. Its field host is the network stack that uses the interface. That
-// is the guest's stack if the pod runs a VM, and otherwise the pod's own stack.
+// plugged is a pod that the CNI plugin has attached. The field "host" is the network stack that uses the interface: the
+// guest's stack if the pod runs a VM, and otherwise the pod's own stack.
 type plugged struct {
 	*member
 	host   *sandbox
@@ -43,7 +43,7 @@ func (c *cluster) plug(n *lab.Node, name, annotations, fields string) *plugged {
 	return p
 }
 
-// wantPort waits until the status of the pod's port satisfies the function has.
+// wantPort waits until the function "has" returns true for the status of the pod's port.
 func (p *plugged) wantPort(what string, has func(status.Port) bool) {
 	p.c.t.Helper()
 	p.c.eventually(time.Minute, p.name+": "+what, func() error {
@@ -199,7 +199,8 @@ func (c *cluster) virtualAddressFollowsAnnouncements() {
 	}
 }
 
-// announce adds an address to the pod's interface, with duplicate address detection for IPv6, and announces it.
+// announce adds an address to the pod's interface, with duplicate address detection for IPv6, and announces the
+// address.
 func (p *plugged) announce(ip netip.Addr) {
 	t := p.c.t
 	p.Sysctl(t, "net.ipv6.conf.net1.accept_dad", "1")

@@ -21,8 +21,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// startInPod starts a node's agent as its pod would: with --in-cluster, which runs it under a supervisor process. The
-// returned function returns the agent's current PID.
+// startInPod starts a node's agent as the agent's pod would: with --in-cluster, which runs the agent under a supervisor
+// process. The returned function returns the agent's current PID.
 func (c *cluster) startInPod(n *lab.Node) (agent func() int) {
 	c.t.Helper()
 	args := n.Args()
@@ -60,7 +60,7 @@ func stopWorker(t *testing.T, pid int) {
 	testnet.Must(t, err)
 	attached := make(chan error)
 	go func() {
-		// This thread becomes the ptrace tracer. It stays locked, so it ends with the goroutine.
+		// This thread becomes the ptrace tracer. The thread stays locked to the goroutine, so both end together.
 		runtime.LockOSThread()
 		attached <- unix.PtraceAttach(tid)
 		for status := unix.WaitStatus(0x7f); status.Stopped(); {
