@@ -9,8 +9,8 @@ import (
 )
 
 // claimAll simulates package k8s/bindings on every node. It stores the static bindings that the endpoints claim, and
-// deletes the bindings that they no longer claim. If another endpoint claims a deleted binding, that endpoint gets the
-// binding; an endpoint on the same node is preferred. claimAll reports whether it changed anything.
+// deletes the bindings that no longer have their endpoint's claim. If another endpoint claims a deleted binding, that
+// endpoint gets the binding; an endpoint on the same node is preferred. claimAll reports whether it changed anything.
 func (s *sim) claimAll() (did bool) {
 	if !s.unclaimed {
 		return false
@@ -42,8 +42,9 @@ func (s *sim) claimAll() (did bool) {
 	return did
 }
 
-// claim stores the static binding k for the endpoint that already has it, or else for the first endpoint that claims
-// it. The search begins at s.nodes[first]. claim reports whether it changed anything.
+// claim stores the static binding k. The endpoint that already has the binding keeps it. Otherwise the binding goes to
+// the first endpoint that claims it, in a search that begins at s.nodes[first]. claim reports whether it changed
+// anything.
 func (s *sim) claim(k model.Key, first int) bool {
 	have, ok := s.store[k]
 	for i := range s.nodes {

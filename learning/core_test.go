@@ -160,8 +160,8 @@ func TestSweepOfAnEntryRefreshedMeanwhile(t *testing.T) {
 	}
 }
 
-// Before it deletes a binding, the Core asks the data path for the time of the host's last frame. The data path may
-// have seen frames that it could not report, because its ring to the Core was full.
+// Before the Core deletes a binding, it asks the data path for the time of the host's last frame. The data path may
+// have seen frames without reporting them, because the ring that carries its reports was full.
 func TestSweepAsksTheDataPlane(t *testing.T) {
 	s := lab(t, Options{}, "A")
 	a := s.nodes[0]
@@ -211,7 +211,7 @@ func TestNoDeleteWithoutAnAnswer(t *testing.T) {
 	}
 }
 
-// The Core writes nothing and sends no probes until Gate(true) resumes it, which happens once the agent knows the
+// The Core writes nothing and sends no probes until Gate(true) is called. The agent makes that call once it knows the
 // cluster's state.
 func TestShutGate(t *testing.T) {
 	c, _ := NewCore("A", DefaultOptions())

@@ -100,8 +100,8 @@ func TestAnswersOfOtherWritesAreIgnored(t *testing.T) {
 	}
 }
 
-// After a network is removed from the node, the Core learns nothing more in that network. The Core keeps each binding
-// that it has already learned until the binding's port goes down.
+// After a network is removed from the node, the Core learns nothing more in that network. The Core keeps each learned
+// binding until the binding's port goes down.
 func TestNetworkThatIsNotHostedKeepsItsBindings(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -158,8 +158,8 @@ func TestVersionsThatAreNoNumbersAreNotOlder(t *testing.T) {
 	}
 }
 
-// picot delays only its ARP probes from 0.0.0.0. A host that is checking its own address would mistake such a probe for
-// an address conflict. Probes from the gateway's address and IPv6 probes need no delay.
+// picot delays only the ARP probes that it sends from 0.0.0.0. A host that is checking its own address would mistake
+// such a probe for an address conflict. Probes from the gateway's address and IPv6 probes need no delay.
 func TestProbesFromAGatewayDisturbNobody(t *testing.T) {
 	p := &port{probing: map[packet.MAC]int64{macN(1): 70}, allQuiet: 50}
 	ip6 := packet.IP{Hi: 0xfd00 << 48, Lo: 1}
@@ -196,8 +196,8 @@ func TestDeleteThatCameTooLate(t *testing.T) {
 	}
 }
 
-// Two endpoints claim the same static addresses. When one drops an address, only the other endpoint's claim remains.
-// When that endpoint is deleted too, no claim remains.
+// Two endpoints claim the same static addresses. When one endpoint drops an address, only the other endpoint's claim
+// remains. When the other endpoint is deleted, no claim remains.
 func TestClaimsOfAnEndpointFollowIt(t *testing.T) {
 	c, _, now := restoredCore(t)
 	e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm"}, UID: "u"}, Network: modelNet, MAC: macN(5), Addresses: addrs(ipN(5), ipN(6))}
@@ -218,7 +218,8 @@ func TestClaimsOfAnEndpointFollowIt(t *testing.T) {
 	}
 }
 
-// A host runs duplicate address detection for many addresses. picot queues probes for at most 64 of them per port.
+// A host runs duplicate address detection for many addresses. picot queues probes for at most 64 such addresses per
+// port.
 func TestAddressesThatWaitToBeAskedForAreBounded(t *testing.T) {
 	c, _, now := restoredCore(t)
 	c.SetNetwork(model.Network{Name: modelNet, Learning: model.Learning{Enabled: true}, Prefixes: modelPrefixes}, now)
@@ -258,7 +259,7 @@ func TestFreezeEndsToTheNanosecond(t *testing.T) {
 	}
 }
 
-// Once the watch confirms that a binding of this node is deleted, the Core keeps no entry for it.
+// Once the watch confirms that a binding of this node is deleted, the Core keeps no entry for that binding.
 func TestDeletedBindingTakesNoMemory(t *testing.T) {
 	c, k, now := restoredCore(t)
 	c.Observe(observe.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -299,8 +300,8 @@ func TestNewLifeOfABindingBeginsAfresh(t *testing.T) {
 	}
 }
 
-// The Core asks the data path when it last saw a host. The Core ignores the answer if the host's binding no longer
-// exists.
+// The Core asks the data path for the time of a host's last frame. The Core ignores the answer if the host's binding no
+// longer exists.
 func TestAnswerForAForgottenBindingIsLeftAlone(t *testing.T) {
 	c, _, now := restoredCore(t)
 	c.LastSeen(model.MACKey(modelNet, macN(99)), now.Mono, true, now)

@@ -29,8 +29,8 @@ func elsewhere(t *testing.T) (*Core, model.Endpoint, Now) {
 	return c, ep, now
 }
 
-// The Core never writes a binding for an endpoint's static MAC or address, before or after k8s/bindings has stored it.
-// Nor does it delete that binding when the endpoint is deleted.
+// The Core never writes a binding for an endpoint's static MAC or address, before or after k8s/bindings has stored that
+// binding. Nor does the Core delete that binding when the endpoint is deleted.
 func TestClaimsElsewhereAreHeeded(t *testing.T) {
 	c, ep, now := elsewhere(t)
 	o := observe.Observation{IP: ipN(1), Time: now.Mono, Port: 1<<16 | 1, MAC: macN(1), Class: arpnd.Strong}
@@ -93,8 +93,8 @@ func TestDeletedByOthers(t *testing.T) {
 	}
 }
 
-// A refresh may fail with a conflict because the binding was deleted, before the watch reports the deletion. The Core
-// still creates the binding again.
+// A refresh may fail with a conflict because the binding was deleted, and the watch has not reported the deletion yet.
+// The Core still creates the binding again.
 func TestDeletedByOthersIsToldByAConflict(t *testing.T) {
 	c, _, now := elsewhere(t)
 	o := observe.Observation{IP: ipN(2), Time: now.Mono, Port: 1<<16 | 1, MAC: macN(2), Class: arpnd.Strong}
@@ -133,8 +133,8 @@ func TestDeletedByOthersIsToldByAConflict(t *testing.T) {
 	}
 }
 
-// A claim that waits for a slow write does not expire while the host sends frames. Even frames of the class Weak, which
-// cannot move a binding, keep the claim alive.
+// A claim is a binding that the node still wants to write. While the write is slow, the claim does not expire as long
+// as the host sends frames. Even frames of the class Weak, which cannot move a binding, keep the claim alive.
 func TestWeakFramesKeepAClaim(t *testing.T) {
 	c, _, now := elsewhere(t)
 	o := observe.Observation{Time: now.Mono, Port: 1<<16 | 1, MAC: macN(2), Class: arpnd.Strong}
@@ -157,7 +157,8 @@ func TestWeakFramesKeepAClaim(t *testing.T) {
 	}
 }
 
-// If a port reports a frame before its endpoint is known, the Core only counts the frame and learns nothing.
+// If a port reports a frame before the Core knows the port's endpoint, the Core only counts the frame and learns
+// nothing.
 func TestPortBeforeItsEndpoint(t *testing.T) {
 	c, _, now := elsewhere(t)
 	c.SetPort(Port{ID: 1<<16 | 2, Endpoint: model.EndpointKey{Namespace: "default", Name: "later"}, Up: true}, now)

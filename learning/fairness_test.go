@@ -44,8 +44,8 @@ func TestOnePortCausesFewWrites(t *testing.T) {
 	r.lines("garp A other 02:00:00:00:00:01 10.0.0.1", "neigh 10.0.0.1 A/other/02:00:00:00:00:01")
 }
 
-// A learned address changes its MAC at most once per second. Otherwise the binding would change so often that a pod's
-// write to claim the address would always conflict.
+// A learned address changes its MAC at most once per second. Otherwise the binding could change so often that a pod
+// could never claim the address: every write for the pod would fail with a conflict.
 func TestAddressChangesItsMACOnceASecond(t *testing.T) {
 	r := twoPorts(t)
 	for i := range 200 {

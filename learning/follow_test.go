@@ -12,9 +12,9 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A host moves from node A to B and back within moments, announces itself once each time, and then stays silent. Its
-// MAC and all its addresses must return to A long before they would expire, for any delay of the writes and watch
-// events.
+// A host moves from node A to B and back within moments, announces itself once each time, and then stays silent. The
+// bindings of the host's MAC and of all its addresses must return to A long before they would expire. That must hold
+// for any delay of the writes and watch events.
 func TestAddressesGoWithTheirMAC(t *testing.T) {
 	mac := macN(1)
 	for seed := range uint64(2000) {

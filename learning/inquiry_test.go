@@ -19,7 +19,7 @@ func (s *sim) signal(n *simNode, ep string, kind observe.SignalKind, mac packet.
 }
 
 // signalAnswer tells the Core that a host has answered a probe. It reports whether a worker would also send the Core an
-// observation of that frame, from which the Core can learn.
+// observation of the answer. The Core can learn bindings from such an observation.
 func (s *sim) signalAnswer(n *simNode, h host) bool {
 	outside := h.ep == "outside"
 	f, known := n.core.Holds(model.MACKey(n.nets[0].Name, h.mac))

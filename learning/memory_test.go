@@ -11,7 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A Core uses little memory for a binding of another node: only the binding and its map entry, and no localState.
+// A Core uses little memory for a binding of another node: it stores only the binding and its map entry, and no
+// localState.
 func TestForeignBindingsAreCheap(t *testing.T) {
 	const entries, most = 20_000, 400 // at most 400 bytes per binding, without its strings
 	c, err := NewCore("n1", DefaultOptions())

@@ -56,8 +56,8 @@ type slowModel struct {
 	dead      map[string]bool  // the nodes that the other nodes consider dead
 }
 
-// frozen reports whether the binding t is frozen, so that the given node may not take it. Other nodes ignore the freeze
-// if the binding's node is dead.
+// frozen reports whether the binding t is frozen, so that it may not move to the given node. Other nodes ignore the
+// freeze if the binding's node is dead.
 func (m *slowModel) frozen(t *truth, node string) bool {
 	return m.now < t.frozenUntil && (t.node == node || !m.dead[t.node])
 }
@@ -211,8 +211,8 @@ func (m *slowModel) give(k model.Key, node, ep string, mac packet.MAC, router mo
 	m.truth[k] = t
 }
 
-// adopt moves a learned address to the node of its MAC, once the address and the MAC have been on different nodes for
-// 30 s.
+// adopt moves a learned IP address to the node that has the address's MAC. It does so once the address and the MAC have
+// been on different nodes for 30 s.
 func (m *slowModel) adopt() {
 	for k, t := range m.truth {
 		f := m.truth[model.MACKey(modelNet, t.mac)]
@@ -304,8 +304,8 @@ func (m *slowModel) remove(e *modelEndpoint) {
 	}
 }
 
-// free deletes a static binding, and gives it to another endpoint that claims it. Like the simulation, it searches the
-// node "first", and then the following nodes in order.
+// free deletes a static binding, and gives it to another endpoint that claims it. Like the simulation, free searches
+// the node "first", and then the following nodes in order.
 func (m *slowModel) free(k model.Key, first string) {
 	delete(m.truth, k)
 	at := slices.Index(m.nodes, first)
@@ -585,8 +585,8 @@ func (w *walk) compare() bool {
 	return ok
 }
 
-// checkCounts recounts each port's MACs and addresses, and calls bad if the Core's running counts differ or it keeps
-// unneeded state.
+// checkCounts recounts each port's MACs and addresses. It calls bad if the Core's own counts differ, or if the Core
+// keeps state that is no longer needed.
 func checkCounts(bad func(string, ...any), c *Core) {
 	macs, addresses := map[*port]int{}, map[*port]int{}
 	for k, e := range c.entries {

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// An outage of the API server causes few write attempts, however long it lasts, and all bindings are stored soon after
-// it ends. A binding that the server always refuses does not delay the others for long.
+// Even a long outage of the API server causes few write attempts, and all bindings are stored soon after the outage
+// ends. A binding that the server always refuses does not delay the other bindings for long.
 func TestWritesFollowTheEndOfAnOutage(t *testing.T) {
 	const hosts = 50
 	for _, seconds := range []int{7, 14, 19, 27, 60, 200} {

@@ -120,7 +120,7 @@ func TestFailuresOfAnotherNodesBindingAreForgotten(t *testing.T) {
 }
 
 // After the API server is restored from a backup, the Core accepts the restored bindings although their versions are
-// lower. It forgets its own writes since the backup.
+// lower. The Core forgets the writes that it has made since the backup.
 func TestRestoredClusterIsTheTruth(t *testing.T) {
 	old := model.Binding{Node: "B", Endpoint: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "x"}, UID: "x"}, Version: model.Version{UID: "o", ResourceVersion: "20"}}
 	tests := []struct {

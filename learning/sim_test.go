@@ -224,8 +224,8 @@ func (s *sim) observe(n *simNode, ep string, mac packet.MAC, ip packet.IP, class
 	s.pump()
 }
 
-// frame handles a frame as a worker does: it passes an observation to the Core unless the port's Suppressor filters it
-// out.
+// frame handles a frame as a worker does: it passes an observation to the Core, unless the port's Suppressor filters
+// the observation out.
 func (s *sim) frame(n *simNode, ep string, mac packet.MAC, ip packet.IP, class arpnd.Class, flags observe.Flags) {
 	id, ok := n.ports[ep]
 	if !ok {
@@ -368,7 +368,7 @@ func (s *sim) carryOut(n *simNode) bool {
 	return len(out.Writes)+len(out.Asks)+len(out.Probes)+len(out.Notices)+len(out.Takes) > 0
 }
 
-// answer lets the simulated API server answer the writes of node n that are due. It reports whether there were any.
+// answer lets the simulated API server answer the writes of node n that are due. It reports whether any write was due.
 func (s *sim) answer(n *simNode) bool {
 	did := false
 	for len(n.held) > 0 && n.sent[0] <= s.mono {

@@ -10,7 +10,7 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// The Core ignores a watch event that is older than its own last write of the binding.
+// The Core ignores a watch event that is older than the Core's own last write of the binding.
 func TestLateNewsAfterOurOwnWrite(t *testing.T) {
 	c, ref, now := coreWithPort()
 	k := model.MACKey(modelNet, macN(1))
@@ -56,8 +56,8 @@ func TestLateNewsAfterOurOwnWrite(t *testing.T) {
 	}
 }
 
-// After this node has deleted a binding, the Core ignores watch events for that object until the watch reports its
-// deletion. The deletion of an earlier object with the same key does not count.
+// After this node has deleted a binding, the Core ignores watch events for that object until the watch reports the
+// object's deletion. The Core keeps waiting if the watch reports the deletion of an earlier object with the same key.
 func TestNewsOfADeletedObjectIsIgnored(t *testing.T) {
 	c, ep, now := elsewhere(t)
 	k := model.MACKey(modelNet, macN(2))

@@ -31,7 +31,7 @@ func TestTimelineOfSilence(t *testing.T) {
 		"a silent host is probed, then the data path is asked, then the bindings are deleted": func(l *timeline) {
 			l.learn(1)
 			l.until(101 * sec)
-			// This makes the Core check the port's bindings again. The check must cause no extra probe.
+			// Setting the port up makes the Core check the port's bindings again. The check must cause no extra probe.
 			l.setUp(7, true)
 			l.until(time.Hour)
 			l.want("1m40s probe ip1 mac1 7, 2m30s probe ip1 mac1 7, 3m20s probe ip1 mac1 7, 4m10s probe ip1 mac1 7, 5m0s probe ip1 mac1 7, " +
@@ -236,7 +236,8 @@ func TestTimelineOfMoves(t *testing.T) {
 			l.until(10 * sec)
 			l.put(ipKey(1), atB(1))
 			l.until(20 * sec)
-			l.put(ipKey(1), atB(1)) // node B refreshes the binding, which must not restart the wait of 30 s
+			// Node B refreshes the binding. The refresh must not restart the wait of 30 s, which began at 10 s.
+			l.put(ipKey(1), atB(1))
 			l.until(50 * sec)
 			l.want("40s takeover ip1 7, 40s moved ip1 7")
 		},
@@ -281,7 +282,8 @@ func TestTimelineOfMoves(t *testing.T) {
 			l.log = nil
 			l.until(180 * sec)
 			l.frame(strong, 8, 1, 0)
-			l.NodeAlive("A", false, l.time()) // node A must ignore the report that it is dead itself
+			// Node A must ignore a report that node A itself is dead.
+			l.NodeAlive("A", false, l.time())
 			l.frame(strong, 7, 1, 0)
 			l.want("3m0s takeover mac1 8, 3m0s moved mac1 8, 3m0s frozen mac1 8, 3m0s Frozen 1")
 			l.until(450 * sec)

@@ -84,8 +84,8 @@ type outcome struct {
 func outcomeOf(s model.State, problems []string) outcome {
 	o := outcome{s.Networks, s.Nodes, map[string]model.Endpoint{}, problems}
 	for _, e := range s.Endpoints {
-		// The segment (the number that identifies an endpoint's frames) is derived from the UID. Only the API server
-		// assigns UIDs, so ignore both fields.
+		// Ignore the UID, because only the API server assigns UIDs. Also ignore the segment (the number that identifies
+		// an endpoint's frames), because it is derived from the UID.
 		e.UID, e.Segment = "", 0
 		if e.Node == "node1" {
 			o.Endpoints[e.Name] = e

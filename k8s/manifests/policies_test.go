@@ -84,8 +84,8 @@ func TestLabelsOfNamespaces(t *testing.T) {
 	}
 }
 
-// A policy's peer with a misspelt field is refused. If the reader ignored the field, the peer would match more
-// endpoints than intended.
+// A policy is refused if one of its peers has a misspelt field. If the reader ignored the field, the peer would match
+// more endpoints than intended.
 func TestMisspeltFieldOfAPeerIsRefused(t *testing.T) {
 	const isolation = "isolation: {default: deny, rules: [{from: [{outside: true}], to: [{sameNamespace: true, podSelectr: {}}]}]}"
 	dir := t.TempDir()

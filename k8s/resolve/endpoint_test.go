@@ -21,8 +21,8 @@ func TestWhichBindingsAnEndpointMayUse(t *testing.T) {
 	for _, c := range []struct {
 		owner model.EndpointRef
 		node  string
-		// want holds four results. The first three say whether the endpoint "stored", "kept" or "manifest" owns the
-		// binding. The fourth says whether the binding is reserved for the endpoint "stored".
+		// want holds four results. The first three say whether each of the variables stored, kept and manifest owns the
+		// binding. The fourth says whether the binding is reserved for the endpoint in the variable stored.
 		want [4]bool
 	}{
 		{ref("a", "pod", "uid"), "n1", [4]bool{true, true, true, false}},

@@ -319,8 +319,8 @@ func TestRouterAnswersAndIsReadyOnlyWhileItRuns(t *testing.T) {
 	s.send(pod, "10.244.0.5:53", "open")
 	s.wantNext(member, "open")
 	s.waitReady()
-	// The router must become unready when it gets no liveness checks from its node. Without them, it could not replace
-	// a router that fails.
+	// The router must become unready when it gets no liveness checks from its node. Without these checks, this router
+	// could not take over from another router that fails.
 	s.member.IP(t, "link set lan down")
 	testnet.Until(t, "the router to be unready", func() bool {
 		_, err := s.dial(s.node, "tcp", at("10.244.0.5", ReadyPort))

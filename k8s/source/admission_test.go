@@ -36,8 +36,9 @@ func withReady(e *v1alpha1.NetworkEndpoint, status metav1.ConditionStatus, reaso
 
 var keyA = model.EndpointKey{Namespace: "default", Name: "a"}
 
-// Only an endpoint that its Network has admitted takes effect, gets bindings, and makes its node watch the network's
-// bindings. Labels and finalizers do not prove admission, because a tenant can write them.
+// An endpoint takes effect only after its Network has admitted it. Until then the endpoint gets no bindings, and its
+// node does not watch the network's bindings. Labels and finalizers do not prove admission, because a tenant can write
+// them.
 func TestTenantCannotForgeAdmission(t *testing.T) {
 	a := func() *v1alpha1.NetworkEndpoint { return endpoint("a", "red", 1, "10.0.0.1") }
 	own := selecting(corev1.LabelMetadataName, "default")
@@ -95,8 +96,8 @@ func TestTenantCannotForgeAdmission(t *testing.T) {
 	}
 }
 
-// A Network that has an ID in its status keeps it, even against an older Network. Age is unreliable: creation times are
-// whole seconds, and a restore from a backup resets them.
+// A Network keeps the ID that is in its status, even if an older Network asks for the same ID. Age is unreliable:
+// creation times are whole seconds, and a restore from a backup resets them.
 func TestIDInTheStatusCannotBeTaken(t *testing.T) {
 	p, allocated := newProjection("n1"), network("allocated", 0, 1)
 	put(p, allocated, false)

@@ -196,7 +196,7 @@ func TestRestoredServerIsReadAgain(t *testing.T) {
 }
 
 // Two watches report each binding, and either may lag, so the higher resource version wins. A restore of etcd starts a
-// new epoch, whose versions win even if they are lower.
+// new epoch (a new series of versions). A version of the new epoch wins even if it is lower.
 func TestVersionsCountWithinAnEpoch(t *testing.T) {
 	type state struct {
 		epoch   uint64

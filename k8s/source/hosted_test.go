@@ -51,8 +51,8 @@ func (s *Source) host(name string, mac int, there bool) {
 	signal(s.hosted)
 }
 
-// Networks that are added all the time do not keep earlier networks from syncing. The test adds a network every 0.7 s,
-// and a list request takes 2 s. Each network must be in sync after at most two rounds of list requests.
+// A steady stream of new networks does not keep earlier networks from syncing. The test adds a network every 0.7 s, and
+// a list request takes 2 s. Each network must be in sync after at most two rounds of list requests.
 func TestNewNetworksDoNotKeepOthersFromSync(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		const list, every = 2 * time.Second, 700 * time.Millisecond

@@ -19,7 +19,7 @@ func edited[T any](o T, edit func(T)) T {
 }
 
 // After an invalid edit, the node keeps the object's last valid state, and reports a problem until the edit is undone.
-// A restarted agent that has the previous agent's state does the same.
+// A restarted agent does the same, if it has the previous agent's state.
 func TestBadEditKeepsTheLastValidState(t *testing.T) {
 	red := func() *v1alpha1.Network { return network("red", 1, 1, "10.0.0.0/24") }
 	a := func() *v1alpha1.NetworkEndpoint { return endpoint("a", "red", 1, "10.0.0.1") }
@@ -80,8 +80,8 @@ func TestBadEditKeepsTheLastValidState(t *testing.T) {
 	}
 }
 
-// An invalid Network does not inherit the state of a deleted Network with the same name. Its ID stays reserved, so no
-// other Network gets it.
+// An invalid Network does not inherit the state of a deleted Network with the same name. The invalid Network's ID stays
+// reserved, so no other Network gets that ID.
 func TestInvalidNetworkWithoutAValidState(t *testing.T) {
 	p := newProjection("n1")
 	put(p, network("red", 1, 1, "10.0.0.0/24"), false)

@@ -20,7 +20,8 @@ import (
 // The cache may use 150 MB per 100,000 bindings, including the deltas that the agent has not read yet. The test
 // measures the live heap, with two neighbors for each FDB entry.
 func TestMemoryOfBindings(t *testing.T) {
-	// One size is the other times a power of two. Maps grow by doubling, so they are equally full at both sizes.
+	// The long run uses 32 times as many entries as the short run. Maps grow by doubling, so they are equally full in
+	// both runs.
 	entries := testnet.Size(100_000/32, 100_000)
 	budget := uint64(entries) * (150 << 20) / 100_000
 	p := newProjection("n1")

@@ -225,8 +225,8 @@ func TestViewsMergeByName(t *testing.T) {
 	p.setFDB(at("10", fdb("red", 1, "n1", false, "")), byNode, false)
 	check("own view", "n1")
 	p.setFDB(at("10", fdb("red", 1, "n1", false, "")), byNetwork, false)
-	// The binding moves to n2. The watch by network reports that first. The watch by node then reports a deletion, with
-	// the old state.
+	// The binding moves to n2. The watch that selects by network reports the move first. The watch that selects by node
+	// then reports a deletion, with the binding's old state.
 	p.setFDB(at("11", fdb("red", 1, "n2", false, "")), byNetwork, false)
 	check("moved", "n2")
 	p.setFDB(at("11", fdb("red", 1, "n1", false, "")), byNode, true)
@@ -316,8 +316,9 @@ func TestOwnBindingsAreFiledByEndpoint(t *testing.T) {
 	}
 }
 
-// An endpoint may have the MAC of another endpoint only if it is the target of a VM's migration. Both endpoints must
-// have the same namespace and instance ID. The target's port is then dormant: it waits for the VM to arrive.
+// An endpoint may share the MAC of another endpoint only during a VM's migration, as the migration's target. Both
+// endpoints must have the same namespace and instance ID. The target's port is then dormant: it waits for the VM to
+// arrive.
 func TestMigrationTarget(t *testing.T) {
 	for _, c := range []struct {
 		name, source, target, namespace string

@@ -10,8 +10,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// The problem that is reported for an endpoint says whether its Network is invalid or does not exist. The order of the
-// watch events does not matter.
+// The problem that is reported for an endpoint says whether the endpoint's Network is invalid or does not exist. The
+// order of the watch events does not matter.
 func TestEndpointNamesTheStateOfItsNetwork(t *testing.T) {
 	p := newProjection("n1")
 	bad := network("red", -1, 1, "10.0.0.0/24")

@@ -18,7 +18,7 @@ import (
 )
 
 // Relists counts how often the Source has listed the objects again. The count rises before Take returns the changes
-// from that list. So the caller knows whether a list or a watch event removed a node.
+// from that list. So the caller can tell whether a node disappeared through a new list or through a watch event.
 func TestRelistIsCountedWithWhatItChanges(t *testing.T) {
 	expire := make(chan struct{})
 	var lists atomic.Int64

@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// largeCluster returns a projection with the given number of Networks and half as many SRv6Nodes and policies. Its
-// first delta has already been read.
+// largeCluster returns a projection with the given number of Networks and half as many SRv6Nodes and policies. The
+// projection's first delta has already been read.
 func largeCluster(networks int) *projection {
 	p := newProjection("n1")
 	for i := range networks {

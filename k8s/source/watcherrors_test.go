@@ -20,7 +20,7 @@ import (
 )
 
 // When list or watch requests have failed for WatchFailureTimeout, the Source reports a problem until they succeed
-// again. The channel from Changes gets a signal when the problem appears and when it disappears.
+// again. The channel that Changes returns gets a signal when the problem appears and when it disappears.
 func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 	forbidden := apierrors.NewForbidden(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, "", errors.New("no role"))
 	networks := view{resource: "networks"}
@@ -29,8 +29,8 @@ func TestFailingWatchIsReportedAfterTheTimeout(t *testing.T) {
 		errs   []error
 		remedy string
 		fails  request
-		// between and ends are requests that succeed. The first comes between the failures, and the second clears the
-		// reported problem.
+		// The fields "between" and "ends" are requests that succeed. "between" comes between the failed requests, and
+		// "ends" clears the reported problem.
 		between, ends *request
 	}{
 		{"a list is forbidden", []error{forbidden}, "chart or manifests", request{networks, false}, nil, &request{networks, false}},

@@ -151,7 +151,8 @@ func TestCoalesces(t *testing.T) {
 	})
 }
 
-// After it has written a key, the Writer does not decide about that key again until the cache shows the write.
+// After the Writer has written a key, it waits until the cache shows that write. Only then does it decide whether the
+// key needs another write.
 func TestWaitsForItsOwnWrite(t *testing.T) {
 	run(t, Options{}, func(t *testing.T, w *world, q *Writer[int]) {
 		w.lazy = true
@@ -330,8 +331,8 @@ func (c lineCounter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Refreshes have the lowest priority. Even when they use up the rate limit, the Writer writes a key of any other class
-// next. It does the same for a queued refresh that is enqueued again with a higher priority.
+// Refreshes have the lowest priority. Even when refreshes use up the rate limit, a key of any other class is written
+// next. A queued refresh is also written next if it is enqueued again with a higher priority.
 func TestNothingWaitsBehindRefreshes(t *testing.T) {
 	run(t, Options{Rate: 10, Burst: 1, Workers: 4}, func(t *testing.T, w *world, q *Writer[int]) {
 		for k := range 500 {

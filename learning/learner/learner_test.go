@@ -124,7 +124,7 @@ func (b *learnBench) both(op string, n int) []string {
 	return []string{fmt.Sprintf("%s red %v", op, packet.MACFromUint64(2<<40|uint64(n))), fmt.Sprintf("%s red %v", op, b.of(n))}
 }
 
-// wrote processes all pending input, and returns the writes since the last call as text.
+// wrote processes all pending input. It returns, as text, the writes that were made since the last call.
 func (b *learnBench) wrote() (all []string) {
 	b.all()
 	for _, w := range b.sink.writes {
@@ -147,8 +147,8 @@ func (b *learnBench) want(what string, want ...string) {
 	}
 }
 
-// The Learner writes nothing until it knows the desired state, knows its ports and is allowed to write. When all three
-// conditions hold, in any order, it writes the bindings of the hosts that it has seen so far.
+// The Learner writes nothing until it knows the desired state, knows its ports and is allowed to write. These three
+// conditions may come true in any order. The Learner then writes the bindings of the hosts that it has seen so far.
 func TestNothingIsWrittenBeforeTheGates(t *testing.T) {
 	steps := []func(*learnBench){
 		func(b *learnBench) {
@@ -174,8 +174,8 @@ func TestNothingIsWrittenBeforeTheGates(t *testing.T) {
 	})
 }
 
-// A host may send its only frame before the Learner knows that its port is up, or before its network's bindings are
-// listed. The host is still learned.
+// A host may send its only frame before the Learner knows that the host's port is up, or before the network's bindings
+// are listed. The host is still learned.
 func TestFirstFramesOfAPortAreKept(t *testing.T) {
 	learnInBoth(t, func(t *testing.T, bench func() *learnBench) { firstFrames(t, bench()) })
 }
@@ -227,7 +227,7 @@ func (b *learnBench) store(w model.Write) model.Binding {
 	return w.New
 }
 
-// oneHost gives the Learner all that it needs to write, and then reports one frame of host 7.
+// oneHost meets all the conditions under which the Learner may write, and then reports one frame of host 7.
 func (b *learnBench) oneHost() {
 	b.red(true)
 	b.endpoint()
@@ -278,8 +278,8 @@ func TestStandbyEndpointMigrates(t *testing.T) {
 	}
 }
 
-// The queue of a busy Learner does not grow with the number of changes to one object, and the Learner ends up with the
-// latest state.
+// When one object changes many times while the Learner is busy, the Learner's queue does not grow. The Learner ends up
+// with the object's latest state.
 func TestInboxKeepsTheLatest(t *testing.T) {
 	b := newLearnBench(t)
 	b.red(true)
@@ -387,8 +387,9 @@ func TestNothingIsLearnedOnceAConditionEnds(t *testing.T) {
 	}
 }
 
-// The Feed replaces a queued state of a binding with a newer state. It must keep both states if one of these messages
-// is queued between them: the result of a write to that binding, or a restore of the API server.
+// The Feed (the Learner's input queue) replaces a queued state of a binding with a newer state. The Feed must keep both
+// states if one of these messages is queued between them: the result of a write to that binding, or a restore of the
+// API server.
 func TestFeedKeepsStatesBehindAnswersAndRestores(t *testing.T) {
 	k := model.MACKey("red", packet.MAC{2, 0, 0, 0, 0, 7})
 	for _, between := range []model.Feedback{

@@ -10,7 +10,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// startFrom makes the Learner load the claims that an earlier agent saved in a file.
+// startFrom makes the Learner load the claims (bindings not yet written) that an earlier agent saved in a file.
 func (b *learnBench) startFrom(file string) *learnBench {
 	b.opts.ClaimsFile = file
 	b.tick()
@@ -18,7 +18,8 @@ func (b *learnBench) startFrom(file string) *learnBench {
 	return b
 }
 
-// open gives the Learner all that it needs to write. The port's ID differs from its ID in the earlier agent.
+// open meets all the conditions under which the Learner may write. The port gets a different ID than it had in the
+// earlier agent.
 func (b *learnBench) open() {
 	b.red(true)
 	b.endpoint()

@@ -54,7 +54,8 @@ func makes(node ast.Node, inside bool, found func(name string)) {
 	})
 }
 
-// Only one package creates the findings of each code. Two packages would soon give different remedies for one fault.
+// The findings with one code are all created in the same package. Two packages would soon give different remedies for
+// one fault.
 func TestEachCodeIsMadeInOnePackage(t *testing.T) {
 	files, makers := goFiles(t), map[string][]string{}
 	literal := regexp.MustCompile(`\bCode: +"|finding\.Code\(`)
@@ -79,7 +80,7 @@ func TestEachCodeIsMadeInOnePackage(t *testing.T) {
 	}
 }
 
-// Alerts select only finding codes that exist. An alert for a renamed code would never fire.
+// Alerts refer only to finding codes that exist. An alert that used the old name of a renamed code would never fire.
 func TestAlertsUseCodesThatExist(t *testing.T) {
 	rules, err := os.ReadFile(filepath.Join(root(), "deploy/chart/monitoring/rules.yaml"))
 	selectors := regexp.MustCompile(`code[=!~]+"(.*?)"`).FindAllSubmatch(rules, -1)

@@ -30,7 +30,7 @@ func subfolders(files []string, dir string) (names []string) {
 	return slices.Compact(names)
 }
 
-// checkAgentFolders returns an error if the files put too many folders into agent/, or none.
+// checkAgentFolders returns an error if the file list shows too many folders in agent/, or no folder at all.
 func checkAgentFolders(files []string) error {
 	if names := subfolders(files, "agent"); len(names) == 0 || len(names) > maxAgentFolders {
 		return fmt.Errorf("agent/ has the folders %q, want 1 to %d: move a package into node, kernel or lifecycle", names, maxAgentFolders)
@@ -67,7 +67,7 @@ func unmapped(files []string, readme, top, sub string) (missing []string) {
 }
 
 // The README of each large folder has a table row for each subfolder. If a row remains for a deleted folder,
-// TestLinksLeadToFilesAndHeadings reports it.
+// TestLinksLeadToFilesAndHeadings reports that row.
 func TestReadmesListAllFolders(t *testing.T) {
 	files := tracked(t)
 	for top, subs := range map[string][]string{

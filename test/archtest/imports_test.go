@@ -97,7 +97,7 @@ var generatedClients = []string{
 	"k8s.io/client-go/tools/leaderelection", "k8s.io/client-go/tools/record",
 }
 
-// runningParts are the packages of k8s/ that run as a program or a server. Its other packages are libraries.
+// runningParts are the packages of k8s/ that run as a program or a server. The other packages of k8s/ are libraries.
 var runningParts = []string{"k8s/controller", "k8s/router", "k8s/cni/server", "k8s/cni/plugin", "k8s/cni/install"}
 
 var rules = []rule{
@@ -260,8 +260,8 @@ func TestSupportRuleCanFail(t *testing.T) {
 	}
 }
 
-// Each path in an import rule must contain a package, if the path is in this module. Otherwise a rule could never fail
-// after its packages have moved.
+// If an import rule has a path in this module, a package must exist at or below that path. Otherwise, after packages
+// have moved, a rule with their old path could never fail.
 func TestImportRulesNameExistingPackages(t *testing.T) {
 	all := list(t)
 	for _, r := range rules {
@@ -279,7 +279,7 @@ func TestImportRulesNameExistingPackages(t *testing.T) {
 	}
 }
 
-// Each rule reports each dependency that it forbids, and no rule reports an allowed one.
+// Each rule reports every dependency that the rule forbids, and no rule reports an allowed dependency.
 func TestImportRulesCanFail(t *testing.T) {
 	for _, r := range rules {
 		for _, from := range r.from {

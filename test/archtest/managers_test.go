@@ -37,8 +37,9 @@ func TestAgentPackagesAreSmall(t *testing.T) {
 	}
 }
 
-// managerPackages returns the import paths of the managers, each of which owns one part of a node's state. It reads
-// them, in order, from the table in docs/architecture.md, so that the tests check the same rule that people read.
+// managerPackages returns the import paths of the managers. A manager is a package that owns one part of a node's
+// state. The paths and their order come from the table in docs/architecture.md, so that the tests check the same rule
+// that people read.
 func managerPackages(t *testing.T) (order []string) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(root(), "docs/architecture.md"))
@@ -96,9 +97,9 @@ func TestManagerOrderCanFail(t *testing.T) {
 	}
 }
 
-// No manager may change the state of another. The compiler already protects unexported fields. This test checks
-// exported fields and variables, and writes through pointers and maps that come from a method or an update. It misses a
-// write to a map that was first copied into a variable.
+// No manager may change the state of another manager. The compiler already protects unexported fields. This test checks
+// exported fields and variables. It also checks writes through pointers and maps that come from a method or an update.
+// The test misses a write to a map that was first copied into a variable.
 func TestNoManagerWritesTheFieldsOfAnother(t *testing.T) {
 	c := newOwnership(t)
 	for _, path := range append(ours("agent", "agent/lifecycle/upgrade"), c.managers...) {
@@ -135,7 +136,8 @@ func TestFieldRuleCanFail(t *testing.T) {
 	}
 }
 
-// ownership checks who writes which fields. It reads the types of this module from the source, so it compiles nothing.
+// ownership checks which packages write to which fields. It reads the types of this module from the source, so it
+// compiles nothing.
 type ownership struct {
 	t        *testing.T
 	managers []string
@@ -255,7 +257,7 @@ func (c *ownership) foreign(path string, info *types.Info, e ast.Expr, indirect 
 	return c.foreign(path, info, outer, indirect)
 }
 
-// owner returns the only package that may write to shared values of a type, or "" if any package may.
+// owner returns the only package that may write to shared values of a type, or "" if any package may write to them.
 func (c *ownership) owner(t *types.Named) string {
 	switch strings.TrimPrefix(t.String(), module+"/") {
 	case "internal/model.State", "internal/model.Binding", "fastpath/table.Snapshot":

@@ -73,7 +73,8 @@ func assignedValues(n ast.Node) []ast.Expr {
 	return nil
 }
 
-// binary returns n if it is an expression with the operator op and without brackets around it, and otherwise nil.
+// binary returns n if n is an expression with the operator op and has no brackets around it. Otherwise binary returns
+// nil.
 func binary(n ast.Node, op token.Token) *ast.BinaryExpr {
 	if e, ok := n.(*ast.BinaryExpr); ok && e.Op == op {
 		return e

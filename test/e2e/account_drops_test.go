@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The agent counts each frame that it drops at a workload port under the right reason. The accounting check fails if
-// a frame is not counted.
+// When the agent drops a frame at a workload port, it counts the frame under the right drop reason. The accounting
+// check fails if a frame is not counted.
 func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -141,8 +141,8 @@ func (s *site) ip(namespace, args string) string {
 	return out
 }
 
-// reach waits until one pod gets replies to ten pings in a row from another, and then fails the test if one of ten
-// further pings is lost. It does this for IPv4 and for IPv6.
+// reach waits until the pod "to" answers ten pings in a row from the pod "from". It then sends ten more pings, and
+// fails the test if any is lost. reach does this for IPv4 and for IPv6.
 func (s *site) reach(from, to *lab.Pod) {
 	s.t.Helper()
 	ended := false
@@ -262,14 +262,14 @@ func (s *site) cutOff(from, to *lab.Pod) {
 	}))
 }
 
-// flood starts a ping flood that may lose frames. Its payload contains the marker and the name of the family.
+// flood starts a ping flood that may lose frames. The pings' payload contains the marker and the name of the IP family.
 func (s *site) flood(by family, from, to *lab.Pod, marker string) *flood {
 	s.t.Helper()
 	return startFlood(s.t, by, from, to, floodOptions{mark: by.mark(marker)})
 }
 
-// everywhere starts IPv4 and IPv6 ping floods within a node and between the nodes. The returned function stops them,
-// and fails the test if a flood got no reply.
+// everywhere starts IPv4 and IPv6 ping floods within a node and between the nodes. The returned function stops the
+// floods, and fails the test if a flood got no reply.
 func (s *site) everywhere() (stop func()) {
 	s.t.Helper()
 	v4, v6 := families[0], families[1]

@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// duo is two nodes with pods a, b on the first and c, d on the second, all in
-// network red.
+// duo is a cluster of two nodes. Pods a and b run on the first node, and pods c and d on the second. All pods are in
+// the network red.
 type duo struct {
 	*lab.Lab
 	t          *testing.T
@@ -32,7 +32,7 @@ func newDuo(t *testing.T, spec string, pod func(*lab.PodOptions)) *duo {
 	return newDuoWith(t, []string{"10.0.0.0/24", "fd00:10::/64"}, spec, pod)
 }
 
-// newDuoWith is newDuo for a network with other prefixes.
+// newDuoWith is like newDuo, but the caller chooses the network's prefixes.
 func newDuoWith(t *testing.T, prefixes []string, spec string, pod func(*lab.PodOptions)) *duo {
 	t.Helper()
 	testnet.RequireTool(t, "arping", "ndisc6", "ping")
@@ -196,9 +196,9 @@ func TestNeighbourFlushUnderTraffic(t *testing.T) {
 			done <- err
 		}()
 		for i := 0; i < 10 && len(done) == 0; i++ {
-			// Delete only a resolved entry, and only once. Deleting an entry during its resolution ends the
-			// ping with "Address unreachable". "ip neigh flush" can do that, because it repeats the deletion
-			// until the table is empty.
+			// Delete only a resolved entry, and only once. Deleting an entry during its resolution ends the ping with
+			// "Address unreachable". "ip neigh flush" could delete such an entry, because it repeats the deletion until
+			// the table is empty.
 			testnet.Eventually(t, patience, to+" is resolved", func() error {
 				if len(done) > 0 {
 					return nil // on a slow machine the ping ends first
@@ -259,8 +259,8 @@ func TestReachabilityIsConfirmed(t *testing.T) {
 	t.Logf("%d ARP probes and %d NS reached the owner", probes, solicitations)
 }
 
-// Duplicate address detection (DAD) fails in a pod that takes another pod's address. It never fails in the pod that
-// owns the address.
+// Duplicate address detection (DAD) fails in a pod that configures another pod's address. DAD never fails in the pod
+// that owns the address.
 func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 	t.Parallel()
 	for _, optimistic := range []bool{false, true} {
@@ -284,7 +284,7 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 			// Make DAD wait a minute after its only probe. The kernel ignores an answer that arrives after the wait.
 			retrans := "net.ipv6.neigh." + lab.PodDevice + ".retrans_time_ms="
 			d.run(d.a, "sysctl", "-qw", retrans+"60000")
-			// Pod a takes the addresses of pod b, on the same node, and of pod c, on the other node.
+			// Pod a configures the addresses of pod b (same node) and of pod c (other node).
 			for _, victim := range []*lab.Pod{d.b, d.c} {
 				taken := victim.IP6().String()
 				d.run(d.a, "ip", "-6", "addr", "add", taken+"/64", "dev", lab.PodDevice)
@@ -318,8 +318,8 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 	}
 }
 
-// The agent answers a duplicate address probe with a Neighbor Advertisement to all nodes (ff02::1), and sends it only
-// to the port that asked.
+// The agent answers a duplicate address probe with a Neighbor Advertisement to all nodes (ff02::1). The agent sends
+// that advertisement only to the port from which the probe came.
 func TestDADAnswerGoesToAllNodesOnThatPortOnly(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", nil)
@@ -369,8 +369,8 @@ func TestDADAnswerGoesToAllNodesOnThatPortOnly(t *testing.T) {
 	})
 }
 
-// solicitation returns a Neighbor Solicitation to the target's solicited-node group. If sllao is true, it has a
-// source link-layer address option.
+// solicitation returns a Neighbor Solicitation to the target's solicited-node group. If sllao is true, the message has
+// a source link-layer address option.
 func solicitation(t *testing.T, mac string, from, target netip.Addr, sllao bool) []byte {
 	t.Helper()
 	a := target.As16()
@@ -490,8 +490,8 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 			}
 			return nil
 		})
-		// Send a last frame as a marker: any extra reply would arrive before it. The marker is not an IP packet,
-		// because an IP packet would make pod a resolve the sender's address.
+		// Send a last frame as a marker: any extra reply would arrive before the marker. The marker is not an IP
+		// packet, because an IP packet would make pod a resolve the sender's address.
 		last := []byte(strings.Repeat("last frame", 5))
 		sendRaw(t, to.Netns(), lab.PodDevice, ether(t, to, d.a, 0x88b5, last))
 		testnet.Until(t, "the last frame arrives", func() bool {

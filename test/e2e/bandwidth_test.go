@@ -38,7 +38,8 @@ func withEachDriver(t *testing.T, test func(t *testing.T, networkSpec string)) {
 	}
 }
 
-// A stream arrives intact, and no faster than the limit allows. A busy machine can only make it slower.
+// With a rate limit, a TCP stream arrives intact, and no faster than the limit allows. A busy machine can only make the
+// stream slower.
 func TestRateLimitsSlowAStream(t *testing.T) {
 	t.Parallel()
 	withEachDriver(t, func(t *testing.T, networkSpec string) {

@@ -52,8 +52,9 @@ type captured struct {
 
 // tap reads a packet socket until the test ends, and passes each frame to a function.
 type tap struct {
-	mu     sync.Mutex // guards the fields below, and the data that record changes
-	fd     int        // -1 once the test has ended
+	// mu guards the fields below, and all data that the function "record" changes.
+	mu     sync.Mutex
+	fd     int // -1 once the test has ended
 	buffer []byte
 	record func(captured)
 }
@@ -79,8 +80,8 @@ func (p *tap) start(t *testing.T, fd int, record func(captured)) {
 	})
 }
 
-// drain records the frames that wait in the socket, and then calls a function with the lock held. So the function sees
-// every frame that the kernel has delivered, even if the reading goroutine has had no CPU time.
+// drain records the frames that wait in the socket, and then calls the function "then" with the lock held. So that
+// function sees every frame that the kernel has delivered, even if the reading goroutine has had no CPU time.
 func (p *tap) drain(then func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -65,14 +65,14 @@ func sctp(port uint16, crc uint32, data string) []byte {
 	b = binary.BigEndian.AppendUint32(b, crc)
 	b = append(b, 0, 3)
 	b = binary.BigEndian.AppendUint16(b, uint16(16+len(data)))
-	b = binary.BigEndian.AppendUint32(b, 1) // TSN
+	b = binary.BigEndian.AppendUint32(b, 1) // this field is the Transmission Sequence Number (TSN)
 	b = append(b, 0, 0, 0, 0, 0, 0, 0, 0)
 	b = append(b, data...)
 	return append(b, make([]byte, -len(data)&3)...)
 }
 
 // picot computes the CRC of an SCTP packet whose CRC field is zero, because the sender left that work to the device.
-// It leaves any other value unchanged, even a wrong one. tshark verifies the CRCs.
+// picot leaves any other value unchanged, even a wrong one. tshark verifies the CRCs.
 func TestSCTPZeroCRCIsCompleted(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)

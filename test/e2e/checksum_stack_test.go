@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// With the kernel's default offload settings, a pod leaves checksums to its device. Its TCP and UDP packets must
-// arrive without checksum errors, on the same node and on another one.
+// With the kernel's default offload settings, a pod leaves the computation of checksums to its device. The pod's TCP
+// and UDP packets must arrive without checksum errors, on the same node and on another node.
 func TestChecksumsOfStacksAtDefaultOffloads(t *testing.T) {
 	t.Parallel()
 	testnet.RequireTool(t, "nstat", "ethtool")

@@ -16,7 +16,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// overlay is a VXLAN device that a pod makes over its own interface.
+// overlay describes a VXLAN device that a pod creates on top of its own interface.
 type overlay struct {
 	outer    family
 	checksum bool // whether the outer UDP header has a checksum

@@ -62,7 +62,7 @@ func TestBadSettingsAreRefused(t *testing.T) {
 	s.books()
 }
 
-// The agent refuses VLAN, bond and bridge devices as uplinks, and reports a remedy. It attaches an uplink that
+// The agent refuses VLAN, bond and bridge devices as uplinks, and reports a remedy. The agent attaches an uplink that
 // appears later. The valid uplink carries traffic the whole time.
 func TestUplinksThatAreNone(t *testing.T) {
 	t.Parallel()
@@ -124,8 +124,8 @@ func TestUplinkMissingAtStart(t *testing.T) {
 	s.books()
 }
 
-// A restarted agent that cannot list the manifest directory leaves its BPF pins and devices unchanged, because it
-// cannot know which of them are still needed. It reports the problem, and continues when the directory is back.
+// If a restarted agent cannot list the manifest directory, it cannot know which BPF pins and devices are still needed.
+// So the agent leaves them unchanged. It reports the problem, and continues when the directory is back.
 func TestManifestDirectoryMissingAtStart(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -153,8 +153,8 @@ func TestManifestDirectoryMissingAtStart(t *testing.T) {
 	}
 }
 
-// The agent removes a BPF pin that no endpoint needs. It waits while any manifest is invalid, because that manifest may
-// describe the endpoint that needs the pin.
+// The agent removes a BPF pin that no endpoint needs. The agent delays the removal while any manifest is invalid,
+// because that manifest may describe the endpoint that needs the pin.
 func TestSweepWaitsForRefusedManifests(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

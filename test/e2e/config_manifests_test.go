@@ -216,7 +216,8 @@ var (
 	otherLosses = regexp.MustCompile(`\.drops\.(queue_delay|tx_ring_full|receiver_backlog|uplink_backlog|no_free_frame|handoff_ring_full)$`)
 )
 
-// lost lists the loss counters that have changed since the given samples, except those that a busy machine raises.
+// lost lists the loss counters that have changed since the given samples. It leaves out the counters that also rise
+// merely because the machine is busy.
 func (s *site) lost(before map[*lab.Node]lab.Sample) (list []string) {
 	s.t.Helper()
 	for n, now := range s.samples(slices.Collect(maps.Keys(before))...) {
@@ -232,7 +233,8 @@ func (s *site) lost(before map[*lab.Node]lab.Sample) (list []string) {
 
 var carrierChanges = regexp.MustCompile(`"carrier_changes":\d+`)
 
-// carrierChanges returns the number of carrier changes of each pod's device. The text changes if a port goes down.
+// carrierChanges returns, as text, the number of carrier changes of each pod's device. The text changes if a port goes
+// down.
 func (s *site) carrierChanges() string {
 	s.t.Helper()
 	var all []string

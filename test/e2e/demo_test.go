@@ -215,7 +215,7 @@ func TestDemoInterrupted(t *testing.T) {
 	}
 }
 
-// The next lab removes everything that a killed demo left behind, including its agents.
+// The next lab that starts removes everything that a killed demo left behind, including the demo's agents.
 func TestDemoKilledIsSweptByTheNext(t *testing.T) {
 	t.Parallel()
 	cmd := started(t, "agents-ready")

@@ -68,7 +68,8 @@ func (p *pair) startWithTentativeAddresses() {
 }
 
 // startWithRouterAdvertisements replaces the nodes' static routes with an advertised default route. Each node also gets
-// a temporary address (RFC 8981). The kernel prefers it as the source address, but the other node does not know it.
+// a temporary address (RFC 8981). The kernel prefers that address as its source address, but the other node does not
+// know the address.
 func (p *pair) startWithRouterAdvertisements() {
 	testnet.RequireTool(p.t, "dnsmasq")
 	for _, n := range p.Nodes() {

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// examine runs picot doctor on a node with its agent's flags, and returns the findings.
+// examine runs "picot doctor" on a node with the same flags as the node's agent, and returns the findings.
 func (c *cluster) examine(n *lab.Node) finding.List {
 	c.t.Helper()
 	return c.doctor(n, n.Args()[1:]...)
@@ -42,7 +42,7 @@ func withoutTrustNote(list finding.List) finding.List {
 	return slices.DeleteFunc(list, func(f finding.Finding) bool { return f.Code == finding.NativeTrustsLink })
 }
 
-// well waits until neither a node's agent nor doctor has a finding.
+// well waits until neither the node's agent nor "picot doctor" reports a finding.
 func (c *cluster) well(n *lab.Node) {
 	c.t.Helper()
 	testnet.Eventually(c.t, time.Minute, "no finding on "+n.Name, func() error {
@@ -82,8 +82,8 @@ func twoWellNodes(t *testing.T, transport model.Transport) *cluster {
 	return c
 }
 
-// "picot doctor" finds the agent in its network namespace even if doctor gets wrong flags, and does not disturb the
-// agent. It reports an agent that hangs, and the BPF pins that a killed agent has left.
+// "picot doctor" finds the agent that runs in the same network namespace, even if doctor gets wrong flags. doctor does
+// not disturb the agent. It reports an agent that hangs, and the BPF pins that a killed agent has left.
 func TestDoctorBesideAnAgent(t *testing.T) {
 	t.Parallel()
 	c := twoWellNodes(t, model.Native)

@@ -15,8 +15,8 @@ import (
 
 var mtuSaid = regexp.MustCompile(`mtu[ =:]+(\d+)`)
 
-// The agent applies a device's new MTU while traffic flows. It drops and counts a packet that is too big, and reports
-// the MTU to the sender by ICMP. When the old MTU is restored, such packets pass again.
+// The agent applies a device's new MTU while traffic flows. The agent drops and counts a packet that is too big, and
+// reports the MTU to the sender by ICMP. When the old MTU is restored, such packets pass again.
 func TestMTUChangeUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

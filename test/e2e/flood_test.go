@@ -22,15 +22,15 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// floodWindow is the largest number of requests for which a flood awaits a reply. ping(8) has no such limit: it keeps
+// floodWindow is the largest number of unanswered requests that a flood may have. ping(8) has no such limit: it keeps
 // sending while an agent waits for a CPU, and so overflows the agent's rings on a busy machine.
 const floodWindow = 16
 
 // floodOptions configure a flood.
 type floodOptions struct {
 	mark string // the payload, by which captures recognise the flood
-	// lossless makes the flood send nothing while floodWindow requests are unanswered. If it is false, the flood still
-	// sends ten requests per second in that state, so that it resumes after an outage.
+	// lossless makes the flood send nothing while floodWindow requests are unanswered. If lossless is false, the flood
+	// still sends ten requests per second in that state, so that it resumes after an outage.
 	lossless bool
 }
 
@@ -101,7 +101,7 @@ func (f *flood) send(ctx context.Context) {
 	}
 }
 
-// next returns the number of the next request, if the window has room for it or the request is overdue.
+// next returns the number of the next request. ok is false if floodWindow requests are unanswered and overdue is false.
 func (f *flood) next(overdue bool) (number int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

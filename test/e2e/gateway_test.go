@@ -71,9 +71,9 @@ func TestGatewayRoutes(t *testing.T) {
 	testnet.Must(t, lab.Upload(d.a, d.d, d.d.IP4(), 2<<20))
 }
 
-// A pod probes its gateway by unicast (neighbour unreachability detection). Each answer must have the router
-// flag, so that the pod keeps its route. The timers run 30 times as fast as usual, so the test covers ten
-// minutes, or an hour with PICOT_LONG=1.
+// A pod probes its gateway by unicast (neighbour unreachability detection). Each answer must have the router flag, so
+// that the pod keeps its route. The timers run 30 times as fast as usual. So the test simulates ten minutes, or an hour
+// with PICOT_LONG=1.
 func TestGatewayIsConfirmedByUnicast(t *testing.T) {
 	t.Parallel()
 	d := newRouted(t)

@@ -25,8 +25,8 @@ const (
 	tunAll     = tunTCP | tunUDP | tunTunnels
 )
 
-// tapHeaderLen is the length of the virtio header on the tests' taps. A shorter one cannot describe tunnels
-// (struct virtio_net_hdr_v1_hash_tunnel in linux/virtio_net.h).
+// tapHeaderLen is the length of the virtio header on the tests' taps. A shorter header cannot describe tunnels (see
+// struct virtio_net_hdr_v1_hash_tunnel in linux/virtio_net.h).
 const tapHeaderLen = 24
 
 // openTap opens one more queue of a tap device, and creates the device if it is missing. The function "do" runs code in
@@ -49,15 +49,16 @@ func openTap(t *testing.T, do func(func() error) error, device string, offloads 
 				break
 			}
 		}
-		f = os.NewFile(uintptr(fd), device) // epoll can watch the descriptor only once it has a device
+		// epoll can watch the file descriptor only after the descriptor is attached to a device.
+		f = os.NewFile(uintptr(fd), device)
 		return err
 	}))
 	t.Cleanup(func() { f.Close() })
 	return f
 }
 
-// guest is a pod that acts as a virtual machine. Its device and its port on the node are both taps. A relay
-// copies the frames between them together with their virtio headers, as a hypervisor does.
+// guest is a pod that acts as a virtual machine. The pod's device and its port on the node are both taps. A relay
+// copies the frames and their virtio headers between the two taps, as a hypervisor does.
 type guest struct {
 	*lab.Pod
 	t        *testing.T
@@ -89,8 +90,8 @@ func (g *guest) addQueue() *os.File {
 	return outer
 }
 
-// relay copies packets from one tap to another until the first is closed. It counts the unsegmented (GSO) packets in
-// whole.
+// relay copies packets from one tap to another until the first tap is closed. It counts the unsegmented (GSO) packets
+// in the counter "whole".
 func relay(from, to *os.File, whole *atomic.Int64) {
 	for b := make([]byte, 1<<17); ; {
 		n, err := from.Read(b)

@@ -61,8 +61,8 @@ const trialPings = 3
 
 var echoes = regexp.MustCompile(`(\d+) packets transmitted, (\d+) received`)
 
-// run runs all trials concurrently, and returns an error that lists those with an unexpected outcome. number makes
-// the payloads differ from those of other runs. wait is the timeout for a frame that should arrive.
+// run runs all trials concurrently, and returns an error that lists the trials with an unexpected outcome. The argument
+// "number" makes the payloads differ from those of other runs. "wait" is the timeout for a frame that should arrive.
 func (c *cluster) run(number int, all []trial, wait time.Duration) error {
 	watches := make([]*watch, len(all))
 	marks := make([]string, len(all))
@@ -111,7 +111,7 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, lab.Routed)
 	var pods []*lab.Pod
-	for number := 1; number <= 4; number++ { // pod1 and pod2 on one node, 3 and 4 on the other
+	for number := 1; number <= 4; number++ { // pod1 and pod2 run on one node, pod3 and pod4 on the other
 		if number%2 == 1 {
 			c.node(lab.NodeOptions{})
 		}
@@ -172,8 +172,8 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 	c.account()
 }
 
-// The receiver's node also enforces the isolation rules. It identifies the sender by the segment, an endpoint's number
-// in the SID. In this test the kernel's SRv6 sends the packets, and it enforces no rules.
+// The receiver's node also enforces the isolation rules. That node identifies the sender by the segment, an endpoint's
+// number in the SID. In this test the Linux kernel's SRv6 sends the packets, so no rules are enforced at the sender.
 func TestIsolationOnTheReceivingSide(t *testing.T) {
 	t.Parallel()
 	k := newKernelPeer(t)

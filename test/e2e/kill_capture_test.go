@@ -47,7 +47,7 @@ func watchNetns(t *testing.T, name, path string, markers ...string) *watch {
 	return w
 }
 
-// count returns the number of frames with the marker so far, and the time of the first.
+// count returns how many frames with the marker were seen so far, and the time of the first such frame.
 func (w *watch) count(marker string) (n int, first time.Time) {
 	w.drain(func() { n, first = w.seen[marker], w.first[marker] })
 	return n, first

@@ -57,8 +57,8 @@ func (s *site) ours() string {
 	return b.String()
 }
 
-// picot cleanup removes everything that a stopped agent left, and no foreign object of either address family. It
-// refuses to run while the agent runs. Afterwards the workload ports are down and pass no frames.
+// "picot cleanup" removes everything that a stopped agent left, but no IPv4 or IPv6 object of another program. The
+// command refuses to run while the agent runs. Afterwards the workload ports are down and pass no frames.
 func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

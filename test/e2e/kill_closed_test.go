@@ -29,7 +29,7 @@ const (
 )
 
 // sendDead sends many frames of every kind from pod a1 while no agent runs. It waits until the XDP program of the pod's
-// port has dropped them all. It also waits after each round, so that the device's ring cannot overflow.
+// port has dropped all the frames. sendDead also waits after each round, so that the device's ring cannot overflow.
 func (s *site) sendDead() {
 	s.t.Helper()
 	frames := s.everyKind(dead)

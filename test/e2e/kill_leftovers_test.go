@@ -30,9 +30,9 @@ func (s *site) plantOlder(device, program string, counters ebpf.MapType, dir str
 	counts, err := ebpf.NewMap(&ebpf.MapSpec{Name: "picot_counters", Type: counters, KeySize: 4, ValueSize: 24, MaxEntries: 3})
 	s.must(err)
 	defer counts.Close()
-	verdict := int32(1) // XDP_DROP
+	verdict := int32(1) // 1 is XDP_DROP
 	if device == lab.UplinkDevice {
-		verdict = 2 // XDP_PASS
+		verdict = 2 // 2 is XDP_PASS
 	}
 	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 		Name: program, Type: ebpf.XDP, AttachType: ebpf.AttachXDP, License: "GPL",
@@ -71,8 +71,8 @@ func (s *site) pinMap(name, path string) {
 	s.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), m.Pin(path)))
 }
 
-// An agent takes over the XDP links of other builds, even if their maps have other layouts and names. It removes
-// picot's unused pins, and keeps foreign ones.
+// An agent takes over the XDP links that other builds of picot left, even if their maps have other layouts and names.
+// The agent removes picot's unused pins, and keeps the pins of other programs.
 func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 	t.Parallel()
 	s := buildSite(t)

@@ -75,7 +75,7 @@ func TestOrderlyEndMakesAMissingPinAgain(t *testing.T) {
 	s.wantPortClosed(t)
 }
 
-// When another process deletes a socket from the XDP socket map of a port or an uplink, the agent puts it back.
+// When another process deletes a socket from the XDP socket map of a port or an uplink, the agent puts the socket back.
 func TestEmptiedSlotIsFilledAgain(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, quickly)

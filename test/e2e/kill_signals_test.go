@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The agent survives SIGUSR1, SIGUSR2, SIGPIPE, SIGHUP and a log pipe without a reader. When it exits normally, it logs
-// why it exits. It also logs that the workload ports now drop all frames.
+// The agent survives SIGUSR1, SIGUSR2, SIGPIPE, SIGHUP and a log pipe without a reader. When the agent exits normally,
+// it logs the reason. It also logs that the workload ports now drop all frames.
 func TestSignalsThatEndNoAgent(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

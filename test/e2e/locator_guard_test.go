@@ -23,9 +23,9 @@ func (c *cluster) refused(who string, from testnet.Commander, sid netip.Addr, ar
 	}
 }
 
-// picot adds routing rules, called the guard. They keep a node, and the pods that its kernel routes, from sending to
-// any locator, including the node's own. A SID still answers an echo request from the underlay (RFC 9259), and picot
-// still carries the pods' IPv4 and IPv6 traffic.
+// picot adds routing rules, called the guard. The guard blocks packets to every locator (a node's SRv6 prefix),
+// including the node's own locator. It applies to the node itself, and to the pods that the node's kernel routes. A SID
+// still answers an echo request from the underlay (RFC 9259), and picot still carries the pods' IPv4 and IPv6 traffic.
 func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, lab.Routed)
@@ -53,7 +53,7 @@ func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 	}
 	c.start(1)
 
-	// Exclude packets from the locators, because the agents send probes to each other from there.
+	// Exclude packets whose source is in a locator, because the agents' probes to each other have such a source.
 	wire := c.dump(c.Underlay(), node.RouterIf, fmt.Sprintf("(ip6 dst net %[1]s or ip6 dst net %[2]s) and not (ip6 src net %[1]s or ip6 src net %[2]s)", peer.Locator, node.Locator))
 	for _, sid := range []netip.Addr{c.sid(peer, 7), c.sid(peer, 0), peer.Locator.Addr().Next()} {
 		c.refused("host", node, sid)
@@ -69,7 +69,7 @@ func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 	// The routed pod still reaches addresses outside the locators.
 	c.ping(routed, 2, "-i", "0.1", peer.Address.String())
 
-	// A ping with picot's firewall mark reaches the SIDs of other nodes, but not those of its own node.
+	// A ping with picot's firewall mark reaches the SIDs of other nodes, but not the SIDs of the sending node.
 	mark := strconv.Itoa(int(routes.DefaultOwner().Mark))
 	c.ping(node, 3, "-m", mark, "-i", "0.1", c.sid(peer, 7).String())
 	c.refused("host, its own, marked", node, c.sid(node, 7), "-m", mark)

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// reports waits until a node's agent has a problem with this text, and returns its status.
+// reports waits until a node's agent has a problem with this text, and returns the agent's status.
 func (s *site) reports(n *lab.Node, text string) status.Status {
 	s.t.Helper()
 	got, err := n.WaitStatus(testnet.Within(s.t, patience), func(x status.Status) error {
@@ -47,7 +47,8 @@ func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 		run(s.n1, fmt.Sprint("ping -c1 -w60 ", address))
 	}
 
-	// When node2's locator is changed to one that covers its address, both nodes keep using the previous locator.
+	// When node2's locator is changed to a prefix that covers node2's address, both nodes keep using the previous
+	// locator.
 	write(s.n2.Name, "2001:db8:f::/64", s.n2.Address)
 	for _, n := range []*lab.Node{s.n1, s.n2} {
 		s.reports(n, "locator 2001:db8:f::/64 is refused on node "+n.Name+": it covers the node's address")
@@ -55,8 +56,8 @@ func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 	hostsReach(s.n2.Address)
 	s.answered("with a refused locator")
 
-	// An agent that starts while its locator is refused has no locator. It removes the XDP program for the previous
-	// locator.
+	// If an agent starts while its node's locator is refused, the agent has no locator. It removes the XDP program for
+	// the previous locator.
 	s.must(s.n2.Kill())
 	s.must(s.n2.Start(s.ctx))
 	if got := s.reports(s.n2, "is refused"); got.Ready || got.Locator != "" {

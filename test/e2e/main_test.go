@@ -17,7 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// picot is the path of the binary under test. TestMain builds the binary unless PICOT_BINARY names one.
+// picot is the path of the binary under test. TestMain builds the binary, unless PICOT_BINARY holds the path of an
+// existing one.
 var picot = os.Getenv("PICOT_BINARY")
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -43,7 +44,8 @@ func run(m *testing.M) int {
 // wholeTest is the timeout for all steps of a test together. Only a test that hangs reaches it.
 const wholeTest = 20 * time.Minute
 
-// newLab makes an empty lab. When the test ends, it closes the lab, and prints the agents' logs if the test failed.
+// newLab makes an empty lab. When the test ends, the lab is closed, and the agents' logs are printed if the test
+// failed.
 func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
 	t.Helper()
 	if overNative(t) {
@@ -88,7 +90,7 @@ func withAFPacket(t *testing.T) bool {
 	return os.Getenv("PICOT_DRIVER") == "af_packet" || strings.HasPrefix(t.Name(), "TestWithAFPacket/")
 }
 
-// newLabWith is newLab for a test that chooses its underlay and transport.
+// newLabWith is like newLab, but the test chooses the underlay and the transport.
 func newLabWith(t *testing.T, o lab.Options) *lab.Lab {
 	t.Helper()
 	testnet.RequireRoot(t)

@@ -22,8 +22,8 @@ const (
 	memoryWith110Ports = 380
 )
 
-// newMeteredSite starts two nodes without pods. The first node's agent has the default --max-ports. It runs in the
-// given cgroup, so that the test can measure its memory.
+// newMeteredSite starts two nodes without pods. The first node's agent has the default --max-ports. That agent runs in
+// the given cgroup, so that the test can measure the agent's memory.
 func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) *site {
 	t.Helper()
 	s := buildMeteredSite(t, in, queues, o)
@@ -69,8 +69,8 @@ func (s *site) setIdlePorts(from, n int) {
 	s.must(s.WriteManifest("idle", strings.Join(endpoints, "---\n")))
 }
 
-// wantPorts waits until the first node has opened or refused n ports in total. The node must have no problem other than
-// one with the given code, which may be empty. wantPorts returns the number of open ports.
+// wantPorts waits until the first node has opened or refused n ports in total. The node must report exactly one problem
+// with the given code, or no problem if the code is empty. wantPorts returns the number of open ports.
 func (s *site) wantPorts(n int, code finding.Code) (open int) {
 	s.t.Helper()
 	s.at(s.n1, "the ports are open or refused", func(st status.Status) error {
@@ -92,7 +92,7 @@ func (s *site) wantPorts(n int, code finding.Code) (open int) {
 	return open
 }
 
-// usesAtMost waits until the cgroups together use at most the given MiB, and returns their use.
+// usesAtMost waits until the cgroups together use at most "bound" MiB of memory, and returns the amount that they use.
 func (s *site) usesAtMost(when string, bound float64, groups ...testnet.Cgroup) (used float64) {
 	s.t.Helper()
 	testnet.Eventually(s.t, patience/4, "the memory "+when, func() error {
@@ -142,8 +142,8 @@ func TestMemoryOfTheOldPodIsReturnedAfterAnUpgrade(t *testing.T) {
 	s.setIdlePorts(0, 20)
 	s.wantPorts(22, "")
 
-	// The ports that the new agent takes over need more memory than the new pod's limit. The kernel still charges that
-	// memory to the old pod.
+	// The new agent takes over ports whose memory exceeds the new pod's limit. The kernel still charges that memory to
+	// the old pod.
 	newPod.SetLimit(100)
 	s.n1.SetCgroup(newContainer.Dir)
 	s.must(s.n1.TakeOver(s.ctx))
@@ -178,7 +178,7 @@ func TestMemoryLimitRefusesPortsUntilThereIsRoom(t *testing.T) {
 				s.must(lab.Upload(way[0], way[1], way[1].IP4(), 16<<20))
 			}
 
-			// After a restart, the agent must open the same ports as before. The ports that it had refused must not use
+			// After a restart, the agent must open the same ports as before. The previously refused ports must not use
 			// up the memory first.
 			s.must(s.n1.Stop(s.ctx))
 			s.must(s.n1.Start(s.ctx))

@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A TCP stream arrives unchanged, from the same node and from another node. picot merges its segments into long
-// packets, unless the receiver's port has no TSO.
+// A TCP stream arrives unchanged, from the same node and from another node. picot merges the stream's segments into
+// long packets, unless the receiver's port has no TSO.
 func TestMergedSegmentsArriveIntact(t *testing.T) {
 	t.Parallel()
 	c := fourPods(t)

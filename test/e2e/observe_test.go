@@ -49,7 +49,8 @@ func TestFlowLog(t *testing.T) {
 			c.ping(a, 50, "-i", "0.002", far.IP4().String())
 		}
 		_, _ = a.Run(c.ctx, "ping", "-c1", "-W0.1", "10.0.0.99")
-		c.ping(a, 1, far.IP6().String()) // this reply shows that the agent has processed the ping before it
+		// The reply to this ping shows that the agent has also processed the previous ping.
+		c.ping(a, 1, far.IP6().String())
 		c.must(k.cmd.Process.Signal(os.Interrupt))
 		c.must(k.cmd.Wait())
 		text, err := os.ReadFile(out.Name())

@@ -63,8 +63,8 @@ func (c *cluster) logDropsOnFailure() {
 	}
 }
 
-// mirrorToBridge creates two Linux bridges, connects them with VXLAN, and copies all that a pod sends to the first
-// bridge. Each bridge has a receiver without offloads. mirrorToBridge returns a capture at each receiver.
+// mirrorToBridge creates two Linux bridges and connects them with VXLAN. Every packet that the pod sends is copied to
+// the first bridge. Each bridge has a receiver without offloads. mirrorToBridge returns a capture at each receiver.
 func (c *cluster) mirrorToBridge(from *lab.Pod) (local, remote *capture) {
 	t := c.t
 	first := testnet.New(t, "bridge1")

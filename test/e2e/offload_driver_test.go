@@ -93,8 +93,8 @@ func (i *intruder) send(text string) {
 	}
 }
 
-// listenOnNode returns all that a UDP socket of the node receives from the intruders. It prepares the node's
-// stack to accept their datagrams, so that only picot keeps them out.
+// listenOnNode returns a buffer with everything that a UDP socket of the node receives from the intruders. It prepares
+// the node's stack to accept the intruders' datagrams, so that only picot can block them.
 func (c *cluster) listenOnNode(n *lab.Node) *lockedBuffer {
 	c.on(n, "for f in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 0 >$f; done")
 	var conn *net.UDPConn
@@ -113,7 +113,7 @@ func (c *cluster) listenOnNode(n *lab.Node) *lockedBuffer {
 }
 
 // checkOnlyPicotKeptThemOut removes picot from the first node. The intruders' datagrams must then reach the node, and
-// no datagram may have reached it earlier.
+// no datagram may have reached the node earlier.
 func (s *site) checkOnlyPicotKeptThemOut(got *lockedBuffer, intruders ...*intruder) {
 	s.must(s.n1.Stop(s.ctx))
 	_, err := s.cleanup()
@@ -175,8 +175,8 @@ func TestAFPacketPortIsClosed(t *testing.T) {
 	s.checkOnlyPicotKeptThemOut(got, intruders...)
 }
 
-// underStreams calls f while pod a1 sends TCP streams to a local and a remote pod, and checks that all their
-// bytes return.
+// underStreams calls f while pod a1 sends TCP streams to a local and a remote pod. It checks that both pods send all
+// bytes back.
 func (s *site) underStreams(f func()) {
 	c := &s.cluster
 	ctx, stop := context.WithCancel(s.ctx)

@@ -27,7 +27,7 @@ type attack struct {
 	name   string
 	header virtioHeader
 	frame  []byte
-	reason string // the reason for which picot drops it
+	reason string // the reason for which picot drops the frame
 }
 
 // forgery returns an attack that hides a forged 16-bit field, at the offset "at" of the frame "forged". The field is
@@ -41,8 +41,8 @@ func forgery(name, reason string, forged []byte, at int, honest uint16) attack {
 	return attack{name, virtioHeader{Flags: unix.VIRTIO_NET_HDR_F_NEEDS_CSUM, ChecksumStart: uint16(at)}, frame, reason}
 }
 
-// forgeries returns frames that pass port security as they are sent, but violate it once their checksum is completed.
-// Most of the completed frames claim an address of the pod "victim".
+// forgeries returns frames that pass port security as they are sent, but violate port security once their checksum is
+// completed. Most of the completed frames claim an address of the pod "victim".
 func forgeries(t *testing.T, from, to, victim *lab.Pod) []attack {
 	last := func(a netip.Addr) uint16 {
 		b := a.As16()
@@ -136,8 +136,8 @@ func TestHostileVirtioHeaders(t *testing.T) {
 	c.account()
 }
 
-// checkForgeriesPassABridge proves that the attacks are real: after it has passed a Linux bridge, each forged frame
-// violates port security.
+// checkForgeriesPassABridge proves that the attacks are real: each forged frame violates port security after the frame
+// has passed a Linux bridge.
 func (c *cluster) checkForgeriesPassABridge(attacks []attack) {
 	t, sender := c.t, c.Pods()[0]
 	ns := testnet.New(t, "bridge")
@@ -165,7 +165,7 @@ func (c *cluster) checkForgeriesPassABridge(attacks []attack) {
 	}
 }
 
-// sendRandomHeaders sends the frames of the attacks, and some honest ones, with random virtio headers.
+// sendRandomHeaders sends the frames of the attacks, and some valid frames, with random virtio headers.
 func (c *cluster) sendRandomHeaders(vm *guest, to *lab.Pod, attacks []attack) {
 	var frames [][]byte
 	for _, a := range attacks {
@@ -194,8 +194,8 @@ func (c *cluster) sendRandomHeaders(vm *guest, to *lab.Pod, attacks []attack) {
 	}
 }
 
-// violation returns the reason for which port security must drop a frame from a pod, or "". It uses gopacket, which
-// shares no code with picot.
+// violation returns the reason for which port security must drop a frame from a pod, or "" if the frame is allowed.
+// violation uses gopacket, which shares no code with picot.
 func violation(t *testing.T, frame []byte, from *lab.Pod) string {
 	foreign := func(ip []byte) bool {
 		a, _ := netip.AddrFromSlice(ip)

@@ -38,7 +38,7 @@ const (
 	tcpCWR = 0x80
 )
 
-// offloaded describes a packet whose sender leaves the checksum, and perhaps the segmentation, to its device.
+// offloaded describes a packet whose checksum, and perhaps segmentation, the sender leaves to the network device.
 type offloaded struct {
 	name     string
 	protocol byte
@@ -65,7 +65,7 @@ func (o offloaded) segments() int {
 // unownedAddresses belong to no pod, so that no network stack answers the packets.
 var unownedAddresses = map[bool]netip.Addr{false: netip.MustParseAddr("10.0.0.99"), true: netip.MustParseAddr("fd00:10::99")}
 
-// build returns the packet as a network stack passes it to its device.
+// build returns the packet in the form in which a network stack passes it to a network device.
 func (o offloaded) build(t *testing.T, from, to *lab.Pod, v6 bool) (virtioHeader, []byte) {
 	h := virtioHeader{Flags: unix.VIRTIO_NET_HDR_F_NEEDS_CSUM, GSOSize: uint16(o.size), ChecksumOffset: uint16(o.offset)}
 	var l4 []byte
@@ -108,12 +108,12 @@ func (o offloaded) build(t *testing.T, from, to *lab.Pod, v6 bool) (virtioHeader
 func (o offloaded) ipHeaders(source, target netip.Addr, n int) ([]byte, uint16) {
 	var class byte
 	if o.flags&tcpCWR != 0 {
-		class = 2 // ECT(0)
+		class = 2 // 2 is the ECN codepoint ECT(0)
 	}
 	addresses := append(source.AsSlice(), target.AsSlice()...)
 	if source.Is6() {
 		b := append([]byte{0x60, class << 4, 0x12, 0x34, 0, 0, o.protocol, 64}, addresses...)
-		if o.options { // a Hop-by-Hop and a Destination Options header, which hold only padding
+		if o.options { // add a Hop-by-Hop and a Destination Options header, which hold only padding
 			b[6] = unix.IPPROTO_HOPOPTS
 			b = append(b, unix.IPPROTO_DSTOPTS, 0, 1, 4, 0, 0, 0, 0, o.protocol, 0, 1, 4, 0, 0, 0, 0)
 		}
@@ -123,7 +123,7 @@ func (o offloaded) ipHeaders(source, target netip.Addr, n int) ([]byte, uint16) 
 	b := append([]byte{0x45, class, 0, 0, 0xff, 0xfe, 0x40, 0, 64, o.protocol, 0, 0}, addresses...) // the IP ID wraps around within a long packet
 	if o.options {
 		b[0] = 0x47
-		b = append(b, 1, 1, 1, 1, 0x94, 4, 0, 0) // four NOPs and a Router Alert
+		b = append(b, 1, 1, 1, 1, 0x94, 4, 0, 0) // the IPv4 options are four NOPs and a Router Alert
 	}
 	binary.BigEndian.PutUint16(b[2:], uint16(len(b)+n))
 	binary.BigEndian.PutUint16(b[10:], ^packet.Fold(packet.Sum(b)))

@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// pcapCluster starts two nodes. The first has two workers and the pods a and b, one for each worker. The second has the
-// pod far. Pod a has the port security mac+ip.
+// pcapCluster starts two nodes. The first node has two workers and the pods a and b, one for each worker. The second
+// node has the pod "far". Pod a has the port security mac+ip.
 func pcapCluster(t *testing.T) (c *cluster, n *lab.Node, a, b, far *lab.Pod) {
 	t.Helper()
 	testnet.RequireTool(t, "tshark", "arping", "ping", "ip")
@@ -94,8 +94,8 @@ func (c *cluster) pcapRefused(n *lab.Node, args ...string) string {
 	return string(out)
 }
 
-// pcapOff waits until no capture runs on the node. It tests that by starting a short capture, because the agent allows
-// only one at a time.
+// pcapOff waits until no capture runs on the node. It finds that out by starting a short capture, because the agent
+// allows only one capture at a time.
 func (c *cluster) pcapOff(n *lab.Node, within time.Duration) {
 	c.t.Helper()
 	testnet.Eventually(c.t, within, "the capture has ended", func() error {
@@ -263,8 +263,8 @@ func (c *cluster) pcapFilters(n *lab.Node, a, b, far *lab.Pod) {
 	}
 }
 
-// The agent ends a capture when the process that reads it is killed, closes its pipe or stops reading. The pods lose no
-// ping meanwhile.
+// The agent ends a capture when the capture's reader is killed, closes its pipe or stops reading. The pods lose no ping
+// meanwhile.
 func TestPcapEndsWithItsReader(t *testing.T) {
 	t.Parallel()
 	c, n, a, b, far := pcapCluster(t)
@@ -297,7 +297,8 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 	_ = killed.cmd.Wait()
 	c.pcapOff(n, patience)
 
-	// The reader closes the pipe. No frame matches the filter, so the command must notice that without a failed write.
+	// The reader closes the pipe. No frame matches the filter, so the command writes nothing. It must still notice that
+	// the pipe is closed.
 	r, w, err := os.Pipe()
 	c.must(err)
 	left := c.pcap(n, w, "--network", "red", "--mac", "02:00:00:00:00:77")
@@ -306,7 +307,7 @@ func TestPcapEndsWithItsReader(t *testing.T) {
 	_ = left.cmd.Wait()
 	c.pcapOff(n, patience)
 
-	// The test pauses the command, so it reads no more frames from the agent.
+	// The test pauses the command, so that the command reads no more frames from the agent.
 	slow := c.pcap(n, reader())
 	testnet.Pause(t, slow.cmd.Process.Pid)
 	_, err = a.Run(c.ctx, "ping", "-q", "-f", "-c", "2000", "-s", "1300", "-W", pingPatience, b.IP4().String())

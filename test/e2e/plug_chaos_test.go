@@ -202,7 +202,8 @@ func (c *chaos) deleteDevice() {
 
 func (c *chaos) endpoint() {
 	c.t.Helper()
-	for p := range c.removed { // restore the removed endpoint first, so that at most one is missing
+	// Restore the removed endpoint first, so that at most one endpoint is missing.
+	for p := range c.removed {
 		c.must(p.WriteEndpoint())
 		delete(c.removed, p)
 		return

@@ -35,8 +35,8 @@ func (s *site) indexOf(netns, device string) string {
 	return index
 }
 
-// When a pod's device is deleted under traffic, the agent releases its sockets, file descriptors and BPF pins. A new
-// device with the same name then works without manual steps.
+// When a pod's device is deleted under traffic, the agent releases the device's sockets, file descriptors and BPF pins.
+// A new device with the same name then works without manual steps.
 func TestPodDeviceDeletedUnderTraffic(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

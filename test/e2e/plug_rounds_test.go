@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Adding a pod, flapping its link and deleting it 20 times leaks no file descriptor, thread, BPF pin or memory in the
-// agent.
+// The test adds a pod, flaps its link and deletes the pod, 20 times. The agent must leak no file descriptor, thread,
+// BPF pin or memory.
 func TestTwentyRoundsLeaveNothing(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -23,7 +23,7 @@ func TestTwentyRoundsLeaveNothing(t *testing.T) {
 		t.Helper()
 		p := s.addPod(s.n1, 9)
 		s.ready()
-		// The other node may read the new endpoint later than the pod's own node.
+		// Retry, because the other node may learn about the new endpoint later than the pod's own node does.
 		testnet.Eventually(t, patience, "the new pod reaches b1", func() error { return pingBoth(s.ctx, p, s.b1, "-c3", "-i0.02", "-W1") })
 		s.ip(s.n1.Netns(), "link set "+p.Device+" down")
 		s.ip(s.n1.Netns(), "link set "+p.Device+" up")
@@ -75,7 +75,7 @@ func (s *site) namespaces() []string {
 }
 
 // A pod is reachable again after it is deleted and recreated with the same name and device name, on the same node or on
-// the other one.
+// the other node.
 func TestPodComesBackAndMoves(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -32,7 +32,7 @@ func forgedTooBig(from, to netip.Addr) (network string, message []byte, mtu int)
 	return "ip4:icmp", message, 552
 }
 
-// pathMTU waits until each node has the given path MTU to the other.
+// pathMTU waits until each node has the given path MTU to the other node.
 func (p *pair) pathMTU(want int) {
 	p.t.Helper()
 	for _, n := range p.Nodes() {
@@ -109,8 +109,8 @@ func TestProbesFindANarrowPath(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := newPair(t, c.Options)
-			// Turn UDP segmentation offload off. With it, a veth passes a batch of UDP packets as one large packet,
-			// which cannot happen on a real wire.
+			// Turn UDP segmentation offload off. With that offload, a veth passes a batch of UDP packets as one large
+			// packet, which cannot happen on a real wire.
 			for _, n := range p.Nodes() {
 				p.on(n, "ethtool -K "+lab.UplinkDevice+" tx-udp-segmentation off")
 			}

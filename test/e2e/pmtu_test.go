@@ -153,8 +153,8 @@ func TestTooNarrowForIPv6IsACondition(t *testing.T) {
 	}
 }
 
-// Pod c has an MTU of 1,300. A sender learns that MTU from an ICMP error, whether it is on the same node as c or on
-// another.
+// Pod c has an MTU of 1,300. A sender learns that MTU from an ICMP error, whether the sender is on the same node as c
+// or on another node.
 func TestSenderLearnsASmallerRemoteReceiver(t *testing.T) {
 	t.Parallel()
 	d := newDuo(t, "", func(o *lab.PodOptions) {

@@ -14,7 +14,7 @@ import (
 )
 
 // An agent with --polling forwards frames within its node and to another node. A new agent can take over the sockets,
-// although its worker polls on the same CPU as the old agent's worker.
+// although the workers of the old and the new agent poll on the same CPU.
 func TestPollingAgentIsUpgradedOnItsCPU(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, lab.Routed)

@@ -147,7 +147,7 @@ func TestUnicastProbeTakesNoAddress(t *testing.T) {
 		d.run(victim, "ip", "-6", "addr", "del", address, "dev", lab.PodDevice)
 		d.run(victim, "ip", "-6", "addr", "add", address, "dev", lab.PodDevice)
 		sent := uint64(0)
-		// DAD takes a second and a random delay of up to one more (RFC 4862 section 5.4.2).
+		// DAD takes one second, plus a random delay of up to one second (RFC 4862 section 5.4.2).
 		testnet.Eventually(t, patience, "the address of "+victim.Name+" passes duplicate address detection", func() error {
 			for range 5 {
 				sendRaw(t, d.a.Netns(), lab.PodDevice, dad, probe)

@@ -28,7 +28,7 @@ func queuesOf(sockets []status.Socket) map[int]load {
 }
 
 // direct connects the uplinks of the first two nodes with one veth pair instead of the lab's bridge. Frames then pass
-// from one agent's socket to the other's, and no network stack between them can reorder them.
+// directly from one agent's socket to the other agent's socket, so no network stack can reorder the frames.
 func (c *cluster) direct(queues int) {
 	c.t.Helper()
 	a, b := c.Nodes()[0], c.Nodes()[1]
@@ -48,9 +48,9 @@ func (c *cluster) direct(queues int) {
 	}
 }
 
-// No flow is reordered or duplicated when a million frames of 128 flows cross two nodes with two workers and four
-// queues each. Every lost frame is counted. Each queue, each worker and the hand-off between the workers must carry a
-// share of the frames.
+// A million frames of 128 flows cross two nodes, which have two workers and four queues each. No flow is reordered or
+// duplicated, and every lost frame is counted. Each queue, each worker and the hand-off between the workers must carry
+// a share of the frames.
 func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 	t.Parallel()
 	const (
@@ -190,7 +190,7 @@ func (c *cluster) lost(before, after [2]lab.Sample) (n uint64) {
 				traffic(u.Traffic)
 			}
 			for _, d := range s.Devices {
-				n += d.RXDrops // includes drops in the device's receive ring and at the AF_XDP sockets
+				n += d.RXDrops // RXDrops includes drops in the device's receive ring and at the AF_XDP sockets
 			}
 			return n
 		}

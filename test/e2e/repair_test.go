@@ -17,7 +17,8 @@ import (
 const ownVeth = "picot0123456789"
 
 // newRepairPair starts two nodes. The first node's agent checks the kernel's state only once an hour, so that only
-// kernel events trigger repairs. newRepairPair also returns a second pod on that node, whose device is named ownVeth.
+// kernel events trigger repairs. newRepairPair also returns a second pod on that node. That pod's device has the name
+// in ownVeth.
 func newRepairPair(t *testing.T, o lab.Options) (*pair, *lab.Pod) {
 	p := newPair(t, o, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
 	options := podOptions(p.n1, 3)
@@ -48,7 +49,8 @@ func TestChangesByOtherProgramsAreRepairedAndLogged(t *testing.T) {
 		"D=$OWN; " + zeroconf,
 		"D=$GIVEN; " + zeroconf,
 		"ip address add 10.0.0.99/24 dev $OWN",
-		"ip route add default dev $OWN metric 1001", // avahi-autoipd adds this route even if its address is gone
+		// avahi-autoipd adds this route even if the address that it assigned is gone.
+		"ip route add default dev $OWN metric 1001",
 		"sysctl -w net.ipv6.conf.$GIVEN.disable_ipv6=0",
 		"ip link set $GIVEN promisc off",
 		"ip link set $OWN master br0",

@@ -31,7 +31,7 @@ routes:
 - {to: "2001:db8:9::3/128", via: ["fd00:10::c"]}
 `
 
-// routedAddresses returns the addresses outside the network that end in the given number.
+// routedAddresses returns IP addresses that lie outside the network and end in the number n.
 func routedAddresses(n int) []string {
 	return []string{fmt.Sprint("192.0.2.", n), fmt.Sprint("2001:db8:9::", n)}
 }
@@ -81,7 +81,8 @@ func answerWithName(t *testing.T, p *lab.Pod, address string) {
 func (d *duo) whoAnswers(address string, port, size int) string {
 	d.t.Helper()
 	var c *net.UDPConn
-	// A child process that another test is just starting can still hold the previous socket of this port.
+	// Wait for the port, because a child process that another test is just starting may still hold the port's previous
+	// socket.
 	testnet.Eventually(d.t, patience, fmt.Sprint("port ", port, " is free"), func() error {
 		return d.a.Do(func() (err error) {
 			c, err = net.DialUDP("udp", &net.UDPAddr{Port: port}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(address), 7)))
@@ -129,7 +130,8 @@ func TestRoutesCarryTrafficOutOfTheNetwork(t *testing.T) {
 	for _, to := range routedAddresses(1) {
 		answerWithName(t, d.b, to)
 		answerWithName(t, d.c, to)
-		// On a busy machine a next hop can count as down for a moment, which moves its flows.
+		// Retry, because on a busy machine a next hop can count as down for a moment. Its flows then move to the other
+		// next hop.
 		testnet.Eventually(t, patience, "both next hops have flows to "+to, func() error {
 			var short, long string
 			for port := firstPort; port < firstPort+flows; port++ {

@@ -152,7 +152,7 @@ type dump struct {
 // lockedBuffer is a buffer that the test may read while a command still writes to it.
 type lockedBuffer struct {
 	mu  sync.Mutex
-	buf bytes.Buffer // guarded by mu
+	buf bytes.Buffer // mu guards buf
 }
 
 func (b *lockedBuffer) Write(p []byte) (int, error) {
@@ -196,15 +196,15 @@ func (c *cluster) dump(where testnet.Commander, device string, filter ...string)
 
 var dumpCounts = regexp.MustCompile(`(\d+) packets? captured\D+(\d+) packets? received by filter\D+(\d+) packets? dropped by kernel`)
 
-// stop waits until tcpdump has written all pending packets to the file, and then ends it.
+// stop waits until tcpdump has written all pending packets to the file, and then ends tcpdump.
 func (k *dump) stop() {
 	t := k.c.t
 	t.Helper()
 	if k.cmd.ProcessState != nil {
 		return
 	}
-	// Wait until tcpdump sleeps, which means that it has read all packets. Its counters cannot show whether it has read
-	// them all: "received by filter" includes packets from before the filter was set, which tcpdump never captures.
+	// Wait until tcpdump sleeps, which means that it has read all packets. tcpdump's counters cannot show that:
+	// "received by filter" includes packets from before the filter was set, and tcpdump never captures those packets.
 	testnet.Eventually(t, 20*time.Second, "tcpdump to catch up", func() error {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", k.cmd.Process.Pid))
 		if err == nil && !bytes.Contains(stat, []byte("(tcpdump) S ")) {

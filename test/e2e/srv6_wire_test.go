@@ -23,7 +23,7 @@ func TestTsharkReadsOurEncapsulation(t *testing.T) {
 	c := fourPods(t)
 	pods := c.Pods()
 	from, to := pods[0], pods[2]
-	// Resolve the neighbours before the capture starts, so that it contains no address resolution.
+	// Resolve the neighbours before the capture starts, so that the capture contains no address resolution.
 	for _, a := range to.Addresses {
 		c.ping(from, 1, a.String())
 	}
@@ -124,9 +124,9 @@ func unicastARP(t *testing.T, from, to *lab.Pod) []byte {
 	return append(frame, b...)
 }
 
-// All packets of a flow have the same flow label and outer source address, so routers keep them on one path. Different
-// flows have different labels and sources, so routers and NICs that hash either field spread the flows over paths and
-// receive queues.
+// All packets of a flow have the same flow label and outer source address, so routers keep the flow on one path.
+// Different flows have different labels and sources. So routers and NICs that hash either field spread the flows over
+// paths and receive queues.
 func TestFlowEntropy(t *testing.T) {
 	t.Parallel()
 	const (
@@ -149,7 +149,7 @@ func TestFlowEntropy(t *testing.T) {
 		binary.BigEndian.PutUint16(f[port:], uint16(20000+i))
 		frames = append(frames, f)
 	}
-	// A busy machine may lose some of a burst: send until enough arrived.
+	// A busy machine may lose some frames of a burst, so keep sending until enough frames have arrived.
 	testnet.Eventually(t, 20*time.Second, "enough frames arrive", func() error {
 		sendRaw(t, from.Netns(), lab.PodDevice, frames...)
 		if n := portOf(t, c.status(to.Node), to.Device).TX; n < flows*each {

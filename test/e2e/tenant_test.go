@@ -79,8 +79,8 @@ func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 				return err
 			}
 			s.must(pod.Do(send))
-			// The filter must not match a packet that returns from ifb. A match would clear the flag that makes the
-			// packet skip tc once.
+			// The filter must not match a packet that returns from the ifb device. Such a packet has a flag that makes
+			// it skip tc once, and a match would clear that flag.
 			_, err = pod.Run(s.ctx, "sh", "-ec", fmt.Sprintf(`ip link add ifb9 up type ifb
 				tc qdisc add dev %[1]s clsact
 				tc filter add dev %[1]s egress protocol ip u32 indev in1 match u32 0 0 action mirred egress redirect dev ifb9`, lab.PodDevice))
@@ -139,8 +139,8 @@ func TestMetricsClientsCostBoundedMemory(t *testing.T) {
 	}
 }
 
-// Every pod can reach the metrics port, so the port serves only metrics and health checks. Its responses contain no
-// workload name and no address, even while the agent has findings about them.
+// Every pod can reach the metrics port, so the port serves only metrics and health checks. The responses contain no
+// workload name and no address, even while the agent has findings about workloads and addresses.
 func TestMetricsPortNamesNoTenant(t *testing.T) {
 	t.Parallel()
 	const address, nextHop = "127.0.0.1:9415", "10.77.0.9"
@@ -170,8 +170,8 @@ func TestMetricsPortNamesNoTenant(t *testing.T) {
 			t.Errorf("%s returned %.200q, want 404 Not Found", path, out)
 		}
 	}
-	// The pattern does not match the pod's name without its namespace, because the lab uses that name in device names.
-	// In production, the CNI plugin puts a hash into device names instead.
+	// The pattern matches the pod's name only together with its namespace, because the lab puts the bare name into
+	// device names. In production, the CNI plugin puts a hash into device names instead.
 	private := regexp.MustCompile(`.*(default/payroll|10\.77\.|192\.168\.77\.|02:00:00:).*`)
 	for path, want := range map[string]string{
 		"/metrics": `picot_route_next_hops{network="routed",state="absent"} 1`, "/livez": `"ready"`, "/readyz": `"ready"`, "/healthz": `"ready"`,

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// When the forwarding tables allow a packet but it does not arrive, "picot trace" names the cause. It uses the drop
-// counters, the probes between the nodes, and the state of the pod's interface.
+// When the forwarding tables allow a packet but the packet does not arrive, "picot trace" reports the cause. The
+// command uses the drop counters, the probes between the nodes, and the state of the pod's interface.
 func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 	t.Parallel()
 	d := newTracing(t)

@@ -192,8 +192,8 @@ func TestTraceComesTrue(t *testing.T) {
 		captures[p.Device] = startCapture(t, p.Netns(), lab.PodDevice)
 	}
 	wire := startCapture(t, d.UnderlayNetns(), d.n1.RouterIf)
-	// Run all traces first, and check that they change no counter. The pods occasionally send frames of their own, so
-	// this may take several attempts.
+	// Run all traces first, and check that they change no counter. The pods occasionally send frames by themselves, so
+	// the check may need several attempts.
 	results := make([]trace.Result, len(rows))
 	testnet.Eventually(t, patience, "the counters do not change while frames are traced", func() error {
 		before := d.books()

@@ -12,9 +12,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// showKernel prints all that an agent can change in its node's kernel, without the numbers and MAC addresses that
-// differ between two labs. It leaves out the neighbours that the kernel caches and ages by itself. Its argument is the
-// directory of the agent's pins.
+// showKernel is a script that prints all kernel state that an agent can change on its node. The script leaves out the
+// numbers and MAC addresses that differ between two labs. It also leaves out the neighbours that the kernel caches and
+// ages by itself. The script's argument is the directory of the agent's pins.
 const showKernel = `
 for family in -4 -6; do
 	ip $family rule
@@ -97,7 +97,7 @@ func (p *pair) wantRolloutRefused(transport model.Transport) {
 	wantNoLoss := startLosslessFloods(p.t, p.a, p.b)
 	pid, before := p.n1.PID(), p.kernelState()
 	// With 2 workers the new agent cannot take over the old agent's sockets, so it would normally ask the old agent to
-	// exit. It must not ask if the transports differ.
+	// exit. The new agent must not ask for that if the transports differ.
 	for _, workers := range []string{"1", "2"} {
 		out, err := p.site().agentWith("--transport", string(transport), "--workers", workers).CombinedOutput()
 		if err == nil || p.n1.PID() != pid {

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Agents without settings use UDP over an active-backup bond, and over a VLAN on that bond. A stream
+// Agents with default settings use the UDP transport over an active-backup bond, and over a VLAN on that bond. A stream
 // continues when the bond's active link fails.
 func TestBondFailsOverDuringAStream(t *testing.T) {
 	t.Parallel()

@@ -10,9 +10,9 @@ import (
 	"picot.dev/picot/test/lab"
 )
 
-// The UDP transport sends from the node's configured address, and NAT rules do not affect it. In this test node1's
-// kernel prefers another source address, which node2's firewall rejects. Both nodes also have DNAT rules for picot's
-// port, as a Service would create.
+// The UDP transport sends from the node's configured address, and NAT rules do not affect the transport's packets. In
+// this test node1's kernel prefers another source address, which node2's firewall rejects. Both nodes also have DNAT
+// rules for picot's port, like those that a Service would create.
 func TestUDPComesFromTheNodesAddress(t *testing.T) {
 	t.Parallel()
 	for ip, c := range map[string]struct {

@@ -34,8 +34,8 @@ func (p *pair) srv6Packet(mark string) []byte {
 	return slices.Concat(header, []byte{143, 64}, p.n2.Locator.Addr().Next().AsSlice(), p.sid(p.n1, 7).AsSlice(), frame)
 }
 
-// intercept sends a frame with genuineMark from pod b, and returns the encrypted UDP payload that node2 sends for it.
-// The router drops that packet, so node1 never receives it.
+// intercept sends a frame with genuineMark from pod b, and returns the encrypted UDP payload in which node2 sends that
+// frame. The router drops the UDP packet, so node1 never receives it.
 func (p *pair) intercept() []byte {
 	frame := ether(p.t, p.b, p.a, 0x88b5, append([]byte(genuineMark), make([]byte, 333)...))
 	length := udpLen(frame)
@@ -52,8 +52,8 @@ func (p *pair) intercept() []byte {
 	return found[0].data[len(found[0].data)-length+8:]
 }
 
-// forgeries returns datagrams that an attacker could build from an intercepted datagram whose plaintext is known. The
-// map's key is the reason for which node1 must drop them.
+// forgeries returns datagrams that an attacker could build from an intercepted datagram whose plaintext is known. Each
+// key of the map is the reason for which node1 must drop the datagrams under that key.
 func (p *pair) forgeries(genuine []byte) map[string][][]byte {
 	packet := p.srv6Packet(forgedMark)
 	spi := binary.BigEndian.Uint32(genuine)
@@ -78,8 +78,8 @@ func (p *pair) forgeries(genuine []byte) map[string][][]byte {
 	}
 }
 
-// sendUDP sends datagrams from a host to the UDP transport's port at an address. It returns the address from
-// which it sent them.
+// sendUDP sends datagrams from a host to the UDP transport's port at an address. It returns the datagrams' source
+// address.
 func (p *pair) sendUDP(from *lab.Host, to netip.Addr, payloads ...[]byte) (source netip.Addr) {
 	p.t.Helper()
 	var conn *net.UDPConn
@@ -214,8 +214,8 @@ func (p *pair) forgeUDP(from *lab.Host, device string, forged map[string][][]byt
 			})
 			p.must(err)
 		}
-		// An answer would have the two addresses side by side in its IP header. The check runs when the test
-		// ends, so that it also sees a late answer.
+		// An answer's IP header would contain these two addresses side by side. The check runs when the test ends, so
+		// that the check also sees a late answer.
 		answer := append(to.AsSlice(), source.AsSlice()...)
 		p.t.Cleanup(func() {
 			for _, f := range seen.all(func(f captured) bool { return !f.outgoing && bytes.Contains(f.data, answer) }) {
