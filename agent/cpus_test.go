@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/optiontest"
 )
 
-// If its CPU settings are invalid, a new agent must fail before it asks the old agent to hand over the traffic.
+// A new agent with invalid CPU settings must fail before it asks the old agent to hand over the traffic.
 func TestCPUsAreTriedBeforeAnythingElse(t *testing.T) {
 	var set unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &set); err != nil {

@@ -57,7 +57,7 @@ func (w *world) stepsOn(device string) (steps string) {
 }
 
 // A tap and a device without native XDP use the driver af_packet in any Network. Neither a restart of the agent nor a
-// change of the Network interrupts their traffic.
+// change of the Network interrupts the traffic of these devices.
 func TestDeviceChoosesItsDriver(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.links[1].Link.Type = "tuntap"
@@ -80,8 +80,8 @@ func TestDeviceChoosesItsDriver(t *testing.T) {
 	})
 }
 
-// A change of spec.offloads changes a port's driver. During that change the device is down while it has no XDP program,
-// and the agent closes the old socket before it opens the new one.
+// A change of spec.offloads changes a port's driver. During that change, the device is down for as long as it has no
+// XDP program. The agent closes the old socket before opening the new socket.
 func TestOffloadsChangeTheDriverWithoutOpeningThePort(t *testing.T) {
 	for _, c := range []struct {
 		name, driver, steps string
@@ -128,8 +128,8 @@ func TestLostTCProgramIsReplacedWithinASecond(t *testing.T) {
 	})
 }
 
-// The agent must not set down a device that the node itself uses. So it must not replace that device's XDP program
-// either: while the device had no program, the workload could reach the node.
+// The agent must not set down a device that the node itself uses. So the agent must not replace that device's XDP
+// program either: while the device had no program, the workload could reach the node.
 func TestDeviceThatTheNodeUsesKeepsItsProgramWhenOffloadsChange(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -147,7 +147,7 @@ func TestDeviceThatTheNodeUsesKeepsItsProgramWhenOffloadsChange(t *testing.T) {
 	})
 }
 
-// One nftables table protects the node from all pods, so its repair must not depend on any single port.
+// One nftables table protects the node from all pods, so the repair of that table must not depend on any single port.
 func TestTableOfThePortsIsRepairedWhileOtherPodsEnd(t *testing.T) {
 	for range 10 { // the agent visits its ports in a random order
 		inWorld(t, func(w *world) {

@@ -23,7 +23,7 @@ func object(op string) string {
 }
 
 // firstApply lets a new agent apply the state good(). It returns the operations that the agent tried on the fake
-// kernel, and those that succeeded.
+// kernel, and the operations that succeeded.
 func firstApply(t *testing.T) (tried, done []string) {
 	inWorld(t, func(w *world) {
 		w.start()
@@ -35,9 +35,9 @@ func firstApply(t *testing.T) (tried, done []string) {
 	return tried, done
 }
 
-// The test makes each kernel operation fail in turn, once or permanently. The agent must complete all other
-// operations in the same apply, report the failure, retry with a growing backoff, and succeed once the fault ends. It
-// must not flood the log or spin.
+// The test makes each kernel operation fail in turn, once or permanently. The agent must still complete all other
+// operations at the same time, and report the failure. It must retry with a growing backoff, and succeed once the fault
+// ends. The agent must neither flood the log nor run in a busy loop.
 func TestOneFailingOperationStopsNoOther(t *testing.T) {
 	tried, done := firstApply(t)
 	if len(tried) < 15 {
@@ -95,7 +95,8 @@ func (w *world) othersLanded(op string, done []string) {
 	got := w.mutations()
 	for _, m := range done {
 		about := object(op)
-		if op == "place" { // the operation "place" affects every workload device
+		// The operation "place" chooses the worker for each new port, so its failure affects every workload device.
+		if op == "place" {
 			about = "v"
 		}
 		if about != "" && strings.HasPrefix(object(m), about) {
@@ -110,8 +111,8 @@ func (w *world) othersLanded(op string, done []string) {
 	}
 }
 
-// named checks that the agent reports the failure of op as a reason for not being ready. It checks nothing if the
-// argument "fails" is false.
+// named checks that the agent reports the failure of op as a reason for not being ready. If the argument "fails" is
+// false, named checks nothing.
 func (w *world) named(op string, fails bool) {
 	w.t.Helper()
 	waiting := strings.Join(w.waiting(), "\n")
@@ -157,7 +158,9 @@ func TestFailingRouteStopsNoOther(t *testing.T) {
 				}
 				w.ask(func() {
 					logged := strings.Join(w.agent.status().Findings.Strings(), "\n")
-					if !strings.Contains(logged, "injected failure") && op != routestest.Manage { // a failure to keep a neighbor entry fresh does not stop traffic
+					// The operation Manage only keeps a neighbor entry fresh. Its failure does not stop traffic, so it
+					// needs no finding.
+					if !strings.Contains(logged, "injected failure") && op != routestest.Manage {
 						t.Errorf("the findings do not mention the failure: %s", logged)
 					}
 				})
@@ -178,8 +181,8 @@ func TestFailingRouteStopsNoOther(t *testing.T) {
 	}
 }
 
-// If the agent keeps failing to close a port that it must remove, it exits within a time limit, with an error that
-// names the port. The kernel then closes the port's sockets. Until then, everything else keeps working.
+// If the agent keeps failing to close a removed port, the agent exits within a time limit. The error contains the
+// port's name. The exit makes the kernel close the port's sockets. Until then, everything else keeps working.
 func TestPortThatCannotBeClosedEndsTheAgent(t *testing.T) {
 	for _, op := range []string{"down v1", "close v1"} {
 		t.Run(op, func(t *testing.T) {

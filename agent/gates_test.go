@@ -25,8 +25,8 @@ func orders(n int) (all [][]int) {
 	return all
 }
 
-// The agent changes nothing in the kernel until every source of its state has sent a full list. The sources may do so
-// in any order. The agent then makes each change once.
+// The agent changes nothing in the kernel until every source of its state has sent a full list of objects. The lists
+// may arrive in any order. The agent then makes each change once.
 func TestNothingIsTouchedBeforeAllGatesAreOpen(t *testing.T) {
 	half := func(first bool) model.Delta {
 		d := all(good())
@@ -97,8 +97,9 @@ func TestNothingIsTouchedBeforeAllGatesAreOpen(t *testing.T) {
 }
 
 // fromNothing is the number of kernel changes that a new agent makes to apply good(). Each workload needs five
-// (attach, silence, open, slot, up) and the uplink three (attach, open, slot). The rest are two routes for the node's
-// own locator, one guard route, one next hop, three rules and one managed neighbor.
+// operations of the fake kernel (attach, silence, open, slot, up), and the uplink needs three (attach, open, slot). The
+// rest are two routes for the node's own SRv6 prefix (locator), one blocking (guard) route, one next hop, three rules
+// and one managed neighbor.
 const fromNothing = 5*workloads + 3 + 2 + 1 + 1 + 3 + 1
 
 // The agent is not ready, and changes nothing, while any source of its state has not sent a full list.
@@ -126,8 +127,8 @@ func TestSilentSourceKeepsTheGateShut(t *testing.T) {
 	}
 }
 
-// The agent applies the API server's state only after it has also listed the bindings of every network that has an
-// endpoint on this node. This includes endpoints from earlier updates.
+// The agent waits with the API server's state until the bindings are listed for every network that has an endpoint on
+// this node. Endpoints from earlier updates count too.
 func TestGateWaitsForBindingsOfHostedNetworks(t *testing.T) {
 	key := func(name string) model.EndpointKey { return model.EndpointKey{Namespace: "default", Name: name} }
 	here := map[model.EndpointKey]string{}

@@ -75,8 +75,8 @@ func TestStaleListSweepsNothingWithinTheGracePeriod(t *testing.T) {
 	}
 }
 
-// After the grace period, the agent removes the program of a device that has no endpoint. The device is never open to
-// the host's network stack.
+// After the grace period, the agent removes the XDP program of a device that has no endpoint. At no time can frames
+// from the device reach the host's network stack.
 func TestUnwantedIsSweptAfterTheGracePeriod(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.config.SweepGrace = time.Minute
@@ -103,9 +103,9 @@ func TestUnwantedIsSweptAfterTheGracePeriod(t *testing.T) {
 	})
 }
 
-// A later list can also be stale, for example if the API server lags or was restored from a backup. Whatever the list
-// omits, the agent removes no kernel state of its local devices during the grace period. But the agent does close the
-// ports whose endpoint or network is missing, and it applies changes of other nodes immediately.
+// A later list of objects can also be stale, for example if the API server lags or was restored from a backup. Whatever
+// the list omits, the agent removes no kernel state of its local devices during the grace period. But the agent does
+// close the ports whose endpoint or network is missing. It also applies changes of other nodes immediately.
 func TestStaleRelistSweepsNothingWithinTheGracePeriod(t *testing.T) {
 	const grace = time.Minute
 	for _, c := range []struct {
@@ -171,8 +171,8 @@ func TestRelistCountsAfterTheGracePeriod(t *testing.T) {
 	})
 }
 
-// When an endpoint is deleted, the agent removes the BPF pins that an earlier agent left for the endpoint's port. It
-// removes them even if it never attached that port itself.
+// When an endpoint is deleted, the agent removes the BPF pins that an earlier agent left for the endpoint's port. The
+// current agent removes the pins even if it never attached that port itself.
 func TestPinsThatWereNeverAdoptedGo(t *testing.T) {
 	for name, links := range map[string]int{"the device was gone at the start": workloads, "the device disappeared during the attach": workloads + 1} {
 		t.Run(name, func(t *testing.T) {
@@ -187,7 +187,8 @@ func TestPinsThatWereNeverAdoptedGo(t *testing.T) {
 				w.pass(time.Hour)
 				w.say(model.Diff(good(), without(workloads)))
 				w.pass(time.Second)
-				if pins, _ := w.devices.Pins(""); len(pins) != workloads { // the remaining workloads' pins and the uplink's pin
+				// One workload's pin is gone. The count still equals workloads, because the uplink has a pin too.
+				if pins, _ := w.devices.Pins(""); len(pins) != workloads {
 					w.t.Errorf("the pins are %+v, want none for the deleted endpoint", pins)
 				}
 			})

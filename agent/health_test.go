@@ -44,8 +44,8 @@ func (w *world) probes(what string, live, ready int) {
 
 const good200, bad503 = http.StatusOK, http.StatusServiceUnavailable
 
-// The health endpoints detect a hung event loop without help from that loop. They report success again when the loop
-// resumes.
+// The health endpoints detect a hung event loop without help from that loop. The endpoints report success again when
+// the loop resumes.
 func TestHungLoopIsSeen(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start()
@@ -84,8 +84,8 @@ func (k slowKernel) Attach(o xdp.AttachOptions) (device.Program, error) {
 	return k.Kernel.Attach(o)
 }
 
-// An apply that consists of many slow steps does not count as a hang, even if it takes much longer than the hang
-// timeout.
+// The agent may need many slow steps to apply its state. That does not count as a hang, even if all steps together take
+// much longer than the hang timeout.
 func TestSlowApplyIsNoHang(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start()
@@ -162,8 +162,9 @@ func TestBriefStatusGivesTheSameSummary(t *testing.T) {
 	})
 }
 
-// The supervisor receives heartbeats while the event loop and the workers run, and none while any of them is stuck. The
-// loop does not count as stuck if it has ended, or if it waits for the new agent during an upgrade.
+// The supervisor receives heartbeats while the event loop and the workers run. The heartbeats stop while the loop or
+// any worker is stuck. The loop does not count as stuck if it has ended, or if it waits for the new agent during an
+// upgrade.
 func TestPulseStopsWithTheLoopOrAWorker(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var count, worker atomic.Uint64

@@ -15,7 +15,7 @@ import (
 
 const hold = 5 * time.Second
 
-// accidents lists ways in which a source can lose objects by mistake.
+// accidents lists ways in which a source of the desired state can lose objects by mistake.
 var accidents = []struct {
 	name string
 	left func() model.State
@@ -48,7 +48,8 @@ func cutOff() model.State {
 	return s
 }
 
-// lose sends the update u, in which the source has lost all objects except those in left.
+// lose sends the update u to the agent. In that update, the source has lost all objects except those in the state
+// "left".
 func (w *world) lose(left model.State, u update) {
 	u.delta = model.Diff(good(), left)
 	u.synced = true
@@ -106,8 +107,8 @@ func TestObjectsThatComeBackWithinTheHoldNeverWent(t *testing.T) {
 	}
 }
 
-// If lost objects do not return, the agent deletes them when the delay for suspicious deletions ends. It then also
-// applies all updates that arrived meanwhile.
+// If lost objects do not return, the agent deletes them when the delay for suspicious deletions ends. The agent then
+// also applies all updates that arrived meanwhile.
 func TestObjectsThatStayAwayGoAfterTheHold(t *testing.T) {
 	for _, c := range accidents {
 		t.Run(c.name, func(t *testing.T) {

@@ -23,7 +23,7 @@ func leaseIsStale(c *resolve.Candidates) {
 	}
 }
 
-// loseProbes makes the underlay lose the probes that match, and answer the others.
+// loseProbes makes the underlay drop each probe for which match returns true, and answer all other probes.
 func (w *world) loseProbes(match func(frame []byte) bool) {
 	w.fault(func(frame []byte) *srv6.EchoAnswer {
 		if match(frame) {
@@ -36,7 +36,7 @@ func (w *world) loseProbes(match func(frame []byte) bool) {
 func everyProbe([]byte) bool { return true }
 func noProbe([]byte) bool    { return false }
 
-// answersForNode2 reports whether the workers answer requests for the addresses of node2.
+// answersForNode2 reports whether the workers answer ARP and NDP requests for the addresses of node2's workloads.
 func (w *world) answersForNode2() (alive bool) {
 	w.ask(func() {
 		for _, n := range w.agent.node.Snapshot().Nodes {
@@ -118,8 +118,8 @@ func TestOneGoodPathProvesThatANodeForwards(t *testing.T) {
 	}
 }
 
-// An agent that starts among 2,000 nodes needs 40 s to probe them all. So it first probes the nodes whose Lease is
-// stale.
+// In a cluster of 2,000 nodes, a starting agent needs 40 s to probe all nodes. So the agent first probes the nodes
+// whose Lease is stale.
 func TestNodeWithAStaleLeaseIsProbedFirst(t *testing.T) {
 	inWorld(t, func(w *world) {
 		many := changed(func(c *resolve.Candidates) {
@@ -147,8 +147,8 @@ func TestNodeWithAStaleLeaseIsProbedFirst(t *testing.T) {
 	})
 }
 
-// The agent stays ready when another node is switched off. Such a node answers no Neighbor Solicitation, and a
-// routing protocol withdraws its routes. Its Lease becomes stale only later, or never if no controller runs.
+// The agent stays ready when another node is switched off. That node answers no Neighbor Solicitation, and a routing
+// protocol withdraws the routes to it. The node's Lease becomes stale only later, or never if no controller runs.
 func TestDeadPeerMakesNoNodeUnready(t *testing.T) {
 	for name, hops := range map[string][]routes.Hop{
 		"it is its own next hop": {{Link: uplinkIndex, Gateway: netip.MustParseAddr("fe80::2"), Weight: 1}},

@@ -95,7 +95,8 @@ func TestAlertsFireAndClear(t *testing.T) {
 	promtool(t, dir, "test", "rules", "rules_test.yaml")
 }
 
-// Alerts and dashboard panels must use only metrics that exist. After a rename they would silently show nothing.
+// Alerts and dashboard panels must use only metrics that exist. If a metric were renamed, its alerts and panels would
+// silently show nothing.
 func TestMonitoringUsesMetricsThatExist(t *testing.T) {
 	document, err := os.ReadFile("../docs/metrics.md")
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// slowUplink is a fake kernel that opens an uplink's socket slowly. It calls the function "look" meanwhile, so that the
-// test can inspect the agent.
+// slowUplink is a fake kernel that opens an uplink's socket slowly. Meanwhile slowUplink calls the function "look", so
+// that the test can inspect the agent.
 type slowUplink struct {
 	*devicetest.Kernel
 	takes time.Duration
@@ -27,8 +27,8 @@ func (k slowUplink) OpenUplink(uplink, queue, ifindex int) (int, error) {
 }
 
 // A port does not wait for the uplink or for other ports. The agent first attaches the ports that can carry traffic,
-// and gives them to the workers before it opens the uplink's socket. It then attaches the remaining ports without a
-// pause.
+// and gives these ports to the workers. Only then does the agent open the uplink's socket. After that, the agent
+// attaches the remaining ports without a pause.
 func TestFirstPortsForwardBeforeAllIsAttached(t *testing.T) {
 	const each, uplink = ports.AttachFor * 3 / 4, 5 * time.Second
 	inWorld(t, func(w *world) {
@@ -68,8 +68,8 @@ func (k slowDown) Down(ifindex int) error {
 	return k.Kernel.Down(ifindex)
 }
 
-// When many ports are removed at once, as in a node drain, the agent spreads the work over several applies, so that
-// it can do other work in between.
+// Many ports may be removed at once, as in a node drain. The agent then closes the ports over several passes of its
+// event loop, so that it can do other work in between.
 func TestClosingPortsIsPaced(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()

@@ -32,7 +32,7 @@ func (w *world) link(name string, change func(*linkmon.Link)) {
 	}
 }
 
-// changed returns the state good() after change has modified its objects.
+// changed returns the state good(), with its objects modified by the function "change".
 func changed(change func(*resolve.Candidates)) model.State {
 	s := good()
 	c := resolve.Candidates{Networks: []model.Network{s.Networks["red"]}}
@@ -47,7 +47,7 @@ func changed(change func(*resolve.Candidates)) model.State {
 	return out
 }
 
-// toNode2 sets the next hops of node2's SID.
+// toNode2 sets the next hops of the kernel's route to node2's SRv6 address (SID).
 func (w *world) toNode2(hops ...routes.Hop) {
 	l, err := srv6.LocatorFrom(good().Nodes["node2"].Locator)
 	if err != nil {
@@ -57,8 +57,8 @@ func (w *world) toNode2(hops ...routes.Hop) {
 	w.agent.routes <- struct{}{}
 }
 
-// told returns the problems that the status and /readyz report, keyed by source. It fails the test if the metrics show
-// a different number of problems.
+// told returns the problems that the agent's status and /readyz report, keyed by the source of each report. told fails
+// the test if the metrics show a different number of problems.
 func (w *world) told() map[string][]string {
 	w.t.Helper()
 	all := map[string][]string{}
@@ -93,8 +93,8 @@ func (w *world) told() map[string][]string {
 }
 
 // If traffic cannot flow although the agent has programmed everything, the agent reports a problem with a remedy. The
-// status, /readyz and the metrics agree, and the problem clears when traffic flows again. The agent is not ready only
-// if a local fault cuts off the node.
+// status, /readyz and the metrics agree, and the problem clears when traffic flows again. The agent becomes unready
+// only if a local fault cuts off the node.
 func TestDeadTrafficIsNamedEverywhere(t *testing.T) {
 	gateway := routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1}
 	node3 := model.Node{Name: "node3", Locator: netip.MustParsePrefix("2001:db8:0:3::/64")}

@@ -12,7 +12,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// narrow makes the underlay silently drop packets above mtu, and the given percentage of the others.
+// narrow makes the underlay silently drop all packets that are longer than mtu, and "loss" percent of the other
+// packets.
 func (w *world) narrow(mtu, loss int) {
 	random := rand.New(rand.NewPCG(1, 2))
 	w.fault(func(frame []byte) *srv6.EchoAnswer {

@@ -185,7 +185,7 @@ func TestFindingFollowsAChangeOfTheCause(t *testing.T) {
 	})
 }
 
-// If one of several paths loses packets, the agent reports the problem continuously. The finding does not flap.
+// If one of several paths loses packets, the agent reports the problem continuously. The report does not come and go.
 func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 	second := netip.MustParseAddr("fd00::fd")
 	mac := packet.MAC{2, 0, 0, 0, 9, 8}
@@ -221,8 +221,9 @@ func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 	}
 }
 
-// Another SRv6 implementation, such as that of Linux, answers only echo requests. The agent reports no problem for such
-// a node, even while the node switches to or from picot. The agent still detects real faults of that node.
+// Another SRv6 implementation, such as that of Linux, answers only echo requests. The agent reports no problem for a
+// node with such an implementation, even while the node switches to or from picot. The agent still detects real faults
+// of that node.
 func TestNodeThatAnswersOnlyEchoRequestsIsReached(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -252,8 +253,8 @@ func TestNodeThatAnswersOnlyEchoRequestsIsReached(t *testing.T) {
 	})
 }
 
-// If the other node's probes arrive but this node's probes get no answer, the finding names the direction that loses
-// packets.
+// If the other node's probes arrive but this node's probes get no answer, the finding says in which direction packets
+// are lost.
 func TestLossInOneDirectionIsNamed(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -315,7 +316,7 @@ func TestProbesArePaced(t *testing.T) {
 	})
 }
 
-// In a large cluster, an agent probes only a limited number of nodes each second, and all nodes get their turn.
+// In a large cluster, an agent probes only a limited number of nodes each second, and eventually probes every node.
 func TestProbesOfManyNodesAreSpread(t *testing.T) {
 	const nodes = 800
 	inWorld(t, func(w *world) {

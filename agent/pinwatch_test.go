@@ -37,7 +37,7 @@ func TestPinWatchNamesTheDevice(t *testing.T) {
 			}
 		}
 	}
-	// The watch starts in the background. Create and remove a directory until the watch reports it.
+	// The watch starts in the background. Create and remove a directory until the watch reports that directory.
 	for told := false; !told; {
 		testnet.Must(t, os.Mkdir(filepath.Join(dir, "probe"), 0o700))
 		testnet.Must(t, os.Remove(filepath.Join(dir, "probe")))

@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/learning/learner"
 )
 
-// A new agent reports a configuration that cannot work before it asks the running agent to hand over.
+// If a new agent's configuration cannot work, the new agent reports that before asking the running agent to hand over.
 func TestPreflight(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -46,9 +46,9 @@ func TestProgramTakenOffIsSeenWithinASecond(t *testing.T) {
 	}
 }
 
-// If another program sets up the host end of a pod's veth, the agent isolates that device from the host even before the
-// endpoint is known. The device later becomes a port. The agent does not touch other devices that lack an endpoint, or
-// devices that the node itself uses.
+// Another program may bring up the host end of a pod's veth. The agent then isolates that device from the host, even
+// before the endpoint is known. The device later becomes a port. The agent does not touch other devices that lack an
+// endpoint, or devices that the node itself uses.
 func TestPodDeviceIsClosedBeforeItsEndpointIsKnown(t *testing.T) {
 	inWorld(t, func(w *world) {
 		pod := cniapi.DeviceName("id", "net1")

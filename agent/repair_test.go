@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// sentFrames maps each frame that the agent has sent to the names of the ports that got it.
+// sentFrames maps each frame that the agent has sent to the names of the ports that received the frame.
 type sentFrames map[string][]string
 
 // portsOf returns the sorted names of the ports to which the frame was sent.
@@ -37,8 +37,8 @@ func (l frameLog) Send(port int, frame []byte) error {
 	return nil
 }
 
-// When an endpoint's addresses get a new MAC, the agent announces the MAC once to every other port of this node. It
-// sends a gratuitous ARP and an unsolicited Neighbor Advertisement.
+// When an endpoint's addresses get a new MAC, the agent announces the MAC once to every other port of this node. The
+// announcement is a gratuitous ARP and an unsolicited Neighbor Advertisement.
 func TestNewMACIsToldInBothFamilies(t *testing.T) {
 	for name, tt := range map[string]struct {
 		endpoint int

@@ -15,7 +15,8 @@ import (
 	"picot.dev/picot/xsk/xdp"
 )
 
-// ownSockets returns the operations that open and register the sockets. Every new agent process must do these.
+// ownSockets returns the kernel operations that open and register the sockets. Every new agent process must perform
+// these operations.
 func ownSockets() (ops []string) {
 	for _, d := range []string{uplinkName, "v1", "v2", "v3"} {
 		ops = append(ops, "open "+d+"/0", "slot "+d+"/0")
@@ -45,8 +46,8 @@ func TestRestartWithTheSameStateChangesNothing(t *testing.T) {
 	})
 }
 
-// plantForeign adds kernel objects of other owners next to picot's. It returns a function that describes their
-// current state.
+// plantForeign adds kernel objects of other owners next to picot's objects. It returns a function that describes the
+// current state of the added objects.
 func (w *world) plantForeign() (foreign func() string) {
 	w.plug(200, "other")
 	w.devices.PlantForeign(200)
@@ -102,8 +103,8 @@ func (w *world) left() (text []string) {
 	return text
 }
 
-// If the agent restarts with a datastore that does not know this node, it removes all of picot's kernel objects, and
-// keeps all objects of other owners.
+// If the agent restarts with a datastore that does not know this node, the agent removes all of picot's kernel objects.
+// It keeps all objects of other owners.
 func TestRestartWithAnotherDatastoreLeavesNothing(t *testing.T) {
 	for name, other := range map[string]model.State{
 		"empty": model.NewState(),
@@ -140,8 +141,8 @@ func TestRestartWithAnotherDatastoreLeavesNothing(t *testing.T) {
 	}
 }
 
-// The agent recognises kernel objects left by an older build, another XDP mode or an old locator. It reuses them
-// where it can, and removes the others.
+// The agent recognises kernel objects left by an older build, another XDP mode or an old locator. The agent reuses
+// these objects where possible, and removes the rest.
 func TestLeftoversOfEarlierLivesAreRecognised(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.plug(109, "v9")
@@ -236,13 +237,15 @@ func TestDetachedProgramIsAttachedAgain(t *testing.T) {
 	})
 }
 
-// If an object is deleted and recreated between two applies, the agent changes nothing in the kernel.
+// If an object is deleted and recreated before the agent next applies its state, the agent changes nothing in the
+// kernel.
 func TestDeletedAndMadeAgainBeforeAnApplyIsNoChange(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
 		published := w.agent.node.Status().Snapshot
 		w.agent.routes <- struct{}{}
-		w.pass(0) // let the loop apply now, so that both updates below fall into the next apply
+		// Let the loop apply its state now, so that it later applies both updates below together.
+		w.pass(0)
 		w.say(model.Diff(good(), model.NewState()))
 		w.say(all(good()))
 		w.pass(time.Second)

@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A new agent is not ready until it gets an answer from a node that answered the old agent. If no answer comes, the new
-// agent exits with ErrTrialFailed. It does not wait for a node that has died.
+// A new agent is not ready until a probe gets an answer from a node that also answered the old agent. If no answer
+// comes, the new agent exits with ErrTrialFailed. The new agent does not wait for a node that has died.
 func TestNewAgentOnTrial(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(*world)

@@ -49,20 +49,20 @@ func (r *simReplica) start() {
 	})
 }
 
-// kill stops the replica as a crash would: it cannot send a final request to the API server.
+// kill stops the replica as a crash would: the replica cannot send a final request to the API server.
 func (r *simReplica) kill() {
 	r.link.Set(apisim.Faults{Cut: true})
 	r.stop()
 	r.link.Set(apisim.Faults{})
 }
 
-// Write receives a line of the replica's log. It uses the line to check that only one replica is active.
+// Write receives a line of the replica's log, and uses the line to check that only one replica is active.
 func (r *simReplica) Write(line []byte) (int, error) {
 	elected := bytes.Contains(line, []byte("msg=elected "))
 	if elected || bytes.Contains(line, []byte("no longer elected")) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		// Restoring the API server from a backup can return the Lease to an earlier holder.
+		// Restoring the API server from a backup can return the Lease to a replica that held it earlier.
 		if elected && len(r.leaders) > 0 && time.Since(r.restored) > clusterwide.DefaultSettings().Election {
 			r.t.Errorf("%v: %s is elected while %s leads", time.Since(r.began), r.name, r.leaders[0].name)
 		}

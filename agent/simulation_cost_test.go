@@ -40,7 +40,7 @@ const (
 // would write.
 type costCluster struct{ *simCluster }
 
-// pod returns an endpoint and, for a node without an agent, its bindings.
+// pod returns the objects of one pod: its endpoint and, if its node runs no agent, also its bindings.
 func (costCluster) pod(node, number int) []apisim.Object {
 	id := node%nodesPerNetwork*1000 + number
 	name := fmt.Sprint("node", node)
@@ -79,7 +79,8 @@ func (c costCluster) run(d time.Duration) {
 }
 
 // measure logs the load on the API server since the last call, divided by the argument "per". It logs one value for the
-// controller and one for the average agent, and returns the average agent's load without Leases.
+// controller and one for the average agent. It returns the average agent's load, without the requests and events for
+// Leases.
 func (c costCluster) measure(phase string, per float64) (requests, events float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,7 +142,7 @@ func TestCostAtTheAPIServer(t *testing.T) {
 			}
 		}
 		// Shift the test by half a second. Replacing a pod takes no simulated time, and the controller counts addresses
-		// at whole seconds. Without the shift it would count between the deletions and the creations.
+		// at whole seconds. Without the shift, the controller would count between the deletions and the creations.
 		time.Sleep(time.Second / 2)
 		c.run(2 * time.Minute)
 		atMost("at rest, per second", 120, 0, 0)

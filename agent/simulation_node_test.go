@@ -45,8 +45,8 @@ type simCluster struct {
 	restored time.Time // when the database was last restored
 }
 
-// simHost is a simulated host that answers probes. It sits behind an endpoint that has no fixed MAC, so the node must
-// learn the host's MAC and address.
+// simHost is a simulated host that answers probes. The host is behind an endpoint that has no fixed MAC, so the node
+// must learn the host's MAC and address.
 type simHost struct {
 	mac   packet.MAC
 	ip    netip.Addr
@@ -55,7 +55,8 @@ type simHost struct {
 	talks bool // if true, the host sends a frame every second; otherwise it is silent
 }
 
-// simNode runs an agent's Kubernetes client code and its learner. It simulates the event loop and the workers.
+// simNode runs an agent's Kubernetes client code and address learning. The event loop and the workers are only
+// simulated.
 type simNode struct {
 	runDir string
 	*simCluster
@@ -159,7 +160,7 @@ func (n *simNode) start() {
 	})
 }
 
-// kill stops the agent as a crash would: it cannot send a final request to the API server.
+// kill stops the agent as a crash would: the agent cannot send a final request to the API server.
 func (n *simNode) kill() {
 	n.link.Set(apisim.Faults{Cut: true})
 	n.stop()
@@ -198,7 +199,7 @@ func (h *simHost) speak() {
 	}
 }
 
-// The methods of learner.Observations and learner.Workers follow.
+// The following methods implement learner.Observations and learner.Workers.
 
 func (n *simNode) Now() int64                                          { return int64(time.Since(n.began)) }
 func (n *simNode) Wait() <-chan struct{}                               { return n.wake }
@@ -228,7 +229,7 @@ func (n *simNode) LastSeen(questions []fastpath.Sighting) {
 
 func (n *simNode) Send(_ int, probe []byte) error {
 	for _, h := range n.hosts {
-		if h.node == n && bytes.HasSuffix(probe[:42], h.ip.AsSlice()) { // ARP ends with the target address
+		if h.node == n && bytes.HasSuffix(probe[:42], h.ip.AsSlice()) { // an ARP frame ends with the target address
 			h.speak()
 		}
 	}

@@ -45,7 +45,7 @@ type simTotals struct {
 	slowest, simulated        time.Duration
 }
 
-// Fifty agents agree on one owner for each binding, quickly and with few writes. They never forget a host that is
+// Fifty agents agree on one owner for each binding, quickly and with few writes. The agents never forget a host that is
 // present but silent. The seed determines the events and their times, but not the agents' jitter.
 func TestSimulation(t *testing.T) {
 	var sum simTotals
@@ -109,8 +109,8 @@ func (c *simCluster) pass(d time.Duration) {
 	}
 }
 
-// duration returns a random duration. Most are short, so that events race. A few exceed the lifetime of a Lease or a
-// binding.
+// duration returns a random duration. Most durations are short, so that events race. A few exceed the lifetime of a
+// Lease or a binding.
 func (s *simulation) duration() time.Duration {
 	most := 10 * time.Millisecond
 	switch x := s.random.IntN(1000); {
@@ -166,7 +166,7 @@ func (s *simulation) event(n *simNode) {
 	switch {
 	case what < 2:
 		s.addPod(n, n.network, which%4, which/4%3)
-	case what < 3: // a pod in a random network, which the node then has to watch
+	case what < 3: // add a pod in a random network; the node then has to watch that network
 		s.addPod(n, simNetwork(which/12%simNetworks), which%4, which/4%3)
 	case what < 5:
 		for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](s.server) {
@@ -286,7 +286,8 @@ func (s *simulation) takeWrites() (writes int) {
 	return writes
 }
 
-// settle waits until check succeeds twice in a row, and then makes all hosts silent. It returns how long it waited.
+// settle waits until the function "check" succeeds twice in a row, and then makes all hosts silent. settle returns how
+// long it waited.
 func (s *simulation) settle() time.Duration {
 	began := time.Now()
 	for good := 0; good < 2; {
@@ -308,8 +309,8 @@ func (s *simulation) settle() time.Duration {
 	return time.Since(began)
 }
 
-// Three endpoints claim the same MAC or address. Each time the endpoint that owns it is deleted, another endpoint
-// becomes the owner, and any remaining endpoint reports the conflict.
+// Three endpoints claim the same MAC or address. Each time the owning endpoint is deleted, another endpoint becomes the
+// owner, and any remaining endpoint reports the conflict.
 func TestThreeStaticClaims(t *testing.T) {
 	for _, c := range []struct {
 		name        string
@@ -330,8 +331,8 @@ func TestThreeStaticClaims(t *testing.T) {
 	}
 }
 
-// A restore of the API server from a backup can undo a write before any watch has delivered it. The agent then repeats
-// the write.
+// A restore of the API server from a backup can undo a write before any watch has delivered that write. The agent then
+// repeats the write.
 func TestWriteUndoneUnseen(t *testing.T) {
 	simulate(t, 0, simNetworks+1, func(s *simulation) {
 		to, restore := s.nodes[simNetworks], s.server.Backup()

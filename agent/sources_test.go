@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// If a policy's manifest is invalid when the agent starts, the agent waits for a valid one. Otherwise a restart would
-// turn that policy off.
+// If a policy's manifest is invalid when the agent starts, the agent waits for a valid manifest. Otherwise a restart
+// would turn that policy off.
 func TestAgentDoesNotStartWithoutABrokenPolicy(t *testing.T) {
 	const valid = "{apiVersion: k8s.cni.cncf.io/v1beta1, kind: MultiNetworkPolicy, metadata: {name: db, annotations: {k8s.v1.cni.cncf.io/policy-for: red}}}"
 	a := &Agent{desired: make(chan update)}

@@ -40,8 +40,8 @@ func (w *world) traced(r trace.Request) (got trace.Result) {
 	return got
 }
 
-// A trace uses the agent's real ports, uplink, nodes and network, for IPv4 and IPv6. It does not change the status,
-// the tables or the kernel.
+// A trace uses the agent's real ports, uplink, nodes and network, for IPv4 and IPv6. The trace does not change the
+// status, the tables or the kernel.
 func TestTraceIsOfTheAgentsOwnTablesAndChangesNothing(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -51,7 +51,7 @@ func TestTraceIsOfTheAgentsOwnTablesAndChangesNothing(t *testing.T) {
 				rows = []any{fdbStatus(w.agent.node.Snapshot()), neighborStatus(w.agent.node.Snapshot()), w.agent.node.Snapshot()}
 			})
 			for i := range s.Nodes {
-				// The agent sends probes at random times, so ignore their results.
+				// The agent sends probes at random times, so ignore the probes' results.
 				s.Nodes[i].RTT = 0
 				s.Nodes[i].Answered = 0
 			}

@@ -17,7 +17,7 @@ import (
 
 const aRefresh = defaultRefresh + defaultRefresh/4 + time.Second
 
-// up sets a device up, as if that had happened before the agent started.
+// up sets a device up, as if someone had done so before the agent started.
 func (w *world) up(ifindex int) {
 	w.t.Helper()
 	if err := w.devices.Up(ifindex); err != nil {
@@ -26,7 +26,7 @@ func (w *world) up(ifindex int) {
 	w.mutations()
 }
 
-// began starts an agent as the method started does, but does not require the agent to become ready.
+// began works like started, but does not require the agent to become ready.
 func (w *world) began() {
 	w.t.Helper()
 	w.start()
@@ -35,9 +35,10 @@ func (w *world) began() {
 	w.pass(applyEvery)
 }
 
-// repairs lists every repair of a port and every step of its first attach, each with the damage that triggers it. The
-// test makes the operations in ops fail, and expects the agent to report the last one. If open is true, the damage
-// lets frames bypass the XDP program, so the agent must set the device down.
+// repairs lists every repair of a port, and every step of attaching a new port. Each entry includes the damage that
+// makes the repair necessary. The test makes the operations in "ops" fail, and expects the agent to report the last of
+// these operations. If "open" is true, the damage lets frames bypass the XDP program, so the agent must set the device
+// down.
 var repairs = []struct {
 	name   string
 	before func(*world) // runs before the agent starts
@@ -104,7 +105,8 @@ func (w *world) unrepaired(i int, more ...string) {
 	}
 }
 
-// If the agent cannot check a port for lack of file descriptors, it must not conclude that the XDP program is gone.
+// If the agent cannot check a port for lack of file descriptors, the agent must not conclude that the XDP program is
+// gone.
 func TestPortOutlastsALackOfFileDescriptors(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.started()
@@ -119,9 +121,10 @@ func TestPortOutlastsALackOfFileDescriptors(t *testing.T) {
 	})
 }
 
-// If a port cannot be repaired, the agent reports it and keeps it isolated from the host. Normally the XDP program
-// isolates the port. If frames could bypass the program, the agent sets the device down. The agent serves the other
-// ports, does not flood the log, and repairs the port when it can. The port stays isolated if the agent exits.
+// If a port cannot be repaired, the agent reports the port and keeps it isolated from the host. Normally the XDP
+// program isolates the port. If frames could bypass the program, the agent sets the device down. The agent serves the
+// other ports, does not flood the log, and repairs the port as soon as possible. The port stays isolated if the agent
+// exits.
 func TestUnrepairablePortIsClosedAndNamed(t *testing.T) {
 	for i, m := range repairs {
 		for _, ends := range []bool{false, true} {
@@ -189,8 +192,8 @@ func (w *world) endInOrder() {
 	w.devices.Die()
 }
 
-// If a workload can reach the host through a device, and the agent can neither repair the device nor set it down, the
-// agent exits within a time limit. The error contains the device's name.
+// A workload may be able to reach the host through a device. If the agent can neither repair that device nor set it
+// down, the agent exits within a time limit. The error contains the device's name.
 func TestWhatCannotBeShownClosedEndsTheAgent(t *testing.T) {
 	for i, m := range repairs {
 		if !m.open {
@@ -213,8 +216,8 @@ func TestWhatCannotBeShownClosedEndsTheAgent(t *testing.T) {
 	}
 }
 
-// The agent reports a device that has another owner's XDP program, but leaves it alone. It neither sets the device
-// down nor exits, even when the endpoint is deleted.
+// If a device has another owner's XDP program, the agent reports the device but does not change it. The agent neither
+// sets the device down nor exits, even when the endpoint is deleted.
 func TestDeviceWithAForeignProgramIsLeftAlone(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.up(101)

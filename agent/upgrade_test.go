@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A new agent never replaces the old agent while it cannot read its desired state, and it logs occasionally that it is
-// waiting. The wait ends when the new agent has read that state, or when the old agent exits.
+// A new agent must read its desired state before replacing the old agent. Until then the new agent waits, and
+// occasionally logs that it is waiting. The wait also ends when the old agent exits.
 func TestNewerAgentWaitsForItsSources(t *testing.T) {
 	for _, older := range []string{"continues", "ends"} {
 		inWorld(t, func(w *world) {
@@ -107,8 +107,8 @@ func TestNewAgentFollowsPortsThatTheOldOneRebuilds(t *testing.T) {
 	}
 }
 
-// Updates queue up in the new agent during a takeover, and the old agent has applied them already. The new agent's
-// first apply must include these updates, or it would undo the old agent's changes.
+// During a takeover, the new agent queues updates that the old agent has already applied. When the new agent first
+// applies its state, that state must include these updates. Otherwise the new agent would undo the old agent's changes.
 func TestFirstPassIncludesQueuedUpdates(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.startWith(withOffloads())

@@ -50,7 +50,7 @@ func inSite(t *testing.T, test func(*site)) {
 		for i := range w.links {
 			w.links[i].Link.MAC = fmt.Sprintf("02:00:00:00:01:%02x", i)
 			if l := &w.links[i].Link; strings.HasPrefix(l.Name, "v") {
-				l.MTU = 1280 // the workloads' packets fit both transports
+				l.MTU = 1280 // with this MTU, the workloads' packets fit both transports
 			}
 		}
 		w.plug(tunnelIndex, tunnelName)
@@ -116,8 +116,8 @@ func (s *site) status() (st status.Status) {
 	return st
 }
 
-// wantUplink fails the test unless the agent's uplink is the given device. If the uplink must be attached, "idle" is
-// empty. Otherwise "idle" is a text that the reported reason must contain.
+// wantUplink fails the test unless the agent's uplink is the given device. If "idle" is empty, the uplink must be
+// attached. Otherwise the agent must report why the uplink is not attached, and that reason must contain "idle".
 func (s *site) wantUplink(device, idle string) {
 	s.t.Helper()
 	got := s.status().Uplinks
@@ -215,7 +215,8 @@ func TestAgentFindsItsUplinkAndAddress(t *testing.T) {
 	}
 }
 
-// A lack of file descriptors is temporary. It must neither keep an uplink unattached nor detach a working uplink.
+// A lack of file descriptors is temporary. The agent must attach the uplink afterwards, and must not detach a working
+// uplink meanwhile.
 func TestUplinkOutlastsALackOfFileDescriptors(t *testing.T) {
 	inSite(t, func(s *site) {
 		const attach, keep = "attach " + uplinkName, "keep " + uplinkName

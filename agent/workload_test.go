@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// The agent never changes a device that the node uses: not when its endpoint is created, not on a retry, and not when
-// the endpoint is deleted. The agent reports the device and is still ready.
+// The agent never changes a device that the node uses: not when an endpoint for the device is created, not on a retry,
+// and not when the endpoint is deleted. The agent reports the device and stays ready.
 func TestDeviceTheNodeUsesIsNotTouched(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.up(101)
@@ -73,7 +73,7 @@ func TestPortWhoseDeviceTheNodeBeginsToUse(t *testing.T) {
 }
 
 // When an endpoint is deleted, the agent restores the device's original settings. An agent that starts later also
-// restores them.
+// restores these settings.
 func TestSettingsAreRestoredWhenThePortGoes(t *testing.T) {
 	for _, later := range []bool{false, true} {
 		inWorld(t, func(w *world) {

@@ -31,12 +31,12 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// world simulates one node with an in-memory kernel. A test can start several agents on it, one after another. It
-// runs in a synctest bubble, so time advances only while all goroutines are blocked.
+// world simulates one node with an in-memory kernel. A test can start several agents on that node, one after another.
+// The simulation runs in a synctest bubble, so time advances only while all goroutines are blocked.
 type world struct {
 	t       *testing.T
 	devices *devicetest.Kernel
-	kernel  struct{ device.Kernel } // the agent calls the fake devices through this field; a test may wrap them
+	kernel  struct{ device.Kernel } // the agent calls the fake devices through this field; a test may put a wrapper here
 	routes  *routestest.Kernel
 	links   []linkmon.Event
 	log     *logLines
@@ -52,7 +52,7 @@ type world struct {
 const (
 	uplinkIndex = 10
 	uplinkName  = "up0"
-	workloads   = 3 // devices v1, v2, v3 with the indexes 101, 102, 103
+	workloads   = 3 // the workloads have the devices v1, v2 and v3, with the indexes 101, 102 and 103
 )
 
 // These constants repeat limits of the agent's managers, which the tests check.
@@ -185,7 +185,8 @@ func (w *world) use(sockets device.Sockets, sender manager.Sender) {
 	w.agent.node.SetDataPath(manager.DataPath{Engine: w.agent.engine, Sockets: sockets, Sender: sender, Prober: w.underlay})
 }
 
-// loseSocket reports to the agent that a port's socket can no longer send. Call it from the event loop, with ask.
+// loseSocket reports to the agent that a port's socket can no longer send. Call loseSocket inside w.ask, so that it
+// runs in the event loop.
 func (w *world) loseSocket(device string) {
 	w.agent.node.OnSocket(fastpath.SocketEvent{Port: w.agent.node.Ports()[device].ID.Index(), Uplink: -1, State: fastpath.SocketGone})
 }
@@ -262,7 +263,8 @@ func (w *world) ask(f func()) {
 	}
 }
 
-// mutations returns the sorted changes of devices and routes in the fake kernel since the last call.
+// mutations returns, sorted, the changes that the agent has made to the fake kernel's devices and routes since the last
+// call.
 func (w *world) mutations() []string {
 	m := append(w.devices.Mutations(), w.routes.Mutations()...)
 	slices.Sort(m)
@@ -279,8 +281,8 @@ func (w *world) want(what string, want ...string) {
 	}
 }
 
-// bound fails the test unless the workers' tables map the IPv4 and IPv6 address of each endpoint in s to its MAC, and
-// have no entry for any other endpoint.
+// bound checks the workers' tables. The tables must map the IPv4 and IPv6 address of each endpoint in s to that
+// endpoint's MAC, and must have no entry for any other endpoint.
 func (w *world) bound(what string, s model.State) {
 	w.t.Helper()
 	w.ask(func() {

@@ -9,7 +9,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// answer parses a request, decides and writes the reply, as a worker does. It returns the reply's length.
+// answer parses an ARP or ND request, decides how to handle it, and writes the reply, as a worker does. answer returns
+// the reply's length.
 func answer(chunk []byte, n int, v *View) int {
 	var l packet.Layout
 	var m Message

@@ -28,8 +28,8 @@ func TestARPReplyNeedsAWholeRequestAndRoom(t *testing.T) {
 	}
 }
 
-// Learning accepts a frame as evidence of its source IP address only if the IP header is complete. A unicast frame is
-// stronger evidence than a multicast frame.
+// Address learning accepts a frame as evidence of who owns the source IP address, but only if the IP header is
+// complete. A unicast frame is stronger evidence than a multicast frame.
 func TestEvidenceNeedsAWholeIPHeader(t *testing.T) {
 	for etherType, header := range map[uint16]int{packet.EtherTypeIPv4: 20, packet.EtherTypeIPv6: 40} {
 		for dst, whole := range map[packet.MAC]Class{{2, 1, 1, 1, 1, 1}: Packet, {1, 0, 0x5e, 0, 0, 2}: Weak} {

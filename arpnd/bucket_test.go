@@ -46,10 +46,11 @@ func TestBucketDoesNotDrift(t *testing.T) {
 		if b.Take(now) {
 			got++
 		}
-		now += 1 + r.Int64N(second/rate/50) // steps much shorter than one token's time, so that the bucket rarely overflows
+		// Each step is much shorter than the time between two tokens, so that the bucket rarely overflows.
+		now += 1 + r.Int64N(second/rate/50)
 	}
-	// The bucket is sometimes full, and then discards less than one step's refill per token. So the test allows
-	// slightly fewer tokens than the exact rate.
+	// Sometimes the bucket is full and discards a part of a refill. For each token, less than one step's refill is
+	// lost. So the test allows slightly fewer tokens than the exact rate.
 	want := 3600 * rate
 	if got > want+1 || got < want-want/40 {
 		t.Errorf("%d tokens, want %d", got, want)

@@ -10,8 +10,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// built calls a frame builder on a buffer that is filled with garbage. It checks the frame, and returns it with its
-// parsed form.
+// built calls a frame builder on a buffer that is filled with garbage. built checks the frame, and returns both the
+// frame and its parsed form.
 func built(t *testing.T, build func([]byte) int) (packet.Layout, Message, []byte) {
 	t.Helper()
 	buf := bytes.Repeat([]byte{0xff}, 256)
@@ -56,8 +56,8 @@ func TestBuildUnsolicitedNA(t *testing.T) {
 	}
 }
 
-// A probe is always unicast. Its sender is the gateway, if the network has one. An IPv6 probe never has the source ::,
-// because that would be duplicate address detection.
+// A probe is always unicast. The probe's sender is the gateway, if the network has a gateway. An IPv6 probe never has
+// the source ::, because such a message would be duplicate address detection.
 func TestBuildProbe(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
@@ -86,7 +86,7 @@ func TestBuildProbe(t *testing.T) {
 	}
 }
 
-// A probe for a host that sends VLAN tags has the same tags, and is otherwise unchanged.
+// If a host sends VLAN tags, a probe for that host has the same tags. The rest of the probe is unchanged.
 func TestBuildProbeTagged(t *testing.T) {
 	for _, tags := range []string{"81000064", "88a800c881000064"} {
 		tagged := append(make([]byte, 12), append(unhex(t, tags), 0, 0)...)

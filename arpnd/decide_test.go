@@ -8,7 +8,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// held returns the View of an address that the host "owner" holds on another port.
+// held returns the result of the table lookups (the View) for an address of the host "owner", which is on another port.
 func held() View { return View{Known: true, MAC: owner} }
 
 func viewed(edit func(*View)) View {
@@ -59,9 +59,9 @@ func dadWith(edit func(*nd)) func(testing.TB) []byte {
 	return n.frame
 }
 
-// picot does not answer a host's request for its own address (RFC 9161 3.3 (b)). The cases come from bugs in other
-// projects: a probe or DAD NS from the owner's port (OVN 9fcb6a184), a request from the owner's MAC on another port
-// (openwrt 14309), and the owner's own NS (OVN 005d3abfb).
+// picot does not answer a host's request for the host's own address (RFC 9161 3.3 (b)). The cases come from bugs in
+// other projects. They are a probe or DAD NS from the owner's port (OVN 9fcb6a184), a request from the owner's MAC on
+// another port (openwrt 14309), and the owner's own NS (OVN 005d3abfb).
 func TestA3_NoReplyToOwnBinding(t *testing.T) {
 	ownPort := viewed(func(v *View) { v.OwnPort = true })
 	decide(t, []decision{
@@ -120,8 +120,8 @@ func TestA5_AnnouncementsAreNotAnswered(t *testing.T) {
 	})
 }
 
-// A unicast request is forwarded regardless of the tables, so that the sender gets only the owner's answer (RFC 9161
-// 3.3 (c)). picot handles a request to the gateway's MAC itself.
+// picot forwards a unicast ARP or ND request regardless of the tables, so that the sender gets only the owner's answer
+// (RFC 9161 3.3 (c)). If the request goes to the gateway's MAC, picot itself handles it.
 func TestA6_N6_UnicastRequests(t *testing.T) {
 	toOwner := func(n *nd) { n.dst = owner }
 	toGateway := func(n *nd) { n.dst = gateway }
@@ -143,8 +143,8 @@ func TestA6_N6_UnicastRequests(t *testing.T) {
 	})
 }
 
-// picot does not answer for an endpoint that is down (kube-ovn 4145), or for an unknown address of the network's
-// prefix (vpp 982).
+// picot does not answer for an endpoint that is down, or for an unknown address of the network's prefix. See kube-ovn
+// 4145 and vpp 982 for such bugs.
 func TestA7_Silence(t *testing.T) {
 	for _, family := range []struct {
 		name  string
@@ -249,7 +249,7 @@ func TestNotARequest(t *testing.T) {
 	})
 }
 
-// Each value needs a distinct name, because counters and drop reasons use these names.
+// Each value of these enumerations needs a distinct name, because counters and drop reasons use the names.
 func TestNames(t *testing.T) {
 	seen := map[string]bool{}
 	check := func(s string) {

@@ -9,7 +9,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A pod asks for 10.0.0.11. The table has a binding for that address, so the node answers on behalf of its owner.
+// A pod asks for 10.0.0.11. The table has a binding for that address, so the node answers on behalf of the address's
+// owner.
 func Example() {
 	frame := make([]byte, 42, 128) // the spare capacity leaves room for a longer answer
 	copy(frame, []byte{

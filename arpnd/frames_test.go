@@ -95,7 +95,7 @@ type nd struct {
 	flags     uint8 // the flags of a Neighbor Advertisement
 	opts      []byte
 	hop       uint8  // the hop limit; 0 means 255
-	fixed     []byte // if set, replaces the 4 reserved bytes and the target address
+	fixed     []byte // if set, these bytes replace the 4 reserved bytes and the target address
 	ext       []gopacket.SerializableLayer
 	next      layers.IPProtocol // the type of the first extension header
 	tags      []uint16

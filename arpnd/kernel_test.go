@@ -164,9 +164,9 @@ func TestKernelCacheIsRepaired(t *testing.T) {
 	}
 }
 
-// A real Linux stack answers each form of picot's probe. Its answer to a unicast NS has no link-layer address option
-// and no Override flag. Such an answer is only weak evidence of the address's owner, but it is enough to refresh a
-// binding.
+// A real Linux stack answers each form of picot's probe. Linux answers a unicast NS without a link-layer address option
+// and without the Override flag. Such an answer is only weak evidence of the address's owner, but is enough to refresh
+// a binding.
 func TestKernelAnswersProbes(t *testing.T) {
 	s := newGuest(t)
 	for _, tc := range []struct {

@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// oracle decodes a frame with gopacket, and fails the test unless the result agrees with that of Parse. It first
-// removes the extension headers of an ND message, which the tests of packet.Parse cover.
+// oracle decodes a frame with gopacket, and fails the test unless the result agrees with the result of Parse. oracle
+// first removes the extension headers of an ND message, because the tests of packet.Parse cover those headers.
 func oracle(t testing.TB, frame []byte, l *packet.Layout, m *Message) {
 	t.Helper()
 	if m.Op == RARP {

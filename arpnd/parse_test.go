@@ -259,7 +259,7 @@ func TestN1_PaddingIsNoOption(t *testing.T) {
 	}
 }
 
-// Unknown options, a nonce and reserved bits are ignored, and the solicitation is still answered (RFC 4861 7.1.1, RFC
+// picot ignores unknown options, a nonce and reserved bits, and still answers the solicitation (RFC 4861 7.1.1, RFC
 // 7527 section 4).
 func TestN2_OptionsIgnored(t *testing.T) {
 	n := ns()

@@ -70,8 +70,8 @@ func TestN3_UnspecifiedSource(t *testing.T) {
 	}
 }
 
-// independentChecksum adds 16-bit words one at a time over an untagged frame
-// whose ICMPv6 checksum field is zero.
+// independentChecksum computes the ICMPv6 checksum of an untagged frame in the simplest way, one 16-bit word at a time.
+// The frame's checksum field must be zero.
 func independentChecksum(t *testing.T, frame []byte) []byte {
 	t.Helper()
 	sum := 58 + len(frame) - 54

@@ -105,7 +105,7 @@ func TestReportHasNoVerdictWithoutASoundMeasurement(t *testing.T) {
 	s := &session{report: &Report{}}
 	s.add(rowOf("Gbit/s", 0.1, 0.9, 1, 1.1, 5)) // two outliers do not make a measurement too noisy
 	s.add(rowOf("Gbit/s", 0.7, 0.8, 1, 1.2, 1.3))
-	s.add(rowOf("Gbit/s", 7, 8, 10, 12, 13)) // noisy, but every run is far above the goal
+	s.add(rowOf("Gbit/s", 7, 8, 10, 12, 13)) // these runs are noisy, but every run is far above the goal
 	s.add(memory{user: 1 << 20, kernel: 1 << 10}.row(1))
 	s.add(memory{user: 2 << 20, kernel: -1 << 20}.row(1))
 	for i, want := range []Outcome{Pass, NotMeaningful, Pass, Pass, NotMeaningful} {

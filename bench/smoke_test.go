@@ -16,8 +16,8 @@ import (
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
 // smoke runs one benchmark very briefly. It fails the test unless the benchmark runs, frames arrive and the report has
-// the given number of rows. It never checks a measured value. The row of wireguard-go runs only if PICOT_WIREGUARD_GO
-// names that program.
+// the given number of rows. smoke never checks a measured value. wireguard-go is measured only if PICOT_WIREGUARD_GO is
+// set to that program's path.
 func smoke(t *testing.T, name, binary string, rows int, options ...func(*Config)) *Report {
 	t.Helper()
 	testnet.RequireRoot(t)

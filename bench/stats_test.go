@@ -61,8 +61,8 @@ func TestGoals(t *testing.T) {
 	}
 }
 
-// If the bare AF_XDP forwarder reaches less than 0.9 of the Linux bridge's rate, picot's comparison with that
-// forwarder is marked as not meaningful.
+// The benchmark compares picot with a minimal AF_XDP forwarder. If that forwarder reaches less than 0.9 of the Linux
+// bridge's rate, the comparison is marked as not meaningful.
 func TestWeakPeerTakesTheDecisionBack(t *testing.T) {
 	for bare, want := range map[float64]Outcome{0.8: NotMeaningful, 0.95: Pass} {
 		s := &session{report: &Report{}}

@@ -13,8 +13,8 @@ import (
 )
 
 // Two slow ports never finish sending their frames. The engine drops the frames beyond each port's backlog limit, and
-// counts them with that drop reason. Meanwhile a third port forwards bursts and loses nothing, although it uses the
-// same pool of buffers (shard).
+// counts the drops with that reason. Meanwhile a third port forwards bursts and loses nothing, although all three ports
+// use the same pool of buffers (shard).
 func TestSlowTargetsLeaveRoomForOthers(t *testing.T) {
 	for _, workers := range []int{1, 2} { // with 2 workers, another worker owns the slow ports
 		for _, f := range Families {

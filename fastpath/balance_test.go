@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// The tests in this file send frames between the ports and uplinks of an engine with two workers. They check that the
-// frames, the counters and the buffers (chunks) add up. The type way is a path from an ingress to an egress device.
+// The tests in this file send frames between the ports and uplinks of an engine with two workers. The tests check that
+// the frames, the counters and the buffers (chunks) add up. A "way" is a path from an ingress to an egress device.
 
 // end is the ingress or egress device of a path. It is a port or an uplink.
 type end struct {
@@ -117,7 +117,8 @@ func (w way) send(t *testing.T, v6 bool, lengths []int) (frames [][]byte, size u
 	return frames, size
 }
 
-// arrived returns the frames that the egress device has sent, without outer headers, and their total size with them.
+// arrived returns the frames that the egress device has sent, without outer headers. It also returns their total size
+// including the outer headers.
 func (w way) arrived() (frames [][]byte, size uint64) {
 	for _, frame := range w.to.kernel.Sent() {
 		size += uint64(len(frame))
@@ -193,8 +194,8 @@ func TestFramesOfEveryLengthPassEveryWayAndAreCounted(t *testing.T) {
 	}
 }
 
-// starve reserves all buffers of a pool (shard), so that no buffer is spare. The effect lasts until the engine divides
-// the pool among its sockets again.
+// starve reserves all buffers of a pool (shard), so that no buffer is spare. The effect lasts until the engine next
+// divides the pool among the sockets.
 func starve(s *shard) { s.reserved += s.total }
 
 func TestEveryObstacleCountsItsDropsAndFreesTheirChunks(t *testing.T) {

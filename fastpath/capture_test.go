@@ -100,7 +100,7 @@ func TestCaptureShowsFramesAsTheyCame(t *testing.T) {
 	}
 }
 
-// For each verdict and drop reason, a capture shows as many frames as the ports' counters count. This includes frames
+// For each verdict and drop reason, the number of frames in a capture equals the ports' counters. This includes frames
 // that are dropped because a tx ring is full, no buffer is free, or the handoff to another worker fails.
 func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 	for _, workers := range []int{1, 2} {
@@ -238,8 +238,9 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 	c, err := e.StartCapture(CaptureOptions{})
 	n.Must(err)
 	defer e.EndCapture(c)
-	c.workers[from.id].free = c.workers[from.id].free[:1] // leave one capture record, which the first frame gets
-	// When the tx ring is full, the fake kernel sends its first frame. That frees two chunks and one slot of the ring.
+	c.workers[from.id].free = c.workers[from.id].free[:1] // leave only one free capture record; the first frame gets that record
+	// When the tx ring is full, the fake kernel sends the first frame in the ring. That frees two buffers (chunks) and
+	// one slot of the ring.
 	b.OnKick = func() unix.Errno {
 		if owed != 0 {
 			addr, _, _, _ := b.TakeTX()
@@ -289,7 +290,7 @@ func TestCaptureMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// A capture does not show a frame that its filter excludes, and does not count it as missed.
+// If a capture's filter excludes a frame, the capture neither shows the frame nor counts it as missed.
 func TestCaptureFilters(t *testing.T) {
 	for name, x := range map[string]struct {
 		options func(*rig) CaptureOptions
@@ -355,10 +356,11 @@ func TestCaptureNobodyReads(t *testing.T) {
 	}
 }
 
-// The engine refuses a second capture while one runs. After a capture has ended, no worker captures any more.
+// The engine refuses a second capture while the first capture runs. After a capture has ended, no worker captures
+// frames.
 func TestCaptureOneAtATime(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
-	r.captures = 1<<(32-tokenShift) - 10 // so that the captures' sequence number wraps around during the test
+	r.captures = 1<<(32-tokenShift) - 10 // start near the limit, so that the captures' sequence number wraps around during the test
 	for round := range 20 {
 		c, err := r.StartCapture(CaptureOptions{Snaplen: 64})
 		r.Must(err)

@@ -36,8 +36,8 @@ func (e *Engine) Audit() Census {
 	return c
 }
 
-// On an idle engine, Frames returns the same buffer counts as Audit. Unlike Audit, Frames pauses no worker: while it
-// waits for a blocked worker, the other worker keeps forwarding.
+// On an idle engine, Frames returns the same buffer counts as Audit. Unlike Audit, Frames pauses no worker: while
+// Frames waits for a blocked worker, the other worker keeps forwarding.
 func TestCountingFramesStopsNoWorker(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
 	r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// stillClock is a clock for the engine that only the test advances. Time slices, ring depths and rate limits then do
-// not depend on the machine's speed or load. With this clock, a running worker never sleeps and does no housekeeping,
-// so tests of sleeping and housekeeping need the real clock.
+// stillClock is a clock for the engine, and only the test advances this clock. Time slices, the number of buffers in
+// each ring, and rate limits then do not depend on the machine's speed or load. With this clock, a running worker never
+// sleeps and does no housekeeping, so tests of sleeping and housekeeping need the real clock.
 type stillClock struct{ now atomic.Int64 }
 
 // stopClock replaces the clock of an engine whose workers do not run yet.

@@ -11,7 +11,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// seats is an engine for tests of ring depths. It is not started; the test calls its worker's methods itself.
+// seats is an engine for tests of how many buffers each fill ring gets (the ring's depth). The engine is not started;
+// the test calls the worker's methods directly.
 type seats struct {
 	*testing.T
 	w       *worker
@@ -86,9 +87,9 @@ func (s *seats) carry(rate int, d time.Duration, ports ...int) {
 	}
 }
 
-// A port's fill ring gets more buffers (depth) until it can absorb the port's traffic while the worker is delayed. The
-// size of the buffer pool (shard) limits the depth. The depth does not grow if the rate is so high that no depth would
-// help.
+// The engine adds buffers to a port's fill ring until the ring can absorb the port's traffic while the worker is
+// delayed. The size of the buffer pool (shard) limits the number of buffers in the ring (the depth). The depth does not
+// grow if the rate is so high that no depth would help.
 func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 	alone := seated(t, 1).socks[0].shard
 	share, most := alone.share, alone.share+alone.borrowLimit*7/8
@@ -159,8 +160,8 @@ func TestBusyPortsShareTheGrowth(t *testing.T) {
 	}
 }
 
-// A port keeps its many buffers after it becomes idle, if it got them while it was alone in its pool (shard). Ports
-// that are added later still get their minimum share, and enough buffers remain for frames in flight.
+// A port may get many buffers while it is alone in its pool (shard), and keeps these buffers after it becomes idle.
+// Ports that are added later still get their minimum share, and enough buffers remain for frames in flight.
 func TestPortsJoinBesideADeepIdleRing(t *testing.T) {
 	s := seated(t, 1)
 	s.carry(100_000, time.Second, 0)

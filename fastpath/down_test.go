@@ -7,15 +7,16 @@ import (
 	"testing"
 )
 
-// A worker under load never sleeps. So its rounds must also do the housekeeping: retry a socket whose device was down,
-// and refill an empty fill ring.
+// A worker under load never sleeps. So the worker must also do its housekeeping between batches of frames: retry a
+// socket whose device was down, and refill an empty fill ring.
 func TestRoundsAloneTendSockets(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	resume := r.pause()
 	defer resume()
 	w := r.workers[0]
 	k := w.byPort[r.PortB.Index()]
-	// Mark the socket as idle. The worker then waits for it with epoll, and polling does not refill its ring.
+	// Mark the socket as idle. The worker then waits for the socket with epoll and does not poll it, so polling cannot
+	// refill the ring.
 	k.active = false
 	w.active = slices.DeleteFunc(w.active, func(a *sock) bool { return a == k })
 	w.setState(k, SocketDown)

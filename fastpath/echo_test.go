@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// An echo request leaves through an uplink, even if it spans several buffers. The engine reports the reply with the
-// request's token.
+// An echo request leaves through an uplink, even if the request spans several buffers. The engine reports the reply
+// with the request's token.
 func TestEchoRequestAndItsAnswer(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{2}})
 	e, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: UplinkMAC, DstMAC: RouterMAC, Source: SelfLocator, Dest: OtherLocator, Function: srv6.DefaultFunction})
@@ -55,7 +55,8 @@ func TestEchoRequestAndItsAnswer(t *testing.T) {
 	}
 }
 
-// SendUplink does not block if the worker hangs. It queues a limited number of frames, and then returns an error.
+// SendUplink does not block if the worker hangs. SendUplink queues a limited number of frames, and then returns an
+// error.
 func TestSendUplinkDoesNotWaitForTheWorker(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	hangs, again := make(chan struct{}), make(chan struct{})

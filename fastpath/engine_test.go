@@ -106,7 +106,7 @@ func (r *rig) plug(id table.PortID) {
 	r.Publish(r.Snapshot())
 }
 
-// deliver makes a fake device receive a frame. It waits until the device's fill ring has a buffer.
+// deliver waits until a fake device's fill ring has a buffer, and then makes the device receive a frame.
 func (r *rig) deliver(k *xsktest.Kernel, frame []byte) {
 	r.t.Helper()
 	testnet.Until(r.t, "room in the fill ring", func() bool { return k.Deliver(frame) })
@@ -127,7 +127,7 @@ func (r *rig) accounted(id table.PortID, want uint64) Counters {
 		return c.RX == want && c.Unaccounted() == 0
 	})
 	// Read the counters while the workers are paused. A worker writes its counters one by one, and may count a frame
-	// before it sends it.
+	// before sending the frame.
 	r.paused(func() { c = r.Counters(id.Index()) })
 	return c
 }
@@ -178,8 +178,8 @@ func TestEngineForwardsLocallyAndRemotely(t *testing.T) {
 	}
 }
 
-// TestHandoffKeepsOrderAndFrames sends numbered IPv4 and IPv6 flows from port A to port B, which belongs to another
-// worker, and to both uplink queues.
+// TestHandoffKeepsOrderAndFrames sends numbered IPv4 and IPv6 flows from port A to port B and to both uplink queues.
+// Port B belongs to another worker than port A.
 func TestHandoffKeepsOrderAndFrames(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{2}})
 	if r.places[r.PortA].Worker == r.places[r.PortB].Worker {
@@ -197,8 +197,8 @@ func TestHandoffKeepsOrderAndFrames(t *testing.T) {
 			}
 			f := UDPTo(t, dst, ip, 9)
 			udp := UDPOf(f)
-			udp[0], udp[1] = 0, byte(flow) // source port
-			udp[6], udp[7] = 0, 0          // no UDP checksum
+			udp[0], udp[1] = 0, byte(flow) // set the source port
+			udp[6], udp[7] = 0, 0          // clear the UDP checksum
 			binary.BigEndian.PutUint32(udp[8:], uint32(i))
 			r.deliver(a, f)
 			sent++
@@ -307,7 +307,8 @@ func TestBogusRingEntriesAreCountedAndHarmless(t *testing.T) {
 	testnet.Until(t, "bogus completions counted", func() bool { return r.Counters(r.PortB.Index()).Bogus >= 3 })
 }
 
-// jumboRig returns a rig whose ports and path to the other node accept jumbo frames, which span several buffers.
+// jumboRig returns a rig that accepts jumbo frames, both on its ports and on the path to the other node. A jumbo frame
+// spans several buffers.
 func jumboRig(t *testing.T, workers int) *rig {
 	t.Helper()
 	r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})

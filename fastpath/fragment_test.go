@@ -83,8 +83,8 @@ func TestEachUnsentFragmentIsADrop(t *testing.T) {
 	}
 }
 
-// Each datagram of a segmentation-offloaded (GSO) packet is fragmented by itself, even if the egress port accepts such
-// packets.
+// A packet with segmentation offload (GSO) holds several datagrams. The worker fragments each datagram separately, even
+// if the egress port accepts GSO packets.
 func TestSegmentsAreFragmentedWithoutAllocating(t *testing.T) {
 	const size = 1400
 	r := newStillRig(t, Config{Workers: 1})

@@ -38,7 +38,7 @@ func joinGroup(n *Node, ports ...table.PortID) {
 	n.SetNode2(9100)
 }
 
-// groupFrame returns a UDP frame without DF, whose payload has n bytes with the value "fill".
+// groupFrame returns a UDP frame without the Don't Fragment flag. The payload has n bytes with the value "fill".
 func groupFrame(t testing.TB, from packet.MAC, n int, fill byte) []byte {
 	ip := IP4(IPA, Addr("239.1.1.1"), layers.IPProtocolUDP)
 	u := &layers.UDP{SrcPort: 1, DstPort: 2}
@@ -218,8 +218,8 @@ func TestEachSegmentOfAWholePacketReachesEachMember(t *testing.T) {
 	}
 }
 
-// A port may send only one burst of frames in each round of its worker. Each copy of a multicast frame counts against
-// that limit.
+// In each round of its worker, a port may send only a limited number of frames (one burst). Each copy of a multicast
+// frame counts against that limit.
 func TestCopiesCountTowardsTheSendersShareOfTheWorker(t *testing.T) {
 	r := newRound(t, UDPTo(t, MACB, IPB, 9))
 	joinGroup(r.Node, r.PortB)

@@ -17,14 +17,14 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// A worker may hand over a frame for a port that exists only in its own, newer snapshot of the tables. The receiving
-// worker must then load the newer snapshot and deliver the frame. With the older snapshot, the port's index would be
-// out of range. If the port has been deleted meanwhile, the frame is dropped and counted.
+// A worker may hand over a frame for a port that exists only in that worker's newer snapshot of the tables. The
+// receiving worker must then load the newer snapshot and deliver the frame. With the older snapshot, the port's index
+// would be out of range. If the port has been deleted meanwhile, the frame is dropped and counted.
 func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		frozen bool // the frame is still between the workers when they are frozen for an upgrade
-		gone   bool // the port is deleted before its worker takes the frame
+		frozen bool // if true, the frame is still queued between the workers when an upgrade freezes them
+		gone   bool // if true, the port is deleted before its worker takes the frame
 	}{{"round", false, false}, {"freeze", true, false}, {"round, port deleted", false, true}, {"freeze, port deleted", true, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t, Config{Workers: 2, UplinkQueues: []int{1}})
@@ -63,7 +63,7 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 			if !from.handOff(to.id, []handoffDesc{part}) {
 				t.Fatal("the ring is full")
 			}
-			from.publishHandoffs() // as the worker does at the end of its round
+			from.publishHandoffs() // a running worker makes this call at the end of each round
 			if c.gone {
 				r.DeletePort(id)
 				r.Publish(r.Snapshot())

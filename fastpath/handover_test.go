@@ -113,7 +113,7 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 			t.Fatalf("the handover has %d sockets, want 3", len(fds))
 		}
 		e := r.succeed(h)
-		send(10) // the old engine still forwards these
+		send(10) // the old engine still forwards these frames
 		piece(xsk.OptionContinues)
 		testnet.Until(t, "half a frame", func() bool { return r.Audit().Batch == 1 })
 		n, err := h.StateLen()
@@ -123,7 +123,7 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 		if c := census(r.Engine.places); c.Batch != 1 || c.Handoff != 0 {
 			t.Errorf("%d workers: the frozen engine's buffers are %+v, want 1 in a batch and none in a handoff", workers, c)
 		}
-		piece(0) // the second half of the long frame
+		piece(0) // this is the second half of the long frame
 		send(30) // neither engine reads these frames yet
 		_, err = e.Adopt(h, state, yes, yes)
 		r.Must(err)
@@ -146,8 +146,8 @@ func TestHandoverCarriesEveryFrameOn(t *testing.T) {
 				t.Errorf("%d workers: %d frames in this order: %v", workers, all, ports)
 			}
 		}
-		// The new engine continues the old engine's counters, and the long frame adds one. Wait for the counters,
-		// because a worker counts a frame after it has sent it.
+		// The new engine continues the old engine's counters, and the long frame counts as one more frame. Wait for the
+		// counters, because a worker counts a frame only after sending the frame.
 		want := uint64(2*all + 1)
 		var c Counters
 		testnet.Until(t, "every frame's verdict", func() bool {

@@ -91,7 +91,8 @@ func FuzzParseQuery(f *testing.F) {
 	})
 }
 
-// frame returns an Ethernet frame from 02:..:0a to 02:..:0b with the given VLAN tags, EtherType and payload.
+// frame returns an Ethernet frame from the MAC 02:..:0a to the MAC 02:..:0b, with the given VLAN tags, EtherType and
+// payload.
 func frame(tags []byte, etherType uint16, rest ...byte) []byte {
 	b := append([]byte{2, 0, 0, 0, 0, 0xb, 2, 0, 0, 0, 0, 0xa}, tags...)
 	return append(append(b, byte(etherType>>8), byte(etherType)), rest...)
@@ -164,8 +165,8 @@ func FuzzAddresses(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, b []byte) { a.match(b) })
 }
 
-// named supplies the names that a capture shows. It knows the port v-a (endpoint default/a, network red), the uplink
-// up0 and the node node2.
+// named is a fake source of the names that a capture shows. It has names for the port v-a (endpoint default/a, network
+// red), the uplink up0 and the node node2.
 type named struct {
 	*table.Builder
 	a table.PortID
@@ -196,8 +197,8 @@ func newNamed(t *testing.T) named {
 	return n
 }
 
-// An independent pcapng reader must find an interface for each device, each frame with its comment, and the number of
-// missed frames.
+// An independent pcapng reader must find three things in the file: an interface for each device, each frame with its
+// comment, and the number of frames that the capture missed.
 func TestFileIsWhole(t *testing.T) {
 	n := newNamed(t)
 	a, up := fastpath.PortDevice(n.a), fastpath.UplinkDevice(0)
@@ -308,7 +309,7 @@ func TestMinSnaplenHoldsTheAddresses(t *testing.T) {
 	}
 }
 
-// Without an address filter, the capture keeps a packet from an uplink even if the snaplen cuts off its whole inner
+// Without an address filter, the capture keeps a packet from an uplink even if the snaplen cuts off the whole inner
 // frame.
 func TestShortSnaplenShowsOpenedFrames(t *testing.T) {
 	w, err := NewWriter(io.Discard, Request{Snaplen: 50}, newNamed(t), "node1", fastpath.UplinkDevice(0))
@@ -321,7 +322,7 @@ func TestShortSnaplenShowsOpenedFrames(t *testing.T) {
 	}
 }
 
-// late is like the type named, but it returns an endpoint's name only after several calls.
+// late works like named, but returns an endpoint's name only after several calls.
 type late struct {
 	named
 	questions *int
@@ -335,8 +336,8 @@ func (l late) Endpoint(id table.PortID) string {
 	return l.named.Endpoint(id)
 }
 
-// A port's endpoint may be unknown during the port's first frames. The writer repeats the lookup until it gets the
-// endpoint's name, and from then on puts that name in the frames' comments.
+// A port's endpoint may be unknown during the port's first frames. The writer repeats the lookup until the endpoint's
+// name is known, and from then on puts that name in the frames' comments.
 func TestEndpointsAreAskedForUntilKnown(t *testing.T) {
 	var file bytes.Buffer
 	questions := 0

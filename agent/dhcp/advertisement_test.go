@@ -125,7 +125,8 @@ func TestUnsolicitedAdvertisementsFollowThePortAndItsNetwork(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go f.server.Run(ctx, p)
-		// after gives the server the fixture's current tables, and returns the advertisements that it sends within d.
+		// after passes the fixture's current tables to the server. It returns the advertisements that the server sends
+		// within the duration d.
 		after := func(d time.Duration) (all []string) {
 			p.tables.Store(f.tables(t))
 			f.server.TablesChanged()

@@ -87,7 +87,8 @@ func fromGuest(from, to string) envelope {
 	return envelope{fromMAC: guestMAC, toMAC: packet.Broadcast, from: addr(from), to: addr(to)}
 }
 
-// ask passes a frame to the server, and returns its only answer decoded by gopacket, or nil if there is none.
+// ask passes a frame to the server. It returns the server's only answer, decoded by gopacket, or nil if the server does
+// not answer.
 func (f *fixture) ask(t testing.TB, kind walk.Punt, frame []byte) gopacket.Packet {
 	t.Helper()
 	frames := f.server.answer(f.tables(t), f.port.ID, kind, frame)
@@ -125,8 +126,8 @@ func TestOnlyTheEndpointsMACIsAnswered(t *testing.T) {
 	}
 }
 
-// While a request waits in the queue, its port may be removed and another tenant's port may get the same index. The
-// server must not answer such a request.
+// While a DHCP request waits in the queue, the request's port may be removed, and another tenant's port may get the
+// same index. The server must not answer such a request.
 func TestRequestFromARemovedPortIsNotAnswered(t *testing.T) {
 	f := newFixture()
 	frame := fromGuest("fe80::10", "ff02::2").icmp6(solicitation())

@@ -114,7 +114,7 @@ func TestClasslessRoutesIncludeTheDefaultRoute(t *testing.T) {
 	const server = " 169.254.192.101/32>0.0.0.0"
 	for name, c := range map[string]struct {
 		changes changes
-		want    string // option 3, then option 121
+		want    string // the expected routers (DHCP option 3), followed by the expected routes (option 121)
 	}{
 		"only a gateway":         {nil, "[10.0.0.1]"},
 		"no gateway":             {changes{noGateway}, "[]" + server},
@@ -160,7 +160,7 @@ func TestReplyFitsTheClientsMaximumSize(t *testing.T) {
 	}
 }
 
-// No request may crash the agent, or obtain an address that the endpoint does not have.
+// No DHCP request may crash the agent, or obtain an address that the endpoint does not have.
 func FuzzDHCPv4(f *testing.F) {
 	f.Add(message4(f, dhcpv4.MessageTypeDiscover, dhcpv4.WithGeneric(dhcpv4.OptionParameterRequestList, []byte{121, 249})).ToBytes())
 	f.Add(message4(f, dhcpv4.MessageTypeRequest, wants("10.0.0.10"), chooses("10.0.0.1"), dhcpv4.WithOption(dhcpv4.OptMaxMessageSize(1500))).ToBytes())

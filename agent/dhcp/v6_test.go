@@ -105,7 +105,7 @@ func TestEachDHCPv6MessageGetsItsAnswer(t *testing.T) {
 	}
 }
 
-// No request may crash the agent, or obtain an address that the endpoint does not have.
+// No DHCPv6 request may crash the agent, or obtain an address that the endpoint does not have.
 func FuzzDHCPv6(f *testing.F) {
 	f.Add(message6(dhcpv6.MessageTypeSolicit, iaNA(1), &dhcpv6.OptIAPD{}, raw6(dhcpv6.OptionFQDN, 1, 2, 'p', 'c')))
 	f.Add(message6(dhcpv6.MessageTypeRenew, serverID6(), iaNA(1, "fd00::10", "fd00::99")))

@@ -19,7 +19,7 @@ import (
 
 var updateDocs = flag.Bool("update", false, "write generated documents")
 
-// docs/metrics.md lists every metric. go generate writes it.
+// docs/metrics.md lists every metric. "go generate" writes that file.
 func TestMetricsDocument(t *testing.T) {
 	const path = "../../docs/metrics.md"
 	var rows []string

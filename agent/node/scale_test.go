@@ -52,7 +52,7 @@ func bigNode(i int) *model.Node {
 	return &model.Node{Name: bigName("node", i), Locator: netip.PrefixFrom(netip.AddrFrom16(a), 64), NextHop: netip.MustParseAddr("fd00::fe")}
 }
 
-// bind adds to d the bindings of MAC number i and its addresses, on the given network and node.
+// bind adds to the delta d the bindings of MAC number i and of that MAC's addresses, on the given network and node.
 func bind(d *model.Delta, network, node string, i int) {
 	mac := packet.MACFromUint64(0x020000000000 + uint64(i))
 	k := model.MACKey(network, mac)
@@ -131,7 +131,7 @@ func syncOnce(a *Node, d model.Delta) {
 	a.Apply(time.Now())
 }
 
-// oneMore lists changes of a single object in a cluster of size s. The argument round makes each call's change
+// oneMore lists changes of a single object in a cluster of size s. The argument "round" makes each call's change
 // different.
 var oneMore = []struct {
 	name string
@@ -187,7 +187,7 @@ func TestOneMoreChangeAsksTheKernelOnlyOfItsNode(t *testing.T) {
 }
 
 // A single change costs the same work in a small and in a large cluster. The cost of loading all objects is
-// proportional to their number.
+// proportional to the number of objects.
 func TestTablesCostTheSameInALargeCluster(t *testing.T) {
 	const factor = 64
 	small := size{networks: 250, nodes: 250, macs: 500}
@@ -244,7 +244,7 @@ func BenchmarkListToInSync(b *testing.B) {
 	}
 }
 
-// BenchmarkOneMore measures an apply in the full cluster, with a single change and without any.
+// BenchmarkOneMore measures how long an agent in the full cluster takes to apply each case of oneMore.
 func BenchmarkOneMore(b *testing.B) {
 	a, kernel, all := cluster(b, full)
 	syncOnce(a, all)
@@ -258,7 +258,8 @@ func BenchmarkOneMore(b *testing.B) {
 	}
 }
 
-// foreignVeth sends the link events of another CNI plugin's veth (added, up, removed), and applies each.
+// foreignVeth sends the agent the link events of another CNI plugin's veth (added, up, removed). The agent applies each
+// event.
 func foreignVeth(a *Node) {
 	for _, kind := range []linkmon.Kind{linkmon.Added, linkmon.Up, linkmon.Removed} {
 		a.OnLinks([]linkmon.Event{{Kind: kind, Link: linkmon.Link{Index: 77, Name: "veth77", Type: "veth", Up: kind == linkmon.Up}}})

@@ -48,7 +48,8 @@ func announcement(t *testing.T, address string) []byte {
 
 type change func(*model.Network, *table.Port)
 
-// explain returns the advice for a frame from port A, which has port security mac+ip unless c changes that.
+// explain returns the advice for a frame from port A. The port has the port security mac+ip, unless c changes that
+// setting.
 func explain(t *testing.T, frame []byte, c change) (text string, trace walk.Trace) {
 	n := FullNode(t)
 	p := n.Snapshot().Ports[n.PortA.Index()]
@@ -175,7 +176,8 @@ func TestPortSecurityPassesUnicastWakeOnLAN(t *testing.T) {
 	}
 }
 
-// The report still includes a single dropped frame while other programs keep sending many frames that picot drops.
+// The report of dropped frames includes a frame that was sent only once, even while picot drops many frames of other
+// programs.
 func TestBusyProgramsHideNoSingleFrame(t *testing.T) {
 	n, w := FullNode(t), walk.New(16, walk.DefaultLimits())
 	s := n.Snapshot()

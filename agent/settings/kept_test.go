@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The agent remembers which settings have worked on this node, and trusts them in a new pod. Otherwise a new pod whose
-// uplink appears late would "fall back" to identical settings, and never become ready.
+// The agent remembers which settings have worked on this node, and the agent in a new pod trusts these settings.
+// Otherwise, if the uplink appeared late, the new agent would "fall back" to identical settings and never become ready.
 func TestUnchangedSettingsCountAsWorking(t *testing.T) {
 	dir := t.TempDir()
 	config := filepath.Join(dir, "agent.yaml")

@@ -28,7 +28,8 @@ func TestValuesWithoutAFlagFollowTheFlags(t *testing.T) {
 	l.ClockSkew = time.Second
 	s.Limits.AnswerRate = 7
 	s.Limits.ErrorRate = 1
-	testnet.Must(t, s.read("")) // this would fail if ProbeQuiet and BackoffMin kept their defaults
+	// read must adjust ProbeQuiet and BackoffMin, because their defaults conflict with the short times above.
+	testnet.Must(t, s.read(""))
 	if l.ProbeEvery != time.Second || s.Limits.AnswerBurst != 7 || s.Limits.ErrorBurst != 1 {
 		t.Errorf("the derived values do not follow the flags: %+v and %+v", s.Limits, s.Learning)
 	}

@@ -205,7 +205,7 @@ func FuzzParseHex(f *testing.F) {
 	})
 }
 
-// A trace of any bytes or request fields, from a port or an uplink, succeeds or returns ErrRequest.
+// A trace either succeeds or returns ErrRequest, for any bytes or request fields, from a port or from an uplink.
 func FuzzTrace(f *testing.F) {
 	n := testNode(f)
 	for _, c := range cases() {

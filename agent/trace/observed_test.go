@@ -10,8 +10,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A trace does not report a packet as forwarded if the sender's ARP or ND request for the destination would get no
-// answer.
+// A sender must resolve the destination before it can send a packet. If the sender's ARP or ND request would get no
+// answer, the trace does not report the packet as forwarded.
 func TestUnansweredARPComesBeforeThePacket(t *testing.T) {
 	node2 := testNode(t).Snapshot.Nodes
 	n := testNode(t, func(b *table.Builder) {

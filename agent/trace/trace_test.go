@@ -129,7 +129,8 @@ func golden(t *testing.T, name string, got []byte) {
 	}
 }
 
-// Each frame that a trace builds from fields is well-formed, and gives the same result when it is passed as hex.
+// Each frame that a trace builds from the request's fields is well-formed. Tracing the same frame as hex gives the same
+// result.
 func TestMadeFramesAreWellFormed(t *testing.T) {
 	n := testNode(t)
 	for _, c := range cases() {
@@ -155,8 +156,8 @@ func TestMadeFramesAreWellFormed(t *testing.T) {
 	}
 }
 
-// When a trace continues on the next node, it uses the frame that the first node really sends. The gateway may have
-// rewritten that frame's destination MAC.
+// When a trace continues on the next node, the trace uses the frame that the first node really sends. The gateway may
+// have rewritten that frame's destination MAC.
 func TestInnerFrameIsTheOneThatIsSent(t *testing.T) {
 	n, routed := testNode(t), 0
 	for _, c := range cases() {
@@ -224,8 +225,8 @@ func TestOutIsWhatLeaves(t *testing.T) {
 	}
 }
 
-// A traced packet from another node is delivered. Its Segment Routing Header (SRH) lists this node's spec.via, with
-// Segments Left 0. With FixedSource, the packet's outer source is the sender's fixed address.
+// A traced packet from another node is delivered. The packet's Segment Routing Header (SRH) lists this node's spec.via,
+// with Segments Left 0. With FixedSource, the packet's outer source is the sender's fixed address.
 func TestFromNodePassesVia(t *testing.T) {
 	n := testNode(t)
 	n.Via = []netip.Addr{netip.MustParseAddr("2001:db8:9::1"), netip.MustParseAddr("2001:db8:8::1")}

@@ -211,7 +211,7 @@ func TestSinkPassesFramesWithoutAStamp(t *testing.T) {
 }
 
 // All kinds of source send identical frames with valid checksums. A packet socket captures the frames on the receiving
-// veth end. That end needs NAPI, which the test enables with GRO instead of an XDP program.
+// veth end. That end needs NAPI. The test enables NAPI by turning on GRO, not by attaching an XDP program.
 func TestFramesAreValidAndTheSameFromAllSources(t *testing.T) {
 	for name, u := range map[string]UDP{"IPv4": udp4(60, 3), "IPv6": udp6(90, 3), "IPv4 long": udp4(1514, 3)} {
 		t.Run(name, func(t *testing.T) {
@@ -275,13 +275,13 @@ func packetSocket(t *testing.T, r *rig) int {
 	fd := -1
 	r.to.Run(t, func() {
 		var err error
-		const all = unix.ETH_P_ALL << 8 // in network order
+		const all = unix.ETH_P_ALL << 8 // this value is in network byte order
 		fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, all)
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Enlarge the receive buffer. The kernel charges a whole page for each generated frame, so the default holds
-		// only about 50.
+		// Enlarge the receive buffer. The kernel charges a whole page for each generated frame, so the default buffer
+		// holds only about 50 frames.
 		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 8<<20); err != nil {
 			t.Fatal(err)
 		}
@@ -347,7 +347,7 @@ func TestLoadEnds(t *testing.T) {
 	if byTime.Frames == 0 || byTime.Elapsed < 20*time.Millisecond {
 		t.Errorf("by duration: %+v", byTime)
 	}
-	// This load is so short that it ends before its first frame is due. The source must still send a frame.
+	// This load is so short that it ends before the first frame is due. The source must still send a frame.
 	late := send(t, source, Load{Duration: time.Microsecond, Rate: 1000})
 	if late.Frames == 0 {
 		t.Errorf("by a short duration: %+v", late)
@@ -365,7 +365,8 @@ func TestLoadEnds(t *testing.T) {
 		t.Errorf("by context: %+v, %v", byContext, err)
 	}
 	byRate := send(t, source, Load{Count: 500, Rate: 10_000})
-	// The source may send more than 500 frames, because it restarts the kernel's generator if a signal interrupts it.
+	// The source may send more than 500 frames, because the source restarts the kernel's generator after a signal has
+	// interrupted the generator.
 	if byRate.Frames < 500 || byRate.Elapsed < 49*time.Millisecond {
 		t.Errorf("500 frames at 10,000 a second: %+v", byRate)
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A probe fails only if the fault lasts, because the kubelet records a warning Event for each failed probe.
+// A kubelet probe fails only if the fault lasts, because the kubelet records a warning Event for each failed probe.
 func TestProbeFailsOnlyIfTheFaultLasts(t *testing.T) {
 	fault := errors.New("not ready")
 	for _, c := range []struct {
@@ -47,8 +47,10 @@ func TestNewPodIsReadyOnlyAfterItsTrial(t *testing.T) {
 		marker := filepath.Join(t.TempDir(), "marker")
 		crashed := errors.New("crashed")
 		for _, probe := range []struct {
-			name           string
-			crashAt, takes time.Duration // when the agent crashes (for one check only), and how long the probe must take
+			name string
+			// crashAt is the time of the only check at which the agent appears crashed. takes is how long the probe
+			// must run.
+			crashAt, takes time.Duration
 			want           error
 		}{
 			{"the agent crashes during the trial period", 3 * time.Second, 3 * time.Second, crashed},

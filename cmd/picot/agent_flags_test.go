@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// picot agent --help shows about 30 flags, each under the title of a group, and says where the others are.
+// "picot agent --help" shows about 30 flags, each under the title of a group, and says where to find the other flags.
 func TestAgentHelpIsShortAndGrouped(t *testing.T) {
 	const maxVisible = 30
 	help, err := doctorSays(t, "agent --help")
@@ -44,7 +44,8 @@ func TestAgentHelpIsShortAndGrouped(t *testing.T) {
 	})
 }
 
-// The agent never replaces a flag's value 0 by the default. It either uses 0, or returns an error with the flag's name.
+// If a flag is set to 0, the agent never uses the default instead. The agent either uses 0, or returns an error with
+// the flag's name.
 func TestZeroIsUsedOrRefused(t *testing.T) {
 	allowed := []string{"sweep-grace", "deletion-hold"}
 	agentCommand().Flags().VisitAll(func(f *pflag.Flag) {

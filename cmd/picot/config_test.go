@@ -25,8 +25,8 @@ func agentSettings(t *testing.T, config string, flags ...string) (string, error)
 	return out.String(), err
 }
 
-// The configuration file uses the names of the flags, and flags override it. The output of --print-config is a file
-// with the same settings.
+// The configuration file uses the names of the flags, and flags override the file. The output of --print-config is a
+// file with the same settings.
 func TestConfigurationFile(t *testing.T) {
 	const file = "uplink: [eth0, eth1]\nmanifests: /etc/picot\nmax-ports: 500\nrefresh: 10s\nmark: 0x10\nfixed-source: true\nlearn-refresh-budget: 0.5\n"
 	got, err := agentSettings(t, file, "--max-ports=600", "--workers", "2")

@@ -35,7 +35,7 @@ the OVN gateway, and [picot-lab](#picot-lab), the demo. The flags of a command a
 subcommands. "make generate" writes this page from the programs.
 `
 
-// docs/cli.md describes every command of the programs for users. go generate writes it.
+// docs/cli.md describes every command of the programs that users run. "go generate" writes that file.
 func TestCommandLineReference(t *testing.T) {
 	const file = "../../docs/cli.md"
 	var want strings.Builder
@@ -77,7 +77,7 @@ func TestManPages(t *testing.T) {
 	}
 }
 
-// describe writes the section of a command, and then those of its subcommands.
+// describe writes the section of a command, and then the sections of its subcommands.
 func describe(w *strings.Builder, c *cobra.Command) {
 	level := "##"
 	if c.HasParent() {
@@ -98,7 +98,7 @@ func describe(w *strings.Builder, c *cobra.Command) {
 	if len(subcommands) == 0 {
 		return
 	}
-	// A subcommand gets its own section only if its row in the table cannot hold its whole help.
+	// A subcommand gets its own section only if its whole help text does not fit into its row of the table.
 	var sections strings.Builder
 	w.WriteString("\n| command | purpose |\n| --- | --- |\n")
 	for _, s := range subcommands {

@@ -123,8 +123,8 @@ func TestDoctorTellsOfAnAgentElsewhere(t *testing.T) {
 	}
 }
 
-// picot doctor accepts every flag of the agent, so that an operator can copy the agent's command line. Its help hides
-// the flags that it ignores.
+// picot doctor accepts every flag of the agent, so that an operator can copy the agent's command line. The help of
+// picot doctor hides the flags that doctor ignores.
 func TestDoctorTakesEveryFlagOfTheAgent(t *testing.T) {
 	values := map[string]string{
 		"bool": "true", "string": "x", "stringSlice": "x,y", "int": "1", "N": "auto", "intSlice": "0,1", "uint8": "7", "uint16": "7", "uint32": "7", "float64": "0.5", "duration": "1s",

@@ -26,8 +26,8 @@ func portsOfTwoNetworks(frames uint64) status.Status {
 	}
 }
 
-// picot show filters a table by network and sorts it by a column. The totals cover only the shown ports. They exclude
-// the uplinks, because otherwise a frame would count twice.
+// picot show filters a table by network and sorts the table by a column. The totals cover only the shown ports. The
+// totals exclude the uplinks, because otherwise a frame would count twice.
 func TestShowArrangesTables(t *testing.T) {
 	runDir := answering(t, func() any { return portsOfTwoNetworks(100) })
 	for _, c := range []struct{ line, want string }{ // want has the first columns and one counter of each row

@@ -69,8 +69,8 @@ func TestShowJSONHasWhatTheTableHas(t *testing.T) {
 	}
 }
 
-// "picot show status" must succeed even if the agent is unhealthy, because kubectl picot uses it to read the status of
-// unready agents.
+// "picot show status" must succeed even if the agent is unhealthy, because kubectl picot uses that command to read the
+// status of unready agents.
 func TestStatusFailsUnlessTheAgentIsHealthy(t *testing.T) {
 	for name, c := range map[string]struct {
 		status  status.Status

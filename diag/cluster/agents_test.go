@@ -30,8 +30,8 @@ func pod(name, node string, phase corev1.PodPhase, waits string) corev1.Pod {
 	return p
 }
 
-// If a node has two agent pods, agentsOf chooses the one that is running, in whichever order the API server lists
-// them.
+// If a node has two agent pods, agentsOf chooses the running pod. The order in which the API server lists the pods does
+// not matter.
 func TestNodeIsServedByItsRunningAgent(t *testing.T) {
 	running := pod("old", "node1", corev1.PodRunning, "")
 	crashing := pod("new", "node1", corev1.PodRunning, "CrashLoopBackOff")

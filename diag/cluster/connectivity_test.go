@@ -20,7 +20,8 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// testOn returns a connectivity test that talks to a fake API server, whose requests go to the handler serve.
+// testOn returns a connectivity test that talks to a fake API server. The handler "serve" answers the requests to that
+// server.
 func testOn(t *testing.T, serve http.HandlerFunc) *connectivity {
 	t.Helper()
 	server := httptest.NewServer(serve)
@@ -133,8 +134,8 @@ func TestCleanUpAfterFailedCreation(t *testing.T) {
 	}
 }
 
-// The connectivity test stops waiting for a pod whose sandbox has failed three times, and prints the pod's state while
-// it waits.
+// The connectivity test stops waiting for a pod whose sandbox has failed three times. During the wait, the test prints
+// the pod's state.
 func TestWaitEndsForAPodThatKeepsFailing(t *testing.T) {
 	var events []corev1.Event
 	test := testOn(t, func(w http.ResponseWriter, r *http.Request) {
@@ -165,7 +166,8 @@ func TestWaitEndsForAPodThatKeepsFailing(t *testing.T) {
 func TestChecksWaitForTheEchoServer(t *testing.T) {
 	slow := &testPod{name: "slow"}
 	running := slow.object("picot")
-	// Until the first probe has run, the kubelet reports a container as started only if it has no startup probe.
+	// Until the first probe has run, the kubelet reports a container as started only if the container has no startup
+	// probe.
 	started := running.Spec.Containers[0].StartupProbe == nil
 	running.Status = corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{{Started: &started}}}
 	test := testOn(t, func(w http.ResponseWriter, r *http.Request) {

@@ -37,8 +37,8 @@ func webEndpoint(node string) v1alpha1.NetworkEndpoint {
 	}
 }
 
-// "kubectl picot status" prints each fault with its cause, both in the table and in JSON. Notes and dropped frames do
-// not make the cluster unready.
+// "kubectl picot status" prints each fault with its cause, both in the table and in JSON. The cluster still counts as
+// ready if it has only dropped frames, or findings of the severity "note".
 func TestStatusNamesTheCause(t *testing.T) {
 	stuck := func(annotation string) func(*facts, *status.Status) {
 		return func(f *facts, _ *status.Status) {
@@ -190,7 +190,7 @@ func TestFindingOfManyNodesIsPrintedOnce(t *testing.T) {
 	}
 }
 
-// The version of the program is printed also when the cluster cannot be reached.
+// The program prints its version even if the cluster cannot be reached.
 func TestVersionWithoutACluster(t *testing.T) {
 	for args, fails := range map[string]bool{"version --client": false, "version --server https://127.0.0.1:1": true} {
 		var out bytes.Buffer

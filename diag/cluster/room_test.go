@@ -64,8 +64,8 @@ func TestStatusNamesNodesWithoutRoomForAnUpgrade(t *testing.T) {
 	}
 }
 
-// readLoads works with the defaults that a real API server fills in: an update strategy without surge, and resource
-// requests copied from the limits.
+// readLoads works with the defaults that a real API server fills in. These are an update strategy without maxSurge, and
+// resource requests that are copied from the limits.
 func TestLoadsComeFromTheAPIServer(t *testing.T) {
 	s := apitest.Start(t, apitest.Options{})
 	c := &cluster{core: s.Client(t).Core(), system: "picot-system"}

@@ -22,8 +22,8 @@ func TestDumpKeepsTheEndOfWhatIsTooLong(t *testing.T) {
 	}
 }
 
-// stackWith returns a stack trace in which a function has a key as its argument. Go passes an array on the
-// stack, so the trace shows its exact value.
+// stackWith returns a stack trace in which a function has an encryption key as its argument. Go passes an array on the
+// stack, so the trace shows the key's exact value.
 //
 //go:noinline
 func stackWith([2]uint64) []byte { return debug.Stack() }

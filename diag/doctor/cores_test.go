@@ -15,7 +15,8 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// On a node whose workers have dedicated CPU cores, doctor prints exactly one note for each fault, with its remedy.
+// On a node whose workers have dedicated CPU cores, doctor reports each fault exactly once, as a finding of the
+// severity "note". The finding includes a remedy.
 func TestFaultsOfDedicatedCores(t *testing.T) {
 	const addresses, ports = xsk.HashSourceAddress, xsk.HashSourceAddress | xsk.HashSourcePort
 	for name, x := range map[string]struct {

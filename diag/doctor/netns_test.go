@@ -29,7 +29,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// node is the network namespace of a node that doctor examines. far is the namespace at the other end of its devices.
+// node is the network namespace of a node that doctor examines. The other ends of the node's devices are in the
+// namespace "far".
 type node struct {
 	t       *testing.T
 	ns, far *testnet.NS
@@ -45,7 +46,8 @@ const objects = `{apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name
 {apiVersion: picot.dev/v1alpha1, kind: SRv6Node, metadata: {name: node2}, spec: {locator: "2001:db8:0:2::/64"}}
 `
 
-// newNode returns a node without an agent and without a fault. It has a native uplink and one endpoint.
+// newNode returns a node without an agent and without a fault. The node has one endpoint, and an uplink for native
+// SRv6.
 func newNode(t *testing.T) *node {
 	t.Helper()
 	n := &node{t: t, ns: testnet.New(t, "node"), far: testnet.New(t, "far")}
@@ -108,7 +110,7 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 		code   finding.Code
 		object string
 		remedy string // a part of the printed remedy
-		// follow applies the remedy. If it is nil, the test runs the text in the field "remedy" as a shell command.
+		// follow applies the remedy. If follow is nil, the test runs the text in the field "remedy" as a shell command.
 		follow func(*node)
 	}{
 		{"foreign XDP program", func(n *node) { foreignXDP(n.t, n.ns, "up0", unix.XDP_FLAGS_DRV_MODE) },
@@ -182,8 +184,8 @@ func TestPlantedFaultsAndTheirRemedies(t *testing.T) {
 	}
 }
 
-// If an agent runs but doctor cannot query it, the agent's XDP programs look like another program's. doctor must then
-// not advise removing a program or setting a device down.
+// If an agent runs but doctor cannot query that agent, the agent's XDP programs seem to belong to another owner. doctor
+// must then not advise removing a program or setting a device down.
 func TestNoRemedyHarmsALivingAgent(t *testing.T) {
 	for code, plant := range map[finding.Code]func(*Config){
 		finding.AgentSilent: func(c *Config) {
@@ -207,7 +209,7 @@ func unownedProgram(t *testing.T) *ebpf.Program {
 	t.Helper()
 	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 		Name: "unowned", Type: ebpf.XDP, License: "GPL",
-		Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 2), asm.Return()}, // XDP_PASS
+		Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 2), asm.Return()}, // the program returns 2, which is XDP_PASS
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// doctor reports the resource limits of the agent's process. It reports the limits of its own process only if there is
-// no agent.
+// doctor reports the resource limits of the agent's process. Only if there is no agent does doctor report the limits of
+// its own process.
 func TestLimitsAreTheAgents(t *testing.T) {
 	testnet.RequireRoot(t)
 	agent := exec.CommandContext(t.Context(), "sh", "-c", "ulimit -Sl 32 && ulimit -Hl 48 && ulimit -Sn 200 && ulimit -Hn 300 && exec sleep 60")
@@ -51,7 +51,8 @@ func TestLimitsAreTheAgents(t *testing.T) {
 		t.Fatal(err)
 	}
 	want = Process{LockAny: has[0].Effective&(1<<unix.CAP_IPC_LOCK) != 0, Memlock: lock.Cur, Files: files.Max}
-	for _, pid := range []int{0, 1 << 30} { // no agent, and an agent whose process is not visible
+	// The PID 0 means that no agent runs. The other PID stands for an agent whose process is not visible.
+	for _, pid := range []int{0, 1 << 30} {
 		if got := of(pid); got != want {
 			t.Errorf("limits for PID %d: got %+v, want those of this process: %+v", pid, got, want)
 		}

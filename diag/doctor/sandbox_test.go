@@ -83,8 +83,8 @@ func dropCapabilities(t *testing.T) {
 }
 
 // If the kernel denies an operation although the process has the capabilities, that operation's check fails. Each check
-// that depends on the failed check refers to it by name. If capabilities are missing, doctor reports the operation as
-// not checked instead.
+// that depends on the failed check prints the failed check's name. If capabilities are missing, doctor reports the
+// operation as not checked instead.
 func TestForbiddenFailsUnlessCapabilitiesAreMissing(t *testing.T) {
 	testnet.RequireRoot(t)
 	done := make(chan []Step)
@@ -113,12 +113,12 @@ func TestForbiddenFailsUnlessCapabilitiesAreMissing(t *testing.T) {
 	}
 }
 
-// The BPF verifier also rejects a program with EACCES. doctor must report that as a missing kernel feature, not as
-// missing privileges.
+// The BPF verifier rejects a program with EACCES, which looks like a lack of privileges. doctor must report that error
+// as a missing kernel feature.
 func TestARefusedProgramFails(t *testing.T) {
 	testnet.RequireRoot(t)
 	_, err := ebpf.NewProgram(&ebpf.ProgramSpec{
-		Type: ebpf.XDP, License: "GPL", Instructions: asm.Instructions{asm.Return()}, // invalid: returns without setting R0
+		Type: ebpf.XDP, License: "GPL", Instructions: asm.Instructions{asm.Return()}, // this program is invalid, because it returns without setting R0
 	})
 	if !errors.Is(err, fs.ErrPermission) {
 		t.Fatalf("the verifier says %v, want EACCES", err)

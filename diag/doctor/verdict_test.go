@@ -197,8 +197,8 @@ func TestEachFaultOfTheHostGivesOneFinding(t *testing.T) {
 	}
 }
 
-// doctor reports a kernel before 6.1 as a problem, and a kernel before 6.8 as a note. It ignores the suffix that a
-// distribution adds to the version.
+// doctor reports a kernel before 6.1 with the severity "problem", and a kernel before 6.8 with the severity "note".
+// doctor ignores the suffix that a distribution adds to the version.
 func TestKernelVersion(t *testing.T) {
 	for want, releases := range map[finding.Severity][]string{
 		finding.Problem: {"6.0.19", "5.15.0-91-generic"},

@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// served connects two namespaces, runs Serve in the second, and waits until it answers at the given address,
+// served connects two namespaces, and runs Serve in the second. It waits until the server answers at the given address,
 // which must be 10.0.0.2 or fd00::2.
 func served(t *testing.T, at netip.Addr) (client, server *testnet.NS) {
 	t.Helper()

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/internal/control/status"
 )
 
-// "picot show moves" prints one line per move, with the old and the new owner. For a binding that moved too often, it
-// also prints when the freeze ends.
+// "picot show moves" prints one line for each move of a MAC or an address, with the old and the new owner. picot
+// freezes a binding that moves too often, and the line then also shows when the freeze ends.
 func TestShowMoves(t *testing.T) {
 	at := time.Date(2026, 3, 1, 12, 0, 0, 250e6, time.UTC)
 	frozen := at.Add(9 * time.Minute)
@@ -47,8 +47,8 @@ func TestShowMoves(t *testing.T) {
 	}
 }
 
-// The kernel counts a frame that found the fill ring empty in two counters. The table of drops must show that frame
-// only once.
+// If a frame arrives while the fill ring is empty, the kernel counts the frame in two counters. The table of drops must
+// show that frame only once.
 func TestFullRingIsCountedOnce(t *testing.T) {
 	socket := status.SocketStats{RXDropped: 105, FillEmpty: 100, RingFull: 7}
 	got := drops(&status.Status{Ports: []status.Port{{Device: "v-a", Traffic: status.Traffic{Socket: socket}}}})

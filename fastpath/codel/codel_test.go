@@ -13,7 +13,8 @@ const (
 	perFrame = 5 * time.Microsecond // at this cost, the reader forwards 200,000 frames per second
 )
 
-// queue simulates a ring, its sender and its reader. The reader drops a frame each time that CoDel signals congestion.
+// queue simulates a ring with one sender and one reader. The reader drops a frame each time that CoDel signals
+// congestion.
 type queue struct {
 	Controller
 	now, cpu  time.Duration   // the wall clock, and the reader's CPU time

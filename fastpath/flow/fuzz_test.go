@@ -9,8 +9,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// FuzzRead checks that the sender and the receiver of any frame derive the same flow from it, and that no flow is
-// opened unless a rule allows it.
+// FuzzRead checks that the sender and the receiver derive the same flow from any frame. It also checks that no flow is
+// opened unless a rule allows that flow.
 func FuzzRead(f *testing.F) {
 	const (
 		macs = "ddddddssssss"

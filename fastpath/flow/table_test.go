@@ -116,8 +116,8 @@ func TestAFloodOfFlowsSparesTheOthers(t *testing.T) {
 			c := NewChecker()
 			table := New(Words)
 			all := permit(rules.Ingress, rules.Egress)
-			// Use a fixed hash key. With a random key, the two hosts would collide in the host part of the hash in 1
-			// of 64 runs.
+			// Use a fixed hash key. A part of the hash depends only on the host. With a random key, that part would be
+			// equal for the two hosts in 1 of 64 runs.
 			for i, r := 0, rand.New(rand.NewPCG(1, 2)); i < keyWords; i++ {
 				table.key[i] = r.Uint64()
 			}

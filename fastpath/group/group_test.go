@@ -79,8 +79,8 @@ func TestGroupsCarryNoARPNDOrDHCP(t *testing.T) {
 	}
 }
 
-// FuzzOf checks Narrow, which addresses a multicast frame to a single member of its group. Restore must return the
-// original frame. Of must refuse the narrowed frame, so that a workload cannot send such a frame itself.
+// FuzzOf checks Narrow, which addresses a multicast frame to a single member of the group. Restore must return the
+// original frame. The function Of must refuse the narrowed frame, so that a workload cannot send such a frame itself.
 func FuzzOf(f *testing.F) {
 	for _, c := range examples(f) {
 		f.Add(c.frame)

@@ -92,7 +92,7 @@ func TestReportsOfAllVersions(t *testing.T) {
 	for _, e := range examples() {
 		frame := frameOf(e.v6, e.bytes())
 		var got []string
-		for _, r := range recordsOf(append(slices.Clone(frame), 0xff, 0xff, 0xff)) { // with Ethernet padding
+		for _, r := range recordsOf(append(slices.Clone(frame), 0xff, 0xff, 0xff)) { // the three added bytes are Ethernet padding
 			got = append(got, fmt.Sprint(map[Change]string{Join: "join ", JoinV1: "v1 ", Leave: "leave "}[r.Change], r.Group))
 		}
 		if text := strings.Join(got, " "); text != e.want {

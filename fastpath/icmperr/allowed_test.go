@@ -81,8 +81,8 @@ func TestAllowed(t *testing.T) {
 			}
 		})
 	}
-	// No ICMP error is sent about an ICMP error (RFC 1122 3.2.2, RFC 4443 2.4 e). An undefined type may be an error,
-	// so only these query types get one.
+	// No ICMP error is sent about an ICMP error (RFC 1122 3.2.2, RFC 4443 2.4 e). An undefined ICMP type may be an
+	// error too. So only the following query types may cause an ICMP error.
 	queries := []byte{0, 8, 9, 10, 13, 14, 15, 16, 17, 18, 42, 43}
 	for typ := range 256 {
 		frame := icmp4(byte(typ)).frame(t)

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// An ICMP error is written only if the MTU fits into its field, and the buffer has room to quote the IP header and 8
-// more bytes.
+// An ICMP error is written only if the MTU fits into the error's MTU field. The buffer must also have room to quote the
+// IP header and 8 more bytes.
 func TestBoundsOfMTUAndRoom(t *testing.T) {
 	for _, x := range []struct {
 		offence           offence

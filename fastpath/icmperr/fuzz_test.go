@@ -9,8 +9,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// FuzzWrite writes each kind of ICMP error about an arbitrary frame, and checks it with gopacket. An error must not
-// depend on the buffer's bytes after the frame, and must not itself qualify for an ICMP error.
+// FuzzWrite writes each kind of ICMP error about an arbitrary frame, and checks the error with gopacket. An error must
+// not depend on the buffer's bytes after the frame, and must never be able to cause another ICMP error.
 func FuzzWrite(f *testing.F) {
 	tagged := udp6(1400)
 	tagged.tags = []uint16{100, 7}

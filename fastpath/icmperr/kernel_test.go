@@ -16,8 +16,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
-// newPod returns a network namespace that simulates a pod. Each IP packet that the pod sends to the MAC "peer" is
-// answered with an ICMP error, which w4 writes for IPv4 and w6 for IPv6.
+// newPod returns a network namespace that simulates a pod. The test answers each IP packet from the pod to the MAC
+// "peer" with an ICMP error. The writer w4 writes that error for IPv4, and w6 writes it for IPv6.
 func newPod(t *testing.T, w4, w6 writer) *testnet.NS {
 	t.Helper()
 	node, pod := testnet.New(t, "node"), testnet.New(t, "pod")
@@ -40,8 +40,8 @@ func newPod(t *testing.T, w4, w6 writer) *testnet.NS {
 	return pod
 }
 
-// podMAC is the package-level variable "pod" as text. newPod cannot use "pod", because its local variable has that
-// name.
+// podMAC is the package-level MAC "pod" as text. newPod cannot use that MAC directly, because a local variable in
+// newPod has the same name.
 var podMAC = pod.String()
 
 func first(out string, _ error) string { return out }
@@ -53,7 +53,7 @@ func wantIn(out, want string) error {
 	return nil
 }
 
-// The Linux network stack accepts each kind of ICMP error. It stores the path MTU in its routing cache, and reports
+// The Linux network stack accepts each kind of ICMP error. Linux stores the path MTU in its routing cache, and reports
 // the other errors to the sender's socket.
 func TestKernelHeeds(t *testing.T) {
 	k4, k6 := kinds4(from4), kinds6(from6)

@@ -39,8 +39,9 @@ func kinds6(src Source) map[string]kind {
 	}
 }
 
-// verify decodes an ICMP error with gopacket, and compares it with the frame that caused it. The addresses must be
-// swapped, the VLAN tags kept and the checksums correct. The quoted packet must be unchanged and as long as allowed.
+// verify decodes an ICMP error with gopacket, and compares the error with the frame that caused it. The addresses must
+// be swapped, the VLAN tags must be kept, and the checksums must be correct. The quoted packet must be unchanged, and
+// must have the greatest allowed length.
 func verify(t *testing.T, offending, got []byte, src Source, k kind) {
 	t.Helper()
 	l, was := layout(t, got), layout(t, offending)
@@ -113,8 +114,8 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// An ICMP error quotes the packet as it was received. It leaves out Ethernet padding, keeps IPv4 options and DF, and
-// does not complete a partial transport checksum.
+// An ICMP error quotes the packet as the packet was received. The quote leaves out Ethernet padding, keeps IPv4 options
+// and the Don't Fragment flag, and does not complete a partial transport checksum.
 func TestQuoteIsAsReceived(t *testing.T) {
 	k4 := kinds4(from4)["too big"]
 	for name, tc := range map[string]struct {
@@ -140,8 +141,8 @@ func TestQuoteIsAsReceived(t *testing.T) {
 	}
 }
 
-// A Packet Too Big never reports an MTU below 1280, because senders ignore such a message (RFC 8201 section 4). A
-// Fragmentation Needed never reports an MTU below 68 (RFC 791), or an MTU that is too large for its field.
+// A Packet Too Big error never reports an MTU below 1280, because senders ignore such a message (RFC 8201 section 4). A
+// Fragmentation Needed error never reports an MTU below 68 (RFC 791), or an MTU that is too large for the MTU field.
 func TestMTUBounds(t *testing.T) {
 	for _, tc := range []struct {
 		o    offence
@@ -211,7 +212,7 @@ func TestQuoteShrinksToTheRoom(t *testing.T) {
 	}
 }
 
-// The first buffer of a jumbo frame is enough to write an ICMP error about it.
+// The first buffer of a jumbo frame is enough to write an ICMP error about that frame.
 func TestJumboHead(t *testing.T) {
 	frame := udp4(3000).frame(t)
 	l := layout(t, frame)

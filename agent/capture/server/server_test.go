@@ -67,7 +67,8 @@ func TestCaptureAsksForEndpointsAgain(t *testing.T) {
 	})
 }
 
-// The server rejects a filter parameter that is misspelt, repeated or empty. Ignoring it would capture every frame.
+// The server rejects a filter parameter that is misspelt, repeated or empty. If the server ignored such a parameter,
+// the capture would show every frame.
 func TestCaptureRefusesUnknownParameters(t *testing.T) {
 	mux := http.NewServeMux()
 	new(Server).Handle(context.Background(), mux)

@@ -78,8 +78,8 @@ func TestCPULimitThatPausesPollingWorkersIsReported(t *testing.T) {
 	}
 }
 
-// An agent that restarts itself inherits a CPU affinity that excludes its workers' CPUs. The agent must still find
-// those CPUs.
+// An agent that restarts itself inherits a CPU affinity without the workers' CPUs. The restarted agent must still find
+// the workers' CPUs.
 func TestOwnedCPUsAreFoundAfterTheyWereReserved(t *testing.T) {
 	if inChild(t) {
 		return

@@ -31,7 +31,8 @@ func inChild(t *testing.T) bool {
 	return true
 }
 
-// No other thread, existing or new, runs on the workers' CPUs. GOMAXPROCS grows by one for each worker.
+// Only the workers run on the workers' CPUs. All other threads, existing or new, stay off these CPUs. GOMAXPROCS grows
+// by one for each worker.
 func TestThreadsKeepOffTheWorkersCPUs(t *testing.T) {
 	if inChild(t) {
 		return
@@ -97,7 +98,7 @@ func TestThreadsStayWithoutOtherCPUs(t *testing.T) {
 	}
 }
 
-// ownCPUs returns the CPUs on which this thread may run, and the highest of them.
+// ownCPUs returns the set of CPUs on which this thread may run, and the highest CPU number in that set.
 func ownCPUs(t *testing.T) (set unix.CPUSet, last int) {
 	t.Helper()
 	if err := unix.SchedGetaffinity(0, &set); err != nil {

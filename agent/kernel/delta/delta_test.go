@@ -18,7 +18,7 @@ import (
 
 var now = time.Unix(1000, 0)
 
-// world is the map that the tracker writes to. It records each operation, and fails for chosen keys.
+// world is the map that the tracker writes to. The map records each operation, and returns an error for chosen keys.
 type world struct {
 	m     map[string]int
 	ops   []string
@@ -160,7 +160,8 @@ func TestFailingKeyStopsNoOther(t *testing.T) {
 }
 
 // A failed write may have had a partial effect. So if the desired value changes back to the old value, the tracker
-// writes the old value again. It skips that write if the writer reported that the failed write changed nothing.
+// writes the old value again. The tracker skips this second write if the writer reported that the failed write changed
+// nothing.
 func TestUncertainOutcomeIsRewritten(t *testing.T) {
 	for _, certain := range []bool{false, true} {
 		k := newTracker(retry.Backoff{})

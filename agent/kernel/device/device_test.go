@@ -21,7 +21,7 @@ import (
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
 // Only some kinds of devices may become workload ports. This test also covers kinds that the end-to-end tests cannot
-// create, because their kernel lacks them.
+// create, because the kernel of the test machine does not support those kinds.
 func TestKindsThatMayBecomePorts(t *testing.T) {
 	ether := netlink.LinkAttrs{Name: "x", EncapType: "ether"}
 	other := netlink.LinkAttrs{Name: "x", EncapType: "none"}
@@ -106,7 +106,7 @@ func TestPortTakesFramesToEveryHost(t *testing.T) {
 }
 
 // The saved settings omit the link-local address that the kernel generated. Otherwise Restore would add that address as
-// a static one, and it would remain after a change of the MAC.
+// a static address, which would remain after a change of the MAC.
 func TestSettingsLeaveOutTheGeneratedAddress(t *testing.T) {
 	ns := testnet.New(t, "settings")
 	ns.IP(t, "link add pod type veth peer name inside")
@@ -116,7 +116,7 @@ func TestSettingsLeaveOutTheGeneratedAddress(t *testing.T) {
 	ns.IP(t, "address add fe80::5/64 dev pod nodad")
 	link := ns.Link(t, "pod")
 	ns.Run(t, func() {
-		// The kernel generates its address asynchronously, when it sees the carrier.
+		// The kernel generates the link-local address asynchronously, when the device gets a carrier.
 		for ctx := testnet.Within(t, time.Minute); ; time.Sleep(10 * time.Millisecond) {
 			all, err := netlink.AddrList(link, netlink.FAMILY_V6)
 			testnet.Must(t, err, ctx.Err())

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The test creates one device of each kind that the node itself may use. picot refuses each as a port, but accepts an
-// unused veth.
+// The test creates one device of each kind that the node itself may use. picot refuses each of these devices as a port,
+// but accepts an unused veth.
 func TestNoKindOfDeviceOfTheNodeMayBecomeAPort(t *testing.T) {
 	ns := testnet.New(t, "kinds")
 	for _, d := range testnet.AddNodeDevices(t, ns.Path()) {
@@ -29,14 +29,14 @@ func TestNoKindOfDeviceOfTheNodeMayBecomeAPort(t *testing.T) {
 	}
 }
 
-// picot removes a zeroconf address from a port immediately, but the zeroconf daemon may still add its routes
-// afterwards. Those routes must not close the port.
+// picot removes a zeroconf address from a port immediately, but the zeroconf daemon may still add routes afterwards.
+// The agent must not close the port because of those routes.
 func TestZeroconfRouteWithoutItsAddressClosesNoPort(t *testing.T) {
 	ns := testnet.New(t, "zeroconf")
 	ns.IP(t, "link add pod index 50 up type veth peer name inside")
 	for route, refused := range map[string]bool{
-		"default metric 1050 scope link":           false, // avahi-autoipd
-		"224.0.0.0/4 metric 100":                   false, // NetworkManager
+		"default metric 1050 scope link":           false, // avahi-autoipd adds this route
+		"224.0.0.0/4 metric 100":                   false, // NetworkManager adds this route
 		"default":                                  true,
 		"default via 192.0.2.1 onlink metric 1050": true,
 		"169.254.169.254 metric 1050":              true,

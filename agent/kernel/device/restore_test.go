@@ -24,7 +24,7 @@ func TestRestoreUndoesEveryChangeToAPort(t *testing.T) {
 		"link set pod arp off promisc on",
 		"address add fe80::5/64 dev pod nodad; address add 169.254.1.1/16 scope link dev pod",
 	} {
-		// The other end stays down, so that the kernel generates no address.
+		// The other end of the veth pair stays down, so that the kernel generates no address.
 		ns.IP(t, "link add pod type veth peer name inside")
 		ns.Run(t, func() { testnet.Must(t, setIPv6("pod", true)) })
 		for command := range strings.SplitSeq(commands, ";") {
@@ -80,8 +80,8 @@ func TestPinOfAnotherNamespaceChangesNoDevice(t *testing.T) {
 	testnet.Must(t, own.Do(remove))
 }
 
-// The node may begin to use a port's device after the agent has checked it. The agent must then leave the device up
-// and keep its addresses.
+// The node may begin to use a port's device after the agent has checked that device. The agent must then leave the
+// device up and keep the device's addresses.
 func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
 	for _, address := range []string{"192.0.2.1/24", "2001:db8::1/64"} {
 		ns, dir := testnet.New(t, "used"), testnet.BPFFS(t)
@@ -92,7 +92,9 @@ func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
 		ns.Run(t, func() {
 			p, err := xdp.Attach(xdp.AttachOptions{IfIndex: index, Kind: xdp.Workload, Queues: 1, PinDir: dir, Name: "pod", Mode: xdp.TC})
 			testnet.Must(t, err)
-			if !strings.Contains(address, ":") { // Silence disables IPv6, which removes those addresses
+			// Silence disables IPv6, which removes all IPv6 addresses. So the test calls Silence only for an IPv4
+			// address.
+			if !strings.Contains(address, ":") {
 				testnet.Must(t, errorOf(k.Silence(index)))
 			}
 			pins, err := k.Pins(dir)
@@ -104,7 +106,7 @@ func TestDeviceThatTheNodeBeginsToUseKeepsItsAddressesAndStaysUp(t *testing.T) {
 	}
 }
 
-// picot deletes the VLAN devices that it has created, so it must not mistake another VLAN device for one of them.
+// picot deletes the VLAN devices that it has created. So picot must not mistake any other VLAN device for its own.
 func TestOnlyTheExactNameMakesAVLANDevicePicots(t *testing.T) {
 	for name, want := range map[string]bool{"picot2.100": true, "eth0.100": false, "picot3.100": false, "picot2.10": false, "picot2.1000": false} {
 		if got := IsOwnVLAN(linkmon.Link{Name: name, Parent: 2, VLAN: 100}); got != want {

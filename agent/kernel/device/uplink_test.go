@@ -61,8 +61,8 @@ func FuzzParseSelectors(f *testing.F) {
 	})
 }
 
-// An upgrade that removes the setting "--uplink eth0" is lossless only if the old and the new agent reserve the same
-// number of queues. So without --uplink, the agent must ignore the queues of unused devices and of pods' veths.
+// An upgrade that removes the setting "--uplink eth0" loses no frames only if the old and the new agent reserve the
+// same number of queues. So without --uplink, the agent must ignore the queues of unused devices and of pods' veths.
 func TestQueuesAreReservedForDevicesThatCanBeTheUplink(t *testing.T) {
 	ns := testnet.New(t, "queues")
 	for _, command := range []string{

@@ -15,7 +15,7 @@ import (
 )
 
 // The node has its address on a bond. Frames of picot's VLAN reach the port's socket through either member of the bond.
-// They never reach the node's network stack.
+// These frames never reach the node's network stack.
 func TestVLANDeviceOnABondIsClosedToTheNode(t *testing.T) {
 	testnet.RequireDeviceType(t, "bond", "vlan")
 	node, host := testnet.New(t, "node"), testnet.New(t, "host")

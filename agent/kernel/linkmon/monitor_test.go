@@ -81,7 +81,7 @@ func startGated(t *testing.T, n *testnet.NS, o Options, gate chan struct{}) *wat
 	return w
 }
 
-// expect waits for an event whose text is want, and discards all events up to that one.
+// expect waits for an event whose text is want, and discards that event and all earlier events.
 func (w *watch) expect(t *testing.T, want string) Event {
 	t.Helper()
 	var found Event
@@ -147,7 +147,7 @@ func TestRealLinks(t *testing.T) {
 	}
 }
 
-// When a device leaves its bridge, the monitor reports a change of the device, not its removal.
+// When a device leaves its bridge, the monitor reports the device as changed, not as removed.
 func TestBridgePortLeaving(t *testing.T) {
 	n := testnet.New(t, "br")
 	n.IP(t, "link add br0 type bridge")
@@ -168,8 +168,8 @@ func TestBridgePortLeaving(t *testing.T) {
 	}
 }
 
-// A device is deleted, and a new one gets its name immediately. The two messages may or may not arrive in one batch.
-// Either way, the monitor must not report the new index before the removal of the old one.
+// A device is deleted, and a new device immediately gets the same name. The two netlink messages may or may not arrive
+// in one batch. Either way, the monitor must not report the new device before the removal of the old device.
 func TestSameNameNewIndex(t *testing.T) {
 	n := testnet.New(t, "same")
 	n.IP(t, "link add v0 type veth peer name v1")
@@ -239,8 +239,8 @@ func TestOverflowResubscribes(t *testing.T) {
 	}
 }
 
-// The periodic dump finds a deletion whose netlink message was lost. The test simulates this by giving the tracker a
-// device that does not exist.
+// The periodic dump of all devices finds a deletion whose netlink message was lost. The test simulates the lost message
+// by giving the tracker a device that does not exist.
 func TestPeriodicDumpFindsLostDeletion(t *testing.T) {
 	n := testnet.New(t, "dump")
 	n.IP(t, "link add v0 type veth peer name v1")
@@ -256,7 +256,8 @@ func TestPeriodicDumpFindsLostDeletion(t *testing.T) {
 	defer cancel()
 	planted, found := false, false
 	m.session(ctx, tracker, func(events []Event) {
-		if !planted { // add the fake device after the first dump, so that only a periodic dump can notice that it is missing
+		// Add the fake device after the first dump, so that only a periodic dump can notice that the kernel lacks it.
+		if !planted {
 			planted = true
 			tracker.Update(time.Now(), ghost)
 			tracker.Flush(time.Now())

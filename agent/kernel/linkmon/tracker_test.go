@@ -178,8 +178,8 @@ func TestDampingOff(t *testing.T) {
 	}
 }
 
-// A consumer that only applies the events ends up with the same links as the kernel, for any order of messages and
-// dumps.
+// A consumer that builds its list of links only from the events ends up with the same links as the kernel. This holds
+// for any order of netlink messages and dumps.
 func TestEventsRebuildThePicture(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 300 {

@@ -27,7 +27,7 @@ func TestRoomIsTheLeastOfAllVisibleCgroups(t *testing.T) {
 	for name, c := range map[string]struct {
 		self         string
 		dirs         dirs
-		shared, room int // in MiB; a room of 0 means no limit
+		shared, room int // both are in MiB; room is the expected available memory, or 0 if there is no limit
 	}{
 		"no cgroups":           {},
 		"v1 without a limit":   {"4:memory:/", dirs{"memory/": v1(9223372036854771712)}, 20, 0},

@@ -35,8 +35,8 @@ func (u *underlay) configure(t *testing.T, ns *testnet.NS, script string) {
 		%s`, ip, u.iptables, u.nodeAt.Addr(), u.peerAt.Addr(), u.podAt, script))
 }
 
-// picot's UDP packets pass every firewall that VXLAN passes. Both nodes run the firewall, which treats both UDP ports
-// alike. A VXLAN device shows that the firewall lets VXLAN through.
+// picot's UDP packets pass every firewall that VXLAN passes. Both nodes run the firewall, which treats picot's UDP port
+// and VXLAN's UDP port alike. A VXLAN device shows that the firewall lets VXLAN through.
 func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 	testnet.RequireDeviceType(t, "vxlan")
 	const ufw = `for chain in INPUT OUTPUT; do
@@ -71,7 +71,8 @@ func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 				receiver := open(t, u.node, to, netip.AddrPort{})
 				sender := open(t, u.peer, netip.AddrPortFrom(netip.Addr{}, udp.FirstSourcePort+uint16(i)), to)
 				t.Log("sending to", to)
-				for range 2 { // only the first packet of a connection passes the NAT chains
+				// Send two packets, because only the first packet of a connection passes the NAT chains.
+				for range 2 {
 					send(t, sender, ofPicot)
 					receive(t, receiver)
 				}
@@ -80,8 +81,8 @@ func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 	}
 }
 
-// firewalld accepts every connection whose destination was translated. picot protects its UDP port with a NAT rule, and
-// that rule must not open the firewall in this way.
+// firewalld accepts every connection whose destination was translated. picot protects its UDP port with a NAT rule.
+// That rule must not make such a firewall accept packets that it would otherwise drop.
 func TestGuardOpensNoFirewall(t *testing.T) {
 	inBothFamilies(t, "firewalld", func(t *testing.T, u *underlay) {
 		u.configure(t, u.node, `only input "ct state established,related accept; ct status dnat accept; $ports counter"`)
@@ -96,9 +97,9 @@ func TestGuardOpensNoFirewall(t *testing.T) {
 	})
 }
 
-// If a Service has a node's address and picot's UDP port, kube-proxy adds DNAT rules for it on every node. These rules
-// must not affect picot's packets. The test's first packet proves that the rules work, and leaves a conntrack entry
-// that points to the pod.
+// If a Service has a node's address and picot's UDP port, kube-proxy adds DNAT rules for that Service on every node.
+// These rules must not affect picot's packets. The test's first packet proves that the rules work, and leaves a
+// conntrack entry that points to the pod.
 func TestDNATNeitherDivertsNorStopsPicotsPackets(t *testing.T) {
 	const iptables = `for chain in PREROUTING OUTPUT; do $iptables -t nat -A $chain -d $node -p udp --dport 4754 -j DNAT --to-destination $pod; done`
 	for name, service := range map[string]string{

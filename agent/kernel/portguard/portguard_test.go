@@ -60,7 +60,7 @@ func newUnderlay(t *testing.T, ipv6 bool) *underlay {
 	return u
 }
 
-// open opens a UDP socket in ns, which is connected if remote is valid.
+// open opens a UDP socket in ns. If remote is a valid address, the socket is connected to that address.
 func open(t *testing.T, ns *testnet.NS, local, remote netip.AddrPort) (c *net.UDPConn) {
 	var err error
 	ns.Run(t, func() {

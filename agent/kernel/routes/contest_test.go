@@ -11,13 +11,13 @@ import (
 	"picot.dev/picot/agent/kernel/routes/routestest"
 )
 
-// contested reports whether the driver has detected another program that keeps removing its routes or rules.
+// contested reports whether the driver has detected that another program keeps removing picot's routes or rules.
 func contested(d *routes.Driver) bool {
 	return errors.Is(errors.Join(d.Failures()...), routes.ErrContested)
 }
 
-// If another program removes a route or rule occasionally, the driver restores it immediately. If the removals repeat,
-// the driver reports a failure and writes only once every 5 seconds, until the removals stop.
+// If another program removes a route or rule occasionally, the driver restores the entry immediately. If the removals
+// repeat, the driver reports a failure and writes only once every 5 seconds, until the removals stop.
 func TestRoutesThatKeepVanishingAreNamedAndWrittenSlowly(t *testing.T) {
 	guard := routes.Route{Table: owner.GuardTable, Prefix: self, Metric: owner.Metric}
 	rule := routes.Rule{Priority: owner.Priority, Protocol: owner.Protocol, Mark: owner.Mark, Not: true, Table: owner.GuardTable}

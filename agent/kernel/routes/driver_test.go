@@ -36,8 +36,8 @@ func wanted() routes.Desired {
 	}}
 }
 
-// fromNothing is the number of changes that wanted() needs in an empty kernel: two routes for the node's own locator,
-// two guard routes, one next-hop route and three rules.
+// fromNothing is the number of changes that wanted() needs in an empty kernel. These are two routes for the node's own
+// SRv6 prefix (locator), two blocking (guard) routes, one next-hop route and three rules.
 const fromNothing = 8
 
 func apply(t *testing.T, d *routes.Driver, at time.Time) routes.Report {
@@ -152,8 +152,8 @@ func TestDriverRepairsExactlyWhatIsWrong(t *testing.T) {
 	}
 }
 
-// After a change of the mark, tables, metric and priorities, the driver first adds the new entries, and then removes
-// those of the earlier configuration.
+// After a change of the mark, tables, metric and priorities, the driver first adds the new routes and rules. It then
+// removes the routes and rules of the earlier configuration.
 func TestDriverSweepsAnEarlierConfiguration(t *testing.T) {
 	k := routestest.New()
 	d := routes.NewDriver(k, owner)
@@ -183,8 +183,8 @@ func TestDriverSweepsAnEarlierConfiguration(t *testing.T) {
 	}
 }
 
-// If some writes fail, the driver completes the others in the same apply. It reports the failed ones, and retries
-// them until they succeed.
+// If some writes fail, the driver completes the other writes in the same call of Apply. The driver reports the failed
+// writes, and retries them until they succeed.
 func TestDriverFailEveryOperation(t *testing.T) {
 	for _, op := range []routestest.Op{routestest.AddRoute, routestest.AddRule} {
 		for _, n := range []int{1, 2, 3, -1} {
@@ -231,8 +231,8 @@ func TestDriverFailEveryOperation(t *testing.T) {
 	}
 }
 
-// The driver does not replace another owner's route that has the same key as its own. It reports the conflict, and
-// writes all other entries.
+// Another owner's route may have the same key as a route that the driver wants. The driver does not replace that route.
+// It reports the conflict, and writes all other entries.
 func TestDriverDoesNotReplaceForeignRoute(t *testing.T) {
 	k := routestest.New()
 	planted := routes.Route{Table: owner.Table, Prefix: netip.MustParsePrefix("2001:db8:0:2::/64"),

@@ -61,7 +61,7 @@ func (l *lab) index(t *testing.T, name string) int {
 	return l.node1.Link(t, name).Attrs().Index
 }
 
-// resolved polls until sid2 has n next hops.
+// resolved polls the resolver until the SRv6 address sid2 has n next hops.
 func (l *lab) resolved(t *testing.T, r *routes.Resolver, n int) []routes.NextHop {
 	t.Helper()
 	var res routes.Result
@@ -115,7 +115,7 @@ func TestKernelECMPResolvesAndFollows(t *testing.T) {
 	}
 }
 
-// A silent next hop is unresolved. It becomes resolved as soon as it answers, without any traffic to it.
+// A next hop that does not answer is unresolved. It becomes resolved as soon as it answers, even if no traffic uses it.
 func TestKernelNeighborGoesAndComes(t *testing.T) {
 	l := newLab(t)
 	for name, ms := range map[string]string{"base_reachable_time_ms": "500", "retrans_time_ms": "100", "interval_probe_time_ms": "200"} {
@@ -153,7 +153,7 @@ func TestKernelNeighborGoesAndComes(t *testing.T) {
 	if hops := resolve(t, r, time.Now(), sid2, onLink)[onLink].NextHops; len(hops) != 1 || hops[0].Gateway != onLink {
 		t.Errorf("for a target on the link, want itself as the next hop, got %+v", hops)
 	}
-	// The resolver uses a permanent neighbour entry without changing it.
+	// The resolver uses a permanent neighbour entry, and does not change the entry.
 	l.node1.IP(t, "neigh replace fd00:b::9 dev eth1 lladdr 02:00:00:00:00:99 nud permanent")
 	static := netip.MustParseAddr("fd00:b::9")
 	if hops := resolve(t, r, time.Now(), sid2, static)[static].NextHops; len(hops) != 1 {
@@ -212,12 +212,12 @@ func send(t *testing.T, n *testnet.NS, dst netip.Addr, mark uint32) error {
 
 func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 	l := newLab(t)
-	frr := netip.MustParseAddr("2001:db8:30::1") // within the /44 of wanted()
+	frr := netip.MustParseAddr("2001:db8:30::1") // this address is inside the /44 prefix of wanted()
 	l.node1.IP(t, "-6 route add 2001:db8:30::/44 via fd00:b::fe dev eth1")
 	l.node1.IP(t, "-6 route add 2001:db8:0:2::/64 via fd00:a::fe dev eth0")
 	l.router.IP(t, "-6 route add 2001:db8::/32 via fd00:c::2")
 	l.node2.Addr(t, "lo", sid2.String()+"/128", frr.String()+"/128")
-	// Add a route and a rule of another owner. They must survive all steps below.
+	// Add a route and a rule of another owner. Both must survive all steps below.
 	l.node1.IP(t, "-6 route add 2001:db8:f::/64 via fd00:a::fe dev eth0 table 28777")
 	l.node1.IP(t, "-6 rule add pref 70 to 2001:db8:f::/64 lookup 28777")
 	foreign := func() string {
@@ -314,7 +314,8 @@ func TestKernelGuardAndLocatorRoutes(t *testing.T) {
 			Locator: netip.MustParsePrefix("2001:db8:0:8::/64"), NextHop: netip.MustParseAddr("fd99::1"), Uplink: 9999,
 		}}, want.Nodes...)
 		mustSet(t, d, bad)
-		if r := apply(t, d, time.Now()); r.Mutations != 1 || r.Failed != 1 || len(d.Failures()) != 1 { // the one change is the new node's guard route
+		// The new node's next-hop route fails. The only successful change is that node's blocking (guard) route.
+		if r := apply(t, d, time.Now()); r.Mutations != 1 || r.Failed != 1 || len(d.Failures()) != 1 {
 			t.Errorf("Apply returned %+v with the failures %v, want one change and one failure", r, d.Failures())
 		}
 	})
@@ -364,7 +365,7 @@ func TestWatchSignals(t *testing.T) {
 		}
 	}
 	signalled("start")
-	quiet := func() { // waits until the setup causes no more signals
+	quiet := func() { // quiet waits until the setup causes no more change notifications
 		for {
 			select {
 			case <-changed:
@@ -374,7 +375,8 @@ func TestWatchSignals(t *testing.T) {
 		}
 	}
 	quiet()
-	for _, change := range []string{ // irrelevant changes, including all that another CNI plugin makes for a pod
+	// These changes do not concern picot. They include every change that another CNI plugin makes for a pod.
+	for _, change := range []string{
 		"neigh replace fd00:a::78 dev eth0 lladdr 02:00:00:00:00:78 nud permanent",
 		"link add pod0 up type veth peer name pod1",
 		"link set pod1 up",
@@ -418,7 +420,7 @@ func TestWatchSignals(t *testing.T) {
 }
 
 // CheckUplink refuses unsuitable kinds of real devices. If the kernel lacks the module for a kind, the test uses the
-// data that netlink would report.
+// data that netlink would report for such a device.
 func TestCheckUplinkOnRealDevices(t *testing.T) {
 	l := newLab(t)
 	if err := routes.CheckUplink(l.node1.Link(t, "eth0"), nil); err != nil {
@@ -454,7 +456,8 @@ func TestCheckUplinkOnRealDevices(t *testing.T) {
 	}
 }
 
-// A locator must not contain the node's addresses, routers, on-link prefixes or TCP peers. Routed prefixes are allowed.
+// A locator (a node's SRv6 prefix) must not contain the node's addresses, routers, on-link prefixes or TCP peers. A
+// locator may overlap a prefix that the node reaches through a router.
 func TestAddressesInUse(t *testing.T) {
 	l := newLab(t)
 	for _, change := range []string{

@@ -16,7 +16,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// newDualStackLab adds IPv4 to the lab, and default routes over eth0 to node1.
+// newDualStackLab returns a lab that also has IPv4, and in which node1 has default routes over eth0.
 func newDualStackLab(t *testing.T) *lab {
 	t.Helper()
 	l := newLab(t)

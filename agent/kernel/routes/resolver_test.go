@@ -81,7 +81,8 @@ func TestResolverNeighborsComeOneByOne(t *testing.T) {
 	if m := k.Mutations(); len(m) != 0 {
 		t.Errorf("a restart changed the kernel: %q", m)
 	}
-	// When a neighbour stops answering, the resolver immediately asks the kernel to resolve it, but only once.
+	// When a neighbour stops answering, the resolver immediately asks the kernel to resolve that neighbour, but asks
+	// only once.
 	mute := a
 	mute.Usable = false
 	k.SetNeighbor(mute)
@@ -95,14 +96,14 @@ func TestResolverNeighborsComeOneByOne(t *testing.T) {
 	}
 	k.SetNeighbor(a)
 	resolve(t, r, now, sid2)
-	// When a target is removed, the resolver stops managing its neighbour entries.
+	// When a target is removed, the resolver stops managing that target's neighbour entries.
 	resolve(t, r, now)
 	if m := k.Mutations(); !slices.Equal(m, []string{"unmanage {3 fd00:a::fe}", "unmanage {4 fd00:b::fe}"}) {
 		t.Errorf("after the target was removed, got %q, want both gateways unmanaged", m)
 	}
 }
 
-// The resolver uses static neighbour entries and those that another process manages, but does not change them.
+// The resolver uses static neighbour entries, and entries that another process manages. It changes neither kind.
 func TestResolverLeavesForeignNeighborsAlone(t *testing.T) {
 	static, theirs := neighbor(3, gwA, 0xa), neighbor(4, gwB, 0xb)
 	static.Fixed = true

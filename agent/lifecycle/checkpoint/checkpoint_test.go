@@ -38,7 +38,7 @@ func manyEntries(from, to int) model.Delta {
 	return d
 }
 
-// change applies d to the state s, and writes it to the checkpoint.
+// change applies the delta d to the state s, and writes the change to the checkpoint.
 func (c *File) change(t *testing.T, s *model.State, d model.Delta) {
 	t.Helper()
 	c.Note(d, s)
@@ -127,8 +127,8 @@ func TestCheckpointOfAnotherNodeIsNotTaken(t *testing.T) {
 	}
 }
 
-// A process may die while it appends a change. Load then ignores the incomplete change, and returns the state before
-// it.
+// A process may die while it appends a change. Load then ignores the incomplete change, and returns the state as it was
+// before that change.
 func TestCheckpointCutOff(t *testing.T) {
 	dir := t.TempDir()
 	c, s := testCheckpoint(dir), model.NewState()
@@ -250,7 +250,7 @@ func someState() model.State {
 
 var someEndpoint = model.EndpointKey{Namespace: "default", Name: "p1"}
 
-// On a full disk the checkpoint stays readable, and is complete again once there is room.
+// On a full disk the checkpoint stays readable. The checkpoint becomes complete again once the disk has free space.
 func TestCheckpointOnAFullDisk(t *testing.T) {
 	testnet.RequireRoot(t)
 	dir := t.TempDir()
@@ -289,7 +289,7 @@ func TestCheckpointKeepsPublicKeysAndIsPrivate(t *testing.T) {
 	}
 }
 
-// A policy is written to the checkpoint immediately, so that it survives a crash just after it took effect.
+// A policy is written to the checkpoint immediately, so that a crash just afterwards cannot lose the policy.
 func TestPolicyIsWrittenAtOnce(t *testing.T) {
 	dir := t.TempDir()
 	c, s := testCheckpoint(dir), model.NewState()

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/fastpath/srv6"
 )
 
-// A damaged checkpoint must not crash the agent, neither on loading nor when the tables are built from it. Every
+// A damaged checkpoint must not crash the agent, either during loading or while the agent builds its tables. Every
 // restart would read the same file and crash again.
 func FuzzCheckpoint(f *testing.F) {
 	s := someState()

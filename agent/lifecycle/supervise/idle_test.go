@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/control"
 )
 
-// A replaced agent starts again only when no other agent runs on the node. It keeps waiting while its successor runs,
-// hangs, or has not yet taken the node's lock.
+// An agent that an upgrade has replaced starts again only when no other agent runs on the node. The replaced agent
+// keeps waiting while its successor runs, hangs, or has not yet taken the node's lock.
 func TestStandByEndsWhenTheSuccessorIsGone(t *testing.T) {
 	lives := func() (*control.RunningAgent, error) { return &control.RunningAgent{Node: "node1"}, nil }
 	hangs := func() (*control.RunningAgent, error) {

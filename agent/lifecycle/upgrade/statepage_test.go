@@ -36,8 +36,9 @@ func unixPair(t *testing.T) (a, b *net.UnixConn) {
 	return conns[0], conns[1]
 }
 
-// A new agent waits for the old agent's state. It gets the state if the old agent wrote it, even if the old agent has
-// exited since. It gets EOF if the old agent exited without writing. In all other cases the wait times out.
+// A new agent waits for the old agent's state. The new agent gets the state if the old agent wrote it, even if the old
+// agent has exited since. The new agent gets EOF if the old agent exited without writing. In all other cases the wait
+// times out.
 func TestStateIsAwaited(t *testing.T) {
 	h := &fastpath.Handover{Config: optiontest.Override(fastpath.DefaultConfig(), fastpath.Config{Workers: 1, MaxPorts: 2})}
 	for name, c := range map[string]struct {

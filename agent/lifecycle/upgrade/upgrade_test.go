@@ -47,7 +47,7 @@ func pair(t *testing.T) (ours, theirs *net.UnixConn) {
 }
 
 // A running agent exits on request only if the requester belongs to the same node and network namespace, and is still
-// connected. It also ignores a request that is addressed to another agent instance.
+// connected. The running agent also ignores an exit request that is addressed to another agent instance.
 func TestWhoMayHaveAnAgentLeave(t *testing.T) {
 	for name, c := range map[string]struct {
 		hello   hello
@@ -153,8 +153,8 @@ func TestLockOfThePins(t *testing.T) {
 	}
 }
 
-// An agent can start even if another program listens on the takeover socket. It still cannot start while another agent
-// runs.
+// An agent can start even if another program listens on the takeover socket. But an agent still cannot start while
+// another agent runs.
 func TestOtherProgramsAtTheTakeoverSocket(t *testing.T) {
 	for name, answer := range map[string]string{
 		"hangs up": "", "garbage": "garbage in, garbage out", "a huge message": "\x04\x00\x00\x00x", "an empty message": "\x00\x00\x00\x00",
@@ -271,8 +271,8 @@ func TestControlSocketOfADeadProcessIsFree(t *testing.T) {
 	}
 }
 
-// An old agent that has handed over but exits slowly does not block its successor, and does not remove the successor's
-// socket. An old agent that has not handed over keeps its own socket.
+// An old agent may exit slowly after it has handed over. It does not block the new agent, and does not remove the new
+// agent's socket. An old agent that has not handed over keeps its own socket.
 func TestSuccessorListensWhileTheOldAgentStillRuns(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "picot.sock")
 	listen := func(a *Owner) func() {
@@ -304,8 +304,8 @@ func TestSuccessorListensWhileTheOldAgentStillRuns(t *testing.T) {
 	}
 }
 
-// The agent locks its network namespace by binding an abstract Unix socket. A non-root process that binds the same name
-// can neither block the agent's start nor pose as an agent. A root process can do both.
+// The agent locks its network namespace by binding an abstract Unix socket. A non-root process may bind the same name,
+// but can neither block the agent's start nor pose as an agent. A root process can do both.
 func TestLocalUserCannotBlockTheStart(t *testing.T) {
 	for name, x := range map[string]struct {
 		uid     uintptr
@@ -337,7 +337,7 @@ func TestLocalUserCannotBlockTheStart(t *testing.T) {
 	}
 }
 
-// No input on the takeover socket crashes the agent, or makes it exit for an agent of another node.
+// No input on the takeover socket crashes the agent, or makes the agent exit in favour of an agent of another node.
 func FuzzTakeoverSocket(f *testing.F) {
 	for _, h := range []hello{{Node: "node1", Leave: true}, {Format: takeoverFormat, Node: "node1", Geometry: "other", Home: environment{Boot: "b"}}} {
 		var b bytes.Buffer
@@ -364,8 +364,8 @@ func FuzzTakeoverSocket(f *testing.F) {
 	})
 }
 
-// The running agent refuses a second start of the same build. This works even if its event loop is slow, and even if
-// the new agent needs a long time to read its own binary.
+// The running agent refuses a second start of the same build. This works even if the running agent's event loop is
+// slow, and even if the new agent needs a long time to read its own binary.
 func TestBusyAgentStillAnswers(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t)

@@ -12,8 +12,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Takeover messages of an earlier version must still decode with their ports. gob silently skips a field that was
-// renamed or moved into an embedded struct, and the new agent would then reattach every port and lose frames.
+// Takeover messages of an earlier version must still decode without losing their list of ports. gob silently skips a
+// field that was renamed or moved into an embedded struct. The new agent would then reattach every port and lose
+// frames.
 func TestMessagesOfAnEarlierVersionKeepTheirPorts(t *testing.T) {
 	type open struct {
 		Device  string

@@ -24,9 +24,9 @@ type lan struct {
 // nic is a node's connection to the LAN.
 type nic struct {
 	check         Check
-	deaf, mute    bool // deaf: the switch drops the frames to the node; mute: it drops those from the node
+	deaf, mute    bool // if deaf is true, the switch drops frames to the node; if mute is true, it drops frames from the node
 	answered      Host
-	report, ahead Report // the node's report as the other nodes read it in this round, and in the next round
+	report, ahead Report // the other nodes read "report" as this node's report in this round, and "ahead" in the next round
 }
 
 func (n *nic) cut() { n.deaf, n.mute = true, true }
@@ -166,8 +166,9 @@ func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
 		if c.requests > 0 {
 			t.Errorf("%d requests on a link without known hosts", c.requests)
 		}
-		// The node that holds the external port answers workloads' requests. Its own answers can make these requests
-		// look like traffic from an outside host. That must not move the external port to another node.
+		// The node that holds the external port answers the workloads' ARP and ND requests. That node's own answers can
+		// make these requests look like traffic from an outside host. This must not move the external port to another
+		// node.
 		c.wanted = []packet.IP{nobody}
 		c.talking = nobody
 		c.stays(h)
@@ -186,8 +187,8 @@ func TestAQuietOrEmptyLinkMovesNothing(t *testing.T) {
 		}
 		c.wantLost()
 
-		// The only host leaves, and returns without announcing itself. The test varies the length of the absence, so
-		// that the host returns at every point in the nodes' cycle of requests.
+		// The only outside host leaves, and returns without announcing itself. The test varies the length of the
+		// absence, so that the host returns at every point in the nodes' cycle of link checks.
 		term := c.lease.Term
 		for away := Round; away < 30*time.Second; away += Round {
 			c.up = nil

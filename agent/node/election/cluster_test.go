@@ -45,8 +45,8 @@ type cluster struct {
 	mostActive int
 }
 
-// newCluster starts a cluster in which every node may hold the external port, and waits until one node holds it. The
-// name of the network determines the order in which the nodes compete for the port.
+// newCluster starts a cluster in which every node may hold the external port, and waits until one node holds the port.
+// The name of the network determines the order in which the nodes compete for the port.
 func newCluster(t *testing.T, network string, size int) *cluster {
 	c := &cluster{t: t, network: network, byName: map[string]*node{}}
 	for i := range size {
@@ -132,7 +132,8 @@ func (c *cluster) facts(n *node) Facts {
 	return f
 }
 
-// write stores a node's Lease, with the API server's version check and the rules of the admission policy picot-lease.
+// write stores the Lease that node n writes. It applies the API server's version check and the rules of the admission
+// policy picot-lease.
 func (c *cluster) write(n *node, l external.Lease) {
 	c.writes++
 	if n.lease.Version != c.lease.Version {
@@ -164,8 +165,8 @@ func (c *cluster) other() *node {
 	return c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n != c.holder() })]
 }
 
-// settles waits until only the Lease's holder has the external port open, and all running agents agree on that holder.
-// It ignores the nodes in "except".
+// settles waits until only the node that holds the Lease has the external port open, and all running agents agree on
+// that node. settles ignores the nodes in "except".
 func (c *cluster) settles(within time.Duration, except ...*node) {
 	c.t.Helper()
 	for range within / Round {

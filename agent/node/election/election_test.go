@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/k8s/external"
 )
 
-// takeoverWithin is the time allowed for electing a new node. picot promises a failover within ten seconds, and the
-// other three seconds are reserved for the API server and for opening the port.
+// takeoverWithin is the time allowed for electing a new node for the external port. picot promises a failover within
+// ten seconds. The other three seconds are reserved for the API server and for opening the port.
 const takeoverWithin = 7 * time.Second
 
 // inClusters runs a test in stable clusters of several sizes, with at least "least" nodes. The node h holds the
@@ -143,7 +143,8 @@ func TestTheHolderStays(t *testing.T) {
 
 func TestACandidateThatIsCutOffDoesNotTakeThePort(t *testing.T) {
 	inClusters(t, 3, func(_ *testing.T, c *cluster, h *node) {
-		// The holder h has no API server, so it could not defend its Lease if the cut-off node challenged it.
+		// Node h holds the Lease but cannot reach the API server. So h could not defend the Lease if the cut-off node
+		// tried to take it.
 		cut := c.other()
 		cut.island, h.noAPI = 1, true
 		c.quiet(h)
@@ -158,10 +159,11 @@ func TestASplitUnderlayMovesNothing(t *testing.T) {
 			n.island = i % 2
 		}
 		if len(c.nodes) == 3 && h == c.nodes[1] {
-			c.nodes[0].island = 1 // isolate another node; the next test covers an isolated holder
+			// Isolate a node that does not hold the Lease. The next test isolates the node that holds the Lease.
+			c.nodes[0].island = 1
 		}
-		// A candidate that cannot reach the holder challenges it by writing the Lease. Each challenge costs at most one
-		// write per candidate, and one write by the holder.
+		// If a node cannot reach the Lease's holder, that node challenges the holder by writing the Lease. Each
+		// challenge costs at most one write per challenging node, and one write by the holder.
 		if writes, most := c.stays(h), 4*len(c.nodes); writes > most {
 			t.Errorf("%d writes in half a minute, want at most %d", writes, most)
 		}

@@ -137,7 +137,8 @@ func TestADeletedNetworkLeavesNothingOnItsHolder(t *testing.T) {
 	}
 }
 
-// A candidate for the external port keeps its VLAN device, because it needs the device to check the link.
+// A node that may be elected for the external port keeps its VLAN device, because the node needs the device to check
+// the link.
 func TestACandidateHasItsVLANDeviceWhileItIsSelected(t *testing.T) {
 	n := newEdgeNode(t, 7, model.Delta{})
 	n.lease.Holder = model.Holder{Node: "other", Term: n.lease.Term + 1}
@@ -193,8 +194,8 @@ func TestAnInterruptedCheckOfTheDeviceChangesNothing(t *testing.T) {
 	}
 }
 
-// If the elected node cannot open the external port, it must leave the port to another node. This applies even if the
-// node cannot check the device either.
+// If the elected node cannot open the external port, that node must let another node take the port. This applies even
+// if the elected node cannot check the device either.
 func TestAHolderWithoutFileDescriptorsReportsAClosedPort(t *testing.T) {
 	n := newEdgeNode(t, 0, model.Delta{})
 	x := n.all["red"]

@@ -61,7 +61,7 @@ func (s *snooper) Send(frame []byte) error {
 	return nil
 }
 
-// query queues an MLD query for a group. It builds the frame from a report, which has the same headers.
+// query queues an MLD query for a group. It builds the frame from an MLD report, which has the same headers.
 func (s *snooper) query(version int, group string) {
 	const headers = 62
 	b, n := make([]byte, arpnd.ReportLen), 20+4*version

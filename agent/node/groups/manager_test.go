@@ -31,7 +31,7 @@ type rig struct {
 	endpoint model.Endpoint
 	port     table.Port
 
-	answers model.Groups // the groups that the host reports when it gets a query in their VLAN
+	answers model.Groups // the groups that the host reports when it gets a query in the VLAN of those groups
 	queries int
 	writes  int
 	wanted  map[model.Key]model.Groups

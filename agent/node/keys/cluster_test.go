@@ -88,7 +88,8 @@ func (n *node) newIdentity() {
 	}
 }
 
-// restart replaces the agent with one that has no sessions. In a large cluster, only the first node knows all others.
+// restart replaces the node's agent with an agent that has no sessions. In a large cluster, only the first node knows
+// all other nodes.
 func (n *node) restart() {
 	config := manager.Config{NodeName: n.name, KeyLifetime: n.c.lifetime, Log: slog.New(slog.DiscardHandler)}
 	n.Manager = New(config, tables.New(tables.Config{NodeName: n.name}), n.id)
@@ -117,7 +118,7 @@ func (n *node) learn(name string, object *model.Node) {
 	n.OnUpdate(&manager.Update{Desired: d})
 }
 
-// upgrade replaces the agent with one that inherits its sessions.
+// upgrade replaces the node's agent with a new agent, which inherits the old agent's sessions.
 func (n *node) upgrade() {
 	offered := n.Offer(n.c.now)
 	state := make([]byte, n.ring.StateLen())

@@ -91,7 +91,8 @@ func TestKeysChangeByVolume(t *testing.T) {
 	before := a.ring.SessionTo(b.name)
 	state := make([]byte, a.ring.StateLen())
 	a.ring.Save(state)
-	// Raise the traffic volume of the first sender to the limit. That field follows the header of the only record.
+	// Set the first sender's count of encrypted traffic to the limit. In the saved state, that count follows the header
+	// of the only record.
 	state[9+4] = maxVolume >> 32
 	a.ring.Restore(state)
 	if before.Volume() < maxVolume {
@@ -260,8 +261,8 @@ func TestIdentityIsCreatedOnceAndStaysPrivate(t *testing.T) {
 	}
 }
 
-// A compromised node can send any bytes, and put any parameters into a valid handshake message. Neither may disturb the
-// sessions between other nodes.
+// A compromised node can send any bytes, and put any parameters into a valid handshake message. Neither attack may
+// disturb the sessions between other nodes.
 func FuzzMessage(f *testing.F) {
 	f.Add([]byte{initiation}, uint32(0), byte(0), uint64(0))
 	f.Add([]byte{response}, uint32(256), byte(255), ^uint64(0))

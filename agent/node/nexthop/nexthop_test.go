@@ -93,7 +93,7 @@ func hopSRv6Node(i int) *model.Node {
 	return &model.Node{Name: hopName(i), Locator: hopLocator(i).Prefix(), Addresses: []netip.Addr{netip.AddrFrom4([4]byte{172, 30, 0, byte(i)})}}
 }
 
-// newHopSite returns three nodes with a default route that spreads its flows over hosts 1 and 2.
+// newHopSite returns a simulated cluster of three nodes. The network's default route spreads flows over hosts 1 and 2.
 func newHopSite(t *testing.T) *hopSite {
 	s := newSiteOf(t, []int{0, 1, 2}, walktest.SpreadRoute("0.0.0.0/0", hopAddress(1), hopAddress(2)))
 	s.run(2*startGrace, "1 2")
@@ -165,7 +165,8 @@ func (n *hopNode) update(u manager.Update) {
 	n.OnUpdate(&u)
 }
 
-// fixedPaths is an underlay with the paths that the test has put into the tables. Queries need no other method.
+// fixedPaths is a fake underlay with the paths that the test has put into the tables. It implements only the methods
+// that queries need.
 type fixedPaths struct {
 	peers.Underlay
 	tables *tables.Tables
@@ -227,8 +228,8 @@ func (n *hopNode) learn(d model.Delta) {
 	n.tables.Compile()
 }
 
-// round runs one query round on all nodes. The client's node runs first, so it learns of each change as late as
-// possible.
+// round runs one query round on all nodes. The client's node runs first, so that this node learns of each change as
+// late as possible.
 func (s *hopSite) round() {
 	s.now = s.now.Add(peers.QueryEvery)
 	for _, n := range s.nodes {

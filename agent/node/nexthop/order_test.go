@@ -17,12 +17,13 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// secondAddress returns the address that host 1 or 2 has for a second route. Host 1 has the lower first address but the
-// higher second address. The same can happen with IPv4 and IPv6 addresses.
+// secondAddress returns the address that host 1 or 2 has as the next hop of a second route. Host 1 has the lower
+// address for the first route, but the higher address for the second route. Real IPv4 and IPv6 addresses can be in such
+// opposite orders.
 func secondAddress(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(30 - i)}) }
 
 // newStandbySite returns a simulated cluster of the given nodes, in which host 2 is the active next hop. Host 1 has the
-// lower address and MAC, so it would become active if a node ignored which host was active before.
+// lower address and MAC. So host 1 would become active if a node ignored which host was active before.
 func newStandbySite(t *testing.T, nodes ...int) *hopSite {
 	s := newSiteOf(t, nodes, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2)), walktest.Route("198.51.100.0/24", secondAddress(2), secondAddress(1)))
 	var d model.Delta
@@ -93,7 +94,7 @@ func (s *hopSite) settle(within time.Duration, host string, nodes ...int) {
 	s.hold(10*time.Second, host, nodes...)
 }
 
-// restart replaces a node's agent with one that has its port immediately, as in an upgrade.
+// restart replaces a node's agent with a new agent that has the host's port immediately, as in an upgrade.
 func (s *hopSite) restart(i int) { s.start(i).plug(false) }
 
 func TestActiveNextHopStaysUntilItFails(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 
 // newOutsideSite returns a simulated cluster in which hosts 1 and 2 are behind the external port, and host 2 is the
 // active next hop. Node 1 holds the external port. Nodes 0 and 3 have workloads in the network. Node 2 has no workload
-// there, so it does not know the network's bindings.
+// there, so node 2 does not know the network's bindings.
 func newOutsideSite(t *testing.T) *hopSite {
 	s := newSiteOf(t, []int{0, 1, 2, 3}, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2)), walktest.Route("198.51.100.0/24", secondAddress(2), secondAddress(1)))
 	s.state.Networks["red"].External.Device = "ext0"
@@ -57,8 +57,8 @@ func outsideBindings(hosts ...int) (d model.Delta) {
 	return d
 }
 
-// followHolder tells node n which node holds the external port. If n is that node, it opens the port. Otherwise n
-// forwards external traffic to that node.
+// followHolder tells node n which node holds the external port. If n itself holds the port, n opens the port. Otherwise
+// n forwards external traffic to the node that holds the port.
 func (n *hopNode) followHolder(holder int) {
 	where := table.Holder{Node: hopName(holder)}
 	if holder == n.index {
@@ -99,7 +99,8 @@ func TestActiveNextHopOutsideOutlastsTheHolder(t *testing.T) {
 		},
 	} {
 		for _, oldRuns := range []bool{false, true} {
-			// lag is the number of rounds by which the other nodes learn of the move later than the port's new node.
+			// The external port moves to node 2, which learns of the move in round 0. Nodes 0 and 3 learn of the move
+			// in round "lag".
 			for _, lag := range []int{-3, 0, 1, 4} {
 				t.Run(fmt.Sprintf("%s, old holder runs %v, lag %d", name, oldRuns, lag), func(t *testing.T) {
 					s := newOutsideSite(t)
@@ -134,14 +135,16 @@ func TestStandbyOutsideTakesOverIfTheActiveFailsWithTheHolder(t *testing.T) {
 	for _, n := range s.nodes {
 		n.followHolder(2)
 	}
-	// The standby router becomes active only after it has answered the external port's new node for two seconds.
+	// The standby router becomes active only after it has answered, for two seconds, the node that now holds the
+	// external port.
 	s.settle((startRounds+settleRounds)*peers.QueryEvery, "1", 0, 3)
 	s.nodes[2].deaf = packet.MAC{}
 	s.hold(10*time.Second, "1")
 }
 
-// The active next hop stays the same when the external port moves twice, from node 1 to node 2 to node 3. Node 3 cannot
-// copy the order of the next hops from node 2, because node 2 stops while it still waits for the silent node 1.
+// The active next hop stays the same when the external port moves twice, from node 1 to node 2 to node 3. Node 2 stops
+// while it is still waiting for an answer from the silent node 1. So node 3 cannot copy the order of the next hops from
+// node 2.
 func TestActiveNextHopOutsideOutlastsTwoHoldersInARow(t *testing.T) {
 	s := newOutsideSite(t)
 	s.nodes[2].learn(s.state)
@@ -160,7 +163,7 @@ func TestActiveNextHopOutsideOutlastsTwoHoldersInARow(t *testing.T) {
 
 // A standby router stays the standby if it returns while the external port moves to a new node. Routers are ordered by
 // a timestamp (their ticket), and the new node's clock is behind. So the new node must read the active router's ticket
-// first.
+// before it gives the standby router a ticket.
 func TestStandbyOutsideThatReturnsWithANewHolderStandsBy(t *testing.T) {
 	s := newOutsideSite(t)
 	s.nodes[1].deaf = hopMAC(1)

@@ -18,7 +18,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// pathRig is a rig with one other node. That node answers a probe only if the function "passes" returns true for it.
+// pathRig is a rig with one other node. That node answers a probe only if the function "passes" returns true for the
+// probe.
 type pathRig struct {
 	*rig
 	passes  func(flow uint64, size int) bool

@@ -39,7 +39,8 @@ type rig struct {
 
 func locator(i int) srv6.Locator { return srv6.Locator{Hi: 0x20010db8_00000001 + uint64(i), Bits: 64} }
 
-// newRig returns a rig that sends the given number of questions to each node. The nodes are copies of template.
+// newRig returns a rig that sends the given number of queries (questions) to each node. The nodes are copies of
+// template.
 func newRig(t *testing.T, nodes, questions int, template model.Node) *rig {
 	r := &rig{now: time.Now(), hops: map[string][]table.NextHop{}, box: outbox.New[walk.EchoAnswer](16), reader: outbox.NewReader[walk.EchoAnswer]()}
 	r.reader.Add(r.box)

@@ -56,8 +56,8 @@ func TestSettingsAreRestoredOnlyToTheirOwnDevice(t *testing.T) {
 	}
 }
 
-// If the agent cannot read its record of a device's original settings, it must not overwrite that record with the
-// device's current settings. This test changes a limit of the whole process, so it must not run in parallel.
+// If the agent cannot read its record of a device's original settings, the agent must not overwrite that record with
+// the device's current settings. This test changes a limit of the whole process, so the test must not run in parallel.
 func TestSettingsAreNotRecordedAgainForLackOfFileDescriptors(t *testing.T) {
 	b, k := Originals{t.TempDir()}, devicetest.New()
 	k.AddDevice(1, "v1", 1)

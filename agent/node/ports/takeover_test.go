@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A new agent inherits the old agent's sockets only for the same device and endpoint. The device or the endpoint may
-// have been replaced by a new one with the same name.
+// A new agent inherits a socket from the old agent only if the port's device and endpoint are still the same. Either of
+// the two may have been replaced by a new one with the same name.
 func TestSocketsAreInheritedOnlyForTheSameDeviceAndEndpoint(t *testing.T) {
 	key := model.EndpointKey{Namespace: "a", Name: "pod"}
 	same := manager.OpenPort{Device: "v1", IfIndex: 7, Endpoint: key}

@@ -55,8 +55,8 @@ func attach(t testing.TB, ts *Tables, name string) table.PortID {
 	return id
 }
 
-// In each case, a policy lets the local pod db receive from pods with the label app=web. The sender runs on the node
-// "other", and has the number 7 (its segment) in the SRv6 header.
+// In each case, a policy lets the local pod db receive from pods with the label app=web. The sending pod runs on the
+// node "other". The SRv6 header identifies that pod by the number 7 (its segment).
 func TestPoliciesFollowTheDesiredState(t *testing.T) {
 	owned := func(name, label string, static bool, revision string) *model.Binding {
 		return &model.Binding{

@@ -11,8 +11,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A network keeps its table entries when its ID changes and changes back, or when it is deleted and recreated. The test
-// recreates the port meanwhile. A stale entry under the old ID must not prevent the new port from getting its MAC.
+// A network keeps its table entries when its ID changes and changes back, or when the network is deleted and recreated.
+// The test recreates the port meanwhile. A stale entry under the old ID must not prevent the new port from getting its
+// MAC.
 func TestNetworkChangesItsID(t *testing.T) {
 	red := func(id uint32) model.Delta {
 		return model.Delta{Networks: map[string]*model.Network{"red": {Name: "red", ID: id, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("fd00::/64")}}}}

@@ -43,8 +43,8 @@ func TestPathsToANodeOutlastAFailedRead(t *testing.T) {
 				if transport == model.UDP && op != routestest.Paths {
 					return // the UDP transport does not use this kernel operation
 				}
-				// When reads work again, the agent must repeat its route lookup even if no event arrives, because it
-				// may have missed changes.
+				// When reads work again, the agent must repeat its route lookup even if no event arrives. The agent may
+				// have missed changes.
 				p.kernel.FailWith(op, 0, nil)
 				p.kernel.SetPath(peer4, routes.Path{})
 				p.kernel.SetHops(sidOf(t, p.peer))

@@ -12,7 +12,7 @@ import (
 )
 
 // The agent refuses a locator (a node's SRv6 prefix) from its checkpoint file if the locator contains the node's own
-// address. It removes an earlier agent's routes for that locator without waiting for the API server.
+// address. The agent removes an earlier agent's routes for that locator without waiting for the API server.
 func TestCheckpointWithALocatorInUse(t *testing.T) {
 	for _, node := range []int{0, 1} { // node 0 is this node, and node 1 is another one
 		a, kernel, all := cluster(t, 3)
@@ -35,8 +35,8 @@ func TestCheckpointWithALocatorInUse(t *testing.T) {
 	}
 }
 
-// The agent refuses a locator (a node's SRv6 prefix) that contains the API server's address. It keeps refusing that
-// locator even after the node has lost its connection to the API server.
+// The agent refuses a locator (a node's SRv6 prefix) that contains the API server's address. The agent keeps refusing
+// that locator even after the node has lost its connection to the API server.
 func TestLocatorThatCoversAConnection(t *testing.T) {
 	a, kernel, all := cluster(t, 3)
 	a.syncOnce(a.Admit(all))

@@ -60,7 +60,7 @@ func newPair(t *testing.T, transport model.Transport, changes ...func(*manager.C
 	return p
 }
 
-// lookUp sends both SRv6Nodes to the agent, and returns the path that it finds to the other node.
+// lookUp sends both SRv6Nodes to the agent, and returns the path that the agent finds to the other node.
 func (p *pair) lookUp() tables.Path {
 	p.onDesired(p.Admit(model.Delta{Nodes: map[string]*model.Node{p.self.Name: p.self, p.peer.Name: p.peer}}))
 	return p.after(0)
@@ -150,8 +150,8 @@ func TestRouteToALocatorIsChosenForEachNode(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*pair)
-		// gateway is the expected next hop of picot's own route to the locator. It is zero if picot must add no such
-		// route.
+		// gateway is the expected next hop of picot's own route to the locator. The field is zero if picot must add no
+		// such route.
 		gateway netip.Addr
 		link    int
 	}{

@@ -53,8 +53,8 @@ func reachable(t testing.TB, k *routestest.Kernel, n *model.Node) {
 	k.SetHops(sidOf(t, n), routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1})
 }
 
-// cluster returns a Manager with the native transport and one uplink, and a delta with SRv6Nodes that it has not
-// received yet.
+// cluster returns a Manager with the native transport and one uplink. It also returns a delta with SRv6Nodes, which the
+// Manager has not received yet.
 func cluster(t testing.TB, nodes int, changes ...func(*manager.Config)) (*rig, *routestest.Kernel, model.Delta) {
 	devices, kernel := devicetest.New(), routestest.New()
 	devices.AddDevice(uplinkIndex, uplinkName, 1)
@@ -99,7 +99,7 @@ func (r *rig) syncOnce(d model.Delta) {
 	r.apply(time.Now())
 }
 
-// problems returns the findings of severity Problem or higher, one per line with its code.
+// problems returns the findings of severity Problem or higher. Each line has one finding and that finding's code.
 func (r *rig) problems() (text string) {
 	for _, f := range r.Findings().AtLeast(finding.Problem) {
 		text += fmt.Sprintln(f.Code, f)

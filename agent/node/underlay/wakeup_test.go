@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// The native path returns when IPv6 is enabled on the uplink, although the agent gets no event for the new link-local
-// address.
+// The native SRv6 path works again when IPv6 is enabled on the uplink, although the agent gets no event for the new
+// link-local address.
 func TestEnablingIPv6OnTheUplinkRestoresTheNativePath(t *testing.T) {
 	p := newPair(t, model.Native)
 	p.kernel.SetLinkAddresses(uplinkIndex)

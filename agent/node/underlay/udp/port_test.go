@@ -75,7 +75,8 @@ func TestPortOfTheOldAgentStaysOpenForAWhile(t *testing.T) {
 	}
 }
 
-// The agent keeps the nftables rules of a UDP port while the port is open, and removes them when the port closes.
+// The agent keeps the nftables rules that protect a UDP port while the port is open, and removes the rules when the
+// port closes.
 func TestOnlyPortsInUseStayGuarded(t *testing.T) {
 	u, k := newTransport(true)
 	testnet.Must(t, k.OpenUDP(5000))
@@ -85,7 +86,7 @@ func TestOnlyPortsInUseStayGuarded(t *testing.T) {
 			t.Errorf("%s: guarded ports %v, want %v", when, got, want)
 		}
 	}
-	_, err := k.GuardPort(6000) // an earlier agent has left this guard
+	_, err := k.GuardPort(6000) // simulate nftables rules that an earlier agent has left for this port
 	testnet.Must(t, err)
 	u.guard(now)
 	expect("at the start", 4754, 5000, 6000)
