@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// If the kernel leaves a frame in the tx ring (EAGAIN), the worker sleeps for only a millisecond before it retries. It
-// sleeps for the normal time if the ring is empty or the device is down.
+// If the kernel leaves a frame in the tx ring (EAGAIN), the worker sleeps for only a millisecond and then retries. If
+// the ring is empty or the device is down, the worker sleeps for the normal time.
 func TestUndrainedRingShortensTheSleep(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	resume := r.pause()
@@ -66,7 +66,7 @@ func TestPortsShareAKick(t *testing.T) {
 			r.deliver(r.kernels[r.PortB], UDPFrame(MACD, MACB, true, 1, 22))
 		}
 		before := r.uplinks[0].Kicks()
-		// Run worker 0 last. It owns the uplink, so it sends the frames of the other workers.
+		// Run worker 0 last, because it owns the uplink and must send the frames of the other workers.
 		for _, w := range slices.Backward(r.workers) {
 			for _, k := range w.socks {
 				w.activate(k)
@@ -84,8 +84,8 @@ func TestPortsShareAKick(t *testing.T) {
 	}
 }
 
-// If a frame arrives on an uplink queue that only receives, its answer leaves through the first queue, even if another
-// worker owns that queue.
+// Some uplink queues only receive. The answer to a frame from such a queue leaves through the uplink's first queue,
+// even if another worker owns the first queue.
 func TestAnswersLeaveByAQueueThatSends(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, UplinkQueues: []int{4}})
 	r.UseQueues(0, 1)

@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Ports A and C have the same MAC in two networks. Each must get exactly the frames of its own network, for every
-// length and transport.
+// Ports A and C have the same MAC, but are in different networks. Each port must get exactly the frames of its own
+// network, for every frame length and transport.
 func TestFramesOfEveryLengthFromTheUnderlayReachTheirOwnNetwork(t *testing.T) {
 	const (
 		headers = 42
@@ -38,8 +38,8 @@ func TestFramesOfEveryLengthFromTheUnderlayReachTheirOwnNetwork(t *testing.T) {
 						want = append(want, UDPFrame(MACA, MACD, false, 5, length-headers))
 						send(network, want[len(want)-1])
 					}
-					// Send a last frame of the same flow to port B. When it has arrived, all earlier frames have been
-					// processed.
+					// Send a last frame of the same flow to port B. When this frame has arrived, all earlier frames
+					// have been processed.
 					send(Red, UDPFrame(MACB, MACD, false, 5, 18))
 					testnet.Until(t, "the last frame arrives", func() bool { return len(r.kernels[r.PortB].Sent()) > 0 })
 					var got [][]byte

@@ -71,7 +71,8 @@ func TestOnlyShardsInUseHavePages(t *testing.T) {
 		shards int
 	}{
 		{"two ports open", func() error { return errors.Join(openPort(t, e, 1), openPort(t, e, 2)) }, 2},
-		// Three shards keep their pages: those of the two ports, and that of the UDP transport.
+		// The pages of three shards (blocks of frame buffers) stay allocated. The two ports and the UDP transport each
+		// use one of these shards.
 		{"another process allocates all pages", e.mem.Populate, 3},
 		{"a port closes while its frame waits", func() error {
 			waiting, _ = e.shards[0].take()

@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// fakePacketSocket installs a fake packet socket for an AF_XDP port of the first worker. It returns a function that
-// counts the packets that were sent on that socket since the last call.
+// fakePacketSocket installs a fake packet socket for an AF_XDP port of the first worker. The returned function counts
+// the packets that were sent on the socket since the function's last call.
 func (r *rig) fakePacketSocket(port table.PortID) (sent func() int) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	r.Must(err)
@@ -56,7 +56,7 @@ func TestEachFlowUsesOneSocket(t *testing.T) {
 }
 
 // Consecutive TCP segments leave as one merged packet, in order with the other frames. If the device refuses the merged
-// packet, the segments leave one by one. In both cases the counters count each segment.
+// packet, the segments leave one by one. In both cases each segment counts as one frame.
 func TestSegmentsAreMergedInOrder(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -142,7 +142,8 @@ func TestPodThatHoldsPacketsStopsMergingOnlyForItself(t *testing.T) {
 			return r.AddPort(id.Index(), 0, at, xs)
 		}))
 	}
-	// The worker opens its packet sockets in its own network namespace, which must be that of the devices.
+	// The worker opens packet sockets in the network namespace of its thread, so the thread must be in the devices'
+	// namespace.
 	var ns int
 	var err error
 	r.Must(a.ns.Do(func() error {

@@ -9,8 +9,8 @@ import (
 
 func TestWorkerPausesOnlyIfThatKeepsTheRateOfSingleFrames(t *testing.T) {
 	const us = time.Microsecond
-	// round describes a worker's round: how many sockets have frames, how many frames each has, and the time since the
-	// previous round.
+	// round describes one pass of a worker over its sockets. The fields are the number of sockets with frames, the
+	// number of frames per socket, and the time since the previous pass.
 	type round struct {
 		sockets, frames int
 		after           time.Duration

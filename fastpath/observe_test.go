@@ -70,8 +70,8 @@ func TestEngineReportsAndRemembers(t *testing.T) {
 	}
 }
 
-// Limited lists exactly those ports that exceeded the rate limit for reports of source addresses. For each port it
-// returns the number of reports that were dropped.
+// Limited lists exactly those ports that exceeded the rate limit for reports of source addresses. For each port,
+// Limited returns the number of dropped reports.
 func TestLimitedNamesThePortsThatReportLess(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1, UplinkQueues: []int{1}})
 	network := r.Snapshot().Networks[r.Snapshot().Ports[r.PortB.Index()].Net].Network

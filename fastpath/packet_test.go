@@ -25,14 +25,15 @@ import (
 // tapTSO holds the tap offload flags of a guest that accepts unsegmented TCP packets (TSO).
 const tapTSO = unix.TUN_F_CSUM | unix.TUN_F_TSO4 | unix.TUN_F_TSO6 | unix.TUN_F_TSO_ECN
 
-// guest simulates a virtual machine. It holds a tap device open in a network namespace of its own.
+// guest simulates a virtual machine. It keeps a tap device open in a separate network namespace.
 type guest struct {
 	t   *testing.T
 	ns  *testnet.NS
 	tap *os.File
 }
 
-// plugTap makes a port an af_packet port on a new tap, whose guest accepts the given offloads.
+// plugTap attaches a port to a new tap device through a packet socket (af_packet). The tap's guest accepts the given
+// offloads.
 func (r *rig) plugTap(id table.PortID, offloads int) *guest {
 	r.t.Helper()
 	g := &guest{t: r.t, ns: testnet.New(r.t, "tap")}
@@ -93,8 +94,8 @@ func partial(start, offset uint16) (h offload.Header) {
 	return h
 }
 
-// Frames pass unchanged between af_packet and AF_XDP ports. They keep their VLAN tags, although the kernel strips the
-// tag from a frame on a packet socket.
+// Frames pass unchanged between af_packet ports and AF_XDP ports. The frames keep their VLAN tags, although the kernel
+// strips the tag from a frame on a packet socket.
 func TestPacketPortsExchangeFramesWithAllOthers(t *testing.T) {
 	for workers := 1; workers <= 2; workers++ {
 		r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -157,8 +158,8 @@ func TestHostileVirtioHeadersAreCounted(t *testing.T) {
 	}
 }
 
-// After a port has sent GSO packets with tiny segments, the worker reads only a few packets at a time from it. A few
-// ordinary frames in between do not make the worker read many packets at a time again.
+// After a port has sent GSO packets with tiny segments, the worker reads only a few packets at a time from that port.
+// This limit stays even if the port sends a few ordinary frames between the GSO packets.
 func TestPortWithTinySegmentsGetsShortTurns(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1})
 	a, w := r.plugTap(r.PortA, 0), r.workers[0]

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// An idle worker in polling mode never sleeps. It still blocks neither the garbage collector nor an update of the
-// tables.
+// An idle worker in polling mode never sleeps. Even so, the worker blocks neither the garbage collector nor an update
+// of the tables.
 func TestPollingWorkerNeverSleeps(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, Polling: true})
 	w := r.workers[0]

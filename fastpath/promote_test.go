@@ -45,8 +45,8 @@ func forBothRings(t *testing.T, f func(t *testing.T, r *flowRig)) {
 	})
 }
 
-// turn lets the worker serve the ring once, as if its earlier frames had been slow to process. It returns the frames
-// that were sent.
+// turn lets the worker read the rx ring once, as if the ring's earlier frames had been slow to process. turn returns
+// the frames that the worker sent.
 func (r *flowRig) turn() (sent [][]byte) {
 	w := r.workers[0]
 	w.loadSnapshot()

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// For every drop reason, a trace predicts exactly what the counters show and the devices send when a worker processes
-// the same frame.
+// A trace must predict exactly how the counters change, and what the devices send, when a worker processes the same
+// frame. The test checks this for every drop reason.
 func TestTraceAgreesWithTheWorkers(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := newRig(t, Config{Workers: workers, UplinkQueues: []int{1}})
@@ -49,7 +49,8 @@ func TestTraceAgreesWithTheWorkers(t *testing.T) {
 	}
 }
 
-// agree traces the frame of a test case and then sends it. It fails the test unless the results are the same.
+// agree traces the frame of a test case, and then really sends the frame. It fails the test unless the trace predicted
+// the real result.
 func (r *rig) agree(c Case, s *table.Snapshot, full *Node) {
 	r.t.Helper()
 	in, at := r.kernels[full.PortA], full.PortA.Index()
@@ -62,7 +63,8 @@ func (r *rig) agree(c Case, s *table.Snapshot, full *Node) {
 	}
 	counters := func() Counters {
 		c := read()
-		c.TX, c.TXBytes = 0, 0 // ignore the TX counters, which may still change for the previous case's frame
+		// Ignore the TX counters, because the worker may still be counting the frame of the previous test case.
+		c.TX, c.TXBytes = 0, 0
 		return c
 	}
 	before := counters()
@@ -119,8 +121,8 @@ func (r *rig) sent() (all [][]byte) {
 	return all
 }
 
-// A trace has no side effects. It does not count against the port's rate limit for answers, and reports nothing for
-// address learning. The first real request is still answered and reported.
+// A trace has no side effects. It does not count against the port's rate limit for ARP and ND answers, and reports
+// nothing for address learning. So the first real request after a trace is still answered and reported.
 func TestTraceUsesNothingUp(t *testing.T) {
 	l := walk.Limits{AnswerRate: 1, AnswerBurst: 1, ErrorRate: 1, ErrorBurst: 1}
 	for i, f := range Families {

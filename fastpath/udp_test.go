@@ -31,7 +31,7 @@ type udpPeer struct {
 	ns   *testnet.NS
 	conn *net.UDPConn
 	node table.Node
-	// own is the engine's end of the session, and session is node2's.
+	// These are the two ends of one encrypted session: own belongs to the engine, and session belongs to node2.
 	own, session *esp.Session
 	opener       esp.Receiver
 }
@@ -122,7 +122,7 @@ func (r *rig) publishAndWait() {
 }
 
 // udpAccounted waits until the UDP transport has received "want" packets, and the workers have counted a verdict for
-// each.
+// each packet.
 func udpAccounted(t *testing.T, e *Engine, want uint64) (c Counters) {
 	t.Helper()
 	testnet.Until(t, fmt.Sprint("the verdicts of ", want, " UDP packets"), func() bool {
@@ -222,8 +222,8 @@ func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
 	}
 }
 
-// A replayed datagram is refused even if it reaches another worker than the original did. That can happen because the
-// kernel chooses a socket for the first datagram of a GSO message, and passes all its datagrams to that socket.
+// A replayed datagram is refused even if the replay and the original reach different workers. That can happen because
+// the kernel passes all datagrams of a GSO message to the socket that it chose for the first datagram.
 func TestReplayBehindAnotherDatagramIsRefusedByTheOtherWorker(t *testing.T) {
 	r := newRig(t, Config{Workers: 4, UplinkQueues: []int{1}})
 	p := useUDP(t, r.Engine, r.Node)
@@ -364,8 +364,8 @@ func TestHandoverKeepsUDPPacketsCountersAndSequenceNumbers(t *testing.T) {
 	r.Must(r.close())
 }
 
-// udpRound returns a function that makes a worker forward a burst of frames from port A into the UDP
-// transport, and receive them again. The function returns the number of frames.
+// udpRound returns a function that makes a worker forward a burst of frames from port A into the UDP transport. The
+// worker then receives the same frames again. The function returns the number of frames.
 func udpRound(t testing.TB, payload int) func() int {
 	r := newRound(t, UDPFrame(MACD, MACA, false, 1, payload))
 	p := useUDP(t, r.Engine, r.Node)

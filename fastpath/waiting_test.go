@@ -20,8 +20,9 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// stepped is an engine with the agent's real shard and ring sizes. Its workers are not started; the test calls their
-// rounds, so that no result depends on timing. The first uplink belongs to worker 0, and the second has no socket yet.
+// stepped is an engine with the agent's real shard and ring sizes. The workers are not started. The test runs each
+// round of a worker itself, so that no result depends on timing. The first uplink belongs to worker 0, and the second
+// uplink has no socket yet.
 type stepped struct {
 	*Engine
 	*Node
@@ -89,7 +90,8 @@ func (s *stepped) run(workers ...*worker) {
 	}
 }
 
-// offer delivers n copies of a frame to a device at once, and returns how many of them got a buffer from its fill ring.
+// offer delivers n copies of a frame to a device at once. It returns how many copies got a buffer from the device's
+// fill ring.
 func offer(k *xsktest.Kernel, frame []byte, n int) (taken int) {
 	for taken < n && k.Deliver(frame) {
 		taken++
@@ -109,7 +111,8 @@ func (s *stepped) flood(p *steppedPort, size int) {
 	}
 }
 
-// passes delivers n copies of a frame to the device "from" at once. It fails the test unless all leave through "to".
+// passes delivers n copies of a frame to the device "from" at once. It fails the test unless all copies leave through
+// the device "to".
 func (s *stepped) passes(what string, from, to *xsktest.Kernel, frame []byte, n int) {
 	s.t.Helper()
 	to.Sent()
@@ -180,7 +183,7 @@ func TestStalledUplinkCostsOnlyTheSendersRemoteFrames(t *testing.T) {
 			s.passes("between other ports of the shard", b.queues[0], d.queues[0], b.frame(d.mac, 30), 512)
 			s.passes("from another port to the uplink", b.queues[0], s.uplink, b.frame(MACD, 30), batch)
 			s.losesOnlyTo(a, walk.ReasonUplinkBacklog)
-			// Let every port flood the stalled uplink, so that all of them have frames waiting there.
+			// Let every port flood the stalled uplink, so that every port has frames that wait at the uplink.
 			for _, p := range ports {
 				s.flood(p, c.size)
 			}
@@ -190,8 +193,8 @@ func TestStalledUplinkCostsOnlyTheSendersRemoteFrames(t *testing.T) {
 	}
 }
 
-// Frames may wait forever at a stalled uplink. They must not block the port that sent them, once that port's traffic
-// uses another uplink.
+// A port's frames may wait forever at a stalled uplink. When the port's traffic moves to another uplink, the waiting
+// frames must not block that traffic.
 func TestStalledUplinkLeavesTheOtherUplinkUsable(t *testing.T) {
 	for workers := 1; workers <= 2; workers++ {
 		s := newStepped(t, workers)
@@ -229,7 +232,7 @@ func TestSegmentsOfWholePacketsHaveTheSameBound(t *testing.T) {
 }
 
 // A worker sleeps only briefly while its uplink is sending, because no event reports that the device has finished.
-// Until the worker notices that, the sent frames still count against their port's limit of waiting frames.
+// Until the worker checks the device again, the sent frames still count against their port's limit of waiting frames.
 func TestWorkerSleepsBrieflyWhileItsUplinkSendsABurst(t *testing.T) {
 	s := newStepped(t, 2)
 	p := s.port(1)
@@ -337,8 +340,8 @@ func TestWaitingFramesStayChargedInAnUpgrade(t *testing.T) {
 	s.recovers(a)
 }
 
-// A probe that does not fit into the stalled uplink's ring still gets a send time. The agent then counts it as lost,
-// and changes the transport.
+// A probe gets a send time even if it does not fit into the ring of a stalled uplink. So the agent counts the probe as
+// lost, and changes to another transport.
 func TestProbesOnAStalledUplinkAreLostAndHarmless(t *testing.T) {
 	s := newStepped(t, 1)
 	p := s.port(0)

@@ -50,7 +50,7 @@ func whole(frame []byte, size int) offload.Header {
 	return h
 }
 
-// If the egress device cannot take an unsegmented (GSO) packet, the worker splits it by the packet's segment size.
+// If the egress device does not accept an unsegmented (GSO) packet, the worker splits the packet by its segment size.
 // Every header field of the segments must be correct.
 func TestWholePacketsAreCutByTheirSegmentSize(t *testing.T) {
 	const size = 1200
@@ -98,8 +98,8 @@ func TestWholePacketsAreCutByTheirSegmentSize(t *testing.T) {
 	}
 }
 
-// A port that accepts unsegmented (GSO) packets gets them in one piece, from any worker. The counters count the
-// segments.
+// A port that accepts unsegmented (GSO) packets gets each packet in one piece, from any worker. Each segment still
+// counts as one frame.
 func TestWholePacketsStayWholeForAPortThatTakesThem(t *testing.T) {
 	const size, n = 1000, 10
 	for _, c := range []struct {
@@ -160,7 +160,7 @@ func TestQueuedFramesAreSentBeforeOneIsDroppedForLackOfChunks(t *testing.T) {
 	}
 }
 
-// An unsegmented (GSO) packet is too big if its segments exceed the MTU. Its sender then gets one ICMP error.
+// An unsegmented (GSO) packet is too big if its segments exceed the MTU. The packet's sender then gets one ICMP error.
 func TestTooBigIsJudgedByTheSegmentSize(t *testing.T) {
 	const fits = 1446 - 20 - 32
 	r := newRig(t, Config{Workers: 1, UplinkQueues: []int{1}})

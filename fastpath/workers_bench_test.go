@@ -18,8 +18,9 @@ import (
 )
 
 // BenchmarkWorkers gives each worker a port that sends to a port of the same worker, or of the next worker. One or two
-// threads call the workers' rounds and simulate the kernel. The result ns/frame is per thread. If a second thread
-// raises that result although no frame passes between workers, then the workers share cache lines.
+// threads run the workers' rounds and simulate the kernel. The result ns/frame is per thread. If no frame passes
+// between workers, a second thread should not raise that result. A higher result means that the workers share cache
+// lines.
 func BenchmarkWorkers(b *testing.B) {
 	for _, workers := range []int{1, 2, 4, 8, 16} {
 		for handoff := range min(workers, 2) {

@@ -20,8 +20,8 @@ func newSupp(t testing.TB, o SuppressorOptions) *Suppressor {
 	return s
 }
 
-// see passes one frame's source addresses to the Suppressor, and reports whether the worker would report them for
-// address learning. It assumes that the queue for these reports has room.
+// see passes one frame's source addresses to the Suppressor. It returns true if the worker would report these addresses
+// for address learning. see assumes that the queue for such reports has room.
 func see(s *Suppressor, mac uint64, ip packet.IP, class arpnd.Class, flags Flags, here bool, version uint64, now int64) bool {
 	if s.Quiet(mac, ip, class, flags, version, now) || !s.Due(here, version, now) {
 		return false
@@ -150,7 +150,8 @@ func TestObservationLimitOfKnownClaims(t *testing.T) {
 	}
 }
 
-// A flood of source MACs allocates no memory, and does not evict the addresses that another port remembers.
+// A flood of source MACs on one port allocates no memory, and does not evict the addresses that the Suppressor of
+// another port remembers.
 func TestMACFloodIsBounded(t *testing.T) {
 	flooded := newSupp(t, SuppressorOptions{})
 	other := newSupp(t, SuppressorOptions{})
@@ -267,8 +268,8 @@ func BenchmarkMACFlood(b *testing.B) {
 	}
 }
 
-// A new snapshot of the tables may show that a reported address is now bound to its port. The Suppressor then checks
-// the address against that snapshot only once, and does not report it again.
+// A new snapshot of the tables may show that a reported address is now bound to the port on which it was seen. The
+// Suppressor then checks the address against that snapshot only once, and does not report the address again.
 func TestConfirmedClaimIsQuietUnderTheNewSnapshot(t *testing.T) {
 	s, err := NewSuppressor(DefaultSuppressorOptions())
 	if err != nil {

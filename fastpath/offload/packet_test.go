@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A shape describes the headers of a test packet. gopacket builds both the whole packet and the segments that
-// Cut must make of it.
+// A shape describes the headers of a test packet. From a shape, gopacket builds both the unsegmented packet and the
+// segments that the test expects from Cut.
 type shape struct {
 	name      string
 	ipv6, udp bool
@@ -84,7 +84,8 @@ func (s shape) frame(t testing.TB, i, offset int, last bool, payload []byte) []b
 	return b.Bytes()
 }
 
-// whole returns a packet with n bytes of payload, and the header that asks for segments of the given size.
+// whole returns an unsegmented packet with n bytes of payload, and a virtio header that asks for segments of the given
+// size.
 func (s shape) whole(t testing.TB, n, size int) (h Header, frame, payload []byte) {
 	payload = make([]byte, n)
 	for i := range payload {
@@ -191,8 +192,9 @@ func TestChecksumIsCompletedWhereTheHeaderSays(t *testing.T) {
 	}
 }
 
-// FuzzAccept checks that, with any virtio header, all segments of a packet have the same addresses and ports. Port
-// security checks only the first segment. A packet that leaves unsegmented must describe the same segments.
+// FuzzAccept checks that, with any virtio header, all segments of a packet have the same addresses and ports. This
+// matters because port security checks only the first segment. If picot forwards the packet unsegmented, splitting it
+// later must produce the same segments.
 func FuzzAccept(f *testing.F) {
 	for _, s := range shapes() {
 		h, frame, _ := s.whole(f, 100, 40)

@@ -182,8 +182,8 @@ func (d dice) isolation() model.Isolation {
 		}
 		return model.IsolationPeer{SameNamespace: d.IntN(3) == 0, Namespaces: d.namespaces(), Pods: d.selector()}
 	}
-	// Add rules that match nothing. The compiled rules use one bit per rule, so the other rules then move into the
-	// second 64-bit word.
+	// Add rules that match nothing. The compiled form uses one bit per rule, so the bits of the later rules move into
+	// the second 64-bit word.
 	unmatched := []model.IsolationPeer{{Namespaces: model.NamespaceNamed("none")}}
 	rules := slices.Repeat([]model.IsolationRule{{From: unmatched, To: unmatched}}, oneOf(d, 0, 62))
 	return model.Isolation{DefaultDeny: d.IntN(2) == 0, Rules: append(rules, several(d, 0, 4, func() model.IsolationRule {
@@ -199,7 +199,8 @@ func (d dice) query() Query {
 	}
 }
 
-// result is the output of a Compiler at one time, with a copy of its input. Member 0 is unknown.
+// result holds the output of a Compiler at one moment, and a copy of the input. Index 0 of members stands for an
+// unknown host.
 type result struct {
 	world   world
 	members [12]Member

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// portWith returns the compiled rules for the port of an endpoint with this profile. One policy with the given ingress
-// rules selects the endpoint.
+// portWith returns the compiled rules for the port of an endpoint with the given profile (labels and named ports). One
+// policy with the given ingress rules selects the endpoint.
 func portWith(profile model.Profile, rules ...model.PolicyRule) *Port {
 	c := NewCompiler(nil)
 	c.SetPolicy(&model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Ingress: model.Direction{Isolates: true, Rules: rules}})

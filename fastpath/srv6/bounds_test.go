@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A complete extension header is accepted even at the very end of a packet. A truncated one is refused.
+// A complete extension header is accepted even at the very end of a packet. A truncated header is refused.
 func TestExtensionHeaderAtThePacketsEnd(t *testing.T) {
 	for units := range 3 {
 		p := make([]byte, packet.IPv6Len+8+8*units) // the zero bytes are Pad1 options

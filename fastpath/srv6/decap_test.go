@@ -18,7 +18,7 @@ func TestDecapWhatPushWrote(t *testing.T) {
 		e := encap(t, "2001:db9:0:1::/64", bits)
 		in := inner(77)
 		b := pushed(e, in, 0xabcdef, 0x123456, 77<<32|99, 0x2e<<2|2)
-		b = append(b, 0, 0, 0) // Ethernet padding
+		b = append(b, 0, 0, 0) // these three bytes are Ethernet padding
 		var o Outer
 		if r := Decap(b, self, DefaultFunction, &o); r != OK {
 			t.Fatalf("%s: Decap returned %s, want OK", bits, r)
@@ -33,8 +33,8 @@ func TestDecapWhatPushWrote(t *testing.T) {
 	}
 }
 
-// withSRH inserts a Segment Routing Header after the outer IPv6 header. The SIDs in list are in the order in which that
-// header stores them, so the final SID comes first.
+// withSRH inserts a Segment Routing Header after the outer IPv6 header. list must have the same order as the header's
+// segment list, so the final SID comes first.
 func withSRH(frame []byte, left, last byte, list []SID, tlvs []byte) []byte {
 	srh := []byte{frame[20], byte(2*len(list) + len(tlvs)/8), 4, left, last, 0, 0, 0}
 	for _, s := range list {

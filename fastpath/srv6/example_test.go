@@ -10,7 +10,7 @@ import (
 )
 
 // A SID consists of the locator of the destination node, the function, the network ID and the segment ID. The segment
-// ID identifies the sending endpoint on its node.
+// ID is the number of the sending endpoint on the sender's node.
 func ExampleNewSID() {
 	locator, err := srv6.LocatorFrom(netip.MustParsePrefix("2001:db8:0:2::/64"))
 	if err != nil {

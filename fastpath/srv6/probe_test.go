@@ -99,7 +99,8 @@ func TestEchoRequestIsAnswered(t *testing.T) {
 	}
 }
 
-// If a node returns the data of an echo request unchanged, it runs an older version that does not support probes.
+// A node that returns the data of an echo request unchanged runs an older version of picot, which does not support
+// probes.
 func TestUnchangedEchoReplyIsOfAnOlderNode(t *testing.T) {
 	b := errorAbout(append(make([]byte, packet.EthernetLen), echoQuestion+strings.Repeat(" ", packet.IPv6Len)...), packet.ICMPv6EchoReply, 0, 7, 100)
 	b[12], b[13] = 0x86, 0xdd

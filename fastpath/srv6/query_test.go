@@ -57,8 +57,8 @@ func TestQueryGetsItsAnswersInOrder(t *testing.T) {
 	}
 }
 
-// An older agent that does not support queries answers a query like a plain probe. The test simulates it by calling
-// only ParseProbe and ProbeReply.
+// A query is a probe that also contains a question. An older agent does not support queries, and answers a query like a
+// plain probe. The test simulates such an agent by calling only ParseProbe and ProbeReply.
 func TestOlderAgentAnswersAQueryAsAProbe(t *testing.T) {
 	questions, _ := someQuestions(3)
 	frame := encap(t, asker, asked).Query(5, 7, questions)
@@ -67,7 +67,7 @@ func TestOlderAgentAnswersAQueryAsAProbe(t *testing.T) {
 	if !ok || a.Type != packet.ICMPv6Echo {
 		t.Fatalf("type %d is answered: %t", a.Type, ok)
 	}
-	// The reply must be parsed with the same result when the query's remaining bytes follow it, like Ethernet padding.
+	// The parser must return the same result if the query's remaining bytes follow the reply, like Ethernet padding.
 	for _, reply := range [][]byte{frame[:size], frame} {
 		if o, _ := received(t, reply, asker); ParseAnswers(reply, o) != (Answers{}) {
 			t.Errorf("the reply has the answers %v", ParseAnswers(reply, o))

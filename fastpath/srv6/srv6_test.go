@@ -113,7 +113,7 @@ func TestSIDParts(t *testing.T) {
 	}
 }
 
-// Every field of the outer headers that Push writes has the expected value when gopacket decodes it.
+// gopacket decodes the outer headers that Push writes. Every field must have the expected value.
 func TestPushAgainstOracle(t *testing.T) {
 	e := encap(t, "2001:db8:0:8::/61", "2001:db8:0:40::/63")
 	if e.Overhead() != 54 {

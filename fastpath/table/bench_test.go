@@ -43,8 +43,8 @@ func fill(b testing.TB, entries int) *table.Builder {
 
 var sizes = []int{1_000, 1_000_000}
 
-// perFrame benchmarks f, which handles one batch. It reports the mean time, and the tenth percentile of many short
-// measurements. Other load on the machine affects the percentile less than the mean.
+// perFrame benchmarks f, which handles one batch of frames. perFrame reports the mean time, and the tenth percentile of
+// many short measurements. Other load on the machine affects the percentile less than it affects the mean.
 func perFrame(b *testing.B, f func()) {
 	const batches = 32
 	var slices []float64

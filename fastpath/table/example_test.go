@@ -11,8 +11,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// The Builder holds the state and compiles it to snapshots, which any number of workers read without
-// a lock.
+// The Builder holds the state and compiles it to snapshots. Any number of workers can read a snapshot without a lock.
 func ExampleBuilder() {
 	b := table.NewBuilder()
 	mac := packet.MAC{2, 0, 0, 0, 0, 0x0a}

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// After any changes of the FDB, each multicast group lists the ports of its members once, with their addresses. Older
-// snapshots do not change.
+// After any changes of the FDB, each multicast group lists every member's port exactly once, together with the member's
+// addresses. Older snapshots do not change.
 func TestGroupsFollowTheFDB(t *testing.T) {
 	const red = walktest.Red
 	n, r := walktest.NewNode(t), rand.New(rand.NewPCG(1, 2))

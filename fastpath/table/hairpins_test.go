@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Flows that hash to the same set must not evict each other with every packet, even when the table is full of old
-// flows.
+// Hairpins remembers flows in a hash table with several entries per bucket (set). Flows that share a bucket must not
+// evict each other with every packet, even when the table is full of old flows.
 func TestHairpinsKeepTheLatestFlowsOfASet(t *testing.T) {
 	h, now := &Hairpins{seed: maphash.MakeSeed()}, int64(0)
 	first, _ := h.entry(Flow{}, now)

@@ -33,7 +33,7 @@ func tableOf(prefixes []netip.Prefix) prefixTable {
 }
 
 // compareWithModel compares a prefixTable with longestMatch. It looks up the first and the last address of each prefix,
-// and the addresses next to these two. The longest match can change only at these addresses.
+// and the addresses just before and after them. The longest match can change only at these addresses.
 func compareWithModel(t *testing.T, prefixes []netip.Prefix) {
 	t.Helper()
 	table := tableOf(prefixes)
@@ -55,7 +55,7 @@ func compareWithModel(t *testing.T, prefixes []netip.Prefix) {
 }
 
 // prefixesOf makes one prefix from every three bytes of data. The first byte is the prefix length, and the other two
-// are repeated to fill the address. There are few such addresses, so many prefixes are nested or adjacent.
+// bytes are repeated to fill the address. There are few such addresses, so many prefixes are nested or adjacent.
 func prefixesOf(data []byte, addressLen int) (prefixes []netip.Prefix) {
 	for ; len(data) >= 3; data = data[3:] {
 		b := slices.Repeat(data[1:2], addressLen)

@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// slowModel is a simple reference implementation of Builder. It stores its input, and derives everything again on each
-// call.
+// slowModel is a simple reference implementation of Builder. slowModel only stores its input, and computes every result
+// from scratch on each call.
 type slowModel struct {
 	networks  map[NetworkID]model.Network
 	ports     map[PortID]Port
@@ -32,8 +32,8 @@ func newModel() *slowModel {
 		map[NetworkID]map[packet.MAC]FDBEntry{}, map[NetworkID]map[netip.Addr]NeighborEntry{}}
 }
 
-// view returns the model's state as a map of strings. It contains no indexes, so equal states compare equal regardless
-// of the order of changes.
+// view returns the model's state as a map of strings. The map contains no table indexes, so equal states compare equal
+// regardless of the order of changes.
 func (m *slowModel) view() map[string]string {
 	v := map[string]string{}
 	for id, n := range m.networks {
@@ -285,7 +285,7 @@ func TestRandomAgainstModel(t *testing.T) {
 	}
 }
 
-// The same state in any order of arrival gives the same snapshot.
+// The Builder produces the same snapshot from the same entries, in whatever order the entries arrive.
 func TestOrderOfArrivalDoesNotMatter(t *testing.T) {
 	var want map[string]string
 	for seed := range testnet.Size[uint64](40, 200) {
@@ -335,7 +335,7 @@ func TestOrderOfArrivalDoesNotMatter(t *testing.T) {
 	}
 }
 
-// The dictionary behaves like a Go map. The test uses enough keys to make it split and shrink many times.
+// The dictionary behaves like a Go map. The test uses so many keys that the dictionary splits and shrinks many times.
 func TestDictionaryAgainstMap(t *testing.T) {
 	s := seed{rand.Uint64(), rand.Uint64() | 1}
 	weak := func(k uint64) uint64 { return s.hash1(k) &^ 0xff0 } // clearing 8 bits of the hash causes many collisions
@@ -439,7 +439,8 @@ func TestFDBBatchSaysWhatFDBSays(t *testing.T) {
 	}
 }
 
-// Many networks can use the same addresses. The test has so many that their indexes do not fit into one byte.
+// Many networks can use the same addresses. The test has so many networks that a network's index does not fit into one
+// byte.
 func TestManyNetworksUseTheSameAddresses(t *testing.T) {
 	b, m := NewBuilder(), newModel()
 	for i := 1; i <= 300; i++ {

@@ -11,7 +11,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// drain takes n bytes at a time until the bucket refuses, and returns the bytes that it got.
+// drain repeatedly takes n bytes from the token bucket until the bucket refuses. It returns the total number of bytes
+// taken.
 func drain(p *Policer, now time.Duration, n int) (total int) {
 	for p.Take(int64(now), n, false) {
 		total += n

@@ -188,7 +188,7 @@ func TestEntryNeverLeadsToAPortOfAnotherNetwork(t *testing.T) {
 	}
 }
 
-// shared counts the directory entries in which two hash tables point to the same shard.
+// shared counts the shards (parts of a hash table) that the hash tables a and b share at the same position.
 func shared(a, b index[uint64]) (same int) {
 	for i := range min(len(a.dir), len(b.dir)) {
 		if &a.dir[i][0] == &b.dir[i][0] {

@@ -26,7 +26,8 @@ const port = model.DefaultUDPPort
 
 var loopbacks = []netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), port), netip.AddrPortFrom(netip.IPv6Loopback(), port)}
 
-// host is a network namespace whose sockets send to themselves over a loopback device with an MTU of 1500.
+// host is a network namespace with the sockets of the UDP transport. The sockets send to themselves over a loopback
+// device with an MTU of 1500.
 type host struct {
 	*testnet.NS
 	*udp.Sockets
@@ -109,7 +110,7 @@ func bindShared(t testing.TB, ns *testnet.NS, port int) (fd int, err error) {
 	return fd, unix.Bind(fd, &unix.SockaddrInet6{Port: port})
 }
 
-// stayOnOneCPU pins the test to a CPU, because the loopback device keeps packets in order only if the same CPU sends
+// stayOnOneCPU pins the test's thread to one CPU. The loopback device keeps packets in order only if the same CPU sends
 // them all. The pinned thread ends with the test.
 func stayOnOneCPU(t *testing.T) {
 	t.Helper()

@@ -13,13 +13,14 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// testRate allows 1000 frames of the minimum size per second. Its burst allows burstFrames frames at once.
+// testRate allows 1000 frames of the minimum size per second. burstFrames is the number of frames that may pass at
+// once.
 const (
 	testRate    model.Rate = 1000 * 84 * 8
 	burstFrames            = 128 << 10 / 84
 )
 
-// passed sends a frame until it is dropped. It returns how often the frame passed, and the drop reason.
+// passed sends a frame repeatedly until picot drops it. passed returns how often the frame passed, and the drop reason.
 func (x scene) passed(c Case) (int, walk.DropReason) {
 	s := x.Snapshot()
 	for n := range 2 * burstFrames {
@@ -34,7 +35,8 @@ func (x scene) limit(id table.PortID, b model.Bandwidth) {
 	x.changePort(id, func(p *table.Port) { p.Bandwidth = b })
 }
 
-// atTheirLimits returns tables in which port A has used up an egress limit, and ports A and B an ingress limit.
+// atTheirLimits returns tables in which three rate limits are used up: both limits of port A, and the ingress limit of
+// port B.
 func atTheirLimits(n *Node) *table.Snapshot {
 	x := scene{Node: n}
 	x.limit(n.PortA, model.Bandwidth{Ingress: model.MinRate, Egress: model.MinRate})
@@ -107,8 +109,8 @@ func TestAPacketCountsAsItsSegments(t *testing.T) {
 	}
 }
 
-// A change of a port refills its token bucket only if the rate changes. Otherwise a workload could refill the bucket,
-// for example by setting its link down.
+// When a port's settings change, picot refills the port's token bucket only if the rate has changed. Otherwise a
+// workload could refill the bucket, for example by setting its link down.
 func TestOnlyANewRateRefillsTheBucket(t *testing.T) {
 	x := newScene(t)
 	c := Case{Frame: UDPFrame(MACD, MACA, false, 9, 1)}

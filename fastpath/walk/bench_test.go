@@ -48,8 +48,8 @@ func BenchmarkDeliverLocally(b *testing.B) {
 	}
 }
 
-// BenchmarkRoute measures routing 64-byte UDP frames through the gateway. Each matches a random route with two next
-// hops. The time includes restoring the frame.
+// BenchmarkRoute measures routing 64-byte UDP frames through the gateway. Each frame matches a random route with two
+// next hops. Routing rewrites the frame, so the time includes copying the frame into the buffer again.
 func BenchmarkRoute(b *testing.B) {
 	for _, size := range []int{1, 10_000} {
 		for _, family := range Families {
@@ -74,8 +74,8 @@ func BenchmarkRoute(b *testing.B) {
 	}
 }
 
-// BenchmarkAnswer measures answering an ARP or ND request. The time includes restoring the request, which takes 8 word
-// writes.
+// BenchmarkAnswer measures answering an ARP or ND request. The answer overwrites the request, so the time includes
+// copying the request into the buffer again.
 func BenchmarkAnswer(b *testing.B) {
 	mc, sol := Solicited(IP6D)
 	for name, frame := range map[string][]byte{
@@ -94,8 +94,8 @@ func benchmarkWalk(b *testing.B, n *Node, want walk.Verdict, frame func(i int) [
 	port.Security = model.SecurityMACIP
 	w := walk.New(16, optiontest.Override(walk.DefaultLimits(), walk.Limits{AnswerRate: 1 << 31, AnswerBurst: 1 << 31}))
 	const ring = 4 * table.Batch
-	// picot overwrites a frame that it answers or routes, so the benchmark must copy a fresh frame into the buffer each
-	// time. It can then use more different frames than the ring holds.
+	// picot overwrites a frame when it answers or routes the frame. So the benchmark must copy a fresh frame into the
+	// buffer each time. In that case the benchmark can use more different frames than the ring holds.
 	rewritten := want == walk.Answered || packet.MAC(frame(0)) == GatewayMAC
 	frames := make([]walk.Frame, ring)
 	fresh := make([][]byte, 16*ring)

@@ -17,8 +17,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A pod's kernel leaves the transport checksum for its device to complete. picot completes it before the frame leaves,
-// to a local port or to another node.
+// A pod's kernel expects the network device to complete the transport checksum. picot completes the checksum before it
+// forwards the frame to a local port or to another node.
 func TestPartialChecksumsAreCompleted(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -99,7 +99,7 @@ func TestPortsBeyondTheWalksRoomShareARate(t *testing.T) {
 	}
 }
 
-// The flows to a remote node are spread over all its next hops, and each flow always uses the same one.
+// The flows to a remote node are spread over all next hops to that node. Each flow always uses the same next hop.
 func TestFlowsKeepTheirNextHop(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -131,8 +131,8 @@ func TestFlowsKeepTheirNextHop(t *testing.T) {
 }
 
 // A frame to another node must fit into the next hop's MTU together with the outer headers, the inner Ethernet header
-// and all VLAN tags. The sender of a longer frame gets an ICMP error with the MTU that remains for its packets. If the
-// path MTU is lower than the next hop's MTU, picot uses the path MTU.
+// and all VLAN tags. The sender of a longer frame gets an ICMP error with the MTU that remains after these headers. If
+// the path MTU is lower than the next hop's MTU, picot uses the path MTU.
 func TestTagsAtTheMTUOfTheUnderlay(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
@@ -174,7 +174,7 @@ func TestTagsAtTheMTUOfTheUnderlay(t *testing.T) {
 	}
 }
 
-// Next hops get equal shares of the flows, and each frame leaves by its hop's uplink.
+// Next hops get equal shares of the flows, and each frame leaves through the uplink of its next hop.
 func TestNextHopsShareFlows(t *testing.T) {
 	x := newScene(t)
 	s := x.Snapshot()

@@ -108,8 +108,8 @@ func TestOtherRequestsDoNotReachTheAgent(t *testing.T) {
 	})
 }
 
-// picot answers multicast and unicast ARP and NDP requests for the addresses of its DHCP server. A Neighbor object for
-// one of these addresses has no effect.
+// picot answers multicast and unicast ARP and NDP requests for the addresses of its built-in DHCP server. A Neighbor
+// object for one of these addresses has no effect.
 func TestA9N11_TheServersAddressesResolve(t *testing.T) {
 	withAndWithoutGateway(t, func(t *testing.T, x scene) {
 		n := x.red()
@@ -133,8 +133,8 @@ func TestA9N11_TheServersAddressesResolve(t *testing.T) {
 	})
 }
 
-// Workers pass DHCP requests and Router Solicitations to the agent in queues. Each queue accepts a quiet port's
-// request, however many ports flood it and even if the agent reads nothing. At most 32 requests, plus one for each
+// Workers pass DHCP requests and Router Solicitations to the agent in queues. Each queue accepts the request of a quiet
+// port, even if many other ports flood the queue and the agent reads nothing. At most 32 requests, plus one for each
 // flooding port, are ahead of the quiet port's request.
 func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 	const (
@@ -173,8 +173,8 @@ func TestAFloodOfRequestsDelaysNoOtherPort(t *testing.T) {
 					}
 				}
 			}
-			// If the agent reads the queue in time, it first gets a full burst of a port's requests. After that, the
-			// port's rate limit decides how many requests the agent gets.
+			// If the agent reads the queue in time, the agent first gets a full burst of a port's requests. After that,
+			// the port's rate limit decides how many requests the agent gets.
 			for _, c := range []struct {
 				after int64
 				want  int

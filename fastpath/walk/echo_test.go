@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// Echo replies from unknown addresses and floods of ICMP errors must not fill the queue to the agent. Replies from
-// real nodes must still fit.
+// A flood of ICMP errors, or of echo replies from unknown addresses, must not fill the queue to the agent. The queue
+// must still have room for echo replies from real nodes.
 func TestFloodOfAnswersLeavesRoomForRealOnes(t *testing.T) {
 	n := FullNode(t)
 	s, w := n.Snapshot(), walk.New(16, walk.DefaultLimits())
@@ -44,8 +44,8 @@ func TestFloodOfAnswersLeavesRoomForRealOnes(t *testing.T) {
 	}
 }
 
-// A node answers the probes of a thousand other nodes. Its queue to the agent still has room for the answers to its
-// own probes.
+// While a node answers the probes of a thousand other nodes, the queue from the worker to the agent still has room for
+// the answers to this node's own probes.
 func TestProbesOfOtherNodesLeaveRoomForAnswers(t *testing.T) {
 	x := newScene(t)
 	for range 4000 {
@@ -78,8 +78,8 @@ func TestPeersAreAnsweredWhileOthersFlood(t *testing.T) {
 	}
 }
 
-// If a workload sends a copy of a probe between nodes, or of a probe's answer, no agent receives the copy. A real probe
-// reaches no workload, even if it is addressed to the workload's MAC.
+// Nodes send probes to each other. If a workload sends a copy of a probe or of a probe's answer, no agent receives the
+// copy. A real probe reaches no workload, even if the probe is addressed to the workload's MAC.
 func TestWorkloadsNeitherSendNorReceiveProbes(t *testing.T) {
 	x := newScene(t)
 	reported := func() int { return len(x.w.Echoes.Take()) }

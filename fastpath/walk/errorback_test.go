@@ -64,8 +64,8 @@ func TestSenderOnAnotherNodeLearnsThePortsMTU(t *testing.T) {
 	}
 }
 
-// An ICMP error to another node leaves through that node's next hop, and not through the ingress uplink. The two
-// directions between two nodes may use different transports.
+// An ICMP error to another node leaves through the next hop to that node, and not through the uplink on which the
+// original frame arrived. The two directions between two nodes may use different transports.
 func TestErrorToANodeLeavesByItsNextHop(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	for ingress, next := range []walk.Next{walk.Back, walk.Uplink} {
@@ -91,8 +91,8 @@ func TestNoErrorBelowTheLeastMTU(t *testing.T) {
 	}
 }
 
-// The uplinks' rate limit applies to ICMP errors that go to other nodes. picot sends no error to a host unless it knows
-// the node of that host.
+// The uplinks' rate limit applies to ICMP errors that go to other nodes. picot sends no error to a host whose node is
+// unknown.
 func TestErrorsToOtherNodesAreBounded(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	w := walk.New(16, optiontest.Override(walk.DefaultLimits(), walk.Limits{ErrorRate: 1, ErrorBurst: 3}))

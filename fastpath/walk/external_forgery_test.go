@@ -36,8 +36,9 @@ func TestAWorkloadCannotBroadcastOutsideFromTheMACOfAnotherHost(t *testing.T) {
 	}
 }
 
-// A workload must not send ARP or ND to the physical network with the address of a host that picot has learned there.
-// One broadcast request with the router's address would redirect all physical hosts to the workload.
+// Once picot has learned the address of a host on the physical network, a workload must not use that address in ARP or
+// ND to the physical network. One broadcast request with the router's address would redirect all physical hosts to the
+// workload.
 func TestAWorkloadCannotClaimTheAddressOfALearnedOutsideHost(t *testing.T) {
 	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
 		for _, mode := range []model.PortSecurity{model.SecurityOff, model.SecurityMAC, model.SecurityMACIP} {
@@ -50,8 +51,8 @@ func TestAWorkloadCannotClaimTheAddressOfALearnedOutsideHost(t *testing.T) {
 	})
 }
 
-// Frames with a SNAP header (RFC 1042) from outside are dropped. Some guests accept ARP and IP behind that header,
-// where picot does not check them.
+// picot drops frames from the physical network that have a SNAP header (RFC 1042). Some guests accept ARP and IP
+// packets behind that header, and picot does not check such packets.
 func TestAnOutsideHostCannotHideAClaimBehindASNAPHeader(t *testing.T) {
 	x := newWire(t)
 	claim := reply(t, MACA, macY, GatewayIP)
@@ -60,8 +61,8 @@ func TestAnOutsideHostCannotHideAClaimBehindASNAPHeader(t *testing.T) {
 	x.expect(x.fromOutside(frame), "external_not_for_network")
 }
 
-// An outside host must not advertise a workload's address. A Neighbor Advertisement asserts its target address, which
-// can differ from its source address.
+// A host on the physical network must not advertise a workload's address. A Neighbor Advertisement claims its target
+// address, which can differ from its source address.
 func TestAnOutsideHostCannotAdvertiseAnInsideAddressFromItsOwn(t *testing.T) {
 	for _, target := range []netip.Addr{IP6A, IP6D, GatewayIP6} {
 		for dst, to := range map[packet.MAC]netip.Addr{MACB: IP6B, allNodesMAC: Addr("ff02::1")} {

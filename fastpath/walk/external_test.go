@@ -34,7 +34,8 @@ var (
 	allNodesMAC = packet.MAC{0x33, 0x33, 0, 0, 0, 1}
 )
 
-// wire is a test scene in which this node holds the external port of network red, its link to a physical network.
+// wire is a test setup in which this node has the active external port of network red. That port connects red to a
+// physical network.
 type wire struct {
 	scene
 	port table.PortID
@@ -73,7 +74,7 @@ func (x wire) fromOutside(frame []byte) walk.Frame {
 	return Run(x.T, s, s.Ports[x.port.Index()], x.w, Case{Frame: frame})
 }
 
-// where returns the drop reason of f, or where f goes.
+// where returns the drop reason of the frame f. If f is not dropped, it returns the destination of f.
 func (x wire) where(f walk.Frame) string {
 	to := "node"
 	if f.Port != 0 {
@@ -334,8 +335,8 @@ func TestOnlyAnAnswerCreatesOrChangesAnOutsideBinding(t *testing.T) {
 		x.expect(x.fromOutside(reply(t, GatewayMAC, macY, f.x)), "external_not_for_network")
 		wantLearned(fmt.Sprint(f.x, " ", macY))
 
-		// If the host's reply comes too late, picot asks the host again. A request from the host's new MAC also makes
-		// picot ask the host. picot answers that request only when the host repeats it.
+		// If the host's reply comes too late, picot asks the host for its MAC again. picot also asks again when an ARP
+		// or ND request comes from the host's new MAC. picot answers that request only when the host repeats it.
 		x.w.Now += int64(4 * time.Second)
 		x.expect(x.fromOutside(reply(t, GatewayMAC, macY, f.x)), "external_not_for_network, asks eth1")
 		x.w.Now += int64(4 * time.Second)

@@ -19,7 +19,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// longIP returns a frame from host A with an IPv4 packet that has n bytes of data, and the given flags and offset.
+// longIP returns a frame from host A with an IPv4 packet that has n bytes of data. "field" holds the packet's flags and
+// fragment offset.
 func longIP(t testing.TB, dst packet.MAC, field uint16, n int, options ...layers.IPv4Option) []byte {
 	ip, data := IP4(IPA, IPD, 253), make([]byte, n)
 	ip.Id = 77
@@ -207,8 +208,8 @@ func TestTheFirstErrorHasTheFinalMTU(t *testing.T) {
 	})
 }
 
-// FuzzFragmenter checks that each frame that the walk marks for fragmentation becomes valid fragments of the same
-// packet.
+// FuzzFragmenter checks every frame that the Walk marks for fragmentation. The frame's fragments must be valid, and
+// must reassemble to the original packet.
 func FuzzFragmenter(f *testing.F) {
 	for _, dst := range []packet.MAC{MACB, MACD, GatewayMAC} {
 		f.Add(longIP(f, dst, 0, 1480), uint16(0))

@@ -16,8 +16,8 @@ import (
 )
 
 // FuzzWalk sends two frames repeatedly through one Walk, and changes the tables in between. Each verdict must be
-// consistent. A port's frame must never leave its network, reach a port that is down, or pass port security with a
-// foreign MAC. Copies of a relayed frame may differ from it only in their unicast destination MAC.
+// consistent. A port's frame must never leave its network, reach a port that is down, or pass port security with
+// another host's MAC. Copies of a relayed frame may differ from the original only in their unicast destination MAC.
 func FuzzWalk(f *testing.F) {
 	cases := AllCases(f)
 	for i, c := range cases {
@@ -102,7 +102,7 @@ func walkOne(t *testing.T, w *walk.Walk, s *table.Snapshot, from *table.Port, b 
 	}
 }
 
-// FuzzOutside checks that no frame from outside is flooded, or is sent back out of the external port.
+// FuzzOutside checks that no frame from the physical network is flooded, or is sent back out of the external port.
 func FuzzOutside(f *testing.F) {
 	for _, c := range framesFromOutside(f, outsideFamily{IPA, IPD, ipX, ipY, GatewayIP, Addr("192.0.2.1")}) {
 		f.Add(c.frame)

@@ -19,9 +19,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// club is a test network with multicast, which also forwards broadcasts to UDP port 9. Hosts a to d are on this node,
-// e to g on node2, and h on node3. Each has its name as the label "app". All have joined the test's multicast group,
-// except d, g and h.
+// club is a test network that forwards multicast, and also broadcasts to UDP port 9. Hosts a to d are on this node, e
+// to g on node2, and h on node3. Each host has its name as the label "app". All hosts except d, g and h have joined the
+// test's multicast group.
 type club struct {
 	*Node
 	w       *walk.Walk
@@ -372,7 +372,7 @@ func TestNoWorkloadQueriesAnother(t *testing.T) {
 func TestASenderCausesABoundedNumberOfCopies(t *testing.T) {
 	frameOf := func(c *club, to netip.Addr) []byte {
 		m := udp(1, 9)
-		// With its overhead, the frame counts as 1000 bytes for rate limits.
+		// With the overhead that rate limits add to each frame, this frame counts as 1000 bytes.
 		m.data = append(m.data[:8], make([]byte, 1000-24-42)...)
 		return c.to(to, 'a', m)
 	}

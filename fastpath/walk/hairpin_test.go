@@ -106,7 +106,7 @@ func TestARouterOutsideDoesNotLeadAroundTheIsolationRules(t *testing.T) {
 				{From: Apps("open", "other"), To: outside}, {From: append(Apps("open"), outside...), To: Apps("open", "other")},
 			}}
 		})
-		// The isolation rules apply to the real sender, regardless of the source address that it uses.
+		// The isolation rules apply to the endpoint that really sent the frame, whatever source address the frame has.
 		for _, from := range []netip.Addr{f.d, f.far} {
 			x.expect(x.fromUplink(Outer(t, datagram(t, macX, MACD, from, f.a), nil, uint32(Red), other)), "segment_denied")
 		}

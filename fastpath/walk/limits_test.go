@@ -21,7 +21,7 @@ const (
 	echoErrorBurst = 100
 )
 
-// scene combines a Walk with the tables of FullNode. A test may change the tables between frames.
+// scene is a test setup: a Walk with the tables of FullNode. A test may change the tables between frames.
 type scene struct {
 	*Node
 	w *walk.Walk
@@ -113,8 +113,8 @@ func (x scene) tooBigAboutAFrame() []byte {
 	return UnderlayICMP(x.T, Addr("2001:db8:ff::1"), ownSID, 2, append([]byte{0, 0, 5, 0}, sent.Bytes()[14:]...))
 }
 
-// The queue of reports to the agent is bounded, and drops reports when it is full. The agent gets each report only
-// once.
+// Workers report echo replies and ICMP errors to the agent through a bounded queue. A full queue drops new reports. The
+// agent gets each report only once.
 func TestReportsAreBounded(t *testing.T) {
 	x := newScene(t)
 	tooBig := x.tooBigAboutAFrame()

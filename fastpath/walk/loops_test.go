@@ -29,8 +29,8 @@ func sources(t testing.TB, src packet.MAC) map[string][]byte {
 	}
 }
 
-// Even without port security, a unicast frame is dropped if its source MAC is bound statically to another port or
-// node. If the MAC was learned elsewhere, its frames pass at a limited rate, which does not affect other MACs.
+// Even without port security, picot drops a unicast frame whose source MAC is bound statically to another port or node.
+// If the MAC was learned elsewhere, frames from that MAC pass at a limited rate. This limit does not affect other MACs.
 func TestWhereAMACMayEnter(t *testing.T) {
 	off := func(p *table.Port) { p.Security = model.SecurityOff }
 	for _, c := range []struct {
@@ -105,8 +105,8 @@ func TestWhereAMACMayEnter(t *testing.T) {
 }
 
 // A guest bridges ports A and B, so a frame to a host behind the guest comes back into the network. The frame loops a
-// bounded number of times, and is then dropped with the expected reason. This holds whether its source MAC is static,
-// learned, or frozen (no longer allowed to move).
+// bounded number of times, and is then dropped with the expected reason. This holds whether the frame's source MAC is
+// static, learned, or frozen (no longer allowed to move).
 func TestCirclingFramesEnd(t *testing.T) {
 	const turn = 12_000 // nanoseconds for one pass through the loop, about 80,000 passes per second
 	learned := packet.MAC{2, 0, 0, 0, 0, 0x88}
@@ -152,7 +152,7 @@ func TestCirclingFramesEnd(t *testing.T) {
 	}
 }
 
-// movedHost is a host whose frames enter at port B while its MAC is bound to another node.
+// movedHost is a host that has moved to port B, while the FDB still binds the host's MAC to another node.
 type movedHost struct {
 	*learner
 	t   *testing.T
@@ -192,8 +192,8 @@ func (h movedHost) enters(frame []byte) bool {
 	return f.Verdict == walk.Local
 }
 
-// A loop also ends if its frames stay below the port's rate limit, even after learning has moved their source MAC to
-// the bridging guest's port.
+// picot also ends a forwarding loop whose frames stay below the port's rate limit. This holds even after address
+// learning has moved the frames' source MAC to the port of the bridging guest.
 func TestSlowlyCirclingFramesEnd(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -223,8 +223,8 @@ func TestSlowlyCirclingFramesEnd(t *testing.T) {
 	}
 }
 
-// picot does not mistake a host that has moved for a loop. If the host's frames differ, picot drops none of them. If
-// the frames are all identical, picot drops ten and forwards the rest.
+// When a host has moved, picot does not mistake the host's frames for a forwarding loop. If the frames differ, picot
+// drops none of them. If the frames are all identical, picot drops ten and forwards the rest.
 func TestMovedHostIsNotALoop(t *testing.T) {
 	for name, c := range map[string]struct{ different, lost int }{"different": {1 << 16, 0}, "the same": {1, 10}} {
 		t.Run(name, func(t *testing.T) {

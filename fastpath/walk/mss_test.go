@@ -35,7 +35,8 @@ func tcpToB(t testing.TB, from, to netip.Addr, syn bool, nops, mss int) []byte {
 	return Serialize(t, Ether(MACB, MACA, typ), ip.(gopacket.SerializableLayer), tcp)
 }
 
-// nodeWithBridgedB returns a node whose port B has the MTU 1400 and is behind a bridge if "bridged" is true.
+// nodeWithBridgedB returns a node whose port B has the MTU 1400. If "bridged" is true, the workload of port B is behind
+// a bridge.
 func nodeWithBridgedB(t testing.TB, bridged bool) *learner {
 	n := NewNode(t)
 	port := n.Snapshot().Ports[n.PortB.Index()]
@@ -94,7 +95,8 @@ func TestWorkloadIsOfferedAnMSSThatFitsThePath(t *testing.T) {
 	}
 }
 
-// picot lowers the MSS that a workload offers to fit its own port's MTU, even if the SYN has a partial checksum.
+// picot lowers the MSS in a workload's SYN so that it fits the MTU of the workload's port, even if the SYN has a
+// partial checksum.
 func TestWorkloadOffersAnMSSThatFitsItsPort(t *testing.T) {
 	bridged, withOutside := newScene(t), newWire(t).scene
 	bridged.changePort(bridged.PortA, func(p *table.Port) { p.MTU, p.ClampMSS = 1300, true })

@@ -35,7 +35,7 @@ func TestMutatedFrames(t *testing.T) {
 	}
 	seed := uint64(20261130)
 	r := rand.New(rand.NewPCG(seed, seed))
-	// The frames ask for about one answer per millisecond, so they exceed this limit with any seed.
+	// The test frames cause about one ARP or ND answer per millisecond, so they exceed AnswerRate with any random seed.
 	w := walk.New(16, walk.Limits{AnswerRate: 200, AnswerBurst: 10, ErrorRate: 1000, ErrorBurst: 100})
 	bufs := make([][]byte, table.Batch)
 	for i := range bufs {
@@ -91,8 +91,8 @@ func TestMutatedFrames(t *testing.T) {
 		}
 	}
 	for reason := range walkReasons() {
-		// Three reasons need more frames than this test sends. TestWhereAMACMayEnter,
-		// TestRequestsToTheOutsideAreRateLimited and TestASenderCausesABoundedNumberOfCopies cover them.
+		// Three drop reasons need more frames than this test sends. TestWhereAMACMayEnter,
+		// TestRequestsToTheOutsideAreRateLimited and TestASenderCausesABoundedNumberOfCopies cover these reasons.
 		if reasons[reason] == 0 && reason != walk.ReasonMACFlapping && reason != walk.ReasonExternalRate && reason != walk.ReasonGroupRate {
 			t.Errorf("no frame was dropped as %q: add a case to walktest/cases.go, or add the settings that cause it to this test's snapshots", reason)
 		}

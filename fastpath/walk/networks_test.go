@@ -18,9 +18,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// twin is one of many networks that use the same MACs and IP addresses. Its hosts A and B are on this node, and D is on
-// a separate node. All three have the same label and the same segment ID (the number of an endpoint on its node).
-// Isolation lets them reach only each other.
+// twin is one of many networks that use the same MACs and IP addresses. In each network, hosts A and B are on this
+// node, and host D is on another node. All three hosts have the same label and the same segment ID (the number of an
+// endpoint on its node). The isolation rules let these hosts reach only each other.
 type twin struct {
 	id, segment uint32
 	a, b        table.PortID

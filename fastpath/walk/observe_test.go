@@ -23,8 +23,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// learner is a test node with address learning in network red. Its Walk reports the source addresses that it sees on
-// port A.
+// learner is a test node with address learning in network red. The node's Walk reports the source addresses of the
+// frames from port A.
 type learner struct {
 	*Node
 	w *walk.Walk
@@ -45,7 +45,7 @@ func newLearner(t testing.TB, o observe.SuppressorOptions) *learner {
 	return &learner{Node: n, w: w, s: n.Snapshot()}
 }
 
-// send processes one frame from port A, and returns the observations that it caused.
+// send processes one frame from port A, and returns the frame's observations (reports for address learning).
 func (l *learner) send(frame []byte, change func(*table.Port)) []observe.Observation {
 	l.T.Helper()
 	Run(l.T, l.s, l.s.Ports[l.PortA.Index()], l.w, Case{Frame: frame, Change: change})
@@ -61,8 +61,8 @@ func naFrame(t testing.TB, src packet.MAC, from netip.Addr, flags byte) []byte {
 	return ICMP6Frame(t, packet.MAC{0x33, 0x33, 0, 0, 0, 1}, src, from, Addr("ff02::1"), 136, body)
 }
 
-// The observation of any kind of frame includes the frame's VLAN tags, so that the agent can probe the host with the
-// same tags.
+// For any kind of frame, the report for address learning includes the frame's VLAN tags, so that the agent can probe
+// the host with the same tags.
 func TestObservationsHaveTheTags(t *testing.T) {
 	for name, frame := range map[string][]byte{
 		"UDP": UDPFrom(t, MACVM, Addr("10.0.0.77"), Addr("10.0.0.12")), "NA": naFrame(t, MACVM, Addr("fd00:10::77"), 0x20),
@@ -165,8 +165,8 @@ func TestWhatFramesProve(t *testing.T) {
 	}
 }
 
-// Nothing is reported to learning if the network has learning disabled, the port is not observed, or the frame comes
-// from an uplink.
+// No address is reported for learning in three cases: the network has learning disabled, the port is not observed, or
+// the frame comes from an uplink.
 func TestNoLearning(t *testing.T) {
 	frame := UDPFrom(t, MACVM, IPVM, IPD)
 	l := newLearner(t, observe.DefaultSuppressorOptions())
@@ -205,8 +205,8 @@ func TestOneSlotForARoutersAddresses(t *testing.T) {
 	}
 }
 
-// A host that is bound to this port is reported only once in each interval. When a new snapshot binds the host to
-// another place, the host's next frame is reported at once.
+// A host that is bound to this port is reported for address learning only once in each interval (ReReport). When a new
+// snapshot binds the host to another port or node, the host's next frame is reported at once.
 func TestSlotCountsOnlyForTheOwner(t *testing.T) {
 	const second = 1e9
 	l := newLearner(t, optiontest.Override(observe.DefaultSuppressorOptions(), observe.SuppressorOptions{ReReport: 30 * second, ShortSlot: second}))
@@ -241,7 +241,7 @@ func TestSlotCountsOnlyForTheOwner(t *testing.T) {
 	step("re-report", 1)
 }
 
-// Observing allocates no memory, whether a frame is reported, suppressed or rate-limited.
+// Checking a frame for address learning allocates no memory, whether the frame is reported, suppressed or rate-limited.
 func TestObservingDoesNotAllocate(t *testing.T) {
 	l := newLearner(t, observe.DefaultSuppressorOptions())
 	p := &l.s.Ports[l.PortA.Index()]
@@ -296,7 +296,7 @@ func BenchmarkObserve(b *testing.B) {
 	}
 }
 
-// If an observation is lost because the ring is full, the host's next frame is reported again.
+// If a report for address learning is lost because the queue is full, the host's next frame causes a new report.
 func TestFullRingSuppressesNothing(t *testing.T) {
 	l := newLearner(t, optiontest.Override(observe.DefaultSuppressorOptions(), observe.SuppressorOptions{Rate: 1_000_000, Burst: 1_000_000}))
 	reader := outbox.NewReader[observe.Observation]()

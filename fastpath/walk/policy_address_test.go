@@ -70,8 +70,8 @@ func TestNoOtherNamespaceRepliesFromAVirtualAddress(t *testing.T) {
 	})
 }
 
-// A guest may forward other hosts' packets without having the role "router". Policies must judge those packets by
-// their real source, and not by the guest's labels.
+// A guest may forward other hosts' packets without having the role "router". Policies must then match each packet by
+// its real source, and not by the guest's labels.
 func TestAGuestThatForwardsLendsNoLabels(t *testing.T) {
 	withFreeAddress(t, func(x *talk, address netip.Addr) {
 		x.Must(x.SetFDB(Red, table.FDBEntry{MAC: MACVM, Node: "node2", Segment: 8, Static: true}))

@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// talk is a test scene in which port A exchanges frames with one other host. Port A has the label app=db, by which a
-// policy can select it.
+// talk is a test setup in which port A exchanges frames with one other host. Port A has the label app=db, so that a
+// policy can select the port.
 type talk struct {
 	wire
 	flows        *flow.Table
@@ -38,7 +38,8 @@ func newTalk(t testing.TB, mac packet.MAC, own, address netip.Addr) *talk {
 	return x
 }
 
-// inAllTalks runs a test for IPv4 and IPv6. The other host is on this node, then on another node, and then outside.
+// inAllTalks runs a test for IPv4 and IPv6. Port A's peer is first on this node, then on another node, and then outside
+// the cluster.
 func inAllTalks(t *testing.T, test func(t *testing.T, x *talk)) {
 	for i, f := range Families {
 		for name, x := range map[string]func(*testing.T) *talk{
@@ -56,7 +57,7 @@ func inAllTalks(t *testing.T, test func(t *testing.T, x *talk)) {
 	}
 }
 
-// with returns the same scene with another host.
+// with returns the same test setup, in which port A exchanges frames with the given host.
 func (x *talk) with(mac packet.MAC, address netip.Addr) *talk {
 	other := *x
 	other.mac = mac
@@ -172,11 +173,11 @@ func (m message) frame(t testing.TB, dst, src packet.MAC, from, to netip.Addr) [
 	return Serialize(t, Ether(dst, src, layers.EthernetTypeIPv6), IP6(from, to, layers.IPProtocol(m.protocol)), gopacket.Payload(m.data))
 }
 
-// in returns a frame from the other host to port A, and out returns one in the opposite direction.
+// in returns a frame from the other host to port A, and out returns a frame in the opposite direction.
 func (x *talk) in(m message) []byte  { return m.frame(x.T, MACA, x.mac, x.address, x.own) }
 func (x *talk) out(m message) []byte { return m.frame(x.T, x.mac, MACA, x.own, x.address) }
 
-// send processes a frame at the port or uplink where the host with its source MAC is attached.
+// send processes a frame as if it had arrived from its source MAC: at that host's port, or at the uplink.
 func (x *talk) send(frame []byte) walk.Frame {
 	s, c := x.Snapshot(), Case{Frame: Tagged(frame, x.tags...)}
 	i, _ := s.NetworkByID(Red)

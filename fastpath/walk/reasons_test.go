@@ -44,7 +44,7 @@ func TestOnlyFaultsRaiseTheAlert(t *testing.T) {
 	ignored := regexp.MustCompile("^(" + string(selector[1]) + ")$")
 	for _, r := range walk.Reasons() {
 		if r.Verdict() == walk.Consumed {
-			continue // picot_drops_total does not have this reason
+			continue // the metric picot_drops_total does not have this reason
 		}
 		if alerts := !ignored.MatchString(r.String()); alerts != (r.Info().Severity == walk.Fault) {
 			t.Errorf("%s raises the alert: %t, which contradicts its severity: the reason!~ of PicotDropsFrames in %s "+
@@ -54,7 +54,7 @@ func TestOnlyFaultsRaiseTheAlert(t *testing.T) {
 }
 
 // docs/drop-reasons.md must list every drop reason with the explanation that picot trace prints. Run go generate to
-// update it.
+// update the document.
 func TestDropReasonsDocument(t *testing.T) {
 	const path = "../../docs/drop-reasons.md"
 	severities := map[walk.Severity]string{walk.Expected: "consumed", walk.Notable: "notable", walk.Fault: "fault"}

@@ -27,7 +27,8 @@ func advertisement(t testing.TB) []byte {
 	return RouterFrames(t, packet.MAC{0x33, 0x33, 0, 0, 0, 1}, IPB, IP6B)["RA to all nodes"]
 }
 
-// leaveToEndpoints configures network red so that its endpoints serve DHCP and Router Advertisements instead of picot.
+// leaveToEndpoints configures network red so that its endpoints, and not picot, serve DHCP and send Router
+// Advertisements.
 func (x scene) leaveToEndpoints() {
 	s := x.Snapshot()
 	i, _ := s.NetworkByID(Red)
@@ -37,8 +38,9 @@ func (x scene) leaveToEndpoints() {
 	x.Must(x.SetNetwork(n))
 }
 
-// addServers makes B and D DHCP servers, and D a router. B and a guest on another node use IPv6 autoconfiguration. Two
-// more endpoints have both roles and use autoconfiguration: A itself, and an endpoint from which A is isolated.
+// addServers makes B and D DHCP servers, and also makes D a router. B and a guest on another node use IPv6
+// autoconfiguration. Two more endpoints are DHCP servers and routers, and use autoconfiguration: A itself, and an
+// endpoint from which A is isolated.
 func (x scene) addServers() {
 	x.leaveToEndpoints()
 	const both = model.RoleDHCPServer | model.RoleRouter
@@ -66,7 +68,8 @@ func withoutServers(t testing.TB) scene {
 	return x
 }
 
-// recipients sends a frame from port A, and returns its drop reason and the MACs that get it or a copy.
+// recipients sends a frame from port A. It returns the frame's drop reason, and the MACs that receive the frame or a
+// copy.
 func (x scene) recipients(frame []byte) (reason walk.DropReason, to []packet.MAC) {
 	x.T.Helper()
 	s := x.Snapshot()
@@ -198,8 +201,8 @@ func TestAPacketOfSeveralSegmentsIsNotRelayed(t *testing.T) {
 	}
 }
 
-// leaseRequest returns a DHCP request for the address IPVM. Its host name contains bytes that look like a Requested
-// Address option with another address.
+// leaseRequest returns a DHCP request for the address IPVM. The request's Host Name option contains bytes that look
+// like a Requested Address option with another address.
 func leaseRequest(t testing.TB) []byte {
 	return DHCPFrame(t, packet.Broadcast, MACA, MACA, noAddress, AllHosts, 67,
 		layers.NewDHCPOption(layers.DHCPOptHostname, []byte{50, 4, 10, 0, 0, 99}), layers.NewDHCPOption(layers.DHCPOptPad, nil),

@@ -44,8 +44,8 @@ func ipFrame(t testing.TB, dst packet.MAC, to netip.Addr, proto byte, payload ..
 	return Serialize(t, Ether(dst, MACA, layers.EthernetTypeIPv6), IP6(IP6A, to, layers.IPProtocol(proto)), gopacket.Payload(payload))[:54+len(payload)]
 }
 
-// picot counts a dropped multicast frame under a protocol's own drop reason only if the frame has exactly that
-// protocol's port, type or address.
+// picot has separate drop reasons for some multicast protocols. A dropped frame gets such a reason only if the frame
+// has exactly that protocol's port, type or address.
 func TestKindsOfMulticast(t *testing.T) {
 	x := newScene(t)
 	group := packet.Broadcast

@@ -127,7 +127,7 @@ func TestGatewayReportsWhatItCannotRoute(t *testing.T) {
 		name   string
 		frame  []byte
 		reason walk.DropReason
-		icmp   []byte // the type and code of the error; nil if none must be sent
+		icmp   []byte // the type and code of the ICMP error; nil if picot must send no error
 	}{
 		{"no route", udp(IPA, "192.0.2.1"), walk.ReasonGatewayNoRoute, []byte{3, 0}},
 		{"no route, v6", udp(IP6A, "fdff::1"), walk.ReasonGatewayNoRoute, []byte{1, 0}},
@@ -213,8 +213,9 @@ func TestFragmentsAndErrorsFollowTheirFlow(t *testing.T) {
 	}
 }
 
-// While the gateway does not know which next hop is active, it drops packets without an ICMP error. A connection that
-// began through the wrong router would break later. An ICMP error would end the connection at once.
+// While the gateway does not know which next hop is active, the gateway drops packets without an ICMP error. If it
+// guessed a next hop, a connection through the wrong router would break later. An ICMP error would end the connection
+// at once.
 func TestPacketIsDroppedInSilenceUntilTheActiveNextHopIsKnown(t *testing.T) {
 	n := routedNode(t, Route("0.0.0.0/0", IPB, IPD))
 	w := walk.New(16, walk.DefaultLimits())
@@ -236,8 +237,8 @@ func TestPacketIsDroppedInSilenceUntilTheActiveNextHopIsKnown(t *testing.T) {
 
 func TestNextHopMaySendOnlyFromThePrefixesRoutedToIt(t *testing.T) {
 	n := routedNode(t, Route("0.0.0.0/0", IPD, IPA), Route("10.1.0.0/16", IPD), Route("::/0", IP6A), Route("fd00:1::/32", IP6D))
-	// Mark next hop A as down, which is its state just after it has started. A may still send packets with source
-	// addresses in the prefixes that are routed to it.
+	// Mark next hop A as down, as it is just after its start. A may still send packets with source addresses in the
+	// prefixes that are routed to A.
 	n.SetRouters(Red, []table.Router{{Address: IPA, MAC: MACA}, {Address: IP6A, MAC: MACA}})
 	twin, err := n.NewPortID()
 	n.Must(err)
@@ -315,8 +316,8 @@ func TestIsolationRulesApplyToTheNextHop(t *testing.T) {
 	}
 }
 
-// A packet from outside has passed a next hop and the gateway of another node, and is too long for its destination
-// port. The ICMP error must return through that next hop, so the error must not have a link-local source address.
+// A packet from outside has passed a next hop and the gateway of another node, and is too long for the port of its
+// receiver. The ICMP error must return through that next hop, so the error must not have a link-local source address.
 func TestSenderBehindANextHopLearnsThePortsMTU(t *testing.T) {
 	n := routedNode(t)
 	red := n.Snapshot().Networks[1].Network

@@ -49,9 +49,9 @@ func snap(frame []byte) []byte {
 	return behind(frame, append(length, 0xaa, 0xaa, 3, 0, 0, 0)...)
 }
 
-// Port security drops a frame whose encapsulation it cannot parse, because a receiver might unwrap the frame. Linux
-// strips any number of VLAN tags with ID 0, and other systems accept 802.2 SNAP (CVE-2021-27853). Level mac+ip drops
-// every unknown encapsulation. Level mac drops only those that are marked in the test cases below.
+// If port security cannot parse a frame's encapsulation, it drops the frame, because a receiver might unwrap the frame.
+// Linux strips any number of VLAN tags with ID 0, and other systems accept 802.2 SNAP (CVE-2021-27853). Level mac+ip
+// drops every unknown encapsulation. Level mac drops only the encapsulations that are marked in the test cases below.
 func TestPortSecurityDropsWhatItCannotRead(t *testing.T) {
 	vlan, service := []byte{0x81, 0, 0, 0}, []byte{0x88, 0xa8, 0, 0}
 	tags := func(all ...[]byte) func([]byte) []byte {
@@ -101,7 +101,8 @@ func TestPortSecurityDropsWhatItCannotRead(t *testing.T) {
 	}
 }
 
-// Port security also checks the addresses behind VLAN tags and IPv6 extension headers, because a receiver reads them.
+// Port security also checks the addresses behind VLAN tags and IPv6 extension headers, because a receiver reads these
+// addresses.
 func TestPortSecurityReadsThroughTagsAndExtensionHeaders(t *testing.T) {
 	option := []byte{0, 0, 1, 4, 0, 0, 0, 0} // a padding-only options header; extend sets its Next Header field
 	extend := func(f []byte, kind byte, header []byte) []byte {
@@ -225,7 +226,7 @@ func wrapped(frame []byte) [][]byte {
 }
 
 // With port security mac or mac+ip, only an endpoint with the matching role may act as a router or DHCP server (RFC
-// 6105, RFC 7610). Without port security, any endpoint may.
+// 6105, RFC 7610). Without port security, any endpoint may act as a router or DHCP server.
 func TestOnlyDeclaredEndpointsAreRoutersAndDHCPServers(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -261,7 +262,7 @@ func TestOnlyDeclaredEndpointsAreRoutersAndDHCPServers(t *testing.T) {
 			}
 		}
 	}
-	// Every host may send UDP to DHCP servers, and to ports that are not DHCP's.
+	// Every host may send UDP to DHCP servers, and to UDP ports that DHCP does not use.
 	for _, frame := range [][]byte{
 		UDPTo(t, MACB, IPB, 67), UDPTo(t, MACB, IP6B, 547), UDPTo(t, MACB, IPB, 546), UDPTo(t, MACB, IP6B, 68),
 		ICMP6Frame(t, MACB, MACA, Addr("fe80::ff:fe00:a"), Addr("ff02::2"), packet.ICMPv6RouterSolicit, make([]byte, 4)),
@@ -331,8 +332,8 @@ func TestPortSecurityChecksLinkLayerAddressesInside(t *testing.T) {
 	}
 }
 
-// Port security mac drops SNAP frames, because they can carry IP. It passes other LLC frames, and payloads that only
-// look like a SNAP header.
+// The port security level "mac" drops SNAP frames, because they can carry IP. That level passes other LLC frames, and
+// payloads that only look like a SNAP header.
 func TestOnlySNAPIsDroppedAsSNAP(t *testing.T) {
 	n := NewNode(t)
 	s := n.Snapshot()
@@ -349,8 +350,8 @@ func TestOnlySNAPIsDroppedAsSNAP(t *testing.T) {
 	}
 }
 
-// The bridge that KubeVirt puts into a VM's pod has a MAC of its own. picot drops the bridge's frames, but counts them
-// as spoofed only if they claim an IP address.
+// The bridge that KubeVirt puts into a VM's pod has its own MAC. picot drops the bridge's frames, but counts a frame as
+// spoofed only if the frame claims an IP address.
 func TestBridgeOfAPodRaisesNoAlert(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()

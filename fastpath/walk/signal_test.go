@@ -22,8 +22,8 @@ import (
 
 var macGuest = packet.MAC{2, 0, 0, 0, 7, 7}
 
-// newSignalWire returns a scene with an external port and a guest on node2 that has the learned address f.y. The
-// address f.d is a virtual address, which port A may use too.
+// newSignalWire returns a test setup with an external port, and with a guest on node2 that has the learned address f.y.
+// f.d is a virtual address, which both endpoint D and port A may use.
 func newSignalWire(t testing.TB, f outsideFamily) wire {
 	x := newWire(t)
 	x.Must(x.SetFDB(Red, table.FDBEntry{MAC: macGuest, Node: "node2", Segment: 7}))
@@ -147,7 +147,8 @@ func TestNoticeOfAnotherNodeBecomesASignal(t *testing.T) {
 	for n := range inner {
 		x.fromUplink(Outer(t, inner[:n], nil, 0, 0))
 	}
-	x.fromUplink(Outer(t, inner, nil, uint32(Red), 7)) // the same bytes from a workload must cause no signal
+	// The same bytes in a workload's frame must cause no signal (a report to address learning).
+	x.fromUplink(Outer(t, inner, nil, uint32(Red), 7))
 	if got := x.w.Signals.Take(); len(got) > 0 {
 		t.Errorf("got %+v from short notices and from a workload", got)
 	}

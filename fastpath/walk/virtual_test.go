@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// A virtual address, which several endpoints may use, moves to another endpoint only if that endpoint announces it.
-// Here endpoint D holds the virtual addresses, and port A may use them too.
+// Several endpoints may use a virtual address. The address moves to another endpoint only if that endpoint announces
+// it. Here the virtual addresses are bound to endpoint D, and port A may use them too.
 func TestOnlyAnAnnouncementMovesAVirtualAddress(t *testing.T) {
 	group, solicited := Solicited(IP6D)
 	for name, c := range map[string]struct {

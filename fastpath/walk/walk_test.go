@@ -34,7 +34,7 @@ func TestWalk(t *testing.T) {
 	}
 }
 
-// walkReasons returns the drop reasons that the walk can cause. The other reasons come from the sockets.
+// walkReasons returns the drop reasons that a Walk can return. The other reasons come from the sockets.
 func walkReasons() map[walk.DropReason]bool {
 	all := map[walk.DropReason]bool{}
 	for _, r := range walk.Reasons() {
@@ -226,8 +226,8 @@ func TestOwnLinkLocalIsFreeUnderPortSecurity(t *testing.T) {
 	}
 }
 
-// A port's device accepts its MTU plus the Ethernet header and one VLAN tag. A second tag counts against the MTU, for
-// frames from a port and from an uplink.
+// A port's device accepts frames as long as the MTU plus the Ethernet header and one VLAN tag. A second tag counts
+// against the MTU, for frames from a port and from an uplink.
 func TestTagsAtTheMTUOfAPort(t *testing.T) {
 	n := FullNode(t)
 	s := n.Snapshot()
