@@ -20,9 +20,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Only one router of a bridge, the source, receives ARP and NDP. The other routers, the followers, get copies of its
-// MAC bindings. When a follower uses its copy, picot writes the copy's timestamp into the source's row. picot ignores a
-// follower's row that has another MAC address.
+// Only one router of a bridge, the source, receives ARP and NDP. The other routers, the followers, get copies of the
+// source's MAC bindings. When a follower uses a copy, picot writes the copy's timestamp into the source's row. picot
+// ignores a follower's row that has another MAC address.
 func TestSourceRowIsRenewedWhileAFollowerUsesIt(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) {
@@ -47,15 +47,15 @@ func TestSourceRowIsRenewedWhileAFollowerUsesIt(t *testing.T) {
 	}
 	renewed(used)
 
-	// ovn-controller refreshes a copied binding while the original row is about to expire. picot does not monitor
-	// copies, so it gets no event.
+	// ovn-controller refreshes a copied binding while the original row is about to expire. picot gets no event for this
+	// refresh, because picot does not monitor the copies.
 	used = time.Now().Add(-5 * time.Second)
 	r.do(r.Learn("b", "172.18.0.1", macA, used), r.Learn("", "172.18.0.1", macA, time.Now().Add(-280*time.Second)))
 	renewed(used)
 }
 
-// If an original MAC binding is deleted while picot is stopped, its copies on the other routers remain. When picot
-// starts, it must find the copies with a table scan, and delete them.
+// If an original MAC binding is deleted while picot is stopped, the copies on the other routers remain. At its next
+// start, picot must find the copies with a table scan, and delete them.
 func TestCopiesOfARowThatVanishedUnseenAreDeleted(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -84,8 +84,8 @@ func TestFollowerThatAgesFasterThanTheSourceIsReported(t *testing.T) {
 	}
 }
 
-// picot needs few table scans at its start, and none afterwards. A query that is not by UUID scans the whole table, and
-// one such query for each router would keep the southbound server busy for minutes.
+// picot needs few table scans at its start, and none afterwards. Any query that does not select rows by UUID scans the
+// whole table. One such query for each router would keep the southbound server busy for minutes.
 func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 	t.Parallel()
 	const followers = 20
@@ -98,8 +98,8 @@ func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 			want[network+" "+ip] = macA
 		}
 	}
-	// start starts the controller, and fails the test if it needs more than the given number of transactions. One more
-	// transaction is allowed for the audit, picot's periodic check of the copied bindings.
+	// start starts the controller, and fails the test if the controller needs more than the given number of
+	// transactions. One more transaction is allowed for the audit, picot's periodic check of the copied bindings.
 	start := func(what string, most uint64) {
 		t.Helper()
 		r.start(nodes())
@@ -125,8 +125,8 @@ func TestStartNeedsFewTableScansAndRestNone(t *testing.T) {
 	start("complete copies", followers+1)
 	r.stop()
 
-	// Each address for which the source router has no row costs one more scan, and at most one transaction to delete
-	// its rows.
+	// Other routers may have rows for an address for which the source router has no row. Each such address costs one
+	// more scan, and at most one transaction to delete these rows.
 	r.do(r.Learn("net3", "172.18.0.8", macB, time.Now()), r.Learn("net7", "172.18.0.8", macB, time.Now()), r.Learn("net7", "fd00:18:0::9", macB, time.Now()))
 	start("rows that the source lacks", followers+1+2*2)
 }
@@ -221,8 +221,8 @@ func (l agingLab) reach(when string) time.Duration {
 	return time.Since(start).Round(time.Millisecond)
 }
 
-// freeze raises OVN's age threshold, which stops both the expiry of rows and OVN's probes. Then only a gratuitous ARP
-// or NA can correct a row.
+// freeze raises OVN's age threshold for MAC bindings, so that no row expires and OVN sends no probes. Then only a
+// gratuitous ARP or NA can correct a row.
 func (l agingLab) freeze() {
 	l.t.Helper()
 	args := []string{"--wait=hv", "--timeout=200", "sync"}
@@ -232,22 +232,24 @@ func (l agingLab) freeze() {
 	l.Run("ovn-nbctl", args...)
 }
 
-// sourceRow returns a column of the source's row for the external host of a path, or "" if there is no row.
+// sourceRow returns one column of the original MAC binding for a path's external host, or "" if there is no such
+// binding.
 func (l agingLab) sourceRow(p labPath, column string) string {
 	l.t.Helper()
 	return strings.TrimSpace(l.Run("ovn-sbctl", "--bare", "--columns="+column, "find", "MAC_Binding", "logical_port="+gr(p.source), `ip="`+p.ip+`"`))
 }
 
-// picot renews an original MAC binding while another router uses a copy of it. So that router still learns a newly
-// announced MAC address after the time at which the original would have expired.
+// picot renews an original MAC binding while another router uses a copy of it. Without renewal the original would
+// expire, and that router would no longer learn a newly announced MAC address.
 func TestLabAgingLosesNoAnnouncement(t *testing.T) {
 	t.Parallel()
 	stock, l := newAgingLab(t, false), newAgingLab(t, true)
 	stock.reach("without picot")
 	l.reach("at first")
 	// Unless picot renews the original bindings, OVN refreshes them for the last time before lastRefresh. OVN checks
-	// its bindings every 3/16 of the age threshold, and probes a new binding within two checks. It then counts the
-	// binding as used for one more age threshold. The sum is 22/16, and lastRefresh adds one more check.
+	// its bindings every 3/16 of the age threshold, and probes a new binding within two checks. OVN then counts the
+	// binding as used for one more age threshold. The sum is 22/16 of the threshold, and lastRefresh adds one more
+	// check.
 	lastRefresh := time.Now().Add(labAge * 25 / 16)
 	stopStock, stop := stock.talk(), l.talk()
 

@@ -41,8 +41,8 @@ func TestAuditReadsEveryCopyInFewTransactions(t *testing.T) {
 	}
 }
 
-// A database server stalls for seconds while it compacts. picot must not conclude that reads are expensive, and must
-// not postpone its next check of the copied bindings (the audit).
+// A database server stalls for seconds while it compacts its database. picot must not conclude that reads are
+// expensive, and must not postpone its next check of the copied bindings (the audit).
 func TestStalledServerDoesNotSuspendTheAudit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -13,9 +13,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// One router's MAC bindings change all the time, and their copies on another router get deleted. Meanwhile both
-// databases and the controller are killed and restarted. In the end every other router has exactly the first router's
-// bindings, and picot rewrites no correct row.
+// One router's MAC bindings change all the time, and the test keeps deleting their copies on another router. Meanwhile
+// both databases and the controller are killed and restarted. In the end every other router has exactly the first
+// router's bindings, and picot rewrites no correct row.
 func TestDatabasesRestartUnderChurn(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = 500 * time.Millisecond })

@@ -40,8 +40,8 @@ func labNodes() Inputs {
 	return Inputs{Synced: true, Nodes: []static.Node{annotated("node1", ovn.NodeMAC, ovn.NodeIP4+"/16"), annotated("node2", macA, "172.18.0.77/16")}}
 }
 
-// If ovn-kubernetes itself suppresses the flooding, with its own flows, static rows and copied bindings, picot writes
-// nothing and says so in its status.
+// ovn-kubernetes may suppress the flooding itself, with its own flows, static rows and copied bindings. picot then
+// writes nothing, and reports the reason in its status.
 func TestLabLeavesTheWorkToAnotherOwner(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 2}, "gate-on", func(c *Config) {
@@ -73,7 +73,7 @@ func TestLabLeavesTheWorkToAnotherOwner(t *testing.T) {
 		}
 		return nil
 	})
-	// When ovn-kubernetes suppresses the flooding again, it may rely on any existing row, so picot must delete none.
+	// When ovn-kubernetes suppresses the flooding again, it may rely on any existing row, so picot must delete no row.
 	before = r.allStatic()
 	r.Script("flows", "gate-on")
 	r.until("picot leaves the work to ovn-kubernetes again", func() error {
@@ -126,8 +126,8 @@ func TestLabOwnModeFloodsAfterRelease(t *testing.T) {
 	})
 }
 
-// Another program may take over the steering of ARP and NDP. It then needs the NO_FLOOD bits that picot set, so a
-// cleanup keeps these bits. After that program's flows are gone, a cleanup restores the original bits.
+// Another program may take over the steering of ARP and NDP. That program then needs the NO_FLOOD bits that picot set,
+// so picot's cleanup keeps these bits. After that program's flows are gone, a cleanup restores the original bits.
 func TestLabNoFloodIsRestoredAfterAnotherOwner(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
@@ -204,8 +204,8 @@ func TestLabKeepsRowsOfOthers(t *testing.T) {
 	}
 }
 
-// picot reads the gateway's VLAN from the Kubernetes API. If it restarts while the API is unreachable, it keeps the
-// existing flows, because the node may need them to reach the API.
+// picot reads the gateway's VLAN from the Kubernetes API. If picot restarts while the API is unreachable, picot keeps
+// the existing flows, because the node may need these flows to reach the API.
 func TestLabVLANIsKeptWithoutTheAPI(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 2, VLAN: 100}, "normal", func(c *Config) { c.VLAN, c.CTMark = -1, labMark })
@@ -268,7 +268,7 @@ func (r *labRig) state() map[string]string {
 		if first {
 			r.learned[id] = true
 		}
-		if r.learned[id] || db.Owned(id) { // skip the rows that the routers have learned since the first call
+		if r.learned[id] || db.Owned(id) { // include only picot's rows and the rows that existed at the first call
 			out["SB"] += line
 		}
 	}
@@ -319,7 +319,7 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	control := filepath.Join(filepath.Dir(r.Mgmt("br-ex")), "ovs-vswitchd.ctl")
 	r.Run("ovs-appctl", "-t", control, "fdb/del", "br-up1", "100", ovn.UplinkMAC) // picot will add this FDB entry again
 	ports := r.Patches("br-up1")
-	// picot will clear this bit, because it chooses the router of u1 to receive ARP and NDP.
+	// picot will clear this NO_FLOOD bit, because picot chooses the router of network u1 to receive ARP and NDP.
 	r.Run("ovs-ofctl", "mod-port", "unix:"+r.Mgmt("br-up1"), fmt.Sprint(ports[ovn.PatchName("br-up1", "u1")]), "no-flood")
 	in := labNodes()
 	in.Uplinks = []static.Uplink{{Name: "fast", Node: "node1", Bridge: "br-up1", MAC: ovn.UplinkMAC, Addresses: prefixes([]string{ovn.UplinkNodeIP4 + "/16"})},
@@ -376,8 +376,8 @@ func TestLabCleanupLeavesAllAsFound(t *testing.T) {
 	}
 }
 
-// When a bridge is removed from ovn-bridge-mappings, picot removes its flows and its stored state from that bridge, at
-// once or at its next start. A cleanup removes the flows even if the northbound database is down.
+// When a bridge is removed from ovn-bridge-mappings, picot removes its own flows and stored state from that bridge.
+// picot does this at once, or at its next start. A cleanup removes the flows even if the northbound database is down.
 func TestLabBridgeWithoutItsMapping(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1, Uplinks: 2}, "rest", func(c *Config) { c.CTMark = labMark })
@@ -444,7 +444,7 @@ func TestLabCleanupIgnoresBridgesThatRefusePicot(t *testing.T) {
 	}
 }
 
-// If the gateway cannot work, its status gives the reason.
+// If the gateway cannot work, its status reports the reason.
 func TestLabNamesWhatKeepsItFromWorking(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 2}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
@@ -473,8 +473,8 @@ func TestLabNamesWhatKeepsItFromWorking(t *testing.T) {
 	}
 	r.cfg.Mode = flows.Overlay
 
-	// Some versions of ovn-kubernetes set no NO_FLOOD bits. picot must set them, or every announcement would still
-	// reach all routers.
+	// Some versions of ovn-kubernetes set no NO_FLOOD bits. picot must set these bits, or every gratuitous ARP or NA
+	// would still reach all routers.
 	follower := r.Patches("br-ex")[ovn.PatchName("br-ex", "2")]
 	r.Run("ovs-ofctl", "mod-port", "unix:"+r.Mgmt("br-ex"), fmt.Sprint(follower), "flood")
 	r.start(labNodes())

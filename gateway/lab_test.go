@@ -151,7 +151,7 @@ func (r *labRig) garp(ip, mac string) {
 }
 
 // deleteRouter deletes a network's router as ovn-kubernetes does, together with the static rows that are not picot's.
-// It fails the test if northd gets stuck. northd gets stuck if picot does not remove its own rows.
+// deleteRouter fails the test if northd gets stuck, which happens if picot does not remove its own rows.
 func (r *labRig) deleteRouter(network string) {
 	r.t.Helper()
 	args := []string{"--wait=sb", "--timeout=200", "lr-del", strings.TrimPrefix(gr(network), "rtoe-")}
@@ -372,8 +372,8 @@ func TestLabOwnStaticAndRedesignation(t *testing.T) {
 		}
 	})
 	t.Run("a new process rewrites no correct row or flow", func(t *testing.T) {
-		// ovn-controller takes some time to remove the patch ports of deleted routers. picot removes their flows after
-		// that.
+		// ovn-controller takes some time to remove the patch ports of deleted routers. picot then removes the flows for
+		// these ports.
 		r.until("the deleted routers' patch ports are gone", func() error {
 			r.Run("ovn-nbctl", "--wait=hv", "--timeout=200", "sync")
 			ports := r.Patches("br-ex")
@@ -425,7 +425,7 @@ func (r *labRig) writes() (n uint64) {
 	return n
 }
 
-// After the databases and the switch are killed and restarted, picot restores its rows, flows and NO_FLOOD bits. It
+// After the databases and the switch are killed and restarted, picot restores its rows, flows and NO_FLOOD bits. picot
 // does not rewrite rows that are still correct.
 func TestLabRestarts(t *testing.T) {
 	t.Parallel()

@@ -19,7 +19,7 @@ import (
 )
 
 // This test measures the recovery times that docs/gateway.md lists, with the age threshold that ovn-kubernetes uses.
-// It spends most of its time waiting.
+// The test spends most of its time waiting.
 func TestLabRecoveryAtTheRealThreshold(t *testing.T) {
 	if os.Getenv("PICOT_MEASURE") == "" {
 		t.Skip("a measurement of 12 minutes: set PICOT_MEASURE=1")
@@ -99,8 +99,8 @@ func (l *recoveryLab) record(what, network string, h lanHost) {
 	wg.Wait()
 }
 
-// changeMAC waits for the given time, and then gives the host a new MAC address while its link is down. It records how
-// long the pod needs to reach the host again.
+// changeMAC waits for the given time, and then changes the host's MAC address while the host's link is down. changeMAC
+// records how long the pod needs to reach the host again.
 func (l *recoveryLab) changeMAC(after time.Duration, what, network string, h lanHost, n int) {
 	time.Sleep(after)
 	if out, err := h.Try("sh", "-ec", fmt.Sprintf("ip link set lan down; ip link set lan address 02:00:00:00:09:%02x; ip link set lan up", n)); err != nil {
@@ -123,7 +123,8 @@ func (l *recoveryLab) deleteRows(h lanHost) {
 	}
 }
 
-// countRequests counts the ARP requests for an address or a prefix that reach the external host.
+// countRequests counts the ARP requests that reach the external host and ask for the target, which is an address or a
+// prefix.
 func (l *recoveryLab) countRequests(name, target string) (count func() string) {
 	l.Run("ip", "netns", "exec", l.ExtNS(), "nft",
 		fmt.Sprintf("table arp %s { chain c { type filter hook input priority 0; arp operation request arp daddr ip %s counter; }; }", name, target))

@@ -38,8 +38,8 @@ func (r *rig) ofctl(dump string) func() string {
 	}
 }
 
-// picot does not copy a binding for one of the node's own addresses, whatever its MAC. Nor does it copy a binding of a
-// disabled IP family.
+// picot does not copy a binding for one of the node's own addresses, whatever MAC the binding has. picot also copies no
+// binding of a disabled IP family.
 func TestOwnAddressesAndFamiliesOffAreNotCopied(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.IPv6 = false })
@@ -52,8 +52,8 @@ func TestOwnAddressesAndFamiliesOffAreNotCopied(t *testing.T) {
 	r.has("still", r.Dynamic, map[string]string{"default 172.18.0.2": macB, "default fd00:18::9": macA, "default 172.18.0.9": macA, "a 172.18.0.9": macA})
 }
 
-// After a restart, picot keeps sending ARP and NDP to the router that the existing flows point to. It does not choose
-// the first router by name again.
+// After a restart, picot keeps sending ARP and NDP to the router that the existing flows point to. picot does not
+// change to the router whose name sorts first.
 func TestSourceIsRecalledFromTheFlows(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -137,7 +137,8 @@ func TestFlowsOfALaterBridgeWaitForTheMirror(t *testing.T) {
 	is(bridge.ErrUnreachable, nil)
 }
 
-// When a bridge is removed, picot drops its findings. Otherwise the gateway would never become ready again.
+// When a bridge is removed, picot stops reporting that bridge's problems. Otherwise the gateway would never become
+// ready again.
 func TestProblemsOfABridgeEndWithIt(t *testing.T) {
 	t.Parallel()
 	cfg := newRigConfig(t)
@@ -155,7 +156,7 @@ func TestProblemsOfABridgeEndWithIt(t *testing.T) {
 }
 
 // If northd's commit fails because of a deleted router's static rows, northd waits for the next database change. picot
-// wakes it by inserting and deleting a dummy row.
+// wakes northd by inserting and deleting a dummy row.
 func TestNorthdIsWokenAfterADeletedRouter(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -199,8 +200,8 @@ func TestRowThatWakesNorthdIsRemovedSilently(t *testing.T) {
 	}
 }
 
-// A router may be re-created between the plan and the write. picot then retries the refused rows with the router's new
-// datapath.
+// A router may be re-created after picot has planned its rows and before picot writes them. The database refuses these
+// rows, and picot retries them with the router's new datapath.
 func TestRefusedRowsAreTriedWithTheNewDatapath(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -225,7 +226,7 @@ func TestRefusedRowsAreTriedWithTheNewDatapath(t *testing.T) {
 	r.has("written", r.Dynamic, map[string]string{"a 172.18.0.7": macA, "a 172.18.0.8": macA})
 }
 
-// After it reconnects to the database, picot reads the rows again, because they may have changed during the outage.
+// After picot reconnects to the database, it reads the rows again, because the rows may have changed during the outage.
 func TestNewSessionStartsFromTheDatabase(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = time.Hour })
@@ -243,8 +244,8 @@ func TestNewSessionStartsFromTheDatabase(t *testing.T) {
 	r.has("after", r.Dynamic, want)
 }
 
-// picot reads the rows for addresses with static bindings by UUID. It must not scan the table MAC_Binding, because a
-// scan blocks the server.
+// For addresses with static bindings, picot must select the rows by UUID. picot must not scan the table MAC_Binding,
+// because a scan blocks the server.
 func TestStaticAddressesCauseNoScan(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

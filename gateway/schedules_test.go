@@ -25,9 +25,9 @@ import (
 type world struct {
 	*labRig
 	rng     *rand.Rand
-	nodes   map[string]string // the MAC of each other node, by its IP address
-	foreign map[string]string // the UUIDs of another program's static rows, by "NETWORK IP"
-	udns    int               // the current number of user-defined networks: followers or followers+1
+	nodes   map[string]string // the MAC of each other node, keyed by the node's IP address
+	foreign map[string]string // the UUIDs of another program's static rows, keyed by "NETWORK IP"
+	udns    int               // the current number of user-defined networks; the constant "followers", or one more
 }
 
 const followers = 3
@@ -42,8 +42,8 @@ func (w *world) inputs() Inputs {
 
 func (w *world) address() string { return fmt.Sprintf("172.18.0.%d", 70+w.rng.IntN(5)) }
 
-// flows installs the flows of ovn-kubernetes. It retries, because the patch ports briefly disappear when the
-// southbound database is emptied.
+// flows installs the flows of ovn-kubernetes. It retries after a failure, because the patch ports briefly disappear
+// when the southbound database is emptied.
 func (w *world) flows(mode string) {
 	w.until("flows "+mode, func() error {
 		_, err := w.TryScript("flows", mode)
@@ -124,7 +124,8 @@ func (w *world) step() string {
 	return "another owner stops flooding for a moment"
 }
 
-// wrong returns an error if the flows or rows differ from those expected once picot has caught up.
+// wrong returns an error unless the flows and rows are in the state that is expected after picot has handled all
+// events.
 func (w *world) wrong() error {
 	if !w.c.Ready() {
 		return fmt.Errorf("not ready: %v", w.c.Findings())

@@ -211,7 +211,8 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 		// picot recognises this link-local address as the node's own, because the binding has the node's MAC.
 		r.Learn("", "fe80::438:d6ff:fe0b:4ba7", gatewaytest.MAC, time.Now()),
 		r.Learn("", "169.254.0.4", macC, time.Now()), r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true), r.PutStatic(topology.RouterPort("b", "n1"), "169.254.0.4", macC, true),
-		r.Learn("a", "172.18.0.8", macC, time.Now())) // only router a has this row, so no announcement could update it
+		// Only router a has this row, so no gratuitous ARP could update the row.
+		r.Learn("a", "172.18.0.8", macC, time.Now()))
 	r.start(nodes())
 	rest := map[string]string{"default 172.18.0.1": macA, "default 172.18.0.2": gatewaytest.MAC, "default 169.254.0.4": macC,
 		"default fe80::438:d6ff:fe0b:4ba7": gatewaytest.MAC}
@@ -232,7 +233,8 @@ func TestMirroringThroughTheDatabase(t *testing.T) {
 	now := map[string]string{"a 172.18.0.1": macC, "b 172.18.0.1": macC, "a fd00:18::1": macB, "b fd00:18::1": macB}
 	r.has("MAC change", r.Dynamic, with(now))
 
-	// picot must copy a new binding to router a, which already has a row for that address that picot did not write.
+	// picot must copy a new binding to router a, even though that router has already learned its own row for the same
+	// address.
 	r.do(r.Learn("a", "172.18.0.9", macC, time.Now()), r.Learn("", "172.18.0.9", macA, time.Now()))
 	rest["default 172.18.0.9"] = macA
 	maps.Copy(now, map[string]string{"a 172.18.0.9": macA, "b 172.18.0.9": macA})
@@ -383,7 +385,7 @@ func TestStaticThroughTheDatabase(t *testing.T) {
 	gr := func(n string) string { return topology.RouterPort(n, "n1") }
 	r.do(r.PutStatic(gr("a"), "169.254.0.4", macC, true), r.PutStatic(gr(""), "169.254.0.4", macC, true), // ovn-kubernetes writes these rows for its masquerade address
 		r.PutStatic(gr("a"), "172.18.0.66", macC, true), r.PutStatic("rtoj-GR_n1", "100.64.0.9", macC, false),
-		r.LeaveStatic("rtoe-GR_a_n2", "172.18.0.66", macC),                                         // a row of another node's picot
+		r.LeaveStatic("rtoe-GR_a_n2", "172.18.0.66", macC),                                         // this row belongs to the picot of another node
 		r.LeaveStatic(gr("dead"), "172.18.0.3", macC), r.LeaveStatic(gr("a"), "172.18.0.67", macC)) // an earlier picot process left these rows
 	r.start(Inputs{}) // before the Nodes are known, picot removes only the rows of deleted routers
 	base := map[string]string{"a 169.254.0.4": macC, "default 169.254.0.4": macC, "a 172.18.0.66": macC, "rtoj-GR 100.64.0.9": macC, "a_n2 172.18.0.66": macC}
@@ -420,7 +422,7 @@ func TestEveryNeighbourHasAStaticOrACopiedRow(t *testing.T) {
 	r := newRig(t)
 	r.base("a", "b")
 	r.uplink("u1", "u2")
-	// Only one router has the row that ovn-kubernetes writes for its masquerade address.
+	// ovn-kubernetes writes a static row for its masquerade address. Here only one router has that row.
 	r.do(r.PutStatic(topology.RouterPort("a", "n1"), "169.254.0.4", macC, true))
 	now := time.Now()
 	r.do(r.Learn("", "172.18.0.3", macA, now), r.Learn("", "172.18.0.4", macB, now), r.Learn("", "169.254.0.4", macC, now), r.Learn("", "169.254.7.1", macC, now),
@@ -447,7 +449,8 @@ func TestEveryNeighbourHasAStaticOrACopiedRow(t *testing.T) {
 	r.has("static instead of copied", r.Dynamic, want)
 }
 
-// Setting the same inputs again wakes no reconciler. That happens, for example, after each heartbeat of a Node.
+// Setting the same inputs again wakes no reconciler. The controller gets the same inputs, for example, after each
+// heartbeat of a Node.
 func TestUnchangedInputsWakeNoOne(t *testing.T) {
 	t.Parallel()
 	c, err := New(newRigConfig(t))
@@ -574,7 +577,7 @@ func TestGateOffRemovesOurStaticRows(t *testing.T) {
 	r.do(r.PutStatic(topology.RouterPort("a", "n1"), "172.18.0.9", macB, true))
 	time.Sleep(time.Second)
 	r.has("later rows of another owner remain", r.Static, map[string]string{"a 169.254.0.4": macC, "a 172.18.0.9": macB})
-	r.do(r.LeaveStatic(topology.RouterPort("late", "n1"), "172.18.0.3", macA)) // a row of picot that appears after the start
+	r.do(r.LeaveStatic(topology.RouterPort("late", "n1"), "172.18.0.3", macA)) // this row of picot appears after the controller has started
 	r.network("late")
 	r.has("picot's rows are removed whenever they appear", r.Static, map[string]string{"a 169.254.0.4": macC, "a 172.18.0.9": macB})
 	if r.c.sb != nil {
@@ -639,8 +642,8 @@ func TestRedesignationSwitchesMirrorAndStaticTogether(t *testing.T) {
 		return fmt.Errorf("%+v", r.c.Status().Groups)
 	})
 	r.do(r.Learn("u2", "172.19.0.7", macC, time.Now()))
-	// The network u1 is being deleted, but its pods may still run for a long time. Its router has lost its static
-	// binding, so it gets a copy of the new source router's binding.
+	// The network u1 is being deleted, but its pods may still run for a long time. The router of u1 has lost its static
+	// binding, so that router gets a copy of the new source router's binding.
 	dyn["u1 172.19.0.3"] = macB
 	dyn["u1 172.19.0.7"] = macC
 	dyn["u2 172.19.0.7"] = macC
@@ -650,8 +653,8 @@ func TestRedesignationSwitchesMirrorAndStaticTogether(t *testing.T) {
 	r.do(r.RemoveRouter("u1"), r.Unbind("u1"), r.RemovePatch("br-up1", topology.LocalnetPort("br-up1", "u1", "n1")))
 	maps.DeleteFunc(dyn, func(row, _ string) bool { return strings.HasPrefix(row, "u1 ") })
 	r.has("the old source is gone", r.Dynamic, dyn)
-	// u2 got its static row before it became the source router, which receives ARP itself. The source gets no new
-	// static rows, but picot still maintains the existing row.
+	// The router of u2 got its static row before it became the source router, which receives ARP itself. The source
+	// gets no new static rows, but picot still maintains the existing row.
 	r.has("u2 keeps its row", r.Static, stat)
 	in.Uplinks = in.Uplinks[:1]
 	r.c.SetInputs(in)

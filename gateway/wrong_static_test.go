@@ -40,8 +40,8 @@ func (r *labRig) problem(words ...string) {
 }
 
 // If a Node or UplinkState has a wrong address or MAC, the routers still reach that address, because ARP overrides the
-// static binding. A wrong binding would block the traffic for ever, so the test needs no time limits and only logs the
-// times.
+// static binding. A wrong binding would block the traffic for ever. So the test only checks that the traffic recovers,
+// and logs how long the recovery takes.
 func TestLabARPWinsOverWrongNodes(t *testing.T) {
 	t.Parallel()
 	r := newLab(t, ovn.Options{UDNs: 1, Uplinks: 2, VLAN: 100, Release: ovn.Newest}, "gate-off", func(c *Config) { c.Mode = flows.Overlay })
@@ -91,8 +91,8 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 		})
 		r.Sync()
 		r.Run("ip", "-n", r.ExtNS(), "link", "set", "eth0", "address", mac)
-		// arping runs for one more second after it has sent. Start it in the background, so that the measured time does
-		// not include that second.
+		// arping runs for one more second after it has sent the announcement. Start arping in the background, so that
+		// the measured time does not include that second.
 		r.Run("sh", "-c", "nsenter --net=/run/netns/"+r.ExtNS()+" arping -A -c 1 -I eth0 "+address+" >/dev/null 2>&1 &")
 		return r.firstAnswer("1", address)
 	}
@@ -129,7 +129,7 @@ func TestLabARPWinsOverWrongNodes(t *testing.T) {
 	t.Logf("a new MAC address without picot: first answer after %v", change("172.18.0.15", macB))
 }
 
-// hasStatic returns a check that network 1 has a static binding, and that the switch uses it.
+// hasStatic returns a function that checks that network 1 has a static binding, and that the switch uses the binding.
 func (r *labRig) hasStatic(address, mac string) func() error {
 	return func() error {
 		if rows := r.nb(); rows[gr("1")+" "+address] != mac {
@@ -140,8 +140,8 @@ func (r *labRig) hasStatic(address, mac string) func() error {
 	}
 }
 
-// With --exgw-interface, ovn-kubernetes gives each router a second port on a second bridge. picot becomes ready and
-// loses no traffic despite that bridge, a broken bridge, and a router that it does not recognise.
+// With --exgw-interface, ovn-kubernetes gives each router a second port on a second bridge. The test also has a broken
+// bridge, and a router that picot does not recognise. picot must still become ready, and must lose no traffic.
 func TestLabSecondGatewayBridgeAndUnknownRouter(t *testing.T) {
 	t.Parallel()
 	// The lab's uplink bridge acts as the second bridge. The test removes the label of network 2, so picot does not

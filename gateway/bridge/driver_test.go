@@ -67,8 +67,8 @@ func TestDriver(t *testing.T) {
 	}
 }
 
-// The switch prints every flow exactly as picot rendered it. So the driver writes nothing if its input is unchanged,
-// even if the driver has just started.
+// The switch prints every flow exactly as picot rendered it. So the driver writes nothing if the desired flows are
+// unchanged, even if the driver has just started.
 func testUnchanged(t *testing.T, r *rig) {
 	for name, change := range map[string]func(*flows.Input){
 		"gate off": func(in *flows.Input) { in.Gate = false },
@@ -194,7 +194,7 @@ func testBadLine(t *testing.T, r *rig) {
 }
 
 // The driver sets NO_FLOOD bits before it changes the flows, and clears bits only afterwards. So if the switch rejects
-// the flows, both ports have the bit: the port that should get it, and the port that should lose it.
+// the flows, both ports have the bit: the port that should get the bit, and the port that should lose the bit.
 func testBitOrder(t *testing.T, r *rig) {
 	in := r.input(true)
 	follower, other := in.Patches[1].OFPort, in.Patches[2].OFPort
@@ -257,8 +257,8 @@ func stoodDown(events chan bridge.Event) bool {
 	}
 }
 
-// A new process recognises, by their cookie alone, the flows that an earlier version or another mode left behind, and
-// removes them.
+// An earlier version or another mode of picot may leave flows behind. A new process recognises these flows by their
+// cookie alone, and removes them.
 func testLeftovers(t *testing.T, r *rig) {
 	old := flows.Cookie + 7
 	r.ofctl("add-flow", fmt.Sprintf("cookie=%#x,table=7,priority=1,actions=drop", old))

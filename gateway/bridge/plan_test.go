@@ -12,8 +12,8 @@ import (
 
 const theirs = 0xdeff105
 
-// table is a simple model of a switch's flow table. It holds one flow per key. An add replaces the flow, and a strict
-// delete removes it only if the cookie matches.
+// table is a simple model of a switch's flow table. It holds one flow per key. Adding a flow replaces the flow with the
+// same key. A strict delete removes a flow only if the cookie matches.
 type table map[flows.Key]flows.Flow
 
 func (tb table) apply(c Changes) {
@@ -41,8 +41,8 @@ func (tb table) state() State {
 	return s
 }
 
-// For random flow tables and random desired flows, the plan changes no flow of another program. It installs exactly
-// the desired flows, except where another program has a flow with the same key. A second plan is empty.
+// For random flow tables and random desired flows, the plan changes no flow of another program. The plan installs
+// exactly the desired flows, except where another program has a flow with the same key. A second plan is empty.
 func TestPlanAgainstAModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	random := func(cookie uint64) flows.Flow {

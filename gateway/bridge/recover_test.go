@@ -20,8 +20,8 @@ import (
 // This file holds the subtests of TestDriver in which something else changes or deletes flows, and the driver restores
 // them.
 
-// The driver repairs changed flows as soon as its flow monitor reports them. The monitor does not report NO_FLOOD bits,
-// so the driver repairs these bits at its periodic refresh.
+// The driver repairs changed flows as soon as the flow monitor reports the change. The monitor does not report NO_FLOOD
+// bits, so the driver repairs these bits at its periodic refresh.
 func testDrift(t *testing.T, r *rig) {
 	r.driver = bridge.New(bridge.Options{Bridge: r.bridge, Socket: r.Mgmt(r.bridge), Refresh: 300 * time.Millisecond})
 	in := r.input(true)
@@ -147,8 +147,8 @@ func testSwitchRestart(t *testing.T, r *rig) {
 	}
 }
 
-// carries reports whether the bridge has every flow in want, with any cookie. The cookie is ignored because a switch
-// that starts installs its own NORMAL flow.
+// carries reports whether the bridge has every flow in want. It ignores the cookies, because a switch installs its own
+// NORMAL flow when it starts.
 func carries(s bridge.State, want flows.Set) bool {
 	have := map[flows.Key]string{}
 	for _, f := range append(s.Foreign, s.Own...) {

@@ -28,7 +28,7 @@ func advertisement(inPort uint32, dst string) string {
 		inPort, ovn.ExtMAC, dst, ovn.ExtIP6, ovn.NodeIP6)
 }
 
-// sent returns how many frames the bridge sent out of each port, by OpenFlow number (LOCAL is 65534).
+// sent returns how many frames the bridge sent out of each port. The key is the OpenFlow port number (LOCAL is 65534).
 func (r *rig) sent() map[uint32]int {
 	r.t.Helper()
 	out := map[uint32]int{}
@@ -130,7 +130,7 @@ func TestUnicastReplyReachesSourceAndHostOnly(t *testing.T) {
 			t.Errorf("%s enters br-int %d times:\n%s", name, strings.Count(text, `bridge("br-int")`), text)
 		}
 	}
-	// The router of network 7 has no MAC binding yet. Once it has a copied binding, it reaches the external host.
+	// The router of network 7 has no MAC binding yet. With a copied binding, the router reaches the external host.
 	r.bind("7", ovn.ExtIP4)
 	r.bind("7", ovn.ExtIP6)
 	for _, ext := range []string{ovn.ExtIP4, ovn.ExtIP6} {

@@ -25,7 +25,8 @@ import (
 
 var replacements = flag.Int("replacements", testnet.Size(5, 20), "how often the table is replaced under stress")
 
-// observer is a flow monitor that is independent of the driver. It records for how long picot's flows were missing.
+// observer is a flow monitor that is independent of the driver. The observer records for how long picot's flows were
+// missing.
 type observer struct {
 	mu      sync.Mutex
 	missing map[string]bool // picot's flows that are now missing from the bridge

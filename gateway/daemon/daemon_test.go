@@ -40,7 +40,8 @@ func (w logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// A rollout with maxSurge runs the old and the new pod on a node at the same time. Only one of them may write to OVN.
+// A rollout with maxSurge runs the old and the new pod on a node at the same time. Only one of the two pods may write
+// to OVN.
 func TestNewGatewayWaitsForTheOldOne(t *testing.T) {
 	runDir, err := os.MkdirTemp("", "gateway") // the path of t.TempDir is too long for a unix socket
 	testnet.Must(t, err)

@@ -62,8 +62,8 @@ func localnet(in *Input) {
 	in.Ingress = []Port{{"patch-lnet1_ovn_localnet_port-to-br-int", 30}}
 }
 
-// goldens holds the Input for each golden file in testdata. The files "gate-off*" have the flows that an unmodified
-// ovn-kubernetes renders, in sorted order.
+// goldens holds the Input for each golden file in testdata. The files "gate-off*" (no flood suppression) have the flows
+// that an unmodified ovn-kubernetes renders, in sorted order.
 var goldens = map[string]Input{
 	"gate-off":          brEx(2),
 	"gate-off-vlan":     brEx(2, vlan),

@@ -16,8 +16,9 @@ func pick(s Set, table uint8, priority uint16) Set {
 	return slices.DeleteFunc(slices.Clone(s), func(f Flow) bool { return f.Table != table || f.Priority != priority })
 }
 
-// stock holds, written by hand, the flows that an unmodified ovn-kubernetes renders for the default network (port 4),
-// two user-defined networks (ports 9 and 10) and the uplink (port 1). Parse converts them to canonical form.
+// stock holds the flows that an unmodified ovn-kubernetes renders for the default network (port 4), two user-defined
+// networks (ports 9 and 10) and the uplink (port 1). The flows were written by hand, and Parse converts them to
+// canonical form.
 const stock = `
 priority=12, table=0, arp, arp_op=1, arp_tpa=172.18.0.2, actions=output:4,NORMAL
 priority=12, table=0, icmp6, icmpv6_type=135, nd_target=fd00:18::2, actions=output:4,NORMAL
@@ -396,8 +397,8 @@ func TestHost(t *testing.T) {
 	}
 }
 
-// A new process can read the gateway's VLAN from the flows that the previous process left, in every mode that has
-// flows.
+// A new process can read the gateway's VLAN from the flows that the previous process left. This works in every mode in
+// which picot installs flows.
 func TestVLANIsToldByTheFlows(t *testing.T) {
 	for _, vlan := range []uint16{0, 100} {
 		for _, gate := range []bool{false, true} {

@@ -25,12 +25,13 @@ type node struct {
 	rng        *rand.Rand
 	now, visit time.Time
 	next       time.Time            // when the reconciler runs again
-	mac        string               // the neighbour's MAC address; empty if it is dead
+	mac        string               // the neighbour's MAC address; empty if the neighbour is dead
 	sent       map[string]time.Time // for each row, when it was inserted or last used to send a packet
 	received   map[string]time.Time // for each row, when the last packet came from its IP address and MAC
-	sources    []Row                // the source's rows at the last run of the reconciler
+	sources    []Row                // the rows of router "src" at the last run of the reconciler
 
-	probes, misses int // a miss is a packet for which router f1 had no MAC binding
+	// probes counts OVN's ARP probes. misses counts the packets for which router f1 had no MAC binding.
+	probes, misses int
 }
 
 // traffic is what router f1 exchanges with the neighbour. The other routers are idle.
@@ -147,7 +148,7 @@ func (n *node) runUntil(limit time.Duration, tr traffic, done func() bool) time.
 }
 
 // compare runs a scenario once for each seed. The seed shifts ovn-controller's timer. compare returns the sum and the
-// maximum of the results: at index 0 without picot, and at index 1 with picot.
+// maximum of the results. Index 0 holds the value without picot, and index 1 the value with picot.
 func compare(scenario func(*node) float64) (sum, most [2]float64) {
 	for seed := range uint64(seeds) {
 		for i, picot := range []bool{false, true} {
@@ -207,9 +208,9 @@ func TestSilentChangeOfAMACIsFoundNoLaterThanWithoutPicot(t *testing.T) {
 	}
 }
 
-// Copied bindings cause a bounded number of ARP probes. OVN checks its bindings periodically, and a router with a copy
-// probes once per check. It probes only while it sends to the neighbour, or while the copy is younger than the age
-// threshold.
+// Copied bindings cause a bounded number of ARP probes. OVN checks the bindings periodically, and a router with a copy
+// probes once per check. The router probes only while it sends to the neighbour, or while the copy is younger than the
+// age threshold.
 func TestProbesOfCopiesAreBounded(t *testing.T) {
 	const ages = 10
 	perAge := float64(maxAge) / float64(period)
@@ -225,9 +226,9 @@ func TestProbesOfCopiesAreBounded(t *testing.T) {
 	}
 }
 
-// A neighbour changes its MAC without announcing it. A router that has a copy of the old binding, but has never used
-// it, finds the new MAC within two periods. OVN checks the bindings once per period, and probes the bindings that are
-// older than one period.
+// A neighbour changes its MAC without an announcement. A router has a copy of the old binding, but has never used the
+// copy. That router finds the new MAC within two periods. OVN checks the bindings once per period, and probes the
+// bindings that are older than one period.
 func TestFirstContactFindsANewMACWithinTwoPeriods(t *testing.T) {
 	var longest time.Duration
 	for seed := range uint64(seeds) {

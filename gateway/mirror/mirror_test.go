@@ -18,7 +18,7 @@ const (
 
 // fake simulates the database table MAC_Binding. It executes the operations that a Mirror plans.
 type fake struct {
-	rows   map[string]Row // by UUID
+	rows   map[string]Row // keyed by UUID
 	next   int
 	refuse map[string]bool // the keys "PORT IP" for which the database refuses writes
 }
@@ -58,7 +58,7 @@ func (f *fake) run(m *Mirror, at time.Time, ops []Op) {
 	}
 }
 
-// check reads rows into the cache of m.
+// check reads the rows with the given keys into the cache of the Mirror m.
 func (f *fake) check(m *Mirror, keys ...Key) {
 	var rows []Row
 	for _, k := range keys {
@@ -153,7 +153,7 @@ func TestMirrorReplayOfSameMACIsIdempotent(t *testing.T) {
 func TestMirrorMACChangeIsImmediate(t *testing.T) {
 	m, f := fresh("f1", "f2")
 	settle(t, m, f, input(t0, one("f1", "f2"), src("10.0.0.1", macA, t0)))
-	at := t0.Add(time.Second) // much earlier than the next refresh is allowed
+	at := t0.Add(time.Second) // this is much earlier than the next allowed refresh
 	want(t, settle(t, m, f, input(at, one("f1", "f2"), src("10.0.0.1", macB, at))), map[Kind]int{Change: 2})
 	if r, _ := f.get("f2", "10.0.0.1"); r.MAC != macB || r.Timestamp != at.UnixMilli() {
 		t.Errorf("the copy is %+v, want the new MAC and timestamp", r)
@@ -266,7 +266,7 @@ func TestMirrorReAddUpsertsFollowersThatExpiredAlone(t *testing.T) {
 	}
 }
 
-// OVN learns a multicast MAC address from an ARP reply like any other.
+// OVN learns a multicast MAC address from an ARP reply like any other MAC address, so picot must copy that binding too.
 func TestMulticastMACIsCopied(t *testing.T) {
 	m, f := fresh("f1")
 	want(t, settle(t, m, f, input(t0, one("f1"), src("10.0.0.1", "03:bf:0a:00:00:01", t0))), map[Kind]int{Insert: 1})
@@ -317,7 +317,8 @@ func TestMirrorStaticRowTakesThePlaceOfTheMirroredOne(t *testing.T) {
 	delete(fixed, "f1")
 	want(t, settle(t, m, f, in), map[Kind]int{Insert: 1})
 
-	// picot keeps a row that the router learned itself, and updates its MAC as flooding would have done.
+	// picot keeps a row that the router learned itself. picot updates the row's MAC, as a flooded ARP reply would have
+	// done.
 	f.rows["learned"] = Row{"learned", "f3", "10.0.0.1", macB, "dp-f3", 5}
 	m.Load([]string{"f3"}, []Row{f.rows["learned"]})
 	fixed["f3"] = map[netip.Addr]bool{netip.MustParseAddr("10.0.0.1"): true, netip.MustParseAddr("10.0.0.2"): true}
@@ -513,8 +514,8 @@ func TestMirrorRedesignation(t *testing.T) {
 	m, f := fresh("u2", "u3")
 	f.rows["x"] = Row{"x", "u1", "10.0.0.1", macA, "dp-u1", 1}
 	settle(t, m, f, input(t0, []Group{{Source: "u1", Followers: []string{"u2", "u3"}}}, Row{"x", "u1", "10.0.0.1", macA, "d", 1}))
-	// The router of u3 becomes the source of the bindings, and keeps its copied row. The old source, u1, now gets
-	// copies.
+	// The router of u3 becomes the source, whose bindings picot copies to the other routers. u3 keeps its copied row.
+	// The old source, u1, now gets copies.
 	m.Retain(map[string]bool{"u1": true, "u2": true})
 	m.Load([]string{"u1"}, []Row{{"x", "u1", "10.0.0.1", macA, "dp-u1", 1}})
 	r, _ := f.get("u3", "10.0.0.1")
@@ -619,7 +620,7 @@ func TestCheckAndTotalsFollowTheRow(t *testing.T) {
 }
 
 // The Mirror waits before it retries a row that the database refused. If the Mirror has forgotten the row's router port
-// in the meantime, it retries the row at once.
+// in the meantime, the Mirror retries the row at once.
 func TestForgottenPortStartsAnew(t *testing.T) {
 	for name, forget := range map[string]func(*Mirror){"reset": (*Mirror).Reset, "gone": func(m *Mirror) { m.Retain(nil) }, "kept": func(m *Mirror) { m.Retain(map[string]bool{"f": true}) }} {
 		m := New(time.Minute)

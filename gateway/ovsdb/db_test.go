@@ -140,7 +140,7 @@ func TestMoreRowsThanTheEventBuffer(t *testing.T) {
 	}
 }
 
-// If the server refuses one row of a batch, Batch still writes all other rows, with only a few more transactions.
+// If the server refuses one row of a batch, Batch still writes all other rows, and needs only a few extra transactions.
 func TestBatchSavesAllButTheBadRow(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote())}, Table{Name: TableStaticMACBinding})
@@ -198,8 +198,8 @@ func TestProbeFindsHungServer(t *testing.T) {
 	session(t, d)
 }
 
-// A session survives a server that is busy for many probe intervals, because a new session would have to read all rows
-// again.
+// The client keeps its session even if the server is busy for many probe intervals. A new session would have to read
+// all rows again.
 func TestBusyServerKeepsItsSession(t *testing.T) {
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
 	d := run(t, Options{Database: Northbound, Remote: remote(t, srv.Remote()), ProbeInterval: 20 * time.Millisecond}, Table{Name: TableNBGlobal})
@@ -257,7 +257,8 @@ func TestConditionalWatchSeesOnlySourcePorts(t *testing.T) {
 	}
 }
 
-// The DB connects to the first server in the list that answers. When that server dies, it connects to the next.
+// The DB connects to the first server in the list that answers. When that server dies, the DB connects to the next
+// server.
 func TestSeveralEndpoints(t *testing.T) {
 	a := ovsdbtest.Start(t, ovsdbtest.NB)
 	b := ovsdbtest.Start(t, ovsdbtest.NB)
@@ -289,7 +290,7 @@ func freePort(t *testing.T) int {
 	return l.Addr().(*net.TCPAddr).Port
 }
 
-// Every connection error names the database and the cause.
+// The message of every connection error contains the database's name and the cause.
 func TestClearErrors(t *testing.T) {
 	nb := ovsdbtest.Start(t, ovsdbtest.NB)
 	old := ovsdbtest.Start(t, schemaWithout(t, ovsdbtest.SB, "MAC_Binding", "timestamp"))

@@ -9,7 +9,7 @@ import (
 )
 
 // picot recognises its own rows by their UUID. The first 32 bits of these UUIDs must vary, because OVSDB servers and
-// clients use them as the row's hash.
+// clients use these bits as the row's hash.
 func TestOurRowsAreKnownByTheirUUID(t *testing.T) {
 	form := regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 	first := map[string]bool{}

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/gateway/ovsdb/ovsdbtest"
 )
 
-// The hand-written models match the real database schemas: every table and column exists with the same type. Each
-// model also has all columns of the table's indexes, because libovsdb needs them.
+// The hand-written models match the real database schemas: every table and column exists with the same type. Each model
+// also has all columns of the table's indexes, because libovsdb needs these columns.
 func TestModelsFitTheSchemas(t *testing.T) {
 	for database, file := range map[string]string{OpenVSwitch: ovsdbtest.OVS, Northbound: ovsdbtest.NB, Southbound: ovsdbtest.SB} {
 		t.Run(database, func(t *testing.T) {

@@ -104,7 +104,7 @@ func TestSSLRemoteAndRefusedCertificates(t *testing.T) {
 	}
 }
 
-// schemaWithout writes a copy of a schema without one column, and returns its path.
+// schemaWithout writes a copy of a schema file that lacks the given column, and returns the copy's path.
 func schemaWithout(t *testing.T, file, table, column string) string {
 	t.Helper()
 	var s map[string]any

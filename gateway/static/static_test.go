@@ -196,7 +196,7 @@ func TestStaticAnnotationMissingOrMalformedKeepsLastGoodState(t *testing.T) {
 	if got := first(b.Others()); len(got) != 0 {
 		t.Error("the addresses of a deleted node remain:", got)
 	}
-	// If a node of that name is created again, the cache must not reuse the old annotation.
+	// If the deleted node n2 is created again, the cache must not reuse the old annotation.
 	b.SetNodes([]Node{good[0], {Name: "n2", InternalIPs: good[1].InternalIPs}})
 	if got := first(b.Others()); len(got) != 0 {
 		t.Error(got)

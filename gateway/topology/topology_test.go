@@ -196,7 +196,8 @@ func TestIngressOnUplinkBridgeIsPhysOnly(t *testing.T) {
 func TestIngressIsNeverARouterPatchNorABrIntPeer(t *testing.T) {
 	peer := localnet("l", 4)
 	peer.Name = "patch-br-int-to-l_ovn_localnet_port"
-	tricky := patch("br-ex", "x_ovn_localnet_port", 8) // the router of a network whose name looks like a localnet port
+	// This patch port belongs to a router, but the network's name makes it look like a localnet port.
+	tricky := patch("br-ex", "x_ovn_localnet_port", 8)
 	s := compute([]Bridge{brEx(patch("br-ex", "", 2), patch("br-ex", "unborn", 3), peer, tricky)}, router(""))
 	g := group(t, s, "br-ex")
 	if len(g.Localnets) != 0 {
