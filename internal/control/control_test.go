@@ -19,7 +19,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// listen starts a fake agent that accepts connections and never answers, and returns its run directory.
+// listen starts a fake agent that accepts connections and never answers. It returns the agent's run directory.
 func listen(t *testing.T) (runDir string) {
 	t.Helper()
 	runDir = t.TempDir()
@@ -73,8 +73,8 @@ func TestSilentStreamIsNamed(t *testing.T) {
 	}
 }
 
-// The response timeout applies only to the beginning of a stream. If the agent refuses the request, the caller gets the
-// agent's message as an error.
+// The client's timeout applies only until the agent begins to stream its response. If the agent refuses the request,
+// the caller gets the agent's message as an error.
 func TestStreamOutlivesTheWait(t *testing.T) {
 	runDir := t.TempDir()
 	l, err := net.Listen("unix", Socket(runDir))

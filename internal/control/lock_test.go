@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Only one agent can run in a network namespace, and any process there can ask the agent for its identity. An agent in
-// another namespace does not keep this agent from starting.
+// Only one agent can run in a network namespace, and any process in that namespace can ask who the agent is. An agent
+// in another namespace does not keep this agent from starting.
 func TestOneAgentLivesInANetworkNamespace(t *testing.T) {
 	one, two := testnet.New(t, "one"), testnet.New(t, "two")
 	me := RunningAgent{Node: "ip-10-0-0-1.ec2.internal", BPFFS: "/sys/fs/bpf/picot", RunDir: "/run/picot", PID: os.Getpid()}

@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// A process recognises whether the agent runs in its own container, that is, in its own PID namespace.
+// A process can find out whether the agent runs in the same container as the process, that is, in the same PID
+// namespace.
 func TestOursIsTheAgentOfThisContainer(t *testing.T) {
 	if dir := os.Getenv("PICOT_OURS"); dir != "" { // this is the child process, which runs in a new PID namespace
 		ours, err := InOwnPIDNamespace(dir)

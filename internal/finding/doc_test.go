@@ -27,7 +27,7 @@ appear. This list is generated from the comments in internal/finding.
 func TestFindingsDocument(t *testing.T) {
 	const path = "../../docs/findings.md"
 	want := intro
-	files, _ := filepath.Glob("codes_*.go") // the pattern is valid
+	files, _ := filepath.Glob("codes_*.go") // Glob fails only for an invalid pattern
 	for _, name := range files {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		if err != nil {

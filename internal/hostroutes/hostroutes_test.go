@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// A host must send a packet to the gateway exactly if the longest route that matches its destination leads to another
-// next hop than the host itself.
+// For each destination, the route with the longest matching prefix decides. A host must send the packet to the gateway
+// if, and only if, the host itself is not a next hop of that route.
 func TestHostSendsToTheGatewayWhatOtherNextHopsCarry(t *testing.T) {
 	self := netip.MustParseAddr("10.0.0.2")
 	other := netip.MustParseAddr("10.0.0.3")

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// When 300 connections misbehave, the server limits the open connections and the answers in progress, and still serves
-// a client with another address.
+// The test opens 300 connections that misbehave. The server must limit the number of open connections and of responses
+// in progress, and must still serve a client with another address.
 func TestHostileClientsAreBounded(t *testing.T) {
 	const endless = "GET /endless HTTP/1.1\r\nHost: node\r\n\r\n"
 	for _, c := range []struct {

@@ -45,7 +45,7 @@ func TestMostIsMoreThanHalfAndMoreThanOne(t *testing.T) {
 	}
 }
 
-// WithoutUnchanged removes the changes that a later change has undone.
+// WithoutUnchanged keeps only the entries of a Delta that would really change the State.
 func TestChangingDropsWhatIsUndone(t *testing.T) {
 	from := states(3, 3)
 	from.FDB[Key{Network: "1"}] = &Binding{Segment: 7}

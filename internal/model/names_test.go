@@ -23,8 +23,8 @@ func TestBindingNames(t *testing.T) {
 	}
 }
 
-// Different keys get different object names. The random keys are similar to each other, so names would collide if they
-// left out a part of the key.
+// Different keys get different object names. The random keys are similar to each other, so two names would collide if a
+// name left out a part of its key.
 func TestNamesAreInjective(t *testing.T) {
 	subdomain := regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`)
 	r := rand.New(rand.NewPCG(1, 2))

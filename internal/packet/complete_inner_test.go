@@ -113,8 +113,8 @@ func (tn tunnel) frame(t testing.TB, v6 bool, inner []byte) []byte {
 	return frame
 }
 
-// CompleteChecksum completes the inner checksum of a tunnel that a pod runs itself. The pod leaves that checksum to its
-// device. Without this step, ping would work through the tunnel, but TCP and UDP would fail.
+// CompleteChecksum completes the inner checksum of a tunnel that a pod runs itself. The pod expects its network device
+// to complete that checksum. Without this step, ping would work through the tunnel, but TCP and UDP would fail.
 func TestCompleteChecksumInsideTunnels(t *testing.T) {
 	for _, proto := range []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP} {
 		for _, inner6 := range []bool{false, true} {
@@ -148,8 +148,8 @@ func TestCompleteChecksumInsideTunnels(t *testing.T) {
 	}
 }
 
-// CompleteChecksum does not change a datagram whose outer checksum is valid, even if its payload looks like a tunnelled
-// packet with a partial checksum. A forwarded packet capture is an example.
+// CompleteChecksum does not change a datagram whose outer checksum is valid, even if the payload looks like a tunnelled
+// packet with a partial checksum. A forwarded packet capture can have such a payload.
 func TestOuterChecksumProtectsWhatLooksLikeATunnel(t *testing.T) {
 	for _, outer6 := range []bool{false, true} {
 		for _, tn := range tunnels(false) {

@@ -22,7 +22,7 @@ type flow struct {
 	v6      bool
 	proto   layers.IPProtocol
 	tags    int
-	options bool // IPv4 options or an IPv6 hop-by-hop header
+	options bool // if true, the frame has IPv4 options or an IPv6 hop-by-hop header
 	payload []byte
 }
 

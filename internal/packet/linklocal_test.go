@@ -12,7 +12,7 @@ func TestLinkLocalAddressFollowsFromTheMAC(t *testing.T) {
 		ip  string
 		mac MAC // the zero MAC means that the address is not derived from a MAC
 	}{
-		{"fe80::3656:78ff:fe9a:bcde", MAC{0x34, 0x56, 0x78, 0x9a, 0xbc, 0xde}}, // RFC 2464 section 4
+		{"fe80::3656:78ff:fe9a:bcde", MAC{0x34, 0x56, 0x78, 0x9a, 0xbc, 0xde}}, // this is the example of RFC 2464 section 4
 		{"fe80::ff:fe00:1", MAC{2, 0, 0, 0, 0, 1}},
 		{ip: "fe80::1"},
 		{ip: "fd00::ff:fe00:1"},

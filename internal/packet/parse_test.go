@@ -118,7 +118,8 @@ func TestFlowHash(t *testing.T) {
 	if hash(ping) != hash(pong) {
 		t.Error("two echo requests of one flow have different hashes")
 	}
-	// Both the low and the high bits of the hash vary: 64 flows give at least 60 different values in each.
+	// Both the low and the high bits of the hash must vary. For 64 flows, each group of bits must have at least 60
+	// different values.
 	low, high := map[uint64]bool{}, map[uint64]bool{}
 	for i := range 64 {
 		f := flow{proto: layers.IPProtocolUDP}.build(t)
@@ -169,8 +170,8 @@ func TestIP(t *testing.T) {
 	}
 }
 
-// FuzzParse checks for any input that every offset is inside the frame, that CompleteChecksum changes only checksum
-// bytes, and that gopacket finds the transport header at the same offset.
+// FuzzParse checks three rules for any input. Every offset that Parse returns is inside the frame. CompleteChecksum
+// changes only checksum bytes. gopacket finds the transport header at the same offset as Parse.
 func FuzzParse(f *testing.F) {
 	for _, proto := range []layers.IPProtocol{layers.IPProtocolTCP, layers.IPProtocolUDP, layers.IPProtocolSCTP} {
 		for _, v6 := range []bool{false, true} {

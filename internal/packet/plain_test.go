@@ -11,8 +11,8 @@ import (
 	"github.com/gopacket/gopacket/layers"
 )
 
-// Parse has fast code for the most common frames, which it marks as Plain. That code returns the same layout, flow hash
-// and checksum as the general code.
+// Parse has fast code for the most common frames, and marks these frames as Plain. The fast code returns the same
+// layout, flow hash and checksum as the general code.
 func TestPlainFramesAreReadAlike(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	key := HashKey{r.Uint64(), r.Uint64()}
@@ -73,8 +73,8 @@ func TestPlainFramesAreReadAlike(t *testing.T) {
 	}
 }
 
-// Parse has fast code for ICMPv6, to speed up Neighbor Discovery. It gives the same layout as the general code, and
-// never marks the frame as Plain.
+// Parse has fast code for ICMPv6, to speed up Neighbor Discovery. The fast code returns the same layout as the general
+// code, and never marks the frame as Plain.
 func TestICMPv6IsReadAlike(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	parsed, failed := 0, 0

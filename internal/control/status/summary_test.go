@@ -12,8 +12,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// The summary stays small however many findings (reported problems) and drops the tenants cause. The tenants' findings
-// do not push findings with other codes out of the summary.
+// The summary stays small, no matter how many findings (reported problems) and drops the tenants cause. The tenants'
+// findings do not push findings with other codes out of the summary.
 func TestSummaryIsBounded(t *testing.T) {
 	s := Status{Node: "node1", Findings: finding.List{{Code: finding.NodeSilent, Object: finding.Node("node2"), Severity: finding.Problem}}}
 	for i := range 1000 {

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/finding"
 )
 
-// phase is a period during which a program's findings do not change.
+// phase is a period during which a program's findings (reported problems) do not change.
 type phase struct {
 	lasts time.Duration
 	list  finding.List
