@@ -35,8 +35,8 @@ func TestFDBEntryListsThePortsGroups(t *testing.T) {
 		r.setMulticast("{}")
 		r.Put(e)
 		r.wantGroups(3, objects, "224.0.0.251")
-		// The agent ignores groups that were reported for an earlier endpoint. Such a report has another segment ID,
-		// the number that identifies an endpoint on its node.
+		// The agent ignores multicast groups that were reported for an earlier endpoint. Such a report has another
+		// segment ID, the number that identifies an endpoint on its node.
 		r.static.SetGroups(k, r.segment()+1, "239.9.9.9")
 		r.wantGroups(0, objects, "224.0.0.251")
 		r.static.SetGroups(k, r.segment(), "224.0.0.251,239.1.1.1")

@@ -36,7 +36,8 @@ func forBothKinds(t *testing.T, test func(*rig, model.Key, model.Binding)) {
 	}
 }
 
-// write submits the binding b, with its version as the precondition, and returns the result.
+// write submits a write of the binding b, and returns the result. The write succeeds only if the stored binding still
+// has the version of b.
 func (r *rig) write(op model.Op, k model.Key, b model.Binding) model.Result {
 	r.t.Helper()
 	r.learned.Write(model.Write{Seq: 1, Op: op, Key: k, New: b, From: b.Version})
@@ -92,7 +93,7 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 }
 
 // The result of a conflicting write contains the current binding. If the cache already shows the conflict, the agent
-// sends no request. Otherwise it reads the binding from the API server.
+// sends no request. Otherwise the agent reads the binding from the API server.
 func TestConflictTellsWhatThereIs(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -149,8 +150,8 @@ func TestWriteFailsWithoutRoomOrServer(t *testing.T) {
 	})
 }
 
-// The agent notices a restore of etcd that undoes a write, even if no watch has reported that write yet. It does not
-// mistake a restart of the API server for a restore.
+// The agent notices a restore of etcd that undoes a write, even if no watch has reported that write yet. The agent does
+// not mistake a restart of the API server for a restore.
 func TestRestoreOfAnUnseenWriteIsNoticed(t *testing.T) {
 	for _, op := range []model.Op{model.OpCreate, model.OpUpdate, model.OpDelete} {
 		for i, name := range []string{"restart", "restore", "restore of a write that was seen"} {
@@ -228,8 +229,8 @@ func (r *rig) pending() int {
 	return len(r.learned.pending)
 }
 
-// After a restore of etcd, the result of a conflicting write contains the binding's restored resource version. With the
-// higher version from before the restore, the code that learns addresses would ignore later watch events as outdated.
+// After a restore of etcd, the result of a conflicting write contains the binding's restored resource version. If the
+// result had the higher version from before the restore, address learning would ignore later watch events as outdated.
 func TestConflictAfterARestoreHasTheRestoredVersion(t *testing.T) {
 	forBothKinds(t, func(r *rig, k model.Key, b model.Binding) {
 		want := r.write(model.OpCreate, k, b).Version

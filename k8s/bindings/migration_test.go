@@ -22,7 +22,7 @@ func launcher(name string) *v1alpha1.NetworkEndpoint {
 	return e
 }
 
-// elsewhere returns the bindings that the VM of [launcher] has while it runs on another node.
+// elsewhere returns the FDBEntry and the Neighbor that the VM of [launcher] has while the VM runs on another node.
 func elsewhere() (*v1alpha1.FDBEntry, *v1alpha1.Neighbor) {
 	entry, neighbor := others("n2", v1alpha1.SourceStatic)
 	entry.Status.InstanceID = "vm"
@@ -46,7 +46,8 @@ func TestMigrationTargetWaitsForItsWorkload(t *testing.T) {
 		r.want(0, "a:Standby mac1=x 10.0.0.1/mac1=x")
 		r.sends(e, true)
 		r.want(3, "a:Programmed mac1=a 10.0.0.1/mac1=a")
-		// The guest announces itself again. That must not move the bindings back here after the VM's next migration.
+		// The guest announces its MAC again. This announcement must not move the bindings back to this node after the
+		// VM's next migration.
 		r.sends(e, true)
 		r.Put(entry.DeepCopy())
 		r.want(1, "a:Migrated mac1=x 10.0.0.1/mac1=a")

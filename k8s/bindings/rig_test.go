@@ -24,8 +24,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// rig runs the parts of node n1's agent that read objects and write bindings. Its simulated API server has the Network
-// red.
+// rig runs the parts of node n1's agent that read objects and write bindings. The rig's simulated API server has the
+// Network red.
 type rig struct {
 	*apisim.Server
 	t       *testing.T
@@ -37,9 +37,9 @@ type rig struct {
 	mu      sync.Mutex
 	why     string // if set, the reason why the endpoints have no port
 	dropped string // if set, the reason why the ports drop all frames
-	device  string // the device of every port; if empty, the name of its endpoint
+	device  string // the device name of every port; if empty, each device has the name of its endpoint
 	open    bool   // whether a deleted endpoint's port is still open
-	full    bool   // whether the queue of learned writes is full
+	full    bool   // whether the queue for writes of learned bindings is full
 	reports []string
 	results []model.Result
 }
@@ -82,7 +82,7 @@ func (r *rig) report(words ...any) {
 	r.locked(func() { r.reports = append(r.reports, strings.TrimSpace(fmt.Sprintln(words...))) })
 }
 
-// reported fails the test unless the text was reported the wanted number of times.
+// reported fails the test unless the agent has reported a problem with this text exactly "want" times.
 func (r *rig) reported(text string, want int) {
 	r.t.Helper()
 	r.mu.Lock()
@@ -114,7 +114,8 @@ func (r *rig) feedback(f model.Feedback) {
 	}
 }
 
-// learnedQueue records the priority class of each learned write. It refuses the write while rig.full is set.
+// learnedQueue records the priority class of each write of a learned binding. It refuses the write while rig.full is
+// set.
 type learnedQueue struct {
 	Queue
 	r *rig

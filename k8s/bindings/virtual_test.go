@@ -39,7 +39,8 @@ func TestVirtualAddressFollowsItsAnnouncements(t *testing.T) {
 		}
 		r.announces(a, false)
 		r.want(0, both+"10.0.0.1/mac2=a")
-		// Another node takes the address. The earlier announcement of a must not bring the address back to this node.
+		// Another node takes the address. The earlier announcement by endpoint a must not bring the address back to
+		// this node.
 		r.Put(remote.DeepCopy())
 		r.want(0, both+"10.0.0.1/mac1=x")
 		r.announces(b, true)

@@ -99,8 +99,8 @@ type wires struct {
 	accepted chan net.Conn
 
 	mu sync.Mutex
-	// dialed counts the connections. The first connections discard their data, and silent is their number. All later
-	// connections delay their data until the time "paused".
+	// dialed counts the connections. silent is the number of connections, counted from the first, that discard their
+	// data. All later connections delay their data until the time "paused".
 	dialed, silent int
 	paused         time.Time
 }
@@ -176,7 +176,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 				var s counting
 				w := &wires{ctx: t.Context(), accepted: make(chan net.Conn, 100)}
 				c := s.start(t, w, &rest.Config{Dial: w.dial})
-				// Give client-go's retries time to end before the test does.
+				// Wait, so that client-go's retries end before the test ends.
 				t.Cleanup(func() { time.Sleep(time.Minute) })
 				time.Sleep(time.Minute + time.Millisecond)
 				if connections, watches := s.connections.Swap(0), s.watches.Swap(0); connections != 1 || watches != watchers {
@@ -209,9 +209,9 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 	}
 }
 
-// The client also replaces a dead connection without HTTP/2. HTTP/1.1 has no ping, so the kernel must notice that the
-// server acknowledges nothing. Without picot's socket options, the kernel needs minutes to notice that on a watch, and
-// a write times out after 30 s.
+// The client also replaces a dead connection that does not use HTTP/2. HTTP/1.1 has no ping, so the kernel must notice
+// that the server acknowledges nothing. Without picot's socket options, the kernel needs minutes to notice a dead
+// watch, and a write times out after 30 s.
 func TestSilentConnectionIsReplacedWithoutHTTP2(t *testing.T) {
 	testnet.RequireRoot(t)
 	t.Parallel()
@@ -237,7 +237,8 @@ func TestSilentConnectionIsReplacedWithoutHTTP2(t *testing.T) {
 		}})
 	testnet.Until(t, "all watches", func() bool { return s.watches.Load() == watchers })
 	testnet.Must(t, write(t.Context(), c))
-	// Add routing rules that drop the server's packets. They must come before the rule for the routing table "local".
+	// Add routing rules that drop the server's packets. These rules must come before the rule for the routing table
+	// "local".
 	ns.IP(t, "rule add pref 2 table local")
 	ns.IP(t, "rule del pref 0")
 	for port := range ports.Range {

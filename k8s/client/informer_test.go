@@ -32,8 +32,8 @@ func clientOf(t *testing.T, api *apisim.Server) *Client {
 	return c
 }
 
-// The informer reports an outage of the API server, and catches up soon after it. client-go's own informer would wait
-// 30 to 60 s between attempts after a long outage.
+// The informer reports an outage of the API server, and catches up soon after the outage ends. client-go's own informer
+// would wait 30 to 60 s between attempts after a long outage.
 func TestInformerReportsAnOutageAndCatchesUpSoon(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		api := apisim.New()
@@ -92,7 +92,8 @@ func TestInformerLogsFailedRequestsAtDebugLevel(t *testing.T) {
 			var out strings.Builder
 			log := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: level}))
 			NewInformer(clientOf(t, api).Core().Nodes(), InformerOptions[*corev1.Node]{Log: log}).Run(ctx)
-			// client-go lists in a goroutine that outlives Run, and that goroutine writes the log.
+			// client-go sends its list request in a goroutine that outlives Run. Wait for that goroutine, because it
+			// writes the log.
 			synctest.Wait()
 			if got := strings.Contains(out.String(), "connection refused"); got != want {
 				t.Errorf("at level %v the log names the error: %v, want %v\n%s", level, got, want, &out)

@@ -17,12 +17,12 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// refusing is a fake API server that refuses the first list requests. It stores one binding of a node that no longer
-// exists.
+// refusing is a fake API server that refuses the first list requests. The server stores one binding, which belongs to a
+// deleted node.
 type refusing struct {
 	mu    sync.Mutex
-	left  int // guarded by mu
-	lists int // guarded by mu
+	left  int // how many more list requests the server refuses; mu guards this field
+	lists int // the number of list requests so far; mu guards this field
 }
 
 // seen returns the number of list requests so far.

@@ -14,7 +14,7 @@ import (
 	"picot.dev/picot/k8s/apisim"
 )
 
-// An invalid Network does not take the ID of a valid Network, even if the invalid one is older. Networks that were
+// An invalid Network does not take the ID of a valid Network, even if the invalid Network is older. Networks that were
 // created while no controller was active have no status.id, so normally the older Network would get the ID.
 func TestInvalidNetworkDoesNotTakeTheIDOfAValidOne(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A dead node stays dead when another replica becomes active. That replica may list the SRv6Nodes before the Leases,
-// and must not count its first read of a Lease as a renewal.
+// A dead node still counts as dead when another replica of the controller becomes active. That replica may list the
+// SRv6Nodes before the Leases, and must not count its first read of a Lease as a renewal.
 func TestDeadNodeStaysDeadWhenAnotherReplicaTakesOver(t *testing.T) {
 	api, err := client.New(&rest.Config{Host: "http://unused"})
 	testnet.Must(t, err)

@@ -15,8 +15,8 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-// An endpoint without an owner is kept while its pod runs. This also holds if the pod's name is so long that the
-// endpoint's name contains only the first part of it.
+// An endpoint without an owner reference is kept while its pod runs. This also holds if the pod's name is so long that
+// the endpoint's name contains only the first part of the pod's name.
 func TestEndpointWithoutOwnerStaysWhileItsPodRuns(t *testing.T) {
 	long := strings.Repeat("a", 252)
 	for name, c := range map[string]struct {

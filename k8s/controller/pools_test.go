@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// The controller rarely writes the usage of an address pool, but writes the usage at once when the pool is full. The
-// test adds one endpoint each second.
+// The controller rarely writes how many addresses of a pool are in use, but writes that number at once when the pool is
+// full. The test adds one endpoint each second.
 func TestUsageIsWrittenRarelyButAFullPoolAtOnce(t *testing.T) {
 	red := &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{Prefixes: []v1alpha1.Prefix{"10.0.0.0/28"}}}
 	p := newPools(func(string) *v1alpha1.Network { return red })

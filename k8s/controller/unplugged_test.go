@@ -69,9 +69,11 @@ func jsonAnswer(code int, body string) *http.Response {
 
 func TestReservationLastsAsLongAsItsInterface(t *testing.T) {
 	for _, c := range []struct {
-		name, vm, instance   string
-		restoredAfter        time.Duration
-		reserved, used, want string // networks: reserved at the start, used by a pod, and still reserved at the end
+		name, vm, instance string
+		restoredAfter      time.Duration
+		// These list the networks that are reserved at the start, that a pod uses, and that must still be reserved at
+		// the end.
+		reserved, used, want string
 	}{
 		{"stopped", "red", "missing", 0, "red", "", "red"},
 		{"removed from a stopped VM", "removed", "missing", 0, "red", "", ""},

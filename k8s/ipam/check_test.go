@@ -34,7 +34,7 @@ func TestFindings(t *testing.T) {
 	for name, c := range map[string]struct {
 		endpoints endpoints
 		neighbor  *v1alpha1.Neighbor
-		want      string // the outcome and the start of the problem; "" if there is no finding
+		want      string // the start of the finding's Outcome and Problem texts; "" if no finding is expected
 	}{
 		"in use":                                {endpoints{endpoint("a", "u", "10.0.0.200")}, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", time.Hour), ""},
 		"endpoint is gone":                      {nil, neighbor("10.0.0.200", "a", "u", "02:00:00:00:00:01", 0), "fail leaked: the endpoint is gone"},

@@ -19,8 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// Release keeps a reserved address if an endpoint begins to use it while Release runs. The endpoint may begin before
-// Release lists the reservations, or before Release deletes them.
+// Release keeps a reserved address if an endpoint begins to use the address while Release runs. The test starts this
+// use just before Release lists the reservations, or just before Release deletes them.
 func TestReleaseKeepsAReservationThatAnEndpointBeginsToUse(t *testing.T) {
 	const requestTime = time.Second
 	for usedAfter, want := range map[time.Duration]int{requestTime / 2: 1, requestTime * 3 / 2: 1, time.Hour: 0} {
@@ -47,7 +47,8 @@ func TestReleaseKeepsAReservationThatAnEndpointBeginsToUse(t *testing.T) {
 	}
 }
 
-// A request for one free and one taken address fails, and does not leave the free address reserved.
+// If a caller asks to reserve one free and one taken address, the call fails and does not leave the free address
+// reserved.
 func TestAddressOfAnotherOwnerIsNeitherTakenNorReleased(t *testing.T) {
 	free := netip.MustParseAddr("10.0.0.4")
 	taken := netip.MustParseAddr("10.0.0.5")

@@ -37,7 +37,7 @@ type server struct {
 
 // of returns the API client of one replica.
 func (s *server) of(replica string) *client.Client {
-	// A configuration without TLS cannot fail.
+	// client.New cannot fail for a configuration without TLS.
 	api, _ := client.New(&rest.Config{Host: "http://lease", Transport: from{s, replica}, ContentConfig: rest.ContentConfig{ContentType: "application/json"}})
 	return api
 }
@@ -111,8 +111,8 @@ func (s *server) run(t *testing.T, count int, lead func(replica string, ctx cont
 	}
 }
 
-// Two replicas never lead at the same time. For hours, the test delays the API server's answers, some beyond the
-// request's deadline, and repeatedly disconnects the leader.
+// Two replicas never lead at the same time. For hours of simulated time, the test delays the API server's answers and
+// repeatedly disconnects the leader. Some answers come after the request's deadline.
 func TestNeverTwoLeaders(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		// slow holds the names of the replicas that get every answer from the API server too late.

@@ -25,7 +25,7 @@ type field struct {
 	MaxItems         int
 }
 
-// readSchemas returns the schema of each CRD, by its kind.
+// readSchemas returns the schema of each CRD, keyed by the CRD's kind.
 func readSchemas(t *testing.T) map[string]field {
 	t.Helper()
 	schemas := map[string]field{}

@@ -137,8 +137,8 @@ func TestPluginIsInstalledInTheDirectoryThatTheRuntimeUses(t *testing.T) {
 	}
 }
 
-// A rollout with a typo in the directory does not change the working installation. The installer reports a finding
-// until the directory is usable.
+// A rollout with a typo in the directory's path does not change the working installation. The installer reports a
+// problem until the directory is usable.
 func TestWrongDirectoryIsReportedAndHarmless(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		right := node(t, map[string]string{"10-primary.conflist": primaryList})

@@ -71,8 +71,9 @@ func TestRenamedConfigurationOfMultusIsReported(t *testing.T) {
 	testnet.Must(t, n.Install(plugin(t), false))
 }
 
-// Refresh reports no change when another program has edited picot's copy of the CNI configuration. A reported change
-// makes the pod's start fail. If Refresh reported such edits, no pod could start while that program keeps editing.
+// Refresh reports no change when another program has edited picot's copy of the CNI configuration. When Refresh reports
+// a change, the plugin fails the pod's start. So if Refresh reported such edits, no pod could start while that program
+// keeps editing.
 func TestEditOfTheCopyFailsNoPod(t *testing.T) {
 	n := node(t, map[string]string{"10-primary.conflist": primaryList})
 	testnet.Must(t, n.Install(plugin(t), true))

@@ -38,8 +38,8 @@ func plugin(t *testing.T) string {
 	return path
 }
 
-// picot's CNI configuration runs picot after the plugins of the cluster's configuration. It keeps that configuration's
-// network name, because IPAM plugins store their reservations under the name.
+// picot's CNI configuration runs picot after the plugins of the cluster's configuration. The network name stays the
+// same as in the cluster's configuration, because IPAM plugins store their reservations under that name.
 func TestPicotIsChainedBehindTheClustersPlugins(t *testing.T) {
 	for name, c := range map[string]struct {
 		files map[string]string
@@ -123,7 +123,8 @@ func uninstallLeavesNothing(t *testing.T) {
 	}
 }
 
-// Uninstall also removes a configuration that a running call of the plugin writes again during the uninstall.
+// A running call of the plugin may write the CNI configuration again during an uninstall. Uninstall also removes that
+// configuration.
 func TestUninstallRemovesWhatALateRefreshWrote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := node(t, map[string]string{"10-primary.conflist": primaryList})

@@ -53,8 +53,8 @@ func watch(t *testing.T, n Node, binary string, chain bool) (stop func()) {
 	}
 }
 
-// picot's copy of the CNI configuration is updated when the original changes. The installer's pod updates the copy. If
-// no installer runs, the plugin updates it.
+// When the cluster's CNI configuration changes, the installer's pod updates picot's copy of that configuration. If no
+// installer runs, the plugin updates the copy.
 func TestCopyFollowsTheOriginal(t *testing.T) {
 	const name, flannel = "10-primary.conflist", `{"cniVersion": "0.3.1", "name": "other", "type": "flannel"}`
 	for event, c := range map[string]struct {

@@ -22,7 +22,8 @@ func TestMultusAnnotationNamesDefinitions(t *testing.T) {
 	}
 }
 
-// Definitions must return only safe names, because they become part of the URL path of an API request.
+// The function Definitions must return only safe names, because the names become part of the URL path of an API
+// request.
 func FuzzMultusAnnotation(f *testing.F) {
 	f.Add("a/b@c," + strings.Repeat("x,", 100))
 	f.Add(`[{"name": "../secrets", "namespace": ".."}]`)

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A failed ADD deletes only the devices that it created, even if the agent's answer names other devices.
+// A failed ADD deletes only the devices that this ADD created, even if the agent's answer lists other devices.
 func TestFalseAgentGetsNoDeviceDeleted(t *testing.T) {
 	testnet.RequireRoot(t)
 	node := testnet.New(t, "node")

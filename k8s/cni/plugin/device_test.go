@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The plugin enables only those offloads in a pod that picot can perform. Whether picot can perform VLAN tagging
-// depends on the kernel.
+// In a pod, the plugin enables only the offloads that picot can perform. Whether picot can perform VLAN tagging depends
+// on the kernel.
 func TestPodKeepsOnlyOffloadsThatPicotSupports(t *testing.T) {
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "ethtool")

@@ -48,8 +48,8 @@ func podBehindNode(t *testing.T) (pod, client, network *testnet.NS) {
 	return pod, client, network
 }
 
-// A pod sends each reply through the interface on which the request arrived, even if its route to the client uses the
-// other interface.
+// A pod sends each reply through the interface on which the request arrived, even if the pod's route to the client uses
+// the other interface.
 func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 	wide := []cniapi.Route{{Dst: netip.MustParsePrefix("192.0.0.0/8")}, {Dst: netip.MustParsePrefix("2001::/16")}}
 	for name, a := range map[string]cniapi.Attachment{

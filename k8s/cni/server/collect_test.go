@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A device that the plugin did not create still exists after its pod has ended. Such a device belongs to an endpoint
-// only while the endpoint's CNI attachment holds the lock for that device.
+// A device that the plugin did not create still exists after the pod that used it has ended. Such a device belongs to
+// an endpoint only while the endpoint's CNI attachment holds the lock for that device.
 func TestEndpointLosesADeviceWithItsClaim(t *testing.T) {
 	locks := cniapi.DeviceLocksIn(t.TempDir())
 	s := &Server{o: Options{DeviceLocks: locks, Exists: func(string) (bool, error) { return true, nil }}}
@@ -62,7 +62,7 @@ func TestGCDeletesOnlyTheEndpointThatItSaw(t *testing.T) {
 	}
 }
 
-// A cleanup deletes only the endpoints of ended pods. It must keep the endpoints of other pods, other CNI
+// A cleanup deletes only the endpoints of ended pods. The cleanup must keep the endpoints of other pods, other CNI
 // configurations and other nodes, and the endpoints that users created.
 func TestOnlyTheEndpointsOfEndedPodsAreDeleted(t *testing.T) {
 	ids := map[string]string{

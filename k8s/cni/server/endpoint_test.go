@@ -32,8 +32,8 @@ func (s *stalled) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, r.Context().Err()
 }
 
-// When many pods start at once, the agent limits their concurrent requests to a slow API server. Each admitted pod gets
-// the full timeout, and the others get an error that allows a retry.
+// When many pods start at once, the agent limits the number of concurrent requests to a slow API server. Each pod that
+// is within the limit gets the full timeout. The other pods get an error that allows a retry.
 func TestBurstTakesTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := &stalled{}
@@ -73,8 +73,9 @@ func (holding) RoundTrip(*http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// A pod's start needs one of the node's few slots for API requests. The agent releases that slot while the pod waits
-// for an endpoint that its tenant can delay. Otherwise one tenant's pods could occupy all slots.
+// The agent has only a few slots for API requests, and a starting pod occupies one slot. The agent releases that slot
+// while the pod waits for an endpoint, because the pod's tenant can prolong that wait. Otherwise one tenant's pods
+// could occupy all slots.
 func TestTenantCannotHoldATurn(t *testing.T) {
 	r := &cniapi.Request{Pod: cniapi.Pod{Namespace: "default", Name: "pod"}}
 	for name, wait := range map[string]func(context.Context, *Server, func()){

@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// A VM's pod gets no finding for a missing interface. On a hot-plug, KubeVirt first adds the network to the running
-// pod's annotation, and then migrates the VM to a pod that has the interface.
+// The agent reports no problem if a VM's pod lacks an interface. On a hot-plug, KubeVirt first adds the network to the
+// running pod's annotation, and then migrates the VM to a pod that has the interface.
 func TestPodOfAVMMayWaitForAnInterface(t *testing.T) {
 	c := &checker{definitions: map[types.NamespacedName]definition{{Namespace: "default", Name: "lan"}: {network: "red"}}}
 	for kind, want := range map[string]int{kindInstance: 0, "ReplicaSet": 1} {

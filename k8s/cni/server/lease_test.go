@@ -57,7 +57,7 @@ func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
 		return func(n *model.Network) { n.DHCP.DNSServers = []netip.Addr{addr(a)} }
 	}
 	for name, c := range map[string]struct {
-		before, after func(*model.Network) // change the Network before and after the pod starts
+		before, after func(*model.Network) // these functions change the Network before and after the pod starts
 		want          string
 	}{
 		"no settings":                    {},

@@ -44,8 +44,8 @@ func TestAnotherTenantCannotBlockAPodByTakingItsMAC(t *testing.T) {
 					testnet.Must(t, err)
 					a := &planned[0]
 					o := &podObjects{pod: &podWithUID("first").ObjectMeta}
-					// If another tenant has taken the pod's usual MAC, each sandbox must get a new replacement MAC. The
-					// other tenant could also take a replacement that it has seen before.
+					// If another tenant has taken the pod's usual MAC, each sandbox must get a new replacement MAC. If
+					// picot reused a replacement, the other tenant could take that MAC too.
 					if (a.MAC == usual.String()) != c.keeps || (!c.keeps && macs[a.MAC]) {
 						t.Errorf("sandbox %s gets %s; the usual MAC is %s, and earlier sandboxes had %v", sandbox, a.MAC, usual, macs)
 					}

@@ -13,7 +13,7 @@ import (
 )
 
 // The cache truncates huge pod annotations, and the agent reports the truncation. The limit is needed because a tenant
-// can change annotations while the pod runs, and the agent parses them at every check.
+// can change annotations while the pod runs, and the agent parses the annotations at every check.
 func TestHugeAnnotationsAreCutAndReported(t *testing.T) {
 	for _, key := range []string{cniapi.NetworksAnnotation, multusNetworksKey, statusKey} {
 		whole := &corev1.Pod{}

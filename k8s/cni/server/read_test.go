@@ -51,7 +51,8 @@ func namespaceOfTeam(team string) *corev1.Namespace {
 // readyAfter is how long the endpoints of serverOn take to become ready. It is not a multiple of any polling interval.
 const readyAfter = time.Second + 123*time.Microsecond
 
-// serverOn returns a Server and its connection to the simulated API server, on which the Network red admits the Pod.
+// serverOn returns a Server and the Server's connection to the simulated API server. On that API server, the Network
+// red allows the test's Pod to join.
 func serverOn(t *testing.T, api *apisim.Server) (*Server, *apisim.Link) {
 	api.Put(podWithUID("first"), namespaceOfTeam("a"), &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{
 		ID: 1, NamespaceSelector: &v1alpha1.NamespaceSelector{MatchLabels: map[string]string{"team": "a"}}}})

@@ -29,8 +29,8 @@ func parseVM(t *testing.T, document string) *multus.VM {
 	return vm
 }
 
-// recordedVM returns a VirtualMachineInstance and its pod as recorded from a real KubeVirt. The VirtualMachine is
-// empty.
+// recordedVM returns a VirtualMachineInstance and its pod, both recorded from a real KubeVirt. The result has an empty
+// VirtualMachine object.
 func recordedVM(t *testing.T, file string) (*virtualMachine, *corev1.Pod) {
 	t.Helper()
 	text, err := os.ReadFile("../../apitest/testdata/kubevirt/" + file)

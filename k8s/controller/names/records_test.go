@@ -53,7 +53,7 @@ func TestOnlyAHeadlessServiceWithoutSelectorGetsRecords(t *testing.T) {
 	}
 }
 
-// workload is a ready pod of the Service, with its endpoint.
+// workload is a ready pod of the Service, together with the pod's NetworkEndpoint.
 type workload struct {
 	s *corev1.Service
 	p *corev1.Pod
@@ -191,7 +191,7 @@ func TestRecordsFollowTheRulesOfKubernetes(t *testing.T) {
 				change(workloads[i])
 			}
 		}
-		for range 2 { // the order of the cache must not matter
+		for range 2 { // the order of the objects in the cache must not matter
 			if got := describe(s, workloads); got != c.want {
 				t.Errorf("%s: got %q, want %q", name, got, c.want)
 			}

@@ -13,7 +13,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
 
-// store holds EndpointSlices by their name.
+// store holds EndpointSlices, keyed by name.
 type store map[string]*slice
 
 // sync updates the stored EndpointSlices to match the records, checks the result, and returns the number of writes.

@@ -41,7 +41,7 @@ func newWard(t *testing.T, nodes int) *ward {
 	return w
 }
 
-// pass advances the time by d. Each node that is not silent renews its Lease every 10 s.
+// pass advances the time by d. Each node renews its Lease every 10 s, except the nodes in w.silent.
 func (w *ward) pass(d time.Duration) {
 	for range int(d / (10 * time.Second)) {
 		w.now += 10 * second
@@ -123,8 +123,8 @@ func TestGoneAndOutOfService(t *testing.T) {
 	}
 }
 
-// Nodes that stop renewing their Leases at the same time count as dead. But no timeout deletes their bindings, because
-// these nodes may be on one side of a network partition and still reach each other.
+// Nodes that stop renewing their Leases at the same time count as dead. But the controller never deletes their bindings
+// after a timeout. These nodes may be on the same side of a network partition, and may still reach each other.
 func TestNothingGoesOfNodesThatMayReachEachOther(t *testing.T) {
 	w := newWard(t, 10)
 	w.silent["n09"] = true
@@ -213,8 +213,8 @@ func TestAnyNumberOfNodesMayBeDead(t *testing.T) {
 	}
 }
 
-// The verdict about a node changes exactly when its time limit has passed. At every check, the active replica reports
-// that its watch works. These reports must not restart the timers.
+// The Detector's verdict about a node changes exactly when a time limit has passed. At every check, the active replica
+// tells the Detector that the watch of the Leases works. These calls must not restart the timers.
 func TestVerdictAtTheLimits(t *testing.T) {
 	const stale, forget = 40 * second, 3600 * second
 	leased := Node{Exists: true, Lease: "1"}

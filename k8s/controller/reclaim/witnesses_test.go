@@ -9,8 +9,9 @@ import (
 )
 
 func TestOneAgentCannotDeclareANodeDown(t *testing.T) {
-	// Each word in renewals is one Lease renewal, and its letter is the node that renews. With "-" that node also
-	// reports that node x does not answer, and with "+" it reports that x answers. A dot lets all Leases become stale.
+	// Each word in renewals is one Lease renewal, and the word's letter is the node that renews. With "-" that node
+	// also reports that node x does not answer, and with "+" it reports that x answers. A dot lets all Leases become
+	// stale.
 	for _, c := range []struct {
 		name, renewals string
 		down           bool
