@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// BenchmarkRings measures one batch through all four rings, including the fake kernel's work. It also reports the time
-// per frame.
+// BenchmarkRings measures the time that one batch of frames needs to pass all four rings, including the fake kernel's
+// work. The benchmark also reports the time per frame.
 func BenchmarkRings(b *testing.B) {
 	const batch = 64
 	m := xsktest.Memory(b, 2, 1024)

@@ -15,8 +15,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// A veth has no zero-copy mode. If zero-copy is preferred, Open falls back to copy mode and reports that. If it is
-// required, Open fails.
+// A veth has no zero-copy mode. If the options prefer zero-copy, Open falls back to copy mode and reports the fallback.
+// If the options require zero-copy, Open fails.
 func TestZeroCopyFallsBackToCopy(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -118,9 +118,9 @@ func TestMultiBuffer(t *testing.T) {
 	noFaults(t, s)
 }
 
-// The kernel does not send a frame with more than MAX_SKB_FRAGS fragments. It counts the descriptors in
-// tx_invalid_descs and still completes them. So no chunk is lost, and the ring indices alone show how many descriptors
-// the kernel still has.
+// The kernel does not send a frame with more than MAX_SKB_FRAGS fragments. It counts the frame's descriptors in
+// tx_invalid_descs, and still puts them into the completion ring. So no chunk is lost, and the ring indices alone show
+// how many descriptors the kernel still has.
 func TestTooManyFragmentsAreCompleted(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)

@@ -11,7 +11,7 @@ import (
 )
 
 // FuzzHostileKernel writes arbitrary entries and indices into the kernel's side of the rings. Every address that the
-// socket returns must be readable and inside its region.
+// socket returns must be readable and inside the socket's memory region.
 func FuzzHostileKernel(f *testing.F) {
 	f.Add([]byte{0, 1, 0, 0, 0, 0, 0, 0, 0, 60, 0, 0, 0})
 	f.Add([]byte{4, 255, 255, 255, 255, 255, 255, 255, 255, 9, 0, 0, 0, 1, 0, 48, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0})

@@ -16,8 +16,9 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// In copy mode, the kernel completes a frame when it frees the packet, not when it sends the packet. Until then the
-// chunk stays in use. A packet that is not freed yet also keeps the queue of a closed socket busy, so Open must wait.
+// In copy mode, the kernel puts a frame into the completion ring when it frees the packet, not when it sends the
+// packet. Until then the frame's chunk stays in use. A packet that is not freed yet also keeps the queue of a closed
+// socket busy, so Open must wait.
 func TestCompletionWhenPacketIsFreed(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)
@@ -57,7 +58,7 @@ func TestSendBufferBoundsPacketsInFlight(t *testing.T) {
 	bridge(t, b, out)
 	app := openPacket(t, far)
 	warmUp(t, m, a, app)
-	for _, sndbuf := range []int{1, 0} { // 1 selects the kernel's minimum, and 0 picot's default
+	for _, sndbuf := range []int{1, 0} { // 1 selects the kernel's minimum size, and 0 selects picot's default size
 		release := holdPackets(t, out)
 		s := open(t, m, m.Whole(), a, xsk.Options{SndBuf: sndbuf})
 		for i := range frames {
@@ -82,7 +83,7 @@ func TestSendBufferBoundsPacketsInFlight(t *testing.T) {
 	}
 }
 
-// heldSize is the length of the frames for holdPackets.
+// heldSize is the length of the frames that the tests send through the slow qdisc of holdPackets.
 const heldSize = 1500
 
 // holdPackets adds a very slow qdisc to a device. The device sends at most one frame, and the next frame waits for four

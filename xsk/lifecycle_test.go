@@ -264,8 +264,8 @@ func TestOpenInWrongNetns(t *testing.T) {
 	}
 }
 
-// FromFD fails with EBUSY for a socket whose device is gone. The new process may try again after the old process has
-// closed the socket.
+// FromFD fails with EBUSY for a socket whose device is gone. The process that takes over the socket may try again after
+// the old process has closed the socket.
 func TestAdoptWithoutDevice(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)

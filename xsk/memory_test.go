@@ -94,8 +94,8 @@ func TestMemoryRefusesGeometry(t *testing.T) {
 	}
 }
 
-// If huge pages are requested, the memory either uses them or reports why it cannot. In both cases the memory works as
-// an AF_XDP UMEM.
+// If huge pages are requested, the Memory either uses huge pages or reports why they are not available. In both cases
+// the Memory works as an AF_XDP UMEM.
 func TestHugePagesOrReason(t *testing.T) {
 	inNetns(t)
 	a, b := veth(t, "v", 1, 1500)
@@ -118,8 +118,8 @@ func TestHugePagesOrReason(t *testing.T) {
 	app.receive(t)
 }
 
-// The memory uses huge pages if the system has some reserved. The test restores the system-wide reservation
-// afterwards.
+// The Memory uses huge pages if the system has reserved some. The test reserves huge pages system-wide, and restores
+// the old number afterwards.
 func TestHugePagesWhenReserved(t *testing.T) {
 	inNetns(t)
 	const knob = "/sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages"
@@ -199,7 +199,7 @@ func TestMemoryFromFD(t *testing.T) {
 			t.Errorf("MemoryFromFD with %+v: got %v, want ErrMemoryGeometry", o, err)
 		}
 	}
-	// The memfd is sealed, so a process that has the descriptor cannot shrink it.
+	// The memfd is sealed, so a process that has the descriptor cannot shrink the memory.
 	if err := unix.Ftruncate(fd, 0); err == nil {
 		t.Error("the memory can be truncated")
 	}

@@ -26,7 +26,7 @@ const etherType = 0x88b5
 func inNetns(t *testing.T) {
 	t.Helper()
 	ns := testnet.New(t, "xsk")
-	// Never unlock the thread, so that the Go runtime ends it together with the test's goroutine.
+	// Never unlock the thread, so that the Go runtime ends the thread together with the test's goroutine.
 	runtime.LockOSThread()
 	testnet.Must(t, unix.Setns(ns.FD(), unix.CLONE_NEWNET))
 	// Disable IPv6, so that new devices send no packets of their own.
@@ -78,9 +78,9 @@ func down(t *testing.T, l netlink.Link) {
 	}
 }
 
-// redirector attaches a minimal XDP program, and returns its XSKMAP. The program redirects each frame to the socket of
-// the frame's queue, or passes the frame if the queue has no socket. If frags is true, the program accepts multi-buffer
-// frames.
+// redirector attaches a minimal XDP program, and returns the program's XSKMAP. The program redirects each frame to the
+// socket of the frame's queue. If the queue has no socket, the frame goes to the network stack. If frags is true, the
+// program accepts multi-buffer frames.
 func redirector(t *testing.T, l netlink.Link, frags bool) *ebpf.Map {
 	t.Helper()
 	if err := rlimit.RemoveMemlock(); err != nil {
@@ -94,7 +94,7 @@ func redirector(t *testing.T, l netlink.Link, frags bool) *ebpf.Map {
 	spec := &ebpf.ProgramSpec{Type: ebpf.XDP, License: "Apache-2.0", Instructions: asm.Instructions{
 		asm.LoadMem(asm.R2, asm.R1, 16, asm.Word), // load xdp_md.rx_queue_index
 		asm.LoadMapPtr(asm.R1, m.FD()),
-		asm.Mov.Imm(asm.R3, 2), // XDP_PASS
+		asm.Mov.Imm(asm.R3, 2), // without a socket, the redirect returns XDP_PASS (2)
 		asm.FnRedirectMap.Call(),
 		asm.Return(),
 	}}

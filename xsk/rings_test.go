@@ -94,8 +94,8 @@ func TestFullRings(t *testing.T) {
 	}
 }
 
-// Transmit refuses every descriptor that the kernel would skip without a completion. The buffer of such a descriptor
-// would be lost.
+// Transmit refuses every descriptor that the kernel would skip and never return in the completion ring. The buffer of
+// such a descriptor would be lost.
 func TestTransmitRefuses(t *testing.T) {
 	m := xsktest.Memory(t, 3, 8)
 	r := m.Shard(1)
@@ -133,7 +133,8 @@ func TestFillRefuses(t *testing.T) {
 	}
 }
 
-// If the kernel returns invalid addresses, the socket counts them, and never returns an address outside its region.
+// If the kernel returns invalid addresses, the socket counts them. The socket never returns an address outside its
+// memory region.
 func TestHostileAddresses(t *testing.T) {
 	m := xsktest.Memory(t, 3, 8)
 	r := m.Shard(1)
@@ -181,7 +182,8 @@ func TestDuplicateCompletionIsCounted(t *testing.T) {
 	}
 }
 
-// The socket ignores and counts an impossible ring index from the kernel. It works again when the index is valid.
+// The socket ignores and counts an impossible ring index from the kernel. The socket works again when the index is
+// valid.
 func TestHostileIndices(t *testing.T) {
 	for _, first := range []uint32{0, 1<<32 - 2} {
 		m := xsktest.Memory(t, 1, 16)
@@ -234,8 +236,8 @@ func TestNoChunkIsLost(t *testing.T) {
 	m := xsktest.Memory(t, 2, chunkCount)
 	r := m.Shard(1)
 	s, k := xsktest.NewAt(t, m, r, xsk.Options{Fill: 16, Completion: 16, RX: 8, TX: 16}, 1<<32-100)
-	// A second goroutine simulates the device's receive side on the raw rings. No lock synchronizes it with the
-	// socket.
+	// A second goroutine simulates the device's receive side on the raw rings. No lock synchronizes that goroutine with
+	// the socket.
 	stop := make(chan struct{})
 	var device sync.WaitGroup
 	device.Go(func() {

@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// Populate and Touch do not change the memory's contents, even while another process writes to it. A second mapping
-// stands in for that process.
+// Populate and Touch do not change the memory's contents, even while another process writes to the memory. The test
+// simulates that process with a second mapping.
 func TestTouchWhileFramesAreWritten(t *testing.T) {
 	const chunks, rounds = 64, 2000
 	m := xsktest.Memory(t, 2, chunks)

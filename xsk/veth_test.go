@@ -113,7 +113,7 @@ func TestShardAndWholeTogether(t *testing.T) {
 		if !shard.Contains(in.Addr) || !bytes.Equal(m.Frame(in.Addr, int(in.Len)), want) {
 			t.Fatalf("frame %d at %d is outside the shard, or has changed: % x", seq, in.Addr, m.Frame(in.Addr, int(in.Len)))
 		}
-		// Prepend 54 bytes, as encapsulation does, and send the frame from its new start.
+		// Prepend 54 bytes, as encapsulation does, and send the frame with these bytes.
 		out := xsk.Desc{Addr: in.Addr - 54, Len: in.Len + 54}
 		copy(m.Frame(out.Addr, 54), frame(seq, 54))
 		whole := append(frame(seq, 54), want...)
@@ -131,7 +131,7 @@ func TestShardAndWholeTogether(t *testing.T) {
 		}
 	}
 
-	// From the uplink to the pod: the frame arrives in another shard, and must be copied into the pod's shard.
+	// Send from the uplink to the pod. The frame arrives in another shard, and must be copied into the pod's shard.
 	if n := upXSK.Fill(chunks(m.Shard(2), 0, 8)); n != 8 {
 		t.Fatalf("Fill accepted %d addresses, want 8", n)
 	}
@@ -166,7 +166,8 @@ func noFaults(t *testing.T, s *xsk.Socket) {
 	}
 }
 
-// The kernel sends at most 32 frames per Kick, and older kernels 16 (asavie/xdp#9). Repeated kicks send the rest.
+// The kernel sends at most 32 frames per Kick, and older kernels send at most 16 (asavie/xdp#9). Repeated kicks send
+// the remaining frames.
 func TestKickBudgetAndRekick(t *testing.T) {
 	for _, budget := range []int{0, 64, 256} {
 		inNetns(t)
@@ -231,7 +232,7 @@ func TestKickDownAndUpAgain(t *testing.T) {
 		t.Fatalf("got the completion %d, want 256", done[0])
 	}
 	app.receive(t)
-	// The peer's queue starts shortly after its carrier returns, so send until a frame arrives.
+	// The peer's queue starts shortly after the peer's carrier returns, so send until a frame arrives.
 	var in [1]xsk.Desc
 	testnet.Until(t, "frame received after the flap", func() bool {
 		unix.Write(app.fd, frame(2, 64))
@@ -247,7 +248,7 @@ func TestKickBusyDropsOneAndCompletesIt(t *testing.T) {
 	m := xsktest.Memory(t, 1, 64)
 	a, b := veth(t, "v", 1, 1500)
 	s := open(t, m, m.Whole(), a, xsk.Options{})
-	down(t, b) // setting b down takes the carrier from its peer a
+	down(t, b) // when b is down, its peer a has no carrier
 	for i := range 3 {
 		s.Transmit([]xsk.Desc{write(m, xsk.Addr(i*xsk.ChunkSize), frame(i, 64))})
 	}
@@ -295,7 +296,7 @@ func TestKickAgainOnFullCompletionRing(t *testing.T) {
 	}
 }
 
-// After its device is deleted, a socket always reports ENXIO. Close still works.
+// After a socket's device is deleted, the socket always reports ENXIO. Close still works.
 func TestKickGoneAfterDeletion(t *testing.T) {
 	inNetns(t)
 	m := xsktest.Memory(t, 1, 64)

@@ -25,7 +25,7 @@ func (c *cluster) wantNoWarning(after string) {
 	var events corev1.EventList
 	c.read("/api/v1/events?fieldSelector=type=Warning", &events)
 	for _, e := range events.Items {
-		// The API server itself records such a warning when it starts slowly.
+		// Ignore warnings about a ServiceCIDR. The API server records them when it starts slowly.
 		if e.InvolvedObject.Kind == "ServiceCIDR" {
 			continue
 		}
@@ -115,12 +115,14 @@ func TestAHealthyClusterLooksHealthy(t *testing.T) {
 			c.detachAll([]*member{source.member})
 			c.wantGone("source.net1")
 
-			// Real drops must still be shown. A dropped SSDP discovery packet is such a drop, but it causes no warning.
+			// The status must still show real drops. picot drops this SSDP discovery packet, but the drop causes no
+			// warning.
 			_, _ = target.guest.Try("bash", "-c", "ip route add 239.0.0.0/8 dev eth0; echo >/dev/udp/239.255.255.250/1900")
 			_, _ = target.guest.Try("ping", "-c", "1", "-W", "0.1", "10.0.0.201")
 			c.wantShown(c.n2, "drops", "not_flooded_other", "unanswered_unknown_address")
 
-			// Migrate the guest back to node1, this time behind KubeVirt's bridge.
+			// Migrate the guest back to node1. This time the guest is behind the bridge that KubeVirt creates in the
+			// pod.
 			back := c.addLauncher(c.n1, "back", instance, "veth")
 			back.bindBridge(t)
 			target.pause()

@@ -17,7 +17,8 @@ import (
 )
 
 // A workload without port security cannot harm others with ARP and NDP announcements. In this test such a workload
-// keeps announcing the pool's free addresses, and the addresses of a host that it is not allowed to reach.
+// keeps announcing the pool's free addresses. It also announces the addresses of a host that it is not allowed to
+// reach.
 func TestAnnouncementsHarmNoOtherWorkload(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)

@@ -27,7 +27,7 @@ type wire struct {
 	fd int
 
 	mu   sync.Mutex
-	hear func(frame []byte) // guarded by mu; called for each received frame
+	hear func(frame []byte) // hear is called for each received frame; mu guards this field
 	done chan struct{}
 }
 
@@ -37,8 +37,8 @@ func (c *cluster) newWire(p *lab.Pod) *wire {
 	return c.newWireAt(p.Do, lab.PodDevice)
 }
 
-// newWireAt opens a raw packet socket on a device. The function inside must run its argument in the device's network
-// namespace.
+// newWireAt opens a raw packet socket on a device. The parameter "inside" is a function that must run its argument in
+// the device's network namespace.
 func (c *cluster) newWireAt(inside func(func() error) error, device string) *wire {
 	c.t.Helper()
 	w := &wire{t: c.t, hear: func([]byte) {}, done: make(chan struct{})}
@@ -177,7 +177,7 @@ func (s host) ns(t *testing.T, target netip.Addr) []byte {
 }
 
 // chatter returns the frames that a network stack sends before it uses its addresses: an MLD report, a Router
-// Solicitation, an ARP probe and a DAD solicitation.
+// Solicitation, an ARP probe and a Neighbor Solicitation for duplicate address detection (DAD).
 func (s host) chatter(t *testing.T) [][]byte {
 	t.Helper()
 	ll := netip.MustParseAddr("fe80::1234")

@@ -24,8 +24,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A VM in these tests has the interfaces "lan", "a" and "b". KubeVirt uses these device names for them in the VM's
-// pods.
+// A VM in these tests has the interfaces "lan", "a" and "b". These constants are the names of the matching devices,
+// which KubeVirt creates in the VM's pods.
 const (
 	ifLAN = "pod094a367b026"
 	ifA   = "podca978112ca1"
@@ -70,7 +70,7 @@ func (c *cluster) addCard(pod *member, network, ifname string) card {
 	return card{p, identity{p.mac(), ips[0].Address.IP.String(), ips[len(ips)-1].Address.IP.String()}}
 }
 
-// works starts the guest on this interface, and checks that it can ping the peer over IPv4 and IPv6.
+// works starts the guest on this interface, and checks that the guest can ping the peer over IPv4 and IPv6.
 func (k card) works(t *testing.T, peer identity) {
 	t.Helper()
 	k.resume(t)
@@ -246,8 +246,8 @@ routes: [{to: 10.9.0.0/16, via: [10.20.0.2]}]`), c.AddNetwork("other", 101, []st
 		file, vm string
 		before   string // the network of the interface lan in an earlier pod of the VM, if there is one
 		unlisted string // the interface to attach, as JSON, if the pod has no Multus annotation
-		// want has one entry per interface: the name of the interface's reservation, that reservation's spec.interface,
-		// and the guest's MAC.
+		// want has one entry per interface. An entry lists the name of the interface's reservation (the object that
+		// keeps its MAC and addresses), the reservation's spec.interface, and the guest's MAC.
 		want []string
 	}{
 		// The VM has no earlier pod in picot, as if the guest migrated from the network of another CNI plugin.
@@ -286,8 +286,8 @@ routes: [{to: 10.9.0.0/16, via: [10.20.0.2]}]`), c.AddNetwork("other", 101, []st
 	}
 }
 
-// A guest does not notice that a migration has moved it to another Network, and tries to keep its old DHCP lease. It
-// must end up with a lease of the new Network.
+// A guest does not notice that a migration has moved it to another Network, and tries to keep its old DHCP lease. In
+// the end the guest must have a lease of the new Network.
 func TestGuestReplacesTheLeaseOfAnotherNetwork(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -325,8 +325,8 @@ func TestGuestReplacesTheLeaseOfAnotherNetwork(t *testing.T) {
 	}
 	for _, g := range guests {
 		wantLease(g, "10.1.0.1")
-		// Only systemd-networkd must get a NAK. The other clients retry at random times, so they may send no request in
-		// the last eighth of this short lease.
+		// Require a DHCPNAK only for systemd-networkd. The other clients retry at random times, so they may send no
+		// request in the last eighth of this short lease.
 		if g.client.name == "networkd" && !slices.ContainsFunc(g.packets(moved), isNAK) {
 			t.Errorf("%s got no NAK, so it had to wait until its lease ended", g.Name)
 		}

@@ -81,7 +81,7 @@ func (l *keptLab) forceDelete(pod string) {
 	}
 }
 
-// wantRecreated waits until the endpoint of pod a is recreated with its old spec and is ready. It fails the test if the
+// wantRecreated waits until the endpoint of pod a is recreated with its old spec and is ready. The test fails if the
 // pod's FDBEntry or Neighbors were deleted meanwhile.
 func (l *keptLab) wantRecreated() {
 	l.t.Helper()
@@ -112,7 +112,7 @@ func (l *keptLab) wantRecreated() {
 	}
 }
 
-// wantAddressTaken checks that a new pod on node2 is refused when it asks for the address of pod a.
+// wantAddressTaken checks that picot refuses a new pod on node2 that asks for the address of pod a.
 func (l *keptLab) wantAddressTaken(name string) {
 	l.t.Helper()
 	s := l.b.cri.sandbox(name, "")
@@ -178,7 +178,8 @@ func TestEndpointIsDeletedWhileItsAgentIsDown(t *testing.T) {
 	l.server.Delete(t, keptPath)
 	l.forceDelete("ended")
 	l.server.Delete(t, "/apis/picot.dev/v1alpha1/namespaces/default/networkendpoints/ended.net1")
-	l.wantGone("ended.net1") // shows that the controller has cleaned up for the dead node1
+	// When this endpoint is gone, the controller has finished its cleanup for the dead node1.
+	l.wantGone("ended.net1")
 	l.wantAddressTaken("thief-1")
 
 	l.server.Patch(t, keptPath, `{"metadata": {"finalizers": null}}`)
@@ -194,8 +195,8 @@ func TestEndpointIsDeletedWhileItsAgentIsDown(t *testing.T) {
 	l.wantNothing()
 }
 
-// A terminating pod keeps its network until CNI DEL, or until the Pod is deleted by force. This holds even if its
-// endpoint is deleted first, as happens with foreground deletion and with the deletion of a namespace.
+// A terminating pod keeps its network until CNI DEL, or until the Pod is deleted by force. This is true even if the
+// pod's endpoint is deleted first, as happens with foreground deletion and with the deletion of a namespace.
 func TestTerminatingPodKeepsItsNetwork(t *testing.T) {
 	t.Parallel()
 	l := newKeptLab(t, "")
@@ -222,8 +223,8 @@ func TestTerminatingPodKeepsItsNetwork(t *testing.T) {
 	l.wantNothing()
 }
 
-// A static pod keeps running when its mirror Pod is deleted. It must keep its network too, although Kubernetes deletes
-// the endpoint together with the mirror Pod.
+// A static pod keeps running when its mirror Pod is deleted. The static pod must keep its network too, although
+// Kubernetes deletes the endpoint together with the mirror Pod.
 func TestStaticPodOutlivesItsPod(t *testing.T) {
 	t.Parallel()
 	const mirror = "kubernetes.io/config.mirror: hash"

@@ -21,7 +21,8 @@ import (
 )
 
 // wantKeyInCheckpoint waits until the checkpoint (the agent's saved state) of node n has the other node's current
-// public key, and the bindings of two pods. It fails the test if the checkpoint contains the private key of n.
+// public key, and the FDBEntries and Neighbors of two pods. The test fails if the checkpoint contains the private key
+// of n.
 func (c *cluster) wantKeyInCheckpoint(n, of *lab.Node) {
 	c.t.Helper()
 	id, err := keys.LoadIdentity(keys.Path(c.StateDir(), of.Name))
@@ -79,7 +80,7 @@ func TestKeysThroughANodesLife(t *testing.T) {
 		restart(n)
 		c.reaches(a, b)
 	}
-	// Cut node2 off from the API server, so that it keeps sending after its deletion, as a compromised node would.
+	// Cut node2 off from the API server, so that node2 keeps sending after its deletion, as a compromised node would.
 	c.way[2].Cut()
 	c.server.Restart(t)
 	testnet.Must(t, c.n1.WaitReady(testnet.Within(t, time.Minute), 1))

@@ -47,7 +47,8 @@ func (c *cluster) addLauncher(n *lab.Node, name, instance, deviceType string) *l
 func (p *launcherPod) mac() string { return p.result.Interfaces[1].Mac }
 
 // bindBridge moves the pod's interface into a bridge with a tap, as KubeVirt's bindings "bridge" and "managedTap" do
-// after CNI ADD. An empty bridge replaces KubeVirt's dummy device.
+// after CNI ADD. KubeVirt also creates a dummy device with the interface's old name; the test uses an empty bridge for
+// that.
 func (p *launcherPod) bindBridge(t *testing.T) {
 	t.Helper()
 	for _, command := range []string{
@@ -101,7 +102,7 @@ func (p *launcherPod) owns(key string) error {
 	return fmt.Errorf("%s is not bound to %s: %+v", key, want, p.c.stored())
 }
 
-// serves checks that the peers reach the guest in this pod at both addresses.
+// serves checks that the peers reach the guest in this pod at its IPv4 and its IPv6 address.
 func (p *launcherPod) serves(peers []*member) {
 	p.c.t.Helper()
 	for _, ip := range p.result.IPs {
@@ -251,7 +252,8 @@ func TestCNIHotPlug(t *testing.T) {
 	}
 	for _, unplug := range []func() error{
 		func() error { return second.del(second.list, second.sandbox) },
-		// Use a new simulated container runtime with an empty cache. libcni's GC would send DEL for cached attachments.
+		// Use a new simulated container runtime with an empty cache. Otherwise the GC function of libcni would itself
+		// call CNI DEL for the cached interface.
 		func() error { return c.runtime(c.n1).gc(second.list, first.sandbox) },
 	} {
 		c.attachAll([]*member{second})

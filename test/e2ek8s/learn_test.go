@@ -40,7 +40,7 @@ var patient = []string{"--learn-report=30s", "--learn-refresh=60s", "--learn-pro
 const quickRefresh = time.Second
 
 // learnLab is a cluster for tests of MAC learning. The endpoints of the pods vm1 and vm2 list no MAC, so the agents
-// learn the hosts behind them. The pod c on node1 has a static MAC and static addresses.
+// learn the hosts behind these pods. The pod c on node1 has a static MAC and static addresses.
 type learnLab struct {
 	*cluster
 	vm1, vm2, c *lab.Pod
@@ -282,14 +282,14 @@ func isUDP(b []byte) bool {
 	return false
 }
 
-// A learned host expires only if it is dead. For longer than the expiry time, one host only sends, and two others only
-// answer probes, one of them with a VLAN tag. The bindings of these three must stay, with few API writes. The bindings
-// of a dead host must be deleted, and the agents must not rewrite a static binding.
+// A learned host expires only if it is dead. For longer than the expiry time, one host only sends frames, and two other
+// hosts only answer probes (one with a VLAN tag). The FDBEntries and Neighbors of these three hosts must stay, with few
+// API writes. The agents must delete those of a dead host, and must not rewrite static entries.
 func TestLivesAndEnds(t *testing.T) {
 	t.Parallel()
 	const expiry = 12 * time.Second
 	l := newLearnLab(t, "--learn-expiry="+expiry.String())
-	// This host is a real network stack. After it has been learned, it only answers probes.
+	// This host is a real network stack. After the agent has learned the host, the host only answers probes.
 	silent := l.silentHost()
 	steady := hostN(1)
 	dead := hostN(2)
@@ -313,7 +313,7 @@ func TestLivesAndEnds(t *testing.T) {
 	l.wantHolder(steady, "node1", steady.v4)
 	l.wantHolder(silent, "node2", silent.v4, silent.v6)
 	l.wantHolder(tagged, "node1", tagged.v4)
-	// Read the writes before measuring span, so that all of them fall within span.
+	// Read the writes first and measure span afterwards, so that span covers all these writes.
 	since := l.writes()[written:]
 	span := time.Since(began)
 	most := int(span/quickRefresh) + 2

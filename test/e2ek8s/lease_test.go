@@ -33,7 +33,7 @@ type bridgedVM struct {
 	client  dhcpClient
 	ns      *testnet.NS
 	offered []netlink.Route // the IPv4 routes of the pod's interface after ADD
-	// offers and acks switch the pod's DHCP server on for DHCPOFFER and for DHCPACK messages.
+	// The pod's DHCP server sends DHCPOFFER only while offers is true, and DHCPACK only while acks is true.
 	offers, acks atomic.Bool
 	acked        atomic.Int32
 	stop         func()
@@ -88,12 +88,12 @@ func (v *bridgedVM) connectGuest(t *testing.T, client dhcpClient) {
 	v.ns.IP(t, "link set lan down")
 	v.ns.IP(t, "link set lan address "+v.mac())
 	v.ns.Exec(t, "ethtool", "-K", "lan", "tx", "off")
-	v.Exec(t, "ethtool", "-K", "guest", "tx", "off") // a DHCP client checks the checksum
+	v.Exec(t, "ethtool", "-K", "guest", "tx", "off") // otherwise the DHCP client would see invalid UDP checksums
 	v.IP(t, "link set guest master k6t")
 }
 
-// serveLikeKubeVirt imitates the DHCP server of KubeVirt's bridge binding. The server offers the next hop of the
-// interface's first route as the router, omits routes that contain the guest's address, and puts the default route
+// serveLikeKubeVirt imitates the DHCP server of KubeVirt's bridge binding. As the router, the server offers the next
+// hop of the interface's first route. It omits routes that contain the guest's address, and puts the default route
 // last.
 func (v *bridgedVM) serveLikeKubeVirt(t *testing.T) {
 	address := v.result.IPs[0].Address
@@ -157,7 +157,7 @@ func (v *bridgedVM) serveLikeKubeVirt(t *testing.T) {
 	}()
 }
 
-// reboot starts the guest's client without addresses, routes or a stored lease.
+// reboot starts the guest's DHCP client without addresses, routes or a stored lease.
 func (v *bridgedVM) reboot(t *testing.T) {
 	v.stop()
 	v.ns.Exec(t, "sh", "-ec", "ip link set lan down; ip address flush lan; ip link set lan up")
@@ -280,9 +280,9 @@ func (v *bridgedVM) renewAtThePod(t *testing.T) {
 	})
 }
 
-// A guest with two interfaces keeps the default routes of its other interface, unless the Network has default routes.
-// The other interface's routes have a high metric, so any default route from picot would win. Each of four DHCP clients
-// boots three times.
+// A guest has one interface in picot and one outside. It keeps the default routes of the outside interface, unless the
+// Network has default routes. The outside routes have a high metric, so any default route from picot would win. Each of
+// four DHCP clients boots three times.
 func TestGuestWithTwoCardsKeepsItsWayOut(t *testing.T) {
 	t.Parallel()
 	c := newLeaseCluster(t, map[string]string{"red": leaseGateway + "dhcp: {leaseSeconds: 20}"})

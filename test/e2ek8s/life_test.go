@@ -64,8 +64,9 @@ func TestLifeOfEndpoints(t *testing.T) {
 	}
 }
 
-// wantWritesSince compares the API writes with want, skipping the first "written" entries of the audit log. It waits
-// for missing entries, because the API server stores an object first and logs the write afterwards.
+// wantWritesSince compares the API writes in the audit log with want. The argument "written" is the number of log
+// entries to skip. The function waits for missing entries, because the API server stores an object first and logs the
+// write afterwards.
 func (c *cluster) wantWritesSince(written int, what string, want map[string]int) {
 	c.t.Helper()
 	var got map[string]int

@@ -25,8 +25,8 @@ const (
 	floodMACs   = 256 // the default limit of learned MACs per port
 )
 
-// A pod sends frames from a million MACs as fast as it can. The agent must enforce the port's learning limits, stay
-// within its API write rate, use little extra memory, and keep forwarding the frames of other pods.
+// A pod sends frames from a million MACs at full speed. The agent must enforce the port's learning limits, stay within
+// its API write rate, use little extra memory, and keep forwarding the frames of other pods.
 func TestMACFlood(t *testing.T) {
 	t.Parallel()
 	// Use the default timers, so that no learned MAC expires during the test.

@@ -35,7 +35,7 @@ var picot, pluginDir string
 // servers is a pool of API servers for the tests that need no special options.
 var servers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy}}
 
-// policyServers is a pool of API servers that also have the MultiNetworkPolicy CRD.
+// policyServers is a pool of API servers that have the MultiNetworkPolicy CRD in addition to picot's CRDs.
 var policyServers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy, Policies: true}}
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -50,8 +50,8 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	// The virtual machines of test/lab/vm are too slow to compile picot, so they get a prebuilt binary. The tests that
-	// run there need no CNI plugin.
+	// The virtual machines of test/lab/vm are too slow to compile picot, so PICOT_BINARY points to a prebuilt binary
+	// there. The tests that run in those machines need no CNI plugin.
 	picot = os.Getenv("PICOT_BINARY")
 	if picot != "" && os.Getenv("PICOT_TEST_KUBECONFIG") != "" {
 		return m.Run()
@@ -99,7 +99,7 @@ type cluster struct {
 	*lab.Lab
 	t      *testing.T
 	server *apitest.Server
-	way    ways           // proxies to the API server; all clients except api use them
+	way    ways           // proxies to the API server, used by all clients except the field api
 	api    *client.Client // a client with administrator rights
 	dir    string         // the directory of the kubeconfig files
 	n1, n2 *lab.Node
@@ -244,8 +244,8 @@ func (c *cluster) addRed() {
 	testnet.Must(c.t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 }
 
-// addPod adds a pod to the Network red. By default the MAC and the addresses are derived from the name, which must then
-// be a letter from a to f.
+// addPod adds a pod to the Network red. By default the MAC and the addresses are derived from the pod's name. In that
+// case the name must be a letter from a to f.
 func (c *cluster) addPod(n *lab.Node, name string, change ...func(*lab.PodOptions)) *lab.Pod {
 	c.t.Helper()
 	o := lab.PodOptions{
@@ -328,9 +328,9 @@ func (c *cluster) floods(from *lab.Pod, to ...*lab.Pod) (all []flood) {
 	return all
 }
 
-// singles is the number of pings that a continuous ping (a flood) may lose. It sends a request every 10 ms, so an
-// outage of 40 ms exceeds this limit. The limit is not zero, because on an overloaded machine the kernel drops single
-// frames.
+// singles is the number of requests that a continuous ping (type flood) may lose. The ping sends a request every 10 ms,
+// so an outage of 40 ms exceeds this limit. The limit is not zero, because on an overloaded machine the kernel drops
+// single frames.
 const singles = 3
 
 var echoReply = regexp.MustCompile(`bytes from \S+ icmp_seq=(\d+) `)
@@ -347,8 +347,8 @@ func (f flood) replies(t *testing.T) (count, highest int, out string) {
 	return count, highest, string(b)
 }
 
-// end stops the ping. It fails the test if a reply was duplicated or too many were lost. Requests after the last reply
-// do not count as lost, because they may still be queued at a busy agent.
+// end stops the ping, and fails the test if a reply was duplicated or too many replies were lost. Requests after the
+// last reply do not count as lost, because they may still be queued at a busy agent.
 func (f flood) end(t *testing.T) {
 	t.Helper()
 	_, before, _ := f.replies(t)

@@ -69,7 +69,7 @@ func (c *cluster) switchMulticast(value string) {
 }
 
 // picot tracks joins and leaves with every IGMP and MLD version, also across an upgrade and a crash of the agent. The
-// hosts join before multicast is enabled in the Network, so picot must discover them with queries.
+// hosts join their groups before multicast is enabled in the Network, so picot must discover the members with queries.
 func TestMembersOfAllVersionsJoinStayAndLeave(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -98,7 +98,8 @@ func TestMembersOfAllVersionsJoinStayAndLeave(t *testing.T) {
 
 	written := len(c.writes())
 	testnet.Must(t, c.n1.TakeOver(testnet.Within(t, time.Minute)), c.n1.Kill())
-	// The host sends this report only once, so the new agent must find the join by a query.
+	// The host joins a group while the agent is down, and sends its IGMP report only once. So the new agent must
+	// discover the membership with a query.
 	testnet.Must(t, learned.Sysctl("net.ipv4.igmp_qrv=1"))
 	c.joinGroups(learned.Do, "eth0", "239.6.6.6")
 	stay = append(stay, "d 239.6.6.6 - member")

@@ -21,8 +21,8 @@ func TestMemoryLimitIsNamedInTheErrorOfAPod(t *testing.T) {
 	a := c.startPod(c.n1, "a", "")
 
 	pod.SetLimit(int(pod.Used()) + 14)
-	// The memory limit leaves no room for another port. So CNI ADD times out for pod b, and then refuses pod c before
-	// an endpoint is created.
+	// The memory limit leaves no room for another port. So CNI ADD times out for pod b. For pod c, CNI ADD fails before
+	// it creates an endpoint.
 	for _, name := range []string{"b", "c"} {
 		_, err := a.add(a.list, a.cri.sandbox(name, ""))
 		wantCode(t, "pod "+name, err, types.ErrTryAgainLater, "raise the limit")

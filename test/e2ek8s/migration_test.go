@@ -32,8 +32,8 @@ func (c *cluster) wantReason(endpoint, reason string) {
 	})
 }
 
-// migrateTo creates the target of a live migration: a pod with the same MAC and addresses as the source pod. It checks
-// that the target is refused as a duplicate until both endpoints have the same instance ID.
+// migrateTo creates the target of a live migration: a pod with the same MAC and addresses as the source pod. migrateTo
+// also checks that picot refuses the target as a duplicate until both endpoints have the same instance ID.
 func (c *cluster) migrateTo(from *lab.Pod, name string, to *lab.Node) *lab.Pod {
 	c.t.Helper()
 	target := c.addPod(to, name, func(o *lab.PodOptions) {
@@ -53,8 +53,8 @@ func (c *cluster) setInstance(p *lab.Pod) {
 		p.Name, "", []byte(`{"spec":{"instanceID":"vm"}}`), &v1alpha1.NetworkEndpoint{}))
 }
 
-// A workload without a Pod object can be live-migrated. While the workload runs at the source, the target port gets
-// none of its frames, even if the target does duplicate address detection. The target's first announcement moves the
+// A workload without a Pod object can be live-migrated. While the workload runs at the source, no frame for it goes to
+// the target port, even if the target does duplicate address detection. The target's first announcement moves the
 // traffic to the target. Without an announcement, the traffic moves when the source's endpoint is deleted. Deleting the
 // target's endpoint moves the traffic back.
 func TestMigrationOfStaticMAC(t *testing.T) {

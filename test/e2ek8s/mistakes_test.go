@@ -61,7 +61,7 @@ func TestInvalidEditsEndNoTraffic(t *testing.T) {
 	c.wantNetworkCondition("red", "Ready=True Valid")
 }
 
-// The API server refuses a change to a Network if it would cut running pods off, and accepts other changes.
+// The API server refuses a change to a Network that would disconnect running pods, and accepts other changes.
 func TestNetworkInUseIsProtected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -73,7 +73,7 @@ func TestNetworkInUseIsProtected(t *testing.T) {
 		{`"prefixes": null`, "is in use"},
 		{`"prefixes": ["10.0.0.0/23", "fd00:10::/64", "10.7.0.0/24"]`, ""},
 		{`"prefixes": ["10.0.0.0/23", "fd00:10::/64"]`, ""},
-		{`"gateway": {"addresses": ["10.0.0.12"], "mac": "02:00:00:00:00:fe"}`, ""}, // the address of pod c
+		{`"gateway": {"addresses": ["10.0.0.12"], "mac": "02:00:00:00:00:fe"}`, ""}, // pod c already has this address
 		{`"gateway": null`, "gateway address 10.0.0.12 is in use"},
 	} {
 		if err := c.patchRed(`{"spec": {` + x.spec + `}}`); x.refusal == "" {

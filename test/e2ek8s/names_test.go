@@ -142,8 +142,8 @@ func (l *namesLab) wantRecords(name string, of ...identity) {
 	})
 }
 
-// published reads the EndpointSlices that picot wrote for a Service. It returns the pod name for each address in them,
-// and their resource versions.
+// published reads the EndpointSlices that picot wrote for a Service. It returns the pod name for each address in the
+// slices, and the slices' resource versions.
 func (l *namesLab) published(service string) (pods, versions []string) {
 	list, err := l.api.EndpointSlices("default").List(l.t.Context(), metav1.ListOptions{
 		LabelSelector: "endpointslice.kubernetes.io/managed-by=picot.dev,kubernetes.io/service-name=" + service})
@@ -176,8 +176,8 @@ func (l *namesLab) wantServiceEvent(service, reason, remedy string) {
 	})
 }
 
-// A real CoreDNS resolves a Service to the addresses that its pods have in the Network. It reads them from the
-// EndpointSlices that picot writes.
+// A real CoreDNS resolves a Service to the addresses that the Service's pods have in the Network. CoreDNS reads these
+// addresses from the EndpointSlices that picot writes.
 func TestServicesNameTheirNetwork(t *testing.T) {
 	t.Parallel()
 	l := &namesLab{cluster: newCluster(t)}
@@ -224,7 +224,8 @@ func (l *namesLab) checkPods() identity {
 	l.server.Apply(t, `{apiVersion: v1, kind: Pod, metadata: {name: db-0, labels: {app: db}},
   spec: {hostname: db-0, subdomain: db, nodeName: node2, containers: [{name: c, image: none}]}}`)
 	db := l.identityOf(member)
-	// A tenant can forge the network-status annotation and status.podIP, so picot must publish no address from them.
+	// A tenant can forge the network-status annotation and status.podIP, so picot must publish no address from these
+	// two fields.
 	l.runningPod("forger", `labels: {app: db}, annotations: {`+networkStatus+`: '[{"name": "red", "ips": ["10.0.0.1"]}]'}`, "")
 	l.server.Patch(t, podsPath+"forger/status", `{"status": {"podIP": "10.0.0.1"}}`)
 	l.setReady("forger", corev1.ConditionTrue)
@@ -282,8 +283,8 @@ func (l *namesLab) checkMistakes() {
 	}
 }
 
-// checkGuest checks that a guest resolves a Service with the setup of docs/names.md. It uses a real DHCP client and the
-// C library's resolver.
+// checkGuest checks that a guest resolves a Service with the setup of docs/names.md. The guest uses a real DHCP client
+// and the C library's resolver.
 func (l *namesLab) checkGuest(g *dhcpGuest, db identity) {
 	g.boot()
 	r := l.runtime(l.n2)
@@ -302,7 +303,8 @@ func (l *namesLab) checkGuest(g *dhcpGuest, db identity) {
 	})
 }
 
-// checkVM checks that a VM's DNS name survives a migration and a restart, although its pods have other names.
+// checkVM checks that a VM keeps its DNS name after a migration and a restart, although each new pod of the VM has a
+// different name.
 func (l *namesLab) checkVM() {
 	l.addService("vms", "red", "vm", "clusterIP: None")
 	l.server.CreateVM(l.t, "oracle")
@@ -333,8 +335,8 @@ func (l *namesLab) checkVM() {
 	l.wantRecords("vms", vm)
 }
 
-// checkRights checks that only picot-names may write EndpointSlices, and that it may not write the EndpointSlices that
-// kube-proxy uses.
+// checkRights checks that picot-names is the only picot account that may write EndpointSlices. Even picot-names may not
+// write the EndpointSlices that kube-proxy uses.
 func (l *namesLab) checkRights() {
 	const managed, headless = `"endpointslice.kubernetes.io/managed-by": "picot.dev"`, `"service.kubernetes.io/headless": ""`
 	const ours = managed + ", " + headless

@@ -74,8 +74,8 @@ func hopOf(conn net.Conn, limit time.Duration) (byte, error) {
 	return b[0], err
 }
 
-// connectRouted opens 12 connections per address family, and groups them by the letter that identifies their next hop.
-// It retries until all connections succeed, and each family uses exactly the next hops in "letters".
+// connectRouted opens 12 connections per address family, and groups the connections by the letter that identifies their
+// next hop. It retries until all connections succeed, and each family uses exactly the next hops in "letters".
 func (c *cluster) connectRouted(from *lab.Pod, letters string) (byHop map[byte][]net.Conn) {
 	c.t.Helper()
 	// The time limit grows with each attempt, so that a slow machine also succeeds.
@@ -123,9 +123,9 @@ func (c *cluster) wantNextHop(n *lab.Node, address, reason string) {
 	testnet.Must(c.t, err)
 }
 
-// A route that spreads flows over several next hops stops using a failed next hop, and uses it again after the repair.
-// The test only logs the failover times, because they depend on the machine's load. The tests of package nexthop check
-// those times.
+// If a route spreads flows over several next hops, picot stops using a failed next hop, and uses that hop again after
+// its repair. The test only logs the failover times, because they depend on the machine's load. The tests of package
+// nexthop check those times.
 func TestSpreadFlowsAvoidAFailedNextHop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -186,8 +186,8 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		return &member{cri: r, list: r.list("1.1.0", `"network": "red"`), sandbox: r.sandbox(name, annotations)}
 	}
 
-	// Tenants get three addresses before a route lists these addresses as next hops. The first address is requested,
-	// the second is a virtual address, and picot learns the third.
+	// Tenants get three addresses before a route lists these addresses as next hops. A pod requests the first address
+	// for its interface and the second as a virtual address. picot learns the third from a gratuitous ARP.
 	early := pod(c.n2, "early", `picot.dev/virtual-addresses: "red=10.0.0.21"`).asking("", "10.0.0.20")
 	c.attachAll([]*member{early})
 	wire := c.newWire(thief)
@@ -228,7 +228,7 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		c.detachAll([]*member{m})
 	}
 	claim("10.0.0.2")
-	// When this address is learned, the agent has also processed the earlier claim of 10.0.0.2.
+	// When the agent has learned this address, it has also processed the earlier gratuitous ARP for 10.0.0.2.
 	learned("10.0.0.23")
 	if got := c.identityOf(pod(c.n1, "plain", "")).v4; got == "10.0.0.2" || got == "10.0.0.3" {
 		t.Errorf("an ordinary pod got the next-hop address %s", got)
@@ -264,7 +264,7 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 		c.server.Patch(t, podsPath+"three/status", `{"status": {"conditions": [{"type": "ContainersReady", "status": "`+state+`"}]}}`)
 	}
 	ready("False")
-	// The pod ignores ARP requests until the agent has seen that its Pod is not ready.
+	// Make the pod ignore ARP requests until the agent has seen that the Pod is not ready.
 	three.Sysctl(t, "net.ipv4.conf.all.arp_ignore", "8")
 	c.attachAll([]*member{three})
 	testnet.Must(t, differ(addresses(three), freed))
@@ -281,8 +281,8 @@ func TestOnlyChosenPodsBecomeNextHops(t *testing.T) {
 	}
 }
 
-// Routers behind the external port work as next hops, although they send no frame by themselves. One router fails, and
-// later a third host takes over its addresses with another MAC, as a VRRP backup does.
+// Routers behind the external port work as next hops, although they only answer requests and send nothing else. One
+// router fails. Later a third host takes over that router's addresses with another MAC, as a VRRP backup does.
 func TestNextHopsBehindTheExternalPort(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(newCluster(t), hopGateway+

@@ -16,14 +16,14 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The agent learns no address from outside the Network's prefixes, from ARP probes or DAD, or from a zero or multicast
-// source. It learns no zero or multicast MAC, and nothing from its own probes. Frames never change a static binding. A
-// MAC does not move because of the frames that a migration's target sends at startup, such as DAD.
+// The agent learns no address from outside the Network's prefixes, from ARP probes or duplicate address detection
+// (DAD), or from a zero or multicast source. It learns no zero or multicast MAC, and nothing from its own probes.
+// Frames never change a static FDBEntry or Neighbor. The startup frames of a migration's target, such as DAD, do not
+// move a MAC.
 func TestWhatIsNotLearned(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t)
-	// Wait for node2 to get the static bindings of pod c. Otherwise node2 might try to learn that pod's MAC and
-	// addresses.
+	// Wait until node2 knows the static MAC and addresses of pod c. Otherwise node2 might try to learn them.
 	l.eventually(20*time.Second, "node2 to know c", func() error { return l.knows(l.n2, l.c.MAC, true) })
 	written := len(l.writes())
 	router := hostN(10)

@@ -96,7 +96,7 @@ func (c *cluster) stored() []binding {
 	return out
 }
 
-// name returns the documented object name of the binding for a MAC or an IP address in a network.
+// name returns the documented name of the FDBEntry for a MAC, or of the Neighbor for an IP address, in a network.
 func name(network, key string) string {
 	a, err := netip.ParseAddr(key)
 	switch {
@@ -236,7 +236,7 @@ type write struct {
 	Code                          int
 }
 
-// writes returns the writes of the agents and the controller so far.
+// writes returns the API writes that the agents and the controller have made so far.
 func (c *cluster) writes() []write {
 	c.t.Helper()
 	f, err := os.Open(c.server.AuditLog)

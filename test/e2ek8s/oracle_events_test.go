@@ -186,13 +186,14 @@ func (o *oracle) crashRouter(r *natRouter) {
 	o.logf("the container of %s crashes", r.name)
 	testnet.Must(o.t, r.process.Process.Kill())
 	_ = r.process.Wait() // the error only reports the signal
-	// Do not wait for the router to become ready. It needs its node's agent, which may be suspended until a later step.
+	// Do not wait for the router to become ready. The router needs the agent of its node, and that agent may be
+	// suspended until a later step.
 	o.after(2000, func() { r.process = runRouter(o.t, r.sandbox) })
 }
 
-// losePower stops a node permanently, and also the copies of its hosts on the reference bridge. The node's port on the
-// physical switch keeps its carrier. For some seeds the other nodes also lose their API server connections, as if the
-// API server had run on this node.
+// losePower stops a node permanently. It also stops the copies of that node's hosts on the reference bridge. The node's
+// port on the physical switch keeps its carrier. For some seeds the other nodes also lose their API server connections,
+// as if the API server had run on this node.
 func (o *oracle) losePower() {
 	n := o.doomed
 	o.logf("%s loses power", n.Name)
@@ -222,8 +223,9 @@ func (o *oracle) silenceServer() {
 	}
 }
 
-// startFault injects a random fault at node n, and repairs it after ms milliseconds. It chooses among the faults in
-// campaign_faults_test.go and two more. It skips faults that replace a host's device or need much CPU time.
+// startFault injects a random fault at node n, and repairs the fault after ms milliseconds. The candidates are the
+// faults in campaign_faults_test.go and two more that are defined here. Faults that replace a host's device or need
+// much CPU time are not used.
 func (o *oracle) startFault(n *lab.Node, ms int) {
 	guest := o.mobile[slices.Index(o.Nodes(), n)]
 	all := append(o.faults(&witness{Pod: guest.pod, network: "red"}),
@@ -249,8 +251,7 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 		}
 		o.logf("fault: %s (%s, %s)", name, n.Name, guest.name)
 		o.broken[f.of] = true
-		// The fault "agent stopped" can lose frames here, because it lasts longer than in the tests of
-		// campaign_test.go.
+		// The fault "agent stopped" can cause frame loss here, because the stop lasts longer than in campaign_test.go.
 		if f.harm.hits != nil || name == "agent stopped" {
 			o.lossy = true
 			o.deaf[n] = o.deaf[n] || strings.HasPrefix(f.of, "agent") || name == "endpoint deleted" || name == "device renamed"

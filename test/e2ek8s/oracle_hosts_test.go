@@ -54,9 +54,9 @@ type twin struct {
 	copies [2]*hostCopy
 	mac    net.HardwareAddr
 	number number // 0 while the host has no address
-	manner manner // what the host sent when it got its addresses
-	mute   bool   // the host has only sent replies so far
-	dead   bool   // its node has lost power
+	manner manner // the frames that the host sent when it got its addresses
+	mute   bool   // true if the host has sent only replies so far
+	dead   bool   // true if the host's node has lost power
 }
 
 type hostCopy struct {
@@ -71,7 +71,7 @@ func (o *oracle) newMAC() net.HardwareAddr {
 }
 
 // addTwin adds a host to a node or, if node is nil, to the physical switch. If listed is true, the host's endpoint
-// lists its MAC and addresses; otherwise picot has to learn them.
+// lists the host's MAC and addresses. Otherwise picot has to learn the MAC and the addresses.
 func (o *oracle) addTwin(name string, node *lab.Node, n number, listed bool) *twin {
 	h := &twin{name: name, node: node, mac: o.newMAC(), number: n}
 	var p *lab.Pod
@@ -150,8 +150,8 @@ func (o *oracle) replace(h *twin, mac net.HardwareAddr) number {
 type manner string
 
 const (
-	announces manner = "announces it"             // it sends gratuitous ARP and an unsolicited Neighbor Advertisement
-	checks    manner = "checks it for duplicates" // its kernel does DAD for IPv6, and it sends gratuitous ARP for IPv4
+	announces manner = "announces it"             // the host sends gratuitous ARP and an unsolicited Neighbor Advertisement
+	checks    manner = "checks it for duplicates" // the host does duplicate address detection for IPv6, and sends gratuitous ARP for IPv4
 	talks     manner = "sends from it"            // the host starts to send datagrams to the clients
 	silent    manner = "sends nothing but its answers"
 )

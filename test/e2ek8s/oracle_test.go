@@ -29,8 +29,9 @@ var (
 	bridgeTimed     = flag.Bool("bridge-timed", false, "make TestHealsLikeABridge check how soon picot heals, which needs an idle machine")
 )
 
-// healWithin is how much longer than the reference bridge picot may need to restore a flow after the faults. Without
-// the flag -bridge-timed this is no limit: the test watches the flows for this time, and then waits for any late flow.
+// healWithin is the extra time that picot may need, compared with the reference bridge, to restore a flow after the
+// faults. The test enforces this limit only with the flag -bridge-timed. Without the flag, the test watches the flows
+// for this time, and then waits for any late flow.
 const healWithin = 15 * time.Second
 
 // oracle runs a random schedule of host events and faults on a cluster. It applies the same host events to a Linux
@@ -42,9 +43,10 @@ type oracle struct {
 	lan, bridge *lab.Switch // the switch behind the external port, and the reference bridge
 	internet    *testnet.NS // the namespace of the server behind the NAT routers
 	hosts       []*twin
-	// clients are hosts that never change. There is one on each node, and the last is behind the external port.
+	// clients are hosts that never change. Each node has one client, and the last client is behind the external port.
 	clients []*twin
-	// mobile are hosts whose addresses change: a guest on each node, then three hosts behind the external port.
+	// mobile lists the hosts whose addresses change: first one guest per node, then three hosts behind the external
+	// port.
 	mobile      []*twin
 	pairs       []*vrrpPair
 	routers     []*natRouter
@@ -59,15 +61,15 @@ type oracle struct {
 	broken      map[string]bool    // the components that have had a fault; the key is fault.of
 	doomed      *lab.Node          // the node that loses power in this schedule, or nil
 	lossy       bool               // a fault may have destroyed frames
-	deaf        map[*lab.Node]bool // a fault may have destroyed frames of this node's guests before its agent saw them
+	deaf        map[*lab.Node]bool // true for a node if a fault may have dropped frames of its guests before the agent saw the frames
 	unannounced map[number]bool    // addresses that have moved without an announcement
 	outages     []outage
 	expired     map[cached]bool
 	probesFirst bool // hosts send three unicast probes to the old MAC before they broadcast
 }
 
-// newOracle builds a cluster of three nodes. The first two nodes each run a router pod, and either of them can serve
-// the external port.
+// newOracle builds a cluster of three nodes. The first two nodes each run a router pod, and either node can serve the
+// external port.
 func newOracle(t *testing.T, seed int) *oracle {
 	testnet.RequireRoot(t)
 	testnet.RequireTool(t, "nft", "keepalived", "unshare", "setpriv")
@@ -106,7 +108,7 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10
 	return o
 }
 
-// addHosts starts the agents, and adds all hosts. The name of a host on a node ends in the number of that node.
+// addHosts starts the agents, and adds all hosts. If a host runs on a node, the host's name ends in the node's number.
 func (o *oracle) addHosts() {
 	for i, n := range o.Nodes() {
 		client := o.addTwin(fmt.Sprint("client", i+1), n, number(11+i), true)
@@ -187,17 +189,18 @@ func (o *oracle) wantAllFlows() {
 
 // tally counts the results for the flows and connections of one or more test runs.
 type tally struct {
-	// flows counts the flows that both picot and the bridge deliver. healed counts those among them that moved to
+	// flows counts the flows that both picot and the bridge deliver. healed counts how many of these flows moved to
 	// another host or were interrupted during the run.
 	flows, healed int
-	// slowest is the longest time by which picot restored a flow later than the bridge did.
+	// slowest is the largest delay between the bridge restoring a flow and picot restoring the same flow.
 	slowest time.Duration
-	// These count the flows that picot need not deliver. The reasons are: a binding is frozen because it moved too
-	// often, the guest has only ever sent replies, or a binding belongs to the dead node.
+	// These fields count the flows that picot need not deliver. frozen: picot has locked a MAC or an address in place
+	// because it moved too often. mute: the guest has only ever sent replies. onDeadNode: the MAC or the address is
+	// still bound to the dead node.
 	frozen, mute, onDeadNode int
 	survived                 int // connections that survived the faults
-	// These count the connections that may break. The reasons are: the router or the client has ended, or the router's
-	// node was cut off.
+	// These fields count the connections that are allowed to break. ended: the router or the client has stopped.
+	// cutOff: the router's node was unreachable.
 	ended, cutOff int
 }
 
@@ -212,8 +215,8 @@ func (s tally) String() string {
 		s.flows, s.healed, s.slowest.Seconds(), s.frozen, s.mute, s.onDeadNode, s.survived, s.ended, s.cutOff)
 }
 
-// compare counts the flows that both picot and the bridge deliver to the same host. It returns the flows that picot has
-// not restored in time as "late". "decided" is false while picot may still restore a flow within healWithin.
+// compare counts the flows that both picot and the bridge deliver to the same host. The result "late" has the flows
+// that picot has not restored in time. "decided" is false while picot may still restore a flow within healWithin.
 func (o *oracle) compare(end time.Time) (sum tally, late map[probeFlow]string, decided bool) {
 	late = map[probeFlow]string{}
 	for f, d := range o.probes.current() {
@@ -246,8 +249,8 @@ func (o *oracle) describe(d delivery) string {
 	return fmt.Sprintf("%s answers since %.1f s", d.by, max(0, d.since.Sub(o.began).Seconds()))
 }
 
-// checkFlows fails the test unless picot delivers the same flows as the bridge after the faults. It watches for at
-// least healWithin, so that it also notices a flow that stops later.
+// checkFlows fails the test unless picot delivers the same flows as the bridge after the faults. checkFlows watches the
+// flows for at least healWithin, so that it also notices a flow that stops later.
 func (o *oracle) checkFlows(end time.Time) tally {
 	for ; ; time.Sleep(probeEvery) {
 		o.expireWrongEntries()
@@ -287,9 +290,10 @@ func (o *oracle) withoutExempt(late map[probeFlow]string, sum *tally) (failed []
 	return failed
 }
 
-// heldAddresses returns the addresses that picot is not allowed to move at present. For each, the binding of the
-// address or of its host's MAC is frozen after too many moves, or belongs to the dead node. Until that node is declared
-// down, only an announcement from a host on another node can take over its bindings (see docs/learning.md).
+// heldAddresses returns the addresses that picot is not allowed to move at present. An address is in "frozen" if picot
+// has locked the address or its host's MAC after too many moves. It is in "onDeadNode" if either is still bound to the
+// dead node. Until that node is declared down, only an announcement from a host on another node can move such an
+// address (see docs/learning.md).
 func (o *oracle) heldAddresses() (frozen, onDeadNode map[netip.Addr]bool) {
 	frozen = map[netip.Addr]bool{}
 	onDeadNode = map[netip.Addr]bool{}
@@ -358,16 +362,16 @@ func (o *oracle) checkConnections(end time.Time) (sum tally) {
 	return sum
 }
 
-// outage is the time in which a fault kept a node's agent from answering the other nodes.
+// outage is a period in which a fault prevented a node's agent from answering the other nodes.
 type outage struct {
 	node     *lab.Node // nil if the fault affected all nodes
 	underlay bool      // the node's kernel did not answer either
 	from, to time.Time
 }
 
-// looksDead reports whether an underlay fault has cut a node off for so long that the other nodes must treat it as
-// dead. The other nodes stop using its router after 5 s (see docs/routing.md). The paths between nodes need about a
-// second to recover, so a fault of more than 4 s is enough. On a busy machine that recovery can take any time, so
+// looksDead reports whether an underlay fault has cut node n off for so long that the other nodes must treat n as dead.
+// The other nodes stop using the router on n after 5 s (see docs/routing.md). The paths between nodes need about a
+// second to recover, so a fault of more than 4 s is enough. On a busy machine that recovery can take much longer, so
 // without the flag -bridge-timed every underlay fault is enough.
 func (o *oracle) looksDead(n *lab.Node) bool {
 	all := slices.DeleteFunc(slices.Clone(o.outages), func(x outage) bool { return x.node != nil && x.node != n })

@@ -31,7 +31,8 @@ const (
 	echoPort   = 7
 )
 
-// probeFlow identifies a stream of UDP probes from one address of a host to another address, and their echoes.
+// probeFlow identifies a flow: the UDP probes from one address of a host to another address, and the echoes of these
+// probes.
 type probeFlow struct {
 	sender   string
 	from, to netip.Addr
@@ -39,7 +40,7 @@ type probeFlow struct {
 
 func (f probeFlow) String() string { return fmt.Sprintf("%s: %s to %s", f.sender, f.from, f.to) }
 
-// delivery records which host answers a flow, and since when it has answered without interruption.
+// delivery records which host answers a flow, and since when that host has answered without interruption.
 type delivery struct {
 	by    string
 	since time.Time
@@ -126,8 +127,8 @@ func (p *probes) current() map[probeFlow][2]delivery {
 	return all
 }
 
-// updateFlows recomputes which hosts send probes to which addresses. Most hosts only answer, because their own traffic
-// would show picot where they are and so hide a stale binding.
+// updateFlows recomputes which hosts send probes to which addresses. Most hosts only answer. If they sent probes too,
+// picot would learn their location from these probes, and the test would miss a stale entry.
 func (o *oracle) updateFlows() {
 	flows := map[probeFlow]*twin{}
 	add := func(h *twin, from number, targets []number) {
@@ -175,9 +176,9 @@ type cached struct {
 	mac  string
 }
 
-// expireWrongEntries expires the entries with a wrong MAC in the hosts' neighbour caches. It expires each entry only
-// once: if picot gives the same wrong answer again, a real host would keep it for at least another 15 s. It skips an
-// entry if every move of its address was announced and no fault can have dropped the announcement.
+// expireWrongEntries expires the entries with a wrong MAC in the hosts' neighbour caches. Each entry expires only once:
+// if picot gives the same wrong answer again, a real host would keep that answer for at least another 15 s. An entry
+// does not expire if every move of its address was announced and no fault can have dropped the announcement.
 func (o *oracle) expireWrongEntries() {
 	for side := range 2 {
 		right := map[cached]bool{}
@@ -226,8 +227,7 @@ type natRouter struct {
 	ended   bool
 }
 
-// addRouter starts a router pod on a node. Its addresses in the cluster network differ from those of all earlier
-// routers.
+// addRouter starts a router pod on a node. Each router gets new addresses in the cluster's own network.
 func (o *oracle) addRouter(n *lab.Node) *natRouter {
 	i, runtime := len(o.routers)+1, o.runtime(n)
 	r := &natRouter{sources: []string{fmt.Sprintf("10.88.%d.2", i), fmt.Sprintf("fd88:%d::2", i)}, member: &member{
@@ -242,8 +242,8 @@ func (o *oracle) addRouter(n *lab.Node) *natRouter {
 }
 
 // addServer adds the server behind the routers. The reference bridge has no routers, so there the server itself has the
-// gateway's addresses. The server first sends each TCP client the source address that it sees, and then echoes the
-// data.
+// gateway's addresses. On each TCP connection, the server first sends the source address that it sees, and then echoes
+// the client's data.
 func (o *oracle) addServer() {
 	o.internet = testnet.New(o.t, "internet")
 	p, err := o.bridge.AddHost("server", o.newMAC().String(), gatewayNumber.strings()...)
@@ -297,7 +297,7 @@ func (all *connections) current() map[natConnection]connectionState {
 	return maps.Clone(all.state)
 }
 
-// keep opens a TCP connection, and exchanges a byte in each probe round until the connection breaks. It records the
+// keep opens a TCP connection, and exchanges a byte in each probe round until the connection breaks. keep records the
 // state of the connection, unless the connection could not be opened.
 func (all *connections) keep(ctx context.Context, client *twin, server netip.Addr) {
 	var conn net.Conn

@@ -17,8 +17,8 @@ import (
 // rounds is the number of random creation orders that the test tries, after the natural and the reverse order.
 const rounds = 6
 
-// Each node builds the same forwarding tables, in whatever order the Network, the SRv6Nodes, the endpoints and the
-// bindings of another node are created.
+// Each node builds the same forwarding tables, whatever the order in which the objects are created. The objects are the
+// Network, the SRv6Nodes, the endpoints, and the FDBEntries and Neighbors of another node.
 func TestOrderOfArrival(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -29,7 +29,7 @@ func TestOrderOfArrival(t *testing.T) {
 	for _, n := range []*lab.Node{c.n1, c.n2} {
 		testnet.Must(t, n.Start(testnet.Within(t, 20*time.Second)))
 	}
-	// node3 runs no agent. It exists only so that the underlay has a route to it.
+	// node3 runs no agent. The test adds node3 only so that the underlay has a route to that node.
 	n3, err := c.AddNode(lab.NodeOptions{Name: "node3", NoAgent: true})
 	testnet.Must(t, err)
 	writeNode := func(n *lab.Node) func() error {
@@ -69,7 +69,7 @@ func TestOrderOfArrival(t *testing.T) {
 		}
 		for _, i := range order {
 			testnet.Must(t, steps[i]())
-			time.Sleep(time.Duration(r.IntN(60)) * time.Millisecond) // so that the agents see some changes one by one
+			time.Sleep(time.Duration(r.IntN(60)) * time.Millisecond) // pause, so that the agents see some changes separately
 		}
 		for i, n := range []*lab.Node{c.n1, c.n2} {
 			testnet.Must(t, n.WaitReady(testnet.Within(t, 30*time.Second), 2))
@@ -86,8 +86,8 @@ func TestOrderOfArrival(t *testing.T) {
 				if round > 0 {
 					return errors.Join(differ(got.FDB, first[i].FDB), differ(got.Neighbors, first[i].Neighbors))
 				}
-				// Expect five MACs: two on this node, two on the other, and one on node3. Each has an IPv4, an IPv6 and
-				// a link-local address.
+				// Expect five MACs: two on this node, two on the other node, and one on node3. Each MAC has an IPv4, an
+				// IPv6 and a link-local address.
 				if len(got.FDB) != 5 || len(got.Neighbors) != 15 {
 					return fmt.Errorf("%d FDB entries, %d neighbours", len(got.FDB), len(got.Neighbors))
 				}

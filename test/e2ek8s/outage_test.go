@@ -55,8 +55,9 @@ func TestServerAway(t *testing.T) {
 	})
 }
 
-// One agent is stopped and one is killed while the API server is down. The new agents forward from their checkpoints,
-// remove no pinned BPF object and rewrite no API object. They apply new changes when the API server is back.
+// While the API server is down, the test stops one agent and kills the other. The new agents forward from their
+// checkpoints (the saved state on disk), remove no pinned BPF object and rewrite no API object. They apply new changes
+// when the API server is back.
 func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -121,8 +122,8 @@ func TestAgentsRestartWhileServerIsAway(t *testing.T) {
 	}
 }
 
-// wantCheckpoint waits until a node's checkpoint has all bindings and the published state of every node, including the
-// public key if the transport is UDP.
+// wantCheckpoint waits until a node's checkpoint (the agent's saved state) has all FDBEntries and Neighbors, and the
+// published state of every node. With the UDP transport, that state includes the node's public key.
 func (c *cluster) wantCheckpoint(n *lab.Node) {
 	c.t.Helper()
 	c.eventually(0, "a complete checkpoint of "+n.Name, func() error {

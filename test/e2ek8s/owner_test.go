@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// noRoutineProbes are flags with which an agent neither probes a silent host periodically, nor expires its binding.
-// Probes and expiry would repair a wrong binding in the end, and so hide that picot missed the host's move.
+// noRoutineProbes are agent flags that turn off the periodic probes of silent hosts and the expiry of learned entries.
+// Probes and expiry would repair a wrong entry in the end, and so hide that picot missed the host's move.
 var noRoutineProbes = []string{"--learn-probe=1h", "--learn-expiry=2h"}
 
 // pair returns the addresses 10.0.0.N and fd00:10::N.
@@ -146,8 +146,8 @@ func TestAddressReturnsWhenTheBackupStepsBackInSilence(t *testing.T) {
 	c.answers("after the split brain", client, addresses...)
 }
 
-// An address moves to another host, which does not announce it. picot must find the new host when a client sends to the
-// address.
+// An address moves to another host, and that host sends no announcement. picot must find the new host when a client
+// sends to the address.
 func TestClientFindsTheHostThatTookAnAddressInSilence(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(newClusterOn(t, underlayFor(model.UDP), apitest.Options{}, noRoutineProbes...),

@@ -20,7 +20,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// wantPeers waits until node1 knows exactly these other nodes, and has no problem.
+// wantPeers waits until node1 knows exactly the given other nodes and reports no problem.
 func (c *cluster) wantPeers(want ...string) {
 	c.t.Helper()
 	_, err := c.n1.WaitStatus(testnet.Within(c.t, time.Minute), func(s status.Status) error {
@@ -37,19 +37,21 @@ func (c *cluster) wantPeers(want ...string) {
 	testnet.Must(c.t, err)
 }
 
-// A node without a picot agent is not reported as a problem. Only its pods that ask for a Network are reported.
+// picot does not report a node without an agent as a problem. It reports only the pods on that node that ask for a
+// Network.
 func TestNodesWithoutPicot(t *testing.T) {
 	t.Parallel()
 	c := newClusterOn(t, lab.Options{Transport: model.UDP}, apitest.Options{}, append([]string{"--locator-pool=fd70::/48"}, mortal...)...)
 	annotate := func(node string, address any) {
 		c.server.Patch(t, "/api/v1/nodes/"+node, fmt.Sprintf(`{"metadata": {"annotations": {%q: "%s"}}}`, v1alpha1.AddressAnnotation, address))
 	}
-	// place sets the label of a node's agent pod, to simulate whether the DaemonSet runs on that node.
+	// place sets or removes the label of a node's agent pod. This simulates that the DaemonSet does or does not run on
+	// that node.
 	place := func(n *lab.Node, label string) {
 		c.server.Patch(t, "/api/v1/namespaces/picot-system/pods/picot-agent-"+n.Name, `{"metadata": {"labels": {"app.kubernetes.io/name": `+label+`}}}`)
 	}
 	annotate(c.n2.Name, c.n2.Address)
-	// Delete the lab's SRv6Node, so that the controller creates its own.
+	// Delete the SRv6Node that the lab created, so that the controller creates a new one.
 	testnet.Must(t, c.api.SRv6Nodes().Delete(t.Context(), c.n2.Name, metav1.DeleteOptions{}))
 	free := c.n2.Address
 	for name, os := range map[string]string{"windows": "windows", "excluded": "linux"} {
@@ -59,8 +61,8 @@ func TestNodesWithoutPicot(t *testing.T) {
 	}
 	c.start(0)
 
-	// Without DaemonSet pods, the controller assumes that agents are installed as packages, and expects one on every
-	// Linux node.
+	// If there are no DaemonSet pods, the controller assumes that agents are installed as packages, and expects an
+	// agent on every Linux node.
 	_, err := c.n1.WaitStatus(testnet.Within(t, time.Minute), func(s status.Status) error {
 		if len(s.Findings.About(finding.Node("excluded"))) == 0 {
 			return fmt.Errorf("findings %v, want one about the node without an agent", s.Findings)

@@ -93,8 +93,9 @@ func (c *cluster) wantPodEvent(pod, reason, text string) {
 	})
 }
 
-// wantProblemsOf waits until the node's problems match the regular expressions, with one problem per expression. It
-// considers only problems whose text begins with prefix. Without expressions it waits until there is no such problem.
+// wantProblemsOf waits until the node's problems match the regular expressions, with one problem per expression. Only
+// problems whose text begins with prefix count. Without expressions, wantProblemsOf waits until there is no such
+// problem.
 func (c *cluster) wantProblemsOf(n *lab.Node, prefix string, patterns ...string) {
 	c.t.Helper()
 	c.eventually(30*time.Second, "the problems of "+n.Name, func() error {
@@ -157,8 +158,8 @@ func (c *cluster) addDefinitions(plugins ...string) {
 	}
 }
 
-// picot reports a running pod that lacks a requested interface with an Event, a problem in the node's status, and a
-// metric. The problem and the metric are cleared when the pod gets the interface or is deleted.
+// If a running pod lacks a requested interface, picot reports this in an Event, as a problem in the node's status, and
+// in a metric. The problem and the metric are cleared when the pod gets the interface or is deleted.
 func TestPodsWithoutTheirInterfacesAreReported(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--metrics-addr", metricsAddr)
@@ -324,8 +325,8 @@ func TestAgentsWriteLittleOnPodsAndNodes(t *testing.T) {
 	}
 }
 
-// A node whose ports are all in use reports a problem, and refuses further pods at once. CNI GC frees a port, and does
-// not list all endpoints from the API server.
+// When all ports of a node are in use, the agent reports a problem and refuses further pods at once. CNI GC frees a
+// port without listing all endpoints from the API server.
 func TestFullNodeAndGC(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, "--max-ports=2", "--metrics-addr", metricsAddr)
@@ -344,7 +345,8 @@ func TestFullNodeAndGC(t *testing.T) {
 	}
 	c.lists()
 	before := lists()
-	// Call GC several times, so that a single LIST request by the controller does not fail the test.
+	// Call GC several times, so that the test can distinguish one LIST request per GC call from a single LIST request
+	// by the controller.
 	const rounds = 10
 	for range rounds {
 		testnet.Must(t, c.runtime(c.n2).gc(c.runtime(c.n2).list("1.1.0", `"network": "red"`)))

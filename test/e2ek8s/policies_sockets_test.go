@@ -24,7 +24,7 @@ import (
 type stack interface{ Do(func() error) error }
 
 // onBothPaths runs a test twice: with AF_XDP and native SRv6, and with AF_PACKET and UDP. The test must add the
-// argument "spec" to the spec of its Network, because that text selects AF_XDP or AF_PACKET.
+// argument "spec" to the spec of the Network, because this text selects AF_XDP or AF_PACKET.
 func onBothPaths(t *testing.T, test func(c *cluster, spec string)) {
 	t.Parallel()
 	for name, path := range map[string]struct {
@@ -103,7 +103,8 @@ func (c *cluster) waitAllowed(from stack, to []netip.Addr, port uint16) {
 	}
 }
 
-// tryDenied keeps connecting to a TCP port until the port answers, or until a policy has dropped a frame of an attempt.
+// tryDenied keeps connecting to a TCP port until the port answers, or until a policy drops a frame of one of these
+// connection attempts.
 func (c *cluster) tryDenied(from stack, to netip.Addr, port uint16) (denied bool) {
 	c.t.Helper()
 	testnet.Until(c.t, fmt.Sprintf("%s, port %d to answer or to be denied", to, port), func() bool {
@@ -222,7 +223,8 @@ func repeatedly(t *testing.T, f func() error) (stop func() error) {
 	return stop
 }
 
-// chat exchanges UDP datagrams between client and server until end is called. end fails the test if one was lost.
+// chat exchanges UDP datagrams between client and server until end is called. end fails the test if a datagram was
+// lost.
 func (c *cluster) chat(client, server stack, to []netip.Addr, port uint16) (end func()) {
 	c.t.Helper()
 	var flows []conversation

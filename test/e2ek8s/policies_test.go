@@ -34,7 +34,7 @@ func (c *cluster) allowWebToDB(name, ports string) {
 const sqlPorts = "{port: 5432}, {port: 5432, protocol: UDP}"
 
 // Allowed connections survive new policies, agent crashes, upgrades and migrations. After each of these events the
-// server sends the first packet. The policies permit this only if picot still knows the connection.
+// server sends the first packet. The policies let that packet pass only if picot still knows the connection.
 func TestConnectionsSurviveUnderPolicies(t *testing.T) {
 	onBothPaths(t, func(c *cluster, spec string) {
 		t := c.t
@@ -61,7 +61,8 @@ func TestConnectionsSurviveUnderPolicies(t *testing.T) {
 			for _, v := range connections {
 				testnet.Must(t, say(v.server, v.client, 8000, testnet.Patience), say(v.client, v.server, 8000, testnet.Patience))
 			}
-			// picot cannot recognize a UDP flow from a reply, so this works only if its flow table has survived.
+			// picot cannot recognize a UDP flow from a reply alone. So these replies pass only if picot's flow table
+			// has survived.
 			for _, v := range flows {
 				testnet.Must(t, say(v.server, v.client, 8, testnet.Patience))
 			}
@@ -101,7 +102,7 @@ func as(p *lab.Pod) func(*lab.PodOptions) {
 }
 
 // moveGuest simulates a live migration. It moves the target pod's interface into the guest's network namespace, and
-// sends RARP from it until the source endpoint is marked as Migrated.
+// sends RARP from that interface until the source endpoint is marked as Migrated.
 func (c *cluster) moveGuest(guest, target *lab.Pod) {
 	c.t.Helper()
 	c.wantReason(target.Name, "Standby")
@@ -137,7 +138,8 @@ func TestWhatPassesAnIsolatedPort(t *testing.T) {
 		for _, a := range db.Addresses {
 			v := c.converseByUDP(web, db, a, 5432)
 			testnet.Must(t, say(v.client, v.server, 20000, testnet.Patience), say(v.server, v.client, 20000, testnet.Patience), v.server.Close())
-			// A process that another test has just forked keeps the closed socket open until it calls exec.
+			// Retry, because a process that another test has just forked keeps the closed socket open until that
+			// process calls exec.
 			testnet.Eventually(t, 0, "an ICMP error from a closed port of "+a.String(), func() error {
 				if err := say(v.client, v.client, 1, time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
 					return errors.Join(errors.New("the port did not refuse the datagram"), err)
@@ -160,7 +162,7 @@ func TestWhatPassesAnIsolatedPort(t *testing.T) {
 	})
 }
 
-// labelled is a pod that the CNI plugin attaches. Its addresses and its MAC end in a given number.
+// labelled is a pod with labels that the CNI plugin attaches. The pod's addresses and MAC end in a given number.
 type labelled struct {
 	*member
 	addresses []netip.Addr
@@ -252,7 +254,7 @@ func TestChangesOfPoliciesHarmNoOtherFlow(t *testing.T) {
 // talker is a UDP socket for both address families, which counts the datagrams that it gets.
 type talker struct {
 	*net.UDPConn
-	heard [2]atomic.Int64 // IPv4, IPv6
+	heard [2]atomic.Int64 // the number of received datagrams: index 0 for IPv4, 1 for IPv6
 }
 
 func (c *cluster) newTalker(in stack, port int) *talker {

@@ -20,11 +20,11 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// everyday describes a common network program that the script testdata/program can run.
+// everyday describes a common network program. The script testdata/program runs such programs.
 type everyday struct {
 	name     string
 	protocol string   // at least one Event about the program's dropped frames must contain this word
-	needs    []string // the sorted settings that the program needs, which the Events must recommend
+	needs    []string // the settings that the program needs, sorted; the Events must recommend these settings
 }
 
 const setMulticast = "spec.multicast: {}"
@@ -58,7 +58,7 @@ func requireEverydayPrograms(t *testing.T) {
 type programRun struct {
 	stop  func()
 	ended [2]chan struct{}
-	err   [2]error // valid once ended is closed
+	err   [2]error // read err only after the channel "ended" is closed
 }
 
 func startProgram(t *testing.T, name string, hosts [2]*testnet.NS) *programRun {
@@ -93,8 +93,8 @@ func startProgram(t *testing.T, name string, hosts [2]*testnet.NS) *programRun {
 	return r
 }
 
-// works reports whether the program has exited successfully in host b. If so, it stops the program in host a. It fails
-// the test if the program has failed in host b or has exited in host a.
+// works reports whether the program has exited successfully in host b. If so, works stops the program in host a. The
+// test fails if the program has failed in host b or has exited in host a.
 func (r *programRun) works(t *testing.T, name string) bool {
 	t.Helper()
 	select {
@@ -111,7 +111,7 @@ func (r *programRun) works(t *testing.T, name string) bool {
 	return false
 }
 
-// awaitPrograms calls "works" for each program, until it has returned true for all.
+// awaitPrograms calls "works" repeatedly for each program, until "works" has returned true for all programs.
 func awaitPrograms(t *testing.T, works func(i int) bool) {
 	t.Helper()
 	began, done := time.Now(), make([]bool, len(everydayPrograms))
@@ -164,7 +164,7 @@ type deployment struct {
 	applied    []string // the settings that Events recommended and the test has applied
 }
 
-// createPods replaces the pods, as after a change of their template, and starts the program.
+// createPods replaces the pods, as Kubernetes does after a change of the pod template, and starts the program.
 func (d *deployment) createPods() {
 	c, t := d.c, d.c.t
 	if d.run != nil {
@@ -198,7 +198,7 @@ var (
 	addressRemedy   = regexp.MustCompile(`picot\.dev/virtual-addresses: ([\w-]+=[0-9a-f.:]*[0-9a-f])`)
 )
 
-// follow applies the fix that an Event recommends, unless it was applied before.
+// follow applies the fix that an Event recommends, unless the test has already applied that fix.
 func (d *deployment) follow(e corev1.Event) {
 	c, t := d.c, d.c.t
 	isNew := func(remedy *regexp.Regexp) (string, bool) {

@@ -22,7 +22,7 @@ var errGone = errors.New("it does not exist yet")
 const (
 	quota     = 16 << 20
 	nearly    = 768 << 10 // the bytes of the quota that stay free for new endpoints
-	queueable = 20        // the most writes that a node may queue per endpoint; an endpoint needs 4
+	queueable = 20        // the maximum number of queued API writes per endpoint; an endpoint needs 4 writes
 )
 
 // etcd exceeds its quota of 16 MiB while endpoints are being created, and later gets space again. Continuous pings must

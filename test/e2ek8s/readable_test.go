@@ -26,8 +26,8 @@ const (
 	forgedText = "a forged frame"
 )
 
-// tappedCluster has two nodes on one link, each with a pod of red. An attacker on the link reads all packets, and
-// sends its own.
+// tappedCluster has two nodes on one link, each with a pod in the Network red. An attacker on the link reads all
+// packets, and sends forged packets.
 type tappedCluster struct {
 	*cluster
 	ends     [2]*tappedNode
@@ -55,7 +55,7 @@ func countText(counter *atomic.Int64, frame []byte, text string) {
 }
 
 // newTappedCluster returns a cluster in which the controller writes the SRv6Nodes. The nodes share a link, so native
-// SRv6 would work without a route. Only the agents' transport setting keeps them from using native SRv6.
+// SRv6 would work without a route. Only the transport setting prevents the agents from using native SRv6.
 func newTappedCluster(t *testing.T, transport model.Transport) *tappedCluster {
 	underlay := lab.Options{Transport: transport, Underlay: lab.Shared, Discover: true, ExtraMTU: lab.RoomForUDP}
 	c := &tappedCluster{cluster: newClusterOn(t, underlay, apitest.Options{})}
@@ -104,7 +104,7 @@ func (c *tappedCluster) wantSecretsDelivered() {
 }
 
 // catchUp waits until the agents have seen all earlier writes to SRv6Nodes. It creates one more SRv6Node and waits
-// until the agents know it, because a watch delivers writes in order.
+// until the agents know this new object. That is enough, because a watch delivers writes in order.
 func (c *tappedCluster) catchUp(agents ...*lab.Node) {
 	c.t.Helper()
 	c.markers++
@@ -121,7 +121,7 @@ func (c *tappedCluster) catchUp(agents ...*lab.Node) {
 	}
 }
 
-// received returns how many frames a node's agent has received from its pod. It also updates n.locator.
+// received returns how many frames a node's agent has received from the node's pod. received also updates n.locator.
 func (c *tappedCluster) received(n *tappedNode) (frames uint64) {
 	s, err := n.Status(testnet.Within(c.t, 0))
 	testnet.Must(c.t, err)
@@ -181,8 +181,8 @@ func TestAttackerOnTheLinkReadsAndForgesNativeSRv6(t *testing.T) {
 }
 
 // Only the agents' setting chooses the transport. With writes to Nodes and SRv6Nodes, an administrator can break the
-// path between two nodes, but cannot make them send or accept a frame without encryption. The test applies each write
-// on top of the earlier ones. Some writes set fields that do not exist.
+// path between two nodes, but cannot make the nodes send or accept a frame without encryption. The test applies each
+// write on top of the earlier writes. Some writes set fields that do not exist.
 func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
 	t.Parallel()
 	c := newTappedCluster(t, model.UDP)
@@ -196,8 +196,8 @@ func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
 		c.server.Patch(t, "/api/v1/nodes/"+n.Name, fmt.Sprintf(`{"metadata": {"annotations": {"picot.dev/%s": "%s"}}}`, name, value))
 	}
 
-	// Wait until the controller has copied the annotation next-hop to the SRv6Node. By then it has also seen the
-	// annotation transport.
+	// Wait until the controller has copied the annotation "next-hop" to the SRv6Node. By then the controller has also
+	// seen the annotation "transport".
 	for _, n := range c.Nodes() {
 		annotate(n, "transport", model.Native)
 		annotate(n, "next-hop", n.Address)
@@ -224,7 +224,8 @@ func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
 		check("the spec {"+spec(c.n1)+"}", c.Nodes()...)
 	}
 
-	// Cut the agent of node2 off from the API server. Otherwise it would restore the status of its SRv6Node at once.
+	// Cut the agent of node2 off from the API server. Otherwise the agent would restore the status of its SRv6Node at
+	// once.
 	c.way[2].Cut()
 	otherKey := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
 	for _, receives := range []string{

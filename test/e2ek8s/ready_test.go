@@ -38,7 +38,7 @@ func (c *cluster) workloadFindings(n *lab.Node) finding.List {
 	return slices.DeleteFunc(s.Findings.AtLeast(finding.Workload), func(f finding.Finding) bool { return f.Object.Namespace != "default" })
 }
 
-// wantDropped makes the pod's guest ping until the pod's endpoint is not Ready because picot drops the guest's frames.
+// wantDropped makes the pod's guest ping while picot drops the guest's frames, until the pod's endpoint is not Ready.
 // The node must then report exactly one problem, with the same message as the Ready condition. That message must
 // contain all the given words.
 func (c *cluster) wantDropped(n *lab.Node, p *launcherPod, address string, code finding.Code, words ...string) {

@@ -39,7 +39,7 @@ func (c *cluster) serve(p *lab.Pod, name string, args ...string) {
 	cmd.Stderr = out
 	c.t.Cleanup(func() {
 		cancel()
-		_ = cmd.Wait() // the program was killed
+		_ = cmd.Wait() // ignore the error, which only says that the program was killed
 		if text, _ := os.ReadFile(out.Name()); c.t.Failed() {
 			c.t.Logf("%s in %s:\n%s", name, p.Name, lastLines(string(text), 40))
 		}
@@ -67,7 +67,7 @@ func overhear(w *wire) func() string {
 	}
 }
 
-// pxeDiscover returns the first request of a boot ROM.
+// pxeDiscover returns the DHCPDISCOVER that a PXE boot ROM sends.
 func pxeDiscover(t *testing.T, mac net.HardwareAddr) []byte {
 	ip := &layers.IPv4{Version: 4, TTL: 64, Protocol: layers.IPProtocolUDP, SrcIP: net.IPv4zero, DstIP: net.IPv4bcast}
 	u := &layers.UDP{SrcPort: 68, DstPort: 67}
@@ -82,8 +82,8 @@ func pxeDiscover(t *testing.T, mac net.HardwareAddr) []byte {
 	})
 }
 
-// A guest gets usable leases and a default route from dnsmasq on another node, and a PXE offer from a second dnsmasq on
-// its own node. Another pod receives none of these DHCP messages and Router Advertisements.
+// A guest gets usable leases and a default route from dnsmasq on another node. It also gets a PXE offer from a second
+// dnsmasq on the guest's own node. Another pod receives none of these DHCP messages and Router Advertisements.
 func TestServersInsideTheNetwork(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)

@@ -81,7 +81,8 @@ func (c *cluster) restartVM(name string) string {
 }
 
 // wantReserved waits until a reservation holds exactly the MAC and the addresses of id, and no endpoint uses them. It
-// returns the UIDs of their FDBEntry and Neighbors. If id is the zero value, it waits until there are no such objects.
+// returns the UIDs of the matching FDBEntry and Neighbors. If id is the zero value, wantReserved waits until the
+// reservation has no FDBEntry or Neighbor.
 func (c *cluster) wantReserved(reservation string, id identity) (uids []string) {
 	c.t.Helper()
 	c.eventually(time.Minute, "the bindings of "+reservation, func() error {

@@ -53,8 +53,8 @@ func startRouter(t *testing.T, s *sandbox, args ...string) *exec.Cmd {
 // stream is a TCP connection of which the test has both ends.
 type stream struct{ client, server net.Conn }
 
-// openStream listens at an address in the namespace "to", and dials until a connection has carried a byte. It retries
-// both the listening and the dialling. Listening can fail while a child process of another test still holds the
+// openStream listens at an address in the namespace "to", and dials until a connection has carried a byte. openStream
+// retries both the listening and the dialling. Listening can fail while a child process of another test still holds the
 // previous listener. A connection can fail if its flow moves to another router after the handshake.
 func openStream(t *testing.T, from, to *testnet.NS, dialled, listening string) (s stream) {
 	t.Helper()
@@ -248,7 +248,7 @@ func TestCNIGivesPodsTheNetworksRoutes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	for i, name := range []string{"red", "blue"} {
-		// On a busy machine, a request with 10,000 routes can exceed its time limit.
+		// Retry, because on a busy machine a request with 10,000 routes can time out.
 		c.eventually(0, "the API server to store "+name, func() error {
 			return c.AddNetwork(name, 100+i, []string{"10.0.0.0/24", "fd00:10::/64"}, `gateway: {addresses: [10.0.0.1, "fd00:10::1"]}
 grants: [{namespaces: [default], roles: [router]}]
@@ -261,7 +261,8 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 	red := r.list("1.1.0", `"network": "red"`)
 	blue := r.list("0.4.0", `"network": "blue"`)
 
-	// A pod keeps its default routes, and answers the kubelet through eth0 even if a route contains the node's address.
+	// A pod keeps its own default routes. It answers the kubelet through eth0, even if a route of the Network covers
+	// the node's address.
 	pod := r.sandbox("pod", "")
 	connectCluster(t, pod, outside, 1)
 	began := time.Now()
@@ -310,8 +311,8 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 	}
 }
 
-// If a Network has too many routes for a DHCP message, each client gets the first routes and all other settings. The
-// client uses these routes even if a second interface has the preferred default route.
+// If a Network has too many routes for a DHCP message, each client gets the first routes of the list and all other
+// settings. The client uses these routes even if a second interface has the preferred default route.
 func TestRealDHCPClientsGetTheNetworksRoutes(t *testing.T) {
 	t.Parallel()
 	testnet.RequireRoot(t)
@@ -333,7 +334,8 @@ routes: [{to: 10.96.0.0/12, via: [10.0.0.2]}, `+manyRoutes(200)+defaultRoutes+`]
 	}
 	for _, g := range guests {
 		want := []string{"default via 10.0.0.1 ", "10.9.0.0/16 via 10.0.0.9 ", "172.16.20.0/24 via 10.0.0.1 ", "10.96.0.0/12 via 10.0.0.1 ", "10.96.0.10", "example.test"}
-		// dhcpcd handles Router Advertisements itself, and some of its versions ignore the routes in them.
+		// Skip dhcpcd. It processes Router Advertisements itself, and some dhcpcd versions ignore the advertised
+		// routes.
 		if g.client.name != "dhcpcd" {
 			want = append(want, "fd09:11::/47 via fe80::")
 		}

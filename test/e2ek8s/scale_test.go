@@ -29,10 +29,11 @@ import (
 // metricsAddr is where the agents serve metrics, in their own namespaces.
 const metricsAddr = "127.0.0.1:9464"
 
-// TestScale measures how long an agent needs to program a large network, how much memory it uses, and the cost of one
-// more change. PICOT_SCALE sets the number of FDBEntries, all on another node; there are twice as many Neighbors.
-// PICOT_WATCHES sets the number of additional watches. The design sizes are 100000 entries and 4000 watches, for which
-// the API server needs about 5 GB. Without PICOT_SCALE the test is small, and only shows that the measurement works.
+// TestScale measures how long an agent needs to program a large network, how much memory the agent uses, and the cost
+// of one more change. PICOT_SCALE sets the number of FDBEntries, all on another node; there are twice as many
+// Neighbors. PICOT_WATCHES sets the number of additional watches. picot is designed for 100000 entries and 4000
+// watches; at that size the API server needs about 5 GB. Without PICOT_SCALE the test is small, and only shows that the
+// measurement works.
 func TestScale(t *testing.T) {
 	t.Parallel()
 	entries, _ := strconv.Atoi(os.Getenv("PICOT_SCALE"))
@@ -142,7 +143,7 @@ func memory(pid int, field string) int64 {
 	return 0
 }
 
-// metrics returns an agent's metrics by their name, which includes any labels.
+// metrics returns an agent's metrics, keyed by the metric's name with its labels.
 func (c *cluster) metrics(n *lab.Node) (map[string]float64, error) { return metricsAt(n, metricsAddr) }
 
 func metricsAt(n *lab.Node, address string) (map[string]float64, error) {
@@ -188,8 +189,7 @@ func (c *cluster) entry(i int) *v1alpha1.FDBEntry {
 		Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node2", Endpoint: ref}}
 }
 
-// fill writes the FDBEntries and Neighbors of node2 directly into etcd, in the form in which the API server stores
-// them.
+// fill writes the FDBEntries and Neighbors of node2 directly into etcd, in the API server's storage format.
 func (c *cluster) fill(entries int) {
 	c.t.Helper()
 	stored := func(m *metav1.ObjectMeta) {

@@ -24,7 +24,7 @@ import (
 )
 
 // natSite is a cluster of two nodes, each with a client pod (a "member") and a pod that runs "picot router". Router i
-// masquerades behind 10.88.i.2 and fd88:i::2, and forwards port 2222 to the first member.
+// uses 10.88.i.2 and fd88:i::2 as its NAT addresses, and forwards port 2222 to the first client pod.
 type natSite struct {
 	*cluster
 	outside          *testnet.NS
@@ -34,7 +34,7 @@ type natSite struct {
 func newNATSite(c *cluster) *natSite {
 	s, t := &natSite{cluster: c}, c.t
 	testnet.RequireTool(t, "unshare", "setpriv")
-	// The order of the addresses differs between the families.
+	// The IPv4 route and the IPv6 route list the two routers in opposite order.
 	testnet.Must(t, s.AddNetwork("red", 100, hopPrefixes, hopGateway+`mtu: 1380
 grants: [{namespaces: [default], roles: [router]}]
 routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10::3", "fd00:10::2"]}]`))
@@ -62,7 +62,7 @@ routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10
 	s.waitForBoth()
 	s.serve(s.outside, ":7", func(c net.Conn) {
 		fmt.Fprintln(c, c.RemoteAddr())
-		_, _ = io.Copy(c, c) // the client reports a broken connection
+		_, _ = io.Copy(c, c) // ignore the error, because the client reports a broken connection
 	})
 	return s
 }
@@ -92,7 +92,7 @@ func (s *natSite) serve(in *testnet.NS, address string, handle func(net.Conn)) {
 	}()
 }
 
-// greet connects to a server, and returns the first line that it sends.
+// greet connects to a server, and returns the first line that the server sends.
 func (s *natSite) greet(from *sandbox, server string, limit time.Duration) (c net.Conn, line string, err error) {
 	if err := from.Do(func() (err error) {
 		c, err = net.DialTimeout("tcp", server, limit)
@@ -189,11 +189,11 @@ func (b *busyConnections) survive(event string) {
 
 func (s *natSite) pause(n *lab.Node, d time.Duration) {
 	defer testnet.Pause(s.t, n.PID())()
-	time.Sleep(d) // the length of the fault
+	time.Sleep(d) // d is the duration of the fault
 }
 
-// Connections through a NAT router survive when agents are suspended or killed. They would survive with a single
-// router, so the standby router must not take over.
+// Connections through a NAT router survive when agents are suspended or killed. With a single router the connections
+// would survive, so with two routers the standby router must not take over.
 func TestNATConnectionsSurviveTheFaultsOfAgents(t *testing.T) {
 	t.Parallel()
 	// This test needs the UDP transport. With the lab's native SRv6, a node publishes no address that other nodes can
@@ -255,7 +255,7 @@ func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
 			l, err = net.Listen("tcp", ":0")
 			return err
 		}) != nil {
-			return // the client gets no port
+			return // the client notices the failure, because it receives no port number
 		}
 		defer l.Close()
 		defer context.AfterFunc(t.Context(), func() { l.Close() })()
@@ -288,8 +288,8 @@ func TestPassiveTransfersAndForwardedPortsWorkWithTwoRouters(t *testing.T) {
 	}
 }
 
-// Two routers are behind the external port. The active router stays active when the port moves to another node. Only
-// the node that serves the port probes the routers, and in this test that node has no pod in the Network.
+// Two routers are behind the external port. The active router stays active when the port moves to another node. The
+// routers are probed only by the node that serves the port, and in this test that node has no pod in the Network.
 func TestActiveRouterOutsideOutlastsTheHolder(t *testing.T) {
 	t.Parallel()
 	l := newHolderLab(t)
@@ -318,8 +318,8 @@ func TestActiveRouterOutsideOutlastsTheHolder(t *testing.T) {
 	holder, next := l.holder(l.Nodes()...)
 	testnet.Must(t, holder.Stop(testnet.Within(t, 0)))
 	l.wantSwitchPort(next)
-	// Wait until the node that now serves the port has probed both routers. Until then, the pod's node uses the router
-	// that the previous node chose.
+	// Wait until the external port's new node has probed both routers. Until then, the pod's node uses the router that
+	// the port's previous node chose.
 	for _, a := range []string{"10.0.0.200", "10.0.0.201", "fd00:10::200", "fd00:10::201"} {
 		l.wantNextHop(next, a, "it answers")
 	}

@@ -17,7 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// statusUsers has an account with the role picot-status, and a tenant who has that role in its own namespace only.
+// statusUsers is the manifest of two accounts. One has the role picot-status in the whole cluster. The other is a
+// tenant with that role only in the tenant's namespace.
 const statusUsers = `
 {apiVersion: v1, kind: ServiceAccount, metadata: {name: watcher, namespace: picot-system}}
 ---

@@ -18,9 +18,11 @@ import (
 // deletes is an admission webhook that can delay the deletion of an FDBEntry or a Neighbor. The API server calls the
 // webhook after checking the request's preconditions, and before deleting the object.
 type deletes struct {
-	mu   sync.Mutex
-	held map[string]func() // maps an object's name to a function that runs once before its deletion; guarded by mu
-	done map[string]bool   // guarded by mu; the objects whose function has run
+	mu sync.Mutex
+	// held maps an object's name to a function that runs once before that object is deleted. mu guards the map.
+	held map[string]func()
+	// done contains the names of the objects whose function has run. mu guards the map.
+	done map[string]bool
 }
 
 func (c *cluster) newDeletes() *deletes {
@@ -84,8 +86,9 @@ func (d *deletes) ran(object string) bool {
 	return d.done[object]
 }
 
-// The cleanup of stale bindings must not delete a binding that was refreshed or taken over after the cleanup listed it.
-// The test checks both cleanups: the controller's, and the one by the agent that manages the binding.
+// A cleanup first lists the stale bindings (FDBEntries and Neighbors), and then deletes them. It must not delete a
+// binding that was refreshed or taken over between these two steps. The test checks both the controller's cleanup and
+// the cleanup of the agent that manages the binding.
 func TestRefreshedAgainstSweep(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, append([]string{"--learn-expiry=6s"}, mortal...)...)
@@ -96,7 +99,7 @@ func TestRefreshedAgainstSweep(t *testing.T) {
 		at    *wire
 		to    string
 		sweep func(s host) (stop func())
-		// meanwhile changes the binding while the webhook delays its deletion.
+		// meanwhile changes the binding while the webhook delays the deletion of that binding.
 		meanwhile func(s host)
 	}{
 		{"the controller deletes a binding that is refreshed", l.w2, "node2", func(s host) func() {

@@ -36,7 +36,7 @@ func TestTakeoverWritesNothing(t *testing.T) {
 }
 
 // A new agent does not wait for the node's Lease to expire if the old agent has exited. Here the old agent cannot
-// release the Lease, because its connection to the API server has stopped responding.
+// release the Lease, because the API server no longer responds on the old agent's connection.
 func TestNewAgentDoesNotWaitForTheLeaseOfOneThatHasEnded(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

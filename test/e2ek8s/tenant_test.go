@@ -20,9 +20,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The owner of a namespace cannot take over a node's own devices by writing their names into endpoints. The admission
-// policy refuses such an endpoint, and without that policy the agent refuses it. The node's addresses, links, routes,
-// rules and settings must not change.
+// The owner of a namespace cannot take over a node's own devices by writing the device names into endpoints. The
+// admission policy refuses such an endpoint, and without that policy the agent refuses the endpoint. The node's
+// addresses, links, routes, rules and settings must not change.
 func TestCreatorOfEndpointsTakesNothingOfANode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

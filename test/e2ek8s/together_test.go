@@ -26,9 +26,9 @@ func (c *cluster) powerOff(n *lab.Node) {
 	testnet.Must(c.t, n.Kill())
 }
 
-// The external port and a virtual address fail over even if their node dies together with the API server that the other
-// nodes use. client-go's health check is off in these tests, so picot's own check must replace the dead connections.
-// TestSilentConnectionIsReplaced checks the exact timing.
+// A node dies together with the API server that the other nodes use. The external port and a virtual address of that
+// node must still fail over. client-go's health check is off in these tests, so picot's own check must replace the dead
+// connections. TestSilentConnectionIsReplaced checks the exact timing.
 func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 	t.Parallel()
 	l := newHolderLab(t)
@@ -64,8 +64,8 @@ func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 	t.Logf("the external port moved after %v", time.Since(began).Round(100*time.Millisecond))
 }
 
-// Two of three nodes die, and with them both replicas of the controller. Replacement pods on the third node must get
-// the addresses of the pods that they replace.
+// Two of three nodes die, and both replicas of the controller die with these nodes. Each replacement pod on the third
+// node must get the addresses of the pod that it replaces.
 func TestReplacedPodsStartWhileTwoOfThreeNodesAreDead(t *testing.T) {
 	t.Parallel()
 	c := newClusterWith(t, apitest.Options{}, mortal...)
@@ -101,7 +101,7 @@ func TestReplacedPodsStartWhileTwoOfThreeNodesAreDead(t *testing.T) {
 		testnet.Must(t, pods.Delete(t.Context(), pod, *metav1.NewDeleteOptions(0)))
 		c.server.Delete(t, endpointsPath+pod+".net1")
 	}
-	// An evicted pod stays Terminating forever, because its kubelet is dead. Its ReplicaSet creates a replacement
+	// An evicted pod stays Terminating forever, because its kubelet is dead. The pod's ReplicaSet creates a replacement
 	// anyway.
 	testnet.Must(t, pods.Delete(t.Context(), "web-a", *metav1.NewDeleteOptions(30)))
 	c.wantGone("launcher.net1")

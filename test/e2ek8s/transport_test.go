@@ -44,7 +44,8 @@ func (c *cluster) wantConnected(nodes ...*lab.Node) {
 	}
 }
 
-// register makes a node look newly registered by its kubelet: its Node has an InternalIP, and it has no SRv6Node.
+// register puts a node into the state right after kubelet registration: the Node has an InternalIP, and no SRv6Node
+// exists yet.
 func (c *cluster) register(n *lab.Node) {
 	c.t.Helper()
 	testnet.Must(c.t, c.RemoveManifest("node-"+n.Name))
@@ -80,8 +81,8 @@ func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	wantMTU()
 	c.wantAllColumns()
 
-	// This node's MTU is just enough to carry the existing network over UDP and IPv4. It would be too small for a new
-	// network.
+	// This node's MTU is just enough to carry the existing network over UDP and IPv4. The MTU would be too small for a
+	// new network.
 	n3 := c.addNode(lab.NodeOptions{BehindRouter: true, Uplink: "ens5", MTU: mtu + model.SRv6Overhead + model.UDPOverhead4})
 	c.register(n3)
 	far := c.addPod(n3, "c", small)

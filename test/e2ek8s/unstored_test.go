@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A guest announces itself once, while its agent cannot reach the API server. Its bindings must be stored later, even
-// if that agent crashes or is upgraded first.
+// A guest announces itself once, while the agent of its node cannot reach the API server. The guest's FDBEntry and
+// Neighbors must be stored later, even if that agent crashes or is upgraded first.
 func TestOneAnnouncementIsEnough(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(t *testing.T, l *learnLab, announce func()){

@@ -56,7 +56,8 @@ func (c *cluster) patchWith(path string, patch map[string]any) {
 	c.server.Patch(c.t, path, string(text))
 }
 
-// annotate sets an annotation in the VM's template. KubeVirt copies it to the VM's pods only at the VM's next start.
+// annotate sets an annotation in the VM's template. KubeVirt copies the annotation to the VM's pods only at the VM's
+// next start.
 func (vm *askingVM) annotate(key, value string) {
 	vm.c.server.Patch(vm.c.t, apitest.VirtualMachines+vm.name, fmt.Sprintf(`{"spec": {"template": {"metadata": {"annotations": {%q: %q}}}}}`, key, value))
 }

@@ -83,8 +83,8 @@ func (a attack) send(t *testing.T, as *rest.Config) (code int, answer string) {
 	return response.StatusCode, string(body)
 }
 
-// wantRefused fails the test unless the API server refuses the attacker's request. It first checks that the request is
-// valid, by sending it as the administrator.
+// wantRefused fails the test unless the API server refuses the attacker's request. wantRefused first sends the same
+// request as the administrator, to check that the request is valid.
 func (a attack) wantRefused(t *testing.T, admin, attacker *rest.Config) {
 	t.Helper()
 	if a.method == http.MethodPut {
@@ -118,7 +118,7 @@ func agentAttacks() []attack {
 		{"PUT", nodeLeases + "/node-b", `{"holderIdentity":"node-a/1"}`},
 		{"POST", nodeLeases, `{"metadata":{"name":"invented"}}`},
 		{"PATCH", "/api/v1/nodes/node-b", `{"spec":{"taints":[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]}}`},
-		// These requests try to make the other node's agent delete or release its bindings.
+		// These requests try to make the other node's agent delete or release its bindings (FDBEntries and Neighbors).
 		{"PATCH", podEndpoint, `{"metadata":{"finalizers":null}}`},
 		{"PATCH", podEndpoint, `{"spec":{"addresses":null}}`},
 		{"PATCH", podEndpoint, `{"spec":{"instanceID":"vm"}}`},
@@ -132,8 +132,8 @@ func agentAttacks() []attack {
 		collection := path[:strings.LastIndex(path, "/")]
 		all = append(all, attack{"DELETE", path, ""}, attack{"DELETE", collection, ""}, attack{"PATCH", path, orphan})
 	}
-	// These requests try to change a binding so that the attacker may take it over or delete it, in one write or in
-	// two.
+	// These requests try to change a binding so that the attacker may take it over or delete it, either in the same
+	// write or in a second write.
 	for _, path := range bindings {
 		for _, owner := range []string{`"managingNode":"node-b"`, `"managingNode":"node-a","endpoint":{"uid":"mine"}`} {
 			for _, rest := range []string{`}`, `,"instanceID":"vm"}`, `,"reservation":"pod"}`, `,"virtual":true}`} {

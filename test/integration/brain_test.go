@@ -21,8 +21,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// brain is a test node that runs the agent's learning logic (the "learning core"), but without real frames. Its fake
-// data plane reports every host in the field "present" as just seen.
+// brain is a test node that runs the agent's learning logic (the "learning core"), but without real frames. The node's
+// fake data plane reports recent traffic from every host in the field "present".
 type brain struct {
 	*node
 	core  *learning.Core
@@ -34,7 +34,7 @@ type brain struct {
 	poke    chan struct{}
 	present map[packet.MAC]bool
 	ops     map[model.Op]int
-	stored  map[model.Op]int // the number of writes that the API server has stored, by operation
+	stored  map[model.Op]int // the number of writes that the API server has stored, keyed by operation
 	done    chan struct{}
 }
 

@@ -17,8 +17,8 @@ import (
 )
 
 // TestChurn starts with many endpoints on two nodes, and then creates and deletes endpoints at a steady rate. In the
-// end both nodes must agree with the API server, no binding may be left over, and the agents must have made no
-// unnecessary write.
+// end both nodes must agree with the API server, and no unused FDBEntry or Neighbor may remain. The agents must have
+// made no unnecessary write.
 func TestChurn(t *testing.T) {
 	t.Parallel()
 	standing := testnet.Size(32, 200)

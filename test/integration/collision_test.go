@@ -58,7 +58,7 @@ func (r *rig) collisionIP(t *testing.T) {
 	second := endpoint(unique("ep"), net, "node-b", mac(2), "10.0.0.2", "10.0.0.1")
 	testnet.Must(t, create(r.c, second))
 	r.untilCondition(t, second, v1alpha1.ConditionConflict, metav1.ConditionTrue, "Duplicate")
-	r.untilReady(t, second) // the endpoint is ready with its other address
+	r.untilReady(t, second) // the endpoint is still ready, because its other address has no conflict
 	r.bothAgree(t)
 	if n := r.neighbor(t, net, "10.0.0.1"); string(n.Status.MAC) != mac(1) {
 		t.Errorf("10.0.0.1 moved to the MAC %s, want it to stay with the first endpoint", n.Status.MAC)

@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// rival wraps the API client of a node's writer to cause conflicts. Just before some of the patches and deletes, it
-// changes the stored object.
+// rival wraps the API client of a node, to cause write conflicts. Just before some of the node's patches and deletes,
+// the rival changes the stored object.
 type rival struct {
 	*client.Client
 	admin  *client.Client
@@ -38,8 +38,8 @@ func (r *rival) Delete(ctx context.Context, at client.Resource, name, uid, versi
 	return r.Client.Delete(ctx, at, name, uid, version)
 }
 
-// steal changes an object just before the node writes it. It does so at most three times for each object, so that the
-// write finally succeeds.
+// steal changes an object just before the node writes it. steal changes each object at most three times, so that the
+// node's write finally succeeds.
 func (r *rival) steal(at client.Resource, name string) {
 	n, _ := r.tries.LoadOrStore(at.Name+"/"+name, new(atomic.Int32))
 	if rand.Float64() > r.share || n.(*atomic.Int32).Add(1) > 3 {
@@ -58,8 +58,8 @@ func (r *rival) steal(at client.Resource, name string) {
 	}
 }
 
-// TestConflicts lets a second writer change most objects after a node has decided to write them, but before the write.
-// The write's precondition must then fail. The node must count the conflict and decide again from its cache. The final
+// TestConflicts lets a second writer change most objects between a node's decision to write and the write itself. The
+// write's precondition must then fail. The node must count the conflict and decide again from its cache. The final
 // state must be correct, and must keep the second writer's changes.
 func TestConflicts(t *testing.T) {
 	t.Parallel()
@@ -73,8 +73,8 @@ func TestConflicts(t *testing.T) {
 	for i := range 30 {
 		eps = append(eps, endpoint(unique("ep"), net, "node-a", mac(i+1), v1alpha1.IPAddress(fmt.Sprintf("10.0.0.%d", i+1)), v1alpha1.IPAddress(fmt.Sprintf("fd00::%x", i+1))))
 	}
-	// Another node has already learned some of the endpoints' MACs, so the agent must patch these entries instead of
-	// creating them.
+	// Another node has already learned some of the endpoints' MACs. So the agent must patch the FDBEntries of these
+	// MACs, and cannot create them.
 	for i := range 10 {
 		m := mac(i + 1)
 		o := &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), ObjectMeta: label(net+"."+strings.ReplaceAll(m, ":", "-"), net),

@@ -62,7 +62,7 @@ func controllerClient(t *testing.T, s *apitest.Server) *client.Client {
 	return c
 }
 
-// untilActive waits until one of two replicas is active, and returns it.
+// untilActive waits until one of two replicas is active, and returns that replica.
 func untilActive(t *testing.T, a, b *replica) (active *replica) {
 	t.Helper()
 	testnet.Until(t, "an active replica", func() bool {
@@ -78,7 +78,8 @@ func untilActive(t *testing.T, a, b *replica) (active *replica) {
 	return active
 }
 
-// The active replica of the controller writes the conditions of Networks. When it stops, the other replica takes over.
+// The active replica of the controller writes the conditions of Networks. When that replica stops, the other replica
+// takes over.
 func TestControllerChecksNetworks(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -88,7 +89,7 @@ func TestControllerChecksNetworks(t *testing.T) {
 
 	old := network(unique("net"), 5, "10.0.0.0/24")
 	testnet.Must(t, create(c, old))
-	time.Sleep(1100 * time.Millisecond) // creation times are whole seconds
+	time.Sleep(1100 * time.Millisecond) // wait, because creation timestamps have a resolution of one second
 	young := network(unique("net"), 5, "10.1.0.0/24")
 	testnet.Must(t, create(c, young))
 	condition := func(name, kind string, status metav1.ConditionStatus, reason string) {
@@ -111,7 +112,8 @@ func TestControllerChecksNetworks(t *testing.T) {
 	handed := time.Now()
 	untilActive(t, a, b)
 	t.Logf("handed over in %v", time.Since(handed).Round(time.Millisecond))
-	// When the older Network is deleted, the younger one gets the ID, and its conditions report that.
+	// When the older Network is deleted, the younger Network gets the ID that both asked for, and reports this in its
+	// conditions.
 	testnet.Must(t, c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, old.Name, "", ""))
 	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionTrue, "Valid")
 }

@@ -40,8 +40,8 @@ func TestAPI(t *testing.T) {
 	t.Run("examples", func(t *testing.T) { testExamples(t, s) })
 }
 
-// testExamples checks that the API server accepts every object of the examples. It skips the objects of KubeVirt and
-// Multus, whose schemas this server does not have. The server does not serve Deployments, PodDisruptionBudgets or
+// testExamples checks that the API server accepts every object of the examples. The test skips the objects of KubeVirt
+// and Multus, whose schemas this server does not have. The server does not serve Deployments, PodDisruptionBudgets or
 // NetworkPolicies either, so for these kinds the test only checks the field names.
 func testExamples(t *testing.T, s *apitest.Server) {
 	files, err := filepath.Glob(filepath.Join(apitest.Root(), "examples", "*.yaml"))
@@ -219,7 +219,8 @@ func testChanges(t *testing.T, s *apitest.Server) {
 	}
 }
 
-// testStatus checks that status is a subresource of a Network, but an ordinary field of a binding.
+// testStatus checks that status is a subresource of a Network, but an ordinary field of a binding (an FDBEntry or a
+// Neighbor).
 func testStatus(t *testing.T, s *apitest.Server) {
 	c := s.Client(t)
 	n := network(unique("net"), 9)

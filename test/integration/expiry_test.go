@@ -38,7 +38,7 @@ func TestWatchExpired(t *testing.T) {
 
 	way.Cut()
 	testnet.Must(t, r.c.Delete(ctx(), resource(gone), gone.Name, "", ""))
-	for i, e := range eps[:10] { // node-b removes its endpoints now, and node-a only after it reconnects
+	for i, e := range eps[:10] { // node-b finishes the deletion of its endpoints now; node-a does so only after it reconnects
 		r.remove(t, e)
 		if i%2 == 1 {
 			r.untilGone(t, e)
@@ -56,7 +56,8 @@ func TestWatchExpired(t *testing.T) {
 	if after := r.a.snapshot(); len(after.FDB) != len(before.FDB) || len(after.Neighbors) != len(before.Neighbors) {
 		t.Errorf("node-a has %d entries while it is disconnected, want %d as before", len(after.FDB), len(before.FDB))
 	}
-	// Discard the history: a restarted API server has an empty watch history, and compaction removes etcd's.
+	// Discard the history of changes. The restart empties the API server's watch cache, and the compaction removes the
+	// old revisions from etcd.
 	r.s.Kill(t)
 	r.s.Restart(t)
 	r.s.Compact(t)

@@ -19,7 +19,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestAgentsHoldExternalPortsOnlyInTheirOwnName writes one Lease in turn as two agents and as a tenant.
+// TestAgentsHoldExternalPortsOnlyInTheirOwnName checks that an agent can take the Lease of an external port only for
+// its own node. Two agents and a tenant write that Lease in turn.
 func TestAgentsHoldExternalPortsOnlyInTheirOwnName(t *testing.T) {
 	t.Parallel()
 	s := server(t)

@@ -179,8 +179,7 @@ func (r *rig) full(t *testing.T) {
 	}
 }
 
-// reservedForAnother checks that an address that is reserved for one endpoint must be released before another endpoint
-// can get it.
+// reservedForAnother checks that an endpoint cannot get an address while the address is reserved for another endpoint.
 func (r *rig) reservedForAnother(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	a := r.allocator(t, "node-a")
@@ -198,7 +197,7 @@ func (r *rig) reservedForAnother(t *testing.T) {
 	r.untilGone(t, e)
 }
 
-// startsElsewhere checks that an endpoint can use an address that another node reserved for it.
+// startsElsewhere checks that an endpoint can use its reserved address even if a different node made the reservation.
 func (r *rig) startsElsewhere(t *testing.T) {
 	net, name := r.network(t, "10.0.0.0/24"), unique("ep")
 	first, err := r.allocator(t, "node-a").Allocate(ctx(), net, named(name), "", nil)
@@ -218,8 +217,8 @@ func (r *rig) startsElsewhere(t *testing.T) {
 	r.untilGone(t, e)
 }
 
-// createdAgain checks that an endpoint keeps its address when it is deleted and recreated on another node, as happens
-// with a StatefulSet's pod. The allocation waits until the old endpoint has released the address.
+// createdAgain checks that an endpoint keeps its address when the endpoint is deleted and recreated on another node, as
+// happens with a StatefulSet's pod. The allocation waits until the old endpoint has released the address.
 func (r *rig) createdAgain(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	name := unique("ep")
@@ -268,8 +267,8 @@ func (r *rig) reservedIsNotLearned(t *testing.T) {
 	}
 }
 
-// neverClaimed checks that the controller deletes a reserved address if no endpoint asks for it, and otherwise keeps
-// it.
+// neverClaimed checks that the controller deletes the reservation of an address that no endpoint asks for. The
+// controller must keep the reservation if an endpoint asks for the address.
 func (r *rig) neverClaimed(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	a := r.allocator(t, "node-a")
@@ -291,8 +290,8 @@ func (r *rig) neverClaimed(t *testing.T) {
 	}
 }
 
-// check tests the address checker. It must find nothing in a healthy cluster, and must report a Neighbor whose endpoint
-// no longer exists.
+// check tests the address checker. The checker must find no problem in a healthy cluster, and must report a Neighbor
+// whose endpoint no longer exists.
 func (r *rig) check(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24")
 	got, err := r.allocator(t, "node-a").Allocate(ctx(), net, named("checked"), "", []netip.Addr{netip.MustParseAddr("10.0.0.9")})

@@ -34,8 +34,8 @@ func TestLearnedPath(t *testing.T) {
 	t.Run("budget", r.budget)
 }
 
-// moves checks that a learned MAC is created, moves to another node at once together with its IP address, and is
-// deleted only by its own node. Learning must not change a static binding.
+// moves checks the FDBEntry of a learned MAC. The entry is created, moves to another node at once together with the
+// host's IP address, and is deleted only by the node that manages it. Learning must not change a static entry.
 func (r *rig) moves(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	a := startBrain(t, r.s, "node-a", net, learning.Options{}, config{})
@@ -51,7 +51,7 @@ func (r *rig) moves(t *testing.T) {
 		}
 		return nil
 	})
-	b.observe(macOf(1), packet.IP{}, arpnd.Weak) // a frame that is not an announcement is only weak evidence
+	b.observe(macOf(1), packet.IP{}, arpnd.Weak) // a frame that is not an announcement is only weak evidence of the host's location
 	b.observe(macOf(1), packet.IP{}, arpnd.Strong)
 	e = r.holds(t, net, mac(1), "node-b")
 	if e.Status.Moves != 1 || e.Status.MovesSince == nil || e.Status.Endpoint.Name != "port-node-b-"+net {
@@ -76,8 +76,8 @@ func (r *rig) moves(t *testing.T) {
 	if after := r.fdb(t, net, mac(2)); after.ResourceVersion != before.ResourceVersion {
 		t.Errorf("a static entry was written: %+v, then %+v", before.Status, after.Status)
 	}
-	// An endpoint that lists a MAC turns the MAC's learned FDBEntry into a static entry, whichever node learned it. The
-	// entry stays static even if that node sees the MAC again.
+	// An endpoint that lists a MAC turns the MAC's learned FDBEntry into a static entry, whichever node learned the
+	// MAC. The entry stays static even if that node sees the MAC again.
 	claim := endpoint(unique("ep"), net, "node-a", mac(3), "10.0.0.3")
 	testnet.Must(t, create(r.c, claim))
 	r.untilReady(t, claim)
@@ -94,7 +94,7 @@ func (r *rig) moves(t *testing.T) {
 	}
 }
 
-// heard is a fake learning core that only records the results of its writes.
+// heard replaces the agent's learning logic, and only records the results of the API writes.
 type heard struct {
 	results chan model.Result
 }
@@ -105,8 +105,8 @@ func (h heard) feedback(f model.Feedback) {
 	}
 }
 
-// preconditions checks that a delete or a takeover of a binding changes nothing if it uses an outdated version. The
-// result of the failed write must contain the current binding.
+// preconditions checks that a request to delete or take over a binding changes nothing if the request has an outdated
+// resource version. The result of the failed write must contain the current binding.
 func (r *rig) preconditions(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	h := heard{results: make(chan model.Result, 1)}
@@ -161,8 +161,9 @@ func (r *rig) preconditions(t *testing.T) {
 	}
 }
 
-// clocks runs two nodes whose clocks are 30 s ahead and behind, and sets one clock back by an hour. The nodes must keep
-// active hosts, write lastObserved once per interval, and expire silent hosts.
+// clocks runs two nodes, one with a clock that is 30 s ahead and one with a clock that is 30 s behind. Then the test
+// sets one clock back by an hour. The nodes must keep active hosts, write lastObserved once per interval, and expire
+// silent hosts.
 func (r *rig) clocks(t *testing.T) {
 	net := r.network(t, "10.0.0.0/8")
 	o := learning.Options{ReReport: 200 * time.Millisecond, Refresh: 500 * time.Millisecond, Probe: 800 * time.Millisecond, Expiry: 3 * time.Second,
@@ -174,7 +175,8 @@ func (r *rig) clocks(t *testing.T) {
 	a.isPresent(macOf(1), true)
 	b.isPresent(macOf(2), true)
 	began := time.Now()
-	// A busy API server can delay the first refresh beyond these rounds.
+	// Continue the loop below until both nodes have refreshed an entry, because a busy API server can delay the first
+	// refresh.
 	refreshed := func() bool { return a.count(model.OpRefresh) > 0 && b.count(model.OpRefresh) > 0 }
 	for i := 0; i < int(2*o.Expiry/o.ReReport) || (!refreshed() && time.Since(began) < testnet.Patience); i++ {
 		a.observe(macOf(1), ipOf(1), arpnd.Strong)
@@ -201,8 +203,9 @@ func (r *rig) clocks(t *testing.T) {
 	})
 }
 
-// eachNode is the number of bindings per node. The default is small enough for every test run, but these bindings still
-// need far more refreshes than the rate limit allows. Use -bindings=5000 for a full-size run.
+// eachNode is the number of learned bindings (FDBEntries and Neighbors) per node. The default is small enough for every
+// test run, but these bindings still need far more refreshes than the rate limit allows. Use -bindings=5000 for a
+// full-size run.
 var eachNode = flag.Int("bindings", testnet.Size(200, 1000), "how many bindings each of two nodes refreshes")
 
 // budget checks that two nodes with many bindings (see eachNode) keep their refreshes within the cluster's rate limit.
@@ -234,8 +237,8 @@ func (r *rig) budget(t *testing.T) {
 	testnet.Until(t, "a refresh", func() bool { return a.issued(model.OpRefresh)+b.issued(model.OpRefresh) > before })
 	done := a.issued(model.OpRefresh) + b.issued(model.OpRefresh) - before
 	took := time.Since(began)
-	// Allow two extra bursts per node. After a pause a node sends up to 9 refreshes at once, and a burst from just
-	// before the measurement may be counted in it.
+	// Allow two extra bursts per node. After a pause a node sends up to 9 refreshes at once, and the count may include
+	// a burst from just before the measurement.
 	most := int(1.1*took.Seconds()*perSecond) + 2*2*10
 	if done > most {
 		t.Errorf("%d refreshes in %v, want at most %d", done, took, most)
@@ -273,7 +276,7 @@ func (r *rig) budget(t *testing.T) {
 	}
 }
 
-// order is a fake learning core that records the order in which its writes complete.
+// order replaces the agent's learning logic, and records the order in which the API writes complete.
 type order struct {
 	mu   sync.Mutex
 	seqs []uint64

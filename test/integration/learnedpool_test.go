@@ -25,7 +25,8 @@ func (r *rig) learn(t *testing.T, net string, ip netip.Addr, behind string) {
 }
 
 // learnedGivesWay checks that endpoints can get every address of a pool, including learned addresses. The allocator
-// uses the free address first. Then it takes addresses from the endpoint that has the most learned addresses.
+// uses the free address first. Then the allocator takes addresses away from the endpoint that has the most learned
+// addresses.
 func (r *rig) learnedGivesWay(t *testing.T) {
 	for _, prefix := range []string{"10.0.0.0/29", "fd00::/125"} {
 		net := r.network(t, v1alpha1.Prefix(prefix))

@@ -112,8 +112,8 @@ func untilRenewed(t *testing.T, s *apitest.Server, node, holder string) {
 	})
 }
 
-// Only one agent process of a node writes at a time. A newer process starts writing only after the older one has
-// released the node's Lease or stopped renewing it.
+// Only one agent process of a node writes at a time. A newer process starts writing only after the older process has
+// released the node's Lease or stopped renewing the Lease.
 func TestNodeLease(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -133,7 +133,7 @@ func TestNodeLease(t *testing.T) {
 	if h := *nodeLease(t, s, "node-a").Spec.HolderIdentity; h != "node-a/2" {
 		t.Errorf("the Lease is held by %s, want node-a/2", h)
 	}
-	// A process that knows that it is the node's only agent takes the Lease without waiting.
+	// If a process knows that no other agent runs on the node, it takes the Lease without waiting.
 	third := startProcess(t, rc, "node-a", "3", true, time.Hour)
 	untilWrites(t, "a lone process to write", third, true)
 	untilWrites(t, "the other to step down", second, false)

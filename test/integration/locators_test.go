@@ -22,7 +22,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// A requested locator that covers an address in use is refused with a reason, and the node keeps its previous locator.
+// The controller refuses a requested locator (a node's SRv6 prefix) that covers an address in use, and reports the
+// reason. The node keeps its previous locator.
 func TestLocatorInUseIsRefused(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -79,7 +80,7 @@ spec: {podCIDR: "fd00:244::/64", podCIDRs: ["fd00:244::/64"]}
 	annotate(v1alpha1.LocatorAnnotation, "2001:db8:1:4::/64")
 	uses("n1", "2001:db8:1:4::/64", "")
 
-	// A kubelet cannot invalidate another node's locator by reporting an address inside it.
+	// A kubelet cannot invalidate another node's locator by reporting an address inside that locator.
 	s.Patch(t, "/api/v1/nodes/n1/status", `{"status":{"addresses":[{"type":"InternalIP","address":"2001:db8:1:3::1"}]}}`)
 	annotate(v1alpha1.NextHopAnnotation, "ff02::1")
 	uses("n1", "2001:db8:1:4::/64", "not a global or link-local IPv6 address")

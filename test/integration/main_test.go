@@ -82,7 +82,7 @@ func server(t *testing.T) *apitest.Server {
 	return servers.Get(t)
 }
 
-// label returns the metadata of a binding, with the label of its network.
+// label returns the metadata of an FDBEntry or a Neighbor, with the label that identifies the network.
 func label(name, net string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.NetworkLabel: net}}
 }

@@ -27,7 +27,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// node is the Kubernetes side of one agent, connected as in a real agent, but without ports.
+// node is the part of one agent that talks to Kubernetes. Its components are connected as in a real agent, but it has
+// no ports.
 type node struct {
 	events  *events.Recorder
 	name    string
@@ -42,15 +43,15 @@ type node struct {
 	mu     sync.Mutex
 	state  model.State
 	gates  source.Gates
-	writes map[string]int // the number of writes, by a key such as "patch networkendpoints ok"
+	writes map[string]int // the number of writes, keyed by a text such as "patch networkendpoints ok"
 }
 
 // config holds the optional settings of a test node.
 type config struct {
 	keepWatching time.Duration
 	log          *slog.Logger
-	rival        *rival               // if set, it changes objects just before the node writes them
-	feedback     func(model.Feedback) // gets the results of the writes of learned bindings; nil turns learning off
+	rival        *rival               // if set, the rival changes objects just before the node writes them
+	feedback     func(model.Feedback) // called with the result of each API write for a learned host; nil turns learning off
 	rate         float64              // writes per second, and also the burst size; the default is 2000
 }
 
@@ -104,8 +105,8 @@ func newNode(t *testing.T, rc *rest.Config, name string, c config) *node {
 	return n
 }
 
-// loop applies the changes from the Source, which watches the API server, to the node's state. The agent's event loop
-// does the same.
+// loop applies the changes from the Source (the component that watches the API server) to the node's state, as the
+// agent's event loop does.
 func (n *node) loop(ctx context.Context) {
 	open := false
 	for {
@@ -159,8 +160,8 @@ func (n *node) refusal(ep *v1alpha1.NetworkEndpoint) []model.Problem {
 	return n.source.EndpointProblems(model.EndpointKey{Namespace: ep.Namespace, Name: ep.Name})
 }
 
-// verify returns an error that lists the differences between the node's bindings and the objects on the API server. It
-// computes the expected bindings itself, without the code under test.
+// verify returns an error that lists the differences between the node's bindings (MACs and addresses) and the objects
+// on the API server. verify computes the expected bindings itself, without the code under test.
 func (n *node) verify(c *client.Client) error {
 	var fdb v1alpha1.FDBEntryList
 	var neigh v1alpha1.NeighborList

@@ -31,9 +31,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// stale is the age at which a Lease counts as stale in these tests. It spans many renewals, so that no node seems dead
-// on an overloaded machine. If all renewals stall, the controller considers itself disconnected before it declares any
-// node dead.
+// stale is the age at which a Lease counts as stale in these tests. This time spans many renewals, so that no node
+// seems dead on an overloaded machine. If all renewals stall, the controller considers itself disconnected before it
+// declares any node dead.
 const stale = 3 * time.Second
 
 // fleet is a group of simulated nodes that renew their Leases, with a controller that checks them.
@@ -45,8 +45,8 @@ type fleet struct {
 
 	mu     sync.Mutex
 	silent map[string]bool
-	// Each node lists the nodes that it cannot hear in an annotation of its Lease. notes overrides this list, by node
-	// name.
+	// Each node lists the nodes that it cannot hear in an annotation of its Lease. notes maps a node's name to a text
+	// that replaces this list.
 	notes map[string]string
 }
 
@@ -74,7 +74,8 @@ func startFleet(t *testing.T, s *apitest.Server, prefix string, count int, withN
 	return f
 }
 
-// disband removes the nodes from the cluster. Otherwise they would count as silent nodes in the next subtest.
+// disband removes the nodes from the cluster. Otherwise the next subtest would count them as nodes that have stopped
+// renewing their Leases.
 func (f *fleet) disband() {
 	for _, name := range f.names {
 		testnet.Must(f.t, f.c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, name, "", ""))
@@ -82,7 +83,7 @@ func (f *fleet) disband() {
 	}
 }
 
-// renew renews the Leases of the nodes that are not silent. Each Lease lists the silent nodes in an annotation.
+// renew renews the Leases of all nodes except those in f.silent. Each Lease lists the silent nodes in an annotation.
 func (f *fleet) renew(ctx context.Context) {
 	api := leases(f.t, f.s)
 	for beat := 0; ctx.Err() == nil; beat++ {
@@ -192,8 +193,9 @@ func (f *fleet) fdb(net, node string, source v1alpha1.Source, ref *v1alpha1.Endp
 	return name
 }
 
-// has returns one letter for each of a node's objects that exists. The letters are l (learned FDBEntry), n (Neighbor),
-// s (static binding), h (binding that an operator wrote by hand), f (the endpoint's finalizer) and L (Lease).
+// has returns one letter for each object of the node that still exists. The letters are l (learned FDBEntry), n
+// (Neighbor), s (static binding), h (binding that an operator wrote by hand), f (the endpoint's finalizer) and L
+// (Lease).
 func (f *fleet) has(b nodeBindings) (out string) {
 	f.t.Helper()
 	there := func(mark, resource, name string) {
@@ -240,7 +242,7 @@ func (f *fleet) untilHas(b nodeBindings, want string) {
 	})
 }
 
-// still fails the test if a node's objects or its Alive condition change. It checks for longer than a Lease takes to
+// still fails the test if a node's objects or its Alive condition change. The check lasts longer than a Lease takes to
 // become stale.
 func (f *fleet) still(b nodeBindings, want string, status metav1.ConditionStatus) {
 	f.t.Helper()
@@ -341,7 +343,7 @@ func (f *fleet) untilGoneWithEndpoint(b nodeBindings) {
 
 // testSuccessorOfADeadNode recreates a pod of a dead node on another node, while the dead node's Node object still
 // exists. The new pod must get the name, the MAC and the address of the old NetworkEndpoint. While a node is alive,
-// only its own agent may finish the deletion of an endpoint.
+// only that node's agent may finish the deletion of an endpoint on the node.
 func testSuccessorOfADeadNode(s *apitest.Server, net string) func(t *testing.T) {
 	return func(t *testing.T) {
 		f := startFleet(t, s, "off", 4, true)

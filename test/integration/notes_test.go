@@ -11,8 +11,8 @@ import (
 	"picot.dev/picot/k8s/lease"
 )
 
-// If the controller sees no Lease renewal from any node, its own watch may have stalled. So it deletes nothing, not
-// even the bindings of a node whose Node object is deleted.
+// If the controller sees no Lease renewal from any node, the controller's own watch may have stalled. So the controller
+// deletes nothing, not even the FDBEntries and Neighbors of a node whose Node object is deleted.
 func TestControllerThatSeesNoRenewalDeletesNothing(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -27,8 +27,9 @@ func TestControllerThatSeesNoRenewalDeletesNothing(t *testing.T) {
 	f.untilHas(b, "shfL")
 }
 
-// One agent's report that a node is silent does not make the controller delete that node's bindings. In this test
-// the node has lost its connection to the API server, and its Node object is deleted.
+// One agent reports that it cannot hear another node. This single report must not make the controller delete that
+// node's FDBEntries and Neighbors. In this test the reported node has lost its connection to the API server, and its
+// Node object is deleted.
 func TestOneAgentsNotesDeleteNoBindings(t *testing.T) {
 	t.Parallel()
 	s := server(t)

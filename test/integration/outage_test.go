@@ -59,8 +59,8 @@ func (n *node) snapshot() model.State {
 	return s
 }
 
-// A node that starts while the API server is down does not finish its initial sync and writes nothing, until the server
-// is back.
+// If a node starts while the API server is down, the node waits for the server. Until then it does not finish its
+// initial sync, and writes nothing.
 func TestStartWhileTheServerIsAway(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: server(t)}

@@ -13,8 +13,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// outsideHostsKeepTheirAddresses checks that no request in a network with an external port gets an address that
-// a physical host has, or may have.
+// outsideHostsKeepTheirAddresses tests address allocation in a network with an external port. The allocator must not
+// give an endpoint an address that a physical host uses or might use.
 func (r *rig) outsideHostsKeepTheirAddresses(t *testing.T) {
 	net := network(unique("net"), 5001, "10.0.0.0/24", "fd00::/64")
 	net.Spec.External = &v1alpha1.External{ExternalLink: v1alpha1.ExternalLink{Device: "eth1"}}

@@ -64,8 +64,8 @@ func madeAndGone(t *testing.T, s *apitest.Server, name string) {
 	untilPlaced(t, c, name, func(o *v1alpha1.SRv6Node) bool { return o == nil })
 }
 
-// The controller creates an SRv6Node for each Node, with a locator from the pool. It does not change an SRv6Node that
-// an operator wrote.
+// The controller creates an SRv6Node for each Node, with a locator from the pool. The controller does not change an
+// SRv6Node that an operator wrote.
 func TestSRv6NodesAreMade(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -95,8 +95,8 @@ func TestSRv6NodesAreMade(t *testing.T) {
 		locators[o.Spec.Locator] = name
 	}
 	madeAndGone(t, s, "annotated")
-	// The controller copies the Node's annotations to the SRv6Node. When the annotations are removed, it uses the
-	// Node's addresses again.
+	// The controller copies the Node's annotations to the SRv6Node. When the annotations are removed, the controller
+	// uses the Node's addresses again.
 	for _, step := range [][2]string{
 		{`{"picot.dev/address":"10.9.0.1","picot.dev/uplink":"ens*","picot.dev/next-hop":"fe80::1"}`, "[10.9.0.1] ens* fe80::1"},
 		{"null", "[192.0.2.1 2001:db8:ff::2]  "},
@@ -109,15 +109,15 @@ func TestSRv6NodesAreMade(t *testing.T) {
 	if o := srv6Node(t, c, "n1"); locators[o.Spec.Locator] != "n1" {
 		t.Errorf("the locator of n1 changed to %s", o.Spec.Locator)
 	}
-	// When a Node is deleted, the controller deletes its SRv6Node, unless an operator wrote that SRv6Node.
+	// When a Node is deleted, the controller deletes the node's SRv6Node, unless an operator wrote that SRv6Node.
 	s.Delete(t, "/api/v1/nodes/n3")
 	s.Delete(t, "/api/v1/nodes/by-hand")
 	untilPlaced(t, c, "n3", func(o *v1alpha1.SRv6Node) bool { return o == nil })
 	if o := srv6Node(t, c, "by-hand"); o == nil || o.Spec.Locator != "2001:db8:1::/61" || o.Spec.Addresses != nil {
 		t.Errorf("the operator's SRv6Node was changed or deleted: %+v", o)
 	}
-	// An agent may write only the status of its own SRv6Node, and only the MTU and the transport settings
-	// (status.receives).
+	// An agent may write only the status of its own SRv6Node. In that status it may set only the MTU and the transport
+	// settings (status.receives).
 	b := agentClient(t, s, "n1")
 	status := func(name, patch string) error {
 		return b.Patch(ctx(), client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, name, "status", []byte(patch), &v1alpha1.SRv6Node{})

@@ -25,8 +25,8 @@ import (
 )
 
 // The admission policies in the directory deploy must not block other users of the cluster. The policies may match
-// picot's kinds and CRDs, and Leases in picot's namespaces. A policy may match other kinds only for picot's accounts,
-// or if it accepts the request on an evaluation error. A missing policy parameter must not cause a refusal.
+// picot's kinds and CRDs, and Leases in picot's namespaces. A policy for other kinds must apply only to picot's
+// accounts, or must accept the request when its evaluation fails. A missing policy parameter must not cause a refusal.
 func TestPoliciesMatchOnlyOurs(t *testing.T) {
 	policies, bindings := policiesOf(t)
 	if len(policies) == 0 {
@@ -79,7 +79,7 @@ func policiesOf(t *testing.T) (policies []admissionv1.ValidatingAdmissionPolicy,
 	t.Helper()
 	testnet.Must(t, filepath.WalkDir(filepath.Join(apitest.Root(), "deploy"), func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Name() == "chart" {
-			return fs.SkipDir // skip the chart, because other files contain its rendered policies
+			return fs.SkipDir // skip the chart's templates; other files contain the same policies in rendered form
 		}
 		if err != nil || d.IsDir() || filepath.Ext(path) != ".yaml" {
 			return err
@@ -107,8 +107,8 @@ func policiesOf(t *testing.T) (policies []admissionv1.ValidatingAdmissionPolicy,
 	return policies, bindings
 }
 
-// matched returns the resources that both a policy and its binding match. Each has the form "group/resource", followed
-// by the selected namespaces, if any.
+// matched returns the resources that both a policy and its binding match. Each entry has the form "group/resource",
+// followed by the selected namespaces, if any.
 func matched(p, b *admissionv1.MatchResources) (list []string) {
 	where := namespacesOf(p)
 	if b != nil {
@@ -153,8 +153,8 @@ func namespacesOf(m *admissionv1.MatchResources) (names []string) {
 	return names
 }
 
-// Other users of the cluster can still write after the controller's Lease and then the Lease's namespace are deleted.
-// An agent remains limited to its own node's objects.
+// The test deletes the controller's Lease, and then the namespace of that Lease. Other users of the cluster must still
+// be able to write, and an agent must remain limited to its own node's objects.
 func TestOthersWriteWithoutTheLease(t *testing.T) {
 	t.Parallel()
 	// Do not use a shared server from the pool, because the deleted namespace would affect later tests.

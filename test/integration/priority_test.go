@@ -16,8 +16,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// testPriority checks the API priority and fairness rules. An agent's requests do not queue behind those of other
-// workloads, and its Lease requests do not queue behind its binding requests.
+// testPriority checks the API priority and fairness rules. An agent's requests do not queue behind the requests of
+// other workloads. Its requests for Leases do not queue behind its requests for FDBEntries and Neighbors.
 func testPriority(t *testing.T, s *apitest.Server) {
 	get := func(c *rest.Config, path string) (h http.Header, o metav1.PartialObjectMetadata, err error) {
 		api, err := rest.HTTPClientFor(c)

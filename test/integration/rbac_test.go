@@ -24,8 +24,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// The chart grants each account exactly the verbs that it uses. The test runs two nodes and the controller, and reads
-// the verbs from the audit log.
+// The chart grants each account exactly the verbs that the account uses. The test runs two nodes and the controller,
+// and reads the verbs from the audit log.
 func TestGrantedVerbsAreUsed(t *testing.T) {
 	t.Parallel()
 	r := &rig{s: apitest.Start(t, apitest.Options{AuditPolicy: "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n"})}
@@ -100,8 +100,8 @@ func compareVerbs(t *testing.T, auditLog, program string) {
 }
 
 // rarelyUsed returns the verbs that a program needs only in situations that this test does not create. For example, a
-// client-go reflector needs "list" if the server refuses a streamed list. An agent needs "get" for a binding after a
-// write conflict that its cache does not explain.
+// client-go reflector needs "list" if the server refuses a streamed list. An agent needs "get" for an FDBEntry or a
+// Neighbor after a write conflict, if the agent's cache does not show the conflicting change.
 func rarelyUsed(program string) []string {
 	list := map[string][]string{
 		"agent": {
@@ -113,11 +113,11 @@ func rarelyUsed(program string) []string {
 			"watch leases", "watch nodes",
 			// The agent publishes the state of its underlay, and this test has no underlay.
 			"patch srv6nodes/status",
-			// The agent reads an endpoint when the CNI plugin calls it.
+			// The agent reads an endpoint when the CNI plugin sends a request.
 			"get networkendpoints",
 		},
 		"controller": {
-			// The controller needs these to keep the bindings of reservations.
+			// The controller needs these verbs to maintain the FDBEntries and Neighbors of reserved MACs and addresses.
 			"create fdbentries", "create neighbors", "patch fdbentries", "patch neighbors", "get networkendpoints",
 			// The controller reads the Pod of an endpoint on a dead node.
 			"get pods",

@@ -18,8 +18,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestRefusedBindings stores invalid bindings, which the CRDs would normally refuse. The node that manages a binding
-// must write the problem into the binding's condition, exactly once. Valid and repaired bindings must take effect.
+// TestRefusedBindings stores invalid bindings (FDBEntries and Neighbors), which the CRDs would normally refuse. The
+// node that manages a binding must write the problem into the binding's condition, exactly once. Valid and repaired
+// bindings must take effect.
 func TestRefusedBindings(t *testing.T) {
 	t.Parallel()
 	r := twoNodeRig(t)

@@ -15,7 +15,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// testReservationAccess checks who may write reservations and their bindings.
+// testReservationAccess checks who may write reservations, and the FDBEntries and Neighbors that belong to
+// reservations.
 func testReservationAccess(t *testing.T, s *apitest.Server) {
 	clientOf := func(account, node string) *client.Client {
 		c, err := client.New(s.TokenConfig(t, account, node))

@@ -20,8 +20,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// TestRestoreFromBackup restores etcd from a backup while a node is learning. The API server does not report the
-// restore on a watch. The node must end with the server's bindings and versions, after a bounded number of writes.
+// TestRestoreFromBackup restores etcd from a backup while a node is learning hosts. The API server does not report the
+// restore on a watch. After a bounded number of writes, the node must have the same FDBEntries and Neighbors as the
+// server, with the same resource versions.
 func TestRestoreFromBackup(t *testing.T) {
 	t.Parallel()
 	// Do not use a shared server from the pool, because the restore makes the resource versions go back.
@@ -110,8 +111,8 @@ func (b *brain) askedFor() (n int) {
 	return n
 }
 
-// exactly returns an error unless the node has the same versions of a network's bindings as the API server. It checks
-// both the node's watch cache (the Source) and its learning core.
+// exactly returns an error unless the node has the same versions of a network's bindings as the API server. The check
+// covers both the node's watch cache (the Source) and the node's learning logic (b.core).
 func (b *brain) exactly(c *client.Client, net string) error {
 	want := map[model.Key]model.Version{}
 	var fdb v1alpha1.FDBEntryList

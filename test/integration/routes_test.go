@@ -16,9 +16,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// testRoutes checks that the API server refuses invalid routes with a message that contains the remedy, and that the
-// agents reject the same routes. It also checks that the longest allowed list of routes fits the API server's limits
-// for size and validation cost.
+// testRoutes checks that the API server refuses invalid routes with a message that contains the remedy. The agents must
+// reject the same routes. The longest allowed list of routes must fit the API server's limits for size and validation
+// cost.
 func testRoutes(t *testing.T, s *apitest.Server) {
 	const gateway = `gateway: {addresses: [10.0.0.1, "fd00::1"]}, `
 	route := func(to, via string) string { return fmt.Sprintf("%sroutes: [{to: %q, via: [%s]}]", gateway, to, via) }

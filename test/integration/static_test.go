@@ -162,7 +162,8 @@ func (r *rig) bothAgree(t *testing.T) {
 	r.b.agrees(t, r.c)
 }
 
-// life checks the bindings and the number of writes for one endpoint, from its creation to its deletion.
+// life checks the FDBEntry, the Neighbors and the number of API writes for one endpoint, from its creation to its
+// deletion.
 func (r *rig) life(t *testing.T) {
 	net := r.network(t, "10.0.0.0/24", "fd00::/64")
 	other := endpoint(unique("ep"), net, "node-b", mac(2), "10.0.0.2")
@@ -198,8 +199,8 @@ func (r *rig) life(t *testing.T) {
 			t.Errorf("the Neighbor is %+v, want a static one with the endpoint's MAC", n)
 		}
 	}
-	// The other node must know the MAC, its node, its segment (the endpoint's number on that node) and its link-local
-	// address.
+	// The other node must know the MAC and its link-local address. It must also know the MAC's node and segment (the
+	// endpoint's number on that node).
 	r.b.mu.Lock()
 	m, _ := packet.ParseMAC(mac(1))
 	if x := r.b.state.FDB[model.MACKey(net, m)]; x.Node != "node-a" || x.Segment != uint32(f.Status.Segment) || x.Profile != ";sql=TCP/5432" {
@@ -315,7 +316,7 @@ func (r *rig) networkLast(t *testing.T) {
 
 func (r *rig) duplicateID(t *testing.T) {
 	old := r.network(t, "10.0.0.0/24")
-	time.Sleep(1100 * time.Millisecond) // creation times are whole seconds
+	time.Sleep(1100 * time.Millisecond) // wait, because creation timestamps have a resolution of one second
 	young := network(unique("net"), 1000+r.id, "10.0.0.0/24")
 	testnet.Must(t, create(r.c, young))
 	e := endpoint(unique("ep"), young.Name, "node-a", mac(1), "10.0.0.1")
@@ -348,8 +349,8 @@ func (r *rig) addressesChange(t *testing.T) {
 	r.untilGone(t, e)
 }
 
-// leave deletes a node's last endpoint in a network. When the time KeepWatching has passed, the node must stop watching
-// that network's bindings.
+// leave deletes a node's last endpoint in a network. After the duration KeepWatching, the node must stop watching that
+// network's FDBEntries and Neighbors.
 func (r *rig) leave(t *testing.T) {
 	c := startNode(t, r.s, "node-c", config{keepWatching: time.Second})
 	net := r.network(t, "10.0.0.0/24")
@@ -415,14 +416,14 @@ func (r *rig) restart(t *testing.T) {
 	d.quiet(t)
 	d.agrees(t, r.c)
 	want := map[string]int{
-		"delete fdbentries ok": 2, "delete neighbors ok": 2, // the bindings of eps[0] and eps[1]
-		"patch networkendpoints ok": 1 + 2, // eps[0]'s finalizer; eps[4]'s finalizer and status
+		"delete fdbentries ok": 2, "delete neighbors ok": 2, // the node deletes the bindings of eps[0] and eps[1]
+		"patch networkendpoints ok": 1 + 2, // one patch for the finalizer of eps[0], and two for the finalizer and status of eps[4]
 		"create fdbentries ok":      1,
-		"create neighbors ok":       2, // the Neighbors of eps[2] and eps[4]
+		"create neighbors ok":       2, // the node creates the Neighbors of eps[2] and eps[4]
 	}
 	got := d.countedWrites()
-	// Ignore deletes that found nothing. Two watches report each binding. The slower watch may still show a deleted
-	// binding, and the node then deletes it a second time.
+	// Ignore deletes of objects that were already gone. Two watches report each binding. The slower watch may still
+	// show a deleted binding, and the node then deletes that binding a second time.
 	maps.DeleteFunc(got, func(k string, _ int) bool {
 		return strings.HasPrefix(k, "delete ") && strings.HasSuffix(k, " NotFound")
 	})

@@ -17,7 +17,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// agentLease returns the manifest of a node's Lease that was last renewed the given time ago.
+// agentLease returns the manifest of a node's Lease. The argument "ago" is the time since the Lease's last renewal.
 func agentLease(node string, ago time.Duration) string {
 	return fmt.Sprintf(`
 apiVersion: coordination.k8s.io/v1
@@ -27,8 +27,8 @@ spec: {holderIdentity: %s/1, leaseDurationSeconds: 40, renewTime: %q}
 `, node, node, time.Now().Add(-ago).UTC().Format("2006-01-02T15:04:05.000000Z"))
 }
 
-// Once no agent or controller runs, Uninstall deletes everything that agents wrote, and releases an endpoint that is
-// being deleted. It keeps and counts the objects that users created.
+// Once no agent or controller runs, Uninstall deletes everything that agents wrote, and removes picot's finalizer from
+// an endpoint that is being deleted. Uninstall keeps and counts the objects that users created.
 func TestUninstall(t *testing.T) {
 	t.Parallel()
 	s := server(t)
@@ -47,7 +47,7 @@ func TestUninstall(t *testing.T) {
 	testnet.Must(t, c.Delete(ctx(), resource(deleted), deleted.Name, "", ""))
 	for mac, of := range map[string]*v1alpha1.EndpointReference{
 		"02:00:00:00:00:02": {Namespace: "default", Name: "kept", UID: string(kept.UID)},
-		"02:00:00:00:00:99": nil, // made by an operator
+		"02:00:00:00:00:99": nil, // an operator created this entry, so it has no endpoint
 	} {
 		testnet.Must(t, create(c, &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"), ObjectMeta: label("red."+strings.ReplaceAll(mac, ":", "-"), "red"),
 			Spec:   v1alpha1.FDBEntrySpec{Network: "red", MAC: v1alpha1.MACAddress(mac), Source: v1alpha1.SourceStatic},

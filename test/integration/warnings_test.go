@@ -22,7 +22,8 @@ func TestSettingsWithoutEffectCauseAWarning(t *testing.T) {
 	api, err := rest.HTTPClientFor(s.Config())
 	testnet.Must(t, err)
 	const networks, services = "/apis/picot.dev/v1alpha1/networks", "/api/v1/namespaces/default/services"
-	// "kubectl apply" removes a null field from the object, but keeps it in the annotation last-applied-configuration.
+	// "kubectl apply" removes a null field from the object, but keeps the field in the annotation
+	// last-applied-configuration.
 	applied := func(recorded, sent string) string {
 		return fmt.Sprintf(`{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "spec": {%s"namespaceSelector": {}}, "metadata": {"name": "x",
 			"annotations": {"kubectl.kubernetes.io/last-applied-configuration": %q}}}`, sent, `{"spec":{`+recorded+`"namespaceSelector":{}}}`)

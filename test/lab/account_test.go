@@ -114,7 +114,7 @@ func TestAccountOfRealTraffic(t *testing.T) {
 		}
 	}
 	// sweep, which cleans up abandoned labs, must not remove this running lab. Afterwards, deleting a pod must still
-	// remove its port from the agent.
+	// remove the pod's port from the agent.
 	testnet.Must(t, sweep(ctx))
 	testnet.Must(t, nodes[0].WaitReady(ctx, 1))
 	testnet.Must(t, l.DeletePod(ctx, pods[0]))

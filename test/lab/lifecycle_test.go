@@ -91,8 +91,8 @@ func TestNoLabForAnEndedContext(t *testing.T) {
 	}
 }
 
-// sweep removes the lab of an exited process and kills the processes in it, unless the lab was kept on purpose. It
-// does not remove the lab of a running process.
+// sweep removes the lab of an exited process and kills the processes in that lab, unless the lab was kept on purpose.
+// sweep does not remove the lab of a running process.
 func TestSweep(t *testing.T) {
 	testnet.RequireRoot(t)
 	dead := exec.Command("true")

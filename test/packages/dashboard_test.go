@@ -9,7 +9,8 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
 )
 
-// The dashboard is valid for Grafana's own Go types: no field is unknown or missing, and no value is out of range.
+// The dashboard's JSON passes the validation of Grafana's own Go types: no field is unknown or missing, and no value is
+// out of range.
 func TestDashboardFitsGrafanasSchema(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/chart/monitoring/dashboard.json")
 	if err != nil {

@@ -31,8 +31,9 @@ func run(t *testing.T, bin, script string) string {
 	return string(out)
 }
 
-// The packages install an agent that systemd can start, and removing them leaves nothing behind. The test installs them
-// in a private copy of this machine's file system. Set PICOT_RELEASE to test the packages of an existing release.
+// The packages install an agent that systemd can start, and removing the packages leaves nothing behind. The test
+// installs the packages in a private copy of this machine's file system. Set PICOT_RELEASE to test the packages of an
+// existing release.
 func TestPackages(t *testing.T) {
 	if !testnet.Long() {
 		t.Skip("it compiles nfpm, which takes minutes: set PICOT_LONG=1, or run make test-release")
@@ -93,7 +94,7 @@ func TestManifestsNameTheReleasedImage(t *testing.T) {
 	}
 }
 
-// make release reports an invalid setting with one error, before it builds anything.
+// "make release" reports an invalid setting with one error, and builds nothing.
 func TestReleaseRefusesWrongSettings(t *testing.T) {
 	for settings, want := range map[string]string{
 		"":                     `invalid VERSION ""`,

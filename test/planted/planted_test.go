@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// Each patch in this directory plants a bug, and lists the tests that must catch it. After a change to the code, every
-// patch must still apply, and these tests must still exist.
+// Each patch in this directory adds a deliberate bug, and lists the tests that must catch that bug. After a change to
+// the code, every patch must still apply, and these tests must still exist.
 func TestPatchesApplyAndNameExistingTests(t *testing.T) {
 	const root = "../.."
 	bugs, err := readBugs(".")

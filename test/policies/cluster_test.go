@@ -195,8 +195,8 @@ func (c *cluster) send(from, to *pod, frame []byte) bool {
 	return arrived
 }
 
-// clientPort is the source port of every flow. So a later test step hits the flow that picot already tracks, which
-// checks that picot blocks a tracked flow when a new rule denies it.
+// clientPort is the source port of every flow. So a later test step reuses a flow that picot already tracks. This
+// checks that picot blocks a tracked flow when a new rule denies the flow.
 const clientPort = 40000
 
 // message is the first packet of a flow, or the reply to it.
@@ -228,7 +228,7 @@ func (cache frames) of(t *testing.T, m message) []byte {
 	case "UDP":
 		protocol = layers.IPProtocolUDP
 		upper = append(upper, &layers.UDP{SrcPort: layers.UDPPort(source), DstPort: layers.UDPPort(destination)})
-	case "SCTP": // an INIT or INIT ACK chunk
+	case "SCTP": // build an SCTP INIT or INIT ACK chunk
 		protocol = layers.IPProtocolSCTP
 		upper = append(upper, &layers.SCTP{SrcPort: layers.SCTPPort(source), DstPort: layers.SCTPPort(destination)},
 			gopacket.Payload{0: pick(1, 2), 3: 20, 19: 0})

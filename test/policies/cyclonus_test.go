@@ -22,9 +22,9 @@ type recorded struct {
 	}
 }
 
-// picot allows and denies the same flows as Cyclonus, a test suite for network policies, and allowed flows get their
-// replies. Without PICOT_LONG each case runs only twice: on one node with one IP version, and on two nodes with the
-// other IP version.
+// picot allows and denies the same flows as Cyclonus, a test suite for network policies. The replies of allowed flows
+// must pass too. Without PICOT_LONG each case runs only twice: on one node with one IP version, and on two nodes with
+// the other IP version.
 func TestCyclonusAgreesWithTheWalk(t *testing.T) {
 	file, err := os.Open("testdata/cyclonus.json.gz")
 	testnet.Must(t, err)
@@ -50,8 +50,8 @@ func TestCyclonusAgreesWithTheWalk(t *testing.T) {
 	}
 }
 
-// replay sends the flows of the case, and counts them by verdict. It fails the test and stops at the first wrong
-// verdict.
+// replay sends the flows of the test case, and counts the allowed and the denied flows. At the first wrong verdict,
+// replay fails the test and stops.
 func (r *recorded) replay(t *testing.T, c *cluster, cache frames, verdicts map[bool]int) {
 	for n, step := range r.Steps {
 		c.set(&step.objects)

@@ -34,8 +34,8 @@ func shop(prefix, spec string) (o objects, pods map[string]*pod) {
 	return o, pods
 }
 
-// Each policy allows and denies the listed flows. Cyclonus omits or misjudges these cases, or other implementations had
-// bugs in them.
+// Each policy allows and denies the listed flows. Cyclonus, a test suite for network policies, omits or misjudges some
+// of these cases. The other cases were bugs in other implementations.
 func TestWhatAPolicyAllows(t *testing.T) {
 	const (
 		data = "podSelector: {matchLabels: {tier: data}}"

@@ -80,7 +80,7 @@ func TestUplinkPassesTheHostsOwnTraffic(t *testing.T) {
 	passed := [][]byte{
 		frame("host"),
 		ipv4,
-		inside[:14+39],                // an IPv6 header one byte short
+		inside[:14+39],                // the IPv6 header is one byte too short
 		tagged(inside, 0x8100, 5),     // a VLAN that belongs to the host
 		tagged(inside, 0x88a8, 0x800), // an 802.1ad tag whose VLAN ID has only its highest bit set
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/cilium/ebpf/asm"
 )
 
-// After a restart, the agent loads only one XDP program to compare with the running programs, however many ports there
-// are. It loads a further program only to replace a running program that differs.
+// After a restart, the agent compares each port's running XDP program with the wanted program. For all these
+// comparisons it loads only one program. It loads another program only to replace a running program that differs.
 func TestCacheSparesLoads(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	o := w.options(Workload)

@@ -99,7 +99,8 @@ func (w *wire) pinnedCounters(t *testing.T, n uint64) (c Counters) {
 	return c
 }
 
-// Without a pin, frames leak to the host's stack when the process dies. This shows that the test above can fail.
+// Without a pin (a file in bpffs that keeps the program attached), frames reach the host's stack when the process dies.
+// This shows that the test above can fail.
 func TestControlDeathWithoutPinLeaks(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	kill := w.startChild(t, childOrder{Options: w.options(Workload), Unpin: true})

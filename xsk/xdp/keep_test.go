@@ -30,8 +30,8 @@ func inodes(t *testing.T, dir string) map[string]uint64 {
 	return m
 }
 
-// keep calls Keep twice. It fails the test unless the first call repairs exactly the items in "want", and the second
-// call repairs nothing.
+// keep calls Keep twice. The test fails unless the first call repairs exactly the items in "want", and the second call
+// repairs nothing.
 func (w *wire) keep(t *testing.T, p *Program, want ...string) {
 	t.Helper()
 	for _, want := range [][]string{want, nil} {
@@ -63,8 +63,8 @@ func TestKeepMakesMissingPinsAgain(t *testing.T) {
 			if after := inodes(t, p.dir); fmt.Sprint(after) != fmt.Sprint(before) {
 				t.Errorf("Keep recreated intact pins: the inodes are %v, and were %v", after, before)
 			}
-			// Remove each pin twice. This checks that Keep does not assume that a pin exists because Keep itself has
-			// created it.
+			// Remove each pin twice. The second round checks that Keep also restores a pin that Keep itself has
+			// created.
 			for range 2 {
 				for i, file := range []string{pinProgram, pinXSKs, pinCounters, pinLink} {
 					if err := os.Remove(filepath.Join(p.dir, file)); err != nil {
@@ -77,7 +77,8 @@ func TestKeepMakesMissingPinsAgain(t *testing.T) {
 				}
 				w.keep(t, p, all...)
 			}
-			// The recreated pins refer to the running link and program, so a new process reuses them.
+			// The recreated pins refer to the running link and program, so a new process reuses that link and that
+			// program.
 			if err := p.Close(); err != nil {
 				t.Fatal(err)
 			}

@@ -17,7 +17,8 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// older describes the workload program that another version of picot has pinned: its name and the layout of its maps.
+// older describes the XDP program that another version of picot has pinned for a workload port. It has the program's
+// name and the layout of the program's maps.
 type older struct {
 	program string
 	maps    []ebpf.MapSpec
@@ -54,7 +55,7 @@ func (o older) load(t *testing.T) (*ebpf.Program, []*ebpf.Map) {
 	}
 	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 		Name: o.program, Type: ebpf.XDP, AttachType: as, License: "GPL",
-		Instructions: append(code, asm.Mov.Imm(asm.R0, 1), asm.Return()), // XDP_DROP
+		Instructions: append(code, asm.Mov.Imm(asm.R0, 1), asm.Return()), // the program returns XDP_DROP (1)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +108,8 @@ func (w *wire) pinMap(t *testing.T, name, at string) {
 	w.pin(t, m, at)
 }
 
-// pinForeignLink pins a BPF link that stands for another application's. The link is attached to another device.
+// pinForeignLink pins a BPF link that simulates the link of another application. The link is attached to another
+// device.
 func (w *wire) pinForeignLink(t *testing.T, at string) {
 	t.Helper()
 	program, _ := older{program: "someones"}.load(t)
@@ -145,7 +147,7 @@ func (w *wire) files(t *testing.T) (files []string) {
 	return files
 }
 
-// sweep removes every pin except the port's, as the agent does.
+// sweep removes all pins that do not belong to the port, as the agent does.
 func (w *wire) sweep(t *testing.T) {
 	t.Helper()
 	pins, err := List(w.pinDir)
@@ -165,8 +167,9 @@ func (w *wire) sweep(t *testing.T) {
 	}
 }
 
-// Attach takes over the pins that another version of picot has left. If possible, it replaces the program inside the
-// existing link; otherwise it creates a new link. Afterwards no old pin remains, except those of other applications.
+// Attach takes over the pins that another version of picot has left. If possible, Attach replaces the program inside
+// the existing link; otherwise it creates a new link. Afterwards no old pin remains, except the pins of other
+// applications.
 func TestLeftoversOfOtherBuilds(t *testing.T) {
 	xsks, counters := portDir+"/"+pinXSKs, portDir+"/"+pinCounters
 	whole := []ebpf.MapSpec{goodXSKs, goodCounters}
@@ -267,7 +270,7 @@ func mkdir(t *testing.T, w *wire, at ...string) {
 	}
 }
 
-// forwards fails the test unless the port's frames reach an AF_XDP socket and the program counts them.
+// forwards fails the test unless the port's frames reach an AF_XDP socket and the program counts these frames.
 func (w *wire) forwards(t *testing.T, p *Program) {
 	t.Helper()
 	before, err := p.Counters()
@@ -322,7 +325,8 @@ func TestForeignLinkInOurPlaceIsLeftAlone(t *testing.T) {
 	}
 }
 
-// A pinned BPF link that is not an XDP link is also left alone, because another program may depend on it.
+// Attach also does not touch a pinned BPF link that is not an XDP link, because another program may depend on that
+// link.
 func TestLinkOfAnotherKindInOurPlaceIsLeftAlone(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{

@@ -72,7 +72,7 @@ func child(order string) error {
 	}
 }
 
-// removePins deletes a pin directory. It does not detach the link.
+// removePins deletes a pin directory, but does not detach the BPF link.
 func removePins(dir string) error {
 	var errs []error
 	for _, file := range pinFiles {

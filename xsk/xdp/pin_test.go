@@ -67,7 +67,7 @@ func TestChangeExchangesTheProgramWithoutAGap(t *testing.T) {
 	if l3, _ := ids(t, third); l3 != l1 || third.slots != 16 {
 		t.Errorf("link %d -> %d, %d slots; want the same link, 16 slots", l1, l3, third.slots)
 	}
-	o.Queues = 2 // fewer queues fit into the existing map
+	o.Queues = 2 // the existing map is large enough for 2 queues
 	fourth := w.attach(t, o)
 	if l4, p4 := ids(t, fourth); l4 != l1 || fourth.slots != 16 {
 		t.Errorf("link %d -> %d, program %d, %d slots; want the same link, 16 slots", l1, l4, p4, fourth.slots)
@@ -173,7 +173,7 @@ func TestForeignProgramIsLeftAlone(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	prog, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 		Name: "someones", Type: ebpf.XDP, License: "GPL",
-		Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 2), asm.Return()}, // XDP_PASS
+		Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 2), asm.Return()}, // the program returns XDP_PASS (2)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -203,7 +203,8 @@ func TestForeignProgramIsLeftAlone(t *testing.T) {
 	if info, err := l.Info(); err != nil || int(info.XDP().Ifindex) != w.port {
 		t.Errorf("foreign link after the attempt: %+v, %v", info, err)
 	}
-	// Attach also leaves the foreign link's pin alone, even if it is at the path that picot would use.
+	// Attach also does not touch the pin of the other application's link, even if the pin is at the path that picot
+	// would use.
 	dir := filepath.Join(w.pinDir, "theirs")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)

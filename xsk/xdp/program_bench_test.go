@@ -11,9 +11,9 @@ import (
 	"picot.dev/picot/bench/gen"
 )
 
-// BenchmarkProgram measures the time of a frame from the sender through the veth to the XDP program. The program drops
-// the frame, because no socket is attached. Everything runs on one core. The two cases differ in whether the program
-// asks the driver for a VLAN tag.
+// BenchmarkProgram measures how long a frame takes from the sender through the veth to the XDP program. The program
+// drops the frame, because no socket is attached. Everything runs on one core. The two cases differ in whether the
+// program asks the driver for a VLAN tag.
 func BenchmarkProgram(b *testing.B) {
 	for _, tags := range []bool{true, false} {
 		name := programName(Workload, tags)

@@ -119,7 +119,7 @@ func TestWorkloadRedirectsToTheSlot(t *testing.T) {
 	}
 	w.send(t, frame("frame"))
 	wantCounters(t, p, Counters{Redirected: 21, DroppedEmpty: 5})
-	// When a socket is closed, the kernel removes it from the XSKMAP, and the program drops the queue's frames.
+	// When a socket is closed, the kernel removes the socket from the XSKMAP, and the program drops the queue's frames.
 	if err := s.close(); err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +138,8 @@ func TestWorkloadRedirectsToTheSlot(t *testing.T) {
 	}
 }
 
-// The program drops a frame if its receive queue has no socket in the XSKMAP, even if other queues have one.
+// The program drops a frame if the frame's receive queue has no socket in the XSKMAP, even if other queues have a
+// socket.
 func TestSlotIsThatOfTheReceiveQueue(t *testing.T) {
 	w := newWire(t, 1500, 4)
 	p := w.attach(t, w.options(Workload))
@@ -170,8 +171,8 @@ func TestUplinkRedirectsTheLocatorToTheSlot(t *testing.T) {
 	wantCounters(t, p, Counters{Redirected: 1, Passed: 2})
 }
 
-// A tag with VLAN ID 0 carries only a priority. Such a frame belongs to the underlay, and the socket gets it without
-// the tag. A frame with any other VLAN ID belongs to the host.
+// A tag with VLAN ID 0 carries only a priority. A frame with such a tag belongs to the underlay, and the socket gets
+// the frame without the tag. A frame with any other VLAN ID belongs to the host.
 func TestUplinkTakesPriorityTaggedFrames(t *testing.T) {
 	locator := netip.MustParsePrefix("2001:db8:0:1::/64")
 	inside := ipv6Frame(netip.MustParseAddr("2001:db8:0:1:d20::1"), "inside")
@@ -197,7 +198,7 @@ func TestUplinkTakesPriorityTaggedFrames(t *testing.T) {
 	} {
 		for _, plain := range []bool{false, true} {
 			if plain && tc.tpid != 0 {
-				continue // the _plain program cannot read an offloaded VLAN tag
+				continue // the program variant "_plain" cannot read a VLAN tag from the packet's metadata
 			}
 			t.Run(fmt.Sprintf("%s/plain=%t", tc.name, plain), func(t *testing.T) {
 				w := newWire(t, 1500, 1)
@@ -293,8 +294,8 @@ func TestInlineVLANTagsPassUnchanged(t *testing.T) {
 	}
 }
 
-// If the program does not insert an offloaded VLAN tag, the frame arrives untagged. This shows that the tests above
-// can fail.
+// If the program does not copy a VLAN tag from the packet's metadata into the frame, the frame arrives untagged. This
+// shows that the tests above can fail.
 func TestControlWithoutReinsertionTheTagIsLost(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	o := w.options(Workload)
@@ -320,8 +321,8 @@ func TestControlWithoutReinsertionTheTagIsLost(t *testing.T) {
 	}
 }
 
-// Before Linux 6.8, the program cannot read an offloaded VLAN tag. The sender must then put the tag into the frame
-// itself.
+// Before Linux 6.8, the program cannot read a VLAN tag from the packet's metadata. The sender must then write the tag
+// into the frame's bytes.
 func TestPlainProgramNeedsTheTagInTheFrame(t *testing.T) {
 	w := newWire(t, 1500, 1)
 	o := w.options(Workload)

@@ -33,8 +33,8 @@ func withEachTCHook(t *testing.T, test func(*testing.T, *wire, AttachOptions)) {
 	}
 }
 
-// wantClosed sends frames, and waits until the port's packet socket has all of them. If "closed" is true, the host's
-// network stack must get none of the frames; otherwise it must get all.
+// wantClosed sends frames, and waits until the port's packet socket has received all of them. If "closed" is true, the
+// host's network stack must get none of the frames; otherwise the stack must get all frames.
 func (w *wire) wantClosed(t *testing.T, when string, closed bool) {
 	t.Helper()
 	// A packet socket that is bound to one EtherType gets frames only after the tc hook, like the host's stack. So this
@@ -143,8 +143,8 @@ func TestTCPinFollowsItsDeviceAndNodeName(t *testing.T) {
 	})
 }
 
-// Attach does not switch between tc and native XDP by itself. It returns an error, and leaves the running program as
-// it is.
+// Attach does not switch between tc and native XDP by itself. If the other mode is in use, Attach returns an error, and
+// does not change the running program.
 func TestTCAndXDPDoNotReplaceEachOther(t *testing.T) {
 	withEachTCHook(t, func(t *testing.T, w *wire, o AttachOptions) {
 		native := w.attach(t, w.options(Workload))
@@ -156,7 +156,7 @@ func TestTCAndXDPDoNotReplaceEachOther(t *testing.T) {
 		if _, err := w.try(w.options(Workload)); !errors.Is(err, ErrMode) {
 			t.Errorf("native XDP over tc: got %v, want ErrMode", err)
 		}
-		w.hostNS.Exec(t, "ethtool", "-L", portDev, "rx", "1") // a veth refuses XDP with fewer queues than its peer
+		w.hostNS.Exec(t, "ethtool", "-L", portDev, "rx", "1") // a veth refuses XDP if it has fewer queues than its peer
 		if _, err := w.try(w.options(Workload)); !errors.Is(err, ErrNotNative) {
 			t.Errorf("native XDP over tc on a device that refuses it: got %v, want ErrNotNative", err)
 		}
@@ -216,7 +216,7 @@ func TestTCFilterLeavesForeignQdiscsAndFilters(t *testing.T) {
 				t.Fatalf("Attach returned the wrong result %v", err)
 			}
 			if err == nil {
-				// A tc filter stays attached after its pin is removed, so the next Attach must replace it.
+				// A tc filter stays attached after its pin is removed, so the next Attach must replace the filter.
 				w.do(t, func() error { return errors.Join(removePins(p.dir), p.Close()) })
 				p = w.attach(t, o)
 				w.wantClosed(t, "attached", true)

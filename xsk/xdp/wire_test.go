@@ -235,8 +235,8 @@ func tagged(f []byte, tpid, tci uint16) []byte {
 	return append(out, f[12:]...)
 }
 
-// pushOffloaded adds a VLAN tag to every frame that the pod sends, as a tc program does: in the packet's metadata, and
-// not in the frame. The returned function stops the tagging.
+// pushOffloaded adds a VLAN tag to every frame that the pod sends. Like any tc program, it puts the tag into the
+// packet's metadata, and not into the frame's bytes. The returned function stops the tagging.
 func (w *wire) pushOffloaded(t *testing.T, tpid, tci uint16) (stop func()) {
 	t.Helper()
 	return w.egress(t, asm.Instructions{
@@ -246,8 +246,8 @@ func (w *wire) pushOffloaded(t *testing.T, tpid, tci uint16) (stop func()) {
 	})
 }
 
-// steer makes the pod send all frames on one transmit queue, so that the port receives them on the queue with the same
-// number.
+// steer makes the pod send all frames on one transmit queue, so that the port receives the frames on the receive queue
+// with the same number.
 func (w *wire) steer(t *testing.T, queue int) (stop func()) {
 	t.Helper()
 	const queueMapping = 12 // the offset of queue_mapping in struct __sk_buff; its value is the queue + 1
@@ -257,12 +257,13 @@ func (w *wire) steer(t *testing.T, queue int) (stop func()) {
 	})
 }
 
-// egress runs the BPF instructions insns on every frame that the pod sends. They get the skb in register R1.
+// egress runs the BPF instructions insns on every frame that the pod sends. The instructions get the skb in register
+// R1.
 func (w *wire) egress(t *testing.T, insns asm.Instructions) (stop func()) {
 	t.Helper()
 	prog, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 		Name: "pod_egress", Type: ebpf.SchedCLS, License: "GPL",
-		Instructions: append(insns, asm.Mov.Imm(asm.R0, 0), asm.Return()), // TCX_PASS
+		Instructions: append(insns, asm.Mov.Imm(asm.R0, 0), asm.Return()), // the program returns TCX_PASS (0)
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ func TestScriptIsClean(t *testing.T) {
 	}
 }
 
-// Start creates a complete lab, and the end of the test removes all its processes, namespaces and files.
+// Start creates a complete lab. When the test ends, all processes, namespaces and files of the lab are removed.
 func TestLabLeavesNothing(t *testing.T) {
 	for name, o := range map[string]Options{"bare": {UDNs: 2, Bare: true}, "whole": {UDNs: 2, Localnets: 1, Uplinks: 1}} {
 		var l *Lab

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pause waits until the kernel reports the child process as stopped, which happens only when all its threads have
-// stopped.
+// Pause waits until the kernel reports the child process as stopped. The kernel does so only when all threads of the
+// process have stopped.
 func TestPauseReturnsOnlyWhenTheProcessHasStopped(t *testing.T) {
 	child := exec.Command("sleep", "3600")
 	Must(t, child.Start())
