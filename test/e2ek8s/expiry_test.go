@@ -12,6 +12,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
@@ -58,8 +59,13 @@ func TestWatchExpired(t *testing.T) {
 	c.server.Restart(t)
 	c.server.Compact(t)
 	for _, n := range c.Nodes() {
-		if s, err := n.Status(testnet.Within(t, 10*time.Second)); err != nil || !s.Ready || len(s.Ports) != 2 {
-			t.Errorf("%s while its watches are broken: ready %t, %d ports, %v", n.Name, s.Ready, len(s.Ports), err)
+		s, err := n.Status(testnet.Within(t, 10*time.Second))
+		testnet.Must(t, err)
+		// On a busy machine the restart can take longer than source.WatchFailureTimeout, and the agent is then rightly
+		// unready. The tests of package source check that limit in simulated time.
+		unready := s.Findings.Only(finding.Unready)
+		if len(unready) > len(unready.WithCode(finding.APIUnreachable)) || len(s.Ports) != 2 {
+			t.Errorf("while its watches are broken, %s has %d ports, want 2; it is unready because of %q", n.Name, len(s.Ports), unready)
 		}
 		testnet.Must(t, c.knows(n, remoteMAC, true))
 	}
