@@ -192,23 +192,23 @@ func TestTraceComesTrue(t *testing.T) {
 		captures[p.Device] = startCapture(t, p.Netns(), lab.PodDevice)
 	}
 	wire := startCapture(t, d.UnderlayNetns(), d.n1.RouterIf)
-	// Run all traces first, and check that they change no counter. The pods occasionally send frames by themselves, so
-	// the check may need several attempts.
+	// Run all traces first, and check that none changes a counter. Probes and the pods' own frames change counters
+	// every few seconds, so each trace is checked alone, and is repeated if such a frame has arrived meanwhile.
 	results := make([]trace.Result, len(rows))
-	testnet.Eventually(t, patience, "the counters do not change while frames are traced", func() error {
-		before := d.books()
-		for i, r := range rows {
-			in := lab.UplinkDevice
-			if r.in != nil {
-				in = r.in.Device
-			}
+	for i, r := range rows {
+		in := lab.UplinkDevice
+		if r.in != nil {
+			in = r.in.Device
+		}
+		testnet.Eventually(t, patience, "the counters do not change during the trace of "+r.args, func() error {
+			before := d.books()
 			results[i] = d.trace(append(strings.Fields(r.args), "--in", in)...)
-		}
-		if after := d.books(); !reflect.DeepEqual(before, after) {
-			return fmt.Errorf("the status changed from %+v to %+v", before, after)
-		}
-		return nil
-	})
+			if after := d.books(); !reflect.DeepEqual(before, after) {
+				return fmt.Errorf("the status changed from %+v to %+v", before, after)
+			}
+			return nil
+		})
+	}
 	for i, r := range rows {
 		t.Run(fmt.Sprintf("%02d %s", i, r.want), func(t *testing.T) {
 			d, got := d.in(t), results[i]
