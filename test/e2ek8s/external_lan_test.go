@@ -4,6 +4,7 @@ package e2ek8s
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"net"
 	"net/netip"
@@ -139,9 +140,12 @@ func TestMembersAreReachableThroughASnoopingSwitch(t *testing.T) {
 					" mcast_query_response_interval 50 mcast_membership_interval 400",
 				"ip link set br0 type bridge mcast_querier 1")
 			var queries atomic.Int64
+			var sawLastQuery atomic.Bool
 			l.newWire(l.server).onFrame(func(b []byte) {
-				if len(b) > 62 && b[12] == 0x86 && b[20] == 0 && b[62] == 130 {
+				if len(b) > 67 && b[12] == 0x86 && b[20] == 0 && b[62] == 130 {
 					queries.Add(1)
+					maxResponseDelay := time.Duration(binary.BigEndian.Uint16(b[66:])) * time.Millisecond
+					sawLastQuery.Store(maxResponseDelay > 700*time.Millisecond)
 				}
 			})
 			resolves := func(addresses ...netip.Addr) {
@@ -159,9 +163,10 @@ func TestMembersAreReachableThroughASnoopingSwitch(t *testing.T) {
 
 			// From now on the switch sends a query only every five minutes, so the node that holds the external port
 			// must send unsolicited MLD reports.
-			l.sh(l.sw.Host, "ip link set br0 type bridge mcast_membership_interval 60000 mcast_query_interval 30000")
-			asked := queries.Load()
-			testnet.Until(t, "the switch has sent its last MLD query", func() bool { return queries.Load() > asked })
+			l.sh(l.sw.Host, "ip link set br0 type bridge mcast_membership_interval 60000 mcast_query_interval 30000"+
+				" mcast_query_response_interval 90")
+			// One more query is already scheduled. The longer response interval tells it from the earlier queries.
+			testnet.Until(t, "the switch has sent its last MLD query", sawLastQuery.Load)
 			late := l.addPod(l.pod.Node, "b")
 			resolves(late.IP6())
 			active, standby := l.holder(l.Nodes()...)
