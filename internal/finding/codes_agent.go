@@ -12,8 +12,8 @@ const (
 	// TaskFailed means that a side task, such as DHCP, learning, a capture or a trace, had a panic within the last
 	// hour. The task continues with its next input, and the ports stay open.
 	TaskFailed Code = "TaskFailed"
-	// TakeoverUnconfirmed means that a new agent has replaced the old one, and that fewer than half of the nodes which
-	// answered the old agent have answered it yet.
+	// TakeoverUnconfirmed means that a new agent has replaced the old one, and still waits for answers from half of the
+	// nodes that answered the old agent.
 	TakeoverUnconfirmed Code = "TakeoverUnconfirmed"
 	// PinDirectoryLost means that the directory of the BPF pins is gone and cannot be recreated. Without pins, the
 	// workloads' frames reach the node when the agent ends.

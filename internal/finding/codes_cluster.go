@@ -4,7 +4,7 @@ package finding
 
 // Only "kubectl picot status" reports these codes.
 const (
-	// NodeNotReady means that an agent does not answer, and that Kubernetes reports its Node as not ready.
+	// NodeNotReady means that an agent does not answer, and Kubernetes reports its Node as not ready.
 	NodeNotReady Code = "NodeNotReady"
 	// AgentNotRunning means that the agent's pod on a node cannot start, or has crashed.
 	AgentNotRunning Code = "AgentNotRunning"
@@ -32,8 +32,8 @@ const (
 	PortSecurityUnset Code = "PortSecurityUnset"
 	// PodNotAttached means that a pod that asks for picot's networks has no sandbox yet.
 	PodNotAttached Code = "PodNotAttached"
-	// ObjectNotReady means that a Network or NetworkEndpoint lacks the condition Ready, and that no other finding
-	// explains why.
+	// ObjectNotReady means that a Network or NetworkEndpoint lacks the condition Ready, and no other finding explains
+	// why.
 	ObjectNotReady Code = "ObjectNotReady"
 	// NoRoomForUpgrade is a note: a second agent does not fit on a node. An upgrade with surge would preempt
 	// other pods there, or wait.

@@ -35,8 +35,8 @@ const (
 	PoolFull Code = "PoolFull"
 	// NoExternalHolder means that no running node holds the external port of a Network, or is selected to hold it.
 	NoExternalHolder Code = "NoExternalHolder"
-	// PodNotReplaced means that a pod lacks an interface, and that the controller does not evict it: its
-	// PodDisruptionBudget or its Job does not allow that, or it is itself a replacement.
+	// PodNotReplaced means that a pod lacks an interface, but the controller does not evict it: its PodDisruptionBudget
+	// or its Job does not allow that, or it is itself a replacement.
 	PodNotReplaced Code = "PodNotReplaced"
 	// PodWithoutAgent means that a pod asks for picot's networks on a node without picot, and so lacks them.
 	PodWithoutAgent Code = "PodWithoutAgent"

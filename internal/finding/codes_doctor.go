@@ -4,8 +4,8 @@ package finding
 
 // These codes concern the host. Only picot doctor makes their findings.
 const (
-	// KernelTooOld is a note: a test has shown that the kernel lacks a feature without which picot works with a
-	// limit.
+	// KernelTooOld is a note: the kernel lacks an optional feature. picot works without it, with the limit that the
+	// finding names.
 	KernelTooOld Code = "KernelTooOld"
 	// KernelLimitsMTU is a note: AF_XDP has no multi-buffer frames on this kernel, which limits the MTU.
 	KernelLimitsMTU Code = "KernelLimitsMTU"

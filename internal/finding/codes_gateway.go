@@ -34,7 +34,7 @@ const (
 	// GatewayBindingOutdated means that a static binding that picot left to another program does not match the
 	// Nodes.
 	GatewayBindingOutdated Code = "GatewayBindingOutdated"
-	// GatewayAddressContested means that two nodes claim an address, or that another MAC answers for it. picot
-	// copies the learned binding instead.
+	// GatewayAddressContested means that two nodes claim an address, or another MAC answers for it. picot copies the
+	// learned binding instead.
 	GatewayAddressContested Code = "GatewayAddressContested"
 )

@@ -4,14 +4,14 @@ package finding
 
 // These codes concern the pods of a node, and the hosts that it learns behind its ports.
 const (
-	// NetworkInterfaceMissing means that a running pod lacks an interface that it asks for, or that the interface
-	// does not work.
+	// NetworkInterfaceMissing means that a running pod lacks an interface that it asks for, or the interface does not
+	// work.
 	NetworkInterfaceMissing Code = "NetworkInterfaceMissing"
-	// NetworkEndpointMissing means that a pod's interface works, but that its NetworkEndpoint was deleted and
-	// cannot be recreated.
+	// NetworkEndpointMissing means that a pod's interface works, but its NetworkEndpoint was deleted and cannot be
+	// recreated.
 	NetworkEndpointMissing Code = "NetworkEndpointMissing"
-	// AllFramesDropped means that port security drops all that a workload sends, because it uses another MAC or
-	// address than its endpoint. The endpoint is not Ready until a frame passes.
+	// AllFramesDropped means that port security drops every frame of a workload, because the workload uses another MAC
+	// or address than its endpoint. The endpoint is not Ready until a frame passes.
 	AllFramesDropped Code = "AllFramesDropped"
 	// WorkloadOutsidePrefixes means that a workload uses an address outside its Network's spec.prefixes, for which
 	// picot answers no ARP or ND. If none of its frames pass, its endpoint is not Ready.
@@ -31,18 +31,19 @@ const (
 	// RouteMissing means that a Network has no route for a pod's default route or a guest's name server, or has more
 	// routes than a guest can be sent.
 	RouteMissing Code = "RouteMissing"
-	// DHCPServersDisagree means that a VM has the binding bridge, and that KubeVirt's DHCP server offers its guest
-	// other settings than the Network has.
+	// DHCPServersDisagree means that a VM has the binding bridge, and KubeVirt's DHCP server offers its guest other
+	// settings than the Network has.
 	DHCPServersDisagree Code = "DHCPServersDisagree"
 	// PodAccessForbidden means that the agent may not watch the pods of its node.
 	PodAccessForbidden Code = "PodAccessForbidden"
 	// StartupTaintStays means that the agent is ready, but cannot remove picot's startup taint from its Node.
 	StartupTaintStays Code = "StartupTaintStays"
-	// DuplicateAddress means that two ports use one learned or virtual MAC or address, or that there is a loop. Both
-	// hosts answer probes, or the binding moves faster than its limit.
+	// DuplicateAddress means that two ports use the same learned or virtual MAC or address, or a loop connects them.
+	// picot reports it if both ports keep answering its probes, or if the binding moves between them faster than picot
+	// allows.
 	DuplicateAddress Code = "DuplicateAddress"
-	// LearningLimit means that a port has reached its limit of learned MACs or addresses, and that a further one
-	// was refused.
+	// LearningLimit means that a port has reached its limit of learned MACs or addresses, and picot has refused to
+	// learn another one.
 	LearningLimit Code = "LearningLimit"
 	// LearningRateLimit means that a port showed more new source addresses per second than picot learns, within
 	// the last minute.

@@ -26,7 +26,7 @@ const (
 	PortNotClosed Code = "PortNotClosed"
 	// PortDown means that another program has set a port's device down.
 	PortDown Code = "PortDown"
-	// PortNoCarrier means that the workload's end of a port is down, or that no process has its tap open.
+	// PortNoCarrier means that the workload's end of a port is down, or no process has its tap open.
 	PortNoCarrier Code = "PortNoCarrier"
 	// PortsAvoidXDP is a note: pods get the driver af_packet, because Calico's Felix has xdpEnabled on.
 	PortsAvoidXDP Code = "PortsAvoidXDP"

@@ -21,7 +21,7 @@ const (
 	NodeSettingRefused Code = "NodeSettingRefused"
 	// AddressNotLocal means that no device of the node has the address in its SRv6Node.
 	AddressNotLocal Code = "AddressNotLocal"
-	// UplinkMissing means that no device matches the uplink setting, or that none leads to the other nodes.
+	// UplinkMissing means that no device matches the uplink setting, or none leads to the other nodes.
 	UplinkMissing Code = "UplinkMissing"
 	// UplinkSettingIgnored means that spec.uplink of the node's SRv6Node is invalid or matches no device.
 	UplinkSettingIgnored Code = "UplinkSettingIgnored"
@@ -76,10 +76,10 @@ const (
 
 // These codes concern lost probes to another node. Package agent/node/peers reports them.
 const (
-	// NodeSilent means that another node does not answer probes, and that no router has reported a cause.
+	// NodeSilent means that another node does not answer probes, and no router has reported a cause.
 	NodeSilent Code = "NodeSilent"
-	// NodeStarting means that another node has not answered yet, and that its agent or this one has just started.
-	// It is not logged and causes no Event. After two minutes it becomes NodeSilent.
+	// NodeStarting means that another node has not answered yet, and its agent or this one has just started. It is not
+	// logged and causes no Event. After two minutes it becomes NodeSilent.
 	NodeStarting Code = "NodeStarting"
 	// NodeDown means that another node neither renews its Lease nor answers probes, so its workloads are unreachable.
 	NodeDown Code = "NodeDown"
