@@ -17,7 +17,7 @@ spec:
   grants: [{namespaces: [picot-routers], roles: [router]}]
   prefixes: [10.30.0.0/24, "fd00:300::/64"]
   gateway: {addresses: [10.30.0.1, "fd00:300::1"]}
-  routes: # an address for each replica, and one to replace a pod that lingers on a dead node
+  routes: # an address for each replica, and a spare: a pod on a dead node keeps its address
   - {to: 0.0.0.0/0, via: [10.30.0.2, 10.30.0.3, 10.30.0.4]}
   - {to: "::/0", via: ["fd00:300::2", "fd00:300::3", "fd00:300::4"]}
 ---
