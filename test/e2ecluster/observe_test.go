@@ -10,9 +10,10 @@ import (
 	"time"
 )
 
-// observeNamesEarlierDrops lets the pod web of examples/three-tiers.yaml make a denied connection, send from a foreign
-// address, and send to hosts that do not exist. A minute later, one "kubectl picot observe" must name each drop.
-func (c *cluster) observeNamesEarlierDrops(t *testing.T) {
+// causeDrops lets the pod web of examples/three-tiers.yaml make a denied connection, send from a foreign address, and
+// send to hosts that do not exist. It returns a test that one "kubectl picot observe" names each drop a minute later.
+func (c *cluster) causeDrops(t *testing.T) func(*testing.T) {
+	t.Helper()
 	find := func(app string) (pod, node, address string) {
 		pod = strings.TrimSpace(c.run(t, `kubectl -n tiers get pods -l app=`+app+` -o jsonpath='{.items[0].metadata.name}'`))
 		fields := strings.Fields(c.run(t, `kubectl -n tiers get nep `+pod+`.net1 -o jsonpath='{.spec.nodeName} {.spec.addresses[*]}'`))
@@ -36,8 +37,16 @@ func (c *cluster) observeNamesEarlierDrops(t *testing.T) {
 		$inside ip addr add 192.0.2.7/32 dev net1
 		$inside ping -c 1 -W 1 -I 192.0.2.7 %[2]s || true
 		$inside ip addr del 192.0.2.7/32 dev net1`, from, to))
-	time.Sleep(time.Minute) // the age of the drops is what this test is about
+	dropped := time.Now()
+	return func(t *testing.T) {
+		time.Sleep(time.Minute - time.Since(dropped)) // the age of the drops is what this test is about
+		c.checkObserve(t, web, db, to)
+	}
+}
 
+// checkObserve checks the lines about the flows from the pod web to the pod db, whose address is "to".
+func (c *cluster) checkObserve(t *testing.T, web, db, to string) {
+	t.Helper()
 	out := c.run(t, "kubectl picot observe --once")
 	t.Log(out)
 	for _, want := range []string{

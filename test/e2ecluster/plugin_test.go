@@ -60,7 +60,7 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 			c.run(t, x.broken)
 			out := c.try(test + x.args + " && echo succeeded")
 			t.Log(out)
-			if !strings.Contains(out, x.say) || strings.Contains(out, "succeeded") || strings.Contains(out, "cause: unknown") {
+			if !strings.Contains(out, x.say) || strings.Contains(out, "succeeded") || strings.Contains(out, "cause: see above") {
 				t.Errorf("want a failure with %q, and a cause for each", x.say)
 			}
 			c.run(t, x.repaired+"; kubectl picot status --wait 2m")
@@ -140,9 +140,13 @@ func TestPluginCommands(t *testing.T) {
 // the latest release, or the last commit if there is no release yet.
 func (c *cluster) downgrade(t *testing.T, node string) {
 	t.Helper()
-	c.run(t, fmt.Sprintf(`git archive --prefix=source/ "${PICOT_PREVIOUS:-$(git describe --abbrev=0 --match 'v*' HEAD~ 2>/dev/null || echo HEAD)}" | tar -x -C %[1]s
-		go build -C %[1]s/source -o %[1]s/previous/ -ldflags='-linkmode=external -extldflags=-static' ./cmd/picot ./cmd/picot-cni
-		cp %[1]s/picot/picot-probe %[1]s/previous/
+	c.run(t, fmt.Sprintf(`previous=${PICOT_PREVIOUS:-$(git describe --abbrev=0 --match 'v*' HEAD~ 2>/dev/null || echo HEAD)}
+		mkdir -p %[1]s/previous
+		cp %[1]s/picot/picot{,-cni,-probe} %[1]s/previous/
+		if ! git diff --quiet "$previous" --; then # a build in another directory compiles all packages again
+			git archive --prefix=source/ "$previous" | tar -x -C %[1]s
+			go build -C %[1]s/source -o %[1]s/previous/ -ldflags='-linkmode=external -extldflags=-static' ./cmd/picot ./cmd/picot-cni
+		fi
 		scripts/pack-image %[1]s/previous.tar picot.dev/picot:previous %[1]s/previous --file Dockerfile
 		test/lab/cluster/cluster load %[1]s/previous.tar
 		kubectl -n picot-system patch daemonset picot-agent -p '{"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}}'
@@ -197,7 +201,7 @@ func TestStatusWithoutExecAndPage(t *testing.T) {
 	c.run(t, `kubectl create clusterrolebinding watcher --clusterrole picot-status --user watcher
 		kubectl -n peers create rolebinding tenant --clusterrole view --user tenant`)
 	for _, x := range [][2]string{
-		{"kubectl picot --as watcher status --wait 2m && echo succeeded", `node1 +true[^\n]*encrypted.*node2 +true[^\n]*encrypted.*succeeded`},
+		{"kubectl picot --as watcher status --wait 2m && echo succeeded", `node1 +true[^\n]*native \(not encrypted\).*node2 +true[^\n]*native \(not encrypted\).*succeeded`},
 		{"kubectl picot --as tenant -n peers status", `^[^\n]*forbidden[^\n]*\n$`},
 		{"timeout 60 kubectl picot --as watcher page node1 --open=false", `forbidden`},
 		{"export url=" + c.files + `/page.url; : >$url; kubectl picot page node1 --open=false >$url & trap "kill $!" EXIT

@@ -78,12 +78,13 @@ func TestThreeTiers(t *testing.T) {
 		t.Errorf("during the rollout: %q, want %q", results, want)
 	}
 	t.Logf("%d connections were tried during the rollout", strings.Count(log, "\n"))
+	observeNamesDrops := c.causeDrops(t) // the drops grow old during the next checks
 	check()
 
 	out := c.run(t, strings.Join(g.commands["Find out why"], ""))
 	t.Log(out)
-	if !strings.Contains(out, "tiers/db") {
-		t.Error("the commands do not name the policy tiers/db")
+	if !strings.Contains(out, "spec.ingress[0] of policy tiers/db allows it") {
+		t.Error("the commands do not name the rule of the policy tiers/db")
 	}
-	t.Run("observe names earlier drops", c.observeNamesEarlierDrops)
+	t.Run("observe names earlier drops", observeNamesDrops)
 }
