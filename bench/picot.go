@@ -29,7 +29,8 @@ const (
 	batchSize = 64  // the number of frames that a worker processes as one batch
 	burstSize = 256 // the maximum number of frames that picot sends with one system call
 	chunks    = 2048
-	// fillDepth is the number of chunks that picot keeps in the fill ring of a port under full load.
+	// fillDepth is the number of chunks in a bare forwarder's fill ring. They hold more than a burst, and fit into
+	// the CPU's cache.
 	fillDepth = 336
 )
 

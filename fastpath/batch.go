@@ -61,7 +61,13 @@ func (w *worker) receiveRing(k *sock, limit int) int {
 		}
 		w.tally.bytes += uint64(d.Len)
 		w.sources[len(frames)] = d
-		frames = append(frames, walk.Frame{Buf: w.mem.Chunk(d.Addr), Off: int(d.Addr % xsk.ChunkSize), Len: int(d.Len)})
+		// Set the fields in place. The compiler would build a literal on the stack, and copying it stalls the CPU.
+		frames = frames[:len(frames)+1]
+		f := &frames[len(frames)-1]
+		*f = walk.Frame{}
+		f.Buf = w.mem.Chunk(d.Addr)
+		f.Off = int(d.Addr % xsk.ChunkSize)
+		f.Len = int(d.Len)
 	}
 	w.process(k, frames)
 	w.noteReceived(n)

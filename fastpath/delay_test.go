@@ -43,6 +43,23 @@ func TestStandingQueueIsMarkedOrDroppedAndCounted(t *testing.T) {
 	}
 }
 
+// A slow CPU forwards fewer small frames than smallFrameLimit. Dropping the excess as late would take even more of its
+// time.
+func TestFloodOfSmallFramesIsLeftToTheKernel(t *testing.T) {
+	r := newRound(t, UDPFrame(MACB, MACA, true, 1, 60))
+	slowRound := func() {
+		r.time.advance(2 * codel.Target)
+		r.w.worked += 2 * codel.Target
+	}
+	before := r.overload(300, slowRound)
+	after := r.overload(100, slowRound)
+	read := after.RX - before.RX
+	forwarded := after.Verdicts[walk.Local] - before.Verdicts[walk.Local]
+	if read == 0 || forwarded != read {
+		t.Errorf("the worker read %d frames of the flood, and forwarded %d", read, forwarded)
+	}
+}
+
 func TestStandingQueueIsSignalledWhateverTheLengthsOfItsFrames(t *testing.T) {
 	for name, sizes := range map[string][]int{
 		"frames of several chunks": {5000},

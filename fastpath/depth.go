@@ -2,28 +2,31 @@
 
 package fastpath
 
-import "time"
+import (
+	"time"
+
+	"picot.dev/picot/fastpath/codel"
+)
 
 // The kernel drops a frame if the socket's fill ring has no free buffer for it. So the ring must have buffers
 // for all frames that arrive while its worker is not running: while the worker wakes up, while other threads
 // use the CPU, and during an upgrade.
 //
 // Every port has a guaranteed number of buffers, which it keeps even when idle. A busy port borrows more,
-// depending on its rate, but leaves some for the other ports. The exception is a port that receives small
-// frames at a high rate. It does not borrow, because the buffers that it would need do not fit into the CPU's
-// cache.
+// depending on its rate, but leaves some for the other ports. The exception is a port that is flooded with small
+// frames. It does not borrow, because its ring would be full at any depth, and a deep ring does not fit into the
+// CPU's cache.
 
 const (
 	// bufferTime is how much of a busy port's traffic its fill ring should be able to buffer.
 	bufferTime = 50 * time.Millisecond
-	// busyDepth is the number of buffers to keep in the fill ring of a port that receives small frames at a
-	// high rate.
-	busyDepth = 336
+	// busyDepth is the number of buffers to keep in the fill ring of a port that is flooded with small frames. No
+	// frame of so short a queue counts as late. So the kernel refuses the excess, which costs the worker nothing.
+	busyDepth = codel.MinQueue
 	// minRateInterval is the shortest interval over which a worker measures a port's frame rate.
 	minRateInterval = 5 * time.Millisecond
-	// A port's fill ring gets only busyDepth buffers if the port receives small frames at a high rate. More
-	// buffers would cause too many CPU cache misses. A frame is small if it is shorter than smallFrame bytes.
-	// The rate is high if more than smallFrameLimit frames arrive within bufferTime.
+	// A frame is small if it is shorter than smallFrame bytes. Small frames are a flood if their queue stands, or if
+	// more than smallFrameLimit of them arrive within bufferTime.
 	smallFrameLimit = 25 * 1024
 	smallFrame      = 256
 )
@@ -40,7 +43,7 @@ func (w *worker) adjustDepth(k *sock, size uint32) {
 	k.depthAdjusted = now
 	k.receivedBefore = k.received
 	want := max(k.shard.share, int(min(came, fillRingSize)))
-	if came > smallFrameLimit && size < smallFrame {
+	if size < smallFrame && (came > smallFrameLimit || k.delay.Standing()) {
 		want = busyDepth
 	}
 	if want < k.depth {

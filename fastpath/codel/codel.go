@@ -43,6 +43,7 @@ type Controller struct {
 	sampled  time.Duration // the time at which the sampled frame was the last in the queue
 	gap      time.Duration // the time between two signals; 0 if the queue has not been long since it was empty
 	next     time.Duration // the time of the next signal; 0 while the frames are in time
+	standing bool          // true if a frame has been late since the queue was empty
 }
 
 // Signals returns how many of the next frames must be marked or dropped. Call it before reading from the
@@ -61,6 +62,7 @@ func (c *Controller) Signals(waiting int, target, now time.Duration) (n int) {
 	}
 	switch {
 	case c.sampling && now-c.sampled > target:
+		c.standing = true
 		if c.next == 0 {
 			c.next = now + c.gap
 		}
@@ -78,6 +80,9 @@ func (c *Controller) Signals(waiting int, target, now time.Duration) (n int) {
 	}
 	return n
 }
+
+// Standing reports whether a frame has been late, and the queue has not been empty since.
+func (c *Controller) Standing() bool { return c.standing }
 
 // relax cancels the next signal and makes later ones rarer, because a frame was read in time.
 func (c *Controller) relax() {
