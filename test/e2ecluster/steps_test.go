@@ -13,12 +13,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	admissionv1 "k8s.io/api/admission/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/netns"
 	"picot.dev/picot/test/lab/testnet"
@@ -31,10 +33,15 @@ var steps = map[string]string{
 	"step2": "CREATE neighbors", // reserves an address
 	"step3": "CREATE networkendpoints",
 	"step4": "CREATE fdbentries",
-	"step5": "UPDATE neighbors", // claims the address
+	"step5": "CREATE neighbors", // claims a free address
 	"step6": "UPDATE networkendpoints status",
-	"step7": "after",
+	"step7": "UPDATE neighbors", // claims a reserved address
+	"step8": "after",
 }
+
+// reserving lists the pods whose step exists only if the agent reserves their addresses. An agent does that when its
+// cache turns out to be outdated, so the holder answers the first creation of their endpoints with "already exists".
+var reserving = []string{"step2", "step7"}
 
 var stepPod = regexp.MustCompile(`step\d`)
 
@@ -48,7 +55,7 @@ func TestProgramsKilledAtEachStepOfAdd(t *testing.T) {
 	for _, program := range []string{"agent", "kubelet", "containerd", "apiserver"} {
 		release := h.arm()
 		defer release()
-		c.run(t, `for n in {1..7}; do sed "s/NAME/step$n/; s/NODE/node$((n % 2 + 1))/" test/e2ecluster/testdata/step.yaml; done | kubectl create -f -`)
+		c.run(t, `for n in {1..8}; do sed "s/NAME/step$n/; s/NODE/node$((n % 2 + 1))/" test/e2ecluster/testdata/step.yaml; done | kubectl create -f -`)
 		testnet.Eventually(t, time.Minute, "a pod waits at each step", h.allWait)
 		c.kill(t, program)
 		release()
@@ -67,14 +74,25 @@ func TestProgramsKilledAtEachStepOfAdd(t *testing.T) {
 type holder struct {
 	mu      sync.Mutex
 	armed   context.Context
-	waiting map[string]int // the number of blocked requests for each pod name
+	waiting map[string]int  // the number of blocked requests for each pod name
+	refused map[string]bool // the pods in reserving that have got their refusal since the last call of arm
 }
 
 func (h *holder) arm() (release func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.armed, release = context.WithCancel(context.Background())
+	h.refused = map[string]bool{}
 	return release
+}
+
+// refusesOnce reports whether a pod is in reserving, and has not got its refusal yet.
+func (h *holder) refusesOnce(pod string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	first := !h.refused[pod]
+	h.refused[pod] = true
+	return first && slices.Contains(reserving, pod)
 }
 
 func (h *holder) count(pod string, n int) context.Context {
@@ -104,6 +122,10 @@ func (h *holder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		step = strings.TrimSpace(fmt.Sprintln(q.Operation, q.Resource.Resource, q.SubResource))
 		review.Request = nil
 		review.Response = &admissionv1.AdmissionResponse{UID: q.UID, Allowed: true}
+		if step == "CREATE networkendpoints" && h.refusesOnce(pod) {
+			review.Response.Allowed = false
+			review.Response.Result = &metav1.Status{Code: http.StatusConflict, Reason: metav1.StatusReasonAlreadyExists}
+		}
 	}
 	if steps[pod] == step {
 		select {
