@@ -15,6 +15,9 @@ func TestMultus(t *testing.T) {
 	c := start(t)
 	c.install(t)
 	c.scale(t, 0, 0)
+	if !c.running { // an existing cluster may keep its Multus
+		t.Cleanup(func() { c.returnToChaining(t) })
+	}
 	c.installWithMultus(t)
 	t.Cleanup(func() { c.try("kubectl delete --ignore-not-found -f test/e2ecluster/testdata/multus.yaml") })
 	c.run(t, `kubectl apply -f test/e2ecluster/testdata/multus.yaml
@@ -74,4 +77,14 @@ func (c *cluster) installWithMultus(t *testing.T) {
 		}
 	})
 	c.run(t, "test/lab/cluster/cluster multus")
+}
+
+// returnToChaining installs picot without Multus, and waits for its CNI configuration. The end of the rollout does not
+// suffice, because a new pod writes that file only after the old pod has ended.
+func (c *cluster) returnToChaining(t *testing.T) {
+	t.Helper()
+	c.run(t, "kubectl apply -f deploy/install.yaml")
+	for _, node := range nodes {
+		c.await(t, "test/lab/cluster/cluster exec "+node+" test -e /etc/cni/net.d/00-picot.json")
+	}
 }

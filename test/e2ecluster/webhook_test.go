@@ -3,8 +3,12 @@
 package e2ecluster
 
 import (
+	"fmt"
 	"regexp"
 	"testing"
+	"time"
+
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // While a webhook that fails closed is down, no Lease and no Event can be written. The status has the API server's
@@ -20,13 +24,16 @@ func TestStatusNamesTheWebhookThatIsDown(t *testing.T) {
 			"namespaceSelector": {"matchExpressions": [{"key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": ["kube-system", "kube-node-lease"]}]},
 			"rules": [{"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE", "UPDATE"], "resources": ["*"]}]}]}'`)
 	c.await(t, "kubectl -n picot-system logs daemonset/picot-agent -c agent | grep 'refuses the Lease'")
-	// The status shows the agents' last reports until they are too old, and the controller's Lease expires sooner.
+	// The status shows each program's last report until that program's Lease is too old.
 	c.await(t, "(kubectl picot status || true) | grep 'node1 *unknown'")
-	out := c.try("kubectl picot status")
-	for _, object := range []string{"Node node1", "Deployment picot-system/picot-controller"} {
-		if !regexp.MustCompile(object + `.*repair the admission webhook gate.example.com.*\[WriteRefused\]`).MatchString(out) {
-			t.Errorf("the status does not name the webhook for %s:\n%s", object, out)
+	testnet.Eventually(t, time.Minute, "the status to name the webhook", func() error {
+		out := c.try("kubectl picot status")
+		for _, object := range []string{"Node node1", "Deployment picot-system/picot-controller"} {
+			if !regexp.MustCompile(object + `.*repair the admission webhook gate.example.com.*\[WriteRefused\]`).MatchString(out) {
+				return fmt.Errorf("it does not name it for %s:\n%s", object, out)
+			}
 		}
-	}
+		return nil
+	})
 	c.run(t, remove+"kubectl picot status --wait=3m")
 }
