@@ -15,9 +15,26 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
+// After the first steps of the installation guide, pods on two nodes reach each other. An upgrade then loses none of
+// the pods' packets. "make test-cluster-short" runs this test.
+func TestInstallAndUpgrade(t *testing.T) {
+	g := readGuide(t)
+	c := startOn(t, "dual-stack")
+	c.run(t, c.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+c.files+"/"+nextTag+".tar")
+	g.follow(t, c, "Without Helm")
+	g.follow(t, c, "First networks, first pods")
+	c.pingDuring(t, c.pods(t), func() {
+		c.run(t, `old=$(kubectl -n picot-system get pods -o name)
+			sed 's|picot.dev/picot:dev|picot.dev/picot:`+nextTag+`|' deploy/install.yaml | kubectl apply -f -
+			kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
+			kubectl -n picot-system wait --for=delete $old --timeout=2m`)
+	})
+	c.resolvesServices(t, c.pods(t)[0].name)
+}
+
 // The commands of the installation guide work: pods reach each other across all nodes, an upgrade loses no packet, and
 // the uninstall restores the cluster's original state. This test needs a cluster without picot. Go runs test files in
-// alphabetical order, so no test in an earlier file may install picot.
+// alphabetical order, so no earlier test may install picot in the shared cluster.
 func TestInstallationGuide(t *testing.T) {
 	g := readGuide(t)
 	c := start(t)
@@ -51,23 +68,6 @@ func TestInstallationGuide(t *testing.T) {
 	if len(g.sections) > 0 {
 		t.Errorf("commands of the guide that this test does not run: %q", g.sections)
 	}
-}
-
-// After the first steps of the installation guide, pods on two nodes reach each other. An upgrade then loses none of
-// the pods' packets. "make test-cluster-short" runs this test.
-func TestInstallAndUpgrade(t *testing.T) {
-	g := readGuide(t)
-	c := startOn(t, "dual-stack")
-	c.run(t, c.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+c.files+"/"+nextTag+".tar")
-	g.follow(t, c, "Without Helm")
-	g.follow(t, c, "First networks, first pods")
-	c.pingDuring(t, c.pods(t), func() {
-		c.run(t, `old=$(kubectl -n picot-system get pods -o name)
-			sed 's|picot.dev/picot:dev|picot.dev/picot:`+nextTag+`|' deploy/install.yaml | kubectl apply -f -
-			kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
-			kubectl -n picot-system wait --for=delete $old --timeout=2m`)
-	})
-	c.resolvesServices(t, c.pods(t)[0].name)
 }
 
 // pod is one of the guide's pods with its addresses in each network.

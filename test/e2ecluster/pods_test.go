@@ -62,7 +62,7 @@ func TestPodThatStartedBeforeTheCNIFiles(t *testing.T) {
 	c := start(t)
 	c.install(t)
 	c.scale(t, 0, 0)
-	const resume = `kubectl -n picot-system patch daemonset picot-agent --type=merge -p '{"spec": {"template": {"spec": {"nodeSelector": null}}}}'
+	const resume = `kubectl -n picot-system patch daemonset picot-agent --type=merge -p '{"spec": {"template": {"spec": {"nodeSelector": {"no": null}}}}}'
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`
 	defer c.try("kubectl -n peers delete pod/early deployment/waiting --now --ignore-not-found\n" + resume)
 	c.run(t, `kubectl -n picot-system patch daemonset picot-agent -p '{"spec": {"template": {"spec": {"nodeSelector": {"no": "node"}}}}}'
