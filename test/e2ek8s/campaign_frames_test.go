@@ -179,13 +179,16 @@ func (f *taggedFlow) headers(round int) (ethernet, ip, transport []byte) {
 	return slices.Concat(parsedMAC(mac), parsedMAC(f.from.MAC), words(etherType)), ip, transport
 }
 
+// lengthIn returns the length of the frames of a round. A frame is longer if its headers and its tag need more.
+func lengthIn(round int) int { return shortestFrame + round*lengthStep%allLengths }
+
 // tagged builds in buffer the frame that a flow sends in a round, and returns that frame. The caller holds the lock.
 func (l *ledger) tagged(buffer []byte, flow, round int) []byte {
 	ethernet, ip, transport := l.flows[flow].headers(round)
 	frame := append(append(append(buffer[:0], ethernet...), ip...), transport...)
 	tagAt := len(frame)
 	frame = append(frame, words(flow, round>>16, round)...)
-	for length := shortestFrame + round*lengthStep%allLengths; len(frame) < length; {
+	for length := lengthIn(round); len(frame) < length; {
 		frame = append(frame, frame[tagAt:min(len(frame), tagAt+length-len(frame))]...) // repeat the tag
 	}
 	if ip != nil {

@@ -15,6 +15,7 @@ import (
 
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/testnet"
 )
@@ -60,6 +61,49 @@ type drops map[string]int
 
 // fullQueue matches the names of those drop counters that can grow on a slow machine without any fault.
 var fullQueue = regexp.MustCompile(`^(node|router).*: device$|: (socket|queue_delay|\w+_full|\w+_backlog|no_free_frame|no buffer space available)$`)
+
+// ofDatagrams matches the names of those drop counters that count datagrams if the transport is UDP.
+var ofDatagrams = regexp.MustCompile(`^router| up0: | udp: (socket|udp_not_authentic|udp_replayed|udp_unknown_session)$`)
+
+// explain returns how many missing frames the drops can explain. A drop explains one frame, unless it is that of a
+// datagram, into which the UDP transport packs several. "packed" has the lengths of the missing frames that this
+// transport had to carry, in ascending order.
+func (d drops) explain(packed []int) int {
+	const datagramLen = 1500
+	frames, datagrams := 0, 0
+	for key, n := range d {
+		if ofDatagrams.MatchString(key) {
+			datagrams += n
+		} else {
+			frames += n
+		}
+	}
+	fit := 0
+	for room := datagrams * datagramLen; fit < len(packed) && ipv6Len+packed[fit] <= room; fit++ {
+		room -= ipv6Len + packed[fit]
+	}
+	return frames + max(datagrams, fit)
+}
+
+// A dropped datagram explains the loss of only as many frames as fit into it.
+func TestDroppedDatagramExplainsTheFramesThatFit(t *testing.T) {
+	for _, c := range []struct {
+		counter string
+		packed  []int
+		want    int
+	}{
+		{"router: rule", nil, 1},
+		{"router: rule", []int{400, 400, 400, 400}, 3},
+		{"node1 up0: device", []int{400, 400, 1400}, 2},
+		{"node1 udp: socket", []int{1400, 1400}, 1},
+		{"node1 udp: udp_incomplete", []int{400, 400}, 1},
+		{"node1 v-red-a: socket", []int{400, 400}, 1},
+	} {
+		if got := (drops{c.counter: 1}).explain(c.packed); got != c.want {
+			t.Errorf("one drop in %q explains %d of the frames %v, want %d", c.counter, got, c.packed, c.want)
+		}
+	}
+}
 
 // since returns the increase of each counter that has grown. A counter that is lower than before has restarted at 0.
 func (d drops) since(before drops) drops {
@@ -208,6 +252,29 @@ func (l *ledger) lossOf(first, end int, harms []harm) (sum loss, flows []string)
 	return sum, flows
 }
 
+// missingPacked returns the lengths of the frames that the UDP transport has not delivered in the rounds [first, end), in
+// ascending order.
+func (c *campaign) missingPacked(first, end int) (lengths []int) {
+	if c.Transport() != model.UDP {
+		return nil
+	}
+	l := &c.ledger
+	l.Lock()
+	defer l.Unlock()
+	for _, f := range l.flows {
+		if !f.due() || !l.runs(f) || f.from.Node == f.to.Node {
+			continue
+		}
+		for round := first; round < end; round++ {
+			if !f.arrived(round) {
+				lengths = append(lengths, lengthIn(round))
+			}
+		}
+	}
+	slices.Sort(lengths)
+	return lengths
+}
+
 // wantLossExplained fails the test if more frames are missing in the rounds [first, end) than the counters and the
 // faults explain. The argument "before" holds the counters at the start of these rounds.
 func (c *campaign) wantLossExplained(first, end int, before drops, harms []harm) {
@@ -217,14 +284,10 @@ func (c *campaign) wantLossExplained(first, end int, before drops, harms []harm)
 		var flows []string
 		missing, flows = c.ledger.lossOf(first, end, harms)
 		counted := c.readDrops().since(before)
-		full, all := 0, 0
-		for key, n := range counted {
-			all += n
-			if fullQueue.MatchString(key) {
-				full += n
-			}
-		}
-		if missing.unharmed > full || missing.unharmed+missing.harmed > all {
+		full := maps.Clone(counted)
+		maps.DeleteFunc(full, func(key string, _ int) bool { return !fullQueue.MatchString(key) })
+		packed := c.missingPacked(first, end)
+		if missing.unharmed > full.explain(packed) || missing.unharmed+missing.harmed > counted.explain(packed) {
 			return fmt.Errorf("missing: %+v; counted: %v\n%s", missing, counted, strings.Join(flows, "\n"))
 		}
 		return nil

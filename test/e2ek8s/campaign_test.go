@@ -82,7 +82,7 @@ func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	c.writeRules(rules)
 	c.prepareFaults()
 	for _, n := range c.Nodes() {
-		// Turn segmentation offload off, so that each packet in the kernel's drop counters is exactly one frame.
+		// Turn segmentation offload off, so that each packet in the kernel's drop counters is one frame or datagram.
 		c.sh(n, "ip link set up0 gso_max_segs 1")
 		c.pristine[n] = c.kernelOf(n)
 	}
