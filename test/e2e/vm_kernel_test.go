@@ -56,6 +56,7 @@ func TestKernelLongestPackets(t *testing.T) {
 		}
 	}
 	slices.Sort(warnings)
+	warnings = slices.Compact(warnings) // each missing feature has its own finding KernelTooOld
 	if slices.Contains(warnings, string(finding.KernelLimitsMTU)) != limited {
 		t.Errorf("maximum MTU %d, doctor warns of %q", most, warnings)
 	}
