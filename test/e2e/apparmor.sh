@@ -9,7 +9,8 @@ set -euo pipefail
 [ "$(hostname)" = picot-vm ] || { echo "apparmor.sh: run it by test/lab/vm/run" >&2 && exit 2; }
 trap '[ $? = 0 ] || tail -n 20 /tmp/*.log' EXIT
 
-await() { timeout 45 bash -c "until $1; do sleep 3; done" >/tmp/await.log 2>&1; }
+# The probe "ready" alone takes more than 10 s, because it watches the agent for that long.
+await() { timeout 60 bash -c "until $1; do sleep 3; done" >/tmp/await.log 2>&1; }
 
 mount -t securityfs security /sys/kernel/security
 mount -t bpf bpf /sys/fs/bpf

@@ -47,6 +47,9 @@ type stockTest struct{ *cluster }
 func (s *stockTest) installWithDefaults(t *testing.T) {
 	s.run(t, "helm install picot deploy/chart -n picot-system --create-namespace")
 	s.await(t, "kubectl get srv6node stock")
+	// The slow node first runs the init containers. That time must not count towards the wait for the status.
+	s.await(t, `kubectl -n picot-system wait --for=condition=Initialized --timeout=10m \
+		pod -l app.kubernetes.io/name=picot-agent --field-selector spec.nodeName=stock`)
 	s.await(t, "(kubectl picot status --node-timeout 3m || true) | grep 'cni.binDir to "+stockBinDir+"'")
 }
 
