@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
 )
 
 // "picot show moves" prints one line for each move of a MAC or an address, with the old and the new owner.
@@ -91,16 +92,32 @@ func TestRatesPerSecond(t *testing.T) {
 	}
 }
 
+func TestOnlyNativePathsShowAnMTU(t *testing.T) {
+	for transport, c := range map[model.Transport]struct {
+		mtu  int
+		want string
+	}{
+		model.Native: {1446, "NEXT HOPS\tMTU\tRTT\tLOSS\tDETAILS\nn2\t\tfalse\tfalse\thop\t1446\t-\t-\t\n"},
+		model.UDP:    {0, "NEXT HOPS\tRTT\tLOSS\tDETAILS\nn2\t\tfalse\tfalse\thop\t-\t-\t\n"},
+	} {
+		var out strings.Builder
+		printNodes(&out, status.Status{Transport: string(transport), Nodes: []status.Node{{Node: "n2", NextHops: []string{"hop"}, MTU: c.mtu}}})
+		if !strings.HasSuffix(out.String(), c.want) {
+			t.Errorf("%s: got %q, want the end %q", transport, &out, c.want)
+		}
+	}
+}
+
 func TestTransportAndEncryptionAreShown(t *testing.T) {
 	s := status.Status{Transport: "udp", Nodes: []status.Node{
-		{Node: "n2", Encrypted: true, NextHops: []string{"udp 192.0.2.2:4754"}, MTU: 1438},
+		{Node: "n2", Encrypted: true, NextHops: []string{"udp 192.0.2.2:4754"}},
 		{Node: "n3", Error: "node n3 does not answer"},
 	}}
 	var out strings.Builder
 	printNodes(&out, s)
 	printStatus(&out, s)
 	for _, want := range []string{
-		"\ttrue\tudp 192.0.2.2:4754\t1438\t-\t-\t\n", "\tfalse\t\t-\t-\t-\tnode n3 does not answer\n",
+		"\ttrue\tudp 192.0.2.2:4754\t-\t-\t\n", "\tfalse\t\t-\t-\tnode n3 does not answer\n",
 		"transport\tudp\n", "encrypted\tto 1 of 2 nodes\n",
 	} {
 		if !strings.Contains(out.String(), want) {

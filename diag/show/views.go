@@ -257,7 +257,14 @@ func printWorkers(w io.Writer, s status.Status) {
 }
 
 func printNodes(w io.Writer, s status.Status) {
-	fmt.Fprintln(w, "NODE\tLOCATOR\tALIVE\tENCRYPTED\tNEXT HOPS\tMTU\tRTT\tLOSS\tDETAILS")
+	// The UDP transport carries packets of any length, so its table has no column for the MTU.
+	mtuCell := func(text string) string {
+		if s.Transport == string(model.UDP) {
+			return ""
+		}
+		return text + "\t"
+	}
+	fmt.Fprintf(w, "NODE\tLOCATOR\tALIVE\tENCRYPTED\tNEXT HOPS\t%sRTT\tLOSS\tDETAILS\n", mtuCell("MTU"))
 	for _, n := range s.Nodes {
 		mtu := "-"
 		rtt := "-"
@@ -271,8 +278,8 @@ func printNodes(w io.Writer, s status.Status) {
 		if n.Answered+n.Lost > 0 {
 			loss = fmt.Sprintf("%.0f%%", 100*n.RecentLoss)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s\t%s\t%s\t%s\n", n.Node, n.Locator, n.Alive, n.Encrypted, strings.Join(n.NextHops, ", "),
-			mtu, rtt, loss, cli.OneLine(n.Error))
+		fmt.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s%s\t%s\t%s\n", n.Node, n.Locator, n.Alive, n.Encrypted, strings.Join(n.NextHops, ", "),
+			mtuCell(mtu), rtt, loss, cli.OneLine(n.Error))
 	}
 }
 
