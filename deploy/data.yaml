@@ -540,7 +540,7 @@ spec:
               lastObserved:
                 description: |-
                   lastObserved is when the managing node last saw the binding in traffic.
-                  Only learned bindings have it, and it is for information only.
+                  A static Neighbor has the time of its last move instead.
                 format: date-time
                 type: string
               mac:
@@ -559,8 +559,8 @@ spec:
                 maxLength: 253
                 type: string
               moves:
-                description: moves counts how often a learned binding has moved to
-                  another port. It is for information only.
+                description: moves counts how often a learned Neighbor has moved to
+                  another port, or a static one to another MAC.
                 format: int32
                 minimum: 0
                 type: integer

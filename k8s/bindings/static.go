@@ -4,7 +4,9 @@ package bindings
 
 import (
 	"cmp"
+	"math"
 	"sync"
+	"time"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -274,12 +276,34 @@ func (p *Static) claim(k model.Key, e *resolve.Endpoint, r *model.Binding) write
 	if r.Virtual && b.Virtual && r.MAC == e.MAC {
 		b.Router = r.Router // a router that migrates does not announce its virtual addresses again
 	}
-	return makeStatic(k, b, &r.Version)
+	return makeStatic(k, b, r)
 }
 
-// makeStatic returns the write that replaces version v of the binding k with the static binding b.
-func makeStatic(k model.Key, b *model.Binding, v *model.Version) writer.Op {
-	return patch(source.BindingObject(k), v, map[string]any{
+// makeStatic returns the write that replaces the stored binding r with the static binding b.
+func makeStatic(k model.Key, b, r *model.Binding) writer.Op {
+	if k.IsNeighbor() {
+		recordMove(b, r)
+	}
+	return patch(source.BindingObject(k), &r.Version, map[string]any{
 		"metadata": map[string]any{"labels": map[string]any{v1alpha1.ReservedLabel: nil}},
 		"spec":     map[string]any{"source": v1alpha1.SourceStatic}, "status": statusPatch(k, b)})
+}
+
+// recordMove sets how often and when the address of the static Neighbor b has changed its MAC. r is the stored
+// Neighbor. An agent that starts cannot see such a change otherwise, and must announce it to its workloads.
+func recordMove(b, r *model.Binding) {
+	if r.MAC == b.MAC {
+		if r.Static {
+			b.Moves = r.Moves
+			b.LastObserved = r.LastObserved
+		}
+		return
+	}
+	b.Moves = r.Moves
+	if !r.MAC.IsZero() { // a move by way of a reservation counts only once
+		b.Moves = min(r.Moves, math.MaxInt32-1) + 1
+	}
+	if b.Moves > 0 {
+		b.LastObserved = time.Now().UnixMicro()
+	}
 }

@@ -98,7 +98,7 @@ func (p *Static) virtual(k model.Key, r *model.Binding, claimants []resolve.Endp
 		if a != nil && a.uid == e.UID {
 			b := p.wanted(k, e, r)
 			b.Router = a.router
-			op := makeStatic(k, b, &r.Version)
+			op := makeStatic(k, b, r)
 			op.Then = func() { p.announcements.done(k, a) }
 			return op, true
 		}
@@ -115,7 +115,9 @@ func (p *Static) virtual(k model.Key, r *model.Binding, claimants []resolve.Endp
 
 // reserveVirtual returns the write that turns the Neighbor r into a reservation for its namespace.
 func reserveVirtual(k model.Key, r *model.Binding) writer.Op {
-	status := statusPatch(k, &model.Binding{Node: r.Node, Virtual: true})
+	b := &model.Binding{Node: r.Node, Virtual: true}
+	recordMove(b, r)
+	status := statusPatch(k, b)
 	status["mac"] = nil
 	status["endpoint"] = map[string]any{"uid": nil}
 	return patch(source.BindingObject(k), &r.Version, map[string]any{

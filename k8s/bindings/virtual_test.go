@@ -5,6 +5,7 @@ package bindings
 import (
 	"net/netip"
 	"testing"
+	"time"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -50,6 +51,36 @@ func TestVirtualAddressFollowsItsAnnouncements(t *testing.T) {
 		}
 		r.Delete(b)
 		r.want(3, "a:Programmed mac2=a 10.0.0.1/mac2=a")
+	})
+}
+
+// A new agent announces the addresses that have just moved, and knows them only by these two fields.
+func TestStaticNeighborRecordsItsMoves(t *testing.T) {
+	a, b := sharer("a", 1), sharer("b", 2)
+	inRig(t, nil, func(r *rig) {
+		for _, step := range []struct {
+			name   string
+			do     func()
+			moves  int32
+			recent bool
+		}{
+			{"the first owner", func() { r.Put(a) }, 0, false},
+			{"a second endpoint", func() { r.Put(b) }, 0, false},
+			{"a failover", func() { r.announces(b, false) }, 1, true},
+			{"another Router flag", func() { r.announces(b, true) }, 1, false},
+			{"a local heir", func() { r.Delete(b) }, 2, true},
+			{"a reservation", func() { r.Delete(a) }, 3, true},
+			{"the reservation's heir", func() { r.Put(sharer("c", 3)) }, 3, true},
+		} {
+			began := time.Now()
+			step.do()
+			time.Sleep(time.Minute) // the clock is simulated
+			s := apisim.All[*v1alpha1.Neighbor](r.Server)[0].Status
+			recent := s.LastObserved != nil && !s.LastObserved.Time.Before(began.Truncate(time.Microsecond))
+			if s.Moves != step.moves || recent != step.recent {
+				r.t.Errorf("after %s: %d moves, the last at %v; want %d, and a new time: %t", step.name, s.Moves, s.LastObserved, step.moves, step.recent)
+			}
+		}
 	})
 }
 

@@ -305,6 +305,7 @@ func ParseNeighbor(o *v1alpha1.Neighbor) (k model.Key, n model.Binding, ok bool,
 	n.Endpoint = parseEndpointRef(st.Endpoint)
 	n.Virtual = st.Virtual && n.Static
 	n.Reservation = st.Reservation
+	n.Moves = st.Moves
 	if st.MAC == "" {
 		return k, n, false, p.list
 	}
@@ -316,7 +317,6 @@ func ParseNeighbor(o *v1alpha1.Neighbor) (k model.Key, n model.Binding, ok bool,
 		}
 	}
 	n.LastObserved = micro(st.LastObserved)
-	n.Moves = st.Moves
 	n.Tags, _ = packet.ParseTags(st.VLAN) // a wrong VLAN only misleads the probes
 	return k, n, len(p.list) == 0, p.list
 }

@@ -256,7 +256,7 @@ func (r *rig) claim(t *testing.T) {
 		t.Errorf("the endpoint has not fully taken over the learned FDBEntry: %+v %+v", got.Spec, got.Status)
 	}
 	gotN := r.neighbor(t, net, "10.0.0.1")
-	cleared = gotN.Status.Router == nil && gotN.Status.Moves == 0
+	cleared = gotN.Status.Router == nil && gotN.Status.Moves == 3 // the new MAC is one more move
 	ofEndpoint := string(gotN.Status.MAC) == mac(1) && gotN.Status.ManagingNode == "node-a"
 	if gotN.Spec.Source != "static" || gotN.UID != nb.UID || !ofEndpoint || !cleared {
 		t.Errorf("the endpoint has not fully taken over the learned Neighbor: %+v %+v", gotN.Spec, gotN.Status)

@@ -117,7 +117,7 @@ func (m *Manager) onDesired(now time.Time, d model.Delta, replaced tables.Replac
 	}
 }
 
-// movedAroundStart reports whether a learned address may have moved shortly before this agent started. The previous
+// movedAroundStart reports whether an address may have moved shortly before this agent started. The previous
 // agent may not have seen that move, and this one does not know which MAC the workloads have.
 func (m *Manager) movedAroundStart(nb *model.Binding) bool {
 	return nb.Moves > 0 && m.start.Sub(time.UnixMicro(nb.LastObserved)).Abs() < staleFor

@@ -93,10 +93,10 @@ type NeighborStatus struct {
 	// +optional
 	VLAN string `json:"vlan,omitempty"`
 	// lastObserved is when the managing node last saw the binding in traffic.
-	// Only learned bindings have it, and it is for information only.
+	// A static Neighbor has the time of its last move instead.
 	// +optional
 	LastObserved *metav1.MicroTime `json:"lastObserved,omitempty"`
-	// moves counts how often a learned binding has moved to another port. It is for information only.
+	// moves counts how often a learned Neighbor has moved to another port, or a static one to another MAC.
 	// +kubebuilder:validation:Minimum=0
 	// +optional
 	Moves int32 `json:"moves,omitempty"`
