@@ -294,7 +294,7 @@ check-workflows:
 
 bench: needs-bench build-release ovn
 	GOBIN=$(CURDIR)/bin $(GO) install $(WIREGUARD)
-	bin/picot-bench --wireguard-go bin/wireguard --ovs "$$(test/lab/ovn/release 26.03)"
+	bin/picot-bench --out bin/bench --wireguard-go bin/wireguard --ovs "$$(test/lab/ovn/release 26.03)"
 
 bench-check:
 	scripts/bench-check $(BASE)

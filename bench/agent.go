@@ -15,9 +15,10 @@ import (
 // agentPorts is the number of workload ports of the agent whose idle CPU time is measured.
 const agentPorts = 10
 
+const idleUnit = "% of a core"
+
 // benchAgent measures the CPU time of a real agent that has no traffic and no changes.
 func benchAgent(ctx context.Context, s *session) (err error) {
-	name := fmt.Sprintf("agent with %d ports and an uplink, idle", agentPorts)
 	a, err := startLiveAgent(ctx, s, agentPorts, "--max-ports", "16")
 	if err != nil {
 		return err
@@ -45,8 +46,8 @@ func benchAgent(ctx context.Context, s *session) (err error) {
 		}
 		cores = append(cores, 100*(after-before).Seconds()/time.Since(start).Seconds())
 	}
-	r := single("agent", name, "% of a core", spreadOf(cores), atMost(1))
-	r.Note = fmt.Sprintf("CPU time of all its threads in 5 spans of %s", span)
+	r := single("agent", "CPU time of an idle agent", idleUnit, spreadOf(cores))
+	r.Note = fmt.Sprintf("%d ports and an uplink; all its threads, in 5 spans of %s", agentPorts, span)
 	s.add(r)
 	return nil
 }

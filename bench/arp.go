@@ -93,15 +93,8 @@ func bareReflector(pins string) func(wires) (forwarder, error) {
 	}
 }
 
-// benchAnswers measures the rate and the latency of ARP answers.
-func benchAnswers(ctx context.Context, s *session) error {
-	if err := s.answersPerSecond(ctx); err != nil {
-		return err
-	}
-	return s.answerLatency(ctx)
-}
-
-func (s *session) answersPerSecond(ctx context.Context) (err error) {
+// benchAnswers measures the rate of ARP answers.
+func benchAnswers(ctx context.Context, s *session) (err error) {
 	frames := gen.Options{Frame: arpRequest(0), Flows: targets, Fields: []gen.Field{{Offset: arpTargetAt, Base: firstTarget}}}
 	a, err := s.buildReflector("picot", frames, picotAnswers(s.pins))
 	if err != nil {
@@ -118,9 +111,7 @@ func (s *session) answersPerSecond(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	r := comparedRates("arp", "ARP answers / bare AF_XDP reflector", "answers/s", as, bs, atLeast(0.9))
-	r.OursName = "picot"
-	r.PeerName = "bare"
+	r := comparedRates("arp", "ARP answers / bare AF_XDP reflector", "answers/s", as, bs)
 	r.Note = r.Note + byCore(as, bs) + accounted(as, bs)
 	s.add(r)
 	return nil

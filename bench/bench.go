@@ -48,21 +48,21 @@ type Benchmark struct {
 func List() []Benchmark {
 	return []Benchmark{
 		podBenchmark("stream", "one TCP stream between two pods of a node, against a bridge and Open vSwitch"),
-		podBenchmark("streams", "four TCP streams and the segments sent again, against a bridge, Open vSwitch and one stream"),
+		podBenchmark("streams", "four TCP streams, against a bridge"),
 		podBenchmark("nodes", "one TCP stream between two nodes by both transports, against a bridge with VXLAN and against wireguard-go"),
 		podBenchmark("datagrams", "64-byte UDP datagrams from a socket, against a bridge"),
 		podBenchmark("frames", "64-byte frames between two nodes, against a bridge with VXLAN"),
 		podBenchmark("lossy", "four TCP streams between two nodes on a link with delay, loss and reordering, against a bridge with VXLAN"),
 		podBenchmark("policies", "TCP and small datagrams with 1,000 policies among 10,000 pods, against none"),
-		podBenchmark("groups", "datagrams to 1, 16 and 256 members on two nodes, against a snooping bridge with VXLAN"),
+		podBenchmark("groups", "datagrams to 16 members on two nodes, against a snooping bridge with VXLAN"),
 		podBenchmark("ping", "round trips on an idle node with a sleeping and with a polling worker, against a bridge"),
 		podBenchmark("neighbours", "round trips while two pods run four TCP streams, against a bridge, VXLAN and Open vSwitch"),
 		podBenchmark("requests", "Redis with one client, 50 clients, and a connection for each request, against a bridge and VXLAN"),
-		{"overload", "rate at three times the peak load; latency at 10, 50 and 90 % of it, against a bridge", benchOverload},
+		{"overload", "rate at three times the peak load", benchOverload},
 		{"veth", "veth to veth on one core: bare AF_XDP, kernel bridge and XDP redirect, asavie/xdp, OVS netdev-afxdp", benchVeth},
 		{"pinned", "only with --previous: 64-byte frames through an agent on one core, against the previous build", benchPinned},
 		{"srv6", "SRv6 encapsulation on one core, against the kernel's seg6 l2encap", benchSRv6},
-		{"arp", "ARP answers: rate and latency", benchAnswers},
+		{"arp", "rate of ARP answers, against a bare AF_XDP reflector", benchAnswers},
 		{"cost", "CPU time of all cores per delivered frame, against a bare AF_XDP forwarder", benchCost},
 		{"burst", "frames at once from idle ports while the agent gets no CPU", benchBurst},
 		{"ports", "500 idle ports alongside a busy one, and memory per port", benchPorts},
@@ -108,21 +108,8 @@ type session struct {
 	upgrades, upgradeRate int
 }
 
-// add adds a row to the report. It marks a noisy row as not meaningful if the noise can change the outcome,
-// which is the case if the goal lies between the quartiles of the row's ratios.
-func (s *session) add(r Row) {
-	all := ratios(r.OursRuns, r.PeerRuns)
-	low := quantile(all, 0.25)
-	median := quantile(all, 0.5)
-	high := quantile(all, 0.75)
-	if median > 0 && high-low > maxNoise*median {
-		r.Note = strings.TrimSuffix(fmt.Sprintf("noise %.0f %%; %s", 100*(high-low)/median, r.Note), "; ")
-		if r.Goal.outcome(low) != r.Goal.outcome(high) {
-			r.Outcome = NotMeaningful
-		}
-	}
-	s.report.Rows = append(s.report.Rows, r)
-}
+// add adds a row to the report.
+func (s *session) add(r Row) { s.report.Rows = append(s.report.Rows, r) }
 
 // setup adds a description of a benchmark's setup to the report, unless the report already has it.
 func (s *session) setup(format string, args ...any) {
@@ -135,7 +122,7 @@ func (s *session) setup(format string, args ...any) {
 var ErrUnknown = errors.New("no such benchmark")
 
 // Run runs the selected benchmarks. It needs root and two CPUs. If a benchmark fails, Run returns the error
-// together with the report of the earlier benchmarks.
+// together with the report of the earlier benchmarks. Run only measures: call [Report.Judge] to check the figures.
 func Run(ctx context.Context, c Config) (report *Report, err error) {
 	if c.Pairs < 1 || c.Duration <= 0 {
 		return nil, fmt.Errorf("%d pairs of %s: give at least one pair and a duration", c.Pairs, c.Duration)

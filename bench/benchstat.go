@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 )
 
@@ -17,7 +18,7 @@ func (r *Report) WriteGoFormat(w io.Writer) error {
 	fmt.Fprintf(out, "cpu: %s\nkernel: %s\n", r.Machine.CPU, r.Machine.Kernel)
 	for _, row := range r.Rows {
 		// Spaces separate the fields of a line, so neither name nor unit may contain one.
-		name := "BenchmarkPicot/" + row.Benchmark + "/" + fileName(row.Name)
+		name := "BenchmarkPicot/" + row.Benchmark + "/" + oneWord(row.Name)
 		unit := strings.ReplaceAll(row.Unit, " ", "-")
 		if len(row.OursRuns) == 0 && row.Ours.N > 0 {
 			fmt.Fprintf(out, "%s 1 %g %s\n", name, row.Ours.Median, unit)
@@ -31,4 +32,11 @@ func (r *Report) WriteGoFormat(w io.Writer) error {
 		}
 	}
 	return out.Flush()
+}
+
+var notInWord = regexp.MustCompile(`[^a-z0-9]+`)
+
+// oneWord returns the letters and digits of s in lower case, with hyphens in place of all other characters.
+func oneWord(s string) string {
+	return strings.Trim(notInWord.ReplaceAllString(strings.ToLower(s), "-"), "-")
 }

@@ -19,22 +19,13 @@ import (
 // burstFrames is the number of frames that each port sends in one burst.
 const burstFrames = 512
 
-// benchBurst counts how many frames of a burst from an idle port arrive if the worker gets no CPU time during
+// benchBurst counts how many frames of a burst from an idle port are lost if the worker gets no CPU time during
 // the burst. To make that repeatable, the benchmark stops the agent with SIGSTOP.
-func benchBurst(ctx context.Context, s *session) error {
-	s.setup("burst: %d frames at once from idle ports to as many others, in as few shards as hold them, while the agent is stopped (SIGSTOP); it continues afterwards", burstFrames)
-	for _, senders := range []int{1, 2, 16} {
-		name := fmt.Sprintf("%d frames at once per port, %d sending", burstFrames, senders)
-		if err := s.burst(ctx, name, 2*senders); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// burst makes half of the ports send a burst at the same time, each to one port of the other half.
-func (s *session) burst(ctx context.Context, name string, ports int) (err error) {
-	a, err := startLiveAgent(ctx, s, ports, "--max-ports", strconv.Itoa(max(4, ports)))
+func benchBurst(ctx context.Context, s *session) (err error) {
+	// Half of the ports send a burst at the same time, each to one port of the other half.
+	const ports = 32
+	s.setup("burst: %d frames at once from each of %d idle ports to as many others, in as few shards as hold them, while the agent is stopped (SIGSTOP); it continues afterwards", burstFrames, ports/2)
+	a, err := startLiveAgent(ctx, s, ports, "--max-ports", strconv.Itoa(ports))
 	if err != nil {
 		return err
 	}
@@ -62,7 +53,8 @@ func (s *session) burst(ctx context.Context, name string, ports int) (err error)
 	if err != nil {
 		return err
 	}
-	s.add(single("burst", name, "frames arrived", spreadOf([]float64{float64(r.arrived) / float64(len(st.sources))}), atLeast(burstFrames)))
+	lost := max(0, float64(burstFrames*len(st.sources))-float64(r.arrived))
+	s.add(single("burst", "frames lost of a burst to a stopped agent", countUnit, spreadOf([]float64{lost})))
 	return nil
 }
 

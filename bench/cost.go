@@ -29,23 +29,13 @@ func benchCost(ctx context.Context, s *session) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.close()) }()
-	s.setup("cost: veth to veth as in veth; %d frames a second in bursts of a millisecond, and as many as possible; CPU time of the process (source included) and of the kernel's softirq threads; both forwarders poll for 30 us after their last frame, then sleep in the kernel", costRate)
-	for _, c := range []struct {
-		name string
-		rate float64
-	}{
-		{"CPU time per frame, picot / bare, 100,000 frames/s", costRate},
-		{"CPU time per frame, picot / bare, saturated", 0},
-	} {
-		as, bs, err := alternate(ctx, s.Pairs, a, b, gen.Load{Duration: s.Duration, Rate: c.rate})
-		if err != nil {
-			return err
-		}
-		r := compared("cost", c.name, "ns/frame", collect(as, sample.nanosecondsEach), collect(bs, sample.nanosecondsEach), atMost(1.1))
-		r.OursName = "picot"
-		r.PeerName = "bare"
-		r.Note = accounted(as, bs)
-		s.add(r)
+	s.setup("cost: veth to veth as in veth; %d frames a second in bursts of a millisecond; CPU time of the process (source included) and of the kernel's softirq threads; both forwarders poll for 30 us after their last frame, then sleep in the kernel", costRate)
+	as, bs, err := alternate(ctx, s.Pairs, a, b, gen.Load{Duration: s.Duration, Rate: costRate})
+	if err != nil {
+		return err
 	}
+	r := compared("cost", "CPU time per frame, picot / bare, 100,000 frames/s", "ns/frame", collect(as, sample.nanosecondsEach), collect(bs, sample.nanosecondsEach))
+	r.Note = accounted(as, bs)
+	s.add(r)
 	return nil
 }

@@ -13,18 +13,6 @@ import (
 	"picot.dev/picot/bench/gen"
 )
 
-// frameComparisons returns the rows of the benchmark "frames". Many flows are the harder case for picot, because only
-// frames with the same outer source port can share a datagram.
-func frameComparisons() (rows []comparison) {
-	for _, t := range []traffic{oneFlow, manyFlows} {
-		for _, driver := range []string{afXDP, afPacket} {
-			c := connection{driver: driver, transport: byUDP}
-			rows = append(rows, against(t, c, Goal{}), againstPrevious(t, c, atLeast(keptRate)))
-		}
-	}
-	return rows
-}
-
 // flood sends 64-byte frames from the first pod as fast as it can. The result's value is the number of frames per
 // second that reach the second pod, whose kernel discards them.
 func (p *podPair) flood(ctx context.Context, d time.Duration, flows int) (r result, err error) {

@@ -21,6 +21,7 @@ import (
 
 const (
 	benchGroup = "239.1.1.1"
+	groupSize  = 16
 	// copyRate is the load of groupCost in copies per second. It is below picot's limit for one sender.
 	copyRate = 25_000
 )
@@ -28,11 +29,9 @@ const (
 // groupComparisons returns the rows of the benchmark "groups".
 func groupComparisons() (rows []comparison) {
 	for _, t := range []traffic{groupCost, groupPeak} {
-		for _, members := range []int{1, 16, 256} {
-			c := against(t, connection{driver: afXDP, transport: byUDP, members: members}, Goal{})
-			c.peer.members = members
-			rows = append(rows, c)
-		}
+		c := against(t, connection{driver: afXDP, transport: byUDP, members: groupSize})
+		c.peer.members = groupSize
+		rows = append(rows, c)
 	}
 	return rows
 }
@@ -40,11 +39,8 @@ func groupComparisons() (rows []comparison) {
 // ports returns the number of ports on all nodes.
 func (p *podPair) ports() int { return len(p.pods) + p.members }
 
-// nodeNumber returns the index of the node that has the i-th port. A single member is not on the sender's node.
+// nodeNumber returns the index of the node that has the i-th port.
 func (p *podPair) nodeNumber(i int) int {
-	if i >= len(p.pods) {
-		i++
-	}
 	return i % len(p.nodes)
 }
 

@@ -11,12 +11,12 @@ import (
 //go:embed report.html
 var reportPage string
 
-// WriteHTML writes the report and its plots as one self-contained HTML page.
+// WriteHTML writes the report and its plot as one self-contained HTML page.
 func (r *Report) WriteHTML(w io.Writer) error {
 	t, err := template.New("").Funcs(template.FuncMap{
-		"number": number, "measured": Row.measured, "cpu": Row.cpu,
-		// The SVG needs no HTML escaping here, because the function plot escapes all text itself.
-		"plot": func(r Row) template.HTML { return template.HTML(plot(r)) },
+		"measured": Row.measured, "cpu": Row.cpu, "figure": Row.figure, "floor": Row.floor, "earlier": Row.earlier, "note": Row.note,
+		// The SVG needs no HTML escaping here, because it contains only fixed labels and numbers.
+		"plot": func() template.HTML { return template.HTML(r.plot()) },
 	}).Parse(reportPage)
 	if err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"sync/atomic"
 	"time"
 
 	"picot.dev/picot/bench/gen"
@@ -46,7 +45,6 @@ type lane struct {
 	source  gen.Source
 	sink    *gen.Sink
 	wires   wires
-	loaded  atomic.Bool // true while the frame source is sending
 }
 
 // wires holds the namespaces and devices of one test setup. Frames take this path through its fields:
@@ -185,8 +183,6 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 	cpu, core := processTime(), coreTime()
 	var result gen.Result
 	err = onCPU(sourceCPU, func() (err error) {
-		l.loaded.Store(true)
-		defer l.loaded.Store(false)
 		result, err = l.source.Run(ctx, load)
 		return err
 	})
@@ -299,18 +295,15 @@ func saturates(s []sample) bool {
 
 // comparedRates returns the report row that compares the frame rates of two forwarders under full load.
 //
-// If a forwarder kept up with the frame source, its real maximum rate may be higher than the measured one. If
-// such a higher rate could turn a pass into a failure or the reverse, the row is marked as not meaningful.
-func comparedRates(benchmark, name, unit string, ours, peer []sample, goal Goal) Row {
-	r := compared(benchmark, name, unit, rates(ours), rates(peer), goal)
+// If a forwarder kept up with the frame source, its real maximum rate may be higher than the measured one. For the
+// peer, that would make the ratio look too good, so the row is invalid.
+func comparedRates(benchmark, name, unit string, ours, peer []sample) Row {
+	r := compared(benchmark, name, unit, rates(ours), rates(peer))
 	if !saturates(ours) {
 		r.Note = "the source limits the first; "
 	}
 	if !saturates(peer) {
-		r.Note += "the source limits the second; "
-	}
-	if (r.Outcome == Fail && !saturates(ours)) || (r.Outcome == Pass && !saturates(peer)) {
-		r.Outcome = NotMeaningful
+		r.Invalid = "the source is too slow to saturate the peer"
 	}
 	return r
 }

@@ -18,9 +18,8 @@ import (
 type fault string
 
 const (
-	lossy      fault = "delay and loss"
 	reordering fault = "delay, loss and reordering"
-	// narrow also has a bandwidth. Without one, BBR sends until wirefilter runs out of CPU time.
+	// narrow has a bandwidth. Without one, BBR sends until wirefilter runs out of CPU time.
 	narrow fault = "delay, loss and 100 Mbit/s"
 )
 
@@ -28,12 +27,9 @@ const (
 const lossyRuns = 10
 
 // lossyComparisons returns the rows of the benchmark "lossy".
-func lossyComparisons() (rows []comparison) {
+func lossyComparisons() []comparison {
 	over := func(f fault) connection { return connection{driver: afXDP, transport: byUDP, fault: f} }
-	for _, f := range []fault{lossy, reordering} {
-		rows = append(rows, against(cubicStreams, over(f), Goal{}), againstPrevious(cubicStreams, over(f), atLeast(0.8)))
-	}
-	return append(rows, against(bbrStreams, over(lossy), atLeast(0.85)), against(bbrStreams, over(narrow), Goal{}))
+	return []comparison{against(cubicStreams, over(reordering)), against(bbrStreams, over(narrow))}
 }
 
 // slowStreams runs four TCP streams with the given congestion control. The result's value is in Mbit/s.

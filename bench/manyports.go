@@ -16,7 +16,6 @@ import (
 // millisecond, or one port sends the same total.
 func benchManyPorts(ctx context.Context, s *session) (err error) {
 	ports := s.idlePorts
-	name := fmt.Sprintf("CPU time per frame, %d ports / one port", ports)
 	a, err := startLiveAgent(ctx, s, ports+1, "--max-ports", fmt.Sprint(ports+1))
 	if err != nil {
 		return err
@@ -44,9 +43,7 @@ func benchManyPorts(ctx context.Context, s *session) (err error) {
 			rates[i] = append(rates[i], rate)
 		}
 	}
-	r := compared("manyports", name, "ns/frame", costs[0], costs[1], atMost(1.3))
-	r.OursName = "many"
-	r.PeerName = "one"
+	r := compared("manyports", "CPU time per frame, many ports / one port", "ns/frame", costs[0], costs[1])
 	r.Note = fmt.Sprintf("%.0f and %.0f frames/s arrived; %d and %d frames lost", spreadOf(rates[0]).Median, spreadOf(rates[1]).Median, f.lost[ports], f.lost[1])
 	s.add(r)
 	return nil

@@ -19,29 +19,14 @@ import (
 // and only ping each other while those run bulk TCP.
 
 // neighbourComparisons returns the rows of the benchmark "neighbours".
-func neighbourComparisons() (rows []comparison) {
-	for _, t := range []traffic{otherPods, busyPods} {
-		for _, transport := range []string{"", byUDP, byNative} {
-			for _, driver := range []string{afXDP, afPacket} {
-				c := connection{driver: driver, transport: transport, neighbours: true}
-				var ofOVS, ofPrevious Goal
-				switch {
-				case t == busyPods:
-					ofPrevious = atMost(1.0 / 2)
-				case transport == "":
-					ofOVS = atMost(1.25)
-				default:
-					ofPrevious = atMost(1.0 / 3)
-				}
-				rows = append(rows, against(t, c, Goal{}))
-				if transport == "" {
-					rows = append(rows, againstOVS(t, c, ofOVS))
-				}
-				rows = append(rows, againstPrevious(t, c, ofPrevious))
-			}
-		}
+func neighbourComparisons() []comparison {
+	xdp := connection{driver: afXDP, neighbours: true}
+	sealedXDP := connection{driver: afXDP, transport: byUDP, neighbours: true}
+	packet := connection{driver: afPacket, neighbours: true}
+	return []comparison{
+		against(otherPods, xdp), againstOVS(otherPods, xdp), against(otherPods, sealedXDP),
+		against(otherPods, packet), against(busyPods, packet),
 	}
-	return rows
 }
 
 // createCgroups creates a CPU cgroup for the forwarder of each node and for each program in a pod, as the kubelet
@@ -188,8 +173,7 @@ func neighbourRow(benchmark string, c comparison, ours, peer []result) Row {
 		p99[i] = quantile(all, 0.99)
 		bulk[i] = quantile(collect(results, func(r result) float64 { return r.value }), 0.5)
 	}
-	r := compared(benchmark, c.name(), c.ours.unit(), medians[0], medians[1], c.goal)
-	r.OursName, r.PeerName = c.ours.String(), c.peerName()
+	r := compared(benchmark, c.name(), c.ours.unit(), medians[0], medians[1])
 	r.Note = fmt.Sprintf("p99 %s / %s; beside %.2f / %.2f Gbit/s", number(p99[0]), number(p99[1]), bulk[0], bulk[1])
 	if lost != [2]float64{} {
 		r.Note += fmt.Sprintf("; %.1f / %.1f %% lost, counted as 1 s", lost[0], lost[1])

@@ -34,9 +34,7 @@ func benchPinned(ctx context.Context, s *session) (err error) {
 	if err != nil {
 		return err
 	}
-	r := comparedRates("pinned", "64-byte frames, af_xdp / previous build", "frames/s", ours, peer, atLeast(keptRate))
-	r.OursName = afXDP
-	r.PeerName = "previous build"
+	r := comparedRates("pinned", "64-byte frames, af_xdp / "+previousName, "frames/s", ours, peer)
 	r.Note = strings.TrimSuffix(r.Note, "; ")
 	s.add(r)
 	return nil

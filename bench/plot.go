@@ -7,15 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"html"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strings"
+	"slices"
 )
 
-// WriteDir writes the report into a directory as report.txt, report.json, report.html and benchstat.txt, with
-// one SVG plot for each comparison.
+// WriteDir writes the report into a directory as report.txt, report.json, report.html, benchstat.txt and
+// plot.svg.
 func (r *Report) WriteDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("directory for the report: %w", err)
@@ -32,11 +30,7 @@ func (r *Report) WriteDir(dir string) error {
 		"report.html":   page.Bytes(),
 		"report.json":   append(data, '\n'),
 		"benchstat.txt": runs.Bytes(),
-	}
-	for _, row := range r.Rows {
-		if row.Peer.N > 0 {
-			files[fileName(row.Benchmark+"-"+row.Name)+".svg"] = plot(row)
-		}
+		"plot.svg":      r.plot(),
 	}
 	for name, data := range files {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), data, 0o644))
@@ -44,49 +38,100 @@ func (r *Report) WriteDir(dir string) error {
 	return err
 }
 
-var notInFileName = regexp.MustCompile(`[^a-z0-9]+`)
-
-func fileName(s string) string {
-	return strings.Trim(notInFileName.ReplaceAllString(strings.ToLower(s), "-"), "-")
+// plotted is a row that the plot shows, with labels for a reader who does not know picot.
+type plotted struct {
+	section        string
+	benchmark, row string
+	label, hint    string
+	ours, peer     string
 }
 
-// plot draws a comparison as SVG. Each run is a dot, and a line joins the two runs of a pair.
-func plot(r Row) []byte {
+// plottedRows returns the rows of the plot, from top to bottom.
+func plottedRows() []plotted {
 	const (
-		width  = 640
-		height = 300
-		left   = 70
-		right  = 20
-		top    = 46
-		bottom = 40
+		defaults = "Default settings"
+		offloads = "With offloads: true"
+		more     = "more is better"
+		less     = "less is better"
+		sealed   = "picot, encrypted"
+		linux    = "Linux bridge"
+		vxlan    = "VXLAN, not encrypted"
 	)
-	var b bytes.Buffer
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">`+"\n", width, height)
-	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="#fff"/>`+"\n", width, height)
-	fmt.Fprintf(&b, `<text x="%d" y="18" font-size="14">%s</text>`+"\n", left, html.EscapeString(r.Name))
-	fmt.Fprintf(&b, `<text x="%d" y="36" fill="#555">ratio %s [%s..%s] %s: %s</text>`+"\n", left,
-		number(r.Figure.Median), number(r.Figure.Min), number(r.Figure.Max), html.EscapeString(r.Goal.String()), html.EscapeString(string(r.Outcome)))
-	most := max(r.Ours.Max, r.Peer.Max) * 1.05
-	if most <= 0 {
-		most = 1
+	return []plotted{
+		{defaults, "stream", "one TCP stream, af_xdp / bridge", "TCP on one node", more, "picot", linux},
+		{defaults, "nodes", "one TCP stream, af_xdp+udp / bridge+vxlan", "TCP between two nodes", more, sealed, vxlan},
+		{defaults, "requests", "one Redis client, af_xdp / bridge", "Redis requests on one node", more, "picot", linux},
+		{defaults, "veth", "picot / kernel bridge", "64-byte frames on one CPU", more, "picot", linux},
+		{defaults, "neighbours", "ping of other pods, af_xdp / bridge", "Ping on one busy node", less, "picot", linux},
+		{defaults, "neighbours", "ping of other pods, af_xdp+udp / bridge+vxlan", "Ping between two busy nodes", less, sealed, vxlan},
+		{offloads, "stream", "one TCP stream, af_packet / bridge", "TCP on one node", more, "picot", linux},
+		{offloads, "nodes", "one TCP stream, af_packet+udp / bridge+vxlan", "TCP between two nodes", more, sealed, vxlan},
+		{offloads, "requests", "one Redis client, af_packet / bridge", "Redis requests on one node", more, "picot", linux},
 	}
-	y := func(v float64) float64 { return top + (height-top-bottom)*(1-v/most) }
-	for i := range 5 {
-		v := most * float64(i) / 4
-		fmt.Fprintf(&b, `<line x1="%d" x2="%d" y1="%.1f" y2="%.1f" stroke="#ddd"/><text x="%d" y="%.1f" text-anchor="end" fill="#555">%s</text>`+"\n",
-			left, width-right, y(v), y(v), left-6, y(v)+4, number(v))
+}
+
+// plot draws the medians of picot and of its peer in the kernel as pairs of bars, in SVG. It leaves out the rows that
+// were not measured. The plot has a white background, so that it is readable on a dark page too.
+func (r *Report) plot() []byte {
+	const (
+		width      = 790
+		margin     = 16
+		barsAt     = 360
+		longestBar = 260
+		barHeight  = 16
+		rowHeight  = 48
+	)
+	var body bytes.Buffer
+	text := func(x, y int, attributes, s string) {
+		fmt.Fprintf(&body, `<text x="%d" y="%d" %s>%s</text>`+"\n", x, y, attributes, s)
 	}
-	n := max(1, len(r.OursRuns))
-	step := float64(width-left-right) / float64(n)
-	for i := range min(len(r.OursRuns), len(r.PeerRuns)) {
-		x := left + step*(float64(i)+0.5)
-		fmt.Fprintf(&b, `<line x1="%.1f" x2="%.1f" y1="%.1f" y2="%.1f" stroke="#bbb"/>`, x-step/6, x+step/6, y(r.OursRuns[i]), y(r.PeerRuns[i]))
-		fmt.Fprintf(&b, `<circle cx="%.1f" cy="%.1f" r="4" fill="#0b62a4"/><circle cx="%.1f" cy="%.1f" r="4" fill="#d9822b"/>`+"\n",
-			x-step/6, y(r.OursRuns[i]), x+step/6, y(r.PeerRuns[i]))
+	const dark, grey = `fill="#1f2328"`, `fill="#59636e"`
+	y := margin
+	section := ""
+	for _, p := range plottedRows() {
+		i := slices.IndexFunc(r.Rows, func(row Row) bool { return row.Benchmark == p.benchmark && row.Name == p.row })
+		if i < 0 || r.Rows[i].Peer.Median <= 0 {
+			continue
+		}
+		row := r.Rows[i]
+		if p.section != section {
+			section = p.section
+			text(margin, y+barHeight, dark+` font-size="15" font-weight="bold"`, section)
+			y += 2 * barHeight
+		}
+		text(margin, y+13, dark, p.label)
+		text(margin, y+30, grey+` font-size="11"`, p.hint)
+		bar := func(top int, name, colour string, value float64) {
+			length := max(1, int(longestBar*value/max(row.Ours.Median, row.Peer.Median)))
+			text(barsAt-8, top+13, grey+` text-anchor="end"`, name)
+			fmt.Fprintf(&body, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/>`+"\n", barsAt, top, length, barHeight, colour)
+			text(barsAt+length+6, top+13, dark, plotValue(value, row.Unit))
+		}
+		bar(y, p.ours, "#0969da", row.Ours.Median)
+		bar(y+barHeight+2, p.peer, "#afb8c1", row.Peer.Median)
+		y += rowHeight
 	}
-	fmt.Fprintf(&b, `<circle cx="%d" cy="%d" r="4" fill="#0b62a4"/><text x="%d" y="%d">%s</text>`, left, height-14, left+10, height-10, html.EscapeString(r.OursName))
-	fmt.Fprintf(&b, `<circle cx="%d" cy="%d" r="4" fill="#d9822b"/><text x="%d" y="%d">%s, %s</text>`+"\n",
-		left+230, height-14, left+240, height-10, html.EscapeString(r.PeerName), html.EscapeString(r.Unit))
-	b.WriteString("</svg>\n")
-	return b.Bytes()
+	text(margin, y+8, grey+` font-size="11"`, "Medians. Each pair of bars has its own scale. On a busy node, other pods run four TCP streams.")
+	return fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="13">
+<title>The speed of picot and of the Linux kernel</title>
+<rect width="100%%" height="100%%" rx="8" fill="#fff"/>
+%[3]s</svg>
+`, width, y+8+margin, body.Bytes())
+}
+
+// plotValue returns a rounded value with its unit.
+func plotValue(x float64, unit string) string {
+	switch unit {
+	case "Gbit/s":
+		return fmt.Sprintf("%.1f Gbit/s", x)
+	case "us":
+		return fmt.Sprintf("%.2f ms", x/1e3)
+	}
+	switch {
+	case x < 1000:
+		return fmt.Sprintf("%.0f per second", x)
+	case x >= 999_500:
+		return fmt.Sprintf("%.1f million per second", x/1e6)
+	}
+	return fmt.Sprintf("%.0f,000 per second", x/1e3)
 }

@@ -35,6 +35,8 @@ const (
 	byWireGuard = "wireguard-go"
 
 	ovsTSO = "ovs+tso"
+
+	previousName = "previous build"
 )
 
 // connection describes how two pods are connected.
@@ -53,7 +55,7 @@ type connection struct {
 func (c connection) String() string {
 	switch {
 	case c.previous:
-		return "previous build"
+		return previousName
 	case c.policies:
 		c.policies = false
 		return c.String() + "+policies"
@@ -186,9 +188,6 @@ func (p *podPair) wire(ctx context.Context, s *session) (err error) {
 	var args []string
 	if p.transport == byUDP {
 		args = append(args, "--transport=udp")
-	}
-	if p.members > 0 {
-		args = append(args, "--max-ports=256")
 	}
 	if p.polling {
 		args = append(args, "--polling")

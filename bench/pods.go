@@ -31,41 +31,40 @@ func (t trial) run() trial {
 // comparison describes one row of the report, which is the ratio of the results of two trials.
 type comparison struct {
 	ours, peer trial
-	goal       Goal
-	// retransmits is the goal for the segments that ours sends again, of 10,000. If it is set, they get a row
-	// of their own.
-	retransmits Goal
 }
 
 // against returns the comparison of picot with the kernel's bridge, and across nodes with VXLAN.
-func against(t traffic, ours connection, g Goal) comparison {
+func against(t traffic, ours connection) comparison {
 	peer := connection{driver: bridge, neighbours: ours.neighbours, fault: ours.fault}
 	if ours.transport != "" {
 		peer.transport = byVXLAN
 	}
-	return comparison{ours: trial{t, ours}, peer: trial{t, peer}, goal: g}
+	return comparison{ours: trial{t, ours}, peer: trial{t, peer}}
 }
 
 // againstOVS returns the comparison of picot on one node with Open vSwitch.
-func againstOVS(t traffic, ours connection, g Goal) comparison {
-	return comparison{ours: trial{t, ours}, peer: trial{t, connection{driver: ovsTSO, neighbours: ours.neighbours}}, goal: g}
+func againstOVS(t traffic, ours connection) comparison {
+	return comparison{ours: trial{t, ours}, peer: trial{t, connection{driver: ovsTSO, neighbours: ours.neighbours}}}
 }
 
-// againstPrevious returns the comparison of picot with its previous build.
-func againstPrevious(t traffic, ours connection, g Goal) comparison {
-	peer := ours
-	peer.previous = true
-	return comparison{ours: trial{t, ours}, peer: trial{t, peer}, goal: g}
+// withPrevious returns the comparisons, and for each of picot's trials one more with the previous build.
+func withPrevious(rows []comparison) []comparison {
+	all := slices.Clone(rows)
+	for _, c := range rows {
+		c.peer = c.ours
+		c.peer.previous = true
+		if !slices.Contains(all, c) {
+			all = append(all, c)
+		}
+	}
+	return all
 }
-
-// keptRate is the share of the previous build's rate that a build must reach.
-const keptRate = 0.95
 
 // filtered returns the comparison of a connection with policies and without.
 func filtered(t traffic, without connection) comparison {
 	with := without
 	with.policies = true
-	return comparison{ours: trial{t, with}, peer: trial{t, without}, goal: atLeast(0.9)}
+	return comparison{ours: trial{t, with}, peer: trial{t, without}}
 }
 
 // podComparisons returns the rows of the benchmark with the given name.
@@ -74,53 +73,34 @@ func podComparisons(benchmark string) []comparison {
 	xdp := connection{driver: afXDP}
 	sealed := connection{driver: afPacket, transport: byUDP}
 	sealedXDP := connection{driver: afXDP, transport: byUDP}
-	kept := func(t traffic, c connection) comparison { return againstPrevious(t, c, atLeast(keptRate)) }
-	four := against(fourStreams, packet, atLeast(0.45))
-	four.retransmits = atMost(5)
+	wireGuard := connection{driver: routed, transport: byWireGuard}
 	return map[string][]comparison{
-		"stream": {
-			against(oneStream, packet, atLeast(0.45)), against(oneStream, xdp, Goal{}),
-			againstOVS(oneStream, packet, Goal{}), againstOVS(oneStream, xdp, Goal{}),
-			kept(oneStream, packet), kept(oneStream, xdp),
-		},
-		"streams": {
-			four, against(fourStreams, xdp, Goal{}),
-			{ours: trial{fourStreams, xdp}, peer: trial{oneStream, xdp}, goal: atLeast(0.9)},
-			againstOVS(fourStreams, packet, Goal{}), againstOVS(fourStreams, xdp, Goal{}),
-			kept(fourStreams, packet), kept(fourStreams, xdp),
-		},
+		"stream":  {against(oneStream, xdp), againstOVS(oneStream, xdp), against(oneStream, packet), againstOVS(oneStream, packet)},
+		"streams": {against(fourStreams, xdp), against(fourStreams, packet)},
 		"nodes": {
-			against(oneStream, sealed, atLeast(0.55)),
-			{ours: trial{oneStream, sealed}, peer: trial{oneStream, connection{driver: routed, transport: byWireGuard}}, goal: atLeast(1.5)},
-			against(oneStream, connection{driver: afPacket, transport: byNative}, Goal{}),
-			against(oneStream, sealedXDP, Goal{}),
-			against(oneStream, connection{driver: afXDP, transport: byNative}, Goal{}),
-			kept(oneStream, sealed), kept(oneStream, sealedXDP), kept(fourStreams, sealed), kept(fourStreams, sealedXDP),
+			against(oneStream, sealedXDP),
+			against(oneStream, connection{driver: afXDP, transport: byNative}),
+			against(oneStream, sealed),
+			{ours: trial{oneStream, sealed}, peer: trial{oneStream, wireGuard}},
 		},
-		"datagrams":  {against(datagrams, xdp, atLeast(0.6)), against(datagrams, packet, Goal{}), kept(datagrams, xdp), kept(datagrams, packet)},
-		"policies":   {filtered(oneStream, packet), filtered(oneStream, xdp), filtered(datagrams, xdp), filtered(oneStream, sealed)},
-		"frames":     frameComparisons(),
+		"datagrams": {against(datagrams, xdp), against(datagrams, packet)},
+		// Many flows are the harder case for picot, because only frames with the same outer source port can share a
+		// datagram.
+		"frames":     {against(oneFlow, sealedXDP), against(manyFlows, sealedXDP), against(manyFlows, sealed)},
 		"lossy":      lossyComparisons(),
+		"policies":   {filtered(oneStream, xdp), filtered(datagrams, xdp)},
 		"groups":     groupComparisons(),
+		"ping":       {against(pings, xdp), against(pings, connection{driver: afXDP, polling: true})},
 		"neighbours": neighbourComparisons(),
-		"requests":   requestComparisons(),
-		"ping": {
-			against(pings, xdp, Goal{}), against(pings, packet, Goal{}),
-			against(pings, connection{driver: afXDP, polling: true}, atMost(1.5)),
+		"requests": {
+			against(oneClient, xdp), against(oneClient, sealedXDP), against(oneClient, packet),
+			against(manyClients, xdp), against(newConnections, xdp),
 		},
 	}[benchmark]
 }
 
-// peerName returns the name of the comparison's peer, which is the part in which it differs from ours.
-func (c comparison) peerName() string {
-	if c.peer.connection == c.ours.connection {
-		return string(c.peer.traffic)
-	}
-	return c.peer.String()
-}
-
 func (c comparison) name() string {
-	name := fmt.Sprintf("%s, %s / %s", c.ours.traffic, c.ours.connection, c.peerName())
+	name := fmt.Sprintf("%s, %s / %s", c.ours.traffic, c.ours.connection, c.peer.connection)
 	if c.ours.members > 0 {
 		return fmt.Sprintf("group of %d, %s", c.ours.members, name)
 	}
@@ -133,9 +113,11 @@ func (c comparison) name() string {
 // podBenchmark returns a benchmark that measures the rows of podComparisons.
 func podBenchmark(name, about string) Benchmark {
 	return Benchmark{name, about, func(ctx context.Context, s *session) error {
-		rows := slices.DeleteFunc(podComparisons(name), func(c comparison) bool {
-			return !strings.Contains(c.name(), s.filter) || (c.peer.previous && s.Previous == "")
-		})
+		rows := podComparisons(name)
+		if s.Previous != "" {
+			rows = withPrevious(rows)
+		}
+		rows = slices.DeleteFunc(rows, func(c comparison) bool { return !strings.Contains(c.name(), s.filter) })
 		if len(rows) == 0 {
 			return fmt.Errorf("%w: no row has %q in its name", ErrUnknown, s.filter)
 		}
@@ -225,7 +207,7 @@ func (s *session) runTrials(ctx context.Context, rows []comparison) (results map
 	return results, nil
 }
 
-// addComparison adds the rows of one comparison to the report.
+// addComparison adds the row of one comparison to the report.
 func (s *session) addComparison(benchmark string, c comparison, ours, peer []result) {
 	if c.ours.neighbours {
 		s.add(neighbourRow(benchmark, c, ours, peer))
@@ -234,18 +216,11 @@ func (s *session) addComparison(benchmark string, c comparison, ours, peer []res
 	value := func(r result) float64 { return r.value }
 	cpu := func(r result) float64 { return r.cpu }
 	retransmits := func(r result) float64 { return r.retransmits }
-	r := compared(benchmark, c.name(), c.ours.unit(), collect(ours, value), collect(peer, value), c.goal)
-	r.OursName, r.PeerName = c.ours.String(), c.peerName()
+	r := compared(benchmark, c.name(), c.ours.unit(), collect(ours, value), collect(peer, value))
 	r.OursCPU = quantile(collect(ours, cpu), 0.5)
 	r.PeerCPU = quantile(collect(peer, cpu), 0.5)
-	again := spreadOf(collect(ours, retransmits))
 	if c.ours.traffic == oneStream || c.ours.traffic == fourStreams || c.ours.fault != "" {
-		r.Note = fmt.Sprintf("%.0f / %.0f of 10,000 sent again", again.Median, quantile(collect(peer, retransmits), 0.5))
+		r.Note = fmt.Sprintf("%.0f / %.0f of 10,000 sent again", quantile(collect(ours, retransmits), 0.5), quantile(collect(peer, retransmits), 0.5))
 	}
 	s.add(r)
-	if c.retransmits != (Goal{}) {
-		s.add(single(benchmark, fmt.Sprintf("%s, %s, segments sent again", c.ours.traffic, c.ours.connection), retransmitUnit, again, c.retransmits))
-	}
 }
-
-const retransmitUnit = "of 10,000"

@@ -99,10 +99,7 @@ func benchPorts(ctx context.Context, s *session) (err error) {
 	if err != nil {
 		return err
 	}
-	name := fmt.Sprintf("alongside %d idle ports / alone", s.idlePorts)
-	r := comparedRates("ports", name, "frames/s", bs, as, atLeast(0.95))
-	r.OursName = "alongside"
-	r.PeerName = "alone"
+	r := comparedRates("ports", "alongside idle ports / alone", "frames/s", bs, as)
 	r.Note = r.Note + byCore(bs, as) + accounted(as, bs)
 	s.add(r)
 
@@ -113,13 +110,11 @@ func benchPorts(ctx context.Context, s *session) (err error) {
 // row returns the report row for the memory per port.
 func (used memory) row(ports int) Row {
 	each := float64(ports) * (1 << 20)
-	m := single("ports", fmt.Sprintf("memory per port at %d ports", ports), "MiB",
-		spreadOf([]float64{float64(used.user+used.kernel) / each}), atMost(1.2))
+	m := single("ports", "memory per port", "MiB", spreadOf([]float64{float64(used.user+used.kernel) / each}))
 	m.Note = fmt.Sprintf("user (RSS) %.2f + kernel (slab, vmalloc, per-CPU, page tables) %.2f; MemAvailable says %.2f",
 		float64(used.user)/each, float64(used.kernel)/each, float64(used.available)/each)
 	if used.user <= 0 || used.kernel <= 0 {
-		m.Outcome = NotMeaningful
-		m.Note = "other memory was freed meanwhile; " + m.Note
+		m.Invalid = "other memory was freed during the measurement"
 	}
 	return m
 }

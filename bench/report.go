@@ -14,49 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Outcome states whether a benchmark result meets its goal.
+// Outcome states whether a row is within its floor.
 type Outcome string
 
 // These are the possible outcomes of a report row.
 const (
-	Pass          Outcome = "pass"
-	Fail          Outcome = "FAIL"
-	NotMeaningful Outcome = "not meaningful" // the measurement was too noisy, or one of its preconditions did not hold
-	Info          Outcome = "-"              // the result is only informative, because it has no goal
-	Skipped       Outcome = "skipped"        // a required program or kernel feature is missing
+	Pass    Outcome = "pass"
+	Fail    Outcome = "FAIL"
+	Skipped Outcome = "skipped" // a required program or kernel feature is missing
 )
 
-// Goal is a lower or upper bound for a benchmark result. The zero value means that there is no goal.
-type Goal struct {
-	AtLeast bool    `json:"at_least,omitempty"`
-	AtMost  bool    `json:"at_most,omitempty"`
-	Bound   float64 `json:"bound,omitempty"`
-}
-
-func atLeast(x float64) Goal { return Goal{AtLeast: true, Bound: x} }
-func atMost(x float64) Goal  { return Goal{AtMost: true, Bound: x} }
-
-func (g Goal) outcome(x float64) Outcome {
-	switch {
-	case g.AtLeast && x >= g.Bound, g.AtMost && x <= g.Bound:
-		return Pass
-	case g.AtLeast, g.AtMost:
-		return Fail
-	}
-	return Info
-}
-
-func (g Goal) String() string {
-	switch {
-	case g.AtLeast:
-		return fmt.Sprintf(">= %.4g", g.Bound)
-	case g.AtMost:
-		return fmt.Sprintf("<= %.4g", g.Bound)
-	}
-	return ""
-}
-
-// Row is one result in a report. Its field Figure is the value that is checked against Goal. In a comparison,
+// Row is one result in a report. Its field Figure is the value that is checked against Floor. In a comparison,
 // Ours and Peer are the results of the two forwarders, and Figure is their ratio, computed for each pair of
 // runs.
 type Row struct {
@@ -64,15 +32,16 @@ type Row struct {
 	Name      string `json:"name"`
 	// Unit is the unit of the fields Ours and Peer. It also applies to the field Figure, except in a
 	// comparison, where Figure is a ratio.
-	Unit     string  `json:"unit"`
-	OursName string  `json:"ours_name"`
-	PeerName string  `json:"peer_name,omitempty"`
-	Ours     Spread  `json:"ours"`
-	Peer     Spread  `json:"peer"`
-	Figure   Spread  `json:"figure"`
-	Goal     Goal    `json:"goal"`
-	Outcome  Outcome `json:"outcome"`
-	Note     string  `json:"note,omitempty"`
+	Unit   string `json:"unit"`
+	Ours   Spread `json:"ours"`
+	Peer   Spread `json:"peer"`
+	Figure Spread `json:"figure"`
+	// Floor and Outcome are set by Report.Judge, unless the row was skipped.
+	Floor   *Floor  `json:"floor,omitempty"`
+	Outcome Outcome `json:"outcome"`
+	// Invalid names a precondition of the measurement that did not hold. The row then fails.
+	Invalid string `json:"invalid,omitempty"`
+	Note    string `json:"note,omitempty"`
 	// OursCPU and PeerCPU are the CPU seconds that the whole machine used per GB of payload. Only the rows of
 	// iperf3 have them.
 	OursCPU float64 `json:"ours_cpu_seconds_per_gb,omitempty"`
@@ -83,23 +52,18 @@ type Row struct {
 	PeerRuns []float64 `json:"peer_runs,omitempty"`
 }
 
-// maxNoise is the interquartile range of a comparison's ratios, divided by their median, above which the
-// report calls the comparison noisy.
-const maxNoise = 0.25
-
 // compared returns a report row that compares two forwarders. The slices ours and peer hold their
 // measurements, one value per run.
-func compared(benchmark, name, unit string, ours, peer []float64, g Goal) Row {
-	f := spreadOf(ratios(ours, peer))
+func compared(benchmark, name, unit string, ours, peer []float64) Row {
 	return Row{
 		Benchmark: benchmark, Name: name, Unit: unit, Ours: spreadOf(ours), Peer: spreadOf(peer),
-		Figure: f, Goal: g, Outcome: g.outcome(f.Median), OursRuns: ours, PeerRuns: peer,
+		Figure: spreadOf(ratios(ours, peer)), OursRuns: ours, PeerRuns: peer,
 	}
 }
 
 // single returns the report row for a measurement that is not a comparison of two forwarders.
-func single(benchmark, name, unit string, s Spread, g Goal) Row {
-	return Row{Benchmark: benchmark, Name: name, Unit: unit, Ours: s, Figure: s, Goal: g, Outcome: g.outcome(s.Median)}
+func single(benchmark, name, unit string, s Spread) Row {
+	return Row{Benchmark: benchmark, Name: name, Unit: unit, Ours: s, Figure: s}
 }
 
 func skipped(benchmark, name, why string) Row {
@@ -127,16 +91,6 @@ type Report struct {
 	Run     string   `json:"run"` // the duration of each run of a forwarder
 	Rows    []Row    `json:"rows"`
 	Setup   []string `json:"setup"` // descriptions of how each benchmark was set up
-}
-
-// Missed returns the number of rows that did not meet their goal.
-func (r *Report) Missed() (n int) {
-	for _, row := range r.Rows {
-		if row.Outcome == Fail {
-			n++
-		}
-	}
-	return n
 }
 
 func machine() Machine {

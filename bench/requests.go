@@ -14,18 +14,6 @@ import (
 	"time"
 )
 
-// requestComparisons returns the rows of the benchmark "requests".
-func requestComparisons() (rows []comparison) {
-	for _, t := range []traffic{oneClient, manyClients, newConnections} {
-		for _, transport := range []string{"", byUDP} {
-			for _, driver := range []string{afXDP, afPacket} {
-				rows = append(rows, against(t, connection{driver: driver, transport: transport}, Goal{}))
-			}
-		}
-	}
-	return rows
-}
-
 // request runs redis-benchmark with the additional arguments args in the first pod, and redis-server in the second.
 // The result's value is the number of requests per second. redis-benchmark cannot run for a given time, so each
 // request increments a counter, which is read from the server before and after d.

@@ -17,7 +17,6 @@ import (
 // until the first frame is delivered, and until every receiving port has delivered a frame.
 func benchRestart(ctx context.Context, s *session) (err error) {
 	ports := s.livePorts
-	name := fmt.Sprintf("killed agent with %d ports, process start to the first frame", ports)
 	a, err := startLiveAgent(ctx, s, ports)
 	if err != nil {
 		return err
@@ -59,10 +58,10 @@ func benchRestart(ctx context.Context, s *session) (err error) {
 		cpus = append(cpus, float64(cpu.Microseconds())/1000)
 		all = append(all, float64(late.Sub(began).Microseconds())/1000)
 	}
-	r := single("restart", name, "ms", spreadOf(first), atMost(150))
+	r := single("restart", "process start to the first frame", "ms", spreadOf(first))
 	r.Note = fmt.Sprintf("CPU time of all its threads until then: %.0f ms", spreadOf(cpus).Median)
 	s.add(r)
-	s.add(single("restart", fmt.Sprintf("the same to the first frame of every port, %d", ports), "ms", spreadOf(all), atMost(500)))
+	s.add(single("restart", "process start to the first frame of every port", "ms", spreadOf(all)))
 	return nil
 }
 

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,9 +18,17 @@ import (
 func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 
 // smoke runs one benchmark very briefly. It fails the test unless the benchmark runs, frames arrive and the report has
-// the given number of rows. smoke never checks a measured value. wireguard-go is measured only if PICOT_WIREGUARD_GO is
-// set to that program's path.
-func smoke(t *testing.T, name, binary string, rows int, options ...func(*Config)) *Report {
+// exactly the rows of the table of baselines. smoke never checks a measured value. wireguard-go is measured only if
+// PICOT_WIREGUARD_GO is set to that program's path.
+func smoke(t *testing.T, name, binary string) {
+	t.Helper()
+	benchmark, filter, _ := strings.Cut(name, "/")
+	want := slices.DeleteFunc(rowsWithBaseline(benchmark), func(row string) bool { return !strings.Contains(row, filter) })
+	smokeRows(t, name, Config{Binary: binary}, want...)
+}
+
+// smokeRows is like smoke, but takes the programs from c, and expects the given rows.
+func smokeRows(t *testing.T, name string, c Config, want ...string) {
 	t.Helper()
 	testnet.RequireRoot(t)
 	testnet.SkipInCore(t, "the benchmarks' peers, such as Open vSwitch")
@@ -27,13 +37,13 @@ func smoke(t *testing.T, name, binary string, rows int, options ...func(*Config)
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.Pairs = 1
+	c.Duration = 50 * time.Millisecond
+	c.WireGuard = os.Getenv("PICOT_WIREGUARD_GO")
 	s := &session{
-		Config: Config{Pairs: 1, Duration: 50 * time.Millisecond, Binary: binary, WireGuard: os.Getenv("PICOT_WIREGUARD_GO")},
+		Config: c,
 		report: &Report{}, pins: testnet.BPFFS(t), idlePorts: 20, livePorts: 8, upgrades: 2, upgradeRate: 10_000,
 		agentArgs: []string{"--max-ports=32"}, // an agent with less memory starts faster
-	}
-	for _, set := range options {
-		set(&s.Config)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
@@ -41,58 +51,59 @@ func smoke(t *testing.T, name, binary string, rows int, options ...func(*Config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(s.report.Rows) != rows {
-		t.Errorf("%d rows, want %d: %+v", len(s.report.Rows), rows, s.report.Rows)
-	}
+	var got []string
 	for _, r := range s.report.Rows {
+		got = append(got, r.Name)
 		if r.Outcome == Skipped {
 			t.Logf("%s: skipped: %s", r.Name, r.Note)
 			continue
 		}
-		// Some results may be zero or negative: lost frames, retransmissions, and a difference of two latencies or of
-		// two memory readings.
-		none := r.Goal == atMost(0) || r.Unit == retransmitUnit || (r.Unit == "MiB" && r.Outcome == NotMeaningful)
+		// A count of lost frames may be zero, and a difference of two memory readings may be negative.
+		none := r.Unit == countUnit || (r.Unit == "MiB" && r.Invalid != "")
 		if r.Ours.N == 0 || (r.Ours.Median <= 0 && !none) || r.Figure.N == 0 {
 			t.Errorf("%s has no figure: %+v", r.Name, r)
 		}
 	}
-	return s.report
+	if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
+		t.Errorf("%s has the rows %q, want %q", name, got, want)
+	}
 }
 
-func TestVeth(t *testing.T)     { smoke(t, "veth", "", 7) }
-func TestSRv6(t *testing.T)     { smoke(t, "srv6", "", 2) }
-func TestAnswers(t *testing.T)  { smoke(t, "arp", "", 3) }
-func TestCost(t *testing.T)     { smoke(t, "cost", "", 2) }
-func TestPorts(t *testing.T)    { smoke(t, "ports", "", 2) }
-func TestOverload(t *testing.T) { smoke(t, "overload", "", 4) }
+func TestVeth(t *testing.T)     { smoke(t, "veth", "") }
+func TestSRv6(t *testing.T)     { smoke(t, "srv6", "") }
+func TestAnswers(t *testing.T)  { smoke(t, "arp", "") }
+func TestCost(t *testing.T)     { smoke(t, "cost", "") }
+func TestPorts(t *testing.T)    { smoke(t, "ports", "") }
+func TestOverload(t *testing.T) { smoke(t, "overload", "") }
 
 func TestAgent(t *testing.T) {
 	testnet.RequireRoot(t)
 	binary, err := testnet.Build(t.TempDir(), "picot")
 	testnet.Must(t, err)
-	smoke(t, "agent", binary, 1)
-	smoke(t, "restart", binary, 2)
-	smoke(t, "upgrade", binary, 2)
-	smoke(t, "manyports", binary, 1)
-	smoke(t, "burst", binary, 3)
+	smoke(t, "agent", binary)
+	smoke(t, "restart", binary)
+	smoke(t, "upgrade", binary)
+	smoke(t, "manyports", binary)
+	smoke(t, "burst", binary)
 	testnet.RequireTool(t, "iperf3")
-	smoke(t, "stream/bridge", binary, 2)
-	smoke(t, "streams", binary, 6)
-	smoke(t, "nodes", binary, 5)
-	smoke(t, "datagrams", binary, 2)
-	smoke(t, "frames/64 flows, af_xdp", binary, 1)
-	smoke(t, "policies/UDP", binary, 1)
-	smoke(t, "groups/of 16", binary, 2)
-	smoke(t, "ping", binary, 3)
-	smoke(t, "neighbours/af_xdp / ovs", binary, 2)
-	previous := func(c *Config) { c.Previous = binary }
-	smoke(t, "neighbours/af_packet+udp / previous", binary, 2, previous)
-	smoke(t, "pinned", binary, 0)
-	smoke(t, "pinned", binary, 1, previous)
+	smoke(t, "stream/bridge", binary)
+	smoke(t, "streams", binary)
+	smoke(t, "nodes", binary)
+	smoke(t, "datagrams", binary)
+	smoke(t, "frames/64 flows, af_xdp", binary)
+	smoke(t, "policies/UDP", binary)
+	smoke(t, "groups", binary)
+	smoke(t, "ping", binary)
+	smoke(t, "neighbours/af_xdp / ovs", binary)
+	smoke(t, "neighbours/busy", binary)
+	twoBuilds := Config{Binary: binary, Previous: binary}
+	smokeRows(t, "neighbours/af_xdp+udp / previous", twoBuilds, "ping of other pods, af_xdp+udp / previous build")
+	smoke(t, "pinned", binary)
+	smokeRows(t, "pinned", twoBuilds, "64-byte frames, af_xdp / previous build")
 	testnet.RequireTool(t, "redis-server")
-	smoke(t, "requests/af_xdp / bridge", binary, 3)
+	smoke(t, "requests/af_xdp / bridge", binary)
 	testnet.RequireTool(t, "wirefilter")
-	smoke(t, "lossy/reordering, four cubic streams, af_xdp", binary, 1)
+	smoke(t, "lossy/reordering, four cubic streams, af_xdp", binary)
 }
 
 func TestOpenVSwitchWithoutTSOIsAnError(t *testing.T) {
@@ -135,7 +146,7 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 		t.Fatal(err)
 	}
 	r, err := Run(context.Background(), Config{Only: []string{"cost"}, Pairs: 1, Duration: 50 * time.Millisecond})
-	if err != nil || len(r.Rows) != 2 {
+	if err != nil || len(r.Rows) != 1 {
 		t.Fatalf("%v: %+v", err, r)
 	}
 	after, err := filepath.Glob(filepath.Join(os.TempDir(), "picot-bench-*"))
@@ -160,18 +171,4 @@ func TestPeersDoNotFilter(t *testing.T) {
 	testnet.Must(t, err)
 	defer s.Close()
 	testnet.Must(t, script(s, "! grep -s 1 /proc/sys/net/bridge/bridge-nf-call-* || exit 1"))
-}
-
-func TestUnansweredRequestCountsAsSlow(t *testing.T) {
-	testnet.RequireRoot(t)
-	w, err := wire(0)
-	testnet.Must(t, err)
-	defer w.close()
-	const timeout = 20 * time.Millisecond
-	s, err := newPacketSocket(w.from, w.sourceIfx, timeout)
-	testnet.Must(t, err)
-	defer s.close()
-	if took, err := s.ask(arpRequest(0)); err == nil || took < timeout/2 {
-		t.Errorf("got %v and %v, want an error and the time waited", took, err)
-	}
 }

@@ -46,10 +46,9 @@ func benchSRv6(ctx context.Context, s *session) (err error) {
 	for _, k := range []struct {
 		mode  string
 		extra int
-		goal  Goal
 	}{
-		{"l2encap", srhLen, atLeast(2)},
-		{"l2encap.red", 0, Goal{}},
+		{"l2encap", srhLen},
+		{"l2encap.red", 0},
 	} {
 		name := fmt.Sprintf("picot / kernel seg6 %s", k.mode)
 		peer, err := s.build("seg6 "+k.mode, routed, frames.Stamp+srv6.BaseOverhead+k.extra, kernelSEG6(k.mode))
@@ -65,9 +64,7 @@ func benchSRv6(ctx context.Context, s *session) (err error) {
 		if err != nil {
 			return err
 		}
-		r := comparedRates("srv6", name, "frames/s", a, b, k.goal)
-		r.OursName = "picot"
-		r.PeerName = k.mode
+		r := comparedRates("srv6", name, "frames/s", a, b)
 		r.Note = r.Note + byCore(a, b) + accounted(a, b)
 		s.add(r)
 	}

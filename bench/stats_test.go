@@ -47,45 +47,6 @@ func TestRatioIsByPairs(t *testing.T) {
 	}
 }
 
-func TestGoals(t *testing.T) {
-	for _, c := range []struct {
-		g    Goal
-		x    float64
-		want Outcome
-	}{
-		{atLeast(0.95), 0.95, Pass}, {atLeast(0.95), 0.949, Fail}, {atMost(25), 25, Pass}, {atMost(25), 25.1, Fail}, {Goal{}, 7, Info},
-	} {
-		if got := c.g.outcome(c.x); got != c.want {
-			t.Errorf("%v of %v: %v, want %v", c.g, c.x, got, c.want)
-		}
-	}
-}
-
-// The benchmark compares picot with a minimal AF_XDP forwarder. If that forwarder reaches less than 0.9 of the Linux
-// bridge's rate, the comparison is marked as not meaningful.
-func TestWeakPeerTakesTheDecisionBack(t *testing.T) {
-	for bare, want := range map[float64]Outcome{0.8: NotMeaningful, 0.95: Pass} {
-		s := &session{report: &Report{}}
-		for _, c := range []struct {
-			ours, peer string
-			ratio      float64
-			goal       Goal
-		}{{"picot", "bare", 1, atLeast(0.95)}, {"bare", "bridge", bare, atLeast(0.9)}, {"picot", "bridge", 1.1, atLeast(1)}} {
-			r := compared("veth", c.ours+"/"+c.peer, "", []float64{c.ratio}, []float64{1}, c.goal)
-			r.OursName = c.ours
-			r.PeerName = c.peer
-			s.add(r)
-		}
-		s.qualify()
-		if got := s.report.Rows[0].Outcome; got != want {
-			t.Errorf("bare at %v of the bridge: picot/bare is %q, want %q", bare, got, want)
-		}
-		if got := s.report.Rows[2].Outcome; got != Pass {
-			t.Errorf("the row picot/bridge is %q, want it to pass whatever the bare forwarder does", got)
-		}
-	}
-}
-
 func TestChooseKnowsItsNames(t *testing.T) {
 	if b, err := choose([]string{"ports", "veth"}); err != nil || len(b) != 2 || b[0].Name != "ports" {
 		t.Errorf("got %v and the error %v, want the two benchmarks in the given order", b, err)

@@ -20,16 +20,12 @@ func (r *Report) WriteText(w io.Writer) error {
 		if len(rows) == 0 {
 			continue
 		}
-		head := []string{"benchmark", "row", "measured", "CPU s/GB", "figure [min..max]", "goal", "outcome", "note"}
+		head := []string{"benchmark", "row", "measured", "CPU s/GB", "figure [min..max]", "floor", "earlier medians", "outcome", "note"}
 		fmt.Fprintln(t)
 		line(head...)
 		line(slices.Repeat([]string{"---"}, len(head))...)
 		for _, row := range rows {
-			figure := ""
-			if f := row.Figure; f.N > 0 {
-				figure = fmt.Sprintf("%s [%s..%s]", number(f.Median), number(f.Min), number(f.Max))
-			}
-			line(row.Benchmark, row.Name, row.measured(), row.cpu(), figure, row.Goal.String(), string(row.Outcome), row.Note)
+			line(row.Benchmark, row.Name, row.measured(), row.cpu(), row.figure(), row.floor(), row.earlier(), string(row.Outcome), row.note())
 		}
 	}
 	fmt.Fprintln(t)
@@ -48,6 +44,38 @@ func (r Row) measured() string {
 		return number(r.Ours.Median) + " " + r.Unit
 	}
 	return ""
+}
+
+// figure returns the median, the lowest and the highest figure, or "" for a row that was skipped.
+func (r Row) figure() string {
+	if r.Figure.N == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s [%s..%s]", number(r.Figure.Median), number(r.Figure.Min), number(r.Figure.Max))
+}
+
+// floor returns the row's floor, or "" if it has none.
+func (r Row) floor() string {
+	if r.Floor == nil {
+		return ""
+	}
+	return r.Floor.String()
+}
+
+// earlier returns the spread of the medians from which the floor is derived, or "" if the row has no floor.
+func (r Row) earlier() string {
+	if r.Floor == nil {
+		return ""
+	}
+	return number(r.Floor.Lowest) + ".." + number(r.Floor.Highest)
+}
+
+// note returns the row's note, after the reason why its measurement is invalid, if it is.
+func (r Row) note() string {
+	if r.Invalid == "" {
+		return r.Note
+	}
+	return strings.TrimSuffix("invalid: "+r.Invalid+"; "+r.Note, "; ")
 }
 
 // cpu returns the CPU seconds per GB of both forwarders, or "" for a row that has none.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -25,7 +26,6 @@ const warmUp = 3 * time.Second
 // benchUpgrade upgrades a real agent in place several times under load. Each frame has a sequence number, so
 // that the sinks detect lost and duplicated frames.
 func benchUpgrade(ctx context.Context, s *session) (err error) {
-	name := fmt.Sprintf("%d upgrades at %d frames/s through %d ports", s.upgrades, s.upgradeRate, 2*upgradePairs)
 	a, err := startLiveAgent(ctx, s, 2*upgradePairs, "--cpus", strconv.Itoa(forwardCPU))
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func benchUpgrade(ctx context.Context, s *session) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, st.close()) }()
-	s.setup("upgrade: 64-byte frames from %d ports to as many others, each in its own shard, %d a second together; a new process of the same binary takes over, the older one ends, then the next", upgradePairs, s.upgradeRate)
+	s.setup("upgrade: 64-byte frames from %d ports to as many others, each in its own shard, %d a second together; a new process of the same binary takes over, the older one ends, %d times in all", upgradePairs, s.upgradeRate, s.upgrades)
 
 	// First send traffic without upgrading the agent, to see how many frames this machine loses even without
 	// an upgrade.
@@ -71,18 +71,13 @@ func benchUpgrade(ctx context.Context, s *session) (err error) {
 	if len(pauses) != s.upgrades {
 		return fmt.Errorf("%d takeovers in the log, want %d: %s", len(pauses), s.upgrades, a.LogTail())
 	}
-	spread := spreadOf(pauses)
-	goal := atMost(5)
-	r := single("upgrade", name+": pause", "ms", spread, goal)
-	// Forwarding pauses briefly in each upgrade. Every pause must be shorter than the goal, so check the
-	// longest one.
-	r.Outcome = goal.outcome(spread.Max)
-	r.Note = "the goal is for the longest"
-	s.add(r)
-	bad := float64(ports.bad())
-	r = single("upgrade", name+": frames lost, twice or late", "frames", spreadOf([]float64{bad}), atMost(0))
-	if alone.bad() > 0 && bad > 0 {
-		r.Outcome = NotMeaningful
+	s.add(single("upgrade", "pause of an upgrade", "ms", spreadOf(pauses)))
+	r := single("upgrade", "frames lost, twice or late in all upgrades", countUnit, spreadOf([]float64{float64(ports.bad())}))
+	switch {
+	case ports.rate < uint64(s.upgradeRate/2):
+		r.Invalid = "the source did not reach half of its rate"
+	case alone.bad() > 0 && ports.bad() > 0:
+		r.Invalid = "this machine loses frames without an upgrade too"
 	}
 	r.Note = fmt.Sprintf("%s; without upgrades %s", ports, alone)
 	s.add(r)
@@ -165,15 +160,18 @@ func (a *liveAgent) behind(port int, f func(ifindex int) error) error {
 	return a.pods.Do(func() error { return f(index) })
 }
 
+// close closes all sources at the same time, because the kernel waits for an RCU grace period for each socket.
 func (st *stream) close() error {
-	var err error
-	for _, s := range st.sources {
-		err = errors.Join(err, s.Close())
+	var wg sync.WaitGroup
+	errs := make([]error, len(st.sources))
+	for i, s := range st.sources {
+		wg.Go(func() { errs[i] = s.Close() })
 	}
+	wg.Wait()
 	for _, s := range st.sinks {
-		err = errors.Join(err, s.Close())
+		errs = append(errs, s.Close())
 	}
-	return err
+	return errors.Join(errs...)
 }
 
 // sendSteadily sends rate frames per second, summed over all sources, until ctx ends. It sends a few frames

@@ -58,8 +58,8 @@ type bench struct {
 }
 
 // add prints one measured figure.
-func (b *bench) add(value float64, unit, goal, format string, args ...any) {
-	fmt.Printf("%-62s %12.2f %-8s %s\n", fmt.Sprintf(format, args...), value, unit, goal)
+func (b *bench) add(value float64, unit, format string, args ...any) {
+	fmt.Printf("%-62s %12.2f %s\n", fmt.Sprintf(format, args...), value, unit)
 }
 
 func run(followers, neighbours, nodes int) error {
@@ -158,7 +158,7 @@ func (b *bench) topology(followers int) error {
 		g := b.c.Status().Groups
 		return len(g) == 1 && len(g[0].Followers) == followers, nil
 	})
-	b.add(d.Seconds(), "s", "", "start to groups of %d followers", followers)
+	b.add(d.Seconds(), "s", "start to groups of %d followers", followers)
 	return err
 }
 
@@ -176,9 +176,9 @@ func (b *bench) dynamic(followers, neighbours int) error {
 	if err != nil {
 		return err
 	}
-	b.add(d.Seconds(), "s", "", "mirror: initial sync, %d rows", rows)
-	b.add(float64(rows)/d.Seconds(), "rows/s", "", "mirror: initial sync")
-	b.add(stats(b.c, ovsdb.Southbound)-before, "", "", "mirror: transactions of it")
+	b.add(d.Seconds(), "s", "mirror: initial sync, %d rows", rows)
+	b.add(float64(rows)/d.Seconds(), "rows/s", "mirror: initial sync")
+	b.add(stats(b.c, ovsdb.Southbound)-before, "", "mirror: transactions of it")
 
 	b.settle()
 	changed := c.MirrorWrites[mirror.Change].Load()
@@ -190,10 +190,10 @@ func (b *bench) dynamic(followers, neighbours int) error {
 	if err != nil {
 		return err
 	}
-	b.add(d.Seconds()*1000, "ms", "<= 100", "mirror: MAC change on %d followers", followers)
+	b.add(d.Seconds()*1000, "ms", "mirror: MAC change on %d followers", followers)
 	b.settle()
-	b.add(b.c.Status().MirrorLagMs, "ms", "<= 100", "mirror: of it, event to last write")
-	b.add(stats(b.c, ovsdb.Southbound)-before, "", "1", "mirror: transactions of it")
+	b.add(b.c.Status().MirrorLagMs, "ms", "mirror: of it, event to last write")
+	b.add(stats(b.c, ovsdb.Southbound)-before, "", "mirror: transactions of it")
 
 	have, err := b.Bindings(ovsdb.Southbound, ovsdb.TableMACBinding)
 	if err != nil {
@@ -226,8 +226,8 @@ func (b *bench) dynamic(followers, neighbours int) error {
 			return err
 		}
 	}
-	b.add((cpuTime()-cpu).Seconds()/float64(n)*1e3, "ms", "", "mirror: CPU for a timestamp within the cooldown (with its writer)")
-	b.add(float64(c.MirrorWrites[mirror.Refresh].Load()-writes), "rows", "0", "mirror: written for %d timestamps within the cooldown (%v)", n, time.Since(start).Round(time.Millisecond))
+	b.add((cpuTime()-cpu).Seconds()/float64(n)*1e3, "ms", "mirror: CPU for a timestamp within the cooldown (with its writer)")
+	b.add(float64(c.MirrorWrites[mirror.Refresh].Load()-writes), "rows", "mirror: written for %d timestamps within the cooldown (%v)", n, time.Since(start).Round(time.Millisecond))
 	b.memory("after the mirror", b.SB.PID())
 	return b.rest()
 }
@@ -239,8 +239,8 @@ func (b *bench) rest() error {
 	const window = time.Minute
 	own, server := cpuTime(), cpuOf(b.SB.PID())
 	time.Sleep(window)
-	b.add((cpuOf(b.SB.PID())-server).Seconds()/window.Seconds()*100, "%", "<= 2", "at rest: of one core, the southbound server")
-	b.add((cpuTime()-own).Seconds()/window.Seconds()*100, "%", "<= 2", "at rest: of one core, this process")
+	b.add((cpuOf(b.SB.PID())-server).Seconds()/window.Seconds()*100, "%", "at rest: of one core, the southbound server")
+	b.add((cpuTime()-own).Seconds()/window.Seconds()*100, "%", "at rest: of one core, this process")
 	var longest time.Duration
 	asked := 0
 	for start := time.Now(); time.Since(start) < window; asked++ {
@@ -251,7 +251,7 @@ func (b *bench) rest() error {
 		longest = max(longest, time.Since(began))
 		time.Sleep(5 * time.Millisecond)
 	}
-	b.add(longest.Seconds()*1000, "ms", "<= 50", "at rest: longest of %d requests of another client", asked)
+	b.add(longest.Seconds()*1000, "ms", "at rest: longest of %d requests of another client", asked)
 	return nil
 }
 
@@ -306,25 +306,25 @@ func (b *bench) fixed(followers, nodes int) error {
 	if err != nil {
 		return err
 	}
-	b.add(d.Seconds(), "s", goal(rows >= 250_000, "<= 15"), "static: initial sync, %d rows", rows)
-	b.add(float64(rows)/d.Seconds(), "rows/s", "", "static: initial sync")
-	b.add((cpuTime() - cpu).Seconds(), "s", "", "static: CPU of this process for it")
-	b.add(tx, "", "", "static: transactions of it")
+	b.add(d.Seconds(), "s", "static: initial sync, %d rows", rows)
+	b.add(float64(rows)/d.Seconds(), "rows/s", "static: initial sync")
+	b.add((cpuTime() - cpu).Seconds(), "s", "static: CPU of this process for it")
+	b.add(tx, "", "static: transactions of it")
 	b.settle()
 	b.memory("with the static rows", b.NB.PID())
 	d, tx, err = step(inputs(nodes, true, false), static.Update, followers)
 	if err != nil {
 		return err
 	}
-	b.add(d.Seconds()*1000, "ms", "", "static: a node's MAC changes, %d rows", followers)
-	b.add(tx, "", "", "static: transactions of it")
+	b.add(d.Seconds()*1000, "ms", "static: a node's MAC changes, %d rows", followers)
+	b.add(tx, "", "static: transactions of it")
 	b.settle()
 	d, tx, err = step(inputs(nodes, true, true), static.Insert, followers)
 	if err != nil {
 		return err
 	}
-	b.add(d.Seconds()*1000, "ms", "", "static: a node joins, %d rows", followers)
-	b.add(tx, "", "", "static: transactions of it")
+	b.add(d.Seconds()*1000, "ms", "static: a node joins, %d rows", followers)
+	b.add(tx, "", "static: transactions of it")
 	b.settle()
 	before := stats(b.c, ovsdb.Northbound)
 	const events = 100
@@ -334,21 +334,14 @@ func (b *bench) fixed(followers, nodes int) error {
 		b.c.SetInputs(same)
 		time.Sleep(10 * time.Millisecond)
 	}
-	b.add((cpuTime()-cpu).Seconds()*1000/events, "ms", "<= 1", "static: CPU for an event with unchanged input")
+	b.add((cpuTime()-cpu).Seconds()*1000/events, "ms", "static: CPU for an event with unchanged input")
 	b.settle()
-	b.add(stats(b.c, ovsdb.Northbound)-before, "", "0", "static: transactions for unchanged input")
+	b.add(stats(b.c, ovsdb.Northbound)-before, "", "static: transactions for unchanged input")
 	have, err := b.Bindings(ovsdb.Northbound, ovsdb.TableStaticMACBinding)
 	if err == nil && len(have) != rows+followers {
 		err = fmt.Errorf("%d static rows, want %d", len(have), rows+followers)
 	}
 	return err
-}
-
-func goal(applies bool, text string) string {
-	if applies {
-		return text
-	}
-	return ""
 }
 
 // stats returns the number of transactions that the controller has sent to a database.
@@ -363,8 +356,8 @@ func stats(c *gateway.Controller, database string) float64 {
 
 func (b *bench) memory(when string, server int) {
 	runtime.GC()
-	b.add(rss(os.Getpid())/1024, "MiB", "", "RSS of this process %s", when)
-	b.add(rss(server)/1024, "MiB", "", "RSS of its ovsdb-server %s", when)
+	b.add(rss(os.Getpid())/1024, "MiB", "RSS of this process %s", when)
+	b.add(rss(server)/1024, "MiB", "RSS of its ovsdb-server %s", when)
 }
 
 // rss returns the resident memory of a process in KiB.

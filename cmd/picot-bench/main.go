@@ -22,7 +22,7 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := command().ExecuteContext(ctx)
+	err := command(bench.Run).ExecuteContext(ctx)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "picot-bench:", err)
@@ -32,11 +32,14 @@ func main() {
 
 // options holds the flags that select the benchmarks and control the output.
 type options struct {
-	list, json, benchstat, strict bool
-	out, suite                    string
+	list, json, benchstat bool
+	out, suite            string
 }
 
-func command() *cobra.Command {
+// measureFunc runs the benchmarks. It is bench.Run, except in tests.
+type measureFunc func(context.Context, bench.Config) (*bench.Report, error)
+
+func command(measure measureFunc) *cobra.Command {
 	c := bench.Config{Progress: func(s string) { fmt.Fprintln(os.Stderr, s) }}
 	var o options
 	cmd := &cobra.Command{
@@ -44,8 +47,8 @@ func command() *cobra.Command {
 		Short: "Measure picot alongside its peers on this machine",
 		Long: `Measure picot alongside its peers on this machine, in network namespaces of its own.
 
-Needs root and two CPUs, and a machine with nothing else to do. docs/benchmarks.md
-explains each benchmark.`,
+Needs root and two CPUs, and a machine with nothing else to do. Exits with status 1 if the
+figure of a row is worse than its floor. docs/benchmarks.md explains benchmarks and floors.`,
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -56,7 +59,7 @@ explains each benchmark.`,
 				}
 				return nil
 			}
-			return o.run(cmd, c)
+			return o.run(cmd, c, measure)
 		},
 	}
 	f := cmd.Flags()
@@ -73,12 +76,11 @@ explains each benchmark.`,
 	f.BoolVar(&o.benchstat, "benchstat", false, "print the report in Go's benchmark format, which benchstat compares")
 	cmd.MarkFlagsMutuallyExclusive("json", "benchstat")
 	f.BoolVar(&o.list, "list", false, "list the benchmarks")
-	f.BoolVar(&o.strict, "strict", false, "fail if a goal is missed")
-	f.StringVar(&o.out, "out", "", "also write the report in all formats, with plots, into `DIR`")
+	f.StringVar(&o.out, "out", "", "also write the report in all formats, with a plot, into `DIR`")
 	return cmd
 }
 
-func (o options) run(cmd *cobra.Command, c bench.Config) error {
+func (o options) run(cmd *cobra.Command, c bench.Config, measure measureFunc) error {
 	var err error
 	if len(c.Only) == 0 {
 		c.Only, err = bench.Suite(o.suite)
@@ -90,10 +92,11 @@ func (o options) run(cmd *cobra.Command, c bench.Config) error {
 	if err != nil {
 		return err
 	}
-	report, err := bench.Run(cmd.Context(), c)
+	report, err := measure(cmd.Context(), c)
 	if report == nil {
 		return err
 	}
+	err = errors.Join(err, report.Judge())
 	switch {
 	case o.benchstat:
 		err = errors.Join(err, report.WriteGoFormat(cmd.OutOrStdout()))
@@ -104,11 +107,8 @@ func (o options) run(cmd *cobra.Command, c bench.Config) error {
 	default:
 		err = errors.Join(err, report.WriteText(cmd.OutOrStdout()))
 	}
-	if err == nil && o.out != "" {
-		err = report.WriteDir(o.out)
-	}
-	if err == nil && o.strict && report.Missed() > 0 {
-		err = fmt.Errorf("%d goals missed", report.Missed())
+	if o.out != "" {
+		err = errors.Join(err, report.WriteDir(o.out))
 	}
 	return err
 }
