@@ -51,6 +51,8 @@ type node struct {
 	skew     time.Duration // the offset of this node's clock
 	busy     time.Duration // the real time that this node's Manager has used during run
 	sent     int           // the number of datagrams that this node's Manager has sent
+	every    time.Duration // if not zero, the Manager gets CPU time only once in this period
+	dropped  int           // the number of messages that found the Manager's queue full
 	ring     *esp.Keyring
 	receiver esp.Receiver
 	box      *outbox.Box[esp.Message]
@@ -158,7 +160,9 @@ func (n *node) open(b []byte) esp.Verdict {
 		v = n.receiver.Unwrap(n.ring, b, int64(n.c.elapsed))
 	}
 	if v == esp.Control {
-		n.box.Put(n.receiver.Message)
+		if !n.box.Put(n.receiver.Message) {
+			n.dropped++
+		}
 		n.OnUpdate(&manager.Update{Handshakes: true})
 	}
 	return v
@@ -178,6 +182,9 @@ func (c *cluster) run(d time.Duration, traffic bool) {
 		}
 		for i, n := range c.nodes {
 			n.OnUpdate(&manager.Update{Probe: c.elapsed%time.Second == 0})
+			if n.every > 0 && c.elapsed%n.every != 0 {
+				continue
+			}
 			began := time.Now()
 			n.Apply(c.now.Add(n.skew))
 			n.busy += time.Since(began)

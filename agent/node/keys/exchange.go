@@ -26,6 +26,11 @@ const (
 	// spreadPause.
 	spreadEvery = 4
 	spreadPause = 2 * time.Second
+	// A node that is only slow is silent too, and the copies of all its peers would overflow its queue. So each peer
+	// beyond fewPeers delays the first copies by spreadDelay.
+	fewPeers, spreadDelay = 8, 250 * time.Millisecond
+	// That delay applies again after a pause of quietAfter in the messages to a peer.
+	quietAfter = 2 * idleRetry
 )
 
 // initiate sends the next message of this node's handshake with a peer, if one is due. It returns the time at which
@@ -56,7 +61,7 @@ func (m *Manager) initiate(now time.Time, p *peer) (next time.Time) {
 		p.attempt = m.begin(now, p)
 	}
 	p.tries++
-	for range copies(p.tries%spreadEvery == 0) {
+	for range m.copies(now, p, p.tries%spreadEvery == 0) {
 		switch a := p.attempt; {
 		case a == nil:
 		case a.result == nil:
@@ -78,9 +83,14 @@ func (m *Manager) mayWait(p *peer) bool {
 	return p.current != nil || !m.tables.Alive(p.name)
 }
 
-// copies returns how often to send a message.
-func copies(fromAllPorts bool) int {
-	if fromAllPorts {
+// copies returns how often to send a message to a peer now, and records that the caller sends it.
+func (m *Manager) copies(now time.Time, p *peer, fromAllPorts bool) int {
+	if now.Sub(p.lastSent) >= quietAfter {
+		p.firstSent = now
+	}
+	p.lastSent = now
+	delay := time.Duration(len(m.peers)-fewPeers) * spreadDelay
+	if fromAllPorts && now.Sub(p.firstSent) >= delay {
 		return udp.SourcePorts
 	}
 	return 1
@@ -131,7 +141,7 @@ func (m *Manager) receive(now time.Time, msg *esp.Message) {
 			in, _ := s.Directions()
 			return in.SPI == msg.SPI
 		}); s != nil && !s.initiated {
-			for range copies(s.dummyAnswered && p.maySpread(now)) {
+			for range m.copies(now, p, s.dummyAnswered && p.maySpread(now)) {
 				m.sendDummy(p, s)
 			}
 			s.dummyAnswered = true
@@ -150,7 +160,7 @@ func (m *Manager) receive(now time.Time, msg *esp.Message) {
 func (m *Manager) respond(now time.Time, p *peer, msg *message) error {
 	if s := p.find(func(s *session) bool { return s.initiation == *msg }); s != nil {
 		if !s.Heard() {
-			for range copies(p.maySpread(now)) {
+			for range m.copies(now, p, p.maySpread(now)) {
 				m.sendMessage(now, p, &s.response)
 			}
 		}

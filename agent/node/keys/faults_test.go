@@ -3,6 +3,7 @@
 package keys
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -110,4 +111,50 @@ func TestRepetitionsDoNotDelayTheQueue(t *testing.T) {
 	if left := first.to.reader.Drain(outbox.All, func(esp.Message) {}); left != 0 {
 		t.Errorf("%d messages still wait, want none", left)
 	}
+}
+
+// A node that starts late knows all other nodes before they learn its key. They then initiate at the same moment, while
+// that node has little CPU time.
+func TestPeersDoNotOverflowTheQueueOfASlowNode(t *testing.T) {
+	for _, x := range []struct {
+		nodes int
+		every time.Duration
+	}{{60, time.Second}, {60, 5 * time.Second}, {100, time.Second}} {
+		t.Run(fmt.Sprint(x.nodes, " nodes, one turn in ", x.every), func(t *testing.T) {
+			c := newCluster(t, x.nodes, DefaultLifetime)
+			slow := c.nodes[0]
+			for _, n := range c.nodes[1:] {
+				n.learn(slow.name, nil)
+			}
+			c.run(10*step, false)
+			for _, n := range c.nodes[1:] {
+				n.learn(slow.name, slow.object())
+				n.tables.SetPath(slow.name, tables.Path{UDP: slow.address})
+				// Each node has as many peers as the slow one, but no path to the others.
+				for _, other := range c.nodes[1:] {
+					n.peers[other.name] = &peer{name: other.name, invalid: true}
+				}
+				delete(n.peers, n.name)
+			}
+			slow.every = x.every
+			for slow.lacksSession() && c.elapsed < time.Minute {
+				c.run(time.Second, false)
+			}
+			if slow.dropped > 0 || slow.lacksSession() {
+				t.Errorf("the node dropped %d messages, and lacks a session: %t", slow.dropped, slow.lacksSession())
+			}
+		})
+	}
+}
+
+func TestOneGoodSourcePortSufficesInALargeCluster(t *testing.T) {
+	c := newCluster(t, 30, DefaultLifetime)
+	a := c.nodes[0]
+	b := c.nodes[1]
+	for _, other := range c.nodes {
+		b.learn(other.name, other.object())
+	}
+	c.lose = func(f flight) bool { return (f.from == b || f.to == b) && f.port != 0 }
+	c.run(40*time.Second, false)
+	c.wantConnected(a, b)
 }

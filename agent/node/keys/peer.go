@@ -52,6 +52,8 @@ type peer struct {
 	to      netip.AddrPort
 	// spreadAt is the time at which this node last sent an answer from all source ports.
 	spreadAt time.Time
+	// firstSent and lastSent are the times of the first and the last message since a pause of quietAfter.
+	firstSent, lastSent time.Time
 }
 
 // session is a session with the facts that decide when it is used and when it ends.
