@@ -141,8 +141,7 @@ func (a *Agent) otherPrograms(ctx context.Context) (all finding.List, gatewayRea
 
 // publishFindings logs the node's findings and records their Events, until ctx ends.
 func (a *Agent) publishFindings(ctx context.Context) {
-	// An API server that has just started refuses requests until it has read the roles.
-	brief := []finding.Code{finding.Starting, finding.GatewayStarting, finding.TakeoverUnconfirmed, finding.PodAccessForbidden}
+	brief := []finding.Code{finding.Starting, finding.GatewayStarting, finding.TakeoverUnconfirmed}
 	o := publish.Options{Log: a.log, Starting: brief}
 	if a.kube != nil {
 		o.Event = a.recordEvent

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"path"
 	"time"
 
 	utilnet "k8s.io/apimachinery/pkg/util/net"
@@ -32,6 +33,12 @@ func HTTPClient(config *rest.Config) (*http.Client, error) {
 	if c.Transport != nil {
 		return rest.HTTPClientFor(c)
 	}
+	server, _, err := rest.DefaultServerUrlFor(c)
+	if err != nil {
+		return nil, err
+	}
+	readyz := *server
+	readyz.Path = path.Join("/", server.Path, "readyz")
 	d := &dials{connect: c.Dial, turn: make(chan struct{}, 1), changed: make(chan struct{})}
 	if d.connect == nil {
 		d.connect = dialer().DialContext
@@ -40,7 +47,7 @@ func HTTPClient(config *rest.Config) (*http.Client, error) {
 	c.Dial = d.dial
 	c.WrapTransport = transport.Wrappers(func(next http.RoundTripper) http.RoundTripper {
 		setTimeouts(next)
-		return &reconnecting{next: next, dials: d}
+		return &startAware{next: &reconnecting{next: next, dials: d}, readyz: &readyz}
 	}, c.WrapTransport)
 	return rest.HTTPClientFor(c)
 }
@@ -93,7 +100,7 @@ func (r resumable) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// unanswered reports whether a request failed without an answer from the API server.
+// unanswered reports whether a request failed without an answer from the API server, or because that server is starting.
 func unanswered(err error) bool {
 	_, ok := errors.AsType[*url.Error](err)
 	return ok

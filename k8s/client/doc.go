@@ -10,7 +10,8 @@
 //     API objects.
 //
 // A Client also knows which of its writes the API server keeps refusing ([Client.Refusals]), and
-// notifies its users of a restore of etcd ([Client.Restored]).
+// notifies its users of a restore of etcd ([Client.Restored]). An API server that is starting
+// answers Forbidden to all requests. A Client returns an error like that of a server that is down.
 //
 // Requests other than lists and watches time out after 30 seconds. A connection that falls silent is
 // replaced within 6 seconds, and its watches resume without a list. A Client dials once at a time,

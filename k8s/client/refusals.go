@@ -3,11 +3,9 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -152,13 +150,8 @@ func (o *observing) record(request *http.Request, response *http.Response, sent 
 		o.refusals.passed(request)
 		return
 	}
-	text, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10)) // the caller gets the error when it reads on
-	response.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(bytes.NewReader(text), response.Body), response.Body}
 	var status struct{ Message string }
-	if json.Unmarshal(text, &status) == nil {
+	if json.Unmarshal(peek(response), &status) == nil {
 		o.refusals.refused(request, status.Message, sent)
 	}
 }

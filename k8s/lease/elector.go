@@ -84,8 +84,6 @@ func (e *Elector) try(ctx context.Context) (until time.Time, err error) {
 	case refusal != nil:
 		e.lock.logRefusal(e.o.Log)
 		e.err = refusal // a webhook that does not answer makes the request time out
-	case apierrors.IsForbidden(err) && client.RefusalRemedy(err) != "":
-		// The refusal has not lasted yet. An API server that starts refuses all requests until it has read the roles.
 	default:
 		e.err = err
 	}

@@ -11,7 +11,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"path"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -203,32 +202,4 @@ func TestTakeOver(t *testing.T) {
 			})
 		})
 	}
-}
-
-// withoutRoles is an API server that has not read the roles.
-type withoutRoles struct{}
-
-func (withoutRoles) RoundTrip(r *http.Request) (*http.Response, error) {
-	const body = `{"apiVersion": "v1", "kind": "Status", "status": "Failure", "code": 403, "reason": "Forbidden",
-		"message": "leases \"l\" is forbidden: User \"u\" cannot get it"}`
-	header := http.Header{"Content-Type": {"application/json"}}
-	return &http.Response{StatusCode: http.StatusForbidden, Header: header, Body: io.NopCloser(strings.NewReader(body)), Request: r}, nil
-}
-
-// An API server that restarts refuses requests for a moment.
-func TestElectorReportsOnlyALastingRefusal(t *testing.T) {
-	apisim.Test(t, func(t *testing.T) {
-		api, err := client.New(&rest.Config{Host: "http://lease", Transport: withoutRoles{}})
-		testnet.Must(t, err)
-		e, err := New(Options{Client: api, Namespace: "n", Name: "l", Identity: "a", Times: DefaultTimes()})
-		testnet.Must(t, err)
-		for attempt, want := range []bool{false, false, true} {
-			_, _ = e.try(t.Context()) // Holder has the result
-			_, err := e.Holder()
-			if got := strings.Contains(err.Error(), "forbidden"); got != want {
-				t.Errorf("after attempt %d: got the error %q, want a refusal: %t", attempt, err, want)
-			}
-			time.Sleep(3 * time.Second)
-		}
-	})
 }

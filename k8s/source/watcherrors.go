@@ -23,8 +23,8 @@ import (
 // A restart of the API server takes less time.
 const WatchFailureTimeout = 2 * time.Minute
 
-// startingRefusal is how long an API server that has just started may refuse requests, because it has not read the
-// roles yet.
+// startingRefusal is how long an API server that has just started may refuse valid credentials. Its /readyz then
+// refuses them too, so package client cannot recognise this case.
 const startingRefusal = 10 * time.Second
 
 // errStarting replaces a refusal that has not lasted for startingRefusal.
@@ -55,7 +55,7 @@ type failing struct {
 // next returns the state after another error of the request.
 func (f failing) next(err error) failing {
 	next := failing{err: err, since: f.since}
-	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
+	if apierrors.IsUnauthorized(err) {
 		next.refusedAt = cmp.Or(f.refusedAt, time.Now())
 		next.lastingRefusal = time.Since(next.refusedAt) >= startingRefusal
 	}
@@ -78,7 +78,7 @@ func (s *Source) WatchFindings(listed bool) (all finding.List) {
 		}
 	}
 	for r, f := range failures {
-		// A caller that has all objects had the rights a moment ago.
+		// A caller that has all objects had valid credentials a moment ago.
 		if listed && !f.refusedAt.IsZero() && !f.lastingRefusal {
 			f.err = errStarting
 		}

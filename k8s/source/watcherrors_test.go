@@ -127,21 +127,23 @@ func TestNamespacesAreNotInPicotsAPIGroup(t *testing.T) {
 	}
 }
 
-// An API server that restarts refuses requests until it has read the roles.
-func TestOnlyALastingRefusalIsAFaultOfRights(t *testing.T) {
+// An API server that restarts may refuse valid credentials for a moment.
+func TestOnlyALastingRefusalIsAFaultOfCredentials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Options{Client: &client.Client{}, Node: "node1"})
 		list := request{view{resource: "networks"}, false}
 		forbidden := apierrors.NewForbidden(schema.GroupResource{Group: "picot.dev", Resource: "networks"}, "", errors.New("no role"))
+		unauthorized := apierrors.NewUnauthorized("unknown token")
 		for i, x := range []struct {
 			err  error
 			want finding.Code
 		}{
-			{errors.New("connection refused"), finding.APIUnreachable},
-			{forbidden, finding.APIUnreachable},
-			{errors.New("connection refused"), finding.APIUnreachable},
-			{forbidden, finding.APIUnreachable},
 			{forbidden, finding.APIForbidden},
+			{errors.New("connection refused"), finding.APIUnreachable},
+			{unauthorized, finding.APIUnreachable},
+			{errors.New("connection refused"), finding.APIUnreachable},
+			{unauthorized, finding.APIUnreachable},
+			{unauthorized, finding.APIForbidden},
 		} {
 			s.recordResult(t.Context(), list, x.err)
 			time.Sleep(startingRefusal)

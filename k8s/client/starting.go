@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+)
+
+// These texts occur in the API server's answers. Its status codes do not tell the cases apart.
+const (
+	lacksRight      = "forbidden: User "
+	admissionStarts = "forbidden: not yet ready to handle request"
+	// The roles let all users read /readyz, so a server that refuses this path has not read the roles.
+	readyzRefused = "cannot get path"
+	cachesEmpty   = "[-]informer-sync failed"
+)
+
+// errServerStarting replaces the refusals of an API server that cannot judge requests yet.
+var errServerStarting = errors.New("the API server is starting, and has not yet read its roles or admission rules")
+
+// startAware tells a lack of rights from the start of an API server, which answers Forbidden until it has read the
+// roles. Such a request fails as if the server were down, so no caller needs code for that case.
+type startAware struct {
+	next   http.RoundTripper
+	readyz *url.URL
+}
+
+// RoundTrip implements http.RoundTripper.
+func (s *startAware) RoundTrip(request *http.Request) (*http.Response, error) {
+	response, refusal, err := s.send(request)
+	if err != nil || !strings.Contains(refusal, lacksRight) {
+		return response, err
+	}
+	if request.Body != nil && request.GetBody == nil {
+		return response, nil // the request cannot be repeated
+	}
+	_ = response.Body.Close()
+	if err := s.checkStarted(request); err != nil {
+		return nil, err
+	}
+	// The server may have read the roles just after its refusal, so only its next answer counts.
+	again := request.Clone(request.Context())
+	if request.Body != nil {
+		again.Body, err = request.GetBody()
+		if err != nil {
+			return nil, err
+		}
+	}
+	response, _, err = s.send(again)
+	return response, err
+}
+
+// send sends a request. If the answer is Forbidden, it also returns that answer's text.
+func (s *startAware) send(request *http.Request) (_ *http.Response, refusal string, _ error) {
+	response, err := s.next.RoundTrip(request)
+	if err != nil || response.StatusCode != http.StatusForbidden {
+		return response, "", err
+	}
+	refusal = string(peek(response))
+	if strings.Contains(refusal, admissionStarts) {
+		_ = response.Body.Close()
+		return nil, "", errServerStarting
+	}
+	return response, refusal, nil
+}
+
+// checkStarted asks /readyz with the credentials of a refused request. It ignores the server's other health checks,
+// so that they cannot hide a real lack of rights.
+func (s *startAware) checkStarted(refused *http.Request) error {
+	request := &http.Request{Method: http.MethodGet, URL: s.readyz, Header: refused.Header.Clone()}
+	response, err := s.next.RoundTrip(request.WithContext(refused.Context()))
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	text := string(peek(response))
+	if strings.Contains(text, readyzRefused) || strings.Contains(text, cachesEmpty) {
+		return errServerStarting
+	}
+	return nil
+}
+
+// peek returns the beginning of a response's body, and leaves the whole body for the next reader.
+func peek(response *http.Response) []byte {
+	text, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10)) // the next reader gets the error when it reads on
+	response.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(text), response.Body), response.Body}
+	return text
+}
