@@ -95,9 +95,15 @@ func benchVeth(ctx context.Context, s *session) (err error) {
 			return err
 		}
 		r := comparedRates("veth", c.name, "frames/s", a, b)
-		// Do not compare CPU times with Open vSwitch. Its polling thread never sleeps, and runs in another
-		// process, which the benchmark does not measure.
-		if c.peer != "ovs" {
+		switch c.peer {
+		case "redirect":
+			// On some CPUs the source is not faster than XDP redirect, so the delivered rate would be the source's.
+			r = compared("veth", c.name, "frames/s", collect(a, sample.perCore), collect(b, sample.perCore))
+			r.Note = "per second of the forwarder's CPU time; "
+		case "ovs":
+			// Do not compare CPU times with Open vSwitch. Its polling thread never sleeps, and runs in another
+			// process, which the benchmark does not measure.
+		default:
 			r.Note += byCore(a, b)
 		}
 		r.Note += accounted(a, b)
