@@ -33,7 +33,7 @@ type Config struct {
 	OVS string
 	// Previous is the path of an older picot program. If it is set, further rows compare Binary with it.
 	Previous string
-	// Progress, if set, is called with a line of text before each benchmark.
+	// Progress, if set, is called with a line of text before each benchmark, and after one that fails.
 	Progress func(string)
 }
 
@@ -69,7 +69,7 @@ func List() []Benchmark {
 		{"manyports", "500 ports that send a little each, against one that sends as much", benchManyPorts},
 		{"agent", "CPU time of an idle agent", benchAgent},
 		{"restart", "a killed agent with 100 ports: from process start to the first frame", benchRestart},
-		{"upgrade", "an agent taken over ten times at 200,000 frames/s and more: pause, frames lost or twice", benchUpgrade},
+		{"upgrade", "an agent taken over ten times at up to 220,000 frames/s: pause, frames lost or twice", benchUpgrade},
 	}
 }
 
@@ -121,8 +121,8 @@ func (s *session) setup(format string, args ...any) {
 // ErrUnknown is the error for a benchmark name that is not in List.
 var ErrUnknown = errors.New("no such benchmark")
 
-// Run runs the selected benchmarks. It needs root and two CPUs. If a benchmark fails, Run returns the error
-// together with the report of the earlier benchmarks. Run only measures: call [Report.Judge] to check the figures.
+// Run runs the selected benchmarks. It needs root and two CPUs. If a benchmark fails, Run continues with the
+// next one, and returns the error together with the report. Run only measures: call [Report.Judge] to check the figures.
 func Run(ctx context.Context, c Config) (report *Report, err error) {
 	if c.Pairs < 1 || c.Duration <= 0 {
 		return nil, fmt.Errorf("%d pairs of %s: give at least one pair and a duration", c.Pairs, c.Duration)
@@ -162,26 +162,46 @@ func Run(ctx context.Context, c Config) (report *Report, err error) {
 		s.setup("source: copies made by a devmap, since %v", gen.ErrNoLiveFrames)
 	}
 	stolen, began := stolenTime(), time.Now()
+	err = s.runAll(ctx, todo)
+	s.report.Machine.Steal = (stolenTime() - stolen).Seconds() / time.Since(began).Seconds() / float64(runtime.NumCPU())
+	s.report.Machine.LoadEnd = loadAverage()
+	return s.report, err
+}
+
+// runAll runs the benchmarks until ctx ends, and returns their errors. A benchmark that fails gets a row of its own, so
+// that a saved report shows the gap.
+func (s *session) runAll(ctx context.Context, todo []Benchmark) (failures error) {
 	for _, b := range todo {
-		if c.Progress != nil {
-			c.Progress(b.Name + ": " + b.About)
-		}
+		s.progress(b.Name + ": " + b.About)
 		// iperf3, ping and the agents inherit the priority, and must have the one that they have for a user.
 		nice := niceHighest
 		if podComparisons(b.Name) != nil {
 			nice = niceNormal
 		}
-		if err := prioritize(nice); err != nil {
-			return s.report, err
+		err := prioritize(nice)
+		if err == nil {
+			err = b.run(ctx, s)
 		}
-		if err := b.run(ctx, s); err != nil {
-			// After an interrupt, the benchmark's own error is only a consequence.
-			return s.report, fmt.Errorf("benchmark %s: %w", b.Name, cmp.Or(ctx.Err(), err))
+		if err == nil {
+			continue
+		}
+		// After an interrupt, the benchmark's own error is only a consequence.
+		err = cmp.Or(ctx.Err(), err)
+		failures = errors.Join(failures, fmt.Errorf("benchmark %s: %w", b.Name, err))
+		reason, _, _ := strings.Cut(err.Error(), "\n")
+		s.add(Row{Benchmark: b.Name, Name: "did not finish", Outcome: Fail, Note: reason})
+		s.progress(b.Name + " failed: " + reason)
+		if ctx.Err() != nil {
+			break
 		}
 	}
-	s.report.Machine.Steal = (stolenTime() - stolen).Seconds() / time.Since(began).Seconds() / float64(runtime.NumCPU())
-	s.report.Machine.LoadEnd = loadAverage()
-	return s.report, nil
+	return failures
+}
+
+func (s *session) progress(line string) {
+	if s.Progress != nil {
+		s.Progress(line)
+	}
 }
 
 func choose(only []string) ([]Benchmark, error) {

@@ -142,13 +142,13 @@ func baselineOf(r Row) (b baseline, ok bool) {
 	return all[i], true
 }
 
-// Judge sets the floor and the outcome of each row that was not skipped. Its error has one line for each row that
+// Judge sets the floor and the outcome of each row that has no outcome yet. Its error has one line for each row that
 // fails: its figure is worse than its floor, its measurement is invalid, or it has no floor.
 func (r *Report) Judge() error {
 	var failures []error
 	for i := range r.Rows {
 		row := &r.Rows[i]
-		if row.Outcome == Skipped {
+		if row.Outcome != "" {
 			continue
 		}
 		row.Outcome = Pass

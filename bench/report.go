@@ -36,7 +36,7 @@ type Row struct {
 	Ours   Spread `json:"ours"`
 	Peer   Spread `json:"peer"`
 	Figure Spread `json:"figure"`
-	// Floor and Outcome are set by Report.Judge, unless the row was skipped.
+	// Floor and Outcome are set by Report.Judge, unless the row was skipped or its benchmark did not finish.
 	Floor   *Floor  `json:"floor,omitempty"`
 	Outcome Outcome `json:"outcome"`
 	// Invalid names a precondition of the measurement that did not hold. The row then fails.

@@ -163,6 +163,43 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 	}
 }
 
+func TestOnlyAnInterruptKeepsLaterBenchmarksFromRunning(t *testing.T) {
+	testnet.RequireRoot(t)
+	broken := errors.New("no agent\nits log")
+	for _, c := range []struct {
+		name      string
+		interrupt bool
+		err       error
+		rows      []string
+	}{
+		{"failure", false, broken, []string{"stream FAIL no agent", "ping skipped why"}},
+		{"interrupt", true, context.Canceled, []string{"stream FAIL context canceled"}},
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		first := func(context.Context, *session) error {
+			if c.interrupt {
+				cancel()
+			}
+			return broken
+		}
+		second := func(_ context.Context, s *session) error {
+			s.add(skipped("ping", "any", "why"))
+			return nil
+		}
+		s := &session{report: &Report{}}
+		err := s.runAll(ctx, []Benchmark{{Name: "stream", run: first}, {Name: "ping", run: second}})
+		cancel()
+		testnet.Must(t, s.report.Judge())
+		var rows []string
+		for _, r := range s.report.Rows {
+			rows = append(rows, r.Benchmark+" "+string(r.Outcome)+" "+r.Note)
+		}
+		if !errors.Is(err, c.err) || !slices.Equal(rows, c.rows) {
+			t.Errorf("%s: got the rows %q and the error %v, want %q and %v", c.name, rows, err, c.rows, c.err)
+		}
+	}
+}
+
 // The benchmarks' namespaces disable bridge netfilter. On kernels with br_netfilter, filtering would use a third of the
 // Linux bridge's time, and make the comparison unfair.
 func TestPeersDoNotFilter(t *testing.T) {
