@@ -107,7 +107,7 @@ func TestANamespaceWithTooManyRulesIsClosedUntilItShrinks(t *testing.T) {
 // Network, and nearly all policies select the pod db. Without PICOT_PODS the test only shows that the measurement works.
 func TestScaleOfLabels(t *testing.T) {
 	t.Parallel()
-	const goal = 50 * time.Millisecond
+	const limit = 50 * time.Millisecond
 	pods, _ := strconv.Atoi(os.Getenv("PICOT_PODS"))
 	changes := 20
 	small := pods == 0
@@ -151,8 +151,8 @@ func TestScaleOfLabels(t *testing.T) {
 		}
 		first = (cpu(c.n1.PID()) - first) / time.Duration(changes)
 		second = (cpu(c.n2.PID()) - second) / time.Duration(changes)
-		t.Logf("%d pods, %d policies, a new label of %s: %v of CPU time on the client's node, %v on the server's (goal %v)", pods, pods/20, name, first, second, goal)
-		if !small && max(first, second) > goal {
+		t.Logf("%d pods, %d policies, a new label of %s: %v of CPU time on the client's node, %v on the server's (limit %v)", pods, pods/20, name, first, second, limit)
+		if !small && max(first, second) > limit {
 			t.Errorf("a new label of %s takes too much CPU time", name)
 		}
 	}

@@ -83,7 +83,7 @@ func TestScale(t *testing.T) {
 		return err
 	})
 	bindings := 3 * entries
-	t.Logf("in sync after %v, programmed after %v (goal 30 s for 100,000 entries)", synced.Round(10*time.Millisecond), programmed.Round(10*time.Millisecond))
+	t.Logf("in sync after %v, programmed after %v", synced.Round(10*time.Millisecond), programmed.Round(10*time.Millisecond))
 	c.wantReady(a)
 	time.Sleep(rest)
 	m, err := c.metrics(c.n1)
@@ -91,7 +91,7 @@ func TestScale(t *testing.T) {
 	rss := memory(c.n1.PID(), "RssAnon")
 	per := func(bytes int64) int64 { return bytes * 100_000 / int64(bindings) >> 20 }
 	t.Logf("memory: %d MB resident without the frames, %d MB at most with them, %.0f MB of heap in use, %.0f MB the next collection starts at; "+
-		"%d MB for 100,000 bindings resident (goal 150)", rss>>20, peak>>20, m["go_memstats_heap_inuse_bytes"]/(1<<20), m["go_memstats_next_gc_bytes"]/(1<<20), per(rss))
+		"%d MB for 100,000 bindings resident", rss>>20, peak>>20, m["go_memstats_heap_inuse_bytes"]/(1<<20), m["go_memstats_next_gc_bytes"]/(1<<20), per(rss))
 
 	var took []time.Duration
 	used := m["process_cpu_seconds_total"]
