@@ -32,6 +32,8 @@ const (
 	// maxSignals limits the signals to a third of a full read. Dropping a frame takes the reader's time, so the
 	// rest of a heavier overload is left to the full queue, which refuses frames at no cost.
 	maxSignals = MinQueue / 3
+	// caughtUp is the length at which a queue no longer stands. With steady traffic, it may never be empty.
+	caughtUp = MinQueue / 4
 	// minGap is the shortest time between two signals, which is less than any frame takes.
 	minGap = Interval >> 20
 )
@@ -43,7 +45,7 @@ type Controller struct {
 	sampled  time.Duration // the time at which the sampled frame was the last in the queue
 	gap      time.Duration // the time between two signals; 0 if the queue has not been long since it was empty
 	next     time.Duration // the time of the next signal; 0 while the frames are in time
-	standing bool          // true if a frame has been late since the queue was empty
+	standing bool          // true from a signal until the reader has caught up
 }
 
 // Signals returns how many of the next frames must be marked or dropped. Call it before reading from the
@@ -51,6 +53,9 @@ type Controller struct {
 func (c *Controller) Signals(waiting int, target, now time.Duration) (n int) {
 	if waiting == 0 {
 		*c = Controller{}
+	}
+	if waiting <= caughtUp {
+		c.standing = false
 	}
 	if waiting <= MinQueue {
 		c.sampling, c.ahead = false, 0
@@ -62,7 +67,6 @@ func (c *Controller) Signals(waiting int, target, now time.Duration) (n int) {
 	}
 	switch {
 	case c.sampling && now-c.sampled > target:
-		c.standing = true
 		if c.next == 0 {
 			c.next = now + c.gap
 		}
@@ -77,11 +81,13 @@ func (c *Controller) Signals(waiting int, target, now time.Duration) (n int) {
 	for limit := min(waiting-MinQueue, maxSignals); n < limit && c.next != 0 && c.next <= now; n++ {
 		c.gap = max(c.gap/2, minGap)
 		c.next += c.gap
+		c.standing = true
 	}
 	return n
 }
 
-// Standing reports whether a frame has been late, and the queue has not been empty since.
+// Standing reports whether frames have been late for a whole Interval, and the reader has not caught up since. A
+// backlog that the reader works off sooner does not count.
 func (c *Controller) Standing() bool { return c.standing }
 
 // relax cancels the next signal and makes later ones rarer, because a frame was read in time.

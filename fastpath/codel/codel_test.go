@@ -134,3 +134,22 @@ func TestStandingQueueIsSignalledOnlyIfLongAndSlow(t *testing.T) {
 		}
 	}
 }
+
+func TestQueueStandsOnlyWhileItIsOverloaded(t *testing.T) {
+	var q queue
+	q.add(ringSize, 0)
+	for range 100 {
+		q.run(time.Millisecond, 0.5)
+		if q.Standing() {
+			t.Fatalf("after %v, a backlog that shrinks counts as a standing queue", q.now)
+		}
+	}
+	q.run(4*Interval, 2)
+	if !q.Standing() {
+		t.Error("an overloaded queue does not stand")
+	}
+	q.run(4*Interval, 0.8)
+	if q.Standing() {
+		t.Errorf("the queue still stands after the overload, with %d frames", len(q.frames))
+	}
+}
