@@ -5,6 +5,7 @@ package client
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -78,8 +79,10 @@ func (s *startAware) checkStarted(refused *http.Request) error {
 		return err
 	}
 	defer response.Body.Close()
-	text := string(peek(response))
-	if strings.Contains(text, readyzRefused) || strings.Contains(text, cachesEmpty) {
+	switch text := string(peek(response)); {
+	case strings.Contains(text, readyzRefused):
+		return fmt.Errorf("%w: if this lasts, allow this user to get the path /readyz", errServerStarting)
+	case strings.Contains(text, cachesEmpty):
 		return errServerStarting
 	}
 	return nil
