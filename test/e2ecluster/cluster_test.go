@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"picot.dev/picot/test/lab/testnet"
 )
@@ -21,8 +20,7 @@ var nodes = []string{"node1", "node2"}
 
 // cluster is a running Kubernetes cluster of test/lab/cluster.
 type cluster struct {
-	killed time.Time // when a test last killed a program
-	name   string
+	name string
 	// running is true if PICOT_CLUSTER selects an existing cluster. The tests neither start nor stop such a cluster.
 	running bool
 	// loaded is true while the shared cluster is up and its nodes have the container images.

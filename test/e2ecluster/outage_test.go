@@ -129,7 +129,6 @@ func (c *cluster) kill(t *testing.T, program string) {
 			c.run(t, fmt.Sprintf("test/lab/cluster/cluster exec %[1]s kill -9 $(cat %[2]s/%[1]s/%[3]s.pid)", node, c.dir(), program))
 		}
 	}
-	c.killed = time.Now()
 	t.Logf("killed %s", program)
 }
 

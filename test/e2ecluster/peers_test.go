@@ -347,19 +347,12 @@ func (c *cluster) checkBindings(t *testing.T, pods map[string][]v1alpha1.Network
 		}
 	}
 	var macs v1alpha1.FDBEntryList
-	var ips v1alpha1.NeighborList
 	c.get(t, "fdb -l 'picot.dev/network in (east,west)'", &macs)
-	c.get(t, "neigh -l 'picot.dev/network in (east,west)'", &ips)
 	got := map[string]string{}
 	for _, m := range macs.Items {
 		got[m.Name] = fmt.Sprintf("%s at %s, %s", m.Spec.MAC, m.Status.ManagingNode, m.Status.Endpoint.Name)
 	}
-	for _, n := range ips.Items {
-		if ipam.Reserved(&n) && time.Since(n.CreationTimestamp.Time) < 4*time.Minute && n.CreationTimestamp.Time.Before(c.killed.Add(30*time.Second)) {
-			// An agent reserved this address and was killed before it created the endpoint. The controller deletes the
-			// reservation after a minute or two.
-			continue
-		}
+	for _, n := range c.boundNeighbors(t) {
 		got[n.Name] = fmt.Sprintf("%s at %s, %s", n.Status.MAC, n.Status.ManagingNode, n.Status.Endpoint.Name)
 	}
 	for name, where := range want {
@@ -371,6 +364,24 @@ func (c *cluster) checkBindings(t *testing.T, pods map[string][]v1alpha1.Network
 	for name, where := range got {
 		t.Errorf("the binding %s belongs to no endpoint: %s", name, where)
 	}
+}
+
+// boundNeighbors returns the Neighbors of the peers' networks, once none of them only reserves an address. An ADD that
+// was killed or ran out of time can leave a reservation, which the controller must delete after a minute or two.
+func (c *cluster) boundNeighbors(t *testing.T) []v1alpha1.Neighbor {
+	t.Helper()
+	var list v1alpha1.NeighborList
+	testnet.Eventually(t, 4*ipam.Unclaimed, "no address is only reserved", func() error {
+		list.Items = nil
+		c.get(t, "neigh -l 'picot.dev/network in (east,west)'", &list)
+		for _, n := range list.Items {
+			if ipam.Reserved(&n) {
+				return fmt.Errorf("%s is reserved for %s", n.Name, n.Status.Endpoint.Name)
+			}
+		}
+		return nil
+	})
+	return list.Items
 }
 
 // A pod with picot's networks still reaches a Service through its primary network.
