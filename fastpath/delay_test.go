@@ -60,6 +60,29 @@ func TestFloodOfSmallFramesIsLeftToTheKernel(t *testing.T) {
 	}
 }
 
+// TCP in both directions mixes segments with runs of acknowledgements. A short ring would drop many segments at once.
+func TestStandingQueueWithLargeFramesKeepsItsRing(t *testing.T) {
+	r := newRound(t, UDPFrame(MACB, MACA, true, 1, 60))
+	k := r.w.byPort[r.PortA.Index()]
+	small, large := r.frame, UDPFrame(MACB, MACA, true, 1, 1400)
+	for i := range 300 {
+		r.frame = small
+		if i%2 == 0 {
+			r.frame = large
+		}
+		r.overload(1, func() {
+			r.time.advance(2 * codel.Target)
+			r.w.worked += 2 * codel.Target
+		})
+		if k.depth < k.shard.share {
+			t.Fatalf("round %d: the ring has shrunk to %d buffers", i, k.depth)
+		}
+	}
+	if !k.delay.Standing() {
+		t.Error("the queue does not stand, so the ring had no reason to shrink")
+	}
+}
+
 func TestStandingQueueIsSignalledWhateverTheLengthsOfItsFrames(t *testing.T) {
 	for name, sizes := range map[string][]int{
 		"frames of several chunks": {5000},

@@ -32,8 +32,9 @@ const (
 )
 
 // adjustDepth chooses how many buffers to keep in socket k's fill ring, based on the socket's receive rate.
-// size is the length of a recent frame.
+// size is the length of the first frame of the latest batch.
 func (w *worker) adjustDepth(k *sock, size uint32) {
+	k.sawLarge = k.sawLarge || size >= smallFrame
 	now := w.walk.Now
 	passed := now - k.depthAdjusted
 	if passed < int64(minRateInterval) {
@@ -42,8 +43,15 @@ func (w *worker) adjustDepth(k *sock, size uint32) {
 	came := int64(k.received-k.receivedBefore) * int64(bufferTime) / passed
 	k.depthAdjusted = now
 	k.receivedBefore = k.received
+	small := !k.sawLarge
+	k.sawLarge = false
+	if small && k.delay.Standing() {
+		// Shrink at once, because the worker drops more and more frames as late until the queue is short.
+		k.depth = min(k.depth, busyDepth)
+		return
+	}
 	want := max(k.shard.share, int(min(came, fillRingSize)))
-	if size < smallFrame && (came > smallFrameLimit || k.delay.Standing()) {
+	if small && came > smallFrameLimit {
 		want = busyDepth
 	}
 	if want < k.depth {
