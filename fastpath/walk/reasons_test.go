@@ -71,7 +71,7 @@ A *consumed* frame is not a drop: it ends at picot by design, and no host misses
 counted apart, in ` + "`picot show consumed` and `picot_consumed_total`" + `. All other reasons are
 losses, but only a *fault* raises the alert PicotDropsFrames.
 
-| reason | severity | the frame ended because | check |
+| reason | severity | meaning | check |
 | --- | --- | --- | --- |
 `)
 	for _, r := range walk.Reasons() {
