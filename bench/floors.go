@@ -16,8 +16,9 @@ type baseline struct {
 }
 
 // baselines returns the measurements from which floorOf derives the floor of each row. They are from runs with the
-// default --pairs and --duration, on the two machines that docs/benchmarks.md describes. Their kernel has no SRv6,
-// so the rows of "srv6" are from an emulator. Two zeros mean that no one has measured the row yet, except for a count.
+// default --pairs and --duration, on the two machines that docs/benchmarks.md describes. Their kernels have no SRv6,
+// so the rows of "srv6" are from one run in an emulator. A row with two zeros has not been measured yet and fails,
+// unless it counts lost frames.
 func baselines() []baseline {
 	return []baseline{
 		{"stream", "one TCP stream, af_xdp / bridge", 0.175, 0.243},
@@ -92,7 +93,7 @@ type Floor struct {
 	Limit float64 `json:"limit"`
 	// Upper is true if a lower figure is better, as for a time or a cost. The figure must then not exceed Limit.
 	Upper bool `json:"upper"`
-	// Lowest and Highest are the spread of the medians from which Limit is derived.
+	// Lowest and Highest are the lowest and the highest of the medians from which Limit is derived.
 	Lowest  float64 `json:"lowest"`
 	Highest float64 `json:"highest"`
 }

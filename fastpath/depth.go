@@ -14,19 +14,19 @@ import (
 //
 // Every port has a guaranteed number of buffers, which it keeps even when idle. A busy port borrows more,
 // depending on its rate, but leaves some for the other ports. The exception is a port that is flooded with small
-// frames. It does not borrow, because its ring would be full at any depth, and a deep ring does not fit into the
-// CPU's cache.
+// frames. Its ring shrinks to busyDepth, even below the guarantee, because it would be full at any depth, and a deep
+// ring does not fit into the CPU's cache.
 
 const (
 	// bufferTime is how much of a busy port's traffic its fill ring should be able to buffer.
 	bufferTime = 50 * time.Millisecond
-	// busyDepth is the number of buffers to keep in the fill ring of a port that is flooded with small frames. No
-	// frame of so short a queue counts as late. So the kernel refuses the excess, which costs the worker nothing.
+	// busyDepth is the number of buffers to keep in the fill ring of a port that is flooded with small frames. Package
+	// codel drops nothing from so short a queue, so the kernel drops the excess, which costs the worker nothing.
 	busyDepth = codel.MinQueue
 	// minRateInterval is the shortest interval over which a worker measures a port's frame rate.
 	minRateInterval = 5 * time.Millisecond
-	// A frame is small if it is shorter than smallFrame bytes. Small frames are a flood if their queue stands, or if
-	// more than smallFrameLimit of them arrive within bufferTime.
+	// A frame is small if it is shorter than smallFrame bytes. Small frames are a flood if their queue stands (see
+	// codel.Controller.Standing), or if more than smallFrameLimit of them arrive within bufferTime.
 	smallFrameLimit = 25 * 1024
 	smallFrame      = 256
 )
@@ -46,7 +46,7 @@ func (w *worker) adjustDepth(k *sock, size uint32) {
 	small := !k.sawLarge
 	k.sawLarge = false
 	if small && k.delay.Standing() {
-		// Shrink at once, because the worker drops more and more frames as late until the queue is short.
+		// Shrink at once, because the worker drops more and more frames for their delay until the queue is short.
 		k.depth = min(k.depth, busyDepth)
 		return
 	}
@@ -55,8 +55,8 @@ func (w *worker) adjustDepth(k *sock, size uint32) {
 		want = busyDepth
 	}
 	if want < k.depth {
-		// The port's receive rate has fallen. Reduce the number of buffers in its fill ring only gradually,
-		// because the traffic may resume soon.
+		// The port's receive rate has fallen, or small frames flood it. Reduce the number of buffers in its fill
+		// ring only gradually, because the earlier traffic may resume soon.
 		want = k.depth - (k.depth-want+7)/8
 	}
 	k.depth = min(want, k.shard.maxDepth(k), k.ring)
