@@ -27,7 +27,7 @@ const (
 
 	txBudget  = 256
 	batchSize = 64  // the number of frames that a worker processes as one batch
-	burstSize = 256 // the maximum number of frames that picot sends with one system call
+	burstSize = 256 // the number of frames that the second bare forwarder sends with one system call
 	chunks    = 2048
 	// fillDepth is the number of chunks in a bare forwarder's fill ring. They hold more than a burst, and fit into
 	// the CPU's cache.
