@@ -37,7 +37,7 @@ type sock struct {
 	ring           int    // the number of entries in the fill ring, as the process that opened the socket chose it
 	depthAdjusted  int64  // the monotonic time at which adjustDepth last measured the receive rate
 	receivedBefore uint64 // the value of the field "received" when adjustDepth last measured the receive rate
-	sawLarge       bool   // true if a batch has begun with a frame that is not small since then
+	sawLarge       bool   // true if a batch has begun with a large frame since adjustDepth last measured the rate
 	watched        bool   // true while the socket is in the worker's epoll set; an idle socket always is
 	watchedFrames  int    // the number of frames that the socket received or sent since it was added to epoll
 

@@ -24,7 +24,7 @@ const (
 // errServerStarting replaces the refusals of an API server that cannot judge requests yet.
 var errServerStarting = errors.New("the API server is starting, and has not yet read its roles or admission rules")
 
-// startAware tells a lack of rights from the start of an API server, which answers Forbidden until it has read the
+// startAware distinguishes a missing right from an API server that is starting, which answers Forbidden until it has its
 // roles. Such a request fails as if the server were down, so no caller needs code for that case.
 type startAware struct {
 	next   http.RoundTripper
