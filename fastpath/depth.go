@@ -62,6 +62,14 @@ func (w *worker) adjustDepth(k *sock, size uint32) {
 	k.depth = min(want, k.shard.maxDepth(k), k.ring)
 }
 
+// restoreDepth gives socket k its guaranteed buffers back once a flood has ended. adjustDepth cannot do that, because it
+// runs only when frames arrive, and the first of them may be a burst.
+func (w *worker) restoreDepth(k *sock) {
+	if w.walk.Now-k.depthAdjusted >= int64(bufferTime) {
+		k.depth = max(k.depth, min(k.shard.share, k.ring))
+	}
+}
+
 // maxDepth returns the maximum number of buffers for the fill ring of the socket k. Every socket is
 // guaranteed a share of the buffers in its region of frame memory. It may also borrow seven eighths of the
 // spare buffers that other sockets have not borrowed.

@@ -117,6 +117,22 @@ func TestRingIsAsDeepAsTheRateAsks(t *testing.T) {
 	}
 }
 
+// The ring of a flooded port is shorter than its guarantee. It must be long again before the next burst arrives.
+func TestIdlePortGetsItsShareBackAfterAFlood(t *testing.T) {
+	s := seated(t, 1)
+	k := s.socks[0]
+	s.carry(600_000, 500*time.Millisecond, 0)
+	s.w.housekeeping()
+	if k.inFill != busyDepth {
+		t.Errorf("%d buffers in the ring during the flood, want %d", k.inFill, busyDepth)
+	}
+	s.carry(0, bufferTime, 0)
+	s.w.housekeeping()
+	if k.inFill != k.shard.share {
+		t.Errorf("%d buffers in the ring after the flood, want %d", k.inFill, k.shard.share)
+	}
+}
+
 // The number of buffers in a fill ring never exceeds the ring's size. After an upgrade, a port may still have a smaller
 // ring that the old agent created.
 func TestDepthFitsTheRing(t *testing.T) {

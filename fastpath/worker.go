@@ -276,6 +276,7 @@ func (w *worker) housekeeping() {
 			k.state = SocketUp
 		}
 		if k.inFill < k.shard.share || k.charged > 0 {
+			w.restoreDepth(k)
 			w.refill(k)
 		}
 	}
