@@ -16,6 +16,7 @@ import (
 
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
+	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
@@ -74,10 +75,11 @@ func (h *groupHost) wantOnly(groups ...netip.Addr) {
 // datagram is duplicated or out of order.
 type groupSocket struct {
 	*net.UDPConn
-	host  *groupHost
-	group netip.Addr
-	count atomic.Int64
-	lost  atomic.Int64 // the number of datagrams missing between the first and the last received one
+	host    *groupHost
+	group   netip.Addr
+	ifindex int
+	count   atomic.Int64
+	lost    atomic.Int64 // the number of datagrams missing between the first and the last received one
 }
 
 func (h *groupHost) join(group netip.Addr) *groupSocket {
@@ -85,6 +87,7 @@ func (h *groupHost) join(group netip.Addr) *groupSocket {
 	testnet.Must(t, h.Do(func() error {
 		device, err := net.InterfaceByName("net1")
 		if err == nil {
+			s.ifindex = device.Index
 			s.UDPConn, err = net.ListenMulticastUDP("udp", device, &net.UDPAddr{IP: group.AsSlice(), Port: groupPort})
 		}
 		return err
@@ -117,6 +120,20 @@ func (h *groupHost) join(group netip.Addr) *groupSocket {
 		}
 	}()
 	return s
+}
+
+// leave leaves the socket's IPv4 group. Closing the socket may do so only later: if another test is starting a program
+// at that moment, the new process has a copy of the socket until it calls exec.
+func (s *groupSocket) leave() {
+	t := s.host.c.t
+	t.Helper()
+	raw, err := s.SyscallConn()
+	testnet.Must(t, err)
+	request := &unix.IPMreqn{Multiaddr: s.group.As4(), Ifindex: int32(s.ifindex)}
+	testnet.Must(t, raw.Control(func(fd uintptr) {
+		err = unix.SetsockoptIPMreqn(int(fd), unix.IPPROTO_IP, unix.IP_DROP_MEMBERSHIP, request)
+	}))
+	testnet.Must(t, err, s.Close())
 }
 
 // wantDatagramsAt waits until each socket has got five more datagrams.
@@ -314,6 +331,6 @@ func TestAJoinReplacesALeftGroup(t *testing.T) {
 			}
 			return s.count.Load() > 0
 		})
-		testnet.Must(t, s.Close())
+		s.leave()
 	}
 }
