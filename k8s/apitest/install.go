@@ -65,15 +65,25 @@ func (s *Server) waitServed(t testing.TB, paths ...string) {
 		{"op": "replace", "path": "/status/conditions/1/lastTransitionTime", "value": "2020-01-01T00:00:00Z"}]`
 	r := s.raw(t)
 	for _, path := range paths {
-		parts := strings.Split(strings.Trim(path, "/"), "/")
-		crd := "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/" + parts[len(parts)-1] + "." + parts[1]
 		testnet.Eventually(t, 0, path+" to be served", func() error {
 			if err := r.Get().AbsPath(path).Do(context.Background()).Error(); err != nil {
 				return err
 			}
-			return r.Patch(types.JSONPatchType).AbsPath(crd + "/status").Body([]byte(backdate)).Do(context.Background()).Error()
+			return r.Patch(types.JSONPatchType).AbsPath(crdOf(path), "status").Body([]byte(backdate)).Do(context.Background()).Error()
 		})
 	}
+}
+
+// resourceOf returns the resource and the API group of the collection at an API path.
+func resourceOf(path string) (resource, group string) {
+	parts := strings.Split(strings.Trim(path, "/"), "/")
+	return parts[len(parts)-1], parts[1]
+}
+
+// crdOf returns the API path of the CRD that defines the collection at an API path.
+func crdOf(path string) string {
+	resource, group := resourceOf(path)
+	return "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/" + resource + "." + group
 }
 
 // lastPolicy is an admission policy that refuses every new PodTemplate, a kind that no test uses.

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	"picot.dev/picot/test/lab/testnet"
 )
 
@@ -75,7 +77,7 @@ func (p *Pool) takeIdle(t testing.TB) *pooled {
 		s := p.idle[0]
 		p.idle = p.idle[1:]
 		p.mu.Unlock()
-		err := s.reset(t, p.Options)
+		err := s.reset(t)
 		if err == nil {
 			return s
 		}
@@ -105,12 +107,12 @@ var configuration = regexp.MustCompile(`^/registry/(apiextensions|validating|mut
 
 // reset restores the objects that the server had before its first test. It writes to etcd directly, so that
 // no finalizer or admission policy interferes.
-func (s *pooled) reset(t testing.TB, o Options) error {
+func (s *pooled) reset(t testing.TB) error {
 	t.Helper()
-	paths := append(picotPaths(), "/api/v1/pods", "/api/v1/nodes", "/api/v1/namespaces", "/apis/coordination.k8s.io/v1/leases")
-	if o.Policies {
-		paths = append(paths, Policies)
+	if err := s.deleteOptionalKinds(t); err != nil {
+		return err
 	}
+	paths := append(picotPaths(), "/api/v1/pods", "/api/v1/nodes", "/api/v1/namespaces", "/apis/coordination.k8s.io/v1/leases")
 	// The second round finds the writes that were still in progress when the earlier test ended.
 	for range 2 {
 		now, err := s.stored()
@@ -132,6 +134,31 @@ func (s *pooled) reset(t testing.TB, o Options) error {
 		return nil
 	}
 	return os.Truncate(s.AuditLog, 0)
+}
+
+// deleteOptionalKinds undoes InstallKubeVirt and InstallPolicies, and waits until the server no longer serves their
+// kinds. That costs much less than a new server.
+func (s *pooled) deleteOptionalKinds(t testing.TB) error {
+	t.Helper()
+	ctx := context.Background()
+	r := s.raw(t)
+	for _, path := range []string{VirtualMachines, Instances, Migrations, Policies} {
+		resource, group := resourceOf(path)
+		// A finalizer on one of the objects would keep the CRD.
+		objects := "/registry/" + group + "/" + resource
+		all := map[string]any{"key": []byte(objects + "/"), "range_end": []byte(objects + "0")}
+		if err := s.callEtcd("kv/deleterange", all, new(any)); err != nil {
+			return err
+		}
+		err := r.Delete().AbsPath(crdOf(path)).Do(ctx).Error()
+		if err != nil && !apierrors.IsNotFound(err) {
+			return err
+		}
+		testnet.Until(t, "the server to stop serving "+path, func() bool {
+			return apierrors.IsNotFound(r.Get().AbsPath(path).Do(ctx).Error())
+		})
+	}
+	return nil
 }
 
 // restore returns etcd to its state before the first test. The argument holds etcd's current entries.

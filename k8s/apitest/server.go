@@ -47,8 +47,6 @@ type Options struct {
 	AuditPolicy string
 	// Bare starts the server without picot's CRDs, roles and policies.
 	Bare bool
-	// Policies also installs the CRD of MultiNetworkPolicy.
-	Policies bool
 	// Quota is the maximum size of etcd's database, in bytes. 0 selects etcd's default.
 	Quota int64
 }
@@ -96,9 +94,6 @@ func (s *Server) setUp(t testing.TB, o Options) {
 	}
 	if !o.Bare {
 		s.install(t)
-	}
-	if o.Policies {
-		s.InstallPolicies(t)
 	}
 }
 

@@ -52,6 +52,25 @@ func TestPrebuiltProgramsAreFoundAsInEnvtest(t *testing.T) {
 	}
 }
 
+func TestPoolReusesAServerWithoutTheKindsThatATestInstalled(t *testing.T) {
+	var pool Pool
+	defer pool.Close()
+	pids := map[int]bool{}
+	for _, name := range []string{"first", "second"} {
+		t.Run(name, func(t *testing.T) {
+			s := pool.Get(t)
+			pids[s.PID] = true
+			// Each of these steps fails if its object exists.
+			s.InstallKubeVirt(t)
+			s.InstallPolicies(t)
+			s.Apply(t, "{apiVersion: kubevirt.io/v1, kind: VirtualMachine, metadata: {name: vm, finalizers: [example.com/keep]}}")
+		})
+	}
+	if len(pids) > 1 {
+		t.Error("the second test got a new server")
+	}
+}
+
 // The helpers that manipulate etcd, and a restart, work with both the prebuilt API server and the one in test/lab.
 func TestEtcdOperationsAndRestart(t *testing.T) {
 	s := Start(t, Options{Quota: 8 << 20})

@@ -13,7 +13,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/testnet"
 )
@@ -22,7 +21,8 @@ import (
 // this test a VM on one node sends to a pod on the other node.
 func TestDeniedFlowsAreExplained(t *testing.T) {
 	t.Parallel()
-	c := newClusterWith(t, apitest.Options{Policies: true})
+	c := newCluster(t)
+	c.server.InstallPolicies(t)
 	c.server.InstallKubeVirt(t)
 	c.addRed()
 	c.server.Apply(t, `apiVersion: k8s.cni.cncf.io/v1beta1

@@ -36,14 +36,10 @@ var picot, pluginDir string
 // servers is a pool of API servers for the tests that need no special options.
 var servers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy}}
 
-// policyServers is a pool of API servers that have the MultiNetworkPolicy CRD in addition to picot's CRDs.
-var policyServers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy, Policies: true}}
-
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	defer servers.Close()
-	defer policyServers.Close()
 	// Turn off client-go's slow health check of idle connections; the agents inherit this setting. Then only picot's
 	// own health check can replace a connection that stopped responding. So if a connection is replaced, a test knows
 	// without measuring time that picot's check works.
@@ -155,8 +151,6 @@ func newClusterOn(t *testing.T, underlay lab.Options, o apitest.Options, args ..
 	c := &cluster{t: t, dir: t.TempDir()}
 	if reflect.ValueOf(o).IsZero() {
 		c.server = servers.Get(t)
-	} else if reflect.DeepEqual(o, apitest.Options{Policies: true}) {
-		c.server = policyServers.Get(t)
 	} else {
 		o.AuditPolicy = cmp.Or(o.AuditPolicy, auditPolicy)
 		c.server = apitest.Start(t, o)

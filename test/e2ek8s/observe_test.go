@@ -129,7 +129,8 @@ func lacks(text string, patterns ...string) error {
 // network since. It then follows both nodes through the restart of one agent.
 func TestObserveNamesEarlierDropsAndFollowsAllNodes(t *testing.T) {
 	t.Parallel()
-	c := newClusterOn(t, lab.Options{Transport: model.UDP}, apitest.Options{Policies: true})
+	c := newClusterOn(t, lab.Options{Transport: model.UDP}, apitest.Options{})
+	c.server.InstallPolicies(t)
 	c.server.InstallKubeVirt(t)
 	c.addRed()
 	c.server.Apply(t, `apiVersion: k8s.cni.cncf.io/v1beta1

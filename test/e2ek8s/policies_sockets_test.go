@@ -36,7 +36,9 @@ func onBothPaths(t *testing.T, test func(c *cluster, spec string)) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(newClusterOn(t, path.underlay, apitest.Options{Policies: true}), path.spec)
+			c := newClusterOn(t, path.underlay, apitest.Options{})
+			c.server.InstallPolicies(t)
+			test(c, path.spec)
 		})
 	}
 }

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/testnet"
 )
@@ -364,7 +363,8 @@ func TestOnlyAnIPBlockMatchesRoutedAndOutsideHosts(t *testing.T) {
 // pod, and a new policy causes none.
 func TestLabelsAndPoliciesCauseNoWrites(t *testing.T) {
 	t.Parallel()
-	c := newClusterWith(t, apitest.Options{Policies: true})
+	c := newCluster(t)
+	c.server.InstallPolicies(t)
 	c.addRed()
 	c.addPolicy("b", ofApp("b")+", ingress: [{from: [{"+ofApp("a")+"}]}]")
 	var pods []*lab.Pod

@@ -19,14 +19,14 @@ import (
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/test/lab/testnet"
 )
 
 // The pod db has connections in both directions, with a pod on its node and with one on another node.
 func TestAFirstPolicyCutsOlderConnections(t *testing.T) {
 	t.Parallel()
-	c := newClusterWith(t, apitest.Options{Policies: true})
+	c := newCluster(t)
+	c.server.InstallPolicies(t)
 	testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, ""))
 	c.addPolicy("egress", ofApp("mute")+", policyTypes: [Egress]")
 	c.start(0)
@@ -68,7 +68,8 @@ func TestAFirstPolicyCutsOlderConnections(t *testing.T) {
 // when the namespace has shrunk.
 func TestANamespaceWithTooManyRulesIsClosedUntilItShrinks(t *testing.T) {
 	t.Parallel()
-	c := newClusterWith(t, apitest.Options{Policies: true})
+	c := newCluster(t)
+	c.server.InstallPolicies(t)
 	testnet.Must(t, c.AddNetwork("red", 100, hopPrefixes, ""))
 	addLarge := func(i int) {
 		peer := "{podSelector: {matchExpressions: [{key: a, operator: Exists}]}}, "
@@ -115,7 +116,8 @@ func TestScaleOfLabels(t *testing.T) {
 		pods = 200
 		changes = 2
 	}
-	c := newClusterWith(t, apitest.Options{Policies: true})
+	c := newCluster(t)
+	c.server.InstallPolicies(t)
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/8", "fd00:10::/64"}, ""))
 	c.fillWithPods(pods)
 	for i := range pods / 20 {

@@ -121,7 +121,8 @@ func (c *cluster) awaitRead(vms ...*askingVM) {
 
 // newQuarantineCluster returns a cluster in which a policy isolates the workloads with the label app=bad.
 func newQuarantineCluster(t *testing.T) *cluster {
-	c := newClusterWith(t, apitest.Options{Policies: true})
+	c := newCluster(t)
+	c.server.InstallPolicies(t)
 	testnet.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24"}, "allocation: {exclude: [10.0.0.128/25]}"))
 	c.server.InstallKubeVirt(t)
 	c.addPolicy("quarantine", ofApp("bad")+", policyTypes: [Ingress, Egress]")
