@@ -178,7 +178,8 @@ func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reac
 		}
 		// The agents' periodic probes may not have detected a fault between two nodes yet, so repeat the trace.
 		if found || from.node == to.node || time.Now().After(t.probesBy) {
-			lines := j.result()
+			result := j.result()
+			lines := slices.Concat(result.answer, result.drops)
 			for _, node := range []string{from.node, to.node} {
 				if text := t.onNode(ctx, node); text != "" {
 					lines = appendUnique(lines, text)

@@ -77,21 +77,26 @@ func whyDropped(r *trace.Result) string {
 	return r.Meaning + ". Check " + r.Check
 }
 
-// result returns the conclusion of a trace as lines of text: the causes of a failure and the drops counted on
-// the path. If there is no failure, it names the receiver and suggests checks inside the pods.
-func (j *journey) result() []string {
-	all := j.causes()
+// conclusion is what a trace has found, as lines of text.
+type conclusion struct {
+	answer []string // the causes of a failure, or else the receiver and what to check inside the pods
+	drops  []string // the frames that were dropped on the path in the last minute, whatever their flow
+}
+
+// result returns the conclusion of the journey.
+func (j *journey) result() conclusion {
+	causes := j.causes()
 	last := j.there[len(j.there)-1]
-	ends := len(all) == 0
-	if ends && last.Verdict != "local" {
+	if len(causes) == 0 && last.Verdict != "local" {
+		text := last.Meaning
 		if last.Verdict == "consumed" {
-			return []string{fmt.Sprintf("node %s consumes it as %s: %s", last.Node, last.Reason, last.Meaning)}
+			text = fmt.Sprintf("node %s consumes it as %s: %s", last.Node, last.Reason, last.Meaning)
 		}
-		return []string{last.Meaning}
+		return conclusion{answer: []string{text}}
 	}
 	// These are the two pods' counters of the last minute, or nil if a trace has none.
 	var sender, receiver *status.Recent
-	var drops []string
+	var drops, seen []string
 	var denied uint64
 	for _, r := range slices.Concat(j.there, j.back) {
 		for i, c := range r.LastMinute {
@@ -107,38 +112,44 @@ func (j *journey) result() []string {
 				// A packet and its reply can pass the same port, so both traces list that port's drops.
 				// Report each combination of node, port and drop reason only once.
 				key := fmt.Sprint(r.Node, c.Device, d.Reason)
-				if slices.Contains(drops, key) {
+				if slices.Contains(seen, key) {
 					continue
 				}
-				drops = append(drops, key)
+				seen = append(seen, key)
 				if deniedByRules(d) {
 					denied += d.Frames
 					continue
 				}
-				all = append(all, fmt.Sprintf("node %s counted in the last minute, from %s: %s", r.Node, cmp.Or(from, c.Origin(d.Reason)), d))
+				drops = append(drops, fmt.Sprintf("node %s counted in the last minute, from %s: %s", r.Node, cmp.Or(from, c.Origin(d.Reason)), d))
 			}
 		}
 	}
-	if !ends {
-		return all
+	if len(causes) > 0 {
+		return conclusion{causes, drops}
 	}
-	if len(all) > 0 {
-		all = slices.Insert(all, 0, "picot would forward this packet, but it has dropped other frames on this path:")
+	answer := []string{"picot would deliver it to " + j.receiver + ", where picot's part ends"}
+	if len(drops) > 0 {
+		answer = append(answer, "picot has dropped other frames on this path, which are listed below")
 	}
-	all = append(all, "picot would deliver it to "+j.receiver+", where picot's part ends")
 	if denied > 0 {
-		all = append(all, fmt.Sprintf("the rules allow this flow, but denied %d frames on this path in the last minute: "+
+		answer = append(answer, fmt.Sprintf("the rules allow this flow, but denied %d frames on this path in the last minute: "+
 			"if yours fails, trace it with its --proto and --dport", denied))
 	}
+	return conclusion{append(answer, j.nextCheck(sender, receiver)), drops}
+}
+
+// nextCheck says where to look if a packet that picot would deliver does not arrive. sender and receiver are the two
+// pods' counters, and may be nil.
+func (j *journey) nextCheck(sender, receiver *status.Recent) string {
 	const inside = "addresses, routes and firewall inside that pod"
 	switch {
 	case sender == nil || receiver == nil:
 	case sender.Forwarded == 0 && len(sender.Dropped) == 0:
-		return append(all, fmt.Sprintf("%s sent no packet in the last minute: if it tried to, check %s", j.sender, inside))
+		return fmt.Sprintf("%s sent no packet in the last minute: if it tried to, check %s", j.sender, inside)
 	case receiver.Delivered > 0 && receiver.Forwarded*silentRatio < receiver.Delivered && len(receiver.Dropped) == 0:
-		return append(all, fmt.Sprintf("%s got %d frames in the last minute and sent %d: if it should answer, check %s", j.receiver, receiver.Delivered, receiver.Forwarded, inside))
+		return fmt.Sprintf("%s got %d frames in the last minute and sent %d: if it should answer, check %s", j.receiver, receiver.Delivered, receiver.Forwarded, inside)
 	}
-	return append(all, "if it does not arrive, check addresses, routes and firewalls inside both pods; kubectl picot pcap shows their frames")
+	return "if it does not arrive, check addresses, routes and firewalls inside both pods; kubectl picot pcap shows their frames"
 }
 
 // deniedByRules reports whether policies or isolation rules caused a drop. The trace has checked those rules for

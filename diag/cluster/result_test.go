@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -45,7 +46,7 @@ func TestResultOfATrace(t *testing.T) {
 			j.there[0].Faults = []string{"no answer"}
 			j.there[1].LastMinute[0].Dropped = map[string]uint64{"outer_wrong_mac": 9}
 		}, `^no answer \(seen on node node1\)\nnode node2 counted in the last minute, from uplink eth0: 9 dropped as outer_wrong_mac[^\n]*$`},
-		{"port security", func(j *journey) { j.there[0].LastMinute[0].Dropped = map[string]uint64{"spoofed_ip": 4} }, `^picot would forward this packet, but .*from pod web: 4 dropped as spoofed_ip`},
+		{"port security", func(j *journey) { j.there[0].LastMinute[0].Dropped = map[string]uint64{"spoofed_ip": 4} }, `^picot would deliver it .*has dropped other frames.*from pod web: 4 dropped as spoofed_ip`},
 		{"denials of other flows", func(j *journey) {
 			j.there[0].LastMinute[0].Dropped = map[string]uint64{"policy_egress": 4, "segment_denied": 1}
 			j.there[1].LastMinute[0].Dropped = map[string]uint64{"policy_ingress": 2}
@@ -58,12 +59,15 @@ func TestResultOfATrace(t *testing.T) {
 			{Node: "node2", Verdict: "local", LastMinute: []status.Recent{{Device: "eth0"}, {Device: "v2", Endpoint: "db", Forwarded: 20, Delivered: 20}}},
 		}}
 		x.change(j)
-		if got := strings.Join(j.result(), "\n"); !regexp.MustCompile("(?s)" + x.want).MatchString(got) {
+		found := j.result()
+		got := strings.Join(append(found.answer, found.drops...), "\n")
+		if !regexp.MustCompile("(?s)" + x.want).MatchString(got) {
 			t.Errorf("%s: no %q in\n%s", x.name, x.want, got)
 		}
 	}
 }
 
+// However many frames were dropped on the path, the screen shows the answer and the rule that allows the packet.
 func TestATraceBeginsWithItsAnswerAndFitsAScreen(t *testing.T) {
 	many := map[string]uint64{}
 	for _, r := range walk.Reasons() {
@@ -73,18 +77,24 @@ func TestATraceBeginsWithItsAnswerAndFitsAScreen(t *testing.T) {
 		name     string
 		dropped  map[string]uint64
 		maxLines int
-	}{{"all is well", nil, 6}, {"drops of every kind", many, 22}} {
+	}{{"all is well", nil, 7}, {"drops of every kind", many, 22}} {
 		j := &journey{sender: "pod web", receiver: "pod db", there: []trace.Result{
 			{Node: "node1", Verdict: "remote", Out: &trace.Out{Device: "udp", Node: "node2"}},
 			{Node: "node2", Verdict: "local", LastMinute: []status.Recent{{Device: "udp", Dropped: x.dropped}}},
 		}}
+		const rule = "spec.ingress[0] of policy shop/db allows it"
+		j.there[1].Rules = []trace.Decision{{Allowed: true, Text: rule}}
+		found := j.result()
 		var short, long strings.Builder
-		testnet.Must(t, printTrace(&short, j.result(), nil, j.there, false), printTrace(&long, j.result(), nil, j.there, true))
+		testnet.Must(t, printTrace(&short, found, nil, j.there, false), printTrace(&long, found, nil, j.there, true))
 		text := short.String()
 		if !strings.HasPrefix(text, "result:  picot would") || strings.Count(text, "\n") > x.maxLines || regexp.MustCompile(`.{101}`).MatchString(text) {
 			t.Errorf("%s:\n%s", x.name, text)
 		}
-		for _, want := range append(j.result(), "== node2\nVERDICT") {
+		if !strings.Contains(text, rule) {
+			t.Errorf("%s: the screen lacks the rule:\n%s", x.name, text)
+		}
+		for _, want := range slices.Concat(found.answer, found.drops, []string{"== node2\nVERDICT"}) {
 			if !strings.Contains(long.String(), want) {
 				t.Errorf("%s: -v lacks %q", x.name, want)
 			}
@@ -99,7 +109,7 @@ func TestTraceOfAGroupSaysThatItFollowsOneCopy(t *testing.T) {
 		says            bool
 	}{{"unicast", 0, 0, false}, {"one member", 1, 1, false}, {"two nodes", 2, 1, true}, {"two members on one node", 1, 2, true}} {
 		var out strings.Builder
-		testnet.Must(t, printTrace(&out, []string{"picot would deliver it"}, nil,
+		testnet.Must(t, printTrace(&out, conclusion{}, nil,
 			[]trace.Result{{Copies: make([]trace.Copy, x.sender)}, {Copies: make([]trace.Copy, x.another)}}, false))
 		if strings.Contains(out.String(), "only one copy") != x.says {
 			t.Errorf("%s:\n%s", x.name, &out)

@@ -110,21 +110,22 @@ func (c *cluster) trace(cmd *cobra.Command, e *ends, flags []string, verbose boo
 	if len(results) == 0 {
 		return err
 	}
-	answer := []string{"unknown, because the receiver's node could not trace the packet"}
+	found := conclusion{answer: []string{"unknown, because the receiver's node could not trace the packet"}}
 	if err == nil {
-		answer = c.journeyOf(cmd.Context(), e.from, results).result()
+		found = c.journeyOf(cmd.Context(), e.from, results).result()
 	} else {
-		answer = append(answer, results[0].Faults...)
+		found.answer = append(found.answer, results[0].Faults...)
 	}
-	return errors.Join(printTrace(cmd.OutOrStdout(), answer, e.rows, results, verbose), err)
+	return errors.Join(printTrace(cmd.OutOrStdout(), found, e.rows, results, verbose), err)
 }
 
 // printTrace prints the answer, the chosen ends, and then each node on the packet's path with the rules that let it
-// pass. If verbose is true, the whole trace of each node follows.
-func printTrace(w io.Writer, answer []string, chosen cli.Rows, results []trace.Result, verbose bool) error {
+// pass. The drops come last, because they may not fit the screen. If verbose is true, the whole trace of each node
+// follows.
+func printTrace(w io.Writer, found conclusion, chosen cli.Rows, results []trace.Result, verbose bool) error {
 	var rows cli.Rows
 	label := "result:"
-	for _, line := range answer {
+	for _, line := range found.answer {
 		rows.Add(label, "%s", line)
 		label = ""
 	}
@@ -149,6 +150,11 @@ func printTrace(w io.Writer, answer []string, chosen cli.Rows, results []trace.R
 				rows.Add("", "%s: %s", d.Layer, d.Text)
 			}
 		}
+	}
+	label = "drops:"
+	for _, line := range found.drops {
+		rows.Add(label, "%s", line)
+		label = ""
 	}
 	if err := rows.Print(w, verbose); err != nil || !verbose {
 		return err
