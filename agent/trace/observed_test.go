@@ -4,9 +4,12 @@ package trace
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/test/lab/testnet"
 )
 
@@ -54,5 +57,24 @@ func TestPodWithoutItsAddressIsAFault(t *testing.T) {
 		if len(got.Faults) != x.faults {
 			t.Errorf("%s: wrong number of faults: %q", name, got.Faults)
 		}
+	}
+}
+
+func TestGuestWithoutAddressesSendsFromALearnedOne(t *testing.T) {
+	guest := Port{Device: "vg", Endpoint: "default/g"}
+	n := testNode(t, func(b *table.Builder) {
+		var err error
+		guest.ID, err = b.NewPortID()
+		testnet.Must(t, err)
+		mac := packet.MAC{2, 0, 0, 0, 0, 0x50}
+		testnet.Must(t, b.SetPort(table.Port{ID: guest.ID, Name: guest.Device, Network: 200, MAC: mac, Security: model.SecurityMAC, MTU: 1500}))
+		testnet.Must(t, b.SetFDB(200, table.FDBEntry{MAC: mac, Port: guest.ID, Static: true}))
+		testnet.Must(t, b.SetNeighbor(200, table.NeighborEntry{IP: netip.MustParseAddr("10.0.0.50"), MAC: mac}))
+	})
+	n.Ports = append(n.Ports, guest)
+	got, err := Run(n, Request{In: guest.Endpoint, Dst: "10.0.0.12"})
+	testnet.Must(t, err)
+	if !strings.Contains(got.Frame.Text, "10.0.0.50 > 10.0.0.12") {
+		t.Errorf("the traced frame is %s, want one from the learned address", got.Frame.Text)
 	}
 }

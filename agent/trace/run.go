@@ -162,7 +162,9 @@ func (x *run) port(w *frameSpec) error {
 		if p.External && w.srcMAC == nil {
 			return fmt.Errorf("%w: no --src-mac: give the MAC of a host behind the external port %s", ErrRequest, p.Name)
 		}
-		st := host{mac: p.MAC, known: true, name: "the endpoint " + found.Endpoint, addresses: p.Addresses, net: p.Net}
+		// A guest that chooses its own addresses has only learned ones.
+		learned := slices.DeleteFunc(x.addresses(p.Net, p.MAC), netip.Addr.IsLinkLocalUnicast)
+		st := host{mac: p.MAC, known: true, name: "the endpoint " + found.Endpoint, addresses: slices.Concat(p.Addresses, learned), net: p.Net}
 		frame, err = frameOf(w, &st, x.snap)
 		if err != nil {
 			return err

@@ -50,6 +50,11 @@ func (c *cluster) chooseEnds(ctx context.Context, source, target, network string
 	if err != nil {
 		return nil, err
 	}
+	for i := range receiver.endpoints {
+		if err := c.addLearnedAddresses(ctx, &receiver.endpoints[i]); err != nil {
+			return nil, err
+		}
+	}
 	from, to, address, err := pair(sender, receiver, network, r.Src)
 	if err != nil {
 		return nil, err
@@ -66,6 +71,25 @@ func (c *cluster) chooseEnds(ctx context.Context, source, target, network string
 		x.rows.Add("note:", "DNS does not answer with %s for %s: check that the pod is ready and that picot-names runs", address, receiver)
 	}
 	return x, nil
+}
+
+// addLearnedAddresses gives an endpoint without addresses those that picot has learned from its guest.
+func (c *cluster) addLearnedAddresses(ctx context.Context, e *v1alpha1.NetworkEndpoint) error {
+	if len(e.Spec.Addresses) > 0 {
+		return nil
+	}
+	list, err := c.api.Neighbors().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.NetworkLabel + "=" + string(e.Spec.Network)})
+	if err != nil {
+		return fmt.Errorf("list the Neighbors of Network %s: %w", e.Spec.Network, err)
+	}
+	for _, n := range list.Items {
+		owner := n.Status.Endpoint
+		address, _ := netip.ParseAddr(string(n.Spec.IP))
+		if owner != nil && owner.Namespace == e.Namespace && owner.Name == e.Name && address.IsGlobalUnicast() {
+			e.Spec.Addresses = append(e.Spec.Addresses, n.Spec.IP)
+		}
+	}
+	return nil
 }
 
 // looksLikeAddress reports whether an argument is meant as an IP address, even if it has a typo.

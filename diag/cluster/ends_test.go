@@ -85,11 +85,23 @@ func startWorkloads(t *testing.T) *cluster {
 		s.Patch(t, "/apis/picot.dev/v1alpha1/namespaces/default/networkendpoints/"+p.name+".net1/status", fmt.Sprintf(
 			`{"status": {"conditions": [{"type": "Ready", "status": "False", "reason": %q, "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}]}}`, p.reason))
 	}
+	addImportedGuest(t, s)
 	config := s.Config()
 	config.Impersonate.UserName = "viewer"
 	api, err := client.New(config)
 	testnet.Must(t, err)
 	return &cluster{api: api, core: api.Core(), namespace: "default"}
+}
+
+// addImportedGuest adds a pod whose endpoint has no addresses, and the address that picot has learned from it.
+func addImportedGuest(t *testing.T, s *apitest.Server) {
+	s.Apply(t, `{apiVersion: v1, kind: Pod, metadata: {name: imported}, spec: {containers: [{name: c, image: i}]}}`)
+	s.Apply(t, fmt.Sprintf(`{apiVersion: picot.dev/v1alpha1, kind: NetworkEndpoint,
+  metadata: {name: imported.net1, ownerReferences: [{apiVersion: v1, kind: Pod, name: imported, uid: %q}]},
+  spec: {network: red, nodeName: node1, mac: "02:00:00:00:00:40"}}`, s.UID(t, "/api/v1/namespaces/default/pods/imported")))
+	s.Apply(t, `{apiVersion: picot.dev/v1alpha1, kind: Neighbor, metadata: {name: red.10.0.0.40, labels: {picot.dev/network: red}},
+  spec: {network: red, ip: 10.0.0.40, source: learned},
+  status: {mac: "02:00:00:00:00:40", managingNode: node1, endpoint: {namespace: default, name: imported.net1}}}`)
 }
 
 func TestTraceFindsAPodForEachKindOfName(t *testing.T) {
@@ -116,6 +128,7 @@ func TestTraceFindsAPodForEachKindOfName(t *testing.T) {
 		{from: "web-a", to: "svc/plain", want: `^web-a.net1 10.0.0.20 .*note: Service default/plain leads to eth0`},
 		{from: "vm/guest", to: "db-0", want: `^launcher-b.net1 10.0.0.20 .*of VirtualMachine guest`},
 		{from: "web-a", to: "vmi/guest", want: `^web-a.net1 10.0.0.30 .*to: pod default/launcher-b`},
+		{from: "web-a", to: "imported", want: `^web-a.net1 10.0.0.40 `},
 		{from: "guest", to: "255.255.255.255", want: `^launcher-b.net1 255.255.255.255 `},
 
 		{from: "deploy/wbe", to: "db", want: `^namespace default has no Deployment "wbe": did you mean deploy/web\?$`},
