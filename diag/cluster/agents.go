@@ -119,6 +119,32 @@ func agentsOf(pods []corev1.Pod) []agent {
 	return slices.SortedFunc(maps.Values(best), func(a, b agent) int { return cmp.Compare(a.node, b.node) })
 }
 
+// withMissing adds an agent that cannot answer for each node that has endpoints, but has lost its agent's pod. Otherwise
+// a command would be silent about the very node whose pods lose their traffic. A user who may not read the objects gets
+// only the given agents.
+func (c *cluster) withMissing(ctx context.Context, agents []agent) []agent {
+	members, err := c.api.SRv6Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return agents
+	}
+	for _, n := range members.Items {
+		hasAgent := slices.ContainsFunc(agents, func(a agent) bool { return a.node == n.Name })
+		if !hasAgent && c.needsAgent(ctx, n.Name) {
+			agents = append(agents, agent{node: n.Name, problem: "it has no agent, and its pods need one: kubectl picot status has the remedy"})
+		}
+	}
+	return agents
+}
+
+// needsAgent reports whether a node belongs to the Kubernetes cluster, and has an endpoint.
+func (c *cluster) needsAgent(ctx context.Context, node string) bool {
+	if _, err := c.core.Nodes().Get(ctx, node, metav1.GetOptions{}); err != nil {
+		return false
+	}
+	list, err := c.api.Endpoints("").List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + node, Limit: 1})
+	return err == nil && len(list.Items) > 0
+}
+
 // condition returns the pod's condition of the given kind, or the zero value if the pod has none.
 func condition(p *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {
 	if i := slices.IndexFunc(p.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == kind }); i >= 0 {
@@ -231,7 +257,7 @@ func (a answer) decode(v any) error {
 	return json.Unmarshal(a.out, v)
 }
 
-// everywhere runs a picot command on all nodes and returns the answers, sorted by node name.
+// everywhere runs a picot command on all nodes and returns the answers, in the order of c.agents.
 func (c *cluster) everywhere(ctx context.Context, args ...string) []answer {
 	answers := make([]answer, len(c.agents))
 	var g errgroup.Group

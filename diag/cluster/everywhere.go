@@ -42,6 +42,7 @@ func everywhereCommand(o *options, name, short string, check cobra.PositionalArg
 			if err != nil {
 				return err
 			}
+			c.agents = c.withMissing(cmd.Context(), c.agents)
 			c, err = c.only(nodes)
 			if err != nil {
 				return err

@@ -6,9 +6,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"time"
 
+	"picot.dev/picot/diag/observe"
+	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/test/lab/testnet"
 )
 
@@ -38,5 +43,30 @@ func TestShowRejectsATypoBeforeItAsksTheCluster(t *testing.T) {
 		if err := c.Execute(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", args, err, want)
 		}
+	}
+}
+
+// Of three nodes without an agent, only one is reported. The second has no endpoint, and the third is a host outside the
+// cluster.
+func TestNodeThatLostItsAgentIsNotObserved(t *testing.T) {
+	s := apitest.Start(t, apitest.Options{})
+	for i, name := range []string{"lost", "empty", "outside"} {
+		s.Apply(t, fmt.Sprintf(`{apiVersion: picot.dev/v1alpha1, kind: SRv6Node, metadata: {name: %s}, spec: {locator: "fd00:0:0:%d::/64"}}`, name, i+1))
+	}
+	for _, name := range []string{"lost", "empty"} {
+		s.Apply(t, fmt.Sprintf(`{apiVersion: v1, kind: Node, metadata: {name: %s}}`, name))
+	}
+	for _, name := range []string{"lost", "outside"} {
+		s.Apply(t, fmt.Sprintf(`{apiVersion: picot.dev/v1alpha1, kind: NetworkEndpoint, metadata: {name: %s},
+  spec: {network: red, nodeName: %[1]s, mac: "02:00:00:00:00:01"}}`, name))
+	}
+	api := s.Client(t)
+	c := &cluster{api: api, core: api.Core(), timeout: time.Minute}
+	c.agents = c.withMissing(t.Context(), nil)
+	var notes strings.Builder
+	err := printRecentDrops(io.Discard, &notes, &observe.Options{}, c.everywhere(t.Context(), "observe"))
+	const want = "node lost is not observed: it has no agent, and its pods need one: kubectl picot status has the remedy\n"
+	if notes.String() != want || !errors.Is(err, ErrReported) {
+		t.Errorf("got the notes %q and the error %v, want %q", &notes, err, want)
 	}
 }

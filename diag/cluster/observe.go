@@ -53,6 +53,7 @@ exit status is then 1.`,
 			if err := c.checkFilter(cmd.Context(), &flags.Filter, cmd.ErrOrStderr()); err != nil {
 				return err
 			}
+			c.agents = c.withMissing(cmd.Context(), c.agents)
 			if flags.Once {
 				return printRecentDrops(cmd.OutOrStdout(), cmd.ErrOrStderr(), &flags, c.everywhere(cmd.Context(), observeArgs(&flags.Filter)...))
 			}
@@ -107,7 +108,7 @@ func (c *cluster) listAgents(ctx context.Context) ([]agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	return agentsOf(pods.Items), nil
+	return c.withMissing(ctx, agentsOf(pods.Items)), nil
 }
 
 // checkFilter looks for typing errors, which would otherwise only cause an empty output. An unknown pod or namespace
