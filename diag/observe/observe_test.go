@@ -59,7 +59,7 @@ func TestFlagsSelectFlows(t *testing.T) {
 		"--pod=":                          "--pod is given, but empty",
 		"--pod shop/":                     "write NAME or NAMESPACE/NAME",
 		"--pod Web":                       `--pod: invalid name "Web"`,
-		"--pod shop/web --namespace data": "give the namespace only once",
+		"--pod shop/web --namespace data": "means the pod or VM web in namespace shop, but --namespace is data",
 		"--since -1m":                     "--since -1m0s: must be positive",
 		"-o yaml":                         "text or json",
 	} {
