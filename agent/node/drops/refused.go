@@ -120,8 +120,11 @@ func (s *suspect) describe(r walk.Refusal, n *table.NetworkView) finding.Finding
 	default:
 		f.Code = finding.WorkloadOutsidePrefixes
 		f.Cause = fmt.Sprintf("the workload uses the address %s, and picot resolves only addresses in spec.prefixes of Network %s", r.IP, n.Name)
-		f.Remedy = fmt.Sprintf("add the subnet of %s to spec.prefixes, and set spec.portSecurity: mac, because port security mac+ip allows only an endpoint's addresses", r.IP)
-		if len(n.Prefixes) > 0 {
+		f.Remedy = fmt.Sprintf("add the subnet of %s to spec.prefixes, and the addresses that guests choose themselves to spec.allocation.exclude", r.IP)
+		if s.port.Security == model.SecurityMACIP {
+			f.Remedy += "; also set spec.portSecurity: mac, because port security mac+ip allows only an endpoint's addresses"
+		}
+		if len(s.port.Addresses) > 0 {
 			// A VM that has migrated from another Network still has the lease of that one.
 			f.Remedy = "renew the workload's DHCP lease, so that it uses its endpoint's addresses. Only if you have set the address by hand, " + f.Remedy
 		}

@@ -4,6 +4,7 @@ package drops
 
 import (
 	"net/netip"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -102,12 +103,23 @@ func TestWorkloadCannotChangeItsFindingOften(t *testing.T) {
 	}
 }
 
-func TestFirstRemedyForAnAddressOfAnotherNetworkIsANewLease(t *testing.T) {
+func TestRemedyForAnAddressOutsideThePrefixesFitsThePort(t *testing.T) {
 	var n table.NetworkView
 	n.Prefixes = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/24")}
-	for _, reason := range []walk.DropReason{walk.ReasonSpoofedIP, walk.ReasonUnansweredUnknown} {
-		if f := new(suspect).describe(walk.Refusal{Reason: reason, IP: packet.IPFrom4(0x0a000009)}, &n); !strings.HasPrefix(f.Remedy, "renew") {
-			t.Errorf("%v: got the remedy %q, want one that begins with renew", reason, f.Remedy)
+	allocated := []netip.Addr{netip.MustParseAddr("10.1.0.5")}
+	for name, c := range map[string]struct {
+		port table.Port
+		want string
+	}{
+		"a VM with the lease of another Network": {table.Port{Addresses: allocated, Security: model.SecurityMACIP}, `^renew .*spec.portSecurity: mac`},
+		"a VM that chooses its own addresses":    {table.Port{Security: model.SecurityMAC}, `^add the subnet .*spec.allocation.exclude$`},
+	} {
+		s := suspect{port: c.port}
+		for _, reason := range []walk.DropReason{walk.ReasonSpoofedIP, walk.ReasonUnansweredUnknown} {
+			f := s.describe(walk.Refusal{Reason: reason, IP: packet.IPFrom4(0x0a000009)}, &n)
+			if !regexp.MustCompile(c.want).MatchString(f.Remedy) {
+				t.Errorf("%s, %v: got the remedy %q, want %q", name, reason, f.Remedy, c.want)
+			}
 		}
 	}
 }
