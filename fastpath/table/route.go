@@ -21,7 +21,8 @@ type Router struct {
 	LastResort bool
 	Unchecked  bool // true if this node does not check whether the next hop is alive
 	// Rank is the next hop's place in the order in which routes with standbys use their next hops. Unsettled is true
-	// while this node is not sure of that place, and Confirmed is true if the next hop's own node has found it first.
+	// while this node is not sure of that place, and Confirmed is true if this node or the next hop's own has found it
+	// to be the first.
 	Rank                 int
 	Unsettled, Confirmed bool
 	Reason               string // explains the state to the user

@@ -71,6 +71,7 @@ type nextHop struct {
 	settling int  // the number of rounds until all nodes know the ticket
 	rank     int  // the position in the queue
 	first    bool // true if it is the first of a route with standbys, or has no rivals
+	chosen   bool // true if it has stayed the first since this node last knew the places of all its rivals
 }
 
 // networkHops holds the next hops of one network.
@@ -182,7 +183,7 @@ func (m *Manager) setNextHops(n *model.Network, x *networkHops) {
 	for i, h := range x.all {
 		routers[i] = table.Router{
 			Address: h.address, MAC: h.mac, Alive: h.inUse, LastResort: h.state.accepted() && h.state != hopPortDown,
-			Rank: h.rank, Unsettled: h.unsettled(), Confirmed: h.place.Active,
+			Rank: h.rank, Unsettled: h.unsettled(), Confirmed: h.place.Active || h.chosen,
 			Unchecked: !x.watched, Reason: x.reason(h), Heard: h.heard,
 		}
 	}

@@ -118,7 +118,7 @@ func (x *networkHops) findRivals(routes []model.NetworkRoute) {
 	}
 }
 
-// rank sets the fields "rank" and "first" of each next hop.
+// rank sets the fields "rank", "first" and "chosen" of each next hop.
 func (x *networkHops) rank() {
 	for i, h := range slices.SortedStableFunc(slices.Values(x.all), compare) {
 		h.rank = i
@@ -126,6 +126,11 @@ func (x *networkHops) rank() {
 	}
 	for _, contest := range x.contests {
 		slices.MinFunc(contest, func(a, b *nextHop) int { return cmp.Compare(a.rank, b.rank) }).first = true
+	}
+	// A next hop that has just taken over is not confirmed by its node yet. A newcomer must not interrupt its flows.
+	for _, h := range x.all {
+		settled := !h.unsettled() && !slices.ContainsFunc(h.rivals, (*nextHop).unsettled)
+		h.chosen = h.first && h.ticket().valid() && (h.chosen || settled)
 	}
 }
 

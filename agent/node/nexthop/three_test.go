@@ -11,6 +11,7 @@ import (
 
 	"picot.dev/picot/agent/node/peers"
 	"picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/test/lab/testnet"
 )
 
@@ -51,6 +52,35 @@ func (s *hopSite) heal() {
 		n.plug(false)
 	}
 	s.pass(3 * time.Second)
+}
+
+// When the pod of the active router is deleted by force, its replacement appears at almost the same moment. No node may
+// stop using the standby until it knows the replacement's place in the queue.
+func TestReplacementOfADeletedRouterDoesNotInterruptTheStandby(t *testing.T) {
+	for gap := range 3 {
+		t.Run(fmt.Sprintf("%d rounds after the deletion", gap), func(t *testing.T) {
+			s := newSiteOf(t, []int{0, 1, 2, 3}, walktest.Route("0.0.0.0/0", hopAddress(1), hopAddress(2), hopAddress(3)),
+				walktest.Route("198.51.100.0/24", hopAddress(1), hopAddress(2), hopAddress(3)))
+			remove := func(i int) {
+				var d model.Delta
+				d.SetBinding(model.MACKey("red", hopMAC(i)), nil)
+				d.SetBinding(model.AddrKey("red", hopAddress(i)), nil)
+				s.apply(d)
+			}
+			remove(3)
+			s.nodes[2].frozen = true // host 1 gets the first ticket
+			s.pass(startGrace)
+			s.nodes[2].frozen = false
+			s.pass(2 * startGrace)
+			s.hold(0, "1")
+			remove(1)
+			s.hold(time.Duration(gap)*peers.QueryEvery, "2")
+			var replacement model.Delta
+			hopBindings(&replacement, 3)
+			s.apply(replacement)
+			s.hold(10*time.Second, "2")
+		})
+	}
 }
 
 func TestThreeRoutersAgreeAfterRandomFaults(t *testing.T) {
