@@ -121,7 +121,8 @@ func (s *suspect) describe(r walk.Refusal, n *table.NetworkView) finding.Finding
 		f.Code = finding.WorkloadOutsidePrefixes
 		f.Cause = fmt.Sprintf("the workload uses the address %s, and picot resolves only addresses in spec.prefixes of Network %s", r.IP, n.Name)
 		f.Remedy = fmt.Sprintf("add the subnet of %s to spec.prefixes, and the addresses that guests choose themselves to spec.allocation.exclude", r.IP)
-		if s.port.Security == model.SecurityMACIP {
+		// A Network's first prefix changes its default from mac to mac+ip.
+		if s.port.Security == model.SecurityMACIP || len(n.Prefixes) == 0 {
 			f.Remedy += "; also set spec.portSecurity: mac, because port security mac+ip allows only an endpoint's addresses"
 		}
 		if len(s.port.Addresses) > 0 {

@@ -104,16 +104,19 @@ func TestWorkloadCannotChangeItsFindingOften(t *testing.T) {
 }
 
 func TestRemedyForAnAddressOutsideThePrefixesFitsThePort(t *testing.T) {
-	var n table.NetworkView
-	n.Prefixes = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/24")}
+	prefixes := []netip.Prefix{netip.MustParsePrefix("10.1.0.0/24")}
 	allocated := []netip.Addr{netip.MustParseAddr("10.1.0.5")}
 	for name, c := range map[string]struct {
-		port table.Port
-		want string
+		prefixes []netip.Prefix
+		port     table.Port
+		want     string
 	}{
-		"a VM with the lease of another Network": {table.Port{Addresses: allocated, Security: model.SecurityMACIP}, `^renew .*spec.portSecurity: mac`},
-		"a VM that chooses its own addresses":    {table.Port{Security: model.SecurityMAC}, `^add the subnet .*spec.allocation.exclude$`},
+		"a VM with the lease of another Network": {prefixes, table.Port{Addresses: allocated, Security: model.SecurityMACIP}, `^renew .*spec.portSecurity: mac`},
+		"a VM that chooses its own addresses":    {prefixes, table.Port{Security: model.SecurityMAC}, `^add the subnet .*spec.allocation.exclude$`},
+		"a Network without prefixes":             {nil, table.Port{Security: model.SecurityMAC}, `^add the subnet .*spec.portSecurity: mac`},
 	} {
+		var n table.NetworkView
+		n.Prefixes = c.prefixes
 		s := suspect{port: c.port}
 		for _, reason := range []walk.DropReason{walk.ReasonSpoofedIP, walk.ReasonUnansweredUnknown} {
 			f := s.describe(walk.Refusal{Reason: reason, IP: packet.IPFrom4(0x0a000009)}, &n)
