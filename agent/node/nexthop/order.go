@@ -62,6 +62,7 @@ func (h *nextHop) setTicket(t ticket) {
 	if t != h.place.Ticket {
 		h.place.Ticket = t
 		h.settling = settleRounds
+		h.chosen = false
 	}
 }
 
