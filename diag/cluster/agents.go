@@ -119,9 +119,9 @@ func agentsOf(pods []corev1.Pod) []agent {
 	return slices.SortedFunc(maps.Values(best), func(a, b agent) int { return cmp.Compare(a.node, b.node) })
 }
 
-// withMissing adds an agent that cannot answer for each node that has endpoints, but has lost its agent's pod. Otherwise
-// a command would be silent about the very node whose pods lose their traffic. A user who may not read the objects gets
-// only the given agents.
+// withMissing appends a placeholder for each node that has endpoints, but no pod of the agent. Otherwise a command
+// would be silent about the very node whose pods lose their traffic. A user who may not read the objects gets only the
+// given agents.
 func (c *cluster) withMissing(ctx context.Context, agents []agent) []agent {
 	members, err := c.api.SRv6Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {

@@ -51,9 +51,7 @@ func (c *cluster) chooseEnds(ctx context.Context, source, target, network string
 		return nil, err
 	}
 	for i := range receiver.endpoints {
-		if err := c.addLearnedAddresses(ctx, &receiver.endpoints[i]); err != nil {
-			return nil, err
-		}
+		c.addLearnedAddresses(ctx, &receiver.endpoints[i])
 	}
 	from, to, address, err := pair(sender, receiver, network, r.Src)
 	if err != nil {
@@ -73,14 +71,15 @@ func (c *cluster) chooseEnds(ctx context.Context, source, target, network string
 	return x, nil
 }
 
-// addLearnedAddresses gives an endpoint without addresses those that picot has learned from its guest.
-func (c *cluster) addLearnedAddresses(ctx context.Context, e *v1alpha1.NetworkEndpoint) error {
+// addLearnedAddresses gives an endpoint without addresses those that picot has learned from its guest. It adds none
+// if the user may not read the Neighbors.
+func (c *cluster) addLearnedAddresses(ctx context.Context, e *v1alpha1.NetworkEndpoint) {
 	if len(e.Spec.Addresses) > 0 {
-		return nil
+		return
 	}
 	list, err := c.api.Neighbors().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.NetworkLabel + "=" + string(e.Spec.Network)})
 	if err != nil {
-		return fmt.Errorf("list the Neighbors of Network %s: %w", e.Spec.Network, err)
+		return
 	}
 	for _, n := range list.Items {
 		owner := n.Status.Endpoint
@@ -89,7 +88,6 @@ func (c *cluster) addLearnedAddresses(ctx context.Context, e *v1alpha1.NetworkEn
 			e.Spec.Addresses = append(e.Spec.Addresses, n.Spec.IP)
 		}
 	}
-	return nil
 }
 
 // looksLikeAddress reports whether an argument is meant as an IP address, even if it has a typo.

@@ -77,7 +77,7 @@ func whyDropped(r *trace.Result) string {
 	return r.Meaning + ". Check " + r.Check
 }
 
-// conclusion is what a trace has found, as lines of text.
+// conclusion holds the results of a trace, as lines of text.
 type conclusion struct {
 	answer []string // the causes of a failure, or else the receiver and what to check inside the pods
 	drops  []string // the frames that were dropped on the path in the last minute, whatever their flow

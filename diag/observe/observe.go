@@ -57,7 +57,7 @@ func (o *Options) Complete(f *pflag.FlagSet) error {
 	case len(parts) > 2 || parts[0] == "" || parts[1] == "":
 		return fmt.Errorf("--pod: invalid name %q: write NAME or NAMESPACE/NAME", o.Pod)
 	case o.Namespace != "" && o.Namespace != parts[0]:
-		return fmt.Errorf("--pod %s means the pod or VM %s in namespace %s, but --namespace is %s: write only the name of one pod or VM", o.Pod, parts[1], parts[0], o.Namespace)
+		return fmt.Errorf("--pod %s means the pod or VM %s in namespace %s, but --namespace is %s: give --pod only the name of a pod or VM, without a kind or a namespace", o.Pod, parts[1], parts[0], o.Namespace)
 	default:
 		o.Namespace = parts[0]
 		o.Pod = parts[1]
