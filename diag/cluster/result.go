@@ -80,7 +80,7 @@ func whyDropped(r *trace.Result) string {
 // conclusion holds the results of a trace, as lines of text.
 type conclusion struct {
 	answer []string // the causes of a failure, or else the receiver and what to check inside the pods
-	drops  []string // the frames that were dropped on the path in the last minute, whatever their flow
+	drops  []string // the drops of the last minute on the path, including those of other flows
 }
 
 // result returns the conclusion of the journey.
