@@ -177,7 +177,7 @@ cluster-down:
 test-cluster: needs-cluster needs-test-cluster
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 3h -skip '^TestStockNode$$'
 
-# Installs, upgrades and removes picot on a cluster with the stock node. It takes 20 minutes and needs an idle core.
+# Installs, upgrades and removes picot on the stock node. It takes 20 to 50 minutes and needs an idle core.
 test-stock: needs-cluster needs-test-cluster needs-stock kubernetes
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 2h -run '^TestStockNode$$'
 
