@@ -149,6 +149,9 @@ func (r *round) checkNetwork(x *networkHops) {
 	if watched {
 		r.queue(x)
 	}
+	if known && x.external {
+		r.keepRoutersReady(net, x)
+	}
 	maps.DeleteFunc(x.silences, func(_ string, s *silence) bool { return s.round != r.rounds })
 	for i, h := range x.all {
 		if watched && h.state.accepted() {
@@ -159,6 +162,21 @@ func (r *round) checkNetwork(x *networkHops) {
 	}
 	if differs {
 		r.setNextHops(&r.network, x)
+	}
+}
+
+// keepRoutersReady sends a request to each next hop on this node, although nothing depends on the answer. "picot router"
+// is ready only while it gets frames in each of its networks.
+func (r *round) keepRoutersReady(net table.NetIndex, x *networkHops) {
+	s := r.tables.Last()
+	for _, h := range x.all {
+		target := s.FDB(net, h.mac.Uint64())
+		if !h.state.accepted() || target.Kind() != table.KindLocal {
+			continue
+		}
+		if port := s.Port(target); port != nil && !port.Down {
+			r.solicit(&r.network, port, h)
+		}
 	}
 }
 
