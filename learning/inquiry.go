@@ -164,7 +164,7 @@ func (c *Core) inquire(e *entry) {
 	}
 }
 
-// hasNextHop reports whether e is the address of a next hop on this node. The gateway needs it all the time.
+// hasNextHop reports whether e is the address of a next hop on this node. Its routes need it all the time.
 func (c *Core) hasNextHop(e *entry, n *model.Network) bool {
 	return e.b.Node == c.node && e.key.IsNeighbor() && n.IsNextHop(e.key.IP.Addr())
 }

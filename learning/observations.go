@@ -217,7 +217,7 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *snoop
 	}
 	class = evidenceFor(ep, o.IP, class)
 	switch {
-	case class == arpnd.Weak:
+	case class == arpnd.Weak, class == arpnd.Packet && mayBeOutside(n, e, o.IP):
 		c.stats.Weak++
 		return
 	case c.isolated(e, n, ep, o.MAC):
@@ -236,6 +236,15 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *snoop
 		return
 	}
 	c.addClaim(c.entry(k), pendingClaim{class: class, port: p.ID, at: o.Time, mac: o.MAC, router: router, tags: o.Tags})
+}
+
+// mayBeOutside reports whether a packet from ip could be one that a member forwards for a host behind the external port.
+// A binding would cut that host off. e is the entry of ip, and may be nil.
+func mayBeOutside(n *model.Network, e *entry, ip packet.IP) bool {
+	if e != nil && (e.have || e.want.class != arpnd.None) {
+		return false
+	}
+	return n.External.Enabled() && !ip.IsLinkLocal6() && !n.KeepsForMembers(ip.Addr())
 }
 
 // staticHolder returns the endpoint that has the MAC or IP address k as a static address, or false if there

@@ -44,6 +44,48 @@ func TestMembersReachEachOtherThroughARouterOutside(t *testing.T) {
 	}
 }
 
+// The guest forwards packets from the host's address, which picot must not take for one of the guest's.
+func TestGuestRoutesForAHostOutside(t *testing.T) {
+	t.Parallel()
+	l := newOutsideLab(kubelab.New(t), "portSecurity: mac")
+	guest := l.far
+	client := l.host(201)
+	server := l.host(202)
+	l.begin()
+	l.Sh(guest.Host, "sysctl -w net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.eth0.send_redirects=0")
+	l.Sh(client.Host, fmt.Sprintf("ip route add %s via %s", server.IP4(), guest.IP4()))
+	l.Reaches(guest, server)
+	succeeds(l.Cluster, client, "ping -c20 -i0.1 -W1 "+server.IP4().String())
+	succeeds(l.Cluster, client, "ping -c1 -W1 "+l.near.IP4().String())
+	if n := l.dropped(l.N1, "external_inside_source"); n > 0 {
+		t.Errorf("%d frames of the client were dropped", n)
+	}
+}
+
+func TestRouterPodJoinsANetworkToTheLAN(t *testing.T) {
+	t.Parallel()
+	const grant = "grants: [{namespaces: [default], roles: [router]}]\n"
+	l := newOutsideLab(kubelab.New(t), grant+"routes: [{to: 10.0.2.0/24, via: [10.0.0.50]}]")
+	testkit.RequireTool(t, "unshare", "setpriv")
+	testkit.Must(t, l.AddNetwork("blue", 101, []string{"10.0.2.0/24"},
+		grant+"gateway: {addresses: [10.0.2.1]}\nroutes: [{to: 10.0.0.0/24, via: [10.0.2.2]}]"))
+	host := l.host(201)
+	l.Sh(host.Host, "ip route add 10.0.2.0/24 via 10.0.0.50")
+	l.begin()
+	r := l.Runtime(l.N1)
+	pod := chainedSandbox(r, "router", `picot.dev/networks: "red, blue", picot.dev/router: "true",
+  picot.dev/next-hop-for: "blue=10.0.0.0/24, red=10.0.2.0/24"`)
+	private := chainedSandbox(r, "private", `picot.dev/networks: '[{"name": "blue", "ips": ["10.0.2.9"]}]'`)
+	list := chainAfterPTP(r, "10.88.1.0/24")
+	for _, s := range []*kubelab.Sandbox{pod, private} {
+		_, err := r.Add(list, s)
+		testkit.Must(t, err)
+	}
+	kubelab.StartRouter(t, pod) // waits until it is ready
+	succeeds(l.Cluster, host, "ping -c1 -W1 10.0.2.9")
+	wantNoAlarm(l.Cluster)
+}
+
 func TestMembersAreReachableThroughASnoopingSwitch(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{"1", "2"} {
