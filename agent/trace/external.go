@@ -5,20 +5,50 @@ package trace
 import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/packet"
 )
+
+// resolveOnLAN sets the destination MAC of a member's packet to an outside host, or to a next hop in a network with an
+// external port. picot does not know the MACs of outside hosts, but treats them all alike, so a made-up one serves.
+func (x *run) resolveOnLAN(w *frameSpec, st *host, p *table.Port) {
+	n := &x.snap.Networks[p.Net]
+	if !n.External.Enabled() || p.External || !w.dst.IsValid() {
+		return
+	}
+	if _, known := w.destinationMAC(st, x.snap); known {
+		return
+	}
+	hop := packet.IPFromAddr(w.dst)
+	if route, ok := n.Route(hop); ok {
+		hop = packet.IPFromAddr(n.Routes[route].Via[0])
+	}
+	if member, ok := x.snap.Neighbor(p.Net, hop); ok {
+		w.dstMAC = new(member.MAC())
+		return
+	}
+	if n.Outside == 0 || x.snap.IsInside(p.Net, hop) {
+		return
+	}
+	w.dstMAC = &packet.MAC{0x00, 0x00, 0x5e, 0x00, 0x53, 0x01} // reserved for documentation (RFC 7042 section 2.1.2)
+	if n.Contains(hop) {
+		x.note("the trace assumes that an outside host answers for %s, and makes up its MAC", hop)
+	} else {
+		x.note("the trace assumes that the sender has a route to %s through the LAN, and makes up the router's MAC", hop)
+	}
+}
 
 // explainOutside adds steps to the trace's result if the frame goes to the network's external port, or should.
 func (x *run) explainOutside(net table.NetIndex) {
-	if n := &x.snap.Networks[net]; x.trace.Reason == walk.ReasonUnansweredUnknown && n.Outside != 0 && !x.snap.Allows(n, x.trace.Sender, n.Outside) {
-		x.note("picot does not ask the hosts behind the external port, because spec.isolation denies the sender the outside")
-	}
-	if n := &x.snap.Networks[net]; n.External.Enabled() && n.Outside == 0 {
-		x.note("the external port is closed on this node, so its members reach no outside host")
+	n := &x.snap.Networks[net]
+	if n.External.Enabled() && x.trace.Reason == walk.ReasonUnansweredUnknown {
+		x.explainUnasked(n)
+	} else if n.External.Enabled() && n.Outside == 0 {
+		x.note(portClosed)
 	}
 	if !x.trace.Outside {
 		return
 	}
-	t := x.snap.Networks[net].Outside
+	t := n.Outside
 	extent := "only"
 	if len(x.trace.RelayedTo) > 0 {
 		extent = "also"
@@ -26,6 +56,21 @@ func (x *run) explainOutside(net table.NetIndex) {
 	x.step("outside", "sent %s to the external port, device %s of this node", extent, x.snap.Port(t).Name)
 	x.explainIsolation(net, t)
 	x.explainPath(t)
+}
+
+const portClosed = "the external port is closed on this node, so its members reach no outside host"
+
+// explainUnasked says why a request for an unknown address did not go to the external port.
+func (x *run) explainUnasked(n *table.NetworkView) {
+	switch {
+	case n.KeepsForMembers(x.trace.Message.Target.Addr()):
+		x.advise("no member has the address, and allocation.ranges keeps it for members",
+			"if an outside host has it, add it to allocation.exclude of Network "+n.Name)
+	case n.Outside == 0:
+		x.advise(portClosed, "check external.device and external.nodeSelector of Network "+n.Name)
+	case !x.snap.Allows(n, x.trace.Sender, n.Outside):
+		x.note("picot does not ask the hosts behind the external port, because spec.isolation denies the sender the outside")
+	}
 }
 
 // isFromLAN reports whether a frame on an uplink belongs to an external port that shares the device.

@@ -4,10 +4,12 @@ package trace
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 )
@@ -20,6 +22,9 @@ func TestTraceNamesTheExternalPort(t *testing.T) {
 			red := s.Networks[i].Network
 			red.External = model.External{Device: "eth1"}
 			red.Multicast.Enabled = true
+			red.Allocation.Ranges = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/26")}
+			red.Gateway = model.Gateway{}
+			red.SetRoutes([]model.NetworkRoute{walktest.SpreadRoute("192.0.2.0/24", netip.MustParseAddr("10.0.0.254"))})
 			testkit.Must(t, b.SetNetwork(red))
 			if open {
 				id, err := b.NewPortID()
@@ -33,13 +38,17 @@ func TestTraceNamesTheExternalPort(t *testing.T) {
 		verdict, wanted string
 	}{
 		"unknown address": {true, Request{In: "va", Dst: "10.0.0.99"}, "local", "sent only to the external port, device eth1"},
+		"host's packet":   {true, Request{In: "va", Dst: "10.0.0.99"}, "local", "assumes that an outside host answers for 10.0.0.99"},
+		"routed packet":   {true, Request{In: "va", Dst: "192.0.2.1"}, "local", "assumes that an outside host answers for 10.0.0.254"},
+		"no known route":  {true, Request{In: "va", Dst: "198.51.100.1"}, "local", "assumes that the sender has a route to 198.51.100.1"},
 		"unknown MAC":     {true, Request{In: "va", DstMAC: "02:00:00:00:09:02"}, "local", "sent only to the external port"},
 		"group":           {true, Request{In: "va", Dst: "239.1.1.1"}, "local", "to the external port: local"},
-		"closed port":     {false, Request{In: "va", Dst: "10.0.0.99"}, "dropped", "closed on this node"},
+		"in the ranges":   {true, Request{In: "va", Dst: "10.0.0.60"}, "dropped", "add it to allocation.exclude"},
+		"closed port":     {false, Request{In: "va", Dst: "10.0.0.99"}, "dropped", "check external.device"},
 	} {
 		r, err := Run(outside(c.open), c.request)
 		testkit.Must(t, err)
-		if text := fmt.Sprint(r.Steps, r.Notes, r.CopyLines()); r.Verdict != c.verdict || !strings.Contains(text, c.wanted) {
+		if text := fmt.Sprint(r.Steps, r.Notes, r.Remedy, r.CopyLines()); r.Verdict != c.verdict || !strings.Contains(text, c.wanted) {
 			t.Errorf("%s: %s to %+v: %s; want %s and %q", name, r.Verdict, r.Out, text, c.verdict, c.wanted)
 		}
 	}

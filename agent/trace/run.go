@@ -165,6 +165,7 @@ func (x *run) port(w *frameSpec) error {
 		// A guest that chooses its own addresses has only learned ones.
 		learned := slices.DeleteFunc(x.addresses(p.Net, p.MAC), netip.Addr.IsLinkLocalUnicast)
 		st := host{mac: p.MAC, known: true, name: "the endpoint " + found.Endpoint, addresses: slices.Concat(p.Addresses, learned), net: p.Net}
+		x.resolveOnLAN(w, &st, p)
 		frame, err = frameOf(w, &st, x.snap)
 		if err != nil {
 			return err

@@ -14,8 +14,12 @@ import (
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
+
+// theLAN is the receiver of a packet that leaves by an external port.
+const theLAN = "the LAN"
 
 // journey holds the traces of a packet and of its reply.
 type journey struct {
@@ -33,8 +37,12 @@ func (c *cluster) journeyOf(ctx context.Context, from v1alpha1.NetworkEndpoint, 
 	if last.Verdict != "local" {
 		return j
 	}
-	j.receiver = "NetworkEndpoint " + last.Out.Endpoint
 	namespace, name, _ := strings.Cut(last.Out.Endpoint, "/")
+	if (model.EndpointKey{Namespace: namespace, Name: name}).IsExternal() {
+		j.receiver = theLAN
+		return j
+	}
+	j.receiver = "NetworkEndpoint " + last.Out.Endpoint
 	target, err := c.api.Endpoints(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
 		return j
@@ -132,7 +140,7 @@ func (j *journey) result() conclusion {
 		answer = append(answer, "picot has dropped other frames on this path, which are listed below")
 	}
 	if denied > 0 {
-		answer = append(answer, fmt.Sprintf("the rules allow this flow, but denied %d frames on this path in the last minute: "+
+		answer = append(answer, fmt.Sprintf("the rules allow this flow, but denied other frames at its ports or uplinks (%d in the last minute): "+
 			"if yours fails, trace it with its --proto and --dport", denied))
 	}
 	return conclusion{append(answer, j.nextCheck(sender, receiver)), drops}
@@ -143,6 +151,8 @@ func (j *journey) result() conclusion {
 func (j *journey) nextCheck(sender, receiver *status.Recent) string {
 	const inside = "addresses, routes and firewall inside that pod"
 	switch {
+	case j.receiver == theLAN:
+		return "picot does not know the LAN's hosts or their MACs: if it does not arrive, check the sender's routes, the switch and the host"
 	case sender == nil || receiver == nil:
 	case sender.Forwarded == 0 && len(sender.Dropped) == 0:
 		return fmt.Sprintf("%s sent no packet in the last minute: if it tried to, check %s", j.sender, inside)

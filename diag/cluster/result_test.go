@@ -12,6 +12,7 @@ import (
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
 // The result of a trace shows the reason for a drop. If picot would deliver the packet, the result says so, and tells
@@ -50,7 +51,7 @@ func TestResultOfATrace(t *testing.T) {
 		{"denials of other flows", func(j *journey) {
 			j.there[0].LastMinute[0].Dropped = map[string]uint64{"policy_egress": 4, "segment_denied": 1}
 			j.there[1].LastMinute[0].Dropped = map[string]uint64{"policy_ingress": 2}
-		}, `^picot would deliver it to pod db[^\n]*\nthe rules allow this flow, but denied 7 frames[^\n]*\nif it does not arrive`},
+		}, `^picot would deliver it to pod db[^\n]*\nthe rules allow this flow, but denied other frames [^\n]*\(7 in[^\n]*\nif it does not arrive`},
 		{"no route in the sender", func(j *journey) { j.there[0].LastMinute[0].Forwarded = 0 }, `part ends\npod web sent no packet`},
 		{"firewall in the receiver", func(j *journey) { j.there[1].LastMinute[1].Forwarded = 1 }, `part ends\npod db got 20 frames in the last minute and sent 1: .*firewall inside that pod`},
 	} {
@@ -115,4 +116,10 @@ func TestTraceOfAGroupSaysThatItFollowsOneCopy(t *testing.T) {
 			t.Errorf("%s:\n%s", x.name, &out)
 		}
 	}
+}
+
+func TestTraceDoesNotCallTheLANAPod(t *testing.T) {
+	there := []trace.Result{{Node: "node1", Verdict: "local", Out: &trace.Out{Device: "eth0", Endpoint: "picot.external/lan"}}}
+	j := startWorkloads(t).journeyOf(t.Context(), v1alpha1.NetworkEndpoint{}, there)
+	wantMatch(t, strings.Join(j.result().answer, "; "), "deliver it to the LAN, .* the switch and the host$")
 }

@@ -135,7 +135,11 @@ func (n *names) remoteSender(s *table.Snapshot, network string, k *flowlog.Key) 
 func (n *names) target(network *model.Network, h *flowlog.Headers) status.End {
 	routed := !h.To.MAC.IsZero() && h.To.MAC == network.Gateway.MAC
 	if !routed && !h.To.MAC.IsGroup() {
-		return ownerOf(n.byMAC(network.Name, h.To.MAC), network.Name)
+		b := n.byMAC(network.Name, h.To.MAC)
+		if b == nil && network.External.Enabled() && !h.To.MAC.IsZero() && h.To.MAC != network.ServerMAC() {
+			return status.End{Role: roleOutside}
+		}
+		return ownerOf(b, network.Name)
 	}
 	if b := n.byIP(network.Name, h.To.IP); b != nil {
 		return ownerOf(b, network.Name)

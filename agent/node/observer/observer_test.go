@@ -161,3 +161,14 @@ func TestRemoteSenderCannotPoseAsAnotherPod(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownMACIsAnOutsideHostOnlyOnALAN(t *testing.T) {
+	n := newNames("node1", tables.New(tables.Config{}))
+	h := flowlog.Headers{To: flowlog.Host{MAC: packet.MAC{2, 0, 0, 0, 0, 1}}}
+	for device, want := range map[string]string{"eth1": roleOutside, "": ""} {
+		red := model.Network{Name: "red", External: model.External{Device: device}}
+		if got := n.target(&red, &h); got.Role != want {
+			t.Errorf("external device %q: the target is %+v, want the role %q", device, got, want)
+		}
+	}
+}
