@@ -117,9 +117,9 @@ func (c *cluster) listAgents(ctx context.Context) ([]agent, error) {
 	return c.withMissing(ctx, agentsOf(pods.Items)), nil
 }
 
-// checkFilter looks for typing errors, which would otherwise only cause an empty output. An unknown pod or namespace
-// gets only a note, because the agents remember the drops of deleted pods. Objects that the user may not read are not
-// checked.
+// checkFilter looks for typing errors, which would otherwise only cause an empty output. An unknown pod, label or
+// namespace gets only a note, because the agents remember the drops of deleted pods. Objects that the user may not read
+// are not checked.
 func (c *cluster) checkFilter(ctx context.Context, f *status.Filter, notes io.Writer) error {
 	if f.Network != "" {
 		if list, err := c.api.Networks().List(ctx, metav1.ListOptions{}); err == nil {
@@ -130,6 +130,12 @@ func (c *cluster) checkFilter(ctx context.Context, f *status.Filter, notes io.Wr
 			if !slices.Contains(names, f.Network) {
 				return fmt.Errorf("--network: Network %s does not exist%s", f.Network, cmp.Or(cli.DidYouMean("", f.Network, names), ": kubectl get pnet lists them"))
 			}
+		}
+	}
+	for _, selector := range f.Labels {
+		pods, err := c.core.Pods(f.Namespace).List(ctx, metav1.ListOptions{LabelSelector: selector})
+		if err == nil && len(pods.Items) == 0 {
+			fmt.Fprintf(notes, "note: no pod matches %s now: check the labels if no flows appear\n", selector)
 		}
 	}
 	if f.Namespace == "" {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/testkit"
 )
 
 // Case I5.
@@ -35,5 +36,17 @@ func TestObserveTakesTheNamesThatTraceTakes(t *testing.T) {
 			got = err.Error()
 		}
 		t.Run(name, func(t *testing.T) { wantMatch(t, got, want) })
+	}
+}
+
+func TestObserveNamesALabelThatNoPodHas(t *testing.T) {
+	c := startWorkloads(t)
+	for selector, want := range map[string]string{
+		"app=web": "^$",
+		"app=wbe": "^note: no pod matches app=wbe now",
+	} {
+		var notes strings.Builder
+		testkit.Must(t, c.checkFilter(t.Context(), &status.Filter{Labels: []string{selector}}, &notes))
+		wantMatch(t, notes.String(), want)
 	}
 }

@@ -257,7 +257,11 @@ pcap, such as -- --dropped --count 100.`,
 				return err
 			}
 			command := append([]string{"pcap", "--port", e.Namespace + "/" + e.Name}, args[1:]...)
-			return c.streamWatched(cmd.Context(), a, cmd.OutOrStdout(), cmd.ErrOrStderr(), command...)
+			err = c.streamWatched(cmd.Context(), a, cmd.OutOrStdout(), cmd.ErrOrStderr(), command...)
+			if errors.Is(err, context.Canceled) {
+				return nil // Ctrl-C is the usual end of a capture
+			}
+			return err
 		},
 	}
 	cmd.Flags().StringVar(&network, "network", "", "`name` of the network, if the pod has several")

@@ -117,6 +117,10 @@ func TestPluginCommands(t *testing.T) {
 		want("--as visitor "+x.args, `^[^\n]*forbidden[^\n]*\n$`)
 	}
 	want("trace -n peers --network west "+on["node1"]+" 10.102.0.0", `^result: +node node1 drops it as unanswered`)
+	want("pcap -n peers --network west "+on["node1"]+` >interrupted.pcapng &
+		timeout 120 sh -c 'until test -s interrupted.pcapng; do sleep 0.2; done'
+		kill -INT $!
+		wait $! && echo succeeded`, "succeeded")
 	c.downgrade(t, "node1")
 	want("status", `node1 +true +picot:previous.*node2 +true +picot:dev`)
 	for _, x := range commands {
