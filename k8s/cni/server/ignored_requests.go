@@ -27,6 +27,8 @@ const (
 	// maxValue is the number of bytes that the agent keeps of an annotation that is no list of networks. It exceeds
 	// every valid value.
 	maxValue = 4096
+	// settingsKey is the annotation in which the chart passes the settings to picot's own pods.
+	settingsKey = "picot.dev/settings"
 )
 
 // knownAnnotations returns the annotations that picot reads from a pod.
@@ -36,7 +38,8 @@ func knownAnnotations() []string {
 
 // isUnknown reports whether an annotation is meant for picot, which does not know it. The domain may be misspelt too.
 func isUnknown(key string) bool {
-	return (strings.HasPrefix(key, "picot.") || strings.HasPrefix(key, "picot/")) && !slices.Contains(knownAnnotations(), key)
+	forPicot := strings.HasPrefix(key, "picot.") || strings.HasPrefix(key, "picot/")
+	return forPicot && key != settingsKey && !slices.Contains(knownAnnotations(), key)
 }
 
 // requestsIn returns a small copy of those annotations that ask something of picot or Multus.

@@ -91,6 +91,7 @@ func TestRequestWithoutEffectIsReported(t *testing.T) {
 		"all is in place":       {outer: pairs{groKey: "false"}, template: pairs{groKey: "false"}, annotations: pairs{groKey: "false"}},
 		"misspelt in a pod":     {plain: true, annotations: pairs{"picot.dev/network": "red"}, want: "unknown annotation picot.dev/network in metadata of the Pod"},
 		"another domain":        {plain: true, annotations: pairs{"picot.io/networks": "red"}, want: "unknown annotation picot.io/networks"},
+		"picot's own settings":  {plain: true, annotations: pairs{"picot.dev/settings": "workers: 2"}},
 		"a label":               {plain: true, labels: pairs{groKey: "false"}, want: "make it an annotation"},
 		"outside the template":  {outer: pairs{groKey: "false"}, want: "move it to spec.template.metadata"},
 		"added later":           {template: pairs{groKey: "false"}, want: "changed after the VM started"},
