@@ -150,6 +150,9 @@ func (p *Pool) Allocates(a netip.Addr) bool {
 // Usable returns an error if no endpoint may have the address, not even on request. It accepts an address
 // that is inside the network's prefixes but outside its allocation ranges.
 func (p *Pool) Usable(a netip.Addr) error {
+	if len(p.prefixes) == 0 {
+		return fmt.Errorf("%s is outside the prefixes of network %s, which has none: add its subnet to spec.prefixes", a, p.network)
+	}
 	if _, ok := p.prefix(a); !ok {
 		return fmt.Errorf("%s is outside the prefixes of network %s: ask for an address inside %v", a, p.network, p.prefixes)
 	}

@@ -104,6 +104,7 @@ func testCreation(t *testing.T, s *apitest.Server) {
 		{"quoted off", "", net + `{namespaceSelector: {}, id: 1, portSecurity: "off"}`, ""},
 		{"allocation", "", net + `{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24, "fd00::/64"], allocation: {ranges: [10.0.0.128/25, "fd00::/80"], exclude: [10.0.0.200/32]}}`, ""},
 		{"allocation with exclusions only", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24], allocation: {exclude: [10.0.0.0/28]}}", ""},
+		{"allocation with a dash", "", net + "{namespaceSelector: {}, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.0.10-10.0.0.20]}}", "want a prefix such as"},
 		{"allocation outside", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.1.0/25]}}", "inside one of the network's prefixes"},
 		{"allocation wider", "", net + "{namespaceSelector: {}, id: 1, prefixes: [10.0.0.0/24], allocation: {ranges: [10.0.0.0/16]}}", "inside one of the network's prefixes"},
 		{"allocation without prefixes", "", net + "{namespaceSelector: {}, id: 1, allocation: {ranges: [10.0.1.0/25]}}", "inside one of the network's prefixes"},
@@ -157,7 +158,11 @@ func testCreation(t *testing.T, s *apitest.Server) {
 			if name == "" {
 				name = unique("x")
 			}
-			wantErr(t, s.TryApply(t, strings.Replace(c.text, "NAME", name, 1)), c.refusal)
+			err := s.TryApply(t, strings.Replace(c.text, "NAME", name, 1))
+			wantErr(t, err, c.refusal)
+			if err != nil && strings.Contains(err.Error(), "parse error") {
+				t.Errorf("a rule fails on the input, and so hides the remedy: %v", err)
+			}
 		})
 	}
 }

@@ -7,15 +7,16 @@ package v1alpha1
 type DHCP struct {
 	// server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
 	// gives its endpoints their own addresses. With network, picot forwards the
-	// requests to the endpoints that have the role dhcpServer, and spec.portSecurity must be
-	// set.
+	// requests to the external port and to the endpoints that have the role dhcpServer, and
+	// spec.portSecurity must be set.
 	// +kubebuilder:default=picot
 	// +optional
 	Server Provider `json:"server,omitempty"`
 
 	// routerAdvertisements selects who sends Router Advertisements. With picot, the default,
 	// each node sends them to its endpoints that have spec.autoconfigureIPv6. With network,
-	// picot forwards solicitations to the endpoints that have the role router.
+	// picot forwards solicitations to the external port and to the endpoints that have the
+	// role router.
 	// +kubebuilder:default=picot
 	// +optional
 	RouterAdvertisements Provider `json:"routerAdvertisements,omitempty"`

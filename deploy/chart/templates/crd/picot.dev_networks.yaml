@@ -191,7 +191,8 @@ spec:
                     description: |-
                       routerAdvertisements selects who sends Router Advertisements. With picot, the default,
                       each node sends them to its endpoints that have spec.autoconfigureIPv6. With network,
-                      picot forwards solicitations to the endpoints that have the role router.
+                      picot forwards solicitations to the external port and to the endpoints that have the
+                      role router.
                     enum:
                     - picot
                     - network
@@ -217,8 +218,8 @@ spec:
                     description: |-
                       server selects who answers DHCPv4 and DHCPv6. With picot, the default, each node
                       gives its endpoints their own addresses. With network, picot forwards the
-                      requests to the endpoints that have the role dhcpServer, and spec.portSecurity must be
-                      set.
+                      requests to the external port and to the endpoints that have the role dhcpServer, and
+                      spec.portSecurity must be set.
                     enum:
                     - picot
                     - network
@@ -1014,7 +1015,8 @@ spec:
             - message: each range of allocation must be inside one of the network's
                 prefixes
               rule: '!has(self.allocation) || !has(self.allocation.ranges) || self.allocation.ranges.all(r,
-                has(self.prefixes) && self.prefixes.exists(p, cidr(p).containsCIDR(r)))'
+                !isCIDR(r) || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p)
+                || cidr(p).containsCIDR(r)))'
             - fieldPath: .gateway.addresses
               message: each address must be inside one of the network's prefixes,
                 or IPv6 link-local in a network with an IPv6 prefix
