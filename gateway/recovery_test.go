@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// This test measures the recovery times that docs/guides/gateway.md lists, with the age threshold that ovn-kubernetes uses.
+// This test measures the recovery times that docs/what-was-tested.md lists, with the age threshold that ovn-kubernetes uses.
 // The test spends most of its time waiting.
 func TestLabRecoveryAtTheRealThreshold(t *testing.T) {
 	if os.Getenv("PICOT_MEASURE") == "" {

@@ -24,7 +24,7 @@ func cniCommand() *cobra.Command {
 	cmd.PersistentFlags().StringVar(&n.BinDir, "bin-dir", "/opt/cni/bin", "directory of the node's CNI plugins, or a list with colons to choose it from")
 	cmd.PersistentFlags().StringVar(&n.ConfDir, "conf-dir", "/etc/cni/net.d", "directory of the node's CNI configurations")
 	put := &cobra.Command{
-		Use: "install", Short: "Copy the plugin to the node and chain it behind the cluster's own", Args: cobra.NoArgs,
+		Use: "install", Short: "Copy the plugin to the node, and put it in front of the cluster's own", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {
 				var err error

@@ -18,8 +18,8 @@ nodeSelector: {kubernetes.io/os: linux}
 tolerations:
 - operator: Exists
 # The resources of the agent's container. On a busy node the agent gets little more CPU time than it requests, and frames
-# are lost while its worker waits: alongside pods that take all of two CPUs 0.4 % of 8,000 frames/s with 200m, 0.03 % with
-# 500m. A CPU limit also makes the agent lose frames.
+# are lost while its worker waits. So raise the request on full nodes with much traffic.
+# A CPU limit also makes the agent lose frames.
 # Unless you set one, the memory request is 500Mi, or 800Mi if the settings have "transport: native". Both suffice for
 # 8 workers, 110 ports, an uplink with 128 queues, and 50,000 MACs and addresses in the node's networks. Add 140Mi for
 # each further 100,000. A lower limit lowers the request too.
@@ -75,8 +75,8 @@ cni:
   # join their plugin directories with colons, and each node uses its own: /opt/cni/bin:/usr/lib/cni.
   binDir: ""
   confDir: ""
-  # Set this to true if Multus runs picot's plugin, as on OpenShift. With false, picot chains it behind the cluster's
-  # own plugin.
+  # Set this to true if Multus runs picot's plugin, as on OpenShift. With false, the runtime calls picot for every pod,
+  # and picot calls the cluster's own plugin first.
   multus:
 
 multiNetworkPolicy:

@@ -129,8 +129,8 @@ func (s *Snapshot) MayUse(net NetIndex, host Target, ip packet.IP) bool {
 	return s.carries(net, host, ip) || (s.peer(n, host).IsRouter() && !n.isBroadcast(ip))
 }
 
-// IsInside reports whether no host behind the external port may have ip: it is the address of the gateway or of a
-// member, or is kept for members, whom this node may not know yet.
+// IsInside reports whether no host behind the external port may have ip: it is the address of a member, or is
+// kept for members, whom this node may not know yet.
 func (s *Snapshot) IsInside(net NetIndex, ip packet.IP) bool {
 	n, known := s.Neighbor(net, ip)
 	if n.Static() || (known && s.FDB(net, n.MAC48()) != 0) {

@@ -162,7 +162,7 @@ type privatePort struct {
 	repeats  repeats
 	missing  missingAddresses
 
-	// The kernel hashes fragments without ports, so one worker reads all fragments of a packet.
+	// One worker reads all fragments of a packet, so the workers need not share these records.
 	routedFragments    fragments // holds values of packet.RouteHash
 	sentFragments      fragments // holds values of packet.FlowHash, for packets to other nodes
 	broadcastFragments begunBroadcasts

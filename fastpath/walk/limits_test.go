@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// These are the default limits that docs/reference/arp-ndp.md and docs/reference/drop-reasons.md document.
+// These repeat the burst sizes in loops.go and echo.go.
 const (
 	movingBurst    = 100
 	echoErrorBurst = 100

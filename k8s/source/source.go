@@ -63,7 +63,7 @@ type Gates struct {
 	Hosted map[string]bool
 }
 
-// Open reports whether all fields except Hosted and Held are true.
+// Open reports whether all fields except Hosted are true.
 func (g *Gates) Open() bool {
 	return g.Networks &&
 		g.Nodes &&

@@ -18,8 +18,8 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-// These are the resource limits that docs/guides/operations.md#sizing promises. Memory is in MiB, and CPU time in percent of a
-// core.
+// These are the test's bounds; docs/guides/operations.md#sizing has the typical figures. Memory is in MiB, and CPU
+// time in percent of a core.
 const (
 	maxWithoutPorts = 120
 	maxPerPort      = 6
