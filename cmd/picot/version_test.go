@@ -60,7 +60,7 @@ func TestVersionLineByBuild(t *testing.T) {
 	}{
 		{"release", cli.Version{Version: "v1.2.3", Commit: "abc", Go: "go1", Arch: "linux/arm64", Kernel: "6.18"}, "v1.2.3 commit abc go1 linux/arm64 kernel 6.18"},
 		{"changed work tree", cli.Version{Version: "(devel)", Commit: "abc", Dirty: true, Go: "go1", Arch: "linux/amd64", Kernel: "6.18"}, "(devel) commit abc+dirty go1 linux/amd64 kernel 6.18"},
-		{"built without git", cli.Version{Version: "(devel)", Go: "go1", Arch: "linux/amd64", Kernel: "6.18"}, "(devel) commit unknown go1 linux/amd64 kernel 6.18"},
+		{"built without git", cli.Version{Version: "(devel)", Go: "go1", Arch: "linux/amd64", Kernel: "6.18"}, "(devel) go1 linux/amd64 kernel 6.18"},
 	} {
 		if got := c.v.String(); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)

@@ -38,14 +38,14 @@ func ReadVersion() Version {
 
 // String returns the line that --version prints.
 func (v Version) String() string {
-	commit := v.Commit
-	switch {
-	case commit == "":
-		commit = "unknown"
-	case v.Dirty:
-		commit += "+dirty"
+	line := v.Version
+	if v.Commit != "" {
+		line += " commit " + v.Commit
+		if v.Dirty {
+			line += "+dirty"
+		}
 	}
-	line := fmt.Sprintf("%s commit %s %s %s", v.Version, commit, v.Go, v.Arch)
+	line += fmt.Sprintf(" %s %s", v.Go, v.Arch)
 	if v.Kernel != "" {
 		line += " kernel " + v.Kernel
 	}

@@ -42,7 +42,7 @@ func TestToolsNameTheCause(t *testing.T) {
 			return nil
 		})
 	}
-	want(t, "version", `kubectl picot .*node1 +picot:dev .* commit .*node2 +picot:dev .*succeeded`)
+	want(t, "version", `kubectl picot .*node1 +picot:dev .* go1.*node2 +picot:dev .*succeeded`)
 	want(t, "doctor --nodes node1", `ok +kernel .*ok +agent +- +runs +it has \d+ ports, and knows 1 other node.*node1: 0 problems.*succeeded`)
 	var s struct{ Ready bool }
 	if err := json.Unmarshal([]byte(c.run(t, "kubectl picot status --wait 2m -o json")), &s); err != nil || !s.Ready {
