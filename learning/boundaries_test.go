@@ -339,15 +339,11 @@ func TestFullPortTakesNoHostFromAnotherPort(t *testing.T) {
 	}
 }
 
-func TestOnlyTheProbedHostConfirmsAnAddress(t *testing.T) {
-	e := &entry{localState: &localState{tentative: tentative{port: 1, mac: macN(1), asked: 1}}}
-	for _, c := range []struct {
-		port table.PortID
-		mac  int
-		want bool
-	}{{1, 1, true}, {2, 1, false}, {1, 2, false}} {
-		if e.answers(&port{Port: Port{ID: c.port}}, &snoop.Observation{MAC: macN(c.mac)}) != c.want {
-			t.Errorf("wrong result for %+v", c)
+func TestWeakFrameBindsAFreeAddressOnlyIfItAnswersAProbe(t *testing.T) {
+	for flags, want := range map[snoop.Flags]arpnd.Class{snoop.Advert: arpnd.Weak, snoop.Advert | snoop.Solicited: arpnd.Packet} {
+		o := snoop.Observation{Class: arpnd.Weak, Flags: flags}
+		if got := evidenceForFreeAddress(&model.Network{}, &o); got != want {
+			t.Errorf("flags %b: the evidence is %s, want %s", flags, got, want)
 		}
 	}
 }

@@ -212,12 +212,12 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *snoop
 		return
 	}
 	class := o.Class
-	if e.answers(p, o) {
-		class = arpnd.Strong
+	if e == nil || (!e.have && e.want.class == arpnd.None) {
+		class = evidenceForFreeAddress(n, o)
 	}
 	class = evidenceFor(ep, o.IP, class)
 	switch {
-	case class == arpnd.Weak, class == arpnd.Packet && mayBeOutside(n, e, o.IP):
+	case class == arpnd.Weak:
 		c.stats.Weak++
 		return
 	case c.isolated(e, n, ep, o.MAC):
@@ -238,13 +238,19 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *snoop
 	c.addClaim(c.entry(k), pendingClaim{class: class, port: p.ID, at: o.Time, mac: o.MAC, router: router, tags: o.Tags})
 }
 
-// mayBeOutside reports whether a packet from ip could be one that a member forwards for a host behind the external port.
-// A binding would cut that host off. e is the entry of ip, and may be nil.
-func mayBeOutside(n *model.Network, e *entry, ip packet.IP) bool {
-	if e != nil && (e.have || e.want.class != arpnd.None) {
-		return false
+// evidenceForFreeAddress returns the strength of o for an address that no member has or claims.
+func evidenceForFreeAddress(n *model.Network, o *snoop.Observation) arpnd.Class {
+	mayBeOutside := n.External.Enabled() && !o.IP.IsLinkLocal6() && !n.KeepsForMembers(o.IP.Addr())
+	switch {
+	case o.Class == arpnd.Weak && o.Flags&snoop.Solicited != 0:
+		// The answer to picot's probe lacks the Override flag if the host is a proxy (RFC 4861 section 7.2.8). Linux
+		// also omits the flag if the probe was unicast.
+		return arpnd.Packet
+	case o.Class == arpnd.Packet && mayBeOutside:
+		// The member may be routing for a host behind the external port, which a binding would cut off.
+		return arpnd.Weak
 	}
-	return n.External.Enabled() && !ip.IsLinkLocal6() && !n.KeepsForMembers(ip.Addr())
+	return o.Class
 }
 
 // staticHolder returns the endpoint that has the MAC or IP address k as a static address, or false if there

@@ -94,15 +94,6 @@ func (c *Core) probeTentative(e *entry) {
 	c.wakeAt(v.next)
 }
 
-// answers reports whether the observation o is a host's reply to picot's probe. picot sends that probe after
-// the host has run duplicate address detection, to see whether the host uses the address.
-//
-// The reply is enough to create a binding, even if it lacks the Override flag and so would normally be only
-// weak evidence. Linux omits that flag when it answers a unicast Neighbor Solicitation.
-func (e *entry) answers(p *port, o *snoop.Observation) bool {
-	return e != nil && e.tentative.asked > 0 && e.tentative.port == p.ID && e.tentative.mac == o.MAC
-}
-
 // atAddressLimit reports whether a MAC on port p may learn no further IP address, because it has reached its
 // limit. It returns false if the IP address of the entry e already counts towards that limit.
 func (c *Core) atAddressLimit(p *port, n *model.Network, e *entry, mac packet.MAC) bool {

@@ -313,14 +313,14 @@ func TestTimelineOfQuestions(t *testing.T) {
 			l.frame(weak, 7, 1, 1) // this frame comes too long after the last probe to be an answer
 			l.want("0s Weak 1, 1.5s probe ip1 mac1 7, 3s probe ip1 mac1 7, 4.5s probe ip1 mac1 7, 6s Weak 2")
 		},
-		"the probe follows the host's last ARP probe, and only that host's answer counts": func(l *timeline) {
+		"the probe follows the host's last ARP probe, and only an answer counts": func(l *timeline) {
 			l.learn(0)
 			l.frame(weak, 7, 1, 1, snoop.ARPProbe)
 			l.until(sec)
 			l.frame(weak, 7, 1, 1, snoop.ARPProbe)
 			l.until(3 * sec)
 			l.frame(weak, 7, 2, 1)
-			l.frame(weak, 7, 1, 1)
+			l.frame(weak, 7, 1, 1, snoop.Solicited)
 			l.until(20 * sec)
 			l.want("2.5s probe ip1 mac1 7, 3s create mac2 7, 3s Weak 1, 3s create ip1 7")
 		},
