@@ -136,6 +136,9 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 			}
 			w.keepUnanswered(p, b, m.Target)
 			w.signalUnanswered(s, p, b)
+			if !m.Probe {
+				w.noteOutsidePrefixes(p, in.network, m)
+			}
 			if w.concernsOutside(s, p, m) && w.broadcastOutside(s, p, f, in) {
 				return
 			}
@@ -143,7 +146,6 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 				f.Drop(ReasonUnansweredFree)
 				return
 			}
-			w.noteOutsidePrefixes(p, in.network, m)
 		}
 		f.Drop(unansweredReasons[o])
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/kubelab"
@@ -60,6 +61,30 @@ func TestGuestRoutesForAHostOutside(t *testing.T) {
 	if n := l.dropped(l.N1, "external_inside_source"); n > 0 {
 		t.Errorf("%d frames of the client were dropped", n)
 	}
+}
+
+// Linux answers for a proxied address without the Override flag.
+func TestLANFindsAnIPv6AddressThatAGuestProxies(t *testing.T) {
+	t.Parallel()
+	l := newOutsideLab(kubelab.New(t), "portSecurity: mac")
+	guest := l.far
+	host := l.host(201)
+	l.begin()
+	l.Sh(guest.Host, "sysctl -w net.ipv6.conf.all.forwarding=1 net.ipv6.conf.all.proxy_ndp=1",
+		"ip link set lo up; ip address add fd00:10::150 dev lo; ip neigh add proxy fd00:10::150 dev eth0")
+	succeeds(l.Cluster, host, "ping -c1 -W1 fd00:10::150")
+	succeeds(l.Cluster, l.near, "ping -c1 -W1 fd00:10::150")
+}
+
+func TestGuestOnALANWithAnotherSubnetIsReported(t *testing.T) {
+	t.Parallel()
+	l := newOutsideLab(kubelab.New(t), "portSecurity: mac")
+	l.begin()
+	l.Sh(l.near.Host, "ip address add 192.168.7.5/24 dev eth0")
+	testkit.Until(t, "the node reports the guest's address", func() bool {
+		l.Sh(l.near.Host, "ping -c1 -W1 192.168.7.1 || true")
+		return len(workloadFindings(l.Cluster, l.N1).WithCode(finding.WorkloadOutsidePrefixes)) > 0
+	})
 }
 
 func TestRouterPodJoinsANetworkToTheLAN(t *testing.T) {

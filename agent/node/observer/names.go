@@ -136,7 +136,8 @@ func (n *names) target(network *model.Network, h *flowlog.Headers) status.End {
 	routed := !h.To.MAC.IsZero() && h.To.MAC == network.Gateway.MAC
 	if !routed && !h.To.MAC.IsGroup() {
 		b := n.byMAC(network.Name, h.To.MAC)
-		if b == nil && network.External.Enabled() && !h.To.MAC.IsZero() && h.To.MAC != network.ServerMAC() {
+		unknownHost := b == nil && !h.To.MAC.IsZero() && h.To.MAC != network.ServerMAC()
+		if unknownHost && network.External.Enabled() && !network.KeepsForMembers(h.To.IP.Addr()) {
 			return status.End{Role: roleOutside}
 		}
 		return ownerOf(b, network.Name)
