@@ -29,7 +29,7 @@ import (
 	"picot.dev/picot/xsk/xdp"
 )
 
-// This file applies the agent's own rules while no agent runs. It only gathers their inputs: the packages of the
+// This file applies the agent's own rules before an agent does. It only gathers their inputs: the packages of the
 // agent decide, and make the findings.
 
 // desired is the state that an agent would compute from the manifests.
@@ -63,18 +63,12 @@ type previewer struct {
 // preview sets f.Reported to the findings that an agent would report when it starts, and adds the devices that the
 // settings and the objects name.
 func (f *Facts) preview(c *Config) {
-	p := previewer{Facts: f, config: c, objects: readManifests(c.Manifests), links: map[string]linkmon.Link{}}
+	p := previewer{Facts: f, config: c, objects: readManifests(c.Manifests)}
 	p.tryWhole = sync.OnceValue(func() error { return device.Netlink{}.TryWhole(xdp.NewCache()) })
 	f.Reported = slices.Concat(p.objects.findings, c.Throttled)
-	all, err := netlink.LinkList()
-	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		f.PreviewErr = fmt.Errorf("list the node's devices: %w", err)
+	f.PreviewErr = p.readLinks()
+	if f.PreviewErr != nil {
 		return
-	}
-	for _, l := range all {
-		link := linkmon.FromNetlink(l)
-		link.Up = link.Admin && link.Carrier
-		p.links[link.Name] = link
 	}
 	if !f.Native && portHolder(c.UDPPort) != "" {
 		p.report(udp.PortUnavailable(c.Node, c.UDPPort, fmt.Errorf("UDP port %d: %w", c.UDPPort, udpsockets.ErrPortInUse)))
@@ -83,6 +77,30 @@ func (f *Facts) preview(c *Config) {
 	p.checkKey()
 	p.checkUplinks()
 	p.checkPorts()
+}
+
+// previewUplinks replaces the running agent's uplinks by those of --uplink, and checks them.
+func (f *Facts) previewUplinks(c *Config) {
+	f.Devices = slices.DeleteFunc(f.Devices, func(d Device) bool { return d.Uplink })
+	p := previewer{Facts: f, config: c}
+	f.PreviewErr = p.readLinks()
+	if f.PreviewErr == nil {
+		p.checkUplinks()
+	}
+}
+
+func (p *previewer) readLinks() error {
+	all, err := netlink.LinkList()
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return fmt.Errorf("list the node's devices: %w", err)
+	}
+	p.links = map[string]linkmon.Link{}
+	for _, l := range all {
+		link := linkmon.FromNetlink(l)
+		link.Up = link.Admin && link.Carrier
+		p.links[link.Name] = link
+	}
+	return nil
 }
 
 func (p *previewer) report(f finding.Finding) { p.Reported = append(p.Reported, f) }
@@ -144,7 +162,7 @@ func (p *previewer) checkUplinks() {
 		if len(matches) != 1 {
 			continue
 		}
-		d := p.addDevice(c, Device{Name: matches[0].Attrs().Name, Uplink: true, ForNative: p.Native})
+		d := p.addDevice(c, Device{Name: matches[0].Attrs().Name, Uplink: true, ForNative: c.Transport == model.Native})
 		if f, found := p.uplinkFault(d); found {
 			d.Faulty = true
 			p.report(f)

@@ -78,6 +78,25 @@ func twoWellNodes(t *testing.T, transport model.Transport) *cluster {
 	return c
 }
 
+func TestDoctorChecksAnUplinkForNativeWhileTheAgentUsesUDP(t *testing.T) {
+	t.Parallel()
+	c := twoWellNodes(t, model.UDP)
+	node := c.Nodes()[0]
+	c.start(1)
+	c.on(node, "ip link add fit up numrxqueues 2 numtxqueues 2 type veth peer name peer")
+	c.on(node, "ip link add unfit up type bridge")
+	c.on(node, "ip link set peer up master unfit")
+	c.on(node, "sysctl -w net.ipv6.conf.fit.disable_ipv6=0")
+	c.on(node, "ip address add fd00:99::1/64 dev fit nodad")
+	c.well(node)
+	for uplink, want := range map[string]int{"fit": 0, "unfit": 1, "typo0": 1} {
+		got := c.doctor(node, "--transport=native", "--uplink", uplink).AtLeast(finding.Problem)
+		if len(got) != want {
+			t.Errorf("%s: got %q, want %d problems", uplink, got, want)
+		}
+	}
+}
+
 // "picot doctor" finds the agent that runs in the same network namespace, even if doctor gets wrong flags. doctor does
 // not disturb the agent. It reports an agent that hangs, and the BPF pins that a killed agent has left.
 func TestDoctorBesideAnAgent(t *testing.T) {
