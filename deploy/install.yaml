@@ -398,6 +398,7 @@ spec:
       # Runs alongside the agent, and keeps the CNI files of the node up to date.
       - name: install-cni
         image: picot.dev/picot:dev
+        terminationMessagePolicy: FallbackToLogsOnError
         restartPolicy: Always
         args:
         - cni
@@ -433,6 +434,7 @@ spec:
       # The pins that keep ports closed must outlive this pod. The nodes of kind and k3d have no bpffs for them.
       - name: mount-bpffs
         image: picot.dev/picot:dev
+        terminationMessagePolicy: FallbackToLogsOnError
         args: [mount-bpffs]
         securityContext:
           allowPrivilegeEscalation: false
@@ -453,6 +455,7 @@ spec:
       containers:
       - name: agent
         image: picot.dev/picot:dev
+        terminationMessagePolicy: FallbackToLogsOnError
         args:
         - agent
         - --in-cluster

@@ -61,7 +61,8 @@ func (w warnings) notRunning(p *corev1.Pod) string {
 			continue
 		}
 		lines := strings.Split(strings.TrimSpace(end.Message), "\n")
-		if end.Message == "" {
+		killed := end.ExitCode > 128 // then the log's last line is not the cause
+		if end.Message == "" || killed {
 			return state
 		}
 		return fmt.Sprintf("container %s of pod %s ended with status %d: %s", c.Name, p.Name, end.ExitCode, brief(lines[len(lines)-1]))

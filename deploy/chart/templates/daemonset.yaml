@@ -55,6 +55,7 @@ spec:
       # Runs alongside the agent, and keeps the CNI files of the node up to date.
       - name: install-cni
         {{- include "picot.image" . | nindent 8 }}
+        terminationMessagePolicy: FallbackToLogsOnError
         restartPolicy: Always
         args:
         - cni
@@ -99,6 +100,7 @@ spec:
       # The pins that keep ports closed must outlive this pod. The nodes of kind and k3d have no bpffs for them.
       - name: mount-bpffs
         {{- include "picot.image" . | nindent 8 }}
+        terminationMessagePolicy: FallbackToLogsOnError
         args: [mount-bpffs]
         securityContext:
           allowPrivilegeEscalation: false
@@ -125,6 +127,7 @@ spec:
       containers:
       - name: agent
         {{- include "picot.image" . | nindent 8 }}
+        terminationMessagePolicy: FallbackToLogsOnError
         args:
         - agent
         - --in-cluster
