@@ -43,7 +43,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 	}
 	for namespace, more := range map[string][]string{
 		"kube-system":  nil,
-		"picot-system": {"leases create get list update watch"},
+		"picot-system": nil,
 		"picot-nodes":  {"leases create get update"},
 	} {
 		got := rights("picot-agent", namespace)
