@@ -81,15 +81,18 @@ func (r *round) judge(x *networkHops, h *nextHop) {
 	s := r.silenceOf(x, h)
 	lost, others, heard := r.poll(s, h)
 	api := r.watch("", r.config.ReachesAPI).passing >= steadyRounds
-	cutOff := len(s.witnesses) > 0 && s.connected < steadyRounds && !api
+	alone := len(s.witnesses) > 0 && s.connected < steadyRounds
+	cutOff := alone && !api
 	limit := deadRounds
 	if h.place.Verdict == kept && (r.pingNode(node).recent() || cutOff) {
 		limit = patientRounds
 	}
+	// A node that has lost its uplink can still reach the API server through another device.
+	otherCutOff := (api && !alone && lost > 0) || r.tables.State().Nodes[node].Dead
 	switch {
 	// A starting agent may lack the path to a node that works.
 	case h.check.unheard < limit || r.now.Sub(r.started) < 2*startGrace:
-	case lost > others, !heard && ((api && lost > 0) || r.tables.State().Nodes[node].Dead):
+	case lost > others, !heard && otherCutOff:
 		h.place.Verdict = revoked
 	case heard:
 		h.place.Verdict = kept

@@ -159,6 +159,15 @@ func TestFaultElsewhereLeavesTheActiveNextHop(t *testing.T) {
 			s.part()
 			s.settle(time.Second, "2", 1)
 		},
+		"the standby's node loses its uplink, but not the API server": func(s *hopSite) {
+			s.addMembers(1, 1)
+			s.addMembers(2, 1)
+			s.nodes[1].config.ReachesAPI = func() bool { return true }
+			s.part(1)
+			s.hold(time.Minute, "2", 0, 2)
+			s.part()
+			s.settle(time.Second, "2", 1)
+		},
 		"the client's node is cut off": func(s *hopSite) {
 			s.part(0)
 			s.hold(time.Minute, "2")
