@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -167,6 +168,9 @@ func (c *cluster) command(script string) *exec.Cmd {
 	return cmd
 }
 
+// latePing matches the line that kubectl exec logs if its command ends just as it pings the API server.
+var latePing = regexp.MustCompile(`E\d{4} .*Websocket Ping failed: .*\n`)
+
 // run runs a shell script and returns its output. It fails the test if the script fails.
 func (c *cluster) run(t *testing.T, script string) string {
 	t.Helper()
@@ -174,13 +178,13 @@ func (c *cluster) run(t *testing.T, script string) string {
 	if err != nil {
 		t.Fatalf("%s\n%v\n%s", script, err, out)
 	}
-	return string(out)
+	return latePing.ReplaceAllString(string(out), "")
 }
 
 // try is like run, but ignores a failure of the script.
 func (c *cluster) try(script string) string {
 	out, _ := c.command(script).CombinedOutput()
-	return string(out)
+	return latePing.ReplaceAllString(string(out), "")
 }
 
 // on runs a script on a node.
