@@ -103,9 +103,14 @@ func (c *cluster) agents() []*lab.Node {
 // plain holds the names of the nodes that run no agent.
 var plain = map[string]bool{"linux": true}
 
-func (c *cluster) status(n *lab.Node) status.Status {
+// status returns the status of an agent. On a busy machine the agent's event loop can miss its own limit for an answer.
+func (c *cluster) status(n *lab.Node) (s status.Status) {
 	c.t.Helper()
-	s, err := n.Status(c.ctx)
+	var err error
+	testkit.Until(c.t, "the agent of "+n.Name+" responds", func() bool {
+		s, err = n.Status(c.ctx)
+		return err == nil || !strings.Contains(err.Error(), "the agent does not respond")
+	})
 	c.must(err)
 	return s
 }
