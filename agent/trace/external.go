@@ -41,7 +41,7 @@ func (x *run) resolveOnLAN(w *frameSpec, st *host, p *table.Port) {
 func (x *run) explainOutside(net table.NetIndex) {
 	n := &x.snap.Networks[net]
 	if n.External.Enabled() && x.trace.Reason == walk.ReasonUnansweredUnknown {
-		x.explainUnasked(n)
+		x.explainUnanswered(n)
 	} else if n.External.Enabled() && n.Outside == 0 {
 		x.note(portClosed)
 	}
@@ -60,8 +60,8 @@ func (x *run) explainOutside(net table.NetIndex) {
 
 const portClosed = "the external port is closed on this node, so its members reach no outside host"
 
-// explainUnasked says why a request for an unknown address did not go to the external port.
-func (x *run) explainUnasked(n *table.NetworkView) {
+// explainUnanswered adds the reason why picot did not send a request for an unknown address to the external port.
+func (x *run) explainUnanswered(n *table.NetworkView) {
 	switch {
 	case n.KeepsForMembers(x.trace.Message.Target.Addr()):
 		x.advise("no member has the address, and allocation.ranges keeps it for members",
