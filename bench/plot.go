@@ -58,7 +58,7 @@ func plottedRows() []plotted {
 	)
 	return []plotted{
 		{userSpace, "pinned", pinnedRow + "asavie/xdp", "Packets on one CPU", "64-byte frames in one flow", "picot", "asavie/xdp"},
-		{userSpace, "veth", "picot / OVS netdev-afxdp", "Packets on one CPU", "64-byte frames to 1,000 MACs", "picot", ovs},
+		{userSpace, "veth", "picot / OVS netdev-afxdp", "Packets on one CPU", "64 bytes; only the data path of picot", "picot", ovs},
 		{userSpace, "stream", "one TCP stream, af_xdp / ovs+tso", "TCP on one node", "one stream", "picot", ovs},
 		{userSpace, "nodes", "one TCP stream, af_xdp+udp / routed+wireguard-go", "TCP between two nodes", "one stream; both encrypt", "picot", "wireguard-go"},
 		{kernel, "datagrams", "64-byte UDP, af_xdp / bridge", "Packets on one node", "64-byte UDP from a socket", "picot", linux},
