@@ -22,7 +22,7 @@ TAG = $(if $(VERSION),v$(VERSION),dev)
 # Archives, packages and man pages carry the time of the commit, so that a second build gives the same bytes.
 EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
-.PHONY: help build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s cover clean apiserver ovn
+.PHONY: help build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s clean apiserver ovn
 .PHONY: kind cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
 .PHONY: helm kubectl cni-plugins test-kind check-macos test-race test-race-short test-kernels-short
 
@@ -40,7 +40,7 @@ help:
 	@echo 'make kind          start a kind cluster of two nodes with picot, or update its picot'
 	@echo 'make cluster       start a Kubernetes cluster of two nodes on this machine, with picot'
 	@echo 'make cluster-down  remove that cluster'
-	@echo 'make clean         delete bin and cover.out'
+	@echo 'make clean         delete bin'
 
 build:
 	scripts/go-build -o bin/ ./cmd/...
@@ -341,12 +341,8 @@ bench-check:
 bench-gateway: ovn
 	$(GO) run ./bench/gateway
 
-cover: needs-test needs-test-rest $(TEST_PROGRAMS)
-	$(GO) test -timeout 1h -coverprofile=cover.out ./...
-	$(GO) tool cover -func=cover.out | tail -n 1
-
 clean:
-	rm -rf bin cover.out
+	rm -rf bin
 
 # 100 k FDB entries and 200 k Neighbors with 4,000 further watches open; the
 # server takes about 5 GB.
