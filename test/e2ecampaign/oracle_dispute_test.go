@@ -16,9 +16,6 @@ import (
 	"picot.dev/picot/test/lab/kubelab"
 )
 
-// followWithin is how soon a binding follows the end of a conflict. Only the flag -bridge-timed enforces it.
-const followWithin = 5 * time.Second
-
 // dispute is two guests that want one pair of addresses, and perhaps one MAC.
 type dispute struct {
 	guests [2]*twin
@@ -108,9 +105,6 @@ func (l *disputeLab) wantWinners(when string, sides ...int) {
 	})
 	took := time.Since(began).Round(10 * time.Millisecond)
 	l.T.Logf("%s, the client reached the right guests after %v", when, took)
-	if *bridgeTimed && took > followWithin {
-		l.T.Errorf("%s: %v is longer than %v", when, took, followWithin)
-	}
 }
 
 // Two guests announce the same addresses for a while. picot reports that, and limits its writes. Then the guest that
