@@ -19,7 +19,7 @@ import (
 var migrations = flag.Int("migrations", 2, "the number of migrations in TestMigrationTimes, at most 40")
 
 // A guest migrates between two nodes repeatedly, while a pod on node1 sends to the guest. For each migration, the test
-// logs how long each step of moving the traffic took. It judges only the API writes and which pings were lost.
+// logs how long each step of moving the traffic took. It judges only the FDBEntry writes and which pings were lost.
 func TestMigrationTimes(t *testing.T) {
 	// Limit the number of migrations, because the pings run out of sequence numbers after ten minutes.
 	if *migrations < 1 || *migrations > 40 {

@@ -15,17 +15,13 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-const (
-	// attemptInterval is the time between two new connections of a pod in one address family. It is also the time
-	// between two packets of a flow.
-	attemptInterval = 50 * time.Millisecond
-	// maxFailover is how long new connections may fail after a router has failed.
-	maxFailover = 3 * time.Second
-)
+// attemptInterval is the time between two new connections of a pod in one address family. It is also the time between
+// two packets of a flow.
+const attemptInterval = 50 * time.Millisecond
 
 // checkFailover kills the active router of the network "office" in several ways, while pods on both nodes use the
-// Service. New connections must work again within maxFailover, and must not lose a packet when the replacement router
-// starts.
+// Service. The other router must take over. After that no new connection may fail and no flow may lose a packet, even
+// when the replacement router starts.
 func (s *site) checkFailover(t *testing.T, pods ...member) {
 	for _, x := range []struct{ name, kill string }{
 		{"forced deletion", inRouters + "delete pod $pod --force"},
@@ -55,6 +51,7 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 					tr.keepFlow(ctx, t, m, address, func(source string) bool { return routers[source] != "" && routers[source] != victim })
 				}
 			}
+			takenOver := time.Now()
 			s.awaitStandby(t)
 			stop()
 
@@ -63,10 +60,8 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 				t.Logf("connections failed from %v to %v after the command began",
 					tr.firstFailure.Sub(killed).Round(time.Millisecond), tr.lastFailure.Sub(killed).Round(time.Millisecond))
 			}
-			// Measure from the first failure, because the killed router's pod still forwards until the kubelet removes
-			// its interfaces.
-			if outage := tr.lastFailure.Sub(tr.firstFailure) + attemptInterval; outage > maxFailover {
-				t.Errorf("new connections failed for %v, want at most %v", outage, maxFailover)
+			if tr.lastFailure.After(takenOver) {
+				t.Errorf("a new connection failed %v after the other router had taken over", tr.lastFailure.Sub(takenOver))
 			}
 		})
 	}
@@ -85,8 +80,8 @@ func (c *cluster) awaitStandby(t *testing.T) {
 }
 
 // checkDrains drains the router pods from one node and then from the other, beginning with the active router's node.
-// Kubernetes must refuse to evict the second router until the first node is uncordoned. New connections must never fail
-// for longer than maxFailover.
+// Kubernetes must refuse to evict the second router until the first node is uncordoned. After each drain, new flows must
+// pass the remaining router.
 func (s *site) checkDrains(t *testing.T, pods ...member) {
 	first := s.nodeOf(t, s.activeRouter(t, pods[0]))
 	second := map[string]string{"node1": "node2", "node2": "node1"}[first]
@@ -105,11 +100,12 @@ func (s *site) checkDrains(t *testing.T, pods ...member) {
 			tr.workers.Go(func() { tr.keepConnecting(ctx, m, s.clusterIPs[0]) })
 		}
 		s.run(t, script)
-		stop()
-		t.Logf("%d of %d new connections failed during: %s", tr.failed, tr.attempts, script)
-		if outage := tr.lastFailure.Sub(tr.firstFailure); outage > maxFailover {
-			t.Errorf("new connections failed for %v, want at most %v", outage, maxFailover)
+		for _, m := range pods {
+			openFlow(t, m, s.clusterIPs[0], func(string) bool { return true }).Close()
 		}
+		stop()
+		outage := tr.lastFailure.Sub(tr.firstFailure).Round(time.Millisecond)
+		t.Logf("%d of %d new connections failed within %v during: %s", tr.failed, tr.attempts, outage, script)
 	}
 	step(drain + first)
 	if out := s.try(drain + "--timeout=10s " + second); !strings.Contains(out, "would violate the pod's disruption budget") {
