@@ -178,9 +178,10 @@ func (f *fleet) checkPairs() {
 					f.pause(50 * time.Millisecond)
 				}
 			}
-			// All namespaces share the kernel's limit of 1,024 neighbours. The next check also has to resolve each
-			// address again.
-			from.IP(f.T, "neighbour flush all")
+			// The next check has to resolve each address again. All namespaces also share one table of neighbours, and
+			// Linux can miss an answer while that table grows (neigh_hash_grow in net/core/neighbour.c). So this also
+			// removes the entry for each solicitation's multicast address, which has the state "noarp".
+			from.IP(f.T, "neighbour flush nud all nud noarp")
 		}
 	})
 }
