@@ -4,6 +4,8 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
+	"sync"
 	"testing"
 
 	"picot.dev/picot/internal/control/status"
@@ -93,4 +95,36 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 			t.Errorf("lab.Account returned no error for the case %q", what)
 		}
 	}
+}
+
+// A guest may send while the agent sets its tap up. The counters add up all the same.
+func TestAccountOfGuestsThatSendWhileTheirPortsOpen(t *testing.T) {
+	t.Parallel()
+	const guests, frames = 6, 200
+	c := newCluster(t, lab.Routed)
+	n := c.node(lab.NodeOptions{})
+	var vms []*guest
+	for i := range guests {
+		vms = append(vms, virtualize(c, c.pod(n, i+1), 0))
+	}
+	var sender sync.WaitGroup
+	t.Cleanup(sender.Wait)
+	frame := virtioHeader{}.forTap(probes(t, vms[0].Pod, vms[1].Pod, 0)[0])
+	sender.Go(func() {
+		var sent [guests]int
+		for slices.Min(sent[:]) < frames && t.Context().Err() == nil {
+			for i, vm := range vms {
+				if sent[i] == frames {
+					continue
+				}
+				// A tap refuses frames while it is down.
+				if _, err := vm.port.Write(frame); err == nil {
+					sent[i]++
+				}
+			}
+		}
+	})
+	c.start(guests)
+	sender.Wait()
+	c.account()
 }

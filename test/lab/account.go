@@ -35,6 +35,32 @@ type Device struct {
 	// or that the socket refused.
 	XDPPackets, XDPRedirect, RXDrops uint64
 	Veth                             bool
+	// Early is the most packets that the device of an af_packet port can have received before the port's sockets
+	// were open. See [Node.WaitReady].
+	Early uint64
+}
+
+// WaitReady is [Agent.WaitReady], and also notes [Device.Early] of each af_packet port that it sees up for the first
+// time. A packet socket misses what arrives while its device is being set up, or while it starts a fanout group
+// (packet_notifier and fanout_add in net/packet/af_packet.c). Only the device counts those packets.
+func (n *Node) WaitReady(ctx context.Context, ports int) error {
+	s, err := n.WaitStatus(ctx, func(s status.Status) error { return ready(s, ports) })
+	if err != nil {
+		return err
+	}
+	for _, p := range s.Ports {
+		if p.Driver != status.DriverPacket || !p.Up {
+			continue
+		}
+		link, err := n.namespace.Netlink().LinkByName(p.Device)
+		if err != nil {
+			continue // the test has deleted the device
+		}
+		arrived := link.Attrs().Statistics.RxPackets
+		counted := packetsOf(p) + p.Socket.RingFull
+		n.early.LoadOrStore(link.Attrs().Index, arrived-min(arrived, counted))
+	}
+	return nil
 }
 
 // Sample reads the agent's counters, and then the kernel's counters of the same devices.
@@ -77,6 +103,8 @@ func (n *Node) Devices(ctx context.Context, names ...string) (map[string]Device,
 			continue
 		}
 		d := Device{Index: l.Index, RXPackets: l.Stats.RX.Packets, TXPackets: l.Stats.TX.Packets, TXDropped: l.Stats.TX.Dropped}
+		early, _ := n.early.Load(l.Index)
+		d.Early, _ = early.(uint64)
 		all[l.Name] = d
 		if l.Info.Kind == "tun" {
 			continue // a tap has no counters for ethtool
@@ -120,15 +148,20 @@ type row struct {
 	status.Traffic
 }
 
+// packetsOf returns the number of packets that a port's sockets have received.
+func packetsOf(p status.Port) (packets uint64) {
+	for _, k := range p.Sockets {
+		packets += k.Received
+	}
+	return packets
+}
+
 func rows(s status.Status) []row {
 	var all []row
 	for _, p := range s.Ports {
 		// Skip the ports that the agent has not attached, which have neither a socket nor XDP counters.
 		if (p.Driver == status.DriverPacket || p.WholeOverXDP()) && len(p.Sockets) > 0 {
-			var packets uint64
-			for _, k := range p.Sockets {
-				packets += k.Received
-			}
+			packets := packetsOf(p)
 			all = append(all, row{device: p.Device, port: p.Port, packets: &packets, Traffic: p.Traffic})
 		} else if p.XDP != nil {
 			all = append(all, row{device: p.Device, port: p.Port, Traffic: p.Traffic})
@@ -155,7 +188,7 @@ func rows(s status.Status) []row {
 // with whole packets has the fourth equation and the following ones. There a packet may stand for many frames, and
 // the kernel may cut a packet that picot has sent:
 //
-//	device: received = socket: received + dropped + ring full (+ XDP program: dropped + errors)
+//	device: received = socket: received + dropped + ring full (+ XDP program: dropped + errors) (+ at most Early)
 //	socket: received <= agent: received
 //	agent: sent - merged <= device: sent + dropped; device: sent <= agent: sent
 //
@@ -256,7 +289,9 @@ func packetMismatches(was, now row, wasDevice, device Device) (errs []error) {
 	if was.packets != nil {
 		packets -= *was.packets
 	}
-	if n := device.RXPackets - wasDevice.RXPackets; n != packets+refused || packets > now.RX-was.RX {
+	counted := packets + refused
+	early := device.Early - wasDevice.Early
+	if n := device.RXPackets - wasDevice.RXPackets; n < counted || n > counted+early || packets > now.RX-was.RX {
 		errs = append(errs, fmt.Errorf("the device received %d packets, the socket took %d and refused %d, and the agent counted %d frames",
 			n, packets, refused, now.RX-was.RX))
 	}
