@@ -53,7 +53,7 @@ func add(args *skel.CmdArgs) error {
 // failed tells the agent why ADD has failed, and returns err. The kubelet reports it only on the pod, which the
 // owner of a VM does not look at.
 func (c *call) failed(err error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), agentTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	_ = c.ask(ctx, cniapi.PathFailed, &cniapi.Request{Interface: c.IfName, Network: c.Network, Error: err.Error()}, nil) // the runtime still gets err
 	return err

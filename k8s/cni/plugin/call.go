@@ -114,19 +114,19 @@ const (
 	answerTimeout = 110 * time.Second
 )
 
-// available returns an error within a second if the agent cannot attach pods now.
+// available returns an error if the agent cannot attach pods now.
 func (c *call) available() error {
-	ctx, cancel := context.WithTimeout(context.Background(), agentTimeout)
-	defer cancel()
-	for {
-		err := c.ask(ctx, cniapi.PathStatus, &cniapi.Request{}, nil)
-		if !errors.Is(err, control.ErrNoAgent) {
+	return askUntilConnected(func(ctx context.Context) error { return c.ask(ctx, cniapi.PathStatus, &cniapi.Request{}, nil) })
+}
+
+// askUntilConnected repeats a request while no agent listens, for at most agentTimeout. It returns nil or a CNI error.
+func askUntilConnected(ask func(context.Context) error) error {
+	for began := time.Now(); ; time.Sleep(retryEvery) {
+		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+		err := ask(ctx)
+		cancel()
+		if !errors.Is(err, control.ErrNoAgent) || time.Since(began) >= agentTimeout {
 			return asCNI(err)
-		}
-		select {
-		case <-ctx.Done():
-			return asCNI(err)
-		case <-time.After(retryEvery):
 		}
 	}
 }

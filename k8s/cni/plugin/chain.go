@@ -11,8 +11,8 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-// lookupTimeout is the time limit for a request to the agent when the plugin does not know whether the pod
-// uses picot. It is short, so that a stuck agent hardly delays other pods.
+// lookupTimeout is the time limit for a request that the agent answers at once, and for any request about a pod
+// that may not use picot. It is short, so that a stuck agent hardly delays other pods.
 const lookupTimeout = 3 * time.Second
 
 // chained reports whether picot runs behind the cluster's own CNI plugin, where it is called for every pod.
