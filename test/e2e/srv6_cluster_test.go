@@ -133,14 +133,9 @@ func (c *cluster) status(n *lab.Node) status.Status {
 	return statusOf(c.t, n)
 }
 
-// statusOf returns the status of an agent. On a busy machine the agent's event loop can miss its own limit for an answer.
-func statusOf(t *testing.T, n *lab.Node) (s status.Status) {
+func statusOf(t *testing.T, n *lab.Node) status.Status {
 	t.Helper()
-	var err error
-	testkit.Until(t, "the agent of "+n.Name+" responds", func() bool {
-		s, err = n.Status(context.Background())
-		return err == nil || !strings.Contains(err.Error(), "the agent does not respond")
-	})
+	s, err := n.Status(context.Background())
 	testkit.Must(t, err)
 	return s
 }

@@ -4,6 +4,7 @@ package e2ek8s
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -42,6 +43,14 @@ type learnLab struct {
 	*kubelab.Cluster
 	vm1, vm2, c *lab.Pod
 	w1, w2      *wire
+}
+
+// hasLearning checks that a status has the counters of learning. A busy agent leaves them out.
+func hasLearning(s status.Status) error {
+	if s.Learning == nil {
+		return errors.New("the status lacks the counters of learning")
+	}
+	return nil
 }
 
 func newLearnLab(t *testing.T, args ...string) *learnLab {

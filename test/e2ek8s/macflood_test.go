@@ -47,7 +47,7 @@ func TestMACFlood(t *testing.T) {
 	stop()
 
 	grown := (kubelab.Memory(l.N1.PID(), "VmRSS") - rss) >> 10
-	s, err := l.N1.Status(testkit.Context(t))
+	s, err := l.N1.WaitStatus(testkit.Context(t), hasLearning)
 	testkit.Must(t, err)
 	made, spent := 0, apiWrites(l.Cluster)[written:]
 	span := time.Since(began) // the agent may still write after the flood

@@ -38,7 +38,7 @@ func TestLimitsHoldForAPortWithSeveralSockets(t *testing.T) {
 	wire := newWire(c, from)
 	frame := make([]byte, frameLen)
 	copy(frame, hostN(20).UDP(t, to.MAC, to.IP4()))
-	before, err := c.N1.Status(testkit.Context(t))
+	before, err := c.N1.WaitStatus(testkit.Context(t), hasLearning)
 	testkit.Must(t, err)
 
 	began := time.Now()
@@ -53,7 +53,7 @@ func TestLimitsHoldForAPortWithSeveralSockets(t *testing.T) {
 		if n := port.Local + port.Dropped + port.Socket.RingFull; n < frames {
 			return fmt.Errorf("%d of %d frames have a verdict", n, frames)
 		}
-		return nil
+		return hasLearning(s)
 	})
 	testkit.Must(t, err)
 	seconds := time.Since(began).Seconds()

@@ -54,11 +54,11 @@ func TestOneAnnouncementIsEnough(t *testing.T) {
 			t.Parallel()
 			l := newLearnLab(t, "--learn-probe=100s", "--learn-expiry=300s")
 			test(t, l, func() {
-				before, err := l.N1.Status(testkit.Context(t))
+				before, err := l.N1.WaitStatus(testkit.Context(t), hasLearning)
 				testkit.Must(t, err)
 				l.w1.send(guest.GARP(t))
 				_, err = l.N1.WaitStatus(testkit.Context(t), func(s status.Status) error {
-					if s.Learning.Entries < before.Learning.Entries+2 {
+					if s.Learning == nil || s.Learning.Entries < before.Learning.Entries+2 {
 						return fmt.Errorf("learning %+v", s.Learning)
 					}
 					return nil

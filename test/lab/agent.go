@@ -258,9 +258,16 @@ func (a *Agent) LogTail() string {
 	return strings.Join(lines[max(0, len(lines)-10):], "\n")
 }
 
-// Status requests the agent's status over its control socket.
+// Status requests the agent's status over its control socket. On a busy machine the agent's event loop can miss its own
+// limit for an answer. Status then asks again, for up to four minutes.
 func (a *Agent) Status(ctx context.Context) (status.Status, error) {
-	return control.Status(ctx, a.options.RunDir)
+	for began := time.Now(); ; {
+		s, err := control.Status(ctx, a.options.RunDir)
+		busy := err != nil && strings.Contains(err.Error(), "the agent does not respond: "+context.DeadlineExceeded.Error())
+		if !busy || time.Since(began) > readyTimeout {
+			return s, err
+		}
+	}
 }
 
 func (a *Agent) waitAnswer(ctx context.Context) error {
