@@ -124,7 +124,12 @@ func TestAccountOfGuestsThatSendWhileTheirPortsOpen(t *testing.T) {
 			}
 		}
 	})
-	c.start(guests)
+	c.must(n.Start(c.ctx))
+	c.must(n.Agent.WaitReady(c.ctx, guests))
 	sender.Wait()
+	c.must(n.WaitReady(c.ctx, guests))
+	for _, vm := range vms[1:] {
+		c.ping(vm, 1, vms[0].IP4().String())
+	}
 	c.account()
 }

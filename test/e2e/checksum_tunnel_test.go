@@ -107,7 +107,7 @@ func repeats(c *cluster, a, b *lab.Pod, network string, to netip.Addr) error {
 	answered := make(chan error, 1)
 	go func() { answered <- answer() }()
 	err = a.Do(func() (err error) {
-		conn, err = net.DialTimeout(network, at.String(), 30*time.Second)
+		conn, err = net.DialTimeout(network, at.String(), patience)
 		return err
 	})
 	if err == nil {

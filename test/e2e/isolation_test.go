@@ -119,6 +119,8 @@ func TestIsolationOnTheSendingSide(t *testing.T) {
 		o.Labels = map[string]string{"group": fmt.Sprint(2 - number%2)} // odd pods are in group 1, even pods in group 2
 		p, err := c.AddPod(o)
 		c.must(err)
+		// Delay the neighbour probes, because one that an earlier policy caused would count as denied under a later one.
+		c.must(p.Sysctl("net.ipv4.neigh.eth0.delay_first_probe_time=3600", "net.ipv6.neigh.eth0.delay_first_probe_time=3600"))
 		pods = append(pods, p)
 	}
 	c.start(2)

@@ -82,7 +82,7 @@ func (c *cluster) hostTCP(from, to *lab.Node) {
 	c.t.Helper()
 	var listener net.Listener
 	c.must(to.Do(func() (err error) {
-		listener, err = net.Listen("tcp6", netip.AddrPortFrom(to.Address, 2222).String())
+		listener, err = net.Listen("tcp6", netip.AddrPortFrom(to.Address, 0).String())
 		return err
 	}))
 	defer listener.Close()
@@ -97,7 +97,7 @@ func (c *cluster) hostTCP(from, to *lab.Node) {
 	}()
 	var conn net.Conn
 	if err := from.Do(func() (err error) {
-		conn, err = net.DialTimeout("tcp6", listener.Addr().String(), 10*time.Second)
+		conn, err = net.DialTimeout("tcp6", listener.Addr().String(), patience)
 		return err
 	}); err != nil {
 		c.t.Errorf("TCP %s -> %s: %v", from.Name, to.Name, err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/agent/kernel/routes"
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/testnet"
 )
@@ -43,6 +44,10 @@ func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 	c.on(peer, fmt.Sprintf("ip -6 route add fd77::/64 via %s", peer.Router))
 	// With a default route, a packet to the node's own locator would go to the router and come back.
 	c.on(node, fmt.Sprintf("ip -6 route add default via %s", node.Router))
+	testkit.Eventually(t, "the routed pod reaches the other node", func() error {
+		_, err := testnet.Echoes(c.ctx, routed, 1, "-w", "5", peer.Address.String())
+		return err
+	})
 	// Check that the pings reach the underlay before the agent starts. If they are refused later, the cause must be
 	// picot's routing rules.
 	before := c.dump(c.Underlay(), node.RouterIf, "ip6 dst net "+peer.Locator.String())

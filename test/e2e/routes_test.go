@@ -77,18 +77,23 @@ func answerWithName(t *testing.T, p *lab.Pod, address string) {
 	}()
 }
 
-// whoAnswers sends a datagram of the given size from a UDP port of pod a, and returns the name of the pod that answers.
-func (d *duo) whoAnswers(address string, port, size int) string {
-	d.t.Helper()
-	var c *net.UDPConn
-	// Wait for the port, because a child process that another test is just starting may still hold the port's previous
-	// socket.
-	testkit.Eventually(d.t, fmt.Sprint("port ", port, " is free"), func() error {
-		return d.a.Do(func() (err error) {
-			c, err = net.DialUDP("udp", &net.UDPAddr{Port: port}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(address), 7)))
+// dialFromPort connects a UDP port of a pod to an address. It waits for the port, because a child process that another
+// test is just starting may still hold the port's previous socket.
+func dialFromPort(t *testing.T, from *lab.Pod, port int, to netip.AddrPort) (c *net.UDPConn) {
+	t.Helper()
+	testkit.Eventually(t, fmt.Sprint("port ", port, " is free"), func() error {
+		return from.Do(func() (err error) {
+			c, err = net.DialUDP("udp", &net.UDPAddr{Port: port}, net.UDPAddrFromAddrPort(to))
 			return err
 		})
 	})
+	return c
+}
+
+// whoAnswers sends a datagram of the given size from a UDP port of pod a, and returns the name of the pod that answers.
+func (d *duo) whoAnswers(address string, port, size int) string {
+	d.t.Helper()
+	c := dialFromPort(d.t, d.a, port, netip.AddrPortFrom(netip.MustParseAddr(address), 7))
 	defer c.Close()
 	name := make([]byte, 1)
 	testkit.Eventually(d.t, fmt.Sprintf("%s answers %d bytes from port %d", address, size, port), func() error {

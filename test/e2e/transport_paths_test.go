@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -35,20 +34,12 @@ func (p *pair) sendFlows(from, to *lab.Pod, n, length int) (arrived func() int) 
 	const port = 7777
 	p.on(from, fmt.Sprintf("ip neigh replace %s lladdr %s dev %s", to.IP4(), to.MAC, lab.PodDevice))
 	p.on(to, fmt.Sprintf("nft 'table ip flows; delete table ip flows; table ip flows { chain in { type filter hook input priority 0; udp dport %d counter drop; }; }'", port))
-	p.must(from.Do(func() error {
-		for i := range n {
-			c, err := net.DialUDP("udp", &net.UDPAddr{Port: 20000 + i}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to.IP4(), port)))
-			if err != nil {
-				return err
-			}
-			_, err = c.Write(make([]byte, length-28))
-			_ = c.Close()
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	}))
+	for i := range n {
+		c := dialFromPort(p.t, from, 20000+i, netip.AddrPortFrom(to.IP4(), port))
+		_, err := c.Write(make([]byte, length-28))
+		_ = c.Close()
+		p.must(err)
+	}
 	return func() int {
 		out, err := to.Run(p.ctx, "nft", "list", "table", "ip", "flows")
 		p.must(err)

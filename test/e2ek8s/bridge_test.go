@@ -22,6 +22,7 @@ import (
 func TestGuestBridgesTwoPorts(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
+	l.WantConnected(l.N1, l.N2)
 	w3 := l.addOpenPod("vm3")
 	m := hostN(90)
 	l.w1.send(m.GARP(t))

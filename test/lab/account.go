@@ -36,7 +36,7 @@ type Device struct {
 	XDPPackets, XDPRedirect, RXDrops uint64
 	Veth                             bool
 	// Early is the most packets that the device of an af_packet port can have received before the port's sockets
-	// were open. See [Node.WaitReady].
+	// were open. It includes any that the agent had yet to read when [Node.WaitReady] looked.
 	Early uint64
 }
 
