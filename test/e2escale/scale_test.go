@@ -49,6 +49,7 @@ func TestScale(t *testing.T) {
 	openWatches(c, watches)
 
 	// Measure the start of an agent that has only one local port.
+	c.N1.Controller = nil // it would delete the bindings, because node2 has neither an agent nor their endpoints
 	server := kubelab.CPUTime(c.Server.PID)
 	testkit.Must(t, c.N1.Launch(testkit.Context(t)))
 	began = time.Now()
