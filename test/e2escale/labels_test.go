@@ -22,13 +22,12 @@ import (
 // TestScaleOfLabels measures the CPU time for which a pod's new label takes effect. PICOT_PODS sets the number of other
 // pods, each with labels of its own, and there is one policy for every twenty. All are in one namespace and one
 // Network, and nearly all policies select the pod db. Without PICOT_PODS the test only shows that the measurement works.
+// It only reports the time. TestASelectorThatMatchesEveryPodAllocatesLittle counts the work of the costliest case.
 func TestScaleOfLabels(t *testing.T) {
 	t.Parallel()
-	const limit = 50 * time.Millisecond
 	pods, _ := strconv.Atoi(os.Getenv("PICOT_PODS"))
 	changes := 20
-	small := pods == 0
-	if small {
+	if pods == 0 {
 		pods = 200
 		changes = 2
 	}
@@ -69,10 +68,7 @@ func TestScaleOfLabels(t *testing.T) {
 		}
 		first = (kubelab.CPUTime(c.N1.PID()) - first) / time.Duration(changes)
 		second = (kubelab.CPUTime(c.N2.PID()) - second) / time.Duration(changes)
-		t.Logf("%d pods, %d policies, a new label of %s: %v of CPU time on the client's node, %v on the server's (limit %v)", pods, pods/20, name, first, second, limit)
-		if !small && max(first, second) > limit {
-			t.Errorf("a new label of %s takes too much CPU time", name)
-		}
+		t.Logf("%d pods, %d policies, a new label of %s: %v of CPU time on the client's node, %v on the server's", pods, pods/20, name, first, second)
 	}
 	measure("the server", func(i int) int {
 		db.Label(fmt.Sprintf(`"app": "db%d"`, i))
