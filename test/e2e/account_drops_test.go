@@ -97,7 +97,7 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 	}
 }
 
-// A guest may send while the agent sets its tap up. The counters add up all the same.
+// Linux can lose a guest's frames while the agent brings the guest's tap up. Such frames do not fail the accounting.
 func TestAccountOfGuestsThatSendWhileTheirPortsOpen(t *testing.T) {
 	t.Parallel()
 	const guests, frames = 6, 200
@@ -125,6 +125,7 @@ func TestAccountOfGuestsThatSendWhileTheirPortsOpen(t *testing.T) {
 		}
 	})
 	c.must(n.Start(c.ctx))
+	// Only the second WaitReady notes lab.Device.Early. By then the taps have counted all frames of the sender.
 	c.must(n.Agent.WaitReady(c.ctx, guests))
 	sender.Wait()
 	c.must(n.WaitReady(c.ctx, guests))

@@ -61,7 +61,7 @@ func repeats(c *cluster, a, b *lab.Pod, network string, to netip.Addr) error {
 	var conn net.Conn
 	var answer func() error
 	message := bytes.Repeat([]byte("picot-vx"), 100)
-	deadline := time.Now().Add(time.Minute)
+	deadline := time.Now().Add(patience)
 	at := netip.AddrPortFrom(to, 0)
 	err := b.Do(func() error {
 		if network == "udp" {

@@ -45,10 +45,10 @@ type learnLab struct {
 	w1, w2      *wire
 }
 
-// hasLearning checks that a status has the counters of learning. A busy agent leaves them out.
+// hasLearning checks that a status has the learning counters. A busy agent leaves them out.
 func hasLearning(s status.Status) error {
 	if s.Learning == nil {
-		return errors.New("the status lacks the counters of learning")
+		return errors.New("the status lacks the learning counters")
 	}
 	return nil
 }

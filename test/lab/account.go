@@ -35,13 +35,13 @@ type Device struct {
 	// or that the socket refused.
 	XDPPackets, XDPRedirect, RXDrops uint64
 	Veth                             bool
-	// Early is the most packets that the device of an af_packet port can have received before the port's sockets
-	// were open. It includes any that the agent had yet to read when [Node.WaitReady] looked.
+	// Early is the maximum number of packets that the device of an af_packet port received before the port's
+	// sockets were open. It includes any that the agent had yet to read when [Node.WaitReady] looked.
 	Early uint64
 }
 
 // WaitReady is [Agent.WaitReady], and also notes [Device.Early] of each af_packet port that it sees up for the first
-// time. A packet socket misses what arrives while its device is being set up, or while it starts a fanout group
+// time. A packet socket misses packets that arrive while its device comes up, or while it starts a fanout group
 // (packet_notifier and fanout_add in net/packet/af_packet.c). Only the device counts those packets.
 func (n *Node) WaitReady(ctx context.Context, ports int) error {
 	s, err := n.WaitStatus(ctx, func(s status.Status) error { return ready(s, ports) })
@@ -49,7 +49,7 @@ func (n *Node) WaitReady(ctx context.Context, ports int) error {
 		return err
 	}
 	for _, p := range s.Ports {
-		if p.Driver != status.DriverPacket || !p.Up {
+		if p.Driver != status.DriverPacket || !p.Up || len(p.Sockets) == 0 {
 			continue
 		}
 		link, err := n.namespace.Netlink().LinkByName(p.Device)

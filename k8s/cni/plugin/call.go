@@ -119,7 +119,8 @@ func (c *call) available() error {
 	return askUntilConnected(func(ctx context.Context) error { return c.ask(ctx, cniapi.PathStatus, &cniapi.Request{}, nil) })
 }
 
-// askUntilConnected repeats a request while no agent listens, for at most agentTimeout. It returns nil or a CNI error.
+// askUntilConnected repeats a request while no agent listens. It stops retrying after agentTimeout.
+// It returns nil or a CNI error.
 func askUntilConnected(ask func(context.Context) error) error {
 	for began := time.Now(); ; time.Sleep(retryEvery) {
 		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)

@@ -37,7 +37,7 @@ func (c *Cluster) Runtime(n *lab.Node) *Runtime {
 	return &Runtime{c, n, libcni.NewCNIConfigWithCacheDir([]string{pluginDir}, filepath.Join(c.T.TempDir(), "cache"), plugins)}
 }
 
-// patientExec calls the plugin again if the agent did not answer the plugin's first request within 800 ms, as happens
+// patientExec calls the plugin again if the agent did not answer the plugin's first request within 3 s, as happens
 // on a busy machine. The retry is safe, because the plugin has changed nothing by then. All other errors are returned.
 type patientExec struct {
 	invoke.Exec
