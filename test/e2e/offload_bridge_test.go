@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/cilium/ebpf/asm"
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/model"
@@ -84,6 +85,10 @@ func (c *cluster) mirrorToBridge(from *lab.Pod) (local, remote *capture) {
 	c.on(first, "ip link set sender up master br0; ping -c 1 -W 60 192.0.2.2")
 	c.waitForwarding(first)
 	c.waitForwarding(second)
+	// A mirrored packet shares its offload flags with the original, and a tap clears the flag for tunnels while the
+	// original is read (virtio_net_hdr_tnl_from_skb in linux/virtio_net.h). The bridge would then drop its packet.
+	// bpf_skb_pull_data gives that packet flags of its own.
+	t.Cleanup(onEgress(t, from, "mirror", asm.Mov.Imm(asm.R2, 0), asm.FnSkbPullData.Call()))
 	c.on(from, "tc qdisc add dev eth0 clsact; tc filter add dev eth0 egress u32 match u32 0 0 action mirred egress mirror dev mirror")
 	return startCapture(t, netns.Path(first.Name), "receiver"), startCapture(t, netns.Path(second.Name), "receiver")
 }

@@ -116,13 +116,19 @@ func pushTags(t *testing.T, p *lab.Pod, tags []vlanTag) (remove func()) {
 			asm.Mov.Imm(asm.R3, int32(tag.tci)),
 			asm.FnSkbVlanPush.Call())
 	}
+	return onEgress(t, p, lab.PodDevice, code...)
+}
+
+// onEgress runs BPF instructions for each packet that a pod's device sends, until remove is called.
+func onEgress(t *testing.T, p *lab.Pod, name string, code ...asm.Instruction) (remove func()) {
+	t.Helper()
 	code = append(code, asm.Mov.Imm(asm.R0, -1), asm.Return()) // -1 is TCX_NEXT, which passes the frame on
 	prog, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, AttachType: ebpf.AttachTCXEgress, Instructions: code, License: "GPL"})
 	testkit.Must(t, err)
 	defer prog.Close()
 	var l link.Link
 	testkit.Must(t, p.Do(func() error {
-		device, err := net.InterfaceByName(lab.PodDevice)
+		device, err := net.InterfaceByName(name)
 		if err != nil {
 			return err
 		}
