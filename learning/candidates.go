@@ -93,6 +93,7 @@ func (c *Core) onSender(e *entry, n *model.Network, s *snoop.Signal) {
 	case !c.movable(e):
 	case s.Kind == snoop.Answer && c.owns(e, p, s.MAC):
 		if e.inquiry != nil {
+			e.answersProbes = e.inquiry.probes <= 1
 			c.ownerPresent(e)
 			c.reconcile(e)
 		}
@@ -163,7 +164,7 @@ func (c *Core) claim(e *entry, n *model.Network, p *port, s *snoop.Signal) {
 func (c *Core) give(e *entry, p *port, s *snoop.Signal) {
 	if e.b.Virtual {
 		e.inquiry.silentUntil = 0
-		c.announce(Take{Endpoint: c.ref(p.Endpoint), Key: e.key, Router: s.Router})
+		c.announce(Take{Endpoint: c.ref(p.Endpoint), Key: e.key, Router: s.Router}, c.now.Mono)
 		return
 	}
 	o := snoop.Observation{IP: s.IP, Time: c.now.Mono, Port: p.ID, MAC: s.MAC, Class: arpnd.Strong, Tags: s.Tags}
@@ -238,7 +239,7 @@ func (c *Core) askClaimants(e *entry, n *model.Network) {
 		p := c.ports[x.port]
 		x.next = 0
 		if x.ip != (packet.IP{}) && c.isCandidate(e, n, p, x.mac) {
-			c.tryProbe(p, x.ip, x.mac, x.tags)
+			c.tryProbe(Probe{Port: p.ID, IP: x.ip, MAC: x.mac, Tags: x.tags})
 		}
 	}
 }
@@ -246,6 +247,7 @@ func (c *Core) askClaimants(e *entry, n *model.Network) {
 // changeOwner ends the rounds for e, which had the binding old and now has another owner. A local workload that has
 // lost a MAC or an address becomes a claimant, because it may still have it.
 func (c *Core) changeOwner(e *entry, old *model.Binding) {
+	c.local(e).answersProbes = false
 	if q := e.inquiry; q != nil {
 		*q = inquiry{claimants: q.claimants}
 	}
@@ -271,6 +273,7 @@ func (c *Core) changeOwner(e *entry, old *model.Binding) {
 
 // loseOwner ends the inquiry of e, whose binding is gone. The address is now tentative for its latest claimant.
 func (c *Core) loseOwner(e *entry) {
+	c.local(e).answersProbes = false
 	if e.inquiry == nil {
 		return
 	}

@@ -88,7 +88,8 @@ func (c *Core) takeOver(e *entry) (model.Op, model.Binding) {
 // announcement is the latest announcement of a virtual address by a local endpoint.
 type announcement struct {
 	Take
-	sent bool // false while it waits for the limit
+	at   int64 // the time of the frame
+	sent bool  // false while it waits for the limit
 }
 
 // Announce processes a worker's observation that an endpoint has announced one of its virtual addresses.
@@ -99,11 +100,17 @@ func (c *Core) Announce(o snoop.Observation, now Now) {
 		return
 	}
 	ep := c.endpoints[p.Endpoint]
-	c.announce(Take{Endpoint: ep.EndpointRef, Key: model.IPKey(ep.Network, o.IP), Router: o.Flags&snoop.AdvertRouter != 0})
+	k := model.IPKey(ep.Network, o.IP)
+	// The announcement may have waited for this agent or for the API server, and the address may have moved since.
+	if e := c.entries[k]; e != nil && now.Mono-o.Time > moveEvery && c.observedAfter(e, o.Time) {
+		c.stats.Stale++
+		return
+	}
+	c.announce(Take{Endpoint: ep.EndpointRef, Key: k, Router: o.Flags&snoop.AdvertRouter != 0}, o.Time)
 }
 
 // announce requests t as soon as the limit allows. It replaces an announcement that still waits.
-func (c *Core) announce(t Take) {
+func (c *Core) announce(t Take, at int64) {
 	e := c.entries[t.Key]
 	if e == nil || !e.have {
 		c.out.Takes = append(c.out.Takes, t)
@@ -111,13 +118,14 @@ func (c *Core) announce(t Take) {
 	}
 	stored := e.b.Endpoint == t.Endpoint && (e.b.Router == model.RouterYes) == t.Router
 	switch {
-	case e.announced != nil && *e.announced == announcement{Take: t, sent: true}:
+	case e.announced != nil && e.announced.Take == t && e.announced.sent:
+		e.announced.at = at
 		c.out.Takes = append(c.out.Takes, t) // its write is slow, and has been counted
 	case stored:
 		c.local(e).announced = nil
 		c.out.Takes = append(c.out.Takes, t) // this cancels the write of an earlier announcement
 	default:
-		c.local(e).announced = &announcement{Take: t}
+		c.local(e).announced = &announcement{Take: t, at: at}
 		c.sendTake(e)
 	}
 	c.reconcile(e)

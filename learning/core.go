@@ -53,7 +53,7 @@ type Core struct {
 	held         map[model.EndpointKey]map[*entry]bool // the bindings that this node manages, grouped by local endpoint
 	bound        map[model.Key]map[packet.IP]bool      // for each MAC, the IP addresses of the learned Neighbors that point to it
 	wanted       map[table.PortID]map[*entry]bool      // for each port, the MACs and IP addresses seen on it whose bindings are not stored yet
-	unconfirmed  map[*entry]bool                       // the entries that are tentative or have claimants
+	unconfirmed  map[*entry]bool                       // the entries that are tentative or announced, or have claimants
 	members      map[string]map[string]int             // for each network, the number of FDB entries of each node
 	delayed      map[model.Key]delayedMove             // the bindings whose moves have had to wait; Findings removes the old ones
 	timers       timers
@@ -145,6 +145,7 @@ type localState struct {
 	queued               bool
 	asked, answered      int64
 	probed               int64
+	answersProbes        bool     // true if the owner has answered the first probe of a round
 	inquiry              *inquiry // nil unless the owner is in doubt
 	tentative            tentative
 	announced            *announcement // nil unless a virtual address is about to move here

@@ -29,7 +29,7 @@ func (c *Core) reconcile(e *entry) {
 	}
 	c.timers.set(e, c.next)
 	c.updateCounts(e)
-	if e.tentative.port != 0 || (e.inquiry != nil && len(e.inquiry.claimants) > 0) {
+	if e.tentative.port != 0 || e.announced != nil || (e.inquiry != nil && len(e.inquiry.claimants) > 0) {
 		c.unconfirmed[e] = true
 	} else {
 		delete(c.unconfirmed, e)
@@ -116,13 +116,18 @@ func (c *Core) checkWant(e *entry) {
 		c.stats.Isolated++
 	case e.have && w.class == arpnd.Packet && e.b.MAC != w.mac && !c.ownerDown(e):
 		c.stats.Contested++
-	case e.have && c.now.Mono-w.at > c.opt.ReReport.Nanoseconds() && e.b.LastObserved > c.now.Wall-(c.now.Mono-w.at)/1000:
+	case e.have && c.now.Mono-w.at > c.opt.ReReport.Nanoseconds() && c.observedAfter(e, w.at):
 		// The host has stopped sending here, and the owner was seen after its last frame: it has moved on.
 		c.stats.Stale++
 	default:
 		return
 	}
 	c.dropWant(e)
+}
+
+// observedAfter reports whether the stored binding of e is newer than the given monotonic time, by the nodes' clocks.
+func (c *Core) observedAfter(e *entry, at int64) bool {
+	return e.b.LastObserved > c.now.Wall-(c.now.Mono-at)/1000
 }
 
 // atPort reports whether the MAC in the key k has a binding to port p. A MAC that was seen on p also counts
@@ -269,7 +274,8 @@ func (c *Core) probe(e *entry, p *port) {
 		return
 	}
 	at := e.seen + c.opt.Probe.Nanoseconds()
-	if e.probed > e.seen {
+	repeated := e.probed > e.seen
+	if repeated {
 		at = max(at, e.probed+c.opt.ProbeEvery.Nanoseconds())
 	}
 	if c.now.Mono < at {
@@ -278,12 +284,12 @@ func (c *Core) probe(e *entry, p *port) {
 	}
 	c.local(e).probed = c.now.Mono
 	c.wakeAt(e.probed + c.opt.ProbeEvery.Nanoseconds())
-	c.sendProbe(p, e.key.IP, e.b.MAC, e.tags)
+	c.sendProbe(Probe{Port: p.ID, IP: e.key.IP, MAC: e.b.MAC, Tags: e.tags, Repeated: repeated})
 }
 
-func (c *Core) sendProbe(p *port, ip packet.IP, mac packet.MAC, tags packet.Tags) {
+func (c *Core) sendProbe(x Probe) {
 	c.stats.Probes++
-	c.out.Probes = append(c.out.Probes, Probe{Port: p.ID, IP: ip, MAC: mac, Tags: tags})
+	c.out.Probes = append(c.out.Probes, x)
 }
 
 // probeOldPort checks whether a host is still on its old local port after another node has taken over its
@@ -301,7 +307,7 @@ func (c *Core) probeOldPort(k model.Key, old model.Binding, tags packet.Tags) {
 	}
 	for _, ip := range all {
 		if ip.Is4() {
-			c.sendProbe(p, ip, k.MAC, tags)
+			c.sendProbe(Probe{Port: p.ID, IP: ip, MAC: k.MAC, Tags: tags})
 			return
 		}
 	}

@@ -153,10 +153,10 @@ func (p *port) takeProbe(now int64) bool {
 }
 
 // tryProbe sends a probe of an inquiry and returns true, unless the port has reached its limit.
-func (c *Core) tryProbe(p *port, ip packet.IP, mac packet.MAC, tags packet.Tags) bool {
-	ok := p.takeProbe(c.now.Mono)
+func (c *Core) tryProbe(x Probe) bool {
+	ok := c.ports[x.Port].takeProbe(c.now.Mono)
 	if ok {
-		c.sendProbe(p, ip, mac, tags)
+		c.sendProbe(x)
 	}
 	return ok
 }

@@ -41,10 +41,11 @@ const (
 
 // inquiry is the state of the search for the host that has a MAC or an address now.
 type inquiry struct {
-	doubt int64 // the pause after which a waiting doubt begins a round, or 0 if none waits
-	until int64 // the time until which rounds are repeated
-	pause int64 // the current interval between repeated rounds
-	ended int64 // the time at which the last round ended
+	doubt   int64 // the pause after which a waiting doubt begins a round, or 0 if none waits
+	doubted int64 // the time at which that doubt arose
+	until   int64 // the time until which rounds are repeated
+	pause   int64 // the current interval between repeated rounds
+	ended   int64 // the time at which the last round ended
 
 	// These fields describe the current round. It runs while probes is not 0.
 	probes      int
@@ -87,6 +88,7 @@ func (c *Core) doubt(e *entry, kind snoop.SignalKind) {
 		q.doubt = checkPause
 	} else if q.doubt == 0 {
 		q.doubt = doubtPause
+		q.doubted = c.now.Mono
 	}
 }
 
@@ -234,19 +236,19 @@ const maxOwnerAddresses = 8
 
 // probeOwner probes the owner of e on its port p, and reports whether it could.
 func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
-	to := e.mac()
+	x := Probe{Port: p.ID, IP: e.key.IP, MAC: e.mac(), Tags: e.tags, Repeated: e.inquiry.probes > 0}
 	if !e.key.IsNeighbor() {
 		all := sortedIPs(c.bound[e.key])
 		for _, ip := range all[:min(len(all), maxOwnerAddresses)] {
-			sent = c.tryProbe(p, ip, to, e.tags) || sent
+			x.IP = ip
+			sent = c.tryProbe(x) || sent
 		}
 		return sent
 	}
-	tags := e.tags
 	if e.b.Virtual {
-		tags = c.tagsOf(n.Name, e.b.MAC)
+		x.Tags = c.tagsOf(n.Name, e.b.MAC)
 	}
-	return c.tryProbe(p, e.key.IP, to, tags)
+	return c.tryProbe(x)
 }
 
 // onAsked processes the workers' answer to the Ask of a round. They last saw the owner of e at the given time, or
@@ -256,9 +258,18 @@ func (c *Core) onAsked(e *entry, seen int64) {
 	q.asking = false
 	q.confirmed = true
 	q.next = c.now.Mono
-	if seen >= q.began {
+	if seen >= q.began || (seen != 0 && seen >= q.doubted-probeGap && c.mayIgnoreProbes(e)) {
 		c.ownerPresent(e)
 	}
+}
+
+// mayIgnoreProbes reports whether the owner of e may have a reverse path filter that rejects all of picot's probes. On a
+// LAN such a host answers the request that causes the doubt, a moment before this node hears of that request.
+func (c *Core) mayIgnoreProbes(e *entry) bool {
+	n := c.networks[e.key.Network]
+	learnedOnLAN := n != nil && n.External.Enabled() && !e.b.Static
+	asked := e.inquiry.doubt == doubtPause
+	return learnedOnLAN && asked && e.key.IP.Is4() && !e.answersProbes
 }
 
 // ownerPresent ends the doubts about e, and answers the hosts that have just checked whether its address is free.

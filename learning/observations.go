@@ -215,6 +215,10 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *snoop
 	if e == nil || (!e.have && e.want.class == arpnd.None) {
 		class = evidenceForFreeAddress(n, o)
 	}
+	if n.External.Enabled() && o.Flags&snoop.Solicited != 0 && (e == nil || !e.ours(c.node, ep)) {
+		// Several guests may answer for the router's address. A move between them would be announced to all members.
+		class = min(class, arpnd.Packet)
+	}
 	class = evidenceFor(ep, o.IP, class)
 	switch {
 	case class == arpnd.Weak:

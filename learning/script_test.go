@@ -83,7 +83,7 @@ func (r *script) fatalf(format string, args ...any) {
 //
 // These commands cause events:
 //
-//	strong|packet|weak|garp|rarp|na|probe|dad NODE NAME MAC [IP]
+//	strong|packet|weak|garp|rarp|na|reply|probe|dad NODE NAME MAC [IP]
 //	                                 send a frame of that kind; for probe and dad, IP is the checked address
 //	+DURATION                        advance the time
 //	every DURATION for DURATION COMMAND...
@@ -169,7 +169,7 @@ func (r *script) run(w []string) {
 		} else {
 			s.setPort(s.node(w[1]), w[2], w[3] == "up")
 		}
-	case "strong", "packet", "weak", "garp", "rarp", "na", "probe", "dad":
+	case "strong", "packet", "weak", "garp", "rarp", "na", "reply", "probe", "dad":
 		r.frame(w)
 	case "every":
 		every, total := r.duration(w[1]), r.duration(w[3])
@@ -243,6 +243,8 @@ func (r *script) frame(w []string) {
 		class = arpnd.Weak
 	case "garp", "rarp":
 		flags = snoop.Announce
+	case "reply":
+		flags = snoop.Solicited
 	case "na":
 		flags = snoop.Announce | snoop.Advert
 	case "probe":

@@ -206,8 +206,7 @@ func (c *Core) sendSearch(n *model.Network, ip packet.IP, probes []Probe, limit 
 		x.IP = ip
 		x.MAC = c.onlyMAC(p)
 		x.From = from
-		c.stats.Probes++
-		c.out.Probes = append(c.out.Probes, x)
+		c.sendProbe(x)
 	}
 }
 

@@ -51,6 +51,9 @@ func (c *Core) Unstored() []Claim {
 		default:
 			certain = append(certain, Claim{Observation: w.observation(e.key)})
 		}
+		if a := e.announced; a != nil && c.portOf[a.Endpoint.EndpointKey] != nil {
+			certain = append(certain, Claim{Observation: a.observation(c.portOf[a.Endpoint.EndpointKey])})
+		}
 		ask(e.tentative.port, e.tentative.mac, e.key.IP, e.tentative.tags)
 		if e.inquiry == nil {
 			continue
@@ -75,12 +78,25 @@ func (w pendingClaim) observation(k model.Key) snoop.Observation {
 	return o
 }
 
+// observation returns a frame on port p that causes the announcement a.
+func (a *announcement) observation(p *port) snoop.Observation {
+	o := snoop.Observation{Port: p.ID, IP: a.Key.IP, Time: a.at, Flags: snoop.Virtual}
+	if a.Router {
+		o.Flags |= snoop.AdvertRouter
+	}
+	return o
+}
+
 // Restore takes over a claim from an earlier agent. Its port and time must be this Core's, and the bindings of its
 // network must be known. All rules apply to it again, except the port's rate of changes, which it has passed once.
 func (c *Core) Restore(x Claim, now Now) {
 	c.now = now
 	p := c.ports[x.Port]
 	if p == nil || c.endpoints[p.Endpoint] == nil {
+		return
+	}
+	if x.Flags&snoop.Virtual != 0 {
+		c.Announce(x.Observation, now)
 		return
 	}
 	if !x.Unconfirmed {

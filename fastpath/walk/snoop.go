@@ -107,7 +107,8 @@ func (w *Walk) snoopMessage(s *table.Snapshot, p *table.Port, b []byte, l *packe
 			flags |= snoop.AdvertRouter
 		}
 	}
-	if answersPicot(&s.Networks[p.Net], m) {
+	answersHost := isReply(m) && m.Unicast && !m.Announcement && class == arpnd.Strong
+	if n := &s.Networks[p.Net]; answersPicot(n, m) || (answersHost && n.External.Enabled()) {
 		flags |= snoop.Solicited
 	}
 	if announcesVirtual(p, m) {

@@ -331,8 +331,7 @@ func (l *Learner) portKnown(id table.PortID) bool {
 }
 
 // replay goes through the observations that arrived before their port was known. It delivers those whose port
-// is now known, and discards those that are too old. An old announcement of a virtual address could take it from
-// its present holder.
+// is now known, and discards those that are too old.
 func (l *Learner) replay() {
 	l.restore()
 	var rest []snoop.Observation
@@ -340,7 +339,7 @@ func (l *Learner) replay() {
 		switch {
 		case l.portKnown(o.Port):
 			l.guarded(func() { l.deliver(o) })
-		case l.now.Mono-o.Time < earlyFor, l.ports[o.Port].Up && o.Flags&snoop.Virtual == 0:
+		case l.now.Mono-o.Time < earlyFor, l.ports[o.Port].Up:
 			rest = append(rest, o)
 		}
 	}

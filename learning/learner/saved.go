@@ -11,7 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"picot.dev/picot/fastpath/snoop"
 	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/learning"
@@ -100,9 +99,7 @@ func (l *Learner) saveLast() {
 func (l *Learner) save() {
 	claims := l.core.Unstored()
 	for _, o := range l.early {
-		if o.Flags&snoop.Virtual == 0 {
-			claims = append(claims, learning.Claim{Observation: o})
-		}
+		claims = append(claims, learning.Claim{Observation: o})
 	}
 	all := slices.Clone(l.inherited)
 	for _, x := range claims {

@@ -3,9 +3,12 @@
 package learner
 
 import (
+	"net/netip"
 	"os"
 	"testing"
+	"time"
 
+	"picot.dev/picot/fastpath/snoop"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 )
@@ -66,6 +69,53 @@ func TestClaimsOutliveTheAgent(t *testing.T) {
 					t.Error("the file remains although all claims are stored")
 				}
 			})
+		})
+	}
+}
+
+func TestTheAnnouncementOfAVirtualAddressOutlivesTheAgent(t *testing.T) {
+	key := model.AddrKey("red", netip.MustParseAddr("fd00:10::99"))
+	for name, c := range map[string]struct {
+		loaded bool          // whether the first agent has reached the API server before the announcement
+		moved  time.Duration // when the address moved to its holder, counted from the announcement
+		want   int
+	}{
+		"the write has no result":               {loaded: true, moved: -time.Hour, want: 1},
+		"the API server is down from the start": {moved: -time.Hour, want: 1},
+		"the address has moved since":           {loaded: true, moved: time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := ClaimsPath(t.TempDir())
+			announcedAt := time.Now()
+			takes := 0
+			open := func(b *learnBench, moved time.Duration) {
+				b.opts.Announced = func(e model.EndpointRef, k model.Key, router bool) {
+					if e.EndpointKey == benchEndpoint && k == key && router {
+						takes++
+					}
+				}
+				holder := model.Binding{Static: true, Virtual: true, Node: "node2", LastObserved: announcedAt.Add(moved).UnixMicro()}
+				b.Set(key, holder)
+				b.open()
+				b.all()
+			}
+			first := newLearnBench(t).startFrom(file)
+			first.port(benchPort+1, true)
+			first.all()
+			if c.loaded {
+				open(first, -time.Hour)
+			}
+			first.observe(snoop.Observation{IP: key.IP, Time: first.source.Now(), Port: benchPort + 1, Flags: snoop.Virtual | snoop.AdvertRouter})
+			first.all()
+			first.saveLast()
+
+			takes = 0
+			second := newLearnBench(t)
+			second.opts.Wall = func() time.Time { return time.Now().Add(2 * time.Hour) }
+			open(second.startFrom(file), c.moved)
+			if takes != c.want {
+				t.Errorf("the second agent takes the address %d times, want %d", takes, c.want)
+			}
 		})
 	}
 }
