@@ -7,7 +7,7 @@ spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   external: {sharedWithNode: true}
   dhcp: {server: Network, routerAdvertisements: Network}
-  multicast: Groups   # for mDNS, SSDP and VRRP
+  multicast: GroupsAndBroadcasts   # for mDNS, VRRP, and devices that broadcast
   # picot does not know the leases, so a guest may use any address, as on a switch.
   portSecurity: MAC
   # If a VM is the LAN's DHCP server, label its template and add:
