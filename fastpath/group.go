@@ -7,7 +7,6 @@ import (
 
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
-	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/xsk"
 )
 
@@ -117,13 +116,6 @@ func (w *worker) acceptList(parts []handoffDesc) {
 	for i := range parts {
 		w.release(parts[i].addr.Chunk())
 	}
-}
-
-// UsesOutside is [walk.Walk.Uses] for the port with this ID. Only the goroutine that publishes the tables may call it.
-func (e *Engine) UsesOutside(port table.PortID, ip packet.IP) bool {
-	s := e.snapshot.Load()
-	p := s.PortByID(port)
-	return p != nil && e.workers[0].walk.Uses(s, p, ip)
 }
 
 // ForwardedReports is [walk.Walk.ForwardedReports] for all workers.

@@ -34,8 +34,6 @@ func (x *run) explainGroup(net table.NetIndex) bool {
 		x.step("group", "%s reaches all members of the network without a join: %d", t.Group, t.Members)
 	case group.Announcement:
 		x.step("group", "the announcement of %s reaches all members of the network: %d", t.Group, t.Members)
-	case group.Update:
-		x.caveat("not checked: which members of this node use the announced address, and so get the frame")
 	case group.Request:
 		x.step("request", "%s has no known owner, so the members that may use any address get the request", t.Message.Target)
 		x.caveat("not checked: whether any host has %s", t.Message.Target)

@@ -34,7 +34,6 @@ const (
 	// Package walk sets the following kinds for messages that it has validated. Of never returns them.
 
 	Announcement // every member: a gratuitous ARP or an unsolicited Neighbor Advertisement
-	Update       // the members that use the address which an outside host announces or defends
 	OutsideQuery // every member: the IGMP or MLD query of a switch or router outside
 	Request      // the local members that may use any address: a request on a LAN for an unknown address
 	OwnerRequest // the owner: a member's request on a LAN for a learned address

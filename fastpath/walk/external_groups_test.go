@@ -73,6 +73,7 @@ func TestWithoutMulticastNoGroupCrossesTheExternalPort(t *testing.T) {
 	inClubsOnALAN(t, false, func(c *club) {
 		c.wantConsumed("from the LAN", 'x', c.to(c.allHosts(), 'x', udp(1, 5353)))
 		c.want("from a member", 'a', c.to(c.allHosts(), 'a', udp(1, 5353)), "not_flooded_mdns")
+		c.want("from another node", 'e', c.to(c.allHosts(), 'e', udp(1, 5353)), walk.ReasonInnerGroup.String())
 		if got := c.w.DroppedFlows.Take(); len(got) != 1 || got[0].Cause != walk.CauseMulticast {
 			c.T.Errorf("the agent gets %+v, want one flow that lacks multicast", got)
 		}
@@ -117,8 +118,11 @@ func TestABusyLANHostSilencesNeitherOthersNorHeartbeats(t *testing.T) {
 		c.want("beyond the burst", 'x', noise, "group_rate_limit")
 		c.want("its heartbeat", 'x', c.to(c.allHosts(), 'x', udp(1, hsrp)), "a b c d")
 		c.want("another host", 'y', c.to(c.allHosts(), 'y', udp(1, 2)), "a b c d")
-		c.fates('b', request(c.T, hostMAC('b'), c.address('b'), c.address('x')))
-		c.want("its announcement", 'x', c.announces('x', 'x'), "b")
+		for range 1024 {
+			c.want("its announcement", 'x', c.announces('x', 'x'), "a b c d")
+		}
+		c.want("too many announcements", 'x', c.announces('x', 'x'), "external_rate_limit")
+		c.want("another host's announcement", 'y', c.announces('y', 'y'), "a b c d")
 	})
 }
 
@@ -150,23 +154,8 @@ func TestTheChatterOfALANIsConsumed(t *testing.T) {
 	}
 }
 
-func TestAnOutsideAnnouncementReachesTheMembersThatUseItsAddress(t *testing.T) {
-	inClubsOnALAN(t, false, func(c *club) {
-		failover := c.announces('y', 'x')
-		c.wantConsumed("no member uses it", 'y', failover)
-		c.want("request", 'a', request(c.T, hostMAC('a'), c.address('a'), c.address('x')), "lan")
-		c.want("probe", 'b', request(c.T, hostMAC('b'), netip.Addr{}, c.address('x')), "lan")
-		c.want("packet", 'c', c.unicast('c', 'x', udp(1, 2)), "lan")
-		c.want("packet to another host", 'd', c.unicast('d', 'y', udp(1, 2)), "lan")
-		c.allow('a', nothing, nothing)
-		c.want("three members use it", 'y', failover, "a b c")
-		c.SetRoutes(c.network, Route(netip.PrefixFrom(c.group, 0).Masked().String(), c.address('x')))
-		c.want("it is a next hop", 'y', failover, "a b c d")
-	})
-}
-
-func TestWithMulticastAnnouncementsReachAllHosts(t *testing.T) {
-	inClubsOnALAN(t, true, func(c *club) {
+func TestOnALANAnnouncementsReachAllHosts(t *testing.T) {
+	test := func(c *club) {
 		c.allow('a', nothing, nothing)
 		c.want("from another node", 'e', c.announces('e', 'e'), "a b c d")
 		c.wantConsumed("its copy on the LAN", 'x', c.announces('e', 'e'))
@@ -177,7 +166,12 @@ func TestWithMulticastAnnouncementsReachAllHosts(t *testing.T) {
 			c.want("from a member", 'a', c.announces('a', 'a'), "lan b c d node2 node3")
 		}
 		c.want("beyond the limit for members", 'a', c.announces('a', 'a'), "lan")
-	})
+		c.want("a new MAC and address", 'b', c.announces('z', 'z'), "lan a c d node2 node3")
+		c.learnAddress('v', 'e')
+		c.want("a new MAC with a member's address", 'b', c.announces('z', 'v'), "lan")
+	}
+	inClubsOnALAN(t, false, test)
+	inClubsOnALAN(t, true, test)
 }
 
 func TestASnoopingSwitchHearsTheMembersThemselves(t *testing.T) {

@@ -163,7 +163,7 @@ func framesFromOutside(t testing.TB, f outsideFamily) map[string]wireCase {
 		"a returning request":    {request(t, MACA, f.a, f.y), "external_inside_source"},
 		"another node's request": {request(t, MACD, f.d, f.a), "external_not_flooded"},
 		"another node's unicast": {datagram(t, macX, MACD, f.d, f.x), foreign},
-		"asks for a local pod":   {request(t, macY, f.y, f.a), "answered"},
+		"asks for a local pod":   {request(t, macY, f.y, f.a), "a"},
 		"asks for a remote pod":  {request(t, macY, f.y, f.d), foreign},
 		"probes a pod's address": {request(t, macY, none, f.a), "answered"},
 		"probes a free address":  {request(t, macY, none, f.y), foreign},
@@ -212,7 +212,6 @@ func TestOnlyFramesOfLocalMembersGoOutside(t *testing.T) {
 			"to another one":    {datagram(t, macY, MACA, IP6A, Addr("2001:db8:0:2::1")), "external_locator"},
 			"from a locator":    {datagram(t, macX, MACA, Addr("2001:db8:0:2::1"), Addr("2001:db8:ff::1")), "external_locator"},
 			"broadcast":         {datagram(t, packet.Broadcast, MACA, f.a, f.y), "not_flooded_other"},
-			"announcement":      {announcement(t, MACA, f.a), "eth1"},
 			"another's address": {announcement(t, MACA, f.d), "spoofed_ip"},
 			"asks for a member": {request(t, MACA, f.a, f.d), "answered"},
 			"to a member":       {datagram(t, MACD, MACA, f.a, f.d), "node"},
@@ -272,8 +271,8 @@ func TestRepliesToTheOutsideComeFromTheMembersMAC(t *testing.T) {
 	x := newWire(t)
 	x.changeRed(func(n *model.Network) { n.Gateway = model.Gateway{} })
 	for name, frame := range map[string][]byte{
-		"ARP":        request(t, macX, ipX, IPA),
-		"ND":         request(t, macX, ip6X, IP6A),
+		"ARP":        request(t, macX, netip.Addr{}, IPA),
+		"ND":         request(t, macX, netip.Addr{}, IP6A),
 		"ICMP error": DontFragment(UDPFrame(MACA, macX, false, 1, 1490)),
 	} {
 		got := x.fromOutside(frame)

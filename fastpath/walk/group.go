@@ -60,11 +60,17 @@ type fanOut struct {
 	paid      bool       // true once the sender's egress rate limit has let the frame pass
 }
 
+// isRequest reports whether the frame is an ARP or ND request, which has passed its own limit (lanrequests.go).
+func (x *fanOut) isRequest() bool { return x.kind == group.Request || x.kind == group.OwnerRequest }
+
 // narrowedTo marks the value of Frame.Hash that is the segment of the only member for a frame from an uplink.
 const narrowedTo = 1 << 32
 
-// carried returns the kind of the frame b in network n, which has multicast.
+// carried returns the kind of the frame b in network n.
 func carried(n *table.NetworkView, b []byte, l *packet.Layout) group.Kind {
+	if !n.Multicast.Enabled {
+		return group.None
+	}
 	kind, to := group.Of(b, l)
 	if kind == group.Broadcast && (!n.Multicast.Broadcasts || !n.IsBroadcast(to)) {
 		return group.None
@@ -78,7 +84,7 @@ func carried(n *table.NetworkView, b []byte, l *packet.Layout) group.Kind {
 // toGroup handles a broadcast or multicast frame from port p. If no group carries the frame, it returns false
 // and sets no verdict.
 func (w *Walk) toGroup(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) bool {
-	if !in.network.Multicast.Enabled || f.More != 0 {
+	if f.More != 0 {
 		return false
 	}
 	b := f.Bytes()
@@ -123,7 +129,7 @@ func (w *Walk) takeEveryone(p *table.Port, b []byte, heartbeat bool) bool {
 // fromGroup is like toGroup, for a decapsulated frame.
 func (w *Walk) fromGroup(n *table.NetworkView, f *Frame) bool {
 	b, l := f.Bytes(), &w.ingress.layout
-	if !n.Multicast.Enabled || !packet.Parse(b, l) {
+	if !packet.Parse(b, l) {
 		return false
 	}
 	b, segment, narrowed := group.Restore(b, l)
@@ -180,9 +186,8 @@ func (w *Walk) BeginGroup(s *table.Snapshot, from *table.Port, i int, f *Frame) 
 		return
 	}
 	x.outside.Target = in.network.Outside
-	x.toOutside = mayBroadcastOutside(s, from, in) && isFromBoundMAC(s, from, b)
-	isRequest := x.kind == group.Request || x.kind == group.OwnerRequest // these have their own limits
-	if len(x.rest) > 0 && !isRequest && w.exceedsCopies(from, f) {
+	x.toOutside = mayBroadcastOutside(s, from, in) && (x.kind == group.Announcement || isFromBoundMAC(s, from, b))
+	if len(x.rest) > 0 && !x.isRequest() && w.exceedsCopies(from, f) {
 		x.rest = nil
 		x.toOutside = x.toOutside && x.kind == group.Announcement // a failover must not depend on the load
 		x.none = ReasonGroupRate
@@ -214,7 +219,7 @@ func (w *Walk) NextOfGroup(s *table.Snapshot, c *Frame) bool {
 		w.refuseGroup(c)
 		return true
 	}
-	if x.from != nil && x.cost > copyCost {
+	if x.from != nil && x.cost > copyCost && !x.isRequest() {
 		cost := (x.cost - copyCost) * int64((x.frame.Len+copyLen-1)/copyLen)
 		w.sharedOf(x.from).buckets[limitCopies].Charge(w.Now, cost)
 	}
@@ -302,8 +307,6 @@ func (w *Walk) wantsFromOutside(s *table.Snapshot, p *table.Port) bool {
 		return asker == 0 || s.Allows(w.ingress.network, asker, p.Target())
 	case w.posesAsMember(s, p, b):
 		return false
-	case x.kind == group.Update:
-		return w.Uses(s, p, x.to)
 	}
 	return x.kind == group.Joined || p.Policies == nil || w.policyVerdict(s, p, rules.Ingress, w.ingress.sender, &x.frame).Passes()
 }

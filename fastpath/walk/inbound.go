@@ -34,7 +34,7 @@ func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingre
 	}
 	switch {
 	case r == ReasonExternalGroup && s.FDB(p.Net, mac48(b[6:])).Kind() == table.KindRemote && isMembersRequest(s, p, b, in):
-		w.askRelaxed(s, f, limitPassedMembers)
+		w.askRelaxed(p, f)
 	case r != ReasonNone:
 		f.Drop(r)
 	case !l.Plain && isARPOrND(b, l):
@@ -195,9 +195,7 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 	}
 	w.shared.noteDefence(p.Net, claimed(m))
 	w.signalOwner(s, p, b, claimed(m))
-	if ip := claimed(m); !ip.Is4() && ip.IsRoutable() {
-		w.noteUse(s, p, ip) // for isNeighbor
-	}
+	w.noteNeighbor(p, claimed(m))
 	switch to := receiver(s, p, b, target); {
 	case target.Kind() != table.KindLocal && isAbsentMember(s, p, claimed(m)):
 		f.Drop(ReasonExternalGroup) // a new member's broadcast can arrive before its bindings
@@ -214,7 +212,7 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 	case arpnd.NeedsView(m):
 		w.answerOutside(s, p, f, in, target, owner)
 	case m.Announcement || isReply(m):
-		w.announceFromOutside(p, f, in)
+		w.announceFromOutside(p, f)
 	default:
 		w.relayRouterDiscovery(s, p, f, in)
 	}

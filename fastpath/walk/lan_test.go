@@ -3,6 +3,7 @@
 package walk_test
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -113,22 +114,79 @@ func TestRelaxedMembersGetTheLANsRequestsForUnknownAddresses(t *testing.T) {
 	})
 }
 
-func TestAScanLeavesRoomForTheRequestsOfOthers(t *testing.T) {
+// addRelaxed adds ports with port security MAC.
+func (c *club) addRelaxed(count int) {
+	for i := range count {
+		id, err := c.NewPortID()
+		c.Must(err)
+		c.Must(c.SetPort(table.Port{ID: id, Name: fmt.Sprint("guest", i), Network: Red, MTU: 1500, Security: model.SecurityMAC}))
+	}
+}
+
+// scan sends a request from the LAN many times, and returns the number of copies that members get.
+func (c *club) scan(requests int, gap time.Duration) (copies int) {
+	s := c.Snapshot()
+	frame := c.asks('x', 'v')
+	for range requests {
+		c.w.Now += int64(gap)
+		c.each(s, 'x', frame, func(f *walk.Frame) {
+			if f.Verdict == walk.Local {
+				copies++
+			}
+		})
+	}
+	return copies
+}
+
+func TestAScanReachesEveryRelaxedMember(t *testing.T) {
+	onAMixedLAN(t, func(c *club) {
+		c.addRelaxed(18)
+		if got := c.scan(1024, 0); got != 1024*20 {
+			c.T.Errorf("20 members got %d copies of 1,024 requests", got)
+		}
+	})
+}
+
+func TestAFloodOfRequestsCausesFewCopiesAndLeavesRoomForOthers(t *testing.T) {
 	onAMixedLAN(t, func(c *club) {
 		c.removePrefixes()
-		scan := c.asks('x', 'v')
-		passed := 0
-		for range 2000 {
-			c.w.Now += int64(time.Millisecond)
-			if c.fates('x', scan) == "a b" {
-				passed++
-			}
-		}
-		if passed < 350 || passed > 356 {
-			c.T.Errorf("%d requests have passed in two seconds, want a burst of 256 and 50 per second", passed)
+		if got := c.scan(13000, 0); got != 25600 {
+			c.T.Errorf("a burst has caused %d copies, want 25,600", got)
 		}
 		c.want("another host", 'y', c.asks('y', 'v'), "a b")
 		c.want("a member", 'a', c.asks('a', 'v'), "lan b")
+		c.wantTargets("a known address", 'x', c.asks('x', 'c'), "c")
+		c.want("multicast", 'x', c.to(c.allHosts(), 'x', udp(1, 2)), "a b c d")
+		c.addRelaxed(18)
+		if got := c.scan(1000, time.Millisecond); got != 2500 {
+			c.T.Errorf("the next second has caused %d copies, want 2,500", got)
+		}
+	})
+}
+
+func TestAMemberHearsEachAskerWhoseAddressIsNotStatic(t *testing.T) {
+	onAMixedLAN(t, func(c *club) {
+		fromLease := func(owner byte) []byte { return request(c.T, hostMAC('b'), c.address('v'), c.address(owner)) }
+		c.wantTargets("an outside host", 'x', c.asks('x', 'c'), "c")
+		c.wantTargets("a guest", 'b', fromLease('c'), "c")
+		c.wantTargets("a guest on another node", 'b', fromLease('e'), "remote")
+		c.wantTargets("a static address", 'b', c.asks('b', 'c'), "answered")
+		c.wantTargets("another's static address", 'b', request(c.T, hostMAC('b'), c.address('e'), c.address('c')), "answered")
+		for _, host := range []byte("xb") {
+			c.wantTargets("a check for duplicates", host, request(c.T, hostMAC(host), netip.Addr{}, c.address('c')), "answered")
+		}
+		c.deny(Apps("c"), append(Apps("b"), model.IsolationPeer{Outside: true}))
+		c.wantTargets("it may not answer the host", 'x', c.asks('x', 'c'), "answered")
+		c.wantTargets("it may not answer the guest", 'b', fromLease('c'), "answered")
+	})
+}
+
+func TestRelaxedMembersHearTheFirstARPRequestFromAnAddress(t *testing.T) {
+	onAMixedLAN(t, func(c *club) {
+		c.want("from this node", 'a', request(c.T, hostMAC('a'), ipY, ipX), "lan b")
+		c.want("from another node", 'x', request(c.T, hostMAC('e'), ipY, ipX), "a b")
+		c.Must(c.SetNeighbor(Red, table.NeighborEntry{IP: ipY, MAC: hostMAC('a')}))
+		c.want("once it is learned", 'a', request(c.T, hostMAC('a'), ipY, ipX), "lan")
 	})
 }
 
@@ -286,7 +344,7 @@ func TestARangeHidesOutsideHostsOnlyFromStrictMembers(t *testing.T) {
 		c.want("request", 'b', c.asks('b', 'x'), "lan")
 		c.want("packet", 'b', c.unicast('b', 'x', udp(1, 2)), "lan")
 		c.want("multicast", 'x', c.to(c.allHosts(), 'x', udp(1, 2)), "a b")
-		c.wantTargets("the host asks", 'x', c.asks('x', 'b'), "answered")
+		c.wantTargets("the host asks", 'x', c.asks('x', 'b'), "b")
 		c.want("the host asks for a strict member", 'x', c.asks('x', 'c'), "external_inside_source")
 		c.want("the host has a member's address", 'x', c.announces('x', 'b'), "external_inside_source")
 

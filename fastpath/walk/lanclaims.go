@@ -169,7 +169,7 @@ func reachesAllNodes(b []byte, in *ingress) bool {
 	if isARPOrND(b, l) {
 		return arpnd.Parse(b, l, &in.message) == arpnd.OK && carriesAnnouncement(in.network, b, in)
 	}
-	return in.network.Multicast.Enabled && protocol.Of(b, l).IsHeartbeat() && carried(in.network, b, l) == group.AllHosts
+	return protocol.Of(b, l).IsHeartbeat() && carried(in.network, b, l) == group.AllHosts
 }
 
 // hasGivenWay reports whether the frames of port p for a MAC go to the LAN, although the FDB has that MAC at "owner".

@@ -12,26 +12,25 @@ import (
 	"picot.dev/picot/internal/ratelimit"
 )
 
-// On a LAN, the tables are certain only of static addresses. For the others, the hosts themselves get the ARP request or
-// Neighbor Solicitation:
+// On a LAN, the tables are certain only of static addresses. If an ARP request or Neighbor Solicitation is for another
+// address, or comes from one, the hosts themselves get it:
 //
-//	asker             learned address             unknown address
-//	an outside host   its owner, if on this node  the relaxed members on this node
-//	a relaxed member  its owner and the LAN       the LAN
-//	a strict member   (picot answers)             the LAN, except within the ranges
+//	asker             static address              learned address        unknown address
+//	an outside host   its owner, if on this node  the same               the relaxed members on this node
+//	a relaxed member  its owner (updatesOwner)    its owner and the LAN  the LAN
+//	a strict member   (picot answers)             (picot answers)        the LAN, except within the ranges
 //
 // A member's request for an unknown address also starts a search. But without prefixes, picot has no sender address that
 // every guest accepts. So there the relaxed members get the request itself: those of other nodes from the LAN.
 
 const (
-	// In each network a node passes on 100 requests per second, and fewer if they need more than 500 copies.
-	passCost     = int64(time.Second) / 100
-	passCopyCost = int64(time.Second) / 500
-	passBurst    = 256 * passCost
+	// The requests of an outside host may cause 2,500 copies per second. The burst lets it scan a /24 on a node with
+	// 100 relaxed members.
+	askCopyCost  = int64(time.Second) / 2500
+	askCopyBurst = 256 * 100 * askCopyCost
 )
 
-// answerOutside handles an outside host's request. Only the owner's node answers, and from the owner's MAC, so that the
-// switch learns where that MAC is.
+// answerOutside handles an outside host's request. The owner answers it, and so learns the asker's present MAC.
 func (w *Walk) answerOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {
 	b := f.Bytes()
 	m := &in.message
@@ -40,22 +39,19 @@ func (w *Walk) answerOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ing
 	n := lookUp(s, p, &in.layout, m, target, owner, v)
 	member := s.FDB(p.Net, n.MAC48())
 	w.signalOwner(s, p, b, m.Target)
-	limit := limitOutsideAnswers.ofSender(b)
 	switch {
 	case mayAskRelaxed(s, p, in):
-		w.askRelaxed(s, f, limitPassedOutside)
+		w.askRelaxed(p, f)
 	case member.Kind() != table.KindLocal:
 		f.Drop(ReasonExternalForeign)
 	case v.OwnerDown:
 		f.Drop(ReasonUnansweredPortDown)
 	case w.posesAsMember(s, s.Port(member), b):
 		w.refuseClaim(s, s.Port(member), f)
-	case !n.Movable() && !mayHaveLeft(s, member):
-		w.answer(p, limit, f, &in.layout, m, v)
-	case !w.take(p, limit):
-		f.Drop(ReasonAnswerRate)
+	case !n.Movable() && !mayHaveLeft(s, member) && (m.Probe || !canTalk(s, in.network, in.sender, member)):
+		// A probe would make a member that is just starting give its address up. An isolated member could not answer.
+		w.answer(p, f, &in.layout, m, v)
 	default:
-		// Only the member knows whether it is still here, and still has a learned or virtual address.
 		packet.Ethernet(b).SetDestination(v.MAC)
 		w.admit(s, p, f, b, member)
 	}
@@ -73,31 +69,30 @@ func mayAskRelaxed(s *table.Snapshot, p *table.Port, in *ingress) bool {
 // checksLinkLocal reports whether m is the duplicate address detection that every host runs when it starts.
 func checksLinkLocal(m *arpnd.Message) bool { return m.Probe && m.Target.IsLinkLocal6() }
 
-// askRelaxed gives the request f, which came from the LAN, to the relaxed members on this node.
-func (w *Walk) askRelaxed(s *table.Snapshot, f *Frame, limit limitKind) {
-	if !w.takePassed(s, f.Bytes(), limit) {
+// askRelaxed gives the request f, which the external port p has received, to the relaxed members on this node.
+func (w *Walk) askRelaxed(p *table.Port, f *Frame) {
+	copies := int64(len(w.ingress.network.Relaxed))
+	limit := &w.sharedOf(p).buckets[limitOutsideAsks.ofSender(f.Bytes())]
+	if !limit.Take(w.Now, ratelimit.Rate{Cost: copies * askCopyCost, Burst: askCopyBurst}) {
 		f.Drop(ReasonExternalRate)
 		return
 	}
 	f.toMembers(group.Request)
 }
 
-// takePassed counts the request b and returns true, if the relaxed members may get it. One sender gets half of the rate.
-func (w *Walk) takePassed(s *table.Snapshot, b []byte, limit limitKind) bool {
-	n := w.ingress.network
-	cost := min(max(passCost, int64(len(n.Relaxed))*passCopyCost), passBurst)
-	buckets := &w.sharedOf(s.Port(n.Outside)).buckets
-	ofSender := &buckets[limit.ofSender(b)]
-	ofAll := &buckets[limit+senderBuckets]
-	return ofSender.Take(w.Now, ratelimit.Rate{Cost: 2 * cost, Burst: 2 * passBurst}) &&
-		ofAll.Take(w.Now, ratelimit.Rate{Cost: cost, Burst: passBurst})
+// concernsRelaxed reports whether the relaxed members need a member's request for an unknown address. With prefixes
+// they do only if its sender's address is new, because they may still have an outside host's MAC for that (RFC 826).
+func concernsRelaxed(s *table.Snapshot, p *table.Port, in *ingress) bool {
+	m := &in.message
+	isNew := m.Op == arpnd.ARPRequest && in.network.Contains(m.Sender) && hostWith(s, p, m.Sender) == 0
+	return isNew || in.network.AnySubnet()
 }
 
 // isMembersRequest reports whether b, which a member of another node has broadcast on the LAN, is a request for the
 // relaxed members here. An outside host can forge it, so it must not claim more than that host could.
 func isMembersRequest(s *table.Snapshot, p *table.Port, b []byte, in *ingress) bool {
 	l, m := &in.layout, &in.message
-	if !in.network.AnySubnet() || !isARPOrND(b, l) || arpnd.Parse(b, l, m) != arpnd.OK {
+	if !isARPOrND(b, l) || arpnd.Parse(b, l, m) != arpnd.OK || !concernsRelaxed(s, p, in) {
 		return false
 	}
 	owner, _ := s.Neighbor(p.Net, m.Sender)
@@ -110,11 +105,11 @@ func isMembersRequest(s *table.Snapshot, p *table.Port, b []byte, in *ingress) b
 func (w *Walk) askLAN(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) bool {
 	n, b := in.network, f.Bytes()
 	leaves := w.concernsOutside(s, p, &in.message)
-	asksMembers := leaves && n.AnySubnet() && w.mayCopyRequest(s, p, b)
-	if !asksMembers || n.Isolated() || n.External.NodeSelector != "" {
+	asksMembers := leaves && concernsRelaxed(s, p, in) && w.mayCopyRequest(s, p, b)
+	if !asksMembers || !n.AnySubnet() || n.Isolated() || n.External.NodeSelector != "" {
 		w.signalUnanswered(s, p, b)
 	}
-	if asksMembers && mayAskRelaxed(s, p, in) && w.takePassed(s, b, limitPassedMembers) && w.take(p, limitAsks) {
+	if asksMembers && mayAskRelaxed(s, p, in) && w.take(p, limitAsks) {
 		f.toMembers(group.Request)
 		return true
 	}
@@ -134,6 +129,18 @@ func (w *Walk) askOwnerAndLAN(s *table.Snapshot, p *table.Port, f *Frame, in *in
 	}
 	f.toMembers(group.OwnerRequest)
 	return true
+}
+
+// updatesOwner reports whether the owner must get a member's request that picot could answer. An address that is not
+// static may have been an outside host's, whose MAC the owner would otherwise keep.
+func (w *Walk) updatesOwner(s *table.Snapshot, p *table.Port, in *ingress) bool {
+	m := &in.message
+	if !in.network.External.Enabled() || p.Strict() || m.Probe || w.retrying {
+		return false
+	}
+	sender, _ := s.Neighbor(p.Net, m.Sender)
+	owner := hostWith(s, p, m.Target)
+	return !sender.Static() && !claimsStatic(s, p, m) && owner != 0 && canTalk(s, in.network, in.sender, owner)
 }
 
 // mayCopyRequest reports whether the current request b of a member may go both to the LAN and to other members.

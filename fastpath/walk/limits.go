@@ -17,7 +17,7 @@ import (
 //	sharedState  the limits, and the records that keep repeated frames from using them up; one for all workers
 //	privatePort  the state of single flows, and of the worker's own queues; one for each worker
 //
-// A unicast frame from an endpoint's own addresses touches neither, unless it is a fragment or goes outside.
+// A unicast frame from an endpoint's own addresses touches neither, unless it is a fragment.
 
 // Limits are the rate limits that have a setting. Rates are per second, for all workers together.
 // A rate or burst of 0 allows no frames.
@@ -56,17 +56,13 @@ const (
 	limitAdvertisements // relayed Router Advertisements
 
 	// Each of these is the first of senderBuckets buckets; see ofSender.
-	limitOutsideAnswers
-	limitOutsideRequests   = limitOutsideAnswers + senderBuckets
-	limitOutsideEveryone   = limitOutsideRequests + senderBuckets
-	limitOutsideHeartbeats = limitOutsideEveryone + senderBuckets
+	limitOutsideAsks          // requests for unknown addresses; askRelaxed calculates their cost
+	limitOutsideAnnouncements = limitOutsideAsks + senderBuckets
+	limitOutsideRequests      = limitOutsideAnnouncements + senderBuckets
+	limitOutsideEveryone      = limitOutsideRequests + senderBuckets
+	limitOutsideHeartbeats    = limitOutsideEveryone + senderBuckets
 
-	// These count the requests of outside hosts and of members that the relaxed members get. Each has one more bucket, for
-	// all senders together.
-	limitPassedOutside = limitOutsideHeartbeats + senderBuckets
-	limitPassedMembers = limitPassedOutside + senderBuckets + 1
-
-	limitSignals  = limitPassedMembers + senderBuckets + 1 // add the snoop.SignalKind
+	limitSignals  = limitOutsideHeartbeats + senderBuckets // add the snoop.SignalKind
 	numPortLimits = limitSignals + limitKind(snoop.Unknown) + 1
 )
 
@@ -96,7 +92,7 @@ func portRates(l Limits) [numPortLimits]ratelimit.Rate {
 		limitAdvertisements: ratelimit.PerSecond(2, 10),
 	}
 	for i := range limitKind(senderBuckets) {
-		rates[limitOutsideAnswers+i] = rates[limitAnswers]
+		rates[limitOutsideAnnouncements+i] = rates[limitAsks]
 		rates[limitOutsideRequests+i] = rates[limitRequests]
 		rates[limitOutsideEveryone+i] = rates[limitEveryone]
 		rates[limitOutsideHeartbeats+i] = rates[limitHeartbeats]
@@ -145,6 +141,7 @@ type sharedState struct {
 	repeated, routed recentSignals // the signals about ARP and ND messages, and about routed packets
 	linkLocalChecks  linkLocalChecks
 	macs             macClaims
+	outsideNeighbors [4096]atomic.Uint64 // hashes of IPv6 addresses; see isNeighbor
 }
 
 // sharedPort is the part of sharedState for one port.
@@ -153,7 +150,6 @@ type sharedPort struct {
 	watched    atomic.Int32  // how many more of the port's frames are checked for a loop
 	reportsOut atomic.Uint64 // the number of IGMP and MLD reports that went outside
 	linkLocals newLinkLocals
-	used       usedAddresses
 
 	droppedIn, droppedOut, causes recentFlows
 
@@ -203,9 +199,6 @@ func (x *sharedPort) reset() {
 	}
 	for i := range x.linkLocals {
 		x.linkLocals[i].Store(0)
-	}
-	for i := range x.used {
-		x.used[i].Store(0)
 	}
 	x.watched.Store(0)
 	x.reportsOut.Store(0)

@@ -117,7 +117,7 @@ func ownerMustAnswer(s *table.Snapshot, p *table.Port, m *arpnd.Message, v *arpn
 	return !bound
 }
 
-// askOwner forwards the Neighbor Solicitation in f to the given MAC alone (RFC 6085 section 3).
+// askOwner forwards the ARP request or Neighbor Solicitation in f to the given MAC alone (RFC 6085 section 3).
 func (w *Walk) askOwner(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, owner packet.MAC) {
 	b := f.Bytes()
 	*(*packet.MAC)(b) = owner

@@ -80,6 +80,5 @@ func (w *Walk) probeInstead(s *table.Snapshot, p *table.Port, f *Frame, ip packe
 	f.Reason = ReasonNone
 	packet.Parse(f.Bytes(), &in.layout)
 	arpnd.Parse(f.Bytes(), &in.layout, &in.message)
-	w.noteUse(s, p, ip) // the guest must hear a defence
 	return w.broadcastOutside(s, p, f, in)
 }

@@ -15,6 +15,8 @@ func TestADormantPortSendsOnlyAnnouncementsOutside(t *testing.T) {
 	inBothFamilies(t, func(t *testing.T, f outsideFamily) {
 		x := newWire(t)
 		x.changePort(x.PortA, func(p *table.Port) { p.Dormant = true })
+		x.DeleteFDB(Red, MACA)
+		x.Must(x.SetFDB(Red, table.FDBEntry{MAC: MACA, Node: "node2", Segment: 7}))
 		rarp := make([]byte, arpnd.RARPLen)
 		arpnd.BuildRARP(rarp, MACA)
 		x.expect(x.fromPort(request(t, MACA, f.a, f.x)), "external_standby")

@@ -56,12 +56,6 @@ func (w *Walk) broadcastOutside(s *table.Snapshot, p *table.Port, f *Frame, in *
 
 // sendOutside directs the frame f to the external port of its network. It ignores the destination MAC.
 func (w *Walk) sendOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
-	// A member's cache may be older than this agent, or come from another node.
-	if l := &in.layout; l.L3Len != 0 {
-		if to := packet.Destination(f.Bytes(), l); in.network.IsOnLink(to) {
-			w.noteUse(s, p, to)
-		}
-	}
 	w.outside = true
 	w.admit(s, p, f, f.Bytes(), in.network.Outside)
 }

@@ -93,9 +93,6 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		default:
 			n := lookUp(s, p, l, m, target, owner, v)
 			agentAnswers = n.Movable() && w.signalRequest(s, p, b, n)
-			if in.network.Outside != 0 && !n.Static() {
-				w.noteUse(s, p, m.Target)
-			}
 		}
 	}
 	if m.Probe && isVirtual(p, m.Target) {
@@ -112,11 +109,11 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		if in.network.Outside != 0 && w.askOwnerAndLAN(s, p, f, in) {
 			return
 		}
-		if ownerMustAnswer(s, p, m, v) {
+		if ownerMustAnswer(s, p, m, v) || w.updatesOwner(s, p, in) {
 			w.askOwner(s, p, f, in, v.MAC)
 			return
 		}
-		w.answer(p, limitAnswers, f, l, m, v)
+		w.answer(p, f, l, m, v)
 	case arpnd.Forward, arpnd.NotARequest:
 		switch {
 		case answersPicot(in.network, m):
@@ -162,8 +159,8 @@ func answersPicot(n *table.NetworkView, m *arpnd.Message) bool {
 }
 
 // answer overwrites an ARP or ND request with its reply, if the limit of port p allows an answer.
-func (w *Walk) answer(p *table.Port, limit limitKind, f *Frame, l *packet.Layout, m *arpnd.Message, v *arpnd.View) {
-	if !w.take(p, limit) {
+func (w *Walk) answer(p *table.Port, f *Frame, l *packet.Layout, m *arpnd.Message, v *arpnd.View) {
+	if !w.take(p, limitAnswers) {
 		f.Drop(ReasonAnswerRate)
 		return
 	}

@@ -51,14 +51,22 @@ func TestEverydayProgramsWorkWithAHostOutside(t *testing.T) {
 	}
 }
 
+// parseMessage returns the ARP or ND message in a frame, or the zero value.
+func parseMessage(frame []byte) arpnd.Message {
+	var l packet.Layout
+	var m arpnd.Message
+	if !packet.Parse(frame, &l) || arpnd.Parse(frame, &l, &m) != arpnd.OK {
+		return arpnd.Message{}
+	}
+	return m
+}
+
 // countAnnouncements counts the gratuitous ARPs for ip that a host receives from the given sender.
 func countAnnouncements(c *kubelab.Cluster, host, sender *lab.Pod, ip string) *atomic.Int64 {
 	var count atomic.Int64
 	newWire(c, host).onFrame(func(b []byte) {
-		var l packet.Layout
-		var m arpnd.Message
-		valid := packet.Parse(b, &l) && arpnd.Parse(b, &l, &m) == arpnd.OK
-		if valid && m.Announcement && m.Target.String() == ip && net.HardwareAddr(b[6:12]).String() == sender.MAC {
+		m := parseMessage(b)
+		if m.Announcement && m.Target.String() == ip && net.HardwareAddr(b[6:12]).String() == sender.MAC {
 			count.Add(1)
 		}
 	})
@@ -69,22 +77,18 @@ func TestEachAnnouncementArrivesOnceWithoutTheAPIServer(t *testing.T) {
 	t.Parallel()
 	testkit.RequireTool(t, "arping")
 	const address, times = "10.0.0.50", 6
-	for name, c := range map[string]struct {
-		spec      string
-		atMembers int64
-	}{"default": {"", 0}, "multicast": {"multicast: Groups", times}} {
+	for name, spec := range map[string]string{"default": "", "multicast": "multicast: Groups"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			l := newOutsideLab(kubelab.New(t), c.spec)
+			l := newOutsideLab(kubelab.New(t), spec)
 			virtual := func(o *lab.PodOptions) { o.Spec = "virtualAddresses: [" + address + "]" }
 			old := l.NewPod(l.N1, "c", virtual)
 			next := l.NewPod(l.N2, "d", virtual)
 			router := l.host(254)
 			l.StartAgents(2)
 			l.Sh(old.Host, "ip addr add "+address+"/24 dev eth0", "arping -U -c1 -I eth0 "+address)
-			want := map[*lab.Pod]int64{router: times, l.near: c.atMembers, l.far: c.atMembers}
 			counts := map[*lab.Pod]*atomic.Int64{}
-			for host := range want {
+			for _, host := range []*lab.Pod{router, l.near, l.far} {
 				l.Reaches(next, host)
 				succeeds(l.Cluster, host, "ping -c1 -W1 "+address)
 				counts[host] = countAnnouncements(l.Cluster, host, next, address)
@@ -98,13 +102,11 @@ func TestEachAnnouncementArrivesOnceWithoutTheAPIServer(t *testing.T) {
 			for range times {
 				l.Sh(next.Host, "arping -U -c1 -I eth0 "+address)
 			}
-			for host, n := range want {
-				testkit.Until(t, host.Name+" has all announcements", func() bool { return counts[host].Load() >= n })
-				if n > 0 {
-					succeeds(l.Cluster, host, "ping -c1 -W1 "+address)
-				}
-				if got := counts[host].Load(); got != n {
-					t.Errorf("%s got %d announcements, want %d", host.Name, got, n)
+			for host, count := range counts {
+				testkit.Until(t, host.Name+" has all announcements", func() bool { return count.Load() >= times })
+				succeeds(l.Cluster, host, "ping -c1 -W1 "+address)
+				if got := count.Load(); got != times {
+					t.Errorf("%s got %d announcements, want %d", host.Name, got, times)
 				}
 			}
 		})
@@ -118,9 +120,7 @@ func TestMembersFollowTheAddressOfAHostOutside(t *testing.T) {
 	const address = "10.0.0.250"
 	l := newOutsideLab(kubelab.New(t), "portSecurity: MAC")
 	holders := []*lab.Pod{l.host(201), l.host(202), l.NewPod(l.N1, "c")}
-	bystander := l.NewPod(l.N2, "d")
 	l.begin()
-	overheard := countAnnouncements(l.Cluster, bystander, holders[1], address)
 	for i, holder := range holders {
 		l.Sh(holder.Host, "ip addr add "+address+"/24 dev eth0", "arping -U -c1 -I eth0 "+address)
 		for _, client := range []*lab.Pod{l.near, l.far} {
@@ -130,9 +130,6 @@ func TestMembersFollowTheAddressOfAHostOutside(t *testing.T) {
 			succeeds(l.Cluster, client, "ip neigh show "+address+" | grep "+holder.MAC)
 		}
 		l.Sh(holder.Host, "ip addr del "+address+"/24 dev eth0")
-	}
-	if overheard.Load() > 0 {
-		t.Error("a member that does not use the address got the announcement")
 	}
 }
 

@@ -130,7 +130,7 @@ func TestPodsAndSilentPhysicalHostsShareASubnet(t *testing.T) {
 }
 
 // storm returns broadcast and multicast frames from random MACs. The frames claim random addresses of the network red,
-// including those of the pods. They spare the physical hosts, whose announcements reach the pods that use them.
+// including those of the pods. They spare the physical hosts, whose announcements reach the pods.
 func storm(t *testing.T, asked *lab.Pod) (frames [][]byte) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 1000 {
@@ -147,6 +147,7 @@ func storm(t *testing.T, asked *lab.Pod) (frames [][]byte) {
 	return frames
 }
 
+// A pod gets only the announcements, and the requests for its own addresses.
 func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
 	t.Parallel()
 	l := newOutsideLab(kubelab.New(t), "")
@@ -158,7 +159,9 @@ func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
 	var heard atomic.Int64
 	for _, p := range []*lab.Pod{l.near, l.far} {
 		newWire(l.Cluster, p).onFrame(func(frame []byte) {
-			if frame[7] == 0xba {
+			m := parseMessage(frame)
+			isForPod := m.Announcement || slices.Contains(p.Addresses, m.Target.Addr())
+			if frame[7] == 0xba && !isForPod {
 				heard.Add(1)
 			}
 		})
@@ -179,8 +182,8 @@ func TestStormOutsideEndsAtTheExternalPort(t *testing.T) {
 	})
 	after := l.port()
 	t.Logf("%d frames in %v caused %d writes", after.RX-before.RX, time.Since(began).Round(time.Millisecond), l.bindingWrites()-writes)
-	if after.Local != before.Local || after.Remote != before.Remote || heard.Load() != 0 {
-		t.Errorf("the pods received %d storm frames, want none forwarded; port before: %+v, after: %+v", heard.Load(), before, after)
+	if after.Remote != before.Remote || heard.Load() != 0 {
+		t.Errorf("the pods received %d storm frames that are not for them; port before: %+v, after: %+v", heard.Load(), before, after)
 	}
 	if got := l.bindingWrites() - writes; got > 0 {
 		t.Errorf("the storm caused %d writes, want none", got)

@@ -254,14 +254,17 @@ func (l *lanLab) finds(from testnet.Commander, addresses ...netip.Addr) {
 }
 
 // isBound reports whether an address has a Neighbor.
-func (l *lanLab) isBound(a netip.Addr) bool {
+func (l *lanLab) isBound(a netip.Addr) bool { return l.neighborUID(a) != "" }
+
+// neighborUID returns the UID of an address's Neighbor, or "" if it has none.
+func (l *lanLab) neighborUID(a netip.Addr) string {
 	_, _, neighbors := l.Lists()
 	for _, n := range neighbors {
 		if string(n.Spec.IP) == a.String() {
-			return true
+			return string(n.UID)
 		}
 	}
-	return false
+	return ""
 }
 
 // waitBound waits until picot has learned the addresses.

@@ -37,8 +37,7 @@ func (l *lanLab) membersFollowVRRP() {
 	}
 	clients := []*lab.Pod{l.host("desktop", 33), l.leasedGuest(l.N1, "client").Pod}
 	for _, c := range clients {
-		// The clients never check a cached MAC, so they must get the announcements.
-		testkit.Must(l.T, c.Sysctl("net.ipv4.neigh.eth0.delay_first_probe_time=3600", "net.ipv6.neigh.eth0.delay_first_probe_time=3600"))
+		l.trustCache(c) // so it must get the announcements
 	}
 	wantAnswers := func(when string, fromBackup bool) {
 		l.T.Helper()

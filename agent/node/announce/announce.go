@@ -16,7 +16,6 @@ import (
 	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/arpnd"
-	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -28,7 +27,6 @@ import (
 type Manager struct {
 	config manager.Config
 	engine manager.Sender
-	uses   func(table.PortID, packet.IP) bool // nil without a data path
 	tables *tables.Tables
 	ports  *ports.Manager
 	log    *slog.Logger
@@ -73,7 +71,6 @@ func New(c manager.Config, t *tables.Tables, p *ports.Manager) *Manager {
 func (m *Manager) OnUpdate(u *manager.Update) {
 	if u.DataPath != nil {
 		m.engine = u.DataPath.Sender
-		m.uses = u.DataPath.Engine.UsesOutside
 	}
 	m.onDesired(u.Now, u.Desired, u.Replaced)
 }
@@ -100,7 +97,7 @@ func (m *Manager) onDesired(now time.Time, d model.Delta, replaced tables.Replac
 			m.gone[k] = old
 		case v != nil:
 			moved := (known && old.mac != v.MAC) || (!known && m.movedAroundStart(v))
-			if moved || (replaced.Neighbors[k] == nil && m.wasOutside(k, v)) {
+			if moved || (replaced.Neighbors[k] == nil && m.isAssignedOnLAN(k.Network, v)) {
 				m.pending[k] = nil
 			} else if port, ok := m.externalPort(k.Network, v); ok && m.isNewHere(k, replaced.Neighbors[k]) {
 				m.pending[k] = map[int]bool{port: true}
@@ -119,17 +116,12 @@ func (m *Manager) onDesired(now time.Time, d model.Delta, replaced tables.Replac
 	}
 }
 
-// wasOutside reports whether a local workload may know an outside host's MAC for the address k, which nb now binds.
-func (m *Manager) wasOutside(k model.Key, nb *model.Binding) bool {
-	if _, open := m.tables.Port(model.ExternalEndpoint(k.Network)); !open || m.uses == nil {
-		return false
-	}
-	for p := range m.ports.Attached() {
-		if p.Endpoint != nb.Endpoint.EndpointKey && m.uses(p.ID, k.IP) && m.isInNetwork(p.ID.Index(), k.Network) {
-			return true
-		}
-	}
-	return false
+// isAssignedOnLAN reports whether picot has assigned the address of nb, and the network has an open external port. Other
+// hosts may then know an outside host's MAC for it. The host of a learned or virtual address speaks for itself: it may
+// have left before its binding is stored, or may only have answered for an address of another interface.
+func (m *Manager) isAssignedOnLAN(network string, nb *model.Binding) bool {
+	_, open := m.tables.Port(model.ExternalEndpoint(network))
+	return open && nb.Static && !nb.Virtual && !nb.Derived
 }
 
 // movedAroundStart reports whether an address may have moved shortly before this agent started. The previous
@@ -212,13 +204,11 @@ func (m *Manager) recipients(network string, nb *model.Binding) map[int]bool {
 }
 
 // externalPort returns the index of the network's external port, if it is open and this node may announce nb there.
-// The host of a learned or virtual address announces it by itself, and may have left before its binding is stored.
 func (m *Manager) externalPort(network string, nb *model.Binding) (int, bool) {
-	p, ok := m.tables.Port(model.ExternalEndpoint(network))
+	p, _ := m.tables.Port(model.ExternalEndpoint(network))
 	owner, _ := m.tables.Port(nb.Endpoint.EndpointKey)
 	here := nb.Node == m.config.NodeName && !owner.Dormant
-	assigned := nb.Static && !nb.Virtual && !nb.Derived
-	return p.ID.Index(), ok && here && assigned
+	return p.ID.Index(), here && m.isAssignedOnLAN(network, nb)
 }
 
 // isNewHere reports whether no local workload has had the address k until now, and no announcement of it is queued.
