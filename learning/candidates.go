@@ -239,7 +239,7 @@ func (c *Core) askClaimants(e *entry, n *model.Network) {
 		p := c.ports[x.port]
 		x.next = 0
 		if x.ip != (packet.IP{}) && c.isCandidate(e, n, p, x.mac) {
-			c.tryProbe(Probe{Port: p.ID, IP: x.ip, MAC: x.mac, Tags: x.tags})
+			c.tryProbe(Probe{Port: p.ID, IP: x.ip, MAC: x.mac, Tags: x.tags, Decisive: true})
 		}
 	}
 }

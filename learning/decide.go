@@ -284,7 +284,7 @@ func (c *Core) probe(e *entry, p *port) {
 	}
 	c.local(e).probed = c.now.Mono
 	c.wakeAt(e.probed + c.opt.ProbeEvery.Nanoseconds())
-	c.sendProbe(Probe{Port: p.ID, IP: e.key.IP, MAC: e.b.MAC, Tags: e.tags, Repeated: repeated})
+	c.sendProbe(Probe{Port: p.ID, IP: e.key.IP, MAC: e.b.MAC, Tags: e.tags, Decisive: repeated})
 }
 
 func (c *Core) sendProbe(x Probe) {
@@ -307,7 +307,7 @@ func (c *Core) probeOldPort(k model.Key, old model.Binding, tags packet.Tags) {
 	}
 	for _, ip := range all {
 		if ip.Is4() {
-			c.sendProbe(Probe{Port: p.ID, IP: ip, MAC: k.MAC, Tags: tags})
+			c.sendProbe(Probe{Port: p.ID, IP: ip, MAC: k.MAC, Tags: tags, Decisive: true})
 			return
 		}
 	}

@@ -236,7 +236,7 @@ const maxOwnerAddresses = 8
 
 // probeOwner probes the owner of e on its port p, and reports whether it could.
 func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
-	x := Probe{Port: p.ID, IP: e.key.IP, MAC: e.mac(), Tags: e.tags, Repeated: e.inquiry.probes > 0}
+	x := Probe{Port: p.ID, IP: e.key.IP, MAC: e.mac(), Tags: e.tags, Decisive: e.inquiry.probes > 0}
 	if !e.key.IsNeighbor() {
 		all := sortedIPs(c.bound[e.key])
 		for _, ip := range all[:min(len(all), maxOwnerAddresses)] {

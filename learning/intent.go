@@ -16,8 +16,8 @@ type Probe struct {
 	IP   packet.IP
 	MAC  packet.MAC // zero if the probe is for all hosts behind the port
 	Tags packet.Tags
-	// Repeated is true if the host has not answered the probe before this one.
-	Repeated bool
+	// Decisive is true if the host has ignored the probe before this one, or gets no other.
+	Decisive bool
 	// Search is true for the probe of a search (arpnd.BuildSearch), whose sender's address is From.
 	Search bool
 	From   packet.IP

@@ -44,13 +44,13 @@ func TestAProbeComesFromTheGatewayOrFromAddressesOfNoHost(t *testing.T) {
 	}
 }
 
-func TestWithoutPrefixesOnlyARepeatedProbeComesFromTheHostsSubnet(t *testing.T) {
+func TestWithoutPrefixesOnlyADecisiveProbeComesFromTheHostsSubnet(t *testing.T) {
 	const linkLocal = "169.254.192.101"
 	n := &model.Network{ID: 100, External: model.External{Device: "eth1"}}
 	l := &Learner{portNetworks: map[table.PortID]*model.Network{benchPort: n}}
 	for _, c := range []struct {
 		target   string
-		repeated bool
+		decisive bool
 		want     []string
 	}{
 		{"10.0.1.7", false, []string{linkLocal}},
@@ -59,7 +59,7 @@ func TestWithoutPrefixesOnlyARepeatedProbeComesFromTheHostsSubnet(t *testing.T) 
 	} {
 		var r arpRecorder
 		target := packet.IPFromAddr(netip.MustParseAddr(c.target))
-		l.probe(&r, learning.Probe{Port: benchPort, IP: target, MAC: packet.MAC{2}, Repeated: c.repeated})
+		l.probe(&r, learning.Probe{Port: benchPort, IP: target, MAC: packet.MAC{2}, Decisive: c.decisive})
 		if !slices.Equal(r.senders, c.want) {
 			t.Errorf("%+v: the probes come from %v", c, r.senders)
 		}

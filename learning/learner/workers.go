@@ -123,7 +123,7 @@ func sendersOf(n *model.Network, p learning.Probe) []packet.IP {
 		return []packet.IP{p.From}
 	}
 	senders := arpnd.Senders(n, p.IP)
-	if first := packet.IPFrom4(p.IP.V4() &^ 0xff); p.Repeated && p.IP.Is4() && n.AnySubnet() && first != p.IP {
+	if first := packet.IPFrom4(p.IP.V4() &^ 0xff); p.Decisive && p.IP.Is4() && n.AnySubnet() && first != p.IP {
 		// A strict reverse path filter needs a sender in the host's subnet, which picot does not know. The first address
 		// of its /24 nearly always fits. It is the last resort, because in a larger subnet a host may have it.
 		senders[0] = first
