@@ -224,21 +224,20 @@ func (a *Agent) apply(now time.Time) manager.Result {
 // onPublished runs whenever the workers may have received new tables.
 func (a *Agent) onPublished() {
 	a.dhcp.TablesChanged()
-	a.observePorts()
+	if a.learner != nil {
+		a.learner.SnoopPorts(a.engine, a.workloadPorts(), a.node.State(), a.desiredSynced)
+	}
 }
 
-// observePorts tells the learner which workload ports exist and whether they are up.
-func (a *Agent) observePorts() {
-	if a.learner == nil {
-		return
-	}
+// workloadPorts returns the ports at which picot may learn.
+func (a *Agent) workloadPorts() map[table.PortID]learning.Port {
 	ports := map[table.PortID]learning.Port{}
 	for _, p := range a.node.Ports() {
 		if p.ID != 0 && !p.Endpoint.IsExternal() {
 			ports[p.ID] = learning.Port{ID: p.ID, Endpoint: p.Endpoint, Up: p.Up}
 		}
 	}
-	a.learner.SnoopPorts(a.engine, ports, a.node.State(), a.desiredSynced)
+	return ports
 }
 
 // ask runs f in the event loop and waits for f to return. It fails if ctx ends before the loop accepts f.

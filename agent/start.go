@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/lifecycle/upgrade"
+	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
 )
 
@@ -53,7 +54,12 @@ func (a *Agent) begin(ctx context.Context) error {
 }
 
 func (a *Agent) takeOver() error {
-	engine, pause, err := a.owner.TakeOver(a.node)
+	engine, pause, err := a.owner.TakeOver(a.node, func(e *fastpath.Engine) {
+		// The learner starts only when the old agent has ended, and a host may announce itself before that.
+		if a.learner != nil {
+			a.learner.Snoop(e, a.workloadPorts(), a.node.State())
+		}
+	})
 	if err == nil {
 		a.engine = engine
 		a.keptWorkers = a.owner.Workers()

@@ -135,6 +135,16 @@ func sendersOf(n *model.Network, p learning.Probe) []packet.IP {
 // the learner. The caller sets the flag "all" once s is the complete desired state, which means that no port
 // is missing. The agent's loop calls SnoopPorts each time it has given the workers new forwarding tables.
 func (l *Learner) SnoopPorts(e Workers, ports map[table.PortID]learning.Port, s *model.State, all bool) {
+	l.Snoop(e, ports, s)
+	if !maps.Equal(ports, l.knownPorts) || (all && !l.knowsAll) {
+		l.knownPorts = ports
+		l.knowsAll = all
+		l.onPorts(ports, all)
+	}
+}
+
+// Snoop only makes the workers report. Their reports wait in their queues until the learner starts.
+func (l *Learner) Snoop(e Workers, ports map[table.PortID]learning.Port, s *model.State) {
 	l.portNetworks = make(map[table.PortID]*model.Network, len(ports))
 	for id, p := range ports {
 		n := s.Networks[s.Endpoints[p.Endpoint].Network]
@@ -143,10 +153,5 @@ func (l *Learner) SnoopPorts(e Workers, ports map[table.PortID]learning.Port, s 
 		if err := e.Snoop(id, o); err != nil {
 			l.log.Error("learning is not enabled on the port", "endpoint", p.Endpoint.String(), "error", err)
 		}
-	}
-	if !maps.Equal(ports, l.knownPorts) || (all && !l.knowsAll) {
-		l.knownPorts = ports
-		l.knowsAll = all
-		l.onPorts(ports, all)
 	}
 }

@@ -70,6 +70,32 @@ func TestOneAnnouncementIsEnough(t *testing.T) {
 	}
 }
 
+// The new agent's workers forward while the old agent is still ending. They must report what they see in that time.
+func TestNoAnnouncementIsMissedDuringATakeover(t *testing.T) {
+	t.Parallel()
+	l := newLearnLab(t, "--learn-probe=100s", "--learn-expiry=300s")
+	done := make(chan error, 1)
+	go func() { done <- l.N1.TakeOver(testkit.Context(t)) }()
+	missing := map[string]bool{}
+	for len(done) == 0 && len(missing) < 100 {
+		guest := hostN(1 + len(missing))
+		missing[guest.V4.String()] = true
+		l.w1.send(guest.GARP(t))
+		time.Sleep(20 * time.Millisecond) // spreads the announcements over the takeover
+	}
+	testkit.Must(t, <-done)
+	l.Eventually("all guests to have a Neighbor", func() error {
+		_, _, neighbors := l.Lists()
+		for _, n := range neighbors {
+			delete(missing, string(n.Spec.IP))
+		}
+		if len(missing) > 0 {
+			return fmt.Errorf("missing: %v", missing)
+		}
+		return nil
+	})
+}
+
 // An address moves while node1's agent hears nothing from the API server, and a new agent then takes over. It finds
 // the new MAC in its first list, and must still tell the workloads.
 func TestMoveThatTheOldAgentMissedIsAnnounced(t *testing.T) {

@@ -92,22 +92,25 @@ func (a *Owner) OldFunction() uint16 { return a.old.offer.Function }
 // successor holds the new agent's state while it takes over from the old agent.
 type successor struct {
 	*Owner
-	node   *node.Node
-	engine *fastpath.Engine
-	pause  time.Duration
+	node     *node.Node
+	engine   *fastpath.Engine
+	pause    time.Duration
+	prepared func(*fastpath.Engine)
 }
 
 // TakeOver takes over the old agent's ports and sockets. The managers in n must already
 // know the desired state and the devices. TakeOver returns the running engine, and for how long forwarding
 // was paused. After an error, call StartCold.
-func (a *Owner) TakeOver(n *node.Node) (*fastpath.Engine, time.Duration, error) {
+//
+// TakeOver calls "prepared" with the new engine before its workers read their first frame.
+func (a *Owner) TakeOver(n *node.Node, prepared func(*fastpath.Engine)) (*fastpath.Engine, time.Duration, error) {
 	if a.old.refused != nil {
 		return nil, 0, a.old.refused
 	}
 	if old := a.old.offer.Transport; old != n.Transport() {
 		return nil, 0, fmt.Errorf("the old agent's sockets are for the transport %q, not for %s", old, n.Transport())
 	}
-	s := &successor{Owner: a, node: n}
+	s := &successor{Owner: a, node: n, prepared: prepared}
 	r, err := s.takeSockets(a.old)
 	for tries := 1; errors.Is(err, unix.EBUSY) && tries < maxPrepareTries; tries++ {
 		err = a.restartTakeover(err)
@@ -214,6 +217,7 @@ func (a *successor) takeSockets(t *takeover) (*ready, error) {
 	a.node.ResolveNodes()
 	a.node.InheritSessions(r.Sessions)
 	a.engine.Publish(a.node.Compile())
+	a.prepared(a.engine)
 	runtime.GC() // collect garbage now, so that no collection runs while forwarding is paused
 	pause, err := a.switchOver(t, r, page)
 	if err != nil {
