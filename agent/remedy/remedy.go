@@ -74,6 +74,16 @@ func For(s *table.Snapshot, p *table.Port, d walk.DroppedFlow) (Advice, bool) {
 		a.Cause = "port security allows only the endpoint's MAC"
 		a.Remedy = "let VRRP use the interface's own MAC: in keepalived, remove use_vmac"
 		return a, p.Security.Enforced()
+	case walk.CauseForeignMAC:
+		a.Frames = "frames from another MAC"
+		a.Cause = "port security allows only the endpoint's MAC " + p.MAC.String()
+		a.Remedy = "let the workload use its endpoint's MAC; if it needs several, as for a macvlan, and all members trust it, " + x.grant("portSecurity: None")
+		return a, p.Security.Enforced()
+	case walk.CauseTagged:
+		a.Frames = "frames with a VLAN tag"
+		a.Cause = "tagged frames reach only members, and never the LAN"
+		a.Remedy = "create a Network for each VLAN, with spec.external.vlan, and give the workload an untagged interface in each"
+		return a, n.External.Enabled()
 	case walk.CauseEtherType:
 		a.Cause, a.Remedy = "port security MACAndIP allows only IP, ARP and wake-on-LAN", x.grant("portSecurity: MAC")
 		return a, p.Security == model.SecurityMACAndIP

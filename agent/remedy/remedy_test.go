@@ -61,6 +61,11 @@ func explain(t *testing.T, frame []byte, c change) (text string, trace walk.Trac
 	}
 	n.Must(n.SetNetwork(network))
 	n.Must(n.SetPort(p))
+	if network.External.Enabled() {
+		id, err := n.NewPortID()
+		n.Must(err)
+		n.Must(n.SetPort(table.Port{ID: id, Name: "eth1", Network: Red, MTU: 1500, Packet: true, External: true}))
+	}
 	n.Must(n.SetNeighbor(Red, table.NeighborEntry{IP: IPB, MAC: MACB, Static: true}))
 	n.Must(n.SetNeighbor(Red, table.NeighborEntry{IP: Addr("10.0.0.99"), MAC: MACB, Static: true, Virtual: true}))
 	s := n.Snapshot()
@@ -128,6 +133,7 @@ func TestEachCauseNamesItsProtocolAndSetting(t *testing.T) {
 		{announcement(t, "192.0.2.1"), nil, "PortSecurityDenied", "add the subnet of 192.0.2.1 to spec.prefixes"},
 		{announcement(t, IPB.String()), nil, "PortSecurityDenied", "use a free address"},
 		{raw(MACB, packet.MAC{0, 0, 0x5e, 0, 1, 51}, 0x88, 0xb5), nil, "PortSecurityDenied frames from the virtual MAC", "remove use_vmac"},
+		{ARPFrame(t, packet.Broadcast, MACUnknown, 1, IPA, IPB), nil, "PortSecurityDenied frames from another MAC", "portSecurity: None"},
 		{raw(MACB, MACA, 0x88, 0x47), nil, "PortSecurityDenied MPLS", "portSecurity: MAC}"},
 		{Tagged(raw(MACB, MACA, 8, 0x42), 0, 0, 0), nil, "PortSecurityDenied a frame with a third VLAN tag", `portSecurity: None`},
 		{advertisement, nil, "PortSecurityDenied a Router", "roles: [Router]} first in spec.grants of Network red, and set spec.dhcp.routerAdvertisements: Network"},
@@ -137,6 +143,41 @@ func TestEachCauseNamesItsProtocolAndSetting(t *testing.T) {
 	} {
 		if got, trace := explain(t, c.frame, c.change); !strings.HasPrefix(got, c.frames) || !strings.Contains(got, c.remedy) {
 			t.Errorf("%s gets %q, want %q with %q", trace.Reason, got, c.frames, c.remedy)
+		}
+	}
+}
+
+func TestTaggedFramesForTheLANAdviseANetworkForEachVLAN(t *testing.T) {
+	withoutLAN := func(n *model.Network, p *table.Port) {
+		n.DHCP.ServerInNetwork = true
+		p.Security = model.SecurityMAC
+	}
+	onLAN := func(n *model.Network, p *table.Port) {
+		withoutLAN(n, p)
+		n.External.Device = "eth1"
+	}
+	host6 := Addr("fd00:10::201")
+	solicitedMAC, solicited := Solicited(host6)
+	for name, c := range map[string]struct {
+		frame   []byte
+		advised bool
+	}{
+		"ARP request":              {ARPFrame(t, packet.Broadcast, MACA, 1, Addr("192.0.2.2"), Addr("192.0.2.1")), true},
+		"Neighbor Solicitation":    {NSFrame(t, solicitedMAC, MACA, IP6A, solicited, host6), true},
+		"DHCP request":             {DHCPFrame(t, packet.Broadcast, MACA, MACA, Addr("0.0.0.0"), AllHosts, 67), true},
+		"unicast":                  {raw(MACUnknown, MACA, 0x88, 0xb5), true},
+		"unicast to a member":      {raw(MACB, MACA, 0x88, 0xb5), false},
+		"ARP request for a member": {ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPB), false},
+	} {
+		got, trace := explain(t, Tagged(c.frame, 7), onLAN)
+		if strings.Contains(got, "a Network for each VLAN") != c.advised {
+			t.Errorf("%s: %s gets %q, want advice: %t", name, trace.Reason, got, c.advised)
+		}
+		if got, _ := explain(t, Tagged(c.frame, 7), withoutLAN); got != "" {
+			t.Errorf("%s without a LAN: unexpected advice %q", name, got)
+		}
+		if got, _ := explain(t, c.frame, onLAN); got != "" {
+			t.Errorf("%s without a tag: unexpected advice %q", name, got)
 		}
 	}
 }

@@ -25,6 +25,8 @@ const (
 	CauseGroupRate                // the port sends more to groups than it may
 	CauseAddress                  // the endpoint does not have the address in DroppedFlow.Peer
 	CauseVirtualMAC               // the source is the MAC of a VRRP router
+	CauseForeignMAC               // the source is any other MAC that the endpoint does not have
+	CauseTagged                   // the frame has a VLAN tag, so it cannot leave through the external port
 	CauseEtherType                // port security MAC would allow the protocol
 	CauseHidden                   // only port security None would allow the encapsulation
 	CauseRouter                   // the Network does not take Router Advertisements from the endpoint
@@ -43,8 +45,6 @@ func (d DroppedFlow) Key() DroppedFlow {
 		key.Service = d.Service
 	case CauseAddress, CauseConflict:
 		key.Peer = d.Peer
-		key.Protocol = protocol.Unknown
-	case CauseVirtualMAC:
 		key.Protocol = protocol.Unknown
 	}
 	return key
@@ -92,6 +92,14 @@ func (w *Walk) noteGroup(p *table.Port, f *Frame, in *ingress) {
 		w.noteCause(p, f, CauseMulticast)
 	case id != protocol.Unknown:
 		w.noteCause(p, f, CauseNoSetting)
+	}
+}
+
+// noteTagged reports a dropped frame with a VLAN tag, if a host on the LAN could have received it without the tag.
+func (w *Walk) noteTagged(p *table.Port, f *Frame) {
+	needsLAN := f.Reason == ReasonExternalTagged || f.Reason == ReasonUnansweredUnknown || f.Reason == ReasonNoServer
+	if needsLAN && w.ingress.network.Outside != 0 {
+		w.sample(p, f, DroppedFlow{Cause: CauseTagged})
 	}
 }
 

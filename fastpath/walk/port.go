@@ -46,6 +46,9 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 	}
 	for i := range frames {
 		w.fromPort(s, p, &frames[i], in, w.targets[i], w.owners[i])
+		if in.layout.Tags != 0 {
+			w.noteTagged(p, &frames[i])
+		}
 	}
 }
 

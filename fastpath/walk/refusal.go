@@ -44,11 +44,18 @@ func (w *Walk) noteRefusal(p *table.Port, r Refusal) {
 func (w *Walk) dropForeignMAC(p *table.Port, f *Frame, l *packet.Layout) {
 	b := f.Bytes()
 	f.Drop(foreignMACReason(b, l))
-	if f.Reason == ReasonSpoofedMAC && !mayBeFromPodBridge(b, l) {
+	if f.Reason != ReasonSpoofedMAC {
+		return
+	}
+	fromGuest := !mayBeFromPodBridge(b, l)
+	if fromGuest {
 		w.noteRefusal(p, Refusal{Reason: ReasonSpoofedMAC, MAC: packet.MAC(b[6:12])})
 	}
-	if f.Reason == ReasonSpoofedMAC && isVRRPMAC(mac48(b[6:])) {
+	switch {
+	case isVRRPMAC(mac48(b[6:])):
 		w.sample(p, f, DroppedFlow{Cause: CauseVirtualMAC})
+	case fromGuest:
+		w.sample(p, f, DroppedFlow{Cause: CauseForeignMAC})
 	}
 }
 

@@ -117,6 +117,7 @@ func (s *suspect) describe(r walk.Refusal, n *table.NetworkView) finding.Finding
 	case r.Reason == walk.ReasonSpoofedMAC:
 		f.Cause = fmt.Sprintf(dropsAll+"the MAC %s, and its endpoint has %s", r.MAC, s.port.MAC)
 		f.Remedy = fmt.Sprintf("give the workload the MAC %s, or its endpoint the MAC %s; for a VM, set macAddress of its interface and restart it", s.port.MAC, r.MAC)
+		f.Remedy += ". If it needs several MACs, as for a macvlan, and all members trust it, give it portSecurity: None in spec.grants of Network " + n.Name
 	case n.Contains(r.IP):
 		f.Cause = fmt.Sprintf(dropsAll+"the address %s, which its endpoint does not have", r.IP)
 		f.Remedy = fmt.Sprintf("let the workload use its endpoint's addresses, as by DHCP, or ask for %s, or set spec.portSecurity: MAC in Network %s", r.IP, n.Name)

@@ -135,3 +135,12 @@ func TestAnIPv4LinkLocalAddressIsOutsideThePrefixes(t *testing.T) {
 		t.Errorf("got %+v, want %s", f, finding.WorkloadOutsidePrefixes)
 	}
 }
+
+// A guest that sends only through a macvlan looks like one with a wrong MAC.
+func TestRemedyForAnotherMACCoversAMacvlan(t *testing.T) {
+	var s suspect
+	f := s.describe(walk.Refusal{Reason: walk.ReasonSpoofedMAC}, &table.NetworkView{})
+	if !strings.Contains(f.Remedy, "portSecurity: None") {
+		t.Errorf("got the remedy %q, want portSecurity: None in it", f.Remedy)
+	}
+}
