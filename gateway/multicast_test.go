@@ -100,3 +100,64 @@ func TestLabMulticastMissesOnlyTheFollowers(t *testing.T) {
 		})
 	}
 }
+
+// Other broadcasts and multicast also miss only the followers. picot overrides neither the flows of other programs, nor
+// the switch's rules for link protocols and its multicast snooping.
+func TestLabOtherGroupsMissOnlyTheFollowers(t *testing.T) {
+	t.Parallel()
+	const all = "ff:ff:ff:ff:ff:ff"
+	cases := []struct {
+		name, from, to   string
+		steered, snooped bool
+	}{
+		{name: "DHCP answer", from: "phys0", to: all + ",udp,udp_dst=68", steered: true},
+		{name: "DHCP request", from: "trunk", to: all + ",udp,udp_dst=67", steered: true},
+		{name: "RARP from an access port", from: "LOCAL", to: all + ",rarp", steered: true},
+		{name: "IPv4 group", from: "phys0", to: "01:00:5e:01:01:01,udp,nw_dst=239.1.1.1", steered: true, snooped: true},
+		{name: "IPv6 group", from: "phys0", to: "33:33:00:00:00:07,udp6,ipv6_dst=ff05::7", steered: true, snooped: true},
+		{name: "spanning tree", from: "trunk", to: "01:80:c2:00:00:00"},
+		{name: "LLDP", from: "phys0", to: "01:80:c2:00:00:0e,dl_type=0x88cc"},
+		{name: "PVST+", from: "trunk", to: "01:00:0c:cc:cc:cd"},
+		{name: "flow of ovn-kubernetes", from: "LOCAL", to: all + ",udp,udp_dst=67"},
+		{name: "flow of an administrator", from: "phys0", to: all + ",udp,udp_dst=9"},
+	}
+	for vlan, tag := range map[int]string{0: "", 100: ",dl_vlan=100"} {
+		t.Run(fmt.Sprint("VLAN ", vlan), func(t *testing.T) {
+			r := newLab(t, ovn.Options{UDNs: 2, VLAN: vlan, NoPods: true}, "gate-off")
+			for port, setting := range map[string]string{"trunk": "tag=[]", "in100": "tag=100", "in200": "tag=200"} {
+				r.VSCtl("add-port", "breth0", port, setting, "--", "set", "interface", port, "type=internal")
+			}
+			r.VSCtl("set", "bridge", "breth0", "other_config:mcast-snooping-disable-flood-unregistered=true")
+			r.Run("ovs-ofctl", "add-flow", "unix:"+r.Mgmt("breth0"), "priority=5,udp,udp_dst=9,actions=drop")
+			senders := map[string]string{"phys0": macA + tag, "trunk": macB + tag, "LOCAL": ovn.NodeMAC}
+			send := func(from, to string) (devices []string, routers int) {
+				trace := r.TraceAndLearn("breth0", fmt.Sprintf("in_port=%s,dl_src=%s,dl_dst=%s", from, senders[from], to))
+				return deliveries(trace), strings.Count(trace, `bridge("br-int")`)
+			}
+			without := map[string][]string{}
+			for _, c := range cases {
+				without[c.name], _ = send(c.from, c.to)
+			}
+			check := func(snooping bool) {
+				for _, c := range cases {
+					want, wantRouters := without[c.name], 0
+					switch {
+					case snooping && c.snooped:
+						want = nil // the group has no member
+					case c.steered:
+						wantRouters = 1
+					}
+					if got, routers := send(c.from, c.to); !slices.Equal(got, want) || routers != wantRouters {
+						t.Errorf("%s, snooping %t: reaches %v and %d routers, want %v and %d", c.name, snooping, got, routers, want, wantRouters)
+					}
+				}
+			}
+			r.start(Inputs{})
+			check(false)
+			before := r.ownFlows("breth0")
+			r.VSCtl("set", "bridge", "breth0", "mcast_snooping_enable=true")
+			testkit.Until(t, "the flows change", func() bool { return r.ownFlows("breth0") != before })
+			check(true)
+		})
+	}
+}

@@ -339,7 +339,7 @@ func (c *Controller) count(done bridge.Changes) {
 // flowInput converts a group of gateway routers to the input of openflow.Render.
 func (c *Controller) flowInput(g topology.Group, gate bool) openflow.Input {
 	in := openflow.Input{
-		Bridge: g.Bridge, MAC: mac(g.MAC), Gate: gate,
+		Bridge: g.Bridge, MAC: mac(g.MAC), Gate: gate, Snooping: g.Snooping,
 		IPv4: c.cfg.IPv4, IPv6: c.cfg.IPv6, Role: c.cfg.Role,
 	}
 	for i, u := range slices.Concat(g.Uplinks, g.Localnets) {

@@ -156,12 +156,12 @@ func (w *world) wrong() error {
 	if !maps.Equal(theirs, wantTheirs) || !maps.Equal(ours, wantOurs) {
 		return fmt.Errorf("static rows of others %v, want %v; ours %v, want %v", theirs, wantTheirs, ours, wantOurs)
 	}
-	if n := strings.Count(w.ownFlows("breth0"), "\n"); n != 16 {
-		return fmt.Errorf("picot has %d flows, want 16", n)
+	if n := strings.Count(w.ownFlows("breth0"), "\n"); n != 20 {
+		return fmt.Errorf("picot has %d flows, want 20", n)
 	}
 	// Ignore the error: diff-flows exits with an error whenever it prints differences.
 	diff, _ := w.Try("ovs-ofctl", "-O", "OpenFlow13", "diff-flows", filepath.Join(w.Dir(), "lab", "flows.gate-off"), "unix:"+w.Mgmt("breth0"))
-	if strings.Count(diff, "cookie=0x7069636f74") != 16 || strings.Count(strings.TrimSpace(diff), "\n") != 15 {
+	if strings.Count(diff, "cookie=0x7069636f74") != 20 || strings.Count(strings.TrimSpace(diff), "\n") != 19 {
 		return fmt.Errorf("the flows differ from those of ovn-kubernetes by more than picot's:\n%s", diff)
 	}
 	rows := w.sb()

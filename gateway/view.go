@@ -32,7 +32,7 @@ func readOVS(s *db.Session) ovsView {
 	ports := db.Rows[db.Port](s, db.TablePort)
 	ifaces := db.Rows[db.Interface](s, db.TableInterface)
 	for _, b := range db.Rows[db.Bridge](s, db.TableBridge) {
-		br := topology.Bridge{Name: b.Name, Uplink: b.ExternalIDs["bridge-uplink"], MAC: b.OtherConfig["hwaddr"]}
+		br := topology.Bridge{Name: b.Name, Uplink: b.ExternalIDs["bridge-uplink"], MAC: b.OtherConfig["hwaddr"], Snooping: b.Snooping}
 		for _, id := range b.Ports {
 			p := ports[id]
 			if p == nil {

@@ -167,8 +167,8 @@ func testBadFlow(t *testing.T, r *rig) {
 func testStandDown(t *testing.T, r *rig) {
 	in := r.input(true)
 	r.Script("flows", "gate-off")
-	if c := r.apply(in); c.StoodDown || len(c.Added) != 16 {
-		t.Fatalf("beside ovn-kubernetes with its gate off: got %+v, want 16 flows added", c)
+	if c := r.apply(in); c.StoodDown || len(c.Added) != 20 {
+		t.Fatalf("beside ovn-kubernetes with its gate off: got %+v, want 20 flows added", c)
 	}
 	others := r.read().Foreign
 	events := make(chan bridge.Event, 100)
@@ -185,7 +185,7 @@ func testStandDown(t *testing.T, r *rig) {
 	}
 
 	r.Script("flows", "gate-off")
-	testkit.Until(t, "the driver has installed its flows again", func() bool { return len(r.read().Own) == 16 })
+	testkit.Until(t, "the driver has installed its flows again", func() bool { return len(r.read().Own) == 20 })
 	same(t, "their flows", r.read().Foreign, others)
 }
 
@@ -226,8 +226,8 @@ func testRedesignation(t *testing.T, r *rig) {
 	}
 	r.apply(group(0))
 	c := r.apply(group(2))
-	if len(c.Replaced) != 16 || len(c.Added)+len(c.Deleted) != 0 {
-		t.Errorf("changed %+v, want all 16 flows replaced", c)
+	if len(c.Replaced) != 18 || len(c.Added)+len(c.Deleted) != 0 {
+		t.Errorf("changed %+v, want the 18 flows that name the source replaced", c)
 	}
 	same(t, "own flows", r.read().Own, openflow.Render(group(2)))
 }

@@ -281,7 +281,8 @@ func TestResubmitsDoNotGrowWithNetworks(t *testing.T) {
 	}
 }
 
-// With 100 networks (500 with PICOT_LONG=1), the ARP and NDP of every sender still enter one router.
+// With 100 networks (500 with PICOT_LONG=1), the ARP and NDP of every sender, and the LAN's broadcasts, still enter one
+// router.
 func TestManyPatchPorts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "breth0", ovn.Options{UDNs: testkit.Size(100, 500), Bare: true})
@@ -292,6 +293,7 @@ func TestManyPatchPorts(t *testing.T) {
 	t.Logf("%d flows beside %d of ovn-kubernetes", len(r.read().Own), len(others))
 	measureReplace(t, r, "gate-off", 0, 3, others, openflow.Render(in))
 	packets := fromOutside(in.Uplink.OFPort)
+	packets["DHCP answer"] = "in_port=phys0,dl_src=" + ovn.ExtMAC + ",dl_dst=ff:ff:ff:ff:ff:ff,udp,udp_dst=68"
 	for _, port := range []string{"LOCAL", fmt.Sprint(in.Patches[1].OFPort)} {
 		from := "in_port=" + port + ",dl_src=" + ovn.NodeMAC
 		packets["ARP from "+port] = from + ",dl_dst=ff:ff:ff:ff:ff:ff,arp"

@@ -74,6 +74,8 @@ type Input struct {
 	// Others lists all ports that lead to no gateway router, including Uplink, Ingress and the host's port. It
 	// is empty if only the action NORMAL can send to one of them correctly, such as a bond.
 	Others []Port
+	// Snooping is true if the bridge snoops IGMP and MLD. Only the action NORMAL then knows the members of a group.
+	Snooping bool
 }
 
 // ErrInvalid is wrapped by the errors of [Input.Validate].

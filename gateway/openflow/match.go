@@ -3,6 +3,7 @@
 package openflow
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"net"
@@ -74,6 +75,12 @@ func inVLAN(id uint16) Match {
 func toGroup() Match {
 	groupBit := []byte{1, 0, 0, 0, 0, 0}
 	return field(oxmEthDstMasked, slices.Concat(groupBit, groupBit))
+}
+
+// toPrefix selects the frames whose destination MAC address begins with the given bytes.
+func toPrefix(prefix ...byte) Match {
+	mask := bytes.Repeat([]byte{0xff}, len(prefix))
+	return field(oxmEthDstMasked, slices.Concat(prefix, zeros(6-len(prefix)), mask))
 }
 
 // field returns a match on one field. The header determines the length of the value.

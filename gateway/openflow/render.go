@@ -15,6 +15,12 @@ const (
 	prioFromOther  = 105
 )
 
+// The flows for all other broadcasts and multicast override only the bridge's default flow, which floods.
+const (
+	prioGroups   = 1
+	prioToSwitch = 2
+)
+
 // These are the ICMPv6 types of Neighbor Discovery (RFC 4861 section 4).
 const (
 	typeRA = 134
@@ -45,6 +51,7 @@ func Render(in Input) Set {
 	}
 	if len(r.others) > 0 {
 		r.multicast()
+		r.leaveToSwitch()
 	}
 	r.out.Sort()
 	return r.out
@@ -118,8 +125,12 @@ func (r *renderer) add(priority uint16, actions Actions, match ...Match) {
 		protocols = append(protocols, icmp6Type(typeRA), icmp6Type(typeNS), icmp6Type(typeNA))
 	}
 	for _, protocol := range protocols {
-		r.out = append(r.out, Flow{Priority: priority, Cookie: Cookie, Match: protocol.And(match...), Actions: actions})
+		r.addOne(priority, actions, protocol.And(match...))
 	}
+}
+
+func (r *renderer) addOne(priority uint16, actions Actions, match Match) {
+	r.out = append(r.out, Flow{Priority: priority, Cookie: Cookie, Match: match, Actions: actions})
 }
 
 // multicast renders the flows that flood like NORMAL in the routers' VLAN, but leave out the followers. The
@@ -147,12 +158,36 @@ func (r *renderer) multicast() {
 		from := InPort(p.OFPort).And(toGroup())
 		switch p.Tag {
 		case 0:
-			r.add(prioFromOther, flood.then(retag, learnSender()), from, inVLAN(vlan))
+			r.addGroups(flood.then(retag, learnSender()), from.And(inVLAN(vlan)))
 		case vlan:
-			r.add(prioFromOther, retag.then(flood, learnSender()), from, inVLAN(0))
+			r.addGroups(retag.then(flood, learnSender()), from.And(inVLAN(0)))
 		default:
 			// A port of another VLAN may have the routers' MAC address too.
 			r.add(prioFromOther, Output(PortNormal), from)
 		}
+	}
+}
+
+// addGroups appends the flows for the broadcasts and multicast of a port that leads to no router.
+func (r *renderer) addGroups(actions Actions, from Match) {
+	r.add(prioFromOther, actions, from)
+	r.addOne(prioGroups, actions, from)
+}
+
+// leaveToSwitch renders the exceptions from the flows with the priority prioGroups.
+func (r *renderer) leaveToSwitch() {
+	normal := Output(PortNormal)
+	// NORMAL drops the link protocols of the IEEE and of Cisco, such as spanning tree.
+	r.addOne(prioToSwitch, normal, toPrefix(0x01, 0x80, 0xc2, 0, 0))
+	r.addOne(prioToSwitch, normal, toPrefix(0x01, 0x00, 0x0c))
+	if r.in.Snooping {
+		r.addOne(prioToSwitch, normal, toPrefix(0x01, 0x00, 0x5e))
+	}
+	// The followers get no copied bindings of a family that is switched off, so they need its ARP or NDP.
+	if !r.in.IPv4 {
+		r.addOne(prioToSwitch, normal, ARP())
+	}
+	if r.in.Snooping || !r.in.IPv6 || r.in.Role == DPU {
+		r.addOne(prioToSwitch, normal, toPrefix(0x33, 0x33))
 	}
 }

@@ -34,11 +34,19 @@ func TestFourSteeringFlowsPerIngressPort(t *testing.T) {
 	}
 }
 
-func TestFamilySwitchedOffDropsItsFlows(t *testing.T) {
+func TestFamilySwitchedOffIsLeftToTheSwitch(t *testing.T) {
+	withoutException := func(in Input, family Match) Set {
+		all := Render(in)
+		exception := Flow{Priority: prioToSwitch, Cookie: Cookie, Match: family, Actions: Output(PortNormal)}
+		if len(in.Others) > 0 && !slices.Contains(all, exception) {
+			t.Errorf("%s is missing in\n%s", exception, all)
+		}
+		return slices.DeleteFunc(all, func(f Flow) bool { return f == exception })
+	}
 	v6words := []string{"icmp6", "ipv6", "udp6", "nd_target", "33:33"}
 	for name, in := range goldens {
 		in.IPv6 = false
-		for _, f := range Render(in) {
+		for _, f := range withoutException(in, toPrefix(0x33, 0x33)) {
 			for _, w := range v6words {
 				if strings.Contains(f.Match.String(), w) {
 					t.Errorf("%s without IPv6: %s", name, f)
@@ -46,7 +54,7 @@ func TestFamilySwitchedOffDropsItsFlows(t *testing.T) {
 			}
 		}
 		in.IPv4, in.IPv6 = false, true
-		for _, f := range Render(in) {
+		for _, f := range withoutException(in, ARP()) {
 			if fields := strings.Split(f.Match.String(), ","); slices.Contains(fields, "arp") || slices.Contains(fields, "ip") || slices.Contains(fields, "udp") {
 				t.Errorf("%s without IPv4: %s", name, f)
 			}

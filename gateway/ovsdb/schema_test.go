@@ -61,7 +61,7 @@ func TestClonesShareNothing(t *testing.T) {
 	mac := "02:00:00:00:00:01"
 	for _, row := range []model.Model{
 		&OVS{UUID: "a", ExternalIDs: map[string]string{"k": "v"}},
-		&Bridge{UUID: "a", Name: "b", Ports: []string{"p"}, OtherConfig: map[string]string{"k": "v"}, ExternalIDs: map[string]string{"k": "v"}},
+		&Bridge{UUID: "a", Name: "b", Ports: []string{"p"}, Snooping: true, OtherConfig: map[string]string{"k": "v"}, ExternalIDs: map[string]string{"k": "v"}},
 		&Port{UUID: "a", Name: "p", Interfaces: []string{"i"}, Tag: &n, Trunks: []int{n}, VLANMode: new("trunk"), ExternalIDs: map[string]string{"k": "v"}},
 		&Interface{UUID: "a", Name: "i", OFPort: &n, MACInUse: &mac},
 		&StaticMACBinding{UUID: "a", LogicalPort: "p", IP: "10.0.0.1", MAC: mac, Override: true},

@@ -35,6 +35,7 @@ type Bridge struct {
 	Name, Uplink string
 	MAC          string
 	Ports        []Port
+	Snooping     bool // true if the bridge snoops IGMP and MLD
 }
 
 // Router is a gateway router of this node in the northbound database.
@@ -93,6 +94,7 @@ type Ingress struct {
 // Group holds the gateway routers of one bridge.
 type Group struct {
 	Bridge, MAC string
+	Snooping    bool // as in [Bridge]
 	// Default is true for the bridge of the default network.
 	Default bool
 	// Source is the router that receives the bridge's external ARP and NDP, and whose MAC bindings are copied
@@ -150,7 +152,7 @@ func Compute(in Input) State {
 		if len(members) == 0 || isSecondary(in, br, members) {
 			continue
 		}
-		g := Group{Bridge: br.Name, MAC: br.MAC, Default: isDefault(in, br, members)}
+		g := Group{Bridge: br.Name, MAC: br.MAC, Snooping: br.Snooping, Default: isDefault(in, br, members)}
 		if g.Default {
 			g.Localnets = localnets
 		}
