@@ -70,6 +70,9 @@ func closedCheck(a subject, d *Device) Check {
 	case !d.Closed:
 		return a.note(finding.PortOpenToHost, "ip link set dev "+d.Name+" down; the agent sets it up when it has closed it",
 			"it is up, and no agent has closed it: its frames reach the host")
+	case d.Tapped:
+		return a.note(finding.PortOpenToHost, "find the program with ss -0p on the node, and make it ignore the device (in dhcpcd.conf: denyinterfaces picot*)",
+			"another program has a packet socket on it: if that is a DHCP client, the workload can answer it and configure the node")
 	}
 	return a.ok("closed", "up, and its frames do not reach the node")
 }

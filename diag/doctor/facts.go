@@ -154,6 +154,7 @@ type Device struct {
 
 	Program uint32 // the ID of the device's XDP program, or 0
 	Closed  bool   // true if picot keeps the frames of this workload device from the node
+	Tapped  bool   // true if another program's packet socket reads all frames of this workload device
 }
 
 // Address is an IPv6 address of a device.

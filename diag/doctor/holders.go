@@ -37,7 +37,40 @@ func readHolders(c *Config, f *Facts) (out []string) {
 			out = append(out, fmt.Sprintf("UDP port %d is held by %s", c.UDPPort, holder))
 		}
 	}
+	if sockets := markTappedPorts(f); len(sockets) > 0 {
+		out = append(out, "packet sockets on ports are held by "+cmp.Or(socketHolders(sockets), "no process that is visible from here"))
+	}
 	return out
+}
+
+// markTappedPorts sets Device.Tapped, and returns the foreign sockets. Only a socket for all protocols gets a frame
+// before the bridge that closes the port.
+func markTappedPorts(f *Facts) (sockets []string) {
+	text, _ := os.ReadFile("/proc/thread-self/net/packet")
+	ofAgent := map[string]bool{}
+	fds, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", f.Agent.PID))
+	for _, fd := range fds {
+		if target, err := os.Readlink(fd); err == nil {
+			ofAgent[target] = true
+		}
+	}
+	if f.Agent.Runs && len(ofAgent) == 0 {
+		return nil // buildCheck reports that the agent's process is not visible
+	}
+	for line := range strings.Lines(string(text)) {
+		// Fields 3, 4 and 8 are the protocol, the device and the inode (packet_seq_show in net/packet/af_packet.c).
+		fields := strings.Fields(line)
+		if len(fields) < 9 || fields[3] != fmt.Sprintf("%04x", unix.ETH_P_ALL) {
+			continue
+		}
+		socket := "socket:[" + fields[8] + "]"
+		i := slices.IndexFunc(f.Devices, func(d Device) bool { return d.Closed && strconv.Itoa(d.Index) == fields[4] })
+		if i >= 0 && !ofAgent[socket] {
+			f.Devices[i].Tapped = true
+			sockets = append(sockets, socket)
+		}
+	}
+	return sockets
 }
 
 // holders returns the other processes that have a matching file descriptor open, each as "name[pid]". The
@@ -108,9 +141,14 @@ func portHolder(port uint16) string {
 	if len(sockets) == 0 {
 		return ""
 	}
+	return cmp.Or(socketHolders(sockets), "a tunnel of the kernel, or a process that is not visible from here")
+}
+
+// socketHolders lists the processes that have one of the sockets, each of which has the form "socket:[inode]".
+func socketHolders(sockets []string) string {
 	found := holders(func(fd, _ string) bool {
 		target, err := os.Readlink(fd)
 		return err == nil && slices.Contains(sockets, target)
 	})
-	return cmp.Or(strings.Join(found, ", "), "a tunnel of the kernel, or a process that is not visible from here")
+	return strings.Join(found, ", ")
 }

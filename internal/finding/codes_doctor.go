@@ -60,7 +60,8 @@ const (
 	VLANTagsStripped Code = "VLANTagsStripped"
 	// RedirectsLost is a note: the peer of an uplink's veth drops frames that other software redirects to it.
 	RedirectsLost Code = "RedirectsLost"
-	// PortOpenToHost is a note: a workload's device is up and not closed, so its frames reach the node.
+	// PortOpenToHost is a note: a workload's frames reach the node, because its device is up and not closed, or
+	// another program has a packet socket on it.
 	PortOpenToHost Code = "PortOpenToHost"
 	// QdiscBypassed is a note: a port has a qdisc that limits rates, which picot's frames bypass.
 	QdiscBypassed Code = "QdiscBypassed"

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/diag/doctor"
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
@@ -134,4 +135,32 @@ func TestDoctorBesideAnAgent(t *testing.T) {
 	c.must(node.Start(c.ctx))
 	c.must(node.WaitReady(c.ctx, 1))
 	c.well(node)
+}
+
+// The agent has packet sockets on every port with af_packet, and the node's DHCP client has one on a single port.
+func TestDoctorNamesAForeignPacketSocketOnAPort(t *testing.T) {
+	testkit.RequireTool(t, "dhcpcd")
+	t.Parallel()
+	s := newSite(t)
+	s.useDriver(status.DriverPacket)
+	// The client gets its own directories and runs no script, so it cannot change the machine.
+	const script = `mount -n -t tmpfs none /run; mount -n -t tmpfs none /var/lib; mkdir /var/lib/dhcpcd
+		dhcpcd --nobackground --nodelay --ipv4only --noipv4ll --nodev --script /bin/true "$0" & wait`
+	client := s.n1.Command(s.ctx, "unshare", "--mount", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", script, s.a1.Device)
+	s.must(client.Start())
+	t.Cleanup(func() {
+		_ = client.Process.Kill()
+		_ = client.Wait()
+	})
+	testkit.Eventually(t, "doctor names only that port", func() error {
+		got := s.doctor(s.n1).WithCode(finding.PortOpenToHost)
+		if len(got) != 1 || got[0].Object != finding.Device(s.a1.Device) {
+			return fmt.Errorf("%q", got)
+		}
+		return nil
+	})
+	out, _ := s.n1.Command(s.ctx, picot, "doctor").Output()
+	if !strings.Contains(string(out), "dhcpcd[") {
+		t.Errorf("doctor does not name the process:\n%s", out)
+	}
 }
