@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -74,26 +75,14 @@ func TestOneAnnouncementIsEnough(t *testing.T) {
 func TestNoAnnouncementIsMissedDuringATakeover(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, "--learn-probe=100s", "--learn-expiry=300s")
+	guest := hostN(1)
+	l.Proxies[1].Silence() // the old agent then needs longer to end
 	done := make(chan error, 1)
 	go func() { done <- l.N1.TakeOver(testkit.Context(t)) }()
-	missing := map[string]bool{}
-	for len(done) == 0 && len(missing) < 100 {
-		guest := hostN(1 + len(missing))
-		missing[guest.V4.String()] = true
-		l.w1.send(guest.GARP(t))
-		time.Sleep(20 * time.Millisecond) // spreads the announcements over the takeover
-	}
+	testkit.Until(t, "the new workers to run", func() bool { return strings.Contains(l.N1.Log(), "took over") })
+	l.w1.send(guest.GARP(t))
 	testkit.Must(t, <-done)
-	l.Eventually("all guests to have a Neighbor", func() error {
-		_, _, neighbors := l.Lists()
-		for _, n := range neighbors {
-			delete(missing, string(n.Spec.IP))
-		}
-		if len(missing) > 0 {
-			return fmt.Errorf("missing: %v", missing)
-		}
-		return nil
-	})
+	wantHolder(l.Cluster, guest, "node1", guest.V4)
 }
 
 // An address moves while node1's agent hears nothing from the API server, and a new agent then takes over. It finds
