@@ -32,16 +32,6 @@ func isNewOnLAN(s *table.Snapshot, p *table.Port, in *ingress) bool {
 	return mayBroadcastOutside(s, p, in) && !isInsideMAC(s, p, m.EtherSrc) && !s.IsInside(p.Net, claimed(m))
 }
 
-// announceFromOutside sets the verdict of an outside host's announcement, or of the broadcast reply by which it defends
-// its address (RFC 5227 section 2.6).
-func (w *Walk) announceFromOutside(p *table.Port, f *Frame) {
-	if !w.take(p, limitOutsideAnnouncements.ofSender(f.Bytes())) {
-		f.Drop(ReasonExternalRate)
-		return
-	}
-	f.toMembers(group.Announcement)
-}
-
 // carriesAnnouncement reports whether the message in frame b is an announcement that network n gives to all members.
 func carriesAnnouncement(n *table.NetworkView, b []byte, in *ingress) bool {
 	m := &in.message

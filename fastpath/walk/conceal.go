@@ -13,7 +13,7 @@ import (
 // FDBEntry has not arrived, or is gone. Two rules keep such frames off the link, and need no state:
 //
 //   - No request or packet of a strict member leaves for an address of the ranges whose host is unknown.
-//   - No member gets an ARP or ND message from another member whose MAC is unknown, so it does not send to that MAC.
+//   - No member gets a unicast ARP or ND message from a member whose MAC is unknown, so it does not begin to send there.
 
 // isAbsentMember reports whether port p may reach only a member at ip, although this node knows no host that has it.
 func isAbsentMember(s *table.Snapshot, p *table.Port, ip packet.IP) bool {

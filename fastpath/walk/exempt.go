@@ -40,7 +40,8 @@ func (w *Walk) isExempt(s *table.Snapshot, p *table.Port, d rules.Direction, pee
 	return n.AnySubnet() && (l.Source.IsLinkLocal6() || w.isNeighbor(s, p, to))
 }
 
-// isNeighbor reports whether a member has ip, or an outside host has recently named it as its own in ND.
+// isNeighbor reports whether a member has ip, or an outside host has named it as its own in ND. If another address
+// has taken its slot since, the host counts again from its next solicitation.
 func (w *Walk) isNeighbor(s *table.Snapshot, p *table.Port, ip packet.IP) bool {
 	slot, hash := w.neighborSlot(p, ip)
 	return hostWith(s, p, ip) != 0 || slot.Load() == hash

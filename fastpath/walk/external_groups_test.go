@@ -118,11 +118,12 @@ func TestABusyLANHostSilencesNeitherOthersNorHeartbeats(t *testing.T) {
 		c.want("beyond the burst", 'x', noise, "group_rate_limit")
 		c.want("its heartbeat", 'x', c.to(c.allHosts(), 'x', udp(1, hsrp)), "a b c d")
 		c.want("another host", 'y', c.to(c.allHosts(), 'y', udp(1, 2)), "a b c d")
-		for range 1024 {
+		for range 25600 / 4 {
 			c.want("its announcement", 'x', c.announces('x', 'x'), "a b c d")
 		}
 		c.want("too many announcements", 'x', c.announces('x', 'x'), "external_rate_limit")
 		c.want("another host's announcement", 'y', c.announces('y', 'y'), "a b c d")
+		c.want("another host's multicast", 'y', c.to(c.allHosts(), 'y', udp(1, 2)), "a b c d")
 	})
 }
 

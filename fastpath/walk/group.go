@@ -60,8 +60,10 @@ type fanOut struct {
 	paid      bool       // true once the sender's egress rate limit has let the frame pass
 }
 
-// isRequest reports whether the frame is an ARP or ND request, which has passed its own limit (lanrequests.go).
-func (x *fanOut) isRequest() bool { return x.kind == group.Request || x.kind == group.OwnerRequest }
+// hasOwnLimit reports whether the frame has passed a limit of lanrequests.go, which replaces that of its port's copies.
+func (x *fanOut) hasOwnLimit() bool {
+	return x.kind == group.Request || x.kind == group.OwnerRequest || (x.kind == group.Announcement && x.from.External)
+}
 
 // narrowedTo marks the value of Frame.Hash that is the segment of the only member for a frame from an uplink.
 const narrowedTo = 1 << 32
@@ -187,7 +189,7 @@ func (w *Walk) BeginGroup(s *table.Snapshot, from *table.Port, i int, f *Frame) 
 	}
 	x.outside.Target = in.network.Outside
 	x.toOutside = mayBroadcastOutside(s, from, in) && (x.kind == group.Announcement || isFromBoundMAC(s, from, b))
-	if len(x.rest) > 0 && !x.isRequest() && w.exceedsCopies(from, f) {
+	if len(x.rest) > 0 && !x.hasOwnLimit() && w.exceedsCopies(from, f) {
 		x.rest = nil
 		x.toOutside = x.toOutside && x.kind == group.Announcement // a failover must not depend on the load
 		x.none = ReasonGroupRate
@@ -219,7 +221,7 @@ func (w *Walk) NextOfGroup(s *table.Snapshot, c *Frame) bool {
 		w.refuseGroup(c)
 		return true
 	}
-	if x.from != nil && x.cost > copyCost && !x.isRequest() {
+	if x.from != nil && x.cost > copyCost && !x.hasOwnLimit() {
 		cost := (x.cost - copyCost) * int64((x.frame.Len+copyLen-1)/copyLen)
 		w.sharedOf(x.from).buckets[limitCopies].Charge(w.Now, cost)
 	}

@@ -34,7 +34,7 @@ func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingre
 	}
 	switch {
 	case r == ReasonExternalGroup && s.FDB(p.Net, mac48(b[6:])).Kind() == table.KindRemote && isMembersRequest(s, p, b, in):
-		w.askRelaxed(p, f)
+		w.copyFromOutside(s, p, f, group.Request)
 	case r != ReasonNone:
 		f.Drop(r)
 	case !l.Plain && isARPOrND(b, l):
@@ -211,8 +211,8 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 		w.admit(s, p, f, b, target)
 	case arpnd.NeedsView(m):
 		w.answerOutside(s, p, f, in, target, owner)
-	case m.Announcement || isReply(m):
-		w.announceFromOutside(p, f)
+	case m.Announcement || isReply(m): // a host may defend its address by a broadcast reply (RFC 5227 section 2.6)
+		w.copyFromOutside(s, p, f, group.Announcement)
 	default:
 		w.relayRouterDiscovery(s, p, f, in)
 	}

@@ -170,6 +170,7 @@ func TestAMemberHearsEachAskerWhoseAddressIsNotStatic(t *testing.T) {
 		c.wantTargets("an outside host", 'x', c.asks('x', 'c'), "c")
 		c.wantTargets("a guest", 'b', fromLease('c'), "c")
 		c.wantTargets("a guest on another node", 'b', fromLease('e'), "remote")
+		c.wantTargets("a MAC that is not learned yet", 'a', c.asks('z', 'c'), "answered")
 		c.wantTargets("a static address", 'b', c.asks('b', 'c'), "answered")
 		c.wantTargets("another's static address", 'b', request(c.T, hostMAC('b'), c.address('e'), c.address('c')), "answered")
 		for _, host := range []byte("xb") {

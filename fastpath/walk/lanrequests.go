@@ -3,6 +3,7 @@
 package walk
 
 import (
+	"sort"
 	"time"
 
 	"picot.dev/picot/arpnd"
@@ -24,10 +25,10 @@ import (
 // every guest accepts. So there the relaxed members get the request itself: those of other nodes from the LAN.
 
 const (
-	// The requests of an outside host may cause 2,500 copies per second. The burst lets it scan a /24 on a node with
-	// 100 relaxed members.
-	askCopyCost  = int64(time.Second) / 2500
-	askCopyBurst = 256 * 100 * askCopyCost
+	// The requests of an outside host may cause 2,500 copies per second, and so may its announcements. The burst lets
+	// it scan a /24 on a node with 100 relaxed members.
+	outsideCopyCost  = int64(time.Second) / 2500
+	outsideCopyBurst = 256 * 100 * outsideCopyCost
 )
 
 // answerOutside handles an outside host's request. The owner answers it, and so learns the asker's present MAC.
@@ -41,7 +42,7 @@ func (w *Walk) answerOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ing
 	w.signalOwner(s, p, b, m.Target)
 	switch {
 	case mayAskRelaxed(s, p, in):
-		w.askRelaxed(p, f)
+		w.copyFromOutside(s, p, f, group.Request)
 	case member.Kind() != table.KindLocal:
 		f.Drop(ReasonExternalForeign)
 	case v.OwnerDown:
@@ -69,15 +70,20 @@ func mayAskRelaxed(s *table.Snapshot, p *table.Port, in *ingress) bool {
 // checksLinkLocal reports whether m is the duplicate address detection that every host runs when it starts.
 func checksLinkLocal(m *arpnd.Message) bool { return m.Probe && m.Target.IsLinkLocal6() }
 
-// askRelaxed gives the request f, which the external port p has received, to the relaxed members on this node.
-func (w *Walk) askRelaxed(p *table.Port, f *Frame) {
-	copies := int64(len(w.ingress.network.Relaxed))
-	limit := &w.sharedOf(p).buckets[limitOutsideAsks.ofSender(f.Bytes())]
-	if !limit.Take(w.Now, ratelimit.Rate{Cost: copies * askCopyCost, Burst: askCopyBurst}) {
+// copyFromOutside gives the request or announcement f, which the external port p has received, to members on this node.
+// Each sender has a limit for each kind, which counts the copies.
+func (w *Walk) copyFromOutside(s *table.Snapshot, p *table.Port, f *Frame, kind group.Kind) {
+	limit, members := limitOutsideAsks, w.ingress.network.Relaxed
+	if kind == group.Announcement {
+		limit, members = limitOutsideAnnouncements, s.Group(w.ingress.network, table.Everyone())
+	}
+	local := sort.Search(len(members), func(i int) bool { return members[i].Target.Kind() != table.KindLocal })
+	rate := ratelimit.Rate{Cost: int64(local) * outsideCopyCost, Burst: outsideCopyBurst}
+	if !w.sharedOf(p).buckets[limit.ofSender(f.Bytes())].Take(w.Now, rate) {
 		f.Drop(ReasonExternalRate)
 		return
 	}
-	f.toMembers(group.Request)
+	f.toMembers(kind)
 }
 
 // concernsRelaxed reports whether the relaxed members need a member's request for an unknown address. With prefixes
@@ -133,14 +139,14 @@ func (w *Walk) askOwnerAndLAN(s *table.Snapshot, p *table.Port, f *Frame, in *in
 
 // updatesOwner reports whether the owner must get a member's request that picot could answer. An address that is not
 // static may have been an outside host's, whose MAC the owner would otherwise keep.
-func (w *Walk) updatesOwner(s *table.Snapshot, p *table.Port, in *ingress) bool {
+func (w *Walk) updatesOwner(s *table.Snapshot, p *table.Port, b []byte, in *ingress) bool {
 	m := &in.message
-	if !in.network.External.Enabled() || p.Strict() || m.Probe || w.retrying {
+	if p.Strict() || m.Probe || !w.mayCopyRequest(s, p, b) {
 		return false
 	}
 	sender, _ := s.Neighbor(p.Net, m.Sender)
 	owner := hostWith(s, p, m.Target)
-	return !sender.Static() && !claimsStatic(s, p, m) && owner != 0 && canTalk(s, in.network, in.sender, owner)
+	return !sender.Static() && owner != 0 && canTalk(s, in.network, in.sender, owner)
 }
 
 // mayCopyRequest reports whether the current request b of a member may go both to the LAN and to other members.

@@ -56,7 +56,7 @@ const (
 	limitAdvertisements // relayed Router Advertisements
 
 	// Each of these is the first of senderBuckets buckets; see ofSender.
-	limitOutsideAsks          // requests for unknown addresses; askRelaxed calculates their cost
+	limitOutsideAsks          // copyFromOutside calculates the cost of this and the next
 	limitOutsideAnnouncements = limitOutsideAsks + senderBuckets
 	limitOutsideRequests      = limitOutsideAnnouncements + senderBuckets
 	limitOutsideEveryone      = limitOutsideRequests + senderBuckets
@@ -92,7 +92,6 @@ func portRates(l Limits) [numPortLimits]ratelimit.Rate {
 		limitAdvertisements: ratelimit.PerSecond(2, 10),
 	}
 	for i := range limitKind(senderBuckets) {
-		rates[limitOutsideAnnouncements+i] = rates[limitAsks]
 		rates[limitOutsideRequests+i] = rates[limitRequests]
 		rates[limitOutsideEveryone+i] = rates[limitEveryone]
 		rates[limitOutsideHeartbeats+i] = rates[limitHeartbeats]
