@@ -3,7 +3,6 @@
 package fastpath
 
 import (
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -14,8 +13,8 @@ import (
 // once, and overrun the bounds of queuelimits.go. So it stops reading a socket while many of the socket's frames wait for
 // other workers. The socket is then "blocked", and the worker continues with its other sockets.
 //
-// An uplink has the frames of all tenants, so it is blocked only during a burst. If another worker stays behind for longer,
-// the uplink is read at full speed, and only the frames for that worker are lost.
+// Only a workload's own port waits like that. An uplink or an external port has the frames of many, so its worker sends them
+// to the ports itself (sock.sendsForAnyWorker). The few that need a handoff are dropped at the bounds.
 
 const (
 	// A socket is blocked when its waiting chunks reach 1/waitingPart of the free entries in the ring to another worker.
@@ -23,8 +22,6 @@ const (
 	waitingPart = 4
 	// A turn reads frames for at most 1/turnPart of those entries, so that the ring has room for many senders.
 	turnPart = 8
-	// maxUplinkBurst is the number of chunks for other workers after which an uplink is no longer blocked.
-	maxUplinkBurst = fillRingSize
 )
 
 // sockBlocking records whether a socket waits for another worker. Its times are values of worker.worked.
@@ -33,6 +30,12 @@ type sockBlocking struct {
 	blockedSince time.Duration
 	// excused is the time that does not count as the delay of the socket's frames, because another worker had no CPU.
 	excused time.Duration
+}
+
+// mayBlock reports whether k is a socket of a workload's port, and not of an uplink or an external port.
+func (w *worker) mayBlock(k *sock) bool {
+	p := w.portOf(k)
+	return k.uplink < 0 && p != nil && !p.External
 }
 
 // handoffRoom returns the number of free entries in the fullest ring to another worker.
@@ -49,7 +52,7 @@ func (w *worker) handoffRoom() int {
 // turnLimit returns the number of frames that the next turn of socket k may read.
 func (w *worker) turnLimit(k *sock) int {
 	others := len(w.out) - 1
-	if others == 0 {
+	if others == 0 || !w.mayBlock(k) {
 		return batch
 	}
 	limit := min(batch, w.handoffRoom()/turnPart)
@@ -61,8 +64,7 @@ func (w *worker) turnLimit(k *sock) int {
 
 // isAhead reports whether so many frames of socket k wait for other workers that those of another turn may not fit.
 func (w *worker) isAhead(k *sock) bool {
-	overloaded := k.uplink >= 0 && k.toWorkers.burst > maxUplinkBurst
-	if k.waiting() == 0 || overloaded {
+	if k.waiting() == 0 || !w.mayBlock(k) {
 		return false
 	}
 	w.receiveReturns()
@@ -75,14 +77,7 @@ func (w *worker) isAhead(k *sock) bool {
 
 // checkBlocked updates k.blocked, and returns it.
 func (w *worker) checkBlocked(k *sock) bool {
-	sender := k
-	if k.udp != nil {
-		sender = &k.udp.sock // the frames of all lanes are charged to the transport
-	}
-	if sender.toWorkers.burst > 0 && sender.waiting() == 0 && !k.hasBacklog() {
-		sender.toWorkers.burst = 0
-	}
-	blocked := w.isAhead(sender)
+	blocked := w.isAhead(k)
 	if blocked && !k.blocked {
 		k.blockedSince = w.worked
 	}
@@ -92,14 +87,6 @@ func (w *worker) checkBlocked(k *sock) bool {
 	}
 	k.blocked = blocked
 	return blocked
-}
-
-// hasBacklog reports whether the last turn left frames behind in k, or in any lane if k is one.
-func (k *sock) hasBacklog() bool {
-	if k.udp == nil {
-		return k.busy
-	}
-	return slices.ContainsFunc(k.udp.lanes, func(lane *sock) bool { return lane.busy })
 }
 
 // hasBlocked reports whether an active socket is blocked.

@@ -58,11 +58,15 @@ func (s *stepped) deepen(p *steppedPort) {
 
 // makeWhole replaces the socket of a port by one that delivers whole packets.
 func (s *stepped) makeWhole(p *steppedPort, worker int) {
-	s.Must(s.RemovePort(p.id.Index()))
-	xs, ring := xsktest.New(s.t, s.Memory(), s.Memory().Shard(worker), xsk.Options{MultiBuffer: true, Fill: 2048, RX: 2048})
 	unused, err := unix.Eventfd(0, unix.EFD_CLOEXEC) // a real packet socket would need root
 	s.Must(err)
-	s.Must(s.AddWholePort(p.id.Index(), Place{Worker: worker, Shard: worker}, xs, xsk.PacketFromFD(unused)))
+	s.makeWholeWith(p, worker, xsk.PacketFromFD(unused))
+}
+
+func (s *stepped) makeWholeWith(p *steppedPort, worker int, socket *xsk.PacketSocket) {
+	s.Must(s.RemovePort(p.id.Index()))
+	xs, ring := xsktest.New(s.t, s.Memory(), s.Memory().Shard(worker), xsk.Options{MultiBuffer: true, Fill: 2048, RX: 2048})
+	s.Must(s.AddWholePort(p.id.Index(), Place{Worker: worker, Shard: worker}, xs, socket))
 	p.queues[0] = ring
 }
 
@@ -97,10 +101,10 @@ func TestMoreWorkersLoseNoFrameOfABurst(t *testing.T) {
 			})
 		}
 		forAnyWorkers(t, fmt.Sprint("an uplink receives ", size, " bytes"), func(s *stepped, last int) {
-			to := s.port(last)
+			to := s.tapPort(last)
 			taken := offer(s.uplink, Outer(s.t, UDPFrame(to.mac, MACD, false, 7, size), nil, uint32(Red), 7), fillRingSize)
 			s.runLate(last)
-			s.wantSent(to.queues[0], taken)
+			s.wantDelivered(to, taken)
 		})
 		forAnyWorkers(t, fmt.Sprint("an uplink with one queue sends ", size, " bytes"), func(s *stepped, last int) {
 			from := s.port(last)
@@ -175,13 +179,10 @@ func TestMoreWorkersLoseNoDatagramOfWholePackets(t *testing.T) {
 	}
 }
 
-// mergedBurst sends numbered frames for the port "to" in such a way that one read of the UDP transport returns them all.
-func (p *udpPeer) mergedBurst(to *steppedPort) (frames [][]byte) {
-	const (
-		messages  = 4
-		datagrams = 40
-		size      = 30
-	)
+// mergedBurst sends numbered frames for the port "to" in lane 0. Each message has the given number of datagrams, and each
+// datagram ten frames.
+func (p *udpPeer) mergedBurst(to tapPort, messages, datagrams int) (frames [][]byte) {
+	const size = 30
 	for range messages {
 		var message []byte
 		length := 0
@@ -207,25 +208,23 @@ func (p *udpPeer) mergedBurst(to *steppedPort) (frames [][]byte) {
 }
 
 func TestMoreWorkersLoseNoFrameOfTheUDPTransport(t *testing.T) {
-	for name, finish := range map[string]func(*stepped, int){
-		"rounds":     (*stepped).runLate,
-		"an upgrade": func(s *stepped, _ int) { s.drainRings() },
-	} {
-		forAnyWorkers(t, name, func(s *stepped, last int) {
-			to := s.port(last)
-			want := useUDP(s.t, s.Engine, s.Node).mergedBurst(to)
-			reader := s.workers[0]
-			testkit.Until(s.t, "the worker has read the datagrams", func() bool {
-				reader.waitEvents(0)
-				s.run(reader)
-				return s.UplinkCounters(s.UDPUplink()).RX > 0
-			})
-			finish(s, last)
-			if got := to.queues[0].Sent(); !slices.EqualFunc(got, want, bytes.Equal) {
-				s.t.Errorf("%d frames arrived, want %d in their order", len(got), len(want))
-			}
+	forAnyWorkers(t, "one read", func(s *stepped, last int) {
+		to := s.tapPort(last)
+		want := useUDP(s.t, s.Engine, s.Node).mergedBurst(to, 4, 40)
+		testkit.Until(s.t, "the worker has read the datagrams", func() bool {
+			s.workers[0].waitEvents(0)
+			s.runLate(last)
+			return s.UplinkCounters(s.UDPUplink()).RX == uint64(len(want))
 		})
-	}
+		got := to.queues[0].Sent()
+		for range s.delivered(to) - len(got) {
+			_, frame := to.guest.read()
+			got = append(got, bytes.Clone(frame))
+		}
+		if !slices.EqualFunc(got, want, bytes.Equal) {
+			s.t.Errorf("%d frames arrived, want %d in their order", len(got), len(want))
+		}
+	})
 }
 
 func TestFramesOfAPacketPortNeedNoHandoff(t *testing.T) {
@@ -258,32 +257,6 @@ func TestABlockedPortLeavesTheOthersAlone(t *testing.T) {
 	}
 	s.run()
 	s.wantSent(stuck.queues[0], taken)
-}
-
-// All tenants share an uplink. One tenant's flood to a slow worker must not keep the frames of the others waiting there.
-func TestLastingOverloadOfOneWorkerBlocksNoUplink(t *testing.T) {
-	s := newStepped(t, 2)
-	near := s.port(0)
-	flooded := s.port(1)
-	toNear := Outer(t, UDPFrame(near.mac, MACD, false, 7, 30), nil, uint32(Red), 7)
-	toFlooded := Outer(t, UDPFrame(flooded.mac, MACD, false, 7, 30), nil, uint32(Red), 7)
-	for s.UplinkCounters(0).RX <= fillRingSize {
-		s.run(s.workers[1])
-		flooded.queues[0].Sent()
-		offer(s.uplink, toFlooded, fillRingSize)
-		s.run(s.workers[0])
-	}
-	offer(s.uplink, toFlooded, burst)
-	offer(s.uplink, toNear, 1)
-	s.run(s.workers[0])
-	s.wantSent(near.queues[0], 1)
-
-	// Once the worker has caught up, a burst is safe again.
-	s.run()
-	flooded.queues[0].Sent()
-	taken := offer(s.uplink, toFlooded, fillRingSize)
-	s.runLate(1)
-	s.wantSent(flooded.queues[0], taken)
 }
 
 func TestASlowReceiverBlocksNoSender(t *testing.T) {

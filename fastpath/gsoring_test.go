@@ -24,7 +24,7 @@ import (
 // socket.
 func (r *rig) plugWhole(id table.PortID) (*xsktest.Kernel, *guest) {
 	r.t.Helper()
-	g, s := r.openTap(tapTSO, xsk.OpenPacketDirect)
+	g, s := openTap(r.t, tapTSO, xsk.OpenPacketDirect)
 	r.Must(r.RemovePort(id.Index()))
 	xs, k := xsktest.New(r.t, r.Memory(), r.Memory().Shard(r.places[id].Shard), r.options)
 	r.Must(r.AddWholePort(id.Index(), r.places[id], xs, s))

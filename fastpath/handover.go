@@ -168,12 +168,6 @@ func (e *Engine) drainRings() {
 		for _, w := range e.workers {
 			w.flushAll()
 			w.receiveReturns()
-			if w.udp.unfinished {
-				w.loadSnapshot()
-				w.setIngress(w.udp.port)
-				w.processDatagrams()
-				moved = true
-			}
 			if w.receiveHandoffs() > 0 {
 				moved = true
 			}

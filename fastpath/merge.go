@@ -22,7 +22,7 @@ import (
 // rx-gro-list queues only the packet socket's frames for NAPI (veth_skb_is_eligible_for_gro in
 // drivers/net/veth.c), and a pod can change that at any time. So each flow uses one socket: once the packet socket
 // is open, it sends all TCP frames of the port, and the tx ring sends all others. The exception is a flow that another
-// worker reads from an af_packet port, which always uses the packet socket.
+// worker reads from an uplink or an af_packet port, which always uses the packet socket.
 
 const (
 	// mergeFrom is the minimum number of TCP segments for which merging saves more than its extra system

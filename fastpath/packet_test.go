@@ -38,7 +38,7 @@ type guest struct {
 // offloads.
 func (r *rig) plugTap(id table.PortID, offloads int) *guest {
 	r.t.Helper()
-	g, s := r.openTap(offloads, xsk.OpenPacket)
+	g, s := openTap(r.t, offloads, xsk.OpenPacket)
 	r.Must(r.RemovePort(id.Index()))
 	r.Must(r.AddPacketPort(id.Index(), r.places[id], s))
 	r.publish()
@@ -46,11 +46,11 @@ func (r *rig) plugTap(id table.PortID, offloads int) *guest {
 }
 
 // openTap creates a tap device, and opens a packet socket on it.
-func (r *rig) openTap(offloads int, open func(ifindex int) (*xsk.PacketSocket, error)) (*guest, *xsk.PacketSocket) {
-	r.t.Helper()
-	g := &guest{t: r.t, ns: testnet.New(r.t, "tap")}
-	g.ns.Sysctl(r.t, "net.ipv6.conf.default.disable_ipv6", "1")
-	r.Must(g.ns.Do(func() error {
+func openTap(t *testing.T, offloads int, open func(ifindex int) (*xsk.PacketSocket, error)) (*guest, *xsk.PacketSocket) {
+	t.Helper()
+	g := &guest{t: t, ns: testnet.New(t, "tap")}
+	g.ns.Sysctl(t, "net.ipv6.conf.default.disable_ipv6", "1")
+	testkit.Must(t, g.ns.Do(func() error {
 		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 		if err != nil {
 			return err
@@ -61,11 +61,11 @@ func (r *rig) openTap(offloads int, open func(ifindex int) (*xsk.PacketSocket, e
 		g.tap = os.NewFile(uintptr(fd), "tap0")
 		return err
 	}))
-	r.t.Cleanup(func() { _ = g.tap.Close() })
-	g.ns.Up(r.t, "tap0")
-	index := g.ns.Link(r.t, "tap0").Attrs().Index
+	t.Cleanup(func() { _ = g.tap.Close() })
+	g.ns.Up(t, "tap0")
+	index := g.ns.Link(t, "tap0").Attrs().Index
 	var s *xsk.PacketSocket
-	r.Must(g.ns.Do(func() (err error) {
+	testkit.Must(t, g.ns.Do(func() (err error) {
 		s, err = open(index)
 		return err
 	}))
@@ -131,7 +131,7 @@ func TestPacketPortsExchangeFramesWithAllOthers(t *testing.T) {
 
 func TestAnExternalPortCountsNoFrameBeforeTheTablesHaveIt(t *testing.T) {
 	r := newRig(t, Config{Workers: 1})
-	lan, s := r.openTap(0, xsk.OpenPromiscuous)
+	lan, s := openTap(r.t, 0, xsk.OpenPromiscuous)
 	hasFrame := func() bool {
 		n, err := unix.IoctlGetInt(s.FD(), unix.SIOCINQ)
 		r.Must(err)

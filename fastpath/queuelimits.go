@@ -11,13 +11,12 @@ import "picot.dev/picot/xsk"
 //   - The ring to another worker, and an uplink's tx ring and chunks. The more chunks a sender has waiting there, the
 //     more room it must leave; see account.leaveFree.
 //
-// A sender rarely reaches the bounds for frames to another worker, because its worker stops reading it before
+// A port rarely reaches the bounds for frames to another worker, because its worker stops reading it before
 // (backpressure.go). Only the worker that owns a shard charges and frees its chunks, so no lock is needed.
 
 // An account counts waiting chunks.
 type account struct {
 	chunks int
-	burst  int // the chunks that were charged since the sender's burst began; see backpressure.go
 }
 
 // leaveFree returns how many entries of a shared ring the account's sender must leave to others. One
@@ -77,7 +76,6 @@ func (w *worker) admitsToUplink(t *sock, sender *account, n int) bool {
 func (s *shard) charge(a *account, at xsk.Addr) {
 	*s.accountOf(at) = a
 	a.chunks++
-	a.burst++
 	s.charged++
 }
 

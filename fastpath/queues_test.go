@@ -70,7 +70,7 @@ func TestFanoutSocketBorrowsAQuarterOfItsWorkersShard(t *testing.T) {
 	b.Worker = r.places[r.PortA].Worker
 	r.Must(r.SetPort(b))
 	r.publish()
-	a, second := r.openTap(0, xsk.OpenPacket)
+	a, second := openTap(r.t, 0, xsk.OpenPacket)
 	r.Must(r.AddFanout(r.PortA.Index(), func(*xsk.PacketSocket, int) ([]*xsk.PacketSocket, error) {
 		return []*xsk.PacketSocket{second}, nil
 	}))

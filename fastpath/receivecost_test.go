@@ -75,14 +75,19 @@ func (r *costRig) receive() {
 	}
 }
 
-// usePacketSocket gives the port a fake packet socket, which then sends its TCP frames.
-func (r *costRig) usePacketSocket(p *timedReceiver) {
+// fakePacketSocket returns a socket whose packets the port p receives.
+func (r *costRig) fakePacketSocket(p *timedReceiver) *xsk.PacketSocket {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	r.Must(err)
 	r.t.Cleanup(func() { _ = unix.Close(fds[1]) })
 	p.socket = fds[1]
+	return xsk.PacketFromFD(fds[0])
+}
+
+// usePacketSocket gives the port a fake packet socket, which then sends its TCP frames.
+func (r *costRig) usePacketSocket(p *timedReceiver) {
 	k := r.workers[0].byPort[p.id.Index()]
-	k.packet = xsk.PacketFromFD(fds[0])
+	k.packet = r.fakePacketSocket(p)
 	k.sendGSO = (*worker).sendGSO
 }
 
@@ -105,7 +110,7 @@ func (r *costRig) sendTo(p *timedReceiver, n int) {
 
 // lost returns the number of frames that were dropped because of their receiver's cost.
 func (r *costRig) lost() (n uint64) {
-	all := []Counters{r.UplinkCounters(0), r.UplinkCounters(r.UDPUplink())}
+	all := []Counters{r.UplinkCounters(0), r.UplinkCounters(1), r.UplinkCounters(r.UDPUplink())}
 	for i := range r.Snapshot().Ports {
 		all = append(all, r.Counters(i))
 	}
@@ -150,6 +155,12 @@ func TestCostlyReceiverGetsABoundedShareByEveryWay(t *testing.T) {
 		"from another node": func(r *costRig, to *timedReceiver) func() {
 			frame := Outer(r.t, UDPFrame(to.mac, MACD, false, 7, 30), nil, uint32(Red), 7)
 			return func() { offer(r.uplink, frame, n) }
+		},
+		"from another node, read by another worker": func(r *costRig, to *timedReceiver) func() {
+			r.makeWholeWith(to.steppedPort, 0, r.fakePacketSocket(to))
+			uplink := r.addUplink(1)
+			frame := Outer(r.t, UDPFrame(to.mac, MACD, false, 7, 30), nil, uint32(Red), 7)
+			return func() { offer(uplink, frame, n) }
 		},
 		"copies for a group": func(r *costRig, to *timedReceiver) func() {
 			joinGroup(r.Node, to.id)

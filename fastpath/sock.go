@@ -22,8 +22,8 @@ type sock struct {
 	packet *xsk.PacketSocket
 	// whole is true if the port delivers whole packets over AF_XDP (gsoring.go).
 	whole bool
-	// sharesTCP is true if all workers send TCP to an AF_XDP port through this packet socket. Another worker's sock for
-	// such a port has only the packet socket.
+	// sharesTCP is true if all workers send to an AF_XDP port through this packet socket: TCP, and some other frames
+	// (sendsForAnyWorker). Another worker's sock for such a port has only the packet socket.
 	sharesTCP bool
 	// seatless is true if the sock is no member of its shard, and only borrows chunks there (queues.go).
 	seatless bool
@@ -101,10 +101,13 @@ func (k *sock) sendsForAnyWorker(from *sock, frame []byte) bool {
 	if !k.sharesTCP || packet.IsTCP(frame) {
 		return true
 	}
-	// One read from an af_packet port can return more segments than may wait for another worker. But a packet socket
-	// would refuse the longest frames with a tag of IEEE 802.1ad (see portMTU in package walk).
-	fromPacketPort := from.xs == nil && from.uplink < 0
-	return fromPacketPort && binary.BigEndian.Uint16(frame[12:]) != packet.EtherTypeQinQ
+	if from.isXDPPort() {
+		return false // the tx ring is faster, and the port can wait for its worker
+	}
+	// An uplink must not wait for another worker, and one read from an af_packet port can return more segments than may wait.
+	// But a packet socket would refuse the longest frames with a tag of IEEE 802.1ad (see portMTU in package walk).
+	// The shorter ones use the tx ring too, so that their flow keeps its order.
+	return binary.BigEndian.Uint16(frame[12:]) != packet.EtherTypeQinQ
 }
 
 // fd returns the file descriptor on which k receives.

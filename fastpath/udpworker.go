@@ -39,8 +39,6 @@ type workerUDP struct {
 	messages *outbox.Box[esp.Message] // for dummy packets; only the worker of lane 0 has this
 	sender   udp.Sender
 	asData   bool // true if the agent's latest frame came from Engine.SendAsData
-	// unfinished is true while receiver holds datagrams that must wait until other workers have sent earlier frames.
-	unfinished bool
 }
 
 // mergedRead is the number of messages that a worker reads at once while the kernel merges many datagrams into each.
@@ -95,14 +93,10 @@ func (w *worker) receiveUDP(k *sock, frames int) (total int) {
 	w.setIngress(u.port)
 	// The frames come from the transport's sock, but they get the congestion signals of their lane.
 	u.congestionSignals = k.congestionSignals
-	if u.unfinished {
-		total = w.processDatagrams()
-		frames -= total
-	}
-	k.readable = u.unfinished
+	k.readable = false
 	for i, s := range u.open {
 		n, more := 0, true
-		for more && !u.unfinished && n+w.addedFrames < frames {
+		for more && n+w.addedFrames < frames {
 			limit := udp.MaxRead
 			if k.long {
 				limit = mergedRead
@@ -115,22 +109,20 @@ func (w *worker) receiveUDP(k *sock, frames int) (total int) {
 			k.long = found*udp.MaxRead > messages*burst || (k.long && !more)
 		}
 		total = total + n
-		k.readable = k.readable || more || u.unfinished
+		k.readable = k.readable || more
 	}
 	k.congestionSignals = u.congestionSignals
 	return total
 }
 
 // processDatagrams processes the datagrams that the worker has just read, and returns the number of frames in them. A
-// datagram that completes no frame counts as one, because it costs about as much. One read can return thousands of
-// frames, so processDatagrams stops early if too many wait for other workers. Call it again while w.udp.unfinished is true.
+// datagram that completes no frame counts as one, because it costs about as much.
 func (w *worker) processDatagrams() (n int) {
 	k := &w.udp.sock
 	keys := w.eng.keys.Load()
 	frames := w.frames[:0]
 	noted := 0 // the part of n that worker.noteReceived has got
-	w.udp.unfinished = false
-	for !w.udp.unfinished {
+	for {
 		datagram, ecn, ok := w.udp.receiver.Next()
 		if !ok {
 			break
@@ -146,7 +138,6 @@ func (w *worker) processDatagrams() (n int) {
 				noted = n
 			}
 		})
-		w.udp.unfinished = noted > before && w.isAhead(k)
 		n = max(n, before+1)
 	}
 	w.process(k, frames)

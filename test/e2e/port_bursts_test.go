@@ -30,19 +30,14 @@ func (c *cluster) wantWholeBursts(from, to *lab.Pod) {
 	c.t.Helper()
 	const (
 		flows    = 5
+		packets  = 40
 		segments = 64
 		size     = 20
 	)
-	packets := 40
-	if from.Node != to.Node {
-		packets = 2048 / segments // the longest burst for which an uplink waits (fastpath/backpressure.go)
-	}
 	f := c.udpFlows(from, to, to.IP4(), flows)
 	c.setOption(f.receiver, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 32<<20)
 	b := make([]byte, segments*size)
 	for _, sender := range f.senders {
-		// A datagram arrives before its chunk returns. Until then, the next burst would count as part of the last.
-		testkit.Until(c.t, "the last burst has ended", func() bool { return c.status(to.Node).Frames.Handoff == 0 })
 		c.setOption(sender.(*net.UDPConn), unix.SOL_UDP, unix.UDP_SEGMENT, size)
 		for packet := range packets {
 			for i := range segments {

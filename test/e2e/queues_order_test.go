@@ -49,8 +49,8 @@ func (c *cluster) direct(queues int) {
 }
 
 // A million frames of 192 flows cross two nodes, which have three workers but only two queues each. No flow is reordered or
-// duplicated, and every lost frame is counted. Each queue and the hand-off between the workers must carry a share of the
-// frames.
+// duplicated, and every lost frame is counted. Each queue must carry a share of the frames, and so must the hand-off between
+// the sender's workers.
 func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 	t.Parallel()
 	const (
@@ -141,6 +141,17 @@ func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 	}
 	shares(t, "sender", came, before[0].Status, after[0].Status, func(s status.Socket) uint64 { return s.Sent })
 	shares(t, "receiver", came, before[1].Status, after[1].Status, func(s status.Socket) uint64 { return s.Received })
+	if handed := handedOver(after[0].Status) - handedOver(before[0].Status); handed <= came/10 {
+		t.Errorf("the sender handed %d of %d frames to another worker, want more than a tenth", handed, came)
+	}
+}
+
+// handedOver returns the number of frames that the workers of a node have handed to each other.
+func handedOver(s status.Status) (frames uint64) {
+	for _, w := range s.Workers {
+		frames += w.HandedOver
+	}
+	return frames
 }
 
 // flow creates a traffic generator in one pod, and a sink for its frames in another.
@@ -202,8 +213,7 @@ func (c *cluster) lost(before, after [2]lab.Sample) (n uint64) {
 	return n
 }
 
-// shares fails the test unless each uplink queue and the hand-off between the workers carried more than a
-// tenth of the frames.
+// shares fails the test unless each uplink queue carried more than a tenth of the frames.
 func shares(t *testing.T, side string, frames uint64, before, after status.Status, count func(status.Socket) uint64) {
 	t.Helper()
 	byWorker := map[int]uint64{}
@@ -221,13 +231,5 @@ func shares(t *testing.T, side string, frames uint64, before, after status.Statu
 	}
 	if len(byWorker) != len(old) {
 		t.Errorf("%s: %d workers serve %d queues, want one for each", side, len(byWorker), len(old))
-	}
-	handed := uint64(0)
-	for i, w := range after.Workers {
-		handed += w.HandedOver - before.Workers[i].HandedOver
-	}
-	t.Logf("%s: %.1f %% handed over", side, 100*float64(handed)/float64(frames))
-	if handed <= frames/10 {
-		t.Errorf("%s: %d of %d frames were handed to another worker, want more than a tenth", side, handed, frames)
 	}
 }
