@@ -77,3 +77,31 @@ func TestBurstsPassAnyNumberOfWorkers(t *testing.T) {
 		})
 	}
 }
+
+// Each of four workers reads about a quarter of the flows, and one of them owns the receiver's port.
+func TestAHeldWorkerStopsOnlyTheLanesThatItReads(t *testing.T) {
+	t.Parallel()
+	const workers, flows = 4, 200
+	c := &cluster{Lab: newLabWith(t, lab.Options{}), t: t, ctx: testkit.Within(t, wholeTest)}
+	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
+	from := c.pod(c.node(lab.NodeOptions{}), 1)
+	to := c.pod(c.node(lab.NodeOptions{Workers: workers}), 2)
+	c.start(1)
+	c.pinNeighbors([][2]*lab.Pod{{from, to}})
+	for worker := range workers {
+		f := c.udpFlows(from, to, to.IP4(), flows)
+		c.holdWorker(to.Node, worker, func() {
+			b := make([]byte, 20)
+			for _, sender := range f.senders {
+				_, err := sender.Write(b)
+				c.must(err)
+			}
+			c.must(f.receiver.SetReadDeadline(time.Now().Add(patience)))
+			for i := range flows / 2 {
+				if _, err := f.receiver.Read(b); err != nil {
+					t.Fatalf("%d of %d flows arrived without worker %d, want at least half: %v", i, flows, worker, err)
+				}
+			}
+		})
+	}
+}
