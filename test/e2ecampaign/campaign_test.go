@@ -51,11 +51,6 @@ type campaign struct {
 	pending  []func()
 }
 
-// newFaultyCluster returns a cluster for tests that inject faults.
-func newFaultyCluster(t *testing.T, transport model.Transport, args ...string) *kubelab.Cluster {
-	return kubelab.NewOn(t, lab.Options{Transport: transport}, apitest.Options{}, args...)
-}
-
 // publishAddress writes the address of a node's uplink to the node's SRv6Node, as the controller does in a real
 // cluster. With native SRv6 the lab omits that address, but the other nodes need the address to ping the node's kernel.
 func publishAddress(c *kubelab.Cluster, n *lab.Node) {
@@ -69,7 +64,7 @@ func newCampaign(t *testing.T, transport model.Transport, seed int) *campaign {
 	testkit.RequireTool(t, "nft", "ethtool")
 	args := []string{"--max-ports=8", "--refresh=2s", "--sweep-grace=1s"}
 	c := &campaign{pristine: map[*lab.Node][]string{}, count: map[string]int{},
-		Cluster: newFaultyCluster(t, transport, args...)}
+		Cluster: kubelab.NewOn(t, lab.Options{Transport: transport}, apitest.Options{}, args...)}
 	publishAddress(c.Cluster, c.N1)
 	publishAddress(c.Cluster, c.N2)
 	c.visitor = c.NewNode(lab.NodeOptions{Args: args})

@@ -97,32 +97,39 @@ func (o *oracle) hostEvent() {
 	}
 	a := pick(o, slices.DeleteFunc(slices.Clone(o.mobile), func(h *twin) bool { return h.dead || h.number == 0 })...)
 	b := pick(o, slices.DeleteFunc(slices.Clone(o.mobile), func(h *twin) bool { return h.dead || h == a })...)
-	how := func() manner { return pick(o, announces, announces, checks, talks, talks, silent) }
 	switch kind := o.random.IntN(8); {
 	case kind == 0:
 		o.logf("%s is switched off", a.name)
 		o.replace(a, o.newMAC())
 	case kind == 1:
 		o.logf("a new host comes in the place of %s", b.name)
-		free := slices.DeleteFunc(leases(), func(n number) bool { return o.ownerOf(n) != nil })
+		free := o.freeLease()
 		o.replace(b, o.newMAC())
-		o.take(b, pick(o, free...), how())
+		o.take(b, free, o.pickManner())
 	case kind == 2:
 		o.logf("%s is replaced", a.name)
-		o.take(a, o.replace(a, o.newMAC()), how())
-	case kind == 3:
+		o.take(a, o.replace(a, o.newMAC()), o.pickManner())
+	case kind == 3 && !o.hasFixedMAC(a) && !o.hasFixedMAC(b):
 		o.logf("%s moves with its MAC to the place of %s", a.name, b.name)
 		o.replace(b, a.mac)
 		o.take(b, o.replace(a, o.newMAC()), announces)
 	case kind <= 5 && b.number != 0:
 		o.logf("%s and %s swap their addresses", a.name, b.name)
 		ofA, ofB := o.release(a), o.release(b)
-		o.take(a, ofB, how())
-		o.take(b, ofA, how())
+		o.take(a, ofB, o.pickManner())
+		o.take(b, ofA, o.pickManner())
 	default:
 		o.logf("%s gets the addresses that %s releases", b.name, a.name)
-		o.take(b, o.release(a), how())
+		o.take(b, o.release(a), o.pickManner())
 	}
+}
+
+func (o *oracle) pickManner() manner {
+	return pick(o, announces, announces, checks, talks, talks, silent)
+}
+
+func (o *oracle) freeLease() number {
+	return pick(o, slices.DeleteFunc(leases(), func(n number) bool { return o.ownerOf(n) != nil })...)
 }
 
 // ownerOf returns the host in o.mobile that has the address pair n and is not dead, or nil.
@@ -205,6 +212,9 @@ func (o *oracle) losePower() {
 	o.lossy = true
 	testkit.Must(o.T, n.Kill(), n.Controller.Kill())
 	o.CutOff(n)
+	if o.kind == exampleLAN {
+		o.Sh(n, "tc qdisc replace dev up0 root pfifo limit 0") // CutOff needs a router between the nodes
+	}
 	for _, h := range o.hosts {
 		if h.node == n {
 			h.dead = true
@@ -220,7 +230,10 @@ func (o *oracle) losePower() {
 	}
 }
 
-const silentServer = "the open connections to the API server fall silent"
+const (
+	silentServer = "the open connections to the API server fall silent"
+	cablePulled  = "cable to the switch pulled"
+)
 
 func (o *oracle) silenceServer() {
 	for _, way := range o.Proxies[1:] {
@@ -233,14 +246,14 @@ func (o *oracle) silenceServer() {
 // much CPU time are not used.
 func (o *oracle) startFault(n *lab.Node, ms int) {
 	guest := o.mobile[slices.Index(o.Nodes(), n)]
-	all := append(o.faults(&witness{Pod: guest.pod, network: "red"}),
+	all := append(o.faults(&witness{Pod: guest.pod, network: o.kind.network()}),
 		fault{silentServer, "API server", harm{}, func() func() {
 			o.silenceServer()
 			return func() {}
 		}},
-		fault{"cable to the switch pulled", "cable of " + n.Name, atNode(n), func() func() {
-			testkit.Must(o.T, o.lan.Unplug(n.Name))
-			return func() { testkit.Must(o.T, o.lan.Plug(n.Name)) }
+		fault{cablePulled, "cable of " + n.Name, atNode(n), func() func() {
+			testkit.Must(o.T, o.lan.Unplug(o.switchPort(n)))
+			return func() { testkit.Must(o.T, o.lan.Plug(o.switchPort(n))) }
 		}})
 	blocked := map[model.Transport]string{model.Native: "next header 143 blocked", model.UDP: "UDP blocked"}[o.Transport()]
 	for {
@@ -248,10 +261,10 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 			[]string{"agent killed", "agent ended", "agent stopped", "agent upgraded", "agent upgraded", "no file descriptors"},
 			[]string{silentServer, silentServer, "API server unreachable", "API server stopped", "API server slow", "API server answers 410",
 				"API server answers 429", "API server answers 500", "both controllers killed"},
-			[]string{blocked, "uplink down", "MAC of the uplink changed", "route deleted", "cable to the switch pulled",
-				"cable to the switch pulled", "endpoint deleted", "device renamed"})...)
+			[]string{blocked, "uplink down", "MAC of the uplink changed", "route deleted", cablePulled,
+				cablePulled, "endpoint deleted", "device renamed"})...)
 		f := all[slices.IndexFunc(all, func(f fault) bool { return f.name == name })]
-		if o.broken[f.of] || (f.of == "controller" && o.doomed != nil) {
+		if o.broken[f.of] || (f.of == "controller" && o.doomed != nil) || slices.Contains(o.kind.impossibleFaults(), name) {
 			continue
 		}
 		o.logf("fault: %s (%s, %s)", name, n.Name, guest.name)
@@ -267,6 +280,9 @@ func (o *oracle) startFault(n *lab.Node, ms int) {
 			ms *= 2
 		}
 		x := outage{node: n, underlay: name == blocked || strings.HasPrefix(f.of, "uplink"), from: time.Now()}
+		if name == cablePulled && o.kind == exampleLAN {
+			x.underlay = true // the node has only this cable
+		}
 		if name == blocked {
 			x.node = nil
 		}

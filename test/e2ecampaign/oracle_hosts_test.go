@@ -72,9 +72,9 @@ func (o *oracle) newMAC() net.HardwareAddr {
 }
 
 // addTwin adds a host to a node or, if node is nil, to the physical switch. If listed is true, the host's endpoint
-// lists the host's MAC and addresses. Otherwise picot has to learn the MAC and the addresses.
+// lists the host's MAC and addresses. Otherwise picot has to learn the addresses, and the MAC unless it is fixed.
 func (o *oracle) addTwin(name string, node *lab.Node, n number, listed bool) *twin {
-	return o.addTwinIn("red", name, node, n, listed)
+	return o.addTwinIn(o.kind.network(), name, node, n, listed)
 }
 
 // addTwinIn is like addTwin, for any Network.
@@ -86,10 +86,16 @@ func (o *oracle) addTwinIn(network, name string, node *lab.Node, n number, liste
 		p, err = o.lan.AddHost(name, h.mac.String(), n.strings()...)
 	} else {
 		options := lab.PodOptions{Name: name, Node: node, Network: network, Addresses: n.strings(), Labels: map[string]string{"kind": "guest"}}
-		if listed {
+		options.NoEndpoint = true
+		if listed || o.hasFixedMAC(h) {
 			options.MAC = h.mac.String()
 		}
 		p, err = o.AddPod(options)
+		testkit.Must(o.T, err)
+		if !listed {
+			p.Addresses = nil
+		}
+		err = p.WriteEndpoint()
 		h.pod = p
 	}
 	testkit.Must(o.T, err)
@@ -142,10 +148,13 @@ func (o *oracle) release(h *twin) (n number) {
 	return n
 }
 
-// replace simulates a new machine: it removes the host's addresses, sets its link down and changes its MAC. It returns
-// the number that identifies the removed address pair.
+// replace simulates a new machine: it removes the host's addresses, sets its link down and changes its MAC, unless that
+// is fixed. It returns the number that identifies the removed address pair.
 func (o *oracle) replace(h *twin, mac net.HardwareAddr) number {
 	n := o.release(h)
+	if o.hasFixedMAC(h) {
+		mac = h.mac
+	}
 	h.mac, h.mute = mac, true
 	o.both(h, func(c *hostCopy) error { return errors.Join(c.down(), c.Netlink().LinkSetHardwareAddr(c.link, mac)) })
 	return n
@@ -157,7 +166,7 @@ type manner string
 const (
 	announces manner = "announces it"             // the host sends gratuitous ARP and an unsolicited Neighbor Advertisement
 	checks    manner = "checks it for duplicates" // the host does duplicate address detection for IPv6, and sends gratuitous ARP for IPv4
-	talks     manner = "sends from it"            // the host starts to send datagrams to the clients
+	talks     manner = "sends from it"            // the host starts to send datagrams to the clients and the hosts of keepalived
 	silent    manner = "sends nothing but its answers"
 )
 
@@ -166,6 +175,7 @@ func (o *oracle) take(h *twin, n number, m manner) {
 	o.release(h)
 	h.number = n
 	h.manner = m
+	o.movedIn[n] = o.probes.currentRound()
 	h.mute = h.mute && m == silent
 	o.logf("    %s (%s) has %v, and %s", h.name, h.mac, n.addresses(), m)
 	flags := unix.IFA_F_NODAD

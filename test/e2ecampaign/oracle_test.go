@@ -21,7 +21,6 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/test/lab"
-	"picot.dev/picot/test/lab/kubelab"
 	"picot.dev/picot/test/lab/testnet"
 )
 
@@ -40,16 +39,18 @@ const healWithin = 15 * time.Second
 type oracle struct {
 	*campaign
 	seed        int
+	kind        networkKind
 	random      *rand.Rand
-	lan, bridge *lab.Switch // the switch behind the external port, and the reference bridge
+	settings    *rand.Rand  // chooses the workers and the members' settings, so that these do not change a seed's events
+	lan, bridge *lab.Switch // the switch behind the external port or nil, and the reference bridge
 	internet    *testnet.NS // the namespace of the server behind the NAT routers
 	hosts       []*twin
-	// clients are hosts that never change. Each node has one client, and the last client is behind the external port.
+	// clients are hosts that never change. Each node has one client, and a LAN has the last one.
 	clients []*twin
 	// natClients holds one client per node in the Network of the routers.
 	natClients []*twin
 	// mobile lists the hosts whose addresses change: first one guest per node, then three hosts behind the external
-	// port.
+	// port. Without a LAN, these three are guests too.
 	mobile      []*twin
 	rivals      []*twin // one guest per node, for scheduleConflict
 	pairs       []*vrrpPair
@@ -68,48 +69,31 @@ type oracle struct {
 	partitioned bool               // a fault of the underlay has separated the first two nodes
 	deaf        map[*lab.Node]bool // true for a node if a fault may have dropped frames of its guests before the agent saw the frames
 	unannounced map[number]bool    // addresses that have moved without an announcement
+	movedIn     map[number]int     // the probe round in which a host in mobile last took the addresses
 	outages     []outage
 	expired     map[cached]bool
 	probesFirst bool // hosts send three unicast probes to the old MAC before they broadcast
 }
 
-// newOracle builds a cluster of three nodes. The first two nodes each run a router pod, and each node has an
-// external port. The routers have a Network of their own, because one with an external port has no gateway.
+// newOracle builds a cluster of three nodes. The first two nodes each run a router pod.
 func newOracle(t *testing.T, seed int) *oracle {
 	testkit.RequireRoot(t)
-	testkit.RequireTool(t, "nft", "keepalived", "unshare", "setpriv")
+	testkit.RequireTool(t, "nft", "keepalived", "unshare", "setpriv", "arp-scan")
 	o := &oracle{seed: seed, random: rand.New(rand.NewPCG(uint64(seed), 1)), movable: map[netip.Addr]number{}, broken: map[string]bool{},
 		deaf: map[*lab.Node]bool{}, unannounced: map[number]bool{}, expired: map[cached]bool{}}
+	o.kind = kindOf(seed)
+	o.settings = rand.New(rand.NewPCG(uint64(seed), 3))
+	o.movedIn = map[number]int{}
 	o.probes.seen = map[probeFlow][2]delivery{}
 	o.connections.state = map[natConnection]connectionState{}
 	o.probesFirst = pick(o, true, false)
-	args := []string{"--max-ports=9"}
-	if !*bridgeTimed {
-		args = append(args, kubelab.NoRoutineProbes...)
-	}
-	o.campaign = &campaign{Cluster: newFaultyCluster(t, pick(o, model.Native, model.UDP), args...)}
-	var err error
-	o.lan, err = o.AddSwitch()
-	testkit.Must(t, err)
-	o.visitor = o.NewNode(lab.NodeOptions{Args: args})
-	testkit.Must(t, o.lan.Connect(o.visitor))
-	for _, n := range o.Nodes() {
-		publishAddress(o.Cluster, n)
-	}
-	o.prepareFaults()
+	workers := []int{1, 4}[o.settings.IntN(2)]
+	o.addCluster(t, pick(o, model.Native, model.UDP), workers)
 	o.addBridge()
 	driver := pick(o, "AFPacket", "AFXDP")
-	testkit.Must(t, o.AddNetwork("red", 100, kubelab.HopPrefixes, fmt.Sprint("portDriver: ", driver, `
-allocation: {ranges: [10.0.0.0/26, "fd00:10::/122"]}
-external: {device: `+lab.ExternalDevice+`}
-grants:
-- {namespaces: [default], podLabels: {kind: guest}, portSecurity: None}
-- {namespaces: [default], chooseAddress: Any, chooseMAC: true}`)))
-	testkit.Must(t, o.AddNetwork("routed", 101, kubelab.HopPrefixes, fmt.Sprint(kubelab.HopGateway, "portDriver: ", driver, `
-grants: [{namespaces: [default], roles: [Router], chooseAddress: Any}]
-routes: [{to: 0.0.0.0/0, via: [10.0.0.2, 10.0.0.3]}, {to: "::/0", via: ["fd00:10::2", "fd00:10::3"]}]`)))
+	o.addNetworks(driver)
 	o.addHosts()
-	t.Logf("seed %d: %s, %s; keepalived on %s and %s, and on %s and %s", seed, o.Transport(), driver,
+	t.Logf("seed %d: %s, %s, %s, --workers=%d; keepalived on %s and %s, and on %s and %s", seed, o.kind, o.Transport(), driver, workers,
 		o.pairs[0].master.name, o.pairs[0].backup.name, o.pairs[1].master.name, o.pairs[1].backup.name)
 	return o
 }
@@ -131,33 +115,40 @@ func (o *oracle) addHosts() {
 			o.both(client, func(c *hostCopy) error { return c.Netlink().RouteAdd(&netlink.Route{Gw: gateway.AsSlice()}) })
 		}
 		o.natClients = append(o.natClients, client)
-		o.clients = append(o.clients, o.addTwin(fmt.Sprint("client", i+1), n, number(11+i), true))
+		o.clients = append(o.clients, o.addMember(fmt.Sprint("client", i+1), n, number(11+i)))
 		o.mobile = append(o.mobile, o.addTwin(fmt.Sprint("guest", i+1), n, leases()[i], false))
-		o.rivals = append(o.rivals, o.addTwin(fmt.Sprint("rival", i+1), n, number(141+i), true))
+		o.rivals = append(o.rivals, o.addMember(fmt.Sprint("rival", i+1), n, number(141+i)))
 	}
-	o.clients = append(o.clients, o.addTwin("lan-client", nil, 200, false))
-	for i := range 3 {
-		o.mobile = append(o.mobile, o.addTwin(fmt.Sprint("lan", i+1), nil, leases()[3+i], false))
+	if o.lan != nil {
+		o.clients = append(o.clients, o.addTwin("lan-client", nil, 200, false))
+	}
+	for i, n := range o.Nodes() {
+		if o.lan != nil {
+			o.mobile = append(o.mobile, o.addTwin(fmt.Sprint("lan", i+1), nil, leases()[3+i], false))
+		} else {
+			o.mobile = append(o.mobile, o.addTwin(fmt.Sprint("extra", i+1), n, leases()[3+i], false))
+		}
 	}
 	// picot must learn the virtual addresses of the second VRRP pair, because no endpoint lists them. Each host of that
 	// pair is randomly placed on a node or behind the external port.
 	var pods, others []*twin
 	for i, n := range []*lab.Node{o.N1, o.N2} {
-		if o.random.IntN(3) == 0 {
+		if o.random.IntN(3) == 0 && o.lan != nil {
 			others = append(others, o.addTwin(fmt.Sprint("lan-vrrp", i+1), nil, number(201+i), false))
 		} else {
-			others = append(others, o.addTwin(fmt.Sprint("guest-vrrp", i+1), n, number(23+i), true))
+			others = append(others, o.addMember(fmt.Sprint("guest-vrrp", i+1), n, number(23+i)))
 		}
 	}
 	o.StartAgents(2)
 	o.addServer()
 	for i, n := range []*lab.Node{o.N1, o.N2} {
 		o.addRouter(n)
-		h := &twin{name: fmt.Sprint("pod-vrrp", i+1), node: n, mac: o.newMAC(), number: number(21 + i)}
-		r := o.Runtime(n)
-		m := &kubelab.Member{Runtime: r, List: r.Config("1.1.0", `"network": "red"`), Sandbox: r.NewSandbox(h.name, `picot.dev/virtual-addresses: "red=10.0.0.30, red=fd00:10::30"`)}
-		o.AttachAll([]*kubelab.Member{m.Asking(h.mac.String(), h.number.strings()...)})
-		pods = append(pods, o.addCopies(h, m.Path(), m.Conf.IfName))
+		pods = append(pods, o.addVRRPPod(fmt.Sprint("pod-vrrp", i+1), n, number(21+i)))
+	}
+	for _, h := range slices.Concat(o.clients, o.mobile, o.rivals, pods, others) {
+		if h.node != nil && o.settings.IntN(2) == 0 {
+			o.addSecondInterface(h)
+		}
 	}
 	i, j := o.random.IntN(2), o.random.IntN(2)
 	o.pairs = []*vrrpPair{{master: pods[i], backup: pods[1-i], number: 30, listed: true}, {master: others[j], backup: others[1-j], number: 130}}
@@ -266,12 +257,12 @@ func (o *oracle) describe(d delivery) string {
 }
 
 // checkFlows fails the test unless picot delivers the same flows as the bridge after the faults. checkFlows watches the
-// flows for at least healWithin, so that it also notices a flow that stops later.
-func (o *oracle) checkFlows(end time.Time) tally {
+// flows for at least the given time, so that it also notices a flow that stops later.
+func (o *oracle) checkFlows(end time.Time, watch time.Duration) tally {
 	for ; ; time.Sleep(probeEvery) {
 		o.expireWrongEntries()
 		sum, late, decided := o.compare(end)
-		if !decided || time.Since(end) <= healWithin {
+		if !decided || time.Since(end) <= watch {
 			continue
 		}
 		failed := o.withoutExempt(late, &sum)
@@ -279,7 +270,7 @@ func (o *oracle) checkFlows(end time.Time) tally {
 			return sum
 		}
 		if *bridgeTimed || time.Since(end) > testkit.Patience {
-			o.T.Errorf("seed %d: picot does not deliver %d flows %v after the faults:\n%s", o.seed, len(failed),
+			o.T.Errorf("seed %d: picot does not deliver %d flows %v after the last event:\n%s", o.seed, len(failed),
 				time.Since(end).Round(time.Second), strings.Join(failed, "\n"))
 			return sum
 		}
@@ -396,15 +387,17 @@ func (o *oracle) looksDead(n *lab.Node) bool {
 	return false
 }
 
-// logTables prints the tables of the agents, of the physical switch and of the clients.
+// logTables prints the tables of the agents, of the physical switch and of the hosts.
 func (o *oracle) logTables() {
 	for _, n := range o.Nodes() {
 		if n.Running() {
 			o.T.Logf("tables of %s:\n%s", n.Name, strings.Join([]string{o.Show(n, "neigh"), o.Show(n, "fdb"), o.Show(n, "routes"), o.Show(n, "drops")}, "\n"))
 		}
 	}
-	o.T.Logf("the physical switch:\n%s", o.Sh(o.lan.Host, "bridge fdb show br br0 dynamic"))
-	for _, h := range o.clients {
+	if o.lan != nil {
+		o.T.Logf("the physical switch:\n%s", o.Sh(o.lan.Host, "bridge fdb show br br0 dynamic"))
+	}
+	for _, h := range o.hosts {
 		out, _ := netns.Output(h.copies[onPicot].Command(o.T.Context(), "sh", "-c", "ip neigh | sort"))
 		o.T.Logf("neighbours of %s on picot:\n%s", h.name, out)
 	}
@@ -432,8 +425,11 @@ func TestHealsLikeABridge(t *testing.T) {
 			o.schedule()
 			end := time.Now()
 			time.AfterFunc(5*time.Second, stopOpening)
-			sum := o.checkFlows(end)
+			sum := o.checkFlows(end, healWithin)
 			sum.add(o.checkConnections(end))
+			if o.doomed == nil && !t.Failed() {
+				sum.add(o.runCalmPhase())
+			}
 			o.logf("%v", sum)
 			if sum.flows == 0 || sum.survived+sum.ended == 0 {
 				t.Errorf("seed %d has checked nothing", seed)

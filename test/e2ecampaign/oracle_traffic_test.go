@@ -44,9 +44,10 @@ func (f probeFlow) String() string { return fmt.Sprintf("%s: %s to %s", f.sender
 
 // delivery records which host answers a flow, and since when that host has answered without interruption.
 type delivery struct {
-	by    string
-	since time.Time
-	round int // the probe round of the last echo
+	by         string
+	since      time.Time
+	firstRound int // the probe round of the first echo
+	round      int // the probe round of the last echo
 }
 
 // probes sends the same datagrams on picot and on the bridge, through the hosts' own network stacks.
@@ -93,10 +94,16 @@ func (p *probes) record(f probeFlow, side int, by string) {
 	defer p.Unlock()
 	both := p.seen[f]
 	if d := both[side]; d.by != by || d.round < p.round-probeGap {
-		both[side] = delivery{by: by, since: time.Now()}
+		both[side] = delivery{by: by, since: time.Now(), firstRound: p.round}
 	}
 	both[side].round = p.round
 	p.seen[f] = both
+}
+
+func (p *probes) currentRound() int {
+	p.Lock()
+	defer p.Unlock()
+	return p.round
 }
 
 func (p *probes) sendRound() {
@@ -152,6 +159,13 @@ func (o *oracle) updateFlows() {
 	for _, h := range o.natClients {
 		add(h, h.number, []number{serverNumber})
 	}
+	for _, h := range o.mobile {
+		for _, p := range o.pairs {
+			if h.manner == talks {
+				add(h, h.number, []number{p.master.number, p.backup.number})
+			}
+		}
+	}
 	// A fault can drop the only frame from which picot could learn a host. So after such a fault the host keeps
 	// sending.
 	for _, h := range o.mobile {
@@ -180,7 +194,8 @@ type cached struct {
 
 // expireWrongEntries expires the entries with a wrong MAC in the hosts' neighbour caches. Each entry expires only once:
 // if picot gives the same wrong answer again, a real host would keep that answer for at least another 15 s. An entry
-// does not expire if every move of its address was announced and no fault can have dropped the announcement.
+// does not expire if every move of its address was announced and no fault can have dropped the announcement. On
+// picot, it also stays if the bridge needed no such help (see needsNoRepair).
 func (o *oracle) expireWrongEntries() {
 	for side := range 2 {
 		right := map[cached]bool{}
@@ -204,7 +219,10 @@ func (o *oracle) expireWrongEntries() {
 				n, moves := o.movable[entry.ip]
 				wrong := moves && entry.mac != "" && !right[cached{nil, entry.ip, entry.mac}]
 				announced := !o.lossy && !o.unannounced[n]
-				if !wrong || announced || o.expired[entry] {
+				if !wrong || announced || o.expired[entry] || o.hasJustMoved(n) {
+					continue
+				}
+				if side == onPicot && o.needsNoRepair(h, entry.ip) {
 					continue
 				}
 				o.expired[entry] = true
