@@ -238,7 +238,7 @@ func TestALearnedAddressGivesWayToTheLAN(t *testing.T) {
 		c.want("the former owner asks", 'b', c.asks('b', 'v'), "lan")
 		c.learnAddress('v', 'e')
 		c.wantTargets("request for a remote owner", 'a', c.asks('a', 'v'), "lan remote")
-		c.wantTargets("a strict member asks", 'c', c.asks('c', 'v'), "answered")
+		c.wantTargets("a strict member asks", 'c', c.asks('c', 'v'), "remote")
 		c.want("announcement", 'x', c.announces('x', 'v'), "a b")
 		c.want("answer", 'x', reply(c.T, hostMAC('a'), hostMAC('x'), c.address('v')), "a")
 		c.want("answer to a strict member", 'x', reply(c.T, hostMAC('c'), hostMAC('x'), c.address('v')), "external_inside_source")
@@ -291,6 +291,15 @@ func TestALearnedMACOfAnotherNodeGivesWayToTheLAN(t *testing.T) {
 			c.want("a new owner", 'a', toMAC, "node3")
 		})
 	}
+}
+
+func TestWithoutMulticastAnAnnouncementThatTheUnderlayLosesClaimsNoMAC(t *testing.T) {
+	inClubsOnALAN(t, false, func(c *club) {
+		c.Must(c.SetFDB(Red, table.FDBEntry{MAC: hostMAC('v'), Node: "node2", Segment: 'e'}))
+		c.wantConsumed("its copy on the LAN", 'x', c.announces('v', 'v'))
+		c.w.Now += int64(time.Second)
+		c.want("unicast to its sender", 'a', c.unicast('a', 'v', udp(1, 2)), "node2")
+	})
 }
 
 func TestTheReturnedFramesOfAnIsolatedMemberClaimNothing(t *testing.T) {

@@ -137,7 +137,7 @@ func (w *Walk) claimsMAC(s *table.Snapshot, p *table.Port, b []byte, owner table
 	case in.layout.EtherType == packet.EtherTypeRARP, w.Now < w.heardUntil(key).Load(): // the agents send RARP too
 		return false
 	case owner.Kind() == table.KindLocal, !s.IsPresent(owner):
-	case reachesAllNodes(b, in):
+	case in.network.Multicast.Enabled && reachesAllNodes(b, in):
 		from += heardAfter
 	default:
 		return w.hasGivenWay(s, p, mac48(b[6:]), owner)

@@ -18,8 +18,8 @@ import (
 //
 //	asker             static address              learned address        unknown address
 //	an outside host   its owner, if on this node  the same               the relaxed members on this node
-//	a relaxed member  its owner (updatesOwner)    its owner and the LAN  the LAN
-//	a strict member   (picot answers)             (picot answers)        the LAN, except within the ranges
+//	a relaxed member  its owner (needsOwner)      its owner and the LAN  the LAN
+//	a strict member   (picot answers)             its owner              the LAN, except within the ranges
 //
 // A member's request for an unknown address also starts a search. But without prefixes, picot has no sender address that
 // every guest accepts. So there the relaxed members get the request itself: those of other nodes from the LAN.
@@ -137,16 +137,17 @@ func (w *Walk) askOwnerAndLAN(s *table.Snapshot, p *table.Port, f *Frame, in *in
 	return true
 }
 
-// updatesOwner reports whether the owner must get a member's request that picot could answer. An address that is not
-// static may have been an outside host's, whose MAC the owner would otherwise keep.
-func (w *Walk) updatesOwner(s *table.Snapshot, p *table.Port, b []byte, in *ingress) bool {
+// needsOwner reports whether the owner must get a member's request that picot could answer. A learned target may have
+// passed to an outside host. A relaxed member's own address may have come from one, whose MAC the owner would keep.
+func (w *Walk) needsOwner(s *table.Snapshot, p *table.Port, b []byte, in *ingress) bool {
 	m := &in.message
-	if p.Strict() || m.Probe || !w.mayCopyRequest(s, p, b) {
+	if m.Probe || !w.mayCopyRequest(s, p, b) {
 		return false
 	}
 	sender, _ := s.Neighbor(p.Net, m.Sender)
+	uncertain := !s.IsDefended(p.Net, m.Target) || (!p.Strict() && !sender.Static())
 	owner := hostWith(s, p, m.Target)
-	return !sender.Static() && owner != 0 && canTalk(s, in.network, in.sender, owner)
+	return uncertain && owner != 0 && canTalk(s, in.network, in.sender, owner)
 }
 
 // mayCopyRequest reports whether the current request b of a member may go both to the LAN and to other members.

@@ -109,7 +109,7 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		if in.network.Outside != 0 && w.askOwnerAndLAN(s, p, f, in) {
 			return
 		}
-		if ownerMustAnswer(s, p, m, v) || (in.network.Outside != 0 && w.updatesOwner(s, p, b, in)) {
+		if ownerMustAnswer(s, p, m, v) || (in.network.Outside != 0 && w.needsOwner(s, p, b, in)) {
 			w.askOwner(s, p, f, in, v.MAC)
 			return
 		}
