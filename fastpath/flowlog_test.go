@@ -3,14 +3,19 @@
 package fastpath
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
 	"picot.dev/picot/fastpath/flowlog"
 	"picot.dev/picot/fastpath/outbox"
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/testkit"
 )
 
 // loggedFlows ends the period of the workers' flow logs, and returns their reports.
@@ -83,5 +88,41 @@ func TestFramesThatCannotBeSentAreLoggedWithTheirSender(t *testing.T) {
 				t.Errorf("%s, %v: %d frames are logged, and %d are counted", name, w, n, dropped)
 			}
 		}
+	}
+}
+
+// The agent keeps the names of a flow by its slot.
+func TestWorkersReportFlowsInSeparateSlots(t *testing.T) {
+	r := newRig(t, Config{Workers: 2})
+	defer r.WatchAllFlows()()
+	for id, macs := range map[table.PortID][2]packet.MAC{r.PortA: {MACA, MACB}, r.PortB: {MACB, MACA}} {
+		r.deliver(r.kernels[id], UDPFrame(MACUnknown, macs[0], false, 5, 30))
+		r.deliver(r.kernels[id], UDPFrame(macs[1], macs[0], false, 5, 30))
+		r.accounted(id, 2)
+	}
+	slots := map[uint32]bool{}
+	r.Flows().Drain(outbox.All, func(x flowlog.Report) { slots[x.Slot] = true })
+	if len(slots) != 4 {
+		t.Errorf("four flows have the slots %v", slots)
+	}
+}
+
+func TestEachDropOfABatchNamesItsOwnSenderAndReceiver(t *testing.T) {
+	r := newRig(t, Config{Workers: 1, Uplinks: 1})
+	closed := &model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "p"}, Ingress: model.Direction{Isolates: true}}
+	r.Must(r.SetPolicy(Red, closed))
+	r.Must(r.SetPolicy(Blue, closed))
+	r.publishAndWait()
+	want := map[table.NetworkID]table.PortID{Red: r.PortA, Blue: r.PortC}
+	r.paused(func() {
+		for network := range want {
+			r.deliver(r.uplinks[0], Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(network), 7))
+		}
+	})
+	testkit.Until(t, "two drops", func() bool { return r.UplinkCounters(0).Drops[walk.ReasonPolicyIngress] == 2 })
+	got := map[table.NetworkID]table.PortID{}
+	r.Flows().Drain(outbox.All, func(x flowlog.Report) { got[x.Sender.Network] = x.DeniedBy })
+	if !maps.Equal(got, want) {
+		t.Errorf("got the Networks and ports %v, want %v", got, want)
 	}
 }

@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/aggfrag"
+	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -317,4 +319,52 @@ func TestAbandonTouchesNothing(t *testing.T) {
 	if _, err := Prepare(r.config, offered, r.Memory(), nil); !errors.Is(err, ErrHandover) {
 		t.Errorf("sockets without descriptors: %v", err)
 	}
+}
+
+func TestHandoverGivesEachWorkerItsOwnFragments(t *testing.T) {
+	twoWorkers := func() *Engine {
+		e := &Engine{workers: []*worker{{}, {}}}
+		for _, w := range e.workers {
+			w.udp.unpacker = aggfrag.NewReassembler()
+		}
+		return e
+	}
+	old := twoWorkers()
+	startOfAPacket := []byte{aggfrag.HeaderLen: 0x60}
+	old.workers[1].udp.unpacker.Unpack(aggfrag.Origin{}, startOfAPacket, nil)
+	state := make([]byte, fragmentsLen(2, 1))
+	old.saveFragments(state)
+	next := twoWorkers()
+	next.restoreFragments(state)
+	if !next.workers[0].udp.unpacker.Empty() || next.workers[1].udp.unpacker.Empty() {
+		t.Error("the second worker did not get its fragment back")
+	}
+}
+
+func TestHandshakesArriveAfterAHandoverOrItsFailure(t *testing.T) {
+	r := bareRig(t, Config{Workers: 2, Uplinks: 1})
+	p := useUDP(t, r.Engine, r.Node)
+	trust := func(e *Engine, key string) {
+		keys := keyring(p.own)
+		keys.AddPeer(esp.NewPeer("node1", "node2", nil, []byte(key)))
+		e.SetKeys(keys)
+	}
+	wantHandshake := func(e *Engine, key string) {
+		p.send(ownPort, esp.NewPeer("node2", "node1", []byte(key), nil).Wrap(&[esp.BodyLen]byte{}, 1))
+		testkit.Until(t, "a handshake with the "+key+" key", func() bool { return e.Handshakes().Drain(1, func(esp.Message) {}) == 1 })
+	}
+	next, h, state := r.udpSuccessor(p)
+	trust(r.Engine, "old")
+	trust(next, "new")
+	resume := r.Freeze(state, func() {})
+	resume()
+	wantHandshake(r.Engine, "old")
+
+	r.Freeze(state, func() {})
+	_, err := next.Adopt(h, state, yes, yes)
+	r.Must(err)
+	r.stopFrozen()
+	wantHandshake(next, "new")
+	r.Must(next.Stop())
+	r.Must(r.close())
 }

@@ -201,3 +201,48 @@ func TestAddressesThatFollowTheirMACCountAsChanges(t *testing.T) {
 		t.Errorf("%d moves in %d s, want at most %d", got, seconds, 2*perPort)
 	}
 }
+
+func TestCardsOfOneWorkloadShareNamespaceAndPod(t *testing.T) {
+	for name, c := range map[string]struct {
+		namespace       string
+		owner, answerer int
+		want            bool
+	}{
+		"one pod":                    {"shop", 1, 2, true},
+		"equally named pods":         {"bank", 1, 2, false},
+		"the owner is a nested host": {"shop", 3, 2, false},
+		"a nested host answers":      {"shop", 1, 3, false},
+	} {
+		x := newTenantNode(t)
+		first := podIn("red", "shop", "web.net1")
+		first.MAC = macN(1)
+		x.plug(1, first)
+		other := podIn("red", c.namespace, "web.net2")
+		other.MAC = macN(2)
+		x.plug(2, other)
+		x.storeHost("A", first, c.owner)
+		if got := x.isOtherCard(x.entries[redIP(c.owner)], x.ports[2], macN(c.answerer)); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
+
+func TestRecreatedEndpointInheritsNoAnnouncement(t *testing.T) {
+	for uid, want := range map[string]int{"old": 1, "new": 0} {
+		x := newTenantNode(t)
+		ep := podIn("red", "shop", "a")
+		ep.UID = "old"
+		x.plug(1, ep)
+		x.onStored(redIP(9), &model.Binding{Static: true, Virtual: true, Node: "B", MAC: macN(9)}, x.now)
+		for range moveBurst {
+			x.countMove(x.entries[redIP(9)]) // makes the announcement wait
+		}
+		x.Announce(snoop.Observation{Port: 1, IP: ipN(9)}, x.now)
+		ep.UID = uid
+		x.SetEndpoint(ep, x.now)
+		x.pass(moveEvery)
+		if got := x.Take().Takes; len(got) != want {
+			t.Errorf("%s endpoint: got the takeovers %+v, want %d", uid, got, want)
+		}
+	}
+}

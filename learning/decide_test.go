@@ -207,3 +207,57 @@ func TestAnswerForAForgottenBindingIsLeftAlone(t *testing.T) {
 		t.Errorf("wrote %+v, want nothing", w)
 	}
 }
+
+func TestRecreatedEndpointInheritsNoBinding(t *testing.T) {
+	x := newTenantNode(t)
+	ep := podIn("red", "shop", "web")
+	x.plug(1, ep)
+	x.storeHost("A", ep, 1)
+	ep.UID = "new"
+	x.SetEndpoint(ep, x.now)
+	if w := x.writeOf(redMAC(1)); w.Op != model.OpDelete {
+		t.Errorf("got %v, want a delete", w.Op)
+	}
+}
+
+func TestWaitingClaimIsCheckedAgainBeforeItIsWritten(t *testing.T) {
+	static := podIn("red", "bank", "static")
+	static.MAC = macN(1)
+	for name, c := range map[string]struct {
+		meanwhile func(tenantNode)
+		want      model.Op
+	}{
+		"nothing changes":                   {func(tenantNode) {}, model.OpCreate},
+		"the endpoint moves to blue":        {func(x tenantNode) { x.plug(1, podIn("blue", "shop", "a")) }, 0},
+		"an isolated host gets the address": {func(x tenantNode) { x.storeHost("B", podIn("red", "bank", "a"), 9) }, 0},
+		"another endpoint gets the MAC":     {func(x tenantNode) { x.plug(2, static) }, 0},
+	} {
+		x := newTenantNode(t)
+		x.isolateNamespaces()
+		x.plug(1, podIn("red", "shop", "a"))
+		x.Gate(false, x.now)
+		x.see(arpnd.Strong, 1, 1, 9)
+		c.meanwhile(x)
+		x.Gate(true, x.now)
+		if w := x.writeOf(redIP(9)); w.Op != c.want {
+			t.Errorf("%s: got %v, want %v", name, w.Op, c.want)
+		}
+	}
+}
+
+// A pod of a StatefulSet has the same name on its next node.
+func TestBindingsOfAnotherNodeAreNotThoseOfAnEquallyNamedPort(t *testing.T) {
+	x := newTenantNode(t)
+	web := podIn("red", "shop", "web")
+	x.plug(1, web)
+	x.storeHost("B", web, 1)
+	x.pass(2 * x.opt.ReReport.Nanoseconds())
+	if x.owns(x.entries[redIP(1)], x.ports[1], macN(1)) {
+		t.Error("the port owns a binding of node B")
+	}
+	x.onStored(redIP(1), learnedAt("C", podIn("red", "shop", "other"), macN(2)), x.now)
+	x.pass(claimEvery)
+	if got := x.Take(); len(got.Writes)+len(got.Probes) != 0 {
+		t.Errorf("got %+v, want no write and no probe", got)
+	}
+}

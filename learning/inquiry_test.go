@@ -149,3 +149,36 @@ func TestRequestsAreNotMultipliedIntoProbesOrWrites(t *testing.T) {
 		})
 	}
 }
+
+func TestNoticesGoOnlyToLivingNodesOfTheNetwork(t *testing.T) {
+	for name, s := range map[string]snoop.Signal{
+		"a search":       {Kind: snoop.Unknown, Network: "red", Port: 1, IP: ipN(9)},
+		"a silent owner": {Kind: snoop.Request, Network: "red", Port: 1, IP: ipN(4)},
+	} {
+		x := newTenantNode(t)
+		x.plug(1, podIn("red", "shop", "a"))
+		x.storeHost("A", podIn("red", "shop", "a"), 1)
+		x.storeHost("B", podIn("red", "shop", "b"), 2)
+		x.storeHost("C", podIn("blue", "shop", "c"), 3)
+		x.storeHost("D", podIn("red", "shop", "d"), 4)
+		x.NodeAlive("D", false, x.now)
+		x.Signal(s, x.now)
+		got := x.Take().Notices
+		if len(got) != 1 || got[0].Node != "B" || got[0].Network != "red" {
+			t.Errorf("%s: got the notices %+v, want one to B", name, got)
+		}
+	}
+}
+
+func TestOnlyTheOwnersNodeDeclaresItSilent(t *testing.T) {
+	x := newTenantNode(t)
+	x.isolateNamespaces()
+	x.plug(1, podIn("red", "shop", "a"))
+	x.plug(2, podIn("red", "bank", "a"))
+	x.plug(3, podIn("blue", "shop", "b"))
+	x.storeHost("B", podIn("red", "shop", "owner"), 9)
+	x.wantProbed(snoop.Signal{Kind: snoop.Silent, Network: "red", Node: "C", IP: ipN(9), MAC: macN(9)})
+	x.wantProbed(snoop.Signal{Kind: snoop.Silent, Network: "red", Node: "B", IP: ipN(9), MAC: macN(8)})
+	x.wantProbed(snoop.Signal{Kind: snoop.Silent, Network: "blue", Node: "B", IP: ipN(9), MAC: macN(9)})
+	x.wantProbed(snoop.Signal{Kind: snoop.Silent, Network: "red", Node: "B", IP: ipN(9), MAC: macN(9)}, 1)
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"picot.dev/picot/fastpath/snoop"
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
@@ -156,4 +157,70 @@ func TestSearchesNeverComeFromTheUnspecifiedAddress(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestSearchProbesOnlyThePortsOfItsNetwork(t *testing.T) {
+	x := newTenantNode(t)
+	x.plug(1, podIn("red", "shop", "a"))
+	x.plug(2, podIn("red", "shop", "b"))
+	x.plug(3, podIn("blue", "shop", "c"))
+	x.plug(4, podIn("blue", "shop", "d"))
+	dormant := podIn("red", "shop", "e")
+	dormant.Standby = true
+	x.plug(5, dormant)
+	x.wantProbed(snoop.Signal{Kind: snoop.Unknown, Network: "red", Port: 1, IP: ipN(9)}, 2)
+	x.wantProbed(snoop.Signal{Kind: snoop.Unknown, Network: "blue", Port: 3, IP: ipN(9)}, 4)
+	x.wantProbed(snoop.Signal{Kind: snoop.Unknown, Network: "blue", Port: 3, IP: ipN(9), Tags: 5}, 4)
+	x.wantProbed(snoop.Signal{Kind: snoop.Unknown, Network: "red", Node: "B", IP: ipN(10)}, 1, 2)
+}
+
+func TestScanInOneNetworkDelaysNoOtherNetwork(t *testing.T) {
+	x := newTenantNode(t)
+	x.plug(1, podIn("red", "shop", "a"))
+	x.plug(2, podIn("blue", "shop", "b"))
+	scan := snoop.Signal{Kind: snoop.Scan, Network: "red", Node: "B", IP: ipN(9)}
+	for range probeBurst / scanProbeCost {
+		x.Signal(scan, x.now)
+		scan.Tags++
+	}
+	x.wantProbed(scan)
+	scan.Network = "blue"
+	x.wantProbed(scan, 2)
+}
+
+func TestSearchProbesOnlyThePortsThatItsSenderReaches(t *testing.T) {
+	x := newTenantNode(t)
+	x.isolateNamespaces()
+	x.plug(1, podIn("red", "shop", "a"))
+	x.plug(2, podIn("red", "shop", "b"))
+	x.plug(3, podIn("red", "bank", "a"))
+	x.plug(4, podIn("red", "bank", "b"))
+	x.plug(5, podIn("blue", "bank", "c"))
+	remote := podIn("red", "bank", "d")
+	x.storeHost("B", remote, 1)
+	remote.Profile = model.Endpoint{}.Profile
+	x.storeHost("B", remote, 2)
+	from := func(id table.PortID, node string, mac int) snoop.Signal {
+		return snoop.Signal{Kind: snoop.Unknown, Network: "red", IP: ipN(9), Port: id, Node: node, MAC: macN(mac)}
+	}
+	x.wantProbed(from(1, "", 0), 2)
+	x.wantProbed(from(3, "", 0), 4)
+	x.wantProbed(from(5, "", 0)) // the port is in blue
+	x.wantProbed(from(0, "B", 1), 3, 4)
+	x.wantProbed(from(0, "C", 1)) // the host is on B
+	x.wantProbed(from(0, "B", 2)) // its labels are unknown
+}
+
+func TestOnlyRoutersAreProbedForANextHop(t *testing.T) {
+	x := newTenantNode(t)
+	n := *x.networks["red"]
+	n.NextHops = addrs(ipN(9))
+	x.SetNetwork(n, x.now)
+	router := podIn("red", "routers", "a")
+	router.Roles = model.RoleRouter
+	x.plug(1, router)
+	x.plug(2, podIn("red", "shop", "a"))
+	x.wantProbed(snoop.Signal{Kind: snoop.Unknown, Network: "red", Node: "B", IP: ipN(9)}, 1)
+	x.storeHost("B", podIn("red", "routers", "b"), 9)
+	x.wantProbed(snoop.Signal{Kind: snoop.Silent, Network: "red", Node: "B", IP: ipN(9), MAC: macN(9)}, 1)
 }

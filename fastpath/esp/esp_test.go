@@ -353,3 +353,22 @@ func TestOnlyAuthenticDatagramsCountAsArrivalsOfTheirNode(t *testing.T) {
 		t.Errorf("the other node, the sender and the sender again have %v arrivals, want 0, 1 and 0", got)
 	}
 }
+
+func TestEachPeerHasItsOwnIDAndTag(t *testing.T) {
+	b := NewPeer("a", "b", nil, nil)
+	c := NewPeer("a", "c", nil, nil)
+	if b.ID() == c.ID() || b.tagFrom == c.tagFrom {
+		t.Error("two nodes share an ID or a tag")
+	}
+}
+
+// Only the worker of lane 0 has a queue to the agent.
+func TestDummyPacketCountsOnlyInLaneZero(t *testing.T) {
+	a, b := newPair(t)
+	for lane, want := range []Verdict{Control, Forged} {
+		dummy, _ := a.Seal(nil, 0, lane, nil)
+		if got := b.verdict(dummy); got != want {
+			t.Errorf("lane %d: got the verdict %d, want %d", lane, got, want)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/ratelimit"
 	"picot.dev/picot/internal/spsc"
+	"picot.dev/picot/internal/testkit"
 )
 
 func newSupp(t testing.TB, o SuppressorOptions) *Suppressor {
@@ -307,3 +308,16 @@ func TestSuppressorOptionsAtTheirBounds(t *testing.T) {
 }
 
 func ipN(i int) packet.IP { return packet.IPFrom4(10<<24 + uint32(i&0xff)) }
+
+func TestReportSuppressesNoOtherAddressOfItsMAC(t *testing.T) {
+	o := DefaultSuppressorOptions()
+	o.Slots = ways // all keys share one set
+	s, err := NewSuppressor(o)
+	testkit.Must(t, err)
+	for _, ip := range []packet.IP{{Lo: 1}, {Lo: 2}, {Hi: 1, Lo: 1}} {
+		if s.Quiet(2, ip, arpnd.Strong, 0, 1, 1) || !s.Due(true, 1, 1) {
+			t.Errorf("%v is suppressed", ip)
+		}
+		s.Arm(1)
+	}
+}

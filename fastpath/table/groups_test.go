@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"picot.dev/picot/fastpath/rules"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/packet"
@@ -103,4 +104,34 @@ func TestGroupsFollowTheFDB(t *testing.T) {
 		}
 		older, olderList = s, listed(s)
 	}
+}
+
+func TestMemberBelongsToOneNetworkAndNode(t *testing.T) {
+	n := walktest.NewNode(t)
+	inBlue := walktest.Member("blue")
+	n.Must(n.SetMember(walktest.Blue, "node2", 7, inBlue))
+	s := n.Snapshot()
+	red, _ := s.NetworkByID(walktest.Red)
+	blue, _ := s.NetworkByID(walktest.Blue)
+	remote := s.FDB(red, walktest.MACD.Uint64())
+	want := func(network table.NetIndex, host table.Target, member rules.Member) {
+		t.Helper()
+		if got, _ := n.Snapshot().Member(network, host); got != member {
+			t.Errorf("got the member %+v, want %+v", got, member)
+		}
+	}
+	want(red, remote, walktest.Member("open"))
+	want(blue, remote, inBlue)
+	want(blue, s.PortByID(n.PortA).Target(), rules.Member{})
+	n.DeleteMember(walktest.Red, "node2", 7)
+	want(red, remote, rules.Member{})
+	want(blue, remote, inBlue)
+
+	// A new node must not get the index of a deleted node that still has members.
+	n.DeleteNode("node2")
+	n.DeleteFDB(walktest.Red, walktest.MACD)
+	n.Release(n.Snapshot().Version)
+	n.Must(n.SetNode(table.Node{Name: "node3", Locator: walktest.OtherLocator}))
+	node3, _ := n.Snapshot().NodeBySource(walktest.OtherLocator.Hi)
+	want(blue, table.RemoteSender(node3, 7), rules.Member{})
 }

@@ -160,3 +160,11 @@ func TestRateLimitsDoNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations; the last frame's drop reason is %v", allocs, frames[0].Reason)
 	}
 }
+
+func TestCopiesCountAgainstEachReceiversOwnRate(t *testing.T) {
+	c := newClub(t, "239.1.1.1")
+	c.change('b', func(p *table.Port) { p.Bandwidth.Ingress = 1e6 })
+	c.change('c', func(p *table.Port) { p.Bandwidth.Ingress = 1e6 })
+	c.Snapshot().PortByID(c.ports['c']).Ingress.Charge(0, 1<<20)
+	c.want("c is at its limit", 'a', c.to(c.group, 'a', udp(1, 2)), "b "+walk.ReasonIngressLimit.String()+" node2")
+}

@@ -229,3 +229,17 @@ func FuzzFragmenter(f *testing.F) {
 		}
 	})
 }
+
+func TestFragmentsOfAnotherPortChangeNoPath(t *testing.T) {
+	x := newScene(t)
+	first := x.fromPort(udp(1, 2).part(0, true).frame(t, MACD, MACA, IPA, IPD))
+	to := ipX
+	for range 32 {
+		to = to.Next()
+		x.from(x.PortB, udp(1, 2).part(0, true).frame(t, MACD, MACB, IPB, to))
+	}
+	last := x.fromPort(udp(1, 2).part(8, false).frame(t, MACD, MACA, IPA, IPD))
+	if last.Verdict != walk.Remote || last.Hash != first.Hash {
+		t.Error("the fragments of one packet take two paths")
+	}
+}

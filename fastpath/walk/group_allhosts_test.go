@@ -128,3 +128,13 @@ func TestPoliciesDecideEachCopyWithoutIP(t *testing.T) {
 		})
 	}
 }
+
+func TestEqualSegmentsOfTwoNodesAreTwoMembers(t *testing.T) {
+	c := newClub(t, "239.1.1.1")
+	c.Must(c.SetMember(Red, "node2", 'h', Member("g")))
+	c.Must(c.SetFDB(Red, table.FDBEntry{MAC: hostMAC('g'), Node: "node2", Segment: 'h'}))
+	c.Must(c.SetFDB(Red, table.FDBEntry{MAC: hostMAC('h'), Node: "node3", Segment: 'h', Groups: []packet.IP{ipOf(c.group)}}))
+	c.allow('a', nothing, notIsolated)
+	c.want("request", 'a', c.to(c.group, 'a', udp(1, 2)), "b c node2 node3")
+	c.want("answer from node2", 'h', c.unicast('g', 'a', udp(2, 1)), "policy_ingress")
+}

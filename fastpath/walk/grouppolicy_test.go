@@ -135,3 +135,11 @@ func TestAnAnnouncementToAGroupIsNoQuestion(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyTheAskedHostMayAnswerAFrameWithoutIP(t *testing.T) {
+	c := newClub(t, "239.1.1.1")
+	c.allow('a', nothing, notIsolated)
+	c.want("request", 'a', pppoe(hostMAC('b'), hostMAC('a')), "b")
+	c.want("its answer", 'b', pppoe(hostMAC('a'), hostMAC('b')), "a")
+	c.want("another host", 'c', pppoe(hostMAC('a'), hostMAC('c')), "policy_ingress")
+}

@@ -4,6 +4,8 @@ package walk_test
 
 import (
 	"encoding/binary"
+	"fmt"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -134,5 +137,96 @@ func TestReportsCostNoAnswers(t *testing.T) {
 	}
 	if f := from(128); f.Verdict != walk.Answered {
 		t.Errorf("the echo request was dropped as %v, want an answer", f.Reason)
+	}
+}
+
+func (x scene) from(id table.PortID, frame []byte) walk.Frame {
+	s := x.Snapshot()
+	return Run(x.T, s, *s.PortByID(id), x.w, Case{Frame: frame})
+}
+
+// replacePort deletes a port, and gives its index to a new port like it.
+func replacePort(n *Node, id table.PortID) table.PortID {
+	p := *n.Snapshot().PortByID(id)
+	n.DeletePort(id)
+	n.Release(n.Snapshot().Version)
+	p.ID = table.NewPortID(id.Index(), id.Generation()+1)
+	n.Must(n.SetPort(p))
+	return p.ID
+}
+
+func TestEachPortHasItsOwnLimits(t *testing.T) {
+	forwards := func(_ scene, f walk.Frame) bool { return f.Verdict.Forwards() }
+	for name, c := range map[string]struct {
+		security model.PortSecurity
+		frame    func(from packet.MAC, i int) []byte
+		passed   func(scene, walk.Frame) bool
+	}{
+		"signals": {
+			model.SecurityNone,
+			func(from packet.MAC, _ int) []byte { return request(t, from, netip.Addr{}, ipY) },
+			func(x scene, _ walk.Frame) bool { return len(x.w.Signals.Take()) > 0 },
+		},
+		"reports of port security": {
+			model.SecurityMACAndIP,
+			func(from packet.MAC, _ int) []byte { return datagram(t, MACD, from, ipY, IPD) },
+			func(x scene, _ walk.Frame) bool { return len(x.w.Refusals.Take()) > 0 },
+		},
+		"reports of denied flows": {
+			model.SecurityNone,
+			func(from packet.MAC, i int) []byte { return udp(1, uint16(1000+i)).frame(t, MACDenied, from, ipY, IPD) },
+			func(x scene, _ walk.Frame) bool { return len(x.w.DroppedFlows.Take()) > 0 },
+		},
+		"frames of a moving MAC": {
+			model.SecurityNone,
+			func(_ packet.MAC, i int) []byte { return UDPFrame(MACD, macGuest, false, uint16(i), 30) },
+			forwards,
+		},
+		"new link-local addresses": {
+			model.SecurityMACAndIP,
+			func(from packet.MAC, i int) []byte {
+				return datagram(t, MACD, from, Addr(fmt.Sprint("fe80::1:", i)), IP6D)
+			},
+			forwards,
+		},
+		"relayed DHCP requests": {
+			model.SecurityNone,
+			func(from packet.MAC, _ int) []byte {
+				return DHCPFrame(t, packet.Broadcast, from, from, noAddress, AllHosts, 67)
+			},
+			forwards,
+		},
+		"broadcasts": {
+			model.SecurityNone,
+			func(from packet.MAC, _ int) []byte { return pppoe(packet.Broadcast, from) },
+			forwards,
+		},
+	} {
+		x := newSnoopedScene(t)
+		red := x.red()
+		red.Multicast.Enabled = true
+		red.DHCP.ServerInNetwork = true
+		x.Must(x.SetNetwork(red))
+		x.Must(x.SetFDB(Red, table.FDBEntry{MAC: MACD, Node: "node2", Segment: 7, Roles: model.RoleDHCPServer}))
+		x.changePort(x.PortA, func(p *table.Port) { p.Security = c.security })
+		x.changePort(x.PortB, func(p *table.Port) { p.Security = c.security })
+		sent := 0
+		burst := func(id table.PortID, from packet.MAC) (passed int) {
+			for range 300 {
+				sent++
+				if c.passed(x, x.from(id, c.frame(from, sent))) {
+					passed++
+				}
+			}
+			return passed
+		}
+		first := burst(x.PortA, MACA)
+		other := burst(x.PortB, MACB)
+		replacement := replacePort(x.Node, x.PortA)
+		x.w.Snoop(replacement, x.w.Suppressor(x.PortA))
+		next := burst(replacement, MACA)
+		if first == 0 || first == 300 || other != first || next != first {
+			t.Errorf("%s: a port gets %d of 300, another port %d, and the next port at its index %d", name, first, other, next)
+		}
 	}
 }

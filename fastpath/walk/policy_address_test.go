@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/model"
 )
@@ -80,6 +81,23 @@ func TestAGuestThatForwardsLendsNoLabels(t *testing.T) {
 		x.allow(x.onPorts(80), x.onPorts(80))
 		for _, guest := range []*talk{x.with(MACD, address), x.with(MACB, address)} {
 			x.denied("forwarded", guest.in(tcp(999, 80, flagSYN)), guest.out(tcp(999, 80, flagSYN)))
+		}
+	})
+}
+
+func TestFlowOfAFreeAddressBelongsToOneHost(t *testing.T) {
+	withFreeAddress(t, func(x *talk, free netip.Addr) {
+		x.allow(nothing, notIsolated)
+		asked := x.with(MACD, free)
+		x.passes("the host that was asked", asked.out(udp(1, 2)), asked.in(udp(2, 1)))
+		x.denied("another host", x.with(MACB, free).in(udp(2, 1)))
+		batch := batchOf(
+			Outer(t, asked.in(udp(2, 1)), nil, uint32(Red), 7),
+			Outer(t, x.with(macY, free).in(udp(2, 1)), nil, uint32(Red), 7),
+		)
+		x.w.FromUplink(x.Snapshot(), 0, batch)
+		if batch[1].Reason != walk.ReasonPolicyIngress {
+			t.Error("another MAC at the host's port passes in the same batch")
 		}
 	})
 }

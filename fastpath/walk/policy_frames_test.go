@@ -212,3 +212,11 @@ func (x *talk) denied(what string, frames ...[]byte) {
 		}
 	}
 }
+
+func TestPolicyVerdictEndsWithItsBatch(t *testing.T) {
+	c := newClub(t, "239.1.1.1")
+	c.allow('a', allowing(2, pods("e")), notIsolated)
+	c.want("with the rule", 'e', c.unicast('e', 'a', udp(1, 2)), "a")
+	c.allow('a', nothing, notIsolated)
+	c.want("without the rule", 'e', c.unicast('e', 'a', udp(1, 2)), "policy_ingress")
+}

@@ -371,3 +371,10 @@ func TestBridgeOfAPodRaisesNoAlert(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenPortCannotAnswerForAStaticAddress(t *testing.T) {
+	c := newClubWithVM(t, model.SecurityNone)
+	c.want("its other card's", 'a', reply(t, hostMAC('c'), hostMAC('a'), c.address('b')), "c")
+	c.want("from a nested host", 'a', reply(t, hostMAC('c'), macY, c.address('b')), "spoofed_ip")
+	c.want("another workload's", 'a', reply(t, hostMAC('c'), hostMAC('a'), c.address('d')), "spoofed_ip")
+}

@@ -129,3 +129,81 @@ func TestNoticeOfAnotherNodeBecomesASignal(t *testing.T) {
 		t.Errorf("got %+v from short notices and from a workload", got)
 	}
 }
+
+// newSnoopedScene returns a scene in which ports A, B and C report to address learning. In both Networks, the guest on
+// node2 has the learned addresses ipX and ipY.
+func newSnoopedScene(t *testing.T) scene {
+	x := newScene(t)
+	for id, name := range map[table.NetworkID]string{Red: "red", Blue: "blue"} {
+		n := x.red()
+		n.ID = uint32(id)
+		n.Name = name
+		n.Learning.Enabled = true
+		x.Must(x.SetNetwork(n))
+		x.Must(x.SetMember(id, "node2", 7, Member("open")))
+		x.Must(x.SetFDB(id, table.FDBEntry{MAC: macGuest, Node: "node2", Segment: 7}))
+		x.Must(x.SetNeighbor(id, table.NeighborEntry{IP: ipX, MAC: macGuest}))
+		x.Must(x.SetNeighbor(id, table.NeighborEntry{IP: ipY, MAC: macGuest}))
+	}
+	for _, id := range []table.PortID{x.PortA, x.PortB, x.PortC} {
+		s, err := snoop.NewSuppressor(snoop.DefaultSuppressorOptions())
+		x.Must(err)
+		x.w.Snoop(id, s)
+	}
+	return x
+}
+
+func TestSignalSuppressesOnlyItsOwnRepeats(t *testing.T) {
+	x := newSnoopedScene(t)
+	for _, c := range []struct {
+		name    string
+		port    table.PortID
+		frame   []byte
+		network string
+	}{
+		{"a request", x.PortA, request(t, MACA, IPA, ipY), "red"},
+		{"another port", x.PortB, request(t, MACB, IPB, ipY), "red"},
+		{"another address", x.PortA, request(t, MACA, IPA, ipX), "red"},
+		{"a routed packet", x.PortA, datagram(t, GatewayMAC, MACA, IPA, ipY), "red"},
+		{"another Network", x.PortC, datagram(t, GatewayMAC, MACA, IPA, ipY), "blue"},
+	} {
+		x.from(c.port, c.frame)
+		x.from(c.port, c.frame)
+		got := x.w.Signals.Take()
+		if len(got) != 1 || got[0].Port != c.port || got[0].Network != c.network {
+			t.Errorf("%s: got the signals %+v, want one", c.name, got)
+		}
+	}
+}
+
+func TestIsolatedPortCausesNoProbeOfAnOwner(t *testing.T) {
+	x := newSnoopedScene(t)
+	x.changePort(x.PortA, func(p *table.Port) { p.Member = Member("mute") })
+	x.from(x.PortA, request(t, MACA, IPA, ipY))
+	x.from(x.PortB, request(t, MACB, IPB, ipY))
+	if got := x.w.Signals.Take(); len(got) != 1 || got[0].Port != x.PortB {
+		t.Errorf("got the signals %+v, want only that of port B", got)
+	}
+}
+
+func fromNode3(c *srv6.EncapConfig) { c.Source = MustLocator("2001:db8:0:3::/64") }
+
+func TestNoticeKeepsItsNetworkAndNodeDuringAScan(t *testing.T) {
+	x := newScene(t)
+	s := x.Snapshot()
+	encap := s.Nodes[1].NextHops[0].Encap
+	notice := func(kind snoop.SignalKind, network table.NetworkID) []byte {
+		inner := encap.Notice(0, srv6.Notice{Kind: uint8(kind), Network: uint32(network)})[encap.Overhead():]
+		return Outer(t, inner, fromNode3, 0, 0)
+	}
+	for range 2000 {
+		x.fromUplink(notice(snoop.Scan, Red))
+	}
+	x.w.Signals.Take()
+	x.fromUplink(notice(snoop.Silent, Blue))
+	x.fromUplink(notice(snoop.Silent, Blue+1))
+	want := []snoop.Signal{{Kind: snoop.Silent, Network: "blue", Node: "node3"}}
+	if got := x.w.Signals.Take(); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

@@ -330,3 +330,14 @@ func TestOnlyObservedPortsHaveASuppressor(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressWhoseMACHasChangedIsReportedAgain(t *testing.T) {
+	x := newSnoopedScene(t)
+	for _, mac := range []packet.MAC{MACA, macGuest} {
+		x.Must(x.SetNeighbor(Red, table.NeighborEntry{IP: ipY, MAC: mac}))
+		x.fromPort(datagram(t, MACB, MACA, ipY, IPB))
+		if got := x.w.Observations.Take(); len(got) != 1 {
+			t.Errorf("while %v has the address: got %+v, want one observation", mac, got)
+		}
+	}
+}

@@ -86,3 +86,43 @@ func TestAPacketFromTheOtherCardsAddressGoesOnAsThatCards(t *testing.T) {
 		t.Errorf("%s to %v, want an ICMP error to the first card's MAC", x.where(refused), to)
 	}
 }
+
+// newClubWithVM returns a club in which the ports a and b belong to one VM.
+func newClubWithVM(t *testing.T, security model.PortSecurity) *club {
+	c := newClub(t, "239.1.1.1")
+	for _, name := range []byte("ab") {
+		c.change(name, func(p *table.Port) {
+			p.Security = security
+			p.Workload = "vm"
+		})
+	}
+	return c
+}
+
+func (c *club) separate(from, to string) {
+	c.network.Isolation.Rules = []model.IsolationRule{{From: Apps(from), To: Apps(to)}}
+	c.Must(c.SetNetwork(c.network))
+}
+
+func TestPacketFromTheOtherCardsAddressObeysThatCardsRules(t *testing.T) {
+	for want, restrict := range map[walk.DropReason]func(*club){
+		walk.ReasonSegment:      func(c *club) { c.separate("b", "c") },
+		walk.ReasonPolicyEgress: func(c *club) { c.allow('b', notIsolated, nothing) },
+	} {
+		c := newClubWithVM(t, model.SecurityMACAndIP)
+		restrict(c)
+		asB := withMACs(c.unicast('b', 'c', udp(1, 2)), hostMAC('c'), hostMAC('a'))
+		batch := batchOf(asB, c.unicast('a', 'c', udp(1, 2)))
+		s := c.Snapshot()
+		c.w.FromPort(s, s.PortByID(c.ports['a']), batch)
+		if batch[0].Reason != want || batch[1].Verdict != walk.Local {
+			t.Errorf("got %v and %v, want %v only for the first frame", batch[0].Reason, batch[1].Reason, want)
+		}
+	}
+}
+
+func TestOtherCardLendsOnlyItsListedAddresses(t *testing.T) {
+	c := newClubWithVM(t, model.SecurityMACAndIP)
+	c.Must(c.SetNeighbor(Red, table.NeighborEntry{IP: ipY, MAC: hostMAC('b')}))
+	c.want("a learned address", 'a', datagram(t, hostMAC('c'), hostMAC('a'), ipY, c.address('c')), "spoofed_ip")
+}

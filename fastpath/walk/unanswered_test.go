@@ -91,3 +91,13 @@ func TestSixteenRequestsAreKeptForThreeSeconds(t *testing.T) {
 		t.Errorf("%d answers, want 16", got)
 	}
 }
+
+func TestNewPortGetsNoAnswerToTheOldPortsRequest(t *testing.T) {
+	l := newLearner(t, snoop.DefaultSuppressorOptions())
+	l.send(request(t, MACA, IPA, ipY), nil)
+	replacePort(l.Node, l.PortA)
+	l.Must(l.SetNeighbor(Red, table.NeighborEntry{IP: ipY, MAC: MACD}))
+	if got := l.retry(true); got != nil {
+		t.Errorf("the new port got answers from %v", got)
+	}
+}

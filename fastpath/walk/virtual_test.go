@@ -4,9 +4,11 @@ package walk_test
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 
 	"picot.dev/picot/fastpath/snoop"
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/packet"
@@ -39,6 +41,25 @@ func TestOnlyAnAnnouncementMovesAVirtualAddress(t *testing.T) {
 		f, seen := l.run(c.frame), l.w.Observations.Take()
 		if moves := len(seen) == 1 && seen[0].Flags&snoop.Virtual != 0; f.Verdict != c.verdict || f.Reason == walk.ReasonSpoofedIP || moves != c.moves {
 			t.Errorf("%s: %v %v, reported %v; want %v and moves = %t", name, f.Verdict, f.Reason, seen, c.verdict, c.moves)
+		}
+	}
+}
+
+func TestPortAnnouncesOnlyItsOwnVirtualAddress(t *testing.T) {
+	for name, c := range map[string]struct {
+		frame []byte
+		want  bool
+	}{
+		"its address":     {announcement(t, MACA, Addr("10.0.0.100")), true},
+		"another address": {announcement(t, MACA, Addr("10.0.0.101")), false},
+		"another MAC":     {announcement(t, macY, Addr("10.0.0.100")), false},
+	} {
+		x := newSnoopedScene(t)
+		x.changePort(x.PortA, func(p *table.Port) { p.Virtual = []netip.Addr{Addr("10.0.0.100")} })
+		x.fromPort(c.frame)
+		got := x.w.Observations.Take()
+		if slices.ContainsFunc(got, func(o snoop.Observation) bool { return o.Flags&snoop.Virtual != 0 }) != c.want {
+			t.Errorf("%s: got the wrong observations %+v", name, got)
 		}
 	}
 }

@@ -266,3 +266,30 @@ func TestTagsAtTheMTUOfAPort(t *testing.T) {
 		}
 	}
 }
+
+func batchOf(frames ...[]byte) (batch []walk.Frame) {
+	for _, b := range frames {
+		buf := make([]byte, 2048)
+		batch = append(batch, walk.Frame{Buf: buf, Off: walk.Headroom, Len: copy(buf[walk.Headroom:], b)})
+	}
+	return batch
+}
+
+func TestEachFrameOfABatchKeepsItsSender(t *testing.T) {
+	c := newClub(t, "239.1.1.1")
+	c.separate("e", "b")
+	batch := batchOf(
+		Outer(t, c.to(c.group, 'e', udp(1, 2)), nil, uint32(Red), 'e'),
+		Outer(t, c.to(c.group, 'h', udp(1, 2)), fromNode3, uint32(Red), 'h'),
+	)
+	s := c.Snapshot()
+	c.w.FromUplink(s, 0, batch)
+	for i, want := range []string{"node2 a c", "node3 a b c"} {
+		_, node, _ := c.w.SenderOf(i)
+		got := s.Nodes[node].Name
+		eachCopy(c.w, s, nil, i, &batch[i], func(f *walk.Frame) { got += " " + s.Ports[f.Port].Name })
+		if got != want {
+			t.Errorf("got the node and receivers %q, want %q", got, want)
+		}
+	}
+}

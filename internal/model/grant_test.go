@@ -2,7 +2,9 @@
 
 package model
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestRolesAddUpAndTheFirstGrantDecidesTheRest(t *testing.T) {
 	type labels = map[string]string
@@ -26,6 +28,27 @@ func TestRolesAddUpAndTheFirstGrantDecidesTheRest(t *testing.T) {
 	} {
 		if got := n.RightsOf(c.namespace, c.labels); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestRoleRouterStaysWithItsNamespaceAndLabels(t *testing.T) {
+	n := Network{Grants: []Grant{
+		{Namespaces: []string{"routers"}, PodLabels: map[string]string{"app": "router"}, Rights: Rights{Roles: RoleRouter}},
+		{Namespaces: []string{"shop"}},
+	}}
+	if n.RightsOf("routers", map[string]string{"app": "web"}).Roles != 0 {
+		t.Error("a pod with another label is a router")
+	}
+	learnedIn := func(namespace string) *Binding {
+		return &Binding{Endpoint: EndpointRef{EndpointKey: EndpointKey{Namespace: namespace, Name: "a"}}}
+	}
+	for _, c := range []struct {
+		address, mac string
+		want         bool
+	}{{"routers", "routers", true}, {"shop", "shop", false}, {"shop", "routers", false}} {
+		if n.AcceptsNextHop(learnedIn(c.address), learnedIn(c.mac)) != c.want {
+			t.Errorf("wrong result for %+v", c)
 		}
 	}
 }

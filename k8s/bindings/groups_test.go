@@ -75,3 +75,14 @@ func TestLearnedEntryHasGroupsThatNoEndpointInherits(t *testing.T) {
 		r.wantGroups(3, "a:Programmed mac1=a", "")
 	})
 }
+
+func TestGroupsAreNotWrittenToTheEntryOfAnotherNode(t *testing.T) {
+	entry, _ := others("n2", v1alpha1.SourceLearned)
+	entry.Status.Segment = 99
+	inRig(t, []apisim.Object{entry, pod("a", 2)}, func(r *rig) {
+		const objects = "a:Programmed mac1~x mac2=a"
+		r.want(3, objects)
+		r.static.SetGroups(model.MACKey("red", mac(1)), 99, "239.1.1.1")
+		r.wantGroups(0, objects, "")
+	})
+}

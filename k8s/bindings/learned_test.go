@@ -247,3 +247,23 @@ func TestConflictAfterARestoreHasTheRestoredVersion(t *testing.T) {
 		}
 	})
 }
+
+func TestSuccessorInTheCacheShowsADeletion(t *testing.T) {
+	for uid, want := range map[string]bool{"deleted": false, "successor": true} {
+		if got := shows(model.Version{UID: uid}, true, writer.Result{UID: "deleted", Gone: true}); got != want {
+			t.Errorf("the cache has the %s object, and shows the deletion: %t", uid, got)
+		}
+	}
+}
+
+func TestEndOfAnEarlierWriteKeepsTheLaterOne(t *testing.T) {
+	l := NewLearned(LearnedOptions{Queue: writer.New[source.Object](writer.Options{}), Feedback: func(model.Feedback) {}})
+	k := model.MACKey("red", mac(1))
+	l.Write(model.Write{Op: model.OpCreate, Key: k, Seq: 1})
+	earlier := l.pending[k]
+	l.Write(model.Write{Op: model.OpCreate, Key: k, Seq: 2})
+	l.finish(earlier, model.Result{Outcome: model.Failed})
+	if l.pending[k].Seq != 2 {
+		t.Error("the later write was forgotten")
+	}
+}

@@ -221,3 +221,13 @@ func TestEndOfAPodWritesNoStatus(t *testing.T) {
 		r.want(0, "a:Programmed mac1=a")
 	})
 }
+
+func TestEntryThatNamesAnotherSenderIsRepaired(t *testing.T) {
+	for _, status := range []string{`{"segment": 99}`, `{"reservation": "other"}`, `{"endpoint": {"namespace": "other"}}`} {
+		inRig(t, []apisim.Object{pod("a", 1)}, func(r *rig) {
+			r.want(3, "a:Programmed mac1=a")
+			r.patch(v1alpha1.ResourceFDBEntries, model.FDBName("red", mac(1)), `{"status": `+status+`}`)
+			r.want(1, "a:Programmed mac1=a")
+		})
+	}
+}

@@ -135,3 +135,11 @@ func TestReservationLastsAsLongAsItsInterface(t *testing.T) {
 		})
 	}
 }
+
+func TestInterfacesOfTwoVMsDoNotReplaceEachOther(t *testing.T) {
+	for _, other := range []*v1alpha1.NetworkEndpoint{reservationFor("bank", "web"), reservationFor("shop", "db")} {
+		if vmInterfaceOf(other) == vmInterfaceOf(reservationFor("shop", "web")) {
+			t.Errorf("the interface of %s/%s counts as that of shop/web", other.Namespace, other.Name)
+		}
+	}
+}

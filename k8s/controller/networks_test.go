@@ -12,6 +12,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/source"
 )
 
 // An invalid Network does not take the ID of a valid Network, even if the invalid Network is older. Networks that were
@@ -44,4 +45,24 @@ func TestOnlyATakenIDHasTheReasonDuplicateID(t *testing.T) {
 			t.Errorf("a duplicate in %s has the reason %s, want %s", field, got, want)
 		}
 	}
+}
+
+func TestTwoNetworksNeverGetTheSameID(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		server := apisim.New()
+		n := idleTerm(t, server).networks
+		// These two UIDs have the same checksum.
+		first := &source.NetworkObject{Version: model.Version{UID: "plumless"}}
+		second := &source.NetworkObject{Version: model.Version{UID: "buckeroo"}}
+		id := n.idOf(first)
+		if n.idOf(second) == id || n.idOf(first) != id {
+			t.Error("an ID that is not yet stored did not stay with its Network")
+		}
+		red := routedNetwork()
+		red.Status.ID = id
+		server.Put(red)
+		if idleTerm(t, server).networks.idOf(second) == id {
+			t.Error("a stored ID was given to another Network")
+		}
+	})
 }

@@ -3,9 +3,11 @@
 package controller
 
 import (
+	"net/http"
 	"testing"
 	"time"
 
+	"golang.org/x/time/rate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -62,4 +64,32 @@ func TestEndpointsOfANodeThatIsDownAreNotReady(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestEndpointOfADeadNodeStaysUntilItsBindingsAreGone(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		server := apisim.New()
+		e := webEndpoint("shop", "own")
+		e.Finalizers = []string{v1alpha1.EndpointFinalizer}
+		server.Put(e, neighborOf(e))
+		server.Delete(e)
+		link := server.Link()
+		config := link.Config()
+		config.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
+			if r.Method == http.MethodDelete {
+				return jsonAnswer(http.StatusForbidden, ""), nil
+			}
+			return link.RoundTrip(r)
+		})
+		api, err := client.New(config)
+		testkit.Must(t, err)
+		n, err := newNodes(testOptions(), api)
+		testkit.Must(t, err)
+		n.verdicts["n1"] = reclaim.Verdict{Node: "n1"}
+		c := &cleaner{nodes: n, limit: rate.NewLimiter(rate.Inf, 1)}
+		_, err = c.clear(t.Context(), n.verdicts["n1"])
+		if left := len(apisim.All[*v1alpha1.NetworkEndpoint](server)); err == nil || left != 1 {
+			t.Errorf("got the error %v and %d endpoints, want an error and the endpoint", err, left)
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -43,6 +44,62 @@ func TestEndpointWithoutOwnerStaysWhileItsPodRuns(t *testing.T) {
 					t.Errorf("%d endpoints are left, want %d", got, c.want)
 				}
 			})
+		})
+	}
+}
+
+func TestOnlyThePodOfItsNamespaceAndNodeKeepsAnEndpoint(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		server := apisim.New()
+		server.Put(webEndpoint("running", "a"), webPod("running", "n1"))
+		server.Put(webEndpoint("moved", "b"), webPod("moved", "n2"))
+		server.Put(webEndpoint("gone", "c"))
+		x := idleTerm(t, server)
+		c := &cleaner{nodes: x.nodes}
+		for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](server) {
+			if used, err := c.usedByPod(t.Context(), e); err != nil || used != (e.Namespace == "running") {
+				t.Errorf("the endpoint in %s is used: %t, error %v", e.Namespace, used, err)
+			}
+		}
+		testkit.Must(t, x.orphans.check(t.Context()))
+		if left := apisim.All[*v1alpha1.NetworkEndpoint](server); len(left) != 1 || left[0].Namespace != "running" {
+			t.Errorf("got the endpoints %v, want only that of the running pod", left)
+		}
+	})
+}
+
+func TestOrphanReleasesOnlyItsOwnBindings(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		server := apisim.New()
+		orphan := webEndpoint("shop", "orphan")
+		server.Put(orphan, neighborOf(orphan), neighborOf(webEndpoint("bank", "other")))
+		testkit.Must(t, idleTerm(t, server).orphans.release(t.Context(), orphan))
+		if left := apisim.All[*v1alpha1.Neighbor](server); len(left) != 1 || left[0].Name != "other" {
+			t.Errorf("got the Neighbors %v, want only that of the other endpoint", left)
+		}
+	})
+}
+
+func TestRestoredBindingStaysOnlyForItsOwnEndpointOrPod(t *testing.T) {
+	for name, c := range map[string]struct {
+		endpoint *v1alpha1.NetworkEndpoint
+		podOn    string
+		want     int
+	}{
+		"its endpoint":                  {webEndpoint("shop", "own"), "n2", 1},
+		"its pod":                       {webEndpoint("shop", "later"), "n1", 1},
+		"a later pod on another node":   {webEndpoint("shop", "later"), "n2", 0},
+		"endpoint of another namespace": {webEndpoint("bank", "other"), "n2", 0},
+	} {
+		apisim.Test(t, func(t *testing.T) {
+			server := apisim.New()
+			n := neighborOf(webEndpoint("shop", "own"))
+			server.Put(n, c.endpoint, webPod("shop", c.podOn))
+			b := summarizeBinding(n)
+			testkit.Must(t, idleTerm(t, server).orphans.checkBinding(t.Context(), v1alpha1.ResourceNeighbors, &b, 0))
+			if left := len(apisim.All[*v1alpha1.Neighbor](server)); left != c.want {
+				t.Errorf("%s: %d Neighbors are left, want %d", name, left, c.want)
+			}
 		})
 	}
 }

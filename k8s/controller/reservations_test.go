@@ -47,3 +47,57 @@ func TestControllerRestoresReservationsAtOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyItsOwnUserKeepsAReservationInUse(t *testing.T) {
+	for user, inUse := range map[*v1alpha1.NetworkEndpoint]bool{
+		userOf("shop", "web"): true,
+		userOf("bank", "web"): false,
+		userOf("shop", "db"):  false,
+	} {
+		apisim.Test(t, func(t *testing.T) {
+			server := apisim.New()
+			reservation := reservationFor("shop", "web")
+			reservation.OwnerReferences = []metav1.OwnerReference{{Kind: kindVirtualMachine, Name: "web"}}
+			server.Put(routedNetwork(), reservation, user)
+			x := idleTerm(t, server)
+			testkit.Must(t, x.reservations.check(t.Context()), x.unplugged.check(t.Context()))
+			restored := len(apisim.All[*v1alpha1.Neighbor](server)) == 1
+			deleted := len(apisim.All[*v1alpha1.NetworkEndpoint](server)) == 1
+			if restored == inUse || deleted == inUse {
+				t.Errorf("with a user of %s/%s: address restored: %t, reservation deleted: %t",
+					user.Namespace, user.Spec.Reservation, restored, deleted)
+			}
+		})
+	}
+}
+
+func TestRestoredReservationGetsOnlyAddressesThatItsNamespaceMayHave(t *testing.T) {
+	for namespace, want := range map[string]int{"shop": 1, "bank": 0} {
+		apisim.Test(t, func(t *testing.T) {
+			server := apisim.New()
+			server.Put(routedNetwork(), reservationFor(namespace, "web"))
+			testkit.Must(t, idleTerm(t, server).reservations.check(t.Context()))
+			if got := len(apisim.All[*v1alpha1.Neighbor](server)); got != want {
+				t.Errorf("%s holds %d addresses, want %d", namespace, got, want)
+			}
+		})
+	}
+}
+
+func TestOnlyItsOwnUserConfirmsARestoredReservation(t *testing.T) {
+	apisim.Test(t, func(t *testing.T) {
+		server := apisim.New()
+		server.Put(reservationFor("shop", "web"))
+		u := idleTerm(t, server).networks.users
+		own := userOf("shop", "web")
+		otherMAC := own.DeepCopy()
+		otherMAC.Spec.MAC = "02:00:00:00:00:02"
+		otherAddress := own.DeepCopy()
+		otherAddress.Spec.Addresses[0] = "10.0.0.3"
+		for _, e := range []*v1alpha1.NetworkEndpoint{own, otherMAC, otherAddress, userOf("bank", "web")} {
+			if confirms := u.hintUsedBy(e) != nil; confirms != (e == own) {
+				t.Errorf("%+v in %s confirms the reservation: %t", e.Spec, e.Namespace, confirms)
+			}
+		}
+	})
+}

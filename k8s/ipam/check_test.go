@@ -10,7 +10,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
 )
 
 // TestFindings checks which problems of an address the checker reports, and that it accepts correct addresses.
@@ -71,6 +73,32 @@ func TestFindings(t *testing.T) {
 			}
 			if (got == "") != (c.want == "") || !strings.HasPrefix(got, c.want) {
 				t.Errorf("found %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestEndpointGetsNoAddressOfAnotherNetwork(t *testing.T) {
+	withAllocator(t, func(t *testing.T, server *apisim.Server, a *Allocator) {
+		server.Put(endpointWith("shop/web", ""))
+		if got, err := a.Allocate(t.Context(), "blue", named("shop/web"), "", nil); err == nil {
+			t.Errorf("an endpoint of red got %v in blue", got)
+		}
+	})
+}
+
+func TestOnlyUsersOfOneReservationMayShareAnAddress(t *testing.T) {
+	for other, want := range map[*v1alpha1.NetworkEndpoint]int{
+		endpointWith("shop/target", "vm.web.red", onlyAddress): 0,
+		endpointWith("bank/source", "vm.web.red", onlyAddress): 1,
+		endpointWith("shop/db", "vm.db.red", onlyAddress):      1,
+	} {
+		withAllocator(t, func(t *testing.T, server *apisim.Server, a *Allocator) {
+			server.Put(endpointWith("shop/source", "vm.web.red", onlyAddress), other)
+			report, err := Check(t.Context(), a.api, time.Second)
+			testkit.Must(t, err)
+			if report.Failed() != want {
+				t.Errorf("with %s/%s: got %v, want %d failures", other.Namespace, other.Name, report.Findings, want)
 			}
 		})
 	}

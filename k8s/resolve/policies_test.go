@@ -130,3 +130,16 @@ func TestNamespaceHasFewReportedPolicies(t *testing.T) {
 	r.SetPolicy(key("hostile", 0), nil)
 	check(key("shop", 0), key("hostile", maxReported))
 }
+
+func TestDefinitionRedirectsOnlyThePoliciesOfItsNamespace(t *testing.T) {
+	r := newTenantRig()
+	r.SetDefinition("shop", "red", "blue", true)
+	r.write("shop", 0, 1)
+	r.write("bank", 0, 1)
+	r.settle("shop")
+	for network, want := range map[string]string{"red": "bank", "blue": "shop"} {
+		if got := r.PoliciesOf(network); len(got) != 1 || got[0].Namespace != want {
+			t.Errorf("%s has the policies %v, want only that of %s", network, got, want)
+		}
+	}
+}

@@ -155,3 +155,18 @@ func TestPodHasItsLatestKnownLabels(t *testing.T) {
 		}
 	}
 }
+
+func TestNewPodInheritsNeitherLabelsNorSegmentFromItsNamesake(t *testing.T) {
+	key := podKey("web")
+	earlier := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: key, UID: "earlier"}, Segment: 9, Profile: "app=admin;"}
+	s := resolverWithRed()
+	s.Remember(model.State{Endpoints: map[model.EndpointKey]model.Endpoint{key: earlier}})
+	s.SetEndpoint(key, podEndpoint("web", 0))
+	e, _ := s.Endpoint(key)
+	// Segments are unique only on one node.
+	b := model.Binding{Static: true, Node: "n2", Endpoint: earlier.EndpointRef, Segment: e.Segment, Profile: earlier.Profile}
+	s.SetBinding(model.MACKey("red", e.MAC), b)
+	if e, _ := s.Endpoint(key); e.Segment == earlier.Segment || e.Profile == earlier.Profile {
+		t.Errorf("the new pod has the segment %d and the labels %q", e.Segment, e.Profile)
+	}
+}

@@ -5,6 +5,7 @@ package learner
 import (
 	"net/netip"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -151,5 +152,18 @@ func FuzzClaimsFile(f *testing.F) {
 		b.open()
 		b.all()
 		b.saveLast()
+	})
+}
+
+func TestFailedSaveIsRepeated(t *testing.T) {
+	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
+		dir := filepath.Join(t.TempDir(), "missing")
+		b := bench().startFrom(ClaimsPath(dir))
+		b.oneHost()
+		b.save()
+		testkit.Must(t, os.Mkdir(dir, 0o700))
+		b.save()
+		_, err := os.Stat(ClaimsPath(dir))
+		testkit.Must(t, err)
 	})
 }

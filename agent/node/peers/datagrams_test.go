@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
@@ -234,5 +236,19 @@ func TestQueriesNeedOnlyOneGoodLane(t *testing.T) {
 		if r.Answer(asked).Silent() {
 			t.Fatalf("the node counts as silent in round %d", round)
 		}
+	}
+}
+
+func TestDatagramSizeBelongsToOneAddress(t *testing.T) {
+	var z sizing
+	path := tables.Path{UDP: netip.MustParseAddrPort("192.0.2.1:4754"), NextHops: []table.NextHop{{MTU: 8000}}}
+	z.follow(path, 8000)
+	if z.fits != 8000 {
+		t.Fatalf("the inherited size became %d", z.fits)
+	}
+	path.UDP = netip.MustParseAddrPort("192.0.2.2:4754")
+	z.follow(path, 8000)
+	if z.fits != path.BaseSize() {
+		t.Errorf("the new address starts with %d bytes, want %d", z.fits, path.BaseSize())
 	}
 }

@@ -183,3 +183,25 @@ func TestAPortWithoutAFileTracksInMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredFlowsOpenOnlyForTheirOwner(t *testing.T) {
+	for name, change := range map[string]func(*flowOwner){
+		"nothing":   func(*flowOwner) {},
+		"namespace": func(o *flowOwner) { o.key.Namespace = "b" },
+		"name":      func(o *flowOwner) { o.key.Name = "other" },
+		"Network":   func(o *flowOwner) { o.network = "blue" },
+		"segment":   func(o *flowOwner) { o.segment++ },
+		"device":    func(o *flowOwner) { o.ifindex++ },
+	} {
+		n := newTestNode(t)
+		n.isolate(true)
+		checker := conntrack.NewChecker()
+		checker.Check(n.flowsOfV1(), &conntrack.Packet{}, allowAll{}, 0)
+		change(&n.attached["v1"].flows.owner)
+		file, err := n.openFlows(n.attached["v1"], false, false)
+		testkit.Must(t, err)
+		if kept := checker.Tracks(file.Table, &conntrack.Packet{}, allowAll{}, 0); kept != (name == "nothing") {
+			t.Errorf("%s differs: the flow is kept: %t", name, kept)
+		}
+	}
+}

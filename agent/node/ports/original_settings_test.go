@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/kernel/device/devicetest"
+	"picot.dev/picot/agent/node/manager"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 )
 
@@ -69,5 +71,19 @@ func TestSettingsAreNotRecordedAgainForLackOfFileDescriptors(t *testing.T) {
 	testkit.Must(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &limit))
 	if reads := k.Tries("settings v1"); reads != 1 || !errors.Is(err, unix.EMFILE) {
 		t.Errorf("the settings were read %d times, want 1; the error is %v", reads, err)
+	}
+}
+
+func TestFailedRestoreOfSettingsIsRetried(t *testing.T) {
+	n := newTestNode(t)
+	n.OnUpdate(&manager.Update{Listed: true})
+	n.settle()
+	n.Sweep(n.now)
+	n.fake.Fail("restore v1", 1)
+	n.change(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{v1: nil}})
+	n.settle()
+	n.Sweep(n.now)
+	if left := OriginalsIn(n.config.RunDir).Names(); !slices.Equal(left, []string{"v2"}) {
+		t.Errorf("the settings of %v are not restored, want only v2", left)
 	}
 }

@@ -81,3 +81,15 @@ func TestNetworkChangesItsID(t *testing.T) {
 		})
 	}
 }
+
+func TestNewNodeInheritsNoLivenessFromItsNamesake(t *testing.T) {
+	ts := New(Config{NodeName: "n"})
+	node := &model.Node{Name: "other", Locator: netip.MustParsePrefix("2001:db8::/64"), Dead: true}
+	ts.Apply(model.Delta{Nodes: map[string]*model.Node{"other": node}})
+	ts.SetLiveness("other", Liveness{Forwarding: true})
+	ts.Apply(model.Delta{Nodes: map[string]*model.Node{"other": nil}})
+	ts.Apply(model.Delta{Nodes: map[string]*model.Node{"other": node}})
+	if ts.Alive("other") {
+		t.Error("the new node is alive because the deleted one answered")
+	}
+}

@@ -254,3 +254,15 @@ func TestUDPSkipsAnIPv6AddressOnAKernelWithoutIPv6(t *testing.T) {
 		t.Errorf("got %+v and %q, want no next hop and a problem about IPv6", got, p.problems())
 	}
 }
+
+func TestAddressOfTheUplinkIsNoSourceOnAnotherDevice(t *testing.T) {
+	a, kernel, all := cluster(t, 2)
+	address := netip.MustParseAddr("fd00::1")
+	kernel.SetLinkAddresses(uplinkIndex, address)
+	a.syncOnce(all)
+	for index, want := range map[int]bool{uplinkIndex: true, uplinkIndex + 1: false} {
+		if got := a.uplinks.MaySendFrom(address, index); got != want {
+			t.Errorf("device %d may send from the uplink's address: %t", index, got)
+		}
+	}
+}

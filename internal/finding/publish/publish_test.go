@@ -3,6 +3,7 @@
 package publish
 
 import (
+	"fmt"
 	"log/slog"
 	"strconv"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 )
 
 // phase is a period during which a program's findings (reported problems) do not change.
@@ -83,5 +85,24 @@ func TestOnlyTheLogHasPrivateNames(t *testing.T) {
 	}
 	if event != "taken" || !strings.Contains(log.String(), "bank/db") {
 		t.Errorf("got the Event %q and the log %q", event, &log)
+	}
+}
+
+func TestTenantsFindingsSuppressNoEventOfOthers(t *testing.T) {
+	recorded := map[model.Ref]bool{}
+	p := New(Options{Log: slog.New(slog.DiscardHandler), Event: func(f finding.Finding) { recorded[f.Object] = true }})
+	var list finding.List
+	for i := range 100 {
+		web := model.Ref{Kind: "NetworkEndpoint", Namespace: fmt.Sprint("tenant", i), Name: "web"}
+		list = append(list, finding.Finding{Code: finding.DuplicateAddress, Object: web, Severity: finding.Problem})
+	}
+	list = append(list, finding.Finding{Code: finding.NodeSilent, Object: finding.Node("node2"), Severity: finding.Problem})
+	now := time.Now()
+	p.update(t.Context(), now, list)
+	p.update(t.Context(), now.Add(Grace), list)
+	for _, object := range []model.Ref{list[0].Object, list[1].Object, finding.Node("node2")} {
+		if !recorded[object] {
+			t.Errorf("%v got no Event", object)
+		}
 	}
 }

@@ -133,3 +133,21 @@ func TestOnlyTheEndpointsOfEndedPodsAreDeleted(t *testing.T) {
 		})
 	}
 }
+
+func TestLateWorkOnAnEarlierPodSparesItsSuccessor(t *testing.T) {
+	inRig(t, func(r *rig) {
+		pod := r.vmPod("shop", "web")
+		earlier := r.run(pod)
+		outdated := r.records.get(endpointKeyOf(earlier))
+		pod.UID = "successor"
+		successor := r.run(pod)
+		r.records.markLost(outdated.key(), outdated.ID)
+		r.records.refresh(outdated)
+		testkit.Must(r.t, r.maintain(r.t.Context(), outdated))
+		r.del(earlier)
+		r.wantAttached(successor)
+		if e, _ := r.o.Source.Endpoint(outdated.key()); e.Deleting {
+			r.t.Error("the successor's endpoint was deleted")
+		}
+	})
+}

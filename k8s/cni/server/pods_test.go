@@ -5,6 +5,7 @@ package server
 import (
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -39,4 +40,33 @@ func TestCachedPodIsSmallWhateverATenantWrites(t *testing.T) {
 	if pod := stripPod(whole); pod.Size() > 2000 || metav1.GetControllerOf(pod) == nil {
 		t.Errorf("the cache has %d bytes and %d owners", pod.Size(), len(pod.OwnerReferences))
 	}
+}
+
+func TestLabelsAndReadinessComeFromTheEndpointsOwnPod(t *testing.T) {
+	inRig(t, func(r *rig) {
+		// Static pods are matched without their UIDs, so only their names tell them apart.
+		static := func(namespace, name string) *corev1.Pod {
+			pod := podIn(namespace, name)
+			pod.Annotations[mirrorAnnotation] = "hash"
+			return pod
+		}
+		changed := r.run(static("shop", "web"))
+		all := []*cniapi.Request{changed, r.run(static("bank", "web")), r.run(static("shop", "db")), r.run(podIn("shop", "job"))}
+		for _, pod := range []*corev1.Pod{static("shop", "web"), podIn("shop", "job")} {
+			pod.UID += "-successor"
+			pod.Labels = map[string]string{"role": "admin"}
+			pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.ContainersReady, Status: corev1.ConditionFalse}}
+			r.api.Put(pod)
+			time.Sleep(time.Second)
+			r.relabel("shop/" + pod.Name)
+		}
+		r.noteUnready()
+		for _, request := range all {
+			e, _ := r.o.Source.Endpoint(endpointKeyOf(request))
+			want := request == changed
+			if strings.Contains(string(e.Profile), "admin") != want || r.Unready(e.EndpointKey) != want {
+				r.t.Errorf("%v has the labels %q, and is unready: %t", request.Pod, e.Profile, r.Unready(e.EndpointKey))
+			}
+		}
+	})
 }

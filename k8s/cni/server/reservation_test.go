@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/apisim"
@@ -59,4 +60,29 @@ func TestReservationStoresNoLargeOwner(t *testing.T) {
 			t.Errorf("%s: got %v, want refused: %t", c.name, err, c.refused)
 		}
 	}
+}
+
+func TestReservationOfAnotherNetworkIsNotUsed(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.api.Put(&v1alpha1.NetworkEndpoint{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "statefulset.web.red"},
+			Spec:       v1alpha1.NetworkEndpointSpec{Network: "blue", ReservedFor: "StatefulSet/web", MAC: "02:00:00:00:00:01"},
+		})
+		r.refuses(r.request(keepingPod("shop", "web"), "red", firstNIC), "exists, and is not")
+		r.run(keepingPod("bank", "web"))
+	})
+}
+
+func TestRecreatedStatefulSetOwnsTheReservation(t *testing.T) {
+	inRig(t, func(r *rig) {
+		pod := keepingPod("shop", "web")
+		r.del(r.run(pod))
+		pod.OwnerReferences[0].UID = "recreated"
+		r.run(pod)
+		e, err := r.o.Client.Endpoints("shop").Get(r.t.Context(), "statefulset.web.red", metav1.GetOptions{})
+		testkit.Must(r.t, err)
+		if e.OwnerReferences[0].UID != "recreated" {
+			r.t.Errorf("the reservation has the owners %v", e.OwnerReferences)
+		}
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/cni/multus"
 )
@@ -80,4 +81,81 @@ func TestATenantCannotMakeAStoredVMLarge(t *testing.T) {
 	if len(vm.Labels) != 0 || len(vm.TemplateLabels) != 1 {
 		t.Errorf("got %d labels and the template's labels %v, want only the latter", len(vm.Labels), vm.TemplateLabels)
 	}
+}
+
+func TestPodCannotPoseAsTheLauncherOfAnotherInstance(t *testing.T) {
+	inRig(t, func(r *rig) {
+		const own = "instance-shop-web"
+		for _, c := range []struct {
+			namespace, owner, label string
+			want                    bool
+		}{
+			{"shop", own, own, true},
+			{"bank", own, own, false},
+			{"shop", own, "earlier", false},
+			{"shop", "earlier", "earlier", false},
+		} {
+			pod := r.vmPod("shop", "web")
+			pod.Namespace = c.namespace
+			pod.OwnerReferences[0].UID = types.UID(c.owner)
+			pod.Labels[createdByLabel] = c.label
+			vm, err := r.virtualMachine(r.t.Context(), &podObjects{pod: &pod.ObjectMeta})
+			if err != nil || (vm != nil) != c.want {
+				r.t.Errorf("%+v: got the VM %v and the error %v", c, vm, err)
+			}
+		}
+	})
+}
+
+func TestInstanceBelongsOnlyToTheVirtualMachineOfItsName(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.owners.Store("shop/virtualmachines/web", metav1.ObjectMeta{Name: "web", UID: "vm"})
+		machine := metav1.OwnerReference{APIVersion: "kubevirt.io/v1", Kind: kindVirtualMachine, Name: "web", UID: "vm", Controller: new(true)}
+		for name, want := range map[string]string{"web": kindVirtualMachine, "db": kindInstance} {
+			pod := r.vmPod("shop", name)
+			instance := metav1.ObjectMeta{Name: name, UID: pod.OwnerReferences[0].UID, OwnerReferences: []metav1.OwnerReference{machine}}
+			r.owners.Store("shop/virtualmachineinstances/"+name, instance)
+			vm, err := r.virtualMachine(r.t.Context(), &podObjects{pod: &pod.ObjectMeta})
+			testkit.Must(r.t, err)
+			if vm.Owner.Kind != want {
+				r.t.Errorf("the addresses of %s belong to a %s, want a %s", name, vm.Owner.Kind, want)
+			}
+		}
+	})
+}
+
+func TestMACFollowsOneInterfaceOfOneVM(t *testing.T) {
+	inRig(t, func(r *rig) {
+		macAt := func(namespace, network, ifname string) string {
+			request := r.request(r.vmPod(namespace, "web"), network, ifname)
+			testkit.Must(r.t, r.add(request))
+			r.del(request)
+			return request.Attachments[0].MAC
+		}
+		first := macAt("shop", "red", firstNIC)
+		second := macAt("shop", "red", secondNIC)
+		if second == first {
+			r.t.Error("two interfaces share a MAC")
+		}
+		if macAt("bank", "blue", firstNIC) == first {
+			r.t.Error("a VM got the MAC of its namesake in another namespace")
+		}
+		if macAt("shop", "blue", secondNIC) != second || macAt("shop", "red", firstNIC) != first {
+			r.t.Error("an interface lost its MAC")
+		}
+	})
+}
+
+func TestVMBringsNoChosenMACIntoANetworkThatForbidsIt(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.editRed(`{"grants": [{"namespaces": ["shop"], "chooseMAC": false}]}`)
+		for name, mac := range map[string]string{"default": "", "chosen": "02:00:00:00:00:01"} {
+			request := r.request(r.vmPod("shop", name), "blue", firstNIC)
+			request.MAC = mac
+			testkit.Must(r.t, r.add(request))
+			r.del(request)
+		}
+		r.run(r.vmPod("shop", "default"))
+		r.refuses(r.request(r.vmPod("shop", "chosen"), "red", firstNIC), "does not let this VM")
+	})
 }

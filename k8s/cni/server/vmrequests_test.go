@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/internal/finding"
@@ -162,4 +163,17 @@ func TestTapFitsTheLauncher(t *testing.T) {
 			t.Errorf("%+v: MultiQueue has the wrong value", c)
 		}
 	}
+}
+
+func TestNextStartOfAVMMayNotUseTheAddressOfAnother(t *testing.T) {
+	inRig(t, func(r *rig) {
+		owner := r.run(r.vmPod("shop", "web"))
+		red, _ := r.o.Source.Network("red")
+		for _, request := range []*cniapi.Request{owner, r.run(r.vmPod("bank", "web")), r.run(r.vmPod("shop", "db"))} {
+			err := r.checkFree(r.records.get(endpointKeyOf(request)), &metav1.ObjectMeta{}, &red, &owner.Attachments[0], nil)
+			if (err == nil) != (request == owner) {
+				r.t.Errorf("%v asks for the addresses of shop/web: got %v", request.Pod, err)
+			}
+		}
+	})
 }

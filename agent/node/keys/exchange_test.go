@@ -12,25 +12,6 @@ import (
 	"picot.dev/picot/fastpath/esp"
 )
 
-func TestSessionIsInheritedOnlyWithTheSameKeysAndSenders(t *testing.T) {
-	for name, change := range map[string]func(*Offered){
-		"own key":           func(o *Offered) { o.OwnKey[0]++ },
-		"key of the node":   func(o *Offered) { o.NodeKey[0]++ },
-		"number of senders": func(o *Offered) { o.Out.Senders++ },
-	} {
-		c, a, b := connectedPair(t, DefaultLifetime)
-		offered := a.Offer(c.now)
-		for i := range offered {
-			change(&offered[i])
-		}
-		a.restart()
-		a.Inherit(c.now, offered)
-		if a.ring.SessionTo(b.name) != nil {
-			t.Errorf("inherited a session with another %s", name)
-		}
-	}
-}
-
 func TestSPIsOfAllNodesStayReserved(t *testing.T) {
 	c := newCluster(t, 3, DefaultLifetime)
 	c.run(10*step, false)

@@ -15,27 +15,6 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-func TestReadersGetOnlyTheFlowsOfTheirFilter(t *testing.T) {
-	filter := &status.Filter{Namespace: "shop", Pod: "web", Network: "red"}
-	m := New(manager.Config{}, tables.New(tables.Config{}))
-	follower := newFollower(filter, start())
-	for _, network := range []string{"red", "blue"} {
-		for _, f := range []status.Flow{drop("shop", "web", 22, 0), drop("bank", "web", 22, 0), drop("shop", "db", 22, 0)} {
-			f.Network = network
-			m.history.add(f)
-			follower.add(f)
-		}
-	}
-	for _, got := range [][]status.Flow{m.Recent(filter, start()), follower.Take(start())} {
-		if len(got) != 1 || got[0].From.Name() != "shop/web" || got[0].Network != "red" || got[0].Frames != 1 {
-			t.Errorf("got %+v, want one frame of shop/web in red", got)
-		}
-	}
-	if got := m.history.between("eth0", start()); len(got) != 0 {
-		t.Errorf("eth0 has the drops of another device: %v", got)
-	}
-}
-
 func TestReusedSlotAndPortIndexGetNewNames(t *testing.T) {
 	all := tables.New(tables.Config{NodeName: "node1"})
 	m := New(manager.Config{NodeName: "node1"}, all)

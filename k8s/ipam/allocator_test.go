@@ -153,32 +153,6 @@ func TestNextHopGoesOnlyToANamespaceWithRouters(t *testing.T) {
 	}
 }
 
-func TestEndpointGetsNoAddressOfAnotherNetwork(t *testing.T) {
-	withAllocator(t, func(t *testing.T, server *apisim.Server, a *Allocator) {
-		server.Put(endpointWith("shop/web", ""))
-		if got, err := a.Allocate(t.Context(), "blue", named("shop/web"), "", nil); err == nil {
-			t.Errorf("an endpoint of red got %v in blue", got)
-		}
-	})
-}
-
-func TestOnlyUsersOfOneReservationMayShareAnAddress(t *testing.T) {
-	for other, want := range map[*v1alpha1.NetworkEndpoint]int{
-		endpointWith("shop/target", "vm.web.red", onlyAddress): 0,
-		endpointWith("bank/source", "vm.web.red", onlyAddress): 1,
-		endpointWith("shop/db", "vm.db.red", onlyAddress):      1,
-	} {
-		withAllocator(t, func(t *testing.T, server *apisim.Server, a *Allocator) {
-			server.Put(endpointWith("shop/source", "vm.web.red", onlyAddress), other)
-			report, err := Check(t.Context(), a.api, time.Second)
-			testkit.Must(t, err)
-			if report.Failed() != want {
-				t.Errorf("with %s/%s: got %v, want %d failures", other.Namespace, other.Name, report.Findings, want)
-			}
-		})
-	}
-}
-
 func TestEquallyNamedEndpointsPreferDifferentAddresses(t *testing.T) {
 	if seedOf("red", "shop", "web") == seedOf("red", "bank", "web") {
 		t.Error("the namespace does not change the order in which addresses are tried")

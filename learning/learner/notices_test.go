@@ -3,20 +3,16 @@
 package learner
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
 
-	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/snoop"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
-	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/learning"
 )
 
@@ -71,43 +67,4 @@ func TestAddressIsDefendedOnlyInItsNetworkAndAgainstOthers(t *testing.T) {
 	if want := []int{n.PortA.Index()}; !slices.Equal(w.ports, want) {
 		t.Errorf("sent frames to the ports %v, want %v", w.ports, want)
 	}
-}
-
-func TestOnlyTheGuestsMACCompletesAMigration(t *testing.T) {
-	b := newLearnBench(t)
-	b.ports[benchPort] = learning.Port{Endpoint: benchEndpoint}
-	b.endpoints[benchEndpoint] = model.Endpoint{Standby: true, MAC: walktest.MACA}
-	for want, mac := range []packet.MAC{walktest.MACB, walktest.MACA} {
-		b.deliver(snoop.Observation{Port: benchPort, MAC: mac, Class: arpnd.Strong})
-		if got := len(b.sink.migrated); got != want {
-			t.Errorf("%d migrations after a frame from %v, want %d", got, mac, want)
-		}
-	}
-}
-
-func TestFrameWaitsUntilItsOwnNetworkIsListed(t *testing.T) {
-	learnInBoth(t, func(_ *testing.T, bench func() *learnBench) {
-		b := bench()
-		b.MayWrite(true)
-		b.endpoint()
-		b.port(benchPort, true)
-		b.OnDesired(model.Delta{Networks: map[string]*model.Network{"blue": {Name: "blue"}}}, map[string]bool{"blue": true}, true)
-		b.frame(7)
-		b.want("only blue is listed")
-		b.red(true)
-		b.want("red is listed", b.both("create", 7)...)
-	})
-}
-
-func TestFailedSaveIsRepeated(t *testing.T) {
-	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
-		dir := filepath.Join(t.TempDir(), "missing")
-		b := bench().startFrom(ClaimsPath(dir))
-		b.oneHost()
-		b.save()
-		testkit.Must(t, os.Mkdir(dir, 0o700))
-		b.save()
-		_, err := os.Stat(ClaimsPath(dir))
-		testkit.Must(t, err)
-	})
 }

@@ -33,24 +33,3 @@ func TestBindingPassesOnlyWithinItsNamespaceAndVM(t *testing.T) {
 		}
 	}
 }
-
-func TestRoleRouterStaysWithItsNamespaceAndLabels(t *testing.T) {
-	n := Network{Grants: []Grant{
-		{Namespaces: []string{"routers"}, PodLabels: map[string]string{"app": "router"}, Rights: Rights{Roles: RoleRouter}},
-		{Namespaces: []string{"shop"}},
-	}}
-	if n.RightsOf("routers", map[string]string{"app": "web"}).Roles != 0 {
-		t.Error("a pod with another label is a router")
-	}
-	learnedIn := func(namespace string) *Binding {
-		return &Binding{Endpoint: EndpointRef{EndpointKey: EndpointKey{Namespace: namespace, Name: "a"}}}
-	}
-	for _, c := range []struct {
-		address, mac string
-		want         bool
-	}{{"routers", "routers", true}, {"shop", "shop", false}, {"shop", "routers", false}} {
-		if n.AcceptsNextHop(learnedIn(c.address), learnedIn(c.mac)) != c.want {
-			t.Errorf("wrong result for %+v", c)
-		}
-	}
-}

@@ -3,16 +3,12 @@
 package ports
 
 import (
-	"slices"
 	"testing"
 
 	"picot.dev/picot/agent/kernel/linkmon"
 	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/fastpath"
-	"picot.dev/picot/fastpath/conntrack"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/testkit"
-	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 // giveV1To gives the device v1 to another endpoint, which otherwise equals the first one.
@@ -103,68 +99,6 @@ func TestEndpointOfAnotherNodeHasNeitherPortNorState(t *testing.T) {
 	}
 }
 
-func TestStoredFlowsOpenOnlyForTheirOwner(t *testing.T) {
-	for name, change := range map[string]func(*flowOwner){
-		"nothing":   func(*flowOwner) {},
-		"namespace": func(o *flowOwner) { o.key.Namespace = "b" },
-		"name":      func(o *flowOwner) { o.key.Name = "other" },
-		"Network":   func(o *flowOwner) { o.network = "blue" },
-		"segment":   func(o *flowOwner) { o.segment++ },
-		"device":    func(o *flowOwner) { o.ifindex++ },
-	} {
-		n := newTestNode(t)
-		n.isolate(true)
-		checker := conntrack.NewChecker()
-		checker.Check(n.flowsOfV1(), &conntrack.Packet{}, allowAll{}, 0)
-		change(&n.attached["v1"].flows.owner)
-		file, err := n.openFlows(n.attached["v1"], false, false)
-		testkit.Must(t, err)
-		if kept := checker.Tracks(file.Table, &conntrack.Packet{}, allowAll{}, 0); kept != (name == "nothing") {
-			t.Errorf("%s differs: the flow is kept: %t", name, kept)
-		}
-	}
-}
-
-// A port may use the addresses of its workload's other ports.
-func TestWorkloadsOfTwoNamespacesAreNeverTheSame(t *testing.T) {
-	of := func(namespace, name, instance string) string {
-		return workloadOf(model.EndpointKey{Namespace: namespace, Name: name}, instance, cniapi.DeviceName("id", name))
-	}
-	pod := of("shop", "web.net1", "")
-	vm := of("shop", "source.net1", "web")
-	for name, c := range map[string]struct {
-		a, b string
-		same bool
-	}{
-		"two interfaces of a pod":        {pod, of("shop", "web.net2", ""), true},
-		"two pods of a VM":               {vm, of("shop", "target.net1", "web"), true},
-		"two pods":                       {pod, of("shop", "db.net1", ""), false},
-		"two VMs":                        {vm, of("shop", "source.net1", "db"), false},
-		"equally named pods":             {pod, of("bank", "web.net1", ""), false},
-		"equally named VMs":              {vm, of("bank", "source.net1", "web"), false},
-		"a pod and a VM":                 {pod, vm, false},
-		"a pod and a hand-made endpoint": {pod, workloadOf(model.EndpointKey{Namespace: "shop", Name: "web.net2"}, "", "v1"), false},
-	} {
-		if (c.a == c.b) != c.same {
-			t.Errorf("%s: got the workloads %q and %q", name, c.a, c.b)
-		}
-	}
-}
-
-func TestFailedRestoreOfSettingsIsRetried(t *testing.T) {
-	n := newTestNode(t)
-	n.OnUpdate(&manager.Update{Listed: true})
-	n.settle()
-	n.Sweep(n.now)
-	n.fake.Fail("restore v1", 1)
-	n.change(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{v1: nil}})
-	n.settle()
-	n.Sweep(n.now)
-	if left := OriginalsIn(n.config.RunDir).Names(); !slices.Equal(left, []string{"v2"}) {
-		t.Errorf("the settings of %v are not restored, want only v2", left)
-	}
-}
-
 func TestPortNamesItsWorkloadInTheTables(t *testing.T) {
 	n := newTestNode(t)
 	for _, instance := range []string{"first", "second"} {
@@ -173,24 +107,5 @@ func TestPortNamesItsWorkloadInTheTables(t *testing.T) {
 		if p, _ := n.tables.Port(v1); p.Workload != workloadOf(v1, instance, "v1") {
 			t.Errorf("the port of the %s instance has the workload %q", instance, p.Workload)
 		}
-	}
-}
-
-func TestOnlyTheTouchedPortIsChecked(t *testing.T) {
-	n := newTestNode(t)
-	n.settle()
-	n.OnUpdate(&manager.Update{Now: n.now, Touched: 1})
-	for name, a := range n.attached {
-		if due := !a.checkAt.IsZero(); due != (name == "v1") {
-			t.Errorf("v1 was touched, and a check of %s is due: %t", name, due)
-		}
-	}
-}
-
-func TestAnotherDeviceIsNotRenamedToALostPort(t *testing.T) {
-	n := newTestNode(t)
-	lost := &port{link: linkmon.Link{Type: "veth", Name: cniapi.DeviceName("id", "net1"), Index: 9}}
-	if n.renameBack(lost) {
-		t.Error("a device with the same MAC got the port's name")
 	}
 }
