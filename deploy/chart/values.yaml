@@ -28,8 +28,8 @@ resources:
 
 upgrade:
   # With true, a new agent starts alongside the old one, and traffic continues. If a node has no room for both, Kubernetes
-  # ends pods of lower priority; "kubectl picot status" names such nodes. With false, the old agent ends first: no other
-  # pod ends, but picot's networks on that node pause until the new agent runs.
+  # ends pods of lower priority. If that frees too little, the rollout waits. With false, the old agent ends first: no
+  # other pod ends, but picot's networks on that node pause until the new agent runs.
   surge: true
   # How many nodes get a new agent at the same time: a number, or a percentage, which is rounded up. If this is empty, it
   # is 10% with a surge. Without a surge it is 1, because a broken version then cuts these nodes off.

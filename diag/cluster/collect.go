@@ -167,11 +167,7 @@ func lines(findings []reported) (all []string) {
 		shares := x.Object.Kind == "Node" && (!byOthers || x.Code == finding.NodeDown)
 		if shares && nodes[text] != nil {
 			nodes[text] = append(nodes[text], x.Object.Name)
-			names := someOf(nodes[text])
-			if x.Code == finding.NoRoomForUpgrade { // the operator must make room on each of them
-				names = strings.Join(nodes[text], ", ")
-			}
-			all[lineOf[text]] = "Node " + names + text
+			all[lineOf[text]] = "Node " + someOf(nodes[text]) + text
 			continue
 		}
 		count[x.Code]++

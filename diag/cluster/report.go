@@ -69,8 +69,6 @@ type facts struct {
 	controllerState *controllerReport
 	warnings        warnings
 	notCreated      finding.List // the findings about DaemonSets that cannot create pods
-	loads           loads
-	loadsErr        error // why the loads or the Nodes could not be read
 }
 
 func readReport(ctx context.Context, o *options) (*report, error) {
@@ -92,10 +90,6 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	nodes, err := c.core.Nodes().List(ctx, metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, fmt.Errorf("list Nodes: %w", err)
-	}
-	f.loadsErr = err
-	if err == nil {
-		f.loads, f.loadsErr = c.readLoads(ctx)
 	}
 	pods, err := c.core.Pods("").List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending"})
 	if err != nil && !apierrors.IsForbidden(err) {
@@ -154,7 +148,7 @@ func (f *facts) report() *report {
 	for _, x := range unserved.AtLeast(finding.Problem) {
 		r.Nodes = append(r.Nodes, nodeReport{Node: x.Object.Name, Error: "no agent"})
 	}
-	all.add("", slices.Concat(unserved, f.rollout(), f.versions(), f.waitingPods(), f.surgeFindings(), f.notCreated, f.names)...)
+	all.add("", slices.Concat(unserved, f.rollout(), f.versions(), f.waitingPods(), f.notCreated, f.names)...)
 	all.add("", f.checkGateways(&r.Gateways, explained)...)
 	f.countObjects(r, &all)
 	r.Findings = all.sorted()

@@ -5,12 +5,14 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -155,4 +157,18 @@ func (c *cluster) noPods(set string) error {
 	}
 	return fmt.Errorf("no pod with the label app.kubernetes.io/name=%s in namespace %s: install picot, or give its namespace with --agents; "+
 		"if it is installed, kubectl -n %[2]s describe daemonset %[1]s shows why it has no pods", set, c.system)
+}
+
+// daemonSets lists the DaemonSets in picot's namespace.
+func (c *cluster) daemonSets(ctx context.Context) ([]appsv1.DaemonSet, error) {
+	request := c.core.RESTClient().Get().AbsPath("/apis/apps/v1/namespaces", c.system, "daemonsets")
+	text, err := request.SetHeader("Accept", "application/json").Do(ctx).Raw()
+	var list appsv1.DaemonSetList
+	if err == nil {
+		err = json.Unmarshal(text, &list)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list DaemonSets: %w", err)
+	}
+	return list.Items, nil
 }

@@ -34,9 +34,4 @@ const (
 	// ObjectNotReady means that a Network or NetworkEndpoint lacks the condition Ready, and no other finding explains
 	// why.
 	ObjectNotReady Code = "ObjectNotReady"
-	// NoRoomForUpgrade is a note: a second agent does not fit on a node. An upgrade with surge would preempt
-	// other pods there, or wait.
-	NoRoomForUpgrade Code = "NoRoomForUpgrade"
-	// UpgradeRoomUnknown is a note: the user may not read the objects that show whether a second agent fits.
-	UpgradeRoomUnknown Code = "UpgradeRoomUnknown"
 )

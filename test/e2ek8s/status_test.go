@@ -22,9 +22,6 @@ func TestStatusNeedsOnlyToRead(t *testing.T) {
 	pods := fourReadyPods(c)
 	const healthy = ` +true +\S+ +2 +1/1 +\d+ +udp \(encrypted\)\n`
 	c.Eventually("a healthy cluster", func() error { return shows("watcher", "node1"+healthy+"node2"+healthy+".*error: <nil>") })
-	if err := shows("watcher", "UpgradeRoomUnknown"); err == nil {
-		t.Error("the role lacks a right to check the room for an upgrade")
-	}
 	testkit.Must(t, shows("tenant", `^error: [^\n]*forbidden[^\n]*$`))
 
 	c.Server.Apply(t, `{apiVersion: v1, kind: Service, metadata: {name: db, namespace: default, annotations: {picot.dev/network: red}}, spec: {clusterIP: None}}`)
