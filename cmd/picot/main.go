@@ -47,7 +47,7 @@ func root() *cobra.Command {
 		Version:       readVersion().String(),
 	}
 	c.SetVersionTemplate("picot {{.Version}}\n")
-	c.AddCommand(agentCommand(), cleanupCommand(), cniCommand(), doctorCommand(), ipamCommand(), keyCommand(), measureCommand(), mountCommand(), observeCommand(), pageCommand(), pcapCommand(), reachCommand(), routerCommand(), showCommand(), statusCommand(), topCommand(), traceCommand(), versionCommand())
+	c.AddCommand(agentCommand(), cleanupCommand(), cniCommand(), doctorCommand(), keyCommand(), measureCommand(), mountCommand(), observeCommand(), pageCommand(), pcapCommand(), reachCommand(), routerCommand(), showCommand(), statusCommand(), topCommand(), traceCommand(), versionCommand())
 	cli.Suggest(c)
 	return c
 }

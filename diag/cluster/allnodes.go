@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -186,42 +185,4 @@ func commonError(answers []answer) error {
 		return nil
 	}
 	return fmt.Errorf("all %d nodes: %w", len(answers), answers[0].err)
-}
-
-func ipamCommand(o *options) *cobra.Command {
-	cmd := &cobra.Command{Use: "ipam", Short: "Check the addresses that are allocated in the cluster", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.AddCommand(ipamCheckCommand(o))
-	return cmd
-}
-
-func ipamCheckCommand(o *options) *cobra.Command {
-	const tries = 5
-	var output cli.Format
-	cmd := &cobra.Command{
-		Use:   "check",
-		Short: "Find leaked addresses, addresses in use twice, and addresses outside the network",
-		Long:  "Run picot ipam check in the pod of one agent. The exit status is 0 if nothing fails, 1 otherwise.",
-		Args:  cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := connect(cmd.Context(), o)
-			if err != nil {
-				return err
-			}
-			var out []byte
-			slices.SortStableFunc(c.agents, func(a, b agent) int { return strings.Compare(a.problem, b.problem) })
-			// Run "picot ipam check" on several agents until one answers. An agent's pod can appear to be
-			// running although its node is dead.
-			for _, a := range c.agents[:min(len(c.agents), tries)] {
-				out, err = c.run(cmd.Context(), a, "ipam", "check", "--in-cluster", "--output="+string(output))
-				if len(out) > 0 {
-					break
-				}
-			}
-			_, werr := cmd.OutOrStdout().Write(out)
-			return errors.Join(err, werr)
-		},
-	}
-	cli.AddOutputFlag(cmd.Flags(), &output, cli.Table)
-	return cmd
 }

@@ -31,13 +31,15 @@ func Command() *cobra.Command {
 		Short:         "Show picot on all nodes of a cluster",
 		SilenceUsage:  true,
 		SilenceErrors: true,
+		Version:       cli.ReadVersion().String(),
 	}
+	c.SetVersionTemplate("kubectl picot {{.Version}}\n")
 	f := c.PersistentFlags()
 	f.StringVar(&o.kubeconfig, "kubeconfig", "", "kubeconfig `file` (default: as kubectl)")
 	clientcmd.BindOverrideFlags(&o.overrides, f, clientcmd.RecommendedConfigOverrideFlags(""))
 	f.StringVar(&o.system, "agents", "", "`namespace` of picot's agents (default: the one in the ClusterRoleBinding picot-agent)")
 	f.DurationVar(&o.timeout, "node-timeout", nodeTimeout, "how long to wait for the answer of a node")
-	c.AddCommand(statusCommand(&o), pageCommand(&o), traceCommand(&o), observeCommand(&o), pcapCommand(&o), sysdumpCommand(&o), connectivityCommand(&o), ipamCommand(&o), versionCommand(&o))
+	c.AddCommand(statusCommand(&o), pageCommand(&o), traceCommand(&o), observeCommand(&o), pcapCommand(&o), sysdumpCommand(&o), connectivityCommand(&o), versionCommand(&o))
 	c.AddCommand(showCommand(&o), doctorCommand(&o))
 	cli.Suggest(c)
 	return c

@@ -85,7 +85,6 @@ func TestFlagsReachTheNodes(t *testing.T) {
 		"show --nodes node2 ports --sort rx -o wide":     "show ports --sort=rx --output=wide",
 		"doctor -q --transport native --uplink eth1,en*": "doctor --quiet=true --transport=native --uplink=eth1,en* --output=table",
 		"doctor --cpus 1,2 --workers auto -o yaml":       "doctor --cpus=1,2 --workers=auto --output=json",
-		"ipam check -o yaml":                             "ipam check --in-cluster --output=yaml",
 		"pcap web --dropped --duration 1m -w -":          "pcap --heartbeats --port default/web.net1 --dropped=true --duration=1m0s",
 	} {
 		t.Run(line, func(t *testing.T) {
@@ -132,7 +131,7 @@ func TestATypoGetsOneError(t *testing.T) {
 		"pcap web --droped":        "did you mean --dropped?",
 		"pcap web --ip=":           "--ip is given, but empty",
 		"pcap --dropped":           "name one pod",
-		"ipam check --ouptut yaml": "did you mean --output?",
+		"status --ouptut yaml":     "did you mean --output?",
 	} {
 		t.Run(line, func(t *testing.T) {
 			out, _, err := runPlugin(t, strings.Fields(line)...)

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package show declares the views of "picot show" and "kubectl picot show", and prints them. It also implements
-// "picot top", and prints the report of "picot ipam check". The package keeps no state between calls, and must build
-// for macOS and Windows.
+// "picot top". The package keeps no state between calls, and must build for macOS and Windows.
 package show
 
 import (

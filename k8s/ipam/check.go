@@ -30,19 +30,19 @@ const (
 
 // Finding describes a problem with one address.
 type Finding struct {
-	Outcome string `json:"outcome"`
-	Network string `json:"network"`
-	Address string `json:"address"`
+	Outcome string
+	Network string
+	Address string
 	// Endpoint names the endpoint that has the address, as "namespace/name".
-	Endpoint string `json:"endpoint"`
-	Problem  string `json:"problem"`
-	Remedy   string `json:"remedy"`
+	Endpoint string
+	Problem  string
+	Remedy   string
 }
 
 // Report is the result of [Check].
 type Report struct {
-	Findings []Finding `json:"findings"`
-	Usage    []Usage   `json:"usage"`
+	Findings []Finding
+	Usage    []Usage
 }
 
 // Failed returns the number of findings that are failures.
@@ -57,7 +57,7 @@ func (r *Report) Failed() (n int) {
 
 // Check compares the Neighbors of all networks with the addresses of the endpoints. Objects that change
 // during the check can cause false findings. So if Check finds problems, it sleeps for the given duration and
-// checks again. It returns only the problems that it found both times.
+// checks again. It returns only the problems that it found both times. Only tests call it.
 func Check(ctx context.Context, api *client.Client, wait time.Duration) (*Report, error) {
 	first, err := inspect(ctx, api)
 	if err != nil || len(first.Findings) == 0 {
@@ -207,10 +207,7 @@ func hasAddress(e *v1alpha1.NetworkEndpoint, ip netip.Addr) bool {
 
 // report returns the findings in a fixed order.
 func (c *checker) report() *Report {
-	r := &Report{Findings: c.findings, Usage: []Usage{}}
-	if r.Findings == nil {
-		r.Findings = []Finding{}
-	}
+	r := &Report{Findings: c.findings}
 	slices.SortFunc(r.Findings, func(a, b Finding) int {
 		return strings.Compare(a.Outcome+a.Network+" "+a.Address+" "+a.Endpoint, b.Outcome+b.Network+" "+b.Address+" "+b.Endpoint)
 	})

@@ -10,13 +10,13 @@ import (
 
 // Usage counts the addresses of one family in one network.
 type Usage struct {
-	Network string `json:"network"`
-	Family  string `json:"family"`
+	Network string
+	Family  string
 	// Taken is the number of addresses that have a static Neighbor. Learned addresses do not count, because
 	// an endpoint may take them over.
-	Taken uint64 `json:"taken"`
+	Taken uint64
 	// Size is the number of allocatable addresses. At most 2^32 addresses of each range are counted.
-	Size uint64 `json:"size"`
+	Size uint64
 }
 
 // FullRemedy tells the operator how to get free addresses.

@@ -31,7 +31,7 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 		}
 	}
 	good()
-	t.Log(c.run(t, test+"--nodes node2 --junit "+c.files+"/junit.xml; grep testcase "+c.files+"/junit.xml | head -n 3; kubectl picot ipam check"))
+	t.Log(c.run(t, test+"--nodes node2 --junit "+c.files+"/junit.xml; grep testcase "+c.files+"/junit.xml | head -n 3"))
 
 	const control = "test/lab/cluster/cluster exec control "
 	const node2 = "test/lab/cluster/cluster exec node2 "
@@ -98,7 +98,6 @@ func TestPluginCommands(t *testing.T) {
 		{"show ports", on["node1"] + ".*" + on["node2"], on["node1"] + ".*node2"},
 		{"show ports -o json", `^\{.*"node": "node1",\s+"result".*"node": "node2",\s+"result"`, `"node": "node2",\s+"error"`},
 		{"doctor", `node1: 0 (problems|fail).*node2: 0 problems`, `node1.*kernel.*node2`},
-		{"ipam check", `\b0 fail`, `\b0 fail`},
 		{"trace -n peers --network west " + on["node1"] + " " + on["node2"], `^result: +picot would.*node1: remote.*node2: local`, `result: .*path: +node1`},
 		{"pcap -n peers --network west " + on["node1"] + " --duration 1s", `frames received by node node1`, `frames received by node node1`},
 		{"trace -v -n peers --network west " + on["node1"] + " " + string(c.peers(t)[on["node2"]][1].Spec.Addresses[0]), `VERDICT +remote`, `VERDICT`},
@@ -135,9 +134,7 @@ func TestPluginCommands(t *testing.T) {
 	for _, x := range commands {
 		want(x.args, x.nodeDown)
 	}
-	c.run(t, "test/lab/cluster/cluster on node2; kubectl picot status --wait 3m; test/lab/cluster/cluster off node1")
-	want("ipam check", `\b0 fail`)
-	c.run(t, "test/lab/cluster/cluster on node1; kubectl picot status --wait 3m")
+	c.run(t, "test/lab/cluster/cluster on node2; kubectl picot status --wait 3m")
 }
 
 // downgrade replaces a node's agent with the agent built from the Git revision PICOT_PREVIOUS. The default revision is

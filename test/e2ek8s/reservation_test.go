@@ -131,7 +131,7 @@ func TestStoppedVMKeepsItsMACAndAddresses(t *testing.T) {
 	id := identityOf(c, first)
 	wantOwner(c, reservation, "VirtualMachine/db", c.Server.UID(t, apitest.VirtualMachines+"db"))
 	if report, err := ipam.Check(t.Context(), c.API, 0); err != nil || report.Failed() > 0 {
-		t.Errorf("picot ipam check: %+v, %v", report, err)
+		t.Errorf("the check of the addresses: %+v, %v", report, err)
 	}
 
 	t.Log("endpoints on the VM's node that wait for its MAC and address get neither when it stops")
