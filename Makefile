@@ -5,7 +5,6 @@ export GO
 export GOFLAGS := -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS 2>/dev/null)
 # The programs of scripts/tools start with go run, because go tool ignores GOFLAGS. In CI they thus share
 # their compiled packages with the tests.
-NFPM = $(GO) run -modfile=scripts/tools/packages.mod github.com/goreleaser/nfpm/v2/cmd/nfpm
 LINT ?= $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 SBOM ?= $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
@@ -19,10 +18,10 @@ ARCHS = amd64 arm64
 PLUGIN_PLATFORMS = $(ARCHS:%=linux-%) darwin-amd64 darwin-arm64 windows-amd64
 BIN = bin
 TAG = $(if $(VERSION),v$(VERSION),dev)
-# Archives, packages and man pages carry the time of the commit, so that a second build gives the same bytes.
+# Archives carry the time of the commit, so that a second build gives the same bytes.
 EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
-.PHONY: help build build-release build-amd64 build-arm64 image packages man chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s clean apiserver ovn
+.PHONY: help build build-release build-amd64 build-arm64 image lab-programs chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s clean apiserver ovn
 .PHONY: kind cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
 .PHONY: helm kubectl cni-plugins test-kind check-macos test-race test-race-short test-kernels-short
 
@@ -100,10 +99,10 @@ release:
 	@VERSION='$(VERSION)' IMAGE='$(IMAGE)' SOURCE_URL='$(SOURCE_URL)' ARCHS='$(ARCHS)' \
 		PLUGIN_PLATFORMS='$(PLUGIN_PLATFORMS)' BIN='$(BIN)' SBOM='$(SBOM)' scripts/release
 
-# Tests the files that make release wrote: installs the packages, and picot on a real cluster.
+# Tests the files that make release wrote: installs picot on a real cluster.
 test-release: export PICOT_RELEASE ?= $(abspath $(BIN))/release
-test-release: needs-test-rest needs-cluster needs-test-cluster kubernetes
-	PICOT_LONG=1 PICOT_TEST_CLUSTER=1 $(GO) test ./test/packages ./test/e2ecluster -p 1 -count=1 -v -timeout 30m -run '^Test(Packages|Release)$$'
+test-release: needs-cluster needs-test-cluster kubernetes
+	PICOT_LONG=1 PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 30m -run '^TestRelease$$'
 
 # What nodes run, for their architectures: bin/amd64, bin/arm64.
 build-amd64 build-arm64: build-%:
@@ -123,7 +122,7 @@ manifests:
 	rm -rf $(BIN)/manifests
 	mkdir -p $(BIN)/manifests
 	cp -r deploy examples $(BIN)/manifests
-	rm -r $(BIN)/manifests/deploy/packages
+	rm -r $(BIN)/manifests/deploy/systemd
 	find $(BIN)/manifests -name '*.yaml' -exec sed -i -e 's|picot.dev/picot:dev|$(IMAGE):$(TAG)|' \
 		-e "s|\[amd64, arm64]|[$$(echo $(ARCHS) | sed 's/ /, /g')]|" {} +
 	sed -i 's|repository: picot.dev/picot|repository: $(IMAGE)|; s|tag: dev|tag: $(TAG)|' $(BIN)/manifests/deploy/chart/values.yaml
@@ -135,20 +134,9 @@ chart: manifests
 	find $(BIN)/manifests/deploy/chart -exec touch -d @$(EPOCH) {} +
 	scripts/helm package $(BIN)/manifests/deploy/chart -d $(BIN) --version $(or $(VERSION),0.0.0) --app-version $(TAG)
 
-# Packages for Debian and Red Hat, bin/picot_*.deb and bin/picot-*.rpm, with a systemd unit and man pages.
-packages: man $(ARCHS:%=build-%)
+# The demo and the benchmarks: bin/lab-amd64, bin/lab-arm64.
+lab-programs:
 	for arch in $(ARCHS); do GOARCH=$$arch $(BUILD) -o $(BIN)/lab-$$arch/ ./cmd/picot-lab ./cmd/picot-bench || exit; done
-	for arch in $(ARCHS); do for format in deb rpm; do \
-		ARCH=$$arch BIN=$(BIN) VERSION=$(or $(VERSION),0.0.0) SOURCE_DATE_EPOCH=$(EPOCH) \
-			$(NFPM) package -f deploy/packages/nfpm.yaml -p $$format -t $(BIN) || exit; \
-	done; done
-
-# The man pages of picot, picot-controller, picot-gateway, picot-lab and picot-bench, in bin/man.
-man:
-	rm -rf $(BIN)/man
-	mkdir -p $(BIN)/man
-	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) test -vet=off ./cmd/picot -run TestManPages -man $(abspath $(BIN))/man
-	gzip -9n $(BIN)/man/*.1
 
 # The kubectl plugin with the licence: bin/kubectl-picot-OS-ARCH.tar.gz.
 plugins: $(PLUGIN_PLATFORMS:%=kubectl-picot-%)

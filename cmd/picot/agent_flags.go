@@ -22,7 +22,7 @@ func agentUsage(cmd *cobra.Command) error {
 	}
 	_, err := fmt.Fprint(w, `
 Rate limits, learning, Leases, resync and routing are tuned in the --config file. --print-config
-prints those settings; "man picot-agent" and docs/reference/cli.md describe them.
+prints those settings; docs/reference/cli.md describes them.
 `)
 	return err
 }

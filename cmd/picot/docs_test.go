@@ -7,13 +7,11 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
 
 	"picot.dev/picot/agent/settings"
@@ -24,10 +22,7 @@ import (
 	"picot.dev/picot/diag/cluster"
 )
 
-var (
-	update = flag.Bool("update", false, "write docs/reference/cli.md and the settings in the chart's schema")
-	manDir = flag.String("man", "", "write the man pages to this directory")
-)
+var update = flag.Bool("update", false, "write docs/reference/cli.md and the settings in the chart's schema")
 
 const referenceHead = `# Command line reference
 
@@ -61,31 +56,23 @@ func TestCommandLineReference(t *testing.T) {
 	}
 }
 
-// "make packages" runs this test with -man to write the man pages. The pages are the same for all architectures, so
-// make runs the test only once.
-func TestManPages(t *testing.T) {
-	dir := cmp.Or(*manDir, t.TempDir())
-	c := root()
-	agent, _, err := c.Find([]string{"agent"})
+func TestProgramsAcceptTheFlagsOfTheirUnits(t *testing.T) {
+	text, err := os.ReadFile("../../deploy/systemd/picot.default")
 	if err != nil {
 		t.Fatal(err)
 	}
-	agent.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = false }) // the man page also has the tuning settings
-	for _, program := range []*cobra.Command{c, controller.New(nil), gateway.New(), lab.New(), bench.New()} {
-		program.DisableAutoGenTag = true
-		if err := doc.GenManTree(program, &doc.GenManHeader{Section: "1", Source: "picot", Manual: "picot"}, dir); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for name, want := range map[string]string{
-		"picot-agent.1":      "--learn-expiry",
-		"picot-controller.1": "--replace-pods",
-		"picot-gateway.1":    "--sb-db",
-		"picot-lab-demo.1":   "--keep",
-		"picot-bench.1":      "--workers",
+	for variable, program := range map[string]*cobra.Command{
+		"PICOT_FLAGS":            agentCommand(),
+		"PICOT_CONTROLLER_FLAGS": controller.New(nil),
+		"PICOT_GATEWAY_FLAGS":    gateway.New(),
 	} {
-		if page, err := os.ReadFile(filepath.Join(dir, name)); err != nil || !strings.Contains(string(page), want) {
-			t.Errorf("%s does not describe %s (%v):\n%s", name, want, err, page)
+		_, rest, found := strings.Cut(string(text), variable+`="`)
+		if !found {
+			t.Errorf("the file does not set %s", variable)
+		}
+		flags, _, _ := strings.Cut(rest, `"`)
+		if err := program.ParseFlags(strings.Fields(flags)); err != nil {
+			t.Errorf("%s: %v", variable, err)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package command is the command line of picot-gateway. It is separate from package main so that the
-// generator of docs/reference/cli.md and the man pages can import it.
+// generator of docs/reference/cli.md can import it.
 package command
 
 import (
