@@ -61,7 +61,7 @@ func requesterPort() table.Port {
 // picotAnswers returns a constructor for a picot node that answers ARP and NDP requests for the target hosts.
 func picotAnswers(pins string) func(wires) (forwarder, error) {
 	return func(w wires) (forwarder, error) {
-		n, err := newNode(pins, 16, 0)
+		n, err := newNode(pins, 16)
 		if err != nil {
 			return nil, err
 		}

@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -89,4 +90,18 @@ func runTime(dir string) time.Duration {
 		return 0
 	}
 	return time.Duration(n)
+}
+
+// cpuOf returns the CPU time that the current threads of a process have used.
+func cpuOf(pid int) (time.Duration, error) {
+	dir := filepath.Join("/proc", strconv.Itoa(pid), "task")
+	tasks, err := os.ReadDir(dir)
+	if err != nil {
+		return 0, fmt.Errorf("threads of process %d: %w", pid, err)
+	}
+	var total time.Duration
+	for _, t := range tasks {
+		total += runTime(filepath.Join(dir, t.Name()))
+	}
+	return total, nil
 }

@@ -5,7 +5,6 @@ package bench
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
@@ -15,18 +14,6 @@ import (
 
 	"picot.dev/picot/bench/gen"
 )
-
-// errNoKernelSRv6 means that the kernel is built without CONFIG_IPV6_SEG6_LWTUNNEL.
-var errNoKernelSRv6 = errors.New("this kernel is built without SRv6")
-
-// seg6Error returns errNoKernelSRv6 if err shows that "ip route add" failed because the kernel lacks SRv6.
-// Otherwise it returns err.
-func seg6Error(err error) error {
-	if err != nil && strings.Contains(err.Error(), "encapsulation type not supported") {
-		return errNoKernelSRv6
-	}
-	return err
-}
 
 // inKernel is a forwarder inside the kernel, such as a bridge. Its frames are processed by a kernel thread
 // (threaded NAPI) that is pinned to forwardCPU. It thus has one CPU for itself, like a picot worker.
@@ -128,30 +115,4 @@ func kernelRedirect(w wires) (forwarder, error) {
 		return nil, errors.Join(fmt.Errorf("XDP redirect: %w", err), k.Close())
 	}
 	return k, nil
-}
-
-// kernelSEG6 returns a constructor for a forwarder that uses the kernel's SRv6 encapsulation. mode is a seg6
-// mode of ip-route(8): l2encap, or l2encap.red, which omits the SRH for a single segment.
-func kernelSEG6(mode string) func(wires) (forwarder, error) {
-	return func(w wires) (forwarder, error) {
-		if err := w.host.Sysctl("net.ipv6.conf.all.disable_ipv6=0", "net.ipv6.conf."+w.out+".disable_ipv6=0",
-			"net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1",
-			"net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf."+w.in+".rp_filter=0"); err != nil {
-			return nil, err
-		}
-		const next, sid = "fd00:99::2", "2001:db8:0:2:d20:0:6400:7"
-		for _, args := range [][]string{
-			{"-6", "addr", "add", "fd00:99::1/64", "dev", w.out, "nodad"},
-			{"-6", "neigh", "replace", next, "lladdr", macSink, "dev", w.out, "nud", "permanent"},
-			{"-6", "route", "add", "2001:db8:0:2::/64", "via", next, "dev", w.out},
-			{"sr", "tunsrc", "set", "2001:db8:0:1::1"},
-			{"addr", "add", "10.0.0.1/24", "dev", w.in},
-			{"route", "add", "10.0.9.0/24", "encap", "seg6", "mode", mode, "segs", sid, "dev", w.out},
-		} {
-			if err := runIn(w.host, "ip", args...); err != nil {
-				return nil, seg6Error(err)
-			}
-		}
-		return &inKernel{}, receiveInThread(w)
-	}
 }

@@ -149,20 +149,11 @@ type sample struct {
 	offered   uint64 // the number of frames that the source sent
 	delivered uint64 // the number of frames that arrived at the sink
 	elapsed   time.Duration
-	cpu       time.Duration // the CPU time of the run on all CPUs, including the time to generate the frames
 	core      time.Duration // the CPU time of the forwarder's threads
 	lost      int64         // the number of frames that the forwarder sent, but that did not arrive at the sink
 }
 
 func (s sample) perSecond() float64 { return float64(s.delivered) / s.elapsed.Seconds() }
-
-// nanosecondsEach returns the CPU time of all CPUs per delivered frame, in nanoseconds.
-func (s sample) nanosecondsEach() float64 {
-	if s.delivered == 0 {
-		return 0
-	}
-	return float64(s.cpu.Nanoseconds()) / float64(s.delivered)
-}
 
 // errNothingArrived is the error of a benchmark in which no frame was delivered, so that no result per frame
 // can be computed.
@@ -180,13 +171,12 @@ func (l *lane) run(ctx context.Context, load gen.Load) (s sample, err error) {
 		return s, err
 	}
 	sentBefore, _ := l.forward.Sent()
-	cpu, core := processTime(), coreTime()
+	core := coreTime()
 	var result gen.Result
 	err = onCPU(sourceCPU, func() (err error) {
 		result, err = l.source.Run(ctx, load)
 		return err
 	})
-	s.cpu = processTime() - cpu
 	s.core = coreTime() - core
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", l.name, err)

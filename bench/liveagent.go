@@ -197,3 +197,12 @@ spec: {network: red, nodeName: node1, mac: %q, addresses: [%s, "fd00:10::%x"], i
 	}
 	return os.WriteFile(filepath.Join(manifests, manifestName), []byte(m.String()), 0o600)
 }
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}

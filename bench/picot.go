@@ -55,15 +55,15 @@ type node struct {
 	*table.Builder
 	pins     string
 	programs []*xdp.Program
-	out      int // the index of the port through which the test frames leave; 0 means the uplink
+	out      int // the index of the port through which the test frames leave
 }
 
 // newNode starts an engine with one worker on forwardCPU. Its tables have one network and one remote node.
-func newNode(pins string, maxPorts, uplinks int) (*node, error) {
+func newNode(pins string, maxPorts int) (*node, error) {
 	c := fastpath.DefaultConfig()
 	c.CPUs = []int{forwardCPU}
 	c.MaxPorts = maxPorts
-	c.Uplinks = uplinks
+	c.Uplinks = 0
 	c.Limits = unlimitedAnswers()
 	e, err := fastpath.New(c)
 	if err != nil {
@@ -137,12 +137,6 @@ func (n *node) plug(s *netns.Namespace, device string, p table.Port) (table.Port
 	return p.ID, nil
 }
 
-// plugUplink attaches a device as uplink 0.
-func (n *node) plugUplink(s *netns.Namespace, device string) error {
-	o := xdp.AttachOptions{Kind: xdp.Uplink, Name: device, Locator: netip.MustParsePrefix("2001:db8:0:1::/64")}
-	return n.attach(s, o, n.UplinkRegion(0, 0), func(sock *xsk.Socket) error { return n.AddUplink(0, 0, sock) })
-}
-
 // attach gives the device o.Name an XDP program and a socket on a region of the frame memory. add passes the
 // socket to the engine.
 func (n *node) attach(s *netns.Namespace, o xdp.AttachOptions, region xsk.Region, add func(*xsk.Socket) error) error {
@@ -186,12 +180,7 @@ func (n *node) publish() { n.Publish(n.Snapshot()) }
 
 // Sent implements forwarder.
 func (n *node) Sent() (uint64, bool) {
-	var c fastpath.Counters
-	if n.out == 0 {
-		c = n.UplinkCounters(0)
-	} else {
-		c = n.Counters(n.out)
-	}
+	c := n.Counters(n.out)
 	return c.TX - c.TXBusy, true
 }
 
@@ -218,7 +207,7 @@ func picotLocal(pins string) func(wires) (forwarder, error) { return picotSized(
 // maxPorts ports. If that memory is divided into several shards, the two ports use different ones.
 func picotSized(pins string, maxPorts int) func(wires) (forwarder, error) {
 	return func(w wires) (forwarder, error) {
-		n, err := newNode(pins, maxPorts, 0)
+		n, err := newNode(pins, maxPorts)
 		if err != nil {
 			return nil, err
 		}
@@ -245,26 +234,6 @@ func (n *node) connect(w wires) error {
 	}
 	n.publish()
 	return nil
-}
-
-// picotRemote returns a constructor for a picot node that encapsulates the frames of one port and sends them
-// through the uplink.
-func picotRemote(pins string) func(wires) (forwarder, error) {
-	return func(w wires) (forwarder, error) {
-		n, err := newNode(pins, 16, 1)
-		if err != nil {
-			return nil, err
-		}
-		_, err = n.plug(w.host, w.in, sourcePort())
-		if err == nil {
-			err = errors.Join(n.plugUplink(w.host, w.out), n.entries(table.FDBEntry{Node: otherNode}))
-		}
-		if err != nil {
-			return nil, errors.Join(err, n.Close())
-		}
-		n.publish()
-		return n, nil
-	}
 }
 
 // unlimitedAnswers returns the default limits without the limit on ARP and ND answers.

@@ -21,7 +21,7 @@ func benchPinned(ctx context.Context, s *session) (err error) {
 	if err != nil {
 		return err
 	}
-	agent, err := s.build(s.Binary, frames, frames.Stamp, s.agentForwarder(ctx))
+	agent, err := s.build(s.Binary, frames, s.agentForwarder(ctx))
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func benchPinned(ctx context.Context, s *session) (err error) {
 
 // comparePinned adds the row that compares the agent with one peer.
 func (s *session) comparePinned(ctx context.Context, agent *lane, frames gen.Options, name string, newPeer func(wires) (forwarder, error)) (err error) {
-	peer, err := s.build(name, frames, frames.Stamp, newPeer)
+	peer, err := s.build(name, frames, newPeer)
 	if err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func (s *session) picotBesideIdle(used *memory) func(wires) (forwarder, error) {
 		if err != nil {
 			return nil, errors.Join(err, pods.Close())
 		}
-		n, err := newNode(s.pins, s.idlePorts+16, 0)
+		n, err := newNode(s.pins, s.idlePorts+16)
 		if err != nil {
 			return nil, errors.Join(err, pods.Close())
 		}
@@ -84,12 +84,12 @@ func benchPorts(ctx context.Context, s *session) (err error) {
 		return err
 	}
 	var used memory
-	b, err := s.build("picot with idle ports", frames, frames.Stamp, s.picotBesideIdle(&used))
+	b, err := s.build("picot with idle ports", frames, s.picotBesideIdle(&used))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.close()) }()
-	a, err := s.build("picot alone", frames, frames.Stamp, picotSized(s.pins, s.idlePorts+16))
+	a, err := s.build("picot alone", frames, picotSized(s.pins, s.idlePorts+16))
 	if err != nil {
 		return err
 	}

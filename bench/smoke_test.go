@@ -22,8 +22,7 @@ func TestMain(m *testing.M) { os.Exit(testnet.Main(m)) }
 // rowsOf returns the names of a benchmark's rows.
 func rowsOf(benchmark string) []string {
 	names := map[string][]string{
-		"pinned":   {"64-byte frames on one core, af_xdp / asavie/xdp"},
-		"overload": {"rate at 3 x the peak load / peak"},
+		"pinned": {"64-byte frames on one core, af_xdp / asavie/xdp"},
 		"veth": {
 			"picot / bare AF_XDP",
 			"picot / bare AF_XDP in bursts of 256",
@@ -33,13 +32,9 @@ func rowsOf(benchmark string) []string {
 			"picot / asavie/xdp",
 			"picot / OVS netdev-afxdp",
 		},
-		"srv6":      {"picot / kernel seg6 l2encap", "picot / kernel seg6 l2encap.red"},
 		"arp":       {"ARP answers / bare AF_XDP reflector"},
-		"cost":      {"CPU time per frame, picot / bare, 100,000 frames/s"},
-		"burst":     {"frames lost of a burst to a stopped agent"},
 		"ports":     {"alongside idle ports / alone", "memory per port"},
 		"manyports": {"CPU time per frame, many ports / one port"},
-		"agent":     {"CPU time of an idle agent"},
 		"restart":   {"process start to the first frame", "process start to the first frame of every port"},
 		"upgrade":   {"pause of an upgrade", "frames lost, twice or late in all upgrades"},
 	}[benchmark]
@@ -106,22 +101,17 @@ func smokeRows(t *testing.T, name string, c Config, want ...string) {
 	}
 }
 
-func TestVeth(t *testing.T)     { smoke(t, "veth", "") }
-func TestSRv6(t *testing.T)     { smoke(t, "srv6", "") }
-func TestAnswers(t *testing.T)  { smoke(t, "arp", "") }
-func TestCost(t *testing.T)     { smoke(t, "cost", "") }
-func TestPorts(t *testing.T)    { smoke(t, "ports", "") }
-func TestOverload(t *testing.T) { smoke(t, "overload", "") }
+func TestVeth(t *testing.T)    { smoke(t, "veth", "") }
+func TestAnswers(t *testing.T) { smoke(t, "arp", "") }
+func TestPorts(t *testing.T)   { smoke(t, "ports", "") }
 
 func TestAgent(t *testing.T) {
 	testkit.RequireRoot(t)
 	binary, err := testkit.Build(t.TempDir(), "picot")
 	testkit.Must(t, err)
-	smoke(t, "agent", binary)
 	smoke(t, "restart", binary)
 	smoke(t, "upgrade", binary)
 	smoke(t, "manyports", binary)
-	smoke(t, "burst", binary)
 	testkit.RequireTool(t, "iperf3")
 	smoke(t, "stream/bridge", binary)
 	smoke(t, "streams", binary)
@@ -182,7 +172,7 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := Run(context.Background(), Config{Only: []string{"cost"}, Pairs: 1, Duration: 50 * time.Millisecond})
+	r, err := Run(context.Background(), Config{Only: []string{"arp"}, Pairs: 1, Duration: 50 * time.Millisecond})
 	if err != nil || len(r.Rows) != 1 {
 		t.Fatalf("%v: %+v", err, r)
 	}
@@ -195,7 +185,7 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := Run(ctx, Config{Only: []string{"cost"}, Pairs: 1, Duration: time.Second}); !errors.Is(err, context.Canceled) {
+	if _, err := Run(ctx, Config{Only: []string{"arp"}, Pairs: 1, Duration: time.Second}); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // build creates a lane, in which frames pass from a source through a forwarder to a sink. make creates the forwarder.
-func (s *session) build(name string, frames gen.Options, stampAtSink int, make func(wires) (forwarder, error)) (*lane, error) {
-	return s.buildAny(name, frames, gen.SinkOptions{Stamp: stampAtSink}, false, make)
+func (s *session) build(name string, frames gen.Options, make func(wires) (forwarder, error)) (*lane, error) {
+	return s.buildAny(name, frames, gen.SinkOptions{Stamp: frames.Stamp}, false, make)
 }
 
 // buildReflector creates a test setup whose forwarder sends each frame back to the device that it came from.
@@ -60,7 +60,7 @@ func benchVeth(ctx context.Context, s *session) (err error) {
 		{"asavie", asavieForwarder, true},
 		{"ovs", ovsForwarder, true},
 	} {
-		l, err := s.build(c.name, frames, frames.Stamp, c.make)
+		l, err := s.build(c.name, frames, c.make)
 		switch {
 		case err == nil:
 			lanes[c.name] = l

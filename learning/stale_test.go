@@ -83,18 +83,3 @@ func TestNewsOfADeletedObjectIsIgnored(t *testing.T) {
 		}
 	}
 }
-
-// BenchmarkObserveRefresh measures an observation that only confirms an existing binding.
-func BenchmarkObserveRefresh(b *testing.B) {
-	s := lab(b, Options{MaxMACs: 2000}, "A")
-	a := s.nodes[0]
-	for i := range 1000 {
-		s.observe(a, "vm", macN(i), ipN(i), arpnd.Strong, 0)
-	}
-	b.ReportAllocs()
-	i := 0
-	for b.Loop() {
-		i = (i + 1) % 1000
-		a.core.Observe(snoop.Observation{Port: a.ports["vm"], MAC: macN(i), Class: arpnd.Strong, Time: s.mono}, s.now(a))
-	}
-}

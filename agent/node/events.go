@@ -93,8 +93,7 @@ func (n *Node) OnUnpinned(device string) { n.update(manager.Update{Unpinned: dev
 func (n *Node) Refresh() { n.update(manager.Update{Refresh: true}) }
 
 // Probe starts the periodic checks. Call it every [manager.ProbeEvery], even while Apply cannot run yet. All managers
-// share one netlink dump of the XDP programs (see BenchmarkAttached in agent/kernel/device). It is made only if a device may
-// lack its program.
+// share one netlink dump of the XDP programs. It is made only if a device may lack its program.
 func (n *Node) Probe(now time.Time) {
 	programs := sync.OnceValue(func() map[int]uint32 {
 		// Ignore a failure to list the programs. The periodic refresh queries each device separately and reports errors.

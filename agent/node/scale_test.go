@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"picot.dev/picot/agent/kernel/device/devicetest"
 	"picot.dev/picot/agent/kernel/linkmon"
 	"picot.dev/picot/agent/kernel/routes"
@@ -30,9 +28,6 @@ const uplinkIndex, uplinkName = 10, "up0"
 
 // size holds the numbers of objects in a cluster.
 type size struct{ networks, nodes, macs int }
-
-// full is the size of the largest cluster that an agent must handle. Each MAC has an IPv4 and an IPv6 address.
-var full = size{networks: 10_000, nodes: 5_000, macs: 100_000}
 
 func (s size) times(n int) size { return size{s.networks * n, s.nodes * n, s.macs * n} }
 
@@ -217,47 +212,6 @@ func TestTablesCostTheSameInALargeCluster(t *testing.T) {
 	})
 }
 
-// cpuUsed starts measuring CPU time, and returns a function that reports it. Unlike elapsed time, CPU time does not
-// depend on the machine's load.
-func cpuUsed(b *testing.B) (report func()) {
-	used := func() int64 {
-		var u unix.Rusage
-		if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
-			b.Fatal(err)
-		}
-		return u.Utime.Nano() + u.Stime.Nano()
-	}
-	before := used()
-	return func() { b.ReportMetric(float64(used()-before)/float64(b.N)/1e6, "cpu-ms/op") }
-}
-
-// BenchmarkListToInSync measures how long an agent takes to apply all objects of the full cluster.
-func BenchmarkListToInSync(b *testing.B) {
-	for b.Loop() {
-		b.StopTimer()
-		a, _, all := cluster(b, full)
-		b.StartTimer()
-		syncOnce(a, all)
-		if len(a.tables.Findings()) > 0 || a.tables.Dirty() {
-			b.Fatal(a.tables.Findings())
-		}
-	}
-}
-
-// BenchmarkOneMore measures how long an agent in the full cluster takes to apply each case of oneMore.
-func BenchmarkOneMore(b *testing.B) {
-	a, kernel, all := cluster(b, full)
-	syncOnce(a, all)
-	for _, c := range oneMore {
-		b.Run(c.name, func(b *testing.B) {
-			defer cpuUsed(b)()
-			for round := 0; b.Loop(); round++ {
-				syncOnce(a, c.make(b, kernel, full, round%1000))
-			}
-		})
-	}
-}
-
 // foreignVeth sends the agent the link events of another CNI plugin's veth (added, up, removed). The agent applies each
 // event.
 func foreignVeth(a *Node) {
@@ -285,15 +239,5 @@ func TestForeignDeviceCausesNoLookup(t *testing.T) {
 	syncOnce(a, model.Delta{})
 	if n := kernel.Count(routestest.Lookup) - before; n != s.nodes-1 {
 		t.Errorf("%d lookups for the uplink, want %d", n, s.nodes-1)
-	}
-}
-
-// BenchmarkForeignVeth measures the three link events of a pod that does not use picot, in a cluster of 5,000 nodes.
-func BenchmarkForeignVeth(b *testing.B) {
-	a, _, all := cluster(b, size{nodes: full.nodes})
-	syncOnce(a, a.Admit(all))
-	defer cpuUsed(b)()
-	for b.Loop() {
-		foreignVeth(a)
 	}
 }

@@ -48,7 +48,6 @@ const (
 	genVarSequence      = "sequence"
 	genVarSinkChecks    = "sink_checks"
 	genVarSinkStampAt   = "sink_stamp_at"
-	genVarSinkWork      = "sink_work"
 	genVarStampAt       = "stamp_at"
 	genVarSurplus       = "surplus"
 	genVarTemplate      = "template"
@@ -126,7 +125,6 @@ type genVariableSpecs struct {
 	Sequence      *ebpf.VariableSpec `ebpf:"sequence"`
 	SinkChecks    *ebpf.VariableSpec `ebpf:"sink_checks"`
 	SinkStampAt   *ebpf.VariableSpec `ebpf:"sink_stamp_at"`
-	SinkWork      *ebpf.VariableSpec `ebpf:"sink_work"`
 	StampAt       *ebpf.VariableSpec `ebpf:"stamp_at"`
 	Surplus       *ebpf.VariableSpec `ebpf:"surplus"`
 	Template      *ebpf.VariableSpec `ebpf:"template"`
@@ -180,7 +178,6 @@ type genVariables struct {
 	Sequence      *ebpf.Variable `ebpf:"sequence"`
 	SinkChecks    *ebpf.Variable `ebpf:"sink_checks"`
 	SinkStampAt   *ebpf.Variable `ebpf:"sink_stamp_at"`
-	SinkWork      *ebpf.Variable `ebpf:"sink_work"`
 	StampAt       *ebpf.Variable `ebpf:"stamp_at"`
 	Surplus       *ebpf.Variable `ebpf:"surplus"`
 	Template      *ebpf.Variable `ebpf:"template"`

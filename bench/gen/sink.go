@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
-	"time"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
@@ -21,9 +20,6 @@ type SinkOptions struct {
 	// Flows is the number of flows whose sequence numbers the sink follows; 0 means none. Following flows
 	// takes a spin lock for each frame.
 	Flows int
-	// Work is the time that the sink spends on each frame, to simulate a real network stack. The maximum is
-	// 10 µs.
-	Work time.Duration
 }
 
 // Counts holds the totals of a sink.
@@ -87,8 +83,7 @@ func NewSink(ifindex int, o SinkOptions) (*Sink, error) {
 		checks = 1
 		spec.Maps[genMapSinkFlows].MaxEntries = uint32(o.Flows)
 	}
-	err = errors.Join(spec.Variables[genVarSinkStampAt].Set(uint32(o.Stamp)), spec.Variables[genVarSinkChecks].Set(checks),
-		spec.Variables[genVarSinkWork].Set(uint32(o.Work)))
+	err = errors.Join(spec.Variables[genVarSinkStampAt].Set(uint32(o.Stamp)), spec.Variables[genVarSinkChecks].Set(checks))
 	if err != nil {
 		return nil, fmt.Errorf("set up the sink: %w", err)
 	}

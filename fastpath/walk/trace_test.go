@@ -56,17 +56,6 @@ func TestTraceOfAFrameNobodyTakes(t *testing.T) {
 	}
 }
 
-func BenchmarkTrace(b *testing.B) {
-	s := NewNode(b).Snapshot()
-	frame := UDPFrame(MACD, MACA, false, 5, 20)
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := walk.TracePort(s, &s.Ports[1], walk.DefaultLimits(), frame); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
 func TestTraceReportsWhatTheWalkDoes(t *testing.T) {
 	x := newScene(t)
 	s := x.Snapshot()

@@ -549,26 +549,6 @@ func TestMirrorOpsOfOneBindingStandTogether(t *testing.T) {
 	}
 }
 
-func BenchmarkPlanUnchanged(b *testing.B) {
-	var ports []string
-	for i := range 500 {
-		ports = append(ports, fmt.Sprintf("f%03d", i))
-	}
-	m, f := fresh(ports...)
-	var rows []Row
-	for i := range 100 {
-		rows = append(rows, src(fmt.Sprintf("10.0.0.%d", i+1), macA, t0))
-	}
-	in := input(t0, one(ports...), rows...)
-	f.run(m, t0, m.Plan(in))
-	b.ReportAllocs()
-	for b.Loop() {
-		if len(m.Plan(in)) != 0 {
-			b.Fatal("the plan is not empty")
-		}
-	}
-}
-
 // Whatever the original MAC bindings contain, the Mirror writes only valid rows, and finally has nothing left to write.
 func FuzzRows(f *testing.F) {
 	f.Add("10.0.0.1", macA, "fd00::1", macB, t0.UnixMilli())

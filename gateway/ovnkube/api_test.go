@@ -149,30 +149,3 @@ func networks(api dynamic.Interface, resource string) dynamic.ResourceInterface 
 	}
 	return all.Namespace("default")
 }
-
-// BenchmarkHeartbeat measures one status update of a Node that changes nothing for the gateway, in a cluster of 500
-// nodes.
-func BenchmarkHeartbeat(b *testing.B) {
-	config := gateway.DefaultConfig()
-	config.Node = "node0"
-	controller, err := gateway.New(config)
-	if err != nil {
-		b.Fatal(err)
-	}
-	nodes := newWatcher(nil, config.Log, func(u Update) { controller.SetInputs(u.Inputs) }).nodes
-	nodes.setListed()
-	object := func(i int) *unstructured.Unstructured {
-		return &unstructured.Unstructured{Object: map[string]any{"apiVersion": "v1", "kind": "Node",
-			"metadata": map[string]any{"name": fmt.Sprint("node", i), "annotations": map[string]any{
-				"k8s.ovn.org/l3-gateway-config": `{"default":{"mode":"shared","mac-address":"02:00:00:00:00:0a","ip-addresses":["172.18.0.3/16"]}}`}},
-			"status": map[string]any{"addresses": []any{map[string]any{"type": "InternalIP", "address": "172.18.0.3"}},
-				"conditions": []any{map[string]any{"type": "Ready", "lastHeartbeatTime": "2026-12-24T00:00:00Z"}}}}}
-	}
-	for i := range 500 {
-		nodes.store(trim(object(i)), false)
-	}
-	o := object(7)
-	for b.Loop() {
-		nodes.store(trim(o), false)
-	}
-}

@@ -259,21 +259,3 @@ func FuzzParseGateway(f *testing.F) {
 		}
 	})
 }
-
-func BenchmarkPlanUnchanged250k(b *testing.B) {
-	var as []Address
-	for i := range 500 {
-		as = append(as, Address{netip.AddrFrom4([4]byte{172, 18, byte(1 + i/250), byte(i % 250)}), macA})
-	}
-	var ports []Port
-	for i := range 500 {
-		ports = append(ports, follower(fmt.Sprintf("rtoe-GR_net%d_node1", i), as...))
-	}
-	rows := apply(nil, Plan(in(nil, ports...)))
-	b.ReportAllocs()
-	for b.Loop() {
-		if len(Plan(in(rows, ports...))) != 0 {
-			b.Fatal("the plan is not empty")
-		}
-	}
-}

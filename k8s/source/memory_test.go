@@ -91,31 +91,3 @@ func bigNeighbor(i int, ip netip.Addr) *v1alpha1.Neighbor {
 		Spec:   v1alpha1.NeighborSpec{Network: "red", IP: v1alpha1.IPAddress(ip.String()), Source: v1alpha1.SourceStatic},
 		Status: &v1alpha1.NeighborStatus{Endpoint: ep, ManagingNode: node, MAC: macText(i + 1)}}
 }
-
-// BenchmarkOneChange measures moving one entry among 300,000 bindings and reading the resulting delta.
-func BenchmarkOneChange(b *testing.B) {
-	p := newProjection("n1")
-	p.SetNetwork("red", network("red", 1, 1, "10.0.0.0/8", "fd00::/64"))
-	const entries = 100_000
-	for i := range entries {
-		p.setFDB(bigFDB(i), byNetwork, false)
-		for _, ip := range addressesOf(i) {
-			p.setNeighbor(bigNeighbor(i, ip), byNetwork, false)
-		}
-	}
-	p.Take()
-	objects := make([]*v1alpha1.FDBEntry, 1024)
-	for i := range objects {
-		objects[i] = bigFDB(i)
-	}
-	b.ResetTimer()
-	for i := 0; b.Loop(); i++ {
-		o := objects[i%len(objects)]
-		o.ResourceVersion = fmt.Sprint(2000000 + i)
-		o.Status.ManagingNode = []string{"n2", "n3"}[i/len(objects)%2]
-		p.setFDB(o, byNetwork, false)
-		if d := p.Take(); d.Len() == 0 {
-			b.Fatal("the delta is empty")
-		}
-	}
-}

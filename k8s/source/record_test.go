@@ -15,7 +15,6 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/api/wellknown"
 )
 
 func asJSON(t *testing.T, o any) []byte {
@@ -133,23 +132,6 @@ func FuzzDecodeRecord(f *testing.F) {
 			}
 		}
 	})
-}
-
-// BenchmarkDecodeRecord measures the decoding of one watch event from JSON into a record.
-func BenchmarkDecodeRecord(b *testing.B) {
-	o := bigFDB(7)
-	o.CreationTimestamp = metav1.Now()
-	o.Labels = map[string]string{wellknown.NetworkLabel: "red"}
-	raw, err := json.Marshal(o)
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := decodeFDB(watch.Added, raw); err != nil {
-			b.Fatal(err)
-		}
-	}
 }
 
 // FuzzScanner checks that the fast scanner gives the same result as encoding/json for every input that it accepts.

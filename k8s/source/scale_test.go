@@ -105,29 +105,6 @@ func TestOneChangeCostsTheSameInALargeCluster(t *testing.T) {
 	})
 }
 
-// BenchmarkListLargeCluster lists 10,000 Networks, 5,000 SRv6Nodes and 5,000 policies.
-func BenchmarkListLargeCluster(b *testing.B) {
-	for b.Loop() {
-		if p := largeCluster(10_000); len(p.State().Networks) != 10_000 || len(p.State().Nodes) != 5_000 {
-			b.Fatal(len(p.State().Networks), len(p.State().Nodes))
-		}
-	}
-}
-
-// BenchmarkOneChangeOfMany makes one change among 10,000 Networks and 5,000
-// SRv6Nodes.
-func BenchmarkOneChangeOfMany(b *testing.B) {
-	for _, c := range singleChanges {
-		b.Run(c.name, func(b *testing.B) {
-			p := largeCluster(10_000)
-			for round := 0; b.Loop(); round++ {
-				c.do(p, 10_000, round%10_000)
-				p.Take()
-			}
-		})
-	}
-}
-
 // Resolving one change at a time gives the same state as resolving all objects at once. The test makes many random
 // changes to Networks with colliding IDs and to SRv6Nodes with overlapping locators. It compares the two states after
 // each change.

@@ -131,31 +131,3 @@ func TestSettingsLeaveOutTheGeneratedAddress(t *testing.T) {
 		}
 	})
 }
-
-// BenchmarkAttached measures the check for lost XDP programs on a node with 1,000 devices: 500 veth pairs with both
-// ends in the node's network namespace.
-func BenchmarkAttached(b *testing.B) {
-	testkit.RequireRoot(b)
-	ns := testnet.New(b, "attached")
-	for i := range 500 {
-		attrs := netlink.NewLinkAttrs()
-		attrs.Name = fmt.Sprintf("v%d", i)
-		if err := ns.Netlink().LinkAdd(&netlink.Veth{LinkAttrs: attrs, PeerName: fmt.Sprintf("p%d", i)}); err != nil {
-			b.Fatal(err)
-		}
-	}
-	ns.Run(b, func() {
-		var before, after unix.Rusage
-		_ = unix.Getrusage(unix.RUSAGE_SELF, &before)
-		defer func() {
-			_ = unix.Getrusage(unix.RUSAGE_SELF, &after)
-			cpu := after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano()
-			b.ReportMetric(float64(cpu)/float64(b.N), "cpu-ns/op")
-		}()
-		for b.Loop() {
-			if ids, err := (Netlink{}).Attached(); err != nil || len(ids) < 1000 {
-				b.Fatal(len(ids), err)
-			}
-		}
-	})
-}

@@ -178,23 +178,6 @@ func TestCheckpointAfterAnError(t *testing.T) {
 	}
 }
 
-// BenchmarkCheckpointOneChange measures writing one change when the state has 200,000 bindings.
-func BenchmarkCheckpointOneChange(b *testing.B) {
-	c, s := testCheckpoint(b.TempDir()), model.NewState()
-	d := manyEntries(0, 65536)
-	s.Apply(d)
-	c.Note(d, &s)
-	for i := 0; b.Loop(); i++ {
-		c.Note(manyEntries(i%65536, i%65536+1), &s)
-		c.next = time.Time{}
-		c.Sync(time.Now(), s)
-		if err := <-c.writing; err != nil {
-			b.Fatal(err)
-		}
-		c.finishWrite(nil)
-	}
-}
-
 // If the checkpoint cannot be written, the agent reports one finding until the fault is repaired. The next write also
 // removes the temporary file of a process that died while writing.
 func TestCheckpointThatCannotBeWritten(t *testing.T) {

@@ -3,7 +3,6 @@
 package tables
 
 import (
-	"fmt"
 	"testing"
 
 	"picot.dev/picot/fastpath/rules"
@@ -145,79 +144,4 @@ func TestNewLabelsOfALocalPodApplyWithoutAChangeOfItsPort(t *testing.T) {
 	if !ts.Dirty() || ts.Compile().PortByID(id).Policies == nil || before.PortByID(id).Policies != nil {
 		t.Error("want the policy in the new snapshot, and not in the old one")
 	}
-}
-
-// BenchmarkRules uses 10,000 pods with a unique label each, of which 100 are local, and 1,000 policies. All are in
-// one namespace, and all policies select all local pods. The time of each change includes building its snapshot.
-func BenchmarkRules(b *testing.B) {
-	const (
-		pods     = 10000
-		local    = 100
-		policies = 1000
-	)
-	profile := func(pod, app int) model.Profile {
-		return model.NewProfile(map[string]string{"pod": fmt.Sprint(pod), "app": fmt.Sprint(app), "tier": "x"}, nil)
-	}
-	pod := func(i, app int) model.Delta {
-		if i < local {
-			return endpoint(fmt.Sprint(i), "n", uint32(i+1), profile(i, app))
-		}
-		owner := model.EndpointRef{EndpointKey: endpointKey(fmt.Sprint(i))}
-		return entry(i, &model.Binding{Node: fmt.Sprint("n", i%100), Segment: uint32(i), Endpoint: owner, Static: true, Profile: profile(i, app)})
-	}
-	policy := func(i, app int) model.Delta {
-		return allow(fmt.Sprint(i), has("tier", "x"), model.PolicyRule{
-			Peers: []model.Peer{{Namespaces: has("team", "0"), Pods: has("app", fmt.Sprint(app))}},
-			Ports: []model.PolicyPort{{Protocol: 6, First: uint16(1000 + i), Last: uint16(1000 + i)}},
-		}, "red")
-	}
-	team := func(i int) model.Delta {
-		return model.Delta{Namespaces: map[string]*model.Namespace{"shop": {Labels: map[string]string{"team": fmt.Sprint(i % 2)}}}}
-	}
-	all := red(100)
-	all.Merge(team(0))
-	for i := range pods {
-		all.Merge(pod(i, i%policies))
-	}
-	for i := range policies {
-		all.Merge(policy(i, i))
-	}
-	start := func() *Tables {
-		ts := New(Config{NodeName: "n"})
-		ts.Apply(all)
-		for i := range local {
-			attach(b, ts, fmt.Sprint(i))
-		}
-		ts.Compile()
-		return ts
-	}
-	b.Run("start", func(b *testing.B) {
-		for b.Loop() {
-			start()
-		}
-	})
-	for name, change := range map[string]func(int) model.Delta{
-		"label of a remote pod": func(i int) model.Delta { return pod(pods-1, i) },
-		"label of a local pod":  func(i int) model.Delta { return pod(0, i) },
-		"label of a namespace":  team,
-		"policy":                func(i int) model.Delta { return policy(0, policies+i) },
-	} {
-		b.Run(name, func(b *testing.B) {
-			ts := start()
-			for i := 1; b.Loop(); i++ {
-				ts.Apply(change(i))
-				ts.Compile()
-			}
-		})
-	}
-	b.Run("check", func(b *testing.B) {
-		s := start().Last()
-		p := &s.Ports[1]
-		sender := s.FDB(p.Net, macKey(500).MAC.Uint64())
-		for b.Loop() {
-			if !s.Permits(p, sender, rules.Query{Service: rules.PortService(6, 1500)}) {
-				b.Fatal("the policy denied a packet that it must allow")
-			}
-		}
-	})
 }

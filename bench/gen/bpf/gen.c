@@ -154,7 +154,6 @@ struct {
 
 const volatile __u32 sink_stamp_at; // the offset of the stamp; 0 means that every frame counts
 const volatile __u32 sink_checks;   // nonzero if the sink follows the sequence numbers
-const volatile __u32 sink_work;	    // nanoseconds to spend on each frame
 
 static __always_inline void count(__u32 which, __u64 n)
 {
@@ -208,12 +207,6 @@ int gen_sink(struct xdp_md *ctx)
 		}
 		if (sink_checks)
 			check(bpf_ntohl(s->flow), bpf_be64_to_cpu(s->sequence), ctx->rx_queue_index);
-	}
-	if (sink_work) {
-		__u64 until = bpf_ktime_get_ns() + sink_work;
-
-		for (int i = 0; i < 1000 && bpf_ktime_get_ns() < until; i++)
-			;
 	}
 	count(FRAMES, 1);
 	count(BYTES, bpf_xdp_get_buff_len(ctx));
