@@ -64,21 +64,21 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           FDBEntry binds a MAC in a network to the node and endpoint that own it. Its name
           is <network>.<mac>, with dashes for the colons of the MAC, and its label
           picot.dev/network equals spec.network. An entry without a status has no effect,
           and is deleted. picot creates and deletes FDBEntries itself.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -112,7 +112,7 @@ spec:
                 - message: 'network is immutable: it is part of the key'
                   rule: self == oldSelf
               source:
-                description: |-
+                description: >-
                   source is static if an endpoint or an administrator declared the binding, and learned if
                   picot saw it in traffic. It can change only from learned to static.
                 enum:
@@ -128,17 +128,17 @@ spec:
             - source
             type: object
           status:
-            description: |-
+            description: >-
               status names the owner. It is not a subresource, so that one write creates the binding
               with its owner.
             properties:
               autoconfigureIPv6:
-                description: |-
+                description: >-
                   autoconfigureIPv6 is spec.autoconfigureIPv6 of the owning endpoint, if the binding is
                   static. Other nodes need it to relay Router Advertisements to the endpoint.
                 type: boolean
               conditions:
-                description: |-
+                description: >-
                   conditions are empty unless the binding is invalid and therefore ignored. The managing
                   node then sets the condition Ready to False, with the reason.
                 items:
@@ -146,19 +146,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -166,7 +166,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -212,7 +212,7 @@ spec:
                     maxLength: 63
                     type: string
                   uid:
-                    description: |-
+                    description: >-
                       uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
                       later one with the same name. Leave it empty when you write a binding by hand.
                     maxLength: 64
@@ -222,19 +222,19 @@ spec:
                 - namespace
                 type: object
               groups:
-                description: |-
+                description: >-
                   groups are the multicast groups that the owning endpoint's port gets, like
                   239.1.1.1,ff05::1:1. A suffix such as @100 is the VLAN in which the workload has joined.
                 maxLength: 2048
                 type: string
               instanceID:
-                description: |-
+                description: >-
                   instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
                   with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
               labels:
-                description: |-
+                description: >-
                   labels are the current labels of the owning endpoint's workload, like app=db,tier=back.
                   Other nodes need them to apply policies and isolation rules. The text is empty if the
                   workload has no labels. If the field is unset, they are unknown, and no rule allows
@@ -242,20 +242,20 @@ spec:
                 maxLength: 16384
                 type: string
               lastObserved:
-                description: |-
+                description: >-
                   lastObserved is when the managing node last saw the binding in traffic.
                   Only learned bindings have it. Another node does not take the binding over because of a
                   frame that is older.
                 format: date-time
                 type: string
               managingNode:
-                description: |-
+                description: >-
                   managingNode is the node that owns the binding. Other nodes send the traffic for
                   the MAC to this node, and only this node refreshes and deletes the binding.
                 maxLength: 253
                 type: string
               moves:
-                description: |-
+                description: >-
                   moves counts how often a learned binding has moved to another port. picot show moves
                   prints it.
                 format: int32
@@ -266,14 +266,14 @@ spec:
                 maxLength: 16384
                 type: string
               reservation:
-                description: |-
+                description: >-
                   reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
                   the binding stays and reserves the MAC: status.endpoint then names the reservation,
                   without a UID, and the binding is not used for forwarding.
                 maxLength: 253
                 type: string
               roles:
-                description: |-
+                description: >-
                   roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
                   relay DHCP requests and Router Solicitations to the endpoint. An endpoint that was
                   written by hand with the address of a next hop also has the role Router here.
@@ -288,7 +288,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               segment:
-                description: |-
+                description: >-
                   segment is status.segment of the owning endpoint. With status.managingNode it identifies
                   the sender of a frame.
                 format: int32
@@ -296,7 +296,7 @@ spec:
                 minimum: 0
                 type: integer
               vlan:
-                description: |-
+                description: >-
                   vlan is the VLAN in which the managing node last saw a learned host, such as 100, or
                   s10.20 for two tags. picot probes the host there, also after a live migration.
                 maxLength: 11
@@ -371,7 +371,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           Neighbor binds an IP address in a network to a MAC. Agents answer ARP and NDP
           from Neighbors. Its name is <network>.<ip>, with an IPv6 address as 8 groups of
           4 hex digits joined by dashes, and its label picot.dev/network equals
@@ -380,14 +380,14 @@ spec:
           deletes Neighbors itself.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -425,7 +425,7 @@ spec:
                 - message: 'network is immutable: it is part of the key'
                   rule: self == oldSelf
               source:
-                description: |-
+                description: >-
                   source is static if an endpoint or an administrator declared the binding, and learned if
                   picot saw it in traffic. It can change only from learned to static.
                 enum:
@@ -441,12 +441,12 @@ spec:
             - source
             type: object
           status:
-            description: |-
+            description: >-
               status names the owner. It is not a subresource, so that one write creates the binding
               with its owner.
             properties:
               conditions:
-                description: |-
+                description: >-
                   conditions are empty unless the binding is invalid and therefore ignored. The managing
                   node then sets the condition Ready to False, with the reason.
                 items:
@@ -454,19 +454,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -474,7 +474,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -520,7 +520,7 @@ spec:
                     maxLength: 63
                     type: string
                   uid:
-                    description: |-
+                    description: >-
                       uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
                       later one with the same name. Leave it empty when you write a binding by hand.
                     maxLength: 64
@@ -530,13 +530,13 @@ spec:
                 - namespace
                 type: object
               instanceID:
-                description: |-
+                description: >-
                   instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
                   with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
               lastObserved:
-                description: |-
+                description: >-
                   lastObserved is when the managing node last saw the binding in traffic. Another node does
                   not take a learned binding over because of a frame that is older. A static Neighbor has the
                   time of its last move instead.
@@ -552,13 +552,13 @@ spec:
                 - message: the zero address is not a workload address
                   rule: self != '00:00:00:00:00:00'
               managingNode:
-                description: |-
+                description: >-
                   managingNode is the node that owns the binding. Only this node refreshes and
                   deletes the binding.
                 maxLength: 253
                 type: string
               moves:
-                description: |-
+                description: >-
                   moves counts how often a learned Neighbor has moved to another port, or a static one to
                   another MAC. If it is above 0 and lastObserved is recent, a starting agent announces the
                   address to its workloads.
@@ -566,24 +566,24 @@ spec:
                 minimum: 0
                 type: integer
               reservation:
-                description: |-
+                description: >-
                   reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
                   the binding stays and reserves the address: status.endpoint then names the reservation,
                   without a UID, and the binding is not used for forwarding.
                 maxLength: 253
                 type: string
               router:
-                description: |-
+                description: >-
                   router is the Router flag of the owner's Neighbor Advertisements. It is unset if the
                   flag is not known.
                 type: boolean
               virtual:
-                description: |-
+                description: >-
                   virtual is true for an address in spec.virtualAddresses of an endpoint. Another
                   endpoint of the same namespace that lists it there may take it over.
                 type: boolean
               vlan:
-                description: |-
+                description: >-
                   vlan is the VLAN in which the managing node last saw a learned host, such as 100, or
                   s10.20 for two tags. picot probes the host there, also after a live migration.
                 maxLength: 11
@@ -668,7 +668,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
           for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
           instead: it has no node and no status, and stores the MAC and addresses of a workload
@@ -676,14 +676,14 @@ spec:
           NetworkEndpoints. Others can only delete a reservation.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -696,11 +696,11 @@ spec:
             description: spec describes the workload and its device.
             properties:
               addresses:
-                description: |-
+                description: >-
                   addresses are the workload's IP addresses, without a prefix length. Each becomes a
                   static Neighbor. They need spec.mac.
                 items:
-                  description: |-
+                  description: >-
                     IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                     written as IPv4, not IPv4-mapped.
                   maxLength: 39
@@ -719,13 +719,13 @@ spec:
                   rule: self.all(a, !isIP(a) || self.exists_one(b, isIP(b) && ip(a)
                     == ip(b)))
               autoconfigureIPv6:
-                description: |-
+                description: >-
                   autoconfigureIPv6 makes picot answer the workload's DHCPv6 requests and send it Router
                   Advertisements. It defaults to false; the CNI plugin sets it for virtual machines, and for
                   pods that may use SLAAC on a LAN. DHCPv4 does not depend on this field.
                 type: boolean
               dhcpOptions:
-                description: |-
+                description: >-
                   dhcpOptions are further options in each DHCPv4 lease of the workload, at most 640 bytes
                   in all. The CNI plugin copies them from the interface of a KubeVirt VM.
                 properties:
@@ -737,7 +737,7 @@ spec:
                   ntpServers:
                     description: ntpServers are the IPv4 addresses in option 42.
                     items:
-                      description: |-
+                      description: >-
                         IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                         written as IPv4, not IPv4-mapped.
                       maxLength: 39
@@ -785,13 +785,13 @@ spec:
                 type: object
               gro:
                 default: true
-                description: |-
+                description: >-
                   gro lets the workload receive several TCP or UDP segments as one packet that is
                   longer than its MTU. It defaults to true. Set it to false for a workload that
                   reads raw frames and cannot handle such packets.
                 type: boolean
               groups:
-                description: |-
+                description: >-
                   groups are multicast groups that the workload gets although it sends no IGMP or MLD
                   report for them. The Network must carry groups. Link control groups such as
                   224.0.0.18, solicited-node groups and interface-local groups have no effect here.
@@ -815,7 +815,7 @@ spec:
                 - message: 'write a DNS label: at most 63 of a-z, 0-9 and -'
                   rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
               instanceID:
-                description: |-
+                description: >-
                   instanceID identifies one run of a virtual machine, and allows its live migration.
                   Endpoints of one namespace with the same instanceID may have the same MAC and addresses.
                   Frames go to one of them, and move to another when the guest announces itself there. For
@@ -824,7 +824,7 @@ spec:
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 type: string
               interface:
-                description: |-
+                description: >-
                   interface is the name of the device on the node, not of the one in the pod: a veth, tap
                   or SR-IOV representor. The endpoint is not ready without it. In the reservation of a
                   VM it identifies the VM's interface instead, by the name that KubeVirt derives for it.
@@ -835,7 +835,7 @@ spec:
                 - message: want the name of a device
                   rule: self != '.' && self != '..'
               mac:
-                description: |-
+                description: >-
                   mac is the workload's Ethernet address in lower case, such as 02:00:00:00:00:0a. It
                   becomes a static FDBEntry, and is immutable except in a reservation. If it is unset, the
                   endpoint has only learned MACs, and needs port security None.
@@ -848,7 +848,7 @@ spec:
                 - message: the zero address is not a workload address
                   rule: self != '00:00:00:00:00:00'
               mtu:
-                description: |-
+                description: >-
                   mtu is the MTU in bytes of the workload's interface, if it is lower than that of
                   spec.interface. picot delivers no larger packet to the workload. The CNI plugin gives
                   the node's device a high MTU, so that a guest's long packets reach picot and get an ICMP
@@ -868,7 +868,7 @@ spec:
                 - message: 'network is immutable: make a new endpoint'
                   rule: self == oldSelf
               nodeName:
-                description: |-
+                description: >-
                   nodeName is the node that has the device. It is immutable, and required except in a
                   reservation.
                 maxLength: 253
@@ -881,14 +881,14 @@ spec:
               podLabels:
                 additionalProperties:
                   type: string
-                description: |-
+                description: >-
                   podLabels are the labels that the pod had when it started, for spec.grants of the Network.
                   Policies and isolation rules follow the pod's current labels. In an endpoint that you write
                   by hand, all three use this field.
                 maxProperties: 256
                 type: object
               ports:
-                description: |-
+                description: >-
                   ports are the workload's ports that a policy can refer to by name. For a pod they are the
                   named ports of its containers.
                 items:
@@ -921,12 +921,12 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               requestedBandwidth:
-                description: |-
+                description: >-
                   requestedBandwidth holds the rate limits that the pod asked for. Each applies only
                   if it is lower than the limit that the endpoint would have without it.
                 properties:
                   egress:
-                    description: |-
+                    description: >-
                       egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
                       2.5G. picot drops the frames beyond it.
                     maxLength: 34
@@ -937,7 +937,7 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: |-
+                    description: >-
                       ingress limits what the workload receives, in bits per second from 1k to 1P, such as
                       100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
@@ -949,14 +949,14 @@ spec:
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                 type: object
               reservation:
-                description: |-
+                description: >-
                   reservation names the reservation in this namespace whose MAC and addresses the
                   endpoint uses. When the endpoint is deleted, they stay reserved.
                 maxLength: 253
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 type: string
               reservedFor:
-                description: |-
+                description: >-
                   reservedFor makes this object a reservation, and names its owner as Kind/name. picot
                   creates a reservation when a VM first starts, and Kubernetes deletes it with its
                   owner. Delete it earlier to release the MAC and addresses.
@@ -964,7 +964,7 @@ spec:
                 minLength: 1
                 type: string
               routes:
-                description: |-
+                description: >-
                   routes are further routes that picot gives to the workload by DHCPv4 and Router
                   Advertisements. An advertisement cannot name another router, so the workload gets
                   no IPv6 route whose next hop is not the network's gateway.
@@ -972,7 +972,7 @@ spec:
                   description: GuestRoute is a route that picot gives to a guest.
                   properties:
                     to:
-                      description: |-
+                      description: >-
                         to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 replace the default
                         route.
                       maxLength: 43
@@ -986,7 +986,7 @@ spec:
                         rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
                           cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
                     via:
-                      description: |-
+                      description: >-
                         via is the next hop. It defaults to the network's gateway. Without a gateway, the
                         guest then reaches the destination directly.
                       maxLength: 39
@@ -1007,13 +1007,13 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               virtualAddresses:
-                description: |-
+                description: >-
                   virtualAddresses are IP addresses that the workload shares with other endpoints
                   of its namespace, as keepalived and kube-vip do. Each may send from such an
                   address. The address resolves to the endpoint that announced it last, by
                   gratuitous ARP or an unsolicited Neighbor Advertisement.
                 items:
-                  description: |-
+                  description: >-
                     IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                     written as IPv4, not IPv4-mapped.
                   maxLength: 39
@@ -1056,7 +1056,7 @@ spec:
               writes it.
             properties:
               conditions:
-                description: |-
+                description: >-
                   conditions describe the endpoint's state. Ready is true if it is connected, its workload
                   is not at the other end of a live migration, and not all its frames are dropped. Conflict is
                   true if it did not get its MAC or an address, because another object has it or it is
@@ -1067,19 +1067,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -1087,7 +1087,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -1122,13 +1122,13 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               port:
-                description: |-
+                description: >-
                   port is the device that the agent has attached for the endpoint. It is unset while there
                   is none.
                 maxLength: 64
                 type: string
               segment:
-                description: |-
+                description: >-
                   segment is the number by which other nodes recognise the endpoint's frames. Its node
                   assigns it. It is unique on that node, and stays the same while the endpoint exists.
                 format: int32
@@ -1184,7 +1184,7 @@ spec:
     - jsonPath: .status.pools[0].free
       name: Free
       type: integer
-    - jsonPath: .status.mtu
+    - jsonPath: .spec.mtu
       name: MTU
       type: integer
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
@@ -1204,19 +1204,19 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           Network is an L2 network that spans all nodes. A pod joins it with the annotation
           picot.dev/networks. Its name is a DNS label.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -1229,14 +1229,14 @@ spec:
             description: spec is the configuration of the network.
             properties:
               allocation:
-                description: |-
+                description: >-
                   allocation limits the pool: the addresses that picot allocates, and that a pod may ask for
                   without a grant. If it is unset, the pool has all prefixes. It never has the gateway's
                   addresses, the first address of a prefix, or an IPv4 broadcast address. With an external
                   port and without ranges, it is empty.
                 properties:
                   exclude:
-                    description: |-
+                    description: >-
                       exclude lists prefixes that are never allocated, such as 10.0.0.0/28 or 10.0.0.53/32.
                       Use it for the addresses of routers or of another DHCP server.
                     items:
@@ -1256,7 +1256,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   ranges:
-                    description: |-
+                    description: >-
                       ranges are the prefixes to allocate from, such as 10.0.0.128/25. Each must be inside one
                       of spec.prefixes. An address family without a range gets no addresses. If there are no
                       ranges at all, picot allocates from all prefixes, or from none with an external port.
@@ -1278,13 +1278,13 @@ spec:
                     x-kubernetes-list-type: set
                 type: object
               bandwidth:
-                description: |-
+                description: >-
                   bandwidth is the rate limit of each member, except routers and those that get another
                   from spec.grants. A pod can ask for a lower limit, but not for a higher one. If it is
                   unset, there is no limit.
                 properties:
                   egress:
-                    description: |-
+                    description: >-
                       egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
                       2.5G. picot drops the frames beyond it.
                     maxLength: 34
@@ -1295,7 +1295,7 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: |-
+                    description: >-
                       ingress limits what the workload receives, in bits per second from 1k to 1P, such as
                       100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
@@ -1307,16 +1307,16 @@ spec:
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                 type: object
               dhcp:
-                description: |-
+                description: >-
                   dhcp controls how guests get their addresses, routes and name servers. If it is
                   unset, picot answers DHCP and sends Router Advertisements, without name servers.
                 properties:
                   dnsServers:
-                    description: |-
+                    description: >-
                       dnsServers are the name servers that picot gives to guests. DHCPv4 carries the
                       IPv4 addresses; DHCPv6 and Router Advertisements carry the IPv6 addresses.
                     items:
-                      description: |-
+                      description: >-
                         IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                         written as IPv4, not IPv4-mapped.
                       maxLength: 39
@@ -1332,7 +1332,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   leaseSeconds:
                     default: 3600
-                    description: |-
+                    description: >-
                       leaseSeconds is the duration of picot's leases in seconds: at least 20, by default 3600.
                       A guest renews its lease after half of this time, and then gets any changed settings.
                     format: int32
@@ -1340,7 +1340,7 @@ spec:
                     type: integer
                   routerAdvertisements:
                     default: Picot
-                    description: |-
+                    description: >-
                       routerAdvertisements selects who sends Router Advertisements. With Picot, the default,
                       each node sends them to its endpoints that have spec.autoconfigureIPv6. With Network,
                       picot forwards solicitations to the external port and to the endpoints that have the
@@ -1350,7 +1350,7 @@ spec:
                     - Network
                     type: string
                   searchDomains:
-                    description: |-
+                    description: >-
                       searchDomains is the DNS search list that picot gives to guests, in lower case and
                       without a dot at the end. The first entry is also their domain name.
                     items:
@@ -1367,7 +1367,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   server:
                     default: Picot
-                    description: |-
+                    description: >-
                       server selects who answers DHCPv4 and DHCPv6. With Picot, the default, each node
                       gives its endpoints their own addresses. With Network, picot forwards the
                       requests to the external port and to the endpoints that have the role DHCPServer. A guest
@@ -1378,13 +1378,13 @@ spec:
                     type: string
                 type: object
               external:
-                description: |-
+                description: >-
                   external connects the network to a physical link, on each selected node.
                   With spec.prefixes, it needs spec.allocation.ranges, or all prefixes in
                   spec.allocation.exclude, or the value Network in spec.dhcp.server.
                 properties:
                   device:
-                    description: |-
+                    description: >-
                       device is the name of a card, bond or bridge on the selected nodes. Without a
                       VLAN, a device that the node itself uses needs sharedWithNode.
                       With sharedWithNode, it defaults to the device that has the node's address.
@@ -1396,7 +1396,7 @@ spec:
                       rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
                         != '..'
                   nodeSelector:
-                    description: |-
+                    description: >-
                       nodeSelector selects the nodes whose device is connected to the link. If it is
                       unset, all nodes are selected.
                     properties:
@@ -1404,7 +1404,7 @@ spec:
                         description: matchExpressions are requirements that the labels
                           of the object must all meet.
                         items:
-                          description: |-
+                          description: >-
                             A label selector requirement is a selector that contains values, a key, and an operator that
                             relates the key and values.
                           properties:
@@ -1413,12 +1413,12 @@ spec:
                                 applies to.
                               type: string
                             operator:
-                              description: |-
+                              description: >-
                                 operator represents a key's relationship to a set of values.
                                 Valid operators are In, NotIn, Exists and DoesNotExist.
                               type: string
                             values:
-                              description: |-
+                              description: >-
                                 values is an array of string values. If the operator is In or NotIn,
                                 the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                 the values array must be empty. This array is replaced during a strategic
@@ -1449,13 +1449,13 @@ spec:
                         || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                         == ''DoesNotExist'')'
                   sharedWithNode:
-                    description: |-
+                    description: >-
                       sharedWithNode lets the port be a card, bond or bridge that the nodes use themselves,
                       without a VLAN. Members then reach the nodes as any host on the link does. It defaults
                       to false.
                     type: boolean
                   vlan:
-                    description: |-
+                    description: >-
                       vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
                       If it is unset, picot uses the whole device and adds no tag.
                     format: int32
@@ -1468,17 +1468,17 @@ spec:
                   message: name a device, or set sharedWithNode
                   rule: has(self.device) || self.?sharedWithNode.orValue(false)
               gateway:
-                description: |-
+                description: >-
                   gateway is a router that picot provides on every node. It forwards between the network's
                   prefixes, and to the next hops of spec.routes. If it is unset, the network has no
                   gateway. A network with an external port cannot have one.
                 properties:
                   addresses:
-                    description: |-
+                    description: >-
                       addresses are the gateway's IP addresses. Each must be inside a prefix of the
                       network, or IPv6 link-local.
                     items:
-                      description: |-
+                      description: >-
                         IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                         written as IPv4, not IPv4-mapped.
                       maxLength: 39
@@ -1507,7 +1507,7 @@ spec:
                 - addresses
                 type: object
               grants:
-                description: |-
+                description: >-
                   grants give roles, port security, rate limits and the right to choose a MAC or address to
                   some of the members. A pod has the roles of all grants that select it. For each other
                   setting, the first of them that has the setting decides. A change applies to running pods
@@ -1521,7 +1521,7 @@ spec:
                         pods, in each direction that it names.
                       properties:
                         egress:
-                          description: |-
+                          description: >-
                             egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
                             2.5G. picot drops the frames beyond it.
                           maxLength: 34
@@ -1532,7 +1532,7 @@ spec:
                             rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                               && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                         ingress:
-                          description: |-
+                          description: >-
                             ingress limits what the workload receives, in bits per second from 1k to 1P, such as
                             100M or 2.5G. picot drops the frames beyond it.
                           maxLength: 34
@@ -1544,7 +1544,7 @@ spec:
                               && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                       type: object
                     chooseAddress:
-                      description: |-
+                      description: >-
                         chooseAddress selects which free IP addresses a new pod may ask for. With Pool it may
                         ask for those that picot could allocate. Any adds those that spec.allocation leaves out.
                         With None, picot alone chooses. If no grant of a pod sets it, Pool applies. With an external
@@ -1555,12 +1555,12 @@ spec:
                       - Any
                       type: string
                     chooseMAC:
-                      description: |-
+                      description: >-
                         chooseMAC lets a new pod ask for a free MAC. If no grant of a pod sets it, the pod may,
                         unless it has port security MACAndIP in a network with an external port.
                       type: boolean
                     namespaces:
-                      description: |-
+                      description: >-
                         namespaces are the names of the namespaces that get the grant; "*" means all. They must
                         also match spec.namespaceSelector.
                       items:
@@ -1574,7 +1574,7 @@ spec:
                     podLabels:
                       additionalProperties:
                         type: string
-                      description: |-
+                      description: >-
                         podLabels narrows the grant to the pods that had all these labels when they started.
                         It is no boundary: a user who may create pods in the namespace can set or omit them.
                       maxProperties: 64
@@ -1588,7 +1588,7 @@ spec:
                       - MACAndIP
                       type: string
                     roles:
-                      description: |-
+                      description: >-
                         roles are the services that the pods may offer. A Router may be a next hop in
                         spec.routes, run picot router, and send Router Advertisements and Redirects. It carries
                         the traffic of others, so spec.bandwidth does not apply to it. A DHCPServer may send to
@@ -1616,7 +1616,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               id:
-                description: |-
+                description: >-
                   id identifies the network on the wire, from 1 to 16777215. It is immutable. If it is
                   unset, picot allocates an ID and shows it in status.id. If two networks have the same
                   ID, only the network that had it first is in effect.
@@ -1625,13 +1625,13 @@ spec:
                 minimum: 1
                 type: integer
               isolation:
-                description: |-
+                description: >-
                   isolation restricts which hosts may send to which. No tenant's policy can override it.
                   It keeps no state, and applies to all frames. If it is unset, all hosts may send to each
                   other.
                 properties:
                   allow:
-                    description: |-
+                    description: >-
                       allow lists the only traffic that passes; [] allows nothing. A rule covers one direction,
                       so replies need their own. Set either allow or deny.
                     items:
@@ -1641,12 +1641,12 @@ spec:
                         from:
                           description: from lists the senders.
                           items:
-                            description: |-
+                            description: >-
                               IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
                               namespaceSelector, sameNamespace or outside.
                             properties:
                               namespaceSelector:
-                                description: |-
+                                description: >-
                                   namespaceSelector selects the members in these namespaces; {} selects all members. Select
                                   by kubernetes.io/metadata.name if tenants may edit their Namespace.
                                 properties:
@@ -1654,7 +1654,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -1663,12 +1663,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -1704,7 +1704,7 @@ spec:
                                   external port. It defaults to false.
                                 type: boolean
                               podSelector:
-                                description: |-
+                                description: >-
                                   podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
                                   may create pods in a namespace chooses these labels.
                                 properties:
@@ -1712,7 +1712,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -1721,12 +1721,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -1758,7 +1758,7 @@ spec:
                                     == ''In'' || e.operator == ''NotIn'' : e.operator
                                     == ''Exists'' || e.operator == ''DoesNotExist'')'
                               sameNamespace:
-                                description: |-
+                                description: >-
                                   sameNamespace selects the members in the namespace of the frame's other end. It defaults
                                   to false.
                                 type: boolean
@@ -1776,12 +1776,12 @@ spec:
                         to:
                           description: to lists the receivers.
                           items:
-                            description: |-
+                            description: >-
                               IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
                               namespaceSelector, sameNamespace or outside.
                             properties:
                               namespaceSelector:
-                                description: |-
+                                description: >-
                                   namespaceSelector selects the members in these namespaces; {} selects all members. Select
                                   by kubernetes.io/metadata.name if tenants may edit their Namespace.
                                 properties:
@@ -1789,7 +1789,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -1798,12 +1798,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -1839,7 +1839,7 @@ spec:
                                   external port. It defaults to false.
                                 type: boolean
                               podSelector:
-                                description: |-
+                                description: >-
                                   podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
                                   may create pods in a namespace chooses these labels.
                                 properties:
@@ -1847,7 +1847,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -1856,12 +1856,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -1893,7 +1893,7 @@ spec:
                                     == ''In'' || e.operator == ''NotIn'' : e.operator
                                     == ''Exists'' || e.operator == ''DoesNotExist'')'
                               sameNamespace:
-                                description: |-
+                                description: >-
                                   sameNamespace selects the members in the namespace of the frame's other end. It defaults
                                   to false.
                                 type: boolean
@@ -1916,7 +1916,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   deny:
-                    description: |-
+                    description: >-
                       deny lists the only traffic that does not pass; [] denies nothing. A rule covers one
                       direction. Set either allow or deny.
                     items:
@@ -1926,12 +1926,12 @@ spec:
                         from:
                           description: from lists the senders.
                           items:
-                            description: |-
+                            description: >-
                               IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
                               namespaceSelector, sameNamespace or outside.
                             properties:
                               namespaceSelector:
-                                description: |-
+                                description: >-
                                   namespaceSelector selects the members in these namespaces; {} selects all members. Select
                                   by kubernetes.io/metadata.name if tenants may edit their Namespace.
                                 properties:
@@ -1939,7 +1939,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -1948,12 +1948,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -1989,7 +1989,7 @@ spec:
                                   external port. It defaults to false.
                                 type: boolean
                               podSelector:
-                                description: |-
+                                description: >-
                                   podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
                                   may create pods in a namespace chooses these labels.
                                 properties:
@@ -1997,7 +1997,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -2006,12 +2006,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -2043,7 +2043,7 @@ spec:
                                     == ''In'' || e.operator == ''NotIn'' : e.operator
                                     == ''Exists'' || e.operator == ''DoesNotExist'')'
                               sameNamespace:
-                                description: |-
+                                description: >-
                                   sameNamespace selects the members in the namespace of the frame's other end. It defaults
                                   to false.
                                 type: boolean
@@ -2061,12 +2061,12 @@ spec:
                         to:
                           description: to lists the receivers.
                           items:
-                            description: |-
+                            description: >-
                               IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
                               namespaceSelector, sameNamespace or outside.
                             properties:
                               namespaceSelector:
-                                description: |-
+                                description: >-
                                   namespaceSelector selects the members in these namespaces; {} selects all members. Select
                                   by kubernetes.io/metadata.name if tenants may edit their Namespace.
                                 properties:
@@ -2074,7 +2074,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -2083,12 +2083,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -2124,7 +2124,7 @@ spec:
                                   external port. It defaults to false.
                                 type: boolean
                               podSelector:
-                                description: |-
+                                description: >-
                                   podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
                                   may create pods in a namespace chooses these labels.
                                 properties:
@@ -2132,7 +2132,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -2141,12 +2141,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -2178,7 +2178,7 @@ spec:
                                     == ''In'' || e.operator == ''NotIn'' : e.operator
                                     == ''Exists'' || e.operator == ''DoesNotExist'')'
                               sameNamespace:
-                                description: |-
+                                description: >-
                                   sameNamespace selects the members in the namespace of the frame's other end. It defaults
                                   to false.
                                 type: boolean
@@ -2205,13 +2205,13 @@ spec:
                 - message: 'write either allow or deny; allow: [] allows nothing'
                   rule: has(self.allow) != has(self.deny)
               learning:
-                description: |-
+                description: >-
                   learning controls how picot learns MACs and addresses from traffic, as far as port
                   security allows. If it is unset, learning is enabled.
                 properties:
                   enabled:
                     default: true
-                    description: |-
+                    description: >-
                       enabled turns learning on, and defaults to true. If it is false, the network has only
                       static bindings.
                     type: boolean
@@ -2236,7 +2236,7 @@ spec:
                         type: integer
                       observationsPerSecond:
                         default: 1000
-                        description: |-
+                        description: >-
                           observationsPerSecond is the maximum number of frames per second per endpoint from which
                           picot learns. It defaults to 1000.
                         format: int32
@@ -2247,7 +2247,7 @@ spec:
                 type: object
               mtu:
                 default: 1500
-                description: |-
+                description: >-
                   mtu is the size in bytes of the largest IP packet that a workload may send: at least 68,
                   or 1280 with an IPv6 prefix. It defaults to 1500. With the transport Native, the underlay
                   must carry 54 bytes more. A change applies only to new pods.
@@ -2257,7 +2257,7 @@ spec:
                 type: integer
               multicast:
                 default: None
-                description: |-
+                description: >-
                   multicast selects which frames to several hosts picot carries, also across an external
                   port. With None, the default, it carries none. Groups carries each IPv4 and IPv6 group to
                   the members that joined it by IGMP or MLD, link control groups such as 224.0.0.18 to all
@@ -2269,7 +2269,7 @@ spec:
                 - GroupsAndBroadcasts
                 type: string
               namespaceSelector:
-                description: |-
+                description: >-
                   namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
                   network; {} selects all. Select by kubernetes.io/metadata.name if tenants may edit their
                   Namespace. Endpoints that have joined stay connected when the selector changes.
@@ -2278,7 +2278,7 @@ spec:
                     description: matchExpressions are requirements that the labels
                       of the object must all meet.
                     items:
-                      description: |-
+                      description: >-
                         A label selector requirement is a selector that contains values, a key, and an operator that
                         relates the key and values.
                       properties:
@@ -2287,12 +2287,12 @@ spec:
                             to.
                           type: string
                         operator:
-                          description: |-
+                          description: >-
                             operator represents a key's relationship to a set of values.
                             Valid operators are In, NotIn, Exists and DoesNotExist.
                           type: string
                         values:
-                          description: |-
+                          description: >-
                             values is an array of string values. If the operator is In or NotIn,
                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                             the values array must be empty. This array is replaced during a strategic
@@ -2323,18 +2323,18 @@ spec:
                     e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                     == ''DoesNotExist'')'
               portDriver:
-                default: AFXDP
-                description: |-
-                  portDriver tunes the members' ports. The default, AFXDP, is faster for small packets and
-                  for requests. AFPacket is faster for bulk transfers. A change applies to running pods,
-                  and interrupts their traffic briefly.
+                default: Auto
+                description: >-
+                  portDriver tunes the members' ports. With Auto, the default, picot uses AF_XDP where it
+                  can, which is faster for small packets and for requests. AFPacket is faster for bulk
+                  transfers. A change applies to running pods, and interrupts their traffic briefly.
                 enum:
-                - AFXDP
+                - Auto
                 - AFPacket
                 type: string
               portSecurity:
                 default: MACAndIP
-                description: |-
+                description: >-
                   portSecurity restricts the source addresses of the members, unless spec.grants sets
                   another level. MACAndIP, the default, allows only the endpoint's MAC and IP addresses. MAC
                   allows any IP address, and None allows any MAC too. An endpoint without spec.mac needs None.
@@ -2344,7 +2344,7 @@ spec:
                 - MACAndIP
                 type: string
               prefixes:
-                description: |-
+                description: >-
                   prefixes are the network's IPv4 and IPv6 subnets, such as 10.0.0.0/24 or fd00::/64.
                   picot allocates addresses from them, and answers ARP and NDP only for addresses inside
                   them. Each network, even without IPv6, includes fe80::/10. Without prefixes, picot
@@ -2369,7 +2369,7 @@ spec:
                   rule: self.all(p, !isCIDR(p) || self.exists_one(q, isCIDR(q) &&
                     cidr(p) == cidr(q)))
               routes:
-                description: |-
+                description: >-
                   routes tell the gateway where to send packets for destinations outside the
                   network's prefixes. The route with the longest matching prefix applies. Each
                   route needs a gateway address of its family. With an external port there is no gateway:
@@ -2378,13 +2378,13 @@ spec:
                   description: NetworkRoute is a route of a network's gateway.
                   properties:
                     spread:
-                      description: |-
+                      description: >-
                         spread shares the flows among all next hops that are alive. Set it only for next hops that
                         keep no state: behind NAT or a stateful firewall, a flow breaks when it moves. The default
                         is false.
                       type: boolean
                     to:
-                      description: |-
+                      description: >-
                         to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
                         routes.
                       maxLength: 43
@@ -2398,11 +2398,11 @@ spec:
                         rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
                           cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
                     via:
-                      description: |-
+                      description: >-
                         via lists the next hops: addresses of hosts in the network. One of them gets all packets
                         until it fails, and the others stand by. Their order does not matter.
                       items:
-                        description: |-
+                        description: >-
                           IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                           written as IPv4, not IPv4-mapped.
                         maxLength: 39
@@ -2466,7 +2466,7 @@ spec:
               it.
             properties:
               conditions:
-                description: |-
+                description: >-
                   conditions describe the network's state. Ready is true if the spec is valid and the
                   network has an ID of its own. InUse is true while it has endpoints or reservations, which
                   delay its deletion. PoolFull is true if an address family has no free address. The warning
@@ -2476,19 +2476,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -2496,7 +2496,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -2531,12 +2531,12 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               external:
-                description: |-
+                description: >-
                   external names the device and the VLAN of the external port, which this
                   network owns. No other network can take them.
                 properties:
                   device:
-                    description: |-
+                    description: >-
                       device is the name of a card, bond or bridge on the selected nodes. Without a
                       VLAN, a device that the node itself uses needs sharedWithNode.
                       With sharedWithNode, it defaults to the device that has the node's address.
@@ -2548,7 +2548,7 @@ spec:
                       rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
                         != '..'
                   vlan:
-                    description: |-
+                    description: >-
                       vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
                       If it is unset, picot uses the whole device and adds no tag.
                     format: int32
@@ -2557,19 +2557,15 @@ spec:
                     type: integer
                 type: object
               id:
-                description: |-
+                description: >-
                   id is the network's ID: spec.id, or the one that picot allocated. It never
                   changes, and no other network can take it.
                 format: int32
                 maximum: 16777215
                 minimum: 1
                 type: integer
-              mtu:
-                description: mtu is the MTU in bytes that new pods get.
-                format: int32
-                type: integer
               pools:
-                description: |-
+                description: >-
                   pools count the addresses of each family that the network allocates, IPv4
                   first. They are updated at most every ten seconds.
                 items:
@@ -2587,7 +2583,7 @@ spec:
                       - IPv6
                       type: string
                     free:
-                      description: |-
+                      description: >-
                         free is the number of addresses that can still be allocated to endpoints; it
                         includes learned addresses. At most 2^32 addresses of each range are counted.
                       format: int64
@@ -2601,7 +2597,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               prefixesInUse:
-                description: |-
+                description: >-
                   prefixesInUse are the prefixes in which an endpoint has an address. They are protected
                   against removal.
                 items:
@@ -2674,19 +2670,19 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           SRv6Node describes how to reach a node in the underlay. It has the same name as
           the Kubernetes Node. picot creates it, unless an administrator has written one.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -2696,17 +2692,17 @@ spec:
           metadata:
             type: object
           spec:
-            description: |-
+            description: >-
               spec describes how other nodes reach the node. If picot created the object, change it
               with these annotations of the Node: picot.dev/locator, picot.dev/address,
               picot.dev/uplink and picot.dev/next-hop.
             properties:
               addresses:
-                description: |-
+                description: >-
                   addresses lists the node's own addresses in the underlay, with the preferred
                   address first. Without an address, only native SRv6 can reach the node.
                 items:
-                  description: |-
+                  description: >-
                     IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                     written as IPv4, not IPv4-mapped.
                   maxLength: 39
@@ -2725,7 +2721,7 @@ spec:
                     belongs in nextHop
                   rule: self.all(a, !isIP(a) || !ip(a).isLinkLocalUnicast())
               locator:
-                description: |-
+                description: >-
                   locator is the node's SRv6 prefix: an IPv6 prefix of 32 to 64 bits. Only picot may use
                   it, and it must not overlap the locator of another node.
                 maxLength: 43
@@ -2739,7 +2735,7 @@ spec:
                     link-local or multicast'
                   rule: '!isCIDR(self) || cidr(self).ip().isGlobalUnicast()'
               nextHop:
-                description: |-
+                description: >-
                   nextHop is the underlay address through which the other nodes reach this node.
                   It may be link-local. If it is set, each agent installs the route to the locator.
                   Nodes on one link do not need it. Between other nodes, native SRv6 needs a route
@@ -2753,19 +2749,19 @@ spec:
                     multicast or broadcast'
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
               publicKey:
-                description: |-
+                description: >-
                   publicKey is the output of "picot key" on the node. It is needed only with manifests, where
                   no agent can publish its key in the status. If it is set, the status's key is ignored.
                 pattern: ^([A-Za-z0-9+/]{43}=)?$
                 type: string
               uplink:
-                description: |-
+                description: >-
                   uplink overrides the agent's setting --uplink on this node. It is a list of
                   device names, name patterns or CIDRs, separated by commas.
                 maxLength: 253
                 type: string
               via:
-                description: |-
+                description: >-
                   via lists the SRv6 segment identifiers (IPv6 addresses) that a packet visits, in this
                   order, before it reaches the node. By default packets go directly.
                 items:
@@ -2788,7 +2784,7 @@ spec:
             description: status is the state of the node.
             properties:
               conditions:
-                description: |-
+                description: >-
                   conditions describe the node's state. Accepted is false if the spec or an annotation of
                   the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
                   false if the node's agent has stopped renewing its Lease. The controller writes them.
@@ -2797,19 +2793,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -2817,7 +2813,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -2852,18 +2848,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               locator:
-                description: |-
+                description: >-
                   locator is the locator in use: the last spec.locator that covered no address
                   of a node, pod or Service. The controller writes it.
                 maxLength: 43
                 type: string
               receives:
-                description: |-
+                description: >-
                   receives describes how the node receives packets. The node's
                   agent writes it.
                 properties:
                   addresses:
-                    description: |-
+                    description: >-
                       addresses lists the addresses at which the other nodes reach this one, with the
                       preferred address first.
                     items:
@@ -2873,19 +2869,19 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   linkLocal:
-                    description: |-
+                    description: >-
                       linkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
                       link use it as the next hop for native SRv6.
                     maxLength: 45
                     type: string
                   publicKey:
-                    description: |-
+                    description: >-
                       publicKey is the node's X25519 public key in base64, by which the other nodes recognise
                       it in the handshakes of the UDP transport.
                     maxLength: 44
                     type: string
                   transport:
-                    description: |-
+                    description: >-
                       transport is UDP or Native, after the setting --transport of the node's agent. A node
                       with the other transport does not reach this one. Writing the field changes no transport.
                     enum:

@@ -33,7 +33,7 @@ const (
 		`"observedGeneration":1,"lastTransitionTime":"2026-01-01T00:00:00Z"`
 	storedNetwork = `"kind":"Network","metadata":{"name":"network-%[2]d","finalizers":["picot.dev/in-use"],` + storedMetadata + `},` +
 		`"spec":{"namespaceSelector":{"matchLabels":{"kubernetes.io/metadata.name":"tenant-%[2]d"}},"prefixes":["10.0.0.0/16","fd00::/64"],` +
-		`"gateway":{"addresses":["10.0.255.254","fd00::1"],"mac":"02:70:69:63:6f:74"}},"status":{"id":1%[2]d,"mtu":1500,` +
+		`"gateway":{"addresses":["10.0.255.254","fd00::1"],"mac":"02:70:69:63:6f:74"}},"status":{"id":1%[2]d,` +
 		`"prefixesInUse":["10.0.0.0/16","fd00::/64"],"pools":[{"family":"IPv4","allocated":%[3]d,"free":%[4]d},{"family":"IPv6","allocated":1,"free":1}],` +
 		`"conditions":[{"type":"Ready",` + storedCondition + `},{"type":"InUse",` + storedCondition + `},{"type":"PoolFull",` + storedCondition + `}]}`
 	storedEndpoint = `"kind":"NetworkEndpoint","metadata":{"name":"workload-7d9c6b5f4-%[1]d.net1","namespace":"tenant-%[2]d",` + storedMetadata + `,` +

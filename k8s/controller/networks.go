@@ -3,7 +3,6 @@
 package controller
 
 import (
-	"cmp"
 	"errors"
 	"hash/crc32"
 	"slices"
@@ -77,7 +76,6 @@ func (n *networks) Decide(name string) writer.Op {
 	} else if known {
 		meta.RemoveStatusCondition(&next.Conditions, v1alpha1.ConditionOverlap)
 	}
-	next.MTU = cmp.Or(x.SpecMTU, model.DefaultMTU)
 	n.pools.setStatus(name, &x, next)
 	setExternalLink(&x, next)
 	n.found.Store(name, slices.Concat(findingsOf(x.Problems), terminating))
@@ -85,8 +83,8 @@ func (n *networks) Decide(name string) writer.Op {
 		return n.protect(name)
 	}
 	patch := client.MergePatch(x.Version, map[string]any{"status": map[string]any{
-		"id": client.OrNull(next.ID), "mtu": next.MTU,
-		"conditions": next.Conditions, "pools": next.Pools, "prefixesInUse": next.PrefixesInUse, "external": externalPatch(next.External)}})
+		"id": client.OrNull(next.ID), "conditions": next.Conditions,
+		"pools": next.Pools, "prefixesInUse": next.PrefixesInUse, "external": externalPatch(next.External)}})
 	return writer.Op{Verb: writer.Patch, Resource: client.Resource{Name: v1alpha1.ResourceNetworks}, Name: name, Subresource: "status",
 		Patch: patch, Object: &v1alpha1.Network{}}
 }

@@ -164,7 +164,7 @@ func TestErrorsSayWhere(t *testing.T) {
 		{"wrong case", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\nspec:\n  id: 5\n  MTU: 1500\n", []string{"bad.yaml:6 Network x: spec.MTU: unknown field"}},
 		{"wrong type", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\nspec:\n  mtu: 1500\n  id: \"5\"\n", []string{"bad.yaml:6 Network x: spec.id: unexpected string: give a whole number"}},
 		{"bool for a mapping", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\nspec:\n  id: 5\n  dhcp: true\n", []string{"bad.yaml:6 spec.dhcp: unexpected bool: give a mapping"}},
-		{"misspelt port driver", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\nspec:\n  id: 5\n  portDriver: af-packet\n", []string{`bad.yaml:6 spec.portDriver: invalid value "af-packet": write AFPacket or AFXDP`}},
+		{"misspelt port driver", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\nspec:\n  id: 5\n  portDriver: af-packet\n", []string{`bad.yaml:6 spec.portDriver: invalid value "af-packet": write AFPacket or Auto`}},
 		{"bare off", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\nspec:\n  id: 5\n  portSecurity: off\n", []string{"bad.yaml:6 spec.portSecurity: unexpected bool: write MAC, MACAndIP or None"}},
 		{"bool for a string", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\nspec:\n  id: 5\n  external: {device: on}\n", []string{"bad.yaml:6 unexpected bool: put the value in quotes"}},
 		{"api version", "kind: Network\napiVersion: picot.dev/v1\nmetadata: {name: x}\n", []string{"bad.yaml:2 Network x: apiVersion: \"picot.dev/v1\" is not supported"}},

@@ -65,7 +65,7 @@ func securityLevels() enum[v1alpha1.PortSecurity, model.PortSecurity] {
 }
 
 func isAFPacket() enum[v1alpha1.PortDriver, bool] {
-	return enum[v1alpha1.PortDriver, bool]{v1alpha1.PortDriverAFXDP: false, v1alpha1.PortDriverAFPacket: true}
+	return enum[v1alpha1.PortDriver, bool]{v1alpha1.PortDriverAuto: false, v1alpha1.PortDriverAFPacket: true}
 }
 
 func multicastModes() enum[v1alpha1.MulticastMode, model.Multicast] {

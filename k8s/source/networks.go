@@ -43,7 +43,6 @@ type NetworkObject struct {
 	Version    model.Version
 	Generation int64
 	SpecID     int32
-	SpecMTU    int32
 	Prefixes   []netip.Prefix         // those of the Network's spec.prefixes that are valid
 	Status     v1alpha1.NetworkStatus // shared with the cached object, so the caller must not change it
 	Problems   []model.Problem
@@ -98,7 +97,6 @@ func (n *Networks) store(name string, o *v1alpha1.Network) {
 		Version:    client.VersionOf(o),
 		Generation: o.Generation,
 		SpecID:     o.Spec.ID,
-		SpecMTU:    o.Spec.MTU,
 		Status:     o.Status,
 	}
 }

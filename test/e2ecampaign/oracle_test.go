@@ -90,7 +90,7 @@ func newOracle(t *testing.T, seed int) *oracle {
 	workers := []int{1, 4}[o.settings.IntN(2)]
 	o.addCluster(t, pick(o, model.Native, model.UDP), workers)
 	o.addBridge()
-	driver := pick(o, "AFPacket", "AFXDP")
+	driver := pick(o, "AFPacket", "Auto")
 	o.addNetworks(driver)
 	o.addHosts()
 	t.Logf("seed %d: %s, %s, %s, --workers=%d; keepalived on %s and %s, and on %s and %s", seed, o.kind, o.Transport(), driver, workers,

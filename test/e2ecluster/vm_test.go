@@ -257,7 +257,7 @@ func (k *kubeVirt) endpoint(t *testing.T) v1alpha1.NetworkEndpointSpec {
 // checkGuest queries the guest at each of its addresses, and waits until the guest reports the right network settings.
 func (k *kubeVirt) checkGuest(t *testing.T, client string, vm v1alpha1.NetworkEndpointSpec) {
 	t.Helper()
-	mtu := k.c.run(t, "kubectl get network machines -o jsonpath={.status.mtu}")
+	mtu := k.c.run(t, "kubectl get network machines -o jsonpath={.spec.mtu}")
 	// These are regular expressions. dhcpcd sets the MTU on the routes, not on the interface.
 	want := []string{
 		"link/ether " + string(vm.MAC),

@@ -60,7 +60,7 @@ func TestCNIPodsReachOtherPrefixes(t *testing.T) {
 func TestCNIPodsSendWholePackets(t *testing.T) {
 	t.Parallel()
 	c := kubelab.New(t)
-	testkit.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24"}, "portDriver: AFXDP"))
+	testkit.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24"}, "portDriver: Auto"))
 	c.StartAgents(0)
 	r := c.Runtime(c.N1)
 	var pods []*kubelab.Sandbox

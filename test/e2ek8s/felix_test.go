@@ -89,7 +89,7 @@ func wantBesideFelix(c *kubelab.Cluster, p *lab.Pod, driver string) {
 func TestFelixHasNoExtraWork(t *testing.T) {
 	t.Parallel()
 	c := kubelab.NewOn(t, lab.Options{Transport: model.UDP}, apitest.Options{})
-	testkit.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "portDriver: AFXDP"))
+	testkit.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "portDriver: Auto"))
 	a, b := c.NewPod(c.N1, "a"), c.NewPod(c.N2, "b")
 	c.StartAgents(1)
 	wantBesideFelix(c, a, status.DriverXDP)

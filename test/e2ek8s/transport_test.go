@@ -3,7 +3,6 @@
 package e2ek8s
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -14,7 +13,6 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
-	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/kubelab"
 )
@@ -24,18 +22,6 @@ import (
 func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	t.Parallel()
 	c := kubelab.NewOn(t, lab.Options{Underlay: lab.Shared, Families: lab.IPv4, Discover: true}, apitest.Options{})
-	const mtu = 1500
-	wantMTU := func() {
-		t.Helper()
-		c.Eventually("the network's MTU", func() error {
-			var n v1alpha1.Network
-			err := c.API.Get(t.Context(), client.Resource{Name: v1alpha1.ResourceNetworks}, "red", &n)
-			if err == nil && n.Status.MTU != mtu {
-				err = fmt.Errorf("want MTU %d: %+v", mtu, n.Status)
-			}
-			return err
-		})
-	}
 	c.Register(c.N1)
 	c.Register(c.N2)
 	c.AddRed()
@@ -44,7 +30,6 @@ func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	c.WantConnected(c.N1, c.N2)
 	c.Reaches(a, b)
 	stream := startFlood(c, a, b.IP4().String())
-	wantMTU()
 	wantAllColumns(c)
 
 	n3 := c.NewNode(lab.NodeOptions{BehindRouter: true, Uplink: "ens5", MTU: 1280})
@@ -57,7 +42,6 @@ func TestIPv4ClusterNeedsNoSettings(t *testing.T) {
 	c.Sh(far, "ping -c1 -W60 -Mdo -s1472 "+b.IP4().String())
 	testkit.Must(t, lab.Upload(a, far, far.IP4(), 1<<20), lab.Upload(far, b, b.IP6(), 1<<20))
 	stream.end(t)
-	wantMTU()
 	if link, err := n3.Run(t.Context(), "ip", "link", "show", "ens5"); err != nil || strings.Contains(link, "xdp") {
 		t.Errorf("node3 uses UDP, but its uplink has an XDP program: %v\n%s", err, link)
 	}

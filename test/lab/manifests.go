@@ -61,7 +61,7 @@ func PortDriver(driver string) string {
 	if driver == status.DriverPacket {
 		return "portDriver: AFPacket"
 	}
-	return "portDriver: AFXDP"
+	return "portDriver: Auto"
 }
 
 // object returns the YAML manifest of one picot object.

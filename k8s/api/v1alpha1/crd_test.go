@@ -69,6 +69,9 @@ func checkExplained(t *testing.T, parent, name string, f field) {
 	if !strings.HasPrefix(f.Description, name+" ") || strings.Contains(f.Description, "+kubebuilder") {
 		t.Errorf("%s has the description %q: start its comment with %q, and run make generate", path, f.Description, name)
 	}
+	if strings.Contains(f.Description, "\n") {
+		t.Errorf("%s has a line break, at which kubectl explain breaks off: write one paragraph, and run make generate", path)
+	}
 	// Kubernetes, not picot, writes the descriptions of the fields inside these two lists.
 	if name == "conditions" || name == "matchExpressions" {
 		return

@@ -19,7 +19,8 @@
 // name. The agents check the rules that involve several objects.
 //
 // The comment of a field becomes its text in kubectl explain. So it starts with the field's JSON name,
-// and gives the unit and the default.
+// and gives the unit and the default. The CRDs have it as a folded YAML string, because kubectl wraps
+// the lines itself.
 //
 // The types are plain data; values may be shared between goroutines as long as
 // no one changes them.
@@ -29,5 +30,6 @@
 package v1alpha1
 
 //go:generate go run sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0 object crd paths=. output:object:dir=. output:crd:dir=../../../deploy/chart/templates/crd
+//go:generate sh -c "sed -i 's/description: |-/description: >-/' ../../../deploy/chart/templates/crd/picot.dev_*.yaml"
 //go:generate ../../../scripts/render-chart
 //go:generate go test -run TestFieldsDocument -update

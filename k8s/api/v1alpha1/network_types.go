@@ -15,7 +15,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:printcolumn:name="Prefixes",type=string,JSONPath=`.spec.prefixes`
 // +kubebuilder:printcolumn:name="Allocated",type=integer,JSONPath=`.status.pools[0].allocated`
 // +kubebuilder:printcolumn:name="Free",type=integer,JSONPath=`.status.pools[0].free`
-// +kubebuilder:printcolumn:name="MTU",type=integer,JSONPath=`.status.mtu`
+// +kubebuilder:printcolumn:name="MTU",type=integer,JSONPath=`.spec.mtu`
 // +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,priority=1
@@ -145,10 +145,10 @@ type NetworkSpec struct {
 	// +optional
 	Grants []Grant `json:"grants,omitempty"`
 
-	// portDriver tunes the members' ports. The default, AFXDP, is faster for small packets and
-	// for requests. AFPacket is faster for bulk transfers. A change applies to running pods,
-	// and interrupts their traffic briefly.
-	// +kubebuilder:default=AFXDP
+	// portDriver tunes the members' ports. With Auto, the default, picot uses AF_XDP where it
+	// can, which is faster for small packets and for requests. AFPacket is faster for bulk
+	// transfers. A change applies to running pods, and interrupts their traffic briefly.
+	// +kubebuilder:default=Auto
 	// +optional
 	PortDriver PortDriver `json:"portDriver,omitempty"`
 
@@ -159,14 +159,14 @@ type NetworkSpec struct {
 	Isolation *Isolation `json:"isolation,omitempty"`
 }
 
-// PortDriver is the kind of socket through which picot reads a port.
+// PortDriver selects the kind of socket through which picot reads a port.
 //
-// +kubebuilder:validation:Enum=AFXDP;AFPacket
+// +kubebuilder:validation:Enum=Auto;AFPacket
 type PortDriver string
 
 // These are the port drivers.
 const (
-	PortDriverAFXDP    PortDriver = "AFXDP"
+	PortDriverAuto     PortDriver = "Auto"
 	PortDriverAFPacket PortDriver = "AFPacket"
 )
 
@@ -278,10 +278,6 @@ type NetworkStatus struct {
 	// +kubebuilder:validation:Maximum=16777215
 	// +optional
 	ID int32 `json:"id,omitempty"`
-
-	// mtu is the MTU in bytes that new pods get.
-	// +optional
-	MTU int32 `json:"mtu,omitempty"`
 
 	// prefixesInUse are the prefixes in which an endpoint has an address. They are protected
 	// against removal.

@@ -44,21 +44,21 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           FDBEntry binds a MAC in a network to the node and endpoint that own it. Its name
           is <network>.<mac>, with dashes for the colons of the MAC, and its label
           picot.dev/network equals spec.network. An entry without a status has no effect,
           and is deleted. picot creates and deletes FDBEntries itself.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -92,7 +92,7 @@ spec:
                 - message: 'network is immutable: it is part of the key'
                   rule: self == oldSelf
               source:
-                description: |-
+                description: >-
                   source is static if an endpoint or an administrator declared the binding, and learned if
                   picot saw it in traffic. It can change only from learned to static.
                 enum:
@@ -108,17 +108,17 @@ spec:
             - source
             type: object
           status:
-            description: |-
+            description: >-
               status names the owner. It is not a subresource, so that one write creates the binding
               with its owner.
             properties:
               autoconfigureIPv6:
-                description: |-
+                description: >-
                   autoconfigureIPv6 is spec.autoconfigureIPv6 of the owning endpoint, if the binding is
                   static. Other nodes need it to relay Router Advertisements to the endpoint.
                 type: boolean
               conditions:
-                description: |-
+                description: >-
                   conditions are empty unless the binding is invalid and therefore ignored. The managing
                   node then sets the condition Ready to False, with the reason.
                 items:
@@ -126,19 +126,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -146,7 +146,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -192,7 +192,7 @@ spec:
                     maxLength: 63
                     type: string
                   uid:
-                    description: |-
+                    description: >-
                       uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
                       later one with the same name. Leave it empty when you write a binding by hand.
                     maxLength: 64
@@ -202,19 +202,19 @@ spec:
                 - namespace
                 type: object
               groups:
-                description: |-
+                description: >-
                   groups are the multicast groups that the owning endpoint's port gets, like
                   239.1.1.1,ff05::1:1. A suffix such as @100 is the VLAN in which the workload has joined.
                 maxLength: 2048
                 type: string
               instanceID:
-                description: |-
+                description: >-
                   instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
                   with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
               labels:
-                description: |-
+                description: >-
                   labels are the current labels of the owning endpoint's workload, like app=db,tier=back.
                   Other nodes need them to apply policies and isolation rules. The text is empty if the
                   workload has no labels. If the field is unset, they are unknown, and no rule allows
@@ -222,20 +222,20 @@ spec:
                 maxLength: 16384
                 type: string
               lastObserved:
-                description: |-
+                description: >-
                   lastObserved is when the managing node last saw the binding in traffic.
                   Only learned bindings have it. Another node does not take the binding over because of a
                   frame that is older.
                 format: date-time
                 type: string
               managingNode:
-                description: |-
+                description: >-
                   managingNode is the node that owns the binding. Other nodes send the traffic for
                   the MAC to this node, and only this node refreshes and deletes the binding.
                 maxLength: 253
                 type: string
               moves:
-                description: |-
+                description: >-
                   moves counts how often a learned binding has moved to another port. picot show moves
                   prints it.
                 format: int32
@@ -246,14 +246,14 @@ spec:
                 maxLength: 16384
                 type: string
               reservation:
-                description: |-
+                description: >-
                   reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
                   the binding stays and reserves the MAC: status.endpoint then names the reservation,
                   without a UID, and the binding is not used for forwarding.
                 maxLength: 253
                 type: string
               roles:
-                description: |-
+                description: >-
                   roles are the roles of the owning endpoint, if the binding is static. Other nodes need them to
                   relay DHCP requests and Router Solicitations to the endpoint. An endpoint that was
                   written by hand with the address of a next hop also has the role Router here.
@@ -268,7 +268,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               segment:
-                description: |-
+                description: >-
                   segment is status.segment of the owning endpoint. With status.managingNode it identifies
                   the sender of a frame.
                 format: int32
@@ -276,7 +276,7 @@ spec:
                 minimum: 0
                 type: integer
               vlan:
-                description: |-
+                description: >-
                   vlan is the VLAN in which the managing node last saw a learned host, such as 100, or
                   s10.20 for two tags. picot probes the host there, also after a live migration.
                 maxLength: 11

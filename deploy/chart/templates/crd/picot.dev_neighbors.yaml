@@ -47,7 +47,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           Neighbor binds an IP address in a network to a MAC. Agents answer ARP and NDP
           from Neighbors. Its name is <network>.<ip>, with an IPv6 address as 8 groups of
           4 hex digits joined by dashes, and its label picot.dev/network equals
@@ -56,14 +56,14 @@ spec:
           deletes Neighbors itself.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -101,7 +101,7 @@ spec:
                 - message: 'network is immutable: it is part of the key'
                   rule: self == oldSelf
               source:
-                description: |-
+                description: >-
                   source is static if an endpoint or an administrator declared the binding, and learned if
                   picot saw it in traffic. It can change only from learned to static.
                 enum:
@@ -117,12 +117,12 @@ spec:
             - source
             type: object
           status:
-            description: |-
+            description: >-
               status names the owner. It is not a subresource, so that one write creates the binding
               with its owner.
             properties:
               conditions:
-                description: |-
+                description: >-
                   conditions are empty unless the binding is invalid and therefore ignored. The managing
                   node then sets the condition Ready to False, with the reason.
                 items:
@@ -130,19 +130,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -150,7 +150,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -196,7 +196,7 @@ spec:
                     maxLength: 63
                     type: string
                   uid:
-                    description: |-
+                    description: >-
                       uid is the metadata.uid of the NetworkEndpoint. It tells the endpoint apart from a
                       later one with the same name. Leave it empty when you write a binding by hand.
                     maxLength: 64
@@ -206,13 +206,13 @@ spec:
                 - namespace
                 type: object
               instanceID:
-                description: |-
+                description: >-
                   instanceID is spec.instanceID of the owning endpoint. An endpoint of the same namespace
                   with the same instanceID may take over the static binding.
                 maxLength: 253
                 type: string
               lastObserved:
-                description: |-
+                description: >-
                   lastObserved is when the managing node last saw the binding in traffic. Another node does
                   not take a learned binding over because of a frame that is older. A static Neighbor has the
                   time of its last move instead.
@@ -228,13 +228,13 @@ spec:
                 - message: the zero address is not a workload address
                   rule: self != '00:00:00:00:00:00'
               managingNode:
-                description: |-
+                description: >-
                   managingNode is the node that owns the binding. Only this node refreshes and
                   deletes the binding.
                 maxLength: 253
                 type: string
               moves:
-                description: |-
+                description: >-
                   moves counts how often a learned Neighbor has moved to another port, or a static one to
                   another MAC. If it is above 0 and lastObserved is recent, a starting agent announces the
                   address to its workloads.
@@ -242,24 +242,24 @@ spec:
                 minimum: 0
                 type: integer
               reservation:
-                description: |-
+                description: >-
                   reservation is spec.reservation of the owning endpoint. When that endpoint is deleted,
                   the binding stays and reserves the address: status.endpoint then names the reservation,
                   without a UID, and the binding is not used for forwarding.
                 maxLength: 253
                 type: string
               router:
-                description: |-
+                description: >-
                   router is the Router flag of the owner's Neighbor Advertisements. It is unset if the
                   flag is not known.
                 type: boolean
               virtual:
-                description: |-
+                description: >-
                   virtual is true for an address in spec.virtualAddresses of an endpoint. Another
                   endpoint of the same namespace that lists it there may take it over.
                 type: boolean
               vlan:
-                description: |-
+                description: >-
                   vlan is the VLAN in which the managing node last saw a learned host, such as 100, or
                   s10.20 for two tags. picot probes the host there, also after a live migration.
                 maxLength: 11

@@ -53,7 +53,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           NetworkEndpoint is the attachment of one pod or VM to one network. picot creates it
           for each interface of a pod. A NetworkEndpoint with spec.reservedFor is a reservation
           instead: it has no node and no status, and stores the MAC and addresses of a workload
@@ -61,14 +61,14 @@ spec:
           NetworkEndpoints. Others can only delete a reservation.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -81,11 +81,11 @@ spec:
             description: spec describes the workload and its device.
             properties:
               addresses:
-                description: |-
+                description: >-
                   addresses are the workload's IP addresses, without a prefix length. Each becomes a
                   static Neighbor. They need spec.mac.
                 items:
-                  description: |-
+                  description: >-
                     IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                     written as IPv4, not IPv4-mapped.
                   maxLength: 39
@@ -104,13 +104,13 @@ spec:
                   rule: self.all(a, !isIP(a) || self.exists_one(b, isIP(b) && ip(a)
                     == ip(b)))
               autoconfigureIPv6:
-                description: |-
+                description: >-
                   autoconfigureIPv6 makes picot answer the workload's DHCPv6 requests and send it Router
                   Advertisements. It defaults to false; the CNI plugin sets it for virtual machines, and for
                   pods that may use SLAAC on a LAN. DHCPv4 does not depend on this field.
                 type: boolean
               dhcpOptions:
-                description: |-
+                description: >-
                   dhcpOptions are further options in each DHCPv4 lease of the workload, at most 640 bytes
                   in all. The CNI plugin copies them from the interface of a KubeVirt VM.
                 properties:
@@ -122,7 +122,7 @@ spec:
                   ntpServers:
                     description: ntpServers are the IPv4 addresses in option 42.
                     items:
-                      description: |-
+                      description: >-
                         IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                         written as IPv4, not IPv4-mapped.
                       maxLength: 39
@@ -170,13 +170,13 @@ spec:
                 type: object
               gro:
                 default: true
-                description: |-
+                description: >-
                   gro lets the workload receive several TCP or UDP segments as one packet that is
                   longer than its MTU. It defaults to true. Set it to false for a workload that
                   reads raw frames and cannot handle such packets.
                 type: boolean
               groups:
-                description: |-
+                description: >-
                   groups are multicast groups that the workload gets although it sends no IGMP or MLD
                   report for them. The Network must carry groups. Link control groups such as
                   224.0.0.18, solicited-node groups and interface-local groups have no effect here.
@@ -200,7 +200,7 @@ spec:
                 - message: 'write a DNS label: at most 63 of a-z, 0-9 and -'
                   rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
               instanceID:
-                description: |-
+                description: >-
                   instanceID identifies one run of a virtual machine, and allows its live migration.
                   Endpoints of one namespace with the same instanceID may have the same MAC and addresses.
                   Frames go to one of them, and move to another when the guest announces itself there. For
@@ -209,7 +209,7 @@ spec:
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 type: string
               interface:
-                description: |-
+                description: >-
                   interface is the name of the device on the node, not of the one in the pod: a veth, tap
                   or SR-IOV representor. The endpoint is not ready without it. In the reservation of a
                   VM it identifies the VM's interface instead, by the name that KubeVirt derives for it.
@@ -220,7 +220,7 @@ spec:
                 - message: want the name of a device
                   rule: self != '.' && self != '..'
               mac:
-                description: |-
+                description: >-
                   mac is the workload's Ethernet address in lower case, such as 02:00:00:00:00:0a. It
                   becomes a static FDBEntry, and is immutable except in a reservation. If it is unset, the
                   endpoint has only learned MACs, and needs port security None.
@@ -233,7 +233,7 @@ spec:
                 - message: the zero address is not a workload address
                   rule: self != '00:00:00:00:00:00'
               mtu:
-                description: |-
+                description: >-
                   mtu is the MTU in bytes of the workload's interface, if it is lower than that of
                   spec.interface. picot delivers no larger packet to the workload. The CNI plugin gives
                   the node's device a high MTU, so that a guest's long packets reach picot and get an ICMP
@@ -253,7 +253,7 @@ spec:
                 - message: 'network is immutable: make a new endpoint'
                   rule: self == oldSelf
               nodeName:
-                description: |-
+                description: >-
                   nodeName is the node that has the device. It is immutable, and required except in a
                   reservation.
                 maxLength: 253
@@ -266,14 +266,14 @@ spec:
               podLabels:
                 additionalProperties:
                   type: string
-                description: |-
+                description: >-
                   podLabels are the labels that the pod had when it started, for spec.grants of the Network.
                   Policies and isolation rules follow the pod's current labels. In an endpoint that you write
                   by hand, all three use this field.
                 maxProperties: 256
                 type: object
               ports:
-                description: |-
+                description: >-
                   ports are the workload's ports that a policy can refer to by name. For a pod they are the
                   named ports of its containers.
                 items:
@@ -306,12 +306,12 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               requestedBandwidth:
-                description: |-
+                description: >-
                   requestedBandwidth holds the rate limits that the pod asked for. Each applies only
                   if it is lower than the limit that the endpoint would have without it.
                 properties:
                   egress:
-                    description: |-
+                    description: >-
                       egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
                       2.5G. picot drops the frames beyond it.
                     maxLength: 34
@@ -322,7 +322,7 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: |-
+                    description: >-
                       ingress limits what the workload receives, in bits per second from 1k to 1P, such as
                       100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
@@ -334,14 +334,14 @@ spec:
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                 type: object
               reservation:
-                description: |-
+                description: >-
                   reservation names the reservation in this namespace whose MAC and addresses the
                   endpoint uses. When the endpoint is deleted, they stay reserved.
                 maxLength: 253
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 type: string
               reservedFor:
-                description: |-
+                description: >-
                   reservedFor makes this object a reservation, and names its owner as Kind/name. picot
                   creates a reservation when a VM first starts, and Kubernetes deletes it with its
                   owner. Delete it earlier to release the MAC and addresses.
@@ -349,7 +349,7 @@ spec:
                 minLength: 1
                 type: string
               routes:
-                description: |-
+                description: >-
                   routes are further routes that picot gives to the workload by DHCPv4 and Router
                   Advertisements. An advertisement cannot name another router, so the workload gets
                   no IPv6 route whose next hop is not the network's gateway.
@@ -357,7 +357,7 @@ spec:
                   description: GuestRoute is a route that picot gives to a guest.
                   properties:
                     to:
-                      description: |-
+                      description: >-
                         to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 replace the default
                         route.
                       maxLength: 43
@@ -371,7 +371,7 @@ spec:
                         rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
                           cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
                     via:
-                      description: |-
+                      description: >-
                         via is the next hop. It defaults to the network's gateway. Without a gateway, the
                         guest then reaches the destination directly.
                       maxLength: 39
@@ -392,13 +392,13 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               virtualAddresses:
-                description: |-
+                description: >-
                   virtualAddresses are IP addresses that the workload shares with other endpoints
                   of its namespace, as keepalived and kube-vip do. Each may send from such an
                   address. The address resolves to the endpoint that announced it last, by
                   gratuitous ARP or an unsolicited Neighbor Advertisement.
                 items:
-                  description: |-
+                  description: >-
                     IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                     written as IPv4, not IPv4-mapped.
                   maxLength: 39
@@ -441,7 +441,7 @@ spec:
               writes it.
             properties:
               conditions:
-                description: |-
+                description: >-
                   conditions describe the endpoint's state. Ready is true if it is connected, its workload
                   is not at the other end of a live migration, and not all its frames are dropped. Conflict is
                   true if it did not get its MAC or an address, because another object has it or it is
@@ -452,19 +452,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -472,7 +472,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -507,13 +507,13 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               port:
-                description: |-
+                description: >-
                   port is the device that the agent has attached for the endpoint. It is unset while there
                   is none.
                 maxLength: 64
                 type: string
               segment:
-                description: |-
+                description: >-
                   segment is the number by which other nodes recognise the endpoint's frames. Its node
                   assigns it. It is unique on that node, and stays the same while the endpoint exists.
                 format: int32

@@ -32,7 +32,7 @@ spec:
     - jsonPath: .status.pools[0].free
       name: Free
       type: integer
-    - jsonPath: .status.mtu
+    - jsonPath: .spec.mtu
       name: MTU
       type: integer
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
@@ -52,19 +52,19 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           Network is an L2 network that spans all nodes. A pod joins it with the annotation
           picot.dev/networks. Its name is a DNS label.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -77,14 +77,14 @@ spec:
             description: spec is the configuration of the network.
             properties:
               allocation:
-                description: |-
+                description: >-
                   allocation limits the pool: the addresses that picot allocates, and that a pod may ask for
                   without a grant. If it is unset, the pool has all prefixes. It never has the gateway's
                   addresses, the first address of a prefix, or an IPv4 broadcast address. With an external
                   port and without ranges, it is empty.
                 properties:
                   exclude:
-                    description: |-
+                    description: >-
                       exclude lists prefixes that are never allocated, such as 10.0.0.0/28 or 10.0.0.53/32.
                       Use it for the addresses of routers or of another DHCP server.
                     items:
@@ -104,7 +104,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   ranges:
-                    description: |-
+                    description: >-
                       ranges are the prefixes to allocate from, such as 10.0.0.128/25. Each must be inside one
                       of spec.prefixes. An address family without a range gets no addresses. If there are no
                       ranges at all, picot allocates from all prefixes, or from none with an external port.
@@ -126,13 +126,13 @@ spec:
                     x-kubernetes-list-type: set
                 type: object
               bandwidth:
-                description: |-
+                description: >-
                   bandwidth is the rate limit of each member, except routers and those that get another
                   from spec.grants. A pod can ask for a lower limit, but not for a higher one. If it is
                   unset, there is no limit.
                 properties:
                   egress:
-                    description: |-
+                    description: >-
                       egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
                       2.5G. picot drops the frames beyond it.
                     maxLength: 34
@@ -143,7 +143,7 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                   ingress:
-                    description: |-
+                    description: >-
                       ingress limits what the workload receives, in bits per second from 1k to 1P, such as
                       100M or 2.5G. picot drops the frames beyond it.
                     maxLength: 34
@@ -155,16 +155,16 @@ spec:
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                 type: object
               dhcp:
-                description: |-
+                description: >-
                   dhcp controls how guests get their addresses, routes and name servers. If it is
                   unset, picot answers DHCP and sends Router Advertisements, without name servers.
                 properties:
                   dnsServers:
-                    description: |-
+                    description: >-
                       dnsServers are the name servers that picot gives to guests. DHCPv4 carries the
                       IPv4 addresses; DHCPv6 and Router Advertisements carry the IPv6 addresses.
                     items:
-                      description: |-
+                      description: >-
                         IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                         written as IPv4, not IPv4-mapped.
                       maxLength: 39
@@ -180,7 +180,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   leaseSeconds:
                     default: 3600
-                    description: |-
+                    description: >-
                       leaseSeconds is the duration of picot's leases in seconds: at least 20, by default 3600.
                       A guest renews its lease after half of this time, and then gets any changed settings.
                     format: int32
@@ -188,7 +188,7 @@ spec:
                     type: integer
                   routerAdvertisements:
                     default: Picot
-                    description: |-
+                    description: >-
                       routerAdvertisements selects who sends Router Advertisements. With Picot, the default,
                       each node sends them to its endpoints that have spec.autoconfigureIPv6. With Network,
                       picot forwards solicitations to the external port and to the endpoints that have the
@@ -198,7 +198,7 @@ spec:
                     - Network
                     type: string
                   searchDomains:
-                    description: |-
+                    description: >-
                       searchDomains is the DNS search list that picot gives to guests, in lower case and
                       without a dot at the end. The first entry is also their domain name.
                     items:
@@ -215,7 +215,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   server:
                     default: Picot
-                    description: |-
+                    description: >-
                       server selects who answers DHCPv4 and DHCPv6. With Picot, the default, each node
                       gives its endpoints their own addresses. With Network, picot forwards the
                       requests to the external port and to the endpoints that have the role DHCPServer. A guest
@@ -226,13 +226,13 @@ spec:
                     type: string
                 type: object
               external:
-                description: |-
+                description: >-
                   external connects the network to a physical link, on each selected node.
                   With spec.prefixes, it needs spec.allocation.ranges, or all prefixes in
                   spec.allocation.exclude, or the value Network in spec.dhcp.server.
                 properties:
                   device:
-                    description: |-
+                    description: >-
                       device is the name of a card, bond or bridge on the selected nodes. Without a
                       VLAN, a device that the node itself uses needs sharedWithNode.
                       With sharedWithNode, it defaults to the device that has the node's address.
@@ -244,7 +244,7 @@ spec:
                       rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
                         != '..'
                   nodeSelector:
-                    description: |-
+                    description: >-
                       nodeSelector selects the nodes whose device is connected to the link. If it is
                       unset, all nodes are selected.
                     properties:
@@ -252,7 +252,7 @@ spec:
                         description: matchExpressions are requirements that the labels
                           of the object must all meet.
                         items:
-                          description: |-
+                          description: >-
                             A label selector requirement is a selector that contains values, a key, and an operator that
                             relates the key and values.
                           properties:
@@ -261,12 +261,12 @@ spec:
                                 applies to.
                               type: string
                             operator:
-                              description: |-
+                              description: >-
                                 operator represents a key's relationship to a set of values.
                                 Valid operators are In, NotIn, Exists and DoesNotExist.
                               type: string
                             values:
-                              description: |-
+                              description: >-
                                 values is an array of string values. If the operator is In or NotIn,
                                 the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                 the values array must be empty. This array is replaced during a strategic
@@ -297,13 +297,13 @@ spec:
                         || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                         == ''DoesNotExist'')'
                   sharedWithNode:
-                    description: |-
+                    description: >-
                       sharedWithNode lets the port be a card, bond or bridge that the nodes use themselves,
                       without a VLAN. Members then reach the nodes as any host on the link does. It defaults
                       to false.
                     type: boolean
                   vlan:
-                    description: |-
+                    description: >-
                       vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
                       If it is unset, picot uses the whole device and adds no tag.
                     format: int32
@@ -316,17 +316,17 @@ spec:
                   message: name a device, or set sharedWithNode
                   rule: has(self.device) || self.?sharedWithNode.orValue(false)
               gateway:
-                description: |-
+                description: >-
                   gateway is a router that picot provides on every node. It forwards between the network's
                   prefixes, and to the next hops of spec.routes. If it is unset, the network has no
                   gateway. A network with an external port cannot have one.
                 properties:
                   addresses:
-                    description: |-
+                    description: >-
                       addresses are the gateway's IP addresses. Each must be inside a prefix of the
                       network, or IPv6 link-local.
                     items:
-                      description: |-
+                      description: >-
                         IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                         written as IPv4, not IPv4-mapped.
                       maxLength: 39
@@ -355,7 +355,7 @@ spec:
                 - addresses
                 type: object
               grants:
-                description: |-
+                description: >-
                   grants give roles, port security, rate limits and the right to choose a MAC or address to
                   some of the members. A pod has the roles of all grants that select it. For each other
                   setting, the first of them that has the setting decides. A change applies to running pods
@@ -369,7 +369,7 @@ spec:
                         pods, in each direction that it names.
                       properties:
                         egress:
-                          description: |-
+                          description: >-
                             egress limits what the workload sends, in bits per second from 1k to 1P, such as 100M or
                             2.5G. picot drops the frames beyond it.
                           maxLength: 34
@@ -380,7 +380,7 @@ spec:
                             rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                               && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                         ingress:
-                          description: |-
+                          description: >-
                             ingress limits what the workload receives, in bits per second from 1k to 1P, such as
                             100M or 2.5G. picot drops the frames beyond it.
                           maxLength: 34
@@ -392,7 +392,7 @@ spec:
                               && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                       type: object
                     chooseAddress:
-                      description: |-
+                      description: >-
                         chooseAddress selects which free IP addresses a new pod may ask for. With Pool it may
                         ask for those that picot could allocate. Any adds those that spec.allocation leaves out.
                         With None, picot alone chooses. If no grant of a pod sets it, Pool applies. With an external
@@ -403,12 +403,12 @@ spec:
                       - Any
                       type: string
                     chooseMAC:
-                      description: |-
+                      description: >-
                         chooseMAC lets a new pod ask for a free MAC. If no grant of a pod sets it, the pod may,
                         unless it has port security MACAndIP in a network with an external port.
                       type: boolean
                     namespaces:
-                      description: |-
+                      description: >-
                         namespaces are the names of the namespaces that get the grant; "*" means all. They must
                         also match spec.namespaceSelector.
                       items:
@@ -422,7 +422,7 @@ spec:
                     podLabels:
                       additionalProperties:
                         type: string
-                      description: |-
+                      description: >-
                         podLabels narrows the grant to the pods that had all these labels when they started.
                         It is no boundary: a user who may create pods in the namespace can set or omit them.
                       maxProperties: 64
@@ -436,7 +436,7 @@ spec:
                       - MACAndIP
                       type: string
                     roles:
-                      description: |-
+                      description: >-
                         roles are the services that the pods may offer. A Router may be a next hop in
                         spec.routes, run picot router, and send Router Advertisements and Redirects. It carries
                         the traffic of others, so spec.bandwidth does not apply to it. A DHCPServer may send to
@@ -464,7 +464,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               id:
-                description: |-
+                description: >-
                   id identifies the network on the wire, from 1 to 16777215. It is immutable. If it is
                   unset, picot allocates an ID and shows it in status.id. If two networks have the same
                   ID, only the network that had it first is in effect.
@@ -473,13 +473,13 @@ spec:
                 minimum: 1
                 type: integer
               isolation:
-                description: |-
+                description: >-
                   isolation restricts which hosts may send to which. No tenant's policy can override it.
                   It keeps no state, and applies to all frames. If it is unset, all hosts may send to each
                   other.
                 properties:
                   allow:
-                    description: |-
+                    description: >-
                       allow lists the only traffic that passes; [] allows nothing. A rule covers one direction,
                       so replies need their own. Set either allow or deny.
                     items:
@@ -489,12 +489,12 @@ spec:
                         from:
                           description: from lists the senders.
                           items:
-                            description: |-
+                            description: >-
                               IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
                               namespaceSelector, sameNamespace or outside.
                             properties:
                               namespaceSelector:
-                                description: |-
+                                description: >-
                                   namespaceSelector selects the members in these namespaces; {} selects all members. Select
                                   by kubernetes.io/metadata.name if tenants may edit their Namespace.
                                 properties:
@@ -502,7 +502,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -511,12 +511,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -552,7 +552,7 @@ spec:
                                   external port. It defaults to false.
                                 type: boolean
                               podSelector:
-                                description: |-
+                                description: >-
                                   podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
                                   may create pods in a namespace chooses these labels.
                                 properties:
@@ -560,7 +560,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -569,12 +569,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -606,7 +606,7 @@ spec:
                                     == ''In'' || e.operator == ''NotIn'' : e.operator
                                     == ''Exists'' || e.operator == ''DoesNotExist'')'
                               sameNamespace:
-                                description: |-
+                                description: >-
                                   sameNamespace selects the members in the namespace of the frame's other end. It defaults
                                   to false.
                                 type: boolean
@@ -624,12 +624,12 @@ spec:
                         to:
                           description: to lists the receivers.
                           items:
-                            description: |-
+                            description: >-
                               IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
                               namespaceSelector, sameNamespace or outside.
                             properties:
                               namespaceSelector:
-                                description: |-
+                                description: >-
                                   namespaceSelector selects the members in these namespaces; {} selects all members. Select
                                   by kubernetes.io/metadata.name if tenants may edit their Namespace.
                                 properties:
@@ -637,7 +637,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -646,12 +646,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -687,7 +687,7 @@ spec:
                                   external port. It defaults to false.
                                 type: boolean
                               podSelector:
-                                description: |-
+                                description: >-
                                   podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
                                   may create pods in a namespace chooses these labels.
                                 properties:
@@ -695,7 +695,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -704,12 +704,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -741,7 +741,7 @@ spec:
                                     == ''In'' || e.operator == ''NotIn'' : e.operator
                                     == ''Exists'' || e.operator == ''DoesNotExist'')'
                               sameNamespace:
-                                description: |-
+                                description: >-
                                   sameNamespace selects the members in the namespace of the frame's other end. It defaults
                                   to false.
                                 type: boolean
@@ -764,7 +764,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   deny:
-                    description: |-
+                    description: >-
                       deny lists the only traffic that does not pass; [] denies nothing. A rule covers one
                       direction. Set either allow or deny.
                     items:
@@ -774,12 +774,12 @@ spec:
                         from:
                           description: from lists the senders.
                           items:
-                            description: |-
+                            description: >-
                               IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
                               namespaceSelector, sameNamespace or outside.
                             properties:
                               namespaceSelector:
-                                description: |-
+                                description: >-
                                   namespaceSelector selects the members in these namespaces; {} selects all members. Select
                                   by kubernetes.io/metadata.name if tenants may edit their Namespace.
                                 properties:
@@ -787,7 +787,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -796,12 +796,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -837,7 +837,7 @@ spec:
                                   external port. It defaults to false.
                                 type: boolean
                               podSelector:
-                                description: |-
+                                description: >-
                                   podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
                                   may create pods in a namespace chooses these labels.
                                 properties:
@@ -845,7 +845,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -854,12 +854,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -891,7 +891,7 @@ spec:
                                     == ''In'' || e.operator == ''NotIn'' : e.operator
                                     == ''Exists'' || e.operator == ''DoesNotExist'')'
                               sameNamespace:
-                                description: |-
+                                description: >-
                                   sameNamespace selects the members in the namespace of the frame's other end. It defaults
                                   to false.
                                 type: boolean
@@ -909,12 +909,12 @@ spec:
                         to:
                           description: to lists the receivers.
                           items:
-                            description: |-
+                            description: >-
                               IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
                               namespaceSelector, sameNamespace or outside.
                             properties:
                               namespaceSelector:
-                                description: |-
+                                description: >-
                                   namespaceSelector selects the members in these namespaces; {} selects all members. Select
                                   by kubernetes.io/metadata.name if tenants may edit their Namespace.
                                 properties:
@@ -922,7 +922,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -931,12 +931,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -972,7 +972,7 @@ spec:
                                   external port. It defaults to false.
                                 type: boolean
                               podSelector:
-                                description: |-
+                                description: >-
                                   podSelector narrows namespaceSelector or sameNamespace by the members' labels. Anyone who
                                   may create pods in a namespace chooses these labels.
                                 properties:
@@ -980,7 +980,7 @@ spec:
                                     description: matchExpressions are requirements
                                       that the labels of the object must all meet.
                                     items:
-                                      description: |-
+                                      description: >-
                                         A label selector requirement is a selector that contains values, a key, and an operator that
                                         relates the key and values.
                                       properties:
@@ -989,12 +989,12 @@ spec:
                                             selector applies to.
                                           type: string
                                         operator:
-                                          description: |-
+                                          description: >-
                                             operator represents a key's relationship to a set of values.
                                             Valid operators are In, NotIn, Exists and DoesNotExist.
                                           type: string
                                         values:
-                                          description: |-
+                                          description: >-
                                             values is an array of string values. If the operator is In or NotIn,
                                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                             the values array must be empty. This array is replaced during a strategic
@@ -1026,7 +1026,7 @@ spec:
                                     == ''In'' || e.operator == ''NotIn'' : e.operator
                                     == ''Exists'' || e.operator == ''DoesNotExist'')'
                               sameNamespace:
-                                description: |-
+                                description: >-
                                   sameNamespace selects the members in the namespace of the frame's other end. It defaults
                                   to false.
                                 type: boolean
@@ -1053,13 +1053,13 @@ spec:
                 - message: 'write either allow or deny; allow: [] allows nothing'
                   rule: has(self.allow) != has(self.deny)
               learning:
-                description: |-
+                description: >-
                   learning controls how picot learns MACs and addresses from traffic, as far as port
                   security allows. If it is unset, learning is enabled.
                 properties:
                   enabled:
                     default: true
-                    description: |-
+                    description: >-
                       enabled turns learning on, and defaults to true. If it is false, the network has only
                       static bindings.
                     type: boolean
@@ -1084,7 +1084,7 @@ spec:
                         type: integer
                       observationsPerSecond:
                         default: 1000
-                        description: |-
+                        description: >-
                           observationsPerSecond is the maximum number of frames per second per endpoint from which
                           picot learns. It defaults to 1000.
                         format: int32
@@ -1095,7 +1095,7 @@ spec:
                 type: object
               mtu:
                 default: 1500
-                description: |-
+                description: >-
                   mtu is the size in bytes of the largest IP packet that a workload may send: at least 68,
                   or 1280 with an IPv6 prefix. It defaults to 1500. With the transport Native, the underlay
                   must carry 54 bytes more. A change applies only to new pods.
@@ -1105,7 +1105,7 @@ spec:
                 type: integer
               multicast:
                 default: None
-                description: |-
+                description: >-
                   multicast selects which frames to several hosts picot carries, also across an external
                   port. With None, the default, it carries none. Groups carries each IPv4 and IPv6 group to
                   the members that joined it by IGMP or MLD, link control groups such as 224.0.0.18 to all
@@ -1117,7 +1117,7 @@ spec:
                 - GroupsAndBroadcasts
                 type: string
               namespaceSelector:
-                description: |-
+                description: >-
                   namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
                   network; {} selects all. Select by kubernetes.io/metadata.name if tenants may edit their
                   Namespace. Endpoints that have joined stay connected when the selector changes.
@@ -1126,7 +1126,7 @@ spec:
                     description: matchExpressions are requirements that the labels
                       of the object must all meet.
                     items:
-                      description: |-
+                      description: >-
                         A label selector requirement is a selector that contains values, a key, and an operator that
                         relates the key and values.
                       properties:
@@ -1135,12 +1135,12 @@ spec:
                             to.
                           type: string
                         operator:
-                          description: |-
+                          description: >-
                             operator represents a key's relationship to a set of values.
                             Valid operators are In, NotIn, Exists and DoesNotExist.
                           type: string
                         values:
-                          description: |-
+                          description: >-
                             values is an array of string values. If the operator is In or NotIn,
                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                             the values array must be empty. This array is replaced during a strategic
@@ -1171,18 +1171,18 @@ spec:
                     e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                     == ''DoesNotExist'')'
               portDriver:
-                default: AFXDP
-                description: |-
-                  portDriver tunes the members' ports. The default, AFXDP, is faster for small packets and
-                  for requests. AFPacket is faster for bulk transfers. A change applies to running pods,
-                  and interrupts their traffic briefly.
+                default: Auto
+                description: >-
+                  portDriver tunes the members' ports. With Auto, the default, picot uses AF_XDP where it
+                  can, which is faster for small packets and for requests. AFPacket is faster for bulk
+                  transfers. A change applies to running pods, and interrupts their traffic briefly.
                 enum:
-                - AFXDP
+                - Auto
                 - AFPacket
                 type: string
               portSecurity:
                 default: MACAndIP
-                description: |-
+                description: >-
                   portSecurity restricts the source addresses of the members, unless spec.grants sets
                   another level. MACAndIP, the default, allows only the endpoint's MAC and IP addresses. MAC
                   allows any IP address, and None allows any MAC too. An endpoint without spec.mac needs None.
@@ -1192,7 +1192,7 @@ spec:
                 - MACAndIP
                 type: string
               prefixes:
-                description: |-
+                description: >-
                   prefixes are the network's IPv4 and IPv6 subnets, such as 10.0.0.0/24 or fd00::/64.
                   picot allocates addresses from them, and answers ARP and NDP only for addresses inside
                   them. Each network, even without IPv6, includes fe80::/10. Without prefixes, picot
@@ -1217,7 +1217,7 @@ spec:
                   rule: self.all(p, !isCIDR(p) || self.exists_one(q, isCIDR(q) &&
                     cidr(p) == cidr(q)))
               routes:
-                description: |-
+                description: >-
                   routes tell the gateway where to send packets for destinations outside the
                   network's prefixes. The route with the longest matching prefix applies. Each
                   route needs a gateway address of its family. With an external port there is no gateway:
@@ -1226,13 +1226,13 @@ spec:
                   description: NetworkRoute is a route of a network's gateway.
                   properties:
                     spread:
-                      description: |-
+                      description: >-
                         spread shares the flows among all next hops that are alive. Set it only for next hops that
                         keep no state: behind NAT or a stateful firewall, a flow breaks when it moves. The default
                         is false.
                       type: boolean
                     to:
-                      description: |-
+                      description: >-
                         to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
                         routes.
                       maxLength: 43
@@ -1246,11 +1246,11 @@ spec:
                         rule: '!isCIDR(self) || !(cidr(self).ip().isLoopback() ||
                           cidr(''224.0.0.0/4'').containsIP(cidr(self).ip()) || cidr(''ff00::/8'').containsIP(cidr(self).ip()))'
                     via:
-                      description: |-
+                      description: >-
                         via lists the next hops: addresses of hosts in the network. One of them gets all packets
                         until it fails, and the others stand by. Their order does not matter.
                       items:
-                        description: |-
+                        description: >-
                           IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                           written as IPv4, not IPv4-mapped.
                         maxLength: 39
@@ -1314,7 +1314,7 @@ spec:
               it.
             properties:
               conditions:
-                description: |-
+                description: >-
                   conditions describe the network's state. Ready is true if the spec is valid and the
                   network has an ID of its own. InUse is true while it has endpoints or reservations, which
                   delay its deletion. PoolFull is true if an address family has no free address. The warning
@@ -1324,19 +1324,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -1344,7 +1344,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -1379,12 +1379,12 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               external:
-                description: |-
+                description: >-
                   external names the device and the VLAN of the external port, which this
                   network owns. No other network can take them.
                 properties:
                   device:
-                    description: |-
+                    description: >-
                       device is the name of a card, bond or bridge on the selected nodes. Without a
                       VLAN, a device that the node itself uses needs sharedWithNode.
                       With sharedWithNode, it defaults to the device that has the node's address.
@@ -1396,7 +1396,7 @@ spec:
                       rule: self.matches('^[^/:[:space:]]+$') && self != '.' && self
                         != '..'
                   vlan:
-                    description: |-
+                    description: >-
                       vlan is the VLAN ID of the link, from 1 to 4094. picot creates the VLAN device itself.
                       If it is unset, picot uses the whole device and adds no tag.
                     format: int32
@@ -1405,19 +1405,15 @@ spec:
                     type: integer
                 type: object
               id:
-                description: |-
+                description: >-
                   id is the network's ID: spec.id, or the one that picot allocated. It never
                   changes, and no other network can take it.
                 format: int32
                 maximum: 16777215
                 minimum: 1
                 type: integer
-              mtu:
-                description: mtu is the MTU in bytes that new pods get.
-                format: int32
-                type: integer
               pools:
-                description: |-
+                description: >-
                   pools count the addresses of each family that the network allocates, IPv4
                   first. They are updated at most every ten seconds.
                 items:
@@ -1435,7 +1431,7 @@ spec:
                       - IPv6
                       type: string
                     free:
-                      description: |-
+                      description: >-
                         free is the number of addresses that can still be allocated to endpoints; it
                         includes learned addresses. At most 2^32 addresses of each range are counted.
                       format: int64
@@ -1449,7 +1445,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               prefixesInUse:
-                description: |-
+                description: >-
                   prefixesInUse are the prefixes in which an endpoint has an address. They are protected
                   against removal.
                 items:

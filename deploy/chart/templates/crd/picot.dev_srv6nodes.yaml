@@ -42,19 +42,19 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           SRv6Node describes how to reach a node in the underlay. It has the same name as
           the Kubernetes Node. picot creates it, unless an administrator has written one.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -64,17 +64,17 @@ spec:
           metadata:
             type: object
           spec:
-            description: |-
+            description: >-
               spec describes how other nodes reach the node. If picot created the object, change it
               with these annotations of the Node: picot.dev/locator, picot.dev/address,
               picot.dev/uplink and picot.dev/next-hop.
             properties:
               addresses:
-                description: |-
+                description: >-
                   addresses lists the node's own addresses in the underlay, with the preferred
                   address first. Without an address, only native SRv6 can reach the node.
                 items:
-                  description: |-
+                  description: >-
                     IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
                     written as IPv4, not IPv4-mapped.
                   maxLength: 39
@@ -93,7 +93,7 @@ spec:
                     belongs in nextHop
                   rule: self.all(a, !isIP(a) || !ip(a).isLinkLocalUnicast())
               locator:
-                description: |-
+                description: >-
                   locator is the node's SRv6 prefix: an IPv6 prefix of 32 to 64 bits. Only picot may use
                   it, and it must not overlap the locator of another node.
                 maxLength: 43
@@ -107,7 +107,7 @@ spec:
                     link-local or multicast'
                   rule: '!isCIDR(self) || cidr(self).ip().isGlobalUnicast()'
               nextHop:
-                description: |-
+                description: >-
                   nextHop is the underlay address through which the other nodes reach this node.
                   It may be link-local. If it is set, each agent installs the route to the locator.
                   Nodes on one link do not need it. Between other nodes, native SRv6 needs a route
@@ -121,19 +121,19 @@ spec:
                     multicast or broadcast'
                   rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
               publicKey:
-                description: |-
+                description: >-
                   publicKey is the output of "picot key" on the node. It is needed only with manifests, where
                   no agent can publish its key in the status. If it is set, the status's key is ignored.
                 pattern: ^([A-Za-z0-9+/]{43}=)?$
                 type: string
               uplink:
-                description: |-
+                description: >-
                   uplink overrides the agent's setting --uplink on this node. It is a list of
                   device names, name patterns or CIDRs, separated by commas.
                 maxLength: 253
                 type: string
               via:
-                description: |-
+                description: >-
                   via lists the SRv6 segment identifiers (IPv6 addresses) that a packet visits, in this
                   order, before it reaches the node. By default packets go directly.
                 items:
@@ -156,7 +156,7 @@ spec:
             description: status is the state of the node.
             properties:
               conditions:
-                description: |-
+                description: >-
                   conditions describe the node's state. Accepted is false if the spec or an annotation of
                   the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
                   false if the node's agent has stopped renewing its Lease. The controller writes them.
@@ -165,19 +165,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -185,7 +185,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -220,18 +220,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               locator:
-                description: |-
+                description: >-
                   locator is the locator in use: the last spec.locator that covered no address
                   of a node, pod or Service. The controller writes it.
                 maxLength: 43
                 type: string
               receives:
-                description: |-
+                description: >-
                   receives describes how the node receives packets. The node's
                   agent writes it.
                 properties:
                   addresses:
-                    description: |-
+                    description: >-
                       addresses lists the addresses at which the other nodes reach this one, with the
                       preferred address first.
                     items:
@@ -241,19 +241,19 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   linkLocal:
-                    description: |-
+                    description: >-
                       linkLocal is the IPv6 link-local address of the node's uplink. Nodes on the same
                       link use it as the next hop for native SRv6.
                     maxLength: 45
                     type: string
                   publicKey:
-                    description: |-
+                    description: >-
                       publicKey is the node's X25519 public key in base64, by which the other nodes recognise
                       it in the handshakes of the UDP transport.
                     maxLength: 44
                     type: string
                   transport:
-                    description: |-
+                    description: >-
                       transport is UDP or Native, after the setting --transport of the node's agent. A node
                       with the other transport does not reach this one. Writing the field changes no transport.
                     enum:
