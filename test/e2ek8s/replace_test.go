@@ -9,6 +9,7 @@ import (
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/test/lab/kubelab"
 )
@@ -68,6 +69,63 @@ func TestRestoreRemovesTheFindingsOfRemovedPods(t *testing.T) {
 	c.Server.Restore(t)
 	c.Server.Restart(t)
 	wantProblemsOf(c, c.N1, "Pod ")
+}
+
+// The backup has no holder of the controller's Lease, so both replicas may lead for a moment after the restore.
+func TestRestoreOfEtcdLosesNoPingAndRepeatsNoID(t *testing.T) {
+	t.Parallel()
+	c := kubelab.NewWith(t, apitest.Options{})
+	c.AddRed()
+	a, b := c.NewPod(c.N1, "a"), c.NewPod(c.N2, "b")
+	c.StartAgents(1)
+	c.Reaches(a, b)
+	ping := startFlood(c, a, b.IP4().String())
+	for _, n := range c.Nodes() {
+		testkit.Must(t, n.Controller.Stop(testkit.Context(t)))
+	}
+	addNetworksWithoutID(c, "saved")
+	c.Server.Stop(t)
+	c.Server.Backup(t)
+	c.Server.Restart(t)
+	for _, n := range c.Nodes() {
+		testkit.Must(t, n.Controller.Launch(t.Context()))
+	}
+	addNetworksWithoutID(c, "lost")
+	wantDistinctIDs(c)
+
+	c.Server.Kill(t)
+	c.Server.Restore(t)
+	c.Server.Restart(t)
+	addNetworksWithoutID(c, "new")
+	wantDistinctIDs(c)
+	c.Reaches(c.NewPod(c.N1, "c"), c.NewPod(c.N2, "d")) // both agents now work with the restored objects
+	ping.end(t)
+}
+
+func addNetworksWithoutID(c *kubelab.Cluster, prefix string) {
+	c.T.Helper()
+	const network = "{apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: %s}, spec: {namespaceSelector: {}}}"
+	for i := range 10 {
+		name := fmt.Sprint(prefix, i)
+		c.Eventually("the Network "+name, func() error { return c.WriteManifest(name, fmt.Sprintf(network, name)) })
+	}
+}
+
+// wantDistinctIDs waits until each Network has an ID of its own.
+func wantDistinctIDs(c *kubelab.Cluster) {
+	c.T.Helper()
+	c.Eventually("an ID for each Network", func() error {
+		var list v1alpha1.NetworkList
+		c.Read("/apis/"+v1alpha1.APIVersion+"/networks", &list)
+		taken := map[int32]bool{}
+		for _, n := range list.Items {
+			if n.Status.ID == 0 || taken[n.Status.ID] {
+				return fmt.Errorf("the ID %d of %s is missing or repeated", n.Status.ID, n.Name)
+			}
+			taken[n.Status.ID] = true
+		}
+		return nil
+	})
 }
 
 // While a webhook that fails closed refuses all writes, the agents log its name, and "kubectl picot status" names

@@ -22,9 +22,6 @@ type APIServer interface {
 	// WriteControllerKubeconfig writes a kubeconfig file with a token of the controller's service account. The
 	// file names the same server as the kubeconfig file "like".
 	WriteControllerKubeconfig(ctx context.Context, file, like string) error
-	// ReleaseControllerLease marks the controller's Lease as just released, if no replica has ever held it. The first
-	// replica then starts at once, as after a rollout. If that fails, the replica only starts later.
-	ReleaseControllerLease(ctx context.Context)
 	// Address returns the host and port of the server that a kubeconfig file names.
 	Address(kubeconfig string) (string, error)
 }

@@ -58,7 +58,6 @@ func sharedArgs(agent []string) (args []string) {
 // of the controller. They do that once, so a replica that the caller has stopped stays stopped.
 func (n *Node) Launch(ctx context.Context) error {
 	if n.Controller != nil && n.Controller.spawned == 0 && n.lab.replicas.Add(1) <= controllerReplicas {
-		n.lab.api.ReleaseControllerLease(ctx)
 		if err := n.Controller.Launch(ctx); err != nil {
 			return err
 		}

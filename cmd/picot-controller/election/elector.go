@@ -3,19 +3,17 @@
 // Package election elects the active replica of a controller with client-go's leaderelection. No other package
 // imports that library, because it takes minutes to compile.
 //
-// The library decides who holds the Lease, but does not promise that only one process works. This package adds three
-// rules, so that two replicas never work at the same time:
+// The guarantee is the library's: if the Lease is deleted or etcd is restored, two replicas may work for a few
+// seconds. This package adds three rules:
 //
-//   - A term ends [lease.Times].Renew after the last successful renewal was sent, and at once if the Lease is deleted,
-//     taken or rolled back. Each request of the term checks that, so a process that was paused sends no further one.
-//   - A term starts only when this process has watched the Lease for [lease.Times].Duration without a sign of another
-//     holder. The library takes a missing or restored Lease at once, while the last leader may still work.
-//   - A leader releases the Lease only after its work has stopped. Its successor need not wait then. The library's
-//     ReleaseOnCancel does not wait for the work.
+//   - Each request of a term checks that the Lease is still valid, so a process that was paused sends no further one.
+//   - A restore of etcd ends the term, so that the next one reads all objects again.
+//   - A leader releases the Lease only after its work has stopped. The library's ReleaseOnCancel does not wait for it.
 package election
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -27,6 +25,8 @@ import (
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/lease"
 )
+
+var errTermEnded = errors.New("this replica is no longer the leader")
 
 // elector implements [lease.Elector].
 type elector struct {
@@ -81,34 +81,36 @@ func (e *elector) Run(ctx context.Context, lead func(ctx context.Context)) {
 	e.release(context.WithoutCancel(ctx))
 }
 
-// serve waits for the start of the current tenure, and runs lead until that tenure or ctx ends.
+// serve runs lead until ctx ends, the Lease is no longer valid, or etcd is restored.
 func (e *elector) serve(ctx context.Context, lead func(ctx context.Context)) {
-	t := e.currentTenure()
-	if t.check() != nil {
+	if ctx.Err() != nil || e.remaining() <= 0 {
 		return
 	}
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	term, end := context.WithCancel(ctx)
 	defer end()
+	// A process that was paused may send a request before its timers fire.
+	check := func() error {
+		if e.remaining() > 0 {
+			return nil
+		}
+		end()
+		return errTermEnded
+	}
 	restored := e.Client.Restored()
 	watcher.Go(func() {
-		defer end()
-		select {
-		case <-restored: // the next term begins without the caches and versions of this one
-			e.Log.Warn(restoredMessage)
-		case <-t.ended:
-		case <-term.Done():
+		for term.Err() == nil && check() == nil {
+			select {
+			case <-restored:
+				e.Log.Warn("the API server returned to an older state, as after a restore of etcd from a backup: reading all objects again")
+				end()
+			case <-time.After(e.remaining()):
+			case <-term.Done():
+			}
 		}
 	})
-	if wait := time.Until(t.start); wait > 0 {
-		e.Log.Info("acquired the Lease; waiting until any earlier leader has stopped", "lease", e.Name, "wait", wait.Round(time.Second))
-		retry.Sleep(term, wait)
-	}
-	if term.Err() != nil || t.check() != nil {
-		return
-	}
 	e.Log.Info("elected", "lease", e.Name)
-	lead(client.WithGuard(term, t.check))
+	lead(client.WithGuard(term, check))
 	e.Log.Info("no longer elected", "lease", e.Name)
 }

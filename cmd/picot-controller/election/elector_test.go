@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -21,14 +22,15 @@ import (
 	"picot.dev/picot/k8s/lease"
 )
 
-// cluster runs replicas on a simulated API server, and fails the test if two of them work at the same time.
+// cluster runs replicas on a simulated API server.
 type cluster struct {
 	t        *testing.T
 	server   *apisim.Server
 	replicas []*replica
+	overlap  bool // whether two replicas may work at the same time
 
 	mu     sync.Mutex
-	active *replica
+	active []*replica
 	terms  int
 }
 
@@ -78,23 +80,24 @@ func (c *cluster) start() *replica {
 
 func (c *cluster) work(r *replica, term context.Context) {
 	c.mu.Lock()
-	if c.active != nil {
-		c.t.Errorf("%s starts while %s works", r.Identity(), c.active.Identity())
+	if len(c.active) > 0 && !c.overlap {
+		c.t.Errorf("%s starts while %s works", r.Identity(), c.active[0].Identity())
 	}
-	c.active, r.term = r, term
+	c.active = append(c.active, r)
+	r.term = term
 	c.terms++
 	c.mu.Unlock()
 	<-term.Done()
 	time.Sleep(stopTime)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.active = nil
+	c.active = slices.DeleteFunc(c.active, func(x *replica) bool { return x == r })
 }
 
-func (c *cluster) state() (active *replica, terms int) {
+func (c *cluster) state() (active []*replica, terms int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.active, c.terms
+	return slices.Clone(c.active), c.terms
 }
 
 // leaderAfter lets simulated time pass, and returns the replica that then works.
@@ -102,17 +105,17 @@ func (c *cluster) leaderAfter(d time.Duration) *replica {
 	c.t.Helper()
 	time.Sleep(d)
 	active, _ := c.state()
-	if active == nil {
-		c.t.Fatalf("no replica works after %v", d)
+	if len(active) != 1 {
+		c.t.Fatalf("%d replicas work after %v, want 1", len(active), d)
 	}
-	return active
+	return active[0]
 }
 
 func (c *cluster) stored() *coordinationv1.Lease {
 	return apisim.All[*coordinationv1.Lease](c.server)[0].DeepCopy()
 }
 
-func TestNeverTwoLeadersAfterARestore(t *testing.T) {
+func TestOneLeaderRemainsAfterARestore(t *testing.T) {
 	// Each function prepares a fault, and returns the function that causes it.
 	faults := map[string]func(c *cluster) func(){
 		"the Lease is deleted": func(c *cluster) func() {
@@ -156,12 +159,17 @@ func TestNeverTwoLeadersAfterARestore(t *testing.T) {
 		for _, cut := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, leader cut off %t", name, cut), func(t *testing.T) {
 				simulate(t, func(_ *testing.T, c *cluster) {
+					c.overlap = true
 					cause := prepare(c)
 					c.start()
 					c.start()
 					c.leaderAfter(time.Minute).link.Set(apisim.Faults{Cut: cut})
 					cause()
 					c.start() // this replica has never seen the leader
+					time.Sleep(lease.DefaultTimes().Duration)
+					if active, _ := c.state(); len(active) > 1 {
+						c.t.Errorf("%d replicas still work when the old Lease has expired", len(active))
+					}
 					c.leaderAfter(time.Minute)
 				})
 			})
@@ -169,14 +177,12 @@ func TestNeverTwoLeadersAfterARestore(t *testing.T) {
 	}
 }
 
-// For hours of simulated time, the test delays and loses requests, replaces replicas and restores old backups.
+// For hours of simulated time, the test delays and loses requests, replaces replicas and stops the API server.
 func TestNeverTwoLeaders(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		running := []*replica{c.start(), c.start(), c.start()}
-		restore := c.server.Backup()
 		rounds := testkit.Size(200, 2000)
 		for range rounds {
-			next := c.server.Backup()
 			for _, r := range running {
 				faults := []apisim.Faults{{}, {}, {Cut: true}, {Loss: 0.3}, {Delay: rand.N(6 * time.Second)}}
 				r.link.Set(faults[rand.N(len(faults))])
@@ -187,11 +193,9 @@ func TestNeverTwoLeaders(t *testing.T) {
 				running[i].stop()
 				running[i] = c.start()
 			case 1:
-				start := c.server.Stop() // a restore takes the API server down
+				start := c.server.Stop()
 				time.Sleep(lease.DefaultTimes().Renew)
 				start()
-				restore()
-				restore = next
 			}
 		}
 		if _, terms := c.state(); terms < rounds/10 {
@@ -222,17 +226,25 @@ func TestSuccessorStartsInTime(t *testing.T) {
 	}
 }
 
-func TestReplicaThatStillWaitsDoesNotReleaseTheLease(t *testing.T) {
+func TestFirstLeaderStartsAtOnce(t *testing.T) {
 	simulate(t, func(_ *testing.T, c *cluster) {
 		c.start()
-		c.leaderAfter(time.Minute).link.Set(apisim.Faults{Cut: true})
-		c.server.Delete(c.stored())
-		second := c.start()
-		time.Sleep(time.Second)
-		second.stop()
 		c.start()
-		c.leaderAfter(time.Minute)
+		c.leaderAfter(time.Second)
 	})
+}
+
+func TestLeaderContinuesSoonAfterAnOutage(t *testing.T) {
+	for _, outage := range []time.Duration{10 * time.Second, time.Minute} {
+		simulate(t, func(_ *testing.T, c *cluster) {
+			r := c.start()
+			c.leaderAfter(time.Minute)
+			r.link.Set(apisim.Faults{Cut: true})
+			time.Sleep(outage)
+			r.link.Set(apisim.Faults{})
+			c.leaderAfter(9 * time.Second) // a request may have to time out, and the next attempt follows within 4.4 s
+		})
+	}
 }
 
 func TestTermEndsAfterARestoreButNotAfterAnEdit(t *testing.T) {
@@ -266,7 +278,10 @@ func TestPausedLeaderSendsNoRequest(t *testing.T) {
 		term := context.WithoutCancel(r.term)
 		_, err := leases.Get(term, "lease", metav1.GetOptions{})
 		testkit.Must(t, err)
-		r.currentTenure().until.Store(new(time.Now()))
+		time.Sleep(time.Second) // no renewal is due now
+		r.mu.Lock()
+		r.validUntil = time.Now()
+		r.mu.Unlock()
 		if err := leases.Delete(term, "lease", metav1.DeleteOptions{}); !errors.Is(err, errTermEnded) {
 			t.Errorf("got %v, want %v", err, errTermEnded)
 		}

@@ -19,21 +19,17 @@ import (
 	"picot.dev/picot/k8s/lease"
 )
 
-const restoredMessage = "the API server returned to an older state, as after a restore of etcd from a backup: reading all objects again"
-
 // releaseTimeout limits how long a replica that exits waits for the API server.
 const releaseTimeout = 2 * time.Second
 
 // lock is the library's access to the Lease. Unlike resourcelock.LeaseLock it writes annotations, keeps the errors
-// for the replica's findings, and derives each [tenure] from the answers. One goroutine at a time may send requests.
+// for the replica's findings, and knows how long the Lease is valid. One goroutine at a time may send requests.
 type lock struct {
 	lease.Election
 
 	mu                sync.Mutex
 	stored            *coordinationv1.Lease // the last answer; it has no version if the Lease is missing
-	asked             time.Time             // when the request for that answer was sent
-	safeFrom          time.Time             // when any other leader has stopped, unless the Lease shows one again
-	tenure            *tenure               // the latest one; nil before the first
+	validUntil        time.Time             // when this process must stop leading, unless it renews the Lease
 	readErr, writeErr error
 }
 
@@ -70,10 +66,11 @@ func (k *lock) Holder() (identity string, err error) {
 	return holderOf(k.stored), err
 }
 
-func (k *lock) currentTenure() *tenure {
+// remaining returns how long this process may still lead.
+func (k *lock) remaining() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.tenure
+	return time.Until(k.validUntil)
 }
 
 // withTimeout limits one request, so that a leader has the time for a second attempt.
@@ -85,69 +82,33 @@ func (k *lock) withTimeout(ctx context.Context) (context.Context, context.Cancel
 func (k *lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	ctx, cancel := k.withTimeout(ctx)
 	defer cancel()
-	sent := time.Now()
 	l, err := k.Client.Leases(k.Namespace).Get(ctx, k.Name, metav1.GetOptions{})
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch {
 	case apierrors.IsNotFound(err):
-		k.noteRead(k.missing(), sent)
+		k.noteRead(k.missing())
 		return nil, nil, err
 	case err != nil:
 		k.readErr = err
 		return nil, nil, err
 	}
-	k.noteRead(l, sent)
+	k.noteRead(l)
 	return resourcelock.LeaseSpecToLeaderElectionRecord(&l.Spec), []byte(l.ResourceVersion + " " + holderOf(l)), nil
 }
 
-// noteRead decides whether a Lease that was read leaves room for another leader. Hold k.mu.
-func (k *lock) noteRead(l *coordinationv1.Lease, sent time.Time) {
-	holder := holderOf(l)
-	sameHolder := holder == holderOf(k.stored)
-	unchanged := sameHolder && l.ResourceVersion == k.stored.ResourceVersion
-	// Only a restore of etcd lowers the version of an object.
-	older := l.ResourceVersion != "" && model.Revision(l.ResourceVersion) < model.Revision(k.stored.ResourceVersion)
-	k.noteAnswer(l, sent)
-	switch {
-	case unchanged:
-	case older:
-		k.Log.Warn(restoredMessage)
-		k.interrupt()
-	case sameHolder && holder == k.Identity(): // the answer to a renewal was lost
-	case k.justReleased(l):
-		k.interrupt()
-		k.safeFrom = time.Now()
-	default:
-		k.interrupt()
+// noteRead stores a Lease that was read. Hold k.mu.
+func (k *lock) noteRead(l *coordinationv1.Lease) {
+	// A restore of etcd lowers the version of the Lease, or removes the Lease.
+	if model.Revision(l.ResourceVersion) < model.Revision(k.stored.ResourceVersion) {
+		k.Client.NoteRestore(k.Client.Restored())
+	}
+	if holderOf(l) != k.Identity() && l.ResourceVersion != k.stored.ResourceVersion {
+		k.validUntil = time.Time{}
 		k.writeErr = nil // this process need not write while another one does
 	}
-}
-
-// noteAnswer stores the Lease from an answer. During a long gap between two answers, another process may have been
-// elected, and a restore of etcd may have hidden that. Hold k.mu.
-func (k *lock) noteAnswer(l *coordinationv1.Lease, sent time.Time) {
-	if time.Since(k.asked) >= k.Times.Renew {
-		k.interrupt()
-	}
-	k.stored, k.asked = l, sent
+	k.stored = l
 	k.readErr = nil
-}
-
-// interrupt ends the tenure, and delays the next one, because another process may be the leader now. Hold k.mu.
-func (k *lock) interrupt() {
-	k.safeFrom = time.Now().Add(k.Times.Duration)
-	if k.tenure != nil {
-		k.tenure.end()
-	}
-}
-
-// justReleased reports whether a leader released the Lease so recently that this state cannot come from a backup.
-// If the clocks of the nodes differ, the successor only starts later.
-func (k *lock) justReleased(l *coordinationv1.Lease) bool {
-	s := l.Spec
-	released := holderOf(l) == "" && s.RenewTime != nil && ptr.Deref(s.LeaseDurationSeconds, 0) == 1
-	return released && time.Since(s.RenewTime.Time).Abs() < k.Times.Renew
 }
 
 // Create implements resourcelock.Interface.
@@ -169,14 +130,10 @@ func (k *lock) Update(ctx context.Context, r resourcelock.LeaderElectionRecord) 
 	if err != nil {
 		return err
 	}
-	k.noteAnswer(l, sent)
-	// The tenure counts from before the request, because the answer can arrive long after the write.
-	until := sent.Add(k.Times.Renew)
-	if k.tenure.check() == nil {
-		k.tenure.extend(until)
-	} else {
-		k.tenure = newTenure(k.safeFrom, until)
-	}
+	k.stored = l
+	k.readErr = nil
+	// The time counts from before the request, because the answer can arrive long after the write.
+	k.validUntil = sent.Add(k.Times.Renew)
 	return nil
 }
 
@@ -194,19 +151,16 @@ func (k *lock) write(ctx context.Context, r resourcelock.LeaderElectionRecord) (
 	return k.Client.Leases(k.Namespace).Update(ctx, l, metav1.UpdateOptions{})
 }
 
-// release tells the next holder that no process leads, with the record that the library would write. If an earlier
-// leader may still work, it lets the Lease expire instead.
+// release tells the next holder that no process leads, with the record that the library would write.
 func (k *lock) release(ctx context.Context) {
-	t := k.currentTenure()
-	if t.check() != nil || time.Now().Before(t.start) {
+	if k.remaining() <= 0 {
 		return
 	}
-	defer t.end()
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
 	// The last renewal may have been cancelled after it took effect.
 	last, _, err := k.Get(ctx)
-	if err != nil || t.check() != nil {
+	if err != nil || last.HolderIdentity != k.Identity() {
 		return
 	}
 	now := metav1.Now()

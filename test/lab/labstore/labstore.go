@@ -9,10 +9,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
-	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -88,17 +86,6 @@ func (o *Store) WriteControllerKubeconfig(ctx context.Context, file, like string
 		config.AuthInfos[user] = &clientcmdapi.AuthInfo{Token: answer.Status.Token}
 	}
 	return clientcmd.WriteToFile(*config, file)
-}
-
-// ReleaseControllerLease implements [lab.APIServer].
-func (o *Store) ReleaseControllerLease(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // some tests start their nodes while the server is down
-	defer cancel()
-	released := &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: "picot-controller"},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: new(""), LeaseDurationSeconds: new(int32(1)), RenewTime: new(metav1.NowMicro())},
-	}
-	_, _ = o.client.Leases(v1alpha1.SystemNamespace).Create(ctx, released, metav1.CreateOptions{})
 }
 
 // Write creates the object in a YAML manifest, or updates the spec of the existing object.
