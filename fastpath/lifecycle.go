@@ -63,7 +63,7 @@ func (e *Engine) launch() error {
 	for i, w := range e.workers {
 		ready[i] = make(chan error, 1)
 		go func() {
-			w.run(ready[i])
+			offMainThread(func() { w.run(ready[i]) })
 			ended <- struct{}{}
 		}()
 	}

@@ -66,6 +66,7 @@ until an agent runs again. "picot cleanup" removes everything.`,
 // trial period that follows an upgrade.
 func runAgent(ctx context.Context, s *settings.Settings) error {
 	s.InSync = agent.ReduceMemory
+	supervise.RestoreName()
 	s.Pulse = supervise.Pulse()
 	s.LastFailure = supervise.LastFailure()
 	signals := catchSignals()

@@ -93,6 +93,10 @@ func TestHungAgentIsReplaced(t *testing.T) {
 
 	stopped := first()
 	stuck := second()
+	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", stuck))
+	if string(name) != "picot\n" {
+		t.Errorf("ps shows the agent as %q, want picot (error: %v)", name, err)
+	}
 	began := time.Now()
 	testkit.Pause(t, stopped)
 	stopWorker(t, stuck)

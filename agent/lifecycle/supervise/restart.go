@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"syscall"
 	"time"
@@ -35,6 +36,15 @@ var ErrPrinted = errors.New("see the line above")
 
 // IsChild reports whether [Run] started this process.
 func IsChild() bool { return os.Getenv(childKey) != "" }
+
+// RestoreName names the threads of this process after its program. The kernel names them "exe" if this package
+// has started the process. Call it before the workers name their threads.
+func RestoreName() {
+	names, _ := filepath.Glob("/proc/self/task/*/comm") // the pattern is valid
+	for _, name := range names {
+		_ = os.WriteFile(name, []byte(filepath.Base(os.Args[0])), 0) // a wrong name is harmless
+	}
+}
 
 // LastFailure returns how the agent before this one ended, if [Run] has restarted it. Otherwise it returns "".
 func LastFailure() string { return os.Getenv(failureKey) }

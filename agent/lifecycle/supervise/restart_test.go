@@ -96,3 +96,17 @@ func TestAgentOfAPodEndsInOrder(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestChildHasTheNameOfItsProgram(t *testing.T) {
+	if !IsChild() {
+		if err := runChild(t.Context(), []string{"-test.run=^" + t.Name() + "$"}, nil); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	RestoreName()
+	name, err := os.ReadFile("/proc/self/comm")
+	if string(name) != "supervise.test\n" {
+		t.Errorf("the child is named %q, want supervise.test (error: %v)", name, err)
+	}
+}
