@@ -13,11 +13,14 @@ import (
 	"sync"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/diag/show"
+	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -139,6 +142,47 @@ func TestATypoGetsOneError(t *testing.T) {
 				t.Errorf("got the output %q and the error %v, want only the error %s", out, err, want)
 			}
 		})
+	}
+}
+
+func TestUnknownLetterGetsNoHint(t *testing.T) {
+	_, _, err := runPlugin(t, "trace", "-o", "yaml")
+	if err == nil || strings.Contains(err.Error(), "did you mean") {
+		t.Errorf("got %v, want an error without a hint", err)
+	}
+}
+
+func TestPluginHasTheFlagVersion(t *testing.T) {
+	out, _, err := runPlugin(t, "--version")
+	want := "kubectl picot " + cli.ReadVersion().String() + "\n"
+	if out != want {
+		t.Errorf("got %q, want %q (error: %v)", out, want, err)
+	}
+}
+
+// With --wait, status repeats its requests, and a large cluster has 150,000 pods.
+func TestStatusDoesNotListAllPods(t *testing.T) {
+	set := appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: "picot-agent"}}
+	set.Spec.UpdateStrategy.RollingUpdate = &appsv1.RollingUpdateDaemonSet{MaxSurge: new(intstr.FromInt32(1))}
+	pod := runningPod("agent1", "node1")
+	pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: set.Name, Controller: new(true)}}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		query := r.URL.Query()
+		switch {
+		case query.Get("labelSelector") == agentLabel && strings.HasSuffix(r.URL.Path, "/pods"):
+			answerWith(w, corev1.PodList{Items: []corev1.Pod{pod}})
+		case strings.HasSuffix(r.URL.Path, "/daemonsets"):
+			answerWith(w, appsv1.DaemonSetList{Items: []appsv1.DaemonSet{set}})
+		case r.URL.Path == "/api/v1/pods" && !query.Has("fieldSelector"):
+			t.Errorf("status lists all pods: %s", r.URL)
+		default:
+			answerWith(w, metav1.List{})
+		}
+	}))
+	defer server.Close()
+	_, _, err := runPlugin(t, "status", "--server="+server.URL)
+	if !errors.Is(err, ErrReported) {
+		t.Errorf("got %v, want the report of a cluster without a controller", err)
 	}
 }
 

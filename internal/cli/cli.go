@@ -38,7 +38,7 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 		}
 	}
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
-	if !ok {
+	if !ok || unknown.GetSpecifiedShortnames() != "" { // a single letter is similar to every short name
 		return err
 	}
 	var names []string
