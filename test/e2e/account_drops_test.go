@@ -16,8 +16,12 @@ import (
 // When the agent drops a frame at a workload port, it counts the frame under the right drop reason. The accounting
 // check fails if a frame is not counted.
 func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
+	testEveryFrameIsAccountedForByItsReason(t, defaults)
+}
+
+func testEveryFrameIsAccountedForByItsReason(t *testing.T, options lab.Options) {
 	t.Parallel()
-	s := newOpenSite(t)
+	s := newOpenSite(t, options)
 	s.reachAll()
 	before := s.still(s.n1)
 	s.base[s.n1] = before
@@ -101,7 +105,7 @@ func TestEveryFrameIsAccountedForByItsReason(t *testing.T) {
 func TestAccountOfGuestsThatSendWhileTheirPortsOpen(t *testing.T) {
 	t.Parallel()
 	const guests, frames = 6, 200
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	n := c.node(lab.NodeOptions{})
 	var vms []*guest
 	for i := range guests {

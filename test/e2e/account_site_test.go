@@ -44,27 +44,27 @@ const patience = 4 * time.Minute
 // waits that long.
 const pingPatience = "60"
 
-func newSite(t *testing.T, o ...lab.NodeOptions) *site {
+func newSite(t *testing.T, options lab.Options, o ...lab.NodeOptions) *site {
 	t.Helper()
-	s := buildSite(t, o...)
+	s := buildSite(t, options, o...)
 	s.startAll()
 	return s
 }
 
 // newOpenSite is like newSite, but its pods have no port security.
-func newOpenSite(t *testing.T, o ...lab.NodeOptions) *site {
+func newOpenSite(t *testing.T, options lab.Options, o ...lab.NodeOptions) *site {
 	t.Helper()
-	s := buildSite(t, o...)
+	s := buildSite(t, options, o...)
 	s.withoutPortSecurity()
 	s.startAll()
 	return s
 }
 
 // buildSite is like newSite, but does not start the agents.
-func buildSite(t *testing.T, o ...lab.NodeOptions) *site {
+func buildSite(t *testing.T, options lab.Options, o ...lab.NodeOptions) *site {
 	t.Helper()
 	testkit.RequireRoot(t)
-	s := &site{cluster: *newCluster(t, lab.Shared), base: map[*lab.Node]lab.Sample{}}
+	s := &site{cluster: *newCluster(t, options, lab.Shared), base: map[*lab.Node]lab.Sample{}}
 	o = append(o, lab.NodeOptions{}, lab.NodeOptions{})
 	for i, n := range []**lab.Node{&s.n1, &s.n2} {
 		var err error

@@ -28,16 +28,16 @@ type duo struct {
 	a, b, c, d *lab.Pod
 }
 
-func newDuo(t *testing.T, spec string, pod func(*lab.PodOptions)) *duo {
+func newDuo(t *testing.T, options lab.Options, spec string, pod func(*lab.PodOptions)) *duo {
 	t.Helper()
-	return newDuoWith(t, []string{"10.0.0.0/24", "fd00:10::/64"}, spec, pod)
+	return newDuoWith(t, options, []string{"10.0.0.0/24", "fd00:10::/64"}, spec, pod)
 }
 
 // newDuoWith is like newDuo, but the caller chooses the network's prefixes.
-func newDuoWith(t *testing.T, prefixes []string, spec string, pod func(*lab.PodOptions)) *duo {
+func newDuoWith(t *testing.T, options lab.Options, prefixes []string, spec string, pod func(*lab.PodOptions)) *duo {
 	t.Helper()
 	testkit.RequireTool(t, "arping", "ndisc6", "ping")
-	d := &duo{Lab: newLab(t, lab.Routed), t: t}
+	d := &duo{Lab: newLab(t, options), t: t}
 	testkit.Must(t, d.AddNetwork("red", 100, prefixes, spec))
 	var err error
 	for i, n := range []**lab.Node{&d.n1, &d.n2} {
@@ -153,7 +153,7 @@ func (d *duo) watchOthers() {
 
 func TestAddressResolutionToolsAreAnswered(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	d.watchOthers()
 	for _, to := range []*lab.Pod{d.b, d.c} {
 		v4, v6 := to.IP4().String(), to.IP6().String()
@@ -189,7 +189,7 @@ func TestAddressResolutionToolsAreAnswered(t *testing.T) {
 // No ping is lost when the sender's neighbour entry is deleted repeatedly.
 func TestNeighbourFlushUnderTraffic(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	d.watchOthers()
 	for _, to := range []string{d.b.IP4().String(), d.c.IP4().String(), d.b.IP6().String(), d.c.IP6().String()} {
 		done := make(chan error, 1)
@@ -226,7 +226,7 @@ func TestNeighbourFlushUnderTraffic(t *testing.T) {
 // traffic. The kernel's unicast probes reach the pod that owns the address.
 func TestReachabilityIsConfirmed(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	d.watchOthers()
 	for _, family := range []string{"ipv4", "ipv6"} {
 		for name, value := range map[string]string{
@@ -267,7 +267,7 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 	t.Parallel()
 	for _, optimistic := range []bool{false, true} {
 		t.Run(fmt.Sprintf("optimistic=%t", optimistic), func(t *testing.T) {
-			d := newDuo(t, "", func(o *lab.PodOptions) { o.DAD = true })
+			d := newDuo(t, defaults, "", func(o *lab.PodOptions) { o.DAD = true })
 			if optimistic {
 				for _, p := range d.Pods() {
 					d.run(p, "sysctl", "-qw", "net.ipv6.conf."+lab.PodDevice+".optimistic_dad=1")
@@ -324,7 +324,7 @@ func TestDuplicateIsToldAndTheOwnerNever(t *testing.T) {
 // that advertisement only to the port from which the probe came.
 func TestDADAnswerGoesToAllNodesOnThatPortOnly(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	var captures []*capture
 	for _, p := range d.Pods() {
 		captures = append(captures, startCapture(t, p.Netns(), lab.PodDevice))
@@ -415,7 +415,7 @@ func putICMP6Sum(f []byte) {
 // The agent counts a Neighbor Solicitation with a malformed option as a drop, and does not answer it.
 func TestMalformedNDIsCountedAndHarmless(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	c := startCapture(t, d.a.Netns(), lab.PodDevice)
 	base := solicitation(t, d.a.MAC, d.a.IP6(), d.b.IP6(), true)
 	zero := append([]byte{}, base...)
@@ -465,8 +465,12 @@ func (d *duo) waitDrops(n *lab.Node, p *lab.Pod, reason string, want uint64) {
 // A unicast ARP request or Neighbor Solicitation gets exactly one reply, which comes from the pod that owns the
 // address.
 func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
+	testUnicastRequestGetsExactlyTheOwnersReply(t, defaults)
+}
+
+func testUnicastRequestGetsExactlyTheOwnersReply(t *testing.T, options lab.Options) {
 	t.Parallel()
-	d := newDuo(t, "portSecurity: MAC", nil)
+	d := newDuo(t, options, "portSecurity: MAC", nil)
 	// Delay the pod's own neighbour probes, because their replies would count too.
 	testkit.Must(t, d.a.Sysctl("net.ipv4.neigh.eth0.delay_first_probe_time=3600", "net.ipv6.neigh.eth0.delay_first_probe_time=3600"))
 	d.watchOthers()
@@ -514,7 +518,7 @@ func TestUnicastRequestGetsExactlyTheOwnersReply(t *testing.T) {
 // The agent does not answer ARP requests for a pod while the link of that pod is down.
 func TestOwnerDownIsSilent(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	d.arping(d.a, d.b, 1)
 	d.run(d.b, "ip", "link", "set", lab.PodDevice, "down")
 	_, err := d.n1.WaitStatus(testkit.Context(t), func(s status.Status) error {
@@ -535,7 +539,7 @@ func TestOwnerDownIsSilent(t *testing.T) {
 // pod, although their neighbour caches would keep the old MAC for an hour.
 func TestMovedAddressIsReachedThoughCachesHaveTheOldMAC(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	v4, v6 := d.b.IP4().String(), d.b.IP6().String()
 	others := []*lab.Pod{d.a, d.c, d.d}
 	for _, p := range others {
@@ -567,7 +571,7 @@ func TestMovedAddressIsReachedThoughCachesHaveTheOldMAC(t *testing.T) {
 // The reply to an ARP request has the same VLAN tags as the request.
 func TestTaggedRequestGetsTheSameTags(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	c := startCapture(t, d.a.Netns(), lab.PodDevice)
 	for _, tags := range [][]byte{{0x81, 0, 0, 100}, {0x88, 0xa8, 0, 5, 0x81, 0, 0, 7}} {
 		arp := append(macBytes(t, "ff:ff:ff:ff:ff:ff"), macBytes(t, d.a.MAC)...)

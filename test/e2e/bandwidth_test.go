@@ -13,7 +13,7 @@ import (
 // podsWith starts pod1 and pod2 on one node and pod3 on another. spec is added to the endpoint of pod2, and
 // networkSpec to the Network.
 func podsWith(t *testing.T, networkSpec, spec string) (c *cluster, local, pod, remote *lab.Pod) {
-	c = newCluster(t, lab.Routed)
+	c = newCluster(t, defaults, lab.Routed)
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, networkSpec))
 	n := c.node(lab.NodeOptions{Args: []string{"--workers=2"}})
 	local, remote = c.pod(n, 1), c.pod(c.node(lab.NodeOptions{}), 3)
@@ -31,7 +31,7 @@ func podsWith(t *testing.T, networkSpec, spec string) (c *cluster, local, pod, r
 
 // withEachDriver runs a test once for each port driver, and passes it the Network spec that selects the driver.
 func withEachDriver(t *testing.T, test func(t *testing.T, networkSpec string)) {
-	for driver, spec := range map[string]string{"af_xdp": "portDriver: AFXDP", "af_packet": "portDriver: AFPacket"} {
+	for driver, spec := range map[string]string{"af_xdp": "portDriver: Auto", "af_packet": "portDriver: AFPacket"} {
 		t.Run(driver, func(t *testing.T) {
 			t.Parallel()
 			test(t, spec)

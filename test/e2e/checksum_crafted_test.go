@@ -74,7 +74,7 @@ func sctp(port uint16, crc uint32, data string) []byte {
 // picot leaves any other value unchanged, even a wrong one. tshark verifies the CRCs.
 func TestSCTPZeroCRCIsCompleted(t *testing.T) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, defaults)
 	pods := c.Pods()
 	for _, to := range []*lab.Pod{pods[1], pods[3]} {
 		k := c.dump(to, lab.PodDevice, "ip proto 132 or ip6 proto 132")
@@ -125,7 +125,7 @@ func isIP(b []byte, protocol byte) bool {
 // datagram.
 func TestFragmentsPassUntouched(t *testing.T) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, defaults)
 	pods := c.Pods()
 	for _, to := range []*lab.Pod{pods[1], pods[2]} {
 		var want [][]byte

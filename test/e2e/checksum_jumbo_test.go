@@ -15,16 +15,20 @@ import (
 // Frames that span several buffers arrive complete and with correct checksums, within a node and between nodes. Each
 // agent has two workers and four uplink queues.
 func TestChecksumsOfJumboFrames(t *testing.T) {
-	t.Parallel()
-	t.Run("frames of 9000 bytes", func(t *testing.T) { checksumsOfJumboFrames(t, 9000, 8900) })
-	// This MTU exceeds the largest frame that picot can send, so picot must segment the TCP packets.
-	t.Run("frames of 65000 bytes", func(t *testing.T) { checksumsOfJumboFrames(t, 65100, 65000) })
+	testChecksumsOfJumboFrames(t, defaults)
 }
 
-func checksumsOfJumboFrames(t *testing.T, underlay, mtu int) {
+func testChecksumsOfJumboFrames(t *testing.T, options lab.Options) {
+	t.Parallel()
+	t.Run("frames of 9000 bytes", func(t *testing.T) { checksumsOfJumboFrames(t, options, 9000, 8900) })
+	// This MTU exceeds the largest frame that picot can send, so picot must segment the TCP packets.
+	t.Run("frames of 65000 bytes", func(t *testing.T) { checksumsOfJumboFrames(t, options, 65100, 65000) })
+}
+
+func checksumsOfJumboFrames(t *testing.T, options lab.Options, underlay, mtu int) {
 	t.Parallel()
 	testkit.RequireTool(t, "nstat")
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, options, lab.Routed)
 	// The devices get the full MTU, also where no Network may have it.
 	spec := fmt.Sprintf("mtu: %d", min(mtu, fastpath.MaxMTU))
 	c.must(c.AddNetwork("jumbo", 200, []string{"10.9.0.0/24", "fd00:9::/64"}, spec))

@@ -19,9 +19,13 @@ import (
 // With the kernel's default offload settings, a pod leaves the computation of checksums to its device. The pod's TCP
 // and UDP packets must arrive without checksum errors, on the same node and on another node.
 func TestChecksumsOfStacksAtDefaultOffloads(t *testing.T) {
+	testChecksumsOfStacksAtDefaultOffloads(t, defaults)
+}
+
+func testChecksumsOfStacksAtDefaultOffloads(t *testing.T, options lab.Options) {
 	t.Parallel()
 	testkit.RequireTool(t, "nstat", "ethtool")
-	c := fourPods(t)
+	c := fourPods(t, options)
 	pods := c.Pods()
 	from := pods[0]
 	out, err := from.Run(c.ctx, "ethtool", "-k", lab.PodDevice)

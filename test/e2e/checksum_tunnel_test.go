@@ -133,7 +133,7 @@ func repeats(c *cluster, a, b *lab.Pod, network string, to netip.Addr) error {
 // picot completed that checksum.
 func TestChecksumsInsideAPodsOwnTunnel(t *testing.T) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, defaults)
 	pods := c.Pods()
 	a := pods[0]
 	inner := map[string]netip.Addr{"v4": netip.MustParseAddr("172.31.0.2"), "v6": netip.MustParseAddr("fd31::2")}

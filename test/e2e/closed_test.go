@@ -101,7 +101,7 @@ func TestNoFrameOfAHostilePodReachesTheNode(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{status.DriverXDP, status.DriverPacket} {
 		t.Run(driver, func(t *testing.T) {
-			s := newSite(t)
+			s := newSite(t, defaults)
 			s.useDriver(driver)
 			s.on(s.a1, skipAllHooks)
 			frames := hostileFrames(s.hostMAC(s.a1.Device))

@@ -22,7 +22,7 @@ import (
 func TestBadSettingsAreRefused(t *testing.T) {
 	t.Parallel()
 	testkit.RequireTool(t, "setpriv")
-	s := newSite(t)
+	s := newSite(t, defaults)
 	other := t.TempDir()
 	good := []string{"agent", "--node-name", "node9", "--uplink", lab.UplinkDevice, "--manifests", s.Manifests(), "--bpffs", s.BPFFS(), "--run-dir", other,
 		"--state-dir", s.StateDir()}
@@ -66,7 +66,7 @@ func TestBadSettingsAreRefused(t *testing.T) {
 // appears later. The valid uplink carries traffic the whole time.
 func TestUplinksThatAreNone(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t, lab.NodeOptions{Args: []string{"--uplink", "vlan0,bond0,bridge0,late0"}})
+	s := buildSite(t, overNative, lab.NodeOptions{Args: []string{"--uplink", "vlan0,bond0,bridge0,late0"}})
 	ns := s.n1.Netns()
 	uplinks := map[string][]string{"late0": {"--uplink late0: ", "device does not exist", "correct --uplink"}}
 	for _, k := range []struct {
@@ -108,7 +108,7 @@ func TestUplinksThatAreNone(t *testing.T) {
 // An agent starts even if its only uplink is missing, and attaches the uplink when it appears.
 func TestUplinkMissingAtStart(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t)
+	s := buildSite(t, defaults)
 	ns := s.n1.Netns()
 	s.ip(ns, "link set "+lab.UplinkDevice+" name hidden")
 	for _, n := range s.Nodes() {
@@ -128,7 +128,7 @@ func TestUplinkMissingAtStart(t *testing.T) {
 // So the agent leaves them unchanged. It reports the problem, and continues when the directory is back.
 func TestManifestDirectoryMissingAtStart(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	before := ids(s.pins(s.n1))
 	s.must(s.n1.Kill())
@@ -157,7 +157,7 @@ func TestManifestDirectoryMissingAtStart(t *testing.T) {
 // because that manifest may describe the endpoint that needs the pin.
 func TestSweepWaitsForRefusedManifests(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.must(s.n1.Kill())
 	good, err := os.ReadFile(filepath.Join(s.Manifests(), "endpoint-p1.yaml"))
 	s.must(err)

@@ -83,7 +83,7 @@ func manifest(kind, name, spec string) string {
 // keep working, and the report disappears when the file is corrected.
 func TestBadManifestCostsOnlyItself(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	endpoint := func(name, rest string) string {
 		return manifest("NetworkEndpoint", name, "{nodeName: node1, "+rest+"}")
@@ -172,7 +172,7 @@ func TestManifestWrittenInPlaceLosesNoFrame(t *testing.T) {
 	t.Parallel()
 	// The agent waits a minute before it applies a deletion, which is longer than any delay on a busy machine.
 	long := lab.NodeOptions{Args: []string{"--deletion-hold", "1m"}}
-	s := newSite(t, long, long)
+	s := newSite(t, defaults, long, long)
 	s.reachAll()
 	floods := s.floodAll()
 	samples, carriers := s.samples(s.Nodes()...), s.carrierChanges()
@@ -247,7 +247,7 @@ func (s *site) carrierChanges() string {
 // The agent reports a workload device that has a foreign XDP program, and leaves that program attached.
 func TestForeignProgramOnWorkloadDevice(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	plantForeign(t, s, "theirs")
 	s.must(s.WriteManifest("theirs", manifest("NetworkEndpoint", "x", `{nodeName: node1, network: red, mac: "02:00:00:00:00:99", interface: theirs}`)))
 	s.told(s.n1, "NetworkEndpoint default/x", "theirs.yaml:1: interface theirs: ", "foreign XDP program", "remove the pin of its link")

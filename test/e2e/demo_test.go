@@ -121,6 +121,7 @@ func TestDemoEveryCheckHolds(t *testing.T) {
 
 // Each case breaks the demo's cluster between two checks. The demo must fail at the right check, and name the cause.
 func TestDemoSaysWhatIsBroken(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
 	for check, c := range map[string]struct {
 		transport model.Transport
@@ -140,7 +141,7 @@ func TestDemoSaysWhatIsBroken(t *testing.T) {
 	} {
 		t.Run(check, func(t *testing.T) {
 			t.Parallel()
-			cluster, err := demo.Build(newLabWith(t, lab.Options{Transport: c.transport}))
+			cluster, err := demo.Build(newLab(t, lab.Options{Transport: c.transport}))
 			testkit.Must(t, err)
 			ctx := testkit.Within(t, demoTimeout)
 			testkit.Must(t, cluster.Start(ctx))
@@ -233,7 +234,7 @@ func TestDemoKilledIsSweptByTheNext(t *testing.T) {
 	}
 	testkit.Must(t, cmd.Process.Kill())
 	_ = cmd.Wait() // Wait returns an error, because the test has killed the demo
-	newLab(t, lab.Routed)
+	newLab(t, defaults)
 	nothingLeft(t, cmd.Process.Pid)
 }
 
@@ -259,7 +260,7 @@ func TestDemoKeepAndDown(t *testing.T) {
 		t.Fatalf("ok %t, %v: %s", r.OK, err, out)
 	}
 	// A new lab removes the leftovers of other labs, but must not remove a demo that was told to keep running.
-	newLab(t, lab.Routed)
+	newLab(t, defaults)
 	ran := 0
 	for line := range strings.Lines(stderr.String()) {
 		_, command, ok := strings.Cut(line, "nsenter ")

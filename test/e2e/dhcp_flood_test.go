@@ -44,7 +44,7 @@ func (s *site) renewer(p *lab.Pod) (conn *net.UDPConn, request []byte) {
 // waits for its answer.
 func TestAFloodOfDHCPRequestsCostsOnlyItsSenders(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t)
+	s := buildSite(t, defaults)
 	flooders := []*lab.Pod{s.a1, s.addPod(s.n1, 4), s.addPod(s.n1, 5)}
 	s.startAll()
 	ctx, stop := context.WithCancel(s.ctx)

@@ -67,7 +67,7 @@ func twoWellNodes(t *testing.T, transport model.Transport) *cluster {
 		options.Families = lab.IPv4
 		options.Discover = true
 	}
-	c := &cluster{Lab: newLabWith(t, options), t: t, ctx: testkit.Within(t, wholeTest)}
+	c := &cluster{Lab: newLab(t, options), t: t, ctx: testkit.Within(t, wholeTest)}
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, fmt.Sprint("mtu: ", c.MTU())))
 	for i := range 2 {
 		// doctor notes an uplink with fewer queues than workers. An agent with less memory starts faster.
@@ -141,7 +141,7 @@ func TestDoctorBesideAnAgent(t *testing.T) {
 func TestDoctorNamesAForeignPacketSocketOnAPort(t *testing.T) {
 	testkit.RequireTool(t, "dhcpcd")
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.useDriver(status.DriverPacket)
 	// The client gets its own directories and runs no script, so it cannot change the machine.
 	const script = `mount -n -t tmpfs none /run; mount -n -t tmpfs none /var/lib; mkdir /var/lib/dhcpcd

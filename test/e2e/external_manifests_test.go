@@ -11,7 +11,7 @@ import (
 
 func TestExternalPortWorksWithManifests(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t)
+	s := buildSite(t, defaults)
 	sw, err := s.AddSwitch()
 	s.must(err)
 	server, err := sw.AddHost("server", "02:00:00:00:01:01", "10.0.0.200", "fd00:10::200")

@@ -11,8 +11,12 @@ import (
 
 // When either end of a link goes down and up, the agent keeps running, traffic resumes, and every frame is counted.
 func TestLinkFlapUnderTraffic(t *testing.T) {
+	testLinkFlapUnderTraffic(t, defaults)
+}
+
+func testLinkFlapUnderTraffic(t *testing.T, options lab.Options) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, options)
 	pid1, pid2 := s.n1.PID(), s.n2.PID()
 	s.reachAll()
 	before1, before2 := s.held(s.n1), s.held(s.n2)

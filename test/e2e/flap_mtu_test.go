@@ -19,8 +19,12 @@ var mtuSaid = regexp.MustCompile(`mtu[ =:]+(\d+)`)
 // The agent applies a device's new MTU while traffic flows. The agent drops and counts a packet that is too big, and
 // reports the MTU to the sender by ICMP. When the old MTU is restored, such packets pass again.
 func TestMTUChangeUnderTraffic(t *testing.T) {
+	testMTUChangeUnderTraffic(t, defaults)
+}
+
+func testMTUChangeUnderTraffic(t *testing.T, options lab.Options) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, options)
 	s.reachAll()
 	stop := s.everywhere()
 	type change struct {

@@ -32,7 +32,7 @@ func TestDeadDatabasesNeverStopL2(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			s := newSite(t, lab.NodeOptions{})
+			s := newSite(t, defaults, lab.NodeOptions{})
 			args := []string{"--node-name", s.n1.Name, "--run-dir", s.n1.RunDir(), "--manifests", s.Manifests(),
 				"--disable-udn-arp-ndp-flood", "--enable-network-segmentation", "--ovs-run-dir", dir}
 			for _, db := range []string{"ovs", "nb", "sb"} {

@@ -22,7 +22,7 @@ const gatewaySpec = `gateway:
 func newRouted(t *testing.T) *duo {
 	t.Helper()
 	prefixes := []string{"10.0.0.0/24", "10.0.1.0/24", "fd00:10::/64", "fd00:11::/64"}
-	d := newDuoWith(t, prefixes, gatewaySpec, func(o *lab.PodOptions) {
+	d := newDuoWith(t, defaults, prefixes, gatewaySpec, func(o *lab.PodOptions) {
 		i := o.Name[0] - 'a'
 		o.Addresses = []string{fmt.Sprintf("10.0.%d.%d", i%2, 10+i), fmt.Sprintf("fd00:1%d::%s", i%2, o.Name)}
 	})

@@ -13,7 +13,7 @@ import (
 // Each wake-up costs CPU time, so a worker whose ports are idle sleeps until a frame arrives.
 func TestIdleWorkerRarelyWakes(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	rounds := func() uint64 {
 		st := s.status(s.n1)

@@ -108,8 +108,12 @@ func (c *cluster) denied(p *lab.Pod) uint64 {
 // The sender's node enforces the isolation rules for local and remote targets, over IPv4 and IPv6. The rules change
 // while the agents run.
 func TestIsolationOnTheSendingSide(t *testing.T) {
+	testIsolationOnTheSendingSide(t, defaults)
+}
+
+func testIsolationOnTheSendingSide(t *testing.T, options lab.Options) {
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, options, lab.Routed)
 	var pods []*lab.Pod
 	for number := 1; number <= 4; number++ { // pod1 and pod2 run on one node, pod3 and pod4 on the other
 		if number%2 == 1 {

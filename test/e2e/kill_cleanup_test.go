@@ -61,7 +61,7 @@ func (s *site) ours() string {
 // command refuses to run while the agent runs. Afterwards the workload ports are down and pass no frames.
 func TestCleanupRemovesOursAndNothingElse(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, overNative)
 	s.reachAll()
 	ns := s.n1.Netns()
 	plantForeign(t, s, "other0")

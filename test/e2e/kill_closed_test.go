@@ -53,6 +53,11 @@ func ids(pins []xdp.Pin) map[string][2]uint32 {
 // After the agent gets SIGKILL or SIGTERM, no frame from a workload port reaches the node, the underlay or another pod.
 // A new agent takes over the same XDP programs, and the running ping floods resume by themselves.
 func TestDeadAgentIsClosed(t *testing.T) {
+	testDeadAgentIsClosed(t, defaults)
+}
+
+func testDeadAgentIsClosed(t *testing.T, options lab.Options) {
+	requireAFXDP(t)
 	t.Parallel()
 	for _, end := range []struct {
 		name string
@@ -62,7 +67,7 @@ func TestDeadAgentIsClosed(t *testing.T) {
 		{"SIGTERM", func(s *site) error { return s.n1.Stop(s.ctx) }},
 	} {
 		t.Run(end.name, func(t *testing.T) {
-			s := newSite(t)
+			s := newSite(t, options)
 			s.reachAll()
 			floods := s.floodAll()
 			before := ids(s.pins(s.n1))
@@ -163,8 +168,9 @@ func (w *watch) flows(t *testing.T, f family, frames int) (first time.Time) {
 // This test proves that TestDeadAgentIsClosed can fail. Without its XDP program and its bridge, the port
 // is open, and IPv4 and IPv6 frames reach the node's stack.
 func TestControlPortWithoutProgramAndBridgeLeaks(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	testkit.Pause(t, s.n1.PID()) // a running agent would restore the pin
 	s.must(os.Remove(filepath.Join(s.pinDir(s.n1), s.a1.Device, "link")))
@@ -190,7 +196,7 @@ func TestPortPluggedWhileAgentIsDownStaysShut(t *testing.T) {
 		"SIGTERM": func(s *site) error { return s.n1.Stop(s.ctx) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t)
+			s := newSite(t, defaults)
 			s.must(stop(s))
 			// Add a new pod, and recreate the device of an existing one.
 			added := s.addPod(s.n1, 4)

@@ -75,7 +75,7 @@ func (s *site) pinMap(name, path string) {
 // The agent removes picot's unused pins, and keeps the pins of other programs.
 func TestAgentComesUpOverLeftoversOfOtherBuilds(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t)
+	s := buildSite(t, withPlainVeths(overNative))
 	own := s.pinDir(s.n1)
 	s.ip(s.n1.Netns(), "link add old0 type veth peer name old0p")
 	s.ip(s.n1.Netns(), "link set old0 up")

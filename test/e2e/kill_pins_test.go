@@ -32,7 +32,7 @@ func TestRemovedPinIsMadeAgainAndDeathOpensNothing(t *testing.T) {
 		"directory": func(dir string) string { return dir },
 	} {
 		t.Run(what, func(t *testing.T) {
-			s := newSite(t, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
+			s := newSite(t, defaults, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
 			s.reachAll()
 			before := ids(s.pins(s.n1))
 			dir := filepath.Join(s.pinDir(s.n1), s.a1.Device)
@@ -65,7 +65,7 @@ func TestRemovedPinIsMadeAgainAndDeathOpensNothing(t *testing.T) {
 // On SIGTERM, the agent restores missing pins before it exits.
 func TestOrderlyEndMakesAMissingPinAgain(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
+	s := newSite(t, defaults, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
 	path := filepath.Join(s.pinDir(s.n1), s.a1.Device, "link")
 	s.must(os.Remove(path))
 	s.must(s.n1.Stop(s.ctx))
@@ -78,7 +78,7 @@ func TestOrderlyEndMakesAMissingPinAgain(t *testing.T) {
 // When another process deletes a socket from the XDP socket map of a port or an uplink, the agent puts the socket back.
 func TestEmptiedSlotIsFilledAgain(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, quickly)
+	s := newSite(t, overNative, quickly)
 	s.reachAll()
 	for _, device := range []string{s.a1.Device, lab.UplinkDevice} {
 		slots, err := ebpf.LoadPinnedMap(filepath.Join(s.pinDir(s.n1), device, "xsks"), nil)
@@ -99,7 +99,7 @@ func TestEmptiedSlotIsFilledAgain(t *testing.T) {
 // waiting for the periodic refresh.
 func TestProgramTakenOffByForceComesBack(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
+	s := newSite(t, defaults, lab.NodeOptions{Args: []string{"--refresh", "1h"}})
 	s.reachAll()
 	before := ids(s.pins(s.n1))
 	l, err := link.LoadPinnedLink(filepath.Join(s.pinDir(s.n1), s.a1.Device, "link"), nil)
@@ -122,7 +122,7 @@ func TestProgramTakenOffByForceComesBack(t *testing.T) {
 func TestUnmountedBPFFSIsMountedAgain(t *testing.T) {
 	t.Parallel()
 	slow := lab.NodeOptions{Args: []string{"--refresh", "1h"}}
-	s := newSite(t, slow, slow)
+	s := newSite(t, defaults, slow, slow)
 	s.reachAll()
 	before := ids(s.pins(s.n1))
 	s.must(unix.Unmount(s.BPFFS(), unix.MNT_DETACH))
@@ -152,7 +152,7 @@ func TestUnmountedBPFFSIsMountedAgain(t *testing.T) {
 // The port loses its XDP program when the agent exits, but stays closed.
 func TestPinThatCannotBeMadeAgainIsClosedAtTheEnd(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, quickly)
+	s := newSite(t, defaults, quickly)
 	s.reachAll()
 	s.ip(s.n1.Netns(), "link add other0 type veth peer name other0p")
 	theirs := filepath.Join(s.BPFFS(), "theirs")

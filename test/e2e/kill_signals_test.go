@@ -15,7 +15,7 @@ import (
 // it logs the reason. It also logs that the workload ports now drop all frames.
 func TestSignalsThatEndNoAgent(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	pid := s.n1.PID()
 	says := func(text string) {

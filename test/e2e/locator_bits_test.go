@@ -25,7 +25,7 @@ func TestLocatorLengths(t *testing.T) {
 		{"2001:db8:2:2::/63", "2001:db8:2:4::/63"},
 	} {
 		t.Run(fmt.Sprint(netip.MustParsePrefix(pair[0]).Bits()), func(t *testing.T) {
-			c := newCluster(t, lab.Routed)
+			c := newCluster(t, overNative, lab.Routed)
 			for i, locator := range pair {
 				c.pod(c.node(lab.NodeOptions{Locator: locator}), i+1)
 			}

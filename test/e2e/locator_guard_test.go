@@ -29,7 +29,7 @@ func (c *cluster) refused(who string, from testnet.Commander, sid netip.Addr, ar
 // still answers an echo request from the underlay (RFC 9259), and picot still carries the pods' IPv4 and IPv6 traffic.
 func TestGuardKeepsOthersOutOfLocators(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, overNative, lab.Routed)
 	for i := range 2 {
 		c.pod(c.node(lab.NodeOptions{}), i+1)
 	}

@@ -31,7 +31,7 @@ func (s *site) reports(n *lab.Node, text string) status.Status {
 // agent unready.
 func TestLocatorDoesNotCoverTheHosts(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, overNative)
 	s.answered("at first")
 	write := func(name, locator string, nextHop any) {
 		s.must(s.WriteManifest("node-"+name, fmt.Sprintf(

@@ -7,8 +7,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -45,61 +43,48 @@ func run(m *testing.M) int {
 // wholeTest is the timeout for all steps of a test together. Only a test that hangs reaches it.
 const wholeTest = 20 * time.Minute
 
+var (
+	// defaults are the options of a test that is not about a transport, a port driver or a kind of veth.
+	// PICOT_TRANSPORT changes their transport.
+	defaults = lab.Options{Transport: model.Transport(os.Getenv("PICOT_TRANSPORT"))}
+	// overNative are the options of a test that examines native packets, the routes to the locators, or the XDP program
+	// and the sockets of an uplink.
+	overNative = lab.Options{Transport: model.Native}
+)
+
+// withPlainVeths returns o with pods that keep the kernel's default offloads. Their ports use native XDP, or get
+// offloaded tags and tunnels through af_packet.
+func withPlainVeths(o lab.Options) lab.Options {
+	o.PlainVeths = true
+	return o
+}
+
+// overBothTransports runs a test once with each transport.
+func overBothTransports(t *testing.T, test func(*testing.T, lab.Options)) {
+	t.Helper()
+	for _, transport := range []model.Transport{model.UDP, model.Native} {
+		t.Run(string(transport), func(t *testing.T) { test(t, lab.Options{Transport: transport}) })
+	}
+}
+
+// forceAFPacket is true if all labs use the port driver af_packet, regardless of their options.
+var forceAFPacket = os.Getenv("PICOT_DRIVER") == "af_packet"
+
+// requireAFXDP skips the test with PICOT_DRIVER=af_packet. Call it in a test that examines the XDP program of a pod's port.
+func requireAFXDP(t *testing.T) {
+	t.Helper()
+	if forceAFPacket {
+		t.Skip("this test is about the port driver af_xdp")
+	}
+}
+
 // newLab makes an empty lab. When the test ends, the lab is closed, and the agents' logs are printed if the test
 // failed.
-func newLab(t *testing.T, underlay lab.Underlay) *lab.Lab {
-	t.Helper()
-	if overNative(t) {
-		return newLabWith(t, lab.Options{Underlay: underlay, Transport: model.Native})
-	}
-	return newLabWith(t, lab.Options{Underlay: underlay})
-}
-
-// nativeOnly matches the tests that examine native packets, the routes to the locators, or the XDP program
-// and the sockets of an uplink.
-var nativeOnly = regexp.MustCompile("^Test(" + strings.Join([]string{
-	"AgentComesUpOverLeftovers", "CleanupRemovesOurs", "EmptiedSlot", "FlowEntropy", "GuardKeeps", "IsolationOnTheReceivingSide",
-	"Kernel", "Locator", "NativePath", "NoReorder", "OverNative/", "ProbesName", "TraceComesTrue", "TraceNames", "TroubleshootingPage",
-	"TsharkReads", "UpgradeToWrongSettings", "UplinkTakesFrames", "UplinkThatStalls", "UplinkWithFewer", "UplinksThatAreNone",
-	"ViaKernelEnd", "UplinkReceivesOn", "UplinkGetsSockets", "UplinkThatRefuses", "UpgradeReplacesTheUplinks", "NodeKeepsItsCard",
-}, "|") + ")")
-
-// overNative reports whether a test that does not choose a transport uses native SRv6 instead of the agent's default,
-// UDP. With PICOT_TRANSPORT=native, all such tests use native SRv6.
-func overNative(t *testing.T) bool {
-	return os.Getenv("PICOT_TRANSPORT") == string(model.Native) || nativeOnly.MatchString(t.Name())
-}
-
-// afXDPOnly matches the tests that examine the XDP program of a pod's port.
-var afXDPOnly = regexp.MustCompile("^Test(" + strings.Join([]string{
-	"ControlPortWithoutProgram", "ControlVLAN", "DeadAgentIsClosed", "DemoSays", "EachFaultGives", "RedirectedPackets", "Whole", "WithNativeXDP",
-	"DropsOfANativeVeth", "EightWorkers", "PortSocketsFollow",
-}, "|") + ")")
-
-// withAFPacket reports whether a test's Networks ask for the port driver af_packet.
-// The subtests of TestWithAFPacket always use that driver. PICOT_DRIVER=af_packet selects it for other tests too.
-func withAFPacket(t *testing.T) bool {
-	return os.Getenv("PICOT_DRIVER") == "af_packet" || strings.HasPrefix(t.Name(), "TestWithAFPacket/")
-}
-
-// plainVeths matches the tests whose pods keep the kernel's default offloads. Their ports use native XDP, or get
-// offloaded tags and tunnels through af_packet.
-var plainVeths = regexp.MustCompile("^Test(" + strings.Join([]string{
-	"AgentComesUpOverLeftovers", "ControlVLAN", "KernelVLANDevices", "WithAFPacket/", "WithNativeXDP/",
-}, "|") + ")")
-
-// newLabWith is like newLab, but the test chooses the underlay and the transport.
-func newLabWith(t *testing.T, o lab.Options) *lab.Lab {
+func newLab(t *testing.T, o lab.Options) *lab.Lab {
 	t.Helper()
 	testkit.RequireRoot(t)
 	testkit.RequireTime(t)
-	if withAFPacket(t) {
-		if afXDPOnly.MatchString(t.Name()) {
-			t.Skip("this test is about the port driver af_xdp")
-		}
-		o.AFPacket = true
-	}
-	o.PlainVeths = o.PlainVeths || plainVeths.MatchString(t.Name())
+	o.AFPacket = o.AFPacket || forceAFPacket
 	o.Picot = picot
 	o.PreviousBuild = os.Getenv("PICOT_PREVIOUS_BUILD")
 	l, err := lab.New(context.Background(), o)

@@ -37,7 +37,7 @@ func newMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) 
 func buildMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options) *site {
 	t.Helper()
 	o.Underlay = lab.Shared
-	l := newLabWith(t, o)
+	l := newLab(t, o)
 	s := &site{cluster: cluster{Lab: l, t: t, ctx: testkit.Within(t, wholeTest)}}
 	s.must(s.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 	s.n1 = s.node(lab.NodeOptions{Workers: 1, Queues: queues, Args: []string{"--max-ports=256", "--deletion-hold=0"}})

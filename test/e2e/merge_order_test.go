@@ -20,6 +20,10 @@ import (
 // A veth has several receive paths, and its settings decide which path a packet takes. On every path, the packets of
 // one flow must keep their order, even when long (GSO) packets alternate with single frames.
 func TestAFlowKeepsItsOrderWithAnySettingOfTheReceiver(t *testing.T) {
+	testAFlowKeepsItsOrderWithAnySettingOfTheReceiver(t, defaults)
+}
+
+func testAFlowKeepsItsOrderWithAnySettingOfTheReceiver(t *testing.T, options lab.Options) {
 	t.Parallel()
 	const (
 		gro      = "ethtool -K eth0 gro on; "
@@ -39,7 +43,7 @@ func TestAFlowKeepsItsOrderWithAnySettingOfTheReceiver(t *testing.T) {
 		{name: "threaded NAPI and no TSO on the node", pod: gro + threaded, node: "ethtool -K %s tso off"},
 		{name: "a qdisc on the node", node: "tc qdisc add dev %s root tbf rate 100mbit burst 16kb limit 4mb"},
 	}
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, options, lab.Routed)
 	n := c.node(lab.NodeOptions{Workers: 1})
 	senders := []*lab.Pod{c.pod(n, 1), virtualize(c, c.pod(n, 2), 0).Pod} // the port of the second sender uses the driver af_packet
 	for i := range receivers {

@@ -15,8 +15,12 @@ import (
 // A TCP stream arrives unchanged, from the same node and from another node. picot merges the stream's segments into
 // long packets, unless the receiver's port has no TSO.
 func TestMergedSegmentsArriveIntact(t *testing.T) {
+	testMergedSegmentsArriveIntact(t, defaults)
+}
+
+func testMergedSegmentsArriveIntact(t *testing.T, options lab.Options) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, options)
 	pods := c.Pods()
 	_, err := pods[3].Node.Run(c.ctx, "ethtool", "-K", pods[3].Device, "tso", "off")
 	c.must(err)
@@ -28,7 +32,7 @@ func TestMergedSegmentsArriveIntact(t *testing.T) {
 
 func TestMergedSegmentsReachAVirtualMachine(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	n := c.node(lab.NodeOptions{})
 	c.pod(n, 1)
 	vm := c.pod(n, 2)

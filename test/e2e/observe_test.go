@@ -35,7 +35,7 @@ func jsonLines(t *testing.T, text string) (all []map[string]any) {
 // API server for its names.
 func TestObserveBesideACapture(t *testing.T) {
 	t.Parallel()
-	c, n, a, _, far := pcapCluster(t)
+	c, n, a, _, far := pcapCluster(t, defaults)
 	_, err := a.Run(c.ctx, "ip", "neigh", "add", "10.0.0.99", "lladdr", "02:00:00:00:00:99", "dev", lab.PodDevice)
 	c.must(err)
 	c.pcap(n, nil, "-w", os.DevNull)
@@ -81,7 +81,7 @@ func TestConfigurationFileTakesEffect(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "picot.yaml")
 	testkit.Must(t, os.WriteFile(file, []byte("{log-level: warn, log-format: json, answer-rate: 1}"), 0o600))
-	s := newSite(t, lab.NodeOptions{Args: []string{"--config", file}})
+	s := newSite(t, defaults, lab.NodeOptions{Args: []string{"--config", file}})
 	request := arpMessage(t, s.a1, s.a2, packet.ARPRequest, s.a1.IP4(), s.a2.IP4())
 	copy(request, packet.Broadcast[:])
 	s.sendFromA1(slices.Repeat([][]byte{request}, 30))
@@ -101,7 +101,7 @@ func TestTimingsAndProfiles(t *testing.T) {
 	testkit.RequireTool(t, "busybox")
 	t.Parallel()
 	const address = "127.0.0.1:9415"
-	s := newSite(t, lab.NodeOptions{Args: []string{"--metrics-addr", address}})
+	s := newSite(t, defaults, lab.NodeOptions{Args: []string{"--metrics-addr", address}})
 	s.must(s.n1.TakeOver(s.ctx))
 	s.addPod(s.n1, 4)
 	s.ready()
@@ -129,7 +129,7 @@ func TestTimingsAndProfiles(t *testing.T) {
 
 func TestOnlyRootReachesTheAgentsSockets(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	sockets, err := filepath.Glob(filepath.Join(s.n1.RunDir(), "*.sock"))
 	if err != nil || len(sockets) != 2 {
 		t.Fatalf("sockets %q, %v; want those for control and takeover", sockets, err)

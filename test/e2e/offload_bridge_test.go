@@ -33,7 +33,7 @@ func TestOffloadedPacketsArriveAsThroughABridge(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := &cluster{Lab: newLabWith(t, o), t: t, ctx: testkit.Within(t, wholeTest)}
+			c := &cluster{Lab: newLab(t, o), t: t, ctx: testkit.Within(t, wholeTest)}
 			c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 			// The uplinks' MTU has 4 extra bytes for a VLAN tag.
 			n1 := c.node(lab.NodeOptions{MTU: 1504})

@@ -23,35 +23,38 @@ import (
 // use af_packet in the other tests too.
 func TestWithAFPacket(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]func(*testing.T){
-		"accounting":     TestEveryFrameIsAccountedForByItsReason,
-		"ARP and ND":     TestUnicastRequestGetsExactlyTheOwnersReply,
-		"port security":  TestUnicastProbeTakesNoAddress,
-		"offloaded tags": TestVLANOffloadedTagsSurvive,
-		"tags and MTU":   TestVLANTagsAtFullMTU,
-		"routes":         TestRoutesCarryTrafficOutOfTheNetwork,
-		"upgrades":       TestUpgradesUnderNumberedFrames,
+	options := withPlainVeths(defaults)
+	options.AFPacket = true
+	for name, test := range map[string]func(*testing.T, lab.Options){
+		"accounting":     testEveryFrameIsAccountedForByItsReason,
+		"ARP and ND":     testUnicastRequestGetsExactlyTheOwnersReply,
+		"port security":  testUnicastProbeTakesNoAddress,
+		"offloaded tags": testVLANOffloadedTagsSurvive,
+		"tags and MTU":   testVLANTagsAtFullMTU,
+		"routes":         testRoutesCarryTrafficOutOfTheNetwork,
+		"upgrades":       testUpgradesUnderNumberedFrames,
 	} {
-		t.Run(name, test)
+		t.Run(name, func(t *testing.T) { test(t, options) })
 	}
 }
 
 // TestWithNativeXDP repeats some tests with veths that cannot deliver whole packets.
 func TestWithNativeXDP(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	for name, test := range map[string]func(*testing.T){
-		"accounting":     TestEveryFrameIsAccountedForByItsReason,
-		"checksums":      TestChecksumsOfStacksAtDefaultOffloads,
-		"jumbo frames":   TestChecksumsOfJumboFrames,
-		"offloaded tags": TestVLANOffloadedTagsSurvive,
-		"tags and MTU":   TestVLANTagsAtFullMTU,
-		"merging":        TestMergedSegmentsArriveIntact,
-		"order":          TestAFlowKeepsItsOrderWithAnySettingOfTheReceiver,
-		"dead agent":     TestDeadAgentIsClosed,
-		"driver changes": TestDriverChangesUnderTraffic,
-		"upgrades":       TestUpgradesUnderNumberedFrames,
+	for name, test := range map[string]func(*testing.T, lab.Options){
+		"accounting":     testEveryFrameIsAccountedForByItsReason,
+		"checksums":      testChecksumsOfStacksAtDefaultOffloads,
+		"jumbo frames":   testChecksumsOfJumboFrames,
+		"offloaded tags": testVLANOffloadedTagsSurvive,
+		"tags and MTU":   testVLANTagsAtFullMTU,
+		"merging":        testMergedSegmentsArriveIntact,
+		"order":          testAFlowKeepsItsOrderWithAnySettingOfTheReceiver,
+		"dead agent":     testDeadAgentIsClosed,
+		"driver changes": testDriverChangesUnderTraffic,
+		"upgrades":       testUpgradesUnderNumberedFrames,
 	} {
-		t.Run(name, test)
+		t.Run(name, func(t *testing.T) { test(t, withPlainVeths(defaults)) })
 	}
 }
 
@@ -163,7 +166,7 @@ func (s *site) checkOnlyPicotKeptThemOut(got *lockedBuffer, intruders ...*intrud
 // while no agent runs never reaches another pod, not even after an agent starts.
 func TestAFPacketPortIsClosed(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t)
+	s := buildSite(t, defaults)
 	c := &s.cluster
 	vm := virtualize(c, s.addPod(s.n1, 4), tunAll)
 	intruders := []*intruder{c.newIntruder(s.a1, 1), c.newIntruder(vm.Pod, 2)}
@@ -231,8 +234,12 @@ func (s *site) underStreams(f func()) {
 // TCP connections survive changes of spec.portDriver, and upgrades of the agent. No frame arrives twice, and no frame
 // from a pod ever reaches the node's network stack.
 func TestDriverChangesUnderTraffic(t *testing.T) {
+	testDriverChangesUnderTraffic(t, defaults)
+}
+
+func testDriverChangesUnderTraffic(t *testing.T, options lab.Options) {
 	t.Parallel()
-	s := buildSite(t)
+	s := buildSite(t, options)
 	c := &s.cluster
 	intruder, got := c.newIntruder(s.a1, 1), c.listenOnNode(s.n1)
 	s.startAll()

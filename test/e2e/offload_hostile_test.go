@@ -96,7 +96,7 @@ func lies(t *testing.T, from, to *lab.Pod) (all []attack) {
 // A guest cannot bypass port security with a crafted virtio header. picot counts each packet that it refuses.
 func TestHostileVirtioHeaders(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "portSecurity: MACAndIP"))
 	n1, n2 := c.node(lab.NodeOptions{}), c.node(lab.NodeOptions{})
 	vm, victim := virtualize(c, c.pod(n1, 1), 0), c.pod(n2, 2)
@@ -135,7 +135,7 @@ func TestHostileVirtioHeaders(t *testing.T) {
 // Behind a bridge, a guest's virtio header reaches picot through the XDP program. It cannot bypass port security either.
 func TestHostileVirtioHeadersBehindABridge(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "portSecurity: MACAndIP"))
 	n1, n2 := c.node(lab.NodeOptions{}), c.node(lab.NodeOptions{})
 	vm := virtualizeBehindBridge(c, c.pod(n1, 1))

@@ -20,10 +20,10 @@ import (
 
 // pcapCluster starts two nodes. The first node has two workers and the pods a and b, one for each worker. The second
 // node has the pod "far". Pod a has the port security MACAndIP.
-func pcapCluster(t *testing.T) (c *cluster, n *lab.Node, a, b, far *lab.Pod) {
+func pcapCluster(t *testing.T, options lab.Options) (c *cluster, n *lab.Node, a, b, far *lab.Pod) {
 	t.Helper()
 	testkit.RequireTool(t, "tshark", "arping", "ping", "ip")
-	c = newCluster(t, lab.Routed)
+	c = newCluster(t, options, lab.Routed)
 	n = c.node(lab.NodeOptions{Workers: 2})
 	other := c.node(lab.NodeOptions{})
 	o := podOptions(n, 1)
@@ -129,8 +129,12 @@ func readCommented(t *testing.T, ctx context.Context, args ...string) (all []com
 // drops. tshark shows each frame's verdict, reason, port, network and destination. A capture with a filter contains
 // only the matching frames.
 func TestPcapTellsWhatBecameOfFrames(t *testing.T) {
+	testPcapTellsWhatBecameOfFrames(t, defaults)
+}
+
+func testPcapTellsWhatBecameOfFrames(t *testing.T, options lab.Options) {
 	t.Parallel()
-	c, n, a, b, far := pcapCluster(t)
+	c, n, a, b, far := pcapCluster(t, options)
 	file := filepath.Join(t.TempDir(), "all.pcapng")
 	all := c.pcap(n, nil, "-w", file)
 	for _, to := range []*lab.Pod{b, far} {
@@ -262,7 +266,7 @@ func (c *cluster) pcapFilters(n *lab.Node, a, b, far *lab.Pod) {
 // meanwhile.
 func TestPcapEndsWithItsReader(t *testing.T) {
 	t.Parallel()
-	c, n, a, b, far := pcapCluster(t)
+	c, n, a, b, far := pcapCluster(t, defaults)
 	pings := make(chan error, 1)
 	ctx, stop := context.WithCancel(c.ctx)
 	go func() {

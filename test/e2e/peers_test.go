@@ -19,7 +19,7 @@ func TestProbesNameWhatIsBetweenTheNodes(t *testing.T) {
 	t.Parallel()
 	testkit.RequireTool(t, "ip6tables")
 	began := time.Now()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, overNative, "", nil)
 	router := func(script string) {
 		t.Helper()
 		out, err := d.Underlay().Run(testkit.Context(t), "sh", "-ec", script)

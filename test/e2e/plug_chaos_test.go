@@ -39,7 +39,7 @@ func TestChaosSettles(t *testing.T) {
 	t.Parallel()
 	length := *chaosFor
 	t.Logf("-chaos-seed %d -chaos %v", *chaosSeed, length)
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.ctx = testkit.Within(t, length+wholeTest)
 	s.reachAll()
 	totals, before := map[*lab.Node]int{}, map[*lab.Node]held{}

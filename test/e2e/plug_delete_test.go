@@ -38,7 +38,7 @@ func (s *site) indexOf(netns, device string) string {
 // A new device with the same name then works without manual steps.
 func TestPodDeviceDeletedUnderTraffic(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	before := s.held(s.n1)
 	stop := s.everywhere()
@@ -76,8 +76,12 @@ func TestPodDeviceDeletedUnderTraffic(t *testing.T) {
 // and works as soon as it has the node's address. With native SRv6, the agent adds the routes again and accepts frames
 // to the old MAC.
 func TestUplinkDeletedUnderTraffic(t *testing.T) {
+	testUplinkDeletedUnderTraffic(t, defaults)
+}
+
+func testUplinkDeletedUnderTraffic(t *testing.T, options lab.Options) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, options)
 	s.reachAll()
 	if s.Transport() == model.Native {
 		// Make node2 keep node1's old MAC. Otherwise the neighbour entry expires after about 30 seconds, and frames are

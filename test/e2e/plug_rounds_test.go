@@ -17,7 +17,7 @@ import (
 // BPF pin or memory.
 func TestTwentyRoundsLeaveNothing(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	round := func() {
 		t.Helper()
@@ -78,7 +78,7 @@ func (s *site) namespaces() []string {
 // the other node.
 func TestPodComesBackAndMoves(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	var floods []*flood
 	for _, f := range families {

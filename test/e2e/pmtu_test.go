@@ -46,7 +46,7 @@ func jumbo(o *lab.PodOptions) { o.MTU = 9000 }
 func TestNativePathMTUReachesTheSenders(t *testing.T) {
 	t.Parallel()
 	testkit.RequireTool(t, "tracepath")
-	d := newDuo(t, "", jumbo)
+	d := newDuo(t, overNative, "", jumbo)
 	const fits = 1446
 	for _, v6 := range []bool{false, true} {
 		ip := func(p *lab.Pod) string {
@@ -86,7 +86,7 @@ func TestNativePathMTUReachesTheSenders(t *testing.T) {
 // then reports the smaller size to the pods in ICMP errors.
 func TestNativePathFollowsANarrowRouter(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, overNative, "", nil)
 	out, err := d.Underlay().Run(testkit.Context(t), "ip", "link", "set", d.n2.RouterIf, "mtu", "1402")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -117,7 +117,7 @@ func TestNativePathFollowsANarrowRouter(t *testing.T) {
 // reports that the MTU of the underlay must be raised.
 func TestNativePathTooNarrowForIPv6IsAFinding(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, overNative, "", nil)
 	for _, device := range []string{lab.UplinkDevice} {
 		out, err := d.n1.Run(testkit.Context(t), "ip", "link", "set", device, "mtu", "1322")
 		if err != nil {
@@ -151,7 +151,7 @@ func TestNativePathTooNarrowForIPv6IsAFinding(t *testing.T) {
 // or on another node.
 func TestSenderLearnsASmallerRemoteReceiver(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", func(o *lab.PodOptions) {
+	d := newDuo(t, defaults, "", func(o *lab.PodOptions) {
 		if o.Name == "c" {
 			o.MTU = 1300
 		}

@@ -17,7 +17,7 @@ import (
 // although the workers of the old and the new agent poll on the same CPU.
 func TestPollingAgentIsUpgradedOnItsCPU(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	var allowed unix.CPUSet
 	c.must(unix.SchedGetaffinity(0, &allowed))
 	cpu := 0

@@ -60,7 +60,7 @@ func TestBurstsPassAnyNumberOfWorkers(t *testing.T) {
 	t.Parallel()
 	for _, workers := range []int{1, 4} {
 		t.Run(fmt.Sprint(workers, " workers"), func(t *testing.T) {
-			c := &cluster{Lab: newLabWith(t, lab.Options{}), t: t, ctx: testkit.Within(t, wholeTest)}
+			c := &cluster{Lab: newLab(t, lab.Options{}), t: t, ctx: testkit.Within(t, wholeTest)}
 			c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 			var pods []*lab.Pod
 			for range 2 {
@@ -82,7 +82,7 @@ func TestBurstsPassAnyNumberOfWorkers(t *testing.T) {
 func TestAHeldWorkerStopsOnlyTheLanesThatItReads(t *testing.T) {
 	t.Parallel()
 	const workers, flows = 4, 200
-	c := &cluster{Lab: newLabWith(t, lab.Options{}), t: t, ctx: testkit.Within(t, wholeTest)}
+	c := &cluster{Lab: newLab(t, lab.Options{}), t: t, ctx: testkit.Within(t, wholeTest)}
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 	from := c.pod(c.node(lab.NodeOptions{}), 1)
 	to := c.pod(c.node(lab.NodeOptions{Workers: workers}), 2)

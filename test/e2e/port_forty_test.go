@@ -25,8 +25,9 @@ import (
 
 // Forty ports of four kinds on one node, and a pod on another node, form a circle in which each sends to the next.
 func TestEightWorkersAndFortyPorts(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	n := c.node(lab.NodeOptions{Workers: 8, Queues: 8, Args: []string{"--max-ports", "128"}})
 	for i := 10; i < 50; i += 5 {
 		c.nativePod(n, i, 4)

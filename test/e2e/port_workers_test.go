@@ -136,7 +136,7 @@ func TestWorkersShareTheFlowsOfOnePort(t *testing.T) {
 		}},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			c := &cluster{Lab: newLabWith(t, lab.Options{AFPacket: x.afPacket}), t: t, ctx: testkit.Within(t, wholeTest)}
+			c := &cluster{Lab: newLab(t, lab.Options{AFPacket: x.afPacket}), t: t, ctx: testkit.Within(t, wholeTest)}
 			c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 			n := c.node(lab.NodeOptions{Workers: 8})
 			busy, other := x.add(c, n), c.pod(n, 2)
@@ -156,7 +156,7 @@ func TestWorkersShareTheFlowsOfOnePort(t *testing.T) {
 // pass long ones.
 func TestFragmentsAreReadByTheWorkerOfTheirFlow(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	n := c.node(lab.NodeOptions{Workers: 4})
 	from, to := virtualize(c, c.pod(n, 1), 0).Pod, c.pod(n, 2)
 	c.start(2)
@@ -176,8 +176,9 @@ func TestFragmentsAreReadByTheWorkerOfTheirFlow(t *testing.T) {
 }
 
 func TestPortSocketsFollowTheQueues(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	n := c.node(lab.NodeOptions{Workers: 4})
 	busy, other := c.nativePod(n, 1, 4), c.pod(n, 2)
 	c.on(busy, "ethtool -L eth0 rx 1 tx 1")
@@ -196,8 +197,9 @@ func TestPortSocketsFollowTheQueues(t *testing.T) {
 
 // The kernel cuts a long packet before it passes a veth with native XDP, whose ring takes only 256 of the segments.
 func TestDropsOfANativeVethAreShown(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	n := c.node(lab.NodeOptions{})
 	from, to := c.nativePod(n, 1, 1), c.nativePod(n, 2, 1)
 	c.start(2)

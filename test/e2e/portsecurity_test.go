@@ -19,8 +19,8 @@ import (
 
 // securedDuo starts two nodes with two pods each, in a Network with the given level of port security. Pods with the
 // label app=router may act as routers.
-func securedDuo(t *testing.T, level string, pod func(*lab.PodOptions)) *duo {
-	return newDuo(t, fmt.Sprintf("portSecurity: %q\ngrants: [{namespaces: [default], podLabels: {app: router}, roles: [Router]}]", level), pod)
+func securedDuo(t *testing.T, options lab.Options, level string, pod func(*lab.PodOptions)) *duo {
+	return newDuo(t, options, fmt.Sprintf("portSecurity: %q\ngrants: [{namespaces: [default], podLabels: {app: router}, roles: [Router]}]", level), pod)
 }
 
 func (d *duo) port(n *lab.Node, p *lab.Pod) status.Port {
@@ -84,7 +84,7 @@ func TestVLAN0TagsDoNotHideClaimsFromPortSecurity(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"None", "MACAndIP"} {
 		t.Run(level, func(t *testing.T) {
-			d := securedDuo(t, level, nil)
+			d := securedDuo(t, defaults, level, nil)
 			for _, target := range []struct{ at, victim *lab.Pod }{{d.c, d.b}, {d.b, d.c}} {
 				seen := startCapture(t, target.at.Netns(), lab.PodDevice)
 				for _, p := range []*lab.Pod{target.at, target.victim} {
@@ -132,8 +132,12 @@ func TestVLAN0TagsDoNotHideClaimsFromPortSecurity(t *testing.T) {
 // that address. So picot answers such probes itself and does not deliver them, even if they are sent by unicast to the
 // host's MAC.
 func TestUnicastProbeTakesNoAddress(t *testing.T) {
+	testUnicastProbeTakesNoAddress(t, defaults)
+}
+
+func testUnicastProbeTakesNoAddress(t *testing.T, options lab.Options) {
 	t.Parallel()
-	d := securedDuo(t, "MACAndIP", func(o *lab.PodOptions) { o.DAD = true })
+	d := securedDuo(t, options, "MACAndIP", func(o *lab.PodOptions) { o.DAD = true })
 	for _, victim := range []*lab.Pod{d.b, d.c} {
 		seen := startCapture(t, victim.Netns(), lab.PodDevice)
 		own := victim.IP6().As16()
@@ -181,7 +185,7 @@ func TestOnlyADeclaredRouterBecomesTheDefaultRoute(t *testing.T) {
 		route       bool
 	}{{"None", "", true}, {"MAC", "", false}, {"MACAndIP", "", false}, {"MAC", "podLabels: {app: router}", true}, {"MACAndIP", "podLabels: {app: router}", true}} {
 		t.Run(c.level+" "+c.spec, func(t *testing.T) {
-			d := securedDuo(t, c.level, func(o *lab.PodOptions) {
+			d := securedDuo(t, defaults, c.level, func(o *lab.PodOptions) {
 				if o.Name == "a" {
 					o.Spec = c.spec
 				}
@@ -230,7 +234,7 @@ func TestNoLevelLetsAMemberClaimAStaticAddress(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"None", "MAC", "MACAndIP"} {
 		t.Run(level, func(t *testing.T) {
-			d := newDuo(t, fmt.Sprintf("portSecurity: %q\ndhcp: {server: Network}\ngateway: {addresses: [10.0.0.254, 'fd00:10::fe']}", level), nil)
+			d := newDuo(t, defaults, fmt.Sprintf("portSecurity: %q\ndhcp: {server: Network}\ngateway: {addresses: [10.0.0.254, 'fd00:10::fe']}", level), nil)
 			var frames [][]byte
 			for _, v4 := range []netip.Addr{d.b.IP4(), netip.MustParseAddr("10.0.0.254")} {
 				frames = append(frames, arpMessage(t, d.a, d.c, packet.ARPReply, v4, d.c.IP4()))
@@ -252,7 +256,7 @@ func TestNoLevelLetsAMemberClaimAStaticAddress(t *testing.T) {
 // The lab's endpoints are written by hand, and this Network names no level of port security.
 func TestEndpointWrittenByHandCannotSpoofByDefault(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	d.run(d.a, "ip", "addr", "add", d.b.IP4().String()+"/32", "dev", lab.PodDevice)
 	d.run(d.a, "ip", "neigh", "replace", d.c.IP4().String(), "lladdr", d.c.MAC, "dev", lab.PodDevice)
 	testkit.Until(t, "a packet from the neighbour's address to be dropped", func() bool {

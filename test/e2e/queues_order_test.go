@@ -58,7 +58,7 @@ func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 		perPair       = 340_000
 		rate          = 34_000 // frames per second for each pair of pods; low enough for a busy machine
 	)
-	c := newCluster(t, lab.Shared)
+	c := newCluster(t, overNative, lab.Shared)
 	for range 2 {
 		n := c.node(lab.NodeOptions{Queues: queues, Workers: 3})
 		for range 3 {

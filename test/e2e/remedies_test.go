@@ -67,6 +67,7 @@ side_link() {
 // Each fault causes exactly one finding, which is the same in the agent's status and in "picot doctor". Applying the
 // printed remedy clears the finding, and the pods then reach each other with packets of their full MTU.
 func TestEachFaultGivesOneFindingThatItsRemedyClears(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
 	testkit.RequireTool(t, "ip", "tc", "nft", "ethtool", "ping")
 	for transport, faults := range map[model.Transport][]plantedFault{model.UDP: faultsOverUDP(), model.Native: faultsOverNativeSRv6()} {

@@ -36,9 +36,9 @@ func routedAddresses(n int) []string {
 	return []string{fmt.Sprint("192.0.2.", n), fmt.Sprint("2001:db8:9::", n)}
 }
 
-func newRoutedToOutside(t *testing.T) *duo {
+func newRoutedToOutside(t *testing.T, options lab.Options) *duo {
 	t.Helper()
-	d := newDuo(t, routesSpec, nil)
+	d := newDuo(t, options, routesSpec, nil)
 	d.run(d.a, "sh", "-ec", "ip route add default via 10.0.0.1; ip -6 route add default via fd00:10::1")
 	for _, p := range []*lab.Pod{d.b, d.c, d.d} {
 		d.run(p, "sh", "-ec", "ip link set lo up; for n in 1 2 3; do ip addr add 192.0.2.$n dev lo; ip addr add 2001:db8:9::$n dev lo; done")
@@ -108,8 +108,12 @@ func (d *duo) whoAnswers(address string, port, size int) string {
 }
 
 func TestRoutesCarryTrafficOutOfTheNetwork(t *testing.T) {
+	testRoutesCarryTrafficOutOfTheNetwork(t, defaults)
+}
+
+func testRoutesCarryTrafficOutOfTheNetwork(t *testing.T, options lab.Options) {
 	t.Parallel()
-	d := newRoutedToOutside(t)
+	d := newRoutedToOutside(t, options)
 	d.waitAlive(8)
 
 	// The route with the longest prefix wins. One next hop is on the sender's node, and one is on the other node. These

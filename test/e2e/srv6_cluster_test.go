@@ -30,10 +30,11 @@ type cluster struct {
 }
 
 // newCluster creates a lab with the Network red and no nodes.
-func newCluster(t *testing.T, underlay lab.Underlay) *cluster {
+func newCluster(t *testing.T, options lab.Options, underlay lab.Underlay) *cluster {
 	t.Helper()
 	testkit.RequireTool(t, "ip", "nsenter", "sysctl", "ping", "ethtool")
-	c := &cluster{Lab: newLab(t, underlay), t: t, ctx: testkit.Within(t, wholeTest)}
+	options.Underlay = underlay
+	c := &cluster{Lab: newLab(t, options), t: t, ctx: testkit.Within(t, wholeTest)}
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 	return c
 }
@@ -45,9 +46,9 @@ func (c *cluster) withoutPortSecurity() {
 }
 
 // fourPods creates a cluster of two nodes with two pods each, starts the agents and waits until they are ready.
-func fourPods(t *testing.T, o ...lab.NodeOptions) *cluster {
+func fourPods(t *testing.T, options lab.Options, o ...lab.NodeOptions) *cluster {
 	t.Helper()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, options, lab.Routed)
 	o = append(o, lab.NodeOptions{}, lab.NodeOptions{})
 	for i := range 2 {
 		n := c.node(o[i])

@@ -34,7 +34,7 @@ type kernelPeer struct {
 func newKernelPeer(t *testing.T) *kernelPeer {
 	t.Helper()
 	testnet.RequireKernelSRv6(t)
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, overNative, lab.Routed)
 	k := &kernelPeer{cluster: c}
 	picot := c.node(lab.NodeOptions{})
 	k.linux = c.node(lab.NodeOptions{Name: "linux", NoAgent: true})

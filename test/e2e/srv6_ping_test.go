@@ -13,7 +13,7 @@ import (
 // between pods of one node never leave that node.
 func TestPingBetweenAllPods(t *testing.T) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, defaults)
 	pods := c.Pods()
 	const count = 20
 	// Delay the pods' neighbour probes, because probes to remote pods would count as frames that left the node.
@@ -51,7 +51,7 @@ func (c *cluster) remote(p *lab.Pod) uint64 {
 // on a busy machine each round trip waits for the scheduler several times.
 func TestFloodPing(t *testing.T) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, defaults)
 	pods := c.Pods()
 	const count = 10_000
 	for _, to := range []*lab.Pod{pods[1], pods[2]} {

@@ -16,7 +16,7 @@ func TestViaKernelEnd(t *testing.T) {
 	t.Parallel()
 	testnet.RequireKernelSRv6(t)
 	const end = "2001:db8:aa::1"
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, overNative, lab.Routed)
 	c.pod(c.node(lab.NodeOptions{}), 1)
 	c.pod(c.node(lab.NodeOptions{Spec: "via: [\"" + end + "\"]"}), 2)
 	node, peer := c.Nodes()[0], c.Nodes()[1]

@@ -20,7 +20,7 @@ import (
 // malformed packet and gives no warning.
 func TestTsharkReadsOurEncapsulation(t *testing.T) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, overNative)
 	pods := c.Pods()
 	from, to := pods[0], pods[2]
 	// Resolve the neighbours before the capture starts, so that the capture contains no address resolution.
@@ -130,7 +130,7 @@ func TestFlowEntropy(t *testing.T) {
 		each   = 5
 		queues = 4
 	)
-	c := fourPods(t, lab.NodeOptions{Queues: queues, Workers: 2}, lab.NodeOptions{Queues: queues, Workers: 2})
+	c := fourPods(t, overNative, lab.NodeOptions{Queues: queues, Workers: 2}, lab.NodeOptions{Queues: queues, Workers: 2})
 	pods := c.Pods()
 	from, to := pods[0], pods[2]
 	k := c.dump(c.Underlay(), from.Node.RouterIf, "not icmp6 and "+noProbes+" and ip6 dst net "+to.Node.Locator.String())

@@ -24,6 +24,7 @@ import (
 // A pod cannot reach its node's network stack by redirecting packets with tc. The test also sends packets through
 // an ifb device, because such packets skip tc on the node.
 func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name     string
@@ -34,7 +35,7 @@ func TestRedirectedPacketsDoNotReachTheNode(t *testing.T) {
 		{"no native XDP", 1, status.DriverPacket},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := newSite(t, lab.NodeOptions{})
+			s := newSite(t, defaults, lab.NodeOptions{})
 			pod, err := s.AddPod(lab.PodOptions{Name: "hostile", Node: s.n1, Network: "red", MAC: "02:00:00:00:00:09", Addresses: []string{"10.0.0.19"}, Queues: 2, NoEndpoint: true})
 			s.must(err)
 			_, err = s.n1.Run(s.ctx, "sh", "-ec", fmt.Sprintf(`ethtool -L %[1]s rx %d
@@ -108,7 +109,7 @@ func TestMetricsClientsCostBoundedMemory(t *testing.T) {
 	testkit.RequireTool(t, "busybox")
 	t.Parallel()
 	const address = "127.0.0.1:9415"
-	s := newSite(t, lab.NodeOptions{Args: []string{"--metrics-addr", address}})
+	s := newSite(t, defaults, lab.NodeOptions{Args: []string{"--metrics-addr", address}})
 	peakMiB := func() int {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.n1.PID()))
 		s.must(err)
@@ -145,7 +146,7 @@ func TestMetricsPortNamesNoTenant(t *testing.T) {
 	testkit.RequireTool(t, "busybox")
 	t.Parallel()
 	const address, nextHop = "127.0.0.1:9415", "10.77.0.9"
-	s := newSite(t, lab.NodeOptions{Args: []string{"--metrics-addr", address}})
+	s := newSite(t, defaults, lab.NodeOptions{Args: []string{"--metrics-addr", address}})
 	s.must(s.AddNetwork("routed", 777, []string{"10.77.0.0/24"},
 		"gateway: {addresses: [10.77.0.1], mac: '02:00:00:00:77:01'}\nroutes: [{to: 192.168.77.0/24, via: ["+nextHop+"]}]"))
 	pod, err := s.AddPod(lab.PodOptions{Name: "payroll", Node: s.n1, Network: "routed", MAC: "02:00:00:00:77:0a", Addresses: []string{"10.77.0.10"}})

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"testing"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
 )
@@ -15,7 +16,12 @@ import (
 // command uses the drop counters, the probes between the nodes, and the state of the pod's interface.
 func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 	t.Parallel()
-	d := newTracing(t)
+	overBothTransports(t, testTraceNamesWhatTheTablesDoNotShow)
+}
+
+func testTraceNamesWhatTheTablesDoNotShow(t *testing.T, options lab.Options) {
+	t.Parallel()
+	d := newTracing(t, options)
 	in := func(netns, script string) string { return "nsenter --net=" + netns + " sh -ec '" + script + "'" }
 	run := func(t *testing.T, script string) {
 		t.Helper()
@@ -29,11 +35,12 @@ func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 		t.Errorf("trace without a fault: %v, want no FAULT or DROPS line:\n%s", err, out)
 	}
 	stale := in(d.UnderlayNetns(), fmt.Sprintf("ip -6 neigh replace %s lladdr 02:00:00:00:77:77 dev %s", d.n1.Address, d.n1.RouterIf))
-	for _, x := range []struct {
+	type cause struct {
 		name, fault string
 		args        []string
 		want        string
-	}{
+	}
+	causes := []cause{
 		{"the pod uses another address", in(d.s.Netns(), "ip addr add 10.0.0.66/32 dev eth0; ping -c 1 -W 0.1 -I 10.0.0.66 "+a+" || true"),
 			from(d.s, a), `VERDICT +local.*DROPS +from default/c: \d+ dropped as spoofed_ip`},
 		{"the target lacks its IPv4 address", in(d.b.Netns(), "ip -4 addr flush dev eth0"),
@@ -43,11 +50,15 @@ func TestTraceNamesWhatTheTablesDoNotShow(t *testing.T) {
 			from(d.b, "fd00:10::10"), `FAULT +default/b lacks its address fd00:10::11`},
 		{"the sender's interface is down", in(d.b.Netns(), "ip link set eth0 down"), from(d.b, a), `FAULT +\S+ of default/b is down`},
 		{"the target's interface is down", "true", from(d.a, b), `port_down.*interface in the target pod is up`},
-		{"the router has a stale MAC for this node", stale,
+	}
+	if d.Transport() == model.Native { // with the UDP transport, the kernel drops these frames before picot can count them
+		causes = append(causes, cause{"the router has a stale MAC for this node", stale,
 			[]string{"--in", lab.UplinkDevice, "--from-node", "node2", "--network", "red", "--src", d.c.IP4().String(), "--dst", a},
-			`VERDICT +local.*DROPS +from uplink up0: \d+ dropped as outer_wrong_mac`},
-		{"the stale MAC leaves the probes unanswered", "true", from(d.a, d.c.IP4().String()), `VERDICT +remote.*FAULT +Node node2: it does not answer`},
-	} {
+			`VERDICT +local.*DROPS +from uplink up0: \d+ dropped as outer_wrong_mac`})
+	}
+	causes = append(causes, cause{"a stale MAC leaves the probes unanswered", stale,
+		from(d.a, d.c.IP4().String()), `VERDICT +remote.*FAULT +Node node2: it does not answer`})
+	for _, x := range causes {
 		t.Run(x.name, func(t *testing.T) {
 			run(t, x.fault)
 			testkit.Eventually(t, "the trace names the cause", func() error {

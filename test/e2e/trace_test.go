@@ -22,6 +22,8 @@ import (
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
 )
@@ -36,8 +38,8 @@ const privateIsApart = `isolation:
 `
 
 // tracing is a lab with two nodes in the network red. The first node has the pods a, b and s; pod s has the port
-// security MACAndIP. The second node has the pods c and x; pod x is in the isolated group "private". The pods' MTU is too
-// large for the underlay.
+// security MACAndIP. The second node has the pods c and x; pod x is in the isolated group "private". Pod b has the
+// network's MTU, and the other pods have a larger one.
 type tracing struct {
 	*lab.Lab
 	t             *testing.T
@@ -45,9 +47,9 @@ type tracing struct {
 	a, b, s, c, x *lab.Pod
 }
 
-func newTracing(t *testing.T) *tracing {
+func newTracing(t *testing.T, options lab.Options) *tracing {
 	t.Helper()
-	d := &tracing{Lab: newLab(t, lab.Routed), t: t}
+	d := &tracing{Lab: newLab(t, options), t: t}
 	testkit.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"},
 		"gateway: {mac: \"02:00:00:00:00:fe\", addresses: [10.0.0.1, \"fd00:10::1\"]}\n"+privateIsApart+
 			"grants: [{namespaces: [default], podLabels: {app: secured}, portSecurity: MACAndIP}]"))
@@ -61,8 +63,12 @@ func newTracing(t *testing.T) *tracing {
 		node       *lab.Node
 		group, app string
 	}{{&d.a, d.n1, "open", "a"}, {&d.b, d.n1, "open", "b"}, {&d.s, d.n1, "open", "secured"}, {&d.c, d.n2, "open", "c"}, {&d.x, d.n2, "private", "x"}} {
+		mtu := d.podMTU()
+		if p.at == &d.b {
+			mtu = d.MTU()
+		}
 		*p.at, err = d.AddPod(lab.PodOptions{
-			Name: string(rune('a' + i)), Node: p.node, Network: "red", Labels: map[string]string{"group": p.group, "app": p.app}, MTU: 1500,
+			Name: string(rune('a' + i)), Node: p.node, Network: "red", Labels: map[string]string{"group": p.group, "app": p.app}, MTU: mtu,
 			MAC: fmt.Sprintf("02:00:00:00:00:1%d", i), Addresses: []string{fmt.Sprintf("10.0.0.1%d", i), fmt.Sprintf("fd00:10::1%d", i)},
 		})
 		testkit.Must(t, err)
@@ -72,8 +78,12 @@ func newTracing(t *testing.T) *tracing {
 	}
 	testkit.Must(t, d.n1.WaitReady(testkit.Context(t), 3))
 	testkit.Must(t, d.n2.WaitReady(testkit.Context(t), 2))
+	awaitSessions(t, d.n1, d.n2)
 	return d
 }
+
+// podMTU returns the MTU of all pods but b. It exceeds the network's.
+func (d *tracing) podMTU() int { return d.MTU() + model.SRv6Overhead }
 
 // in returns a copy of d that reports failures to the subtest t.
 func (d *tracing) in(t *testing.T) *tracing {
@@ -117,6 +127,9 @@ func (d *tracing) traffic(device string) status.Traffic {
 			return u.Traffic
 		}
 	}
+	if s.UDP != nil && s.UDP.Device == device {
+		return s.UDP.Traffic
+	}
 	d.t.Fatalf("no device %s", device)
 	return status.Traffic{}
 }
@@ -142,11 +155,20 @@ func cell(t status.Traffic, r trace.Result) uint64 {
 // and the predicted output frame appears. The trace itself changes no counter.
 func TestTraceComesTrue(t *testing.T) {
 	t.Parallel()
-	d := newTracing(t)
+	overBothTransports(t, testTraceComesTrue)
+}
+
+func testTraceComesTrue(t *testing.T, options lab.Options) {
+	t.Parallel()
+	d := newTracing(t, options)
 	type row struct {
 		want string // verdict and reason
 		in   *lab.Pod
 		args string
+	}
+	longToOtherNode := "remote" // the UDP transport carries any length
+	if d.Transport() == model.Native {
+		longToOtherNode = "dropped too_big"
 	}
 	rows := []row{
 		{"dropped unknown_unicast", d.a, "--dst 10.0.0.99 --dst-mac 02:00:00:00:99:99"},
@@ -163,8 +185,10 @@ func TestTraceComesTrue(t *testing.T) {
 		{"dropped not_flooded_mdns", d.a, "--dst ff02::fb --dport 5353"},
 		{"dropped segment_denied", d.a, "--dst 10.0.0.14"},
 		{"dropped segment_denied", d.a, "--dst fd00:10::14"},
-		{"dropped too_big", d.a, "--dst 10.0.0.13 --size 1500"},
-		{"dropped too_big", d.a, "--dst fd00:10::13 --size 1500"},
+		{"dropped too_big", d.a, fmt.Sprint("--dst 10.0.0.11 --size ", d.podMTU())},
+		{"dropped too_big", d.a, fmt.Sprint("--dst fd00:10::11 --size ", d.podMTU())},
+		{longToOtherNode, d.a, fmt.Sprint("--dst 10.0.0.13 --size ", d.podMTU())},
+		{longToOtherNode, d.a, fmt.Sprint("--dst fd00:10::13 --size ", d.podMTU())},
 		{"dropped gateway_no_neighbor", d.a, "--dst 10.0.0.99 --dst-mac 02:00:00:00:00:fe"},
 		{"dropped gateway_no_route", d.a, "--dst 192.0.2.1"},
 		{"answered", d.a, "--arp-for 10.0.0.13"},
@@ -173,28 +197,33 @@ func TestTraceComesTrue(t *testing.T) {
 		{"answered", d.a, "--dst fd00:10::1"},
 		{"local", d.a, "--dst 10.0.0.11 --proto udp --dport 9"},
 		{"local", d.a, "--dst fd00:10::11 --proto udp --dport 9"},
-		{"remote", d.a, "--dst 10.0.0.13 --proto udp --dport 9 --size 1446"},
+		{"remote", d.a, fmt.Sprint("--dst 10.0.0.13 --proto udp --dport 9 --size ", d.MTU())},
 		{"remote", d.a, "--dst fd00:10::13 --proto tcp"},
 		{"local", nil, "--from-node node2 --network red --src 10.0.0.13 --dst 10.0.0.10 --proto udp --dport 9"},
 		{"local", nil, "--from-node node2 --network red --src fd00:10::13 --dst fd00:10::10 --proto udp --dport 9"},
-		{"dropped segment_denied", nil, "--from-node node2 --network red --src 10.0.0.13 --dst 10.0.0.10 --segment 0"},
-		{"dropped segment_denied", nil, "--from-node node2 --network red --src fd00:10::13 --dst fd00:10::10 --segment 0"},
-		{"dropped outer_network_unknown", nil, "--from-node node2 --network 4711 --src-mac 02:00:00:00:00:13 --dst-mac 02:00:00:00:00:10"},
-		{"dropped destination_not_local", nil, "--from-node node2 --network red --src 10.0.0.13 --dst 10.0.0.14"},
 		{"local", d.a, "--dst default/b"},
 		{"remote", d.a, "--dst default/d --src fd00:10::10"},
-		{"passed", nil, "--frame " + hex.EncodeToString(elsewhere(t, d))},
+	}
+	if d.Transport() == model.Native {
+		// No agent sends these packets, and the UDP transport accepts packets only from an agent.
+		rows = append(rows, []row{
+			{"dropped segment_denied", nil, "--from-node node2 --network red --src 10.0.0.13 --dst 10.0.0.10 --segment 0"},
+			{"dropped segment_denied", nil, "--from-node node2 --network red --src fd00:10::13 --dst fd00:10::10 --segment 0"},
+			{"dropped outer_network_unknown", nil, "--from-node node2 --network 4711 --src-mac 02:00:00:00:00:13 --dst-mac 02:00:00:00:00:10"},
+			{"dropped destination_not_local", nil, "--from-node node2 --network red --src 10.0.0.13 --dst 10.0.0.14"},
+			{"passed", nil, "--frame " + hex.EncodeToString(elsewhere(t, d))},
+		}...)
 	}
 	captures := map[string]*capture{}
-	for _, p := range []*lab.Pod{d.a, d.b, d.s} {
+	for _, p := range []*lab.Pod{d.a, d.b, d.s, d.c} {
 		captures[p.Device] = startCapture(t, p.Netns(), lab.PodDevice)
 	}
-	wire := startCapture(t, d.UnderlayNetns(), d.n1.RouterIf)
+	captures[lab.UplinkDevice] = startCapture(t, d.UnderlayNetns(), d.n1.RouterIf)
 	// Run all traces first, and check that none changes a counter. Probes and the pods' own frames change counters
 	// every few seconds, so each trace is checked alone, and is repeated if such a frame has arrived meanwhile.
 	results := make([]trace.Result, len(rows))
 	for i, r := range rows {
-		in := lab.UplinkDevice
+		in := uplinkName(d.Lab)
 		if r.in != nil {
 			in = r.in.Device
 		}
@@ -216,9 +245,14 @@ func TestTraceComesTrue(t *testing.T) {
 			frame, err := hex.DecodeString(got.Frame.Hex)
 			testkit.Must(t, err)
 			netns, from := d.UnderlayNetns(), d.n1.RouterIf
-			if r.in != nil {
+			switch {
+			case r.in != nil:
 				netns, from = r.in.Netns(), lab.PodDevice
-			} else {
+			case d.Transport() == model.UDP:
+				// Only the second node's agent can encrypt the packet, so its pod sends the inner frame.
+				netns, from = d.c.Netns(), lab.PodDevice
+				frame = innerFrame(frame)
+			default:
 				d.addressed(frame)
 			}
 			before := d.traffic(got.In.Device)
@@ -228,7 +262,7 @@ func TestTraceComesTrue(t *testing.T) {
 				if n := cell(now, got) - cell(before, got); n == 0 {
 					return fmt.Errorf("%s was not counted: %+v, before %+v", r.want, now, before)
 				}
-				return leaves(got, captures, wire)
+				return d.leaves(got, captures)
 			})
 		})
 	}
@@ -246,8 +280,11 @@ func (d *tracing) books() any {
 	return s
 }
 
+// innerFrame returns the pod's frame that an SRv6 packet without an SRH carries.
+func innerFrame(outer []byte) []byte { return outer[packet.EthernetLen+packet.IPv6Len:] }
+
 // leaves returns an error if the trace predicts an output frame and the capture on the output device lacks that frame.
-func leaves(got trace.Result, captures map[string]*capture, wire *capture) error {
+func (d *tracing) leaves(got trace.Result, captures map[string]*capture) error {
 	if got.Out == nil {
 		return nil
 	}
@@ -256,8 +293,10 @@ func leaves(got trace.Result, captures map[string]*capture, wire *capture) error
 		return err
 	}
 	c := captures[got.Out.Device]
-	if got.Out.Device == lab.UplinkDevice {
-		c = wire
+	if got.Out.Device == status.UDPUplink {
+		// The underlay carries only ciphertext, so look for the frame in the pod that receives it.
+		c = captures[d.c.Device]
+		want = innerFrame(want)
 	}
 	if c == nil || len(c.all(func(f captured) bool { return !f.outgoing && bytes.Equal(f.data, want) })) == 0 {
 		return fmt.Errorf("%s did not get %s", got.Out.Device, got.Out.Frame.Text)
@@ -289,7 +328,8 @@ func elsewhere(t *testing.T, d *tracing) []byte {
 // exit status with --exit-code.
 func (d *tracing) capturesAndErrors(t *testing.T) {
 	d = d.in(t)
-	frame, err := hex.DecodeString(d.trace("--in", lab.UplinkDevice, "--from-node", "node2", "--network", "red", "--src", "10.0.0.13", "--dst", "10.0.0.10").Frame.Hex)
+	uplink := uplinkName(d.Lab)
+	frame, err := hex.DecodeString(d.trace("--in", uplink, "--from-node", "node2", "--network", "red", "--src", "10.0.0.13", "--dst", "10.0.0.10").Frame.Hex)
 	testkit.Must(t, err)
 	file := filepath.Join(t.TempDir(), "one.pcap")
 	head := []byte{0xd4, 0xc3, 0xb2, 0xa1, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 4, 0, 1, 0, 0, 0}
@@ -297,30 +337,34 @@ func (d *tracing) capturesAndErrors(t *testing.T) {
 	record = binary.LittleEndian.AppendUint32(record, uint32(len(frame)))
 	testkit.Must(t, os.WriteFile(file, append(append(head, record...), frame...), 0o600))
 	var got trace.Result
-	out, err := d.picot("--in", lab.UplinkDevice, "--read", file, "-o", "json")
+	out, err := d.picot("--in", uplink, "--read", file, "-o", "json")
 	testkit.Must(t, err)
 	testkit.Must(t, json.Unmarshal([]byte(out), &got))
 	if got.Verdict != "local" || got.Out.Device != d.a.Device {
 		t.Errorf("trace of the file = %+v, want local delivery to pod a", got)
 	}
-	out, err = d.picot("--in", lab.UplinkDevice, "--read", file, "-o", "yaml")
+	out, err = d.picot("--in", uplink, "--read", file, "-o", "yaml")
 	if err != nil || !strings.Contains(out, "\nverdict: local\n") {
 		t.Errorf("trace with -o yaml: %v, want the verdict local:\n%s", err, out)
 	}
 	for args, say := range map[string]string{
-		"--in up0 --read " + file + " --number 2": "frame 2 does not exist: the file has 1",
-		"--in nowhere --dst 10.0.0.10":            "no such device or endpoint on node node1",
-		"--in default/aa --dst 10.0.0.10":         "did you mean default/a",
-		"--in up0 --frame 0g":                     "not a hex digit",
+		"--in " + uplink + " --read " + file + " --number 2": "frame 2 does not exist: the file has 1",
+		"--in nowhere --dst 10.0.0.10":                       "no such device or endpoint on node node1",
+		"--in default/aa --dst 10.0.0.10":                    "did you mean default/a",
+		"--in " + uplink + " --frame 0g":                     "not a hex digit",
 	} {
 		out, err := d.picot(strings.Fields(args)...)
 		if err == nil || !strings.Contains(out+err.Error(), say) {
 			t.Errorf("%s: %v\n%s\nwant %q", args, err, out, say)
 		}
 	}
-	out, err = d.picot("-v", "--in", "default/a", "--dst", "10.0.0.13", "--size", "1500")
-	if err != nil || !strings.Contains(out, "dropped too_big") || !strings.Contains(out, "ICMP fragmentation needed, MTU 1446") {
-		t.Errorf("trace of 1500 bytes: %v, want the drop reason too_big and an ICMP error:\n%s", err, out)
+	narrow := d.b
+	if d.Transport() == model.Native {
+		narrow = d.c // the underlay limits the path to this pod
+	}
+	out, err = d.picot("-v", "--in", "default/a", "--dst", narrow.IP4().String(), "--size", fmt.Sprint(d.podMTU()))
+	if err != nil || !strings.Contains(out, "dropped too_big") || !strings.Contains(out, fmt.Sprint("ICMP fragmentation needed, MTU ", d.MTU())) {
+		t.Errorf("trace of a packet above the MTU: %v, want the drop reason too_big and an ICMP error:\n%s", err, out)
 	}
 	for to, code := range map[string]int{"default/b": 0, "default/e": 2, "default/none": 1} {
 		_, err := d.picot("--in", "default/a", "--dst", to, "--exit-code")

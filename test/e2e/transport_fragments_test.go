@@ -23,7 +23,7 @@ import (
 func newLongPair(t *testing.T, o lab.Options, node lab.NodeOptions, mtu int) *pair {
 	t.Helper()
 	testkit.RequireTool(t, "ping", "ethtool", "nft")
-	p := &pair{cluster: &cluster{Lab: newLabWith(t, o), t: t, ctx: testkit.Within(t, wholeTest)}}
+	p := &pair{cluster: &cluster{Lab: newLab(t, o), t: t, ctx: testkit.Within(t, wholeTest)}}
 	spec := ""
 	if mtu != 1500 {
 		spec = fmt.Sprint("mtu: ", mtu)

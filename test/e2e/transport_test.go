@@ -31,7 +31,7 @@ type pair struct {
 func newPair(t *testing.T, o lab.Options, nodes ...lab.NodeOptions) *pair {
 	t.Helper()
 	testkit.RequireTool(t, "ping", "ethtool", "nft", "ip6tables")
-	p := &pair{cluster: &cluster{Lab: newLabWith(t, o), t: t, ctx: testkit.Within(t, wholeTest)}}
+	p := &pair{cluster: &cluster{Lab: newLab(t, o), t: t, ctx: testkit.Within(t, wholeTest)}}
 	p.must(p.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 	nodes = append(nodes, lab.NodeOptions{}, lab.NodeOptions{})
 	p.n1, p.n2 = p.node(nodes[0]), p.node(nodes[1])

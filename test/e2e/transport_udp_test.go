@@ -19,20 +19,20 @@ import (
 // transport.
 func TestOverNative(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]func(*testing.T){
-		"aborted upgrade": TestUpgradeThatBreaksOffChangesNothing,
-		"uplink is down":  TestUpgradeWhileTheUplinkIsDown,
-		"upgrades":        TestUpgradesUnderNumberedFrames,
-		"dead agent":      TestDeadAgentIsClosed,
-		"link flaps":      TestLinkFlapUnderTraffic,
-		"uplink deleted":  TestUplinkDeletedUnderTraffic,
-		"MTU changes":     TestMTUChangeUnderTraffic,
-		"accounting":      TestEveryFrameIsAccountedForByItsReason,
-		"isolation":       TestIsolationOnTheSendingSide,
-		"pcap":            TestPcapTellsWhatBecameOfFrames,
-		"jumbo frames":    func(t *testing.T) { checksumsOfJumboFrames(t, 9000, 8900) },
+	for name, test := range map[string]func(*testing.T, lab.Options){
+		"aborted upgrade": testUpgradeThatBreaksOffChangesNothing,
+		"uplink is down":  testUpgradeWhileTheUplinkIsDown,
+		"upgrades":        testUpgradesUnderNumberedFrames,
+		"dead agent":      testDeadAgentIsClosed,
+		"link flaps":      testLinkFlapUnderTraffic,
+		"uplink deleted":  testUplinkDeletedUnderTraffic,
+		"MTU changes":     testMTUChangeUnderTraffic,
+		"accounting":      testEveryFrameIsAccountedForByItsReason,
+		"isolation":       testIsolationOnTheSendingSide,
+		"pcap":            testPcapTellsWhatBecameOfFrames,
+		"jumbo frames":    func(t *testing.T, o lab.Options) { checksumsOfJumboFrames(t, o, 9000, 8900) },
 	} {
-		t.Run(name, test)
+		t.Run(name, func(t *testing.T) { test(t, overNative) })
 	}
 }
 

@@ -27,7 +27,7 @@ var varies = regexp.MustCompile(`([0-9a-f]{2}:){5}[0-9a-f]{2}|\b0x[0-9a-f]+\b|\b
 // creates the fault that the section describes. PICOT_UPDATE=1 rewrites the page with the actual output.
 func TestTroubleshootingPage(t *testing.T) {
 	t.Parallel()
-	d := &duo{Lab: newLab(t, lab.Routed), t: t}
+	d := &duo{Lab: newLab(t, overNative), t: t}
 	testkit.Must(t, d.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, privateIsApart))
 	for i, n := range []**lab.Node{&d.n1, &d.n2} {
 		var err error

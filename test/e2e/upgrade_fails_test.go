@@ -28,7 +28,7 @@ import (
 // sockets (a cold start). The pinned XDP programs stay attached throughout.
 func TestUpgradeThatDoesNotFitIsAColdStart(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	before := ids(s.pins(s.n1))
 	args := s.n1.Args()
@@ -200,8 +200,12 @@ func (s *site) breakOff(steps int) (ready oldSockets) {
 // The old agent keeps forwarding when an upgrade is aborted at any step: because of another protocol version, before
 // the sockets are passed, after they are passed, or after the old workers have paused.
 func TestUpgradeThatBreaksOffChangesNothing(t *testing.T) {
+	testUpgradeThatBreaksOffChangesNothing(t, defaults)
+}
+
+func testUpgradeThatBreaksOffChangesNothing(t *testing.T, options lab.Options) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, options)
 	s.reachAll()
 	before := ids(s.pins(s.n1))
 	if _, no := s.greet(greeting{Format: format + 1, Node: s.n1.Name}); !strings.Contains(no, "takeover format") {

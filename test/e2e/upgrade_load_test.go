@@ -107,8 +107,12 @@ func sender(t *testing.T, streams int) func(context.Context, *numbered) (uint64,
 // Ten upgrades in a row lose, duplicate and reorder no frame, and the devices keep the same XDP programs. Numbered IPv4
 // and IPv6 frames flow within a node that has two workers, and in both directions between the nodes.
 func TestUpgradesUnderNumberedFrames(t *testing.T) {
+	testUpgradesUnderNumberedFrames(t, defaults)
+}
+
+func testUpgradesUnderNumberedFrames(t *testing.T, options lab.Options) {
 	t.Parallel()
-	s := newSite(t, lab.NodeOptions{Workers: 2})
+	s := newSite(t, options, lab.NodeOptions{Workers: 2})
 	p4 := s.addPod(s.n1, 4)
 	p5 := s.addPod(s.n1, 5)
 	p6 := s.addPod(s.n2, 6)

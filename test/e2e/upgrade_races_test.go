@@ -44,7 +44,7 @@ func (s *site) answered(when string) {
 // agent never exits unless a new agent is there to replace it.
 func TestUpgradeRaces(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.answered("at first")
 	before := ids(s.pins(s.n1))
 	_, no := s.greet(greeting{Format: format, Node: s.n1.Name, Always: true})

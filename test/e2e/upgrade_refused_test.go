@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/test/lab"
 )
 
 // agentWith returns the command for a new agent on node1. The arguments are pairs of a flag and its value, which
@@ -66,7 +67,7 @@ func (s *site) awaitStatus(check func(status.Status) bool) {
 // applies whether the new agent would reuse the old sockets (a takeover) or open new ones (a cold start).
 func TestUpgradeToWrongSettingsIsRefused(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, overNative)
 	s.on(s.n1, `ip link add br0 type bridge; ip link add down0 type veth peer name down1
 		ip link add other0 up type veth peer name other1; ip link set other1 up`)
 	s.answered("at first")
@@ -103,8 +104,12 @@ func TestUpgradeToWrongSettingsIsRefused(t *testing.T) {
 // An upgrade succeeds while the uplink is down. The new agent's settings did not cause that fault, so the fault must
 // not stop a rollout.
 func TestUpgradeWhileTheUplinkIsDown(t *testing.T) {
+	testUpgradeWhileTheUplinkIsDown(t, defaults)
+}
+
+func testUpgradeWhileTheUplinkIsDown(t *testing.T, options lab.Options) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, options)
 	s.on(s.n1, "ip link set up0 down")
 	s.must(s.n1.TakeOver(s.ctx))
 }
@@ -112,7 +117,7 @@ func TestUpgradeWhileTheUplinkIsDown(t *testing.T) {
 // A new agent repairs a node whose agent has the wrong uplink.
 func TestUpgradeRepairsABrokenNode(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.must(s.n1.Stop(s.ctx))
 	s.startWith(func(x status.Status) bool { return !x.Ready && x.Uplinks[0].Error != "" }, "--uplink", "eht0")
 	s.startWith(func(x status.Status) bool { return x.Ready })
@@ -122,7 +127,7 @@ func TestUpgradeRepairsABrokenNode(t *testing.T) {
 // A new agent with a typo in its configuration file ends, and the old agent keeps forwarding.
 func TestUpgradeWithAWrongConfigurationFileIsRefused(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	config := filepath.Join(t.TempDir(), "agent.yaml")
 	s.must(os.WriteFile(config, []byte("max-prots: 8"), 0o600))
 	out, err := s.agentWith("--config", config).CombinedOutput()
@@ -136,7 +141,7 @@ func TestUpgradeWithAWrongConfigurationFileIsRefused(t *testing.T) {
 // takes over the old agent's sockets.
 func TestUpgradeToNoUplinkSettingIsATakeover(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	cmd := s.agentWith()
 	i := slices.Index(cmd.Args, "--uplink")
 	cmd.Args = slices.Delete(cmd.Args, i, i+2)

@@ -18,7 +18,7 @@ import (
 // would need a cold start (an upgrade that opens new sockets).
 func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	before, pid := ids(s.pins(s.n1)), s.n1.PID()
 	same := s.n1.Args()
@@ -68,7 +68,7 @@ func TestUpgradeFromElsewhereIsRefused(t *testing.T) {
 // directories. The two agents would overwrite each other's routes and rules. The error identifies the running agent.
 func TestSecondAgentOfANetworkNamespaceIsRefused(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	args := slices.Clone(s.n1.Args())
 	for flag, value := range map[string]string{"--node-name": "other", "--bpffs": testnet.BPFFS(t), "--run-dir": t.TempDir()} {

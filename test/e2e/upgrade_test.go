@@ -19,7 +19,7 @@ var pausePattern = regexp.MustCompile(`msg="took over".* pause=(\S+)`)
 // and between nodes.
 func TestTakeoverLosesNothing(t *testing.T) {
 	t.Parallel()
-	d := newDuo(t, "", nil)
+	d := newDuo(t, defaults, "", nil)
 	wantNoLoss := startLosslessFloods(t, d.a, d.b, d.c)
 	for i := range 5 {
 		testkit.Must(t, d.n1.TakeOver(testkit.Context(t)))

@@ -16,7 +16,7 @@ import (
 // tag (VLAN 0). Frames to other MACs are dropped and counted as outer_wrong_mac.
 func TestUplinkTakesFramesToItsOwnMAC(t *testing.T) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, overNative)
 	pods := c.Pods()
 	from, to := pods[0], pods[2]
 	underlay, device := c.UnderlayNetns(), to.Node.RouterIf

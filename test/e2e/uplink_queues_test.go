@@ -19,7 +19,7 @@ import (
 // the queues that can transmit.
 func TestUplinkWithFewerTransmitQueues(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t, lab.NodeOptions{Queues: 8, Workers: 2})
+	s := buildSite(t, overNative, lab.NodeOptions{Queues: 8, Workers: 2})
 	_, err := s.n1.Run(s.ctx, "ethtool", "-L", lab.UplinkDevice, "tx", "1")
 	s.must(err)
 	s.startAll()
@@ -61,7 +61,7 @@ func (s *site) receivesOnQueues(n int) {
 
 func TestUplinkReceivesOn128QueuesAlsoAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t, lab.NodeOptions{Queues: 128, Workers: 2})
+	s := buildSite(t, overNative, lab.NodeOptions{Queues: 128, Workers: 2})
 	s.startAll()
 	if got := s.status(s.n1).Uplinks[0].Queues; got != 128 {
 		t.Fatalf("%d queues have a socket, want 128", got)
@@ -85,7 +85,7 @@ func (s *site) wantAttached(times int) {
 
 func TestUplinkGetsSocketsOnNewQueuesAtOnce(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t, lab.NodeOptions{Queues: 8, Workers: 2, Args: []string{"--refresh=1h"}})
+	s := buildSite(t, overNative, lab.NodeOptions{Queues: 8, Workers: 2, Args: []string{"--refresh=1h"}})
 	s.setQueues(1)
 	s.startAll()
 	s.reachAll()
@@ -97,7 +97,7 @@ func TestUplinkGetsSocketsOnNewQueuesAtOnce(t *testing.T) {
 // A veth has no zero-copy mode, so TestNodeKeepsItsCardWhileTheAgentHangs checks the mode itself.
 func TestUpgradeReplacesTheUplinksSocketsIfZeroCopyChanges(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t, lab.NodeOptions{Queues: 2})
+	s := buildSite(t, overNative, lab.NodeOptions{Queues: 2})
 	s.startAll()
 	for _, step := range []struct {
 		flag     string
@@ -130,7 +130,7 @@ func TestMemoryOfManyQueuesIsSmall(t *testing.T) {
 
 func TestUplinkThatRefusesXDPIsExplained(t *testing.T) {
 	t.Parallel()
-	s := buildSite(t, lab.NodeOptions{Queues: 4})
+	s := buildSite(t, overNative, lab.NodeOptions{Queues: 4})
 	s.on(s.n1, "ethtool -L "+lab.UplinkDevice+" rx 2")
 	s.must(s.n1.Start(s.ctx))
 	s.told(s.n1, "peer tx queues", "MTU", "ethtool -L "+lab.UplinkDevice)

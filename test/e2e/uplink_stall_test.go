@@ -24,7 +24,7 @@ func TestUplinkThatStallsCostsOnlyFramesToOtherNodes(t *testing.T) {
 	t.Parallel()
 	testkit.RequireTool(t, "tc")
 	// With one worker and so few ports, all ports share one pool of packet buffers (a shard).
-	s := buildSite(t, lab.NodeOptions{Workers: 1, Args: []string{"--max-ports", "4"}})
+	s := buildSite(t, overNative, lab.NodeOptions{Workers: 1, Args: []string{"--max-ports", "4"}})
 	a3, a4 := s.addPod(s.n1, 4), s.addPod(s.n1, 5)
 	s.startAll()
 	s.reach(s.a1, s.b1)

@@ -87,7 +87,7 @@ func whole(k *capture, want [][]byte) error {
 // VLAN tags that the sender writes into the frame's bytes arrive unchanged.
 func TestVLANInlineTagsSurvive(t *testing.T) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, defaults)
 	pods := c.Pods()
 	for _, to := range []*lab.Pod{pods[1], pods[2]} {
 		seen := startCapture(t, to.Netns(), lab.PodDevice)
@@ -159,8 +159,12 @@ func sendOffloaded(t *testing.T, from, to *lab.Pod) [][]byte {
 // With VLAN offload, the kernel keeps a tag in the packet's metadata. picot inserts that tag into the frame, so the
 // receiver gets it.
 func TestVLANOffloadedTagsSurvive(t *testing.T) {
+	testVLANOffloadedTagsSurvive(t, defaults)
+}
+
+func testVLANOffloadedTagsSurvive(t *testing.T, options lab.Options) {
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, options)
 	pods := c.Pods()
 	for _, to := range []*lab.Pod{pods[1], pods[2]} {
 		seen := startCapture(t, to.Netns(), lab.PodDevice)
@@ -176,8 +180,9 @@ func TestVLANOffloadedTagsSurvive(t *testing.T) {
 // This is the negative control for TestVLANOffloadedTagsSurvive. With an XDP program that only redirects, the frames
 // lose their outer tag. Both tests use the same check, and here that check must detect the missing tag.
 func TestControlVLANWithoutReinsertionLeaks(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	c := fourPods(t)
+	c := fourPods(t, withPlainVeths(defaults))
 	from, to := c.Pods()[0], c.Pods()[2]
 	var seen *capture
 	var want [][]byte
@@ -237,9 +242,13 @@ func (c *cluster) replaceByBareRedirect(p *lab.Pod) (replaced func() bool) {
 // A packet of the full MTU arrives with one VLAN tag. With two tags the packet is too long, and the sender gets an ICMP
 // error with an MTU that is 4 bytes smaller.
 func TestVLANTagsAtFullMTU(t *testing.T) {
+	testVLANTagsAtFullMTU(t, defaults)
+}
+
+func testVLANTagsAtFullMTU(t *testing.T, options lab.Options) {
 	t.Parallel()
-	c := fourPods(t, lab.NodeOptions{MTU: 1600}, lab.NodeOptions{MTU: 1600})
-	if from := c.Pods()[0]; !plainVeths.MatchString(t.Name()) {
+	c := fourPods(t, options, lab.NodeOptions{MTU: 1600}, lab.NodeOptions{MTU: 1600})
+	if from := c.Pods()[0]; !options.PlainVeths {
 		// The pod's kernel puts all tags into the frame, so the node's end needs the MTU that the CNI plugin gives it.
 		c.on(from.Node, fmt.Sprint("ip link set ", from.Device, " mtu ", cniapi.PortMTU(c.MTU())))
 	}

@@ -30,7 +30,7 @@ func fact(t *testing.T, name string, value any) { t.Logf("FACT %s: %v", name, va
 // the agent report that limit.
 func TestKernelLongestPackets(t *testing.T) {
 	most := fastpath.KernelMTU()
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, overNative, lab.Routed)
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "mtu: 8946"))
 	for i := range 2 {
 		o := podOptions(c.node(lab.NodeOptions{MTU: 9000}), i+1)
@@ -68,7 +68,7 @@ func TestKernelLongestPackets(t *testing.T) {
 // Frames from a pod's VLAN device keep their tag. If "picot doctor" reports that this kernel strips tags, the test
 // first turns VLAN offload off in the pods.
 func TestKernelVLANDevices(t *testing.T) {
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, withPlainVeths(defaults), lab.Routed)
 	c.withoutPortSecurity() // the VLAN devices have addresses that no endpoint lists
 	for i := range 2 {
 		n := c.node(lab.NodeOptions{})
@@ -169,7 +169,7 @@ func TestNodeKeepsItsCardWhileTheAgentHangs(t *testing.T) {
 // onCards starts two nodes with one pod each, whose uplinks are the cards of a driver.
 func onCards(t *testing.T, driver string, args ...string) *cluster {
 	t.Helper()
-	c := newCluster(t, lab.Shared)
+	c := newCluster(t, overNative, lab.Shared)
 	for i, card := range cards(t, driver) {
 		n := c.node(lab.NodeOptions{Workers: 2, Args: args})
 		c.pod(n, i+1)

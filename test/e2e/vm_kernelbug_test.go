@@ -20,9 +20,9 @@ import (
 )
 
 func TestUnsafeXDPLeavesPodsWorking(t *testing.T) {
-	for name, spec := range map[string]string{"default": "", "af_xdp": "portDriver: AFXDP"} {
+	for name, spec := range map[string]string{"default": "", "auto": "portDriver: Auto"} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, lab.Routed)
+			c := newCluster(t, defaults, lab.Routed)
 			c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, spec))
 			node := c.node(lab.NodeOptions{})
 			from := c.pod(node, 1)

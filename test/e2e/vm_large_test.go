@@ -45,7 +45,7 @@ func TestLargeNodeUsesFourWorkersByDefault(t *testing.T) {
 // defaultWorkersOnVirtio starts two nodes without --workers. Each has one pod, and a card with its default queues.
 func defaultWorkersOnVirtio(t *testing.T, transport model.Transport) *cluster {
 	t.Helper()
-	l := newLabWith(t, lab.Options{Underlay: lab.Shared, Transport: transport})
+	l := newLab(t, lab.Options{Underlay: lab.Shared, Transport: transport})
 	c := &cluster{Lab: l, t: t, ctx: testkit.Within(t, wholeTest)}
 	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 	c.must(exec.Command("modprobe", "virtio_net").Run())

@@ -90,7 +90,7 @@ var guestSetup = "ip route add 10.9.0.0/24 via 10.0.0.16; ip route add fd00:9::/
 // guestCluster returns a cluster with all hosts that guestCases need, and the pod that the guest will replace. It does
 // not start the agents.
 func guestCluster(t *testing.T) (*cluster, *lab.Pod) {
-	c := newCluster(t, lab.Routed)
+	c := newCluster(t, defaults, lab.Routed)
 	c.withoutPortSecurity() // one host is a router
 	n1, n2 := c.node(lab.NodeOptions{}), c.node(lab.NodeOptions{})
 	pods := map[int]*lab.Pod{}

@@ -87,7 +87,7 @@ func TestClosedConnectionsLeaveTheFlowTables(t *testing.T) {
 	t.Parallel()
 	for _, afPacket := range []bool{false, true} {
 		t.Run(fmt.Sprint("af_packet ", afPacket), func(t *testing.T) {
-			c := &cluster{Lab: newLabWith(t, lab.Options{AFPacket: afPacket}), t: t, ctx: testkit.Within(t, wholeTest)}
+			c := &cluster{Lab: newLab(t, lab.Options{AFPacket: afPacket}), t: t, ctx: testkit.Within(t, wholeTest)}
 			c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 			c.must(c.WriteManifest("open", openPolicy))
 			n := c.node(lab.NodeOptions{})

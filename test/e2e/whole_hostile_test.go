@@ -79,8 +79,9 @@ func (c *cluster) skipXDPAndTC(p *lab.Pod) {
 
 // A pod cannot use tc, ethtool or XDP to send IP to the node, with or without an agent.
 func TestWholePortIsClosedToAHostilePod(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	s := buildSite(t)
+	s := buildSite(t, defaults)
 	c := &s.cluster
 	tricks := []func(*lab.Pod){
 		func(p *lab.Pod) { c.on(p, setAllOffloads("on")) },
@@ -139,8 +140,9 @@ func TestWholePortIsClosedToAHostilePod(t *testing.T) {
 
 // The frames that a pod's own XDP program sends back (XDP_TX) are forwarded, and never reach the node.
 func TestWholePortForwardsTheFramesOfAPodsXDPProgram(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	s := newOpenSite(t)
+	s := newOpenSite(t, defaults)
 	s.reachAll()
 	// The program removes the Ethernet header, and sends the payload as a frame.
 	s.runInPod(s.a2, lab.PodDevice, ebpf.AttachXDP, asm.Instructions{
@@ -164,8 +166,9 @@ func TestWholePortForwardsTheFramesOfAPodsXDPProgram(t *testing.T) {
 
 // A packet above 64 KiB (BIG TCP) is a counted drop, and harms no other packet.
 func TestWholePortRefusesBIGTCP(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	s.reachAll()
 	// With these settings, TCP builds long packets on any machine.
 	s.on(s.a1, "ip link set eth0 gso_max_size 185000", "sysctl -qw net.ipv4.tcp_min_tso_segs=100",

@@ -39,6 +39,7 @@ func (c *cluster) sendOffloadedPacket(from *lab.Pod, device string, h virtioHead
 }
 
 func TestWholePacketsKeepTheirSegmentSizeWithAnMTUOf9000(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
 	p := newLongPair(t, lab.Options{}, lab.NodeOptions{}, 9000)
 	for i, n := range p.Nodes() {
@@ -71,8 +72,9 @@ func TestWholePacketsKeepTheirSegmentSizeWithAnMTUOf9000(t *testing.T) {
 
 // Upgrades under bulk TCP lose no frame. TCP would hide a loss, so the test compares the counters.
 func TestWholePacketsSurviveUpgrades(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
-	s := newSite(t, lab.NodeOptions{Workers: 2})
+	s := newSite(t, defaults, lab.NodeOptions{Workers: 2})
 	s.reachAll()
 	for _, p := range s.Pods() {
 		// With ECN, a worker that waits for a CPU marks packets instead of dropping them.
@@ -105,6 +107,7 @@ func TestWholePacketsSurviveUpgrades(t *testing.T) {
 
 // "picot show ports" says which ports get whole packets. "picot doctor" says why the others do not, also without an agent.
 func TestWholePacketsAreExplained(t *testing.T) {
+	requireAFXDP(t)
 	t.Parallel()
 	c := twoWellNodes(t, model.UDP)
 	n := c.Nodes()[0]

@@ -19,7 +19,7 @@ func (s *site) otherWorkers() string { return strconv.Itoa(len(s.status(s.n1).Wo
 func TestAutoKeepsTheRunningWorkersUntilAColdStart(t *testing.T) {
 	t.Parallel()
 	const running = 9 // more than auto gives on any machine
-	s := newSite(t, lab.NodeOptions{Workers: running})
+	s := newSite(t, defaults, lab.NodeOptions{Workers: running})
 	upgrade := func(flag string, wantKept bool) {
 		t.Helper()
 		s.n1.AddArgs(flag)

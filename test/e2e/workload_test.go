@@ -59,7 +59,7 @@ func (s *site) endpointOn(device string, remove bool) {
 // endpoint changes the device. The status shows the reason, and the node stays ready.
 func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newSite(t, defaults)
 	ns := s.n1.Netns()
 	devices := append(testnet.AddNodeDevices(t, ns), testnet.NodeDevice{Name: lab.UplinkDevice, Why: "uplink"})
 	s.reachAll()
@@ -137,7 +137,7 @@ func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t)
+			s := newSite(t, defaults)
 			var devices []string
 			for _, d := range mayBePorts {
 				s.plug(d.device, d.make)
@@ -188,7 +188,7 @@ func TestPortThatTheNodeBeginsToUse(t *testing.T) {
 	t.Parallel()
 	for family, address := range map[string]string{"v4": "192.0.2.1/24", "v6": "2001:db8:1::1/64"} {
 		t.Run(family, func(t *testing.T) {
-			s := newSite(t, lab.NodeOptions{Args: []string{"--refresh", "200ms"}})
+			s := newSite(t, defaults, lab.NodeOptions{Args: []string{"--refresh", "200ms"}})
 			s.reachAll()
 			ns := s.n1.Netns()
 			s.at(s.n1, "the port is closed and its error names the address", func(st status.Status) error {
