@@ -57,6 +57,7 @@ needs-%:
 apiserver:
 ifeq ($(KUBEBUILDER_ASSETS)$(TEST_ASSET_KUBE_APISERVER)$(TEST_ASSET_ETCD),)
 	@scripts/build-apiserver >/dev/null
+	@scripts/build-apiserver etcd >/dev/null
 else
 	@$(GO) test -vet=off -count=1 ./k8s/apitest -run TestEnvironmentNamesPrograms
 endif

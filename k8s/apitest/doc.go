@@ -5,5 +5,5 @@
 //
 // Like envtest, it runs the programs kube-apiserver and etcd of the directory KUBEBUILDER_ASSETS.
 // TEST_ASSET_KUBE_APISERVER and TEST_ASSET_ETCD each override the path of one program. Without these
-// variables it builds test/lab/apiserver once into the user's cache directory, which takes minutes.
+// variables it runs those that "make apiserver" has built.
 package apitest

@@ -9,10 +9,8 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -85,14 +83,13 @@ func (s *Server) Disarm(t testing.TB) {
 // Backup copies etcd's data for a later Restore. Stop the server first.
 func (s *Server) Backup(t testing.TB) {
 	t.Helper()
-	// Copy etcd's data with cp, which can also copy the Unix sockets that a killed server leaves behind.
-	testkit.Must(t, exec.Command("cp", "-a", filepath.Join(s.dir, "data"), filepath.Join(s.dir, "backup")).Run())
+	testkit.Must(t, os.CopyFS(filepath.Join(s.dir, "backup"), os.DirFS(filepath.Join(s.dir, "etcd"))))
 }
 
 // Restore returns etcd's data and revision to the state that Backup copied. Stop the server first.
 func (s *Server) Restore(t testing.TB) {
 	t.Helper()
-	data := filepath.Join(s.dir, "data")
+	data := filepath.Join(s.dir, "etcd")
 	testkit.Must(t, os.RemoveAll(data))
 	testkit.Must(t, os.Rename(filepath.Join(s.dir, "backup"), data))
 }
@@ -131,11 +128,8 @@ func (s *Server) callEtcd(call string, request, answer any) error {
 	if err != nil {
 		return err
 	}
-	c := http.Client{Timeout: testkit.Patience, Transport: &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, s.etcd.Network(), s.etcd.String())
-		}}}
-	r, err := c.Post("http://etcd/v3/"+call, "application/json", bytes.NewReader(body))
+	c := http.Client{Timeout: testkit.Patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	r, err := c.Post("http://"+s.programs.EtcdAddress()+"/v3/"+call, "application/json", bytes.NewReader(body))
 	if err != nil {
 		return err
 	}

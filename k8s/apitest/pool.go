@@ -97,7 +97,7 @@ func (p *Pool) Close() {
 }
 
 func (s *pooled) discard() {
-	s.stop()
+	s.close()
 	_ = os.RemoveAll(s.dir)
 }
 

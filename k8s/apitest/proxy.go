@@ -52,8 +52,9 @@ func (s *Server) Proxy(t testing.TB) *Proxy {
 	t.Helper()
 	// Bind a second socket to the proxy's TCP port, and never listen on it. That socket keeps other programs
 	// from taking the port while Proxy.Cut has closed the listener.
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|closeOnExec, 0)
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
 	testkit.Must(t, err)
+	unix.CloseOnExec(fd)
 	t.Cleanup(func() { _ = unix.Close(fd) })
 	testkit.Must(t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1))
 	testkit.Must(t, unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))

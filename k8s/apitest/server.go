@@ -3,15 +3,9 @@
 package apitest
 
 import (
-	"errors"
-	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -20,6 +14,7 @@ import (
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/test/lab/apiserver"
 )
 
 // Server is a running kube-apiserver with its etcd. Its data is deleted when the test ends.
@@ -28,12 +23,10 @@ type Server struct {
 	AuditLog   string // AuditLog is the path of the audit log, if Options.AuditPolicy is set.
 	PID        int
 
-	admin     *rest.Config
-	args      []string
-	quota     int64
-	etcd      net.Addr // etcd is the address of the server's etcd.
-	dir       string
-	processes []*process // in the order of their start; empty while the server is stopped
+	admin    *rest.Config
+	quota    int64
+	dir      string
+	programs *apiserver.Server // nil with PICOT_TEST_KUBECONFIG
 }
 
 // Options configures a Server.
@@ -57,7 +50,7 @@ func Start(t testing.TB, o Options) *Server {
 	t.Helper()
 	require(t)
 	s := &Server{dir: t.TempDir()}
-	t.Cleanup(s.stop)
+	t.Cleanup(s.close)
 	s.setUp(t, o)
 	return s
 }
@@ -69,71 +62,48 @@ func require(t testing.TB) {
 	if testing.Short() {
 		t.Skip("this test needs a real kube-apiserver: run it without -short")
 	}
-	programs, err := findPrebuilt(os.Getenv)
-	testkit.Must(t, err)
-	if programs == (prebuilt{}) && os.Getenv("PICOT_TEST_KUBECONFIG") == "" {
-		labProgram(t)
+	if os.Getenv("PICOT_TEST_KUBECONFIG") == "" {
+		requirePrograms(t)
 	}
 }
 
 // setUp starts the server for the first time, and installs picot's objects.
 func (s *Server) setUp(t testing.TB, o Options) {
 	t.Helper()
-	s.args = o.Args
 	s.quota = o.Quota
 	if o.AuditPolicy != "" {
 		policy := filepath.Join(s.dir, "audit-policy.yaml")
 		testkit.Must(t, os.WriteFile(policy, []byte(o.AuditPolicy), 0o600))
 		s.AuditLog = filepath.Join(s.dir, "audit.log")
-		s.args = append([]string{"--audit-policy-file=" + policy, "--audit-log-path=" + s.AuditLog}, o.Args...)
+		o.Args = append([]string{"--audit-policy-file=" + policy, "--audit-log-path=" + s.AuditLog}, o.Args...)
 	}
 	s.Kubeconfig = os.Getenv("PICOT_TEST_KUBECONFIG")
-	if s.Kubeconfig != "" {
-		s.loadKubeconfig(t)
-	} else {
-		s.Kubeconfig = filepath.Join(s.dir, "admin.kubeconfig")
-		s.start(t, freePort)
+	if s.Kubeconfig == "" {
+		s.start(t, o)
 	}
+	s.loadKubeconfig(t)
 	if !o.Bare {
 		s.install(t)
 	}
 }
 
-const freePort = 0
-
 // start runs the API server and etcd, and waits until they are ready.
-func (s *Server) start(t testing.TB, port int) {
+func (s *Server) start(t testing.TB, o Options) {
 	t.Helper()
-	programs, err := findPrebuilt(os.Getenv)
-	testkit.Must(t, err)
-	if programs == (prebuilt{}) {
-		s.startLab(t, port)
-	} else {
-		s.startPrebuilt(t, programs, port)
+	paths := requirePrograms(t)
+	c := apiserver.Config{APIServer: paths.apiserver, Etcd: paths.etcd, Dir: s.dir, Quota: o.Quota, Args: o.Args}
+	if !testkit.Long() {
+		// Fewer garbage collections save a quarter of the server's CPU time, but cost too much memory in long runs.
+		c.Env = []string{"GOGC=300"}
 	}
+	t.Log("starting", c.APIServer)
+	var err error
+	s.programs, err = apiserver.New(c)
+	testkit.Must(t, err)
+	s.Kubeconfig = filepath.Join(s.dir, "admin.kubeconfig")
+	testkit.Must(t, s.programs.WriteKubeconfig(s.Kubeconfig, "admin", apiserver.Administrators))
+	s.Restart(t)
 }
-
-// startLab runs test/lab/apiserver, which includes etcd.
-func (s *Server) startLab(t testing.TB, port int) {
-	t.Helper()
-	program := labProgram(t)
-	args := []string{"--kubeconfig", s.Kubeconfig, "--data-dir", filepath.Join(s.dir, "data"), "--keep-data",
-		"--port", fmt.Sprint(port), "--quota-backend-bytes", fmt.Sprint(s.quota), "--"}
-	p := s.launch(t, program, append(args, s.args...)...)
-	s.PID = p.Pid
-	p.await(t, func() error {
-		match := readyLine.FindSubmatch(p.output())
-		if match == nil {
-			return errors.New("it has not printed READY")
-		}
-		s.etcd = &net.UnixAddr{Net: "unix", Name: string(match[1])}
-		return nil
-	})
-	s.loadKubeconfig(t)
-}
-
-// readyLine matches the line that test/lab/apiserver prints when it is ready, and the path of etcd's socket.
-var readyLine = regexp.MustCompile(`READY .* etcd=unix://(\S+) `)
 
 func (s *Server) loadKubeconfig(t testing.TB) {
 	t.Helper()
@@ -143,15 +113,17 @@ func (s *Server) loadKubeconfig(t testing.TB) {
 	s.admin.QPS = -1
 }
 
-func last(b []byte, n int) []byte { return b[max(0, len(b)-n):] }
-
 // Stop shuts the server down if it is running. The data is kept for Restart.
 func (s *Server) Stop(t testing.TB) {
 	t.Helper()
-	s.stop()
+	s.programs.Stop(syscall.SIGTERM)
 }
 
-func (s *Server) stop() { s.signal(syscall.SIGTERM) }
+func (s *Server) close() {
+	if s.programs != nil {
+		s.programs.Close()
+	}
+}
 
 // Kill kills the server and its etcd with SIGKILL, to simulate a crash.
 func (s *Server) Kill(t testing.TB) {
@@ -159,28 +131,16 @@ func (s *Server) Kill(t testing.TB) {
 	if !s.running() {
 		t.Fatal("kill the API server: it is not running")
 	}
-	s.signal(syscall.SIGKILL)
+	s.programs.Stop(syscall.SIGKILL)
 }
 
-// signal ends the server's processes, etcd last.
-func (s *Server) signal(sig syscall.Signal) {
-	for _, p := range slices.Backward(s.processes) {
-		p.end(sig)
-	}
-	s.processes = nil
-}
-
-func (s *Server) running() bool { return len(s.processes) > 0 }
+func (s *Server) running() bool { return s.programs != nil && s.programs.Running() }
 
 // Restart starts a stopped server again, with the same address and data.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
-	var port int
-	host := s.admin.Host
-	if _, err := fmt.Sscanf(host[strings.LastIndex(host, ":"):], ":%d", &port); err != nil {
-		t.Fatalf("port of %s: %v", host, err)
-	}
-	s.start(t, port)
+	testkit.Must(t, s.programs.Start())
+	s.PID = s.programs.PID()
 }
 
 // Config returns a client configuration with an administrator's rights.
@@ -200,12 +160,6 @@ func (s *Server) Client(t testing.TB) *client.Client {
 	c, err := client.New(config)
 	testkit.Must(t, err)
 	return c
-}
-
-// labProgram returns the path of test/lab/apiserver's binary. It skips the test unless make has built it.
-func labProgram(t testing.TB) string {
-	t.Helper()
-	return testkit.RequireCached(t, "apiserver", "scripts/build-apiserver")
 }
 
 // Root returns the root of the repository.

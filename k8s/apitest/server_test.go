@@ -71,7 +71,6 @@ func TestPoolReusesAServerWithoutTheKindsThatATestInstalled(t *testing.T) {
 	}
 }
 
-// The helpers that manipulate etcd, and a restart, work with both the prebuilt API server and the one in test/lab.
 func TestEtcdOperationsAndRestart(t *testing.T) {
 	s := Start(t, Options{Quota: 8 << 20})
 	api := s.Client(t)

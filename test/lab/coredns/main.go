@@ -2,7 +2,7 @@
 
 // Command coredns is CoreDNS with only the plugins that test/lab/cluster uses.
 //
-// Its go.mod names the same versions as that of test/lab/apiserver wherever both need a module. So the build
+// Its go.mod names the same versions as that of test/lab/kubernetes wherever both need a module. So the build
 // reuses the API server's compiled packages, which saves minutes. Update both files together.
 package main
 

@@ -2,7 +2,7 @@
 
 //go:build !linux
 
-package apitest
+package apiserver
 
 import "syscall"
 
