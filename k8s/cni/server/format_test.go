@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"encoding/json"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/savedtest"
+	"picot.dev/picot/internal/testkit"
+	cniapi "picot.dev/picot/k8s/cni/api"
+)
+
+func TestSavedRecord(t *testing.T) {
+	r := savedtest.Filled[record]()
+	r.Endpoint.Namespace = "shop"
+	r.Endpoint.Name = "db.net1"
+	r.Endpoint.OwnerReferences = []metav1.OwnerReference{{Kind: "Pod", Name: "db", UID: "uid"}}
+	r.Lease.DNS.Searches = []string{"example.org"}
+	dir := t.TempDir()
+	all := records{dir: RecordDir(dir), log: slog.Default()}
+	all.write(&r)
+	written, err := os.ReadFile(all.file(&r))
+	testkit.Must(t, err)
+	savedtest.Check(t, "attachment.json", written, func(data []byte) (any, error) {
+		var got record
+		err := json.Unmarshal(data, &got)
+		return map[string]any{"record": got, "file": strings.TrimPrefix(all.file(&got), dir)}, err
+	})
+}
+
+func TestSavedMACsAndReservations(t *testing.T) {
+	r := &cniapi.Request{ID: "id", Pod: cniapi.Pod{Namespace: "shop", Name: "db"}}
+	veth := &cniapi.Attachment{Network: "red", Interface: "net1", Device: cniapi.DeviceName("id", "net1")}
+	card := &cniapi.Attachment{Network: "red", Interface: "net2", Device: "eth7"}
+	savedtest.Want(t, "names", map[string]string{
+		"MAC":                    macOf("cluster", "red", "shop", "db").String(),
+		"spare MAC":              spareMAC(r, veth),
+		"reservation":            reservationName("vm", "db", r, veth),
+		"reservation for a card": reservationName("vm", "db", r, card),
+		"hashed reservation":     reservationName("vm", strings.Repeat("a", 250), r, veth),
+	})
+}

@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package nodelabels
+
+import (
+	"encoding/json"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/savedtest"
+	"picot.dev/picot/internal/testkit"
+)
+
+func TestSavedLabels(t *testing.T) {
+	dir := t.TempDir()
+	l := &Labels{path: Path(dir), log: slog.Default()}
+	l.set(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"edge": "yes"}}}, false)
+	text, err := os.ReadFile(l.path)
+	testkit.Must(t, err)
+	savedtest.Want(t, "labels", map[string]json.RawMessage{strings.TrimPrefix(l.path, dir): text})
+}
