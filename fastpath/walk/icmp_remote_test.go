@@ -66,6 +66,23 @@ func TestSenderOnAnotherNodeLearnsThePortsMTU(t *testing.T) {
 
 // An ICMP error to another node leaves through the next hop to that node, and not through the uplink on which the
 // original frame arrived. The two directions between two nodes may use different transports.
+// The sender's node applies the isolation rules to the error, as to a frame of the port.
+func TestErrorToANodeHasTheSegmentOfThePort(t *testing.T) {
+	n := FullNode(t)
+	id := n.AddEndpoint("narrow", Red, MACUnknown, Addr("10.0.0.98"))
+	p := *n.Snapshot().PortByID(id)
+	p.Segment = 1234
+	n.Must(n.SetPort(p))
+	n.Must(n.SetFDB(Red, table.FDBEntry{MAC: MACUnknown, Port: id, Segment: p.Segment}))
+	inner := Serialize(t, Ether(MACUnknown, MACD, layers.EthernetTypeIPv4), IP4(IPD, Addr("10.0.0.98"), 253), gopacket.Payload(make([]byte, 1481)))
+	frame := Outer(t, DontFragment(inner), nil, uint32(Red), 7)
+	f := Run(t, n.Snapshot(), table.Port{}, walk.New(16, walk.DefaultLimits()), Case{Uplink: true, Frame: frame})
+	var o srv6.Outer
+	if r := srv6.Decap(f.Bytes(), OtherLocator, srv6.DefaultFunction, &o); r != srv6.OK || o.Arg != uint32(p.Segment) {
+		t.Errorf("got %v (%v) with the segment %d, want an error with %d", f.Reason, r, o.Arg, p.Segment)
+	}
+}
+
 func TestErrorToANodeLeavesByItsNextHop(t *testing.T) {
 	s := FullNode(t).Snapshot()
 	for ingress, next := range []walk.Next{walk.Back, walk.Uplink} {

@@ -125,3 +125,21 @@ func TestCardThatCorruptsBatchesIsReportedUntilItsRepair(t *testing.T) {
 		t.Errorf("after the repair, the findings are %q", f)
 	}
 }
+
+func TestOnlyAReplyEndsASilence(t *testing.T) {
+	r, asked := newAskingRig(t)
+	r.mtu = everyLane(0)
+	r.after(10)
+	if !r.Answer(asked).Silent() {
+		t.Fatal("a node that sends nothing is not silent")
+	}
+	r.hearing("n1")
+	if !r.Answer(asked).Silent() {
+		t.Error("a datagram that is no reply has ended the silence")
+	}
+	r.mtu = everyLane(9000)
+	r.after(10)
+	if r.Answer(asked).Silent() {
+		t.Error("the node replies, but is still silent")
+	}
+}

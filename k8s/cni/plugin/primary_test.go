@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/containernetworking/cni/pkg/skel"
+
 	"picot.dev/picot/internal/testkit"
 )
 
@@ -24,5 +26,30 @@ func TestClustersPluginsGetTheVersionThatEveryRuntimeUses(t *testing.T) {
 		if list.CNIVersion != want {
 			t.Errorf("%s: got the version %s, want %s", versions, list.CNIVersion, want)
 		}
+	}
+}
+
+func TestClustersPluginsDeleteInReverseOrder(t *testing.T) {
+	dir := t.TempDir()
+	self, err := os.Executable()
+	testkit.Must(t, err)
+	// The plugin finds the configuration by a link next to its own program.
+	link := filepath.Join(filepath.Dir(self), ".picot-former-conf-dir")
+	testkit.Must(t, os.Symlink(dir, link))
+	defer os.Remove(link)
+	list := `{"name": "pods", "cniVersion": "1.0.0", "plugins": [{"type": "a"}, {"type": "b"}, {"type": "c"}]}`
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "10-pods.conflist"), []byte(list), 0o600))
+	for _, name := range []string{"a", "b", "c"} {
+		testkit.WriteProgram(t, filepath.Join(dir, name), []byte(`#!/bin/sh
+printf %s "${0##*/}" >>"${0%/*}/order"
+echo '{"cniVersion": "1.0.0"}'`))
+	}
+	c, err := parse(&skel.CmdArgs{IfName: "eth0", Path: dir, StdinData: []byte(`{"name": "pods", "cniVersion": "1.0.0", "wrapsPrimary": true}`)})
+	testkit.Must(t, err)
+	testkit.Must(t, c.addPrimary(), c.runPrimary("CHECK"), c.runPrimary("DEL"))
+	order, err := os.ReadFile(filepath.Join(dir, "order"))
+	testkit.Must(t, err)
+	if want := "abc" + "abc" + "cba"; string(order) != want {
+		t.Errorf("ADD, CHECK and DEL ran the plugins %s, want %s", order, want)
 	}
 }
