@@ -33,7 +33,7 @@ func (c *controllerReport) String() string {
 	if c.ActiveOn != "" {
 		state = "active on " + cli.OneLine(c.ActiveOn)
 	}
-	if c.Replicas.All == 0 { // a controller from the packages has no pods
+	if c.Replicas.All == 0 { // a controller that systemd runs has no pods
 		return "Controller: " + state
 	}
 	return fmt.Sprintf("Controller: %s; replicas: %d, %d ready", state, c.Replicas.All, c.Replicas.Ready)

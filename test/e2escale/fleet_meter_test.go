@@ -279,7 +279,7 @@ func (f *fleet) printResults() {
 	row("warnings: Events and logs", "%d", func(s *fleetStep) any { return s.cost().warnings.sum() })
 	row("CPU s: agents", "%.2f", func(s *fleetStep) any { return s.cost().agentCPU.Seconds() })
 	row("CPU s: controller", "%.2f", func(s *fleetStep) any { return s.cost().controllerCPU.Seconds() })
-	row("CPU s: API server, etcd", "%.2f", func(s *fleetStep) any { return s.cost().serverCPU.Seconds() })
+	row("CPU s: API server", "%.2f", func(s *fleetStep) any { return s.cost().serverCPU.Seconds() })
 	row("one agent: metric series", "%d", func(s *fleetStep) any { return s.series })
 	row("one agent: MiB", "%d", func(s *fleetStep) any { return s.agentMemory >> 20 })
 	row("one controller: MiB", "%d", func(s *fleetStep) any { return s.controllerMemory >> 20 })
