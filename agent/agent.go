@@ -267,7 +267,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		err = a.loop(ctx)
 	}
 	a.logEnd(ctx, err)
-	if errors.Is(err, errHandedOver) {
+	if errors.Is(err, errReplaced) {
 		err = nil
 	}
 	cancel()
@@ -279,8 +279,8 @@ func (a *Agent) Run(ctx context.Context) error {
 }
 
 func (a *Agent) close() error {
-	err := a.node.ClosePrograms(a.owner.HandedOver())
-	if a.engine != nil && !a.owner.HandedOver() {
+	err := a.node.ClosePrograms(a.owner.TakenOver())
+	if a.engine != nil && !a.owner.TakenOver() {
 		err = errors.Join(err, a.engine.Stop())
 	}
 	// Save the checkpoint only if this agent has applied a desired state. Otherwise it would overwrite the
@@ -290,7 +290,7 @@ func (a *Agent) close() error {
 	}
 	a.base.close()
 	err = errors.Join(err, a.owner.Close())
-	if a.owner.HandedOver() {
+	if a.owner.TakenOver() {
 		err = errors.Join(err, a.engine.Leave())
 	}
 	return err

@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/internal/optiontest"
 )
 
-// A new agent with invalid CPU settings must fail before it asks the old agent to hand over the traffic.
+// A new agent with invalid CPU settings must fail before it asks the old agent for a takeover.
 func TestCPUsAreTriedBeforeAnythingElse(t *testing.T) {
 	var set unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &set); err != nil {

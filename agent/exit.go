@@ -30,9 +30,9 @@ const (
 // from the event loop.
 func (a *Agent) logEnd(ctx context.Context, err error) {
 	switch {
-	case a.owner.HandedOver():
+	case a.owner.TakenOver():
 		a.log.Info("picot agent stops", "reason", "a new agent took over", "remains", staysForwarded)
-	case errors.Is(err, errHandedOver):
+	case errors.Is(err, errReplaced):
 		a.log.Info("picot agent stops", "reason", "a new agent that cannot take over asked it to stop, for a cold start", "remains", staysClosed)
 	case errors.Is(err, ErrRefused):
 		// Log nothing about a refused takeover, because the caller of Run prints that error.

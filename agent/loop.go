@@ -92,7 +92,7 @@ func (a *Agent) loop(ctx context.Context) error {
 			if a.owner.Replaced() {
 				// A new agent has replaced this one. End the event loop at once, because the workers have
 				// stopped and cannot answer its requests.
-				return errHandedOver
+				return errReplaced
 			}
 			continue
 		case <-timer.C:

@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/learning/learner"
 )
 
-// If a new agent's configuration cannot work, the new agent reports that before asking the running agent to hand over.
+// If a new agent's configuration cannot work, the new agent reports that before it requests a takeover.
 func TestPreflight(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -109,8 +109,8 @@ func (a *Agent) followUntil(ctx context.Context, oldEnded, done func() bool) err
 	return nil
 }
 
-// errHandedOver ends the event loop of an agent that a new agent has replaced.
-var errHandedOver = errors.New("handed over")
+// errReplaced ends the event loop of an agent that a new agent has replaced.
+var errReplaced = errors.New("replaced by a new agent")
 
 func (a *Agent) serveTakeover(ctx context.Context) (stop func(), err error) {
 	return (&upgrade.Server{Owner: a.owner, Engine: a.engine, Node: a.node, InLoop: a.askForSuccessor}).Serve(ctx)

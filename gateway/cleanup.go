@@ -150,7 +150,7 @@ func (u *cleanup) cleanBridge(ctx context.Context, s *db.Session, br topology.Br
 	// Read the flows only of bridges that may have gateway routers. Reading those of br-int would be too slow.
 	if topology.HasGateways(br, u.c.cfg.Node) || (s == nil && br.Name != "br-int") {
 		st, _ := d.Flows(ctx) // Apply reports a switch that does not answer
-		foreign = st.HandedOver() || (st.Blank() && u.stopped != nil && u.stopped.topology.foreignBridges()[br.Name])
+		foreign = st.SuppressedByOther() || (st.Blank() && u.stopped != nil && u.stopped.topology.foreignBridges()[br.Name])
 	}
 	_, err = d.Apply(ctx, nil)
 	if errors.Is(err, bridge.ErrUnreachable) && s != nil && !topology.HasGateways(br, u.c.cfg.Node) {

@@ -12,7 +12,7 @@ import "picot.dev/picot/gateway/topology"
 // picot removes nothing without the mark, except a MAC_Binding row that a follower learned itself: without
 // flooding, the follower cannot keep that row correct. picot changes no setting of the switch.
 // If another program directs ARP and NDP to a bridge's source router, picot removes its own flows
-// from that bridge, and leaves its bindings to that program; see handover.go.
+// from that bridge, and leaves its bindings to that program; see release.go.
 
 // wakePort is the port name of a dummy static binding that makes northd recompute. No router has such a port,
 // so northd ignores the binding.

@@ -33,7 +33,7 @@ func TestWhoGetsAVirtualAddressWhoseHolderIsSilent(t *testing.T) {
 		x.Signal(snoop.Signal{Kind: snoop.Silent, Network: "red", Node: "B", IP: ipN(9), MAC: macN(9)}, x.now)
 		x.Signal(snoop.Signal{Kind: snoop.Answer, Network: "red", Port: 1, IP: ipN(9), MAC: macN(1)}, x.now)
 		if got := x.Take().Takes; len(got) != c.takes {
-			t.Errorf("%s: got the takeovers %+v, want %d", name, got, c.takes)
+			t.Errorf("%s: got the moves %+v, want %d", name, got, c.takes)
 		}
 	}
 }

@@ -27,7 +27,7 @@ import (
 const (
 	// A binding moves once per moveEvery, after a burst of moveBurst.
 	moveEvery, moveBurst = second, 10
-	// Two hosts are a duplicate if both have answered probes for duplicateAfter, which no handover takes.
+	// Two hosts are a duplicate if both have answered probes for duplicateAfter. A failover is over sooner.
 	duplicateAfter = 2 * second
 	// conflictFor is how long after its last sign a conflict is reported.
 	conflictFor = 10 * second
@@ -75,14 +75,14 @@ func (c *Core) moveWaits(e *entry, to model.EndpointKey) bool {
 	return true
 }
 
-// takeOver returns the write that moves the learned binding e to the port of its claim, unless the move must wait.
-func (c *Core) takeOver(e *entry) (model.Op, model.Binding) {
+// move returns the write that moves the learned binding e to the port of its claim, unless the move must wait.
+func (c *Core) move(e *entry) (model.Op, model.Binding) {
 	b := c.wantedBinding(e)
 	if c.moveWaits(e, b.Endpoint.EndpointKey) {
 		return 0, model.Binding{}
 	}
 	b.Moves = min(e.b.Moves, math.MaxInt32-1) + 1
-	return model.OpTakeOver, b
+	return model.OpMove, b
 }
 
 // announcement is the latest announcement of a virtual address by a local endpoint.

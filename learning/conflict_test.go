@@ -170,13 +170,13 @@ func TestDuplicateIsReportedAndCausesBoundedWrites(t *testing.T) {
 			if !r.reported() {
 				t.Errorf("announcements every %v: no node reports the duplicate", every)
 			}
-			if got := r.ops[model.OpTakeOver]; got > keys*(moveBurst+seconds+1) {
+			if got := r.ops[model.OpMove]; got > keys*(moveBurst+seconds+1) {
 				t.Errorf("announcements every %v: %d moves in %d s", every, got, seconds)
 			}
 			r.advance(time.Minute)
-			moves := r.ops[model.OpTakeOver]
+			moves := r.ops[model.OpMove]
 			r.advance(10 * time.Minute)
-			if more := r.ops[model.OpTakeOver] - moves; more != 0 || !r.reported() {
+			if more := r.ops[model.OpMove] - moves; more != 0 || !r.reported() {
 				t.Errorf("the hosts only answer probes: %d moves, want 0; reported: %t, want true", more, r.reported())
 			}
 		}
@@ -197,7 +197,7 @@ func TestAddressesThatFollowTheirMACCountAsChanges(t *testing.T) {
 		s.advance(time.Second)
 	}
 	const perPort = changesPerMAC*defaultMaxMACs + seconds*second/changeEvery + 250
-	if got := s.ops[model.OpTakeOver]; got > 2*perPort {
+	if got := s.ops[model.OpMove]; got > 2*perPort {
 		t.Errorf("%d moves in %d s, want at most %d", got, seconds, 2*perPort)
 	}
 }
@@ -242,7 +242,7 @@ func TestRecreatedEndpointInheritsNoAnnouncement(t *testing.T) {
 		x.SetEndpoint(ep, x.now)
 		x.pass(moveEvery)
 		if got := x.Take().Takes; len(got) != want {
-			t.Errorf("%s endpoint: got the takeovers %+v, want %d", uid, got, want)
+			t.Errorf("%s endpoint: got the moves %+v, want %d", uid, got, want)
 		}
 	}
 }

@@ -90,7 +90,7 @@ func TestBudgetBeforeOtherNodesAreKnown(t *testing.T) {
 }
 
 // With 10,000 bindings on two nodes, the refreshes of both nodes together stay within the budget of 100 per second.
-// Each binding is refreshed less often, but none expires. Creates and takeovers do not wait behind refreshes.
+// Each binding is refreshed less often, but none expires. Creates and moves do not wait behind refreshes.
 func TestRefreshBudget(t *testing.T) {
 	s := lab(t, Options{MaxMACs: 10_000}, "A", "B")
 	const each = 5000
@@ -110,11 +110,11 @@ func TestRefreshBudget(t *testing.T) {
 		before := s.ops[model.OpRefresh]
 		s.advance(15 * time.Second)
 		if round > 4 {
-			created, moved := s.ops[model.OpCreate], s.ops[model.OpTakeOver]
+			created, moved := s.ops[model.OpCreate], s.ops[model.OpMove]
 			s.observe(s.nodes[0], "vm", macN(100_000+round), packet.IP{}, arpnd.Strong, 0)
 			s.observe(s.nodes[0], "vm", macN(2+2*round), packet.IP{}, arpnd.Strong, 0)
-			if s.ops[model.OpCreate] != created+1 || s.ops[model.OpTakeOver] != moved+1 {
-				t.Fatalf("a create or a takeover waits behind %d refreshes", s.nodes[0].core.Stats().RefreshesQueue)
+			if s.ops[model.OpCreate] != created+1 || s.ops[model.OpMove] != moved+1 {
+				t.Fatalf("a create or a move waits behind %d refreshes", s.nodes[0].core.Stats().RefreshesQueue)
 			}
 		}
 		s.advance(15 * time.Second)
@@ -342,7 +342,7 @@ func TestChaosConverges(t *testing.T) {
 			}
 			s.advance(time.Second)
 		}
-		deletes, moves := s.ops[model.OpDelete], s.ops[model.OpTakeOver]
+		deletes, moves := s.ops[model.OpDelete], s.ops[model.OpMove]
 		for range 100 {
 			for i, n := range at {
 				s.frame(n, "vm", macN(i), ipN(i), arpnd.Strong, 0)
@@ -356,8 +356,8 @@ func TestChaosConverges(t *testing.T) {
 				t.Fatalf("seed %d: host %d is at %s, its entry at %q, its neighbor at %q %v", seed, i, n.name, f.Node, nb.Node, nb.MAC)
 			}
 		}
-		if s.ops[model.OpDelete] != deletes || s.ops[model.OpTakeOver] != moves {
-			t.Fatalf("seed %d: %d deletes and %d moves although no host moved", seed, s.ops[model.OpDelete]-deletes, s.ops[model.OpTakeOver]-moves)
+		if s.ops[model.OpDelete] != deletes || s.ops[model.OpMove] != moves {
+			t.Fatalf("seed %d: %d deletes and %d moves although no host moved", seed, s.ops[model.OpDelete]-deletes, s.ops[model.OpMove]-moves)
 		}
 	}
 }

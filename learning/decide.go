@@ -78,7 +78,7 @@ func (c *Core) decide(e *entry) (model.Op, model.Binding) {
 	if !e.have {
 		return model.OpCreate, c.wantedBinding(e)
 	}
-	return c.takeOver(e)
+	return c.move(e)
 }
 
 // checkWant checks e.want, the pending request to bind e's MAC or IP address to a local port. It discards the
@@ -176,7 +176,7 @@ func (c *Core) decideOurs(e *entry) (model.Op, model.Binding) {
 		ep := c.endpoints[c.ports[e.want.port].Endpoint]
 		switch b := c.wantedBinding(e); {
 		case !e.ours(c.node, ep):
-			return c.takeOver(e)
+			return c.move(e)
 		case e.b.MAC != b.MAC && c.now.Mono < c.nextMACChange(e):
 			c.wakeAt(c.nextMACChange(e))
 			return 0, model.Binding{}

@@ -15,7 +15,7 @@ import (
 // isolated reports whether the isolation rules forbid a host to take over the binding of the entry e. The
 // host has the given MAC and is behind the endpoint ep.
 //
-// A takeover diverts the current owner's traffic. The rules must therefore allow traffic in both directions
+// Moving a binding diverts the current owner's traffic. The rules must therefore allow traffic in both directions
 // between the old and the new owner. A host may always move between endpoints of one namespace that the rules
 // treat alike, as a migrating VM does.
 func (c *Core) isolated(e *entry, n *model.Network, ep *model.Endpoint, mac packet.MAC) bool {

@@ -47,7 +47,7 @@ func (s *sim) carryOutInquiries(n *simNode, out *Intents) {
 }
 
 func (s *sim) take(n *simNode, name string, k model.Key) {
-	s.ops[model.OpTakeOver]++
+	s.ops[model.OpMove]++
 	s.set(k, model.Binding{Static: true, Virtual: true, Node: n.name, Endpoint: n.eps[name].EndpointRef, MAC: n.eps[name].MAC})
 }
 

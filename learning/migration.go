@@ -66,7 +66,7 @@ func (c *Core) trackMigration(k model.EndpointKey) {
 		return
 	}
 	f := c.entries[model.MACKey(ep.Network, ep.MAC)]
-	if f == nil || !f.have || !f.b.HandsOver(ep) {
+	if f == nil || !f.have || !f.b.MayMigrateTo(ep) {
 		return
 	}
 	m := c.migrations[k]

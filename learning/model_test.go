@@ -620,7 +620,7 @@ func TestModel(t *testing.T) {
 				t.Fatalf("seed %d", seed)
 			}
 		}
-		moves += w.sim.ops[model.OpTakeOver]
+		moves += w.sim.ops[model.OpMove]
 	}
 	t.Logf("%d seeds: %d moves", seeds, moves)
 	if moves < seeds {

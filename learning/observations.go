@@ -395,5 +395,5 @@ func (c *Core) hasRival(e *entry, p *port, mac packet.MAC) bool {
 
 // setsOwner reports whether a write of this kind can give a binding to a host.
 func setsOwner(op model.Op) bool {
-	return op == model.OpCreate || op == model.OpTakeOver || op == model.OpUpdate
+	return op == model.OpCreate || op == model.OpMove || op == model.OpUpdate
 }

@@ -17,8 +17,8 @@ func TestHostMovesBetweenEquallyNamedEndpoints(t *testing.T) {
 		x.plug(2, podIn("red", "bank", "web"))
 		x.storeHost(node, old, 1)
 		x.see(arpnd.Strong, 1, 1, 1)
-		if w := x.writeOf(redMAC(1)); w.Op != model.OpTakeOver {
-			t.Errorf("from %s on %s: got %v, want a takeover", old.EndpointKey, node, w.Op)
+		if w := x.writeOf(redMAC(1)); w.Op != model.OpMove {
+			t.Errorf("from %s on %s: got %v, want a move", old.EndpointKey, node, w.Op)
 		}
 	}
 }

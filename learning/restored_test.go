@@ -128,11 +128,11 @@ func TestRestoredClusterIsTheTruth(t *testing.T) {
 		write func(c *Core, k model.Key, now Now)
 		has   bool // true if the backup contains the binding
 	}{
-		{"a takeover was stored", func(c *Core, k model.Key, now Now) {
+		{"a move was stored", func(c *Core, k model.Key, now Now) {
 			c.Observe(snoop.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
 			c.onDone(k, c.Take().Writes[0].Seq, model.Result{Version: model.Version{UID: "o", ResourceVersion: "900"}}, now)
 		}, true},
-		{"a takeover was stored, the backup has nothing", func(c *Core, k model.Key, now Now) {
+		{"a move was stored, the backup has nothing", func(c *Core, k model.Key, now Now) {
 			c.Observe(snoop.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
 			c.onDone(k, c.Take().Writes[0].Seq, model.Result{Version: model.Version{UID: "o", ResourceVersion: "900"}}, now)
 		}, false},

@@ -18,8 +18,8 @@ func TestLateNewsAfterOurOwnWrite(t *testing.T) {
 	c.onStored(k, new(other), now)
 	c.Observe(snoop.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
 	w := c.Take().Writes
-	if len(w) != 1 || w[0].Op != model.OpTakeOver || w[0].From != other.Version {
-		t.Fatalf("want one takeover, got %+v", w)
+	if len(w) != 1 || w[0].Op != model.OpMove || w[0].From != other.Version {
+		t.Fatalf("want one move, got %+v", w)
 	}
 	c.onDone(k, w[0].Seq, model.Result{Version: model.Version{UID: "o", ResourceVersion: "9"}}, now)
 	late := other

@@ -107,7 +107,7 @@ func (c *Core) onDone(k model.Key, seq uint64, r model.Result, now Now) {
 			e.ownVersion = r.Version
 			c.setBinding(e, new(w.New))
 		}
-		if w.Op == model.OpTakeOver {
+		if w.Op == model.OpMove {
 			c.event(Event{Kind: EventMoved, Key: e.key, Endpoint: w.New.Endpoint, Holder: before})
 		}
 	case model.Conflict:

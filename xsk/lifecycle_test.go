@@ -85,7 +85,7 @@ func TestOpenWaitsForQueue(t *testing.T) {
 	open(t, m, m.Shard(1), a, xsk.Options{})
 }
 
-// A socket that is handed to another process keeps its rings. The new process finds the entries that wait in all four
+// A socket that another process takes over keeps its rings. The new process finds the entries that wait in all four
 // rings, and no chunk is lost.
 func TestFromFDCarriesOn(t *testing.T) {
 	for name, early := range map[string]bool{"adopted when the other has stopped": false, "before, and reloaded": true} {
@@ -161,7 +161,7 @@ func carriesOn(t *testing.T, early bool) {
 	}
 	app.send(t, frame(9, 64)) // the socket must still be in the XSKMAP, and receive this frame
 	if d := receiveOne(t, s); seqOf(m2.Frame(d.Addr, 64)) != 9 {
-		t.Error("not the frame sent after the handover")
+		t.Error("not the frame sent after the takeover")
 	}
 	drain(t, s, 5)
 	for i := range 5 {

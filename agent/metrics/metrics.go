@@ -33,7 +33,7 @@ type collector struct {
 	took Timings
 
 	frames, bytes, drops, consumed, kernel, xdp, icmp, marked *prometheus.Desc
-	up, ready, snapshot, rounds, handed                       *prometheus.Desc
+	up, ready, snapshot, rounds, handoffs                     *prometheus.Desc
 	received, busy                                            *prometheus.Desc
 	fdb, neighbors                                            *prometheus.Desc
 	fill, routeHops                                           *prometheus.Desc
@@ -70,7 +70,7 @@ func newCollector(desc describe) *collector {
 		ready:     desc("ready", "1 if the agent is ready."),
 		snapshot:  desc("snapshot_version", "Version of the tables that the workers use."),
 		rounds:    desc("worker_rounds_total", "Polling rounds of each worker.", "worker"),
-		handed:    desc("worker_handed_over_total", "Frames that a worker handed to another one.", "worker"),
+		handoffs:  desc("worker_handoffs_total", "Frames that a worker handed off to another one.", "worker"),
 		received:  desc("worker_frames_total", "Frames that a worker has read from ports and uplinks.", "worker"),
 		busy:      desc("worker_busy_seconds_total", "Time in which a worker had frames to forward. Its rate is the worker's busy share, also with --polling.", "worker"),
 		fdb:       desc("fdb_entries", "FDB entries."),
@@ -166,7 +166,7 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 	for _, w := range s.Workers {
 		worker := strconv.Itoa(w.Worker)
 		counter(m.rounds, w.Rounds, worker)
-		counter(m.handed, w.HandedOver, worker)
+		counter(m.handoffs, w.Handoffs, worker)
 		counter(m.received, w.Frames, worker)
 		send(m.busy, prometheus.CounterValue, w.BusySeconds, []string{worker})
 	}

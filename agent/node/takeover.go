@@ -26,7 +26,7 @@ func (n *Node) takeovers() (list []manager.Takeover) {
 	return list
 }
 
-// Inventory returns the open ports and uplinks for the handover to a new agent.
+// Inventory returns the open ports and uplinks that a new agent can take over.
 func (n *Node) Inventory() (inv manager.Inventory) {
 	for _, m := range n.takeovers() {
 		m.Offer(&inv)
@@ -36,10 +36,10 @@ func (n *Node) Inventory() (inv manager.Inventory) {
 }
 
 // ClosePrograms closes the agent's handles of all XDP programs. The pins keep the programs attached. Set
-// handedOver if a new agent has taken over the programs.
-func (n *Node) ClosePrograms(handedOver bool) (err error) {
+// takenOver if a new agent has taken over the programs.
+func (n *Node) ClosePrograms(takenOver bool) (err error) {
 	for _, m := range n.takeovers() {
-		err = errors.Join(err, m.Release(handedOver))
+		err = errors.Join(err, m.Release(takenOver))
 	}
 	return err
 }
@@ -63,7 +63,7 @@ func (n *Node) Inherit(inv manager.Inventory) {
 	n.peers.Inherit(inv)
 }
 
-// TookOver closes the sockets that the old agent has handed over but that no manager has adopted.
+// TookOver closes those of the old agent's sockets that no manager has adopted.
 func (n *Node) TookOver(inv manager.Inventory) {
 	for _, m := range n.takeovers() {
 		m.TookOver(inv)

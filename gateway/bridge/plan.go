@@ -77,9 +77,9 @@ func (s State) Steered(mac net.HardwareAddr) bool {
 	return slices.ContainsFunc(s.Foreign, func(f openflow.Flow) bool { return openflow.Steering(f) && f.Match.Has(openflow.EthDst(mac)) })
 }
 
-// HandedOver reports whether another program suppresses flooding on the bridge. Unlike Steered, it takes the
-// routers' MAC address from picot's flows. If picot has no such flows, any MAC address counts.
-func (s State) HandedOver() bool {
+// SuppressedByOther reports whether another program suppresses flooding on the bridge. Unlike Steered, it takes
+// the routers' MAC address from picot's flows. If picot has no such flows, any MAC address counts.
+func (s State) SuppressedByOther() bool {
 	if slices.ContainsFunc(s.Own, openflow.Steering) {
 		return steered(s.Foreign, s.Own)
 	}

@@ -125,9 +125,9 @@ type Binding struct {
 	Version Version
 }
 
-// HandsOver reports whether the endpoint e may take over the static binding b in a live migration. It may if
+// MayMigrateTo reports whether the static binding b may move to the endpoint e in a live migration. It may if
 // e and the owner of b belong to the same instance of a virtual machine.
-func (b *Binding) HandsOver(e *Endpoint) bool {
+func (b *Binding) MayMigrateTo(e *Endpoint) bool {
 	return b.Static &&
 		b.InstanceID != "" &&
 		b.InstanceID == e.InstanceID &&

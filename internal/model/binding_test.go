@@ -12,8 +12,8 @@ import (
 func TestBindingPassesOnlyWithinItsNamespaceAndVM(t *testing.T) {
 	virtual := netip.MustParseAddr("10.0.0.100")
 	for name, c := range map[string]struct {
-		change            func(*Endpoint)
-		handsOver, shares bool
+		change           func(*Endpoint)
+		migrates, shares bool
 	}{
 		"the same VM":        {func(*Endpoint) {}, true, true},
 		"another namespace":  {func(e *Endpoint) { e.Namespace = "bank" }, false, false},
@@ -25,8 +25,8 @@ func TestBindingPassesOnlyWithinItsNamespaceAndVM(t *testing.T) {
 		e.Namespace = "shop"
 		b := Binding{Static: true, Virtual: true, Endpoint: e.EndpointRef, InstanceID: e.InstanceID, MAC: e.MAC}
 		c.change(&e)
-		if got := b.HandsOver(&e); got != c.handsOver {
-			t.Errorf("%s: hands over: %t", name, got)
+		if got := b.MayMigrateTo(&e); got != c.migrates {
+			t.Errorf("%s: may migrate: %t", name, got)
 		}
 		if got := e.Shares(AddrKey("red", virtual), &b); got != c.shares {
 			t.Errorf("%s: shares: %t", name, got)

@@ -8,15 +8,16 @@ type Op uint8
 // These are the operations of a [Write]. Except for OpCreate, an operation fails if the stored binding has
 // changed since it was read. OpRefresh may be delayed; all other operations are urgent.
 const (
-	OpCreate   Op = iota + 1 // create the binding; fails if it already exists
-	OpRefresh                // update only when and in which VLAN a binding's host was last seen
-	OpTakeOver               // move a learned binding from another owner to this node
-	OpUpdate                 // change the profile, endpoint, MAC or Router flag of this node's binding
+	OpCreate  Op = iota + 1 // create the binding; fails if it already exists
+	OpRefresh               // update only when and in which VLAN a binding's host was last seen
+	OpMove                  // move a learned binding from another owner to this node
+	OpUpdate                // change the profile, endpoint, MAC or Router flag of this node's binding
 	OpDelete
 	NumOps
 )
 
 func (o Op) String() string {
+	// These names are keys in the JSON status and labels of a metric, so they must not change.
 	return [NumOps]string{"none", "create", "refresh", "takeover", "update", "delete"}[o%NumOps]
 }
 

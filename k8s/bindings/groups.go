@@ -49,7 +49,7 @@ func (p *Static) groupsOf(k model.Key, e *resolve.Endpoint, r *model.Binding) mo
 	if g, ok := p.reportedGroups(k, e.Segment); ok {
 		return g
 	}
-	if e.Owns(r) || r.HandsOver(&e.Endpoint) {
+	if e.Owns(r) || r.MayMigrateTo(&e.Endpoint) {
 		return r.Groups
 	}
 	return e.Groups

@@ -74,7 +74,7 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 			} else {
 				b.Segment++
 			}
-			stores(model.OpTakeOver, b)
+			stores(model.OpMove, b)
 		}
 		r.want(4, map[bool]string{false: "vm:Programmed mac1~other", true: "vm:Programmed 10.0.0.1/mac2~other"}[k.IsNeighbor()])
 		r.reported("took", 3)

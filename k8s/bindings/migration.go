@@ -59,16 +59,16 @@ func (p *Static) Migrated(ref model.EndpointRef, announced bool) {
 // migratesFrom returns the FDBEntry of e's MAC if e is dormant, and otherwise nil.
 func (p *Static) migratesFrom(e *resolve.Endpoint) *model.Binding {
 	f, _, ok := p.o.Source.Stored(model.MACKey(e.Network, e.MAC))
-	if !ok || e.Owns(&f) || !f.HandsOver(&e.Endpoint) {
+	if !ok || e.Owns(&f) || !f.MayMigrateTo(&e.Endpoint) {
 		return nil
 	}
 	return &f
 }
 
-// takesOver reports whether the endpoint e should now take the binding r over from another endpoint of its
+// migratesNow reports whether the binding r should now move to the endpoint e from another endpoint of its
 // VM. The caller must have checked that e owns its MAC if r is a Neighbor.
-func (p *Static) takesOver(k model.Key, r *model.Binding, e *resolve.Endpoint) bool {
-	if !r.HandsOver(&e.Endpoint) {
+func (p *Static) migratesNow(k model.Key, r *model.Binding, e *resolve.Endpoint) bool {
+	if !r.MayMigrateTo(&e.Endpoint) {
 		return false
 	}
 	p.mu.Lock()

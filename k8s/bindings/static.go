@@ -171,7 +171,7 @@ func (p *Static) binding(k model.Key) writer.Op {
 		return create(k, p.wanted(k, e, &r), p.o.Source.NetworkUID(k.Network))
 	case !r.Static, r.Node == "", e.HasReservation(k, &r), e.Owns(&r) && p.differs(k, &r, e):
 		return p.claim(k, e, &r)
-	case r.Endpoint.UID != e.UID && (p.abandoned(&r, claimants) || p.takesOver(k, &r, e)):
+	case r.Endpoint.UID != e.UID && (p.abandoned(&r, claimants) || p.migratesNow(k, &r, e)):
 		return p.claim(k, e, &r)
 	}
 	return writer.Op{}
@@ -218,7 +218,7 @@ func (p *Static) choose(k model.Key, claimants []resolve.Endpoint, r *model.Bind
 		if (!e.Finalized() && !e.Kept) || !p.mayOwn(k, e) {
 			continue
 		}
-		if stored && p.takesOver(k, r, e) {
+		if stored && p.migratesNow(k, r, e) {
 			return e
 		}
 		isStatic := stored && r.Static

@@ -201,7 +201,7 @@ func (r *Resolver) macConflict(e *Endpoint, n *model.Network) (p *model.Problem,
 		return p, false
 	}
 	b := r.blockingBinding(e, model.MACKey(e.Network, e.MAC))
-	if b == nil || b.HandsOver(&e.Endpoint) {
+	if b == nil || b.MayMigrateTo(&e.Endpoint) {
 		return nil, b != nil
 	}
 	setUsedBy(p, e.MAC, n, b)
@@ -216,7 +216,7 @@ func (r *Resolver) addressConflict(e *Endpoint, n *model.Network, field string, 
 		return p
 	}
 	b := r.blockingBinding(e, k)
-	if b == nil || b.HandsOver(&e.Endpoint) {
+	if b == nil || b.MayMigrateTo(&e.Endpoint) {
 		return nil
 	}
 	remedy := "give each endpoint of a network its own addresses"

@@ -88,11 +88,11 @@ func (c *cluster) wantOrderThroughUpgrade(n *lab.Node, pairs [][2]*lab.Pod) {
 }
 
 func (c *cluster) wantTCPWithoutHandoff(n *lab.Node, pairs [][2]*lab.Pod) {
-	before := handedOver(c.status(n))
+	before := handoffs(c.status(n))
 	for i, p := range pairs {
 		c.must(lab.Upload(p[0], p[1], families[i%2].of(p[1]), 200_000))
 	}
-	if frames := handedOver(c.status(n)) - before; frames > 0 {
+	if frames := handoffs(c.status(n)) - before; frames > 0 {
 		c.t.Errorf("%d frames of TCP passed a second worker", frames)
 	}
 }

@@ -49,7 +49,7 @@ func (c *cluster) direct(queues int) {
 }
 
 // A million frames of 192 flows cross two nodes, which have three workers but only two queues each. No flow is reordered or
-// duplicated, and every lost frame is counted. Each queue must carry a share of the frames, and so must the hand-off between
+// duplicated, and every lost frame is counted. Each queue must carry a share of the frames, and so must the handoff between
 // the sender's workers.
 func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 	t.Parallel()
@@ -141,15 +141,15 @@ func TestNoReorderOverQueuesWorkersAndHandoff(t *testing.T) {
 	}
 	shares(t, "sender", came, before[0].Status, after[0].Status, func(s status.Socket) uint64 { return s.Sent })
 	shares(t, "receiver", came, before[1].Status, after[1].Status, func(s status.Socket) uint64 { return s.Received })
-	if handed := handedOver(after[0].Status) - handedOver(before[0].Status); handed <= came/10 {
-		t.Errorf("the sender handed %d of %d frames to another worker, want more than a tenth", handed, came)
+	if handed := handoffs(after[0].Status) - handoffs(before[0].Status); handed <= came/10 {
+		t.Errorf("the sender handed off %d of %d frames to another worker, want more than a tenth", handed, came)
 	}
 }
 
-// handedOver returns the number of frames that the workers of a node have handed to each other.
-func handedOver(s status.Status) (frames uint64) {
+// handoffs returns the number of frames that the workers of a node have handed off to each other.
+func handoffs(s status.Status) (frames uint64) {
 	for _, w := range s.Workers {
-		frames += w.HandedOver
+		frames += w.Handoffs
 	}
 	return frames
 }

@@ -144,7 +144,7 @@ func (s *site) upgradeUnder(streams []*numbered, upgraded func(*lab.Node)) {
 		s.t.Errorf("link and program IDs after the upgrades: %v, want %v as before", after, before)
 	}
 	for _, n := range s.Nodes() {
-		s.at(n, "no frame remains in a batch or a hand-off queue", func(st status.Status) error {
+		s.at(n, "no frame remains in a batch or a handoff queue", func(st status.Status) error {
 			if st.Frames.Batch != 0 || st.Frames.Handoff != 0 {
 				return fmt.Errorf("%+v", st.Frames)
 			}

@@ -37,7 +37,7 @@ func TestTakeoverLosesNothing(t *testing.T) {
 				}
 			}
 			if s.Frames.Batch != 0 || s.Frames.Handoff != 0 {
-				return fmt.Errorf("frames remain in a batch or a hand-off queue: %+v", s.Frames)
+				return fmt.Errorf("frames remain in a batch or a handoff queue: %+v", s.Frames)
 			}
 			return nil
 		})

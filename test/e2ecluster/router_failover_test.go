@@ -51,7 +51,7 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 					tr.keepFlow(ctx, t, m, address, func(source string) bool { return routers[source] != "" && routers[source] != victim })
 				}
 			}
-			takenOver := time.Now()
+			failedOver := time.Now()
 			s.awaitStandby(t)
 			stop()
 
@@ -60,8 +60,8 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 				t.Logf("connections failed from %v to %v after the command began",
 					tr.firstFailure.Sub(killed).Round(time.Millisecond), tr.lastFailure.Sub(killed).Round(time.Millisecond))
 			}
-			if tr.lastFailure.After(takenOver) {
-				t.Errorf("a new connection failed %v after the other router had taken over", tr.lastFailure.Sub(takenOver))
+			if tr.lastFailure.After(failedOver) {
+				t.Errorf("a new connection failed %v after the other router became active", tr.lastFailure.Sub(failedOver))
 			}
 		})
 	}

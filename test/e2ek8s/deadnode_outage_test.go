@@ -40,7 +40,7 @@ func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 		l.Cluster.Server.Patch(t, endpointsPath+p.Name, `{"spec": {"virtualAddresses": ["10.0.0.100"]}}`)
 		l.WantReady(p)
 	}
-	takeOver := func(p *lab.Pod) {
+	becomeMaster := func(p *lab.Pod) {
 		t.Helper()
 		l.Sh(p, "ip address add 10.0.0.100/24 dev "+lab.PodDevice)
 		h := hostOf(t, p)
@@ -51,14 +51,14 @@ func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 			return err
 		})
 	}
-	takeOver(master)
+	becomeMaster(master)
 
 	for _, way := range l.Proxies {
 		way.Silence()
 	}
 	began := time.Now()
 	powerOff(l.Cluster, dying)
-	takeOver(backup)
+	becomeMaster(backup)
 	t.Logf("the virtual address moved after %v", time.Since(began).Round(100*time.Millisecond))
 	l.Reaches(l.pod, l.server)
 }

@@ -126,8 +126,8 @@ func (s *natSite) active(member *kubelab.Sandbox, server string) int {
 	return -1
 }
 
-// takeOver waits until the client pods reach the servers through the given router, and logs how long that took.
-func (s *natSite) takeOver(fault string, router int, members ...*kubelab.Sandbox) {
+// wantRouter waits until the client pods reach the servers through the given router, and logs how long that took.
+func (s *natSite) wantRouter(fault string, router int, members ...*kubelab.Sandbox) {
 	s.T.Helper()
 	began := time.Now()
 	for _, m := range members {
@@ -221,7 +221,7 @@ func TestReturningRouterTakesNoConnection(t *testing.T) {
 	first := s.open(s.members...).routers[0]
 	// Simulate a hung router by dropping all frames that it receives.
 	s.routers[first].Exec(t, "nft", "table netdev fault { chain in { type filter hook ingress device net1 priority 0; policy drop; }; }")
-	s.takeOver("no answer", 1-first, s.members...)
+	s.wantRouter("no answer", 1-first, s.members...)
 	b := s.open(s.members...)
 	s.routers[first].Exec(t, "nft", "delete table netdev fault")
 	s.waitForBoth()
@@ -237,11 +237,11 @@ func TestRouterOnADeadNodeIsReplacedForGood(t *testing.T) {
 	s := newNATSite(kubelab.New(t))
 	first := s.open(s.members...).routers[0]
 	reconnect := s.CutOff(s.Nodes()[first])
-	s.takeOver("dead node", 1-first, s.members[1-first])
+	s.wantRouter("dead node", 1-first, s.members[1-first])
 	b := s.open(s.members[1-first])
 	b.survive("the node is away")
 	reconnect()
-	s.takeOver("the node is back", 1-first, s.members[first])
+	s.wantRouter("the node is back", 1-first, s.members[first])
 	s.waitForBoth()
 	b.survive("the node came back")
 }

@@ -113,9 +113,9 @@ func TestControllerChecksNetworks(t *testing.T) {
 	condition(young.Name, v1alpha1.ConditionReady, metav1.ConditionFalse, "DuplicateID")
 
 	untilActive(t, a, b).end()
-	handed := time.Now()
+	leaderEnded := time.Now()
 	untilActive(t, a, b)
-	t.Logf("handed over in %v", time.Since(handed).Round(time.Millisecond))
+	t.Logf("the other controller became the leader in %v", time.Since(leaderEnded).Round(time.Millisecond))
 	// When the older Network is deleted, the younger Network gets the ID that both asked for, and reports this in its
 	// conditions.
 	testkit.Must(t, c.Delete(ctx(), client.Resource{Name: v1alpha1.ResourceNetworks}, old.Name, "", ""))

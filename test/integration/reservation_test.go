@@ -50,7 +50,7 @@ func testReservationAccess(t *testing.T, s *apitest.Server) {
 	claim := func(namespace, reservation string) string {
 		return `{"status": {"managingNode": "node-c", "reservation": "` + reservation + `", "endpoint": {"namespace": "` + namespace + `", "name": "next", "uid": "2"}}}`
 	}
-	const takeOver = "does not take over"
+	const refusal = "does not take over"
 	for _, c := range []struct {
 		what                 string
 		as                   *client.Client
@@ -59,12 +59,12 @@ func testReservationAccess(t *testing.T, s *apitest.Server) {
 	}{
 		{"an agent changes a reservation", agent, stored, stored.Name, `{"spec": {"mac": "02:00:00:00:00:02"}}`, ""},
 		{"the reservation becomes an endpoint", admin, stored, stored.Name, `{"spec": {"reservedFor": null, "nodeName": "node-c"}}`, "nodeName is immutable"},
-		{"an agent takes a running VM's MAC", agent, running, running.Name, claim("default", stored.Name), takeOver},
+		{"an agent takes a running VM's MAC", agent, running, running.Name, claim("default", stored.Name), refusal},
 		{"an agent returns a running VM's MAC to the reservation", agent, running, running.Name, string(giveBack), "writes only the bindings it manages"},
 		{"the controller returns that MAC to the reservation", controllerClient(t, s), running, running.Name, string(giveBack), ""},
-		{"an agent takes an operator's binding", agent, byHand, byHand.Name, claim("default", stored.Name), takeOver},
-		{"an agent takes a stopped VM's MAC for another namespace", agent, stopped, stopped.Name, claim("other", stored.Name), takeOver},
-		{"an agent takes a stopped VM's MAC for another VM", agent, stopped, stopped.Name, claim("default", "vm.other.kept"), takeOver},
+		{"an agent takes an operator's binding", agent, byHand, byHand.Name, claim("default", stored.Name), refusal},
+		{"an agent takes a stopped VM's MAC for another namespace", agent, stopped, stopped.Name, claim("other", stored.Name), refusal},
+		{"an agent takes a stopped VM's MAC for another VM", agent, stopped, stopped.Name, claim("default", "vm.other.kept"), refusal},
 		{"the VM starts on the agent's node", agent, stopped, stopped.Name, claim("default", stored.Name), ""},
 		{"the VM stops on the agent's node", agent, stopped, stopped.Name, string(giveBack), ""},
 	} {

@@ -221,7 +221,7 @@ func Account(before, after Sample) error {
 	}
 	f := after.Status.Frames
 	if f.Batch+f.TX+f.Handoff != 0 {
-		errs = append(errs, fmt.Errorf("%s: frames under way: %d in a batch, %d in tx, %d handed over", after.Status.Node, f.Batch, f.TX, f.Handoff))
+		errs = append(errs, fmt.Errorf("%s: frames under way: %d in a batch, %d in tx, %d in a handoff", after.Status.Node, f.Batch, f.TX, f.Handoff))
 	}
 	if t := before.Status.Frames.Total; t != 0 && t != f.Total {
 		errs = append(errs, fmt.Errorf("%s: %d frames, there were %d", after.Status.Node, f.Total, t))
@@ -260,8 +260,8 @@ func mismatches(was, now row, wasDevice, device Device) []error {
 	refused := now.Socket.RXDropped + now.Socket.RingFull - was.Socket.RXDropped - was.Socket.RingFull
 	equal(redirected, "redirected by XDP", rx+refused, "received + refused by the socket")
 	if device.Veth {
-		handed := device.XDPRedirect - wasDevice.XDPRedirect
-		equal(handed, "redirected by the device", rx, "received")
+		byDevice := device.XDPRedirect - wasDevice.XDPRedirect
+		equal(byDevice, "redirected by the device", rx, "received")
 		program := redirected + now.XDP.DroppedEmpty + now.XDP.Passed + now.XDP.Errors -
 			was.XDP.DroppedEmpty - was.XDP.Passed - was.XDP.Errors
 		lost := device.RXDrops - wasDevice.RXDrops - refused

@@ -61,9 +61,9 @@ func listen(path string) (*net.UnixListener, error) {
 	return l, nil
 }
 
-// release closes l and removes its file. After a handover the file belongs to the new agent, and stays.
+// release closes l and removes its file. After a takeover the file belongs to the new agent, and stays.
 func (a *Owner) release(l *net.UnixListener, path string) {
-	if !a.handedOver {
+	if !a.takenOver {
 		_ = os.Remove(path)
 	}
 	_ = l.Close()

@@ -18,7 +18,7 @@ import (
 )
 
 // This file decides how a new agent becomes the owner of the node's ports. There are three cases: no agent is
-// running, the old agent hands its sockets over, or the old agent must be stopped. Only the lock on the pin
+// running, the new agent takes over the sockets, or the old agent must be stopped. Only the lock on the pin
 // directory shows reliably whether an agent is running; an agent may be running even if its socket does not
 // answer.
 
@@ -34,7 +34,7 @@ const (
 	exitTimeout = 3 * time.Second
 )
 
-// takeOverOrLock asks the running agent to hand over its sockets. It returns a takeover that records the
+// takeOverOrLock asks the running agent for its sockets. It returns a takeover that records the
 // agent's answer, which may be a refusal. If no agent is running, it locks the pin directory instead, and
 // returns the locked directory.
 func takeOverOrLock(c *Config) (older *takeover, pins *os.File, err error) {
@@ -46,7 +46,7 @@ func takeOverOrLock(c *Config) (older *takeover, pins *os.File, err error) {
 			if !peerClosed(err) {
 				break
 			}
-			// The old agent closed the connection because it has exited or has handed over to another agent.
+			// The old agent closed the connection because it has exited, or another agent has taken over.
 			// Wait briefly, and contact whichever agent runs then.
 			time.Sleep(PollInterval)
 		}
@@ -93,7 +93,7 @@ func stopOldAndLock(c *Config, instance string) (*os.File, error) {
 	return pins, err
 }
 
-// requestTakeover asks the agent at the run directory's socket to hand over. It returns nil and no error if
+// requestTakeover asks the agent at the run directory's socket for a takeover. It returns nil and no error if
 // no agent listens there, and an error if the agent refuses or does not answer in time.
 func requestTakeover(c *Config, build func() string) (*takeover, error) {
 	// Compute the build ID before connecting to the old agent. On a busy node, hashing the executable takes
@@ -123,7 +123,7 @@ var errOtherNode = errors.New("it is used by another agent")
 // errElsewhere means that the running agent uses another network namespace or bpffs than the new one.
 var errElsewhere = errors.New("cannot upgrade the running agent, which keeps forwarding")
 
-// refusal is the error for an old agent that refuses to hand over.
+// refusal is the error for an old agent that refuses the takeover.
 type refusal struct{ offer offer }
 
 func (r *refusal) Error() string { return "the old agent refused: " + r.offer.Refused }

@@ -62,10 +62,10 @@ type Owner struct {
 	// same network namespace.
 	netnsLock *net.UnixListener
 
-	old        *takeover     // the takeover from the old agent; nil if this agent starts without a takeover
-	successor  *net.UnixConn // the connection from a new agent that waits for this agent to exit, or nil
-	handedOver bool          // true once a new agent has taken over this agent's AF_XDP sockets
-	oldEnded   bool          // the old agent has closed its connection after the takeover
+	old       *takeover     // the takeover from the old agent; nil if this agent starts without a takeover
+	successor *net.UnixConn // the connection from a new agent that waits for this agent to exit, or nil
+	takenOver bool          // true once a new agent has taken over this agent's AF_XDP sockets
+	oldEnded  bool          // the old agent has closed its connection after the takeover
 }
 
 // Acquire makes this process the owner of the node's ports. If an old agent is running, Acquire only prepares
@@ -147,8 +147,8 @@ func (a *Owner) Alone() bool { return a.Cold() || a.oldEnded }
 // stop using the workers.
 func (a *Owner) Replaced() bool { return a.successor != nil }
 
-// HandedOver reports whether a new agent has taken over the sockets.
-func (a *Owner) HandedOver() bool { return a.handedOver }
+// TakenOver reports whether a new agent has taken over the sockets.
+func (a *Owner) TakenOver() bool { return a.takenOver }
 
 // HashKey returns the secret key of the flow hash. During a takeover this is the old agent's key, so that
 // flows keep their paths; otherwise it is a new random key.

@@ -35,7 +35,7 @@ const (
 	pageFDs
 )
 
-// newStatePage creates and maps a state page that is large enough for the handover h.
+// newStatePage creates and maps a state page that is large enough for the data path that h describes.
 func newStatePage(h *fastpath.Handover) (*statePage, error) {
 	n, err := h.StateLen()
 	if err != nil {

@@ -272,8 +272,8 @@ func TestControlSocketOfADeadProcessIsFree(t *testing.T) {
 	}
 }
 
-// An old agent may exit slowly after it has handed over. It does not block the new agent, and does not remove the new
-// agent's socket. An old agent that has not handed over keeps its own socket.
+// An old agent may exit slowly after a takeover. It does not block the new agent, and does not remove the new
+// agent's socket. Without a takeover, the old agent keeps its own socket.
 func TestSuccessorListensWhileTheOldAgentStillRuns(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "picot.sock")
 	listen := func(a *Owner) func() {
@@ -292,7 +292,7 @@ func TestSuccessorListensWhileTheOldAgentStillRuns(t *testing.T) {
 		t.Error("another process took the socket of a running agent")
 	}
 	endNew := listen(&Owner{old: &takeover{}})
-	old.handedOver = true
+	old.takenOver = true
 	endOld()
 	conn, err := net.Dial("unix", path)
 	if err != nil {
@@ -358,7 +358,7 @@ func FuzzTakeoverSocket(f *testing.F) {
 		if len(sent) < 4 || int(binary.BigEndian.Uint32(sent)) > min(len(sent), 4096)-4 {
 			_ = theirs.CloseWrite() // otherwise the agent would wait for the rest of the message
 		}
-		_ = s.handOver(t.Context(), ours)
+		_ = s.serveTakeover(t.Context(), ours)
 		if s.Replaced() && !bytes.Contains(sent, []byte("node1")) {
 			t.Error("the agent gave up the node for a request that does not name it")
 		}

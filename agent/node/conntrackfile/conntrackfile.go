@@ -2,7 +2,7 @@
 
 // Package conntrackfile keeps the flow table of a port in a mapped file, so that connections survive the agent.
 //
-// Nothing is handed over in an upgrade: both agents map the same file. The file names its owner, so no workload gets
+// A takeover copies no connections: both agents map the same file. The file names its owner, so no workload gets
 // the flows of an earlier one.
 package conntrackfile
 

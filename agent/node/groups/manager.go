@@ -177,7 +177,7 @@ func (m *Manager) sync(now time.Time) {
 				p.adopt(now, inherited[t.ID])
 			}
 			m.update(now, p, &e, entry, t.Down)
-		case stored != nil && stored.HandsOver(&e):
+		case stored != nil && stored.MayMigrateTo(&e):
 			m.dormant[t.ID] = stored.Groups
 		case inherited[t.ID] != "":
 			m.dormant[t.ID] = inherited[t.ID]

@@ -16,8 +16,8 @@ type Takeover interface {
 	// Offer adds the manager's open ports or uplinks to the inventory for a new agent.
 	Offer(*Inventory)
 	// Release closes the handles of the manager's programs when the agent exits. The pins keep the programs
-	// attached. handedOver is true if a new agent has taken them over.
-	Release(handedOver bool) error
+	// attached. takenOver is true if a new agent has taken them over.
+	Release(takenOver bool) error
 
 	// CanReplace returns an error if this agent's settings would interrupt traffic that the old agent
 	// forwards. It compares only ports and paths that work, so a new agent may always replace a broken one.
@@ -26,7 +26,7 @@ type Takeover interface {
 	// Inherit adopts the offered ports or uplinks that are still desired, while the old agent still forwards.
 	// It may run before the manager has a data path, and runs again if the inventory changes.
 	Inherit(Inventory)
-	// TookOver closes the sockets that the old agent has handed over but that the manager did not adopt.
+	// TookOver closes those of the old agent's sockets that the manager did not adopt.
 	TookOver(Inventory)
 	// Disinherit undoes Inherit after a takeover has failed.
 	Disinherit() error

@@ -36,11 +36,11 @@ func (a *port) offer() manager.OpenPort {
 }
 
 // Release implements [manager.Takeover].
-func (m *Manager) Release(handedOver bool) (err error) {
+func (m *Manager) Release(takenOver bool) (err error) {
 	for name, a := range m.attached {
-		// After a handover the new agent owns the port's XDP program and its pins. So close this process's
+		// After a takeover the new agent owns the port's XDP program and its pins. So close this process's
 		// handle, and leave the device as it is.
-		if handedOver {
+		if takenOver {
 			err = errors.Join(err, a.closeProgram())
 		} else {
 			err = errors.Join(err, m.leave(name, a))
@@ -146,7 +146,7 @@ func (m *Manager) disinherit(a *port) error {
 	return err
 }
 
-// TookOver closes the sockets that the old agent handed over but that belong to no port of this agent.
+// TookOver closes those of the old agent's sockets that belong to no port of this agent.
 func (m *Manager) TookOver(inv manager.Inventory) {
 	for _, o := range inv.Ports {
 		if a := m.attached[o.Device]; a != nil && a.sockets && a.entry.ID == o.ID {

@@ -138,11 +138,11 @@ func (m *Manager) Report(s *status.Status) {
 		s.Networks = append(s.Networks, row)
 	}
 	perWorker := m.engine.SocketsPerWorker()
-	handed := m.engine.Handoffs()
+	handoffs := m.engine.Handoffs()
 	loads := m.engine.Loads()
 	for i, n := range m.engine.Beats() {
 		s.Workers = append(s.Workers, status.Worker{
-			Worker: i, Rounds: n, Sockets: perWorker[i], HandedOver: handed[i],
+			Worker: i, Rounds: n, Sockets: perWorker[i], Handoffs: handoffs[i],
 			Frames: loads[i].Frames, BusySeconds: loads[i].Busy.Seconds(), BusyShare: loads[i].Share,
 		})
 	}

@@ -56,7 +56,7 @@ func (m *Manager) checkClusterSettings(old *status.Status, function uint16) erro
 func (m *Manager) Offer(inventory *manager.Inventory) { m.transport.Offer(inventory) }
 
 // Release implements [manager.Takeover].
-func (m *Manager) Release(handedOver bool) error { return m.transport.Release(handedOver) }
+func (m *Manager) Release(takenOver bool) error { return m.transport.Release(takenOver) }
 
 // Inherit implements [manager.Takeover].
 func (m *Manager) Inherit(inventory manager.Inventory) {

@@ -50,7 +50,7 @@ func New(o lease.Election) (lease.Elector, error) {
 	return e, nil
 }
 
-// onAcquired hands the Lease to Run, because the library does not wait for its callback to return.
+// onAcquired passes the Lease to Run, because the library does not wait for its callback to return.
 func (e *elector) onAcquired(held context.Context) {
 	select {
 	case e.acquired <- held:

@@ -292,8 +292,8 @@ type Worker struct {
 	Worker  int    `json:"worker"`
 	Rounds  uint64 `json:"rounds"`
 	Sockets int    `json:"sockets"`
-	// HandedOver counts the frames that this worker passed to other workers.
-	HandedOver uint64 `json:"handedOver"`
+	// Handoffs counts the frames that this worker handed off to other workers.
+	Handoffs uint64 `json:"handedOver"`
 	// Frames counts the frames that this worker has read from ports and uplinks since the agent started.
 	Frames uint64 `json:"frames"`
 	// BusySeconds is how long the worker has had frames to forward. Polling empty sockets does not count.

@@ -87,12 +87,12 @@ func (t *Transport) Offer(inventory *manager.Inventory) {
 }
 
 // Release closes the handles of the uplinks' programs, which stay attached.
-func (t *Transport) Release(handedOver bool) (err error) {
+func (t *Transport) Release(takenOver bool) (err error) {
 	for _, x := range t.attachments {
 		if x.program == nil {
 			continue
 		}
-		if !handedOver {
+		if !takenOver {
 			// Restore any missing pins of the uplink's XDP program, because the kernel detaches an unpinned
 			// program when the agent exits.
 			if _, kept := x.program.Repair(); kept != nil && !errors.Is(kept, xdp.ErrLost) {

@@ -156,7 +156,7 @@ func (t *Transport) CanReplace(old *status.Status, _ uint16) error {
 	return nil
 }
 
-// Offer adds nothing: the data path hands over the UDP sockets itself, and there is no program.
+// Offer adds nothing: the data path offers the UDP sockets itself, and there is no program.
 func (*Transport) Offer(*manager.Inventory) {}
 
 // Release does nothing; see Offer.

@@ -22,8 +22,9 @@ import (
 
 // This file is the old agent's side of a takeover.
 
-// takeoverFormat is the version of the takeover protocol. Increase it when a message or the state page
-// changes.
+// takeoverFormat is the version of the takeover protocol. Raise it for an incompatible change to a message or
+// the state page; the upgrade is then a cold start. A new field is compatible if an older build may ignore it, and
+// its zero value is safe.
 const takeoverFormat = 10
 
 type hello struct {
@@ -33,7 +34,7 @@ type hello struct {
 	Build    string
 	// AutoWorkers is the number of workers in Geometry if the new agent accepts any other number too, and otherwise 0.
 	AutoWorkers int
-	// Always asks the old agent to hand over even if both agents are of the same build.
+	// Always requests a takeover even if both agents are of the same build.
 	Always bool
 	// Leave asks the old agent to stop, so that the new one can start cold. If Instance is set, only the
 	// agent with that instance ID stops.
@@ -65,9 +66,11 @@ type offer struct {
 	PathMTUs  map[string]manager.PathMTU
 }
 
-// ready is the message in which the old agent lists its sockets. The list does not change until the
-// handover. After this message the old agent sends the sockets' file descriptors. It then sends the three
+// ready is the message in which the old agent lists its sockets. The list does not change during the
+// takeover. After this message the old agent sends the sockets' file descriptors. It then sends the three
 // file descriptors of the statePage that both agents share.
+//
+// The fields cannot be renamed, because gob matches the fields of two builds by name.
 type ready struct {
 	Handover fastpath.Handover
 	Ports    []manager.OpenPort
@@ -129,7 +132,7 @@ func (a *Server) Serve(ctx context.Context) (stop func(), err error) {
 				continue
 			}
 			conversations.Go(func() {
-				if err := a.handOver(ctx, conn); err != nil {
+				if err := a.serveTakeover(ctx, conn); err != nil {
 					a.config.Log.Warn("takeover by a new agent failed", "error", err)
 					_ = conn.Close()
 				}
@@ -145,11 +148,11 @@ func (a *Server) Serve(ctx context.Context) (stop func(), err error) {
 // acceptRetryDelay is the pause after a connection that could not be accepted.
 const acceptRetryDelay = time.Second
 
-// handOver runs the old agent's side of a takeover on one connection. Several new agents may be connected at
+// serveTakeover runs the old agent's side of a takeover on one connection. Several new agents may be connected at
 // once, so that one that is still syncing does not block the others; the first to finish preparing takes
 // over. After a successful takeover the connection stays open until this agent has released all its
 // resources.
-func (a *Server) handOver(ctx context.Context, conn *net.UnixConn) error {
+func (a *Server) serveTakeover(ctx context.Context, conn *net.UnixConn) error {
 	end := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer end()
 	if err := conn.SetDeadline(time.Now().Add(messageTimeout)); err != nil {
@@ -314,8 +317,8 @@ func (a *Server) freeze(conn *net.UnixConn, page *statePage, sockets int) error 
 		resume()
 		return fmt.Errorf("forwarding resumed after a pause of %v: %w", time.Since(since), err)
 	}
-	a.handedOver = true
-	a.config.Log.Info("handed over", "sockets", sockets, "pause", time.Since(since).String())
+	a.takenOver = true
+	a.config.Log.Info("taken over by a new agent", "sockets", sockets, "pause", time.Since(since).String())
 	// Setting a.successor makes this agent's event loop end. The connection stays open until the last step of
 	// Owner.Close. When it closes, the new agent knows that this agent has released everything.
 	a.successor = conn

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// In an upgrade, the old process may have read only the first datagram of a packet. So the fragments pass to the new
+// At a takeover, the old process may have read only the first datagram of a packet. So the fragments pass to the new
 // process while neither forwards. Each has one record:
 //
 //	2 bytes    the fragment's length

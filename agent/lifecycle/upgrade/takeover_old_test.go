@@ -45,8 +45,8 @@ func TestWorkersResumeIfTheNewAgentDiesDuringThePause(t *testing.T) {
 	testkit.Must(t, err)
 	ours, theirs := pair(t)
 	testkit.Must(t, theirs.Close())
-	if err := a.freeze(ours, page, 0); err == nil || a.handedOver {
-		t.Fatalf("the agent handed over to a dead one: %v", err)
+	if err := a.freeze(ours, page, 0); err == nil || a.takenOver {
+		t.Fatalf("a takeover by a dead agent succeeded: %v", err)
 	}
 	if page.take() {
 		t.Error("a late agent could still take the sockets")

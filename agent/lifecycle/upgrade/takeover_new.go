@@ -34,7 +34,7 @@ type takeover struct {
 	// socket has been given to this agent's Owner.
 	netnsLock *net.UnixListener
 	closed    bool
-	// refused is the reason why the old agent cannot hand over its sockets. If it is set, offer is the only
+	// refused is the reason why the old agent has refused the takeover. If it is set, offer is the only
 	// other valid field.
 	refused error
 }
