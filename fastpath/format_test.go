@@ -5,12 +5,14 @@ package fastpath
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"testing"
 
 	"picot.dev/picot/fastpath/aggfrag"
 	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/savedtest"
@@ -61,7 +63,11 @@ func pageRows(e *Engine) []*row {
 // writtenPage returns a compressed savedPage in which each field has a value of its own.
 func writtenPage(t *testing.T) []byte {
 	e, h := pageEngine(t)
-	copy(e.places, []place{fillOf(1), txOf(0), fillOf(0), txOf(1), placeHandoff})
+	// The top byte of a place is 1 for a fill ring and 3 for a tx ring. The rest is the socket's slot.
+	places := make([]byte, pool.SavedLen*e.chunks())
+	_, err := binary.Encode(places, binary.LittleEndian, []uint32{1<<24 | 1, 3 << 24, 1 << 24, 3<<24 | 1})
+	testkit.Must(t, err)
+	e.pool.Restore(places, []*pool.Quota{&e.slots[0].sock.quota, &e.slots[1].sock.quota}, nil, 0)
 	for i, state := range []SocketState{SocketGone, SocketPoisoned} {
 		k := e.slots[i].sock
 		k.state = state
@@ -106,7 +112,7 @@ func TestSavedStatePage(t *testing.T) {
 			"spare bytes":             len(saved.Page) - n,
 			"geometry":                e.Geometry(),
 			"since":                   since,
-			"places":                  e.places[:8],
+			"places":                  e.savedPlaces()[:8],
 			"sealed bytes":            e.keys.Load().SessionTo("b").Volume(),
 			"row of the first uplink": e.firstUplinkRow(),
 		}

@@ -5,7 +5,10 @@ package fastpath
 import (
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/internal/optiontest"
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xsktest"
 )
@@ -44,4 +47,18 @@ func TestLastPortOfAShardHasItsShare(t *testing.T) {
 	if err := e.Stop(); err != nil {
 		t.Error(err)
 	}
+}
+
+// The kernel drops a whole packet unless the fill ring has chunks for all of it.
+func TestPortOfACrowdedShardCanReceiveTheLongestPacket(t *testing.T) {
+	e, err := New(optiontest.Override(DefaultConfig(), Config{MaxPorts: 8, PortsPerShard: 8, ChunksPerShard: 8 * minShare}))
+	testkit.Must(t, err)
+	xs, _ := xsktest.New(t, e.Memory(), e.Memory().Shard(0), xsk.Options{})
+	unused, err := unix.Eventfd(0, unix.EFD_CLOEXEC) // a real packet socket would need root
+	testkit.Must(t, err)
+	testkit.Must(t, e.AddWholePort(1, Place{}, xs, xsk.PacketFromFD(unused)))
+	if n := e.Frames().Fill; n < maxParts {
+		t.Errorf("the port has %d chunks to receive into, want at least %d", n, maxParts)
+	}
+	testkit.Must(t, e.Stop())
 }

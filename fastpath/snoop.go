@@ -35,7 +35,7 @@ func (e *Engine) Snoop(id table.PortID, o snoop.SuppressorOptions) error {
 	p := &snoopedPort{id: id, options: o, first: s}
 	e.snooped[id.Index()] = p
 	for _, slot := range e.slots {
-		if slot != nil && slot.sock.port == id.Index() && slot.sock.uplink < 0 {
+		if slot != nil && slot.sock.port == id.Index() && slot.sock.is(anyPort) {
 			e.snoopOn(slot.worker, id.Index())
 		}
 	}
