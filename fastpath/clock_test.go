@@ -5,6 +5,8 @@ package fastpath
 import (
 	"sync/atomic"
 	"time"
+
+	"picot.dev/picot/fastpath/cost"
 )
 
 // stillClock is a clock for the engine, and only the test advances this clock. Time slices, the number of buffers in
@@ -17,7 +19,9 @@ func stopClock(e *Engine) *stillClock {
 	c := &stillClock{}
 	c.advance(time.Second) // start above 0, which the engine often uses to mean "never"
 	e.clock = c.now.Load
-	e.allowance = minAllowance
+	for _, w := range e.workers {
+		w.cost.Allowance = cost.MinAllowance
+	}
 	return c
 }
 

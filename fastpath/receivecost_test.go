@@ -9,13 +9,18 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/cost"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/xsk"
 )
 
-const costlyFrame = 3 * time.Millisecond
+const (
+	costlyFrame = 3 * time.Millisecond
+	// Costly ports get a tenth of their worker's time, and count as costly for ten seconds.
+	costlyShare, costlyFor = 10, 10 * time.Second
+)
 
 // costRig is a stepped engine with two workers, whose clocks advance as its receivers get packets.
 type costRig struct {
@@ -43,9 +48,11 @@ func newCostRig(t *testing.T) *costRig {
 		r.receive()
 		return r.time.now.Load()
 	}
-	r.cpuClock = func() time.Duration {
-		r.cpuReads++
-		return r.cpu
+	for _, w := range r.workers {
+		w.cost.CPUClock = func() time.Duration {
+			r.cpuReads++
+			return r.cpu
+		}
 	}
 	return r
 }
@@ -217,7 +224,7 @@ func TestCostlyPortsShareOneLimit(t *testing.T) {
 func TestCostlyReceiverHarmsNoOtherAndRecovers(t *testing.T) {
 	r := newCostRig(t)
 	costly := r.receiver(costlyFrame)
-	other := r.receiver(minAllowance / 2)
+	other := r.receiver(cost.MinAllowance / 2)
 	sent := 0
 	r.repeat(3*time.Second, func() {
 		r.sendTo(costly, 8)
@@ -246,14 +253,14 @@ func TestOrdinaryReceiversLoseNothing(t *testing.T) {
 		allowance       time.Duration
 		readsCPU        bool
 	}{
-		{name: "most of the worker's time", frames: burst, cost: minAllowance, allowance: minAllowance},
+		{name: "most of the worker's time", frames: burst, cost: cost.MinAllowance, allowance: cost.MinAllowance},
 		{name: "a slow machine", frames: batch, cost: costlyFrame, allowance: costlyFrame},
-		{name: "a few slow frames", frames: 1, cost: 5 * minAllowance, allowance: minAllowance},
-		{name: "a preempted worker", frames: batch, preempted: 300 * time.Millisecond, allowance: minAllowance, readsCPU: true},
+		{name: "a few slow frames", frames: 1, cost: 5 * cost.MinAllowance, allowance: cost.MinAllowance},
+		{name: "a preempted worker", frames: batch, preempted: 300 * time.Millisecond, allowance: cost.MinAllowance, readsCPU: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newCostRig(t)
-			r.allowance = c.allowance
+			r.workers[0].cost.Allowance = c.allowance
 			p := r.receiver(c.cost)
 			p.preempted = c.preempted
 			r.repeat(5*time.Second, func() { r.sendTo(p, c.frames) })
@@ -277,4 +284,25 @@ func TestOneLongDeliveryDropsNothing(t *testing.T) {
 	if r.lost() != 0 || r.cpuReads == 0 {
 		t.Errorf("the port lost %d frames after %d readings of the CPU clock, want no loss and some readings", r.lost(), r.cpuReads)
 	}
+}
+
+func TestRemovedPortLeavesNoDebtAtAnyWorker(t *testing.T) {
+	r := newCostRig(t)
+	p := r.receiver(costlyFrame)
+	r.makeWholeWith(p.steppedPort, 0, r.fakePacketSocket(p))
+	otherWorkers := r.addUplink(1)
+	r.repeat(5*time.Second, func() {
+		r.sendTo(p, 16)
+		offer(otherWorkers, Outer(t, UDPFrame(p.mac, MACD, false, 7, 30), nil, uint32(Red), 7), 16)
+	})
+	wantCostly := func(want bool) {
+		for _, w := range r.workers {
+			if got := w.cost.MayBeCostly(p.id.Index(), w.walk.Now); got != want {
+				t.Errorf("worker %d counts the port as costly: %v, want %v", w.id, got, want)
+			}
+		}
+	}
+	wantCostly(true)
+	r.Must(r.RemovePort(p.id.Index()))
+	wantCostly(false)
 }
