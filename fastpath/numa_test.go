@@ -38,3 +38,17 @@ func TestMissingHugePagesAreReported(t *testing.T) {
 	}
 	testkit.Must(t, e.Stop())
 }
+
+func TestEveryRowOfCountersHasAnIndexOf16Bits(t *testing.T) {
+	for _, uplinks := range []int{0, 1, 4} {
+		for ports := 65528; ports <= 65536; ports++ {
+			e := Engine{config: DefaultConfig()}
+			e.config.MaxPorts = ports
+			e.config.Uplinks = uplinks
+			lastRow := e.firstUplinkRow() + e.UDPUplink()
+			if err := e.config.validate(); (err == nil) != (lastRow < 1<<16) {
+				t.Errorf("%d ports and %d uplinks need row %d, and the error is %v", ports, uplinks, lastRow, err)
+			}
+		}
+	}
+}
