@@ -41,7 +41,7 @@ func (e *Engine) Reply(port table.PortID, frame []byte) error {
 		w.replies.Add(-1)
 		// Meanwhile another port may have got the index, or a new process the sockets of a worker that stops.
 		if k := w.byPort[port.Index()]; k != nil && !w.stop && e.snapshot.Load().PortByID(port) != nil {
-			w.send(k, frame)
+			w.inject(k, frame)
 		}
 	})
 	return nil

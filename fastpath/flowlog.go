@@ -36,11 +36,11 @@ func (e *Engine) WatchAllFlows() (stop func()) {
 	return sync.OnceFunc(func() { e.watchers.Add(-1) })
 }
 
-func (w *worker) addFlowLogs() {
+func (e *Engine) addFlowLogs(w *worker) {
 	w.flows.dropped = flowlog.New(2 * w.id)
 	w.flows.passed = flowlog.New(2*w.id + 1)
-	w.eng.flows.Add(w.flows.dropped.Reports)
-	w.eng.flows.Add(w.flows.passed.Reports)
+	e.flows.Add(w.flows.dropped.Reports)
+	e.flows.Add(w.flows.passed.Reports)
 }
 
 // logBatch calls logPassed for the current batch. emitGroup does so for the copies of a frame for a group.

@@ -21,7 +21,7 @@ import (
 	"picot.dev/picot/xsk/xsktest"
 )
 
-// savedPage is a state page with the parts of the Handover that describe its layout.
+// savedPage is a state page with the parts of the Offer that describe its layout.
 type savedPage struct {
 	Cells, SessionsLen int
 	Counted            string
@@ -29,7 +29,7 @@ type savedPage struct {
 }
 
 // pageEngine returns a stopped engine that has something for each part of the state page.
-func pageEngine(t *testing.T) (*Engine, *Handover) {
+func pageEngine(t *testing.T) (*Engine, *Offer) {
 	e, err := New(Config{Workers: 2, MaxPorts: 4, PortsPerShard: 2, ChunksPerShard: 256, Uplinks: 1, ShardsPerUplink: 1})
 	testkit.Must(t, err)
 	t.Cleanup(func() {
@@ -37,10 +37,10 @@ func pageEngine(t *testing.T) (*Engine, *Handover) {
 		_ = e.Stop()
 	})
 	e.udp = []*udp.Sockets{nil}
-	h := &Handover{Config: e.config, UDP: []HandoverUDP{{}}}
+	h := &Offer{Config: e.config, UDP: []OfferedUDP{{}}}
 	for i, w := range e.workers {
 		w.udp.unpacker = aggfrag.NewReassembler()
-		s := HandoverSocket{Slot: i, Port: i + 1, Uplink: -1}
+		s := OfferedSocket{Slot: i, Port: i + 1, Uplink: -1}
 		e.slots = append(e.slots, nil)
 		xs, _ := xsktest.New(t, e.Memory(), e.Memory().Shard(0), xsk.Options{})
 		testkit.Must(t, e.reserve(&s, &sock{xs: xs}))

@@ -132,7 +132,7 @@ func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
 	}
 }
 
-// A burst of multicast frames reaches all group members on another worker. If the sending worker handed over each copy
+// A burst of multicast frames reaches all group members on another worker. If the sending worker handed off each copy
 // separately, the ring between the workers would overflow.
 func TestABurstReachesManyMembersOfAnotherWorker(t *testing.T) {
 	const n, frames = 2*maxListed + 12, 30

@@ -23,7 +23,7 @@ func TestUndrainedRingShortensTheSleep(t *testing.T) {
 	w := r.workers[0]
 	k, kernel := w.byPort[r.PortB.Index()], r.kernels[r.PortB]
 	kernel.FailKicks(unix.EAGAIN, unix.EAGAIN)
-	if !w.send(k, UDPTo(t, MACB, IPB, 9)) {
+	if !w.inject(k, UDPTo(t, MACB, IPB, 9)) {
 		t.Fatal("the worker did not queue the frame")
 	}
 	for range 2 {
@@ -40,7 +40,7 @@ func TestUndrainedRingShortensTheSleep(t *testing.T) {
 		t.Errorf("sleeps %v with an empty tx ring, want %v; %d frames sent", got, restTick, len(kernel.Sent()))
 	}
 	kernel.SetDown(true)
-	w.send(k, UDPTo(t, MACB, IPB, 9))
+	w.inject(k, UDPTo(t, MACB, IPB, 9))
 	if got := w.sleepLimit(idleTick); got != idleTick {
 		t.Errorf("sleeps %v while the device is down, want %v", got, idleTick)
 	}

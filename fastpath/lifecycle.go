@@ -21,7 +21,7 @@ const (
 	// stopped means that no worker threads exist. Functions that would run on a worker's thread then run on
 	// the caller's goroutine.
 	stopped phase = iota
-	// The phase "held" applies to a new process during an upgrade. Its worker threads exist but do not
+	// The phase "held" applies to a new process during a takeover. Its worker threads exist but do not
 	// forward, because the old process still uses the sockets.
 	held
 	running
@@ -31,7 +31,7 @@ const (
 // stop its workers.
 type lifecycle struct {
 	phase atomic.Int32
-	// After an upgrade, each worker sends on the channel "began" the monotonic time at which it started to
+	// After a takeover, each worker sends on the channel "began" the monotonic time at which it started to
 	// forward. The channel is nil unless the engine takes over from an old process.
 	began chan int64
 	thaw  func()        // resumes the workers after Freeze
@@ -86,7 +86,7 @@ func (e *Engine) launch() error {
 		return nil
 	}
 	if e.life.in(held) {
-		// During an upgrade, leave the workers that have already started running. The caller stops them with
+		// During a takeover, leave the workers that have already started running. The caller stops them with
 		// Engine.Abandon.
 		return err
 	}

@@ -259,9 +259,9 @@ func TestPacketPortsDoNotAllocate(t *testing.T) {
 	})
 }
 
-// In an upgrade, the old and the new process share the packet socket. Packets that arrive while neither process
+// In a takeover, the old and the new process share the packet socket. Packets that arrive while neither process
 // forwards wait in that socket.
-func TestHandoverKeepsThePacketSocket(t *testing.T) {
+func TestTakeoverKeepsThePacketSocket(t *testing.T) {
 	r := bareRig(t, Config{Workers: 2, Uplinks: 1})
 	a, b := r.plugTap(r.PortA, 0), r.plugTap(r.PortB, 0)
 	h, _ := r.Offer()

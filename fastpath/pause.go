@@ -44,7 +44,7 @@ func (e *Engine) pauseThen(f func()) (resume func()) {
 }
 
 // hold keeps the workers from forwarding until Engine.release is called. Meanwhile they still run
-// the functions that are queued with worker.post. Call it during an upgrade, before the worker threads start.
+// the functions that are queued with worker.post. Call it during a takeover, before the worker threads start.
 func (e *Engine) hold() {
 	e.life.began = make(chan int64, len(e.workers))
 	e.life.enter(held)

@@ -11,7 +11,7 @@ import "golang.org/x/sys/unix"
 // threads on its CPU, which include the kernel's thread that receives frames under load (ksoftirqd).
 
 // spin is called by a polling worker that found no frame. It lets any other thread that waits for this CPU
-// run first, such as a worker of the new agent during an upgrade. It then asks epoll for new frames.
+// run first, such as a worker of the new agent during a takeover. It then asks epoll for new frames.
 func (w *worker) spin() {
 	// Both system calls bypass the Go scheduler. Otherwise the runtime's monitor thread would often find this
 	// thread in a system call, and would then wake up thousands of times per second.

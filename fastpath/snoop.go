@@ -161,7 +161,7 @@ func (e *Engine) RetryUnanswered() {
 		e.runOn(w, func() {
 			w.walk.RetryUnanswered(w.snap, func(port int, answer []byte) bool {
 				i := slices.IndexFunc(w.socks, func(k *sock) bool { return k != nil && k.port == port })
-				return i >= 0 && w.send(cmp.Or(w.byPort[port], w.socks[i]), answer) // a further queue may only receive
+				return i >= 0 && w.inject(cmp.Or(w.byPort[port], w.socks[i]), answer) // a further queue may only receive
 			})
 		})
 	}

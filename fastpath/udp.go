@@ -69,7 +69,7 @@ func (e *Engine) setUDP(open []*udp.Sockets, closing *udp.Sockets) {
 			receiver = udp.NewReceiver()
 			unpacker = aggfrag.NewReassembler()
 		}
-		lenders := w.newLenders(open)
+		lenders := newLenders(w.udp.lanes, open)
 		e.runOn(w, func() {
 			w.flushAll()
 			w.watching += len(open) - len(w.udp.open)
@@ -142,26 +142,26 @@ func (e *Engine) SendUDP(from netip.Addr, to netip.AddrPort, payload []byte) {
 	}
 }
 
-// HandoverUDP describes one [udp.Sockets] to the new process. Its file descriptors are those of [udp.Sockets.FDs].
-type HandoverUDP struct {
+// OfferedUDP describes one [udp.Sockets] to the new process. Its file descriptors are those of [udp.Sockets.FDs].
+type OfferedUDP struct {
 	Port uint16
 	IPv6 bool
 }
 
-// Descriptors returns the number of file descriptors that [Engine.Offer] returned with h.
-func (h *Handover) Descriptors() int {
-	n := len(h.UDP) * udp.Descriptors
-	for i := range h.Sockets {
-		n += h.Sockets[i].descriptors()
+// Descriptors returns the number of file descriptors that [Engine.Offer] returned with the offer.
+func (offer *Offer) Descriptors() int {
+	n := len(offer.UDP) * udp.Descriptors
+	for i := range offer.Sockets {
+		n += offer.Sockets[i].descriptors()
 	}
 	return n
 }
 
 // prepareUDP adds the old process's UDP sockets to the engine, and takes ownership of fds even if it fails.
 // Both processes then have the same sockets, so packets wait there while neither forwards.
-func (e *Engine) prepareUDP(list []HandoverUDP, fds []int) error {
-	for _, h := range list {
-		s, err := udp.FromFDs(h.Port, h.IPv6, [udp.Descriptors]int(fds))
+func (e *Engine) prepareUDP(list []OfferedUDP, fds []int) error {
+	for _, offered := range list {
+		s, err := udp.FromFDs(offered.Port, offered.IPv6, [udp.Descriptors]int(fds))
 		fds = fds[udp.Descriptors:]
 		if err == nil {
 			err = e.addUDP(s)
@@ -173,7 +173,7 @@ func (e *Engine) prepareUDP(list []HandoverUDP, fds []int) error {
 	return nil
 }
 
-// widenLanes makes room in all receive buffers for a flow that begins during the pause of an upgrade, unless the memory
+// widenLanes makes room in all receive buffers for a flow that begins during the pause of a takeover, unless the memory
 // limit is near.
 func (e *Engine) widenLanes() {
 	if len(e.udp) == 0 || e.CheckRoom(udp.PauseMemory) != nil {

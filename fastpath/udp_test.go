@@ -363,9 +363,9 @@ func TestUnsentUDPPacketsHaveTheirReasons(t *testing.T) {
 	}
 }
 
-// udpSuccessor returns a new engine that is prepared to take over from r, as in an upgrade. The new engine gets r's
+// udpSuccessor returns a new engine that is prepared to take over from r, as in a takeover. The new engine gets r's
 // sockets, and r's session with the peer p.
-func (r *rig) udpSuccessor(p *udpPeer) (e *Engine, h *Handover, state []byte) {
+func (r *rig) udpSuccessor(p *udpPeer) (e *Engine, h *Offer, state []byte) {
 	h, fds := r.Offer()
 	if len(fds) != h.Descriptors() {
 		r.t.Fatalf("%d descriptors, want %d", len(fds), h.Descriptors())
@@ -397,10 +397,10 @@ func (p *udpPeer) probeFrom() []byte {
 	return probe
 }
 
-// During an upgrade, UDP packets that arrive while neither engine forwards wait in the sockets. The new engine is
+// During a takeover, UDP packets that arrive while neither engine forwards wait in the sockets. The new engine is
 // configured with another UDP port, and receives on both the old and the new port. It also completes a frame whose
 // first datagram the old engine has read.
-func TestHandoverKeepsUDPPacketsCountersAndSequenceNumbers(t *testing.T) {
+func TestTakeoverKeepsUDPPacketsCountersAndSequenceNumbers(t *testing.T) {
 	r := bareRig(t, Config{Workers: 2, Uplinks: 1})
 	p := useUDP(t, r.Engine, r.Node)
 	in := UDPFrame(MACA, MACD, false, 5, 30)

@@ -74,7 +74,7 @@ func TestForgedDatagramsAreCountedWithoutAWorkerAndAfterTheirPortCloses(t *testi
 }
 
 // With three workers, the lanes do not divide evenly.
-func TestFlowThatBeginsInThePauseOfAnUpgradeLosesNothing(t *testing.T) {
+func TestFlowThatBeginsInThePauseOfATakeoverLosesNothing(t *testing.T) {
 	const frames, lane = 1500, 15
 	r := bareRig(t, Config{Workers: 3, Uplinks: 1})
 	p := useUDP(t, r.Engine, r.Node)

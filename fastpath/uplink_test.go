@@ -24,7 +24,7 @@ func (s *stepped) widenUplink(n int) []*xsktest.Kernel {
 	return queues
 }
 
-func TestOnlyAWorkerWithoutAQueueHandsFramesForAnUplinkOver(t *testing.T) {
+func TestOnlyAWorkerWithoutAQueueHandsOffFramesForAnUplink(t *testing.T) {
 	const workers = 4
 	for _, n := range []int{1, 3, 4, 6} {
 		t.Run(fmt.Sprint(n, " queues"), func(t *testing.T) {

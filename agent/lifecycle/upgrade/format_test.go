@@ -68,7 +68,7 @@ func TestSavedOrderOfDescriptors(t *testing.T) {
 	lock, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix"})
 	testkit.Must(t, err)
 	defer lock.Close()
-	r := ready{Handover: fastpath.Handover{Config: c.Engine, Sockets: []fastpath.HandoverSocket{{Slot: -1}}}}
+	r := ready{Handover: fastpath.Offer{Config: c.Engine, Sockets: []fastpath.OfferedSocket{{Slot: -1}}}}
 	page, err := newStatePage(&r.Handover)
 	testkit.Must(t, err)
 	defer page.close()
@@ -84,7 +84,7 @@ func TestSavedOrderOfDescriptors(t *testing.T) {
 	defer old.close()
 	defer old.pins.Close()
 	_, _, err = (&successor{Owner: &Owner{config: c}}).prepare(old)
-	if !errors.Is(err, fastpath.ErrHandover) || strings.Contains(err.Error(), "state page") {
+	if !errors.Is(err, fastpath.ErrTakeover) || strings.Contains(err.Error(), "state page") {
 		t.Fatalf("got %v, want only the sockets refused: restore the order of the descriptors, or raise takeoverFormat", err)
 	}
 	var request string

@@ -36,7 +36,7 @@ const (
 )
 
 // newStatePage creates and maps a state page that is large enough for the data path that h describes.
-func newStatePage(h *fastpath.Handover) (*statePage, error) {
+func newStatePage(h *fastpath.Offer) (*statePage, error) {
 	n, err := h.StateLen()
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func closeFDs(fds []int) error {
 // openStatePage maps the shared memory through which the old agent will pass its state; the memory must still
 // be empty. It writes to each page in advance, because a first access takes 20 µs on some virtual machines.
 // It takes ownership of the descriptors, and closes them on an error.
-func openStatePage(h *fastpath.Handover, fds [pageFDs]int) (*statePage, error) {
+func openStatePage(h *fastpath.Offer, fds [pageFDs]int) (*statePage, error) {
 	fd := fds[pageMemory]
 	n, err := h.StateLen()
 	var st unix.Stat_t

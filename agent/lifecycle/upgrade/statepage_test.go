@@ -40,7 +40,7 @@ func unixPair(t *testing.T) (a, b *net.UnixConn) {
 // agent has exited since. The new agent gets EOF if the old agent exited without writing. In all other cases the wait
 // times out.
 func TestStateIsAwaited(t *testing.T) {
-	h := &fastpath.Handover{Config: optiontest.Override(fastpath.DefaultConfig(), fastpath.Config{Workers: 1, MaxPorts: 2})}
+	h := &fastpath.Offer{Config: optiontest.Override(fastpath.DefaultConfig(), fastpath.Config{Workers: 1, MaxPorts: 2})}
 	for name, c := range map[string]struct {
 		write, gone bool
 		within      time.Duration

@@ -72,7 +72,7 @@ type offer struct {
 //
 // The fields cannot be renamed, because gob matches the fields of two builds by name.
 type ready struct {
-	Handover fastpath.Handover
+	Handover fastpath.Offer
 	Ports    []manager.OpenPort
 	Uplinks  []manager.OpenUplink
 	Sessions []keys.Offered
