@@ -122,3 +122,24 @@ func (t *tally) publish(r *row) {
 		t.bytes = 0
 	}
 }
+
+// addEnded counts n datagrams that were received and not forwarded.
+func (r *row) addEnded(reason walk.DropReason, n uint64) {
+	r.add(cellRX, n)
+	r.add(cellDrop+int(reason), n)
+}
+
+// rowCell identifies a counter. The row selects the port that a frame came from, and the cell selects one of
+// that port's counters.
+type rowCell struct{ row, cell uint16 }
+
+// noCell is the value of rowCell.cell that means "increase no counter". It is used for a descriptor that does
+// not count as a frame, such as the second buffer of a long frame.
+const noCell = ^uint16(0)
+
+func partCell(cell uint16, i int) uint16 {
+	if i > 0 {
+		return noCell
+	}
+	return cell
+}

@@ -1,0 +1,294 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	. "picot.dev/picot/fastpath/walk/walktest"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/testkit"
+)
+
+// seen is a captured frame with a copy of its bytes.
+type seen struct {
+	Captured
+	data []byte
+}
+
+// drained reads from a capture until it has the wanted number of frames, and returns them.
+func drained(t *testing.T, c *Capture, want int) (all []seen) {
+	t.Helper()
+	testkit.Until(t, fmt.Sprint(want, " captured frames"), func() bool {
+		c.Drain(func(r *Captured) { all = append(all, seen{*r, bytes.Clone(r.Data)}) })
+		return len(all) >= want
+	})
+	return all
+}
+
+func missedOf(c *Capture) (n uint64) {
+	c.Missed(func(_ bool, _ int, frames uint64) { n += frames })
+	return n
+}
+
+// A capture shows each frame once, with its verdict, its ingress and egress device, and its bytes before the worker
+// rewrote them. This holds for IPv4 and IPv6, and for an egress port on any worker.
+func TestCaptureShowsFramesAsTheyCame(t *testing.T) {
+	group, sol := Solicited(IP6D)
+	asks := map[string][]byte{"v4": ARPFrame(t, packet.Broadcast, MACA, 1, IPA, IPD), "v6": NSFrame(t, group, MACA, IP6A, sol, IP6D)}
+	for _, workers := range []int{1, 2} {
+		for _, f := range Families {
+			t.Run(fmt.Sprint(f.Name, " ", workers), func(t *testing.T) {
+				r := newRig(t, Config{Workers: workers, Uplinks: 1}).withQueues(2)
+				c, err := r.StartCapture(CaptureOptions{})
+				r.Must(err)
+				defer r.EndCapture(c)
+				a, up := PortDevice(r.PortA), UplinkDevice(0)
+				back := Outer(t, UDPFrame(MACA, MACD, f.A.Is6(), 5, 30), nil, uint32(Red), 7)
+				for _, x := range []struct {
+					frame []byte
+					want  Captured
+				}{
+					{UDPTo(t, MACB, f.B, 9), Captured{From: a, To: PortDevice(r.PortB), Network: Red, Verdict: walk.Local}},
+					{UDPTo(t, MACD, f.D, 9), Captured{From: a, To: up, Network: Red, Verdict: walk.Remote}},
+					{asks[f.Name], Captured{From: a, To: a, Network: Red, Verdict: walk.Answered}},
+					{UDPTo(t, MACUnknown, f.D, 9), Captured{From: a, Network: Red, Reason: walk.ReasonUnknownUnicast}},
+					{back, Captured{From: up, To: a, Network: Red, Verdict: walk.Local, Inner: srv6.BaseOverhead}},
+				} {
+					k := r.kernels[r.PortA]
+					if x.want.From == up {
+						k = r.uplinks[1]
+					}
+					r.deliver(k, x.frame)
+					got := drained(t, c, 1)
+					g := got[0]
+					if len(got) != 1 || !bytes.Equal(g.data, x.frame) || g.Len != len(x.frame) {
+						t.Fatalf("%v: captured %d frames, the first is %x with length %d; want one frame %x", x.want.Verdict, len(got), g.data, g.Len, x.frame)
+					}
+					if x.want.Verdict == walk.Remote {
+						if hi := g.SID.Hi; hi != OtherLocator.Hi {
+							t.Errorf("the captured SID is %v, want one in the remote node's locator", g.SID)
+						}
+						g.SID = packet.IP{}
+					}
+					x.want.Time = g.Time
+					x.want.Len = g.Len
+					g.Data = nil
+					g.row = 0
+					g.owner = 0
+					if fmt.Sprintf("%+v", g.Captured) != fmt.Sprintf("%+v", x.want) {
+						t.Errorf("captured %+v\nwant %+v", g.Captured, x.want)
+					}
+				}
+				if n := missedOf(c); n != 0 {
+					t.Errorf("the capture missed %d frames, want 0", n)
+				}
+			})
+		}
+	}
+}
+
+// For each verdict and drop reason, the number of frames in a capture equals the ports' counters. This includes frames
+// that are dropped because a tx ring is full, no buffer is free, or the handoff to another worker fails.
+func TestCaptureCountsAsTheCountersDo(t *testing.T) {
+	for _, workers := range []int{1, 2} {
+		t.Run(fmt.Sprint(workers), func(t *testing.T) {
+			r := newRig(t, Config{Workers: workers, Uplinks: 1})
+			c, err := r.StartCapture(CaptureOptions{Snaplen: 64})
+			r.Must(err)
+			defer r.EndCapture(c)
+			var reading sync.WaitGroup
+			var got Counters
+			stop := make(chan struct{})
+			read := func() int {
+				return c.Drain(func(r *Captured) {
+					got.RX++
+					got.Verdicts[r.Verdict]++
+					if r.Reason != walk.ReasonNone {
+						got.Drops[r.Reason]++
+					}
+				})
+			}
+			reading.Go(func() {
+				for {
+					select {
+					case <-stop:
+						return
+					default:
+						read()
+					}
+				}
+			})
+			b := r.kernels[r.PortB]
+			b.HoldCompletions()
+			errs := make([]unix.Errno, 100_000)
+			for i := range errs {
+				errs[i] = unix.EAGAIN
+			}
+			b.FailKicks(errs...)
+			var n uint64
+			for range 600 {
+				for _, f := range Families {
+					r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, f.B, 9))
+					r.deliver(r.kernels[r.PortA], UDPTo(t, MACD, f.D, 9))
+					r.deliver(r.kernels[r.PortA], UDPTo(t, MACUnknown, f.D, 9))
+					n += 3
+				}
+			}
+			// Remove the target's socket. If another worker owns the target, that worker drops the frames.
+			r.Must(r.RemovePort(r.PortB.Index()))
+			for range 10 {
+				r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
+				n++
+			}
+			want := r.accounted(r.PortA, n)
+			close(stop)
+			reading.Wait()
+			testkit.Until(t, "every frame is captured or counted as missed", func() bool {
+				read()
+				return got.RX+missedOf(c) >= n
+			})
+			if lost := want.Drops[walk.ReasonTXFull] + want.Drops[walk.ReasonNoFreeFrame] + want.Drops[walk.ReasonReceiverBacklog]; lost == 0 || want.Drops[walk.ReasonNoSocket] == 0 {
+				t.Errorf("nothing was lost on the path to the target: %v", want.Drops)
+			}
+			if got.RX != n || missedOf(c) != 0 {
+				t.Fatalf("of %d frames, the capture shows %d and missed %d; want it to show all", n, got.RX, missedOf(c))
+			}
+			if got.Verdicts != want.Verdicts || got.Drops != want.Drops {
+				t.Errorf("the capture shows %v %v\nbut the counters have %v %v", got.Verdicts, got.Drops, want.Verdicts, want.Drops)
+			}
+		})
+	}
+}
+
+// A capture stays within its memory limit for any number of workers and any snaplen. A capture with usual settings
+// gets the maximum number of records.
+func TestCaptureMemoryIsBounded(t *testing.T) {
+	slot := int(reflect.TypeFor[capSlot]().Size())
+	record := int(reflect.TypeFor[Captured]().Size())
+	for _, x := range []struct{ workers, snaplen, each int }{
+		{1, DefaultSnaplen, maxRecords}, {8, DefaultSnaplen, maxRecords}, {1, MaxSnaplen, 128}, {16, MaxSnaplen, 64},
+		{18, MaxSnaplen, 32}, {64, MaxSnaplen, 16}, {64, 64, 1024}, {33, 1, 4096},
+	} {
+		e := &Engine{}
+		for range x.workers {
+			e.workers = append(e.workers, &worker{rows: make([]row, 1)})
+		}
+		c := &Capture{options: CaptureOptions{Snaplen: x.snaplen}}
+		c.makeRecords(e)
+		total := (cap(c.taken) + len(c.records)) * slot
+		for i := range c.records {
+			total += cap(c.records[i].Data) + record
+		}
+		for _, w := range c.workers {
+			total += (w.returned.Cap() + w.finished.Cap()) * slot
+		}
+		if each := len(c.records) / x.workers; each != x.each || total > totalCaptureMemory || total > x.workers*captureMemory {
+			t.Errorf("%d workers, %d bytes: %d records each, want %d; %d bytes", x.workers, x.snaplen, each, x.each, total)
+		}
+	}
+}
+
+// If a capture's filter excludes a frame, the capture neither shows the frame nor counts it as missed.
+func TestCaptureFilters(t *testing.T) {
+	for name, x := range map[string]struct {
+		options func(*rig) CaptureOptions
+		want    int // how many of the frames that are sent below pass the filter
+	}{
+		"all":     {func(*rig) CaptureOptions { return CaptureOptions{} }, 6},
+		"port":    {func(r *rig) CaptureOptions { return CaptureOptions{Device: PortDevice(r.PortB)} }, 2}, // one frame from port B, and one to it
+		"uplink":  {func(r *rig) CaptureOptions { return CaptureOptions{Device: UplinkDevice(0)} }, 2},
+		"network": {func(r *rig) CaptureOptions { return CaptureOptions{Network: Blue} }, 1},
+		"dropped": {func(r *rig) CaptureOptions { return CaptureOptions{Dropped: true} }, 3},
+		"reason": {func(r *rig) CaptureOptions {
+			return CaptureOptions{Reasons: []walk.DropReason{walk.ReasonGroupOther, walk.ReasonRunt}}
+		}, 1},
+		"port, reason": {func(r *rig) CaptureOptions { return CaptureOptions{Device: PortDevice(r.PortB), Dropped: true} }, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, Config{Workers: 2, Uplinks: 1})
+			c, err := r.StartCapture(x.options(r))
+			r.Must(err)
+			defer r.EndCapture(c)
+			a := r.kernels[r.PortA]
+			r.deliver(a, UDPTo(t, MACB, IPB, 9))                                                       // forwarded to the local port B
+			r.deliver(a, UDPTo(t, MACD, IPD, 9))                                                       // forwarded to the uplink
+			r.deliver(a, UDPTo(t, packet.MAC{1, 0, 0x5e, 0, 0, 1}, IPD, 9))                            // dropped as not_flooded_other
+			r.deliver(r.kernels[r.PortB], UDPFrame(MACUnknown, MACB, false, 1, 9))                     // from port B, dropped as unknown_unicast
+			r.deliver(r.kernels[r.PortC], UDPFrame(MACUnknown, MACA, false, 1, 9))                     // in network blue, dropped as unknown_unicast
+			r.deliver(r.uplinks[0], Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(Red), 7)) // from the uplink, forwarded to port A
+			all := drained(t, c, x.want)
+			for _, id := range []table.PortID{r.PortA, r.PortB, r.PortC} {
+				testkit.Until(t, "accounted", func() bool {
+					k := r.Counters(id.Index())
+					return k.RX > 0 && k.Unaccounted() == 0
+				})
+			}
+			r.Audit() // waits until each worker has finished its round and passed on its capture records
+			c.Drain(func(r *Captured) { all = append(all, seen{Captured: *r}) })
+			if len(all) != x.want || missedOf(c) != 0 {
+				t.Errorf("%d frames, %d missed, want %d: %+v", len(all), missedOf(c), x.want, all)
+			}
+		})
+	}
+}
+
+// Forwarding never waits for the reader of a capture. If no capture record is free, the frame is counted as missed.
+func TestCaptureNobodyReads(t *testing.T) {
+	r := newRig(t, Config{Workers: 1, Uplinks: 1})
+	c, err := r.StartCapture(CaptureOptions{Snaplen: MaxSnaplen, Dropped: true}) // a large snaplen leaves room for only a few records
+	r.Must(err)
+	records, n := len(c.records), uint64(0)
+	for range records + 50 {
+		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9)) // the filter excludes this frame, so it does not count as missed
+		r.deliver(r.kernels[r.PortA], UDPTo(t, MACUnknown, IPB, 9))
+		n += 2
+	}
+	if got := r.accounted(r.PortA, n); got.Verdicts[walk.Local] != n/2 {
+		t.Errorf("the verdicts are %v, want half of the frames forwarded locally", got.Verdicts)
+	}
+	r.EndCapture(c)
+	// A frame that the filter excludes still occupies a record until the end of its batch.
+	got, missed := c.Drain(func(*Captured) {}), int(missedOf(c))
+	if got+missed != records+50 || got > records || got <= records-batch {
+		t.Errorf("%d shown, %d missed: want %d together, and %d records used", got, missed, records+50, records)
+	}
+}
+
+// The engine refuses a second capture while the first capture runs. After a capture has ended, no worker captures
+// frames.
+func TestCaptureOneAtATime(t *testing.T) {
+	r := newRig(t, Config{Workers: 2, Uplinks: 1})
+	r.captures = 1<<(32-tokenShift) - 10 // start near the limit, so that the captures' sequence number wraps around during the test
+	for round := range 20 {
+		c, err := r.StartCapture(CaptureOptions{Snaplen: 64})
+		r.Must(err)
+		if _, err := r.StartCapture(CaptureOptions{}); !errors.Is(err, ErrCapturing) {
+			t.Fatalf("start a second capture: got %v, want ErrCapturing", err)
+		}
+		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
+		if round%5 == 0 {
+			drained(t, c, 1)
+		}
+		r.EndCapture(c)
+		r.EndCapture(c) // a second call has no effect
+		for _, w := range r.workers {
+			if w.capture != nil {
+				t.Fatal("a worker still captures after EndCapture")
+			}
+		}
+	}
+	if _, err := r.StartCapture(CaptureOptions{Snaplen: MaxSnaplen + 1}); err == nil {
+		t.Error("StartCapture accepted a snaplen above MaxSnaplen")
+	}
+}

@@ -1,0 +1,312 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"time"
+
+	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/xsk"
+)
+
+// A handoffDesc describes one buffer of a frame that a worker passes to another worker, because the other
+// worker owns the socket that must send it. After the frame is copied, the buffer is returned to the
+// worker that allocated it.
+type handoffDesc struct {
+	addr    xsk.Addr
+	len     uint32
+	options uint32 // xsk.OptionContinues if the frame continues in another buffer, otherwise 0
+	to      table.PortID
+	uplink  uint8
+	remote  bool
+	listed  uint8 // if it is not 0, the frame is for that many ports instead of "to"; see group.go
+	ingress uint16
+	cell    uint16
+	record  uint32 // identifies the copy that a running packet capture made of the frame; 0 if none
+	// leaveFree is the number of entries that the frame must leave to other senders, in the ring between the workers.
+	leaveFree uint16
+}
+
+const handoffRing = 1024
+
+// emitHandoff passes a frame to the worker that owns its target socket.
+func (w *worker) emitHandoff(k *sock, f *walk.Frame, src xsk.Desc, owner int, p handoffDesc) {
+	if !w.admitsToWorker(k) {
+		reason := walk.ReasonHandoffFull
+		if p.remote {
+			reason = walk.ReasonUplinkBacklog
+		}
+		w.dropUnsent(f, src, reason)
+		return
+	}
+	w.sentToPort = !p.remote // the port's answer comes back through this worker
+	p.ingress = uint16(k.port)
+	p.record = w.recording
+	p.leaveFree = uint16(leaveFree(&k.quota.ToWorkers))
+	w.outgoing = w.outgoing[:0]
+	if src.Options == linearSource {
+		parts := w.scatter(k.shard, f)
+		if parts == nil {
+			w.dropUnsent(f, src, walk.ReasonNoFreeFrame)
+			return
+		}
+		for _, part := range parts {
+			p.addr = part.addr
+			p.len = part.len
+			p.options = part.options
+			w.outgoing = append(w.outgoing, p)
+		}
+	} else {
+		p.addr = src.Addr.Chunk() + xsk.Addr(f.Off)
+		p.len = uint32(f.Len)
+		w.outgoing = append(w.outgoing, p)
+	}
+	for i := range w.outgoing {
+		k.shard.Charge(&k.quota.ToWorkers, w.outgoing[i].addr)
+	}
+	if !w.handOff(owner, w.outgoing) {
+		// The ring to the other worker is full, so drop the frame. The loop below frees all of the frame's
+		// buffers. The option linearSource keeps dropUnsent from freeing one of them too.
+		w.dropUnsent(f, xsk.Desc{Options: linearSource}, walk.ReasonHandoffFull)
+		for i := range w.outgoing {
+			w.chunks.Free(w.outgoing[i].addr)
+		}
+	}
+}
+
+// handOff queues all parts of one frame for another worker. If they do not all fit, it queues none and
+// returns false.
+func (w *worker) handOff(to int, parts []handoffDesc) bool {
+	if !w.out[to].Fits(len(parts)+int(parts[0].leaveFree)) || !w.out[to].Stage(parts...) {
+		return false
+	}
+	w.handoffCount++
+	w.mustWake[to] = true
+	return true
+}
+
+// publishHandoffs makes the queued frames and returned chunks visible to the other workers, and wakes those
+// workers.
+func (w *worker) publishHandoffs() {
+	for i, need := range w.mustWake {
+		if need {
+			w.mustWake[i] = false
+			w.out[i].Publish()
+		}
+		if w.chunks.PublishReturns(i) || need {
+			w.eng.workers[i].wake()
+		}
+	}
+}
+
+// receiveHandoffs sends the frames that other workers handed to this worker, and returns the number of
+// descriptors.
+func (w *worker) receiveHandoffs() int {
+	total := 0
+	for _, ring := range w.in {
+		if ring == nil {
+			continue
+		}
+		// This read never splits a frame that consists of several buffers: w.handoffs is as large as the
+		// ring, so the read takes everything in the ring.
+		n := ring.PopBatch(w.handoffs)
+		if n == 0 {
+			continue
+		}
+		total += n
+		// Read one byte of every frame before processing any, so that the CPU loads the frames into its cache
+		// in parallel.
+		for i := range w.handoffs[:n] {
+			w.prefetchSink += w.mem.Frame(w.handoffs[i].addr, 1)[0]
+		}
+		// Load the latest snapshot of the tables. The worker that passed these frames may have used a newer
+		// snapshot than this worker, so the frames may be for ports that this worker does not know yet.
+		w.loadSnapshot()
+		if w.capture != nil {
+			w.acceptCaptured(w.handoffs[:n])
+			continue
+		}
+		for i := 0; i < n; {
+			j := frameEnd(w.handoffs[:n], i)
+			w.acceptHandoff(w.handoffs[i:j])
+			w.noteReceived(j - i) // this returns the chunks batch by batch, so that their sender can go on
+			i = j
+		}
+	}
+	if total > 0 {
+		w.handedIn = w.handedIn + total
+		w.moderator.noteTurn(total, total >= batch)
+		w.flushAll()
+	}
+	return total
+}
+
+// frameEnd returns the index after the last descriptor of the frame that begins at index i.
+func frameEnd(descs []handoffDesc, i int) int {
+	for i++; i < len(descs) && descs[i-1].options&xsk.OptionContinues != 0; i++ {
+	}
+	return i
+}
+
+// acceptHandoff queues one frame from another worker for sending on its target socket, or drops the frame.
+func (w *worker) acceptHandoff(parts []handoffDesc) {
+	p := &parts[0]
+	w.setIngress(int(p.ingress))
+	var reason walk.DropReason
+	switch {
+	case p.listed > 0:
+		w.acceptList(parts)
+		return
+	case p.remote:
+		reason = w.stageForUplink(parts)
+	default:
+		reason = w.stageForPort(p.to, parts)
+	}
+	if reason != walk.ReasonNone {
+		w.dropHandoff(parts, reason)
+		return
+	}
+	for i := range parts {
+		w.chunks.Free(parts[i].addr)
+	}
+}
+
+// stageForPort queues a copy of a frame from another worker on a port, or returns why it cannot.
+func (w *worker) stageForPort(to table.PortID, parts []handoffDesc) walk.DropReason {
+	var k *sock
+	if i := to.Index(); i < len(w.byPort) && i < len(w.snap.Ports) && w.snap.Ports[i].ID == to {
+		k = w.byPort[i]
+	}
+	switch {
+	case k == nil || k.state != SocketUp:
+		return walk.ReasonNoSocket
+	case !w.admits(k):
+		return walk.ReasonReceiverBacklog
+	case !w.hasSpare(k.shard, len(parts)):
+		return walk.ReasonNoFreeFrame
+	}
+	for i := range parts {
+		w.stage(k, w.copyTo(k.shard, parts[i].addr, int(parts[i].len)), parts[i].len, parts[i].options, partCell(parts[0].cell, i))
+	}
+	return walk.ReasonNone
+}
+
+func (w *worker) dropHandoff(parts []handoffDesc, r walk.DropReason) {
+	// Count the drop, unless the frame is an ICMP error that picot generated: the frame that caused the error
+	// was already counted as dropped.
+	if parts[0].cell != cellErrors {
+		w.tally.drop(r)
+		w.logHandoff(&parts[0], parts[0].to, r)
+	}
+	w.lastDrop = r
+	for i := range parts {
+		w.chunks.Free(parts[i].addr)
+	}
+}
+
+// stageForUplink queues a copy of a frame from another worker on an uplink, or returns why it cannot.
+func (w *worker) stageForUplink(parts []handoffDesc) walk.DropReason {
+	t := w.uplinkSock(int(parts[0].uplink))
+	if t == nil || t.state != SocketUp {
+		return walk.ReasonNoSocket
+	}
+	sender := &t.senders[w.cur]
+	if !w.admitsToUplink(t, sender, len(parts)) {
+		return walk.ReasonUplinkBacklog
+	}
+	for i, part := range parts {
+		at := w.copyTo(t.shard, part.addr, int(part.len))
+		t.shard.Charge(sender, at)
+		w.stage(t, at, part.len, part.options, partCell(part.cell, i))
+	}
+	return walk.ReasonNone
+}
+
+// Sending a frame runs the receiver's network stack, and takes much longer than reading it. A single worker does both,
+// so a burst waits in the sender's socket, which is deep. A worker that only hands frames on would empty that socket at
+// once, and overrun the bounds of queuelimits.go. So it stops reading a socket while many of the socket's frames wait for
+// other workers. The socket is then "blocked", and the worker continues with its other sockets.
+//
+// Only a workload's own port waits like that. An uplink or an external port has the frames of many, so its worker sends them
+// to the ports itself (sock.sendsForAnyWorker). The few that need a handoff are dropped at the bounds.
+
+const (
+	// A socket is blocked when its waiting chunks reach 1/waitingPart of the free entries in the ring to another worker.
+	// One socket then has about three batches waiting, which keeps the other worker busy.
+	waitingPart = 4
+	// A turn reads frames for at most 1/turnPart of those entries, so that the ring has room for many senders.
+	turnPart = 8
+)
+
+// sockBlocking records whether a socket waits for another worker. Its times are values of worker.worked.
+type sockBlocking struct {
+	blocked      bool
+	blockedSince time.Duration
+	// excused is the time that does not count as the delay of the socket's frames, because another worker had no CPU.
+	excused time.Duration
+}
+
+// mayBlock reports whether k is a socket of a workload's port, and not of an uplink or an external port.
+func (w *worker) mayBlock(k *sock) bool {
+	p := w.portOf(k)
+	return k.is(anyPort) && p != nil && !p.External
+}
+
+// handoffRoom returns the number of free entries in the fullest ring to another worker.
+func (w *worker) handoffRoom() int {
+	room := handoffRing
+	for _, ring := range w.out {
+		if ring != nil {
+			room = min(room, ring.Free())
+		}
+	}
+	return room
+}
+
+// turnLimit returns the number of frames that the next turn of socket k may read.
+func (w *worker) turnLimit(k *sock) int {
+	others := len(w.out) - 1
+	if others == 0 || !w.mayBlock(k) {
+		return batch
+	}
+	limit := min(batch, w.handoffRoom()/turnPart)
+	if w.hasMulticast(k) {
+		limit = min(limit, 2*batch/others) // a frame for a group takes one chunk for each other worker
+	}
+	return max(1, limit)
+}
+
+// isAhead reports whether so many frames of socket k wait for other workers that those of another turn may not fit.
+func (w *worker) isAhead(k *sock) bool {
+	if k.waiting() == 0 || !w.mayBlock(k) {
+		return false
+	}
+	w.chunks.CollectReturns()
+	waiting := k.waiting()
+	return waiting > 0 && (k.quota.Exhausted() || waiting >= w.handoffRoom()/waitingPart)
+}
+
+// checkBlocked updates k.blocked, and returns it.
+func (w *worker) checkBlocked(k *sock) bool {
+	blocked := w.isAhead(k)
+	if blocked && !k.blocked {
+		k.blockedSince = w.worked
+	}
+	if k.blocked && !blocked {
+		// As in worker.tick, a longer time than one turn means that the worker has waited for a CPU.
+		k.excused += max(0, w.worked-k.blockedSince-turnTime)
+	}
+	k.blocked = blocked
+	return blocked
+}
+
+// hasBlocked reports whether an active socket is blocked.
+func (w *worker) hasBlocked() bool {
+	for _, k := range w.active {
+		if k.blocked {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/xsk"
+)
+
+// maxStaged is the maximum number of frames that wait for one socket before the worker flushes them.
+const maxStaged = 256
+
+// stage queues a descriptor for sending on socket t. The descriptor enters the tx ring at the next
+// flush. Once the frame is sent, it is counted for the port on which it arrived. The argument "cell" selects
+// which of that port's counters is increased.
+func (w *worker) stage(t *sock, at xsk.Addr, n, options uint32, cell uint16) {
+	if len(t.staged) >= maxStaged && cell != noCell {
+		// The socket's send queue is full, so flush it. Never flush in the middle of a frame, because all
+		// buffers of one frame must enter the tx ring together.
+		w.flush(t)
+	}
+	t.staged = append(t.staged, xsk.Desc{Addr: at, Len: n, Options: options})
+	t.cells = append(t.cells, rowCell{uint16(w.cur), cell})
+	if !t.touched {
+		t.touched = true
+		w.touched = append(w.touched, t)
+	}
+}
+
+// flushAll sends the queued frames of all sockets and updates the counters. It also wakes the other workers
+// to which this worker has passed frames.
+func (w *worker) flushAll() {
+	for _, t := range w.touched {
+		w.flush(t)
+	}
+	w.touched = w.touched[:0]
+	w.unflushed = 0
+	w.tally.publish(&w.rows[w.cur])
+	w.publishHandoffs()
+}
+
+// flush sends the frames that are queued on socket k.
+func (w *worker) flush(k *sock) {
+	k.touched, k.granted = false, 0
+	w.noteSent(k, len(k.staged))
+	switch {
+	case k.is(udpUplink):
+		w.transmitUDP()
+	case len(k.staged) >= mergeFrom && w.takesWhole(k):
+		w.transmit(k, w.sendMerged(k), len(k.staged))
+	default:
+		w.transmit(k, 0, len(k.staged))
+	}
+	k.staged = k.staged[:0]
+	k.cells = k.cells[:0]
+}
+
+// transmit sends k.staged[from:to] in their order, each frame through the socket for its protocol. It drops the
+// rest once the port has taken too much time to receive.
+func (w *worker) transmit(k *sock, from, to int) {
+	for from < to && !w.overdrawn(k) {
+		limit := w.deliveryEnd(k, from, to)
+		end, viaPacket := limit, !k.is(anyXDP)
+		if k.is(anyXDP) && k.packet != nil {
+			viaPacket = w.isTCP(k.staged[from])
+			for end = k.skipFrames(from, 1); end < limit && w.isTCP(k.staged[end]) == viaPacket; {
+				end = k.skipFrames(end, 1)
+			}
+		}
+		if viaPacket {
+			w.transmitPackets(k, from, end)
+		} else {
+			w.transmitRing(k, from, end)
+		}
+		from = end
+	}
+	if from < to {
+		w.count(k, from, from, to, walk.ReasonReceiverCost)
+		for _, d := range k.staged[from:to] {
+			w.chunks.Free(d.Addr)
+		}
+	}
+}
+
+func (w *worker) isTCP(first xsk.Desc) bool {
+	return packet.IsTCP(w.mem.Frame(first.Addr, int(first.Len)))
+}
+
+// skipFrames returns the index in k.staged that lies n frames after the index "at".
+func (k *sock) skipFrames(at, n int) int {
+	for ; n > 0; at++ {
+		if k.staged[at].Options&xsk.OptionContinues == 0 {
+			n--
+		}
+	}
+	return at
+}
+
+// count updates the counters after an attempt to send descriptors. The descriptors k.staged[from:sent] were
+// sent. The descriptors k.staged[sent:to] were dropped for the given reason.
+func (w *worker) count(k *sock, from, sent, to int, reason walk.DropReason) {
+	descs, current := k.staged[from:to], w.cur
+	bytes, frames := uint64(0), uint64(0)
+	for i, c := range k.cells[from:sent] {
+		bytes += uint64(descs[i].Len)
+		if c.cell != noCell {
+			frames++
+			w.setIngress(int(c.row))
+			w.tally.add(int(c.cell), 1)
+		}
+	}
+	for i, c := range k.cells[sent:to] {
+		if c.cell != noCell && c.cell != cellErrors {
+			w.setIngress(int(c.row))
+			w.tally.drop(reason)
+			d := k.staged[sent+i]
+			w.logUnsent(w.mem.Frame(d.Addr, int(d.Len)), k.port, reason, 1)
+		}
+	}
+	w.setIngress(current)
+	if w.capture != nil {
+		w.capture.try(func() { w.capture.flushed(descs, sent-from, reason) })
+	}
+	k.sent += uint64(sent - from)
+	k.row.add(cellTX, frames)
+	k.row.add(cellTXBytes, bytes)
+}
+
+// inject sends a frame that the agent built on the socket k. It returns false if the caller may try again.
+func (w *worker) inject(k *sock, frame []byte) bool {
+	need := (len(frame) + xsk.MaxFrame - 1) / xsk.MaxFrame
+	if k.state != SocketUp {
+		return false
+	}
+	w.flushAll()
+	native := k.is(xdpUplink)
+	if native && !w.admitsToUplink(k, &k.senders[k.port], need) {
+		// The uplink does not send its frames. Return true, so that a probe counts as lost.
+		return true
+	}
+	if k.is(anyXDP) && !w.makeRoom(k, need) {
+		return false
+	}
+	parts := w.scatter(k.shard, &walk.Frame{Buf: frame, Len: len(frame)})
+	if parts == nil {
+		return false
+	}
+	before := k.sent
+	for _, p := range parts {
+		if native {
+			k.shard.Charge(&k.senders[k.port], p.addr)
+		}
+		// The agent built this frame and no port received it, so do not count a verdict for it (noCell).
+		w.stage(k, p.addr, p.len, p.options, noCell)
+	}
+	w.flushAll()
+	// If the kernel refused a packet of the UDP transport, the path to the node is broken. Return true all the
+	// same, so that a probe counts as lost.
+	if k.sent != before {
+		k.row.add(cellTX, 1)
+	}
+	return true
+}
