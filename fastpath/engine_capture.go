@@ -24,7 +24,7 @@ import (
 //	 └───────────────────────── returned ──────────────────── reader (Drain) ◄──────┘
 //
 // A worker that has no free record counts the frame as missed. It never waits for the reader and never wakes
-// it. Without a capture, the only cost is one nil check per batch. The workers' side is in captureworker.go.
+// it. Without a capture, the only cost is one nil check per batch. The workers' side is in worker_capture.go.
 
 // MaxSnaplen is the maximum number of bytes that a capture keeps of a frame. DefaultSnaplen is enough for
 // whole frames unless a device uses jumbo frames.

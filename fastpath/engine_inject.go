@@ -12,6 +12,8 @@ import (
 	"picot.dev/picot/fastpath/table"
 )
 
+// This file sends the frames that the agent builds, such as probes and DHCP answers.
+
 // ErrNotSent means that a frame could not be sent now, for example because no chunk was free or the tx ring
 // was full. The caller may retry.
 var ErrNotSent = errors.New("frame not sent")

@@ -12,8 +12,10 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// This file spreads the sockets of one workload port over the workers. Only the first socket sends. Its worker is the
-// one that table.Port names, and the others share its packet socket (packet.go).
+// This file adds and removes the sockets of workload ports.
+//
+// A port's sockets are spread over the workers. Only the first socket sends. Its worker is the
+// one that table.Port names, and the others share its packet socket (Engine.share).
 //
 //	a further queue of an AF_XDP port      takes a seat in a shard, as a port does
 //	a further socket of an af_packet port  has no fill ring, so it borrows chunks from its worker's shard for UDP

@@ -14,6 +14,8 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// This file lets the agent read the workers' events, counters and load.
+
 // Beats returns how many iterations of its main loop each worker has completed. If a number stops growing,
 // that worker is stuck. Any goroutine may call Beats.
 func (e *Engine) Beats() []uint64 {

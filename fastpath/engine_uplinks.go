@@ -14,6 +14,8 @@ import (
 // shards of that uplink. So the layout of the memory does not depend on the number of queues.
 //
 // A frame is copied into the shard of the sending queue, so a stalled uplink holds no chunk of a port.
+//
+// Workers also call uplinkSeats, isFirstQueue and uplinkSender, which only read this layout.
 
 // uplinkShard returns the shard for a queue of an uplink. Each uplink begins with another worker.
 func (e *Engine) uplinkShard(uplink, queue int) *pool.Shard {

@@ -11,6 +11,12 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// This file gets the verdict of each received frame, and acts on it.
+//
+//	process ─ decide (package walk) ─ emit ─┬─ dropped, or passed to the agent ─ free the chunk
+//	                                        ├─ for a socket of this worker ───── worker.stage (tx.go)
+//	                                        └─ for a socket of another worker ── forward_handoff.go
+
 // process decides the verdicts of frames that socket k received, and sends or drops each frame. The caller
 // must have put the frames' receive descriptors into w.sources.
 func (w *worker) process(k *sock, frames []walk.Frame) {

@@ -66,7 +66,7 @@ func (w *worker) emitWhole(t *sock, p *offload.Packet) bool {
 		return false
 	}
 	if t.is(anyXDPPort|toXDPPort) && !packet.IsTCP(p.Headers()) {
-		return false // the other frames of this flow use the tx ring; see merge.go
+		return false // the other frames of this flow use the tx ring; see tx_packet.go
 	}
 	if len(t.staged) > 0 {
 		w.flushAll()

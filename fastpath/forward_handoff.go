@@ -10,6 +10,10 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// This file passes a frame to the worker that owns its target socket.
+//
+//	emitHandoff ─ ring ─ the other worker: receiveHandoffs ─ copy ─ worker.stage ─ return the chunk
+
 // A handoffDesc describes one buffer of a frame that a worker passes to another worker, because the other
 // worker owns the socket that must send it. After the frame is copied, the buffer is returned to the
 // worker that allocated it.
@@ -20,7 +24,7 @@ type handoffDesc struct {
 	to      table.PortID
 	uplink  uint8
 	remote  bool
-	listed  uint8 // if it is not 0, the frame is for that many ports instead of "to"; see group.go
+	listed  uint8 // if it is not 0, the frame is for that many ports instead of "to"; see forward_multicast.go
 	ingress uint16
 	cell    uint16
 	record  uint32 // identifies the copy that a running packet capture made of the frame; 0 if none
@@ -225,7 +229,7 @@ func (w *worker) stageForUplink(parts []handoffDesc) walk.DropReason {
 
 // Sending a frame runs the receiver's network stack, and takes much longer than reading it. A single worker does both,
 // so a burst waits in the sender's socket, which is deep. A worker that only hands frames on would empty that socket at
-// once, and overrun the bounds of queuelimits.go. So it stops reading a socket while many of the socket's frames wait for
+// once, and overrun the bounds of tx_limits.go. So it stops reading a socket while many of the socket's frames wait for
 // other workers. The socket is then "blocked", and the worker continues with its other sockets.
 //
 // Only a workload's own port waits like that. An uplink or an external port has the frames of many, so its worker sends them

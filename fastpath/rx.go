@@ -8,6 +8,8 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// This file chooses the reader for a socket, and has the steps that all readers share.
+
 // receive reads about limit frames from socket k, decides their verdicts and queues them for sending. It returns
 // their number, and sets k.readable if more may wait.
 func (w *worker) receive(k *sock, limit int) (n int) {

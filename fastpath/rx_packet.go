@@ -8,14 +8,10 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// This file is the port driver af_packet. Its ports have AF_PACKET sockets instead of AF_XDP rings.
+// This file reads packet sockets. A port with the driver af_packet has those instead of AF_XDP rings.
 //
 //	kernel socket ─ package offload ─┬─ ordinary frame ─ copy into a chunk ─ worker.process
-//	                                 └─ packet of many segments ─ gso.go
-//	worker.stage ─ kernel socket ─ free the chunk
-//
-// One worker receives from each socket (queues.go). Every worker sends on the first through a sock of its own, so no frame is
-// handed to another worker for that. The kernel copies a frame during the system call, so no chunk stays in flight.
+//	                                 └─ packet of many segments ─ forward_gso.go
 
 // A worker reads at most shortRead packets with one system call. After a packet of many segments it reads only
 // longRead, so that they are still in the CPU's cache when it sends them.

@@ -12,13 +12,9 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// This file is a worker's side of the UDP transport, which the rest of the worker sees as one more uplink.
+// This file receives from the UDP transport, which the rest of the worker sees as one more uplink.
 //
 //	a lane's socket ─ decrypt ─ unpack the frames into chunks ─ worker.process, like a frame of any uplink
-//	worker.stage ─ find the node's address and session ─ pack ─ encrypt ─ kernel socket ─ free the chunk
-//
-// Every worker sends on the shared sockets itself, so no frame is handed to another worker for that. The
-// kernel copies a packet during the system call, so no chunk is in flight afterwards.
 
 // workerUDP is one worker's state for the UDP transport.
 type workerUDP struct {

@@ -8,14 +8,16 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// This file receives whole packets over AF_XDP. Such a port has two sockets, which share one sock and its turns:
+// This file reads the rx rings of ports and native uplinks.
+//
+// A port that delivers whole packets (xdpGSOPort) has two sockets, which share one sock and its turns:
 //
 //	rx ring ─ read a prefix ─┬─ ordinary frame ─ worker.process
-//	                         └─ packet of many segments, left in its chunks ─ gso.go
-//	packet socket ─ the frames that XDP did not take, such as those that tc has redirected ─ packet.go
+//	                         └─ packet of many segments, left in its chunks ─ forward_gso.go
+//	packet socket ─ the frames that XDP did not take, such as those that tc has redirected ─ rx_packet.go
 //
 // The port's XDP program writes the prefix (xdp.Generic). Every worker sends TCP to the port through its packet
-// socket, so a whole packet needs no handoff. Most other frames use the tx ring (merge.go).
+// socket, so a whole packet needs no handoff. Most other frames use the tx ring (tx_packet.go).
 
 // maxParts is the largest number of descriptors of one packet.
 const maxParts = (offload.PrefixLen+offload.MaxLen)/xsk.MaxFrame + 1

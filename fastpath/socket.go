@@ -15,12 +15,14 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// A kind says what a sock is, and never changes. Each kind is one bit, so that one test covers a set of them.
+// This file has the kinds of sockets, and the steps by which a worker begins and ends serving one.
+
+// A kind names the role of a sock, and never changes. Each kind is one bit, so that one test covers a set of them.
 type kind uint16
 
 const (
 	xdpPort      kind = 1 << iota // a queue of an AF_XDP port that delivers single frames
-	xdpGSOPort                    // an AF_XDP port that delivers whole packets, with its packet socket
+	xdpGSOPort                    // an AF_XDP port that delivers whole packets, with its packet socket; the default for pods
 	xdpUplink                     // a queue of a native uplink
 	packetPort                    // the first socket of an af_packet port
 	packetFanout                  // a further socket of an af_packet port; it only receives
@@ -43,7 +45,7 @@ func (k *sock) is(kinds kind) bool { return k.kind&kinds != 0 }
 type sock struct {
 	kind kind
 	xs   *xsk.Socket // set for the kinds anyXDP
-	// packet is set for all ports, except that an xdpPort may get it later or never (merge.go).
+	// packet is set for all ports, except that an xdpPort may get it later or never (tx_packet.go).
 	packet *xsk.PacketSocket
 	// sharesTCP is true if the other workers have a sock of the kind toXDPPort for this AF_XDP port. They send TCP on it,
 	// and some other frames (sendsForAnyWorker).

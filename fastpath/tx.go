@@ -8,6 +8,10 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// This file queues frames on their sockets, and sends them in batches.
+//
+//	stage ─ flush ─ tx_xdp.go, tx_packet.go or tx_udp.go ─ count
+
 // maxStaged is the maximum number of frames that wait for one socket before the worker flushes them.
 const maxStaged = 256
 

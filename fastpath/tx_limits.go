@@ -9,7 +9,8 @@ import (
 	"picot.dev/picot/fastpath/pool"
 )
 
-// This file keeps a sender from filling what it shares with others:
+// This file bounds the chunks and the time that a slow receiver can take, and detects a stalled uplink. It also keeps a
+// sender from filling the resources that it shares with others:
 //
 //   - Its shard. A frame for another worker keeps its chunk until that worker has copied it. The chunk is charged
 //     to the ingress socket, and counts like one in that socket's fill ring.
@@ -17,7 +18,7 @@ import (
 //     more room it must leave; see leaveFree.
 //
 // A port rarely reaches the bounds for frames to another worker, because its worker stops reading it before
-// (backpressure.go). Only the worker that owns a shard charges and frees its chunks, so no lock is needed.
+// (forward_handoff.go). Only the worker that owns a shard charges and frees its chunks, so no lock is needed.
 
 // leaveFree returns how many entries of a shared ring a sender must leave to others. One
 // sender can fill two thirds of the ring, n senders leave 1/(2n+1) of it free, and a sender with no waiting

@@ -14,6 +14,9 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// This file sends on packet sockets. Every worker can send on a port's packet socket through a sock of its own. The kernel
+// copies a frame during the system call, so no chunk is in flight afterwards.
+//
 // AF_XDP cannot send a packet of many segments. An AF_XDP port therefore gets a packet socket for that, when it
 // first needs one. It always has one if it delivers whole packets, or if there are several workers, which all send on it.
 // No two ports share such a socket, so a workload that holds on to its packets fills only its own send buffer.

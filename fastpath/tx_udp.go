@@ -15,6 +15,13 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// This file sends on the UDP transport.
+//
+//	worker.stage ─ find the node's address and session ─ pack ─ encrypt ─ kernel socket ─ free the chunk
+//
+// Every worker sends on the shared sockets itself, so no frame needs a handoff. The kernel copies a packet during the
+// system call, so no chunk is in flight afterwards.
+
 // transmitUDP sends the frames that are queued for the UDP transport, counts them, and frees their chunks.
 func (w *worker) transmitUDP() {
 	u := &w.udp

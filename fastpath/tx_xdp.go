@@ -7,6 +7,10 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// This file sends on the tx rings of ports and native uplinks.
+//
+//	transmitRing ─ tx ring ─ kick ─ the kernel sends ─ completion ring ─ reap frees the chunk
+
 // transmitRing moves k.staged[from:to] into the tx ring and asks the kernel to send. It drops the frames that do
 // not fit into the ring.
 func (w *worker) transmitRing(k *sock, from, to int) {

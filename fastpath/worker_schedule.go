@@ -17,7 +17,7 @@ import (
 // have traffic. A round ends when every busy socket has had one burst of frames. A quiet socket gets no more than that
 // either.
 //
-// Within a socket, promote.go lets light flows pass heavy ones, and delay.go bounds the wait of the rest.
+// Within a socket, rx_delay.go lets light flows pass heavy ones, and bounds the wait of the rest.
 
 const (
 	// burst is the number of frames that a port may send in one round.

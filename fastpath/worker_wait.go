@@ -10,6 +10,8 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// This file decides whether a worker polls, pauses or sleeps between two rounds.
+
 const (
 	// idleTick is the longest time that a worker sleeps while work is pending. It must wake regularly then,
 	// because epoll reports neither sent frames nor that a device is up again.

@@ -3,6 +3,7 @@
 package savedtest
 
 import (
+	"cmp"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -23,7 +24,8 @@ var savedConstants = map[string]string{
 	"agent/lifecycle/upgrade": "takeoverFormat page.* maxFDsPerMessage",
 	"agent/node/nexthop":      "verdict ticket",
 	"arpnd":                   "Class",
-	"fastpath":                "place SocketState",
+	"fastpath":                "SocketState",
+	"fastpath/pool":           "place",
 	"fastpath/snoop":          "Flags",
 	"fastpath/udp":            "count.*",
 	"gateway":                 "wakePort",
@@ -44,6 +46,9 @@ var savedConstants = map[string]string{
 	"xsk/xdp":                 "Mode Kind pin.* prefix mapXSKs mapCounters picotProg.*",
 }
 
+// recordedIn names the former package of constants that have moved, so that their recording stays as it is.
+var recordedIn = map[string]string{"fastpath/pool": "fastpath"}
+
 // The test reads the source, so that it also sees a constant that is new or not exported.
 func TestSavedConstants(t *testing.T) {
 	values := map[string]string{}
@@ -55,7 +60,7 @@ func TestSavedConstants(t *testing.T) {
 			for _, name := range scope.Names() {
 				c, ok := scope.Lookup(name).(*types.Const)
 				if ok && (matches(name) || matches(strings.TrimPrefix(c.Type().String(), dir+"."))) {
-					values[dir+"."+name] = strings.Trim(c.Val().ExactString(), `"`)
+					values[cmp.Or(recordedIn[dir], dir)+"."+name] = strings.Trim(c.Val().ExactString(), `"`)
 				}
 			}
 			if len(values) == before {

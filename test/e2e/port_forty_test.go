@@ -50,7 +50,7 @@ func TestEightWorkersAndFortyPorts(t *testing.T) {
 }
 
 // pinNeighbors keeps the pods from checking each other by unicast ARP and ND, which would count as handoffs of TCP.
-// Such a frame for a held worker could also block its sender's socket (fastpath/backpressure.go).
+// Such a frame for a held worker could also block its sender's socket (fastpath/forward_handoff.go).
 func (c *cluster) pinNeighbors(pairs [][2]*lab.Pod) {
 	for _, p := range pairs {
 		for end, pod := range p {
