@@ -32,12 +32,11 @@ type Copier struct {
 
 var _ Source = (*Copier)(nil)
 
-// NewCopier creates a Copier that sends through the device with the given index. It ignores Options.Refresh.
+// NewCopier creates a Copier that sends through the device with the given index.
 func NewCopier(ifindex int, o Options) (*Copier, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	o.Refresh = false
 	o.Batch = max(2, o.Batch)
 	objects, err := loadSource(ifindex, &o, uint32(o.Batch))
 	if err != nil {

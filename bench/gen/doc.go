@@ -12,7 +12,8 @@
 //
 // Every source sends copies of one template frame. Into each copy it writes a stamp with the flow and
 // sequence number, and 16-bit fields whose values depend on the flow. A [Sink] counts frames and bytes, and
-// follows each flow's sequence numbers to detect lost, late and duplicate frames.
+// follows each flow's sequence numbers to detect lost, late and duplicate frames. A [Mirror] returns frames
+// to their senders.
 //
 // Frames of a Generator reach the other end of a veth pair only if that end receives in NAPI. It does so if
 // it has an XDP program, such as a Sink or a picot port, or if GRO is on (see [ReceiveInNAPI]). Otherwise the

@@ -32,27 +32,28 @@ type genFlowState struct {
 //
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
-	genMapOut           = "out"
-	genMapSinkCounters  = "sink_counters"
-	genMapSinkFlows     = "sink_flows"
-	genProgGenCopy      = "gen_copy"
-	genProgGenSeed      = "gen_seed"
-	genProgGenSink      = "gen_sink"
-	genProgGenSource    = "gen_source"
-	genVarFieldAt       = "field_at"
-	genVarFieldBase     = "field_base"
-	genVarFieldSummed   = "field_summed"
-	genVarFlow          = "flow"
-	genVarFlows         = "flows"
-	genVarProduced      = "produced"
-	genVarSequence      = "sequence"
-	genVarSinkChecks    = "sink_checks"
-	genVarSinkStampAt   = "sink_stamp_at"
-	genVarStampAt       = "stamp_at"
-	genVarSurplus       = "surplus"
-	genVarTemplate      = "template"
-	genVarTemplateSum   = "template_sum"
-	genVarTemplateWords = "template_words"
+	genMapOut             = "out"
+	genMapSinkCounters    = "sink_counters"
+	genMapSinkFlows       = "sink_flows"
+	genProgGenCopy        = "gen_copy"
+	genProgGenMirror      = "gen_mirror"
+	genProgGenSeed        = "gen_seed"
+	genProgGenSink        = "gen_sink"
+	genProgGenSource      = "gen_source"
+	genVarFieldAt         = "field_at"
+	genVarFieldBase       = "field_base"
+	genVarFieldSummed     = "field_summed"
+	genVarFlow            = "flow"
+	genVarFlows           = "flows"
+	genVarMirrorCollected = "mirror_collected"
+	genVarMirrorOn        = "mirror_on"
+	genVarProduced        = "produced"
+	genVarSequence        = "sequence"
+	genVarSinkChecks      = "sink_checks"
+	genVarSinkStampAt     = "sink_stamp_at"
+	genVarStampAt         = "stamp_at"
+	genVarSurplus         = "surplus"
+	genVarTemplateSum     = "template_sum"
 )
 
 // loadGen returns the embedded CollectionSpec for gen.
@@ -98,6 +99,7 @@ type genSpecs struct {
 // It can be passed ebpf.CollectionSpec.Assign.
 type genProgramSpecs struct {
 	GenCopy   *ebpf.ProgramSpec `ebpf:"gen_copy"`
+	GenMirror *ebpf.ProgramSpec `ebpf:"gen_mirror"`
 	GenSeed   *ebpf.ProgramSpec `ebpf:"gen_seed"`
 	GenSink   *ebpf.ProgramSpec `ebpf:"gen_sink"`
 	GenSource *ebpf.ProgramSpec `ebpf:"gen_source"`
@@ -116,20 +118,20 @@ type genMapSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type genVariableSpecs struct {
-	FieldAt       *ebpf.VariableSpec `ebpf:"field_at"`
-	FieldBase     *ebpf.VariableSpec `ebpf:"field_base"`
-	FieldSummed   *ebpf.VariableSpec `ebpf:"field_summed"`
-	Flow          *ebpf.VariableSpec `ebpf:"flow"`
-	Flows         *ebpf.VariableSpec `ebpf:"flows"`
-	Produced      *ebpf.VariableSpec `ebpf:"produced"`
-	Sequence      *ebpf.VariableSpec `ebpf:"sequence"`
-	SinkChecks    *ebpf.VariableSpec `ebpf:"sink_checks"`
-	SinkStampAt   *ebpf.VariableSpec `ebpf:"sink_stamp_at"`
-	StampAt       *ebpf.VariableSpec `ebpf:"stamp_at"`
-	Surplus       *ebpf.VariableSpec `ebpf:"surplus"`
-	Template      *ebpf.VariableSpec `ebpf:"template"`
-	TemplateSum   *ebpf.VariableSpec `ebpf:"template_sum"`
-	TemplateWords *ebpf.VariableSpec `ebpf:"template_words"`
+	FieldAt         *ebpf.VariableSpec `ebpf:"field_at"`
+	FieldBase       *ebpf.VariableSpec `ebpf:"field_base"`
+	FieldSummed     *ebpf.VariableSpec `ebpf:"field_summed"`
+	Flow            *ebpf.VariableSpec `ebpf:"flow"`
+	Flows           *ebpf.VariableSpec `ebpf:"flows"`
+	MirrorCollected *ebpf.VariableSpec `ebpf:"mirror_collected"`
+	MirrorOn        *ebpf.VariableSpec `ebpf:"mirror_on"`
+	Produced        *ebpf.VariableSpec `ebpf:"produced"`
+	Sequence        *ebpf.VariableSpec `ebpf:"sequence"`
+	SinkChecks      *ebpf.VariableSpec `ebpf:"sink_checks"`
+	SinkStampAt     *ebpf.VariableSpec `ebpf:"sink_stamp_at"`
+	StampAt         *ebpf.VariableSpec `ebpf:"stamp_at"`
+	Surplus         *ebpf.VariableSpec `ebpf:"surplus"`
+	TemplateSum     *ebpf.VariableSpec `ebpf:"template_sum"`
 }
 
 // genObjects contains all objects after they have been loaded into the kernel.
@@ -169,20 +171,20 @@ func (m *genMaps) Close() error {
 //
 // It can be passed to loadGenObjects or ebpf.CollectionSpec.LoadAndAssign.
 type genVariables struct {
-	FieldAt       *ebpf.Variable `ebpf:"field_at"`
-	FieldBase     *ebpf.Variable `ebpf:"field_base"`
-	FieldSummed   *ebpf.Variable `ebpf:"field_summed"`
-	Flow          *ebpf.Variable `ebpf:"flow"`
-	Flows         *ebpf.Variable `ebpf:"flows"`
-	Produced      *ebpf.Variable `ebpf:"produced"`
-	Sequence      *ebpf.Variable `ebpf:"sequence"`
-	SinkChecks    *ebpf.Variable `ebpf:"sink_checks"`
-	SinkStampAt   *ebpf.Variable `ebpf:"sink_stamp_at"`
-	StampAt       *ebpf.Variable `ebpf:"stamp_at"`
-	Surplus       *ebpf.Variable `ebpf:"surplus"`
-	Template      *ebpf.Variable `ebpf:"template"`
-	TemplateSum   *ebpf.Variable `ebpf:"template_sum"`
-	TemplateWords *ebpf.Variable `ebpf:"template_words"`
+	FieldAt         *ebpf.Variable `ebpf:"field_at"`
+	FieldBase       *ebpf.Variable `ebpf:"field_base"`
+	FieldSummed     *ebpf.Variable `ebpf:"field_summed"`
+	Flow            *ebpf.Variable `ebpf:"flow"`
+	Flows           *ebpf.Variable `ebpf:"flows"`
+	MirrorCollected *ebpf.Variable `ebpf:"mirror_collected"`
+	MirrorOn        *ebpf.Variable `ebpf:"mirror_on"`
+	Produced        *ebpf.Variable `ebpf:"produced"`
+	Sequence        *ebpf.Variable `ebpf:"sequence"`
+	SinkChecks      *ebpf.Variable `ebpf:"sink_checks"`
+	SinkStampAt     *ebpf.Variable `ebpf:"sink_stamp_at"`
+	StampAt         *ebpf.Variable `ebpf:"stamp_at"`
+	Surplus         *ebpf.Variable `ebpf:"surplus"`
+	TemplateSum     *ebpf.Variable `ebpf:"template_sum"`
 }
 
 // genPrograms contains all programs after they have been loaded into the kernel.
@@ -190,6 +192,7 @@ type genVariables struct {
 // It can be passed to loadGenObjects or ebpf.CollectionSpec.LoadAndAssign.
 type genPrograms struct {
 	GenCopy   *ebpf.Program `ebpf:"gen_copy"`
+	GenMirror *ebpf.Program `ebpf:"gen_mirror"`
 	GenSeed   *ebpf.Program `ebpf:"gen_seed"`
 	GenSink   *ebpf.Program `ebpf:"gen_sink"`
 	GenSource *ebpf.Program `ebpf:"gen_source"`
@@ -198,6 +201,7 @@ type genPrograms struct {
 func (p *genPrograms) Close() error {
 	return _GenClose(
 		p.GenCopy,
+		p.GenMirror,
 		p.GenSeed,
 		p.GenSink,
 		p.GenSource,

@@ -216,7 +216,6 @@ func TestFramesAreValidAndTheSameFromAllSources(t *testing.T) {
 	for name, u := range map[string]UDP{"IPv4": udp4(60, 3), "IPv6": udp6(90, 3), "IPv4 long": udp4(1514, 3)} {
 		t.Run(name, func(t *testing.T) {
 			o := options(t, u)
-			o.Refresh = true
 			// For IPv6, also vary the last bytes of the destination address, which the UDP checksum covers.
 			if u.Src.Addr().Is6() {
 				o.Fields = append(o.Fields, Field{Offset: 52, Base: 0xfffe, Summed: true})

@@ -4,7 +4,6 @@ package gen
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -101,6 +100,7 @@ func loadSource(ifindex int, o *Options, entries uint32) (*ebpf.Collection, erro
 		return nil, fmt.Errorf("set up the generator: %w", err)
 	}
 	delete(spec.Programs, genProgGenSink)
+	delete(spec.Programs, genProgGenMirror)
 	delete(spec.Maps, genMapSinkCounters)
 	delete(spec.Maps, genMapSinkFlows)
 	spec.Maps[genMapOut].MaxEntries = entries
@@ -132,23 +132,14 @@ func setConstants(spec *ebpf.CollectionSpec, o *Options) error {
 			summed[i] = 1
 		}
 	}
-	var words [refreshWords]uint64
-	count := 0
-	if o.Refresh {
-		for ; count < refreshWords && 8*count+8 <= len(o.Frame); count++ {
-			words[count] = binary.NativeEndian.Uint64(o.Frame[8*count:])
-		}
-	}
 	var errs []error
 	for name, value := range map[string]any{
-		genVarStampAt:       uint32(o.Stamp),
-		genVarFlows:         uint32(o.Flows),
-		genVarFieldAt:       at,
-		genVarFieldBase:     base,
-		genVarFieldSummed:   summed,
-		genVarTemplateSum:   o.replacedSum(),
-		genVarTemplate:      words,
-		genVarTemplateWords: uint32(count),
+		genVarStampAt:     uint32(o.Stamp),
+		genVarFlows:       uint32(o.Flows),
+		genVarFieldAt:     at,
+		genVarFieldBase:   base,
+		genVarFieldSummed: summed,
+		genVarTemplateSum: o.replacedSum(),
 	} {
 		errs = append(errs, spec.Variables[name].Set(value))
 	}

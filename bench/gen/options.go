@@ -19,8 +19,7 @@ const (
 	maxFields  = 4
 	// maxFrame is the longest frame that fits into one page together with the kernel's headroom and metadata
 	// (net/bpf/test_run.c).
-	maxFrame     = 3400
-	refreshWords = 16
+	maxFrame = 3400
 )
 
 // Field describes a 16-bit big-endian word that differs between flows. In each frame, the frame generator
@@ -40,9 +39,6 @@ type Options struct {
 	Flows  int     // the number of flows, which the source sends in turn; 0 means 1
 	Fields []Field // the 16-bit words of the frame that differ between flows; at most four
 
-	// Refresh makes the source rewrite the first 128 bytes of every frame. The kernel recycles frame buffers,
-	// so Refresh is needed if the receiver modifies frames in place, as a router does with the hop limit.
-	Refresh bool
 	// Batch is the number of frames that are sent in a row. The receiver's softirq can run on the sending CPU
 	// only between batches. The maximum is 256, the size of a veth's ring; 0 means 64.
 	Batch int

@@ -25,7 +25,7 @@ type Ring struct {
 var _ Source = (*Ring)(nil)
 
 // NewRing creates a Ring that sends through the first queue of a device, in copy mode. It ignores
-// Options.Refresh and Options.Batch. The error wraps [xsk.ErrKernelBug] if that could crash the kernel.
+// Options.Batch. The error wraps [xsk.ErrKernelBug] if that could crash the kernel.
 func NewRing(ifindex int, o Options) (*Ring, error) {
 	if err := o.validate(); err != nil {
 		return nil, err

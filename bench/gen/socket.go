@@ -38,7 +38,7 @@ func newWriter(o Options) writer {
 var _ Source = (*Socket)(nil)
 
 // NewSocket creates a Socket that sends through the device with the given index. The device's peer need not
-// receive in NAPI. NewSocket ignores Options.Refresh and Options.Batch.
+// receive in NAPI. NewSocket ignores Options.Batch.
 func NewSocket(ifindex int, o Options) (*Socket, error) {
 	if err := o.validate(); err != nil {
 		return nil, err

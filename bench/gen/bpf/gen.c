@@ -4,16 +4,16 @@
 // frames from its page pool, the program writes what changes and redirects
 // them into a device. Without live frames gen_seed has the kernel copy one frame
 // many times, and gen_copy writes what changes. gen_sink counts and drops them at
-// the other end.
+// the other end. gen_mirror turns frames around.
 
 #include <linux/bpf.h>
+#include <linux/pkt_cls.h>
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
 
 char LICENSE[] SEC("license") = "Dual BSD/GPL";
 
 #define FIELDS 4
-#define WORDS 16 // the number of 8-byte words that are restored from the template
 #define MAGIC 0x7063
 
 // The source writes this stamp into each frame, at the offset stamp_at.
@@ -30,8 +30,6 @@ const volatile __u32 field_at[FIELDS]; // offsets of words that are set to base 
 const volatile __u16 field_base[FIELDS];
 const volatile __u16 field_summed[FIELDS]; // nonzero if the checksum covers the field
 const volatile __u32 template_sum;	   // the sum of the overwritten words, in native byte order
-const volatile __u64 template[WORDS];
-const volatile __u32 template_words; // the number of template words that are restored in each frame
 
 __u32 flow;
 __u64 sequence;
@@ -60,13 +58,6 @@ static __always_inline void write_next(struct xdp_md *ctx)
 	void *end = (void *)(long)ctx->data_end;
 	__u32 i, at, changed = 0;
 
-	// The kernel recycles pages, which still contain the receiver's changes.
-#pragma unroll
-	for (i = 0; i < WORDS; i++) {
-		if (i >= template_words || data + 8 * i + 8 > end)
-			break;
-		*(__u64 *)(data + 8 * i) = template[i];
-	}
 #pragma unroll
 	for (i = 0; i < FIELDS; i++) {
 		at = field_at[i];
@@ -120,6 +111,36 @@ int gen_copy(struct xdp_md *ctx)
 	}
 	write_next(ctx);
 	return XDP_PASS;
+}
+
+__u32 mirror_on;
+__u64 mirror_collected; // the number of frames that arrived while mirror_on was 0
+
+// swap exchanges two adjacent addresses of n 16-bit words each. That changes no checksum.
+static __always_inline void swap(__u16 *words, int n)
+{
+	for (int i = 0; i < n; i++) {
+		__u16 first = words[i];
+
+		words[i] = words[n + i];
+		words[n + i] = first;
+	}
+}
+
+SEC("tc")
+int gen_mirror(struct __sk_buff *skb)
+{
+	void *data = (void *)(long)skb->data;
+
+	if (data + 34 > (void *)(long)skb->data_end)
+		return TC_ACT_SHOT;
+	if (!mirror_on) {
+		__sync_fetch_and_add(&mirror_collected, 1);
+		return TC_ACT_SHOT;
+	}
+	swap(data, 3);	    // the MACs
+	swap(data + 26, 2); // the IPv4 addresses
+	return TC_ACT_OK;
 }
 
 // The rest of this file is the sink, which receives the frames.
