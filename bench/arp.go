@@ -5,114 +5,95 @@ package bench
 import (
 	"context"
 	"errors"
-	"net/netip"
+	"fmt"
+	"runtime"
+	"time"
 
-	"picot.dev/picot/bench/gen"
-	"picot.dev/picot/fastpath/table"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 )
 
-// targetIP4 returns the IPv4 address of the i-th simulated host that the benchmark's ARP requests ask for.
-func targetIP4(i int) netip.Addr {
-	return netip.AddrFrom4([4]byte{10, 0, byte((firstTarget + i) >> 8), byte(firstTarget + i)})
+// The pods send ARP requests in bursts. Even with ten pods, each stays below picot's limit for answers.
+const (
+	arpBurst = 10
+	arpPause = 5 * time.Millisecond
+)
+
+// arpComparisons returns the rows of the benchmark "arp", which measures the cost of a request as a network grows.
+func arpComparisons() (rows []comparison) {
+	for _, size := range []int{10, 50, 250} {
+		by := func(driver string) trial { return trial{arpRequests, connection{driver: driver, size: size}} }
+		rows = append(rows, comparison{by(afXDP), by(bridge)}, comparison{by(afXDP), by(answeringBridge)})
+	}
+	return rows
 }
 
-func targetIP6(i int) netip.Addr {
-	return netip.AddrFrom16([16]byte{0: 0xfd, 3: 0x10, 14: byte((firstTarget + i) >> 8), 15: byte(firstTarget + i)})
+// createAnsweringBridge creates a bridge that answers ARP requests from static entries, and does not flood them.
+func (p *podPair) createAnsweringBridge(ctx context.Context) error {
+	if err := p.createBridges(ctx); err != nil {
+		return err
+	}
+	h := p.nodes[0].host.Netlink()
+	for i := range p.pods {
+		port, err := h.LinkByName(portName(i))
+		if err == nil {
+			err = errors.Join(h.LinkSetBrProxyArpWiFi(port, true), h.NeighSet(staticNeighbour(port.Attrs().MasterIndex, i)))
+		}
+		if err != nil {
+			return fmt.Errorf("make the bridge answer for %s: %w", portName(i), err)
+		}
+	}
+	return nil
 }
 
-var sourceIP6 = netip.MustParseAddr("fd00:10::a")
+// staticNeighbour returns a device's permanent ARP entry for the i-th pod.
+func staticNeighbour(ifindex, i int) *netlink.Neigh {
+	mac := portMAC(i)
+	return &netlink.Neigh{LinkIndex: ifindex, State: netlink.NUD_PERMANENT, IP: portAddr(i).Addr().AsSlice(), HardwareAddr: mac[:]}
+}
 
-// arpRequest returns a 64-byte frame with an ARP request for the i-th target host.
+// arpRequest returns the i-th pod's broadcast request for the address of its partner.
 func arpRequest(i int) []byte {
+	mac := portMAC(i)
 	b := make([]byte, frameSize)
 	copy(b, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
-	copy(b[6:], sourceMAC[:])
+	copy(b[6:], mac[:])
 	copy(b[12:], []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, 1})
-	copy(b[22:], sourceMAC[:])
-	copy(b[28:], sourceIP.AsSlice())
-	copy(b[38:], targetIP4(i).AsSlice())
+	copy(b[22:], mac[:])
+	copy(b[28:], portAddr(i).Addr().AsSlice())
+	copy(b[38:], portAddr(partner(i)).Addr().AsSlice())
 	return b
 }
 
-const arpTargetAt = 40 // the offset of the last two bytes of the target IP address in an ARP request's frame
-
-// neighbors adds an FDB entry and two Neighbors (IPv4 and IPv6) for each simulated host that the benchmark's
-// requests ask for. The entries place these hosts on a remote node.
-func neighbors(b *table.Builder) error {
-	for i := range targets {
-		err := b.SetFDB(benchNetwork, table.FDBEntry{MAC: target(i), Node: otherNode, Segment: benchSegment, Static: true})
-		for _, ip := range []netip.Addr{targetIP4(i), targetIP6(i)} {
-			err = errors.Join(err, b.SetNeighbor(benchNetwork, table.NeighborEntry{IP: ip, MAC: target(i), Static: true}))
+// ask lets the pods send ARP requests in turn for d. The result's value is the CPU time of one request in
+// microseconds. A bridge and the receiving pods' kernels work in the sender's system call, or else in ksoftirqd.
+func (p *podPair) ask(ctx context.Context, d time.Duration) (result, error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	before, err := p.delivered()
+	cpu := -p.forwardingTime()
+	requests := 0
+	for began := time.Now(); err == nil && (requests == 0 || time.Since(began) < d); {
+		start := clockTime(unix.CLOCK_THREAD_CPUTIME_ID)
+		for range arpBurst {
+			i := requests % len(p.pods)
+			err = errors.Join(err, unix.Send(p.sockets[i], arpRequest(i), 0))
+			requests++
 		}
-		if err != nil {
-			return err
-		}
+		cpu += clockTime(unix.CLOCK_THREAD_CPUTIME_ID) - start
+		err = errors.Join(err, sleep(ctx, arpPause))
 	}
-	return nil
-}
-
-// requesterPort returns the port that sends the ARP and NDP requests, with its IPv4 and IPv6 address.
-func requesterPort() table.Port {
-	p := sourcePort()
-	p.Addresses = append(p.Addresses, sourceIP6)
-	return p
-}
-
-// picotAnswers returns a constructor for a picot node that answers ARP and NDP requests for the target hosts.
-func picotAnswers(pins string) func(wires) (forwarder, error) {
-	return func(w wires) (forwarder, error) {
-		n, err := newNode(pins, 16)
-		if err != nil {
-			return nil, err
-		}
-		in, err := n.plug(w.host, w.in, requesterPort())
-		err = errors.Join(err, neighbors(n.Builder))
-		if err != nil {
-			return nil, errors.Join(err, n.Close())
-		}
-		n.out = in.Index()
-		n.publish()
-		return n, nil
-	}
-}
-
-// reflectFrame turns a frame into a reply to its sender: the source MAC becomes the destination, and a fixed
-// MAC becomes the source.
-func reflectFrame(frame []byte) {
-	copy(frame[:6], frame[6:12])
-	copy(frame[6:12], []byte{2, 0, 0, 0, 5, 0})
-}
-
-func bareReflector(pins string) func(wires) (forwarder, error) {
-	return func(w wires) (forwarder, error) {
-		b, err := newBare(w.host, pins, w.in, w.in, batchSize, reflectFrame)
-		if err != nil {
-			return nil, err
-		}
-		return b, nil
-	}
-}
-
-// benchAnswers measures the rate of ARP answers.
-func benchAnswers(ctx context.Context, s *session) (err error) {
-	frames := gen.Options{Frame: arpRequest(0), Flows: targets, Fields: []gen.Field{{Offset: arpTargetAt, Base: firstTarget}}}
-	a, err := s.buildReflector("picot", frames, picotAnswers(s.pins))
 	if err != nil {
-		return err
+		return result{}, fmt.Errorf("send ARP requests: %w", err)
 	}
-	defer func() { err = errors.Join(err, a.close()) }()
-	b, err := s.buildReflector("bare", frames, bareReflector(s.pins))
+	want := uint64(requests)
+	if p.driver == bridge {
+		want *= uint64(len(p.pods)) // All other pods get the request, and the sender gets the answer.
+	}
+	after, err := p.waitForCount(ctx, before+want, p.delivered)
 	if err != nil {
-		return err
+		return result{}, fmt.Errorf("wait for the answers to %d ARP requests: %w", requests, err)
 	}
-	defer func() { err = errors.Join(err, b.close()) }()
-	s.setup("arp: requests for %d addresses in turn from one port with port security MACAndIP, no limit on the rate of answers; the bare reflector only swaps MACs, rings and batch as in veth", targets)
-	as, bs, err := alternate(ctx, s.Pairs, a, b, gen.Load{Duration: s.Duration})
-	if err != nil {
-		return err
-	}
-	r := comparedRates("arp", "ARP answers / bare AF_XDP reflector", "answers/s", as, bs)
-	r.Note = r.Note + byCore(as, bs) + accounted(as, bs)
-	s.add(r)
-	return nil
+	cpu += p.forwardingTime()
+	return result{value: 1e6 * cpu.Seconds() / float64(requests), frames: float64(after-before) / float64(requests)}, nil
 }

@@ -18,14 +18,10 @@ import (
 // bare is the simplest possible AF_XDP forwarder: it moves descriptors from one socket's receive ring to
 // another socket's transmit ring, and checks nothing. It uses picot's rings, memory and XDP program.
 type bare struct {
-	mem *xsk.Memory
-	// The forwarder receives on the socket "in" and sends on the socket "out". Both are the same socket if
-	// the forwarder sends frames back to their sender.
+	mem      *xsk.Memory
 	in, out  *xsk.Socket
 	burst    int // the maximum number of frames that share one transmit system call
 	programs []*xdp.Program
-	// rewrite, if set, modifies each frame before the forwarder sends it.
-	rewrite func(frame []byte)
 
 	sent atomic.Uint64
 	run  chan bool // Resume sends on this channel to start the forwarding thread
@@ -37,10 +33,9 @@ type bare struct {
 	busy    atomic.Bool
 }
 
-// newBare creates a forwarder from the device inName to the device outName. If both names are the same, the
-// forwarder sends each frame back.
-func newBare(s *netns.Namespace, pins, inName, outName string, burst int, rewrite func([]byte)) (*bare, error) {
-	b := &bare{burst: burst, rewrite: rewrite, run: make(chan bool), done: make(chan struct{}), idle: make(chan struct{})}
+// newBare creates a forwarder from the device inName to the device outName.
+func newBare(s *netns.Namespace, pins, inName, outName string, burst int) (*bare, error) {
+	b := &bare{burst: burst, run: make(chan bool), done: make(chan struct{}), idle: make(chan struct{})}
 	var err error
 	b.mem, err = xsk.NewMemory(xsk.MemoryOptions{ChunksPerShard: chunks})
 	if err != nil {
@@ -51,10 +46,7 @@ func newBare(s *netns.Namespace, pins, inName, outName string, burst int, rewrit
 		if err != nil {
 			return err
 		}
-		b.out = b.in
-		if outName != inName {
-			b.out, err = b.open(s, pins, outName)
-		}
+		b.out, err = b.open(s, pins, outName)
 		return err
 	})
 	if err != nil {
@@ -139,11 +131,6 @@ func (b *bare) forward(descs []xsk.Desc, home []xsk.Addr, free *[]xsk.Addr) {
 		for _, d := range descs[:n] {
 			touched += b.mem.Frame(d.Addr, 1)[0]
 		}
-		if b.rewrite != nil {
-			for _, d := range descs[:n] {
-				b.rewrite(b.mem.Frame(d.Addr, int(d.Len)))
-			}
-		}
 		b.transmit(descs[:n], home, free)
 	}
 }
@@ -214,7 +201,7 @@ func (b *bare) free() error {
 	if b.in != nil {
 		err = errors.Join(err, b.in.Close())
 	}
-	if b.out != nil && b.out != b.in {
+	if b.out != nil {
 		err = errors.Join(err, b.out.Close())
 	}
 	return errors.Join(err, b.mem.Close())
@@ -227,7 +214,7 @@ func bareForwarder(pins string) func(wires) (forwarder, error) { return bareBurs
 // bareBurst returns a constructor for a bare AF_XDP forwarder that sends up to burst frames per system call.
 func bareBurst(pins string, burst int) func(wires) (forwarder, error) {
 	return func(w wires) (forwarder, error) {
-		b, err := newBare(w.host, pins, w.in, w.out, burst, nil)
+		b, err := newBare(w.host, pins, w.in, w.out, burst)
 		if err != nil {
 			return nil, err
 		}

@@ -21,8 +21,8 @@ import (
 
 // Config selects the benchmarks to run, and how long they run.
 type Config struct {
-	// Only holds the names of the benchmarks to run; if it is empty, all run. For a benchmark with iperf3,
-	// ping or Redis, NAME/TEXT selects the rows that have TEXT in their name.
+	// Only holds the names of the benchmarks to run; if it is empty, all run. For a benchmark with pods,
+	// NAME/TEXT selects the rows that have TEXT in their name.
 	Only     []string
 	Pairs    int           // how many times a comparison runs each of its two forwarders
 	Duration time.Duration // the duration of one run of one forwarder
@@ -30,11 +30,12 @@ type Config struct {
 	// WireGuard is the path of the program wireguard-go. If it is empty, the comparison with it is skipped.
 	WireGuard string
 	// OVS is a directory with the programs of Open vSwitch in bin and their schemas in share, for the rows
-	// with user-space TSO. If it is empty, the installed Open vSwitch runs.
+	// with pods. If it is empty, the installed Open vSwitch runs.
 	OVS string
 	// Previous is the path of an older picot program. If it is set, further rows compare Binary with it.
 	Previous string
-	// Workers lists the numbers of workers that the benchmark "workers" measures. The default is 1, 2 and 4.
+	// Workers lists the numbers of workers that the benchmark "workers" measures. The default is 1, 2, 4 and so
+	// on, up to the number of CPUs.
 	Workers []int
 	// Progress, if set, is called with a line of text before each benchmark, and after one that fails.
 	Progress func(string)
@@ -51,7 +52,8 @@ type Benchmark struct {
 func List() []Benchmark {
 	return []Benchmark{
 		xdpBenchmark("pinned", "64-byte frames per second through an agent on one core, against asavie/xdp", benchPinned),
-		xdpBenchmark("workers", "64-byte frames per second through an agent with each number of --workers", benchWorkers),
+		podBenchmark("workers", "64-byte frames per second with each number of workers, against one worker and Open vSwitch"),
+		podBenchmark("arp", "the cost of an ARP request among 10, 50 and 250 pods, against a bridge that floods and one that answers"),
 		podBenchmark("stream", "one TCP stream between two pods of a node, against a bridge and Open vSwitch"),
 		podBenchmark("streams", "four TCP streams, against a bridge and Open vSwitch"),
 		podBenchmark("nodes", "TCP between two nodes by both transports, against a bridge with VXLAN and against wireguard-go"),
@@ -64,7 +66,6 @@ func List() []Benchmark {
 		podBenchmark("neighbours", "round trips while two pods run four TCP streams, against a bridge, VXLAN and Open vSwitch"),
 		podBenchmark("requests", "Redis with one client, 50 clients, and a connection for each request, against a bridge and VXLAN"),
 		xdpBenchmark("veth", "veth to veth on one core: bare AF_XDP, kernel bridge and XDP redirect, asavie/xdp, OVS netdev-afxdp", benchVeth),
-		xdpBenchmark("arp", "rate of ARP answers, against a bare AF_XDP reflector", benchAnswers),
 		xdpBenchmark("ports", "500 idle ports alongside a busy one, and memory per port", benchPorts),
 		xdpBenchmark("manyports", "500 ports that send a little each, against one that sends as much", benchManyPorts),
 		xdpBenchmark("restart", "a killed agent with 100 ports: from process start to the first frame", benchRestart),
@@ -103,6 +104,7 @@ func Suite(name string) ([]string, error) {
 func mainSuite() []string {
 	return []string{
 		"pinned",
+		"workers/each to all, af_xdp with 2 workers / af_xdp",
 		"frames/af_xdp",
 		"datagrams/af_xdp",
 		"stream/af_xdp / bridge",

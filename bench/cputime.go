@@ -13,17 +13,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// processTime returns the CPU time of this process, of the NAPI threads of its devices, and of the kernel's
-// ksoftirqd threads. Softirqs that interrupt one of these threads are included only if the kernel is built
-// without CONFIG_IRQ_TIME_ACCOUNTING.
-func processTime() time.Duration {
+// clockTime returns the time of a clock such as CLOCK_THREAD_CPUTIME_ID. A thread's CPU time includes the softirqs that
+// interrupt it only if the kernel is built without CONFIG_IRQ_TIME_ACCOUNTING.
+func clockTime(clock int32) time.Duration {
 	var now unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &now); err != nil {
-		return 0
-	}
-	total := time.Duration(now.Nano())
-	for _, dir := range kernelThreads(receivingThreads(), "ksoftirqd/") {
+	_ = unix.ClockGettime(clock, &now) // It fails only for an unknown clock.
+	return time.Duration(now.Nano())
+}
+
+// forwardingTime returns the CPU time of the agents and of ksoftirqd. All other work for a frame is in its sender's thread.
+func (p *podPair) forwardingTime() (total time.Duration) {
+	for _, dir := range kernelThreads("ksoftirqd/") {
 		total += runTime(dir)
+	}
+	for _, a := range p.nodes {
+		used, _ := cpuOf(a.PID()) // A peer's node has no agent.
+		total += used
 	}
 	return total
 }

@@ -11,9 +11,10 @@
 // A row fails only if its measurement is invalid, or shows a regression against a previous build (judge.go).
 //
 // The benchmarks in pods.go measure as a user does: with real agents, iperf3, ping and Redis, default
-// settings, and no process bound to a CPU.
+// settings, and no process bound to a CPU. Pods and forwarders have CPU cgroups, as on a node. Run removes
+// them, also if its context ends.
 //
-// The benchmarks of packet rates use lanes. A lane is a frame source, one forwarder and a sink. The source,
+// Most benchmarks without pods use lanes. A lane is a frame source, one forwarder and a sink. The source,
 // from package [picot.dev/picot/bench/gen], runs on one CPU, and the forwarder runs on another. The report
 // notes how many of the frames that a forwarder sent did not arrive at the sink.
 //

@@ -45,7 +45,7 @@ func (p *podPair) flood(ctx context.Context, d time.Duration, flows int) (r resu
 		return r, err
 	}
 	// On a busy machine the agents may not have run yet.
-	if waitFor(patience, func() bool { return p.receivedBytes() > before }) != nil {
+	if waitFor(patience, func() bool { return p.receivedBytes() > before || ctx.Err() != nil }) != nil {
 		return r, fmt.Errorf("%w, %d frames offered", errNothingArrived, sent.Frames)
 	}
 	arrived := float64(p.receivedBytes()-before) / float64(frameSize)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -49,9 +48,7 @@ func (p *podPair) memberSpace() *netns.Namespace { return p.nodes[1].pods }
 // addMembers creates the devices of the members.
 func (p *podPair) addMembers() error {
 	for i := len(p.pods); i < p.ports(); i++ {
-		err := netns.PodVeth(netns.End{In: p.nodeOf(i).host, Name: portName(i), MTU: p.mtu()},
-			netns.End{In: p.memberSpace(), Name: portName(i), MTU: p.mtu(), MAC: portMAC(i).String()})
-		if err != nil {
+		if err := p.addPort(i, p.memberSpace()); err != nil {
 			return err
 		}
 	}
@@ -117,17 +114,9 @@ func (p *podPair) groupCounts() ([]uint64, error) {
 	return counts, errors.Join(err, otherErr)
 }
 
-// cpuTime returns the CPU time of the sender and the agents. It includes the kernel's work for the frames, which
-// runs in their threads or in ksoftirqd.
+// cpuTime returns the CPU time of the sender and the forwarders.
 func (p *podPair) cpuTime() time.Duration {
-	total := processTime()
-	for _, a := range p.nodes {
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", a.PID())) // The pattern is valid.
-		for _, dir := range threads {
-			total += runTime(dir)
-		}
-	}
-	return total
+	return clockTime(unix.CLOCK_PROCESS_CPUTIME_ID) + p.forwardingTime()
 }
 
 // sendToGroup sends datagrams to the group for d. The result's value has the unit of t.

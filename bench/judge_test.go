@@ -73,7 +73,7 @@ func TestMainSuiteNeedsOnlyTheKernelAndComparesEachRowWithThePreviousBuild(t *te
 			t.Errorf("%s selects %d rows, and not twice as many with a previous build", entry, len(rows))
 		}
 		for _, c := range rows {
-			if c.peer.driver != bridge {
+			if c.peer.driver != bridge && c.peer.driver != afXDP {
 				t.Errorf("%s needs another program", c.name())
 			}
 		}

@@ -101,16 +101,11 @@ func (w *wires) close() error {
 	return err
 }
 
-// newLane attaches a frame source and a sink to a forwarder's devices. If reflects is true, the forwarder
-// sends the frames back, so the sink is attached to the source's device.
-func newLane(name string, w wires, forward forwarder, frames gen.Options, sink gen.SinkOptions, reflects bool) (*lane, error) {
+// newLane attaches a frame source and a sink to a forwarder's devices.
+func newLane(name string, w wires, forward forwarder, frames gen.Options) (*lane, error) {
 	l := &lane{name: name, forward: forward, wires: w}
-	at, ifindex := w.to, w.sinkIfx
-	if reflects {
-		at, ifindex = w.from, w.sourceIfx
-	}
-	err := at.Do(func() (err error) {
-		l.sink, err = gen.NewSink(ifindex, sink)
+	err := w.to.Do(func() (err error) {
+		l.sink, err = gen.NewSink(w.sinkIfx, gen.SinkOptions{Stamp: frames.Stamp})
 		return err
 	})
 	if err == nil {

@@ -106,10 +106,11 @@ func (a *liveAgent) startReady(ctx context.Context) error {
 		return err
 	}
 	a.started = true
-	if err := waitFor(patience, func() bool { return strings.Count(a.Log(), "port attached") >= a.ports }); err != nil {
+	done := func() bool { return ctx.Err() != nil || strings.Count(a.Log(), "port attached") >= a.ports }
+	if err := waitFor(patience, done); err != nil {
 		return fmt.Errorf("the agent has not attached its ports %w; its log: %s", err, a.LogTail())
 	}
-	return nil
+	return ctx.Err()
 }
 
 // atNormalPriority calls start with the calling thread at nice value 0. A process that start creates inherits

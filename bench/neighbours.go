@@ -6,9 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"sync"
@@ -27,52 +24,6 @@ func neighbourComparisons() []comparison {
 		against(otherPods, xdp), againstOVS(otherPods, xdp), against(otherPods, sealedXDP), against(busyPods, xdp),
 		against(otherPods, packet), against(busyPods, packet),
 	}
-}
-
-// createCgroups creates a CPU cgroup for the forwarder of each node and for each program in a pod, as the kubelet
-// does for containers. Their weight is that of the DaemonSet's request of 500m. If the machine does not allow
-// that, the processes run without cgroups, which the report mentions.
-func (p *podPair) createCgroups(s *session) {
-	root := "/sys/fs/cgroup/cpu"
-	file := "cpu.shares"
-	weight := "512"
-	if _, err := os.Stat(filepath.Join(root, file)); err != nil {
-		// cgroup v2
-		root = "/sys/fs/cgroup"
-		file = "cpu.weight"
-		weight = "20"
-	}
-	created := map[string]string{}
-	for _, name := range []string{"node1", "node2", "iperf3-0", "iperf3-1", "ping-0", "ping-2"} {
-		dir, err := os.MkdirTemp(root, "picot-bench-"+name+"-")
-		if err == nil {
-			created[name] = dir
-			// The file must exist already: this may be a plain directory.
-			_, err = os.Stat(filepath.Join(dir, file))
-			if err == nil {
-				err = os.WriteFile(filepath.Join(dir, file), []byte(weight), 0)
-			}
-		}
-		if err != nil {
-			for _, dir := range created {
-				_ = os.Remove(dir) // An empty cgroup does no harm.
-			}
-			s.setup("neighbours: the processes have NO cgroups of their own: set %s below %s: %v", file, root, errors.Unwrap(err))
-			return
-		}
-	}
-	p.cgroups = created
-	s.setup("neighbours: each agent, ovs-vswitchd, iperf3 and ping has a CPU cgroup of its own with %s %s", file, weight)
-}
-
-// command returns the command that runs a program in the i-th pod, and in its cgroup if it has one.
-func (p *podPair) command(ctx context.Context, i int, program string, args ...string) *exec.Cmd {
-	if dir := p.cgroups[fmt.Sprint(program, "-", i)]; dir != "" {
-		program, args = "sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, dir, program}, args...)
-	}
-	cmd := p.pods[i].Command(ctx, program, args...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C")
-	return cmd
 }
 
 // pingBesideStreams runs four TCP streams between the first two pods for d, while both pairs of pods ping.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/big"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,7 +24,9 @@ import (
 // sleeps, so the benchmark stops the process while other forwarders run.
 type ovs struct {
 	host    *netns.Namespace
-	release string // see Config.OVS
+	release string   // see Config.OVS
+	cgroup  string   // the directory of the daemons' cgroup, if they have one
+	env     []string // further variables for the daemons
 	dir     string
 	daemons []*exec.Cmd // the started Open vSwitch daemons: ovsdb-server, then ovs-vswitchd
 	log     *os.File
@@ -76,8 +79,8 @@ func (o *ovs) vsctl(args ...string) (string, error) {
 	return strings.TrimSpace(out), err
 }
 
-// start starts the daemons with one setting of other_config.
-func (o *ovs) start(setting string) (err error) {
+// start starts the daemons with the given settings of other_config.
+func (o *ovs) start(settings ...string) (err error) {
 	o.dir, err = os.MkdirTemp("", "picot-bench-ovs-")
 	if err != nil {
 		return err
@@ -95,13 +98,10 @@ func (o *ovs) start(setting string) (err error) {
 	if err := o.daemon("ovsdb-server", db, "--remote=punix:"+sock, "--unixctl="+filepath.Join(o.dir, "db.ctl"), "--no-chdir"); err != nil {
 		return err
 	}
-	if err := waitFor(patience, func() bool {
-		_, err := os.Stat(sock)
-		return err == nil
-	}); err != nil {
+	if err := waitFor(patience, func() bool { return exists(sock) }); err != nil {
 		return fmt.Errorf("ovsdb-server: %w", err)
 	}
-	if _, err := o.vsctl("--no-wait", "init", "--", "set", "Open_vSwitch", ".", "other_config:"+setting); err != nil {
+	if _, err := o.vsctl("--no-wait", "init", "--", "set", "Open_vSwitch", ".", "other_config="+strings.Join(settings, ",")); err != nil {
 		return err
 	}
 	return o.daemon("ovs-vswitchd", "unix:"+sock, "--unixctl="+filepath.Join(o.dir, "vs.ctl"), "--no-chdir", "-vconsole:info")
@@ -143,15 +143,10 @@ func (o *ovs) connect(w wires) (err error) {
 // startOVS connects the pods by Open vSwitch with user-space TSO. The ports are packet sockets, because its
 // AF_XDP ports do not support TSO.
 func (p *podPair) startOVS(s *session) error {
-	o := &ovs{host: p.nodes[0].host, release: s.OVS}
+	o := &ovs{host: p.nodes[0].host, release: s.OVS, cgroup: p.cgroups.dirs["node1"]}
 	p.ovs = o
 	if err := o.start("userspace-tso-enable=true"); err != nil {
 		return err
-	}
-	if dir := p.cgroups["node1"]; dir != "" {
-		if err := os.WriteFile(filepath.Join(dir, "cgroup.procs"), fmt.Append(nil, o.daemons[1].Process.Pid), 0); err != nil {
-			return fmt.Errorf("move ovs-vswitchd into its cgroup: %w", err)
-		}
 	}
 	if _, err := o.vsctl("add-br", "br0", "--", "set", "bridge", "br0", "datapath_type=netdev"); err != nil {
 		return err
@@ -168,11 +163,72 @@ func (p *podPair) startOVS(s *session) error {
 			return fmt.Errorf("enlarge the receive buffers of ovs-vswitchd: %w", err)
 		}
 	}
-	version, err := netns.Output(exec.Command(o.program("ovs-vswitchd"), "--version"))
-	version, _, _ = strings.Cut(version, "\n")
+	version, err := o.version()
 	s.setup("%s: %s, user-space datapath with userspace-tso-enable, packet sockets as ports, the action NORMAL; "+
 		"receive buffers of %d MiB, but in neighbours of the default size", ovsTSO, version, ovsBuffer>>20)
 	return err
+}
+
+func (o *ovs) version() (string, error) {
+	out, err := netns.Output(exec.Command(o.program("ovs-vswitchd"), "--version"))
+	line, _, _ := strings.Cut(out, "\n")
+	return line, err
+}
+
+// startPollingOVS connects the pods by Open vSwitch with AF_XDP ports, and one polling thread for each worker.
+func (p *podPair) startPollingOVS(s *session) error {
+	o := &ovs{host: p.nodes[0].host, release: s.OVS, cgroup: p.cgroups.dirs["node1"]}
+	p.ovs = o
+	// Without its dispatcher, libxdp runs one program less for each frame, and pins nothing.
+	o.env = []string{"LIBXDP_SKIP_DISPATCHER=1", "LIBXDP_BPFFS=" + s.pins}
+	if objects, _ := filepath.Glob(s.OVS + "/usr/lib/*/bpf"); len(objects) > 0 {
+		o.env = append(o.env, "LIBXDP_OBJECT_PATH="+objects[0])
+	}
+	mask, err := cpuMask(p.workers)
+	if err != nil {
+		return err
+	}
+	if err := o.start("pmd-cpu-mask="+mask, ovsTuning); err != nil {
+		return err
+	}
+	p.poller = o.daemons[1].Process.Pid
+	if _, err := o.vsctl("add-br", "br0", "--", "set", "bridge", "br0", "datapath_type=netdev", "fail_mode=secure"); err != nil {
+		return err
+	}
+	for i := range p.pods {
+		if err := o.addPort("br0", portName(i), i+1, "type=afxdp", ovsPortTuning); err != nil {
+			return err
+		}
+		flow := fmt.Sprintf("dl_dst=%s,actions=output:%d", portMAC(i), i+1)
+		if err := runIn(o.host, o.program("ovs-ofctl"), "add-flow", "unix:"+filepath.Join(o.dir, "br0.mgmt"), flow); err != nil {
+			return err
+		}
+	}
+	version, err := o.version()
+	s.setup("%s: %s, a worker is a polling thread on its own CPU, one flow for each MAC; %s; %s", ovsXDP, version, ovsTuning, ovsPortTuning)
+	return err
+}
+
+// With these settings Open vSwitch did best in the benchmark "workers"; see docs/benchmarks.md.
+const (
+	ovsTuning     = "pmd-rxq-assign=roundrobin,emc-insert-inv-prob=1,tx-flush-interval=50"
+	ovsPortTuning = "options:xdp-mode=generic"
+)
+
+// cpuMask returns the hexadecimal mask of the first n CPUs that this process may use.
+func cpuMask(n int) (string, error) {
+	var allowed unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
+		return "", fmt.Errorf("read own CPU affinity: %w", err)
+	}
+	var mask big.Int
+	for cpu, left := 0, min(n, allowed.Count()); left > 0; cpu++ {
+		if allowed.IsSet(cpu) {
+			mask.SetBit(&mask, cpu, 1)
+			left--
+		}
+	}
+	return mask.Text(16), nil
 }
 
 // ovsBuffer is the size in bytes of a receive buffer with which Open vSwitch loses no segment of one stream.
@@ -222,13 +278,14 @@ func (p *podPair) verifyTSO() error {
 func (o *ovs) daemon(name string, args ...string) error {
 	cmd := exec.CommandContext(context.Background(), o.program(name), args...)
 	cmd.Env = append(os.Environ(), "OVS_RUNDIR="+o.dir, "OVS_LOGDIR="+o.dir, "OVS_DBDIR="+o.dir)
+	cmd.Env = append(cmd.Env, o.env...)
 	cmd.Stdout = o.log
 	cmd.Stderr = o.log
 	if err := o.host.Do(cmd.Start); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
 	o.daemons = append(o.daemons, cmd)
-	return nil
+	return moveProcess(cmd.Process.Pid, o.cgroup)
 }
 
 func waitFor(within time.Duration, ok func() bool) error {

@@ -10,7 +10,6 @@ import (
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
 	"picot.dev/picot/internal/packet"
@@ -45,7 +44,6 @@ func socketOptions(ifindex int) xsk.Options {
 const (
 	benchNetwork table.NetworkID = 100
 	benchSegment table.Segment   = 7
-	otherNode                    = "node2"
 )
 
 // node is picot's data path without an agent. The benchmark builds the forwarding tables itself.
@@ -58,13 +56,12 @@ type node struct {
 	out      int // the index of the port through which the test frames leave
 }
 
-// newNode starts an engine with one worker on forwardCPU. Its tables have one network and one remote node.
+// newNode starts an engine with one worker on forwardCPU. Its tables have one network.
 func newNode(pins string, maxPorts int) (*node, error) {
 	c := fastpath.DefaultConfig()
 	c.CPUs = []int{forwardCPU}
 	c.MaxPorts = maxPorts
 	c.Uplinks = 0
-	c.Limits = unlimitedAnswers()
 	e, err := fastpath.New(c)
 	if err != nil {
 		return nil, err
@@ -80,34 +77,16 @@ func newNode(pins string, maxPorts int) (*node, error) {
 	return n, nil
 }
 
-// newTables returns forwarding tables with one network, and one remote node behind the uplink.
+// newTables returns forwarding tables with one network.
 func newTables() (*table.Builder, error) {
 	self, err := srv6.LocatorFrom(netip.MustParsePrefix("2001:db8:0:1::/64"))
 	if err != nil {
 		return nil, err
 	}
-	there, err := srv6.LocatorFrom(netip.MustParsePrefix("2001:db8:0:2::/64"))
-	if err != nil {
-		return nil, err
-	}
 	b := table.NewBuilder()
 	b.SetSelf(self, srv6.DefaultFunction, packet.HashKey{0x0123456789abcdef, 0xfedcba9876543210})
-	src, err := packet.ParseMAC(macOut)
-	if err != nil {
-		return nil, err
-	}
-	dst, err := packet.ParseMAC(macSink)
-	if err != nil {
-		return nil, err
-	}
-	encap, err := srv6.NewEncap(srv6.EncapConfig{SrcMAC: src, DstMAC: dst, Source: self, Dest: there, Function: srv6.DefaultFunction})
-	if err != nil {
-		return nil, err
-	}
-	return b, errors.Join(
-		b.SetNetwork(model.Network{ID: uint32(benchNetwork), Name: "bench",
-			Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16"), netip.MustParsePrefix("fd00:10::/64")}}),
-		b.SetNode(table.Node{Name: otherNode, Locator: there, Alive: true, NextHops: []table.NextHop{{Encap: encap, MTU: 1500}}}))
+	prefixes := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16")}
+	return b, b.SetNetwork(model.Network{ID: uint32(benchNetwork), Name: "bench", Prefixes: prefixes})
 }
 
 // plug attaches a device as a workload port, in the same way as the agent.
@@ -234,12 +213,4 @@ func (n *node) connect(w wires) error {
 	}
 	n.publish()
 	return nil
-}
-
-// unlimitedAnswers returns the default limits without the limit on ARP and ND answers.
-func unlimitedAnswers() walk.Limits {
-	l := walk.DefaultLimits()
-	l.AnswerRate = 1 << 31
-	l.AnswerBurst = 1 << 31
-	return l
 }

@@ -4,12 +4,15 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+
+	"picot.dev/picot/agent/kernel/cpus"
 )
 
 // WriteDir writes the report into a directory as report.txt, report.json, report.html, benchstat.txt and
@@ -38,96 +41,170 @@ func (r *Report) WriteDir(dir string) error {
 	return err
 }
 
-// plotted is a row that the plot shows, with labels for a reader who does not know picot.
-type plotted struct {
-	section        string
-	benchmark, row string
-	label, hint    string
-	ours, peer     string
+// panel is a quarter of the plot. All of its bars have one scale.
+type panel struct {
+	title, hint string
+	groups      []barGroup
 }
 
-// plottedRows returns the rows of the plot, from top to bottom. All of them use the default port driver.
-func plottedRows() []plotted {
-	const (
-		userSpace = "Against other forwarders in user space"
-		kernel    = "Against the kernel"
-		sealed    = "picot, encrypted"
-		linux     = "Linux bridge"
-		vxlan     = "VXLAN, not encrypted"
-		ovs       = "Open vSwitch"
-	)
-	return []plotted{
-		{userSpace, "pinned", pinnedRow + "asavie/xdp", "Packets on one CPU", "64-byte frames in one flow", "picot", "asavie/xdp"},
-		{userSpace, "veth", "picot / OVS netdev-afxdp", "Packets on one CPU", "64 bytes; only the data path of picot", "picot", ovs},
-		{userSpace, "stream", "one TCP stream, af_xdp / ovs+tso", "TCP on one node", "one stream", "picot", ovs},
-		{userSpace, "nodes", "one TCP stream, af_xdp+udp / routed+wireguard-go", "TCP between two nodes", "one stream; both encrypt", "picot", "wireguard-go"},
-		{kernel, "datagrams", "64-byte UDP, af_xdp / bridge", "Packets on one node", "64-byte UDP from a socket", "picot", linux},
-		{kernel, "frames", "64-byte frames in one flow, af_xdp+udp / bridge+vxlan", "Packets between two nodes", "64-byte frames from a generator", sealed, vxlan},
-		{kernel, "stream", "one TCP stream, af_xdp / bridge", "TCP on one node", "one stream", "picot", linux},
-		{kernel, "nodes", "one TCP stream, af_xdp+udp / bridge+vxlan", "TCP between two nodes", "one stream", sealed, vxlan},
-		{kernel, "requests", "one Redis client, af_xdp / bridge", "Requests on one node", "one Redis client", "picot", linux},
-		{kernel, "requests", "one Redis client, af_xdp+udp / bridge+vxlan", "Requests between two nodes", "one Redis client", sealed, vxlan},
+// barGroup has a bar for each of its trials.
+type barGroup struct {
+	label  string
+	trials []trial
+}
+
+// plotPanels returns the panels, with labels for a reader who does not know picot. All use the default port driver.
+func plotPanels() []panel {
+	arp := panel{title: "Cost of one ARP request", hint: "CPU time, and frames that pods get; less is better"}
+	for c := range slices.Chunk(arpComparisons(), 2) {
+		arp.groups = append(arp.groups, barGroup{fmt.Sprint(c[0].ours.size, " pods"), []trial{c[0].ours, c[0].peer, c[1].peer}})
 	}
+	workers := panel{title: "Rate with more workers", hint: "64-byte frames per second; more is better"}
+	for _, c := range workerComparisons(everyWorkerNumber()) {
+		if c.peer.driver == ovsXDP {
+			label := fmt.Sprintf("%s, %d pods, %s", counted(c.ours.workers, "worker"), c.ours.size, c.ours.traffic)
+			workers.groups = append(workers.groups, barGroup{label, []trial{c.ours, c.peer}})
+		}
+	}
+	places := func(t traffic) []barGroup {
+		near := against(t, connection{driver: afXDP})
+		far := against(t, connection{driver: afXDP, transport: byUDP})
+		return []barGroup{
+			{"on one node", []trial{near.ours, near.peer, {t, connection{driver: ovsTSO}}}},
+			{"between two nodes", []trial{far.ours, far.peer, {t, connection{driver: routed, transport: byWireGuard}}}},
+		}
+	}
+	tcp := panel{"One TCP stream", "Gbit/s; more is better", places(oneStream)}
+	requests := panel{"Requests of one Redis client", "per second; more is better", places(oneClient)}
+	return []panel{arp, workers, tcp, requests}
 }
 
-// plot draws the medians of picot and of its peers as pairs of bars, in SVG. It leaves out the rows that
-// were not measured. The plot has a white background, so that it is readable on a dark page too.
+func everyWorkerNumber() (numbers []int) {
+	for n := range cpus.MaxWorkers {
+		numbers = append(numbers, n+1)
+	}
+	return numbers
+}
+
+// plotName returns the label of a connection's bar.
+func plotName(c connection) string {
+	return map[string]string{
+		afXDP: "picot", byUDP: "picot, encrypted", bridge: "Linux bridge", answeringBridge: "bridge that answers",
+		byVXLAN: "VXLAN, unencrypted", byWireGuard: "wireguard-go", ovsTSO: "Open vSwitch", ovsXDP: "Open vSwitch",
+	}[cmp.Or(c.transport, c.driver)]
+}
+
+// medians returns the value and the frames of each trial that the report has measured for the plot.
+func (r *Report) medians() map[trial]result {
+	medians := map[trial]result{}
+	for _, benchmark := range []string{"arp", "workers", "stream", "nodes", "requests"} {
+		for _, c := range podComparisons(benchmark, everyWorkerNumber()...) {
+			i := slices.IndexFunc(r.Rows, func(row Row) bool { return row.Name == c.name() && row.Figure.N > 0 })
+			if i >= 0 {
+				medians[c.ours] = result{value: r.Rows[i].Ours.Median, frames: r.Rows[i].OursFrames}
+				medians[c.peer] = result{value: r.Rows[i].Peer.Median, frames: r.Rows[i].PeerFrames}
+			}
+		}
+	}
+	return medians
+}
+
+// These are the plot's dimensions in pixels.
+const (
+	plotWidth  = 850
+	plotMargin = 16
+	panelWidth = 450
+	barsAt     = 134
+	longestBar = 172
+	lineHeight = 17
+)
+
+// plotFrame has a background of its own, so that the plot is readable even if the page has the other colour scheme.
+const plotFrame = `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="Helvetica, Arial, sans-serif" font-size="12">
+<title>The speed of picot and of other forwarders</title>
+<style>
+.page { fill: #fff } text { fill: #1f2328 } .hint { fill: #59636e } .picot { fill: #0969da } .peer { fill: #afb8c1 }
+@media (prefers-color-scheme: dark) {
+.page { fill: #0d1117 } text { fill: #f0f6fc } .hint { fill: #9198a1 } .picot { fill: #4493f8 } .peer { fill: #656c76 }
+}
+</style>
+<rect class="page" width="100%%" height="100%%" rx="8"/>
+%[3]s</svg>
+`
+
+// plot draws the panels in two columns, in SVG. It leaves out the trials and the panels that were not measured.
 func (r *Report) plot() []byte {
-	const (
-		width      = 790
-		margin     = 16
-		barsAt     = 360
-		longestBar = 260
-		barHeight  = 16
-		rowHeight  = 48
-	)
 	var body bytes.Buffer
-	text := func(x, y int, attributes, s string) {
-		fmt.Fprintf(&body, `<text x="%d" y="%d" %s>%s</text>`+"\n", x, y, attributes, s)
-	}
-	const dark, grey = `fill="#1f2328"`, `fill="#59636e"`
-	y := margin
-	section := ""
-	for _, p := range plottedRows() {
-		i := slices.IndexFunc(r.Rows, func(row Row) bool { return row.Benchmark == p.benchmark && row.Name == p.row })
-		if i < 0 || r.Rows[i].Peer.Median <= 0 {
+	medians := r.medians()
+	top, bottom := plotMargin, plotMargin
+	column := 0
+	for _, p := range plotPanels() {
+		end := p.draw(&body, medians, plotMargin+column*panelWidth, top)
+		if end == top {
 			continue
 		}
-		row := r.Rows[i]
-		if p.section != section {
-			section = p.section
-			text(margin, y+barHeight, dark+` font-size="15" font-weight="bold"`, section)
-			y += 2 * barHeight
+		bottom = max(bottom, end)
+		column = 1 - column
+		if column == 0 {
+			top = bottom + 2*plotMargin
 		}
-		text(margin, y+13, dark, p.label)
-		text(margin, y+30, grey+` font-size="11"`, p.hint)
-		bar := func(top int, name, colour string, value float64) {
-			length := max(1, int(longestBar*value/max(row.Ours.Median, row.Peer.Median)))
-			text(barsAt-8, top+13, grey+` text-anchor="end"`, name)
-			fmt.Fprintf(&body, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/>`+"\n", barsAt, top, length, barHeight, colour)
-			text(barsAt+length+6, top+13, dark, plotValue(value, row.Unit))
-		}
-		bar(y, p.ours, "#0969da", row.Ours.Median)
-		bar(y+barHeight+2, p.peer, "#afb8c1", row.Peer.Median)
-		y += rowHeight
 	}
-	text(margin, y+8, grey+` font-size="11"`, "Medians; more is better. Each pair of bars has its own scale.")
-	return fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="13">
-<title>The speed of picot and of other forwarders</title>
-<rect width="100%%" height="100%%" rx="8" fill="#fff"/>
-%[3]s</svg>
-`, width, y+8+margin, body.Bytes())
+	return fmt.Appendf(nil, plotFrame, plotWidth, bottom+plotMargin, body.Bytes())
 }
 
-// plotValue returns a rounded value with its unit.
-func plotValue(x float64, unit string) string {
-	switch {
-	case unit == "Gbit/s":
-		return fmt.Sprintf("%.1f Gbit/s", x)
-	case x < 1000:
-		return fmt.Sprintf("%.0f per second", x)
-	case x >= 999_500:
-		return fmt.Sprintf("%.1f million per second", x/1e6)
+// draw draws the panel with its upper left corner at x and y, and returns its lower edge.
+func (p panel) draw(svg *bytes.Buffer, medians map[trial]result, x, y int) int {
+	highest := 0.0
+	for _, g := range p.groups {
+		for _, t := range g.trials {
+			highest = max(highest, medians[t].value)
+		}
 	}
-	return fmt.Sprintf("%.0f,000 per second", x/1e3)
+	if highest == 0 {
+		return y
+	}
+	text := func(indent int, attributes, s string) {
+		fmt.Fprintf(svg, `<text x="%d" y="%d" %s>%s</text>`+"\n", x+indent, y, attributes, s)
+	}
+	y += lineHeight
+	text(0, `font-size="15" font-weight="bold"`, p.title)
+	y += lineHeight
+	text(0, `class="hint"`, p.hint)
+	for _, g := range p.groups {
+		if medians[g.trials[0]].value == 0 {
+			continue
+		}
+		y += lineHeight + 7
+		text(0, `font-weight="bold"`, g.label)
+		class := "picot"
+		for _, t := range g.trials {
+			m, measured := medians[t]
+			if !measured {
+				continue
+			}
+			y += lineHeight
+			length := max(1, int(longestBar*m.value/highest))
+			text(barsAt-8, `class="hint" text-anchor="end"`, plotName(t.connection))
+			fmt.Fprintf(svg, `<rect class="%s" x="%d" y="%d" width="%d" height="14"/>`+"\n", class, x+barsAt, y-11, length)
+			text(barsAt+length+6, "", plotValue(t.traffic, m))
+			class = "peer"
+		}
+	}
+	return y
+}
+
+// plotValue returns the rounded text beside a bar.
+func plotValue(t traffic, m result) string {
+	switch {
+	case t == arpRequests:
+		return fmt.Sprintf("%.0f µs, %s", m.value, counted(int(m.frames+0.5), "frame"))
+	case m.value < 1000:
+		return fmt.Sprintf("%.1f", m.value)
+	case m.value < 100_000:
+		hundreds := int(m.value/100 + 0.5)
+		return fmt.Sprintf("%d,%d00", hundreds/10, hundreds%10)
+	case m.value >= 999_500:
+		return fmt.Sprintf("%.1f million", m.value/1e6)
+	}
+	return fmt.Sprintf("%.0f,000", m.value/1e3)
 }

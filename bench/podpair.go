@@ -9,14 +9,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/node/keys"
+	"picot.dev/picot/bench/gen"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
-	"picot.dev/picot/internal/packet"
 )
 
 // uplinkMTU is the MTU of the link between two nodes.
@@ -29,27 +30,31 @@ const (
 	bridge   = "bridge"
 	routed   = "routed"
 
+	answeringBridge = "answering bridge"
+
 	byUDP       = "udp"
 	byNative    = "native"
 	byVXLAN     = "vxlan"
 	byWireGuard = "wireguard-go"
 
 	ovsTSO = "ovs+tso"
+	ovsXDP = "ovs+afxdp"
 
 	previousName = "previous build"
 )
 
 // connection describes how two pods are connected.
 type connection struct {
-	driver    string
-	transport string // empty if both pods are on one node
-	fault     fault  // empty if the link between the nodes has none
-	polling   bool   // true if the agent runs with --polling
-	policies  bool   // true if the pods are two of 10,000, and 1,000 policies select them
-	members   int    // the number of further pods, which are the members of a group
-	// neighbours is true if there is a second pair of pods, and each process has a CPU cgroup of its own.
-	neighbours bool
-	previous   bool // true if the agents run Config.Previous
+	driver     string
+	transport  string // empty if both pods are on one node
+	fault      fault  // empty if the link between the nodes has none
+	polling    bool   // true if the agent runs with --polling
+	policies   bool   // true if the pods are two of 10,000, and 1,000 policies select them
+	members    int    // the number of further pods, which are the members of a group
+	neighbours bool   // true if there is a second pair of pods
+	size       int    // if not 0, the number of pods; see manypods.go
+	workers    int    // if not 0, the number of forwarding threads, and the pods return each frame
+	previous   bool   // true if the agents run Config.Previous
 }
 
 func (c connection) String() string {
@@ -59,6 +64,8 @@ func (c connection) String() string {
 	case c.policies:
 		c.policies = false
 		return c.String() + "+policies"
+	case c.workers > 0:
+		return c.driver + " with " + counted(c.workers, "worker")
 	case c.polling:
 		return c.driver + "+polling"
 	case c.transport != "":
@@ -80,36 +87,49 @@ func (c connection) mtu() int {
 	return uplinkMTU - model.SRv6Overhead
 }
 
-// podPair is two connected pods, each in its own network namespace.
+// podPair is two connected pods, each in its own network namespace. Some benchmarks add further pairs.
 type podPair struct {
 	connection
 	nodes   []*liveAgent       // one or two nodes, whose agents are started only if picot connects the pods
 	pods    []*netns.Namespace // the pair, and then its neighbours
-	cgroups map[string]string  // the directory of each process's cgroup, if it has one
+	cgroups cgroups
+	mirror  *gen.Mirror
 	ovs     *ovs
+	poller  int         // the process ID of the forwarder if it polls, or 0
 	helpers []*exec.Cmd // the processes of wireguard-go and wirefilter
-	sockets []int       // the sockets by which the members have joined
+	sockets []int       // the sockets by which the members have joined, or one for each pod from openSenders
+	// lostAfter is the time after which a frame that must arrive counts as lost.
+	lostAfter time.Duration
 }
 
 // connect creates the nodes and the pods, and waits until the pods reach each other. The caller must call
 // close, also after an error.
-func (p *podPair) connect(ctx context.Context, s *session) error {
+func (p *podPair) connect(ctx context.Context, s *session) (err error) {
 	if p.previous {
 		s = s.previousBuild()
 	}
-	if p.neighbours {
-		p.createCgroups(s)
+	p.lostAfter = patience
+	// No further pod runs a program.
+	p.cgroups, err = newCgroups("node1", "node2", "pod0", "pod1", "pod2")
+	if err != nil {
+		s.setup("rows with pods: the processes have NO cgroups of their own, unlike on a node: %v", err)
+	} else {
+		s.setup("rows with pods: each pod, agent, ovs-vswitchd and wireguard-go runs in its own CPU cgroup with %s", p.cgroups.weight)
 	}
 	if err := p.wire(ctx, s); err != nil {
 		return err
 	}
-	if err := p.addMembers(); err != nil {
+	if err := errors.Join(p.addMembers(), p.openSenders()); err != nil {
 		return err
 	}
 	start := p.startAgents
 	switch p.driver {
 	case bridge:
 		start = p.createBridges
+	case answeringBridge:
+		start = p.createAnsweringBridge
+	case ovsXDP:
+		start = func(context.Context) error { return p.startPollingOVS(s) }
 	case ovsTSO:
 		start = func(context.Context) error { return p.startOVS(s) }
 	case routed:
@@ -127,22 +147,23 @@ func (p *podPair) connect(ctx context.Context, s *session) error {
 			return fmt.Errorf("wait for an answer to a ping of %d bytes: %w", p.mtu(), err)
 		}
 	}
-	return errors.Join(ctx.Err(), p.joinGroup(ctx), p.pause(true))
+	err = errors.Join(ctx.Err(), p.joinGroup(ctx), p.pause(true))
+	if err != nil || p.workers == 0 {
+		return err
+	}
+	return p.attachMirror()
 }
 
-// pause stops or continues a polling agent, which would otherwise take a CPU while others are measured.
+// pause stops or continues a polling forwarder, which would otherwise take CPUs while others are measured.
 func (p *podPair) pause(stop bool) error {
-	if !p.polling || len(p.nodes) == 0 {
-		return nil
-	}
-	pid, signal := p.nodes[0].PID(), unix.SIGCONT
-	if pid == 0 {
-		return nil
-	}
+	signal := unix.SIGCONT
 	if stop {
 		signal = unix.SIGSTOP
 	}
-	return unix.Kill(pid, signal)
+	if p.poller == 0 {
+		return nil
+	}
+	return unix.Kill(p.poller, signal)
 }
 
 // measure sends traffic for about d, and verifies the path that it took.
@@ -162,22 +183,25 @@ func (p *podPair) close() error {
 	for _, cmd := range p.helpers {
 		kill(cmd)
 	}
+	// The kernel waits for an RCU grace period for each packet socket.
+	var closing sync.WaitGroup
 	for _, fd := range p.sockets {
-		err = errors.Join(err, unix.Close(fd))
+		closing.Go(func() { unix.Close(fd) })
 	}
+	closing.Wait()
 	for _, a := range p.nodes {
 		err = errors.Join(err, a.close())
 	}
 	if p.ovs != nil {
 		err = errors.Join(err, p.ovs.Close())
 	}
-	for i := 1; i < len(p.pods); i++ { // The first pod's namespace belongs to its node.
-		err = errors.Join(err, p.pods[i].Close())
+	if p.mirror != nil {
+		err = errors.Join(err, p.mirror.Close())
 	}
-	for _, dir := range p.cgroups {
-		err = errors.Join(err, os.Remove(dir))
+	for _, pod := range p.pods {
+		err = errors.Join(err, pod.Close())
 	}
-	return err
+	return errors.Join(err, p.cgroups.remove())
 }
 
 // nodeOf returns the node of the i-th pod.
@@ -192,44 +216,32 @@ func (p *podPair) wire(ctx context.Context, s *session) (err error) {
 	if p.polling {
 		args = append(args, "--polling")
 	}
-	pods := 2
+	if p.workers > 0 {
+		args = append(args, fmt.Sprint("--workers=", p.workers))
+	}
+	pods := max(2, p.size)
 	if p.neighbours {
 		pods = 4
 	}
 	for _, name := range []string{"node1", "node2"} {
-		a, err := newLiveAgent(s, pods, append(args, "--node-name", name)...)
+		a, err := newLiveAgent(s, 0, append(args, "--node-name", name)...)
 		if err != nil {
 			return err
 		}
-		a.SetCgroup(p.cgroups[name])
+		a.SetCgroup(p.cgroups.dirs[name])
 		p.nodes = append(p.nodes, a)
 		if p.transport == "" {
 			break
 		}
 	}
-	first, last := p.nodes[0], p.nodes[len(p.nodes)-1]
-	p.pods = append(p.pods, first.pods)
-	for i := 1; i < pods; i++ {
-		pod, err := newNamespace()
-		if err != nil {
+	for i := range pods {
+		if err := errors.Join(ctx.Err(), p.addPod(i)); err != nil {
 			return err
 		}
-		p.pods = append(p.pods, pod)
-		from := p.nodeOf(i).pods.Netlink()
-		l, err := from.LinkByName(portName(i))
-		if err == nil {
-			err = from.LinkSetNsFd(l, pod.FD())
-		}
-		if err != nil {
-			return fmt.Errorf("move %s into its pod: %w", portName(i), err)
-		}
 	}
-	for i, pod := range p.pods {
-		err = errors.Join(err, script(p.nodeOf(i).host, "ip link set v%d mtu %d", i, p.mtu()),
-			script(pod, "ip link set v%d address %s mtu %d up; ip addr add %s/16 dev v%[1]d", i, portMAC(i), p.mtu(), portAddr(i).Addr()))
-	}
-	if err != nil || first == last {
-		return err
+	first, last := p.nodes[0], p.nodes[len(p.nodes)-1]
+	if first == last {
+		return nil
 	}
 	err = errors.Join(script(first.host, "ip link del up0"), script(last.host, "ip link del up0"))
 	if err != nil {
@@ -247,6 +259,25 @@ func (p *podPair) wire(ctx context.Context, s *session) (err error) {
 			ethtool -K up0 tso off tx-udp-segmentation off gro on`, i+1))
 	}
 	return err
+}
+
+// addPod creates the i-th pod, and its port on its node.
+func (p *podPair) addPod(i int) error {
+	pod, err := newNamespace()
+	if err != nil {
+		return err
+	}
+	p.pods = append(p.pods, pod)
+	if err := p.addPort(i, pod); err != nil {
+		return err
+	}
+	return runIn(pod, "ip", "addr", "add", portAddr(i).Addr().String()+"/16", "dev", portName(i))
+}
+
+// addPort creates the veth pair of the i-th port.
+func (p *podPair) addPort(i int, pod *netns.Namespace) error {
+	return netns.PodVeth(netns.End{In: p.nodeOf(i).host, Name: portName(i), MTU: p.mtu()},
+		netns.End{In: pod, Name: portName(i), MTU: p.mtu(), MAC: portMAC(i).String()})
 }
 
 // createBridges connects the pods by a Linux bridge on each node, and two nodes by VXLAN.
@@ -281,6 +312,9 @@ func (p *podPair) startAgents(ctx context.Context) error {
 		a.ports = len(p.pods) / len(p.nodes)
 		if err := a.startReady(ctx); err != nil {
 			return err
+		}
+		if p.polling {
+			p.poller = a.PID()
 		}
 	}
 	return nil
@@ -319,46 +353,4 @@ func (p *podPair) manifests() (string, error) {
 		m += policyManifests()
 	}
 	return m, nil
-}
-
-// errWrongPath means that the traffic of a benchmark did not take the path that its row names.
-var errWrongPath = errors.New("the traffic took another path than the row names")
-
-// verify checks, after a measurement, that the ports have the driver and the nodes have the transport of the
-// connection, and that segments crossed the link between two nodes one by one.
-func (p *podPair) verify(ctx context.Context) error {
-	for i := range p.pods {
-		a := p.nodeOf(i)
-		port, err := a.host.Netlink().LinkByName(portName(i))
-		if err != nil {
-			return err
-		}
-		if xdp := port.Attrs().Xdp; (xdp != nil && xdp.Attached) != (p.driver == afXDP) {
-			return fmt.Errorf("%w: port %s does not have the driver %s", errWrongPath, portName(i), p.driver)
-		}
-		if !a.started {
-			continue
-		}
-		if err := p.verifyPolicies(i); err != nil {
-			return err
-		}
-		s, err := a.Status(ctx)
-		if err != nil {
-			return err
-		}
-		if p.transport != "" && s.Transport != p.transport {
-			return fmt.Errorf("%w: the transport is %s", errWrongPath, s.Transport)
-		}
-	}
-	if p.ovs != nil {
-		return p.verifyTSO()
-	}
-	uplink, err := p.nodes[0].host.Netlink().LinkByName("up0")
-	if err != nil {
-		return err
-	}
-	if c := uplink.Attrs().Statistics; c.TxBytes > c.TxPackets*(packet.EthernetLen+uplinkMTU) {
-		return fmt.Errorf("%w: the uplink's packets have %d bytes on average", errWrongPath, c.TxBytes/c.TxPackets)
-	}
-	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -14,7 +15,8 @@ import (
 )
 
 // This file has the benchmarks that measure picot as a user does: with real agents, iperf3, ping and
-// Redis, default settings for picot and for the kernel, and no process bound to a CPU.
+// Redis, default settings for picot and for the kernel, a CPU cgroup for each pod and forwarder, and no process
+// bound to a CPU.
 
 // trial is one kind of traffic over one connection.
 type trial struct {
@@ -51,8 +53,8 @@ func againstOVS(t traffic, ours connection) comparison {
 
 // selectRows returns the rows of a benchmark that have filter in their name. If previous is true, each of picot's
 // trials has one more row with the previous build, which the name of either row selects.
-func selectRows(benchmark, filter string, previous bool) (rows []comparison) {
-	for _, c := range podComparisons(benchmark) {
+func selectRows(benchmark, filter string, previous bool, workers ...int) (rows []comparison) {
+	for _, c := range podComparisons(benchmark, workers...) {
 		selected := strings.Contains(c.name(), filter)
 		if selected {
 			rows = append(rows, c)
@@ -74,8 +76,8 @@ func filtered(t traffic, without connection) comparison {
 	return comparison{ours: trial{t, with}, peer: trial{t, without}}
 }
 
-// podComparisons returns the rows of the benchmark with the given name.
-func podComparisons(benchmark string) []comparison {
+// podComparisons returns the rows of the benchmark with the given name. For workers, see Config.Workers.
+func podComparisons(benchmark string, workers ...int) []comparison {
 	packet := connection{driver: afPacket}
 	xdp := connection{driver: afXDP}
 	sealed := connection{driver: afPacket, transport: byUDP}
@@ -96,6 +98,8 @@ func podComparisons(benchmark string) []comparison {
 		// Many flows are the harder case for picot, because only frames with the same outer source port can share a
 		// datagram.
 		"frames":     {against(oneFlow, sealedXDP), against(manyFlows, sealedXDP), against(manyFlows, sealed)},
+		"arp":        arpComparisons(),
+		"workers":    workerComparisons(workers),
 		"lossy":      lossyComparisons(),
 		"policies":   {filtered(oneStream, xdp), filtered(datagrams, xdp)},
 		"groups":     groupComparisons(),
@@ -110,6 +114,9 @@ func podComparisons(benchmark string) []comparison {
 
 func (c comparison) name() string {
 	name := fmt.Sprintf("%s, %s / %s", c.ours.traffic, c.ours.connection, c.peer.connection)
+	if c.ours.size > 0 {
+		return fmt.Sprintf("%d pods, %s", c.ours.size, name)
+	}
 	if c.ours.members > 0 {
 		return fmt.Sprintf("group of %d, %s", c.ours.members, name)
 	}
@@ -122,7 +129,7 @@ func (c comparison) name() string {
 // podBenchmark returns a benchmark that measures the rows of podComparisons.
 func podBenchmark(name, about string) Benchmark {
 	return Benchmark{name, about, func(ctx context.Context, s *session) error {
-		rows := selectRows(name, s.filter, s.Previous != "")
+		rows := selectRows(name, s.filter, s.Previous != "", s.Workers...)
 		if len(rows) == 0 {
 			return fmt.Errorf("%w: no row has %q in its name", ErrUnknown, s.filter)
 		}
@@ -162,8 +169,14 @@ func (s *session) whySkipped(c comparison) string {
 	if c.peer.transport == byWireGuard && s.WireGuard == "" {
 		return "--wireguard-go is not set"
 	}
-	programs := []string{"iperf3", "ping", "ethtool"}
-	if c.peer.driver == ovsTSO && s.OVS == "" {
+	if c.ours.workers > runtime.NumCPU() {
+		return fmt.Sprintf("it needs a CPU for each worker, and has %d", runtime.NumCPU())
+	}
+	programs := []string{"ping", "ethtool"}
+	if c.ours.size == 0 {
+		programs = append(programs, "iperf3")
+	}
+	if (c.peer.driver == ovsTSO || c.peer.driver == ovsXDP) && s.OVS == "" {
 		programs = append(programs, "ovs-vswitchd")
 	}
 	if c.ours.fault != "" {
@@ -204,7 +217,12 @@ func (s *session) runTrials(ctx context.Context, rows []comparison) (results map
 		}
 	}
 	results = map[trial][]result{}
-	for range s.Pairs {
+	rounds := s.Pairs
+	if trials[0].workers > 0 {
+		rounds *= loopRounds
+		s.setup("workers: the pods return each 64-byte frame, and %d circulate for each pod; %d pairs of runs of half the duration", loopFrames, rounds)
+	}
+	for range rounds {
 		for _, t := range trials {
 			r, err := pairs[t.connection].measure(ctx, t.traffic, s.Duration)
 			if err != nil {
@@ -231,6 +249,12 @@ func (s *session) addComparison(benchmark string, c comparison, ours, peer []res
 	r.PeerCPU = quantile(collect(peer, cpu), 0.5)
 	if c.ours.traffic == oneStream || c.ours.traffic == fourStreams || c.ours.fault != "" {
 		r.Note = fmt.Sprintf("%.0f / %.0f of 10,000 sent again", quantile(collect(ours, retransmits), 0.5), quantile(collect(peer, retransmits), 0.5))
+	}
+	if c.ours.traffic == arpRequests {
+		frames := func(r result) float64 { return r.frames }
+		r.OursFrames = quantile(collect(ours, frames), 0.5)
+		r.PeerFrames = quantile(collect(peer, frames), 0.5)
+		r.Note = fmt.Sprintf("%.1f / %.1f frames delivered", r.OursFrames, r.PeerFrames)
 	}
 	s.add(r)
 }

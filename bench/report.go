@@ -47,6 +47,9 @@ type Row struct {
 	// iperf3 have them.
 	OursCPU float64 `json:"ours_cpu_seconds_per_gb,omitempty"`
 	PeerCPU float64 `json:"peer_cpu_seconds_per_gb,omitempty"`
+	// OursFrames and PeerFrames are the frames that the pods got for each request. Only the rows of "arp" have them.
+	OursFrames float64 `json:"ours_frames_per_request,omitempty"`
+	PeerFrames float64 `json:"peer_frames_per_request,omitempty"`
 	// OursRuns and PeerRuns hold the result of each run of the two compared forwarders. Entries with the same
 	// index were measured in the same round.
 	OursRuns []float64 `json:"ours_runs,omitempty"`

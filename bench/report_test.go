@@ -10,7 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -77,13 +77,17 @@ func TestReportDirectory(t *testing.T) {
 	}
 }
 
-func TestPlotHasTwoBarsForEachOfItsRows(t *testing.T) {
+func TestPlotHasABarForEachMeasuredForwarder(t *testing.T) {
 	r := someReport()
-	for _, p := range plottedRows() {
-		if !slices.Contains(rowsOf(p.benchmark), p.row) {
-			t.Errorf("the plot shows the row %q, which %s does not have", p.row, p.benchmark)
+	if bytes.Contains(r.plot(), []byte("<text")) {
+		t.Error("the plot shows a panel that was not measured")
+	}
+	for _, b := range List() {
+		for _, c := range podComparisons(b.Name, 1, 3) {
+			if c.peer.driver != afXDP {
+				r.Rows = append(r.Rows, compared(b.Name, c.name(), c.ours.unit(), []float64{1}, []float64{4}))
+			}
 		}
-		r.Rows = append(r.Rows, compared(p.benchmark, p.row, "Gbit/s", []float64{1}, []float64{4}))
 	}
 	svg := r.plot()
 	for d := xml.NewDecoder(bytes.NewReader(svg)); ; {
@@ -95,9 +99,14 @@ func TestPlotHasTwoBarsForEachOfItsRows(t *testing.T) {
 			t.Fatalf("the plot is not valid XML: %v", err)
 		}
 	}
-	for _, bar := range []string{`width="65"`, "1.0 Gbit/s", `width="260"`, "4.0 Gbit/s"} {
-		if n := bytes.Count(svg, []byte(bar)); n != len(plottedRows()) {
-			t.Errorf("the plot has %s %d times, want it once for each row", bar, n)
+	// The terms are the panels: ARP, workers, TCP and requests.
+	for pattern, want := range map[string]int{
+		`class="picot".* width="43"`: 3 + 4 + 2 + 2,
+		`class="peer".* width="172"`: 6 + 4 + 4 + 2,
+		`></text>`:                   0,
+	} {
+		if got := len(regexp.MustCompile(pattern).FindAll(svg, -1)); got != want {
+			t.Errorf("the plot has %s %d times, want %d", pattern, got, want)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -32,7 +31,6 @@ func rowsOf(benchmark string) []string {
 			"picot / asavie/xdp",
 			"picot / OVS netdev-afxdp",
 		},
-		"arp":       {"ARP answers / bare AF_XDP reflector"},
 		"ports":     {"alongside idle ports / alone", "memory per port"},
 		"manyports": {"CPU time per frame, many ports / one port"},
 		"restart":   {"process start to the first frame", "process start to the first frame of every port"},
@@ -101,9 +99,8 @@ func smokeRows(t *testing.T, name string, c Config, want ...string) {
 	}
 }
 
-func TestVeth(t *testing.T)    { smoke(t, "veth", "") }
-func TestAnswers(t *testing.T) { smoke(t, "arp", "") }
-func TestPorts(t *testing.T)   { smoke(t, "ports", "") }
+func TestVeth(t *testing.T)  { smoke(t, "veth", "") }
+func TestPorts(t *testing.T) { smoke(t, "ports", "") }
 
 func TestAgent(t *testing.T) {
 	testkit.RequireRoot(t)
@@ -121,6 +118,7 @@ func TestAgent(t *testing.T) {
 	smoke(t, "policies/UDP", binary)
 	smoke(t, "groups", binary)
 	smoke(t, "ping", binary)
+	smoke(t, "workers/in pairs, af_xdp with 2 workers / ovs", binary)
 	smoke(t, "neighbours/af_xdp / ovs", binary)
 	smoke(t, "neighbours/busy", binary)
 	twoBuilds := Config{Binary: binary, Previous: binary}
@@ -151,7 +149,7 @@ func TestTrafficOnAnotherPathThanTheRowNamesIsAnError(t *testing.T) {
 	testkit.RequireTool(t, "ip", "ethtool", "ping", "iperf3")
 	p := &podPair{connection: connection{driver: bridge, transport: byVXLAN}}
 	defer func() { testkit.Must(t, p.close()) }()
-	testkit.Must(t, p.connect(t.Context(), &session{pins: t.TempDir()}))
+	testkit.Must(t, p.connect(t.Context(), &session{pins: t.TempDir(), report: &Report{}}))
 	testkit.Must(t, p.verify(t.Context()))
 
 	p.driver = afXDP
@@ -162,31 +160,6 @@ func TestTrafficOnAnotherPathThanTheRowNamesIsAnError(t *testing.T) {
 	testkit.Must(t, script(p.nodes[0].host, "ethtool -K up0 tso on"))
 	if _, err := p.measure(t.Context(), oneStream, time.Second); !errors.Is(err, errWrongPath) {
 		t.Errorf("packets longer than the MTU crossed the link between the nodes unnoticed: %v", err)
-	}
-}
-
-// Run, including its setup and cleanup, leaves no temporary directory behind. The test uses the cheapest benchmark.
-func TestRunLeavesNothingBehind(t *testing.T) {
-	testkit.RequireRoot(t)
-	before, err := filepath.Glob(filepath.Join(os.TempDir(), "picot-bench-*"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r, err := Run(context.Background(), Config{Only: []string{"arp"}, Pairs: 1, Duration: 50 * time.Millisecond})
-	if err != nil || len(r.Rows) != 1 {
-		t.Fatalf("%v: %+v", err, r)
-	}
-	after, err := filepath.Glob(filepath.Join(os.TempDir(), "picot-bench-*"))
-	if err != nil || len(after) != len(before) {
-		t.Errorf("directories before %q, after %q, %v", before, after, err)
-	}
-	if _, err := Run(context.Background(), Config{Pairs: 0, Duration: time.Second}); err == nil {
-		t.Error("no pairs: accepted")
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	if _, err := Run(ctx, Config{Only: []string{"arp"}, Pairs: 1, Duration: time.Second}); !errors.Is(err, context.Canceled) {
-		t.Errorf("cancelled: %v", err)
 	}
 }
 

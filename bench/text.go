@@ -111,6 +111,14 @@ func (r Row) cpu() string {
 	return fmt.Sprintf("%.1f / %.1f", r.OursCPU, r.PeerCPU)
 }
 
+// counted returns a number with its noun, such as "1 frame" or "2 frames".
+func counted(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}
+
 // number formats x with about four significant digits.
 func number(x float64) string {
 	switch a := max(x, -x); {

@@ -33,6 +33,9 @@ const (
 	newConnections traffic = "a connection for each request"
 	groupCost      traffic = "25,000 copies/s"
 	groupPeak      traffic = "highest rate"
+	arpRequests    traffic = "an ARP request"
+	loopAmongAll   traffic = "each to all"
+	loopInPairs    traffic = "in pairs"
 )
 
 const (
@@ -49,7 +52,9 @@ func (t traffic) unit() string {
 	switch t {
 	case datagrams:
 		return "datagrams/s"
-	case oneFlow, manyFlows:
+	case arpRequests:
+		return "CPU us"
+	case oneFlow, manyFlows, loopAmongAll, loopInPairs:
 		return "frames/s"
 	case cubicStreams, bbrStreams:
 		return "Mbit/s"
@@ -70,23 +75,23 @@ func (t traffic) usesRedis() bool { return t == oneClient || t == manyClients ||
 
 // result holds the measurements of one run of iperf3 or ping.
 type result struct {
-	value       float64 // the rate at the receiver, the median round-trip time, or the CPU time of a copy
+	value       float64 // the rate at the receiver, the median round-trip time, or the CPU time of a copy or a request
+	frames      float64 // the number of frames that the pods got for each ARP request
 	cpu         float64 // the CPU seconds of the whole machine per GB of received payload; 0 for ping
 	retransmits float64 // the number of TCP segments that were sent again, of 10,000
 	// pings holds the round-trip times of otherPods and busyPods in microseconds. The value is then the bulk rate.
 	pings map[traffic][]float64
 }
 
-// send sends traffic from the first pod to the second for d. All but Redis and frames run for whole seconds,
-// because iperf3 does.
+// send sends traffic from the first pod to the second for d. iperf3, ping and groups run for whole seconds.
 func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result, error) {
 	if p.fault != "" {
 		d *= lossyRuns
 	}
-	if !t.usesRedis() && t != oneFlow && t != manyFlows {
+	if !t.usesRedis() && t != oneFlow && t != manyFlows && p.size == 0 {
 		d = max(d.Round(time.Second), time.Second)
 	}
-	ctx, cancel := context.WithTimeout(ctx, d+2*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, d+2*patience)
 	defer cancel()
 	switch t {
 	case pings:
@@ -100,15 +105,19 @@ func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result,
 	case newConnections:
 		return p.request(ctx, d, "-c", "1", "-k", "0")
 	case groupCost, groupPeak:
-		return p.sendToGroup(ctx, t, d)
+		return p.asFirstPod(func() (result, error) { return p.sendToGroup(ctx, t, d) })
+	case arpRequests:
+		return p.asFirstPod(func() (result, error) { return p.ask(ctx, d) })
+	case loopAmongAll, loopInPairs:
+		return p.circulate(ctx, t, d/2)
 	case datagrams:
 		r, err := p.iperf(ctx, d, "--udp", "--bitrate", "0", "--length", strconv.Itoa(datagramSize))
 		r.value *= 1e9 / 8 / datagramSize
 		return r, err
 	case oneFlow:
-		return p.flood(ctx, d, 1)
+		return p.asFirstPod(func() (result, error) { return p.flood(ctx, d, 1) })
 	case manyFlows:
-		return p.flood(ctx, d, 64)
+		return p.asFirstPod(func() (result, error) { return p.flood(ctx, d, 64) })
 	case cubicStreams:
 		return p.slowStreams(ctx, d, "cubic")
 	case bbrStreams:

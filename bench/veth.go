@@ -12,15 +12,6 @@ import (
 
 // build creates a lane, in which frames pass from a source through a forwarder to a sink. make creates the forwarder.
 func (s *session) build(name string, frames gen.Options, make func(wires) (forwarder, error)) (*lane, error) {
-	return s.buildAny(name, frames, gen.SinkOptions{Stamp: frames.Stamp}, false, make)
-}
-
-// buildReflector creates a test setup whose forwarder sends each frame back to the device that it came from.
-func (s *session) buildReflector(name string, frames gen.Options, make func(wires) (forwarder, error)) (*lane, error) {
-	return s.buildAny(name, frames, gen.SinkOptions{}, true, make)
-}
-
-func (s *session) buildAny(name string, frames gen.Options, sink gen.SinkOptions, reflects bool, make func(wires) (forwarder, error)) (*lane, error) {
 	s.lanes++
 	w, err := wire(s.lanes)
 	if err != nil {
@@ -30,7 +21,7 @@ func (s *session) buildAny(name string, frames gen.Options, sink gen.SinkOptions
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", name, err), w.close())
 	}
-	return newLane(name, w, f, frames, sink, reflects)
+	return newLane(name, w, f, frames)
 }
 
 // benchVeth compares picot with other forwarders between two veth pairs.

@@ -29,6 +29,9 @@ func (p *podPair) startWireGuard(ctx context.Context, program string) (err error
 			return err
 		}
 		p.helpers = append(p.helpers, cmd)
+		if err := moveProcess(cmd.Process.Pid, p.cgroups.dirs[fmt.Sprint("node", i+1)]); err != nil {
+			return err
+		}
 		local, remote := portAddr(i).Addr(), portAddr(1-i).Addr()
 		err := configureWireGuard(filepath.Join(a.dir, "wireguard", "wg0.sock"), fmt.Sprintf(
 			"private_key=%x\nlisten_port=51820\npublic_key=%x\nendpoint=[fd00:99::%d]:51820\nallowed_ip=%s/32\n",

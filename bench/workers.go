@@ -6,174 +6,120 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"sync"
+	"net/netip"
+	"runtime"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/agent/kernel/cpus"
 	"picot.dev/picot/bench/gen"
 )
 
-// benchWorkers measures the small-frame rate of a real agent with each number of workers.
-func benchWorkers(ctx context.Context, s *session) error {
-	cpus, err := allowedCPUs()
+// In the benchmark "workers", the pods return each frame to its sender, so a fixed number of frames circulates. They do
+// that within the worker's system call. No generator needs a CPU, so there can be a worker for each CPU.
+
+const (
+	loopPods   = 8  // or two for each worker, if that is more
+	loopFrames = 63 // for each pod; they divide evenly among seven others, and overflow no ring
+	// loopRounds multiplies the number of pairs, because the medians of five runs differ by up to 39 %.
+	loopRounds = 3
+	loopWarmUp = 100 * time.Millisecond
+)
+
+// workerNumbers returns the powers of two below the number of CPUs, and that number.
+func workerNumbers(cpuCount int) (numbers []int) {
+	highest := min(cpuCount, cpus.MaxWorkers)
+	for n := 1; n < highest; n *= 2 {
+		numbers = append(numbers, n)
+	}
+	return append(numbers, highest)
+}
+
+// workerComparisons returns the rows of the benchmark "workers". For numbers, see Config.Workers.
+func workerComparisons(numbers []int) (rows []comparison) {
+	if len(numbers) == 0 {
+		numbers = workerNumbers(max(2, runtime.NumCPU()))
+	}
+	for _, t := range []traffic{loopAmongAll, loopInPairs} {
+		for _, n := range numbers {
+			by := func(driver string, workers int) trial {
+				return trial{t, connection{driver: driver, workers: workers, size: max(loopPods, 2*n)}}
+			}
+			if n > 1 {
+				rows = append(rows, comparison{by(afXDP, n), by(afXDP, 1)})
+			}
+			rows = append(rows, comparison{by(afXDP, n), by(ovsXDP, n)})
+		}
+	}
+	return rows
+}
+
+// attachMirror makes each pod return the frames that it gets. A bridge sends them back, because a redirect by tc would
+// skip generic XDP at the node's end, and thereby AF_XDP.
+func (p *podPair) attachMirror() (err error) {
+	p.mirror, err = gen.NewMirror()
 	if err != nil {
 		return err
 	}
-	return s.addWorkerRows(ctx, cpus)
-}
-
-func (s *session) addWorkerRows(ctx context.Context, cpus []int) error {
-	numbers := s.Workers
-	if len(numbers) == 0 {
-		numbers = []int{1, 2, 4}
-	}
-	s.setup("workers: a real agent; each worker reads one port, whose source sends %d-byte frames with FCS to a port of the next worker", frameSize+4)
-	for _, n := range numbers {
-		name := fmt.Sprintf("64-byte frames, workers: %d", n)
-		if 2*n > len(cpus) {
-			why := fmt.Sprintf("it needs %d CPUs, one for each worker and each source, and has %d", 2*n, len(cpus))
-			s.add(skipped("workers", name, why))
-			continue
+	for i, pod := range p.pods {
+		err := script(pod, `ip link add br0 up type bridge mcast_snooping 0
+			ip link set %s master br0
+			ip link set %[1]s type bridge_slave hairpin on learning off`, portName(i))
+		if err == nil {
+			err = pod.Do(func() error { return p.mirror.Attach(portName(i)) })
 		}
-		sources, workers := cpus[:n], cpus[n:2*n]
-		s.setup("workers: %d on the CPUs %v, with sources on %v", n, workers, sources)
-		runs, err := s.measureWorkers(ctx, sources, workers)
 		if err != nil {
-			return fmt.Errorf("--workers %d: %w", n, err)
+			return err
 		}
-		row := single("workers", name, "frames/s", spreadOf(rates(runs)))
-		if !saturates(runs) {
-			// The row stays valid, as a lower bound.
-			row.Note = "the source limits the rate"
-		}
-		s.add(row)
 	}
 	return nil
 }
 
-// allowedCPUs returns the CPUs on which the calling thread may run.
-func allowedCPUs() (cpus []int, err error) {
-	var set unix.CPUSet
-	if err := unix.SchedGetaffinity(0, &set); err != nil {
-		return nil, fmt.Errorf("read own CPU affinity: %w", err)
-	}
-	for cpu := 0; len(cpus) < set.Count(); cpu++ {
-		if set.IsSet(cpu) {
-			cpus = append(cpus, cpu)
+// fillLoop sends the frames that will circulate. Each is a flow of its own.
+func (p *podPair) fillLoop(t traffic) error {
+	for flow := range loopFrames {
+		for from, socket := range p.sockets {
+			to := partner(from)
+			if t == loopAmongAll {
+				to = (from + 1 + flow%(p.size-1)) % p.size
+			}
+			source := netip.AddrPortFrom(portAddr(from).Addr(), uint16(1024+flow))
+			o, err := gen.UDP{SrcMAC: portMAC(from), DstMAC: portMAC(to), Src: source, Dst: portAddr(to), Size: frameSize}.Options()
+			if err == nil {
+				err = unix.Send(socket, o.Frame, 0)
+			}
+			if err != nil {
+				return fmt.Errorf("send a frame from pod %d: %w", from, err)
+			}
 		}
 	}
-	return cpus, nil
+	return nil
 }
 
-// measureWorkers starts an agent with a worker on each of workerCPUs, and loads it from as many sources.
-func (s *session) measureWorkers(ctx context.Context, sourceCPUs, workerCPUs []int) (runs []sample, err error) {
-	n := len(workerCPUs)
-	args := []string{"--workers", strconv.Itoa(n)}
-	for _, cpu := range workerCPUs {
-		args = append(args, "--cpus", strconv.Itoa(cpu))
+// circulate lets frames circulate for d. The result's value is the number of frames per second that the pods get.
+// It fails unless the pods can collect all frames afterwards, because the rate depends on their number.
+func (p *podPair) circulate(ctx context.Context, t traffic, d time.Duration) (result, error) {
+	if err := errors.Join(p.mirror.Start(), p.fillLoop(t), sleep(ctx, loopWarmUp)); err != nil {
+		return result{}, err
 	}
-	a, err := startLiveAgent(ctx, s, 2*n, args...)
-	if err != nil {
-		return nil, err
-	}
-	st := &stream{}
-	defer func() { err = errors.Join(err, st.close(), a.close()) }()
-	ports, err := a.portsByWorker(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for worker := range n {
-		// On a real node with several workers, most frames are for a port of another worker.
-		from := ports[worker][0]
-		to := ports[(worker+1)%n][1]
-		if err := errors.Join(addSource(st, a, from, to, gen.New), st.addSink(a, to)); err != nil {
-			return nil, err
-		}
-	}
-	for range s.Pairs {
-		run, err := st.saturate(ctx, sourceCPUs, s.Duration)
-		if err != nil {
-			return nil, err
-		}
-		runs = append(runs, run)
-	}
-	return runs, ctx.Err()
-}
-
-// portsByWorker returns the numbers of the ports that each worker reads. It fails unless each has two.
-func (a *liveAgent) portsByWorker(ctx context.Context) ([][]int, error) {
-	if err := a.WaitReady(ctx, a.ports); err != nil {
-		return nil, err
-	}
-	status, err := a.Status(ctx)
-	if err != nil {
-		return nil, err
-	}
-	readers := map[string]int{}
-	for _, p := range status.Ports {
-		for _, socket := range p.Sockets {
-			readers[p.Device] = socket.Worker
-		}
-	}
-	ports := make([][]int, len(status.Workers))
-	for i := range a.ports {
-		worker := readers[portName(i)]
-		ports[worker] = append(ports[worker], i)
-	}
-	for worker, own := range ports {
-		if len(own) != 2 {
-			return nil, fmt.Errorf("worker %d reads %d ports, want 2", worker, len(own))
-		}
-	}
-	return ports, nil
-}
-
-// saturate runs all sources at once and at full speed, each on its CPU, and returns their sum.
-func (st *stream) saturate(ctx context.Context, cpus []int, d time.Duration) (sum sample, err error) {
-	runs := make([]sample, len(cpus))
-	errs := make([]error, len(cpus))
-	var running sync.WaitGroup
+	// The time includes both readings, so that a delay of this thread cannot raise the rate.
 	began := time.Now()
-	for i, cpu := range cpus {
-		running.Go(func() {
-			errs[i] = onCPU(cpu, func() (err error) {
-				runs[i], err = sendFor(ctx, st.sources[i], st.sinks[i], d)
-				return err
-			})
-		})
+	before, err := p.delivered()
+	err = errors.Join(err, sleep(ctx, d))
+	// On a busy machine the forwarder may not have run yet.
+	after, countErr := p.waitForCount(ctx, before+1, p.delivered)
+	rate := float64(after-before) / time.Since(began).Seconds()
+	if err := errors.Join(err, countErr, p.mirror.Stop()); err != nil {
+		return result{}, fmt.Errorf("count the frames in the loop: %w", err)
 	}
-	running.Wait()
-	sum.elapsed = time.Since(began)
-	for _, run := range runs {
-		sum.offered += run.offered
-		sum.delivered += run.delivered
+	sent := uint64(p.size * loopFrames)
+	collected, err := p.waitForCount(ctx, sent, p.mirror.Collected)
+	if collected > sent {
+		err = fmt.Errorf("%d are duplicates", collected-sent)
 	}
-	return sum, errors.Join(errs...)
-}
-
-// sendFor runs a source, and counts the frames that reach the sink meanwhile. On a busy machine the agent may get no
-// CPU time in that period, so sendFor continues until a frame has arrived.
-func sendFor(ctx context.Context, source gen.Source, sink *gen.Sink, d time.Duration) (s sample, err error) {
-	before, err := sink.Counts()
 	if err != nil {
-		return s, err
+		return result{}, fmt.Errorf("collect the %d frames of the loop: %w", sent, err)
 	}
-	for began := time.Now(); s.delivered == 0; {
-		if waitedEnough(ctx, began, 0) {
-			return s, errNothingArrived
-		}
-		sent, err := source.Run(ctx, gen.Load{Duration: d})
-		if err != nil {
-			return s, err
-		}
-		after, err := sink.Counts()
-		if err != nil {
-			return s, err
-		}
-		s.offered += sent.Frames
-		s.delivered = after.Frames - before.Frames
-	}
-	return s, nil
+	return result{value: rate}, nil
 }

@@ -3,30 +3,53 @@
 package bench
 
 import (
+	"errors"
+	"slices"
 	"testing"
 	"time"
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab/testnet"
+	"picot.dev/picot/xsk/xsktest"
 )
 
-func TestWorkersAreMeasuredAsFarAsTheCPUsSuffice(t *testing.T) {
+const shortRun = 50 * time.Millisecond
+
+// connectPods returns connected pods, which are removed when the test ends.
+func connectPods(t *testing.T, c connection) *podPair {
+	t.Helper()
 	testkit.RequireRoot(t)
-	cpus, err := allowedCPUs()
-	testkit.Must(t, err)
-	if len(cpus) < 2 {
-		t.Skip("the benchmarks need two CPUs")
+	testkit.RequireTool(t, "ip", "ping")
+	s := &session{report: &Report{}, pins: testnet.BPFFS(t), agentArgs: []string{"--max-ports=16"}}
+	if c.driver == afXDP {
+		xsktest.RequireSafeKernel(t)
+		s.Binary = testkit.Program(t, "picot")
 	}
-	s := &session{
-		Config: Config{Binary: testkit.Program(t, "picot"), Workers: []int{1, 3, 2}, Pairs: 1, Duration: 50 * time.Millisecond},
-		report: &Report{}, pins: testnet.BPFFS(t), agentArgs: []string{"--max-ports=8"},
-	}
-	// Two CPUs stand for four, because the test checks no rate.
-	testkit.Must(t, s.addWorkerRows(t.Context(), []int{cpus[0], cpus[1], cpus[0], cpus[1]}))
-	for i, measured := range []bool{true, false, true} {
-		row := s.report.Rows[i]
-		if (row.Figure.Median > 0) != measured || (row.Outcome == Skipped) == measured {
-			t.Errorf("got %+v, want it measured: %t", row, measured)
+	p := &podPair{connection: c}
+	t.Cleanup(func() { testkit.Must(t, p.close()) })
+	testkit.Must(t, p.connect(t.Context(), s))
+	return p
+}
+
+func TestWorkersGoUpToTheNumberOfCPUs(t *testing.T) {
+	for cpus, want := range map[int][]int{2: {1, 2}, 6: {1, 2, 4, 6}, 96: {1, 2, 4, 8, 16, 32, 64}} {
+		if got := workerNumbers(cpus); !slices.Equal(got, want) {
+			t.Errorf("%d CPUs: got %v, want %v", cpus, got, want)
 		}
+	}
+}
+
+func TestRunFailsIfFramesLeaveTheLoop(t *testing.T) {
+	p := connectPods(t, connection{driver: afXDP, workers: 2, size: loopPods})
+	for _, pattern := range []traffic{loopAmongAll, loopInPairs} {
+		_, err := p.measure(t.Context(), pattern, shortRun)
+		testkit.Must(t, err)
+	}
+
+	// One pod now swallows its frames, while those of three pairs still circulate.
+	testkit.Must(t, script(p.pods[3], "ip link set v3 type bridge_slave hairpin off"))
+	p.lostAfter = shortRun
+	if _, err := p.measure(t.Context(), loopInPairs, shortRun); !errors.Is(err, errFramesLost) {
+		t.Errorf("got the error %v, want %v", err, errFramesLost)
 	}
 }
