@@ -170,7 +170,7 @@ func TestFramesOfEveryLengthPassEveryWayAndAreCounted(t *testing.T) {
 
 // starve reserves all chunks of a shard until undo is called.
 func starve(s *pool.Shard) (undo func()) {
-	hog := s.NewQuota(pool.Socket{PacketChunks: xsk.DefaultChunksPerShard})
+	hog := s.NewQuota(pool.Socket{ID: 1 << 20, PacketChunks: xsk.DefaultChunksPerShard})
 	_ = hog.Join()
 	s.Rebalance(fullShard)
 	return hog.Leave

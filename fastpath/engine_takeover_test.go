@@ -169,7 +169,7 @@ func TestTakeoverCarriesEveryFrameOn(t *testing.T) {
 			t.Errorf("%d workers: the first half of the long frame is still held: %+v", workers, c)
 		}
 		up.Release(false)
-		testkit.Until(t, "completions", func() bool { return e.Audit().TX == 0 })
+		testkit.Until(t, "completions", func() bool { return e.Frames().Handoff == 0 && e.Audit().TX == 0 })
 		if c := e.Audit(); c.Total() != e.chunks() || c.Batch != 0 || c.Handoff != 0 {
 			t.Errorf("%d workers: %+v of %d frames", workers, c, e.chunks())
 		}

@@ -35,7 +35,7 @@ const (
 	anyXDP      = anyXDPPort | xdpUplink // these have rings, so sock.xs is set
 	anyUplink   = xdpUplink | udpUplink | udpLane
 	anyPort     = ^anyUplink
-	anyBorrower = packetFanout | toXDPPort | toPacketPort // these borrow chunks from their worker's shard for UDP
+	anyBorrower = packetFanout | toXDPPort | toPacketPort // these borrow chunks from the shard of their worker's udpUplink
 )
 
 // is reports whether k has one of the kinds.
@@ -55,7 +55,7 @@ type sock struct {
 	slot      int // the socket's index in Engine.slots
 	shard     *pool.Shard
 	quota     pool.Quota
-	sameShard []*sock // the sockets of the same shard, including this one
+	sameShard []*sock // the sockets with a slot in the same shard, including this one; nil without a slot
 	// port is the index at which a worker's array of counters holds the counters of the socket's
 	// device. For a workload port, it is also the port's index in the forwarding tables.
 	port int
