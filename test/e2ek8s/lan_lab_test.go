@@ -26,6 +26,8 @@ const (
 	lanPrefix6 = "fd00:1::"
 	// unservedMAC gets no lease from the LAN's router.
 	unservedMAC = "02:00:00:00:09:99"
+	// unroutedMAC gets no router option, but classless routes if it asks for them.
+	unroutedMAC = "02:00:00:00:09:98"
 	dnsmasqArgs = "--no-daemon --conf-file=/dev/null --port=0 --leasefile-ro --log-dhcp --interface=eth0 --no-ping"
 )
 
@@ -78,6 +80,7 @@ func newLANLab(t *testing.T, control bool) *lanLab {
 	l.router = l.host("router", 254)
 	l.laptop = l.host("laptop", 20)
 	serve(l.Cluster, l.router, "dnsmasq", strings.Fields(dnsmasqArgs+" --dhcp-range=198.18.0.100,198.18.0.149 --dhcp-sequential-ip"+
+		" --dhcp-host="+unroutedMAC+",set:x --dhcp-option=tag:x,3 --dhcp-option=tag:x,121,10.7.0.0/24,0.0.0.0,0.0.0.0/0,10.7.0.1"+
 		" --dhcp-host="+unservedMAC+",ignore --dhcp-range=::,constructor:eth0,ra-only --ra-param=*,4,1800")...)
 	return l
 }

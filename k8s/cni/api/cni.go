@@ -29,6 +29,10 @@ const (
 	// PathAttach is the request that creates the endpoints for Request.Attachments and waits until they are
 	// ready.
 	PathAttach = "/cni/attach"
+	// PathPlanDHCP and PathAttachDHCP replace those two requests for an interface that leases its address
+	// afterwards. An older agent would ignore a new field, but it refuses these paths.
+	PathPlanDHCP   = "/cni/plan-dhcp"
+	PathAttachDHCP = "/cni/attach-dhcp"
 	// PathDetach is the request that deletes the endpoints of the attachment whose ID is Request.ID.
 	PathDetach = "/cni/detach"
 	// PathCheck is the request that returns the [Attachment]s with the ID in Request.ID. It fails unless all

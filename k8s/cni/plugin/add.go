@@ -114,7 +114,11 @@ func (c *call) plan(given netlink.Link) (all []cniapi.Attachment, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = c.ask(context.Background(), cniapi.PathPlan, &r, &all)
+	path := cniapi.PathPlan
+	if c.usesDHCP() {
+		path = cniapi.PathPlanDHCP
+	}
+	err = c.ask(context.Background(), path, &r, &all)
 	return all, err
 }
 
@@ -130,7 +134,7 @@ func (c *call) describe(result *current.Result, a *cniapi.Attachment) {
 	for _, p := range a.Addresses {
 		ip := &current.IPConfig{Interface: current.Int(inPod), Address: ipNet(p)}
 		for _, g := range nextHops(a) {
-			if c.IsDefaultGateway && g.Is4() == p.Addr().Is4() {
+			if (c.IsDefaultGateway || c.usesDHCP()) && g.Is4() == p.Addr().Is4() {
 				ip.Gateway = g.AsSlice()
 			}
 		}

@@ -28,9 +28,11 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) error {
 	for _, step := range []func() error{
 		s.runIPAMPlugin,
 		s.checkPlan,
+		s.prepareLease,
 		s.prepareRouter,
 		s.createDevices,
 		s.createEndpoints,
+		s.acquireLease,
 		s.configureInterfaces,
 	} {
 		if err := step(); err != nil {
@@ -84,10 +86,10 @@ func (s *setup) readPlan() (err error) {
 	return nil
 }
 
-// runIPAMPlugin gets the addresses from the configuration's IPAM plugin, if it has one.
-func (s *setup) runIPAMPlugin() (err error) {
+// runIPAMPlugin gets the addresses from the configuration's IPAM plugin, if it has one other than dhcp.
+func (s *setup) runIPAMPlugin() error {
 	d, _ := s.delegate() // previousResult has reported its error
-	if d == nil {
+	if d == nil || s.usesDHCP() {
 		return nil
 	}
 	if len(s.attachments[0].Addresses) > 0 {
@@ -95,14 +97,21 @@ func (s *setup) runIPAMPlugin() (err error) {
 			wellknown.NetworksAnnotation, s.Name))
 	}
 	s.onFailure(func() error { return ipam.ExecDel(d.plugin, d.stdin) })
-	s.ipamRoutes, err = d.assign(&s.attachments[0], s.result)
-	return err
+	assigned, err := ipam.ExecAdd(d.plugin, d.stdin)
+	if err != nil {
+		return err
+	}
+	s.ipamRoutes, err = assign(&s.attachments[0], assigned, s.result)
+	if err != nil {
+		return invalid(fmt.Errorf("IPAM plugin %s: %w", d.plugin, err))
+	}
+	return nil
 }
 
 // checkPlan refuses attachments that cannot work in this pod, before any device is created.
 func (s *setup) checkPlan() error {
 	for _, a := range s.attachments {
-		if a.DefaultRoute && len(a.Gateways) == 0 {
+		if a.DefaultRoute && len(a.Gateways) == 0 && !s.usesDHCP() {
 			remedy := "set spec.gateway"
 			if a.External {
 				remedy = "add a default route to spec.routes"
@@ -168,7 +177,11 @@ func (s *setup) createDevice(a *cniapi.Attachment) error {
 // createEndpoints has the agent create the endpoints, and waits until they are ready. The answer has their addresses.
 func (s *setup) createEndpoints() error {
 	ctx := context.Background()
-	if err := s.ask(ctx, cniapi.PathAttach, &cniapi.Request{Attachments: s.attachments}, &s.attachments); err != nil {
+	path := cniapi.PathAttach
+	if s.usesDHCP() {
+		path = cniapi.PathAttachDHCP
+	}
+	if err := s.ask(ctx, path, &cniapi.Request{Attachments: s.attachments}, &s.attachments); err != nil {
 		return err // the agent has deleted the endpoints of this request itself
 	}
 	s.onFailure(func() error { return s.ask(ctx, cniapi.PathDetach, &cniapi.Request{}, nil) })
@@ -216,7 +229,7 @@ func (s *setup) allRoutes(a *cniapi.Attachment) ([]*types.Route, error) {
 func (s *setup) configureInterface(a *cniapi.Attachment, routes []*types.Route) error {
 	switch {
 	case !s.forGuest:
-		return configure(s.netns, a, routes)
+		return s.configure(s.netns, a, routes)
 	case s.tap() && a.Tap.ShowAddresses:
 		return showAddresses(s.netns, a)
 	}

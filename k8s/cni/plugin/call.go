@@ -70,6 +70,11 @@ func (c *config) validate() error {
 // invalid converts err to the CNI error for an invalid network configuration.
 func invalid(err error) error { return types.NewError(types.ErrInvalidNetworkConfig, err.Error(), "") }
 
+// retryLater returns the CNI error that asks the container runtime to try again later.
+func retryLater(format string, args ...any) error {
+	return types.NewError(types.ErrTryAgainLater, fmt.Sprintf(format, args...), "")
+}
+
 // podArgs are the values that the container runtimes of Kubernetes pass in CNI_ARGS.
 type podArgs struct {
 	types.CommonArgs

@@ -9,8 +9,11 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
+	current "github.com/containernetworking/cni/pkg/types/100"
+	"github.com/containernetworking/cni/pkg/version"
 	"github.com/containernetworking/plugins/pkg/ipam"
 	"github.com/containernetworking/plugins/pkg/netlinksafe"
 	"github.com/containernetworking/plugins/pkg/ns"
@@ -42,10 +45,8 @@ func check(args *skel.CmdArgs) error {
 	if len(all) == 0 && c.Network != "" {
 		return types.NewError(types.ErrUnknownContainer, "the pod has no NetworkEndpoint in Network "+c.Network, "")
 	}
-	if d, _ := c.delegate(); d != nil {
-		if err := ipam.ExecCheck(d.plugin, d.stdin); err != nil {
-			return err
-		}
+	if err := c.checkIPAM(all); err != nil {
+		return err
 	}
 	node, err := netlinksafe.LinkList()
 	if err != nil {
@@ -81,6 +82,35 @@ func check(args *skel.CmdArgs) error {
 		}
 		return nil
 	})
+}
+
+// checkIPAM runs CHECK of the IPAM plugin, if there is one. The agent does not know a leased address, so checkIPAM
+// copies that from the result of ADD to the attachment.
+func (c *call) checkIPAM(all []cniapi.Attachment) error {
+	d, _ := c.delegate()
+	if d == nil {
+		return nil
+	}
+	if !c.usesDHCP() {
+		return ipam.ExecCheck(d.plugin, d.stdin)
+	}
+	result, err := c.resultOfAdd()
+	if err != nil {
+		return err
+	}
+	if len(result.IPs) > 0 {
+		all[0].Addresses = []netip.Prefix{prefixOf(&result.IPs[0].Address)}
+	}
+	return c.askDaemon(invoke.DelegateCheck)
+}
+
+// resultOfAdd returns the result that the runtime has stored for the pod. It is empty if the runtime passes none.
+func (c *call) resultOfAdd() (*current.Result, error) {
+	conf := c.PluginConf // ParsePrevResult changes its argument
+	if err := version.ParsePrevResult(&conf); err != nil || conf.PrevResult == nil {
+		return &current.Result{}, err
+	}
+	return current.NewResultFromResult(conf.PrevResult)
 }
 
 // podEndOf returns the pod's end of the veth pair whose end on the node has the given name, or nil if there

@@ -46,6 +46,9 @@ func (c *call) detach() error {
 			return nil
 		}
 	}
+	if c.usesDHCP() {
+		c.releaseLease()
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	if err := c.ask(ctx, cniapi.PathDetach, &cniapi.Request{}, nil); err != nil {
@@ -60,7 +63,7 @@ func (c *call) detach() error {
 	}
 	// Skip the IPAM plugin if its configuration is invalid, because ADD cannot have allocated an address with
 	// that configuration.
-	if d, _ := c.delegate(); d != nil {
+	if d, _ := c.delegate(); d != nil && !c.usesDHCP() {
 		err = errors.Join(err, ipam.ExecDel(d.plugin, d.stdin))
 	}
 	return asCNI(err)
@@ -89,7 +92,7 @@ func gc(args *skel.CmdArgs) error {
 		fmt.Fprintln(os.Stderr, "picot: the NetworkEndpoints of ended pods are deleted later:", err)
 	}
 	err = c.release(func(id string) bool { return strings.HasPrefix(id, r.ID) && !slices.Contains(r.Valid, id) })
-	if d, _ := c.delegate(); d != nil {
+	if d, _ := c.delegate(); d != nil && !c.usesDHCP() { // the plugin dhcp has no GC
 		err = errors.Join(err, invoke.DelegateGC(context.Background(), d.plugin, d.stdin, nil))
 	}
 	return errors.Join(asCNI(err), c.runPrimary("GC"))

@@ -99,7 +99,7 @@ func sysctl(device, key, value string) error {
 }
 
 // configure sets the pod's addresses and routes, and announces the addresses.
-func configure(netns ns.NetNS, a *cniapi.Attachment, routes []*types.Route) error {
+func (c *config) configure(netns ns.NetNS, a *cniapi.Attachment, routes []*types.Route) error {
 	return netns.Do(func(ns.NetNS) error {
 		l, err := netlinksafe.LinkByName(a.Interface)
 		if err != nil {
@@ -121,7 +121,7 @@ func configure(netns ns.NetNS, a *cniapi.Attachment, routes []*types.Route) erro
 				return fmt.Errorf("add address %s to %s in the pod: %w", p, a.Interface, err)
 			}
 		}
-		if err := addRoutes(l, a, routes); err != nil {
+		if err := c.addRoutes(l, a, routes); err != nil {
 			return err
 		}
 		if !a.Launcher { // its guest's routes are among the LeaseRoutes

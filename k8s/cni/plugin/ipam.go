@@ -12,7 +12,6 @@ import (
 
 	"github.com/containernetworking/cni/pkg/types"
 	current "github.com/containernetworking/cni/pkg/types/100"
-	"github.com/containernetworking/plugins/pkg/ipam"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
@@ -26,6 +25,8 @@ func ipamFields(plugin string) []string {
 		return []string{"type", "ranges", "subnet", "rangeStart", "rangeEnd", "gateway", "routes"}
 	case "static":
 		return []string{"type", "addresses", "routes", "dns"}
+	case "dhcp":
+		return []string{"type", "request", "provide", "priority"}
 	}
 	return nil
 }
@@ -45,7 +46,7 @@ func (c *call) delegate() (*delegate, error) {
 	plugin, _ := c.IPAM["type"].(string)
 	allowed := ipamFields(plugin)
 	if allowed == nil {
-		return nil, fmt.Errorf(`invalid ipam.type %q: want "host-local" or "static", or remove ipam, and picot allocates the addresses`, plugin)
+		return nil, fmt.Errorf(`invalid ipam.type %q: want "host-local", "static" or "dhcp", or remove ipam, and picot allocates the addresses`, plugin)
 	}
 	for _, field := range slices.Sorted(maps.Keys(c.IPAM)) {
 		if !slices.Contains(allowed, field) {
@@ -67,19 +68,14 @@ func (c *call) delegate() (*delegate, error) {
 	return &delegate{plugin, stdin}, err
 }
 
-// assign runs the IPAM plugin, stores the assigned addresses in the attachment, and returns the plugin's
-// routes.
-func (d *delegate) assign(a *cniapi.Attachment, result *current.Result) ([]*types.Route, error) {
-	r, err := ipam.ExecAdd(d.plugin, d.stdin)
-	if err != nil {
-		return nil, err
-	}
+// assign checks the answer r of an IPAM plugin, stores its addresses in the attachment, and returns its routes.
+func assign(a *cniapi.Attachment, r types.Result, result *current.Result) ([]*types.Route, error) {
 	assigned, err := current.NewResultFromResult(r)
 	if err != nil {
 		return nil, err
 	}
 	if err := checkAssigned(a, assigned); err != nil {
-		return nil, invalid(fmt.Errorf("IPAM plugin %s: %w", d.plugin, err))
+		return nil, err
 	}
 	// With an IPAM plugin, the pod gets its gateways and routes from that plugin, not from the Network.
 	a.Assigned = true

@@ -9,8 +9,6 @@ import (
 	"slices"
 
 	"github.com/containernetworking/cni/pkg/types"
-	current "github.com/containernetworking/cni/pkg/types/100"
-	"github.com/containernetworking/cni/pkg/version"
 	"github.com/containernetworking/plugins/pkg/netlinksafe"
 	"github.com/containernetworking/plugins/pkg/ns"
 	"github.com/vishvananda/netlink"
@@ -55,10 +53,7 @@ func (c *call) checkNetworkRoutes() error {
 	if c.Network == "" || c.RawPrevResult == nil {
 		return nil
 	}
-	if err := version.ParsePrevResult(&c.PluginConf); err != nil {
-		return err
-	}
-	result, err := current.NewResultFromResult(c.PrevResult)
+	result, err := c.resultOfAdd()
 	if err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 			netns, err := ns.GetNS(pod.Path())
 			testkit.Must(t, err)
 			defer netns.Close()
-			testkit.Must(t, configure(netns, &a, new(call).routes(&a)))
+			testkit.Must(t, new(config).configure(netns, &a, new(call).routes(&a)))
 			if a.MultusDefaultRoute {
 				pod.IP(t, "route add default via 10.0.0.1")
 				pod.IP(t, "route add default via fd00::1")

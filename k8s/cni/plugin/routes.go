@@ -115,7 +115,7 @@ func checkPrimary(a *cniapi.Attachment) error {
 
 // addRoutes adds routes through an interface that already has its addresses. Call it in the pod's network
 // namespace.
-func addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) error {
+func (c *config) addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) error {
 	before, err := podRoutes()
 	if err != nil {
 		return err
@@ -123,7 +123,8 @@ func addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) erro
 	for _, r := range routes {
 		dst := prefixOf(&r.Dst)
 		all := []netip.Prefix{dst}
-		if dst.Bits() == 0 && !a.Launcher && slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst }) {
+		ranksByMetric := a.Launcher || (c.usesDHCP() && r.Priority > 0)
+		if dst.Bits() == 0 && !ranksByMetric && slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst }) {
 			lower, upper := hostroutes.Halves(dst)
 			all = append(all, lower, upper)
 		}
@@ -131,7 +132,9 @@ func addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) erro
 			route := netlink.Route{LinkIndex: l.Attrs().Index, Dst: new(ipNet(p)), Gw: r.GW, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority}
 			gw, _ := netip.AddrFromSlice(r.GW)
 			route.Flags = onLink(a, gw.Unmap())
-			if a.Launcher && !gw.IsValid() {
+			// A DHCP server names the next hop 0.0.0.0 for a destination on the link (RFC 3442).
+			if (a.Launcher && !gw.IsValid()) || r.GW.IsUnspecified() {
+				route.Gw, route.Flags = nil, 0
 				route.Scope = netlink.SCOPE_LINK // a later route may have its next hop there
 			}
 			if err := addWithFreeMetric(route); err != nil {

@@ -5,6 +5,7 @@ package server
 import (
 	"context"
 	"errors"
+	"net/netip"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -17,6 +18,11 @@ import (
 // Once all endpoints are ready, it returns the attachments with their addresses. If one endpoint fails,
 // attach deletes all of them.
 func (s *Server) attach(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachment, error) {
+	return (&podSetup{server: s, request: r}).run(ctx)
+}
+
+func (p *podSetup) run(ctx context.Context) ([]cniapi.Attachment, error) {
+	s, r := p.server, p.request
 	defer s.records.adding(r.Pod)()
 	if err := s.checkRoom(r); err != nil {
 		return nil, err
@@ -29,7 +35,7 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) ([]cniapi.Attach
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 
-	p := &podSetup{server: s, request: r, releaseSlot: releaseSlot}
+	p.releaseSlot = releaseSlot
 	if err := p.readPod(ctx); err != nil {
 		return nil, err
 	}
@@ -51,6 +57,7 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) ([]cniapi.Attach
 type podSetup struct {
 	server      *Server
 	request     *cniapi.Request
+	usesDHCP    bool // the pod leases an IPv4 address once its port is open
 	releaseSlot func()
 	objects     *podObjects
 	namespace   *metav1.ObjectMeta
@@ -144,11 +151,17 @@ func (p *podSetup) complete(_ context.Context, n *newInterface) error {
 		setAskedLengths(a.Addresses, n.asked.Addresses)
 	}
 	isGuest := a.Guest || p.objects.vm != nil
-	if a.External && !isGuest && len(a.Addresses) == 0 {
+	spec, addresses := n.endpoint.Spec, a.Addresses
+	if p.usesDHCP {
+		// The lease is not known yet, but its address family is enough to choose the routes.
+		addresses = []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0)}
+		spec.Addresses = specAddresses(addresses)
+	}
+	if a.External && !isGuest && len(addresses) == 0 {
 		s.warnOfNoAddress(p.objects.pod, &network, a)
 	}
-	a.NetworkRoutes = networkRoutes(&network, &n.endpoint.Spec)
-	a.GroupRoutes = groupRoutes(&network, a.Addresses)
+	a.NetworkRoutes = networkRoutes(&network, &spec)
+	a.GroupRoutes = groupRoutes(&network, addresses)
 	x := s.newRecord(n.endpoint, a.Interface)
 	x.PlainSLAAC = a.SLAAC && !isGuest
 	_, x.Static = p.objects.pod.Annotations[mirrorAnnotation]

@@ -75,7 +75,10 @@ func (s *Server) warnOfNoAddress(pod *metav1.ObjectMeta, n *model.Network, a *cn
 	remedy := "ask an administrator for spec.prefixes and spec.allocation.ranges in the Network"
 	if usesAnyLANAddress(pod, n) {
 		remedy = `ask for a free address of the LAN, like "ips": ["192.168.1.53/24"], or ` + remedy
+		if n.DHCP.ServerInNetwork {
+			remedy = `use a NetworkAttachmentDefinition with "ipam": {"type": "dhcp"}, or ` + remedy
+		}
 	}
 	s.o.Events.Pod(&corev1.Pod{ObjectMeta: *pod}, true, string(finding.NoAddress), fmt.Sprintf(
-		"interface %s gets no address from Network %s, and picot runs no DHCP client for pods: %s", a.Interface, n.Name, remedy))
+		"interface %s gets no address from Network %s: %s", a.Interface, n.Name, remedy))
 }

@@ -106,6 +106,8 @@ func (s *Server) Handle(mux *http.ServeMux) {
 	handle(mux, cniapi.PathAsks, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.asks(ctx, r) })
 	handle(mux, cniapi.PathPlan, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.plan(ctx, r) })
 	handle(mux, cniapi.PathAttach, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.attach(ctx, r) })
+	handle(mux, cniapi.PathPlanDHCP, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.planDHCP(ctx, r) })
+	handle(mux, cniapi.PathAttachDHCP, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.attachDHCP(ctx, r) })
 	handle(mux, cniapi.PathDetach, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.detach(ctx, r) })
 	handle(mux, cniapi.PathCheck, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.check(ctx, r) })
 	handle(mux, cniapi.PathGC, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.collect(ctx, r) })

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containernetworking/cni/pkg/invoke"
+	"github.com/containernetworking/cni/pkg/types"
+)
+
+// The IPAM plugin dhcp asks its daemon on the node, which runs a DHCP client on the pod's interface. So unlike the
+// other IPAM plugins, it needs an open port. The endpoint does not list the leased address: the agent learns it
+// like that of a guest, so a lease gives the pod no further right.
+
+const (
+	// leaseTimeout is how long a pod waits for a lease. The daemon would try for longer than a runtime waits.
+	leaseTimeout = 30 * time.Second
+	// releaseDelay gives the agent time to forward a DHCPRELEASE. No server answers that message.
+	releaseDelay = 100 * time.Millisecond
+)
+
+func (c *config) usesDHCP() bool { return c.IPAM["type"] == "dhcp" }
+
+// prepareLease refuses a pod that cannot get a lease, before any device or endpoint is created.
+func (s *setup) prepareLease() error {
+	switch {
+	case !s.usesDHCP():
+		return nil
+	case s.forGuest:
+		return invalid(fmt.Errorf("ipam type dhcp is not for a guest, which runs its own DHCP client: remove ipam from the network configuration %s", s.Name))
+	case len(s.RuntimeConfig.IPs) > 0:
+		return invalid(fmt.Errorf("the pod asks for ips, but a DHCP server chooses its address: remove ips, or ipam from the network configuration %s", s.Name))
+	}
+	// The plugin has no STATUS. A DEL without a lease changes nothing, and shows whether the daemon answers.
+	return s.askDaemon(invoke.DelegateDel)
+}
+
+// acquireLease gets the address and the routes from a DHCP server. After a timeout the daemon keeps trying, but on
+// a deleted interface. If it has just got a lease, the DEL that follows each failed ADD ends the renewals.
+func (s *setup) acquireLease() error {
+	if !s.usesDHCP() {
+		return nil
+	}
+	s.onFailure(func() error {
+		s.releaseLease()
+		return nil
+	})
+	ctx, cancel := context.WithTimeout(context.Background(), leaseTimeout)
+	defer cancel()
+	d, _ := s.delegate() // previousResult has reported its error
+	lease, err := invoke.DelegateAdd(ctx, d.plugin, d.stdin, &childExec{})
+	if err != nil && (ctx.Err() != nil || strings.Contains(err.Error(), "no more tries")) {
+		return retryLater("no DHCP server gave %s a lease in Network %s: check that the server runs and has a free address, and read the Events in kubectl describe pnet %[2]s", s.IfName, s.Network)
+	}
+	if err != nil {
+		return daemonError(ctx, err)
+	}
+	return s.acceptLease(lease)
+}
+
+// acceptLease checks a lease, which any host on the link may have sent, and stores its address and routes.
+func (s *setup) acceptLease(lease types.Result) (err error) {
+	a := &s.attachments[0]
+	s.ipamRoutes, err = assign(a, lease, s.result)
+	if err != nil {
+		return retryLater("use the DHCP lease: %v: correct the DHCP server or the Network", err)
+	}
+	if len(a.Addresses) != 1 || !a.Addresses[0].Addr().IsGlobalUnicast() {
+		return retryLater("the DHCP lease %v is not a unicast address: correct the DHCP server", a.Addresses)
+	}
+	if a.DefaultRoute {
+		if len(a.Gateways) == 0 {
+			return retryLater("the DHCP lease names no router: set one in the DHCP server, or remove isDefaultGateway")
+		}
+		// call.routes adds the default route.
+		s.ipamRoutes = slices.DeleteFunc(s.ipamRoutes, func(r *types.Route) bool { return prefixOf(&r.Dst).Bits() == 0 })
+	}
+	priority, _ := s.IPAM["priority"].(int64)
+	for _, r := range s.ipamRoutes {
+		r.Priority = int(priority) // older daemons ignore the field
+	}
+	return nil
+}
+
+// releaseLease ends the pod's lease. Call it while the port is open. It only warns of a failure, because a pod must
+// always be able to end.
+func (c *call) releaseLease() {
+	if err := c.askDaemon(invoke.DelegateDel); err != nil {
+		fmt.Fprintln(os.Stderr, "picot: if the pod has a DHCP lease, it stays until it expires:", err)
+		return
+	}
+	time.Sleep(releaseDelay)
+}
+
+// askDaemon runs DEL or CHECK of the plugin dhcp, for at most detachTimeout. The daemon may never answer.
+func (c *call) askDaemon(command func(context.Context, string, []byte, invoke.Exec) error) error {
+	d, err := c.delegate()
+	if err != nil {
+		return invalid(err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), detachTimeout)
+	defer cancel()
+	if err := command(ctx, d.plugin, d.stdin, &childExec{}); err != nil {
+		return daemonError(ctx, err)
+	}
+	return nil
+}
+
+// daemonError adds the remedy to an error of the plugin dhcp, whose errors differ only in their text.
+func daemonError(ctx context.Context, err error) error {
+	switch {
+	case strings.HasPrefix(err.Error(), "failed to find plugin"):
+		return retryLater("this node lacks the CNI plugin dhcp: install the reference CNI plugins, and start their DHCP daemon")
+	case ctx.Err() != nil, strings.HasPrefix(err.Error(), "error dialing DHCP daemon"):
+		return retryLater(`no DHCP daemon answers at /run/cni/dhcp.sock on this node: run the CNI plugin as "dhcp daemon", as the systemd unit cni-dhcp does`)
+	}
+	return retryLater("IPAM plugin dhcp: %v: check the network configuration, and the log of the node's DHCP daemon", err)
+}
