@@ -37,7 +37,10 @@ func (p *podPair) createAnsweringBridge(ctx context.Context) error {
 	for i := range p.pods {
 		port, err := h.LinkByName(portName(i))
 		if err == nil {
-			err = errors.Join(h.LinkSetBrProxyArpWiFi(port, true), h.NeighSet(staticNeighbour(port.Attrs().MasterIndex, i)))
+			// The bridge answers only for a MAC in its FDB, where a learned entry would expire.
+			mac := portMAC(i)
+			fdb := &netlink.Neigh{LinkIndex: port.Attrs().Index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_MASTER, State: netlink.NUD_NOARP, HardwareAddr: mac[:]}
+			err = errors.Join(h.LinkSetBrProxyArpWiFi(port, true), h.NeighSet(fdb), h.NeighSet(staticNeighbour(port.Attrs().MasterIndex, i)))
 		}
 		if err != nil {
 			return fmt.Errorf("make the bridge answer for %s: %w", portName(i), err)
@@ -93,6 +96,9 @@ func (p *podPair) ask(ctx context.Context, d time.Duration) (result, error) {
 	after, err := p.waitForCount(ctx, before+want, p.delivered)
 	if err != nil {
 		return result{}, fmt.Errorf("wait for the answers to %d ARP requests: %w", requests, err)
+	}
+	if after-before > want {
+		return result{}, fmt.Errorf("%w: the pods got %d frames for %d ARP requests, want %d", errWrongPath, after-before, requests, want)
 	}
 	cpu += p.forwardingTime()
 	return result{value: 1e6 * cpu.Seconds() / float64(requests), frames: float64(after-before) / float64(requests)}, nil

@@ -4,7 +4,6 @@ package bench
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 
 	"picot.dev/picot/internal/testkit"
@@ -14,22 +13,25 @@ func TestOnlyThePlainBridgeFloodsARPRequests(t *testing.T) {
 	for driver, want := range map[string]float64{afXDP: 1, answeringBridge: 1, bridge: 4} {
 		t.Run(driver, func(t *testing.T) {
 			p := connectPods(t, connection{driver: driver, size: 4})
-			// A new bridge also sends a few IGMP reports.
-			testkit.Eventually(t, "the pods get only the frames of the requests", func() error {
-				r, err := p.measure(t.Context(), arpRequests, shortRun)
-				testkit.Must(t, err)
-				if r.frames != want {
-					return fmt.Errorf("%v frames for each request, want %v", r.frames, want)
-				}
-				return nil
-			})
+			r, err := p.measure(t.Context(), arpRequests, shortRun)
+			testkit.Must(t, err)
+			if r.frames != want {
+				t.Errorf("%v frames for each request, want %v", r.frames, want)
+			}
 		})
+	}
+}
+
+func TestFloodedARPRequestsFailTheRun(t *testing.T) {
+	p := connectPods(t, connection{driver: bridge, size: 4})
+	p.driver = answeringBridge
+	if _, err := p.ask(t.Context(), shortRun); !errors.Is(err, errWrongPath) {
+		t.Errorf("got the error %v, want %v", err, errWrongPath)
 	}
 }
 
 func TestUnansweredARPRequestsFailTheRun(t *testing.T) {
 	p := connectPods(t, connection{driver: bridge, size: 4})
-	testkit.Must(t, script(p.nodes[0].host, "ip link set br0 type bridge mcast_snooping 0"))
 	for _, pod := range p.pods {
 		testkit.Must(t, pod.Sysctl("net.ipv4.conf.all.arp_ignore=8"))
 	}

@@ -165,7 +165,7 @@ func Run(ctx context.Context, c Config) (report *Report, err error) {
 		Config: c, report: &Report{Machine: machine(), Pairs: c.Pairs, Run: c.Duration.String()}, idlePorts: 500, livePorts: 100,
 		upgrades: 10, upgradeRate: 220_000,
 	}
-	s.pins, err = os.MkdirTemp("", "picot-bench-")
+	s.pins, err = os.MkdirTemp("", dirPrefix())
 	if err != nil {
 		return nil, fmt.Errorf("directory for pins: %w", err)
 	}

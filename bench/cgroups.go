@@ -41,7 +41,7 @@ func newCgroups(names ...string) (cgroups, error) {
 		c.home += string(own[1])
 	}
 	for _, name := range names {
-		dir, err := os.MkdirTemp(root, "picot-bench-"+name+"-")
+		dir, err := os.MkdirTemp(root, dirPrefix()+name+"-")
 		if err != nil {
 			return cgroups{}, errors.Join(fmt.Errorf("create a cgroup in %s: %w", root, errors.Unwrap(err)), c.remove())
 		}
@@ -50,12 +50,19 @@ func newCgroups(names ...string) (cgroups, error) {
 		if path := filepath.Join(dir, file); exists(path) {
 			err = os.WriteFile(path, []byte(weight), 0)
 		}
+		// Below a container's root, which has processes itself, a cgroup of version 2 can take none.
+		if kind, readErr := os.ReadFile(filepath.Join(dir, "cgroup.type")); readErr == nil && string(kind) != "domain\n" {
+			err = fmt.Errorf("new cgroups in %s can hold no processes: run outside a container", root)
+		}
 		if err != nil {
 			return cgroups{}, errors.Join(err, c.remove())
 		}
 	}
 	return c, nil
 }
+
+// dirPrefix begins the names of this process's cgroups and temporary directories.
+func dirPrefix() string { return fmt.Sprintf("picot-bench-%d-", os.Getpid()) }
 
 func exists(path string) bool {
 	_, err := os.Stat(path)
@@ -97,5 +104,10 @@ func (p *podPair) asFirstPod(send func() (result, error)) (result, error) {
 		return result{}, err
 	}
 	r, err := send()
-	return r, errors.Join(err, moveProcess(os.Getpid(), p.cgroups.home))
+	moveErr := moveProcess(os.Getpid(), p.cgroups.home)
+	if moveErr != nil && !exists(p.cgroups.home) { // systemd removes a scope once it is empty.
+		root := filepath.Dir(p.cgroups.dirs["pod0"])
+		moveErr = moveProcess(os.Getpid(), root)
+	}
+	return r, errors.Join(err, moveErr)
 }

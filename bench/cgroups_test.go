@@ -57,13 +57,17 @@ func TestInterruptedRunLeavesNothingBehind(t *testing.T) {
 	c.Pairs = 1
 	home := cgroupsOf(t, os.Getpid())
 	ctx, interrupt := context.WithCancel(t.Context())
-	defer interrupt()
 	before := leftovers()
 	done := make(chan error, 1)
 	go func() {
 		_, err := Run(ctx, c)
 		done <- err
+		close(done)
 	}()
+	t.Cleanup(func() {
+		interrupt()
+		<-done
+	})
 	testkit.Eventually(t, "the benchmark sends from the first pod's cgroup", func() error {
 		if got := cgroupsOf(t, os.Getpid()); !strings.Contains(got, "-pod0-") && len(done) == 0 {
 			return errors.New(got)
@@ -82,10 +86,10 @@ func TestInterruptedRunLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// leftovers returns the temporary directories and the cgroups of benchmarks.
+// leftovers returns the temporary directories and the cgroups of this process's benchmarks.
 func leftovers() (dirs []string) {
 	for _, parent := range []string{os.TempDir(), "/sys/fs/cgroup", "/sys/fs/cgroup/cpu"} {
-		found, _ := filepath.Glob(parent + "/picot-bench-*") // The pattern is valid.
+		found, _ := filepath.Glob(filepath.Join(parent, dirPrefix()+"*")) // The pattern is valid.
 		dirs = append(dirs, found...)
 	}
 	return dirs

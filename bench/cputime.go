@@ -58,9 +58,8 @@ func coreTime() time.Duration {
 // benchmark's devices.
 func receivingThreads() string { return "napi/" + uniquePrefix() }
 
-// kernelThreads returns the /proc directories of the kernel threads whose names begin with one of the
-// prefixes.
-func kernelThreads(prefixes ...string) (dirs []string) {
+// kernelThreads returns the /proc directories of the kernel threads whose names begin with prefix.
+func kernelThreads(prefix string) (dirs []string) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil
@@ -74,10 +73,8 @@ func kernelThreads(prefixes ...string) (dirs []string) {
 		if err != nil {
 			continue
 		}
-		for _, p := range prefixes {
-			if strings.HasPrefix(string(comm), p) {
-				dirs = append(dirs, dir)
-			}
+		if strings.HasPrefix(string(comm), prefix) {
+			dirs = append(dirs, dir)
 		}
 	}
 	return dirs

@@ -56,7 +56,7 @@ func newLiveAgent(s *session, ports int, args ...string) (a *liveAgent, err erro
 			return a, err
 		}
 	}
-	a.dir, err = os.MkdirTemp("", "picot-bench-agent-")
+	a.dir, err = os.MkdirTemp("", dirPrefix()+"agent-")
 	if err != nil {
 		return a, err
 	}

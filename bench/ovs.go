@@ -81,7 +81,7 @@ func (o *ovs) vsctl(args ...string) (string, error) {
 
 // start starts the daemons with the given settings of other_config.
 func (o *ovs) start(settings ...string) (err error) {
-	o.dir, err = os.MkdirTemp("", "picot-bench-ovs-")
+	o.dir, err = os.MkdirTemp("", dirPrefix()+"ovs-")
 	if err != nil {
 		return err
 	}
@@ -197,7 +197,7 @@ func (p *podPair) startPollingOVS(s *session) error {
 	}
 	for i := range p.pods {
 		if err := o.addPort("br0", portName(i), i+1, "type=afxdp", ovsPortTuning); err != nil {
-			return err
+			return fmt.Errorf("%w: %w", errNoOVS, err)
 		}
 		flow := fmt.Sprintf("dl_dst=%s,actions=output:%d", portMAC(i), i+1)
 		if err := runIn(o.host, o.program("ovs-ofctl"), "add-flow", "unix:"+filepath.Join(o.dir, "br0.mgmt"), flow); err != nil {

@@ -282,8 +282,13 @@ func (p *podPair) addPort(i int, pod *netns.Namespace) error {
 
 // createBridges connects the pods by a Linux bridge on each node, and two nodes by VXLAN.
 func (p *podPair) createBridges(context.Context) (err error) {
+	snooping := 1
+	if p.size > 0 { // The node's own IGMP and IPv6 frames would count as delivered.
+		snooping = 0
+		err = p.nodes[0].host.Sysctl("net.ipv6.conf.all.disable_ipv6=1")
+	}
 	for i, a := range p.nodes {
-		err = errors.Join(err, script(a.host, "ip link add br0 up type bridge"))
+		err = errors.Join(err, script(a.host, "ip link add br0 type bridge mcast_snooping %d; ip link set br0 up", snooping))
 		if p.transport == byVXLAN {
 			err = errors.Join(err, script(a.host, "ip link add vx0 up master br0 type vxlan id 1 dstport 4789 remote fd00:99::%d dev up0", 2-i))
 		}

@@ -148,15 +148,35 @@ func podBenchmark(name, about string) Benchmark {
 			firstLine("/proc/sys/net/ipv4/tcp_congestion_control"), uplinkMTU)
 		s.setup("MTU of the pods: %d with the transport udp, %d with VXLAN, %d with wireguard-go, otherwise %d",
 			connection{transport: byUDP}.mtu(), connection{transport: byVXLAN}.mtu(), connection{transport: byWireGuard}.mtu(), connection{}.mtu())
-		results, err := s.runTrials(ctx, rows)
-		if err != nil {
-			return err
-		}
-		for _, c := range rows {
-			s.addComparison(name, c, results[c.ours.run()], results[c.peer.run()])
-		}
-		return nil
+		return s.measureRows(ctx, name, rows)
 	}}
+}
+
+// measureRows adds the rows to the report. Only setups with the same number of pods exist at the same time.
+func (s *session) measureRows(ctx context.Context, benchmark string, rows []comparison) error {
+	bySize := map[int]map[trial][]result{}
+	noOVS := map[int]error{}
+	for _, c := range rows {
+		size := c.ours.size
+		if bySize[size] == nil {
+			group := slices.DeleteFunc(slices.Clone(rows), func(c comparison) bool { return c.ours.size != size })
+			results, err := s.runTrials(ctx, group)
+			if errors.Is(err, errNoOVS) && ctx.Err() == nil {
+				noOVS[size] = err
+				results, err = s.runTrials(ctx, slices.DeleteFunc(group, func(c comparison) bool { return c.peer.driver == ovsXDP }))
+			}
+			if err != nil {
+				return err
+			}
+			bySize[size] = results
+		}
+		if err := noOVS[size]; err != nil && c.peer.driver == ovsXDP {
+			s.add(skipped(benchmark, c.name(), strings.ReplaceAll(err.Error(), "\n", " ")))
+			continue
+		}
+		s.addComparison(benchmark, c, bySize[size][c.ours.run()], bySize[size][c.peer.run()])
+	}
+	return nil
 }
 
 // whySkipped returns the reason why a comparison cannot run, or "" if it can.
@@ -218,7 +238,7 @@ func (s *session) runTrials(ctx context.Context, rows []comparison) (results map
 	}
 	results = map[trial][]result{}
 	rounds := s.Pairs
-	if trials[0].workers > 0 {
+	if len(trials) > 0 && trials[0].workers > 0 {
 		rounds *= loopRounds
 		s.setup("workers: the pods return each 64-byte frame, and %d circulate for each pod; %d pairs of runs of half the duration", loopFrames, rounds)
 	}

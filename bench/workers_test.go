@@ -3,8 +3,9 @@
 package bench
 
 import (
-	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -49,7 +50,13 @@ func TestRunFailsIfFramesLeaveTheLoop(t *testing.T) {
 	// One pod now swallows its frames, while those of three pairs still circulate.
 	testkit.Must(t, script(p.pods[3], "ip link set v3 type bridge_slave hairpin off"))
 	p.lostAfter = shortRun
-	if _, err := p.measure(t.Context(), loopInPairs, shortRun); !errors.Is(err, errFramesLost) {
-		t.Errorf("got the error %v, want %v", err, errFramesLost)
-	}
+	// An agent that gets no CPU fails a run too, but with another count.
+	want := fmt.Sprintf("frames of the loop: %d %v", 2*loopFrames, errFramesLost)
+	testkit.Eventually(t, "a run misses exactly the frames of one pair", func() error {
+		_, err := p.measure(t.Context(), loopInPairs, shortRun)
+		if got := fmt.Sprint(err); !strings.HasSuffix(got, want) {
+			return fmt.Errorf("got the error %q, want %q", got, want)
+		}
+		return nil
+	})
 }
