@@ -647,6 +647,9 @@ spec:
     - jsonPath: .spec.addresses
       name: Addresses
       type: string
+    - jsonPath: .status.learnedAddresses
+      name: Learned
+      type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -1121,6 +1124,26 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              learnedAddresses:
+                description: >-
+                  learnedAddresses are up to four addresses that picot has learned from the workload's
+                  traffic, such as a lease from another DHCP server. IPv4 comes first. Link-local addresses
+                  and those in the spec are left out. The workload chooses them, so do not base access on them.
+                items:
+                  description: >-
+                    IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                    written as IPv4, not IPv4-mapped.
+                  maxLength: 39
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                    rule: isIP(self)
+                  - message: 'want the address of one host: not unspecified, loopback,
+                      multicast or broadcast'
+                    rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                maxItems: 4
+                type: array
+                x-kubernetes-list-type: atomic
               port:
                 description: >-
                   port is the device that the agent has attached for the endpoint. It is unset while there

@@ -21,15 +21,16 @@
 //	an endpoint of the same VM holds it    wait, and claim it when the guest arrives (migration.go)
 //	the workload's labels change           update the FDBEntry: 1 write
 //	its port joins or leaves a group       update the FDBEntry: 1 write (groups.go)
+//	its learned Neighbors change           list a few in the status, at a limited rate (addresses.go)
 //	a prefix is removed from the Network   delete the Neighbors in it; set the condition Conflict
 //	an endpoint is deleted                 delete the bindings, then the finalizer: 2 + n writes
 //	it has spec.reservation                the same, but keep the bindings as reserved (k8s/ipam)
 //	a running pod's endpoint is deleted    keep the bindings for the object that replaces it
 //	                                       (see source.Source.Keep)
 //
-// Static decides from the cache of k8s/source and stores only the arrivals of guests. A restarted agent
-// finds its bindings by managing node and endpoint UID, so it can continue after a crash between any two
-// writes.
+// Static decides from the cache of k8s/source and stores only the arrivals of guests and the pace of its writes.
+// A restarted agent finds its bindings by managing node and endpoint UID, so it can continue after a crash
+// between any two writes.
 //
 // # Learned bindings
 //

@@ -29,6 +29,9 @@ func (p *Static) endpoint(key model.EndpointKey) writer.Op {
 	if !ok || p.migratesFrom(&e) == nil {
 		p.forgetArrival(key)
 	}
+	if !ok {
+		p.forgetListing(key)
+	}
 	// Write nothing for an endpoint that no longer exists, or that was deleted while its pod still runs. In
 	// the latter case k8s/cni/server recreates the endpoint.
 	if !ok || e.Missing || (e.Deleting && e.Kept) {
@@ -42,7 +45,10 @@ func (p *Static) endpoint(key model.EndpointKey) writer.Op {
 	if e.Entitled() && known && !e.Finalized() {
 		return finalizers(k, &e, append(slices.Clone(e.Finalizers), v1alpha1.EndpointFinalizer))
 	}
-	return p.status(k, &e)
+	if op := p.status(k, &e); op.Verb != writer.None {
+		return op
+	}
+	return p.listAddresses(k, &e)
 }
 
 // release returns the write that removes an endpoint's finalizer, once its port is closed and its bindings

@@ -28,9 +28,8 @@ func (p *Static) SetGroups(k model.Key, segment uint32, g model.Groups) {
 		delete(p.groups, k)
 	}
 	p.mu.Unlock()
-	// Workloads cause these writes, so they must not delay those of a starting pod.
-	if o := source.BindingObject(k); segment != 0 && !p.o.Queue.Enqueue(o, writer.Learned) {
-		p.enqueue(o)
+	if segment != 0 {
+		p.enqueueForWorkload(source.BindingObject(k))
 	}
 }
 

@@ -4,6 +4,7 @@ package bindings
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -43,6 +45,7 @@ type rig struct {
 	full    bool   // whether the queue for writes of learned bindings is full
 	reports []string
 	results []model.Result
+	admit   func(patch []byte) ([]byte, error) // if set, changes or refuses the agent's patches
 }
 
 func inRig(t *testing.T, before []apisim.Object, test func(*rig)) {
@@ -58,7 +61,7 @@ func inRig(t *testing.T, before []apisim.Object, test func(*rig)) {
 		testkit.Must(t, err)
 		r.api, err = client.New(r.Link().Config())
 		testkit.Must(t, err)
-		w := writer.New[source.Object](writer.Options{API: api})
+		w := writer.New[source.Object](writer.Options{API: admission{api, r}})
 		from := source.New(source.Options{Client: api, Node: "n1", Feedback: r.feedback})
 		r.static = NewStatic(StaticOptions{Source: from, Node: "n1", Port: r.port, Queue: w,
 			Closed: func(model.EndpointKey) (closed bool) {
@@ -129,6 +132,26 @@ func (q learnedQueue) Enqueue(k source.Object, c writer.Class) bool {
 	q.r.report("class", c)
 	return !q.r.full && q.Queue.Enqueue(k, c)
 }
+
+// admission passes the agent's patches through rig.admit.
+type admission struct {
+	writer.API
+	r *rig
+}
+
+func (a admission) Patch(ctx context.Context, at client.Resource, name, subresource string, patch []byte, out runtime.Object) (err error) {
+	a.r.locked(func() {
+		if a.r.admit != nil {
+			patch, err = a.r.admit(patch)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return a.API.Patch(ctx, at, name, subresource, patch, out)
+}
+
+func (r *rig) admitWith(f func(patch []byte) ([]byte, error)) { r.locked(func() { r.admit = f }) }
 
 func (r *rig) patch(resource, name, patch string) {
 	r.t.Helper()

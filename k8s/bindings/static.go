@@ -44,6 +44,8 @@ type Static struct {
 	arrivals map[model.EndpointKey]arrival
 	// groups holds the arguments of SetGroups by FDBEntry. It is guarded by mu.
 	groups map[model.Key]portGroups
+	// listings holds the state of the endpoints that have had learned addresses. It is guarded by mu.
+	listings map[model.EndpointKey]*listing
 }
 
 // NewStatic returns a [Static] that follows o.Source: after each change, it queues the API objects that may
@@ -55,12 +57,19 @@ func NewStatic(o StaticOptions) *Static {
 	if o.Closed == nil {
 		o.Closed = func(model.EndpointKey) bool { return true }
 	}
-	p := &Static{o: o, arrivals: map[model.EndpointKey]arrival{}, groups: map[model.Key]portGroups{}}
+	p := &Static{o: o, arrivals: map[model.EndpointKey]arrival{}, groups: map[model.Key]portGroups{}, listings: map[model.EndpointKey]*listing{}}
 	o.Source.OnChange(p.Changed)
 	return p
 }
 
 func (p *Static) enqueue(k source.Object) { p.o.Queue.Enqueue(k, writer.Static) }
+
+// enqueueForWorkload queues a write that a workload has caused, and that must not delay those of a starting pod.
+func (p *Static) enqueueForWorkload(k source.Object) {
+	if !p.o.Queue.Enqueue(k, writer.Learned) {
+		p.enqueue(k)
+	}
+}
 
 // Changed is called when the API object k has changed. It queues every binding and endpoint that may need a
 // write as a result.
@@ -70,6 +79,8 @@ func (p *Static) Changed(k source.Object) {
 		for _, k := range p.o.Source.EndpointsOf(k.Name) {
 			p.enqueue(k)
 		}
+	case k.Kind == source.KindLearned:
+		p.enqueueForWorkload(source.EndpointObject(k.Endpoint))
 	case k.Name != "":
 		p.enqueue(k)
 	case k.Kind == v1alpha1.KindNetworkEndpoint:

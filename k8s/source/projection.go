@@ -24,6 +24,8 @@ type projection struct {
 	fdb       *table
 	neighbors *table
 	own       map[string]map[model.Key]bool // the static bindings that this node manages, by endpoint UID
+	// learned holds the results of Source.Learned, by endpoint UID.
+	learned map[string]map[model.Key]LearnedAddress
 	// refused holds the invalid bindings. A binding of this node that becomes valid again stays in
 	// the map until its condition Ready=False has been removed.
 	refused map[model.Ref]*refusedRow
@@ -39,6 +41,7 @@ func newProjection(self string) *projection {
 		self:    self,
 		specs:   map[string]*networkSpec{},
 		own:     map[string]map[model.Key]bool{},
+		learned: map[string]map[model.Key]LearnedAddress{},
 		refused: map[model.Ref]*refusedRow{},
 		unseen:  map[model.Key]write{},
 	}

@@ -150,7 +150,7 @@ func (t *table) regressed(list []*record, rv uint64) bool {
 // change calls the function edit, which may modify the cached binding k, and informs the Resolver.
 // It appends the binding to keys if this node may have to write it to the API server. That is the case if a
 // local endpoint asks for the binding's MAC or address. It is also the case if this node manages the binding,
-// before or after the edit.
+// before or after the edit. It also appends each endpoint that gains or loses a learned address.
 func (t *table) change(keys []Object, k model.Key, edit func()) []Object {
 	p := t.p
 	r := t.get(k)
@@ -160,7 +160,9 @@ func (t *table) change(keys []Object, k model.Key, edit func()) []Object {
 	claimed := p.ChangeBinding(k, edit)
 
 	r = t.get(k)
-	if now := bindingOrReservation(k, r); p.feedback != nil && now != old {
+	now := bindingOrReservation(k, r)
+	keys = append(keys, p.indexLearned(k, old, now)...)
+	if p.feedback != nil && now != old {
 		t.notifyStored(k, old, now, epochOf(r) > epoch)
 	}
 	concerns = (r != nil && p.indexOwn(k, r.value, true)) || concerns

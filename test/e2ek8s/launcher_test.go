@@ -5,6 +5,7 @@ package e2ek8s
 import (
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -217,6 +218,8 @@ func TestLaunchersMigrateTheirGuest(t *testing.T) {
 		wantOnlyReady(c, target.PodName+".net1", source.PodName+".net1")
 		wantReason(c, source.PodName+".net1", "Migrated")
 		c.Eventually("the learned address to follow", func() error { return target.owns("10.0.0.200") })
+		waitLearnedColumn(c, target.PodName+".net1", netip.MustParseAddr("10.0.0.200"))
+		waitLearnedColumn(c, source.PodName+".net1")
 		testkit.Must(t, source.Check(source.List, source.Sandbox), target.Check(target.List, target.Sandbox))
 		earlier, source = append(earlier, source.Member), target
 	}

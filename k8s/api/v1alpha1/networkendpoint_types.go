@@ -26,6 +26,7 @@ import (
 // +kubebuilder:printcolumn:name="Node/Owner",type=string,JSONPath=`.spec['nodeName','reservedFor']`
 // +kubebuilder:printcolumn:name="MAC",type=string,JSONPath=`.spec.mac`
 // +kubebuilder:printcolumn:name="Addresses",type=string,JSONPath=`.spec.addresses`
+// +kubebuilder:printcolumn:name="Learned",type=string,JSONPath=`.status.learnedAddresses`
 // +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,priority=1
@@ -312,6 +313,14 @@ type NetworkEndpointStatus struct {
 	// +listMapKey=type
 	// +optional
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
+
+	// learnedAddresses are up to four addresses that picot has learned from the workload's
+	// traffic, such as a lease from another DHCP server. IPv4 comes first. Link-local addresses
+	// and those in the spec are left out. The workload chooses them, so do not base access on them.
+	// +kubebuilder:validation:MaxItems=4
+	// +listType=atomic
+	// +optional
+	LearnedAddresses []IPAddress `json:"learnedAddresses,omitempty"`
 
 	// port is the device that the agent has attached for the endpoint. It is unset while there
 	// is none.
