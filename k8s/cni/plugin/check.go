@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
 	current "github.com/containernetworking/cni/pkg/types/100"
@@ -101,7 +100,7 @@ func (c *call) checkIPAM(all []cniapi.Attachment) error {
 	if len(result.IPs) > 0 {
 		all[0].Addresses = []netip.Prefix{prefixOf(&result.IPs[0].Address)}
 	}
-	return c.askDaemon(invoke.DelegateCheck)
+	return nil // the CHECK of the plugin dhcp would take a new lease if its daemon has restarted
 }
 
 // resultOfAdd returns the result that the runtime has stored for the pod. It is empty if the runtime passes none.

@@ -27,6 +27,23 @@ const (
 
 func (c *config) usesDHCP() bool { return c.IPAM["type"] == "dhcp" }
 
+// checkProvided limits the options in ipam.provide to those that only describe the pod. With others, such as the client
+// identifier, a tenant could make the daemon take or release the lease of another host.
+func checkProvided(provide any) error {
+	allowed := []any{"host-name", "user-class", "vendor-class-identifier"}
+	options, _ := provide.([]any) // the plugin itself refuses other types
+	for _, option := range options {
+		fields, _ := option.(map[string]any)
+		for name, value := range fields {
+			// The daemon ignores the case of a field's name.
+			if strings.EqualFold(name, "option") && !slices.Contains(allowed, value) {
+				return fmt.Errorf("the option %v is not allowed in ipam.provide: use only %v", value, allowed)
+			}
+		}
+	}
+	return nil
+}
+
 // prepareLease refuses a pod that cannot get a lease, before any device or endpoint is created.
 func (s *setup) prepareLease() error {
 	switch {
@@ -98,7 +115,7 @@ func (c *call) releaseLease() {
 	time.Sleep(releaseDelay)
 }
 
-// askDaemon runs DEL or CHECK of the plugin dhcp, for at most detachTimeout. The daemon may never answer.
+// askDaemon runs a command of the plugin dhcp, for at most detachTimeout. The daemon may never answer.
 func (c *call) askDaemon(command func(context.Context, string, []byte, invoke.Exec) error) error {
 	d, err := c.delegate()
 	if err != nil {

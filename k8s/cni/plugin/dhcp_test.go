@@ -81,3 +81,20 @@ func TestMissingPluginAndStuckDaemonHaveARemedy(t *testing.T) {
 		})
 	}
 }
+
+func TestTenantProvidesOnlyOptionsThatDescribeThePod(t *testing.T) {
+	for fields, allowed := range map[string]bool{
+		`"option": "host-name", "fromArg": "K8S_POD_NAME"`: true,
+		`"option": "dhcp-client-identifier", "value": "a"`: false,
+		`"option": "61"`:                        false,
+		`"option": ["61"]`:                      false,
+		`"option": "host-name", "OPTION": "61"`: false,
+	} {
+		config := `{"network": "lan", "ipam": {"type": "dhcp", "provide": [{"option": "user-class"}, {` + fields + `}]}}`
+		c, err := parse(&skel.CmdArgs{StdinData: []byte(config)})
+		testkit.Must(t, err)
+		if _, err := c.delegate(); (err == nil) != allowed {
+			t.Errorf("%s: got the error %v, want it allowed: %v", fields, err, allowed)
+		}
+	}
+}

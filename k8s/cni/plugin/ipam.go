@@ -53,6 +53,9 @@ func (c *call) delegate() (*delegate, error) {
 			return nil, fmt.Errorf("ipam.%s is not allowed: use only %v", field, allowed)
 		}
 	}
+	if err := checkProvided(c.IPAM["provide"]); err != nil {
+		return nil, err
+	}
 	if !cniapi.IsNetworkName(c.Network) {
 		return nil, fmt.Errorf(`invalid network %q: ipam needs "network" with the name of a Network`, c.Network)
 	}
