@@ -23,7 +23,7 @@ EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
 .PHONY: help build build-release build-amd64 build-arm64 image lab-programs chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s clean apiserver ovn
 .PHONY: kind cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
-.PHONY: helm kubectl cni-plugins test-kind check-macos test-race test-race-short test-kernels-short
+.PHONY: helm kubectl cni-plugins test-kind check-macos test-race test-race-short test-kernels-short release-check clean-tree
 
 .DEFAULT_GOAL := help
 help:
@@ -94,6 +94,34 @@ downloads:
 	@test/lab/vm/kernel 6.12 >/dev/null
 	@test/lab/cluster/fetch-containerd >/dev/null
 	@$(MAKE) -s ovn
+
+# Says whether this commit can be released (CONTRIBUTING.md). A step that passes leaves its row in a file, so another run
+# on the same commit continues after it.
+COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
+CHECKED = bin/release-check/$(COMMIT)
+STEPS = ci demo demo-k8s demo-gateway test-cluster test-kernels-short release chaos chaos-bridge
+STEP_ci = .ci/run
+STEP_release = make release VERSION=$(shell awk '/^.. [0-9]+\.[0-9]+\.[0-9]+$$/ { print $$2; exit }' CHANGELOG.md) && make test-release
+STEP_chaos = make chaos SCHEDULES=10
+STEP_chaos-bridge = make chaos-bridge SCHEDULES=10
+release-check: clean-tree
+	@for step in $(STEPS); do $(MAKE) -s $(CHECKED)/$$step.ok && cat $(CHECKED)/$$step.ok || exit; done
+	@echo "Commit $(COMMIT) can be released."
+
+# The steps inherit no flags of this make. They could shorten a step, or change the tag of its image.
+$(CHECKED)/%.ok: STEP = $(or $(STEP_$*),make $*)
+$(CHECKED)/%.ok:
+	mkdir -p $(@D)
+	began=$$(date +%s); \
+	row() { printf '%6s %5d s  %s\n' $$1 $$(($$(date +%s) - began)) '$(STEP)'; }; \
+	if env -u MAKEFLAGS -u VERSION sh -c '$(STEP) && make -s clean-tree COMMIT=$(COMMIT)' >$(@D)/$*.log 2>&1; \
+	then row ok >$@; \
+	else row FAILED; echo "Its output is in $(@D)/$*.log."; exit 1; \
+	fi
+
+clean-tree:
+	@test "$$(git rev-parse --short HEAD && git status --porcelain || echo none)" = '$(COMMIT)' || \
+		{ echo "the files differ from commit $(COMMIT): commit or remove the changes that git status lists" >&2; exit 1; }
 
 # Everything for a release page, in bin/release. The targets that follow make its parts.
 release:
