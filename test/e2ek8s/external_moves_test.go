@@ -3,7 +3,10 @@
 package e2ek8s
 
 import (
+	"fmt"
 	"net"
+	"net/netip"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +14,7 @@ import (
 	current "github.com/containernetworking/cni/pkg/types/100"
 
 	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/kubelab"
@@ -41,6 +45,24 @@ func wantNoForgeryCounted(c *kubelab.Cluster) {
 			}
 		}
 	}
+}
+
+// waitLearnedColumn waits until "kubectl get nep" shows exactly the given learned addresses for an endpoint.
+func waitLearnedColumn(c *kubelab.Cluster, endpoint string, addresses ...netip.Addr) {
+	c.T.Helper()
+	var want any // an empty cell is nil
+	if len(addresses) > 0 {
+		want = strings.ReplaceAll(fmt.Sprintf("%q", addresses), " ", ",")
+	}
+	c.Eventually(fmt.Sprint(endpoint, " to show ", addresses), func() error {
+		rows := c.Server.Table(c.T, v1alpha1.ResourceNetworkEndpoints)
+		for _, row := range rows {
+			if row["Name"] == endpoint && row["Learned"] == want {
+				return nil
+			}
+		}
+		return fmt.Errorf("the rows are %v", rows)
+	})
 }
 
 // startVM creates and starts a VM, and returns the metadata of its pods.
@@ -155,6 +177,7 @@ func TestMembersFollowAnAddressFromAGuestToTheLAN(t *testing.T) {
 	addresses := pair(100)
 	changeAddresses(l.Cluster, l.far, "add", addresses...)
 	waitAnswers(l.Cluster, "in the guest", l.near, addresses...)
+	waitLearnedColumn(l.Cluster, l.far.Name, addresses...)
 	changeAddresses(l.Cluster, l.far, "delete", addresses...)
 	changeAddresses(l.Cluster, physical, "add", addresses...)
 	h := kubelab.Host{MAC: kubelab.ParsedMAC(physical.MAC), V4: addresses[0], V6: addresses[1]}
@@ -164,6 +187,7 @@ func TestMembersFollowAnAddressFromAGuestToTheLAN(t *testing.T) {
 	for _, a := range addresses {
 		waitOutput(l.Cluster, l.near.Host, "ip neigh show "+a.String(), true, physical.MAC)
 	}
+	waitLearnedColumn(l.Cluster, l.far.Name)
 }
 
 // The Network is that of examples/vm-on-lan.yaml, and the DHCP server is dnsmasq.
@@ -188,6 +212,17 @@ func TestQEMUGuestWithALeaseOfTheLANMigrates(t *testing.T) {
 		})
 	})
 	defer conn.Close()
+	var slaac netip.Addr // dhcpcd does not derive it from the MAC
+	c.Eventually("the guest's IPv6 address", func() error {
+		settings, err := converse(l.laptop.Do, "tcp", leased+":8", "")
+		if err != nil {
+			return err
+		}
+		slaac, err = netip.ParseAddr(regexp.MustCompile("fd00:1::?[0-9a-f][0-9a-f:]+").FindString(settings))
+		return err
+	})
+	l.finds(l.laptop, slaac)
+	waitLearnedColumn(c, "first.net1", lanAddress(100), slaac)
 
 	for _, n := range []*lab.Node{c.N2, c.N1} {
 		var longest time.Duration
@@ -204,7 +239,16 @@ func TestQEMUGuestWithALeaseOfTheLANMigrates(t *testing.T) {
 		testkit.Must(t, stop(), echo())
 		waitOutput(c, l.sw.Host, "bridge fdb show br br0", true, guest.mac+" dev "+n.RouterIf)
 		t.Logf("to %s: the slowest echo took %v", n.Name, longest.Round(time.Millisecond))
+		waitLearnedColumn(c, guest.PodName+".net1", lanAddress(100), slaac)
 	}
 	wantNoForgeryCounted(c)
 	wantNoAlarm(c)
+
+	t.Log("the guest gives its address up, and a host of the LAN takes it")
+	l.Sh(l.router, "ip -4 address flush eth0") // or the guest would lease its address again at once
+	_, err := converse(l.laptop.Do, "tcp", net.JoinHostPort(slaac.String(), "9"), "/ip -4 address flush eth0; exit\n")
+	testkit.Must(t, err)
+	// The host keeps sending ARP requests, because dhcpcd may announce the address once more after it is gone.
+	serve(c, l.host("heir", 100), "busybox", "arping", "-b", "-I", "eth0", lanAddress(20).String())
+	waitLearnedColumn(c, guest.PodName+".net1", slaac)
 }
