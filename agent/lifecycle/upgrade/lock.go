@@ -15,7 +15,9 @@ import (
 // lockPins locks the node's pin directory until the returned file is closed, so that two agents never fight
 // over the same devices. If another process has the lock, lockPins retries for the duration wait.
 func lockPins(c *Config, wait time.Duration) (*os.File, error) {
-	for until := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
+	// Count the pauses instead of reading the clock, because the other agent cannot exit while the node stalls.
+	const pause = 20 * time.Millisecond
+	for left := wait; ; left -= pause {
 		d, err := tryLock(c.PinDir())
 		switch {
 		case err == nil:
@@ -28,9 +30,10 @@ func lockPins(c *Config, wait time.Duration) (*os.File, error) {
 			}
 		case !errors.Is(err, unix.EWOULDBLOCK):
 			return nil, fmt.Errorf("pin directory: %w", err)
-		case time.Now().After(until):
+		case left <= 0:
 			return nil, fmt.Errorf("%w: it uses the pins in %s: stop it, or give another --node-name or --bpffs", ErrRuns, c.PinDir())
 		}
+		time.Sleep(pause)
 	}
 }
 

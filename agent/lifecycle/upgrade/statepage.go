@@ -115,33 +115,45 @@ func (p *statePage) signal() {
 }
 
 // await waits until the old agent has written its state to the shared memory. It fails after the timeout d,
-// or if the old agent closes the connection. It blocks in poll(2) instead of using Go's network poller, to
-// wake up sooner.
+// or if the old agent closes the connection.
 func (p *statePage) await(writer *net.UnixConn, d time.Duration) error {
-	raw, err := writer.SyscallConn()
-	if err != nil {
-		return err
+	written, err := poll(writer, unix.POLLRDHUP, p.fds[pageWritten], d)
+	switch {
+	case err != nil:
+		return fmt.Errorf("state page: %w", err)
+	case !written:
+		return fmt.Errorf("state page: %w", io.EOF)
 	}
-	var perr error
-	err = raw.Control(func(fd uintptr) {
-		fds := []unix.PollFd{{Fd: int32(p.fds[pageWritten]), Events: unix.POLLIN}, {Fd: int32(fd), Events: unix.POLLRDHUP}}
-		for end := time.Now().Add(d); ; {
-			n, err := unix.Poll(fds, int(max(0, time.Until(end)).Milliseconds()))
-			switch {
-			case errors.Is(err, unix.EINTR):
-				continue
-			case err != nil:
-				perr = fmt.Errorf("state page: %w", err)
-			case fds[0].Revents != 0:
-			case n == 0:
-				perr = fmt.Errorf("state page: nothing written within %v: %w", d, os.ErrDeadlineExceeded)
-			default:
-				perr = fmt.Errorf("state page: %w", io.EOF)
-			}
-			return
+	return nil
+}
+
+// poll waits until conn has one of the events, or until eventfd is readable, and reports the latter. eventfd may
+// be -1. poll blocks in poll(2) instead of using Go's network poller, to wake up sooner.
+//
+// It fails after the timeout d. A stall of this process counts as at most PollInterval, because a hypervisor that
+// pauses the node also keeps the other agent from answering.
+func poll(conn *net.UnixConn, events int16, eventfd int, d time.Duration) (readable bool, err error) {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return false, err
+	}
+	fds := []unix.PollFd{{Fd: int32(eventfd), Events: unix.POLLIN}, {Events: events}}
+	for left := d; left > 0; {
+		began := time.Now()
+		var n int
+		closed := raw.Control(func(fd uintptr) {
+			fds[1].Fd = int32(fd)
+			n, err = unix.Poll(fds, int(PollInterval.Milliseconds()))
+		})
+		if errors.Is(err, unix.EINTR) {
+			err = nil
 		}
-	})
-	return errors.Join(err, perr)
+		if n > 0 || err != nil || closed != nil {
+			return fds[0].Revents != 0, errors.Join(err, closed)
+		}
+		left -= min(time.Since(began), PollInterval)
+	}
+	return false, fmt.Errorf("no answer within %v: %w", d, os.ErrDeadlineExceeded)
 }
 
 func (p *statePage) close() error { return errors.Join(unix.Munmap(p.data), closeFDs(p.fds[:])) }

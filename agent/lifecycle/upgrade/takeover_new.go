@@ -260,7 +260,8 @@ func (a *successor) prepare(t *takeover) (*ready, *statePage, error) {
 
 // switchOver stops the old agent's workers and starts the new ones. It returns how long forwarding paused.
 func (a *successor) switchOver(t *takeover, r *ready, page *statePage) (time.Duration, error) {
-	if err := t.conn.SetDeadline(time.Now().Add(freezeTimeout)); err != nil {
+	// The two short messages always fit into the socket's buffer, so only page.await needs a timeout.
+	if err := t.conn.SetDeadline(time.Time{}); err != nil {
 		return 0, err
 	}
 	pause, err := a.engine.Adopt(&r.Handover, page.data,

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/agent/node"
 	"picot.dev/picot/agent/node/keys"
 	"picot.dev/picot/agent/node/manager"
@@ -307,13 +309,9 @@ func (a *Server) transfer(conn *net.UnixConn) (err error) {
 }
 
 func (a *Server) freeze(conn *net.UnixConn, page *statePage, sockets int) error {
-	if err := conn.SetDeadline(time.Now().Add(freezeTimeout)); err != nil {
-		return err
-	}
 	since := time.Now()
 	resume := a.Engine.Freeze(page.data, page.signal)
-	var done string
-	if err := receiveMessage(conn, &done); err != nil && page.take() {
+	if err := awaitDone(conn); err != nil && page.take() {
 		resume()
 		return fmt.Errorf("forwarding resumed after a pause of %v: %w", time.Since(since), err)
 	}
@@ -323,4 +321,17 @@ func (a *Server) freeze(conn *net.UnixConn, page *statePage, sockets int) error 
 	// Owner.Close. When it closes, the new agent knows that this agent has released everything.
 	a.successor = conn
 	return nil
+}
+
+// awaitDone waits for the message with which the new agent confirms that it forwards.
+func awaitDone(conn *net.UnixConn) error {
+	if _, err := poll(conn, unix.POLLIN, -1, freezeTimeout); err != nil {
+		return err
+	}
+	// The message arrives in one piece. If this deadline passes anyway, the state page's token decides who forwards.
+	if err := conn.SetDeadline(time.Now().Add(PollInterval)); err != nil {
+		return err
+	}
+	var done string
+	return receiveMessage(conn, &done)
 }

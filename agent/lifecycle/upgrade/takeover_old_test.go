@@ -3,7 +3,13 @@
 package upgrade
 
 import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
 	"testing"
+	"time"
 
 	"picot.dev/picot/agent/node"
 	"picot.dev/picot/agent/node/keys"
@@ -55,4 +61,81 @@ func TestWorkersResumeIfTheNewAgentDiesDuringThePause(t *testing.T) {
 	go func() { stopped <- a.Engine.Stop() }()
 	testkit.Until(t, "the workers to run a command", func() bool { return len(stopped) > 0 })
 	testkit.Must(t, <-stopped, page.close())
+}
+
+// A stall of the whole node stops both agents, so neither may blame the other for it.
+func TestStallOfTheNodeUsesUpNoTimeout(t *testing.T) {
+	if os.Getenv("PICOT_STALL_PARENT") != "" {
+		stallParent(t)
+		return
+	}
+	t.Parallel()
+	stall := prepareStall(t)
+	a := newServer(t)
+	testkit.Must(t, a.Engine.Start())
+	h, _ := a.Engine.Offer()
+	page, err := newStatePage(h)
+	testkit.Must(t, err)
+	unwritten, err := newStatePage(h)
+	testkit.Must(t, err)
+	held, err := lockPins(&a.config, 0)
+	testkit.Must(t, err)
+	older, newer := unixPair(t)
+
+	waits := make(chan error, 3)
+	go func() { waits <- a.freeze(older, page, 0) }()
+	go func() { waits <- unwritten.await(newer, freezeTimeout) }()
+	go func() {
+		pins, err := lockPins(&a.config, freezeTimeout)
+		if err == nil {
+			err = pins.Close()
+		}
+		waits <- err
+	}()
+	testkit.Must(t, page.await(newer, testkit.Patience))
+	stall()
+
+	unwritten.signal()
+	testkit.Must(t, sendMessage(newer, "done"), held.Close())
+	for range cap(waits) {
+		err = errors.Join(err, <-waits)
+	}
+	testkit.Must(t, err)
+	testkit.Must(t, a.Engine.Leave(), page.close(), unwritten.close())
+}
+
+// prepareStall starts a child that runs stallParent, because a process cannot resume itself. The returned function
+// stops this process for freezeTimeout.
+func prepareStall(t *testing.T) (stall func()) {
+	child := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$")
+	child.Env = append(os.Environ(), "PICOT_STALL_PARENT=1")
+	in, err := child.StdinPipe()
+	testkit.Must(t, err)
+	out, err := child.StdoutPipe()
+	testkit.Must(t, err, child.Start())
+	t.Cleanup(func() { _ = child.Wait() }) // the end of the test kills the child
+	expect := func(want string) {
+		var got string
+		if _, err := fmt.Fscanln(out, &got); got != want {
+			t.Fatalf("the child printed %q, want %q: %v", got, want, err)
+		}
+	}
+	expect("ready")
+	return func() {
+		testkit.Must(t, in.Close())
+		expect("resumed")
+	}
+}
+
+// stallParent stops the parent process once that has closed the standard input.
+func stallParent(t *testing.T) {
+	parent := os.Getppid()
+	fmt.Println("ready")
+	_, err := io.ReadAll(os.Stdin)
+	testkit.Must(t, err)
+	resume := testkit.Pause(t, parent)
+	time.Sleep(freezeTimeout)
+	resume()
+	time.Sleep(PollInterval) // lets an expired timeout take effect
+	fmt.Println("resumed")
 }
