@@ -4,8 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"slices"
-	"sync"
 	"testing"
 
 	"picot.dev/picot/internal/control/status"
@@ -99,42 +97,4 @@ func testEveryFrameIsAccountedForByItsReason(t *testing.T, options lab.Options) 
 			t.Errorf("lab.Account returned no error for the case %q", what)
 		}
 	}
-}
-
-// Linux can lose a guest's frames while the agent brings the guest's tap up. Such frames do not fail the accounting.
-func TestAccountOfGuestsThatSendWhileTheirPortsOpen(t *testing.T) {
-	t.Parallel()
-	const guests, frames = 6, 200
-	c := newCluster(t, defaults, lab.Routed)
-	n := c.node(lab.NodeOptions{})
-	var vms []*guest
-	for i := range guests {
-		vms = append(vms, virtualize(c, c.pod(n, i+1), 0))
-	}
-	var sender sync.WaitGroup
-	t.Cleanup(sender.Wait)
-	frame := virtioHeader{}.forTap(probes(t, vms[0].Pod, vms[1].Pod, 0)[0])
-	sender.Go(func() {
-		var sent [guests]int
-		for slices.Min(sent[:]) < frames && t.Context().Err() == nil {
-			for i, vm := range vms {
-				if sent[i] == frames {
-					continue
-				}
-				// A tap refuses frames while it is down.
-				if _, err := vm.port.Write(frame); err == nil {
-					sent[i]++
-				}
-			}
-		}
-	})
-	c.must(n.Start(c.ctx))
-	// Only the second WaitReady notes lab.Device.Early. By then the taps have counted all frames of the sender.
-	c.must(n.Agent.WaitReady(c.ctx, guests))
-	sender.Wait()
-	c.must(n.WaitReady(c.ctx, guests))
-	for _, vm := range vms[1:] {
-		c.ping(vm, 1, vms[0].IP4().String())
-	}
-	c.account()
 }

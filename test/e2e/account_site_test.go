@@ -82,6 +82,8 @@ func buildSite(t *testing.T, options lab.Options, o ...lab.NodeOptions) *site {
 
 func (s *site) startAll() {
 	s.t.Helper()
+	unmute := s.mute(s.podsWithAFPacket()...)
+	defer unmute()
 	for _, n := range s.Nodes() {
 		s.must(n.Start(s.ctx))
 	}

@@ -21,6 +21,8 @@ func podsWith(t *testing.T, networkSpec, spec string) (c *cluster, local, pod, r
 	o.Spec = spec
 	pod, err := c.AddPod(o)
 	c.must(err)
+	unmute := c.mute(c.Pods()...) // networkSpec may select af_packet
+	defer unmute()
 	c.must(n.Start(c.ctx))
 	c.must(remote.Node.Start(c.ctx))
 	c.must(n.WaitReady(c.ctx, 2))

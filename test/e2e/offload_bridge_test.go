@@ -43,11 +43,13 @@ func TestOffloadedPacketsArriveAsThroughABridge(t *testing.T) {
 			for _, p := range receivers[:2] {
 				c.on(p.Node, "ethtool -K "+p.Device+" tx off")
 			}
+			unmute := c.mute(c.podsWithAFPacket()...)
 			c.must(n1.Start(c.ctx))
 			c.must(n2.Start(c.ctx))
 			c.must(n1.WaitReady(c.ctx, 4))
 			c.must(n2.WaitReady(c.ctx, 2))
 			awaitSessions(t, n1, n2)
+			unmute()
 			defer c.logDropsOnFailure()
 			c.compareWithBridge(veth, receivers, c.AFPacket())
 			c.compareWithBridge(tap, receivers, true)

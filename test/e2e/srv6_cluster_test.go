@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/vishvananda/netlink"
+
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
@@ -89,6 +91,8 @@ func podOptions(n *lab.Node, number int) lab.PodOptions {
 // start starts all agents, and waits until each is ready with the given number of ports.
 func (c *cluster) start(ports int) {
 	c.t.Helper()
+	unmute := c.mute(c.podsWithAFPacket()...)
+	defer unmute()
 	for _, n := range c.agents() {
 		c.must(n.Start(c.ctx))
 	}
@@ -96,6 +100,33 @@ func (c *cluster) start(ports int) {
 		c.must(n.WaitReady(c.ctx, ports))
 	}
 	awaitSessions(c.t, c.agents()...)
+}
+
+// podsWithAFPacket returns the guests, or all pods if the lab uses the port driver af_packet.
+func (c *cluster) podsWithAFPacket() (pods []*lab.Pod) {
+	for _, p := range c.Pods() {
+		c.must(p.Do(func() error {
+			link, err := netlink.LinkByName(lab.PodDevice) // the test may have deleted the device
+			if err == nil && (c.AFPacket() || link.Type() == "tuntap") {
+				pods = append(pods, p)
+			}
+			return nil
+		}))
+	}
+	return pods
+}
+
+// mute discards all frames that the pods send, until unmute is called. A pod's kernel sends some by itself, but
+// [lab.Account] needs silence while an af_packet port opens.
+func (c *cluster) mute(pods ...*lab.Pod) (unmute func()) {
+	for _, p := range pods {
+		c.on(p, "tc qdisc add dev eth0 root blackhole")
+	}
+	return func() {
+		for _, p := range pods {
+			c.on(p, "tc qdisc del dev eth0 root")
+		}
+	}
 }
 
 // awaitSessions waits until each agent with the UDP transport has a session with every other node.

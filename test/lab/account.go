@@ -35,32 +35,6 @@ type Device struct {
 	// or that the socket refused.
 	XDPPackets, XDPRedirect, RXDrops uint64
 	Veth                             bool
-	// Early is the maximum number of packets that the device of an af_packet port received before the port's
-	// sockets were open. It includes any that the agent had yet to read when [Node.WaitReady] looked.
-	Early uint64
-}
-
-// WaitReady is [Agent.WaitReady], and also notes [Device.Early] of each af_packet port that it sees up for the first
-// time. A packet socket misses packets that arrive while its device comes up, or while it starts a fanout group
-// (packet_notifier and fanout_add in net/packet/af_packet.c). Only the device counts those packets.
-func (n *Node) WaitReady(ctx context.Context, ports int) error {
-	s, err := n.WaitStatus(ctx, func(s status.Status) error { return ready(s, ports) })
-	if err != nil {
-		return err
-	}
-	for _, p := range s.Ports {
-		if p.Driver != status.DriverPacket || !p.Up || len(p.Sockets) == 0 {
-			continue
-		}
-		link, err := n.namespace.Netlink().LinkByName(p.Device)
-		if err != nil {
-			continue // the test has deleted the device
-		}
-		arrived := link.Attrs().Statistics.RxPackets
-		counted := packetsOf(p) + p.Socket.RingFull
-		n.early.LoadOrStore(link.Attrs().Index, arrived-min(arrived, counted))
-	}
-	return nil
 }
 
 // Sample reads the agent's counters, and then the kernel's counters of the same devices.
@@ -103,8 +77,6 @@ func (n *Node) Devices(ctx context.Context, names ...string) (map[string]Device,
 			continue
 		}
 		d := Device{Index: l.Index, RXPackets: l.Stats.RX.Packets, TXPackets: l.Stats.TX.Packets, TXDropped: l.Stats.TX.Dropped}
-		early, _ := n.early.Load(l.Index)
-		d.Early, _ = early.(uint64)
 		all[l.Name] = d
 		if l.Info.Kind == "tun" {
 			continue // a tap has no counters for ethtool
@@ -188,9 +160,13 @@ func rows(s status.Status) []row {
 // with whole packets has the fourth equation and the following ones. There a packet may stand for many frames, and
 // the kernel may cut a packet that picot has sent:
 //
-//	device: received = socket: received + dropped + ring full (+ XDP program: dropped + errors) (+ at most Early)
+//	device: received = socket: received + dropped + ring full (+ XDP program: dropped + errors)
 //	socket: received <= agent: received
 //	agent: sent - merged <= device: sent + dropped; device: sent <= agent: sent
+//
+// The peer of an af_packet port must be silent while the port opens. A packet socket misses the packets that arrive
+// while its device comes up, or while it starts a fanout group (packet_notifier and fanout_add in
+// net/packet/af_packet.c). Only the device counts those packets.
 //
 // Account also checks that the agent has as many frame buffers as before, and that none is in flight. A port
 // or device that is missing in the first sample counts from zero. The caller must take a new first sample
@@ -289,9 +265,7 @@ func packetMismatches(was, now row, wasDevice, device Device) (errs []error) {
 	if was.packets != nil {
 		packets -= *was.packets
 	}
-	counted := packets + refused
-	early := device.Early - wasDevice.Early
-	if n := device.RXPackets - wasDevice.RXPackets; n < counted || n > counted+early || packets > now.RX-was.RX {
+	if n := device.RXPackets - wasDevice.RXPackets; n != packets+refused || packets > now.RX-was.RX {
 		errs = append(errs, fmt.Errorf("the device received %d packets, the socket took %d and refused %d, and the agent counted %d frames",
 			n, packets, refused, now.RX-was.RX))
 	}

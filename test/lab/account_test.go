@@ -66,8 +66,6 @@ func TestAccountSeesEachBreachOfAPacketPort(t *testing.T) {
 		"sound":                    {Device{RXPackets: 9, TXPackets: 3}, ""},
 		"the kernel cut a packet":  {Device{RXPackets: 9, TXPackets: 5}, ""},
 		"lost before the socket":   {Device{RXPackets: 10, TXPackets: 3}, "the device received"},
-		"sent as the port opened":  {Device{RXPackets: 10, TXPackets: 3, Early: 1}, ""},
-		"lost after it opened":     {Device{RXPackets: 11, TXPackets: 3, Early: 1}, "the device received"},
 		"received twice":           {Device{RXPackets: 8, TXPackets: 3}, "the device received"},
 		"lost when sent":           {Device{RXPackets: 9, TXPackets: 2}, "the device sent"},
 		"sent by other than picot": {Device{RXPackets: 9, TXPackets: 6}, "the device sent"},

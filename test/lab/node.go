@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
@@ -79,7 +78,6 @@ type Node struct {
 	attachments []attachment // one for each address family of the underlay
 	server      string       // the host and port of the API server; empty if the lab has none
 	relay       net.Listener // the listener in the node's namespace that relays the agent's connections to the API server
-	early       sync.Map     // Device.Early by interface index
 }
 
 // AddNode creates a node, connects it to the underlay, and adds the routes and the SRv6Node that other nodes
