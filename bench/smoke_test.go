@@ -66,8 +66,8 @@ func smokeRows(t *testing.T, name string, c Config, want ...string) {
 	c.Pairs = 1
 	c.Duration = 50 * time.Millisecond
 	if b[0].Name == "neighbours" {
-		// Only the pings during the streams count, and a busy machine can miss a whole second.
-		c.Duration = 3 * time.Second
+		// Only the pings during the streams count, and a busy machine can stall for three seconds.
+		c.Duration = 4 * time.Second
 	}
 	c.WireGuard = os.Getenv("PICOT_WIREGUARD_GO")
 	s := &session{

@@ -104,6 +104,7 @@ func (c *cluster) bridgeToTap(p *lab.Pod) *testnet.NS {
 // boot gives the guest its first queue and its addresses.
 func (g *guest) boot(c *cluster) {
 	g.port = g.addQueue()
+	c.must(g.WaitLongerForNeighbours())
 	c.on(g, fmt.Sprintf("ip link set eth0 address %s mtu %d up; ip addr add %s/24 dev eth0; ip addr add %s/64 dev eth0 nodad", g.MAC, c.MTU(), g.IP4(), g.IP6()))
 }
 

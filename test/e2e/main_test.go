@@ -85,6 +85,7 @@ func newLab(t *testing.T, o lab.Options) *lab.Lab {
 	testkit.RequireRoot(t)
 	testkit.RequireTime(t)
 	o.AFPacket = o.AFPacket || forceAFPacket
+	o.PatientPods = true
 	o.Picot = picot
 	o.PreviousBuild = os.Getenv("PICOT_PREVIOUS_BUILD")
 	l, err := lab.New(context.Background(), o)

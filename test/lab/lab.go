@@ -35,6 +35,8 @@ type Options struct {
 	AFPacket bool
 	// PlainVeths sets [PodOptions.PlainVeth] for all pods.
 	PlainVeths bool
+	// PatientPods calls [Pod.WaitLongerForNeighbours] for all pods.
+	PatientPods bool
 	// PreviousBuild, if set, is the path of an older picot; see [AgentOptions].
 	PreviousBuild string
 	// API, if set, stores the lab's objects in place of manifest files, and the agents watch that

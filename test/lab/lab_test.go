@@ -23,6 +23,7 @@ func build(t *testing.T) string {
 func newLab(t *testing.T, o Options) *Lab {
 	t.Helper()
 	testkit.RequireRoot(t)
+	o.PatientPods = true
 	l, err := New(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)

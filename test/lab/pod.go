@@ -6,7 +6,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net/netip"
 	"slices"
 	"strings"
@@ -99,6 +101,11 @@ func (p *Pod) build(l *Lab, peer *Host, sysctls ...string) error {
 		netns.End{In: p.namespace, Name: PodDevice, MAC: o.MAC, MTU: o.MTU, Queues: o.Queues, Down: true}); err != nil {
 		return err
 	}
+	if l.options.PatientPods {
+		if err := p.WaitLongerForNeighbours(); err != nil {
+			return err
+		}
+	}
 	var up []string
 	for _, a := range prefixes {
 		nodad := ""
@@ -108,6 +115,17 @@ func (p *Pod) build(l *Lab, peer *Host, sysctls ...string) error {
 		up = append(up, fmt.Sprintf("addr add %s dev %s %s", a, PodDevice, nodad))
 	}
 	return p.ip(append(up, "link set "+PodDevice+" up")...)
+}
+
+// WaitLongerForNeighbours makes the pod's present device ask for a neighbour for five seconds instead of three. The
+// kernel's timer also runs while the agent gets no CPU, and its end fails the pod's first ping or connection.
+func (p *Pod) WaitLongerForNeighbours() error {
+	const setting = ".neigh." + PodDevice + ".mcast_solicit=5"
+	err := p.Sysctl("net.ipv4"+setting, "net.ipv6"+setting)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // a device with an MTU below 1280 has no IPv6
+	}
+	return err
 }
 
 // PlugScript returns commands for the pod's node that give the pod a new veth pair, as docs/guides/operations.md describes.
