@@ -78,6 +78,9 @@ type nodes struct {
 
 	deletedAt    map[string]time.Time // when an SRv6Node was deleted whose Node still existed
 	trustedSince map[string]time.Time // since when an SRv6Node has had a key but no Node
+
+	clockRead time.Duration // the age of the term at the latest call of mono
+	stalled   time.Duration // the time that mono leaves out
 }
 
 // srv6Node is the cached state of an SRv6Node.
@@ -145,8 +148,16 @@ func (n *nodes) run(ctx context.Context) {
 	}
 }
 
-// mono returns the nanoseconds since this replica became active.
-func (n *nodes) mono() int64 { return int64(time.Since(n.elected)) }
+// mono returns the nanoseconds since this replica became active, without its long stalls. A stalled replica reads no
+// renewals, so that time must not count as the silence of a node. Hold n.mu.
+func (n *nodes) mono() int64 {
+	now := time.Since(n.elected)
+	if gap := now - n.clockRead; gap > n.stale/2 { // each check reads the clock
+		n.stalled += gap
+	}
+	n.clockRead = now
+	return int64(now - n.stalled)
+}
 
 // checkInterval returns the time between two checks of the nodes.
 func (n *nodes) checkInterval() time.Duration {

@@ -4,6 +4,7 @@ package controller
 
 import (
 	"testing"
+	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -11,6 +12,7 @@ import (
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -30,5 +32,40 @@ func TestDeadNodeStaysDeadWhenAnotherReplicaTakesOver(t *testing.T) {
 	n.check([numWatches]bool{true, true, true}, nil)
 	if v := n.verdict("dead"); v.Node == "" || v.Alive {
 		t.Errorf("got the verdict %+v, want a dead node", v)
+	}
+}
+
+// After a stall, the controller reads the renewal of one node before that of another.
+func TestOnlySilenceThatTheControllerHasWatchedCounts(t *testing.T) {
+	for name, c := range map[string]struct {
+		stalled, watched time.Duration
+		alive            bool
+	}{
+		"almost stale":        {0, 40 * time.Second, true},
+		"stale":               {0, 41 * time.Second, false},
+		"a short stall":       {3 * time.Second, 38 * time.Second, false},
+		"just after a stall":  {time.Minute, 2 * time.Second, true},
+		"stale after a stall": {time.Minute, 42 * time.Second, false},
+	} {
+		apisim.Test(t, func(t *testing.T) {
+			api, err := client.New(apisim.New().Link().Config())
+			testkit.Must(t, err)
+			n, err := newNodes(testOptions(), api)
+			testkit.Must(t, err)
+			renew := func(node string) {
+				object := metav1.ObjectMeta{Name: node, ResourceVersion: time.Now().String()}
+				n.setLease(&coordinationv1.Lease{ObjectMeta: object}, false)
+				n.check([numWatches]bool{true, true, true}, nil)
+			}
+			renew("silent")
+			time.Sleep(c.stalled)
+			for range c.watched / time.Second {
+				time.Sleep(time.Second)
+				renew("other")
+			}
+			if v := n.verdict("silent"); v.Node == "" || v.Alive != c.alive {
+				t.Errorf("%s: got the verdict %+v, want Alive %t", name, v, c.alive)
+			}
+		})
 	}
 }
