@@ -55,7 +55,8 @@ type Publisher struct {
 	latest  finding.Latest
 
 	// Only the goroutine of Run uses the remaining fields.
-	known map[identity]*history
+	known  map[identity]*history
+	polled time.Time // the time of the latest update
 	// Objects without a namespace have a limit of their own, which tenants cannot use up. An Event that exceeds
 	// its limit is delayed.
 	namespaced, shared *rate.Limiter
@@ -113,6 +114,7 @@ func (p *Publisher) Run(ctx context.Context, read func() finding.List) {
 
 func (p *Publisher) update(ctx context.Context, now time.Time, list finding.List) {
 	p.latest.Set(list...)
+	p.skipStall(now)
 	for _, f := range list {
 		id := identity{f.Code, f.Object}
 		h := p.known[id]
@@ -132,6 +134,20 @@ func (p *Publisher) update(ctx context.Context, now time.Time, list finding.List
 		delete(p.known, id)
 		if len(h.published) > 0 {
 			p.o.Log.Info("finding cleared", "code", id.code, "object", id.object.String(), "lasted", h.last.Sub(h.first).Round(time.Second).String())
+		}
+	}
+}
+
+// skipStall extends the grace of new findings if the program has stalled, because it could clear none meanwhile.
+func (p *Publisher) skipStall(now time.Time) {
+	gap := now.Sub(p.polled)
+	p.polled = now
+	if gap <= Grace {
+		return
+	}
+	for _, h := range p.known {
+		if len(h.published) == 0 {
+			h.first = h.first.Add(gap - pollEvery)
 		}
 	}
 }

@@ -74,6 +74,22 @@ func TestFindingIsPublishedOnce(t *testing.T) {
 	}
 }
 
+func TestStallDoesNotUseUpTheGrace(t *testing.T) {
+	for _, gap := range []time.Duration{pollEvery, 3 * time.Second, time.Minute} {
+		published := false
+		p := New(Options{Log: slog.New(slog.DiscardHandler), Event: func(finding.Finding) { published = true }})
+		list := finding.List{{Object: finding.Node("n1"), Severity: finding.Problem}}
+		now := time.Now()
+		for watched := time.Duration(0); watched <= Grace; watched += pollEvery {
+			p.update(t.Context(), now, list)
+			if published != (watched == Grace) {
+				t.Errorf("with polls %v apart, published is %t after %v of the grace", gap, published, watched)
+			}
+			now = now.Add(gap)
+		}
+	}
+}
+
 func TestOnlyTheLogHasPrivateNames(t *testing.T) {
 	var log strings.Builder
 	event := ""
