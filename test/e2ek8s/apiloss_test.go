@@ -28,7 +28,7 @@ import (
 func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	t.Parallel()
 	const forget = 4 * time.Second
-	l := newLearnLab(t, slices.Concat(patient, mortal, []string{"--lease-forget=" + forget.String()})...)
+	l := newLearnLab(t, slices.Concat(patient, mortal, quickElection, []string{"--lease-forget=" + forget.String()})...)
 	d := l.NewPod(l.N2, "d")
 	l.WantReady(d)
 	// This host needs a real network stack, because picot protects a learned address only while the address's owner

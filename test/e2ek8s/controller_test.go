@@ -66,7 +66,7 @@ func wantNote(c *kubelab.Cluster, agent *lab.Node, annotation, nodes string) {
 // Network must wait for the controller, which assigns its ID.
 func TestExistingNetworksWorkWithoutTheController(t *testing.T) {
 	t.Parallel()
-	c := kubelab.NewWith(t, apitest.Options{}, mortal...)
+	c := kubelab.NewWith(t, apitest.Options{}, slices.Concat(mortal, quickElection)...)
 	addNetwork := func(name, prefixes string) {
 		c.Server.Apply(t, "{apiVersion: picot.dev/v1alpha1, kind: Network, metadata: {name: "+name+"}, spec: {namespaceSelector: {}, prefixes: "+prefixes+"}}")
 	}
@@ -109,7 +109,7 @@ func TestExistingNetworksWorkWithoutTheController(t *testing.T) {
 // handles that node like any other dead node.
 func TestNodeOfTheActiveReplicaDies(t *testing.T) {
 	t.Parallel()
-	l := newLearnLab(t, slices.Concat(patient, mortal, []string{"--lease-forget=4s"})...)
+	l := newLearnLab(t, slices.Concat(patient, mortal, quickElection, []string{"--lease-forget=4s"})...)
 	wantAlive(l.Cluster, l.N1, l.N2, true)
 	wantAlive(l.Cluster, l.N2, l.N1, true)
 	for _, n := range l.Controllers() { // a standby replica must be ready too

@@ -67,8 +67,9 @@ func TestNodeDiesWithTheAPIServerOfTheOthers(t *testing.T) {
 // node must get the addresses of the pod that it replaces.
 func TestReplacedPodsStartWhileTwoOfThreeNodesAreDead(t *testing.T) {
 	t.Parallel()
-	c := kubelab.NewWith(t, apitest.Options{}, mortal...)
-	last := c.NewNode(lab.NodeOptions{Args: mortal})
+	args := slices.Concat(mortal, quickElection)
+	c := kubelab.NewWith(t, apitest.Options{}, args...)
+	last := c.NewNode(lab.NodeOptions{Args: args})
 	c.AddRed()
 	c.Server.InstallKubeVirt(t)
 	c.Server.CreateVM(t, "vm")

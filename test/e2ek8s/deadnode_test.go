@@ -25,7 +25,11 @@ import (
 // mortal holds the flags for short Leases: a node counts as dead after it misses 12 renewals. picot marks only a
 // limited fraction of all nodes as dead, but always allows one dead node. So a node can count as dead even in a cluster
 // of two nodes.
-var mortal = []string{"--lease-interval=250ms", "--lease-stale=3s", "--election-lease=3s"}
+var mortal = []string{"--lease-interval=250ms", "--lease-stale=3s"}
+
+// quickElection holds the flag for tests that lose the active replica of the controller. A term still outlasts a stall
+// of 3 s. That matters, because each new term measures the nodes' silence anew.
+var quickElection = []string{"--election-lease=8s"}
 
 // wantAlive waits until the condition Alive of node n has the given value, and the agent on the node "at" has the same
 // view of n.

@@ -65,17 +65,30 @@ func costOf(c *kubelab.Cluster, m *kubelab.Member) (cost podCost) {
 		}
 	}
 	for _, resource := range []string{v1alpha1.ResourceFDBEntries, v1alpha1.ResourceNeighbors} {
-		w, err := c.API.Watch(c.T.Context(), client.Resource{Name: resource}, metav1.ListOptions{ResourceVersion: start.ResourceVersion, TimeoutSeconds: new(int64(1))})
-		testkit.Must(c.T, err)
-		for e := range w.ResultChan() {
-			if e.Type == watch.Error {
-				c.T.Fatalf("watch the %s: %v", resource, e.Object)
-			}
-			cost.events++
-		}
+		cost.events += countChanges(c, resource, start.ResourceVersion)
 	}
 	c.T.Logf("%s: %+v: %v", m.PodName, cost, countWrites(requests, ""))
 	return cost
+}
+
+// countChanges returns the number of watch events of a resource since a version. It waits for the first event, and then
+// reads until none has come for a second.
+func countChanges(c *kubelab.Cluster, resource, since string) (count int) {
+	c.T.Helper()
+	w, err := c.API.Watch(c.T.Context(), client.Resource{Name: resource}, metav1.ListOptions{ResourceVersion: since})
+	testkit.Must(c.T, err)
+	defer w.Stop()
+	for limit := testkit.Patience; ; limit = time.Second {
+		select {
+		case e, open := <-w.ResultChan():
+			if !open || e.Type == watch.Error {
+				c.T.Fatalf("the watch of the %s has ended: %v", resource, e.Object)
+			}
+			count++
+		case <-time.After(limit):
+			return count
+		}
+	}
 }
 
 // Each Neighbor of a pod is written once when the pod starts, and the agent reads nothing that it watches.
