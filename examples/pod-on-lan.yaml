@@ -7,7 +7,7 @@ spec:
   # With a priority, the pod keeps the default route of eth0, which leads to the cluster's Services.
   config: |
     {"cniVersion": "1.0.0", "name": "lan-dhcp", "type": "picot", "network": "lan",
-     "capabilities": {"mac": true}, "ipam": {"type": "dhcp", "priority": 100}}
+     "capabilities": {"ips": true, "mac": true}, "ipam": {"type": "dhcp", "priority": 100}}
 ---
 apiVersion: v1
 kind: Pod

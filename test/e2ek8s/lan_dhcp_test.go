@@ -98,6 +98,7 @@ func (l leaseLab) refusesWrongRequests() {
 	for i, x := range [][2]string{
 		{`"ipam": {"type": "dhcp", "daemonSocketPath": "/run/other.sock"}`, "ipam.daemonSocketPath is not allowed"},
 		{`"ipam": {"type": "dhcp", "DAEMONSOCKETPATH": "/run/other.sock"}`, "is not allowed"},
+		{`"ipam": {"type": "dhcp", "priority": "100"}`, "invalid ipam.priority"},
 		{`"ipam": {"type": "./dhcp"}`, "invalid ipam.type"},
 		{`"deviceType": "tap", ` + dhcpIPAM, "is not for a guest"},
 	} {

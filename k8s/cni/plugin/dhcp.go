@@ -46,9 +46,12 @@ func checkProvided(provide any) error {
 
 // prepareLease refuses a pod that cannot get a lease, before any device or endpoint is created.
 func (s *setup) prepareLease() error {
+	priority, isNumber := s.IPAM["priority"].(int64)
 	switch {
 	case !s.usesDHCP():
 		return nil
+	case s.IPAM["priority"] != nil && (!isNumber || priority < 0):
+		return invalid(fmt.Errorf("invalid ipam.priority in the network configuration %s: want a metric without quotes, such as 100", s.Name))
 	case s.forGuest:
 		return invalid(fmt.Errorf("ipam type dhcp is not for a guest, which runs its own DHCP client: remove ipam from the network configuration %s", s.Name))
 	case len(s.RuntimeConfig.IPs) > 0:
@@ -73,7 +76,8 @@ func (s *setup) acquireLease() error {
 	d, _ := s.delegate() // previousResult has reported its error
 	lease, err := invoke.DelegateAdd(ctx, d.plugin, d.stdin, &childExec{})
 	if err != nil && (ctx.Err() != nil || strings.Contains(err.Error(), "no more tries")) {
-		return retryLater("no DHCP server gave %s a lease in Network %s: check that the server runs and has a free address, and read the Events in kubectl describe pnet %[2]s", s.IfName, s.Network)
+		return retryLater("no DHCP server gave %s a lease in Network %s: check that the server runs and has a free address; "+
+			"in a pod or VM it needs the role DHCPServer, and for a LAN read the Events in kubectl describe pnet %[2]s", s.IfName, s.Network)
 	}
 	if err != nil {
 		return daemonError(ctx, err)
