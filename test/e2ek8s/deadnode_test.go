@@ -28,7 +28,7 @@ import (
 var mortal = []string{"--lease-interval=250ms", "--lease-stale=3s"}
 
 // quickElection holds the flag for tests that lose the active replica of the controller. A term still outlasts a stall
-// of 3 s. That matters, because each new term measures the nodes' silence anew.
+// of 3 s. That matters, because a new term counts the nodes' silence from its own start.
 var quickElection = []string{"--election-lease=8s"}
 
 // wantAlive waits until the condition Alive of node n has the given value, and the agent on the node "at" has the same

@@ -68,7 +68,8 @@ func differ[T any](got, want []T) error {
 	return fmt.Errorf("got %d items, want %d", len(got), len(want))
 }
 
-// wantAllColumns waits until "kubectl get -o wide" shows objects of each kind, with a value in every column.
+// wantAllColumns waits until "kubectl get -o wide" shows objects of each kind, with a value in every column. Only the
+// column of learned addresses must be empty.
 func wantAllColumns(c *kubelab.Cluster) {
 	c.T.Helper()
 	for _, resource := range []string{v1alpha1.ResourceNetworks, v1alpha1.ResourceNetworkEndpoints, v1alpha1.ResourceFDBEntries,
@@ -79,6 +80,10 @@ func wantAllColumns(c *kubelab.Cluster) {
 				return errors.New("no objects")
 			}
 			for _, row := range rows {
+				if row["Learned"] != nil {
+					return fmt.Errorf("a pod with only assigned addresses lists learned ones: %v", row)
+				}
+				delete(row, "Learned")
 				for column, cell := range row {
 					if cell == nil || cell == "" {
 						return fmt.Errorf("column %s is empty: %v", column, row)
