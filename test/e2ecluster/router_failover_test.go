@@ -51,7 +51,11 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 					tr.keepFlow(ctx, t, m, address, func(source string) bool { return routers[source] != "" && routers[source] != victim })
 				}
 			}
-			failedOver := time.Now()
+			for _, m := range pods {
+				for _, address := range s.clusterIPs {
+					tr.workers.Go(func() { keepOpening(ctx, t, m, address) })
+				}
+			}
 			s.awaitStandby(t)
 			stop()
 
@@ -59,9 +63,6 @@ func (s *site) checkFailover(t *testing.T, pods ...member) {
 			if tr.failed > 0 {
 				t.Logf("connections failed from %v to %v after the command began",
 					tr.firstFailure.Sub(killed).Round(time.Millisecond), tr.lastFailure.Sub(killed).Round(time.Millisecond))
-			}
-			if tr.lastFailure.After(failedOver) {
-				t.Errorf("a new connection failed %v after the other router became active", tr.lastFailure.Sub(failedOver))
 			}
 		})
 	}
@@ -128,8 +129,8 @@ type routedTraffic struct {
 	firstFailure, lastFailure time.Time // when the first and the last failed attempt began
 }
 
-// keepConnecting opens a TCP connection every attemptInterval until ctx ends. Each attempt times out before TCP would
-// retransmit its SYN.
+// keepConnecting opens a TCP connection every attemptInterval until ctx ends. An attempt also counts as failed if it
+// lasts until TCP retransmits its SYN. A stall of the machine can cause that, so the counts are only for the log.
 func (tr *routedTraffic) keepConnecting(ctx context.Context, m member, address string) {
 	for ticks := time.Tick(attemptInterval); ctx.Err() == nil; <-ticks {
 		tr.workers.Go(func() {
@@ -141,7 +142,7 @@ func (tr *routedTraffic) keepConnecting(ctx context.Context, m member, address s
 			tr.mu.Lock()
 			defer tr.mu.Unlock()
 			tr.attempts++
-			if err == nil {
+			if err == nil && time.Since(began) < time.Second {
 				return
 			}
 			tr.failed++
@@ -150,6 +151,34 @@ func (tr *routedTraffic) keepConnecting(ctx context.Context, m member, address s
 			}
 			if began.After(tr.lastFailure) {
 				tr.lastFailure = began
+			}
+		})
+	}
+}
+
+// keepOpening opens a TCP connection and a UDP flow every attemptInterval until ctx ends, and fails the test if one
+// gets no answer. The flow has a single datagram, so it shows a loss that TCP would hide.
+func keepOpening(ctx context.Context, t *testing.T, m member, address string) {
+	open := func() error {
+		conn, err := m.dial(address)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		flow, err := dialFrom(m.namespace, "udp", net.JoinHostPort(address, echoPort))
+		if err != nil {
+			return err
+		}
+		defer flow.Close()
+		_, err = askSource(flow, 20*time.Second)
+		return err
+	}
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
+	for ticks := time.Tick(attemptInterval); ctx.Err() == nil; <-ticks {
+		attempts.Go(func() {
+			if err := open(); err != nil {
+				t.Errorf("a new connection from %s failed after the other router became active: %v", m.name, err)
 			}
 		})
 	}

@@ -47,7 +47,7 @@ type ping struct{ sent, answered time.Time }
 // dialFrom connects from a network namespace.
 func dialFrom(namespace, network, address string) (conn net.Conn, err error) {
 	err = netns.DoAt(namespace, func() (err error) {
-		conn, err = net.DialTimeout(network, address, time.Second)
+		conn, err = net.DialTimeout(network, address, 10*time.Second)
 		return err
 	})
 	return conn, err
