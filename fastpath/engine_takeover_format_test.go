@@ -65,7 +65,7 @@ func pageRows(e *Engine) []*row {
 // writtenPage returns a compressed savedPage in which each field has a value of its own.
 func writtenPage(t *testing.T) []byte {
 	e, h := pageEngine(t)
-	// The top byte of a place is 1 for a fill ring and 3 for a tx ring. The rest is the socket's slot.
+	// Each value's top byte is 1 for a fill ring and 3 for a tx ring. The rest is the socket's slot.
 	places := make([]byte, pool.SavedLen*e.chunks())
 	_, err := binary.Encode(places, binary.LittleEndian, []uint32{1<<24 | 1, 3 << 24, 1 << 24, 3<<24 | 1})
 	testkit.Must(t, err)
