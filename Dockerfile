@@ -15,7 +15,7 @@ ARG VERSION=""
 RUN --mount=type=cache,target=/root/.cache/go-build \
     GOARCH=$TARGETARCH scripts/build-release -o /programs/ ./cmd/picot ./cmd/picot-cni ./cmd/picot-controller ./cmd/picot-gateway ./cmd/picot-probe
 
-# make image replaces this stage by the programs that also go into the release's packages.
+# make image replaces this stage by the programs that a release also has as separate files.
 FROM scratch AS programs
 COPY --from=build /programs/ /
 
