@@ -101,6 +101,8 @@ COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 CHECKED = bin/release-check/$(COMMIT)
 STEPS = ci demo demo-k8s demo-gateway test-cluster test-kernels-short release chaos chaos-bridge
 STEP_ci = .ci/run
+# With the series named, the script changes no page.
+STEP_test-kernels-short = make needs-demo needs-kernels && scripts/test-kernels short $$(test/lab/vm/kernel series)
 STEP_release = make release VERSION=$(shell awk '/^.. [0-9]+\.[0-9]+\.[0-9]+$$/ { print $$2; exit }' CHANGELOG.md) && make test-release
 STEP_chaos = make chaos SCHEDULES=10
 STEP_chaos-bridge = make chaos-bridge SCHEDULES=10
@@ -108,13 +110,14 @@ release-check: clean-tree
 	@for step in $(STEPS); do $(MAKE) -s $(CHECKED)/$$step.ok && cat $(CHECKED)/$$step.ok || exit; done
 	@echo "Commit $(COMMIT) can be released."
 
-# The steps inherit no flags of this make. They could shorten a step, or change the tag of its image.
+# A step runs as if typed into a shell, without the variables that would make it test another build or cluster.
+NOT_INHERITED = MAKEFLAGS MAKELEVEL VERSION PICOT_BINARY PICOT_PREVIOUS_BUILD PICOT_RELEASE PICOT_CLUSTER
 $(CHECKED)/%.ok: STEP = $(or $(STEP_$*),make $*)
 $(CHECKED)/%.ok:
 	mkdir -p $(@D)
 	began=$$(date +%s); \
 	row() { printf '%6s %5d s  %s\n' $$1 $$(($$(date +%s) - began)) '$(STEP)'; }; \
-	if env -u MAKEFLAGS -u VERSION sh -c '$(STEP) && make -s clean-tree COMMIT=$(COMMIT)' >$(@D)/$*.log 2>&1; \
+	if env $(NOT_INHERITED:%=-u %) sh -c '$(STEP) && make -s clean-tree COMMIT=$(COMMIT)' >$(@D)/$*.log 2>&1; \
 	then row ok >$@; \
 	else row FAILED; echo "Its output is in $(@D)/$*.log."; exit 1; \
 	fi

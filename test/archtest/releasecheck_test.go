@@ -35,6 +35,8 @@ func TestReleaseCheckContinuesOnlyOnTheSameCleanCommit(t *testing.T) {
 		{"all have passed", "check true", "status 0, ran []"},
 		{"a changed file", "touch changed; check true", "status 2, ran []"},
 		{"another commit", "commit; check true", "status 0, ran [ab]"},
+		{"a step's make is no sub-make", "commit; check '! printenv MAKELEVEL'", "status 0, ran [ab]"},
+		{"a step tests no other build", "commit; export PICOT_BINARY=old; check '! printenv PICOT_BINARY'", "status 0, ran [ab]"},
 	} {
 		cmd := exec.Command("sh", "-c", functions+c.script, root())
 		cmd.Dir = dir
