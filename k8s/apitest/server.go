@@ -39,13 +39,15 @@ type Options struct {
 	Bare bool
 	// Quota is the maximum size of etcd's database, in bytes. 0 selects etcd's default.
 	Quota int64
+	// Nice is added to the nice value of the server and its etcd.
+	Nice int
 }
 
 // Start starts an API server for a test, or skips the test with -short and in make test. The package comment
 // explains where the server's program comes from.
 //
 // If PICOT_TEST_KUBECONFIG is set, Start uses the new, empty server that this file names instead, and ignores
-// Args and Quota. Only one test can use that server, and cannot stop it. See test/lab/vm/with-apiserver.
+// Args, Quota and Nice. Only one test can use that server, and cannot stop it. See test/lab/vm/with-apiserver.
 func Start(t testing.TB, o Options) *Server {
 	t.Helper()
 	require(t)
@@ -91,7 +93,7 @@ func (s *Server) setUp(t testing.TB, o Options) {
 func (s *Server) start(t testing.TB, o Options) {
 	t.Helper()
 	paths := requirePrograms(t)
-	c := apiserver.Config{APIServer: paths.apiserver, Etcd: paths.etcd, Dir: s.dir, Quota: o.Quota, Args: o.Args}
+	c := apiserver.Config{APIServer: paths.apiserver, Etcd: paths.etcd, Dir: s.dir, Quota: o.Quota, Args: o.Args, Nice: o.Nice}
 	if !testkit.Long() {
 		// Fewer garbage collections save a quarter of the server's CPU time, but cost too much memory in long runs.
 		c.Env = []string{"GOGC=300"}

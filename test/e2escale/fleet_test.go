@@ -123,7 +123,9 @@ func newFleet(t *testing.T, nodes int) *fleet {
 	args = append(args, "--workers=1") // as on a node with fewer than 8 CPUs
 	// All namespaces share the kernel's limit of 1,024 neighbours. Behind a router, each node needs only one.
 	underlay := lab.Options{Underlay: lab.Routed, Families: lab.IPv4, Discover: true}
-	f := &fleet{interrupt: interrupt, Cluster: kubelab.NewOn(t, underlay, apitest.Options{AuditPolicy: auditAllRequests}, args...)}
+	// A real API server has CPUs of its own, so this one takes precedence over the agents.
+	server := apitest.Options{AuditPolicy: auditAllRequests, Nice: -15}
+	f := &fleet{interrupt: interrupt, Cluster: kubelab.NewOn(t, underlay, server, args...)}
 	f.KeepsLogs = true
 	f.frames.pending = map[uint64]testFrame{}
 	for len(f.Nodes()) < nodes {

@@ -31,6 +31,9 @@ func (s *Server) launch(program string, args ...string) (*process, error) {
 	}
 	defer log.Close()
 	cmd := exec.Command(program, args...)
+	if s.config.Nice != 0 {
+		cmd = exec.Command("nice", append([]string{"-n", fmt.Sprint(s.config.Nice)}, cmd.Args...)...)
+	}
 	cmd.Stdout = log
 	cmd.Stderr = log
 	// kube-apiserver's watch cache relies on these notifications. An older etcd ignores the variable, but would refuse a flag.

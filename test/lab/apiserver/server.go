@@ -32,6 +32,7 @@ type Config struct {
 	Cluster bool         // true if kubelets and a controller-manager run too
 	Args    []string     // further flags for kube-apiserver
 	Env     []string     // further environment variables for both programs
+	Nice    int          // added to both programs' nice value; only root may lower it
 }
 
 // Server is a kube-apiserver with its etcd. It keeps its addresses from New until Close.
