@@ -108,7 +108,9 @@ STEP_chaos = make chaos SCHEDULES=10
 STEP_chaos-bridge = make chaos-bridge SCHEDULES=10
 release-check: clean-tree
 	@for step in $(STEPS); do $(MAKE) -s $(CHECKED)/$$step.ok && cat $(CHECKED)/$$step.ok || exit; done
+ifeq ($(origin STEPS),file)
 	@echo "Commit $(COMMIT) can be released."
+endif
 
 # A step runs as if typed into a shell, without the variables that would make it test another build or cluster.
 NOT_INHERITED = MAKEFLAGS MAKELEVEL VERSION PICOT_BINARY PICOT_PREVIOUS_BUILD PICOT_RELEASE PICOT_CLUSTER

@@ -44,5 +44,8 @@ func TestReleaseCheckContinuesOnlyOnTheSameCleanCommit(t *testing.T) {
 		if err != nil || !strings.Contains(string(out), c.want) {
 			t.Fatalf("%s: want %q, got error %v and:\n%s", c.name, c.want, err, out)
 		}
+		if strings.Contains(string(out), "can be released") {
+			t.Fatalf("%s: the commit was approved without the real steps", c.name)
+		}
 	}
 }
