@@ -124,15 +124,13 @@ func TestOverlapWithTheClusterIsReported(t *testing.T) {
 	c.StartAgents(0)
 	wantNetworkCondition(c, "nodes", "Ready=True Valid")
 	c.Server.Patch(t, "/api/v1/nodes/node2/status", `{"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}}`)
-	api, err := client.New(c.Server.Config())
-	testkit.Must(t, err)
 	for name, text := range map[string]string{
 		"services": "the service range 10.96.0.0/16", "pods": "the pod range 10.244.1.0/24 of Node node1", "nodes": "the address 192.0.2.2 of Node node2",
 	} {
 		wantNetworkCondition(c, name, "Overlap=True ClusterAddresses")
 		wantProblemWith(c, c.N1, text)
 		c.Eventually("an Event of Network "+name, func() error {
-			list, err := api.Core().Events("").List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + name})
+			list, err := c.API.Core().Events("").List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + name})
 			if err == nil && (len(list.Items) == 0 || !strings.Contains(list.Items[0].Message, text)) {
 				err = fmt.Errorf("events %+v", list.Items)
 			}

@@ -37,10 +37,15 @@ func RunLearning(ctx context.Context, o LearningOptions) (r Result, err error) {
 	if err != nil {
 		return r, err
 	}
-	store, err := labstore.New(o.Kubeconfig)
+	config, err := client.Config(o.Kubeconfig)
 	if err != nil {
 		return r, err
 	}
+	api, err := client.New(config)
+	if err != nil {
+		return r, err
+	}
+	store := labstore.New(o.Kubeconfig, api)
 	l, err := lab.New(ctx, lab.Options{Picot: picot, API: store})
 	if err != nil {
 		return r, err
@@ -50,7 +55,7 @@ func RunLearning(ctx context.Context, o LearningOptions) (r Result, err error) {
 		return r, err
 	}
 	c := &learningCluster{
-		lab: l, api: store.Client(),
+		lab: l, api: api,
 		first:  host{"02:00:00:00:00:50", "10.0.0.50"},
 		second: host{"02:00:00:00:00:60", "10.0.0.60"},
 	}

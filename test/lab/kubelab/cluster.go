@@ -43,7 +43,7 @@ type Cluster struct {
 	KeepsLogs bool // true if the test saves the nodes' logs itself, so that a failure does not print them
 }
 
-// Proxies are proxies to the API server. A test can cut a proxy to simulate an outage. The lab's own client uses the proxy
+// Proxies are proxies to the API server. A test can cut a proxy to simulate an outage. The lab's kubeconfig names the proxy
 // at index 0, and node i uses the proxy at index i.
 type Proxies []*apitest.Proxy
 
@@ -91,12 +91,11 @@ func NewOn(t *testing.T, underlay lab.Options, o apitest.Options, args ...string
 	c.Proxies = Proxies{c.Server.Proxy(t)}
 	admin := filepath.Join(c.ConfigDir, "admin.kubeconfig")
 	WriteKubeconfig(t, admin, c.Proxies[0].Config(c.Server.Config()))
-	store, err := labstore.New(admin)
-	testkit.Must(t, err)
 	underlay.AFPacket = os.Getenv("PICOT_DRIVER") == "af_packet"
 	underlay.Picot = picot
 	underlay.PreviousBuild = os.Getenv("PICOT_PREVIOUS_BUILD")
-	underlay.API = store
+	underlay.API = labstore.New(admin, c.API)
+	var err error
 	c.Lab, err = lab.New(context.Background(), underlay)
 	testkit.Must(t, err)
 	t.Cleanup(func() {

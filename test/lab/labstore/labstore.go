@@ -37,18 +37,10 @@ type stored struct {
 }
 
 // New returns a Store for an API server, which needs picot's CRDs and roles; see [Store.Install]. The kubeconfig
-// file must grant an administrator's permissions.
-func New(kubeconfig string) (*Store, error) {
-	config, err := client.Config(kubeconfig)
-	if err != nil {
-		return nil, err
-	}
-	c, err := client.New(config)
-	return &Store{kubeconfig: kubeconfig, client: c, written: map[string]stored{}}, err
+// file and the client must have an administrator's permissions. The Store repeats no request.
+func New(kubeconfig string, c *client.Client) *Store {
+	return &Store{kubeconfig: kubeconfig, client: c, written: map[string]stored{}}
 }
-
-// Client returns the Store's client.
-func (o *Store) Client() *client.Client { return o.client }
 
 // Kubeconfig returns the path that was passed to New.
 func (o *Store) Kubeconfig() string { return o.kubeconfig }
