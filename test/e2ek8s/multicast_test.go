@@ -309,14 +309,21 @@ func TestCopiesEndWithTheLastMember(t *testing.T) {
 // still asking whether another host wants the old one.
 func TestAJoinReplacesALeftGroup(t *testing.T) {
 	t.Parallel()
+	testkit.RequireTool(t, "nft")
 	c := newGroupCluster(t)
 	sender := addGroupHost(c, c.N1, "sender", "")
 	receiver := addGroupHost(c, c.N2, "receiver", "")
-	var others []string
+	var others, rows []string
 	for i := range model.MaxGroups - 1 {
-		others = append(others, fmt.Sprint("239.2.2.", i))
+		group := fmt.Sprint("239.2.2.", i)
+		others = append(others, group)
+		rows = append(rows, "receiver.net1 "+group+" - member")
 	}
 	joinGroups(c, receiver.Do, "net1", others...)
+	wantGroupRows(c, c.N2, rows...)
+
+	// From now on the receiver hears no query, so no later answer can make up for a refused join.
+	receiver.Exec(t, "nft", "add table ip f; add chain ip f in { type filter hook input priority 0; }; add rule ip f in ip protocol igmp drop")
 	var channels []netip.Addr
 	for i := range 4 {
 		channels = append(channels, netip.MustParseAddr(fmt.Sprint("239.1.1.", i)))
@@ -324,14 +331,7 @@ func TestAJoinReplacesALeftGroup(t *testing.T) {
 	sender.sendTo(channels...)
 	for _, channel := range channels {
 		s := receiver.join(channel)
-		testkit.Until(t, "datagrams for "+channel.String(), func() bool {
-			state, err := c.N2.Status(testkit.Context(t))
-			testkit.Must(t, err)
-			if findings := strings.Join(state.Findings.Strings(), "\n"); strings.Contains(findings, "refused the group") {
-				t.Fatalf("the join must wait for the next query:\n%s", findings)
-			}
-			return s.count.Load() > 0
-		})
+		wantDatagramsAt(t, s)
 		s.leave()
 	}
 }
