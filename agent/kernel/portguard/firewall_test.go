@@ -32,7 +32,7 @@ func (u *underlay) configure(t *testing.T, ns *testnet.NS, script string) {
 	}
 	ns.Exec(t, "sh", "-ec", fmt.Sprintf(`ip=%s iptables=%s node=%s peer=%s pod=%s ports='udp dport { 4754, 4789 }'
 		chain() { nft "table inet firewall { chain $1-$2 { type $1 hook $2 priority $3; $4; }; }"; }
-		only() { chain filter $1 10 "policy drop; iifname vxlan accept; oifname vxlan accept; icmpv6 type 135-136 accept; $2"; }
+		only() { chain filter $1 10 "policy drop; iifname overlay0 accept; oifname overlay0 accept; icmpv6 type 135-136 accept; $2"; }
 		%s`, ip, u.iptables, u.nodeAt.Addr(), u.peerAt.Addr(), u.podAt, script))
 }
 
@@ -65,8 +65,8 @@ func TestPicotPassesTheFirewallsThatVXLANPasses(t *testing.T) {
 			for i, ns := range []*testnet.NS{u.node, u.peer} {
 				u.configure(t, ns, firewall)
 				keep(t, ns, port)
-				ns.IP(t, fmt.Sprintf("link add vxlan up type vxlan id 1 dstport 4789 local %s remote %s", addresses[i], addresses[1-i]))
-				ns.Addr(t, "vxlan", fmt.Sprintf("10.9.0.%d/24", i+1))
+				ns.IP(t, fmt.Sprintf("link add overlay0 up type vxlan id 1 dstport 4789 local %s remote %s", addresses[i], addresses[1-i]))
+				ns.Addr(t, "overlay0", fmt.Sprintf("10.9.0.%d/24", i+1))
 			}
 			for i, to := range []netip.AddrPort{netip.MustParseAddrPort("10.9.0.1:9"), u.nodeAt} {
 				receiver := open(t, u.node, to, netip.AddrPort{})
