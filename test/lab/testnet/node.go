@@ -75,23 +75,16 @@ var nodeDevices = []NodeDevice{
 	{"vxlan0", "it has type vxlan", "link add DEV type vxlan id 5 dstport 4789 local 192.0.2.1; link set DEV up"},
 	{"geneve0x", "it has type", "link add DEV type geneve id 5 remote 192.0.2.2"},
 	{"bareudp0x", "it has type", "link add DEV type bareudp dstport 6635 ethertype ip"},
-	{"gre0x", "it has type", "link add DEV type gre local 192.0.2.1 remote 192.0.2.2"},
-	{"gretap0x", "it has type", "link add DEV type gretap local 192.0.2.1 remote 192.0.2.2"},
-	{"ip6gretap0x", "it has type", "link add DEV type ip6gretap local 2001:db8::1 remote 2001:db8::2"},
-	{"ipip0x", "it has type", "link add DEV type ipip local 192.0.2.1 remote 192.0.2.2"},
-	{"sit0x", "it has type", "link add DEV type sit local 192.0.2.1 remote 192.0.2.2"},
-	{"ip6tnl0x", "it has type", "link add DEV type ip6tnl local 2001:db8::1 remote 2001:db8::2"},
-	{"vti0x", "it has type", "link add DEV type vti local 192.0.2.1 remote 192.0.2.2"},
 	{"xfrm0x", "it has type", "link add DEV type xfrm dev lo if_id 5"},
 }
 
 // AddNodeDevices creates one of each kind of device that picot must refuse as a workload's interface, in the
 // named network namespace at path. It logs and skips the kinds that the kernel does not support. The kernel
-// in test/lab/vm supports all of them.
+// in test/lab/vm supports all of them. IP tunnels are among them only with the build tag vm.
 func AddNodeDevices(t testing.TB, path string) (made []NodeDevice) {
 	t.Helper()
 	var lacks []string
-	for _, d := range nodeDevices {
+	for _, d := range slices.Concat(nodeDevices, tunnelDevices) {
 		if err := d.add(path); err != nil {
 			lacks = append(lacks, d.Name)
 			continue
