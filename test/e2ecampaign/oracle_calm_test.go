@@ -99,6 +99,7 @@ func (o *oracle) checkScans() {
 			o.T.Fatalf("seed %d: a scan finds\n%v on picot, and\n%v on the bridge", o.seed, got, want)
 		}
 	}
+	o.logf("a scan found all %d hosts after %.1f s", len(want), time.Since(began).Seconds())
 	before := o.bindingsOf(want)
 	o.scan(onPicot)
 	// picot takes about two rounds to decide that a host has left.

@@ -41,7 +41,7 @@ func (k networkKind) network() string {
 // addCluster creates three nodes, and the LAN if there is one.
 func (o *oracle) addCluster(t *testing.T, transport model.Transport, workers int) {
 	args := []string{"--max-ports=9", fmt.Sprint("--workers=", workers)}
-	if !*bridgeTimed {
+	if !strict() {
 		args = append(args, kubelab.NoRoutineProbes...)
 	}
 	options := lab.Options{Transport: transport}

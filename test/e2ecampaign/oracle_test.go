@@ -26,8 +26,13 @@ import (
 
 var (
 	bridgeSchedules = flag.Int("bridge-schedules", 2, "number of schedules of TestHealsLikeABridge")
-	bridgeTimed     = flag.Bool("bridge-timed", false, "make TestHealsLikeABridge check how soon picot heals, which needs an idle machine")
+	bridgeStrict    = flag.Bool("bridge-strict", false, "make TestHealsLikeABridge use the default probes, and exempt fewer connections")
+	bridgeTimed     = flag.Bool("bridge-timed", false, "like -bridge-strict, but also check how soon picot heals, which needs an idle machine")
 )
+
+// strict reports whether the agents have their default probes, and whether connections must survive a short cut of the
+// underlay.
+func strict() bool { return *bridgeStrict || *bridgeTimed }
 
 // healWithin is the extra time that picot may need, compared with the reference bridge, to restore a flow after the
 // faults. The test enforces this limit only with the flag -bridge-timed. Without the flag, the test watches the flows
@@ -373,12 +378,12 @@ type outage struct {
 // looksDead reports whether an underlay fault has cut node n off for so long that the other nodes must treat n as dead.
 // The other nodes stop using the router on n after 5 s (see docs/guides/routing.md). The paths between nodes need about a
 // second to recover, so a fault of more than 4 s is enough. On a busy machine that recovery can take much longer, so
-// without the flag -bridge-timed every underlay fault is enough.
+// without the flag -bridge-strict every underlay fault is enough.
 func (o *oracle) looksDead(n *lab.Node) bool {
 	all := slices.DeleteFunc(slices.Clone(o.outages), func(x outage) bool { return x.node != nil && x.node != n })
 	for _, first := range all {
 		for _, last := range all {
-			long := !*bridgeTimed || last.to.Sub(first.from) > 4*time.Second
+			long := !strict() || last.to.Sub(first.from) > 4*time.Second
 			if (first.underlay || last.underlay) && long {
 				return true
 			}
