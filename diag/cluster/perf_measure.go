@@ -144,6 +144,7 @@ func (s startSignal) Read(b []byte) (int, error) {
 }
 
 func setRates(m *status.Measurement, total status.Transfer, seconds float64) {
+	m.Seconds = seconds
 	rate := float64(total.Received) / seconds
 	switch m.Test {
 	case status.PerfTCP:

@@ -34,6 +34,8 @@ type Measurement struct {
 	Family  string `json:"family,omitempty"`
 	Error   string `json:"error,omitempty"`
 
+	// Seconds is the time that the rates refer to. It exceeds [Perf.Seconds] if a sender had to wait for a CPU.
+	Seconds              float64 `json:"seconds,omitempty"`
 	BitsPerSecond        float64 `json:"bitsPerSecond,omitempty"`    // the TCP payload that arrived
 	PacketsPerSecond     float64 `json:"packetsPerSecond,omitempty"` // the packets that the receiving programs read
 	SentPacketsPerSecond float64 `json:"sentPacketsPerSecond,omitempty"`
