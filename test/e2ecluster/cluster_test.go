@@ -8,7 +8,9 @@ import (
 	"os/exec"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"picot.dev/picot/internal/testkit"
 )
@@ -26,6 +28,8 @@ type cluster struct {
 	running bool
 	// loaded is true while the shared cluster is up and its nodes have the container images.
 	loaded bool
+	// multus is true while the shared cluster has a Multus that a test has installed.
+	multus bool
 	// files is a directory with kubectl-picot, the container images, and the manifests in their released form.
 	files string
 }
@@ -55,14 +59,48 @@ func start(t *testing.T) *cluster {
 	t.Helper()
 	c := prepare(t)
 	if !c.loaded {
-		c.buildOtherImages(t)
+		c.buildPeerImage(t)
 		if !c.running {
 			c.run(t, "test/lab/cluster/cluster up")
 		}
-		c.run(t, "test/lab/cluster/cluster load "+c.files+"/*.tar")
+		c.run(t, "test/lab/cluster/cluster load "+c.files+"/{dev,peer}.tar")
+		c.addNextTag(t)
 		c.loaded = true
 	}
 	c.explainFailure(t)
+	return c
+}
+
+// startWithoutPicot is like start, but first replaces a shared cluster in which an earlier test has installed picot.
+func startWithoutPicot(t *testing.T) *cluster {
+	t.Helper()
+	c := prepare(t)
+	if c.loaded && c.run(t, "kubectl get crd networks.picot.dev --ignore-not-found") != "" {
+		testkit.Must(t, c.down())
+	}
+	return start(t)
+}
+
+// sideBySide lets only the first of the tests that run side by side install picot.
+var sideBySide struct {
+	sync.Mutex
+	installed bool
+}
+
+// startSideBySide returns the shared cluster with picot, after all other kinds of tests have ended. The tests that call
+// it run at the same time. So none may disturb picot or the pods of another test, or expect that "kubectl picot status"
+// succeeds. TestRouter cordons nodes, so a pod may have to wait for a node, and cannot rely on getting a certain one.
+func startSideBySide(t *testing.T) *cluster {
+	t.Helper()
+	requireClusterTests(t)
+	t.Parallel()
+	sideBySide.Lock()
+	defer sideBySide.Unlock()
+	c := start(t)
+	if !sideBySide.installed {
+		c.install(t)
+		sideBySide.installed = true
+	}
 	return c
 }
 
@@ -129,6 +167,8 @@ func (c *cluster) down() error {
 		return nil
 	}
 	c.loaded = false
+	c.multus = false
+	sideBySide.installed = false
 	out := c.try("test/lab/cluster/cluster down")
 	if left := c.left(); left != "" {
 		return fmt.Errorf("%sleft behind:\n%s", out, left)
@@ -139,9 +179,12 @@ func (c *cluster) down() error {
 // nextTag is the tag of the image to upgrade to.
 const nextTag = "next"
 
-// packPicot returns a script that packs picot's programs as an image with this tag.
-func (c *cluster) packPicot(tag string) string {
-	return fmt.Sprintf(`scripts/pack-image %[1]s/%[2]s.tar picot.dev/picot:%[2]s %[1]s/picot --file Dockerfile`, c.files, tag)
+// addNextTag gives picot's image nextTag too, on each node.
+func (c *cluster) addNextTag(t *testing.T) {
+	t.Helper()
+	for _, node := range c.nodeNames() {
+		c.on(t, node, "ctr -n k8s.io images tag --force picot.dev/picot:dev picot.dev/picot:"+nextTag)
+	}
 }
 
 // buildImage builds picot's image like "make image", but without profile-guided optimization, which would recompile all
@@ -149,15 +192,14 @@ func (c *cluster) packPicot(tag string) string {
 func (c *cluster) buildImage(t *testing.T) {
 	t.Helper()
 	c.run(t, fmt.Sprintf(`go build -o %[1]s/picot/ -ldflags='-linkmode=external -extldflags=-static' ./cmd/picot ./cmd/picot-cni ./cmd/picot-controller ./cmd/picot-gateway ./cmd/picot-probe
-		%[2]s`, c.files, c.packPicot("dev")))
+		scripts/pack-image %[1]s/dev.tar picot.dev/picot:dev %[1]s/picot --file Dockerfile`, c.files))
 }
 
-// buildOtherImages builds the image of the tests' pods, and packs picot's programs again with nextTag.
-func (c *cluster) buildOtherImages(t *testing.T) {
+// buildPeerImage builds the image of the tests' pods.
+func (c *cluster) buildPeerImage(t *testing.T) {
 	t.Helper()
 	c.run(t, fmt.Sprintf(`CGO_ENABLED=0 go build -o %[1]s/peer/ ./test/e2ecluster/peer
-		scripts/pack-image %[1]s/peer.tar picot.dev/peer:test %[1]s/peer
-		%[2]s`, c.files, c.packPicot(nextTag)))
+		scripts/pack-image %[1]s/peer.tar picot.dev/peer:test %[1]s/peer`, c.files))
 }
 
 // command returns a command that runs a shell script in the repository's root, with the cluster's kubectl and helm.
@@ -171,12 +213,19 @@ func (c *cluster) command(script string) *exec.Cmd {
 // latePing matches the line that kubectl exec logs if its command ends just as it pings the API server.
 var latePing = regexp.MustCompile(`E\d{4} .*Websocket Ping failed: .*\n`)
 
+// slowScript is the time from which the log names a script, to show where the minutes of a run go.
+const slowScript = 5 * time.Second
+
 // run runs a shell script and returns its output. It fails the test if the script fails.
 func (c *cluster) run(t *testing.T, script string) string {
 	t.Helper()
+	began := time.Now()
 	out, err := c.command(script).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s\n%v\n%s", script, err, out)
+	}
+	if took := time.Since(began); took >= slowScript {
+		t.Logf("took %.0f s: %.100s", took.Seconds(), strings.Join(strings.Fields(script), " "))
 	}
 	return latePing.ReplaceAllString(string(out), "")
 }

@@ -7,8 +7,7 @@ import "testing"
 // The order of creation and deletion does not matter. The test creates a Deployment with a fixed address before it
 // creates the Network. It then rolls the Deployment out, deletes the Network, and deletes the Deployment last.
 func TestDeploymentAndItsNetworkInAnyOrder(t *testing.T) {
-	c := start(t)
-	c.install(t)
+	c := startSideBySide(t)
 	defer c.try("kubectl delete --ignore-not-found network/fixed deployment/fixed --timeout=2m")
 	c.run(t, `kubectl apply -f - <<<'{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "fixed"}, "spec": {
 			"selector": {"matchLabels": {"app": "fixed"}}, "template": {

@@ -1,10 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package e2ecluster tests picot on a real Kubernetes cluster (test/lab/cluster), which its tests share. One
-// test runs the commands of docs/guides/install.md exactly as printed, and checks the guide's statements between them.
-// The other tests start many pods, kill programs, reboot and remove nodes, use Multus and routers, and migrate
-// QEMU guests. With PICOT_CLUSTER=NAME the tests use a cluster that is already running. TestUnderlays does not
-// share the cluster: it starts one for each kind of network between the nodes. TestInstallAndUpgrade, which
-// CI runs, also starts its own. So do the tests of the quick start, and TestRelease, which installs picot from the files
-// of a release.
+// Package e2ecluster tests picot on a real Kubernetes cluster (test/lab/cluster), with the settings that ship. Only
+// TestNativeSRv6 and one case of TestUnderlays choose another transport.
+//
+// One cluster runs at a time, and a start with an installation takes a minute. Any order of the tests works. Go takes
+// their files in alphabetical order, and the names are chosen so that the shared cluster starts only once:
+//
+//  1. The tests in the files alone_* each start a cluster of their own.
+//  2. The tests in install_* install picot in the shared cluster, and remove it again.
+//  3. The next tests keep picot installed. They start many pods, kill programs, and reboot and remove nodes.
+//  4. The tests in with_multus_* add Multus, and migrate QEMU guests.
+//  5. The tests that call startSideBySide run last, and at the same time.
+//
+// With PICOT_CLUSTER=NAME the shared cluster is one that is already running. "make test-cluster" leaves out the four
+// tests that have commands of their own: TestInstallAndUpgrade, TestStockNode, TestRelease and TestMigrationTimes.
 package e2ecluster

@@ -20,7 +20,7 @@ import (
 func TestInstallAndUpgrade(t *testing.T) {
 	g := readGuide(t)
 	c := startOn(t, "dual-stack")
-	c.run(t, c.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+c.files+"/"+nextTag+".tar")
+	c.addNextTag(t)
 	g.follow(t, c, "Without Helm")
 	g.follow(t, c, "First networks, first pods")
 	c.pingDuring(t, c.pods(t), func() {
@@ -33,11 +33,10 @@ func TestInstallAndUpgrade(t *testing.T) {
 }
 
 // The commands of the installation guide work: pods reach each other across all nodes, an upgrade loses no packet, and
-// the uninstall restores the cluster's original state. This test needs a cluster without picot. Go runs test files in
-// alphabetical order, so no earlier test may install picot in the shared cluster.
+// the uninstall restores the cluster's original state.
 func TestInstallationGuide(t *testing.T) {
 	g := readGuide(t)
-	c := start(t)
+	c := startWithoutPicot(t)
 	before := c.snapshot(t)
 
 	g.follow(t, c, "Without Helm")

@@ -16,11 +16,14 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-var migrations = flag.Int("migrations", 2, "the number of migrations in TestMigrationTimes, at most 40")
+var migrations = flag.Int("migrations", 0, "the number of migrations in TestMigrationTimes, at most 40")
 
 // A guest migrates between two nodes repeatedly, while a pod on node1 sends to the guest. For each migration, the test
-// logs how long each step of moving the traffic took. It judges only the FDBEntry writes and which pings were lost.
+// logs how long each step of moving the traffic took. It is a measurement: TestVirtualMachine has its assertions.
 func TestMigrationTimes(t *testing.T) {
+	if *migrations == 0 {
+		t.Skip("this is a measurement: pass -migrations 20")
+	}
 	// Limit the number of migrations, because the pings run out of sequence numbers after ten minutes.
 	if *migrations < 1 || *migrations > 40 {
 		t.Fatalf("invalid -migrations %d: want 1..40", *migrations)
@@ -42,9 +45,6 @@ func TestMigrationTimes(t *testing.T) {
 
 		o := tr.checkMigration(t, fmt.Sprintf("migration %d, to %s", i+1, target.Node), first, last, p)
 		seen := tr.seenAt(target.veth)
-		if seen.announced.IsZero() || seen.delivered.IsZero() {
-			t.Fatalf("the target's veth lacks the guest's announcement or a frame for the guest: %+v", seen)
-		}
 		at := func(event time.Time) string {
 			if event.IsZero() {
 				return "none"
@@ -108,10 +108,15 @@ func (c *cluster) watchFDB(t *testing.T) func(t *testing.T, endpoint string) tim
 // Neighbors keep their MAC, and follow later.
 const writesPerSwitch = 1
 
-// switchTo finishes a migration, and checks that one write moves the traffic while the source pod still runs.
+// switchTo finishes a migration, and checks that one write moves the FDBEntry and the traffic while the source pod still
+// runs.
 func (k *kubeVirt) switchTo(t *testing.T, tr *traffic, target *launcher) (p pause) {
 	t.Helper()
 	k.c.checkWrites(t, tr, writesPerSwitch, func() { p = k.running.finishMigration(t, target.qemu) })
+	k.c.run(t, "kubectl get fdb -o jsonpath={..status.endpoint.name} | grep -wF "+target.Name+"."+podInterface)
+	if seen := tr.seenAt(target.veth); seen.announced.IsZero() || seen.delivered.IsZero() {
+		t.Fatalf("the target's veth lacks the guest's announcement or a frame for the guest: %+v", seen)
+	}
 	return p
 }
 

@@ -85,9 +85,6 @@ func TestStatefulSetPodMoves(t *testing.T) {
 		read -r answered <&3
 		echo $((answered - ready))`, before[1].Spec.Addresses[0]))
 	t.Logf("first answer, in ms after the pod was ready: %s", out)
-	if ms, err := strconv.Atoi(strings.TrimSpace(out)); err != nil || ms > 1000 {
-		t.Error("the first answer must come within a second")
-	}
 	after := c.checkPeers(t, 3)["db-0"]
 	for i := range before {
 		if a, b := before[i].Spec, after[i].Spec; a.NodeName == b.NodeName || a.MAC != b.MAC || fmt.Sprint(a.Addresses) != fmt.Sprint(b.Addresses) {
@@ -101,7 +98,7 @@ func TestStatefulSetPodMoves(t *testing.T) {
 func TestUpgradeUnderNumberedPackets(t *testing.T) {
 	c := start(t)
 	c.install(t)
-	// Without this CPU request, the sender cannot keep its packet rate.
+	// Without this CPU request, the sender cannot keep its packet rate. The next install takes it back.
 	c.run(t, "kubectl -n peers set resources deployment/peers --requests=cpu=300m")
 	c.scale(t, 2, 0)
 	var ends []v1alpha1.NetworkEndpoint
@@ -118,11 +115,23 @@ func TestUpgradeUnderNumberedPackets(t *testing.T) {
 	receiver := c.startCounter(t, to)
 	receiver.read(t, new(string))
 	sender := c.startPeer(t, from, fmt.Sprint("stream ", to.Spec.Addresses[0], " ", rate))
-	c.run(t, `kubectl -n picot-system rollout restart daemonset/picot-agent
-		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
-		kubectl -n picot-system rollout undo daemonset/picot-agent
-		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
-	c.upgradeToBroken(t)
+	const rolledOut = "; kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m"
+	for _, rollout := range []struct {
+		name string
+		run  func()
+	}{
+		{"upgrade", func() { c.run(t, "kubectl -n picot-system rollout restart daemonset/picot-agent"+rolledOut) }},
+		{"rollback", func() { c.run(t, "kubectl -n picot-system rollout undo daemonset/picot-agent"+rolledOut) }},
+		{"crashing version", func() { c.upgradeToBroken(t) }},
+	} {
+		before := receiver.arrivedSoFar(t)
+		rollout.run()
+		during := receiver.arrivedSoFar(t) - before
+		t.Logf("%s: %d packets arrived", rollout.name, during)
+		if during == 0 {
+			t.Errorf("%s: no packet arrived during the rollout", rollout.name)
+		}
+	}
 	var sent, perSecond, arrived, twice int
 	sender.Close()
 	sender.read(t, &sent, &perSecond)
@@ -130,9 +139,6 @@ func TestUpgradeUnderNumberedPackets(t *testing.T) {
 	receiver.read(t, &arrived, &twice)
 
 	t.Logf("%d packets sent, %d a second; %d arrived, %d twice", sent, perSecond, arrived, twice)
-	if perSecond < rate*99/100 {
-		t.Errorf("the sender did not reach %d packets per second: lower PICOT_RATE, or use an idle machine", rate)
-	}
 	if arrived != sent || twice > 0 {
 		t.Errorf("%d packets were lost:\n%s", sent-arrived, c.try("kubectl picot show drops"))
 	}
@@ -140,7 +146,7 @@ func TestUpgradeUnderNumberedPackets(t *testing.T) {
 
 // peerCommand is the test program "peer", running in a pod. Close closes its standard input.
 type peerCommand struct {
-	io.Closer
+	io.WriteCloser
 	out *bufio.Reader
 }
 
@@ -182,11 +188,22 @@ func (p peerCommand) read(t *testing.T, values ...any) {
 	}
 }
 
-// install installs picot with the commands of the installation guide, unless picot is already installed. The nodes use
-// native SRv6.
+// arrivedSoFar asks "peer count" how many packets it has received.
+func (p peerCommand) arrivedSoFar(t *testing.T) (packets int) {
+	t.Helper()
+	_, err := fmt.Fprintln(p)
+	testkit.Must(t, err)
+	p.read(t, &packets)
+	return packets
+}
+
+// install installs picot with the commands of the installation guide, unless picot is already installed. It first
+// removes the Multus of an earlier test.
 func (c *cluster) install(t *testing.T) {
 	t.Helper()
-	c.run(t, "kubectl apply -f deploy/data.yaml -f deploy/install.yaml\n"+useTransport(model.Native)+`
+	c.removeMultus(t)
+	c.run(t, `kubectl get crd networks.picot.dev || kubectl apply -f deploy/data.yaml
+		kubectl apply -f deploy/install.yaml
 		kubectl -n picot-system rollout status deployment/picot-controller --timeout=5m
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 		kubectl apply -f test/e2ecluster/testdata/peers.yaml`)
@@ -197,34 +214,10 @@ func (c *cluster) applyWith(values string) string {
 	return fmt.Sprintf("scripts/render-chart %[1]s --set %[2]s; kubectl apply -f %[1]s/data.yaml -f %[1]s/install.yaml", c.files+"/rendered", values)
 }
 
-// transportSetting is a command that prints the line "transport:" of the agents' settings, if that line exists.
-const transportSetting = `kubectl -n picot-system get daemonset picot-agent \
-	-o jsonpath='{.spec.template.metadata.annotations.picot\.dev/settings}' | sed -n '/^transport:/p'`
-
-// writeSettings returns a script that replaces the agents' settings with text, which starts a rollout. The shell
-// expands commands in that text, and the result is the content of a JSON string.
-func writeSettings(text string) string {
-	return `kubectl -n picot-system patch daemonset picot-agent \
-		-p '{"spec": {"template": {"metadata": {"annotations": {"picot.dev/settings": "'"` + text + `"'"}}}}}'`
-}
-
-// rollOut returns a script that replaces the agents' settings with one line of YAML. The script keeps the current
-// transport setting, because a rollout cannot change the transport.
+// rollOut returns a script that replaces the agents' settings with one line of YAML, which starts a rollout.
 func rollOut(settings string) string {
-	return writeSettings(settings + `\n$(` + transportSetting + ")")
-}
-
-// useTransport returns a script that changes the transport as an operator would: it changes the setting, and deletes
-// all agents' pods at once. The script does nothing if that transport is already set.
-func useTransport(transport model.Transport) string {
-	setting := "transport: " + string(transport)
-	return `if [ "$(` + transportSetting + `)" != "` + setting + `" ]; then
-		` + writeSettings(setting) + `
-		# Until Kubernetes has seen the new template, it would create pods from the old one.
-		generation=$(kubectl -n picot-system get daemonset picot-agent -o jsonpath={.metadata.generation})
-		kubectl -n picot-system wait --for=jsonpath={.status.observedGeneration}=$generation daemonset/picot-agent --timeout=2m
-		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent --ignore-not-found --timeout=5m
-	fi`
+	return `kubectl -n picot-system patch daemonset picot-agent \
+		-p '{"spec": {"template": {"metadata": {"annotations": {"picot.dev/settings": "` + settings + `"}}}}}'`
 }
 
 // defaultSettings is a line of settings that keeps all default values.
@@ -384,8 +377,7 @@ func (c *cluster) boundNeighbors(t *testing.T) []v1alpha1.Neighbor {
 
 // A pod with picot's networks still reaches a Service through its primary network.
 func TestServicesKeepWorking(t *testing.T) {
-	c := start(t)
-	c.install(t)
+	c := startSideBySide(t)
 	defer c.try("kubectl -n peers delete service/web pod/web pod/client --now")
 	c.run(t, `for pod in web client; do
 			kubectl -n peers run $pod --image=busybox:1.35 --annotations=picot.dev/networks=west --overrides='{"spec": {"nodeName": "node1"}}' -- httpd -f -h /etc

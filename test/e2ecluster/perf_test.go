@@ -7,9 +7,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
-	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"picot.dev/picot/internal/control/status"
@@ -19,7 +20,6 @@ import (
 const perfCommand = "kubectl picot connectivity perf "
 
 func TestConnectivityPerf(t *testing.T) {
-	testkit.RequireTool(t, "iperf3")
 	c := start(t)
 	c.install(t)
 	c.scale(t, 0, 0)
@@ -30,7 +30,7 @@ func TestConnectivityPerf(t *testing.T) {
 	}{
 		{"interrupted", c.interruptPerf},
 		{"primary network blocked", c.perfWithoutPrimaryNetwork},
-		{"agrees with iperf3", c.comparePerfWithIperf},
+		{"agrees with the receivers' kernels", c.comparePerfWithKernels},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			x.run(t)
@@ -89,84 +89,75 @@ func (c *cluster) perfWithoutPrimaryNetwork(t *testing.T) {
 	}
 }
 
-// comparePerfWithIperf lets the two programs take turns, and compares their medians. It needs an idle machine.
-func (c *cluster) comparePerfWithIperf(t *testing.T) {
-	const rounds = 3
-	c.startIperf(t)
-	ours := map[string][]float64{}
-	iperf := map[string][]float64{}
-	for range rounds {
-		var result status.Perf
-		c.decodeOutput(t, perfCommand+"--duration 2s -o json", &result)
-		if len(result.Measurements) != 12 {
-			t.Fatalf("want 12 measurements, got %+v", result)
-		}
-		for _, m := range result.Measurements {
-			overPicot := m.Network == status.PerfPicot
-			busy := m.BusiestWorker != nil && m.BusiestWorker.BusyShare > 0
-			if m.BitsPerSecond+m.PacketsPerSecond+m.RoundTripsPerSecond == 0 || busy != overPicot {
-				t.Errorf("incomplete measurement: %+v", m)
-			}
-			if overPicot && m.Test == status.PerfTCP {
-				ours[m.To] = append(ours[m.To], m.BitsPerSecond)
-				iperf[m.To] = append(iperf[m.To], c.iperfRate(t, m.To))
-			}
-		}
-	}
-	for _, node := range nodes {
-		slices.Sort(ours[node])
-		slices.Sort(iperf[node])
-		ratio := ours[node][rounds/2] / iperf[node][rounds/2]
-		t.Logf("node1 to %s: %.3g bit/s, iperf3 %.3g bit/s, ratio of the medians %.2f", node, ours[node], iperf[node], ratio)
-		if ratio < 0.8 || ratio > 1.2 {
-			t.Errorf("node1 to %s: the rates differ by more than a fifth", node)
-		}
-	}
-}
-
-// startIperf runs this machine's iperf3 in pods, so that the kernel schedules it like the pods that it is compared with.
-func (c *cluster) startIperf(t *testing.T) {
-	t.Helper()
-	t.Cleanup(func() { c.try("kubectl -n peers delete pods -l app=iperf --now") })
-	c.run(t, "dir="+t.TempDir()+`
-		mkdir -p $dir/root/tmp
-		cp $(command -v iperf3) $dir/root/
-		cp --parents $(ldd $dir/root/iperf3 | grep -o '/[^ ]*') $dir/root/
-		scripts/pack-image $dir/iperf.tar picot.dev/iperf:test $dir/root
-		test/lab/cluster/cluster load $dir/iperf.tar
-		for pod in from-node1 to-node1 to-node2; do
-			kubectl -n peers run $pod --image=picot.dev/iperf:test --labels=app=iperf --annotations=picot.dev/networks=west \
-				--overrides='{"spec": {"nodeName": "'${pod#*-}'"}}' -- /iperf3 --server
-		done
-		kubectl -n peers wait --for=condition=Ready pods -l app=iperf --timeout=3m`)
-}
-
-// iperfRate returns the bits per second that iperf3 carries from node1 to a node.
-func (c *cluster) iperfRate(t *testing.T, node string) float64 {
-	t.Helper()
-	var result struct {
-		End struct {
-			Received struct {
-				Rate float64 `json:"bits_per_second"`
-			} `json:"sum_received"`
-		}
-	}
-	to := c.peers(t)["to-"+node][0].Spec.Addresses[0]
-	c.decodeOutput(t, "kubectl -n peers exec from-node1 -- /iperf3 --json --time 2 --client "+string(to), &result)
-	return result.End.Received.Rate
-}
-
-// decodeOutput runs a script whose standard output must be one JSON document.
-func (c *cluster) decodeOutput(t *testing.T, script string, v any) {
-	t.Helper()
-	var stderr strings.Builder
-	cmd := c.command(script)
+// comparePerfWithKernels compares the bytes that the command reports for each receiver with those that have arrived in
+// the receiver's network namespace. Its kernel counts both networks together.
+func (c *cluster) comparePerfWithKernels(t *testing.T) {
+	var stdout, stderr strings.Builder
+	cmd := c.command(perfCommand + "--duration 2s -o json")
+	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err == nil {
-		err = json.Unmarshal(out, v)
+	testkit.Must(t, cmd.Start())
+	wait := sync.OnceValue(cmd.Wait)
+	t.Cleanup(func() { _ = wait() })
+	// pod-0 is the sender.
+	receivers := map[string]string{"node1": c.holdNamespace(t, "pod-1"), "node2": c.holdNamespace(t, "pod-2")}
+	if err := wait(); err != nil {
+		t.Fatalf("%v\n%s", err, &stderr)
 	}
-	if err != nil {
-		t.Fatalf("%s: %v\n%s%s", script, err, out, &stderr)
+	var result status.Perf
+	testkit.Must(t, json.Unmarshal([]byte(stdout.String()), &result))
+	if len(result.Measurements) != 12 {
+		t.Fatalf("want 12 measurements, got %+v", result)
 	}
+
+	const (
+		requestSize = 20 + 32 + 1 // IPv4, TCP with timestamps, and the byte of a round trip
+		// The kernel also counts headers, and segments that were sent twice.
+		overhead = 1.1
+		// When its time is over, each of the two TCP streams still has up to net.ipv4.tcp_wmem bytes to send.
+		unsent = 2 * 4 << 20
+	)
+	reported := map[string]float64{}
+	for _, m := range result.Measurements {
+		busy := m.BusiestWorker != nil && m.BusiestWorker.BusyShare > 0
+		noResult := m.BitsPerSecond+m.PacketsPerSecond+m.RoundTripsPerSecond == 0
+		if noResult || m.Seconds < result.Seconds || busy != (m.Network == status.PerfPicot) {
+			t.Errorf("incomplete measurement: %+v", m)
+		}
+		reported[m.To] += (m.BitsPerSecond/8 + m.RoundTripsPerSecond*requestSize) * m.Seconds
+	}
+	for node, namespace := range receivers {
+		counted := tcpBytesReceived(t, namespace)
+		t.Logf("to %s: the command reports %.0f bytes, and the kernel counted %.0f", node, reported[node], counted)
+		if counted < reported[node] || counted > (reported[node]+unsent)*overhead {
+			t.Errorf("to %s: the kernel counted fewer bytes, or over a tenth more", node)
+		}
+	}
+}
+
+// holdNamespace waits for a pod of the command, and returns a path of its network namespace. The namespace and its
+// counters stay until the test ends, although the command deletes the pod.
+func (c *cluster) holdNamespace(t *testing.T, pod string) string {
+	t.Helper()
+	var file *os.File
+	testkit.Eventually(t, "the process of "+pod, func() (err error) {
+		environment := c.try("grep -lzx HOSTNAME=" + pod + " $(pgrep -f '^/picot reach' | sed 's|.*|/proc/&/environ|') </dev/null")
+		file, err = os.Open(strings.Replace(environment, "environ\n", "ns/net", 1))
+		return err
+	})
+	t.Cleanup(func() { file.Close() })
+	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), file.Fd())
+}
+
+// tcpBytesReceived returns the bytes of all IPv4 packets that a network namespace has received, less the command's
+// datagrams.
+func tcpBytesReceived(t *testing.T, namespace string) float64 {
+	t.Helper()
+	const datagramSize = 64 - 14 // without the Ethernet header
+	out, err := exec.Command("nsenter", "--net="+namespace, "nstat", "--ignore", "--noupdate", "--zeros", "--json").Output()
+	testkit.Must(t, err)
+	var counters struct{ Kernel map[string]float64 }
+	testkit.Must(t, json.Unmarshal(out, &counters))
+	n := counters.Kernel
+	return n["IpExtInOctets"] - datagramSize*(n["UdpInDatagrams"]+n["UdpInErrors"]+n["UdpNoPorts"])
 }

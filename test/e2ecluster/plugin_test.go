@@ -4,13 +4,18 @@ package e2ecluster
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
+)
 
-	"picot.dev/picot/internal/testkit"
+// These are the beginnings of commands.
+const (
+	connectivityTest = "kubectl picot connectivity test --timeout 30s "
+	onControl        = "test/lab/cluster/cluster exec control "
+	onNode1          = "test/lab/cluster/cluster exec node1 "
+	onNode2          = "test/lab/cluster/cluster exec node2 "
+	setUnderlayMTU   = onControl + "ip link set node2 mtu "
 )
 
 // The connectivity test of "kubectl picot" succeeds on a healthy cluster, prints the likely cause of each injected
@@ -23,63 +28,68 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 	c.run(t, "kubectl picot status --wait 1m")
 	const objects = "kubectl get namespaces,networks -o name"
 	before := c.run(t, objects)
-	const test = "kubectl picot connectivity test --timeout 30s "
-	good := func() {
-		t.Helper()
-		if out := c.run(t, test); !strings.Contains(out, "26 checks, 0 failed") {
-			t.Errorf("the connectivity test did not pass on a healthy cluster:\n%s", out)
-		}
-	}
-	good()
-	t.Log(c.run(t, test+"--nodes node2 --junit "+c.files+"/junit.xml; grep testcase "+c.files+"/junit.xml | head -n 3"))
+	c.passesConnectivityTest(t)
+	t.Log(c.run(t, connectivityTest+"--nodes node2 --junit "+c.files+"/junit.xml; grep testcase "+c.files+"/junit.xml | head -n 3"))
 
-	const control = "test/lab/cluster/cluster exec control "
-	const node2 = "test/lab/cluster/cluster exec node2 "
-	const drop = control + "sysctl net.bridge.bridge-nf-call-ip6tables=1; " + control + "ip6tables -A FORWARD ! -s fd00:30::/64 ! -d fd00:30::/64 -j DROP"
-	editNode := func(spec string) string {
-		return `kubectl label srv6node node2 app.kubernetes.io/managed-by-; kubectl patch srv6node node2 --type merge -p '{"spec":` + spec + `}'`
-	}
-	restoreNode := editNode(`{"nextHop": null, "addresses": ["172.30.0.12", "fd00:30::12"]}`) + "; kubectl label srv6node node2 app.kubernetes.io/managed-by=picot"
-	for _, x := range []struct{ name, broken, args, repaired, say string }{
-		// A Linux bridge allows 4 extra bytes for a VLAN tag, so the probes measure an MTU of 1300 to 1304 bytes.
-		{"MTU lowered", control + "ip link set node2 mtu 1300", "", control + "ip link set node2 mtu 1554", "a path MTU of 130"},
-		{"dropped by ip6tables", drop, "", control + "ip6tables -F FORWARD", "does not answer"},
-		{"5 % lost in the underlay", drop + " -m statistic --mode random --probability 0.05", "", control + "ip6tables -F FORWARD", "the underlay loses some"},
-		{"route missing", editNode(`{"nextHop": null, "addresses": null}`), "", restoreNode, "no route to its locator"},
-		{"pod's device down", node2 + `bash -c 'touch /run/down; timeout 300 bash -c "while [ -e /run/down ]; do
-			for pod in \$(pgrep -f ^/picot.reach); do nsenter -n -t \$pod ip link set net1 down; done; sleep 0.05; done" >/dev/null 2>&1 &'`, "", node2 + "rm /run/down", "port_down"},
+	const drop = onControl + "sysctl net.bridge.bridge-nf-call-iptables=1; " + onControl + "iptables -A FORWARD -p udp --dport 4754 -j DROP"
+	const pass = onControl + "iptables -F FORWARD; " + onControl + "sysctl net.bridge.bridge-nf-call-iptables=0"
+	// A narrow link would also cut node2 off from the API server, so only the route between the nodes is narrow.
+	const narrow = onNode1 + `ip route add 172.30.0.12 dev eth0 mtu lock 1200
+		timeout 240 bash -c 'until (kubectl picot status || true) | grep UnderlayTooNarrow; do sleep 1; done'`
+	c.connectivityTestNames(t, []injectedFault{
+		{"MTU below 1280", narrow, "", onNode1 + "ip route del 172.30.0.12", "does not carry packets of 1280 bytes"},
+		{"dropped by iptables", drop, "", pass, "does not answer at UDP 172.30.0.1"},
+		{"5 % lost in the underlay", drop + " -m statistic --mode random --probability 0.05", "", pass, "the underlay loses some"},
+		{"pod's device down", onNode2 + `bash -c 'touch /run/down; timeout 300 bash -c "while [ -e /run/down ]; do
+			for pod in \$(pgrep -f ^/picot.reach); do nsenter -n -t \$pod ip link set net1 down; done; sleep 0.05; done" >/dev/null 2>&1 &'`, "", onNode2 + "rm /run/down", "port_down"},
 		{"duplicate address", `kubectl apply -f test/e2ecluster/testdata/duplicate.yaml
 			timeout 60 bash -c 'until kubectl get nep -o yaml | grep -B1 "type: Conflict" | grep True; do sleep 1; done'`,
 			"--network twice", "kubectl delete -f test/e2ecluster/testdata/duplicate.yaml", "has a duplicate address"},
-		{"agent stopped", node2 + "pkill -STOP -f '^/picot agent'", "", node2 + "pkill -CONT -f '^/picot agent'", "cause: agent on node2"},
-		{"SRv6Node wrong", editNode(`{"nextHop": "fd00:30::99"}`), "", restoreNode, "fd00:30::99"},
+		{"agent stopped", onNode2 + "pkill -STOP -f '^/picot agent'", "", onNode2 + "pkill -CONT -f '^/picot agent'", "cause: agent on node2"},
 		{"segment denied", `kubectl apply -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "metadata": {"name": "closed", "annotations": {"picot.dev/allow-disruption": "true"}}, "spec": {"namespaceSelector": {}, "id": 7, "prefixes": ["10.7.0.0/24"], "isolation": {"allow": []}}}'`,
 			"--network closed", "kubectl delete network closed", "segment_denied"},
-	} {
+	})
+	t.Run("API server away", func(t *testing.T) {
+		const rule = " INPUT -p tcp --dport 443 -j REJECT --reject-with tcp-reset; "
+		c.run(t, onControl+"iptables -A"+rule)
+		out := c.try("timeout 100 " + connectivityTest + " && echo succeeded")
+		c.run(t, onControl+"iptables -D"+rule+"kubectl picot status --wait 2m")
+		t.Log(out)
+		if !strings.Contains(out, "the API server") || strings.Contains(out, "succeeded") {
+			t.Error("want a failure that names the API server")
+		}
+	})
+	c.passesConnectivityTest(t)
+	c.try("timeout -s INT 3 " + connectivityTest)
+	if after := c.run(t, objects); after != before {
+		t.Errorf("after the test and after Ctrl-C, %v", difference(before, after))
+	}
+}
+
+// passesConnectivityTest checks that the connectivity test finds no fault in a cluster of two nodes.
+func (c *cluster) passesConnectivityTest(t *testing.T) {
+	t.Helper()
+	if out := c.run(t, "kubectl picot connectivity test"); !strings.Contains(out, "26 checks, 0 failed") {
+		t.Errorf("the connectivity test did not pass on a healthy cluster:\n%s", out)
+	}
+}
+
+// injectedFault has the scripts that cause and repair a fault, further arguments of the connectivity test, and a part
+// of the cause that this test must print.
+type injectedFault struct{ name, broken, args, repaired, say string }
+
+// connectivityTestNames injects each fault in turn, and checks that the connectivity test fails with its cause.
+func (c *cluster) connectivityTestNames(t *testing.T, faults []injectedFault) {
+	for _, x := range faults {
 		t.Run(x.name, func(t *testing.T) {
 			c.run(t, x.broken)
-			out := c.try(test + x.args + " && echo succeeded")
+			out := c.try(connectivityTest + x.args + " && echo succeeded")
 			t.Log(out)
 			if !strings.Contains(out, x.say) || strings.Contains(out, "succeeded") || strings.Contains(out, "cause: see above") {
 				t.Errorf("want a failure with %q, and a cause for each", x.say)
 			}
 			c.run(t, x.repaired+"; kubectl picot status --wait 2m")
 		})
-	}
-	t.Run("API server away", func(t *testing.T) {
-		const rule = " INPUT -p tcp --dport 443 -j REJECT --reject-with tcp-reset; "
-		c.run(t, control+"iptables -A"+rule)
-		out := c.try("timeout 100 " + test + " && echo succeeded")
-		c.run(t, control+"iptables -D"+rule+"kubectl picot status --wait 2m")
-		t.Log(out)
-		if !strings.Contains(out, "the API server") || strings.Contains(out, "succeeded") {
-			t.Error("want a failure that names the API server")
-		}
-	})
-	good()
-	c.try("timeout -s INT 3 " + test)
-	if after := c.run(t, objects); after != before {
-		t.Errorf("after the test and after Ctrl-C, %v", difference(before, after))
 	}
 }
 
@@ -157,29 +167,21 @@ func (c *cluster) downgrade(t *testing.T, node string) {
 		kubectl picot status --wait 1m`, c.files, node))
 }
 
-// The pods of examples/two-pods.yaml start, and the commands status and trace explain typical mistakes of a new
-// operator.
+// The pods of examples/two-pods.yaml start, and the command status explains a typing error. A switch with a small MTU is
+// no fault, and the command trace does not call it one.
 func TestStatusAndTraceNameMistakes(t *testing.T) {
 	c := start(t)
 	c.install(t)
 	c.scale(t, 2, 0)
-	const mtu = "test/lab/cluster/cluster exec control ip link set node2 mtu "
-	defer c.run(t, mtu+"1554; kubectl delete --now pod/typo; kubectl annotate network first picot.dev/allow-disruption=true; kubectl delete --now -f examples/two-pods.yaml; kubectl picot status --wait 2m")
+	defer c.run(t, setUnderlayMTU+`1554; kubectl delete --now pod/typo; kubectl annotate network first picot.dev/allow-disruption=true
+		kubectl delete --now -f examples/two-pods.yaml; kubectl picot status --wait 2m`)
 	c.run(t, `kubectl apply -f examples/two-pods.yaml
 		kubectl run typo --image=busybox:1.35 --annotations=picot.dev/networks=wset
 		kubectl wait --for=condition=Ready -f examples/two-pods.yaml --timeout=2m
-		`+mtu+"1300")
-	trace := "trace -n peers --network west " + strings.Join(slices.Collect(maps.Keys(c.peers(t))), " ")
-	for args, want := range map[string]string{
-		"status": `Pod default/typo: it is not attached to "wset"`, trace + " --size 1400": "too_big", trace + " --size 1400 --dport 443": "TCP",
-	} {
-		testkit.Eventually(t, args, func() error {
-			if out := c.try("kubectl picot " + args); !strings.Contains(out, want) {
-				return fmt.Errorf("no %q in\n%s", want, out)
-			}
-			return nil
-		})
-	}
+		`+setUnderlayMTU+"1300")
+	c.awaitOutput(t, "status", `Pod default/typo: it is not attached to "wset"`)
+	c.await(t, "timeout 30 kubectl exec first-a -- ping -c 1 -W 1 -s 1472 $(kubectl get nep first-b.net1 -o jsonpath='{.spec.addresses[0]}')")
+	c.awaitOutput(t, "trace first-a first-b --size 1400", "picot would deliver it")
 }
 
 // The role picot-status allows "kubectl picot status", but not "kubectl picot page". An administrator can open the page
@@ -192,7 +194,7 @@ func TestStatusWithoutExecAndPage(t *testing.T) {
 	c.run(t, `kubectl create clusterrolebinding watcher --clusterrole picot-status --user watcher
 		kubectl -n peers create rolebinding tenant --clusterrole view --user tenant`)
 	for _, x := range [][2]string{
-		{"kubectl picot --as watcher status --wait 2m && echo succeeded", `node1 +true[^\n]*native \(not encrypted\).*node2 +true[^\n]*native \(not encrypted\).*succeeded`},
+		{"kubectl picot --as watcher status --wait 2m && echo succeeded", `node1 +true[^\n]*udp \(encrypted\).*node2 +true[^\n]*udp \(encrypted\).*succeeded`},
 		{"kubectl picot --as tenant -n peers status", `^[^\n]*forbidden[^\n]*\n$`},
 		{"timeout 60 kubectl picot --as watcher page node1 --open=false", `forbidden`},
 		{"export url=" + c.files + `/page.url; : >$url; kubectl picot page node1 --open=false >$url & trap "kill $!" EXIT

@@ -23,8 +23,7 @@ const slowPod = `kubectl create namespace %[1]s
 // A pod keeps its network until the pod has ended, even during a foreground deletion or the deletion of the pod's
 // namespace. The deletion then completes.
 func TestDeletionKeepsTheNetworkForTheGracePeriod(t *testing.T) {
-	c := start(t)
-	c.install(t)
+	c := startSideBySide(t)
 	defer c.try("kubectl delete --ignore-not-found namespace watcher foreground whole --wait=false; for n in watcher foreground whole; do kubectl -n $n delete pods --all --force; done")
 	pods := map[string]string{"watcher": "node1", "foreground": "node2", "whole": "node2"}
 	address := map[string]string{}

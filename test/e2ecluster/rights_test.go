@@ -13,11 +13,13 @@ import (
 
 // An agent's token has exactly the listed rights, in addition to those that every account has.
 func TestRightsOfTheAgent(t *testing.T) {
-	c := start(t)
-	c.install(t)
+	c := startSideBySide(t)
 	rights := func(account, namespace string) (all []string) {
-		out := c.run(t, fmt.Sprintf(`kubectl config set-credentials %[1]s --token=$(kubectl -n picot-system create token %[1]s) >/dev/null
-			kubectl --user %[1]s -n %s auth can-i --list --no-headers 2>/dev/null`, account, namespace))
+		// Other tests are reading the cluster's kubeconfig, so the token goes into a copy.
+		out := c.run(t, fmt.Sprintf(`copy=%[3]s/kubeconfig
+			cp %[4]s/kubeconfig $copy
+			kubectl --kubeconfig $copy config set-credentials %[1]s --token=$(kubectl -n picot-system create token %[1]s) >/dev/null
+			kubectl --kubeconfig $copy --user %[1]s -n %[2]s auth can-i --list --no-headers 2>/dev/null`, account, namespace, t.TempDir(), c.dir()))
 		for line := range strings.Lines(out) {
 			words := strings.Fields(strings.NewReplacer("[", "", "]", "", ".picot.dev", "", ".coordination.k8s.io", "").Replace(line))
 			slices.Sort(words[1:])
@@ -58,8 +60,7 @@ func TestRightsOfTheAgent(t *testing.T) {
 
 // A pod cannot join a Network that does not select the pod's namespace, and an Event shows the reason.
 func TestNamespaceLimitsItsPods(t *testing.T) {
-	c := start(t)
-	c.install(t)
+	c := startSideBySide(t)
 	defer c.run(t, "kubectl delete namespace limited")
 	defer c.run(t, "kubectl delete network private")
 	c.run(t, `kubectl create namespace limited

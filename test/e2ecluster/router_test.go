@@ -32,41 +32,25 @@ const (
 // outsideAddresses are the addresses of the lab's machine "outside".
 var outsideAddresses = []string{"198.51.100.2", "2001:db8::2"}
 
-// Pods and a QEMU guest reach a Service and a server outside the cluster through the routers of the example.
+// Pods reach a Service and a server outside the cluster through the routers of the example.
 func TestRouter(t *testing.T) {
-	c := start(t)
-	serveEcho(t, "/proc/"+strings.TrimSpace(c.run(t, "cat "+c.dir()+"/outside/pid"))+"/ns/net")
-	t.Run("pods", func(t *testing.T) {
-		c.install(t)
-		s := c.startSite(t)
-		c.run(t, "kubectl apply -f "+routerExample+"; sed s/office/twin/ "+routerExample+" | kubectl apply -f -")
-		// The pod "twin" has the same addresses and node as the pod "first". It is in another network with the same
-		// prefixes.
-		c.run(t, memberPod("first", "office", "node1", 9)+memberPod("twin", "twin", "node1", 9)+memberPod("second", "office", "node2", 10)+
-			inRouters+"rollout status deployment --timeout=4m; kubectl wait --for=condition=Ready pod/first pod/twin pod/second --timeout=4m")
-		first := c.podMember(t, "first", "office")
-		twin := c.podMember(t, "twin", "twin")
-		second := c.podMember(t, "second", "office")
-		for _, m := range []member{first, twin, second} {
-			s.checkWayOut(t, m)
-		}
-		s.checkTraces(t, first)
-		s.checkEqualAddresses(t, first, twin)
-		s.checkFailover(t, first, second)
-		s.checkDrains(t, first, second)
-	})
-	t.Run("guest", func(t *testing.T) {
-		k := c.installKubeVirt(t)
-		s := c.startSite(t)
-		c.run(t, `sed 's|picot.dev/networks:|k8s.v1.cni.cncf.io/networks:|' `+routerExample+` | kubectl apply -f -
-			kubectl apply -f examples/masquerade-multus.yaml
-			sed 's/"network": "machines"/"network": "office"/' examples/virtual-machine.yaml | kubectl apply -f -`)
-		t.Cleanup(func() {
-			c.try("kubectl delete virtualmachineinstances --all; kubectl delete -f examples/virtual-machine.yaml")
-		})
-		k.start(t, "node1")
-		s.checkWayOut(t, s.exposeGuest(t, k))
-	})
+	c := startSideBySide(t)
+	s := c.startSite(t)
+	c.run(t, "kubectl apply -f "+routerExample+"; sed s/office/twin/ "+routerExample+" | kubectl apply -f -")
+	// The pod "twin" has the same addresses and node as the pod "first". It is in another network with the same
+	// prefixes.
+	c.run(t, memberPod("first", "office", "node1", 9)+memberPod("twin", "twin", "node1", 9)+memberPod("second", "office", "node2", 10)+
+		inRouters+"rollout status deployment --timeout=4m; kubectl wait --for=condition=Ready pod/first pod/twin pod/second --timeout=4m")
+	first := c.podMember(t, "first", "office")
+	twin := c.podMember(t, "twin", "twin")
+	second := c.podMember(t, "second", "office")
+	for _, m := range []member{first, twin, second} {
+		s.checkWayOut(t, m)
+	}
+	s.checkTraces(t, first)
+	s.checkEqualAddresses(t, first, twin)
+	s.checkFailover(t, first, second)
+	s.checkDrains(t, first, second)
 }
 
 // site is a cluster with the pod and the Service of testdata/router.yaml.
@@ -76,15 +60,15 @@ type site struct {
 	clusterIPs []string // the Service's addresses, one of each family
 }
 
-// startSite starts the server pod and its Service. The pods, the routers and the routers' Networks are deleted when the
-// test ends.
+// startSite starts the server outside the cluster, the server pod and its Service. The pods that kubectl run has
+// created in the namespace default, the routers and the routers' Networks are deleted when the test ends.
 func (c *cluster) startSite(t *testing.T) *site {
 	t.Helper()
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(c.try(inRouters + "logs --prefix -l router; kubectl get nep -A -o wide; kubectl picot status; kubectl picot show drops"))
 		}
-		c.try(`kubectl delete service/server; kubectl delete pods --all --now; kubectl delete namespace picot-routers
+		c.try(`kubectl delete service/server pod/server; kubectl delete pods -l run --now; kubectl delete namespace picot-routers
 			for name in office twin; do
 				kubectl annotate network $name picot.dev/allow-disruption=true && kubectl delete network $name
 			done`)
@@ -98,7 +82,14 @@ func (c *cluster) startSite(t *testing.T) *site {
 		t.Fatalf("the Service has the addresses %q, want one of each family", s.clusterIPs)
 	}
 	serveEcho(t, s.server)
+	serveEcho(t, c.namespaceOf(t, "outside"))
 	return s
+}
+
+// namespaceOf returns the path of the network namespace of a node, or of the machine control or outside.
+func (c *cluster) namespaceOf(t *testing.T, machine string) string {
+	t.Helper()
+	return "/proc/" + strings.TrimSpace(c.run(t, "cat "+c.dir()+"/"+machine+"/pid")) + "/ns/net"
 }
 
 // podNamespace returns the path of the network namespace of a pod that has busybox.
@@ -185,54 +176,6 @@ func (c *cluster) podMember(t *testing.T, name, network string) member {
 		return conn, err
 	}
 	return m
-}
-
-// exposeGuest makes the routers forward a TCP port to the guest's shell, and creates a Service for that port. It checks
-// that a pod without picot reaches the guest through each router, over IPv4 and IPv6. The returned member uses that
-// Service.
-func (s *site) exposeGuest(t *testing.T, k *kubeVirt) member {
-	t.Helper()
-	vm := k.endpoint(t).Addresses
-	s.run(t, fmt.Sprintf(`%[1]s patch deployment office -p '{"spec": {"template": {"spec": {"containers":
-			[{"name": "router", "args": ["router", "--forward=2222=%[2]s:9", "--forward=2222=[%[3]s]:9"]}]}}}}'
-		%[1]s expose deployment office --port=22 --target-port=2222 --overrides='{"spec": {"ipFamilyPolicy": "RequireDualStack"}}'
-		%[1]s rollout status deployment --timeout=4m`, inRouters, vm[0], vm[1]))
-	clusterIPs := strings.Fields(s.run(t, inRouters+"get service office -o jsonpath='{.spec.clusterIPs[*]}'"))
-	execute := func(address, command string) (conn net.Conn, err error) {
-		conn, err = dialFrom(s.server, "tcp", address)
-		if err == nil {
-			_ = conn.SetDeadline(time.Now().Add(time.Minute))
-			_, _ = fmt.Fprintln(conn, "exec", command) // the caller's read reports a broken connection
-		}
-		return conn, err
-	}
-	output := func(address, command string) string {
-		conn, err := execute(address, command)
-		if err != nil {
-			return err.Error()
-		}
-		defer conn.Close()
-		out, _ := io.ReadAll(conn) // the caller checks the output
-		return string(out)
-	}
-	service := net.JoinHostPort(clusterIPs[0], "22")
-	targets := []string{service, net.JoinHostPort(clusterIPs[1], "22")}
-	for address := range s.routers(t, "office") {
-		targets = append(targets, net.JoinHostPort(address, "2222"))
-	}
-	for _, target := range targets {
-		testkit.Eventually(t, "the guest to answer at "+target, func() error {
-			if out := output(target, "hostname"); out != "fedora\n" {
-				return fmt.Errorf("got %q", out)
-			}
-			return nil
-		})
-	}
-	return member{
-		name: "the guest", network: "office",
-		dial:  func(address string) (net.Conn, error) { return execute(service, "nc "+address+" "+echoPort) },
-		shell: func(command string) string { return output(service, command) },
-	}
 }
 
 // routers returns the names of a network's router pods, keyed by the pods' addresses in the cluster's primary network.

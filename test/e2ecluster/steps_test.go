@@ -143,8 +143,7 @@ func (c *cluster) holdAtSteps(t *testing.T) *holder {
 	h.arm()()
 	listen := func(address string) *httptest.Server {
 		s := &httptest.Server{Config: &http.Server{Handler: h}}
-		control := "/proc/" + strings.TrimSpace(c.run(t, "cat "+c.dir()+"/control/pid")) + "/ns/net"
-		testkit.Must(t, netns.DoAt(control, func() (err error) {
+		testkit.Must(t, netns.DoAt(c.namespaceOf(t, "control"), func() (err error) {
 			s.Listener, err = net.Listen("tcp", address)
 			return err
 		}))

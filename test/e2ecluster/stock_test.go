@@ -14,7 +14,8 @@ import (
 // emulates the node's CPU.
 func TestStockNode(t *testing.T) {
 	s := &stockTest{cluster: startOn(t, "dual-stack")}
-	s.run(t, s.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+s.files+"/"+nextTag+".tar; test/lab/cluster/cluster stock")
+	s.addNextTag(t)
+	s.run(t, "test/lab/cluster/cluster stock")
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T)

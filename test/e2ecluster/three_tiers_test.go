@@ -13,9 +13,10 @@ import (
 // role admin in only one namespace. DNS names and policies work before, during and after a rollout of db.
 func TestThreeTiers(t *testing.T) {
 	g := readPage(t, "policies.md")
-	c := startOn(t, "dual-stack")
-	c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
-		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
+	c := startSideBySide(t)
+	t.Cleanup(func() {
+		c.try("kubectl delete --wait=false -f examples/three-tiers.yaml -l owner=administrator; kubectl delete -f deploy/options/names.yaml")
+	})
 	g.follow(t, c, "Before you start")
 	const asAlice = `kubectl() { command kubectl --as=alice "$@"; }
 		`

@@ -18,10 +18,12 @@ func TestStatusNamesTheLogsWhileAWebhookIsDown(t *testing.T) {
 	c.install(t)
 	const remove = "kubectl delete --ignore-not-found validatingwebhookconfiguration gate\n"
 	defer c.try(remove)
+	// Kubernetes 1.34 would also send it the kubelet's access reviews, and then nobody could read any log.
 	c.run(t, `kubectl apply -f - <<<'{"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
 		"metadata": {"name": "gate"}, "webhooks": [{"name": "gate.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
 			"clientConfig": {"url": "https://127.0.0.1:1/"},
 			"namespaceSelector": {"matchExpressions": [{"key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": ["kube-system", "kube-node-lease"]}]},
+			"matchConditions": [{"name": "reviews", "expression": "!request.resource.resource.endsWith(\"reviews\")"}],
 			"rules": [{"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE", "UPDATE"], "resources": ["*"]}]}]}'`)
 	c.await(t, "kubectl -n picot-system logs daemonset/picot-agent -c agent | grep 'refuses the Lease'")
 	// The status shows each program's last report until that program's Lease is too old.

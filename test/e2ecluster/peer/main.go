@@ -9,7 +9,7 @@
 //   - "stream ADDRESS RATE" sends RATE numbered packets per second until its standard input ends. It prints
 //     the number of packets and the achieved rate.
 //   - "count" receives such packets until its standard input ends. It prints the numbers of distinct and of
-//     duplicate packets.
+//     duplicate packets. Before that, it answers each line of input with the number of distinct ones.
 //   - "await ADDRESS" prints the Unix time in milliseconds when the pod at ADDRESS first answers, and again
 //     when it answers after an outage.
 package main

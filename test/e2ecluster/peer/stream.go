@@ -3,10 +3,10 @@
 package main
 
 import (
+	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"net/netip"
 	"os"
 	"strconv"
@@ -28,11 +28,14 @@ const (
 	tick     = time.Millisecond
 )
 
-// inputEnded returns a function that reports whether the standard input has ended.
-func inputEnded() func() bool {
+// inputEnded returns a function that reports whether the standard input has ended. Until then, another goroutine calls
+// onLine for each line.
+func inputEnded(onLine func()) func() bool {
 	var ended atomic.Bool
 	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin)
+		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+			onLine()
+		}
 		ended.Store(true)
 	}()
 	return ended.Load
@@ -57,7 +60,7 @@ func stream(address, rate string) error {
 		return err
 	}
 	sent, began := 0, time.Now()
-	for ended := inputEnded(); !ended(); time.Sleep(tick) {
+	for ended := inputEnded(func() {}); !ended(); time.Sleep(tick) {
 		// If the sender has fallen behind, it sends at most 5 ms worth of packets at once. A larger burst
 		// could overflow rings and socket buffers, and cause losses that the test is not about.
 		due := min(int(time.Since(began).Seconds()*float64(perSecond)), sent+perSecond/200+1)
@@ -87,9 +90,9 @@ func count() error {
 	}
 	fmt.Println("listening")
 	var seen []bool
-	once, twice := 0, 0
+	var once, twice atomic.Int64
 	b := make([]byte, numberLen)
-	ended := inputEnded()
+	ended := inputEnded(func() { fmt.Println(once.Load()) })
 	last := time.Now()
 	for {
 		if _, err := unix.Read(fd, b); err != nil {
@@ -104,13 +107,13 @@ func count() error {
 			seen = append(seen, false)
 		}
 		if seen[number] {
-			twice++
+			twice.Add(1)
 		} else {
-			once++
+			once.Add(1)
 		}
 		seen[number] = true
 		last = time.Now()
 	}
-	fmt.Println(once, twice)
+	fmt.Println(once.Load(), twice.Load())
 	return nil
 }

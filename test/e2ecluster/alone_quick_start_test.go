@@ -68,7 +68,7 @@ func (c *cluster) upgradeWithHelm(t *testing.T) {
 	to.addresses = map[string][]string{"net1": {address}}
 	c.await(t, "kubectl exec first-a -- ping -c 1 "+address)
 
-	c.run(t, c.packPicot(nextTag)+"\ntest/lab/cluster/cluster load "+c.files+"/"+nextTag+".tar")
+	c.addNextTag(t)
 	c.pingDuring(t, []pod{from, to}, func() {
 		c.run(t, `old=$(kubectl -n picot-system get pods -o name)
 			helm upgrade picot deploy/chart -n picot-system --reset-then-reuse-values --set image.tag=`+nextTag+`

@@ -15,8 +15,9 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// With the unedited install.yaml, networks work over the UDP transport on each underlay of test/lab/cluster. On some
-// underlays the test then changes the transport to native SRv6. Each underlay gets a new cluster.
+// With the unedited install.yaml, networks work over the UDP transport on each underlay of test/lab/cluster. On one
+// the test then changes the transport to native SRv6. Each underlay gets a new cluster. The shared cluster has the
+// underlay dual-stack.
 func TestUnderlays(t *testing.T) {
 	for _, x := range []struct {
 		name, underlay string
@@ -25,19 +26,16 @@ func TestUnderlays(t *testing.T) {
 		want           model.Transport
 	}{
 		{name: "only-ipv4", underlay: "ipv4", forge: true, want: model.UDP},
-		{name: "routed-ipv4", underlay: "routed-ipv4", want: model.UDP},
+		{name: "routed-ipv4 with foreign XDP", underlay: "routed-ipv4", foreignXDP: true, want: model.UDP},
 		{name: "routed-ipv6", underlay: "routed-ipv6", want: model.UDP},
-		{name: "dual-stack", underlay: "dual-stack", want: model.Native},
 		{name: "names", underlay: "names", want: model.Native},
 		{name: "bridge", underlay: "bridge", want: model.UDP},
-		{name: "foreign-xdp", underlay: "dual-stack", foreignXDP: true, want: model.UDP},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			c := startOn(t, x.underlay)
 			if x.foreignXDP {
 				for _, node := range nodes {
-					pid := strings.TrimSpace(c.run(t, "cat "+c.dir()+"/"+node+"/pid"))
-					testnet.ForeignXDP(t, "/proc/"+pid+"/ns/net", "eth0")
+					testnet.ForeignXDP(t, c.namespaceOf(t, node), "eth0")
 				}
 			}
 			before := c.uplinkPrograms(t)
@@ -49,12 +47,9 @@ func TestUnderlays(t *testing.T) {
 				kubectl -n picot-system wait --for=jsonpath='{.status.numberReady}'=2 daemonset/picot-agent --timeout=3m`)
 			testkit.Eventually(t, "the default transport", func() error { return c.usesTransport(model.UDP) })
 			if x.want != model.UDP {
-				c.run(t, useTransport(x.want)+"\nkubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m")
-				testkit.Eventually(t, "the new transport", func() error { return c.usesTransport(x.want) })
+				c.changeTransport(t, x.want)
 			}
-			if out := c.run(t, "kubectl picot connectivity test"); !strings.Contains(out, "26 checks, 0 failed") {
-				t.Errorf("the connectivity test printed:\n%s", out)
-			}
+			c.passesConnectivityTest(t)
 			t.Log(c.run(t, "kubectl picot status --wait 1m; kubectl picot show nodes"))
 			testkit.Must(t, c.usesTransport(x.want))
 

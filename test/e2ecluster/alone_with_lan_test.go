@@ -71,4 +71,23 @@ func TestPodsLeaseFromTheLAN(t *testing.T) {
 		}
 	}
 	t.Log(c.run(t, "grep DHCPRELEASE "+log))
+
+	t.Run("former members end after the uninstall", c.formerMembersEnd)
+}
+
+// formerMembersEnd needs Multus, and picot as a Helm release, which it uninstalls. Multus calls picot's plugin when a
+// former member ends, also after the uninstall. If that call fails, the pod stays Terminating, and its node cannot be
+// drained.
+func (c *cluster) formerMembersEnd(t *testing.T) {
+	c.run(t, "kubectl apply -f test/e2ecluster/testdata/former-members.yaml")
+	for _, node := range nodes {
+		c.run(t, "kubectl run --annotations=k8s.v1.cni.cncf.io/networks=shop "+sleeperOn(node))
+	}
+	c.run(t, `kubectl wait --for=condition=Ready pods --all --timeout=3m
+		kubectl get nep node1.net1 node2.net1`)
+
+	c.run(t, helmUninstall)
+	c.run(t, "kubectl delete pods --all --timeout=2m")
+	c.startPlainPods(t, nodes)
+	c.checkNodesClean(t, nodes...)
 }

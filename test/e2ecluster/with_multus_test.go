@@ -15,9 +15,6 @@ func TestMultus(t *testing.T) {
 	c := start(t)
 	c.install(t)
 	c.scale(t, 0, 0)
-	if !c.running { // an existing cluster may keep its Multus
-		t.Cleanup(func() { c.returnToChaining(t) })
-	}
 	c.installWithMultus(t)
 	t.Cleanup(func() { c.try("kubectl delete --ignore-not-found -f test/e2ecluster/testdata/multus.yaml") })
 	c.run(t, `kubectl apply -f test/e2ecluster/testdata/multus.yaml
@@ -49,7 +46,7 @@ func TestMultus(t *testing.T) {
 		}
 	}
 	c.run(t, "kubectl -n peers delete pod fixed simple")
-	c.run(t, "kubectl picot connectivity test | tee /dev/stderr | grep '26 checks, 0 failed'")
+	c.passesConnectivityTest(t)
 	c.scale(t, 38, 2)
 	c.checkPeers(t, 40)
 	if n := strings.Count(c.run(t, "kubectl -n peers get pods -o yaml"), `"name": "peers/east"`); n != 40 {
@@ -58,27 +55,8 @@ func TestMultus(t *testing.T) {
 	c.scale(t, 0, 0)
 }
 
-// Multus calls picot's plugin when a former member ends, also after the uninstall. If that call fails, the pod stays
-// Terminating, and its node cannot be drained.
-func TestFormerMembersEndAfterTheUninstall(t *testing.T) {
-	c := startOn(t, "dual-stack")
-	c.run(t, "test/lab/cluster/cluster multus")
-	c.run(t, helmInstall+" --set cni.multus=true --wait")
-	c.run(t, "kubectl apply -f test/e2ecluster/testdata/former-members.yaml")
-	for _, node := range nodes {
-		c.run(t, "kubectl run --annotations=k8s.v1.cni.cncf.io/networks=shop "+sleeperOn(node))
-	}
-	c.run(t, `kubectl wait --for=condition=Ready pods --all --timeout=3m
-		kubectl get nep node1.net1 node2.net1`)
-
-	c.run(t, helmUninstall)
-	c.run(t, "kubectl delete pods --all --timeout=2m")
-	c.startPlainPods(t, nodes)
-	c.checkNodesClean(t, nodes...)
-}
-
-// installWithMultus installs Multus, and installs picot with the settings for Multus. It removes Multus at the end of
-// the test, because the other tests run without Multus. If the cluster had Multus before the test, Multus stays.
+// installWithMultus installs Multus, and installs picot with the settings for Multus. Multus stays for the next test,
+// except in a cluster that outlives the tests.
 func (c *cluster) installWithMultus(t *testing.T) {
 	t.Helper()
 	c.run(t, c.applyWith("cni.multus=true")+`
@@ -89,19 +67,26 @@ func (c *cluster) installWithMultus(t *testing.T) {
 	if c.run(t, "kubectl -n kube-system get daemonset kube-multus-ds --ignore-not-found") != "" {
 		return
 	}
-	t.Cleanup(func() {
-		c.try("kubectl delete -f " + c.dir() + "/multus.yaml")
-		for _, node := range nodes {
-			c.on(t, node, "rm -rf /etc/cni/net.d/*multus*")
-		}
-	})
+	c.multus = true
+	if c.running {
+		t.Cleanup(func() { c.removeMultus(t) })
+	}
 	c.run(t, "test/lab/cluster/cluster multus")
 }
 
-// returnToChaining installs picot without Multus, and waits for its CNI configuration. The end of the rollout does not
-// suffice, because a new pod writes that file only after the old pod has ended.
-func (c *cluster) returnToChaining(t *testing.T) {
+// removeMultus removes a Multus that a test has installed. It then installs picot without Multus, and waits for its CNI
+// configuration. The end of the rollout does not suffice, because a new pod writes that file only after the old pod has
+// ended.
+func (c *cluster) removeMultus(t *testing.T) {
 	t.Helper()
+	if !c.multus {
+		return
+	}
+	c.multus = false
+	c.try("kubectl delete -f " + c.dir() + "/multus.yaml")
+	for _, node := range nodes {
+		c.on(t, node, "rm -rf /etc/cni/net.d/*multus*")
+	}
 	c.run(t, "kubectl apply -f deploy/install.yaml")
 	for _, node := range nodes {
 		c.await(t, "test/lab/cluster/cluster exec "+node+" test -e /etc/cni/net.d/00-picot.json")

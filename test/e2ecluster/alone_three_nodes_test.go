@@ -4,12 +4,13 @@ package e2ecluster
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
 
 // In a cluster of three nodes, the pods of each node resolve the names of Services and reach the pods of both other
-// nodes. When one node loses power, the other two keep working.
+// nodes. When the node of a router loses power, the other two keep working, and so does routing.
 func TestThreeNodes(t *testing.T) {
 	t.Setenv("PICOT_CLUSTER_NODES", "3")
 	c := startOn(t, "dual-stack")
@@ -36,9 +37,10 @@ func TestThreeNodes(t *testing.T) {
 			c.run(t, fmt.Sprintf("kubectl exec %s -- sh -ec 'for a in %s; do ping -c 1 -W 10 $a; done'", pod, addresses))
 		}
 	}
-	check("node1", "node2", "node3")
-	c.run(t, "test/lab/cluster/cluster off node1")
-	check("node2", "node3")
+	all := c.nodeNames()
+	check(all...)
+	dead := c.cutActiveRouter(t)
+	check(slices.DeleteFunc(all, func(node string) bool { return node == dead })...)
 }
 
 // resolvesServices checks that a pod of the namespace default resolves a Service's name with the pod's own resolv.conf.

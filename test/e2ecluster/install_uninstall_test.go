@@ -15,7 +15,7 @@ import (
 // The test installs and uninstalls picot in three different ways. In the first round it also applies invalid settings
 // and objects, which must not cause any packet loss. Pods without picot's networks must be able to start throughout.
 func TestInstallBreakUninstall(t *testing.T) {
-	c := start(t)
+	c := startWithoutPicot(t)
 	defer c.keepStartingPlainPods(t)()
 	uninstall := readGuide(t).commands["Uninstall"]
 	cleanUp := uninstall[len(uninstall)-1]
@@ -125,7 +125,7 @@ func (c *cluster) makeMistakes(t *testing.T) {
 // await waits until a script succeeds.
 func (c *cluster) await(t *testing.T, script string) {
 	t.Helper()
-	c.run(t, "until "+script+"; do [ $SECONDS -lt 240 ]; sleep 2; done")
+	c.run(t, "until "+script+"; do [ $SECONDS -lt 240 ]; sleep 1; done")
 }
 
 // streamBetweenPeers sends 100 numbered packets per second between two pods on different nodes, until stop is called.

@@ -13,15 +13,11 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-// The node of the active router loses power. The standby router takes over. A new standby starts on a third node,
-// although the dead router's pod still holds its addresses.
-func TestRoutersSurviveADeadNode(t *testing.T) {
-	t.Setenv("PICOT_CLUSTER_NODES", "3")
-	c := startOn(t, "dual-stack")
-	serveEcho(t, "/proc/"+strings.TrimSpace(c.run(t, "cat "+c.dir()+"/outside/pid"))+"/ns/net")
-	c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
-		kubectl -n picot-system wait --for=jsonpath='{.status.numberReady}'=3 daemonset/picot-agent --timeout=5m
-		kubectl apply -f `+routerExample+"\n"+inRouters+"rollout status deployment --timeout=4m")
+// cutActiveRouter cuts the power of the active router's node, and returns that node. The standby router must take over.
+// A new standby must start on the third node, although the dead router's pod still holds its addresses.
+func (c *cluster) cutActiveRouter(t *testing.T) (dead string) {
+	serveEcho(t, c.namespaceOf(t, "outside"))
+	c.run(t, "kubectl apply -f "+routerExample+"\n"+inRouters+"rollout status deployment --timeout=4m")
 	c.awaitStandby(t)
 	pods := strings.Fields(c.run(t, inRouters+"get pods -o jsonpath={..nodeName}"))
 	if len(pods) != 2 || pods[0] == pods[1] {
@@ -36,7 +32,7 @@ func TestRoutersSurviveADeadNode(t *testing.T) {
 		before = source
 		return true
 	}).Close()
-	dead := "node" + before[len(before)-1:]
+	dead = "node" + before[len(before)-1:]
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var tr routedTraffic
@@ -60,4 +56,5 @@ func TestRoutersSurviveADeadNode(t *testing.T) {
 	c.run(t, inRouters+"get pods --field-selector spec.nodeName="+dead+" | grep Terminating")
 	stop()
 	t.Logf("new connections failed for %v", tr.lastFailure.Sub(tr.firstFailure).Round(time.Millisecond))
+	return dead
 }
