@@ -1,11 +1,25 @@
 # Each target installs the Debian packages that it uses, and lists them first (scripts/install-deps).
+# Run make as an ordinary user: it compiles as you, and says when it uses sudo. The targets in NEED_ROOT do not do that.
 GO ?= go
 export GO
+
+# The PATH of an ordinary user lacks programs such as nft, and sudo or su may have kept it.
+export PATH := $(PATH):/usr/sbin:/sbin
+NEED_ROOT = test-rest test-all test-race% test-cluster% test-stock test-release test-kernels% test-srv6 test-arm64 test-fresh \
+	chaos% soak fleet planted bench-k8s bench-gateway $(if $(STEPS),,release-check)
+ifneq ($(shell id -u),0)
+ifneq ($(filter $(NEED_ROOT),$(MAKECMDGOALS)),)
+$(error this target needs root: run sudo make $(MAKECMDGOALS) $(MAKEOVERRIDES))
+endif
+else ifneq ($(shell test -O . || echo the checkout of another user),)
+SHELL := scripts/root-shell
+endif
+
 # No target needs debug information, and the compiler is faster without it. Your own GOFLAGS take precedence.
 export GOFLAGS := -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS 2>/dev/null)
 # The programs of scripts/tools start with go run, because go tool ignores GOFLAGS. In CI they thus share
 # their compiled packages with the tests.
-LINT ?= $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+GOLANGCI_LINT ?= $(GO) run -modfile=scripts/tools/go.mod github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 SBOM ?= $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 WIREGUARD = golang.zx2c4.com/wireguard@v0.0.0-20261024220952-b3bc704ef0ee
@@ -24,6 +38,7 @@ EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 .PHONY: help build build-release build-amd64 build-arm64 image lab-programs chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s clean apiserver ovn
 .PHONY: kind cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
 .PHONY: helm kubectl cni-plugins test-kind check-macos test-race test-race-short test-kernels-short release-check clean-tree
+.PHONY: test-fresh check-arm64 can-build can-be-root can-pack
 
 .DEFAULT_GOAL := help
 help:
@@ -32,6 +47,7 @@ help:
 	@echo 'make demo-k8s      show how picot learns hosts, with a real API server'
 	@echo 'make demo-gateway  show the OVN gateway with 80 networks on a real OVN'
 	@echo 'make test          run the unit tests and the main end-to-end tests'
+	@echo 'make bench         measure picot on this machine, beside a Linux bridge'
 	@echo 'make test-rest     run the other tests: with the race detector, an API server and OVN'
 	@echo 'make lint          check the formatting, and run the linters'
 	@echo 'make generate      regenerate the CRDs, BPF objects and reference pages'
@@ -41,11 +57,22 @@ help:
 	@echo 'make cluster-down  remove that cluster'
 	@echo 'make clean         delete bin'
 
-build:
+# These three, and needs-USE, come first in a target's prerequisites, so that nothing is found missing after a long build.
+can-build:
+	@scripts/preflight go
+	@scripts/own-bin
+
+can-be-root:
+	@scripts/preflight root
+
+can-pack:
+	@scripts/as-root --to "check before the build that it works, because buildah will need root" true
+
+build: can-build
 	scripts/go-build -o bin/ ./cmd/...
 
 BUILD = VERSION='$(VERSION)' GO_BUILD=scripts/go-build scripts/build-release
-build-release:
+build-release: can-build
 	$(BUILD) -o bin/ ./cmd/...
 
 # needs-USE installs the packages for one use.
@@ -99,17 +126,19 @@ downloads:
 # on the same commit continues after it.
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 CHECKED = bin/release-check/$(COMMIT)
-STEPS = ci demo demo-k8s demo-gateway test-cluster test-kernels-short release chaos chaos-bridge
-STEP_ci = .ci/run
+STEPS = test-fresh demo demo-k8s demo-gateway test-cluster test-kernels-short release arm64 chaos chaos-bridge
 # With the series named, the script changes no page.
 STEP_test-kernels-short = make needs-demo needs-kernels && scripts/test-kernels short $$(test/lab/vm/kernel series)
-STEP_release = make release VERSION=$(shell awk '/^.. [0-9]+\.[0-9]+\.[0-9]+$$/ { print $$2; exit }' CHANGELOG.md) && make test-release
+STEP_release = make release test-release VERSION=$(NEWEST_VERSION) ARCHS=$(HOST_ARCH) PLUGIN_PLATFORMS=linux-$(HOST_ARCH)
+STEP_arm64 = make check-arm64
 STEP_chaos = make chaos SCHEDULES=10
-STEP_chaos-bridge = make chaos-bridge SCHEDULES=10
+STEP_chaos-bridge = make chaos-bridge SCHEDULES=10 TIMED=false
+NEWEST_VERSION = $(shell awk '/^.. [0-9]+\.[0-9]+\.[0-9]+$$/ { print $$2; exit }' CHANGELOG.md)
+HOST_ARCH = $(shell $(GO) env GOARCH)
 release-check: clean-tree
 	@for step in $(STEPS); do $(MAKE) -s $(CHECKED)/$$step.ok && cat $(CHECKED)/$$step.ok || exit; done
 ifeq ($(origin STEPS),file)
-	@echo "Commit $(COMMIT) can be released."
+	@echo "Commit $(COMMIT) can be released if .ci/run has passed on it too."
 endif
 
 # A step runs as if typed into a shell, without the variables that would make it test another build or cluster.
@@ -139,13 +168,13 @@ test-release: needs-cluster needs-test-cluster kubernetes
 	PICOT_LONG=1 PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 30m -run '^TestRelease$$'
 
 # What nodes run, for their architectures: bin/amd64, bin/arm64.
-build-amd64 build-arm64: build-%:
+build-amd64 build-arm64: build-%: can-build
 	rm -rf $(BIN)/$*
 	GOARCH=$* $(BUILD) -o $(BIN)/$*/ ./cmd/picot ./cmd/picot-cni ./cmd/picot-controller ./cmd/picot-gateway ./cmd/picot-probe
 
 # The Dockerfile's image for all of them, as an archive: bin/picot-image.tar.
 LABELS = version=$(TAG) source=$(SOURCE_URL)
-image: needs-image $(ARCHS:%=build-%)
+image: can-build can-pack needs-image $(ARCHS:%=build-%)
 	scripts/pack-image $(BIN)/picot-image.tar $(IMAGE):$(TAG) $(foreach arch,$(ARCHS),$(arch)=$(BIN)/$(arch)) \
 		--file Dockerfile $(LABELS:%=--label org.opencontainers.image.%)
 
@@ -191,8 +220,8 @@ test-kind: kind
 # A Kubernetes cluster of two nodes on this machine, with picot installed as docs/guides/install.md describes it
 # (test/lab/cluster).
 CLUSTER_BIN = /tmp/picot-cluster-$${PICOT_CLUSTER:-picot}/bin
-cluster: needs-cluster
-	$(MAKE) image ARCHS=$$($(GO) env GOARCH) BUILD='CGO_ENABLED=0 scripts/go-build'
+cluster: can-build can-be-root needs-cluster kubernetes
+	$(MAKE) image ARCHS=$(HOST_ARCH) BUILD='CGO_ENABLED=0 scripts/go-build'
 	test/lab/cluster/cluster up $(UNDERLAY)
 	CGO_ENABLED=0 scripts/go-build -o $(CLUSTER_BIN)/ ./cmd/kubectl-picot
 	test/lab/cluster/cluster load bin/picot-image.tar
@@ -205,10 +234,11 @@ cluster-stock: needs-stock
 cluster-down:
 	test/lab/cluster/cluster down
 
-# Follows docs/guides/install.md line by line on a cluster of its own, then tests outages and underlays. Not part of make test-all: it
-# takes up to two hours and needs an idle machine.
+# Tests the guides, outages and underlays on real clusters (test/e2ecluster/doc.go). Not part of make test-all: it takes
+# up to two hours and needs an idle machine.
 test-cluster: needs-cluster needs-test-cluster kubernetes
-	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 3h -skip '^TestStockNode$$'
+	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 3h -parallel 7 \
+		-skip '^(TestInstallAndUpgrade|TestStockNode|TestRelease|TestMigrationTimes)$$'
 
 # Installs, upgrades and removes picot on the stock node. It takes 20 to 50 minutes and needs an idle core.
 test-stock: needs-cluster needs-test-cluster needs-stock kubernetes
@@ -226,9 +256,14 @@ profile:
 	$(GO) tool pprof -proto -output cmd/picot/hot.pgo bin/walk.pprof bin/round.pprof
 
 # The unit tests and the main end-to-end tests (scripts/core-tests), without the race detector, an API server or OVN.
-# Without root it installs nothing, and runs the tests that need no root.
-test: $(if $(filter 0,$(shell id -u)),needs-test)
-	scripts/test core
+# Without root and sudo it installs nothing, and runs the tests that need no root.
+test: can-build
+	@scripts/test core
+
+# Runs the README's commands as an ordinary user of a new Debian (test/lab/fresh/run). SUITE=sid is Debian unstable.
+SUITE = trixie
+test-fresh: can-build needs-fresh
+	test/lab/fresh/run -s $(SUITE)
 
 # test-all runs all tests in their large sizes (testkit.Long). test-rest runs all that make test leaves out.
 test-all: needs-test needs-test-rest needs-test-cluster $(TEST_PROGRAMS)
@@ -262,11 +297,14 @@ SCHEDULES ?= 500
 chaos: needs-test apiserver cni-plugins
 	$(GO) test ./test/e2ecampaign -count=1 -v -timeout 4h -run TestCampaign -seed $(SEED) -schedules $(SCHEDULES)
 
-# Compares picot with a Linux bridge. Each schedule has a lab of its own, and mostly waits.
+# Compares picot with a Linux bridge. Each schedule has a lab of its own, and mostly waits. With TIMED=false, flows may
+# take any time to heal.
 LABS ?= 6
+TIMED = true
 chaos-bridge: SCHEDULES = 50
 chaos-bridge: needs-test needs-test-rest apiserver cni-plugins
-	$(GO) test ./test/e2ecampaign -count=1 -v -timeout 4h -parallel $(LABS) -run TestHealsLikeABridge -seed $(SEED) -bridge-schedules $(SCHEDULES) -bridge-timed
+	$(GO) test ./test/e2ecampaign -count=1 -v -timeout 4h -parallel $(LABS) -run TestHealsLikeABridge \
+		-seed $(SEED) -bridge-schedules $(SCHEDULES) -bridge-strict -bridge-timed=$(TIMED)
 
 # Records the cases and verdicts of Cyclonus again, and replays them. make test only replays them.
 cyclonus:
@@ -298,19 +336,19 @@ FUZZTIME ?= 10m
 fuzz:
 	scripts/fuzz $(FUZZTIME)
 
-demo-programs: needs-demo
+demo-programs: can-build can-be-root needs-demo
 	@echo "Building picot and picot-lab. The first build compiles about 600 packages, which takes minutes."
 	@scripts/go-build -ldflags=-w -o bin/ ./cmd/picot ./cmd/picot-lab
 
 demo: demo-programs
-	@bin/picot-lab demo
+	@scripts/as-root --to "run the demo" bin/picot-lab demo
 
 demo-k8s: demo-programs
 	@echo "Building picot-controller. The first build takes minutes."
 	@scripts/go-build -ldflags=-w -o bin/ ./cmd/picot-controller
 	@scripts/demo-k8s
 
-demo-gateway: needs-demo needs-demo-gateway
+demo-gateway: can-build can-be-root needs-demo needs-demo-gateway
 	@echo "Building picot-gateway. The first build takes minutes."
 	@scripts/go-build -ldflags=-w -o bin/ ./cmd/picot-gateway
 	@scripts/demo-gateway bin/picot-gateway
@@ -322,8 +360,8 @@ check-format:
 
 # golangci-lint includes the checks of go vet. Its cache names files by their full path, so each checkout needs
 # its own: with a shared one, it looks for a nolint comment in another checkout, which may be gone.
-lint: check-format
-	GOLANGCI_LINT_CACHE=$(CURDIR)/bin/lint-cache $(LINT) run ./...
+lint: can-build check-format
+	GOLANGCI_LINT_CACHE=$(CURDIR)/bin/lint-cache $(GOLANGCI_LINT) run ./...
 
 generate: needs-generate
 	$(GO) generate ./...
@@ -335,6 +373,10 @@ check-generated: generate
 check-macos: export GOOS = darwin
 check-macos:
 	$(GO) list -export -test $$($(GO) list -e -export -f '{{if .Export}}{{.ImportPath}}{{end}}' ./... | grep -v /test/) >/dev/null
+
+# The programs compile for arm64. make test-arm64 runs them.
+check-arm64:
+	GOARCH=arm64 CGO_ENABLED=0 scripts/go-build ./cmd/...
 
 check-reproducible:
 	scripts/check-reproducible
@@ -348,14 +390,15 @@ check-workflows:
 	$(ACTIONLINT) .github/workflows/*.yaml
 
 # PREVIOUS is an older picot program to compare with, and BENCH holds further flags of picot-bench.
-RUN_BENCH = bin/picot-bench --out bin/bench $(if $(PREVIOUS),--previous '$(PREVIOUS)') $(BENCH)
-bench: needs-bench
+RUN_BENCH = trap scripts/own-bin EXIT; scripts/as-root --to "run the benchmarks" \
+	bin/picot-bench --out bin/bench $(if $(PREVIOUS),--previous '$(PREVIOUS)') $(BENCH)
+bench: can-build can-be-root needs-bench
 	scripts/go-build -o bin/ ./cmd/picot ./cmd/picot-bench
-	$(RUN_BENCH)
+	@$(RUN_BENCH)
 
-bench-full: needs-bench needs-bench-full build-release ovn
+bench-full: can-build can-be-root needs-bench needs-bench-full build-release ovn
 	GOBIN=$(CURDIR)/bin $(GO) install $(WIREGUARD)
-	$(RUN_BENCH) --suite full --wireguard-go bin/wireguard --ovs "$$(test/lab/ovn/release 26.03)"
+	@$(RUN_BENCH) --suite full --wireguard-go bin/wireguard --ovs "$$(test/lab/ovn/release 26.03)"
 
 bench-check:
 	scripts/bench-check $(BASE)
@@ -364,6 +407,7 @@ bench-gateway: ovn
 	$(GO) run ./bench/gateway
 
 clean:
+	@scripts/own-bin
 	rm -rf bin
 
 # 100 k FDB entries and 200 k Neighbors with 4,000 further watches open; the

@@ -19,8 +19,8 @@ jobs:
           command: go test ./...
         - name: lint
           command: make lint check-macos check-workflows
-        - name: tests as root # with CI=true an unexpected skip fails
-          command: sudo env PATH="$PATH" CI=true make test
+        - name: tests with sudo # with CI=true an unexpected skip fails
+          command: CI=true make test
         - name: quick start # the runner's image has Docker, kind, kubectl and Helm
           command: make test-kind
     runs-on: ubuntu-24.04

@@ -12,14 +12,15 @@ import (
 )
 
 // RequireRoot skips the test unless the process may create network namespaces, devices and mounts, and has the
-// programs that every lab uses.
+// programs that every lab uses. make test runs a test program with sudo only if that program calls this function
+// (scripts/test-with-sudo).
 func RequireRoot(t testing.TB) {
 	t.Helper()
 	// /proc/self shows the main thread, which an earlier test may have left with fewer rights.
 	status, _ := os.ReadFile("/proc/thread-self/status") // without this file the process is not privileged
 	uidMap, _ := os.ReadFile("/proc/self/uid_map")
 	if os.Geteuid() != 0 || !privileged(string(status), string(uidMap)) {
-		t.Skip("needs root, for network namespaces, devices and mounts: run make test test-rest as root")
+		t.Skip("needs root, for network namespaces, devices and mounts: run make test, and make test-rest as root")
 	}
 	RequireTool(t, "ip", "nsenter", "sysctl", "ethtool", "ping", "nft")
 }
@@ -63,7 +64,7 @@ func RequireTool(t testing.TB, names ...string) {
 	t.Helper()
 	for _, name := range names {
 		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("needs the program %s: run make test test-rest as root, which installs it", name)
+			t.Skipf("needs the program %s: make test installs it, or else make test-rest as root", name)
 		}
 	}
 }

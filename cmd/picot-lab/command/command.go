@@ -104,7 +104,7 @@ func runDemo(ctx context.Context, out, errOut io.Writer, o demo.Options, asJSON,
 	if r.OK && !asJSON {
 		fmt.Fprintf(out, "\nAll %d checks passed: picot connected the pods, kept the networks apart, and survived the faults.\n", len(r.Checks))
 		if kept == nil {
-			fmt.Fprintf(out, "Next, explore this cluster yourself: %s demo --keep\n", os.Args[0])
+			fmt.Fprintf(out, "Next, explore this cluster yourself, in a shell of root: %s demo --keep\n", os.Args[0])
 			fmt.Fprintln(out, "Or see how picot learns hosts, with a real API server: make demo-k8s")
 		}
 	}

@@ -59,6 +59,11 @@ mount --make-rshared /
 
 cgroup=picot-$cluster-$node
 if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
+	# systemd passes on only the controllers that its units use. The kubelet exits unless its cgroup has each of these
+	# that the kernel has. They limit nothing by themselves, and runc enables them in the same way for any container.
+	for controller in cpu cpuset memory hugetlb pids; do
+		! grep -qw $controller /sys/fs/cgroup/cgroup.controllers || echo +$controller >/sys/fs/cgroup/cgroup.subtree_control
+	done
 	mkdir -p "/sys/fs/cgroup/$cgroup"
 else
 	for hierarchy in /sys/fs/cgroup/*/; do

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# For the scripts that download packages without installing them.
+# For the scripts that download packages without installing them on this machine.
 
 # debian_mirror prints the URL of the Debian mirror in this machine's apt sources. It takes the first source whose
 # package list has the origin Debian. If apt has no lists yet, it takes the first source for the machine's release.
@@ -32,3 +32,22 @@ use_suites() {
 	[ -z "${arch:-}" ] || apt+=(-o APT::Architecture="$arch" -o APT::Architectures="$arch" -o Dir::State::status=/dev/null)
 	apt-get "${apt[@]}" update >&2
 }
+
+# debian_tree SUITE PACKAGE,...: prints a directory with a minimal installation of Debian and these packages. The first
+# time it is installed into the user's cache, which then needs no network. That needs root.
+debian_tree() (
+	set -e
+	cache=${XDG_CACHE_HOME:-$HOME/.cache}/picot/debian
+	root=$cache/$1-$(sha256sum <<<"$2" | cut -c-8)
+	mkdir -p "$cache"
+	exec 9>"$cache/lock"
+	flock 9
+	if [ ! -d "$root" ]; then
+		rm -rf "$cache/new"
+		# The machine's apt settings, such as a proxy, apply.
+		unshare --mount mmdebstrap --variant=apt --include="$2" --aptopt="$(apt-config dump Acquire)" \
+			--dpkgopt=force-unsafe-io "$1" "$cache/new" "$(debian_mirror)" >&2
+		mv "$cache/new" "$root"
+	fi
+	echo "$root"
+)
