@@ -18,7 +18,7 @@ func TestStatusNamesTheLogsWhileAWebhookIsDown(t *testing.T) {
 	c.install(t)
 	const remove = "kubectl delete --ignore-not-found validatingwebhookconfiguration gate\n"
 	defer c.try(remove)
-	// Kubernetes 1.34 would also send it the kubelet's access reviews, and then nobody could read any log.
+	// The webhook leaves out access reviews. Kubernetes 1.34 would send it those too, and kubectl logs would then fail.
 	c.run(t, `kubectl apply -f - <<<'{"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
 		"metadata": {"name": "gate"}, "webhooks": [{"name": "gate.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
 			"clientConfig": {"url": "https://127.0.0.1:1/"},
