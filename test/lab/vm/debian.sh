@@ -37,17 +37,17 @@ use_suites() {
 # time it is installed into the user's cache, which then needs no network. That needs root.
 debian_tree() (
 	set -e
-	cache=${XDG_CACHE_HOME:-$HOME/.cache}/picot/debian
-	root=$cache/$1-$(sha256sum <<<"$2" | cut -c-8)
-	mkdir -p "$cache"
-	exec 9>"$cache/lock"
+	trees=${XDG_CACHE_HOME:-$HOME/.cache}/picot/debian
+	root=$trees/$1-$(sha256sum <<<"$2" | cut -c-8)
+	mkdir -p "$trees"
+	exec 9>"$trees/lock"
 	flock 9
 	if [ ! -d "$root" ]; then
-		rm -rf "$cache/new"
+		rm -rf "$trees/new"
 		# The machine's apt settings, such as a proxy, apply.
 		unshare --mount mmdebstrap --variant=apt --include="$2" --aptopt="$(apt-config dump Acquire)" \
-			--dpkgopt=force-unsafe-io "$1" "$cache/new" "$(debian_mirror)" >&2
-		mv "$cache/new" "$root"
+			--dpkgopt=force-unsafe-io "$1" "$trees/new" "$(debian_mirror)" >&2
+		mv "$trees/new" "$root"
 	fi
 	echo "$root"
 )
