@@ -40,6 +40,7 @@ const nodeWithContainers = `
 func TestPodUsesOnlyTheBPFFSOfItsNode(t *testing.T) {
 	testkit.RequireRoot(t)
 	testkit.RequireTool(t, "unshare")
+	testkit.RequireTool(t, "pivot_root")
 	self, err := os.Executable()
 	testkit.Must(t, err)
 	const mounted = "mount-bpffs: <nil>"
