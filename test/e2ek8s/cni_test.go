@@ -192,10 +192,7 @@ func TestCNIVersions(t *testing.T) {
 		if err != nil || len(result.IPs) != 2 || !slices.Contains(info.SupportedVersions(), version) {
 			t.Fatalf("version %s (supported: %q): ADD returned %+v, %v, want two addresses", version, info.SupportedVersions(), result, err)
 		}
-		if i > 0 { // CHECK exists since CNI 0.4.0
-			testkit.Must(t, r.Check(list, s))
-		}
-		testkit.Must(t, r.Del(list, s))
+		testkit.Must(t, r.Configured(list, s), r.Del(list, s))
 	}
 	wantNothing(c)
 }
@@ -310,12 +307,8 @@ func TestCNINetworksByAnnotation(t *testing.T) {
 		}
 	}
 
-	testkit.Must(t, one.Check(list1, a))
-	testkit.Must(t, one.Check(list1, plain))
-	a.IP(t, "link set other0 address 02:00:00:00:00:99")
-	if err := one.Check(list1, a); err == nil || !strings.Contains(err.Error(), "of Network blue") {
-		t.Errorf("CHECK of a pod with a changed MAC: got %v, want an error that names Network blue", err)
-	}
+	testkit.Must(t, one.Configured(list1, a))
+	testkit.Must(t, one.Check(list1, a), one.Check(list1, plain)) // ptp checks eth0 and its routes
 
 	testkit.Must(t, one.GC(list1, a, plain))
 	if endpoints, _, _ := c.Lists(); len(endpoints) != 4 {
@@ -362,7 +355,7 @@ func TestCNIDelegatesAddresses(t *testing.T) {
 		m.List = m.Runtime.Config("1.1.0", fmt.Sprintf(`"network": "red", "ipam": {"type": "host-local",
 			"subnet": "10.0.0.0/24", "rangeStart": "10.0.0.%d", "routes": [{"dst": "10.9.0.0/16"}]}`, 50+i))
 		c.AttachAll([]*kubelab.Member{m})
-		testkit.Must(t, m.Check(m.List, m.Sandbox))
+		testkit.Must(t, m.Configured(m.List, m.Sandbox))
 	}
 	pings(c, all[0].Sandbox, "10.0.0.51")
 	if out := all[0].IP(t, "route show 10.9.0.0/16"); !strings.Contains(out, "via 10.0.0.1 ") {

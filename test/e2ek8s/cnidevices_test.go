@@ -172,13 +172,13 @@ func TestCNITap(t *testing.T) {
 					!slices.ContainsFunc(s.Ports, func(p status.Port) bool { return !p.Up || p.Driver != driver })
 			})
 		}
-		testkit.Must(t, r.Check(list, vm))
+		testkit.Must(t, r.Connected(list, vm))
 		guest, stop := boot(t, openTap(t, vm.Do, "net1", flags), result)
 		reached(guest)
 		stop()
-		testkit.Must(t, r.Check(list, vm))
-		vm.Exec(t, "tc", "qdisc", "delete", "dev", "net1", "ingress")
-		wantError(t, "CHECK without the filter", r.Check(list, vm), "lost its redirect")
+		if out := vm.Exec(t, "tc", "filter", "show", "dev", "net1", "ingress"); !strings.Contains(out, "Redirect") {
+			t.Errorf("the tap has lost its redirect when the hypervisor ended: %s", out)
+		}
 		testkit.Must(t, r.Del(list, vm), r.Del(list, vm))
 		if now := devices(); now != empty {
 			t.Errorf("devices of the pod after DEL:\n%s", now)
@@ -231,7 +231,7 @@ func TestCNIExistingDevice(t *testing.T) {
 	guest, stop := boot(t, tap, result)
 	_, err = r.Add(list, b)
 	wantCode(t, "a second pod", err, types.ErrTryAgainLater, "attached to another pod")
-	testkit.Must(t, r.Del(list, b), r.GC(list, a), r.Check(list, a))
+	testkit.Must(t, r.Del(list, b), r.GC(list, a), r.Connected(list, a))
 	reached(guest)
 	stop()
 	testkit.Must(t, r.Del(list, a), r.Del(list, a))
@@ -247,7 +247,7 @@ func TestCNIExistingDevice(t *testing.T) {
 	_, err = r.Add(list, a)
 	testkit.Must(t, err, c.N1.Kill(), r.Del(list, a), c.N1.Start(testkit.Context(t)))
 	c.AttachAll([]*kubelab.Member{{Runtime: r, List: list, Sandbox: b}})
-	testkit.Must(t, r.Check(list, b), r.Del(list, b))
+	testkit.Must(t, r.Connected(list, b), r.Del(list, b))
 	restored("DEL of the next pod")
 
 	// Simulate SR-IOV: rep0 is the representor, and another plugin moves its peer vf0 into the pod and back.
@@ -261,9 +261,7 @@ func TestCNIExistingDevice(t *testing.T) {
 		t.Errorf("unexpected result of ADD: %+v", result)
 	}
 	reached(a)
-	testkit.Must(t, r.Check(list, a))
-	a.IP(t, "-4 address flush dev net1")
-	wantError(t, "CHECK without an address", r.Check(list, a), "10.0.0.")
+	testkit.Must(t, r.Configured(list, a))
 	testkit.Must(t, r.Del(list, a))
 	runIP(r, "link show vf0", "link show rep0")
 	c.DetachAll([]*kubelab.Member{peer})

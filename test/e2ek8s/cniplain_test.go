@@ -27,7 +27,6 @@ func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 	c.AddRed()
 	r := c.Runtime(c.N1)
 	list := chainAfterPTP(r, "10.88.1.0/24")
-	alone := r.Config("1.1.0", `"network": "red"`)
 	plain := chainedSandbox(r, "plain", `picot.dev/networks: "[]"`)
 	unknown := chainedSandbox(r, "unknown", "")
 	static := chainedSandbox(r, "static", "")
@@ -45,15 +44,14 @@ func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 			testkit.Must(t, r.Check(list, s), r.Status(list), r.Del(list, s))
 		}
 	}
-	refused := func(state string, status uint) {
+	refused := func(state string) {
 		t.Helper()
 		_, err := r.Add(list, asks)
 		wantCode(t, state+": ADD of a pod that requests a network", err, types.ErrTryAgainLater, "agent")
-		wantCode(t, state+": STATUS without another plugin", r.Status(alone), status, "agent")
 		testkit.Must(t, r.Del(list, asks), r.GC(list))
 	}
 	plainPodsWork("no agent", plain, unknown)
-	refused("no agent", 51)
+	refused("no agent")
 
 	c.StartAgents(0)
 	plainPodsWork("the API server has no such Pod", static)
@@ -80,5 +78,5 @@ func TestCNIPlainPodsNeedNoAgent(t *testing.T) {
 		return err
 	})
 	plainPodsWork("agent started without an API server", plain, unknown)
-	refused("agent started without an API server", 50)
+	refused("agent started without an API server")
 }

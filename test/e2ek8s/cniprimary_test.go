@@ -176,8 +176,7 @@ func TestCNIEditsApplyWithoutTheInstaller(t *testing.T) {
 		if meshed := err == nil; meshed != strings.Contains(e.more, mesh) {
 			t.Errorf("%+v: the pod is in the mesh: %v", e, meshed)
 		}
-		s.IP(t, "link show net1")
-		testkit.Must(t, r.Check(f.first(), s), r.Del(f.first(), s))
+		testkit.Must(t, r.Configured(f.first(), s), r.Check(f.first(), s), r.Del(f.first(), s))
 		if left, _ := filepath.Glob(filepath.Join(leases, "pods", "10.*")); left != nil {
 			t.Errorf("%+v: DEL left the leases %q", e, left)
 		}
@@ -199,7 +198,7 @@ func TestCNIOtherPluginsFailAsWithoutPicot(t *testing.T) {
 	f.install()
 	s := chainedSandbox(r, "plain", "")
 	_, err := r.Add(f.first(), s)
-	for command, err := range map[string]error{"ADD": err, "DEL": r.Del(f.first(), s), "STATUS": r.Status(f.first())} {
+	for command, err := range map[string]error{"ADD": err, "CHECK": r.Check(f.first(), s), "DEL": r.Del(f.first(), s), "STATUS": r.Status(f.first())} {
 		wantCode(t, command, err, 50, `"first" failed: its agent is down`)
 	}
 

@@ -52,7 +52,7 @@ func TestCNIDefaultGatewayReplacesThatOfEth0(t *testing.T) {
 		"8.8.8.8": "via 10.0.0.1 dev net1", "192.0.2.1": "via 10.0.0.1 dev net1", "2001:db8::1": "via fd00:10::1 dev net1", "fd99::1": "via fd00:10::1 dev net1",
 		"192.0.2.1 from 10.88.0.2": "via 169.254.1.1 dev eth0", "2001:db8::1 from fd88::2": "via fd88::1 dev eth0", "fd88::7": "dev eth0",
 	})
-	testkit.Must(t, r.Check(list, s), r.Del(list, s))
+	testkit.Must(t, r.Configured(list, s), r.Del(list, s))
 	if after := routing(); after != before {
 		t.Errorf("after DEL:\n%s\nbefore ADD:\n%s", after, before)
 	}
@@ -76,7 +76,7 @@ func TestCNIAnnotationAsksForAddressesAndRoutes(t *testing.T) {
 	b := chainedSandbox(r, "b", `picot.dev/networks: '[{"name": "blue", "ips": ["10.0.0.7", "fd00:10::7"], "default-route": []}]'`)
 	for _, s := range []*kubelab.Sandbox{a, b} {
 		_, err := r.Add(list, s)
-		testkit.Must(t, err, r.Check(list, s))
+		testkit.Must(t, err, r.Configured(list, s), r.Check(list, s)) // ptp checks eth0 and its routes
 	}
 	if out := a.IP(t, "address show data0"); !strings.Contains(out, "02:00:00:00:00:05") || !strings.Contains(out, "10.0.0.5/24") || !strings.Contains(out, "fd00:10::5/64") {
 		t.Errorf("data0 lacks the requested MAC or addresses: %s", out)

@@ -121,7 +121,7 @@ func TestCNIConfigurationChoosesNothingThatRootTrusts(t *testing.T) {
 		"cni.dev/valid-attachmentſ": [], "IPAM": {"dataDir": %q}, %s`, c.N2.RunDir(), dir, hostLocal(`"subnet": "10.0.0.0/24"`)))
 	s.Conf.CapabilityArgs = map[string]any{"mac": "02:00:00:00:00:0a"}
 	_, err := r.Add(list, s)
-	testkit.Must(t, err, r.GC(list, s), r.Check(list, s))
+	testkit.Must(t, err, r.GC(list, s), r.Configured(list, s))
 	if e, err := c.Endpoint("a.net1"); err != nil || e.Spec.NodeName != c.N1.Name || e.Spec.MAC != "02:00:00:00:00:0a" {
 		t.Errorf("got the endpoint %+v, %v, want one on node1 with the runtime's MAC", e, err)
 	}

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 
@@ -159,12 +158,8 @@ func (l leaseLab) usesItsLease(m *kubelab.Member, wantRoutes, wantDefault string
 	l.Sh(m.NS, "ip route get 192.0.2.1 | grep 'dev "+wantDefault+"'",
 		"ip route get 192.0.2.1 from 10.244.0.2 | grep 'dev eth0'",
 		"ip route get 192.0.2.1 from "+address.Addr().String()+" | grep 'dev net1'")
-	testkit.Must(t, m.Check(m.List, m.Sandbox), m.Status(m.List))
-
-	l.Sh(m.NS, "ip -4 address flush net1")
-	if err := m.Check(m.List, m.Sandbox); err == nil || !strings.Contains(err.Error(), "has lost the address") {
-		t.Errorf("CHECK without the address: %v", err)
-	}
+	l.Sh(m.NS, "ip address show net1 | grep -F "+address.String())
+	testkit.Must(t, m.Configured(m.List, m.Sandbox))
 	testkit.Must(t, m.Del(m.List, m.Sandbox))
 	l.waitReleased(result.Interfaces[1].Mac)
 	testkit.Must(t, m.Del(m.List, m.Sandbox))

@@ -220,12 +220,10 @@ func TestLaunchersMigrateTheirGuest(t *testing.T) {
 		c.Eventually("the learned address to follow", func() error { return target.owns("10.0.0.200") })
 		waitLearnedColumn(c, target.PodName+".net1", netip.MustParseAddr("10.0.0.200"))
 		waitLearnedColumn(c, source.PodName+".net1")
-		testkit.Must(t, source.Check(source.List, source.Sandbox), target.Check(target.List, target.Sandbox))
+		testkit.Must(t, source.Connected(source.List, source.Sandbox), target.Connected(target.List, target.Sandbox))
 		earlier, source = append(earlier, source.Member), target
 	}
 	wantNoAlarm(c)
-	earlier[0].IP(t, "link set net1-nic down")
-	wantError(t, "CHECK with the renamed veth down", earlier[0].Check(earlier[0].List, earlier[0].Sandbox), "")
 	c.DetachAll(earlier)
 	for _, m := range earlier {
 		c.WantGone(m.PodName + ".net1")
@@ -277,10 +275,10 @@ func TestCNIHotPlug(t *testing.T) {
 	} {
 		c.AttachAll([]*kubelab.Member{second})
 		wantListed("net1", "net2")
-		testkit.Must(t, second.Check(second.List, second.Sandbox), unplug())
+		testkit.Must(t, second.Configured(second.List, second.Sandbox), unplug())
 		c.WantGone("a.net2")
 		wantListed("net1")
-		testkit.Must(t, first.Check(first.List, first.Sandbox))
+		testkit.Must(t, first.Configured(first.List, first.Sandbox))
 	}
 	reached(first.Sandbox)
 	c.DetachAll([]*kubelab.Member{first})

@@ -70,7 +70,7 @@ func addBridgedVM(c *kubelab.Cluster, number int, network, binding, config strin
 	kubelab.ConnectCluster(t, v.Sandbox, testnet.New(t, "outside"), number)
 	var err error
 	v.result, err = v.Add(v.List, v.Sandbox)
-	testkit.Must(t, err, v.Check(v.List, v.Sandbox))
+	testkit.Must(t, err, v.Connected(v.List, v.Sandbox))
 	c.SetRunning(name)
 	wantPaths(t, v.Sandbox, map[string]string{"192.0.2.1": "dev eth0", "2001:db8::1": "dev eth0"})
 	link := v.Link(t, "net1")

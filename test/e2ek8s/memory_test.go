@@ -30,7 +30,7 @@ func TestMemoryLimitIsNamedInTheErrorOfAPod(t *testing.T) {
 		wantCode(t, "pod "+name, err, types.ErrTryAgainLater, "raise the limit")
 		wantProblemsOf(c, c.N1, "", "memory limit .* leaves no room for another port")
 	}
-	testkit.Must(t, a.Check(a.List, a.Sandbox))
+	testkit.Must(t, a.Configured(a.List, a.Sandbox))
 
 	pod.SetLimit(450)
 	wantProblemsOf(c, c.N1, "")

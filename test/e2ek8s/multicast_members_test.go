@@ -159,7 +159,7 @@ func TestPodGetsRoutesToGroupsAndItsListedGroups(t *testing.T) {
 	}
 	s := chainedSandbox(r, "a", `picot.dev/networks: red, picot.dev/groups: "red=224.0.1.251"`)
 	_, err = r.Add(list, s)
-	testkit.Must(t, err, r.Check(list, s))
+	testkit.Must(t, err, r.Configured(list, s), r.Check(list, s)) // ptp checks eth0 and its routes
 	wantPaths(t, s, map[string]string{"239.1.1.1": "dev net1", "ff05::5": "dev net1", "255.255.255.255": "dev net1", "239.1.1.1 oif eth0": "dev eth0"})
 	if rules := s.IP(t, "rule"); strings.Contains(rules, "7069") {
 		t.Errorf("the multicast routes should need no policy routing rule, but the pod has: %s", rules)

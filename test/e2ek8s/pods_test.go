@@ -295,5 +295,5 @@ func TestFullNodeAndGC(t *testing.T) {
 	testkit.Must(t, c.Runtime(c.N1).GC(a.List, a.Sandbox))
 	c.WantGone("b.net1")
 	wantProblemsOf(c, c.N1, "Node node1: the node is full")
-	testkit.Must(t, a.Check(a.List, a.Sandbox))
+	testkit.Must(t, a.Configured(a.List, a.Sandbox))
 }

@@ -99,7 +99,7 @@ func TestEndpointIsNotReadyWhileAllFramesOfItsGuestAreDropped(t *testing.T) {
 	b.guest.Addr(t, "eth0", "10.0.0.251/24")
 	wantDropped(c, c.N1, a, "10.0.0.250", finding.AllFramesDropped, "02:00:00:00:77:77", a.mac())
 	wantDropped(c, c.N2, b, "10.0.0.250", finding.AllFramesDropped, "10.0.0.251", "spec.portSecurity")
-	testkit.Must(t, a.owns(a.mac()), a.Check(a.List, a.Sandbox), b.Check(b.List, b.Sandbox))
+	testkit.Must(t, a.owns(a.mac()), a.Connected(a.List, a.Sandbox), b.Connected(b.List, b.Sandbox))
 
 	a.guest.IP(t, "link set eth0 address "+a.mac())
 	b.guest.IP(t, "-4 address flush dev eth0")

@@ -226,7 +226,7 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 	_, err = r.Add(blue, second)
 	testkit.Must(t, err)
 	wantPaths(t, pod, map[string]string{"192.168.1.1": "dev net1", "192.168.1.1 from 10.0.0.77": "via 10.0.0.1 dev net2"})
-	testkit.Must(t, r.Check(blue, second), r.Del(blue, second))
+	testkit.Must(t, r.Configured(blue, second), r.Del(blue, second))
 
 	// A pod without default routes gets the Network's default routes. A pod that is the next hop of a route does not
 	// get that route.
@@ -240,13 +240,7 @@ routes: [`+manyRoutes([]int{9996, 0}[i])+`{to: 0.0.0.0/0, via: [10.0.0.2]}, {to:
 	wantPaths(t, alone, map[string]string{"192.0.2.1": "via 10.0.0.1 dev net1", "2001:db8::1": "via fd00:10::1 dev net1"})
 	wantPaths(t, hop, map[string]string{"192.168.7.1": "dev eth0", "192.168.6.1": "dev net1", "192.168.200.1": "dev net1"})
 
-	// CNI CHECK succeeds after the Network's routes have changed, but fails if a route was deleted in the pod.
-	c.Server.Patch(t, strings.Replace(redPath, "red", "blue", 1), `{"spec": {"routes": [{"to": "198.51.100.0/24", "via": ["10.0.0.3"]}]}}`)
-	testkit.Must(t, r.Check(blue, alone), r.Check(red, pod))
-	pod.IP(t, "route delete 172.35.1.0/24")
-	if err := r.Check(red, pod); err == nil || !strings.Contains(err.Error(), "lost the route to 172.35.1.0/24") {
-		t.Errorf("CHECK after a route was deleted: got %v, want an error that names the route", err)
-	}
+	testkit.Must(t, r.Configured(blue, alone), r.Configured(red, pod))
 	testkit.Must(t, r.Del(red, pod))
 	if rules := pod.IP(t, "rule"); strings.Contains(rules, "7069") {
 		t.Errorf("DEL left picot's routing rules in the pod:\n%s", rules)

@@ -35,9 +35,6 @@ const (
 	PathAttachDHCP = "/cni/attach-dhcp"
 	// PathDetach is the request that deletes the endpoints of the attachment whose ID is Request.ID.
 	PathDetach = "/cni/detach"
-	// PathCheck is the request that returns the [Attachment]s with the ID in Request.ID. It fails unless all
-	// their endpoints are ready.
-	PathCheck = "/cni/check"
 	// PathGC is the request that deletes the endpoints that one CNI network configuration has created on this
 	// node. The endpoints of the attachments in Request.Valid are kept.
 	PathGC = "/cni/gc"

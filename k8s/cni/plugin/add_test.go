@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/containernetworking/cni/pkg/skel"
+	current "github.com/containernetworking/cni/pkg/types/100"
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/testkit"
@@ -48,5 +49,13 @@ func TestFalseAgentGetsNoDeviceDeleted(t *testing.T) {
 	}
 	if after := node.IP(t, "-brief link show"); after != before {
 		t.Errorf("devices of the node:\n%s\nbefore:\n%s", after, before)
+	}
+}
+
+func TestPodEndOfAResultHasTheRequestedNameAndIsInThePod(t *testing.T) {
+	c := &call{CmdArgs: &skel.CmdArgs{IfName: "net1"}}
+	result := &current.Result{Interfaces: []*current.Interface{{Name: "net1"}, {Name: "eth0", Sandbox: "pod"}, {Name: "net1", Sandbox: "pod"}}}
+	if got := c.podEnd(result); got != 2 {
+		t.Errorf("got interface %d, want 2", got)
 	}
 }

@@ -176,33 +176,3 @@ func requestFailure(err error) string {
 	}
 	return "ask the agent of this node: " + err.Error()
 }
-
-// These are the error codes that the CNI specification defines for STATUS.
-const (
-	errNotAvailable = 50 // errNotAvailable means that the plugin cannot attach new pods.
-	errLimited      = 51 // errLimited means that new pods cannot be attached, and existing pods may be cut off.
-)
-
-// status implements the CNI command STATUS. When picot runs behind the cluster's own plugins, only they
-// can make it fail, because the runtime then reports the node as not ready.
-func status(args *skel.CmdArgs) error {
-	c, err := parse(args)
-	if err != nil {
-		return err
-	}
-	if c.chained() {
-		return c.runPrimary("STATUS")
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
-	defer cancel()
-	err = c.ask(ctx, cniapi.PathStatus, &cniapi.Request{}, nil)
-	// If the agent answers with an error, report only that it cannot attach new pods. It is running, so it
-	// still forwards the frames of existing pods.
-	if refusal, ok := errors.AsType[*types.Error](err); ok {
-		return types.NewError(errNotAvailable, refusal.Msg, "")
-	}
-	if err != nil {
-		return types.NewError(errLimited, requestFailure(err), "")
-	}
-	return nil
-}

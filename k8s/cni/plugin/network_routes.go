@@ -9,10 +9,8 @@ import (
 	"slices"
 
 	"github.com/containernetworking/cni/pkg/types"
-	"github.com/containernetworking/plugins/pkg/netlinksafe"
 	"github.com/containernetworking/plugins/pkg/ns"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/router"
@@ -44,35 +42,6 @@ func networkRoutes(netns ns.NetNS, a *cniapi.Attachment, asked []*types.Route) (
 		}
 	}
 	return routes, err
-}
-
-// checkNetworkRoutes fails if the pod has lost a route of the Network that the result of ADD lists. It ignores later
-// changes of the Network. It also allows for other plugins, which replace default routes or move routes to another
-// table. Call it in the pod's network namespace.
-func (c *call) checkNetworkRoutes() error {
-	if c.Network == "" || c.RawPrevResult == nil {
-		return nil
-	}
-	result, err := c.resultOfAdd()
-	if err != nil {
-		return err
-	}
-	existing, err := netlinksafe.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
-	if err != nil {
-		return fmt.Errorf("list the pod's routes: %w", err)
-	}
-	has := map[netip.Prefix]bool{}
-	for _, r := range existing {
-		if r.Dst != nil && r.Table < firstTable {
-			has[prefixOf(r.Dst)] = true
-		}
-	}
-	for _, r := range result.Routes {
-		if to := prefixOf(&r.Dst); r.Priority == networkMetric && to.Bits() > 0 && !has[to] {
-			return fmt.Errorf("the pod has lost the route to %s of Network %s", to, c.Network)
-		}
-	}
-	return nil
 }
 
 // routeReplies makes a router's pod send every packet that it forwards from the cluster into the network. So the

@@ -138,7 +138,7 @@ func (c *call) addPrimary() error {
 	return json.Unmarshal(text, &c.RawPrevResult)
 }
 
-// runPrimary passes a CNI command other than ADD to the cluster's own plugins, if the configuration asks for that.
+// runPrimary passes DEL or GC to the cluster's own plugins, if the configuration asks for that.
 func (c *call) runPrimary(command string) error {
 	if !c.mayWrap() {
 		return nil
@@ -147,15 +147,23 @@ func (c *call) runPrimary(command string) error {
 	if err != nil {
 		return err
 	}
+	return p.pass(command)
+}
+
+// pass runs a CNI command other than ADD for each plugin, if the configuration's version and settings allow it.
+func (p *primary) pass(command string) (err error) {
+	c := p.call
+	// With another name, the cluster has changed its network plugin, and that knows none of the older pods.
+	sameNetwork := p.Name == c.Name
 	switch {
 	case command == "DEL":
 		slices.Reverse(p.Plugins)
 		return p.runAll(p.storedResult())
-	case command == "CHECK" && p.atLeast("0.4.0") && !p.DisableCheck:
+	case command == "CHECK" && p.atLeast("0.4.0") && !p.DisableCheck && sameNetwork:
 		return p.runAll(p.storedResult())
 	case command == "STATUS" && p.atLeast("1.1.0"):
 		return p.runAll(nil)
-	case command == "GC" && p.atLeast("1.1.0") && !p.DisableGC && p.Name == c.Name:
+	case command == "GC" && p.atLeast("1.1.0") && !p.DisableGC && sameNetwork:
 		// Runtimes pass both keys, because one version of the specification had the wrong one.
 		valid := map[string]any{"cni.dev/valid-attachments": c.ValidAttachments, "cni.dev/attachments": c.ValidAttachments}
 		for _, plugin := range p.Plugins {

@@ -46,7 +46,7 @@ echo '{"cniVersion": "1.0.0"}'`))
 	}
 	c, err := parse(&skel.CmdArgs{IfName: "eth0", Path: dir, StdinData: []byte(`{"name": "pods", "cniVersion": "1.0.0", "wrapsPrimary": true}`)})
 	testkit.Must(t, err)
-	testkit.Must(t, c.addPrimary(), c.runPrimary("CHECK"), c.runPrimary("DEL"))
+	testkit.Must(t, c.addPrimary(), check(c.CmdArgs), c.runPrimary("DEL"))
 	order, err := os.ReadFile(filepath.Join(dir, "order"))
 	testkit.Must(t, err)
 	if want := "abc" + "abc" + "cba"; string(order) != want {

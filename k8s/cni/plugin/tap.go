@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 
 	"github.com/containernetworking/plugins/pkg/netlinksafe"
 	"github.com/containernetworking/plugins/pkg/ns"
@@ -144,36 +143,6 @@ func redirect(from, to netlink.Link) error {
 
 // ingress is the handle of the ingress qdisc, ffff: in tc(8).
 const ingress = 0xffff << 16
-
-// checkTap returns an error unless the pod's tap device is up and connected to its port. Call it in the pod's
-// network namespace.
-func checkTap(name string, a *cniapi.Attachment) error {
-	var links [2]netlink.Link
-	for i, name := range []string{name, a.Device} {
-		l, err := netlinksafe.LinkByName(name)
-		if err != nil {
-			return fmt.Errorf("find %s in the pod: %w", name, err)
-		}
-		if l.Attrs().Flags&net.FlagUp == 0 {
-			return fmt.Errorf("%s in the pod is down", name)
-		}
-		links[i] = l
-	}
-	for i, from := range links {
-		to := links[1-i].Attrs()
-		filters, err := netlinksafe.FilterList(from, ingress)
-		if err != nil {
-			return fmt.Errorf("list the filters of %s in the pod: %w", from.Attrs().Name, err)
-		}
-		if !slices.ContainsFunc(filters, func(f netlink.Filter) bool {
-			u32, ok := f.(*netlink.U32)
-			return ok && u32.RedirIndex == to.Index
-		}) {
-			return fmt.Errorf("%s in the pod has lost its redirect to %s", from.Attrs().Name, to.Name)
-		}
-	}
-	return nil
-}
 
 // deleteTap deletes the tap device that this attachment created, if the pod still exists.
 func (c *call) deleteTap() error {

@@ -14,7 +14,6 @@ import (
 	"testing/synctest"
 
 	"github.com/containernetworking/cni/pkg/skel"
-	"github.com/vishvananda/netlink"
 
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/testkit"
@@ -85,19 +84,5 @@ func TestOnlyTheTapOfTheAttachmentIsDeleted(t *testing.T) {
 	testkit.Must(t, c.deleteTap())
 	if left := pod.IP(t, "-brief link show"); strings.Contains(left, "first") || !strings.Contains(left, "second") {
 		t.Errorf("want only the second tap, got:\n%s", left)
-	}
-}
-
-func TestPodEndIsThePeerInBothDirections(t *testing.T) {
-	veth := func(name string, index, peer int) netlink.Link {
-		return &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name, Index: index, ParentIndex: peer}}
-	}
-	node := []netlink.Link{veth("own", 10, 2), veth("of-another-pod", 11, 2)}
-	pod := []netlink.Link{veth("leads-elsewhere", 3, 10), veth("net1", 2, 10)}
-	if got := podEndOf("own", node, pod); got == nil || got.Name != "net1" {
-		t.Errorf("got %v, want net1", got)
-	}
-	if got := podEndOf("of-another-pod", node, pod); got != nil {
-		t.Errorf("the device of another pod has the peer %s in this one", got.Name)
 	}
 }

@@ -6,7 +6,6 @@
 //	plan     checks the Pod, its Namespace and its networks, awaits their bindings, and writes nothing
 //	attach   allocates addresses, creates the endpoints, and waits until they are ready
 //	detach   deletes the endpoints that have the attachment's ID
-//	check    reads the endpoints that have the attachment's ID
 //	gc       deletes the endpoints of attachments that the runtime no longer knows
 //
 // The requests of one ADD share one read of the Pod and its Namespace (read.go). Each endpoint has its

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -18,32 +17,6 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/resolve"
 )
-
-// check serves the CNI command CHECK. It reads the endpoints with the request's attachment ID from the API
-// server, and returns them as attachments. It fails if one of them is not connected.
-func (s *Server) check(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachment, error) {
-	list, err := s.list(ctx, r.Pod.Namespace, cniapi.Label+"="+r.ID)
-	if err != nil {
-		return nil, err
-	}
-	all := []cniapi.Attachment{}
-	for _, e := range list {
-		if !e.Status.Connected() {
-			return nil, retryLater("NetworkEndpoint %s/%s is not ready: run kubectl describe nep -n %s %s", e.Namespace, e.Name, e.Namespace, e.Name)
-		}
-		a := cniapi.Attachment{Endpoint: e.Name, Network: string(e.Spec.Network), Device: e.Spec.Interface, MAC: string(e.Spec.MAC)}
-		for _, text := range e.Spec.Addresses {
-			if ip, err := netip.ParseAddr(string(text)); err == nil {
-				a.Addresses = append(a.Addresses, netip.PrefixFrom(ip, ip.BitLen()))
-			}
-		}
-		if x := s.records.get(keyOf(&e)); x != nil && x.Lease != nil && x.Lease.Silent {
-			a.Addresses = slices.DeleteFunc(a.Addresses, is4)
-		}
-		all = append(all, a)
-	}
-	return all, nil
-}
 
 // collect handles the CNI command GC for one CNI network configuration. It deletes the endpoints on this node
 // that were created through that configuration. It keeps those that the container runtime lists as still

@@ -15,7 +15,7 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-func TestConnectedEndpointPassesAddAndCheckAndIsNoDefect(t *testing.T) {
+func TestConnectedEndpointPassesAddAndIsNoDefect(t *testing.T) {
 	for _, reason := range []string{v1alpha1.ReasonStandby, v1alpha1.ReasonMigrated, v1alpha1.ReasonFramesDropped} {
 		apisim.Test(t, func(t *testing.T) {
 			api := apisim.New()
@@ -32,8 +32,6 @@ func TestConnectedEndpointPassesAddAndCheckAndIsNoDefect(t *testing.T) {
 			}
 			defer time.AfterFunc(time.Second, func() { setReason(reason) }).Stop()
 			_, err = s.attach(t.Context(), r)
-			testkit.Must(t, err)
-			_, err = s.check(t.Context(), r)
 			testkit.Must(t, err)
 			c := &checker{Server: s}
 			has := []attached{{record: s.records.list()[0]}}

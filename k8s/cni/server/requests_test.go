@@ -66,9 +66,6 @@ func TestRequestWithTheIDOfAnotherNamespaceReachesNothing(t *testing.T) {
 		shop := r.run(podIn("shop", "web"))
 		bank := r.request(podIn("bank", "web"), "red", firstNIC)
 		bank.ID = shop.ID
-		if got, _ := r.check(r.t.Context(), bank); len(got) > 0 {
-			r.t.Errorf("CHECK returns %+v", got)
-		}
 		_, err := r.plan(r.t.Context(), shop)
 		testkit.Must(r.t, err)
 		got, err := r.objects(r.t.Context(), bank, cniapi.PathAttach)

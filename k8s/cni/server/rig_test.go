@@ -198,7 +198,7 @@ func endpointKeyOf(request *cniapi.Request) model.EndpointKey {
 	return model.EndpointKey{Namespace: request.Pod.Namespace, Name: cniapi.EndpointName(request.Pod.Name, request.Interface)}
 }
 
-// wantAttached checks that exactly these requests have a record, and that they pass CHECK.
+// wantAttached checks that exactly these requests have a record, and that each has a connected endpoint.
 func (r *rig) wantAttached(requests ...*cniapi.Request) {
 	r.t.Helper()
 	files, _ := os.ReadDir(r.o.RecordDir)
@@ -209,9 +209,9 @@ func (r *rig) wantAttached(requests ...*cniapi.Request) {
 		if x := r.records.get(endpointKeyOf(request)); x == nil || x.lost || x.ID != request.ID {
 			r.t.Errorf("%v has the wrong record: %+v", request.Pod, x)
 		}
-		got, err := r.check(r.t.Context(), request)
-		if err != nil || len(got) != 1 || got[0].MAC != request.Attachments[0].MAC {
-			r.t.Errorf("CHECK of %v: got %+v and %v, want its own interface", request.Pod, got, err)
+		got, err := r.list(r.t.Context(), request.Pod.Namespace, cniapi.Label+"="+request.ID)
+		if err != nil || len(got) != 1 || !got[0].Status.Connected() || string(got[0].Spec.MAC) != request.Attachments[0].MAC {
+			r.t.Errorf("endpoints of %v: got %+v and %v, want one that is connected and has its MAC", request.Pod, got, err)
 		}
 	}
 }

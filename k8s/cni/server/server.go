@@ -109,7 +109,6 @@ func (s *Server) Handle(mux *http.ServeMux) {
 	handle(mux, cniapi.PathPlanDHCP, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.planDHCP(ctx, r) })
 	handle(mux, cniapi.PathAttachDHCP, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.attachDHCP(ctx, r) })
 	handle(mux, cniapi.PathDetach, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.detach(ctx, r) })
-	handle(mux, cniapi.PathCheck, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.check(ctx, r) })
 	handle(mux, cniapi.PathGC, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.collect(ctx, r) })
 	handle(mux, cniapi.PathFailed, func(_ context.Context, r *cniapi.Request) (any, error) {
 		s.addFailed(r)
@@ -120,7 +119,7 @@ func (s *Server) Handle(mux *http.ServeMux) {
 // HandleNone registers handlers that refuse each request of the CNI plugin, with the given text as the
 // reason. An agent that runs no Server uses it.
 func HandleNone(mux *http.ServeMux, why string) {
-	for _, path := range []string{cniapi.PathStatus, cniapi.PathAsks, cniapi.PathPlan, cniapi.PathAttach, cniapi.PathDetach, cniapi.PathCheck, cniapi.PathGC} {
+	for _, path := range []string{cniapi.PathStatus, cniapi.PathAsks, cniapi.PathPlan, cniapi.PathAttach, cniapi.PathDetach, cniapi.PathGC} {
 		handle(mux, path, func(context.Context, *cniapi.Request) (any, error) { return nil, retryLater("%s", why) })
 	}
 }

@@ -120,7 +120,7 @@ func (r *Runtime) GC(l *libcni.NetworkConfigList, known ...*Sandbox) error {
 	return r.Node.Do(func() error { return r.CNI.GCNetworkList(context.Background(), l, args) })
 }
 
-// Check executes CHECK in the node's network namespace.
+// Check executes CHECK in the node's network namespace. Only other plugins can fail it: see [Runtime.Configured].
 func (r *Runtime) Check(l *libcni.NetworkConfigList, s *Sandbox) error {
 	return r.Node.Do(func() error { return r.CNI.CheckNetworkList(context.Background(), l, s.Conf) })
 }
