@@ -22,6 +22,8 @@ import (
 const (
 	// Annotation is the annotation in which a Pod lists its networks for Multus.
 	Annotation = "k8s.v1.cni.cncf.io/networks"
+	// defaultAnnotation is the annotation in which a Pod chooses the network of its eth0.
+	defaultAnnotation = "v1.multus-cni.io/default-network"
 	// maxDefinitions is the maximum number of NetworkAttachmentDefinitions that picot reads for one pod.
 	maxDefinitions = 16
 	requestTimeout = 10 * time.Second
@@ -49,19 +51,31 @@ func Definitions(namespace, text string) (names []types.NamespacedName) {
 	return names
 }
 
-// HasDefaultRoute reports whether a pod's annotation asks Multus for a default route through the interface.
-func HasDefaultRoute(text, ifname string) bool {
-	var list []struct {
-		Interface string   `json:"interface"`
-		Gateways  []string `json:"default-route"`
-	}
-	_ = json.Unmarshal([]byte(text[:min(len(text), cniapi.MaxAnnotation)]), &list) // only the JSON form can ask for a route
-	for i, x := range list {
-		if cmp.Or(x.Interface, fmt.Sprintf("net%d", i+1)) == ifname {
-			return x.Gateways != nil
+// Request holds those fields of a pod's request for an interface that Multus may not pass to the CNI plugin.
+type Request struct {
+	Interface string `json:"interface"`
+	// DefaultRoute is not nil if Multus moves the pod's default routes to the interface.
+	DefaultRoute []string `json:"default-route"`
+	// Bandwidth reaches the plugin only if the definition lists that capability, and never for eth0.
+	Bandwidth cniapi.Bandwidth `json:"bandwidth"`
+}
+
+// RequestFor returns what a pod with these annotations asks of Multus for an interface.
+func RequestFor(annotations map[string]string, ifname string) Request {
+	for i, r := range requestsIn(annotations[Annotation]) {
+		if cmp.Or(r.Interface, fmt.Sprintf("net%d", i+1)) == ifname {
+			return r
 		}
 	}
-	return false
+	if list := requestsIn(annotations[defaultAnnotation]); len(list) == 1 && cmp.Or(list[0].Interface, "eth0") == ifname {
+		return Request{Bandwidth: list[0].Bandwidth}
+	}
+	return Request{}
+}
+
+func requestsIn(text string) (list []Request) {
+	_ = json.Unmarshal([]byte(text[:min(len(text), cniapi.MaxAnnotation)]), &list) // only the JSON form has fields
+	return list
 }
 
 // ReadNetwork returns the Network that a NetworkAttachmentDefinition attaches pods to. It returns "" if the

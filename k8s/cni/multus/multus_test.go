@@ -48,8 +48,8 @@ func TestDefaultRouteBelongsToOneInterface(t *testing.T) {
 		`[{"name": "red"}, {"name": "blue", "default-route": []}]`:     false,
 		`[{"name": "red", "interface": "data0", "default-route": []}]`: false,
 	} {
-		if got := HasDefaultRoute(text, "net1"); got != want {
-			t.Errorf("%s: HasDefaultRoute returned %t, want the opposite", text, got)
+		if got := RequestFor(map[string]string{Annotation: text}, "net1").DefaultRoute != nil; got != want {
+			t.Errorf("%s: net1 has the default route: %t, want the opposite", text, got)
 		}
 	}
 }

@@ -3,10 +3,12 @@
 package plugin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 
 	"github.com/containernetworking/cni/pkg/skel"
@@ -64,7 +66,7 @@ func (c *call) failed(err error) error {
 // Network. In all other cases the configuration must not name one, because the pod's annotation lists the
 // networks.
 func (c *call) previousResult() (*current.Result, error) {
-	if err := c.validate(); err != nil {
+	if err := cmp.Or(c.validate(), c.refuseBridgeFields(), c.readRequest()); err != nil {
 		return nil, err
 	}
 	if _, err := c.delegate(); err != nil {
@@ -98,17 +100,21 @@ func (c *call) configuresNetwork() bool {
 // plan asks the agent which attachments the pod should get. If an earlier plugin gave the pod an interface,
 // the attachment keeps that interface's MAC address.
 func (c *call) plan(given netlink.Link) (all []cniapi.Attachment, err error) {
-	r := cniapi.Request{Interface: c.IfName, Network: c.Network, MAC: c.RuntimeConfig.MAC}
-	if text := c.RuntimeConfig.Bandwidth; text != nil {
+	r := cniapi.Request{Interface: c.IfName, Network: c.Network, MAC: c.asked.MAC}
+	if text := c.RuntimeConfig.Bandwidth; text != nil && !c.chained() {
 		if err := json.Unmarshal(text, &r.Bandwidth); err != nil {
 			return nil, invalid(fmt.Errorf("decode runtimeConfig.bandwidth: %w", err))
 		}
 	}
 	if len(c.IPAM) == 0 {
-		r.Addresses = c.RuntimeConfig.IPs
+		r.Addresses = c.asked.IPs
 	}
 	if given != nil {
-		r.MAC = given.Attrs().HardwareAddr.String()
+		has := given.Attrs().HardwareAddr.String()
+		if asked, _ := net.ParseMAC(r.MAC); r.MAC != "" && asked.String() != has {
+			return nil, invalid(fmt.Errorf("the pod asks for the MAC %s, but the plugin before picot left %s on %s: put the plugin tuning between the two", r.MAC, has, c.IfName))
+		}
+		r.MAC = has
 	}
 	r.Device, err = c.nodeDevice()
 	if err != nil {

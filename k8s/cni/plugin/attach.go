@@ -10,7 +10,6 @@ import (
 
 	"github.com/containernetworking/cni/pkg/types"
 	current "github.com/containernetworking/cni/pkg/types/100"
-	"github.com/containernetworking/plugins/pkg/ipam"
 	"github.com/containernetworking/plugins/pkg/ns"
 	"github.com/vishvananda/netlink"
 
@@ -96,8 +95,8 @@ func (s *setup) runIPAMPlugin() error {
 		return invalid(fmt.Errorf("annotation %s asks for ips, but an IPAM plugin assigns the addresses: remove ips, or ipam from the network configuration %s",
 			wellknown.NetworksAnnotation, s.Name))
 	}
-	s.onFailure(func() error { return ipam.ExecDel(d.plugin, d.stdin) })
-	assigned, err := ipam.ExecAdd(d.plugin, d.stdin)
+	s.onFailure(d.free)
+	assigned, err := d.allocate()
 	if err != nil {
 		return err
 	}
@@ -111,6 +110,10 @@ func (s *setup) runIPAMPlugin() error {
 // checkPlan refuses attachments that cannot work in this pod, before any device is created.
 func (s *setup) checkPlan() error {
 	for _, a := range s.attachments {
+		if s.asked.MTU != 0 && s.asked.MTU != a.MTU {
+			return invalid(fmt.Errorf("the network configuration %s has the mtu %d, but Network %s has %d: remove mtu, or change spec.mtu of the Network",
+				s.Name, s.asked.MTU, a.Network, a.MTU))
+		}
 		if a.DefaultRoute && len(a.Gateways) == 0 && !s.usesDHCP() {
 			remedy := "set spec.gateway"
 			if a.External {

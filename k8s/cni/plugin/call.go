@@ -75,18 +75,14 @@ func retryLater(format string, args ...any) error {
 	return types.NewError(types.ErrTryAgainLater, fmt.Sprintf(format, args...), "")
 }
 
-// podArgs are the values that the container runtimes of Kubernetes pass in CNI_ARGS.
-type podArgs struct {
-	types.CommonArgs
-	K8S_POD_NAMESPACE, K8S_POD_NAME, K8S_POD_UID types.UnmarshallableString //nolint:revive // types.LoadArgs wants these names
-}
-
 // call holds the configuration and arguments of one invocation of the plugin.
 type call struct {
 	config
 	*skel.CmdArgs
 	pod cniapi.Pod
 	id  string
+	// asked is set only for ADD.
+	asked request
 	// runDir is the --run-dir of the agent. It comes from the environment of the runtime, which no tenant can change.
 	runDir string
 }
@@ -98,11 +94,8 @@ func parse(args *skel.CmdArgs) (*call, error) {
 	if err := strictjson.UnmarshalCaseSensitivePreserveInts(args.StdinData, &c.config); err != nil {
 		return nil, types.NewError(types.ErrDecodingFailure, "decode the network configuration: "+err.Error(), "")
 	}
-	pod := podArgs{CommonArgs: types.CommonArgs{IgnoreUnknown: true}}
-	if err := types.LoadArgs(args.Args, &pod); err != nil {
-		return nil, types.NewError(types.ErrInvalidEnvironmentVariables, "read CNI_ARGS: "+err.Error(), "")
-	}
-	c.pod = cniapi.Pod{Namespace: string(pod.K8S_POD_NAMESPACE), Name: string(pod.K8S_POD_NAME), UID: string(pod.K8S_POD_UID)}
+	env := parseArgs(args.Args)
+	c.pod = cniapi.Pod{Namespace: env["K8S_POD_NAMESPACE"], Name: env["K8S_POD_NAME"], UID: env["K8S_POD_UID"]}
 	c.id = cniapi.ID(c.Name, args.ContainerID, args.IfName)
 	c.DeviceID = cmp.Or(c.RuntimeConfig.DeviceID, c.DeviceID)
 	c.runDir = cmp.Or(os.Getenv("PICOT_RUN_DIR"), control.DefaultRunDir)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/skel"
-	"github.com/containernetworking/plugins/pkg/ipam"
 	"github.com/containernetworking/plugins/pkg/ns"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -64,7 +63,7 @@ func (c *call) detach() error {
 	// Skip the IPAM plugin if its configuration is invalid, because ADD cannot have allocated an address with
 	// that configuration.
 	if d, _ := c.delegate(); d != nil && !c.usesDHCP() {
-		err = errors.Join(err, ipam.ExecDel(d.plugin, d.stdin))
+		err = errors.Join(err, d.free())
 	}
 	return asCNI(err)
 }

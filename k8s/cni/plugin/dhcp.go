@@ -54,7 +54,7 @@ func (s *setup) prepareLease() error {
 		return invalid(fmt.Errorf("invalid ipam.priority in the network configuration %s: want a metric without quotes, such as 100", s.Name))
 	case s.forGuest:
 		return invalid(fmt.Errorf("ipam type dhcp is not for a guest, which runs its own DHCP client: remove ipam from the network configuration %s", s.Name))
-	case len(s.RuntimeConfig.IPs) > 0:
+	case len(s.asked.IPs) > 0:
 		return invalid(fmt.Errorf("the pod asks for ips, but a DHCP server chooses its address: remove ips, or ipam from the network configuration %s", s.Name))
 	}
 	// The plugin has no STATUS. A DEL without a lease changes nothing, and shows whether the daemon answers.

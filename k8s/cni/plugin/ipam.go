@@ -3,6 +3,7 @@
 package plugin
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/types"
 	current "github.com/containernetworking/cni/pkg/types/100"
 
@@ -66,9 +68,27 @@ func (c *call) delegate() (*delegate, error) {
 	fields["dataDir"] = filepath.Join(cniapi.LeaseDir(c.runDir), c.Network)
 	stdin, err := json.Marshal(map[string]any{
 		"cniVersion": c.CNIVersion, "name": c.Name, "ipam": fields,
-		"runtimeConfig": map[string]any{"ips": c.RuntimeConfig.IPs}, "cni.dev/valid-attachments": c.ValidAttachments,
+		"runtimeConfig": map[string]any{"ips": c.asked.IPs}, "cni.dev/valid-attachments": c.ValidAttachments,
 	})
 	return &delegate{plugin, stdin}, err
+}
+
+// allocate runs ADD of host-local or static.
+func (d *delegate) allocate() (types.Result, error) {
+	return invoke.DelegateAdd(context.Background(), d.plugin, d.stdin, &execWithoutArgs{})
+}
+
+// free runs DEL of host-local or static.
+func (d *delegate) free() error {
+	return invoke.DelegateDel(context.Background(), d.plugin, d.stdin, &execWithoutArgs{})
+}
+
+// execWithoutArgs runs a plugin without CNI_ARGS. Its input has the pod's request already, and host-local fails on the
+// list of addresses that Multus puts there.
+type execWithoutArgs struct{ childExec }
+
+func (e *execWithoutArgs) ExecPlugin(ctx context.Context, path string, stdin []byte, environ []string) ([]byte, error) {
+	return e.childExec.ExecPlugin(ctx, path, stdin, append(environ, "CNI_ARGS="))
 }
 
 // assign checks the answer r of an IPAM plugin, stores its addresses in the attachment, and returns its routes.

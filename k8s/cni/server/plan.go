@@ -55,6 +55,8 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 	if err != nil {
 		return nil, err
 	}
+	ofMultus := multus.RequestFor(pod.Annotations, r.Interface)
+	r.Bandwidth = cmp.Or(r.Bandwidth, ofMultus.Bandwidth)
 	wants, err := selectionsOf(r, pod, vm)
 	if err != nil {
 		return nil, err
@@ -85,7 +87,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		// If the request names an existing device of the node, use that device as the port. Server.attach
 		// checks later whether the pod may use it.
 		all[0].Device = cmp.Or(r.Device, all[0].Device)
-		all[0].MultusDefaultRoute = multus.HasDefaultRoute(pod.Annotations[multus.Annotation], r.Interface)
+		all[0].MultusDefaultRoute = ofMultus.DefaultRoute != nil
 	}
 	if err := s.join(ctx, all); err != nil {
 		return nil, err
