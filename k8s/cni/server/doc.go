@@ -15,15 +15,16 @@
 // The MAC and addresses of some workloads outlive their pods, and reservation.go stores them. These are
 // KubeVirt's VMs (vm.go), and StatefulSets that ask for it.
 //
-// [Server.Run] compares the node's Pods with the interfaces that they were given:
+// record.go stores a file for each interface. With it the node keeps the endpoint while the pod has the device, even
+// if the NetworkEndpoint is deleted. gc.go also deletes the endpoints whose device disappeared without a request.
 //
-//	record.go    stores a file for each interface, with which the node keeps the endpoint
-//	             while the pod has the device, even if the NetworkEndpoint is deleted
-//	restore.go   recreates deleted NetworkEndpoints from these files
-//	gc.go        deletes the endpoints whose device disappeared without a detach request
-//	podcheck.go  reports pods that lack an interface; multus.go does so for Multus
-//	status.go    writes a pod's addresses to its network-status annotation
-//	replace.go   labels those of them that the controller should replace
+// The files podcheck*.go serve no CNI call. They hold [Server.Run], which compares the node's running Pods with the
+// interfaces that they were given:
+//
+//	podcheck_interfaces.go      reports pods that lack an interface
+//	podcheck_replace.go         labels those of them that the controller should replace
+//	podcheck_restore.go         recreates deleted NetworkEndpoints from the records
+//	podcheck_network_status.go  writes a pod's addresses to its network-status annotation
 //
 // A [Server] is safe for concurrent use.
 package server

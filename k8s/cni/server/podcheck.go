@@ -4,224 +4,254 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"net"
-	"net/netip"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/wellknown"
+	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 const (
-	// reportAfter is how long a pod must lack an interface before the agent reports that. The delay avoids
-	// false reports: a Pod still appears to run for some time after the kubelet has removed its sandbox.
-	reportAfter = 10 * time.Second
-	// maxText is the maximum length in bytes of the problem text for one pod, which can quote the pod's
-	// annotation.
-	maxText = 600
-
-	recreatePod = "recreate the pod"
+	// checkEvery is the longest time between two checks of the node's pods. Periodic checks are needed
+	// because the server gets no event when a device is deleted.
+	checkEvery = 5 * time.Second
+	// checkPause is the shortest time between two checks of the node's pods, so that one check handles a
+	// burst of changes.
+	checkPause = 500 * time.Millisecond
 )
 
-// defect is one problem with a pod's interfaces.
-type defect struct {
-	cause, remedy string
-	missing       bool   // missing is true if an interface of the pod is absent or does not work.
-	restart       bool   // restart is true if recreating the pod would fix the problem.
-	network       string // network is the interface's Network, if restart is true.
-	byMultus      bool   // byMultus is true if the pod asks Multus for the interface.
+// Report is the result of the last check of the node's pods.
+type Report struct {
+	Findings finding.List
+	UIDs     map[model.Ref]string // the UID of each pod that has a finding; the caller must not change it
 }
 
-// fault tracks a pod whose interfaces have a problem.
-type fault struct {
-	since   time.Time
-	found   finding.Finding // the zero value until the problem has lasted for reportAfter
-	replace bool            // replace is true if the controller should replace the pod.
-	kept    string          // kept explains why it should not, and is appended to the remedy.
-	decided time.Time       // decided is when the agent last checked that a new pod could start.
+// Report returns the result of the last check of the node's pods.
+func (s *Server) Report() (report Report) {
+	if r := s.report.Load(); r != nil {
+		report = *r
+	}
+	report.Findings = slices.Concat(report.Findings, s.taint.Get())
+	return report
 }
 
-func (f *fault) addTo(report *Report, pod *corev1.Pod) {
-	if f.found.Code == "" {
+// forbidden returns the finding about a request for pods that the API server has refused.
+func (s *Server) forbidden(err error) finding.List {
+	return finding.List{{
+		Code: finding.PodAccessForbidden, Object: finding.Node(s.o.Node), Severity: finding.Problem,
+		Cause: err.Error(), Remedy: "install picot's chart or manifests again, and check the cluster's admission policies",
+	}}
+}
+
+// scheduleCheck schedules a check of the pods. It never blocks.
+func (s *Server) scheduleCheck() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Load reads the files that record the pods' interfaces. It tells Options.Source to keep using the endpoints
+// of those interfaces, even if their NetworkEndpoints are deleted. Call Load before running the Source.
+//
+// During an upgrade, call Load again before the new agent starts writing to the API server. The old agent may
+// have attached more pods since the first call.
+func (s *Server) Load() { s.records.load(s.hasDevice) }
+
+// checker compares the interfaces that the node's pods ask for with those that they were given. Only the
+// goroutine of Server.Run uses it.
+type checker struct {
+	*Server
+	pods    *client.Informer[*corev1.Pod]
+	adopted bool
+	// faults holds the current problem of each pod that has one, by the pod's UID.
+	faults map[types.UID]*fault
+
+	definitions map[types.NamespacedName]definition
+	// vms holds the VM of each pod that names one, by the pod's UID.
+	vms map[types.UID]cachedVM
+}
+
+// Run checks the node's pods and deletes the endpoints of ended pods, until ctx ends. Only one agent of a
+// node may run it at a time.
+func (s *Server) Run(ctx context.Context) {
+	c := &checker{
+		Server: s, definitions: map[types.NamespacedName]definition{}, vms: map[types.UID]cachedVM{},
+	}
+	c.pods = client.NewInformer(s.o.Client.Core().Pods(""), client.InformerOptions[*corev1.Pod]{
+		// A tenant can bind any number of pods to a node, but the kubelet fails those for which it has no room.
+		FieldSelector: "spec.nodeName=" + s.o.Node + ",status.phase!=Failed,status.phase!=Succeeded",
+		Trim:          stripPod, Synced: s.scheduleCheck, Log: s.o.Log,
+		Changed: func(pod *corev1.Pod, _ bool) {
+			c.relabel(pod.Namespace + "/" + pod.Name)
+			s.scheduleCheck()
+		},
+	})
+	var group sync.WaitGroup
+	defer group.Wait()
+	group.Go(func() { s.sweepAll(ctx) })
+	group.Go(func() { c.pods.Run(ctx) })
+	group.Go(func() { c.recordVMEvents(ctx) })
+	for retry.Sleep(ctx, checkPause) {
+		s.o.Guard.Run("checking the pods", func() { c.checkAll(ctx) })
+		select {
+		case <-ctx.Done():
+		case <-s.wake:
+		case <-time.After(checkEvery - checkPause):
+		}
+	}
+}
+
+// checkAll checks each recorded interface and each pod of the node once, and stores the resulting Report.
+func (c *checker) checkAll(ctx context.Context) {
+	for _, r := range c.records.list() {
+		if there, err := c.hasDevice(r.ID, r.Endpoint.Spec.Interface); !there && err == nil {
+			c.records.markLost(r.key(), r.ID)
+		}
+	}
+	if err := c.pods.Err(); apierrors.IsForbidden(err) || errors.Is(err, client.ErrWatchKeepsFailing) {
+		c.report.Store(&Report{Findings: c.forbidden(fmt.Errorf("watch the pods of this node: %w", err))})
 		return
 	}
-	found := f.found
-	found.Remedy += f.kept
-	report.Findings = append(report.Findings, found)
-	report.UIDs[found.Object] = string(pod.UID)
-}
-
-// podFinding combines the defects of a pod into one finding.
-func podFinding(pod *corev1.Pod, defects []defect) finding.Finding {
-	f := finding.Finding{Code: finding.NetworkEndpointMissing, Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}, Severity: finding.Workload}
-	var causes, remedies []string
-	for _, d := range defects {
-		causes = append(causes, d.cause)
-		if d.remedy != "" && !slices.Contains(remedies, d.remedy) {
-			remedies = append(remedies, d.remedy)
-		}
-		if d.missing {
-			f.Code = finding.NetworkInterfaceMissing
+	if !c.pods.Watching() || !c.o.Source.Ready() {
+		return
+	}
+	if !c.adopted {
+		c.adopted = c.adopt(ctx) == nil
+		if !c.adopted {
+			return
 		}
 	}
-	join := func(texts []string) string {
-		text := strings.Join(texts, "; ")
-		return strings.ToValidUTF8(text[:min(len(text), maxText)], "")
-	}
-	f.Cause, f.Remedy = join(causes), join(remedies)
-	return f
-}
-
-// checkPod checks a pod's interfaces, and reports problems that last longer than reportAfter. It returns the
-// state of the pod's problem, for the next check, or nil if the pod has no problem.
-func (c *checker) checkPod(ctx context.Context, pod *corev1.Pod, has []attached) *fault {
-	f := c.faults[pod.UID]
-	if !hasSandbox(pod) || c.records.isAdding(pod.Namespace, pod.Name) {
-		if f == nil || f.found.Code == "" {
-			// Report nothing while the pod's network is still being set up. If the CNI ADD fails, the kubelet
-			// reports the failure.
-			return nil
-		}
-		f.since = time.Now()
-		f.replace = false
-		return f
-	}
-	found := slices.Concat(c.unmet(ctx, pod, has), c.absentFromMultus(ctx, pod, has), c.broken(pod, has))
-	if len(found) == 0 {
-		if f != nil && f.found.Code != "" {
-			c.o.Events.Pod(pod, false, "NetworkInterfacesReady", "the pod has all interfaces that it asks for")
-		}
-		return nil
-	}
-	if f == nil {
-		f = &fault{since: time.Now()}
-	}
-	if time.Since(f.since) < reportAfter {
-		return f
-	}
-	installation := c.o.Installer()
-	for i := range found {
-		found[i] = installation.explain(found[i])
-	}
-	f.found = podFinding(pod, found)
-	c.decide(ctx, pod, f, found)
-	return f
-}
-
-// explain replaces the advice to recreate a pod if the new pod would lack the interface too. That also prevents the
-// pod's replacement.
-func (n Installation) explain(d defect) defect {
-	const noMultus = "annotation " + multusNetworksKey + " has no effect, because the node does not run Multus"
-	problems := n.Findings.AtLeast(finding.Problem)
-	switch {
-	case !d.restart:
-	case len(problems) > 0:
-		d.restart = false
-		d.remedy = fmt.Sprintf("first fix %s on its node: %s", problems[0].Code, problems[0].Remedy)
-	case d.byMultus && n.NoMultus && n.NoChain:
-		return defect{missing: true, cause: noMultus, remedy: "install Multus on its node"}
-	case d.byMultus && n.NoMultus:
-		return defect{missing: true, cause: noMultus, remedy: fmt.Sprintf("ask for Network %s with the annotation %s", d.network, wellknown.NetworksAnnotation)}
-	case !d.byMultus && n.NoChain && n.NoMultus:
-		return defect{missing: true, cause: "picot is installed for Multus, but the node does not run Multus", remedy: "set the chart's cni.multus to false"}
-	case !d.byMultus && n.NoChain:
-		return needsMultus(d.network)
-	}
-	return d
-}
-
-// needsMultus returns the defect of a pod that has picot's annotation on a node with Multus.
-func needsMultus(network string) defect {
-	return defect{missing: true, cause: "annotation " + wellknown.NetworksAnnotation + " has no effect with Multus",
-		remedy: fmt.Sprintf("ask for Network %s with a NetworkAttachmentDefinition and the annotation %s", network, multusNetworksKey)}
-}
-
-// unmet returns a defect for each request in picot's annotations that the pod's interfaces do not meet.
-func (c *checker) unmet(ctx context.Context, pod *corev1.Pod, has []attached) []defect {
-	switch vm, known := c.vmOf(ctx, pod, has); {
-	case !known:
-		return nil
-	case vm != nil:
-		return append(c.absentFromVM(ctx, vm, pod, has), c.absentNetworks(ctx, vm, pod, has)...)
-	}
-	if found := absent(pod, has); len(found) > 0 {
-		return found
-	}
-	return c.absentNetworks(ctx, nil, pod, has)
-}
-
-// absent returns a defect for each interface that a pod's annotation requests but the pod was not given.
-func absent(pod *corev1.Pod, has []attached) (found []defect) {
-	wants, err := cniapi.ParseNetworks(pod.Annotations[wellknown.NetworksAnnotation])
-	switch {
-	case err != nil:
-		return []defect{{missing: true, cause: fmt.Sprintf("invalid annotation %s: %v", wellknown.NetworksAnnotation, err), remedy: "correct the annotation"}}
-	case len(wants) > 0 && pod.Spec.HostNetwork:
-		return []defect{{missing: true, cause: "annotation " + wellknown.NetworksAnnotation + " has no effect on a pod with hostNetwork", remedy: "remove one of the two"}}
-	}
-	for _, w := range wants {
-		i := slices.IndexFunc(has, func(a attached) bool { return a.Endpoint.Name == cniapi.EndpointName(pod.Name, w.Interface) })
-		if i >= 0 && satisfies(&has[i].Endpoint.Spec, &w) {
+	c.noteUnready()
+	// given holds the interfaces that each pod was given, by the pod's "namespace/name".
+	given := map[string][]attached{}
+	for _, r := range c.records.list() {
+		r = c.records.refresh(r)
+		if r == nil {
 			continue
 		}
-		if attachedByMultus(pod) {
-			return []defect{needsMultus(w.Network)}
+		c.relabel(r.podKey()) // the labels may have changed before the record was made
+		if err := c.maintain(ctx, r); c.records.get(r.key()) != nil {
+			given[r.podKey()] = append(given[r.podKey()], attached{r, err})
 		}
-		if i >= 0 {
-			found = append(found, defect{missing: true, restart: true, network: w.Network, remedy: recreatePod, cause: fmt.Sprintf(
-				"interface %s has another Network, MAC or address than the annotation %s asks for", w.Interface, wellknown.NetworksAnnotation)})
+	}
+	report := Report{UIDs: map[model.Ref]string{}}
+	faults := map[types.UID]*fault{}
+	for _, pod := range c.pods.List() {
+		if pod.DeletionTimestamp != nil || ended(pod) {
 			continue
 		}
-		found = append(found, defect{missing: true, restart: true, network: w.Network, remedy: recreatePod, cause: fmt.Sprintf(
-			"no interface %s in Network %s, because picot was not ready on the node when the pod started, or the annotation %s was changed later",
-			w.Interface, w.Network, wellknown.NetworksAnnotation)})
-	}
-	return found
-}
-
-// satisfies reports whether an endpoint has the network, the MAC and the addresses that a pod asks for.
-func satisfies(e *v1alpha1.NetworkEndpointSpec, w *cniapi.Selection) bool {
-	if mac, err := net.ParseMAC(w.MAC); string(e.Network) != w.Network || (err == nil && mac.String() != string(e.MAC)) {
-		return false
-	}
-	for _, text := range w.IPs {
-		text, _, _ = strings.Cut(text, "/")
-		if ip, err := netip.ParseAddr(text); err == nil && !slices.Contains(e.Addresses, v1alpha1.IPAddress(ip.String())) {
-			return false
+		has := slices.DeleteFunc(given[pod.Namespace+"/"+pod.Name], func(a attached) bool { return !belongsTo(a.record, pod) })
+		first := len(report.Findings)
+		f := c.checkPod(ctx, pod, has)
+		if f != nil {
+			faults[pod.UID] = f
+			f.addTo(&report, pod)
+		}
+		// The next check repeats a failed write, and the client reports one that the API server keeps refusing.
+		if err := errors.Join(c.writeStatus(ctx, pod, has), c.label(ctx, pod, f != nil && f.replace)); err != nil {
+			c.o.Log.Debug("update a pod", "pod", pod.Namespace+"/"+pod.Name, "error", err)
+		}
+		c.checkSettings(&report, pod, has)
+		if vm, known := c.vmOf(ctx, pod, has); known {
+			found := slices.Concat(report.Findings[first:], ignored(pod, vm, has))
+			if vm != nil {
+				found = c.checkVM(ctx, vm, pod, has, found)
+			}
+			report.Findings = append(report.Findings[:first], found...)
+			for _, f := range found {
+				report.UIDs[f.Object] = string(pod.UID)
+			}
 		}
 	}
-	return true
+	c.faults = faults
+	maps.DeleteFunc(c.definitions, func(_ types.NamespacedName, d definition) bool { return time.Since(d.read) > definitionTTL })
+	maps.DeleteFunc(c.vms, func(_ types.UID, x cachedVM) bool { return time.Since(x.expires) > vmTTL })
+	c.report.Store(&report)
 }
 
-// broken returns a defect for each interface that a pod was given but that has a problem now.
-func (c *checker) broken(pod *corev1.Pod, has []attached) (found []defect) {
-	for _, a := range has {
-		name := fmt.Sprintf("interface %s in Network %s", a.Interface, a.Endpoint.Spec.Network)
-		e, _ := c.o.Source.Endpoint(a.key())
-		ready := meta.FindStatusCondition(e.Status.Conditions, v1alpha1.ConditionReady)
-		problems := slices.DeleteFunc(slices.Clone(c.o.Source.EndpointProblems(a.key())), func(p model.Problem) bool { return p.Kept })
-		switch {
-		case a.lost:
-			found = append(found, defect{missing: true, restart: true, network: string(a.Endpoint.Spec.Network), byMultus: attachedByMultus(pod),
-				remedy: recreatePod, cause: name + " was deleted"})
-		case len(problems) > 0:
-			found = append(found, defect{missing: true, cause: fmt.Sprintf("%s does not work: %s", name, problems[0].Reason), remedy: finding.Of(problems[0]).Remedy})
-		case ready != nil && !e.Status.Connected():
-			// The condition's message ends with its own remedy.
-			found = append(found, defect{missing: true, cause: name + ": " + ready.Message})
-		case a.err != nil:
-			found = append(found, defect{cause: fmt.Sprintf("%s works, but its deleted NetworkEndpoint cannot be recreated: %v", name, a.err),
-				remedy: "remove that cause, or recreate the pod"})
+// attached is the record of a pod's interface. err is set if the interface's NetworkEndpoint was deleted and
+// could not be recreated.
+type attached struct {
+	*record
+	err error
+}
+
+// stripPod returns a copy of a Pod with only the fields that the checker reads. A tenant cannot make the copy
+// large by writing into the Pod or its status.
+func stripPod(pod *corev1.Pod) *corev1.Pod {
+	out := &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{
+			DeletionTimestamp: pod.DeletionTimestamp, Annotations: requestsIn(pod.Annotations),
+		},
+		Spec:   corev1.PodSpec{HostNetwork: pod.Spec.HostNetwork},
+		Status: corev1.PodStatus{Phase: cut(pod.Status.Phase, cniapi.MaxName)},
+	}
+	out.Annotations[profileKey] = string(profileOf(pod))
+	if o := metav1.GetControllerOf(pod); o != nil {
+		const n = cniapi.MaxName
+		out.OwnerReferences = []metav1.OwnerReference{{APIVersion: cut(o.APIVersion, n), Kind: cut(o.Kind, n), Name: cut(o.Name, n), UID: cut(o.UID, n), Controller: o.Controller}}
+	}
+	for _, key := range []string{statusKey, mirrorAnnotation} {
+		if value, ok := pod.Annotations[key]; ok {
+			out.Annotations[key] = cut(value, cniapi.MaxAnnotation+1)
 		}
 	}
-	return found
+	for _, key := range append(knownAnnotations(), launcherLabel, createdByLabel, wellknown.ReplaceLabel) {
+		if value, ok := pod.Labels[key]; ok {
+			metav1.SetMetaDataLabel(&out.ObjectMeta, key, value)
+		}
+	}
+	for _, kind := range []corev1.PodConditionType{corev1.PodReadyToStartContainers, corev1.ContainersReady} {
+		if i := slices.IndexFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == kind }); i >= 0 {
+			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: kind, Status: cut(pod.Status.Conditions[i].Status, cniapi.MaxName)})
+		}
+	}
+	return out
+}
+
+// cut returns a copy of the first n bytes of s, so that the memory of the whole string can be freed.
+func cut[S ~string](s S, n int) S { return S(strings.Clone(string(s[:min(len(s), n)]))) }
+
+// hasSandbox reports whether the container runtime has finished setting up a pod's network. It relies on the
+// condition PodReadyToStartContainers. The pod's phase is only a fallback, because the phase is still Pending
+// while init containers run, and still Running while the sandbox is recreated.
+func hasSandbox(pod *corev1.Pod) bool {
+	for _, c := range pod.Status.Conditions {
+		if c.Type == corev1.PodReadyToStartContainers {
+			return c.Status == corev1.ConditionTrue
+		}
+	}
+	return pod.Status.Phase == corev1.PodRunning
+}
+
+func ended(pod *corev1.Pod) bool {
+	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+}
+
+// isStatic reports whether a Pod is the mirror of a static pod. A static pod keeps running when its mirror
+// Pod is deleted, and the kubelet creates a new mirror Pod.
+func isStatic(pod *corev1.Pod) bool {
+	_, mirror := pod.Annotations[mirrorAnnotation]
+	return mirror
+}
+
+// belongsTo reports whether a recorded interface belongs to this Pod and not to an earlier Pod with the same
+// name.
+func belongsTo(r *record, pod *corev1.Pod) bool {
+	return r.owner().UID == pod.UID || (r.Static && isStatic(pod))
 }

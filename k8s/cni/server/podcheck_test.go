@@ -5,43 +5,68 @@ package server
 import (
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/wellknown"
+	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-func TestPodIsRecreatedOnlyIfANewOneWouldGetTheInterface(t *testing.T) {
-	problem := func(code finding.Code, remedy string) Installation {
-		return Installation{Findings: finding.List{{Code: code, Severity: finding.Unready, Remedy: remedy}}}
-	}
-	const picotKey = wellknown.NetworksAnnotation
-	for _, x := range []struct {
-		annotation   string
-		installation Installation
-		remedy       string
-	}{
-		{picotKey, Installation{NoMultus: true}, recreatePod},
-		{picotKey, problem(finding.CNIConfigurationContested, "set cni.exclusive=false"), "cni.exclusive"},
-		{picotKey, problem(finding.CNIConfigurationHidden, "rename it"), "rename it"},
-		{picotKey, Installation{NoChain: true}, "with a NetworkAttachmentDefinition"},
-		{picotKey, Installation{NoChain: true, NoMultus: true}, "cni.multus to false"},
-		{multusNetworksKey, Installation{NoChain: true}, recreatePod},
-		{multusNetworksKey, Installation{NoMultus: true}, "ask for Network red with the annotation " + picotKey},
-		{multusNetworksKey, Installation{NoChain: true, NoMultus: true}, "install Multus"},
-	} {
-		pod := &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodRunning}}
-		pod.Namespace = "default"
-		pod.Annotations = map[string]string{x.annotation: "red"}
-		s := &Server{o: Options{Installer: func() Installation { return x.installation }}, records: &records{}}
-		c := &checker{Server: s, faults: map[types.UID]*fault{pod.UID: {}}}
-		c.definitions = map[types.NamespacedName]definition{{Namespace: "default", Name: "red"}: {network: "red"}}
-		f := c.checkPod(t.Context(), pod, nil)
-		considered := f.kept != "" // only the missing owner keeps this pod
-		if !strings.Contains(f.found.Remedy, x.remedy) || considered != (x.remedy == recreatePod) {
-			t.Errorf("%s with %+v: got %v%s, want the remedy %q", x.annotation, x.installation, f.found, f.kept, x.remedy)
+// The cache truncates huge pod annotations, and the agent reports the truncation. The limit is needed because a tenant
+// can change annotations while the pod runs, and the agent parses the annotations at every check.
+func TestHugeAnnotationsAreCutAndReported(t *testing.T) {
+	for _, key := range []string{wellknown.NetworksAnnotation, multusNetworksKey, statusKey} {
+		whole := &corev1.Pod{}
+		whole.Annotations = map[string]string{key: "[" + strings.Repeat("{},", 80_000) + "{}]"}
+		pod := stripPod(whole)
+		if n := len(pod.Annotations[key]); n > cniapi.MaxAnnotation+1 {
+			t.Errorf("the cache has %d bytes of %s", n, key)
+		}
+		if found := absent(pod, nil); key == wellknown.NetworksAnnotation && (len(found) != 1 || !strings.Contains(found[0].cause, "longer than")) {
+			t.Errorf("findings %v, want that the annotation is too long", found)
 		}
 	}
+}
+
+func TestCachedPodIsSmallWhateverATenantWrites(t *testing.T) {
+	long := strings.Repeat("x", 100_000)
+	whole := &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPhase(long)}}
+	for i := range 10 {
+		whole.OwnerReferences = append(whole.OwnerReferences, metav1.OwnerReference{APIVersion: long, Kind: long, Name: long, UID: "1", Controller: new(i == 5)})
+		whole.Status.Conditions = append(whole.Status.Conditions, corev1.PodCondition{Type: corev1.ContainersReady, Status: corev1.ConditionStatus(long)})
+	}
+	if pod := stripPod(whole); pod.Size() > 2000 || metav1.GetControllerOf(pod) == nil {
+		t.Errorf("the cache has %d bytes and %d owners", pod.Size(), len(pod.OwnerReferences))
+	}
+}
+
+func TestLabelsAndReadinessComeFromTheEndpointsOwnPod(t *testing.T) {
+	inRig(t, func(r *rig) {
+		// Static pods are matched without their UIDs, so only their names tell them apart.
+		static := func(namespace, name string) *corev1.Pod {
+			pod := podIn(namespace, name)
+			pod.Annotations[mirrorAnnotation] = "hash"
+			return pod
+		}
+		changed := r.run(static("shop", "web"))
+		all := []*cniapi.Request{changed, r.run(static("bank", "web")), r.run(static("shop", "db")), r.run(podIn("shop", "job"))}
+		for _, pod := range []*corev1.Pod{static("shop", "web"), podIn("shop", "job")} {
+			pod.UID += "-successor"
+			pod.Labels = map[string]string{"role": "admin"}
+			pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.ContainersReady, Status: corev1.ConditionFalse}}
+			r.api.Put(pod)
+			time.Sleep(time.Second)
+			r.relabel("shop/" + pod.Name)
+		}
+		r.noteUnready()
+		for _, request := range all {
+			e, _ := r.o.Source.Endpoint(endpointKeyOf(request))
+			want := request == changed
+			if strings.Contains(string(e.Profile), "admin") != want || r.Unready(e.EndpointKey) != want {
+				r.t.Errorf("%v has the labels %q, and is unready: %t", request.Pod, e.Profile, r.Unready(e.EndpointKey))
+			}
+		}
+	})
 }

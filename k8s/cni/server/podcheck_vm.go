@@ -18,7 +18,9 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
 // checkVM returns the findings of a VM's pod: those in "found", and the VM's requests that have no effect. A restart
@@ -123,4 +125,57 @@ func (c *checker) checkFree(r *record, pod *metav1.ObjectMeta, n *model.Network,
 		}
 	}
 	return nil
+}
+
+// absentFromVM is like absent, for the pod of a VM.
+func (c *checker) absentFromVM(ctx context.Context, vm *virtualMachine, pod *corev1.Pod, has []attached) (found []defect) {
+	_, place := vm.annotations()
+	now, _ := vm.requests(&pod.ObjectMeta) // ignoredByVM reports an invalid annotation
+	for _, w := range now {
+		i := slices.IndexFunc(has, func(a attached) bool { return vm.selects(&w, string(a.Endpoint.Spec.Network), a.Interface) })
+		if i < 0 {
+			if !c.awaits(ctx, vm, pod, has, &w) {
+				found = append(found, defect{missing: true,
+					cause:  fmt.Sprintf("annotation %s in %s has an entry for an %s, but the VM has no such interface of picot", wellknown.NetworksAnnotation, place, w.Target()),
+					remedy: `set "interface" to a name in the VM's spec.networks, or "name" to that interface's Network` + vm.describeInterfaces(has)})
+			}
+			continue
+		}
+		e, target := &has[i].Endpoint.Spec, w.Target()
+		w.Network = string(e.Network)
+		if !satisfies(e, &w) {
+			found = append(found, defect{missing: true, remedy: restartVM, cause: fmt.Sprintf(
+				"%s has another MAC or address than the annotation %s in %s asks for", target, wellknown.NetworksAnnotation, place)})
+		}
+	}
+	return found
+}
+
+// awaits reports whether an entry selects an interface that is being hot-plugged: the instance has it, but the pod
+// does not yet.
+func (c *checker) awaits(ctx context.Context, vm *virtualMachine, pod *corev1.Pod, has []attached, w *cniapi.Selection) bool {
+	return vm != nil && slices.ContainsFunc(vm.instance.Interfaces, func(n multus.VMInterface) bool {
+		if cmp.Or(w.Interface, n.Name) != n.Name || slices.ContainsFunc(has, func(a attached) bool { return n.InPodAs(a.Interface) }) {
+			return false
+		}
+		for _, name := range multus.Definitions(pod.Namespace, n.Definition) {
+			network := c.networkOf(ctx, name)
+			return network != "" && cmp.Or(w.Network, network) == network
+		}
+		return false
+	})
+}
+
+// describeInterfaces lists the VM's interfaces of picot for a message, such as " (it has lan in red)".
+func (vm *virtualMachine) describeInterfaces(has []attached) string {
+	var list []string
+	for _, n := range vm.instance.Interfaces {
+		if i := slices.IndexFunc(has, func(a attached) bool { return n.InPodAs(a.Interface) }); i >= 0 {
+			list = append(list, n.Name+" in "+string(has[i].Endpoint.Spec.Network))
+		}
+	}
+	if len(list) == 0 {
+		return ""
+	}
+	return " (it has " + strings.Join(list, ", ") + ")"
 }
