@@ -205,8 +205,10 @@ func (e *Engine) resetRows(k *sock) {
 	}
 }
 
-// RemovePort detaches a workload port's sockets from their workers and closes them. The kernel then
-// removes them from the XSKMAP.
+// RemovePort detaches a workload port's sockets from their workers and closes them, and frees their chunks.
+//
+// Remove AF_XDP sockets from the XSKMAP first. Another agent may have them open since a takeover, and the kernel would
+// then write the workload's frames into chunks that other ports use.
 func (e *Engine) RemovePort(port int) error { return e.removeAll(port, -1) }
 
 func (e *Engine) removeAll(port, uplink int) error {
@@ -236,12 +238,20 @@ func (e *Engine) remove(chosen func(*sock) bool) (int, error) {
 		}
 		e.runOn(s.worker, func() { s.worker.unregister(s.sock) })
 	}
+	// Closing a socket waits for the frames that are on their way into it, but only in the last process that has it open.
+	delivered := make(chan error, 1)
+	if slices.ContainsFunc(removed, func(s *slot) bool { return s.sock.device() != 0 }) {
+		go func() { delivered <- xsk.AwaitDelivery() }()
+	} else {
+		delivered <- nil
+	}
 	var err error
 	for some := range slices.Chunk(removed, maxParallelCloses) {
 		err = errors.Join(err, closeSlots(some))
-		for _, s := range some {
-			e.runOn(s.worker, func() { s.worker.reclaim(s.sock) })
-		}
+	}
+	err = errors.Join(err, <-delivered)
+	for _, s := range removed {
+		e.runOn(s.worker, func() { s.worker.reclaim(s.sock) })
 	}
 	e.neededMemory = 0
 	return len(removed), err
@@ -293,4 +303,26 @@ func (e *Engine) descriptors(port, uplink int) map[int]int {
 		}
 	}
 	return fds
+}
+
+// Binding describes the device to which the AF_XDP sockets of a port or uplink are bound.
+type Binding struct {
+	IfIndex  int // 0 if there is no such socket
+	Queues   []int
+	ZeroCopy bool // true if any of the sockets is in zero-copy mode
+}
+
+// PortBinding returns the Binding of a workload port.
+func (e *Engine) PortBinding(port int) Binding { return e.binding(port, -1) }
+
+func (e *Engine) binding(port, uplink int) (b Binding) {
+	for _, s := range e.slots {
+		if s == nil || s.sock.port != port || s.sock.uplink != uplink || !s.sock.is(anyXDP) {
+			continue
+		}
+		b.IfIndex = s.sock.device()
+		b.Queues = append(b.Queues, s.sock.queue)
+		b.ZeroCopy = b.ZeroCopy || s.sock.xs.Options().ZeroCopy
+	}
+	return b
 }

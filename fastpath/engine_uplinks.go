@@ -97,7 +97,7 @@ func (e *Engine) uplinkSender(uplink, worker int) int {
 	return (firstQueue%queues + uplink) % workers
 }
 
-// RemoveUplink detaches an uplink's sockets from their workers and closes them.
+// RemoveUplink is [Engine.RemovePort] for an uplink.
 func (e *Engine) RemoveUplink(uplink int) error {
 	defer e.UseQueues(uplink, 1)
 	return e.removeAll(e.firstUplinkRow()+uplink, uplink)
@@ -106,6 +106,11 @@ func (e *Engine) RemoveUplink(uplink int) error {
 // UplinkSockets returns the file descriptors of an uplink's sockets, by queue. The Engine still owns them.
 func (e *Engine) UplinkSockets(uplink int) map[int]int {
 	return e.descriptors(e.firstUplinkRow()+uplink, uplink)
+}
+
+// UplinkBinding returns the Binding of an uplink.
+func (e *Engine) UplinkBinding(uplink int) Binding {
+	return e.binding(e.firstUplinkRow()+uplink, uplink)
 }
 
 // UplinkMTU returns the largest MTU that the sockets of an uplink support.

@@ -109,6 +109,14 @@ func (k *sock) fd() int {
 	return k.xs.FD()
 }
 
+// device returns the index of the device to which the AF_XDP socket of k is bound, or 0.
+func (k *sock) device() int {
+	if !k.is(anyXDP) {
+		return 0
+	}
+	return k.xs.Requested().IfIndex
+}
+
 func (w *worker) portOf(k *sock) *table.Port {
 	if k.port >= len(w.snap.Ports) {
 		return nil

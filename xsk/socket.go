@@ -203,8 +203,21 @@ func (s *Socket) bindWait(flags uint16) error {
 	}
 }
 
+// AwaitDelivery waits until the kernel has delivered the frames that XDP programs have already redirected. Call it after
+// removing a socket from its XSKMAP, and before reusing its chunks. It takes some milliseconds.
+func AwaitDelivery() error {
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("open a packet socket to wait for the kernel: %w", err)
+	}
+	// Closing any packet socket waits for that (synchronize_net in packet_release, net/packet/af_packet.c).
+	return unix.Close(fd)
+}
+
 // Close unmaps the rings and closes the socket, which frees the device's queue. The caller owns all chunks
 // again, but the kernel may still read packets in flight for a short time.
+//
+// If another process also has the socket open, the kernel keeps receiving into the chunks of the fill ring.
 func (s *Socket) Close() error {
 	if s.closed {
 		return os.ErrClosed

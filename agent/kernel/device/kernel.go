@@ -151,7 +151,8 @@ type Sockets interface {
 	OpenFanout(port, ifindex int) error
 	// PortSockets returns the descriptors of a port's sockets, by queue.
 	PortSockets(port int) map[int]int
-	// ClosePort closes all sockets of a port. A port without sockets is no error.
+	// ClosePort closes all sockets of a port. They get no more frames, even if another process has them open. A port
+	// without sockets is no error.
 	ClosePort(port int) error
 
 	// CheckUplinkMemory returns an error if the memory limit leaves no room for an uplink to have that many sockets.

@@ -170,10 +170,41 @@ func bind(mem *xsk.Memory, region xsk.Region, o xsk.Options) (*xsk.Socket, error
 }
 
 // ClosePort implements Sockets.
-func (s EngineSockets) ClosePort(port int) error { return ignoreUnknown(s.RemovePort(port)) }
+func (s EngineSockets) ClosePort(port int) error {
+	err := stopPort(s.PortBinding(port))
+	return errors.Join(err, ignoreUnknown(s.RemovePort(port)))
+}
 
 // CloseUplink implements Sockets.
-func (s EngineSockets) CloseUplink(uplink int) error { return ignoreUnknown(s.RemoveUplink(uplink)) }
+func (s EngineSockets) CloseUplink(uplink int) error {
+	err := stopRedirecting(s.UplinkBinding(uplink))
+	return errors.Join(err, ignoreUnknown(s.RemoveUplink(uplink)))
+}
+
+// stopRedirecting keeps the kernel from copying frames into the chunks of sockets, even if another process has them open.
+func stopRedirecting(b fastpath.Binding) error {
+	if b.IfIndex == 0 {
+		return nil
+	}
+	return xdp.RemoveSockets(b.IfIndex, b.Queues)
+}
+
+// stopPort is stopRedirecting for a workload port. A card in zero-copy mode fills chunks before the XDP program runs, so
+// stopPort also sets such a card down, unless the node uses it.
+func stopPort(b fastpath.Binding) error {
+	err := stopRedirecting(b)
+	if !b.ZeroCopy {
+		return err
+	}
+	l, down := find(b.IfIndex)
+	if down == nil {
+		down = Netlink{}.setDownUnlessUsed(l)
+	}
+	if errors.Is(down, xdp.ErrNoDevice) {
+		return err
+	}
+	return errors.Join(err, down)
+}
 
 func ignoreUnknown(err error) error {
 	if errors.Is(err, fastpath.ErrUnknown) {

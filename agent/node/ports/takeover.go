@@ -155,7 +155,7 @@ func (m *Manager) TookOver(inv manager.Inventory) {
 			a.needsCheck = true
 			continue
 		}
-		if err := m.engine.RemovePort(o.ID.Index()); err != nil {
+		if err := m.sockets.ClosePort(o.ID.Index()); err != nil {
 			m.log.Warn("close leftover sockets", "device", o.Device, "error", err)
 		}
 	}
