@@ -177,6 +177,28 @@ func TestTakeoverCarriesEveryFrameOn(t *testing.T) {
 	}
 }
 
+// The saved state has no place for a frame that waits for another worker, so Freeze must send that frame.
+func TestFreezeSendsTheFramesBetweenWorkers(t *testing.T) {
+	const frames = 20
+	s := newStepped(t, 2)
+	from := s.port(0)
+	to := s.port(1)
+	offer(from.queues[0], from.frame(to.mac, 100), frames)
+	s.run(s.workers[0])
+	if waiting := s.census().Handoff; waiting != frames {
+		t.Fatalf("%d frames wait for the other worker, want %d", waiting, frames)
+	}
+	offered, _ := s.Offer()
+	n, err := offered.StateLen()
+	s.Must(err)
+	s.Freeze(make([]byte, n), func() {
+		if c := s.census(); c.Handoff != 0 || c.Batch != 0 {
+			t.Errorf("the workers still hold chunks when the state is written: %+v", c)
+		}
+		s.wantSent(to.queues[0], frames)
+	})
+}
+
 // In a takeover, new workers wait until the engine releases them. A worker must report its start time even if its
 // thread first runs after that release.
 func TestWorkerLateForTheHold(t *testing.T) {

@@ -63,6 +63,31 @@ func TestWorkersResumeIfTheNewAgentDiesDuringThePause(t *testing.T) {
 	testkit.Must(t, <-stopped, page.close())
 }
 
+// A new agent that has the token may already forward. So the old agent must not resume, even if no confirmation arrives.
+func TestWorkersStayPausedOnceTheNewAgentHasTheToken(t *testing.T) {
+	t.Parallel()
+	for name, hangsUp := range map[string]bool{"the connection closes": true, "the confirmation is late": false} {
+		t.Run(name, func(t *testing.T) {
+			a := newServer(t)
+			testkit.Must(t, a.Engine.Start())
+			h, _ := a.Engine.Offer()
+			page, err := newStatePage(h)
+			testkit.Must(t, err)
+			older, newer := unixPair(t)
+			if !page.take() {
+				t.Fatal("the new agent did not get the token")
+			}
+			if hangsUp {
+				testkit.Must(t, newer.Close())
+			}
+			if err := a.freeze(older, page, 0); err != nil || !a.TakenOver() || !a.Replaced() {
+				t.Fatalf("the old agent continues although the new one has the token: %v", err)
+			}
+			testkit.Must(t, a.Engine.Leave(), page.close())
+		})
+	}
+}
+
 // A stall of the whole node stops both agents, so neither may blame the other for it.
 func TestStallOfTheNodeUsesUpNoTimeout(t *testing.T) {
 	if os.Getenv("PICOT_STALL_PARENT") != "" {
