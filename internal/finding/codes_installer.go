@@ -13,8 +13,8 @@ const (
 	CNIPrimaryMissing Code = "CNIPrimaryMissing"
 	// CNIPrimaryUnreadable means that the cluster's own CNI configuration cannot be read or decoded.
 	CNIPrimaryUnreadable Code = "CNIPrimaryUnreadable"
-	// CNIPrimaryUnsupported means that the cluster's own CNI configuration has no plugin, or no CNI version
-	// that picot supports. picot also reports it if containerd runs more than one configuration.
+	// CNIPrimaryUnsupported means that the cluster's own CNI configuration has no plugin, names a missing one, or has
+	// no CNI version that picot supports. picot also reports it if containerd runs more than one configuration.
 	CNIPrimaryUnsupported Code = "CNIPrimaryUnsupported"
 	// CNIConfigurationHidden means that the container runtime prefers another CNI configuration to picot's.
 	CNIConfigurationHidden Code = "CNIConfigurationHidden"

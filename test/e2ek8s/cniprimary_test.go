@@ -184,6 +184,24 @@ func TestCNIEditsApplyWithoutTheInstaller(t *testing.T) {
 	wantNothing(c)
 }
 
+// CRI-O uses the first file whose plugins all exist. A leftover file must not stop pods because picot runs it.
+func TestCNILeftoverFileStopsNoPod(t *testing.T) {
+	t.Parallel()
+	c := kubelab.New(t)
+	r := c.Runtime(c.N1)
+	f := newCNIFiles(r, t)
+	f.script("first", recorder)
+	f.write("10-pods.conf", `{"cniVersion": "1.0.0", "name": "pods", "type": "first"}`)
+	f.install()
+	f.write("05-leftover.conflist", `{"cniVersion": "1.0.0", "name": "leftover", "plugins": [{"type": "first"}, {"type": "gone"}]}`)
+
+	_, err := r.Add(f.first(), chainedSandbox(r, "plain", ""))
+	wantCode(t, "ADD", err, types.ErrTryAgainLater, "removed")
+	if name := f.first().Name; name != "leftover" {
+		t.Errorf("the first file has the network %s, want only the files of a node without picot", name)
+	}
+}
+
 // The runtime gets the errors of the cluster's plugins with their codes. A plugin ends when the runtime kills picot.
 // A tenant's configuration cannot make picot run those plugins.
 func TestCNIOtherPluginsFailAsWithoutPicot(t *testing.T) {

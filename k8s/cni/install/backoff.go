@@ -82,6 +82,9 @@ func (i *installer) syncWithBackoff() (change string, err error) {
 		i.contest.written = nil
 		return i.apply(want, err)
 	}
+	if err := i.checkRemovedByPlugin(); err != nil {
+		return "", err
+	}
 	now := time.Now()
 	if i.hasConfig(want) {
 		i.contest.intact(now, want)

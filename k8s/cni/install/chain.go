@@ -37,6 +37,8 @@ type chain struct {
 	Version  string   `json:"cniVersion"`
 	Versions []string `json:"cniVersions"`
 	Plugins  []entry  `json:"plugins"`
+
+	single bool // true if the file has a single plugin instead of a list
 }
 
 // readChain reads a CNI configuration file. It converts the configuration of a single plugin to a list.
@@ -51,8 +53,26 @@ func readChain(path string) (*chain, error) {
 	}
 	if c.Plugins == nil && c.Type != "" {
 		c.Plugins = []entry{c.entry}
+		c.single = true
 	}
 	return c, nil
+}
+
+// checkForm returns an error if container runtimes reject the configuration. Only the extension of its file tells
+// them a list from a single plugin.
+func (c *chain) checkForm(path string) error {
+	isList := filepath.Ext(path) == ".conflist"
+	switch {
+	case !isList && c.Type == "":
+		return errors.New("it is a list, but its name does not end in .conflist")
+	case isList && c.single:
+		return errors.New("its name ends in .conflist, but it is not a list")
+	case isList && c.Name == "":
+		return errors.New("its network has no name")
+	case slices.ContainsFunc(c.Plugins, func(e entry) bool { return e.Type == "" }):
+		return errors.New("one of its plugins has no type")
+	}
+	return nil
 }
 
 // isConfiguration reports whether container runtimes read the file.
@@ -114,6 +134,9 @@ func (n Node) desiredConfig() ([]byte, error) {
 	}
 	path := paths[0]
 	c, err := readChain(path)
+	if err == nil && len(c.Plugins) > 0 {
+		err = c.checkForm(path)
+	}
 	switch {
 	case err == nil && slices.ContainsFunc(c.Plugins, isPicot):
 		return nil, nil

@@ -88,7 +88,7 @@ func TestBrokenConfigurationIsLeftToTheRuntime(t *testing.T) {
 				n := node(t, map[string]string{"10-primary.conflist": primaryList, c.next: primaryList})
 				path := filepath.Join(n.ConfDir, "10-primary.conflist")
 				testkit.Must(t, n.Install(plugin(t), true), os.Truncate(path, 0), os.Chtimes(path, time.Time{}, time.Now().Add(-c.age)))
-				if change := RemoveUnusableConfig(n.BinDir); (change != "") != c.removed {
+				if change := RemoveUnusableConfig(n.BinDir, n.BinDir); (change != "") != c.removed {
 					t.Errorf("got the change %q, want a removal: %v", change, c.removed)
 				}
 			})

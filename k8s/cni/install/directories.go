@@ -5,7 +5,6 @@ package install
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -83,32 +82,31 @@ func (n Node) findPrimaryPlugin() (string, error) {
 	if _, err := n.desiredConfig(); err != nil {
 		return "", err
 	}
-	primary := n.primaryPlugin()
+	path, primary := n.primaryPlugin()
 	if primary == "" {
 		return "", n.fault(finding.CNIPrimaryUnreadable, "the cluster's CNI configuration changed while picot read it", "wait for the next check")
 	}
 	for _, c := range n.candidates() {
-		// The plugin may be a symbolic link to a file that this container does not see.
-		if _, err := os.Lstat(filepath.Join(c.BinDir, primary)); err == nil {
+		if hasPlugin(c.BinDir, primary) {
 			return c.BinDir, nil
 		}
 	}
 	return "", n.fault(finding.CNIDirectoryWrong,
-		fmt.Sprintf("the cluster's CNI plugin %q is not in %s, so the container runtime may not look there", primary, n.BinDir),
-		"append a colon and that plugin's directory to the chart's cni.binDir")
+		fmt.Sprintf("the CNI plugin %q of %s is not in %s, so the container runtime may not look there", primary, path, n.BinDir),
+		"append a colon and that plugin's directory to the chart's cni.binDir, or remove that file if it is a leftover")
 }
 
-// primaryPlugin returns the file name of the first plugin in the cluster's own configuration, or "".
-func (n Node) primaryPlugin() string {
+// primaryPlugin returns the cluster's own configuration and the file name of its first plugin, or empty strings.
+func (n Node) primaryPlugin() (path, plugin string) {
 	paths, _ := n.others() // desiredConfig reports the errors
 	if len(paths) == 0 {
-		return ""
+		return "", ""
 	}
 	c, err := readChain(paths[0])
 	if err != nil || len(c.Plugins) == 0 {
-		return ""
+		return "", ""
 	}
-	return c.Plugins[0].Type
+	return paths[0], c.Plugins[0].Type
 }
 
 // withPlugin returns the first candidate that has picot's plugin, or else the first of all.

@@ -215,8 +215,8 @@ const restartInstaller = "delete the node's oldest pod of picot-agent, or run pi
 
 // RemoveUnusableConfig removes picot's CNI configuration if picot cannot run the cluster's own, or need not. It
 // returns a description of the change, if any. The plugin calls it, so that other pods keep starting when no
-// installer runs. The argument binDir is the directory of the plugin's binary.
-func RemoveUnusableConfig(binDir string) (change string) {
+// installer runs. The argument binDir is the directory of the plugin's binary, and cniPath is the runtime's CNI_PATH.
+func RemoveUnusableConfig(binDir, cniPath string) (change string) {
 	n, chained := installedIn(binDir)
 	if !chained {
 		return ""
@@ -224,7 +224,9 @@ func RemoveUnusableConfig(binDir string) (change string) {
 	// Without the cluster's configuration no pod starts anyway. The primary plugin may be about to write it after
 	// a reboot, and pods would then start without picot.
 	want, err := n.desiredConfig()
-	if want == nil && !hasCode(err, finding.CNIPrimaryMissing) {
+	unusable := want == nil && !hasCode(err, finding.CNIPrimaryMissing)
+	_, missing := n.missingPlugins(cniPath)
+	if unusable || (err == nil && missing != nil) {
 		change, _ = n.removeConfig() // Node.Watch and Check report the errors
 	}
 	return change

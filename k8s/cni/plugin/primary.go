@@ -53,7 +53,7 @@ func (c *call) loadPrimary(mustWrap bool) (*primary, error) {
 		return nil, fmt.Errorf("find the plugin's directory: %w", err)
 	}
 	binDir := filepath.Dir(self)
-	change := install.RemoveUnusableConfig(binDir)
+	change := install.RemoveUnusableConfig(binDir, c.Path)
 	if change != "" && mustWrap {
 		return nil, types.NewError(types.ErrTryAgainLater, "the cluster's CNI configuration has changed, and picot "+change+": the next attempt uses the new one", "")
 	}
