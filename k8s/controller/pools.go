@@ -34,7 +34,7 @@ const (
 
 // pools counts the allocated addresses of each network, and decides when a count is written to its status.
 type pools struct {
-	network func(name string) *v1alpha1.Network // returns a cached Network, or nil
+	network func(name string) source.NetworkStates
 
 	mu sync.Mutex
 	// static holds, for each network, the addresses of its static Neighbors. It is nil until the
@@ -54,7 +54,7 @@ type poolCount struct {
 	released   time.Time // when the count was passed on for its write
 }
 
-func newPools(network func(name string) *v1alpha1.Network) *pools {
+func newPools(network func(name string) source.NetworkStates) *pools {
 	return &pools{network: network, dirty: map[string]bool{}, latest: map[string]poolCount{}, released: map[string]poolCount{}, unwritten: map[string]bool{}}
 }
 
@@ -126,20 +126,19 @@ func (p *pools) count() {
 	for name := range p.dirty {
 		delete(p.dirty, name)
 		n := p.network(name)
-		if n == nil {
+		if n.Valid == nil {
 			delete(p.latest, name)
 			delete(p.unwritten, name)
 			delete(p.released, name)
 			continue
 		}
-		pool, err := ipam.PoolOf(n)
-		if err != nil {
-			// The last count belongs to an earlier spec, so it must not be written with this generation.
-			delete(p.unwritten, name)
-			continue
-		}
-		p.latest[name] = poolCount{uid: string(n.UID), generation: n.Generation, usage: pool.Usage(maps.Keys(p.static[name]))}
+		usage := ipam.PoolOf(n.Valid).Usage(maps.Keys(p.static[name]))
+		p.latest[name] = poolCount{uid: string(n.Object.UID), generation: n.Object.Generation, usage: usage}
 		p.unwritten[name] = true
+		if n.Invalid {
+			// The count belongs to an earlier spec, so it must not be written with this generation.
+			delete(p.unwritten, name)
+		}
 	}
 }
 
@@ -148,7 +147,7 @@ func (p *pools) release(now time.Time) (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for name := range p.unwritten {
-		stored, count := p.network(name), p.latest[name]
+		stored, count := p.network(name).Object, p.latest[name]
 		if stored == nil || p.dirty[name] {
 			continue
 		}

@@ -144,13 +144,12 @@ func (r *reservations) mayAskFor(b client.Object, namespace string) bool {
 	if !ok {
 		return true
 	}
-	network := r.networks.Object(string(neighbor.Spec.Network))
+	network := r.networks.States(string(neighbor.Spec.Network)).Valid
 	if network == nil {
 		return false
 	}
-	pool, err := ipam.PoolOf(network)
 	ip, _ := netip.ParseAddr(string(neighbor.Spec.IP)) // reservedBindings has checked it
-	return err == nil && pool.Grants(ip, namespace)
+	return ipam.PoolOf(network).Grants(ip, namespace)
 }
 
 // release deletes a reserved binding, unless the NetworkEndpoint that it names exists and has the MAC or

@@ -55,7 +55,7 @@ func newTerm(o Options, api *client.Client, recorder *events.Recorder) (*term, e
 		t.reservations.noteNetworks(names)
 		t.enqueue(names)
 	}})
-	n.pools = newPools(n.view.Object)
+	n.pools = newPools(n.view.States)
 	n.users = newUsers(api, o.Log, func(name string) { t.writer.Enqueue(name, writer.Static) }, enqueueAll)
 	n.users.deletedOn = func(node string) { nodes.endpointDeleted.Store(node, nil) }
 	n.ranges = &clusterRanges{nodes: map[string][]clusterRange{}, changed: func(list []netip.Prefix) { t.enqueue(n.view.Overlapping(list)) }}

@@ -84,6 +84,7 @@ func routedNetwork() *v1alpha1.Network {
 		Spec: v1alpha1.NetworkSpec{
 			ID:       1,
 			Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"},
+			Gateway:  &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{"10.0.0.254"}},
 			Routes:   []v1alpha1.NetworkRoute{{To: "0.0.0.0/0", Via: []v1alpha1.IPAddress{"10.0.0.2"}}},
 			Grants:   []v1alpha1.Grant{{Namespaces: []string{"shop"}, Roles: []v1alpha1.Role{v1alpha1.RoleRouter}}},
 		},

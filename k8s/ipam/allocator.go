@@ -94,14 +94,15 @@ func (r *request) readPool(ctx context.Context, network string) error {
 	if r.pool != nil {
 		return nil
 	}
-	n, err := r.api.Networks().Get(ctx, network, metav1.GetOptions{})
+	o, err := r.api.Networks().Get(ctx, network, metav1.GetOptions{})
 	if err != nil {
 		return fmt.Errorf("allocate for endpoint %s: read network %s: %w", r.endpoint, network, err)
 	}
-	r.pool, err = r.poolOf(n)
+	n, err := validate(o)
 	if err != nil {
 		return fmt.Errorf("allocate in network %s: %w", network, err)
 	}
+	r.pool = r.poolOf(n, string(o.UID))
 	return nil
 }
 

@@ -32,6 +32,7 @@ func tinyNetwork(name string) *v1alpha1.Network {
 		Spec: v1alpha1.NetworkSpec{
 			Prefixes:   []v1alpha1.Prefix{"10.0.0.0/24"},
 			Allocation: &v1alpha1.Allocation{Ranges: []v1alpha1.Prefix{onlyAddress + "/32"}},
+			Gateway:    &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{"10.0.0.1"}},
 			Routes:     []v1alpha1.NetworkRoute{{To: "0.0.0.0/0", Via: []v1alpha1.IPAddress{"10.0.0.2"}}},
 			Grants:     []v1alpha1.Grant{{Namespaces: []string{"shop"}, Roles: []v1alpha1.Role{v1alpha1.RoleRouter}}},
 		},
@@ -41,7 +42,12 @@ func tinyNetwork(name string) *v1alpha1.Network {
 // storedBindings is the Cache of a node that has listed the Networks red and blue.
 type storedBindings map[model.Key]model.Binding
 
-func (storedBindings) NetworkObject(name string) *v1alpha1.Network { return tinyNetwork(name) }
+func (s storedBindings) ValidNetwork(name string) (n *model.Network, uid string) {
+	if s.Hosted(name) {
+		n, _ = validate(tinyNetwork(name))
+	}
+	return n, ""
+}
 
 func (storedBindings) Hosted(network string) bool { return network == "red" || network == "blue" }
 

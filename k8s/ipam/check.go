@@ -82,11 +82,11 @@ func inspect(ctx context.Context, api *client.Client) (*Report, error) {
 	}
 	for i := range networks.Items {
 		n := &networks.Items[i]
-		pool, err := PoolOf(n)
+		valid, err := validate(n)
 		if err != nil {
 			return nil, fmt.Errorf("network %s: %w", n.Name, err)
 		}
-		c.networks[n.Name] = &checkedNetwork{Pool: pool, ranges: n.Spec.Allocation != nil}
+		c.networks[n.Name] = &checkedNetwork{Pool: PoolOf(valid), ranges: n.Spec.Allocation != nil}
 	}
 	err = client.Each(ctx, api.Endpoints(""), metav1.ListOptions{Limit: pageSize}, func(e *v1alpha1.NetworkEndpoint) error {
 		c.endpoint(e)

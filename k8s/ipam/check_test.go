@@ -53,10 +53,7 @@ func TestFindings(t *testing.T) {
 		"asked for outside the range":           {endpoints{endpoint("a", "u", "10.0.0.5")}, neighbor("10.0.0.5", "a", "u", "02:00:00:00:00:01", 0), "warn outside the ranges"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, err := PoolOf(networkOf([]v1alpha1.Prefix{"10.0.0.0/24"}, []v1alpha1.Prefix{"10.0.0.128/25"}, nil))
-			if err != nil {
-				t.Fatal(err)
-			}
+			p := poolOf(t, networkOf([]v1alpha1.Prefix{"10.0.0.0/24"}, []v1alpha1.Prefix{"10.0.0.128/25"}, nil))
 			k := &checker{now: now, networks: map[string]*checkedNetwork{"red": {Pool: p, ranges: true}}, endpoints: map[string]*v1alpha1.NetworkEndpoint{}, firstUser: map[string]string{}}
 			for _, e := range c.endpoints {
 				k.endpoint(e)

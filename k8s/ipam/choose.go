@@ -11,12 +11,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
 // Cache holds the objects that an agent watches. source.Source implements it, and describes the methods.
 type Cache interface {
-	NetworkObject(name string) *v1alpha1.Network
+	ValidNetwork(name string) (n *model.Network, uid string)
 	Hosted(network string) bool
 	NodeAddresses() []netip.Addr
 	Stored(model.Key) (b model.Binding, binds, ok bool)
@@ -40,7 +39,7 @@ const chosenFor = 30 * time.Second
 // Choose returns false if only Allocate can decide.
 func (a *Allocator) Choose(network string, endpoint types.NamespacedName, wanted []netip.Addr) ([]netip.Prefix, bool) {
 	pool := a.cachedPool(network)
-	if pool == nil {
+	if pool == nil || !a.cache.Hosted(network) {
 		return nil, false
 	}
 	a.mu.Lock()
@@ -68,7 +67,7 @@ func (a *Allocator) Choose(network string, endpoint types.NamespacedName, wanted
 // the cache shows that all addresses of the result are reserved for it.
 func (a *Allocator) Held(network string, reservation types.NamespacedName, stored, wanted []netip.Addr) ([]netip.Prefix, bool) {
 	pool := a.cachedPool(network)
-	if pool == nil {
+	if pool == nil || !a.cache.Hosted(network) {
 		return nil, false
 	}
 	for _, ip := range slices.Concat(stored, wanted) {
@@ -82,31 +81,28 @@ func (a *Allocator) Held(network string, reservation types.NamespacedName, store
 	return pool.complete(wanted, func(f *family) []netip.Addr { return pool.kept(f, stored) })
 }
 
-// cachedPool returns the Pool of a network, or nil unless the cache has the Network and its Neighbors.
+// cachedPool returns the Pool of a network, or nil unless the cache has a valid state of it.
 func (a *Allocator) cachedPool(network string) *Pool {
-	if a.cache == nil || !a.cache.Hosted(network) {
+	if a.cache == nil {
 		return nil
 	}
-	n := a.cache.NetworkObject(network)
+	n, uid := a.cache.ValidNetwork(network)
 	if n == nil {
 		return nil
 	}
-	pool, _ := a.poolOf(n) // Allocate reports the error
-	return pool
+	return a.poolOf(n, uid)
 }
 
-// poolOf returns the Pool of a Network. The nodes may be among the hosts behind an external port.
-func (a *Allocator) poolOf(n *v1alpha1.Network) (*Pool, error) {
+// poolOf returns the Pool of a network. The nodes may be among the hosts behind an external port.
+func (a *Allocator) poolOf(n *model.Network, uid string) *Pool {
 	var nodes []netip.Addr
-	if n.Spec.External != nil && a.cache != nil {
+	if n.External.Enabled() && a.cache != nil {
 		nodes = a.cache.NodeAddresses()
 	}
-	pool, err := PoolOf(n, nodes...)
-	if err != nil {
-		return nil, err
-	}
+	pool := PoolOf(n, nodes...)
+	pool.uid = uid
 	pool.member = a.member
-	return pool, nil
+	return pool
 }
 
 // complete returns the wanted addresses, and the result of "other" for each family that they lack, with IPv4 first.

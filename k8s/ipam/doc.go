@@ -31,5 +31,7 @@
 // The next hops of a network's routes are never chosen freely. Only namespaces with routers get them, on
 // request. The caller checks the other rights of spec.grants, which depend on the pod.
 //
+// After an invalid edit of a Network, addresses come from its last valid state (k8s/resolve).
+//
 // An Allocator is safe for concurrent use.
 package ipam

@@ -6,38 +6,31 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
 // setNextHopsAside removes the next hops of the network's routes from the allocatable addresses. There can be
 // thousands, so it passes over them in order, once for each range.
-func (p *Pool) setNextHopsAside(spec *v1alpha1.NetworkSpec) {
-	p.nextHops = map[netip.Addr]bool{}
-	for _, g := range spec.Grants {
-		if slices.Contains(g.Roles, v1alpha1.RoleRouter) {
+func (p *Pool) setNextHopsAside(n *model.Network) {
+	for i := range n.Grants {
+		if g := &n.Grants[i]; g.Roles&model.RoleRouter != 0 {
 			p.withRouters = append(p.withRouters, g.Namespaces...)
 		}
 	}
-	for _, r := range spec.Routes {
-		for _, text := range r.Via {
-			if ip, err := netip.ParseAddr(string(text)); err == nil {
-				p.nextHops[ip] = p.Allocates(ip)
-			}
-		}
+	p.nextHops = map[netip.Addr]bool{}
+	for _, ip := range n.NextHops {
+		p.nextHops[ip] = p.Allocates(ip)
 	}
-	sorted := slices.SortedFunc(maps.Keys(p.nextHops), netip.Addr.Compare)
 	for i := range p.families {
 		f := &p.families[i]
 		var left []span
 		for _, s := range f.spans {
 			left = append(left, s)
-			for _, ip := range sorted {
+			for _, ip := range n.NextHops {
 				if s.contains(ip) {
 					last := len(left) - 1
 					left = append(left[:last], left[last].without(span{ip, ip})...)

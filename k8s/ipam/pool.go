@@ -3,15 +3,16 @@
 package ipam
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/resolve"
 )
 
 // Pool is the set of addresses that may be allocated in one network. It is immutable.
@@ -40,41 +41,23 @@ type family struct {
 	size  uint64
 }
 
-// PoolOf returns the Pool that a Network's spec describes, without the addresses of the given nodes.
-func PoolOf(n *v1alpha1.Network, nodes ...netip.Addr) (*Pool, error) {
-	p := &Pool{network: n.Name, uid: string(n.UID), nodes: nodes, families: [2]family{{name: "IPv4"}, {name: "IPv6"}}}
-	var err error
-	p.prefixes, err = parse("spec.prefixes", n.Spec.Prefixes)
-	if err != nil {
-		return nil, err
+// PoolOf returns the Pool of a valid network, without the addresses of the given nodes.
+func PoolOf(n *model.Network, nodes ...netip.Addr) *Pool {
+	p := &Pool{
+		network:  n.Name,
+		prefixes: n.Prefixes,
+		families: [2]family{{name: "IPv4"}, {name: "IPv6"}},
+		external: n.External.Enabled(),
+		nodes:    nodes,
 	}
-	ranges, exclude := p.prefixes, []netip.Prefix(nil)
-	p.external = n.Spec.External != nil
-	if p.external {
-		ranges = nil
+	ranges := n.Allocation.Ranges
+	if len(ranges) == 0 && !p.external {
+		ranges = p.prefixes
 	}
-	if a := n.Spec.Allocation; a != nil {
-		exclude, err = parse("spec.allocation.exclude", a.Exclude)
-		if err != nil {
-			return nil, err
-		}
-		if len(a.Ranges) > 0 {
-			ranges, err = parse("spec.allocation.ranges", a.Ranges)
-			if err != nil {
-				return nil, err
-			}
-		}
+	for _, ip := range n.Gateway.Addresses {
+		p.unusable = append(p.unusable, span{ip, ip})
 	}
-	if g := n.Spec.Gateway; g != nil {
-		for _, x := range g.Addresses {
-			ip, err := netip.ParseAddr(string(x))
-			if err != nil {
-				return nil, fmt.Errorf("spec.gateway.addresses: %w", err)
-			}
-			p.unusable = append(p.unusable, span{ip, ip})
-		}
-	}
-	server := (&model.Network{ID: uint32(cmp.Or(n.Spec.ID, n.Status.ID))}).ServerLinkLocal4()
+	server := n.ServerLinkLocal4()
 	for _, x := range p.prefixes {
 		if x.Contains(server) {
 			p.unusable = append(p.unusable, span{server, server})
@@ -86,24 +69,24 @@ func PoolOf(n *v1alpha1.Network, nodes ...netip.Addr) (*Pool, error) {
 			}
 		}
 	}
+	exclude := slices.Clone(n.Allocation.Exclude)
 	for _, a := range nodes {
 		exclude = append(exclude, netip.PrefixFrom(a, a.BitLen()))
 	}
 	p.fill(ranges, exclude)
-	p.setNextHopsAside(&n.Spec)
-	return p, nil
+	p.setNextHopsAside(n)
+	return p
 }
 
-func parse(field string, list []v1alpha1.Prefix) ([]netip.Prefix, error) {
-	out := make([]netip.Prefix, 0, len(list))
-	for _, s := range list {
-		x, err := netip.ParsePrefix(string(s))
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", field, err)
+// validate returns the state of a Network that comes from the API server instead of a cache. It need not have an ID.
+func validate(o *v1alpha1.Network) (*model.Network, error) {
+	n, problems := resolve.ParseNetwork(o)
+	for i := range problems {
+		if !errors.Is(problems[i].Is, model.ErrNoID) {
+			return nil, &problems[i]
 		}
-		out = append(out, x)
 	}
-	return out, nil
+	return &n, nil
 }
 
 // fill computes the allocatable IPv4 and IPv6 addresses of the pool: all addresses in ranges, minus the

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -18,8 +19,16 @@ func networkOf(prefixes, ranges, exclude []v1alpha1.Prefix, gateway ...v1alpha1.
 	return n
 }
 
+func poolOf(t *testing.T, o *v1alpha1.Network) *Pool {
+	t.Helper()
+	n, err := validate(o)
+	testkit.Must(t, err)
+	return PoolOf(n)
+}
+
 func external(n *v1alpha1.Network) *v1alpha1.Network {
 	n.Spec.External = &v1alpha1.ExternalPort{}
+	n.Spec.External.Device = "eth1"
 	return n
 }
 
@@ -45,10 +54,7 @@ func TestPoolHoldsExactlyWhatMayBeAllocated(t *testing.T) {
 		"IPv6 end of space":          {networkOf(list{"fd00::/64"}, list{"fd00:0:0:0:ffff:ffff:ffff:fff0/124"}, nil), 0, 16, []string{"fd00::ffff:ffff:ffff:ffff"}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, err := PoolOf(c.network)
-			if err != nil {
-				t.Fatal(err)
-			}
+			p := poolOf(t, c.network)
 			if p.families[0].size != c.size4 || p.families[1].size != c.size6 {
 				t.Errorf("the pool has %d IPv4 and %d IPv6 addresses, want %d and %d", p.families[0].size, p.families[1].size, c.size4, c.size6)
 			}
@@ -78,10 +84,7 @@ func TestPoolHoldsExactlyWhatMayBeAllocated(t *testing.T) {
 
 // Different endpoint names rarely get the same first candidate address, and one name always gets the same candidates.
 func TestCandidatesSpread(t *testing.T) {
-	p, err := PoolOf(networkOf([]v1alpha1.Prefix{"10.0.0.0/16"}, nil, nil))
-	if err != nil {
-		t.Fatal(err)
-	}
+	p := poolOf(t, networkOf([]v1alpha1.Prefix{"10.0.0.0/16"}, nil, nil))
 	f := &p.families[0]
 	seen := map[netip.Addr]bool{}
 	const names = 1000

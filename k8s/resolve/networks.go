@@ -5,6 +5,8 @@ package resolve
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"net/netip"
 	"slices"
 
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
@@ -25,6 +27,9 @@ type networkRow struct {
 	valid      bool            // true if model.Network is usable, because it holds the current spec or the last valid one
 	selector   labels.Selector // selects the namespaces that may join; nil if spec.namespaceSelector is missing or invalid
 	problems   []model.Problem // the Network's problems, other than conflicts with other objects
+
+	// unusedHops are the next hops of routes that this node lacks, and that other nodes may use; see keepWithoutRoutes.
+	unusedHops []netip.Addr
 }
 
 // allocated reports whether the controller has confirmed the network's ID in status.id.
@@ -51,8 +56,12 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 		n.Network = last
 		list = markKept(list)
 		n.valid = true
+		if old := r.networks[name]; old != nil {
+			n.unusedHops = old.unusedHops
+		}
 	} else if !n.valid && apimeta.IsStatusConditionTrue(o.Status.Conditions, v1alpha1.ConditionInUse) {
 		n.valid = keepWithoutRoutes(list)
+		n.unusedHops = listedNextHops(o.Spec.Routes)
 	}
 	// A Network without an ID is not reported as a problem, because the controller is about to allocate an
 	// ID for it.
@@ -140,6 +149,26 @@ func (r *Resolver) Network(name string) (model.Network, bool) {
 	n, ok := r.state.Networks[name]
 	return n, ok
 }
+
+// ValidNetwork returns the last valid state of a Network and its UID, or nil if it has none. Unlike
+// [Resolver.Network], it ignores conflicts with other objects: the addresses of a LAN or a gateway must stay free
+// while a conflict lasts. The caller must not change the result.
+func (r *Resolver) ValidNetwork(name string) (n *model.Network, uid string) {
+	row := r.networks[name]
+	if row == nil || !row.valid {
+		return nil, ""
+	}
+	n = &row.Network
+	if row.unusedHops != nil {
+		// A pod with such an address would get the traffic that other nodes route there.
+		n = new(row.Network)
+		n.NextHops = row.unusedHops
+	}
+	return n, row.age.UID
+}
+
+// NetworkNames returns the names of all Networks, in no order.
+func (r *Resolver) NetworkNames() []string { return slices.Collect(maps.Keys(r.networks)) }
 
 // NetworkUID returns the UID of the named Network. It returns "" if the Network does not exist, or is invalid
 // and has no ID in its status.

@@ -50,6 +50,19 @@ func keepWithoutRoutes(list []model.Problem) bool {
 	return true
 }
 
+// listedNextHops returns each next hop of routes that may be invalid once, in ascending order.
+func listedNextHops(routes []v1alpha1.NetworkRoute) (list []netip.Addr) {
+	for _, r := range routes {
+		for _, text := range r.Via {
+			if ip, err := netip.ParseAddr(string(text)); err == nil {
+				list = append(list, ip)
+			}
+		}
+	}
+	slices.SortFunc(list, netip.Addr.Compare)
+	return slices.Compact(list)
+}
+
 // destination parses the destination of a route in the network n.
 func (p *problems) destination(field, s string, n *model.Network) netip.Prefix {
 	to := p.prefix(field, s)

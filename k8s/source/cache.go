@@ -7,8 +7,6 @@ import (
 	"net/netip"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/resolve"
@@ -36,22 +34,18 @@ func (s *Source) Network(name string) (model.Network, bool) {
 	return s.p.Network(name)
 }
 
-// NetworkObject returns the name, UID, spec and ID of a Network, or nil. The caller must not change the spec.
-func (s *Source) NetworkObject(name string) *v1alpha1.Network {
+// ValidNetwork returns the last valid state of a Network and its UID. [resolve.Resolver.ValidNetwork] has the details.
+func (s *Source) ValidNetwork(name string) (n *model.Network, uid string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := s.p.specs[name]
-	if n == nil {
-		return nil
-	}
-	return &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: name, UID: n.uid}, Spec: n.spec, Status: v1alpha1.NetworkStatus{ID: n.id}}
+	return s.p.ValidNetwork(name)
 }
 
 // NetworkNames returns the names of all Networks, in no order.
 func (s *Source) NetworkNames() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Collect(maps.Keys(s.p.specs))
+	return s.p.NetworkNames()
 }
 
 // MissingNetwork returns the reason why [Source.Network] does not find a network.

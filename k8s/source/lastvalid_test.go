@@ -4,6 +4,7 @@ package source
 
 import (
 	"maps"
+	"net/netip"
 	"reflect"
 	"testing"
 
@@ -113,6 +114,10 @@ func TestWrongRouteTakesNoNetworkInUseAway(t *testing.T) {
 		// default route.
 		if n, ok := p.State().Networks["red"]; ok != c.want || len(n.Routes) > 0 || len(p.allProblems()) != 1 {
 			t.Errorf("%+v: got the networks %v and the problems %v", c, p.State().Networks, p.allProblems())
+		}
+		// Other nodes still route to the next hop, so no pod may get its address.
+		if n, _ := p.ValidNetwork("red"); c.want && !n.IsNextHop(netip.MustParseAddr("10.0.0.2")) {
+			t.Errorf("%+v: the allocator gets the next hops %v", c, n.NextHops)
 		}
 	}
 }

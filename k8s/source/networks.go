@@ -36,9 +36,16 @@ type Networks struct {
 	synced bool
 }
 
+// NetworkStates holds a Network as the watch last showed it, and its last valid state. The caller must change neither.
+type NetworkStates struct {
+	Object  *v1alpha1.Network // nil if the Network does not exist
+	Valid   *model.Network    // nil if it has no valid state
+	Invalid bool              // true if the spec of Object has a problem
+}
+
 // NetworkObject is a Network's cached state.
 type NetworkObject struct {
-	object *v1alpha1.Network
+	states NetworkStates
 
 	Version    model.Version
 	Generation int64
@@ -81,8 +88,8 @@ func (n *Networks) Run(ctx context.Context) {
 	})
 }
 
-// store caches those fields of the Network o that cannot be read from the Resolver. If o is nil,
-// it removes the named Network from the cache.
+// store caches the Network o. If o is nil, it removes the named Network from the cache. The caller holds the
+// Source's lock.
 func (n *Networks) store(name string, o *v1alpha1.Network) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -90,9 +97,10 @@ func (n *Networks) store(name string, o *v1alpha1.Network) {
 		delete(n.stored, name)
 		return
 	}
-	spec, _ := resolve.ParseNetwork(o) // ignore validation errors; Networks.Get gets them from the Resolver
+	spec, problems := resolve.ParseNetwork(o)
+	valid, _ := n.s.p.ValidNetwork(name)
 	n.stored[name] = NetworkObject{
-		object:     o,
+		states:     NetworkStates{Object: o, Valid: valid, Invalid: len(problems) > 0},
 		Prefixes:   spec.Prefixes,
 		Version:    client.VersionOf(o),
 		Generation: o.Generation,
@@ -119,10 +127,13 @@ func (n *Networks) Get(name string) (NetworkObject, bool) {
 
 // Object returns a Network as the watch last showed it, or nil. The caller must not change it. Unlike Get, Object
 // does not wait for a running call of NetworksOptions.Changed.
-func (n *Networks) Object(name string) *v1alpha1.Network {
+func (n *Networks) Object(name string) *v1alpha1.Network { return n.States(name).Object }
+
+// States is like Object, but also returns the Network's last valid state.
+func (n *Networks) States(name string) NetworkStates {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.stored[name].object
+	return n.stored[name].states
 }
 
 // WatchFindings returns a finding while the Networks cannot be listed or watched.

@@ -5,10 +5,7 @@ package source
 import (
 	"iter"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -18,8 +15,6 @@ type projection struct {
 	*resolve.Resolver
 	self  string
 	epoch uint64 // the number of restores of etcd that have been detected so far
-
-	specs map[string]*networkSpec // by the Network's name
 
 	fdb       *table
 	neighbors *table
@@ -39,7 +34,6 @@ type projection struct {
 func newProjection(self string) *projection {
 	p := &projection{
 		self:    self,
-		specs:   map[string]*networkSpec{},
 		own:     map[string]map[model.Key]bool{},
 		learned: map[string]map[model.Key]LearnedAddress{},
 		refused: map[model.Ref]*refusedRow{},
@@ -48,22 +42,6 @@ func newProjection(self string) *projection {
 	p.fdb, p.neighbors = newFDBTable(p), newNeighborTable(p)
 	p.Resolver = resolve.New(self, cachedBindings{p})
 	return p
-}
-
-// networkSpec holds the parts of a Network from which k8s/ipam allocates addresses.
-type networkSpec struct {
-	uid  types.UID
-	id   int32 // status.id
-	spec v1alpha1.NetworkSpec
-}
-
-// keepSpec stores a Network for [Source.NetworkObject], or deletes it if o is nil.
-func (p *projection) keepSpec(name string, o *v1alpha1.Network) {
-	if o == nil {
-		delete(p.specs, name)
-		return
-	}
-	p.specs[name] = &networkSpec{o.UID, o.Status.ID, o.Spec}
 }
 
 // cachedBindings gives the Resolver access to the cached FDBEntries and Neighbors. It implements

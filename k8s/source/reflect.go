@@ -232,7 +232,7 @@ func (s *sink[T]) watch(ctx context.Context, r client.Resource, o metav1.ListOpt
 }
 
 func (s *Source) followNetworks(ctx context.Context) {
-	s.followNetworksWith(ctx, s.p.keepSpec, func() { s.markSynced(v1alpha1.KindNetwork) })
+	s.followNetworksWith(ctx, func(string, *v1alpha1.Network) {}, func() { s.markSynced(v1alpha1.KindNetwork) })
 }
 
 // followNetworksWith watches the Networks. It calls the callback "seen" with each new state of a Network, or
