@@ -73,6 +73,7 @@ platform: ""
 cni:
   # The directories in which the container runtime looks for CNI plugins and for their configuration. If nodes differ,
   # join their plugin directories with colons, and each node uses its own: /opt/cni/bin:/usr/lib/cni.
+  # If you set confDir, helm install does not check whether Cilium claims that directory (docs/guides/install.md).
   binDir: ""
   confDir: ""
   # Set this to true if Multus runs picot's plugin, as on OpenShift. With false, the runtime calls picot for every pod,
