@@ -24,4 +24,7 @@ spec:
       labels: {app: keepalived}
       annotations: {picot.dev/networks: service, picot.dev/virtual-addresses: service=10.17.0.100}
     spec:
-      containers: [{name: keepalived, image: keepalived.example.com/keepalived, securityContext: {capabilities: {add: [NET_ADMIN]}}}]
+      containers:
+      - name: keepalived
+        image: keepalived.example.com/keepalived
+        securityContext: {capabilities: {add: [NET_ADMIN, NET_RAW]}} # CRI-O does not give NET_RAW by default
