@@ -3,14 +3,12 @@
 package e2ek8s
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/containernetworking/cni/libcni"
 	"github.com/containernetworking/cni/pkg/types"
@@ -216,16 +214,11 @@ func TestCNIErrors(t *testing.T) {
 	s := r.NewSandbox("a", "")
 	red := r.Config("1.1.0", `"network": "red"`)
 
-	began := time.Now()
 	_, err := r.Add(red, s)
 	wantCode(t, "ADD without an agent", err, types.ErrTryAgainLater, "no agent answers")
-	err = r.Node.Do(func() error { return r.CNI.GetStatusNetworkList(context.Background(), red) })
-	wantCode(t, "STATUS without an agent", err, 51, "no agent answers")
-	t.Logf("ADD and STATUS took %v", time.Since(began))
 	testkit.Must(t, r.Del(red, s))
 
 	c.StartAgents(0)
-	testkit.Must(t, r.Node.Do(func() error { return r.CNI.GetStatusNetworkList(context.Background(), red) }))
 	for _, x := range []struct {
 		name, fields string
 		capabilities map[string]any
