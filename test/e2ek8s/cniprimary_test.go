@@ -195,7 +195,9 @@ func TestCNILeftoverFileStopsNoPod(t *testing.T) {
 	f.install()
 	f.write("05-leftover.conflist", `{"cniVersion": "1.0.0", "name": "leftover", "plugins": [{"type": "first"}, {"type": "gone"}]}`)
 
-	_, err := r.Add(f.first(), chainedSandbox(r, "plain", ""))
+	s := chainedSandbox(r, "plain", "")
+	testkit.Must(t, r.Check(f.first(), s)) // it removes nothing
+	_, err := r.Add(f.first(), s)
 	wantCode(t, "ADD", err, types.ErrTryAgainLater, "removed")
 	if name := f.first().Name; name != "leftover" {
 		t.Errorf("the first file has the network %s, want only the files of a node without picot", name)

@@ -216,6 +216,7 @@ const restartInstaller = "delete the node's oldest pod of picot-agent, or run pi
 // RemoveUnusableConfig removes picot's CNI configuration if picot cannot run the cluster's own, or need not. It
 // returns a description of the change, if any. The plugin calls it, so that other pods keep starting when no
 // installer runs. The argument binDir is the directory of the plugin's binary, and cniPath is the runtime's CNI_PATH.
+// With an empty cniPath, it does not look for the cluster's plugins.
 func RemoveUnusableConfig(binDir, cniPath string) (change string) {
 	n, chained := installedIn(binDir)
 	if !chained {
@@ -226,7 +227,7 @@ func RemoveUnusableConfig(binDir, cniPath string) (change string) {
 	want, err := n.desiredConfig()
 	unusable := want == nil && !hasCode(err, finding.CNIPrimaryMissing)
 	_, missing := n.missingPlugins(cniPath)
-	if unusable || (err == nil && missing != nil) {
+	if unusable || (err == nil && cniPath != "" && missing != nil) {
 		change, _ = n.removeConfig() // Node.Watch and Check report the errors
 	}
 	return change

@@ -53,7 +53,11 @@ func (c *call) loadPrimary(mustWrap bool) (*primary, error) {
 		return nil, fmt.Errorf("find the plugin's directory: %w", err)
 	}
 	binDir := filepath.Dir(self)
-	change := install.RemoveUnusableConfig(binDir, c.Path)
+	cniPath := ""
+	if mustWrap {
+		cniPath = c.Path // a plugin may be missing only for a moment, so that matters only if a pod waits for it
+	}
+	change := install.RemoveUnusableConfig(binDir, cniPath)
 	if change != "" && mustWrap {
 		return nil, types.NewError(types.ErrTryAgainLater, "the cluster's CNI configuration has changed, and picot "+change+": the next attempt uses the new one", "")
 	}
