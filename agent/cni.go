@@ -103,13 +103,9 @@ func deviceUsable(name string, uplinks []string) error {
 	if slices.Contains(uplinks, name) {
 		return device.RefuseWorkload("it is an uplink of this agent")
 	}
-	links, err := netlink.LinkList()
-	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return fmt.Errorf("list the node's devices: %w", err)
-	}
-	all := make([]linkmon.Link, len(links))
-	for i, l := range links {
-		all[i] = linkmon.FromNetlink(l)
+	all, err := device.Links()
+	if err != nil {
+		return err
 	}
 	i := slices.IndexFunc(all, func(l linkmon.Link) bool { return l.Name == name })
 	if i < 0 {

@@ -5,9 +5,11 @@ package device
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/agent/kernel/linkmon"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/netdev"
 	"picot.dev/picot/xsk"
@@ -196,14 +198,25 @@ func stopPort(b fastpath.Binding) error {
 	if !b.ZeroCopy {
 		return err
 	}
-	l, down := find(b.IfIndex)
-	if down == nil {
-		down = Netlink{}.setDownUnlessUsed(l)
+	return errors.Join(err, stopZeroCopy(b.IfIndex))
+}
+
+func stopZeroCopy(ifindex int) error {
+	l, err := find(ifindex)
+	if errors.Is(err, xdp.ErrNoDevice) {
+		return nil
 	}
-	if errors.Is(down, xdp.ErrNoDevice) {
+	if err != nil {
 		return err
 	}
-	return errors.Join(err, down)
+	all, err := Links()
+	if err != nil {
+		return err
+	}
+	if used := CheckStack(linkmon.FromNetlink(l), slices.Values(all)) != nil; used {
+		return nil
+	}
+	return Netlink{}.setDownUnlessUsed(l)
 }
 
 func ignoreUnknown(err error) error {

@@ -74,7 +74,9 @@ func TestZeroCopyPortIsSetDownUnlessTheNodeUsesIt(t *testing.T) {
 	ns.IP(t, "link add pod up type veth peer name inside")
 	ns.IP(t, "link add used up type veth peer name other")
 	ns.Addr(t, "used", "192.0.2.1/24")
-	for name, wantUp := range map[string]bool{"pod": false, "used": true} {
+	ns.IP(t, "link add br0 type bridge")
+	ns.IP(t, "link add member up master br0 type veth peer name far")
+	for name, wantUp := range map[string]bool{"pod": false, "used": true, "member": true} {
 		b := fastpath.Binding{IfIndex: ns.Link(t, name).Attrs().Index, ZeroCopy: true}
 		testkit.Must(t, ns.Do(func() error { return stopPort(b) }))
 		if got := isUp(t, ns, name); got != wantUp {

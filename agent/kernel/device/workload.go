@@ -39,6 +39,19 @@ func RefuseWorkload(format string, args ...any) error {
 	return &WorkloadError{fmt.Sprintf(format, args...)}
 }
 
+// Links returns the node's devices as the kernel has them now.
+func Links() ([]linkmon.Link, error) {
+	links, err := netlink.LinkList()
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return nil, fmt.Errorf("list the node's devices: %w", err)
+	}
+	all := make([]linkmon.Link, len(links))
+	for i, l := range links {
+		all[i] = linkmon.FromNetlink(l)
+	}
+	return all, nil
+}
+
 // CheckStack returns an [ErrWorkload] if the device l is a member of a bridge or bond, or has members itself.
 // It also does so if another device, such as a VLAN device, is stacked on l. The iterator "all" must yield
 // every device of the network namespace. picot's own veth always passes, and its bridges do not count.
