@@ -34,7 +34,9 @@ func (c *Core) onStored(k model.Key, b *model.Binding, now Now) {
 		c.reconcile(e)
 		return // ignore a watch event that is older than this node's last write of the binding
 	}
-	same := e.have && *e.b == *b
+	known := *e.b
+	known.Created = b.Created // the result of this node's own write lacks it
+	same := e.have && known == *b
 	if e.localState != c.noState {
 		e.ownVersion = model.Version{}
 		e.deletedUID = ""

@@ -92,6 +92,42 @@ func TestStatusListsAFewLearnedAddresses(t *testing.T) {
 	})
 }
 
+// putElsewhere stores Neighbors of another node, one each minute.
+func (r *rig) putElsewhere(e *v1alpha1.NetworkEndpoint, addresses ...string) {
+	for _, address := range addresses {
+		n := learnedOf(e, address)
+		n.Status.ManagingNode = "n2"
+		r.Put(n)
+		time.Sleep(time.Minute)
+	}
+}
+
+// takeOver moves Neighbors to the node of an endpoint.
+func (r *rig) takeOver(e *v1alpha1.NetworkEndpoint, addresses ...string) {
+	for _, address := range addresses {
+		r.patch(v1alpha1.ResourceNeighbors, learnedOf(e, address).Name, fmt.Sprintf(`{"status":{"managingNode":%q}}`, e.Spec.NodeName))
+	}
+}
+
+func TestFirstAddressStaysFirstAfterAMigration(t *testing.T) {
+	withGuest(t, func(r *rig, e *v1alpha1.NetworkEndpoint) {
+		all := []string{"10.0.0.150", "10.0.0.50", "10.0.0.51", "10.0.0.52", "10.0.0.53", "10.0.0.54"}
+		r.putElsewhere(e, all...)
+		r.takeOver(e, all...)
+		r.wantListed(1, "[10.0.0.150 10.0.0.50 10.0.0.51 10.0.0.52]")
+	})
+}
+
+func TestOlderAddressThatFailsOverComesLast(t *testing.T) {
+	withGuest(t, func(r *rig, e *v1alpha1.NetworkEndpoint) {
+		r.putElsewhere(e, "10.0.0.50")
+		r.Put(learnedOf(e, "10.0.0.150"))
+		r.wantListed(1, "[10.0.0.150]")
+		r.takeOver(e, "10.0.0.50")
+		r.wantListed(1, "[10.0.0.150 10.0.0.50]")
+	})
+}
+
 func TestAddressLeavesTheStatusWithItsNeighbor(t *testing.T) {
 	for name, patch := range map[string]string{
 		"it expires":              "",

@@ -57,7 +57,9 @@ func TestLearnedBindingIsStoredAsWritten(t *testing.T) {
 	forBothKinds(t, func(r *rig, k model.Key, b model.Binding) {
 		stores := func(op model.Op, written model.Binding) {
 			b.Version = r.write(op, k, written).Version
-			if got, binds, err := get(r.t.Context(), r.api, k); got != b || !binds {
+			got, binds, err := get(r.t.Context(), r.api, k)
+			got.Created = 0 // the API server sets it
+			if got != b || !binds {
 				r.t.Fatalf("after %v: the stored binding is %+v (error %v), want %+v", op, got, err, b)
 			}
 		}

@@ -104,6 +104,7 @@ func sameEffect(a, b *model.Binding) bool {
 	}
 	x := *a
 	x.LastObserved = b.LastObserved
+	x.Created = b.Created
 	x.InstanceID = b.InstanceID
 	x.Version = b.Version
 	return x == *b

@@ -312,6 +312,9 @@ func ParseNeighbor(o *v1alpha1.Neighbor) (k model.Key, n model.Binding, ok bool,
 		}
 	}
 	n.LastObserved = micro(st.LastObserved)
+	if !o.CreationTimestamp.IsZero() {
+		n.Created = o.CreationTimestamp.UnixMicro()
+	}
 	n.Tags, _ = packet.ParseTags(st.VLAN) // a wrong VLAN only misleads the probes
 	return k, n, len(p.list) == 0, p.list
 }
