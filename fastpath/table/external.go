@@ -42,6 +42,11 @@ func (s *Snapshot) HidesOutside(p *Port, ip packet.IP) bool {
 	return s.IsDefended(p.Net, ip)
 }
 
+// AllHearLAN reports whether the network's settings connect each of its members to the LAN.
+func (v *NetworkView) AllHearLAN() bool {
+	return v.External.NodeSelector == "" && !v.Isolation.MayDenyOutside()
+}
+
 // IsPresent reports whether t, which may be 0, is a member whose node is not known to be down.
 func (s *Snapshot) IsPresent(t Target) bool {
 	if t.Kind() != KindRemote {

@@ -230,7 +230,7 @@ func TestNoMemberSendsControlFramesToTheSwitch(t *testing.T) {
 	inClubsOnALAN(t, true, func(c *club) {
 		bpdu := slices.Concat(pvst[:], from[:], []byte{0, 50, 0xaa, 0xaa, 3, 0, 0, 0x0c, 1, 0x0b, 51: 0})
 		c.want("PVST+", 'a', bpdu, "not_flooded_stp b c d node2 node3")
-		ask := request(c.T, from, c.address('a'), c.address('x'))
+		ask := request(c.T, from, c.address('a'), c.otherSubnet()) // no member gets a copy
 		c.want("a request", 'a', ask, "lan")
 		c.want("a request to the MAC of STP", 'a', withMACs(ask, stp, from), "not_flooded_stp")
 		pause := slices.Concat(macX[:], from[:], []byte{0x88, 0x08, 0, 1, 0xff, 0xff, 47: 0})

@@ -60,6 +60,15 @@ func (x wire) fromOutside(frame []byte) walk.Frame {
 	return Run(x.T, s, s.Ports[x.port.Index()], x.w, Case{Frame: frame})
 }
 
+// fromPort is like that of scene. If picot copies the frame, it returns the first copy, which is that for the LAN.
+func (x wire) fromPort(frame []byte) walk.Frame {
+	f := x.scene.fromPort(frame)
+	s := x.Snapshot()
+	var copies []walk.Frame
+	eachCopy(x.w, s, s.PortByID(x.PortA), 0, &f, func(c *walk.Frame) { copies = append(copies, *c) })
+	return copies[0]
+}
+
 // where returns the drop reason of the frame f. If f is not dropped, it returns the destination of f.
 func (x wire) where(f walk.Frame) string {
 	to := "node"

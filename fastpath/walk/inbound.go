@@ -195,7 +195,7 @@ func (w *Walk) resolveOutside(s *table.Snapshot, p *table.Port, f *Frame, in *in
 	}
 	w.shared.noteDefence(p.Net, claimed(m))
 	w.signalOwner(s, p, b, claimed(m))
-	w.noteNeighbor(p, claimed(m))
+	w.noteOutsideAddress(p, claimed(m))
 	switch to := receiver(s, p, b, target); {
 	case target.Kind() != table.KindLocal && isAbsentMember(s, p, claimed(m)):
 		f.Drop(ReasonExternalGroup) // a new member's broadcast can arrive before its bindings

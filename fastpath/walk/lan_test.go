@@ -182,32 +182,6 @@ func TestAMemberHearsEachAskerWhoseAddressIsNotStatic(t *testing.T) {
 	})
 }
 
-func TestRelaxedMembersHearTheFirstARPRequestFromAnAddress(t *testing.T) {
-	onAMixedLAN(t, func(c *club) {
-		c.want("from this node", 'a', request(c.T, hostMAC('a'), ipY, ipX), "lan b")
-		c.want("from another node", 'x', request(c.T, hostMAC('e'), ipY, ipX), "a b")
-		c.Must(c.SetNeighbor(Red, table.NeighborEntry{IP: ipY, MAC: hostMAC('a')}))
-		c.want("once it is learned", 'a', request(c.T, hostMAC('a'), ipY, ipX), "lan")
-	})
-}
-
-func TestWithoutPrefixesMembersAskEachOtherInsteadOfASearch(t *testing.T) {
-	onAMixedLAN(t, func(c *club) {
-		c.want("with prefixes", 'a', c.asks('a', 'v'), "lan")
-		c.wantConsumed("with prefixes, from another node", 'x', c.asks('e', 'v'))
-		c.removePrefixes()
-		c.want("from this node", 'a', c.asks('a', 'w'), "lan b")
-		if got := c.w.Signals.Take(); len(got) != 1 || got[0].IP.Addr() != c.address('v') {
-			c.T.Errorf("got the signals %+v, want only the search with prefixes", got)
-		}
-		c.want("from another node", 'x', c.asks('e', 'v'), "a b")
-		c.want("returned to its own node", 'x', c.asks('a', 'v'), "external_inside_source")
-		c.wantConsumed("with another's static address", 'x', request(c.T, hostMAC('e'), c.address('c'), c.address('v')))
-		c.deny(Apps("e"), Apps("a"))
-		c.want("isolated from the asker", 'x', c.asks('e', 'v'), "b")
-	})
-}
-
 func TestWithoutPrefixesOnlyARPAndNDTeachAnAddress(t *testing.T) {
 	onAMixedLAN(t, func(c *club) {
 		c.removePrefixes()
@@ -245,7 +219,7 @@ func TestALearnedAddressGivesWayToTheLAN(t *testing.T) {
 
 		c.killNode2()
 		c.want("the node is down", 'x', c.announces('x', 'v'), "a b")
-		c.want("a request after that", 'a', c.asks('a', 'v'), "lan")
+		c.want("a request after that", 'a', c.asks('a', 'v'), "lan b")
 		c.want("a static address", 'x', c.announces('x', 'e'), "external_inside_source")
 		c.deny([]model.IsolationPeer{{Outside: true}}, Apps("e"))
 		c.want("the owner is isolated", 'x', c.announces('x', 'v'), "external_inside_source")
@@ -351,7 +325,7 @@ func TestARangeHidesOutsideHostsOnlyFromStrictMembers(t *testing.T) {
 	onAMixedLAN(t, func(c *club) {
 		c.network.Allocation.Ranges = c.network.Prefixes
 		c.Must(c.SetNetwork(c.network))
-		c.want("request", 'b', c.asks('b', 'x'), "lan")
+		c.want("request", 'b', c.asks('b', 'x'), "lan a")
 		c.want("packet", 'b', c.unicast('b', 'x', udp(1, 2)), "lan")
 		c.want("multicast", 'x', c.to(c.allHosts(), 'x', udp(1, 2)), "a b")
 		c.wantTargets("the host asks", 'x', c.asks('x', 'b'), "b")

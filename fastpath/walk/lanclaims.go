@@ -76,6 +76,27 @@ func (w *Walk) refuseClaim(s *table.Snapshot, to *table.Port, f *Frame) {
 	}
 }
 
+// heardOutside reports whether an outside host has named ip as its own in ARP or ND. If another address has taken its
+// slot since, the host counts again from its next message.
+func (w *Walk) heardOutside(p *table.Port, ip packet.IP) bool {
+	slot, hash := w.outsideAddressSlot(p, ip)
+	return slot.Load() == hash
+}
+
+// noteOutsideAddress records that a host behind the external port p has named ip as its own.
+func (w *Walk) noteOutsideAddress(p *table.Port, ip packet.IP) {
+	if ip.IsRoutable() {
+		slot, hash := w.outsideAddressSlot(p, ip)
+		slot.Store(hash)
+	}
+}
+
+func (w *Walk) outsideAddressSlot(p *table.Port, ip packet.IP) (slot *atomic.Uint64, hash uint64) {
+	slots := &w.shared.outsideAddresses
+	hash = maphash.Comparable(w.shared.seed, [3]uint64{uint64(p.Network), ip.Hi, ip.Lo})
+	return &slots[hash%uint64(len(slots))], hash
+}
+
 // The switch also brings the members' own broadcasts, and they claim nothing. The walk knows them because it has heard
 // the same sender inside, at most heardBefore earlier or heardAfter later.
 const (

@@ -32,7 +32,10 @@ func TestFramesThatMakePicotSearch(t *testing.T) {
 			"only MACAndIP":                {false, request(t, MACA, f.a, unknown), model.SecurityMACAndIP, false},
 		} {
 			x := newSignalWire(t, f)
-			x.changeRed(func(n *model.Network) { n.PortSecurity = c.security })
+			x.changeRed(func(n *model.Network) {
+				n.PortSecurity = c.security
+				n.External.NodeSelector = "lan" // so that a request on the LAN cannot replace the search
+			})
 			if c.outside {
 				x.fromOutside(c.frame)
 			} else {

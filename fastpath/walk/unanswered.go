@@ -73,10 +73,20 @@ func (w *Walk) RetryUnanswered(s *table.Snapshot, send func(port int, answer []b
 			}
 			f := []Frame{{Buf: buf, Len: copy(buf, q.frame[:q.n])}}
 			w.FromPort(s, &s.Ports[i], f)
-			if f[0].Verdict == Answered && send(i, f[0].Bytes()) {
+			if f[0].Verdict != Answered {
+				continue
+			}
+			if w.lanMayHaveAnswered(s, &s.Ports[i]) || send(i, f[0].Bytes()) {
 				*q = request{}
 			}
 		}
 		w.learn.ports[i] = o
 	}
+}
+
+// lanMayHaveAnswered reports whether an outside host may have answered the current request of port p. A later answer
+// from the tables would replace that host's MAC in the asker's cache.
+func (w *Walk) lanMayHaveAnswered(s *table.Snapshot, p *table.Port) bool {
+	in := &w.ingress
+	return mayBroadcastOutside(s, p, in) && !s.HidesOutside(p, in.message.Target)
 }

@@ -59,7 +59,8 @@ func (l *lanLab) filteringGuestKeepsItsBinding() {
 	}
 }
 
-// Two guests have a router's address on another interface, as firewall images with their factory settings do.
+// Two guests have a router's address on another interface, as firewall images with their factory settings do. The
+// router has sent no broadcast, so node2 does not know of it, and binds the address.
 func (l *lanLab) answerMisleadsOnlyTheAsker() {
 	router := l.host("uplink", 46)
 	client := l.leasedGuest(l.N1, "surfer")
@@ -77,6 +78,39 @@ func (l *lanLab) answerMisleadsOnlyTheAsker() {
 	l.finds(client, lanAddress(47))
 	if entry := l.Sh(client, "ip neigh show "+router.IP4().String()); !strings.Contains(entry, router.MAC) {
 		l.T.Errorf("the client has %q, want the MAC %s", entry, router.MAC)
+	}
+}
+
+// A guest has a router's address on another interface, and answers requests for it. The case uses four addresses, from
+// the number "first" on.
+func (l *lanLab) answerHidesNoRouter(first int) {
+	strictName, isolatedName := fmt.Sprint("strict", first), fmt.Sprint("isolated", first)
+	l.grant(strictName, `"portSecurity": "MACAndIP"`)
+	peer := fmt.Sprintf(`{"podSelector": {"matchLabels": {"app": %q}}}`, isolatedName)
+	l.Server.Patch(l.T, lanPath, `{"spec": {"isolation": {"deny": [{"from": [`+peer+`], "to": [{"podSelector": {}}]}]}}}`)
+	defer l.Server.Patch(l.T, lanPath, `{"spec": {"isolation": null}}`)
+	router := l.host(fmt.Sprint("router", first), first)
+	isolated, _ := l.pod(l.N1, isolatedName, lanAddress(first+1))
+	strict, err := l.AddPod(lab.PodOptions{Name: strictName, Node: l.N1, Network: "lan", MAC: fmt.Sprintf("02:00:00:00:05:%02x", first),
+		Addresses: []string{lanAddress(first + 2).String()}, Labels: map[string]string{"app": strictName}})
+	testkit.Must(l.T, err)
+	defer func() { testkit.Must(l.T, l.DeletePod(testkit.Context(l.T), strict)) }()
+	l.finds(router, l.far.IP4())
+
+	later := lanAddress(first + 3)
+	for _, a := range []netip.Addr{router.IP4(), later} {
+		l.Sh(l.far, fmt.Sprintf("ip address add %s/32 dev lo", a))
+		defer l.Sh(l.far, fmt.Sprintf("ip address delete %s/32 dev lo", a))
+		l.finds(l.laptop, a)
+		l.finds(l.near, a)
+	}
+	// Once the node has stored the later address, it has also seen the answers for that of the router.
+	l.waitBound(later)
+	for _, member := range []testnet.Commander{strict, isolated} {
+		l.succeeds(member, fmt.Sprintf("ip neigh flush to %[1]s; ping -c1 -W1 %[1]s; ip neigh show %[1]s | grep %[2]s", router.IP4(), router.MAC))
+	}
+	if l.isBound(router.IP4()) {
+		l.T.Errorf("the guest has got a Neighbor for the router's address %s", router.IP4())
 	}
 }
 

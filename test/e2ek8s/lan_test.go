@@ -35,6 +35,7 @@ func TestExampleWorksOnAUsualLAN(t *testing.T) {
 		{"a pod follows the new owner of an address", (*lanLab).podFollowsANewOwner, false},
 		{"a reverse path filter loses no binding", (*lanLab).filteringGuestKeepsItsBinding, true},
 		{"an answer misleads only the asker", (*lanLab).answerMisleadsOnlyTheAsker, false},
+		{"an answer hides no router", func(l *lanLab) { l.answerHidesNoRouter(70) }, true},
 		{"guests get broadcasts", (*lanLab).guestsGetBroadcasts, false},
 		{"a guest migrates", (*lanLab).guestMigrates, false},
 		{"a guest binds nothing that it forwards", (*lanLab).guestBindsNothingThatItForwards, false},
@@ -44,6 +45,10 @@ func TestExampleWorksOnAUsualLAN(t *testing.T) {
 		{"a lease needs no API server", (*lanLab).leaseNeedsNoAPIServer, false},
 		// The last cases leave prefixes in the Network.
 		{"a range hides no host", (*lanLab).rangeHidesNoHost, true},
+		{"with prefixes too, an answer hides no router", func(l *lanLab) {
+			l.listPrefixes()
+			l.answerHidesNoRouter(80)
+		}, true},
 		{"listed prefixes are an allow-list", (*lanLab).prefixesAreAnAllowList, true},
 	}
 	for name, control := range map[string]bool{"bridge": true, "picot": false} {
