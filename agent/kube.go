@@ -280,19 +280,15 @@ func (b *portStates) closed(k model.EndpointKey) bool {
 	return !b.states[k].Open
 }
 
-// findingOf converts the problem of an object. A starting pod that asks for a MAC or address that it cannot have
-// harms only itself. A running pod's endpoint is kept, and only its labels or a change by someone else give it a
-// problem. A policy is a tenant's too.
+// findingOf converts the problem of an object. A tenant can cause most problems of a pod's endpoint, by the pod's
+// requests and labels, or by changing its Namespace or its Network. But only another program can make the endpoint of a
+// running pod invalid, or take its MAC or address.
 func findingOf(p model.Problem, endpoint func(model.EndpointKey) (resolve.Endpoint, bool)) finding.Finding {
-	f := finding.Of(p)
-	if p.Object.Kind == model.KindPolicy {
+	f := finding.InCluster(p)
+	e, _ := endpoint(model.EndpointKey{Namespace: p.Object.Namespace, Name: p.Object.Name})
+	damaged := f.Code == finding.ObjectConflict || (f.Code == finding.ObjectInvalid && p.Field != resolve.LabelsField)
+	if e.Attachment != "" && (!e.Kept || !damaged) {
 		f.Severity = finding.Workload
-		return f
-	}
-	if f.Code == finding.ObjectConflict || f.Code == finding.AddressOutsideNetwork || f.Code == finding.ObjectInvalid {
-		if e, _ := endpoint(model.EndpointKey{Namespace: p.Object.Namespace, Name: p.Object.Name}); e.Attachment != "" && (!e.Kept || p.Field == resolve.LabelsField) {
-			f.Severity = finding.Workload
-		}
 	}
 	return f
 }

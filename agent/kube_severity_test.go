@@ -22,7 +22,6 @@ func TestAddressOfAStartingPodIsNoProblemOfTheCluster(t *testing.T) {
 			want     finding.Severity
 		}{
 			{"starting pod", resolve.Endpoint{Attachment: "id"}, finding.Workload},
-			{"running pod", resolve.Endpoint{Attachment: "id", Kept: true}, finding.Problem},
 			{"endpoint written by hand", resolve.Endpoint{}, finding.Problem},
 		} {
 			p := resolve.AddressProblem(model.Ref{}, "", netip.MustParseAddr(address), n)
@@ -34,14 +33,31 @@ func TestAddressOfAStartingPodIsNoProblemOfTheCluster(t *testing.T) {
 	}
 }
 
-// A tenant can add labels to a running pod. So the agent reports too many labels as a fault of that workload, not as a
-// problem of the cluster.
-func TestTooManyLabelsAreNoProblemOfTheCluster(t *testing.T) {
-	p := model.Problem{Field: resolve.LabelsField, Is: model.ErrInvalid}
-	got := findingOf(p, func(model.EndpointKey) (resolve.Endpoint, bool) {
-		return resolve.Endpoint{Attachment: "id", Kept: true}, true
-	})
-	if got.Severity != finding.Workload {
-		t.Errorf("severity %s, want %s", got.Severity, finding.Workload)
+func TestMistakesOfATenantAreNoProblemsOfTheCluster(t *testing.T) {
+	running := resolve.Endpoint{Attachment: "id", Kept: true}
+	for name, c := range map[string]struct {
+		kind, field string
+		is          error
+		endpoint    resolve.Endpoint
+		want        finding.Severity
+	}{
+		"a pod has too many labels":          {"NetworkEndpoint", resolve.LabelsField, model.ErrInvalid, running, finding.Workload},
+		"its namespace has lost a label":     {"NetworkEndpoint", "", model.ErrNotSelected, running, finding.Workload},
+		"its Network was removed":            {"NetworkEndpoint", "", model.ErrUnknown, running, finding.Workload},
+		"its prefix was removed":             {"NetworkEndpoint", "", model.ErrOutside, running, finding.Workload},
+		"its endpoint was made invalid":      {"NetworkEndpoint", "", model.ErrInvalid, running, finding.Problem},
+		"its address was taken":              {"NetworkEndpoint", "", model.ErrDuplicate, running, finding.Problem},
+		"an endpoint was written by hand":    {kind: "NetworkEndpoint", is: model.ErrUnknown, want: finding.Problem},
+		"a policy is invalid":                {kind: model.KindPolicy, is: model.ErrInvalid, want: finding.Workload},
+		"a Network is invalid":               {kind: "Network", is: model.ErrInvalid, want: finding.Workload},
+		"a Network has the nodes' addresses": {kind: "Network", is: model.ErrOverlap, want: finding.Workload},
+		"two Networks have one ID":           {kind: "Network", is: model.ErrDuplicate, want: finding.Problem},
+		"an SRv6Node is invalid":             {kind: "SRv6Node", is: model.ErrInvalid, want: finding.Problem},
+	} {
+		p := model.Problem{Object: model.Ref{Kind: c.kind}, Field: c.field, Is: c.is}
+		got := findingOf(p, func(model.EndpointKey) (resolve.Endpoint, bool) { return c.endpoint, true })
+		if got.Severity != c.want {
+			t.Errorf("%s: severity %s, want %s", name, got.Severity, c.want)
+		}
 	}
 }

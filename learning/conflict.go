@@ -199,7 +199,7 @@ func (c *Core) conflictFindings(now Now) (all finding.List) {
 			cause += fmt.Sprintf(", like %d more", len(keys)-1)
 		}
 		all = append(all, finding.Finding{
-			Code: finding.DuplicateAddress, Object: objectOf(at), Severity: finding.Problem, Cause: cause,
+			Code: finding.DuplicateAddress, Object: objectOf(at), Severity: finding.Workload, Cause: cause,
 			Remedy: "remove it from one of the two hosts, or remove the loop between the ports; picot show moves names the other port",
 		})
 	}

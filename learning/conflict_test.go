@@ -95,7 +95,7 @@ func (r *rivals) wantOwner(i int, when string) {
 func (r *rivals) reported() bool {
 	for _, n := range r.nodes {
 		if all := n.core.Findings(r.now(n)); len(all) > 0 {
-			return all[0].Code == "DuplicateAddress"
+			return all[0].Code == "DuplicateAddress" && all[0].Severity == "workload"
 		}
 	}
 	return false

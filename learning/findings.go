@@ -16,7 +16,7 @@ func (c *Core) Findings(now Now) finding.List {
 	for _, p := range c.ports {
 		if cause, field := c.reachedLimit(p); cause != "" {
 			all = append(all, finding.Finding{
-				Code: finding.LearningLimit, Object: objectOf(p.Endpoint), Severity: finding.Problem,
+				Code: finding.LearningLimit, Object: objectOf(p.Endpoint), Severity: finding.Workload,
 				Cause: cause, Remedy: "remove hosts behind the port, or raise spec.learning.limits." + field + " of the Network",
 			})
 		} else if limit := p.reported[EventRateLimit]; limit != 0 && now.Mono-p.rateExceeded < 60*second {

@@ -19,6 +19,9 @@ func (s *sim) wantFindings(n *simNode, codes ...string) {
 	if !slices.EqualFunc(got, codes, func(f finding.Finding, code string) bool { return string(f.Code) == code }) {
 		s.t.Errorf("%s reports %q, want %q", n.name, got, codes)
 	}
+	if problems := got.AtLeast(finding.Problem); len(problems) > 0 {
+		s.t.Errorf("a workload has caused problems of the cluster: %q", problems)
+	}
 }
 
 func TestLimitIsAFindingFromTheFirstRefusalUntilItIsRaised(t *testing.T) {

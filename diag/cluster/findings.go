@@ -155,7 +155,13 @@ func (f *facts) countObjects(r *report, all *collected) {
 		}
 	}
 	for _, x := range f.networks {
-		check(&r.Networks, model.Ref{Kind: v1alpha1.KindNetwork, Name: x.Name}, x.Status.Conditions, finding.Problem, len(x.Status.Conditions) == 0 && len(f.controller.AtLeast(finding.Problem)) > 0)
+		object := model.Ref{Kind: v1alpha1.KindNetwork, Name: x.Name}
+		if len(x.Status.Conditions) == 0 {
+			check(&r.Networks, object, nil, finding.Problem, len(f.controller.AtLeast(finding.Problem)) > 0)
+			continue
+		}
+		// A tenant can delete its Network, or make it invalid. A conflict between Networks has a finding of its own.
+		check(&r.Networks, object, x.Status.Conditions, finding.Workload, false)
 	}
 	for _, x := range f.endpoints {
 		// A reservation has no node that could make it ready, and only one end of a live migration is ready.

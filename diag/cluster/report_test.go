@@ -38,6 +38,10 @@ func webEndpoint(node string) v1alpha1.NetworkEndpoint {
 	}
 }
 
+func redNetwork(conditions ...metav1.Condition) []v1alpha1.Network {
+	return []v1alpha1.Network{{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Status: v1alpha1.NetworkStatus{Conditions: conditions}}}
+}
+
 // "kubectl picot status" prints each fault with its cause, both in the table and in JSON. The cluster still counts as
 // ready if it has only dropped frames, or findings of the severity "note".
 func TestStatusNamesTheCause(t *testing.T) {
@@ -133,6 +137,10 @@ func TestStatusNamesTheCause(t *testing.T) {
 		{"object not ready", func(f *facts, _ *status.Status) {
 			f.endpoints[0].Status.Conditions[0] = metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: "Conflict"}
 		}, false, "NetworkEndpoint shop/web.net1: Conflict"},
+		{"a tenant has deleted its Network", func(f *facts, _ *status.Status) {
+			f.networks = redNetwork(metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: "Terminating"})
+		}, true, `notes about[^\n]*\n  Network red: Terminating`},
+		{"a Network has no status", func(f *facts, _ *status.Status) { f.networks = redNetwork() }, false, "Network red: it has no status yet"},
 		{"port security and isolation", func(_ *facts, s *status.Status) {
 			s.LastMinute = []status.Recent{{Device: "v1", Endpoint: "shop/web.net1", Dropped: map[string]uint64{"segment_denied": 3, "spoofed_ip": 20}}}
 		}, true, "node1: from pod shop/web in network red: 20 dropped as spoofed_ip\n.*3 dropped as segment_denied\n$"},

@@ -41,8 +41,9 @@ func statusCommand(o *options) *cobra.Command {
 		Short: "Show nodes, networks and endpoints, and what is wrong with them",
 		Long: `Show the agent of every node and the controller, count Networks and NetworkEndpoints, name each
 problem with its cause, and list the frames that were dropped in the last minute by pod and reason.
-The exit status is 1 if there is a problem. Notes, drops and findings about single pods leave it
-at 0. docs/reference/drop-reasons.md and -o json explain each reason.
+The exit status is 1 if there is a problem. Notes, drops and the faults that a tenant can cause in
+its pods or its Network leave it at 0. docs/reference/drop-reasons.md and -o json explain each
+reason.
 
 The command needs only the ClusterRole picot-status. It reads each agent's last report, which is up
 to 10 s old (the agents' --lease-interval), so a dead node shows after 20 s at most. With --wait,
@@ -173,7 +174,7 @@ func (r *report) print(out io.Writer) error {
 		}
 	}
 	section("problems", lines(problems))
-	section("faults of single pods and policies", lines(workloads))
+	section("notes about pods, policies and Networks", lines(workloads))
 	section("notes", lines(notes))
 	section("dropped in the last minute", drops)
 	return nil

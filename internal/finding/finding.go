@@ -34,8 +34,8 @@ type Severity string
 const (
 	// Note is a fact that the operator should know. Nothing is broken.
 	Note Severity = "note"
-	// Workload means that one pod does not get what it asks for. A tenant can cause that at will, so it raises no
-	// alert and fails no check of the cluster.
+	// Workload means that a pod, or the members of one Network, do not get what they ask for. A tenant can cause that
+	// at will, so it raises no alert and fails no check of the cluster. Unlike a note, it causes an Event.
 	Workload Severity = "workload"
 	// Problem means that something does not work. The program that reports it stays ready.
 	Problem Severity = "problem"

@@ -19,6 +19,17 @@ func Of(p model.Problem) Finding {
 	return f
 }
 
+// InCluster is like [Of], for an object in the API server. Tenants write policies, and may write their own Networks.
+// A mistake there harms only the object's workloads, unless it is a conflict between two Networks.
+func InCluster(p model.Problem) Finding {
+	f := Of(p)
+	betweenNetworks := f.Code == ObjectConflict && p.Holder.Kind != "NetworkEndpoint"
+	if p.Object.Kind == model.KindPolicy || (p.Object.Kind == "Network" && !betweenNetworks) {
+		f.Severity = Workload
+	}
+	return f
+}
+
 func codeOf(problem error) Code {
 	switch {
 	case errors.Is(problem, model.ErrDuplicate), errors.Is(problem, model.ErrLinkInUse):

@@ -51,7 +51,7 @@ func (n *networks) terminating(name string) finding.List {
 		return nil
 	}
 	f := finding.Finding{
-		Code: finding.NetworkTerminating, Object: networkRef(name), Severity: finding.Problem,
+		Code: finding.NetworkTerminating, Object: networkRef(name), Severity: finding.Workload,
 		Cause: "it was deleted, so it accepts no new workloads and disappears with its last member, even if it is applied again",
 	}
 	endpoints := n.users.endpoints.ByIndex(name)

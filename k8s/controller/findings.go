@@ -82,7 +82,7 @@ func (t *term) watchFindings(namespace string) finding.List {
 // them.
 func findingsOf(problems []model.Problem) (list finding.List) {
 	for _, p := range problems {
-		list = append(list, finding.Of(p))
+		list = append(list, finding.InCluster(p))
 	}
 	return list
 }

@@ -202,7 +202,7 @@ func (c poolCount) finding() (f finding.Finding, full bool) {
 	for _, u := range c.usage {
 		if err := u.Full(); err != nil {
 			return finding.Finding{
-				Code: finding.PoolFull, Object: networkRef(u.Network), Severity: finding.Problem, Cause: err.Error(), Remedy: ipam.FullRemedy,
+				Code: finding.PoolFull, Object: networkRef(u.Network), Severity: finding.Workload, Cause: err.Error(), Remedy: ipam.FullRemedy,
 			}, true
 		}
 	}

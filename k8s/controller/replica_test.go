@@ -70,15 +70,16 @@ func TestEachFaultIsOneFindingUntilItIsFixed(t *testing.T) {
 		}
 		for _, c := range []struct {
 			code       finding.Code
+			severity   finding.Severity
 			plant, fix func()
 		}{
-			{finding.PoolFull, func() { server.Put(taken) }, func() { server.Delete(taken) }},
-			{finding.NoLocator, func() { node("typo") }, func() { node("2001:db8::/64") }},
-			{finding.PrefixOverlapsCluster, func() { node("", "10.0.0.0/16") }, func() { node("") }},
-			{finding.NoController, func() { link.Set(apisim.Faults{Cut: true}) }, func() { link.Set(apisim.Faults{}) }},
+			{finding.PoolFull, finding.Workload, func() { server.Put(taken) }, func() { server.Delete(taken) }},
+			{finding.NoLocator, finding.Problem, func() { node("typo") }, func() { node("2001:db8::/64") }},
+			{finding.PrefixOverlapsCluster, finding.Workload, func() { node("", "10.0.0.0/16") }, func() { node("") }},
+			{finding.NoController, finding.Problem, func() { link.Set(apisim.Faults{Cut: true}) }, func() { link.Set(apisim.Faults{}) }},
 		} {
-			if list := after(c.plant); len(list) != 1 || list[0].Code != c.code {
-				t.Errorf("want only %s, got %v", c.code, list)
+			if list := after(c.plant); len(list) != 1 || list[0].Code != c.code || list[0].Severity != c.severity {
+				t.Errorf("want only %s with the severity %s, got %#v", c.code, c.severity, list)
 			}
 			if cut := c.code == finding.NoController; r.Active() == cut || r.Findings().Ready() == cut {
 				t.Errorf("%s: active is %t, with the findings %v", c.code, r.Active(), r.Findings())

@@ -105,7 +105,8 @@ func newKnownNamespaces(list []*corev1.Namespace) *knownNamespaces {
 	return k
 }
 
-// check returns a finding about the first setting of a Network that matches nothing. A problem precedes a note.
+// check returns a finding about the first setting of a Network that matches nothing. A note comes last.
+// No such finding is a problem, because a tenant can cause it by deleting its namespace.
 func (k *knownNamespaces) check(n *v1alpha1.Network) finding.List {
 	var all finding.List
 	report := func(severity finding.Severity, cause, remedy string) {
@@ -113,7 +114,7 @@ func (k *knownNamespaces) check(n *v1alpha1.Network) finding.List {
 	}
 	checkNames := func(field string, names []string) {
 		if missing := k.missing(names); len(missing) > 0 {
-			report(finding.Problem, fmt.Sprintf("%s names %s, but there is no such namespace", field, finding.Names(missing, namespacesShown)),
+			report(finding.Workload, fmt.Sprintf("%s names %s, but there is no such namespace", field, finding.Names(missing, namespacesShown)),
 				"correct the name, remove it, or create the namespace")
 		}
 	}
@@ -143,9 +144,9 @@ func (k *knownNamespaces) check(n *v1alpha1.Network) finding.List {
 		}
 	}
 	if stray := strayExclusions(&n.Spec); len(stray) > 0 {
-		report(finding.Problem, fmt.Sprintf("spec.allocation.exclude has %s, which is outside spec.prefixes and so excludes nothing", stray[0]), "correct or remove it")
+		report(finding.Workload, fmt.Sprintf("spec.allocation.exclude has %s, which is outside spec.prefixes and so excludes nothing", stray[0]), "correct or remove it")
 	}
-	all = slices.Concat(all.Only(finding.Problem), all.Only(finding.Note))
+	all = slices.Concat(all.Only(finding.Workload), all.Only(finding.Note))
 	return all[:min(len(all), 1)]
 }
 

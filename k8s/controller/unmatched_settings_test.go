@@ -24,10 +24,10 @@ func TestSettingsThatMatchNothingAreReported(t *testing.T) {
 	rule := func(list, peer string) string {
 		return fmt.Sprintf("isolation: {%s: [{from: [{sameNamespace: true}], to: [{%s}]}]}", list, peer)
 	}
-	const typo = `problem .* names "shpo",`
+	const typo = `workload .* names "shpo",`
 	for spec, want := range map[string]string{
 		`grants: [{namespaces: [shop, "*"]}]`:                        "",
-		`grants: [{namespaces: [shop]}, {namespaces: [shop, shpo]}]`: `problem spec.grants\[1].namespaces names "shpo",`,
+		`grants: [{namespaces: [shop]}, {namespaces: [shop, shpo]}]`: `workload spec.grants\[1].namespaces names "shpo",`,
 
 		named("NotIn", "shop"): "",
 		named("NotIn", "shpo"): typo,
@@ -44,7 +44,7 @@ func TestSettingsThatMatchNothingAreReported(t *testing.T) {
 		rule("deny", "namespaceSelector: {matchLabels: {taem: a}}"):                           "note .* matches no namespace",
 
 		"prefixes: [10.0.0.0/24], allocation: {exclude: [10.0.0.1/32, 10.0.0.0/16]}": "",
-		"prefixes: [10.0.0.0/24], allocation: {exclude: [10.0.1.1/32]}":              "problem .* 10.0.1.1/32",
+		"prefixes: [10.0.0.0/24], allocation: {exclude: [10.0.1.1/32]}":              "workload .* 10.0.1.1/32",
 	} {
 		var n v1alpha1.Network
 		if err := sigsyaml.UnmarshalStrict([]byte("{"+spec+"}"), &n.Spec); err != nil {

@@ -60,8 +60,14 @@ func wantEndpointCondition(c *kubelab.Cluster, name, want string) {
 // wantProblemWith waits until a node reports a problem that contains text.
 func wantProblemWith(c *kubelab.Cluster, n *lab.Node, text string) {
 	c.T.Helper()
+	wantFindingWith(c, n, finding.Problem, text)
+}
+
+// wantFindingWith waits until a node reports a finding of the given severity that contains text.
+func wantFindingWith(c *kubelab.Cluster, n *lab.Node, severity finding.Severity, text string) {
+	c.T.Helper()
 	_, err := n.WaitStatus(testkit.Context(c.T), func(s status.Status) error {
-		if !slices.ContainsFunc(s.Findings.Only(finding.Problem).Strings(), func(p string) bool { return strings.Contains(p, text) }) {
+		if !slices.ContainsFunc(s.Findings.Only(severity).Strings(), func(p string) bool { return strings.Contains(p, text) }) {
 			return fmt.Errorf("no %q in %q", text, s.Findings)
 		}
 		return nil
@@ -124,7 +130,7 @@ func TestOnlySelectedNamespacesJoin(t *testing.T) {
 	c.Server.JSONPatch(t, crd, `[{"op": "add", "path": "`+required+`", "value": ["namespaceSelector"]}]`)
 	wantNetworkCondition(c, "red", "Ready=False InvalidSelector")
 	restartAgent(c, c.N1, 1)
-	wantProblemWith(c, c.N1, "Network red: spec.namespaceSelector")
+	wantFindingWith(c, c.N1, finding.Workload, "Network red: spec.namespaceSelector")
 	c.Reaches(a, b)
 	refused("late", "Network red has a missing or invalid namespaceSelector")
 }

@@ -201,8 +201,9 @@ func (m *monitoredLab) checkDeadNode() {
 func (m *monitoredLab) checkProblems() {
 	m.Server.Patch(m.T, redPath, `{"spec": {"allocation": {"ranges": ["10.0.0.10/31"]}}}`)
 	m.want("PicotAddressPoolLow", readings{"IPv4 red": 0})
-	m.want("PicotHasProblems", readings{"PoolFull": 1})
-	m.Server.Patch(m.T, redPath, `{"spec": {"external": {"device": "missing"}}}`)
+	m.Server.Patch(m.T, redPath, `{"spec": {"external": {"device": "missing", "nodeSelector": {"matchLabels": {"lan": "none"}}}}}`)
+	m.want("PicotHasProblems", readings{"NothingMatches": 1}) // and not PoolFull
+	m.Server.Patch(m.T, redPath, `{"spec": {"external": {"nodeSelector": null}}}`)
 	m.want("PicotTrafficLost", readings{"ExternalPortUnusable": 2})
 }
 

@@ -52,7 +52,8 @@ func TestInvalidEditsEndNoTraffic(t *testing.T) {
 		func() { restartAgent(c, c.N1, 2) },
 	} {
 		change()
-		for _, object := range []string{"Network red: spec.gateway", "NetworkEndpoint default/a: spec.hostname", "SRv6Node node2: spec.via"} {
+		wantFindingWith(c, c.N1, finding.Workload, "Network red: spec.gateway")
+		for _, object := range []string{"NetworkEndpoint default/a: spec.hostname", "SRv6Node node2: spec.via"} {
 			wantProblemWith(c, c.N1, object)
 		}
 		c.Reaches(pods[0], pods[2])
@@ -85,7 +86,7 @@ func TestNetworkInUseIsProtected(t *testing.T) {
 			wantError(t, x.spec, err, x.refusal)
 		}
 	}
-	wantProblemWith(c, c.N2, "10.0.0.12 is used by a workload, which keeps it (NetworkEndpoint default/c")
+	wantFindingWith(c, c.N2, finding.Workload, "10.0.0.12 is used by a workload, which keeps it (NetworkEndpoint default/c")
 	c.Reaches(pods[0], pods[2])
 
 	// An endpoint that is not allowed to join a Network does not block the deletion of that Network.
@@ -128,7 +129,7 @@ func TestOverlapWithTheClusterIsReported(t *testing.T) {
 		"services": "the service range 10.96.0.0/16", "pods": "the pod range 10.244.1.0/24 of Node node1", "nodes": "the address 192.0.2.2 of Node node2",
 	} {
 		wantNetworkCondition(c, name, "Overlap=True ClusterAddresses")
-		wantProblemWith(c, c.N1, text)
+		wantFindingWith(c, c.N1, finding.Workload, text)
 		c.Eventually("an Event of Network "+name, func() error {
 			list, err := c.API.Core().Events("").List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + name})
 			if err == nil && (len(list.Items) == 0 || !strings.Contains(list.Items[0].Message, text)) {

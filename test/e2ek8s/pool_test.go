@@ -20,9 +20,9 @@ import (
 	"picot.dev/picot/test/lab/kubelab"
 )
 
-// When endpoints have used up an address pool, picot shows this in the Network's status, as a problem and in a metric,
+// When endpoints have used up an address pool, picot shows this in the Network's status, as a finding and in a metric,
 // until an address is free again. A learned address does not count as allocated.
-func TestFullPoolIsAProblem(t *testing.T) {
+func TestFullPoolIsReported(t *testing.T) {
 	t.Parallel()
 	l := newLearnLab(t, patient...)
 	want := func(allocated, free int64) {
@@ -37,7 +37,7 @@ func TestFullPoolIsAProblem(t *testing.T) {
 			}
 			state, err := active.Read(t.Context(), l.API, "picot-system")
 			testkit.Must(t, err)
-			problems := strings.Join(state.Findings.WithCode(finding.PoolFull).Strings(), "\n")
+			findings := strings.Join(state.Findings.WithCode(finding.PoolFull).Strings(), "\n")
 			var reported []float64
 			for _, node := range l.Controllers() {
 				metrics, err := kubelab.MetricsAt(node, lab.ControllerMetrics)
@@ -46,8 +46,8 @@ func TestFullPoolIsAProblem(t *testing.T) {
 					reported = append(reported, v)
 				}
 			}
-			if strings.Contains(problems, "Network red: no free address, because all 2 IPv4 addresses are taken") != (free == 0) {
-				return fmt.Errorf("problems %q", problems)
+			if strings.Contains(findings, "Network red: no free address, because all 2 IPv4 addresses are taken") != (free == 0) {
+				return fmt.Errorf("findings %q", findings)
 			}
 			if !slices.Equal(reported, []float64{float64(free)}) {
 				return fmt.Errorf("the replicas' metrics have %v free addresses, want them from one replica", reported)

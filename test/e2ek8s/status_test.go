@@ -3,9 +3,13 @@
 package e2ek8s
 
 import (
+	"fmt"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/apitest"
@@ -48,4 +52,29 @@ spec: {serviceAccountName: watcher, containers: [{name: names, image: none}]}`)
 	c.Eventually("the silent agent", func() error {
 		return shows("watcher", `node2 +unknown.*\[AgentNotAnswering\].*error: the output names`)
 	})
+}
+
+func TestMistakesOfATenantDoNotFailStatus(t *testing.T) {
+	t.Parallel()
+	c := kubelab.NewOn(t, lab.Options{Transport: model.UDP}, apitest.Options{}, "--lease-interval=1s")
+	shows := c.StatusOfUsers()
+	fourReadyPods(c)
+	want := func(network string, code finding.Code) {
+		t.Helper()
+		c.Eventually("a note about "+string(code), func() error {
+			return shows("watcher", `notes about.*Network `+network+`: [^\n]*\[`+string(code)+`\].*error: <nil>`)
+		})
+		testkit.Until(t, "the Event "+string(code), func() bool {
+			var events corev1.EventList
+			c.Read("/api/v1/events?fieldSelector=involvedObject.name="+network+",reason="+string(code), &events)
+			return len(events.Items) > 0
+		})
+	}
+	c.Server.Apply(t, fmt.Sprintf(networkObject, "blue", "namespaceSelector: {}, prefixes: [10.96.4.0/24]"))
+	c.Server.Patch(t, redPath, `{"spec": {"allocation": {"ranges": ["10.0.0.10/31"]}}}`)
+	want("blue", finding.PrefixOverlapsCluster)
+	want("red", finding.PoolFull)
+	wantProtected(c, "red")
+	testkit.Must(t, deleteNetwork(c, "red"))
+	want("red", finding.NetworkTerminating)
 }

@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -119,8 +120,12 @@ func (m *Manager) missingDevice(name string) finding.Finding {
 
 // Missing returns the finding for an endpoint whose device does not exist. Any goroutine may call it.
 func Missing(key model.EndpointKey, name string) finding.Finding {
+	severity := finding.Problem
+	if cniapi.IsDeviceName(name) {
+		severity = finding.Workload // a pod with NET_ADMIN can delete its veth pair
+	}
 	return finding.Finding{
-		Code: finding.PortDeviceMissing, Object: tables.PortRef(key), Severity: finding.Problem,
+		Code: finding.PortDeviceMissing, Object: tables.PortRef(key), Severity: severity,
 		Cause:  "device " + name + " does not exist",
 		Remedy: "create it, or name another device in spec.interface",
 	}

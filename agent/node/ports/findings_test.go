@@ -134,3 +134,11 @@ func TestADeletedDeviceIsNoWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestLostDeviceOfAPodIsNoProblemOfTheCluster(t *testing.T) {
+	for device, want := range map[string]finding.Severity{"picot0123456789": finding.Workload, "tap0": finding.Problem} {
+		if got := Missing(model.EndpointKey{}, device).Severity; got != want {
+			t.Errorf("%s: severity %s, want %s", device, got, want)
+		}
+	}
+}
