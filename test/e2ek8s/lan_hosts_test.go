@@ -86,8 +86,8 @@ func (l *lanLab) answerMisleadsOnlyTheAsker() {
 func (l *lanLab) answerHidesNoRouter(first int) {
 	strictName, isolatedName := fmt.Sprint("strict", first), fmt.Sprint("isolated", first)
 	l.grant(strictName, `"portSecurity": "MACAndIP"`)
-	peer := fmt.Sprintf(`{"podSelector": {"matchLabels": {"app": %q}}}`, isolatedName)
-	l.Server.Patch(l.T, lanPath, `{"spec": {"isolation": {"deny": [{"from": [`+peer+`], "to": [{"podSelector": {}}]}]}}}`)
+	peer := fmt.Sprintf(`{"sameNamespace": true, "podSelector": {"matchLabels": {"app": %q}}}`, isolatedName)
+	l.Server.Patch(l.T, lanPath, `{"spec": {"isolation": {"deny": [{"from": [`+peer+`], "to": [{"sameNamespace": true}]}]}}}`)
 	defer l.Server.Patch(l.T, lanPath, `{"spec": {"isolation": null}}`)
 	router := l.host(fmt.Sprint("router", first), first)
 	isolated, _ := l.pod(l.N1, isolatedName, lanAddress(first+1))
