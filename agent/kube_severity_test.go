@@ -49,7 +49,7 @@ func TestMistakesOfATenantAreNoProblemsOfTheCluster(t *testing.T) {
 		"its address was taken":              {"NetworkEndpoint", "", model.ErrDuplicate, running, finding.Problem},
 		"an endpoint was written by hand":    {kind: "NetworkEndpoint", is: model.ErrUnknown, want: finding.Problem},
 		"a policy is invalid":                {kind: model.KindPolicy, is: model.ErrInvalid, want: finding.Workload},
-		"a Network is invalid":               {kind: "Network", is: model.ErrInvalid, want: finding.Workload},
+		"a Network is invalid":               {kind: "Network", is: model.ErrInvalid, want: finding.Problem},
 		"a Network has the nodes' addresses": {kind: "Network", is: model.ErrOverlap, want: finding.Workload},
 		"two Networks have one ID":           {kind: "Network", is: model.ErrDuplicate, want: finding.Problem},
 		"an SRv6Node is invalid":             {kind: "SRv6Node", is: model.ErrInvalid, want: finding.Problem},

@@ -160,7 +160,7 @@ func (f *facts) countObjects(r *report, all *collected) {
 			check(&r.Networks, object, nil, finding.Problem, len(f.controller.AtLeast(finding.Problem)) > 0)
 			continue
 		}
-		// A tenant can delete its Network, or make it invalid. A conflict between Networks has a finding of its own.
+		// A tenant can delete its Network. An invalid Network and a conflict have findings of their own.
 		check(&r.Networks, object, x.Status.Conditions, finding.Workload, false)
 	}
 	for _, x := range f.endpoints {

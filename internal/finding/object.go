@@ -20,11 +20,12 @@ func Of(p model.Problem) Finding {
 }
 
 // InCluster is like [Of], for an object in the API server. Tenants write policies, and may write their own Networks.
-// A mistake there harms only the object's workloads, unless it is a conflict between two Networks.
+// A mistake there harms only the object's workloads. An invalid Network stays a problem, and so does a conflict between
+// two Networks: a node that reboots would serve none of the members.
 func InCluster(p model.Problem) Finding {
 	f := Of(p)
-	betweenNetworks := f.Code == ObjectConflict && p.Holder.Kind != "NetworkEndpoint"
-	if p.Object.Kind == model.KindPolicy || (p.Object.Kind == "Network" && !betweenNetworks) {
+	unusable := f.Code == ObjectInvalid || (f.Code == ObjectConflict && p.Holder.Kind != "NetworkEndpoint")
+	if p.Object.Kind == model.KindPolicy || (p.Object.Kind == "Network" && !unusable) {
 		f.Severity = Workload
 	}
 	return f

@@ -75,10 +75,10 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 		})
 	}
 	_, err := c.N2.WaitStatus(testkit.Context(t), func(s status.Status) error {
-		all := strings.Join(s.Findings.AtLeast(finding.Workload).Strings(), "\n")
+		all := strings.Join(s.Findings.Only(finding.Problem).Strings(), "\n")
 		for _, want := range []string{"Network hostbits", "Network big", "FDBEntry red.nonsense", "Neighbor red.mapped"} {
 			if !strings.Contains(all, want) {
-				return fmt.Errorf("no finding mentions %s: %q", want, all)
+				return fmt.Errorf("no problem mentions %s: %q", want, all)
 			}
 		}
 		return nil

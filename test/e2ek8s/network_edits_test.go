@@ -52,8 +52,7 @@ func TestInvalidEditsEndNoTraffic(t *testing.T) {
 		func() { restartAgent(c, c.N1, 2) },
 	} {
 		change()
-		wantFindingWith(c, c.N1, finding.Workload, "Network red: spec.gateway")
-		for _, object := range []string{"NetworkEndpoint default/a: spec.hostname", "SRv6Node node2: spec.via"} {
+		for _, object := range []string{"Network red: spec.gateway", "NetworkEndpoint default/a: spec.hostname", "SRv6Node node2: spec.via"} {
 			wantProblemWith(c, c.N1, object)
 		}
 		c.Reaches(pods[0], pods[2])
