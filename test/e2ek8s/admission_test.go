@@ -130,7 +130,7 @@ func TestOnlySelectedNamespacesJoin(t *testing.T) {
 	c.Server.JSONPatch(t, crd, `[{"op": "add", "path": "`+required+`", "value": ["namespaceSelector"]}]`)
 	wantNetworkCondition(c, "red", "Ready=False InvalidSelector")
 	restartAgent(c, c.N1, 1)
-	wantProblemWith(c, c.N1, "Network red: spec.namespaceSelector")
+	wantFindingWith(c, c.N1, finding.Workload, "Network red: spec.namespaceSelector")
 	c.Reaches(a, b)
 	refused("late", "Network red has a missing or invalid namespaceSelector")
 }
