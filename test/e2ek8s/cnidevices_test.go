@@ -264,6 +264,23 @@ func TestCNIExistingDevice(t *testing.T) {
 	testkit.Must(t, r.Configured(list, a))
 	testkit.Must(t, r.Del(list, a))
 	runIP(r, "link show vf0", "link show rep0")
+
+	// picot does not change the function's MAC. It refuses a request for another one, and its remedy works.
+	const mac = "02:00:00:00:0f:01"
+	a.Conf.Args = append(a.Conf.Args, [2]string{"MAC", mac})
+	_, err = r.Add(list, a)
+	wantCode(t, "a request for another MAC", err, types.ErrInvalidNetworkConfig, "put the plugin tuning between")
+	testkit.Must(t, r.Del(list, a))
+	list, err = libcni.NetworkConfFromBytes(fmt.Appendf(nil, `{"cniVersion": "1.1.0", "name": "sriov", "plugins": [{"type": "host-device", "device": "vf0"},
+		{"type": "tuning", "dataDir": %q}, {"type": "picot", "network": "red", "device": "rep0"}]}`, t.TempDir()))
+	testkit.Must(t, err)
+	_, err = r.Add(list, a)
+	testkit.Must(t, err)
+	if link := a.IP(t, "link show net1"); !strings.Contains(link, mac) {
+		t.Errorf("the function lacks the MAC %s: %s", mac, link)
+	}
+	reached(a)
+	testkit.Must(t, r.Del(list, a))
 	c.DetachAll([]*kubelab.Member{peer})
 	wantNothing(c)
 }

@@ -219,3 +219,20 @@ func TestCNIArgumentsForOtherPluginsPassUntouched(t *testing.T) {
 		}
 	}
 }
+
+// Multus lists several addresses in one argument, which host-local cannot parse. So here "bridge" is no control.
+func TestCNIRequestForTwoAddressesReachesHostLocal(t *testing.T) {
+	t.Parallel()
+	c := kubelab.New(t)
+	c.AddRed()
+	c.StartAgents(0)
+	peer, _ := attachPeer(c)
+	x := multusRequest{
+		fields:    `"ipam": {"type": "host-local", "ranges": [[{"subnet": "10.0.0.0/24"}], [{"subnet": "fd00:10::/64"}]]}`,
+		selection: `"ips": ["10.0.0.77/24", "fd00:10::77/64"]`,
+		addresses: "10.0.0.77 fd00:10::77",
+	}
+	m := x.pod(c.Runtime(c.N1), "a", `"type": "picot", "network": "red"`)
+	x.wantHonoured(m, peer)
+	testkit.Must(t, m.Del(m.List, m.Sandbox))
+}
