@@ -72,13 +72,13 @@ func TestPortWhoseDeviceTheNodeBeginsToUse(t *testing.T) {
 	})
 }
 
-// When an endpoint is deleted, the agent restores the device's original settings. An agent that starts later also
-// restores these settings.
-func TestSettingsAreRestoredWhenThePortGoes(t *testing.T) {
+// When an endpoint is deleted, the agent restores the device's original settings, but leaves it down even if it was up
+// before. An agent that starts later does the same.
+func TestReleasedDeviceGetsItsSettingsBackAndStaysDown(t *testing.T) {
 	for _, later := range []bool{false, true} {
 		inWorld(t, func(w *world) {
-			w.up(101)
 			before := w.devices.State()
+			w.up(101)
 			w.started()
 			if later {
 				w.die()
