@@ -14,7 +14,7 @@ import (
 
 // Cleanup removes the BPF programs, pins, routes, rules, managed neighbour flags, nftables tables, own devices
 // and files that this node's agent left in the current network namespace. It sets workload devices down first,
-// so that no frame reaches the host, and then restores their original settings.
+// so that no frame reaches the host, and then restores their other settings. They stay down.
 //
 // Cleanup calls report for each item that it removes; with dryRun it removes nothing. It continues after
 // errors. It refuses to run while any agent is running in the network namespace.

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strings"
 	"testing"
 
+	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/testkit"
@@ -101,9 +103,9 @@ func TestEndpointTakesNoDeviceOfTheNode(t *testing.T) {
 	s.reachAll()
 }
 
-// A port's device gets its original settings back when the port is removed. This applies whether the same agent, a
-// restarted agent or "picot cleanup" removes the port.
-func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
+// A port's device gets its original settings back when the port is removed, but stays down. This applies whether the
+// same agent, a restarted agent or "picot cleanup" removes the port.
+func TestPortGoesAndItsDeviceIsAsBeforeButDown(t *testing.T) {
 	t.Parallel()
 	restart := func(s *site) {
 		s.must(s.n1.Kill())
@@ -138,10 +140,16 @@ func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, defaults)
-			var devices []string
+			isUp := func(device string) bool {
+				return strings.Contains(s.ip(s.n1.Netns(), "link show dev "+device+" up"), device)
+			}
+			var devices, wereUp []string
 			for _, d := range mayBePorts {
 				s.plug(d.device, d.make)
 				devices = append(devices, d.device)
+				if isUp(d.device) {
+					wereUp = append(wereUp, d.device)
+				}
 			}
 			var before string
 			testkit.Eventually(t, "the kernel has made all addresses", func() error {
@@ -170,6 +178,21 @@ func TestPortGoesAndItsDeviceIsAsBefore(t *testing.T) {
 				}
 			}
 			end(s)
+			testkit.Eventually(t, "picot has released all devices", func() error {
+				left := ports.OriginalsIn(s.n1.RunDir()).Names()
+				if slices.ContainsFunc(devices, func(d string) bool { return slices.Contains(left, d) }) {
+					return fmt.Errorf("it still has %q", left)
+				}
+				return nil
+			})
+			for _, d := range devices {
+				if isUp(d) {
+					t.Errorf("a released device is up: %s", d)
+				}
+			}
+			for _, d := range wereUp {
+				s.ip(s.n1.Netns(), "link set "+d+" up")
+			}
 			testnet.SameNodeState(t, name, s.n1.Netns(), before, devices...)
 		})
 	}

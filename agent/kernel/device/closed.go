@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"net"
+	"slices"
 	"strconv"
 
 	"github.com/vishvananda/netlink"
@@ -229,13 +230,31 @@ func (k Netlink) Release(ifindex int) error {
 
 // setDownUnlessUsed sets a workload's device down, unless the node itself has started to use it.
 func (k Netlink) setDownUnlessUsed(l netlink.Link) error {
-	if err := k.CheckWorkload(l.Attrs().Index); errors.Is(err, ErrWorkload) {
+	if l.Attrs().RawFlags&unix.IFF_UP == 0 || k.usedByNode(l) {
 		return nil
 	}
 	if err := netlink.LinkSetDown(l); err != nil {
 		return fmt.Errorf("set it down: %w", err)
 	}
 	return nil
+}
+
+// usedByNode reports whether the node is known to use a workload's device. After an error it returns false, so that
+// the workload cannot reach the node.
+func (k Netlink) usedByNode(l netlink.Link) bool {
+	link := linkmon.FromNetlink(l)
+	if IsOwnVeth(link) {
+		return false
+	}
+	if errors.Is(k.CheckWorkload(link.Index), ErrWorkload) {
+		return true
+	}
+	if bridge, err := closedBridgeOf(l); err == nil && bridge == nil && hasMaster(l) {
+		return true
+	}
+	link.Master = 0 // checked above, because an interrupted list may lack picot's bridge
+	all, err := Links()
+	return err == nil && CheckStack(link, slices.Values(all)) != nil
 }
 
 // unlessGone returns an [xdp.ErrNoDevice] if a device no longer exists, and err otherwise. The device of a pod that

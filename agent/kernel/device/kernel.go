@@ -20,7 +20,7 @@ type Kernel interface {
 	// the device.
 	CheckWorkload(ifindex int) error
 	// Settings reads the device settings that the agent changes when it makes a device a workload port.
-	// Restore writes saved settings back, but never sets a device down.
+	// Restore writes saved settings back. It first sets the device down, unless the node itself now uses the device.
 	Settings(ifindex int) (Settings, error)
 	Restore(ifindex int, s Settings) error
 	// Silence prevents the host from sending frames on a workload port: it disables IPv6 and removes

@@ -5,6 +5,8 @@ package ports
 import (
 	"errors"
 	"fmt"
+
+	"picot.dev/picot/agent/kernel/device"
 )
 
 // detachMode selects what happens to the device and the XDP program when a port is detached.
@@ -124,6 +126,11 @@ func (m *Manager) restoreDevice(name string, ifindex int, there bool) error {
 	return OriginalsIn(m.config.RunDir).Restore(m.kernel, name, ifindex)
 }
 
+// nodeUses reports whether the node itself uses a port's device. It may have begun to since the port's last check.
+func (m *Manager) nodeUses(a *port) bool {
+	return a.usedByHost || errors.Is(m.checkDevice(m.links.Get(a.link.Name)), device.ErrWorkload)
+}
+
 // detach removes a port: it sets the device down, removes the port from the tables, closes its sockets, and
 // removes the XDP program last. If a step fails, the caller must retry. The device stays closed to the node
 // until restoreSettings.
@@ -134,7 +141,7 @@ func (m *Manager) detach(a *port, l detachMode) error {
 		l = detachFully
 	}
 	var down, err error
-	if l == detachFully && !a.foreign && !a.usedByHost {
+	if l == detachFully && !a.foreign && !m.nodeUses(a) {
 		down = ignoreNoDevice(m.kernel.Down(a.link.Index))
 	}
 	if err := errors.Join(down, m.closeSockets(a)); err != nil {

@@ -102,7 +102,7 @@ func (b Originals) Forget(name string) error {
 }
 
 // Restore releases a device that is no longer a port, applies its recorded settings, if any, and deletes the
-// record.
+// record. The device stays down.
 func (b Originals) Restore(k device.Kernel, name string, ifindex int) error {
 	s, ok, err := b.load(name, ifindex)
 	if err != nil {
