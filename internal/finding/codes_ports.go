@@ -30,7 +30,8 @@ const (
 	PortNoCarrier Code = "PortNoCarrier"
 	// PortsAvoidXDP is a note: pods get the driver af_packet, because Calico's Felix has xdpEnabled on.
 	PortsAvoidXDP Code = "PortsAvoidXDP"
-	// PortMTUUnsupported means that a port's MTU is larger than the running kernel supports with AF_XDP.
+	// PortMTUUnsupported means that a port's MTU is larger than the running kernel supports with AF_XDP, or that
+	// a representor refuses the MTU of its Network.
 	PortMTUUnsupported Code = "PortMTUUnsupported"
 	// MemoryLimitReached means that the agent refuses further ports, because its memory limit leaves no room for
 	// them. Open ports keep working. The agent is unready only if a running workload has lost its port.

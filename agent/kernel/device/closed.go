@@ -95,7 +95,10 @@ func writeMemberSettings(ifindex int) error {
 	return err
 }
 
-func isRepresentor(l netlink.Link) bool { return l.Type() == "device" }
+// IsRepresentor reports whether a device that has passed [Kernel.CheckWorkload] is a representor.
+func IsRepresentor(l linkmon.Link) bool { return l.Type == "device" }
+
+func isRepresentor(l netlink.Link) bool { return IsRepresentor(linkmon.FromNetlink(l)) }
 
 // closedBridgeOf returns picot's bridge of which a device is a member, or nil.
 func closedBridgeOf(l netlink.Link) (netlink.Link, error) {

@@ -39,6 +39,8 @@ type Kernel interface {
 	// Up and Down set the device administratively up and down.
 	Up(ifindex int) error
 	Down(ifindex int) error
+	// SetMTU sets the MTU of a device.
+	SetMTU(ifindex, mtu int) error
 	// CheckUplink returns an error with a remedy if a device cannot be an uplink.
 	CheckUplink(ifindex int) error
 	// UplinkQueues returns how many receive and transmit queues a device uses now. If sysfs is not readable, it

@@ -102,6 +102,18 @@ func (Netlink) Down(ifindex int) error {
 	return nil
 }
 
+// SetMTU implements Kernel.
+func (Netlink) SetMTU(ifindex, mtu int) error {
+	l, err := find(ifindex)
+	if err != nil {
+		return err
+	}
+	if err := netlink.LinkSetMTU(l, mtu); err != nil {
+		return fmt.Errorf("set the MTU %d: %w", mtu, err)
+	}
+	return nil
+}
+
 // CheckUplink implements Kernel.
 func (Netlink) CheckUplink(ifindex int) error {
 	l, err := find(ifindex)

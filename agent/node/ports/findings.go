@@ -205,9 +205,15 @@ func (m *Manager) outage(name string, a *port) (f finding.Finding, ok bool) {
 		f.Code = finding.PortDown
 		f.Cause = "port " + name + " is set down"
 		f.Remedy = "ip link set dev " + name + " up"
+	case a.refusal.err != nil:
+		f.Code = finding.PortMTUUnsupported
+		f.Cause, f.Remedy = a.refusedMTU()
 	case limit == fastpath.ChunkMTU && a.mtu > limit:
 		f.Code = finding.PortMTUUnsupported
 		f.Remedy = "lower the MTU at both ends, or boot Linux 6.6 or later"
+		if device.IsRepresentor(a.link) {
+			f.Remedy = "lower the Network's spec.mtu, or boot Linux 6.6 or later"
+		}
 		f.Cause = fmt.Sprintf("port %s has the MTU %d, and this kernel drops packets of more than %d bytes", name, a.mtu, limit)
 	case !a.needsUp && l.Index == a.link.Index && l.Admin && !l.Up:
 		f.Code = finding.PortNoCarrier

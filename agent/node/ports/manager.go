@@ -5,7 +5,7 @@
 // It promises that a workload never reaches the node's network stack: a port's device is down, or closed by
 // [device.Kernel.CloseToNode]. If it cannot close a port, it makes the agent exit. Its work has three steps in each pass:
 //
-//	Apply    detaches, attaches and repairs ports (sync.go, port.go, driver.go, felix.go, repair.go, conntrack.go)
+//	Apply    detaches, attaches and repairs ports (sync.go, port.go, driver.go, felix.go, mtu.go, repair.go, conntrack.go)
 //	BringUp  sets new devices up, once the workers have tables with their ports
 //	Sweep    removes the pins and settings that no endpoint needs any more (stalepins.go, original_settings.go)
 //

@@ -81,6 +81,7 @@ func (m *Manager) ensure(e model.Endpoint, l linkmon.Link) error {
 			return err
 		}
 	}
+	l.MTU = m.followMTU(a, e, l)
 	entry := a.entry
 	entry.ClampMSS = m.behindBridge(a, e)
 	a.needsCheck = false
@@ -146,8 +147,9 @@ func samePort(a, b table.Port) bool {
 }
 
 // attach turns a device into a port, in an order that never lets the workload reach the host. First it
-// attaches the XDP program with an empty socket map, before any other change, because the device may belong
-// to another program. Then it closes the device, opens the sockets and adds them to the map. BringUp sets the device up later.
+// attaches the XDP program with an empty socket map, before any other change but a representor's MTU, because
+// the device may belong to another program. Then it closes the device, opens the sockets and adds them to the map.
+// BringUp sets the device up later.
 func (m *Manager) attach(a *port, e model.Endpoint, l linkmon.Link) error {
 	began := time.Now()
 	fresh, err := OriginalsIn(m.config.RunDir).save(m.kernel, l.Name, l.Index)
@@ -160,6 +162,7 @@ func (m *Manager) attach(a *port, e model.Endpoint, l linkmon.Link) error {
 	}
 	if !a.hasDriver() {
 		a.wasOpen = d.Up && d.Closed
+		m.followMTU(a, e, l) // now, because the MTU decides whether a card accepts native XDP
 		if err := m.chooseDriver(a, e, l, d.Queues); err != nil {
 			if fresh && errors.Is(err, xdp.ErrForeignProgram) {
 				// Another program owns the device's XDP hook, and picot has not changed the device. Delete

@@ -48,6 +48,8 @@ type port struct {
 	earlierDrops uint64
 	// mtu is the MTU of the workload's interface, which may be lower than that of the device.
 	mtu int
+	// refusal is set while the port's representor refuses the MTU of its Network.
+	refusal mtuRefusal
 	// peerKnown is true while entry.ClampMSS reflects the current state of the veth's other end.
 	peerKnown  bool
 	needsUp    bool      // true if the agent must still set the device administratively up

@@ -93,7 +93,7 @@ func (l limit) check(n *model.Network, members []ports.Port) (f finding.Finding,
 
 	f.Remedy = fmt.Sprintf("raise the MTU of the underlay to %d, on the nodes and between them", max(n.MTU, largest)+l.overhead)
 	if l.fits(n.MTU) {
-		f.Remedy = fmt.Sprintf("recreate those pods with the Network's spec.mtu of %d (on a tap or representor, set it with ip link), or %s", n.MTU, f.Remedy)
+		f.Remedy = fmt.Sprintf("recreate those pods with the Network's spec.mtu of %d (on a tap, set it with ip link), or %s", n.MTU, f.Remedy)
 	} else if l.fits(n.MinMTU()) {
 		f.Remedy = fmt.Sprintf("set spec.mtu to %d and recreate the Network's pods, or %s", l.maxPacket(), f.Remedy)
 	} else {
