@@ -182,7 +182,7 @@ func recordsEach(workers, snaplen int) int {
 func (c *Capture) makeRecords(e *Engine) {
 	each := recordsEach(len(e.workers), c.options.Snaplen)
 	data := make([]byte, each*len(e.workers)*c.options.Snaplen)
-	for i := 0; i < len(data); i += 4096 {
+	for i := 0; i < len(data); i += smallestPage {
 		data[i] = 1
 	}
 	c.records = make([]Captured, each*len(e.workers))

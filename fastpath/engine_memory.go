@@ -5,6 +5,7 @@ package fastpath
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"slices"
 
 	"picot.dev/picot/fastpath/pool"
@@ -25,8 +26,6 @@ type MemoryLimit func(need, frames int) error
 
 // These are upper estimates in bytes, for comparisons with the MemoryLimit.
 const (
-	// portMemory is the cost of a port without its shard: its program, its maps and the agent's own structures.
-	portMemory = 256 << 10
 	// processReserve stays free for the program's code and for the growth of its heap between two collections.
 	processReserve = 12 << 20
 	// workerReserve stays free for each worker's buffers, fragments and UDP shard, which get their pages under traffic.
@@ -34,6 +33,17 @@ const (
 	// handoffEntry and returnEntry are the sizes of an entry in the two rings between a pair of workers.
 	handoffEntry, returnEntry = 48, 8
 )
+
+// smallestPage is the smallest page size of Linux. A step of this size reaches every page of any size.
+const smallestPage = 4096
+
+// portMemoryWith returns an upper estimate of the bytes that a port costs without its shard: its program, its maps, its
+// rings and the agent's own structures.
+func portMemoryWith(pageSize int) int {
+	// The kernel rounds each of these up to whole pages: four rings, the program and its machine code, and two maps.
+	const roundedUp = 8
+	return 256<<10 + roundedUp*(pageSize-smallestPage)
+}
 
 // memoryReserve returns the number of bytes that must stay free, so that traffic cannot exhaust the memory.
 func (c *Config) memoryReserve() int {
@@ -90,6 +100,7 @@ func (e *Engine) place(again bool) (Place, error) {
 	}
 	best, reserve := choices[0], e.config.memoryReserve()
 	used := slices.DeleteFunc(choices, func(s *pool.Shard) bool { return load[s.Index] == 0 })
+	portMemory := portMemoryWith(os.Getpagesize())
 	need := portMemory
 	if load[best.Index] == 0 {
 		// A new shard must leave room for all the ports that can still join it or another shard in use.

@@ -47,6 +47,15 @@ func TestShardsAreWholePagesOfEverySize(t *testing.T) {
 	}
 }
 
+// With pages of 64 KiB, the four rings of a socket alone take 256 KiB.
+func TestEstimateForAPortGrowsWithThePageSize(t *testing.T) {
+	for pageSize, want := range map[int]int{4096: 256 << 10, 65536: 736 << 10} {
+		if got := portMemoryWith(pageSize); got != want {
+			t.Errorf("with pages of %d bytes a port counts as %d bytes, want %d", pageSize, got, want)
+		}
+	}
+}
+
 // The memory reserve must cover the workers' buffers and rings, and the buffers of the UDP transport. The kernel
 // allocates these pages only under traffic, long after the memory limit was checked.
 func TestReserveCoversTheMemoryOfTheWorkers(t *testing.T) {

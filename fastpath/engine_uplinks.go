@@ -4,6 +4,7 @@ package fastpath
 
 import (
 	"fmt"
+	"os"
 
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/xsk"
@@ -52,7 +53,7 @@ func (e *Engine) UplinkRegion(uplink, queue int) xsk.Region {
 func (e *Engine) CheckUplinkMemory(uplink, queues int) error {
 	need := 0
 	for q := len(e.UplinkSockets(uplink)); q < queues; q++ {
-		need += portMemory
+		need += portMemoryWith(os.Getpagesize())
 		if q < e.config.shardsOfUplink() && !e.mem.HasPages(e.UplinkRegion(uplink, q)) {
 			need += e.UplinkRegion(uplink, q).Len()
 		}

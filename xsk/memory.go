@@ -118,7 +118,7 @@ func setUpMemory(fd, size int, o MemoryOptions, huge bool) (*Memory, error) {
 		return nil, err
 	}
 	m.huge = huge
-	m.numaErr = m.place(o.NUMANodes)
+	m.numaErr = m.place(o.NUMANodes, os.Getpagesize())
 	if huge {
 		// Allocate the huge pages now, so that a failure is an ordinary error. Although the pages are
 		// reserved, a cgroup limit could otherwise kill the process with SIGBUS at the first access.
@@ -132,17 +132,21 @@ func setUpMemory(fd, size int, o MemoryOptions, huge bool) (*Memory, error) {
 
 // place sets the preferred NUMA node of each shard of the memory. A page that spans two shards gets the NUMA
 // node of the second shard.
-func (m *Memory) place(nodes []int) error {
-	page := os.Getpagesize()
-	if m.huge {
-		page = hugePage
-	}
+func (m *Memory) place(nodes []int, pageSize int) error {
 	for shard, node := range nodes[:min(len(nodes), m.shards)] {
-		if err := preferNode(m.mapping[int(m.ShardBase(shard))&^(page-1):], node); err != nil {
+		if err := preferNode(m.mapping[m.firstPage(shard, pageSize):], node); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// firstPage returns the offset of the page in which a shard begins. pageSize is the size of a normal page.
+func (m *Memory) firstPage(shard, pageSize int) int {
+	if m.huge {
+		pageSize = hugePage
+	}
+	return int(m.ShardBase(shard)) &^ (pageSize - 1)
 }
 
 func mapMemory(fd, size int, o MemoryOptions) (*Memory, error) {

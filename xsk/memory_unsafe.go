@@ -4,7 +4,6 @@ package xsk
 
 import (
 	"fmt"
-	"os"
 	"sync/atomic"
 	"unsafe"
 
@@ -30,8 +29,8 @@ func preferNode(mapping []byte, node int) error {
 }
 
 // touch makes a write access to every page of a mapping. It atomically ORs 0, so the contents stay unchanged.
-func touch(mapping []byte) {
-	for i, page := 0, os.Getpagesize(); i < len(mapping); i += page {
+func touch(mapping []byte, pageSize int) {
+	for i := 0; i < len(mapping); i += pageSize {
 		atomic.OrUint32((*uint32)(unsafe.Pointer(&mapping[i])), 0)
 	}
 }

@@ -4,6 +4,7 @@ package xsk
 
 import (
 	"fmt"
+	"os"
 
 	"golang.org/x/sys/unix"
 )
@@ -30,7 +31,7 @@ func (m *Memory) Populate() error {
 // Touch allocates and accesses every page of the region r, so that the first frame in a page is not delayed. It
 // changes no data, so it is safe while frames are in use. [Memory.Populate] alone is not sufficient on some
 // virtual machines, where the first access to a populated page still takes about 20 µs.
-func (m *Memory) Touch(r Region) { touch(m.data[r.base:][:r.size]) }
+func (m *Memory) Touch(r Region) { touch(m.data[r.base:][:r.size], os.Getpagesize()) }
 
 // TouchAllocated is Touch for the pages that another process has already allocated. It allocates no others.
 func (m *Memory) TouchAllocated() {
@@ -40,7 +41,7 @@ func (m *Memory) TouchAllocated() {
 			pages := m.data[at:min(at+populateAtOnce, end)]
 			// An error is ignored, because this call only saves the page faults of the next one.
 			_ = unix.Madvise(pages, unix.MADV_POPULATE_WRITE)
-			touch(pages)
+			touch(pages, os.Getpagesize())
 			at += len(pages)
 		}
 	}

@@ -94,9 +94,7 @@ func openStatePage(h *fastpath.Offer, fds [pageFDs]int) (*statePage, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("state page: %w", err), closeFDs(fds[:]))
 	}
-	for i := 0; i < n; i += unix.Getpagesize() {
-		data[i] = 0
-	}
+	clear(data)
 	return &statePage{fds: fds, data: data}, nil
 }
 
