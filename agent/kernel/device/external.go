@@ -171,9 +171,9 @@ func (Netlink) NodeUse(ifindex int, own []netip.Addr) (use Use, err error) {
 	for _, a := range addrs {
 		ip, _ := netip.AddrFromSlice(a.IP)
 		ip = ip.Unmap()
-		switch length, _ := a.Mask.Size(); {
+		switch {
 		case isLinkLocal(a):
-		case ip.Is6() && length == 64 && a.Flags&unix.IFA_F_PERMANENT == 0 && !slices.Contains(own, ip):
+		case isSLAAC(a) && !slices.Contains(own, ip):
 			use.SLAAC = ip
 		default:
 			use.Configured = "address " + a.IPNet.String()

@@ -93,13 +93,18 @@ func (Netlink) CheckWorkload(ifindex int) error {
 	if err != nil {
 		return err
 	}
+	// The host behind a representor that is up could otherwise keep its way to the node open, by a Router Advertisement.
+	ignoresRouters := isRepresentor(l)
 	for _, a := range addrs {
-		if !isLinkLocal(a) {
+		if !isLinkLocal(a) && (!ignoresRouters || !isSLAAC(a)) {
 			return RefuseWorkload("the node uses its address %s", a.IPNet)
 		}
 	}
 	to, err := findRoute(ifindex, addrs, func(r route) bool {
 		dst := r.dst.Addr()
+		if ignoresRouters && dst.Is6() && (r.Protocol == unix.RTPROT_RA || r.Protocol == unix.RTPROT_KERNEL) {
+			return false
+		}
 		return !r.followsZeroconf() && (r.Protocol != unix.RTPROT_KERNEL || (!dst.IsLinkLocalUnicast() && !dst.IsMulticast()))
 	})
 	if to.IsValid() {
@@ -164,6 +169,12 @@ func physicalPort(ifindex int) (string, error) {
 func isLinkLocal(a netlink.Addr) bool {
 	ip, ok := netip.AddrFromSlice(a.IP)
 	return (ok && ip.Unmap().IsLinkLocalUnicast() && a.Scope == unix.RT_SCOPE_LINK) || isZeroconf(a)
+}
+
+// isSLAAC reports whether an address looks like one that the kernel makes from a Router Advertisement (RFC 4862).
+func isSLAAC(a netlink.Addr) bool {
+	length, bits := a.Mask.Size()
+	return bits == 128 && length == 64 && a.Flags&unix.IFA_F_PERMANENT == 0
 }
 
 // isZeroconf reports whether an address is one that dhcpcd, avahi-autoipd, networkd or NetworkManager gives to a
