@@ -50,6 +50,7 @@ func TestHelmRefusesOnlyAnInstallationThatCiliumWouldDisable(t *testing.T) {
 			{"Cilium's defaults", ciliumConfig("kube-system", defaults), install, true},
 			{"helm template", "", "helm template picot deploy/chart", false},
 			{"only the gateway", "", install + "--set agent.enabled=false,gateway.enabled=true", false},
+			{"no CNI plugin", "", install + "--set cni.enabled=false", false},
 			{"no right to read the ConfigMap", limited, install + "--kube-as-user limited --set cni.confDir=/etc/cni/net.d", false},
 			{"Cilium has another directory", ciliumAgent("/run/multus/cni/net.d"), install + "--set cni.multus=true", false},
 			{"Cilium has the directory of Multus", ciliumAgent("/etc/cni/net.d/"), install + "--set cni.multus=true", true},

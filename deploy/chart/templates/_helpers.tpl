@@ -14,6 +14,14 @@ imagePullPolicy: {{ . }}
 - {key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate]}
 {{- end }}
 
+{{- /*
+Lets a pod start on a node that is not ready. A node without a pod network never gets ready. So without the CNI plugin
+the pod also stays there, or Kubernetes would evict it every five minutes. A dead node has another taint.
+*/}}
+{{- define "picot.notReadyToleration" -}}
+{key: node.kubernetes.io/not-ready, operator: Exists{{ if .Values.cni.enabled }}, effect: NoSchedule{{ end }}}
+{{- end }}
+
 {{- /* A rollingUpdate that replaces "pods" pods at once, with or without "surge". */}}
 {{- define "picot.rollingUpdate" -}}
 {{- if .surge -}}

@@ -4,7 +4,7 @@ would only time out. An upgrade is never refused, because it may be an urgent fi
 
 Helm fails if it may not read an object. cni.confDir therefore skips the check.
 */}}
-{{- if and .Release.IsInstall .Values.agent.enabled (not .Values.cni.confDir) }}
+{{- if and .Release.IsInstall .Values.agent.enabled .Values.cni.enabled (not .Values.cni.confDir) }}
 {{- range $namespace := list "kube-system" "cilium" "cilium-system" }}
 {{- if lookup "v1" "Namespace" "" $namespace }}
   {{- $config := lookup "v1" "ConfigMap" $namespace "cilium-config" | dig "data" dict }}

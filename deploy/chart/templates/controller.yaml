@@ -27,7 +27,7 @@ spec:
       # Unlike an agent, a replica must leave a node that is drained or dead, so it does not tolerate every taint.
       tolerations:
       - {key: picot.dev/agent-not-ready, operator: Exists}
-      - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoSchedule}
+      - {{ include "picot.notReadyToleration" . }}
       - {key: node.kubernetes.io/network-unavailable, operator: Exists}
       - {key: node-role.kubernetes.io/control-plane, operator: Exists}
       - {key: node-role.kubernetes.io/master, operator: Exists}
@@ -68,7 +68,7 @@ spec:
         - --node-name=$(NODE_NAME)
         - --in-cluster
         - --config=/etc/picot/agent.yaml
-        {{- if not .Values.controller.replacePods }}
+        {{- if not (and .Values.controller.replacePods .Values.cni.enabled) }}
         - --replace-pods=false
         {{- end }}
         {{- if or .Values.metrics.enabled .Values.metrics.podMonitor }}

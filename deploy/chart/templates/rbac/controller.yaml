@@ -34,7 +34,7 @@ rules:
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch]
-{{- if .Values.controller.replacePods }}
+{{- if and .Values.controller.replacePods .Values.cni.enabled }}
 # It replaces pods that lack an interface. The policies picot-evictions and picot-evicted-pods
 # limit this right to them. A Job's backoffLimit shows whether it survives an eviction.
 - apiGroups: [""]

@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package packages
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const templateWithoutCNI = " template deploy/chart -a picot.dev/uninstall.yaml --set cni.enabled=false"
+
+// Nodes without a CNI configuration lack its directories, start only pods in their own network, and are never ready.
+func TestChartWithoutCNINeedsNoPodNetwork(t *testing.T) {
+	const staysWhileNotReady = `key: node.kubernetes.io/not-ready,?\s+operator: Exists[}\n]`
+	withEachHelm(t, func(t *testing.T, helm string) {
+		manifest := run(t, "", helm+templateWithoutCNI+" --set dedicated.enabled=true,tolerations[0].key=dpu")
+		// The five kinds of pods are two agents, the controller, and two of the cleanup.
+		for pattern, want := range map[string]int{
+			`(?m)^kind: (DaemonSet|Deployment|Job)$`:                5,
+			"hostNetwork: true":                                     5,
+			staysWhileNotReady:                                      5,
+			"- --cni=false":                                         2,
+			"install-cni|/cni/|containerd|name: cni-":               0,
+			`name: picot-cni\n|pods/(status|eviction)]\s+verbs`:     0,
+			"not-ready, operator: Exists, effect: NoSchedule":       0,
+			"unreachable, operator: Exists, effect: NoExecute, tol": 2,
+		} {
+			if got := regexp.MustCompile(pattern).FindAllString(manifest, -1); len(got) != want {
+				t.Errorf("%q matches %q, want %d matches", pattern, got, want)
+			}
+		}
+	})
+}
+
+func TestChartRefusesValuesThatContradictCNIEnabled(t *testing.T) {
+	for _, value := range []string{
+		"cni.multus=true", "cni.binDir=/bin", "cni.confDir=/net.d", "names.enabled=true", "settings.remove-startup-taint=true",
+		"settings.cni=true",
+	} {
+		name, _, _ := strings.Cut(value, "=")
+		out := run(t, "", "! helm"+templateWithoutCNI+","+value+" 2>&1")
+		if !strings.Contains(out, name) || !strings.Contains(out, "cni.enabled") {
+			t.Errorf("%s: want an error that names both values, got\n%s", value, out)
+		}
+	}
+	// The platform's own directories and its Multus are no contradiction.
+	run(t, "", "helm"+templateWithoutCNI+",platform=openshift")
+}
