@@ -58,6 +58,23 @@ func TestStatusNamesWhyAPodDoesNotStart(t *testing.T) {
 	}
 }
 
+// A node without a pod network is never Ready, so that state must not hide why its agent is silent.
+func TestStatusBlamesTheNodeOnlyIfItCannotRunAnAgent(t *testing.T) {
+	for message, want := range map[string]finding.Code{
+		"container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady": finding.AgentNotRunning,
+		"[container runtime is down, container runtime network not ready: NetworkReady=false]": finding.NodeNotReady,
+		"Kubelet stopped posting node status.":                                                 finding.NodeNotReady,
+	} {
+		node := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node1"}}
+		node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionFalse, Message: message}}
+		f := facts{nodes: []corev1.Node{node}, agentPods: []corev1.Pod{pod("a", "node1", corev1.PodPending, "ImagePullBackOff")}}
+		a := agentsOf(f.agentPods)[0]
+		if got := f.silentAgent(a, errors.New(a.problem)); got.Code != want {
+			t.Errorf("%s: got %s, want %s", message, got.Code, want)
+		}
+	}
+}
+
 func TestStatusNamesWhyPodsAreNotCreated(t *testing.T) {
 	const refusal = `Error creating: pods "x" is forbidden: violates PodSecurity "baseline:latest"`
 	const want = `cannot create pods: pods .*violates PodSecurity.*enforce=privileged`

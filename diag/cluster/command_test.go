@@ -88,6 +88,7 @@ func TestFlagsReachTheNodes(t *testing.T) {
 		"show --nodes node2 ports --sort rx -o wide":     "show ports --sort=rx --output=wide",
 		"doctor -q --transport native --uplink eth1,en*": "doctor --quiet=true --transport=native --uplink=eth1,en* --output=table",
 		"doctor --cpus 1,2 --workers auto -o yaml":       "doctor --cpus=1,2 --workers=auto --output=json",
+		"observe -A -n shop":                             "observe --output=json",
 		"pcap web --dropped --duration 1m -w -":          "pcap --heartbeats --port default/web.net1 --dropped=true --duration=1m0s",
 	} {
 		t.Run(line, func(t *testing.T) {

@@ -44,9 +44,12 @@ func (f *facts) silentAgent(a agent, err error) finding.Finding {
 	return x
 }
 
+// notReady reports whether the state of a Node explains a silent agent. A missing pod network does not, because the
+// agent uses the node's network.
 func notReady(n *corev1.Node) bool {
 	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue
+		lacksOnlyCNI := strings.HasPrefix(c.Message, "container runtime network not ready")
+		return c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue && !lacksOnlyCNI
 	})
 }
 

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,12 +13,15 @@ import (
 )
 
 // agentPod returns the pod of an agent, whose image the test pods run too. As a side effect it records whether
-// Multus attaches pods to networks in this cluster.
+// Multus attaches pods to networks in this cluster. It returns an error if picot attaches no pods.
 func (t *connectivity) agentPod(ctx context.Context) (*corev1.Pod, error) {
 	a := t.agents[0]
 	p, err := t.core.Pods(a.namespace).Get(ctx, a.pod, metav1.GetOptions{})
 	if err != nil {
 		return nil, err
+	}
+	if slices.Contains(p.Spec.Containers[0].Args, "--cni=false") {
+		return nil, errors.New("this command starts pods, but picot was installed with cni.enabled=false: use kubectl picot status and trace instead")
 	}
 	for _, c := range p.Spec.InitContainers {
 		t.multus = t.multus || slices.Contains(c.Args, "--chain=false")

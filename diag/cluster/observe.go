@@ -25,6 +25,7 @@ import (
 func observeCommand(o *options) *cobra.Command {
 	var flags observe.Options
 	var workload string
+	var allNamespaces bool
 	cmd := &cobra.Command{
 		Use:   "observe",
 		Short: "Print the recent drops of all nodes, or follow their flows with their verdicts",
@@ -44,7 +45,9 @@ Otherwise the exit status is then 1.`,
   kubectl picot observe -n shop -l app=web --last 20 -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			flags.Namespace = o.overrides.Context.Namespace
+			if !allNamespaces {
+				flags.Namespace = o.overrides.Context.Namespace
+			}
 			if err := flags.Complete(cmd.Flags()); err != nil {
 				return err
 			}
@@ -74,7 +77,8 @@ Otherwise the exit status is then 1.`,
 		},
 	}
 	flags.AddFlags(cmd.Flags())
-	cmd.Flags().StringVar(&workload, "pod", "", "only flows from or to this pod, VM, Service or other workload, as `[NAMESPACE/][KIND/]NAME`")
+	cmd.Flags().StringVar(&workload, "pod", "", "only flows from or to this pod, VM, Service, NetworkEndpoint or other workload, as `[NAMESPACE/][KIND/]NAME`")
+	cmd.Flags().BoolVarP(&allNamespaces, "all-namespaces", "A", false, "show all namespaces, as without --namespace")
 	return cmd
 }
 

@@ -69,8 +69,8 @@ func parseObserved(text, namespace string) (workload, error) {
 	return w, err
 }
 
-// isSingle reports whether the workload is a pod or a VM, whose name the flows have.
-func (w *workload) isSingle() bool { return w.kind.name == "Pod" || w.isVM() }
+// isSingle reports whether the workload is a pod, a VM or an endpoint, whose name the flows have.
+func (w *workload) isSingle() bool { return w.kind.name == "Pod" || w.isVM() || w.kind.isEndpoint() }
 
 // addSelector narrows a filter to the pods that a workload selects. object is the workload's JSON.
 func addSelector(f *status.Filter, w *workload, object []byte) error {

@@ -24,6 +24,8 @@ func TestObserveTakesTheNamesThatTraceTakes(t *testing.T) {
 		"stopped":             "^--exact=true --namespace=default --pod=stopped$",
 		"vm/guest":            "^--exact=true --namespace=default --pod=guest$",
 		"vm/shop/guest":       "^--exact=true --namespace=shop --pod=guest$",
+		"host1":               "^--exact=true --namespace=default --pod=host1$",
+		"nep/deleted":         "^--exact=true --namespace=default --pod=deleted$",
 		"shop/web":            "^--namespace=shop --pod=web$",
 		"web-":                "^--namespace=default --pod=web-$",
 		"deployment/wbe":      "did you mean deploy/web",

@@ -24,8 +24,8 @@ func pcapCommand(o *options) *cobra.Command {
 		Use:   "pcap POD",
 		Short: "Capture a pod's frames with their verdicts, as pcapng",
 		Long: `Capture the frames of a pod from the agent of its node, as pcapng, each with its verdict as a
-comment. POD can also be written as for trace, such as vm/guest. A frame must match all given
-filters. docs/reference/drop-reasons.md lists the values of --reason.`,
+comment. POD can also be written as for trace, such as vm/guest or the name of a NetworkEndpoint.
+A frame must match all given filters. docs/reference/drop-reasons.md lists the values of --reason.`,
 		Example: `  kubectl picot pcap web-0 | wireshark -k -i -
   kubectl picot pcap web-0 --dropped --count 100 -w drops.pcapng`,
 		Args: pcapArguments,
@@ -73,7 +73,7 @@ func (c *cluster) endpointToCapture(cmd *cobra.Command, pod, network string) (v1
 		return v1alpha1.NetworkEndpoint{}, err
 	}
 	e, err := w.endpointIn(network)
-	if err == nil && w.kind.name != "Pod" {
+	if err == nil && w.kind.name != "Pod" && !w.kind.isEndpoint() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "capturing", w.describe(&e))
 	}
 	return e, err

@@ -31,9 +31,10 @@ then on the receiver's. The result also uses the path of the reply, the agents' 
 frames that were really dropped. Nothing is sent.
 
 FROM and TO are written [NAMESPACE/][KIND/]NAME. The kinds are pod, service, vm, vmi, deployment,
-statefulset, daemonset, replicaset and job, in kubectl's spellings. A name without a kind is looked
-up in this order. TO can also be an IP address or a Service's DNS name. The trace prefers ready
-pods, and prints which it chose. For a Service it uses the first port, unless you give one.`,
+statefulset, daemonset, replicaset, job and networkendpoint, in kubectl's spellings. A name without
+a kind is looked up in this order. TO can also be an IP address or a Service's DNS name. The trace
+prefers ready pods, and prints which it chose. For a Service it uses the first port, unless you
+give one.`,
 		Example: `  kubectl picot trace web-0 db-0
   kubectl picot trace deployment/web svc/db
   kubectl picot trace vm/guest fd00:10::b --network red --dport 443`,

@@ -35,7 +35,7 @@ type traceEndpoints struct {
 // has no protocol or port, chooseEndpoints sets those of the Service in the request.
 func (c *cluster) chooseEndpoints(ctx context.Context, source, target, network string, r *trace.Request) (*traceEndpoints, error) {
 	if looksLikeAddress(source) {
-		return nil, fmt.Errorf("the sender %s is an address: name its pod, which kubectl get nep -A lists", source)
+		return nil, fmt.Errorf("the sender %s is an address: name its pod or endpoint, which kubectl get nep -A lists", source)
 	}
 	sender, err := c.findWorkload(ctx, source)
 	if err != nil {
@@ -150,8 +150,8 @@ func pair(sender, receiver *workload, network, src string) (from, to *v1alpha1.N
 			address = receiver.addressOf(&r, src)
 			switch {
 			case s.Spec.Network != r.Spec.Network:
-			case s.Namespace == r.Namespace && podOf(&s) == podOf(&r):
-				err = fmt.Errorf("both ends are pod %s/%s: name another sender or receiver", s.Namespace, podOf(&s))
+			case holderOf(&s) == holderOf(&r):
+				err = fmt.Errorf("both ends are %s: name another sender or receiver", holderOf(&s))
 			case address == "":
 				err = fmt.Errorf("%s has no suitable address in network %q: give an address instead of its name", receiver, r.Spec.Network)
 			default:
@@ -160,6 +160,14 @@ func pair(sender, receiver *workload, network, src string) (from, to *v1alpha1.N
 		}
 	}
 	return nil, nil, "", err
+}
+
+// holderOf names the pod of an endpoint, or the endpoint itself if it has no pod.
+func holderOf(e *v1alpha1.NetworkEndpoint) string {
+	if pod := podOf(e); pod != "" {
+		return "pod " + e.Namespace + "/" + pod
+	}
+	return ownerOf(e)
 }
 
 // addressOf returns the first address of an endpoint that has the family of src and of the Service, or "".
@@ -183,7 +191,7 @@ func (w *workload) addressOf(e *v1alpha1.NetworkEndpoint, src string) string {
 // describe names the pod of an endpoint, and the object through which it was found.
 func (w *workload) describe(e *v1alpha1.NetworkEndpoint) string {
 	switch {
-	case w.kind.name == "Pod":
+	case w.kind.name == "Pod" || w.kind.isEndpoint():
 		return ownerOf(e)
 	case len(w.pods) == 1:
 		return fmt.Sprintf("%s (the pod of %s %s)", ownerOf(e), w.kind.name, w.name)

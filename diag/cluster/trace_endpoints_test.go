@@ -37,6 +37,12 @@ const workloads = `
 ---
 {apiVersion: v1, kind: Service, metadata: {name: broken, annotations: {picot.dev/network: red}}, spec: {clusterIP: None}}
 ---
+{apiVersion: picot.dev/v1alpha1, kind: NetworkEndpoint, metadata: {name: host1},
+  spec: {network: red, nodeName: node1, interface: pf0vf0, mac: "02:00:00:00:00:51", addresses: [10.0.0.51]}}
+---
+{apiVersion: picot.dev/v1alpha1, kind: NetworkEndpoint, metadata: {name: host2},
+  spec: {network: red, nodeName: node2, interface: pf0vf0, mac: "02:00:00:00:00:52", addresses: [10.0.0.52]}}
+---
 {apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: viewer}, subjects: [{kind: User, name: viewer}],
   roleRef: {kind: ClusterRole, name: "system:aggregate-to-view"}}
 ---
@@ -130,6 +136,9 @@ func TestTraceFindsAPodForEachKindOfName(t *testing.T) {
 		{from: "web-a", to: "vmi/guest", want: `^web-a.net1 10.0.0.30 .*to: pod default/launcher-b`},
 		{from: "web-a", to: "imported", want: `^web-a.net1 10.0.0.40 `},
 		{from: "guest", to: "255.255.255.255", want: `^launcher-b.net1 255.255.255.255 `},
+		{from: "host1", to: "host2", want: `^host1 10.0.0.52 from: NetworkEndpoint default/host1 to: NetworkEndpoint default/host2 at 10.0.0.52$`},
+		{from: "nep/host1", to: "db-0", want: `^host1 10.0.0.20 `},
+		{from: "web-a.net1", to: "default/networkendpoints.picot.dev/host2", want: `^web-a.net1 10.0.0.52 `},
 
 		{from: "deploy/wbe", to: "db", want: `^namespace default has no Deployment "wbe": did you mean deploy/web\?$`},
 		{from: "web", to: "nothing", want: `^namespace default has no pod, [^:]* "nothing": check the name and --namespace$`},
@@ -143,6 +152,8 @@ func TestTraceFindsAPodForEachKindOfName(t *testing.T) {
 		{from: "web", to: "broken", want: `^Service default/broken: .*selects no pods: set the annotation`},
 		{from: "web", to: "db", network: "rde", want: `^Service default/db is not in network "rde": choose from "red" with --network$`},
 		{from: "db-0", to: "db-0", want: `^both ends are pod default/db-0`},
+		{from: "host1", to: "host1", want: `^both ends are NetworkEndpoint default/host1`},
+		{from: "hots1", to: "host2", want: `did you mean nep/host1`},
 		{from: "10.0.0.10", to: "db", want: `^the sender 10.0.0.10 is an address`},
 	} {
 		var got strings.Builder

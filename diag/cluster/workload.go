@@ -23,10 +23,10 @@ import (
 	"picot.dev/picot/k8s/controller/names"
 )
 
-// This file finds the pods that an argument such as deployment/web stands for. It reads only objects that
+// This file finds the endpoints that an argument such as deployment/web stands for. It reads only objects that
 // Kubernetes' role "view" may read.
 
-// workloadKind is a kind of object that has pods. short is kubectl's abbreviation.
+// workloadKind is a kind of object that stands for endpoints. short is kubectl's abbreviation.
 type workloadKind struct{ name, group, short string }
 
 // workloadKinds returns the kinds in the order in which a name without a kind is looked up.
@@ -41,10 +41,11 @@ func workloadKinds() []workloadKind {
 		{"DaemonSet", "apps", "ds"},
 		{"ReplicaSet", "apps", "rs"},
 		{"Job", "batch", "job"},
+		{v1alpha1.KindNetworkEndpoint, "picot.dev", "nep"},
 	}
 }
 
-const kindsHint = "use pod, deployment, statefulset, daemonset, replicaset, job, service, vm or vmi"
+const kindsHint = "use pod, deployment, statefulset, daemonset, replicaset, job, service, vm, vmi or nep"
 
 // kindNamed returns the kind for one of kubectl's spellings, such as "deploy" or "Deployments.apps".
 func kindNamed(text string) (workloadKind, bool) {
@@ -52,17 +53,17 @@ func kindNamed(text string) (workloadKind, bool) {
 	for _, k := range workloadKinds() {
 		long := strings.ToLower(k.name)
 		spellings := []string{long, long + "s", k.short}
-		if k.group == "kubevirt.io" {
+		if k.group == "kubevirt.io" || k.isEndpoint() {
 			spellings = append(spellings, k.short+"s")
 		}
-		if slices.Contains(spellings, word) && slices.Contains([]string{"", k.group, "v1." + k.group}, group) {
+		if slices.Contains(spellings, word) && slices.Contains([]string{"", k.group, k.version() + "." + k.group}, group) {
 			return k, true
 		}
 	}
 	return workloadKind{}, false
 }
 
-// workload is a pod, or an object that stands for pods.
+// workload is a pod, an object that stands for pods, or a NetworkEndpoint.
 type workload struct {
 	kind            workloadKind // the zero value while the kind is unknown
 	namespace, name string
@@ -120,6 +121,9 @@ func (c *cluster) findWorkload(ctx context.Context, text string) (*workload, err
 	if w == nil {
 		return nil, c.noSuchWorkload(ctx, &asked)
 	}
+	if w.kind.isEndpoint() {
+		return w, w.setEndpoint(object)
+	}
 	if err := c.findPods(ctx, w, object); err != nil {
 		return nil, err
 	}
@@ -175,7 +179,7 @@ func (k workloadKind) path(namespace string) string {
 	if k.group == "" {
 		root = "/api"
 	}
-	return root + "/v1/namespaces/" + namespace + "/" + strings.ToLower(k.name) + "s"
+	return root + "/" + k.version() + "/namespaces/" + namespace + "/" + strings.ToLower(k.name) + "s"
 }
 
 // readWorkload returns the JSON of the workload's object.
@@ -214,7 +218,7 @@ func (c *cluster) noSuchWorkload(ctx context.Context, w *workload) error {
 	if len(similar) > 0 {
 		remedy = "did you mean " + strings.Join(similar, " or ") + "?"
 	}
-	return fmt.Errorf("namespace %s has no %s %q: %s", w.namespace, cmp.Or(w.kind.name, "pod, Service, VM or other workload"), w.name, remedy)
+	return fmt.Errorf("namespace %s has no %s %q: %s", w.namespace, cmp.Or(w.kind.name, "pod, Service, VM, NetworkEndpoint or other workload"), w.name, remedy)
 }
 
 // findPods sets the pods of a workload, the working ones first. object is the workload's JSON.
