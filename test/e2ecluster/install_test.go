@@ -159,8 +159,14 @@ func (c *cluster) pingDuring(t *testing.T, pods []pod, f func()) {
 	f()
 	awaitReplies()
 	c.run(t, exec+"'kill $(cat /tmp/pid)'")
+	checkNoPingLost(t, replies())
+}
+
+// checkNoPingLost fails the test if the sequence numbers in these matches of pingReply have a gap.
+func checkNoPingLost(t *testing.T, replies [][]string) {
+	t.Helper()
 	answered, sent := map[int]bool{}, 0
-	for _, reply := range replies() {
+	for _, reply := range replies {
 		number, err := strconv.Atoi(reply[1])
 		testkit.Must(t, err)
 		answered[number] = true

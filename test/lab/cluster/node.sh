@@ -123,7 +123,9 @@ ranges="[{\"subnet\": \"10.244.$number.0/24\"}]" routes='{"dst": "0.0.0.0/0"}'
 if grep -q , "$dir/addresses"; then
 	ranges+=", [{\"subnet\": \"fd00:244:$number::/64\"}]" routes+=', {"dst": "::/0"}'
 fi
-if [ "$like" = kind ]; then
+if [ "$like" = dpu ]; then
+	rm -rf /etc/cni /opt/cni
+elif [ "$like" = kind ]; then
 	# kindnet uses these plugins, and this version.
 	cat >$cni_conf/10-kindnet.conflist <<-JSON
 		{"cniVersion": "0.3.1", "name": "kindnet", "plugins": [{
