@@ -104,7 +104,7 @@ func connectAny(ctx context.Context, o *options) (*cluster, error) {
 	if onlyGateway {
 		return nil, c.noPods(gatewayName)
 	}
-	return nil, c.noPods("picot-agent")
+	return nil, c.noPods(ordinarySet)
 }
 
 // agentsOf returns the agent of each node, sorted by node name. If a node has two agent pods during an
@@ -116,11 +116,7 @@ func agentsOf(pods []corev1.Pod) []agent {
 		if p.Spec.NodeName == "" || (p.DeletionTimestamp != nil && p.Status.Phase == corev1.PodPending) {
 			continue
 		}
-		a := agent{node: p.Spec.NodeName, namespace: p.Namespace, pod: p.Name, problem: notRunning(&p)}
-		if len(p.Spec.Containers) > 0 {
-			image := p.Spec.Containers[0].Image
-			a.image = image[strings.LastIndexByte(image, '/')+1:]
-		}
+		a := agent{node: p.Spec.NodeName, namespace: p.Namespace, pod: p.Name, image: imageOf(&p), problem: notRunning(&p)}
 		rank := 1
 		for _, good := range []bool{a.problem == "", condition(&p, corev1.PodReady).Status == corev1.ConditionTrue, p.DeletionTimestamp == nil} {
 			rank *= 2
@@ -134,6 +130,15 @@ func agentsOf(pods []corev1.Pod) []agent {
 		}
 	}
 	return slices.SortedFunc(maps.Values(best), func(a, b agent) int { return cmp.Compare(a.node, b.node) })
+}
+
+// imageOf returns the last part of the name of a pod's image, such as picot:v1.
+func imageOf(p *corev1.Pod) string {
+	if len(p.Spec.Containers) == 0 {
+		return ""
+	}
+	image := p.Spec.Containers[0].Image
+	return image[strings.LastIndexByte(image, '/')+1:]
 }
 
 // withMissing appends a placeholder for each node that has endpoints, but no pod of the agent. Otherwise a command

@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
@@ -70,15 +71,45 @@ func (f *facts) nodesWithoutAgent() (all finding.List) {
 		}
 		x := finding.Finding{
 			Code: finding.NoAgent, Object: finding.Node(n.Name), Severity: finding.Note,
-			Cause: "the node has no agent", Remedy: "to give it one, check the nodeSelector, affinity, tolerations and events of the DaemonSet picot-agent",
+			Cause: "the node has no agent", Remedy: "to give it one, check the nodeSelector, affinity, tolerations and events of the DaemonSet " + ordinarySet,
 		}
 		if needed[n.Name] {
 			x.Severity = finding.Problem
-			x.Cause = x.Cause + ", and its pods need one"
+			x.Cause += ", and its pods need one"
+		}
+		if f.isDedicated(&n) {
+			x.Remedy = "check the events of its DaemonSet; " + dedicatedRemedy(n.Name)
+		}
+		for _, p := range f.agentPods {
+			if f.leavesNodeWithoutAgent(&p) && client.DaemonPodNode(&p) == n.Name {
+				x.Severity = finding.Problem
+				x.Cause += ": " + notRunning(&p)
+				x.Remedy = dedicatedRemedy(n.Name)
+			}
 		}
 		all = append(all, x)
 	}
 	return all
+}
+
+// agentPodOn returns the pod that runs the agent of a node, or nil.
+func (f *facts) agentPodOn(node string) *corev1.Pod {
+	i := slices.IndexFunc(f.answers, func(a answer) bool { return a.node == node })
+	if i < 0 {
+		return nil
+	}
+	for j := range f.agentPods {
+		if f.agentPods[j].Name == f.answers[i].pod {
+			return &f.agentPods[j]
+		}
+	}
+	return nil
+}
+
+// leavesNodeWithoutAgent reports whether a pod for dedicated cores waits to be scheduled on a node that has no other
+// agent. That is no rollout: Kubernetes has ended the ordinary agent because the node got the label.
+func (f *facts) leavesNodeWithoutAgent(p *corev1.Pod) bool {
+	return hasDedicatedLabel(p) && p.Spec.NodeName == "" && p.DeletionTimestamp == nil && f.agentPodOn(client.DaemonPodNode(p)) == nil
 }
 
 // rollout reports replacement agent pods that are not ready.
@@ -88,18 +119,26 @@ func (f *facts) rollout() (all finding.List) {
 		serving[a.pod] = true
 	}
 	for _, p := range f.agentPods {
-		if serving[p.Name] || p.DeletionTimestamp != nil || condition(&p, corev1.PodReady).Status == corev1.ConditionTrue {
+		ready := condition(&p, corev1.PodReady).Status == corev1.ConditionTrue
+		if serving[p.Name] || p.DeletionTimestamp != nil || ready || (len(f.nodes) > 0 && f.leavesNodeWithoutAgent(&p)) {
 			continue
 		}
 		object := finding.Node(p.Spec.NodeName)
 		if object.Name == "" {
 			object = podRef(&p)
 		}
+		set := daemonSetOf(&p)
+		state := cmp.Or(f.warnings.notRunning(&p), "pod "+p.Name+" is not ready")
 		x := finding.Finding{
 			Code: finding.RolloutWaits, Object: object, Severity: finding.Problem,
-			Cause: "the rollout waits for a new agent: " + cmp.Or(f.warnings.notRunning(&p), "pod "+p.Name+" is not ready"),
+			Cause: "the rollout waits for a new agent: " + state,
 			Remedy: fmt.Sprintf("if this lasts, read %s; then correct the cause, or roll back "+
-				"(helm rollback, or kubectl -n %s rollout undo daemonset/picot-agent)", logCommand(&p), p.Namespace),
+				"(helm rollback, or kubectl -n %s rollout undo daemonset/%s)", logCommand(&p), p.Namespace, set),
+		}
+		// No rollback returns a node to its former DaemonSet.
+		if old := f.agentPodOn(client.DaemonPodNode(&p)); old != nil && daemonSetOf(old) != set {
+			x.Cause = "the node changes to the DaemonSet " + set + ": " + state
+			x.Remedy = "if this lasts, " + startRemedy(x.Cause, &p)
 		}
 		if cniVolume.MatchString(x.Cause) {
 			x.Remedy = startRemedy(x.Cause, &p)
@@ -109,23 +148,33 @@ func (f *facts) rollout() (all finding.List) {
 	return all
 }
 
-// versions reports agents that run different images.
-func (f *facts) versions() finding.List {
+// versions reports each DaemonSet that has an agent with another image than the newest pod has.
+func (f *facts) versions() (all finding.List) {
 	images := map[string][]string{}
 	for _, a := range f.answers {
 		images[a.image] = append(images[a.image], a.node)
 	}
-	if len(images) < 2 {
+	if len(images) < 2 || len(f.agentPods) == 0 {
 		return nil
 	}
 	var parts []string
 	for _, image := range slices.Sorted(maps.Keys(images)) {
 		parts = append(parts, image+" on "+someOf(images[image]))
 	}
-	return finding.List{{
-		Code: finding.VersionsDiffer, Object: model.Ref{Kind: "DaemonSet", Namespace: f.answers[0].namespace, Name: "picot-agent"}, Severity: finding.Note,
-		Cause: "the agents' versions differ (" + strings.Join(parts, "; ") + ")", Remedy: "finish the rollout",
-	}}
+	newest := slices.MaxFunc(f.agentPods, func(a, b corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
+	behind := map[string]bool{}
+	for _, p := range f.agentPods {
+		if imageOf(&p) != imageOf(&newest) {
+			behind[daemonSetOf(&p)] = true
+		}
+	}
+	for _, set := range slices.Sorted(maps.Keys(behind)) {
+		all = append(all, finding.Finding{
+			Code: finding.VersionsDiffer, Object: model.Ref{Kind: "DaemonSet", Namespace: newest.Namespace, Name: set}, Severity: finding.Note,
+			Cause: "the agents' versions differ (" + strings.Join(parts, "; ") + ")", Remedy: "finish the rollout",
+		})
+	}
+	return all
 }
 
 func (f *facts) waitingPods() (all finding.List) {

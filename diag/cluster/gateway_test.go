@@ -63,7 +63,7 @@ func TestStatusWorksWithOnlyTheGateway(t *testing.T) {
 	const binding = `{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: %s},
   roleRef: {kind: ClusterRole, name: %[1]s}, subjects: [{kind: ServiceAccount, name: %[1]s, namespace: default}]}`
 	s.Apply(t, fmt.Sprintf(binding, gatewayName))
-	wantMatch(t, printed("status"), "kubectl -n default describe daemonset picot-gateway")
+	wantMatch(t, printed("status"), "name=picot-gateway .*kubectl -n default describe daemonsets")
 
 	s.Apply(t, `{apiVersion: v1, kind: Pod, metadata: {name: g, labels: {app.kubernetes.io/name: picot-gateway}},
   spec: {nodeName: node1, containers: [{name: gateway, image: i}]}}`)
@@ -76,5 +76,5 @@ func TestStatusWorksWithOnlyTheGateway(t *testing.T) {
 
 	// A ready gateway does not hide that installed agents have no pods.
 	s.Apply(t, fmt.Sprintf(binding, "picot-agent"))
-	wantMatch(t, printed("status"), "describe daemonset picot-agent")
+	wantMatch(t, printed("status"), "name=picot-agent .*describe daemonsets")
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -59,6 +60,7 @@ type facts struct {
 	answers         []answer // each node's status.Summary
 	agentPods       []corev1.Pod
 	gatewayPods     []corev1.Pod
+	daemonSets      []appsv1.DaemonSet // read only if a node has the label for dedicated cores
 	nodes           []corev1.Node
 	pending         []corev1.Pod
 	failures        map[string]string // maps a pod's UID to the error that prevented the creation of its sandbox
@@ -78,7 +80,7 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	}
 	c.warnings = c.readWarnings(ctx)
 	f := &facts{agentPods: c.pods, gatewayPods: c.gateways, warnings: c.warnings}
-	f.notCreated = slices.Concat(c.podsNotCreated(ctx, "picot-agent", c.pods), c.podsNotCreated(ctx, gatewayName, c.gateways))
+	f.notCreated = slices.Concat(c.podsNotCreated(ctx, ordinarySet, c.pods), c.podsNotCreated(ctx, gatewayName, c.gateways))
 	if len(c.agents) == 0 {
 		return f.report(), nil
 	}
@@ -112,6 +114,12 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	f.names, err = c.checkNames(ctx)
 	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, err
+	}
+	if slices.ContainsFunc(nodes.Items, func(n corev1.Node) bool { return hasDedicatedLabel(&n) }) {
+		f.daemonSets, err = c.daemonSets(ctx)
+		if err != nil && !apierrors.IsForbidden(err) {
+			return nil, err
+		}
 	}
 	f.nodes = nodes.Items
 	f.pending = pods.Items

@@ -19,6 +19,7 @@ import (
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/client"
 )
 
 // A pod that cannot start reports nothing itself. This file finds the cause in the Events of Kubernetes.
@@ -94,6 +95,8 @@ func startRemedy(cause string, p *corev1.Pod) string {
 		return "start Open vSwitch on the node, or exclude the node with the chart's value gateway.nodeSelector"
 	case strings.Contains(cause, "ImagePull") || strings.Contains(cause, "pull image") || strings.Contains(cause, "ErrImage"):
 		return "correct the chart's values image and imagePullSecrets"
+	case hasDedicatedLabel(p) && (p.Spec.NodeName == "" || p.Status.Phase == corev1.PodFailed): // the scheduler or the kubelet refuses it
+		return dedicatedRemedy(client.DaemonPodNode(p))
 	}
 	return fmt.Sprintf("remove this cause; kubectl -n %s describe pod %s and %s have details", p.Namespace, p.Name, logCommand(p))
 }
@@ -130,8 +133,10 @@ func (c *cluster) podsNotCreated(ctx context.Context, prefix string, pods []core
 	for _, set := range sets {
 		name := set.Name
 		own := slices.DeleteFunc(slices.Clone(c.warnings), func(e corev1.Event) bool {
-			// A pod that was created after the Event shows that the refusal has ended.
-			return e.InvolvedObject.Name != name || slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.CreationTimestamp.After(lastSeen(&e)) })
+			// A pod that this DaemonSet created after the Event shows that the refusal has ended.
+			return e.InvolvedObject.Name != name || slices.ContainsFunc(pods, func(p corev1.Pod) bool {
+				return hasDedicatedLabel(&p) == (name == dedicatedSet) && p.CreationTimestamp.After(lastSeen(&e))
+			})
 		})
 		cause := own.failedCreate("DaemonSet", prefix)
 		if cause != "" && set.Status.UpdatedNumberScheduled < set.Status.DesiredNumberScheduled {
@@ -144,11 +149,12 @@ func (c *cluster) podsNotCreated(ctx context.Context, prefix string, pods []core
 	return all
 }
 
-// noPods returns the error for a cluster in which no node has a pod of the DaemonSet.
+// noPods returns the error for a cluster in which no node has a pod of the DaemonSets whose names begin with set.
 func (c *cluster) noPods(set string) error {
-	cause := c.warnings.failedCreate("DaemonSet", set)
-	if cause != "" {
-		return fmt.Errorf("the DaemonSet %s cannot create pods: %s: %s", set, cause, createRemedy(cause))
+	for _, e := range c.warnings {
+		if cause := (warnings{e}).failedCreate("DaemonSet", set); cause != "" {
+			return fmt.Errorf("the DaemonSet %s cannot create pods: %s: %s", e.InvolvedObject.Name, cause, createRemedy(cause))
+		}
 	}
 	for _, p := range c.pods {
 		if p.DeletionTimestamp == nil {
@@ -156,7 +162,7 @@ func (c *cluster) noPods(set string) error {
 		}
 	}
 	return fmt.Errorf("no pod with the label app.kubernetes.io/name=%s in namespace %s: install picot, or give its namespace with --agents; "+
-		"if it is installed, kubectl -n %[2]s describe daemonset %[1]s shows why it has no pods", set, c.system)
+		"if it is installed, kubectl -n %[2]s describe daemonsets shows why it has no pods", set, c.system)
 }
 
 // daemonSets lists the DaemonSets in picot's namespace.

@@ -145,7 +145,7 @@ func (s *agentlessPods) findings() (list finding.List) {
 		list = append(list, finding.Finding{
 			Code: finding.PodWithoutAgent, Object: pod, Severity: finding.Workload,
 			Cause:  fmt.Sprintf("it asks for picot's networks, but its node %s has no agent", p.node),
-			Remedy: "give the pod the nodeSelector and affinity of the DaemonSet picot-agent, or let that DaemonSet run on the node",
+			Remedy: "give the pod a nodeSelector for the nodes that have an agent, or give this node one: kubectl picot status names its DaemonSet",
 		})
 	}
 	return list

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/k8s/client"
 )
@@ -20,25 +19,11 @@ const agentSelector = "app.kubernetes.io/name=picot-agent"
 // newAgentPods returns a cache of the agents' pods, indexed by node.
 func newAgentPods(o Options, api *client.Client) *client.Informer[*corev1.Pod] {
 	return client.NewInformer(api.Core().Pods(o.Namespace), client.InformerOptions[*corev1.Pod]{
-		LabelSelector: agentSelector, Index: nodeOf, Log: o.Log,
-		Trim: func(p *corev1.Pod) *corev1.Pod { return &corev1.Pod{Spec: corev1.PodSpec{NodeName: nodeOf(p)}} },
+		LabelSelector: agentSelector, Index: client.DaemonPodNode, Log: o.Log,
+		Trim: func(p *corev1.Pod) *corev1.Pod {
+			return &corev1.Pod{Spec: corev1.PodSpec{NodeName: client.DaemonPodNode(p)}}
+		},
 	})
-}
-
-// nodeOf returns the node of a DaemonSet's pod. Until the pod is scheduled, only its affinity names the node.
-func nodeOf(p *corev1.Pod) string {
-	a := p.Spec.Affinity
-	if p.Spec.NodeName != "" || a == nil || a.NodeAffinity == nil || a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
-		return p.Spec.NodeName
-	}
-	for _, term := range a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
-		for _, field := range term.MatchFields {
-			if field.Key == metav1.ObjectNameField && len(field.Values) == 1 {
-				return field.Values[0]
-			}
-		}
-	}
-	return ""
 }
 
 // absence describes a Node on which no agent runs or is about to run.
