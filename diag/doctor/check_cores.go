@@ -60,8 +60,7 @@ func pollingCheck(a subject, c *Config, f *Facts) Check {
 	case len(f.Reported.WithCode(finding.CPULimitTooLow)) > 0:
 		return a.none(name, "not checked, because the CPU limit is too low")
 	case len(c.CPUs) == 0:
-		return a.note(finding.CPUsShared, "set the kubelet's cpuManagerPolicy to static, give every container of the pod limits that equal its requests, and request one whole CPU more than there are workers; without Kubernetes, give --cpus",
-			"the workers poll, but have no CPUs to themselves")
+		return a.none(name, "not checked, because the workers are not pinned") // the agent's own rules report that
 	case h.WorkerWaiting > maxWaiting:
 		return a.note(finding.CPUsShared, "move other processes and the uplink's interrupts off these CPUs (ps -eLo psr,pcpu,comm; /proc/interrupts)",
 			"other threads use the CPUs %v: a worker has waited for its CPU %.0f %% of the time", c.CPUs, 100*h.WorkerWaiting)

@@ -77,7 +77,7 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 func (c *Config) setPlacement(p cpus.Placement) {
 	c.Workers = p.Workers
 	c.CPUs = p.CPUs
-	c.Throttled = p.Findings
+	c.PlacementFindings = p.Findings
 }
 
 // askRunningAgent asks the agent in this network namespace for its node name and directories, and makes

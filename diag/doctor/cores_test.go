@@ -24,8 +24,11 @@ func TestFaultsOfDedicatedCores(t *testing.T) {
 		code   finding.Code
 		remedy string
 	}{
-		"no fault":        {func(*Config, *Host, *RSS) {}, "", ""},
-		"shared CPUs":     {func(c *Config, _ *Host, _ *RSS) { c.CPUs = nil }, finding.CPUsShared, "cpuManagerPolicy"},
+		"no fault": {func(*Config, *Host, *RSS) {}, "", ""},
+		"shared CPUs, which the agent reports": {func(c *Config, h *Host, _ *RSS) {
+			c.CPUs = nil
+			h.WorkerWaiting = 0.4
+		}, "", ""},
 		"another process": {func(_ *Config, h *Host, _ *RSS) { h.WorkerWaiting = 0.4 }, finding.CPUsShared, "move other processes"},
 		"sleeping workers": {func(c *Config, h *Host, _ *RSS) {
 			c.Polling = false

@@ -34,8 +34,8 @@ type Config struct {
 	HugePages   bool
 	Polling     bool
 	FixedSource bool
-	// Throttled is not empty if a CPU limit is too low for the polling workers. It describes the fault.
-	Throttled finding.List
+	// PlacementFindings reports polling workers that are not pinned, or whose CPU limit is too low.
+	PlacementFindings finding.List
 	// OnNormalPages is true if the running agent has reported that its frames are not on huge pages.
 	OnNormalPages bool
 	// Living describes the agent that is running in this network namespace. It is nil if there is none.

@@ -65,7 +65,7 @@ type previewer struct {
 func (f *Facts) preview(c *Config) {
 	p := previewer{Facts: f, config: c, objects: readManifests(c.Manifests)}
 	p.tryWhole = sync.OnceValue(func() error { return device.Netlink{}.TryWhole(xdp.NewCache()) })
-	f.Reported = slices.Concat(p.objects.findings, c.Throttled)
+	f.Reported = slices.Concat(p.objects.findings, c.PlacementFindings)
 	f.PreviewErr = p.readLinks()
 	if f.PreviewErr != nil {
 		return

@@ -23,6 +23,8 @@ const (
 	CheckpointNotWritten Code = "CheckpointNotWritten"
 	// CPULimitTooLow means that the agent's CPU limit makes the kernel pause its polling workers.
 	CPULimitTooLow Code = "CPULimitTooLow"
+	// WorkersNotPinned is a note: the workers poll, but have no CPUs of their own.
+	WorkersNotPinned Code = "WorkersNotPinned"
 	// WorkersKept means that the agent has kept the old agent's number of workers in an upgrade, although "workers: auto"
 	// now gives another.
 	WorkersKept Code = "WorkersKept"

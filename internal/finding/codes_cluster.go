@@ -11,7 +11,7 @@ const (
 	// AgentNotAnswering means that an agent's pod runs, but the agent does not renew its Lease, which carries its
 	// status.
 	AgentNotAnswering Code = "AgentNotAnswering"
-	// PodsNotCreated means that the API server refuses the pods of the agents' DaemonSet.
+	// PodsNotCreated means that the API server refuses the pods of one of picot's DaemonSets.
 	PodsNotCreated Code = "PodsNotCreated"
 	// ControllerReplicaNotRunning is a note: one replica of the controller is active, but another cannot start.
 	ControllerReplicaNotRunning Code = "ControllerReplicaNotRunning"

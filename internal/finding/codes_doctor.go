@@ -33,7 +33,7 @@ const (
 	HugePagesMissing Code = "HugePagesMissing"
 	// CPUUnavailable means that --cpus names a CPU on which the agent may not run.
 	CPUUnavailable Code = "CPUUnavailable"
-	// CPUsShared is a note: polling workers share their CPUs with other threads.
+	// CPUsShared is a note: other threads use the CPUs to which polling workers are pinned.
 	CPUsShared Code = "CPUsShared"
 	// BPFFSNotMounted is a note: no BPF file system is mounted at --bpffs, so the agent must mount one.
 	BPFFSNotMounted Code = "BPFFSNotMounted"

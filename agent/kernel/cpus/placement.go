@@ -51,7 +51,7 @@ type Placement struct {
 	CPUs    []int `json:"cpus,omitempty"` // the CPU of each worker; nil if the workers are not pinned
 	// Flexible is true if neither a setting nor exclusive CPUs demand this number, so a takeover may keep another.
 	Flexible bool `json:"-"`
-	// Findings reports a CPU limit that is too low for the polling workers.
+	// Findings reports polling workers that are not pinned, or whose CPU limit is too low.
 	Findings finding.List `json:"-"`
 }
 
@@ -91,14 +91,39 @@ func (c Settings) place(root fs.FS, cpuset []int, shared int, request string) Pl
 	if p.Workers > 0 && p.Workers <= len(available) {
 		p.CPUs = available[:p.Workers]
 	}
-	if limit := cpuLimit(root); c.Polling && limit < float64(min(p.Workers+1, len(cpuset))) {
+	limit := cpuLimit(root)
+	switch {
+	case !c.Polling:
+	case limit < float64(min(p.Workers+1, len(cpuset))):
 		p.Findings = finding.List{{
 			Code: finding.CPULimitTooLow, Object: finding.Node(c.Node), Severity: finding.Problem,
 			Cause:  fmt.Sprintf("the agent's CPU limit of %g is too low for polling with --workers %d, so the kernel pauses the workers and frames are lost", limit, p.Workers),
 			Remedy: "raise the CPU limit to one CPU more than there are workers, or turn polling off",
 		}}
+	case len(p.CPUs) == 0:
+		p.Findings = finding.List{{
+			Code: finding.WorkersNotPinned, Object: finding.Node(c.Node), Severity: finding.Note,
+			Cause:  "the workers poll, but are not pinned to CPUs of their own",
+			Remedy: pinRemedy(request, len(available)),
+		}}
 	}
 	return p
+}
+
+// pinRemedy returns the remedy for workers that are not pinned. request is the value of PICOT_CPU_REQUEST, and
+// available counts the exclusive CPUs that workers may use.
+func pinRemedy(request string, available int) string {
+	milliCPUs, err := strconv.Atoi(request)
+	switch {
+	case err != nil: // the agent does not run in the chart's pod
+		return "list one CPU for each worker in --cpus, or turn polling off"
+	case available > 0:
+		return "set workers to auto, or give the pod one exclusive CPU more than there are workers"
+	case milliCPUs < 2000 || milliCPUs%1000 != 0:
+		return "give the pod two or more whole CPUs with the chart's values under dedicated, or turn polling off"
+	}
+	return "set the kubelet's cpuManagerPolicy to static, check that the pod's QoS class is Guaranteed, and then delete the pod " +
+		"(\"Dedicated cores\" in docs/guides/operations.md)"
 }
 
 // sharedWorkers returns the number of workers for a process that shares the given number of CPUs with others.

@@ -7,8 +7,11 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"testing/fstest"
+
+	"picot.dev/picot/internal/finding"
 )
 
 func TestWorkersFollowFromTheCPUsThatThePodOwns(t *testing.T) {
@@ -84,8 +87,35 @@ func TestAutoIsAQuarterOfTheSharedCPUsWithinTheLimits(t *testing.T) {
 		// The cpuset also has the CPUs that isolcpus or taskset withholds from threads that are not pinned.
 		cpuset := make([]int, 128)
 		got := Settings{Workers: Auto, Polling: c.polling}.place(root, cpuset, c.cpus, "500")
-		if got.Workers != c.want || got.CPUs != nil || got.Findings != nil {
-			t.Errorf("%s: got %+v, want %d workers, not pinned and without findings", name, got, c.want)
+		if got.Workers != c.want || got.CPUs != nil || len(got.Findings.AtLeast(finding.Problem)) > 0 {
+			t.Errorf("%s: got %+v, want %d workers, not pinned and without problems", name, got, c.want)
+		}
+	}
+}
+
+func TestPollingWorkersThatAreNotPinnedAreANote(t *testing.T) {
+	polling := Settings{Workers: Auto, Polling: true}
+	for name, c := range map[string]struct {
+		config  Settings
+		request string
+		remedy  string // empty if there must be no finding
+	}{
+		"exclusive CPUs":        {polling, "4000", ""},
+		"listed CPUs":           {Settings{Workers: Auto, Polling: true, CPUs: []int{2}}, "", ""},
+		"sleeping workers":      {Settings{Workers: Auto}, "2000", ""},
+		"no static CPU manager": {polling, "2000", "cpuManagerPolicy"},
+		"a fraction of a CPU":   {polling, "2500", "whole CPUs"},
+		"one CPU":               {polling, "1000", "two or more"},
+		"too many workers":      {Settings{Workers: 4, Polling: true}, "4000", "workers to auto"},
+		"no pod":                {polling, "", "--cpus"},
+	} {
+		got := c.config.place(fstest.MapFS{}, []int{2, 3, 4, 5}, 4, c.request).Findings
+		noted := len(got) == 1 && got[0].Code == finding.WorkersNotPinned && got[0].Severity == finding.Note
+		switch {
+		case c.remedy == "" && len(got) > 0:
+			t.Errorf("%s: got %v, want no finding", name, got)
+		case c.remedy != "" && (!noted || !strings.Contains(got[0].Remedy, c.remedy)):
+			t.Errorf("%s: got %v, want a note with the remedy %q", name, got, c.remedy)
 		}
 	}
 }
@@ -113,7 +143,7 @@ func TestCPULimitThatPausesPollingWorkersIsReported(t *testing.T) {
 		}
 		for _, polling := range []bool{true, false} {
 			config := Settings{Workers: 2, Polling: polling}
-			if got := config.place(root, make([]int, c.cpus), c.cpus, ""); (len(got.Findings) > 0) != (c.throttled && polling) {
+			if got := config.place(root, make([]int, c.cpus), c.cpus, ""); (len(got.Findings.WithCode(finding.CPULimitTooLow)) > 0) != (c.throttled && polling) {
 				t.Errorf("%s, polling %t: wrong findings in %+v", name, polling, got)
 			}
 		}
