@@ -364,6 +364,8 @@ kind: DaemonSet
 metadata:
   name: picot-agent
   namespace: picot-system
+  labels:
+    app.kubernetes.io/name: picot-agent
 spec:
   selector:
     matchLabels:
