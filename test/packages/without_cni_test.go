@@ -47,3 +47,17 @@ func TestChartRefusesValuesThatContradictCNIEnabled(t *testing.T) {
 	// The platform's own directories and its Multus are no contradiction.
 	run(t, "", "helm"+templateWithoutCNI+",platform=openshift")
 }
+
+// Only an uninstall removes the CNI plugin from the nodes, and only if the release still has the installer.
+func TestUpgradeKeepsTheInstallerOfTheCNIPlugin(t *testing.T) {
+	withEachHelm(t, func(t *testing.T, helm string) {
+		s := newShell(t, helm, "default")
+		s.run("helm install picot deploy/chart")
+		for _, value := range []string{"cni.enabled=false", "cni.enabled=null"} {
+			out := s.run("helm upgrade picot deploy/chart --set " + value + " 2>&1 >/dev/null || echo FAILED")
+			if !strings.Contains(out, "FAILED") || !strings.Contains(out, "enabled") {
+				t.Errorf("%s: want a refusal that names the value, got\n%s", value, out)
+			}
+		}
+	})
+}
