@@ -18,7 +18,8 @@ const (
 	// FindingsOmitted means that a node has more findings than fit into its Lease. It has the severity of the most
 	// severe one that is left out.
 	FindingsOmitted Code = "FindingsOmitted"
-	// NoAgent means that a node has no agent's pod. It is only a note unless the node has NetworkEndpoints.
+	// NoAgent means that a node has no agent's pod. It is only a note unless the node has NetworkEndpoints, or
+	// its pod for dedicated cores cannot be scheduled.
 	NoAgent Code = "NoAgent"
 	// GatewayNotReady means that a pod of the OVN gateway does not start, or fails its readiness probe.
 	GatewayNotReady Code = "GatewayNotReady"
