@@ -18,13 +18,19 @@ const (
 // EndpointName returns the name of the NetworkEndpoint for a pod's interface: <pod>.<interface>. A part that
 // is too long, or not valid in an object's name, is shortened or replaced with a hash.
 func EndpointName(pod, ifname string) string {
-	if !networkName.MatchString(ifname) { // that is the form of a DNS label
-		ifname = "if-" + ShortHash(ifname)
-	}
+	ifname = labelOf(ifname)
 	if len(pod)+1+len(ifname) > MaxName {
 		pod = pod[:keptOfPod] + "-" + ShortHash(pod)
 	}
 	return pod + "." + ifname
+}
+
+// labelOf returns the name of an interface, or a hash of it if it is not a DNS label.
+func labelOf(ifname string) string {
+	if networkName.MatchString(ifname) {
+		return ifname
+	}
+	return "if-" + ShortHash(ifname)
 }
 
 // PodOf returns the first part of an endpoint's name, or "" if the name has no dot. That part is the pod's name,
