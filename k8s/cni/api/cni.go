@@ -69,6 +69,9 @@ type Request struct {
 	Device    string    `json:"device,omitempty"`
 	Bandwidth Bandwidth `json:"bandwidth,omitzero"`
 
+	// Trunk lists the interface's VLANs. The plan then has one more attachment for each, in this order.
+	Trunk []VLAN `json:"trunk,omitempty"`
+
 	Attachments []Attachment `json:"attachments,omitempty"`
 	// Valid lists the IDs of the attachments whose endpoints a PathGC request must not delete.
 	Valid []string `json:"valid,omitempty"`
@@ -89,7 +92,7 @@ type Attachment struct {
 	// Endpoint is the name of the interface's NetworkEndpoint, which is in the pod's namespace.
 	Endpoint string `json:"endpoint"`
 	Network  string `json:"network"`
-	// Interface is the name of the interface in the pod.
+	// Interface is the name of the interface in the pod, or a [VLANInterface].
 	Interface string `json:"interface"`
 	// Device names the pod's port on the node: the node's end of the veth pair, or the existing device that
 	// Request.Device named.

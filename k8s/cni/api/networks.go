@@ -59,7 +59,7 @@ type Route struct {
 // ParseNetworks reads the annotation [wellknown.NetworksAnnotation]: a list such as "red, blue@net7", or a JSON list of
 // [Selection]. An interface without a name is net1 if it is the first of the list, net2 if it is the second, and so on.
 func ParseNetworks(text string) ([]Selection, error) {
-	list, err := decodeNetworks(text)
+	list, err := decodeNetworks(text, MaxInterfaces)
 	if err != nil {
 		return nil, err
 	}
@@ -90,11 +90,11 @@ func AsksForNetworks(annotations map[string]string) bool {
 	return err != nil || len(list) > 0
 }
 
-func tooMany(networks int) error {
-	return fmt.Errorf("%d networks: a pod can have at most %d", networks, MaxInterfaces)
+func tooMany(networks, limit int) error {
+	return fmt.Errorf("%d networks: a pod can have at most %d", networks, limit)
 }
 
-func decodeNetworks(text string) (list []Selection, err error) {
+func decodeNetworks(text string, limit int) (list []Selection, err error) {
 	if len(text) > MaxAnnotation {
 		return nil, fmt.Errorf("longer than %d bytes: shorten it", MaxAnnotation)
 	}
@@ -108,13 +108,13 @@ func decodeNetworks(text string) (list []Selection, err error) {
 		if err != nil {
 			return nil, fmt.Errorf(`%w: want a list such as [{"name": "red", "ips": ["10.0.0.5"]}], with the fields name, interface, mac, ips, routes, default-route and bandwidth (ingressRate, egressRate)`, err)
 		}
-		if len(list) > MaxInterfaces {
-			return nil, tooMany(len(list))
+		if len(list) > limit {
+			return nil, tooMany(len(list), limit)
 		}
 		return list, nil
 	}
-	if n := strings.Count(text, ",") + 1; n > MaxInterfaces {
-		return nil, tooMany(n)
+	if n := strings.Count(text, ",") + 1; n > limit {
+		return nil, tooMany(n, limit)
 	}
 	for part := range strings.SplitSeq(text, ",") {
 		network, ifname, named := strings.Cut(strings.TrimSpace(part), "@")
@@ -144,6 +144,9 @@ func (s *Selection) Validate() error {
 	}
 	if !interfaceName.MatchString(s.Interface) || slices.Contains([]string{"lo", "all", "default"}, s.Interface) {
 		return fmt.Errorf("network %s: invalid interface %q: want a name such as net1, of at most 15 letters, digits and dashes", s.Network, s.Interface)
+	}
+	if _, vlan := SplitVLAN(s.Interface); vlan != 0 {
+		return fmt.Errorf("network %s: interface %s has the name of a trunk's VLAN: choose one without %q", s.Network, s.Interface, vlanSeparator)
 	}
 	if err := s.validateFields(); err != nil {
 		return fmt.Errorf("network %s: %w", s.Network, err)

@@ -10,8 +10,9 @@ import (
 
 // ParseVMRequests reads the annotation [wellknown.NetworksAnnotation] of a KubeVirt VM. There it adds no interfaces, but
 // has settings for those in the VM's spec. An entry selects one by its name in that spec, by its Network, or by both.
+// Only an entry with a Network selects a VLAN of a trunk.
 func ParseVMRequests(text string) ([]Selection, error) {
-	list, err := decodeNetworks(text)
+	list, err := decodeNetworks(text, MaxInterfaces+MaxVLANs)
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +28,7 @@ func ParseVMRequests(text string) ([]Selection, error) {
 		}
 		for _, earlier := range list[:i] {
 			switch {
-			case earlier.Interface == s.Interface && (s.Interface != "" || earlier.Network == s.Network):
+			case earlier.Interface == s.Interface && earlier.Network == s.Network:
 				return nil, fmt.Errorf("%s is listed twice: merge the entries", s.Target())
 			case earlier.DefaultRoute != nil && s.DefaultRoute != nil:
 				return nil, fmt.Errorf("%s and %s both have default-route: keep one", earlier.Target(), s.Target())

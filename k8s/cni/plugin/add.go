@@ -66,7 +66,7 @@ func (c *call) failed(err error) error {
 // Network. In all other cases the configuration must not name one, because the pod's annotation lists the
 // networks.
 func (c *call) previousResult() (*current.Result, error) {
-	if err := cmp.Or(c.validate(), c.refuseBridgeFields(), c.readRequest()); err != nil {
+	if err := cmp.Or(c.refuseBridgeFields(), c.readRequest(), c.validate()); err != nil {
 		return nil, err
 	}
 	if _, err := c.delegate(); err != nil {
@@ -80,7 +80,7 @@ func (c *call) previousResult() (*current.Result, error) {
 	case c.RawPrevResult == nil:
 		return &current.Result{CNIVersion: current.ImplementedSpecVersion}, nil
 	case !c.existing() && c.configuresNetwork():
-		return nil, errors.New("behind another plugin the pod's annotation picot.dev/networks names the networks: remove network, ipam, isDefaultGateway and deviceType from the configuration")
+		return nil, errors.New("behind another plugin the pod's annotation picot.dev/networks names the networks: remove network, trunk, ipam, isDefaultGateway and deviceType from the configuration")
 	}
 	if err := version.ParsePrevResult(&c.PluginConf); err != nil {
 		return nil, err
@@ -94,13 +94,13 @@ func (c *call) previousResult() (*current.Result, error) {
 
 // configuresNetwork reports whether the CNI configuration has a setting that applies to a single network.
 func (c *call) configuresNetwork() bool {
-	return c.Network != "" || len(c.IPAM) > 0 || c.IsDefaultGateway || c.tap()
+	return c.Network != "" || len(c.asked.Trunk) > 0 || len(c.IPAM) > 0 || c.IsDefaultGateway || c.tap()
 }
 
 // plan asks the agent which attachments the pod should get. If an earlier plugin gave the pod an interface,
 // the attachment keeps that interface's MAC address.
 func (c *call) plan(given netlink.Link) (all []cniapi.Attachment, err error) {
-	r := cniapi.Request{Interface: c.IfName, Network: c.Network, MAC: c.asked.MAC}
+	r := cniapi.Request{Interface: c.IfName, Network: c.Network, MAC: c.asked.MAC, Trunk: c.asked.Trunk}
 	if text := c.RuntimeConfig.Bandwidth; text != nil && !c.chained() {
 		if err := json.Unmarshal(text, &r.Bandwidth); err != nil {
 			return nil, invalid(fmt.Errorf("decode runtimeConfig.bandwidth: %w", err))
@@ -125,6 +125,9 @@ func (c *call) plan(given netlink.Link) (all []cniapi.Attachment, err error) {
 		path = cniapi.PathPlanDHCP
 	}
 	err = c.ask(context.Background(), path, &r, &all)
+	if err == nil && len(r.Trunk) > 0 && len(all) != 1+len(r.Trunk) {
+		return nil, retryLater("the agent of this node knows no trunks: finish its upgrade")
+	}
 	return all, err
 }
 

@@ -30,6 +30,7 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) error {
 		s.prepareLease,
 		s.prepareRouter,
 		s.createDevices,
+		s.createTrunk,
 		s.createEndpoints,
 		s.acquireLease,
 		s.configureInterfaces,
@@ -109,7 +110,7 @@ func (s *setup) runIPAMPlugin() error {
 
 // checkPlan refuses attachments that cannot work in this pod, before any device is created.
 func (s *setup) checkPlan() error {
-	for _, a := range s.attachments {
+	for _, a := range s.untagged() {
 		if s.asked.MTU != 0 && s.asked.MTU != a.MTU {
 			return invalid(fmt.Errorf("the network configuration %s has the mtu %d, but Network %s has %d: remove mtu, or change spec.mtu of the Network",
 				s.Name, s.asked.MTU, a.Network, a.MTU))
@@ -157,7 +158,7 @@ func (s *setup) createDevices() error {
 	if s.existing() {
 		return nil
 	}
-	for _, a := range s.attachments {
+	for _, a := range s.untagged() {
 		if err := s.createDevice(&a); err != nil {
 			return err
 		}
@@ -184,7 +185,7 @@ func (s *setup) createEndpoints() error {
 	if s.usesDHCP() {
 		path = cniapi.PathAttachDHCP
 	}
-	if err := s.ask(ctx, path, &cniapi.Request{Attachments: s.attachments}, &s.attachments); err != nil {
+	if err := s.ask(ctx, path, &cniapi.Request{Attachments: s.attachments, Trunk: s.asked.Trunk}, &s.attachments); err != nil {
 		return err // the agent has deleted the endpoints of this request itself
 	}
 	s.onFailure(func() error { return s.ask(ctx, cniapi.PathDetach, &cniapi.Request{}, nil) })
@@ -198,7 +199,7 @@ func (s *setup) createEndpoints() error {
 // addresses as the Pod's IPs. And the CHECK command of other plugins would fail, because each expects all
 // addresses in the result on its own interface.
 func (s *setup) configureInterfaces() error {
-	for i := range s.attachments {
+	for i := range s.untagged() {
 		a := &s.attachments[i]
 		routes, err := s.allRoutes(a)
 		if err != nil {

@@ -23,6 +23,9 @@ import (
 type config struct {
 	types.PluginConf
 	Network string `json:"network"`
+	// Trunk lists further Networks of the interface, each with its VLAN. Only ADD decodes it, so that a pod with
+	// a wrong list can end.
+	Trunk json.RawMessage `json:"trunk"`
 	// WrapsPrimary, if true, makes the plugin run the plugins of the cluster's own configuration first.
 	WrapsPrimary bool `json:"wrapsPrimary"`
 	// IsDefaultGateway, if true, gives the pod default routes via the network's gateway.
@@ -51,21 +54,6 @@ type config struct {
 }
 
 func (c *config) tap() bool { return c.DeviceType == "tap" }
-
-// validate returns an error if the configuration's device fields contradict each other.
-func (c *config) validate() error {
-	switch {
-	case c.DeviceType != "" && c.DeviceType != "veth" && !c.tap():
-		return fmt.Errorf(`invalid deviceType %q: want "veth" or "tap"`, c.DeviceType)
-	case c.MultiQueue && !c.tap():
-		return errors.New(`multiQueue is for tap devices: add "deviceType": "tap"`)
-	case c.Device != "" && c.DeviceID != "", c.existing() && c.DeviceType != "":
-		return errors.New("deviceType, device and deviceID exclude each other: keep one")
-	case c.DeviceID != "" && c.RawPrevResult == nil:
-		return errors.New("picot does not move the virtual function of deviceID into the pod: put the plugin host-device or sriov before it")
-	}
-	return nil
-}
 
 // invalid converts err to the CNI error for an invalid network configuration.
 func invalid(err error) error { return types.NewError(types.ErrInvalidNetworkConfig, err.Error(), "") }
@@ -100,6 +88,23 @@ func parse(args *skel.CmdArgs) (*call, error) {
 	c.DeviceID = cmp.Or(c.RuntimeConfig.DeviceID, c.DeviceID)
 	c.runDir = cmp.Or(os.Getenv("PICOT_RUN_DIR"), control.DefaultRunDir)
 	return c, nil
+}
+
+// validate returns an error if the configuration's device fields contradict each other.
+func (c *call) validate() error {
+	switch {
+	case c.DeviceType != "" && c.DeviceType != "veth" && !c.tap():
+		return fmt.Errorf(`invalid deviceType %q: want "veth" or "tap"`, c.DeviceType)
+	case c.MultiQueue && !c.tap():
+		return errors.New(`multiQueue is for tap devices: add "deviceType": "tap"`)
+	case c.Device != "" && c.DeviceID != "", c.existing() && c.DeviceType != "":
+		return errors.New("deviceType, device and deviceID exclude each other: keep one")
+	case c.existing() && len(c.asked.Trunk) > 0:
+		return errors.New("a trunk needs a veth or tap that picot creates: remove trunk, or device and deviceID")
+	case c.DeviceID != "" && c.RawPrevResult == nil:
+		return errors.New("picot does not move the virtual function of deviceID into the pod: put the plugin host-device or sriov before it")
+	}
+	return nil
 }
 
 const (

@@ -75,6 +75,21 @@ func makeVeth(a *cniapi.Attachment, id string, netns ns.NetNS) error {
 	return nil
 }
 
+// makeHiddenVeth is like makeVeth, for a pair that only tc filters use. Its end in the pod has the name of the node's
+// end, a random MAC and no IPv6, so the pod's kernel sends nothing on it.
+func makeHiddenVeth(a *cniapi.Attachment, id string, netns ns.NetNS) error {
+	pair := *a
+	pair.Interface = a.Device
+	pair.MAC = ""
+	if err := makeVeth(&pair, id, netns); err != nil {
+		return err
+	}
+	if err := netns.Do(func(ns.NetNS) error { return sysctl(a.Device, "disable_ipv6", "1") }); err != nil {
+		return errors.Join(fmt.Errorf("disable IPv6 on %s in the pod: %w", a.Device, err), deleteDevice(a.Device))
+	}
+	return nil
+}
+
 // prepareForAdvertisements sets how the pod's kernel treats Router Advertisements. Call it in the pod's network
 // namespace, before the interface is up.
 func prepareForAdvertisements(a *cniapi.Attachment) error {

@@ -10,6 +10,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 // A request is honoured or refused, but never ignored. This file reads the requests that reach the plugin in several
@@ -30,11 +32,17 @@ type request struct {
 	MAC string
 	IPs []string
 	MTU int // MTU is 0, or must equal that of the Network.
+
+	Trunk []cniapi.VLAN
 }
 
 // readRequest sets call.asked. As with the reference plugins, a capability overrides "args", which overrides CNI_ARGS
 // (CONVENTIONS.md of the CNI). Multus uses CNI_ARGS even if the configuration lacks the capability.
-func (c *call) readRequest() error {
+func (c *call) readRequest() (err error) {
+	c.asked.Trunk, err = cniapi.ParseTrunk(c.Trunk, c.Network)
+	if err != nil {
+		return fmt.Errorf("network configuration %s: %w", c.Name, err)
+	}
 	if c.chained() {
 		return nil // the runtime's requests are for the interface of the cluster's own plugin
 	}
@@ -76,7 +84,7 @@ func bridgeRemedy(field string) string {
 	case "vlan", "vlanid":
 		return "name a Network whose external port is in that VLAN (docs/guides/external-port.md)"
 	case "vlantrunk":
-		return "give the pod an interface in a Network for each VLAN"
+		return `list a Network for each VLAN, like "trunk": [{"vlan": 20, "network": "iot"}]`
 	case "isgateway":
 		return "set spec.gateway of the Network; a pod never reaches its node through picot"
 	case "ipmasq":

@@ -25,10 +25,7 @@ import (
 // makeTap creates a tap device in the pod and connects it to a port on the node. If it fails, it removes the
 // devices that it created.
 func makeTap(a *cniapi.Attachment, id string, multiQueue bool, netns ns.NetNS) error {
-	pair := *a
-	pair.Interface = a.Device
-	pair.MAC = ""
-	if err := makeVeth(&pair, id, netns); err != nil {
+	if err := makeHiddenVeth(a, id, netns); err != nil {
 		return err
 	}
 	if err := netns.Do(func(ns.NetNS) error { return joinTap(a, id, multiQueue) }); err != nil {
@@ -63,9 +60,9 @@ func joinTap(a *cniapi.Attachment, id string, multiQueue bool) error {
 		return err
 	}
 	err = errors.Join(
-		// Disable IPv6 on the tap device and the veth, so that the pod's kernel sends no frames of its own.
-		// Only the virtual machine may use the interface.
-		sysctl(a.Interface, "disable_ipv6", "1"), sysctl(a.Device, "disable_ipv6", "1"),
+		// Disable IPv6, so that the pod's kernel sends no frames of its own. Only the virtual machine may use the
+		// interface.
+		sysctl(a.Interface, "disable_ipv6", "1"),
 		netlink.LinkSetHardwareAddr(tap, mac), netlink.LinkSetMTU(tap, a.MTU), netlink.LinkSetAlias(tap, alias(id)),
 		redirect(tap, veth), redirect(veth, tap), netlink.LinkSetUp(tap))
 	if err != nil {
@@ -127,11 +124,13 @@ func createTap(name string, multiQueue bool) (fd int, err error) {
 // redirect adds a tc filter that transmits every frame received on the device from through the device to.
 func redirect(from, to netlink.Link) error {
 	index := from.Attrs().Index
-	err := netlink.QdiscAdd(&netlink.Ingress{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: index, Parent: netlink.HANDLE_INGRESS}})
+	// A trunk also needs the egress hook, which the qdisc "ingress" lacks.
+	qdisc := netlink.QdiscAttrs{LinkIndex: index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}
+	err := netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: qdisc})
 	if err == nil {
 		// A tc u32 filter without a selector matches all frames.
 		err = netlink.FilterAdd(&netlink.U32{
-			FilterAttrs: netlink.FilterAttrs{LinkIndex: index, Parent: ingress, Protocol: unix.ETH_P_ALL},
+			FilterAttrs: netlink.FilterAttrs{LinkIndex: index, Parent: netlink.HANDLE_MIN_INGRESS, Protocol: unix.ETH_P_ALL},
 			Actions:     []netlink.Action{netlink.NewMirredAction(to.Attrs().Index)},
 		})
 	}
@@ -140,9 +139,6 @@ func redirect(from, to netlink.Link) error {
 	}
 	return nil
 }
-
-// ingress is the handle of the ingress qdisc, ffff: in tc(8).
-const ingress = 0xffff << 16
 
 // deleteTap deletes the tap device that this attachment created, if the pod still exists.
 func (c *call) deleteTap() error {

@@ -12,6 +12,8 @@
 // attachment's ID as a label and its Pod as the owner, so a repeated DEL changes nothing. existing.go decides
 // whether a pod may use an existing device of the node, and rights.go what else it may ask for.
 //
+// An interface can be a trunk, which has a further endpoint for each of its VLANs (trunk.go).
+//
 // The MAC and addresses of some workloads outlive their pods, and reservation.go stores them. These are
 // KubeVirt's VMs (vm.go), and StatefulSets that ask for it.
 //

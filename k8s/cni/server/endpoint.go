@@ -135,10 +135,15 @@ func (s *Server) describe(r *cniapi.Request, a *cniapi.Attachment, o *podObjects
 
 // checkChoices returns an error if a pod may not choose the MAC or the addresses of an attachment. res may be nil.
 func (s *Server) checkChoices(r *cniapi.Request, pod *metav1.ObjectMeta, n *model.Network, res *reservation, a *cniapi.Attachment) error {
-	if a.MAC != spareMAC(r, a) {
-		if err := s.checkMACRights(pod, n, res, a); err != nil {
-			return err
-		}
+	var err error
+	switch {
+	case isVLAN(a.Interface):
+		err = s.checkTrunkMAC(r, pod, n, res, &r.Attachments[0])
+	case a.MAC != spareMAC(r, a):
+		err = s.checkMACRights(pod, n, res, a)
+	}
+	if err != nil {
+		return err
 	}
 	// A tenant can configure the IPAM plugin, so its addresses count as the tenant's choice.
 	return checkChosenAddresses(pod, n, res, addrs(a.Addresses))

@@ -20,7 +20,7 @@ import (
 // A MAC belongs to an interface of a VM, and an address to that interface in one network. So a VM has one
 // reservation for each interface, which names it in spec.interface. An interface that moves to another network
 // gets a second reservation with the same MAC. The first one stays for a migration that fails, until the controller
-// deletes it (k8s/controller).
+// deletes it (k8s/controller). A trunk has one reservation in each of its networks, and all name the same interface.
 
 // migrationLabel is on each pod that KubeVirt has made as the target of a migration.
 const migrationLabel = "kubevirt.io/migrationJobUID"
@@ -45,6 +45,7 @@ func (p part) reservation() string { return cmp.Or(p.Spec.Reservation, p.Name) }
 // has no such interface of Multus. KubeVirt can add the cluster's network to an instance by itself, so the
 // reservation of that must not depend on the spec of the VirtualMachine.
 func (vm *virtualMachine) interfaceID(ifname string) string {
+	ifname = cardOf(ifname)
 	if multus.IsInterfaceID(ifname) {
 		return ifname
 	}
@@ -66,6 +67,10 @@ func (s *Server) identify(ctx context.Context, res *reservation, pod *metav1.Obj
 		return err
 	}
 	res.choose(parts, s.cluster(), a.Network)
+	if isVLAN(a.Interface) {
+		res.former = formerMAC{} // a VLAN has the MAC of its card
+		return nil
+	}
 	if pod.Labels[migrationLabel] == "" || slices.ContainsFunc(parts, func(p part) bool { return p.iface == res.iface && p.Spec.ReservedFor == "" }) {
 		return nil
 	}
@@ -118,6 +123,9 @@ func (res *reservation) choose(parts []part, cluster, network string) {
 	isOther := func(p part) bool { return p.iface != "" && p.iface != res.iface }
 	if i := slices.IndexFunc(parts, func(p part) bool { return p.iface == res.iface && string(p.Spec.Network) == network }); i >= 0 {
 		res.key.Name = parts[i].reservation()
+	} else if name := res.vm.abandonedIn(network, parts); res.ofTrunk && name != "" {
+		res.key.Name = name
+		res.takenOver = true
 	} else if slices.ContainsFunc(parts, func(p part) bool { return isOther(p) && p.reservation() == res.key.Name }) {
 		res.key.Name = own
 	}
@@ -132,9 +140,23 @@ func (res *reservation) choose(parts []part, cluster, network string) {
 	}
 }
 
+// abandonedIn returns the name of an unused reservation in a network whose interface the VM no longer has, or "". With
+// it, a VM keeps its addresses when one trunk replaces several interfaces.
+func (vm *virtualMachine) abandonedIn(network string, parts []part) string {
+	for _, p := range parts {
+		x := vm.instance.Interface(p.iface)
+		removed := p.iface != "" && (x.ID == "" || x.Unplugged)
+		used := slices.ContainsFunc(parts, func(user part) bool { return user.Spec.Reservation == p.Name })
+		if p.Spec.ReservedFor != "" && string(p.Spec.Network) == network && removed && !used {
+			return p.Name
+		}
+	}
+	return ""
+}
+
 // inheritedMAC returns the MAC that an interface brings from another network, or "" if it brings none.
 func (res *reservation) inheritedMAC() string {
-	if res == nil || res.user != nil || (res.stored != nil && !res.former.running) {
+	if res == nil || res.user != nil || (res.stored != nil && !res.takenOver && !res.former.running) {
 		return ""
 	}
 	return res.former.mac
@@ -154,16 +176,21 @@ func (s *Server) checkMACRights(pod *metav1.ObjectMeta, n *model.Network, res *r
 	if mac == n.Gateway.MAC.String() {
 		return retryLater("the VM's interface has the MAC %s of the gateway of Network %s: %s", mac, n.Name, remedy)
 	}
-	if n.RightsOf(pod.Namespace, pod.Labels).ChooseMAC != model.ChooseNone || mac == string(res.held().MAC) {
+	if n.RightsOf(pod.Namespace, pod.Labels).ChooseMAC != model.ChooseNone || mac == string(res.held().MAC) || s.isDerived(res, mac) {
 		return nil
-	}
-	for _, origin := range s.o.Source.NetworkNames() {
-		for _, seed := range res.namesIn(origin) {
-			if mac == macOf(s.cluster(), origin, pod.Namespace, seed).String() {
-				return nil
-			}
-		}
 	}
 	return retryLater("Network %s does not let this VM bring the MAC %s from another network: ask an administrator for chooseMAC in the Network's spec.grants, or %s",
 		n.Name, mac, remedy)
+}
+
+// isDerived reports whether picot would choose a MAC for the VM's interface in any network.
+func (s *Server) isDerived(res *reservation, mac string) bool {
+	for _, origin := range s.o.Source.NetworkNames() {
+		for _, seed := range res.namesIn(origin) {
+			if mac == macOf(s.cluster(), origin, res.key.Namespace, seed).String() {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -61,19 +61,26 @@ func (s *Server) readFDBEntry(ctx context.Context, a *cniapi.Attachment) (*v1alp
 	return f, nil
 }
 
-// avoidTakenMAC replaces the MAC that picot has derived from a name if another namespace has it. Anyone can compute
-// that MAC and ask for it while the pod is absent, and the pod could then never start.
+// avoidTakenMAC replaces the MAC that picot has derived from a name if another namespace has it, in the attachment's
+// Network or in that of a VLAN. Anyone can compute that MAC and ask for it while the pod is absent, and the pod could
+// then never start.
 func (s *Server) avoidTakenMAC(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment) error {
 	mac, _ := packet.ParseMAC(a.MAC)
-	// Most pods need no request. If the cache is behind, this ADD fails and the next one finds the FDBEntry.
-	if _, _, cached := s.o.Source.Stored(model.MACKey(a.Network, mac)); !cached && s.o.Source.Hosted(a.Network) {
-		return nil
+	for _, v := range append([]cniapi.VLAN{{Network: a.Network}}, r.Trunk...) {
+		// Most pods need no request. If the cache is behind, this ADD fails and the next one finds the FDBEntry.
+		if _, _, cached := s.o.Source.Stored(model.MACKey(v.Network, mac)); !cached && s.o.Source.Hosted(v.Network) {
+			continue
+		}
+		f, err := s.readFDBEntry(ctx, &cniapi.Attachment{Network: v.Network, MAC: a.MAC})
+		if err != nil {
+			return err
+		}
+		if f != nil && f.Status != nil && f.Status.Endpoint != nil && f.Status.Endpoint.Namespace != r.Pod.Namespace {
+			a.MAC = spareMAC(r, a)
+			break
+		}
 	}
-	f, err := s.readFDBEntry(ctx, a)
-	if f != nil && f.Status != nil && f.Status.Endpoint != nil && f.Status.Endpoint.Namespace != r.Pod.Namespace {
-		a.MAC = spareMAC(r, a)
-	}
-	return err
+	return nil
 }
 
 // spareMAC derives a MAC from the ID of a pod's sandbox, which no tenant can choose or predict. That ID differs

@@ -78,14 +78,14 @@ func copyRequest(a *cniapi.Attachment, w *cniapi.Selection, n *model.Network) er
 // checkLimits checks that a pod does not get too many interfaces, or two in the same network. It counts the
 // pod's existing interfaces together with the planned ones, because Multus adds interfaces one at a time. Two
 // interfaces may share a network only with mayShare: if the new one is an interface of a VM, or an existing
-// device of the node, such as a second virtual function for a bond.
+// device of the node, such as a second virtual function for a bond. The VLANs of trunks do not count.
 func (s *Server) checkLimits(r *cniapi.Request, planned []cniapi.Attachment, mayShare bool) error {
 	count := len(planned)
 	for _, e := range s.o.Source.Endpoints() {
 		ifname := e.Name[strings.LastIndexByte(e.Name, '.')+1:]
 		replaced := slices.ContainsFunc(planned, func(a cniapi.Attachment) bool { return a.Endpoint == e.Name })
 		ofPod := e.Namespace == r.Pod.Namespace && e.Attachment != "" && e.Name == cniapi.EndpointName(r.Pod.Name, ifname)
-		if !ofPod || (e.Deleting && !e.Kept) || replaced {
+		if !ofPod || isVLAN(ifname) || (e.Deleting && !e.Kept) || replaced {
 			continue
 		}
 		if there, err := s.hasDevice(e.Attachment, e.Interface); err != nil {

@@ -33,8 +33,8 @@ func (s *Server) asks(ctx context.Context, r *cniapi.Request) (bool, error) {
 	return true, nil
 }
 
-// plan returns the attachments that a pod should get: one for the network that the request names, or else
-// those in the pod's annotation. It checks the pod's rights and limits, so that the plugin creates nothing
+// plan returns the attachments that a pod should get: those for the network and the VLANs that the request names,
+// or else those in the pod's annotation. It checks the pod's rights and limits, so that the plugin creates nothing
 // for a pod that is refused.
 func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachment, error) {
 	if err := s.available(); err != nil {
@@ -58,6 +58,9 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 	ofMultus := multus.RequestFor(pod.Annotations, r.Interface)
 	r.Bandwidth = cmp.Or(r.Bandwidth, ofMultus.Bandwidth)
 	wants, err := selectionsOf(r, pod, vm)
+	if err == nil {
+		wants, err = withVLANs(wants, r, pod, vm)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +119,12 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 				all[i].Addresses = nil
 			}
 		}
-		if err := s.planMAC(ctx, r, res, &all[i], w.MAC); err != nil {
+		if isVLAN(w.Interface) {
+			err = s.planVLAN(r, pod, res, &all[i], &all[0])
+		} else {
+			err = s.planMAC(ctx, r, res, &all[i], w.MAC)
+		}
+		if err != nil {
 			return nil, err
 		}
 		if len(wants) == 1 && res != nil && res.stored != nil && res.user == nil {
@@ -124,7 +132,7 @@ func (s *Server) plan(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachme
 		}
 		mayShare = mayShare || (res != nil && res.iface != "")
 	}
-	if err := s.checkLimits(r, all, mayShare); err != nil {
+	if err := s.checkLimits(r, all[:len(all)-len(r.Trunk)], mayShare); err != nil {
 		return nil, err
 	}
 	s.passOn(r, cniapi.PathAttach, objects)

@@ -150,6 +150,7 @@ func precedesNextHop(r model.Route, address netip.Prefix) bool {
 // unleased returns a defect for each request in the spec of a VM that picot's leases do not meet. The map has the
 // Network of each of the pod's interfaces.
 func (vm *virtualMachine) unleased(has []attached, networks map[string]*model.Network) (found []defect) {
+	has = slices.DeleteFunc(slices.Clone(has), func(a attached) bool { return isVLAN(a.Interface) })
 	dnsLost := len(vm.instance.DNS.Nameservers) > 0 && len(has) == len(vm.instance.Interfaces) // no other server offers them
 	for _, a := range has {
 		n := networks[a.Interface]

@@ -55,7 +55,7 @@ func (c *checker) maintain(ctx context.Context, r *record) error {
 	pod, ok := c.pods.Get(r.podKey())
 	podRuns := ok && belongsTo(r, pod) && !ended(pod)
 	if podRuns && (!deleted || pod.DeletionTimestamp != nil) {
-		if r.lost && unplugged(pod, r.Interface) {
+		if r.lost && unplugged(pod, cardOf(r.Interface)) {
 			c.records.drop(func(x *record) bool { return x == r })
 		}
 		return nil

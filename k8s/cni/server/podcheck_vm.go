@@ -76,16 +76,17 @@ func (c *checker) nextStart(vm *virtualMachine, pod *corev1.Pod, has []attached,
 		Labels: vm.podLabelsFrom(vm.machine.TemplateLabels, has[0].Endpoint.Spec.PodLabels)}
 	for _, a := range has {
 		n := networks[a.Interface]
-		x := vm.machine.Interface(a.Interface)
-		if n == nil || x.Unplugged || (len(vm.machine.Interfaces) > 0 && x.Definition != vm.instance.Interface(a.Interface).Definition) {
+		card := cardOf(a.Interface)
+		x := vm.machine.Interface(card)
+		if n == nil || x.Unplugged || (len(vm.machine.Interfaces) > 0 && x.Definition != vm.instance.Interface(card).Definition) {
 			continue // the next pod does not have this interface
 		}
-		wants, err := selectionsOf(&cniapi.Request{Network: n.Name, Interface: a.Interface, MAC: x.RequestedMAC}, next, vm)
+		w, err := vm.nextSelection(next, n.Name, a.Interface, x.RequestedMAC)
 		if err != nil {
 			return err
 		}
 		planned := cniapi.Attachment{MAC: string(a.Endpoint.Spec.MAC)}
-		if err := cmp.Or(checkSwitches(next), applyRequest(&planned, next, &wants[0], c.o.Source.Network)); err != nil {
+		if err := cmp.Or(checkSwitches(next), applyRequest(&planned, next, &w, c.o.Source.Network)); err != nil {
 			return err
 		}
 		res := &reservation{user: &a.Endpoint, seed: a.Endpoint.Spec.Reservation}
@@ -96,6 +97,20 @@ func (c *checker) nextStart(vm *virtualMachine, pod *corev1.Pod, has []attached,
 		}
 	}
 	return nil
+}
+
+// nextSelection returns what the VM's next pod would ask of an interface or a VLAN. mac is the interface's macAddress.
+func (vm *virtualMachine) nextSelection(next *metav1.ObjectMeta, network, ifname, mac string) (cniapi.Selection, error) {
+	if isVLAN(ifname) {
+		w, err := vlanSelection(next, vm, network, ifname)
+		w.MAC = mac
+		return w, err
+	}
+	wants, err := selectionsOf(&cniapi.Request{Network: network, Interface: ifname, MAC: mac}, next, vm)
+	if err != nil {
+		return cniapi.Selection{}, err
+	}
+	return wants[0], nil
 }
 
 // checkFree returns an error if the interface r cannot get the planned MAC or one of the addresses, because they are

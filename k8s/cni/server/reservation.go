@@ -41,6 +41,9 @@ type reservation struct {
 	iface string
 	// former is the MAC that the interface has in another network.
 	former formerMAC
+	// ofTrunk is true if the interface has VLANs. It then takes over the reservation of an interface that the VM no
+	// longer has, and takenOver is true if it does so now.
+	ofTrunk, takenOver bool
 
 	// stored is the NetworkEndpoint that stores the reservation, or nil before the workload's first start.
 	stored *v1alpha1.NetworkEndpoint
@@ -56,7 +59,7 @@ func (s *Server) reservationOf(ctx context.Context, r *cniapi.Request, o *podObj
 	if err != nil {
 		return nil, err
 	}
-	res := &reservation{}
+	res := &reservation{ofTrunk: len(r.Trunk) > 0}
 	var prefix, name string
 	if vm != nil {
 		prefix, name = cniapi.ReservedForVM, vm.Name
@@ -87,11 +90,13 @@ func (s *Server) reservationOf(ctx context.Context, r *cniapi.Request, o *podObj
 }
 
 // reservationName returns <prefix>.<name>.<network>. It adds the interface for an existing device of the node,
-// of which a pod may have several in one network. [Server.identify] does that for further interfaces of a VM.
+// and for a pod's VLAN, because a pod may have several of them in one network. [Server.identify] does that for
+// further interfaces of a VM.
 func reservationName(prefix, name string, r *cniapi.Request, a *cniapi.Attachment) string {
 	suffix := a.Network
-	if a.Device != cniapi.DeviceName(r.ID, a.Interface) {
-		suffix = cniapi.EndpointName(a.Network, a.Interface)
+	ofVM := prefix == cniapi.ReservedForVM || prefix == cniapi.ReservedForVMI
+	if a.Device != cniapi.DeviceName(r.ID, a.Interface) || (isVLAN(a.Interface) && !ofVM) {
+		suffix = cniapi.EndpointName(a.Network, cardOf(a.Interface))
 	}
 	return joinName(prefix, name, suffix)
 }

@@ -61,7 +61,9 @@ func (vm *virtualMachine) outdated(pod *metav1.ObjectMeta) string {
 
 // selects reports whether an entry is meant for the pod's interface ifname in a Network.
 func (vm *virtualMachine) selects(w *cniapi.Selection, network, ifname string) bool {
-	return cmp.Or(w.Network, network) == network && (w.Interface == "" || w.Interface == ifname || vm.instance.Interface(ifname).Name == w.Interface)
+	inNetwork := w.Network == network || (w.Network == "" && !isVLAN(ifname))
+	card := cardOf(ifname)
+	return inNetwork && (w.Interface == "" || w.Interface == card || vm.instance.Interface(card).Name == w.Interface)
 }
 
 // entryFor returns the entry of a list that is meant for an interface, or the zero value if there is none.
@@ -80,9 +82,23 @@ func (vm *virtualMachine) entryFor(list []cniapi.Selection, network, ifname stri
 	return found, nil
 }
 
+// requestFor returns the VM's entry for an interface in a Network, or the zero value if there is none.
+func (vm *virtualMachine) requestFor(pod *metav1.ObjectMeta, network, ifname string) (none cniapi.Selection, err error) {
+	list, err := vm.requests(pod)
+	if err != nil {
+		return none, err
+	}
+	w, err := vm.entryFor(list, network, ifname)
+	if err != nil {
+		_, place := vm.annotations()
+		return none, refuse("annotation %s in %s: %v", wellknown.NetworksAnnotation, place, err)
+	}
+	return w, nil
+}
+
 // sharesDefinition reports whether another interface of the VM has the NetworkAttachmentDefinition of ifname.
 func (vm *virtualMachine) sharesDefinition(ifname string) bool {
-	own := vm.instance.Interface(ifname)
+	own := vm.instance.Interface(cardOf(ifname))
 	return own.Name != "" && slices.ContainsFunc(vm.instance.Interfaces, func(n multus.VMInterface) bool {
 		return n.Name != own.Name && n.Definition == own.Definition
 	})
@@ -98,16 +114,12 @@ func selectionsOf(r *cniapi.Request, pod *metav1.ObjectMeta, vm *virtualMachine)
 	if err != nil || vm == nil || r.Network == "" {
 		return list, err
 	}
-	list, err = vm.requests(pod)
+	w, err := vm.requestFor(pod, r.Network, r.Interface)
 	if err != nil {
 		return nil, err
 	}
-	_, place := vm.annotations()
-	w, err := vm.entryFor(list, r.Network, r.Interface)
-	if err != nil {
-		return nil, refuse("annotation %s in %s: %v", wellknown.NetworksAnnotation, place, err)
-	}
 	if w.MAC != "" && r.MAC != "" && !sameMAC(w.MAC, r.MAC) {
+		_, place := vm.annotations()
 		return nil, refuse("annotation %s in %s asks for the MAC %s, but the interface has the macAddress %s: remove one of the two",
 			wellknown.NetworksAnnotation, place, w.MAC, r.MAC)
 	}
