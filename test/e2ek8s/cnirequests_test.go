@@ -56,7 +56,7 @@ func multusRequests() []multusRequest {
 		{name: "fields that ask for nothing", fields: `"vlan": 0, "vlanTrunk": [], "ipMasq": false, "promiscMode": true, "mtu": 1400`},
 		{name: "vlan", fields: `"vlan": 20`, remedy: "external port is in that VLAN"},
 		{name: "vlan in capitals, as a string", fields: `"VLAN": "20"`, remedy: "external port is in that VLAN"},
-		{name: "vlanTrunk", fields: `"vlanTrunk": [{"id": 20}]`, remedy: "each VLAN"},
+		{name: "vlanTrunk", fields: `"vlanTrunk": [{"id": 20}]`, remedy: `"trunk": [`},
 		{name: "isGateway", fields: `"isGateway": true`, remedy: "spec.gateway"},
 		{name: "ipMasq", fields: `"ipMasq": true`, remedy: "picot router"},
 		{name: "portIsolation", fields: `"portIsolation": true`, remedy: "spec.isolation"},

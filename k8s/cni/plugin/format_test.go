@@ -16,7 +16,7 @@ import (
 func TestSavedConfiguration(t *testing.T) {
 	c, err := parse(&skel.CmdArgs{ContainerID: "container", IfName: "net1", StdinData: []byte(`{
 		"name": "pods", "network": "red", "wrapsPrimary": true, "isDefaultGateway": true, "deviceType": "tap",
-		"multiQueue": true, "device": "eth7", "deviceID": "0000:01:00.1", "ipam": {"type": "host-local"},
+		"trunk": [{"vlan": 20, "network": "iot"}], "multiQueue": true, "device": "eth7", "deviceID": "0000:01:00.1", "ipam": {"type": "host-local"},
 		"runtimeConfig": {"mac": "02:03:04:05:06:07", "ips": ["192.0.2.1/24"], "bandwidth": {"egressRate": 8},
 			"io.kubernetes.cri.pod-annotations": {"a": "b"}}}`)})
 	testkit.Must(t, err)
