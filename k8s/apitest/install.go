@@ -227,7 +227,7 @@ func pathOf(o *metav1.PartialObjectMetadata) string {
 		root = "/api/" + o.APIVersion
 	}
 	namespacedKinds := []string{
-		"ServiceAccount", "ConfigMap", "Secret", "Pod", "StatefulSet", "Lease", "Role", "RoleBinding",
+		"ServiceAccount", "ConfigMap", "Secret", "Pod", "StatefulSet", "Lease", "Role", "RoleBinding", "ResourceQuota",
 		"Service", "EndpointSlice", "Deployment", "DaemonSet", "Job", "PodDisruptionBudget", "Event", v1alpha1.KindNetworkEndpoint,
 	}
 	namespaced := slices.Contains(namespacedKinds, o.Kind) ||

@@ -1,0 +1,139 @@
+# Lets the tenant of the namespace acme create the Networks acme-1 to acme-3
+# (docs/guides/tenant-networks.md). The role chooses the names, and the policy the contents.
+# One policy serves all tenants. Never delete it while a tenant has such a role.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: tenant-networks}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [networks, networks/status]
+      operations: [CREATE, UPDATE, DELETE]
+  matchConditions:
+  # Administrators, picot's controller and the garbage collector may change Networks of any name.
+  - name: tenant
+    expression: >-
+      !authorizer.group('picot.dev').resource('networks').check('patch').allowed() &&
+      !authorizer.group('picot.dev').resource('networks').check('update').allowed()
+  variables:
+  # Adapt these two. The ranges must not overlap your nodes, pods, Services or LAN.
+  - name: ranges
+    expression: "['10.200.0.0/16', 'fd00:200::/32']"
+  - name: maxMTU
+    expression: "1500"
+  # The policy refuses each field of spec that is not listed here, also one of a later release.
+  - name: allowed
+    expression: >-
+      ['namespaceSelector', 'namespaceSelector.matchLabels',
+      'prefixes', 'allocation', 'allocation.ranges', 'allocation.exclude',
+      'gateway', 'gateway.addresses', 'gateway.mac',
+      'dhcp', 'dhcp.dnsServers', 'dhcp.searchDomains', 'dhcp.leaseSeconds', 'dhcp.server', 'dhcp.routerAdvertisements',
+      'mtu', 'multicast', 'portDriver', 'portSecurity']
+  - name: forbidden
+    expression: >-
+      {'external': 'it reaches the LAN and the nodes',
+      'namespaceSelector.matchExpressions': 'it can select other namespaces',
+      'id': 'it can collide with another Network',
+      'grants': 'it gives pods more rights on their node',
+      'routes': 'it needs a router, which an administrator must choose',
+      'learning': 'it limits the writes to the API server',
+      'bandwidth': 'it limits the tenant',
+      'isolation': 'tenants filter with a MultiNetworkPolicy'}
+  # The rules also apply to the stored Network. Otherwise a tenant could take over or delete a
+  # Network that an administrator has created or extended, and that has other members.
+  - name: networks
+    expression: "[dyn(object), dyn(oldObject)].filter(n, n != null)"
+  - name: name
+    expression: variables.networks[0].metadata.name
+  # Only the last number is removed, so the Network a-1 belongs to a, and a-1-1 to a-1.
+  - name: owner
+    expression: >-
+      variables.name.matches('-[0-9]+$') ? variables.name.substring(0, variables.name.lastIndexOf('-')) : ''
+  # The fields that are set, such as dhcp and dhcp.server.
+  - name: fields
+    expression: >-
+      variables.networks.map(n, n.spec.map(f,
+      type(n.spec[f]) == map ? f + n.spec[f].map(inner, ' ' + f + '.' + inner).join() : f
+      ).join(' ')).join(' ').split(' ')
+  - name: refused
+    expression: variables.fields.filter(f, !(f in variables.allowed))
+  validations:
+  - expression: request.?subResource.orValue('') == ''
+    message: only picot writes the status of a Network
+  - expression: >-
+      variables.owner != '' &&
+      authorizer.group('picot.dev').resource('networks').name(variables.name).check('patch').allowed() &&
+      authorizer.group('').resource('pods').namespace(variables.owner).check('create').allowed()
+    message: "metadata.name: use a name from your role. It must be NAMESPACE-NUMBER, and you must be allowed to create pods in NAMESPACE"
+  - expression: size(variables.refused) == 0
+    messageExpression: >-
+      'spec.' + variables.refused[0] + ': only an administrator may write a Network that has this field: ' +
+      variables.forbidden[?variables.refused[0]].orValue('the policy does not know it')
+  - expression: >-
+      variables.networks.all(n, n.spec.namespaceSelector.?matchLabels.orValue({}) == {'kubernetes.io/metadata.name': variables.owner})
+    messageExpression: >-
+      'spec.namespaceSelector: you may write only a Network with {matchLabels: {kubernetes.io/metadata.name: ' + variables.owner + '}}'
+  # The API server fills these fields in, so they cannot be forbidden.
+  - expression: >-
+      variables.networks.all(n,
+      n.spec.portSecurity == 'MACAndIP' && n.spec.portDriver == 'Auto' &&
+      n.spec.?gateway.?mac.orValue('02:70:69:63:6f:74') == '02:70:69:63:6f:74' &&
+      n.spec.?dhcp.?server.orValue('Picot') == 'Picot' &&
+      n.spec.?dhcp.?routerAdvertisements.orValue('Picot') == 'Picot')
+    message: you may write only a Network with the defaults of portSecurity, portDriver, gateway.mac, dhcp.server and dhcp.routerAdvertisements
+  - expression: >-
+      object == null || object.spec.?prefixes.orValue([]).all(p, variables.ranges.exists(r, cidr(r).containsCIDR(string(p))))
+    messageExpression: "'spec.prefixes: choose prefixes inside ' + variables.ranges.join(' or ')"
+  - expression: object == null || object.spec.mtu >= 1280 && object.spec.mtu <= variables.maxMTU
+    messageExpression: "'spec.mtu: choose 1280 to ' + string(variables.maxMTU)"
+  # With these, a tenant could remove a Network from under its members, or block a deletion.
+  - expression: >-
+      variables.networks.all(n,
+      n.metadata.?annotations.orValue({}).all(key, !key.startsWith('picot.dev/')) &&
+      n.metadata.?labels.orValue({}).all(key, !key.startsWith('picot.dev/')) &&
+      !has(n.metadata.ownerReferences))
+    message: only an administrator may write a Network that has ownerReferences, or labels or annotations of picot.dev
+  - expression: >-
+      object == null ||
+      object.metadata.?finalizers.orValue([]) == (oldObject == null ? [] : oldObject.metadata.?finalizers.orValue([]))
+    message: "metadata.finalizers: leave them unchanged. To remove a Network, delete its members"
+  # Another kind of deletion would orphan the Network's FDBEntries and Neighbors, or delete them while they are in use.
+  - expression: >-
+      object != null || dyn(request).options.?propagationPolicy.orValue('Background') == 'Background' &&
+      !dyn(request).options.?orphanDependents.orValue(false)
+    message: delete the Network without --cascade
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: tenant-networks}
+spec:
+  policyName: tenant-networks
+  validationActions: [Deny]
+---
+# Each tenant needs its own copy of the remaining objects.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: acme
+  labels: {pod-security.kubernetes.io/enforce: baseline} # a pod with hostNetwork would reach the node
+---
+# Each pod can have eight ports on its node, and each reservation keeps an address.
+apiVersion: v1
+kind: ResourceQuota
+metadata: {name: members, namespace: acme}
+spec:
+  hard: {pods: "20", count/networkendpoints.picot.dev: "60"}
+---
+# The names are also the quota. Never leave them out: the policy takes a user who may patch all
+# Networks for an administrator.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: acme-networks}
+rules:
+- apiGroups: [picot.dev]
+  resources: [networks]
+  resourceNames: [acme-1, acme-2, acme-3]
+  verbs: [get, list, watch, create, patch, delete]
