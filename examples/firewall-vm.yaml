@@ -1,0 +1,83 @@
+# A firewall VM with one card in three Networks: home is untagged, iot is VLAN 20, and lab is VLAN 30.
+# All traffic between them passes the guest. It needs Multus, and KubeVirt with the binding
+# managedtap. docs/guides/vlan-trunk.md has the guest's settings.
+apiVersion: picot.dev/v1alpha1
+kind: Network
+metadata: {name: home}
+spec:
+  namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
+  prefixes: [10.50.10.0/24]
+  gateway: {addresses: [10.50.10.1]}
+  # The firewall is the next hop to the other Networks, so port security lets it send from their addresses.
+  routes: [{to: 10.50.0.0/16, via: [10.50.10.2]}]
+  # Anyone who creates pods in this namespace can set the label. So give a real firewall its own namespace.
+  grants: [{namespaces: [default], podLabels: {app: firewall}, roles: [Router]}]
+---
+apiVersion: picot.dev/v1alpha1
+kind: Network
+metadata: {name: iot}
+spec:
+  namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
+  prefixes: [10.50.20.0/24]
+  gateway: {addresses: [10.50.20.1]}
+  routes: [{to: 10.50.0.0/16, via: [10.50.20.2]}]
+  grants: [{namespaces: [default], podLabels: {app: firewall}, roles: [Router]}]
+---
+apiVersion: picot.dev/v1alpha1
+kind: Network
+metadata: {name: lab}
+spec:
+  namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
+  prefixes: [10.50.30.0/24]
+  gateway: {addresses: [10.50.30.1]}
+  routes: [{to: 10.50.0.0/16, via: [10.50.30.2]}]
+  grants: [{namespaces: [default], podLabels: {app: firewall}, roles: [Router]}]
+---
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: trunk, namespace: default}
+spec:
+  config: |
+    {"cniVersion": "1.0.0", "name": "trunk", "type": "picot", "network": "home",
+     "trunk": [{"vlan": 20, "network": "iot"}, {"vlan": 30, "network": "lab"}],
+     "capabilities": {"mac": true}}
+---
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {name: firewall, namespace: default}
+spec:
+  runStrategy: Always
+  template:
+    metadata:
+      labels: {app: firewall}
+      annotations: {picot.dev/next-hop-for: 10.50.0.0/16} # it gets the address in "via" of each Network
+    spec:
+      domain:
+        memory: {guest: 1Gi}
+        devices:
+          interfaces: [{name: lan, binding: {name: managedtap}}]
+      networks: [{name: lan, multus: {networkName: trunk}}]
+      # Create this claim with your firewall's image. Live migration needs the access mode ReadWriteMany.
+      volumes: [{name: root, persistentVolumeClaim: {claimName: firewall}}]
+---
+# Other pods and VMs join one Network each by these definitions, and use no tags.
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: home, namespace: default}
+spec:
+  config: |
+    {"cniVersion": "1.0.0", "name": "home", "type": "picot", "network": "home"}
+---
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: iot, namespace: default}
+spec:
+  config: |
+    {"cniVersion": "1.0.0", "name": "iot", "type": "picot", "network": "iot"}
+---
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: lab, namespace: default}
+spec:
+  config: |
+    {"cniVersion": "1.0.0", "name": "lab", "type": "picot", "network": "lab"}
