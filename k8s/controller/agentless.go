@@ -39,7 +39,7 @@ type agentlessPods struct {
 
 	// Only the goroutine of run uses these two.
 	limit    *rate.Limiter
-	networks map[types.NamespacedName]string // the Network of each NetworkAttachmentDefinition read in this round
+	networks map[types.NamespacedName][]string // the Networks of each NetworkAttachmentDefinition read in this round
 
 	mu   sync.Mutex
 	pods map[model.Ref]agentlessPod
@@ -61,7 +61,7 @@ func (s *agentlessPods) run(ctx context.Context) {
 	for retry.Sleep(ctx, s.every) {
 		nodes := s.nodes()
 		s.replace(func(node string) bool { return !slices.Contains(nodes, node) }, nil)
-		s.networks = map[types.NamespacedName]string{}
+		s.networks = map[types.NamespacedName][]string{}
 		for _, node := range nodes {
 			found, err := s.search(ctx, node)
 			if ctx.Err() != nil {
@@ -126,12 +126,12 @@ func (s *agentlessPods) asks(ctx context.Context, p *corev1.Pod) (_ bool, err er
 			if err := s.limit.Wait(ctx); err != nil {
 				return false, err
 			}
-			s.networks[name], err = multus.ReadNetwork(ctx, s.client, name)
+			s.networks[name], err = multus.ReadNetworks(ctx, s.client, name)
 			if err != nil {
 				return false, err
 			}
 		}
-		if s.networks[name] != "" {
+		if len(s.networks[name]) > 0 {
 			return true, nil
 		}
 	}

@@ -116,11 +116,13 @@ func (u *unplugged) isObsolete(ctx context.Context, e *v1alpha1.NetworkEndpoint,
 			return false, nil
 		}
 		for _, name := range multus.Definitions(e.Namespace, x.Definition) {
-			network, err := multus.ReadNetwork(ctx, u.client, name)
+			networks, err := multus.ReadNetworks(ctx, u.client, name)
 			if err != nil {
 				return false, err
 			}
-			wanted[v1alpha1.NetworkName(network)] = true
+			for _, network := range networks {
+				wanted[v1alpha1.NetworkName(network)] = true
+			}
 		}
 	}
 	replaced := slices.ContainsFunc(all, func(x *v1alpha1.NetworkEndpoint) bool { return isUsed(x) || wanted[x.Spec.Network] })

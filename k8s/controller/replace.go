@@ -244,8 +244,8 @@ func (r *replacer) asks(ctx context.Context, p *corev1.Pod) (bool, error) {
 		return true, nil
 	}
 	for _, name := range multus.Definitions(p.Namespace, p.Annotations[multus.Annotation]) {
-		network, err := multus.ReadNetwork(ctx, r.client, name)
-		if err != nil || network != "" {
+		networks, err := multus.ReadNetworks(ctx, r.client, name)
+		if err != nil || len(networks) > 0 {
 			return err == nil, err
 		}
 	}

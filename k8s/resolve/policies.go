@@ -24,9 +24,9 @@ const maxReported, maxPolicyProblems = 20, 4
 // policies holds the MultiNetworkPolicies and the objects that they name.
 type policies struct {
 	rows map[model.PolicyKey]*policyRow
-	// definitions has the Network of each NetworkAttachmentDefinition, or "" for that of another plugin. As in
+	// definitions has the Networks of each NetworkAttachmentDefinition, or none for that of another plugin. As in
 	// [model.Policy.For], the keys have no Kind.
-	definitions map[model.Ref]string
+	definitions map[model.Ref][]string
 	// byName has the policies that depend on a Network or on a NetworkAttachmentDefinition, by that object's name.
 	byName map[string]map[model.PolicyKey]bool
 	dirty  map[model.PolicyKey]bool
@@ -44,7 +44,7 @@ type policies struct {
 
 func newPolicies() policies {
 	return policies{
-		rows: map[model.PolicyKey]*policyRow{}, definitions: map[model.Ref]string{}, byName: map[string]map[model.PolicyKey]bool{},
+		rows: map[model.PolicyKey]*policyRow{}, definitions: map[model.Ref][]string{}, byName: map[string]map[model.PolicyKey]bool{},
 		dirty: map[model.PolicyKey]bool{}, faulty: map[string]map[string]bool{}, tenants: map[string]*tenant{},
 		wanted: map[string]int{}, trimmed: map[string]map[string]bool{}, held: map[string]map[model.PolicyKey]bool{},
 	}
@@ -126,13 +126,13 @@ func (p *policies) changed(name string) {
 	}
 }
 
-// SetDefinition stores the Network to which a NetworkAttachmentDefinition attaches pods, which is "" if it uses another
-// plugin. If exists is false, it deletes the definition.
-func (r *Resolver) SetDefinition(namespace, name, network string, exists bool) {
+// SetDefinition stores the Networks to which a NetworkAttachmentDefinition attaches pods. It has none if it uses
+// another plugin. If exists is false, it deletes the definition.
+func (r *Resolver) SetDefinition(namespace, name string, networks []string, exists bool) {
 	k := model.Ref{Namespace: namespace, Name: name}
 	delete(r.policies.definitions, k)
 	if exists {
-		r.policies.definitions[k] = network
+		r.policies.definitions[k] = networks
 	}
 	// Any tenant can give a definition the name that the policies of others use.
 	for key := range r.policies.byName[name] {
@@ -200,15 +200,15 @@ func (r *Resolver) networksOf(p *model.Policy) (names []string, list []model.Pro
 			Reason: fmt.Sprintf(format, args...), Remedy: remedy})
 	}
 	for _, target := range p.For {
-		switch network, defined := r.policies.definitions[target]; {
+		switch networks, defined := r.policies.definitions[target]; {
 		case !defined:
 			names = append(names, target.Name)
 			if !r.hasNetwork(target.Name) {
 				problem("correct the name, or create the object", "policy-for names %s, which is neither a %s of one Network in %s nor a Network, so this entry has no effect",
 					target.Name, KindDefinition, target.Namespace)
 			}
-		case network != "":
-			names = append(names, network)
+		case len(networks) > 0:
+			names = append(names, networks...)
 		case r.hasNetwork(target.Name) && !slices.Contains(p.Networks, target.Name):
 			problem("rename the definition if the policy is meant for the Network", "policy-for names the %s %s/%s of another plugin, and not Network %[3]s",
 				KindDefinition, target.Namespace, target.Name)

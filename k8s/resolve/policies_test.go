@@ -39,9 +39,9 @@ func TestWhereAPolicyHolds(t *testing.T) {
 		})
 	}
 	define := func(namespace, name, network string) step {
-		return do(func(r *Resolver) { r.SetDefinition(namespace, name, network, true) })
+		return do(func(r *Resolver) { r.SetDefinition(namespace, name, strings.Fields(network), true) })
 	}
-	undefine := do(func(r *Resolver) { r.SetDefinition("shop", "net", "", false) })
+	undefine := do(func(r *Resolver) { r.SetDefinition("shop", "net", nil, false) })
 	restart := func(old *Resolver) *Resolver {
 		r := newSnapshot("n1").Resolver
 		r.Remember(old.State())
@@ -133,7 +133,7 @@ func TestNamespaceHasFewReportedPolicies(t *testing.T) {
 
 func TestDefinitionRedirectsOnlyThePoliciesOfItsNamespace(t *testing.T) {
 	r := newTenantRig()
-	r.SetDefinition("shop", "red", "blue", true)
+	r.SetDefinition("shop", "red", []string{"blue"}, true)
 	r.write("shop", 0, 1)
 	r.write("bank", 0, 1)
 	r.settle("shop")

@@ -145,7 +145,7 @@ func TestADefinitionTouchesOnlyThePoliciesThatNameIt(t *testing.T) {
 	r.write("shop", 0, 1)
 	r.write("bank", 0, 1)
 	r.settle("shop")
-	r.SetDefinition("shop", "red", "red", true)
+	r.SetDefinition("shop", "red", []string{"red"}, true)
 	if dirty := r.policies.dirty; len(dirty) != 1 || !dirty[model.PolicyKey{Namespace: "shop", Name: "0"}] {
 		t.Errorf("the Resolver checks the policies %v again, want only that of shop", dirty)
 	}

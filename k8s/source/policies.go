@@ -48,11 +48,12 @@ func (s *Source) followPolicies(ctx context.Context) {
 func (s *Source) followDefinitions(ctx context.Context, synced func()) {
 	followOptional(ctx, s, client.ResourceDefinitions,
 		paced(s, resolverSink(resolve.KindDefinition, synced, func(p *projection, namespace, name string, o *multus.Definition) []Object {
-			network, known := "", false
+			var networks []string
+			known := false
 			if o != nil {
-				network, known = o.Network()
+				networks, known = o.Networks()
 			}
-			p.SetDefinition(namespace, name, network, known)
+			p.SetDefinition(namespace, name, networks, known)
 			return nil
 		})), func() {})
 }

@@ -78,19 +78,19 @@ func requestsIn(text string) (list []Request) {
 	return list
 }
 
-// ReadNetwork returns the Network that a NetworkAttachmentDefinition attaches pods to. It returns "" if the
-// definition does not use picot, does not exist or may not be read.
-func ReadNetwork(ctx context.Context, api *client.Client, name types.NamespacedName) (network string, err error) {
+// ReadNetworks returns the [Definition.Networks] of a NetworkAttachmentDefinition. It returns none if the definition
+// does not exist or may not be read.
+func ReadNetworks(ctx context.Context, api *client.Client, name types.NamespacedName) (networks []string, err error) {
 	body, err := api.Core().RESTClient().Get().Timeout(requestTimeout).
 		AbsPath("/apis/k8s.cni.cncf.io/v1/namespaces", name.Namespace, "network-attachment-definitions", name.Name).DoRaw(ctx)
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return "", nil
+		return nil, nil
 	} else if err != nil {
-		return "", fmt.Errorf("read NetworkAttachmentDefinition %s: %w", name, err)
+		return nil, fmt.Errorf("read NetworkAttachmentDefinition %s: %w", name, err)
 	}
 	var d Definition
 	if json.Unmarshal(body, &d) == nil {
-		network, _ = d.Network()
+		networks, _ = d.Networks()
 	}
-	return network, nil
+	return networks, nil
 }

@@ -37,7 +37,7 @@ func TestPodIsRecreatedOnlyIfANewOneWouldGetTheInterface(t *testing.T) {
 		pod.Annotations = map[string]string{x.annotation: "red"}
 		s := &Server{o: Options{Installer: func() Installation { return x.installation }}, records: &records{}}
 		c := &checker{Server: s, faults: map[types.UID]*fault{pod.UID: {}}}
-		c.definitions = map[types.NamespacedName]definition{{Namespace: "default", Name: "red"}: {network: "red"}}
+		c.definitions = map[types.NamespacedName]definition{{Namespace: "default", Name: "red"}: {networks: []string{"red"}}}
 		f := c.checkPod(t.Context(), pod, nil)
 		considered := f.kept != "" // only the missing owner keeps this pod
 		if !strings.Contains(f.found.Remedy, x.remedy) || considered != (x.remedy == recreatePod) {

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
 )
 
@@ -19,10 +20,10 @@ const definitionTTL = 5 * time.Minute
 
 // definition is the cached state of a NetworkAttachmentDefinition.
 type definition struct {
-	// network is the name of the Network that the NetworkAttachmentDefinition attaches pods to. It is empty
-	// if the definition does not exist or does not use picot.
-	network string
-	read    time.Time
+	// networks has the Networks that the NetworkAttachmentDefinition attaches pods to, the untagged one first. It
+	// is empty if the definition does not exist or does not use picot.
+	networks []string
+	read     time.Time
 }
 
 // absentFromMultus returns a problem for each picot network that a pod requests through Multus but was not
@@ -39,8 +40,11 @@ func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []a
 		if slices.ContainsFunc(listed, func(s networkStatus) bool { return s.Name == name.String() }) {
 			continue
 		}
-		network := c.networkOf(ctx, name)
-		if network == "" || slices.ContainsFunc(has, func(a attached) bool { return string(a.Endpoint.Spec.Network) == network }) {
+		networks := c.networksOf(ctx, name)
+		if len(networks) == 0 || slices.ContainsFunc(has, func(a attached) bool {
+			_, vlan := cniapi.SplitVLAN(a.Interface) // the VLAN of another trunk does not replace this interface
+			return vlan == 0 && string(a.Endpoint.Spec.Network) == networks[0]
+		}) {
 			continue
 		}
 		cause := "Multus did not run when the pod started, or the annotation " + multusNetworksKey + " was changed later"
@@ -49,21 +53,21 @@ func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []a
 			cause = "a pod with hostNetwork gets none"
 			remedy = "remove one of the two"
 		}
-		found = append(found, defect{missing: true, restart: !pod.Spec.HostNetwork, network: network, byMultus: true, remedy: remedy,
+		found = append(found, defect{missing: true, restart: !pod.Spec.HostNetwork, network: networks[0], byMultus: true, remedy: remedy,
 			cause: fmt.Sprintf("no interface for NetworkAttachmentDefinition %s, because %s", name, cause)})
 	}
 	return found
 }
 
-// networkOf returns the Network that a NetworkAttachmentDefinition attaches pods to, if any.
-func (c *checker) networkOf(ctx context.Context, name types.NamespacedName) string {
+// networksOf returns the Networks that a NetworkAttachmentDefinition attaches pods to, if any.
+func (c *checker) networksOf(ctx context.Context, name types.NamespacedName) []string {
 	if d, ok := c.definitions[name]; ok {
-		return d.network
+		return d.networks
 	}
-	network, err := multus.ReadNetwork(ctx, c.o.Client, name)
+	networks, err := multus.ReadNetworks(ctx, c.o.Client, name)
 	// Do not cache a failed read, so that the next check of the pod reads the definition again.
 	if err == nil {
-		c.definitions[name] = definition{network: network, read: time.Now()}
+		c.definitions[name] = definition{networks: networks, read: time.Now()}
 	}
-	return network
+	return networks
 }

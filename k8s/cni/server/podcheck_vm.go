@@ -174,8 +174,8 @@ func (c *checker) awaits(ctx context.Context, vm *virtualMachine, pod *corev1.Po
 			return false
 		}
 		for _, name := range multus.Definitions(pod.Namespace, n.Definition) {
-			network := c.networkOf(ctx, name)
-			return network != "" && cmp.Or(w.Network, network) == network
+			networks := c.networksOf(ctx, name)
+			return len(networks) > 0 && (w.Network == "" || slices.Contains(networks, w.Network))
 		}
 		return false
 	})
