@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,11 +29,12 @@ import (
 // kubeVirt adds KubeVirt's objects to an API server: a VM with the interface lan, and a NetworkAttachmentDefinition for
 // each Network. The fields vm and instance describe the VirtualMachine and the VirtualMachineInstance. Each holds the
 // interface's network, or "removed" (no such interface), "absent" (the interface is unplugged), "missing" (no such
-// object) or "error" (the object cannot be read).
+// object) or "error" (the object cannot be read). A network such as red-blue is a trunk with these Networks.
 type kubeVirt struct {
 	http.RoundTripper
 	vm, instance string
 	restored     time.Time // if set, the VM's interface is in network red from this time on
+	reads        *atomic.Int32
 }
 
 func (k kubeVirt) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -41,13 +43,14 @@ func (k kubeVirt) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch path.Base(path.Dir(r.URL.Path)) {
 	case "virtualmachineinstances":
 	case "virtualmachines":
+		k.reads.Add(1)
 		network = k.vm
 		body = `{"kind": "VirtualMachine", "spec": {"template": {"spec": %s}}}`
 		if !k.restored.IsZero() && time.Now().After(k.restored) {
 			network = "red"
 		}
 	case "network-attachment-definitions":
-		return jsonAnswer(http.StatusOK, `{"spec": {"config": "{\"type\": \"picot\", \"network\": \"`+path.Base(r.URL.Path)+`\"}"}}`), nil
+		return jsonAnswer(http.StatusOK, definitionOf(path.Base(r.URL.Path))), nil
 	default:
 		return k.RoundTripper.RoundTrip(r)
 	}
@@ -63,6 +66,16 @@ func (k kubeVirt) RoundTrip(r *http.Request) (*http.Response, error) {
 		"networks": [{"name": "lan", "multus": {"networkName": %[1]q}}]}`, network))), nil
 }
 
+func definitionOf(name string) string {
+	networks := strings.Split(name, "-")
+	var trunk []string
+	for i, network := range networks[1:] {
+		trunk = append(trunk, fmt.Sprintf(`{"vlan": %d, "network": %q}`, i+1, network))
+	}
+	config := fmt.Sprintf(`{"type": "picot", "network": %q, "trunk": [%s]}`, networks[0], strings.Join(trunk, ","))
+	return fmt.Sprintf(`{"spec": {"config": %q}}`, config)
+}
+
 func jsonAnswer(code int, body string) *http.Response {
 	return &http.Response{StatusCode: code, Header: http.Header{"Content-Type": {"application/json"}}, Body: io.NopCloser(strings.NewReader(body))}
 }
@@ -72,7 +85,7 @@ func TestReservationLastsAsLongAsItsInterface(t *testing.T) {
 		name, vm, instance string
 		restoredAfter      time.Duration
 		// These list the networks that are reserved at the start, that a pod uses, and that must still be reserved at
-		// the end.
+		// the end. A name such as red.old is the reservation of an interface that the VM no longer has.
 		reserved, used, want string
 	}{
 		{"stopped", "red", "missing", 0, "red", "", "red"},
@@ -89,20 +102,36 @@ func TestReservationLastsAsLongAsItsInterface(t *testing.T) {
 		{"moved", "blue", "blue", 0, "blue red", "blue", "blue"},
 		{"moved, and then stopped", "blue", "missing", 0, "blue red", "", "blue"},
 		{"moved again while stopped", "green", "missing", 0, "blue red", "", "blue red"},
+		{"a stopped trunk", "red-blue-green", "missing", 0, "blue green red", "", "blue green red"},
+		{"a VLAN is removed while stopped", "red-green", "missing", 0, "blue green red", "", "green red"},
+		{"all VLANs are removed", "red", "missing", 0, "blue green red", "", "red"},
+		{"the trunk is removed", "removed", "missing", 0, "blue green red", "", ""},
+		{"the instance still has the trunk", "red", "red-blue", 0, "blue red", "", "blue red"},
+		{"a card becomes a trunk", "red-blue", "missing", 0, "blue.old green.old red", "", "blue.old red"},
+		{"a new trunk replaces all cards", "red-blue", "missing", 0, "blue.old red.old", "", "blue.old red.old"},
+		{"the VLAN has its own reservation", "red-blue", "missing", 0, "blue blue.old red", "", "blue red"},
+		{"the trunk's VM is unreadable", "error", "missing", 0, "blue.old red", "", "blue.old red"},
+		{"a VLAN is removed by a migration", "red", "red", 0, "blue red", "red", "red"},
+		{"a plain card takes nothing over", "red", "missing", 0, "red.old", "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			apisim.Test(t, func(t *testing.T) {
 				server, log := apisim.New(), slog.New(slog.DiscardHandler)
-				for network := range strings.FieldsSeq(c.reserved) {
+				for name := range strings.FieldsSeq(c.reserved) {
+					id := "pod094a367b026"
+					network, old := strings.CutSuffix(name, ".old")
+					if old {
+						id = "pod00000000000"
+					}
 					server.Put(&v1alpha1.NetworkEndpoint{
-						ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: network, OwnerReferences: []metav1.OwnerReference{{Kind: kindVirtualMachine, Name: "db"}}},
-						Spec:       v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(network), ReservedFor: "VirtualMachine/db", Interface: "pod094a367b026"}})
+						ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, OwnerReferences: []metav1.OwnerReference{{Kind: kindVirtualMachine, Name: "db"}}},
+						Spec:       v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(network), ReservedFor: "VirtualMachine/db", Interface: id}})
 				}
 				if c.used != "" {
 					server.Put(&v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "pod"},
 						Spec: v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(c.used), NodeName: "n1", Reservation: c.used}})
 				}
-				k := kubeVirt{vm: c.vm, instance: c.instance}
+				k := kubeVirt{vm: c.vm, instance: c.instance, reads: new(atomic.Int32)}
 				if c.restoredAfter > 0 {
 					k.restored = time.Now().Add(c.restoredAfter)
 				}
@@ -131,15 +160,23 @@ func TestReservationLastsAsLongAsItsInterface(t *testing.T) {
 				if strings.Join(left, " ") != c.want {
 					t.Errorf("reservations are left in %q, want %q", left, c.want)
 				}
+				if reads, rounds := k.reads.Load(), int32(3*6); reads > rounds {
+					t.Errorf("the VM was read %d times in %d rounds", reads, rounds)
+				}
 			})
 		})
 	}
 }
 
 func TestInterfacesOfTwoVMsDoNotReplaceEachOther(t *testing.T) {
-	for _, other := range []*v1alpha1.NetworkEndpoint{reservationFor("bank", "web"), reservationFor("shop", "db")} {
-		if vmInterfaceOf(other) == vmInterfaceOf(reservationFor("shop", "web")) {
-			t.Errorf("the interface of %s/%s counts as that of shop/web", other.Namespace, other.Name)
+	keyOf := func(namespace, vm string) vmKey {
+		e := reservationFor(namespace, vm)
+		e.OwnerReferences = []metav1.OwnerReference{{Kind: kindVirtualMachine, Name: vm}}
+		return vmKeyOf(e)
+	}
+	for _, other := range []vmKey{keyOf("bank", "web"), keyOf("shop", "db")} {
+		if other == keyOf("shop", "web") {
+			t.Errorf("the interfaces of %v count as those of shop/web", other)
 		}
 	}
 }
