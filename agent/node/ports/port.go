@@ -343,9 +343,14 @@ func (m *Manager) newID() (table.PortID, error) {
 // behindBridge reports whether the endpoint e has an MTU of its own, and its pod has put the other end of the port's
 // veth into a bridge, as KubeVirt does. It asks the kernel only after a link event or a refresh. KubeVirt causes a
 // link event, because it sets the veth down and up.
+//
+// A trunk's VLAN always counts. Its own veth is in no bridge, but its frames also pass that of the trunk.
 func (m *Manager) behindBridge(a *port, e model.Endpoint) bool {
 	if e.MTU == 0 {
 		return false
+	}
+	if _, vlan := cniapi.SplitVLAN(e.Name); vlan != 0 {
+		return true
 	}
 	if a.peerKnown && !a.needsCheck {
 		return a.entry.ClampMSS
