@@ -82,7 +82,7 @@ func For(s *table.Snapshot, p *table.Port, d walk.DroppedFlow) (Advice, bool) {
 	case walk.CauseTagged:
 		a.Frames = "frames with a VLAN tag"
 		a.Cause = "tagged frames reach only members, and never the LAN"
-		a.Remedy = "create a Network for each VLAN, with spec.external.vlan, and give the workload an untagged interface in each"
+		a.Remedy = "create a Network for each VLAN, with spec.external.vlan, and give the workload a trunk with these Networks, or an untagged interface in each"
 		return a, n.External.Enabled()
 	case walk.CauseEtherType:
 		a.Cause, a.Remedy = "port security MACAndIP allows only IP, ARP and wake-on-LAN", x.grant("portSecurity: MAC")
