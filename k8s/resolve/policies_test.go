@@ -38,8 +38,8 @@ func TestWhereAPolicyHolds(t *testing.T) {
 			r.SetNetwork(name, &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.NetworkSpec{ID: int32(name[0])}})
 		})
 	}
-	define := func(namespace, name, network string) step {
-		return do(func(r *Resolver) { r.SetDefinition(namespace, name, strings.Fields(network), true) })
+	define := func(namespace, name, networks string) step {
+		return do(func(r *Resolver) { r.SetDefinition(namespace, name, strings.Fields(networks), true) })
 	}
 	undefine := do(func(r *Resolver) { r.SetDefinition("shop", "net", nil, false) })
 	restart := func(old *Resolver) *Resolver {
@@ -48,6 +48,7 @@ func TestWhereAPolicyHolds(t *testing.T) {
 		return r
 	}
 	net := define("shop", "net", "red")
+	trunk := define("shop", "net", "red blue")
 	typo := write("1", "blue", "typo")
 	for _, c := range []struct {
 		name          string
@@ -68,6 +69,9 @@ func TestWhereAPolicyHolds(t *testing.T) {
 		{"and the agent restarts", []step{net, write("1", "net"), undefine, restart, write("1", "net")}, "[net red] 1", "still holds"},
 		{"and the policy is recreated", []step{net, write("1", "net"), undefine, write("2", "net")}, "[net] 1", "neither"},
 		{"the definition is changed", []step{net, write("1", "net"), define("shop", "net", "blue")}, "[blue red] 1", "still holds"},
+		{"a trunk", []step{trunk, write("1", "net")}, "[blue red] 1", ""},
+		{"a VLAN is added", []step{net, write("1", "net"), trunk}, "[blue red] 1", ""},
+		{"a VLAN is removed", []step{trunk, write("1", "net"), net}, "[blue red] 1", "still holds"},
 		{"the annotation is changed", []step{write("1", "red"), write("1", "blue")}, "[blue] 1", ""},
 		{"a wrong entry after another plugin's", []step{define("shop", "net", ""), write("1", "net, Red")}, "[] 0", "invalid entry"},
 		{"another plugin's, then invalid for a Network", []step{define("shop", "net", ""), write("1", "net"), typo}, "[blue] 0", "typo"},
