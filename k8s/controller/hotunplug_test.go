@@ -33,8 +33,8 @@ import (
 type kubeVirt struct {
 	http.RoundTripper
 	vm, instance string
-	restored     time.Time // if set, the VM's interface is in network red from this time on
-	reads        *atomic.Int32
+	restored     time.Time     // if set, the VM's interface is in network red from this time on
+	reads        *atomic.Int32 // if set, counts the reads of the VirtualMachine
 }
 
 func (k kubeVirt) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -43,7 +43,9 @@ func (k kubeVirt) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch path.Base(path.Dir(r.URL.Path)) {
 	case "virtualmachineinstances":
 	case "virtualmachines":
-		k.reads.Add(1)
+		if k.reads != nil {
+			k.reads.Add(1)
+		}
 		network = k.vm
 		body = `{"kind": "VirtualMachine", "spec": {"template": {"spec": %s}}}`
 		if !k.restored.IsZero() && time.Now().After(k.restored) {
