@@ -13,7 +13,7 @@ import (
 // The agent reports no problem if a VM's pod lacks an interface. On a hot-plug, KubeVirt first adds the network to the
 // running pod's annotation, and then migrates the VM to a pod that has the interface.
 func TestPodOfAVMMayWaitForAnInterface(t *testing.T) {
-	c := &checker{definitions: map[types.NamespacedName]definition{{Namespace: "default", Name: "lan"}: {network: "red"}}}
+	c := &checker{definitions: map[types.NamespacedName]definition{{Namespace: "default", Name: "lan"}: {networks: []string{"red"}}}}
 	for kind, want := range map[string]int{kindInstance: 0, "ReplicaSet": 1} {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "default", Annotations: map[string]string{multusNetworksKey: "lan"},

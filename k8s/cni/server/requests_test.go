@@ -24,8 +24,8 @@ func TestInterfaceMeetsOnlyTheRequestForItsNameAndNetwork(t *testing.T) {
 	e := v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Name: "web.net1"}, Spec: v1alpha1.NetworkEndpointSpec{Network: "red"}}
 	has := []attached{{record: &record{Endpoint: e}}}
 	c := &checker{definitions: map[types.NamespacedName]definition{
-		{Namespace: "shop", Name: "lan"}: {network: "red"},
-		{Namespace: "bank", Name: "lan"}: {network: "blue"},
+		{Namespace: "shop", Name: "lan"}: {networks: []string{"red"}},
+		{Namespace: "bank", Name: "lan"}: {networks: []string{"blue"}},
 	}}
 	for _, x := range []struct {
 		annotation, value string

@@ -20,8 +20,8 @@ func TestRequestOfAVMMatchesOnlyItsInterfaceAndNetwork(t *testing.T) {
 	pod := &corev1.Pod{}
 	pod.Namespace = "shop"
 	c := &checker{definitions: map[types.NamespacedName]definition{
-		{Namespace: "shop", Name: "first"}:  {network: "red"},
-		{Namespace: "shop", Name: "second"}: {network: "blue"},
+		{Namespace: "shop", Name: "first"}:  {networks: []string{"red"}},
+		{Namespace: "shop", Name: "second"}: {networks: []string{"blue"}},
 	}}
 	for _, x := range []struct {
 		name, network         string
