@@ -68,14 +68,22 @@ const (
 // the stored object.
 type attack struct{ method, path, body string }
 
+// methodApply is the method of an attack that acts like "kubectl apply --server-side --force-conflicts".
+const methodApply = "APPLY"
+
 // send makes the request as a dry run.
 func (a attack) send(t *testing.T, as *rest.Config) (code int, answer string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), a.method, as.Host+a.path+"?dryRun=All", strings.NewReader(a.body))
 	testkit.Must(t, err)
 	r.Header.Set("Content-Type", "application/json")
-	if a.method == http.MethodPatch {
+	switch a.method {
+	case http.MethodPatch:
 		r.Header.Set("Content-Type", "application/merge-patch+json")
+	case methodApply:
+		r.Method = http.MethodPatch
+		r.URL.RawQuery += "&fieldManager=attacker&force=true"
+		r.Header.Set("Content-Type", "application/apply-patch+yaml")
 	}
 	connection, err := rest.HTTPClientFor(as)
 	testkit.Must(t, err)
