@@ -21,6 +21,10 @@ const KindDefinition = "NetworkAttachmentDefinition"
 // A tenant can write any number of faulty policies. Only those with the first names in each namespace are reported.
 const maxReported, maxPolicyProblems = 20, 4
 
+// maxPolicyNetworks limits the Networks that trunks add to a policy. A tenant can invent their names, and each costs
+// memory on every node.
+const maxPolicyNetworks = 128
+
 // policies holds the MultiNetworkPolicies and the objects that they name.
 type policies struct {
 	rows map[model.PolicyKey]*policyRow
@@ -208,7 +212,13 @@ func (r *Resolver) networksOf(p *model.Policy) (names []string, list []model.Pro
 					target.Name, KindDefinition, target.Namespace)
 			}
 		case len(networks) > 0:
-			names = append(names, networks...)
+			all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(names, networks))))
+			if len(networks) == 1 || len(all) <= maxPolicyNetworks {
+				names = all
+				continue
+			}
+			names = append(names, networks[0])
+			problem("split the policy", "policy-for leads to more than %d Networks, so the policy does not hold in the VLANs of %s", maxPolicyNetworks, target.Name)
 		case r.hasNetwork(target.Name) && !slices.Contains(p.Networks, target.Name):
 			problem("rename the definition if the policy is meant for the Network", "policy-for names the %s %s/%s of another plugin, and not Network %[3]s",
 				KindDefinition, target.Namespace, target.Name)

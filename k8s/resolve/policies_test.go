@@ -4,6 +4,7 @@ package resolve
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -145,5 +146,28 @@ func TestDefinitionRedirectsOnlyThePoliciesOfItsNamespace(t *testing.T) {
 		if got := r.PoliciesOf(network); len(got) != 1 || got[0].Namespace != want {
 			t.Errorf("%s has the policies %v, want only that of %s", network, got, want)
 		}
+	}
+}
+
+func TestTrunksAddBoundedNetworksToAPolicy(t *testing.T) {
+	r := newSnapshot("n1").Resolver
+	var targets []string
+	for i := range 64 {
+		var networks []string
+		for vlan := range 33 {
+			networks = append(networks, fmt.Sprintf("n%d-%d", i, vlan))
+		}
+		targets = append(targets, fmt.Sprint("trunk", i))
+		r.SetDefinition("shop", targets[i], networks, true)
+	}
+	key := model.PolicyKey{Namespace: "shop", Name: "db"}
+	annotations := map[string]string{policy.ForAnnotation: strings.Join(targets, ",")}
+	r.SetPolicy(key, &policy.Object{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db", Annotations: annotations}})
+	names, problems := r.networksOf(&r.policies.rows[key].Policy)
+	if len(names) > maxPolicyNetworks+len(targets) || !slices.Contains(names, "n63-0") {
+		t.Errorf("the policy holds in %d Networks, want few, but each untagged one", len(names))
+	}
+	if len(problems) == 0 || problems[0].Remedy != "split the policy" {
+		t.Errorf("problems: %v", problems)
 	}
 }
