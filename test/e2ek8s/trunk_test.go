@@ -25,7 +25,7 @@ var trunkNetworks = map[int]string{0: "red", 20: "blue", 30: "green"}
 
 // newTrunkCluster returns a cluster with these Networks. Pods may not choose their MAC in blue.
 func newTrunkCluster(t *testing.T) *kubelab.Cluster {
-	c := kubelab.New(t)
+	c := kubelab.NewWith(t, apitest.Options{}, "--max-ports=256") // as shipped; the lab has fewer
 	c.AddRed()
 	testkit.Must(t,
 		c.AddNetwork("blue", 101, []string{"10.1.0.0/24", "fd00:11::/64"}, "grants: [{namespaces: [default], chooseMAC: false}]"),
@@ -236,7 +236,7 @@ func TestTrunksAndCardsMixInAnyOrder(t *testing.T) {
 	var entries []string
 	for i := range cniapi.MaxVLANs {
 		name := fmt.Sprint("n", i)
-		testkit.Must(t, c.AddNetwork(name, uint32(200+i), []string{fmt.Sprintf("10.100.%d.0/24", i)}, ""))
+		testkit.Must(t, c.AddNetwork(name, 200+i, []string{fmt.Sprintf("10.100.%d.0/24", i)}, ""))
 		entries = append(entries, fmt.Sprintf(`{"vlan": %d, "network": %q}`, 100+i, name))
 	}
 	c.Server.CreateVM(t, "db")
@@ -328,6 +328,10 @@ func TestVMKeepsItsAddressesInATrunk(t *testing.T) {
 	setInterfaces(c, "db", "lan=trunk")
 	restarted, guest := trunkGuest(ownedPod(c, c.N1, "restarted", instance), ifLAN, 20, 30)
 	wantVLANs(restarted, guest, 0, 20, 30)
+
+	t.Log("the VM gets an Event if a changed MTU would keep it from starting")
+	c.Server.Patch(t, "/apis/picot.dev/v1alpha1/networks/green", `{"spec": {"mtu": 1600}}`)
+	(&askingVM{c: c, name: "db"}).wantEvents("raise spec.mtu")
 
 	t.Log("a VLAN does not give a VM the MAC of its choice")
 	c.Server.CreateVM(t, "other")

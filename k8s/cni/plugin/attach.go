@@ -110,17 +110,19 @@ func (s *setup) runIPAMPlugin() error {
 
 // checkPlan refuses attachments that cannot work in this pod, before any device is created.
 func (s *setup) checkPlan() error {
-	for _, a := range s.untagged() {
-		if s.asked.MTU != 0 && s.asked.MTU != a.MTU {
-			return invalid(fmt.Errorf("the network configuration %s has the mtu %d, but Network %s has %d: remove mtu, or change spec.mtu of the Network",
-				s.Name, s.asked.MTU, a.Network, a.MTU))
-		}
+	for _, a := range s.attachments {
 		if a.DefaultRoute && len(a.Gateways) == 0 && !s.usesDHCP() {
 			remedy := "set spec.gateway"
 			if a.External {
 				remedy = "add a default route to spec.routes"
 			}
 			return invalid(fmt.Errorf("the default route needs a gateway: %s of Network %s, or name a gateway", remedy, a.Network))
+		}
+	}
+	for _, a := range s.untagged() {
+		if s.asked.MTU != 0 && s.asked.MTU != a.MTU {
+			return invalid(fmt.Errorf("the network configuration %s has the mtu %d, but Network %s has %d: remove mtu, or change spec.mtu of the Network",
+				s.Name, s.asked.MTU, a.Network, a.MTU))
 		}
 		if s.existing() {
 			continue

@@ -39,6 +39,8 @@ type defect struct {
 	restart       bool   // restart is true if recreating the pod would fix the problem.
 	network       string // network is the interface's Network, if restart is true.
 	byMultus      bool   // byMultus is true if the pod asks Multus for the interface.
+
+	vlans []string // vlans has the further Networks of a trunk that the pod never got.
 }
 
 // fault tracks a pod whose interfaces have a problem.

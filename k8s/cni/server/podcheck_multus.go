@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
 )
 
@@ -42,8 +41,8 @@ func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []a
 		}
 		networks := c.networksOf(ctx, name)
 		if len(networks) == 0 || slices.ContainsFunc(has, func(a attached) bool {
-			_, vlan := cniapi.SplitVLAN(a.Interface) // the VLAN of another trunk does not replace this interface
-			return vlan == 0 && string(a.Endpoint.Spec.Network) == networks[0]
+			// The VLAN of another trunk does not replace this interface.
+			return !isVLAN(a.Interface) && string(a.Endpoint.Spec.Network) == networks[0]
 		}) {
 			continue
 		}
@@ -53,7 +52,7 @@ func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []a
 			cause = "a pod with hostNetwork gets none"
 			remedy = "remove one of the two"
 		}
-		found = append(found, defect{missing: true, restart: !pod.Spec.HostNetwork, network: networks[0], byMultus: true, remedy: remedy,
+		found = append(found, defect{missing: true, restart: !pod.Spec.HostNetwork, network: networks[0], vlans: networks[1:], byMultus: true, remedy: remedy,
 			cause: fmt.Sprintf("no interface for NetworkAttachmentDefinition %s, because %s", name, cause)})
 	}
 	return found

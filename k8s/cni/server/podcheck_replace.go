@@ -89,8 +89,11 @@ func wantsOf(pod *corev1.Pod, defects []defect) (wants []cniapi.Selection, err e
 		wants, err = selections(&cniapi.Request{}, &pod.ObjectMeta)
 	}
 	for _, d := range defects {
-		if d.restart {
-			wants = append(wants, cniapi.Selection{Network: d.network})
+		if !d.restart {
+			continue
+		}
+		for _, network := range append([]string{d.network}, d.vlans...) {
+			wants = append(wants, cniapi.Selection{Network: network})
 		}
 	}
 	return wants, err

@@ -81,6 +81,11 @@ func (c *checker) nextStart(vm *virtualMachine, pod *corev1.Pod, has []attached,
 		if n == nil || x.Unplugged || (len(vm.machine.Interfaces) > 0 && x.Definition != vm.instance.Interface(card).Definition) {
 			continue // the next pod does not have this interface
 		}
+		if untagged := networks[card]; untagged != nil {
+			if err := checkTrunkMTU(n, untagged); err != nil {
+				return err
+			}
+		}
 		w, err := vm.nextSelection(next, n.Name, a.Interface, x.RequestedMAC)
 		if err != nil {
 			return err

@@ -61,14 +61,23 @@ func (s *Server) planVLAN(r *cniapi.Request, pod *metav1.ObjectMeta, res *reserv
 	a.MAC = card.MAC
 	a.Guest = true
 	n, _ := s.o.Source.Network(a.Network)
-	if a.MTU > card.MTU {
-		return refuse("Network %s has the MTU %d, but the trunk has only the MTU %d of its untagged Network %s: raise spec.mtu of that Network, or make %[1]s the untagged one",
-			a.Network, a.MTU, card.MTU, card.Network)
+	untagged, _ := s.o.Source.Network(card.Network)
+	if err := checkTrunkMTU(&n, &untagged); err != nil {
+		return err
 	}
 	if a.MAC == n.Gateway.MAC.String() {
 		return refuse("%s is the MAC address of the gateway of Network %s: choose another one", a.MAC, n.Name)
 	}
 	return s.checkTrunkMAC(r, pod, &n, res, card)
+}
+
+// checkTrunkMTU returns an error if the frames of a VLAN's Network would be too long for the card.
+func checkTrunkMTU(n, untagged *model.Network) error {
+	if n.MTU <= untagged.MTU {
+		return nil
+	}
+	return refuse("Network %s has the MTU %d, but the trunk has only the MTU %d of its untagged Network %s: raise spec.mtu of that Network, or make %[1]s the untagged one",
+		n.Name, n.MTU, untagged.MTU, untagged.Name)
 }
 
 // checkTrunkMAC returns an error if a pod may not have its card's MAC in the Network of a VLAN. It may always have a
@@ -81,8 +90,12 @@ func (s *Server) checkTrunkMAC(r *cniapi.Request, pod *metav1.ObjectMeta, n *mod
 	case card.MAC == macOf(s.cluster(), card.Network, pod.Namespace, card.Endpoint).String():
 	case res != nil && res.vm != nil && s.isDerived(res, card.MAC):
 	default:
-		return retryLater("Network %s does not let this pod choose its MAC, and the trunk would bring %s there: ask for no MAC, or ask an administrator for chooseMAC: true in the Network's spec.grants",
-			n.Name, card.MAC)
+		remedy := "ask for no MAC"
+		if res != nil {
+			remedy += " and delete the workload's reservations that have this one (see kubectl get nep)"
+		}
+		return retryLater("Network %s does not let this pod choose its MAC, and the trunk would bring %s there: %s, or ask an administrator for chooseMAC: true in the Network's spec.grants",
+			n.Name, card.MAC, remedy)
 	}
 	return nil
 }
