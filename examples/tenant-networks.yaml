@@ -120,7 +120,7 @@ metadata:
   name: acme
   labels: {pod-security.kubernetes.io/enforce: baseline} # a pod with hostNetwork would reach the node
 ---
-# Each pod can have eight ports on its node, and each reservation keeps an address.
+# With trunks, one pod could take all ports of its node. And each reservation keeps an address.
 apiVersion: v1
 kind: ResourceQuota
 metadata: {name: members, namespace: acme}
