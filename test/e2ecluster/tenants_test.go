@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/internal/testkit"
+)
+
+const onOutside = "test/lab/cluster/cluster exec outside "
+
+// The commands of docs/guides/load-balancer.md set up HAProxy. Requests of a member and of a host outside the cluster
+// reach all servers through the Network, also after the number of servers has changed.
+func TestLoadBalancerExample(t *testing.T) {
+	const address = "172.30.0.200"
+	g := readPage(t, "load-balancer.md")
+	c := start(t)
+	c.install(t)
+	c.loadHAProxy(t)
+	t.Cleanup(func() {
+		c.try(onControl + "ip route del " + address)
+		c.try("kubectl delete -f examples/load-balancer.yaml -f deploy/options/names.yaml --timeout=3m")
+	})
+	c.run(t, "kubectl apply -f deploy/options/names.yaml")
+	g.follow(t, c, "Steps")
+
+	// The lab has no provider of LoadBalancer addresses, so the test does its work.
+	c.run(t, `kubectl -n site patch service balancer --subresource=status -p '{"status": {"loadBalancer": {"ingress": [{"ip": "`+address+`"}]}}}'`)
+	c.on(t, "control", "ip route add "+address+" via 172.30.0.11")
+
+	const requests = `sh -ec 'for i in $(seq 20); do timeout 10 busybox wget -qO- http://%s; done'`
+	clients := map[string]string{
+		"a member":        "kubectl -n site exec deployment/web -- " + fmt.Sprintf(requests, "balancer"),
+		"an outside host": onOutside + fmt.Sprintf(requests, address),
+	}
+	for _, replicas := range []int{2, 3, 1} {
+		c.run(t, fmt.Sprintf("kubectl -n site scale deployment/web --replicas=%d", replicas))
+		c.await(t, fmt.Sprintf("[ $(kubectl -n site get pods -l app=web -o name | wc -l) = %d ]", replicas))
+		c.run(t, "kubectl -n site rollout status deployment/web --timeout=3m")
+		servers := strings.Fields(c.run(t, "kubectl -n site get pods -l app=web -o jsonpath='{.items[*].metadata.name}'"))
+		for client, script := range clients {
+			testkit.Eventually(t, "all servers to answer "+client, func() error {
+				answers := strings.Fields(c.try(script))
+				names := slices.Compact(slices.Sorted(slices.Values(answers)))
+				if len(answers) != 20 || !slices.Equal(names, servers) {
+					return fmt.Errorf("got %q, want 20 answers from %q", answers, servers)
+				}
+				return nil
+			})
+		}
+	}
+	g.follow(t, c, "Check it")
+
+	// The servers have eth0 too. Their log shows by which interface the requests came.
+	for line := range strings.Lines(c.run(t, "kubectl -n site logs deployment/web | grep response:200")) {
+		if !strings.Contains(line, "10.23.0.") {
+			t.Errorf("a request came from outside the Network: %s", line)
+		}
+	}
+}
+
+// loadHAProxy gives the nodes this machine's HAProxy, under the name of the example's image.
+func (c *cluster) loadHAProxy(t *testing.T) {
+	t.Helper()
+	c.run(t, `image=$(awk '$1 == "image:" && $2 ~ /^haproxy:/ {print $2}' examples/load-balancer.yaml)
+		program=$(PATH=$PATH:/usr/sbin command -v haproxy)
+		root=`+c.files+`/haproxy
+		install -D "$program" $root/bin/haproxy
+		for library in $(ldd "$program" | grep -o '/[^ ]*'); do install -D $library $root$library; done
+		scripts/pack-image $root.tar docker.io/library/$image $root --env PATH=/bin
+		test/lab/cluster/cluster load $root.tar`)
+}
+
+// The commands of docs/guides/tenant-networks.md let a tenant create a Network and use it. A pod of another namespace
+// cannot join it. test/integration has the attacks on the policy.
+func TestTenantNetworksExample(t *testing.T) {
+	g := readPage(t, "tenant-networks.md")
+	c := start(t)
+	c.install(t)
+	t.Cleanup(func() {
+		c.try(`kubectl delete --ignore-not-found --now pod/intruder clusterrolebinding/acme-networks
+			kubectl delete -f examples/tenant-networks.yaml --timeout=3m
+			kubectl delete --ignore-not-found pnet acme-1 --timeout=3m`)
+	})
+	g.follow(t, c, "Steps")
+	g.follow(t, c, "Check it")
+	if out := c.try("kubectl --as=alice patch pnet acme-1 --type=merge -p '{\"spec\": {\"mtu\": 9000}}'"); !strings.Contains(out, "spec.mtu: choose") {
+		t.Errorf("the policy does not refuse a large MTU: %s", out)
+	}
+	if out := c.run(t, "kubectl get validatingadmissionpolicy tenant-networks -o jsonpath='{.status.typeChecking}'"); out != "{}" {
+		t.Errorf("Kubernetes' check of the policy's types gives %q, want no warning", out)
+	}
+
+	c.run(t, "kubectl run intruder --image=busybox:1.35 --annotations=picot.dev/networks=acme-1 -- sleep 3600")
+	c.await(t, "kubectl events --for pod/intruder | grep 'acme-1.*does not select' >/dev/null")
+	c.run(t, "kubectl delete --now pod/intruder")
+
+	// The policy lets the controller add and remove its finalizer.
+	c.run(t, `kubectl wait pnet/acme-1 --for=jsonpath='{.metadata.finalizers[0]}'=picot.dev/in-use --timeout=2m
+		kubectl --as=alice delete pnet acme-1 --wait=false
+		kubectl --as=alice get pnet acme-1
+		kubectl --as=alice -n acme delete pods --all --now
+		kubectl --as=alice wait --for=delete pnet/acme-1 --timeout=2m`)
+	c.await(t, `[ -z "$(kubectl get fdb,neigh -l picot.dev/network=acme-1 -o name)" ]`)
+}
