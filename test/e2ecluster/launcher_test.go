@@ -32,8 +32,12 @@ var interfaces = map[string]string{
 	"tap":        `[{"name": "lan", "binding": {"name": "tap"}}]`,
 }
 
-// createRecorded patches the recorded object with the given kind and name, creates it, and returns its UID.
-func (c *cluster) createRecorded(t *testing.T, file, kind, name, patch string) string {
+// recordedVM is the name of the VM in the recordings, and in examples/virtual-machine.yaml.
+const recordedVM = "fedora"
+
+// createRecorded adapts the recorded object with the given kind and name to the VM, patches it, creates it, and returns
+// its UID.
+func (k *kubeVirt) createRecorded(t *testing.T, file, kind, name, patch string) string {
 	t.Helper()
 	text, err := os.ReadFile(recordings + file)
 	testkit.Must(t, err)
@@ -46,8 +50,9 @@ func (c *cluster) createRecorded(t *testing.T, file, kind, name, patch string) s
 	if kind == "Pod" {
 		patchType = "strategic"
 	}
-	return c.run(t, fmt.Sprintf("kubectl patch --local --type=%s -f - --patch-file=/dev/fd/3 -o json <<'END' 3<<'END' | "+
-		"kubectl create -f - -o jsonpath={.metadata.uid}\n%s\nEND\n%s\nEND", patchType, objects[i], patch))
+	object := strings.ReplaceAll(objects[i], recordedVM, k.vm)
+	return k.c.run(t, fmt.Sprintf("kubectl patch --local --type=%s -f - --patch-file=/dev/fd/3 -o json <<'END' 3<<'END' | "+
+		"kubectl create -f - -o jsonpath={.metadata.uid}\n%s\nEND\n%s\nEND", patchType, object, patch))
 }
 
 // buildGuest returns a directory with the files of the test's VM, and the launcher that starts QEMU.
@@ -60,17 +65,22 @@ func buildGuest(t *testing.T) string {
 	return files
 }
 
-// kubeVirt simulates KubeVirt's controllers and node daemon for the VM of examples/virtual-machine.yaml. It writes Pods
+// kubeVirt simulates KubeVirt's controllers and node daemon for the VM of an example. It writes Pods
 // and KubeVirt's own objects, but never one of picot's objects.
 type kubeVirt struct {
 	c           *cluster
-	files       string // the result of buildGuest
+	files       string           // the result of buildGuest
+	vm          string           // the name of the VirtualMachine
+	template    templateMetadata // as it was when the VM started
 	binding     string
-	dhcpServer  string    // selects the DHCP server that answers the guest first with KubeVirt's bridge binding
+	dhcpServer  string    // selects the DHCP server that answers the guest first with KubeVirt's bridge binding; empty for either
 	instanceUID string    // the UID of the VirtualMachineInstance
 	network     string    // the NetworkAttachmentDefinition of the VM's interface
 	running     *launcher // the pod in which the guest runs
 }
+
+// templateMetadata is the metadata of a VM's template. KubeVirt copies it to the VM's instance and pods.
+type templateMetadata struct{ Labels, Annotations map[string]string }
 
 // installKubeVirt installs picot with Multus, and stubs of KubeVirt's CRDs.
 func (c *cluster) installKubeVirt(t *testing.T) *kubeVirt {
@@ -79,15 +89,16 @@ func (c *cluster) installKubeVirt(t *testing.T) *kubeVirt {
 	const stubs = " -f k8s/apitest/testdata/kubevirt.yaml"
 	c.run(t, "kubectl apply"+stubs+"; kubectl wait --for=condition=Established"+stubs)
 	t.Cleanup(func() { c.try("kubectl delete" + stubs) })
-	return &kubeVirt{c: c, files: buildGuest(t), binding: "managedTap", network: "machines"}
+	return &kubeVirt{c: c, files: buildGuest(t), vm: recordedVM, binding: "managedTap", network: "machines"}
 }
 
 // launcher is the pod in which a VM's QEMU process runs. The exported fields fill the template testdata/vm/pod.yaml.
 type launcher struct {
 	*qemu
-	veth                                               *capture // the frames on the pod's veth; set only for a migration's target
-	Name, Node, Network, Interface, Files, InstanceUID string
-	SourceNode, Migration, MigrationUID                string // set only for a migration's target
+	veth                                                   *capture // the frames on the pod's veth; set only for a migration's target
+	Name, VM, Node, Network, Interface, Files, InstanceUID string
+	Template                                               templateMetadata
+	SourceNode, Migration, MigrationUID                    string // set only for a migration's target
 }
 
 // With KubeVirt's bridge binding, two DHCP servers answer the guest. picot's server has the gateway's address, and
@@ -97,18 +108,36 @@ const picotServer, podServer = "10.20.0.1", "169.254.75.10"
 // start starts the VM on a node.
 func (k *kubeVirt) start(t *testing.T, node string) {
 	t.Helper()
-	k.instanceUID = k.c.createRecorded(t, "managedtap.yaml", "VirtualMachineInstance", "fedora", fmt.Sprintf(`{
-		"metadata": {"uid": null, "finalizers": null, "labels": {"kubevirt.io/nodeName": %q}, "ownerReferences": [{"apiVersion": "kubevirt.io/v1",
-			"kind": "VirtualMachine", "name": "fedora", "uid": %q, "controller": true, "blockOwnerDeletion": true}]},
-		"spec": {"domain": {"devices": {"interfaces": %s}}}, "status": null}`,
-		node, k.c.run(t, "kubectl get virtualmachine fedora -o jsonpath={.metadata.uid}"), interfaces[k.binding]))
+	var vm struct {
+		Metadata struct{ UID string }
+		Spec     struct {
+			Template struct{ Metadata templateMetadata }
+		}
+	}
+	k.c.get(t, "virtualmachine "+k.vm, &vm)
+	k.template = vm.Spec.Template.Metadata
+	k.instanceUID = k.createRecorded(t, "managedtap.yaml", "VirtualMachineInstance", recordedVM, fmt.Sprintf(`{
+		"metadata": {"uid": null, "finalizers": null, "labels": {%s"kubevirt.io/nodeName": %q},
+			"annotations": {%s"kubevirt.io/vm-generation": "1"}, "ownerReferences": [{"apiVersion": "kubevirt.io/v1",
+			"kind": "VirtualMachine", "name": %q, "uid": %q, "controller": true, "blockOwnerDeletion": true}]},
+		"spec": {"domain": {"devices": {"interfaces": %s}}, "networks": [{"name": "lan", "multus": {"networkName": %q}}]}, "status": null}`,
+		jsonMembers(k.template.Labels), node, jsonMembers(k.template.Annotations), k.vm, vm.Metadata.UID, interfaces[k.binding], k.network))
 	k.running = k.launch(t, &launcher{Node: node})
 	k.c.run(t, "kubectl label pod "+k.running.Name+" kubevirt.io/nodeName="+node)
-	if k.binding == "bridge" {
+	if k.binding == "bridge" && k.dhcpServer != "" {
 		k.bootWithOneServer(t)
 	} else {
 		k.running.execute(t, "cont", "")
 	}
+}
+
+// jsonMembers returns the entries of a map as members of a JSON object, each followed by a comma.
+func jsonMembers(entries map[string]string) string {
+	var text strings.Builder
+	for key, value := range entries {
+		fmt.Fprintf(&text, "%q: %q, ", key, value)
+	}
+	return text.String()
 }
 
 // bootWithOneServer boots the guest, and makes k.dhcpServer answer first. The other server gets the guest's requests late or
@@ -133,7 +162,7 @@ func (k *kubeVirt) bootWithOneServer(t *testing.T) {
 // stop stops the VM, and waits until its pods and their endpoints are gone.
 func (k *kubeVirt) stop(t *testing.T) {
 	t.Helper()
-	k.c.run(t, "kubectl delete virtualmachineinstance fedora; kubectl delete pods -l kubevirt.io=virt-launcher --ignore-not-found")
+	k.c.run(t, "kubectl delete virtualmachineinstance "+k.vm+"; kubectl delete pods -l kubevirt.io=virt-launcher --ignore-not-found")
 	k.c.await(t, `[ -z "$(kubectl get nep -o name | grep virt-launcher)" ]`)
 }
 
@@ -142,7 +171,9 @@ func randomSuffix() string { return strings.ToLower(rand.Text()[:5]) }
 // launch creates a launcher pod, configures the pod's network devices from outside the pod, and waits until QEMU runs.
 func (k *kubeVirt) launch(t *testing.T, l *launcher) *launcher {
 	t.Helper()
-	l.Name = "virt-launcher-fedora-" + randomSuffix()
+	l.Name = "virt-launcher-" + k.vm + "-" + randomSuffix()
+	l.VM = k.vm
+	l.Template = k.template
 	l.Network = k.network
 	l.Interface = podInterface
 	l.Files = k.files
@@ -152,9 +183,9 @@ func (k *kubeVirt) launch(t *testing.T, l *launcher) *launcher {
 	var patch strings.Builder
 	testkit.Must(t, pod.Execute(&patch, l))
 	if l.SourceNode == "" {
-		k.c.createRecorded(t, "managedtap.yaml", "Pod", "virt-launcher-fedora-8th96", patch.String())
+		k.createRecorded(t, "managedtap.yaml", "Pod", "virt-launcher-fedora-8th96", patch.String())
 	} else {
-		k.c.createRecorded(t, "migration.yaml", "Pod", "virt-launcher-fedora-tpncl", patch.String())
+		k.createRecorded(t, "migration.yaml", "Pod", "virt-launcher-fedora-tpncl", patch.String())
 	}
 	k.c.run(t, fmt.Sprintf(`until pid=$(pgrep -of '^/usr/bin/bash /vm/launcher %s '); do [ $SECONDS -lt 240 ]; sleep 0.1; done
 		nsenter --target $pid --net test/e2ecluster/testdata/vm/handler %s %s $pid`, l.Name, k.binding, podInterface))
@@ -186,7 +217,7 @@ func (k *kubeVirt) beginMigration(t *testing.T, tr *traffic) (target *launcher) 
 	t.Helper()
 	source := k.running
 	target = &launcher{Node: nodes[0], SourceNode: source.Node, Migration: "migration-" + randomSuffix()}
-	target.MigrationUID = k.c.createRecorded(t, "migration.yaml", "VirtualMachineInstanceMigration", "c1",
+	target.MigrationUID = k.createRecorded(t, "migration.yaml", "VirtualMachineInstanceMigration", "c1",
 		`{"metadata": {"name": "`+target.Migration+`", "uid": null, "finalizers": null}, "status": null}`)
 	if target.Node == source.Node {
 		target.Node = nodes[1]

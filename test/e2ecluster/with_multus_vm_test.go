@@ -62,12 +62,8 @@ func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
 			kubectl delete --ignore-not-found network/other network-attachment-definitions/{other,other-clients}`)
 	})
 	c.explainFailure(t)
-	deviceType := "veth"
-	if binding == "tap" {
-		deviceType = "tap"
-	}
-	c.run(t, fmt.Sprintf(`sed 's/"type": "picot"/&, "deviceType": "%s"/; s/interfaces: .*/interfaces: %s/' examples/virtual-machine.yaml | kubectl apply -f -
-		kubectl patch network machines --type=merge -p '%s'`, deviceType, interfaces[binding], machinesPatch))
+	k.applyExample(t, "examples/virtual-machine.yaml")
+	c.run(t, "kubectl patch network machines --type=merge -p '"+machinesPatch+"'")
 	client = c.startClient(t)
 	// Guests get a default route only if the Network has a default route. No packet uses this route, so its next hop
 	// can be any running pod.
@@ -76,6 +72,16 @@ func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
 	c.run(t, fmt.Sprintf(`kubectl patch network machines --type=merge -p '{"spec": {"routes": [{"to": "0.0.0.0/0", "via": [%q]}, {"to": "::/0", "via": [%q]}]}}'`,
 		e.Spec.Addresses[0], e.Spec.Addresses[1]))
 	return client
+}
+
+// applyExample applies an example whose VM has the binding managedTap, and changes that binding to k.binding.
+func (k *kubeVirt) applyExample(t *testing.T, file string) {
+	t.Helper()
+	edits := "s/interfaces: .*/interfaces: " + interfaces[k.binding] + "/"
+	if k.binding == "tap" {
+		edits += `; s/"name": "` + k.network + `", "type": "picot"/&, "deviceType": "tap"/`
+	}
+	k.c.run(t, "sed '"+edits+"' "+file+" | kubectl apply -f -")
 }
 
 // podInMachines returns a script that creates a pod in the example's network. The pod sleeps for the given number of seconds.

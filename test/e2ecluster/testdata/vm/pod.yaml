@@ -7,13 +7,19 @@ metadata:
     kubevirt.io/created-by: {{.InstanceUID}}
     kubevirt.io/nodeName: {{or .SourceNode "null"}}
     kubevirt.io/migrationJobUID: {{or .MigrationUID "null"}}
+    {{- range $key, $value := .Template.Labels}}
+    {{$key}}: {{printf "%q" $value}}
+    {{- end}}
   annotations:
     k8s.v1.cni.cncf.io/network-status: null
     k8s.v1.cni.cncf.io/networks: '[{"name":"{{.Network}}","namespace":"default","interface":"{{.Interface}}"}]'
     kubevirt.io/migrationJobName: {{or .Migration "null"}}
+    {{- range $key, $value := .Template.Annotations}}
+    {{$key}}: {{printf "%q" $value}}
+    {{- end}}
   ownerReferences:
   - $patch: replace
-  - {apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, name: fedora, uid: {{.InstanceUID}}, controller: true, blockOwnerDeletion: true}
+  - {apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, name: {{.VM}}, uid: {{.InstanceUID}}, controller: true, blockOwnerDeletion: true}
 spec:
   nodeName: {{.Node}}
   initContainers: null # it only prints the console
