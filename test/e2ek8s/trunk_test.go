@@ -206,7 +206,7 @@ spec: {prefixes: [10.4.0.0/24], namespaceSelector: {matchLabels: {team: other}}}
 		{fields: `"network": "red", "trunk": [20]`, remedy: "write it like"},
 		{fields: `"trunk": [{"vlan": 20, "network": "blue"}]`, remedy: "network"},
 		{fields: trunk("blue") + `, "device": "eth7"`, remedy: "remove trunk"},
-		{fields: trunk("green"), remedy: "listed twice"},
+		{fields: trunk("green"), remedy: "keep one"},
 		{fields: trunk("typo"), remedy: "typo"},
 		{fields: trunk("closed"), remedy: "namespaceSelector"},
 		{fields: trunk("jumbo"), remedy: "raise spec.mtu"},

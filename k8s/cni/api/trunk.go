@@ -49,11 +49,11 @@ func (v VLAN) validate(earlier []VLAN, untagged string) error {
 	case !IsNetworkName(v.Network):
 		return fmt.Errorf(`%.80q is not a Network's name: set "network" to the Network of VLAN %d`, v.Network, v.ID)
 	case v.Network == untagged:
-		return fmt.Errorf("Network %s is the untagged one already: remove this entry, or name another Network", v.Network)
+		return fmt.Errorf("the untagged Network is %s already: remove this entry, or name another Network", v.Network)
 	case slices.ContainsFunc(earlier, func(e VLAN) bool { return e.ID == v.ID }):
 		return fmt.Errorf("VLAN %d is listed twice: give each Network its own", v.ID)
 	case slices.ContainsFunc(earlier, func(e VLAN) bool { return e.Network == v.Network }):
-		return fmt.Errorf("Network %s is listed twice: keep one VLAN for it", v.Network)
+		return fmt.Errorf("two VLANs have Network %s: keep one of them", v.Network)
 	}
 	return nil
 }

@@ -21,9 +21,9 @@ func FuzzTrunkHasEachVLANAndNetworkOnce(f *testing.F) {
 		`[{"network": "iot"}]`:                                             "trunk[0]: invalid vlan 0",
 		`[{"vlan": 4095, "network": "iot"}]`:                               "from 1 to 4094",
 		`[{"vlan": 20}]`:                                                   "not a Network's name",
-		`[{"vlan": 20, "network": "lan"}]`:                                 "the untagged one already",
+		`[{"vlan": 20, "network": "lan"}]`:                                 "the untagged Network is lan",
 		`[{"vlan": 20, "network": "iot"}, {"vlan": 20, "network": "lab"}]`: "trunk[1]: VLAN 20 is listed twice",
-		`[{"vlan": 20, "network": "iot"}, {"vlan": 30, "network": "iot"}]`: "trunk[1]: Network iot is listed twice",
+		`[{"vlan": 20, "network": "iot"}, {"vlan": 30, "network": "iot"}]`: "trunk[1]: two VLANs have Network iot",
 		"[" + strings.Repeat("{},", MaxVLANs) + "{}]":                      "at most 32",
 	} {
 		_, err := ParseTrunk([]byte(text), "lan")
