@@ -1,4 +1,4 @@
-# picot's CRDs and namespaces. Deleting these deletes all Networks (docs/guides/install.md).
+# picot's CRDs and namespaces. Deleting these deletes all Networks (docs/guides/uninstall.md).
 # Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
 apiVersion: v1
 kind: Namespace
@@ -2989,7 +2989,7 @@ spec:
   validations:
   - expression: "false"
     message: >-
-      to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" unless you already have (docs/guides/install.md).
+      to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" unless you already have (docs/guides/uninstall.md).
       Until then the nodes keep picot's files, and NetworkEndpoints and their Networks cannot be deleted
 ---
 # Source: picot/templates/rbac/policy.yaml

@@ -1,4 +1,4 @@
-# Two networks, and four pods with an interface in each (docs/guides/install.md).
+# Two networks, and four pods with an interface in each (docs/guides/install-without-helm.md).
 apiVersion: picot.dev/v1alpha1
 kind: Network
 metadata:

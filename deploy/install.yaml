@@ -1,4 +1,4 @@
-# picot's programs and their rights. Apply data.yaml first (docs/guides/install.md).
+# picot's programs and their rights. Apply data.yaml first (docs/guides/install-without-helm.md).
 # Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
 ---
 # Source: picot/templates/quota.yaml
@@ -378,7 +378,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: picot-agent
-      # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/install.md).
+      # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/settings.md).
     spec:
       serviceAccountName: picot-agent
       hostNetwork: true
@@ -558,7 +558,7 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: picot-controller}
-      # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/install.md).
+      # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/settings.md).
     spec:
       serviceAccountName: picot-controller
       # The agents of a new cluster wait for the controller, so it must start without any CNI plugin. It needs no port,

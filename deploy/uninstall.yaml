@@ -1,4 +1,4 @@
-# Removes the agents' files, programs and finalizers after an uninstall (docs/guides/install.md).
+# Removes the agents' files, programs and finalizers after an uninstall (docs/guides/uninstall.md).
 # Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
 ---
 # Source: picot/templates/cleanup.yaml

@@ -1,6 +1,6 @@
 # A VM that was made elsewhere, and keeps its MAC and the static address 192.168.50.10 in its guest.
 # The Network allocates nothing, and finds each guest's addresses as a switch would. It needs Multus
-# and KubeVirt (docs/guides/virtual-machines.md).
+# and KubeVirt (docs/guides/import-vm.md).
 apiVersion: picot.dev/v1alpha1
 kind: Network
 metadata: {name: imported}

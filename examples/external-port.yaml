@@ -1,4 +1,4 @@
-# A pod that shares a subnet with the physical hosts in VLAN 100 (docs/guides/external-port.md).
+# A pod that shares a subnet with the physical hosts in VLAN 100 (docs/guides/vlan.md).
 # Change the device, the VLAN and the addresses, and label the nodes that are connected to the VLAN:
 #
 #   kubectl label node NODE example.com/vlan100=

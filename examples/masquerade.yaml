@@ -1,5 +1,5 @@
 # Lets the members of a network reach the cluster's Services and the outside, through two routers
-# that masquerade them (docs/guides/routing.md). One is active, and the other stands by on another node.
+# that masquerade them (docs/guides/router.md). One is active, and the other stands by on another node.
 # Name the image with which you installed picot.
 apiVersion: v1
 kind: Namespace

@@ -1,5 +1,5 @@
 # A pod with a lease from the LAN's DHCP server. It needs Multus, the Network of vm-on-lan.yaml, and the
-# DHCP daemon of the reference CNI plugins on each node (docs/guides/external-port.md).
+# DHCP daemon of the reference CNI plugins on each node (docs/guides/pod-dhcp.md).
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata: {name: lan-dhcp, namespace: default}

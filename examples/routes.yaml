@@ -1,6 +1,6 @@
 # spec.gateway is the network's router, which picot provides on every node. It is unrelated to the
 # OVN gateway. It forwards between the network's prefixes, and by spec.routes to two VPN gateways,
-# of which one stands by (docs/guides/routing.md). Pods and guests get the routes from picot.
+# of which one stands by (docs/guides/routes.md). Pods and guests get the routes from picot.
 # Even with port security MACAndIP, the VPN gateways may send from the routed prefixes.
 apiVersion: picot.dev/v1alpha1
 kind: Network

@@ -1,7 +1,7 @@
 # An application in a network of its own (docs/guides/policies.md). Its pods find each other by name.
 # Only web reaches db, on port 5432, and app, on port 8080. The pods only stand in for real servers.
 #
-# It needs the CRD of MultiNetworkPolicy and picot's names: see "Before you start" in that guide.
+# It needs the CRD of MultiNetworkPolicy and picot's names: see "What you need" in that guide.
 #   an administrator:           kubectl apply -f three-tiers.yaml -l owner=administrator
 #   the admin of the namespace: kubectl apply -f three-tiers.yaml -l owner!=administrator
 apiVersion: v1

@@ -1,5 +1,5 @@
 # Joins two networks through two routers that have an interface in each, without NAT
-# (docs/guides/routing.md). Name the image with which you installed picot.
+# (docs/guides/router-between-networks.md). Name the image with which you installed picot.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,5 +1,5 @@
 # A VM on the nodes' own LAN, which gets its addresses from the LAN's DHCP server and router.
-# It needs Multus and KubeVirt (docs/guides/external-port.md).
+# It needs Multus and KubeVirt (docs/guides/vm-on-lan.md).
 apiVersion: picot.dev/v1alpha1
 kind: Network
 metadata: {name: lan}

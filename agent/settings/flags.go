@@ -68,7 +68,7 @@ func MainFlags(s *Settings) []FlagGroup {
 			f.StringVar(&s.NodeName, "node-name", s.NodeName, "name of this node's SRv6Node (default: the host's name)")
 			f.StringSliceVar(&s.Uplinks, "uplink", s.Uplinks, "underlay devices toward the other nodes, `DEV[,DEV]`; each is a name, a pattern such as en*, or a CIDR with an address of the device (default: the device of the route to the other nodes)")
 			agentflags.AddTransport(f, (*string)(&s.Transport), &s.UDPPort, &s.FixedSource)
-			f.StringVar(&s.LocatorPool, "locator-pool", s.LocatorPool, "IPv6 `PREFIX` from which picot-controller gives each Kubernetes Node an SRv6Node with a /64 locator; podCIDR for the last /64 of the Node's own; or none to write the SRv6Nodes by hand, as with --manifests; see docs/guides/underlay.md")
+			f.StringVar(&s.LocatorPool, "locator-pool", s.LocatorPool, "IPv6 `PREFIX` from which picot-controller gives each Kubernetes Node an SRv6Node with a /64 locator; podCIDR for the last /64 of the Node's own; or none to write the SRv6Nodes by hand, as with --manifests; see docs/reference/underlay.md")
 			f.Uint16Var(&s.Function, "sid-function", s.Function, "function part of all nodes' SIDs; must be the same on every node")
 		}),
 		newFlagGroup("Pods", func(f *pflag.FlagSet) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command picot-gateway is the OVN gateway of a node. It stops Open vSwitch from copying external ARP and NDP
-// packets to the gateway routers of all OVN networks; see docs/guides/gateway.md.
+// packets to the gateway routers of all OVN networks; see docs/guides/ovn-gateway.md.
 package main
 
 import (

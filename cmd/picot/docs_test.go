@@ -122,7 +122,7 @@ func describeAgentFlags(w *strings.Builder) {
 	section("", settings.MainFlags(settings.Default()))
 	w.WriteString(`
 The remaining settings are for tuning, and ` + "`--help`" + ` omits them. Put them into the
-[configuration file](../guides/operations.md#configuration-file) without the leading dashes. They also work as
+[configuration file](operations.md#configuration-file) without the leading dashes. They also work as
 flags.
 `)
 	section("Tuning: ", settings.TuningFlags(settings.Default()))

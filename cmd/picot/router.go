@@ -23,7 +23,7 @@ and nothing to or from eth0.
 The pod needs the annotation picot.dev/router: "true" and the capability NET_ADMIN.
 TCP port 9417 accepts connections while the router could take over, which means that
 its node checks it as a next hop. After SIGTERM a standby takes over, and the router
-exits 4 s later. See docs/guides/routing.md.`,
+exits 4 s later. See docs/guides/router.md.`,
 		Example: "  picot router --forward 2222=10.30.0.9:22 --forward 53/udp=[fd00:300::9]:53",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {

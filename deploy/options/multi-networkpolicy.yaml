@@ -1,4 +1,4 @@
-# Apply this only if the cluster lacks the CRD. Deleting it deletes all policies (docs/guides/install.md).
+# Apply this only if the cluster lacks the CRD. Deleting it deletes all policies (docs/guides/policies.md).
 # Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
 ---
 # Source: picot/templates/options/multi-networkpolicy.yaml

@@ -1,4 +1,4 @@
-# Two nodes without Kubernetes, and a VM on each: see docs/guides/operations.md.
+# Two nodes without Kubernetes, and a VM on each: see docs/guides/without-kubernetes.md.
 # Start each VM with its tap device and its endpoint's MAC. It gets its address by DHCP.
 apiVersion: picot.dev/v1alpha1
 kind: Network

@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "write docs/reference/findings.md")
 const intro = `# Findings
 
 picot reports each fault as one *finding*: a code, an object, a cause and a remedy. It lasts as long
-as the fault. [operations.md](../guides/operations.md#findings) explains the severities, and where findings
+as the fault. [operations.md](operations.md#findings) explains the severities, and where findings
 appear. This list is generated from the comments in internal/finding.
 `
 

@@ -22,12 +22,12 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 		case strings.HasSuffix(path, "_test.go"):
 			src, _ := os.ReadFile(filepath.Join(root(), path))
 			tests = append(tests, src...)
-		case path == "docs/guides/security.md" || path == "test/policies/README.md" || strings.HasPrefix(path, "docs/design/decisions/"):
+		case path == "docs/reference/security.md" || path == "test/policies/README.md" || strings.HasPrefix(path, "docs/design/decisions/"):
 			pages[path], _ = os.ReadFile(filepath.Join(root(), path))
 		}
 	}
-	if len(pages["docs/guides/security.md"]) == 0 {
-		t.Fatal("docs/guides/security.md is missing")
+	if len(pages["docs/reference/security.md"]) == 0 {
+		t.Fatal("docs/reference/security.md is missing")
 	}
 	for path, page := range pages {
 		for _, name := range regexp.MustCompile(`\b(Test|Fuzz)[A-Z]\w+`).FindAll(page, -1) {
@@ -58,6 +58,30 @@ func TestLinksLeadToFilesAndHeadings(t *testing.T) {
 				t.Errorf("%s links to %s#%s, but that page has no such heading", path, m[1], anchor)
 			}
 		}
+	}
+}
+
+// Error messages, comments and manifests name pages by their path. Each of these pages must exist.
+func TestOtherFilesNameExistingPages(t *testing.T) {
+	page := regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
+	found := 0
+	for _, path := range sourceFiles(t) {
+		if filepath.Ext(path) == ".md" {
+			continue
+		}
+		text, _ := os.ReadFile(filepath.Join(root(), path))
+		for _, m := range page.FindAllStringSubmatch(string(text), -1) {
+			found++
+			target := filepath.Join(root(), m[1])
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s names %s, which does not exist", path, m[1])
+			} else if m[2] != "" && !slices.Contains(anchors(target), m[2]) {
+				t.Errorf("%s names %s, but that page has no such heading", path, m[0])
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("no file names a page: correct the pattern in this test")
 	}
 }
 

@@ -34,7 +34,7 @@ func TestRuntimeWithAnotherDirectory(t *testing.T) {
 
 	c.run(t, c.applyWith("cni.binDir="+stockBinDir)+`
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
-	c.run(t, "cd "+c.files+"\n"+strings.Join(readGuide(t).commands["First networks, first pods"], ""))
+	c.run(t, "cd "+c.files+"\n"+strings.Join(readPage(t, "install-without-helm.md").commands["See that it works"], ""))
 
 	// The runtime's plugin directory can also change while picot is installed.
 	restartContainerd("node1", "/opt/cni/bin")

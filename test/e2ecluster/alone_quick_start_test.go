@@ -35,7 +35,7 @@ func (c *cluster) followQuickStart(t *testing.T) {
 	t.Helper()
 	page := readPage(t, "quick-start.md")
 	script := helmInstall + " --wait\n"
-	for _, section := range []string{"Two pods", "See what picot does"} {
+	for _, section := range []string{"Build the kubectl plugin", "Start two pods", "See that it works"} {
 		script += strings.Join(page.commands[section], "")
 	}
 	out := c.run(t, script)
@@ -77,8 +77,8 @@ func (c *cluster) upgradeWithHelm(t *testing.T) {
 	})
 }
 
-// removeWithHelm removes picot as docs/guides/install.md says. It deletes the agents first, to check that the ports of running
-// pods stay closed until the cleanup.
+// removeWithHelm removes picot as docs/guides/uninstall.md says. It deletes the agents first, to check that the ports of
+// running pods stay closed until the cleanup.
 func (c *cluster) removeWithHelm(t *testing.T) {
 	t.Helper()
 	c.run(t, "kubectl -n picot-system delete daemonset picot-agent --cascade=foreground --timeout=3m")
@@ -93,7 +93,7 @@ func (c *cluster) removeWithHelm(t *testing.T) {
 		t.Errorf("without agents, %d ports have a program, want those of first-a, first-b and server", closed)
 	}
 
-	guide := readGuide(t).commands
+	guide := readPage(t, "uninstall.md").commands
 	c.run(t, helmUninstall)
 	c.run(t, "kubectl delete pod first-a first-b server --timeout=2m; cd deploy\n"+guide["Delete the data"][0])
 	c.checkUninstalled(t)

@@ -12,6 +12,17 @@ import (
 const bridgeWithDHCP = `{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: bridge}, spec: {
   config: '{"cniVersion": "1.0.0", "name": "bridge", "type": "bridge", "bridge": "br-ex", "ipam": {"type": "dhcp"}}'}}`
 
+// The guide puts a pod on the LAN of a default installation, without Multus.
+func TestPodJoinsTheLANWithoutMultus(t *testing.T) {
+	c := startOn(t, "dual-stack")
+	c.run(t, helmInstall+" --wait")
+	page := readPage(t, "pod-on-lan.md").commands
+	recipe := strings.Join(page["Steps"], "") + strings.Join(page["See that it works"], "")
+	t.Log(c.run(t, strings.ReplaceAll(recipe, "192.168.1.", "172.30.0.")))
+	address := strings.TrimSpace(c.run(t, "kubectl get nep on-lan.net1 -o jsonpath='{.spec.addresses[0]}'"))
+	c.on(t, "control", "ip neigh flush to "+address+"; ping -c1 -w60 "+address)
+}
+
 // Pods that follow the guide's recipe get and renew leases like those of the plugin bridge, and release them.
 func TestPodsLeaseFromTheLAN(t *testing.T) {
 	c := startOn(t, "bridge")
@@ -25,7 +36,8 @@ func TestPodsLeaseFromTheLAN(t *testing.T) {
 	}
 	c.run(t, "test/lab/cluster/cluster multus")
 	c.run(t, helmInstall+" --set cni.multus=true --wait")
-	recipe := strings.Join(readPage(t, "external-port.md").commands["A pod on your LAN"], "")
+	page := readPage(t, "pod-dhcp.md").commands
+	recipe := strings.Join(page["Create the Network and the pod"], "") + strings.Join(page["See that it works"], "")
 	t.Log(c.run(t, recipe))
 	c.run(t, "kubectl apply -f - <<END\n"+bridgeWithDHCP+"\nEND")
 	for _, node := range nodes {
@@ -62,7 +74,7 @@ func TestPodsLeaseFromTheLAN(t *testing.T) {
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
 	reachAndRenew()
 
-	// This needs a daemon whose release reaches dnsmasq, such as Debian's 1.1.1 (docs/guides/cni.md).
+	// This needs a daemon whose release reaches dnsmasq, such as Debian's 1.1.1 (docs/reference/cni.md).
 	c.run(t, "kubectl delete pods --all --grace-period=1 --timeout=2m")
 	for pod, address := range addresses {
 		// The plugin bridge deletes the interface first, so its leases stay until they expire.

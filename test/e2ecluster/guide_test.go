@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"picot.dev/picot/test/samples"
 )
 
 // guide holds the shell commands of a page in docs, by section, in the order of the page.
@@ -17,20 +19,17 @@ type guide struct {
 }
 
 var (
-	// part matches a heading or a block of shell commands, which may be indented in a list. The tests do not run any
-	// other kind of code block.
-	part   = regexp.MustCompile("(?m)^## (.+)$|(?ms)^( *)```sh\n(.*?)^ *```$")
+	// part matches a heading, a block of shell commands or a sample, which may be indented in a list. The tests do not
+	// run any other kind of code block.
+	part   = regexp.MustCompile("(?m)^## (.+)$|(?ms)^( *)```(sh|console)\n(.*?)^ *```$")
 	indent = regexp.MustCompile(`(?m)^   `)
 )
 
-func readGuide(t *testing.T) *guide {
-	t.Helper()
-	return readPage(t, "install.md")
-}
+func guidePath(name string) string { return filepath.Join(root, "docs", "guides", name) }
 
 func readPage(t *testing.T, name string) *guide {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, "docs", "guides", name))
+	text, err := os.ReadFile(guidePath(name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,13 +43,28 @@ func readPage(t *testing.T, name string) *guide {
 		if g.commands[section] == nil {
 			g.sections = append(g.sections, section)
 		}
-		block := m[3]
+		block := m[4]
 		if m[2] != "" {
 			block = indent.ReplaceAllString(block, "")
+		}
+		if m[3] == "console" {
+			block = strings.Join(samples.Commands(block), "")
 		}
 		g.commands[section] = append(g.commands[section], block)
 	}
 	return g
+}
+
+// followPage runs all commands of a page, section by section.
+func (c *cluster) followPage(t *testing.T, name string) {
+	t.Helper()
+	g := readPage(t, name)
+	if len(g.sections) == 0 {
+		t.Fatalf("%s has no commands", name)
+	}
+	for len(g.sections) > 0 {
+		g.follow(t, c, g.sections[0])
+	}
 }
 
 // follow runs the commands of the guide's next section. It fails the test if that section has another name.

@@ -18,11 +18,9 @@ import (
 // After the first steps of the installation guide, pods on two nodes reach each other. An upgrade then loses none of
 // the pods' packets. "make test-cluster-short" runs this test.
 func TestInstallAndUpgrade(t *testing.T) {
-	g := readGuide(t)
 	c := startOn(t, "dual-stack")
 	c.addNextTag(t)
-	g.follow(t, c, "Without Helm")
-	g.follow(t, c, "First networks, first pods")
+	c.followPage(t, "install-without-helm.md")
 	c.pingDuring(t, c.pods(t), func() {
 		c.run(t, `old=$(kubectl -n picot-system get pods -o name)
 			sed 's|picot.dev/picot:dev|picot.dev/picot:`+nextTag+`|' deploy/install.yaml | kubectl apply -f -
@@ -35,24 +33,23 @@ func TestInstallAndUpgrade(t *testing.T) {
 // The commands of the installation guide work: pods reach each other across all nodes, an upgrade loses no packet, and
 // the uninstall restores the cluster's original state.
 func TestInstallationGuide(t *testing.T) {
-	g := readGuide(t)
 	c := startWithoutPicot(t)
 	before := c.snapshot(t)
 
-	g.follow(t, c, "Without Helm")
-	g.follow(t, c, "First networks, first pods")
+	c.followPage(t, "install-without-helm.md")
 	pods := c.pods(t)
 	c.pingAllPairs(t, pods)
 
 	c.pingDuring(t, pods, func() {
 		c.run(t, "make -s manifests TAG="+nextTag+" BIN="+c.files)
 		defer c.run(t, "make -s manifests BIN="+c.files)
-		g.follow(t, c, "Upgrade and roll back")
+		c.followPage(t, "upgrade.md")
 		c.upgradeToBroken(t)
 	})
 	c.pingAllPairs(t, pods)
 
-	g.follow(t, c, "Uninstall")
+	g := readPage(t, "uninstall.md")
+	g.follow(t, c, "Without Helm")
 	c.run(t, "kubectl get networks red blue")
 	g.follow(t, c, "Delete the data")
 	testkit.Eventually(t, "Kubernetes to delete namespaces and CRDs", func() error {

@@ -17,7 +17,8 @@ import (
 func TestInstallBreakUninstall(t *testing.T) {
 	c := startWithoutPicot(t)
 	defer c.keepStartingPlainPods(t)()
-	uninstall := readGuide(t).commands["Uninstall"]
+	page := readPage(t, "uninstall.md")
+	uninstall := page.commands["Without Helm"]
 	cleanUp := uninstall[len(uninstall)-1]
 	c.run(t, "make -s chart BIN="+c.files)
 
@@ -45,7 +46,7 @@ func TestInstallBreakUninstall(t *testing.T) {
 			// namespace alive.
 			t.Run("uninstall under traffic", func(t *testing.T) {
 				c.streamBetweenPeers(t)
-				c.run(t, "cd "+c.files+"\n"+way.uninstall+"\n"+readGuide(t).commands["Delete the data"][0])
+				c.run(t, "cd "+c.files+"\n"+way.uninstall+"\n"+page.commands["Delete the data"][0])
 			})
 
 			c.run(t, "kubectl delete namespace peers --timeout=5m")

@@ -18,6 +18,15 @@ const (
 	setUnderlayMTU   = onControl + "ip link set node2 mtu "
 )
 
+// These scripts cause and repair faults between node1 and node2.
+const (
+	blockUDP = onControl + "sysctl net.bridge.bridge-nf-call-iptables=1; " + onControl + "iptables -A FORWARD -p udp --dport 4754 -j DROP"
+	passUDP  = onControl + "iptables -F FORWARD; " + onControl + "sysctl net.bridge.bridge-nf-call-iptables=0"
+	// A narrow link would also cut node2 off from the API server, so only the route between the nodes is narrow.
+	narrowPath = onNode1 + "ip route add 172.30.0.12 dev eth0 mtu lock 1200"
+	widenPath  = onNode1 + "ip route del 172.30.0.12"
+)
+
 // The connectivity test of "kubectl picot" succeeds on a healthy cluster, prints the likely cause of each injected
 // fault, and leaves nothing behind.
 func TestConnectivityTestNamesTheCause(t *testing.T) {
@@ -31,15 +40,12 @@ func TestConnectivityTestNamesTheCause(t *testing.T) {
 	c.passesConnectivityTest(t)
 	t.Log(c.run(t, connectivityTest+"--nodes node2 --junit "+c.files+"/junit.xml; grep testcase "+c.files+"/junit.xml | head -n 3"))
 
-	const drop = onControl + "sysctl net.bridge.bridge-nf-call-iptables=1; " + onControl + "iptables -A FORWARD -p udp --dport 4754 -j DROP"
-	const pass = onControl + "iptables -F FORWARD; " + onControl + "sysctl net.bridge.bridge-nf-call-iptables=0"
-	// A narrow link would also cut node2 off from the API server, so only the route between the nodes is narrow.
-	const narrow = onNode1 + `ip route add 172.30.0.12 dev eth0 mtu lock 1200
+	const narrow = narrowPath + `
 		timeout 240 bash -c 'until (kubectl picot status || true) | grep UnderlayTooNarrow; do sleep 1; done'`
 	c.connectivityTestNames(t, []injectedFault{
-		{"MTU below 1280", narrow, "", onNode1 + "ip route del 172.30.0.12", "does not carry packets of 1280 bytes"},
-		{"dropped by iptables", drop, "", pass, "does not answer at UDP 172.30.0.1"},
-		{"5 % lost in the underlay", drop + " -m statistic --mode random --probability 0.05", "", pass, "the underlay loses some"},
+		{"MTU below 1280", narrow, "", widenPath, "does not carry packets of 1280 bytes"},
+		{"dropped by iptables", blockUDP, "", passUDP, "does not answer at UDP 172.30.0.1"},
+		{"5 % lost in the underlay", blockUDP + " -m statistic --mode random --probability 0.05", "", passUDP, "the underlay loses some"},
 		{"pod's device down", onNode2 + `bash -c 'touch /run/down; timeout 300 bash -c "while [ -e /run/down ]; do
 			for pod in \$(pgrep -f ^/picot.reach); do nsenter -n -t \$pod ip link set net1 down; done; sleep 0.05; done" >/dev/null 2>&1 &'`, "", onNode2 + "rm /run/down", "port_down"},
 		{"duplicate address", `kubectl apply -f test/e2ecluster/testdata/duplicate.yaml

@@ -53,7 +53,7 @@ func TestLoadBalancerExample(t *testing.T) {
 			})
 		}
 	}
-	g.follow(t, c, "Check it")
+	g.follow(t, c, "See that it works")
 
 	// The servers have eth0 too. Their log shows by which interface the requests came.
 	for line := range strings.Lines(c.run(t, "kubectl -n site logs deployment/web | grep response:200")) {
@@ -87,7 +87,7 @@ func TestTenantNetworksExample(t *testing.T) {
 			kubectl delete --ignore-not-found pnet acme-1 --timeout=3m`)
 	})
 	g.follow(t, c, "Steps")
-	g.follow(t, c, "Check it")
+	g.follow(t, c, "See that it works")
 	if out := c.try("kubectl --as=alice patch pnet acme-1 --type=merge -p '{\"spec\": {\"mtu\": 9000}}'"); !strings.Contains(out, "spec.mtu: choose") {
 		t.Errorf("the policy does not refuse a large MTU: %s", out)
 	}

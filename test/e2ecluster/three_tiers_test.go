@@ -17,7 +17,7 @@ func TestThreeTiers(t *testing.T) {
 	t.Cleanup(func() {
 		c.try("kubectl delete --wait=false -f examples/three-tiers.yaml -l owner=administrator; kubectl delete -f deploy/options/names.yaml")
 	})
-	g.follow(t, c, "Before you start")
+	g.follow(t, c, "What you need")
 	const asAlice = `kubectl() { command kubectl --as=alice "$@"; }
 		`
 	tenant := func(script string) string {
@@ -25,7 +25,7 @@ func TestThreeTiers(t *testing.T) {
 		return c.run(t, asAlice+script)
 	}
 	tenant(`test "$(kubectl auth can-i create networks.picot.dev 2>/dev/null)" = no`)
-	t.Log(tenant(strings.Join(g.commands["Three tiers"], "")))
+	t.Log(tenant(strings.Join(g.commands["Apply the policies"], "")))
 
 	// Each server answers with the name of its pod. The connections that must be denied use an open port and an
 	// existing DNS name, so only the policy can make such a connection fail.
@@ -82,7 +82,7 @@ func TestThreeTiers(t *testing.T) {
 	observeNamesDrops := c.causeDrops(t) // the drops grow old during the next checks
 	check()
 
-	out := c.run(t, strings.Join(g.commands["Find out why"], ""))
+	out := c.run(t, strings.Join(g.commands["See that it works"], ""))
 	t.Log(out)
 	if !strings.Contains(out, "spec.ingress[0] of policy tiers/db allows it") {
 		t.Error("the commands do not name the rule of the policy tiers/db")

@@ -33,7 +33,8 @@ const asInDebian = `for module in llc stp garp mrp 8021q; do insmod /$module.ko;
 // reaches their pods on both nodes, and routes between them. It keeps its addresses over a restart, and migrates under
 // TCP in all three Networks.
 func TestFirewallWithATrunk(t *testing.T) {
-	steps := readPage(t, "vlan-trunk.md").commands["A firewall VM"]
+	page := readPage(t, "vlan-trunk.md").commands
+	steps := append(page["A firewall VM"], page["See that it works"]...)
 	if len(steps) != 3 {
 		t.Fatalf("the guide has %d blocks of commands, want one for each of its three steps", len(steps))
 	}

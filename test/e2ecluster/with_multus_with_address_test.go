@@ -21,8 +21,8 @@ func TestOutsideAddressExample(t *testing.T) {
 		c.installWithMultus(t)
 	}
 	c.run(t, `sed -i 's/192\.168\.1\./172.30.0./g' `+c.files+"/examples/outside-address.yaml")
-	for i, command := range g.commands["Check it"] {
-		g.commands["Check it"][i] = strings.ReplaceAll(command, "192.168.1.", "172.30.0.")
+	for i, command := range g.commands["See that it works"] {
+		g.commands["See that it works"][i] = strings.ReplaceAll(command, "192.168.1.", "172.30.0.")
 	}
 	t.Cleanup(func() {
 		// Multus reads a pod's definitions when it removes the pod's interfaces.
@@ -32,7 +32,7 @@ func TestOutsideAddressExample(t *testing.T) {
 		c.try("kubectl delete --ignore-not-found -f examples/outside-address.yaml --timeout=3m")
 	})
 	g.follow(t, c, "Steps")
-	g.follow(t, c, "Check it")
+	g.follow(t, c, "See that it works")
 
 	awaitAnswer := func(script, want string) {
 		t.Helper()

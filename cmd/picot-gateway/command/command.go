@@ -29,7 +29,7 @@ func New() *cobra.Command {
 		Use:   "picot-gateway",
 		Short: "Run the OVN gateway of this node until SIGTERM",
 		Long: `Run the OVN gateway of this node until SIGTERM or SIGINT. It stops Open vSwitch from copying
-external ARP and NDP packets to the gateway routers of all OVN networks; see docs/guides/gateway.md.
+external ARP and NDP packets to the gateway routers of all OVN networks; see docs/guides/ovn-gateway.md.
 It is independent of the agent, and unrelated to spec.gateway, the router of a picot Network.
 
 If another OVN gateway runs with the same --run-dir, this one waits until the other one ends.

@@ -25,7 +25,7 @@ spec:
     message: >-
       picot's cleanup did not finish, so picot's finalizers and its files on the nodes may be left.
       Find the cause with 'kubectl -n {{ .Release.Namespace }} events', such as an image that cannot be pulled.
-      Then install and uninstall picot once more (docs/guides/install.md)
+      Then install and uninstall picot once more (docs/guides/uninstall.md)
   {{- else }}
     - apiGroups: [apps]
       apiVersions: ["*"]
@@ -40,7 +40,7 @@ spec:
   validations:
   - expression: "false"
     message: >-
-      to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" unless you already have (docs/guides/install.md).
+      to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" unless you already have (docs/guides/uninstall.md).
       Until then the nodes keep picot's files, and NetworkEndpoints and their Networks cannot be deleted
   {{- end }}
 ---

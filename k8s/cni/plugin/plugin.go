@@ -5,7 +5,7 @@
 //
 // The plugin creates a veth pair and configures addresses and routes in the pod. A virtual machine gets a tap
 // device (tap.go), a trunk gets a further veth pair for each VLAN (trunk.go), and a port can also be an existing
-// device of the node (existing.go). The node's agent makes all requests to the API server. docs/guides/cni.md
+// device of the node (existing.go). The node's agent makes all requests to the API server. docs/reference/cni.md
 // describes the configuration and the errors.
 //
 // The runtime also calls the plugin for pods that do not use picot, and these pods must never depend on the

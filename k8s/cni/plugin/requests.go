@@ -82,13 +82,13 @@ func (c *call) readRequest() (err error) {
 func bridgeRemedy(field string) string {
 	switch strings.ToLower(field) {
 	case "vlan", "vlanid":
-		return "name a Network whose external port is in that VLAN (docs/guides/external-port.md)"
+		return "name a Network whose external port is in that VLAN (docs/guides/vlan.md)"
 	case "vlantrunk":
 		return `list a Network for each VLAN, like "trunk": [{"vlan": 20, "network": "iot"}]`
 	case "isgateway":
 		return "set spec.gateway of the Network; a pod never reaches its node through picot"
 	case "ipmasq":
-		return "run picot router in the Network (docs/guides/routing.md)"
+		return "run picot router in the Network (docs/guides/router.md)"
 	case "portisolation":
 		return "set spec.isolation of the Network"
 	case "macspoofchk":

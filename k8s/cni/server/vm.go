@@ -48,7 +48,7 @@ type virtualMachine struct {
 //
 // A pod's author can write any label and owner reference. So the owner counts only if it exists with that
 // UID, and the VM's name comes from the owner. In a cluster without KubeVirt no such owner exists.
-// docs/guides/security.md lists what the author of a pod in the VM's own namespace can still do.
+// docs/reference/security.md lists what the author of a pod in the VM's own namespace can still do.
 func (s *Server) virtualMachine(ctx context.Context, o *podObjects) (*virtualMachine, error) {
 	owner := kubeVirtOwner(o.pod, kindInstance)
 	if o.vm != nil || owner == nil || o.pod.Labels[launcherLabel] != launcherValue || o.pod.Labels[createdByLabel] != string(owner.UID) {

@@ -1,0 +1,240 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2ecluster
+
+import (
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/test/samples"
+)
+
+// On a cluster with the chart's defaults, the commands in the documents' console blocks print the output that those
+// blocks show. PICOT_UPDATE=1 rewrites the output.
+func TestSamples(t *testing.T) {
+	c := startOn(t, "dual-stack")
+	c.addNextTag(t)
+	// The commands run in a directory that has the repository's examples, and takes the files that they write.
+	shell := func(script string) (string, error) {
+		out, err := c.command("repository=$PWD; cd " + c.files + "\n" + script).CombinedOutput()
+		return latePing.ReplaceAllString(string(out), ""), err
+	}
+	for _, page := range sampledPages(t) {
+		passed := t.Run(filepath.Base(page.Path), func(t *testing.T) { page.Replay(t, shell) })
+		if !passed {
+			return
+		}
+	}
+}
+
+// Each console block in the documents belongs to a test that replays it. This test needs no cluster.
+func TestEachSampleIsReplayed(t *testing.T) {
+	replayed := []string{guidePath("native-srv6-faults.md")} // by test/e2e
+	for _, page := range sampledPages(t) {
+		page.Blocks(t)
+		replayed = append(replayed, page.Path)
+	}
+	check := func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Ext(path) == ".md" && len(samples.Blocks(t, path)) > 0 && !slices.Contains(replayed, path) {
+			t.Errorf("no test replays the console blocks of %s: add it to sampledPages", path)
+		}
+		return err
+	}
+	for _, top := range []string{"README.md", "docs"} {
+		testkit.Must(t, filepath.WalkDir(filepath.Join(root, top), check))
+	}
+}
+
+// sampledPages returns the pages in the order of their replay. Each begins in the state that the previous one leaves.
+// The pages that show "kubectl picot status" come first, because it lists all drops of the last minute.
+func sampledPages(t *testing.T) []samples.Page {
+	return slices.Concat(firstPages(), nodeFaultPages(), podPages(t), podFaultPages(), policyPages(t), lastPages(t))
+}
+
+func guidePage(name string, all ...samples.Sample) samples.Page {
+	return samples.Page{Path: guidePath(name), Samples: all}
+}
+
+// sectionOf returns a script with the commands of a guide's section.
+func sectionOf(t *testing.T, name, section string) string {
+	t.Helper()
+	commands := readPage(t, name).commands[section]
+	if len(commands) == 0 {
+		t.Fatalf("%s has no commands in a section %q", name, section)
+	}
+	return strings.Join(commands, "")
+}
+
+// onlyNode1 returns a script that lets the pods of another script start on node1, so that the samples name the same
+// nodes in each run. The other script must wait for its pods.
+func onlyNode1(script string) string {
+	return "kubectl cordon node2\n" + script + "\nkubectl uncordon node2\n"
+}
+
+const (
+	inRepository = "cd $repository\n"
+	awaitPods    = "\nkubectl wait --for=condition=Ready pods --all --timeout=3m\n"
+	awaitHealth  = "\nkubectl picot status --wait 3m\n"
+	deleteAll    = "kubectl delete pods --all --now; kubectl delete networks.picot.dev --all --timeout=3m\n"
+
+	// activeReplica and dropsColumn vary in the output of "kubectl picot status".
+	activeReplica = `active on node\d`
+	dropsColumn   = `\d+ udp`
+	// testNamespace varies in the output of "kubectl picot connectivity test".
+	testNamespace = `picot-test-\w+`
+	// repeats varies in the output of "kubectl picot observe", and is absent for a single frame.
+	repeats = ` \(\d+ frames since [\d:]+\)`
+)
+
+func firstPages() []samples.Page {
+	const twoPods = "kubectl apply -f examples/two-pods.yaml" + awaitPods
+	const ping = "kubectl exec first-a -- ping -c 1 $(kubectl get nep first-b.net1 -o jsonpath='{.spec.addresses[0]}')"
+	return []samples.Page{
+		guidePage("install.md", samples.Sample{
+			Prepare: helmInstall + " --wait" + awaitHealth,
+			Shows:   `(?s)replicas: 2, 2 ready.*NetworkEndpoints: 0, 0 ready\n\$.* 0 failed`,
+			Varies:  activeReplica + "|" + testNamespace,
+		}),
+		guidePage("agent-not-ready.md",
+			samples.Sample{
+				Prepare: "helm upgrade picot deploy/chart -n picot-system --set settings.uplink=eht0",
+				Shows:   `problems:\n.*ended with status 1: .*eht0.*\n\z`,
+				Varies:  `node\d`, // Kubernetes chooses the first node of a rollout
+			},
+			samples.Sample{
+				Prepare: "helm rollback picot -n picot-system" + awaitHealth,
+				Shows:   `node1 +true .* 1/1 .*\nnode2 +true .* 1/1 `,
+				Varies:  dropsColumn,
+			},
+		),
+		guidePage("quick-start.md",
+			samples.Sample{
+				Prepare: onlyNode1(twoPods) + "kubectl delete pod first-b\n" + twoPods,
+				Shows:   `first-a.* node1 .* True .*\nfirst-b.* node2 .* True `,
+			},
+			samples.Sample{Shows: `3 packets received`},
+			samples.Sample{
+				Refresh: ping,
+				Shows:   `(?s)1/1 +0 .*1/1 +0 .*replicas: 2, 2 ready.*NetworkEndpoints: 2, 2 ready\n\$.*would deliver it.*if it does not arrive`,
+				Varies:  activeReplica,
+			},
+		),
+	}
+}
+
+func nodeFaultPages() []samples.Page {
+	return []samples.Page{
+		guidePage("node-unreachable.md",
+			samples.Sample{
+				Prepare: inRepository + blockUDP,
+				Shows:   `problems:\n(.*NodeSilent.*\n){2}\z`,
+				Varies:  activeReplica + "|" + dropsColumn,
+			},
+			samples.Sample{Prepare: inRepository + passUDP + awaitHealth, Shows: `(?s)%\n.*%\n\z`, Varies: `\d+%`},
+		),
+		guidePage("long-packets-lost.md",
+			samples.Sample{
+				Prepare: inRepository + narrowPath,
+				Shows:   `problems:\n.*UnderlayTooNarrow.*\n\z`,
+				Varies:  activeReplica + "|" + dropsColumn,
+			},
+			samples.Sample{Prepare: inRepository + widenPath + awaitHealth, Shows: `1 packets received`},
+		),
+	}
+}
+
+func podPages(t *testing.T) []samples.Page {
+	return []samples.Page{
+		guidePage("pods.md", samples.Sample{
+			Prepare: deleteAll + onlyNode1(sectionOf(t, "pods.md", "Steps")+awaitPods),
+			Shows:   `(?s)True.*True.*3 packets received`,
+		}),
+		guidePage("names.md", samples.Sample{
+			Prepare: sectionOf(t, "names.md", "Steps"),
+			Shows:   `Address: 10.100.0.5`,
+		}),
+	}
+}
+
+func podFaultPages() []samples.Page {
+	const isolated = "kubectl apply -f $repository/test/e2ecluster/testdata/samples.yaml" + awaitPods + awaitHealth
+	const drops = `kubectl exec web -- sh -c 'until ping -c 1 -W 1 10.100.0.12; do :; done
+		ip address add 10.100.0.66/32 dev net1
+		ping -c 1 -W 1 -I 10.100.0.66 10.100.0.12
+		ip address del 10.100.0.66/32 dev net1
+		ping -c 1 -W 1 10.100.0.13
+		ping -c 1 -W 1 10.100.0.77
+		true'`
+	return []samples.Page{
+		{Path: filepath.Join(root, "README.md"), Samples: []samples.Sample{
+			{Prepare: "kubectl delete service db\n" + deleteAll + isolated, Shows: `segment_denied: spec.isolation.deny\[0\]`},
+		}},
+		guidePage("pod-unreachable.md",
+			samples.Sample{Prepare: "kubectl exec db -- ip link set net1 down", Shows: `result: .*down`},
+			samples.Sample{Shows: `db.net1 .* True .*\nweb.net1 .* True `},
+			samples.Sample{Prepare: "kubectl exec db -- ip link set net1 up" + awaitHealth, Shows: `1 packets received`},
+		),
+		guidePage("watch-flows.md",
+			samples.Sample{Prepare: drops, Shows: `spoofed_ip.*\n.*segment_denied.*\n.*unanswered_unknown_address.*\n\z`, Varies: repeats},
+			samples.Sample{Shows: `10.100.0.99 ARP DROPPED`, Varies: repeats},
+		),
+		guidePage("capture-packets.md",
+			samples.Sample{
+				Prepare: "kubectl exec web -- sh -c 'timeout 600 ping 10.100.0.13 >/dev/null 2>&1 &'",
+				Shows:   `2 frames captured`,
+			},
+			samples.Sample{Prepare: "kubectl exec web -- killall ping", Shows: `segment_denied.*\n.*segment_denied`},
+		),
+	}
+}
+
+func policyPages(t *testing.T) []samples.Page {
+	const awaitTiers = "\nkubectl -n tiers rollout status deployment --timeout=3m"
+	const toDB = ` -- nc -w 1 $(kubectl -n tiers get nep -o jsonpath='{range .items[*]}{.metadata.name} {.spec.addresses[0]}{"\n"}{end}' |
+		sed -n 's/^db-.* //p') 5432 || true`
+	tiers := sectionOf(t, "policies.md", "What you need") + "kubectl apply -f examples/three-tiers.yaml" + awaitTiers
+	return []samples.Page{
+		guidePage("policies.md", samples.Sample{
+			Prepare: deleteAll + onlyNode1(tiers),
+			Shows:   `spec.ingress\[0\] of policy tiers/db allows it`,
+		}),
+		guidePage("policy-drops.md",
+			samples.Sample{Refresh: "kubectl -n tiers exec deployment/app" + toDB, Shows: `policy_ingress by `, Varies: repeats},
+			samples.Sample{Shows: `picot dropped .*5432`},
+			samples.Sample{Shows: `drops it as policy_ingress`},
+			samples.Sample{Shows: `(?s)app=app.*"app":"web"`},
+			samples.Sample{
+				Prepare: sectionOf(t, "policy-drops.md", "Change the policy"),
+				Shows:   `spec.ingress\[0\] of policy tiers/db allows it`,
+			},
+		),
+	}
+}
+
+func lastPages(t *testing.T) []samples.Page {
+	// The first line of the page's commands sets these variables.
+	const lan = "SUBNET=172.30.0.0/24 ROUTER=172.30.0.1 RANGE=172.30.0.240/29\n"
+	_, onLAN, _ := strings.Cut(sectionOf(t, "pod-on-lan.md", "Steps"), "\n")
+	return []samples.Page{
+		guidePage("upgrade.md", samples.Sample{
+			Prepare: "helm upgrade picot deploy/chart -n picot-system --reset-then-reuse-values --wait --set image.tag=" + nextTag +
+				"\nkubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m",
+			Shows:  `(?s)node1 +true +picot:next.*node2 +true +picot:next.*replicas: 2, 2 ready.* ready\n\z`,
+			Varies: activeReplica + "|" + dropsColumn,
+		}),
+		guidePage("pod-on-lan.md", samples.Sample{
+			Prepare: lan + onLAN,
+			Refresh: lan,
+			Shows:   `(?s)inet 172.30.0.24\d/24.*3 packets received`,
+			Varies:  `\d+: net1@if\d+|172\.30\.0\.24\d`,
+		}),
+		guidePage("troubleshooting.md",
+			samples.Sample{Shows: `wrote `, Varies: `\d{8}-\d{6}`},
+			samples.Sample{Shows: ` 0 failed`, Varies: testNamespace},
+		),
+	}
+}
