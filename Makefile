@@ -38,7 +38,7 @@ EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 .PHONY: help build build-release build-amd64 build-arm64 image lab-programs chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s clean apiserver ovn
 .PHONY: kind cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
 .PHONY: helm kubectl cni-plugins test-kind check-macos test-race test-race-short test-kernels-short release-check clean-tree
-.PHONY: test-fresh check-arm64 can-build can-be-root can-pack
+.PHONY: docs test-fresh check-arm64 can-build can-be-root can-pack
 
 .DEFAULT_GOAL := help
 help:
@@ -51,6 +51,7 @@ help:
 	@echo 'make test-rest     run the other tests: with the race detector, an API server and OVN'
 	@echo 'make lint          check the formatting, and run the linters'
 	@echo 'make generate      regenerate the CRDs, BPF objects and reference pages'
+	@echo 'make docs          build the documentation site, in bin/site'
 	@echo 'make image         build the container image, as bin/picot-image.tar'
 	@echo 'make kind          start a kind cluster of two nodes with picot, or update its picot'
 	@echo 'make cluster       start a Kubernetes cluster of two nodes on this machine, with picot'
@@ -117,7 +118,7 @@ TEST_PROGRAMS = apiserver cni-plugins coredns helm kubectl ovn
 
 # Everything that the steps of .ci/run need from Debian.
 downloads:
-	@scripts/install-deps test test-rest kernels cluster test-cluster generate
+	@scripts/install-deps test test-rest kernels cluster test-cluster generate docs
 	@test/lab/vm/kernel 6.12 >/dev/null
 	@test/lab/cluster/fetch-containerd >/dev/null
 	@$(MAKE) -s ovn
@@ -212,9 +213,9 @@ kubectl-picot-%:
 kind:
 	@VERSION='$(VERSION)' scripts/kind-up
 
-# Runs the commands of the quick start on that cluster, from "Two pods" up to the section on k3d.
+# Runs the commands of the quick start on that cluster, from "Build the kubectl plugin" to the end.
 test-kind: kind
-	commands=$$(sed -n '/^## Two pods/,/^## Install with k3d/p' docs/guides/quick-start.md | sed -n '/^```sh/,/^```/{/^```/!p}'); \
+	commands=$$(sed -n '/^## Build the kubectl plugin/,$$p' docs/guides/quick-start.md | sed -n '/^```sh/,/^```/{/^```/!p}; s/^\$$ //p'); \
 	test -n "$$commands" && bash -exc "$$commands"
 
 # A Kubernetes cluster of two nodes on this machine, with picot installed as docs/guides/install.md describes it
@@ -317,12 +318,12 @@ cyclonus:
 planted: needs-test needs-test-rest apiserver cni-plugins
 	scripts/planted
 
-# 50 schedules for each cluster (docs/guides/scale.md).
+# 50 schedules for each cluster (test/scale.md).
 CLUSTERS ?= 200
 simulate:
 	PICOT_LONG=1 $(GO) test ./agent -count=1 -v -timeout 2h -cpu 1 -run TestSimulation -seed $(SEED) -clusters $(CLUSTERS)
 
-# Measures a cluster of real agents in network namespaces (docs/guides/scale.md). Their logs go to bin/_artifacts. With
+# Measures a cluster of real agents in network namespaces (test/scale.md). Their logs go to bin/_artifacts. With
 # PICOT_LONG the API server collects garbage as often as a real one.
 NODES ?= 60
 fleet: needs-test apiserver cni-plugins
@@ -352,6 +353,12 @@ demo-gateway: can-build can-be-root needs-demo needs-demo-gateway
 	@echo "Building picot-gateway. The first build takes minutes."
 	@scripts/go-build -ldflags=-w -o bin/ ./cmd/picot-gateway
 	@scripts/demo-gateway bin/picot-gateway
+
+# The documentation as a site with search: bin/site. Links that leave docs lead to SOURCE_URL.
+docs: needs-docs
+	@scripts/own-bin
+	SOURCE_URL='$(SOURCE_URL)' PYTHONDONTWRITEBYTECODE=1 mkdocs build
+	@echo "To read it at http://localhost:8000, run: python3 -m http.server -b localhost -d bin/site"
 
 check-format:
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -d $$(git ls-files '*.go'); exit 1; }

@@ -18,7 +18,7 @@ jobs:
         - name: tests without root
           command: go test ./...
         - name: lint
-          command: make lint check-macos check-workflows
+          command: make lint check-macos check-workflows docs
         - name: tests with sudo # with CI=true an unexpected skip fails
           command: CI=true make test
         - name: quick start # the runner's image has Docker, kind, kubectl and Helm
