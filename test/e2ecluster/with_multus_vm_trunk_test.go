@@ -38,7 +38,9 @@ func TestFirewallWithATrunk(t *testing.T) {
 	if len(steps) != 3 {
 		t.Fatalf("the guide has %d blocks of commands, want one for each of its three steps", len(steps))
 	}
-	applyExample, configureGuest, pingThroughGuest := steps[0], steps[1], steps[2]
+	applyExample := steps[0]
+	configureGuest := steps[1]
+	pingThroughGuest := steps[2]
 
 	c := start(t)
 	f := &firewall{kubeVirt: c.installKubeVirt(t)}
