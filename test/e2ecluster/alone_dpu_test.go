@@ -19,8 +19,8 @@ type dpuHost struct {
 	node, mac, address string
 }
 
-// The commands of docs/guides/dpu.md work on nodes without any CNI configuration. The hosts lose no ping in an upgrade,
-// and no packet of theirs reaches a DPU once picot has had the representor.
+// The commands of docs/guides/dpu.md work on nodes without any CNI configuration. The hosts lose no ping in an upgrade.
+// After picot has taken a representor, the host's packets never reach the DPU's own network stack.
 func TestDPUsWithoutAPodNetwork(t *testing.T) {
 	t.Setenv("PICOT_CLUSTER_LIKE", "dpu")
 	c := startOn(t, "ipv4")
