@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"picot.dev/picot/internal/testkit"
 )
 
 // The threat model and the design decisions cite tests as evidence. Each cited test must exist.
@@ -88,9 +90,8 @@ func TestOtherFilesNameExistingPages(t *testing.T) {
 // anchors returns the names that GitHub gives to the headings of a Markdown file.
 func anchors(path string) (names []string) {
 	page, _ := os.ReadFile(path)
-	punctuation := regexp.MustCompile(`[^\pL\pN_ -]`)
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(string(page), -1) {
-		names = append(names, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+		names = append(names, testkit.Anchor(m[1]))
 	}
 	return names
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"picot.dev/picot/internal/testkit"
@@ -24,7 +25,7 @@ func TestSamples(t *testing.T) {
 		return latePing.ReplaceAllString(string(out), ""), err
 	}
 	for _, page := range sampledPages(t) {
-		passed := t.Run(filepath.Base(page.Path), func(t *testing.T) { page.Replay(t, shell) })
+		passed := t.Run(filepath.Base(page.Path)+"#"+page.Section, func(t *testing.T) { page.Replay(t, shell) })
 		if !passed {
 			return
 		}
@@ -33,14 +34,16 @@ func TestSamples(t *testing.T) {
 
 // Each console block in the documents belongs to a test that replays it. This test needs no cluster.
 func TestEachSampleIsReplayed(t *testing.T) {
-	replayed := []string{guides.Path("native-srv6-faults.md")} // by test/e2e
+	replayed := map[string]int{}
 	for _, page := range sampledPages(t) {
-		page.Blocks(t)
-		replayed = append(replayed, page.Path)
+		replayed[page.Path] += len(page.Blocks(t))
 	}
 	check := func(path string, _ fs.DirEntry, err error) error {
-		if filepath.Ext(path) == ".md" && len(samples.Blocks(t, path)) > 0 && !slices.Contains(replayed, path) {
-			t.Errorf("no test replays the console blocks of %s: add it to sampledPages", path)
+		if filepath.Ext(path) != ".md" || path == guides.Path("native-srv6-faults.md") { // test/e2e replays that page
+			return err
+		}
+		if blocks := len(samples.Blocks(t, path)); blocks != replayed[path] {
+			t.Errorf("%s has %d console blocks, but sampledPages replays %d: add the others", path, blocks, replayed[path])
 		}
 		return err
 	}
@@ -55,8 +58,9 @@ func sampledPages(t *testing.T) []samples.Page {
 	return slices.Concat(firstPages(), nodeFaultPages(), podPages(t), podFaultPages(), policyPages(t), lastPages(t))
 }
 
-func guidePage(name string, all ...samples.Sample) samples.Page {
-	return samples.Page{Path: guides.Path(name), Samples: all}
+func guidePage(guide string, all ...samples.Sample) samples.Page {
+	_, section, _ := strings.Cut(guide, "#")
+	return samples.Page{Path: guides.Path(guide), Section: section, Samples: all}
 }
 
 // onlyNode1 returns a script that lets the pods of another script start on node1, so that the samples name the same

@@ -18,15 +18,15 @@ import (
 	"picot.dev/picot/test/guides"
 )
 
-var onlyPages = flag.String("pages", "", "TestGuides follows only these pages, such as 'mtu names', and their prerequisites")
+var onlyPages = flag.String("pages", "", "TestGuides follows only these pages or tasks, such as 'names networks#set-the-mtu', and their prerequisites")
 
-// The commands of the README and the guides work as a reader pastes them. Package guides has the plan for each page.
+// The commands of the README and the guides work as a reader pastes them. Package guides has the plan for each guide.
 // "make test-guides" runs this test.
 func TestGuides(t *testing.T) {
 	requireClusterTests(t)
 	for name := range strings.FieldsSeq(*onlyPages) {
-		if !slices.ContainsFunc(guides.Plans, func(p guides.Plan) bool { return p.Page == pageFile(name) }) {
-			t.Fatalf("no plan for the page %s: choose one of those in test/guides/plans.go", name)
+		if !slices.ContainsFunc(guides.Plans, func(p guides.Plan) bool { return isNamed(p, name) }) {
+			t.Fatalf("no plan for %s: choose one of those in test/guides/plans.go", name)
 		}
 	}
 	c := prepare(t)
@@ -34,25 +34,30 @@ func TestGuides(t *testing.T) {
 		t.Fatal("this test starts its own clusters: unset PICOT_CLUSTER")
 	}
 	c.run(t, fmt.Sprintf("scripts/pack-image %[1]s/guides.tar %[2]s:dev %[1]s/picot --file Dockerfile", c.files, guides.Image))
-	c.followPagesAfter(t, "")
+	c.followGuidesAfter(t, "")
 }
 
-func pageFile(name string) string { return strings.TrimSuffix(name, ".md") + ".md" }
+// isNamed reports whether a word of the flag -pages names the plan's guide or its page, with or without ".md".
+func isNamed(p guides.Plan, name string) bool {
+	name = strings.Replace(name, ".md", "", 1)
+	guide := strings.Replace(p.Guide, ".md", "", 1)
+	return name == guide || strings.HasPrefix(guide, name+"#")
+}
 
 func isSelected(p guides.Plan) bool {
 	names := strings.Fields(*onlyPages)
-	return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return pageFile(name) == p.Page })
+	return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return isNamed(p, name) })
 }
 
-// isNeeded reports whether a page is selected, or is a prerequisite of a selected one.
+// isNeeded reports whether a guide is selected, or is a prerequisite of a selected one.
 func isNeeded(t *testing.T, p guides.Plan) bool {
-	return isSelected(p) || slices.ContainsFunc(guides.Following(t, p.Page), func(next guides.Plan) bool { return isNeeded(t, next) })
+	return isSelected(p) || slices.ContainsFunc(guides.Following(t, p.Guide), func(next guides.Plan) bool { return isNeeded(t, next) })
 }
 
-func (c *cluster) followPagesAfter(t *testing.T, page string) {
-	for _, p := range guides.Following(t, page) {
+func (c *cluster) followGuidesAfter(t *testing.T, guide string) {
+	for _, p := range guides.Following(t, guide) {
 		if isNeeded(t, p) {
-			t.Run(p.Page, func(t *testing.T) { c.followPage(t, p) })
+			t.Run(p.Guide, func(t *testing.T) { c.followGuide(t, p) })
 		}
 	}
 }
@@ -60,10 +65,10 @@ func (c *cluster) followPagesAfter(t *testing.T, page string) {
 // showState is a script whose output helps to explain a failed block.
 const showState = "kubectl get pods -A -o wide; kubectl events -A --types=Warning | tail; kubectl picot status"
 
-// followPage pastes the steps of a page and its check, follows the pages that build on it, and pastes its removal.
-func (c *cluster) followPage(t *testing.T, p guides.Plan) {
+// followGuide pastes the steps of a guide and its check, follows the guides that build on it, and pastes its removal.
+func (c *cluster) followGuide(t *testing.T, p guides.Plan) {
 	r := &reader{cluster: c, plan: p, Scripts: p.Scripts(t), variables: filepath.Join(t.TempDir(), "variables")}
-	extra := extras[p.Page]
+	extra := extras[p.Guide]
 	switch {
 	case p.After == "":
 		c.startForReader(t, extra.like)
@@ -106,7 +111,7 @@ func (c *cluster) followPage(t *testing.T, p guides.Plan) {
 	if out := c.try(`kubectl get pnet -o jsonpath='{..conditions[?(@.type=="Overlap")]}'`); strings.Contains(out, `"status":"True"`) {
 		t.Errorf("a Network overlaps the cluster's addresses: %s", out)
 	}
-	c.followPagesAfter(t, p.Page)
+	c.followGuidesAfter(t, p.Guide)
 }
 
 // startForReader starts a cluster with kubeadm's range of Services, in which picot's image has only the README's name.
@@ -151,7 +156,7 @@ func (c *cluster) mustBeRestored(t *testing.T) {
 	})
 }
 
-// reader pastes the blocks of one page.
+// reader pastes the blocks of one guide.
 type reader struct {
 	*cluster
 	guides.Scripts
@@ -195,7 +200,7 @@ func (r *reader) paste(t *testing.T, script string) (string, error) {
 		err = errors.Join(errors.New("it ended before Ctrl-C"), err)
 	}
 	printed := latePing.ReplaceAllString(out.String(), "")
-	t.Logf("%s, %.0f s:\n%s--- output:\n%s", r.plan.Page, time.Since(began).Seconds(), script, printed)
+	t.Logf("%s, %.0f s:\n%s--- output:\n%s", r.plan.Guide, time.Since(began).Seconds(), script, printed)
 	return printed, err
 }
 
@@ -246,25 +251,25 @@ func (r *reader) checkFailsBefore(t *testing.T, remaining []string, further *fau
 	}
 }
 
-// sectionsOf returns a script with the commands in these sections of a page.
-func sectionsOf(t *testing.T, page string, sections ...string) (script string) {
+// sectionsOf returns a script with the commands in these sections of a guide.
+func sectionsOf(t *testing.T, guide string, sections ...string) (script string) {
 	t.Helper()
 	for _, section := range sections {
-		script += strings.Join(blocksOf(t, page, section), "")
+		script += strings.Join(blocksOf(t, guide, section), "")
 	}
 	return script
 }
 
-// blocksOf returns the commands of each block in a section of a page.
-func blocksOf(t *testing.T, page, section string) (scripts []string) {
+// blocksOf returns the commands of each block in a section of a guide.
+func blocksOf(t *testing.T, guide, section string) (scripts []string) {
 	t.Helper()
-	for _, b := range guides.Read(t, page) {
-		if b.Section == section {
+	for _, b := range guides.Read(t, guide) {
+		if b.Section(guide) == section {
 			scripts = append(scripts, b.Script)
 		}
 	}
 	if scripts == nil {
-		t.Fatalf("%s has no commands in a section %q", page, section)
+		t.Fatalf("%s has no commands in a section %q", guide, section)
 	}
 	return scripts
 }

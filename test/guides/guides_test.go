@@ -39,35 +39,36 @@ func TestEachBlockIsPastedOrListed(t *testing.T) {
 		pages = append(pages, strings.TrimPrefix(path, Path("")+"/"))
 	}
 	for _, page := range pages {
-		planned := slices.ContainsFunc(Plans, func(p Plan) bool { return p.Page == page })
-		listed := slices.ContainsFunc(Exceptions, func(e Exception) bool { return e.Page == page })
-		toPaste := slices.DeleteFunc(Read(t, page), func(b Block) bool { return isException(page, b) })
-		switch {
-		case planned && len(toPaste) == 0:
-			t.Errorf("%s has no block to paste: delete its plan", page)
-		case !planned && !listed:
-			t.Errorf("no test follows %s: add it to Plans, or to Exceptions if the labs lack what it needs", page)
-		case !planned && len(toPaste) > 0:
-			t.Errorf("no test runs this block of %s: add the page to Plans, or the block to Exceptions\n%s", page, toPaste[0].Script)
+		for _, b := range slices.DeleteFunc(Read(t, page), isException) {
+			plans := slices.DeleteFunc(slices.Clone(Plans), func(p Plan) bool { return !b.In(p.Guide) })
+			if len(plans) != 1 {
+				t.Errorf("%d plans have the block at %s:%d, want one: add its task to Plans, or the block to Exceptions if the labs lack what it needs\n%s",
+					len(plans), page, b.Line, b.Script)
+			}
+		}
+	}
+	for _, p := range Plans {
+		if len(slices.DeleteFunc(Read(t, p.Guide), isException)) == 0 {
+			t.Errorf("%s has no block to paste: delete its plan", p.Guide)
 		}
 	}
 }
 
 func TestEachExceptionAppliesAndHasAReason(t *testing.T) {
 	for _, e := range Exceptions {
-		covered := slices.DeleteFunc(Read(t, e.Page), func(b Block) bool { return !e.covers(b) })
-		if (len(covered) == 0 && !e.isWholePage()) || (len(covered) > 1 && e.Block != "") {
+		covered := slices.DeleteFunc(Read(t, e.Guide), func(b Block) bool { return !e.covers(b) })
+		if len(covered) == 0 || (len(covered) > 1 && e.Block != "") {
 			t.Errorf("%+v covers %d blocks: correct or delete it", e, len(covered))
 		}
 		for _, section := range e.Sections {
-			if !slices.ContainsFunc(covered, func(b Block) bool { return b.Section == section }) {
-				t.Errorf("%s has no commands in a section %q", e.Page, section)
+			if !slices.ContainsFunc(covered, func(b Block) bool { return b.Section(e.Guide) == section }) {
+				t.Errorf("%s has no commands in a section %q", e.Guide, section)
 			}
 		}
 		if (e.Needs == "") == (e.Test == "") {
 			t.Errorf("%+v: set either Needs or Test", e)
 		}
-		if e.Test != "" && e.isWholePage() {
+		if e.Test != "" && e.isWholeGuide() {
 			t.Errorf("%+v: name the sections that the test runs, or it would miss a new one", e)
 		}
 	}
@@ -89,30 +90,30 @@ func TestOtherTestsNameTheirPagesAndSections(t *testing.T) {
 		} else {
 			source = textOf(t, filepath.Join(root, e.Test))
 		}
-		if !strings.Contains(source, e.Page) {
-			t.Errorf("the file of %s does not name %s", e.Test, e.Page)
+		if !strings.Contains(source, e.Guide) {
+			t.Errorf("the file of %s does not name %s", e.Test, e.Guide)
 		}
 		for _, section := range e.Sections {
 			if !strings.Contains(source, `"`+section+`"`) {
-				t.Errorf("the file of %s does not name the section %q of %s", e.Test, section, e.Page)
+				t.Errorf("the file of %s does not name the section %q of %s", e.Test, section, e.Guide)
 			}
 		}
 	}
 }
 
-func TestEachPlanFitsItsPage(t *testing.T) {
+func TestEachPlanFitsItsGuide(t *testing.T) {
 	reached := 0
 	var visit func(after string)
 	visit = func(after string) {
 		for _, p := range Following(t, after) {
 			reached++
 			checkPlan(t, p)
-			visit(p.Page)
+			visit(p.Guide)
 		}
 	}
 	visit("")
 	if reached != len(Plans) {
-		t.Errorf("TestGuides would follow %d pages, want %d: check the fields After", reached, len(Plans))
+		t.Errorf("TestGuides would follow %d guides, want %d: check the fields After", reached, len(Plans))
 	}
 }
 
@@ -121,20 +122,20 @@ func checkPlan(t *testing.T, p Plan) {
 	all := strings.Join(slices.Concat(s.Steps, s.Closing), "") + s.Check
 	for value := range strings.FieldsSeq(p.Set) {
 		if !slices.Contains(strings.Fields(Assignments(all)), value) {
-			t.Errorf("%s does not assign the variable of %s", p.Page, value)
+			t.Errorf("%s does not assign the variable of %s", p.Guide, value)
 		}
 	}
 	if !strings.Contains(all, p.Endless) {
-		t.Errorf("%s has no block with %q", p.Page, p.Endless)
+		t.Errorf("%s has no block with %q", p.Guide, p.Endless)
 	}
-	if p.After != "" && p.After != README && !strings.Contains(textOf(t, Path(p.Page)), "]("+p.After) {
-		t.Errorf("%s needs %s, but has no link to it", p.Page, p.After)
+	if p.After != "" && p.After != README && !linksTo(t, p.Guide, p.After) {
+		t.Errorf("%s needs %s, but has no link to it", p.Guide, p.After)
 	}
 	if s.Check == "" && p.Decisive == "" {
 		return
 	}
 	if s.Check == "" || p.DecisiveStep(s) < 0 || p.Fails == "" {
-		t.Errorf("%s needs a check, a step with the text %q, and a pattern for the check's failure", p.Page, p.Decisive)
+		t.Errorf("%s needs a check, a step with the text %q, and a pattern for the check's failure", p.Guide, p.Decisive)
 	}
 	for _, pattern := range []string{p.Fails, p.Shows} {
 		_, err := regexp.Compile(pattern)
@@ -142,7 +143,13 @@ func checkPlan(t *testing.T, p Plan) {
 	}
 }
 
-// A reader may skip a page's removal, and kubectl run fails if its pod exists.
+// linksTo reports whether the page of one guide has a link to another guide.
+func linksTo(t *testing.T, from, to string) bool {
+	target := strings.TrimPrefix(to, PageOf(from))
+	return strings.Contains(textOf(t, Path(from)), "]("+target)
+}
+
+// A reader may skip a guide's removal, and kubectl run fails if its pod exists.
 func TestNoTwoPagesCreateTheSamePod(t *testing.T) {
 	run := regexp.MustCompile(`kubectl run ([\w-]+)`)
 	readme := regexp.MustCompile(`kind: Pod\nmetadata: \{name: ([\w-]+)`).FindStringSubmatch(textOf(t, Path(README)))
@@ -188,11 +195,31 @@ func TestEachKindOfShellBlockIsFound(t *testing.T) {
 		{"YAML", "```yaml\n\n    a: b\n```\n", ""},
 	} {
 		got := ""
-		for _, b := range parse(c.page) {
+		for _, b := range parse("page.md", c.page) {
 			got += b.Script
 		}
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestTasksOfOnePageHaveTheirOwnSections(t *testing.T) {
+	const page = "## Set the MTU\n\n    set\n\n### See that it works\n\n    check\n\n## Enable IPv6\n\n    enable\n"
+	for guide, want := range map[string]string{
+		"page.md":             "Set the MTU: set\nSet the MTU: check\nEnable IPv6: enable\n",
+		"page.md#set-the-mtu": ": set\nSee that it works: check\n",
+		"page.md#enable-ipv6": ": enable\n",
+		"other.md":            "",
+	} {
+		got := ""
+		for _, b := range parse("page.md", page) {
+			if b.In(guide) {
+				got += b.Section(guide) + ": " + b.Script
+			}
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", guide, got, want)
 		}
 	}
 }

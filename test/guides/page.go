@@ -4,6 +4,9 @@
 // TestGuides in test/e2ecluster, as [Plans] describes, or is one of the [Exceptions]. The tests of this package check
 // that without a cluster.
 //
+// A guide is a whole page, such as "backup.md", or one task of a page, such as "networks.md#set-the-mtu". A task is a
+// section of the second level, and its own sections are of the third level.
+//
 // Every code block counts as commands, unless it is marked yaml, json, diff or text.
 package guides
 
@@ -25,8 +28,15 @@ const README = "README.md"
 // root is the path of the repository, relative to the packages in test.
 const root = "../.."
 
-// Path returns the file of a page.
-func Path(page string) string {
+// PageOf returns the page of a guide.
+func PageOf(guide string) string {
+	page, _, _ := strings.Cut(guide, "#")
+	return page
+}
+
+// Path returns the file of a guide.
+func Path(guide string) string {
+	page := PageOf(guide)
 	if page == README {
 		return filepath.Join(root, page)
 	}
@@ -35,20 +45,37 @@ func Path(page string) string {
 
 // Block is a code block with shell commands.
 type Block struct {
-	// Section is the heading of the second level above the block.
-	Section string
+	// Page and Line are the block's place.
+	Page string
+	Line int
+	// Heading and Subheading are the headings of the second and third level above the block.
+	Heading, Subheading string
 	// Script has the commands, without indentation, prompts or recorded output.
 	Script string
 	// Sample is true for a block with recorded output (package samples).
 	Sample bool
 }
 
-// Read returns the blocks of a page, in their order.
-func Read(t *testing.T, page string) []Block {
+// In reports whether the block belongs to a guide.
+func (b Block) In(guide string) bool {
+	return guide == b.Page || guide == b.Page+"#"+testkit.Anchor(b.Heading)
+}
+
+// Section returns the heading of the guide's section that has the block. It is empty before the first section.
+func (b Block) Section(guide string) string {
+	if guide == b.Page {
+		return b.Heading
+	}
+	return b.Subheading
+}
+
+// Read returns the blocks of a guide, in their order.
+func Read(t *testing.T, guide string) []Block {
 	t.Helper()
-	text, err := os.ReadFile(Path(page))
+	text, err := os.ReadFile(Path(guide))
 	testkit.Must(t, err)
-	return parse(string(text))
+	blocks := parse(PageOf(guide), string(text))
+	return slices.DeleteFunc(blocks, func(b Block) bool { return !b.In(guide) })
 }
 
 var (
@@ -60,15 +87,16 @@ var (
 	otherLanguages = []string{"yaml", "json", "diff", "text"}
 )
 
-func parse(text string) (blocks []Block) {
+func parse(page, text string) (blocks []Block) {
 	lines := strings.Split(text, "\n")
-	section := ""
+	place := Block{Page: page}
 	margin := 0 // of the text of the current item of a list
 	for i := 0; i < len(lines); i++ {
 		line := lines[i]
 		if isBlank(line) {
 			continue
 		}
+		place.Line = i + 1
 		beginsParagraph := i == 0 || isBlank(lines[i-1]) || strings.HasPrefix(lines[i-1], "#")
 		if beginsParagraph && indentation(line) < margin {
 			margin = 0
@@ -77,7 +105,7 @@ func parse(text string) (blocks []Block) {
 			code := until(lines[i+1:], func(l string) bool { return strings.HasPrefix(strings.TrimLeft(l, " \t>"), m[2]) })
 			i += len(code) + 1
 			if !slices.Contains(otherLanguages, m[3]) {
-				blocks = append(blocks, newBlock(section, m[3], code, len(m[1])))
+				blocks = append(blocks, newBlock(place, m[3], code, len(m[1])))
 			}
 			continue
 		}
@@ -85,9 +113,12 @@ func parse(text string) (blocks []Block) {
 		case beginsParagraph && indentation(line) >= margin+4:
 			code := until(lines[i:], func(l string) bool { return isBlank(l) || indentation(l) < margin+4 })
 			i += len(code) - 1
-			blocks = append(blocks, newBlock(section, "", code, margin+4))
+			blocks = append(blocks, newBlock(place, "", code, margin+4))
 		case strings.HasPrefix(line, "## "):
-			section = line[len("## "):]
+			place.Heading = line[len("## "):]
+			place.Subheading = ""
+		case strings.HasPrefix(line, "### "):
+			place.Subheading = line[len("### "):]
 		case item.MatchString(line):
 			margin = len(item.FindString(line))
 		}
@@ -111,8 +142,9 @@ func until(lines []string, ends func(string) bool) []string {
 }
 
 // newBlock removes the margin from the lines of a block.
-func newBlock(section, language string, lines []string, margin int) Block {
-	b := Block{Section: section, Sample: language == "console"}
+func newBlock(place Block, language string, lines []string, margin int) Block {
+	b := place
+	b.Sample = language == "console"
 	for _, line := range lines {
 		width := len(line) - len(strings.TrimLeft(line, " \t>"))
 		b.Script += line[min(width, margin):] + "\n"

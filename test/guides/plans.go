@@ -13,28 +13,28 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-// Check is the section of a page that shows whether its steps have worked.
+// Check is the section of a guide that shows whether its steps have worked.
 const Check = "See that it works"
 
-// Plan describes how TestGuides follows a page.
+// Plan describes how TestGuides follows a guide.
 type Plan struct {
-	Page string
-	// After is the page whose steps come first. A page without one starts on a new cluster.
+	Guide string
+	// After is the guide whose steps come first. A guide without one starts on a new cluster.
 	After string
-	// Set has the lab's values for variables that the page assigns.
+	// Set has the lab's values for variables that the guide assigns.
 	Set string
-	// Keeps is true if the page leaves the cluster changed. It then follows the other pages with the same After.
+	// Keeps is true if the guide leaves the cluster changed. It then follows the other guides with the same After.
 	Keeps bool
 	// Endless is a text in the block that runs until Ctrl-C.
 	Endless string
 
-	// Decisive is a text in the block that makes the page's subject work. The check must fail before that block.
+	// Decisive is a text in the block that makes the guide's subject work. The check must fail before that block.
 	Decisive string
 	// Plain lists the pods that the decisive block creates. For the failing check they run without annotations.
 	Plain []string
 	// Fails is a pattern for the output of the failing check.
 	Fails string
-	// Shows is a pattern for the output that the page's text promises. The check passes if it also exits with 0.
+	// Shows is a pattern for the output that the guide's text promises. The check passes if it also exits with 0.
 	Shows string
 }
 
@@ -51,126 +51,133 @@ const (
 	noPicot  = `install picot`
 )
 
-// Plans has a plan for each page that TestGuides pastes.
+// Plans has a plan for each guide that TestGuides pastes.
 var Plans = []Plan{
-	{Page: README},
+	{Guide: README},
 	{
-		Page: "quick-start.md", After: README,
+		Guide: "quick-start.md", After: README,
 		Decisive: "two-pods.yaml", Plain: []string{"first-a", "first-b"}, Fails: `"first-b.net1" not found`,
 		Shows: `(?s)3 packets received.*would deliver it to pod default/first-b`,
 	},
 
-	{Page: "install.md", Set: "image=" + Image, Decisive: "helm install", Fails: noPicot, Shows: `checks, 0 failed`},
-	{Page: "install-without-helm.md", Decisive: "-f install.yaml", Fails: `resource type "srv6nodes"`, Shows: answered},
-	{Page: "upgrade.md", After: README, Decisive: "image.tag", Fails: `picot:dev`, Shows: `node1 +true +picot:next .*\nnode2 +true +picot:next `},
-	{Page: "uninstall.md", After: "install.md", Keeps: true, Decisive: "helm uninstall", Fails: `picot-agent`, Shows: `\A(No resources found.*\n){2}the node is clean`},
-	{Page: "k3s.md", Set: "image=" + Image, Decisive: "helm install", Fails: noPicot},
-	{Page: "multus.md", After: README, Keeps: true, Decisive: "kubectl run", Plain: []string{"via-multus"}, Fails: noDevice},
-	{Page: "bridge-macvlan-whereabouts.md", After: "multus.md", Decisive: "kubectl patch", Fails: `no matching resources`},
+	{Guide: "install.md", Set: "image=" + Image, Decisive: "helm install", Fails: noPicot, Shows: `checks, 0 failed`},
+	{Guide: "install-without-helm.md", Decisive: "-f install.yaml", Fails: `resource type "srv6nodes"`, Shows: answered},
+	{Guide: "upgrade.md", After: README, Decisive: "image.tag", Fails: `picot:dev`, Shows: `node1 +true +picot:next .*\nnode2 +true +picot:next `},
+	{Guide: "uninstall.md", After: "install.md", Keeps: true, Decisive: "helm uninstall", Fails: `picot-agent`, Shows: `\A(No resources found.*\n){2}the node is clean`},
+	{Guide: "k3s.md", Set: "image=" + Image, Decisive: "helm install", Fails: noPicot},
+	{Guide: "multus.md", After: README, Keeps: true, Decisive: "kubectl run", Plain: []string{"via-multus"}, Fails: noDevice},
+	{Guide: "bridge-macvlan-whereabouts.md", After: "multus.md", Decisive: "kubectl patch", Fails: `no matching resources`},
 
-	{Page: "pods.md", After: README, Decisive: "kubectl run client", Plain: []string{"client"}, Fails: lost},
-	{Page: "static-ip.md", After: README, Decisive: "kubectl patch", Fails: `\A\z`},
-	{Page: "ipv6.md", After: README, Decisive: "kubectl patch", Fails: `index out of bounds`},
-	{Page: "mtu.md", After: "pods.md", Decisive: "kubectl patch", Fails: `\A1500\n`, Shows: `\A9000\n`},
-	{Page: "names.md", After: "pods.md", Decisive: "kind: Service", Fails: `NXDOMAIN`, Shows: `Address: 10\.121\.0\.5`},
-	{Page: "rate-limits.md", After: README, Decisive: "kubectl patch", Fails: `packets transmitted`},
-	{Page: "isolation.md", After: README, Decisive: "isolation:", Fails: `(?s)3 packets received.*3 packets received`},
-	{Page: "policies.md", After: "names.md", Decisive: "-l part=policy", Fails: `\Adb-\S+\n\z`, Shows: `tiers/db allows it`},
-	{Page: "multicast.md", After: "pods.md", Decisive: "kubectl patch", Fails: `not_flooded_mdns`, Shows: `path: +node\d: (local|remote), sent on`},
-	{Page: "tenant-networks.md", After: README, Decisive: "create clusterrolebinding", Fails: `Forbidden`, Shows: answered},
+	{Guide: "pods.md", After: README, Decisive: "kubectl run client", Plain: []string{"client"}, Fails: lost},
+	{Guide: "static-ip.md", After: README, Decisive: "kubectl patch", Fails: `\A\z`},
+	{Guide: "ipv6.md", After: README, Decisive: "kubectl patch", Fails: `index out of bounds`},
+	{Guide: "mtu.md", After: "pods.md", Decisive: "kubectl patch", Fails: `\A1500\n`, Shows: `\A9000\n`},
+	{Guide: "names.md", After: "pods.md", Decisive: "kind: Service", Fails: `NXDOMAIN`, Shows: `Address: 10\.121\.0\.5`},
+	{Guide: "rate-limits.md", After: README, Decisive: "kubectl patch", Fails: `packets transmitted`},
+	{Guide: "isolation.md", After: README, Decisive: "isolation:", Fails: `(?s)3 packets received.*3 packets received`},
+	{Guide: "policies.md", After: "names.md", Decisive: "-l part=policy", Fails: `\Adb-\S+\n\z`, Shows: `tiers/db allows it`},
+	{Guide: "multicast.md", After: "pods.md", Decisive: "kubectl patch", Fails: `not_flooded_mdns`, Shows: `path: +node\d: (local|remote), sent on`},
+	{Guide: "tenant-networks.md", After: README, Decisive: "create clusterrolebinding", Fails: `Forbidden`, Shows: answered},
 	{
-		Page: "node-member.md", After: README, Set: "node=node2",
+		Guide: "node-member.md", After: README, Set: "node=node2",
 		Decisive: "kind: NetworkEndpoint", Fails: lost, Shows: `(?s)3 (packets )?received.*timed out`,
 	},
 
-	{Page: "pod-on-lan.md", After: README, Set: OnLAN, Decisive: "kubectl run", Plain: []string{"on-lan"}, Fails: noDevice},
-	{Page: "pod-dhcp.md", After: "multus.md", Decisive: "pod-on-lan.yaml", Plain: []string{"leased"}, Fails: noDevice, Shows: `inet 172\.30\.0\.1`},
+	{Guide: "pod-on-lan.md", After: README, Set: OnLAN, Decisive: "kubectl run", Plain: []string{"on-lan"}, Fails: noDevice},
+	{Guide: "pod-dhcp.md", After: "multus.md", Decisive: "pod-on-lan.yaml", Plain: []string{"leased"}, Fails: noDevice, Shows: `inet 172\.30\.0\.1`},
 
 	{
-		Page: "routes.md", After: README,
+		Guide: "routes.md", After: README,
 		Decisive: "run vpn", Plain: []string{"-n routers vpn"}, Fails: `drops it`, Shows: `would deliver it to pod routers/vpn`,
 	},
 	// With Multus, picot ignores the annotation of office-client, so that pod is a plain one too.
 	{
-		Page: "router.md", After: README, Set: "server=198.51.100.2",
+		Guide: "router.md", After: README, Set: "server=198.51.100.2",
 		Decisive: "kubectl run", Plain: []string{"office-client"}, Fails: noDevice, Shows: answered,
 	},
-	{Page: "service-to-vm.md", After: "router.md", Decisive: "--forward", Fails: `refused|timed out`, Shows: `SSH-2.0`},
-	{Page: "router-between-networks.md", After: README, Decisive: "rollout status", Fails: lost},
-	{Page: "load-balancer.md", After: "names.md", Decisive: "deployment/balancer", Fails: `refused|timed out`, Shows: `(web-\S+\n){10}`},
+	{Guide: "service-to-vm.md", After: "router.md", Decisive: "--forward", Fails: `refused|timed out`, Shows: `SSH-2.0`},
+	{Guide: "router-between-networks.md", After: README, Decisive: "rollout status", Fails: lost},
+	{Guide: "load-balancer.md", After: "names.md", Decisive: "deployment/balancer", Fails: `refused|timed out`, Shows: `(web-\S+\n){10}`},
 	{
-		Page: "outside-address.md", After: "multus.md", Set: OnLAN + " ADDRESS=172.30.0.241",
+		Guide: "outside-address.md", After: "multus.md", Set: OnLAN + " ADDRESS=172.30.0.241",
 		Decisive: "deployment/private", Fails: lost, Shows: `private-web`,
 	},
 
-	{Page: "settings.md", After: README, Decisive: "max-ports=500", Fails: `maxPorts: 256`, Shows: `(?s)maxPorts: 500.*maxPorts: 500`},
-	{Page: "backup.md", After: README, Decisive: "apply -f picot-backup.json", Fails: `"databases" not found`, Shows: `10\.11\.0\.`},
-	{Page: "monitoring.md", After: README, Set: "address=172.30.0.11", Decisive: "metrics.enabled=true", Fails: `curl: \(7\)`, Shows: `picot_ready.* 1`},
-	{Page: "measure.md", After: README, Set: "duration=1s"},
+	{Guide: "settings.md", After: README, Decisive: "max-ports=500", Fails: `maxPorts: 256`, Shows: `(?s)maxPorts: 500.*maxPorts: 500`},
+	{Guide: "backup.md", After: README, Decisive: "apply -f picot-backup.json", Fails: `"databases" not found`, Shows: `10\.11\.0\.`},
+	{Guide: "monitoring.md", After: README, Set: "address=172.30.0.11", Decisive: "metrics.enabled=true", Fails: `curl: \(7\)`, Shows: `picot_ready.* 1`},
+	{Guide: "measure.md", After: README, Set: "duration=1s"},
 	{
-		Page: "large-cluster.md", After: README, Set: "cpu=600m workers=2",
+		Guide: "large-cluster.md", After: README, Set: "cpu=600m workers=2",
 		Decisive: "resources.requests.cpu", Fails: `"cpu":"500m"`, Shows: `(?s)"cpu":"600m".*\n1 +\d+ +\d+%`,
 	},
 	// It needs the second worker of large-cluster.md.
-	{Page: "busy-vm.md", After: "large-cluster.md", Set: "network=red", Decisive: "portDriver", Fails: `af_xdp`, Shows: ` (0,1|1,0) +af_packet`},
+	{Guide: "busy-vm.md", After: "large-cluster.md", Set: "network=red", Decisive: "portDriver", Fails: `af_xdp`, Shows: ` (0,1|1,0) +af_packet`},
 	{
-		Page: "exclude-nodes.md", After: README, Set: "nodes=node1 node=node2",
+		Guide: "exclude-nodes.md", After: README, Set: "nodes=node1 node=node2",
 		Decisive: "nodeSelector.picot", Fails: `node2`, Shows: `\ANAME.*\nnode1 .*\n\z`,
 	},
-	{Page: "node-keys.md", After: README, Set: "node=node2", Decisive: "ssh root", Fails: `\A\z`},
+	{Guide: "node-keys.md", After: README, Set: "node=node2", Decisive: "ssh root", Fails: `\A\z`},
 	{
-		Page: "uplink.md", After: README, Set: "ADDRESS=172.31.0.11",
+		Guide: "uplink.md", After: README, Set: "ADDRESS=172.31.0.11",
 		Decisive: "settings.uplink", Fails: `172\.30\.0\.11`, Shows: `node1 +\[172\.31\.0\.11.*\nnode2 +\[172\.31\.0\.12`,
 	},
-	{Page: "native-srv6.md", After: README, Decisive: "transport=native", Fails: `udp \(encrypted`, Shows: `native \(.*\n.*native \(`},
-	{Page: "ovn-gateway.md", After: README, Keeps: true, Decisive: "gateway.enabled=true", Fails: `gateway`, Shows: `breth0 .*picot`},
-	{Page: "ovn-gateway-remove.md", After: "ovn-gateway.md", Keeps: true, Decisive: "gateway.enabled=false", Fails: `flow_count=[1-9]`, Shows: `(?s)flow_count=0.*flow_count=0`},
+	{Guide: "native-srv6.md", After: README, Decisive: "transport=native", Fails: `udp \(encrypted`, Shows: `native \(.*\n.*native \(`},
+	{Guide: "ovn-gateway.md", After: README, Keeps: true, Decisive: "gateway.enabled=true", Fails: `gateway`, Shows: `breth0 .*picot`},
+	{Guide: "ovn-gateway-remove.md", After: "ovn-gateway.md", Keeps: true, Decisive: "gateway.enabled=false", Fails: `flow_count=[1-9]`, Shows: `(?s)flow_count=0.*flow_count=0`},
 
-	{Page: "pod-unreachable.md", After: README},
-	{Page: "policy-drops.md", After: "policies.md", Decisive: `"op": "add"`, Fails: `\A\z`},
-	{Page: "node-unreachable.md", After: README},
-	{Page: "long-packets-lost.md", After: README},
-	{Page: "agent-not-ready.md", After: README},
-	{Page: "watch-flows.md", After: README, Endless: "observe -f"},
-	{Page: "native-srv6-faults.md", After: "native-srv6.md"},
+	{Guide: "pod-unreachable.md", After: README},
+	{Guide: "policy-drops.md", After: "policies.md", Decisive: `"op": "add"`, Fails: `\A\z`},
+	{Guide: "node-unreachable.md", After: README},
+	{Guide: "long-packets-lost.md", After: README},
+	{Guide: "agent-not-ready.md", After: README},
+	{Guide: "watch-flows.md", After: README, Endless: "observe -f"},
+	{Guide: "native-srv6-faults.md", After: "native-srv6.md"},
 }
 
-// Following returns the plans whose After is this page, in the order of the documentation's index.
-func Following(t *testing.T, page string) []Plan {
+// Following returns the plans whose After is this guide, in the order of the documentation's index and of their pages.
+func Following(t *testing.T, guide string) []Plan {
 	t.Helper()
 	index, err := os.ReadFile(filepath.Join(root, "docs", "README.md"))
 	testkit.Must(t, err)
 	rank := func(p Plan) int {
-		place := strings.Index(string(index), "](guides/"+p.Page+")\n")
+		place := strings.Index(string(index), "](guides/"+PageOf(p.Guide)+")\n")
 		if p.Keeps {
 			place += len(index)
 		}
 		return place
 	}
-	plans := slices.DeleteFunc(slices.Clone(Plans), func(p Plan) bool { return p.After != page })
-	slices.SortFunc(plans, func(a, b Plan) int { return cmp.Compare(rank(a), rank(b)) })
+	plans := slices.DeleteFunc(slices.Clone(Plans), func(p Plan) bool { return p.After != guide })
+	line := func(p Plan) int {
+		blocks := Read(t, p.Guide)
+		if len(blocks) == 0 {
+			t.Fatalf("%s has no commands: correct or delete its plan", p.Guide)
+		}
+		return blocks[0].Line
+	}
+	slices.SortFunc(plans, func(a, b Plan) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(line(a), line(b))) })
 	return plans
 }
 
-// Scripts are the blocks of a page as TestGuides pastes them. Of an exception, only the assignments remain.
+// Scripts are the blocks of a guide as TestGuides pastes them. Of an exception, only the assignments remain.
 type Scripts struct {
 	Steps []string
 	Check string
-	// Closing has the blocks after the check, which remove the page's objects.
+	// Closing has the blocks after the check, which remove the guide's objects.
 	Closing []string
 }
 
-// Scripts reads the plan's page.
+// Scripts reads the plan's guide.
 func (p Plan) Scripts(t *testing.T) (s Scripts) {
 	t.Helper()
 	checked := false
-	for _, b := range Read(t, p.Page) {
+	for _, b := range Read(t, p.Guide) {
 		script := Assign(b.Script, p.Set)
-		if isException(p.Page, b) {
+		if isException(b) {
 			script = Assignments(script)
 		}
 		switch {
-		case b.Section == Check:
+		case b.Section(p.Guide) == Check:
 			checked = true
 			s.Check += script
 		case script == "":

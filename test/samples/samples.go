@@ -10,15 +10,18 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"picot.dev/picot/internal/testkit"
 )
 
-// Page is a Markdown file, with one Sample for each of its console blocks, in their order.
+// Page is a Markdown file or one section of it, with one Sample for each of its console blocks, in their order.
 type Page struct {
-	Path    string
+	Path string
+	// Section is the anchor of a heading of the second level. It is empty for the whole file.
+	Section string
 	Samples []Sample
 }
 
@@ -42,11 +45,37 @@ type Shell func(script string) (string, error)
 var block = regexp.MustCompile("(?ms)^( *)```console\n(.*?)^ *```$")
 
 // Blocks returns the texts of the console blocks in a file, without their indentation.
-func Blocks(t *testing.T, path string) (texts []string) {
+func Blocks(t *testing.T, path string) []string {
 	t.Helper()
-	page, err := os.ReadFile(path)
+	_, section, _ := Page{Path: path}.read(t)
+	return blocksIn(section)
+}
+
+var heading = regexp.MustCompile(`(?m)^## (.+)$`)
+
+// read returns the text of the page's section, and the parts of the file before and after it.
+func (p Page) read(t *testing.T) (before, section, after string) {
+	t.Helper()
+	file, err := os.ReadFile(p.Path)
 	testkit.Must(t, err)
-	for _, m := range block.FindAllStringSubmatch(string(page), -1) {
+	text := string(file)
+	if p.Section == "" {
+		return "", text, ""
+	}
+	end := len(text)
+	for _, at := range slices.Backward(heading.FindAllStringSubmatchIndex(text, -1)) {
+		start := at[0]
+		if testkit.Anchor(text[at[2]:at[3]]) == p.Section {
+			return text[:start], text[start:end], text[end:]
+		}
+		end = start
+	}
+	t.Fatalf("%s has no section #%s", p.Path, p.Section)
+	return "", "", ""
+}
+
+func blocksIn(markdown string) (texts []string) {
+	for _, m := range block.FindAllStringSubmatch(markdown, -1) {
 		text := ""
 		for line := range strings.Lines(m[2]) {
 			text += strings.TrimPrefix(line, m[1])
@@ -69,9 +98,10 @@ func Commands(text string) (commands []string) {
 // Blocks returns the texts of the page's console blocks. It fails the test unless each has a Sample.
 func (p Page) Blocks(t *testing.T) []string {
 	t.Helper()
-	texts := Blocks(t, p.Path)
+	_, section, _ := p.read(t)
+	texts := blocksIn(section)
 	if len(texts) != len(p.Samples) {
-		t.Fatalf("%s has %d console blocks, but its test replays %d", p.Path, len(texts), len(p.Samples))
+		t.Fatalf("%s#%s has %d console blocks, but its test replays %d", p.Path, p.Section, len(texts), len(p.Samples))
 	}
 	return texts
 }
@@ -96,7 +126,7 @@ func (p Page) Replay(t *testing.T, shell Shell) {
 			return err
 		})
 		if !s.same(recorded, printed) {
-			rewrite(t, p.Path, i, printed)
+			p.rewrite(t, i, printed)
 		}
 	}
 }
@@ -149,20 +179,19 @@ func (s Sample) same(a, b string) bool {
 	return mask(a) == mask(b)
 }
 
-// rewrite replaces the text of a file's console block with this index.
-func rewrite(t *testing.T, path string, index int, text string) {
+// rewrite replaces the text of the page's console block with this index.
+func (p Page) rewrite(t *testing.T, index int, text string) {
 	t.Helper()
-	old, err := os.ReadFile(path)
-	testkit.Must(t, err)
-	at := block.FindAllSubmatchIndex(old, -1)[index]
-	indent := string(old[at[2]:at[3]])
-	page := string(old[:at[4]])
+	before, section, after := p.read(t)
+	at := block.FindAllStringSubmatchIndex(section, -1)[index]
+	indent := section[at[2]:at[3]]
+	file := before + section[:at[4]]
 	for line := range strings.Lines(text) {
 		if line != "\n" {
-			page += indent
+			file += indent
 		}
-		page += line
+		file += line
 	}
-	page += string(old[at[5]:])
-	testkit.Must(t, os.WriteFile(path, []byte(page), 0o644))
+	file += section[at[5]:] + after
+	testkit.Must(t, os.WriteFile(p.Path, []byte(file), 0o644))
 }

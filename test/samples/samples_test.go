@@ -37,10 +37,11 @@ func TestOnlyVaryingTextIsIgnored(t *testing.T) {
 	}
 }
 
-func TestUpdateRewritesOnlyTheOutput(t *testing.T) {
-	const before = "1. Run:\n\n   ```console\n   $ word=new\n   $ printf $word; false\n"
-	const after = "   ```\n\nText.\n"
-	page := Page{Path: filepath.Join(t.TempDir(), "page.md"), Samples: []Sample{{}}}
+func TestUpdateRewritesOnlyTheOutputInItsSection(t *testing.T) {
+	const other = "```console\n$ echo new\nold\n```\n\n"
+	const before = other + "## A task\n\n1. Run:\n\n   ```console\n   $ word=new\n   $ printf $word; false\n"
+	const after = "   ```\n\nText.\n\n## Another task\n\n" + other
+	page := Page{Path: filepath.Join(t.TempDir(), "page.md"), Section: "a-task", Samples: []Sample{{}}}
 	testkit.Must(t, os.WriteFile(page.Path, []byte(before+"   old\n"+after), 0o644))
 	t.Setenv("PICOT_UPDATE", "1")
 	page.Replay(t, func(script string) (string, error) {
