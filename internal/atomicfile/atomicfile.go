@@ -3,7 +3,7 @@
 // Package atomicfile replaces a file so that a reader sees either its old or its new contents.
 //
 // It writes a temporary file in the same directory and renames it. After an error, the old file is unchanged and
-// no temporary file remains. Any goroutine may call these functions.
+// no temporary file remains. A [Saver] also retries after an error. Any goroutine may call these functions.
 package atomicfile
 
 import (
