@@ -288,6 +288,7 @@ func (a *Agent) Run(ctx context.Context) error {
 }
 
 func (a *Agent) close() error {
+	a.node.CloseFiles()
 	err := a.node.ClosePrograms(a.owner.TakenOver())
 	if a.engine != nil && !a.owner.TakenOver() {
 		err = errors.Join(err, a.engine.Stop())

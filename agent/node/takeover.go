@@ -105,5 +105,8 @@ func (n *Node) Compile() *table.Snapshot {
 	return n.publish.First()
 }
 
+// CloseFiles leaves the state files of the managers to the next agent.
+func (n *Node) CloseFiles() { n.nexthop.Close() }
+
 // ReachesHalfOf reports whether half of the named nodes answer; see [peers.Manager.ReachesHalfOf].
 func (n *Node) ReachesHalfOf(names []string) bool { return n.peers.ReachesHalfOf(names) }

@@ -4,7 +4,6 @@ package nodelabels
 
 import (
 	"encoding/json"
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -18,7 +17,7 @@ import (
 
 func TestSavedLabels(t *testing.T) {
 	dir := t.TempDir()
-	l := &Labels{path: Path(dir), log: slog.Default()}
+	l := newLabels(t, dir)
 	l.set(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"edge": "yes"}}}, false)
 	text, err := os.ReadFile(l.path)
 	testkit.Must(t, err)

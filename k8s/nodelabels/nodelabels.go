@@ -29,7 +29,7 @@ func Path(runDir string) string { return filepath.Join(runDir, "node-labels.json
 // Labels holds the last known labels of a Node. They stay if the Node is deleted.
 type Labels struct {
 	path   string
-	log    *slog.Logger
+	saver  *atomicfile.Saver
 	node   *client.Informer[*corev1.Node]
 	needed chan struct{}
 	last   atomic.Pointer[labels.Set] // nil until the labels are known
@@ -37,7 +37,8 @@ type Labels struct {
 
 // New reads the labels that the previous agent has saved. It sends no request.
 func New(api *client.Client, node, runDir string, log *slog.Logger) *Labels {
-	l := &Labels{path: Path(runDir), log: log, needed: make(chan struct{}, 1)}
+	l := &Labels{path: Path(runDir), needed: make(chan struct{}, 1)}
+	l.saver = atomicfile.NewSaver(atomicfile.Options{}, log, "if the agent restarts while the API server is down, an external port may stay closed")
 	l.node = client.NewInformer(api.Core().Nodes(), client.InformerOptions[*corev1.Node]{
 		FieldSelector: "metadata.name=" + node, Changed: l.set, Log: log,
 		Trim: func(n *corev1.Node) *corev1.Node {
@@ -54,6 +55,7 @@ func New(api *client.Client, node, runDir string, log *slog.Logger) *Labels {
 
 // Run watches the Node from the first call of Match until ctx ends.
 func (l *Labels) Run(ctx context.Context) {
+	defer l.saver.Close()
 	select {
 	case <-l.needed:
 		l.node.Run(ctx)
@@ -78,11 +80,5 @@ func (l *Labels) set(n *corev1.Node, _ bool) {
 	if last != nil && maps.Equal(*last, next) {
 		return
 	}
-	text, err := json.Marshal(next)
-	if err == nil {
-		err = atomicfile.Write(l.path, text, atomicfile.Options{})
-	}
-	if err != nil {
-		l.log.Error("if the agent restarts while the API server is down, an external port may stay closed", "error", err)
-	}
+	l.saver.Save(l.path, next)
 }

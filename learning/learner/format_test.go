@@ -16,7 +16,7 @@ import (
 func TestSavedClaims(t *testing.T) {
 	// Each process has a monotonic clock of its own.
 	learnerAt := func(path string, wall time.Time, mono time.Duration) *Learner {
-		l := &Learner{log: slog.Default()}
+		l := &Learner{log: slog.Default(), saver: newSaver(slog.Default())}
 		l.opts.ClaimsFile = path
 		l.now.Wall = wall.UnixMicro()
 		l.now.Mono = int64(mono)
@@ -26,7 +26,7 @@ func TestSavedClaims(t *testing.T) {
 	claim := savedtest.Filled[savedClaim]()
 	claim.Time = int64(57 * time.Second)
 	path := ClaimsPath(t.TempDir())
-	testkit.Must(t, learnerAt(path, stopped, time.Minute).write([]savedClaim{claim}))
+	learnerAt(path, stopped, time.Minute).write([]savedClaim{claim})
 	written, err := os.ReadFile(path)
 	testkit.Must(t, err)
 	savedtest.Check(t, "learning.json", written, func(data []byte) (any, error) {

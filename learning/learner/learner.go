@@ -36,6 +36,7 @@ import (
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/snoop"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/panics"
@@ -128,7 +129,7 @@ type Learner struct {
 	// The claims were last compared with it at savedAt, and are again at saveAt, unless that is 0.
 	inherited, saved []savedClaim
 	savedAt, saveAt  int64
-	saveFailed       bool
+	saver            *atomicfile.Saver
 }
 
 // An observation can arrive before the learner knows that its port is up. The learner keeps such
@@ -149,8 +150,9 @@ func New(o Options) (*Learner, error) {
 	if err != nil {
 		return nil, err
 	}
+	log := o.Log.With("part", "learning")
 	return &Learner{
-		opts: o, log: o.Log.With("part", "learning"), core: core,
+		opts: o, log: log, core: core, saver: newSaver(log),
 		// Start the learner's monotonic clock at one second, because learning.Core treats a time of 0 as
 		// unset.
 		start: time.Now().Add(-time.Second),
@@ -213,6 +215,7 @@ func (l *Learner) run(ctx context.Context) {
 	defer timer.Stop()
 	l.tick()
 	l.guarded(l.load)
+	defer l.saver.Close()
 	defer l.guarded(l.saveLast)
 	for ctx.Err() == nil {
 		token := l.source.Wait()

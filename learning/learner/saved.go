@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -111,29 +112,23 @@ func (l *Learner) save() {
 	if l.opts.ClaimsFile == "" || slices.Equal(all, l.saved) {
 		return
 	}
-	err := l.write(slices.Clone(all))
-	if err == nil {
-		l.saved = all
-	} else if !l.saveFailed {
-		l.log.Warn("if the agent restarts, hosts whose bindings are not stored yet are unknown until they send again", "error", err)
-	}
-	l.saveFailed = err != nil
+	l.saved = all
+	l.write(slices.Clone(all))
 }
 
 // write replaces the file with the claims, whose times it changes.
-func (l *Learner) write(claims []savedClaim) error {
+func (l *Learner) write(claims []savedClaim) {
 	if len(claims) == 0 {
-		if err := os.Remove(l.opts.ClaimsFile); !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		return nil
+		l.saver.Remove(l.opts.ClaimsFile)
+		return
 	}
 	for i := range claims {
 		claims[i].Time += l.now.Wall*1000 - l.now.Mono
 	}
-	b, err := json.Marshal(claims)
-	if err != nil {
-		return err
-	}
-	return atomicfile.Write(l.opts.ClaimsFile, b, atomicfile.Options{})
+	l.saver.Save(l.opts.ClaimsFile, claims)
+}
+
+func newSaver(log *slog.Logger) *atomicfile.Saver {
+	return atomicfile.NewSaver(atomicfile.Options{}, log,
+		"if the agent restarts, hosts whose bindings are not stored yet are unknown until they send again")
 }

@@ -5,8 +5,8 @@ package learner
 import (
 	"net/netip"
 	"os"
-	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"picot.dev/picot/fastpath/snoop"
@@ -155,15 +155,19 @@ func FuzzClaimsFile(f *testing.F) {
 	})
 }
 
-func TestFailedSaveIsRepeated(t *testing.T) {
+func TestFailedSaveIsRepeatedWithoutAFurtherChange(t *testing.T) {
 	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
-		dir := filepath.Join(t.TempDir(), "missing")
-		b := bench().startFrom(ClaimsPath(dir))
+		file := ClaimsPath(t.TempDir())
+		b := bench().startFrom(file)
 		b.oneHost()
-		b.save()
-		testkit.Must(t, os.Mkdir(dir, 0o700))
-		b.save()
-		_, err := os.Stat(ClaimsPath(dir))
+		synctest.Test(t, func(t *testing.T) {
+			testkit.Must(t, os.Mkdir(file, 0o700))
+			b.save()
+			testkit.Must(t, os.Remove(file))
+			time.Sleep(time.Minute)
+			synctest.Wait()
+		})
+		_, err := os.ReadFile(file)
 		testkit.Must(t, err)
 	})
 }

@@ -16,7 +16,7 @@ import (
 
 func TestSavedQueue(t *testing.T) {
 	h := &nextHop{address: netip.MustParseAddr("192.0.2.1"), mac: packet.MAC{2, 3, 4, 5, 6, 0xab}, place: savedtest.Filled[place]()}
-	old := &Manager{log: slog.Default(), networks: map[string]*networkHops{"red": {all: []*nextHop{h}}}}
+	old := &Manager{saver: newSaver(slog.Default()), networks: map[string]*networkHops{"red": {all: []*nextHop{h}}}}
 	old.config.RunDir = t.TempDir()
 	old.save()
 	written, err := os.ReadFile(QueuePath(old.config.RunDir))

@@ -20,6 +20,7 @@ import (
 	"picot.dev/picot/agent/node/peers"
 	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 )
@@ -31,6 +32,7 @@ type Manager struct {
 	tables *tables.Tables
 	peers  *peers.Manager
 	engine manager.Sender
+	saver  *atomicfile.Saver
 
 	networks map[string]*networkHops // the next hops of each network that has routes
 	started  time.Time               // the time at which the data path was set
@@ -50,7 +52,7 @@ type Manager struct {
 func New(c manager.Config, t *tables.Tables, p *peers.Manager) *Manager {
 	m := &Manager{
 		config: c, log: c.Log, tables: t, peers: p, networks: map[string]*networkHops{}, attempts: map[string]*attempt{},
-		ping: pingAny, background: func(f func()) { go f() },
+		ping: pingAny, background: func(f func()) { go f() }, saver: newSaver(c.Log),
 	}
 	p.OnRound(m.busy, m.runRound)
 	return m

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -67,11 +68,13 @@ func (m *Manager) save() {
 		return
 	}
 	m.saved = places
-	b, err := json.Marshal(places)
-	if err == nil {
-		err = atomicfile.Write(QueuePath(m.config.RunDir), b, atomicfile.Options{})
-	}
-	if err != nil {
-		m.log.Error("cannot save the order of the next hops: if the agent restarts, an active router on this node may become a standby", "error", err)
-	}
+	m.saver.Save(QueuePath(m.config.RunDir), places)
 }
+
+func newSaver(log *slog.Logger) *atomicfile.Saver {
+	return atomicfile.NewSaver(atomicfile.Options{}, log,
+		"cannot save the order of the next hops: if the agent restarts, an active router on this node may become a standby")
+}
+
+// Close leaves the file to the next agent.
+func (m *Manager) Close() { m.saver.Close() }
