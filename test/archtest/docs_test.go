@@ -3,8 +3,6 @@
 package archtest
 
 import (
-	"bytes"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,28 +13,40 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-// The threat model and the design decisions cite tests as evidence. Each cited test must exist.
-func TestDocumentsNameExistingTests(t *testing.T) {
-	var tests []byte
-	pages := map[string][]byte{}
+// Documents and comments cite tests as evidence. Each cited test must exist. A pattern of "go test -run" may name only
+// the beginning of a test.
+func TestDocumentsAndCommentsNameExistingTests(t *testing.T) {
+	declaration := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w+)\(`)
+	comment := regexp.MustCompile(`(?m)(?:^|\s)// .*`)
+	var tests []string
+	prose := map[string]string{}
 	for _, path := range sourceFiles(t) {
-		switch {
-		case strings.HasSuffix(path, "_test.go"):
-			src, _ := os.ReadFile(filepath.Join(root(), path))
-			tests = append(tests, src...)
-		case path == "docs/reference/security.md" || path == "test/policies/README.md" || strings.HasPrefix(path, "docs/design/decisions/"):
-			pages[path], _ = os.ReadFile(filepath.Join(root(), path))
+		text, _ := os.ReadFile(filepath.Join(root(), path))
+		switch filepath.Ext(path) {
+		case ".md":
+			prose[path] = string(text)
+		case ".go":
+			prose[path] = strings.Join(comment.FindAllString(string(text), -1), "\n")
+			for _, m := range declaration.FindAllStringSubmatch(string(text), -1) {
+				tests = append(tests, m[1])
+			}
 		}
 	}
-	if len(pages["docs/reference/security.md"]) == 0 {
-		t.Fatal("docs/reference/security.md is missing")
-	}
-	for path, page := range pages {
-		for _, name := range regexp.MustCompile(`\b(Test|Fuzz)[A-Z]\w+`).FindAll(page, -1) {
-			if !bytes.Contains(tests, fmt.Appendf(nil, "func %s(", name)) {
+	citation := regexp.MustCompile(`(-run \W*|\|)?\b((?:Test|Fuzz)[A-Z]\w+)`)
+	found := 0
+	for path, text := range prose {
+		for _, m := range citation.FindAllStringSubmatch(text, -1) {
+			found++
+			isPattern := m[1] != ""
+			name := m[2]
+			matches := func(test string) bool { return test == name || isPattern && strings.HasPrefix(test, name) }
+			if !slices.ContainsFunc(tests, matches) {
 				t.Errorf("%s names %s, which does not exist", path, name)
 			}
 		}
+	}
+	if found == 0 {
+		t.Error("nothing names a test: correct the pattern in this test")
 	}
 }
 
