@@ -13,6 +13,7 @@ import (
 
 	"picot.dev/picot/agent/kernel/cpus"
 	"picot.dev/picot/cmd/picot-gateway/command"
+	"picot.dev/picot/internal/usertext"
 )
 
 func main() {
@@ -21,7 +22,7 @@ func main() {
 	err := command.New().ExecuteContext(ctx)
 	stop()
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "picot-gateway:", err)
+		fmt.Fprintln(os.Stderr, "picot-gateway:", usertext.Lines(err.Error()))
 		os.Exit(1)
 	}
 }

@@ -50,5 +50,6 @@ func root() *cobra.Command {
 	c.AddCommand(agentCommand(), cleanupCommand(), cniCommand(), doctorCommand(), keyCommand(), measureCommand(), mountCommand(), observeCommand(), pageCommand(), pcapCommand(), reachCommand(), routerCommand(), showCommand(), statusCommand(), topCommand(), traceCommand(), versionCommand())
 	cli.Suggest(c)
 	cli.CheckFlags(c)
+	cli.EscapeOutput(c)
 	return c
 }

@@ -54,7 +54,7 @@ Drop reasons (see docs/reference/drop-reasons.md): ` + strings.Join(capture.Reas
 			if err := r.Check(); err != nil {
 				return err
 			}
-			return stream.Capture(cmd.Context(), r, runDir, file, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return stream.Capture(cmd.Context(), r, runDir, file, cli.Unescaped(cmd.OutOrStdout()), cmd.ErrOrStderr())
 		},
 	}
 	f := cmd.Flags()

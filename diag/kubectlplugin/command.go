@@ -40,6 +40,7 @@ func Command() *cobra.Command {
 	c.AddCommand(showCommand(&o), doctorCommand(&o))
 	cli.Suggest(c)
 	cli.CheckFlags(c)
+	cli.EscapeOutput(c)
 	refuseUnused(c)
 	c.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	o.completeFlags(c)

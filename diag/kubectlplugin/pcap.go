@@ -54,7 +54,7 @@ A frame must match all given filters. docs/reference/drop-reasons.md lists the v
 				return err
 			}
 			if file == "" || file == "-" {
-				return c.capture(cmd, cmd.OutOrStdout(), &e, flags.Args(passed))
+				return c.capture(cmd, cli.Unescaped(cmd.OutOrStdout()), &e, flags.Args(passed))
 			}
 			out, err := os.Create(file)
 			if err != nil {

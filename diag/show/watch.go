@@ -49,7 +49,7 @@ func (o *Options) watch(ctx context.Context, out io.Writer, get Getter, v *View,
 			before, at = s, now
 		}
 		if cli.IsTerminal(out) {
-			fmt.Fprint(out, "\x1b[H\x1b[2J")
+			fmt.Fprint(cli.Unescaped(out), "\x1b[H\x1b[2J")
 		}
 		fmt.Fprintln(out, title)
 		if err := print(body); err != nil {

@@ -12,6 +12,7 @@ import (
 	"os"
 
 	"picot.dev/picot/diag/observe"
+	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/filter"
@@ -30,7 +31,7 @@ func Observe(ctx context.Context, out io.Writer, runDir string, o *observe.Optio
 	if key := ignoredFilter(&o.Shared, res.Header); key != "" {
 		return fmt.Errorf("--%s: the agent at %s does not support this filter: upgrade the agent, or leave the filter out", key, control.Socket(runDir))
 	}
-	if f, ok := out.(*os.File); ok {
+	if f, ok := cli.Unescaped(out).(*os.File); ok {
 		go cancelOnHangUp(work, f.Fd(), cancel)
 	}
 	lines := &observe.Lines{Handle: func(f *status.Flow) (err error) {

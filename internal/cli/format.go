@@ -86,9 +86,18 @@ func (f Format) Write(w io.Writer, v any) (err error) {
 		if err != nil {
 			return err
 		}
+		w = forYAML(w)
 	}
 	_, err = w.Write(body)
 	return err
+}
+
+// forYAML returns the writer for YAML. An escape would change an unquoted value, so only a terminal gets escapes.
+func forYAML(w io.Writer) io.Writer {
+	if IsTerminal(w) {
+		return w
+	}
+	return Unescaped(w)
 }
 
 // WriteItem writes v as one of many: as a YAML document if that is the format, and otherwise as one line of JSON.
@@ -100,6 +109,6 @@ func (f Format) WriteItem(w io.Writer, v any) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(w, "---\n%s", body)
+	_, err = fmt.Fprintf(forYAML(w), "---\n%s", body)
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/usertext"
 )
 
 // Problem is a fault as the commands print it for people.
@@ -87,7 +88,7 @@ func FormatFindings(list finding.List) string {
 func PrintError(w io.Writer, program string, err error) {
 	p := AsProblem(fmt.Errorf("%s: %w", program, err))
 	if p.Remedy == "" || !IsTerminal(w) {
-		fmt.Fprintln(w, p.Error())
+		fmt.Fprintln(w, usertext.Lines(p.Error()))
 		return
 	}
 	fmt.Fprint(w, p.Format(""))

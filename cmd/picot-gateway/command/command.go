@@ -71,6 +71,7 @@ waiting to continue. After SIGKILL, "picot-gateway cleanup" removes what is left
 	}
 	cmd.AddCommand(cleanupCommand(g), flowsCommand(g))
 	cli.Suggest(cmd)
+	cli.EscapeOutput(cmd)
 	return cmd
 }
 
