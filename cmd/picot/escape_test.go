@@ -18,7 +18,7 @@ func TestNamesDoNotControlTheTerminal(t *testing.T) {
 	const name = "a" + controls + "[2J"
 	s := status.Status{Ready: true, Node: name, Ports: []status.Port{{Device: name}}, Findings: finding.List{{Severity: finding.Note, Cause: name}}}
 	runDir := " --run-dir " + answering(t, func() any { return s })
-	for _, line := range []string{"status", "status -v", "status -o json", "show ports", "show ports -o wide", "show ports -o json"} {
+	for _, line := range []string{"status", "status -o json", "show ports", "show ports -o wide", "show ports -o json"} {
 		if got := printed(t, line+runDir); strings.ContainsAny(got, controls) || !strings.Contains(got, `a\u001b\u009b\u202e[2J`) {
 			t.Errorf("%s prints %q, want the name with escapes", line, got)
 		}

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/xsk"
 )
 
@@ -83,7 +84,7 @@ func rssCheck(a subject, c *Config, f *Facts, d *Device, n int) Check {
 		reached[int(queue)%c.Workers] = true
 	}
 	if len(reached) > 0 && len(reached) < min(n, c.Workers) {
-		return a.note(finding.RSSUneven, fmt.Sprintf("ethtool -X %s equal %d", d.Name, n), "the indirection table sends packets to the queues of only %d of %d workers", len(reached), c.Workers)
+		return a.note(finding.RSSUneven, fmt.Sprintf("ethtool -X %s equal %d", usertext.Shell(d.Name), n), "the indirection table sends packets to the queues of only %d of %d workers", len(reached), c.Workers)
 	}
 	// Between two nodes, the packets of different flows differ only in the following fields.
 	native := xsk.HashSourceAddress | xsk.HashFlowLabel
@@ -99,8 +100,8 @@ func rssCheck(a subject, c *Config, f *Facts, d *Device, n int) Check {
 		name, remedy string
 	}{
 		{unix.IPV6_FLOW, d.ForNative, native, "native SRv6", nativeRemedy},
-		{unix.UDP_V4_FLOW, !f.Native, xsk.HashSourcePort, "UDP over IPv4", "ethtool -N " + d.Name + " rx-flow-hash udp4 sdfn"},
-		{unix.UDP_V6_FLOW, !f.Native, xsk.HashSourcePort, "UDP over IPv6", "ethtool -N " + d.Name + " rx-flow-hash udp6 sdfn"},
+		{unix.UDP_V4_FLOW, !f.Native, xsk.HashSourcePort, "UDP over IPv4", "ethtool -N " + usertext.Shell(d.Name) + " rx-flow-hash udp4 sdfn"},
+		{unix.UDP_V6_FLOW, !f.Native, xsk.HashSourcePort, "UDP over IPv6", "ethtool -N " + usertext.Shell(d.Name) + " rx-flow-hash udp6 sdfn"},
 	} {
 		if fields, known := d.RSS.Fields[x.flowType]; x.used && known && fields&x.varying == 0 {
 			return a.note(finding.RSSUneven, x.remedy, "with %s the card hashes no field that differs between flows, so all packets from one node arrive on one queue", x.name)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/usertext"
 )
 
 func deviceChecks(c *Config, f *Facts) (out []Check) {
@@ -51,7 +52,7 @@ func portChecks(a subject, c *Config, f *Facts, d *Device) []Check {
 	case d.Packet && f.Host.NoXDP != nil:
 		return append(out, a.ok("driver", "af_packet, because %v", f.Host.NoXDP))
 	case d.XDPKnown && !d.Native && d.Kind == "veth" && !d.WantsAFPacket:
-		remedy := fmt.Sprintf("recreate the veth pair with as many receive queues here as its peer has transmit queues (ip link add %s numrxqueues N type veth peer numtxqueues N)", d.Name)
+		remedy := fmt.Sprintf("recreate the veth pair with as many receive queues here as its peer has transmit queues (ip link add name %s numrxqueues N type veth peer numtxqueues N)", usertext.Shell(d.Name))
 		return append(out, a.note(finding.TooFewQueues, remedy,
 			"it gets the driver af_packet, which is slower for small frames, because the peer has more transmit queues than the %d receive queues here", d.Queues))
 	case d.Packet:
@@ -68,7 +69,7 @@ func closedCheck(a subject, d *Device) Check {
 	case !d.Up:
 		return a.ok("closed", "down until an agent closes it to the node")
 	case !d.Closed:
-		return a.note(finding.PortOpenToHost, "ip link set dev "+d.Name+" down; the agent sets it up when it has closed it",
+		return a.note(finding.PortOpenToHost, "ip link set dev "+usertext.Shell(d.Name)+" down; the agent sets it up when it has closed it",
 			"it is up, and no agent has closed it: its frames reach the host")
 	case d.Tapped:
 		return a.note(finding.PortOpenToHost, "find the program with ss -0p on the node, and make it ignore the device (in dhcpcd.conf: denyinterfaces picot*)",
@@ -95,7 +96,7 @@ func addressCheck(a subject, d *Device) Check {
 	case len(tentative) > 0:
 		return a.note(finding.UplinkAddressTentative, "run doctor again in a second", "its addresses are still tentative: %s", strings.Join(tentative, ", "))
 	case len(duplicate) > 0:
-		return a.problem(finding.UplinkAddressDuplicate, "give it an address of its own: ip -6 addr add ADDRESS/LENGTH dev "+d.Name,
+		return a.problem(finding.UplinkAddressDuplicate, "give it an address of its own: ip -6 addr add ADDRESS/LENGTH dev "+usertext.Shell(d.Name),
 			"its addresses are duplicates of another host's: %s", strings.Join(duplicate, ", "))
 	}
 	return a.none("source address", "it has none")
@@ -112,7 +113,7 @@ func sameMTUCheck(a subject, f *Facts, d *Device) Check {
 	if widest == d || len(f.Reported.WithCode(finding.MTUTooLarge)) > 0 {
 		return a.ok("mtu", "%d", d.MTU)
 	}
-	return a.note(finding.UplinkMTUsDiffer, fmt.Sprintf("ip link set dev %s mtu %d", d.Name, widest.MTU),
+	return a.note(finding.UplinkMTUsDiffer, fmt.Sprintf("ip link set dev %s mtu %d", usertext.Shell(d.Name), widest.MTU),
 		"its MTU is %d, and that of %s is %d: the maximum packet size depends on the uplink that a flow uses", d.MTU, widest.Name, widest.MTU)
 }
 
@@ -138,9 +139,9 @@ func socketsCheck(a subject, d *Device) Check {
 }
 
 func queuesCheck(a subject, c *Config, d *Device) Check {
-	setQueues := "ethtool -L " + d.Name + " combined"
+	setQueues := "ethtool -L " + usertext.Shell(d.Name) + " combined"
 	if d.Kind == "veth" {
-		setQueues = "ethtool -L " + d.Name + " rx"
+		setQueues = "ethtool -L " + usertext.Shell(d.Name) + " rx"
 	}
 	switch sockets := len(d.Sockets); {
 	case sockets > 0 && sockets < d.Queues:
@@ -168,7 +169,7 @@ func offloadChecks(a subject, d *Device) []Check {
 		return is
 	}
 	if merged := on("rx-lro", "rx-gro-hw"); len(merged) > 0 {
-		out = append(out, a.note(finding.ReceiveMerging, "ethtool -K "+d.Name+" lro off rx-gro-hw off", "%s is on: the driver rejects native XDP, or merged frames reach the sockets", strings.Join(merged, ", ")))
+		out = append(out, a.note(finding.ReceiveMerging, "ethtool -K "+usertext.Shell(d.Name)+" lro off rx-gro-hw off", "%s is on: the driver rejects native XDP, or merged frames reach the sockets", strings.Join(merged, ", ")))
 	} else {
 		out = append(out, a.ok("receive merging", "off (LRO, hardware GRO)"))
 	}
@@ -180,7 +181,7 @@ func offloadChecks(a subject, d *Device) []Check {
 	case d.Kind == "veth":
 		out = append(out, a.note(finding.VLANTagsStripped, "use Linux 6.8 or later; until then, run ethtool -K DEVICE tx-vlan-offload off at the other end", "on this kernel the XDP program does not see offloaded tags: tagged frames enter the untagged network"))
 	default:
-		out = append(out, a.note(finding.VLANTagsStripped, "ethtool -K "+d.Name+" rx-vlan-offload off", "the device strips tags and its driver does not pass them to the XDP program: tagged frames count as untagged"))
+		out = append(out, a.note(finding.VLANTagsStripped, "ethtool -K "+usertext.Shell(d.Name)+" rx-vlan-offload off", "the device strips tags and its driver does not pass them to the XDP program: tagged frames count as untagged"))
 	}
 	return out
 }

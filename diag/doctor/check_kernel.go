@@ -13,6 +13,7 @@ import (
 	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xdp"
 )
@@ -180,9 +181,9 @@ func placeChecks(c *Config, f *Facts) []Check {
 	case b.Err != nil && isPermission(b.Err) && f.Host.Capabilities != nil:
 		out = append(out, a.skipped("bpffs", b.Err))
 	case b.Err != nil:
-		out = append(out, a.problem(finding.BPFFSUnusable, "mount -t bpf bpf "+mountPoint(c.BPFFS)+", in the mount namespace of process 1, or give another --bpffs", "%v", b.Err))
+		out = append(out, a.problem(finding.BPFFSUnusable, "mount -t bpf bpf "+usertext.Shell(mountPoint(c.BPFFS))+", in the mount namespace of process 1, or give another --bpffs", "%v", b.Err))
 	case !b.Mounted:
-		out = append(out, a.note(finding.BPFFSNotMounted, "mount -t bpf bpf "+mountPoint(c.BPFFS), "no bpffs is mounted there: the agent mounts one if it has CAP_SYS_ADMIN"))
+		out = append(out, a.note(finding.BPFFSNotMounted, "mount -t bpf bpf "+usertext.Shell(mountPoint(c.BPFFS)), "no bpffs is mounted there: the agent mounts one if it has CAP_SYS_ADMIN"))
 	default:
 		out = append(out, a.ok("bpffs", "mounted and writable"))
 	}

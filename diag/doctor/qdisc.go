@@ -8,6 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/usertext"
 )
 
 // readShaper returns the kind of a qdisc on the device that limits rates, or "" if there is none or the
@@ -29,7 +30,7 @@ func shaperChecks(a subject, d *Device) []Check {
 	if d.Shaper == "" {
 		return nil
 	}
-	return []Check{a.note(finding.QdiscBypassed, "keep a qdisc whose rate picot enforces; for any other, set spec.bandwidth or spec.grants of the Network, and run: tc qdisc del dev "+d.Name+" root",
+	return []Check{a.note(finding.QdiscBypassed, "keep a qdisc whose rate picot enforces; for any other, set spec.bandwidth or spec.grants of the Network, and run: tc qdisc del dev "+usertext.Shell(d.Name)+" root",
 		"its qdisc %s does not limit what the workload sends, and limits what it receives only with the driver af_packet; "+
 			"picot enforces its rate only if the CNI plugin bandwidth has set it for all traffic of a pod", d.Shaper)}
 }

@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/usertext"
 )
 
 // This file checks the host's IPv6 routing for settings and for entries of other programs that conflict with picot's.
@@ -146,7 +147,7 @@ func seg6Check(a subject, f *Facts) Check {
 	}
 	for _, d := range f.Devices {
 		if d.Uplink && !d.Faulty && !d.Seg6 {
-			settings = append(settings, deviceSysctl(d.Name, "seg6_enabled=1"))
+			settings = append(settings, usertext.Shell(deviceSysctl(d.Name, "seg6_enabled=1")))
 		}
 	}
 	if len(settings) > 0 {

@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/agent/kernel/linkmon"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/netdev"
+	"picot.dev/picot/internal/usertext"
 )
 
 // This file checks the SR-IOV virtual functions under external ports. An untrusted function reports that it is
@@ -128,7 +129,7 @@ func (f VirtualFunction) check() Check {
 		command = "ip link set dev %s vf %v trust on spoofchk off"
 	)
 	a := subject{"device", finding.Device(f.Device)}
-	remedy := fmt.Sprintf(command, f.Physical, f.Number)
+	remedy := fmt.Sprintf(command, usertext.Shell(f.Physical), f.Number)
 	if f.Physical == "" {
 		remedy = "on the host that has the physical function, run " + fmt.Sprintf(command, "PF", "NUMBER")
 	}

@@ -15,6 +15,7 @@ import (
 
 	"picot.dev/picot/internal/netdev"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/xsk"
 )
 
@@ -122,7 +123,7 @@ func (c *Conn) open() error {
 }
 
 func (c *Conn) downError() error {
-	return fmt.Errorf(`%w: run "ip link set %s up"`, unix.ENETDOWN, c.name)
+	return fmt.Errorf("%w: run ip link set dev %s up", unix.ENETDOWN, usertext.Shell(c.name))
 }
 
 // attachUnpinned attaches the workload program to a device. Only the descriptors of the result keep it attached.
@@ -161,7 +162,7 @@ func (c *Conn) openSockets(ifindex int) error {
 		maxMTU = frameChunks*xsk.MaxFrame - frameOverhead
 	}
 	if c.mtu > maxMTU {
-		return fmt.Errorf(`MTU %d is too large for AF_XDP on this kernel: run "ip link set %s mtu %d"`, c.mtu, c.name, maxMTU)
+		return fmt.Errorf("MTU %d is too large for AF_XDP on this kernel: run ip link set dev %s mtu %d", c.mtu, usertext.Shell(c.name), maxMTU)
 	}
 	queues, _, err := netdev.Queues(c.name)
 	if err != nil {

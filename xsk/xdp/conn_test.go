@@ -264,7 +264,7 @@ func TestOpenRefusesADeviceAndLeavesItAsItWas(t *testing.T) {
 	before := programs()
 	for name, want := range map[string]string{
 		"eth0":                   "(foreign); stop its owner",
-		"down":                   `run "ip link set down up"`,
+		"down":                   `run ip link set dev down up`,
 		"huge":                   "MTU 65000 is too large",
 		"lo":                     "use a veth",
 		"":                       "no such device",

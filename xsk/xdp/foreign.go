@@ -7,6 +7,8 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
+
+	"picot.dev/picot/internal/usertext"
 )
 
 // CheckForeign returns a [ForeignProgramError] if a device runs an XDP program that is not pinned in pinDir, so
@@ -76,7 +78,7 @@ func detachRemedy(dev *device) string {
 	case dev.inStack:
 		mode = "xdpgeneric"
 	}
-	remedy := "remove it with its owner's tool, or run: ip link set dev " + dev.name + " " + mode + " off"
+	remedy := "remove it with its owner's tool, or run: ip link set dev " + usertext.Shell(dev.name) + " " + mode + " off"
 	if err != nil { // listing the links needs CAP_SYS_ADMIN
 		remedy += "; if a bpf_link attaches it, stop its owner instead"
 	}

@@ -10,12 +10,14 @@ import (
 	"github.com/mdlayher/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/usertext"
 )
 
 // NativeRemedy returns the usual remedies for [ErrNotNative] on the named device.
 func NativeRemedy(name string) string {
-	return fmt.Sprintf("many drivers allow XDP only with a lower MTU (ip link set %[1]s mtu 1500) "+
-		"or another number of channels (ethtool -L %[1]s), and dmesg may name the limit", name)
+	return fmt.Sprintf("many drivers allow XDP only with a lower MTU (ip link set dev %[1]s mtu 1500) "+
+		"or another number of channels (ethtool -L %[1]s), and dmesg may name the limit", usertext.Shell(name))
 }
 
 // explainRefusal adds [ErrLinkReset] or the kernel's message to a driver's refusal of a program. before is the device as

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -197,7 +198,7 @@ func (Netlink) NodeUse(ifindex int, own []netip.Addr) (use Use, err error) {
 
 // SLAACRemedy tells an administrator how to remove the address [Use.SLAAC] from the named device.
 func SLAACRemedy(name string) string {
-	return fmt.Sprintf("disable IPv6 on the device in the node's network configuration (sysctl net/ipv6/conf/%s/disable_ipv6=1)", name)
+	return fmt.Sprintf("disable IPv6 on the device in the node's network configuration (sysctl net/ipv6/conf/%s/disable_ipv6=1)", usertext.Shell(name))
 }
 
 // GuardSpare implements Kernel.

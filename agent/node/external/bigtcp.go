@@ -9,6 +9,7 @@ import (
 
 	"picot.dev/picot/agent/kernel/linkmon"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/usertext"
 )
 
 // checkBigTCP returns a finding if the port's socket can receive packets above 64 KiB, which the workers drop. The
@@ -24,7 +25,7 @@ func (m *Manager) checkBigTCP(x *port) finding.List {
 			return
 		}
 		names = append(names, device)
-		commands = append(commands, fmt.Sprintf("ip link set dev %s %s %d", device, limit, linkmon.DefaultOffloadSize))
+		commands = append(commands, fmt.Sprintf("ip link set dev %s %s %d", usertext.Shell(device), limit, linkmon.DefaultOffloadSize))
 	}
 	// Only the device that receives the segments merges them, not a bond or bridge above it.
 	for _, nic := range linkmon.Lowest(card, m.links.All()) {

@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/usertext"
 )
 
 // This file turns lost probes into findings with a likely cause. None of them makes the agent unready, because the
@@ -225,7 +226,7 @@ func (m *Manager) batchesLost(path tables.Path) finding.Finding {
 	return finding.Finding{
 		Code:   finding.SegmentationBroken,
 		Cause:  "single datagrams reach it, but batches do not, so the sender's network card or its driver corrupts them",
-		Remedy: fmt.Sprintf("on node %s, run: ethtool -K %s tx-udp-segmentation off", m.config.NodeName, device),
+		Remedy: fmt.Sprintf("on node %s, run: ethtool -K %s tx-udp-segmentation off", m.config.NodeName, usertext.Shell(device)),
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -28,7 +29,7 @@ func (m *Manager) findFelix() {
 	name, removes := m.tables.State().FelixXDP(m.config.NodeName)
 	if removes {
 		found.Sign = model.Ref{Kind: model.KindFelix, Name: name}
-		found.Remedy = "kubectl patch felixconfigurations.crd.projectcalico.org " + name + ` --type=merge -p '{"spec":{"xdpEnabled":false}}'`
+		found.Remedy = "kubectl patch felixconfigurations.crd.projectcalico.org " + usertext.Shell(name) + ` --type=merge -p '{"spec":{"xdpEnabled":false}}'`
 	}
 	if name == "" {
 		if _, err := os.Stat(xdp.LocalPath(m.config.FelixPin)); err == nil {

@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/usertext"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/xsk/xdp"
 )
@@ -205,7 +206,7 @@ func (m *Manager) outage(name string, a *port) (f finding.Finding, ok bool) {
 	case shouldBeUp && l.Index == a.link.Index && !l.Admin:
 		f.Code = finding.PortDown
 		f.Cause = "port " + name + " is set down"
-		f.Remedy = "ip link set dev " + name + " up"
+		f.Remedy = "ip link set dev " + usertext.Shell(name) + " up"
 	case a.refusal.err != nil:
 		f.Code = finding.PortMTUUnsupported
 		f.Cause, f.Remedy = a.refusedMTU()

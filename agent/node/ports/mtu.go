@@ -8,6 +8,7 @@ import (
 	"picot.dev/picot/agent/kernel/device"
 	"picot.dev/picot/agent/kernel/linkmon"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/usertext"
 )
 
 // This file gives a representor the MTU of its Network. A card's driver creates a representor with its default MTU,
@@ -45,7 +46,7 @@ func (m *Manager) followMTU(a *port, e model.Endpoint, l linkmon.Link) int {
 // refusedMTU returns the cause and the remedy for a representor that has refused the MTU of its Network.
 func (a *port) refusedMTU() (cause, remedy string) {
 	cause = fmt.Sprintf("port %s keeps the MTU %d, because it refuses that of its Network: %s", a.link.Name, a.link.MTU, oneLine(a.refusal.err))
-	remedy = "give the Network a spec.mtu between the minmtu and maxmtu of ip -d link show " + a.link.Name
+	remedy = "give the Network a spec.mtu between the minmtu and maxmtu of ip -d link show dev " + usertext.Shell(a.link.Name)
 	if !a.packet {
 		remedy += ", or spec.portDriver AFPacket, because many cards allow XDP only with a low MTU"
 	}

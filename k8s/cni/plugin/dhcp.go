@@ -12,6 +12,8 @@ import (
 
 	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/types"
+
+	"picot.dev/picot/internal/usertext"
 )
 
 // The IPAM plugin dhcp asks its daemon on the node, which runs a DHCP client on the pod's interface. So unlike the
@@ -85,7 +87,7 @@ func (s *setup) acquireLease() error {
 	lease, err := invoke.DelegateAdd(ctx, d.plugin, d.stdin, &childExec{})
 	if err != nil && (ctx.Err() != nil || strings.Contains(err.Error(), "no more tries")) {
 		return retryLater("no DHCP server gave %s a lease in Network %s: check that the server runs and has a free address; "+
-			"in a pod or VM it needs the role DHCPServer, and for a LAN read the Events in kubectl describe pnet %[2]s", s.IfName, s.Network)
+			"in a pod or VM it needs the role DHCPServer, and for a LAN read the Events in kubectl describe pnet %[2]s", s.IfName, usertext.Shell(s.Network))
 	}
 	if err != nil {
 		return daemonError(ctx, err)

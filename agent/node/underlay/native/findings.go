@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/agent/node/underlay/uplink"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xdp"
 )
@@ -103,7 +104,7 @@ func (t *Transport) uplinkFault(x *attachment) (f finding.Finding, found bool) {
 		f = finding.Finding{Code: finding.UplinkStalled, Object: finding.Device(x.Name), Severity: finding.Problem}
 		f.Cause = fmt.Sprintf("the uplink is stalled and loses frames, because one of its queues has sent nothing for more than %v", fastpath.StallAfter)
 		f.Remedy = fmt.Sprintf("check dmesg for a transmit timeout, ethtool -S %s for pause frames, "+
-			"and the switch port or traffic shaper behind the device", x.Name)
+			"and the switch port or traffic shaper behind the device", usertext.Shell(x.Name))
 	case !t.hasIPv6(l.Index):
 		f = WithoutIPv6(x.Name)
 		f.Severity = finding.UnreadyIf(!t.receives())
@@ -133,7 +134,7 @@ func WithoutIPv6(name string) finding.Finding {
 	return finding.Finding{
 		Code: finding.UplinkUnsuitable, Object: finding.Device(name), Severity: finding.Problem,
 		Cause:  "the uplink has no IPv6 address, not even a link-local one",
-		Remedy: fmt.Sprintf("sysctl -w net/ipv6/conf/%[1]s/disable_ipv6=0 (if it is 0 already, run: ip -6 addr add ADDRESS/64 dev %[1]s)", name) + orUDP,
+		Remedy: fmt.Sprintf("sysctl -w net/ipv6/conf/%[1]s/disable_ipv6=0 (if it is 0 already, run: ip -6 addr add ADDRESS/64 dev %[1]s)", usertext.Shell(name)) + orUDP,
 	}
 }
 

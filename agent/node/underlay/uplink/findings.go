@@ -12,6 +12,7 @@ import (
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/usertext"
 )
 
 // Findings returns a finding while spec.uplink is ignored. The faults of the devices depend on the transport, which
@@ -37,7 +38,7 @@ func Down(l linkmon.Link) finding.Finding {
 	}
 	return finding.Finding{
 		Code: finding.UplinkDown, Object: finding.Device(l.Name), Severity: finding.Problem,
-		Cause: "the uplink is set down", Remedy: "ip link set dev " + l.Name + " up",
+		Cause: "the uplink is set down", Remedy: "ip link set dev " + usertext.Shell(l.Name) + " up",
 	}
 }
 
