@@ -141,7 +141,7 @@ func (r *request) reserveAll(ctx context.Context, wanted []netip.Addr) (list []n
 	if err != nil {
 		return nil, err
 	}
-	if err := r.checkWanted(wanted, has); err != nil {
+	if err := r.pool.Check(wanted, has, r.endpoint.Namespace); err != nil {
 		return nil, err
 	}
 	wanted, err = r.reserveNextHops(ctx, wanted, has)
@@ -186,21 +186,6 @@ func (r *request) reserveHinted(ctx context.Context, hinted []netip.Addr) (list 
 		}
 	}
 	return list, nil
-}
-
-// checkWanted returns an error if the endpoint may not have a wanted address. It keeps the addresses that it has
-// when the network gets an external port or a route.
-func (r *request) checkWanted(wanted, has []netip.Addr) error {
-	for _, ip := range wanted {
-		err := r.pool.Usable(ip)
-		if err == nil && !slices.Contains(has, ip) {
-			err = r.pool.grants(ip, r.endpoint.Namespace)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // attempts is the number of addresses that the allocator tries to reserve without knowing whether they are

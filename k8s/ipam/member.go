@@ -23,3 +23,13 @@ func (p *Pool) chooses(f *family) bool {
 	leased := p.member.LeasesIPv4 && f == &p.families[0]
 	return f.size > 0 && !leased
 }
+
+// For returns a view of the Pool that applies the rules of one member.
+func (p *Pool) For(m Member) *Pool {
+	view := *p
+	view.member = m
+	return &view
+}
+
+// Chooses reports whether a member that asks for no address gets one.
+func (p *Pool) Chooses() bool { return p.chooses(&p.families[0]) || p.chooses(&p.families[1]) }

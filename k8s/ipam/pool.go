@@ -137,13 +137,16 @@ func (p *Pool) Allocates(a netip.Addr) bool {
 // that is inside the network's prefixes but outside its allocation ranges.
 func (p *Pool) Usable(a netip.Addr) error {
 	if p.anySubnet() && (!packet.IPFromAddr(a).IsHost() || a.IsLinkLocalUnicast()) {
-		return fmt.Errorf("%s is not a global unicast address: ask for an address of the subnet that the other hosts use", a)
+		return &model.Problem{Reason: fmt.Sprintf("%s is not a global unicast address", a),
+			Remedy: "ask for an address of the subnet that the other hosts use"}
 	}
 	if _, ok := p.prefix(a); !ok {
-		return fmt.Errorf("%s is outside the prefixes of network %s: ask for an address inside %v", a, p.network, p.prefixes)
+		return &model.Problem{Reason: fmt.Sprintf("%s is outside the prefixes of network %s", a, p.network),
+			Remedy: fmt.Sprintf("ask for an address inside %v", p.prefixes)}
 	}
 	if slices.Contains(p.unusable, span{a, a}) {
-		return fmt.Errorf("%s is the gateway's, the network's or the broadcast address in network %s: ask for another one", a, p.network)
+		return &model.Problem{Reason: fmt.Sprintf("%s is the gateway's, the network's or the broadcast address in network %s", a, p.network),
+			Remedy: "ask for another one"}
 	}
 	return nil
 }
@@ -153,17 +156,20 @@ func (p *Pool) Usable(a netip.Addr) error {
 func (p *Pool) grants(a netip.Addr, namespace string) error {
 	inRange, nextHop := p.nextHops[a]
 	if nextHop && !slices.Contains(p.withRouters, namespace) && !slices.Contains(p.withRouters, model.AllNamespaces) {
-		return fmt.Errorf("%s is the next hop of a route of network %s: ask for another address, or ask an administrator to give Namespace %s the role Router in the Network's spec.grants",
-			a, p.network, namespace)
+		return &model.Problem{Reason: fmt.Sprintf("%s is the next hop of a route of network %s", a, p.network),
+			Remedy: fmt.Sprintf("ask for another address, or ask an administrator to give Namespace %s the role Router in the Network's spec.grants", namespace)}
 	}
 	if slices.Contains(p.nodes, a) {
-		return fmt.Errorf("%s is the address of a node: ask for another one", a)
+		return &model.Problem{Reason: fmt.Sprintf("%s is the address of a node", a),
+			Remedy: "ask for another one"}
 	}
 	if p.external && !p.member.AnyAddress && !inRange && !p.Allocates(a) {
-		return fmt.Errorf("%s is left to the hosts behind the external port of network %s: ask for an address that is in the Network's spec.allocation.ranges and not excluded, or ask an administrator for portSecurity: MAC", a, p.network)
+		return &model.Problem{Reason: fmt.Sprintf("%s is left to the hosts behind the external port of network %s", a, p.network),
+			Remedy: "ask for an address that is in the Network's spec.allocation.ranges and not excluded, or ask an administrator for portSecurity: MAC"}
 	}
 	if p.anySubnet() && !p.external && !p.member.AnyAddress {
-		return fmt.Errorf("%s may belong to a guest, because network %s has no prefixes: ask an administrator for spec.prefixes, or for portSecurity: MAC", a, p.network)
+		return &model.Problem{Reason: fmt.Sprintf("%s may belong to a guest, because network %s has no prefixes", a, p.network),
+			Remedy: "ask an administrator for spec.prefixes, or for portSecurity: MAC"}
 	}
 	return nil
 }
@@ -209,4 +215,19 @@ func (f *family) candidate(name string, n uint64) netip.Addr {
 // Grants reports whether the workloads of a namespace may ask for an address.
 func (p *Pool) Grants(a netip.Addr, namespace string) bool {
 	return p.Usable(a) == nil && p.grants(a, namespace) == nil
+}
+
+// Check returns an error if an endpoint of the namespace may not have a wanted address. The endpoint keeps the
+// addresses that it has when the network gets an external port or a route.
+func (p *Pool) Check(wanted, has []netip.Addr, namespace string) error {
+	for _, ip := range wanted {
+		err := p.Usable(ip)
+		if err == nil && !slices.Contains(has, ip) {
+			err = p.grants(ip, namespace)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

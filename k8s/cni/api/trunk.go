@@ -77,3 +77,15 @@ func SplitVLAN(name string) (untagged string, vlan int) {
 	}
 	return name, 0
 }
+
+// IsVLAN reports whether the name of an interface or an endpoint is that of a trunk's VLAN.
+func IsVLAN(name string) bool {
+	_, id := SplitVLAN(name)
+	return id != 0
+}
+
+// CardOf returns the interface that carries a VLAN. For a real interface it returns its own name.
+func CardOf(ifname string) string {
+	card, _ := SplitVLAN(ifname)
+	return card
+}

@@ -7,11 +7,12 @@ import (
 	"errors"
 	"net/netip"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	corev1 "k8s.io/api/core/v1"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // attach creates the NetworkEndpoints for a pod's interfaces, whose devices the plugin has already created.
@@ -60,7 +61,6 @@ type podSetup struct {
 	usesDHCP    bool // the pod leases an IPv4 address once its port is open
 	releaseSlot func()
 	objects     *podObjects
-	namespace   *metav1.ObjectMeta
 	interfaces  []newInterface
 }
 
@@ -73,37 +73,23 @@ type newInterface struct {
 	unreserved bool
 }
 
-// readPod reads and checks the pod, its namespace and its virtual machine. It writes nothing.
+// readPod reads the pod, its namespace and its virtual machine. It writes nothing.
 func (p *podSetup) readPod(ctx context.Context) (err error) {
 	s := p.server
 	p.objects, err = s.objects(ctx, p.request, cniapi.PathAttach)
 	if err != nil {
 		return err
 	}
-	if err := checkProfile(p.objects); err != nil {
-		return err
-	}
-	p.namespace, err = s.namespace(ctx, p.objects)
-	if err != nil {
-		return err
-	}
-	if err := s.readClusterID(ctx); err != nil {
-		return err
-	}
 	for i, a := range p.request.Attachments {
 		p.interfaces = append(p.interfaces, newInterface{attachment: &p.request.Attachments[i], asked: a})
 	}
-	_, err = s.virtualMachine(ctx, p.objects)
-	return err
+	return nil
 }
 
 // createEndpoint chooses the addresses of an interface, and writes its endpoint.
 func (p *podSetup) createEndpoint(ctx context.Context, n *newInterface) (err error) {
 	s, r := p.server, p.request
 	a := n.attachment
-	if err := s.checkNetwork(p.namespace, a.Network); err != nil {
-		return err
-	}
 	if a.Device != cniapi.DeviceName(r.ID, a.Interface) {
 		if err := s.lockDevice(ctx, r, a.Device); err != nil {
 			return err
@@ -142,7 +128,7 @@ func (p *podSetup) complete(_ context.Context, n *newInterface) error {
 	s, a := p.server, n.attachment
 	if a.Dormant {
 		// An agent that has just started may not have checked its devices when it planned the pod.
-		if err := s.checkMigrationTarget(a.Network); err != nil {
+		if err := s.input(p.request, p.objects).CheckMigrationTarget(a.Network); err != nil {
 			return err
 		}
 	}
@@ -157,18 +143,18 @@ func (p *podSetup) complete(_ context.Context, n *newInterface) error {
 		addresses = []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0)}
 		spec.Addresses = specAddresses(addresses)
 	}
-	if hasUnknownHosts(&network) && !isGuest && len(addresses) == 0 {
+	if request.HasUnknownHosts(&network) && !isGuest && len(addresses) == 0 {
 		s.warnOfNoAddress(p.objects.pod, &network, a)
 	}
 	a.NetworkRoutes = networkRoutes(&network, &spec)
 	a.GroupRoutes = groupRoutes(&network, addresses)
 	x := s.newRecord(n.endpoint, a.Interface)
 	x.PlainSLAAC = a.SLAAC && !isGuest
-	_, x.Static = p.objects.pod.Annotations[mirrorAnnotation]
+	_, x.Static = p.objects.pod.Annotations[corev1.MirrorPodAnnotationKey]
 	if vm := p.objects.vm; vm != nil {
 		key := keyOf(n.endpoint)
 		if stored, ok := s.o.Source.Endpoint(key); ok && !a.Guest {
-			x.Lease = prepareLauncher(a, &network, &stored.Endpoint, vm.instance)
+			x.Lease = request.PrepareLauncher(a, &network, &stored.Endpoint, vm.Instance)
 		}
 		if a.Dormant {
 			s.warnOfRelabel(p.request.Pod, p.objects.pod, key)
@@ -183,4 +169,10 @@ func (p *podSetup) undo(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	return p.server.detach(ctx, p.request)
+}
+
+// attachDHCP is like attach, for the result of planDHCP. The plugin waits for the lease afterwards, so the pod
+// then no longer counts towards maxConcurrentAdds.
+func (s *Server) attachDHCP(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachment, error) {
+	return (&podSetup{server: s, request: r, usesDHCP: true}).run(ctx)
 }

@@ -16,8 +16,8 @@ func TestFailedAddReleasesOnlyItsOwnAddress(t *testing.T) {
 		r.o.Allocator = ipam.New(r.o.Client, "node")
 		running := r.run(podIn("shop", "web"))
 		r.quotaIsSpent.Store(true)
-		request := r.request(podIn("bank", "web"), "red", firstNIC)
-		r.refuses(request, "create NetworkEndpoint")
+		call := r.request(podIn("bank", "web"), "red", firstNIC)
+		r.refuses(call, "create NetworkEndpoint")
 		if left := len(apisim.All[*v1alpha1.Neighbor](r.api)); left != 1 {
 			r.t.Errorf("%d addresses are taken, want 1", left)
 		}

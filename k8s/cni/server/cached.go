@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -37,7 +38,7 @@ func (s *Server) join(ctx context.Context, all []cniapi.Attachment) error {
 		networks = append(networks, all[i].Network)
 	}
 	if err := s.o.Source.Join(ctx, networks...); err != nil {
-		return retryLater("agent of node %s: %v", s.o.Node, err)
+		return request.RetryLater("agent of node %s: %v", s.o.Node, err)
 	}
 	return nil
 }
@@ -46,10 +47,10 @@ func (s *Server) join(ctx context.Context, all []cniapi.Attachment) error {
 func (s *Server) createFromCache(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment, o *podObjects) (*v1alpha1.NetworkEndpoint, error) {
 	key := model.EndpointKey{Namespace: r.Pod.Namespace, Name: a.Endpoint}
 	network, _ := s.o.Source.Network(a.Network)
-	if _, exists := s.o.Source.Endpoint(key); exists || !s.isOrdinary(ctx, r, a, o, &network) {
+	if _, exists := s.o.Source.Endpoint(key); exists || !s.isOrdinary(r, a, o, &network) {
 		return nil, nil
 	}
-	if err := s.checkChoices(r, o.pod, &network, nil, a); err != nil {
+	if err := s.input(r, o).Admit(nil, a, &r.Attachments[0]); err != nil {
 		return nil, err
 	}
 	e, err := s.describe(r, a, o)
@@ -59,7 +60,7 @@ func (s *Server) createFromCache(ctx context.Context, r *cniapi.Request, a *cnia
 	addresses := a.Addresses
 	if !a.Assigned {
 		var ok bool
-		addresses, ok = s.allocatorFor(o.pod, a).Choose(a.Network, types.NamespacedName(key), addrs(a.Addresses))
+		addresses, ok = s.allocatorFor(o.pod, a).Choose(a.Network, types.NamespacedName(key), request.Addrs(a.Addresses))
 		if !ok {
 			return nil, nil
 		}
@@ -78,17 +79,17 @@ func (s *Server) createFromCache(ctx context.Context, r *cniapi.Request, a *cnia
 
 // isOrdinary reports whether an attachment needs no reservation of any kind. It returns false after an error, which
 // create then reports.
-func (s *Server) isOrdinary(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment, o *podObjects, n *model.Network) bool {
-	if (a.Assigned && hasUnknownHosts(n)) || slices.ContainsFunc(addrs(a.Addresses), n.IsNextHop) {
+func (s *Server) isOrdinary(r *cniapi.Request, a *cniapi.Attachment, o *podObjects, n *model.Network) bool {
+	if (a.Assigned && request.HasUnknownHosts(n)) || slices.ContainsFunc(request.Addrs(a.Addresses), n.IsNextHop) {
 		return false
 	}
-	if res, err := s.reservationOf(ctx, r, o, a); res != nil || err != nil {
+	if res, err := s.input(r, o).ReservationOf(a); res != nil || err != nil {
 		return false
 	}
-	if routes, err := nextHopRoutes(o.pod, a.Network, s.o.Source.Network); len(routes) > 0 || err != nil {
+	if routes, err := request.NextHopRoutes(o.pod, a.Network, s.o.Source.Network); len(routes) > 0 || err != nil {
 		return false
 	}
-	virtual, err := virtualAddresses(o.pod, a.Network, s.o.Source.Network)
+	virtual, err := request.VirtualAddresses(o.pod, a.Network, s.o.Source.Network)
 	return len(virtual) == 0 && err == nil
 }
 
@@ -100,17 +101,17 @@ func (s *Server) hasLostAddress(key model.EndpointKey) bool {
 }
 
 // heldAddresses returns the addresses of a workload that starts again, if the cache shows them as still reserved.
-func (s *Server) heldAddresses(res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) ([]netip.Prefix, bool) {
-	if res.stored == nil || res.stored.IsHint() || len(res.routes) > 0 || a.Assigned {
+func (s *Server) heldAddresses(res *request.Reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) ([]netip.Prefix, bool) {
+	if res.Stored == nil || res.Stored.IsHint() || a.Assigned {
 		return nil, false
 	}
 	var stored []netip.Addr
-	for _, text := range res.stored.Spec.Addresses {
+	for _, text := range res.Stored.Spec.Addresses {
 		ip, err := netip.ParseAddr(string(text))
 		if err != nil {
 			return nil, false
 		}
 		stored = append(stored, ip)
 	}
-	return s.allocatorFor(pod, a).Held(a.Network, res.key, stored, addrs(a.Addresses))
+	return s.allocatorFor(pod, a).Held(a.Network, res.Key, stored, request.Addrs(a.Addresses))
 }

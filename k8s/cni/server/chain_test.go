@@ -48,12 +48,12 @@ func TestRequestToAPluginBehindPicotIsHonouredOrRefused(t *testing.T) {
 				r.definition.Store(`{"plugins": [{"type": "picot", "network": "red"}, ` + x.plugin + `]}`)
 				pod := podIn("shop", "web")
 				pod.Annotations[multusNetworksKey] = `[{"name": "lan", "bandwidth": {` + x.asked + `}` + x.selection + `}]`
-				request := r.request(pod, "red", "net1")
-				err := r.add(request)
+				call := r.request(pod, "red", "net1")
+				err := r.add(call)
 				if (err == nil) != (x.refusal == "") || !strings.Contains(fmt.Sprint(err), x.refusal) {
 					r.t.Fatalf("ADD returns %v, want the refusal %q", err, x.refusal)
 				}
-				if e, _ := r.o.Source.Endpoint(endpointKeyOf(request)); e.RequestedBandwidth != x.limit {
+				if e, _ := r.o.Source.Endpoint(endpointKeyOf(call)); e.RequestedBandwidth != x.limit {
 					r.t.Errorf("the endpoint has the limits %+v, want %+v", e.RequestedBandwidth, x.limit)
 				}
 			})

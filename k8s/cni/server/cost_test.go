@@ -38,9 +38,9 @@ func TestPodCausesNoConflictWhileTheCachesAreCurrent(t *testing.T) {
 	inRig(t, func(r *rig) {
 		for _, pod := range []*corev1.Pod{podIn("shop", "web"), keepingPod("shop", "db"), r.vmPod("shop", "vm")} {
 			for range 2 { // the second time, a reservation exists
-				request := r.run(pod)
+				call := r.run(pod)
 				r.checkFor(2 * checkEvery)
-				r.del(request)
+				r.del(call)
 				r.checkFor(checkEvery)
 			}
 			if n := r.conflicts.Swap(0); n > 0 {

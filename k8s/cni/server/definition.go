@@ -4,7 +4,6 @@ package server
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,9 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/api/wellknown"
-	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -33,26 +31,11 @@ func (s *Server) recordDefinition(key model.EndpointKey, attachment, name string
 // prefers the result that Multus has reported, because the request may have been edited since.
 func attachedDefinition(pod *corev1.Pod, endpoint string) string {
 	if !attachedByMultus(pod) {
-		return requestedDefinition(&pod.ObjectMeta, endpoint)
+		return request.RequestedDefinition(&pod.ObjectMeta, endpoint)
 	}
 	for _, s := range listedInStatus(pod) {
-		if strings.Contains(s.Name, "/") && isEndpointFor(endpoint, s.Interface) {
+		if strings.Contains(s.Name, "/") && request.IsEndpointFor(endpoint, s.Interface) {
 			return s.Name
-		}
-	}
-	return ""
-}
-
-// requestedDefinition returns the definition that a pod asks Multus to use for the interface of an endpoint, or "".
-func requestedDefinition(pod *metav1.ObjectMeta, endpoint string) string {
-	direct, _ := cniapi.ParseNetworks(pod.Annotations[wellknown.NetworksAnnotation])
-	isDirect := slices.ContainsFunc(direct, func(w cniapi.Selection) bool { return isEndpointFor(endpoint, w.Interface) })
-	if isDirect && kubeVirtOwner(pod, kindInstance) == nil { // a VM uses that annotation only for its requests
-		return ""
-	}
-	for _, s := range multus.Selections(pod.Namespace, pod.Annotations) {
-		if isEndpointFor(endpoint, s.Interface) {
-			return s.String()
 		}
 	}
 	return ""
@@ -69,7 +52,7 @@ func (s *Server) inheritFromSource(ctx context.Context, e *resolve.Endpoint) err
 		return nil
 	}
 	if err != nil {
-		return retryLater("read NetworkEndpoint %s, the source of the migration: %v", holder.Endpoint.EndpointKey, err)
+		return request.RetryLater("read NetworkEndpoint %s, the source of the migration: %v", holder.Endpoint.EndpointKey, err)
 	}
 	s.o.Source.AddDefinitions(e.EndpointKey, e.Attachment, model.Definitions("").With(source.Status.Definitions...))
 	return nil
@@ -82,9 +65,4 @@ func (c *checker) forgetEndedPods() {
 		existing[pod.UID] = true
 	}
 	c.o.Source.ForgetEndedPods(existing)
-}
-
-// isEndpointFor reports whether an endpoint's name is that of a pod's interface, or of one of the interface's VLANs.
-func isEndpointFor(endpoint, ifname string) bool {
-	return strings.HasSuffix(cardOf(endpoint), cniapi.EndpointName("", ifname))
 }

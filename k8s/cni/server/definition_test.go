@@ -40,10 +40,10 @@ func TestAnEndpointRecordsTheDefinitionThatItsPodAskedFor(t *testing.T) {
 		inRig(t, func(r *rig) {
 			pod := podIn("shop", "db")
 			pod.Annotations[c.annotation] = c.text
-			request := r.request(pod, "red", c.ifname)
-			request.Trunk = []cniapi.VLAN{{ID: 20, Network: "blue"}}
-			testkit.Must(r.t, r.add(request))
-			for _, a := range request.Attachments {
+			call := r.request(pod, "red", c.ifname)
+			call.Trunk = []cniapi.VLAN{{ID: 20, Network: "blue"}}
+			testkit.Must(r.t, r.add(call))
+			for _, a := range call.Attachments {
 				r.wantAsked(model.EndpointKey{Namespace: "shop", Name: a.Endpoint}, c.want)
 			}
 		})
@@ -53,13 +53,13 @@ func TestAnEndpointRecordsTheDefinitionThatItsPodAskedFor(t *testing.T) {
 func TestAnExistingEndpointGetsTheDefinitionThatMultusReports(t *testing.T) {
 	inRig(t, func(r *rig) {
 		pod := podIn("shop", "db")
-		request := r.request(pod, "red", "net1")
-		testkit.Must(r.t, r.add(request))
+		call := r.request(pod, "red", "net1")
+		testkit.Must(r.t, r.add(call))
 		pod.Annotations[multus.Annotation] = "edited"
 		pod.Annotations[statusKey] = `[{"name": "pods", "interface": "eth0", "default": true}, {"name": "infra/lan", "interface": "net1"}]`
 		r.api.Put(pod)
 		time.Sleep(time.Second)
-		key := endpointKeyOf(request)
+		key := endpointKeyOf(call)
 		testkit.Must(r.t, r.maintain(r.t.Context(), r.records.get(key)))
 		r.wantAsked(key, "infra/lan")
 
@@ -101,15 +101,15 @@ func TestAMigrationTargetInheritsTheDefinitionsOfItsSource(t *testing.T) {
 func TestOnlyTheSamePodInheritsTheDefinitionsOfASandbox(t *testing.T) {
 	inRig(t, func(r *rig) {
 		pod := podIn("shop", "db")
-		request := r.run(pod)
-		key := endpointKeyOf(request)
+		call := r.run(pod)
+		key := endpointKeyOf(call)
 		r.storeDefinition(key)
-		r.del(request)
+		r.del(call)
 		r.forgetEndedPods()
-		request = r.run(pod)
+		call = r.run(pod)
 		r.wantDefinitions(key, "shop/net")
 
-		r.del(request)
+		r.del(call)
 		pod.UID = "recreated"
 		r.run(pod)
 		r.wantDefinitions(key, "")

@@ -17,14 +17,14 @@ import (
 
 // plansLease checks that planDHCP fails with the given text, or succeeds if that is empty.
 func (r *rig) plansLease(pod *corev1.Pod, refusal string) *cniapi.Request {
-	request := r.request(pod, "red", firstNIC)
-	all, err := r.planDHCP(r.t.Context(), request)
+	call := r.request(pod, "red", firstNIC)
+	all, err := r.planDHCP(r.t.Context(), call)
 	r.t.Log(err)
 	if (err == nil) != (refusal == "") || !strings.Contains(fmt.Sprint(err), refusal) {
 		r.t.Fatalf("%s: got the error %v, want %q", pod.Name, err, refusal)
 	}
-	request.Attachments = all
-	return request
+	call.Attachments = all
+	return call
 }
 
 func TestRefusalOfALeaseNamesAllMissingSettings(t *testing.T) {
@@ -53,12 +53,12 @@ func TestPodWithALeaseGetsTheNetworksRoutesButNoAddress(t *testing.T) {
 			go r.o.Events.Run(r.t.Context())
 			r.joinAnyLAN(oneAddressRange)
 			r.editRed(`{"multicast": "Groups", "routes": [{"to": "10.9.0.0/16", "via": ["10.0.0.1"]}]}`)
-			request := r.plansLease(pod, "")
-			all, err := r.attachDHCP(r.t.Context(), request)
+			call := r.plansLease(pod, "")
+			all, err := r.attachDHCP(r.t.Context(), call)
 			testkit.Must(r.t, err)
 			time.Sleep(time.Second)
 
-			e, _ := r.o.Source.Endpoint(endpointKeyOf(request))
+			e, _ := r.o.Source.Endpoint(endpointKeyOf(call))
 			got := fmt.Sprint(e.Addresses, all[0].NetworkRoutes, all[0].GroupRoutes)
 			if want := "[] [{10.9.0.0/16 10.0.0.1}] [224.0.0.0/4]"; got != want {
 				r.t.Errorf("got the addresses and routes %s, want %s", got, want)

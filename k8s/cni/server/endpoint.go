@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -55,7 +55,7 @@ func (s *Server) acquireSlot(ctx context.Context) (releaseSlot func(), err error
 	case s.slots <- struct{}{}:
 		return sync.OnceFunc(func() { <-s.slots }), nil
 	case <-time.After(slotTimeout):
-		return nil, retryLater("agent of node %s is still attaching other pods: check the load of the API server", s.o.Node)
+		return nil, request.RetryLater("agent of node %s is still attaching other pods", s.o.Node).Advise("check the load of the API server")
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -65,7 +65,7 @@ func (s *Server) acquireSlot(ctx context.Context) (releaseSlot func(), err error
 func (s *Server) checkRoom(r *cniapi.Request) error {
 	if s.o.Findings != nil {
 		if refusals := s.o.Findings().WithCode(finding.MemoryLimitReached); len(refusals) > 0 {
-			return retryLater("%s", refusals[0])
+			return request.RetryLater("%s", refusals[0])
 		}
 	}
 	if s.o.MaxPorts == 0 {
@@ -76,8 +76,8 @@ func (s *Server) checkRoom(r *cniapi.Request) error {
 			slices.ContainsFunc(r.Attachments, func(a cniapi.Attachment) bool { return a.Endpoint == e.Name }))
 	})
 	if len(others)+len(r.Attachments) > s.o.MaxPorts {
-		return retryLater("node %s is full: %d of %d ports are in use, and the pod needs %d: raise --max-ports, or start the pod on another node",
-			s.o.Node, len(others), s.o.MaxPorts, len(r.Attachments))
+		return request.RetryLater("node %s is full: %d of %d ports are in use, and the pod needs %d", s.o.Node, len(others), s.o.MaxPorts, len(r.Attachments)).
+			Advise("raise --max-ports, or start the pod on another node")
 	}
 	return nil
 }
@@ -100,9 +100,6 @@ func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attach
 			if err != nil {
 				return nil, err
 			}
-			if err := s.reserveVirtual(ctx, o.pod, a, e); err != nil {
-				return nil, err
-			}
 			if err := s.allocate(ctx, r, o, a, e); err != nil {
 				return nil, err
 			}
@@ -116,7 +113,7 @@ func (s *Server) create(ctx context.Context, r *cniapi.Request, a *cniapi.Attach
 		}
 		o.idle = nil
 		if !retry.Sleep(ctx, recheckInterval) {
-			return nil, retryLater("NetworkEndpoint %s of an earlier pod still exists: %s", key, older)
+			return nil, request.RetryLater("NetworkEndpoint %s of an earlier pod still exists: %s", key, older)
 		}
 	}
 }
@@ -128,70 +125,46 @@ func (s *Server) describe(r *cniapi.Request, a *cniapi.Attachment, o *podObjects
 	e.Spec.Ports = o.ports
 	if o.vm != nil {
 		e.Spec.InstanceID = string(o.vm.InstanceUID)
-		e.Spec.DHCPOptions = o.vm.instance.Interface(a.Interface).DHCPOptions
+		e.Spec.DHCPOptions = o.vm.Instance.Interface(a.Interface).DHCPOptions
 	}
-	e.Spec.Groups, err = listedGroups(o.pod, a.Network)
+	e.Spec.Groups, err = request.ListedGroups(o.pod, a.Network)
 	return e, err
-}
-
-// checkChoices returns an error if a pod may not choose the MAC or the addresses of an attachment. res may be nil.
-func (s *Server) checkChoices(r *cniapi.Request, pod *metav1.ObjectMeta, n *model.Network, res *reservation, a *cniapi.Attachment) error {
-	var err error
-	switch {
-	case isVLAN(a.Interface):
-		err = s.checkTrunkMAC(r, pod, n, res, &r.Attachments[0])
-	case a.MAC != spareMAC(r, a):
-		err = s.checkMACRights(pod, n, res, a)
-	}
-	if err != nil {
-		return err
-	}
-	// A tenant can configure the IPAM plugin, so its addresses count as the tenant's choice.
-	chosen := addrs(a.Addresses)
-	for i, ip := range chosen {
-		// A sample stands for an ordinary address of its range.
-		for slices.Contains(s.sampled, ip) && n.IsNextHop(chosen[i]) {
-			chosen[i] = chosen[i].Prev()
-		}
-	}
-	return checkChosenAddresses(pod, n, res, chosen)
 }
 
 // allocate sets the IP addresses of the attachment a and its endpoint e. If an IPAM plugin or a
 // reservation provides addresses, it uses those. Otherwise it reserves the addresses that the pod asked for,
 // and one address of each IP family that is still missing.
 func (s *Server) allocate(ctx context.Context, r *cniapi.Request, o *podObjects, a *cniapi.Attachment, e *v1alpha1.NetworkEndpoint) error {
-	network, _ := s.o.Source.Network(a.Network)
-	routes, err := nextHopRoutes(o.pod, a.Network, s.o.Source.Network)
-	if err == nil && a.Assigned {
-		err = checkCovered(routes, addrs(a.Addresses))
-	}
+	res, err := s.readReservation(ctx, r, o, a)
 	if err != nil {
 		return err
 	}
-	res, err := s.readReservation(ctx, r, o, a)
-	if err == nil {
-		err = s.checkChoices(r, o.pod, &network, res, a)
+	if err := s.input(r, o).Admit(res, a, &r.Attachments[0]); err != nil {
+		return err
 	}
+	if err := s.reserveVirtual(ctx, o.pod, a, e); err != nil {
+		return err
+	}
+	network, _ := s.o.Source.Network(a.Network)
+	routes, err := request.NextHopRoutes(o.pod, a.Network, s.o.Source.Network)
 	switch {
 	case err != nil:
 		return err
 	case res != nil:
-		res.routes = routes
-		if err := s.reserve(ctx, res, o.pod, a); err != nil {
+		if err := s.reserve(ctx, res, o.pod, a, routes); err != nil {
 			return err
 		}
-		e.Spec.Reservation = res.key.Name
-		e.Spec.IncomingMigration = res.awaitsGuest()
-		if res.former.running && res.user == nil && !res.keepsLeaseIn(&network) {
-			s.warnOfMove(r.Pod, res.vm, a)
+		e.Spec.Reservation = res.Key.Name
+		e.Spec.IncomingMigration = res.AwaitsGuest()
+		if res.OutdatesLease(&network) {
+			s.warnOfMove(r.Pod, res.VM, a)
 		}
 	case !a.Assigned:
-		a.Addresses, err = s.allocatorFor(o.pod, a).Allocate(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, addrs(a.Addresses), routes...)
+		a.Addresses, err = s.allocatorFor(o.pod, a).Allocate(ctx, a.Network, types.NamespacedName(keyOf(e)), e.Name, request.Addrs(a.Addresses), routes...)
 		if err != nil {
 			return s.allocationFailed(ctx, o.pod, err)
 		}
-	case hasUnknownHosts(&network), slices.ContainsFunc(addrs(a.Addresses), network.IsNextHop):
+	case request.HasUnknownHosts(&network), slices.ContainsFunc(request.Addrs(a.Addresses), network.IsNextHop):
 		// A tenant can configure the IPAM plugin, so its choice must pass the allocator's rules too.
 		if err := s.reserveAssigned(ctx, o.pod, a, types.NamespacedName(keyOf(e))); err != nil {
 			return s.allocationFailed(ctx, o.pod, err)
@@ -251,7 +224,7 @@ func (s *Server) deleteOlder(ctx context.Context, key types.NamespacedName, rele
 	case err != nil:
 		return "", fmt.Errorf("read NetworkEndpoint %s: %w", key, err)
 	case old.Labels[cniapi.Label] == "":
-		return "", refuse("NetworkEndpoint %s exists, and the CNI plugin did not create it: delete it", key)
+		return "", request.Refuse("NetworkEndpoint %s exists, and the CNI plugin did not create it", key).Advise("delete it")
 	case old.DeletionTimestamp != nil:
 		return "node " + old.Spec.NodeName + " has not removed its bindings yet", nil
 	case old.Spec.NodeName != s.o.Node && len(old.OwnerReferences) == 0:
@@ -277,7 +250,7 @@ func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, made *v1
 			if err := s.inheritFromSource(ctx, &e); err != nil {
 				return false, err
 			}
-			s.recordDefinition(key, e.Attachment, requestedDefinition(pod, key.Name))
+			s.recordDefinition(key, e.Attachment, request.RequestedDefinition(pod, key.Name))
 		}
 		seen = seen || ok
 		if seen && (!ok || e.Deleting) {
@@ -309,7 +282,7 @@ func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, made *v1
 		}
 		select {
 		case <-ctx.Done():
-			return false, retryLater("NetworkEndpoint %s is not ready: %s", key, reason)
+			return false, request.RetryLater("NetworkEndpoint %s is not ready: %s", key, reason)
 		case <-changed:
 		}
 	}
@@ -347,10 +320,29 @@ func refOf(e *v1alpha1.NetworkEndpoint) model.EndpointRef {
 
 // reserveAssigned reserves the addresses that an IPAM plugin has chosen, except those that a rehearsal has sampled.
 func (s *Server) reserveAssigned(ctx context.Context, pod *metav1.ObjectMeta, a *cniapi.Attachment, key types.NamespacedName) error {
-	chosen := slices.DeleteFunc(addrs(a.Addresses), func(ip netip.Addr) bool { return slices.Contains(s.sampled, ip) })
-	if len(chosen) == 0 && len(s.sampled) > 0 {
-		return nil
+	chosen := request.Addrs(a.Addresses)
+	if s.rehearsal != nil && len(s.rehearsal.sampled) > 0 {
+		chosen = s.rehearsal.fixed(a)
+		if len(chosen) == 0 {
+			return nil
+		}
 	}
 	_, err := s.allocatorFor(pod, a).Reserve(ctx, a.Network, key, chosen)
 	return err
+}
+
+// reserveVirtual reserves the virtual addresses that the pod asks for, and lists them in its endpoint e.
+func (s *Server) reserveVirtual(ctx context.Context, pod *metav1.ObjectMeta, a *cniapi.Attachment, e *v1alpha1.NetworkEndpoint) error {
+	network := string(e.Spec.Network)
+	list, err := request.VirtualAddresses(pod, network, s.o.Source.Network)
+	if err != nil || len(list) == 0 {
+		return err
+	}
+	for _, ip := range list {
+		e.Spec.VirtualAddresses = append(e.Spec.VirtualAddresses, v1alpha1.IPAddress(ip.String()))
+	}
+	if err := s.allocatorFor(pod, a).ReserveVirtual(ctx, network, types.NamespacedName(keyOf(e)), list); err != nil {
+		return request.RetryLater("%v", err)
+	}
+	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -27,18 +28,18 @@ func offeredTo(alias, namespace string) bool {
 // checkDevice returns an error unless a pod may use an existing device of the node.
 func (s *Server) checkDevice(r *cniapi.Request, device string) error {
 	if !resolve.ValidDeviceName(device) || cniapi.IsDeviceName(device) {
-		return refuse("invalid device %q: name a device of the node that picot did not make", device)
+		return request.Refuse("invalid device %q", device).Advise("name a device of the node that picot did not make")
 	}
 	// Return the same error for a device that does not exist and for one that the pod's namespace may not
 	// use, so that a tenant cannot find out which devices the node has.
 	if alias, err := s.o.Alias(device); err != nil {
 		return err
 	} else if !offeredTo(alias, r.Pod.Namespace) {
-		return refuse("node %s offers no device %s to Namespace %s: run there ip link set dev %s alias %s%s",
-			s.o.Node, device, r.Pod.Namespace, device, offerPrefix, r.Pod.Namespace)
+		return request.Refuse("node %s offers no device %s to Namespace %s", s.o.Node, device, r.Pod.Namespace).
+			Advise("run there ip link set dev %s alias %s%s", device, offerPrefix, r.Pod.Namespace)
 	}
 	if err := s.o.Usable(device); err != nil {
-		return refuse("device %s: %v", device, err)
+		return request.Refuse("device %s: %v", device, err)
 	}
 	return nil
 }
@@ -52,14 +53,15 @@ func (s *Server) lockDevice(ctx context.Context, r *cniapi.Request, device strin
 	if holder, err := s.o.DeviceLocks.Take(device, r.ID); err != nil {
 		return err
 	} else if holder != r.ID {
-		return retryLater("device %s is attached to another pod: end that pod, or remove %s on node %s if it is gone", device, s.o.DeviceLocks.Path(device), s.o.Node)
+		return request.RetryLater("device %s is attached to another pod", device).
+			Advise("end that pod, or remove %s on node %s if it is gone", s.o.DeviceLocks.Path(device), s.o.Node)
 	}
 	for _, e := range s.o.Source.Endpoints() {
 		if e.Interface != device || (e.Deleting && !e.Kept) || e.Attachment == r.ID {
 			continue
 		}
 		if e.Attachment == "" {
-			return retryLater("device %s is the port of another NetworkEndpoint: delete that, or name another device", device)
+			return request.RetryLater("device %s is the port of another NetworkEndpoint", device).Advise("delete that, or name another device")
 		}
 		// Delete the endpoint that an earlier pod left on the requested device. That pod no longer uses the
 		// device, because the new pod was able to reserve it.

@@ -13,6 +13,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 const chosenMAC = "00:50:56:00:00:01"
@@ -28,9 +29,9 @@ func (r *rig) joinLAN() {
 }
 
 func (r *rig) requestMAC(pod *corev1.Pod, mac string) *cniapi.Request {
-	request := r.request(pod, "red", firstNIC)
-	request.MAC = mac
-	return request
+	call := r.request(pod, "red", firstNIC)
+	call.MAC = mac
+	return call
 }
 
 func TestChoosingAMACOnALANNeedsAGrantOrRelaxedSecurity(t *testing.T) {
@@ -44,9 +45,9 @@ func TestChoosingAMACOnALANNeedsAGrantOrRelaxedSecurity(t *testing.T) {
 			return r.request(pod, "", "eth0")
 		},
 		"virtual function": func(r *rig) *cniapi.Request {
-			request := r.requestMAC(podIn("shop", "a"), chosenMAC)
-			request.Device = "rep0"
-			return request
+			call := r.requestMAC(podIn("shop", "a"), chosenMAC)
+			call.Device = "rep0"
+			return call
 		},
 	}
 	for _, c := range []struct {
@@ -90,7 +91,7 @@ func TestVMOnALANNeedsNoGrantForItsReservedMAC(t *testing.T) {
 		target := pod.DeepCopy()
 		target.Name = "target"
 		target.UID = "target"
-		target.Labels[migrationLabel] = "job"
+		target.Labels[request.MigrationLabel] = "job"
 		testkit.Must(r.t, r.add(r.requestMAC(target, chosenMAC)))
 	})
 }
@@ -98,9 +99,9 @@ func TestVMOnALANNeedsNoGrantForItsReservedMAC(t *testing.T) {
 func TestMemberGetsNoAddressOfARouterANodeOrAnOutsideHost(t *testing.T) {
 	ways := map[string]func(*rig, *corev1.Pod, string) error{
 		"fixed": func(r *rig, pod *corev1.Pod, address string) error {
-			request := r.request(pod, "red", firstNIC)
-			request.Addresses = []string{address}
-			return r.add(request)
+			call := r.request(pod, "red", firstNIC)
+			call.Addresses = []string{address}
+			return r.add(call)
 		},
 		"virtual": func(r *rig, pod *corev1.Pod, address string) error {
 			r.editRed(`{"allocation": {"ranges": ["10.0.0.0/29"]}}`) // the pod needs an address of its own too
@@ -108,12 +109,12 @@ func TestMemberGetsNoAddressOfARouterANodeOrAnOutsideHost(t *testing.T) {
 			return r.add(r.request(pod, "red", firstNIC))
 		},
 		"IPAM plugin": func(r *rig, pod *corev1.Pod, address string) (err error) {
-			request := r.request(pod, "red", firstNIC)
-			request.Attachments, err = r.plan(r.t.Context(), request)
+			call := r.request(pod, "red", firstNIC)
+			call.Attachments, err = r.plan(r.t.Context(), call)
 			testkit.Must(r.t, err)
-			request.Attachments[0].Assigned = true
-			request.Attachments[0].Addresses = []netip.Prefix{netip.MustParsePrefix(address + "/24")}
-			_, err = r.attach(r.t.Context(), request)
+			call.Attachments[0].Assigned = true
+			call.Attachments[0].Addresses = []netip.Prefix{netip.MustParsePrefix(address + "/24")}
+			_, err = r.attach(r.t.Context(), call)
 			return err
 		},
 	}

@@ -13,7 +13,6 @@ import (
 
 	"picot.dev/picot/internal/savedtest"
 	"picot.dev/picot/internal/testkit"
-	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 func TestSavedRecord(t *testing.T) {
@@ -43,18 +42,5 @@ func TestSavedHistory(t *testing.T) {
 		var got history
 		err := json.Unmarshal(data, &got)
 		return map[string]any{"history": got, "file": HistoryPath("/state", "node1")}, err
-	})
-}
-
-func TestSavedMACsAndReservations(t *testing.T) {
-	r := &cniapi.Request{ID: "id", Pod: cniapi.Pod{Namespace: "shop", Name: "db"}}
-	veth := &cniapi.Attachment{Network: "red", Interface: "net1", Device: cniapi.DeviceName("id", "net1")}
-	card := &cniapi.Attachment{Network: "red", Interface: "net2", Device: "eth7"}
-	savedtest.Want(t, "names", map[string]string{
-		"MAC":                    macOf("cluster", "red", "shop", "db").String(),
-		"spare MAC":              spareMAC(r, veth),
-		"reservation":            reservationName("vm", "db", r, veth),
-		"reservation for a card": reservationName("vm", "db", r, card),
-		"hashed reservation":     reservationName("vm", strings.Repeat("a", 250), r, veth),
 	})
 }

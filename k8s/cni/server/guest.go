@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // hostnameLabel is the label in which KubeVirt puts a guest's host name. That can differ from the VM's name.
@@ -24,7 +25,7 @@ const hostnameLabel = "vm.kubevirt.io/name"
 // affect only the pod itself, so there is no need to check here that the pod really belongs to a VM.
 func describeGuest(spec *v1alpha1.NetworkEndpointSpec, a *cniapi.Attachment, pod *metav1.ObjectMeta) {
 	name, isGuest := pod.Name, a.Guest
-	if vm := kubeVirtOwner(pod, kindInstance); vm != nil {
+	if vm := request.KubeVirtOwner(pod, request.KindInstance); vm != nil {
 		name, isGuest = cmp.Or(pod.Labels[hostnameLabel], vm.Name), true
 	}
 	spec.Hostname = hostname(name)

@@ -13,11 +13,12 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 func TestOnlyGuestsAutoconfigureIPv6ByDefault(t *testing.T) {
 	type pairs = map[string]string
-	vm := []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: kindInstance, Name: "db.prod", Controller: new(true)}}
+	vm := []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: request.KindInstance, Name: "db.prod", Controller: new(true)}}
 	for name, c := range map[string]struct {
 		pod      metav1.ObjectMeta
 		tap      bool
@@ -38,9 +39,6 @@ func TestOnlyGuestsAutoconfigureIPv6ByDefault(t *testing.T) {
 		if spec.Hostname != c.hostname || spec.AutoconfigureIPv6 != c.on {
 			t.Errorf("%s: got %q and %t, want %q and %t", name, spec.Hostname, spec.AutoconfigureIPv6, c.hostname, c.on)
 		}
-	}
-	if checkSwitches(&metav1.ObjectMeta{Annotations: pairs{wellknown.AutoconfigureIPv6Annotation: "yes"}}) == nil {
-		t.Error(`the value "yes" was accepted`)
 	}
 }
 

@@ -8,13 +8,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // The agent reports no problem if a VM's pod lacks an interface. On a hot-plug, KubeVirt first adds the network to the
 // running pod's annotation, and then migrates the VM to a pod that has the interface.
 func TestPodOfAVMMayWaitForAnInterface(t *testing.T) {
 	c := &checker{definitions: map[types.NamespacedName]definition{{Namespace: "default", Name: "lan"}: {networks: []string{"red"}}}}
-	for kind, want := range map[string]int{kindInstance: 0, "ReplicaSet": 1} {
+	for kind, want := range map[string]int{request.KindInstance: 0, "ReplicaSet": 1} {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "default", Annotations: map[string]string{multusNetworksKey: "lan"},
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: kind, Name: "vm", Controller: new(true)}},

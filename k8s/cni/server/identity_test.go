@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // kubectl delete vm --cascade=orphan removes the owner of the instance and of the reservation.
@@ -19,7 +20,7 @@ func TestOrphanedInstanceMigratesWithItsMACAndAddresses(t *testing.T) {
 				pod := r.vmPod("shop", "web")
 				instance := metav1.ObjectMeta{Name: "web", UID: pod.OwnerReferences[0].UID}
 				owned := instance
-				owned.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: kindVirtualMachine, Name: "web", UID: "vm", Controller: new(true)}}
+				owned.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: request.KindVirtualMachine, Name: "web", UID: "vm", Controller: new(true)}}
 				r.owners.Store("shop/virtualmachines/web", metav1.ObjectMeta{Name: "web", UID: "vm"})
 				r.owners.Store("shop/virtualmachineinstances/web", owned)
 				source := r.request(pod, "red", ifname)
@@ -35,7 +36,7 @@ func TestOrphanedInstanceMigratesWithItsMACAndAddresses(t *testing.T) {
 				next := pod.DeepCopy()
 				next.Name = "target"
 				next.UID = "target"
-				next.Labels[migrationLabel] = "job"
+				next.Labels[request.MigrationLabel] = "job"
 				target := r.request(next, "red", ifname)
 				testkit.Must(r.t, r.add(target))
 				got, want := target.Attachments[0], source.Attachments[0]

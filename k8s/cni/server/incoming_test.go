@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // These are statuses of a VirtualMachineInstance whose spec has the interfaces "lan" and "other".
@@ -30,7 +31,7 @@ const (
 // targetPod creates an instance with the given status and binding, and returns the target pod of its migration.
 func (r *rig) targetPod(status, binding string) *corev1.Pod {
 	pod := r.vmPod("shop", "vm")
-	pod.Labels[migrationLabel] = "job"
+	pod.Labels[request.MigrationLabel] = "job"
 	r.owners.Store("shop/virtualmachineinstances/vm", json.RawMessage(fmt.Sprintf(`{"metadata": {"name": "vm", "uid": %q}, "status": %s, "spec": {
 		"domain": {"devices": {"interfaces": [{"name": "lan", %q: {}}]}},
 		"networks": [{"name": "lan", "multus": {"networkName": "lan"}}, {"name": "other"}]}}`, pod.OwnerReferences[0].UID, status, binding)))
@@ -64,16 +65,16 @@ func TestOnlyAGuestOfAnotherPluginIsAwaited(t *testing.T) {
 				}
 				pod := r.targetPod(c.status, c.binding)
 				if c.starts {
-					delete(pod.Labels, migrationLabel)
+					delete(pod.Labels, request.MigrationLabel)
 				}
-				request := r.request(pod, "red", lanInPod)
-				request.MAC = c.mac
+				call := r.request(pod, "red", lanInPod)
+				call.MAC = c.mac
 				if c.refusal != "" {
-					r.refuses(request, c.refusal)
+					r.refuses(call, c.refusal)
 					return
 				}
-				testkit.Must(r.t, r.add(request))
-				if got := request.Attachments[0].Dormant; got != c.dormant {
+				testkit.Must(r.t, r.add(call))
+				if got := call.Attachments[0].Dormant; got != c.dormant {
 					r.t.Errorf("the endpoint is dormant: %t, want %t", got, c.dormant)
 				}
 			})
@@ -105,13 +106,13 @@ func TestGuestThatMayUseNoAddressStaysWithItsPlugin(t *testing.T) {
 			inRig(t, func(r *rig) {
 				r.editRed(c.network)
 				r.editRed(`{"grants": [{"namespaces": ["shop"], "chooseMAC": true` + c.rights + `}]}`)
-				request := r.request(r.targetPod(runsWithLAN, c.binding), "red", lanInPod)
-				request.Addresses = c.addresses
+				call := r.request(r.targetPod(runsWithLAN, c.binding), "red", lanInPod)
+				call.Addresses = c.addresses
 				if c.refused {
-					r.refuses(request, "portSecurity: MAC")
+					r.refuses(call, "portSecurity: MAC")
 					return
 				}
-				testkit.Must(r.t, r.add(request))
+				testkit.Must(r.t, r.add(call))
 			})
 		})
 	}
@@ -119,10 +120,10 @@ func TestGuestThatMayUseNoAddressStaysWithItsPlugin(t *testing.T) {
 
 func TestEachVLANOfATrunkAwaitsTheGuest(t *testing.T) {
 	inRig(t, func(r *rig) {
-		request := r.request(r.targetPod(runsWithLAN, "bridge"), "red", lanInPod)
-		request.Trunk = []cniapi.VLAN{{ID: 7, Network: "blue"}}
-		testkit.Must(r.t, r.add(request))
-		if all := request.Attachments; len(all) != 2 || !all[0].Dormant || !all[1].Dormant {
+		call := r.request(r.targetPod(runsWithLAN, "bridge"), "red", lanInPod)
+		call.Trunk = []cniapi.VLAN{{ID: 7, Network: "blue"}}
+		testkit.Must(r.t, r.add(call))
+		if all := call.Attachments; len(all) != 2 || !all[0].Dormant || !all[1].Dormant {
 			r.t.Errorf("got %+v, want two dormant attachments", all)
 		}
 	})
@@ -150,9 +151,9 @@ func TestLeaseOfTheLANIsNotOutdated(t *testing.T) {
 
 func TestRecreatedEndpointAwaitsOnlyAGuestThatHasNotArrived(t *testing.T) {
 	inRig(t, func(r *rig) {
-		request := r.request(r.targetPod(runsWithLAN, "bridge"), "red", lanInPod)
-		testkit.Must(r.t, r.add(request))
-		key := endpointKeyOf(request)
+		call := r.request(r.targetPod(runsWithLAN, "bridge"), "red", lanInPod)
+		testkit.Must(r.t, r.add(call))
+		key := endpointKeyOf(call)
 		recreate := func(wantIncoming bool) model.EndpointRef {
 			r.t.Helper()
 			old, _ := r.o.Source.Endpoint(key)
@@ -178,14 +179,14 @@ func TestAnotherNamespaceCannotTakeTheMACOfAnIncomingGuest(t *testing.T) {
 		r.editRed(`{"portSecurity": "MAC"}`)
 		testkit.Must(r.t, r.add(r.request(r.targetPod(runsWithLAN, "bridge"), "red", lanInPod)))
 		r.api.Put(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "banking"}})
-		request := r.request(podIn("banking", "other"), "red", firstNIC)
-		request.MAC = chosenMAC
+		call := r.request(podIn("banking", "other"), "red", firstNIC)
+		call.MAC = chosenMAC
 		ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
 		defer cancel()
 		var err error
-		request.Attachments, err = r.plan(ctx, request)
+		call.Attachments, err = r.plan(ctx, call)
 		if err == nil {
-			_, err = r.attach(ctx, request)
+			_, err = r.attach(ctx, call)
 		}
 		if err == nil || !strings.Contains(err.Error(), "is reserved") {
 			r.t.Errorf("got %v, want an error that says that the MAC is reserved", err)
@@ -199,7 +200,7 @@ func TestNextTargetIsDormantWhileTheLastMigrationIsNotStored(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, func(r *rig) {
 				pod := r.targetPod(hasNeverRun, "bridge")
-				delete(pod.Labels, migrationLabel)
+				delete(pod.Labels, request.MigrationLabel)
 				source := r.request(pod, "red", lanInPod)
 				testkit.Must(r.t, r.add(source))
 

@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/apisim"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // joinAnyLAN makes the Network red like that of examples/vm-on-lan.yaml, and then merges spec. A node has 10.0.0.2.
@@ -25,19 +26,19 @@ func (r *rig) joinAnyLAN(spec string) {
 }
 
 func (r *rig) requestAddresses(pod *corev1.Pod, addresses ...string) *cniapi.Request {
-	request := r.request(pod, "red", firstNIC)
-	request.Addresses = addresses
-	return request
+	call := r.request(pod, "red", firstNIC)
+	call.Addresses = addresses
+	return call
 }
 
 // gets checks that an ADD gives exactly these addresses to the interface, and that they are in effect.
-func (r *rig) gets(request *cniapi.Request, want ...string) {
+func (r *rig) gets(call *cniapi.Request, want ...string) {
 	r.t.Helper()
-	testkit.Must(r.t, r.add(request))
-	got := request.Attachments[0].Addresses
-	e, _ := r.o.Source.Endpoint(endpointKeyOf(request))
-	if fmt.Sprint(got) != fmt.Sprint(want) || !slices.Equal(e.Addresses, addrs(got)) {
-		r.t.Errorf("%s has %v and its endpoint %v, want %v", request.Pod.Name, got, e.Addresses, want)
+	testkit.Must(r.t, r.add(call))
+	got := call.Attachments[0].Addresses
+	e, _ := r.o.Source.Endpoint(endpointKeyOf(call))
+	if fmt.Sprint(got) != fmt.Sprint(want) || !slices.Equal(e.Addresses, request.Addrs(got)) {
+		r.t.Errorf("%s has %v and its endpoint %v, want %v", call.Pod.Name, got, e.Addresses, want)
 	}
 }
 
@@ -65,14 +66,14 @@ func TestPodThatMayUseAnyAddressNeedsNoRange(t *testing.T) {
 			for _, pod := range []*corev1.Pod{podIn("shop", "a"), keepingPod("shop", "a")} {
 				inRig(t, func(r *rig) {
 					r.joinAnyLAN(c.spec)
-					request := r.requestAddresses(pod, c.address)
+					call := r.requestAddresses(pod, c.address)
 					if c.refusal != "" {
-						r.refuses(request, c.refusal)
+						r.refuses(call, c.refusal)
 						return
 					}
-					r.gets(request, c.address)
+					r.gets(call, c.address)
 					r.refuses(r.requestAddresses(podIn("bank", "b"), c.address), "is taken")
-					r.del(request)
+					r.del(call)
 					r.gets(r.requestAddresses(pod, c.address), c.address)
 				})
 			}
@@ -90,7 +91,7 @@ func TestVMKeepsAFixedAddressOfAnySubnetWhileItAsksForIt(t *testing.T) {
 		target := pod.DeepCopy()
 		target.Name = "target"
 		target.UID = "target"
-		target.Labels[migrationLabel] = "job"
+		target.Labels[request.MigrationLabel] = "job"
 		second := r.requestAddresses(target, address)
 		r.gets(second, address)
 		r.del(first)
@@ -133,12 +134,12 @@ func TestWhoGetsTheLANsRouterAdvertisements(t *testing.T) {
 			if c.annotation != "" {
 				pod.Annotations[wellknown.AutoconfigureIPv6Annotation] = c.annotation
 			}
-			request := r.run(pod)
-			e, _ := r.o.Source.Endpoint(endpointKeyOf(request))
+			call := r.run(pod)
+			e, _ := r.o.Source.Endpoint(endpointKeyOf(call))
 			if e.Guest.AutoconfigureIPv6 != c.want {
 				r.t.Errorf("%s: autoconfigureIPv6 is not %t", c.name, c.want)
 			}
-			if request.Attachments[0].IgnoreRouters != c.vm {
+			if call.Attachments[0].IgnoreRouters != c.vm {
 				r.t.Errorf("%s: IgnoreRouters is not %t", c.name, c.vm)
 			}
 		})

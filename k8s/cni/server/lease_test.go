@@ -13,13 +13,14 @@ import (
 	"picot.dev/picot/internal/testkit"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 func recordedInstance(t *testing.T, file string) *multus.VM {
 	text, err := os.ReadFile("../../apitest/testdata/kubevirt/" + file)
 	testkit.Must(t, err)
 	for document := range strings.SplitSeq(string(text), "\n---\n") {
-		if strings.Contains(document, "\nkind: "+kindInstance+"\n") {
+		if strings.Contains(document, "\nkind: "+request.KindInstance+"\n") {
 			return parseVM(t, document)
 		}
 	}
@@ -83,11 +84,11 @@ func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
 		if c.before != nil {
 			c.before(n)
 		}
-		lease := prepareLauncher(&cniapi.Attachment{Interface: "net1"}, n, e, instance)
+		lease := request.PrepareLauncher(&cniapi.Attachment{Interface: "net1"}, n, e, instance)
 		if c.after != nil {
 			c.after(n)
 		}
-		got := append(undeliveredToGuest(n, e), lease.disagreements(n, e)...)
+		got := append(undeliveredToGuest(n, e), disagreements(lease, n, e)...)
 		found := len(got) == 1 && strings.Contains(got[0].cause, c.want)
 		if (c.want == "" && len(got) > 0) || (c.want != "" && !found) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
@@ -104,7 +105,7 @@ func TestKubeVirtsServerIsBlockedOnlyIfTheGuestGetsOtherNameServers(t *testing.T
 		a := &cniapi.Attachment{Interface: "net1"}
 		instance := recordedInstance(t, "bridge.yaml")
 		instance.DNS.Nameservers = nil
-		prepareLauncher(a, n, &model.Endpoint{Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.9")}}, instance)
+		request.PrepareLauncher(a, n, &model.Endpoint{Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.9")}}, instance)
 		if a.BlockPodDHCP != want {
 			t.Errorf("with the name server %q, BlockPodDHCP is %t", server, a.BlockPodDHCP)
 		}

@@ -4,7 +4,6 @@ package server
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -14,16 +13,8 @@ import (
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
-
-// macOf derives a locally administered MAC address from an endpoint's name, so that a recreated pod keeps its
-// MAC address on any node. The cluster's ID keeps equal names apart if two clusters share a LAN.
-func macOf(cluster, network, namespace, name string) packet.MAC {
-	sum := sha256.Sum256([]byte(cluster + "/" + network + "/" + namespace + "/" + name))
-	mac := packet.MAC(sum[:6])
-	mac[0] = mac[0]&^1 | 2
-	return mac
-}
 
 // readClusterID reads the UID of the Namespace kube-system, unless the Server has it. Kubernetes protects that
 // Namespace, so the derived MACs outlast a new installation and a recreated Network.
@@ -33,7 +24,7 @@ func (s *Server) readClusterID(ctx context.Context) error {
 	}
 	namespace, err := s.o.Client.Core().Namespaces().Get(ctx, metav1.NamespaceSystem, metav1.GetOptions{})
 	if err != nil {
-		return retryLater("read Namespace %s: %v", metav1.NamespaceSystem, err)
+		return request.RetryLater("read Namespace %s: %v", metav1.NamespaceSystem, err)
 	}
 	s.clusterID.Store(string(namespace.UID))
 	return nil
@@ -49,7 +40,7 @@ func (s *Server) cluster() string {
 func (s *Server) readFDBEntry(ctx context.Context, a *cniapi.Attachment) (*v1alpha1.FDBEntry, error) {
 	mac, err := packet.ParseMAC(a.MAC)
 	if err != nil {
-		return nil, refuse("%v", err)
+		return nil, request.Refuse("%v", err)
 	}
 	f, err := s.o.Client.FDBEntries().Get(ctx, model.FDBName(a.Network, mac), metav1.GetOptions{})
 	switch {
@@ -76,22 +67,16 @@ func (s *Server) avoidTakenMAC(ctx context.Context, r *cniapi.Request, a *cniapi
 			return err
 		}
 		if f != nil && f.Status != nil && f.Status.Endpoint != nil && f.Status.Endpoint.Namespace != r.Pod.Namespace {
-			a.MAC = spareMAC(r, a)
+			a.MAC = request.SpareMAC(r, a)
 			break
 		}
 	}
 	return nil
 }
 
-// spareMAC derives a MAC from the ID of a pod's sandbox, which no tenant can choose or predict. That ID differs
-// between clusters by itself.
-func spareMAC(r *cniapi.Request, a *cniapi.Attachment) string {
-	return macOf("", a.Network, r.Pod.Namespace, r.ID+"/"+a.Interface).String()
-}
-
 // checkMAC returns an error if another workload has an attachment's MAC. The reservation then keeps its
 // former MAC.
-func (s *Server) checkMAC(ctx context.Context, res *reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) error {
+func (s *Server) checkMAC(ctx context.Context, res *request.Reservation, pod *metav1.ObjectMeta, a *cniapi.Attachment) error {
 	holder, err := s.holderOfMAC(ctx, res, a)
 	if holder == nil {
 		return err
@@ -100,15 +85,15 @@ func (s *Server) checkMAC(ctx context.Context, res *reservation, pod *metav1.Obj
 	name := holder.NameFor(pod.Namespace, "NetworkEndpoint "+holder.String())
 	taken := fmt.Sprintf("MAC %s in Network %s belongs to %s", a.MAC, a.Network, name)
 	if advice := s.siblingAdvice(ctx, pod, *holder); advice != "" {
-		return retryLater("%s, and %s", taken, advice)
+		return request.RetryLater("%s, and %s", taken, advice)
 	}
-	return retryLater("%s: ask for another one", taken)
+	return request.RetryLater("%s", taken).Advise("ask for another one")
 }
 
 // holderOfMAC returns the endpoint of another workload that has an attachment's MAC, or nil if there is none.
-func (s *Server) holderOfMAC(ctx context.Context, res *reservation, a *cniapi.Attachment) (*model.EndpointKey, error) {
+func (s *Server) holderOfMAC(ctx context.Context, res *request.Reservation, a *cniapi.Attachment) (*model.EndpointKey, error) {
 	mac, _ := packet.ParseMAC(a.MAC)
-	if b, _, _ := s.o.Source.Stored(model.MACKey(a.Network, mac)); b.Endpoint.Namespace == res.key.Namespace && b.Reservation == res.key.Name {
+	if b, _, _ := s.o.Source.Stored(model.MACKey(a.Network, mac)); b.Endpoint.Namespace == res.Key.Namespace && b.Reservation == res.Key.Name {
 		return nil, nil
 	}
 	f, err := s.readFDBEntry(ctx, a)
@@ -117,7 +102,7 @@ func (s *Server) holderOfMAC(ctx context.Context, res *reservation, a *cniapi.At
 		return nil, err
 	case f.Spec.Source != v1alpha1.SourceStatic || f.Status == nil || f.Status.Endpoint == nil:
 		return nil, nil
-	case f.Status.Endpoint.Namespace == res.key.Namespace && f.Status.Reservation == res.key.Name:
+	case f.Status.Endpoint.Namespace == res.Key.Namespace && f.Status.Reservation == res.Key.Name:
 		return nil, nil
 	}
 	return &model.EndpointKey{Namespace: f.Status.Endpoint.Namespace, Name: f.Status.Endpoint.Name}, nil

@@ -14,10 +14,11 @@ import (
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 func TestAnotherTenantCannotBlockAPodByTakingItsMAC(t *testing.T) {
-	usual := macOf(testCluster, "red", "default", "pod.net1")
+	usual := request.MACOf(testCluster, "red", "default", "pod.net1")
 	for _, c := range []struct {
 		name, holder, asked string
 		keeps               bool
@@ -43,8 +44,9 @@ func TestAnotherTenantCannotBlockAPodByTakingItsMAC(t *testing.T) {
 					r := &cniapi.Request{ID: sandbox, Pod: cniapi.Pod{Namespace: "default", Name: "pod"}, Network: "red", Interface: "net1", MAC: c.asked}
 					planned, err := s.plan(t.Context(), r)
 					testkit.Must(t, err)
+					r.Attachments = planned
 					a := &planned[0]
-					o := &podObjects{pod: &podWithUID("first").ObjectMeta}
+					o := &podObjects{pod: &podWithUID("first").ObjectMeta, namespaceLabels: namespaceOfTeam("a").Labels}
 					// If another tenant has taken the pod's usual MAC, each sandbox must get a new replacement MAC. If
 					// picot reused a replacement, the other tenant could take that MAC too.
 					if (a.MAC == usual.String()) != c.keeps || (!c.keeps && macs[a.MAC]) {
@@ -61,7 +63,7 @@ func TestAnotherTenantCannotBlockAPodByTakingItsMAC(t *testing.T) {
 }
 
 func TestErrorNamesOnlyAnOwnerOfThePodsNamespace(t *testing.T) {
-	mac := macOf(testCluster, "red", "any", "db")
+	mac := request.MACOf(testCluster, "red", "any", "db")
 	for _, namespace := range []string{"default", "bank"} {
 		apisim.Test(t, func(t *testing.T) {
 			api := apisim.New()
@@ -73,9 +75,9 @@ func TestErrorNamesOnlyAnOwnerOfThePodsNamespace(t *testing.T) {
 				Status:     &v1alpha1.FDBEntryStatus{ManagingNode: "other", Endpoint: owner},
 			})
 			pod := &podWithUID("first").ObjectMeta
-			res := &reservation{}
-			res.key.Namespace = pod.Namespace
-			res.key.Name = "vm"
+			res := &request.Reservation{}
+			res.Key.Namespace = pod.Namespace
+			res.Key.Name = "vm"
 			err := s.checkMAC(t.Context(), res, pod, &cniapi.Attachment{Network: "red", MAC: mac.String()})
 			named := strings.Contains(fmt.Sprint(err), "secret")
 			hidden := strings.Contains(fmt.Sprint(err), "another namespace")

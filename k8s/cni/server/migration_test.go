@@ -5,8 +5,6 @@ package server
 import (
 	"testing"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -28,16 +26,4 @@ func TestAnUnusableExternalPortRefusesOnlyMigrationsInItsNetwork(t *testing.T) {
 		fault.Object.Name = "blue"
 		testkit.Must(r.t, r.add(r.request(target, "red", firstNIC)))
 	})
-}
-
-func TestEndpointOfAnotherInstanceOrNetworkIsNoMigrationSource(t *testing.T) {
-	e := &v1alpha1.NetworkEndpoint{Spec: v1alpha1.NetworkEndpointSpec{Network: "red", InstanceID: "first"}}
-	for _, instance := range []types.UID{"first", "second"} {
-		for _, network := range []string{"red", "blue"} {
-			vm := &virtualMachine{InstanceUID: instance}
-			if got := vm.runsAt(e, network); got != (instance == "first" && network == "red") {
-				t.Errorf("the %s instance in %s runs at the endpoint: %t", instance, network, got)
-			}
-		}
-	}
 }

@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/apisim"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // forEachKindOfPod runs a test for each way in which a pod gets its addresses.
@@ -48,12 +49,12 @@ func TestPodGetsNeitherTheAddressNorTheMACOfAnother(t *testing.T) {
 		mac := owner.Attachments[0].MAC
 		address := owner.Attachments[0].Addresses[0].Addr().String()
 		for _, pod := range []*corev1.Pod{newPod("bank", "web"), newPod("shop", "db")} {
-			request := r.request(pod, "red", firstNIC)
-			request.Addresses = []string{address}
-			r.refuses(request, address)
-			request = r.request(pod, "red", firstNIC)
-			request.MAC = mac
-			r.refuses(request, mac)
+			call := r.request(pod, "red", firstNIC)
+			call.Addresses = []string{address}
+			r.refuses(call, address)
+			call = r.request(pod, "red", firstNIC)
+			call.MAC = mac
+			r.refuses(call, mac)
 		}
 		for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](r.api) {
 			if e.Namespace != "shop" || !strings.Contains(e.Name, "web") {
@@ -70,7 +71,7 @@ func TestPodGetsNeitherTheAddressNorTheMACOfAnother(t *testing.T) {
 
 func TestDefaultMACDependsOnNetworkNamespaceAndName(t *testing.T) {
 	for _, other := range [][3]string{{"blue", "shop", "web"}, {"red", "bank", "web"}, {"red", "shop", "db"}} {
-		if macOf(testCluster, other[0], other[1], other[2]) == macOf(testCluster, "red", "shop", "web") {
+		if request.MACOf(testCluster, other[0], other[1], other[2]) == request.MACOf(testCluster, "red", "shop", "web") {
 			t.Errorf("%v gets the MAC of shop/web in red", other)
 		}
 	}
@@ -80,12 +81,12 @@ func TestNetworkRefusesANamespaceThatItDoesNotSelect(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.editRed(`{"namespaceSelector": {"matchLabels": {"team": "shop"}}}`)
 		r.run(podIn("shop", "web"))
-		request := r.request(podIn("bank", "web"), "red", firstNIC)
-		if _, err := r.plan(r.t.Context(), request); err == nil {
+		call := r.request(podIn("bank", "web"), "red", firstNIC)
+		if _, err := r.plan(r.t.Context(), call); err == nil {
 			r.t.Error("the agent plans an interface in red for bank")
 		}
-		request.Network = "blue"
-		testkit.Must(r.t, r.add(request))
+		call.Network = "blue"
+		testkit.Must(r.t, r.add(call))
 	})
 }
 
@@ -112,10 +113,10 @@ func TestGrantHoldsOnlyForItsNamespace(t *testing.T) {
 				from := func(namespace string) *cniapi.Request {
 					pod := newPod(namespace, "web")
 					maps.Copy(pod.Annotations, c.annotations)
-					request := r.request(pod, "red", firstNIC)
-					request.MAC = c.mac
-					request.Addresses = c.addresses
-					return request
+					call := r.request(pod, "red", firstNIC)
+					call.MAC = c.mac
+					call.Addresses = c.addresses
+					return call
 				}
 				r.refuses(from("bank"), "this pod")
 				testkit.Must(r.t, r.add(from("shop")))
@@ -127,9 +128,9 @@ func TestGrantHoldsOnlyForItsNamespace(t *testing.T) {
 func TestDeviceOfTheNodeGoesToOnePodOfAnAllowedNamespace(t *testing.T) {
 	inRig(t, func(r *rig) {
 		asking := func(namespace, name, device string) *cniapi.Request {
-			request := r.request(podIn(namespace, name), "red", firstNIC)
-			request.Device = device
-			return request
+			call := r.request(podIn(namespace, name), "red", firstNIC)
+			call.Device = device
+			return call
 		}
 		r.refuses(asking("bank", "web", "vf0"), "offers no device")
 		web := asking("shop", "web", "vf0")
@@ -169,7 +170,7 @@ func TestOnlyAPodsOwnInterfacesCountAgainstIt(t *testing.T) {
 func TestGroupsOfAnotherNetworkAreNotJoined(t *testing.T) {
 	pod := podIn("shop", "web")
 	pod.Annotations[wellknown.GroupsAnnotation] = "red=239.1.1.1, blue=239.2.2.2"
-	got, err := listedGroups(&pod.ObjectMeta, "blue")
+	got, err := request.ListedGroups(&pod.ObjectMeta, "blue")
 	if err != nil || !slices.Equal(got, []v1alpha1.GroupAddress{"239.2.2.2"}) {
 		t.Errorf("got %v and %v, want only the group of blue", got, err)
 	}

@@ -3,44 +3,18 @@
 package server
 
 import (
-	"net/netip"
 	"strings"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 func object(labels, annotations map[string]string) *metav1.ObjectMeta {
 	return &metav1.ObjectMeta{Name: "x", Labels: labels, Annotations: annotations}
-}
-
-func TestOnlyRoutersGetForwarding(t *testing.T) {
-	n := &model.Network{Name: "red", Grants: []model.Grant{{Namespaces: []string{"routers"}, Rights: model.Rights{Roles: model.RoleRouter}}}}
-	for _, c := range []struct {
-		namespace, annotation string
-		want, refused         bool
-	}{{"routers", "true", true, false}, {"routers", "", false, false}, {"tenant", "false", false, false}, {"tenant", "true", false, true}} {
-		got, err := isRouter(&metav1.ObjectMeta{Namespace: c.namespace, Annotations: map[string]string{"picot.dev/router": c.annotation}}, n)
-		if got != c.want || (err != nil) != c.refused || (err != nil && !strings.Contains(err.Error(), "spec.grants")) {
-			t.Errorf("%+v: got forwarding %t and the error %v", c, got, err)
-		}
-	}
-}
-
-func TestWantedAddressTakesTheNetworksPrefixLength(t *testing.T) {
-	n := &model.Network{Name: "red", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16"), netip.MustParsePrefix("fd00::/64")}}
-	for text, want := range map[string]string{
-		"10.0.0.5": "10.0.0.5/16", "10.0.0.5/24": "10.0.0.5/24", "fd00::5": "fd00::5/64", "10.1.0.5": "", "fe80::1": "", "x": "", "10.0.0.5/33": "",
-	} {
-		got, err := addressIn(n, text)
-		if (want == "" && err == nil) || (want != "" && got.String() != want) {
-			t.Errorf("%s: %s, %v, want %q", text, got, err, want)
-		}
-	}
 }
 
 // A recreated pod gets the same endpoint name again, and different pods get different names.
@@ -63,7 +37,7 @@ func TestEndpointNamesAreValidAndTellPodsApart(t *testing.T) {
 		}
 		seen[name] = c[0] + " " + c[1]
 	}
-	if mac := macOf(testCluster, "red", "default", "web-0.net1"); mac[0]&3 != 2 || mac == macOf(testCluster, "red", "default", "web-1.net1") {
+	if mac := request.MACOf(testCluster, "red", "default", "web-0.net1"); mac[0]&3 != 2 || mac == request.MACOf(testCluster, "red", "default", "web-1.net1") {
 		t.Errorf("the MAC %s is not a locally administered unicast address, or another pod has it too", mac)
 	}
 }

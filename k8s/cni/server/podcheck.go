@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +23,7 @@ import (
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 const (
@@ -213,36 +213,33 @@ type attached struct {
 func stripPod(pod *corev1.Pod) *corev1.Pod {
 	out := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
-			DeletionTimestamp: pod.DeletionTimestamp, Annotations: requestsIn(pod.Annotations),
+			DeletionTimestamp: pod.DeletionTimestamp, Annotations: request.TrimAnnotations(pod.Annotations),
 		},
 		Spec:   corev1.PodSpec{HostNetwork: pod.Spec.HostNetwork},
-		Status: corev1.PodStatus{Phase: cut(pod.Status.Phase, cniapi.MaxName)},
+		Status: corev1.PodStatus{Phase: request.Cut(pod.Status.Phase, cniapi.MaxName)},
 	}
 	out.Annotations[profileKey] = string(profileOf(pod))
 	if o := metav1.GetControllerOf(pod); o != nil {
 		const n = cniapi.MaxName
-		out.OwnerReferences = []metav1.OwnerReference{{APIVersion: cut(o.APIVersion, n), Kind: cut(o.Kind, n), Name: cut(o.Name, n), UID: cut(o.UID, n), Controller: o.Controller}}
+		out.OwnerReferences = []metav1.OwnerReference{{APIVersion: request.Cut(o.APIVersion, n), Kind: request.Cut(o.Kind, n), Name: request.Cut(o.Name, n), UID: request.Cut(o.UID, n), Controller: o.Controller}}
 	}
-	for _, key := range []string{statusKey, mirrorAnnotation, multus.DefaultAnnotation} {
+	for _, key := range []string{statusKey, corev1.MirrorPodAnnotationKey, multus.DefaultAnnotation} {
 		if value, ok := pod.Annotations[key]; ok {
-			out.Annotations[key] = cut(value, cniapi.MaxAnnotation+1)
+			out.Annotations[key] = request.Cut(value, cniapi.MaxAnnotation+1)
 		}
 	}
-	for _, key := range append(knownAnnotations(), launcherLabel, createdByLabel, wellknown.ReplaceLabel) {
+	for _, key := range append(request.KnownAnnotations(), request.LauncherLabel, request.CreatedByLabel, wellknown.ReplaceLabel) {
 		if value, ok := pod.Labels[key]; ok {
 			metav1.SetMetaDataLabel(&out.ObjectMeta, key, value)
 		}
 	}
 	for _, kind := range []corev1.PodConditionType{corev1.PodReadyToStartContainers, corev1.ContainersReady} {
 		if i := slices.IndexFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == kind }); i >= 0 {
-			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: kind, Status: cut(pod.Status.Conditions[i].Status, cniapi.MaxName)})
+			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: kind, Status: request.Cut(pod.Status.Conditions[i].Status, cniapi.MaxName)})
 		}
 	}
 	return out
 }
-
-// cut returns a copy of the first n bytes of s, so that the memory of the whole string can be freed.
-func cut[S ~string](s S, n int) S { return S(strings.Clone(string(s[:min(len(s), n)]))) }
 
 // hasSandbox reports whether the container runtime has finished setting up a pod's network. It relies on the
 // condition PodReadyToStartContainers. The pod's phase is only a fallback, because the phase is still Pending
@@ -263,7 +260,7 @@ func ended(pod *corev1.Pod) bool {
 // isStatic reports whether a Pod is the mirror of a static pod. A static pod keeps running when its mirror
 // Pod is deleted, and the kubelet creates a new mirror Pod.
 func isStatic(pod *corev1.Pod) bool {
-	_, mirror := pod.Annotations[mirrorAnnotation]
+	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
 	return mirror
 }
 

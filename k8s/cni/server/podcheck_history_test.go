@@ -95,13 +95,13 @@ func TestHistoryForgetsAnEndedPod(t *testing.T) {
 		r.o.HistoryFile = HistoryPath(r.t.TempDir(), "node")
 		pod := podIn("shop", "web")
 		pod.Annotations[multusNetworksKey] = "lan"
-		request := r.run(pod)
-		r.listInStatus(pod, request.Attachments[0].MAC)
+		call := r.run(pod)
+		r.listInStatus(pod, call.Attachments[0].MAC)
 		r.checkFor(checkEvery)
 		if saved := readHistory(r.o.HistoryFile, r.o.Log); len(saved[pod.UID]) != 1 {
 			r.t.Fatalf("the history is %v, want the pod's interface", saved)
 		}
-		r.del(request)
+		r.del(call)
 		testkit.Must(r.t, r.o.Client.Core().Pods("shop").Delete(r.t.Context(), "web", metav1.DeleteOptions{}))
 		r.checkFor(checkEvery)
 		if saved := readHistory(r.o.HistoryFile, r.o.Log); len(saved) > 0 {

@@ -12,55 +12,16 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // This file finds the requests of pods and VMs that have no effect.
-
-const (
-	// maxUnknown is the number of unknown annotations that the agent keeps of one object.
-	maxUnknown = 4
-	// maxValue is the number of bytes that the agent keeps of an annotation that is no list of networks. It exceeds
-	// every valid value.
-	maxValue = 4096
-)
-
-// knownAnnotations returns the annotations that picot reads from a pod.
-func knownAnnotations() []string {
-	return []string{wellknown.NetworksAnnotation, wellknown.KeepAddressesAnnotation, wellknown.VirtualAddressesAnnotation, wellknown.NextHopForAnnotation, wellknown.RouterAnnotation, wellknown.GROAnnotation, wellknown.AutoconfigureIPv6Annotation, wellknown.GroupsAnnotation}
-}
-
-// isUnknown reports whether an annotation is meant for picot, which does not know it. The domain may be misspelt too.
-func isUnknown(key string) bool {
-	forPicot := strings.HasPrefix(key, "picot.") || strings.HasPrefix(key, "picot/")
-	return forPicot && key != wellknown.SettingsAnnotation && !slices.Contains(knownAnnotations(), key)
-}
-
-// requestsIn returns a small copy of those annotations that ask something of picot or Multus.
-func requestsIn(annotations map[string]string) map[string]string {
-	out := map[string]string{}
-	var unknown []string
-	for key, value := range annotations {
-		switch {
-		case key == wellknown.NetworksAnnotation, key == multusNetworksKey:
-			// Keep one byte more than the limit, so that the parser still rejects a long annotation.
-			out[key] = cut(value, cniapi.MaxAnnotation+1)
-		case isUnknown(key):
-			unknown = append(unknown, key)
-		case slices.Contains(knownAnnotations(), key):
-			out[key] = cut(value, maxValue)
-		}
-	}
-	slices.Sort(unknown)
-	for _, key := range unknown[:min(len(unknown), maxUnknown)] {
-		out[key] = ""
-	}
-	return out
-}
 
 // keysOf returns the sorted keys of a map for which a function returns true, as one text.
 func keysOf(all map[string]string, which func(key string) bool) string {
@@ -76,18 +37,18 @@ func keysOf(all map[string]string, which func(key string) bool) string {
 
 func requestIgnored(pod *corev1.Pod, cause, remedy string) finding.Finding {
 	return finding.Finding{Code: finding.RequestIgnored, Severity: finding.Workload, Remedy: remedy,
-		Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}, Cause: strings.ToValidUTF8(cut(cause, maxText), "")}
+		Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}, Cause: strings.ToValidUTF8(request.Cut(cause, maxText), "")}
 }
 
 // ignored returns a finding for each kind of request that picot does not act on. vm is nil for an ordinary pod.
-func ignored(pod *corev1.Pod, vm *virtualMachine, has []attached) (found finding.List) {
+func ignored(pod *corev1.Pod, vm *request.VM, has []attached) (found finding.List) {
 	add := func(cause, remedy string) { found = append(found, requestIgnored(pod, cause, remedy)) }
 	written, place := pod.Annotations, "metadata of the Pod"
 	if vm != nil {
 		var now map[string]string
-		now, place = vm.annotations()
+		now, place = vm.Annotations()
 		written = maps.Clone(written)
-		for key := range vm.instance.Annotations {
+		for key := range vm.Instance.Annotations {
 			if key != multusNetworksKey {
 				delete(written, key) // the pod's copy may be outdated
 			}
@@ -95,13 +56,13 @@ func ignored(pod *corev1.Pod, vm *virtualMachine, has []attached) (found finding
 		maps.Copy(written, now)
 		ignoredByVM(pod, vm, len(has) > 0, add)
 	}
-	if keys := keysOf(written, isUnknown); keys != "" {
-		remedy := "remove it, or write one of " + strings.Join(knownAnnotations(), ", ")
+	if keys := keysOf(written, request.IsUnknown); keys != "" {
+		remedy := "remove it, or write one of " + strings.Join(request.KnownAnnotations(), ", ")
 		add(fmt.Sprintf("unknown annotation %s in %s", keys, place), remedy)
 	}
 	if keys := keysOf(pod.Labels, func(key string) bool {
 		_, annotated := pod.Annotations[key]
-		return !annotated && slices.Contains(knownAnnotations(), key)
+		return !annotated && slices.Contains(request.KnownAnnotations(), key)
 	}); keys != "" {
 		add(fmt.Sprintf("%s in %s is a label", keys, place), "make it an annotation")
 	}
@@ -130,30 +91,30 @@ func interfacesWith(text, field string) (names []string) {
 }
 
 // ignoredByVM calls add for each kind of request that KubeVirt has not passed on to a VM's pod.
-func ignoredByVM(pod *corev1.Pod, vm *virtualMachine, usesPicot bool, add func(cause, remedy string)) {
-	now, place := vm.annotations()
+func ignoredByVM(pod *corev1.Pod, vm *request.VM, usesPicot bool, add func(cause, remedy string)) {
+	now, place := vm.Annotations()
 	var outer map[string]string
-	if vm.machine != nil {
-		outer = vm.machine.Annotations
+	if vm.Machine != nil {
+		outer = vm.Machine.Annotations
 	}
 	if keys := keysOf(outer, func(key string) bool {
 		value, ok := now[key]
 		return key != multusNetworksKey && (!ok || value != outer[key])
 	}); keys != "" {
-		add(fmt.Sprintf("annotation %s in metadata of the VirtualMachine does not reach its pod", keys), "move it to spec.template.metadata, and "+restartVM)
+		add(fmt.Sprintf("annotation %s in metadata of the VirtualMachine does not reach its pod", keys), "move it to spec.template.metadata, and "+request.RestartVM)
 	}
-	if keys := vm.outdated(&pod.ObjectMeta); keys != "" {
-		add(fmt.Sprintf("annotation %s in %s was changed after the VM started", keys, place), restartVM)
+	if keys := outdated(vm, &pod.ObjectMeta); keys != "" {
+		add(fmt.Sprintf("annotation %s in %s was changed after the VM started", keys, place), request.RestartVM)
 	}
 	// If the pod has the invalid annotation too, the VM cannot start, and AttachFailed reports that.
 	if _, err := cniapi.ParseVMRequests(now[wellknown.NetworksAnnotation]); err != nil && now[wellknown.NetworksAnnotation] != pod.Annotations[wellknown.NetworksAnnotation] {
 		add(fmt.Sprintf("invalid annotation %s in %s: %v", wellknown.NetworksAnnotation, place, err), "correct the annotation")
 	}
-	for _, all := range []map[string]string{vm.instance.Annotations, now, outer} {
+	for _, all := range []map[string]string{vm.Instance.Annotations, now, outer} {
 		text := all[multusNetworksKey]
 		if fields := settingsIn(text); usesPicot && fields != "" && text != pod.Annotations[multusNetworksKey] {
 			add(fmt.Sprintf("KubeVirt replaces the VM's annotation %s, so its %s did not reach picot", multusNetworksKey, fields),
-				fmt.Sprintf(`write the request like [{"interface": "NAME", "ips": ["10.0.0.5"]}] in the annotation %s in %s, and %s`, wellknown.NetworksAnnotation, place, restartVM))
+				fmt.Sprintf(`write the request like [{"interface": "NAME", "ips": ["10.0.0.5"]}] in the annotation %s in %s, and %s`, wellknown.NetworksAnnotation, place, request.RestartVM))
 			return
 		}
 	}
@@ -170,7 +131,7 @@ func settingsIn(text string) string {
 }
 
 // absentNetworks returns a defect for each annotation with an entry NETWORK=VALUE for a Network that the pod is not in.
-func (c *checker) absentNetworks(ctx context.Context, vm *virtualMachine, pod *corev1.Pod, has []attached) (found []defect) {
+func (c *checker) absentNetworks(ctx context.Context, vm *request.VM, pod *corev1.Pod, has []attached) (found []defect) {
 	for _, key := range []string{wellknown.VirtualAddressesAnnotation, wellknown.NextHopForAnnotation, wellknown.GroupsAnnotation} {
 		for part := range strings.SplitSeq(pod.Annotations[key], ",") {
 			network, _, named := strings.Cut(strings.TrimSpace(part), "=")
@@ -183,4 +144,15 @@ func (c *checker) absentNetworks(ctx context.Context, vm *virtualMachine, pod *c
 		}
 	}
 	return found
+}
+
+// outdated returns the keys of the annotations that picot reads from a VM's pod, although the VM has changed them.
+func outdated(vm *request.VM, pod *metav1.ObjectMeta) string {
+	now, _ := vm.Annotations()
+	nowOrAtStart := map[string]string{}
+	maps.Copy(nowOrAtStart, vm.Instance.Annotations)
+	maps.Copy(nowOrAtStart, now)
+	return keysOf(nowOrAtStart, func(key string) bool {
+		return key != multusNetworksKey && key != wellknown.NetworksAnnotation && !request.IsUnknown(key) && now[key] != pod.Annotations[key]
+	})
 }

@@ -230,7 +230,7 @@ func (c *checker) broken(pod *corev1.Pod, has []attached) (found []defect) {
 		problems := slices.DeleteFunc(slices.Clone(c.o.Source.EndpointProblems(a.key())), func(p model.Problem) bool { return p.Kept })
 		switch {
 		case a.lost:
-			found = append(found, defect{missing: true, restart: true, network: string(a.Endpoint.Spec.Network), ifname: cardOf(a.Interface),
+			found = append(found, defect{missing: true, restart: true, network: string(a.Endpoint.Spec.Network), ifname: cniapi.CardOf(a.Interface),
 				byMultus: attachedByMultus(pod), remedy: recreatePod, cause: name + " was deleted"})
 		case len(problems) > 0:
 			found = append(found, defect{missing: true, cause: fmt.Sprintf("%s does not work: %s", name, problems[0].Reason), remedy: finding.Of(problems[0]).Remedy})

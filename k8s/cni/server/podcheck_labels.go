@@ -3,12 +3,10 @@
 package server
 
 import (
-	"slices"
-
 	corev1 "k8s.io/api/core/v1"
 
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -18,36 +16,12 @@ import (
 // profileKey is the annotation in which [stripPod] keeps a pod's profile. No real Pod can have this key.
 const profileKey = "profile of the pod"
 
-// namedPorts returns the ports of a pod that have a name. As in Kubernetes, those of sidecars count, and those of
-// other init containers do not.
-func namedPorts(pod *corev1.Pod) (ports []v1alpha1.NamedPort) {
-	sidecars := slices.DeleteFunc(slices.Clone(pod.Spec.InitContainers), func(c corev1.Container) bool {
-		return c.RestartPolicy == nil || *c.RestartPolicy != corev1.ContainerRestartPolicyAlways
-	})
-	for _, c := range slices.Concat(pod.Spec.Containers, sidecars) {
-		for _, p := range c.Ports {
-			if p.Name != "" {
-				ports = append(ports, v1alpha1.NamedPort{Name: p.Name, Port: p.ContainerPort, Protocol: string(p.Protocol)})
-			}
-		}
-	}
-	return ports
-}
-
 // profileOf returns the profile of a whole or a stripped Pod.
 func profileOf(pod *corev1.Pod) model.Profile {
 	if text, stripped := pod.Annotations[profileKey]; stripped {
 		return model.Profile(text)
 	}
-	return resolve.Profile(pod.Labels, namedPorts(pod))
-}
-
-// checkProfile refuses a pod whose labels do not fit into an FDBEntry.
-func checkProfile(o *podObjects) error {
-	if resolve.Profile(o.pod.Labels, o.ports).Known() {
-		return nil
-	}
-	return refuse("Pod %s/%s has %s: remove some", o.pod.Namespace, o.pod.Name, model.ProfileLimits)
+	return resolve.Profile(pod.Labels, request.NamedPorts(pod))
 }
 
 // relabel passes the cached labels of a Pod to the endpoints of its interfaces. The key is "namespace/name". If the

@@ -24,7 +24,7 @@ func TestCachedPodHasItsWholeProfileOrNone(t *testing.T) {
 	for i := range 5000 {
 		pod.Labels[fmt.Sprint("a", i)] = "x"
 	}
-	if cached := stripPod(stripPod(pod)); profileOf(cached).Known() || cached.Size() > 2000 || checkProfile(&podObjects{pod: &pod.ObjectMeta}) == nil {
-		t.Errorf("a pod with 5000 labels is accepted, or has %d bytes in the cache", cached.Size())
+	if cached := stripPod(stripPod(pod)); profileOf(cached).Known() || cached.Size() > 2000 {
+		t.Errorf("a pod with 5000 labels has a profile, or has %d bytes in the cache", cached.Size())
 	}
 }

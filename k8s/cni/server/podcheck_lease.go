@@ -14,6 +14,8 @@ import (
 	"picot.dev/picot/internal/hostroutes"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 const useManagedTap = "use the binding managedTap"
@@ -37,7 +39,7 @@ func (c *checker) checkSettings(report *Report, pod *corev1.Pod, has []attached)
 			undelivered = append(undelivered, undeliveredToGuest(&n, &e.Endpoint)...)
 		}
 		if a.Lease != nil {
-			disagreeing = append(disagreeing, a.Lease.disagreements(&n, &e.Endpoint)...)
+			disagreeing = append(disagreeing, disagreements(a.Lease, &n, &e.Endpoint)...)
 		}
 	}
 	add := func(code finding.Code, defects []defect) {
@@ -65,7 +67,7 @@ func defaultRouteToNowhere(n *model.Network, e *model.Endpoint) []defect {
 
 // undeliveredToGuest returns a defect for each setting of a Network that a guest cannot get or use.
 func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
-	g, address := guestOf(n, e), leasedAddress(n, e)
+	g, address := request.GuestOf(n, e), request.LeasedAddress(n, e)
 	gets4 := address.IsValid() && !n.DHCP.ServerInNetwork
 	gets6 := e.Guest.AutoconfigureIPv6 && n.Has6() && !n.DHCP.RouterInNetwork
 	check := func(o hostroutes.Offer) {
@@ -106,14 +108,14 @@ func lacksRoutes(n *model.Network, o hostroutes.Offer) bool {
 }
 
 // disagreements returns a defect for each setting in which KubeVirt's DHCP server differs from the Network.
-func (l *podLease) disagreements(n *model.Network, e *model.Endpoint) (found []defect) {
+func disagreements(l *request.Lease, n *model.Network, e *model.Endpoint) (found []defect) {
 	add := func(problem, remedy string) {
-		if replacesPodDHCP(n) { // picot silences the server in the next pod
-			remedy = "migrate the VM and renew its lease, or " + restartVM
+		if request.ReplacesPodDHCP(n) { // picot silences the server in the next pod
+			remedy = "migrate the VM and renew its lease, or " + request.RestartVM
 		}
 		found = append(found, defect{cause: fmt.Sprintf("with the binding bridge, KubeVirt's DHCP server in Network %s %s", n.Name, problem), remedy: remedy})
 	}
-	address := leasedAddress(n, e)
+	address := request.LeasedAddress(n, e)
 	if l.Silent || !address.IsValid() {
 		return nil
 	}
@@ -121,7 +123,7 @@ func (l *podLease) disagreements(n *model.Network, e *model.Endpoint) (found []d
 		add("competes with the Network's own server", useManagedTap)
 		return found
 	}
-	offer := guestOf(n, e).IPv4(address.Addr())
+	offer := request.GuestOf(n, e).IPv4(address.Addr())
 	switch want := offer.ForLauncher(address); {
 	case len(want.Routes) != len(l.Routes) || slices.ContainsFunc(want.Routes, func(r model.Route) bool { return !slices.Contains(l.Routes, r) }):
 		add("still offers the routes from the start of the pod", "restart the VM, or "+useManagedTap)
@@ -152,9 +154,9 @@ func precedesNextHop(r model.Route, address netip.Prefix) bool {
 
 // unleased returns a defect for each request in the spec of a VM that picot's leases do not meet. The map has the
 // Network of each of the pod's interfaces.
-func (vm *virtualMachine) unleased(has []attached, networks map[string]*model.Network) (found []defect) {
-	has = slices.DeleteFunc(slices.Clone(has), func(a attached) bool { return isVLAN(a.Interface) })
-	dnsLost := len(vm.instance.DNS.Nameservers) > 0 && len(has) == len(vm.instance.Interfaces) // no other server offers them
+func unleased(vm *request.VM, has []attached, networks map[string]*model.Network) (found []defect) {
+	has = slices.DeleteFunc(slices.Clone(has), func(a attached) bool { return cniapi.IsVLAN(a.Interface) })
+	dnsLost := len(vm.Instance.DNS.Nameservers) > 0 && len(has) == len(vm.Instance.Interfaces) // no other server offers them
 	for _, a := range has {
 		n := networks[a.Interface]
 		if n == nil {
@@ -162,7 +164,7 @@ func (vm *virtualMachine) unleased(has []attached, networks map[string]*model.Ne
 		}
 		leased := !n.DHCP.ServerInNetwork && slices.ContainsFunc(a.Endpoint.Spec.Addresses, func(ip v1alpha1.IPAddress) bool { return !strings.Contains(string(ip), ":") })
 		dnsLost = dnsLost && leased && len(n.DHCP.DNSServers) == 0
-		x := vm.instance.Interface(a.Interface)
+		x := vm.Instance.Interface(a.Interface)
 		add := func(reason, remedy string) {
 			found = append(found, defect{cause: fmt.Sprintf("the guest does not get the dhcpOptions of interface %s, because %s", x.Name, reason), remedy: remedy})
 		}
@@ -173,7 +175,7 @@ func (vm *virtualMachine) unleased(has []attached, networks map[string]*model.Ne
 		case !leased:
 			add("it has no IPv4 address from picot", "remove the options, or ask for an address")
 		case x.DHCPProblem != nil:
-			add(x.DHCPProblem.Reason, x.DHCPProblem.Remedy+", and "+restartVM)
+			add(x.DHCPProblem.Reason, x.DHCPProblem.Remedy+", and "+request.RestartVM)
 		}
 	}
 	if dnsLost && len(has) > 0 {

@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // KubeVirt waits 15 minutes for the target pod of a migration, and starts only a few migrations at a time. So a
@@ -32,14 +33,14 @@ func (s *Server) noteRefusedMigration(ctx context.Context, r *cniapi.Request) st
 	if err != nil {
 		return "" // the kubelet repeats the ADD
 	}
-	vm := kubeVirtOwner(&pod.ObjectMeta, kindInstance)
+	vm := request.KubeVirtOwner(&pod.ObjectMeta, request.KindInstance)
 	// The pod keeps its label after the migration, and may then get a hot-plugged interface.
-	if vm == nil || pod.Labels[migrationLabel] == "" || hasSandbox(pod) {
+	if vm == nil || pod.Labels[request.MigrationLabel] == "" || hasSandbox(pod) {
 		return ""
 	}
 	advice := fmt.Sprintf("the migration finishes once that is corrected, and delays other migrations until then; to give it up, run virtctl migrate-cancel -n %s %s",
 		pod.Namespace, vm.Name)
-	s.refusedMigrations.Store(pod.UID, refusedMigration{r.Interface, strings.ToValidUTF8(cut(r.Error, maxText), ""), advice, time.Now()})
+	s.refusedMigrations.Store(pod.UID, refusedMigration{r.Interface, strings.ToValidUTF8(request.Cut(r.Error, maxText), ""), advice, time.Now()})
 	s.scheduleCheck()
 	return advice
 }

@@ -14,6 +14,7 @@ import (
 
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // definitionTTL is how long a NetworkAttachmentDefinition is cached.
@@ -31,7 +32,7 @@ type definition struct {
 // given. It reads only the NetworkAttachmentDefinitions for which the pod has no interface, so a healthy pod causes
 // no API request.
 func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []attached) (found []defect) {
-	if kubeVirtOwner(&pod.ObjectMeta, kindInstance) != nil {
+	if request.KubeVirtOwner(&pod.ObjectMeta, request.KindInstance) != nil {
 		// KubeVirt adds a hot-plugged network to the annotation of the running pod, and may then migrate the
 		// VM to a pod that has it. KubeVirt itself reports an interface that a VM's pod lacks.
 		return nil
@@ -48,7 +49,7 @@ func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []a
 		networks := c.networksOf(ctx, name)
 		if len(networks) == 0 || slices.ContainsFunc(has, func(a attached) bool {
 			// The VLAN of another trunk does not replace this interface.
-			return !isVLAN(a.Interface) && string(a.Endpoint.Spec.Network) == networks[0]
+			return !cniapi.IsVLAN(a.Interface) && string(a.Endpoint.Spec.Network) == networks[0]
 		}) {
 			continue
 		}

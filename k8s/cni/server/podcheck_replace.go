@@ -14,6 +14,7 @@ import (
 
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 const (
@@ -32,7 +33,7 @@ func (c *checker) decide(ctx context.Context, pod *corev1.Pod, f *fault, defects
 	case metav1.GetControllerOf(pod) == nil || isStatic(pod):
 		f.replace = false
 		f.kept = " (picot does not replace a pod without an owner)"
-	case kubeVirtOwner(&pod.ObjectMeta, kindInstance) != nil:
+	case request.KubeVirtOwner(&pod.ObjectMeta, request.KindInstance) != nil:
 		f.replace = false
 		f.kept = " (picot does not restart a VM)"
 	case time.Since(f.since) >= replaceAfter && time.Since(f.decided) >= decideEvery:

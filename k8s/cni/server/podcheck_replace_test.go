@@ -79,7 +79,7 @@ func TestPodStaysIfItsReplacementWouldBeRefused(t *testing.T) {
 		"Multus, a MAC":           {multus: `[{"name": "lan", "mac": "02:00:00:00:00:05"}]`, spec: noMACChoice, refusal: "choose its MAC"},
 		"Multus, cni-args":        {multus: `[{"name": "lan", "cni-args": {"ips": ["10.0.0.5"]}}]`, spec: noAddressChoice, refusal: "choose the address"},
 		"Multus, no definition":   {multus: "lan, gone", refusal: "shop/gone"},
-		"Multus, a Network twice": {multus: "lan, lan", refusal: "two interfaces"},
+		"Multus, a Network twice": {multus: "lan, lan", refusal: "already has interface"},
 		"args":                    {multus: "lan", definition: definition(`"args": {"cni": {"ips": ["10.0.0.5"]}}`), spec: noAddressChoice, refusal: "choose the address"},
 		"another MTU":             {multus: "lan", definition: definition(`"mtu": 999`), refusal: "mtu 999"},
 		"a field of bridge":       {multus: "lan", definition: definition(`"vlan": 5`), refusal: "lacks the field"},
@@ -112,9 +112,9 @@ func (x replacedPod) check(r *rig) {
 	}
 	pod.OwnerReferences = []metav1.OwnerReference{{Kind: "StatefulSet", Name: "web", UID: "set", Controller: new(true)}}
 	pod.Status.Phase = corev1.PodRunning
-	request := r.request(pod, "", "eth0")
+	call := r.request(pod, "", "eth0")
 	if x.lost {
-		testkit.Must(r.t, r.add(request))
+		testkit.Must(r.t, r.add(call))
 		r.o.Exists = func(string) (bool, error) { return false, nil }
 	}
 	if x.before != nil {

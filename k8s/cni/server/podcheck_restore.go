@@ -59,7 +59,7 @@ func (c *checker) maintain(ctx context.Context, r *record) error {
 		c.recordDefinition(r.key(), r.ID, attachedDefinition(pod, r.Endpoint.Name))
 	}
 	if podRuns && (!deleted || pod.DeletionTimestamp != nil) {
-		if r.lost && unplugged(pod, cardOf(r.Interface)) {
+		if r.lost && unplugged(pod, cniapi.CardOf(r.Interface)) {
 			c.records.drop(func(x *record) bool { return x == r })
 		}
 		return nil

@@ -9,6 +9,8 @@ import (
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // The CNI plugin "bandwidth" adds qdiscs to a port, which picot's frames bypass. Their rates are not always in the pod's
@@ -34,7 +36,7 @@ func (c *checker) enforceShapers() {
 	port := map[card]string{}
 	devices := map[string]bool{}
 	for _, r := range all {
-		if !isVLAN(r.Interface) {
+		if !cniapi.IsVLAN(r.Interface) {
 			port[card{r.ID, r.Interface}] = r.Endpoint.Spec.Interface
 			devices[r.Endpoint.Spec.Interface] = true
 		}
@@ -47,8 +49,8 @@ func (c *checker) enforceShapers() {
 	c.shapers = shapers
 	for _, r := range all {
 		n, _ := c.o.Source.Network(string(r.Endpoint.Spec.Network))
-		qdiscs := shapers[port[card{r.ID, cardOf(r.Interface)}]].Plugin
-		c.o.Source.SetShaper(r.key(), r.ID, bypassedRates(qdiscs, &n, r.Interface))
+		qdiscs := shapers[port[card{r.ID, cniapi.CardOf(r.Interface)}]].Plugin
+		c.o.Source.SetShaper(r.key(), r.ID, request.BypassedRates(qdiscs, &n, r.Interface))
 	}
 }
 
@@ -62,7 +64,7 @@ func (c *checker) bypassedShapers(pod *corev1.Pod, has []attached) finding.List 
 	}
 	for _, a := range has {
 		// The qdisc of a trunk is meant for its VLANs too, although each has a port of its own.
-		shaper, shaped := byInterface[cardOf(a.Interface)]
+		shaper, shaped := byInterface[cniapi.CardOf(a.Interface)]
 		if !shaped || a.lost {
 			continue
 		}
@@ -72,7 +74,7 @@ func (c *checker) bypassedShapers(pod *corev1.Pod, has []attached) finding.List 
 			continue
 		}
 		limit := n.RightsOf(pod.Namespace, e.PodLabels).Bandwidth.Lower(e.RequestedBandwidth)
-		receivesThroughQdisc := n.AFPacket && !isVLAN(a.Interface)
+		receivesThroughQdisc := n.AFPacket && !cniapi.IsVLAN(a.Interface)
 		var bypassed string
 		switch {
 		case exceeds(limit.Egress, shaper.Egress):

@@ -47,7 +47,7 @@ func TestLabelsAndReadinessComeFromTheEndpointsOwnPod(t *testing.T) {
 		// Static pods are matched without their UIDs, so only their names tell them apart.
 		static := func(namespace, name string) *corev1.Pod {
 			pod := podIn(namespace, name)
-			pod.Annotations[mirrorAnnotation] = "hash"
+			pod.Annotations[corev1.MirrorPodAnnotationKey] = "hash"
 			return pod
 		}
 		changed := r.run(static("shop", "web"))
@@ -61,11 +61,11 @@ func TestLabelsAndReadinessComeFromTheEndpointsOwnPod(t *testing.T) {
 			r.relabel("shop/" + pod.Name)
 		}
 		r.noteUnready()
-		for _, request := range all {
-			e, _ := r.o.Source.Endpoint(endpointKeyOf(request))
-			want := request == changed
+		for _, call := range all {
+			e, _ := r.o.Source.Endpoint(endpointKeyOf(call))
+			want := call == changed
 			if strings.Contains(string(e.Profile), "admin") != want || r.Unready(e.EndpointKey) != want {
-				r.t.Errorf("%v has the labels %q, and is unready: %t", request.Pod, e.Profile, r.Unready(e.EndpointKey))
+				r.t.Errorf("%v has the labels %q, and is unready: %t", call.Pod, e.Profile, r.Unready(e.EndpointKey))
 			}
 		}
 	})

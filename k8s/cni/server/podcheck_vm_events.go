@@ -17,11 +17,14 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 const (
 	// maxVMEvents is the number of Events that can wait for Server.Run. Further ones are dropped.
 	maxVMEvents = 256
+	// maxError is the number of bytes that an Event quotes of the error of an ADD.
+	maxError = 4096
 	// vmTTL is how long the checker uses a VM that it has read. Agents do not watch VMs.
 	vmTTL = 5 * time.Minute
 	// vmPoll is how often the checker polls a VM that has a finding, or that a rule may select by its labels.
@@ -86,7 +89,7 @@ func (s *Server) RecordOnVM(f finding.Finding) {
 // addFailed records the error of a CNI ADD on the pod's VM, if it has one. It returns the advice that the plugin
 // adds to that error, or "".
 func (s *Server) addFailed(ctx context.Context, r *cniapi.Request) string {
-	message := fmt.Sprintf("Pod %s, interface %s: %s", r.Pod.Name, r.Interface, cut(r.Error, maxValue))
+	message := fmt.Sprintf("Pod %s, interface %s: %s", r.Pod.Name, r.Interface, request.Cut(r.Error, maxError))
 	advice := s.noteRefusedMigration(ctx, r)
 	if advice != "" {
 		message += "; " + advice
@@ -97,10 +100,10 @@ func (s *Server) addFailed(ctx context.Context, r *cniapi.Request) string {
 
 // warnOfMove tells the owner of a VM that its running guest needs a lease of another Network. The guest cannot
 // notice that, and an idle one sends nothing that would cause a finding.
-func (s *Server) warnOfMove(pod cniapi.Pod, vm *virtualMachine, a *cniapi.Attachment) {
+func (s *Server) warnOfMove(pod cniapi.Pod, vm *request.VM, a *cniapi.Attachment) {
 	s.warnVM(pod, string(finding.LeaseOutdated), fmt.Sprintf(
 		"interface %s moves to Network %s, where the guest's addresses do not work: after the migration, renew the DHCP lease in the guest, or %s",
-		cmp.Or(vm.instance.Interface(a.Interface).Name, a.Interface), a.Network, restartVM))
+		cmp.Or(vm.Instance.Interface(a.Interface).Name, a.Interface), a.Network, request.RestartVM))
 }
 
 func (s *Server) warnVM(pod cniapi.Pod, reason, message string) {
@@ -139,7 +142,7 @@ func (c *checker) recordVMEvent(ctx context.Context, e vmEvent) (err error) {
 			return err
 		}
 	}
-	vm, err := c.virtualMachine(ctx, &podObjects{pod: &pod.ObjectMeta})
+	vm, err := c.readVM(ctx, &pod.ObjectMeta)
 	if vm != nil {
 		e.record(vm.Owner)
 	}
@@ -148,7 +151,7 @@ func (c *checker) recordVMEvent(ctx context.Context, e vmEvent) (err error) {
 
 // cachedVM is the VM of a pod, as the checker has last read it.
 type cachedVM struct {
-	vm      *virtualMachine
+	vm      *request.VM
 	known   bool      // known is false until a read has succeeded.
 	version string    // version is the result of podVersion at the last read.
 	checked time.Time // checked is the time of the last read or poll.
@@ -166,8 +169,8 @@ func podVersion(pod *corev1.Pod, has []attached) string {
 }
 
 // vmOf returns the VM of a pod, or nil for an ordinary pod. known is false if the API server has not told yet.
-func (c *checker) vmOf(ctx context.Context, pod *corev1.Pod, has []attached) (vm *virtualMachine, known bool) {
-	if kubeVirtOwner(&pod.ObjectMeta, kindInstance) == nil {
+func (c *checker) vmOf(ctx context.Context, pod *corev1.Pod, has []attached) (vm *request.VM, known bool) {
+	if request.KubeVirtOwner(&pod.ObjectMeta, request.KindInstance) == nil {
 		return nil, true
 	}
 	x := c.vms[pod.UID]
@@ -178,7 +181,7 @@ func (c *checker) vmOf(ctx context.Context, pod *corev1.Pod, has []attached) (vm
 		x.version = version
 		x.checked = time.Now()
 		x.expires = x.checked.Add(vmRetry)
-		if vm, err := c.virtualMachine(ctx, &podObjects{pod: &pod.ObjectMeta}); err == nil {
+		if vm, err := c.readVM(ctx, &pod.ObjectMeta); err == nil {
 			x.vm = vm
 			x.known = true
 			x.expires = x.checked.Add(vmTTL)
@@ -197,7 +200,7 @@ func (c *checker) pollVM(ctx context.Context, pod *corev1.Pod) {
 	}
 	x.checked = time.Now()
 	version, err := multus.CachedVersion(ctx, c.o.Client, x.vm.Owner.Kind, pod.Namespace, x.vm.Owner.Name)
-	if err == nil && version != cmp.Or(x.vm.machine, x.vm.instance).ResourceVersion {
+	if err == nil && version != cmp.Or(x.vm.Machine, x.vm.Instance).ResourceVersion {
 		x.expires = x.checked
 		c.scheduleCheck()
 	}

@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // reuseTime is how long the requests of one CNI ADD may reuse the Pod and Namespace that an earlier request
@@ -23,13 +24,15 @@ const reuseTime = 2 * time.Second
 // podObjects is the metadata of a Pod and its Namespace. An ADD reads both from the API server and
 // not from a cache, because a stale cache could admit or refuse the pod wrongly.
 type podObjects struct {
-	pod       *metav1.ObjectMeta
-	namespace *metav1.ObjectMeta // namespace is nil until a request has read the pod's Namespace.
-	vm        *virtualMachine    // vm is nil until a request has found that the pod belongs to a VM.
-	tap       cniapi.Tap         // tap holds the settings for the pod's tap devices.
-	ports     []v1alpha1.NamedPort
+	pod *metav1.ObjectMeta
+	// complete is true once a request has read the Namespace and the VM.
+	complete        bool
+	namespaceLabels map[string]string
+	vm              *request.VM // vm is nil for an ordinary pod.
+	tap             cniapi.Tap  // tap holds the settings for the pod's tap devices.
+	ports           []v1alpha1.NamedPort
 	// idle is the reservation of the pod's only attachment, if the plan has found it stored and unused.
-	idle   *reservation
+	idle   *request.Reservation
 	readAt time.Time // readAt is when the agent began to read the Pod from the API server.
 }
 
@@ -49,10 +52,28 @@ func (s *Server) passOn(r *cniapi.Request, path string, o *podObjects) {
 	time.AfterFunc(reuseTime, func() { s.passed.CompareAndDelete(key, o) })
 }
 
-// objects returns the Kubernetes objects that the request r needs. One CNI ADD makes several
-// requests, and each can save the Pod and its Namespace for the next. If no recent objects were saved for
-// this URL path, the method reads the Pod from the API server.
+// objects returns the Pod of the request r, with its VM and its Namespace.
 func (s *Server) objects(ctx context.Context, r *cniapi.Request, path string) (*podObjects, error) {
+	o, err := s.podObjects(ctx, r, path)
+	if err != nil || o.complete {
+		return o, err
+	}
+	o.vm, err = s.readVM(ctx, o.pod)
+	if err != nil {
+		return nil, err
+	}
+	namespace, err := s.o.Client.Core().Namespaces().Get(ctx, o.pod.Namespace, metav1.GetOptions{})
+	if err != nil {
+		return nil, request.RetryLater("read Namespace %s: %v", o.pod.Namespace, err)
+	}
+	o.namespaceLabels = namespace.Labels
+	o.complete = true
+	return o, s.readClusterID(ctx)
+}
+
+// podObjects returns the objects that an earlier request of the same CNI ADD has saved for this URL path. If there
+// are no recent ones, it reads only the Pod from the API server.
+func (s *Server) podObjects(ctx context.Context, r *cniapi.Request, path string) (*podObjects, error) {
 	if passed, ok := s.passed.LoadAndDelete(nextRequest{path, r.ID, r.Pod}); ok {
 		if o := *passed.(*podObjects); time.Since(o.readAt) < reuseTime && !s.replacesEndpoint(r) {
 			return &o, nil
@@ -63,7 +84,7 @@ func (s *Server) objects(ctx context.Context, r *cniapi.Request, path string) (*
 	if err != nil {
 		return nil, err
 	}
-	return &podObjects{pod: &pod.ObjectMeta, tap: tapOf(pod), ports: namedPorts(pod), readAt: began}, nil
+	return &podObjects{pod: &pod.ObjectMeta, tap: tapOf(pod), ports: request.NamedPorts(pod), readAt: began}, nil
 }
 
 // replacesEndpoint reports whether an attach request would create an endpoint whose name is already taken on
@@ -80,30 +101,17 @@ func (s *Server) replacesEndpoint(r *cniapi.Request) bool {
 // runtime passed, which means that another pod with the same name has replaced it.
 func (s *Server) pod(ctx context.Context, p cniapi.Pod) (*corev1.Pod, error) {
 	if p.Namespace == "" || p.Name == "" {
-		return nil, refuse("CNI_ARGS has no K8S_POD_NAMESPACE and K8S_POD_NAME: picot attaches pods of Kubernetes only")
+		return nil, request.Refuse("CNI_ARGS has no K8S_POD_NAMESPACE and K8S_POD_NAME: picot attaches pods of Kubernetes only")
 	}
 	o, err := s.o.Client.Core().Pods(p.Namespace).Get(ctx, p.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return nil, retryLater("Pod %s/%s does not exist", p.Namespace, p.Name)
+		return nil, request.RetryLater("Pod %s/%s does not exist", p.Namespace, p.Name)
 	}
 	if err != nil {
-		return nil, retryLater("read Pod %s/%s: %v", p.Namespace, p.Name, err)
+		return nil, request.RetryLater("read Pod %s/%s: %v", p.Namespace, p.Name, err)
 	}
-	if p.UID != "" && p.UID != string(o.UID) && p.UID != o.Annotations[mirrorAnnotation] {
-		return nil, retryLater("Pod %s/%s was replaced by another of the same name", p.Namespace, p.Name)
+	if p.UID != "" && p.UID != string(o.UID) && p.UID != o.Annotations[corev1.MirrorPodAnnotationKey] {
+		return nil, request.RetryLater("Pod %s/%s was replaced by another of the same name", p.Namespace, p.Name)
 	}
 	return o, nil
-}
-
-// namespace returns the metadata of a pod's Namespace. The first call reads it from the API server
-// and caches it in o.
-func (s *Server) namespace(ctx context.Context, o *podObjects) (*metav1.ObjectMeta, error) {
-	if o.namespace == nil {
-		namespace, err := s.o.Client.Core().Namespaces().Get(ctx, o.pod.Namespace, metav1.GetOptions{})
-		if err != nil {
-			return nil, retryLater("read Namespace %s: %v", o.pod.Namespace, err)
-		}
-		o.namespace = &namespace.ObjectMeta
-	}
-	return o.namespace, nil
 }

@@ -21,6 +21,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/source"
 )
 
@@ -41,7 +42,7 @@ type record struct {
 	// PlainSLAAC is true if the endpoint has spec.autoconfigureIPv6 for the pod's own kernel, not for a guest.
 	PlainSLAAC bool `json:"plainSLAAC,omitempty"`
 	// Lease is nil unless the interface has KubeVirt's binding bridge.
-	Lease *podLease `json:"lease,omitempty"`
+	Lease *request.Lease `json:"lease,omitempty"`
 
 	lost bool // lost is true if the device of the pod's interface no longer exists.
 }

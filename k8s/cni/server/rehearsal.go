@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,6 +19,7 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
 	"picot.dev/picot/k8s/cni/plugin"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/ipam"
 )
 
@@ -29,8 +31,10 @@ import (
 type rehearsal struct {
 	*Server // its writes change nothing
 	pod     *corev1.Pod
-	// networks lists the Networks of the interfaces so far, and exclusive those that allow no second interface.
-	networks, exclusive []string
+	// given lists the interfaces that the new pod has so far.
+	given []cniapi.Attachment
+	// sampled lists the addresses that stand for any free one of an IPAM range.
+	sampled []netip.Addr
 }
 
 // chainedInvocation returns how a runtime calls the plugin behind the cluster's own.
@@ -50,7 +54,7 @@ func (s *Server) checkReplacement(ctx context.Context, cached *corev1.Pod, defec
 	if err != nil {
 		return err
 	}
-	x := &rehearsal{Server: s.dryRun(), pod: pod}
+	x := s.rehearse(pod)
 	if pod.Annotations[wellknown.NetworksAnnotation] != "" && !attachedByMultus(pod) {
 		if err := x.add(ctx, chainedInvocation(), "eth0"); err != nil {
 			return err
@@ -62,7 +66,7 @@ func (s *Server) checkReplacement(ctx context.Context, cached *corev1.Pod, defec
 		}
 	}
 	for _, d := range defects {
-		if !d.restart || d.ifname == "" || slices.Contains(x.networks, d.network) {
+		if !d.restart || d.ifname == "" || slices.ContainsFunc(x.given, func(a cniapi.Attachment) bool { return a.Network == d.network }) {
 			continue
 		}
 		// The interface came from a configuration in a file, which the agent cannot read.
@@ -74,14 +78,15 @@ func (s *Server) checkReplacement(ctx context.Context, cached *corev1.Pod, defec
 	return nil
 }
 
-// dryRun returns a Server for plans and allocations, whose writes change nothing.
-func (s *Server) dryRun() *Server {
+// rehearse begins the rehearsal for the replacement of a pod.
+func (s *Server) rehearse(pod *corev1.Pod) *rehearsal {
 	dry := &Server{o: s.o, records: s.records}
 	dry.o.Client = s.o.Client.DryRun()
 	dry.o.Allocator = s.o.Allocator.ForReplacement()
 	dry.o.Log = slog.New(slog.DiscardHandler)
 	dry.clusterID.Store(s.cluster())
-	return dry
+	dry.rehearsal = &rehearsal{Server: dry, pod: pod}
+	return dry.rehearsal
 }
 
 // addForMultus rehearses the interfaces that the pod asks of Multus. Multus also refuses a pod if the definition of
@@ -108,16 +113,13 @@ func (x *rehearsal) add(ctx context.Context, invocation multus.Invocation, ifnam
 		r = asked
 		r.ID = cniapi.ID("rehearsal", string(x.pod.UID), ifname)
 		r.Pod = cniapi.Pod{Namespace: x.pod.Namespace, Name: x.pod.Name}
-		if dhcp {
-			return x.planDHCP(ctx, r)
-		}
-		return x.plan(ctx, r)
+		return x.decide(ctx, r, dhcp)
 	})
 	if err != nil || len(all) == 0 {
 		return err
 	}
 	r.Attachments = all
-	x.sampled = sampled
+	x.sampled = append(x.sampled, sampled...)
 	if err := x.checkRoom(r); err != nil {
 		return err
 	}
@@ -126,17 +128,15 @@ func (x *rehearsal) add(ctx context.Context, invocation multus.Invocation, ifnam
 			return err
 		}
 	}
-	objects := &podObjects{pod: &x.pod.ObjectMeta, ports: namedPorts(x.pod)}
+	objects, err := x.objects(ctx, r, cniapi.PathAttach)
+	if err != nil {
+		return err
+	}
 	for i := range all {
 		a := &all[i]
-		if r.Device == "" && !isVLAN(a.Interface) {
-			// checkLimits finds an earlier interface only by its endpoint.
-			if slices.Contains(x.exclusive, a.Network) {
-				return fmt.Errorf("it asks for two interfaces in Network %s", a.Network)
-			}
-			x.exclusive = append(x.exclusive, a.Network)
+		if err := x.give(a); err != nil {
+			return err
 		}
-		x.networks = append(x.networks, a.Network)
 		if err := x.createEndpoint(ctx, r, a, objects); err != nil {
 			return err
 		}
@@ -144,13 +144,28 @@ func (x *rehearsal) add(ctx context.Context, invocation multus.Invocation, ifnam
 	return nil
 }
 
+// fixed returns the addresses of an attachment that are no samples.
+func (x *rehearsal) fixed(a *cniapi.Attachment) []netip.Addr {
+	return slices.DeleteFunc(request.Addrs(a.Addresses), func(ip netip.Addr) bool { return slices.Contains(x.sampled, ip) })
+}
+
+// give adds an interface to the new pod. It returns an error if an earlier one has its MAC or one of its addresses,
+// which a dry run cannot show.
+func (x *rehearsal) give(a *cniapi.Attachment) error {
+	for _, earlier := range x.given {
+		shares := slices.ContainsFunc(x.fixed(a), func(ip netip.Addr) bool { return slices.Contains(request.Addrs(earlier.Addresses), ip) })
+		if earlier.Network == a.Network && (earlier.MAC == a.MAC || shares) {
+			return fmt.Errorf("it asks for two interfaces with the same MAC or address in Network %s", a.Network)
+		}
+	}
+	x.given = append(x.given, *a)
+	return nil
+}
+
 // createEndpoint is like Server.create, but does not wait until the present pod's endpoint is gone.
 func (x *rehearsal) createEndpoint(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment, o *podObjects) error {
 	e, err := x.describe(r, a, o)
 	if err != nil {
-		return err
-	}
-	if err := x.reserveVirtual(ctx, o.pod, a, e); err != nil {
 		return err
 	}
 	if err := x.allocate(ctx, r, o, a, e); err != nil {
@@ -177,7 +192,7 @@ func (x *rehearsal) createEndpoint(ctx context.Context, r *cniapi.Request, a *cn
 // checkConflicts returns an error if the new endpoint would never become ready, because another one has its MAC or
 // an address that it asks an IPAM plugin for.
 func (x *rehearsal) checkConflicts(ctx context.Context, key types.NamespacedName, a *cniapi.Attachment) error {
-	holder, err := x.holderOfMAC(ctx, &reservation{key: key}, a)
+	holder, err := x.holderOfMAC(ctx, &request.Reservation{Key: key}, a)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/ipam"
 )
 
@@ -22,10 +23,10 @@ func (s *Server) allocationFailed(ctx context.Context, pod *metav1.ObjectMeta, e
 	if taken, ok := errors.AsType[*ipam.TakenError](err); ok {
 		s.logTaken(pod, taken.IP.String(), taken.Endpoint)
 		if advice := s.siblingAdvice(ctx, pod, taken.Endpoint); advice != "" {
-			return retryLater("%s belongs to endpoint %s, and %s", taken.IP, taken.Endpoint, advice)
+			return request.RetryLater("%s belongs to endpoint %s, and %s", taken.IP, taken.Endpoint, advice)
 		}
 	}
-	return retryLater("%v", err)
+	return request.RetryLater("%v", err)
 }
 
 // logTaken logs the owner of a MAC or address if the pod's error must not name it.
@@ -39,7 +40,7 @@ func (s *Server) logTaken(pod *metav1.ObjectMeta, address string, owner model.En
 func (s *Server) siblingConflict(ctx context.Context, pod *metav1.ObjectMeta, key model.EndpointKey) error {
 	for _, p := range s.o.Source.EndpointProblems(key) {
 		if advice := s.siblingAdvice(ctx, pod, model.EndpointKey{Namespace: p.Holder.Namespace, Name: p.Holder.Name}); advice != "" {
-			return retryLater("%s, and %s", p.Reason, advice)
+			return request.RetryLater("%s, and %s", p.Reason, advice)
 		}
 	}
 	return nil

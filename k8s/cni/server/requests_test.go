@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/apisim"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 func TestInterfaceMeetsOnlyTheRequestForItsNameAndNetwork(t *testing.T) {
@@ -102,9 +103,9 @@ func TestRecordThatTheOldAgentReplacedIsReadAgain(t *testing.T) {
 func TestEndpointIsNotRecreatedForAnEarlierSandbox(t *testing.T) {
 	inRig(t, func(r *rig) {
 		pod := podIn("shop", "web")
-		request := r.run(pod)
-		earlier := r.records.get(endpointKeyOf(request))
-		r.del(request)
+		call := r.run(pod)
+		earlier := r.records.get(endpointKeyOf(call))
+		r.del(call)
 		successor := *earlier
 		successor.ID = "successor"
 		r.records.add(&successor)
@@ -126,14 +127,14 @@ func TestReservationLendsNothingAcrossNetworks(t *testing.T) {
 			Spec:       v1alpha1.NetworkEndpointSpec{Network: "blue", Reservation: "statefulset.web.red"},
 		}
 		r.api.Put(inBlue)
-		request := r.request(pod, "red", firstNIC)
-		a, err := r.attachment(request, "red", firstNIC)
+		call := r.request(pod, "red", firstNIC)
+		all, err := r.plan(r.t.Context(), call)
 		testkit.Must(r.t, err)
-		request.Attachments = []cniapi.Attachment{a}
-		planned := &podObjects{pod: &pod.ObjectMeta, idle: &reservation{stored: inBlue}}
-		got, err := r.readReservation(r.t.Context(), request, planned, &a)
+		call.Attachments = all
+		planned := &podObjects{pod: &pod.ObjectMeta, idle: &request.Reservation{Stored: inBlue}}
+		got, err := r.readReservation(r.t.Context(), call, planned, &all[0])
 		testkit.Must(r.t, err)
-		if got.stored != nil || got.user != nil {
+		if got.Stored != nil || got.User != nil {
 			r.t.Errorf("the reservation in red uses an endpoint of blue: %+v", got)
 		}
 	})

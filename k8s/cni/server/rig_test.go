@@ -26,6 +26,7 @@ import (
 	"picot.dev/picot/k8s/bindings"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/source"
@@ -108,8 +109,8 @@ func (r *rig) start() {
 	time.Sleep(time.Second)
 }
 
-func (r *rig) RoundTrip(request *http.Request) (*http.Response, error) {
-	_, object, _ := strings.Cut(request.URL.Path, "/namespaces/")
+func (r *rig) RoundTrip(call *http.Request) (*http.Response, error) {
+	_, object, _ := strings.Cut(call.URL.Path, "/namespaces/")
 	answer := httptest.NewRecorder()
 	if owner, ok := r.owners.Load(object); ok {
 		if _, whole := owner.(json.RawMessage); !whole {
@@ -123,12 +124,12 @@ func (r *rig) RoundTrip(request *http.Request) (*http.Response, error) {
 		err := json.NewEncoder(answer).Encode(map[string]any{"spec": map[string]any{"config": config}})
 		return answer.Result(), err
 	}
-	creates := request.Method == http.MethodPost && strings.HasSuffix(object, v1alpha1.ResourceNetworkEndpoints)
+	creates := call.Method == http.MethodPost && strings.HasSuffix(object, v1alpha1.ResourceNetworkEndpoints)
 	if creates && r.quotaIsSpent.Load() {
 		answer.WriteHeader(http.StatusForbidden)
 		return answer.Result(), nil
 	}
-	response, err := r.link.RoundTrip(request)
+	response, err := r.link.RoundTrip(call)
 	if err == nil && response.StatusCode == http.StatusConflict {
 		r.conflicts.Add(1)
 	}
@@ -161,8 +162,8 @@ func keepingPod(namespace, name string) *corev1.Pod {
 func (r *rig) vmPod(namespace, name string) *corev1.Pod {
 	pod := podIn(namespace, name)
 	uid := "instance-" + pod.UID
-	pod.Labels = map[string]string{launcherLabel: launcherValue, createdByLabel: string(uid)}
-	pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: kindInstance, Name: name, UID: uid, Controller: new(true)}}
+	pod.Labels = map[string]string{request.LauncherLabel: request.LauncherValue, request.CreatedByLabel: string(uid)}
+	pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: request.KindInstance, Name: name, UID: uid, Controller: new(true)}}
 	r.owners.Store(namespace+"/virtualmachineinstances/"+name, metav1.ObjectMeta{Name: name, UID: uid})
 	return pod
 }
@@ -181,11 +182,11 @@ func (r *rig) request(pod *corev1.Pod, network, ifname string) *cniapi.Request {
 }
 
 // add does the agent's part of an ADD, and lets its writes settle.
-func (r *rig) add(request *cniapi.Request) (err error) {
+func (r *rig) add(call *cniapi.Request) (err error) {
 	defer time.Sleep(time.Second)
-	request.Attachments, err = r.plan(r.t.Context(), request)
+	call.Attachments, err = r.plan(r.t.Context(), call)
 	if err == nil {
-		_, err = r.attach(r.t.Context(), request)
+		_, err = r.attach(r.t.Context(), call)
 	}
 	return err
 }
@@ -193,27 +194,27 @@ func (r *rig) add(request *cniapi.Request) (err error) {
 // run attaches a pod to the Network red.
 func (r *rig) run(pod *corev1.Pod) *cniapi.Request {
 	r.t.Helper()
-	request := r.request(pod, "red", firstNIC)
-	testkit.Must(r.t, r.add(request))
-	return request
+	call := r.request(pod, "red", firstNIC)
+	testkit.Must(r.t, r.add(call))
+	return call
 }
 
-func (r *rig) del(request *cniapi.Request) {
+func (r *rig) del(call *cniapi.Request) {
 	r.t.Helper()
-	testkit.Must(r.t, r.detach(r.t.Context(), request))
+	testkit.Must(r.t, r.detach(r.t.Context(), call))
 	time.Sleep(time.Second)
 }
 
 // refuses checks that an ADD fails with the given text.
-func (r *rig) refuses(request *cniapi.Request, text string) {
+func (r *rig) refuses(call *cniapi.Request, text string) {
 	r.t.Helper()
-	if err := r.add(request); err == nil || !strings.Contains(err.Error(), text) {
-		r.t.Errorf("ADD of %v: got %v, want an error with %q", request.Pod, err, text)
+	if err := r.add(call); err == nil || !strings.Contains(err.Error(), text) {
+		r.t.Errorf("ADD of %v: got %v, want an error with %q", call.Pod, err, text)
 	}
 }
 
-func endpointKeyOf(request *cniapi.Request) model.EndpointKey {
-	return model.EndpointKey{Namespace: request.Pod.Namespace, Name: cniapi.EndpointName(request.Pod.Name, request.Interface)}
+func endpointKeyOf(call *cniapi.Request) model.EndpointKey {
+	return model.EndpointKey{Namespace: call.Pod.Namespace, Name: cniapi.EndpointName(call.Pod.Name, call.Interface)}
 }
 
 // wantAttached checks that exactly these requests have a record, and that each has a connected endpoint.
@@ -223,13 +224,13 @@ func (r *rig) wantAttached(requests ...*cniapi.Request) {
 	if len(files) != len(requests) {
 		r.t.Errorf("%d records are stored, want %d", len(files), len(requests))
 	}
-	for _, request := range requests {
-		if x := r.records.get(endpointKeyOf(request)); x == nil || x.lost || x.ID != request.ID {
-			r.t.Errorf("%v has the wrong record: %+v", request.Pod, x)
+	for _, call := range requests {
+		if x := r.records.get(endpointKeyOf(call)); x == nil || x.lost || x.ID != call.ID {
+			r.t.Errorf("%v has the wrong record: %+v", call.Pod, x)
 		}
-		got, err := r.list(r.t.Context(), request.Pod.Namespace, cniapi.Label+"="+request.ID)
-		if err != nil || len(got) != 1 || !got[0].Status.Connected() || string(got[0].Spec.MAC) != request.Attachments[0].MAC {
-			r.t.Errorf("endpoints of %v: got %+v and %v, want one that is connected and has its MAC", request.Pod, got, err)
+		got, err := r.list(r.t.Context(), call.Pod.Namespace, cniapi.Label+"="+call.ID)
+		if err != nil || len(got) != 1 || !got[0].Status.Connected() || string(got[0].Spec.MAC) != call.Attachments[0].MAC {
+			r.t.Errorf("endpoints of %v: got %+v and %v, want one that is connected and has its MAC", call.Pod, got, err)
 		}
 	}
 }

@@ -7,24 +7,11 @@ import (
 	"net/netip"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/hostroutes"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
-
-// isRouter reports whether a pod asks to be prepared for picot router. The plugin then sets sysctls and nftables
-// rules that Kubernetes does not let a tenant set, so the network must trust the pod.
-func isRouter(pod *metav1.ObjectMeta, n *model.Network) (bool, error) {
-	asks := pod.Annotations[wellknown.RouterAnnotation] == "true"
-	if asks && !mayRoute(pod, n) {
-		return false, refuseAnnotation(pod, wellknown.RouterAnnotation, "Network %s does not let this pod be a router: %s", n.Name, askForRouter)
-	}
-	return asks, nil
-}
 
 // networkRoutes returns the routes of a Network for the pod of an endpoint, in the address families that it has.
 func networkRoutes(n *model.Network, spec *v1alpha1.NetworkEndpointSpec) (routes []cniapi.Route) {

@@ -6,16 +6,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -23,6 +20,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/source"
@@ -93,8 +91,8 @@ type Server struct {
 	report  atomic.Pointer[Report]
 	taint   finding.Latest
 
-	// sampled is set only in a rehearsal. It lists the addresses that stand for any free one of an IPAM range.
-	sampled []netip.Addr
+	// rehearsal is nil unless the Server predicts the ADD of a pod that does not exist yet.
+	rehearsal *rehearsal
 }
 
 // New returns a Server. Call New before starting the Source in o, because New registers a callback with that
@@ -129,7 +127,7 @@ func (s *Server) Handle(mux *http.ServeMux) {
 // reason. An agent that runs no Server uses it.
 func HandleNone(mux *http.ServeMux, why string) {
 	for _, path := range []string{cniapi.PathStatus, cniapi.PathAsks, cniapi.PathPlan, cniapi.PathAttach, cniapi.PathDetach, cniapi.PathGC} {
-		handle(mux, path, func(context.Context, *cniapi.Request) (any, error) { return nil, retryLater("%s", why) })
+		handle(mux, path, func(context.Context, *cniapi.Request) (any, error) { return nil, request.RetryLater("%s", why) })
 	}
 }
 
@@ -138,14 +136,14 @@ const maxRequest = 1 << 20
 
 func handle(mux *http.ServeMux, path string, f func(context.Context, *cniapi.Request) (any, error)) {
 	mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
-		var request cniapi.Request
-		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest)).Decode(&request)
+		var call cniapi.Request
+		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest)).Decode(&call)
 		if err != nil {
-			err = refuse("decode the request: %v: install agent and plugin of the same version", err)
+			err = request.Refuse("decode the request: %v", err).Advise("install agent and plugin of the same version")
 		}
 		var answer any
 		if err == nil {
-			answer, err = f(r.Context(), &request)
+			answer, err = f(r.Context(), &call)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		if err != nil {
@@ -159,10 +157,10 @@ func handle(mux *http.ServeMux, path string, f func(context.Context, *cniapi.Req
 // available returns an error if the agent cannot attach pods now.
 func (s *Server) available() error {
 	if !s.o.Source.Ready() {
-		return retryLater("agent of node %s has not read all objects from the API server yet", s.o.Node)
+		return request.RetryLater("agent of node %s has not read all objects from the API server yet", s.o.Node)
 	}
 	if failing := s.o.Source.WatchFindings(true).Only(finding.Unready); len(failing) > 0 {
-		return retryLater("agent of node %s cannot read picot's objects (%s): %s", s.o.Node, failing[0].Code, failing[0].Remedy)
+		return request.RetryLater("agent of node %s cannot read picot's objects (%s)", s.o.Node, failing[0].Code).Advise("%s", failing[0].Remedy)
 	}
 	return nil
 }
@@ -178,32 +176,14 @@ const (
 	codeTryAgainLater = 11
 )
 
-func (e *cniError) Error() string { return e.Msg }
-
-// retryLater returns the CNI error that asks the container runtime to try again later.
-func retryLater(format string, args ...any) error {
-	return &cniError{codeTryAgainLater, fmt.Sprintf(format, args...)}
-}
-
-// refuse returns the CNI error for an invalid configuration of the network or the pod.
-func refuse(format string, args ...any) error {
-	return &cniError{codeInvalidConfig, fmt.Sprintf(format, args...)}
-}
-
-// refuseAnnotation is like refuse, and names the Pod and its annotation that is wrong.
-func refuseAnnotation(pod *metav1.ObjectMeta, key, format string, args ...any) error {
-	if pod.Name == "" { // the next pod of a VM
-		return refuse("annotation %s in spec.template.metadata: %s", key, fmt.Sprintf(format, args...))
-	}
-	return refuse("annotation %s of Pod %s/%s: %s", key, pod.Namespace, pod.Name, fmt.Sprintf(format, args...))
-}
-
 // asCNI converts err to a CNI error. If the API server refused a request as invalid or forbidden, the result
 // reports an invalid configuration. Otherwise it asks the runtime to try again later.
 func asCNI(err error) *cniError {
-	var e *cniError
-	if errors.As(err, &e) {
-		return e
+	if refusal, ok := errors.AsType[*request.Refusal](err); ok {
+		if refusal.Temporary {
+			return &cniError{codeTryAgainLater, refusal.Error()}
+		}
+		return &cniError{codeInvalidConfig, refusal.Error()}
 	}
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
 		return &cniError{codeInvalidConfig, err.Error()}

@@ -20,15 +20,15 @@ func (r *rig) addSubnets(pod *corev1.Pod, interfaces ...string) map[string]strin
 	macs := map[string]string{}
 	var requests []*cniapi.Request
 	for _, name := range interfaces {
-		request := r.request(pod, "red", name)
-		request.Addresses = subnetOf[name]
-		r.gets(request, subnetOf[name]...)
-		macs[name] = request.Attachments[0].MAC
-		requests = append(requests, request)
+		call := r.request(pod, "red", name)
+		call.Addresses = subnetOf[name]
+		r.gets(call, subnetOf[name]...)
+		macs[name] = call.Attachments[0].MAC
+		requests = append(requests, call)
 	}
 	r.wantAttached(requests...)
-	for _, request := range requests {
-		r.del(request)
+	for _, call := range requests {
+		r.del(call)
 	}
 	return macs
 }
@@ -70,12 +70,12 @@ func TestAnnotationListsOnlyANetworkWithoutPrefixesTwice(t *testing.T) {
 			r.joinAnyLAN(`{"external": null}`)
 			pod.Annotations[wellknown.NetworksAnnotation] = `[{"name": "red", "ips": ["10.1.0.9/24"]}, {"name": "red", "ips": ["10.2.0.9/24"]}]`
 			for range 2 { // the second time, the reservations exist
-				request := r.request(pod, "", "eth0")
-				testkit.Must(t, r.add(request))
-				if a := request.Attachments; a[0].MAC == a[1].MAC || a[0].Addresses[0] == a[1].Addresses[0] {
+				call := r.request(pod, "", "eth0")
+				testkit.Must(t, r.add(call))
+				if a := call.Attachments; a[0].MAC == a[1].MAC || a[0].Addresses[0] == a[1].Addresses[0] {
 					t.Errorf("the interfaces share a MAC or an address: %+v", a)
 				}
-				r.del(request)
+				r.del(call)
 			}
 		})
 	}

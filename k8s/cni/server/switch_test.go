@@ -32,12 +32,12 @@ func TestAddressOnAPlainSwitchRequiresAPermission(t *testing.T) {
 			return r.add(r.requestAddresses(pod))
 		},
 		"IPAM plugin": func(r *rig, pod *corev1.Pod, address netip.Prefix) (err error) {
-			request := r.requestAddresses(pod)
-			request.Attachments, err = r.plan(r.t.Context(), request)
+			call := r.requestAddresses(pod)
+			call.Attachments, err = r.plan(r.t.Context(), call)
 			testkit.Must(r.t, err)
-			request.Attachments[0].Assigned = true
-			request.Attachments[0].Addresses = []netip.Prefix{address}
-			_, err = r.attach(r.t.Context(), request)
+			call.Attachments[0].Assigned = true
+			call.Attachments[0].Addresses = []netip.Prefix{address}
+			_, err = r.attach(r.t.Context(), call)
 			return err
 		},
 	}

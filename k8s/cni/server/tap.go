@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // launcherUser is the user as whom KubeVirt runs QEMU.
@@ -16,7 +17,7 @@ const launcherUser = 107
 // tapOf returns the settings for a pod's tap devices. They belong to the user of its first container, because some
 // kernels let only a process with CAP_NET_ADMIN open a tap that has no owner.
 func tapOf(pod *corev1.Pod) (tap cniapi.Tap) {
-	if kubeVirtOwner(&pod.ObjectMeta, kindInstance) != nil {
+	if request.KubeVirtOwner(&pod.ObjectMeta, request.KindInstance) != nil {
 		tap = cniapi.Tap{Owner: new(int64(launcherUser)), ShowAddresses: true}
 	}
 	if c := pod.Spec.SecurityContext; c != nil {

@@ -20,6 +20,7 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 func TestUneditedVMCostsOneCachedReadInAMinute(t *testing.T) {
@@ -48,8 +49,8 @@ func TestUneditedVMCostsOneCachedReadInAMinute(t *testing.T) {
 		"unedited":  {vmPoll, "7", 1, false},
 		"edited":    {vmPoll, "6", 1, true},
 	} {
-		vm := &virtualMachine{Owner: metav1.OwnerReference{Kind: kindVirtualMachine, Name: "vm"}, instance: &multus.VM{}, machine: &multus.VM{}}
-		vm.machine.ResourceVersion = want.version
+		vm := &request.VM{Owner: metav1.OwnerReference{Kind: request.KindVirtualMachine, Name: "vm"}, Instance: &multus.VM{}, Machine: &multus.VM{}}
+		vm.Machine.ResourceVersion = want.version
 		read := time.Now().Add(-want.age)
 		c := &checker{Server: &Server{o: Options{Client: connection}}}
 		c.vms = map[types.UID]cachedVM{pod.UID: {vm: vm, checked: read, expires: read.Add(vmTTL)}}
@@ -72,7 +73,7 @@ func TestATenantCannotMakeAStoredVMLarge(t *testing.T) {
 		vm.Labels[fmt.Sprint("key", i)] = ""
 	}
 	vm.TemplateLabels = map[string]string{"app": "db"}
-	stripVM(vm)
+	request.TrimVM(vm)
 	for _, x := range vm.Interfaces {
 		if x.DHCPOptions != nil || x.DHCPProblem == nil || len(x.DHCPProblem.Reason) > maxText {
 			t.Errorf("interface %s keeps its options, or lacks a short problem", x.Name)
@@ -98,8 +99,8 @@ func TestPodCannotPoseAsTheLauncherOfAnotherInstance(t *testing.T) {
 			pod := r.vmPod("shop", "web")
 			pod.Namespace = c.namespace
 			pod.OwnerReferences[0].UID = types.UID(c.owner)
-			pod.Labels[createdByLabel] = c.label
-			vm, err := r.virtualMachine(r.t.Context(), &podObjects{pod: &pod.ObjectMeta})
+			pod.Labels[request.CreatedByLabel] = c.label
+			vm, err := r.readVM(r.t.Context(), &pod.ObjectMeta)
 			if err != nil || (vm != nil) != c.want {
 				r.t.Errorf("%+v: got the VM %v and the error %v", c, vm, err)
 			}
@@ -110,12 +111,12 @@ func TestPodCannotPoseAsTheLauncherOfAnotherInstance(t *testing.T) {
 func TestInstanceBelongsOnlyToTheVirtualMachineOfItsName(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.owners.Store("shop/virtualmachines/web", metav1.ObjectMeta{Name: "web", UID: "vm"})
-		machine := metav1.OwnerReference{APIVersion: "kubevirt.io/v1", Kind: kindVirtualMachine, Name: "web", UID: "vm", Controller: new(true)}
-		for name, want := range map[string]string{"web": kindVirtualMachine, "db": kindInstance} {
+		machine := metav1.OwnerReference{APIVersion: "kubevirt.io/v1", Kind: request.KindVirtualMachine, Name: "web", UID: "vm", Controller: new(true)}
+		for name, want := range map[string]string{"web": request.KindVirtualMachine, "db": request.KindInstance} {
 			pod := r.vmPod("shop", name)
 			instance := metav1.ObjectMeta{Name: name, UID: pod.OwnerReferences[0].UID, OwnerReferences: []metav1.OwnerReference{machine}}
 			r.owners.Store("shop/virtualmachineinstances/"+name, instance)
-			vm, err := r.virtualMachine(r.t.Context(), &podObjects{pod: &pod.ObjectMeta})
+			vm, err := r.readVM(r.t.Context(), &pod.ObjectMeta)
 			testkit.Must(r.t, err)
 			if vm.Owner.Kind != want {
 				r.t.Errorf("the addresses of %s belong to a %s, want a %s", name, vm.Owner.Kind, want)
@@ -127,10 +128,10 @@ func TestInstanceBelongsOnlyToTheVirtualMachineOfItsName(t *testing.T) {
 func TestMACFollowsOneInterfaceOfOneVM(t *testing.T) {
 	inRig(t, func(r *rig) {
 		macAt := func(namespace, network, ifname string) string {
-			request := r.request(r.vmPod(namespace, "web"), network, ifname)
-			testkit.Must(r.t, r.add(request))
-			r.del(request)
-			return request.Attachments[0].MAC
+			call := r.request(r.vmPod(namespace, "web"), network, ifname)
+			testkit.Must(r.t, r.add(call))
+			r.del(call)
+			return call.Attachments[0].MAC
 		}
 		first := macAt("shop", "red", firstNIC)
 		second := macAt("shop", "red", secondNIC)
@@ -150,10 +151,10 @@ func TestVMBringsNoChosenMACIntoANetworkThatForbidsIt(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.editRed(`{"grants": [{"namespaces": ["shop"], "chooseMAC": false}]}`)
 		for name, mac := range map[string]string{"default": "", "chosen": "02:00:00:00:00:01"} {
-			request := r.request(r.vmPod("shop", name), "blue", firstNIC)
-			request.MAC = mac
-			testkit.Must(r.t, r.add(request))
-			r.del(request)
+			call := r.request(r.vmPod("shop", name), "blue", firstNIC)
+			call.MAC = mac
+			testkit.Must(r.t, r.add(call))
+			r.del(call)
 		}
 		r.run(r.vmPod("shop", "default"))
 		r.refuses(r.request(r.vmPod("shop", "chosen"), "red", firstNIC), "does not let this VM")

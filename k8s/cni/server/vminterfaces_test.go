@@ -10,10 +10,11 @@ import (
 
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 func TestRequestOfAVMMatchesOnlyItsInterfaceAndNetwork(t *testing.T) {
-	vm := &virtualMachine{instance: &multus.VM{Interfaces: []multus.VMInterface{
+	vm := &request.VM{Instance: &multus.VM{Interfaces: []multus.VMInterface{
 		{Name: "front", ID: "pod1", Definition: "first"},
 		{Name: "back", ID: "pod2", Definition: "second"},
 	}}}
@@ -34,12 +35,12 @@ func TestRequestOfAVMMatchesOnlyItsInterfaceAndNetwork(t *testing.T) {
 		{"front", "blue", false, false},
 		{"side", "", false, false},
 	} {
-		request := &cniapi.Selection{Interface: x.name, Network: x.network}
-		if got := vm.selects(request, "red", "pod1"); got != x.selectsFront {
-			t.Errorf("%s selects the interface front: %t", request.Target(), got)
+		call := &cniapi.Selection{Interface: x.name, Network: x.network}
+		if got := vm.Selects(call, "red", "pod1"); got != x.selectsFront {
+			t.Errorf("%s selects the interface front: %t", call.Target(), got)
 		}
-		if got := c.awaits(t.Context(), vm, pod, nil, request); got != x.awaited {
-			t.Errorf("%s is awaited: %t", request.Target(), got)
+		if got := c.awaits(t.Context(), vm, pod, nil, call); got != x.awaited {
+			t.Errorf("%s is awaited: %t", call.Target(), got)
 		}
 	}
 }

@@ -14,11 +14,15 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // Rules select a VM by the labels of its pod. KubeVirt copies labels from the VM's template to the instance at each
 // start, and from the instance to each new pod. By default it passes on no later change. So a label in only some of
 // these places has no effect, or loses it in the next migration. This file reports that if a rule depends on the label.
+
+// maxStrayLabels is the number of labels that the agent reports for one VM.
+const maxStrayLabels = 4
 
 // labelRule is a pod selector of a policy, an isolation rule or a grant.
 type labelRule struct {
@@ -68,16 +72,16 @@ func labelRules(n *model.Network, policies []model.Policy, namespace string) (ru
 
 // setByKubeVirt reports whether KubeVirt keeps a label of instances and pods up to date by itself.
 func setByKubeVirt(key string) bool {
-	name, ok := strings.CutPrefix(key, kubeVirtGroup+"/")
+	name, ok := strings.CutPrefix(key, request.KubeVirtGroup+"/")
 	return ok && slices.Contains([]string{"nodeName", "migrationTargetNodeName", "migrationJobUID", "outdatedLauncherImage"}, name)
 }
 
 // podLabelsFrom returns the labels that a new pod of the VM gets if its instance has the given ones. atStart holds
 // those with which the current pod started. KubeVirt and webhooks have added some of these, and will add them again.
-func (vm *virtualMachine) podLabelsFrom(given, atStart map[string]string) map[string]string {
+func podLabelsFrom(vm *request.VM, given, atStart map[string]string) map[string]string {
 	labels := map[string]string{}
 	for key, value := range atStart {
-		if _, copied := vm.instance.Labels[key]; !copied {
+		if _, copied := vm.Instance.Labels[key]; !copied {
 			labels[key] = value
 		}
 	}
@@ -117,13 +121,13 @@ func describeLabel(labels map[string]string, key string) string {
 
 // strayLabels returns a defect for each label on which a rule depends, and in which a VM, its instance and its pod
 // differ. The pod has the labels "now", and started with atStart.
-func (vm *virtualMachine) strayLabels(rules []labelRule, now, atStart map[string]string) (found []defect) {
-	migrated := vm.podLabelsFrom(vm.instance.Labels, atStart)
+func strayLabels(vm *request.VM, rules []labelRule, now, atStart map[string]string) (found []defect) {
+	migrated := podLabelsFrom(vm, vm.Instance.Labels, atStart)
 	restarted, meant := migrated, migrated
-	if vm.machine != nil {
-		restarted = vm.podLabelsFrom(vm.machine.TemplateLabels, atStart)
+	if vm.Machine != nil {
+		restarted = podLabelsFrom(vm, vm.Machine.TemplateLabels, atStart)
 		meant = map[string]string{}
-		maps.Copy(meant, vm.machine.Labels)
+		maps.Copy(meant, vm.Machine.Labels)
 		maps.Copy(meant, restarted)
 	}
 	reported := map[string]bool{"": true}
@@ -135,13 +139,13 @@ func (vm *virtualMachine) strayLabels(rules []labelRule, now, atStart map[string
 		key := cmp.Or(r.disputed(inEffect, migrated), r.disputed(inEffect, restarted))
 		var d defect
 		if key != "" {
-			d = vm.unevenLabel(&r, key, inEffect)
+			d = unevenLabel(vm, &r, key, inEffect)
 		} else {
 			key = r.disputed(restarted, meant)
 			d.cause = fmt.Sprintf("%s selects by the label %s, which does not reach the pod from metadata of the VirtualMachine", r.name, key)
-			d.remedy = "set it in spec.template.metadata, and " + restartVM
+			d.remedy = "set it in spec.template.metadata, and " + request.RestartVM
 		}
-		if !reported[key] && len(found) < maxUnknown {
+		if !reported[key] && len(found) < maxStrayLabels {
 			reported[key] = true
 			found = append(found, d)
 		}
@@ -150,19 +154,19 @@ func (vm *virtualMachine) strayLabels(rules []labelRule, now, atStart map[string
 }
 
 // unevenLabel returns the defect of a label that differs between a VM's pod, its instance and its template.
-func (vm *virtualMachine) unevenLabel(r *labelRule, key string, pod map[string]string) defect {
+func unevenLabel(vm *request.VM, r *labelRule, key string, pod map[string]string) defect {
 	d := defect{
 		cause: fmt.Sprintf("%s selects by the label %s, which is %s for the running pod, %s after a migration", r.name, key,
-			describeLabel(pod, key), describeLabel(vm.instance.Labels, key)),
+			describeLabel(pod, key), describeLabel(vm.Instance.Labels, key)),
 		remedy: "give it the same value on the pod and the VirtualMachineInstance",
 	}
-	if vm.machine != nil {
-		d.cause += ", and " + describeLabel(vm.machine.TemplateLabels, key) + " after a restart"
+	if vm.Machine != nil {
+		d.cause += ", and " + describeLabel(vm.Machine.TemplateLabels, key) + " after a restart"
 		d.remedy += ", and in spec.template.metadata of the VirtualMachine"
 	}
 	switch {
-	case r.grant && vm.machine != nil:
-		d.remedy = "set it in spec.template.metadata of the VirtualMachine, and " + restartVM
+	case r.grant && vm.Machine != nil:
+		d.remedy = "set it in spec.template.metadata of the VirtualMachine, and " + request.RestartVM
 	case r.grant:
 		d.remedy = "recreate the VirtualMachineInstance with the right label"
 	}

@@ -12,6 +12,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 func TestLabelWithoutLastingEffectIsReported(t *testing.T) {
@@ -44,12 +45,12 @@ func TestLabelWithoutLastingEffectIsReported(t *testing.T) {
 		"removed from template": {policy: own, instance: bad, pod: bad, atStart: bad, want: "unset after a restart"},
 		"a peer":                {policy: peer, template: bad, want: "a policy of another namespace"},
 		"an isolation rule":     {network: isolating, template: bad, want: "an isolation rule"},
-		"a grant needs a start": {network: granting, template: bad, instance: bad, pod: bad, want: restartVM},
+		"a grant needs a start": {network: granting, template: bad, instance: bad, pod: bad, want: request.RestartVM},
 	} {
-		vm := &virtualMachine{instance: &multus.VM{}, machine: &multus.VM{TemplateLabels: c.template}}
-		vm.instance.Labels = c.instance
-		vm.machine.Labels = c.outer
-		got := vm.strayLabels(labelRules(&c.network, []model.Policy{c.policy}, "default"), c.pod, c.atStart)
+		vm := &request.VM{Instance: &multus.VM{}, Machine: &multus.VM{TemplateLabels: c.template}}
+		vm.Instance.Labels = c.instance
+		vm.Machine.Labels = c.outer
+		got := strayLabels(vm, labelRules(&c.network, []model.Policy{c.policy}, "default"), c.pod, c.atStart)
 		text := ""
 		for _, d := range got {
 			text += d.cause + ": " + d.remedy
@@ -67,12 +68,12 @@ func TestAnnotationThatOnlyTheInstanceHas(t *testing.T) {
 		outdated   string
 	}{"a webhook has added it": {1, 1, ""}, "the template has lost it": {2, 0, wellknown.GROAnnotation}} {
 		vm, pod := recordedVM(t, "tap.yaml")
-		vm.instance.Annotations = map[string]string{wellknown.NetworksAnnotation: `[{"interface": "lan"}]`, wellknown.GROAnnotation: "false"}
-		maps.Copy(pod.Annotations, vm.instance.Annotations)
-		vm.machine.Generation = c.generation
-		vm.keepAddedAnnotations()
-		list, err := vm.requests(&pod.ObjectMeta)
-		if outdated := vm.outdated(&pod.ObjectMeta); err != nil || len(list) != c.entries || outdated != c.outdated {
+		vm.Instance.Annotations = map[string]string{wellknown.NetworksAnnotation: `[{"interface": "lan"}]`, wellknown.GROAnnotation: "false"}
+		maps.Copy(pod.Annotations, vm.Instance.Annotations)
+		vm.Machine.Generation = c.generation
+		vm.KeepAddedAnnotations()
+		list, err := vm.Requests(&pod.ObjectMeta)
+		if outdated := outdated(vm, &pod.ObjectMeta); err != nil || len(list) != c.entries || outdated != c.outdated {
 			t.Errorf("%s: got the entries %v, the outdated keys %q and %v", name, list, outdated, err)
 		}
 	}
@@ -93,11 +94,11 @@ func TestSettingThatNoLeaseHasIsReported(t *testing.T) {
 		"not private":     {device: "dhcpOptions: {privateOptions: [{option: 3, value: a}]}", address: "10.0.0.5", want: "write a code from 224"},
 		"name servers":    {spec: dns, address: "10.0.0.5", want: "dnsConfig"},
 	} {
-		vm := &virtualMachine{instance: parseVM(t, fmt.Sprintf("spec: {networks: [{name: lan}], domain: {devices: {interfaces: [{name: lan, %s}]}}, %s}", c.device, c.spec))}
-		stripVM(vm.instance)
+		vm := &request.VM{Instance: parseVM(t, fmt.Sprintf("spec: {networks: [{name: lan}], domain: {devices: {interfaces: [{name: lan, %s}]}}, %s}", c.device, c.spec))}
+		request.TrimVM(vm.Instance)
 		a := attached{record: &record{Interface: lanInPod}}
 		a.Endpoint.Spec.Addresses = []v1alpha1.IPAddress{v1alpha1.IPAddress(c.address)}
-		got := vm.unleased([]attached{a}, map[string]*model.Network{lanInPod: {DHCP: model.DHCP{ServerInNetwork: c.ownServer}}})
+		got := unleased(vm, []attached{a}, map[string]*model.Network{lanInPod: {DHCP: model.DHCP{ServerInNetwork: c.ownServer}}})
 		if len(got) != min(len(c.want), 1) || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
 		}

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/internal/finding"
@@ -17,6 +16,7 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/request"
 )
 
 // lanInPod is the name of the pod's interface that corresponds to the VM's interface "lan".
@@ -33,54 +33,16 @@ func parseVM(t *testing.T, document string) *multus.VM {
 
 // recordedVM returns a VirtualMachineInstance and its pod, both recorded from a real KubeVirt. The result has an empty
 // VirtualMachine object.
-func recordedVM(t *testing.T, file string) (*virtualMachine, *corev1.Pod) {
+func recordedVM(t *testing.T, file string) (*request.VM, *corev1.Pod) {
 	t.Helper()
 	text, err := os.ReadFile("../../apitest/testdata/kubevirt/" + file)
 	testkit.Must(t, err)
 	instance, rest, _ := strings.Cut(string(text), "\n---\n")
-	vm := &virtualMachine{instance: parseVM(t, instance), machine: &multus.VM{}}
+	vm := &request.VM{Instance: parseVM(t, instance), Machine: &multus.VM{}}
 	pod := &corev1.Pod{}
 	testkit.Must(t, yaml.Unmarshal([]byte(rest), pod))
-	vm.instance.Annotations = requestsIn(vm.instance.Annotations)
+	vm.Instance.Annotations = request.TrimAnnotations(vm.Instance.Annotations)
 	return vm, pod
-}
-
-func TestVMEntryAppliesToTheInterfaceThatItSelects(t *testing.T) {
-	const ips, fixed = `"ips": ["10.20.0.50"]`, "mac-and-lost-address-request.yaml"
-	for name, c := range map[string]struct{ file, ifname, mac, atStart, now, want string }{
-		"by interface":          {fixed, lanInPod, "", `"interface": "lan", ` + ips, "", "[10.20.0.50]"},
-		"by Network":            {fixed, lanInPod, "", `"name": "machines", ` + ips, "", "[10.20.0.50]"},
-		"another interface":     {fixed, lanInPod, "", `"interface": "default", ` + ips, "", "ips []"},
-		"another Network":       {fixed, lanInPod, "", `"interface": "lan", "name": "other", ` + ips, "", "ips []"},
-		"the default network":   {"default-network.yaml", "eth0", "", `"interface": "lan", ` + ips, "", "[10.20.0.50]"},
-		"hot-plugged":           {"hotplug-before-migration.yaml", "pod7f5d1618e7d", "", "", `"interface": "hot", ` + ips, "[10.20.0.50]"},
-		"an invalid edit":       {fixed, lanInPod, "", `"interface": "lan", ` + ips, `"ip": 1`, "[10.20.0.50]"},
-		"macAddress agrees":     {fixed, lanInPod, "02-AB-00-00-00-07", `"interface": "lan", "mac": "02:ab:00:00:00:07", ` + ips, "", "[10.20.0.50]"},
-		"macAddress differs":    {fixed, lanInPod, "02-AB-00-00-00-07", `"interface": "lan", "mac": "02:ab:00:00:00:08"`, "", "remove one of the two"},
-		"invalid at the start":  {fixed, lanInPod, "", `"ip": 1`, "", "spec.template.metadata"},
-		"corrected":             {fixed, lanInPod, "", `"ip": 1`, `"interface": "lan", ` + ips, "[10.20.0.50]"},
-		"entry removed":         {fixed, lanInPod, "", `"interface": "lan", ` + ips, `"interface": "default"`, "ips []"},
-		"two for one interface": {fixed, lanInPod, "", `"interface": "lan"}, {"name": "machines"`, "", "merge them"},
-	} {
-		vm, pod := recordedVM(t, c.file)
-		if c.atStart != "" {
-			pod.Annotations[wellknown.NetworksAnnotation] = "[{" + c.atStart + "}]"
-		}
-		if c.now != "" {
-			vm.machine.TemplateAnnotations = map[string]string{wellknown.NetworksAnnotation: "[{" + c.now + "}]"}
-		}
-		list, err := selectionsOf(&cniapi.Request{Network: "machines", Interface: c.ifname, MAC: c.mac}, &pod.ObjectMeta, vm)
-		got := fmt.Sprint(err)
-		if err == nil {
-			got = fmt.Sprintf("ips %v", list[0].IPs)
-		}
-		if !strings.Contains(got, c.want) {
-			t.Errorf("%s: got %s, want %s", name, got, c.want)
-		}
-		if list, err := selectionsOf(&cniapi.Request{Interface: "eth0"}, &pod.ObjectMeta, vm); len(list) > 0 || err != nil {
-			t.Errorf("%s: behind the cluster's plugin the pod gets %v, %v", name, list, err)
-		}
-	}
 }
 
 func TestRequestWithoutEffectIsReported(t *testing.T) {
@@ -102,8 +64,8 @@ func TestRequestWithoutEffectIsReported(t *testing.T) {
 		"for Multus, name only": {template: pairs{multusNetworksKey: `[{"name": "a"}]`}},
 	} {
 		vm, pod := recordedVM(t, "tap.yaml")
-		vm.machine.Annotations = c.outer
-		vm.machine.TemplateAnnotations = c.template
+		vm.Machine.Annotations = c.outer
+		vm.Machine.TemplateAnnotations = c.template
 		pod.Annotations = c.annotations
 		pod.Labels = c.labels
 		if c.plain {
@@ -130,7 +92,7 @@ func TestIgnoredFieldIsAcceptedAndReported(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, pod := recordedVM(t, "tap.yaml")
 			pod.Annotations = map[string]string{c.key: c.list}
-			if _, err := selections(&cniapi.Request{}, &pod.ObjectMeta); err != nil {
+			if _, err := cniapi.ParseNetworks(pod.Annotations[wellknown.NetworksAnnotation]); err != nil {
 				t.Errorf("the pod cannot start: %v", err)
 			}
 			net1 := attached{record: &record{}}
@@ -168,23 +130,11 @@ func TestTapFitsTheLauncher(t *testing.T) {
 func TestNextStartOfAVMMayNotUseTheAddressOfAnother(t *testing.T) {
 	inRig(t, func(r *rig) {
 		owner := r.run(r.vmPod("shop", "web"))
-		red, _ := r.o.Source.Network("red")
-		for _, request := range []*cniapi.Request{owner, r.run(r.vmPod("bank", "web")), r.run(r.vmPod("shop", "db"))} {
-			err := r.checkFree(r.records.get(endpointKeyOf(request)), &metav1.ObjectMeta{}, &red, &owner.Attachments[0], nil)
-			if (err == nil) != (request == owner) {
-				r.t.Errorf("%v asks for the addresses of shop/web: got %v", request.Pod, err)
+		for _, call := range []*cniapi.Request{owner, r.run(r.vmPod("bank", "web")), r.run(r.vmPod("shop", "db"))} {
+			err := r.checkFree(r.records.get(endpointKeyOf(call)), &owner.Attachments[0], nil)
+			if (err == nil) != (call == owner) {
+				r.t.Errorf("%v asks for the addresses of shop/web: got %v", call.Pod, err)
 			}
 		}
 	})
-}
-
-// With masquerade the guest's frames never reach picot, so its MAC needs no grant.
-func TestMACAddressBehindMasqueradeIsNoRequest(t *testing.T) {
-	for binding, want := range map[string]string{"bridge": "02:00:00:00:00:08", "masquerade": ""} {
-		vm := &virtualMachine{instance: parseVM(t, fmt.Sprintf(`spec: {networks: [{name: lan, pod: {}}],
-  domain: {devices: {interfaces: [{name: lan, %s: {}, macAddress: "02:00:00:00:00:08"}]}}}`, binding))}
-		if got := vm.withMACAddress(&cniapi.Request{Network: "red", Interface: "eth0"}).MAC; got != want {
-			t.Errorf("%s: got the MAC %q, want %q", binding, got, want)
-		}
-	}
 }

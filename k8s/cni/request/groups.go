@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package request
 
 import (
 	"slices"
@@ -14,8 +14,8 @@ import (
 	"picot.dev/picot/k8s/resolve"
 )
 
-// listedGroups returns the groups that a pod asks for in one network.
-func listedGroups(pod *metav1.ObjectMeta, network string) (list []v1alpha1.GroupAddress, err error) {
+// ListedGroups returns the groups that a pod asks for in one network.
+func ListedGroups(pod *metav1.ObjectMeta, network string) (list []v1alpha1.GroupAddress, err error) {
 	text := strings.TrimSpace(pod.Annotations[wellknown.GroupsAnnotation])
 	if text == "" {
 		return nil, nil
@@ -24,13 +24,15 @@ func listedGroups(pod *metav1.ObjectMeta, network string) (list []v1alpha1.Group
 		name, address, _ := strings.Cut(strings.TrimSpace(part), "=")
 		ip, ok := resolve.ParseGroup(address)
 		if !ok {
-			return nil, refuseAnnotation(pod, wellknown.GroupsAnnotation, `invalid entry %.80q: write multicast addresses like "red=239.1.1.1, red=ff05::1:1"`, part)
+			return nil, refuseAnnotation(pod, wellknown.GroupsAnnotation, "invalid entry %.80q", part).
+				Advise(`write multicast addresses like "red=239.1.1.1, red=ff05::1:1"`)
 		}
 		if group := v1alpha1.GroupAddress(ip.String()); name == network && !slices.Contains(list, group) {
 			list = append(list, group)
 		}
 		if len(list) > model.MaxGroups {
-			return nil, refuseAnnotation(pod, wellknown.GroupsAnnotation, "too many groups in Network %s: list at most %d", network, model.MaxGroups)
+			return nil, refuseAnnotation(pod, wellknown.GroupsAnnotation, "too many groups in Network %s", network).
+				Advise("list at most %d", model.MaxGroups)
 		}
 	}
 	return list, nil

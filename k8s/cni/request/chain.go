@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package request
 
 import (
-	"context"
 	"slices"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -18,45 +17,42 @@ import (
 // picot's frames bypass the node's qdiscs and netfilter, so some plugins behind it would succeed without effect. A
 // plugin cannot see the later ones, but the agent can read them in the pod's NetworkAttachmentDefinition.
 
+// Chain holds the requests to the plugins behind picot in a NetworkAttachmentDefinition.
+type Chain struct {
+	Definition types.NamespacedName
+	multus.Chain
+}
+
 // applyChain gives planned attachments the rates of a later plugin "bandwidth". It returns an error if a later plugin
 // asks for something that picot cannot honour.
-func (s *Server) applyChain(ctx context.Context, r *cniapi.Request, pod *metav1.ObjectMeta, namespaceLabels map[string]string, all []cniapi.Attachment) error {
-	selections := multus.Selections(pod.Namespace, pod.Annotations)
-	i := slices.IndexFunc(selections, func(x multus.Selection) bool { return x.Interface == r.Interface })
-	if i < 0 || r.Network == "" {
+func (in *Input) applyChain(all []cniapi.Attachment) error {
+	if in.Chain == nil {
 		return nil
 	}
-	name := selections[i].NamespacedName
-	d, err := multus.ReadDefinition(ctx, s.o.Client, name)
-	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return nil
-	}
-	if err != nil {
-		return retryLater("%v", err)
-	}
-	chain := d.Chain(&selections[i])
-	card, _ := s.o.Source.Network(r.Network)
+	r, pod := in.Call, in.Pod
+	chain, name := in.Chain, in.Chain.Definition
+	card, _ := in.Networks.Network(r.Network)
 	// On a LAN, the node may reach the pod through another device.
 	if chain.MapsPorts && !card.External.Enabled() {
-		return refuse("the plugin portmap of NetworkAttachmentDefinition %s would have no effect, because the node cannot reach Network %s: "+
-			"remove the portMappings of interface %s, and use a hostPort or a Service on the pod's primary network", name, r.Network, r.Interface)
+		return Refuse("the plugin portmap of NetworkAttachmentDefinition %s would have no effect, because the node cannot reach Network %s", name, r.Network).
+			Advise("remove the portMappings of interface %s, and use a hostPort or a Service on the pod's primary network", r.Interface)
 	}
 	changesMAC := chain.MAC != "" && (r.MAC == "" || chain.OverridesRequest) && !sameMAC(chain.MAC, all[0].MAC)
 	if changesMAC && card.RightsOf(pod.Namespace, pod.Labels).PortSecurity.Enforced() {
-		return refuse("port security would drop all frames after the plugin tuning has set the MAC %s: "+
-			"remove mac from NetworkAttachmentDefinition %s, and ask for that MAC in the pod's annotation", chain.MAC, name)
+		return Refuse("port security would drop all frames after the plugin tuning has set the MAC %s", chain.MAC).
+			Advise("remove mac from NetworkAttachmentDefinition %s, and ask for that MAC in the pod's annotation", name)
 	}
 	for i := range all {
 		a := &all[i]
-		n, _ := s.o.Source.Network(a.Network)
-		if chain.Isolated && !isolates(&n, pod, namespaceLabels) {
-			return refuse("the plugin firewall cannot isolate the pods of picot: deny the traffic between members in spec.isolation of Network %s, "+
-				"or remove ingressPolicy from NetworkAttachmentDefinition %s", a.Network, name)
+		n, _ := in.Networks.Network(a.Network)
+		if chain.Isolated && !isolates(&n, pod, in.NamespaceLabels) {
+			return Refuse("the plugin firewall cannot isolate the pods of picot").
+				Advise("deny the traffic between members in spec.isolation of Network %s, or remove ingressPolicy from NetworkAttachmentDefinition %s", a.Network, name)
 		}
-		limit := bypassedRates(chain.Bandwidth, &n, a.Interface)
+		limit := BypassedRates(chain.Bandwidth, &n, a.Interface)
 		if chain.SomeSubnets && limit != (model.Bandwidth{}) {
-			return refuse("picot can limit only the traffic to all destinations: "+
-				"remove shapedSubnets and unshapedSubnets, or the plugin bandwidth, from NetworkAttachmentDefinition %s", name)
+			return Refuse("picot can limit only the traffic to all destinations").
+				Advise("remove shapedSubnets and unshapedSubnets, or the plugin bandwidth, from NetworkAttachmentDefinition %s", name)
 		}
 		a.Bandwidth = cniapi.Bandwidth{Ingress: lowerRate(a.Bandwidth.Ingress, limit.Ingress), Egress: lowerRate(a.Bandwidth.Egress, limit.Egress)}
 	}
@@ -78,10 +74,10 @@ func isolates(n *model.Network, pod *metav1.ObjectMeta, namespaceLabels map[stri
 	})
 }
 
-// bypassedRates returns the limits that picot must enforce for an interface, in place of qdiscs with these rates. The
+// BypassedRates returns the limits that picot must enforce for an interface, in place of qdiscs with these rates. The
 // qdiscs of a trunk are meant for its VLANs too, although each has a port of its own.
-func bypassedRates(qdiscs model.Bandwidth, n *model.Network, ifname string) model.Bandwidth {
-	if n.AFPacket && !isVLAN(ifname) {
+func BypassedRates(qdiscs model.Bandwidth, n *model.Network, ifname string) model.Bandwidth {
+	if n.AFPacket && !cniapi.IsVLAN(ifname) {
 		qdiscs.Ingress = 0 // this driver sends through the port's qdisc
 	}
 	supported := func(r model.Rate) model.Rate {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package request
 
 import (
 	"fmt"
@@ -30,7 +30,7 @@ func TestAnnotationOfVirtualAddresses(t *testing.T) {
 		"red=10.0.0.1":        "the gateway's address",
 		"red=fd00::1,red=fd00::2,red=fd00::3,red=fd00::4,red=fd00::5": "at most 4",
 	} {
-		got := fmt.Sprintln(virtualAddresses(&metav1.ObjectMeta{Annotations: map[string]string{wellknown.VirtualAddressesAnnotation: text}}, "red", lookUp))
+		got := fmt.Sprintln(VirtualAddresses(&metav1.ObjectMeta{Annotations: map[string]string{wellknown.VirtualAddressesAnnotation: text}}, "red", lookUp))
 		if !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}

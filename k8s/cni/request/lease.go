@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package request
 
 import (
 	"net/netip"
@@ -12,7 +12,6 @@ import (
 	"picot.dev/picot/internal/model"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
-	"picot.dev/picot/k8s/router"
 )
 
 // With the binding bridge, KubeVirt runs a DHCP server in the launcher pod, and the guest takes whichever answer
@@ -20,8 +19,8 @@ import (
 // pod's name servers. It does not start if the interface has no IPv4 address. KubeVirt also reports that address as
 // the guest's, so picot keeps it where it can, and blocks the guest's requests to that server instead.
 
-// podLease holds the settings that KubeVirt's DHCP server offers for one interface.
-type podLease struct {
+// Lease holds the settings that KubeVirt's DHCP server offers for one interface.
+type Lease struct {
 	// Silent is true if the server does not start, or gets no requests.
 	Silent bool          `json:"silent,omitempty"`
 	Routes []model.Route `json:"routes,omitempty"`
@@ -29,20 +28,20 @@ type podLease struct {
 	DNS corev1.PodDNSConfig `json:"dns,omitzero"`
 }
 
-// prepareLauncher changes the attachment of a launcher pod, so that KubeVirt's DHCP server is silent, or else agrees
+// PrepareLauncher changes the attachment of a launcher pod, so that KubeVirt's DHCP server is silent, or else agrees
 // with picot's. It returns that server's lease, or nil if the interface has another binding than bridge.
-func prepareLauncher(a *cniapi.Attachment, n *model.Network, e *model.Endpoint, instance *multus.VM) *podLease {
-	lease := podLease{DNS: instance.DNS}
+func PrepareLauncher(a *cniapi.Attachment, n *model.Network, e *model.Endpoint, instance *multus.VM) *Lease {
+	lease := Lease{DNS: instance.DNS}
 	bridge := instance.Interface(a.Interface).Bridge
-	address := leasedAddress(n, e)
+	address := LeasedAddress(n, e)
 	noLease := n.DHCP.ServerInNetwork || n.AnySubnet()
 	switch {
-	case bridge && noLease && a.Interface != router.ClusterInterface: // a runtime needs an address on eth0
+	case bridge && noLease && a.Interface != primaryInterface: // a runtime needs an address on eth0
 		lease.Silent = true
 		a.Launcher = true
 		a.Addresses = slices.DeleteFunc(a.Addresses, is4)
 	case address.IsValid():
-		lease.Routes = guestOf(n, e).IPv4(address.Addr()).ForLauncher(address).Routes
+		lease.Routes = GuestOf(n, e).IPv4(address.Addr()).ForLauncher(address).Routes
 		a.Launcher = true
 		for _, r := range lease.Routes {
 			a.LeaseRoutes = append(a.LeaseRoutes, cniapi.Route{Dst: r.To, GW: r.Via})
@@ -50,7 +49,7 @@ func prepareLauncher(a *cniapi.Attachment, n *model.Network, e *model.Endpoint, 
 		// KubeVirt offers the first address. picot offers the network's prefix length, whichever the pod asked for.
 		others := slices.DeleteFunc(a.Addresses, func(p netip.Prefix) bool { return p.Addr() == address.Addr() })
 		a.Addresses = slices.Insert(others, 0, address)
-		lease.Silent = replacesPodDHCP(n)
+		lease.Silent = ReplacesPodDHCP(n)
 		a.BlockPodDHCP = bridge && lease.Silent
 	}
 	if !bridge {
@@ -59,16 +58,16 @@ func prepareLauncher(a *cniapi.Attachment, n *model.Network, e *model.Endpoint, 
 	return &lease
 }
 
-// replacesPodDHCP reports whether a guest can do without KubeVirt's server. In a Network without IPv4 name servers,
+// ReplacesPodDHCP reports whether a guest can do without KubeVirt's server. In a Network without IPv4 name servers,
 // only that server offers any.
-func replacesPodDHCP(n *model.Network) bool {
+func ReplacesPodDHCP(n *model.Network) bool {
 	return n.DHCP.ServerInNetwork || slices.ContainsFunc(n.DHCP.DNSServers, netip.Addr.Is4)
 }
 
 func is4(p netip.Prefix) bool { return p.Addr().Is4() }
 
-// leasedAddress returns the IPv4 address that picot's DHCP server offers to an endpoint, or the zero Prefix.
-func leasedAddress(n *model.Network, e *model.Endpoint) netip.Prefix {
+// LeasedAddress returns the IPv4 address that picot's DHCP server offers to an endpoint, or the zero Prefix.
+func LeasedAddress(n *model.Network, e *model.Endpoint) netip.Prefix {
 	for _, a := range e.Addresses {
 		if p := n.PrefixOf(a); a.Is4() && p.IsValid() {
 			return netip.PrefixFrom(a, p.Bits())
@@ -77,6 +76,6 @@ func leasedAddress(n *model.Network, e *model.Endpoint) netip.Prefix {
 	return netip.Prefix{}
 }
 
-func guestOf(n *model.Network, e *model.Endpoint) hostroutes.Guest {
+func GuestOf(n *model.Network, e *model.Endpoint) hostroutes.Guest {
 	return hostroutes.Guest{Network: n, Addresses: slices.Concat(e.Addresses, e.VirtualAddresses), Requested: e.Guest.Routes}
 }

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package server
+package request
 
 import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -27,7 +26,7 @@ func selections(r *cniapi.Request, pod *metav1.ObjectMeta) ([]cniapi.Selection, 
 	}
 	w := cniapi.Selection{Network: r.Network, Interface: r.Interface, MAC: r.MAC, IPs: r.Addresses, Bandwidth: r.Bandwidth}
 	if err := w.Validate(); err != nil {
-		return nil, refuse("%v", err)
+		return nil, Refuse("%v", err)
 	}
 	return []cniapi.Selection{w}, nil
 }
@@ -36,7 +35,7 @@ func selections(r *cniapi.Request, pod *metav1.ObjectMeta) ([]cniapi.Selection, 
 func checkSwitches(pod *metav1.ObjectMeta) error {
 	for _, key := range []string{wellknown.GROAnnotation, wellknown.AutoconfigureIPv6Annotation, wellknown.RouterAnnotation} {
 		if text, ok := pod.Annotations[key]; ok && text != "true" && text != "false" {
-			return refuseAnnotation(pod, key, `invalid value %q: write "true" or "false"`, text)
+			return refuseAnnotation(pod, key, "invalid value %q", text).Advise(`write "true" or "false"`)
 		}
 	}
 	return nil
@@ -49,7 +48,7 @@ func copyRequest(a *cniapi.Attachment, w *cniapi.Selection, n *model.Network) er
 		a.MAC = mac.String()
 	}
 	if a.MAC == n.Gateway.MAC.String() {
-		return refuse("%s is the MAC address of the gateway of Network %s: choose another one", a.MAC, n.Name)
+		return Refuse("%s is the MAC address of the gateway of Network %s", a.MAC, n.Name).Advise("choose another one")
 	}
 	for _, text := range w.IPs {
 		p, err := addressIn(n, text)
@@ -57,7 +56,7 @@ func copyRequest(a *cniapi.Attachment, w *cniapi.Selection, n *model.Network) er
 			return err
 		}
 		if slices.Contains(n.Gateway.Addresses, p.Addr()) {
-			return refuse("%s is the gateway of Network %s: choose another address", p.Addr(), n.Name)
+			return Refuse("%s is the gateway of Network %s", p.Addr(), n.Name).Advise("choose another address")
 		}
 		a.Addresses = append(a.Addresses, p)
 	}
@@ -69,7 +68,7 @@ func copyRequest(a *cniapi.Attachment, w *cniapi.Selection, n *model.Network) er
 	}
 	for _, r := range a.Routes {
 		if r.GW.IsGlobalUnicast() && !n.Contains(r.GW) {
-			return refuse("gateway %s of the route to %s is outside the prefixes of Network %s %v", r.GW, r.Dst, n.Name, n.Prefixes)
+			return Refuse("gateway %s of the route to %s is outside the prefixes of Network %s %v", r.GW, r.Dst, n.Name, n.Prefixes)
 		}
 	}
 	return nil
@@ -82,47 +81,84 @@ const listOnce = "list each network once, or use a Network without prefixes"
 // trunks do not count.
 //
 // A pod that runs no VM may have several interfaces in a network without prefixes, which can carry several subnets.
-// Otherwise two interfaces may share a network only with mayShare: if the new one is an interface of a VM, or an
+// Otherwise two interfaces may share a network only if the new one is an interface of a VM, or an
 // existing device of the node, such as a second virtual function for a bond.
-func (s *Server) checkLimits(r *cniapi.Request, planned []cniapi.Attachment, isVM, mayShare bool) error {
+func (in *Input) checkLimits(planned []cniapi.Attachment) error {
+	r, isVM := in.Call, in.VM != nil
+	mayShare := r.Device != "" || slices.ContainsFunc(planned, func(a cniapi.Attachment) bool {
+		res := in.Identities[a.Interface].Reservation
+		return res != nil && res.Interface != ""
+	})
 	conflicts := func(others []cniapi.Attachment, network string) bool {
 		return slices.ContainsFunc(others, func(a cniapi.Attachment) bool { return a.Network == network && (isVM || len(a.Prefixes) > 0) })
 	}
 	for i, a := range planned {
 		if conflicts(planned[:i], a.Network) {
-			return refuse("Network %s is listed twice: %s", a.Network, listOnce)
+			return Refuse("Network %s is listed twice", a.Network).Advise("%s", listOnce)
 		}
 	}
 	count := len(planned)
-	for _, e := range s.o.Source.Endpoints() {
-		ifname := e.Name[strings.LastIndexByte(e.Name, '.')+1:]
-		replaced := slices.ContainsFunc(planned, func(a cniapi.Attachment) bool { return a.Endpoint == e.Name })
-		ofPod := e.Namespace == r.Pod.Namespace && e.Attachment != "" && e.Name == cniapi.EndpointName(r.Pod.Name, ifname)
-		if !ofPod || isVLAN(ifname) || (e.Deleting && !e.Kept) || replaced {
-			continue
-		}
-		if there, err := s.hasDevice(e.Attachment, e.Interface); err != nil {
-			return err
-		} else if !there {
-			// An endpoint without a device is left over from an earlier sandbox of the pod, so it does not
-			// count towards the pod's limits.
+	for _, e := range in.Existing {
+		if cniapi.IsVLAN(e.Interface) || slices.ContainsFunc(planned, func(a cniapi.Attachment) bool { return a.Endpoint == e.Endpoint }) {
 			continue
 		}
 		if !mayShare && conflicts(planned, e.Network) {
-			return refuse("Pod %s/%s already has interface %s in Network %s: %s", r.Pod.Namespace, r.Pod.Name, ifname, e.Network, listOnce)
+			return Refuse("Pod %s/%s already has interface %s in Network %s", r.Pod.Namespace, r.Pod.Name, e.Interface, e.Network).
+				Advise("%s", listOnce)
 		}
 		count++
 		if count > cniapi.MaxInterfaces {
-			return refuse("Pod %s/%s asks for too many networks: a pod can have at most %d", r.Pod.Namespace, r.Pod.Name, cniapi.MaxInterfaces)
+			return Refuse("Pod %s/%s asks for too many networks: a pod can have at most %d", r.Pod.Namespace, r.Pod.Name, cniapi.MaxInterfaces)
 		}
 	}
 	return nil
 }
 
-// checkNetwork returns an error if a Network's namespaceSelector does not select the namespace.
-func (s *Server) checkNetwork(namespace *metav1.ObjectMeta, network string) error {
-	if err := s.o.Source.CheckNamespace(network, namespace.Name, namespace.Labels); err != nil {
-		return refuse("%v", err)
+// applyRequest checks what a pod asks of one interface against that interface's Network, and copies it to a.
+func applyRequest(a *cniapi.Attachment, pod *metav1.ObjectMeta, w *cniapi.Selection, networks func(string) (model.Network, bool)) (err error) {
+	if _, err := NextHopRoutes(pod, w.Network, networks); err != nil {
+		return err
 	}
-	return nil
+	if _, err := VirtualAddresses(pod, w.Network, networks); err != nil {
+		return err
+	}
+	if _, err := ListedGroups(pod, w.Network); err != nil {
+		return err
+	}
+	network, _ := networks(w.Network)
+	if KubeVirtOwner(pod, KindInstance) != nil {
+		a.IgnoreRouters = true // a later change of the Network can make its advertisements multicast frames
+	} else {
+		a.SLAAC = network.DHCP.RouterInNetwork && UsesAnyAddress(pod, &network)
+	}
+	a.Router, err = isRouter(pod, &network)
+	if err != nil {
+		return err
+	}
+	return copyRequest(a, w, &network)
+}
+
+// addressIn parses an address that a pod requests, and checks that it lies in one of the network's prefixes.
+// An address without a prefix length gets the length of that prefix.
+func addressIn(n *model.Network, text string) (netip.Prefix, error) {
+	p, err := netip.ParsePrefix(text)
+	bare := err != nil
+	if bare {
+		ip, err := netip.ParseAddr(text)
+		if err != nil {
+			return p, Refuse("invalid address %q", text).Advise("want one such as 10.0.0.5 or 10.0.0.5/24")
+		}
+		p = netip.PrefixFrom(ip, ip.BitLen())
+	}
+	if n.AnySubnet() {
+		return p, checkAnySubnetAddress(n, p, !bare)
+	}
+	prefix := n.PrefixOf(p.Addr())
+	if !prefix.IsValid() {
+		return p, Refuse("address %s is outside the prefixes of Network %s", p.Addr(), n.Name).Advise("ask for an address in %v", n.Prefixes)
+	}
+	if bare {
+		p = netip.PrefixFrom(p.Addr(), prefix.Bits())
+	}
+	return p, nil
 }

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package request
+
+import (
+	"errors"
+	"fmt"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"picot.dev/picot/internal/model"
+)
+
+// Refusal tells why a pod does not get an interface.
+type Refusal struct {
+	Cause string
+	// Remedy is empty if picot knows none, or if Cause quotes an error that has its own.
+	Remedy string
+	// Temporary is true if the container runtime should try again later, and false for an invalid configuration.
+	Temporary bool
+}
+
+// Error joins the cause and the remedy.
+func (r *Refusal) Error() string {
+	if r.Remedy == "" {
+		return r.Cause
+	}
+	return r.Cause + ": " + r.Remedy
+}
+
+// Refuse returns the Refusal of an invalid configuration of the network or the pod. The arguments format its cause.
+func Refuse(format string, args ...any) *Refusal {
+	return &Refusal{Cause: fmt.Sprintf(format, args...)}
+}
+
+// RetryLater is like [Refuse], but the Refusal is temporary.
+func RetryLater(format string, args ...any) *Refusal {
+	return &Refusal{Cause: fmt.Sprintf(format, args...), Temporary: true}
+}
+
+// Advise sets the remedy, and returns r.
+func (r *Refusal) Advise(format string, args ...any) error {
+	r.Remedy = fmt.Sprintf(format, args...)
+	return r
+}
+
+// refuseAnnotation is like [Refuse], and names the Pod and its annotation that is wrong.
+func refuseAnnotation(pod *metav1.ObjectMeta, key, format string, args ...any) *Refusal {
+	if pod.Name == "" { // the next pod of a VM
+		return Refuse("annotation %s in spec.template.metadata: %s", key, fmt.Sprintf(format, args...))
+	}
+	return Refuse("annotation %s of Pod %s/%s: %s", key, pod.Namespace, pod.Name, fmt.Sprintf(format, args...))
+}
+
+// RefusalOf returns the Refusal that err wraps, or converts err to one. A [model.Problem] keeps its remedy.
+func RefusalOf(err error) *Refusal {
+	if r, ok := errors.AsType[*Refusal](err); ok {
+		return r
+	}
+	if p, ok := errors.AsType[*model.Problem](err); ok {
+		cause := *p
+		cause.Remedy = ""
+		return &Refusal{Cause: cause.Error(), Remedy: p.Remedy}
+	}
+	return &Refusal{Cause: err.Error()}
+}
+
+// temporary converts err to a temporary Refusal.
+func temporary(err error) error {
+	r := *RefusalOf(err)
+	r.Temporary = true
+	return &r
+}
