@@ -17,11 +17,18 @@ func withRatios(name, unit string, pairs ...float64) Row {
 	return compared("any", name, unit, pairs, slices.Repeat([]float64{1}, len(pairs)))
 }
 
+// againstPrevious is like withRatios, for a comparison with the previous build.
+func againstPrevious(name, unit string, pairs ...float64) Row {
+	r := withRatios(name+" / "+previousName, unit, pairs...)
+	r.againstPrevious = true
+	return r
+}
+
 func TestOnlyInvalidRowsAndRegressionsFail(t *testing.T) {
 	run := func(offered, delivered uint64) []sample {
 		return []sample{{offered: offered, delivered: delivered, elapsed: time.Second}}
 	}
-	const peer, previous = "picot / bridge", "picot / " + previousName
+	const peer = "picot / bridge"
 	for name, c := range map[string]struct {
 		row  Row
 		want Outcome
@@ -29,12 +36,12 @@ func TestOnlyInvalidRowsAndRegressionsFail(t *testing.T) {
 		"far behind a peer":          {withRatios(peer, "Gbit/s", 0.01), Pass},
 		"no figure":                  {withRatios(peer, "Gbit/s"), Fail},
 		"skipped":                    {skipped("veth", peer, "why"), Skipped},
-		"a little slower":            {withRatios(previous, "Gbit/s", 0.9, 0.9, 0.9), Pass},
-		"noise":                      {withRatios(previous, "Gbit/s", 0.6, 0.7, 0.8, 0.8, 1, 1.2, 1.4), Pass},
-		"a third slower":             {withRatios(previous, "Gbit/s", 0.5, 0.6, 0.6, 0.67, 0.7, 0.8, 1.3), Fail},
-		"shorter round trips":        {withRatios(previous, "us", 0.5), Pass},
-		"longer round trips":         {withRatios(previous, "us", 1.6), Fail},
-		"more CPU time":              {withRatios(previous, "CPU us/copy", 1.3), Fail},
+		"a little slower":            {againstPrevious("picot", "Gbit/s", 0.9, 0.9, 0.9), Pass},
+		"noise":                      {againstPrevious("picot", "Gbit/s", 0.6, 0.7, 0.8, 0.8, 1, 1.2, 1.4), Pass},
+		"a third slower":             {againstPrevious("picot", "Gbit/s", 0.5, 0.6, 0.6, 0.67, 0.7, 0.8, 1.3), Fail},
+		"shorter round trips":        {againstPrevious("picot", "us", 0.5), Pass},
+		"longer round trips":         {againstPrevious("picot", "us", 1.6), Fail},
+		"more CPU time":              {againstPrevious("picot", "CPU us/copy", 1.3), Fail},
 		"the source limits picot":    {comparedRates("veth", peer, run(200, 200), run(200, 10)), Pass},
 		"the source limits the peer": {comparedRates("veth", peer, run(300, 200), run(10, 10)), Fail},
 		"memory":                     {memory{user: 1 << 10, kernel: 1 << 10}.row(1), Pass},
@@ -52,7 +59,7 @@ func TestRowFailsOnlyIfASecondMeasurementAgrees(t *testing.T) {
 	runs := [][]float64{{0.5, 1, 0.5}, {1, 0.5, 0.5}}
 	measure := func(_ context.Context, s *session) error {
 		for i, name := range []string{"first", "second", "both"} {
-			s.add(withRatios(name+" / "+previousName, "Gbit/s", runs[0][i]))
+			s.add(againstPrevious(name, "Gbit/s", runs[0][i]))
 		}
 		runs = runs[1:]
 		return nil

@@ -54,6 +54,8 @@ type Row struct {
 	// index were measured in the same round.
 	OursRuns []float64 `json:"ours_runs,omitempty"`
 	PeerRuns []float64 `json:"peer_runs,omitempty"`
+
+	againstPrevious bool // the peer is the previous build, so a regression fails the row
 }
 
 // compared returns a report row that compares two forwarders. The slices ours and peer hold their
