@@ -9,6 +9,7 @@ import (
 	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
 
@@ -57,10 +58,10 @@ func (n *Node) Handshaking() bool { return n.keys.Starting() }
 func (n *Node) KnownNodes() int { return len(n.tables.State().Nodes) }
 
 // PathProblems returns, by node, the fault that the probes have found.
-func (n *Node) PathProblems() map[string]string { return n.peers.PathProblems() }
+func (n *Node) PathProblems() map[string]finding.Detail { return n.peers.PathProblems() }
 
 // PathWarnings returns, by node, a finding that affects only some of the frames to that node.
-func (n *Node) PathWarnings() map[string]string { return n.peers.PathWarnings() }
+func (n *Node) PathWarnings() map[string]finding.Detail { return n.peers.PathWarnings() }
 
 // LastMinute returns the frame counts of the last minute for each device, and the total of the drops.
 func (n *Node) LastMinute() ([]status.Recent, uint64) {

@@ -4,6 +4,7 @@ package trace
 
 import (
 	"encoding/binary"
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -41,10 +42,10 @@ func (x *run) explainNoLease(p *table.Port, endpoint string) {
 	}
 	switch source := packet.MAC(x.frame[6:]); {
 	case source != p.MAC && !p.MAC.IsZero():
-		x.fault("the agent ignores a request from %s: give the guest the MAC %s, or change spec.mac of %s", source, p.MAC, endpoint)
+		x.fault("the agent ignores a request from "+source.String(), fmt.Sprintf("give the guest the MAC %s, or change spec.mac of %s", p.MAC, endpoint))
 	case !slices.ContainsFunc(p.Addresses, inFamily):
-		x.fault("%s has no %s address that picot could lease: add one to its spec.addresses", endpoint, family)
+		x.fault(fmt.Sprintf("%s has no %s address that picot could lease", endpoint, family), "add one to its spec.addresses")
 	case l.IsIPv6() && !p.Guest.AutoconfigureIPv6:
-		x.fault("picot does not serve DHCPv6 to %s: set its spec.autoconfigureIPv6 to true", endpoint)
+		x.fault("picot does not serve DHCPv6 to "+endpoint, "set its spec.autoconfigureIPv6 to true")
 	}
 }

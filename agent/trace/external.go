@@ -86,9 +86,9 @@ func (x *run) checkResolvable(from *table.Port) {
 	}
 	switch n := x.snap.Networks[from.Net]; {
 	case own.IsRoutable() && !n.Contains(own) && member.Roles&model.RoleRouter == 0:
-		x.fault("outside hosts cannot resolve %s: unless the member only routes for it, add its subnet to spec.prefixes of Network %s", own, n.Name)
+		x.fault("outside hosts cannot resolve "+own.String(), "unless the member only routes for it, add its subnet to spec.prefixes of Network "+n.Name)
 	case from.External && x.snap.HidesOutside(member, other):
-		x.fault("no answer reaches an outside host at %s, because a member has that address, or allocation.ranges keeps it for members", other)
+		x.fault("no answer reaches an outside host at "+other.String()+", because a member has that address, or allocation.ranges keeps it for members", "")
 	}
 }
 

@@ -10,12 +10,13 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/packet"
 )
 
 // fault adds to the trace's result a reason why the frame would not arrive although picot would forward it.
-func (x *run) fault(format string, a ...any) {
-	x.result.Faults = append(x.result.Faults, fmt.Sprintf(format, a...))
+func (x *run) fault(cause, remedy string) {
+	x.result.AddFault(finding.Detail{Cause: cause, Remedy: remedy})
 }
 
 // unanswered detects a packet that picot would forward but that a real sender would never send, because picot
@@ -60,7 +61,7 @@ func (x *run) checkPod(p *table.Port, endpoint string, frame []byte, sends bool)
 	// Report a missing address only if the pod's interface has the endpoint's MAC. With another MAC, the pod
 	// only bridges frames to a virtual machine, and the address belongs to the guest.
 	if ok && pod.MAC == p.MAC.String() && slices.Contains(p.Addresses, ip.Addr()) && !slices.Contains(pod.Addresses, ip.Addr()) {
-		x.fault("%s lacks its address %s inside the pod: add it to %s again, or recreate the pod", endpoint, ip, pod.Interface)
+		x.fault(fmt.Sprintf("%s lacks its address %s inside the pod", endpoint, ip), "add it to "+pod.Interface+" again, or recreate the pod")
 	}
 }
 
@@ -72,10 +73,10 @@ func (x *run) observe() {
 	if r.Verdict != walk.Local.String() && r.Verdict != walk.Remote.String() {
 		return
 	}
-	if problem := x.node.PathProblems[r.Out.Node]; problem != "" {
-		x.fault("%s", problem)
-	} else if warning := x.node.PathWarnings[r.Out.Node]; warning != "" {
-		r.Warnings = append(r.Warnings, warning)
+	if problem, found := x.node.PathProblems[r.Out.Node]; found {
+		r.AddFault(problem)
+	} else if warning, found := x.node.PathWarnings[r.Out.Node]; found {
+		r.AddWarning(warning)
 	}
 	add := func(device, endpoint string) {
 		c := status.Recent{Device: device, Endpoint: endpoint}

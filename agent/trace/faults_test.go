@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/testkit"
@@ -81,7 +82,7 @@ func TestGuestWithoutAddressesSendsFromALearnedOne(t *testing.T) {
 
 func TestFaultOfOtherFlowsIsAWarning(t *testing.T) {
 	n := testNode(t)
-	n.PathWarnings = map[string]string{"node2": "one path is bad"}
+	n.PathWarnings = map[string]finding.Detail{"node2": {Cause: "one path is bad"}}
 	for dst, warnings := range map[string]int{"10.0.0.13": 1, "10.0.0.11": 0} {
 		got, err := Run(n, Request{In: "va", Dst: dst})
 		testkit.Must(t, err)

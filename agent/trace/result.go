@@ -2,7 +2,11 @@
 
 package trace
 
-import "picot.dev/picot/internal/control/status"
+import (
+	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
+)
 
 // Result is what the node would do with a frame. Its JSON form is stable: fields are only
 // added.
@@ -40,9 +44,41 @@ type Result struct {
 	Faults []string `json:"faults,omitempty"`
 	// Warnings lists problems in the underlay that affect only some flows or nodes, and so perhaps this frame.
 	Warnings []string `json:"warnings,omitempty"`
+	// FaultDetails and WarningDetails have the parts of each element of Faults and Warnings, in the same order.
+	FaultDetails   []finding.Detail `json:"faultDetails,omitempty"`
+	WarningDetails []finding.Detail `json:"warningDetails,omitempty"`
 	// LastMinute holds the last minute's frame counters of each port and uplink on the traced frame's path.
 	// It is set only if the frame would be forwarded.
 	LastMinute []status.Recent `json:"lastMinute,omitempty"`
+}
+
+// AddFault appends to Faults and FaultDetails.
+func (r *Result) AddFault(d finding.Detail) {
+	r.Faults = append(r.Faults, d.String())
+	r.FaultDetails = append(r.FaultDetails, d)
+}
+
+// AddWarning appends to Warnings and WarningDetails.
+func (r *Result) AddWarning(d finding.Detail) {
+	r.Warnings = append(r.Warnings, d.String())
+	r.WarningDetails = append(r.WarningDetails, d)
+}
+
+// FaultProblems returns the faults for printing.
+func (r *Result) FaultProblems() []cli.Problem { return problemsOf(r.Faults, r.FaultDetails) }
+
+// WarningProblems returns the warnings for printing.
+func (r *Result) WarningProblems() []cli.Problem { return problemsOf(r.Warnings, r.WarningDetails) }
+
+func problemsOf(messages []string, details []finding.Detail) (all []cli.Problem) {
+	for i, message := range messages {
+		var d finding.Detail
+		if i < len(details) {
+			d = details[i]
+		}
+		all = append(all, cli.ProblemOfMessage(message, d))
+	}
+	return all
 }
 
 // In describes the port on which the traced frame arrives.

@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
@@ -45,8 +46,8 @@ type Node struct {
 
 	// LastMinute has the recent frame counters of each port and uplink.
 	LastMinute   []status.Recent
-	PathProblems map[string]string // the problem that probes have found on the path to each other node, by node name
-	PathWarnings map[string]string // the same for a problem that may not affect the traced frame
+	PathProblems map[string]finding.Detail // the problem that probes have found on the path to each other node, by node name
+	PathWarnings map[string]finding.Detail // the same for a problem that may not affect the traced frame
 	// Pod returns the pod's end of the veth pair whose host end is the named device, or false if the agent
 	// cannot see the pod's end. The field may be nil.
 	Pod func(device string) (Pod, bool)
@@ -205,7 +206,7 @@ func (x *run) port(w *frameSpec) error {
 		x.note("%s has MTU %d: its workload should send no frame of this length, and a device or bridge may drop it before picot sees it; for a packet that offloads cut, trace one segment", p.Name, p.MTU)
 	}
 	if p.Down {
-		x.fault("%s of %s is down, so it sends no frames: check that the pod or VM runs, and that its interface is up", p.Name, found.Endpoint)
+		x.fault(fmt.Sprintf("%s of %s is down, so it sends no frames", p.Name, found.Endpoint), "check that the pod or VM runs, and that its interface is up")
 	}
 	x.checkPod(p, found.Endpoint, frame, true)
 	x.checkResolvable(p)

@@ -104,7 +104,7 @@ func TestALateResponseIsClosed(t *testing.T) {
 	})
 }
 
-func TestOnlyTheTableSplitsTheMessageOfACondition(t *testing.T) {
+func TestTheMessageOfAConditionIsPrintedWhole(t *testing.T) {
 	want := cli.Problem{Text: "spec.mac: it has none", Remedy: "give it portSecurity: None in spec.grants"}
 	e := webEndpoint("node1")
 	e.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: metav1.ConditionFalse, Message: want.Error()}}
@@ -116,7 +116,7 @@ func TestOnlyTheTableSplitsTheMessageOfACondition(t *testing.T) {
 	if len(found) != 1 || found[0].Cause != want.Error() {
 		t.Fatalf("want the whole message, got %+v", found)
 	}
-	if got := problemsOf(found)[0].Remedy; got != want.Remedy {
-		t.Errorf("the table has the remedy %q", got)
+	if got := problemsOf(found)[0]; !strings.Contains(got.Text, want.Error()) || got.Remedy != "" {
+		t.Errorf("the table has %#v", got)
 	}
 }

@@ -82,7 +82,7 @@ func (t *connectivity) conflicts(ctx context.Context) (checks []check) {
 	for _, e := range all.Items {
 		c := meta.FindStatusCondition(e.Status.Conditions, v1alpha1.ConditionConflict)
 		if string(e.Spec.Network) == t.network && c != nil && c.Status == metav1.ConditionTrue {
-			checks = append(checks, check{name: "addresses", causes: []cli.Problem{cli.ParseProblem(c.Message)},
+			checks = append(checks, check{name: "addresses", causes: []cli.Problem{{Text: c.Message}},
 				problem: fmt.Sprintf("NetworkEndpoint %s/%s has a duplicate address", e.Namespace, e.Name)})
 		}
 	}
@@ -224,7 +224,7 @@ func (t *connectivity) knownFaults(ctx context.Context, tested *cluster) (checks
 		}
 		for _, n := range s.Nodes {
 			if s.Ready && n.Error != "" && slices.Contains(t.nodes, n.Node) {
-				fail(n.Node, "its packets do not reach "+n.Node, cli.ParseProblem(n.Error))
+				fail(n.Node, "its packets do not reach "+n.Node, cli.ProblemOfMessage(n.Error, n.ErrorDetail))
 			}
 		}
 		losses.add(a.node, lossesAmong(t.nodes, &s)...)

@@ -107,7 +107,7 @@ func mergeLossyNodes(all []reported) []reported {
 		return all
 	}
 	x := slices.MinFunc(lossy, func(a, b reported) int {
-		return cmp.Or(cmp.Compare(b.LossyPaths(), a.LossyPaths()), finding.Compare(a.Finding, b.Finding))
+		return cmp.Or(cmp.Compare(b.LossyPaths, a.LossyPaths), finding.Compare(a.Finding, b.Finding))
 	})
 	x.Cause += fmt.Sprintf("; %d more nodes lose packets to many others too", len(lossy)-1)
 	return append(slices.DeleteFunc(all, isLossy), x)
@@ -196,11 +196,6 @@ func problemsOf(findings []reported) (all []cli.Problem) {
 		if shares {
 			nodes[fault] = []string{x.Object.Name}
 			indexOf[fault] = len(all)
-		}
-		if x.Code == finding.ObjectNotReady && x.Remedy == "" { // the cause is the whole message of a condition
-			p := cli.ParseProblem(x.Cause)
-			x.Cause = p.Text
-			x.Remedy = p.Remedy
 		}
 		p := cli.ProblemOf(x.Finding)
 		if byOthers {

@@ -31,7 +31,7 @@ func lossyCluster(lossy func(a, b int) bool) (all []status.Status) {
 		}
 		if len(s.Findings) > finding.MaxBlamed {
 			s.Findings = finding.List{about(s.Node)}
-			s.Findings[0].Cause = finding.LossToMany(9+a%3, make([]string, len(s.Nodes)))
+			s.Findings[0].LossyPaths = len(s.Nodes)
 		}
 		all = append(all, s)
 	}

@@ -62,8 +62,7 @@ func (c *cluster) journeyOf(ctx context.Context, from v1alpha1.NetworkEndpoint, 
 func (j *journey) causes() (all []cli.Problem) {
 	add := func(results []trace.Result, subject string) {
 		for _, r := range results {
-			for _, f := range r.Faults {
-				p := cli.ParseProblem(f)
+			for _, p := range r.FaultProblems() {
 				p.Text += " (seen on node " + r.Node + ")"
 				all = appendUnique(all, p)
 			}
@@ -164,7 +163,7 @@ func (j *journey) result() conclusion {
 func (j *journey) warnings() []cli.Problem {
 	for _, r := range slices.Concat(j.there, j.back) {
 		if len(r.Warnings) > 0 {
-			p := cli.ParseProblem(r.Warnings[0])
+			p := r.WarningProblems()[0]
 			p.Text = "the underlay may lose it: " + p.Text + " (seen on node " + r.Node + ")"
 			return []cli.Problem{p}
 		}

@@ -11,6 +11,7 @@ import (
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
@@ -54,11 +55,15 @@ func TestResultOfATrace(t *testing.T) {
 		}, `^picot would deliver it to pod db[^\n]*\nthe rules allow this flow, but denied other frames [^\n]*\(7 in[^\n]*\nif it does not arrive`},
 		{"a lossy path of the reply", func(j *journey) {
 			j.there[1].LastMinute[1].Forwarded = 1
-			j.back = []trace.Result{{Node: "node2", Verdict: "remote", Faults: []string{"Node node1: it loses 10%: check the cables"}}}
+			j.back = []trace.Result{{Node: "node2", Verdict: "remote"}}
+			j.back[0].AddFault(finding.Detail{Object: finding.Node("node1"), Cause: "it loses 10%", Remedy: "check the cables"})
 		}, `^Node node1: it loses 10% \(seen on node node2\): check the cables$`},
+		{"an agent that sends only the message", func(j *journey) {
+			j.there[0].Faults = []string{"Node node2: it loses 10%: check the cables"}
+		}, `^Node node2: it loses 10%: check the cables \(seen on node node1\)$`},
 		{"a fault of other flows", func(j *journey) {
 			j.there[1].LastMinute[1].Forwarded = 1
-			j.there[0].Warnings = []string{"Node node2: one path is bad: check the links"}
+			j.there[0].AddWarning(finding.Detail{Object: finding.Node("node2"), Cause: "one path is bad", Remedy: "check the links"})
 		}, `part ends\nthe underlay may lose it: Node node2: one path is bad \(seen on node node1\): check the links$`},
 		{"no route in the sender", func(j *journey) { j.there[0].LastMinute[0].Forwarded = 0 }, `part ends\npod web sent no packet`},
 		{"firewall in the receiver", func(j *journey) { j.there[1].LastMinute[1].Forwarded = 1 }, `part ends\npod db got 20 frames in the last minute and sent 1: .*firewall inside that pod`},

@@ -121,9 +121,7 @@ func (c *cluster) trace(cmd *cobra.Command, e *traceEndpoints, args []string, ou
 		j = c.journeyOf(cmd.Context(), e.from, results)
 		found = j.result()
 	} else {
-		for _, f := range results[0].Faults {
-			found.answer = append(found.answer, cli.ParseProblem(f))
-		}
+		found.answer = append(found.answer, results[0].FaultProblems()...)
 	}
 	text := func(w io.Writer) error { return printTrace(w, found, e.rows, results, verbose) }
 	err = errors.Join(output.Print(cmd.OutOrStdout(), documentOf(e, j, found, err), text), err)

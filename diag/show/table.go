@@ -36,10 +36,19 @@ func (s *sheet) addProblem(name, network string, p cli.Problem) {
 	if p.Text == "" {
 		return
 	}
-	if !strings.Contains(p.Text, " "+name+": ") { // a finding names its own object
-		p.Text = name + ": " + p.Text
-	}
+	p.Text = name + ": " + p.Text
 	s.problems = append(s.problems, rowProblem{p, network})
+}
+
+// addError is like addProblem, for the error of a row. It does not repeat a name that the error has.
+func (s *sheet) addError(name, network, message string, d finding.Detail) {
+	p := cli.ProblemOfMessage(message, d)
+	named := d.Device == name || (d.Object.Name == name && d.Object.Namespace == "")
+	if named && p.Text != "" {
+		s.problems = append(s.problems, rowProblem{p, network})
+		return
+	}
+	s.addProblem(name, network, p)
 }
 
 // cells returns the rows of the sheet.

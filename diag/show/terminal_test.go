@@ -39,7 +39,7 @@ func exampleAnswers() map[string]any {
 		"/status": status.Status{
 			Node: "node1", Transport: "native", Findings: finding.List{fault}, Workers: []status.Worker{{Frames: many}},
 			Ports: []status.Port{{
-				Device: device, Endpoint: endpoint, Network: network, MAC: mac, MTU: 1500, Traffic: traffic, Error: fault.String(),
+				Device: device, Endpoint: endpoint, Network: network, MAC: mac, MTU: 1500, Traffic: traffic, Error: fault.String(), ErrorDetail: fault.Detail(),
 				IngressLimit: 1e8, EgressLimit: 1e8, Remedies: map[string][]string{"unanswered_unknown_address": {fault.Remedy}},
 			}},
 			Uplinks: []status.Uplink{{
@@ -47,7 +47,7 @@ func exampleAnswers() map[string]any {
 				Between: map[string]string{"unanswered_unknown_address": "tiers/app-5d4db4d6f4-dtfcl to tiers/db-8679d477c7-pxk5j"},
 			}},
 			Nodes: []status.Node{{
-				Node: "node2", Locator: "fd70:6963:6f74:342d::/64", MTU: 8946, RTT: 0.012345, Error: fault.String(),
+				Node: "node2", Locator: "fd70:6963:6f74:342d::/64", MTU: 8946, RTT: 0.012345, Error: fault.String(), ErrorDetail: fault.Detail(),
 				NextHops: []string{"enp129s0f0np0 " + mac, "enp129s0f1np1 " + mac},
 			}},
 		},
@@ -130,5 +130,26 @@ func TestRoutesExplainEachDownNextHopOnce(t *testing.T) {
 	testkit.Must(t, Named("routes").Print(t.Context(), &out, get, Options{}))
 	if _, below, _ := strings.Cut(out.String(), "\n\n"); below != "next hop 10.0.0.2 of red: its pod is not ready\n" {
 		t.Errorf("show routes prints\n%s", &out)
+	}
+}
+
+func TestAnErrorIsSplitByItsFieldsAndNotByItsColons(t *testing.T) {
+	withDetail := func(d finding.Detail) (n status.Node) {
+		n.SetError(d)
+		return n
+	}
+	for want, node := range map[string]status.Node{
+		"Node b: open: busy\n    => Stop it: it is stuck\n": withDetail(finding.Detail{Object: finding.Node("b"), Cause: "open: busy", Remedy: "Stop it: it is stuck"}),
+		"b: Device eth0: reach b: no route\n":               withDetail(finding.Detail{Object: finding.Device("eth0"), Cause: "reach b: no route"}),
+		"b: it is silent: start it\n":                       {Error: "it is silent: start it"},
+	} {
+		node.Node = "b"
+		body, err := json.Marshal(status.Status{Nodes: []status.Node{node}})
+		testkit.Must(t, err)
+		var out strings.Builder
+		testkit.Must(t, Named("nodes").Write(&out, Options{}, body))
+		if _, below, _ := strings.Cut(out.String(), "\n\n"); below != want {
+			t.Errorf("got %q, want %q", below, want)
+		}
 	}
 }

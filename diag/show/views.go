@@ -116,7 +116,7 @@ func printPorts(w *sheet, s status.Status) {
 		t := p.Traffic
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%t\t%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", p.Port, p.Device, p.Endpoint, p.Network,
 			p.MAC, p.Up, p.MTU, limits(&p), readers(&p), driver(p.DriverLabel(), p.Sockets), t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped)
-		w.addProblem(p.Device, p.Network, cli.ParseProblem(p.Error))
+		w.addError(p.Device, p.Network, p.Error, p.ErrorDetail)
 	}
 	for _, u := range s.AllUplinks() {
 		t := u.Traffic
@@ -327,7 +327,7 @@ func printNodes(w *sheet, s status.Status) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s%s\t%s\n", n.Node, n.Locator, n.Alive, n.Encrypted, strings.Join(n.NextHops, ", "),
 			mtuCell(mtu), rtt, loss)
-		w.addProblem(n.Node, "", cli.ParseProblem(n.Error))
+		w.addError(n.Node, "", n.Error, n.ErrorDetail)
 	}
 	w.findings = s.Findings.WithCode(finding.PathLossy) // a lossy node counts as reached, so its row has no error
 }

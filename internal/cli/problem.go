@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/usertext"
@@ -25,24 +23,13 @@ func ProblemOf(f finding.Finding) Problem {
 	return Problem{Text: fmt.Sprintf("%s: %s [%s]", f.Object, f.FullCause(), f.Code), Remedy: f.Remedy}
 }
 
-// ParseProblem splits a line of the form "cause: remedy", as conditions and the agent's JSON have it. A cause may quote
-// an error with colons of its own, so the last colon counts. A line that quotes an error must therefore have a remedy.
-//
-// A remedy begins with a small letter. It may have a colon only before a value, as in "portSecurity: None", and in
-// ", run: COMMAND" or "or run: COMMAND".
-func ParseProblem(line string) Problem {
-	for rest := line; ; {
-		at := strings.LastIndex(rest, ": ")
-		if at < 0 {
-			return Problem{Text: line}
-		}
-		rest = line[:at]
-		remedy := line[at+2:]
-		first, _ := utf8.DecodeRuneInString(remedy)
-		if unicode.IsLower(first) && !strings.HasSuffix(rest, ", run") && !strings.HasSuffix(rest, " or run") {
-			return Problem{Text: rest, Remedy: remedy}
-		}
+// ProblemOfMessage returns the problem for a message in an agent's JSON. An agent that sends no detail gets its whole
+// message printed.
+func ProblemOfMessage(message string, d finding.Detail) Problem {
+	if d == (finding.Detail{}) {
+		return Problem{Text: message}
 	}
+	return Problem{Text: d.WithoutRemedy(), Remedy: d.Remedy}
 }
 
 // Error returns the problem as one line, for logs and for programs.

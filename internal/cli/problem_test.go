@@ -24,22 +24,6 @@ func TestWrapNeverBreaksACommand(t *testing.T) {
 	}
 }
 
-func TestParseProblemFindsTheRemedy(t *testing.T) {
-	for _, want := range []Problem{
-		{Text: "no remedy"},
-		{"Device eth0: open it: busy", "stop the other program"},
-		{"Node b: fd00::1 loses packets", "on node a, run: ethtool -K eth0 tx off"},
-		{"Device eth0: it has another program", "remove it with its owner's tool, or run: ip link set dev eth0 xdp off"},
-		{"spec.mac: the endpoint has no MAC", "recreate it with spec.mac, or give it portSecurity: None in spec.grants of Network red"},
-		{"the VM does not run", "start it"},
-		{Text: "spec.network: Network red is being deleted"},
-	} {
-		if got := ParseProblem(want.Error()); got != want {
-			t.Errorf("got %#v, want %#v", got, want)
-		}
-	}
-}
-
 func TestAnErrorIsOneLineInALog(t *testing.T) {
 	err := fmt.Errorf("start: %w", Problem{"it is down", "set it up"})
 	if got := AsProblem(err).Format(""); got != "start: it is down\n    => set it up\n" {

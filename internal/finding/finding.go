@@ -63,13 +63,16 @@ type Finding struct {
 	Object   model.Ref `json:"object"`
 	Severity Severity  `json:"severity"`
 	// Cause describes the fault. It is printed after the object's name, and does not repeat that name. It is
-	// one sentence, and has a colon only before an error that it quotes. It never contains a remedy.
+	// one sentence, and never contains a remedy.
 	Cause string `json:"cause"`
 	// Private names the workloads that Cause must not name, because they are outside the namespace of Object.
 	// Administrators see it after the cause. Events omit it.
 	Private string `json:"private,omitempty"`
 	// Remedy is an instruction that clears the finding.
 	Remedy string `json:"remedy,omitempty"`
+	// LossyPaths is set if a node reports [PathLossy] about itself. It counts the nodes to which that node loses packets.
+	// Of many nodes with such a finding, the one with the most lossy paths is closest to the fault.
+	LossyPaths int `json:"lossyPaths,omitempty"`
 }
 
 // Node returns the object of a finding about a whole node, or about the path to that node.

@@ -116,24 +116,6 @@ func (f Fault) Extent(list []Sighting) string {
 	return fmt.Sprintf("; paths to %s %s too", Names(slices.Sorted(maps.Keys(others)), 3), verb)
 }
 
-// lossToMany is the beginning of the cause of PathLossy about the reporter's own node.
-const lossToMany = "the underlay loses about %d%% of the round trips between it and %d nodes"
-
-// LossToMany returns the cause for a node whose paths to the named nodes lose packets.
-func LossToMany(percent int, nodes []string) string {
-	return fmt.Sprintf(lossToMany+" (%s)", percent, len(nodes), Names(nodes, MaxBlamed))
-}
-
-// LossyPaths returns the number of nodes in a cause from [LossToMany], and 0 for any other cause. Of many nodes with
-// such a finding, the one with the most lossy paths is closest to the fault.
-func (f Finding) LossyPaths() int {
-	var percent, paths int
-	if _, err := fmt.Sscanf(f.Cause, lossToMany, &percent, &paths); err != nil {
-		return 0
-	}
-	return paths
-}
-
 // Explains reports whether a finding of an agent about its own node is the reason why other nodes cannot reach it.
 func (f Finding) Explains() bool {
 	switch f.Code {

@@ -5,6 +5,7 @@ package model
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -72,14 +73,13 @@ type Problem struct {
 }
 
 // Error returns the problem in the form "Kind name: field: reason: remedy".
-func (p *Problem) Error() string {
-	parts := make([]string, 0, 4)
-	for _, s := range []string{p.Object.String(), p.Field, p.Reason, p.Remedy} {
-		if strings.TrimSpace(s) != "" {
-			parts = append(parts, s)
-		}
-	}
-	return strings.Join(parts, ": ")
+func (p *Problem) Error() string { return joinParts(p.Object.String(), p.Text()) }
+
+// Text returns "field: reason: remedy", for places that already name the object.
+func (p *Problem) Text() string { return joinParts(p.Field, p.Reason, p.Remedy) }
+
+func joinParts(parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return strings.TrimSpace(s) == "" }), ": ")
 }
 
 // Unwrap returns the problem's sentinel error, so that errors.Is can match it.

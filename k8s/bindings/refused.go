@@ -56,7 +56,7 @@ func patchConditions(k source.Object, r *source.Refused, conditions []metav1.Con
 func messageOf(problems []model.Problem) string {
 	texts := make([]string, 0, len(problems))
 	for _, pr := range problems {
-		texts = append(texts, strings.TrimPrefix(pr.Error(), pr.Object.String()+": "))
+		texts = append(texts, pr.Text())
 	}
 	return strings.Join(texts, "; ")
 }

@@ -132,7 +132,7 @@ const keptByNodes = "; nodes that had a valid state keep it"
 func describe(problems []model.Problem) string {
 	texts := make([]string, 0, len(problems))
 	for _, p := range problems {
-		texts = append(texts, strings.TrimPrefix(p.Error(), p.Object.String()+": "))
+		texts = append(texts, p.Text())
 	}
 	return strings.Join(texts, "; ")
 }

@@ -4,6 +4,7 @@ package resolve
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -101,7 +102,7 @@ func (r *Resolver) reportSize(namespace string) {
 	}
 	if t.blamed != "" {
 		ref := model.PolicyKey{Namespace: namespace, Name: t.blamed}.Ref()
-		r.setProblems(ref, slices.DeleteFunc(slices.Clone(r.problems[ref]), func(p model.Problem) bool { return p.Remedy == sizeRemedy }))
+		r.setProblems(ref, slices.DeleteFunc(slices.Clone(r.problems[ref]), func(p model.Problem) bool { return errors.Is(p.Is, errTooLarge) }))
 	}
 	if len(t.rows) == 0 {
 		delete(r.policies.tenants, namespace)
@@ -119,13 +120,14 @@ func (r *Resolver) reportSize(namespace string) {
 	}
 	t.blamed = row.Name
 	r.setProblems(row.Ref(), append(slices.Clone(r.problems[row.Ref()]), model.Problem{
-		Object: row.Ref(), Is: model.ErrInvalid, Kept: true, Remedy: sizeRemedy,
+		Object: row.Ref(), Is: errTooLarge, Kept: true, Remedy: "delete or shorten some policies of the namespace",
 		Reason: fmt.Sprintf("the policies of namespace %s have more than %d rules, peers, ports, prefixes and terms of selectors together, "+
 			"so they isolate their pods and allow nothing", namespace, model.MaxNamespaceSize),
 	}))
 }
 
-const sizeRemedy = "delete or shorten some policies of the namespace"
+// errTooLarge marks the problem that reportSize adds.
+var errTooLarge = fmt.Errorf("%w: too many rules", model.ErrInvalid)
 
 // largest returns the largest policy that holds in a network, or nil.
 func (t *tenant) largest() (largest *policyRow) {

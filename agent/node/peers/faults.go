@@ -36,13 +36,13 @@ func (m *Manager) Findings() finding.List { return slices.Clone(m.findings) }
 
 // PathProblems returns the faults that the probes have found, by node. It omits one bad path among good ones,
 // which most flows do not take.
-func (m *Manager) PathProblems() map[string]string {
-	all := map[string]string{}
+func (m *Manager) PathProblems() map[string]finding.Detail {
+	all := map[string]finding.Detail{}
 	for name, s := range m.sessions {
 		if s.fault.Code != "" && s.fault.Code != finding.PathBroken {
-			all[name] = s.fault.String()
+			all[name] = s.fault.Detail()
 		} else if s.lossy() {
-			all[name] = m.pathLossy(s).String()
+			all[name] = m.pathLossy(s).Detail()
 		}
 	}
 	return all
@@ -50,14 +50,14 @@ func (m *Manager) PathProblems() map[string]string {
 
 // PathWarnings returns, by node, the findings that may explain a lost frame although PathProblems omits them: one bad
 // path among good ones, and the loss on this node's paths to many others.
-func (m *Manager) PathWarnings() map[string]string {
-	all := map[string]string{}
+func (m *Manager) PathWarnings() map[string]finding.Detail {
+	all := map[string]finding.Detail{}
 	own := m.findings.About(finding.Node(m.config.NodeName)).WithCode(finding.PathLossy)
 	for name, s := range m.sessions {
 		if s.fault.Code == finding.PathBroken {
-			all[name] = s.fault.String()
+			all[name] = s.fault.Detail()
 		} else if len(own) > 0 && !s.lossy() {
-			all[name] = own[0].String()
+			all[name] = own[0].Detail()
 		}
 	}
 	return all
@@ -117,10 +117,11 @@ func (m *Manager) lossFindings() (list finding.List) {
 		return list
 	}
 	percent := int(math.Round(100 * sum / float64(len(list))))
+	names := finding.Names(slices.Sorted(maps.Keys(shares)), finding.MaxBlamed)
 	return finding.List{{
 		Code: finding.PathLossy, Object: finding.Node(m.config.NodeName), Severity: finding.Problem,
-		Cause:  finding.LossToMany(percent, slices.Sorted(maps.Keys(shares))),
-		Remedy: checkLinks,
+		Cause:  fmt.Sprintf("the underlay loses about %d%% of the round trips between it and %d nodes (%s)", percent, len(shares), names),
+		Remedy: checkLinks, LossyPaths: len(shares),
 	}}
 }
 

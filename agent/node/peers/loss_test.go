@@ -159,7 +159,7 @@ func TestLossyPathIsReportedUntilItsRepair(t *testing.T) {
 			row := r.lossyRows()[0]
 			f := r.losses()[0]
 			want := fmt.Sprintf("Node n1: the underlay loses about %.0f%% of the round trips between it and node n0", 100*row.RecentLoss)
-			if !strings.HasPrefix(f.String(), want) || f.Severity != finding.Problem || r.PathProblems()["n1"] != f.String() {
+			if !strings.HasPrefix(f.String(), want) || f.Severity != finding.Problem || r.PathProblems()["n1"] != f.Detail() {
 				t.Errorf("the finding is %q, and the problems are %q", f, r.PathProblems())
 			}
 			if row.RecentLoss < share/2 || row.RecentLoss > share*1.7 {
@@ -206,7 +206,7 @@ func TestNodeWithABadLinkHasOneFinding(t *testing.T) {
 		if rows := r.lossyRows(); len(rows) < 90 {
 			t.Errorf("only %d paths count as lossy", len(rows))
 		}
-		if f := r.losses(); len(f) != 1 || f[0].Object != finding.Node("n0") || f[0].LossyPaths() != len(r.lossyRows()) {
+		if f := r.losses(); len(f) != 1 || f[0].Object != finding.Node("n0") || f[0].LossyPaths != len(r.lossyRows()) {
 			t.Errorf("the findings are %q", f)
 		}
 		r.packets = 0
@@ -320,7 +320,7 @@ func TestBrokenLaneIsAWarningForTraces(t *testing.T) {
 	r := newLossRig(t, model.UDP, 1, 1)
 	r.lose(1, func(p sentProbe) bool { return p.lane == 5 })
 	r.pass(60, nil)
-	if w := r.PathWarnings()["n1"]; !strings.Contains(w, "one of the 16 paths") || len(r.PathProblems()) > 0 {
+	if w := r.PathWarnings()["n1"].Cause; !strings.Contains(w, "one of the 16 paths") || len(r.PathProblems()) > 0 {
 		t.Errorf("the warning is %q, and the problems are %q", w, r.PathProblems())
 	}
 }

@@ -303,7 +303,7 @@ func (m *Manager) Report(st *status.Status) {
 		row.Answered = s.answered
 		row.Lost = s.lost
 		if row.Error == "" && s.fault.Code != "" {
-			row.Error = s.fault.String()
+			row.SetError(s.fault.Detail())
 		}
 	}
 }

@@ -119,7 +119,7 @@ func TestSilentNodeIsAProblem(t *testing.T) {
 			r := newRig(t, 1, 1, node)
 			r.config.Learns = true
 			r.run(160, true)
-			if problem := r.PathProblems()["n1"]; !strings.Contains(problem, "check that its agent runs") || !r.Answer(r.asked[0]).Silent() {
+			if problem := r.PathProblems()["n1"].Remedy; !strings.Contains(problem, "check that its agent runs") || !r.Answer(r.asked[0]).Silent() {
 				t.Errorf("the problem is %q, and the answer %+v", problem, r.Answer(r.asked[0]))
 			}
 		})

@@ -97,15 +97,19 @@ func (m *Manager) Findings() (list finding.List) {
 	return list
 }
 
-// errorOf returns the reason why the named device is not a working port, or "".
-func (m *Manager) errorOf(name string) string {
+// errorOf returns the reason why the named device is not a working port, or the zero value.
+func (m *Manager) errorOf(name string) finding.Detail {
 	if f := m.retry[name]; f != nil {
-		return m.failed(name, f).String()
+		d := m.failed(name, f).Detail()
+		if d.Object == tables.PortRef(f.key) {
+			d.Device = name
+		}
+		return d
 	}
 	if _, missing := m.missing[name]; missing {
-		return m.missingDevice(name).String()
+		return m.missingDevice(name).Detail()
 	}
-	return ""
+	return finding.Detail{}
 }
 
 // withPosition adds the file and line to a finding about an endpoint that comes from a manifest.

@@ -36,7 +36,7 @@ func (m *Manager) Attached() iter.Seq[Port] {
 		for name, a := range m.attached {
 			p := Port{
 				Device: name, Endpoint: a.key, Network: a.entry.Network, MAC: a.entry.MAC, MTU: a.mtu,
-				Up: !a.entry.Down, Error: m.errorOf(name),
+				Up: !a.entry.Down, Error: m.errorOf(name).String(),
 			}
 			if a.sockets {
 				p.ID = a.entry.ID
@@ -52,7 +52,7 @@ func (m *Manager) Attached() iter.Seq[Port] {
 func (m *Manager) All() map[string]Port {
 	all := make(map[string]Port, len(m.attached))
 	for name, endpoint := range m.missing {
-		all[name] = Port{Device: name, Endpoint: endpoint, Error: m.errorOf(name)}
+		all[name] = Port{Device: name, Endpoint: endpoint, Error: m.errorOf(name).String()}
 	}
 	for p := range m.Attached() {
 		all[p.Device] = p
@@ -110,7 +110,7 @@ func (m *Manager) States() map[model.EndpointKey]State {
 			n.Why = "device " + e.Interface + " does not exist"
 		}
 		if last := m.retry[e.Interface]; last != nil {
-			n.Why = m.errorOf(e.Interface)
+			n.Why = m.errorOf(e.Interface).String()
 			if last.key.Namespace != key.Namespace { // the error names that endpoint
 				n.Why = "device " + e.Interface + " is still the port of a workload of another namespace"
 			}
@@ -150,16 +150,22 @@ func (m *Manager) addRows(s *status.Status, row func(name string, a *port) statu
 		s.Ports = append(s.Ports, row(name, a))
 	}
 	for name, endpoint := range m.missing {
-		s.Ports = append(s.Ports, status.Port{Device: name, Endpoint: endpoint.String(), Error: m.errorOf(name)})
+		s.Ports = append(s.Ports, m.unattachedRow(name, endpoint))
 	}
 	for name, f := range m.retry {
 		if errors.Is(f.Err(), device.ErrWorkload) && m.attached[name] == nil {
-			s.Ports = append(s.Ports, status.Port{Device: name, Endpoint: f.key.String(), Error: m.errorOf(name)})
+			s.Ports = append(s.Ports, m.unattachedRow(name, f.key))
 		}
 	}
 	slices.SortFunc(s.Ports, func(x, y status.Port) int {
 		return cmp.Or(cmp.Compare(x.Port, y.Port), cmp.Compare(x.Device, y.Device))
 	})
+}
+
+func (m *Manager) unattachedRow(name string, endpoint model.EndpointKey) status.Port {
+	row := status.Port{Device: name, Endpoint: endpoint.String()}
+	row.SetError(m.errorOf(name))
+	return row
 }
 
 // vethDrops returns the number of frames that a veth with native XDP has dropped on their way to the node. Only its other
@@ -201,6 +207,6 @@ func (m *Manager) row(name string, a *port, sockets []fastpath.SocketInfo) statu
 	if st.Driver == status.DriverXDP {
 		st.WhyNotWhole = a.whyNotWhole
 	}
-	st.Error = m.errorOf(name)
+	st.SetError(m.errorOf(name))
 	return st
 }

@@ -8,6 +8,7 @@ import (
 
 	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/finding"
 )
 
 // Report implements [manager.Manager]. It adds the uplinks, and a row for each other node.
@@ -42,9 +43,9 @@ func (m *Manager) nodeStatus(name string) status.Node {
 	row := status.Node{Node: name, Locator: node.Locator.String(), Alive: m.tables.Alive(name), NextHops: []string{}, Via: node.Via}
 	path := m.Path(name)
 	if len(path.NextHops) == 0 {
-		row.Error = "this node cannot send to it: see picot show status"
+		row.SetError(finding.Detail{Cause: "this node cannot send to it", Remedy: "see picot show status"})
 		if f, found := m.faults[name]; found {
-			row.Error = f.String()
+			row.SetError(f.Detail())
 		}
 		return row
 	}

@@ -182,7 +182,9 @@ type Port struct {
 	Mode     string `json:"mode"`   // where the port's XDP program runs: "native" or "generic"; empty with af_packet
 	Driver   string `json:"driver"` // "af_xdp" or "af_packet"; empty if the port is not attached
 	Error    string `json:"error,omitempty"`
-	Traffic  `json:"traffic"`
+	// ErrorDetail has the parts of Error. Set both with SetError.
+	ErrorDetail finding.Detail `json:"errorDetail,omitzero"`
+	Traffic     `json:"traffic"`
 	// Remedies has, by drop reason, the settings that would carry the frames that the port has dropped last.
 	Remedies map[string][]string `json:"remedies,omitempty"`
 	Sockets  []Socket            `json:"sockets,omitempty"`
@@ -197,6 +199,12 @@ type Port struct {
 	// EndpointUID is the UID of the port's NetworkEndpoint, and PodUID that of its pod. With manifests both are empty.
 	EndpointUID string `json:"endpointUID,omitempty"`
 	PodUID      string `json:"podUID,omitempty"`
+}
+
+// SetError sets Error and ErrorDetail.
+func (p *Port) SetError(d finding.Detail) {
+	p.Error = d.String()
+	p.ErrorDetail = d
 }
 
 // WholeOverXDP reports whether the port gets whole TCP and UDP packets over AF_XDP.
@@ -274,6 +282,8 @@ type Node struct {
 	// With the UDP transport it is the length of the datagrams, while that is below the MTU of the route.
 	PathMTU int    `json:"pathMTU,omitempty"`
 	Error   string `json:"error,omitempty"`
+	// ErrorDetail has the parts of Error. Set both with SetError.
+	ErrorDetail finding.Detail `json:"errorDetail,omitzero"`
 	// The agent sends probes to the other node, with the same outer headers as workload frames have. RTT is
 	// the round-trip time of the last answered probe in seconds. RecentLoss is the fraction of the recent
 	// probes that were lost, from 0 to 1.
@@ -283,6 +293,12 @@ type Node struct {
 	RecentLoss float64 `json:"recentLoss"`
 	// Lossy is true while the agent reports the path as PathLossy. The node still counts as reached.
 	Lossy bool `json:"lossy,omitempty"`
+}
+
+// SetError sets Error and ErrorDetail.
+func (n *Node) SetError(d finding.Detail) {
+	n.Error = d.String()
+	n.ErrorDetail = d
 }
 
 // Probes counts the probes of all other nodes. It leaves out those that are lost while a node is starting or

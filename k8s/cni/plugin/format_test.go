@@ -24,5 +24,7 @@ func TestSavedConfiguration(t *testing.T) {
 }
 
 func TestSavedReportOfTheInstaller(t *testing.T) {
-	savedtest.JSON(t, "cni-findings.json", savedtest.Filled[install.Report]())
+	report := savedtest.Filled[install.Report]()
+	report.Findings[0].LossyPaths = 0 // the installer never sets it
+	savedtest.JSON(t, "cni-findings.json", report)
 }

@@ -197,9 +197,9 @@ func TestOneFaultIsOneWarning(t *testing.T) {
 				return nil
 			}
 			list := problem(finding.PathLossy, finding.Node(nameOf(node)), "check the cables")
-			list[0].Cause = finding.LossToMany(10, make([]string, 4))
+			list[0].LossyPaths = 4
 			if node >= 2 && node < 6 {
-				list[0].Cause = finding.LossToMany(10, make([]string, 9))
+				list[0].LossyPaths = 9
 			}
 			return list
 		}}, "PathLossy n02"},

@@ -120,7 +120,7 @@ func (c *Collector) mergeOwn(all map[identity][]ownSighting, now time.Duration) 
 		mostPaths := 0
 		for _, s := range list {
 			nodes[s.By] = true
-			mostPaths = max(mostPaths, s.LossyPaths())
+			mostPaths = max(mostPaths, s.LossyPaths)
 			if s.lasts {
 				lasting = append(lasting, onNode(s.Sighting))
 			}
@@ -128,7 +128,7 @@ func (c *Collector) mergeOwn(all map[identity][]ownSighting, now time.Duration) 
 		many := len(nodes) > finding.MaxBlamed
 		if many {
 			// Healthy nodes also lose packets to many others, but on fewer paths.
-			lasting = slices.DeleteFunc(lasting, func(f finding.Finding) bool { return f.LossyPaths() < mostPaths })
+			lasting = slices.DeleteFunc(lasting, func(f finding.Finding) bool { return f.LossyPaths < mostPaths })
 		}
 		switch old, known := c.common[id]; {
 		case known:
