@@ -327,7 +327,7 @@ func printChecks(out io.Writer, checks []check) error {
 	for _, row := range rows {
 		fmt.Fprint(w, row)
 		for _, name := range names {
-			fmt.Fprintf(w, "\t%s", cmp.Or(cells[row][name], "-"))
+			cli.Rowf(w, "\t%s", cmp.Or(cells[row][name], "-"))
 		}
 		fmt.Fprintln(w)
 	}

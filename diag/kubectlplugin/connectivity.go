@@ -59,7 +59,7 @@ type connectivity struct {
 func (t *connectivity) progress(format string, a ...any) {
 	t.logging.Lock()
 	defer t.logging.Unlock()
-	fmt.Fprintf(t.log, format+"\n", a...)
+	fmt.Fprintln(t.log, cli.OneLine(fmt.Sprintf(format, a...)))
 }
 
 // testPod is a pod that the connectivity test creates.

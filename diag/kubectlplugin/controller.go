@@ -79,7 +79,7 @@ func (c *cluster) readController(ctx context.Context, f *facts) error {
 func (c *cluster) whyNoController(x finding.Finding, pods []corev1.Pod) finding.Finding {
 	const inactive = "no replica of the controller is active: "
 	if len(pods) == 0 {
-		x.Remedy = "run kubectl -n " + c.system + " scale deployment/" + controllerName + " --replicas=2, or check its service if systemd runs it"
+		x.Remedy = "run " + kubectlIn(c.system) + " scale deployment/" + controllerName + " --replicas=2, or check its service if systemd runs it"
 		cause := c.warnings.failedCreate("ReplicaSet", controllerName+"-")
 		if cause != "" {
 			x.Cause = inactive + "it cannot create pods: " + cause

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/k8s/api/wellknown"
 )
 
@@ -42,5 +43,5 @@ func (f *facts) isDedicated(n *corev1.Node) bool {
 func dedicatedRemedy(node string) string {
 	return fmt.Sprintf("the node's label %[1]s selects the DaemonSet %[2]s, so check that the node can provide the chart's "+
 		"value dedicated.resources, or return to the ordinary agent with kubectl label node %[3]s %[1]s-",
-		wellknown.DedicatedCoresLabel, dedicatedSet, node)
+		wellknown.DedicatedCoresLabel, dedicatedSet, usertext.Shell(node))
 }

@@ -40,7 +40,7 @@ func (f *facts) silentAgent(a agent, err error) finding.Finding {
 		}
 	default:
 		x.Code = finding.AgentNotAnswering
-		x.Remedy = fmt.Sprintf("check that the node runs and reaches the API server, and read kubectl -n %s logs %s -c agent", a.namespace, a.pod)
+		x.Remedy = "check that the node runs and reaches the API server, and read " + logsOf(a.namespace, a.pod) + " -c agent"
 	}
 	return x
 }
@@ -142,7 +142,7 @@ func (f *facts) rollout() (all finding.List) {
 			Code: finding.RolloutWaits, Object: object, Severity: finding.Problem,
 			Cause: "the rollout waits for a new agent: " + state,
 			Remedy: fmt.Sprintf("if this lasts, %s, or roll back "+
-				"(helm rollback, or kubectl -n %s rollout undo daemonset/%s)", advice, p.Namespace, set),
+				"(helm rollback, or %s rollout undo daemonset/%s)", advice, kubectlIn(p.Namespace), set),
 		}
 		// No rollback returns a node to its former DaemonSet.
 		if old := f.agentPodOn(client.DaemonPodNode(&p)); old != nil && daemonSetOf(old) != set {

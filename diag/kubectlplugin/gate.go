@@ -3,7 +3,6 @@
 package kubectlplugin
 
 import (
-	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,8 +15,8 @@ import (
 
 // gateRemedy returns the remedy for a gated pod about which the controller reports nothing.
 func gateRemedy(p *corev1.Pod) string {
-	return fmt.Sprintf("if this lasts, check that a replica of the controller runs and has the image of this chart's version, "+
-		"and read kubectl -n %s logs deployment/%s", p.Namespace, controllerName)
+	return "if this lasts, check that a replica of the controller runs and has the image of this chart's version, " +
+		"and read " + logsOf(p.Namespace, "deployment/"+controllerName)
 }
 
 // lacksRoom returns the finding about a gated pod from those of the controller, if it has one.

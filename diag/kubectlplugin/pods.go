@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/cni/multus"
@@ -54,7 +55,7 @@ func waitingPod(p *corev1.Pod, failure string) finding.List {
 	return finding.List{{
 		Code: finding.PodNotAttached, Object: podRef(p), Severity: finding.Workload,
 		Cause:  strings.TrimSuffix(fmt.Sprintf("it is not attached to %s yet: %.2000s", networks, cli.OneLine(failure)), ": "),
-		Remedy: fmt.Sprintf("remove the cause that kubectl -n %s describe pod %s shows", p.Namespace, p.Name),
+		Remedy: "remove the cause that " + describeCommand(p) + " shows",
 	}}
 }
 
@@ -87,10 +88,21 @@ func fromPlugin(message string) string {
 	return message
 }
 
+// kubectlIn returns the beginning of a suggested command for a namespace.
+func kubectlIn(namespace string) string { return "kubectl -n " + usertext.Shell(namespace) }
+
+func logsOf(namespace, name string) string {
+	return kubectlIn(namespace) + " logs " + usertext.Shell(name)
+}
+
+func describeCommand(p *corev1.Pod) string {
+	return kubectlIn(p.Namespace) + " describe pod " + usertext.Shell(p.Name)
+}
+
 // logCommand returns the command that prints the log of a pod's first container that is not ready. It returns "" if
 // that container has never run, and so has no log.
 func logCommand(p *corev1.Pod) string {
-	command := fmt.Sprintf("kubectl -n %s logs %s", p.Namespace, p.Name)
+	command := logsOf(p.Namespace, p.Name)
 	for _, s := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		if s.Ready {
 			continue
@@ -98,7 +110,7 @@ func logCommand(p *corev1.Pod) string {
 		if !hasRun(&s) {
 			return ""
 		}
-		return command + " -c " + s.Name
+		return command + " -c " + usertext.Shell(s.Name)
 	}
 	if p.Status.Phase != corev1.PodRunning {
 		return ""

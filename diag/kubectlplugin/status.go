@@ -125,10 +125,10 @@ func (r *report) printAgents(out io.Writer) error {
 	fmt.Fprintln(w, "NODE\tREADY\tIMAGE\tPORTS\tPEERS\tDROPS LAST MINUTE\tTRANSPORT")
 	for _, n := range r.rows() {
 		if n.Error != "" {
-			fmt.Fprintf(w, "%s\tunknown\t%s\t-\t-\t-\t-\n", n.Node, cmp.Or(n.Image, "-"))
+			cli.Rowf(w, "%s\tunknown\t%s\t-\t-\t-\t-\n", n.Node, cmp.Or(n.Image, "-"))
 			continue
 		}
-		fmt.Fprintf(w, "%s\t%t\t%s\t%d\t%d/%d\t%d\t%s\n", n.Node, n.Ready, n.Image, n.Ports, n.PeersReached, n.Peers, n.DroppedLastMinute,
+		cli.Rowf(w, "%s\t%t\t%s\t%d\t%d/%d\t%d\t%s\n", n.Node, n.Ready, n.Image, n.Ports, n.PeersReached, n.Peers, n.DroppedLastMinute,
 			transport(&n.Counts))
 	}
 	if err := w.Flush(); err != nil {

@@ -80,7 +80,7 @@ func (v *versions) print(out io.Writer, format cli.Format) error {
 		default:
 			text = a.Version.Version
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", a.Node, a.Image, text)
+		cli.Rowf(w, "%s\t%s\t%s\n", a.Node, a.Image, text)
 	}
 	fmt.Fprint(w, problems)
 	return w.Flush()

@@ -102,9 +102,9 @@ func startRemedy(cause string, p *corev1.Pod) string {
 	case condition(p, corev1.PodScheduled).Status == corev1.ConditionFalse:
 		return "make room for the pod's requests, or correct its resources, nodeSelector or tolerations in the chart's values"
 	case logCommand(p) == "":
-		return fmt.Sprintf("remove this cause; kubectl -n %s describe pod %s has details", p.Namespace, p.Name)
+		return fmt.Sprintf("remove this cause; %s has details", describeCommand(p))
 	}
-	return fmt.Sprintf("remove this cause; kubectl -n %s describe pod %s and %s have details", p.Namespace, p.Name, logCommand(p))
+	return fmt.Sprintf("remove this cause; %s and %s have details", describeCommand(p), logCommand(p))
 }
 
 // failedCreate returns why an owner of pods, whose name has the prefix, last failed to create one. It returns "" if
@@ -171,7 +171,7 @@ func (c *cluster) noPods(set string) error {
 	return cli.Problem{
 		Text: fmt.Sprintf("no pod with the label app.kubernetes.io/name=%s in namespace %s", set, c.system),
 		Remedy: "install picot, or give its namespace with --agents; " +
-			"if it is installed, kubectl -n " + c.system + " describe daemonsets shows why it has no pods",
+			"if it is installed, " + kubectlIn(c.system) + " describe daemonsets shows why it has no pods",
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/controller/names"
 )
@@ -264,7 +265,7 @@ func (c *cluster) findPods(ctx context.Context, w *workload, object []byte) erro
 	}
 	return cli.Problem{
 		Text:   fmt.Sprintf("%s has no running pod", w),
-		Remedy: fmt.Sprintf("check kubectl -n %s get pods -l %q", w.namespace, selector),
+		Remedy: fmt.Sprintf("check %s get pods -l %s", kubectlIn(w.namespace), usertext.Shell(selector.String())),
 	}
 }
 
@@ -374,7 +375,7 @@ func (c *cluster) findEndpoints(ctx context.Context, w *workload) error {
 	}
 	return cli.Problem{
 		Text:   fmt.Sprintf("pod %s/%s has no NetworkEndpoint", w.namespace, p.Name),
-		Remedy: fmt.Sprintf("check its annotations with kubectl -n %s describe pod %s", w.namespace, p.Name),
+		Remedy: "check its annotations with " + describeCommand(p),
 	}
 }
 

@@ -153,3 +153,17 @@ func TestAnErrorIsSplitByItsFieldsAndNotByItsColons(t *testing.T) {
 		}
 	}
 }
+
+func TestTextCannotAddARowOrAColumn(t *testing.T) {
+	// Names and messages of the examples get a tab, a newline and an escape sequence.
+	value := regexp.MustCompile(`:"([a-z][^"]*[ ./:][^"]*|machines|node\d)"`)
+	for _, v := range Views() {
+		body, err := json.Marshal(exampleAnswers()[v.Path])
+		testkit.Must(t, err)
+		var out strings.Builder
+		testkit.Must(t, v.Write(&out, Options{}, value.ReplaceAll(body, []byte(`:"$1\tx\nforged\u001b[2J"`))))
+		if text := out.String(); strings.Contains(text, "\nforged") || strings.Contains(text, "\x1b") {
+			t.Errorf("show %s prints %q", v.Name, text)
+		}
+	}
+}

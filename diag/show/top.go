@@ -39,11 +39,11 @@ func printTop(out io.Writer, body []byte, rows int) error {
 	w := cli.NewTable(out)
 	fmt.Fprintln(w, "DEVICE\tENDPOINT\tNETWORK\tRX\tTX\tDROPPED")
 	for _, p := range ports[:min(rows, len(ports))] {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%d\n", p.Device, p.Endpoint, p.Network, p.RX, p.TX, p.Dropped)
+		cli.Rowf(w, "%s\t%s\t%s\t%d\t%d\t%d\n", p.Device, p.Endpoint, p.Network, p.RX, p.TX, p.Dropped)
 	}
 	fmt.Fprintln(w, "\nDEVICE\tREASON\tDROPPED")
 	for _, d := range dropped[:min(rows, len(dropped))] {
-		fmt.Fprintf(w, "%s\t%s\t%d\n", d.Device, d.Reason, d.Frames)
+		cli.Rowf(w, "%s\t%s\t%d\n", d.Device, d.Reason, d.Frames)
 	}
 	return w.Flush()
 }

@@ -114,13 +114,13 @@ func printPorts(w *sheet, s status.Status) {
 	fmt.Fprintln(w, "PORT\tDEVICE\tENDPOINT\tNETWORK\tMAC\tUP\tMTU\tLIMITS\tWORKER\tDRIVER\tRX\tTX\tLOCAL\tREMOTE\tANSWERED\tCONSUMED\tDROPPED")
 	for _, p := range s.Ports {
 		t := p.Traffic
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%t\t%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", p.Port, p.Device, p.Endpoint, p.Network,
+		cli.Rowf(w, "%d\t%s\t%s\t%s\t%s\t%t\t%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", p.Port, p.Device, p.Endpoint, p.Network,
 			p.MAC, p.Up, p.MTU, limits(&p), readers(&p), driver(p.DriverLabel(), p.Sockets), t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped)
 		w.addError(p.Device, p.Network, p.Error, p.ErrorDetail)
 	}
 	for _, u := range s.AllUplinks() {
 		t := u.Traffic
-		fmt.Fprintf(w, uplinkRow+"\t%s\t"+uplinkRow+"\t-\t-\t%t\t%d\t-\t-\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", u.Device, u.Up, u.MTU, driver(status.DriverXDP, u.Sockets),
+		cli.Rowf(w, uplinkRow+"\t%s\t"+uplinkRow+"\t-\t-\t%t\t%d\t-\t-\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", u.Device, u.Up, u.MTU, driver(status.DriverXDP, u.Sockets),
 			t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped)
 		w.addProblem(u.Device, "", cli.Problem{Text: u.Error})
 	}
@@ -167,7 +167,7 @@ func printFDB(w *sheet, s []status.FDBEntry) {
 		if e.Notice {
 			e.Where += " (notice)"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%t\t%s\t%s\n", e.Network, e.MAC, e.Kind, e.Where, e.Segment, e.Static,
+		cli.Rowf(w, "%s\t%s\t%s\t%s\t%d\t%t\t%s\t%s\n", e.Network, e.MAC, e.Kind, e.Where, e.Segment, e.Static,
 			cmp.Or(e.Endpoint, "-"), cmp.Or(e.VM, "-"))
 	}
 }
@@ -175,7 +175,7 @@ func printFDB(w *sheet, s []status.FDBEntry) {
 func printNeighbors(w *sheet, s []status.Neighbor) {
 	fmt.Fprintln(w, "NETWORK\tADDRESS\tMAC\tROUTER\tSTATIC\tGATEWAY\tENDPOINT\tVM\tNODE")
 	for _, e := range s {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%t\t%t\t%t\t%s\t%s\t%s\n", e.Network, cmp.Or(e.IP, "-"), e.MAC, e.Router, e.Static, e.Gateway,
+		cli.Rowf(w, "%s\t%s\t%s\t%t\t%t\t%t\t%s\t%s\t%s\n", e.Network, cmp.Or(e.IP, "-"), e.MAC, e.Router, e.Static, e.Gateway,
 			cmp.Or(e.Endpoint, "-"), cmp.Or(e.VM, "-"), cmp.Or(e.Node, "-"))
 	}
 }
@@ -184,7 +184,7 @@ func printRoutes(w *sheet, s []status.Route) {
 	fmt.Fprintln(w, "NETWORK\tTO\tVIA\tSTATE\tMAC\tWHERE\tREASON")
 	explained := map[string]bool{}
 	for _, r := range s {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Network, r.To, r.Via, r.State, cmp.Or(r.MAC, "-"), cmp.Or(r.Where, "-"), cmp.Or(r.Reason, "-"))
+		cli.Rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Network, r.To, r.Via, r.State, cmp.Or(r.MAC, "-"), cmp.Or(r.Where, "-"), cmp.Or(r.Reason, "-"))
 		if r.State == "down" && !explained[r.Network+" "+r.Via] { // many routes can share a next hop
 			explained[r.Network+" "+r.Via] = true
 			w.addProblem("next hop "+r.Via+" of "+r.Network, r.Network, cli.Problem{Text: r.Reason})
@@ -204,21 +204,21 @@ func printPolicies(w *sheet, s []status.PortPolicies) {
 		return cmp.Or(strings.Join(policies, ","), "-")
 	}
 	for _, p := range s {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", p.Device, p.Endpoint, p.Network, names(p.Ingress, p.Invalid), names(p.Egress, p.Invalid), cmp.Or(p.Labels, "-"))
+		cli.Rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", p.Device, p.Endpoint, p.Network, names(p.Ingress, p.Invalid), names(p.Egress, p.Invalid), cmp.Or(p.Labels, "-"))
 	}
 }
 
 func printGroups(w *sheet, s []status.GroupMember) {
 	fmt.Fprintln(w, "NETWORK\tGROUP\tVLAN\tENDPOINT\tWHERE\tMAC\tSTATE")
 	for _, m := range s {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Network, m.Group, cmp.Or(m.VLAN, "-"), m.Endpoint, m.Node, m.MAC, m.State)
+		cli.Rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Network, m.Group, cmp.Or(m.VLAN, "-"), m.Endpoint, m.Node, m.MAC, m.State)
 	}
 }
 
 func printMoves(w *sheet, s []status.Move) {
 	fmt.Fprintln(w, "TIME\tNETWORK\tKEY\tFROM\tTO\tMOVES\tFROM ENDPOINT\tTO ENDPOINT")
 	for _, m := range s {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", m.Time.Format("2006-01-02T15:04:05.000Z07:00"), m.Network, m.Key,
+		cli.Rowf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", m.Time.Format("2006-01-02T15:04:05.000Z07:00"), m.Network, m.Key,
 			m.FromNode, m.Node, m.Moves, cmp.Or(m.FromEndpoint, "-"), cmp.Or(m.Endpoint, "-"))
 	}
 }
@@ -284,7 +284,7 @@ func printConsumed(w *sheet, s status.Status) { printReasons(w, consumed(&s)) }
 func printReasons(w *sheet, rows []drop) {
 	fmt.Fprintln(w, "DEVICE\tENDPOINT\tNETWORK\tREASON\tFRAMES")
 	for _, d := range rows {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", d.Device, cmp.Or(d.Endpoint, "-"), cmp.Or(d.Network, "-"), d.Reason, d.Frames)
+		cli.Rowf(w, "%s\t%s\t%s\t%s\t%d\n", d.Device, cmp.Or(d.Endpoint, "-"), cmp.Or(d.Network, "-"), d.Reason, d.Frames)
 		if d.Between != "" {
 			w.addProblem(d.Device, "", cli.Problem{Text: fmt.Sprintf("picot has dropped frames from %s [%s]", d.Between, d.Reason)})
 		}
@@ -297,10 +297,10 @@ func printReasons(w *sheet, rows []drop) {
 func printWorkers(w *sheet, s status.Status) {
 	fmt.Fprintln(w, "WORKER\tFRAMES\tBUSY\tROUNDS\tSOCKETS")
 	for _, k := range s.Workers {
-		fmt.Fprintf(w, "%d\t%d\t%.0f%%\t%d\t%d\n", k.Worker, k.Frames, 100*k.BusyShare, k.Rounds, k.Sockets)
+		cli.Rowf(w, "%d\t%d\t%.0f%%\t%d\t%d\n", k.Worker, k.Frames, 100*k.BusyShare, k.Rounds, k.Sockets)
 	}
 	f := s.Frames
-	fmt.Fprintf(w, "\nCHUNKS\tFREE\tFILL\tBATCH\tTX\tHANDOFF\n%d\t%d\t%d\t%d\t%d\t%d\n", f.Total, f.Free, f.Fill, f.Batch, f.TX, f.Handoff)
+	cli.Rowf(w, "\nCHUNKS\tFREE\tFILL\tBATCH\tTX\tHANDOFF\n%d\t%d\t%d\t%d\t%d\t%d\n", f.Total, f.Free, f.Fill, f.Batch, f.TX, f.Handoff)
 }
 
 func printNodes(w *sheet, s status.Status) {
@@ -311,7 +311,7 @@ func printNodes(w *sheet, s status.Status) {
 		}
 		return text + "\t"
 	}
-	fmt.Fprintf(w, "NODE\tLOCATOR\tALIVE\tENCRYPTED\tNEXT HOPS\t%sRTT\tLOSS\n", mtuCell("MTU"))
+	fmt.Fprintln(w, "NODE\tLOCATOR\tALIVE\tENCRYPTED\tNEXT HOPS\t"+mtuCell("MTU")+"RTT\tLOSS")
 	for _, n := range s.Nodes {
 		mtu := "-"
 		rtt := "-"
@@ -325,29 +325,29 @@ func printNodes(w *sheet, s status.Status) {
 		if n.Answered+n.Lost > 0 {
 			loss = fmt.Sprintf("%.0f%%", 100*n.RecentLoss)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s%s\t%s\n", n.Node, n.Locator, n.Alive, n.Encrypted, strings.Join(n.NextHops, ", "),
-			mtuCell(mtu), rtt, loss)
+		cli.Rowf(w, "%s\t%s\t%t\t%t\t%s\t"+mtuCell(mtu)+"%s\t%s\n", n.Node, n.Locator, n.Alive, n.Encrypted,
+			strings.Join(n.NextHops, ", "), rtt, loss)
 		w.addError(n.Node, "", n.Error, n.ErrorDetail)
 	}
 	w.findings = s.Findings.WithCode(finding.PathLossy) // a lossy node counts as reached, so its row has no error
 }
 
 func printStatus(w *sheet, s status.Status) {
-	fmt.Fprintf(w, "node\t%s\nlocator\t%s\nready\t%t\nsnapshot\t%d\nfdb\t%d\nneighbors\t%d\n",
+	cli.Rowf(w, "node\t%s\nlocator\t%s\nready\t%t\nsnapshot\t%d\nfdb\t%d\nneighbors\t%d\n",
 		s.Node, s.Locator, s.Ready, s.Snapshot, s.FDBSize, s.Neighbors)
-	fmt.Fprintf(w, "transport\t%s\n", s.Transport)
+	cli.Rowf(w, "transport\t%s\n", s.Transport)
 	if encrypted := slices.DeleteFunc(slices.Clone(s.Nodes), func(n status.Node) bool { return !n.Encrypted }); len(s.Nodes) > 0 {
-		fmt.Fprintf(w, "encrypted\tto %d of %d nodes\n", len(encrypted), len(s.Nodes))
+		cli.Rowf(w, "encrypted\tto %d of %d nodes\n", len(encrypted), len(s.Nodes))
 	}
 	if s.GatewayReady != nil {
-		fmt.Fprintf(w, "gateway ready\t%t\n", *s.GatewayReady)
+		cli.Rowf(w, "gateway ready\t%t\n", *s.GatewayReady)
 	}
 	for _, x := range s.External {
 		state := "closed"
 		if x.Open {
 			state = "open"
 		}
-		fmt.Fprintf(w, "external port\t%s: %s is %s on this node\n", x.Network, x.Link, state)
+		cli.Rowf(w, "external port\t%s: %s is %s on this node\n", x.Network, x.Link, state)
 	}
 	w.findings = s.Findings
 }

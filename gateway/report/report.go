@@ -9,6 +9,7 @@ import (
 	"io"
 	"text/tabwriter"
 
+	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/finding"
 )
 
@@ -78,7 +79,7 @@ func (s Status) Print(out io.Writer) error {
 	if s.Static {
 		bindings = "static"
 	}
-	fmt.Fprintf(w, "node %s  gate %s  OVN %s  node bindings %s\n", s.Node, gate, s.OVNVersion, bindings)
+	cli.Rowf(w, "node %s  gate %s  OVN %s  node bindings %s\n", s.Node, gate, s.OVNVersion, bindings)
 	fmt.Fprintf(w, "lag  mirror %.1f ms (max %.1f)  static %.1f ms (max %.1f)\n\n", s.MirrorLagMs, s.MirrorLagMaxMs, s.StaticLagMs, s.StaticLagMaxMs)
 	fmt.Fprintln(w, "DATABASE\tREMOTE\tSTATE\tSESSIONS")
 	for _, d := range s.Databases {
@@ -86,11 +87,11 @@ func (s Status) Print(out io.Writer) error {
 		if !d.Up {
 			state = "down"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d\n", d.Name, d.Remote, state, d.Sessions)
+		cli.Rowf(w, "%s\t%s\t%s\t%d\n", d.Name, d.Remote, state, d.Sessions)
 	}
 	fmt.Fprintln(w, "\nBRIDGE\tOWNER\tSOURCE\tFOLLOWERS\tINGRESS\tBINDINGS\tLACKING\tSAVED")
 	for _, g := range s.Groups {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%v\t%d\t%d\t%d\n", g.Bridge, g.Owner, g.Source, len(g.Followers), g.Ingress, g.Bindings, g.Lacking, g.Saved)
+		cli.Rowf(w, "%s\t%s\t%s\t%d\t%s\t%d\t%d\t%d\n", g.Bridge, g.Owner, g.Source, len(g.Followers), fmt.Sprint(g.Ingress), g.Bindings, g.Lacking, g.Saved)
 	}
 	if s.StaticLeft > 0 {
 		fmt.Fprintf(w, "note: %d static bindings of picot are left to the other program, which must maintain them\n", s.StaticLeft)
