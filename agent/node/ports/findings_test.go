@@ -13,6 +13,7 @@ import (
 	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 )
@@ -98,6 +99,19 @@ func TestEachFaultOfAPortIsOneFindingUntilItIsFixed(t *testing.T) {
 				t.Errorf("an idle manager returns %+v", r)
 			}
 		})
+	}
+}
+
+func TestTheRowOfAFaultyPortHasItsRemedyInAField(t *testing.T) {
+	n := newTestNode(t)
+	n.fake.Use(1, true)
+	f := n.settle()[0]
+	var s status.Status
+	n.ReportNames(&s)
+	row := s.Ports[0]
+	want := finding.Detail{Object: f.Object, Device: "v1", Cause: f.Cause, Remedy: f.Remedy}
+	if row.Error != f.String() || row.ErrorDetail != want {
+		t.Errorf("the row has the error %q and the detail %#v, want those of %q", row.Error, row.ErrorDetail, f)
 	}
 }
 
