@@ -35,3 +35,12 @@ func TestAnErrorIsOneLineInALog(t *testing.T) {
 		t.Errorf("a log gets %q", &log)
 	}
 }
+
+func TestAVerboseRowIsOneLine(t *testing.T) {
+	var rows Rows
+	rows.Add("note", "%s", "a\nVERDICT b")
+	var out strings.Builder
+	if err := rows.Print(&out, true); err != nil || out.String() != "note  a; VERDICT b\n" {
+		t.Errorf("got %q and the error %v", &out, err)
+	}
+}

@@ -46,7 +46,7 @@ func (r Rows) Print(w io.Writer, verbose bool) error {
 	for _, row := range r {
 		label := fmt.Sprintf("%-*s", indent, row.label)
 		if verbose && row.Remedy == "" {
-			lines = append(lines, label+row.Text+"\n")
+			lines = append(lines, label+OneLine(row.Text)+"\n")
 			continue
 		}
 		lines = slices.AppendSeq(lines, strings.Lines(row.Format(label)))
