@@ -39,7 +39,7 @@ func TestDocumentsAndCommentsNameExistingTests(t *testing.T) {
 			found++
 			isPattern := m[1] != ""
 			name := m[2]
-			matches := func(test string) bool { return test == name || isPattern && strings.HasPrefix(test, name) }
+			matches := func(test string) bool { return test == name || (isPattern && strings.HasPrefix(test, name)) }
 			if !slices.ContainsFunc(tests, matches) {
 				t.Errorf("%s names %s, which does not exist", path, name)
 			}
