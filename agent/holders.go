@@ -66,12 +66,11 @@ func (a *Agent) serveFDB(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	rows := fdbStatus(h.snapshot)
-	overridden := a.overridden()
 	for i, row := range rows {
 		mac, _ := packet.ParseMAC(row.MAC)
-		k := model.MACKey(row.Network, mac)
-		rows[i].Notice = overridden[k]
-		rows[i].Endpoint, rows[i].VM = h.names(h.fdb[k])
+		b := h.fdb[model.MACKey(row.Network, mac)]
+		rows[i].Notice = b != nil && b.Notice
+		rows[i].Endpoint, rows[i].VM = h.names(b)
 	}
 	replyRows(w, rows)
 }

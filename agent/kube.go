@@ -24,6 +24,7 @@ import (
 	"picot.dev/picot/k8s/history"
 	"picot.dev/picot/k8s/lease"
 	"picot.dev/picot/k8s/nodelabels"
+	"picot.dev/picot/k8s/notices"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -48,6 +49,7 @@ type kube struct {
 	learner  *learner.Learner
 	underlay *nodeStatus
 	labels   *nodelabels.Labels
+	notices  *notices.Sender
 	// cni answers the requests of the CNI plugin. It is nil if the agent runs with --cni=false.
 	cni        *cniserver.Server
 	portStates *portStates
@@ -103,16 +105,17 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time.Time) (err error) {
 	feed := learner.NewFeed()
 	k.writer = writer.New[source.Object](writer.Options{API: k.api, Observe: k.writes.observe, Log: c.Log})
-	reading := source.Options{Client: k.api, Node: c.NodeName, Feedback: feed.Add, Log: c.Log}
 	// With native SRv6, any host on the underlay could forge the notice of a live migration.
-	if c.Transport == model.UDP {
-		reading.SendMove = func(m model.Move) { k.learner.SendMove(m) }
-	}
-	k.source = source.New(reading)
+	authenticated := c.Transport == model.UDP
+	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, Feedback: feed.Add, Notices: authenticated, Log: c.Log})
+	k.notices = notices.NewSender(notices.Options{
+		Moves: k.source.OwnMoves, Nodes: k.source.NodeCount, Send: func(m model.Move) { k.learner.SendMove(m) },
+	})
 	k.history = history.NewLog(c.Log)
 	k.journal = bindings.NewJournal(k.source, k.recordChange)
 	k.static = bindings.NewStatic(bindings.StaticOptions{
 		Source: k.source, Queue: k.writer, Node: c.NodeName, Port: k.portStates.port, Closed: k.portStates.closed, Journal: k.journal,
+		Announce: k.notices.Announce,
 	})
 	k.learned = bindings.NewLearned(bindings.LearnedOptions{
 		API: k.api, Source: k.source, Queue: k.writer, Feedback: feed.Add, Took: took.Learn.Observe, Journal: k.journal,
@@ -135,6 +138,7 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 		k.cni.Load()
 	}
 	group.Go(func() { k.source.Run(ctx) })
+	group.Go(func() { k.notices.Run(ctx) })
 	group.Go(func() { k.events.Run(ctx) })
 	group.Go(func() { k.labels.Run(ctx) })
 	opened := false

@@ -11,7 +11,6 @@ import (
 
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/release"
 )
 
@@ -81,14 +80,6 @@ func (a *Agent) summarizer(ctx context.Context) func() string {
 		text, _ := json.Marshal(summary) // it has no type that can fail
 		return string(text)
 	}
-}
-
-// overridden returns the keys of the FDB entries that rest on the notice of a live migration. Any goroutine may call it.
-func (a *Agent) overridden() map[model.Key]bool {
-	if a.kube == nil {
-		return nil
-	}
-	return a.kube.source.Overridden()
 }
 
 func fdbStatus(s *table.Snapshot) []status.FDBEntry {

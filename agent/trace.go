@@ -48,7 +48,12 @@ func (a *Agent) handleTrace(mux *http.ServeMux) {
 // immutable, so other goroutines may use the result.
 func (a *Agent) traceInputs() trace.Node {
 	n := trace.Node{Name: a.config.NodeName, Snapshot: a.node.Snapshot(), Limits: a.config.Limits, FixedSource: a.config.FixedSource}
-	n.Overridden = a.overridden()
+	n.Overridden = map[model.Key]bool{}
+	for k, b := range a.node.State().FDB {
+		if b.Notice {
+			n.Overridden[k] = true
+		}
+	}
 	n.Via = a.node.State().Nodes[n.Name].Via
 	n.Uplinks = a.node.UplinkNames()
 	n.PathProblems = a.node.PathProblems()

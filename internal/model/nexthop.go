@@ -8,8 +8,7 @@ package model
 // AcceptsNextHop reports whether the host with the given Neighbor and FDBEntry may be a next hop in the network.
 // The FDBEntry decides, because its owner would get the packets.
 func (n *Network) AcceptsNextHop(neighbor, fdb *Binding) bool {
-	// Only an administrator can write a static binding without an endpoint. An entry that rests on the notice of a live
-	// migration lacks only the endpoint's name.
+	// Only an administrator can write a static binding without an endpoint.
 	byHand := fdb.Endpoint.EndpointKey == EndpointKey{}
 	chosen := byHand || fdb.Roles&RoleRouter != 0
 	if !fdb.Static {

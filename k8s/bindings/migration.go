@@ -21,7 +21,7 @@ import (
 // When the guest announces itself at the dormant endpoint, that endpoint's node takes over the FDBEntry.
 // This single write moves the traffic, and it needs nothing from the other node's agent. The Neighbors follow
 // afterwards; their MAC does not change, so traffic does not wait for them. If the transport allows it, traffic does not
-// wait for the write either, because the Source sends a notice to the other nodes ([source.Source.StartMove]).
+// wait for the write either, because the other nodes get a notice ([StaticOptions.Announce]).
 //
 // The former owner is then dormant itself. If the migration fails after all, it gets the bindings back
 // when the target's endpoint is deleted.
@@ -122,7 +122,9 @@ func (p *Static) noteMigratedGuest(e *resolve.Endpoint, announced bool) {
 		}
 	})
 	if arrived {
-		p.o.Source.StartMove(e, nextCount(holder.Moves))
+		if move, started := p.o.Source.StartMove(e, nextCount(holder.Moves)); started {
+			p.o.Announce(move)
+		}
 		p.enqueue(source.BindingObject(k))
 	}
 }

@@ -141,7 +141,7 @@ func TestTakeoverFollowsTheCountOfMoves(t *testing.T) {
 			meanwhile: func(_ *rig, entry *v1alpha1.FDBEntry) { moveTo(entry, "z", 3) },
 			owner:     "z", moves: 3,
 		},
-		"an older agent takes over without counting": {
+		"the entry is taken over without counting": {
 			meanwhile: func(_ *rig, entry *v1alpha1.FDBEntry) { moveTo(entry, "z", 0) },
 			owner:     "z", moves: 0,
 		},
@@ -211,8 +211,8 @@ func (r *rig) wantOwner(endpoint string, moves int32) {
 	if got.Endpoint.Name != endpoint || got.Moves != moves {
 		r.t.Errorf("the FDBEntry names %s after %d moves, want %s after %d", got.Endpoint.Name, got.Moves, endpoint, moves)
 	}
-	if keys := r.static.o.Source.Overridden(); len(keys) > 0 {
-		r.t.Errorf("these entries still rest on a notice: %v", keys)
+	if holder, _ := r.static.o.Source.Holder(model.MACKey("red", mac(1))); holder.Notice {
+		r.t.Errorf("the entry still rests on a notice: %+v", holder)
 	}
 }
 

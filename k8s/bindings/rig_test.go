@@ -64,9 +64,9 @@ func inRig(t *testing.T, before []apisim.Object, test func(*rig)) {
 		r.api, err = client.New(r.Link().Config())
 		testkit.Must(t, err)
 		w := writer.New[source.Object](writer.Options{API: admission{api, r}})
-		from := source.New(source.Options{Client: api, Node: "n1", Feedback: r.feedback, SendMove: func(model.Move) {}})
+		from := source.New(source.Options{Client: api, Node: "n1", Feedback: r.feedback, Notices: true})
 		journal := NewJournal(from, func(c history.Change) { r.report(c.Key, c.Kind, c.Holder().Endpoint.Name) })
-		r.static = NewStatic(StaticOptions{Source: from, Journal: journal, Node: "n1", Port: r.port, Queue: w,
+		r.static = NewStatic(StaticOptions{Source: from, Journal: journal, Node: "n1", Port: r.port, Queue: w, Announce: func(model.Move) {},
 			Closed: func(model.EndpointKey) (closed bool) {
 				r.locked(func() { closed = !r.open })
 				return closed

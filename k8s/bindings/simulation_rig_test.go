@@ -19,6 +19,7 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/notices"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
 )
@@ -116,16 +117,13 @@ func (c *cluster) logHistory(vm *simulatedVM) {
 func (c *cluster) startAgent(n *simulatedNode) {
 	api, err := client.New(n.link.Config())
 	testkit.Must(c.t, err)
-	options := source.Options{Client: api, Node: n.name}
-	if !c.native {
-		options.SendMove = c.lossyUnderlay()
-	}
 	a := &simulatedAgent{
-		source: source.New(options),
+		source: source.New(source.Options{Client: api, Node: n.name, Notices: !c.native}),
 		fdb:    map[model.Key]*model.Binding{}, endpoints: map[model.EndpointKey]*model.Endpoint{},
 	}
 	w := writer.New[source.Object](writer.Options{API: api})
-	a.static = NewStatic(StaticOptions{Source: a.source, Node: n.name, Queue: w, Port: c.port})
+	sender := notices.NewSender(notices.Options{Moves: a.source.OwnMoves, Nodes: a.source.NodeCount, Send: c.lossyUnderlay()})
+	a.static = NewStatic(StaticOptions{Source: a.source, Node: n.name, Queue: w, Port: c.port, Announce: sender.Announce})
 
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var group sync.WaitGroup
@@ -134,6 +132,7 @@ func (c *cluster) startAgent(n *simulatedNode) {
 		group.Wait()
 	}
 	group.Go(func() { a.source.Run(ctx) })
+	group.Go(func() { sender.Run(ctx) })
 	group.Go(func() {
 		a.followSource(ctx, sync.OnceFunc(func() {
 			a.static.Resync()

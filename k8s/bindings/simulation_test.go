@@ -300,11 +300,12 @@ func (vm *simulatedVM) checkObjects() error {
 		return errors.New("its endpoint has no Neighbor")
 	}
 	for _, n := range vm.nodes {
-		if b := vm.forwardingEntry(n); b == nil || b.Segment != uint32(entry.Status.Segment) {
+		b := vm.forwardingEntry(n)
+		if b == nil || b.Segment != uint32(entry.Status.Segment) {
 			return fmt.Errorf("%s has the entry %+v, want the segment %d", n.name, b, entry.Status.Segment)
 		}
-		if keys := n.agent.Load().source.Overridden(); len(keys) > 0 {
-			return fmt.Errorf("on %s, these entries still rest on a notice: %v", n.name, keys)
+		if b.Notice {
+			return fmt.Errorf("on %s, its entry still rests on a notice", n.name)
 		}
 	}
 	return nil

@@ -31,6 +31,9 @@ type StaticOptions struct {
 	Closed func(model.EndpointKey) bool
 	// Journal, if set, reports the writes that change the holder of an address.
 	Journal *Journal
+	// Announce tells the other nodes that a VM has migrated to this node. It must not block. It is required if the
+	// Source has [source.Options.Notices].
+	Announce func(model.Move)
 }
 
 // Static computes the API writes that keep this node's static bindings and the statuses of its endpoints up

@@ -3,13 +3,9 @@
 package source
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
-
-	"golang.org/x/time/rate"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -18,7 +14,7 @@ import (
 )
 
 // A live migration takes effect before the API server has stored it. The node at which the guest has arrived sends a
-// notice to all other nodes, and repeats it. Each node then overrides its cached FDBEntry of the VM's MAC, and those of
+// notice to all other nodes (package notices). Each node then overrides its cached FDBEntry of the VM's MAC, and those of
 // the MACs that the VM's former port has learned. Only the desired state sees these overrides. The agent computes its
 // writes from the cache, so a notice never changes an object. It can only delay the claim of a MAC that has no owner.
 //
@@ -27,23 +23,18 @@ import (
 // object wins.
 
 const (
-	// repeatMoveEvery is the time between two notices of a move. The rate limit can extend it to maxRepeatPause.
-	repeatMoveEvery, maxRepeatPause = 500 * time.Millisecond, 2 * time.Second
-	// repeatMoveFor is how long a node repeats its notice. It continues after its write is stored, because another node
-	// may be cut off from the API server.
-	repeatMoveFor = 5 * time.Minute
-	// noticeLifetime is how long a move stays in effect after its last notice.
-	noticeLifetime = 3 * time.Second
+	// NoticeLifetime is how long another node's move stays in effect after its last notice.
+	NoticeLifetime = 3 * time.Second
+	// ownMoveLifetime is how long a move to this node stays in effect. It continues after its write is stored, because
+	// another node may be cut off from the API server.
+	ownMoveLifetime = 5 * time.Minute
+	// checkMovesEvery is how often the Source looks for moves that have ended.
+	checkMovesEvery = 500 * time.Millisecond
 	// reportMoveAfter is the age at which a move that the cache does not show is reported.
 	reportMoveAfter = 30 * time.Second
 	// maxMovesAhead is how far a notice's count may exceed the stored one. Without a bound, one notice could use up
 	// all counts.
 	maxMovesAhead = 16
-
-	// A node sends at most noticeRate of these notices per second, where each receiver counts. Repeats leave half of
-	// noticeBurst to new moves. A small cluster counts as minReceivers nodes, which limits what one node receives.
-	noticeRate, noticeBurst = 5000, 20_000
-	minReceivers            = 25
 )
 
 // move is the latest known move of a VM's MAC.
@@ -66,7 +57,6 @@ type move struct {
 	local bool
 
 	since, until time.Time
-	sent         time.Time // when this node last sent the notice of its own move
 }
 
 // override takes the place of a cached FDBEntry.
@@ -80,11 +70,10 @@ type override struct {
 type moves struct {
 	latest    map[model.Key]*move // by the key of the VM's static FDBEntry
 	overrides map[model.Key]override
-	limit     *rate.Limiter
 }
 
 func newMoves() moves {
-	return moves{latest: map[model.Key]*move{}, overrides: map[model.Key]override{}, limit: rate.NewLimiter(noticeRate, noticeBurst)}
+	return moves{latest: map[model.Key]*move{}, overrides: map[model.Key]override{}}
 }
 
 // Holder returns the FDBEntry k as the node forwards by it: the cached one, unless a move overrides that. The result
@@ -98,22 +87,38 @@ func (s *Source) Holder(k model.Key) (b model.Binding, ok bool) {
 	return b, false
 }
 
-// Overridden returns the keys of the FDB entries that rest on a notice.
-func (s *Source) Overridden() map[model.Key]bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	keys := map[model.Key]bool{}
-	for k := range s.p.moves.overrides {
-		keys[k] = true
-	}
-	return keys
+// OwnMove is a move to this node, of which the other nodes need notices.
+type OwnMove struct {
+	model.Move
+	Stored bool      // true once the cached FDBEntry shows the move
+	Until  time.Time // the time at which the move ends at the latest
 }
 
-// StartMove makes the local endpoint e the owner of its MAC on all nodes, without the API server. The caller must
-// store the move too, with count as the FDBEntry's status.moves. Without Options.SendMove, StartMove does nothing.
-func (s *Source) StartMove(e *resolve.Endpoint, count int32) {
-	if s.opts.SendMove == nil {
-		return
+// OwnMoves returns the moves that StartMove has started and that are still in effect.
+func (s *Source) OwnMoves() (own []OwnMove) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, m := range s.p.moves.latest {
+		if m.Node == s.p.self && !m.local && !s.hasEnded(m) {
+			own = append(own, OwnMove{Move: m.Move, Stored: m.shown, Until: m.until})
+		}
+	}
+	return own
+}
+
+// NodeCount returns the number of nodes in the desired state.
+func (s *Source) NodeCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.p.State().Nodes)
+}
+
+// StartMove makes the local endpoint e the owner of its MAC, without the API server. If it has started a move, the
+// caller must send that to the other nodes. The caller must store the move in any case, with count as the FDBEntry's
+// status.moves. Without Options.Notices, StartMove does nothing.
+func (s *Source) StartMove(e *resolve.Endpoint, count int32) (v model.Move, started bool) {
+	if !s.opts.Notices {
+		return v, false
 	}
 	s.update(nil, func(p *projection) []Object {
 		k := model.MACKey(e.Network, e.MAC)
@@ -121,25 +126,25 @@ func (s *Source) StartMove(e *resolve.Endpoint, count int32) {
 		if stored == nil || !stored.MayMigrateTo(&e.Endpoint) {
 			return nil
 		}
-		v := model.Move{Key: k, Node: p.self, Segment: e.Segment, Entry: stored.Identity(), Count: count}
-		if p.isNews(v) {
-			m := &move{Move: v, target: e.EndpointRef, profile: e.Profile, stored: stored}
-			s.startMove(m, repeatMoveFor)
-			s.sendMove(m, 0)
+		v = model.Move{Key: k, Node: p.self, Segment: e.Segment, Entry: stored.Identity(), Count: count}
+		started = p.isNews(v)
+		if started {
+			s.startMove(&move{Move: v, target: e.EndpointRef, profile: e.Profile, stored: stored}, ownMoveLifetime)
 		}
 		return nil
 	})
+	return v, started
 }
 
-// EndMove ends the move to a local endpoint, if there is one. The other nodes follow within noticeLifetime.
+// EndMove ends the move to a local endpoint, if there is one. The other nodes follow within NoticeLifetime.
 func (s *Source) EndMove(endpoint model.EndpointKey) {
 	s.endMoves(func(m *move) bool { return m.Node == s.p.self && m.target.EndpointKey == endpoint })
 }
 
 // ReceiveMove applies the notice of another node. The caller must have authenticated v.Node. Without
-// Options.SendMove, ReceiveMove does nothing.
+// Options.Notices, ReceiveMove does nothing.
 func (s *Source) ReceiveMove(v model.Move) {
-	if s.opts.SendMove == nil || v.Node == s.opts.Node {
+	if !s.opts.Notices || v.Node == s.opts.Node {
 		return
 	}
 	s.mu.Lock()
@@ -148,11 +153,11 @@ func (s *Source) ReceiveMove(v model.Move) {
 	switch {
 	case !s.gates.Hosted[v.Key.Network]:
 	case known != nil && known.Move == v:
-		known.until = time.Now().Add(noticeLifetime)
+		known.until = time.Now().Add(NoticeLifetime)
 	case s.p.isNews(v):
 		stored := s.p.storedFDB(v.Key)
 		target := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: stored.Endpoint.Namespace}}
-		s.startMove(&move{Move: v, target: target, stored: stored}, noticeLifetime)
+		s.startMove(&move{Move: v, target: target, stored: stored}, NoticeLifetime)
 		signal(s.changed)
 	}
 }
@@ -221,6 +226,7 @@ func (p *projection) redirect(k model.Key, b *model.Binding, from model.Endpoint
 	moved.Node = m.Node
 	moved.Segment = m.Segment
 	moved.Endpoint = m.target
+	moved.Notice = true
 	if k == m.Key {
 		moved.Moves = m.Count
 	}
@@ -268,7 +274,7 @@ func (p *projection) compareStatic(m *move, stored *model.Binding) {
 		m.shown = m.leadsTo(stored)
 		m.void = !m.shown
 	default:
-		// An older agent takes an entry over without counting, and a restore of etcd lowers the count.
+		// A restore of etcd lowers the count, and an administrator can edit the entry without counting.
 		m.void = m.shown || (stored.Endpoint != m.stored.Endpoint && stored.Moves <= m.stored.Moves)
 	}
 	m.stored = stored
@@ -332,7 +338,7 @@ func (s *Source) endMoves(which func(*move) bool) {
 	}
 }
 
-// followMoves repeats this node's notices and ends the moves whose time is over, until ctx ends.
+// followMoves ends the moves whose time is over, until ctx ends.
 func (s *Source) followMoves(ctx context.Context) {
 	for {
 		select {
@@ -340,9 +346,9 @@ func (s *Source) followMoves(ctx context.Context) {
 			return
 		case <-s.moving:
 		}
-		for remain := true; remain && retry.Sleep(ctx, repeatMoveEvery); {
+		for remain := true; remain && retry.Sleep(ctx, checkMovesEvery); {
 			s.endMoves(s.hasEnded)
-			remain = s.repeatMoves()
+			remain = s.markOverdueMoves()
 		}
 	}
 }
@@ -361,53 +367,17 @@ func (s *Source) hasEnded(m *move) bool {
 	return m.void || !attached
 }
 
-// repeatMoves sends the notices of this node's moves again. It reports whether any move of any node remains.
-func (s *Source) repeatMoves() (remain bool) {
+// markOverdueMoves marks the moves that are older than reportMoveAfter. It reports whether any move remains.
+func (s *Source) markOverdueMoves() (remain bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var own []*move
 	for _, m := range s.p.moves.latest {
-		if m.Node == s.p.self && !m.local {
-			own = append(own, m)
-		}
 		if !m.overdue && time.Since(m.since) >= reportMoveAfter {
 			m.overdue = true
 			signal(s.changed) // WatchFindings may have a new finding
 		}
 	}
-	// A notice that is repeated too rarely would expire and return again and again. So if the rate limit is too low
-	// for all moves, the least urgent ones get no repeats.
-	slices.SortFunc(own, byUrgency)
-	own = own[:min(len(own), int(noticeRate*maxRepeatPause.Seconds())/s.p.receivers())]
-	slices.SortFunc(own, func(a, b *move) int { return a.sent.Compare(b.sent) })
-	for _, m := range own {
-		s.sendMove(m, noticeBurst/2)
-	}
 	return len(s.p.moves.latest) > 0
-}
-
-// byUrgency orders the moves that are not stored yet before the others, and then the newest first.
-func byUrgency(a, b *move) int {
-	switch {
-	case a.shown == b.shown:
-		return cmp.Or(b.until.Compare(a.until), cmp.Compare(a.Key.String(), b.Key.String()))
-	case a.shown:
-		return 1
-	}
-	return -1
-}
-
-// receivers returns how often one notice counts in the rate limit.
-func (p *projection) receivers() int { return max(len(p.State().Nodes), minReceivers) }
-
-// sendMove sends the notice of m, unless the rate limit would then allow fewer further notices than the reserve.
-func (s *Source) sendMove(m *move, reserve int) {
-	limit := s.p.moves.limit
-	receivers := s.p.receivers()
-	if limit.Tokens() >= float64(receivers+reserve) && limit.AllowN(time.Now(), receivers) {
-		m.sent = time.Now()
-		s.opts.SendMove(m.Move)
-	}
 }
 
 // overdueMoves returns a finding for each move that still overrides an entry after reportMoveAfter.
@@ -419,7 +389,7 @@ func (p *projection) overdueMoves() (found finding.List) {
 			found = append(found, finding.Finding{
 				Code: finding.APIUnreachable, Object: model.Ref{Kind: m.Key.Kind(), Name: m.Key.Name()}, Severity: finding.Problem,
 				Cause: fmt.Sprintf("the VM migrated to node %s more than %v ago, but the API server has not confirmed the move of all its MACs; "+
-					"traffic follows that node's notices for at most %v", m.Node, reportMoveAfter, repeatMoveFor),
+					"traffic follows that node's notices for at most %v", m.Node, reportMoveAfter, ownMoveLifetime),
 				Remedy: fmt.Sprintf("check that this node and node %s reach the API server", m.Node),
 			})
 		}

@@ -27,6 +27,7 @@ func (s *Source) StartLocalMove(e *resolve.Endpoint) {
 		s.startMove(m, 0)
 		set := func(k model.Key, b *model.Binding) {
 			b.Static = true
+			b.Notice = true
 			b.Node = p.self
 			b.Endpoint = e.EndpointRef
 			b.InstanceID = e.InstanceID

@@ -30,13 +30,12 @@ type moveRig struct {
 	t        *testing.T
 	revision int
 	desired  map[model.Key]*model.Binding // the FDB of the agent's tables
-	sent     []model.Move                 // guarded by Source.mu
 }
 
 func inMoveRig(t *testing.T, test func(*moveRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &moveRig{t: t, desired: map[model.Key]*model.Binding{}}
-		r.Source = New(Options{Node: "n1", SendMove: func(m model.Move) { r.sent = append(r.sent, m) }})
+		r.Source = New(Options{Node: "n1", Notices: true})
 		r.gates.Hosted["red"] = true
 		r.watch(network("red", 1, 1, "10.0.0.0/24"))
 		r.watch(vmAt("a", 0))
@@ -119,18 +118,11 @@ func (r *moveRig) want(when, vm, nested string) {
 
 func (r *moveRig) wantNoOverride(when string) {
 	r.t.Helper()
-	if keys := r.Overridden(); len(keys) > 0 {
-		r.t.Errorf("%s, these entries still rest on a notice: %v", when, keys)
+	for _, mac := range []int{vmMAC, nestedMAC, podMAC} {
+		if b := r.entry(mac); b.Notice {
+			r.t.Errorf("%s, MAC %d still rests on a notice: %+v", when, mac, b)
+		}
 	}
-}
-
-// takeSent returns the number of notices that the node has sent since the last call.
-func (r *moveRig) takeSent() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	n := len(r.sent)
-	r.sent = nil
-	return n
 }
 
 // arrive creates the VM's endpoint on n1, and reports that the guest has arrived there.
@@ -215,8 +207,8 @@ func TestNoticeMovesAVMAndItsLearnedMACsButNotItsLabels(t *testing.T) {
 		r.want("after the notice", "b", "b")
 		for _, mac := range []int{vmMAC, nestedMAC} {
 			got := r.entry(mac)
-			if got.Segment != segmentOn("b") || got.Profile != before.Profile || got.Endpoint.Namespace != "default" {
-				r.t.Errorf("MAC %d has the entry %+v, want the segment on b with the namespace and the labels of %+v", mac, got, before)
+			if !got.Notice || got.Segment != segmentOn("b") || got.Profile != before.Profile || got.Endpoint.Namespace != "default" {
+				r.t.Errorf("MAC %d has the entry %+v, want a notice of the segment on b with the namespace and the labels of %+v", mac, got, before)
 			}
 		}
 		if stored, _, _ := r.Stored(model.MACKey("red", macOf(vmMAC))); stored.Node != "a" {
@@ -275,7 +267,7 @@ func TestDoubtfulNoticeIsIgnored(t *testing.T) {
 		"a count far ahead":         func(_ *moveRig, v *model.Move) { v.Count = maxMovesAhead + 1 },
 		"this node as the sender":   func(_ *moveRig, v *model.Move) { v.Node = "n1" },
 		"a network that isn't here": func(r *moveRig, _ *model.Move) { delete(r.gates.Hosted, "red") },
-		"an open transport":         func(r *moveRig, _ *model.Move) { r.opts.SendMove = nil },
+		"an open transport":         func(r *moveRig, _ *model.Move) { r.opts.Notices = false },
 		"an entry without an endpoint": func(r *moveRig, _ *model.Move) {
 			byHand := vmAt("a", 0)
 			byHand.Status.Endpoint = nil
@@ -312,9 +304,9 @@ func TestOnlyAnEndpointOfTheSameVMCausesANotice(t *testing.T) {
 				o.Spec.InstanceID = x.instanceID
 				r.watch(o)
 				e, _ := r.Endpoint(endpointKey(o))
-				r.StartMove(&e, 1)
-				if n := r.takeSent(); n != x.want {
-					r.t.Errorf("the node has sent %d notices, want %d", n, x.want)
+				_, started := r.StartMove(&e, 1)
+				if n := len(r.OwnMoves()); n != x.want || started != (x.want > 0) {
+					r.t.Errorf("the node has %d moves to announce, want %d; started: %t", n, x.want, started)
 				}
 			})
 		})
@@ -335,7 +327,7 @@ func TestStoredEntryWinsIfItIsLaterOrItsOrderIsUnknown(t *testing.T) {
 	for name, stored := range map[string]*v1alpha1.FDBEntry{
 		"a later move":                  vmAt("c", 2),
 		"another move of the same rank": vmAt("c", 1),
-		"a move by an older agent":      vmAt("c", 0),
+		"a move that was not counted":   vmAt("c", 0),
 		"a recreated entry":             recreated,
 		"a restarted VM":                restarted,
 	} {
@@ -362,7 +354,7 @@ func TestMoveOutlivesTheSourcesBindingsButNotItsNotices(t *testing.T) {
 		r.repeat(v, time.Minute)
 		r.watch(network("red", 1, 1, "10.0.0.0/23"))
 		r.want("while the notices last", "b", "b")
-		time.Sleep(noticeLifetime)
+		time.Sleep(NoticeLifetime)
 		r.want("after the last notice", "", "")
 	})
 }
@@ -379,7 +371,7 @@ func TestUnconfirmedMoveIsReportedAndExpires(t *testing.T) {
 		wantFindings("at first", 0)
 		r.repeat(v, 2*time.Second)
 		wantFindings("later", 1)
-		time.Sleep(noticeLifetime)
+		time.Sleep(NoticeLifetime)
 		r.want("after the last notice", "a", "a")
 		wantFindings("after the last notice", 0)
 
@@ -395,9 +387,9 @@ func TestUnconfirmedMoveIsReportedAndExpires(t *testing.T) {
 	})
 }
 
-func TestTargetRepeatsItsNoticeUntilTheMoveIsOver(t *testing.T) {
+func TestTargetAnnouncesAMoveUntilItIsOver(t *testing.T) {
 	for name, end := range map[string]func(*moveRig, *v1alpha1.NetworkEndpoint){
-		"five minutes pass":       func(*moveRig, *v1alpha1.NetworkEndpoint) { time.Sleep(repeatMoveFor - time.Minute) },
+		"five minutes pass":       func(*moveRig, *v1alpha1.NetworkEndpoint) { time.Sleep(ownMoveLifetime - time.Minute) },
 		"the port closes":         func(r *moveRig, e *v1alpha1.NetworkEndpoint) { r.EndMove(endpointKey(e)) },
 		"the endpoint is deleted": func(r *moveRig, e *v1alpha1.NetworkEndpoint) { r.watchDeletion(e) },
 		"a later move is stored":  func(r *moveRig, _ *v1alpha1.NetworkEndpoint) { r.watch(vmAt("c", 2)) },
@@ -412,22 +404,24 @@ func TestTargetRepeatsItsNoticeUntilTheMoveIsOver(t *testing.T) {
 				inMoveRig(t, func(r *moveRig) {
 					e := r.arrive()
 					r.want("after the arrival", "n1", "n1")
-					if n := r.takeSent(); n != 1 {
-						r.t.Errorf("the node has sent %d notices at once, want 1", n)
+					if !r.entry(vmMAC).Notice {
+						r.t.Error("after the arrival, the VM's entry does not rest on a notice")
 					}
 					if stored {
 						r.watch(vmAt("n1", 1))
 					}
 					time.Sleep(time.Minute + time.Millisecond)
-					if n := r.takeSent(); n != int(time.Minute/repeatMoveEvery) {
-						r.t.Errorf("the node has sent %d notices in a minute", n)
+					if own := r.OwnMoves(); len(own) != 1 || own[0].Stored != stored {
+						r.t.Errorf("after a minute, the node announces %+v", own)
+					}
+					if got := r.entry(vmMAC).Notice; got == stored {
+						r.t.Errorf("after a minute, the VM's entry rests on a notice: %t", got)
 					}
 					end(r, e)
-					r.takeSent()
-					time.Sleep(time.Minute)
-					if n := r.takeSent(); n > 0 {
-						r.t.Errorf("the node has sent %d notices after the end", n)
+					if own := r.OwnMoves(); len(own) > 0 {
+						r.t.Errorf("after the end, the node announces %+v", own)
 					}
+					time.Sleep(time.Minute)
 					r.wantNoOverride("after the end")
 				})
 			})
@@ -437,51 +431,4 @@ func TestTargetRepeatsItsNoticeUntilTheMoveIsOver(t *testing.T) {
 
 func endpointKey(e *v1alpha1.NetworkEndpoint) model.EndpointKey {
 	return model.EndpointKey{Namespace: e.Namespace, Name: e.Name}
-}
-
-func TestNoticesAreLimitedAndRepeatedInTimeOrNotAtAll(t *testing.T) {
-	inMoveRig(t, func(r *moveRig) {
-		const nodes, vms = 500, 40
-		const repeatable = 20
-		for i := range nodes {
-			r.watch(node(fmt.Sprint("node", i), fmt.Sprintf("fd00:%x::/64", i+1), 1))
-		}
-		arrive := func(mac int) {
-			stored := entryAt(mac, "a", true)
-			stored.Status.InstanceID = "run"
-			r.watch(stored)
-			o := endpoint(fmt.Sprint("vm", mac), "red", mac)
-			o.Spec.InstanceID = "run"
-			r.watch(o)
-			e, _ := r.Endpoint(endpointKey(o))
-			r.StartMove(&e, 1)
-		}
-		for i := range vms {
-			arrive(10 + i)
-		}
-		time.Sleep(time.Minute)
-		if n := r.takeSent() * nodes; n > 60*noticeRate+noticeBurst {
-			r.t.Errorf("the node has sent %d packets in a minute", n)
-		}
-		var before map[model.Key]bool
-		for range 10 {
-			time.Sleep(noticeLifetime - repeatMoveEvery)
-			synctest.Wait()
-			repeated := map[model.Key]bool{}
-			for _, m := range r.sent {
-				repeated[m.Key] = true
-			}
-			r.takeSent()
-			if len(repeated) != repeatable || (before != nil && !maps.Equal(before, repeated)) {
-				r.t.Fatalf("the node has repeated %d moves within a notice's lifetime, want always the same %d", len(repeated), repeatable)
-			}
-			before = repeated
-		}
-		time.Sleep(time.Millisecond)
-		r.takeSent()
-		arrive(99)
-		if n := r.takeSent(); n != 1 {
-			r.t.Errorf("the node has sent %d notices for a new move, want 1", n)
-		}
-	})
 }

@@ -27,11 +27,10 @@ type Options struct {
 	// binding, and of each restore of the API server from a backup. The Source calls it with its lock held,
 	// so it must not block or call the Source.
 	Feedback func(model.Feedback)
-	// SendMove, if set, sends the notice of a live migration to all other nodes. Set it only if the transport
-	// authenticates the nodes, because the Source then also accepts their notices. The Source calls it with its lock
-	// held, so it must not block or call the Source.
-	SendMove func(model.Move)
-	Log      *slog.Logger // if Log is nil, nothing is logged
+	// Notices makes live migrations take effect before the API server has stored them. Set it only if the transport
+	// authenticates the nodes, because the Source then accepts their notices.
+	Notices bool
+	Log     *slog.Logger // if Log is nil, nothing is logged
 }
 
 // Object identifies an API object that the agent may have to create, update or delete because of a change.

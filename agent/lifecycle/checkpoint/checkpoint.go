@@ -152,6 +152,8 @@ func (c *File) load(bindings bool) (s model.State, ok bool, err error) {
 		for _, entry := range p.FDB {
 			if b := entry.Value; b != nil {
 				b.Profile = b.Profile.Shared()
+				// A file of release 0.1.0 lacks the field Notice, and marks such an entry by an endpoint without a name.
+				b.Notice = b.Notice || (b.Endpoint.Namespace != "" && b.Endpoint.Name == "")
 			}
 		}
 		s.Apply(p.delta())

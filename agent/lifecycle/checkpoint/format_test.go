@@ -36,6 +36,11 @@ func TestSavedCheckpoint(t *testing.T) {
 		e.InvalidLabels = false
 		state.Endpoints[key] = e
 	}
+	for _, bindings := range []map[model.Key]*model.Binding{state.FDB, state.Neighbors} {
+		for _, b := range bindings {
+			b.Notice = false
+		}
+	}
 	state.Networks["deleted"] = model.Network{Name: "deleted"}
 	c := New(dir, "node")
 	testkit.Must(t, c.replace(partsOf(state)))
@@ -49,6 +54,29 @@ func TestSavedCheckpoint(t *testing.T) {
 		got, _, err := New(dir, "node").Load()
 		return got, err
 	})
+}
+
+func TestEntriesThatRestOnANoticeAreRecognisedWithAndWithoutTheField(t *testing.T) {
+	endpoint := func(namespace, name string) model.EndpointRef {
+		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: name}}
+	}
+	for saved, want := range map[model.Binding]bool{
+		{Endpoint: endpoint("shop", "vm"), Notice: true}: true,
+		{Endpoint: endpoint("shop", "")}:                 true,
+		{Endpoint: endpoint("shop", "vm")}:               false,
+		{Static: true}:                                   false,
+	} {
+		k := model.MACKey("red", packet.MAC{2})
+		state := model.NewState()
+		state.FDB[k] = &saved
+		c := New(t.TempDir(), "node")
+		testkit.Must(t, c.replace(partsOf(state)), c.Flush(state))
+		loaded, _, err := c.Load()
+		testkit.Must(t, err)
+		if got := loaded.FDB[k].Notice; got != want {
+			t.Errorf("the entry %+v rests on a notice: %t, want %t", saved, got, want)
+		}
+	}
 }
 
 // These values of the checkpoint have a unit or a syntax of their own.

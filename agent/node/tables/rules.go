@@ -75,7 +75,7 @@ func (w *witnesses) member(s *model.State) (rules.Member, bool) {
 	}
 	best := w.entries[0]
 	for _, e := range w.entries[1:] {
-		if !mayBeSame(e.Endpoint.EndpointKey, best.Endpoint.EndpointKey) {
+		if !mayBeSame(e, best) {
 			return rules.Member{}, false
 		}
 		newer := model.Revision(e.Version.ResourceVersion) > model.Revision(best.Version.ResourceVersion)
@@ -89,8 +89,11 @@ func (w *witnesses) member(s *model.State) (rules.Member, bool) {
 
 // mayBeSame reports whether two FDB entries of a seat can name one endpoint. An entry that rests on the notice of a live
 // migration has only the endpoint's namespace.
-func mayBeSame(a, b model.EndpointKey) bool {
-	return a.Namespace == b.Namespace && (a.Name == b.Name || a.Name == "" || b.Name == "")
+func mayBeSame(a, b *model.Binding) bool {
+	if a.Notice || b.Notice {
+		return a.Endpoint.Namespace == b.Endpoint.Namespace
+	}
+	return a.Endpoint.EndpointKey == b.Endpoint.EndpointKey
 }
 
 func memberOf(e *model.Endpoint) rules.Member {

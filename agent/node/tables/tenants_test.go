@@ -226,10 +226,19 @@ func TestSegmentThatTwoNamespacesClaimIdentifiesNeither(t *testing.T) {
 // The VM's move is stored, and a MAC behind it still rests on the notice, which names no endpoint.
 func TestEntryOfANoticeSharesASegmentOnlyWithinItsNamespace(t *testing.T) {
 	for namespace, want := range map[string]bool{"shop": true, "bank": false} {
-		w := witnesses{entries: []*model.Binding{bindingOf("shop", "vm", "other"), bindingOf(namespace, "", "other")}}
+		moved := bindingOf(namespace, "", "other")
+		moved.Notice = true
+		w := witnesses{entries: []*model.Binding{bindingOf("shop", "vm", "other"), moved}}
 		if _, known := w.member(&model.State{}); known != want {
 			t.Errorf("with a notice's entry of %s, the sender is known: %t", namespace, known)
 		}
+	}
+}
+
+func TestStoredEntryWithoutAnEndpointNameIsNotANotice(t *testing.T) {
+	w := witnesses{entries: []*model.Binding{bindingOf("shop", "vm", "other"), bindingOf("shop", "", "other")}}
+	if _, known := w.member(&model.State{}); known {
+		t.Error("the sender is known, although its entries name different endpoints")
 	}
 }
 
