@@ -92,7 +92,7 @@ func TestModesDoNotReplaceEachOther(t *testing.T) {
 	}
 }
 
-// After a rollback, a version without the mode Generic tries this exchange. On EINVAL it attaches a new link instead.
+// On a generic link, a native program would pass a wrong pointer to the driver's metadata functions.
 func TestKernelRefusesANativeProgramOnAGenericLink(t *testing.T) {
 	w, o := newGenericWire(t)
 	p := w.attach(t, o)

@@ -64,12 +64,9 @@ func classify(path string) (is pathKind, alive bool) {
 		}
 	case link.Link:
 		p, err := openPinned(path)
-		if err != nil {
+		if err != nil || p == nil {
 			// The link is not picot's. Report it as attached, so that the caller does not remove it.
 			return foreign, true
-		}
-		if p == nil {
-			return ours, false // another version has left a type of link that this one does not need
 		}
 		defer p.link.Close()
 		if _, err := p.kind(); err != nil {

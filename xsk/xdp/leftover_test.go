@@ -344,17 +344,6 @@ func (w *wire) pinTCLink(t *testing.T, name string) {
 	})
 }
 
-func TestLinkOfAnotherKindThatAnotherVersionLeftIsRemoved(t *testing.T) {
-	w := newWire(t, 1500, 1)
-	w.pinTCLink(t, "picot_other")
-	w.do(t, w.onlyPin(t).Remove)
-	if files := w.files(t); len(files) > 0 {
-		t.Errorf("the files %q are left", files)
-	}
-	w.pinTCLink(t, "picot_other")
-	w.forwards(t, w.attach(t, w.options(Workload)))
-}
-
 // Attach does not touch a foreign link that is not an XDP link, because another program may depend on it.
 func TestForeignLinkOfAnotherKindIsLeftAlone(t *testing.T) {
 	w := newWire(t, 1500, 1)

@@ -60,9 +60,8 @@ func inspect(l link.Link) (*pinned, error) {
 	return &pinned{link: l, linkID: info.ID, program: info.Program, ifindex: int(x.Ifindex)}, nil
 }
 
-// openPinned opens the XDP link that is pinned at path. It returns nil and no error if path does not exist, is
-// not a link, or is another type of link that another version of picot has left. For any other link it returns
-// [ErrForeignPin].
+// openPinned opens the XDP link that is pinned at path. It returns nil and no error if path does not exist or is
+// not a link. For a link of another type it returns [ErrForeignPin].
 func openPinned(path string) (*pinned, error) {
 	file, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || (err == nil && !file.Mode().IsRegular()) {
@@ -83,24 +82,11 @@ func openPinned(path string) (*pinned, error) {
 		return nil, object.Close()
 	}
 	p, err := inspect(l)
-	if errors.Is(err, ErrForeignPin) && runsOwnProgram(l) {
-		return nil, l.Close()
-	}
 	if err != nil {
 		l.Close()
 		return nil, fmt.Errorf("pinned link %s: %w", path, err)
 	}
 	return p, nil
-}
-
-// runsOwnProgram reports whether a link of any type runs a program whose name begins like those of picot.
-func runsOwnProgram(l link.Link) bool {
-	info, err := l.Info()
-	if err != nil {
-		return false
-	}
-	_, err = (&pinned{program: info.Program}).kind()
-	return err == nil
 }
 
 // kind returns which of picot's XDP programs the pinned BPF link runs: the one for uplinks or the
