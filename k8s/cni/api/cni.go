@@ -30,7 +30,7 @@ const (
 	// ready.
 	PathAttach = "/cni/attach"
 	// PathPlanDHCP and PathAttachDHCP replace those two requests for an interface that leases its address
-	// afterwards. An older agent would ignore a new field, but it refuses these paths.
+	// afterwards.
 	PathPlanDHCP   = "/cni/plan-dhcp"
 	PathAttachDHCP = "/cni/attach-dhcp"
 	// PathDetach is the request that deletes the endpoints of the attachment whose ID is Request.ID.

@@ -132,9 +132,6 @@ func (c *call) plan(given netlink.Link) (all []cniapi.Attachment, err error) {
 		return c.planner(&r, c.usesDHCP())
 	}
 	err = c.ask(context.Background(), path, &r, &all)
-	if err == nil && len(r.Trunk) > 0 && len(all) != 1+len(r.Trunk) {
-		return nil, retryLater("the agent of this node knows no trunks: finish its upgrade")
-	}
 	return all, err
 }
 
