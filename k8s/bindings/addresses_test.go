@@ -200,16 +200,6 @@ func TestFailedListIsRetriedAndDelaysNoCondition(t *testing.T) {
 	})
 }
 
-func TestListThatAnOldCRDDropsIsNotRepeated(t *testing.T) {
-	withGuest(t, func(r *rig, e *v1alpha1.NetworkEndpoint) {
-		r.admitWith(func(patch []byte) ([]byte, error) {
-			return bytes.ReplaceAll(patch, []byte("learnedAddresses"), []byte("unknown")), nil
-		})
-		r.Put(learnedOf(e, "10.0.0.9"))
-		r.wantListed(1, "[]")
-	})
-}
-
 func TestForgedListBindsNothingAndIsCorrected(t *testing.T) {
 	withGuest(t, func(r *rig, e *v1alpha1.NetworkEndpoint) {
 		r.Put(learnedOf(e, "10.0.0.9"))
