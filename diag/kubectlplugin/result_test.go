@@ -25,7 +25,7 @@ func TestResultOfATrace(t *testing.T) {
 		want   string
 	}{
 		{"all is well", func(*journey) {}, `^picot would deliver it to pod db, where picot's part ends\nif it does not arrive, check .* inside both pods`},
-		{"old agents", func(j *journey) {
+		{"no counters", func(j *journey) {
 			j.there[0].LastMinute = nil
 			j.there[1].LastMinute = nil
 		}, `inside both pods`},

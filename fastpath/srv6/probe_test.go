@@ -99,9 +99,9 @@ func TestEchoRequestIsAnswered(t *testing.T) {
 	}
 }
 
-// A node that returns the data of an echo request unchanged runs an older version of picot, which does not support
-// probes.
-func TestUnchangedEchoReplyIsOfAnOlderNode(t *testing.T) {
+// A node that returns the data of an echo request unchanged runs another SRv6 implementation, such as that of
+// Linux, which does not support probes.
+func TestUnchangedEchoReplyIsOfAnotherImplementation(t *testing.T) {
 	b := errorAbout(append(make([]byte, packet.EthernetLen), echoQuestion+strings.Repeat(" ", packet.IPv6Len)...), packet.ICMPv6EchoReply, 0, 7, 100)
 	b[12], b[13] = 0x86, 0xdd
 	if a, ok := ParseEchoAnswer(b); !ok || !a.EchoOnly {

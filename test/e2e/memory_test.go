@@ -134,8 +134,7 @@ func TestMemoryFollowsThePorts(t *testing.T) {
 	}
 }
 
-// After an upgrade, closing ports also frees the memory that the kernel charged to the old agent's pod. If
-// PICOT_PREVIOUS_BUILD selects an older build, the old agent may have allocated all its frame buffers in advance.
+// After an upgrade, closing ports also frees the memory that the kernel charged to the old agent's pod.
 func TestMemoryOfTheOldPodIsReturnedAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	oldPod, oldContainer := testnet.PodCgroups(t)
