@@ -126,9 +126,7 @@ func (s *Server) Handle(mux *http.ServeMux) {
 // HandleNone registers handlers that refuse each request of the CNI plugin, with the given text as the
 // reason. An agent that runs no Server uses it.
 func HandleNone(mux *http.ServeMux, why string) {
-	for _, path := range []string{cniapi.PathStatus, cniapi.PathAsks, cniapi.PathPlan, cniapi.PathAttach, cniapi.PathDetach, cniapi.PathGC} {
-		handle(mux, path, func(context.Context, *cniapi.Request) (any, error) { return nil, request.RetryLater("%s", why) })
-	}
+	handle(mux, "/cni/", func(context.Context, *cniapi.Request) (any, error) { return nil, request.RetryLater("%s", why) })
 }
 
 // maxRequest is the maximum size of a request's body, in bytes.
