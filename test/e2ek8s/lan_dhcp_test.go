@@ -71,10 +71,9 @@ func (l leaseLab) waitReleased(mac string) {
 	})
 }
 
-func TestPodsLeaseFromTheLAN(t *testing.T) {
-	t.Parallel()
-	l := leaseLab{lanLab: newLANLab(t, false), dir: t.TempDir(), released: &sync.Map{}}
-	testkit.WriteProgram(t, filepath.Join(l.dir, "dhcp"), fmt.Appendf(nil, dhcpWrapper, kubelab.PluginDir(), l.socket()))
+// prepareLeases installs the wrapper of the plugin dhcp, and starts to record the released leases.
+func (l leaseLab) prepareLeases() {
+	testkit.WriteProgram(l.T, filepath.Join(l.dir, "dhcp"), fmt.Appendf(nil, dhcpWrapper, kubelab.PluginDir(), l.socket()))
 	// This daemon sends a DHCPRELEASE from 0.0.0.0, which the router's kernel keeps from dnsmasq. So watch the wire.
 	newWire(l.Cluster, l.router).onFrame(func(frame []byte) {
 		const headers = 14 + 20 + 8
@@ -83,10 +82,20 @@ func TestPodsLeaseFromTheLAN(t *testing.T) {
 			l.released.Store(m.ClientHWAddr.String(), true)
 		}
 	})
-	l.fails(l.client(l.N1, "early", dhcpIPAM), types.ErrTryAgainLater, "no DHCP daemon answers")
+}
+
+func (l leaseLab) startDaemon() {
 	// The daemon enters each pod's network namespace, so one serves both nodes.
 	serve(l.Cluster, l.laptop, filepath.Join(kubelab.PluginDir(), "dhcp"), "daemon", "-socketpath", l.socket())
 	l.succeeds(l.laptop, "test -S "+l.socket())
+}
+
+func TestPodsLeaseFromTheLAN(t *testing.T) {
+	t.Parallel()
+	l := leaseLab{lanLab: newLANLab(t, false), dir: t.TempDir(), released: &sync.Map{}}
+	l.prepareLeases()
+	l.fails(l.client(l.N1, "early", dhcpIPAM), types.ErrTryAgainLater, "no DHCP daemon answers")
+	l.startDaemon()
 
 	l.refusesWrongRequests()
 	l.waitingPodDelaysNoOther()
