@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -235,4 +236,25 @@ func TestCNIRequestForTwoAddressesReachesHostLocal(t *testing.T) {
 	m := x.pod(c.Runtime(c.N1), "a", `"type": "picot", "network": "red"`)
 	x.wantHonoured(m, peer)
 	testkit.Must(t, m.Del(m.List, m.Sandbox))
+}
+
+func TestCNIHonoursTheMACAndDNSOfMacvlanInAnyLetterCase(t *testing.T) {
+	t.Parallel()
+	c := kubelab.New(t)
+	c.AddRed()
+	c.StartAgents(0)
+	r := c.Runtime(c.N1)
+	const mac = "02:00:00:00:00:77"
+	list := r.Config("1.0.0", `"Network": "red", "mac": "`+mac+`", "dns": {"nameservers": ["10.0.0.53"]},
+		"IPAM": {"Type": "static", "Addresses": [{"address": "10.0.0.77/24"}]}`)
+	s := r.NewSandbox("a", "")
+	result, err := r.Add(list, s)
+	testkit.Must(t, err)
+	if !slices.Equal(result.DNS.Nameservers, []string{"10.0.0.53"}) {
+		t.Errorf("the result has the name servers %v, want those of the configuration", result.DNS.Nameservers)
+	}
+	if got := s.IP(t, "address show net1"); !strings.Contains(got, mac) || !strings.Contains(got, "10.0.0.77/24") {
+		t.Errorf("net1 lacks the configuration's MAC or address: %s", got)
+	}
+	testkit.Must(t, r.Del(list, s))
 }

@@ -103,6 +103,7 @@ func TestCNIConfigurationChoosesNothingThatRootTrusts(t *testing.T) {
 		{hostLocal(`"subnet": "10.0.0.0/24", "dataDir": "` + dir + `"`), "ipam.dataDir is not allowed"},
 		{hostLocal(`"subnet": "10.0.0.0/24", "datadir": "` + dir + `"`), "ipam.datadir is not allowed"},
 		{hostLocal(`"subnet": "10.0.0.0/24", "resolvConf": "/etc/shadow"`), "ipam.resolvConf is not allowed"},
+		{fmt.Sprintf(`"IPAM": {"dataDir": %q}, `, dir) + hostLocal(`"subnet": "10.0.0.0/24"`), "ipam.dataDir is not allowed"},
 		{hostLocal(`"subnet": "192.0.2.0/24"`), "outside the prefixes"},
 		{hostLocal(`"subnet": "10.0.0.0/24", "gateway": "10.0.0.9", "rangeStart": "10.0.0.1", "rangeEnd": "10.0.0.1"`), "is the gateway"},
 		{hostLocal(`"ranges": [[{"subnet": "10.0.0.8/29"}], [{"subnet": "10.0.0.16/29"}], [{"subnet": "10.0.0.24/29"}],
@@ -118,7 +119,7 @@ func TestCNIConfigurationChoosesNothingThatRootTrusts(t *testing.T) {
 	// unusual upper or lower case. These keys could override the runtime's keys, because Go matches JSON keys
 	// case-insensitively.
 	list := r.Config("1.1.0", fmt.Sprintf(`"network": "red", "runDir": %q, "runtimeconfig": {"mac": "02:00:00:00:00:66"},
-		"cni.dev/valid-attachmentſ": [], "IPAM": {"dataDir": %q}, %s`, c.N2.RunDir(), dir, hostLocal(`"subnet": "10.0.0.0/24"`)))
+		"cni.dev/valid-attachmentſ": [], %s`, c.N2.RunDir(), hostLocal(`"subnet": "10.0.0.0/24"`)))
 	s.Conf.CapabilityArgs = map[string]any{"mac": "02:00:00:00:00:0a"}
 	_, err := r.Add(list, s)
 	testkit.Must(t, err, r.GC(list, s), r.Configured(list, s))

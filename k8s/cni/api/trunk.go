@@ -3,13 +3,12 @@
 package api
 
 import (
-	"cmp"
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-
-	"sigs.k8s.io/json"
 )
 
 // MaxVLANs is the maximum number of VLANs in a trunk.
@@ -27,8 +26,9 @@ func ParseTrunk(text []byte, untagged string) (trunk []VLAN, err error) {
 	if len(text) == 0 {
 		return nil, nil
 	}
-	unknown, err := json.UnmarshalStrict(text, &trunk)
-	if err := cmp.Or(err, cmp.Or(unknown...)); err != nil {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&trunk); err != nil {
 		return nil, fmt.Errorf(`trunk: %w: write it like [{"vlan": 20, "network": "iot"}], with one entry for each VLAN`, err)
 	}
 	if len(trunk) > MaxVLANs {

@@ -4,15 +4,19 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"picot.dev/picot/internal/finding"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/netconf"
 )
 
 // entry is one plugin in a CNI configuration.
@@ -39,19 +43,44 @@ type chain struct {
 
 // readChain reads a CNI configuration file. It converts the configuration of a single plugin to a list.
 func readChain(path string) (*chain, error) {
-	text, err := os.ReadFile(path)
+	text, err := netconf.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
 	c := &chain{}
-	if err := json.Unmarshal(text, c); err != nil {
-		return nil, fmt.Errorf("decode it: %w", err)
+	decode := json.Unmarshal
+	if filepath.Ext(path) == ".conflist" {
+		decode = decodeList
+	}
+	if err := decode(text, c); err != nil {
+		return nil, fmt.Errorf("decode it: %w", netconf.Explain(err))
 	}
 	if c.Plugins == nil && c.Type != "" {
 		c.Plugins = []entry{c.entry}
 		c.single = true
 	}
 	return c, nil
+}
+
+// decodeList decodes a list as libcni does. The list's own keys are case-sensitive, and those of its plugins are not.
+func decodeList(text []byte, v any) error {
+	var fields map[string]any
+	if err := json.Unmarshal(text, &fields); err != nil {
+		return err
+	}
+	known := []string{"name", "cniVersion", "cniVersions", "plugins", "type"}
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
+		i := slices.IndexFunc(known, func(name string) bool { return strings.EqualFold(name, key) })
+		if i < 0 || key == known[i] {
+			continue
+		}
+		if fields[known[i]] == nil && slices.Contains([]string{"name", "plugins"}, known[i]) {
+			return fmt.Errorf("container runtimes ignore the key %q of a list, which must be spelled %q", key, known[i])
+		}
+		delete(fields, key)
+	}
+	text, err := json.Marshal(fields)
+	return cmp.Or(err, json.Unmarshal(text, v))
 }
 
 // checkForm returns an error if container runtimes reject the configuration. Only the extension of its file tells
@@ -68,7 +97,8 @@ func (c *chain) checkForm(path string) error {
 	case slices.ContainsFunc(c.Plugins, func(e entry) bool { return e.Type == "" }):
 		return errors.New("one of its plugins has no type")
 	}
-	return nil
+	_, err := ReadList(path)
+	return err
 }
 
 // isConfiguration reports whether container runtimes read the file.

@@ -25,11 +25,12 @@ import (
 	"picot.dev/picot/internal/atomicfile"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/k8s/cni/netconf"
 )
 
 const (
 	// Binary is the file name of the plugin in the directory of CNI binaries.
-	Binary = "picot"
+	Binary = netconf.Type
 	// Config is the file name of picot's CNI configuration. The name sorts early, because container runtimes
 	// use the first file in the directory. They read *.json, but service meshes and Multus do not, so those
 	// programs still find and edit the cluster's own file.

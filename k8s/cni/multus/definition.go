@@ -8,9 +8,9 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	strictjson "sigs.k8s.io/json"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/netconf"
 )
 
 // Definition is a NetworkAttachmentDefinition.
@@ -27,31 +27,33 @@ type Definition struct {
 //
 // It skips what is invalid, so that a mistake in one VLAN does not hide the others from a policy.
 func (d *Definition) Networks() (networks []string, known bool) {
-	var spec struct{ Config string }
-	if json.Unmarshal(d.Spec, &spec) != nil || spec.Config == "" {
+	entries, configured := d.entries()
+	if !configured {
 		return nil, false
 	}
-	var list struct{ Plugins []json.RawMessage }
-	_ = json.Unmarshal([]byte(spec.Config), &list)
 	ours := false
-	for _, text := range append(list.Plugins, json.RawMessage(spec.Config)) {
-		var plugin struct{ Type string }
-		if json.Unmarshal(text, &plugin) != nil || plugin.Type != "picot" {
+	for _, text := range entries {
+		config, _ := netconf.Parse(text)
+		if config.Type != netconf.Type {
 			continue
 		}
 		ours = true
-		var config struct {
-			Network string        `json:"network"`
-			Trunk   []cniapi.VLAN `json:"trunk"`
-		}
-		_ = strictjson.UnmarshalCaseSensitivePreserveInts(text, &config) // as the plugin does
-		for _, v := range slices.Insert(config.Trunk, 0, cniapi.VLAN{Network: config.Network}) {
+		var trunk []cniapi.VLAN
+		_ = json.Unmarshal(config.Trunk, &trunk)
+		for _, v := range slices.Insert(trunk, 0, cniapi.VLAN{Network: config.Network}) {
 			if len(networks) <= cniapi.MaxVLANs && cniapi.IsNetworkName(v.Network) && !slices.Contains(networks, v.Network) {
 				networks = append(networks, v.Network)
 			}
 		}
 	}
 	return networks, len(networks) > 0 || !ours
+}
+
+// entries returns the plugins' entries in the definition's configuration. configured is false if it has none.
+func (d *Definition) entries() (_ []json.RawMessage, configured bool) {
+	var spec struct{ Config string }
+	_ = json.Unmarshal(d.Spec, &spec) // a malformed spec has no configuration
+	return netconf.Entries([]byte(spec.Config)), spec.Config != ""
 }
 
 // DeepCopyObject implements runtime.Object.

@@ -34,8 +34,10 @@ func TestDefinitionHasAllNetworksOfItsTrunk(t *testing.T) {
 	}
 	for _, c := range []struct{ name, fields, want string }{
 		{"a trunk", `"trunk": [{"vlan": 20, "network": "iot"}, {"vlan": 30, "network": "lab"}], "network": "lan"`, "lan iot lab"},
+		{"another letter case", `"Network": "lan", "TRUNK": [{"VLAN": 20, "Network": "iot"}]`, "lan iot"},
+		{"a field of the wrong type", `"IPAM": 7, "multiQueue": "yes", "network": "lan"`, "lan"},
 		{"mistakes", `"network": "lan", "trunk": [{"vlan": "20", "network": "iot"}, 7, {"network": "A B"}, {"network": "lab"}]`, "lan iot lab"},
-		{"keys that the plugin ignores", `"network": "lan", "trunk": [{"vlan": 20, "network": "iot"}], "Network": "red", "Trunk": []`, "lan iot"},
+		{"two spellings, of which libcni puts the small one last", `"network": "lan", "trunk": [{"vlan": 20, "network": "iot"}], "Network": "red", "Trunk": []`, "lan iot"},
 	} {
 		if got := strings.Join(networksOf(c.fields), " "); got != c.want {
 			t.Errorf("%s: Networks %q, want %q", c.name, got, c.want)

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/netconf"
 )
 
 // Selection is one entry in a pod's list of networks for Multus.
@@ -88,17 +89,24 @@ func (d *Definition) Invocation(s *Selection) (_ Invocation, ok bool) {
 		return m
 	}
 	maps.Copy(section(section(config, "args"), "cni"), s.CNIArgs)
-	for key, value := range map[string]any{"ips": s.IPs, "mac": s.MAC} {
-		if section(config, "capabilities")[key] == true {
-			section(config, "runtimeConfig")[key] = value
-		}
+	parsed, _ := netconf.Parse(text) // the plugin reports the error
+	passed := map[string]any{}
+	if parsed.Capabilities["ips"] && len(s.IPs) > 0 {
+		passed["ips"] = s.IPs
+	}
+	if parsed.Capabilities["mac"] && s.MAC != "" {
+		passed["mac"] = s.MAC
+	}
+	if len(passed) > 0 {
+		config["runtimeConfig"] = passed
 	}
 	if len(before) > 0 {
 		config["prevResult"] = map[string]any{"cniVersion": "1.0.0"}
-		if config["network"] != nil && config["device"] == nil {
+		if parsed.Network != "" && parsed.Device == "" {
 			// The device plugin chooses a virtual function only when the pod starts.
 			config["device"] = UnknownDevice
-			delete(config, "deviceID")
+			config["deviceID"] = ""
+			delete(config, "pciBusID")
 		}
 	}
 	text, err := json.Marshal(config)
@@ -111,18 +119,10 @@ const UnknownDevice = "of a virtual function"
 // plugins returns picot's entry in the definition's configuration, and the entries before and after it. It returns
 // nothing if there is no such entry.
 func (d *Definition) plugins() (before []json.RawMessage, picot json.RawMessage, after []json.RawMessage) {
-	var spec struct{ Config string }
-	var list struct{ Plugins []json.RawMessage }
-	// A malformed definition has no entries.
-	_ = json.Unmarshal(d.Spec, &spec)
-	_ = json.Unmarshal([]byte(spec.Config), &list)
-	all := list.Plugins
-	if len(all) == 0 {
-		all = []json.RawMessage{json.RawMessage(spec.Config)}
-	}
+	all, _ := d.entries()
 	i := slices.IndexFunc(all, func(text json.RawMessage) bool {
-		var plugin struct{ Type string }
-		return json.Unmarshal(text, &plugin) == nil && plugin.Type == "picot"
+		config, _ := netconf.Parse(text)
+		return config.Type == netconf.Type
 	})
 	if i < 0 {
 		return nil, nil, nil

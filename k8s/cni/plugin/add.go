@@ -49,6 +49,9 @@ func add(args *skel.CmdArgs) error {
 	if err := c.attach(netns, result); err != nil {
 		return c.failed(asCNI(err))
 	}
+	if !c.DNS.IsEmpty() {
+		result.DNS = c.DNS
+	}
 	return types.PrintResult(result, c.CNIVersion)
 }
 
@@ -70,7 +73,7 @@ func (c *call) failed(err error) error {
 // Network. In all other cases the configuration must not name one, because the pod's annotation lists the
 // networks.
 func (c *call) previousResult() (*current.Result, error) {
-	if err := cmp.Or(c.refuseBridgeFields(), c.readRequest(), c.validate()); err != nil {
+	if err := cmp.Or(c.refuseOtherFields(), c.readRequest(), c.validate()); err != nil {
 		return nil, err
 	}
 	if _, err := c.delegate(); err != nil {

@@ -13,45 +13,14 @@ import (
 
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
-	strictjson "sigs.k8s.io/json"
 
 	"picot.dev/picot/internal/control"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/netconf"
 )
 
 // config is the plugin's part of a CNI network configuration.
-type config struct {
-	types.PluginConf
-	Network string `json:"network"`
-	// Trunk lists further Networks of the interface, each with its VLAN. Only ADD decodes it, so that a pod with
-	// a wrong list can end.
-	Trunk json.RawMessage `json:"trunk"`
-	// WrapsPrimary, if true, makes the plugin run the plugins of the cluster's own configuration first.
-	WrapsPrimary bool `json:"wrapsPrimary"`
-	// IsDefaultGateway, if true, gives the pod default routes via the network's gateway.
-	IsDefaultGateway bool `json:"isDefaultGateway"`
-	// DeviceType is the type of the pod's interface: "veth" (the default) or "tap".
-	DeviceType string `json:"deviceType"`
-	// MultiQueue, if true, gives the pod's tap device multiple queues.
-	MultiQueue bool `json:"multiQueue"`
-	// Device is the name of an existing device of the node to use as the pod's port.
-	Device string `json:"device"`
-	// DeviceID is the PCI address of an SR-IOV virtual function whose representor becomes the pod's port.
-	DeviceID string `json:"deviceID"`
-	// IPAM is the "ipam" section of the CNI configuration with all its fields. It shadows PluginConf.IPAM,
-	// which has only the type. [call.delegate] checks the fields before an IPAM plugin gets them.
-	IPAM          map[string]any `json:"ipam"`
-	RuntimeConfig struct {
-		DeviceID string   `json:"deviceID"`
-		MAC      string   `json:"mac"`
-		IPs      []string `json:"ips"`
-		// Bandwidth is decoded later and without regard to case, because containerd capitalises its keys.
-		Bandwidth json.RawMessage `json:"bandwidth"`
-		// Annotations are the pod's annotations, or nil if the container runtime passes none. The plugin uses
-		// them only to decide whether to call the agent; the agent reads the Pod from the API server.
-		Annotations map[string]string `json:"io.kubernetes.cri.pod-annotations"`
-	} `json:"runtimeConfig"`
-}
+type config netconf.Config
 
 func (c *config) tap() bool { return c.DeviceType == "tap" }
 
@@ -77,19 +46,24 @@ type call struct {
 	planner Planner
 }
 
+// parse reads the plugin's input. With an error, the call still has all fields that are valid.
 func parse(args *skel.CmdArgs) (*call, error) {
-	c := &call{CmdArgs: args}
-	// Decode with case-sensitive keys. With encoding/json, a key "runtimeconfig" that a tenant wrote would
-	// override the "runtimeConfig" that the container runtime passes.
-	if err := strictjson.UnmarshalCaseSensitivePreserveInts(args.StdinData, &c.config); err != nil {
-		return nil, types.NewError(types.ErrDecodingFailure, "decode the network configuration: "+err.Error(), "")
-	}
+	conf, err := netconf.Parse(args.StdinData)
+	c := &call{config: config(conf), CmdArgs: args}
 	env := parseArgs(args.Args)
 	c.pod = cniapi.Pod{Namespace: env["K8S_POD_NAMESPACE"], Name: env["K8S_POD_NAME"], UID: env["K8S_POD_UID"]}
 	c.id = cniapi.ID(c.Name, args.ContainerID, args.IfName)
 	c.DeviceID = cmp.Or(c.RuntimeConfig.DeviceID, c.DeviceID)
 	c.runDir = cmp.Or(os.Getenv("PICOT_RUN_DIR"), control.DefaultRunDir)
+	if err := cmp.Or(netconf.Check(args.StdinData), err); err != nil {
+		return c, undecodable(err)
+	}
 	return c, nil
+}
+
+// undecodable converts err to the CNI error for input that cannot be decoded.
+func undecodable(err error) *types.Error {
+	return types.NewError(types.ErrDecodingFailure, "decode the network configuration: "+err.Error(), "")
 }
 
 // validate returns an error if the configuration's device fields contradict each other.

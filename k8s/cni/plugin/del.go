@@ -3,6 +3,7 @@
 package plugin
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -25,10 +26,7 @@ const detachTimeout = 10 * time.Second
 // can always terminate. The pod's endpoints are then deleted later. Either the agent deletes them when it
 // sees that their devices are gone, or Kubernetes deletes them together with the Pod.
 func del(args *skel.CmdArgs) error {
-	c, err := parse(args)
-	if err != nil {
-		return err
-	}
+	c, _ := parse(args) // a pod must be able to end, even if ADD refuses its configuration
 	if err := c.detach(); err != nil {
 		return err
 	}
@@ -63,9 +61,20 @@ func (c *call) detach() error {
 	// Skip the IPAM plugin if its configuration is invalid, because ADD cannot have allocated an address with
 	// that configuration.
 	if d, _ := c.delegate(); d != nil && !c.usesDHCP() {
-		err = errors.Join(err, d.free())
+		err = errors.Join(err, c.freeAddresses(d))
 	}
 	return asCNI(err)
+}
+
+// freeAddresses runs DEL of the IPAM plugin. Release 0.1.0 ignored a section that is not spelled "ipam", so a running
+// pod may have one with which that plugin always fails. The pod must still end.
+func (c *call) freeAddresses(d *delegate) error {
+	err := d.free()
+	if err != nil && !bytes.Contains(c.StdinData, []byte(`"ipam"`)) {
+		fmt.Fprintln(os.Stderr, "picot: if the pod has an address from the IPAM plugin, it stays allocated:", err)
+		return nil
+	}
+	return err
 }
 
 // release deletes the veth pairs of the selected attachments, and frees the existing devices of the node that

@@ -16,22 +16,8 @@ import (
 	current "github.com/containernetworking/cni/pkg/types/100"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/netconf"
 )
-
-// ipamFields returns the fields that a CNI configuration may pass to an IPAM plugin, or nil if picot does not
-// support that plugin. Fields that name a file or a server are not allowed, because a tenant may write the
-// configuration and IPAM plugins run as root.
-func ipamFields(plugin string) []string {
-	switch plugin {
-	case "host-local":
-		return []string{"type", "ranges", "subnet", "rangeStart", "rangeEnd", "gateway", "routes"}
-	case "static":
-		return []string{"type", "addresses", "routes", "dns"}
-	case "dhcp":
-		return []string{"type", "request", "provide", "priority"}
-	}
-	return nil
-}
 
 // delegate is an IPAM plugin to run, with the configuration for its standard input.
 type delegate struct {
@@ -46,7 +32,7 @@ func (c *call) delegate() (*delegate, error) {
 		return nil, nil
 	}
 	plugin, _ := c.IPAM["type"].(string)
-	allowed := ipamFields(plugin)
+	allowed := netconf.IPAMFields(plugin)
 	if allowed == nil {
 		return nil, fmt.Errorf(`invalid ipam.type %q: want "host-local", "static" or "dhcp", or remove ipam, and picot allocates the addresses`, plugin)
 	}

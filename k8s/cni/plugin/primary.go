@@ -22,7 +22,6 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/cni/pkg/version"
 
-	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/install"
 )
 
@@ -65,7 +64,7 @@ func (c *call) loadPrimary(mustWrap bool) (*primary, error) {
 	if err != nil {
 		return nil, types.NewError(types.ErrTryAgainLater, err.Error(), "")
 	}
-	list, err := readList(path)
+	list, err := install.ReadList(path)
 	if err != nil {
 		return nil, types.NewError(types.ErrTryAgainLater, fmt.Sprintf("read %s: %v: repair or remove that file", path, err), "")
 	}
@@ -89,35 +88,6 @@ func (c *call) yieldsAtNextADD() bool {
 func calledByCRIO() bool {
 	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", os.Getppid()))
 	return string(name) == "crio\n"
-}
-
-// readList reads a CNI configuration as container runtimes do: only the extension tells a list from one plugin.
-func readList(path string) (*libcni.NetworkConfigList, error) {
-	if filepath.Ext(path) == ".conflist" {
-		list, err := libcni.NetworkConfFromFile(path)
-		if err != nil {
-			return nil, err
-		}
-		// libcni has chosen the latest of cniVersions. An older runtime ignores that field, so the node's plugins may
-		// know only cniVersion.
-		var file struct {
-			Version string `json:"cniVersion"`
-		}
-		err = json.Unmarshal(list.Bytes, &file)
-		if slices.Contains(cniapi.Versions(), file.Version) {
-			list.CNIVersion = file.Version
-		}
-		return list, err
-	}
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	one, err := libcni.NetworkPluginConfFromBytes(text)
-	if err != nil {
-		return nil, err
-	}
-	return &libcni.NetworkConfigList{Name: one.Network.Name, CNIVersion: one.Network.CNIVersion, Plugins: []*libcni.PluginConfig{one}}, nil
 }
 
 // mayWrap reports whether the call can come from the installer's configuration. Through Multus, a tenant could

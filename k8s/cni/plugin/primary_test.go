@@ -10,6 +10,7 @@ import (
 	"github.com/containernetworking/cni/pkg/skel"
 
 	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/k8s/cni/install"
 )
 
 // containerd 1.7 ignores cniVersions, so a file may offer a version that the node's plugins refuse.
@@ -21,7 +22,7 @@ func TestClustersPluginsGetTheVersionThatEveryRuntimeUses(t *testing.T) {
 	} {
 		path := filepath.Join(t.TempDir(), "10-pods.conflist")
 		testkit.Must(t, os.WriteFile(path, []byte(`{"name": "pods", "plugins": [{"type": "bridge"}], `+versions+`}`), 0o600))
-		list, err := readList(path)
+		list, err := install.ReadList(path)
 		testkit.Must(t, err)
 		if list.CNIVersion != want {
 			t.Errorf("%s: got the version %s, want %s", versions, list.CNIVersion, want)

@@ -12,10 +12,11 @@ import (
 	"strings"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/netconf"
 )
 
 // A request is honoured or refused, but never ignored. This file reads the requests that reach the plugin in several
-// ways, and those that only the plugin "bridge" can honour.
+// ways, and those that only the reference plugins can honour.
 
 // parseArgs returns the pairs of CNI_ARGS. It never fails, because most pairs are meant for other plugins.
 func parseArgs(text string) map[string]string {
@@ -37,35 +38,42 @@ type request struct {
 }
 
 // readRequest sets call.asked. As with the reference plugins, a capability overrides "args", which overrides CNI_ARGS
-// (CONVENTIONS.md of the CNI). Multus uses CNI_ARGS even if the configuration lacks the capability.
+// (CONVENTIONS.md of the CNI). The field "mac" comes last, as in macvlan. Multus uses CNI_ARGS even if the
+// configuration lacks the capability.
 func (c *call) readRequest() (err error) {
 	c.asked.Trunk, err = cniapi.ParseTrunk(c.Trunk, c.Network)
 	if err != nil {
 		return fmt.Errorf("network configuration %s: %w", c.Name, err)
 	}
-	if c.chained() {
-		return nil // the runtime's requests are for the interface of the cluster's own plugin
-	}
 	var conf struct {
 		Args struct {
 			CNI struct {
-				MAC string
-				IPs []string
-			}
-		}
-		MTU           int
-		RuntimeConfig struct{ IPRanges []any }
+				MAC string   `json:"mac"`
+				IPs []string `json:"ips"`
+			} `json:"cni"`
+		} `json:"args"`
+		MAC           string `json:"mac"`
+		MTU           int    `json:"mtu"`
+		RuntimeConfig struct {
+			IPRanges []any `json:"ipRanges"`
+		} `json:"runtimeConfig"`
 	}
 	if err := json.Unmarshal(c.StdinData, &conf); err != nil {
-		return fmt.Errorf(`%w: write the fields like "mtu": 1400, "args": {"cni": {"mac": "02:00:00:00:00:05", "ips": ["10.0.0.5"]}}`, err)
+		return fmt.Errorf("network configuration %s: %w", c.Name, netconf.Explain(err))
+	}
+	c.asked.MTU = conf.MTU
+	if c.chained() {
+		if conf.MAC != "" {
+			return errors.New("behind another plugin the pod's annotation picot.dev/networks sets the MACs: remove mac from the configuration")
+		}
+		return nil // the runtime's requests are for the interface of the cluster's own plugin
 	}
 	if len(conf.RuntimeConfig.IPRanges) > 0 {
 		return errors.New("picot takes no ipRanges from the runtime: remove that capability, and set spec.allocation of the Network or ipam.ranges")
 	}
 	args := conf.Args.CNI
-	c.asked.MTU = conf.MTU
 	env := parseArgs(c.Args)
-	c.asked.MAC = cmp.Or(c.RuntimeConfig.MAC, args.MAC, env["MAC"])
+	c.asked.MAC = cmp.Or(c.RuntimeConfig.MAC, args.MAC, env["MAC"], conf.MAC)
 	switch {
 	case len(c.RuntimeConfig.IPs) > 0:
 		c.asked.IPs = c.RuntimeConfig.IPs
@@ -77,10 +85,10 @@ func (c *call) readRequest() (err error) {
 	return nil
 }
 
-// bridgeRemedy returns the remedy for a field of the plugin "bridge" that would change the pod's connectivity, and
-// that picot lacks. It returns "" for any other field. That plugin ignores the case of a field's name.
-func bridgeRemedy(field string) string {
-	switch strings.ToLower(field) {
+// replacement returns the remedy for a field of bridge, macvlan, ipvlan, vlan or host-device that picot lacks. It returns
+// "" for any other field, and for those that have an effect only together with one of these.
+func replacement(field string) string {
+	switch strings.ToLower(strings.ToUpper(field)) { // encoding/json also matches "ſ" with "s"
 	case "vlan", "vlanid":
 		return "name a Network whose external port is in that VLAN (docs/guides/vlan.md)"
 	case "vlantrunk", "trunks": // the latter is a likely misspelling of trunk
@@ -97,19 +105,40 @@ func bridgeRemedy(field string) string {
 		return "expect no frame to return to its sender"
 	case "disablecontainerinterface":
 		return "leave the interface up; a VM's pod sends nothing on it"
+	case "enabledad":
+		return "rely on picot, which allocates each address only once"
+	case "linkincontainer":
+		return `create a VLAN device in the pod on an interface with "trunk" (docs/guides/vlan-trunk.md)`
+	case "bcqueuelen":
+		return "set spec.multicast of the Network if the pod needs broadcasts"
+	case "hwaddr", "kernelpath", "pcibusid":
+		return `name the node's device in "device", or put the plugin host-device before picot (docs/reference/cni.md)`
 	}
 	return ""
 }
 
-// refuseBridgeFields returns an error if the configuration asks for something that only the plugin "bridge" does.
-func (c *call) refuseBridgeFields() error {
+// refuseOtherFields returns an error if the configuration asks for something that only a reference plugin does, or if
+// macvlan would refuse one of its own fields.
+func (c *call) refuseOtherFields() error {
 	var fields map[string]any
-	if err := json.Unmarshal(c.StdinData, &fields); err != nil {
-		return err
+	var macvlan struct {
+		Master          string `json:"master"`
+		Mode            string `json:"mode"`
+		LinkInContainer bool   `json:"linkInContainer"`
+		BcQueueLen      uint32 `json:"bcqueuelen"`
+	}
+	if err := cmp.Or(json.Unmarshal(c.StdinData, &fields), json.Unmarshal(c.StdinData, &macvlan)); err != nil {
+		return fmt.Errorf("network configuration %s: %w", c.Name, netconf.Explain(err))
+	}
+	if !slices.Contains([]string{"", "bridge", "private", "vepa", "passthru", "l2", "l3", "l3s"}, macvlan.Mode) {
+		return fmt.Errorf("%.80q is no mode of macvlan or ipvlan: remove mode from the network configuration %s", macvlan.Mode, c.Name)
+	}
+	if fields["pciBusID"] == c.DeviceID {
+		delete(fields, "pciBusID") // Multus passes the deviceID under both names
 	}
 	for _, field := range slices.Sorted(maps.Keys(fields)) {
 		unset := slices.Contains([]string{"<nil>", "false", "0", "", "[]"}, fmt.Sprint(fields[field]))
-		if remedy := bridgeRemedy(field); remedy != "" && !unset {
+		if remedy := replacement(field); remedy != "" && !unset {
 			return fmt.Errorf("picot lacks the field %s: remove it from the network configuration %s, and %s", field, c.Name, remedy)
 		}
 	}
