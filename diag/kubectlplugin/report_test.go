@@ -133,7 +133,7 @@ func TestStatusNamesTheCause(t *testing.T) {
 		{"a tenant writes the Event", func(f *facts, s *status.Status) {
 			stuck("picot.dev/networks")(f, s)
 			f.failures["7"] = "\x1b[2J\r\u009bproblems" + strings.Repeat("x", 1<<20)
-		}, true, `yet: \[2J problemsx{0,1000}x{0,1000} \[PodNotAttached\] => remove the cause`},
+		}, true, `yet: \\u001b\[2J\\u000d\\u009bproblemsx{0,1000}x{0,1000} \[PodNotAttached\] => remove the cause`},
 		{"pod of Multus without a sandbox", stuck("k8s.v1.cni.cncf.io/networks"), true, `Pod shop/db: it is not attached to .*no Network wset`},
 		{"object not ready", func(f *facts, _ *status.Status) {
 			f.endpoints[0].Status.Conditions[0] = metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: "Conflict"}

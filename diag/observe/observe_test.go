@@ -34,7 +34,7 @@ func TestLineNamesBothEnds(t *testing.T) {
 			*f = status.Flow{Node: "node2", Device: "udp", Verdict: status.Dropped, Reason: "udp_replayed"}
 		},
 		"(fd00::5) -> (other flows) TCP": func(f *status.Flow) { f.Others = true },
-		"shop/ [2J;  (fd00::5)":          func(f *status.Flow) { f.From.Pod = "\x1b[2J\n" },
+		`shop/\u001b[2J;  (fd00::5)`:     func(f *status.Flow) { f.From.Pod = "\x1b[2J\n" },
 	} {
 		f := denied()
 		change(&f)
