@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -19,17 +20,13 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// maxQueued is the number of Events that can wait for the API server. Further ones are dropped.
-const maxQueued = 1000
-
 // Recorder writes Kubernetes Events. Create one with New.
 type Recorder struct {
 	api       client.Core
 	component string
 	node      string
 	log       *slog.Logger
-	// queue passes Events to Recorder.Run. It is nil while Run is not running.
-	queue atomic.Pointer[chan occurrence]
+	queues    atomic.Pointer[queues] // nil while Run is not running
 }
 
 // maxMessage is the maximum length of an Event's message in events.k8s.io/v1, in bytes.
@@ -43,20 +40,13 @@ func New(api *client.Client, component, node string, log *slog.Logger) *Recorder
 // Run sends the recorded Events to the API server until ctx ends.
 func (r *Recorder) Run(ctx context.Context) {
 	ctx = klog.NewContext(ctx, client.Quiet(r.log))
-	queue := make(chan occurrence, maxQueued)
-	r.queue.Store(&queue)
-	defer r.queue.Store(nil)
-	w := newWriter(r.api, corev1.EventSource{Component: r.component, Host: r.node})
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case o := <-queue:
-			if err := w.write(ctx, o); err != nil && ctx.Err() == nil {
-				r.log.Debug("dropped an Event", "kind", o.object.Kind, "name", o.object.Name, "reason", o.reason, "error", err)
-			}
-		}
-	}
+	r.queues.Store(&queues{
+		sink:     sink{ctx: ctx, api: r.api, limit: rate.NewLimiter(maxRate, maxBurst)},
+		source:   corev1.EventSource{Component: r.component, Host: r.node},
+		byTenant: map[tenant]*queue{},
+	})
+	<-ctx.Done()
+	r.queues.Store(nil)
 }
 
 // Endpoint records an Event about a NetworkEndpoint. Set warning if the user should act. reason is one word
@@ -93,25 +83,22 @@ func (r *Recorder) VM(namespace string, vm metav1.OwnerReference, reason, messag
 // towards the limit of the object's other Events. The caller must limit their rate.
 func (r *Recorder) Traffic(namespace string, o metav1.OwnerReference, warning bool, reason, message string) {
 	ref := corev1.ObjectReference{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: namespace, Name: o.Name, UID: o.UID}
-	r.enqueue(subject{object: ref, traffic: true}, warning, reason, message)
+	r.enqueue(tenant{namespace: namespace, traffic: true}, &ref, warning, reason, message)
 }
 
 func (r *Recorder) record(ref *corev1.ObjectReference, warning bool, reason, message string) {
-	r.enqueue(subject{object: *ref}, warning, reason, message)
+	r.enqueue(tenant{namespace: ref.Namespace}, ref, warning, reason, message)
 }
 
-func (r *Recorder) enqueue(s subject, warning bool, reason, message string) {
-	queue := r.queue.Load()
-	if queue == nil || s.object.Name == "" {
+func (r *Recorder) enqueue(t tenant, ref *corev1.ObjectReference, warning bool, reason, message string) {
+	running := r.queues.Load()
+	if running == nil || ref.Name == "" {
 		return
 	}
-	s.eventType = corev1.EventTypeNormal
+	eventType := corev1.EventTypeNormal
 	if warning {
-		s.eventType = corev1.EventTypeWarning
+		eventType = corev1.EventTypeWarning
 	}
 	message = strings.ToValidUTF8(message[:min(len(message), maxMessage)], "")
-	select {
-	case *queue <- occurrence{content{s, reason, message}, metav1.Now()}:
-	default:
-	}
+	running.forEvent(t).Event(ref, eventType, reason, message)
 }
