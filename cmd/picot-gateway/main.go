@@ -11,13 +11,13 @@ import (
 	"os/signal"
 	"syscall"
 
-	"picot.dev/picot/agent/kernel/cpus"
 	"picot.dev/picot/cmd/picot-gateway/command"
+	"picot.dev/picot/internal/goruntime"
 	"picot.dev/picot/internal/usertext"
 )
 
 func main() {
-	cpus.LimitRuntime()
+	goruntime.LimitProcs()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := command.New().ExecuteContext(ctx)
 	stop()

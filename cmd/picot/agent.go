@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/agent/lifecycle/supervise"
 	"picot.dev/picot/agent/settings"
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/goruntime"
 )
 
 func agentCommand() *cobra.Command {
@@ -67,7 +68,7 @@ until an agent runs again. "picot cleanup" removes everything.`,
 // that a newer agent has replaced it. The other is that it replaced an older agent, but then failed in the
 // trial period that follows an upgrade.
 func runAgent(ctx context.Context, s *settings.Settings) error {
-	s.InSync = agent.ReduceMemory
+	s.InSync = goruntime.ReduceMemory
 	supervise.RestoreName()
 	s.Pulse = supervise.Pulse()
 	s.LastFailure = supervise.LastFailure()

@@ -13,16 +13,16 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"picot.dev/picot/agent/kernel/cpus"
 	"picot.dev/picot/agent/lifecycle/supervise"
 	"picot.dev/picot/diag/flags"
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/goruntime"
 )
 
 //go:generate go test -run TestCommandLineReference|TestJSONReference|TestChartKnowsEverySetting -update
 
 func main() {
-	cpus.LimitRuntime()
+	goruntime.LimitProcs()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := 0
 	switch err := root().ExecuteContext(ctx); {

@@ -26,6 +26,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netdev"
+	"picot.dev/picot/internal/nodeaddrs"
 	"picot.dev/picot/k8s/manifests"
 	"picot.dev/picot/xsk/xdp"
 )
@@ -113,7 +114,7 @@ func (p *previewer) checkNodes() error {
 	defer k.Close()
 	inUse, err := k.Addresses(c.Owner.Protocol)
 	for _, n := range nodes {
-		if covered := routes.Covered(inUse, n.Locator); covered != "" && p.Native {
+		if covered := nodeaddrs.Covered(inUse, n.Locator); covered != "" && p.Native {
 			p.report(native.LocatorCovers(&n, c.Node, covered))
 		}
 		if n.Name != c.Node {

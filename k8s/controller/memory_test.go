@@ -115,7 +115,7 @@ func TestMemoryRequestFitsTheStatedSize(t *testing.T) {
 		networks, pods = 10_000, 50_000
 		// base is the memory of the program itself, with its state of 500 nodes.
 		base = 40 << 20
-		// garbagePercent is by how much the heap grows between two collections (agent.ReduceMemory).
+		// garbagePercent is by how much the heap grows between two collections (goruntime.ReduceMemory).
 		garbagePercent = 30
 	)
 	testkit.InOwnProcess(t, func() {

@@ -12,13 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxProcs is the maximum number of threads that run Go code at once, without the workers.
-const maxProcs = 4
-
-// LimitRuntime lowers GOMAXPROCS on a server with many CPUs. The Go runtime would otherwise keep a memory cache and
-// a garbage collector thread for each CPU. It affects the whole process, so call it only from main, before [Reserve].
-func LimitRuntime() { runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxProcs)) }
-
 // AddProcs raises GOMAXPROCS by one per worker, so that a worker that returns from a system call never
 // waits for the Go scheduler. It affects the whole process, so call it only from main.
 func AddProcs(workers int) { runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + max(0, workers)) }

@@ -8,11 +8,13 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/netdev"
 )
 
 // LinkAddresses implements [Kernel].
 func (k *Netlink) LinkAddresses() (map[int][]netip.Addr, error) {
-	found, err := retryInterrupted(func() ([]netlink.Addr, error) { return k.handle.AddrList(nil, netlink.FAMILY_ALL) })
+	found, err := netdev.RetryDump(func() ([]netlink.Addr, error) { return k.handle.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list the node's addresses: %w", err)
 	}

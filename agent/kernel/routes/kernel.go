@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/nodeaddrs"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -32,8 +33,8 @@ type Kernel interface {
 	LinkAddresses() (map[int][]netip.Addr, error)
 
 	// Addresses and Connections list the addresses that the node itself needs.
-	Addresses(own uint8) ([]InUse, error)
-	Connections() ([]InUse, error)
+	Addresses(own uint8) ([]nodeaddrs.InUse, error)
+	Connections() ([]nodeaddrs.InUse, error)
 
 	Neighbors() ([]Neighbor, error)
 	// Manage makes the kernel resolve a neighbour and keep it resolved, and tags the entry with protocol.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/netdev"
+	"picot.dev/picot/internal/nodeaddrs"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -86,7 +87,7 @@ func hop(dst netip.Addr, r *netlink.Route, link int, gw net.IP, hops int) Hop {
 	if !via.IsValid() || via.IsUnspecified() {
 		via = dst
 	}
-	p, _ := prefix(r.Dst)
+	p, _ := netdev.RoutePrefix(r.Dst)
 	return Hop{Link: link, Gateway: via, MTU: r.MTU, Weight: hops + 1, Default: IsDefault(p)}
 }
 
@@ -107,14 +108,14 @@ func (k *Netlink) Link(index int) (Link, error) {
 func (k *Netlink) Routes(tables ...int) ([]Route, error) {
 	var out []Route
 	for _, table := range tables {
-		found, err := retryInterrupted(func() ([]netlink.Route, error) {
+		found, err := netdev.RetryDump(func() ([]netlink.Route, error) {
 			return k.handle.RouteListFiltered(unix.AF_INET6, &netlink.Route{Table: table}, netlink.RT_FILTER_TABLE)
 		})
 		if err != nil {
 			return nil, fmt.Errorf("list routes of table %d: %w", table, err)
 		}
 		for _, r := range found {
-			if p, ok := prefix(r.Dst); ok {
+			if p, ok := netdev.RoutePrefix(r.Dst); ok {
 				out = append(out, routeFrom(r, p))
 			}
 		}
@@ -172,7 +173,7 @@ func via(r Route) string {
 
 // Rules lists the IPv6 rules.
 func (k *Netlink) Rules() ([]Rule, error) {
-	found, err := retryInterrupted(func() ([]netlink.Rule, error) { return k.handle.RuleList(unix.AF_INET6) })
+	found, err := netdev.RetryDump(func() ([]netlink.Rule, error) { return k.handle.RuleList(unix.AF_INET6) })
 	if errors.Is(err, unix.EAFNOSUPPORT) {
 		return nil, nil // the kernel was booted with ipv6.disable=1
 	}
@@ -233,28 +234,15 @@ func (k *Netlink) DeleteRule(r Rule) error {
 	return nil
 }
 
-// retryInterrupted calls dump again, up to ten times in all, if a concurrent change interrupted the netlink
-// dump.
-func retryInterrupted[T any](dump func() ([]T, error)) (out []T, err error) {
-	for range 10 {
-		out, err = dump()
-		if !errors.Is(err, netlink.ErrDumpInterrupted) {
-			return out, err
-		}
-	}
-	return nil, err
+// Addresses implements [Kernel].
+func (k *Netlink) Addresses(own uint8) ([]nodeaddrs.InUse, error) {
+	return nodeaddrs.Addresses(k.handle, own)
 }
+
+// Connections implements [Kernel].
+func (k *Netlink) Connections() ([]nodeaddrs.InUse, error) { return nodeaddrs.Connections(k.handle) }
 
 func addr(ip net.IP) netip.Addr {
 	a, _ := netip.AddrFromSlice(ip)
 	return a
-}
-
-func prefix(n *net.IPNet) (netip.Prefix, bool) {
-	if n == nil {
-		return netip.PrefixFrom(netip.IPv6Unspecified(), 0), true
-	}
-	bits, _ := n.Mask.Size()
-	a, ok := netip.AddrFromSlice(n.IP)
-	return netip.PrefixFrom(a, bits), ok
 }

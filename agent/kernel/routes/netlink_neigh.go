@@ -12,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/netdev"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -44,7 +45,7 @@ const (
 
 // Neighbors lists the IPv6 neighbour table.
 func (k *Netlink) Neighbors() ([]Neighbor, error) {
-	msgs, err := retryInterrupted(func() ([][]byte, error) {
+	msgs, err := netdev.RetryDump(func() ([][]byte, error) {
 		req := k.request(unix.RTM_GETNEIGH, unix.NLM_F_DUMP)
 		req.AddData(ndmsg{})
 		return req.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWNEIGH)

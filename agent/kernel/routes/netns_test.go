@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/kernel/routes"
+	"picot.dev/picot/internal/nodeaddrs"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab/testnet"
@@ -497,7 +498,7 @@ func TestAddressesInUse(t *testing.T) {
 		"fd00:c::/64": "the node's TCP peer fd00:c::2",
 		"fd00:5::/64": "", "fd00:6::/64": "", "fd00:7::/64": "",
 	} {
-		if got := routes.Covered(uses, netip.MustParsePrefix(locator)); got != want {
+		if got := nodeaddrs.Covered(uses, netip.MustParsePrefix(locator)); got != want {
 			t.Errorf("%s covers %q, want %q", locator, got, want)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/nodeaddrs"
 )
 
 // Owner holds the numbers that mark routes, rules and neighbours as picot's, so that a new process recognises
@@ -36,7 +38,7 @@ type Owner struct {
 // DefaultOwner returns the default numbers that identify picot's routes and rules in the kernel. The packet
 // mark is "pico" in ASCII.
 func DefaultOwner() Owner {
-	return Owner{Mark: 0x7069636f, Table: 28777, GuardTable: 28778, Protocol: 112, Priority: 70, Metric: 112}
+	return Owner{Mark: 0x7069636f, Table: 28777, GuardTable: 28778, Protocol: nodeaddrs.DefaultProtocol, Priority: 70, Metric: 112}
 }
 
 // foreignProtocols lists the route protocols of well-known routing programs (rt_protos of iproute2). picot

@@ -223,7 +223,7 @@ type selector struct{ from, to netip.Prefix }
 // It parses the messages itself, because the netlink library takes an IPv6 prefix such as fd00::/16, whose
 // last 12 bytes are zero, for an IPv4 prefix.
 func outboundPolicies() ([]selector, error) {
-	msgs, err := retryInterrupted(func() ([][]byte, error) {
+	msgs, err := netdev.RetryDump(func() ([][]byte, error) {
 		return nl.NewNetlinkRequest(nl.XFRM_MSG_GETPOLICY, unix.NLM_F_DUMP).Execute(unix.NETLINK_XFRM, nl.XFRM_MSG_NEWPOLICY)
 	})
 	if errors.Is(err, unix.EPROTONOSUPPORT) {

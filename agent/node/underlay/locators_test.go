@@ -9,6 +9,7 @@ import (
 
 	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/nodeaddrs"
 )
 
 // The agent refuses a locator (a node's SRv6 prefix) from its checkpoint file if the locator contains the node's own
@@ -18,7 +19,7 @@ func TestCheckpointWithALocatorInUse(t *testing.T) {
 		a, kernel, all := cluster(t, 3)
 		owner, bad := routes.DefaultOwner(), bigNode(node).Locator
 		kernel.PlantRoute(routes.Route{Table: owner.GuardTable, Prefix: bad, Metric: owner.Metric, Protocol: owner.Protocol, Unreachable: true})
-		kernel.SetInUse([]routes.InUse{{Prefix: bad, What: "the on-link prefix"}}, nil)
+		kernel.SetInUse([]nodeaddrs.InUse{{Prefix: bad, What: "the on-link prefix"}}, nil)
 		a.syncOnce(a.Admit(all))
 		left, err := owner.Find(kernel)
 		if err != nil {
@@ -40,11 +41,11 @@ func TestCheckpointWithALocatorInUse(t *testing.T) {
 func TestLocatorThatCoversAConnection(t *testing.T) {
 	a, kernel, all := cluster(t, 3)
 	a.syncOnce(a.Admit(all))
-	server := []routes.InUse{{Prefix: netip.MustParsePrefix("fd00:53::1/128"), What: "the API server"}}
+	server := []nodeaddrs.InUse{{Prefix: netip.MustParsePrefix("fd00:53::1/128"), What: "the API server"}}
 	n := bigNode(1)
 	n.Locator = netip.MustParsePrefix("fd00:53::/64")
 	d := model.Delta{Nodes: map[string]*model.Node{n.Name: n}}
-	for _, connections := range [][]routes.InUse{server, nil} {
+	for _, connections := range [][]nodeaddrs.InUse{server, nil} {
 		kernel.SetInUse(nil, connections)
 		a.onRoutes()
 		a.syncOnce(a.Admit(d))
@@ -76,7 +77,7 @@ func TestRefusedNodeKeepsNoLocatorThatAnotherNodeTakes(t *testing.T) {
 	refused, heir := bigNode(1), bigNode(2)
 	heir.Locator = refused.Locator
 	refused.Locator = netip.MustParsePrefix("fd00:53::/64")
-	kernel.SetInUse(nil, []routes.InUse{{Prefix: refused.Locator, What: "the API server"}})
+	kernel.SetInUse(nil, []nodeaddrs.InUse{{Prefix: refused.Locator, What: "the API server"}})
 	a.syncOnce(a.Admit(model.Delta{Nodes: map[string]*model.Node{refused.Name: refused, heir.Name: heir}}))
 	if got := a.tables.State().Nodes[refused.Name].Locator; got == heir.Locator {
 		t.Errorf("two nodes have the locator %s", got)

@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"picot.dev/picot/agent/kernel/routes"
+	"picot.dev/picot/internal/nodeaddrs"
 )
 
 // Op names an operation of the fake kernel, for Count and FailNext.
@@ -51,7 +52,7 @@ type Kernel struct {
 	routes    map[routeKey]routes.Route
 	rules     map[routes.Rule]struct{}
 
-	addresses, connections []routes.InUse
+	addresses, connections []nodeaddrs.InUse
 
 	log   []string
 	fail  map[Op]int
@@ -259,7 +260,7 @@ func (k *Kernel) Link(index int) (routes.Link, error) {
 }
 
 // SetInUse sets the results of Addresses and Connections.
-func (k *Kernel) SetInUse(addresses, connections []routes.InUse) {
+func (k *Kernel) SetInUse(addresses, connections []nodeaddrs.InUse) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.addresses = addresses
@@ -267,7 +268,7 @@ func (k *Kernel) SetInUse(addresses, connections []routes.InUse) {
 }
 
 // Addresses implements routes.Kernel.
-func (k *Kernel) Addresses(uint8) ([]routes.InUse, error) {
+func (k *Kernel) Addresses(uint8) ([]nodeaddrs.InUse, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err := k.begin(Addresses); err != nil {
@@ -277,7 +278,7 @@ func (k *Kernel) Addresses(uint8) ([]routes.InUse, error) {
 }
 
 // Connections implements routes.Kernel.
-func (k *Kernel) Connections() ([]routes.InUse, error) {
+func (k *Kernel) Connections() ([]nodeaddrs.InUse, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.connections, nil

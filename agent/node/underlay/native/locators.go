@@ -7,16 +7,16 @@ import (
 	"maps"
 	"sync"
 
-	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/nodeaddrs"
 )
 
 // locators holds the state for refusing unsafe locators. A locator is unsafe if it contains an
 // address that this node needs, such as its own or its router's. A refused locator never enters the desired
 // state, so it is not used in routes, XDP programs or the checkpoint.
 type locators struct {
-	inUse   []routes.InUse
+	inUse   []nodeaddrs.InUse
 	readErr error // the error of the last attempt to read the node's addresses
 	refused map[string]refusal
 	listed  bool // true once all objects have been listed
@@ -71,7 +71,7 @@ func (t *Transport) Admit(d model.Delta, routesChanged bool) model.Delta {
 			l.inUse = uses
 		}
 	}
-	connections := sync.OnceValue(func() []routes.InUse {
+	connections := sync.OnceValue(func() []nodeaddrs.InUse {
 		uses, err := t.config.Routes.Connections()
 		// Continue without the list of TCP connections, because listing them needs inet_diag, which the
 		// kernel may lack.
@@ -99,16 +99,16 @@ func (t *Transport) Admit(d model.Delta, routesChanged bool) model.Delta {
 
 // accept reports whether this agent may use the locator of the node n. If not, it records why the locator is
 // refused.
-func (t *Transport) accept(n *model.Node, connections func() []routes.InUse) bool {
+func (t *Transport) accept(n *model.Node, connections func() []nodeaddrs.InUse) bool {
 	l := &t.locators
 	last := l.refused[n.Name]
 	x := refusal{node: *n, fault: finding.Finding{Code: finding.LocatorRefused, Object: n.Ref(), Severity: finding.Problem}}
 	isNew := n.Locator != t.tables.State().Nodes[n.Name].Locator
-	covered := routes.Covered(l.inUse, n.Locator)
+	covered := nodeaddrs.Covered(l.inUse, n.Locator)
 	if covered == "" && isNew {
 		x.connection = last.connection
 		if x.connection == "" || last.node.Locator != n.Locator {
-			x.connection = routes.Covered(connections(), n.Locator)
+			x.connection = nodeaddrs.Covered(connections(), n.Locator)
 		}
 		covered = x.connection
 	}
@@ -127,7 +127,7 @@ func (t *Transport) accept(n *model.Node, connections func() []routes.InUse) boo
 }
 
 // LocatorCovers returns the finding for a locator that covers an address which the node self needs. covered is the
-// result of [routes.Covered].
+// result of [nodeaddrs.Covered].
 func LocatorCovers(n *model.Node, self, covered string) finding.Finding {
 	return finding.Finding{
 		Code: finding.LocatorRefused, Object: n.Ref(), Severity: finding.Problem,
@@ -140,11 +140,11 @@ func LocatorCovers(n *model.Node, self, covered string) finding.Finding {
 // nil if the previous locator is not usable either.
 func (l *locators) keepLocator(n model.Node, current map[string]model.Node, asked map[string]*model.Node) *model.Node {
 	old, had := current[n.Name]
-	if !had || old.Locator == n.Locator || routes.Covered(l.inUse, old.Locator) != "" {
+	if !had || old.Locator == n.Locator || nodeaddrs.Covered(l.inUse, old.Locator) != "" {
 		return nil
 	}
 	for name, other := range asked {
-		if name != n.Name && other != nil && other.Locator.Overlaps(old.Locator) && routes.Covered(l.inUse, other.Locator) == "" {
+		if name != n.Name && other != nil && other.Locator.Overlaps(old.Locator) && nodeaddrs.Covered(l.inUse, other.Locator) == "" {
 			return nil // the node cannot keep its previous locator, which now belongs to another node
 		}
 	}

@@ -1,15 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package routes
+// Package nodeaddrs reads the IPv6 addresses that a node depends on from the kernel. The controller allocates no
+// locator that covers one of them, and the agent refuses such a locator.
+package nodeaddrs
 
 import (
 	"fmt"
+	"net"
 	"net/netip"
 	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/netdev"
 )
+
+// DefaultProtocol is the default protocol number of picot's routes.
+const DefaultProtocol = 112
 
 // InUse is an address or prefix that the node itself needs. A locator must not cover it, because picot's
 // rules would make it unreachable and the XDP program would take its packets.
@@ -37,29 +45,30 @@ func addressInUse(what string, a netip.Addr) InUse {
 // Addresses lists this node's IPv6 addresses, routers and on-link prefixes, as the routing tables show them.
 // The argument "own" is the protocol number of picot's routes. Those routes are skipped, because other nodes
 // choose their next hops.
-func (k *Netlink) Addresses(own uint8) ([]InUse, error) {
-	found, err := retryInterrupted(func() ([]netlink.Route, error) {
-		return k.handle.RouteListFiltered(unix.AF_INET6, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+func Addresses(handle *netlink.Handle, own uint8) ([]InUse, error) {
+	found, err := netdev.RetryDump(func() ([]netlink.Route, error) {
+		return handle.RouteListFiltered(unix.AF_INET6, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list routes: %w", err)
 	}
 	var local, others []InUse
 	routers := map[netip.Addr]bool{}
-	router := func(a netip.Addr) {
+	router := func(ip net.IP) {
+		a, _ := netip.AddrFromSlice(ip)
 		if a.IsGlobalUnicast() && !routers[a] {
 			routers[a] = true
 			others = append(others, addressInUse("the router", a))
 		}
 	}
 	for _, r := range found {
-		p, ok := prefix(r.Dst)
+		p, ok := netdev.RoutePrefix(r.Dst)
 		if !ok || uint8(r.Protocol) == own {
 			continue
 		}
-		router(addr(r.Gw))
+		router(r.Gw)
 		for _, h := range r.MultiPath {
-			router(addr(h.Gw))
+			router(h.Gw)
 		}
 		switch {
 		case !p.Addr().IsGlobalUnicast():
@@ -84,14 +93,15 @@ func leadsToHosts(r *netlink.Route, p netip.Prefix) bool {
 
 // Connections lists the remote addresses of the established TCP connections in the calling thread's network
 // namespace. They include the addresses at which the agent and the kubelet reach the API server.
-func (k *Netlink) Connections() (uses []InUse, err error) {
-	sockets, err := retryInterrupted(func() ([]*netlink.Socket, error) { return k.handle.SocketDiagTCP(unix.AF_INET6) })
+func Connections(handle *netlink.Handle) (uses []InUse, err error) {
+	sockets, err := netdev.RetryDump(func() ([]*netlink.Socket, error) { return handle.SocketDiagTCP(unix.AF_INET6) })
 	if err != nil {
 		return nil, fmt.Errorf("list TCP connections: %w", err)
 	}
 	seen := map[netip.Addr]bool{}
 	for _, s := range sockets {
-		if a := addr(s.ID.Destination); s.State == netlink.TCP_ESTABLISHED && !a.Is4In6() && !seen[a] {
+		a, _ := netip.AddrFromSlice(s.ID.Destination)
+		if s.State == netlink.TCP_ESTABLISHED && !a.Is4In6() && !seen[a] {
 			seen[a] = true
 			uses = append(uses, addressInUse("the node's TCP peer", a))
 		}
@@ -99,10 +109,10 @@ func (k *Netlink) Connections() (uses []InUse, err error) {
 	return uses, nil
 }
 
-// OwnAddresses caches the addresses that this node depends on, so that the controller allocates no locator that
+// Cache holds the addresses that this node depends on, so that the controller allocates no locator that
 // covers one of them. They are read from the kernel, because Node objects list neither routers nor the API
 // server. That needs no capability.
-type OwnAddresses struct {
+type Cache struct {
 	Node     string // the name of this node, for messages
 	Protocol uint8  // the protocol number of picot's routes
 
@@ -112,22 +122,22 @@ type OwnAddresses struct {
 
 // Covers checks whether a locator contains an address that this node depends on. It returns a description of
 // that address, or "" if there is none. It is not safe for concurrent use.
-func (o *OwnAddresses) Covers(locator netip.Prefix) string {
+func (c *Cache) Covers(locator netip.Prefix) string {
 	// Read the node's addresses at most every five seconds, because thousands of nodes may need a locator at
 	// once.
-	if time.Since(o.read) > 5*time.Second {
-		if kernel, err := Open(nil); err == nil {
+	if time.Since(c.read) > 5*time.Second {
+		if handle, err := netlink.NewHandle(unix.NETLINK_ROUTE); err == nil {
 			// Ignore errors from reading the node's addresses. They are reported elsewhere: each agent reads
 			// the addresses again when it checks the locators for its own node.
-			addresses, _ := kernel.Addresses(o.Protocol)
-			connections, _ := kernel.Connections()
-			kernel.Close()
-			o.uses = append(addresses, connections...)
-			o.read = time.Now()
+			addresses, _ := Addresses(handle, c.Protocol)
+			connections, _ := Connections(handle)
+			handle.Close()
+			c.uses = append(addresses, connections...)
+			c.read = time.Now()
 		}
 	}
-	if what := Covered(o.uses, locator); what != "" {
-		return what + " on node " + o.Node
+	if what := Covered(c.uses, locator); what != "" {
+		return what + " on node " + c.Node
 	}
 	return ""
 }
