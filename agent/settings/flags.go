@@ -12,11 +12,8 @@ import (
 	"picot.dev/picot/agent/lifecycle/upgrade"
 	"picot.dev/picot/internal/agentflags"
 	"picot.dev/picot/internal/cli"
-	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/client"
 )
-
-// NamespaceUsage describes the flag --namespace of the agent and of the controller.
-const NamespaceUsage = "`NAME` of the namespace in which picot is installed (default: this pod's, or " + v1alpha1.SystemNamespace + ")"
 
 // FlagGroup is a section of the agent's flags in --help and in docs/reference/cli.md.
 type FlagGroup struct {
@@ -62,15 +59,14 @@ func MainFlags(s *Settings) []FlagGroup {
 		newFlagGroup("Source of the objects (choose one)", func(f *pflag.FlagSet) {
 			f.StringVar(&s.Manifests, "manifests", s.Manifests, "`DIR` with manifests of the Networks, endpoints and nodes (instead of an API server)")
 			f.StringVar(&s.Kubeconfig, "kubeconfig", s.Kubeconfig, "kubeconfig `FILE` of the API server to read Networks, endpoints and nodes from")
-			f.StringVar(&s.Namespace, "namespace", s.Namespace, NamespaceUsage)
+			f.StringVar(&s.Namespace, "namespace", s.Namespace, client.NamespaceUsage)
 			f.BoolVar(&s.InCluster, "in-cluster", s.InCluster, "read Networks, endpoints and nodes from the API server of the cluster that this pod runs in")
 		}),
 		newFlagGroup("Node and underlay", func(f *pflag.FlagSet) {
 			f.StringVar(&s.NodeName, "node-name", s.NodeName, "name of this node's SRv6Node (default: the host's name)")
 			f.StringSliceVar(&s.Uplinks, "uplink", s.Uplinks, "underlay devices toward the other nodes, `DEV[,DEV]`; each is a name, a pattern such as en*, or a CIDR with an address of the device (default: the device of the route to the other nodes)")
 			agentflags.AddTransport(f, (*string)(&s.Transport), &s.UDPPort, &s.FixedSource)
-			f.StringVar(&s.LocatorPool, "locator-pool", s.LocatorPool, "IPv6 `PREFIX` from which picot-controller gives each Kubernetes Node an SRv6Node with a /64 locator; podCIDR for the last /64 of the Node's own; or none to write the SRv6Nodes by hand, as with --manifests; see docs/reference/underlay.md")
-			cli.SetChoices(f, "locator-pool", "podCIDR", "none")
+			agentflags.AddLocatorPool(f, &s.LocatorPool)
 			f.Uint16Var(&s.Function, "sid-function", s.Function, "function part of all nodes' SIDs; must be the same on every node")
 		}),
 		newFlagGroup("Pods", func(f *pflag.FlagSet) {
@@ -95,9 +91,7 @@ func MainFlags(s *Settings) []FlagGroup {
 			f.StringVar(&s.BPFFS, "bpffs", s.BPFFS, "`DIR` for BPF pins; outside a pod, the agent mounts a bpffs there if there is none")
 		}),
 		newFlagGroup("Logs and metrics", func(f *pflag.FlagSet) {
-			f.StringVar(&s.LogLevel, "log-level", s.LogLevel, "log level: debug, info, warn or error")
-			f.StringVar(&s.LogFormat, "log-format", s.LogFormat, "log format: text or json")
-			cli.SetLogChoices(f)
+			agentflags.AddLog(f, &s.LogLevel, &s.LogFormat)
 			f.StringVar(&s.MetricsAddr, "metrics-addr", s.MetricsAddr, "`ADDR:PORT` to serve Prometheus metrics on (default: none)")
 		}),
 	}
@@ -123,9 +117,7 @@ func TuningFlags(s *Settings) []FlagGroup {
 		}),
 		newFlagGroup("Leases", func(f *pflag.FlagSet) {
 			f.DurationVar(&s.Leases.Interval, "lease-interval", s.Leases.Interval, "interval between renewals of this node's Lease, which shows that its agent is alive")
-			f.DurationVar(&s.Leases.Stale, "lease-stale", s.Leases.Stale, "a node whose Lease is not renewed for this long, and that answers no probes, counts as down: ARP and ND requests for its hosts are not answered")
-			f.DurationVar(&s.Leases.Forget, "lease-forget", s.Leases.Forget, "picot-controller deletes the learned bindings of a node whose Lease is not renewed for this long")
-			f.DurationVar(&s.Leases.Election, "election-lease", s.Leases.Election, "time after which a replica of picot-controller replaces a silent active one, in whole seconds")
+			agentflags.AddControllerTimes(f, &s.Leases.Stale, &s.Leases.Forget, &s.Leases.Election)
 		}),
 		newFlagGroup("Resync and deletion", func(f *pflag.FlagSet) {
 			f.DurationVar(&s.KeyLifetime, "key-lifetime", s.KeyLifetime, "time after which the UDP transport replaces the keys between two nodes")
@@ -137,7 +129,7 @@ func TuningFlags(s *Settings) []FlagGroup {
 			f.Uint32Var(&s.Owner.Mark, "mark", s.Owner.Mark, "fwmark of picot's own route lookups")
 			f.IntVar(&s.Owner.Table, "route-table", s.Owner.Table, "routing table for locator routes")
 			f.IntVar(&s.Owner.GuardTable, "guard-table", s.Owner.GuardTable, "routing table that stops the host from sending to locators")
-			f.Uint8Var(&s.Owner.Protocol, "route-protocol", s.Owner.Protocol, "routing protocol number that marks picot's routes and rules")
+			agentflags.AddRouteProtocol(f, &s.Owner.Protocol)
 			f.IntVar(&s.Owner.Priority, "rule-priority", s.Owner.Priority, "priority of the first of picot's three ip rules")
 		}),
 	}

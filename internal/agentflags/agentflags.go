@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package agentflags declares the flags of the agent that "kubectl picot doctor" has too, to check whether the nodes
-// are fit for other values. It must build for macOS and Windows.
+// Package agentflags declares the flags of the agent that other programs have too. "kubectl picot doctor" checks
+// whether the nodes are fit for other values, and the controller reads the agents' configuration file. The package
+// must build for macOS and Windows.
 //
 // The value of a variable before a call is the default of its flag.
 package agentflags

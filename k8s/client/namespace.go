@@ -14,6 +14,9 @@ import (
 // namespaceFile holds the namespace of the pod. The kubelet mounts it together with the pod's token.
 const namespaceFile = "/var/run/secrets/kubernetes.io/serviceaccount/namespace"
 
+// NamespaceUsage describes the flag --namespace of the agent and of the controller.
+const NamespaceUsage = "`NAME` of the namespace in which picot is installed (default: this pod's, or " + v1alpha1.SystemNamespace + ")"
+
 // Namespace returns the namespace in which picot is installed: the value of the flag --namespace, or else the
 // namespace of this pod, or outside a cluster the default.
 func Namespace(flag string, inCluster bool) (string, error) {
