@@ -10,7 +10,7 @@ import (
 	"picot.dev/picot/agent/lifecycle/cleanup"
 	"picot.dev/picot/agent/lifecycle/upgrade"
 	"picot.dev/picot/agent/node/keys"
-	cniserver "picot.dev/picot/k8s/cni/server"
+	"picot.dev/picot/k8s/podcheck"
 )
 
 // Cleanup removes the BPF programs, pins, routes, rules, managed neighbour flags, nftables tables, own devices
@@ -44,7 +44,7 @@ func Cleanup(c Config, dryRun bool, report func(string)) error {
 	left := cleanup.Config{
 		BPFFS: c.BPFFS, PinDir: c.pinDir(), RunDir: c.RunDir, StateDir: c.StateDir, Owner: c.Owner,
 		ControlSocket: c.ControlPath(), TakeoverSocket: c.ownership().SocketPath(),
-		PrivateKey: keys.Path(c.StateDir, c.NodeName), PodHistory: cniserver.HistoryPath(c.StateDir, c.NodeName),
+		PrivateKey: keys.Path(c.StateDir, c.NodeName), PodHistory: podcheck.HistoryPath(c.StateDir, c.NodeName),
 	}
 	return cleanup.Run(left, dryRun, report)
 }

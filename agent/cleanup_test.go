@@ -14,8 +14,9 @@ import (
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/testkit"
 	cniapi "picot.dev/picot/k8s/cni/api"
-	cniserver "picot.dev/picot/k8s/cni/server"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/nodelabels"
+	"picot.dev/picot/k8s/podcheck"
 	"picot.dev/picot/learning/learner"
 	"picot.dev/picot/test/lab/testnet"
 )
@@ -31,10 +32,10 @@ func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
 	for _, path := range []string{
 		c.ControlPath(), c.ownership().SocketPath(), checkpoint.Path(c.RunDir), filepath.Join(c.RunDir, ".checkpoint-1"),
 		nexthop.QueuePath(c.RunDir), learner.ClaimsPath(c.RunDir),
-		nodelabels.Path(c.RunDir), keys.Path(c.StateDir, "n1"), cniserver.HistoryPath(c.StateDir, "n1"),
+		nodelabels.Path(c.RunDir), keys.Path(c.StateDir, "n1"), podcheck.HistoryPath(c.StateDir, "n1"),
 		filepath.Join(c.RunDir, ".node-labels-json-1"), filepath.Join(c.StateDir, ".n1-key-1"),
 		filepath.Join(ports.OriginalsIn(c.RunDir).Dir, ".v1-1"),
-		filepath.Join(control.GatewayDir(c.RunDir), "state"), filepath.Join(cniapi.LeaseDir(c.RunDir), "red"), filepath.Join(cniserver.RecordDir(c.RunDir), "pod"),
+		filepath.Join(control.GatewayDir(c.RunDir), "state"), filepath.Join(cniapi.LeaseDir(c.RunDir), "red"), filepath.Join(records.Dir(c.RunDir), "pod"),
 	} {
 		own[path] = true
 	}

@@ -19,38 +19,46 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netdev"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/records"
 	cniserver "picot.dev/picot/k8s/cni/server"
 	"picot.dev/picot/k8s/ipam"
+	"picot.dev/picot/k8s/podcheck"
 )
 
-// newCNI creates the server that answers the CNI plugin's requests.
-func newCNI(c *Config, k *kube) *cniserver.Server {
+// newCNI creates the server that answers the CNI plugin's requests, and the checks of the node's pods.
+func newCNI(c *Config, k *kube) (*cniserver.Server, *podcheck.Checker) {
 	historyFile := ""
 	if c.StateDir != "" {
-		historyFile = cniserver.HistoryPath(c.StateDir, c.NodeName)
+		historyFile = podcheck.HistoryPath(c.StateDir, c.NodeName)
 	}
-	return cniserver.New(cniserver.Options{
-		Client: k.api, Source: k.source, Node: c.NodeName, Log: c.Log, Guard: c.guard,
-		Exists: deviceExists, Shapers: readShapers,
-		Alias: deviceAlias, Usable: func(name string) error { return deviceUsable(name, c.Uplinks) },
-		DeviceLocks: cniapi.DeviceLocksIn(c.RunDir), Allocator: ipam.New(k.api, c.NodeName).WithCache(k.source).WithJournal(k.journal.Releasing),
-		RecordDir: cniserver.RecordDir(c.RunDir), HistoryFile: historyFile, Events: k.events, MaxPorts: c.MaxPorts,
-		Installer: func() cniserver.Installation { return cniserver.Installation(c.installerReport()) },
-		Findings:  func() finding.List { return k.loopFindings.Get() },
+	recorded := records.New(records.Dir(c.RunDir), k.source, c.Log)
+	pods := podcheck.New(podcheck.Options{
+		Client: k.api, Source: k.source, Records: recorded, Node: c.NodeName, Events: k.events, Log: c.Log, Guard: c.guard,
+		Shapers: readShapers, HistoryFile: historyFile,
+		Installer: func() podcheck.Installation { return podcheck.Installation(c.installerReport()) },
 	})
+	return cniserver.New(cniserver.Options{
+		Client: k.api, Source: k.source, Node: c.NodeName, Log: c.Log,
+		Exists: deviceExists, Alias: deviceAlias, Usable: func(name string) error { return deviceUsable(name, c.Uplinks) },
+		DeviceLocks: cniapi.DeviceLocksIn(c.RunDir), Allocator: ipam.New(k.api, c.NodeName).WithCache(k.source).WithJournal(k.journal.Releasing),
+		Records: recorded, Reporter: pods, Events: k.events, MaxPorts: c.MaxPorts,
+		Findings: func() finding.List { return k.loopFindings.Get() },
+	}), pods
 }
 
-// podReport returns the findings about the node's pods. Any goroutine may call it.
-func (a *Agent) podReport() cniserver.Report {
+// podReport returns the findings about the node's pods and its startup taint. Any goroutine may call it.
+func (a *Agent) podReport() podcheck.Report {
 	if a.kube == nil || a.kube.cni == nil {
-		return cniserver.Report{}
+		return podcheck.Report{}
 	}
-	return a.kube.cni.Report()
+	report := a.kube.pods.Report()
+	report.Findings = slices.Concat(report.Findings, a.kube.cni.TaintFindings())
+	return report
 }
 
 // podUnready reports whether the pod of a local endpoint is known not to be ready.
 func (a *Agent) podUnready(e model.EndpointKey) bool {
-	return a.kube != nil && a.kube.cni != nil && a.kube.cni.Unready(e)
+	return a.kube != nil && a.kube.pods != nil && a.kube.pods.Unready(e)
 }
 
 // startUntainting starts a goroutine that removes the Node's startup taint when the agent and install-cni are

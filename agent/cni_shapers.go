@@ -10,7 +10,7 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netdev"
-	"picot.dev/picot/k8s/cni/server"
+	"picot.dev/picot/k8s/podcheck"
 )
 
 // The CNI plugin "bandwidth" uses these names and handles.
@@ -24,7 +24,7 @@ const (
 // readShapers returns the rates of the qdiscs on these ports. The CNI plugin "bandwidth" limits a workload's
 // ingress with the port's root qdisc. It redirects the egress to an ifb device, and limits it with the root qdisc there.
 // On a node without such qdiscs, readShapers makes one netlink request.
-func readShapers(ports map[string]bool) (map[string]server.Shaper, error) {
+func readShapers(ports map[string]bool) (map[string]podcheck.Shaper, error) {
 	qdiscs, err := netlink.QdiscList(nil)
 	if err != nil {
 		return nil, fmt.Errorf("list qdiscs: %w", err)
@@ -46,13 +46,13 @@ func readShapers(ports map[string]bool) (map[string]server.Shaper, error) {
 	if len(roots) == 0 {
 		return nil, nil
 	}
-	shapers := map[string]server.Shaper{}
+	shapers := map[string]podcheck.Shaper{}
 	for index := range candidates {
 		link, err := netdev.LinkByIndex(index)
 		if err != nil || !ports[link.Attrs().Name] { // the device may be gone by now
 			continue
 		}
-		var s server.Shaper
+		var s podcheck.Shaper
 		s.Plugin.Ingress, s.Other.Ingress = rateOf(roots[index])
 		if target := redirectTarget(link); roots[target] != nil {
 			s.Plugin.Egress, s.Other.Egress = rateOf(roots[target])

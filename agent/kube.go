@@ -25,6 +25,7 @@ import (
 	"picot.dev/picot/k8s/lease"
 	"picot.dev/picot/k8s/nodelabels"
 	"picot.dev/picot/k8s/notices"
+	"picot.dev/picot/k8s/podcheck"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -51,7 +52,9 @@ type kube struct {
 	labels   *nodelabels.Labels
 	notices  *notices.Sender
 	// cni answers the requests of the CNI plugin. It is nil if the agent runs with --cni=false.
-	cni        *cniserver.Server
+	cni *cniserver.Server
+	// pods checks the interfaces of the running pods. It is nil if cni is.
+	pods       *podcheck.Checker
 	portStates *portStates
 	writes     *writes
 	namespace  string // the namespace in which picot is installed
@@ -95,7 +98,7 @@ func connect(config *rest.Config, c *Config, took metrics.Timings, wall func() t
 	}
 	k.labels = nodelabels.New(api, c.NodeName, c.RunDir, c.Log)
 	if c.CNI {
-		k.cni = newCNI(c, k)
+		k.cni, k.pods = newCNI(c, k)
 	}
 	return k, nil
 }
@@ -241,6 +244,7 @@ func (k *kube) writeAll(ctx context.Context) {
 	if k.cni != nil {
 		k.cni.Load()
 		group.Go(func() { k.cni.Run(ctx) })
+		group.Go(func() { k.pods.Run(ctx, k.cni) })
 	}
 	group.Go(func() { k.writer.Run(ctx, k.static, k.underlay, k.learned) })
 }

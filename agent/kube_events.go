@@ -34,8 +34,8 @@ func (a *Agent) recordEvent(f finding.Finding) {
 		uid = e.UID
 	}
 	a.kube.events.Finding(f, uid)
-	if a.kube.cni != nil {
-		a.kube.cni.RecordOnVM(f)
+	if a.kube.pods != nil {
+		a.kube.pods.RecordOnVM(f)
 	}
 }
 
@@ -52,7 +52,7 @@ func (a *Agent) recordTraffic(e manager.TrafficEvent) {
 }
 
 func (k *kube) recordTraffic(e manager.TrafficEvent) {
-	if k.cni != nil && k.cni.RecordTraffic(e.Endpoint, e.Warning, e.Reason, e.Message) {
+	if k.pods != nil && k.pods.RecordTraffic(e.Endpoint, e.Warning, e.Reason, e.Message) {
 		return
 	}
 	if x, ok := k.source.Endpoint(e.Endpoint); ok {
@@ -68,7 +68,7 @@ func (k *kube) noEvent(f finding.Finding) bool {
 		// Only the nodes of its pods know that a policy still holds in a former Network.
 		return !k.source.IsFirstNode() && !k.source.HasFormerNetworks(model.PolicyKey{Namespace: f.Object.Namespace, Name: f.Object.Name})
 	}
-	if goesToPod(f) && k.cni != nil && k.cni.Attaching(model.EndpointKey{Namespace: f.Object.Namespace, Name: f.Object.Name}) {
+	if goesToPod(f) && k.pods != nil && k.pods.Attaching(model.EndpointKey{Namespace: f.Object.Namespace, Name: f.Object.Name}) {
 		return true // the publisher asks again, so the Event follows once its pod is known
 	}
 	return !f.OfWorkload()

@@ -34,8 +34,8 @@ func (a *Agent) addUIDs(rows []status.Port) {
 	for i, row := range rows {
 		key := ports[row.Device].Endpoint
 		rows[i].EndpointUID = a.node.State().Endpoints[key].UID
-		if a.kube.cni != nil {
-			rows[i].PodUID = a.kube.cni.PodUID(key)
+		if a.kube.pods != nil {
+			rows[i].PodUID = a.kube.pods.PodUID(key)
 		}
 	}
 }

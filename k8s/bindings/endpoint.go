@@ -33,7 +33,7 @@ func (p *Static) endpoint(key model.EndpointKey) writer.Op {
 		p.forgetListing(key)
 	}
 	// Write nothing for an endpoint that no longer exists, or that was deleted while its pod still runs. In
-	// the latter case k8s/cni/server recreates the endpoint.
+	// the latter case k8s/podcheck recreates the endpoint.
 	if !ok || e.Missing || (e.Deleting && e.Kept) {
 		return writer.Op{}
 	}

@@ -156,7 +156,7 @@ func (r *vmReservations) isNeeded(ctx context.Context, vm *multus.VM, e *v1alpha
 }
 
 // awaitsTrunk reports whether a trunk of the VM is in a network, and has no reservation there. The trunk then takes
-// over that of a removed interface when the VM starts (k8s/cni/server).
+// over that of a removed interface when the VM starts (k8s/cni/request).
 func (r *vmReservations) awaitsTrunk(ctx context.Context, vm *multus.VM, network v1alpha1.NetworkName) (bool, error) {
 	inNetwork := func(e *v1alpha1.NetworkEndpoint) bool { return e.Spec.Network == network }
 	for _, x := range vm.Interfaces {

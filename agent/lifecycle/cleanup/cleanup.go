@@ -27,7 +27,7 @@ import (
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/netdev"
 	cniapi "picot.dev/picot/k8s/cni/api"
-	cniserver "picot.dev/picot/k8s/cni/server"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/nodelabels"
 	"picot.dev/picot/learning/learner"
 	"picot.dev/picot/xsk/xdp"
@@ -93,7 +93,7 @@ func Run(c Config, dryRun bool, report func(string)) error {
 	remove("locks of devices", locks.Dir, func(dir string) error {
 		return errors.Join(locks.Release(func(string) bool { return true }), os.Remove(dir))
 	})
-	remove("records of the pods' interfaces", cniserver.RecordDir(c.RunDir), os.RemoveAll)
+	remove("records of the pods' interfaces", records.Dir(c.RunDir), os.RemoveAll)
 	if !dryRun {
 		originals := ports.OriginalsIn(c.RunDir).Dir
 		errs = append(errs, atomicfile.RemoveIncomplete(originals))

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -88,6 +89,48 @@ func TestMACAddressBehindMasqueradeIsNoRequest(t *testing.T) {
   domain: {devices: {interfaces: [{name: lan, %s: {}, macAddress: "02:00:00:00:00:08"}]}}}`, binding))}
 		if got := vm.withMACAddress(&cniapi.Request{Network: "red", Interface: "eth0"}).MAC; got != want {
 			t.Errorf("%s: got the MAC %q, want %q", binding, got, want)
+		}
+	}
+}
+
+func TestATenantCannotMakeAStoredVMLarge(t *testing.T) {
+	long := strings.Repeat("a", 1<<16)
+	vm := parseVM(t, fmt.Sprintf(`spec: {networks: [{name: a}, {name: b}], domain: {devices: {interfaces:
+  [{name: a, dhcpOptions: {bootFileName: %s}}, {name: b, dhcpOptions: {ntpServers: [%[1]s]}}]}}}`, long))
+	vm.Labels = map[string]string{}
+	for i := range model.MaxProfileItems + 1 {
+		vm.Labels[fmt.Sprint("key", i)] = ""
+	}
+	vm.TemplateLabels = map[string]string{"app": "db"}
+	TrimVM(vm)
+	for _, x := range vm.Interfaces {
+		if x.DHCPOptions != nil || x.DHCPProblem == nil || len(x.DHCPProblem.Reason) > maxReason {
+			t.Errorf("interface %s keeps its options, or lacks a short problem", x.Name)
+		}
+	}
+	if len(vm.Labels) != 0 || len(vm.TemplateLabels) != 1 {
+		t.Errorf("got %d labels and the template's labels %v, want only the latter", len(vm.Labels), vm.TemplateLabels)
+	}
+}
+
+func TestTapFitsTheLauncher(t *testing.T) {
+	_, pod := recordedVM(t, "tap.yaml")
+	for _, user := range []int64{launcherUser, 0} {
+		if tap := TapOf(pod); tap.Owner == nil || *tap.Owner != user || !tap.ShowAddresses {
+			t.Errorf("got %+v, want the owner %d and addresses", tap, user)
+		}
+		pod.Spec.Containers[0].SecurityContext.RunAsUser = new(int64(0))
+	}
+	for _, c := range []struct {
+		asks  bool
+		cores int
+		model string
+		want  bool
+	}{{true, 2, "", true}, {true, 1, "", false}, {false, 2, "", false}, {true, 2, "e1000", false}} {
+		vm := parseVM(t, fmt.Sprintf(`spec: {networks: [{name: lan}], domain: {cpu: {cores: %d},
+  devices: {networkInterfaceMultiqueue: %t, interfaces: [{name: lan, model: %q}]}}}`, c.cores, c.asks, c.model))
+		if vm.Interface(lanInPod).MultiQueue != c.want {
+			t.Errorf("%+v: MultiQueue has the wrong value", c)
 		}
 	}
 }

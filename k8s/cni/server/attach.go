@@ -3,15 +3,19 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/cni/request"
 )
 
@@ -24,7 +28,7 @@ func (s *Server) attach(ctx context.Context, r *cniapi.Request) ([]cniapi.Attach
 
 func (p *podSetup) run(ctx context.Context) ([]cniapi.Attachment, error) {
 	s, r := p.server, p.request
-	defer s.records.adding(r)()
+	defer s.o.Records.Adding(r)()
 	if err := s.checkRoom(r); err != nil {
 		return nil, err
 	}
@@ -96,7 +100,7 @@ func (p *podSetup) createEndpoint(ctx context.Context, n *newInterface) (err err
 		}
 	}
 	key := model.EndpointKey{Namespace: r.Pod.Namespace, Name: a.Endpoint}
-	s.records.drop(func(x *record) bool { return x.key() == key })
+	s.o.Records.Drop(func(x *records.Record) bool { return x.Key() == key })
 	n.endpoint, err = s.createFromCache(ctx, r, a, p.objects)
 	if n.endpoint != nil || err != nil {
 		n.unreserved = !a.Assigned
@@ -148,7 +152,7 @@ func (p *podSetup) complete(_ context.Context, n *newInterface) error {
 	}
 	a.NetworkRoutes = networkRoutes(&network, &spec)
 	a.GroupRoutes = groupRoutes(&network, addresses)
-	x := s.newRecord(n.endpoint, a.Interface)
+	x := s.o.Records.NewRecord(n.endpoint, a.Interface)
 	x.PlainSLAAC = a.SLAAC && !isGuest
 	_, x.Static = p.objects.pod.Annotations[corev1.MirrorPodAnnotationKey]
 	if vm := p.objects.vm; vm != nil {
@@ -157,10 +161,10 @@ func (p *podSetup) complete(_ context.Context, n *newInterface) error {
 			x.Lease = request.PrepareLauncher(a, &network, &stored.Endpoint, vm.Instance)
 		}
 		if a.Dormant {
-			s.warnOfRelabel(p.request.Pod, p.objects.pod, key)
+			s.o.Reporter.WarnOfRelabel(p.request.Pod, p.objects.pod, key)
 		}
 	}
-	s.records.add(x)
+	s.o.Records.Add(x)
 	return nil
 }
 
@@ -175,4 +179,18 @@ func (p *podSetup) undo(ctx context.Context) error {
 // then no longer counts towards maxConcurrentAdds.
 func (s *Server) attachDHCP(ctx context.Context, r *cniapi.Request) ([]cniapi.Attachment, error) {
 	return (&podSetup{server: s, request: r, usesDHCP: true}).run(ctx)
+}
+
+// warnOfMove tells the owner of a VM that its running guest needs a lease of another Network. The guest cannot
+// notice that, and an idle one sends nothing that would cause a finding.
+func (s *Server) warnOfMove(pod cniapi.Pod, vm *request.VM, a *cniapi.Attachment) {
+	s.o.Reporter.WarnVM(pod, string(finding.LeaseOutdated), fmt.Sprintf(
+		"interface %s moves to Network %s, where the guest's addresses do not work: after the migration, renew the DHCP lease in the guest, or %s",
+		cmp.Or(vm.Instance.Interface(a.Interface).Name, a.Interface), a.Network, request.RestartVM))
+}
+
+// addFailed reports the error of a CNI ADD. It returns the advice that the plugin adds to that error, or "".
+func (s *Server) addFailed(ctx context.Context, r *cniapi.Request) string {
+	pod, _ := s.pod(ctx, r.Pod) // the kubelet repeats the ADD
+	return s.o.Reporter.AddFailed(r, pod)
 }

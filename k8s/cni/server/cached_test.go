@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/k8s/bindings"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -34,7 +35,7 @@ func writingServer(t *testing.T, api *apisim.Server) (*Server, *apisim.Link) {
 	cached := source.New(source.Options{Client: c, Node: "node"})
 	queue := writer.New[source.Object](writer.Options{API: c})
 	static := bindings.NewStatic(bindings.StaticOptions{Source: cached, Node: "node", Queue: queue})
-	s := New(Options{Client: c, Source: cached, Node: "node", Allocator: ipam.New(c, "node").WithCache(cached), RecordDir: t.TempDir(),
+	s := New(Options{Client: c, Source: cached, Node: "node", Allocator: ipam.New(c, "node").WithCache(cached), Records: records.New(t.TempDir(), cached, slog.Default()),
 		DeviceLocks: cniapi.DeviceLocksIn(t.TempDir()), Log: slog.New(slog.DiscardHandler)})
 	s.clusterID.Store(testCluster)
 	go cached.Run(t.Context())

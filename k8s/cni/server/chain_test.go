@@ -3,13 +3,13 @@
 package server
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/k8s/cni/cnitest"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
 func TestRequestToAPluginBehindPicotIsHonouredOrRefused(t *testing.T) {
@@ -44,36 +44,19 @@ func TestRequestToAPluginBehindPicotIsHonouredOrRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, func(r *rig) {
-				r.editRed("{" + x.spec + "}")
-				r.definition.Store(`{"plugins": [{"type": "picot", "network": "red"}, ` + x.plugin + `]}`)
-				pod := podIn("shop", "web")
-				pod.Annotations[multusNetworksKey] = `[{"name": "lan", "bandwidth": {` + x.asked + `}` + x.selection + `}]`
-				call := r.request(pod, "red", "net1")
-				err := r.add(call)
+				r.EditRed("{" + x.spec + "}")
+				r.Definition.Store(`{"plugins": [{"type": "picot", "network": "red"}, ` + x.plugin + `]}`)
+				pod := cnitest.PodIn("shop", "web")
+				pod.Annotations[multus.Annotation] = `[{"name": "lan", "bandwidth": {` + x.asked + `}` + x.selection + `}]`
+				call := r.Request(pod, "red", "net1")
+				err := r.Add(call)
 				if (err == nil) != (x.refusal == "") || !strings.Contains(fmt.Sprint(err), x.refusal) {
-					r.t.Fatalf("ADD returns %v, want the refusal %q", err, x.refusal)
+					r.T.Fatalf("ADD returns %v, want the refusal %q", err, x.refusal)
 				}
-				if e, _ := r.o.Source.Endpoint(endpointKeyOf(call)); e.RequestedBandwidth != x.limit {
-					r.t.Errorf("the endpoint has the limits %+v, want %+v", e.RequestedBandwidth, x.limit)
+				if e, _ := r.o.Source.Endpoint(cnitest.EndpointKeyOf(call)); e.RequestedBandwidth != x.limit {
+					r.T.Errorf("the endpoint has the limits %+v, want %+v", e.RequestedBandwidth, x.limit)
 				}
 			})
 		})
 	}
-}
-
-func TestQdiscsAreReadBeforeTheFirstCheck(t *testing.T) {
-	inRig(t, func(r *rig) {
-		testkit.Must(r.t, r.add(r.request(podIn("shop", "web"), "red", "net1")))
-		reads := 0
-		r.o.Shapers = func(map[string]bool) (map[string]Shaper, error) {
-			reads++
-			return map[string]Shaper{}, nil
-		}
-		ctx, cancel := context.WithTimeout(r.t.Context(), checkPause/2)
-		defer cancel()
-		r.Run(ctx)
-		if reads == 0 {
-			r.t.Error("the limits of the qdiscs wait for the first check")
-		}
-	})
 }

@@ -13,15 +13,16 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/apisim"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/cnitest"
 )
 
 // plansLease checks that planDHCP fails with the given text, or succeeds if that is empty.
 func (r *rig) plansLease(pod *corev1.Pod, refusal string) *cniapi.Request {
-	call := r.request(pod, "red", firstNIC)
-	all, err := r.planDHCP(r.t.Context(), call)
-	r.t.Log(err)
+	call := r.Request(pod, "red", cnitest.FirstNIC)
+	all, err := r.planDHCP(r.T.Context(), call)
+	r.T.Log(err)
 	if (err == nil) != (refusal == "") || !strings.Contains(fmt.Sprint(err), refusal) {
-		r.t.Fatalf("%s: got the error %v, want %q", pod.Name, err, refusal)
+		r.T.Fatalf("%s: got the error %v, want %q", pod.Name, err, refusal)
 	}
 	call.Attachments = all
 	return call
@@ -40,31 +41,31 @@ func TestRefusalOfALeaseNamesAllMissingSettings(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			inRig(t, func(r *rig) {
 				r.joinAnyLAN(c.spec)
-				r.plansLease(r.vmPod("shop", "vm"), "is not for a VM")
-				r.plansLease(podIn("shop", "a"), c.refusal)
+				r.plansLease(r.VMPod("shop", "vm"), "is not for a VM")
+				r.plansLease(cnitest.PodIn("shop", "a"), c.refusal)
 			})
 		})
 	}
 }
 
 func TestPodWithALeaseGetsTheNetworksRoutesButNoAddress(t *testing.T) {
-	for _, pod := range []*corev1.Pod{podIn("shop", "a"), keepingPod("shop", "a")} {
+	for _, pod := range []*corev1.Pod{cnitest.PodIn("shop", "a"), cnitest.KeepingPod("shop", "a")} {
 		inRig(t, func(r *rig) {
-			go r.o.Events.Run(r.t.Context())
+			go r.o.Events.Run(r.T.Context())
 			r.joinAnyLAN(oneAddressRange)
-			r.editRed(`{"multicast": "Groups", "routes": [{"to": "10.9.0.0/16", "via": ["10.0.0.1"]}]}`)
+			r.EditRed(`{"multicast": "Groups", "routes": [{"to": "10.9.0.0/16", "via": ["10.0.0.1"]}]}`)
 			call := r.plansLease(pod, "")
-			all, err := r.attachDHCP(r.t.Context(), call)
-			testkit.Must(r.t, err)
+			all, err := r.attachDHCP(r.T.Context(), call)
+			testkit.Must(r.T, err)
 			time.Sleep(time.Second)
 
-			e, _ := r.o.Source.Endpoint(endpointKeyOf(call))
+			e, _ := r.o.Source.Endpoint(cnitest.EndpointKeyOf(call))
 			got := fmt.Sprint(e.Addresses, all[0].NetworkRoutes, all[0].GroupRoutes)
 			if want := "[] [{10.9.0.0/16 10.0.0.1}] [224.0.0.0/4]"; got != want {
-				r.t.Errorf("got the addresses and routes %s, want %s", got, want)
+				r.T.Errorf("got the addresses and routes %s, want %s", got, want)
 			}
-			if events := apisim.All[*corev1.Event](r.api); len(events) > 0 {
-				r.t.Errorf("got the Events %v, want none", events)
+			if events := apisim.All[*corev1.Event](r.API); len(events) > 0 {
+				r.T.Errorf("got the Events %v, want none", events)
 			}
 		})
 	}

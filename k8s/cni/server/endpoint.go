@@ -22,6 +22,7 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/resolve"
 )
@@ -232,7 +233,7 @@ func (s *Server) deleteOlder(ctx context.Context, key types.NamespacedName, rele
 	case old.Spec.NodeName != s.o.Node:
 		return "it is on node " + old.Spec.NodeName + ", and Kubernetes has not collected it yet", nil
 	}
-	return "it is being deleted", s.remove(ctx, refOf(old))
+	return "it is being deleted", s.Remove(ctx, refOf(old))
 }
 
 // waitReady waits until a new endpoint is connected and has no address conflict. The result dormant is true if the
@@ -250,7 +251,7 @@ func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, made *v1
 			if err := s.inheritFromSource(ctx, &e); err != nil {
 				return false, err
 			}
-			s.recordDefinition(key, e.Attachment, request.RequestedDefinition(pod, key.Name))
+			s.o.Records.RecordDefinition(key, e.Attachment, request.RequestedDefinition(pod, key.Name))
 		}
 		seen = seen || ok
 		if seen && (!ok || e.Deleting) {
@@ -291,18 +292,18 @@ func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, made *v1
 // detach deletes the endpoints of an attachment, and frees any existing device of the node that was reserved
 // for the attachment. It succeeds if there is nothing to delete.
 func (s *Server) detach(ctx context.Context, r *cniapi.Request) error {
-	s.records.drop(func(x *record) bool { return x.ID == r.ID })
+	s.o.Records.Drop(func(x *records.Record) bool { return x.ID == r.ID })
 	list, err := s.list(ctx, r.Pod.Namespace, cniapi.Label+"="+r.ID)
 	errs := []error{err, s.o.DeviceLocks.Release(func(id string) bool { return id == r.ID })}
 	for _, e := range list {
-		errs = append(errs, s.remove(ctx, refOf(&e)))
+		errs = append(errs, s.Remove(ctx, refOf(&e)))
 	}
 	return errors.Join(errs...)
 }
 
-// remove deletes an endpoint if it still has the given UID. Deleting the endpoint also frees its bindings and
+// Remove deletes an endpoint if it still has the given UID. Deleting the endpoint also frees its bindings and
 // addresses.
-func (s *Server) remove(ctx context.Context, e model.EndpointRef) error {
+func (s *Server) Remove(ctx context.Context, e model.EndpointRef) error {
 	err := s.o.Client.Endpoints(e.Namespace).Delete(ctx, e.Name, client.Preconditions(e.UID, ""))
 	if client.IgnoreOutdated(err) != nil {
 		return fmt.Errorf("delete NetworkEndpoint %s/%s: %w", e.Namespace, e.Name, err)

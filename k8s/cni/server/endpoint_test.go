@@ -17,10 +17,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/testkit"
-	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/source"
 )
 
@@ -42,7 +41,7 @@ func TestBurstTakesTurns(t *testing.T) {
 		c, err := client.New(&rest.Config{Host: "http://api.test", Transport: api})
 		testkit.Must(t, err)
 		cached := source.New(source.Options{Client: c, Node: "node"})
-		s := New(Options{Client: c, Source: cached})
+		s := New(Options{Client: c, Source: cached, Records: &records.Store{}})
 		var pods sync.WaitGroup
 		for range 200 {
 			pods.Go(func() {
@@ -108,29 +107,4 @@ func TestTenantCannotHoldATurn(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestDeletedEndpointIsRecreatedOnlyForItsOwnPod(t *testing.T) {
-	inRig(t, func(r *rig) {
-		running := r.run(podIn("shop", "web"))
-		r.run(podIn("bank", "web"))
-		for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](r.api) {
-			r.api.Delete(e)
-		}
-		r.run(podIn("bank", "db"))
-		for _, name := range []string{"web", "db"} {
-			successor := podIn("bank", name)
-			successor.UID += "-successor"
-			r.api.Put(successor)
-		}
-		for range 2 {
-			time.Sleep(time.Second)
-			r.checkAll(r.t.Context())
-		}
-		r.wantAttached(running)
-		e, _ := r.o.Source.Endpoint(endpointKeyOf(running))
-		if x := r.records.get(e.EndpointKey); e.Deleting || x == nil || string(x.Endpoint.UID) != e.UID {
-			r.t.Errorf("the endpoint was not recreated and recorded: %+v", e)
-		}
-	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/request"
@@ -35,8 +36,8 @@ func (s *Server) checkDevice(r *cniapi.Request, device string) error {
 	if alias, err := s.o.Alias(device); err != nil {
 		return err
 	} else if !offeredTo(alias, r.Pod.Namespace) {
-		return request.Refuse("node %s offers no device %s to Namespace %s", s.o.Node, device, r.Pod.Namespace).
-			Advise("run there ip link set dev %s alias %s%s", device, offerPrefix, r.Pod.Namespace)
+		return request.Refuse("node %s offers no device %s to Namespace %s", s.o.Node, usertext.Line(device), r.Pod.Namespace).
+			Advise("run there ip link set dev %s alias %s", usertext.Shell(device), usertext.Shell(offerPrefix+r.Pod.Namespace))
 	}
 	if err := s.o.Usable(device); err != nil {
 		return request.Refuse("device %s: %v", device, err)
@@ -54,7 +55,7 @@ func (s *Server) lockDevice(ctx context.Context, r *cniapi.Request, device strin
 		return err
 	} else if holder != r.ID {
 		return request.RetryLater("device %s is attached to another pod", device).
-			Advise("end that pod, or remove %s on node %s if it is gone", s.o.DeviceLocks.Path(device), s.o.Node)
+			Advise("end that pod, or remove %s on node %s if it is gone", usertext.Shell(s.o.DeviceLocks.Path(device)), s.o.Node)
 	}
 	for _, e := range s.o.Source.Endpoints() {
 		if e.Interface != device || (e.Deleting && !e.Kept) || e.Attachment == r.ID {

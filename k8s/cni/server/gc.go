@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -23,14 +24,14 @@ import (
 // valid.
 func (s *Server) collect(ctx context.Context, r *cniapi.Request) error {
 	stale := func(id string) bool { return id != "" && strings.HasPrefix(id, r.ID) && !slices.Contains(r.Valid, id) }
-	s.records.drop(func(x *record) bool { return stale(x.ID) })
+	s.o.Records.Drop(func(x *records.Record) bool { return stale(x.ID) })
 	if err := s.available(); err != nil {
 		return err
 	}
 	var errs []error
 	for _, e := range s.o.Source.Endpoints() {
 		if stale(e.Attachment) && !e.Kept {
-			errs = append(errs, s.remove(ctx, e.EndpointRef))
+			errs = append(errs, s.Remove(ctx, e.EndpointRef))
 		}
 	}
 	return errors.Join(errs...)
@@ -69,7 +70,7 @@ func (s *Server) sweep(ctx context.Context, before map[string]bool) (missing map
 		if e.Attachment == "" || e.Interface == "" || e.Deleting {
 			continue
 		}
-		there, err := s.hasDevice(e.Attachment, e.Interface)
+		there, err := s.HasDevice(e.Attachment, e.Interface)
 		if there || err != nil {
 			continue
 		}
@@ -84,10 +85,10 @@ func (s *Server) sweep(ctx context.Context, before map[string]bool) (missing map
 	return missing
 }
 
-// hasDevice reports whether a pod's attachment still has its device. A device that the plugin did not create
-// still exists after the pod has ended, so for such a device hasDevice checks whether it is still locked
+// HasDevice reports whether a pod's attachment still has its device. A device that the plugin did not create
+// still exists after the pod has ended, so for such a device HasDevice checks whether it is still locked
 // for the attachment (see cniapi.DeviceLocks).
-func (s *Server) hasDevice(id, device string) (bool, error) {
+func (s *Server) HasDevice(id, device string) (bool, error) {
 	if cniapi.IsDeviceName(device) {
 		return s.o.Exists(device)
 	}
@@ -98,6 +99,6 @@ func (s *Server) hasDevice(id, device string) (bool, error) {
 // removeLost deletes a pod's endpoint whose device is gone.
 func (s *Server) removeLost(ctx context.Context, e *resolve.Endpoint) error {
 	s.o.Log.Info("deleting the endpoint of a pod whose device is gone", "endpoint", e.EndpointKey.String(), "device", e.Interface)
-	s.records.markLost(e.EndpointKey, e.Attachment)
-	return s.remove(ctx, e.EndpointRef)
+	s.o.Records.MarkLost(e.EndpointKey, e.Attachment)
+	return s.Remove(ctx, e.EndpointRef)
 }

@@ -29,7 +29,7 @@ func TestEndpointLosesADeviceWithItsClaim(t *testing.T) {
 	}{
 		{"vm0", "a", true}, {"vm0", "b", false}, {"vm1", "a", false}, {cniapi.DeviceName("a", "net1"), "a", true},
 	} {
-		if got, err := s.hasDevice(c.attachment, c.device); got != c.want || err != nil {
+		if got, err := s.HasDevice(c.attachment, c.device); got != c.want || err != nil {
 			t.Errorf("%+v: hasDevice returned %v and the error %v", c, got, err)
 		}
 	}
@@ -132,22 +132,4 @@ func TestOnlyTheEndpointsOfEndedPodsAreDeleted(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestLateWorkOnAnEarlierPodSparesItsSuccessor(t *testing.T) {
-	inRig(t, func(r *rig) {
-		pod := r.vmPod("shop", "web")
-		earlier := r.run(pod)
-		outdated := r.records.get(endpointKeyOf(earlier))
-		pod.UID = "successor"
-		successor := r.run(pod)
-		r.records.markLost(outdated.key(), outdated.ID)
-		r.records.refresh(outdated)
-		testkit.Must(r.t, r.maintain(r.t.Context(), outdated))
-		r.del(earlier)
-		r.wantAttached(successor)
-		if e, _ := r.o.Source.Endpoint(outdated.key()); e.Deleting {
-			r.t.Error("the successor's endpoint was deleted")
-		}
-	})
 }

@@ -4,8 +4,6 @@ package server
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -17,26 +15,9 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/cnitest"
 	"picot.dev/picot/k8s/cni/request"
 )
-
-// These are statuses of a VirtualMachineInstance whose spec has the interfaces "lan" and "other".
-const (
-	runsWithLAN      = `{"phase": "Running", "interfaces": [{"name": "lan", "mac": "` + chosenMAC + `"}]}`
-	runsWithOther    = `{"phase": "Running", "interfaces": [{"name": "other", "mac": "` + chosenMAC + `"}]}`
-	runsWithoutCards = `{"phase": "Running"}`
-	hasNeverRun      = `{"phase": "WaitingForSync"}`
-)
-
-// targetPod creates an instance with the given status and binding, and returns the target pod of its migration.
-func (r *rig) targetPod(status, binding string) *corev1.Pod {
-	pod := r.vmPod("shop", "vm")
-	pod.Labels[request.MigrationLabel] = "job"
-	r.owners.Store("shop/virtualmachineinstances/vm", json.RawMessage(fmt.Sprintf(`{"metadata": {"name": "vm", "uid": %q}, "status": %s, "spec": {
-		"domain": {"devices": {"interfaces": [{"name": "lan", %q: {}}]}},
-		"networks": [{"name": "lan", "multus": {"networkName": "lan"}}, {"name": "other"}]}}`, pod.OwnerReferences[0].UID, status, binding)))
-	return pod
-}
 
 func TestOnlyAGuestOfAnotherPluginIsAwaited(t *testing.T) {
 	const otherMAC = "00:50:56:00:00:77"
@@ -46,36 +27,36 @@ func TestOnlyAGuestOfAnotherPluginIsAwaited(t *testing.T) {
 		dormant                       bool
 		refusal                       string
 	}{
-		"from another plugin":               {status: runsWithLAN, dormant: true},
-		"with its macAddress":               {status: runsWithLAN, mac: chosenMAC, dormant: true},
-		"with another MAC":                  {status: runsWithLAN, mac: otherMAC, refusal: "its guest uses " + chosenMAC},
-		"behind masquerade":                 {status: runsWithLAN, binding: "masquerade"},
-		"an ordinary start":                 {status: hasNeverRun, starts: true},
-		"a hot-plug":                        {status: runsWithOther},
-		"a hot-plug of the first interface": {status: runsWithoutCards},
-		"from another namespace":            {status: hasNeverRun, refusal: "set macAddress"},
-		"from there with macAddress":        {status: hasNeverRun, mac: chosenMAC},
-		"from there without port security":  {status: hasNeverRun, network: `{"portSecurity": "None"}`},
-		"from there behind masquerade":      {status: hasNeverRun, binding: "masquerade"},
+		"from another plugin":               {status: cnitest.RunsWithLAN, dormant: true},
+		"with its macAddress":               {status: cnitest.RunsWithLAN, mac: cnitest.ChosenMAC, dormant: true},
+		"with another MAC":                  {status: cnitest.RunsWithLAN, mac: otherMAC, refusal: "its guest uses " + cnitest.ChosenMAC},
+		"behind masquerade":                 {status: cnitest.RunsWithLAN, binding: "masquerade"},
+		"an ordinary start":                 {status: cnitest.HasNeverRun, starts: true},
+		"a hot-plug":                        {status: cnitest.RunsWithOther},
+		"a hot-plug of the first interface": {status: cnitest.RunsWithoutCards},
+		"from another namespace":            {status: cnitest.HasNeverRun, refusal: "set macAddress"},
+		"from there with macAddress":        {status: cnitest.HasNeverRun, mac: cnitest.ChosenMAC},
+		"from there without port security":  {status: cnitest.HasNeverRun, network: `{"portSecurity": "None"}`},
+		"from there behind masquerade":      {status: cnitest.HasNeverRun, binding: "masquerade"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, func(r *rig) {
 				if c.network != "" {
-					r.editRed(c.network)
+					r.EditRed(c.network)
 				}
-				pod := r.targetPod(c.status, c.binding)
+				pod := r.TargetPod(c.status, c.binding)
 				if c.starts {
 					delete(pod.Labels, request.MigrationLabel)
 				}
-				call := r.request(pod, "red", lanInPod)
+				call := r.Request(pod, "red", cnitest.LANInPod)
 				call.MAC = c.mac
 				if c.refusal != "" {
-					r.refuses(call, c.refusal)
+					r.Refuses(call, c.refusal)
 					return
 				}
-				testkit.Must(r.t, r.add(call))
+				testkit.Must(r.T, r.Add(call))
 				if got := call.Attachments[0].Dormant; got != c.dormant {
-					r.t.Errorf("the endpoint is dormant: %t, want %t", got, c.dormant)
+					r.T.Errorf("the endpoint is dormant: %t, want %t", got, c.dormant)
 				}
 			})
 		})
@@ -104,15 +85,15 @@ func TestGuestThatMayUseNoAddressStaysWithItsPlugin(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, func(r *rig) {
-				r.editRed(c.network)
-				r.editRed(`{"grants": [{"namespaces": ["shop"], "chooseMAC": true` + c.rights + `}]}`)
-				call := r.request(r.targetPod(runsWithLAN, c.binding), "red", lanInPod)
+				r.EditRed(c.network)
+				r.EditRed(`{"grants": [{"namespaces": ["shop"], "chooseMAC": true` + c.rights + `}]}`)
+				call := r.Request(r.TargetPod(cnitest.RunsWithLAN, c.binding), "red", cnitest.LANInPod)
 				call.Addresses = c.addresses
 				if c.refused {
-					r.refuses(call, "portSecurity: MAC")
+					r.Refuses(call, "portSecurity: MAC")
 					return
 				}
-				testkit.Must(r.t, r.add(call))
+				testkit.Must(r.T, r.Add(call))
 			})
 		})
 	}
@@ -120,68 +101,23 @@ func TestGuestThatMayUseNoAddressStaysWithItsPlugin(t *testing.T) {
 
 func TestEachVLANOfATrunkAwaitsTheGuest(t *testing.T) {
 	inRig(t, func(r *rig) {
-		call := r.request(r.targetPod(runsWithLAN, "bridge"), "red", lanInPod)
+		call := r.Request(r.TargetPod(cnitest.RunsWithLAN, "bridge"), "red", cnitest.LANInPod)
 		call.Trunk = []cniapi.VLAN{{ID: 7, Network: "blue"}}
-		testkit.Must(r.t, r.add(call))
+		testkit.Must(r.T, r.Add(call))
 		if all := call.Attachments; len(all) != 2 || !all[0].Dormant || !all[1].Dormant {
-			r.t.Errorf("got %+v, want two dormant attachments", all)
+			r.T.Errorf("got %+v, want two dormant attachments", all)
 		}
-	})
-}
-
-func TestLeaseOfTheLANIsNotOutdated(t *testing.T) {
-	for network, warnings := range map[string]int{
-		`{}`:                              1,
-		`{"dhcp": {"server": "Network"}}`: 1,
-		`{"external": {"device": "eth1"}, "allocation": {"ranges": ["10.0.0.0/28"]}}`:                                1,
-		`{"external": {"device": "eth1"}, "allocation": {"ranges": ["10.0.0.0/28"]}, "dhcp": {"server": "Network"}}`: 0,
-		`{"external": {"device": "eth1"}, "prefixes": null}`:                                                         1,
-		`{"external": {"device": "eth1"}, "prefixes": null, "dhcp": {"server": "Network"}}`:                          0,
-	} {
-		inRig(t, func(r *rig) {
-			r.editRed(network)
-			r.editRed(`{"portSecurity": "MAC", "grants": [{"namespaces": ["shop"], "chooseMAC": true}]}`)
-			testkit.Must(r.t, r.add(r.request(r.targetPod(runsWithLAN, "bridge"), "red", lanInPod)))
-			if got := len(r.vmEvents); got != warnings {
-				r.t.Errorf("Network %s: the VM gets %d Events, want %d", network, got, warnings)
-			}
-		})
-	}
-}
-
-func TestRecreatedEndpointAwaitsOnlyAGuestThatHasNotArrived(t *testing.T) {
-	inRig(t, func(r *rig) {
-		call := r.request(r.targetPod(runsWithLAN, "bridge"), "red", lanInPod)
-		testkit.Must(r.t, r.add(call))
-		key := endpointKeyOf(call)
-		recreate := func(wantIncoming bool) model.EndpointRef {
-			r.t.Helper()
-			old, _ := r.o.Source.Endpoint(key)
-			testkit.Must(r.t, r.remove(r.t.Context(), old.EndpointRef))
-			time.Sleep(time.Second)
-			r.checkAll(r.t.Context())
-			time.Sleep(time.Second)
-			e, err := r.o.Client.Endpoints(key.Namespace).Get(r.t.Context(), key.Name, metav1.GetOptions{})
-			testkit.Must(r.t, err)
-			if string(e.UID) == old.UID || e.Spec.IncomingMigration != wantIncoming || e.Status.Dormant() != wantIncoming {
-				r.t.Fatalf("got %+v, want a new endpoint that awaits its guest: %t", e, wantIncoming)
-			}
-			return refOf(e)
-		}
-		r.static.Migrated(recreate(true), true)
-		time.Sleep(time.Second)
-		recreate(false)
 	})
 }
 
 func TestAnotherNamespaceCannotTakeTheMACOfAnIncomingGuest(t *testing.T) {
 	inRig(t, func(r *rig) {
-		r.editRed(`{"portSecurity": "MAC"}`)
-		testkit.Must(r.t, r.add(r.request(r.targetPod(runsWithLAN, "bridge"), "red", lanInPod)))
-		r.api.Put(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "banking"}})
-		call := r.request(podIn("banking", "other"), "red", firstNIC)
-		call.MAC = chosenMAC
-		ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
+		r.EditRed(`{"portSecurity": "MAC"}`)
+		testkit.Must(r.T, r.Add(r.Request(r.TargetPod(cnitest.RunsWithLAN, "bridge"), "red", cnitest.LANInPod)))
+		r.API.Put(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "banking"}})
+		call := r.Request(cnitest.PodIn("banking", "other"), "red", cnitest.FirstNIC)
+		call.MAC = cnitest.ChosenMAC
+		ctx, cancel := context.WithTimeout(r.T.Context(), time.Minute)
 		defer cancel()
 		var err error
 		call.Attachments, err = r.plan(ctx, call)
@@ -189,7 +125,7 @@ func TestAnotherNamespaceCannotTakeTheMACOfAnIncomingGuest(t *testing.T) {
 			_, err = r.attach(ctx, call)
 		}
 		if err == nil || !strings.Contains(err.Error(), "is reserved") {
-			r.t.Errorf("got %v, want an error that says that the MAC is reserved", err)
+			r.T.Errorf("got %v, want an error that says that the MAC is reserved", err)
 		}
 	})
 }
@@ -199,38 +135,38 @@ func TestNextTargetIsDormantWhileTheLastMigrationIsNotStored(t *testing.T) {
 	for name, sourceEndsFirst := range map[string]bool{"the old pod has ended": true, "the old pod ends later": false} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, func(r *rig) {
-				pod := r.targetPod(hasNeverRun, "bridge")
+				pod := r.TargetPod(cnitest.HasNeverRun, "bridge")
 				delete(pod.Labels, request.MigrationLabel)
-				source := r.request(pod, "red", lanInPod)
-				testkit.Must(r.t, r.add(source))
+				source := r.Request(pod, "red", cnitest.LANInPod)
+				testkit.Must(r.T, r.Add(source))
 
-				cutOff, err := r.o.Client.Endpoints("shop").Get(r.t.Context(), endpointKeyOf(source).Name, metav1.GetOptions{})
-				testkit.Must(r.t, err)
-				cutOff.ObjectMeta = metav1.ObjectMeta{Namespace: "shop", Name: "first." + lanInPod, OwnerReferences: cutOff.OwnerReferences}
+				cutOff, err := r.o.Client.Endpoints("shop").Get(r.T.Context(), cnitest.EndpointKeyOf(source).Name, metav1.GetOptions{})
+				testkit.Must(r.T, err)
+				cutOff.ObjectMeta = metav1.ObjectMeta{Namespace: "shop", Name: "first." + cnitest.LANInPod, OwnerReferences: cutOff.OwnerReferences}
 				cutOff.Spec.NodeName = "cut-off"
 				cutOff.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonStandby}}
-				r.api.Put(cutOff)
+				r.API.Put(cutOff)
 				if sourceEndsFirst {
-					r.del(source)
+					r.Del(source)
 				}
 
-				next := r.targetPod(runsWithLAN, "bridge")
+				next := r.TargetPod(cnitest.RunsWithLAN, "bridge")
 				next.Name = "next"
 				next.UID = "next"
-				target := r.request(next, "red", lanInPod)
-				testkit.Must(r.t, r.add(target))
+				target := r.Request(next, "red", cnitest.LANInPod)
+				testkit.Must(r.T, r.Add(target))
 				if !sourceEndsFirst {
-					r.del(source)
+					r.Del(source)
 				}
-				e, _ := r.o.Source.Endpoint(endpointKeyOf(target))
+				e, _ := r.o.Source.Endpoint(cnitest.EndpointKeyOf(target))
 				if !target.Attachments[0].Dormant || !e.Status.Dormant() {
-					r.t.Fatalf("the target has the MAC before its guest has arrived: %+v", e.Status)
+					r.T.Fatalf("the target has the MAC before its guest has arrived: %+v", e.Status)
 				}
 
-				r.static.Migrated(e.EndpointRef, true)
+				r.Static.Migrated(e.EndpointRef, true)
 				time.Sleep(time.Second)
 				if entry, _, _ := r.o.Source.Stored(model.MACKey("red", e.MAC)); !e.Owns(&entry) {
-					r.t.Errorf("the guest has announced itself at the target, but the FDBEntry is %+v", entry)
+					r.T.Errorf("the guest has announced itself at the target, but the FDBEntry is %+v", entry)
 				}
 			})
 		})

@@ -14,31 +14,32 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/apisim"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/cnitest"
 	"picot.dev/picot/k8s/cni/request"
 )
 
 // joinAnyLAN makes the Network red like that of examples/vm-on-lan.yaml, and then merges spec. A node has 10.0.0.2.
 func (r *rig) joinAnyLAN(spec string) {
 	r.joinLAN()
-	r.editRed(`{"prefixes": null, "allocation": null, "routes": null, "portSecurity": "MAC",
+	r.EditRed(`{"prefixes": null, "allocation": null, "routes": null, "portSecurity": "MAC",
 		"dhcp": {"server": "Network", "routerAdvertisements": "Network"}}`)
-	r.editRed(spec)
+	r.EditRed(spec)
 }
 
 func (r *rig) requestAddresses(pod *corev1.Pod, addresses ...string) *cniapi.Request {
-	call := r.request(pod, "red", firstNIC)
+	call := r.Request(pod, "red", cnitest.FirstNIC)
 	call.Addresses = addresses
 	return call
 }
 
 // gets checks that an ADD gives exactly these addresses to the interface, and that they are in effect.
 func (r *rig) gets(call *cniapi.Request, want ...string) {
-	r.t.Helper()
-	testkit.Must(r.t, r.add(call))
+	r.T.Helper()
+	testkit.Must(r.T, r.Add(call))
 	got := call.Attachments[0].Addresses
-	e, _ := r.o.Source.Endpoint(endpointKeyOf(call))
+	e, _ := r.o.Source.Endpoint(cnitest.EndpointKeyOf(call))
 	if fmt.Sprint(got) != fmt.Sprint(want) || !slices.Equal(e.Addresses, request.Addrs(got)) {
-		r.t.Errorf("%s has %v and its endpoint %v, want %v", call.Pod.Name, got, e.Addresses, want)
+		r.T.Errorf("%s has %v and its endpoint %v, want %v", call.Pod.Name, got, e.Addresses, want)
 	}
 }
 
@@ -63,17 +64,17 @@ func TestPodThatMayUseAnyAddressNeedsNoRange(t *testing.T) {
 		{"no external port", `{"external": null}`, "10.0.0.9/24", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for _, pod := range []*corev1.Pod{podIn("shop", "a"), keepingPod("shop", "a")} {
+			for _, pod := range []*corev1.Pod{cnitest.PodIn("shop", "a"), cnitest.KeepingPod("shop", "a")} {
 				inRig(t, func(r *rig) {
 					r.joinAnyLAN(c.spec)
 					call := r.requestAddresses(pod, c.address)
 					if c.refusal != "" {
-						r.refuses(call, c.refusal)
+						r.Refuses(call, c.refusal)
 						return
 					}
 					r.gets(call, c.address)
-					r.refuses(r.requestAddresses(podIn("bank", "b"), c.address), "is taken")
-					r.del(call)
+					r.Refuses(r.requestAddresses(cnitest.PodIn("bank", "b"), c.address), "is taken")
+					r.Del(call)
 					r.gets(r.requestAddresses(pod, c.address), c.address)
 				})
 			}
@@ -85,7 +86,7 @@ func TestVMKeepsAFixedAddressOfAnySubnetWhileItAsksForIt(t *testing.T) {
 	inRig(t, func(r *rig) {
 		const address = "192.168.7.9/24"
 		r.joinAnyLAN(`{}`)
-		pod := r.vmPod("shop", "vm")
+		pod := r.VMPod("shop", "vm")
 		first := r.requestAddresses(pod, address)
 		r.gets(first, address)
 		target := pod.DeepCopy()
@@ -94,8 +95,8 @@ func TestVMKeepsAFixedAddressOfAnySubnetWhileItAsksForIt(t *testing.T) {
 		target.Labels[request.MigrationLabel] = "job"
 		second := r.requestAddresses(target, address)
 		r.gets(second, address)
-		r.del(first)
-		r.del(second)
+		r.Del(first)
+		r.Del(second)
 		r.gets(r.requestAddresses(pod))
 	})
 }
@@ -103,11 +104,11 @@ func TestVMKeepsAFixedAddressOfAnySubnetWhileItAsksForIt(t *testing.T) {
 func TestVMUnderTheLANsServerLeavesTheIPv4RangeToPods(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.joinAnyLAN(oneAddressRange)
-		r.gets(r.requestAddresses(r.vmPod("shop", "early")))
-		r.gets(r.requestAddresses(podIn("shop", "dns")), "10.0.0.53/24")
-		r.gets(r.requestAddresses(r.vmPod("shop", "late")))
-		r.editRed(`{"dhcp": null}`)
-		r.refuses(r.requestAddresses(r.vmPod("shop", "served")), "no free address")
+		r.gets(r.requestAddresses(r.VMPod("shop", "early")))
+		r.gets(r.requestAddresses(cnitest.PodIn("shop", "dns")), "10.0.0.53/24")
+		r.gets(r.requestAddresses(r.VMPod("shop", "late")))
+		r.EditRed(`{"dhcp": null}`)
+		r.Refuses(r.requestAddresses(r.VMPod("shop", "served")), "no free address")
 	})
 }
 
@@ -127,20 +128,20 @@ func TestWhoGetsTheLANsRouterAdvertisements(t *testing.T) {
 	} {
 		inRig(t, func(r *rig) {
 			r.joinAnyLAN(c.spec)
-			pod := podIn("shop", "a")
+			pod := cnitest.PodIn("shop", "a")
 			if c.vm {
-				pod = r.vmPod("shop", "a")
+				pod = r.VMPod("shop", "a")
 			}
 			if c.annotation != "" {
 				pod.Annotations[wellknown.AutoconfigureIPv6Annotation] = c.annotation
 			}
-			call := r.run(pod)
-			e, _ := r.o.Source.Endpoint(endpointKeyOf(call))
+			call := r.RunPod(pod)
+			e, _ := r.o.Source.Endpoint(cnitest.EndpointKeyOf(call))
 			if e.Guest.AutoconfigureIPv6 != c.want {
-				r.t.Errorf("%s: autoconfigureIPv6 is not %t", c.name, c.want)
+				r.T.Errorf("%s: autoconfigureIPv6 is not %t", c.name, c.want)
 			}
 			if call.Attachments[0].IgnoreRouters != c.vm {
-				r.t.Errorf("%s: IgnoreRouters is not %t", c.name, c.vm)
+				r.T.Errorf("%s: IgnoreRouters is not %t", c.name, c.vm)
 			}
 		})
 	}
@@ -148,14 +149,14 @@ func TestWhoGetsTheLANsRouterAdvertisements(t *testing.T) {
 
 func TestOnlyAPodWithoutAnAddressGetsAnEvent(t *testing.T) {
 	inRig(t, func(r *rig) {
-		go r.o.Events.Run(r.t.Context())
+		go r.o.Events.Run(r.T.Context())
 		r.joinAnyLAN(`{}`)
-		r.run(r.vmPod("shop", "vm"))
-		r.gets(r.requestAddresses(podIn("shop", "fixed"), "10.0.0.9/24"), "10.0.0.9/24")
-		r.run(podIn("shop", "bare"))
-		all := apisim.All[*corev1.Event](r.api)
+		r.RunPod(r.VMPod("shop", "vm"))
+		r.gets(r.requestAddresses(cnitest.PodIn("shop", "fixed"), "10.0.0.9/24"), "10.0.0.9/24")
+		r.RunPod(cnitest.PodIn("shop", "bare"))
+		all := apisim.All[*corev1.Event](r.API)
 		if len(all) != 1 || all[0].Reason != "NoAddress" || all[0].InvolvedObject.Name != "bare" {
-			r.t.Errorf("got the Events %v, want NoAddress for the pod bare", all)
+			r.T.Errorf("got the Events %v, want NoAddress for the pod bare", all)
 		}
 	})
 }
@@ -163,9 +164,9 @@ func TestOnlyAPodWithoutAnAddressGetsAnEvent(t *testing.T) {
 func TestDerivedMACsDifferOnlyBetweenClusters(t *testing.T) {
 	macsIn := func(cluster types.UID) (macs []string) {
 		inRig(t, func(r *rig) {
-			r.api.Put(systemNamespace(cluster))
-			for _, pod := range []*corev1.Pod{podIn("shop", "a"), keepingPod("shop", "b"), r.vmPod("shop", "c")} {
-				macs = append(macs, r.run(pod).Attachments[0].MAC)
+			r.API.Put(systemNamespace(cluster))
+			for _, pod := range []*corev1.Pod{cnitest.PodIn("shop", "a"), cnitest.KeepingPod("shop", "b"), r.VMPod("shop", "c")} {
+				macs = append(macs, r.RunPod(pod).Attachments[0].MAC)
 			}
 		})
 		return macs

@@ -19,7 +19,7 @@ import (
 // readClusterID reads the UID of the Namespace kube-system, unless the Server has it. Kubernetes protects that
 // Namespace, so the derived MACs outlast a new installation and a recreated Network.
 func (s *Server) readClusterID(ctx context.Context) error {
-	if s.cluster() != "" {
+	if s.ClusterID() != "" {
 		return nil
 	}
 	namespace, err := s.o.Client.Core().Namespaces().Get(ctx, metav1.NamespaceSystem, metav1.GetOptions{})
@@ -30,8 +30,8 @@ func (s *Server) readClusterID(ctx context.Context) error {
 	return nil
 }
 
-// cluster returns the ID that readClusterID has read.
-func (s *Server) cluster() string {
+// ClusterID returns the ID from which the MACs are derived. It is empty until the first ADD has read it.
+func (s *Server) ClusterID() string {
 	id, _ := s.clusterID.Load().(string)
 	return id
 }

@@ -8,6 +8,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/cni/cnitest"
 )
 
 func TestAnUnusableExternalPortRefusesOnlyMigrationsInItsNetwork(t *testing.T) {
@@ -16,14 +17,14 @@ func TestAnUnusableExternalPortRefusesOnlyMigrationsInItsNetwork(t *testing.T) {
 		fault.Object.Kind = v1alpha1.KindNetwork
 		fault.Object.Name = "red"
 		r.o.Findings = func() finding.List { return finding.List{fault} }
-		pod := r.vmPod("shop", "vm")
-		testkit.Must(r.t, r.add(r.request(pod, "red", firstNIC)))
+		pod := r.VMPod("shop", "vm")
+		testkit.Must(r.T, r.Add(r.Request(pod, "red", cnitest.FirstNIC)))
 
 		target := pod.DeepCopy()
 		target.Name = "target"
 		target.UID = "target"
-		r.refuses(r.request(target, "red", firstNIC), fault.Cause)
+		r.Refuses(r.Request(target, "red", cnitest.FirstNIC), fault.Cause)
 		fault.Object.Name = "blue"
-		testkit.Must(r.t, r.add(r.request(target, "red", firstNIC)))
+		testkit.Must(r.T, r.Add(r.Request(target, "red", cnitest.FirstNIC)))
 	})
 }

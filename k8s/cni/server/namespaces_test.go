@@ -16,56 +16,57 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/apisim"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/cnitest"
 	"picot.dev/picot/k8s/cni/request"
 )
 
 // forEachKindOfPod runs a test for each way in which a pod gets its addresses.
 func forEachKindOfPod(t *testing.T, test func(r *rig, newPod func(namespace, name string) *corev1.Pod)) {
-	t.Run("pod", func(t *testing.T) { inRig(t, func(r *rig) { test(r, podIn) }) })
-	t.Run("StatefulSet", func(t *testing.T) { inRig(t, func(r *rig) { test(r, keepingPod) }) })
-	t.Run("VM", func(t *testing.T) { inRig(t, func(r *rig) { test(r, r.vmPod) }) })
+	t.Run("pod", func(t *testing.T) { inRig(t, func(r *rig) { test(r, cnitest.PodIn) }) })
+	t.Run("StatefulSet", func(t *testing.T) { inRig(t, func(r *rig) { test(r, cnitest.KeepingPod) }) })
+	t.Run("VM", func(t *testing.T) { inRig(t, func(r *rig) { test(r, r.VMPod) }) })
 }
 
 func TestEquallyNamedPodsOfTwoNamespacesShareNothing(t *testing.T) {
 	forEachKindOfPod(t, func(r *rig, newPod func(namespace, name string) *corev1.Pod) {
-		shop := r.run(newPod("shop", "web"))
-		bank := r.run(newPod("bank", "web"))
-		db := r.run(newPod("shop", "db"))
+		shop := r.RunPod(newPod("shop", "web"))
+		bank := r.RunPod(newPod("bank", "web"))
+		db := r.RunPod(newPod("shop", "db"))
 		a, b := shop.Attachments[0], bank.Attachments[0]
 		if a.MAC == b.MAC || a.Addresses[0] == b.Addresses[0] {
-			r.t.Errorf("the pods share a MAC or an address: %+v and %+v", a, b)
+			r.T.Errorf("the pods share a MAC or an address: %+v and %+v", a, b)
 		}
-		r.wantAttached(shop, bank, db)
-		r.del(shop)
-		r.wantAttached(bank, db)
-		testkit.Must(r.t, r.collect(r.t.Context(), &cniapi.Request{ID: cniapi.ConfigID("red"), Valid: []string{bank.ID}}))
-		r.wantAttached(bank)
+		r.WantAttached(shop, bank, db)
+		r.Del(shop)
+		r.WantAttached(bank, db)
+		testkit.Must(r.T, r.collect(r.T.Context(), &cniapi.Request{ID: cniapi.ConfigID("red"), Valid: []string{bank.ID}}))
+		r.WantAttached(bank)
 	})
 }
 
 func TestPodGetsNeitherTheAddressNorTheMACOfAnother(t *testing.T) {
 	forEachKindOfPod(t, func(r *rig, newPod func(namespace, name string) *corev1.Pod) {
-		owner := r.run(newPod("shop", "web"))
+		owner := r.RunPod(newPod("shop", "web"))
 		mac := owner.Attachments[0].MAC
 		address := owner.Attachments[0].Addresses[0].Addr().String()
 		for _, pod := range []*corev1.Pod{newPod("bank", "web"), newPod("shop", "db")} {
-			call := r.request(pod, "red", firstNIC)
+			call := r.Request(pod, "red", cnitest.FirstNIC)
 			call.Addresses = []string{address}
-			r.refuses(call, address)
-			call = r.request(pod, "red", firstNIC)
+			r.Refuses(call, address)
+			call = r.Request(pod, "red", cnitest.FirstNIC)
 			call.MAC = mac
-			r.refuses(call, mac)
+			r.Refuses(call, mac)
 		}
-		for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](r.api) {
+		for _, e := range apisim.All[*v1alpha1.NetworkEndpoint](r.API) {
 			if e.Namespace != "shop" || !strings.Contains(e.Name, "web") {
-				r.t.Errorf("a refused pod left the endpoint %s", keyOf(e))
+				r.T.Errorf("a refused pod left the endpoint %s", keyOf(e))
 			}
 		}
-		inBlue := r.request(newPod("bank", "web"), "blue", firstNIC)
+		inBlue := r.Request(newPod("bank", "web"), "blue", cnitest.FirstNIC)
 		inBlue.MAC = mac
 		inBlue.Addresses = []string{address}
-		testkit.Must(r.t, r.add(inBlue))
-		r.wantAttached(owner, inBlue)
+		testkit.Must(r.T, r.Add(inBlue))
+		r.WantAttached(owner, inBlue)
 	})
 }
 
@@ -79,14 +80,14 @@ func TestDefaultMACDependsOnNetworkNamespaceAndName(t *testing.T) {
 
 func TestNetworkRefusesANamespaceThatItDoesNotSelect(t *testing.T) {
 	inRig(t, func(r *rig) {
-		r.editRed(`{"namespaceSelector": {"matchLabels": {"team": "shop"}}}`)
-		r.run(podIn("shop", "web"))
-		call := r.request(podIn("bank", "web"), "red", firstNIC)
-		if _, err := r.plan(r.t.Context(), call); err == nil {
-			r.t.Error("the agent plans an interface in red for bank")
+		r.EditRed(`{"namespaceSelector": {"matchLabels": {"team": "shop"}}}`)
+		r.RunPod(cnitest.PodIn("shop", "web"))
+		call := r.Request(cnitest.PodIn("bank", "web"), "red", cnitest.FirstNIC)
+		if _, err := r.plan(r.T.Context(), call); err == nil {
+			r.T.Error("the agent plans an interface in red for bank")
 		}
 		call.Network = "blue"
-		testkit.Must(r.t, r.add(call))
+		testkit.Must(r.T, r.Add(call))
 	})
 }
 
@@ -104,7 +105,7 @@ func TestGrantHoldsOnlyForItsNamespace(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			forEachKindOfPod(t, func(r *rig, newPod func(namespace, name string) *corev1.Pod) {
-				r.editRed(`{
+				r.EditRed(`{
 					"gateway": {"addresses": ["10.0.0.1"]},
 					"routes": [{"to": "0.0.0.0/0", "via": ["10.0.0.2"]}],
 					"grants": [
@@ -113,13 +114,13 @@ func TestGrantHoldsOnlyForItsNamespace(t *testing.T) {
 				from := func(namespace string) *cniapi.Request {
 					pod := newPod(namespace, "web")
 					maps.Copy(pod.Annotations, c.annotations)
-					call := r.request(pod, "red", firstNIC)
+					call := r.Request(pod, "red", cnitest.FirstNIC)
 					call.MAC = c.mac
 					call.Addresses = c.addresses
 					return call
 				}
-				r.refuses(from("bank"), "this pod")
-				testkit.Must(r.t, r.add(from("shop")))
+				r.Refuses(from("bank"), "this pod")
+				testkit.Must(r.T, r.Add(from("shop")))
 			})
 		})
 	}
@@ -128,47 +129,47 @@ func TestGrantHoldsOnlyForItsNamespace(t *testing.T) {
 func TestDeviceOfTheNodeGoesToOnePodOfAnAllowedNamespace(t *testing.T) {
 	inRig(t, func(r *rig) {
 		asking := func(namespace, name, device string) *cniapi.Request {
-			call := r.request(podIn(namespace, name), "red", firstNIC)
+			call := r.Request(cnitest.PodIn(namespace, name), "red", cnitest.FirstNIC)
 			call.Device = device
 			return call
 		}
-		r.refuses(asking("bank", "web", "vf0"), "offers no device")
+		r.Refuses(asking("bank", "web", "vf0"), "offers no device")
 		web := asking("shop", "web", "vf0")
 		db := asking("shop", "db", "vf1")
-		testkit.Must(r.t, r.add(web), r.add(db))
+		testkit.Must(r.T, r.Add(web), r.Add(db))
 		late := asking("shop", "late", "vf0")
-		r.refuses(late, "attached to another pod")
+		r.Refuses(late, "attached to another pod")
 		// The cleanup after the first refusal must not have released the device.
-		r.refuses(late, "attached to another pod")
-		r.wantAttached(web, db)
+		r.Refuses(late, "attached to another pod")
+		r.WantAttached(web, db)
 
 		// A DEL that did not reach the agent leaves the endpoint, but not the lock.
-		testkit.Must(r.t, r.o.DeviceLocks.Release(func(id string) bool { return id == web.ID }))
-		testkit.Must(r.t, r.add(late))
+		testkit.Must(r.T, r.o.DeviceLocks.Release(func(id string) bool { return id == web.ID }))
+		testkit.Must(r.T, r.Add(late))
 	})
 }
 
 func TestOnlyAPodsOwnPortIsReusedOnAFullNode(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.o.MaxPorts = 1
-		r.run(podIn("shop", "web"))
-		r.refuses(r.request(podIn("bank", "web"), "red", firstNIC), "is full")
-		r.refuses(r.request(podIn("shop", "db"), "red", firstNIC), "is full")
-		r.run(podIn("shop", "web"))
+		r.RunPod(cnitest.PodIn("shop", "web"))
+		r.Refuses(r.Request(cnitest.PodIn("bank", "web"), "red", cnitest.FirstNIC), "is full")
+		r.Refuses(r.Request(cnitest.PodIn("shop", "db"), "red", cnitest.FirstNIC), "is full")
+		r.RunPod(cnitest.PodIn("shop", "web"))
 	})
 }
 
 func TestOnlyAPodsOwnInterfacesCountAgainstIt(t *testing.T) {
 	inRig(t, func(r *rig) {
-		r.run(podIn("shop", "web"))
-		r.refuses(r.request(podIn("shop", "web"), "red", secondNIC), "already has interface")
-		testkit.Must(r.t, r.add(r.request(podIn("shop", "web"), "blue", secondNIC)))
-		testkit.Must(r.t, r.add(r.request(podIn("bank", "web"), "red", secondNIC)))
+		r.RunPod(cnitest.PodIn("shop", "web"))
+		r.Refuses(r.Request(cnitest.PodIn("shop", "web"), "red", cnitest.SecondNIC), "already has interface")
+		testkit.Must(r.T, r.Add(r.Request(cnitest.PodIn("shop", "web"), "blue", cnitest.SecondNIC)))
+		testkit.Must(r.T, r.Add(r.Request(cnitest.PodIn("bank", "web"), "red", cnitest.SecondNIC)))
 	})
 }
 
 func TestGroupsOfAnotherNetworkAreNotJoined(t *testing.T) {
-	pod := podIn("shop", "web")
+	pod := cnitest.PodIn("shop", "web")
 	pod.Annotations[wellknown.GroupsAnnotation] = "red=239.1.1.1, blue=239.2.2.2"
 	got, err := request.ListedGroups(&pod.ObjectMeta, "blue")
 	if err != nil || !slices.Equal(got, []v1alpha1.GroupAddress{"239.2.2.2"}) {
@@ -178,18 +179,26 @@ func TestGroupsOfAnotherNetworkAreNotJoined(t *testing.T) {
 
 func TestSiblingIsAnotherPodOfTheSameNamespace(t *testing.T) {
 	inRig(t, func(r *rig) {
-		pod := keepingPod("shop", "web-0")
-		sibling := podIn("shop", "web-1")
+		pod := cnitest.KeepingPod("shop", "web-0")
+		sibling := cnitest.PodIn("shop", "web-1")
 		sibling.OwnerReferences = pod.OwnerReferences
-		r.api.Put(pod, sibling)
+		r.API.Put(pod, sibling)
 		for holder, want := range map[model.EndpointKey]bool{
 			{Namespace: "shop", Name: "web-1.net1"}: true,
 			{Namespace: "bank", Name: "web-1.net1"}: false,
 			{Namespace: "shop", Name: "web-0.net1"}: false,
 		} {
-			if advice := r.siblingAdvice(r.t.Context(), &pod.ObjectMeta, holder); (advice != "") != want {
-				r.t.Errorf("%s holds the address: got the advice %q", holder, advice)
+			if advice := r.siblingAdvice(r.T.Context(), &pod.ObjectMeta, holder); (advice != "") != want {
+				r.T.Errorf("%s holds the address: got the advice %q", holder, advice)
 			}
 		}
+	})
+}
+
+func TestDeviceStaysOneWordInTheSuggestedCommand(t *testing.T) {
+	inRig(t, func(r *rig) {
+		call := r.Request(cnitest.PodIn("bank", "web"), "red", cnitest.FirstNIC)
+		call.Device = "$(date)"
+		r.Refuses(call, "ip link set dev '$(date)' alias "+offerPrefix+"bank")
 	})
 }

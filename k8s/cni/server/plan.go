@@ -81,6 +81,9 @@ func (s *Server) decide(ctx context.Context, r *cniapi.Request, dhcp bool) ([]cn
 	if err != nil {
 		return nil, err
 	}
+	if s.rehearsal != nil {
+		in.Existing = s.rehearsal.existing(in.Existing)
+	}
 	all, err = request.Decide(in)
 	if err == nil {
 		s.passOn(r, cniapi.PathAttach, o)
@@ -92,7 +95,7 @@ func (s *Server) decide(ctx context.Context, r *cniapi.Request, dhcp bool) ([]cn
 func (s *Server) input(r *cniapi.Request, o *podObjects) *request.Input {
 	in := &request.Input{
 		Call: r, Pod: o.pod, Ports: o.ports, Tap: o.tap, NamespaceLabels: o.namespaceLabels, VM: o.vm,
-		Cluster: s.cluster(), Networks: s.o.Source,
+		Cluster: s.ClusterID(), Networks: s.o.Source,
 	}
 	if s.o.Findings != nil {
 		in.Findings = s.o.Findings()
@@ -124,14 +127,11 @@ func (s *Server) readChain(ctx context.Context, r *cniapi.Request, pod *metav1.O
 
 // interfacesOf returns the interfaces that the present sandbox of a pod has.
 func (s *Server) interfacesOf(pod cniapi.Pod) (all []cniapi.Attachment, err error) {
-	if s.rehearsal != nil {
-		return s.rehearsal.given, nil
-	}
 	for _, e := range s.o.Source.Endpoints() {
 		if e.Namespace != pod.Namespace || e.Attachment == "" || !cniapi.IsEndpointOf(e.Name, pod.Name) || (e.Deleting && !e.Kept) {
 			continue
 		}
-		there, err := s.hasDevice(e.Attachment, e.Interface)
+		there, err := s.HasDevice(e.Attachment, e.Interface)
 		if err != nil {
 			return nil, err
 		}

@@ -58,7 +58,7 @@ func (s *Server) objects(ctx context.Context, r *cniapi.Request, path string) (*
 	if err != nil || o.complete {
 		return o, err
 	}
-	o.vm, err = s.readVM(ctx, o.pod)
+	o.vm, err = s.ReadVM(ctx, o.pod)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (s *Server) podObjects(ctx context.Context, r *cniapi.Request, path string)
 	if err != nil {
 		return nil, err
 	}
-	return &podObjects{pod: &pod.ObjectMeta, tap: tapOf(pod), ports: request.NamedPorts(pod), readAt: began}, nil
+	return &podObjects{pod: &pod.ObjectMeta, tap: request.TapOf(pod), ports: request.NamedPorts(pod), readAt: began}, nil
 }
 
 // replacesEndpoint reports whether an attach request would create an endpoint whose name is already taken on

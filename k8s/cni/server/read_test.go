@@ -19,12 +19,14 @@ import (
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/cnitest"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/source"
 )
 
-const testCluster = "cluster-1"
+const testCluster = cnitest.ClusterID
 
 func systemNamespace(uid types.UID) *corev1.Namespace {
 	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: uid}}
@@ -51,7 +53,7 @@ func serverOn(t *testing.T, api *apisim.Server) (*Server, *apisim.Link) {
 	testkit.Must(t, err)
 	cached := source.New(source.Options{Client: c, Node: "node"})
 	log := slog.New(slog.DiscardHandler)
-	s := New(Options{Client: c, Source: cached, Node: "node", Allocator: ipam.New(c, "node"), RecordDir: t.TempDir(), DeviceLocks: cniapi.DeviceLocksIn(t.TempDir()),
+	s := New(Options{Client: c, Source: cached, Node: "node", Allocator: ipam.New(c, "node"), Records: records.New(t.TempDir(), cached, log), DeviceLocks: cniapi.DeviceLocksIn(t.TempDir()),
 		Events: events.New(c, "picot", "node", log), Log: log})
 	s.clusterID.Store(testCluster)
 	go cached.Run(t.Context())

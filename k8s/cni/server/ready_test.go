@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/testkit"
@@ -15,7 +14,7 @@ import (
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
-func TestConnectedEndpointPassesAddAndIsNoDefect(t *testing.T) {
+func TestConnectedEndpointPassesAdd(t *testing.T) {
 	for _, reason := range []string{v1alpha1.ReasonStandby, v1alpha1.ReasonMigrated, v1alpha1.ReasonFramesDropped} {
 		apisim.Test(t, func(t *testing.T) {
 			api := apisim.New()
@@ -33,16 +32,6 @@ func TestConnectedEndpointPassesAddAndIsNoDefect(t *testing.T) {
 			defer time.AfterFunc(time.Second, func() { setReason(reason) }).Stop()
 			_, err = s.attach(t.Context(), r)
 			testkit.Must(t, err)
-			c := &checker{Server: s}
-			has := []attached{{record: s.records.list()[0]}}
-			if defects := c.broken(&corev1.Pod{}, has); len(defects) != 0 {
-				t.Errorf("%s: got the defects %+v, want none", reason, defects)
-			}
-			setReason(v1alpha1.ReasonNoPort)
-			time.Sleep(time.Second)
-			if defects := c.broken(&corev1.Pod{}, has); len(defects) != 1 {
-				t.Errorf("without a port: got the defects %+v, want one", defects)
-			}
 		})
 	}
 }

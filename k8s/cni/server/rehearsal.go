@@ -15,7 +15,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
 	"picot.dev/picot/k8s/cni/plugin"
@@ -23,9 +22,8 @@ import (
 	"picot.dev/picot/k8s/ipam"
 )
 
-// A pod that runs without an interface is better than one that never starts. So before the agent asks for a pod's
-// replacement, it rehearses each ADD of the new pod: it runs the code of the plugin and its own, with dry runs in
-// place of the writes.
+// A rehearsal runs the steps of an ADD, those of the plugin included, with dry runs in place of the writes. Unlike
+// request.Decide alone, it also finds taken addresses, a full pool and a spent quota.
 
 // rehearsal is the ADD of a pod that does not exist yet. That pod has the name and the metadata of the present one.
 type rehearsal struct {
@@ -37,73 +35,20 @@ type rehearsal struct {
 	sampled []netip.Addr
 }
 
-// chainedInvocation returns how a runtime calls the plugin behind the cluster's own.
-func chainedInvocation() multus.Invocation {
-	return multus.Invocation{Config: []byte(`{"cniVersion": "1.0.0", "prevResult": {"cniVersion": "1.0.0"}}`)}
-}
-
-// checkReplacement returns the error with which the replacement of a pod would fail to start on this node.
-func (s *Server) checkReplacement(ctx context.Context, cached *corev1.Pod, defects []defect) error {
-	if err := s.available(); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	// The cached pod has only the beginnings of long annotations.
-	pod, err := s.pod(ctx, cniapi.Pod{Namespace: cached.Namespace, Name: cached.Name})
-	if err != nil {
-		return err
-	}
-	x := s.rehearse(pod)
-	if pod.Annotations[wellknown.NetworksAnnotation] != "" && !attachedByMultus(pod) {
-		if err := x.add(ctx, chainedInvocation(), "eth0"); err != nil {
-			return err
-		}
-	}
-	if !s.o.Installer().NoMultus {
-		if err := x.addForMultus(ctx); err != nil {
-			return err
-		}
-	}
-	for _, d := range defects {
-		if !d.restart || d.ifname == "" || slices.ContainsFunc(x.given, func(a cniapi.Attachment) bool { return a.Network == d.network }) {
-			continue
-		}
-		// The interface came from a configuration in a file, which the agent cannot read.
-		config := fmt.Appendf(nil, `{"cniVersion": "1.0.0", "network": %q}`, d.network)
-		if err := x.add(ctx, multus.Invocation{Config: config}, d.ifname); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// rehearse begins the rehearsal for the replacement of a pod.
-func (s *Server) rehearse(pod *corev1.Pod) *rehearsal {
-	dry := &Server{o: s.o, records: s.records}
+// Rehearse begins the rehearsal for the replacement of a pod. The result rehearses one call of the plugin. It returns
+// all interfaces that the new pod has by then, or the error with which the pod would fail to start.
+func (s *Server) Rehearse(pod *corev1.Pod) func(context.Context, multus.Invocation, string) ([]cniapi.Attachment, error) {
+	dry := &Server{o: s.o}
 	dry.o.Client = s.o.Client.DryRun()
 	dry.o.Allocator = s.o.Allocator.ForReplacement()
 	dry.o.Log = slog.New(slog.DiscardHandler)
-	dry.clusterID.Store(s.cluster())
-	dry.rehearsal = &rehearsal{Server: dry, pod: pod}
-	return dry.rehearsal
-}
-
-// addForMultus rehearses the interfaces that the pod asks of Multus. Multus also refuses a pod if the definition of
-// another plugin is missing.
-func (x *rehearsal) addForMultus(ctx context.Context) error {
-	for _, selection := range multus.Selections(x.pod.Namespace, x.pod.Annotations) {
-		d, err := multus.ReadDefinition(ctx, x.o.Client, selection.NamespacedName)
-		if err != nil {
-			return err
-		}
-		if invocation, ok := d.Invocation(&selection); ok {
-			if err := x.add(ctx, invocation, selection.Interface); err != nil {
-				return err
-			}
-		}
+	dry.clusterID.Store(s.ClusterID())
+	x := &rehearsal{Server: dry, pod: pod}
+	dry.rehearsal = x
+	return func(ctx context.Context, invocation multus.Invocation, ifname string) ([]cniapi.Attachment, error) {
+		err := x.add(ctx, invocation, ifname)
+		return x.given, err
 	}
-	return nil
 }
 
 // add rehearses one call of the plugin.
@@ -119,7 +64,7 @@ func (x *rehearsal) add(ctx context.Context, invocation multus.Invocation, ifnam
 		return err
 	}
 	r.Attachments = all
-	x.sampled = append(x.sampled, sampled...)
+	x.sampled = sampled
 	if err := x.checkRoom(r); err != nil {
 		return err
 	}
@@ -142,6 +87,15 @@ func (x *rehearsal) add(ctx context.Context, invocation multus.Invocation, ifnam
 		}
 	}
 	return nil
+}
+
+// existing returns the interfaces that the new pod has besides those of the current call. They include the present ones
+// that it still asks of Multus, whose configuration may be in a file that the agent cannot read.
+func (x *rehearsal) existing(present []cniapi.Attachment) []cniapi.Attachment {
+	return slices.Concat(x.given, slices.DeleteFunc(present, func(a cniapi.Attachment) bool {
+		rehearsed := slices.ContainsFunc(x.given, func(g cniapi.Attachment) bool { return g.Endpoint == a.Endpoint })
+		return rehearsed || request.RequestedDefinition(&x.pod.ObjectMeta, a.Endpoint) == ""
+	}))
 }
 
 // fixed returns the addresses of an attachment that are no samples.

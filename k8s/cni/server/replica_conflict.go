@@ -70,7 +70,7 @@ func adviceFor(pod *metav1.ObjectMeta, other *corev1.Pod, node string) string {
 	}
 	const orNone = ", or ask for no fixed address"
 	switch {
-	case other.DeletionTimestamp != nil || ended(other):
+	case other.DeletionTimestamp != nil || other.Status.Phase == corev1.PodSucceeded || other.Status.Phase == corev1.PodFailed:
 		return "that pod is ending, and this one starts afterwards"
 	case ours.Kind == "ReplicaSet" && ours.Name != theirs.Name:
 		return "a rolling update keeps the old pod until the new one runs: give Deployment " + workloadName(ours) + " the strategy Recreate"

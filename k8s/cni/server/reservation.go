@@ -111,7 +111,7 @@ func (s *Server) planMAC(ctx context.Context, r *cniapi.Request, res *request.Re
 			return err
 		}
 	}
-	a.MAC = request.MACOf(s.cluster(), a.Network, res.Key.Namespace, res.Seed).String()
+	a.MAC = request.MACOf(s.ClusterID(), a.Network, res.Key.Namespace, res.Seed).String()
 	return s.avoidTakenMAC(ctx, r, a)
 }
 

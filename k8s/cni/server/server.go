@@ -12,14 +12,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/panics"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/k8s/ipam"
@@ -39,32 +41,24 @@ type Options struct {
 	Usable      func(device string) error
 	DeviceLocks cniapi.DeviceLocks
 	Allocator   *ipam.Allocator
-	// Shapers, if set, returns the rates to which qdiscs are meant to limit the workloads behind these devices. It
-	// leaves out the devices that have no such qdisc.
-	Shapers func(devices map[string]bool) (map[string]Shaper, error)
 	// MaxPorts is the maximum number of workload ports on the node; 0 means no limit.
 	MaxPorts int
 	// Findings, if set, returns the agent's findings, some of which keep a pod from starting.
 	Findings func() finding.List
-	// RecordDir is the directory in which the server records the interfaces of this node's pods.
-	RecordDir string
-	// HistoryFile is the file of [HistoryPath], which must survive a reboot. If it is empty, no file is written.
-	HistoryFile string
-	Events      *events.Recorder
-	// Installer returns the report of install-cni.
-	Installer func() Installation
-	Log       *slog.Logger
-	Guard     *panics.Guard
+	Records  *records.Store
+	Reporter Reporter
+	Events   *events.Recorder
+	Log      *slog.Logger
 }
 
-// Installation is what install-cni knows about the node's CNI files.
-type Installation struct {
-	Findings finding.List
-	NoChain  bool // NoChain is true if the container runtime does not run picot for each pod.
-	NoMultus bool // NoMultus is true if the container runtime is known not to run Multus.
+// Reporter tells the owner of a VM what happens in an ADD. podcheck.Checker implements it, and describes the methods.
+type Reporter interface {
+	WarnVM(pod cniapi.Pod, reason, message string)
+	WarnOfRelabel(pod cniapi.Pod, target *metav1.ObjectMeta, key model.EndpointKey)
+	AddFailed(r *cniapi.Request, pod *corev1.Pod) (advice string)
 }
 
-// Server serves the requests of the CNI plugin, and checks the interfaces of the node's pods.
+// Server serves the requests of the CNI plugin.
 type Server struct {
 	o     Options
 	slots chan struct{} // slots is a semaphore that limits how many pods are attached at the same time.
@@ -73,23 +67,13 @@ type Server struct {
 	// read only once. Its keys have the type nextRequest, and its values the type *podObjects.
 	passed sync.Map
 
-	// refusedMigrations holds a refusedMigration for each waiting target of a migration, by the pod's types.UID.
-	refusedMigrations sync.Map
-
 	clusterID atomic.Value // clusterID holds a string after the first successful readClusterID.
-
-	records *records
-	wake    chan struct{} // wake tells Server.Run to check the node's pods.
-	// vmEvents holds the warnings that Server.Run records on the VM of their pod, if it has one.
-	vmEvents chan vmEvent
 
 	// endpointChange holds a channel on which requests wait for the next change of any endpoint of this node.
 	// Each change closes the channel and replaces it with a new one.
 	endpointChange atomic.Pointer[chan struct{}]
 
-	unready atomic.Pointer[map[model.EndpointKey]bool] // unready holds the results of Unready.
-	report  atomic.Pointer[Report]
-	taint   finding.Latest
+	taint finding.Latest
 
 	// rehearsal is nil unless the Server predicts the ADD of a pod that does not exist yet.
 	rehearsal *rehearsal
@@ -98,13 +82,11 @@ type Server struct {
 // New returns a Server. Call New before starting the Source in o, because New registers a callback with that
 // Source.
 func New(o Options) *Server {
-	s := &Server{o: o, slots: make(chan struct{}, maxConcurrentAdds), wake: make(chan struct{}, 1), vmEvents: make(chan vmEvent, maxVMEvents)}
-	s.records = &records{dir: o.RecordDir, source: o.Source, log: o.Log, changed: s.scheduleCheck, all: map[model.EndpointKey]*record{}}
+	s := &Server{o: o, slots: make(chan struct{}, maxConcurrentAdds)}
 	s.endpointChange.Store(new(make(chan struct{})))
 	o.Source.OnChange(func(changed source.Object) {
 		if changed.Kind == v1alpha1.KindNetworkEndpoint {
 			close(*s.endpointChange.Swap(new(make(chan struct{}))))
-			s.scheduleCheck()
 		}
 	})
 	return s
@@ -189,8 +171,22 @@ func asCNI(err error) *cniError {
 	return &cniError{codeTryAgainLater, err.Error()}
 }
 
-// requestTimeout is the timeout of a request with which the agent checks or repairs a pod.
+// requestTimeout is the timeout of a request that serves no CNI call.
 const requestTimeout = 10 * time.Second
 
 // cleanupTimeout is the time limit for deleting the endpoints of a failed ADD.
 const cleanupTimeout = 10 * time.Second
+
+// Load reads the files that record the pods' interfaces. It tells Options.Source to keep using the endpoints
+// of those interfaces, even if their NetworkEndpoints are deleted. Call Load before running the Source.
+//
+// During an upgrade, call Load again before the new agent starts writing to the API server. The old agent may
+// have attached more pods since the first call.
+func (s *Server) Load() { s.o.Records.Load(s.HasDevice) }
+
+// Run deletes the endpoints of ended pods until ctx ends. Only one agent of a node may run it at a time.
+func (s *Server) Run(ctx context.Context) {
+	s.o.Records.RemoveIncomplete()
+	defer s.o.Records.Flush()
+	s.sweepAll(ctx)
+}

@@ -10,31 +10,32 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/cnitest"
 )
 
 var subnetOf = map[string][]string{"net1": {"10.1.0.9/24", "fd01::9/64"}, "net2": {"240.2.0.9/24", "fd02::9/64"}}
 
 // addSubnets adds interfaces one at a time, as Multus does, and deletes them again. It returns the MAC of each.
 func (r *rig) addSubnets(pod *corev1.Pod, interfaces ...string) map[string]string {
-	r.t.Helper()
+	r.T.Helper()
 	macs := map[string]string{}
 	var requests []*cniapi.Request
 	for _, name := range interfaces {
-		call := r.request(pod, "red", name)
+		call := r.Request(pod, "red", name)
 		call.Addresses = subnetOf[name]
 		r.gets(call, subnetOf[name]...)
 		macs[name] = call.Attachments[0].MAC
 		requests = append(requests, call)
 	}
-	r.wantAttached(requests...)
+	r.WantAttached(requests...)
 	for _, call := range requests {
-		r.del(call)
+		r.Del(call)
 	}
 	return macs
 }
 
 func TestPodHasAnInterfaceForEachSubnetOfANetworkWithoutPrefixes(t *testing.T) {
-	for _, pod := range []*corev1.Pod{podIn("shop", "a"), keepingPod("shop", "a")} {
+	for _, pod := range []*corev1.Pod{cnitest.PodIn("shop", "a"), cnitest.KeepingPod("shop", "a")} {
 		inRig(t, func(r *rig) {
 			r.joinAnyLAN(`{"external": null}`)
 			first := r.addSubnets(pod, "net1", "net2")
@@ -51,10 +52,10 @@ func TestPodHasAnInterfaceForEachSubnetOfANetworkWithoutPrefixes(t *testing.T) {
 func TestInterfaceBeforeAReservedOneSharesNoMACWithIt(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.joinAnyLAN(`{"external": null}`)
-		pod := keepingPod("shop", "a")
-		alone := r.request(pod, "red", "net1")
-		testkit.Must(t, r.add(alone))
-		r.del(alone)
+		pod := cnitest.KeepingPod("shop", "a")
+		alone := r.Request(pod, "red", "net1")
+		testkit.Must(t, r.Add(alone))
+		r.Del(alone)
 		if macs := r.addSubnets(pod, "net2", "net1"); macs["net1"] == macs["net2"] {
 			t.Errorf("both interfaces have the MAC %s", macs["net1"])
 		}
@@ -62,20 +63,20 @@ func TestInterfaceBeforeAReservedOneSharesNoMACWithIt(t *testing.T) {
 }
 
 func TestAnnotationListsOnlyANetworkWithoutPrefixesTwice(t *testing.T) {
-	for _, pod := range []*corev1.Pod{podIn("shop", "a"), keepingPod("shop", "a")} {
+	for _, pod := range []*corev1.Pod{cnitest.PodIn("shop", "a"), cnitest.KeepingPod("shop", "a")} {
 		inRig(t, func(r *rig) {
 			pod.Annotations[wellknown.NetworksAnnotation] = "red, red"
-			r.refuses(r.request(pod, "", "eth0"), "listed twice")
+			r.Refuses(r.Request(pod, "", "eth0"), "listed twice")
 
 			r.joinAnyLAN(`{"external": null}`)
 			pod.Annotations[wellknown.NetworksAnnotation] = `[{"name": "red", "ips": ["10.1.0.9/24"]}, {"name": "red", "ips": ["10.2.0.9/24"]}]`
 			for range 2 { // the second time, the reservations exist
-				call := r.request(pod, "", "eth0")
-				testkit.Must(t, r.add(call))
+				call := r.Request(pod, "", "eth0")
+				testkit.Must(t, r.Add(call))
 				if a := call.Attachments; a[0].MAC == a[1].MAC || a[0].Addresses[0] == a[1].Addresses[0] {
 					t.Errorf("the interfaces share a MAC or an address: %+v", a)
 				}
-				r.del(call)
+				r.Del(call)
 			}
 		})
 	}

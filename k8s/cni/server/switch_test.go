@@ -14,30 +14,31 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/apisim"
+	"picot.dev/picot/k8s/cni/cnitest"
 )
 
 // makePlainSwitch removes the prefixes of the Network red, and then merges spec.
 func (r *rig) makePlainSwitch(spec string) {
-	r.editRed(`{"prefixes": null, "allocation": null, "gateway": null, "routes": null, "portSecurity": "MACAndIP"}`)
-	r.editRed(spec)
+	r.EditRed(`{"prefixes": null, "allocation": null, "gateway": null, "routes": null, "portSecurity": "MACAndIP"}`)
+	r.EditRed(spec)
 }
 
 func TestAddressOnAPlainSwitchRequiresAPermission(t *testing.T) {
 	ways := map[string]func(*rig, *corev1.Pod, netip.Prefix) error{
 		"fixed": func(r *rig, pod *corev1.Pod, address netip.Prefix) error {
-			return r.add(r.requestAddresses(pod, address.String()))
+			return r.Add(r.requestAddresses(pod, address.String()))
 		},
 		"virtual": func(r *rig, pod *corev1.Pod, address netip.Prefix) error {
 			pod.Annotations[wellknown.VirtualAddressesAnnotation] = "red=" + address.Addr().String()
-			return r.add(r.requestAddresses(pod))
+			return r.Add(r.requestAddresses(pod))
 		},
 		"IPAM plugin": func(r *rig, pod *corev1.Pod, address netip.Prefix) (err error) {
 			call := r.requestAddresses(pod)
-			call.Attachments, err = r.plan(r.t.Context(), call)
-			testkit.Must(r.t, err)
+			call.Attachments, err = r.plan(r.T.Context(), call)
+			testkit.Must(r.T, err)
 			call.Attachments[0].Assigned = true
 			call.Attachments[0].Addresses = []netip.Prefix{address}
-			_, err = r.attach(r.t.Context(), call)
+			_, err = r.attach(r.T.Context(), call)
 			return err
 		},
 	}
@@ -56,14 +57,14 @@ func TestAddressOnAPlainSwitchRequiresAPermission(t *testing.T) {
 	} {
 		for way, ask := range ways {
 			t.Run(c.name+"/"+way, func(t *testing.T) {
-				for _, pod := range []*corev1.Pod{podIn("shop", "a"), keepingPod("shop", "a")} {
+				for _, pod := range []*corev1.Pod{cnitest.PodIn("shop", "a"), cnitest.KeepingPod("shop", "a")} {
 					inRig(t, func(r *rig) {
 						r.makePlainSwitch("{" + c.spec + "}")
 						err := ask(r, pod, netip.MustParsePrefix(c.address))
 						if c.refusal == "" {
-							testkit.Must(r.t, err)
+							testkit.Must(r.T, err)
 						} else if err == nil || !strings.Contains(err.Error(), c.refusal) {
-							r.t.Errorf("got the error %v, want %q", err, c.refusal)
+							r.T.Errorf("got the error %v, want %q", err, c.refusal)
 						}
 					})
 				}
@@ -77,30 +78,30 @@ func TestRestoredReservationGivesNoAddressOnAPlainSwitch(t *testing.T) {
 	inRig(t, func(r *rig) {
 		const address = "10.0.0.9/24"
 		r.makePlainSwitch(`{}`)
-		pod := keepingPod("shop", "a")
-		r.del(r.run(pod))
-		hint := apisim.All[*v1alpha1.NetworkEndpoint](r.api)[0].DeepCopy()
+		pod := cnitest.KeepingPod("shop", "a")
+		r.Del(r.RunPod(pod))
+		hint := apisim.All[*v1alpha1.NetworkEndpoint](r.API)[0].DeepCopy()
 		hint.OwnerReferences = nil
 		hint.Spec.Addresses = []v1alpha1.IPAddress{"10.0.0.9"}
 		if !hint.IsHint() {
-			r.t.Fatalf("%s is no reservation", hint.Name)
+			r.T.Fatalf("%s is no reservation", hint.Name)
 		}
-		r.api.Put(hint)
+		r.API.Put(hint)
 		synctest.Wait()
-		r.refuses(r.requestAddresses(pod, address), "may belong to a guest")
+		r.Refuses(r.requestAddresses(pod, address), "may belong to a guest")
 		r.gets(r.requestAddresses(pod))
 	})
 }
 
 func TestPodOnAPlainSwitchIsToldThatPrefixesAreMissing(t *testing.T) {
 	inRig(t, func(r *rig) {
-		go r.o.Events.Run(r.t.Context())
+		go r.o.Events.Run(r.T.Context())
 		r.makePlainSwitch(`{}`)
-		r.run(r.vmPod("shop", "vm"))
-		r.run(podIn("shop", "bare"))
-		all := apisim.All[*corev1.Event](r.api)
+		r.RunPod(r.VMPod("shop", "vm"))
+		r.RunPod(cnitest.PodIn("shop", "bare"))
+		all := apisim.All[*corev1.Event](r.API)
 		if len(all) != 1 || all[0].Reason != "NoAddress" || !strings.Contains(all[0].Message, "spec.prefixes") {
-			r.t.Errorf("got the Events %v, want one NoAddress that names spec.prefixes", all)
+			r.T.Errorf("got the Events %v, want one NoAddress that names spec.prefixes", all)
 		}
 	})
 }

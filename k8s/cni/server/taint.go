@@ -22,6 +22,12 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
+// taintRetry is the pause after a failed removal of the taint.
+const taintRetry = 5 * time.Second
+
+// TaintFindings returns the finding about a startup taint that cannot be removed, if there is one.
+func (s *Server) TaintFindings() finding.List { return s.taint.Get() }
+
 // RemoveTaint runs until ctx ends. Whenever this node has the startup taint and the function ready returns
 // true, it removes the taint.
 func (s *Server) RemoveTaint(ctx context.Context, ready func() bool) {
@@ -41,7 +47,7 @@ func (s *Server) RemoveTaint(ctx context.Context, ready func() bool) {
 					Code: finding.StartupTaintStays, Object: finding.Node(s.o.Node), Severity: finding.Problem,
 					Cause: fmt.Sprintf("remove the taint %s: %v", wellknown.StartupTaint, err), Remedy: taintRemedy(err),
 				}}
-				pause = checkEvery
+				pause = taintRetry
 			}
 		}
 		s.taint.Set(found...)

@@ -17,10 +17,10 @@ func TestOnlyPicotsTaintIsRemoved(t *testing.T) {
 	inRig(t, func(r *rig) {
 		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node"}}
 		node.Spec.Taints = []corev1.Taint{{Key: wellknown.StartupTaint}, {Key: "other"}}
-		r.api.Put(node)
-		testkit.Must(r.t, r.untaint(r.t.Context(), node))
-		if left := apisim.All[*corev1.Node](r.api)[0].Spec.Taints; len(left) != 1 || left[0].Key != "other" {
-			r.t.Errorf("the taints %v are left, want only the other one", left)
+		r.API.Put(node)
+		testkit.Must(r.T, r.untaint(r.T.Context(), node))
+		if left := apisim.All[*corev1.Node](r.API)[0].Spec.Taints; len(left) != 1 || left[0].Key != "other" {
+			r.T.Errorf("the taints %v are left, want only the other one", left)
 		}
 	})
 }

@@ -12,12 +12,12 @@ import (
 	"picot.dev/picot/k8s/cni/request"
 )
 
-// readVM reads the VM of a pod from the API server. It returns nil for an ordinary pod, and then sends no request.
+// ReadVM reads the VM of a pod from the API server. It returns nil for an ordinary pod, and then sends no request.
 //
 // A pod's author can write any label and owner reference. So the owner counts only if it exists with that
 // UID, and the VM's name comes from the owner. In a cluster without KubeVirt no such owner exists.
 // docs/reference/security.md lists what the author of a pod in the VM's own namespace can still do.
-func (s *Server) readVM(ctx context.Context, pod *metav1.ObjectMeta) (*request.VM, error) {
+func (s *Server) ReadVM(ctx context.Context, pod *metav1.ObjectMeta) (*request.VM, error) {
 	owner := request.KubeVirtOwner(pod, request.KindInstance)
 	if owner == nil || pod.Labels[request.LauncherLabel] != request.LauncherValue || pod.Labels[request.CreatedByLabel] != string(owner.UID) {
 		return nil, nil

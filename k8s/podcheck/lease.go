@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package podcheck
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/hostroutes"
+	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/request"
+)
+
+const useManagedTap = "use the binding managedTap"
+
+// checkSettings adds the findings about the routes and name servers of a pod's interfaces to the report.
+func (c *checker) checkSettings(report *Report, pod *corev1.Pod, has []attached) {
+	var undelivered, disagreeing []defect
+	for _, a := range has {
+		spec := &a.Endpoint.Spec
+		isGuest := spec.InstanceID != "" || (spec.AutoconfigureIPv6 && !a.PlainSLAAC)
+		if a.Lost() || (!isGuest && len(spec.Routes) == 0) {
+			continue
+		}
+		n, hasNetwork := c.o.Source.Network(string(spec.Network))
+		e, hasEndpoint := c.o.Source.Endpoint(a.Key())
+		if !hasNetwork || !hasEndpoint {
+			continue
+		}
+		undelivered = append(undelivered, defaultRouteToNowhere(&n, &e.Endpoint)...)
+		if isGuest {
+			undelivered = append(undelivered, undeliveredToGuest(&n, &e.Endpoint)...)
+		}
+		if a.Lease != nil {
+			disagreeing = append(disagreeing, disagreements(a.Lease, &n, &e.Endpoint)...)
+		}
+	}
+	add := func(code finding.Code, defects []defect) {
+		if len(defects) > 0 {
+			f := fault{found: podFinding(pod, defects)}
+			f.found.Code = code
+			f.addTo(report, pod)
+		}
+	}
+	add(finding.RouteMissing, undelivered)
+	add(finding.DHCPServersDisagree, disagreeing)
+}
+
+// defaultRouteToNowhere returns a defect if an endpoint asks for a default route through a gateway that has no routes.
+func defaultRouteToNowhere(n *model.Network, e *model.Endpoint) []defect {
+	if len(n.Routes) > 0 || len(n.Gateway.Addresses) == 0 ||
+		!slices.ContainsFunc(e.Guest.Routes, func(r model.Route) bool { return r.To.Bits() == 0 && (!r.Via.IsValid() || n.Gateway.Has(r.Via)) }) {
+		return nil
+	}
+	return []defect{{
+		cause:  fmt.Sprintf("it asks for a default route through the gateway of Network %s, which has no routes", n.Name),
+		remedy: "add a default route to spec.routes of the Network, or remove the request",
+	}}
+}
+
+// undeliveredToGuest returns a defect for each setting of a Network that a guest cannot get or use.
+func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
+	g, address := request.GuestOf(n, e), request.LeasedAddress(n, e)
+	gets4 := address.IsValid() && !n.DHCP.ServerInNetwork
+	gets6 := e.Guest.AutoconfigureIPv6 && n.Has6() && !n.DHCP.RouterInNetwork
+	check := func(o hostroutes.Offer) {
+		if lacksRoutes(n, o) {
+			found = append(found, defect{
+				cause:  fmt.Sprintf("Network %s has too many routes for a guest, so those from %s on are left out", n.Name, o.LeftOut),
+				remedy: "merge the Network's routes into wider ones, or ask for a default route",
+			})
+		}
+	}
+	if gets4 {
+		check(g.IPv4(address.Addr()))
+	}
+	if gets6 {
+		check(g.IPv6())
+	}
+	if gets6 && n.External.Enabled() && hostroutes.HasRoutes(n, netip.IPv6Unspecified()) {
+		found = append(found, defect{
+			cause:  fmt.Sprintf("only the LAN's router can give a guest the IPv6 routes of Network %s", n.Name),
+			remedy: "set spec.dhcp.routerAdvertisements of the Network to Network",
+		})
+	}
+	for _, server := range n.DHCP.DNSServers {
+		getsFamily := (server.Is4() && gets4) || (server.Is6() && gets6)
+		if getsFamily && !g.Reaches(server) {
+			found = append(found, defect{
+				cause:  fmt.Sprintf("Network %s has no route to its name server %s", n.Name, server),
+				remedy: "add a route to spec.routes of the Network, or change its spec.dhcp.dnsServers",
+			})
+		}
+	}
+	return found
+}
+
+// lacksRoutes reports whether an offer leaves out routes, and has no default route that leads to the gateway instead.
+func lacksRoutes(n *model.Network, o hostroutes.Offer) bool {
+	return o.LeftOut.IsValid() && !n.Gateway.Has(o.Router)
+}
+
+// disagreements returns a defect for each setting in which KubeVirt's DHCP server differs from the Network.
+func disagreements(l *request.Lease, n *model.Network, e *model.Endpoint) (found []defect) {
+	add := func(problem, remedy string) {
+		if request.ReplacesPodDHCP(n) { // picot silences the server in the next pod
+			remedy = "migrate the VM and renew its lease, or " + request.RestartVM
+		}
+		found = append(found, defect{cause: fmt.Sprintf("with the binding bridge, KubeVirt's DHCP server in Network %s %s", n.Name, problem), remedy: remedy})
+	}
+	address := request.LeasedAddress(n, e)
+	if l.Silent || !address.IsValid() {
+		return nil
+	}
+	if n.DHCP.ServerInNetwork {
+		add("competes with the Network's own server", useManagedTap)
+		return found
+	}
+	offer := request.GuestOf(n, e).IPv4(address.Addr())
+	switch want := offer.ForLauncher(address); {
+	case len(want.Routes) != len(l.Routes) || slices.ContainsFunc(want.Routes, func(r model.Route) bool { return !slices.Contains(l.Routes, r) }):
+		add("still offers the routes from the start of the pod", "restart the VM, or "+useManagedTap)
+	case want.LeftOut != offer.LeftOut && lacksRoutes(n, want):
+		add(fmt.Sprintf("has no room for the routes from %s on", want.LeftOut), useManagedTap)
+	case slices.ContainsFunc(want.Routes, func(r model.Route) bool { return precedesNextHop(r, address) }):
+		add("lists a route before the route to its next hop, so some guests refuse it", "choose a gateway or next hop in "+address.Masked().String()+", or "+useManagedTap)
+	}
+	var servers []string
+	for _, a := range n.DHCP.DNSServers {
+		if a.Is4() {
+			servers = append(servers, a.String())
+		}
+	}
+	// KubeVirt offers only the pod's IPv4 name servers.
+	offered := slices.DeleteFunc(slices.Clone(l.DNS.Nameservers), func(text string) bool { return strings.Contains(text, ":") })
+	if domains := n.DHCP.SearchDomains; (len(servers) > 0 && !slices.Equal(servers, offered)) || (len(domains) > 0 && !slices.Equal(domains, l.DNS.Searches)) {
+		add("offers the pod's name servers and search domains, not those of spec.dhcp", useManagedTap+", or give the VM dnsPolicy None and the same values in dnsConfig")
+	}
+	return found
+}
+
+// precedesNextHop reports whether KubeVirt lists r before the route that makes its next hop reachable. KubeVirt keeps
+// the kernel's order, which is by address, and only moves the default route to the end.
+func precedesNextHop(r model.Route, address netip.Prefix) bool {
+	return r.To.Bits() > 0 && r.Via.IsValid() && !address.Contains(r.Via) && r.To.Addr().Less(r.Via)
+}
+
+// unleased returns a defect for each request in the spec of a VM that picot's leases do not meet. The map has the
+// Network of each of the pod's interfaces.
+func unleased(vm *request.VM, has []attached, networks map[string]*model.Network) (found []defect) {
+	has = slices.DeleteFunc(slices.Clone(has), func(a attached) bool { return cniapi.IsVLAN(a.Interface) })
+	dnsLost := len(vm.Instance.DNS.Nameservers) > 0 && len(has) == len(vm.Instance.Interfaces) // no other server offers them
+	for _, a := range has {
+		n := networks[a.Interface]
+		if n == nil {
+			return nil
+		}
+		leased := !n.DHCP.ServerInNetwork && slices.ContainsFunc(a.Endpoint.Spec.Addresses, func(ip v1alpha1.IPAddress) bool { return !strings.Contains(string(ip), ":") })
+		dnsLost = dnsLost && leased && len(n.DHCP.DNSServers) == 0
+		x := vm.Instance.Interface(a.Interface)
+		add := func(reason, remedy string) {
+			found = append(found, defect{cause: fmt.Sprintf("the guest does not get the dhcpOptions of interface %s, because %s", x.Name, reason), remedy: remedy})
+		}
+		switch {
+		case x.DHCPOptions == nil && x.DHCPProblem == nil:
+		case n.DHCP.ServerInNetwork:
+			add("Network "+n.Name+" has its own DHCP server", "set the options in that server")
+		case !leased:
+			add("it has no IPv4 address from picot", "remove the options, or ask for an address")
+		case x.DHCPProblem != nil:
+			add(x.DHCPProblem.Reason, x.DHCPProblem.Remedy+", and "+request.RestartVM)
+		}
+	}
+	if dnsLost && len(has) > 0 {
+		found = append(found, defect{
+			cause:  "picot's DHCP server does not offer the name servers in the VM's dnsConfig",
+			remedy: "list them in spec.dhcp.dnsServers of the Network",
+		})
+	}
+	return found
+}
