@@ -65,6 +65,8 @@ func TestFieldOfAReferencePluginIsHonouredOrRefused(t *testing.T) {
 		`"kernelpath": "/sys/devices"`:  "lacks the field kernelpath",
 		`"pciBusID": "0000:01:00.1"`:    "lacks the field pciBusID",
 		`"ipMaſq": true`:                "lacks the field ipMaſq",
+		`"mode": "private"`:             "spec.isolation",
+		`"mode": "vepa"`:                "spec.isolation",
 		`"mode": "brigde"`:              `"brigde" is no mode`,
 		`"master": 0`:                   "master is a JSON number: write a string",
 		`"mac": 5`:                      "mac is a JSON number: write a string",

@@ -130,7 +130,12 @@ func (c *call) refuseOtherFields() error {
 	if err := cmp.Or(json.Unmarshal(c.StdinData, &fields), json.Unmarshal(c.StdinData, &macvlan)); err != nil {
 		return fmt.Errorf("network configuration %s: %w", c.Name, netconf.Explain(err))
 	}
-	if !slices.Contains([]string{"", "bridge", "private", "vepa", "passthru", "l2", "l3", "l3s"}, macvlan.Mode) {
+	switch macvlan.Mode {
+	case "", "bridge", "passthru", "l2", "l3", "l3s":
+	case "private", "vepa": // with these modes, the pods of a node cannot reach each other directly
+		return fmt.Errorf("picot lacks the mode %s: remove mode from the network configuration %s, and set spec.isolation in the Network",
+			macvlan.Mode, c.Name)
+	default:
 		return fmt.Errorf("%.80q is no mode of macvlan or ipvlan: remove mode from the network configuration %s", macvlan.Mode, c.Name)
 	}
 	if fields["pciBusID"] == c.DeviceID {
