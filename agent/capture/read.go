@@ -21,6 +21,9 @@ import (
 // ErrNoFrame is wrapped by the errors of [ReadFrame] for a damaged file or a missing frame.
 var ErrNoFrame = errors.New("no frame in the capture")
 
+// maxBlock limits the bytes that are read for one frame, because a damaged pcapng block can claim 4 GiB.
+const maxBlock = 16 << 20
+
 // ReadFrame returns frame number n of a pcap or pcapng file. The first frame is number 1. It returns an error
 // unless the file holds that frame completely, as an Ethernet frame. Of a whole packet that "picot pcap" has captured,
 // it returns the first segment, as that is what the workers decide.
@@ -31,19 +34,23 @@ func ReadFrame(r io.Reader, n int, in string) (frame []byte, err error) {
 	if n < 1 {
 		return nil, fmt.Errorf("%w: frame %d: the first is 1", ErrNoFrame, n)
 	}
-	file, link, err := openCapture(r)
+	limited := &io.LimitedReader{R: r, N: maxBlock}
+	file, link, err := openCapture(limited)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the file is too short, or neither pcap nor pcapng: %w", ErrNoFrame, err)
 	}
 	var info gopacket.CaptureInfo
 	var options pcapgo.NgPacketOptions
 	for seen := range n {
+		limited.N = maxBlock
 		if ng, ok := file.(*pcapgo.NgReader); ok {
 			frame, info, options, err = ng.ReadPacketDataWithOptions()
 		} else {
 			frame, info, err = file.ReadPacketData()
 		}
 		switch {
+		case err != nil && limited.N == 0:
+			return nil, fmt.Errorf("%w: frame %d exceeds the limit of %d MiB: the file is damaged, so capture again", ErrNoFrame, seen+1, maxBlock>>20)
 		case errors.Is(err, io.EOF):
 			return nil, fmt.Errorf("%w: frame %d does not exist: the file has %d", ErrNoFrame, n, seen)
 		case err != nil:

@@ -3,14 +3,16 @@
 package ovsdb
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
+
+	"picot.dev/picot/internal/boundedfile"
 )
 
 // ErrRemote is wrapped by every error about the syntax of a database address, which OVSDB calls a remote.
@@ -68,9 +70,21 @@ func (r Remote) usesTLS() bool {
 	return slices.ContainsFunc(r.Endpoints, func(e string) bool { return strings.HasPrefix(e, "ssl:") })
 }
 
+// maxPEM is the maximum size of a PEM file. A bundle of all public CAs has about 0.2 MiB.
+const maxPEM = 16 * boundedfile.MiB
+
+func (f Files) keyPair() (tls.Certificate, error) {
+	cert, certErr := boundedfile.Read(f.Certificate, maxPEM)
+	key, keyErr := boundedfile.Read(f.Key, maxPEM)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
 // tlsConfig reads the certificate files on every call, so that the next connection uses rotated certificates.
 func (f Files) tlsConfig() (*tls.Config, error) {
-	pem, err := os.ReadFile(f.CA)
+	pem, err := boundedfile.Read(f.CA, maxPEM)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA of the OVSDB remote: %w", err)
 	}
@@ -78,7 +92,7 @@ func (f Files) tlsConfig() (*tls.Config, error) {
 	if !roots.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("read the CA of the OVSDB remote: no certificate in %s", f.CA)
 	}
-	cert, err := tls.LoadX509KeyPair(f.Certificate, f.Key)
+	cert, err := f.keyPair()
 	if err != nil {
 		return nil, fmt.Errorf("read the client certificate of the OVSDB remote: %w", err)
 	}

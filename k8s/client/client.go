@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"os"
 	"reflect"
 	"time"
 
@@ -40,6 +41,9 @@ type Client struct {
 	refusals     *refusals
 }
 
+// maxKubeconfig is the maximum size of a kubeconfig file. One cluster with its certificates takes about 6 KiB.
+const maxKubeconfig = 4 << 20
+
 // Config reads a kubeconfig file. With an empty path it returns the configuration for the service account of
 // the pod in which the process runs.
 func Config(kubeconfig string) (*rest.Config, error) {
@@ -49,6 +53,9 @@ func Config(kubeconfig string) (*rest.Config, error) {
 			return nil, fmt.Errorf("in-cluster configuration: %w: give --kubeconfig outside of a cluster", err)
 		}
 		return c, nil
+	}
+	if info, err := os.Stat(kubeconfig); err == nil && info.Size() > maxKubeconfig {
+		return nil, fmt.Errorf("kubeconfig %s: larger than the limit of %d MiB: give the output of kubectl config view --minify --raw", kubeconfig, maxKubeconfig>>20)
 	}
 	c, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {

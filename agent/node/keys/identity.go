@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/atomicfile"
+	"picot.dev/picot/internal/boundedfile"
 	"picot.dev/picot/internal/model"
 )
 
@@ -46,6 +47,9 @@ func Path(stateDir, node string) string { return filepath.Join(stateDir, node+".
 // processes may call it at once, and all get the same key.
 func LoadIdentity(path string) (Identity, error) {
 	text, err := readOrCreate(path)
+	if errors.Is(err, boundedfile.ErrTooLarge) {
+		return Identity{}, fmt.Errorf("load the node's private key: %w: delete the file to give the node a new one", err)
+	}
 	if err != nil {
 		return Identity{}, fmt.Errorf("load the node's private key: %w: give --state-dir a directory that root can write", err)
 	}
@@ -54,7 +58,7 @@ func LoadIdentity(path string) (Identity, error) {
 
 // ReadIdentity is like LoadIdentity, but never creates the file.
 func ReadIdentity(path string) (Identity, error) {
-	text, err := os.ReadFile(path)
+	text, err := boundedfile.Read(path, boundedfile.MiB)
 	if err != nil {
 		return Identity{}, fmt.Errorf("read the node's private key: %w", err)
 	}
@@ -79,13 +83,13 @@ func readOrCreate(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer dir.Close()
-	if text, err := os.ReadFile(path); !errors.Is(err, fs.ErrNotExist) {
+	if text, err := boundedfile.Read(path, boundedfile.MiB); !errors.Is(err, fs.ErrNotExist) {
 		return text, err
 	}
 	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil {
 		return nil, fmt.Errorf("lock %s: %w", dir.Name(), err)
 	}
-	if text, err := os.ReadFile(path); !errors.Is(err, fs.ErrNotExist) {
+	if text, err := boundedfile.Read(path, boundedfile.MiB); !errors.Is(err, fs.ErrNotExist) {
 		return text, err // another process has just created it
 	}
 	id, err := NewIdentity()
