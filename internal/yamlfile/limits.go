@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package yamlfile
+
+import (
+	"bytes"
+	"fmt"
+
+	"picot.dev/picot/internal/boundedfile"
+)
+
+// The limits keep a reader below 1 GiB of memory. docs/reference/limits.md states them. A value is a field of a
+// mapping or an item of a list. An alias counts as a copy of the bytes and values that it refers to.
+const (
+	maxDepth          = 100
+	maxDocumentBytes  = 12 * boundedfile.MiB
+	maxDocumentValues = 300_000
+	// maxDocumentMarks limits the punctuation that can begin a value. Values can be counted only after parsing,
+	// and the parser allocates up to 400 bytes for each mark.
+	maxDocumentMarks = 750_000
+
+	maxDirBytes   = 64 * boundedfile.MiB
+	maxDirValues  = 1_000_000
+	maxDirObjects = 70_000
+)
+
+const (
+	splitRemedy = "if the file is meant for picot, split it into smaller documents with ---; otherwise, remove it"
+	dirRemedy   = "move the files and objects that picot does not need out of the directory"
+)
+
+// Error explains why a document or file is refused.
+type Error struct {
+	Line           int // the line in the file, from 1; 0 if the error concerns the whole file
+	Reason, Remedy string
+	TooLarge       bool // true if a limit is exceeded; the rest of the file is then not read
+	SkipsObjects   bool // true if the refused text may hold several valid objects
+}
+
+// Error returns "line N: reason: remedy".
+func (e *Error) Error() string {
+	if e.Line == 0 {
+		return e.Reason + ": " + e.Remedy
+	}
+	return fmt.Sprintf("line %d: %s: %s", e.Line, e.Reason, e.Remedy)
+}
+
+func tooLarge(line int, what string, limit int, unit, remedy string) *Error {
+	return &Error{Line: line, Reason: fmt.Sprintf("%s exceeds the limit of %d %s", what, limit, unit), Remedy: remedy, TooLarge: true}
+}
+
+// size is the amount of input that counts toward the limits.
+type size struct{ bytes, values, objects int }
+
+func (s size) plus(t size) size {
+	return size{s.bytes + t.bytes, s.values + t.values, s.objects + t.objects}
+}
+
+func (s size) minus(t size) size {
+	return size{s.bytes - t.bytes, s.values - t.values, s.objects - t.objects}
+}
+
+func (s size) checkDocument(line int, what, remedy string) *Error {
+	switch {
+	case s.bytes > maxDocumentBytes:
+		return tooLarge(line, what, maxDocumentBytes/boundedfile.MiB, "MiB", remedy)
+	case s.values > maxDocumentValues:
+		return tooLarge(line, what, maxDocumentValues, "values", remedy)
+	}
+	return nil
+}
+
+func (s size) checkDir() *Error {
+	const what = "with this file, the directory"
+	switch {
+	case s.bytes > maxDirBytes:
+		return tooLarge(0, what, maxDirBytes/boundedfile.MiB, "MiB", dirRemedy)
+	case s.values > maxDirValues:
+		return tooLarge(0, what, maxDirValues, "values", dirRemedy)
+	case s.objects > maxDirObjects:
+		return tooLarge(0, what, maxDirObjects, "objects and documents", dirRemedy)
+	}
+	return nil
+}
+
+// meter passes text to the YAML parser, and fails as soon as the parser has read more than a document may contain.
+type meter struct {
+	text         *bytes.Reader
+	line         int
+	bytes, marks int
+	exceeded     *Error
+}
+
+func (m *meter) Read(p []byte) (int, error) {
+	n, err := m.text.Read(p)
+	m.bytes += n
+	for _, c := range p[:n] {
+		switch c {
+		case '-', '?', ':', ',', '[', '{':
+			m.marks++
+		}
+	}
+	m.exceeded = size{bytes: m.bytes}.checkDocument(m.line, "the document", splitRemedy)
+	if m.marks > maxDocumentMarks {
+		m.exceeded = tooLarge(m.line, "the document", maxDocumentMarks, "punctuation marks", splitRemedy)
+	}
+	if m.exceeded != nil {
+		return 0, m.exceeded
+	}
+	return n, err
+}
