@@ -8,21 +8,24 @@ import (
 	gojson "encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"iter"
 	"regexp"
 	"strconv"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/json"
-	sigsyaml "sigs.k8s.io/yaml"
 
+	"picot.dev/picot/internal/boundedfile"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/yamlfile"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/policy"
 	"picot.dev/picot/k8s/resolve"
 )
+
+// maxErrors is the number of errors that are reported for one file.
+const maxErrors = 100
 
 // content is the result of decoding one file.
 type content struct {
@@ -35,7 +38,7 @@ type content struct {
 	unreadable bool
 	// closed holds the invalid policies, which isolate their pods and allow nothing.
 	closed []object
-	// hidesPolicy is true if a document that seems to be a policy is too broken to tell whom it isolates.
+	// hidesPolicy is true if a refused part of the file may hold a policy, or labels that a policy selects.
 	hidesPolicy bool
 }
 
@@ -44,32 +47,50 @@ type decoder struct {
 	file string
 	c    content
 	seen map[model.Ref]int // the line of the manifest file on which each object is first defined
+	// failures counts the errors, including those that are not reported.
+	failures int
 }
 
-// decode decodes all documents of a file.
-func decode(file string, data []byte) content {
+// decode decodes all objects of a file. A file that exceeds a limit is refused as a whole.
+func decode(file string, objects iter.Seq[yamlfile.Object]) content {
 	d := decoder{file: file, seen: map[model.Ref]int{}}
 	d.c.refused = map[model.Ref]bool{}
-	docs, err := split(data)
-	var sep *separatorError
-	if errors.As(err, &sep) {
-		d.unreadable(sep.line, "write nothing but a comment after ---", "%v", sep)
-		d.c.hidesPolicy = looksLikePolicy(data)
-		return d.c
-	}
-	for _, doc := range docs {
-		before, understood := len(d.c.errors), len(d.c.closed)
-		d.document(doc)
-		if len(d.c.errors) > before && len(d.c.closed) == understood && looksLikePolicy(doc.text) {
+	for o := range objects {
+		failures, understood := d.failures, len(d.c.closed)
+		switch e := o.Err; {
+		case e == nil:
+			d.object(&o)
+		case e.TooLarge:
+			problem := model.Problem{Reason: e.Reason, Remedy: e.Remedy, Is: boundedfile.ErrTooLarge}
+			return content{errors: []Error{{Position{file, e.Line}, problem}}, unreadable: true, hidesPolicy: true}
+		default:
+			d.unreadable(e.Line, e.Remedy, "%s", e.Reason)
+		}
+		if d.failures > failures && len(d.c.closed) == understood && d.mayHidePolicy(&o) {
 			d.c.hidesPolicy = true
 			d.c.unreadable = true
 		}
 	}
+	if more := d.failures - maxErrors; more > 0 {
+		last := &d.c.errors[maxErrors-1]
+		last.Reason += fmt.Sprintf(" (and %d more errors in this file)", more)
+	}
 	return d.c
 }
 
-func looksLikePolicy(text []byte) bool {
-	return bytes.Contains(text, []byte(model.KindPolicy)) || bytes.Contains(text, []byte(policy.ForAnnotation))
+var (
+	policyWords   = regexp.MustCompile(`(?i)` + model.KindPolicy + `|policy-for|` + regexp.QuoteMeta(policy.APIVersion))
+	namespaceKind = regexp.MustCompile(`(?i)kind\W+` + resolve.KindNamespace)
+)
+
+// mayHidePolicy reports whether a refused object may be a policy, or a Namespace whose name is unknown. Text with a
+// zero byte is in an unknown encoding, and may be anything, as may objects that were skipped.
+func (d *decoder) mayHidePolicy(o *yamlfile.Object) bool {
+	if bytes.IndexByte(o.Text, 0) >= 0 || (o.Err != nil && o.Err.SkipsObjects) {
+		return true
+	}
+	return policyWords.MatchString(o.Kind) || policyWords.Match(o.Text) ||
+		(namespaceKind.Match(o.Text) && !d.c.refused[model.Ref{Kind: resolve.KindNamespace, Name: o.Name}])
 }
 
 // unreadable records an error for a YAML document from which the object's kind or name could not
@@ -80,145 +101,45 @@ func (d *decoder) unreadable(line int, remedy, format string, args ...any) {
 }
 
 func (d *decoder) fail(line int, p model.Problem) {
-	d.c.errors = append(d.c.errors, Error{Position{d.file, line}, p})
-}
-
-func (d *decoder) document(doc document) {
-	raw, err := sigsyaml.YAMLToJSONStrict(doc.text)
-	if err != nil {
-		d.syntax(doc, err)
-		return
+	d.failures++
+	if d.failures <= maxErrors {
+		d.c.errors = append(d.c.errors, Error{Position{d.file, line}, p})
 	}
-	if bytes.Equal(raw, []byte("null")) {
-		return // skip a YAML document that contains only comments
-	}
-	node, more := nodeOf(doc)
-	if more {
-		d.unreadable(doc.line, "separate the documents with ---", "more than one document without a separator")
-		return
-	}
-	d.objectOrList(raw, node, doc.line, false)
-}
-
-// nodeOf parses a YAML document into a tree that has the line number of each field. It returns a nil tree if
-// parsing fails. The result "more" is true if the text contains a second document.
-func nodeOf(doc document) (node *yaml.Node, more bool) {
-	dec := yaml.NewDecoder(bytes.NewReader(doc.text))
-	var n yaml.Node
-	if dec.Decode(&n) != nil {
-		return nil, false
-	}
-	// Convert the YAML parser's line numbers to line numbers of the file, and cap them at the document's last
-	// line. The cap is needed because YAML also counts characters other than newline as line breaks.
-	shift(&n, doc.line-1, doc.line+bytes.Count(doc.text, []byte("\n")))
-	var rest yaml.Node
-	return resolveAlias(&n), !errors.Is(dec.Decode(&rest), io.EOF)
-}
-
-// shift adds an offset to the line numbers of a YAML node and all its descendants. No line
-// number will exceed the argument "last". YAML aliases are not followed, because their targets would be
-// shifted twice.
-func shift(n *yaml.Node, by, last int) {
-	n.Line = min(n.Line+by, last)
-	for _, c := range n.Content {
-		shift(c, by, last)
-	}
-}
-
-var yamlLine = regexp.MustCompile(`line (\d+): `)
-
-// syntax records the errors of the YAML parser, with line numbers relative to the file.
-func (d *decoder) syntax(doc document, err error) {
-	text := strings.TrimSpace(strings.TrimPrefix(err.Error(), "yaml:"))
-	text = strings.TrimSpace(strings.TrimPrefix(text, "unmarshal errors:"))
-	for _, reason := range strings.Split(text, "\n") {
-		line := doc.line
-		if m := yamlLine.FindStringSubmatch(reason); m != nil {
-			if n, err := strconv.Atoi(m[1]); err == nil && n > 0 {
-				line += min(n-1, bytes.Count(doc.text, []byte("\n")))
-			}
-			reason = strings.Replace(reason, m[0], "", 1)
-		}
-		remedy := "fix the YAML"
-		if strings.Contains(reason, "already set in map") {
-			remedy = "delete one of the two"
-		}
-		d.unreadable(line, remedy, "%s", strings.TrimSpace(reason))
-	}
-}
-
-// objectOrList decodes one object, or each item of a List. Nested Lists are not supported.
-func (d *decoder) objectOrList(raw []byte, node *yaml.Node, line int, item bool) {
-	if n := lineOf(node, ""); n > 0 {
-		line = n
-	}
-	var head struct {
-		metav1.TypeMeta `json:",inline"`
-		Metadata        struct {
-			Name      string `json:"name"`
-			Namespace string `json:"namespace"`
-		} `json:"metadata"`
-		Items []gojson.RawMessage `json:"items"`
-	}
-	if err := json.UnmarshalCaseSensitivePreserveInts(raw, &head); err != nil {
-		d.unreadable(line, "write an object with apiVersion, kind and metadata", "not an object: %s", jsonReason(err))
-		return
-	}
-	knownVersion := head.APIVersion == "v1" || head.APIVersion == v1alpha1.APIVersion || head.APIVersion == policy.APIVersion
-	if !item && strings.HasSuffix(head.Kind, "List") && knownVersion {
-		_, items := resolvedChild(node, "items")
-		for i, raw := range head.Items {
-			var at *yaml.Node
-			if items != nil && i < len(items.Content) {
-				at = resolveAlias(items.Content[i])
-			}
-			d.objectOrList(raw, at, line, true)
-		}
-		return
-	}
-	d.object(raw, node, line, head.TypeMeta, head.Metadata.Namespace, head.Metadata.Name)
-}
-
-// resolvedChild is like the function child, but n may be nil. If the value that it finds is a YAML alias, it
-// returns the node to which the alias refers.
-func resolvedChild(n *yaml.Node, step string) (key, value *yaml.Node) {
-	if n == nil {
-		return nil, nil
-	}
-	key, value = child(n, step)
-	return key, resolveAlias(value)
 }
 
 // object decodes and validates one object, and records either the object or its errors.
-func (d *decoder) object(raw []byte, node *yaml.Node, line int, tm metav1.TypeMeta, namespace, name string) {
-	if (tm.Kind == "Node" && tm.APIVersion == "v1") || tm.Kind == "UplinkState" {
+func (d *decoder) object(in *yamlfile.Object) {
+	if (in.Kind == "Node" && in.APIVersion == "v1") || in.Kind == "UplinkState" {
 		// Ignore Node and UplinkState objects. They are meant for the OVN gateway, which may read the same
 		// manifest directory as the agent.
 		return
 	}
-	at := func(field string) int { return max(lineOf(node, field), line) }
-	k, ours := kinds()[tm.Kind]
-	ref := model.Ref{Kind: tm.Kind, Name: name}
+	line, at := in.Outline.Line, in.Outline.LineOf
+	k, ours := kinds()[in.Kind]
+	ref := model.Ref{Kind: in.Kind, Name: in.Name}
 	if k.namespaced {
-		ref.Namespace = namespace
-		if ref.Namespace == "" {
-			ref.Namespace = metav1.NamespaceDefault
+		ref.Namespace = cmp.Or(in.Namespace, metav1.NamespaceDefault)
+	}
+	for name := range kinds() {
+		if name != in.Kind && strings.EqualFold(name, in.Kind) {
+			d.unreadable(at("kind"), "write "+name, "kind: %q is not supported", in.Kind)
+			return
 		}
 	}
-	if want := cmp.Or(k.apiVersion, v1alpha1.APIVersion); tm.APIVersion != want {
+	if want := cmp.Or(k.apiVersion, v1alpha1.APIVersion); in.APIVersion != want {
 		d.c.refused[ref] = true
 		d.fail(at("apiVersion"), model.Problem{
-			Object: ref, Field: "apiVersion", Reason: fmt.Sprintf("%q is not supported", tm.APIVersion),
+			Object: ref, Field: "apiVersion", Reason: fmt.Sprintf("%q is not supported", in.APIVersion),
 			Remedy: "write " + want + ", or move the object out of this directory", Is: model.ErrUnknown,
 		})
 		return
 	}
 	if !ours {
-		d.unreadable(at("kind"), "write Network, NetworkEndpoint, FDBEntry, Neighbor, SRv6Node, MultiNetworkPolicy or Namespace", "kind: %q is not supported", tm.Kind)
+		d.unreadable(at("kind"), "write Network, NetworkEndpoint, FDBEntry, Neighbor, SRv6Node, MultiNetworkPolicy or Namespace", "kind: %q is not supported", in.Kind)
 		return
 	}
-	if name == "" {
-		d.unreadable(at("metadata"), "add metadata.name", "metadata.name: a %s without a name", tm.Kind)
+	if in.Name == "" {
+		d.unreadable(at("metadata"), "add metadata.name", "metadata.name: a %s without a name", in.Kind)
 		return
 	}
 	if first, ok := d.seen[ref]; ok {
@@ -226,8 +147,8 @@ func (d *decoder) object(raw []byte, node *yaml.Node, line int, tm metav1.TypeMe
 		return
 	}
 	d.seen[ref] = line
-	o := object{ref: ref, pos: Position{d.file, line}, index: len(d.c.objects), node: node}
-	problems := k.parse(raw, ref, &o)
+	o := object{ref: ref, pos: Position{d.file, line}, index: len(d.c.objects), outline: in.Outline}
+	problems := k.parse(in.JSON, ref, &o)
 	for _, p := range problems {
 		d.fail(at(p.Field), p)
 	}

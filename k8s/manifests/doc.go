@@ -3,11 +3,8 @@
 // Package manifests reads the desired state from a directory of YAML files. Labs and single
 // machines use such a directory instead of a Kubernetes API server.
 //
-// The package reads the directory as kubectl apply -f DIR does. It reads each file that ends in
-// .yaml, .yml or .json, but no subdirectories. A file may contain several documents and Lists, the
-// syntax is YAML 1.1, and the default namespace is "default". Names that begin with a dot are
-// skipped, because editors and ConfigMap volumes use them. So are the kinds Node and UplinkState,
-// which "picot-gateway" reads.
+// Package yamlfile reads the directory as kubectl apply -f DIR does. The default namespace is "default". The kinds
+// Node and UplinkState, which "picot-gateway" reads, are skipped.
 //
 // Decoding is strict. Each error has a file, line, object, field, reason and remedy, and affects
 // no other object:
@@ -16,6 +13,7 @@
 //   - A policy has no last valid state. If it is invalid, it isolates its pods and allows nothing.
 //   - While a document cannot be parsed, no object of its file is deleted. A policy that is missing from
 //     the other documents keeps isolating its pods, and allows nothing.
+//   - While a refused file may hold a policy, no policy is lifted and no endpoint is added.
 //   - If two objects have the same name, the first stays in effect. k8s/resolve decides conflicts
 //     over IDs, locators, MACs, addresses and devices.
 //   - If the directory is missing or a file is unreadable, the objects stay. Deleting a file

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/yamlfile"
 )
 
 // FuzzDecode checks that decoding any text does not panic and always gives the same result. Each error must name a line
@@ -53,12 +54,12 @@ func seeds() []string {
 		lab, "", "---", "--- x", "a: [", "a: &x [*x]\n", "a: &a {b: *a}", "- 1", "kind: List\napiVersion: v1\nitems: [1, {}, null]",
 		`{"apiVersion":"picot.dev/v1alpha1","kind":"FDBEntry","metadata":{"name":"red.02-00-00-00-00-01"},"spec":{"network":"red","mac":"02:00:00:00:00:01","source":"static"},"status":{"managingNode":"n"}}`,
 		"apiVersion: picot.dev/v1alpha1\nkind: Neighbor\nmetadata: {name: red.10.0.0.1}\nspec: {network: red, ip: 10.0.0.1, source: learned}\nstatus: {mac: 02:00:00:00:00:01, managingNode: n, lastObserved: '2026-01-01T00:00:00.000001Z'}\n",
-		"a: 1\n...\nb: 2", "%YAML 1.1\n---\na: 1", "? [a]\n: b", "<<: [{a: 1}]", "!!binary x: y", "\xef\xbb\xbf{}", "{}{}", "a: !!float 1e999",
+		"a: 1\n...\nb: 2", "%YAML 1.1\n---\na: 1", "? [a]\n: b", "<<: [{a: 1}]", "!!binary x: y", "\xef\xbb\xbf{}", "{}{}", "{\"a\":\"\\/\"}\n{}\n---\nb: 1", "\xff\xfea\x00:\x00\n\x00", "a: !!float 1e999",
 	}
 }
 
 func checkDecode(t *testing.T, text []byte) {
-	c := decode("f.yaml", bytes.Clone(text))
+	c := decode("f.yaml", yamlfile.Objects(bytes.Clone(text)))
 	lines := bytes.Count(text, []byte("\n")) + 1
 	for _, e := range c.errors {
 		if e.Line < 1 || e.Line > lines {
@@ -68,7 +69,7 @@ func checkDecode(t *testing.T, text []byte) {
 			t.Fatalf("an error has no reason or no sentinel: %+v", e)
 		}
 	}
-	again := decode("f.yaml", bytes.Clone(text))
+	again := decode("f.yaml", yamlfile.Objects(bytes.Clone(text)))
 	if !reflect.DeepEqual(c.errors, again.errors) || len(c.objects) != len(again.objects) {
 		t.Fatal("decoding the same text twice gave different results")
 	}
@@ -79,7 +80,7 @@ func checkDecode(t *testing.T, text []byte) {
 			t.Fatalf("%v was decoded twice", o.ref)
 		}
 		objects[o.ref] = o
-		o.line("spec.prefixes[0]")
+		o.outline.LineOf("spec.prefixes[0]")
 	}
 	_, problems := newReader("").resolve(objects)
 	for _, p := range problems {

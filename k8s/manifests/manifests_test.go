@@ -177,7 +177,7 @@ func TestErrorsSayWhere(t *testing.T) {
 		{"external port", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\nspec:\n  id: 5\n  external: {device: eth1, nodeSelector: {matchLabels: {a: b}}}\n  portSecurity: MAC\n", []string{"bad.yaml:6 Network x: spec.external.nodeSelector: nodes have no labels"}},
 		{"locator", "apiVersion: picot.dev/v1alpha1\nkind: SRv6Node\nmetadata: {name: x}\nspec:\n  locator: 2001:db8::/65\n", []string{"bad.yaml:5 SRv6Node x: spec.locator: a locator has 32 to 64 bits"}},
 		{"in a List", "apiVersion: v1\nkind: List\nitems:\n- apiVersion: picot.dev/v1alpha1\n  kind: SRv6Node\n  metadata: {name: x}\n  spec:\n    locator: nonsense\n", []string{"bad.yaml:8 SRv6Node x: spec.locator: \"nonsense\" is not a prefix"}},
-		{"List in a List", "apiVersion: v1\nkind: List\nitems:\n- apiVersion: v1\n  kind: List\n  items: []\n", []string{"bad.yaml:4 List : apiVersion"}},
+		{"List in a List", "apiVersion: v1\nkind: List\nitems:\n- apiVersion: v1\n  kind: List\n  items: []\n", []string{"bad.yaml:5 a List contains a List"}},
 		{"without owner", "apiVersion: picot.dev/v1alpha1\nkind: FDBEntry\nmetadata: {name: red.02-00-00-00-00-01}\nspec: {network: red, mac: \"02:00:00:00:00:01\", source: static}\n", []string{"bad.yaml:1 status.managingNode: the object has no binding"}},
 		{"two at once", "apiVersion: picot.dev/v1alpha1\nkind: NetworkEndpoint\nmetadata: {name: x}\nspec:\n  network: red\n  nodeName: n1\n  mac: 01:00:00:00:00:01\n  interface: abcdefghijklmnop\n", []string{"bad.yaml:7 a multicast address", "bad.yaml:8 too long"}},
 

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/yamlfile"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/policy"
 	"picot.dev/picot/k8s/resolve"
@@ -19,10 +19,10 @@ import (
 
 // object is one valid object of a file, or an invalid policy. Exactly one of the pointers to its value is set.
 type object struct {
-	ref   model.Ref
-	pos   Position
-	index int        // the position of this object among the objects of its manifest file
-	node  *yaml.Node // the object's parsed YAML, which has the line numbers of its fields; may be nil
+	ref     model.Ref
+	pos     Position
+	index   int // the position of this object among the objects of its manifest file
+	outline yamlfile.Outline
 
 	network   *model.Network
 	srv6Node  *model.Node
@@ -31,9 +31,6 @@ type object struct {
 	policy    *model.Policy
 	namespace *model.Namespace
 }
-
-// line returns the line number of one of the object's fields.
-func (o *object) line(field string) int { return max(lineOf(o.node, field), o.pos.Line) }
 
 // kind describes how to decode one API kind.
 type kind struct {

@@ -6,23 +6,18 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/yamlfile"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/resolve"
 )
-
-// maxFile is the maximum size of a manifest, so that a misplaced large file is not read into memory.
-const maxFile = 64 << 20
 
 // State is the desired state that a directory describes, with the position of each object.
 type State struct {
@@ -33,7 +28,7 @@ type State struct {
 	// are not listed.
 	Cut []string
 	// HiddenPolicies lists the files with a policy that is too broken to tell whom it isolates, and the
-	// files that could never be read, because any file may hold a policy.
+	// files that are too large or could never be read, because any file may hold a policy.
 	HiddenPolicies []string
 }
 
@@ -52,17 +47,22 @@ func Load(dir string) (State, []Error) { return newReader(dir).read() }
 
 // reader reads a directory repeatedly, and remembers the last valid state of each object.
 type reader struct {
-	dir   string
-	files map[string]*file // the manifest files, by file name without the directory
-	last  State            // the desired state that the last read of the directory returned
+	dir    string
+	source yamlfile.Dir
+	files  map[string]*file // the manifest files, by path
+	last   State            // the desired state that the last read of the directory returned
+
+	// admitted holds the objects of the last read. It is nil until a read has found no file that may hide a policy.
+	admitted map[model.Ref]*object
 
 	resolver resolve.Standalone
 }
 
 // file holds the last contents that were read from one manifest file.
 type file struct {
-	text    []byte // the contents of the manifest file; nil until the file has been read
-	inode   uint64
+	read    bool // false until the file has been read or refused
+	text    []byte
+	info    fs.FileInfo
 	content content
 	// valid holds the objects of the manifest file that are in effect; see keep.
 	valid []object
@@ -80,29 +80,35 @@ func (r *reader) read() (State, []Error) {
 		errs = append(errs, ioError(r.dir, dirErr, "create the directory, or give another; objects read before remain in effect"))
 	}
 	var shorter, hidden []string
-	for _, name := range r.names() {
-		path := filepath.Join(r.dir, name)
-		cut, err := r.files[name].update(path)
-		if cut {
-			shorter = append(shorter, path)
+	for _, path := range r.paths() {
+		f := r.files[path]
+		if dirErr == nil {
+			if in, err := r.source.Read(path); err != nil {
+				errs = append(errs, ioError(path, err, "make it readable; objects read before remain in effect"))
+			} else if f.update(path, in) {
+				shorter = append(shorter, path)
+			}
 		}
-		if r.files[name].text == nil || r.files[name].content.hidesPolicy {
+		if !f.read || f.content.hidesPolicy {
 			hidden = append(hidden, path)
 		}
-		if err != nil && dirErr == nil { // an unreadable directory explains its files
-			errs = append(errs, ioError(path, err, "make it readable; objects read before remain in effect"))
-		}
-		errs = append(errs, r.files[name].content.errors...)
+		errs = append(errs, f.content.errors...)
 	}
 	objects, clashes := r.unique()
 	errs = append(errs, clashes...)
+	if len(hidden) > 0 && r.admitted != nil {
+		errs = append(errs, keepClosed(objects, r.admitted, hidden[0])...)
+	}
+	if r.admitted != nil || (len(hidden) == 0 && dirErr == nil) {
+		r.admitted = objects
+	}
 	state, problems := r.resolve(objects)
 	state.Cut = shorter
 	state.HiddenPolicies = hidden
 	r.last = state
 	for _, p := range problems {
 		o := objects[p.Object]
-		errs = append(errs, Error{Position{o.pos.File, o.line(p.Field)}, p})
+		errs = append(errs, Error{Position{o.pos.File, o.outline.LineOf(p.Field)}, p})
 	}
 	slices.SortStableFunc(errs, func(a, b Error) int {
 		return cmp.Or(strings.Compare(a.File, b.File), a.Line-b.Line)
@@ -120,62 +126,35 @@ func ioError(path string, err error, remedy string) Error {
 
 // list updates r.files from the directory listing. If the directory cannot be listed, all files stay.
 func (r *reader) list() error {
-	entries, err := os.ReadDir(r.dir)
+	paths, err := r.source.List(r.dir)
 	if err != nil {
 		return err
 	}
-	there := map[string]bool{}
-	for _, e := range entries {
-		if !isManifest(e.Name()) {
-			continue
-		}
-		// Skip directory entries that are not regular files, after following symbolic links. Keep a dangling
-		// symbolic link, so that the attempt to read it reports an error.
-		if st, err := os.Stat(filepath.Join(r.dir, e.Name())); err == nil && !st.Mode().IsRegular() {
-			continue
-		}
-		there[e.Name()] = true
-		if r.files[e.Name()] == nil {
-			r.files[e.Name()] = &file{}
-		}
+	files := make(map[string]*file, len(paths))
+	for _, path := range paths {
+		files[path] = cmp.Or(r.files[path], &file{})
 	}
-	for name := range r.files {
-		if !there[name] {
-			delete(r.files, name)
-		}
-	}
+	r.files = files
 	return nil
 }
 
-// isManifest reports whether a file has an extension that kubectl reads and is not hidden.
-func isManifest(name string) bool {
-	switch filepath.Ext(name) {
-	case ".yaml", ".yml", ".json":
-		return name[0] != '.'
-	}
-	return false
-}
+func (r *reader) paths() []string { return slices.Sorted(maps.Keys(r.files)) }
 
-func (r *reader) names() []string { return slices.Sorted(maps.Keys(r.files)) }
-
-// update reads the manifest file at path and decodes it if it has changed. cut is true if the file was
-// rewritten in place and seems incomplete (see [State.Cut]). After an error the earlier contents stay in
-// effect.
-func (f *file) update(path string) (cut bool, err error) {
-	text, inode, err := readBounded(path)
-	if err != nil {
-		return false, err
-	}
-	sameFile := f.text != nil && inode == f.inode
-	f.inode = inode
-	if f.text != nil && bytes.Equal(f.text, text) {
-		return false, nil
+// update decodes the file if it has changed. cut is true if the file was rewritten in place and seems incomplete
+// (see [State.Cut]).
+func (f *file) update(path string, in yamlfile.File) (cut bool) {
+	sameFile := f.text != nil && in.Text != nil && os.SameFile(f.info, in.Info)
+	f.info = in.Info
+	if in.Objects == nil {
+		return false
 	}
 	before, whole := f.valid, f.text
-	f.text = text
-	f.content = decode(path, text)
+	f.read = true
+	f.text = in.Text
+	f.content = decode(path, in.Objects)
 	f.valid = keep(f.content, before)
-	return sameFile && (bytes.HasPrefix(whole, text) || lost(before, f.valid)), nil
+	shortened := len(f.text) < len(whole) && bytes.HasPrefix(whole, f.text)
+	return sameFile && (shortened || lost(before, f.valid))
 }
 
 // lost reports whether any object in the list before is missing from the list after.
@@ -192,26 +171,6 @@ func refs(list []object) map[model.Ref]bool {
 	return m
 }
 
-func readBounded(path string) (text []byte, inode uint64, err error) {
-	h, err := os.Open(path)
-	if err != nil {
-		return nil, 0, err
-	}
-	defer h.Close()
-	st, err := h.Stat()
-	if err != nil {
-		return nil, 0, err
-	}
-	text, err = io.ReadAll(io.LimitReader(h, maxFile+1))
-	if err != nil {
-		return nil, 0, err
-	}
-	if len(text) > maxFile {
-		return nil, 0, fmt.Errorf("more than %d MiB", maxFile>>20)
-	}
-	return text[:len(text):len(text)], inodeIn(st), nil
-}
-
 // keep returns the objects of a file that are in effect after the file was read again. These are its valid objects and
 // its invalid policies, plus the previous version of each other object that has become invalid. If a YAML document in
 // the file cannot be parsed, objects that seem to be missing are also kept in their previous version. A policy that
@@ -221,16 +180,42 @@ func keep(c content, before []object) []object {
 	there := refs(good)
 	for _, o := range before {
 		lostByMistake := !there[o.ref] && (c.unreadable || c.refused[o.ref])
-		if !lostByMistake {
-			continue
+		if lostByMistake {
+			good = append(good, o.withoutRules())
 		}
-		if o.policy != nil {
-			o.policy = new(*o.policy)
-			o.policy.Invalidate()
-		}
-		good = append(good, o)
 	}
 	return good
+}
+
+// withoutRules returns a copy of the object. If it is a policy, the copy isolates its pods and allows nothing.
+func (o *object) withoutRules() object {
+	c := *o
+	if c.policy != nil {
+		c.policy = new(*c.policy)
+		c.policy.Invalidate()
+	}
+	return c
+}
+
+// keepClosed changes objects so that no pod opens while the given file may hide a policy. A policy or Namespace that
+// has vanished since the read before may have moved into that file, so it stays. A new endpoint may be selected by a
+// policy in that file, so it waits, and has an error.
+func keepClosed(objects, before map[model.Ref]*object, file string) (errs []Error) {
+	for ref, o := range before {
+		if objects[ref] == nil && (o.policy != nil || o.namespace != nil) {
+			objects[ref] = new(o.withoutRules())
+		}
+	}
+	for ref, o := range objects {
+		if before[ref] == nil && o.endpoint != nil {
+			delete(objects, ref)
+			errs = append(errs, Error{o.pos, model.Problem{Object: ref, Is: model.ErrInvalid,
+				Reason: "the new endpoint waits, because " + file + " is refused and may hold a policy for it",
+				Remedy: "correct or remove that file"}})
+		}
+	}
+	slices.SortFunc(errs, func(a, b Error) int { return strings.Compare(a.Object.String(), b.Object.String()) })
+	return errs
 }
 
 // unique returns the objects of all files, and an error for each duplicate name. If two files define the same
@@ -239,8 +224,8 @@ func keep(c content, before []object) []object {
 func (r *reader) unique() (map[model.Ref]*object, []Error) {
 	objects := map[model.Ref]*object{}
 	var list []Error
-	for _, name := range r.names() {
-		f := r.files[name]
+	for _, path := range r.paths() {
+		f := r.files[path]
 		for i := range f.valid {
 			o := &f.valid[i]
 			first := objects[o.ref]
@@ -253,7 +238,7 @@ func (r *reader) unique() (map[model.Ref]*object, []Error) {
 				objects[o.ref], loser = o, first
 			}
 			list = append(list, Error{
-				Position{loser.pos.File, loser.line("metadata.name")}, duplicate(o.ref, objects[o.ref].pos)})
+				Position{loser.pos.File, loser.outline.LineOf("metadata.name")}, duplicate(o.ref, objects[o.ref].pos)})
 		}
 	}
 	return objects, list

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+
+	"picot.dev/picot/internal/yamlfile"
 )
 
 const (
@@ -101,10 +103,6 @@ func inodeOf(path string) uint64 {
 	if err != nil {
 		return 0
 	}
-	return inodeIn(st)
-}
-
-func inodeIn(st os.FileInfo) uint64 {
 	if sys, ok := st.Sys().(*syscall.Stat_t); ok {
 		return sys.Ino
 	}
@@ -154,7 +152,7 @@ func (w *watcher) fingerprint() string {
 	}
 	var b strings.Builder
 	for _, e := range entries {
-		if !isManifest(e.Name()) {
+		if !yamlfile.IsManifest(e.Name()) {
 			continue
 		}
 		st, err := os.Stat(filepath.Join(w.dir, e.Name()))
