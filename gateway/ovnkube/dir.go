@@ -3,25 +3,22 @@
 package ovnkube
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
+	"iter"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"picot.dev/picot/gateway/static"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/internal/yamlfile"
 )
+
+// maxProblems is the number of errors that are reported for one file.
+const maxProblems = 100
 
 // dirInterval is how often WatchDir reads the directory.
 const dirInterval = time.Second
@@ -41,23 +38,24 @@ func WatchDir(ctx context.Context, dir string, report func(Update)) {
 
 // dirReader remembers the last valid objects of each file of a directory.
 type dirReader struct {
-	dir   string
-	files map[string]manifest // the objects of each manifest file, by path; nil until the directory has been listed once
+	dir    string
+	source yamlfile.Dir
+	files  map[string]manifest // the objects of each manifest file, by path; nil until the directory has been listed once
 }
 
 // manifest holds the objects of one file by their names.
 type manifest struct {
-	text     []byte
 	nodes    map[string]static.Node
 	uplinks  map[string]static.Uplink
 	problems []string
+	readErr  error // why the file could not be read the last time
 }
 
 func (r *dirReader) read() (u Update) {
 	dir := finding.File(r.dir)
 	remedy := "correct the OVN gateway's manifests"
-	if entries, err := os.ReadDir(r.dir); err == nil {
-		r.readFiles(entries)
+	if paths, err := r.source.List(r.dir); err == nil {
+		r.readFiles(paths)
 	} else if r.files == nil {
 		return Update{Findings: finding.List{unreadable(dir, finding.Unready, err.Error(), remedy)}}
 	} else {
@@ -68,6 +66,9 @@ func (r *dirReader) read() (u Update) {
 	for _, m := range sortedValues(r.files) {
 		maps.Copy(nodes, m.nodes)
 		maps.Copy(uplinks, m.uplinks)
+		if m.readErr != nil {
+			m.problems = []string{m.readErr.Error()}
+		}
 		for _, cause := range m.problems {
 			u.Findings = append(u.Findings, unreadable(dir, finding.Problem, cause, remedy))
 		}
@@ -78,39 +79,37 @@ func (r *dirReader) read() (u Update) {
 	return u
 }
 
-func (r *dirReader) readFiles(entries []os.DirEntry) {
+func (r *dirReader) readFiles(paths []string) {
 	files := map[string]manifest{}
-	for _, e := range entries {
-		if e.IsDir() || e.Name()[0] == '.' || !slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name())) {
-			continue
-		}
-		path := filepath.Join(r.dir, e.Name())
+	for _, path := range paths {
 		m := r.files[path]
-		if text, err := os.ReadFile(path); err != nil {
-			m.text = nil
-			m.problems = []string{err.Error()}
-		} else if m.text == nil || !bytes.Equal(text, m.text) {
-			m = parseManifest(path, text, m)
+		file, err := r.source.Read(path)
+		if file.Objects != nil {
+			m = parseManifest(path, file.Objects, m)
 		}
+		m.readErr = err
 		files[path] = m
 	}
 	r.files = files
 }
 
-// parseManifest parses the text of a manifest file. If the text has an error, objects that are missing from
+// parseManifest parses the objects of a manifest file. If the file has an error, objects that are missing from
 // the result are copied from the file's previous version. This way a typo does not remove any object.
-func parseManifest(path string, text []byte, previous manifest) manifest {
-	m := manifest{text: text, nodes: map[string]static.Node{}, uplinks: map[string]static.Uplink{}}
-	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var document yaml.Node
-		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			m.problems = append(m.problems, fmt.Sprintf("%s: %v", path, err))
-			break
+func parseManifest(path string, objects iter.Seq[yamlfile.Object], previous manifest) manifest {
+	m := manifest{nodes: map[string]static.Node{}, uplinks: map[string]static.Uplink{}}
+	report := func(format string, args ...any) {
+		if len(m.problems) < maxProblems {
+			m.problems = append(m.problems, fmt.Sprintf(format, args...))
 		}
-		for _, object := range document.Content {
-			m.add(path, object)
+	}
+	for o := range objects {
+		if o.Err != nil && o.Err.TooLarge {
+			return manifest{nodes: previous.nodes, uplinks: previous.uplinks, problems: []string{fmt.Sprintf("%s: %v", path, o.Err)}}
+		}
+		if o.Err != nil {
+			report("%s: %v", path, o.Err)
+		} else if err := m.add(&o); err != nil {
+			report("%s:%d: %s %s: %v", path, o.Outline.Line, o.Kind, o.Name, err)
 		}
 	}
 	if len(m.problems) > 0 {
@@ -128,48 +127,51 @@ func addMissing[T any](to, from map[string]T) {
 	}
 }
 
-// add stores one object, or each item of a List.
-func (m *manifest) add(path string, object *yaml.Node) {
-	var head struct {
-		APIVersion string `yaml:"apiVersion"`
-		Kind       string
-		Metadata   struct{ Name string }
-		Items      []yaml.Node
+// add stores a Node or UplinkState, and skips other kinds.
+func (m *manifest) add(o *yamlfile.Object) error {
+	switch {
+	case o.Kind == "Node" && o.APIVersion != "v1":
+		return fmt.Errorf("apiVersion: %q is not supported: write v1", o.APIVersion)
+	case o.Kind == "Node":
+		return parseInto(m.nodes, o, parseCheckedNode)
+	case o.Kind == "UplinkState" && !strings.HasPrefix(o.APIVersion, ovnGroup+"/"):
+		return fmt.Errorf("apiVersion: %q is not supported: write %s/VERSION", o.APIVersion, ovnGroup)
+	case o.Kind == "UplinkState":
+		return parseInto(m.uplinks, o, ParseUplink)
 	}
-	err := object.Decode(&head)
-	switch name := head.Metadata.Name; {
-	case err != nil:
-	case strings.HasSuffix(head.Kind, "List"):
-		for i := range head.Items {
-			m.add(path, &head.Items[i])
-		}
-	case head.Kind == "Node" && head.APIVersion != "v1":
-		err = fmt.Errorf("apiVersion: %q is not supported: write v1", head.APIVersion)
-	case head.Kind == "Node":
-		err = parseInto(m.nodes, name, object, parseCheckedNode)
-	case head.Kind == "UplinkState" && !strings.HasPrefix(head.APIVersion, ovnGroup+"/"):
-		err = fmt.Errorf("apiVersion: %q is not supported: write %s/VERSION", head.APIVersion, ovnGroup)
-	case head.Kind == "UplinkState":
-		err = parseInto(m.uplinks, name, object, ParseUplink)
+	kind := strings.TrimSuffix(strings.ToLower(o.Kind), "list")
+	if kind == "" || kind == "node" || kind == "uplinkstate" {
+		return fmt.Errorf("kind: %q is not supported: write Node, UplinkState, or a List with items", o.Kind)
 	}
-	if err != nil {
-		m.problems = append(m.problems, fmt.Sprintf("%s:%d: %s %s: %v", path, object.Line, head.Kind, head.Metadata.Name, err))
-	}
+	return nil
 }
 
-// parseInto converts a YAML object to JSON, parses the JSON, and stores a valid result in objects.
-func parseInto[T any](objects map[string]T, name string, object *yaml.Node, parse func([]byte) (T, error)) error {
-	var fields any
-	if err := object.Decode(&fields); err != nil {
+// parseInto parses an object, and stores a valid result in objects.
+func parseInto[T any](objects map[string]T, o *yamlfile.Object, parse func([]byte) (T, error)) error {
+	if err := checkCase(&o.Outline); err != nil {
 		return err
 	}
-	raw, err := json.Marshal(fields)
-	if err != nil {
-		return err
-	}
-	v, err := parse(raw)
+	v, err := parse(o.JSON)
 	if err == nil {
-		objects[name] = v
+		objects[o.Name] = v
 	}
 	return err
+}
+
+// checkCase refuses a field that the gateway reads if it is written in another letter case, as an API server would.
+func checkCase(o *yamlfile.Outline) error {
+	fields := []string{"metadata", "name", "annotations", "spec", "uplinkName", "nodeName",
+		"status", "addresses", "type", "address", "macAddress", "ipAddresses", "ovsBridge"}
+	for _, part := range o.Parts {
+		i := slices.IndexFunc(fields, func(f string) bool { return strings.EqualFold(f, part.Key) })
+		if i >= 0 && fields[i] != part.Key {
+			return fmt.Errorf("unknown field %q: write %s", part.Key, fields[i])
+		}
+		if (i >= 0 && part.Key != "annotations") || o.Key == "addresses" {
+			if err := checkCase(&part); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

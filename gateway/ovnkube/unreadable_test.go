@@ -17,7 +17,7 @@ func TestFindingEndsWhenAFileIsReadableAgain(t *testing.T) {
 	for step, readable := range []bool{true, false, true} {
 		testkit.Must(t, os.RemoveAll(target))
 		if readable {
-			testkit.Must(t, os.WriteFile(target, []byte("kind: List\n"), 0o600))
+			testkit.Must(t, os.WriteFile(target, []byte("{apiVersion: v1, kind: List, items: []}"), 0o600))
 		}
 		if found := r.read().Findings; (len(found) == 0) != readable {
 			t.Errorf("step %d: got the findings %v", step, found)
