@@ -9,15 +9,20 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"sigs.k8s.io/yaml"
 
+	"picot.dev/picot/internal/boundedfile"
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/yamlfile"
 )
+
+// maxFile is the maximum size of the configuration file.
+const maxFile = boundedfile.MiB
 
 // commandLineOnly lists the flags that the configuration file must not contain.
 var commandLineOnly = map[string]bool{"config": true, "state-dir": true, "print-config": true, "help": true}
@@ -30,20 +35,34 @@ func readFile(file string, f *pflag.FlagSet) error {
 // ReadShared is for a program that shares the agent's configuration file. It sets those of the named flags that
 // are in the file but not on the command line, and ignores all other settings.
 func ReadShared(file string, f *pflag.FlagSet, names ...string) error {
-	return readSelected(file, f, func(name string) bool { return slices.Contains(names, name) })
+	return readSelected(file, f, func(name string) bool {
+		// Select a name in another letter case too, so that it is refused instead of ignored.
+		return slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, name) })
+	})
 }
 
 func readSelected(file string, f *pflag.FlagSet, selected func(name string) bool) error {
-	body, err := os.ReadFile(file)
-	if err != nil {
+	body, err := boundedfile.Read(file, maxFile)
+	if errors.Is(err, boundedfile.ErrTooLarge) {
+		return fmt.Errorf("--config: %w: give a file that contains only settings", err)
+	} else if err != nil {
 		return fmt.Errorf("--config: %w", err)
 	}
-	body, err = yaml.YAMLToJSONStrict(body)
-	if err != nil {
-		return fmt.Errorf("--config %s: %w", file, err)
+	var only yamlfile.Document
+	for d := range yamlfile.Documents(body) {
+		if d.Err != nil {
+			return fmt.Errorf("--config %s: %w", file, d.Err)
+		}
+		if only.JSON != nil {
+			return fmt.Errorf("--config %s: line %d: a second document begins: write all settings in one, without --- between them", file, d.Outline.Line)
+		}
+		only = d
+	}
+	if only.JSON == nil {
+		return nil
 	}
 	var settings map[string]any
-	d := json.NewDecoder(bytes.NewReader(body))
+	d := json.NewDecoder(bytes.NewReader(only.JSON))
 	d.UseNumber() // decode numbers as text, because float64 would round large integers
 	if err := d.Decode(&settings); err != nil {
 		return fmt.Errorf("--config %s: expected \"name: value\" in each line: %w", file, err)
@@ -51,7 +70,7 @@ func readSelected(file string, f *pflag.FlagSet, selected func(name string) bool
 	maps.DeleteFunc(settings, func(name string, _ any) bool { return !selected(name) })
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		if err := setFlag(f, name, settings[name]); err != nil {
+		if err := setFlag(f, name, settings[name], only.Outline.Part(name)); err != nil {
 			errs = append(errs, fmt.Errorf("--config %s: %w", file, err))
 		}
 	}
@@ -68,23 +87,27 @@ func Names(f *pflag.FlagSet) (names []string) {
 	return names
 }
 
-func setFlag(f *pflag.FlagSet, name string, value any) error {
+// setFlag sets a flag to a value of the file, whose outline is typed.
+func setFlag(f *pflag.FlagSet, name string, value any, typed *yamlfile.Outline) error {
 	flag := f.Lookup(name)
-	if flag == nil || commandLineOnly[name] {
+	if flag == nil || typed == nil || commandLineOnly[name] {
 		return fmt.Errorf("unknown setting %q%s", name, cli.DidYouMean("", name, Names(f)))
 	}
 	var items []string
 	list, isList := value.([]any)
+	parts := typed.Parts
 	if !isList {
-		list = []any{value}
+		list, parts = []any{value}, []yamlfile.Outline{*typed}
 	}
-	for _, x := range list {
-		switch x.(type) {
-		case string, bool, json.Number:
-			items = append(items, fmt.Sprint(x))
-		default:
-			return fmt.Errorf("%s: expected a value or a list of values", name)
+	if len(parts) != len(list) {
+		return fmt.Errorf("%s: expected a value or a list of values", name)
+	}
+	for i, x := range list {
+		item, err := flagText(flag, x, parts[i].Text)
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
 		}
+		items = append(items, item)
 	}
 	if _, takesList := flag.Value.(pflag.SliceValue); isList && !takesList {
 		return fmt.Errorf("%s: expected one value, got a list", name)
@@ -96,6 +119,30 @@ func setFlag(f *pflag.FlagSet, name string, value any) error {
 		return fmt.Errorf("%s: %w", name, cli.ExplainNumber(flag, errors.Unwrap(err)))
 	}
 	return nil
+}
+
+// octal matches the numbers that have another value in YAML than without their leading zeros.
+var octal = regexp.MustCompile(`^[-+]?0[0_]*[1-7][0-7_]+$`)
+
+// flagText returns a scalar as the command line would give it. A flag for text gets what was typed, because YAML
+// reads 10.10 as the number 10.1, and no as false.
+func flagText(flag *pflag.Flag, value any, typed string) (string, error) {
+	switch value := value.(type) {
+	case string:
+		if strings.Contains(strings.TrimRight(value, "\n"), "\n") {
+			return "", errors.New("the value has several lines: write one value, or a list such as [a, b]")
+		}
+		return value, nil
+	case bool, json.Number:
+		if strings.HasPrefix(flag.Value.Type(), "string") {
+			return typed, nil
+		}
+		if octal.MatchString(typed) {
+			return "", fmt.Errorf("YAML reads %s as the octal number %v: remove the leading zeros", typed, value)
+		}
+		return fmt.Sprint(value), nil
+	}
+	return "", errors.New("expected a value or a list of values")
 }
 
 // Print writes the settings in the format of the configuration file. It omits unset flags whose default is
