@@ -21,7 +21,7 @@ const (
 
 	maxDirBytes   = 64 * boundedfile.MiB
 	maxDirValues  = 1_000_000
-	maxDirObjects = 70_000
+	maxDirObjects = 64_000
 )
 
 const (
