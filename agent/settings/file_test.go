@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"picot.dev/picot/internal/configfile"
 	"picot.dev/picot/internal/testkit"
 )
 
@@ -34,7 +35,7 @@ func TestSettingsAreReadAsTyped(t *testing.T) {
 		{"\xff\xfec\x00n\x00i\x00:\x00 \x00y\x00\r\x00\n\x00", "cni", "true"},
 	} {
 		f := Flags(Default())
-		err := readFile(fileWith(t, c.text), f)
+		err := configfile.Read(fileWith(t, c.text), f)
 		if got := f.Lookup(c.flag).Value.String(); err != nil || got != c.want {
 			t.Errorf("%q: got %s and the error %v, want %s", c.text, got, err, c.want)
 		}
@@ -53,7 +54,7 @@ func TestNoSettingIsDroppedOrChanged(t *testing.T) {
 		`unknown setting "CNI"`:     "CNI: true",
 	} {
 		file := fileWith(t, text)
-		for _, err := range []error{readFile(file, Flags(Default())), ReadShared(file, Flags(Default()), "max-ports", "cni", "uplink")} {
+		for _, err := range []error{configfile.Read(file, Flags(Default())), configfile.ReadShared(file, Flags(Default()), "max-ports", "cni", "uplink")} {
 			if got := fmt.Sprint(err); !strings.Contains(got, want) || !strings.Contains(got, file) {
 				t.Errorf("got the error %v, want one with the file and %q", err, want)
 			}

@@ -16,6 +16,7 @@ import (
 
 	"picot.dev/picot/agent"
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/configfile"
 )
 
 // Settings holds everything that the agent's flags and configuration file can set.
@@ -50,7 +51,7 @@ func (s *Settings) Load(flags *pflag.FlagSet) error {
 // computes the values that follow from other settings, and validates the result.
 func (s *Settings) read(file string) error {
 	if file != "" {
-		if err := readFile(file, s.flags); err != nil {
+		if err := configfile.Read(file, s.flags); err != nil {
 			return err
 		}
 	}

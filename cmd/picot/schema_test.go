@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/agent/settings"
+	"picot.dev/picot/internal/configfile"
 	"picot.dev/picot/internal/testkit"
 )
 
@@ -23,7 +24,7 @@ func TestChartKnowsEverySetting(t *testing.T) {
 		t.Fatalf("%s has no list of settings", file)
 	}
 	var lines []string
-	for _, name := range settings.Names(settings.Flags(settings.Default())) {
+	for _, name := range configfile.Names(settings.Flags(settings.Default())) {
 		lines = append(lines, fmt.Sprintf("        %q: {}", name))
 	}
 	want := parts[1] + strings.Join(lines, ",\n") + parts[2]

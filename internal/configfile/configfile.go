@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package settings
+// Package configfile sets flags from the agents' configuration file, which the controller reads too. A setting has the
+// same name in the file as its flag.
+package configfile
 
 import (
 	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
-	"sigs.k8s.io/yaml"
 
 	"picot.dev/picot/internal/boundedfile"
 	"picot.dev/picot/internal/cli"
@@ -24,11 +24,13 @@ import (
 // maxFile is the maximum size of the configuration file.
 const maxFile = boundedfile.MiB
 
-// commandLineOnly lists the flags that the configuration file must not contain.
-var commandLineOnly = map[string]bool{"config": true, "state-dir": true, "print-config": true, "help": true}
+// CommandLineOnly reports whether the configuration file must not contain a flag.
+func CommandLineOnly(name string) bool {
+	return slices.Contains([]string{"config", "state-dir", "print-config", "help"}, name)
+}
 
-// readFile sets the flags that a YAML file names, except for the flags given on the command line.
-func readFile(file string, f *pflag.FlagSet) error {
+// Read sets the flags that a YAML file names, except for the flags given on the command line.
+func Read(file string, f *pflag.FlagSet) error {
 	return readSelected(file, f, func(string) bool { return true })
 }
 
@@ -80,7 +82,7 @@ func readSelected(file string, f *pflag.FlagSet, selected func(name string) bool
 // Names returns the names of the flags that the configuration file may contain.
 func Names(f *pflag.FlagSet) (names []string) {
 	f.VisitAll(func(g *pflag.Flag) {
-		if !commandLineOnly[g.Name] {
+		if !CommandLineOnly(g.Name) {
 			names = append(names, g.Name)
 		}
 	})
@@ -90,7 +92,7 @@ func Names(f *pflag.FlagSet) (names []string) {
 // setFlag sets a flag to a value of the file, whose outline is typed.
 func setFlag(f *pflag.FlagSet, name string, value any, typed *yamlfile.Outline) error {
 	flag := f.Lookup(name)
-	if flag == nil || typed == nil || commandLineOnly[name] {
+	if flag == nil || typed == nil || CommandLineOnly(name) {
 		return fmt.Errorf("unknown setting %q%s", name, cli.DidYouMean("", name, Names(f)))
 	}
 	var items []string
@@ -143,28 +145,4 @@ func flagText(flag *pflag.Flag, value any, typed string) (string, error) {
 		return fmt.Sprint(value), nil
 	}
 	return "", errors.New("expected a value or a list of values")
-}
-
-// Print writes the settings in the format of the configuration file. It omits unset flags whose default is
-// empty or false.
-func (s *Settings) Print(w io.Writer) error {
-	settings := map[string]any{}
-	s.flags.VisitAll(func(g *pflag.Flag) {
-		value := g.Value.String()
-		omit := value == "" || value == "[]" || value == "false"
-		if commandLineOnly[g.Name] || (omit && !g.Changed) {
-			return
-		}
-		settings[g.Name] = value
-		if list, ok := g.Value.(pflag.SliceValue); ok {
-			settings[g.Name] = list.GetSlice()
-		} else if g.Value.Type() != "string" && json.Valid([]byte(value)) {
-			settings[g.Name] = json.RawMessage(value) // print numbers and booleans without quotes
-		}
-	})
-	body, err := yaml.Marshal(settings)
-	if err == nil {
-		_, err = w.Write(body)
-	}
-	return err
 }
