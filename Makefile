@@ -335,12 +335,12 @@ cyclonus:
 planted: needs-test needs-test-rest apiserver cni-plugins
 	scripts/planted
 
-# 50 schedules for each cluster (test/scale.md).
+# 50 schedules for each cluster (docs/scale.md).
 CLUSTERS ?= 200
 simulate:
 	PICOT_LONG=1 $(GO) test ./agent -count=1 -v -timeout 2h -cpu 1 -run TestSimulation -seed $(SEED) -clusters $(CLUSTERS)
 
-# Measures a cluster of real agents in network namespaces (test/scale.md). Their logs go to bin/_artifacts. With
+# Measures a cluster of real agents in network namespaces (docs/scale.md). Their logs go to bin/_artifacts. With
 # PICOT_LONG the API server collects garbage as often as a real one. HOLLOW adds nodes that only load the API server.
 HOLLOW ?= 0
 NODES ?= $(if $(filter 0,$(HOLLOW)),60,5)

@@ -417,7 +417,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: picot-agent
-      # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/settings.md).
+      # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/upgrade.md#change-a-setting).
     spec:
       serviceAccountName: picot-agent
       hostNetwork: true
@@ -604,7 +604,7 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: picot-controller}
-      # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/settings.md).
+      # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/upgrade.md#change-a-setting).
     spec:
       serviceAccountName: picot-controller
       # The agents of a new cluster wait for the controller, so it must start without any CNI plugin. It needs no port,

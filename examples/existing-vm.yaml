@@ -1,7 +1,7 @@
 # An imported VM that keeps its MAC address and the static IP address 192.168.50.10 in its guest. The
 # Network has no prefixes, so it works as a plain switch: picot allocates no addresses, and the guests
 # can use any IPv4 and IPv6 subnets. This example requires Multus and KubeVirt
-# (docs/guides/import-vm.md).
+# (docs/guides/virtual-machines.md#import-an-existing-vm).
 apiVersion: picot.dev/v1alpha1
 kind: Network
 metadata: {name: imported}

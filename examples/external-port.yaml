@@ -1,4 +1,4 @@
-# A pod that shares a subnet with the physical hosts in VLAN 100 (docs/guides/vlan.md). Replace the
+# A pod that shares a subnet with the physical hosts in VLAN 100 (docs/guides/lan.md#connect-a-network-to-a-vlan). Replace the
 # device, the VLAN ID and the addresses with your own. Then label the nodes that are connected to the
 # VLAN:
 #

@@ -1,4 +1,4 @@
-# Two pods in an IPv4 Network. The guide docs/guides/ipv6.md adds IPv6 to this Network.
+# Two pods in an IPv4 Network. The guide docs/guides/networks.md#enable-ipv6-or-dual-stack adds IPv6 to this Network.
 apiVersion: picot.dev/v1alpha1
 kind: Network
 metadata: {name: dual}

@@ -65,7 +65,7 @@ data:
       # Up to 16 servers. HAProxy needs the full name, with the cluster's domain.
       server-template web 16 web.site.svc.cluster.local:8080 check resolvers cluster resolve-prefer ipv4 init-addr none
 ---
-# On OpenShift, this service account requires a security context constraint (docs/guides/openshift.md).
+# On OpenShift, this service account requires a security context constraint (docs/guides/platforms.md#openshift).
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: balancer, namespace: site}

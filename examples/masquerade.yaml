@@ -24,7 +24,7 @@ spec:
   - {to: 0.0.0.0/0, via: [10.30.0.2, 10.30.0.3, 10.30.0.4]}
   - {to: "::/0", via: ["fd00:300::2", "fd00:300::3", "fd00:300::4"]}
 ---
-# On OpenShift, this service account requires a security context constraint (docs/guides/openshift.md).
+# On OpenShift, this service account requires a security context constraint (docs/guides/platforms.md#openshift).
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: office, namespace: picot-routers}

@@ -1,4 +1,4 @@
-# A Network with its own IP address on the nodes' LAN (docs/guides/outside-address.md). Outgoing
+# A Network with its own IP address on the nodes' LAN (docs/guides/router.md#use-a-dedicated-external-ip-address). Outgoing
 # connections of its pods and VMs use the source address 192.168.1.241, and port 80 of that address is
 # forwarded to one of the pods.
 #
@@ -52,7 +52,7 @@ spec:
   config: |
     {"cniVersion": "1.0.0", "name": "private", "type": "picot", "network": "private"}
 ---
-# On OpenShift, this service account requires a security context constraint (docs/guides/openshift.md).
+# On OpenShift, this service account requires a security context constraint (docs/guides/platforms.md#openshift).
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: private, namespace: outside-routers}

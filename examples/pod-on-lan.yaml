@@ -1,4 +1,4 @@
-# A pod that leases its address from the LAN's DHCP server (docs/guides/pod-dhcp.md). This example
+# A pod that leases its address from the LAN's DHCP server (docs/guides/lan.md#use-your-lans-dhcp-server). This example
 # requires Multus and the Network from vm-on-lan.yaml. The DHCP daemon of the reference CNI plugins must
 # run on each node.
 apiVersion: k8s.cni.cncf.io/v1

@@ -1,5 +1,5 @@
 # Allows the tenant that owns the namespace acme to create the Networks acme-1 to acme-3
-# (docs/guides/tenant-networks.md). A ClusterRole restricts the names of the Networks, and an admission
+# (docs/guides/tenants.md#let-tenants-create-networks). A ClusterRole restricts the names of the Networks, and an admission
 # policy restricts their contents. One policy serves all tenants. Never delete the policy while a tenant
 # has such a role.
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,5 +1,5 @@
 # Connects two Networks without NAT, through two routers that each have an interface in both Networks
-# (docs/guides/router-between-networks.md). Replace the image with the one that you used to install
+# (docs/guides/routes.md#route-between-two-networks). Replace the image with the one that you used to install
 # picot.
 apiVersion: v1
 kind: Namespace
@@ -33,7 +33,7 @@ spec:
   gateway: {addresses: [10.32.0.1]}
   routes: [{to: 10.31.0.0/24, via: [10.32.0.2, 10.32.0.3], spread: true}]
 ---
-# On OpenShift, this service account requires a security context constraint (docs/guides/openshift.md).
+# On OpenShift, this service account requires a security context constraint (docs/guides/platforms.md#openshift).
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: east-west, namespace: picot-transit}

@@ -13,7 +13,7 @@ spec:
     exclude: [10.17.0.100/32]
   grants: [{namespaces: [default], podLabels: {app: keepalived}, chooseAddress: Any}]
 ---
-# On OpenShift, this service account requires a security context constraint (docs/guides/openshift.md).
+# On OpenShift, this service account requires a security context constraint (docs/guides/platforms.md#openshift).
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: keepalived}

@@ -52,9 +52,9 @@ func TestDefinitionOfTheTestIsAdmittedOrItsRefusalIsPrinted(t *testing.T) {
 	if got := attach(); got != "<nil>" {
 		t.Errorf("on Harvester: %s", got)
 	}
-	guide, err := os.ReadFile("../../docs/guides/harvester.md")
+	guide, err := os.ReadFile("../../docs/guides/platforms.md")
 	testkit.Must(t, err)
-	s.Apply(t, string(regexp.MustCompile(`(?s)<<EOF\n(.*?)EOF`).FindSubmatch(guide)[1]))
+	s.Apply(t, string(regexp.MustCompile(`(?s)\n## Harvester\n.*?<<EOF\n(.*?)EOF`).FindSubmatch(guide)[1]))
 
 	enforce("none", "false", "ask the network team")
 	if got := attach(); !strings.HasSuffix(got, "ask the network team") {

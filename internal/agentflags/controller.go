@@ -12,7 +12,7 @@ import (
 
 // AddLocatorPool adds the flag for the pool from which the controller allocates locators.
 func AddLocatorPool(f *pflag.FlagSet, pool *string) {
-	f.StringVar(pool, "locator-pool", *pool, "IPv6 `PREFIX` from which picot-controller gives each Kubernetes Node an SRv6Node with a /64 locator; podCIDR for the last /64 of the Node's own; or none to write the SRv6Nodes by hand, as with --manifests; see docs/reference/underlay.md")
+	f.StringVar(pool, "locator-pool", *pool, "IPv6 `PREFIX` from which picot-controller gives each Kubernetes Node an SRv6Node with a /64 locator; podCIDR for the last /64 of the Node's own; or none to write the SRv6Nodes by hand, as with --manifests; see docs/guides/underlay.md")
 	cli.SetChoices(f, "locator-pool", "podCIDR", "none")
 }
 

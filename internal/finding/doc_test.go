@@ -21,7 +21,7 @@ const intro = `# Findings: error and warning codes
 
 picot reports each problem as one *finding*, which consists of a code, the affected object, the cause and
 a suggested fix. A finding remains for as long as the problem exists. Use this page to look up a code
-that you see, for example in the output of ` + "`kubectl picot status`" + `. [Operations](operations.md#findings)
+that you see, for example in the output of ` + "`kubectl picot status`" + `. [Monitoring](../guides/monitoring.md#findings)
 explains the severities, and where findings appear.
 
 This page is generated from the comments in internal/finding.

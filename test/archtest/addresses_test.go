@@ -45,7 +45,7 @@ var foreignAddresses = []struct{ why, files, addresses string }{
 	{"the cluster's DNS Service", `.`, `^10\.96\.0\.10$`},
 	{"the nodes' LAN in recorded output", `^docs/guides/`, `^172\.30\.0\.`},
 	{"a warning about this range", `^docs/guides/platforms\.md$`, `^10\.100\.0\.0/16$`},
-	{"a warning about a wide route", `^docs/reference/(cni|virtual-machines)\.md$`, `^10\.0\.0\.0/8$`},
+	{"a warning about a wide route", `^docs/(reference/cni|guides/virtual-machines)\.md$`, `^10\.0\.0\.0/8$`},
 	{"a policy that denies all private ranges", `^examples/masquerade\.yaml$`, `/(8|10|12|16)$`},
 	{"nodes without Kubernetes", `^(examples/standalone/|docs/guides/without-kubernetes\.md)`, `^10\.0\.0\.`},
 	{"the syntax of a flag or field", `^docs/reference/(cli|fields)\.md$`, `^(10\.0\.0\.|192\.168\.0\.0/16|fd00::/64)`},

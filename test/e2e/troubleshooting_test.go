@@ -12,7 +12,7 @@ import (
 	"picot.dev/picot/test/samples"
 )
 
-// With the faults that docs/guides/native-srv6-faults.md describes, its commands print the output that it shows.
+// With the faults that docs/guides/native-srv6.md#troubleshoot-native-srv6 describes, its commands print the output that it shows.
 // PICOT_UPDATE=1 rewrites that output. TestSamples in test/e2ecluster replays all other pages.
 func TestNativeSRv6FaultsPage(t *testing.T) {
 	t.Parallel()
@@ -44,7 +44,7 @@ func TestNativeSRv6FaultsPage(t *testing.T) {
 	onRouter := func(format string, a ...any) string {
 		return "nsenter --net=" + l.UnderlayNetns() + " sh -ec '" + fmt.Sprintf(format, a...) + "'"
 	}
-	page := samples.Page{Path: "../../docs/guides/native-srv6-faults.md", Samples: []samples.Sample{
+	page := samples.Page{Path: "../../docs/guides/native-srv6.md", Section: "troubleshoot-native-srv6", Samples: []samples.Sample{
 		{
 			Prepare: onRouter("ip -6 route del %s", n2.Locator),
 			Shows:   `no\s+route\s+to\s+its\s+locator`,

@@ -376,7 +376,7 @@ type outage struct {
 }
 
 // looksDead reports whether an underlay fault has cut node n off for so long that the other nodes must treat n as dead.
-// The other nodes stop using the router on n after 5 s (see docs/reference/routing.md). The paths between nodes need about a
+// The other nodes stop using the router on n after 5 s (see docs/guides/routes.md). The paths between nodes need about a
 // second to recover, so a fault of more than 4 s is enough. On a busy machine that recovery can take much longer, so
 // without the flag -bridge-strict every underlay fault is enough.
 func (o *oracle) looksDead(n *lab.Node) bool {

@@ -39,7 +39,7 @@ func TestEachSampleIsReplayed(t *testing.T) {
 		replayed[page.Path] += len(page.Blocks(t))
 	}
 	check := func(path string, _ fs.DirEntry, err error) error {
-		if filepath.Ext(path) != ".md" || path == guides.Path("native-srv6-faults.md") { // test/e2e replays that page
+		if filepath.Ext(path) != ".md" || path == guides.Path("native-srv6.md") { // test/e2e replays that page
 			return err
 		}
 		if blocks := len(samples.Blocks(t, path)); blocks != replayed[path] {
@@ -88,12 +88,12 @@ func firstPages() []samples.Page {
 	const twoPods = "kubectl apply -f examples/two-pods.yaml" + awaitPods
 	const ping = "kubectl exec first-a -- ping -c 1 $(kubectl get nep first-b.net1 -o jsonpath='{.spec.addresses[0]}')"
 	return []samples.Page{
-		guidePage("install.md", samples.Sample{
+		guidePage("install.md#install-with-helm", samples.Sample{
 			Prepare: helmInstall + " --wait" + awaitHealth,
 			Shows:   `(?s)replicas: 2, 2 ready.*NetworkEndpoints: 0, 0 ready\n\$.* 0 failed`,
 			Varies:  activeReplica + "|" + testNamespace,
 		}),
-		guidePage("agent-not-ready.md",
+		guidePage("troubleshooting.md#an-agent-is-not-ready",
 			samples.Sample{
 				Prepare: "helm upgrade picot deploy/chart -n picot-system --set settings.uplink=eht0",
 				Shows:   `problems:\n[^\[]*ended\s+with\s+status\s+1:[^\[]*eht0[^\[]*\[RolloutWaits\][^\[]*\z`,
@@ -122,7 +122,7 @@ func firstPages() []samples.Page {
 
 func nodeFaultPages() []samples.Page {
 	return []samples.Page{
-		guidePage("node-unreachable.md",
+		guidePage("troubleshooting.md#a-node-is-unreachable",
 			samples.Sample{
 				Prepare: inRepository + blockUDP,
 				Shows:   `problems:\n(.*NodeSilent.*\n( {4}.*\n)+){2}\z`,
@@ -130,7 +130,7 @@ func nodeFaultPages() []samples.Page {
 			},
 			samples.Sample{Prepare: inRepository + passUDP + awaitHealth, Shows: `(?s)%\n.*%\n\z`, Varies: `\d+%`},
 		),
-		guidePage("long-packets-lost.md",
+		guidePage("troubleshooting.md#large-packets-are-lost",
 			samples.Sample{
 				Prepare: inRepository + narrowPath,
 				Shows:   `problems:\n.*UnderlayTooNarrow.*\n( {4}.*\n)+\z`,
@@ -143,8 +143,8 @@ func nodeFaultPages() []samples.Page {
 
 func podPages(t *testing.T) []samples.Page {
 	return []samples.Page{
-		guidePage("pods.md", samples.Sample{
-			Prepare: deleteAll + onlyNode1(sectionsOf(t, "pods.md", "Steps")),
+		guidePage("networks.md#attach-pods-to-a-network", samples.Sample{
+			Prepare: deleteAll + onlyNode1(sectionsOf(t, "networks.md#attach-pods-to-a-network", "Steps")),
 			Shows:   `(?s)True.*True.*3 packets received`,
 		}),
 		guidePage("names.md", samples.Sample{
@@ -167,16 +167,16 @@ func podFaultPages() []samples.Page {
 		{Path: filepath.Join(root, "README.md"), Samples: []samples.Sample{
 			{Prepare: "kubectl delete service db\n" + deleteAll + isolated, Shows: `segment_denied: spec.isolation.deny\[0\]`},
 		}},
-		guidePage("pod-unreachable.md",
+		guidePage("troubleshooting.md#a-pod-is-unreachable",
 			samples.Sample{Prepare: "kubectl exec db -- ip link set net1 down", Shows: `result: .*down`},
 			samples.Sample{Shows: `db.net1 .* True .*\nweb.net1 .* True `},
 			samples.Sample{Prepare: "kubectl exec db -- ip link set net1 up" + awaitHealth, Shows: `1 packets received`},
 		),
-		guidePage("watch-flows.md",
+		guidePage("troubleshooting.md#watch-flows-and-drops",
 			samples.Sample{Prepare: drops, Shows: `spoofed_ip.*\n.*segment_denied.*\n.*unanswered_unknown_address.*\n\z`, Varies: repeats},
 			samples.Sample{Shows: `10.120.0.99 ARP DROPPED`, Varies: repeats},
 		),
-		guidePage("capture-packets.md",
+		guidePage("troubleshooting.md#capture-packets",
 			samples.Sample{
 				Prepare: "kubectl exec web -- sh -c 'timeout 600 ping 10.120.0.13 >/dev/null 2>&1 &'",
 				Shows:   `2 frames captured`,
@@ -189,19 +189,19 @@ func podFaultPages() []samples.Page {
 func policyPages(t *testing.T) []samples.Page {
 	const toDB = ` -- nc -w 1 $(kubectl -n tiers get nep -o jsonpath='{range .items[*]}{.metadata.name} {.spec.addresses[0]}{"\n"}{end}' |
 		sed -n 's/^db-.* //p') 5432 || true`
-	tiers := sectionsOf(t, "policies.md", "What you need", "Apply the policies")
+	tiers := sectionsOf(t, "policies.md#filter-traffic-with-policies", "What you need", "Apply the policies")
 	return []samples.Page{
-		guidePage("policies.md", samples.Sample{
+		guidePage("policies.md#filter-traffic-with-policies", samples.Sample{
 			Prepare: deleteAll + onlyNode1(tiers),
 			Shows:   `spec.ingress\[0\] of policy tiers/db allows it`,
 		}),
-		guidePage("policy-drops.md",
+		guidePage("policies.md#find-why-a-policy-drops-a-flow",
 			samples.Sample{Refresh: "kubectl -n tiers exec deployment/app" + toDB, Shows: `policy_ingress by `, Varies: repeats},
 			samples.Sample{Shows: `picot dropped .*5432`},
 			samples.Sample{Shows: `drops it as policy_ingress`},
 			samples.Sample{Shows: `(?s)app=app.*"app":"web"`},
 			samples.Sample{
-				Prepare: sectionsOf(t, "policy-drops.md", "Change the policy"),
+				Prepare: sectionsOf(t, "policies.md#find-why-a-policy-drops-a-flow", "Change the policy"),
 				Shows:   `spec.ingress\[0\] of policy tiers/db allows it`,
 			},
 		),
@@ -209,21 +209,21 @@ func policyPages(t *testing.T) []samples.Page {
 }
 
 func lastPages(t *testing.T) []samples.Page {
-	onLAN := guides.Assign(sectionsOf(t, "pod-on-lan.md", "Steps"), guides.OnLAN)
+	onLAN := guides.Assign(sectionsOf(t, "lan.md#connect-a-pod-to-your-lan", "Steps"), guides.OnLAN)
 	return []samples.Page{
-		guidePage("upgrade.md", samples.Sample{
+		guidePage("upgrade.md#upgrade-picot", samples.Sample{
 			Prepare: "helm upgrade picot deploy/chart -n picot-system --reset-then-reuse-values --wait --set image.tag=" + nextTag +
 				"\nkubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m",
 			Shows:  `(?s)node1 +true +picot:next.*node2 +true +picot:next.*replicas: 2, 2 ready.* ready\n\z`,
 			Varies: activeReplica + "|" + dropsColumn,
 		}),
-		guidePage("pod-on-lan.md", samples.Sample{
+		guidePage("lan.md#connect-a-pod-to-your-lan", samples.Sample{
 			Prepare: onLAN,
 			Refresh: guides.Assignments(onLAN),
 			Shows:   `(?s)inet 172.30.0.24\d/24.*3 packets received`,
 			Varies:  `\d+: net1@if\d+|172\.30\.0\.24\d`,
 		}),
-		guidePage("troubleshooting.md",
+		guidePage("troubleshooting.md#where-to-start",
 			samples.Sample{Shows: `wrote `, Varies: `\d{8}-\d{6}`},
 			samples.Sample{Shows: ` 0 failed`, Varies: testNamespace},
 		),

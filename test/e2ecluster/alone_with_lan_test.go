@@ -37,7 +37,7 @@ func TestPodsLeaseFromTheLAN(t *testing.T) {
 	}
 	c.run(t, "test/lab/cluster/cluster multus")
 	c.run(t, helmInstall+" --set cni.multus=true --wait")
-	t.Log(c.run(t, sectionsOf(t, "pod-dhcp.md", "Create the Network and the pod", "See that it works")))
+	t.Log(c.run(t, sectionsOf(t, "lan.md#use-your-lans-dhcp-server", "Create the Network and the pod", "See that it works")))
 	c.run(t, "kubectl apply -f - <<END\n"+bridgeWithDHCP+"\nEND")
 	for _, node := range nodes {
 		for _, network := range []string{"lan-dhcp", "bridge"} {

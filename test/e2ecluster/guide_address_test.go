@@ -9,7 +9,7 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-// checkOutsideAddress runs after docs/guides/outside-address.md. A server outside must see the Network's address, and
+// checkOutsideAddress runs after docs/guides/router.md#use-a-dedicated-external-ip-address. A server outside must see the Network's address, and
 // reach a member at it. Both must still hold after the router's pod has moved to the other node.
 func (c *cluster) checkOutsideAddress(t *testing.T) {
 	const address = "172.30.0.241"

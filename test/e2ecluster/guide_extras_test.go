@@ -23,43 +23,43 @@ type extra struct {
 
 var extras = map[string]extra{
 	guides.README: {then: (*cluster).applyREADME},
-	"k3s.md":      {like: "k3s"},
+	"platforms.md#k3s-and-k3d":      {like: "k3s"},
 	"uninstall.md": {fault: &fault{
 		cause:  helmUninstall + " --no-hooks",
 		repair: helmInstall + " --wait --set image.repository=" + guides.Image,
 		prints: `(?s)No resources found.*\nnode1 `, // only the Leases are left
 	}},
-	"multus.md":          {prepare: runs("test/lab/cluster/cluster multus", "")},
-	"tenant-networks.md": {then: (*cluster).checkTenantNetwork},
+	"install.md#attach-pods-through-multus":          {prepare: runs("test/lab/cluster/cluster multus", "")},
+	"tenants.md#let-tenants-create-networks": {then: (*cluster).checkTenantNetwork},
 	"node-member.md":     {then: (*cluster).checkNodeMember},
-	"pod-on-lan.md":      {then: (*cluster).pingFromLAN},
-	"pod-dhcp.md":        {prepare: (*cluster).startDHCP},
-	"service-to-vm.md": {prepare: runs(
+	"lan.md#connect-a-pod-to-your-lan":      {then: (*cluster).pingFromLAN},
+	"lan.md#use-your-lans-dhcp-server":        {prepare: (*cluster).startDHCP},
+	"router.md#expose-a-vm-through-a-service": {prepare: runs(
 		`kubectl run guest --image=busybox:1.35 --annotations='picot.dev/networks=[{"name": "office", "ips": ["10.30.0.9"]}]' \
 			-- nc -ll -p 22 -e echo SSH-2.0-stand-in
 		kubectl wait --for=condition=Ready pod/guest --timeout=3m`,
 		"kubectl delete pod guest --now",
 	)},
 	"load-balancer.md":   {prepare: (*cluster).loadHAProxy, then: (*cluster).checkLoadBalancer},
-	"outside-address.md": {then: (*cluster).checkOutsideAddress},
-	"large-cluster.md": {fault: &fault{
+	"router.md#use-a-dedicated-external-ip-address": {then: (*cluster).checkOutsideAddress},
+	"sizing.md#size-a-large-cluster": {fault: &fault{
 		cause:  "helm upgrade picot deploy/chart -n picot-system --reset-then-reuse-values --set resources.requests.cpu=1000",
 		repair: "helm rollback picot -n picot-system --wait",
 		prints: `timed out`, // the new agent stays Pending
 	}},
 	// The revoked node registers again when it has restarted.
-	"node-keys.md": {prepare: runs("", `test/lab/cluster/cluster off node2
+	"operations.md#replace-or-revoke-a-nodes-key": {prepare: runs("", `test/lab/cluster/cluster off node2
 		timeout 240 sh -c 'while `+onControl+`ip link show node2; do sleep 1; done'
 		test/lab/cluster/cluster on node2
 		kubectl wait --for=create srv6node/node2 --timeout=3m
 		kubectl picot status --wait 3m`)},
-	"uplink.md": {prepare: (*cluster).addSecondLink},
-	"ovn-gateway.md": {prepare: func(c *cluster, t *testing.T) {
+	"underlay.md#choose-the-uplink": {prepare: (*cluster).addSecondLink},
+	"ovn-gateway.md#enable-the-ovn-gateway": {prepare: func(c *cluster, t *testing.T) {
 		for _, node := range nodes {
 			c.startOVN(t, node)
 		}
 	}},
-	"pod-unreachable.md": {prepare: runs(
+	"troubleshooting.md#a-pod-is-unreachable": {prepare: runs(
 		`kubectl run db --image=busybox:1.35 --annotations=picot.dev/networks=red -- sleep 3600
 		kubectl wait --for=condition=Ready pod/db --timeout=3m`,
 		"kubectl delete pod db --now",

@@ -65,7 +65,7 @@ func (c *cluster) loadHAProxy(t *testing.T) {
 		test/lab/cluster/cluster load $root.tar`)
 }
 
-// checkTenantNetwork runs after docs/guides/tenant-networks.md. The tenant cannot exceed its limits, and a pod of another
+// checkTenantNetwork runs after docs/guides/tenants.md#let-tenants-create-networks. The tenant cannot exceed its limits, and a pod of another
 // namespace cannot join its Network. test/integration has the attacks on the policy.
 func (c *cluster) checkTenantNetwork(t *testing.T) {
 	if out := c.try("kubectl --as=alice patch pnet acme-1 --type=merge -p '{\"spec\": {\"mtu\": 9000}}'"); !strings.Contains(out, "spec.mtu: choose") {

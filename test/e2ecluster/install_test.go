@@ -43,9 +43,9 @@ func TestInstallationGuide(t *testing.T) {
 	c.pingDuring(t, pods, func() {
 		c.run(t, "make -s manifests TAG="+nextTag+" BIN="+c.files)
 		defer c.run(t, "make -s manifests BIN="+c.files)
-		c.run(t, sectionsOf(t, "upgrade.md", "Check the cluster"))
+		c.run(t, sectionsOf(t, "upgrade.md#upgrade-picot", "Check the cluster"))
 		c.withoutHelm(t, "Upgrade", "Roll back")
-		c.run(t, sectionsOf(t, "upgrade.md", "See that it works"))
+		c.run(t, sectionsOf(t, "upgrade.md#upgrade-picot", "See that it works"))
 		c.upgradeToBroken(t)
 	})
 	c.pingAllPairs(t, pods)

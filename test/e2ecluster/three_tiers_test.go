@@ -20,7 +20,7 @@ func TestThreeTiers(t *testing.T) {
 	c.run(t, `kubectl apply -f deploy/options/multi-networkpolicy.yaml -f deploy/options/names.yaml
 		kubectl wait --for=condition=Established crd/multi-networkpolicies.k8s.cni.cncf.io
 		kubectl -n picot-system rollout status deployment/picot-names --timeout=5m`)
-	c.run(t, blocksOf(t, "policies.md", "What you need")[1]+sectionsOf(t, "policies.md", "Apply the policies"))
+	c.run(t, blocksOf(t, "policies.md#filter-traffic-with-policies", "What you need")[1]+sectionsOf(t, "policies.md#filter-traffic-with-policies", "Apply the policies"))
 	const asAlice = `kubectl() { command kubectl --as=alice "$@"; }
 		`
 	tenant := func(script string) string {

@@ -283,7 +283,7 @@ func (l *namesLab) checkMistakes() {
 	}
 }
 
-// checkGuest checks that a guest resolves a Service with the setup of docs/reference/names.md. The guest uses a real DHCP client
+// checkGuest checks that a guest resolves a Service with the setup of docs/guides/names.md. The guest uses a real DHCP client
 // and the C library's resolver.
 func (l *namesLab) checkGuest(g *dhcpGuest, db identity) {
 	g.boot()

@@ -61,7 +61,7 @@ type fleet struct {
 }
 
 // TestFleet is the benchmark of "make fleet". It prints what each step in the life of a large cluster costs, and
-// fails if a frame is lost or a cost grows that must not. test/scale.md explains the figures.
+// fails if a frame is lost or a cost grows that must not. docs/scale.md explains the figures.
 func TestFleet(t *testing.T) {
 	if *fleetNodes == 0 {
 		t.Skip("this benchmark takes minutes: run make fleet")

@@ -26,6 +26,7 @@ const (
 	docker   = "Docker and a registry"
 	kubeVirt = "KubeVirt"
 	moreCPUs = "more CPUs"
+	ownNames = "the reader's own objects"
 	platform = "a vendor's platform"
 	systemd  = "nodes with systemd"
 )
@@ -33,40 +34,53 @@ const (
 // Exceptions lists all commands that TestGuides does not paste.
 var Exceptions = []Exception{
 	{Guide: README, Block: "docker build", Needs: docker},
-	{Guide: "install.md", Block: "docker build", Needs: docker},
-	{Guide: "k3s.md", Block: "docker build", Needs: docker},
+	{Guide: "install.md#install-with-helm", Block: "docker build", Needs: docker},
+	{Guide: "platforms.md#k3s-and-k3d", Block: "docker build", Needs: docker},
 	{Guide: "quick-start.md", Block: "make kind", Needs: docker},
 
 	{Guide: "bridge-macvlan-whereabouts.md", Sections: []string{"Move a running VM", "Move a VM back"}, Needs: kubeVirt},
-	{Guide: "busy-vm.md", Block: "kubectl patch vm", Needs: kubeVirt},
-	{Guide: "import-vm.md", Needs: kubeVirt},
+	{Guide: "sizing.md#speed-up-a-busy-vm-or-router", Block: "kubectl patch vm", Needs: kubeVirt},
+	{Guide: "virtual-machines.md#import-an-existing-vm", Needs: kubeVirt},
 	{Guide: "migrate-vm.md", Needs: kubeVirt},
-	{Guide: "virtual-machines.md", Needs: kubeVirt},
-	{Guide: "vm-interface.md", Needs: kubeVirt},
-	{Guide: "vm-on-lan.md", Needs: kubeVirt},
+	{Guide: "virtual-machines.md#start-a-vm", Needs: kubeVirt},
+	{Guide: "virtual-machines.md#hot-plug-an-interface", Needs: kubeVirt},
+	{Guide: "lan.md#connect-a-vm-to-your-lan", Needs: kubeVirt},
 
-	{Guide: "dedicated-cores.md", Needs: moreCPUs},
-	{Guide: "measure.md", Block: "picot-bench", Needs: moreCPUs},
+	{Guide: "sizing.md#dedicate-cpu-cores", Needs: moreCPUs},
+	{Guide: "sizing.md#measure-throughput-and-latency", Block: "picot-bench", Needs: moreCPUs},
 
-	{Guide: "gke.md", Needs: platform},
-	{Guide: "harvester.md", Needs: platform},
-	{Guide: "openshift.md", Needs: platform},
-	{Guide: "rke2.md", Needs: platform},
-	{Guide: "talos.md", Needs: platform},
+	{Guide: "platforms.md#gke", Needs: platform},
+	{Guide: "platforms.md#harvester", Needs: platform},
+	{Guide: "platforms.md#openshift", Needs: platform},
+	{Guide: "platforms.md#rke2", Needs: platform},
+	{Guide: "platforms.md#talos", Needs: platform},
 
 	// Only the stock node has systemd and the module 8021q. It is one emulated node, and needs a CPU to itself.
-	{Guide: "pod-dhcp.md", Block: "systemctl", Needs: systemd},
+	{Guide: "lan.md#use-your-lans-dhcp-server", Block: "systemctl", Needs: systemd},
 	{Guide: "node-member.md", Block: "systemctl enable", Needs: systemd},
 	{Guide: "node-member.md", Block: "systemctl disable", Needs: systemd},
 	{Guide: "without-kubernetes.md", Needs: systemd},
-	{Guide: "vlan.md", Needs: "a switch with VLANs, and the module 8021q"},
+	{Guide: "lan.md#connect-a-network-to-a-vlan", Needs: "a switch with VLANs, and the module 8021q"},
 
-	{Guide: "calico.md", Needs: "Calico"},
-	{Guide: "cilium.md", Needs: "Cilium"},
-	{Guide: "service-mesh.md", Needs: "Istio"},
+	{Guide: "platforms.md#calico-and-canal", Needs: "Calico"},
+	{Guide: "platforms.md#cilium", Needs: "Cilium"},
+	{Guide: "platforms.md#service-meshes", Needs: "Istio"},
 	{Guide: "monitoring.md", Block: "metrics.podMonitor=true", Needs: "the Prometheus Operator"},
-	{Guide: "capture-packets.md", Block: "wireshark", Needs: "a desktop"},
-	{Guide: "large-cluster.md", Block: "ethtool -L", Needs: "a physical card"},
+	{Guide: "troubleshooting.md#capture-packets", Block: "wireshark", Needs: "a desktop"},
+	{Guide: "sizing.md#size-a-large-cluster", Block: "ethtool -L", Needs: "a physical card"},
+	{Guide: "install.md#new-nodes", Needs: "a cluster autoscaler"},
+	{Guide: "native-srv6.md#nodes-behind-routers", Needs: "routers between the nodes"},
+	{Guide: "ovn-gateway.md", Block: "PICOT_UDNS=500", Needs: "time for a lab of 500 networks"},
+	{Guide: "ovn-gateway.md", Block: "-run Memory", Needs: "time for a lab of 500 networks"},
+
+	// These commands illustrate a rule, and are not the steps of a task.
+	{Guide: "names.md", Block: "delete endpointslices", Needs: ownNames},
+	{Guide: "networks.md", Block: "allow-disruption", Needs: ownNames},
+	{Guide: "monitoring.md", Block: "pprof", Needs: "a shell on a node"},
+	{Guide: "operations.md", Block: "--group GROUP", Needs: ownNames},
+	{Guide: "operations.md", Block: "ip link add v-web", Needs: ownNames},
+	{Guide: "troubleshooting.md", Block: "AGENT_POD", Needs: ownNames},
+	{Guide: "virtual-machines.md", Block: "--dport 547", Needs: kubeVirt},
 
 	{Guide: README, Block: "make demo", Test: "test/lab/fresh/run"},
 	{Guide: "dpu.md", Sections: []string{"Install", "On the host", "See that it works", "Upgrade and remove"}, Test: "TestDPUsWithoutAPodNetwork"},
@@ -76,14 +90,14 @@ var Exceptions = []Exception{
 
 	// Most of these samples need a fault, which their tests cause.
 	{Guide: README, Samples: true, Test: "TestSamples"},
-	{Guide: "agent-not-ready.md", Samples: true, Test: "TestSamples"},
-	{Guide: "capture-packets.md", Samples: true, Test: "TestSamples"},
-	{Guide: "long-packets-lost.md", Samples: true, Test: "TestSamples"},
-	{Guide: "node-unreachable.md", Samples: true, Test: "TestSamples"},
-	{Guide: "pod-unreachable.md", Samples: true, Test: "TestSamples"},
-	{Guide: "troubleshooting.md", Samples: true, Test: "TestSamples"},
-	{Guide: "watch-flows.md", Samples: true, Test: "TestSamples"},
-	{Guide: "native-srv6-faults.md", Samples: true, Test: "TestNativeSRv6FaultsPage"},
+	{Guide: "troubleshooting.md#an-agent-is-not-ready", Samples: true, Test: "TestSamples"},
+	{Guide: "troubleshooting.md#capture-packets", Samples: true, Test: "TestSamples"},
+	{Guide: "troubleshooting.md#large-packets-are-lost", Samples: true, Test: "TestSamples"},
+	{Guide: "troubleshooting.md#a-node-is-unreachable", Samples: true, Test: "TestSamples"},
+	{Guide: "troubleshooting.md#a-pod-is-unreachable", Samples: true, Test: "TestSamples"},
+	{Guide: "troubleshooting.md#where-to-start", Samples: true, Test: "TestSamples"},
+	{Guide: "troubleshooting.md#watch-flows-and-drops", Samples: true, Test: "TestSamples"},
+	{Guide: "native-srv6.md#troubleshoot-native-srv6", Samples: true, Test: "TestNativeSRv6FaultsPage"},
 }
 
 func (e Exception) isWholeGuide() bool { return e.Block == "" && e.Sections == nil && !e.Samples }

@@ -36,7 +36,7 @@ func tenantExample(t *testing.T) string {
 	return string(text)
 }
 
-// tenantNetwork returns the Network of docs/guides/tenant-networks.md, with this name and a merge patch.
+// tenantNetwork returns the Network of docs/guides/tenants.md#let-tenants-create-networks, with this name and a merge patch.
 func tenantNetwork(t *testing.T, name, patch string) string {
 	t.Helper()
 	const format = `{"apiVersion":"picot.dev/v1alpha1","kind":"Network","metadata":{"name":%q},

@@ -128,7 +128,7 @@ func (p *Pod) WaitLongerForNeighbours() error {
 	return err
 }
 
-// PlugScript returns commands for the pod's node that give the pod a new veth pair, as docs/reference/operations.md describes.
+// PlugScript returns commands for the pod's node that give the pod a new veth pair, as docs/guides/operations.md describes.
 // Both ends stay down. The node's end gets its name last, so that an agent never sees it without its settings.
 func (p *Pod) PlugScript(device string, mtu int) string {
 	both := fmt.Sprintf("mtu %d numtxqueues 1 numrxqueues 1", mtu)

@@ -123,7 +123,7 @@ func pinRemedy(request string, available int) string {
 		return "give the pod two or more whole CPUs with the chart's values under dedicated, or turn polling off"
 	}
 	return "set the kubelet's cpuManagerPolicy to static, check that the pod's QoS class is Guaranteed, and then delete the pod " +
-		"(docs/guides/dedicated-cores.md)"
+		"(docs/guides/sizing.md#dedicate-cpu-cores)"
 }
 
 // sharedWorkers returns the number of workers for a process that shares the given number of CPUs with others.

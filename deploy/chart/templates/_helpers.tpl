@@ -61,7 +61,7 @@ The settings are an annotation of the pod, so an old pod keeps its own during a 
 annotation, so that kubectl apply keeps one that was added by hand.
 */}}
 {{- define "picot.settingsAnnotation" -}}
-# The annotation picot.dev/settings holds the settings, if there are any (docs/guides/settings.md).
+# The annotation picot.dev/settings holds the settings, if there are any (docs/guides/upgrade.md#change-a-setting).
 {{- with .Values.settings }}
 annotations:
   picot.dev/settings: | {{- toYaml . | nindent 4 }}

@@ -17,7 +17,7 @@ Helm fails if it may not read an object. cni.confDir therefore skips the check.
       {{- if eq .name "etc-cni-netd" }}{{ $ciliumDir = dig "hostPath" "path" "" . | clean }}{{ end }}
     {{- end }}
     {{- if eq $ciliumDir $picotDir }}
-      {{- fail (printf "Cilium disables all other CNI configurations in %s, so pods would get no picot interface (cni-exclusive in the ConfigMap %s/cilium-config): set Cilium's Helm value cni.exclusive=false, and restart its pods (docs/guides/cilium.md)" $ciliumDir $namespace) }}
+      {{- fail (printf "Cilium disables all other CNI configurations in %s, so pods would get no picot interface (cni-exclusive in the ConfigMap %s/cilium-config): set Cilium's Helm value cni.exclusive=false, and restart its pods (docs/guides/platforms.md#cilium)" $ciliumDir $namespace) }}
     {{- end }}
   {{- end }}
 {{- end }}

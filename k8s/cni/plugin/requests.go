@@ -90,7 +90,7 @@ func (c *call) readRequest() (err error) {
 func replacement(field string) string {
 	switch strings.ToLower(strings.ToUpper(field)) { // encoding/json also matches "ſ" with "s"
 	case "vlan", "vlanid":
-		return "name a Network whose external port is in that VLAN (docs/guides/vlan.md)"
+		return "name a Network whose external port is in that VLAN (docs/guides/lan.md#connect-a-network-to-a-vlan)"
 	case "vlantrunk", "trunks": // the latter is a likely misspelling of trunk
 		return `list a Network for each VLAN, like "trunk": [{"vlan": 20, "network": "iot"}]`
 	case "isgateway":
