@@ -23,6 +23,11 @@ import (
 // Only the node that has the owner's port decides that the owner is silent, so a lost notice or a stopped agent moves
 // nothing. An inquiry writes nothing until a candidate has answered. The exception is a network with an external
 // port: there a silent owner loses its learned binding, because picot would hide an outside host that has taken over.
+//
+// An inquiry begins when another host asks for the address or sends from it, or when the gateway routes a packet to it.
+// The owner is silent if it neither answers a probe nor sends a frame during a round, or if its port has no link. On a
+// LAN, its answer to the request itself counts too. If no candidate answers, the owner keeps the address and the round is
+// repeated. For IPv4 on a plain switch, a host that has never used the address is probed only once for each request.
 
 const (
 	// The owner is silent if it answers none of a round's ownerProbes probes, which are probeGap apart.

@@ -26,6 +26,7 @@ import (
 
 const (
 	// A port causes 50 searches and 500 notices per second, after a burst that covers a /24 in a small cluster.
+	// That burst is 300 searches. If more than ten nodes take part, the notices are the tighter limit.
 	findCost       = second / 50
 	findNoticeCost = second / 500
 	findBurst      = 6 * second

@@ -16,6 +16,10 @@ import (
 
 // A host may announce itself only once. So the next agent must get everything that this Core knows about local hosts
 // and that the cluster does not store.
+//
+// A claim can therefore be old when it is stored. If its host has sent nothing for Options.ReReport, it loses against an
+// owner that answers a probe, or whose lastObserved is later by the nodes' clocks. The owner may still lose the binding
+// until it sends again: if it ignores probes, if its node is out of reach, or if it answers after the move was queued.
 
 // Claim is a host's use of a MAC or an address that the cluster does not store.
 type Claim struct {

@@ -25,6 +25,9 @@ import (
 //
 // The former owner is then dormant itself. If the migration fails after all, it gets the bindings back
 // when the target's endpoint is deleted.
+//
+// If the migration fails just after the announcement, traffic returns to the source as soon as the guest announces itself
+// there. Otherwise it returns [source.NoticeLifetime] after the target's port has closed, unless the move was stored.
 
 // arrival is the state of a dormant endpoint.
 type arrival struct {
