@@ -299,7 +299,8 @@ func (o *oracle) withoutExempt(late map[probeFlow]string, sum *tally) (failed []
 }
 
 // heldAddresses returns the addresses that are still bound to the dead node, or whose host's MAC is. Until that node is
-// declared down, only an announcement from a host on another node can move such an address (see docs/reference/learning.md).
+// declared down, only an announcement from a host on another node can move such an address
+// (see docs/reference/learning.md#dead-nodes).
 func (o *oracle) heldAddresses() (onDeadNode map[netip.Addr]bool) {
 	onDeadNode = map[netip.Addr]bool{}
 	note := func(a netip.Addr, node string, e *v1alpha1.EndpointReference) {
@@ -376,9 +377,9 @@ type outage struct {
 }
 
 // looksDead reports whether an underlay fault has cut node n off for so long that the other nodes must treat n as dead.
-// The other nodes stop using the router on n after 5 s (see docs/guides/routes.md). The paths between nodes need about a
-// second to recover, so a fault of more than 4 s is enough. On a busy machine that recovery can take much longer, so
-// without the flag -bridge-strict every underlay fault is enough.
+// The other nodes stop using the router on n after 5 s (see docs/guides/routes.md#when-a-next-hop-fails).
+// The paths between nodes need about a second to recover, so a fault of more than 4 s is enough. On a busy machine that
+// recovery can take much longer, so without the flag -bridge-strict every underlay fault is enough.
 func (o *oracle) looksDead(n *lab.Node) bool {
 	all := slices.DeleteFunc(slices.Clone(o.outages), func(x outage) bool { return x.node != nil && x.node != n })
 	for _, first := range all {

@@ -209,7 +209,7 @@ func policyPages(t *testing.T) []samples.Page {
 }
 
 func lastPages(t *testing.T) []samples.Page {
-	onLAN := guides.Assign(sectionsOf(t, "lan.md#connect-a-pod-to-your-lan", "Steps"), guides.OnLAN)
+	onLAN := guides.Assign(sectionsOf(t, "lan.md#connect-a-pod-to-your-lan", ""), guides.OnLAN)
 	return []samples.Page{
 		guidePage("upgrade.md#upgrade-picot", samples.Sample{
 			Prepare: "helm upgrade picot deploy/chart -n picot-system --reset-then-reuse-values --wait --set image.tag=" + nextTag +

@@ -83,7 +83,7 @@ func (c *cluster) applyREADME(t *testing.T) {
 	c.run(t, "kubectl exec web -- ip -4 address show net1 | grep inet; kubectl picot status --wait 2m")
 }
 
-// pingFromLAN checks that a host of the LAN finds and reaches the pod of pod-on-lan.md.
+// pingFromLAN checks that a host of the LAN finds and reaches the pod of lan.md#connect-a-pod-to-your-lan.
 func (c *cluster) pingFromLAN(t *testing.T) {
 	address := strings.TrimSpace(c.run(t, "kubectl get nep on-lan.net1 -o jsonpath='{.spec.addresses[0]}'"))
 	c.on(t, "control", "ip neigh flush to "+address+"; ping -c1 -w60 "+address)

@@ -24,6 +24,10 @@ import (
 //
 // After a partition both sides have used a router of their own, and the connections of one side must break. The side
 // with more members keeps its router, unless only the other side has reached the API server.
+//
+// In detail, the former standby wins if its side has more members. It also wins if its side has any members and has
+// reached the API server, unless its node was alone among three or more. Otherwise the earlier active one wins. While some
+// node still reaches both, the standby becomes active only if most members cannot reach the active one.
 
 const (
 	// suspectRounds is the number of silent rounds after which a node begins to collect evidence.
