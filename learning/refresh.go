@@ -15,6 +15,7 @@ import (
 
 const (
 	// Above fullBudgetNodes, the budget for unchanged bindings is multiplied by fullBudgetNodes/nodes.
+	// With the default budget of 100 per second, each of 500 nodes then writes one refresh every 250 s.
 	fullBudgetNodes = 10
 	// refreshBurst is the number of intervals that a budget saves up during a pause.
 	refreshBurst = 8
