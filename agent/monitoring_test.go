@@ -46,6 +46,11 @@ func alerts(t *testing.T) groups {
 }
 
 // panels returns the queries of the dashboard as rules, so that promtool checks them.
+//
+// A counter's series appears with its port, or with the first drop for its reason. Zeros for all reasons would cost a
+// hundred series per port. But rate ignores the first value of a series, and with it a whole first burst. So a panel
+// treats a series as new if its window has fewer samples of it than of the agent's picot_ready, and then divides its
+// value by the window's seconds. The alerts use plain rate, because they wait for losses that last.
 func panels(t *testing.T) group {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(monitoring, "dashboard.json"))

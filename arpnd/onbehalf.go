@@ -11,6 +11,9 @@ import (
 // A guest's bridge may return a request that picot has sent on behalf of a host. That frame must not look as if the
 // host had moved behind the bridge. So it carries a mark in a field that hosts ignore: the target hardware address
 // of ARP (RFC 5227 section 1.1), or a Nonce option (RFC 4861 section 4.6, RFC 3971 section 5.3.2).
+//
+// The request has the host's MAC as its Ethernet source too, because some hosts drop a request whose two source MACs
+// differ. A mark needs no state, and works on every node. Test: TestReturnedSearchStartsNoSearchAndMovesNoBinding.
 
 const (
 	// OnBehalfLen is the buffer size that [BuildOnBehalf] needs, without VLAN tags.

@@ -14,7 +14,8 @@ import (
 //
 // Otherwise they are two addresses that no host may have, because neither works for all hosts. Linux before 5.14
 // ignores the prefix's network address. A host with a reverse path filter and no default route ignores picot's
-// link-local address. In IPv6 the link-local address is enough.
+// link-local address. In IPv6 the link-local address is enough. Because no host may have these addresses, they displace
+// nothing in a neighbour table.
 func Senders(n *model.Network, ip packet.IP) [2]packet.IP {
 	if a := n.GatewayFor(ip.Addr()); a.IsValid() {
 		gateway := packet.IPFromAddr(a)

@@ -20,4 +20,9 @@
 //
 // Call [Run] from one goroutine at a time. Run locks threads and starts processes, and has ended all of them
 // when it returns.
+//
+// A row belongs here only if it tells a user something that no other row does. The rows of iperf3 leave the kernel's
+// offloads on: with the peers' offloads off, picot's TCP would look as fast as a bridge's, although a user gets much
+// less. One peer is a minimal AF_XDP forwarder with picot's XDP program, rings and memory, but without tables, counters
+// or epoll. Only this comparison shows the cost of picot's decisions.
 package bench

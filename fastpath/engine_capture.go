@@ -209,6 +209,9 @@ func recordsEach(workers, blockSize int) int {
 
 // makeRecords allocates all memory for a capture and touches every page, so that the workers never wait for a
 // page fault.
+//
+// A capture takes at most 72 MiB, in blocks of at most 2 KiB, so that it can hold many short frames or fewer long
+// packets.
 func (c *Capture) makeRecords(e *Engine) {
 	c.blockSize = min(max(c.options.Snaplen, minBlock), maxBlock)
 	each := recordsEach(len(e.workers), c.blockSize)

@@ -17,6 +17,14 @@ import (
 // device gets them. A capture never changes the path of a frame, or when it is sent.
 //
 //	filters ─ copy ─ walk ─ describe ─ emit ─ each queued frame holds the record ─ sent or dropped ─ release
+//
+// A worker overwrites a frame while it processes it, and can still drop it when sending. So it copies the frame first
+// and adds the verdict last, which makes captures agree with the counters. It applies the filters before it copies
+// anything; only a filter by verdict needs the copy first. A whole packet stays whole, and is one record. If it is cut,
+// its queued segments refer to that record, and the last one to leave completes it. A capture of all devices records
+// each frame at a workload's port.
+//
+// Tests: TestPcapOfAPodEqualsTcpdumpInThePod, TestCaptureLeavesPacketsWhole, TestCaptureCountsAsTheCountersDo.
 
 // receivedFrame is the capture's state for one frame of the current batch.
 type receivedFrame struct {

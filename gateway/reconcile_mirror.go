@@ -96,7 +96,7 @@ func (m *mirrorReconciler) reconcile(ctx context.Context, _ bool) error {
 	old := m.last.Swap(&mirrorPass{m.mirror.GroupTotals(in)})
 	if old == nil || slices.ContainsFunc(in.Groups, func(g mirror.Group) bool { return !old.covers(g.Source) }) {
 		// Wake the topology reconciler, which waits for the MAC bindings to be copied before it installs the
-		// flows that stop ARP and NDP flooding.
+		// flows that stop ARP and NDP flooding. Without flooding, a follower learns addresses only from the copies.
 		c.topology.loop.kick()
 	}
 	if !began.IsZero() && !written.IsZero() {

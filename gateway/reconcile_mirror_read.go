@@ -20,6 +20,8 @@ import (
 // original rows, so it needs queries to see the copies. It queries them by UUID, a few at a time. Any other
 // query scans the whole table and blocks the server's other clients, so it is made only for a follower that is
 // new in the database session, or after a rejected write.
+//
+// A monitor of all routers would need a new session for each new network, or the bindings of the whole cluster.
 
 // rowsPerRead is how many rows one transaction reads. It keeps the server busy for less than 1 ms.
 const rowsPerRead = 50

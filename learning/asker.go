@@ -12,6 +12,13 @@ import (
 
 // Many hosts decide by the sender of a request whether they answer, and on which interface. So picot asks on behalf of
 // the host that needs the address, the asker. The walk of the asker's node has applied port security to its request.
+//
+// No sender that picot could choose suits a proxy with a reverse path filter, a guest with two subnets, and
+// arp_ignore=2. The real asker does, and it could send the same request by unicast, so the search gives it no new
+// right. Test: TestGuestsThatCheckTheAskerAreFound.
+//
+// A notice may name a sender whose MAC has no binding, because a host's first request is faster than its FDBEntry. A
+// forged frame on native SRv6 could have that source too.
 
 // askerOf returns the host that has caused s, as the isolation rules see it. It returns false if that host is unknown.
 func (c *Core) askerOf(n *model.Network, s *snoop.Signal) (model.Party, bool) {

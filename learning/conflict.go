@@ -23,6 +23,10 @@ import (
 // that its watch reports, so the limit needs no field in the API and no common clock.
 //
 // The host that has lost a binding stays a claimant (candidates.go), and gets it back when the other falls silent.
+//
+// EVPN freezes a MAC that moves too often (RFC 7432 section 15.1). But a leader election causes such moves too. A
+// freeze also outlasts the conflict, and half of the time it leaves the MAC at the wrong host. picot only has to
+// protect the API server, and a rate limit does that. Test: TestBindingFollowsWhenAConflictEnds.
 
 const (
 	// A binding moves once per moveEvery, after a burst of moveBurst.

@@ -133,6 +133,10 @@ func (c *Core) checkWant(e *entry) {
 // waitsForOwner is for a claim on another node's binding. If the claim is old, the host may have returned there since,
 // and lastObserved need not show that for hours. So waitsForOwner keeps asking for the owner, whose answer ends the
 // claim. It reports whether the move must still wait for the first answer.
+//
+// A host that leaves and returns during an outage of the API server causes no write at its own node. The node with the
+// old claim asks during the outage too, so that the move need not wait afterwards. Test:
+// TestOldClaimAgainstAnOldLastObserved.
 func (c *Core) waitsForOwner(e *entry) bool {
 	w := &e.want
 	// A claim that only waits for the move limit is not old, however short ReReport is.
@@ -322,7 +326,11 @@ func (c *Core) sendProbe(x Probe) {
 
 // probeOldPort checks whether a host is still on its old local port after another node has taken over its
 // MAC. It sends an ARP probe, whose reply moves the binding back to this node. This is needed because the
-// host may have returned before this node heard of the move, and may send nothing more.
+// host may have returned before this node heard of the move, and may send nothing more. Timestamps cannot decide this,
+// because the nodes' clocks differ. Test: TestScripts/aba-unheard.
+//
+// If a port loses the same MAC a second time, its answer does not move the binding, and picot only probes the MAC's
+// current owner. Otherwise the probes alone would keep a duplicate MAC moving.
 func (c *Core) probeOldPort(k model.Key, old model.Binding, tags packet.Tags) {
 	p := c.portOf[old.Endpoint.EndpointKey]
 	n := c.networks[k.Network]

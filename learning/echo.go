@@ -14,6 +14,9 @@ import (
 // would store picot's MAC for it. picot therefore sends an ICMP echo request, which changes no ARP entry. To reply,
 // the guest must resolve the source of that request, and picot learns the guest's address from its ARP request.
 // This is needed only where no host has asked (asker.go), as in a routine probe or in duplicate address detection.
+//
+// A guess of the network address would not do: the first address of the /24 is outside an upper /25, and in a /23 it
+// may belong to a host.
 
 // withEcho adds an echo request to the probe x if its host has ignored an earlier probe. It is not for a host that
 // competes for a bound address, because that host's ARP request would move the address.

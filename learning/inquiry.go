@@ -28,6 +28,13 @@ import (
 // The owner is silent if it neither answers a probe nor sends a frame during a round, or if its port has no link. On a
 // LAN, its answer to the request itself counts too. If no candidate answers, the owner keeps the address and the round is
 // repeated. For IPv4 on a plain switch, a host that has never used the address is probed only once for each request.
+//
+// Routers, load balancers and VRRP send packets with another host's source address. So such a claim wins only if the
+// owner is silent and the claimant answers. The notices use the data path. Asking by a mark in the Neighbor would turn
+// ARP requests into API writes, and deleting the Neighbor would lose a paused VM for good.
+//
+// A client believes picot's answer for up to 45 s, and does not ask again meanwhile. So the first request for an
+// address already causes a probe of its owner.
 
 const (
 	// The owner is silent if it answers none of a round's ownerProbes probes, which are probeGap apart.

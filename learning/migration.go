@@ -15,7 +15,9 @@ import (
 // so they announce nothing.
 //
 // The former node deletes its bindings when its port closes, which can be before the MAC moves: the guest is paused,
-// or the migration fails late. A dormant endpoint therefore remembers the bindings that were deleted last.
+// or the migration fails late. A dormant endpoint therefore remembers the bindings that were deleted last. The former
+// node cannot see whether a target exists. If it delayed the deletion, picot would keep answering for the addresses of
+// every stopped VM. Tests: TestScripts/migration, TestHostsBehindAGuestMigrateWithIt.
 
 const (
 	// inheritFor is how long after the move of a VM's MAC a binding of its former endpoint still follows. The watch

@@ -109,7 +109,9 @@ func (c *Core) observeMAC(p *port, ep *model.Endpoint, n *model.Network, o *snoo
 }
 
 // follow is called after a MAC has moved to port p. It requests that the MAC's learned Neighbors move there
-// too. This is needed for a host that announces its move only by RARP, because RARP names no IP address.
+// too. This is needed for a host that announces its move only by RARP, because RARP names no IP address. If the
+// Neighbors stayed with the old node, it would delete them at their expiry, and a silent VM would be unreachable. Test:
+// TestScripts/move.
 func (c *Core) follow(k model.Key, p *port, ep *model.Endpoint, o *snoop.Observation) {
 	for _, ip := range sortedIPs(c.bound[k]) {
 		e := c.entries[model.IPKey(k.Network, ip)]

@@ -11,7 +11,13 @@ import (
 
 // A refresh writes the time and the VLAN of a host's last frame into its binding. It costs the API server one watch
 // event for each node, so in a large cluster a binding may wait for hours. No rule may rely on a recent lastObserved.
-// Probes do rely on the VLAN, so a changed one has a queue of its own, which goes first and has the full budget.
+// Probes do rely on the VLAN, so a changed one has a queue of its own, which goes first and has the full budget. A
+// restarted agent would otherwise probe in the old VLAN, and delete a quiet host
+// (TestChangedVLANIsStoredWithinAMinute). Of lastObserved it needs only the time of the last move, which the move
+// itself writes.
+//
+// In a large cluster the budget limits the watch events, by default to 1,000 per second. It counts all nodes and not
+// those of one Network, because all Networks share it.
 
 const (
 	// Above fullBudgetNodes, the budget for unchanged bindings is multiplied by fullBudgetNodes/nodes.

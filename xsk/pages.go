@@ -34,6 +34,9 @@ func (m *Memory) Populate() error {
 func (m *Memory) Touch(r Region) { touch(m.data[r.base:][:r.size], os.Getpagesize()) }
 
 // TouchAllocated is Touch for the pages that another process has already allocated. It allocates no others.
+//
+// A new agent calls it while the old one still forwards, because the first accesses would otherwise lose thousands of
+// frames in each upgrade. Its CPU time grows with the number of ports.
 func (m *Memory) TouchAllocated() {
 	for at := m.seek(0, unix.SEEK_DATA); at < len(m.data); at = m.seek(at, unix.SEEK_DATA) {
 		// Check before each step that the other process has not released the pages meanwhile.

@@ -5,4 +5,8 @@
 // request (request.go), builds the frame (frame.go), runs the decision (run.go) and describes it (print.go).
 //
 // It sends nothing and changes nothing. Any goroutine may call it.
+//
+// A second implementation of the forwarding rules would sooner or later differ from the workers'
+// (TestTraceAgreesWithTheWorkers). A trace cannot know whether a ring is full or a rate limit is used up at that
+// moment.
 package trace

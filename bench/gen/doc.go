@@ -22,4 +22,7 @@
 // The constructors and ReceiveInNAPI work in the network namespace of the calling thread; the objects can
 // then be used from any namespace. Only one goroutine at a time may use a source. Any goroutine may read a
 // sink's counters.
+//
+// Benchmarks generate their frames in the kernel, because a generator that is slower than the forwarder measures
+// itself.
 package gen

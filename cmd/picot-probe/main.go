@@ -9,7 +9,10 @@
 //	picot-probe gateway     this container's OVN gateway is ready, or can take over from the old one
 //
 // The kubelet starts it every few seconds, so it is a small program without Kubernetes' libraries.
-// docs/design/decisions/upgrades.md explains why the probes do not use HTTP.
+//
+// An HTTP probe would be cheaper. But in a rollout two agents share the node's addresses, and the kubelet's request
+// does not name its pod. This program asks over a Unix socket, or reads a file of its own pod. Each such probe starts
+// runc, which is expensive, so the probes have long periods.
 package main
 
 import (
@@ -33,7 +36,11 @@ const (
 	patience   = 8 * time.Second
 	retryEvery = 250 * time.Millisecond
 	// trial is how long a new pod's agent must be ready before the pod is. Until then a rollout keeps the old pod,
-	// whose agent can start again. docs/design/decisions/upgrades.md explains why this is not minReadySeconds.
+	// whose agent can start again.
+	//
+	// minReadySeconds would miss a crash between two probes. That field can also stop a rollout: the DaemonSet
+	// controller keeps one timer for all pods, and does not set it again while the old pods are ready. If the last two
+	// new pods become ready close together, one old pod is never removed.
 	trial = 10 * time.Second
 )
 

@@ -28,6 +28,6 @@ func TestProbesDoNotStartTheWholeProgram(t *testing.T) {
 		}
 	}
 	if bytes.Contains(body, []byte("minReadySeconds")) {
-		t.Error("minReadySeconds can stop a rollout with a surge: see docs/design/decisions/upgrades.md")
+		t.Error("minReadySeconds can stop a rollout with a surge: see the constant trial in main.go")
 	}
 }

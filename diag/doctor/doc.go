@@ -17,4 +17,8 @@
 //
 // Any goroutine may call Read and Evaluate. Read inspects the network namespace of the calling thread, so
 // lock the goroutine to its thread if that namespace differs from the process's.
+//
+// Doctor tries features because kernel versions and options do not show reliably whether they work. For example, it
+// attaches the agent's XDP programs to a veth pair, and sends a frame. It has no rules of its own for the agent's
+// faults, because a copy would give other advice than the agent.
 package doctor

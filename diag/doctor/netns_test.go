@@ -53,7 +53,7 @@ func newNode(t *testing.T) *node {
 	n := &node{t: t, ns: testnet.New(t, "node"), far: testnet.New(t, "far")}
 	testnet.Veth(t, testnet.End{NS: n.ns, Name: "up0", Addrs: []string{"2001:db8:1::2/64"}}, testnet.End{NS: n.far, Name: "r0"})
 	n.plug(1, 1)
-	n.far.Exec(t, "ethtool", "-K", "r0", "gro", "on") // the device must be up before it gets GRO (docs/design/decisions/tools.md)
+	n.far.Exec(t, "ethtool", "-K", "r0", "gro", "on") // the device must be up before it gets GRO (see gen.ReceiveInNAPI)
 	n.c = Config{
 		Node: "node1", Uplinks: []string{"up0"}, Manifests: t.TempDir(), BPFFS: testnet.BPFFS(t), RunDir: t.TempDir(),
 		Owner: routes.DefaultOwner(), Workers: 1, MaxPorts: 16, Transport: model.Native, UDPPort: model.DefaultUDPPort,

@@ -4,6 +4,10 @@
 // only reads objects. The other commands run picot in the agents' pods through the API server's exec
 // subresource, so they need no additional port. If a node does not answer, the commands report that node and
 // still show the others.
+//
+// "status" avoids exec because pods/exec is root on every node, and a port on the nodes would need logins and
+// certificates. Each agent renews a Lease anyway, so it writes a summary of its status into that Lease. It does so as
+// soon as it has finished starting. Without --wait, the command reads the Leases once.
 package kubectlplugin
 
 import (

@@ -40,7 +40,8 @@ func (p *Packer) Reset() {
 // packet's length field. The Packer does not copy the bytes.
 //
 // Add refuses the packet and returns false if its version or length field is wrong, or if it exceeds MaxPacket. The
-// receiver finds the next packet by that field, so a wrong one would let a tenant's bytes pass as an SRv6 header.
+// receiver finds the next packet by that field, so a wrong one would let a tenant's bytes pass as an SRv6 header. Test:
+// TestPacketWithAWrongHeaderIsRefusedAlone.
 func (p *Packer) Add(parts [][]byte) bool {
 	length := 0
 	for _, part := range parts {

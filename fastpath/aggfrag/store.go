@@ -92,6 +92,9 @@ func (s *store) accountOf(peer uint64) *account { return &s.accounts[peer%accoun
 // quota returns the number of blocks that a peer may hold. That is as many as remain free, so one peer gets at most half
 // of them, and n peers leave 1/(n+1) to the others (Choudhury and Hahne, IEEE/ACM Transactions on Networking 6(2),
 // 1998). Among hundreds of peers that share would not fit one long frame, so it has a minimum.
+//
+// Beyond its quota a peer loses its oldest packet. A packet also expires after about a second. Both losses count as
+// udp_incomplete. Test: TestPeersThatNeverFinishAPacketDisplaceNoOtherFragments.
 func (s *store) quota() int { return max(s.free, assuredBlocks) }
 
 func (s *store) bucketOf(k key) *index {

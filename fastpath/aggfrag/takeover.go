@@ -28,7 +28,8 @@ const (
 )
 
 // Save writes the fragments into b, which must have StateLen bytes. If they do not fit, it leaves out the oldest, whose
-// packets are the most likely to be lost already. The next process counts them as lost.
+// packets are the most likely to be lost already. The next process counts them as lost. Test:
+// TestUpgradeKeepsHalfReceivedFrames.
 func (r *Reassembler) Save(b []byte) {
 	r.storeHeld()
 	var all []index

@@ -57,6 +57,9 @@ func NewReassembler() *Reassembler {
 // gets the packet's ECN field, which is CE if any of its datagrams had that mark (RFC 3168 section 5.3).
 //
 // Unpack returns false if the payload is malformed. It may have delivered the packets before the error.
+//
+// No packet waits for an earlier datagram, which RFC 9347 allows (section 2.2.3). A lost datagram then costs only the
+// packets that it carries. Test: TestReassemblerAgreesWithASlowModel.
 func (r *Reassembler) Unpack(o Origin, payload []byte, deliver func(packet []byte, ecn byte)) bool {
 	if len(payload) < HeaderLen || payload[0] != 0 {
 		return false

@@ -15,6 +15,8 @@
 // The IV names the stream, so no two streams share a nonce. The kernel chooses the receiving worker by the lane in
 // the IV, and not by the source port. A replay therefore meets the window that saw the original.
 //
+// TestNoNonceRepeats checks the nonces of all streams.
+//
 // # Concurrency
 //
 // Each sender number belongs to one goroutine, each lane to one [Receiver], and all handshakes to another.

@@ -6,6 +6,9 @@
 // A Log reports the first frame of a flow at once, so that the agent can look up the names of its ends while they
 // exist. It only counts the following frames, and reports that count within a second. Then it starts again. Each
 // sender has its own limit of flows in each Log, so a busy sender hides no other.
+//
+// "picot observe" cannot be built on a capture, which copies frames and has only one reader. Workers always report
+// drops, but other frames only while the command follows them.
 package flowlog
 
 import (

@@ -30,6 +30,9 @@ const icmpHeader = 8
 // An agent uses an ICMPv6 echo request to find out whether another node supports picot's probes. The
 // request's payload begins with echoQuestion. A node that supports probes replaces that text with echoYes in
 // its reply. Other SRv6 implementations, such as that of Linux, return the payload unchanged.
+//
+// RFC 4443 wants the payload unchanged. But if only echo requests are answered, the change tells a firewall that drops
+// next header 143 from a node that does not run picot.
 const echoQuestion, echoYes = "picot probes?", "picot probes!"
 
 // ProbeLen returns the minimum length of a frame for [Encap.Probe].

@@ -12,12 +12,16 @@ import (
 // A fast flow needs a deep receive buffer while its worker does not run, but such buffers for all lanes would take too
 // much memory. So each lane has a small buffer, and each worker lends one more to its lanes by their recent traffic.
 // The sizes are in bytes of kernel memory.
+//
+// Each lane has a socket of its own, so that the worker can serve quiet flows before bulk ones. Sixteen deep buffers
+// would take 200 MiB.
 const (
 	laneBuffer = 1 << 20
 	// sharedBuffer holds 100 ms of full-size datagrams at 50,000 per second.
 	sharedBuffer = 12 << 20
 	// pauseLoan is the least loan of every lane during an upgrade, when no worker can react to a new flow. The lane then
-	// holds as many full-size datagrams as a port's ring holds frames.
+	// holds as many full-size datagrams as a port's ring holds frames. No lane gets it if the memory limit is near.
+	// Test: TestFlowThatBeginsInThePauseOfATakeoverLosesNothing.
 	pauseLoan = 3 << 20
 	// PauseMemory is how much more than MaxQueued can then wait in the sockets.
 	PauseMemory = esp.Lanes * pauseLoan

@@ -20,6 +20,11 @@ import (
 //	            └─ anything else ─ refuse, which counts it
 //
 // The program admit repeats the check, because the kernel copies a broadcast to all sockets without asking steer.
+//
+// A map holds the SPIs of the current sessions, and a tag for each peer. The tag is derived from the two nodes' static
+// keys, and begins that peer's handshake messages. A classic BPF filter would be too small for hundreds of nodes. An
+// observer on the path learns the tag, so the envelope of a handshake message also has a message authentication code,
+// which the goroutine for handshakes checks.
 
 const (
 	// These are the offsets of the fields len, napi_id and gso_size in struct __sk_buff.

@@ -190,7 +190,8 @@ func (s *Sender) pack(packets []int) []int {
 // its datagrams but the last takes. That size is at most full.
 //
 // The last of several datagrams is shorter than the others, but not tiny. Some kernels corrupt a message of equal
-// datagrams, and a tiny last one crashes the firmware of some cards (Tailscale's issues 19777 and 20994).
+// datagrams, and a tiny last one crashes the firmware of some cards (Tailscale's issues 19777 and 20994). Test:
+// TestLastDatagramOfABatchIsShorterButNotTiny.
 func nextMessage(waiting, full int) (total, size int) {
 	if waiting <= full {
 		return waiting, full
@@ -276,7 +277,9 @@ func (s *Sender) makeMessages(queue []datagram, limit int) {
 		first, last := &queue[0], &queue[n-1]
 		path := &s.paths[first.path]
 		s.pieces = append(s.pieces, s.sealed[first.at:last.at+last.size])
-		// The DSCP stays 0, because a tenant must not choose its class in the underlay.
+		// The DSCP stays 0, because a tenant must not choose its class in the underlay. Any pod could otherwise send in
+		// the class of the routing protocols, and overtake the packets of other Networks until these fell out of the
+		// replay window. Test: TestUDPBehindARouter.
 		m := xsk.Datagram{From: path.From, To: path.To, TOS: first.ecn, Pieces: s.pieces[start:]}
 		if n > 1 {
 			m.Segment = first.size

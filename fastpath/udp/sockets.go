@@ -16,6 +16,8 @@ import (
 const (
 	// SourcePorts is the number of sockets that send, each from its own port. Routers and network cards hash
 	// the ports, so they spread the flows between two nodes over at most this many paths or queues.
+	//
+	// One raw socket could choose any source port, but cannot send a batch as one buffer (UDP_SEGMENT).
 	SourcePorts = esp.Lanes
 	// FirstSourcePort begins the range whose first free ports are the source ports. The range begins above
 	// the ports that Linux gives to clients by default, and ends before 65330, which Azure drops.

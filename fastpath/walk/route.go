@@ -61,6 +61,9 @@ func mayRouteLinkLocal(n *table.NetworkView, from, to packet.IP) bool {
 // long and the short datagrams of one UDP flow would take different next hops of a route that spreads its flows,
 // or different paths through the underlay, where they would overtake each other. So the fragment that arrives first
 // decides for all. Hosts send the fragments of a packet in order and together, so a few entries are enough.
+//
+// A hash without ports for all packets would need no memory, but would put all of a guest's VXLAN or QUIC on one path.
+// Test: TestFlowWithFragmentsKeepsItsOrder.
 type fragments struct {
 	recent [16]struct{ key, flow uint64 }
 	oldest uint8

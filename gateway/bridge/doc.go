@@ -9,4 +9,8 @@
 //
 // A Driver is safe for concurrent use; Apply and the repairs of Watch never overlap. It saves no state,
 // because a new process finds picot's flows by their cookie.
+//
+// The Driver speaks OpenFlow itself. With ovs-ofctl the gateway would need an image of its own, and a new process for
+// each change. ovn-kubernetes may remove picot's flows at any time, and the node floods until picot has restored them.
+// Starting a process would make that time many times longer.
 package bridge

@@ -7,6 +7,9 @@
 // one process does not affect the other. Only one OVN gateway works on a node at a time: during a
 // rollout the new process waits until the old process ends. Flows and bindings stay in between.
 // The last process to end makes the bridges flood again.
+//
+// Inside the agent, a panic in libovsdb would close every port of the node. The gateway uses neither k8s/source nor a
+// Lease, so it does not notice a restore of etcd, and needs a restart after one that lowers the revision.
 package daemon
 
 import (

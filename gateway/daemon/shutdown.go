@@ -19,6 +19,10 @@ import (
 // Every OVN gateway of a node, working or waiting, holds a shared lock on one file. A process that ends and
 // can lock this file exclusively is the last one, and restores flooding. This also holds if the old and the
 // new process of a rollout end at the same time.
+//
+// If no gateway runs, followers need flooding, and static bindings go out of date. But with many networks, flooding
+// exceeds the switch's limit of resubmits, so restoring it at every stop would cut off some networks in every upgrade.
+// Test: TestStoppedGatewayIsAsGoodAsNone.
 
 func presenceFile(runDir string) string { return filepath.Join(control.GatewayDir(runDir), "present") }
 

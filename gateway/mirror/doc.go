@@ -19,5 +19,11 @@
 //	follower has a static binding         the follower gets no copy; a row that it learned is still corrected
 //
 // A copy gets the timestamp of the source's row, never the current time. OVN probes only rows with an old
-// timestamp, so a newer one would hide a neighbour's new MAC address for longer.
+// timestamp, so a newer one would hide a neighbour's new MAC address for longer. The current time would save about two
+// thirds of the probes, but a pod's first contact with a changed neighbour could take more than twice as long. Test:
+// TestCopyHasTheTimestampOfItsSource.
+//
+// The source's row is renewed, because deleting all rows at its expiry would interrupt a busy follower again and again.
+// It is never restored from a copy: once it is gone, an announcement may have been missed. Test:
+// TestLabAgingLosesNoAnnouncement.
 package mirror

@@ -15,7 +15,8 @@ const (
 	prioFromOther  = 105
 )
 
-// The flows for all other broadcasts and multicast override only the bridge's default flow, which floods.
+// The flows for all other broadcasts and multicast override only the bridge's default flow, which floods. So they
+// override no rule of ovn-kubernetes or of an administrator (TestLabOtherGroupsMissOnlyTheFollowers).
 const (
 	prioGroups   = 1
 	prioToSwitch = 2

@@ -18,4 +18,7 @@
 //
 // The models are written by hand and have only the columns that picot reads. A test compares them with the
 // schemas of a real OVN.
+//
+// libovsdb v0.8.1 can reconnect, but then misses deleted rows, reports to be connected while it is not, and may panic.
+// Earlier versions are unusable, because they deadlock in their inactivity check.
 package ovsdb

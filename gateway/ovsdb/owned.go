@@ -19,6 +19,9 @@ const (
 // let the client choose a row's UUID since OVS 2.13. The UUID depends only on the arguments, so a new process
 // finds its rows without scanning the table. The UUID begins with a hash, because servers and clients index
 // rows by its first bits.
+//
+// The UUID is also picot's mark, because Static_MAC_Binding and MAC_Binding have no external_ids. "ovsdb-client
+// restore" assigns new UUIDs, and picot then treats its static bindings as foreign. Test: TestLabKeepsRowsOfOthers.
 func BindingUUID(port, ip string) string {
 	h := sha256.Sum256([]byte(port + " " + ip))
 	h[6], h[8] = h[6]&0x0f|0x80, h[8]&0x3f|0x80 // set the UUID's version field to 8 and its variant bits (RFC 9562)

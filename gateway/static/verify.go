@@ -84,6 +84,9 @@ func (v *Verifier) Contradicted() (out []Address) {
 // maxAge is the age at which the source's bindings expire, or 0 if they never do. An address that the source
 // has a binding for gets a unicast request twice per maxAge. The answers refresh the binding, so that OVN 25.03
 // and later sends no broadcast probes for it.
+//
+// A follower with a static binding never sends a request itself, so nothing else would correct a wrong binding. If the
+// answer differs from the claim, the static bindings are removed. Test: TestLabARPWinsOverWrongNodes.
 func (v *Verifier) Requests(now time.Time, maxAge time.Duration, limit int, skip map[netip.Addr]bool) (out []Address) {
 	asked := make(map[netip.Addr]attempt, len(v.claims))
 	for _, a := range v.claims {

@@ -2,6 +2,9 @@
 
 // Package filter defines the filters that "picot pcap" and "picot observe" share: their values, their encoding on the
 // control socket, and the traffic that they match. Package diag/flags declares their flags.
+//
+// During an upgrade a command may talk to an agent that does not know a filter, and must then fail. An agent rejects a
+// capture with an unknown parameter. For observe it repeats the filters that it applies, and the command compares them.
 package filter
 
 import (

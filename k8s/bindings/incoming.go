@@ -18,6 +18,11 @@ import (
 // The CNI plugin treats a target in the same way if the VM's previous migration may not be stored yet.
 //
 // The arrival is final. The agent stores it in status.guestArrived, and the rules of migration.go apply from then on.
+// The CNI plugin marks the target in spec.incomingMigration, but agents may not update a spec. The FDBEntry cannot be
+// the record either, because somebody may delete it. Test: TestVMMovesFromTheBridgePluginWithoutAnOutage.
+//
+// The node sends no notice of the arrival, because a reserved FDBEntry names no instance and has no labels for
+// policies.
 
 // awaitsGuest reports whether the endpoint e still waits for a guest that runs behind another CNI plugin.
 func (p *Static) awaitsGuest(e *resolve.Endpoint) bool {

@@ -28,6 +28,10 @@ import (
 //
 // If the migration fails just after the announcement, traffic returns to the source as soon as the guest announces itself
 // there. Otherwise it returns [source.NoticeLifetime] after the target's port has closed, unless the move was stored.
+//
+// Any endpoint with the VM's instance ID may take over. If the source's agent had to name the target, a migration would
+// fail while that agent restarts. The price is that a compromised node can take a VM's bindings, as it can take learned
+// ones.
 
 // arrival is the state of a dormant endpoint.
 type arrival struct {
@@ -169,6 +173,9 @@ func (p *Static) PortClosed(key model.EndpointKey) {
 func nextCount(moves int32) int32 { return min(moves, math.MaxInt32-1) + 1 }
 
 // countOf returns the status.moves that a VM's FDBEntry should have if the endpoint e owns it. r is the stored entry.
+//
+// The count is also the precondition of the takeover: a node may replace an earlier move that was stored late, but
+// never a later one. Test: TestTakeoverFollowsTheCountOfMoves.
 func (p *Static) countOf(e *resolve.Endpoint, r *model.Binding) int32 {
 	if e.InstanceID == "" || !r.Static {
 		return 0

@@ -17,7 +17,11 @@ import (
 //
 // When that endpoint is deleted, its node turns the Neighbor into a reservation, which one of the others claims.
 // Deleting the Neighbor would let the allocator or another namespace take the address first. If no endpoint is
-// left, the controller deletes the reservation.
+// left, the controller deletes the reservation. The node cannot do that, because it does not see the endpoints of other
+// nodes.
+//
+// Virtual addresses have a field of their own. If endpoints could share any address in spec.addresses, a typo would
+// silently divert traffic.
 
 // announcements holds the announcements of virtual addresses on this node that wait for their write. The zero
 // value is ready to use.

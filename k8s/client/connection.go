@@ -18,6 +18,10 @@ import (
 
 // A machine that loses power closes no connection. If it ran the API server, each failover waits until the other
 // nodes have noticed that, which takes 45 s with client-go's settings.
+//
+// With HTTP/1.1 only the kernel checks, so a proxy in between must close the connections of a dead server itself. The
+// short timeouts also end the connections to a server that only pauses. To keep that cheap, watches resume without a
+// new list. Test: TestSilentConnectionIsReplaced.
 const (
 	// checkAfter is how long a connection may be idle before it is checked, by an HTTP/2 ping and by TCP keepalive.
 	checkAfter = 2 * time.Second

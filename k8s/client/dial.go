@@ -31,7 +31,8 @@ func handshakePause(n int) time.Duration {
 }
 
 // dials lets the requests of one client open one connection at a time, with backoff. Without it, all watches of a
-// lost connection would each make a TLS handshake, although they then share one connection.
+// lost connection would each make a TLS handshake, although they then share one connection. If the server refuses
+// connections, all requests share one attempt per second. Test: TestStoppedServerGetsFewConnections.
 type dials struct {
 	connect func(ctx context.Context, network, address string) (net.Conn, error)
 	// turn is a lock that a request holds until it has a connection, or until its dial has taken connectEvery.

@@ -26,6 +26,11 @@ var errServerStarting = errors.New("the API server is starting, and has not yet 
 
 // startAware distinguishes a missing right from an API server that is starting, which answers Forbidden until it has its
 // roles. Such a request fails as if the server were down, so no caller needs code for that case.
+//
+// Reading the roles can take minutes on a busy machine. The server counts as starting if it refuses /readyz too, or if
+// its check informer-sync fails. Otherwise the request is repeated once, and that answer counts. In a cluster that
+// denies /readyz to picot, a missing right is therefore reported as a server that is starting. Test:
+// TestOnlyAStartedServerCanRefuseARight.
 type startAware struct {
 	next   http.RoundTripper
 	readyz *url.URL

@@ -27,6 +27,8 @@ var errClosedAtOnce = errors.New("the watch was closed at once")
 // WatchHealth finds out whether the successive watches of one collection work. The result of the request does not
 // show that: an API server can accept a watch and send an error as its first event, which client-go only logs.
 // The zero value is ready to use.
+//
+// Tests: TestWatchesThatEndWithAnErrorAreOneLastingFault, TestIdleAgentSendsFewRequests.
 type WatchHealth struct {
 	failures atomic.Int64 // the watches in a row that have ended with an error
 }

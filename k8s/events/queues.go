@@ -59,6 +59,10 @@ func (qs *queues) forEvent(t tenant) record.EventRecorder {
 
 // vacant returns a new queue, or at the limit takes the least busy queue from its tenant. The Events in that queue
 // are still written.
+//
+// client-go's recorder has one queue, which a tenant with many pods could fill. So each namespace has a recorder, and
+// the limit of 64 bounds their memory. Tests: TestFloodOfOneTenantDoesNotDelayAnother,
+// TestManyTenantsLoseNoEventDuringAFlood.
 func (qs *queues) vacant() *queue {
 	if len(qs.byTenant) < maxQueues {
 		return qs.start()

@@ -20,6 +20,9 @@ import (
 
 // maxRetired is the number of segments of deleted endpoints that a node remembers, and gives to no new endpoint.
 // Another node may not have heard of the deletion yet.
+//
+// After a restart a node remembers only the segments in its checkpoint. The chance that a new pod then gets the number
+// of one particular deleted endpoint is 1 in 16 million.
 const maxRetired = 1 << 14
 
 // hashedSegment returns one of an endpoint's candidates for a segment, from 1 to [v1alpha1.MaxSegment].
@@ -125,7 +128,8 @@ func (r *Resolver) remembered(e *endpointRow) (model.Endpoint, bool) {
 
 // numberManifests sets the segments of endpoints from manifests. Every node must compute the same ones, regardless of
 // its history. If endpoints of one node have the same candidate, none gets it, so that a segment never passes
-// from one endpoint to another.
+// from one endpoint to another. So the hash is of the endpoint's namespace, name, network and MAC alone, and a
+// collision changes the segment even of a running endpoint.
 func numberManifests(endpoints []*endpointRow) {
 	type number struct {
 		node    string

@@ -24,4 +24,8 @@
 //
 // A Source is safe for concurrent use. It calls the handlers of [Source.OnChange] without its lock, mostly
 // from the reflectors' goroutines, so handlers must not block.
+//
+// It uses no informers, because it must notice a restore of etcd, and a node of a large cluster lists 300,000 bindings
+// at its start. The cache keeps only picot's fields. Writing a cached object back would delete the labels and
+// annotations of other programs, so writes are merge patches.
 package source

@@ -21,6 +21,13 @@ import (
 // The FDBEntry counts its moves in status.moves, and a notice carries the count that its move will have there. So any
 // two of them can be ordered, in whichever order notices and watch events arrive. If that order is in doubt, the stored
 // object wins.
+//
+// A resourceVersion cannot order moves, because a move gets one only when it is stored. If a VM goes from A to B and on
+// to C during one stall of the API server, B's late write would look newer than C's notice. Tests:
+// TestLatestMoveWinsInAnyOrderOfNoticesAndWatchEvents, and the simulation TestMACEndsWhereItsGuestRuns.
+//
+// Failovers and learned moves use the API server alone. Several hosts can claim such an address at once, and only the
+// API server decides between them.
 
 const (
 	// NoticeLifetime is how long another node's move stays in effect after its last notice.

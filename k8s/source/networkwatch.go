@@ -28,6 +28,8 @@ const maxLists, shareAfter = 8, 500 * time.Millisecond
 // other networks, which are skipped. A network that leaves needs no list.
 //
 // Only the goroutine of run uses a networkWatch, except for the method want.
+//
+// After a start or a "410 Gone", all networks share one list. Test: TestJoinReadsOnlyItsNetwork.
 type networkWatch struct {
 	source     *Source
 	table      *table

@@ -75,7 +75,7 @@ func twoWellNodes(t *testing.T, transport model.Transport) *cluster {
 		n := c.node(lab.NodeOptions{Workers: 2, Queues: 2, Args: []string{"--max-ports=4"}})
 		_, err := c.AddPod(podOptions(n, i+1))
 		c.must(err)
-		c.on(c.Underlay(), "ethtool -K "+n.RouterIf+" gro on") // docs/design/decisions/tools.md explains why the uplink's peer needs GRO
+		c.on(c.Underlay(), "ethtool -K "+n.RouterIf+" gro on") // package bench/gen explains why the uplink's peer needs GRO
 	}
 	return c
 }

@@ -185,12 +185,21 @@ func (s EngineSockets) ClosePort(port int) error {
 }
 
 // CloseUplink implements Sockets.
+//
+// An uplink stays up, even in zero-copy mode. If an upgrade gives it up, the new agent frees the pages of its shards,
+// and the card keeps only the former pages. Huge pages are never freed, which leaves a limit
+// (docs/reference/requirements.md#zero-copy).
 func (s EngineSockets) CloseUplink(uplink int) error {
 	err := stopRedirecting(s.UplinkBinding(uplink))
 	return errors.Join(err, ignoreUnknown(s.RemoveUplink(uplink)))
 }
 
 // stopRedirecting keeps the kernel from copying frames into the chunks of sockets, even if another process has them open.
+//
+// A socket receives until the last process has closed it. In an upgrade the old agent may be slow to exit, and a new
+// one may hang after it got the sockets. The kernel would then write one tenant's frames over those of another, once
+// the chunks are reused. No device goes down for this. Tests: TestPortThatIsNotInheritedFillsNoChunk,
+// TestClosedSocketFillsNoChunkWhileAnotherProcessHasItOpen.
 func stopRedirecting(b fastpath.Binding) error {
 	if b.IfIndex == 0 {
 		return nil

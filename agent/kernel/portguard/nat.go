@@ -32,6 +32,8 @@ import (
 //	chain zone-out { PICOT ct state ! untracked ct zone set 28777 }
 //	chain nat-in   { PICOT fib daddr type local dnat to :4754 }
 //	chain nat-out  { PICOT dnat to :4754 }
+//
+// picot opens no firewall. Test: TestPicotPassesTheFirewallsThatVXLANPasses.
 
 // zone is the conntrack zone of picot's packets. OVN and Antrea use zones at both ends of the range.
 const zone = 0x7069

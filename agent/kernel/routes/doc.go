@@ -19,6 +19,9 @@
 // so they cannot inject frames into a network. picot never changes the routes and rules of other programs;
 // owned.go defines which ones are picot's.
 //
+// Setting the mark takes CAP_NET_ADMIN or CAP_NET_RAW. Because of the guard, a picot node cannot be a router of the
+// underlay for other nodes. Test: TestKernelGuardAndLocatorRoutes.
+//
 // The kernel's neighbour state machine does not see AF_XDP traffic. The Resolver therefore sets
 // NTF_EXT_MANAGED on each gateway in use, which makes the kernel resolve and probe it continuously.
 //

@@ -26,7 +26,8 @@ type Kernel interface {
 	// PathFrom is like Paths for a sender that chooses its source address.
 	PathFrom(source netip.Addr, to netip.AddrPort) Path
 	// TooBig returns the destinations of the UDP packets that ICMP errors have called too long since the last call.
-	// Anyone can forge such an error, and some may be missing.
+	// Anyone can forge such an error, and some may be missing. So only the answers to probes set a path MTU
+	// (TestForgedICMPErrorHasNoEffect).
 	TooBig() map[netip.AddrPort]bool
 	// LinkAddresses returns the IPv4 and IPv6 addresses of each device, by device index. It omits temporary
 	// IPv6 addresses, and those for which duplicate address detection has failed.

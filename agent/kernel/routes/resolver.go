@@ -162,7 +162,8 @@ func (r *Resolver) setHops(dst netip.Addr, found []Hop) {
 func (h Hop) key() NeighborKey { return NeighborKey{h.Link, h.Gateway} }
 
 // keepAlive sets the kernel's "managed" flag on the neighbour entries of the next hops in use, so that the
-// kernel keeps them resolved. It clears the flag from all other entries on which picot had set it.
+// kernel keeps them resolved. It clears the flag from all other entries on which picot had set it. Otherwise a router
+// that changed its MAC would become a black hole.
 func (r *Resolver) keepAlive(now time.Time, known map[NeighborKey]Neighbor) {
 	used := map[NeighborKey]struct{}{}
 	need := map[NeighborKey]struct{}{}

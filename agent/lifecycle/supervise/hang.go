@@ -52,7 +52,8 @@ func newPulseFile() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "picot-pulse"), nil
 }
 
-// killIfHung watches a child until ctx ends. It reports whether it has killed the child.
+// killIfHung watches a child until ctx ends. It reports whether it has killed the child. The kubelet's probes are too
+// rare to find a hang soon.
 func killIfHung(ctx context.Context, child *os.Process, pulse *os.File) bool {
 	count := func() uint64 {
 		var b [8]byte
@@ -73,6 +74,9 @@ func killIfHung(ctx context.Context, child *os.Process, pulse *os.File) bool {
 //
 // The time in which the agent waits for its machine does not count. A new agent would wait as long, and the old
 // one's workers may still forward. It adds up its own pauses and reads no clock, so a suspended machine is no hang.
+//
+// Killing an agent that only waits for a CPU, in the kernel, or for a reader of its log would turn an overload into an
+// outage. The liveness probe still catches a hang that looks like such a wait. Test: TestOnlyAHungAgentIsReplaced.
 func hangs(ctx context.Context, count func() uint64, read func() waits) bool {
 	var seen uint64
 	for retry.Sleep(ctx, lookEvery) {

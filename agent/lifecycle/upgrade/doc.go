@@ -25,4 +25,6 @@
 // that its next start tries again. It stops the old agent only if their formats or settings rule out a takeover.
 //
 // An [Owner] belongs to the goroutine of the agent's event loop.
+//
+// Tests: TestUpgradesUnderNumberedFrames, TestInterruptedTakeoverStopsNoAgent.
 package upgrade

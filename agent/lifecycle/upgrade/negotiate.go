@@ -21,6 +21,10 @@ import (
 // running, the new agent takes over the sockets, or the old agent must be stopped. Only the lock on the pin
 // directory shows reliably whether an agent is running; an agent may be running even if its socket does not
 // answer.
+//
+// During an upgrade either agent can die or hang, and a third can start. No order of these events may leave a node
+// without an agent, or with two. A new agent repeats a handshake that breaks off, and starts from the checkpoint if the
+// old one dies.
 
 const (
 	// helloTimeout is how long a new agent waits for the old agent to answer its first message, the hello. It

@@ -129,7 +129,7 @@ func (p *statePage) await(writer *net.UnixConn, d time.Duration) error {
 // be -1. poll blocks in poll(2) instead of using Go's network poller, to wake up sooner.
 //
 // It fails after the timeout d. A stall of this process counts as at most PollInterval, because a hypervisor that
-// pauses the node also keeps the other agent from answering.
+// pauses the node also keeps the other agent from answering. Test: TestStallOfTheNodeUsesUpNoTimeout.
 func poll(conn *net.UnixConn, events int16, eventfd int, d time.Duration) (readable bool, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {

@@ -21,6 +21,10 @@ import (
 // The tables can still place a VM here after its guest has left: until its pod ends if it has migrated to another CNI
 // plugin, and while this node is cut off from the API server. An announcement would then take the guest's frames away. So
 // unless the link has changed, a VM's MACs wait until its guest sends a frame.
+//
+// The guest's own announcement on the LAN does not prove that it has left, because any outside host can forge it. A
+// changed link is announced at once, because a silent guest would otherwise be unreachable. Test:
+// TestAVMsMACsWaitForItsGuestUnlessTheLinkHasChanged.
 
 const (
 	// announceTimes is how often all MACs are announced, because a switch can lose the first frames after its port

@@ -20,4 +20,8 @@
 // earlier packets, and makes new handshakes. In an upgrade the sessions pass to the new agent.
 //
 // Only the agent's event loop may call a [Manager].
+//
+// The dummy packets cost a second round trip, but make a replay harmless without any trust in clocks. An upgrade passes
+// the sessions on, because new ones would need a round trip during its pause. Only one agent may forward at a time, so
+// the two never use the same nonce (TestFailedTakeoverLeavesTheNewAgentNoSession).
 package keys

@@ -28,7 +28,7 @@ const (
 	spreadEvery = 4
 	spreadPause = 2 * time.Second
 	// A node that is only slow is silent too, and the copies of all its peers would overflow its queue. So each peer
-	// beyond fewPeers delays the first copies by spreadDelay.
+	// beyond fewPeers delays the first copies by spreadDelay. Test: TestPeersDoNotOverflowTheQueueOfASlowNode.
 	fewPeers, spreadDelay = 8, 250 * time.Millisecond
 	// That delay applies again after a pause of quietAfter in the messages to a peer.
 	quietAfter = 2 * idleRetry

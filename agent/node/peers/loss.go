@@ -21,6 +21,9 @@ import (
 // probe counts does not depend on its own fate, so the share is not biased.
 //
 // Under heavy loss hardly any probe has two such neighbours. The whole series then counts, if its answers are scattered.
+//
+// The probes of a lane do not leave together, because the other node would then pack their replies into one datagram.
+// Tests: TestOnlyLossIsReportedAsLoss, TestHeavyLossIsReported.
 
 const (
 	// A series has seriesSweeps probes in each lane, sweepEvery apart. At a loss of 10 %, about 70 of them count.

@@ -69,6 +69,10 @@ func (s *session) follow(path tables.Path) {
 
 // sendProbes probes the nodes that are due, in turn. Nodes with a stale Lease come first and get up to half of
 // the probes, because probing all nodes in turn takes minutes in a large cluster.
+//
+// A worker sends each probe, with the network ID 0, which no Network has. An echo request of the kernel would not
+// notice a missing route to the locator, or a filter for its addresses. Probes cannot detect a filter that reads the
+// inner frame, or the network ID in the SID.
 func (m *Manager) sendProbes(now time.Time) {
 	nodes, room := m.tables.Last().Nodes, nodesAtOnce
 	longest := m.underlay.LargestMTU()

@@ -59,6 +59,10 @@ rollout. The only replica stays until its replacement is ready.
 {{- /*
 The settings are an annotation of the pod, so an old pod keeps its own during a rollout. Without settings there is no
 annotation, so that kubectl apply keeps one that was added by hand.
+
+A change of a ConfigMap would reach all pods at once, so after a typo no agent could restart. With an annotation, a change
+is an ordinary rollout, and a rollback restores image and settings together. The settings are not arguments of the
+container, because kubectl apply of a release's file would reset those.
 */}}
 {{- define "picot.settingsAnnotation" -}}
 # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/upgrade.md#change-a-setting).

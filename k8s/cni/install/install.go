@@ -2,7 +2,7 @@
 
 // Package install maintains picot's CNI files on a node: the plugin's binary, and a CNI configuration that makes
 // the container runtime call it (chain.go). The plugin then runs the plugins of the cluster's own configuration,
-// which picot neither changes nor copies. docs/design/decisions/kubernetes.md gives the reasons.
+// which picot neither changes nor copies. docs/design/decisions.md gives the reasons.
 //
 // The installer replaces each file by a rename, so a container runtime never reads a partial file. It writes the
 // configuration only if the runtime will find the binary (directories.go). [Node.Watch] restores the files while

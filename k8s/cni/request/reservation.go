@@ -107,6 +107,8 @@ func joinName(prefix, name, suffix string) string {
 // keepingStatefulSet returns the StatefulSet of a pod that asks for reservations, or nil if the pod does not
 // ask. The StatefulSet is not read: the pod's own name selects the reservation, so a forged owner gives the
 // pod nothing, and Kubernetes deletes a reservation whose owner does not exist.
+//
+// A pod must ask, because a reservation outlasts its pod: scaling down frees no address.
 func keepingStatefulSet(pod *metav1.ObjectMeta) (*metav1.OwnerReference, error) {
 	owner := metav1.GetControllerOf(pod)
 	switch text, ok := pod.Annotations[wellknown.KeepAddressesAnnotation]; {

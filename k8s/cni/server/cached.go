@@ -23,7 +23,10 @@ import (
 
 // Every node of a network receives each write of its Neighbors. So most pods get addresses that the agent's cache
 // shows as free, and reserve nothing. The Neighbor's name still decides if two nodes choose the same address. The
-// node that loses deletes its endpoint, and starts again with reserved addresses.
+// node that loses deletes its endpoint, and starts again with reserved addresses. Test: TestCostOfAPod.
+//
+// The agent reserves from the start, at the price of a second write, where a wrong choice could not be undone or would
+// harm others: at the first start of a VM, and for a pod that is a next hop or has a virtual address.
 
 // errAddressLost means that an address from the cache has turned out to be taken.
 var errAddressLost = errors.New("another endpoint has taken the address")

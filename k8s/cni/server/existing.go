@@ -17,7 +17,8 @@ import (
 // offerPrefix is the start of the interface alias (ip link set ... alias) with which an administrator allows
 // pods to use a device of the node. The allowed namespaces follow the prefix, such as "vms, lab". An alias is
 // used because only the node's administrator can set it, while a tenant may be able to edit network
-// configurations and Namespaces.
+// configurations and Namespaces. picot cannot see who owns an idle device. The kernel forgets an alias at a reboot, so
+// representors need theirs set again after every boot.
 const offerPrefix = wellknown.AllowedNamespacesAlias + "="
 
 // offeredTo reports whether a device's interface alias allows the pods of a namespace to use the device.

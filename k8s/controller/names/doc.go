@@ -11,4 +11,9 @@
 // which a tenant cannot write.
 //
 // Of several [Replica] processes, only the holder of a Lease writes. It keeps nothing but caches (term.go).
+//
+// The cluster's DNS already answers from EndpointSlices, so picot needs no DNS server. Any writer of EndpointSlices can
+// redirect Services, so that right belongs to a separate account, and the feature is off by default. A Service selects
+// its members by an annotation, because with spec.selector Kubernetes adds the addresses of eth0. The Pod's annotation
+// network-status is no source of addresses, because a tenant can forge it.
 package names

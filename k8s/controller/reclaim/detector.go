@@ -19,6 +19,10 @@
 //
 // All timeouts are measured with the local monotonic clock, and only while the watches work. Timestamps from
 // other nodes are never used.
+//
+// A node with a stale Lease may only have lost the API server, so [Witnesses] must find it silent too
+// (TestNodeLosesOnlyTheAPIServer). Many stale Leases do not prove an outage of the API server, because two of three
+// nodes can really be dead. So the controller assumes an outage only if it sees no renewal at all.
 package reclaim
 
 import (
@@ -151,6 +155,9 @@ func (d *Detector) silence(n *tracked, mono int64) time.Duration {
 }
 
 // leftTogether reports whether another node stopped renewing its Lease at about the same time as n, and may still run.
+//
+// A replica that has just become active does not know when each node fell silent, so it assumes that all did so
+// together. Test: TestNothingGoesOfNodesThatMayReachEachOther.
 func (d *Detector) leftTogether(n *tracked, mono int64) bool {
 	for _, other := range d.nodes {
 		stale := other.HadLease && d.silence(other, mono) > d.opt.Stale

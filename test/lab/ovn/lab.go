@@ -7,6 +7,10 @@
 // Each lab has its own run directory and network namespaces, so tests can run in parallel and never touch the
 // machine's own Open vSwitch. The script ovn-lab.sh does the work, and can also be run by hand. A Lab is safe
 // for concurrent use; each method runs one command.
+//
+// The tests use the OVN of Debian unstable, 26.03 or later. OVN_LAB_RELEASE=25.03 selects that release instead, and
+// OVN_LAB_RELEASE=installed the machine's own packages. The lab writes the flows and rows of ovn-kubernetes 1.2.0, and
+// TestFlowsAreThoseOfTheRelease compares its flows with a recording.
 package ovn
 
 import (
