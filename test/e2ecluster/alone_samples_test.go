@@ -144,12 +144,13 @@ func nodeFaultPages() []samples.Page {
 func podPages(t *testing.T) []samples.Page {
 	return []samples.Page{
 		guidePage("networks.md#attach-pods-to-a-network", samples.Sample{
-			Prepare: deleteAll + onlyNode1(sectionsOf(t, "networks.md#attach-pods-to-a-network", "Steps")),
-			Shows:   `(?s)True.*True.*3 packets received`,
+			Prepare: deleteAll + onlyNode1("kubectl apply -f examples/two-pods.yaml"+awaitPods+
+				sectionsOf(t, "networks.md#attach-pods-to-a-network", "")),
+			Shows: `(?s)True.*True.*True.*3 packets received`,
 		}),
 		guidePage("names.md", samples.Sample{
 			Prepare: sectionsOf(t, "names.md", "Steps"),
-			Shows:   `Address: 10.121.0.5`,
+			Shows:   `Address: 10\.10\.0\.\d+`,
 		}),
 	}
 }
