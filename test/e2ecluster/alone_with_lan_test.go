@@ -73,7 +73,8 @@ func TestPodsLeaseFromTheLAN(t *testing.T) {
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
 	reachAndRenew()
 
-	// This needs a daemon whose release reaches dnsmasq, such as Debian's 1.1.1 (docs/reference/cni.md).
+	// This needs a daemon whose release reaches dnsmasq, such as Debian's 1.1.1
+	// (docs/reference/cni.md#addresses-from-a-dhcp-server).
 	c.run(t, "kubectl delete pods --all --grace-period=1 --timeout=2m")
 	for pod, address := range addresses {
 		// The plugin bridge deletes the interface first, so its leases stay until they expire.

@@ -76,7 +76,8 @@ func (i *installer) syncWithBackoff() (change string, err error) {
 		// The cluster's plugins would run twice for each pod: once through picot, and once from their own file.
 		want = nil
 		err = i.fault(finding.CNIPrimaryUnsupported, "containerd runs several CNI configurations for each pod, so picot cannot add its own",
-			"set containerd's max_conf_num to 1, or list picot in the cluster's CNI configuration (docs/reference/cni.md)")
+			"set containerd's max_conf_num to 1, or list picot in the cluster's CNI configuration "+
+				"(docs/reference/cni.md#the-files-on-a-node)")
 	}
 	if want == nil || err != nil {
 		i.contest.written = nil

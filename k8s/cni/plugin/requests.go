@@ -112,7 +112,8 @@ func replacement(field string) string {
 	case "bcqueuelen":
 		return "set spec.multicast of the Network if the pod needs broadcasts"
 	case "hwaddr", "kernelpath", "pcibusid":
-		return `name the node's device in "device", or put the plugin host-device before picot (docs/reference/cni.md)`
+		return `name the node's device in "device", or put the plugin host-device before picot ` +
+			"(docs/reference/cni.md#a-device-that-the-node-has-already)"
 	}
 	return ""
 }

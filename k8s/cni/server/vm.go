@@ -16,7 +16,8 @@ import (
 //
 // A pod's author can write any label and owner reference. So the owner counts only if it exists with that
 // UID, and the VM's name comes from the owner. In a cluster without KubeVirt no such owner exists.
-// docs/reference/security.md lists what the author of a pod in the VM's own namespace can still do.
+// docs/reference/security.md#a-tenant-with-rights-in-one-namespace lists what the author of a pod in the VM's own
+// namespace can still do.
 func (s *Server) ReadVM(ctx context.Context, pod *metav1.ObjectMeta) (*request.VM, error) {
 	owner := request.KubeVirtOwner(pod, request.KindInstance)
 	if owner == nil || pod.Labels[request.LauncherLabel] != request.LauncherValue || pod.Labels[request.CreatedByLabel] != string(owner.UID) {

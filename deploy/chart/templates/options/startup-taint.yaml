@@ -1,5 +1,5 @@
 {{- if and .Values.agent.enabled (get (.Values.settings | default dict) "remove-startup-taint") }}
-# The right that the setting remove-startup-taint needs (docs/reference/cni.md), and a policy that
+# The right that the setting remove-startup-taint needs (docs/guides/install.md#new-nodes), and a policy that
 # limits it to removing that taint from the agent's own node.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
