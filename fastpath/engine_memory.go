@@ -19,6 +19,14 @@ import (
 //	an uplink's shard         while it has a queue
 //	a worker's shard for UDP  as far as packets have used it
 //	all shards                on huge pages
+//
+// The layout is fixed, because an upgrade needs the same one in both agents. A shard gets all its pages with its first
+// port, so that traffic allocates nothing. Once a second, the agent frees the pages of unused shards, by punching holes
+// into the memfd. Huge pages are reserved for the pod anyway, and stay.
+//
+// A page beyond a cgroup's limit causes no error; the kernel kills the process. So the agent reads the limit and the
+// usage before each allocation, and keeps a reserve free for the memory that traffic needs. After a restart, the ports
+// that were open before get their memory first. The tests are in test/e2e/memory_test.go.
 
 // A MemoryLimit returns an error unless the process can allocate "need" more bytes without being killed. The
 // argument "frames" is the size of the frame memory that it holds, which an earlier process may have allocated.

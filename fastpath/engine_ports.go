@@ -19,6 +19,16 @@ import (
 //
 //	a further queue of an AF_XDP port      takes a seat in a shard, as a port does
 //	a further socket of an af_packet port  has no fill ring, so it borrows chunks from its worker's shard for UDP
+//
+// picot has no balancer. A socket stays with its worker, because it is bound to its shard's memory, and a move would
+// reorder its flows. So two busy sockets may share a worker while another one is idle.
+//
+// Only the node's end of a device decides the number of queues, so a tenant cannot raise it. An af_packet port has four
+// sockets in a fanout group, or one for each worker if those are fewer. The device's queues do not matter. The further
+// sockets do not count as ports, and borrow up to half of their worker's shard for UDP. Each socket can hold 8 MiB in
+// the kernel.
+//
+// Tests: TestWorkersShareTheFlowsOfOnePort, TestEightWorkersAndFortyPorts.
 
 // AddWholePort is like AddPort, for a port with one queue that delivers whole packets. The Engine then owns both
 // sockets. s must come from [xsk.OpenPacketDirect].

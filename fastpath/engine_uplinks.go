@@ -14,6 +14,13 @@ import (
 // queue that it gets. That queue has a shard to itself. The worker's further queues only receive, and share its other
 // shards of that uplink. So the layout of the memory does not depend on the number of queues.
 //
+// By default an uplink has 32 shards, so an upgrade does not depend on the card either. The number is rounded up so
+// that all workers have equally many, and at least two. Each of 128 queues can then receive about 400 frames at once.
+//
+// If the card has fewer queues than there are workers, the workers without one hand off their frames to the others. A
+// packet socket would save that step. But the kernel may choose its queue by the CPU (XPS), so a worker that changes
+// its CPU could reorder a flow.
+//
 // A frame is copied into the shard of the sending queue, so a stalled uplink holds no chunk of a port.
 //
 // Workers also call uplinkSeats, isFirstQueue and uplinkSender, which only read this layout.

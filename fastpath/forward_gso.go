@@ -15,6 +15,13 @@ import (
 // into segments. All segments have the same addresses and ports, and none is longer than the first. So the walk
 // decides only the first segment, as an ordinary frame with the TCP flags of all, and its verdict holds for all. The
 // packet then goes whole to a port that can take it, and is cut otherwise. The counters count segments in both cases.
+//
+// The walk thus needs no second code path, and port security sees what would be on a wire. A packet that is too big or
+// exceeds a rate limit loses all its segments. A capture records the packet once, with that verdict. The worker cuts a
+// packet that goes to another node, or that the workload has wrapped in a tunnel of its own.
+//
+// Tests: TestWholePacketsAreCutByTheirSegmentSize, TestTooBigIsJudgedByTheSegmentSize,
+// TestHostileVirtioHeadersAreCounted.
 
 // processWhole decides, and sends or drops, a packet of segments that the port k has received.
 func (w *worker) processWhole(k *sock, p *offload.Packet) {

@@ -235,6 +235,14 @@ func (w *worker) stageForUplink(parts []handoffDesc) walk.DropReason {
 //
 // Only a workload's own port waits like that. An uplink or an external port has the frames of many, so its worker sends them
 // to the ports itself (worker.sendsForAnyWorker). The few that need a handoff are dropped at the bounds.
+//
+// Those are the frames whose outer tag is IEEE 802.1ad, and about 680 of them can wait. If such a socket waited, one
+// slow worker would stop the frames of all tenants.
+//
+// A blocked socket's frames for other targets wait too, if the other worker has no CPU. A turn that multiplies its
+// frames can still exceed a bound, such as a whole packet to a group.
+//
+// Tests: TestASharedSocketWaitsForNoWorker, TestABurstFromAnotherNodeDelaysOtherLanesByOneRound.
 
 const (
 	// A socket is blocked when its waiting chunks reach 1/waitingPart of the free entries in the ring to another worker.

@@ -15,6 +15,14 @@ import (
 // A receive queue is deep so that it loses nothing while its worker is not running. A sender that is faster than
 // the worker would keep it full, and every frame would wait for the whole queue. So each socket has a
 // codel.Controller, which decides how many frames to mark or drop.
+//
+// The worker marks the packets that support ECN (picot_ecn_marked_total) and drops others (queue_delay). It spares ARP,
+// ND and the probes between nodes. A burst, an upgrade or a wait for a CPU causes no drop, as long as the worker
+// catches up afterwards. The controller drops at most a third of the frames. If a sender exceeds 1.5 times the rate
+// that the worker can forward, the queue therefore fills up, and the kernel drops frames of any kind.
+//
+// BBR does not slow down after a drop. So the controller hardly shortens the queue of BBR streams, and several of them
+// on an af_xdp port send some of their segments again, and more with native XDP.
 
 // frameMemory is about the kernel memory that a waiting frame occupies in a socket: a small frame takes half of it,
 // and a full-size frame up to half as much again. Only a ring knows the exact number of its frames.

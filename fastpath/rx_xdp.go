@@ -130,6 +130,8 @@ func (w *worker) prefetch(descs []xsk.Desc) {
 // gather collects the receive buffers of a frame that spans several, one buffer per call. After the last buffer,
 // gather copies the frame into w.linear and processes it outside of any batch. The copy is cheap compared to
 // sending such a frame. A packet of many segments is not copied.
+//
+// Checksums, ICMP errors and the length check need the whole frame.
 func (w *worker) gather(k *sock, d xsk.Desc, frames []walk.Frame) []walk.Frame {
 	k.parts = append(k.parts, d)
 	if d.Options&xsk.OptionContinues != 0 {

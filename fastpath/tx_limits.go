@@ -186,6 +186,9 @@ func (w *worker) deliveryEnd(k *sock, from, to int) int {
 
 // StallAfter is how long an uplink's queue must have sent none of its waiting frames to count as stalled. It is
 // longer than the 3 s for which a router on the same host can hold a frame while it resolves a neighbour.
+//
+// The agent stays ready while an uplink is stalled: local traffic continues, and a new agent could not repair the
+// device. Tests: TestStalledUplinkCostsOnlyTheSendersRemoteFrames, TestUplinkThatStallsCostsOnlyFramesToOtherNodes.
 const StallAfter = 5 * time.Second
 
 // backlogged reports whether frames wait in the tx ring of the AF_XDP socket k, or in the device of an uplink. A

@@ -25,6 +25,15 @@ import (
 // rx-gro-list queues only the packet socket's frames for NAPI (veth_skb_is_eligible_for_gro in
 // drivers/net/veth.c), and a pod can change that at any time. So each flow uses one socket: once the packet socket
 // is open, it sends all TCP frames of the port, and the tx ring sends all others. tx_datagrams.go has the exceptions.
+//
+// Because all workers send TCP on that socket, TCP needs no second worker. That saves a wake-up, and a worker without a
+// CPU stops only the flows that it reads. Frames from an af_packet port use the packet socket too, because one read
+// there can return more segments than may wait for another worker. TCP inside a pod's VXLAN or Geneve counts as TCP, so
+// each inner flow keeps its order. The exception is a tunnel whose outer packets are fragmented: its short segments can
+// pass the fragments.
+//
+// Tests: TestAFlowKeepsItsOrderWithAnySettingOfTheReceiver, TestWholeUDPPacketsOvertakeNoDatagram,
+// TestSegmentsInsideAPodsOwnTunnelAreMerged.
 
 // transmitPackets sends k.staged[from:to] on a packet socket, counts the frames, and frees their chunks.
 func (w *worker) transmitPackets(k *sock, from, to int) {
@@ -164,6 +173,9 @@ func (w *worker) sendGSO(k *sock, pieces [][]byte) unix.Errno {
 // sendMerged looks for series of consecutive TCP segments among the frames queued on socket k, and sends each
 // series as one large packet. Frames that are queued ahead of a series are sent first, so that the order is
 // kept. It returns the number of queued descriptors that it has sent or dropped.
+//
+// It never waits for more segments. Each segment is still checked and counted by itself, but a capture records the
+// merged packet. Uplinks always get single segments, and so do ports in zero-copy mode if there is only one worker.
 func (w *worker) sendMerged(k *sock) (done int) {
 	w.merged.Tunnels = w.takesMergedTunnels(k) && !w.cost.MayBeCostly(k.port, w.walk.Now)
 	for i := 0; i+mergeFrom <= len(k.staged); i++ {

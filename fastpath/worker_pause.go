@@ -14,6 +14,8 @@ import (
 // A network card moderates its interrupts in the same way.
 //
 // But a pause delays each request that waits for an answer. So a worker pauses only while its traffic goes one way.
+//
+// Tests: TestWorkerPausesOnlyForManyFramesThatGoOneWay, TestRequestsAndAnswersNeverMakeAWorkerPause.
 
 const (
 	// pauseFor is the length of a pause. The kernel adds the thread's timer slack, which is 50 µs by default.

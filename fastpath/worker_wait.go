@@ -43,6 +43,9 @@ type workerIdle struct {
 
 // rest polls or sleeps after a round without frames. Only a local port can answer within spinFor. The worker does
 // not poll between batches or long packets either, because their senders and receivers need the CPU more.
+//
+// Longer polling, with or without yielding, is slower beside busy pods. Test:
+// TestWorkerPollsOnlyAfterADeliveryToALocalPort.
 func (w *worker) rest(now int64) {
 	switch {
 	case w.idleSince == 0:
@@ -94,6 +97,17 @@ func (w *worker) quiet() bool {
 //
 // A polling worker keeps the default priority. With a raised one it would leave almost no time to other
 // threads on its CPU, which include the kernel's thread that receives frames under load (ksoftirqd).
+//
+// Reading the rings of the last active ports instead of asking epoll is not measurably faster. The Go runtime still
+// preempts a polling worker every 10 to 20 ms. Polling saves only the wake-up, so a ping still takes longer than over a
+// bridge: the veth copies the frame and runs the XDP program, the worker finds the frame and decides, and the AF_XDP
+// socket sends it. The benchmark "ping" compares the round-trip time with and without polling.
+//
+// picot does not use the kernel's busy polling (SO_BUSY_POLL), which runs a device's receive function (NAPI) in the
+// reader's system call. A veth runs that function, and the XDP program in it, at once on the sender's CPU, so nothing
+// is left to poll. On Linux 7.3 a socket on a veth does not even get a NAPI ID. A card stops its interrupts for a busy
+// poller only if napi_defer_hard_irqs and gro_flush_timeout are set. Those settings delay the node's own traffic too,
+// and belong to the node's owner. The gain on a physical card has not been measured.
 
 // spin is called by a polling worker that found no frame. It lets any other thread that waits for this CPU
 // run first, such as a worker of the new agent during a takeover. It then asks epoll for new frames.

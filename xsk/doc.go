@@ -90,6 +90,12 @@
 // Some kernels crash when an AF_XDP socket sends into a veth. [Open] and [FromFD] refuse such a socket; see
 // [CheckKernel].
 //
+// # Why not another package
+//
+// github.com/asavie/xdp (v0.3.3) is the best known AF_XDP package for Go. In it, every socket has its own memory, so
+// forwarding copies each frame. A link flap causes a panic, closed sockets keep their queue busy, and ring indices are
+// accessed without atomics. picot uses it only as a peer in the benchmarks.
+//
 // # Closing
 //
 // The kernel frees a device's queue only when the rings are unmapped, the descriptor is closed and the last

@@ -10,6 +10,10 @@ import "sync/atomic"
 //
 // Go's atomics are sequentially consistent. That provides the store-release and load-acquire that the kernel
 // requires, and the full barrier between storing the producer index and reading the wake-up flag.
+//
+// The rings are shared memory, and after an upgrade they contain values that another process wrote. So this package
+// ignores and counts an impossible index, an address outside the memory, and excess completions. BenchmarkCall includes
+// the cost of these checks. Tests: TestHostileIndices, FuzzHostileKernel, TestNoChunkIsLost.
 
 // producer holds the indices of a ring that this process writes: the fill ring or the TX ring.
 type producer struct {

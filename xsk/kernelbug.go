@@ -23,6 +23,31 @@ import (
 // net/xdp/xsk.c). But that field belongs to whichever layer has the packet. The IP stack behind a veth overwrites it,
 // and so do the queue below a VLAN or bond, and some drivers of cards, such as hv_netvsc and mana. The kernel
 // then panics.
+//
+// Open and FromFD therefore refuse every device there, except for a list of cards. The agent, its trial, doctor and the
+// tests all pass through them. They refuse also a socket that would only receive, because every socket has a tx ring. A
+// trial cannot find the bug, because it would crash the node, and Ubuntu's version hides the patch level. So picot
+// searches the kernel's BTF for the list's type. Test: scripts/test-kernels unsafe.
+//
+// The XDP programs prevent one more crash (xsk/xdp/load.go). The other crashes that Linux has fixed in AF_XDP, veth and
+// generic XDP from 6.1 to 7.3.8 have no code in picot. Those of older kernels were not reviewed. Each of them needs one
+// of these conditions:
+//
+//   - A shared UMEM, TX metadata, busy polling or unaligned chunks (CVE-2025-37920, CVE-2026-53250, CVE-2023-53240).
+//     picot uses none of them.
+//   - An invalid or repeated address in the fill ring (CVE-2026-90115, commit 94ae1259175f). This package checks each
+//     address, and a chunk has one owner.
+//   - An invalid TX descriptor, or too many for a frame (CVE-2026-74558, CVE-2026-74559). This package checks each
+//     descriptor, and the maximum MTU bounds their number.
+//   - A program that moves a frame's tail, or redirects to a device or CPU (commit 71578e43b8a6, and the fixes of
+//     bpf_xdp_adjust_tail). picot's programs move only the head, and redirect only to sockets.
+//   - A device-bound program in generic mode. The generic program is not bound.
+//   - A veth with threaded NAPI, or with unequal or changing numbers of queues (the fixes of veth_poll). picot sets
+//     none of them, and a pod's veth has one queue.
+//   - A failed allocation of one page, in the middle of a long frame (commit 0f3776583d28). The kernel retries that
+//     allocation, unless the whole node is out of memory and kills the agent.
+//   - A kernel from before March 2024 (CVE-2024-26803, and the use after free in XDP_REDIRECT before 6.1.21). picot can
+//     reach these on a veth with native XDP, so docs/reference/requirements.md requires the fixes.
 
 // ErrKernelBug reports that the running kernel could crash if an AF_XDP socket sent a frame.
 var ErrKernelBug = errors.New("AF_XDP could crash this kernel")

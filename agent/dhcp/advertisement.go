@@ -70,7 +70,8 @@ func (c client) advertisement() *advertisement {
 
 // servesInnerHosts reports whether advertisements must be multicast frames, so that they reach the containers and VMs
 // inside the guest. Otherwise the frame is unicast although the packet is multicast (RFC 6085). A bridge between the
-// port and the guest then does not pass it to the pod's own stack, which could gain a default route.
+// port and the guest then does not pass it to the pod's own stack, which could gain a default route. Because a
+// multicast frame does reach that stack, the CNI plugin makes the pod of a KubeVirt VM ignore advertisements.
 func (c client) servesInnerHosts() bool {
 	behindBridge := c.port.ClampMSS
 	return !c.port.Security.Enforced() || (c.port.Security == model.SecurityMAC && !behindBridge)

@@ -11,6 +11,11 @@
 // current forwarding tables. All nodes use the same server addresses, so a client can renew its lease on any
 // node, after a restart of the agent, and while the API server is down.
 //
+// An address belongs to its endpoint, so a lease database could only disagree with the objects. No DHCP state has to
+// move with a migrating guest either.
+//
+// Router Advertisements offer no prefix for SLAAC, because port security knows only the endpoint's addresses.
+//
 // The workers have already applied port security and a rate limit to the requests (fastpath/walk). The content
 // of a request is still hostile input.
 //

@@ -138,6 +138,8 @@ func (c *Checker) checkNew(p *Packet, r Rules, hash uint64, picksUp bool) (Verdi
 
 // advance returns the entry e after the packet p. It reads no sequence numbers, so a forged reset only limits the
 // time for which the connection may be idle before its next packet.
+//
+// Checking sequence numbers would lose connections whenever the table has missed packets.
 func (p *Packet) advance(e entry, tick int64) entry {
 	if p.Direction != e.opener() && p.kind != reset {
 		e |= answered
@@ -190,6 +192,10 @@ func (t *Table) store(p *Packet, hash uint64, word *atomic.Uint64, old, e entry,
 
 // checkFragment decides a fragment other than the first, which may arrive before the first. No host uses it unless the
 // first passes, too.
+//
+// Fragments are not reassembled, because a sender could then decide how much memory picot uses. The first fragment must
+// hold the transport header, and is checked like any packet. A later one has no ports. It passes if the rules allow
+// some port in its direction, or if the two hosts have a flow that was opened in the other direction.
 func (c *Checker) checkFragment(t *Table, p *Packet, r Rules, now int64) Verdict {
 	if r.Permits(p.Direction, rules.AnyPort) {
 		return Fragment

@@ -111,6 +111,20 @@ type bucket [bucketWords]atomic.Uint64
 
 // Table holds the flows of one port. It is safe for concurrent use, also by several processes that share its words. No
 // content of the words can make it fail.
+//
+// A flood displaces its own flows. In a full bucket a new flow displaces the one that expires first, within these
+// limits:
+//
+//   - Other hosts' flows never displace one that the port opened, so a flood cannot cut the port's own connections.
+//   - The port's own flows take at most maxOwn words, so a busy client can still serve.
+//   - A flow without an answer expires after two minutes, so a SYN flood displaces no connection.
+//   - If one remote host has most of a bucket's flows, one of those is displaced, so one client does not displace the
+//     others.
+//
+// A server may speak first after days, and a host need not send keep-alives. So the entry of an open connection stays
+// after it has expired, until a new flow finds no free word. An expired entry admits no packet that a connection with
+// keep-alives would not admit: the rules still decide each packet, and a SYN is never a reply. UDP has no end that
+// picot could see, so its flows expire.
 type Table struct {
 	key   [keyWords]uint64
 	words []atomic.Uint64

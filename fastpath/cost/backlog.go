@@ -7,6 +7,24 @@ import "time"
 // A pod that stays within its allowance can still take all of a worker's time. The frames of a workload's own port then
 // only wait behind that workload's others. But an uplink or an external port has the frames of all tenants in one queue,
 // and a kernel socket cannot be read out of order. The worker can shorten that queue only by dropping the slow pod's frames.
+//
+// A queue for each pod would need memory and a place in an upgrade, whereas dropping is cheap.
+//
+// The worker adds up the time of the slow deliveries from its shared queues since it last emptied those, and subtracts
+// all other time. It does not go by the length of a queue, because 16 lanes with one batch each already hold 77 ms of
+// frames that take 75 µs each. Once the sum exceeds maxHold, slow deliveries get no allowance, and no debt is repaid,
+// in these cases:
+//
+//   - Another port has got frames from a shared queue.
+//   - A shared queue is nearly full: half of a ring, or three quarters of a socket's buffer.
+//   - The sum exceeds maxLoneHold.
+//   - The port is already costly.
+//
+// The slow port then becomes costly, and loses its frames while the worker catches up. Only CPU time counts as debt, so
+// an ordinary pod loses nothing when the worker waits for a CPU. Nor does a slow pod with which the worker keeps up, or
+// the only receiver of a burst.
+//
+// Tests: TestSlowReceiverDelaysNoOtherPort, TestReceiverThatHarmsNoOtherLosesNothing.
 
 const (
 	// A delivery is slow if it takes more than 1/slowPart of its allowance.

@@ -14,6 +14,11 @@
 // expensive for every delivery.
 //
 // A slow port gets no allowance while it holds up a queue that all tenants share (backlog.go).
+//
+// Each worker that sends to a port keeps its own account of it. The CPU clock also counts interrupts, and the pauses of
+// a hypervisor that does not report them. One such pause never drops a frame, but several long ones within seconds can.
+//
+// Tests: TestCostlyReceiverCostsOnlyItself, TestOrdinaryReceiversLoseNothing.
 package cost
 
 import (

@@ -12,6 +12,16 @@
 //	MLDv2    3810  143: records   143
 //
 // picot keeps no source filters: a host that wants any source of a group gets all, and drops the others itself.
+//
+// A firewall that drops IGMP is common, and harmless on a switch, which forwards 224.0.0.0/24 to all ports (RFC 4541
+// section 2.1.2). If picot waited for reports, both routers of a VRRP pair behind such a firewall would become master.
+// So these link control groups reach every member. For IPv6 that RFC exempts only ff02::1 from snooping, because MLD is
+// mandatory. picot also exempts ff02::/120 and ff02::1:0/120, where IANA assigns the groups of such protocols. In picot
+// a join needs the API server, and a failover must not depend on that.
+//
+// Groups carry no TCP, SCTP, ARP, ND, DHCP, IGMP, MLD or ICMP error, and no IP behind a SNAP header or a third VLAN
+// tag. Frames that are not IP reach only ports with port security None. picot cannot tell what such a frame does to a
+// host, and a workload with port security has not agreed to trust the others.
 package group
 
 import (

@@ -10,6 +10,10 @@
 // Selectors are evaluated when a term or a class appears, and never for a frame. So the cost of a check hardly
 // depends on the number of policies, and a pod's new labels cost one new class.
 //
+// A search through the rules would slow every frame, and a cache of verdicts would let a flood of new flows occupy the
+// worker. With the bits, a check is one hash lookup, a binary search and a few ANDs. A filter looks up named ports for
+// each frame, so that ports can share it.
+//
 // A policy is compiled only while it selects a port of this node, and ports with the same policies share their
 // filters. [Tenants] limits the work for each namespace, over all networks.
 //

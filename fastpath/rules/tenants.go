@@ -19,6 +19,9 @@ const (
 
 // Tenants compiles the policies for the ports of one node. If a namespace exceeds a limit, its policies isolate its
 // ports and allow nothing. That depends only on its current policies and ports, and not on their history.
+//
+// The limits apply to all policies of a namespace together, because a tenant could avoid a limit for one policy by
+// writing many.
 type Tenants struct {
 	labels  map[string]model.Namespace
 	local   map[string][]*namespace // by name, the namespaces with ports, one for each network

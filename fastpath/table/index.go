@@ -43,6 +43,11 @@ func find(l *line[uint64], k uint64) (v uint64) {
 // shard from an array of shards, the directory. The low bits select the bucket of that shard where linear
 // probing starts. Several directory entries may point to the same shard (extendible hashing, Fagin et al.
 // 1979).
+//
+// A change among a million entries must be in effect within a millisecond, while workers read without a lock. A tree
+// would cost a cache miss per level, and a flat table would have to be copied as a whole. Here a change copies one
+// shard and the directory. The hash is keyed, so pods cannot choose colliding MACs. Shards do not merge, so a table
+// that has shrunk keeps 100 kB for each million entries that it once had.
 type index[K comparable] struct {
 	dir [][]line[K]
 	// shift is the number of bits by which a key's hash is shifted right to get its index in dir. It is at

@@ -9,6 +9,12 @@ import (
 	"picot.dev/picot/internal/ratelimit"
 )
 
+// A rate limit is a token bucket, which drops frames and does not queue them. A queue for each limited port would hold
+// frame memory that other ports need, and would need a timer in the worker.
+//
+// The limit that a pod asks for is stored apart from the Network's limit, and the agent applies the lower of the two at
+// every change. Otherwise a tenant could keep a high limit after the Network's owner has lowered the default.
+
 const (
 	// burstTime is how much unused time a Policer saves up for a burst. A TCP sender that loses a whole window
 	// waits at least 200 ms before it sends again (TCP_RTO_MIN in the kernel's include/net/tcp.h). With a

@@ -10,7 +10,7 @@ import (
 
 // An IPv4 packet without DF that is too long for its path or port is fragmented (RFC 791 section 3.2). The walk
 // decides the packet as a whole and only sets Frame.MTU, so all checks hold for each fragment. The worker then cuts
-// the packet with a Fragmenter.
+// the packet with a Fragmenter. TFTP, for example, needs this.
 
 // minFragmentMTU is the smallest MTU for which picot fragments. It bounds the number of frames that one packet can
 // become, and equals the smallest path MTU that Linux accepts (net.ipv4.route.min_pmtu).

@@ -24,6 +24,13 @@ import (
 // Each node decides for itself, so a failover to the LAN needs neither the owner's node nor the API server. An address
 // needs no state, because the members' caches follow the host's own ARP and ND. For a MAC the walk remembers, as a switch
 // does, on which side it was last heard.
+//
+// The learned binding itself stays. Only the owner's node may delete it, and a failover is needed just when that node
+// is dead.
+//
+// The workers also remember the addresses that outside hosts have used, and learn none of these from a member's answer.
+// Learning from no answer at all would miss a guest's silent second address, which an ipBlock would then drop. Sending
+// an isolated member's request to the LAN would stop one-way traffic, and lose the Event IsolationDenied.
 
 // posesAsMember reports whether the current frame b from outside claims a MAC or an address that is defended for the
 // member at port "to". For the external port itself, the answer holds for all members.

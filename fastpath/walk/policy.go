@@ -12,6 +12,13 @@ import (
 // This file applies the policies of a port to the frames that it sends (deliver.go, admit.go) and to those that it
 // receives (admit.go). Package rules knows which flows they allow, and package conntrack which frames belong to those. Frames
 // that picot itself answers never get here.
+//
+// A host must not avoid a policy by its choice of address. So an ipBlock matches a member only by an address that is
+// the member's own. It does not match by another host's address, by a free one in a network that does not learn, or by
+// one outside the network that is not routed to that member. A guest may forward other hosts' packets without having
+// the role Router, so its labels do not count for a packet that has another host's static address.
+//
+// "go test ./fastpath/walk -run - -bench 'Policies|DeliverLocally'" measures the decision with and without policies.
 
 // policyState holds what the check of one frame needs, so that none of it is allocated.
 type policyState struct {

@@ -34,6 +34,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // checksum of 0 means "no checksum" (RFC 768) and stays; a computed 0 is stored as 0xffff. Fragments are
 // never changed, because their checksum covers bytes in other frames. A checksum inside a tunnel of the
 // sender is finished too; see completeInner.
+//
+// The value must decide, because AF_XDP does not mark a partial checksum, and XDP cannot read the checksum's place,
+// which is in the skb. Leaving the checksum to the sending device (XDP_TXMD_FLAGS_CHECKSUM) would save too little to
+// justify a second code path.
 func CompleteChecksum(frame []byte, l *Layout) Checksum {
 	if !l.Plain {
 		// If the frame is a tunnel packet, finish the checksum of the inner packet first, because the outer

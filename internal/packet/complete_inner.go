@@ -31,6 +31,10 @@ const MaxNesting = 3
 // the inner one is finished (local checksum offload, Linux Documentation/networking/checksum-offloads.rst).
 // If the outer checksum is still wrong then, the payload only looked like a tunnel, and completeInner undoes
 // its change.
+//
+// A veth cannot offload only the checksums outside tunnels, so the worker looks into up to three levels of them. It
+// recognises them by their headers, and MPLS in UDP by the port 6635. A datagram that contains a captured packet stays
+// unchanged, unless it has no checksum and the exact form of a tunnel. Other tunnels stay unchanged too.
 func completeInner(frame []byte, l *Layout) Checksum {
 	if field, _ := finishInner(frame, l, MaxNesting); field != nil {
 		return ChecksumCompleted

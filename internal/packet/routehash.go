@@ -13,6 +13,8 @@ import "encoding/binary"
 //
 // It covers the addresses, and the ports if the packet shows them. A fragment other than the first does not, so
 // the caller must keep the fragments of a packet together (see [FragmentKey]). l must describe an IP packet.
+//
+// Because the hash has no key, a tenant can choose its next hop by its source port.
 func RouteHash(frame []byte, l *Layout) uint64 {
 	var quoted Layout
 	if quote, ok := Quote(frame, l, &quoted); ok {

@@ -35,6 +35,11 @@ const (
 // mistake isolates the pods that it selects and allows nothing. If the mistake is in policy-for, it does so in every
 // network.
 //
+// A policy has no last valid state. An edit of a policy is often meant to close a pod, and that state would keep the
+// pod open. A rebooted node would also lack that state. picot's CRD refuses to store an invalid policy. With a mistake
+// in policy-for, the object does not say which Network it is meant for. A well-formed name that leads nowhere is no
+// such mistake: tools often create a policy before its Network.
+//
 // The result's Networks are the names in policy-for, as if no NetworkAttachmentDefinition existed.
 func Parse(o *Object) (model.Policy, []model.Problem) {
 	if o.parsed != nil {

@@ -19,6 +19,14 @@ import (
 //   - each entry of its namespace's policies that has stopped leading to its Network. A policy also selects the pods
 //     that have joined the Network in another way, and a change of a definition must not open those either;
 //   - the definitions of the endpoint that it replaces: that of the pod's earlier sandbox, or a migration's source.
+//
+// A tenant can edit the annotations from which the agent reads a pod's definition, so only the first name counts. Until
+// that definition has led to the pod's Network, its policies can close the pod, but not open it. A new sandbox inherits
+// the list from the agent's memory. Any other new pod starts without it, so the policy gets an Event. The list is in
+// the status because an agent may not change the spec of an existing endpoint.
+//
+// In the Network to which an entry used to lead, a policy selects only the endpoints that have recorded one of its
+// entries. Otherwise its effect on a pod would depend on the other pods of the same node.
 
 // KindDefinition is the API kind of Multus' NetworkAttachmentDefinitions.
 const KindDefinition = "NetworkAttachmentDefinition"

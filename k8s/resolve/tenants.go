@@ -153,6 +153,12 @@ func (r *Resolver) WantPolicies(namespace string) {
 
 // ReleasePolicies trims the policies of the namespaces that have had no endpoint since its previous call. It also
 // frees the memory for the Networks that a namespace has left.
+//
+// A field selector cannot list namespaces, so one watch brings all policies to each node. The agent always remembers
+// which pods each policy isolates. To save memory, it discards the rules of a namespace in two cases: the namespace
+// exceeds its limit, or its policies have more than 500 entries and it has had no endpoint on the node for five to ten
+// minutes. When the agent needs those rules again, it lists that namespace's policies, and a new pod waits for that
+// list.
 func (r *Resolver) ReleasePolicies() {
 	r.releaseNetworks()
 	p := &r.policies

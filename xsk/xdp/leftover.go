@@ -20,6 +20,12 @@ import (
 // A killed agent or another version of picot may have left pins in PinDir that this process does not need. The
 // functions in this file remove them. They recognise picot's BPF objects by the names that the kernel stores for
 // them, and never remove the objects of other software.
+//
+// Each XDP link, program and map in a device's pin directory whose name begins with "picot_" belongs to picot, and
+// every version must pin its link there as "link". Upgrades and downgrades therefore need no manual cleanup. A new
+// agent replaces the program inside the link, without a gap. Where that is impossible, as between native and generic
+// XDP, it sets the device down first. A foreign map or program at a path that picot needs loses its pin. A foreign link
+// there remains and is reported, and its port stays closed. Test: TestAgentComesUpOverLeftoversOfOtherBuilds.
 
 // pathKind classifies a path in a bpffs.
 type pathKind uint8

@@ -33,7 +33,8 @@ const (
 	memoryPerWorker = 128 << 20
 
 	// cpuRequestKey names the environment variable in which the DaemonSet passes the container's CPU request,
-	// in thousandths of a CPU.
+	// in thousandths of a CPU. The CPU quota cannot replace it, because newer kubelets set none for a container with
+	// exclusive CPUs.
 	cpuRequestKey = "PICOT_CPU_REQUEST"
 )
 
@@ -60,6 +61,9 @@ type Placement struct {
 // If the setting CPUs is empty and the process runs in a container with exclusive CPUs, one of these is left
 // to the agent's other threads, and the workers are pinned to the rest. Otherwise [Auto] means workers that
 // are not pinned: a quarter of the CPUs, from 1 to 8, and no more than the limits of CPU time and memory allow.
+//
+// Hardware threads count as CPUs, although two on one core are slower than two cores. Otherwise the number of workers
+// would depend on which CPUs a pod gets, and an upgrade could not take over.
 func (c Settings) Place() Placement {
 	return c.place(os.DirFS("/"), cpusetCPUs(), runtime.NumCPU(), os.Getenv(cpuRequestKey))
 }

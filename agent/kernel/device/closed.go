@@ -28,6 +28,13 @@ import (
 //
 // A representor gets a tc filter instead. Its driver would copy the bridge into the network card's switch, and
 // would refuse the settings below. Its workload cannot skip tc, because the frames come from hardware.
+//
+// The ports are also locked, and take no flooded frames. They thus stay closed if another program sets the bridge up.
+// Kernels before 5.18 ignore the lock, so only the agent's repair closes them then.
+//
+// A released device leaves the bridge or loses its filter, so it stays down, even if it was up before picot got it.
+//
+// Tests: TestNoFrameOfAHostilePodReachesTheNode, TestPortGoesAndItsDeviceIsAsBeforeButDown.
 
 const (
 	// closedPrefix begins the names of picot's bridges. A number follows, because a bridge has at most 1,023 members.

@@ -4,6 +4,9 @@
 //
 // A takeover copies no connections: both agents map the same file. The file names its owner, so no workload gets
 // the flows of an earlier one.
+//
+// The file is flows/DEVICE in the run directory, and takes 512 KiB while a policy selects the port. Flows survive a
+// crash just as they survive an upgrade.
 package conntrackfile
 
 import (

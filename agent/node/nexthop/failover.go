@@ -28,6 +28,14 @@ import (
 // In detail, the former standby wins if its side has more members. It also wins if its side has any members and has
 // reached the API server, unless its node was alone among three or more. Otherwise the earlier active one wins. While some
 // node still reaches both, the standby becomes active only if most members cannot reach the active one.
+//
+// A stopped agent and a dead node look alike on the data path, but a router behind a stopped agent still has its
+// connections. That is why the rival waits longer if the node's kernel answers a ping.
+//
+// The newest failover does not always win. If it did, a standby that became active while it was cut off would reset the
+// connections of all other nodes when it returns. So the standby's node asks up to maxWitnesses nodes which router they
+// reach, and weighs each answer by that node's number of members. If there are only two nodes, the one that could not
+// reach the API server counts as cut off. Test: TestAfterAPartitionOfTwoNodes.
 
 const (
 	// suspectRounds is the number of silent rounds after which a node begins to collect evidence.

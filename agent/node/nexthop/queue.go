@@ -23,6 +23,9 @@ import (
 //     the host's rivals, which decide when to give it up (failover.go).
 //
 // A ticket belongs to the host and not to an address, so both address families use the same router.
+//
+// If each node decided for itself when to give up a next hop, one that was cut off for a moment would switch routers,
+// and so reset its members' connections.
 
 // ticket is a host's place in the queue, and the answer to [srv6.AskTicket]. It is the Unix time at which the host
 // began to answer, or the number after the latest ticket. So clocks matter only while a ticket cannot be read.

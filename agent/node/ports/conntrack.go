@@ -18,6 +18,13 @@ import (
 )
 
 // This file gives each port that a policy selects a flow table, in the same snapshot as the policy.
+//
+// A port without policies tracks nothing, so that its frames cost nothing. That includes external ports, which no
+// policy selects. After a port's first policy, an older connection continues while the rules of either direction allow
+// it. Port numbers do not show which end opened it: an NFS client's port is below its server's.
+//
+// Flows do not migrate. Copying them would need the agent of the source node, and a live migration must work without
+// that agent. The target node accepts possible replies for three hours instead (conntrack.Table.PickUp).
 
 // flows is the state of a port's flow table.
 type flows struct {

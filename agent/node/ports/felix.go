@@ -18,6 +18,9 @@ import (
 //
 // The FelixConfigurations decide, because they exist before Felix starts, also after a reboot. A tenant can write
 // neither them nor the node's bpffs.
+//
+// Felix's setting is xdpEnabled, which is on by default. Unlike Felix's pin, the FelixConfigurations also show when it
+// is turned off again. Test: TestFelixHasNoExtraWork.
 
 // FelixPin is a map that Felix pins when it starts with its XDP on. It reveals a Felix whose settings the agent cannot
 // read, as with Calico's etcd datastore. Felix never removes it, so it counts only without a FelixConfiguration.
