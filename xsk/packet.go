@@ -77,7 +77,8 @@ func (s *Socket) OpenGSO() (*PacketSocket, error) {
 }
 
 // SendByFlow makes a socket from OpenGSO send through the queueing discipline, where a packet's flow chooses the transmit
-// queue. Past it the sender's CPU does (packet_pick_tx_queue in net/packet/af_packet.c), which can reorder a flow.
+// queue. Past it the sender's CPU does (packet_pick_tx_queue in net/packet/af_packet.c), which can reorder a flow. With
+// XPS the CPU chooses the queue in both cases.
 func (s *PacketSocket) SendByFlow() error {
 	return setInt(s.fd, unix.SOL_PACKET, unix.PACKET_QDISC_BYPASS, 0)
 }

@@ -13,6 +13,20 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
+// These rules hold for every external port:
+//
+//   - A frame from outside never goes to another node, and a frame from another node never goes outside. That prevents
+//     duplicates and loops.
+//   - A member's own broadcast is not delivered when the switch returns it, except a request that takes no other way.
+//     That prevents duplicates.
+//   - Only static bindings are defended for members that may use any address. Otherwise an old table could hide a host.
+//   - A member answers the LAN's ARP and ND itself, and only its own node speaks for it. Otherwise it would keep an
+//     asker's old MAC, and a MAC would move between the ports of the switch.
+//   - A packet from outside never has a member's labels, and the isolation rules also apply to the members that its
+//     addresses name. So an outside host cannot pose as a member, and a router cannot join two separated members.
+//
+// For groups, DHCP and router discovery, the LAN counts as one more local member.
+
 // This file decides the frames that an external port receives from its physical link, the "outside".
 //
 //	external port ─┬─ claims a member's MAC or address ────── lanclaims.go

@@ -13,6 +13,17 @@ import (
 // receives (admit.go). Package rules knows which flows they allow, and package conntrack which frames belong to those. Frames
 // that picot itself answers never get here.
 //
+// Isolation rules and policies match the host at a frame's other end as follows:
+//
+//   - A member with an address of the network: isolation rules match it by its labels. So do policies, unless it sends
+//     from another host's static address. An ipBlock also matches it if the address is its own.
+//   - A next hop or router that forwards a packet: isolation rules match it by the router's labels, and policies only
+//     by an ipBlock.
+//   - A host behind an external port: isolation rules match it by "outside". Policies match it only by an ipBlock, and
+//     not if it uses an address for members.
+//   - A member whose FDBEntry has not arrived, so that its labels are unknown: every isolation rule that denies matches
+//     it, and none that allows. No selector of a policy matches it.
+//
 // A host must not avoid a policy by its choice of address. So an ipBlock matches a member only by an address that is
 // the member's own. It does not match by another host's address, by a free one in a network that does not learn, or by
 // one outside the network that is not routed to that member. A guest may forward other hosts' packets without having
