@@ -157,32 +157,43 @@ func podPages(t *testing.T) []samples.Page {
 
 func podFaultPages() []samples.Page {
 	const isolated = "kubectl apply -f $repository/test/e2ecluster/testdata/samples.yaml" + awaitPods + awaitHealth
-	const drops = `kubectl exec web -- sh -c 'until ping -c 1 -W 1 10.120.0.12; do :; done
-		ip address add 10.120.0.66/32 dev net1
-		ping -c 1 -W 1 -I 10.120.0.66 10.120.0.12
-		ip address del 10.120.0.66/32 dev net1
-		ping -c 1 -W 1 10.120.0.13
-		ping -c 1 -W 1 10.120.0.77
-		true'`
+	// These are the quick start's pods, with the capability to change their interfaces.
+	const twoPods = `sed 's/infinity]/&, securityContext: {capabilities: {add: [NET_ADMIN]}}/' examples/two-pods.yaml |
+		kubectl apply -f -` + awaitPods
+	const readAddress = "address=$(kubectl get nep first-b.net1 -o jsonpath='{.spec.addresses[0]}')\n"
+	const drops = readAddress + `kubectl exec first-a -- sh -c "until ping -c 1 -W 1 $address; do :; done
+			ip address add 10.10.0.66/32 dev net1
+			ping -c 1 -W 1 -I 10.10.0.66 $address
+			ip address del 10.10.0.66/32 dev net1"
+		kubectl patch pnet first --type merge -p '{"spec": {"isolation": {"deny": [{
+			"from": [{"sameNamespace": true, "podSelector": {"matchLabels": {"app": "first-a"}}}],
+			"to": [{"sameNamespace": true}]}]}}}'
+		timeout 120 sh -c 'until kubectl picot trace first-a first-b | grep "node1 drops it as segment_denied"; do sleep 1; done'
+		kubectl exec first-a -- sh -c "ping -c 1 -W 1 $address; ping -c 1 -W 1 10.10.0.77; true"`
+	const endIsolation = `kubectl patch pnet first --type merge -p '{"spec": {"isolation": null}}'`
 	return []samples.Page{
 		{Path: filepath.Join(root, "README.md"), Samples: []samples.Sample{
 			{Prepare: "kubectl delete service db\n" + deleteAll + isolated, Shows: `segment_denied: spec.isolation.deny\[0\]`},
 		}},
 		guidePage("troubleshooting.md#a-pod-is-unreachable",
-			samples.Sample{Prepare: "kubectl exec db -- ip link set net1 down", Shows: `result: .*down`},
-			samples.Sample{Shows: `db.net1 .* True .*\nweb.net1 .* True `},
-			samples.Sample{Prepare: "kubectl exec db -- ip link set net1 up" + awaitHealth, Shows: `1 packets received`},
+			samples.Sample{
+				Prepare: deleteAll + onlyNode1(twoPods) + "kubectl delete pod first-b\n" + twoPods + awaitHealth +
+					"kubectl exec first-b -- ip link set net1 down",
+				Shows: `result: .*down`,
+			},
+			samples.Sample{Shows: `first-a.net1 .* True .*\nfirst-b.net1 .* True `},
+			samples.Sample{Prepare: "kubectl exec first-b -- ip link set net1 up" + awaitHealth, Shows: `1 packets received`},
 		),
 		guidePage("troubleshooting.md#watch-flows-and-drops",
 			samples.Sample{Prepare: drops, Shows: `spoofed_ip.*\n.*segment_denied.*\n.*unanswered_unknown_address.*\n\z`, Varies: repeats},
-			samples.Sample{Shows: `10.120.0.99 ARP DROPPED`, Varies: repeats},
+			samples.Sample{Shows: `10.10.0.99 ARP DROPPED`, Varies: repeats},
 		),
 		guidePage("troubleshooting.md#capture-packets",
 			samples.Sample{
-				Prepare: "kubectl exec web -- sh -c 'timeout 600 ping 10.120.0.13 >/dev/null 2>&1 &'",
+				Prepare: readAddress + `kubectl exec first-a -- sh -c "timeout 600 ping $address >/dev/null 2>&1 &"`,
 				Shows:   `2 frames captured`,
 			},
-			samples.Sample{Prepare: "kubectl exec web -- killall ping", Shows: `segment_denied.*\n.*segment_denied`},
+			samples.Sample{Prepare: "kubectl exec first-a -- killall ping\n" + endIsolation, Shows: `segment_denied.*\n.*segment_denied`},
 		),
 	}
 }
@@ -224,9 +235,7 @@ func lastPages(t *testing.T) []samples.Page {
 			Shows:   `(?s)inet 172.30.0.24\d/24.*3 packets received`,
 			Varies:  `\d+: net1@if\d+|172\.30\.0\.24\d`,
 		}),
-		guidePage("troubleshooting.md#where-to-start",
-			samples.Sample{Shows: `wrote `, Varies: `\d{8}-\d{6}`},
-			samples.Sample{Shows: ` 0 failed`, Varies: testNamespace},
-		),
+		guidePage("troubleshooting.md#report-a-bug", samples.Sample{Shows: `wrote `, Varies: `\d{8}-\d{6}`}),
+		guidePage("troubleshooting.md#test-the-cluster", samples.Sample{Shows: ` 0 failed`, Varies: testNamespace}),
 	}
 }

@@ -95,7 +95,8 @@ var Exceptions = []Exception{
 	{Guide: "troubleshooting.md#large-packets-are-lost", Samples: true, Test: "TestSamples"},
 	{Guide: "troubleshooting.md#a-node-is-unreachable", Samples: true, Test: "TestSamples"},
 	{Guide: "troubleshooting.md#a-pod-is-unreachable", Samples: true, Test: "TestSamples"},
-	{Guide: "troubleshooting.md#where-to-start", Samples: true, Test: "TestSamples"},
+	{Guide: "troubleshooting.md#test-the-cluster", Samples: true, Test: "TestSamples"},
+	{Guide: "troubleshooting.md#report-a-bug", Samples: true, Test: "TestSamples"},
 	{Guide: "troubleshooting.md#watch-flows-and-drops", Samples: true, Test: "TestSamples"},
 	{Guide: "native-srv6.md#troubleshoot-native-srv6", Samples: true, Test: "TestNativeSRv6FaultsPage"},
 }
