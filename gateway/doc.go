@@ -6,7 +6,7 @@
 //
 // The gateway routers of one bridge form a group. The router that receives external ARP and NDP is the
 // source, and the others are followers. Followers get copies of the source's bindings.
-// In some cases a pod waits longer for a neighbour than without picot; docs/guides/ovn-gateway.md lists them.
+// In some cases a pod waits longer for a neighbour than without picot; docs/guides/ovn-gateway.md#limits lists them.
 //
 // A [Controller] has three reconcilers. Each is one goroutine with its own state, which wakes after a change
 // and reads the current state from a cache:

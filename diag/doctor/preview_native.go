@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/internal/finding"
 )
 
-// This file checks the prerequisites in docs/guides/native-srv6.md on a node whose agent still uses the UDP transport.
+// This file checks the prerequisites in docs/guides/native-srv6.md#what-you-need on a node whose agent still uses UDP.
 // Doctor checks the devices. The agent checks the rest, because only it has the cluster's objects.
 
 // previewNative replaces the running agent's uplinks by those that native SRv6 would use, and adds the findings that the

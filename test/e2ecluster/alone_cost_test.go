@@ -18,7 +18,7 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-// These are the test's bounds; docs/guides/sizing.md has the typical figures. Memory is in MiB.
+// These are the test's bounds; docs/scale.md#an-idle-pod has the typical figures. Memory is in MiB.
 const (
 	maxWithoutPorts = 120
 	maxPerPort      = 6

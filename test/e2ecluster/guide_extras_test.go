@@ -47,24 +47,29 @@ var extras = map[string]extra{
 		repair: "helm rollback picot -n picot-system --wait",
 		prints: `timed out`, // the new agent stays Pending
 	}},
-	// The revoked node registers again when it has restarted.
-	"operations.md#replace-or-revoke-a-nodes-key": {prepare: runs("", `test/lab/cluster/cluster off node2
+	"operations.md#exclude-nodes": {prepare: runs(vacateNode2, returnToNode2)},
+	// The revoked node would lose its pods. It registers again when it has restarted.
+	"operations.md#replace-or-revoke-a-nodes-key": {prepare: runs(vacateNode2, `test/lab/cluster/cluster off node2
 		timeout 240 sh -c 'while `+onControl+`ip link show node2; do sleep 1; done'
 		test/lab/cluster/cluster on node2
-		kubectl wait --for=create srv6node/node2 --timeout=3m
-		kubectl picot status --wait 3m`)},
+		kubectl wait --for=create srv6node/node2 --timeout=3m`+returnToNode2)},
 	"underlay.md#choose-the-uplink": {prepare: (*cluster).addSecondLink},
 	"ovn-gateway.md#enable-the-ovn-gateway": {prepare: func(c *cluster, t *testing.T) {
 		for _, node := range nodes {
 			c.startOVN(t, node)
 		}
 	}},
-	"troubleshooting.md#a-pod-is-unreachable": {prepare: runs(
-		`kubectl run db --image=busybox:1.35 --annotations=picot.dev/networks=red -- sleep 3600
-		kubectl wait --for=condition=Ready pod/db --timeout=3m`,
-		"kubectl delete pod db --now",
-	)},
 }
+
+const startTwoPods = `kubectl apply -f examples/two-pods.yaml
+	kubectl wait --for=condition=Ready pod/first-a pod/first-b --timeout=3m`
+
+// vacateNode2 moves the README's pods to node1, for the tasks that take node2 out of picot.
+var vacateNode2 = "kubectl delete pod first-a first-b --now\n" + onlyNode1(startTwoPods)
+
+// returnToNode2 moves first-b back, once node2 has an agent again.
+const returnToNode2 = awaitHealth + "kubectl delete pod first-b --now\nkubectl cordon node1\n" + startTwoPods +
+	"\nkubectl uncordon node1" + awaitHealth
 
 // runs returns a function that runs one script at once, and the other when the test ends.
 func runs(now, later string) func(*cluster, *testing.T) {

@@ -95,7 +95,8 @@ func (s *stockTest) checkDenials(t *testing.T) {
 		t.Error("the audit log lacks the denied write of the step confinement")
 	}
 	for denial := range strings.Lines(denials) {
-		// The controller works without the list of its node's TCP connections (docs/guides/underlay.md).
+		// The controller works without the list of its node's TCP connections
+		// (docs/guides/native-srv6.md#locators-that-are-refused).
 		optional := strings.Contains(denial, `comm="picot-controlle"`) && strings.Contains(denial, "tclass=netlink_tcpdiag_socket")
 		if !optional && !strings.Contains(denial, forbiddenWrite) {
 			t.Error(denial)

@@ -22,7 +22,7 @@ import (
 	"picot.dev/picot/test/lab/ovn"
 )
 
-// The chart's memory request must be enough for the default size (docs/guides/ovn-gateway.md).
+// The chart's memory request must be enough for the default size (docs/guides/ovn-gateway.md#memory).
 var (
 	followers  = flag.Int("networks", 500, "user-defined networks in the memory test")
 	hosts      = flag.Int("neighbours", 20, "external neighbours in the memory test")

@@ -111,8 +111,8 @@ var Plans = []Plan{
 		Guide: "sizing.md#size-a-large-cluster", After: README, Set: "cpu=600m workers=2",
 		Decisive: "resources.requests.cpu", Fails: `"cpu":"500m"`, Shows: `(?s)"cpu":"600m".*\n1 +\d+ +\d+%`,
 	},
-	// It needs the second worker of large-cluster.md.
-	{Guide: "sizing.md#speed-up-a-busy-vm-or-router", After: "sizing.md#size-a-large-cluster", Set: "network=red", Decisive: "portDriver", Fails: `af_xdp`, Shows: ` (0,1|1,0) +af_packet`},
+	// It needs the second worker of sizing.md#size-a-large-cluster.
+	{Guide: "sizing.md#speed-up-a-busy-vm-or-router", After: "sizing.md#size-a-large-cluster", Decisive: "portDriver", Fails: `af_xdp`, Shows: ` (0,1|1,0) +af_packet`},
 	{
 		Guide: "operations.md#exclude-nodes", After: README, Set: "nodes=node1 node=node2",
 		Decisive: "nodeSelector.picot", Fails: `node2`, Shows: `\ANAME.*\nnode1 .*\n\z`,

@@ -128,8 +128,9 @@ func (p *Pod) WaitLongerForNeighbours() error {
 	return err
 }
 
-// PlugScript returns commands for the pod's node that give the pod a new veth pair, as docs/guides/operations.md describes.
-// Both ends stay down. The node's end gets its name last, so that an agent never sees it without its settings.
+// PlugScript returns commands for the pod's node that give the pod a new veth pair, as
+// docs/guides/operations.md#devices describes. Both ends stay down. The node's end gets its name last, so that an agent
+// never sees it without its settings.
 func (p *Pod) PlugScript(device string, mtu int) string {
 	both := fmt.Sprintf("mtu %d numtxqueues 1 numrxqueues 1", mtu)
 	return fmt.Sprintf(`ip link add n%[1]s %[2]s type veth peer name eth0 netns %[3]s address %[4]s %[2]s

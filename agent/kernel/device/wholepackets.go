@@ -40,11 +40,11 @@ func (Netlink) WholeSupport(ifindex int) (WholeSupport, error) {
 	case l.Type() != "veth":
 		return WholeSupport{Obstacle: "the device is not a veth"}, nil
 	case a.NumRxQueues > 1:
-		return WholeSupport{Obstacle: "the veth was created with several queues, and generic XDP would use only one: see Devices in docs/guides/operations.md"}, nil
+		return WholeSupport{Obstacle: "the veth was created with several queues, and generic XDP would use only one: see docs/guides/operations.md#devices"}, nil
 	}
 	prepared, err := podveth.IsPrepared(a.Name)
 	if !prepared {
-		return WholeSupport{Obstacle: "the veth lacks the offload settings of picot's CNI plugin, which docs/guides/operations.md lists under Devices"}, err
+		return WholeSupport{Obstacle: "the veth lacks the offload settings of picot's CNI plugin, which docs/guides/operations.md#devices lists"}, err
 	}
 	return WholeSupport{Running: a.Xdp != nil && a.Xdp.AttachMode == nl.XDP_ATTACHED_SKB}, nil
 }

@@ -10,6 +10,10 @@ import (
 // This file decides how often a node is probed. A node is distant if it shares no Network with this one and gets no
 // queries. Distant nodes share a fixed number of probes, so their cost does not grow with the cluster. They still get
 // some, so that a fault shows before a pod needs the path.
+//
+//	the node         while it answers                          while it does not
+//	is not distant   every 10 s, at most 50 nodes per second   every 2.5 s
+//	is distant       in turn, at least every five minutes      every 10 s, or 30 s once it is down
 
 const (
 	// distantAtOnce is the number of distant nodes that are probed in the time probeEvery. If there are no more,

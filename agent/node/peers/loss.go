@@ -14,7 +14,8 @@ import (
 )
 
 // This file measures the share of packets that the path to a node loses. The regular probes are too few for that, so a
-// lost one only starts the measurement, which sends series of probes in all lanes.
+// lost one only starts the measurement, which sends series of probes in all lanes. That makes 64 probes of 1 KiB per
+// second on a path, or fewer above 40 nodes.
 //
 // A probe of a series counts only if the one before it and the one after it in its lane were answered without delay.
 // A restart, a dead node or a broken lane also loses those two, and a busy CPU or a full queue delays them. Whether a

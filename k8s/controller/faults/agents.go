@@ -11,6 +11,10 @@
 //	renews its Lease                   count if they last                 one for each fault
 //	has stopped renewing it            ignored                            NodeDown or AgentLeaseStale
 //
+// With the default Lease, NodeDown follows after about a minute, AgentLeaseStale after two, and AgentNotStarted after
+// about five, or after five agents in a row have ended while they were starting. A node that waits for its SRv6Node
+// causes no warning while the controller still creates those of other nodes.
+//
 // Any agent may be hostile. It can cause warnings about nodes, Networks and bindings, but none in a tenant's namespace.
 package faults
 
