@@ -173,7 +173,7 @@ func (in *Input) Admit(res *Reservation, a, card *cniapi.Attachment) error {
 	n, _ := in.Networks.Network(a.Network)
 	routes, err := NextHopRoutes(in.Pod, a.Network, in.Networks.Network)
 	virtual, invalid := VirtualAddresses(in.Pod, a.Network, in.Networks.Network)
-	if err := cmp.Or(in.checkProfile(), in.checkNamespace(a.Network), err, invalid, checkChosenAddresses(in.Pod, &n, nil, virtual)); err != nil {
+	if err := cmp.Or(in.CheckMember(a.Network), err, invalid, checkChosenAddresses(in.Pod, &n, nil, virtual)); err != nil {
 		return err
 	}
 	if a.Assigned {
@@ -227,6 +227,12 @@ func (in *Input) pool(n *model.Network, a *cniapi.Attachment) *ipam.Pool {
 		nodes = in.Networks.NodeAddresses()
 	}
 	return ipam.PoolOf(n, nodes...).For(Member(in.Pod, n, a))
+}
+
+// CheckMember is the part of [Input.Admit] that depends only on the Pod and its Namespace. It returns a [*Refusal] if
+// the pod may not join a Network at all.
+func (in *Input) CheckMember(network string) error {
+	return cmp.Or(in.checkProfile(), in.checkNamespace(network))
 }
 
 // checkProfile refuses a pod whose labels do not fit into an FDBEntry.

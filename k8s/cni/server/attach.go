@@ -77,14 +77,19 @@ type newInterface struct {
 	unreserved bool
 }
 
-// readPod reads the pod, its namespace and its virtual machine. It writes nothing.
+// readPod reads the pod, its namespace and its virtual machine. It refuses a pod that may no longer join one of its
+// Networks, before a later step removes an older endpoint. It writes nothing.
 func (p *podSetup) readPod(ctx context.Context) (err error) {
 	s := p.server
 	p.objects, err = s.objects(ctx, p.request, cniapi.PathAttach)
 	if err != nil {
 		return err
 	}
+	in := s.input(p.request, p.objects)
 	for i, a := range p.request.Attachments {
+		if err := in.CheckMember(a.Network); err != nil {
+			return err
+		}
 		p.interfaces = append(p.interfaces, newInterface{attachment: &p.request.Attachments[i], asked: a})
 	}
 	return nil

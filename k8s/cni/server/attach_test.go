@@ -3,10 +3,14 @@
 package server
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
+	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/cnitest"
 	"picot.dev/picot/k8s/ipam"
 )
@@ -23,5 +27,24 @@ func TestFailedAddReleasesOnlyItsOwnAddress(t *testing.T) {
 			r.T.Errorf("%d addresses are taken, want 1", left)
 		}
 		r.WantAttached(running)
+	})
+}
+
+func TestNamespaceThatIsDeselectedAfterThePlanKeepsItsOlderEndpoint(t *testing.T) {
+	inRig(t, func(r *rig) {
+		pod := cnitest.PodIn("shop", "web")
+		older := r.RunPod(pod)
+		call := r.Request(pod, "red", cnitest.FirstNIC)
+		call.ID = cniapi.ID("red", "another sandbox", cnitest.FirstNIC)
+		var err error
+		call.Attachments, err = r.plan(r.T.Context(), call)
+		testkit.Must(r.T, err)
+		r.EditRed(`{"namespaceSelector": {"matchLabels": {"team": "bank"}}}`)
+		if _, err := r.attach(r.T.Context(), call); !strings.Contains(fmt.Sprint(err), "does not select") {
+			r.T.Errorf("got %v, want that red does not select the namespace", err)
+		}
+		if r.o.Records.Get(cnitest.EndpointKeyOf(older)) == nil || len(apisim.All[*v1alpha1.NetworkEndpoint](r.API)) != 1 {
+			r.T.Error("the refused ADD has removed the older endpoint or its record")
+		}
 	})
 }
