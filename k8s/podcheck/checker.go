@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -76,6 +77,7 @@ type Server interface {
 	HasDevice(id, device string) (bool, error)
 	ReadVM(ctx context.Context, pod *metav1.ObjectMeta) (*request.VM, error)
 	Rehearse(pod *corev1.Pod) func(ctx context.Context, call multus.Invocation, ifname string) ([]cniapi.Attachment, error)
+	Predict(call multus.Invocation, ifname string, primary []netip.Addr, decide func(r *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error)) error
 	Remove(ctx context.Context, e model.EndpointRef) error
 }
 
@@ -283,6 +285,9 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 		Status: corev1.PodStatus{Phase: request.Cut(pod.Status.Phase, cniapi.MaxName)},
 	}
 	out.Annotations[profileKey] = string(profileOf(pod))
+	for _, x := range pod.Status.PodIPs[:min(len(pod.Status.PodIPs), 2)] { // one for each IP family
+		out.Status.PodIPs = append(out.Status.PodIPs, corev1.PodIP{IP: request.Cut(x.IP, cniapi.MaxName)})
+	}
 	if o := metav1.GetControllerOf(pod); o != nil {
 		const n = cniapi.MaxName
 		out.OwnerReferences = []metav1.OwnerReference{{APIVersion: request.Cut(o.APIVersion, n), Kind: request.Cut(o.Kind, n), Name: request.Cut(o.Name, n), UID: request.Cut(o.UID, n), Controller: o.Controller}}

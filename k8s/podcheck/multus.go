@@ -10,6 +10,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -25,7 +26,10 @@ type definition struct {
 	// networks has the Networks that the NetworkAttachmentDefinition attaches pods to, the untagged one first. It
 	// is empty if the definition does not exist or does not use picot.
 	networks []string
-	read     time.Time
+	// call is how Multus calls picot for a pod that asks for nothing further. It is zero if the definition does not
+	// name picot, or is too large to keep.
+	call multus.Invocation
+	read time.Time
 }
 
 // absentFromMultus returns a problem for each picot network that a pod requests through Multus but was not
@@ -83,15 +87,27 @@ func (c *checker) isForeign(name string) bool {
 
 // networksOf returns the Networks that a NetworkAttachmentDefinition attaches pods to, if any.
 func (c *checker) networksOf(ctx context.Context, name types.NamespacedName) []string {
-	if d, ok := c.definitions[name]; ok {
-		return d.networks
+	return c.definitionOf(ctx, name).networks
+}
+
+// definitionOf returns a NetworkAttachmentDefinition from the cache, and reads it if it is not there.
+func (c *checker) definitionOf(ctx context.Context, name types.NamespacedName) definition {
+	d, ok := c.definitions[name]
+	if ok {
+		return d
 	}
-	networks, err := multus.ReadNetworks(ctx, c.o.Client, name)
-	// Do not cache a failed read, so that the next check of the pod reads the definition again.
-	if err == nil {
-		c.definitions[name] = definition{networks: networks, read: time.Now()}
+	switch stored, err := multus.ReadDefinition(ctx, c.o.Client, name); {
+	case err == nil:
+		d.networks, _ = stored.Networks()
+		if call, ok := stored.Invocation(&multus.Selection{NamespacedName: name}); ok && len(call.Config) <= cniapi.MaxAnnotation {
+			d.call = call
+		}
+	case !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err):
+		return d // the next check of the pod reads the definition again
 	}
-	return networks
+	d.read = time.Now()
+	c.definitions[name] = d
+	return d
 }
 
 // attachedDefinition returns the definition from which a running pod has got the interface of an endpoint, or "". It

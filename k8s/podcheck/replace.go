@@ -4,6 +4,7 @@ package podcheck
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -70,6 +71,16 @@ func chainedInvocation() multus.Invocation {
 	return multus.Invocation{Config: []byte(`{"cniVersion": "1.0.0", "prevResult": {"cniVersion": "1.0.0"}}`)}
 }
 
+// plainInvocation returns the simplest call of the plugin for a Network and its VLANs.
+func plainInvocation(network string, trunk []cniapi.VLAN) multus.Invocation {
+	fields := map[string]any{"cniVersion": "1.0.0", "network": network}
+	if len(trunk) > 0 {
+		fields["trunk"] = trunk
+	}
+	config, _ := json.Marshal(fields) // these types cannot fail
+	return multus.Invocation{Config: config}
+}
+
 // checkReplacement returns the error with which the replacement of a pod would fail to start on this node. A pod that
 // runs without an interface is better than one that never starts.
 func (c *checker) checkReplacement(ctx context.Context, cached *corev1.Pod, defects []defect) error {
@@ -86,23 +97,27 @@ func (c *checker) checkReplacement(ctx context.Context, cached *corev1.Pod, defe
 		given, err = rehearse(ctx, call, ifname)
 		return err
 	}
-	if pod.Annotations[wellknown.NetworksAnnotation] != "" && !attachedByMultus(pod) {
-		if err := add(chainedInvocation(), "eth0"); err != nil {
+	installation := c.o.Installer()
+	if pod.Annotations[wellknown.NetworksAnnotation] != "" && !attachedByMultus(pod) && !installation.NoChain {
+		if err := add(chainedInvocation(), request.PrimaryInterface); err != nil {
 			return err
 		}
 	}
-	if !c.o.Installer().NoMultus {
-		if err := c.callAsMultus(ctx, pod, add); err != nil {
+	if !installation.NoMultus {
+		if err := c.callAsMultus(ctx, pod, given, add); err != nil {
 			return err
 		}
 	}
 	for _, d := range defects {
-		if !d.restart || d.ifname == "" || slices.ContainsFunc(given, func(a cniapi.Attachment) bool { return a.Network == d.network }) {
+		// The pod may ask for the Network under another name by now, but it cannot give up its eth0.
+		rehearsed := slices.ContainsFunc(given, func(a cniapi.Attachment) bool {
+			return a.Network == d.network && (d.ifname != request.PrimaryInterface || cniapi.CardOf(a.Interface) == d.ifname)
+		})
+		if !d.restart || d.ifname == "" || rehearsed {
 			continue
 		}
 		// The interface came from a configuration in a file, which the agent cannot read.
-		config := fmt.Appendf(nil, `{"cniVersion": "1.0.0", "network": %q}`, d.network)
-		if err := add(multus.Invocation{Config: config}, d.ifname); err != nil {
+		if err := add(plainInvocation(d.network, nil), d.ifname); err != nil {
 			return err
 		}
 	}
@@ -110,9 +125,17 @@ func (c *checker) checkReplacement(ctx context.Context, cached *corev1.Pod, defe
 }
 
 // callAsMultus calls add for each interface of picot that a pod asks of Multus. Like Multus, it also fails if the
-// definition of another plugin is missing.
-func (c *checker) callAsMultus(ctx context.Context, pod *corev1.Pod, add func(call multus.Invocation, ifname string) error) error {
+// definition of another plugin is missing, or if the name of an interface is taken. The pod already has those in given.
+func (c *checker) callAsMultus(ctx context.Context, pod *corev1.Pod, given []cniapi.Attachment, add func(call multus.Invocation, ifname string) error) error {
+	taken := map[string]bool{request.PrimaryInterface: len(multus.DefaultDefinition(pod.Annotations)) == 0}
+	for _, a := range given {
+		taken[a.Interface] = true
+	}
 	for _, selection := range multus.Selections(pod.Namespace, pod.Annotations) {
+		if taken[selection.Interface] {
+			return fmt.Errorf("the pod already has an interface %s: choose another name for NetworkAttachmentDefinition %s", selection.Interface, selection.NamespacedName)
+		}
+		taken[selection.Interface] = true
 		d, err := multus.ReadDefinition(ctx, c.o.Client, selection.NamespacedName)
 		if err != nil {
 			return err

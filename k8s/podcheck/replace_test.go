@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/apisim"
 	"picot.dev/picot/k8s/cni/cnitest"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
 // replacedPod is a pod that lacks its interface in the Network red.
@@ -26,6 +27,7 @@ type replacedPod struct {
 	multus     string // Multus' annotation
 	definition string // the configuration of shop/lan, if it is not the simplest one
 	key, value string // a further annotation
+	address    string // the pod's address on eth0
 	lost       bool   // the pod had the interface, and still has its endpoint
 	before     func(*rig)
 	refusal    string // a part of the reason why the pod stays
@@ -54,15 +56,23 @@ func TestPodStaysIfItsReplacementWouldBeRefused(t *testing.T) {
 	definition := func(fields string) string { return `{"type": "picot", "network": "red", ` + fields + `}` }
 	hostLocal := definition(`"ipam": {"type": "host-local", "subnet": "10.0.0.0/24"}`)
 	for name, x := range map[string]replacedPod{
-		"no request":           {networks: "red"},
-		"an allowed address":   {networks: asksForAddress},
-		"its own address":      {networks: asksForAddress, lost: true},
-		"its own MAC":          {networks: asksForMAC, lost: true},
-		"a pool that it fills": {networks: asksForAddress, lost: true, spec: oneAddress},
-		"a reservation":        {networks: "red", key: wellknown.KeepAddressesAnnotation, value: "true"},
-		"a virtual address":    {networks: "red", key: wellknown.VirtualAddressesAnnotation, value: "red=10.0.0.9"},
-		"outside the prefixes": {networks: `[{"name": "red", "ips": ["10.9.0.5"]}]`, refusal: "outside the prefixes"},
-		"a switch twice":       {networks: "red, red", spec: plainSwitch},
+		"eth0 outside the prefix":                  {networks: "red", address: "10.244.0.7"},
+		"eth0 in the prefix":                       {networks: "red", address: "10.0.0.7", refusal: "contains the pod's address"},
+		"the name eth0":                            {networks: "red@eth0", refusal: "already has an interface eth0"},
+		"Multus, eth0 in the prefix":               {multus: "lan", address: "10.0.0.7", refusal: "contains the pod's address"},
+		"Multus, the name eth0":                    {multus: "lan@eth0", refusal: "already has an interface eth0"},
+		"Multus, a name twice":                     {multus: "lan, lan@net1", refusal: "already has an interface net1"},
+		"Multus, a new eth0":                       {key: multus.DefaultAnnotation, value: "shop/lan", address: "10.0.0.7"},
+		"Multus, a switch twice with reservations": {multus: "lan, lan", spec: plainSwitch, key: wellknown.KeepAddressesAnnotation, value: "true"},
+		"no request":                               {networks: "red"},
+		"an allowed address":                       {networks: asksForAddress},
+		"its own address":                          {networks: asksForAddress, lost: true},
+		"its own MAC":                              {networks: asksForMAC, lost: true},
+		"a pool that it fills":                     {networks: asksForAddress, lost: true, spec: oneAddress},
+		"a reservation":                            {networks: "red", key: wellknown.KeepAddressesAnnotation, value: "true"},
+		"a virtual address":                        {networks: "red", key: wellknown.VirtualAddressesAnnotation, value: "red=10.0.0.9"},
+		"outside the prefixes":                     {networks: `[{"name": "red", "ips": ["10.9.0.5"]}]`, refusal: "outside the prefixes"},
+		"a switch twice":                           {networks: "red, red", spec: plainSwitch},
 		"a switch twice with one MAC": {networks: `[{"name": "red", "mac": "02:00:00:00:00:05"}, {"name": "red", "mac": "02:00:00:00:00:05"}]`,
 			spec: plainSwitch, refusal: "the same MAC or address"},
 		"a missing Network":       {networks: "red, gone", refusal: "gone"},
@@ -118,6 +128,9 @@ func (x replacedPod) check(r *rig) {
 	}
 	pod.OwnerReferences = []metav1.OwnerReference{{Kind: "StatefulSet", Name: "web", UID: "set", Controller: new(true)}}
 	pod.Status.Phase = corev1.PodRunning
+	if x.address != "" {
+		pod.Status.PodIPs = []corev1.PodIP{{IP: x.address}}
+	}
 	call := r.Request(pod, "", "eth0")
 	if x.lost {
 		testkit.Must(r.T, r.Add(call))
@@ -154,6 +167,46 @@ func TestInterfaceFromAFileCountsForTheReplacement(t *testing.T) {
 		r.API.Put(pod.DeepCopy())
 		if err := r.checkReplacement(r.T.Context(), pod, nil); !strings.Contains(fmt.Sprint(err), "already has interface net1") {
 			r.T.Errorf("got %v, want that the pod would be in red twice", err)
+		}
+	})
+}
+
+func TestEth0FromTheDefaultConfigurationCountsForTheReplacement(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		test := func(r *rig) {
+			r.Definition.Store(`{"type": "picot", "network": "red"}`)
+			pod := cnitest.PodIn("shop", "web")
+			pod.Annotations[multusNetworksKey] = "lan"
+			testkit.Must(r.T, r.Add(r.Request(pod, "red", "eth0")))
+			var defects []defect
+			if lost {
+				r.DevicesAreGone.Store(true)
+				defects = []defect{{restart: true, network: "red", ifname: "eth0"}}
+			}
+			if err := r.checkReplacement(r.T.Context(), pod, defects); !strings.Contains(fmt.Sprint(err), "already has interface") {
+				r.T.Errorf("got %v, want that the pod would be in red twice", err)
+			}
+		}
+		t.Run(fmt.Sprint("lost=", lost), func(t *testing.T) { inRig(t, test) })
+	}
+}
+
+func TestRehearsalReadsPodAndNamespaceOnce(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.EditRed(`{"prefixes": null, "portSecurity": "MAC"}`)
+		r.Definition.Store(`{"type": "picot", "network": "red"}`)
+		pod := cnitest.KeepingPod("shop", "web")
+		pod.Annotations[multusNetworksKey] = "lan, lan"
+		testkit.Must(r.T, r.Add(r.Request(pod, "red", "net1")))
+		r.Link.TakeCosts()
+		if err := r.checkReplacement(r.T.Context(), pod, nil); err != nil {
+			r.T.Errorf("the replacement is refused: %v", err)
+		}
+		costs := r.Link.TakeCosts()
+		for _, resource := range []string{"pods", "namespaces"} {
+			if n := costs[apisim.Cause{Verb: "get", Resource: resource}].Requests; n != 1 {
+				r.T.Errorf("%d reads of %s, want 1", n, resource)
+			}
 		}
 	})
 }

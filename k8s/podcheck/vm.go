@@ -41,7 +41,7 @@ func (c *checker) checkVM(ctx context.Context, vm *request.VM, pod *corev1.Pod, 
 	for _, d := range slices.Concat(strayLabels(vm, rules, labels, has[0].Endpoint.Spec.PodLabels), unleased(vm, has, networks)) {
 		found = append(found, requestIgnored(pod, d.cause, d.remedy))
 	}
-	if err := c.nextStart(vm, pod, has); err != nil {
+	if err := c.nextStart(ctx, vm, pod, has); err != nil {
 		for i := range found {
 			found[i].Remedy = strings.ReplaceAll(found[i].Remedy, request.RestartVM, "correct what would keep the VM from starting: "+err.Error())
 		}

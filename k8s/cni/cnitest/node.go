@@ -29,7 +29,10 @@ import (
 	"picot.dev/picot/k8s/bindings"
 	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/plugin"
 	"picot.dev/picot/k8s/cni/records"
+	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -189,6 +192,29 @@ func (n *Node) Add(call *cniapi.Request) (err error) {
 		err = n.send(cniapi.PathAttach, call, &call.Attachments)
 	}
 	return err
+}
+
+// Invoke stores the pod, and is like Add with the plugin's own steps that need no network namespace. It returns the
+// request for Del.
+func (n *Node) Invoke(pod *corev1.Pod, in multus.Invocation, ifname string) (call *cniapi.Request, err error) {
+	defer time.Sleep(time.Second)
+	call = n.Request(pod, "", ifname)
+	plan := func(asked *cniapi.Request, dhcp bool) (all []cniapi.Attachment, err error) {
+		if dhcp {
+			return nil, errors.New("the simulated node has no DHCP daemon")
+		}
+		asked.ID = call.ID
+		asked.Pod = call.Pod
+		call = asked
+		err = n.send(cniapi.PathPlan, call, &all)
+		return all, err
+	}
+	all, _, err := plugin.Predict(in.Config, in.Args, ifname, request.PrimaryAddresses(pod), plan)
+	if err != nil {
+		return call, err
+	}
+	call.Attachments = all
+	return call, n.send(cniapi.PathAttach, call, &call.Attachments)
 }
 
 // RunPod attaches a pod to the Network red.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/containernetworking/cni/pkg/types"
@@ -93,9 +94,8 @@ func (s *setup) runIPAMPlugin() error {
 	if d == nil || s.usesDHCP() {
 		return nil
 	}
-	if len(s.attachments[0].Addresses) > 0 {
-		return invalid(fmt.Errorf("annotation %s asks for ips, but an IPAM plugin assigns the addresses: remove ips, or ipam from the network configuration %s",
-			wellknown.NetworksAnnotation, s.Name))
+	if err := s.checkNoIPs(); err != nil {
+		return err
 	}
 	s.onFailure(d.free)
 	assigned, err := d.allocate()
@@ -107,6 +107,15 @@ func (s *setup) runIPAMPlugin() error {
 		return invalid(fmt.Errorf("IPAM plugin %s: %w", d.plugin, err))
 	}
 	return nil
+}
+
+// checkNoIPs refuses a request for addresses that the IPAM plugin does not get.
+func (s *setup) checkNoIPs() error {
+	if len(s.attachments[0].Addresses) == 0 {
+		return nil
+	}
+	return invalid(fmt.Errorf("annotation %s asks for ips, but an IPAM plugin assigns the addresses: remove ips, or ipam from the network configuration %s",
+		wellknown.NetworksAnnotation, s.Name))
 }
 
 // checkPlan refuses attachments that do not fit the network configuration.
@@ -129,18 +138,42 @@ func (s *setup) checkPlan() error {
 	return s.checkLease()
 }
 
-// checkPod refuses attachments that cannot work in this pod, before any device is created.
+// sandbox describes a pod's network namespace before a call of the plugin.
+type sandbox struct {
+	taken   []string     // taken lists those of the planned interface names that are in use.
+	primary []netip.Addr // primary lists the addresses of eth0.
+}
+
+// checkPod reads the pod's sandbox and calls checkSandbox, before any device is created.
 func (s *setup) checkPod() error {
-	if s.existing() {
-		return nil
-	}
+	var box sandbox
 	for _, a := range s.untagged() {
 		if l, err := podLink(s.netns, a.Interface); err != nil {
 			return err
 		} else if l != nil {
+			box.taken = append(box.taken, a.Interface)
+		}
+	}
+	err := s.netns.Do(func(ns.NetNS) (err error) {
+		box.primary, err = primaryAddresses()
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return s.checkSandbox(box)
+}
+
+// checkSandbox refuses attachments that cannot work in a sandbox.
+func (s *setup) checkSandbox(box sandbox) error {
+	if s.existing() {
+		return nil
+	}
+	for _, a := range s.untagged() {
+		if slices.Contains(box.taken, a.Interface) {
 			return invalid(fmt.Errorf("the pod already has an interface %s: choose another name for Network %s", a.Interface, a.Network))
 		}
-		if err := s.netns.Do(func(ns.NetNS) error { return checkPrimary(&a) }); err != nil {
+		if err := checkPrimary(&a, box.primary); err != nil {
 			return err
 		}
 	}

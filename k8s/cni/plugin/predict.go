@@ -21,8 +21,9 @@ type Planner func(r *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error)
 
 // Predict runs those steps of ADD that need no pod and change nothing. It returns the attachments for which ADD would
 // ask the agent, or the error with which ADD would fail before that. config is the plugin's input, and cniArgs is
-// the value of CNI_ARGS. sampled lists those addresses that only stand for any free one of a range.
-func Predict(config []byte, cniArgs, ifname string, planner Planner) (_ []cniapi.Attachment, sampled []netip.Addr, _ error) {
+// the value of CNI_ARGS. primary lists the addresses that the pod's eth0 has, unless this call creates that interface.
+// sampled lists those addresses that only stand for any free one of a range.
+func Predict(config []byte, cniArgs, ifname string, primary []netip.Addr, planner Planner) (_ []cniapi.Attachment, sampled []netip.Addr, _ error) {
 	c, err := parse(&skel.CmdArgs{StdinData: config, Args: cniArgs, IfName: ifname})
 	if err != nil {
 		return nil, nil, err
@@ -38,6 +39,9 @@ func Predict(config []byte, cniArgs, ifname string, planner Planner) (_ []cniapi
 		return nil, nil, err
 	}
 	if len(c.IPAM) > 0 && !c.usesDHCP() {
+		if err := s.checkNoIPs(); err != nil {
+			return nil, nil, err
+		}
 		var assigned *current.Result
 		assigned, sampled, err = c.sampleIPAM()
 		if err == nil {
@@ -47,7 +51,13 @@ func Predict(config []byte, cniArgs, ifname string, planner Planner) (_ []cniapi
 			return nil, nil, fmt.Errorf("IPAM plugin %s: %w", c.IPAM["type"], err)
 		}
 	}
-	return s.attachments, sampled, s.checkPlan()
+	box := sandbox{primary: primary}
+	if c.chained() {
+		box.taken = []string{ifname}
+	} else if ifname == podInterface {
+		box.primary = nil
+	}
+	return s.attachments, sampled, cmp.Or(s.checkPlan(), s.checkSandbox(box))
 }
 
 // ipamRange is a range of the IPAM plugin host-local.

@@ -89,23 +89,29 @@ func hasAddressIn(a *cniapi.Attachment, ip netip.Addr) bool {
 	return slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool { return p.Masked().Contains(ip) })
 }
 
-// checkPrimary refuses a network whose prefixes contain an address of the pod's eth0, because the network's
-// routes would capture the pod's traffic to the cluster's other pods. The controller also looks for such
-// overlaps, but misses them if the cluster's CNI plugin assigns addresses outside the Nodes' pod ranges. Call
-// checkPrimary in the pod's network namespace.
-func checkPrimary(a *cniapi.Attachment) error {
+// primaryAddresses returns the addresses of the pod's eth0. Call it in the pod's network namespace.
+func primaryAddresses() (all []netip.Addr, _ error) {
 	l, err := netdev.LinkByName(router.ClusterInterface)
 	if errors.Is(err, unix.ENODEV) {
-		return nil
+		return nil, nil
 	} else if err != nil {
-		return fmt.Errorf("find %s in the pod: %w", router.ClusterInterface, err)
+		return nil, fmt.Errorf("find %s in the pod: %w", router.ClusterInterface, err)
 	}
 	addresses, err := netlinksafe.AddrList(l, netlink.FAMILY_ALL)
 	if err != nil {
-		return fmt.Errorf("list the addresses of %s in the pod: %w", router.ClusterInterface, err)
+		return nil, fmt.Errorf("list the addresses of %s in the pod: %w", router.ClusterInterface, err)
 	}
 	for _, x := range addresses {
-		ip := prefixOf(x.IPNet).Addr()
+		all = append(all, prefixOf(x.IPNet).Addr())
+	}
+	return all, nil
+}
+
+// checkPrimary refuses a network whose prefixes contain an address of the pod's eth0, because the network's
+// routes would capture the pod's traffic to the cluster's other pods. The controller also looks for such
+// overlaps, but misses them if the cluster's CNI plugin assigns addresses outside the Nodes' pod ranges.
+func checkPrimary(a *cniapi.Attachment, primary []netip.Addr) error {
+	for _, ip := range primary {
 		if i := slices.IndexFunc(a.Prefixes, func(p netip.Prefix) bool { return p.Contains(ip) }); i >= 0 && ip.IsGlobalUnicast() {
 			return invalid(fmt.Errorf("prefix %s of Network %s contains the pod's address %s on %s: choose a prefix outside the cluster's pod range",
 				a.Prefixes[i], a.Network, ip, router.ClusterInterface))

@@ -3,6 +3,7 @@
 package request
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -95,4 +96,17 @@ func RequestedDefinition(pod *metav1.ObjectMeta, endpoint string) string {
 // IsEndpointFor reports whether an endpoint's name is that of a pod's interface, or of one of the interface's VLANs.
 func IsEndpointFor(endpoint, ifname string) bool {
 	return strings.HasSuffix(cniapi.CardOf(endpoint), cniapi.EndpointName("", ifname))
+}
+
+// PrimaryInterface is the name that container runtimes give a pod's first interface.
+const PrimaryInterface = "eth0"
+
+// PrimaryAddresses returns the addresses of a running pod's eth0. Its replacement gets addresses of the same ranges.
+func PrimaryAddresses(pod *corev1.Pod) (all []netip.Addr) {
+	for _, x := range pod.Status.PodIPs {
+		if ip, err := netip.ParseAddr(x.IP); err == nil {
+			all = append(all, ip)
+		}
+	}
+	return all
 }

@@ -74,6 +74,9 @@ func (s *Server) objects(ctx context.Context, r *cniapi.Request, path string) (*
 // podObjects returns the objects that an earlier request of the same CNI ADD has saved for this URL path. If there
 // are no recent ones, it reads only the Pod from the API server.
 func (s *Server) podObjects(ctx context.Context, r *cniapi.Request, path string) (*podObjects, error) {
+	if s.rehearsal != nil {
+		return s.rehearsal.read, nil
+	}
 	if passed, ok := s.passed.LoadAndDelete(nextRequest{path, r.ID, r.Pod}); ok {
 		if o := *passed.(*podObjects); time.Since(o.readAt) < reuseTime && !s.replacesEndpoint(r) {
 			return &o, nil
@@ -84,7 +87,11 @@ func (s *Server) podObjects(ctx context.Context, r *cniapi.Request, path string)
 	if err != nil {
 		return nil, err
 	}
-	return &podObjects{pod: &pod.ObjectMeta, tap: request.TapOf(pod), ports: request.NamedPorts(pod), readAt: began}, nil
+	return newPodObjects(pod, began), nil
+}
+
+func newPodObjects(pod *corev1.Pod, readAt time.Time) *podObjects {
+	return &podObjects{pod: &pod.ObjectMeta, tap: request.TapOf(pod), ports: request.NamedPorts(pod), readAt: readAt}
 }
 
 // replacesEndpoint reports whether an attach request would create an endpoint whose name is already taken on

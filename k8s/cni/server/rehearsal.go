@@ -9,12 +9,14 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
 	"picot.dev/picot/k8s/cni/plugin"
@@ -29,6 +31,12 @@ import (
 type rehearsal struct {
 	*Server // its writes change nothing
 	pod     *corev1.Pod
+	// read holds the Pod and its Namespace for all calls.
+	read *podObjects
+	// primary lists the addresses of the new pod's eth0.
+	primary []netip.Addr
+	// endpoints lists the NetworkEndpoints that the new pod has so far.
+	endpoints []v1alpha1.NetworkEndpoint
 	// given lists the interfaces that the new pod has so far.
 	given []cniapi.Attachment
 	// sampled lists the addresses that stand for any free one of an IPAM range.
@@ -43,7 +51,7 @@ func (s *Server) Rehearse(pod *corev1.Pod) func(context.Context, multus.Invocati
 	dry.o.Allocator = s.o.Allocator.ForReplacement()
 	dry.o.Log = slog.New(slog.DiscardHandler)
 	dry.clusterID.Store(s.ClusterID())
-	x := &rehearsal{Server: dry, pod: pod}
+	x := &rehearsal{Server: dry, pod: pod, read: newPodObjects(pod, time.Now()), primary: request.PrimaryAddresses(pod)}
 	dry.rehearsal = x
 	return func(ctx context.Context, invocation multus.Invocation, ifname string) ([]cniapi.Attachment, error) {
 		err := x.add(ctx, invocation, ifname)
@@ -51,10 +59,17 @@ func (s *Server) Rehearse(pod *corev1.Pod) func(context.Context, multus.Invocati
 	}
 }
 
+// Predict runs the plugin's own checks for one call, as [plugin.Predict] does. decide stands in for the agent.
+func (*Server) Predict(call multus.Invocation, ifname string, primary []netip.Addr, decide func(*cniapi.Request, bool) ([]cniapi.Attachment, error)) error {
+	_, _, err := plugin.Predict(call.Config, call.Args, ifname, primary, decide)
+	return err
+}
+
 // add rehearses one call of the plugin.
 func (x *rehearsal) add(ctx context.Context, invocation multus.Invocation, ifname string) error {
+	x.read.idle = nil
 	var r *cniapi.Request
-	all, sampled, err := plugin.Predict(invocation.Config, invocation.Args, ifname, func(asked *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error) {
+	all, sampled, err := plugin.Predict(invocation.Config, invocation.Args, ifname, x.primary, func(asked *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error) {
 		r = asked
 		r.ID = cniapi.ID("rehearsal", string(x.pod.UID), ifname)
 		r.Pod = cniapi.Pod{Namespace: x.pod.Namespace, Name: x.pod.Name}
@@ -73,29 +88,57 @@ func (x *rehearsal) add(ctx context.Context, invocation multus.Invocation, ifnam
 			return err
 		}
 	}
-	objects, err := x.objects(ctx, r, cniapi.PathAttach)
-	if err != nil {
-		return err
-	}
 	for i := range all {
 		a := &all[i]
 		if err := x.give(a); err != nil {
 			return err
 		}
-		if err := x.createEndpoint(ctx, r, a, objects); err != nil {
+		if err := x.createEndpoint(ctx, r, a, x.read); err != nil {
 			return err
+		}
+		if a.Interface == request.PrimaryInterface {
+			x.primary = nil
+			if !a.Guest {
+				x.primary = request.Addrs(a.Addresses)
+			}
 		}
 	}
 	return nil
 }
 
-// existing returns the interfaces that the new pod has besides those of the current call. They include the present ones
-// that it still asks of Multus, whose configuration may be in a file that the agent cannot read.
+// existing returns the interfaces that the new pod has besides those of the current call.
 func (x *rehearsal) existing(present []cniapi.Attachment) []cniapi.Attachment {
-	return slices.Concat(x.given, slices.DeleteFunc(present, func(a cniapi.Attachment) bool {
-		rehearsed := slices.ContainsFunc(x.given, func(g cniapi.Attachment) bool { return g.Endpoint == a.Endpoint })
-		return rehearsed || request.RequestedDefinition(&x.pod.ObjectMeta, a.Endpoint) == ""
-	}))
+	return slices.Concat(x.given, slices.DeleteFunc(present, func(a cniapi.Attachment) bool { return !x.returns(a.Endpoint) }))
+}
+
+// returns reports whether the new pod gets an endpoint of the present one again, although no call has rehearsed it so
+// far. That holds for eth0 and for what the pod still asks of Multus, whose configuration may be in a file that the
+// agent cannot read.
+func (x *rehearsal) returns(endpoint string) bool {
+	if slices.ContainsFunc(x.given, func(g cniapi.Attachment) bool { return g.Endpoint == endpoint }) {
+		return false
+	}
+	return request.IsEndpointFor(endpoint, request.PrimaryInterface) || request.RequestedDefinition(&x.pod.ObjectMeta, endpoint) != ""
+}
+
+// users returns the endpoints that use a reservation when the new pod gets the interface a. present lists those that
+// use it now. The present pod ends before its replacement starts, so only the new pod's earlier interfaces count.
+func (x *rehearsal) users(present []v1alpha1.NetworkEndpoint, res *request.Reservation, a *cniapi.Attachment) []v1alpha1.NetworkEndpoint {
+	order := []string{request.PrimaryInterface}
+	for _, s := range multus.Selections(x.pod.Namespace, x.pod.Annotations) {
+		order = append(order, s.Interface)
+	}
+	earlier := order[:max(slices.Index(order, cniapi.CardOf(a.Interface)), 0)]
+	all := slices.DeleteFunc(present, func(e v1alpha1.NetworkEndpoint) bool {
+		isEarlier := slices.ContainsFunc(earlier, func(ifname string) bool { return request.IsEndpointFor(e.Name, ifname) })
+		return cniapi.IsEndpointOf(e.Name, x.pod.Name) && (!isEarlier || !x.returns(e.Name))
+	})
+	for _, e := range x.endpoints {
+		if e.Spec.Reservation == res.Key.Name {
+			all = append(all, e)
+		}
+	}
+	return all
 }
 
 // fixed returns the addresses of an attachment that are no samples.
@@ -125,6 +168,7 @@ func (x *rehearsal) createEndpoint(ctx context.Context, r *cniapi.Request, a *cn
 	if err := x.allocate(ctx, r, o, a, e); err != nil {
 		return err
 	}
+	x.endpoints = append(x.endpoints, *e)
 	if e.Spec.Reservation == "" {
 		if err := x.checkConflicts(ctx, types.NamespacedName(keyOf(e)), a); err != nil {
 			return err

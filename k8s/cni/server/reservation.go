@@ -85,8 +85,7 @@ func (s *Server) readStored(ctx context.Context, res *request.Reservation, pod *
 		return fmt.Errorf("list the NetworkEndpoints that use the reservation %s: %w", res.Key, err)
 	}
 	if s.rehearsal != nil {
-		// The present pod ends before its replacement starts.
-		users.Items = slices.DeleteFunc(users.Items, func(e v1alpha1.NetworkEndpoint) bool { return cniapi.IsEndpointOf(e.Name, pod.Name) })
+		users.Items = s.rehearsal.users(users.Items, res, a)
 	}
 	res.SetUsers(pod, users.Items)
 	return nil
