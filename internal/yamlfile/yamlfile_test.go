@@ -61,7 +61,7 @@ func TestAFileFitsOnceAnotherMakesRoom(t *testing.T) {
 	for want, taken := range map[string]size{
 		"64 MiB":         {bytes: maxDirBytes - 1},
 		"1000000 values": {values: maxDirValues - 1},
-		"64000 objects": {objects: maxDirObjects - 1},
+		"64000 objects":  {objects: maxDirObjects - 1},
 	} {
 		dir := t.TempDir()
 		old, added := filepath.Join(dir, "z.yaml"), filepath.Join(dir, "a.yaml")
