@@ -59,8 +59,6 @@ def on_page_markdown(markdown, page, config, **_):
     if source == "README.md":
         markdown = markdown.replace("\n\n", f"\n\n{introduction()}\n\n", 1)
     markdown = LINK.sub(lambda link: resolve(link, source, config["repo_url"]), markdown)
-    if source == "reference/values.md":
-        markdown += values()
     if source.startswith("guides/"):
         page.meta["tags"] = keywords(page.file.name, markdown)
         markdown = embed_examples(markdown, source)
@@ -83,17 +81,6 @@ def introduction():
             log.warning(f"the home page needs a paragraph of README.md that begins with {start}")
         chosen += found[:1]
     return LINK.sub(lambda link: f"]({posixpath.relpath(link[1] or 'README.md', 'docs')}{link[2] or ''})", "\n\n".join(chosen))
-
-
-def values():
-    """Returns a section for each paragraph of values.yaml, so that a search leads to the value."""
-    sections = ""
-    for paragraph in VALUES.read_text().strip().split("\n\n"):
-        names = re.findall(r"(?m)^(\w+):", paragraph)
-        if names:
-            sections += f"\n## {', '.join(names)}\n"
-        sections += f"\n```{{.yaml .embedded}}\n{paragraph}\n```\n"
-    return sections
 
 
 def embed_examples(markdown, source):

@@ -19,7 +19,7 @@ import (
 	"picot.dev/picot/internal/goruntime"
 )
 
-//go:generate go test -run TestCommandLineReference|TestJSONReference|TestChartKnowsEverySetting -update
+//go:generate go test -run TestCommandLineReference|TestJSONReference|TestChartKnowsEverySetting|TestValuesReference -update
 
 func main() {
 	goruntime.LimitProcs()
