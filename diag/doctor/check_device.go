@@ -125,9 +125,9 @@ func socketsCheck(a subject, d *Device) Check {
 	}
 	switch {
 	case d.ZeroCopy && d.Uplink:
-		facts = append(facts, "the driver has zero-copy, which an uplink uses only with --zero-copy, see docs/reference/requirements.md")
+		facts = append(facts, "the driver has zero-copy, which an uplink uses only with --zero-copy, see docs/reference/requirements.md#zero-copy")
 	case d.ZeroCopy && len(d.Sockets) > 0 && !d.Sockets[0].ZeroCopy:
-		facts = append(facts, "the driver has no zero-copy for frames of several chunks, see docs/reference/requirements.md")
+		facts = append(facts, "the driver has no zero-copy for frames of several chunks, see docs/reference/requirements.md#zero-copy")
 	case d.ZeroCopy:
 		facts = append(facts, "the driver has zero-copy")
 	case d.XDPKnown:

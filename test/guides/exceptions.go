@@ -49,11 +49,8 @@ var Exceptions = []Exception{
 	{Guide: "sizing.md#dedicate-cpu-cores", Needs: moreCPUs},
 	{Guide: "sizing.md#measure-throughput-and-latency", Block: "picot-bench", Needs: moreCPUs},
 
-	{Guide: "platforms.md#gke", Needs: platform},
 	{Guide: "platforms.md#harvester", Needs: platform},
 	{Guide: "platforms.md#openshift", Needs: platform},
-	{Guide: "platforms.md#rke2", Needs: platform},
-	{Guide: "platforms.md#talos", Needs: platform},
 
 	// Only the stock node has systemd and the module 8021q. It is one emulated node, and needs a CPU to itself.
 	{Guide: "lan.md#use-your-lans-dhcp-server", Block: "systemctl", Needs: systemd},
@@ -89,7 +86,6 @@ var Exceptions = []Exception{
 	{Guide: "vlan-trunk.md", Sections: []string{"A firewall VM", "See that it works", "Remove it"}, Test: "TestFirewallWithATrunk"},
 
 	// Most of these samples need a fault, which their tests cause.
-	{Guide: README, Samples: true, Test: "TestSamples"},
 	{Guide: "troubleshooting.md#an-agent-is-not-ready", Samples: true, Test: "TestSamples"},
 	{Guide: "troubleshooting.md#capture-packets", Samples: true, Test: "TestSamples"},
 	{Guide: "troubleshooting.md#large-packets-are-lost", Samples: true, Test: "TestSamples"},

@@ -156,7 +156,7 @@ func (n Node) desiredConfig() ([]byte, error) {
 	}
 	if len(paths) == 0 {
 		return nil, n.fault(finding.CNIPrimaryMissing, "no CNI configuration in "+n.ConfDir,
-			"install the cluster's own CNI plugin first, or if it runs, set the chart's value platform (docs/guides/install.md)")
+			"install the cluster's own CNI plugin first, or if it runs, set the chart's value platform (docs/guides/platforms.md)")
 	}
 	path := paths[0]
 	c, err := readChain(path)

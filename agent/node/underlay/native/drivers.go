@@ -37,7 +37,7 @@ func (t *Transport) copyModeNote(x *attachment) (_ finding.Finding, found bool) 
 		Code: finding.UplinkUsesCopyMode, Object: finding.Device(x.Name), Severity: finding.Note,
 		Cause: fmt.Sprintf("the uplink uses copy mode, because its MTU is %d, and in zero-copy mode the driver %s can lose frames above an MTU of %d",
 			x.link.MTU, x.driver, device.ZeroCopyMTU(x.driver)),
-		Remedy: "no frame is lost; for zero-copy mode, see docs/reference/requirements.md",
+		Remedy: "no frame is lost; for zero-copy mode, see docs/reference/requirements.md#zero-copy",
 	}, true
 }
 
