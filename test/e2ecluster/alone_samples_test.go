@@ -117,6 +117,7 @@ func firstPages() []samples.Page {
 				Varies:  activeReplica,
 			},
 		),
+		guidePage(guides.README, samples.Sample{Shows: `(?s)3 packets received.*would deliver it.*node2: local`}),
 	}
 }
 
@@ -156,7 +157,6 @@ func podPages(t *testing.T) []samples.Page {
 }
 
 func podFaultPages() []samples.Page {
-	const isolated = "kubectl apply -f $repository/test/e2ecluster/testdata/samples.yaml" + awaitPods + awaitHealth
 	// These are the quick start's pods, with the capability to change their interfaces.
 	const twoPods = `sed 's/infinity]/&, securityContext: {capabilities: {add: [NET_ADMIN]}}/' examples/two-pods.yaml |
 		kubectl apply -f -` + awaitPods
@@ -172,13 +172,10 @@ func podFaultPages() []samples.Page {
 		kubectl exec first-a -- sh -c "ping -c 1 -W 1 $address; ping -c 1 -W 1 10.10.0.77; true"`
 	const endIsolation = `kubectl patch pnet first --type merge -p '{"spec": {"isolation": null}}'`
 	return []samples.Page{
-		{Path: filepath.Join(root, "README.md"), Samples: []samples.Sample{
-			{Prepare: "kubectl delete service db\n" + deleteAll + isolated, Shows: `segment_denied: spec.isolation.deny\[0\]`},
-		}},
 		guidePage("troubleshooting.md#a-pod-is-unreachable",
 			samples.Sample{
-				Prepare: deleteAll + onlyNode1(twoPods) + "kubectl delete pod first-b\n" + twoPods + awaitHealth +
-					"kubectl exec first-b -- ip link set net1 down",
+				Prepare: "kubectl delete service db\n" + deleteAll + onlyNode1(twoPods) + "kubectl delete pod first-b\n" +
+					twoPods + awaitHealth + "kubectl exec first-b -- ip link set net1 down",
 				Shows: `result: .*down`,
 			},
 			samples.Sample{Shows: `first-a.net1 .* True .*\nfirst-b.net1 .* True `},

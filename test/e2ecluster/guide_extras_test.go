@@ -22,7 +22,7 @@ type extra struct {
 }
 
 var extras = map[string]extra{
-	guides.README: {then: (*cluster).applyREADME},
+	guides.README: {then: (*cluster).checkFirstPods},
 	"platforms.md#k3s-and-k3d":      {like: "k3s"},
 	"uninstall.md": {fault: &fault{
 		cause:  helmUninstall + " --no-hooks",
@@ -79,13 +79,15 @@ func runs(now, later string) func(*cluster, *testing.T) {
 	}
 }
 
-// applyREADME applies the README's Network and pod. The test keeps them, because a reader still has them when
-// following the guides.
-func (c *cluster) applyREADME(t *testing.T) {
-	const objects = "sed -n '/^```yaml/,/^```$/{/^```/!p}' README.md | kubectl apply -f -"
-	// exclude-nodes.md needs a node without members.
-	c.run(t, onlyNode1(objects+"\nkubectl wait --for=condition=Ready pod/web --timeout=3m"))
-	c.run(t, "kubectl exec web -- ip -4 address show net1 | grep inet; kubectl picot status --wait 2m")
+// checkFirstPods checks that the README's pods run on two nodes, and reach each other. The test keeps them, because a
+// reader still has them when following the guides.
+func (c *cluster) checkFirstPods(t *testing.T) {
+	on := strings.Fields(c.run(t, "kubectl get pods first-a first-b -o jsonpath='{.items[*].spec.nodeName}'"))
+	if on[0] == on[1] {
+		t.Errorf("both pods are on %s", on[0])
+	}
+	c.run(t, `kubectl picot status --wait 2m
+		kubectl exec first-a -- ping -c 3 $(kubectl get nep first-b.net1 -o jsonpath='{.spec.addresses[0]}')`)
 }
 
 // pingFromLAN checks that a host of the LAN finds and reaches the pod of lan.md#connect-a-pod-to-your-lan.

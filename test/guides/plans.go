@@ -55,7 +55,7 @@ const (
 var Plans = []Plan{
 	{Guide: README},
 	{
-		Guide: "quick-start.md", After: README,
+		Guide: "quick-start.md", After: "install.md#install-with-helm",
 		Decisive: "two-pods.yaml", Plain: []string{"first-a", "first-b"}, Fails: `"first-b.net1" not found`,
 		Shows: `(?s)3 packets received.*would deliver it to pod default/first-b`,
 	},
@@ -141,7 +141,8 @@ func Following(t *testing.T, guide string) []Plan {
 	index, err := os.ReadFile(filepath.Join(root, "docs", "README.md"))
 	testkit.Must(t, err)
 	rank := func(p Plan) int {
-		place := strings.Index(string(index), "](guides/"+PageOf(p.Guide)+")\n")
+		// The list of pages follows the paths for newcomers, which link to some pages too.
+		place := strings.LastIndex(string(index), "](guides/"+PageOf(p.Guide)+")")
 		if p.Keeps {
 			place += len(index)
 		}
