@@ -22,25 +22,25 @@ type extra struct {
 }
 
 var extras = map[string]extra{
-	guides.README: {then: (*cluster).checkFirstPods},
-	"platforms.md#k3s-and-k3d":      {like: "k3s"},
+	guides.README:              {then: (*cluster).checkFirstPods},
+	"platforms.md#k3s-and-k3d": {like: "k3s"},
 	"uninstall.md": {fault: &fault{
 		cause:  helmUninstall + " --no-hooks",
 		repair: helmInstall + " --wait --set image.repository=" + guides.Image,
 		prints: `(?s)No resources found.*\nnode1 `, // only the Leases are left
 	}},
-	"install.md#attach-pods-through-multus":          {prepare: runs("test/lab/cluster/cluster multus", "")},
+	"install.md#attach-pods-through-multus":  {prepare: runs("test/lab/cluster/cluster multus", "")},
 	"tenants.md#let-tenants-create-networks": {then: (*cluster).checkTenantNetwork},
-	"node-member.md":     {then: (*cluster).checkNodeMember},
-	"lan.md#connect-a-pod-to-your-lan":      {then: (*cluster).pingFromLAN},
-	"lan.md#use-your-lans-dhcp-server":        {prepare: (*cluster).startDHCP},
+	"node-member.md":                         {then: (*cluster).checkNodeMember},
+	"lan.md#connect-a-pod-to-your-lan":       {then: (*cluster).pingFromLAN},
+	"lan.md#use-your-lans-dhcp-server":       {prepare: (*cluster).startDHCP},
 	"router.md#expose-a-vm-through-a-service": {prepare: runs(
 		`kubectl run guest --image=busybox:1.35 --annotations='picot.dev/networks=[{"name": "office", "ips": ["10.30.0.9"]}]' \
 			-- nc -ll -p 22 -e echo SSH-2.0-stand-in
 		kubectl wait --for=condition=Ready pod/guest --timeout=3m`,
 		"kubectl delete pod guest --now",
 	)},
-	"load-balancer.md":   {prepare: (*cluster).loadHAProxy, then: (*cluster).checkLoadBalancer},
+	"load-balancer.md": {prepare: (*cluster).loadHAProxy, then: (*cluster).checkLoadBalancer},
 	"router.md#use-a-dedicated-external-ip-address": {then: (*cluster).checkOutsideAddress},
 	"sizing.md#size-a-large-cluster": {fault: &fault{
 		cause:  "helm upgrade picot deploy/chart -n picot-system --reset-then-reuse-values --set resources.requests.cpu=1000",
