@@ -46,27 +46,33 @@ type content struct {
 type decoder struct {
 	file string
 	c    content
-	seen map[model.Ref]int // the line of the manifest file on which each object is first defined
+	seen map[model.Ref]definition
 	// failures counts the errors, including those that are not reported.
 	failures int
 }
 
+// definition is the first definition of an object in a file.
+type definition struct {
+	line int
+	json []byte
+}
+
 // decode decodes all objects of a file. A file that exceeds a limit is refused as a whole.
 func decode(file string, objects iter.Seq[yamlfile.Object]) content {
-	d := decoder{file: file, seen: map[model.Ref]int{}}
+	d := decoder{file: file, seen: map[model.Ref]definition{}}
 	d.c.refused = map[model.Ref]bool{}
 	for o := range objects {
-		failures, understood := d.failures, len(d.c.closed)
+		failures, understood := d.failures, false
 		switch e := o.Err; {
 		case e == nil:
-			d.object(&o)
+			understood = d.object(&o)
 		case e.TooLarge:
 			problem := model.Problem{Reason: e.Reason, Remedy: e.Remedy, Is: boundedfile.ErrTooLarge}
 			return content{errors: []Error{{Position{file, e.Line}, problem}}, unreadable: true, hidesPolicy: true}
 		default:
 			d.unreadable(e.Line, e.Remedy, "%s", e.Reason)
 		}
-		if d.failures > failures && len(d.c.closed) == understood && d.mayHidePolicy(&o) {
+		if d.failures > failures && !understood && d.mayHidePolicy(&o) {
 			d.c.hidesPolicy = true
 			d.c.unreadable = true
 		}
@@ -107,12 +113,13 @@ func (d *decoder) fail(line int, p model.Problem) {
 	}
 }
 
-// object decodes and validates one object, and records either the object or its errors.
-func (d *decoder) object(in *yamlfile.Object) {
+// object decodes and validates one object, and records either the object or its errors. understood is true if
+// the object hides no policy in spite of its errors: it is an invalid policy that isolates its pods, or a repetition.
+func (d *decoder) object(in *yamlfile.Object) (understood bool) {
 	if (in.Kind == "Node" && in.APIVersion == "v1") || in.Kind == "UplinkState" {
 		// Ignore Node and UplinkState objects. They are meant for the OVN gateway, which may read the same
 		// manifest directory as the agent.
-		return
+		return false
 	}
 	line, at := in.Outline.Line, in.Outline.LineOf
 	k, ours := kinds()[in.Kind]
@@ -123,7 +130,7 @@ func (d *decoder) object(in *yamlfile.Object) {
 	for name := range kinds() {
 		if name != in.Kind && strings.EqualFold(name, in.Kind) {
 			d.unreadable(at("kind"), "write "+name, "kind: %q is not supported", in.Kind)
-			return
+			return false
 		}
 	}
 	if want := cmp.Or(k.apiVersion, v1alpha1.APIVersion); in.APIVersion != want {
@@ -132,21 +139,22 @@ func (d *decoder) object(in *yamlfile.Object) {
 			Object: ref, Field: "apiVersion", Reason: fmt.Sprintf("%q is not supported", in.APIVersion),
 			Remedy: "write " + want + ", or move the object out of this directory", Is: model.ErrUnknown,
 		})
-		return
+		return false
 	}
 	if !ours {
 		d.unreadable(at("kind"), "write Network, NetworkEndpoint, FDBEntry, Neighbor, SRv6Node, MultiNetworkPolicy or Namespace", "kind: %q is not supported", in.Kind)
-		return
+		return false
 	}
 	if in.Name == "" {
 		d.unreadable(at("metadata"), "add metadata.name", "metadata.name: a %s without a name", in.Kind)
-		return
+		return false
 	}
 	if first, ok := d.seen[ref]; ok {
-		d.fail(at("metadata.name"), duplicate(ref, Position{d.file, first}))
-		return
+		d.fail(at("metadata.name"), duplicate(ref, Position{d.file, first.line}))
+		// Of two different policies, kubectl applies the second, which may select other pods.
+		return in.Kind != model.KindPolicy || bytes.Equal(in.JSON, first.json)
 	}
-	d.seen[ref] = line
+	d.seen[ref] = definition{line, in.JSON}
 	o := object{ref: ref, pos: Position{d.file, line}, index: len(d.c.objects), outline: in.Outline}
 	problems := k.parse(in.JSON, ref, &o)
 	for _, p := range problems {
@@ -157,9 +165,10 @@ func (d *decoder) object(in *yamlfile.Object) {
 		if o.policy != nil {
 			d.c.closed = append(d.c.closed, o)
 		}
-		return
+		return o.policy != nil
 	}
 	d.c.objects = append(d.c.objects, o)
+	return true
 }
 
 func duplicate(ref model.Ref, first Position) model.Problem {

@@ -52,7 +52,8 @@ type reader struct {
 	files  map[string]*file // the manifest files, by path
 	last   State            // the desired state that the last read of the directory returned
 
-	// admitted holds the objects of the last read. It is nil until a read has found no file that may hide a policy.
+	// admitted holds the objects of the last read that found no file that may hide a policy, and is nil before the first
+	// such read. Other reads add to it and update it, but remove nothing.
 	admitted map[model.Ref]*object
 
 	resolver resolve.Standalone
@@ -96,10 +97,11 @@ func (r *reader) read() (State, []Error) {
 	}
 	objects, clashes := r.unique()
 	errs = append(errs, clashes...)
-	if len(hidden) > 0 && r.admitted != nil {
+	switch {
+	case len(hidden) > 0 && r.admitted != nil:
 		errs = append(errs, keepClosed(objects, r.admitted, hidden[0])...)
-	}
-	if r.admitted != nil || (len(hidden) == 0 && dirErr == nil) {
+		maps.Copy(r.admitted, objects)
+	case len(hidden) == 0 && dirErr == nil:
 		r.admitted = objects
 	}
 	state, problems := r.resolve(objects)
@@ -195,27 +197,6 @@ func (o *object) withoutRules() object {
 		c.policy.Invalidate()
 	}
 	return c
-}
-
-// keepClosed changes objects so that no pod opens while the given file may hide a policy. A policy or Namespace that
-// has vanished since the read before may have moved into that file, so it stays. A new endpoint may be selected by a
-// policy in that file, so it waits, and has an error.
-func keepClosed(objects, before map[model.Ref]*object, file string) (errs []Error) {
-	for ref, o := range before {
-		if objects[ref] == nil && (o.policy != nil || o.namespace != nil) {
-			objects[ref] = new(o.withoutRules())
-		}
-	}
-	for ref, o := range objects {
-		if before[ref] == nil && o.endpoint != nil {
-			delete(objects, ref)
-			errs = append(errs, Error{o.pos, model.Problem{Object: ref, Is: model.ErrInvalid,
-				Reason: "the new endpoint waits, because " + file + " is refused and may hold a policy for it",
-				Remedy: "correct or remove that file"}})
-		}
-	}
-	slices.SortFunc(errs, func(a, b Error) int { return strings.Compare(a.Object.String(), b.Object.String()) })
-	return errs
 }
 
 // unique returns the objects of all files, and an error for each duplicate name. If two files define the same

@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package manifests
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"picot.dev/picot/internal/model"
+)
+
+// keepClosed changes objects so that no pod opens while the given file may hide a policy. That policy may be meant to
+// take over a pod from another, so whatever decides which policies select a pod stays as it was before:
+//   - A policy or Namespace that has vanished stays.
+//   - A policy that now selects differently also keeps isolating the pods that it selected before.
+//   - A new endpoint waits, as does a change of labels or of an endpoint's network. Each has an error.
+func keepClosed(objects, before map[model.Ref]*object, file string) (errs []Error) {
+	waits := func(o *object, what string) {
+		errs = append(errs, Error{o.pos, model.Problem{Object: o.ref, Is: model.ErrInvalid,
+			Reason: what + " waits, because " + file + " is refused and may hold a policy for it",
+			Remedy: "correct or remove that file"}})
+	}
+	for ref, o := range objects {
+		if before[ref] == nil && o.endpoint != nil {
+			delete(objects, ref)
+			waits(o, "the new endpoint")
+		}
+	}
+	for ref, old := range before {
+		switch o := objects[ref]; {
+		case o == nil:
+			if old.policy != nil || old.namespace != nil {
+				objects[ref] = new(old.withoutRules())
+			}
+		case sameSelection(o, old):
+		case o.policy != nil:
+			if earlier := old.earlierPolicy(); before[earlier.ref] == nil {
+				objects[earlier.ref] = earlier
+			}
+		default:
+			held := *o
+			held.endpoint, held.namespace = old.endpoint, old.namespace
+			objects[ref] = &held
+			waits(o, "the change")
+		}
+	}
+	slices.SortFunc(errs, func(a, b Error) int { return strings.Compare(a.Object.String(), b.Object.String()) })
+	return errs
+}
+
+// sameSelection reports whether two versions of an object agree in all that decides which policies select a pod.
+func sameSelection(a, b *object) bool {
+	switch {
+	case a.endpoint != nil:
+		return a.endpoint.Network == b.endpoint.Network && maps.Equal(a.endpoint.PodLabels, b.endpoint.PodLabels)
+	case a.namespace != nil:
+		return maps.Equal(a.namespace.Labels, b.namespace.Labels)
+	case a.policy != nil:
+		p, q := a.policy, b.policy
+		return slices.Equal(p.For, q.For) && p.Everywhere == q.Everywhere && reflect.DeepEqual(p.Pods, q.Pods) &&
+			p.Ingress.Isolates == q.Ingress.Isolates && p.Egress.Isolates == q.Egress.Isolates
+	}
+	return true
+}
+
+// earlierPolicy returns a copy of a policy that allows nothing, under a name that no valid object has.
+func (o *object) earlierPolicy() *object {
+	c := o.withoutRules()
+	c.ref.Name += "(earlier)"
+	c.policy.Name = c.ref.Name
+	return &c
+}
