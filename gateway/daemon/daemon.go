@@ -100,6 +100,14 @@ func Run(ctx context.Context, c Config) error {
 		}
 		defer stopProbe()
 	}
+	var group sync.WaitGroup
+	defer group.Wait()
+	watchCtx, stopWatch := context.WithCancel(ctx)
+	defer stopWatch()
+	startWatch := sync.OnceFunc(func() { group.Go(func() { watch(watchCtx) }) })
+	if c.Manifests != "" { // a process that cannot read them must not replace a working one
+		startWatch()
+	}
 	lock, err := d.waitForLock(ctx)
 	if lock == nil {
 		return err
@@ -111,8 +119,7 @@ func Run(ctx context.Context, c Config) error {
 	}
 	defer stop()
 	c.Log.Info("OVN gateway started", "node", c.Node, "suppress_flooding", c.DisableUDNARPNDPFlood)
-	var group sync.WaitGroup
-	group.Go(func() { watch(ctx) })
+	startWatch()
 	publisher := publish.New(publish.Options{Log: c.Log, Starting: []finding.Code{finding.GatewayStarting}})
 	group.Go(func() { publisher.Run(ctx, d.findings) })
 	controller.Run(ctx)
@@ -148,15 +155,23 @@ func (d *daemon) update(u ovnkube.Update) {
 
 // findings returns the faults of the controller and of its inputs.
 func (d *daemon) findings() finding.List {
-	if standby := d.standby.Load(); standby != nil {
+	standby := d.standby.Load()
+	switch {
+	case standby == nil:
+		return d.controller.Findings(d.sourceFindings()...)
+	case d.config.Manifests == "": // the API server is not watched yet
 		return standby.Findings()
 	}
+	return append(standby.Findings(), d.sourceFindings().Only(finding.Unready)...)
+}
+
+func (d *daemon) sourceFindings() finding.List {
 	source := d.source.Load()
 	if d.config.Role == openflow.DPUHost { // it does not need the Nodes
-		return d.controller.Findings(source.Findings.Only(finding.Problem)...)
+		return source.Findings.Only(finding.Problem)
 	}
 	if !source.Synced && source.Findings.Ready() {
-		return d.controller.Findings(d.controller.AwaitingInputs()...)
+		return d.controller.AwaitingInputs()
 	}
-	return d.controller.Findings(source.Findings...)
+	return source.Findings
 }

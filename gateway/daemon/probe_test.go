@@ -4,6 +4,7 @@ package daemon
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -14,8 +15,8 @@ import (
 	"picot.dev/picot/test/lab/ovn"
 )
 
-// Two new gateways wait for the old one. Only the one that reaches all databases may let a rollout continue.
-func TestWaitingGatewayIsReadyOnlyWithItsDatabases(t *testing.T) {
+// A new gateway waits for the old one. It lets a rollout continue only if it can read its databases and its Nodes.
+func TestWaitingGatewayIsReadyOnlyWithItsInputs(t *testing.T) {
 	l := ovn.Start(t, ovn.Options{UDNs: 1})
 	old, err := tryLock(l.Dir())
 	testkit.Must(t, err)
@@ -26,13 +27,16 @@ func TestWaitingGatewayIsReadyOnlyWithItsDatabases(t *testing.T) {
 	})
 	for i, x := range []struct {
 		southbound string
+		nodes      string
 		ready      bool
 		cause      string
 	}{
-		{l.SB(), true, ""},
-		{"unix:/wrong", false, "unix:/wrong"},
+		{l.SB(), "", true, ""},
+		{l.SB(), "{kind: Node", false, "nodes.yaml"},
+		{"unix:/wrong", "", false, "unix:/wrong"},
 	} {
 		c := testConfig(t, "node1", l.Dir())
+		testkit.Must(t, os.WriteFile(filepath.Join(c.Manifests, "nodes.yaml"), []byte(x.nodes), 0o600))
 		c.ProbeDir = filepath.Join(l.Dir(), fmt.Sprint(i))
 		c.NetworkSegmentation = true
 		c.DisableUDNARPNDPFlood = true

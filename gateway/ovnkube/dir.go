@@ -3,10 +3,11 @@
 package ovnkube
 
 import (
+	"bytes"
 	"context"
 	"fmt"
-	"iter"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -25,7 +26,8 @@ const dirInterval = time.Second
 
 // WatchDir reads the Nodes and UplinkStates in the YAML and JSON files of dir until ctx ends, and calls
 // report after each read. It skips objects of other kinds, so the agent's manifests may be in the same
-// directory. While a file has an error, the objects that were read from it earlier are kept.
+// directory. While a file has an error, the objects that were read from it earlier are kept. The first
+// synced Update waits until each file that may hold such objects has been read.
 func WatchDir(ctx context.Context, dir string, report func(Update)) {
 	r := dirReader{dir: dir}
 	for {
@@ -41,6 +43,7 @@ type dirReader struct {
 	dir    string
 	source yamlfile.Dir
 	files  map[string]manifest // the objects of each manifest file, by path; nil until the directory has been listed once
+	synced bool
 }
 
 // manifest holds the objects of one file by their names.
@@ -49,6 +52,7 @@ type manifest struct {
 	uplinks  map[string]static.Uplink
 	problems []string
 	readErr  error // why the file could not be read the last time
+	known    bool  // true once a read has left no Node or UplinkState of the file unread
 }
 
 func (r *dirReader) read() (u Update) {
@@ -63,17 +67,22 @@ func (r *dirReader) read() (u Update) {
 	}
 	nodes := map[string]static.Node{}
 	uplinks := map[string]static.Uplink{}
+	u.Synced = true
 	for _, m := range sortedValues(r.files) {
 		maps.Copy(nodes, m.nodes)
 		maps.Copy(uplinks, m.uplinks)
 		if m.readErr != nil {
 			m.problems = []string{m.readErr.Error()}
 		}
+		severity := finding.Problem
+		if !r.synced && !m.known {
+			severity, u.Synced = finding.Unready, false
+		}
 		for _, cause := range m.problems {
-			u.Findings = append(u.Findings, unreadable(dir, finding.Problem, cause, remedy))
+			u.Findings = append(u.Findings, unreadable(dir, severity, cause, remedy))
 		}
 	}
-	u.Synced = true
+	r.synced = u.Synced
 	u.Nodes = sortedValues(nodes)
 	u.Uplinks = sortedValues(uplinks)
 	return u
@@ -85,7 +94,7 @@ func (r *dirReader) readFiles(paths []string) {
 		m := r.files[path]
 		file, err := r.source.Read(path)
 		if file.Objects != nil {
-			m = parseManifest(path, file.Objects, m)
+			m = parseManifest(path, file, m)
 		}
 		m.readErr = err
 		files[path] = m
@@ -95,28 +104,42 @@ func (r *dirReader) readFiles(paths []string) {
 
 // parseManifest parses the objects of a manifest file. If the file has an error, objects that are missing from
 // the result are copied from the file's previous version. This way a typo does not remove any object.
-func parseManifest(path string, objects iter.Seq[yamlfile.Object], previous manifest) manifest {
-	m := manifest{nodes: map[string]static.Node{}, uplinks: map[string]static.Uplink{}}
+func parseManifest(path string, file yamlfile.File, previous manifest) manifest {
+	m := manifest{nodes: map[string]static.Node{}, uplinks: map[string]static.Uplink{}, known: true}
 	report := func(format string, args ...any) {
 		if len(m.problems) < maxProblems {
 			m.problems = append(m.problems, fmt.Sprintf(format, args...))
 		}
 	}
-	for o := range objects {
-		if o.Err != nil && o.Err.TooLarge {
-			return manifest{nodes: previous.nodes, uplinks: previous.uplinks, problems: []string{fmt.Sprintf("%s: %v", path, o.Err)}}
-		}
-		if o.Err != nil {
+	for o := range file.Objects {
+		switch {
+		case o.Err != nil && o.Err.TooLarge:
+			previous.problems = []string{fmt.Sprintf("%s: %v", path, o.Err)}
+			previous.known = previous.known || (file.Text != nil && !mayHoldNodes(file.Text))
+			return previous
+		case o.Err != nil:
 			report("%s: %v", path, o.Err)
-		} else if err := m.add(&o); err != nil {
-			report("%s:%d: %s %s: %v", path, o.Outline.Line, o.Kind, o.Name, err)
+			m.known = m.known && !mayHoldNodes(o.Text)
+		default:
+			if err := m.add(&o); err != nil {
+				report("%s:%d: %s %s: %v", path, o.Outline.Line, o.Kind, o.Name, err)
+			}
 		}
 	}
+	m.known = m.known || previous.known
 	if len(m.problems) > 0 {
 		addMissing(m.nodes, previous.nodes)
 		addMissing(m.uplinks, previous.uplinks)
 	}
 	return m
+}
+
+var nodeKind = regexp.MustCompile(`kind\W+(node|uplinkstate)(list)?\b`)
+
+// mayHoldNodes reports whether refused text may define a Node or UplinkState. It ignores zero bytes, so that it also
+// finds the kind in UTF-16.
+func mayHoldNodes(text []byte) bool {
+	return nodeKind.Match(bytes.ToLower(bytes.ReplaceAll(text, []byte{0}, nil)))
 }
 
 func addMissing[T any](to, from map[string]T) {
@@ -127,28 +150,31 @@ func addMissing[T any](to, from map[string]T) {
 	}
 }
 
-// add stores a Node or UplinkState, and skips other kinds.
+// add stores a Node or UplinkState, and skips other kinds. An object with an invalid value counts as read, as it does
+// in the API server, but one in the wrong letter case does not.
 func (m *manifest) add(o *yamlfile.Object) error {
 	switch {
 	case o.Kind == "Node" && o.APIVersion != "v1":
 		return fmt.Errorf("apiVersion: %q is not supported: write v1", o.APIVersion)
 	case o.Kind == "Node":
-		return parseInto(m.nodes, o, parseCheckedNode)
+		return parseInto(m, m.nodes, o, parseCheckedNode)
 	case o.Kind == "UplinkState" && !strings.HasPrefix(o.APIVersion, ovnGroup+"/"):
 		return fmt.Errorf("apiVersion: %q is not supported: write %s/VERSION", o.APIVersion, ovnGroup)
 	case o.Kind == "UplinkState":
-		return parseInto(m.uplinks, o, ParseUplink)
+		return parseInto(m, m.uplinks, o, ParseUplink)
 	}
 	kind := strings.TrimSuffix(strings.ToLower(o.Kind), "list")
 	if kind == "" || kind == "node" || kind == "uplinkstate" {
+		m.known = m.known && kind == "" && !mayHoldNodes(o.Text)
 		return fmt.Errorf("kind: %q is not supported: write Node, UplinkState, or a List with items", o.Kind)
 	}
 	return nil
 }
 
-// parseInto parses an object, and stores a valid result in objects.
-func parseInto[T any](objects map[string]T, o *yamlfile.Object, parse func([]byte) (T, error)) error {
+// parseInto parses an object, and stores a valid result in objects, which belongs to m.
+func parseInto[T any](m *manifest, objects map[string]T, o *yamlfile.Object, parse func([]byte) (T, error)) error {
 	if err := checkCase(&o.Outline); err != nil {
+		m.known = false
 		return err
 	}
 	v, err := parse(o.JSON)
