@@ -40,11 +40,9 @@ func New(api *client.Client, component, node string, log *slog.Logger) *Recorder
 // Run sends the recorded Events to the API server until ctx ends.
 func (r *Recorder) Run(ctx context.Context) {
 	ctx = klog.NewContext(ctx, client.Quiet(r.log))
-	r.queues.Store(&queues{
-		sink:     sink{ctx: ctx, api: r.api, limit: rate.NewLimiter(maxRate, maxBurst)},
-		source:   corev1.EventSource{Component: r.component, Host: r.node},
-		byTenant: map[tenant]*queue{},
-	})
+	out := sink{ctx: ctx, api: r.api, limit: rate.NewLimiter(maxRate, maxBurst)}
+	source := corev1.EventSource{Component: r.component, Host: r.node}
+	r.queues.Store(&queues{ordinary: newPool(out, source), traffic: newPool(out, source)})
 	<-ctx.Done()
 	r.queues.Store(nil)
 }
@@ -83,14 +81,14 @@ func (r *Recorder) VM(namespace string, vm metav1.OwnerReference, reason, messag
 // towards the limit of the object's other Events. The caller must limit their rate.
 func (r *Recorder) Traffic(namespace string, o metav1.OwnerReference, warning bool, reason, message string) {
 	ref := corev1.ObjectReference{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: namespace, Name: o.Name, UID: o.UID}
-	r.enqueue(tenant{namespace: namespace, traffic: true}, &ref, warning, reason, message)
+	r.enqueue(true, &ref, warning, reason, message)
 }
 
 func (r *Recorder) record(ref *corev1.ObjectReference, warning bool, reason, message string) {
-	r.enqueue(tenant{namespace: ref.Namespace}, ref, warning, reason, message)
+	r.enqueue(false, ref, warning, reason, message)
 }
 
-func (r *Recorder) enqueue(t tenant, ref *corev1.ObjectReference, warning bool, reason, message string) {
+func (r *Recorder) enqueue(traffic bool, ref *corev1.ObjectReference, warning bool, reason, message string) {
 	running := r.queues.Load()
 	if running == nil || ref.Name == "" {
 		return
@@ -100,5 +98,9 @@ func (r *Recorder) enqueue(t tenant, ref *corev1.ObjectReference, warning bool, 
 		eventType = corev1.EventTypeWarning
 	}
 	message = strings.ToValidUTF8(message[:min(len(message), maxMessage)], "")
-	running.forEvent(t).Event(ref, eventType, reason, message)
+	p := running.ordinary
+	if traffic {
+		p = running.traffic
+	}
+	p.forEvent(ref.Namespace).Event(ref, eventType, reason, message)
 }

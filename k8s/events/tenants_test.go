@@ -75,8 +75,38 @@ func TestManyTenantsLoseNoEventDuringAFlood(t *testing.T) {
 		if got := countMessage(r.storedAfter(time.Minute), "other"); got != tenants {
 			t.Errorf("got %d Events of the other tenants, want %d", got, tenants)
 		}
-		if got := len(r.queues.Load().byTenant); got > maxQueues {
+		if got := len(r.queues.Load().ordinary.all); got > maxQueues {
 			t.Errorf("the Recorder has %d queues, want at most %d", got, maxQueues)
+		}
+	})
+}
+
+func TestTrafficSilencesNoWarningAmongManyTenants(t *testing.T) {
+	web := metav1.OwnerReference{APIVersion: "v1", Kind: "Pod", Name: "web"}
+	withRig(t, func(t *testing.T, r *rig) {
+		for range 30 {
+			r.Traffic("shop", web, true, "Denied", "loud")
+		}
+		time.Sleep(10 * time.Second)
+		for i := range maxQueues - 1 {
+			r.warn(fmt.Sprint("tenant-", i), "web", "other")
+		}
+		r.warn("shop", "web", "quiet")
+		if countMessage(r.storedAfter(time.Minute), "quiet") != 1 {
+			t.Error("the Event is missing")
+		}
+	})
+}
+
+func TestRepetitionsAreCountedAmongManyTenants(t *testing.T) {
+	const tenants = maxQueues + 5
+	withRig(t, func(t *testing.T, r *rig) {
+		for i := range 2 * tenants {
+			r.warn(fmt.Sprint("tenant-", i%tenants), "web", "again")
+		}
+		stored := r.storedAfter(time.Minute)
+		if len(stored) != tenants || slices.ContainsFunc(stored, func(e *corev1.Event) bool { return e.Count != 2 }) {
+			t.Errorf("got %d Events, want %d with a count of 2", len(stored), tenants)
 		}
 	})
 }
