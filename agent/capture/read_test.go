@@ -230,3 +230,11 @@ func FuzzReadFrame(f *testing.F) {
 		}
 	})
 }
+
+func TestAPcapngBlockOverTheLimitIsRefused(t *testing.T) {
+	const unknownKind = 0x7777
+	file := append(pcapngFile(t, layers.LinkTypeEthernet), block(binary.LittleEndian, unknownKind, make([]byte, maxBlock+1<<16))...)
+	if _, err := ReadFrame(bytes.NewReader(file), 1, ""); !errors.Is(err, ErrNoFrame) || !strings.Contains(err.Error(), "limit of 16 MiB") {
+		t.Errorf("got %v, want an error that names the limit", err)
+	}
+}
