@@ -16,9 +16,10 @@ import (
 // decides only the first segment, as an ordinary frame with the TCP flags of all, and its verdict holds for all. The
 // packet then goes whole to a port that can take it, and is cut otherwise. The counters count segments in both cases.
 //
-// The walk thus needs no second code path, and port security sees what would be on a wire. A packet that is too big or
-// exceeds a rate limit loses all its segments. A capture records the packet once, with that verdict. The worker cuts a
-// packet that goes to another node, or that the workload has wrapped in a tunnel of its own.
+// The walk thus needs no second code path, port security sees what would be on a wire, and connection tracking sees the
+// last segment's FIN. A packet that is too big or exceeds a rate limit loses all its segments. A capture records the
+// packet once, with that verdict. The worker cuts a packet that goes to another node, or that the workload has wrapped
+// in a tunnel of its own.
 //
 // Tests: TestWholePacketsAreCutByTheirSegmentSize, TestTooBigIsJudgedByTheSegmentSize,
 // TestHostileVirtioHeadersAreCounted.

@@ -233,11 +233,9 @@ func (w *worker) stageForUplink(parts []handoffDesc) walk.DropReason {
 // once, and overrun the bounds of tx_limits.go. So it stops reading a socket while many of the socket's frames wait for
 // other workers. The socket is then "blocked", and the worker continues with its other sockets.
 //
-// Only a workload's own port waits like that. An uplink or an external port has the frames of many, so its worker sends them
-// to the ports itself (worker.sendsForAnyWorker). The few that need a handoff are dropped at the bounds.
-//
-// Those are the frames whose outer tag is IEEE 802.1ad, and about 680 of them can wait. If such a socket waited, one
-// slow worker would stop the frames of all tenants.
+// Only a workload's own port waits like that. If an uplink or an external port did, one slow worker would stop the
+// frames of all tenants. So its worker sends them to the ports itself (worker.sendsForAnyWorker). Only frames whose
+// outer tag is IEEE 802.1ad need a handoff (hasServiceTag), and they are dropped once about 680 wait.
 //
 // A blocked socket's frames for other targets wait too, if the other worker has no CPU. A turn that multiplies its
 // frames can still exceed a bound, such as a whole packet to a group.

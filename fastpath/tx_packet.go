@@ -101,7 +101,8 @@ func (w *worker) takesWhole(k *sock) bool {
 
 // takesMergedTunnels reports whether the port of socket k may get the datagrams of a tunnel as one UDP packet. Before Linux
 // 6.9 a tunnel's socket does not cut such a packet, and loses it (udp_unexpected_gso in include/linux/udp.h). A port
-// that delivers whole packets proves a later kernel, but a VM behind it has a kernel of its own.
+// that delivers whole packets proves a later kernel, but a VM behind it has a kernel of its own. So VMs and the hosts
+// of a LAN, whose kernels picot does not know, get single datagrams.
 func (w *worker) takesMergedTunnels(k *sock) bool {
 	p := w.portOf(k)
 	return p != nil && !p.Migratable && (k.is(xdpGSOPort) || k.toGSOPort)

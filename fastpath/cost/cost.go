@@ -11,7 +11,8 @@
 //	slow by the monotonic clock ─ watched: timed by the CPU clock ─ costly: one frame at a time ─ in debt: frames dropped
 //
 // The monotonic clock also runs while the worker is preempted, so it only raises a suspicion. The CPU clock is too
-// expensive for every delivery.
+// expensive for every delivery: reading it makes the kernel check the time slice, and the added preemptions slow TCP
+// down on shared CPUs.
 //
 // A slow port gets no allowance while it holds up a queue that all tenants share (backlog.go).
 //

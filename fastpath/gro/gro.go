@@ -7,6 +7,9 @@
 // again must yield exactly the original frames. It never merges frames with a VLAN tag, IP options, extension
 // headers or a wrong checksum, and never modifies a frame. A Packet must be used by only one goroutine.
 //
+// A pod's kernel cuts the TCP inside its own tunnel into segments. If they arrived one by one, the receiver would run
+// its TCP stack for each, and acknowledge every second one.
+//
 // A virtio header cannot describe TCP inside a tunnel. So the VXLAN or Geneve datagrams of such a stream become a UDP
 // packet of many datagrams, which the receiver's kernel cuts again and handles in one batch. If they had no UDP
 // checksum, they then have a correct one.

@@ -26,12 +26,13 @@ import (
 //
 // All ports are members of the link control groups, so VRRP and OSPF need no report and no write to the API server.
 //
-// Only the sender's node knows the sender's egress policies. If there are any, it sends a copy for each member.
+// A unicast copy for each member would cross the underlay many times. So the sender's node sends one copy to each node,
+// which checks isolation and ingress policies for its own members. But only the sender's node knows the sender's egress
+// policies. If there are any, it does send a copy for each member, addressed to that member's segment.
 //
-// A unicast copy for each member would cross the underlay many times. So the sender's node otherwise sends one copy to
-// each node, which checks isolation and ingress policies for its own members. A queue of copies would need memory for
-// each port. All senders share the uplink of the receiving node, so a port's budget counts the members on all nodes. A
-// frame passes for all members or for none: otherwise the last members of a group would never get one.
+// Copies are made at once, because a queue would need memory for each port. All senders share the uplink of the
+// receiving node, so a port's budget counts the members on all nodes. A frame passes for all members or for none:
+// otherwise the last members of a group would never get one.
 //
 // A copy that is too long is fragmented if it is IPv4 without DF. Otherwise it is dropped, and causes no ICMP error.
 // Announcements and the queries of a LAN are copied in the same way, after checks of their own.

@@ -13,6 +13,18 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
+// This file decides the frames that an external port receives from its physical link, the "outside".
+//
+//	external port ─┬─ claims a member's MAC or address ────── lanclaims.go
+//	               ├─ ARP or ND request ───────────────────── lanrequests.go
+//	               ├─ unicast to a local member ───────────── admit.go
+//	               ├─ DHCP, router discovery ──────────────── relay.go, if the Network allows it
+//	               ├─ announcement ────────────────────────── announce.go
+//	               ├─ multicast, broadcast, query ─────────── group.go, if the Network carries it
+//	               └─ all other frames ────────────────────── Consumed
+//
+// Each node has its own port on the link, so no frame from outside goes to another node. picot learns nothing here.
+//
 // These rules hold for every external port:
 //
 //   - A frame from outside never goes to another node, and a frame from another node never goes outside. That prevents
@@ -26,18 +38,6 @@ import (
 //     addresses name. So an outside host cannot pose as a member, and a router cannot join two separated members.
 //
 // For groups, DHCP and router discovery, the LAN counts as one more local member.
-
-// This file decides the frames that an external port receives from its physical link, the "outside".
-//
-//	external port ─┬─ claims a member's MAC or address ────── lanclaims.go
-//	               ├─ ARP or ND request ───────────────────── lanrequests.go
-//	               ├─ unicast to a local member ───────────── admit.go
-//	               ├─ DHCP, router discovery ──────────────── relay.go, if the Network allows it
-//	               ├─ announcement ────────────────────────── announce.go
-//	               ├─ multicast, broadcast, query ─────────── group.go, if the Network carries it
-//	               └─ all other frames ────────────────────── Consumed
-//
-// Each node has its own port on the link, so no frame from outside goes to another node. picot learns nothing here.
 
 // fromOutside is like fromPort, for a frame that the external port p received.
 func (w *Walk) fromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, target table.Target, owner table.Neighbor) {

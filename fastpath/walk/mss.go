@@ -17,8 +17,8 @@ import (
 //   - from and to a guest behind a bridge, to the MTU of its port. KubeVirt's bridge silently drops longer frames
 //     before picot sees them (br_dev_queue_push_xmit in net/bridge/br_forward.c).
 //
-// A guest or a LAN can have a higher MTU than its Network, above all with the native transport, and firewalls drop ICMP
-// errors.
+// A guest or a LAN can have a higher MTU than its Network, above all with the native transport. Its long packets must
+// not depend on ICMP errors, because firewalls drop those. For the same reason picot fragments IPv4 without DF.
 
 // These constants describe the TCP header and its options (RFC 9293 sections 3.1 and 3.2).
 const (

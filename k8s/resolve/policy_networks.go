@@ -16,12 +16,13 @@ import (
 // entries; see definitions.go.
 //
 // Trunks can bring one policy to thousands of Networks, and each costs memory. But a policy filters only at the ports
-// of its own namespace. So beyond spareNetworks, a node lists only those in which it has such a port.
+// of its own namespace. So beyond spareNetworks, a node lists only those in which it has an endpoint of that namespace,
+// or had one in the last five to ten minutes: a port can outlive its endpoint.
 //
-// It also lists those in which it had such a port in the last five to ten minutes. So a tenant that may join thousands
-// of Networks, and starts pods in them in turn, can still make each of its policies list them all: with trunks, 2,112.
-// The Networks' selectors alone would be no bound, since one can select every namespace. The agent closes a policy with
-// a 65th entry in policy-for, because an admission policy would miss manifests and older policies.
+// A tenant that may join thousands of Networks, and starts pods in them in turn, can thus still make each of its
+// policies list up to 2,112. The Networks' selectors alone would be no bound, since one can select every namespace. The
+// agent closes a policy with a 65th entry in policy-for, because an admission policy would miss manifests and older
+// policies.
 
 // spareNetworks is the number of Networks that a policy lists on any node. A policy could name as many directly.
 const spareNetworks = model.MaxPolicyTargets
