@@ -82,6 +82,8 @@ type Prober struct {
 // For IPv6 it is a Neighbor Solicitation from the gateway's address, or else from the link-local address of
 // p.MAC. The source is never ::, which would be duplicate address detection and could make the host give up
 // its address (RFC 4862 section 5.4.3).
+//
+// Neither 0.0.0.0 nor :: is ever safe, because picot cannot foresee when a host begins to check its address.
 func BuildProbe(dst []byte, p Prober, ip packet.IP, mac packet.MAC) int {
 	tags := p.Tags.Len()
 	if len(dst) < ProbeLen+tags || (ip.Is4() && !p.IP.Is4()) {

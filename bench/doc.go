@@ -5,8 +5,8 @@
 //
 // Each benchmark creates unnamed network namespaces, which the kernel removes when the process exits for any
 // reason. In a comparison the forwarders take turns in the order A B, B A, A B, and the result is the median
-// of the ratios of these pairs. Absolute rates are only informative, because they depend on the machine as
-// much as on picot.
+// of the ratios of these pairs. They take turns because rates on a virtual machine vary by half from minute to
+// minute. Absolute rates are only informative, because they depend on the machine as much as on picot.
 //
 // A row fails only if its measurement is invalid, or shows a regression against a previous build (judge.go).
 //

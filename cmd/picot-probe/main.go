@@ -32,7 +32,8 @@ import (
 )
 
 const (
-	// patience is how long a probe repeats a check that fails. It must be shorter than the probes' timeoutSeconds.
+	// patience is how long a probe repeats a check that fails, so that a new pod can become ready without waiting for
+	// the next period. It must be shorter than the probes' timeoutSeconds.
 	patience   = 8 * time.Second
 	retryEvery = 250 * time.Millisecond
 	// trial is how long a new pod's agent must be ready before the pod is. Until then a rollout keeps the old pod,

@@ -31,8 +31,8 @@ const icmpHeader = 8
 // request's payload begins with echoQuestion. A node that supports probes replaces that text with echoYes in
 // its reply. Other SRv6 implementations, such as that of Linux, return the payload unchanged.
 //
-// RFC 4443 wants the payload unchanged. But if only echo requests are answered, the change tells a firewall that drops
-// next header 143 from a node that does not run picot.
+// RFC 4443 wants the payload unchanged. But if only echo requests are answered, either a firewall drops next header
+// 143, or the other node does not run picot. The changed payload distinguishes these two cases.
 const echoQuestion, echoYes = "picot probes?", "picot probes!"
 
 // ProbeLen returns the minimum length of a frame for [Encap.Probe].

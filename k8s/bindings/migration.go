@@ -23,8 +23,8 @@ import (
 // afterwards; their MAC does not change, so traffic does not wait for them. If the transport allows it, traffic does not
 // wait for the write either, because the other nodes get a notice ([StaticOptions.Announce]).
 //
-// The former owner is then dormant itself. If the migration fails after all, it gets the bindings back
-// when the target's endpoint is deleted.
+// The former owner is then dormant itself. Its port stays open, because a migration can fail late. It then gets the
+// bindings back when the target's endpoint is deleted.
 //
 // If the migration fails just after the announcement, traffic returns to the source as soon as the guest announces itself
 // there. Otherwise it returns [source.NoticeLifetime] after the target's port has closed, unless the move was stored.

@@ -25,11 +25,12 @@ const maxLists, shareAfter = 8, 500 * time.Millisecond
 //
 // A network that joins is listed alone, while the watch keeps serving the others. Then the watch is reopened with a
 // wider selector, from the oldest revision that one of its networks needs. The API server repeats some events of the
-// other networks, which are skipped. A network that leaves needs no list.
+// other networks, which are skipped. A network that leaves needs no list. Test: TestJoinReadsOnlyItsNetwork.
+//
+// After a start or a "410 Gone", all networks share one list, because each list makes the API server search all
+// bindings.
 //
 // Only the goroutine of run uses a networkWatch, except for the method want.
-//
-// After a start or a "410 Gone", all networks share one list. Test: TestJoinReadsOnlyItsNetwork.
 type networkWatch struct {
 	source     *Source
 	table      *table
