@@ -13,7 +13,8 @@ import (
 )
 
 // checkBigTCP returns a finding if the port's socket can receive packets above 64 KiB, which the workers drop. The
-// devices belong to the node, so picot does not lower their limits itself.
+// devices belong to the node, so picot does not lower their limits itself. The finding can take about 30 s to follow a
+// change of these limits.
 func (m *Manager) checkBigTCP(x *port) finding.List {
 	card, exists := m.links.Lookup(x.card)
 	if !exists || x.fault != nil {
