@@ -61,3 +61,19 @@ func TestNoSettingIsDroppedOrChanged(t *testing.T) {
 		}
 	}
 }
+
+func TestNoRemedyAsksForASecondDocument(t *testing.T) {
+	for _, c := range []struct{ text, want string }{
+		{"cni: true\ncni: false", "delete one of the two"},
+		{"max-ports: 7\n...\ncni: true", "write all settings in one document"},
+		{"max-ports: 7\n--- cni: true", "write all settings in one document"},
+		{"a: &a " + strings.Repeat("x", 100_000) + "\nb: [" + strings.Repeat("*a,", 200) + "]", "use fewer aliases"},
+		{"a: &a [" + strings.Repeat("1,", 1000) + "]\nb: [" + strings.Repeat("*a,", 200) + "]", "use fewer aliases"},
+		{"#" + strings.Repeat("-", 800_000), "give a file that contains only settings"},
+	} {
+		got := fmt.Sprint(configfile.Read(fileWith(t, c.text), Flags(Default())))
+		if !strings.Contains(got, c.want) || strings.Contains(got, "---") {
+			t.Errorf("%.30q: got the error %s, want %q and no ---", c.text, got, c.want)
+		}
+	}
+}

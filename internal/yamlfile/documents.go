@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"regexp"
@@ -70,7 +71,7 @@ func documents(file []byte) iter.Seq[Document] {
 				return
 			case err != nil:
 				yield(Document{Text: text[start:], Err: &Error{Line: lines(text[:end]), Reason: "invalid document separator",
-					Remedy: "write nothing but a comment after ---, and end lines with LF or CRLF"}})
+					Remedy: separatorRemedy}})
 				return
 			}
 			count := 0
@@ -177,11 +178,12 @@ func (b *outliner) parse(text []byte) (Outline, *Error) {
 
 func (b *outliner) unseparated() *Error {
 	return &Error{Line: b.first, Reason: "more than one document without a separator",
-		Remedy: "separate the documents with ---, and end lines with LF or CRLF", SkipsObjects: true}
+		Remedy: unseparatedRemedy, SkipsObjects: true}
 }
 
 var (
 	yamlMessage = regexp.MustCompile(`(?s)^(?:error converting YAML to JSON: )?(?:yaml: )?(?:line (\d+): )?(.{0,200})`)
+	unprintable = regexp.MustCompile(`[^\t\n\r -~\x{85}\x{a0}-\x{fffd}\x{10000}-\x{10ffff}]`) // what YAML forbids
 	quotedKey   = regexp.MustCompile(`^\s*\{\s*"`)
 )
 
@@ -210,12 +212,19 @@ func (b *outliner) syntaxError(err error, text []byte) *Error {
 	m := yamlMessage.FindStringSubmatch(err.Error())
 	n, _ := strconv.Atoi(m[1]) // without a line, name the document's first
 	e := &Error{Line: b.line(n), Reason: m[2], Remedy: "fix the YAML"}
+	if at := unprintable.FindIndex(text); at != nil && strings.Contains(e.Reason, "control characters") {
+		e.Line = b.line(1 + lines(text[:at[0]])) // the parser names no line
+		e.Remedy = fmt.Sprintf("remove the character %U", bytes.Runes(text[at[0]:at[1]])[0])
+	} else if before, _, found := bytes.Cut(text, []byte("\n\ufeff")); found {
+		e.Line = b.line(2 + lines(before))
+		e.Remedy = "remove the byte order mark (U+FEFF) from the start of this line; joining files with cat leaves it there"
+	}
 	switch {
 	case strings.Contains(e.Reason, "exceeded max depth"):
 		return b.count(e.Line, maxDepth+1, 0)
 	case strings.Contains(e.Reason, "excessive aliasing"):
 		e.Reason = "the document exceeds the YAML parser's limit on aliases"
-		e.Remedy = "use fewer aliases, or split the document with ---"
+		e.Remedy = aliasRemedy
 		e.TooLarge = true
 	case bytes.IndexByte(text, 0) >= 0:
 		e.Remedy = "save the file as UTF-8, or as UTF-16 with a byte order mark"

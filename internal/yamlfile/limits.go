@@ -24,9 +24,15 @@ const (
 	maxDirObjects = 64_000
 )
 
+const dirRemedy = "move the files and objects that picot does not need out of the directory"
+
+// These remedies assume that a file may have several documents. [Error.ForSettings] replaces them.
 const (
-	splitRemedy = "if the file is meant for picot, split it into smaller documents with ---; otherwise, remove it"
-	dirRemedy   = "move the files and objects that picot does not need out of the directory"
+	splitRemedy       = "if the file is meant for picot, split it into smaller documents with ---; otherwise, remove it"
+	aliasRemedy       = "use fewer aliases, or split the document with ---"
+	duplicateRemedy   = "delete one of the two, or put --- between two objects"
+	separatorRemedy   = "write nothing but a comment after ---, and end lines with LF or CRLF"
+	unseparatedRemedy = "separate the documents with ---, and end lines with LF or CRLF"
 )
 
 // Error explains why a document or file is refused.
@@ -43,6 +49,22 @@ func (e *Error) Error() string {
 		return e.Reason + ": " + e.Remedy
 	}
 	return fmt.Sprintf("line %d: %s: %s", e.Line, e.Reason, e.Remedy)
+}
+
+// ForSettings returns the error with a remedy that fits the configuration file, which has only one document.
+func (e *Error) ForSettings() *Error {
+	c := *e
+	switch e.Remedy {
+	case splitRemedy:
+		c.Remedy = "give a file that contains only settings"
+	case aliasRemedy:
+		c.Remedy = "use fewer aliases"
+	case duplicateRemedy:
+		c.Remedy = "delete one of the two"
+	case separatorRemedy, unseparatedRemedy:
+		c.Remedy = "write all settings in one document, without lines that begin with three dots or dashes, and end lines with LF or CRLF"
+	}
+	return &c
 }
 
 func tooLarge(line int, what string, limit int, unit, remedy string) *Error {

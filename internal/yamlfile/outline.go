@@ -69,7 +69,7 @@ func (b *outliner) count(line, depth, length int) *Error {
 	}
 	if b.inAlias > 0 {
 		b.aliased += length
-		return b.size.checkDocument(b.first, "with its aliases expanded, the document", "use fewer aliases, or split the document with ---")
+		return b.size.checkDocument(b.first, "with its aliases expanded, the document", aliasRemedy)
 	}
 	return b.size.checkDocument(b.first, "the document", splitRemedy)
 }
@@ -78,7 +78,7 @@ func (b *outliner) count(line, depth, length int) *Error {
 func (b *outliner) unique(seen map[string]bool, field *Outline) {
 	if seen[field.Key] && b.duplicate == nil {
 		b.duplicate = &Error{Line: field.Line, Reason: fmt.Sprintf("key %.80q already set in map", field.Key),
-			Remedy: "delete one of the two, or put --- between two objects"}
+			Remedy: duplicateRemedy}
 	}
 	seen[field.Key] = true
 }
