@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/json"
 
 	"picot.dev/picot/internal/boundedfile"
@@ -135,8 +136,13 @@ func (d *decoder) object(in *yamlfile.Object) (understood bool) {
 	}
 	if want := cmp.Or(k.apiVersion, v1alpha1.APIVersion); in.APIVersion != want {
 		d.c.refused[ref] = true
-		d.fail(at("apiVersion"), model.Problem{
-			Object: ref, Field: "apiVersion", Reason: fmt.Sprintf("%q is not supported", in.APIVersion),
+		field, value := "apiVersion", in.APIVersion
+		if !ours && (in.APIVersion == policy.APIVersion || strings.Contains(strings.ToLower(in.Kind), "networkpol")) {
+			field, value = "kind", in.Kind
+			want = model.KindPolicy + " with apiVersion " + policy.APIVersion
+		}
+		d.fail(at(field), model.Problem{
+			Object: ref, Field: field, Reason: fmt.Sprintf("%q is not supported", value),
 			Remedy: "write " + want + ", or move the object out of this directory", Is: model.ErrUnknown,
 		})
 		return false
@@ -147,6 +153,10 @@ func (d *decoder) object(in *yamlfile.Object) (understood bool) {
 	}
 	if in.Name == "" {
 		d.unreadable(at("metadata"), "add metadata.name", "metadata.name: a %s without a name", in.Kind)
+		return false
+	}
+	if field, name := policyNamespace(ref); field != "" && len(validation.IsDNS1123Label(name)) > 0 {
+		d.unreadable(at(field), "write a DNS label, with at most 63 of a-z, 0-9 and -", "%s: %.80q is not a namespace", field, name)
 		return false
 	}
 	if first, ok := d.seen[ref]; ok {
@@ -169,6 +179,18 @@ func (d *decoder) object(in *yamlfile.Object) (understood bool) {
 	}
 	d.c.objects = append(d.c.objects, o)
 	return true
+}
+
+// policyNamespace returns the field that decides which pods a policy or a Namespace's labels apply to, and its value.
+// If that is no valid namespace, the object may be meant for any pod. For other kinds, field is empty.
+func policyNamespace(ref model.Ref) (field, name string) {
+	switch ref.Kind {
+	case model.KindPolicy:
+		return "metadata.namespace", ref.Namespace
+	case resolve.KindNamespace:
+		return "metadata.name", ref.Name
+	}
+	return "", ""
 }
 
 func duplicate(ref model.Ref, first Position) model.Problem {

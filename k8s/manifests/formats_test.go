@@ -66,6 +66,9 @@ func TestPoliciesAreReadAsKubectlReadsThem(t *testing.T) {
 func TestARefusedFileOpensNoPod(t *testing.T) {
 	a, b := jsonPolicy("db"), jsonPolicy("web")
 	const list = "apiVersion: v1\nkind: List\n"
+	inNamespace := func(name string) string {
+		return strings.Replace(dbPolicy, "name: db", "name: db\n  namespace: "+name, 1)
+	}
 	for _, c := range []struct{ name, text, want string }{
 		{"Items", list + "Items:\n- " + a, `p.yaml:3 unknown field "Items": write items`},
 		{"Items and items", list + "items: []\nItems:\n- " + a, `p.yaml:4 write items`},
@@ -73,6 +76,15 @@ func TestARefusedFileOpensNoPod(t *testing.T) {
 		{"items twice", `{"apiVersion":"v1","kind":"List","items":[` + a + "],\n" + `"items":[]}`, `p.yaml:2 key "items" already set`},
 		{"Kind", strings.Replace(dbPolicy, "kind", "Kind", 1), "p.yaml:2 write kind"},
 		{"a kind in lower case", strings.Replace(dbPolicy, "MultiNetworkPolicy", "multinetworkpolicy", 1), "p.yaml:2 write MultiNetworkPolicy"},
+		{"a misspelt kind", strings.Replace(dbPolicy, "Policy", "Polcy", 1), "p.yaml:2 write MultiNetworkPolicy with apiVersion k8s.cni.cncf.io/v1beta1"},
+		{"a NetworkPolicy", strings.NewReplacer("Multi", "", "k8s.cni.cncf.io/v1beta1", "networking.k8s.io/v1").Replace(dbPolicy), "p.yaml:2 write MultiNetworkPolicy with apiVersion k8s.cni.cncf.io/v1beta1"},
+		{"a namespace in upper case", inNamespace("Default"), `p.yaml:5 metadata.namespace: "Default" is not a namespace`},
+		{"a namespace with a space", inNamespace(`"default "`), "p.yaml:5 metadata.namespace"},
+		{"a namespace with an underscore", strings.Replace(inNamespace("de_fault"), ": red", ": picot-system/red", 1), "p.yaml:5 metadata.namespace"},
+		{"a Namespace in upper case", strings.Replace(teamA, "default", "Default", 1), `p.yaml:1 metadata.name: "Default" is not a namespace`},
+		{"Ctrl-Z", dbPolicy + "\x1a", "p.yaml:9 remove the character U+001A"},
+		{"ESC in a later document", teamA + "---\n" + dbPolicy + "# \x1b[0m\n", "p.yaml:11 remove the character U+001B"},
+		{"joined files with byte order marks", "\ufeffapiVersion: v1\nkind: Namespace\nmetadata:\n  name: a\n\ufeff---\n" + dbPolicy, "p.yaml:5 remove the byte order mark"},
 		{"a separator after a sequence of JSON", jsonPolicy("x") + b + "\n---\n" + a, "p.yaml:2 between all objects"},
 		{"a missing separator", dbPolicy + dbPolicy, "p.yaml:9 already set"},
 		{"text after a separator", "# a\n--- " + a, "p.yaml:2 comment after ---"},

@@ -102,6 +102,18 @@ func TestAnEndpointWithAnInvalidLabelIsRefused(t *testing.T) {
 	}
 }
 
+func TestAnEndpointCannotMoveToAnImpossibleNamespace(t *testing.T) {
+	r := newReader(t.TempDir())
+	write(t, r.dir, "lab.yaml", lab, "policy.yaml", dbPolicy)
+	r.read()
+	write(t, r.dir, "lab.yaml", strings.Replace(lab, "namespace: default", "namespace: Default", 1))
+	s, errs := r.read()
+	wantErrors(t, r.dir, errs, "lab.yaml:9 metadata.namespace")
+	if len(s.Endpoints) > 0 {
+		t.Errorf("got the endpoints %v, want none", s.Endpoints)
+	}
+}
+
 func TestAnUnreadableFileMayHidePolicies(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "lab.yaml", lab)
