@@ -335,7 +335,7 @@ cyclonus:
 planted: needs-test needs-test-rest apiserver cni-plugins
 	scripts/planted
 
-# 50 schedules for each cluster (docs/scale.md).
+# 50 schedules for each cluster (test/campaigns.md).
 CLUSTERS ?= 200
 simulate:
 	PICOT_LONG=1 $(GO) test ./agent -count=1 -v -timeout 2h -cpu 1 -run TestSimulation -seed $(SEED) -clusters $(CLUSTERS)

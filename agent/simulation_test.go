@@ -25,7 +25,7 @@ var (
 const (
 	simNodes, simNetworks = 50, 10
 
-	// These bounds are from docs/scale.md.
+	// These bounds are from test/campaigns.md.
 	settlesWithin  = 3 * time.Minute
 	writesPerEvent = 25
 )

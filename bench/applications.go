@@ -11,6 +11,12 @@ import (
 )
 
 // applicationComparisons returns the rows of the benchmark "applications".
+//
+// Each row is compared with the kernel (a bridge, or VXLAN between nodes) and with the bare forwarder, and two rows
+// also with wireguard-go. For UDP with segmentation offload, picot-bench writes 32 datagrams of 1,200 bytes at once, as
+// fast as it can, and the receiver uses UDP GRO and a buffer of 4 MiB. redis-benchmark sends GET requests of 128 bytes
+// between nodes: from one client with answers of 4 KiB, from 16 clients with answers of 128 bytes, and from 10 clients
+// that connect for each request. The TCP streams are those of iperf3.
 func applicationComparisons() (rows []comparison) {
 	near := connection{driver: afXDP}
 	far := connection{driver: afXDP, transport: byUDP}

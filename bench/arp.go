@@ -20,6 +20,9 @@ const (
 )
 
 // arpComparisons returns the rows of the benchmark "arp", which measures the cost of a request as a network grows.
+//
+// The pods ask in turn, each for one other pod, in bursts of ten requests with pauses of 5 ms. A run fails if answers
+// are missing, or if the pods get a frame too many.
 func arpComparisons() (rows []comparison) {
 	for _, size := range []int{10, 50, 250} {
 		by := func(driver string) trial { return trial{arpRequests, connection{driver: driver, size: size}} }

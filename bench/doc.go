@@ -25,4 +25,7 @@
 // offloads on: with the peers' offloads off, picot's TCP would look as fast as a bridge's, although a user gets much
 // less. One peer is a minimal AF_XDP forwarder with picot's XDP program, rings and memory, but without tables, counters
 // or epoll. Only this comparison shows the cost of picot's decisions.
+//
+// Where picot-bench generates the traffic itself, it joins the first pod's cgroup. In the benchmark "neighbours", ping
+// shares its pod's cgroup too.
 package bench

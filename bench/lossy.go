@@ -27,6 +27,9 @@ const (
 const lossyRuns = 10
 
 // lossyComparisons returns the rows of the benchmark "lossy".
+//
+// In each direction the link delays packets by 20 ± 5 ms, and drops 1 % of them. It also reorders packets for one row,
+// and is limited to 100 Mbit/s for the other.
 func lossyComparisons() []comparison {
 	over := func(f fault) connection { return connection{driver: afXDP, transport: byUDP, fault: f} }
 	return []comparison{against(cubicStreams, over(reordering)), against(bbrStreams, over(narrow))}

@@ -38,6 +38,9 @@ func workerNumbers(cpuCount int) (numbers []int) {
 }
 
 // workerComparisons returns the rows of the benchmark "workers". For numbers, see Config.Workers.
+//
+// For each pod, 63 frames circulate. Single runs differ much, so the rows take three times --pairs, with half of
+// --duration.
 func workerComparisons(numbers []int) (rows []comparison) {
 	if len(numbers) == 0 {
 		numbers = workerNumbers(max(2, runtime.NumCPU()))

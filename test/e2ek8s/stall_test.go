@@ -77,6 +77,8 @@ func (l *stallLab) connectPeers() (exchange func()) {
 	}
 }
 
+// The guest migrates while the API server is paused, or cut off from the target node or from the third node. For 35 s,
+// it must then stay reachable from every node, and its TCP connections must continue.
 func TestMigrationDoesNotWaitForTheAPIServer(t *testing.T) {
 	t.Parallel()
 	// Each function begins a stall, and returns the nodes that cannot learn of the move from the API server.

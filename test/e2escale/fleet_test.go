@@ -62,6 +62,21 @@ type fleet struct {
 
 // TestFleet is the benchmark of "make fleet". It prints what each step in the life of a large cluster costs, and
 // fails if a frame is lost or a cost grows that must not. docs/scale.md explains the figures.
+//
+//	start     the controller and all agents start at once, as at a first installation
+//	pods      the CNI plugin attaches a pod on each node
+//	pairs     each pod sends one frame of each family to every other; this check also follows the last four steps
+//	idle      a minute passes
+//	edit      one FDBEntry is edited 200 times
+//	replace   20 pods are replaced, one after the other
+//	kill      a node loses power, and the others count it as down
+//	upgrade   new agents take over on a tenth of the nodes at once, while their pods exchange frames
+//	restart   the API server and etcd restart under the same traffic, and one more pod is replaced
+//
+// Hollow nodes join in a further step, 25 at a time, and each must learn of every pod.
+//
+// The test never repeats a frame. It also fails if an agent warns or drops a packet during the start, if a dead node
+// causes more than 3 Events, or if an agent has more than 300 metric series or one that names another healthy node.
 func TestFleet(t *testing.T) {
 	if *fleetNodes == 0 {
 		t.Skip("this benchmark takes minutes: run make fleet")
