@@ -73,6 +73,11 @@ func (a *arrival) noteHolder(e *resolve.Endpoint, holder *model.Binding) {
 
 // believesFrame reports whether an ordinary frame shows that the guest runs at the dormant endpoint e. "stored" is the
 // FDBEntry of its MAC.
+//
+// In a pod, an ordinary frame does not move the VM, because the target pod's own network stack has the same MAC, and may
+// send before the guest arrives. The exception is an agent that has restarted, and so may have missed the announcement.
+// An endpoint without a pod may also be one that the guest has left earlier, so its frames count only after
+// lastFramesWithin.
 func (a *arrival) believesFrame(e *resolve.Endpoint, stored *model.Binding) bool {
 	// The stored reason is outdated if the guest has come and gone while the API server was away.
 	hasLeft := a.count != 0 && a.entry.Version.UID == stored.Version.UID
