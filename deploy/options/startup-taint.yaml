@@ -1,4 +1,4 @@
-# An addition to install.yaml (docs/reference/cni.md).
+# An addition to install.yaml (docs/guides/install.md#new-nodes).
 # Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
 ---
 # Source: picot/templates/options/startup-taint.yaml
@@ -26,7 +26,7 @@ subjects:
   namespace: picot-system
 ---
 # Source: picot/templates/options/startup-taint.yaml
-# The right that the setting remove-startup-taint needs (docs/reference/cni.md), and a policy that
+# The right that the setting remove-startup-taint needs (docs/guides/install.md#new-nodes), and a policy that
 # limits it to removing that taint from the agent's own node.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
