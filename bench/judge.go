@@ -40,7 +40,7 @@ func (r Row) failure() error {
 		return fmt.Errorf("invalid: %s", r.Invalid)
 	case r.Figure.N == 0:
 		return errors.New("no run gave a figure")
-	case r.againstPrevious && r.regressed():
+	case r.AgainstPrevious && r.regressed():
 		return fmt.Errorf("regression to %s", number(r.Figure.Median))
 	}
 	return nil

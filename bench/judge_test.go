@@ -20,7 +20,7 @@ func withRatios(name, unit string, pairs ...float64) Row {
 // againstPrevious is like withRatios, for a comparison with the previous build.
 func againstPrevious(name, unit string, pairs ...float64) Row {
 	r := withRatios(name+" / "+previousName, unit, pairs...)
-	r.againstPrevious = true
+	r.AgainstPrevious = true
 	return r
 }
 

@@ -125,7 +125,7 @@ func neighbourRow(benchmark string, c comparison, ours, peer []result) Row {
 		bulk[i] = quantile(collect(results, func(r result) float64 { return r.value }), 0.5)
 	}
 	r := compared(benchmark, c.name(), c.ours.unit(), medians[0], medians[1])
-	r.againstPrevious = c.peer.previous
+	r.AgainstPrevious = c.peer.previous
 	r.Note = fmt.Sprintf("p99 %s / %s; beside %.2f / %.2f Gbit/s", number(p99[0]), number(p99[1]), bulk[0], bulk[1])
 	if lost != [2]float64{} {
 		r.Note += fmt.Sprintf("; %.1f / %.1f %% lost, counted as 1 s", lost[0], lost[1])

@@ -47,7 +47,7 @@ func (s *session) comparePinned(ctx context.Context, agent *lane, frames gen.Opt
 		return err
 	}
 	r := compared("pinned", pinnedRow+name, "frames/s", rates(ours), rates(theirs))
-	r.againstPrevious = name == previousName
+	r.AgainstPrevious = name == previousName
 	if !saturates(ours) || !saturates(theirs) {
 		// The rates stay valid as lower bounds.
 		r.Note = "the source limits a rate, so the true ratio may differ"

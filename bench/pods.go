@@ -295,7 +295,7 @@ func (s *session) addComparison(benchmark string, c comparison, ours, peer []res
 	cpu := func(r result) float64 { return r.cpu }
 	retransmits := func(r result) float64 { return r.retransmits }
 	r := compared(benchmark, c.name(), c.ours.unit(), collect(ours, value), collect(peer, value))
-	r.againstPrevious = c.peer.previous
+	r.AgainstPrevious = c.peer.previous
 	if c.alone() {
 		r = single(benchmark, r.Name, r.Unit, r.Ours)
 		r.OursRuns = collect(ours, value)

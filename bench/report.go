@@ -55,7 +55,8 @@ type Row struct {
 	OursRuns []float64 `json:"ours_runs,omitempty"`
 	PeerRuns []float64 `json:"peer_runs,omitempty"`
 
-	againstPrevious bool // the peer is the previous build, so a regression fails the row
+	// AgainstPrevious is true if the peer is the previous build. A regression then fails the row.
+	AgainstPrevious bool `json:"against_previous,omitempty"`
 }
 
 // compared returns a report row that compares two forwarders. The slices ours and peer hold their

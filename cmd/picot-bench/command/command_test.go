@@ -19,6 +19,7 @@ func TestRegressionFailsTheCommandAndIsStillReported(t *testing.T) {
 	for figure, fails := range map[float64]bool{100: false, 0.01: true} {
 		cmd := command(func(context.Context, bench.Config) (*bench.Report, error) {
 			measured := bench.Row{Benchmark: "veth", Name: row, Unit: "frames/s", Figure: bench.Spread{Median: figure, N: 1}}
+			measured.AgainstPrevious = true
 			measured.OursRuns = []float64{figure}
 			measured.PeerRuns = []float64{1}
 			return &bench.Report{Rows: []bench.Row{measured}}, nil
