@@ -124,7 +124,6 @@ func (w *workload) add(x twist) {
 func TestEachPredictionEqualsTheDecisionOfAnADD(t *testing.T) {
 	for kind, run := range map[string]func(*rig, *workload) (predicted, decided error){"pod": replacePod, "Multus": replaceMultusPod, "VM": restartMachine} {
 		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
 			random := rand.New(rand.NewPCG(1, 2))
 			all := slices.DeleteFunc(twists(), func(x twist) bool { return x.only != "" && !strings.Contains(x.only, kind) })
 			var decisions []string
