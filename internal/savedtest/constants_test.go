@@ -5,6 +5,7 @@ package savedtest
 import (
 	"cmp"
 	"go/ast"
+	"go/constant"
 	"go/parser"
 	"go/token"
 	"go/types"
@@ -35,7 +36,8 @@ var savedConstants = map[string]string{
 	"internal/packet":         "tagPresent tagService tagVID",
 	"k8s/api/wellknown":       ".*",
 	"k8s/cni/api":             "Path.* Label ReservedFor.*",
-	"k8s/cni/install":         "Binary Config confLink formerConfLink PodReport",
+	"k8s/cni/install":         "Config confLink formerConfLink PodReport",
+	"k8s/cni/netconf":         "Type",
 	"k8s/cni/plugin":          "launcherMetric networkMetric rulePriority firstTable",
 	"k8s/cni/replies":         "tableName",
 	"k8s/controller":          "evictionsName",
@@ -49,6 +51,9 @@ var savedConstants = map[string]string{
 // recordedIn names the former package of constants that have moved, so that their recording stays as it is.
 var recordedIn = map[string]string{"fastpath/pool": "fastpath"}
 
+// recordedAs does the same for a constant that also has a new name.
+var recordedAs = map[string]string{"k8s/cni/netconf.Type": "k8s/cni/install.Binary"}
+
 // The test reads the source, so that it also sees a constant that is new or not exported.
 func TestSavedConstants(t *testing.T) {
 	values := map[string]string{}
@@ -59,9 +64,14 @@ func TestSavedConstants(t *testing.T) {
 			before := len(values)
 			for _, name := range scope.Names() {
 				c, ok := scope.Lookup(name).(*types.Const)
-				if ok && (matches(name) || matches(strings.TrimPrefix(c.Type().String(), dir+"."))) {
-					values[cmp.Or(recordedIn[dir], dir)+"."+name] = strings.Trim(c.Val().ExactString(), `"`)
+				if !ok || (!matches(name) && !matches(strings.TrimPrefix(c.Type().String(), dir+"."))) {
+					continue
 				}
+				if c.Val().Kind() == constant.Unknown {
+					t.Errorf("%s.%s takes its value from another package: list that package's constant instead", dir, name)
+				}
+				key := cmp.Or(recordedAs[dir+"."+name], cmp.Or(recordedIn[dir], dir)+"."+name)
+				values[key] = strings.Trim(c.Val().ExactString(), `"`)
 			}
 			if len(values) == before {
 				t.Errorf("%s has no constant for %s", dir, pattern)
