@@ -16,6 +16,9 @@ import (
 // One router's MAC bindings change all the time, and the test keeps deleting their copies on another router. Meanwhile
 // both databases and the controller are killed and restarted. In the end every other router has exactly the first
 // router's bindings, and picot rewrites no correct row.
+//
+// A database is killed only while its session is open. If a server dies just as Connect returns, the race detector
+// reports a WaitGroup inside libovsdb (https://github.com/ovn-kubernetes/libovsdb/pull/497).
 func TestDatabasesRestartUnderChurn(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = 500 * time.Millisecond })
@@ -23,6 +26,7 @@ func TestDatabasesRestartUnderChurn(t *testing.T) {
 	r.base(followers...)
 	in := nodes(annotated("n2", macB, "172.18.0.3/16"))
 	r.start(in)
+	r.settle(t)
 	rng := rand.New(rand.NewPCG(6, 6))
 	source := map[string]string{}
 	learn := func() {
@@ -49,6 +53,7 @@ func TestDatabasesRestartUnderChurn(t *testing.T) {
 			learn()
 			r.start(in)
 		}
+		r.settle(t)
 		if _, err := r.Delete(db.Southbound, db.TableMACBinding, "logical_port", topology.RouterPort("b", "n1")); err != nil {
 			t.Fatal(err)
 		}
