@@ -55,9 +55,14 @@ func (f cniFiles) write(name, text string) {
 	testkit.Must(f.t, os.WriteFile(filepath.Join(f.ConfDir, name), []byte(text), 0o600))
 }
 
+// install runs picot's installer once. It is a child process for the same reason as in script.
 func (f cniFiles) install() {
 	f.t.Helper()
-	testkit.Must(f.t, f.Install(filepath.Join(kubelab.PluginDir(), "picot"), true))
+	out, err := exec.Command(kubelab.Picot(), "cni", "install", "--binary", filepath.Join(kubelab.PluginDir(), "picot"),
+		"--bin-dir", f.BinDir, "--conf-dir", f.ConfDir, "--containerd=").CombinedOutput()
+	if err != nil {
+		f.t.Fatalf("picot cni install: %v: %s", err, out)
+	}
 }
 
 // first returns the configuration that containerd and CRI-O would use.
