@@ -5,7 +5,7 @@
 # Add --platform linux/arm64 for ARM nodes, and --build-arg VERSION=0.1.0 to give the programs a version.
 
 # Go compiles for the nodes' architecture on this machine's own, so no emulator is needed.
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

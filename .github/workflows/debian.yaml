@@ -24,7 +24,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The tests create namespaces and load XDP programs, and --init collects their ended processes. The lab's
       # kubelets create cgroups. Its overlay mounts need directories that are not on the container's own overlay.
       options: --privileged --init --cgroupns=host --volume /tmp --volume /var/tmp

@@ -91,7 +91,7 @@ func NewInformer[T Object, L runtime.Object](from Collection[L], o InformerOptio
 // each error for Informer.Err, and logs an error if it retries.
 //
 // picot does not rely on the retries of client-go's informer. That informer waits up to 60 seconds between
-// attempts, cannot be configured, and may ignore its context while it waits (client-go v0.37).
+// attempts, cannot be configured, and may ignore its context while it waits (client-go v0.38).
 func repeat[T Object, R any](ctx context.Context, i *Informer[T], retryable func(error) bool, request func() (R, error)) (R, error) {
 	for failures := 1; ; failures++ {
 		result, err := request()

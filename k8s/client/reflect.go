@@ -38,7 +38,7 @@ func Reflect(ctx context.Context, log *slog.Logger, name string, from *cache.Lis
 }
 
 // interruptible is a clock whose timers fire early when its channel is closed. It lets a client-go Reflector
-// stop promptly. This is needed because Reflector.watchList in client-go v0.37 ignores its context while it
+// stop promptly. This is needed because Reflector.watchList in client-go v0.38 ignores its context while it
 // waits for a retry.
 type interruptible struct {
 	clock.RealClock
