@@ -85,7 +85,7 @@ func rateOf(qdisc netlink.Qdisc) (plugin, other model.Rate) {
 	case *netlink.Tbf:
 		bytes = q.Rate
 	case *netlink.Htb:
-		device := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: q.LinkIndex}}
+		device := &netlink.Device{Index: q.LinkIndex}
 		classes, _ := netlink.ClassList(device, netlink.HANDLE_NONE) // the device may be gone by now
 		filters, _ := netlink.FilterList(device, q.Handle)
 		// With a list of subnets, the plugin adds filters.

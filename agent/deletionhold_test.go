@@ -204,7 +204,7 @@ func (storedRows) Network(name string) (model.Network, bool) {
 func TestEndpointsThatAnAPIClientDeletesAreMeant(t *testing.T) {
 	key := model.EndpointKey{Namespace: "default", Name: "p"}
 	of := func(network string) resolve.Endpoint {
-		return resolve.Endpoint{Endpoint: model.Endpoint{Network: network}, Admitted: true}
+		return resolve.Endpoint{Network: network, Admitted: true}
 	}
 	deleting, refused := of("gone"), of("red")
 	deleting.Deleting = true

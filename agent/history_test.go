@@ -96,7 +96,7 @@ func TestNewAgentLogsOnlyTheEditsAfterItsTakeover(t *testing.T) {
 		red.Generation = 7
 		w.say(model.Delta{Networks: map[string]*model.Network{"red": &red}})
 		w.agent.inherited = 1
-		db := model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "db"}, Networks: []string{"red"}}
+		db := model.Policy{Namespace: "default", Name: "db", Networks: []string{"red"}}
 		w.say(model.Delta{Policies: map[model.PolicyKey]*model.Policy{db.PolicyKey: &db}})
 		w.run()
 		w.listLinks()
@@ -131,7 +131,7 @@ func TestEditsAreLoggedWhereTheyApply(t *testing.T) {
 		w.logged("in effect")
 		red := good().Networks["red"]
 		red.Generation = 7
-		own := model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "db"}, Networks: []string{"red"}, Generation: 3}
+		own := model.Policy{Namespace: "default", Name: "db", Networks: []string{"red"}, Generation: 3}
 		other := own
 		other.Namespace = "other"
 		w.say(model.Delta{

@@ -106,7 +106,7 @@ func TestOneGoodPathProvesThatANodeForwards(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.started()
-				w.routes.SetNeighbor(routes.Neighbor{NeighborKey: routes.NeighborKey{Link: uplinkIndex, IP: second}, MAC: mac, Usable: true})
+				w.routes.SetNeighbor(routes.Neighbor{Link: uplinkIndex, IP: second, MAC: mac, Usable: true})
 				w.toNode2(routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1},
 					routes.Hop{Link: uplinkIndex, Gateway: second, Weight: 1})
 				w.pass(time.Minute)

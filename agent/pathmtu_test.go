@@ -34,7 +34,7 @@ func (w *world) narrow(mtu, loss int) {
 // tooBig simulates an ICMPv6 Packet Too Big error about a workload's frame to node2.
 func (w *world) tooBig() {
 	w.ask(func() {
-		w.underlay.echoes.Put(walk.EchoAnswer{EchoAnswer: srv6.EchoAnswer{Type: packet.ICMPv6PacketTooBig, MTU: 1280, To: packet.IP{Hi: 0x20010db8_00000002}}})
+		w.underlay.echoes.Put(walk.EchoAnswer{Type: packet.ICMPv6PacketTooBig, MTU: 1280, To: packet.IP{Hi: 0x20010db8_00000002}})
 	})
 }
 

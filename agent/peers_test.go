@@ -194,7 +194,7 @@ func TestBadPathAmongGoodOnesIsNamed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.started()
-				w.routes.SetNeighbor(routes.Neighbor{NeighborKey: routes.NeighborKey{Link: uplinkIndex, IP: second}, MAC: mac, Usable: true})
+				w.routes.SetNeighbor(routes.Neighbor{Link: uplinkIndex, IP: second, MAC: mac, Usable: true})
 				w.toNode2(routes.Hop{Link: uplinkIndex, Gateway: netip.MustParseAddr("fd00::fe"), Weight: 1},
 					routes.Hop{Link: uplinkIndex, Gateway: second, MTU: 1500, Weight: 1})
 				w.fault(func(frame []byte) *srv6.EchoAnswer {
@@ -255,7 +255,7 @@ func TestLossInOneDirectionIsNamed(t *testing.T) {
 		w.fault(func([]byte) *srv6.EchoAnswer { return &srv6.EchoAnswer{} })
 		for range 3 {
 			w.ask(func() {
-				w.underlay.echoes.Put(walk.EchoAnswer{EchoAnswer: srv6.EchoAnswer{Type: packet.ICMPv6Echo, From: packet.IP{Hi: 0x20010db8_00000002, Lo: 1}}})
+				w.underlay.echoes.Put(walk.EchoAnswer{Type: packet.ICMPv6Echo, From: packet.IP{Hi: 0x20010db8_00000002, Lo: 1}})
 			})
 			w.pass(10 * time.Second)
 		}

@@ -52,7 +52,7 @@ func TestPreflight(t *testing.T) {
 // Validate rejects impossible values in the learning settings.
 func TestLearningSettings(t *testing.T) {
 	for _, l := range []learner.Config{
-		{Options: learning.Options{Expiry: time.Minute}},
+		{Expiry: time.Minute},
 		{ShortSlot: time.Hour},
 		{Observations: -1},
 	} {

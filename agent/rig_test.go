@@ -78,7 +78,7 @@ func inWorld(t *testing.T, test func(*world)) {
 		gateway := netip.MustParseAddr("fd00::fe")
 		w.routes.SetPath(gateway, routes.Path{Link: uplinkIndex, MTU: 1600, OnLink: true})
 		w.routes.SetNeighbor(routes.Neighbor{
-			NeighborKey: routes.NeighborKey{Link: uplinkIndex, IP: gateway}, MAC: packet.MAC{2, 0, 0, 0, 9, 9}, Usable: true,
+			Link: uplinkIndex, IP: gateway, MAC: packet.MAC{2, 0, 0, 0, 9, 9}, Usable: true,
 		})
 		for _, n := range good().Nodes {
 			l, err := srv6.LocatorFrom(n.Locator)
@@ -150,8 +150,8 @@ var families = []struct {
 
 func endpoint(i int) model.Endpoint {
 	return model.Endpoint{
-		EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: fmt.Sprintf("p%d", i)}},
-		Profile:     ";", Network: "red", Node: "node1", MAC: packet.MAC{2, 0, 0, 0, 0, byte(i)}, Interface: fmt.Sprintf("v%d", i),
+		Namespace: "default", Name: fmt.Sprintf("p%d", i),
+		Profile: ";", Network: "red", Node: "node1", MAC: packet.MAC{2, 0, 0, 0, 0, byte(i)}, Interface: fmt.Sprintf("v%d", i),
 		Addresses: []netip.Addr{families[0].of(i), families[1].of(i)},
 	}
 }

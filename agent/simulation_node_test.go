@@ -15,7 +15,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/agent/metrics"
 	"picot.dev/picot/agent/node/ports"
@@ -78,7 +77,7 @@ var hostPort = table.NewPortID(0, 1)
 func newSimCluster(t *testing.T, networks int) *simCluster {
 	c := &simCluster{t: t, server: apisim.New(), began: time.Now()}
 	for i := range networks {
-		c.server.Put(&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: simNetwork(i)},
+		c.server.Put(&v1alpha1.Network{Name: simNetwork(i),
 			Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.LabelSelector{}, ID: int32(1 + i), PortSecurity: v1alpha1.PortSecurityNone,
 				Prefixes: []v1alpha1.Prefix{"10.0.0.0/8", "fd00::/64"}}})
 	}
@@ -94,7 +93,7 @@ func simIP(i int) netip.Addr {
 }
 
 func simEndpoint(name, node, network string) *v1alpha1.NetworkEndpoint {
-	return &v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},
+	return &v1alpha1.NetworkEndpoint{Namespace: "default", Name: name,
 		Spec: v1alpha1.NetworkEndpointSpec{NodeName: node, Network: v1alpha1.NetworkName(network)}}
 }
 
@@ -108,7 +107,7 @@ func (c *simCluster) addNode(network string) *simNode {
 }
 
 func (n *simNode) object() *corev1.Node {
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.name}}
+	return &corev1.Node{Name: n.name}
 }
 
 func (c *simCluster) close() {

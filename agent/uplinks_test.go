@@ -28,7 +28,7 @@ const (
 )
 
 func parseAddrs(list string) (all []netip.Addr) {
-	for _, a := range strings.Fields(list) {
+	for a := range strings.FieldsSeq(list) {
 		all = append(all, netip.MustParseAddr(a))
 	}
 	return all
@@ -96,7 +96,7 @@ func (s *site) routeOver(link int, source string) {
 func (s *site) routeLocatorOver(link int, name string) {
 	gateway := netip.MustParseAddr("fe80::fe")
 	s.routes.SetLink(link, routes.Link{Name: name, MAC: packet.MAC{2, 0, 0, 0, 1, 1}, MTU: 1600})
-	s.routes.SetNeighbor(routes.Neighbor{NeighborKey: routes.NeighborKey{Link: link, IP: gateway}, MAC: packet.MAC{2, 0, 0, 0, 9, 8}, Usable: true})
+	s.routes.SetNeighbor(routes.Neighbor{Link: link, IP: gateway, MAC: packet.MAC{2, 0, 0, 0, 9, 8}, Usable: true})
 	l, err := srv6.LocatorFrom(s.state.Nodes["node2"].Locator)
 	if err != nil {
 		s.t.Fatal(err)

@@ -145,7 +145,7 @@ func TestOpenVSwitchWithoutTSOIsAnError(t *testing.T) {
 	testkit.RequireRoot(t)
 	testkit.SkipInCore(t, "Open vSwitch")
 	testkit.RequireTool(t, "ip", "ethtool", "ping", "iperf3", "ovs-vswitchd")
-	p := &podPair{connection: connection{driver: ovsTSO}}
+	p := &podPair{driver: ovsTSO}
 	defer func() { testkit.Must(t, p.close()) }()
 	testkit.Must(t, p.connect(t.Context(), &session{pins: t.TempDir(), report: &Report{}}))
 	testkit.Must(t, script(p.pods[0], "ethtool -K v0 tso off"))
@@ -157,7 +157,7 @@ func TestOpenVSwitchWithoutTSOIsAnError(t *testing.T) {
 func TestTrafficOnAnotherPathThanTheRowNamesIsAnError(t *testing.T) {
 	testkit.RequireRoot(t)
 	testkit.RequireTool(t, "ip", "ethtool", "ping", "iperf3")
-	p := &podPair{connection: connection{driver: bridge, transport: byVXLAN}}
+	p := &podPair{driver: bridge, transport: byVXLAN}
 	defer func() { testkit.Must(t, p.close()) }()
 	testkit.Must(t, p.connect(t.Context(), &session{pins: t.TempDir(), report: &Report{}}))
 	testkit.Must(t, p.verify(t.Context()))

@@ -48,7 +48,7 @@ func TestEachNumberOfWorkersGetsOneRowWithItsRate(t *testing.T) {
 	// On a small machine, the second number is above that of the CPUs.
 	numbers := []int{1, 4, 1}
 	s := &session{
-		Config: Config{Binary: testkit.Program(t, "picot"), Workers: numbers, RatesOnly: true, Pairs: 1, Duration: shortRun},
+		Binary: testkit.Program(t, "picot"), Workers: numbers, RatesOnly: true, Pairs: 1, Duration: shortRun,
 		report: &Report{}, pins: testnet.BPFFS(t), agentArgs: []string{"--max-ports=16"},
 	}
 	testkit.Must(t, podBenchmark("workers", "").run(t.Context(), s), s.report.Judge())

@@ -260,7 +260,7 @@ func TestTheFINOfAWholePacketEndsItsFlow(t *testing.T) {
 			for _, fin := range []bool{true, false} {
 				t.Run(fmt.Sprint(driver, ", policy at the ", side, ", FIN ", fin), func(t *testing.T) {
 					r := newStillRig(t, Config{Workers: 1})
-					policy := &model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "db"}, Pods: Apps("db")[0].Pods}
+					policy := &model.Policy{Namespace: "default", Name: "db", Pods: Apps("db")[0].Pods}
 					selected := r.PortA
 					if side == "sender" {
 						policy.Egress.Isolates = true

@@ -109,7 +109,7 @@ func TestWorkersReportFlowsInSeparateSlots(t *testing.T) {
 
 func TestEachDropOfABatchNamesItsOwnSenderAndReceiver(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, Uplinks: 1})
-	closed := &model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "p"}, Ingress: model.Direction{Isolates: true}}
+	closed := &model.Policy{Namespace: "default", Name: "p", Ingress: model.Direction{Isolates: true}}
 	r.Must(r.SetPolicy(Red, closed))
 	r.Must(r.SetPolicy(Blue, closed))
 	r.publishAndWait()

@@ -355,7 +355,7 @@ func (c *Controller) flowInput(g topology.Group, gate bool) openflow.Input {
 		in.Others = append(in.Others, other)
 	}
 	add := func(m topology.Member, source bool) {
-		p := openflow.Patch{Port: openflow.Port{Name: m.Patch, OFPort: ofport(m.OFPort)}, Source: source, Unknown: m.Port == ""}
+		p := openflow.Patch{Name: m.Patch, OFPort: ofport(m.OFPort), Source: source, Unknown: m.Port == ""}
 		in.Patches = append(in.Patches, p)
 	}
 	if g.Source != nil {

@@ -26,7 +26,7 @@ func lab(t testing.TB, o Options, nodes ...string) *sim {
 }
 
 func addPort(s *sim, n *simNode, name string) {
-	s.setEndpoint(n, model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: name}}, Network: modelNet})
+	s.setEndpoint(n, model.Endpoint{Namespace: "default", Name: name, Network: modelNet})
 	s.setPort(n, name, true)
 }
 
@@ -186,7 +186,7 @@ func TestNoDeleteWithoutAnAnswer(t *testing.T) {
 	c, _ := NewCore("A", DefaultOptions())
 	now := Now{Mono: second, Wall: simWall}
 	c.SetNetwork(model.Network{Name: modelNet, Learning: model.Learning{Enabled: true}}, now)
-	ref := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm"}, UID: "u"}
+	ref := model.EndpointRef{Namespace: "default", Name: "vm", UID: "u"}
 	c.SetEndpoint(model.Endpoint{EndpointRef: ref, Network: modelNet}, now)
 	c.SetPort(Port{ID: 7, Endpoint: ref.EndpointKey, Up: true}, now)
 	k := model.MACKey(modelNet, macN(1))
@@ -216,7 +216,7 @@ func TestNoDeleteWithoutAnAnswer(t *testing.T) {
 func TestShutGate(t *testing.T) {
 	c, _ := NewCore("A", DefaultOptions())
 	now := Now{Mono: second, Wall: simWall}
-	ref := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "gone"}, UID: "u"}
+	ref := model.EndpointRef{Namespace: "default", Name: "gone", UID: "u"}
 	c.onStored(model.MACKey(modelNet, macN(1)), &model.Binding{Node: "A", Endpoint: ref, Version: model.Version{UID: "x", ResourceVersion: "1"}}, now)
 	c.onStored(model.MACKey(modelNet, macN(2)), &model.Binding{Static: true, Node: "A", Endpoint: ref, Version: model.Version{UID: "y", ResourceVersion: "2"}}, now)
 	now.Mono += 1000 * second

@@ -65,7 +65,7 @@ func TestClaimEndsWithNewsOfItsHolder(t *testing.T) {
 // when that port goes down. This also holds while the write for the other port is in progress.
 func TestClaimFollowsItsHost(t *testing.T) {
 	c, k, now := restoredCore(t)
-	other := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm2"}, UID: "u2"}
+	other := model.EndpointRef{Namespace: "default", Name: "vm2", UID: "u2"}
 	c.SetEndpoint(model.Endpoint{EndpointRef: other, Network: modelNet}, now)
 	c.SetPort(Port{ID: 8, Endpoint: other.EndpointKey, Up: true}, now)
 	c.Observe(snoop.Observation{Port: 7, MAC: macN(1), Class: arpnd.Strong, Time: now.Mono}, now)
@@ -154,10 +154,10 @@ func TestDeleteThatCameTooLate(t *testing.T) {
 // remains. When the other endpoint is deleted, no claim remains.
 func TestClaimsOfAnEndpointFollowIt(t *testing.T) {
 	c, _, now := restoredCore(t)
-	e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm"}, UID: "u"}, Network: modelNet, MAC: macN(5), Addresses: addrs(ipN(5), ipN(6))}
+	e := model.Endpoint{Namespace: "default", Name: "vm", UID: "u", Network: modelNet, MAC: macN(5), Addresses: addrs(ipN(5), ipN(6))}
 	c.SetEndpoint(e, now)
 	twin := e
-	twin.EndpointRef = model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "twin"}, UID: "t"}
+	twin.EndpointRef = model.EndpointRef{Namespace: "default", Name: "twin", UID: "t"}
 	c.SetEndpoint(twin, now)
 	e.Addresses = e.Addresses[:1]
 	c.SetEndpoint(e, now)

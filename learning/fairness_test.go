@@ -73,7 +73,7 @@ func group(value string) []model.IsolationPeer {
 // even if the rules deny all traffic between the two endpoints, so that a VM can migrate.
 func TestIsolatedMACMovesOnlyBetweenEndpointsThatTheRulesTreatAlike(t *testing.T) {
 	in := func(namespace, name string) model.EndpointRef {
-		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: name}}
+		return model.EndpointRef{Namespace: namespace, Name: name}
 	}
 	friends := []model.IsolationPeer{{Namespaces: model.Selector{{Key: "friend", Operator: model.OpExists}}}}
 	n := &model.Network{Name: "red", Isolation: model.Isolation{DefaultDeny: true, Rules: []model.IsolationRule{

@@ -360,8 +360,8 @@ func (w *walk) attach(node, name string) {
 	w.note("attach %s/%s %v %v", node, name, e.mac, e.ips)
 	w.m.add(e)
 	w.sim.setEndpoint(w.sim.node(node), model.Endpoint{
-		EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: name}},
-		Network:     modelNet, MAC: e.mac, Addresses: addrs(e.ips...), Segment: e.segment,
+		Namespace: "default", Name: name,
+		Network: modelNet, MAC: e.mac, Addresses: addrs(e.ips...), Segment: e.segment,
 	})
 	w.sim.setPort(w.sim.node(node), name, true)
 }

@@ -21,7 +21,7 @@ func elsewhere(t *testing.T) (*Core, model.Endpoint, Now) {
 		t.Fatal(err)
 	}
 	now := Now{Mono: second, Wall: 1e15}
-	ep := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm"}, UID: "u"}, Network: modelNet, MAC: macN(1), Addresses: addrs(ipN(1))}
+	ep := model.Endpoint{Namespace: "default", Name: "vm", UID: "u", Network: modelNet, MAC: macN(1), Addresses: addrs(ipN(1))}
 	c.SetNetwork(model.Network{Name: modelNet, Prefixes: modelPrefixes, Learning: model.Learning{Enabled: true}}, now)
 	c.SetEndpoint(ep, now)
 	c.SetPort(Port{ID: 1<<16 | 1, Endpoint: ep.EndpointKey, Up: true}, now)
@@ -172,7 +172,7 @@ func TestPortBeforeItsEndpoint(t *testing.T) {
 // about the host, and deletes the binding after the expiry time.
 func TestBindingWithoutAPortExpires(t *testing.T) {
 	c, _, now := elsewhere(t)
-	ep := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "later"}, UID: "l"}, Network: modelNet}
+	ep := model.Endpoint{Namespace: "default", Name: "later", UID: "l", Network: modelNet}
 	c.SetEndpoint(ep, now)
 	c.onStored(model.MACKey(modelNet, macN(3)), &model.Binding{Node: "A", Endpoint: ep.EndpointRef, Version: model.Version{UID: "x", ResourceVersion: "5"}}, now)
 	for after, want := range []int{0, 1} {

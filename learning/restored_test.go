@@ -16,7 +16,7 @@ import (
 func coreWithPort() (*Core, model.EndpointRef, Now) {
 	c, _ := NewCore("A", DefaultOptions())
 	now := Now{Mono: second, Wall: simWall}
-	ref := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "vm"}, UID: "u"}
+	ref := model.EndpointRef{Namespace: "default", Name: "vm", UID: "u"}
 	c.SetNetwork(model.Network{Name: modelNet, Learning: model.Learning{Enabled: true}}, now)
 	c.SetEndpoint(model.Endpoint{EndpointRef: ref, Network: modelNet}, now)
 	c.SetPort(Port{ID: 7, Endpoint: ref.EndpointKey, Up: true}, now)

@@ -129,7 +129,7 @@ func (r *script) run(w []string) {
 		}
 		s.setNetwork(n)
 	case "endpoint":
-		ep := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: w[2]}}, Network: r.net}
+		ep := model.Endpoint{Namespace: "default", Name: w[2], Network: r.net}
 		if len(w) > 3 {
 			ep.MAC = mustMAC(r.t, w[3])
 			for _, a := range w[4:] {
@@ -216,8 +216,8 @@ func (r *script) run(w []string) {
 		node, name, _ := strings.Cut(w[2], "/")
 		s.put(model.MACKey(r.net, mustMAC(r.t, w[1])), model.Binding{Static: true, Node: node, Endpoint: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: name}, UID: "other"}})
 	case "vm":
-		ep := model.Endpoint{Network: r.net, MAC: mustMAC(r.t, w[3]), InstanceID: "vm", Standby: true}
-		ep.EndpointKey = model.EndpointKey{Namespace: "default", Name: w[2]}
+		ep := model.Endpoint{Network: r.net, MAC: mustMAC(r.t, w[3]), InstanceID: "vm", Standby: true,
+			EndpointKey: model.EndpointKey{Namespace: "default", Name: w[2]}}
 		s.setEndpoint(s.node(w[1]), ep)
 		s.setPort(s.node(w[1]), w[2], true)
 	case "vlan":

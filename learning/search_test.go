@@ -29,8 +29,8 @@ func searchLabWith(t *testing.T, pods int, ofNetwork, ofPods model.PortSecurity)
 	for _, n := range s.nodes {
 		for i := range pods {
 			s.setEndpoint(n, model.Endpoint{
-				EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: podN(i)}},
-				Network:     modelNet, MAC: macN(100*n.index + i + 1), PortSecurity: ofPods,
+				Namespace: "default", Name: podN(i),
+				Network: modelNet, MAC: macN(100*n.index + i + 1), PortSecurity: ofPods,
 			})
 			s.setPort(n, podN(i), true)
 		}
@@ -137,8 +137,8 @@ func TestOnlyTwoWorkloadsAreADuplicate(t *testing.T) {
 			b := r.nodes[1]
 			for i, card := range c.names {
 				r.setEndpoint(b, model.Endpoint{
-					EndpointRef: model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: card}},
-					Network:     modelNet, MAC: macN(200 + i), PortSecurity: model.SecurityMAC, InstanceID: c.instances[i],
+					Namespace: "default", Name: card,
+					Network: modelNet, MAC: macN(200 + i), PortSecurity: model.SecurityMAC, InstanceID: c.instances[i],
 				})
 				r.setPort(b, card, true)
 				r.sim.hosts[host{"B", card, macN(200 + i), ipN(100)}] = true

@@ -34,8 +34,8 @@ func newTenantNode(t *testing.T) tenantNode {
 }
 
 func podIn(network, namespace, name string) model.Endpoint {
-	ep := model.Endpoint{Network: network, Profile: model.NewProfile(nil, nil)}
-	ep.EndpointKey = model.EndpointKey{Namespace: namespace, Name: name}
+	ep := model.Endpoint{Network: network, Profile: model.NewProfile(nil, nil),
+		EndpointKey: model.EndpointKey{Namespace: namespace, Name: name}}
 	return ep
 }
 

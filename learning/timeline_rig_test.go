@@ -40,7 +40,7 @@ func macKey(i int) model.Key { return model.MACKey(modelNet, macN(i)) }
 func ipKey(i int) model.Key  { return model.IPKey(modelNet, ipN(i)) }
 
 func refOf(port table.PortID) model.EndpointRef {
-	return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: fmt.Sprint(int(port))}, UID: "u"}
+	return model.EndpointRef{Namespace: "default", Name: fmt.Sprint(int(port)), UID: "u"}
 }
 
 func learningNetwork() model.Network {

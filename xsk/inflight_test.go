@@ -99,7 +99,7 @@ func holdPackets(t *testing.T, l netlink.Link) (release func() error) {
 	testkit.Must(t, err)
 	t.Cleanup(func() { h.Close() })
 	return func() error {
-		return h.QdiscDel(&netlink.Tbf{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_ROOT}})
+		return h.QdiscDel(&netlink.Tbf{LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_ROOT})
 	}
 }
 

@@ -35,12 +35,12 @@ func TestGuestsReachTheNetworksRoutesThroughTheGateway(t *testing.T) {
 		changes      changes
 		want4, want6 string
 	}{
-		"default routes":                {nil, "[10.0.0.1]", viaGateway + onLink},
-		"specific routes":               {changes{specific}, "[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.1", viaGateway + onLink + route6},
-		"no routes":                     {changes{noRoutes}, "[]", notDefault + onLink},
-		"no default routes":             {changes{noRoutes, specific}, "[] 192.168.0.0/16>10.0.0.1", notDefault + onLink + route6},
-		"a default route for IPv4 only": {changes{noRoutes, withNetworkRoutes("0.0.0.0/0", "10.0.0.2")}, "[10.0.0.1]", notDefault + onLink},
-		"a default route for IPv6 only": {changes{noRoutes, withNetworkRoutes("::/0", "fd00::2")}, "[]", viaGateway + onLink},
+		"default routes":                                  {nil, "[10.0.0.1]", viaGateway + onLink},
+		"specific routes":                                 {changes{specific}, "[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.1", viaGateway + onLink + route6},
+		"no routes":                                       {changes{noRoutes}, "[]", notDefault + onLink},
+		"no default routes":                               {changes{noRoutes, specific}, "[] 192.168.0.0/16>10.0.0.1", notDefault + onLink + route6},
+		"a default route for IPv4 only":                   {changes{noRoutes, withNetworkRoutes("0.0.0.0/0", "10.0.0.2")}, "[10.0.0.1]", notDefault + onLink},
+		"a default route for IPv6 only":                   {changes{noRoutes, withNetworkRoutes("::/0", "fd00::2")}, "[]", viaGateway + onLink},
 		"the endpoint asks for default routes to nowhere": {changes{noRoutes, withRoutes("0.0.0.0/0", "", "::/0", "fd00::1")}, "[]", notDefault + onLink},
 		"the endpoint asks for default routes": {changes{noRoutes, specific, withRoutes("0.0.0.0/0", "", "::/0", "")},
 			"[10.0.0.1] 0.0.0.0/0>10.0.0.1 192.168.0.0/16>10.0.0.1", viaGateway + onLink + route6},

@@ -83,7 +83,7 @@ func cluster(t testing.TB, s size) (*Node, *routestest.Kernel, model.Delta) {
 	devices, kernel := devicetest.New(), routestest.New()
 	kernel.SetLink(uplinkIndex, routes.Link{Name: uplinkName, MAC: packet.MAC{2, 0, 0, 0, 1, 0}, MTU: 1600})
 	kernel.SetLinkAddresses(uplinkIndex, netip.MustParseAddr("fe80::1"))
-	kernel.SetNeighbor(routes.Neighbor{NeighborKey: routes.NeighborKey{Link: uplinkIndex, IP: netip.MustParseAddr("fd00::fe")},
+	kernel.SetNeighbor(routes.Neighbor{Link: uplinkIndex, IP: netip.MustParseAddr("fd00::fe"),
 		MAC: packet.MAC{2, 0, 0, 0, 9, 9}, Usable: true})
 	a := New(manager.Config{
 		Transport: model.Native,

@@ -47,7 +47,7 @@ func carriesBroadcasts(n *model.Network, _ *table.Port) {
 }
 
 func grantsServer(n *model.Network, _ *table.Port) {
-	n.Grants = []model.Grant{{Namespaces: []string{"infra"}, Rights: model.Rights{Roles: model.RoleDHCPServer}}}
+	n.Grants = []model.Grant{{Namespaces: []string{"infra"}, Roles: model.RoleDHCPServer}}
 }
 
 func discover(t *testing.T, from packet.MAC) []byte {

@@ -128,7 +128,7 @@ func TestEachCauseNamesItsProtocolAndSetting(t *testing.T) {
 		{UDPFrom(t, MACA, Addr("10.0.0.100"), IPB), carries, "PortSecurityDenied frames from 10.0.0.100", annotation + "10.0.0.100"},
 		{announcement(t, "10.0.0.100"), excludes, "PortSecurityDenied", "{namespaces: [shop], chooseAddress: Any} first in spec.grants"},
 		{announcement(t, "10.0.0.100"), func(n *model.Network, _ *table.Port) {
-			n.Grants = []model.Grant{{Namespaces: []string{"*"}, Rights: model.Rights{ChooseAddress: model.ChooseNone}}}
+			n.Grants = []model.Grant{{Namespaces: []string{"*"}, ChooseAddress: model.ChooseNone}}
 		}, "PortSecurityDenied", "chooseAddress: Pool"},
 		{announcement(t, "192.0.2.1"), nil, "PortSecurityDenied", "add the subnet of 192.0.2.1 to spec.prefixes"},
 		{announcement(t, IPB.String()), nil, "PortSecurityDenied", "use a free address"},

@@ -23,7 +23,7 @@ func TestTraceListsTheCopiesOfAGroup(t *testing.T) {
 			b.SetFDB(100, table.FDBEntry{MAC: s.Ports[2].MAC, Port: s.Ports[2].ID, Static: true, Groups: groups}),
 			b.SetFDB(100, table.FDBEntry{MAC: packet.MAC{2, 0, 0, 0, 0, 0xd}, Node: "node2", Segment: 7, Groups: groups}),
 			b.SetFDB(100, table.FDBEntry{MAC: packet.MAC{2, 0, 0, 0, 0, 0xe}, Node: "node2", Segment: 66, Groups: []packet.IP{packet.IPFrom4(0xef010102)}}),
-			b.SetPolicy(100, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "p"}, Ingress: model.Direction{
+			b.SetPolicy(100, &model.Policy{Namespace: "default", Name: "p", Ingress: model.Direction{
 				Isolates: true, Rules: []model.PolicyRule{{Ports: []model.PolicyPort{{Protocol: packet.ProtoUDP, First: 5, Last: 5}}}},
 			}}))
 	})

@@ -21,12 +21,12 @@ func nodeWithPolicies(t *testing.T, egress bool) Node {
 	sql := []model.PolicyPort{{Protocol: packet.ProtoTCP, First: 5432, Last: 5432}}
 	return testNode(t, func(b *table.Builder) {
 		for _, p := range []model.Policy{
-			{PolicyKey: model.PolicyKey{Name: "broken"}, Invalid: true, Ingress: model.Direction{Isolates: true}},
-			{PolicyKey: model.PolicyKey{Name: "db"}, Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{
+			{Name: "broken", Invalid: true, Ingress: model.Direction{Isolates: true}},
+			{Name: "db", Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{
 				{Peers: []model.Peer{{Block: netip.MustParsePrefix("10.0.0.13/32")}}},
 				{Peers: []model.Peer{{Namespaces: model.NamespaceNamed("default")}}, Ports: sql},
 			}}},
-			{PolicyKey: model.PolicyKey{Name: "out"}, Egress: model.Direction{Isolates: true, Rules: []model.PolicyRule{{Ports: sql}}}},
+			{Name: "out", Egress: model.Direction{Isolates: true, Rules: []model.PolicyRule{{Ports: sql}}}},
 		} {
 			p.Namespace = "default"
 			p.Networks = []string{"red"}
@@ -79,7 +79,7 @@ func TestTraceNamesThePolicyAndTheRule(t *testing.T) {
 func TestTraceNamesAMisspelledPort(t *testing.T) {
 	n := testNode(t, func(b *table.Builder) {
 		testkit.Must(t, b.SetPolicy(100, &model.Policy{
-			PolicyKey: model.PolicyKey{Namespace: "default", Name: "db"}, Networks: []string{"red"},
+			Namespace: "default", Name: "db", Networks: []string{"red"},
 			Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{{Ports: []model.PolicyPort{{Protocol: packet.ProtoTCP, Name: "sqll"}}}}},
 		}))
 	})

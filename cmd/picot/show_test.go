@@ -35,7 +35,7 @@ func answering(t *testing.T, f func() any) string {
 // For each view of the agent's status, the JSON and YAML output contain that view's data and no other view's.
 func TestShowJSONHasWhatTheTableHas(t *testing.T) {
 	s := status.Status{
-		Ports:   []status.Port{{Device: "v-a", Traffic: status.Traffic{Drops: map[string]uint64{"spoofed_ip": 7}, TXBusy: 3}}},
+		Ports:   []status.Port{{Device: "v-a", Drops: map[string]uint64{"spoofed_ip": 7}, TXBusy: 3}},
 		Uplinks: []status.Uplink{{Device: "up0"}}, Nodes: []status.Node{{Node: "node2"}}, Workers: []status.Worker{{Worker: 5}}, Frames: status.Frames{Total: 9},
 	}
 	runDir := answering(t, func() any { return s })

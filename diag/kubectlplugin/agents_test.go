@@ -24,9 +24,9 @@ import (
 
 func pod(name, node string, phase corev1.PodPhase, waits string) corev1.Pod {
 	p := corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "picot-system"},
-		Spec:       corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "agent", Image: "registry.example.com:5000/picot:v1"}}},
-		Status:     corev1.PodStatus{Phase: phase},
+		Name: name, Namespace: "picot-system",
+		Spec:   corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "agent", Image: "registry.example.com:5000/picot:v1"}}},
+		Status: corev1.PodStatus{Phase: phase},
 	}
 	if waits != "" {
 		p.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "agent", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: waits}}}}

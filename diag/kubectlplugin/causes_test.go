@@ -65,7 +65,7 @@ func TestStatusBlamesTheNodeOnlyIfItCannotRunAnAgent(t *testing.T) {
 		"[container runtime is down, container runtime network not ready: NetworkReady=false]": finding.NodeNotReady,
 		"Kubelet stopped posting node status.":                                                 finding.NodeNotReady,
 	} {
-		node := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node1"}}
+		node := corev1.Node{Name: "node1"}
 		node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionFalse, Message: message}}
 		f := facts{nodes: []corev1.Node{node}, agentPods: []corev1.Pod{pod("a", "node1", corev1.PodPending, "ImagePullBackOff")}}
 		a := agentsOf(f.agentPods)[0]
@@ -85,7 +85,7 @@ func TestStatusNamesWhyPodsAreNotCreated(t *testing.T) {
 	wantMatch(t, c.noPods("picot-agent").Error(), want)
 	wantMatch(t, c.whyNoController(finding.Finding{}, nil).Text(), want)
 	wantMatch(t, strings.Join(c.podsNotCreated(t.Context(), "picot-agent", c.pods).Strings(), ""), want)
-	c.pods = []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(time.Now().Add(time.Minute))}}}
+	c.pods = []corev1.Pod{{CreationTimestamp: metav1.NewTime(time.Now().Add(time.Minute))}}
 	if list := c.podsNotCreated(t.Context(), "picot-agent", c.pods); len(list) > 0 {
 		t.Errorf("a refusal that has ended is reported: %v", list)
 	}

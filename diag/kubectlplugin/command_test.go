@@ -44,10 +44,10 @@ func (e *execRecorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case strings.HasSuffix(path, "/pods/web"):
 		answerWith(w, runningPod("web", "node1"))
 	case strings.HasSuffix(path, "/networks"):
-		red := v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}}
+		red := v1alpha1.Network{Name: "red"}
 		answerWith(w, v1alpha1.NetworkList{Items: []v1alpha1.Network{red}})
 	case strings.HasSuffix(path, "/default/networkendpoints"):
-		endpoint := v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web.net1"}}
+		endpoint := v1alpha1.NetworkEndpoint{Namespace: "default", Name: "web.net1"}
 		endpoint.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: "web", Controller: new(true)}}
 		endpoint.Spec.Network = "red"
 		endpoint.Spec.NodeName = "node1"
@@ -59,9 +59,9 @@ func (e *execRecorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func runningPod(name, node string) corev1.Pod {
 	return corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},
-		Spec:       corev1.PodSpec{NodeName: node},
-		Status:     corev1.PodStatus{Phase: corev1.PodRunning},
+		Namespace: "default", Name: name,
+		Spec:   corev1.PodSpec{NodeName: node},
+		Status: corev1.PodStatus{Phase: corev1.PodRunning},
 	}
 }
 
@@ -205,7 +205,7 @@ func TestPluginHasTheFlagVersion(t *testing.T) {
 
 // With --wait, status repeats its requests, and a large cluster has 150,000 pods.
 func TestStatusDoesNotListAllPods(t *testing.T) {
-	set := appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: "picot-agent"}}
+	set := appsv1.DaemonSet{Name: "picot-agent"}
 	set.Spec.UpdateStrategy.RollingUpdate = &appsv1.RollingUpdateDaemonSet{MaxSurge: new(intstr.FromInt32(1))}
 	pod := runningPod("agent1", "node1")
 	pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: set.Name, Controller: new(true)}}

@@ -106,7 +106,7 @@ func (t *connectivity) useNamespace(ctx context.Context, id string) error {
 	// Record the namespace's name before creating it, so that cleanUp deletes the namespace even if the API
 	// server's response is lost.
 	t.name = id
-	_, err := t.core.Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: id, Labels: own}}, metav1.CreateOptions{})
+	_, err := t.core.Namespaces().Create(ctx, &corev1.Namespace{Name: id, Labels: own}, metav1.CreateOptions{})
 	if apierrors.IsForbidden(err) || apierrors.IsAlreadyExists(err) {
 		t.name = "" // cleanUp must not delete a namespace that the test did not create
 	}
@@ -231,12 +231,12 @@ func (t *connectivity) fitMTU(paths []status.Node) {
 func (t *connectivity) addNetwork(ctx context.Context, name string) error {
 	only := &v1alpha1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: t.name}}
 	n := &v1alpha1.Network{
-		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork},
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{testLabel: ""},
-			// The allow-disruption annotation lets the test delete its Network at once, even if the controller
-			// has not yet noticed that the Network's endpoints are gone.
-			Annotations: map[string]string{wellknown.AllowDisruptionAnnotation: "true"}},
-		Spec: v1alpha1.NetworkSpec{NamespaceSelector: only, Prefixes: []v1alpha1.Prefix{testPrefix4, testPrefix6}, MTU: int32(t.mtu)},
+		APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork,
+		Name: name, Labels: map[string]string{testLabel: ""},
+		// The allow-disruption annotation lets the test delete its Network at once, even if the controller
+		// has not yet noticed that the Network's endpoints are gone.
+		Annotations: map[string]string{wellknown.AllowDisruptionAnnotation: "true"},
+		Spec:        v1alpha1.NetworkSpec{NamespaceSelector: only, Prefixes: []v1alpha1.Prefix{testPrefix4, testPrefix6}, MTU: int32(t.mtu)},
 	}
 	if _, err := t.api.Networks().Create(ctx, n, metav1.CreateOptions{}); err != nil {
 		return fmt.Errorf("create Network: %w", err)
@@ -246,7 +246,7 @@ func (t *connectivity) addNetwork(ctx context.Context, name string) error {
 
 func (p *testPod) object(image string) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: p.name, Annotations: map[string]string{wellknown.NetworksAnnotation: p.network}},
+		Name: p.name, Annotations: map[string]string{wellknown.NetworksAnnotation: p.network},
 		Spec: corev1.PodSpec{
 			NodeName: p.node, RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: new(int64(0)),
 			AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false), DNSPolicy: corev1.DNSDefault,
@@ -260,7 +260,7 @@ func (p *testPod) object(image string) *corev1.Pod {
 				Name: "agent", Image: image, Command: []string{"/picot", "reach"}, ImagePullPolicy: corev1.PullIfNotPresent,
 				// On a busy node the echo server listens some seconds after its container has started.
 				StartupProbe: &corev1.Probe{
-					ProbeHandler:  corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(status.EchoPort)}},
+					TCPSocket:     &corev1.TCPSocketAction{Port: intstr.FromInt32(status.EchoPort)},
 					PeriodSeconds: 1, FailureThreshold: 600,
 				},
 				SecurityContext: &corev1.SecurityContext{AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true), Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}}},

@@ -73,10 +73,10 @@ func TestEndOfTheWaitKeepsWhatWasSeen(t *testing.T) {
 			answerWith(w, corev1.EventList{Items: []corev1.Event{{InvolvedObject: corev1.ObjectReference{Name: "stuck"}, Message: "no sandbox"}}})
 		default:
 			answerWith(w, v1alpha1.NetworkEndpointList{
-				TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: "NetworkEndpointList"},
+				APIVersion: v1alpha1.APIVersion, Kind: "NetworkEndpointList",
 				Items: []v1alpha1.NetworkEndpoint{{
-					ObjectMeta: metav1.ObjectMeta{Name: "ready.net1", OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: "ready"}}},
-					Status:     v1alpha1.NetworkEndpointStatus{Conditions: []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}}},
+					Name: "ready.net1", OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: "ready"}},
+					Status: v1alpha1.NetworkEndpointStatus{Conditions: []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}}},
 				}}})
 		}
 	})
@@ -149,7 +149,7 @@ func TestWaitEndsForAPodThatKeepsFailing(t *testing.T) {
 				corev1.Event{InvolvedObject: stuck, Reason: "FailedCreatePodSandBox", Message: "no sandbox"})
 			answerWith(w, corev1.EventList{Items: events})
 		default:
-			answerWith(w, v1alpha1.NetworkEndpointList{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: "NetworkEndpointList"}})
+			answerWith(w, v1alpha1.NetworkEndpointList{APIVersion: v1alpha1.APIVersion, Kind: "NetworkEndpointList"})
 		}
 	})
 	var log strings.Builder
@@ -208,7 +208,7 @@ func TestPodsRunInTheChosenNamespace(t *testing.T) {
 			answerWith(w, v1alpha1.Network{Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.LabelSelector{}}})
 			return
 		}
-		answerWith(w, corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
+		answerWith(w, corev1.Namespace{Name: "shop"})
 	})
 	test.network = "open-to-all"
 	test.namespace = "shop"

@@ -76,11 +76,11 @@ func TestAdviceNamesTheDaemonSetOfTheNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &facts{agentPods: append(x.pods, readyAgent("a", "node1")), nodes: []corev1.Node{
-				{ObjectMeta: metav1.ObjectMeta{Name: "node1"}},
-				{ObjectMeta: metav1.ObjectMeta{Name: "node2", Labels: map[string]string{wellknown.DedicatedCoresLabel: ""}}},
+				{Name: "node1"},
+				{Name: "node2", Labels: map[string]string{wellknown.DedicatedCoresLabel: ""}},
 			}}
 			if !x.disabled {
-				f.daemonSets = []appsv1.DaemonSet{{ObjectMeta: metav1.ObjectMeta{Name: "picot-agent-dedicated"}}}
+				f.daemonSets = []appsv1.DaemonSet{{Name: "picot-agent-dedicated"}}
 			}
 			for _, a := range agentsOf(f.agentPods) {
 				reply := answer{agent: a, out: []byte(`{"ready": true}`)}

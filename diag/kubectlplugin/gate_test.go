@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/wellknown"
@@ -32,7 +31,7 @@ func TestStatusExplainsAGatedPodOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := &facts{agentPods: append(x.pods, readyAgent("a", "node1")), controller: x.controller}
 			for _, node := range []string{"node1", "node2"} {
-				f.nodes = append(f.nodes, corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}})
+				f.nodes = append(f.nodes, corev1.Node{Name: node})
 			}
 			for _, a := range agentsOf(f.agentPods) {
 				f.answers = append(f.answers, answer{agent: a, out: []byte(`{"ready": true}`)})

@@ -42,7 +42,7 @@ func TestStatusReportsEachFaultOfAGatewayOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			summary, err := json.Marshal(status.Summary{Ready: true, Findings: x.ofAgent})
 			testkit.Must(t, err)
-			f := facts{answers: []answer{{agent: agent{node: "node1"}, out: summary}}, gatewayPods: x.pods, warnings: warnings{x.event}}
+			f := facts{answers: []answer{{node: "node1", out: summary}}, gatewayPods: x.pods, warnings: warnings{x.event}}
 			var out strings.Builder
 			testkit.Must(t, f.report().print(&out))
 			wantMatch(t, testkit.Unwrap(out.String()), x.want)

@@ -63,6 +63,6 @@ func (t *connectivity) copySecret(ctx context.Context, from, name string) error 
 	if err != nil {
 		return err
 	}
-	_, err = t.core.Secrets(t.name).Create(ctx, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}, Type: s.Type, Data: s.Data}, metav1.CreateOptions{})
+	_, err = t.core.Secrets(t.name).Create(ctx, &corev1.Secret{Name: name, Type: s.Type, Data: s.Data}, metav1.CreateOptions{})
 	return err
 }

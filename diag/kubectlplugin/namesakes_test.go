@@ -28,11 +28,9 @@ func webIn(namespace string, networks ...v1alpha1.NetworkName) *workload {
 	w := &workload{namespace: namespace, name: "web"}
 	for _, network := range networks {
 		w.endpoints = append(w.endpoints, v1alpha1.NetworkEndpoint{
-			ObjectMeta: metav1.ObjectMeta{
-				Namespace: namespace, Name: "web." + string(network),
-				OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: "web"}},
-			},
-			Spec: v1alpha1.NetworkEndpointSpec{Network: network, Addresses: []v1alpha1.IPAddress{"10.0.0.1"}},
+			Namespace: namespace, Name: "web." + string(network),
+			OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: "web"}},
+			Spec:            v1alpha1.NetworkEndpointSpec{Network: network, Addresses: []v1alpha1.IPAddress{"10.0.0.1"}},
 		})
 	}
 	return w
@@ -76,10 +74,9 @@ func TestEndpointHasOnlyItsOwnLearnedAddresses(t *testing.T) {
 func TestVMHasOnlyItsOwnPods(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		launcher := func(namespace, vm string) *corev1.Pod {
-			return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+			return &corev1.Pod{
 				Namespace: namespace, Name: namespace + "-" + vm, Labels: map[string]string{"kubevirt.io": "virt-launcher"},
-				OwnerReferences: []metav1.OwnerReference{{Kind: "VirtualMachineInstance", Name: vm, Controller: new(true)}},
-			}}
+				OwnerReferences: []metav1.OwnerReference{{Kind: "VirtualMachineInstance", Name: vm, Controller: new(true)}}}
 		}
 		c := simulatedCluster(t, launcher("shop", "web"), launcher("shop", "db"), launcher("bank", "web"))
 		w, err := parseWorkload("vm/web", "shop")
@@ -129,7 +126,7 @@ func TestEventOfAnotherNamespaceExplainsNoPod(t *testing.T) {
 	for namespace, want := range map[string]int{"shop": 1, "bank": 0} {
 		apisim.Test(t, func(t *testing.T) {
 			c := simulatedCluster(t, &corev1.Event{
-				ObjectMeta:     metav1.ObjectMeta{Namespace: namespace, Name: "event"},
+				Namespace: namespace, Name: "event",
 				InvolvedObject: corev1.ObjectReference{Namespace: "shop", UID: "web"},
 				Reason:         "FailedCreatePodSandBox",
 			})

@@ -18,7 +18,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/testkit"
@@ -26,7 +25,7 @@ import (
 
 func perfOn(t *testing.T, serve http.HandlerFunc) *perf {
 	t.Helper()
-	return &perf{connectivity: connectivity{cluster: testOn(t, serve).cluster, log: io.Discard}, pairs: 1}
+	return &perf{cluster: testOn(t, serve).cluster, log: io.Discard, pairs: 1}
 }
 
 func TestPerfRefusesBadFlagsBeforeItConnects(t *testing.T) {
@@ -54,7 +53,7 @@ func TestPerfRefusesBadFlagsBeforeItConnects(t *testing.T) {
 
 func TestPerfPrefersRunningAgentsOnNodesWithoutTaints(t *testing.T) {
 	p := perfOn(t, func(w http.ResponseWriter, _ *http.Request) {
-		control := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "control"}, Spec: corev1.NodeSpec{Taints: []corev1.Taint{{Key: "control-plane"}}}}
+		control := corev1.Node{Name: "control", Spec: corev1.NodeSpec{Taints: []corev1.Taint{{Key: "control-plane"}}}}
 		answerWith(w, corev1.NodeList{Items: []corev1.Node{control}})
 	})
 	all := []agent{{node: "broken", problem: "stopped"}, {node: "control"}, {node: "node1"}, {node: "node2"}}
@@ -186,7 +185,7 @@ func TestLoadIsThatOfTheMeasurement(t *testing.T) {
 			Node:    node,
 			Workers: []status.Worker{{BusySeconds: busy0}, {Worker: 1, BusySeconds: busy1}},
 			Ports:   []status.Port{{Endpoint: "test/pod-0.net1", Traffic: delayed}, {Endpoint: "shop/pod-0.net1", Traffic: delayed}},
-			UDP:     &status.Uplink{Traffic: status.Traffic{Socket: status.SocketStats{RingFull: 10 * drops}}},
+			UDP:     &status.Uplink{Socket: status.SocketStats{RingFull: 10 * drops}},
 		}
 	}
 	m := status.Measurement{From: "node1", To: "node2"}

@@ -16,7 +16,7 @@ func TestIdleEndOfAMigrationIsNoFault(t *testing.T) {
 	for reason, want := range map[string]finding.Severity{
 		v1alpha1.ReasonStandby: "", v1alpha1.ReasonMigrated: "", v1alpha1.ReasonFramesDropped: finding.Workload, v1alpha1.ReasonNoPort: finding.Problem,
 	} {
-		e := v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Name: "vm"}}
+		e := v1alpha1.NetworkEndpoint{Name: "vm"}
 		e.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: reason}}
 		var all collected
 		(&facts{endpoints: []v1alpha1.NetworkEndpoint{e}}).countObjects(&report{}, &all)

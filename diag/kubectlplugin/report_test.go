@@ -33,14 +33,14 @@ func readyAgent(name, node string) corev1.Pod {
 
 func webEndpoint(node string) v1alpha1.NetworkEndpoint {
 	return v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web.net1", OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: "web"}}},
-		Spec:       v1alpha1.NetworkEndpointSpec{NodeName: node, Network: "red"},
-		Status:     v1alpha1.NetworkEndpointStatus{Conditions: []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}}},
+		Namespace: "shop", Name: "web.net1", OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: "web"}},
+		Spec:   v1alpha1.NetworkEndpointSpec{NodeName: node, Network: "red"},
+		Status: v1alpha1.NetworkEndpointStatus{Conditions: []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}}},
 	}
 }
 
 func redNetwork(conditions ...metav1.Condition) []v1alpha1.Network {
-	return []v1alpha1.Network{{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Status: v1alpha1.NetworkStatus{Conditions: conditions}}}
+	return []v1alpha1.Network{{Name: "red", Status: v1alpha1.NetworkStatus{Conditions: conditions}}}
 }
 
 // "kubectl picot status" prints each fault with its cause, both in the table and in JSON. The cluster still counts as
@@ -48,7 +48,7 @@ func redNetwork(conditions ...metav1.Condition) []v1alpha1.Network {
 func TestStatusNamesTheCause(t *testing.T) {
 	stuck := func(annotation string) func(*facts, *status.Status) {
 		return func(f *facts, _ *status.Status) {
-			p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db", UID: "7", Annotations: map[string]string{annotation: "wset"}}}
+			p := corev1.Pod{Namespace: "shop", Name: "db", UID: "7", Annotations: map[string]string{annotation: "wset"}}
 			f.pending = append(f.pending, withCondition(p, corev1.PodCondition{Type: corev1.PodReadyToStartContainers, Status: corev1.ConditionFalse}))
 			f.failures = map[string]string{"7": fromPlugin(`Failed to create pod sandbox: rpc error: plugin type="picot" failed (add): no Network wset`)}
 		}
@@ -152,7 +152,7 @@ func TestStatusNamesTheCause(t *testing.T) {
 		t.Run(x.name, func(t *testing.T) {
 			f := &facts{
 				agentPods: []corev1.Pod{readyAgent("a", "node1"), readyAgent("b", "node2")}, endpoints: []v1alpha1.NetworkEndpoint{webEndpoint("node1")},
-				nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "node1"}}, {ObjectMeta: metav1.ObjectMeta{Name: "node2"}}},
+				nodes: []corev1.Node{{Name: "node1"}, {Name: "node2"}},
 			}
 			statuses := map[string]*status.Status{"node1": {Ready: true}, "node2": {Ready: true}}
 			x.fault(f, statuses["node1"])

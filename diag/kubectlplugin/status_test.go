@@ -60,11 +60,9 @@ func (c *largeCluster) lease(node int, now time.Time) coordinationv1.Lease {
 		written = metav1.NewTime(now.Add(-time.Minute))
 	}
 	return coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: s.Node, Annotations: map[string]string{lease.SummaryAnnotation: string(summary)},
-			ManagedFields: []metav1.ManagedFieldsEntry{{Time: &written, FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:renewTime":{}}}`)}},
-		},
-		Spec: coordinationv1.LeaseSpec{LeaseDurationSeconds: new(int32(40)), RenewTime: new(metav1.NewMicroTime(time.Unix(1, 0)))},
+		Name: s.Node, Annotations: map[string]string{lease.SummaryAnnotation: string(summary)},
+		ManagedFields: []metav1.ManagedFieldsEntry{{Time: &written, FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:renewTime":{}}}`)}},
+		Spec:          coordinationv1.LeaseSpec{LeaseDurationSeconds: new(int32(40)), RenewTime: new(metav1.NewMicroTime(time.Unix(1, 0)))},
 	}
 }
 

@@ -48,7 +48,7 @@ func TestShowMoves(t *testing.T) {
 // show that frame only once.
 func TestFullRingIsCountedOnce(t *testing.T) {
 	socket := status.SocketStats{RXDropped: 105, FillEmpty: 100, RingFull: 7}
-	got := drops(&status.Status{Ports: []status.Port{{Device: "v-a", Traffic: status.Traffic{Socket: socket}}}})
+	got := drops(&status.Status{Ports: []status.Port{{Device: "v-a", Socket: socket}}})
 	frames := map[string]uint64{}
 	for _, d := range got {
 		frames[d.Reason] = d.Frames
@@ -62,10 +62,10 @@ func TestRatesPerSecond(t *testing.T) {
 	counters := func(n uint64) status.Status {
 		return status.Status{
 			Ports: []status.Port{
-				{Device: "v-a", Traffic: status.Traffic{RX: 2 * n}},
-				{Device: "v-b", Traffic: status.Traffic{RX: 30 * n, Drops: map[string]uint64{"spoofed_ip": 15 * n}}},
+				{Device: "v-a", RX: 2 * n},
+				{Device: "v-b", RX: 30 * n, Drops: map[string]uint64{"spoofed_ip": 15 * n}},
 			},
-			Uplinks: []status.Uplink{{Device: "up0", Traffic: status.Traffic{RX: 4 * n}}},
+			Uplinks: []status.Uplink{{Device: "up0", RX: 4 * n}},
 		}
 	}
 	before, now := counters(100), counters(300)

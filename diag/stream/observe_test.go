@@ -35,7 +35,7 @@ func TestObserveFailsIfTheAgentIgnoresAFilter(t *testing.T) {
 			w.Header().Set(status.AppliedFilter, x.applied)
 		})}
 		go func() { _ = agent.Serve(l) }()
-		err = Observe(t.Context(), io.Discard, dir, &observe.Options{Filter: status.Filter{Shared: x.asked}}, false)
+		err = Observe(t.Context(), io.Discard, dir, &observe.Options{Shared: x.asked}, false)
 		if (err == nil) != (x.say == "") || (err != nil && !strings.HasPrefix(err.Error(), x.say)) {
 			t.Errorf("%+v, of which the agent applies %q: got %v, want %q", x.asked, x.applied, err, x.say)
 		}

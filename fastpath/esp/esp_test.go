@@ -24,7 +24,7 @@ type end struct {
 }
 
 func newEnd(s *Session) *end {
-	e := &end{Session: s, ring: NewKeyring(1), Receiver: Receiver{Workers: 1}}
+	e := &end{Session: s, ring: NewKeyring(1), Workers: 1}
 	e.ring.AddPeer(s.peer)
 	e.ring.AddSession(s, true)
 	return e

@@ -12,7 +12,7 @@ import (
 )
 
 func keyOf(sender, port int, r walk.DropReason) *Key {
-	return &Key{Sender: Sender{Node: 1, Segment: table.Segment(sender)}, Reason: r, Headers: Headers{To: Host{Port: uint16(port)}}}
+	return &Key{Sender: Sender{Node: 1, Segment: table.Segment(sender)}, Reason: r, To: Host{Port: uint16(port)}}
 }
 
 func TestFirstFrameIsReportedAtOnceAndRepeatsAreCounted(t *testing.T) {

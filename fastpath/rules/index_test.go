@@ -20,7 +20,7 @@ func TestASelectorThatMatchesEveryPodAllocatesLittle(t *testing.T) {
 	allow := func(name string, operator model.Operator, value int) {
 		peer := model.Peer{Pods: model.Selector{{Key: "app", Operator: operator, Values: []string{fmt.Sprint(value)}}}}
 		ingress := model.Direction{Isolates: true, Rules: []model.PolicyRule{{Peers: []model.Peer{peer}}}}
-		c.SetPolicy(&model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: name}, Ingress: ingress})
+		c.SetPolicy(&model.Policy{Namespace: "x", Name: name, Ingress: ingress})
 	}
 	for i := range 1000 {
 		allow(fmt.Sprint(i), model.OpIn, i)

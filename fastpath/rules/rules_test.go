@@ -19,7 +19,7 @@ func newCompiler(namespaces map[string]model.Namespace) *Compiler {
 // policy with the given ingress rules selects the endpoint.
 func portWith(profile model.Profile, rules ...model.PolicyRule) *Port {
 	c := newCompiler(nil)
-	c.SetPolicy(&model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Ingress: model.Direction{Isolates: true, Rules: rules}})
+	c.SetPolicy(&model.Policy{Namespace: "x", Name: "p", Ingress: model.Direction{Isolates: true, Rules: rules}})
 	return c.Port(c.Attach(Member{Namespace: "x", Profile: profile}))
 }
 
@@ -65,7 +65,7 @@ func TestPortWithAnUnknownProfileIsClosed(t *testing.T) {
 func TestAThousandRulesStayApart(t *testing.T) {
 	const n = 1000
 	c := newCompiler(nil)
-	p := &model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Egress: model.Direction{Isolates: true}}
+	p := &model.Policy{Namespace: "x", Name: "p", Egress: model.Direction{Isolates: true}}
 	var classes []Class
 	for i := range n {
 		p.Egress.Rules = append(p.Egress.Rules, model.PolicyRule{

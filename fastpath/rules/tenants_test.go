@@ -16,7 +16,7 @@ func TestLeavingOneNetworkKeepsTheNamespacesPoliciesInAnother(t *testing.T) {
 	m := Member{Namespace: "shop", Profile: model.NewProfile(nil, nil)}
 	inBlue := blue.Attach(m)
 	red.Detach(red.Attach(m))
-	blue.SetPolicy(&model.Policy{PolicyKey: model.PolicyKey{Namespace: "shop", Name: "p"}, Ingress: model.Direction{Isolates: true}})
+	blue.SetPolicy(&model.Policy{Namespace: "shop", Name: "p", Ingress: model.Direction{Isolates: true}})
 	if !blue.Port(inBlue).Isolates(Ingress) {
 		t.Error("the policy does not apply in blue")
 	}
@@ -54,8 +54,8 @@ func TestOversizedPolicyClosesOnlyItsNamespaceUntilItIsDeleted(t *testing.T) {
 			r.Peers = append(r.Peers, model.Peer{Namespaces: model.NamespaceNamed(fmt.Sprint(i))})
 		}
 		c.SetPolicy(&model.Policy{
-			PolicyKey: model.PolicyKey{Namespace: namespace, Name: "p"},
-			Ingress:   model.Direction{Isolates: true, Rules: []model.PolicyRule{r}},
+			Namespace: namespace, Name: "p",
+			Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{r}},
 		})
 		classes[namespace] = c.Attach(Member{Namespace: namespace, Profile: model.NewProfile(nil, nil)})
 	}

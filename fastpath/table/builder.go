@@ -155,7 +155,7 @@ func (b *Builder) compileNetworks() []*NetworkView {
 				groups: b.compileGroups(n), Relaxed: n.relaxed,
 			}
 		case b.networks[n.id] == n:
-			view[n.index] = &NetworkView{Network: model.Network{ID: uint32(n.id)}}
+			view[n.index] = &NetworkView{ID: uint32(n.id)}
 		default:
 			view[n.index] = &NetworkView{}
 		}

@@ -34,7 +34,7 @@ func TestWhichAddressesCountForLabelsAndBlocks(t *testing.T) {
 	byLabel := model.PolicyRule{Peers: []model.Peer{{}}, Ports: []model.PolicyPort{{Protocol: 6, First: 1, Last: 1}}}
 	byBlock := model.PolicyRule{Peers: []model.Peer{{Block: prefix("0.0.0.0/0")}, {Block: prefix("::/0")}}, Ports: []model.PolicyPort{{Protocol: 6, First: 2, Last: 2}}}
 	testkit.Must(t, b.SetNeighbor(1, NeighborEntry{IP: addr("10.0.0.100"), MAC: testMAC(2), Static: true, Virtual: true}),
-		b.SetPolicy(1, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{byLabel, byBlock}}}))
+		b.SetPolicy(1, &model.Policy{Namespace: "x", Name: "p", Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{byLabel, byBlock}}}))
 	s := b.Snapshot()
 	p := s.PortByID(id)
 	node := NodeIndex(s.FDB(1, testMAC(1).Uint64()).Index())
@@ -94,7 +94,7 @@ func TestOnlyTheRoleRouterKeepsLabelsFromForwardedPackets(t *testing.T) {
 			testkit.Must(t, b.SetNeighbor(1, NeighborEntry{IP: address(byte(host)), MAC: testMAC(host)}))
 		}
 		byLabel := model.Direction{Isolates: true, Rules: []model.PolicyRule{{Peers: []model.Peer{{}}}}}
-		testkit.Must(t, b.SetPolicy(1, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "x", Name: "p"}, Ingress: byLabel}))
+		testkit.Must(t, b.SetPolicy(1, &model.Policy{Namespace: "x", Name: "p", Ingress: byLabel}))
 		s := b.Snapshot()
 		node := NodeIndex(s.FDB(1, testMAC(guest).Uint64()).Index())
 		for name, c := range map[string]struct {

@@ -34,7 +34,7 @@ func allowing(port uint16, peers ...model.Peer) model.Direction {
 
 func (c *club) allow(host byte, ingress, egress model.Direction) {
 	c.Must(c.SetPolicy(Red, &model.Policy{
-		PolicyKey: model.PolicyKey{Namespace: "default", Name: string(host)}, Pods: pods(string(host)).Pods, Ingress: ingress, Egress: egress,
+		Namespace: "default", Name: string(host), Pods: pods(string(host)).Pods, Ingress: ingress, Egress: egress,
 	}))
 }
 

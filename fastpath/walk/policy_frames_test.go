@@ -88,7 +88,7 @@ func (x *talk) onPorts(ports ...uint16) model.Direction {
 
 func (x *talk) allow(ingress, egress model.Direction) {
 	x.Must(x.SetPolicy(Red, &model.Policy{
-		PolicyKey: model.PolicyKey{Namespace: "default", Name: "db"}, Pods: Apps("db")[0].Pods, Ingress: ingress, Egress: egress,
+		Namespace: "default", Name: "db", Pods: Apps("db")[0].Pods, Ingress: ingress, Egress: egress,
 	}))
 }
 

@@ -324,7 +324,7 @@ func TestEachFrameOfABatchHasItsOwnVerdict(t *testing.T) {
 		want = append(want, c.passes)
 	}
 	x.changePort(x.PortB, func(p *table.Port) { p.Member = Member("b") })
-	x.Must(x.SetPolicy(Red, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "b"}, Pods: Apps("b")[0].Pods, Ingress: everything}))
+	x.Must(x.SetPolicy(Red, &model.Policy{Namespace: "default", Name: "b", Pods: Apps("b")[0].Pods, Ingress: everything}))
 	x.w.FromUplink(x.Snapshot(), 0, frames)
 	for i, f := range frames {
 		if f.Verdict.Forwards() != want[i] {

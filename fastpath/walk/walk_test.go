@@ -72,7 +72,7 @@ func TestEveryDropReasonOfTheWalkIsHit(t *testing.T) {
 
 func TestReasonsHaveDistinctNames(t *testing.T) {
 	seen := map[string]walk.DropReason{}
-	for r := walk.ReasonNone; r < walk.NumReasons; r++ {
+	for r := range walk.NumReasons {
 		name := r.String()
 		if old, ok := seen[name]; ok || name == "" || name == "invalid" {
 			t.Errorf("reason %d is named %q, like %d", r, name, old)

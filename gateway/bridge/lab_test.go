@@ -54,7 +54,7 @@ func (r *rig) input(gate bool, change ...func(*openflow.Input)) openflow.Input {
 	for i, n := range nets {
 		name := ovn.PatchName(r.bridge, n)
 		in.Patches = append(in.Patches, openflow.Patch{
-			Port: openflow.Port{Name: name, OFPort: ports[name]}, Source: i == 0,
+			Name: name, OFPort: ports[name], Source: i == 0,
 		})
 	}
 	for name, n := range ports {

@@ -4,6 +4,7 @@ package bridge
 
 import (
 	"encoding/binary"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"net"
@@ -71,9 +72,7 @@ func TestPlanAgainstAModel(t *testing.T) {
 		}
 		desired := wish.state().Own
 		before := table{}
-		for k, f := range tb {
-			before[k] = f
-		}
+		maps.Copy(before, tb)
 		c := plan(tb.state(), desired).changes
 		if c.StoodDown {
 			stoodDown++

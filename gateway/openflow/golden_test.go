@@ -19,10 +19,10 @@ func brEx(n int, change ...func(*Input)) Input {
 		Gate: true, IPv4: true, IPv6: true,
 		Uplink:  Port{OFPort: 1},
 		Others:  []Port{{OFPort: PortLocal}, {OFPort: 1}},
-		Patches: []Patch{{Port: Port{OFPort: 4}, Source: true}},
+		Patches: []Patch{{OFPort: 4, Source: true}},
 	}
 	for i := range n {
-		in.Patches = append(in.Patches, Patch{Port: Port{OFPort: uint32(9 + i)}})
+		in.Patches = append(in.Patches, Patch{OFPort: uint32(9 + i)})
 	}
 	for _, c := range change {
 		c(&in)

@@ -142,8 +142,7 @@ func ParseNetwork(raw []byte) (Network, error) {
 
 func decode(raw []byte, out any) error {
 	err := json.Unmarshal(raw, out)
-	var t *json.UnmarshalTypeError
-	if errors.As(err, &t) {
+	if t, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return fieldError(fmt.Errorf("unexpected %s", t.Value), "%s", t.Field)
 	}
 	return err

@@ -151,8 +151,8 @@ func models(database string) map[string]model.Model {
 func columns(m model.Model) []string {
 	t := reflect.TypeOf(m).Elem()
 	out := make([]string, 0, t.NumField())
-	for i := range t.NumField() {
-		if c := t.Field(i).Tag.Get(tagName); c != "" && c != columnUUID {
+	for field := range t.Fields() {
+		if c := field.Tag.Get(tagName); c != "" && c != columnUUID {
 			out = append(out, c)
 		}
 	}

@@ -36,7 +36,7 @@ type Remote struct {
 // methods of ovsdb(7). An IPv6 host must be in brackets.
 func ParseRemote(s string, f Files) (Remote, error) {
 	r := Remote{Files: f}
-	for _, e := range strings.Split(s, ",") {
+	for e := range strings.SplitSeq(s, ",") {
 		e = strings.TrimSpace(e)
 		method, rest, ok := strings.Cut(e, ":")
 		if !ok || rest == "" {

@@ -119,8 +119,7 @@ func requestError(ctx context.Context, socket string, err error) error {
 	if errors.Is(context.Cause(ctx), errTimeout) {
 		err = errTimeout
 	}
-	var asked *url.Error
-	if errors.As(err, &asked) {
+	if asked, ok := errors.AsType[*url.Error](err); ok {
 		// Remove the request's URL from the error message, because the URL's host name is only a placeholder.
 		err = asked.Err
 	}

@@ -38,7 +38,7 @@ func TestAPodCanOnlyLowerItsLimit(t *testing.T) {
 			func(r Rate) Bandwidth { return Bandwidth{Ingress: r} },
 			func(r Rate) Bandwidth { return Bandwidth{Egress: r} },
 		} {
-			n := &Network{Bandwidth: in(c.network), Grants: []Grant{{Namespaces: []string{"a"}, Rights: Rights{Bandwidth: in(c.granted)}}}}
+			n := &Network{Bandwidth: in(c.network), Grants: []Grant{{Namespaces: []string{"a"}, Bandwidth: in(c.granted)}}}
 			if got := n.RightsOf("a", nil).Bandwidth.Lower(in(c.requested)); got != in(c.want) {
 				t.Errorf("%+v: got the wrong limits %+v", c, got)
 			}

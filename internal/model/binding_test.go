@@ -21,8 +21,8 @@ func TestBindingPassesOnlyWithinItsNamespaceAndVM(t *testing.T) {
 		"another card":       {func(e *Endpoint) { e.MAC[5]++ }, false, true},
 		"no virtual address": {func(e *Endpoint) { e.VirtualAddresses = nil }, true, false},
 	} {
-		e := Endpoint{Network: "red", InstanceID: "vm", MAC: packet.MAC{2}, VirtualAddresses: []netip.Addr{virtual}}
-		e.Namespace = "shop"
+		e := Endpoint{Network: "red", InstanceID: "vm", MAC: packet.MAC{2}, VirtualAddresses: []netip.Addr{virtual},
+			Namespace: "shop"}
 		b := Binding{Static: true, Virtual: true, Endpoint: e.EndpointRef, InstanceID: e.InstanceID, MAC: e.MAC}
 		c.change(&e)
 		if got := b.MayMigrateTo(&e); got != c.migrates {

@@ -10,9 +10,9 @@ func TestRolesAddUpAndTheFirstGrantDecidesTheRest(t *testing.T) {
 	type labels = map[string]string
 	limit := Bandwidth{Ingress: 10, Egress: 10}
 	n := &Network{PortSecurity: SecurityMACAndIP, Bandwidth: limit, Grants: []Grant{
-		{Namespaces: []string{"infra"}, PodLabels: labels{"app": "dhcp", "on": ""}, Rights: Rights{Roles: RoleDHCPServer, PortSecurity: SecurityNone, Bandwidth: Bandwidth{Egress: 50}}},
-		{Namespaces: []string{"infra", "edge"}, Rights: Rights{Roles: RoleRouter, PortSecurity: SecurityMAC, ChooseAddress: ChooseAny}},
-		{Namespaces: []string{AllNamespaces}, Rights: Rights{ChooseAddress: ChooseNone, ChooseMAC: ChooseNone}},
+		{Namespaces: []string{"infra"}, PodLabels: labels{"app": "dhcp", "on": ""}, Roles: RoleDHCPServer, PortSecurity: SecurityNone, Bandwidth: Bandwidth{Egress: 50}},
+		{Namespaces: []string{"infra", "edge"}, Roles: RoleRouter, PortSecurity: SecurityMAC, ChooseAddress: ChooseAny},
+		{Namespaces: []string{AllNamespaces}, ChooseAddress: ChooseNone, ChooseMAC: ChooseNone},
 	}}
 	dhcp := labels{"app": "dhcp", "on": "", "more": "x"}
 	router := Rights{RoleRouter, SecurityMAC, Bandwidth{}, ChooseAny, ChooseNone}
@@ -34,7 +34,7 @@ func TestRolesAddUpAndTheFirstGrantDecidesTheRest(t *testing.T) {
 
 func TestRoleRouterStaysWithItsNamespaceAndLabels(t *testing.T) {
 	n := Network{Grants: []Grant{
-		{Namespaces: []string{"routers"}, PodLabels: map[string]string{"app": "router"}, Rights: Rights{Roles: RoleRouter}},
+		{Namespaces: []string{"routers"}, PodLabels: map[string]string{"app": "router"}, Roles: RoleRouter},
 		{Namespaces: []string{"shop"}},
 	}}
 	if n.RightsOf("routers", map[string]string{"app": "web"}).Roles != 0 {

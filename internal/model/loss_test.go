@@ -14,7 +14,7 @@ func states(networks, endpoints int) State {
 	}
 	for i := range endpoints {
 		k := EndpointKey{Namespace: "default", Name: fmt.Sprint(i)}
-		s.Endpoints[k] = Endpoint{EndpointRef: EndpointRef{EndpointKey: k}}
+		s.Endpoints[k] = Endpoint{EndpointKey: k}
 	}
 	return s
 }

@@ -72,7 +72,7 @@ func New() (n *Namespace, err error) {
 // loopbackUp sets the loopback device of the calling thread's namespace up.
 func loopbackUp() error {
 	const index = 1 // the loopback device always has index 1 (LOOPBACK_IFINDEX in include/net/flow.h)
-	if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: index}}); err != nil {
+	if err := netlink.LinkSetUp(&netlink.Device{Index: index}); err != nil {
 		return fmt.Errorf("set loopback up: %w", err)
 	}
 	return nil

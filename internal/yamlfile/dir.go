@@ -86,7 +86,7 @@ func (d *Dir) Read(path string) (File, error) {
 		if err := others.plus(size{bytes: int(min(f.info.Size(), maxDirBytes+1))}).checkDir(); err != nil {
 			f.text = nil
 			resize(size{})
-			return File{Info: f.info, Objects: slices.Values([]Object{{Document: Document{Err: err}}})}, nil
+			return File{Info: f.info, Objects: slices.Values([]Object{{Err: err}})}, nil
 		}
 	}
 	text, err := boundedfile.Read(path, maxDirBytes)

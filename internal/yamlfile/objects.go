@@ -29,7 +29,7 @@ func objects(file []byte, total *size) iter.Seq[Object] {
 			o, items := identify(d, Object{})
 			*total = total.plus(d.size).plus(size{objects: max(1, len(items))})
 			if err := total.checkDir(); err != nil {
-				yield(Object{Document: Document{Err: err}})
+				yield(Object{Err: err})
 				return
 			}
 			if items == nil && (o.Err != nil || o.JSON != nil) && !yield(o) {

@@ -66,7 +66,7 @@ func (s *Server) Link() *Link { return &Link{server: s, costs: map[Cause]Cost{}}
 
 // Config returns the configuration of a client that uses l.
 func (l *Link) Config() *rest.Config {
-	return &rest.Config{Host: "http://api.test", Transport: l, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}
+	return &rest.Config{Host: "http://api.test", Transport: l, ContentType: "application/json"}
 }
 
 // Set replaces the simulated failures of the connection.
@@ -191,7 +191,7 @@ func (l *Link) serve(r *http.Request) (_ io.ReadCloser, err error) {
 	case err != nil:
 		return nil, err
 	case at.resource == "customresourcedefinitions" && strings.HasSuffix(at.name, v1alpha1.Group): // picot's CRDs are never deleted
-		out = encode(metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: "meta.k8s.io/v1", Kind: "PartialObjectMetadata"}})
+		out = encode(metav1.PartialObjectMetadata{APIVersion: "meta.k8s.io/v1", Kind: "PartialObjectMetadata"})
 	case c == nil:
 		return nil, apierrors.NewNotFound(schema.GroupResource{Resource: at.resource}, at.name)
 	case query.Has("watch"):

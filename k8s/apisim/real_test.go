@@ -40,7 +40,7 @@ func transcript(t *testing.T, config *rest.Config) (lines []string) {
 		lines = append(lines, fmt.Sprint(what, ": ", err == nil, apierrors.ReasonForError(err), " ", describe(e)))
 	}
 	create := func(digit string) {
-		e = &v1alpha1.FDBEntry{ObjectMeta: metav1.ObjectMeta{Name: "red.02-00-00-00-00-0" + digit, Labels: map[string]string{wellknown.NetworkLabel: "red"}},
+		e = &v1alpha1.FDBEntry{Name: "red.02-00-00-00-00-0" + digit, Labels: map[string]string{wellknown.NetworkLabel: "red"},
 			Spec:   v1alpha1.FDBEntrySpec{Network: "red", MAC: v1alpha1.MACAddress("02:00:00:00:00:0" + digit), Source: v1alpha1.SourceLearned},
 			Status: &v1alpha1.FDBEntryStatus{ManagingNode: "n1", Endpoint: &v1alpha1.EndpointReference{Namespace: "default", Name: "a"}}}
 		note("create", api.Create(ctx, fdb, e))

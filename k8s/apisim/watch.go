@@ -50,8 +50,8 @@ func (c *collection) watch(ctx context.Context, l *Link, cause Cause, selected f
 		if !query.Has("sendInitialEvents") {
 			break
 		}
-		w.add("BOOKMARK", encode(metav1.PartialObjectMetadata{TypeMeta: c.kind, ObjectMeta: metav1.ObjectMeta{
-			ResourceVersion: c.server.version(), Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}}))
+		w.add("BOOKMARK", encode(metav1.PartialObjectMetadata{TypeMeta: c.kind,
+			ResourceVersion: c.server.version(), Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}))
 	case from < c.server.started:
 		w.add("ERROR", encode(statusOf(apierrors.NewResourceExpired("too old resource version"))))
 		return w

@@ -206,7 +206,7 @@ func (s *Server) JSONPatch(t testing.TB, path, patch string) {
 func (s *Server) TryApply(t testing.TB, text string) error {
 	t.Helper()
 	r := s.raw(t)
-	for _, doc := range strings.Split("\n"+text, "\n---") {
+	for doc := range strings.SplitSeq("\n"+text, "\n---") {
 		raw, err := sigsyaml.YAMLToJSON([]byte(doc))
 		testkit.Must(t, err)
 		if string(raw) == "null" {
@@ -278,7 +278,7 @@ func (s *Server) AgentConfig(t testing.TB, node string) *rest.Config {
 func (s *Server) TokenConfig(t testing.TB, account, node string) *rest.Config {
 	t.Helper()
 	r := s.raw(t)
-	req := &authv1.TokenRequest{TypeMeta: metav1.TypeMeta{APIVersion: "authentication.k8s.io/v1", Kind: "TokenRequest"}}
+	req := &authv1.TokenRequest{APIVersion: "authentication.k8s.io/v1", Kind: "TokenRequest"}
 	if node != "" {
 		pod := account + "-" + node
 		_ = s.TryApply(t, "apiVersion: v1\nkind: Node\nmetadata: {name: "+node+"}\n")

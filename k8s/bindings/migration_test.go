@@ -33,7 +33,7 @@ func elsewhere() (*v1alpha1.FDBEntry, *v1alpha1.Neighbor) {
 }
 
 func (r *rig) sends(e *v1alpha1.NetworkEndpoint, announcement bool) {
-	r.static.Migrated(model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: e.Namespace, Name: e.Name}, UID: string(e.UID)}, announcement)
+	r.static.Migrated(model.EndpointRef{Namespace: e.Namespace, Name: e.Name, UID: string(e.UID)}, announcement)
 }
 
 func TestMigrationTargetWaitsForItsWorkload(t *testing.T) {

@@ -53,7 +53,7 @@ type rig struct {
 func inRig(t *testing.T, before []apisim.Object, test func(*rig)) {
 	apisim.Test(t, func(t *testing.T) {
 		r := &rig{t: t, Server: apisim.New()}
-		r.Put(&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red", UID: "uid-red"}, Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.LabelSelector{},
+		r.Put(&v1alpha1.Network{Name: "red", UID: "uid-red", Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.LabelSelector{},
 			ID: 1, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24", "10.0.1.0/24"},
 			PortSecurity: v1alpha1.PortSecurityNone, // some endpoints have only learned MACs
 		}})
@@ -212,7 +212,7 @@ func (r *rig) want(writes int, want string) {
 func mac(n byte) packet.MAC { return packet.MAC{2, 5: n} }
 
 func pod(name string, n byte, addresses ...v1alpha1.IPAddress) *v1alpha1.NetworkEndpoint {
-	return &v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},
+	return &v1alpha1.NetworkEndpoint{Namespace: "default", Name: name,
 		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", Interface: name, MAC: v1alpha1.MACAddress(mac(n).String()), Addresses: addresses}}
 }
 

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -74,8 +72,8 @@ func (d dice) node(c *cluster) *simulatedNode { return c.nodes[d.IntN(len(c.node
 func newCluster(t *testing.T, s scenario) *cluster {
 	c := &cluster{Server: apisim.New(), scenario: s, t: t, began: time.Now()}
 	c.Put(&v1alpha1.Network{
-		ObjectMeta: metav1.ObjectMeta{Name: "red", UID: "uid-red"},
-		Spec:       v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.LabelSelector{}, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}},
+		Name: "red", UID: "uid-red",
+		Spec: v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.LabelSelector{}, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}},
 	})
 	for i := range 4 {
 		n := &simulatedNode{name: fmt.Sprint("n", i+1), link: c.Link()}

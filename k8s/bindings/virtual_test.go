@@ -20,7 +20,7 @@ func sharer(name string, mac byte) *v1alpha1.NetworkEndpoint {
 }
 
 func (r *rig) announces(e *v1alpha1.NetworkEndpoint, router bool) {
-	ref := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: e.Namespace, Name: e.Name}, UID: string(e.UID)}
+	ref := model.EndpointRef{Namespace: e.Namespace, Name: e.Name, UID: string(e.UID)}
 	r.static.Announced(ref, model.AddrKey("red", netip.MustParseAddr("10.0.0.1")), router)
 }
 

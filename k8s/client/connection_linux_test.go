@@ -31,7 +31,7 @@ func TestSilentConnectionIsReplacedWithoutHTTP2(t *testing.T) {
 	}))
 	var ports sync.Map
 	var s counting
-	c := s.start(t, l, &rest.Config{TLSClientConfig: rest.TLSClientConfig{NextProtos: []string{"http/1.1"}},
+	c := s.start(t, l, &rest.Config{NextProtos: []string{"http/1.1"},
 		Dial: func(ctx context.Context, network, address string) (conn net.Conn, err error) {
 			err = ns.Do(func() (err error) {
 				conn, err = dialer().DialContext(ctx, network, address)

@@ -81,7 +81,7 @@ func (s *counting) start(t *testing.T, l net.Listener, config *rest.Config) *Cli
 			},
 			WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 				return c.Stream(ctx, Resource{Name: "nodes"}, o, func(watch.EventType, []byte) (runtime.Object, error) {
-					return &corev1.Node{ObjectMeta: metav1.ObjectMeta{ResourceVersion: "7", Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}}, nil
+					return &corev1.Node{ResourceVersion: "7", Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}, nil
 				})
 			},
 		}, &corev1.Node{}, cache.NewStore(cache.MetaNamespaceKeyFunc))

@@ -14,14 +14,13 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/k8s/apisim"
 )
 
 func node(name string, uid types.UID) *corev1.Node {
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: uid}}
+	return &corev1.Node{Name: name, UID: uid}
 }
 
 func clientOf(t *testing.T, api *apisim.Server) *Client {

@@ -25,7 +25,7 @@ type refusing struct{ message string }
 func (r *refusing) RoundTrip(*http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	w.Header().Set("Content-Type", "application/json")
-	status := metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess}
+	status := metav1.Status{APIVersion: "v1", Kind: "Status", Status: metav1.StatusSuccess}
 	if r.message != "" {
 		w.WriteHeader(http.StatusForbidden)
 		status.Status = metav1.StatusFailure

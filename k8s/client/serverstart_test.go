@@ -36,7 +36,7 @@ func (a answer) write(w http.ResponseWriter) {
 		return
 	}
 	_ = json.NewEncoder(w).Encode(metav1.Status{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusFailure,
+		APIVersion: "v1", Kind: "Status", Status: metav1.StatusFailure,
 		Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: a.text,
 	})
 }
@@ -120,7 +120,7 @@ func TestRequestSucceedsIfTheServerStartsJustAfterItsRefusal(t *testing.T) {
 			answer{http.StatusCreated, string(object)}.write(w)
 		})
 
-		node, err := c.Core().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n"}}, metav1.CreateOptions{})
+		node, err := c.Core().Nodes().Create(t.Context(), &corev1.Node{Name: "n"}, metav1.CreateOptions{})
 
 		testkit.Must(t, err)
 		if node.Name != "n" {

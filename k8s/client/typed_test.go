@@ -51,7 +51,7 @@ func TestTypedRequests(t *testing.T) {
 			return errorOf(core.Events("n").Create(ctx, &corev1.Event{}, metav1.CreateOptions{}))
 		},
 		`PUT /apis/coordination.k8s.io/v1/namespaces/n/leases/a?timeout=30s {"kind":"Lease"`: func() error {
-			return errorOf(c.Leases("n").Update(ctx, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "a"}}, metav1.UpdateOptions{}))
+			return errorOf(c.Leases("n").Update(ctx, &coordinationv1.Lease{Name: "a"}, metav1.UpdateOptions{}))
 		},
 		"PATCH /apis/picot.dev/v1alpha1/networks/a/status?timeout=30s {}": func() error {
 			return errorOf(c.Networks().Patch(ctx, "a", types.MergePatchType, []byte("{}"), metav1.PatchOptions{}, "status"))

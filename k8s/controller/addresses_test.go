@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
@@ -43,7 +42,7 @@ func TestAttachmentFollowsTheNode(t *testing.T) {
 		"next hop with a zone":          {key: nextHop, value: "fe80::1%eth0", current: attachment{nextHop: "fe80::7"}, want: attachment{nextHop: "fe80::7"}, problem: "without a zone"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := corev1.Node{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{c.key: c.value}}}
+			o := corev1.Node{Annotations: map[string]string{c.key: c.value}}
 			for kind, list := range map[corev1.NodeAddressType]string{corev1.NodeInternalIP: c.internal, corev1.NodeExternalIP: c.external} {
 				for _, text := range items(list) {
 					o.Status.Addresses = append(o.Status.Addresses, corev1.NodeAddress{Type: kind, Address: text})
@@ -66,7 +65,7 @@ func FuzzAnnotationsGiveAValidSRv6Node(f *testing.F) {
 	f.Fuzz(func(t *testing.T, addresses, uplink, nextHop string) {
 		h := host{annotated: attachment{addresses: addresses, uplink: uplink, nextHop: nextHop}}
 		a, _ := h.attachment(attachment{})
-		o := v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: "n"}, Spec: a.spec(prefix("2001:db8::/64"))}
+		o := v1alpha1.SRv6Node{Name: "n", Spec: a.spec(prefix("2001:db8::/64"))}
 		if _, problems := resolve.ParseNode(&o); len(problems) > 0 || attachmentOf(&o.Spec) != a {
 			t.Errorf("%+v becomes %+v with the problems %v", a, o.Spec, problems)
 		}

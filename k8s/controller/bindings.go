@@ -100,7 +100,7 @@ func freeBinding(ctx context.Context, c *client.Client, log *slog.Logger, resour
 // model returns the key and the holder of the binding. An invalid MAC or address becomes the zero value.
 func (b *listedBinding) model() (model.Key, model.Binding) {
 	held := model.Binding{Node: b.node, Static: b.static, Virtual: b.virtual, Reservation: b.reservation}
-	held.Endpoint = model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: b.endpoint.Namespace, Name: b.endpoint.Name}, UID: b.endpoint.UID}
+	held.Endpoint = model.EndpointRef{Namespace: b.endpoint.Namespace, Name: b.endpoint.Name, UID: b.endpoint.UID}
 	mac, _ := packet.ParseMAC(string(b.mac))
 	if b.ip == "" {
 		return model.MACKey(string(b.network), mac), held

@@ -90,9 +90,8 @@ func TestEvictionIsForgottenOnlyAfterItHasHelped(t *testing.T) {
 			api, err := client.New(&rest.Config{Host: "http://api", Transport: server})
 			testkit.Must(t, err)
 			newPod := func() *corev1.Pod {
-				return &corev1.Pod{Spec: corev1.PodSpec{NodeName: "n1"}, ObjectMeta: metav1.ObjectMeta{
-					Namespace: "shop", CreationTimestamp: metav1.Now(), OwnerReferences: []metav1.OwnerReference{{UID: "web", Controller: new(true)}},
-				}}
+				return &corev1.Pod{Spec: corev1.PodSpec{NodeName: "n1"},
+					Namespace: "shop", CreationTimestamp: metav1.Now(), OwnerReferences: []metav1.OwnerReference{{UID: "web", Controller: new(true)}}}
 			}
 			e := &evictions{client: api, namespace: "picot-system"}
 			older := newPod()

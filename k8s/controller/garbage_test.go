@@ -31,7 +31,7 @@ import (
 func garbageCandidates() []apisim.Object {
 	const static, learned = v1alpha1.SourceStatic, v1alpha1.SourceLearned
 	neighbor := func(name, network, node string, source v1alpha1.BindingSource, e v1alpha1.EndpointReference) *v1alpha1.Neighbor {
-		return &v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{wellknown.NetworkLabel: network}},
+		return &v1alpha1.Neighbor{Name: name, Labels: map[string]string{wellknown.NetworkLabel: network},
 			Spec:   v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(network), IP: "10.0.0.1", Source: source},
 			Status: &v1alpha1.NeighborStatus{ManagingNode: node, Endpoint: &e}}
 	}
@@ -45,19 +45,19 @@ func garbageCandidates() []apisim.Object {
 	}
 	endpoint := func(name string, deleted *metav1.Time, pod types.UID) *v1alpha1.NetworkEndpoint {
 		return &v1alpha1.NetworkEndpoint{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(name), DeletionTimestamp: deleted,
-				Finalizers: []string{v1alpha1.EndpointFinalizer}, Labels: map[string]string{cniapi.Label: name},
-				OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: "pod", UID: pod}}},
-			Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}}
+			Namespace: "default", Name: name, UID: types.UID(name), DeletionTimestamp: deleted,
+			Finalizers: []string{v1alpha1.EndpointFinalizer}, Labels: map[string]string{cniapi.Label: name},
+			OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: "pod", UID: pod}},
+			Spec:            v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}}
 	}
 	evicted := func(owner string) *corev1.Pod {
-		return &corev1.Pod{Spec: corev1.PodSpec{NodeName: "n1"}, ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: owner, UID: types.UID(owner),
-			DeletionTimestamp: new(metav1.Now()), Finalizers: []string{"kept"}, OwnerReferences: []metav1.OwnerReference{{Kind: owner, Controller: new(true)}}}}
+		return &corev1.Pod{Spec: corev1.PodSpec{NodeName: "n1"}, Namespace: "default", Name: owner, UID: types.UID(owner),
+			DeletionTimestamp: new(metav1.Now()), Finalizers: []string{"kept"}, OwnerReferences: []metav1.OwnerReference{{Kind: owner, Controller: new(true)}}}
 	}
 	ofVM := neighbor("of-vm", "red", "n1", static, of("missing"))
 	ofVM.Status.Reservation = "vm"
 	return []apisim.Object{
-		&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "pod", UID: "running"}},
+		&corev1.Pod{Namespace: "default", Name: "pod", UID: "running"},
 		evicted("ReplicaSet"), endpoint("replica", nil, "ReplicaSet"), neighbor("of-replica", "red", "n1", static, of("replica")),
 		evicted("StatefulSet"), endpoint("member", nil, "StatefulSet"), neighbor("of-member", "red", "n1", static, of("member")),
 		endpoint("live", nil, "running"), endpoint("in-use", new(metav1.Now()), "running"), endpoint("ended", new(metav1.Now()), "replaced"),
@@ -159,12 +159,12 @@ func writesOf(t *testing.T, run func(context.Context, *cleaner) error, changing 
 	testkit.Must(t, err)
 	server.Put(objects...)
 	for _, name := range []string{"n1", "empty", "unmanaged"} {
-		node := &v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
-		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "picot-nodes", Name: name}}
+		node := &v1alpha1.SRv6Node{Name: name}
+		lease := &coordinationv1.Lease{Namespace: "picot-nodes", Name: name}
 		server.Put(node, lease)
 		objects = append(objects, node, lease)
 		n.lease[name] = lease.ResourceVersion
-		n.stored[name] = srv6Node{version: model.Version{UID: string(node.UID), ResourceVersion: node.ResourceVersion}, nodeSpec: nodeSpec{managed: name != "unmanaged"}}
+		n.stored[name] = srv6Node{version: model.Version{UID: string(node.UID), ResourceVersion: node.ResourceVersion}, managed: name != "unmanaged"}
 	}
 	testkit.Must(t, run(t.Context(), newCleaner(n)))
 	slices.Sort(writes)

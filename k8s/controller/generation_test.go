@@ -19,9 +19,9 @@ import (
 func TestConditionsNameTheGenerationThatTheyDescribe(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		server := apisim.New()
-		server.Put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "picot-nodes", Name: "n1"}},
-			&v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:1::/64"}},
-			&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"},
+		server.Put(&coordinationv1.Lease{Namespace: "picot-nodes", Name: "n1"},
+			&v1alpha1.SRv6Node{Name: "n1", Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:1::/64"}},
+			&v1alpha1.Network{Name: "red",
 				Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.LabelSelector{}, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}}})
 		_, stop := startReplica(t, server.Link(), testOptions())
 		defer stop()
@@ -42,7 +42,7 @@ func TestConditionsNameTheGenerationThatTheyDescribe(t *testing.T) {
 		n1.Spec.Uplink = "eth1"
 		// The controller writes the number of used addresses with a delay. That write must not give the condition
 		// PoolFull the generation of the invalid spec.
-		server.Put(&v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: "red.10.0.0.5"}, Status: &v1alpha1.NeighborStatus{ManagingNode: "n1"},
+		server.Put(&v1alpha1.Neighbor{Name: "red.10.0.0.5", Status: &v1alpha1.NeighborStatus{ManagingNode: "n1"},
 			Spec: v1alpha1.NeighborSpec{Network: "red", IP: "10.0.0.5", Source: v1alpha1.SourceStatic}})
 		time.Sleep(2 * poolRound)
 		server.Put(red, n1)

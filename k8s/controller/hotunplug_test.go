@@ -126,11 +126,11 @@ func TestReservationLastsAsLongAsItsInterface(t *testing.T) {
 						id = "pod00000000000"
 					}
 					server.Put(&v1alpha1.NetworkEndpoint{
-						ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, OwnerReferences: []metav1.OwnerReference{{Kind: kindVirtualMachine, Name: "db"}}},
-						Spec:       v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(network), ReservedFor: "VirtualMachine/db", Interface: id}})
+						Namespace: "default", Name: name, OwnerReferences: []metav1.OwnerReference{{Kind: kindVirtualMachine, Name: "db"}},
+						Spec: v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(network), ReservedFor: "VirtualMachine/db", Interface: id}})
 				}
 				if c.used != "" {
-					server.Put(&v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "pod"},
+					server.Put(&v1alpha1.NetworkEndpoint{Namespace: "default", Name: "pod",
 						Spec: v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(c.used), NodeName: "n1", Reservation: c.used}})
 				}
 				k := kubeVirt{vm: c.vm, instance: c.instance, reads: new(atomic.Int32)}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/k8s/controller/faults"
 	"picot.dev/picot/k8s/lease"
@@ -17,7 +16,7 @@ import (
 
 // trimLease keeps the spec and the annotations of a node's Lease.
 func trimLease(o *coordinationv1.Lease) *coordinationv1.Lease {
-	return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Annotations: o.Annotations}, Spec: o.Spec}
+	return &coordinationv1.Lease{Annotations: o.Annotations, Spec: o.Spec}
 }
 
 func (n *nodes) setLease(o *coordinationv1.Lease, gone bool) {

@@ -14,7 +14,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -191,9 +190,9 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 	if !has {
 		p.chosen[name] = locator
 		op.Verb, op.Object = writer.Create, &v1alpha1.SRv6Node{
-			TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindSRv6Node},
-			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{wellknown.ManagedByLabel: wellknown.ManagedByPicot}},
-			Spec:       attached.spec(locator)}
+			APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindSRv6Node,
+			Name: name, Labels: map[string]string{wellknown.ManagedByLabel: wellknown.ManagedByPicot},
+			Spec: attached.spec(locator)}
 		return op
 	}
 	op.Verb = writer.Patch

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
@@ -31,7 +30,7 @@ func TestLocatorOfANode(t *testing.T) {
 	pool := Locators{Pool: prefix("2001:db8:1::/63")}
 	podCIDR := Locators{PodCIDR: true}
 	of := func(locator string, managed bool, created int64) srv6Node {
-		return srv6Node{nodeSpec: nodeSpec{managed: managed, locator: prefix(locator), age: resolve.Age{Created: created}}}
+		return srv6Node{managed: managed, locator: prefix(locator), age: resolve.Age{Created: created}}
 	}
 	for name, c := range map[string]struct {
 		o       Locators
@@ -77,7 +76,7 @@ func TestLocatorOfANode(t *testing.T) {
 }
 
 func node(locator, podCIDR string) corev1.Node {
-	n := corev1.Node{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.LocatorAnnotation: locator}}}
+	n := corev1.Node{Annotations: map[string]string{wellknown.LocatorAnnotation: locator}}
 	if podCIDR != "" {
 		n.Spec.PodCIDRs = []string{podCIDR}
 	}
@@ -103,7 +102,7 @@ func TestLocatorsInFlightAreTaken(t *testing.T) {
 	got := map[string]string{}
 	for range 2 {
 		for _, name := range []string{"a", "b", "c", "d"} {
-			p.setHost(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, false)
+			p.setHost(&corev1.Node{Name: name}, false)
 			l := written(t, p.decide(name, nil))
 			if l == "" || (got[name] != "" && got[name] != l) {
 				t.Errorf("%s got the locator %q, and earlier %q", name, l, got[name])

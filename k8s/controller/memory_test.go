@@ -21,7 +21,6 @@ import (
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/clusterwide"
 )
 
 // These formats describe objects as an API server returns them. Their arguments are the object's number, that of its
@@ -85,7 +84,7 @@ func cachedBytes(t *testing.T, networks, pods int) int {
 	api, err := client.New(&rest.Config{Host: server.URL})
 	testkit.Must(t, err)
 	before := liveHeap()
-	o := Options{Settings: clusterwide.Settings{Stale: time.Minute, Forget: time.Hour}, Rate: 1, Log: slog.New(slog.DiscardHandler)}
+	o := Options{Stale: time.Minute, Forget: time.Hour, Rate: 1, Log: slog.New(slog.DiscardHandler)}
 	term, err := newTerm(o, api, nil)
 	testkit.Must(t, err)
 	n := term.networks

@@ -21,7 +21,7 @@ func TestInvalidNetworkDoesNotTakeTheIDOfAValidOne(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		network := func(name string, id int32, age time.Duration, gateway v1alpha1.IPAddress) *v1alpha1.Network {
 			return &v1alpha1.Network{
-				ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name), CreationTimestamp: metav1.NewTime(time.Now().Add(-age))},
+				Name: name, UID: types.UID(name), CreationTimestamp: metav1.NewTime(time.Now().Add(-age)),
 				Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.LabelSelector{}, ID: id, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"},
 					Gateway: &v1alpha1.Gateway{Addresses: []v1alpha1.IPAddress{gateway}, MAC: "02:00:00:00:00:01"}}}
 		}

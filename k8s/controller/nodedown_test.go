@@ -34,7 +34,7 @@ func TestEndpointsOfANodeThatIsDownAreNotReady(t *testing.T) {
 			if c.before == "Programmed" {
 				ready.Status = metav1.ConditionTrue
 			}
-			before := &v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db"}}
+			before := &v1alpha1.NetworkEndpoint{Namespace: "shop", Name: "db"}
 			before.Spec.NodeName = c.node
 			before.Status.Conditions = []metav1.Condition{ready}
 			server := apisim.New()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -33,10 +32,10 @@ func TestEndpointWithoutOwnerStaysWhileItsPodRuns(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			apisim.Test(t, func(t *testing.T) {
 				server := apisim.New()
-				server.Put(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: c.runs}, Spec: corev1.PodSpec{NodeName: "n1"}},
+				server.Put(&corev1.Pod{Namespace: "default", Name: c.runs, Spec: corev1.PodSpec{NodeName: "n1"}},
 					&v1alpha1.NetworkEndpoint{
-						ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: cniapi.EndpointName(c.endpointOf, "net1"), Labels: map[string]string{cniapi.Label: "id"}},
-						Spec:       v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1"},
+						Namespace: "default", Name: cniapi.EndpointName(c.endpointOf, "net1"), Labels: map[string]string{cniapi.Label: "id"},
+						Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1"},
 					})
 				_, stop := startReplica(t, server.Link(), testOptions())
 				defer stop()

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/wellknown"
@@ -33,7 +32,7 @@ func TestOnlyOneTaintPutsANodeOutOfService(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		n := idleTerm(t, apisim.New()).nodes
 		for key, want := range map[string]bool{corev1.TaintNodeOutOfService: true, corev1.TaintNodeUnschedulable: false} {
-			n.setNode(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Spec: corev1.NodeSpec{Taints: []corev1.Taint{{Key: key}}}}, false)
+			n.setNode(&corev1.Node{Name: "n1", Spec: corev1.NodeSpec{Taints: []corev1.Taint{{Key: key}}}}, false)
 			if n.exists["n1"] != want {
 				t.Errorf("with the taint %s, the node is out of service: %t", key, !want)
 			}

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/source"
@@ -18,7 +16,7 @@ import (
 // The controller rarely writes how many addresses of a pool are in use, but writes that number at once when the pool is
 // full. The test adds one endpoint each second.
 func TestUsageIsWrittenRarelyButAFullPoolAtOnce(t *testing.T) {
-	red := &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}}
+	red := &v1alpha1.Network{Name: "red"}
 	valid := &model.Network{Name: "red", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/28")}}
 	p := newPools(func(string) source.NetworkStates { return source.NetworkStates{Object: red, Valid: valid} })
 	p.static = map[string]map[netip.Addr]bool{}

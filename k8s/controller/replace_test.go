@@ -15,8 +15,8 @@ import (
 func podOfReplicaSet() *corev1.Pod {
 	owner := metav1.OwnerReference{Kind: "ReplicaSet", Name: "db", UID: "owner", Controller: new(true)}
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-1", UID: "own-uid", OwnerReferences: []metav1.OwnerReference{owner}},
-		Spec:       corev1.PodSpec{NodeName: "node"},
+		Namespace: "shop", Name: "db-1", UID: "own-uid", OwnerReferences: []metav1.OwnerReference{owner},
+		Spec: corev1.PodSpec{NodeName: "node"},
 	}
 }
 

@@ -25,9 +25,9 @@ func TestControllerRestoresReservationsAtOnce(t *testing.T) {
 	apisim.Test(t, func(t *testing.T) {
 		server, log := apisim.New(), slog.New(slog.DiscardHandler)
 		server.Put(
-			&v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{
+			&v1alpha1.Network{Name: "red", Spec: v1alpha1.NetworkSpec{
 				NamespaceSelector: &v1alpha1.LabelSelector{}, ID: 1, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}}},
-			&v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "vm.db.red"}, Spec: v1alpha1.NetworkEndpointSpec{
+			&v1alpha1.NetworkEndpoint{Namespace: "default", Name: "vm.db.red", Spec: v1alpha1.NetworkEndpointSpec{
 				Network: "red", ReservedFor: "VirtualMachine/db", MAC: "02:00:00:00:00:01", Addresses: []v1alpha1.IPAddress{"10.0.0.1"}}})
 		api, err := client.New(server.Link().Config())
 		testkit.Must(t, err)

@@ -47,7 +47,7 @@ func TestRevocationNeedsNoOrder(t *testing.T) {
 				runAgent := func(d time.Duration) {
 					for range d / (5 * time.Second) {
 						time.Sleep(5 * time.Second) // the time is simulated
-						server.Put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.NodesNamespace, Name: "n2"},
+						server.Put(&coordinationv1.Lease{Namespace: v1alpha1.NodesNamespace, Name: "n2",
 							Spec: coordinationv1.LeaseSpec{RenewTime: &metav1.MicroTime{Time: time.Now()}}})
 						if all := stored(); len(all) > 0 && all[0].Status.Receives == nil {
 							o := all[0].DeepCopy()
@@ -59,7 +59,7 @@ func TestRevocationNeedsNoOrder(t *testing.T) {
 				for _, step := range append(append(steps{register, time.Minute}, c.steps...), 3*time.Minute) {
 					switch step {
 					case register:
-						server.Put(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n2", Annotations: map[string]string{wellknown.LocatorAnnotation: "2001:db8::/64"}}})
+						server.Put(&corev1.Node{Name: "n2", Annotations: map[string]string{wellknown.LocatorAnnotation: "2001:db8::/64"}})
 					case deleteNode:
 						server.Delete(&corev1.Node{ObjectMeta: meta})
 					case deleteSRv6Node:

@@ -36,29 +36,29 @@ func idleTerm(t *testing.T, server *apisim.Server) *term {
 }
 
 func webPod(namespace, node string) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "web"}, Spec: corev1.PodSpec{NodeName: node}}
+	return &corev1.Pod{Namespace: namespace, Name: "web", Spec: corev1.PodSpec{NodeName: node}}
 }
 
 // webEndpoint returns an endpoint of the pod web on node n1. It has no owner, as after a restore from a backup.
 func webEndpoint(namespace string, uid types.UID) *v1alpha1.NetworkEndpoint {
 	return &v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "web.net1", UID: uid, Labels: map[string]string{cniapi.Label: "id"}},
-		Spec:       v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1"},
+		Namespace: namespace, Name: "web.net1", UID: uid, Labels: map[string]string{cniapi.Label: "id"},
+		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1"},
 	}
 }
 
 func neighborOf(e *v1alpha1.NetworkEndpoint) *v1alpha1.Neighbor {
 	owner := &v1alpha1.EndpointReference{Namespace: e.Namespace, Name: e.Name, UID: string(e.UID)}
 	return &v1alpha1.Neighbor{
-		ObjectMeta: metav1.ObjectMeta{Name: string(e.UID)},
-		Spec:       v1alpha1.NeighborSpec{Network: "red", Source: v1alpha1.SourceStatic},
-		Status:     &v1alpha1.NeighborStatus{ManagingNode: "n1", Endpoint: owner},
+		Name:   string(e.UID),
+		Spec:   v1alpha1.NeighborSpec{Network: "red", Source: v1alpha1.SourceStatic},
+		Status: &v1alpha1.NeighborStatus{ManagingNode: "n1", Endpoint: owner},
 	}
 }
 
 func reservationFor(namespace, vm string) *v1alpha1.NetworkEndpoint {
 	return &v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: vm},
+		Namespace: namespace, Name: vm,
 		Spec: v1alpha1.NetworkEndpointSpec{
 			Network: "red", ReservedFor: "VirtualMachine/" + vm, Interface: "pod094a367b026",
 			MAC: "02:00:00:00:00:01", Addresses: []v1alpha1.IPAddress{"10.0.0.2"},
@@ -68,7 +68,7 @@ func reservationFor(namespace, vm string) *v1alpha1.NetworkEndpoint {
 
 func userOf(namespace, reservation string) *v1alpha1.NetworkEndpoint {
 	return &v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "launcher"},
+		Namespace: namespace, Name: "launcher",
 		Spec: v1alpha1.NetworkEndpointSpec{
 			Network: "red", NodeName: "n1", Reservation: reservation,
 			MAC: "02:00:00:00:00:01", Addresses: []v1alpha1.IPAddress{"10.0.0.2"},
@@ -80,7 +80,7 @@ func userOf(namespace, reservation string) *v1alpha1.NetworkEndpoint {
 // routedNetwork returns a Network whose next hop 10.0.0.2 only the namespace shop may have.
 func routedNetwork() *v1alpha1.Network {
 	return &v1alpha1.Network{
-		ObjectMeta: metav1.ObjectMeta{Name: "red"},
+		Name: "red",
 		Spec: v1alpha1.NetworkSpec{
 			ID:       1,
 			Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"},

@@ -41,7 +41,7 @@ func newUnmatched(api *client.Client, log *slog.Logger) *unmatched {
 	u := &unmatched{}
 	u.namespaces = client.NewInformer(api.Core().Namespaces(), client.InformerOptions[*corev1.Namespace]{
 		Trim: func(n *corev1.Namespace) *corev1.Namespace {
-			return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Labels: n.Labels}}
+			return &corev1.Namespace{Labels: n.Labels}
 		},
 		Changed: u.noteNamespace, Synced: func() { u.listed.Store(true) }, Log: log,
 	})

@@ -69,7 +69,7 @@ func TestSettingsThatMatchNothingAreReported(t *testing.T) {
 func denying(t *testing.T, name, key, operator, values string) *v1alpha1.Network {
 	t.Helper()
 	const spec = "isolation: {deny: [{to: [{namespaceSelector: {matchExpressions: [{key: %s, operator: %s, values: [%s]}]}}]}]}"
-	n := &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	n := &v1alpha1.Network{Name: name}
 	testkit.Must(t, sigsyaml.UnmarshalStrict(fmt.Appendf(nil, spec, key, operator, values), &n.Spec))
 	return n
 }
@@ -167,7 +167,7 @@ func TestNodeSelectorsAreCheckedOnlyAfterAChange(t *testing.T) {
 	networks := map[string]*v1alpha1.Network{}
 	for i := range count {
 		name := fmt.Sprint("n", i)
-		networks[name] = &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: name}}
+		networks[name] = &v1alpha1.Network{Name: name}
 		testkit.Must(t, sigsyaml.UnmarshalStrict(fmt.Appendf(nil, "external: {nodeSelector: {matchLabels: {rack: %s}}}", name), &networks[name].Spec))
 		checks.stale[name] = true
 		checks.set(name, labels.Set{"rack": name})

@@ -83,7 +83,7 @@ func (r *rig) refuseAll() {
 
 // warn records a warning about a pod. It advances the clock, because the name of an Event contains its time.
 func (r *rig) warn(namespace, pod, message string) {
-	r.Pod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: pod}}, true, "Broken", message)
+	r.Pod(&corev1.Pod{Namespace: namespace, Name: pod}, true, "Broken", message)
 	time.Sleep(time.Microsecond)
 }
 

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
@@ -28,7 +27,7 @@ func named(text string) types.NamespacedName {
 
 func tinyNetwork(name string) *v1alpha1.Network {
 	return &v1alpha1.Network{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Name: name,
 		Spec: v1alpha1.NetworkSpec{
 			Prefixes:   []v1alpha1.Prefix{"10.0.0.0/24"},
 			Allocation: &v1alpha1.Allocation{Ranges: []v1alpha1.Prefix{onlyAddress + "/32"}},
@@ -71,8 +70,8 @@ func withAllocator(t *testing.T, test func(*testing.T, *apisim.Server, *Allocato
 func endpointWith(name, reservation string, addresses ...v1alpha1.IPAddress) *v1alpha1.NetworkEndpoint {
 	key := named(name)
 	return &v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: key.Name},
-		Spec:       v1alpha1.NetworkEndpointSpec{Network: "red", Reservation: reservation, Addresses: addresses},
+		Namespace: key.Namespace, Name: key.Name,
+		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", Reservation: reservation, Addresses: addresses},
 	}
 }
 

@@ -19,11 +19,11 @@ import (
 func TestFindings(t *testing.T) {
 	now := time.Now()
 	endpoint := func(name, uid string, addresses ...v1alpha1.IPAddress) *v1alpha1.NetworkEndpoint {
-		return &v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(uid)},
+		return &v1alpha1.NetworkEndpoint{Namespace: "default", Name: name, UID: types.UID(uid),
 			Spec: v1alpha1.NetworkEndpointSpec{Network: "red", Addresses: addresses}}
 	}
 	neighbor := func(ip v1alpha1.IPAddress, name, uid, mac string, age time.Duration) *v1alpha1.Neighbor {
-		return &v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: "red." + string(ip), CreationTimestamp: metav1.NewTime(now.Add(-age))},
+		return &v1alpha1.Neighbor{Name: "red." + string(ip), CreationTimestamp: metav1.NewTime(now.Add(-age)),
 			Spec: v1alpha1.NeighborSpec{Network: "red", IP: ip, Source: v1alpha1.SourceStatic},
 			Status: &v1alpha1.NeighborStatus{MAC: v1alpha1.MACAddress(mac), ManagingNode: "n",
 				Endpoint: &v1alpha1.EndpointReference{Namespace: "default", Name: name, UID: uid}}}

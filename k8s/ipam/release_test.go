@@ -10,7 +10,6 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
@@ -84,7 +83,7 @@ func TestAddressOfAnotherOwnerIsNeitherTakenNorReleased(t *testing.T) {
 			r := &request{Allocator: &Allocator{api: c, node: "node"}, pool: &Pool{network: "red"}, endpoint: endpoint}
 			held := r.reservation(taken)
 			x.change(held)
-			api.Put(held, &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{ID: 1, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}}})
+			api.Put(held, &v1alpha1.Network{Name: "red", Spec: v1alpha1.NetworkSpec{ID: 1, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24"}}})
 			check := func(call string, err, want error) {
 				if err != nil && strings.Contains(err.Error(), "other/") {
 					t.Errorf("%s: %s names an endpoint of another namespace: %v", name, call, err)

@@ -148,7 +148,7 @@ func (r *request) reservation(ip netip.Addr) *v1alpha1.Neighbor {
 	m := client.BindingMeta(model.NeighborName(r.pool.network, ip), r.pool.network, r.pool.uid)
 	m.Labels[wellknown.ReservedLabel] = "true"
 	return &v1alpha1.Neighbor{
-		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor}, ObjectMeta: m,
+		APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor, ObjectMeta: m,
 		Spec: v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(r.pool.network), IP: v1alpha1.IPAddress(ip.String()), Source: v1alpha1.SourceStatic},
 		Status: &v1alpha1.NeighborStatus{ManagingNode: r.node, Virtual: r.virtual,
 			Endpoint: &v1alpha1.EndpointReference{Namespace: r.endpoint.Namespace, Name: r.endpoint.Name}},

@@ -125,7 +125,7 @@ func (k *lock) release() {
 func (k *lock) get(ctx context.Context) (*coordinationv1.Lease, record, error) {
 	l, err := k.api.Leases(k.namespace).Get(ctx, k.name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: k.namespace, Name: k.name}}, record{}, nil
+		return &coordinationv1.Lease{Namespace: k.namespace, Name: k.name}, record{}, nil
 	}
 	if err != nil {
 		return nil, record{}, err

@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
@@ -28,16 +26,16 @@ import (
 )
 
 func apiNetwork(name string, id int32) *v1alpha1.Network {
-	return &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: name},
+	return &v1alpha1.Network{Name: name,
 		Spec: v1alpha1.NetworkSpec{ID: id, NamespaceSelector: &v1alpha1.LabelSelector{}, Prefixes: []v1alpha1.Prefix{"10.0.0.0/24", "fd00::/64"}}}
 }
 
 func apiNode(name, locator string) *v1alpha1.SRv6Node {
-	return &v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.SRv6NodeSpec{Locator: locator}}
+	return &v1alpha1.SRv6Node{Name: name, Spec: v1alpha1.SRv6NodeSpec{Locator: locator}}
 }
 
 func apiEndpoint(name, node, device string, mac int, ips ...v1alpha1.IPAddress) *v1alpha1.NetworkEndpoint {
-	return &v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}, Spec: v1alpha1.NetworkEndpointSpec{
+	return &v1alpha1.NetworkEndpoint{Namespace: "default", Name: name, Spec: v1alpha1.NetworkEndpointSpec{
 		Network: "red", NodeName: node, Interface: device, MAC: v1alpha1.MACAddress(fmt.Sprintf("02:00:00:00:00:%02x", mac)), Addresses: ips}}
 }
 

@@ -203,8 +203,7 @@ func strict(raw []byte, ref model.Ref, o any) []model.Problem {
 	unfit, err := json.UnmarshalStrict(raw, o)
 	if err != nil {
 		p := model.Problem{Object: ref, Reason: jsonReason(err), Is: model.ErrInvalid}
-		var te *gojson.UnmarshalTypeError
-		if errors.As(err, &te) {
+		if te, ok := errors.AsType[*gojson.UnmarshalTypeError](err); ok {
 			p.Field = te.Field
 			p.Remedy = "give a " + jsonType(te)
 			if te.Value == "bool" && jsonType(te) == "string" {
@@ -227,8 +226,7 @@ func strict(raw []byte, ref model.Ref, o any) []model.Problem {
 }
 
 func jsonReason(err error) string {
-	var te *gojson.UnmarshalTypeError
-	if errors.As(err, &te) {
+	if te, ok := errors.AsType[*gojson.UnmarshalTypeError](err); ok {
 		return fmt.Sprintf("unexpected %s", te.Value)
 	}
 	return strings.TrimPrefix(err.Error(), "json: ")

@@ -119,8 +119,7 @@ func (r *reader) read() (State, []Error) {
 }
 
 func ioError(path string, err error, remedy string) Error {
-	var pe *fs.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pe.Err // drop the file's path from the error text, because the returned Error prints the path itself
 	}
 	return Error{Position{File: path}, model.Problem{Reason: err.Error(), Remedy: remedy, Is: err}}

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/savedtest"
 	"picot.dev/picot/internal/testkit"
@@ -18,7 +17,7 @@ import (
 func TestSavedLabels(t *testing.T) {
 	dir := t.TempDir()
 	l := newLabels(t, dir)
-	l.set(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"edge": "yes"}}}, false)
+	l.set(&corev1.Node{Labels: map[string]string{"edge": "yes"}}, false)
 	text, err := os.ReadFile(l.path)
 	testkit.Must(t, err)
 	savedtest.Want(t, "labels", map[string]json.RawMessage{strings.TrimPrefix(l.path, dir): text})

@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"picot.dev/picot/internal/atomicfile"
@@ -42,7 +41,7 @@ func New(api *client.Client, node, runDir string, log *slog.Logger) *Labels {
 	l.node = client.NewInformer(api.Core().Nodes(), client.InformerOptions[*corev1.Node]{
 		FieldSelector: "metadata.name=" + node, Changed: l.set, Log: log,
 		Trim: func(n *corev1.Node) *corev1.Node {
-			return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: n.Labels}}
+			return &corev1.Node{Labels: n.Labels}
 		},
 	})
 	var saved labels.Set

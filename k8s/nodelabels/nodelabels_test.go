@@ -10,7 +10,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/testkit"
@@ -30,7 +29,7 @@ func TestTheNextAgentKnowsTheLabelsWithoutTheAPIServer(t *testing.T) {
 	if first.Match("!edge") {
 		t.Error("unknown labels match a selector")
 	}
-	first.set(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"edge": "yes"}}}, false)
+	first.set(&corev1.Node{Labels: map[string]string{"edge": "yes"}}, false)
 	next := newLabels(t, dir)
 	for selector, want := range map[string]bool{"edge=yes": true, "edge=no": false} {
 		if got := next.Match(selector); got != want {
@@ -44,7 +43,7 @@ func TestFailedSaveIsRepeatedWithoutAFurtherChange(t *testing.T) {
 	first := newLabels(t, dir)
 	synctest.Test(t, func(t *testing.T) {
 		testkit.Must(t, os.Mkdir(Path(dir), 0o700))
-		first.set(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"edge": "yes"}}}, false)
+		first.set(&corev1.Node{Labels: map[string]string{"edge": "yes"}}, false)
 		testkit.Must(t, os.Remove(Path(dir)))
 		time.Sleep(time.Minute)
 		synctest.Wait()

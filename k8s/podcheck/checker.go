@@ -278,9 +278,7 @@ type attached struct {
 // large by writing into the Pod or its status.
 func stripPod(pod *corev1.Pod) *corev1.Pod {
 	out := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			DeletionTimestamp: pod.DeletionTimestamp, Annotations: request.TrimAnnotations(pod.Annotations),
-		},
+		DeletionTimestamp: pod.DeletionTimestamp, Annotations: request.TrimAnnotations(pod.Annotations),
 		Spec:   corev1.PodSpec{HostNetwork: pod.Spec.HostNetwork},
 		Status: corev1.PodStatus{Phase: request.Cut(pod.Status.Phase, cniapi.MaxName)},
 	}

@@ -17,10 +17,9 @@ import (
 func TestPodOfAVMMayWaitForAnInterface(t *testing.T) {
 	c := &checker{definitions: map[types.NamespacedName]definition{{Namespace: "default", Name: "lan"}: {networks: []string{"red"}}}}
 	for kind, want := range map[string]int{request.KindInstance: 0, "ReplicaSet": 1} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		pod := &corev1.Pod{
 			Namespace: "default", Annotations: map[string]string{multusNetworksKey: "lan"},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: kind, Name: "vm", Controller: new(true)}},
-		}}
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: kind, Name: "vm", Controller: new(true)}}}
 		if found := c.absentFromMultus(t.Context(), pod, nil); len(found) != want {
 			t.Errorf("pod of a %s: %+v, want %d findings", kind, found, want)
 		}
@@ -34,7 +33,7 @@ func TestOnlyMultusUnplugsAnInterface(t *testing.T) {
 		`[{"interface": "net2"}]`:                                         false,
 		``:                                                                false,
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{statusKey: status}}}
+		pod := &corev1.Pod{Annotations: map[string]string{statusKey: status}}
 		if got := unplugged(pod, "net1"); got != want {
 			t.Errorf("status %s: net1 unplugged is %t, want %t", status, got, want)
 		}

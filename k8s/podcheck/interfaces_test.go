@@ -54,7 +54,7 @@ func TestPodIsRecreatedOnlyIfANewOneWouldGetTheInterface(t *testing.T) {
 }
 
 func TestInterfaceMeetsOnlyTheRequestForItsNameAndNetwork(t *testing.T) {
-	e := v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Name: "web.net1"}, Spec: v1alpha1.NetworkEndpointSpec{Network: "red"}}
+	e := v1alpha1.NetworkEndpoint{Name: "web.net1", Spec: v1alpha1.NetworkEndpointSpec{Network: "red"}}
 	has := []attached{{Record: &records.Record{Endpoint: e}}}
 	c := &checker{definitions: map[types.NamespacedName]definition{
 		{Namespace: "shop", Name: "lan"}: {networks: []string{"red"}},

@@ -36,7 +36,7 @@ func TestUneditedVMCostsOneCachedReadInAMinute(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", UID: "pod"}}
+	pod := &corev1.Pod{Namespace: "default", UID: "pod"}
 	for name, want := range map[string]struct {
 		age      time.Duration
 		version  string

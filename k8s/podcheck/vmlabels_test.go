@@ -21,7 +21,7 @@ func TestLabelWithoutLastingEffectIsReported(t *testing.T) {
 	type labels = map[string]string
 	bad := labels{"bad": "yes"}
 	selector := model.Selector{{Key: "bad", Values: []string{"yes"}}}
-	own := model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: "deny"}, Pods: selector}
+	own := model.Policy{Namespace: "default", Name: "deny", Pods: selector}
 	foreign := own
 	foreign.Namespace = "other"
 	peer := foreign

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
@@ -79,8 +78,8 @@ func (r *definitionRig) policy(name, targets string) {
 // run starts a pod, which asks for the given definition unless that is empty.
 func (r *definitionRig) run(name, definition string) {
 	r.endpoints[name] = &v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{cniapi.Label: name}},
-		Spec:       v1alpha1.NetworkEndpointSpec{NodeName: "n1", Network: "red", MAC: "02:00:00:00:00:01"},
+		Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{cniapi.Label: name},
+		Spec: v1alpha1.NetworkEndpointSpec{NodeName: "n1", Network: "red", MAC: "02:00:00:00:00:01"},
 	}
 	r.SetEndpoint(keyInShop(name), r.endpoints[name])
 	if definition != "" {
@@ -185,7 +184,7 @@ func TestNetworksThatOnlyTheCheckpointRemembersStayClosed(t *testing.T) {
 	checkpoint := model.NewState()
 	checkpoint.Apply(r.Take())
 	key := model.PolicyKey{Namespace: "shop", Name: "deny"}
-	remembered, _ := policy.Parse(&policy.Object{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "deny", Annotations: map[string]string{policy.ForAnnotation: "net"}}})
+	remembered, _ := policy.Parse(&policy.Object{Namespace: "shop", Name: "deny", Annotations: map[string]string{policy.ForAnnotation: "net"}})
 	remembered.Networks = []string{"blue", "red"}
 	checkpoint.Policies[key] = remembered
 	r.start(checkpoint)

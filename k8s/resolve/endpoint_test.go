@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
@@ -18,9 +17,9 @@ import (
 
 func TestWhichBindingsAnEndpointMayUse(t *testing.T) {
 	ref := func(namespace, name, uid string) model.EndpointRef {
-		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: name}, UID: uid}
+		return model.EndpointRef{Namespace: namespace, Name: name, UID: uid}
 	}
-	stored := Endpoint{Endpoint: model.Endpoint{EndpointRef: ref("a", "pod", "uid"), Node: "n1", Reservation: "vm"}, Version: model.Version{UID: "uid"}}
+	stored := Endpoint{EndpointRef: ref("a", "pod", "uid"), Node: "n1", Reservation: "vm", Version: model.Version{UID: "uid"}}
 	kept, manifest := stored, stored
 	kept.Kept = true
 	manifest.Version = model.Version{}
@@ -50,8 +49,8 @@ func TestWhichBindingsAnEndpointMayUse(t *testing.T) {
 
 func redWithUID(uid types.UID) *v1alpha1.Network {
 	return &v1alpha1.Network{
-		ObjectMeta: metav1.ObjectMeta{Name: "red", UID: uid},
-		Spec:       v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.LabelSelector{}},
+		Name: "red", UID: uid,
+		Spec: v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.LabelSelector{}},
 	}
 }
 

@@ -15,9 +15,9 @@ import (
 // withPort returns a Network with an external port on eth1. A Network with a lower ID is older.
 func withPort(name string, id, vlan int32) *v1alpha1.Network {
 	return &v1alpha1.Network{
-		ObjectMeta: metav1.ObjectMeta{Name: name, CreationTimestamp: metav1.Unix(int64(id), 0)},
+		Name: name, CreationTimestamp: metav1.Unix(int64(id), 0),
 		Spec: v1alpha1.NetworkSpec{ID: id, PortSecurity: "MAC", NamespaceSelector: &v1alpha1.LabelSelector{},
-			External: &v1alpha1.ExternalPort{ExternalLink: v1alpha1.ExternalLink{Device: "eth1", VLAN: vlan}}},
+			External: &v1alpha1.ExternalPort{Device: "eth1", VLAN: vlan}},
 	}
 }
 

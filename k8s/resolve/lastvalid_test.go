@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
@@ -34,7 +33,7 @@ func TestInvalidObjectInheritsNoStateFromItsNamesake(t *testing.T) {
 	}
 	for uid, want := range map[types.UID]int{"first": 1, "recreated": 0} {
 		s := newSnapshot("n1")
-		node := &v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: "n2", UID: uid}}
+		node := &v1alpha1.SRv6Node{Name: "n2", UID: uid}
 		node.Spec.Locator = "invalid"
 		s.setNode(model.Node{Name: "n2", Locator: netip.MustParsePrefix("2001:db8::/64")}, Age{UID: "first"}, false, nil)
 		s.SetNode("n2", node)

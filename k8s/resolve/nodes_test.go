@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -15,7 +14,7 @@ import (
 func TestAcceptedLocatorWinsAgainstANodeOfTheSameSecond(t *testing.T) {
 	const contested, former = "2001:db8:0:1::/64", "2001:db8:0:2::/64"
 	node := func(name, spec, status string) *v1alpha1.SRv6Node {
-		o := &v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}}
+		o := &v1alpha1.SRv6Node{Name: name, UID: types.UID(name)}
 		o.Spec.Locator = spec
 		o.Status.Locator = status
 		return o

@@ -113,10 +113,8 @@ func ParseEndpoint(o *v1alpha1.NetworkEndpoint) (model.Endpoint, []model.Problem
 	p := problems{object: model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: o.Namespace, Name: o.Name}}
 	s := &o.Spec
 	e := model.Endpoint{
-		EndpointRef: model.EndpointRef{
-			EndpointKey: model.EndpointKey{Namespace: p.namespace(o.Namespace), Name: p.subdomain("metadata.name", o.Name)},
-			UID:         string(o.UID),
-		},
+		Namespace: p.namespace(o.Namespace), Name: p.subdomain("metadata.name", o.Name),
+		UID:       string(o.UID),
 		Network:   p.networkName("spec.network", string(s.Network)),
 		Node:      p.subdomain("spec.nodeName", s.NodeName),
 		Interface: p.device("spec.interface", s.Interface),
@@ -343,7 +341,7 @@ func parseEndpointRef(r *v1alpha1.EndpointReference) model.EndpointRef {
 	if r == nil {
 		return model.EndpointRef{}
 	}
-	return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: r.Namespace, Name: r.Name}, UID: r.UID}
+	return model.EndpointRef{Namespace: r.Namespace, Name: r.Name, UID: r.UID}
 }
 
 func version(m *metav1.ObjectMeta) model.Version {

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
@@ -28,14 +27,14 @@ func TestWhereAPolicyHolds(t *testing.T) {
 	write := func(uid, targets string, directions ...networkingv1.PolicyType) step {
 		return do(func(r *Resolver) {
 			r.SetPolicy(key, &policy.Object{
-				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db", UID: types.UID(uid), Annotations: map[string]string{policy.ForAnnotation: targets}},
-				Spec:       networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}, PolicyTypes: directions},
+				Namespace: "shop", Name: "db", UID: types.UID(uid), Annotations: map[string]string{policy.ForAnnotation: targets},
+				Spec: networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}, PolicyTypes: directions},
 			})
 		})
 	}
 	network := func(name string) step {
 		return do(func(r *Resolver) {
-			r.SetNetwork(name, &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.NetworkSpec{ID: int32(name[0])}})
+			r.SetNetwork(name, &v1alpha1.Network{Name: name, Spec: v1alpha1.NetworkSpec{ID: int32(name[0])}})
 		})
 	}
 	define := func(namespace, name, networks string) step {
@@ -109,8 +108,8 @@ func TestNamespaceHasFewReportedPolicies(t *testing.T) {
 		return model.PolicyKey{Namespace: namespace, Name: fmt.Sprintf("p%03d", i)}
 	}
 	write := func(k model.PolicyKey) {
-		r.SetPolicy(k, &policy.Object{ObjectMeta: metav1.ObjectMeta{Namespace: k.Namespace, Name: k.Name,
-			Annotations: map[string]string{policy.ForAnnotation: "a,b,c,d,e,f,g,h"}}})
+		r.SetPolicy(k, &policy.Object{Namespace: k.Namespace, Name: k.Name,
+			Annotations: map[string]string{policy.ForAnnotation: "a,b,c,d,e,f,g,h"}})
 		r.Take()
 	}
 	for i := range 100 {

@@ -10,7 +10,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -37,12 +36,12 @@ func numbered(prefix string, from, count int) (names []string) {
 
 // network stores a Network that selects the namespaces with these labels.
 func (r *trunkRig) network(name string, id int, labels map[string]string) {
-	r.SetNetwork(name, &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: name},
+	r.SetNetwork(name, &v1alpha1.Network{Name: name,
 		Spec: v1alpha1.NetworkSpec{ID: int32(id), NamespaceSelector: &v1alpha1.LabelSelector{MatchLabels: labels}}})
 }
 
 func (r *trunkRig) label(labels map[string]string) {
-	r.SetNamespace("shop", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Labels: labels}})
+	r.SetNamespace("shop", &corev1.Namespace{Labels: labels})
 }
 
 func (r *trunkRig) defineTrunks() {
@@ -53,8 +52,8 @@ func (r *trunkRig) defineTrunks() {
 
 func (r *trunkRig) write(namespace, name string, targets []string, rules ...networkingv1.NetworkPolicyIngressRule) {
 	r.SetPolicy(model.PolicyKey{Namespace: namespace, Name: name}, &policy.Object{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Annotations: map[string]string{policy.ForAnnotation: strings.Join(targets, ",")}},
-		Spec:       networkingv1.NetworkPolicySpec{Ingress: rules},
+		Namespace: namespace, Name: name, Annotations: map[string]string{policy.ForAnnotation: strings.Join(targets, ",")},
+		Spec: networkingv1.NetworkPolicySpec{Ingress: rules},
 	})
 }
 
@@ -62,8 +61,8 @@ func (r *trunkRig) denyTrunks() { r.write("shop", "deny", numbered("trunk", 0, t
 
 func (r *trunkRig) attach(namespace, network string) {
 	r.SetEndpoint(model.EndpointKey{Namespace: namespace, Name: network}, &v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: network},
-		Spec:       v1alpha1.NetworkEndpointSpec{NodeName: "n1", Network: v1alpha1.NetworkName(network), MAC: "02:00:00:00:00:01"},
+		Namespace: namespace, Name: network,
+		Spec: v1alpha1.NetworkEndpointSpec{NodeName: "n1", Network: v1alpha1.NetworkName(network), MAC: "02:00:00:00:00:01"},
 	})
 }
 

@@ -40,8 +40,8 @@ func network(name string, id uint32, prefixes ...string) model.Network {
 }
 
 func endpoint(name, net, node string, m int, ips ...string) model.Endpoint {
-	e := model.Endpoint{Network: net, Node: node, Interface: "veth-" + name, Profile: ";"}
-	e.EndpointKey = model.EndpointKey{Namespace: "default", Name: name}
+	e := model.Endpoint{Network: net, Node: node, Interface: "veth-" + name, Profile: ";",
+		EndpointKey: model.EndpointKey{Namespace: "default", Name: name}}
 	if m != 0 {
 		e.MAC = mac(m)
 	}
@@ -390,7 +390,7 @@ func TestParseRefusals(t *testing.T) {
 		return p
 	}
 	fdb := func(f func(*v1alpha1.FDBEntry)) []model.Problem {
-		o := &v1alpha1.FDBEntry{ObjectMeta: metav1.ObjectMeta{Name: "red.02-00-00-00-00-0a"},
+		o := &v1alpha1.FDBEntry{Name: "red.02-00-00-00-00-0a",
 			Spec:   v1alpha1.FDBEntrySpec{Network: "red", MAC: "02:00:00:00:00:0a", Source: "static"},
 			Status: &v1alpha1.FDBEntryStatus{ManagingNode: "n1"}}
 		f(o)
@@ -398,7 +398,7 @@ func TestParseRefusals(t *testing.T) {
 		return p
 	}
 	neigh := func(f func(*v1alpha1.Neighbor)) []model.Problem {
-		o := &v1alpha1.Neighbor{ObjectMeta: metav1.ObjectMeta{Name: "red.fd00-0000-0000-0000-0000-0000-0000-0005"},
+		o := &v1alpha1.Neighbor{Name: "red.fd00-0000-0000-0000-0000-0000-0000-0005",
 			Spec:   v1alpha1.NeighborSpec{Network: "red", IP: "fd00::5", Source: "static"},
 			Status: &v1alpha1.NeighborStatus{ManagingNode: "n1", MAC: "02:00:00:00:00:0a"}}
 		f(o)
@@ -495,7 +495,7 @@ func TestParseRefusals(t *testing.T) {
 }
 
 func TestBindingWithoutOwnerBindsNothing(t *testing.T) {
-	o := &v1alpha1.FDBEntry{ObjectMeta: metav1.ObjectMeta{Name: "red.02-00-00-00-00-0a"},
+	o := &v1alpha1.FDBEntry{Name: "red.02-00-00-00-00-0a",
 		Spec: v1alpha1.FDBEntrySpec{Network: "red", MAC: "02:00:00:00:00:0a", Source: "learned"}}
 	if _, _, ok, p := ParseFDB(o); ok || len(p) > 0 {
 		t.Errorf("got ok %v and the problems %v, want false and none", ok, p)

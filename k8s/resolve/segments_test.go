@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"picot.dev/picot/internal/model"
@@ -33,9 +32,9 @@ func colliding(seed func(name string) string) (a, b string) {
 // podEndpoint returns the endpoint of a pod on node n1. The pod had the label app=old when it started.
 func podEndpoint(name string, stored uint32) *v1alpha1.NetworkEndpoint {
 	return &v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID("uid-" + name), Labels: map[string]string{cniapi.Label: "id"}},
-		Spec:       v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", MAC: "02:00:00:00:00:01", PodLabels: map[string]string{"app": "old"}},
-		Status:     v1alpha1.NetworkEndpointStatus{Segment: v1alpha1.Segment(stored)},
+		Namespace: "default", Name: name, UID: types.UID("uid-" + name), Labels: map[string]string{cniapi.Label: "id"},
+		Spec:   v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "n1", MAC: "02:00:00:00:00:01", PodLabels: map[string]string{"app": "old"}},
+		Status: v1alpha1.NetworkEndpointStatus{Segment: v1alpha1.Segment(stored)},
 	}
 }
 
@@ -53,7 +52,7 @@ func TestSegmentIsUniqueConstantAndNotReused(t *testing.T) {
 	}
 	deleteA := func(r *Resolver) { r.SetEndpoint(podKey(a), nil) }
 	remember := func(name string, segment uint32) step {
-		e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: podKey(name), UID: "uid-" + name}, Segment: segment, Interface: cniapi.DeviceName("id", name)}
+		e := model.Endpoint{EndpointKey: podKey(name), UID: "uid-" + name, Segment: segment, Interface: cniapi.DeviceName("id", name)}
 		return func(r *Resolver) {
 			r.Remember(model.State{Endpoints: map[model.EndpointKey]model.Endpoint{e.EndpointKey: e}})
 		}
@@ -128,7 +127,7 @@ func TestNodesAgreeOnTheSegmentsOfManifests(t *testing.T) {
 
 func TestPodHasItsLatestKnownLabels(t *testing.T) {
 	k, s := podKey("a"), newSnapshot("n1")
-	s.SetNetwork("red", &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.LabelSelector{}}})
+	s.SetNetwork("red", &v1alpha1.Network{Name: "red", Spec: v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.LabelSelector{}}})
 	set := func() { s.SetEndpoint(k, podEndpoint("a", 9)) }
 	entry := func(segment uint32, p model.Profile) func() {
 		b := model.Binding{Static: true, Node: "n1", Endpoint: model.EndpointRef{EndpointKey: k, UID: "uid-a"}, Segment: segment, Profile: p}
@@ -158,7 +157,7 @@ func TestPodHasItsLatestKnownLabels(t *testing.T) {
 
 func TestNewPodInheritsNeitherLabelsNorSegmentFromItsNamesake(t *testing.T) {
 	key := podKey("web")
-	earlier := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: key, UID: "earlier"}, Segment: 9, Profile: "app=admin;"}
+	earlier := model.Endpoint{EndpointKey: key, UID: "earlier", Segment: 9, Profile: "app=admin;"}
 	s := resolverWithRed()
 	s.Remember(model.State{Endpoints: map[model.EndpointKey]model.Endpoint{key: earlier}})
 	s.SetEndpoint(key, podEndpoint("web", 0))

@@ -60,8 +60,8 @@ func TestManifestsShareAVirtualAddressWithinANamespace(t *testing.T) {
 	ip := netip.MustParseAddr("10.0.0.1")
 	c := Candidates{Networks: []model.Network{{Name: "red", ID: 1, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}}}
 	for i, k := range []model.EndpointKey{{Namespace: "default", Name: "a"}, {Namespace: "default", Name: "b"}, {Namespace: "other", Name: "c"}} {
-		e := model.Endpoint{Network: "red", Node: "node1", Profile: ";", MAC: [6]byte{2, 5: byte(i)}, VirtualAddresses: []netip.Addr{ip}}
-		e.EndpointKey = k
+		e := model.Endpoint{Network: "red", Node: "node1", Profile: ";", MAC: [6]byte{2, 5: byte(i)}, VirtualAddresses: []netip.Addr{ip},
+			EndpointKey: k}
 		c.Endpoints = append(c.Endpoints, e)
 	}
 	state, problems := new(Standalone).Resolve(c)

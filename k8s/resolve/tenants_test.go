@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -24,7 +23,7 @@ type tenantRig struct {
 
 func newTenantRig() *tenantRig {
 	r := &tenantRig{newSnapshot("n1").Resolver, map[model.PolicyKey]*policy.Object{}, model.NewState()}
-	r.SetNetwork("red", &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"},
+	r.SetNetwork("red", &v1alpha1.Network{Name: "red",
 		Spec: v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.LabelSelector{}}})
 	r.ForgetPrevious(v1alpha1.KindNetworkEndpoint)
 	return r
@@ -36,8 +35,8 @@ func (r *tenantRig) write(namespace string, name, ports int) {
 	delete(r.stored, k)
 	if ports > 0 {
 		r.stored[k] = &policy.Object{
-			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: k.Name, ResourceVersion: fmt.Sprint(ports), Annotations: map[string]string{policy.ForAnnotation: "red"}},
-			Spec:       networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{Ports: make([]networkingv1.NetworkPolicyPort, ports)}}},
+			Namespace: namespace, Name: k.Name, ResourceVersion: fmt.Sprint(ports), Annotations: map[string]string{policy.ForAnnotation: "red"},
+			Spec: networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{Ports: make([]networkingv1.NetworkPolicyPort, ports)}}},
 		}
 	}
 	r.SetPolicy(k, r.stored[k])
@@ -99,7 +98,7 @@ func TestANodeKeepsLargeRulesOnlyForItsOwnNamespaces(t *testing.T) {
 	want("without an endpoint", 0)
 
 	key := model.EndpointKey{Namespace: "shop", Name: "a"}
-	r.SetEndpoint(key, &v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a"}, Spec: v1alpha1.NetworkEndpointSpec{NodeName: "n1"}})
+	r.SetEndpoint(key, &v1alpha1.NetworkEndpoint{Namespace: "shop", Name: "a", Spec: v1alpha1.NetworkEndpointSpec{NodeName: "n1"}})
 	for _, o := range r.stored {
 		other := *o
 		other.ResourceVersion = "another"

@@ -26,7 +26,7 @@ func selecting(key, value string) *v1alpha1.Network {
 }
 
 func namespace(team string) *corev1.Namespace {
-	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", Labels: map[string]string{"team": team}}}
+	return &corev1.Namespace{Name: "default", Labels: map[string]string{"team": team}}
 }
 
 func withReady(e *v1alpha1.NetworkEndpoint, status metav1.ConditionStatus, reason string) *v1alpha1.NetworkEndpoint {

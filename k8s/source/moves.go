@@ -163,7 +163,7 @@ func (s *Source) ReceiveMove(v model.Move) {
 		known.until = time.Now().Add(NoticeLifetime)
 	case s.p.isNews(v):
 		stored := s.p.storedFDB(v.Key)
-		target := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: stored.Endpoint.Namespace}}
+		target := model.EndpointRef{Namespace: stored.Endpoint.Namespace}
 		s.startMove(&move{Move: v, target: target, stored: stored}, NoticeLifetime)
 		signal(s.changed)
 	}

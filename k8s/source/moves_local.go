@@ -21,7 +21,7 @@ func (s *Source) StartLocalMove(e *resolve.Endpoint) {
 		}
 		// The move names no entry, so the first one with an owner makes it void.
 		m := &move{
-			Move:   model.Move{Key: k, Node: p.self, Segment: e.Segment},
+			Key: k, Node: p.self, Segment: e.Segment,
 			target: e.EndpointRef, profile: e.Profile, stored: &model.Binding{}, local: true,
 		}
 		s.startMove(m, 0)

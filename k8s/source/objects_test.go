@@ -5,8 +5,6 @@ package source
 import (
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -28,9 +26,9 @@ func unlessGone[T any](o *T, gone bool) *T {
 
 func entryOfNode(name, node string) *record {
 	return fdbRecord(&v1alpha1.FDBEntry{
-		ObjectMeta: metav1.ObjectMeta{Name: name, ResourceVersion: "1"},
-		Spec:       v1alpha1.FDBEntrySpec{Network: "red", MAC: "02:00:00:00:00:01", Source: v1alpha1.SourceStatic},
-		Status:     &v1alpha1.FDBEntryStatus{ManagingNode: node},
+		Name: name, ResourceVersion: "1",
+		Spec:   v1alpha1.FDBEntrySpec{Network: "red", MAC: "02:00:00:00:00:01", Source: v1alpha1.SourceStatic},
+		Status: &v1alpha1.FDBEntryStatus{ManagingNode: node},
 	})
 }
 

@@ -43,7 +43,7 @@ func TestLateCRDIsFoundAlthoughWatchesFail(t *testing.T) {
 				if got := s.WatchFindings(true); faults.OldEtcd && len(got) > 0 {
 					t.Errorf("got the findings %q, want none", got)
 				}
-				server.Put(&metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: client.FullName(client.ResourcePolicies)}})
+				server.Put(&metav1.PartialObjectMetadata{Name: client.FullName(client.ResourcePolicies)})
 				time.Sleep(20 * time.Second)
 				if link.TakeCosts()[apisim.Cause{Verb: "get", Resource: client.ResourcePolicies}].Requests == 0 {
 					t.Error("the Source has not asked for the policies")

@@ -125,7 +125,7 @@ func TestOneTenantCostsTheSameAmongMany(t *testing.T) {
 			p.SetDefinition(nameOf(i), "private", []string{nameOf(i)}, true)
 			p.SetNetwork(nameOf(i), bigNetwork(i))
 			n.store(nameOf(i), bigNetwork(i))
-			e := &v1alpha1.NetworkEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: nameOf(i), Name: "pod"}}
+			e := &v1alpha1.NetworkEndpoint{Namespace: nameOf(i), Name: "pod"}
 			e.Spec = v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(nameOf(i)), NodeName: "n1", MAC: "02:00:00:00:00:01", Interface: nameOf(i)}
 			p.SetEndpoint(model.EndpointKey{Namespace: e.Namespace, Name: e.Name}, e)
 		}
@@ -140,7 +140,7 @@ func TestOneTenantCostsTheSameAmongMany(t *testing.T) {
 			n.s.p.SetDefinition(nameOf(0), "private", []string{nameOf(round)}, true)
 		},
 		"relabel a namespace": func(n *Networks, round int) {
-			n.s.p.SetNamespace(nameOf(0), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"team": nameOf(round)}}})
+			n.s.p.SetNamespace(nameOf(0), &corev1.Namespace{Labels: map[string]string{"team": nameOf(round)}})
 		},
 		"pace a new namespace": func(n *Networks, round int) { n.s.edits.take(nameOf(large+round), now) },
 		"find a free ID":       func(n *Networks, round int) { n.OtherHasID("new", int32(2*large+round)) },

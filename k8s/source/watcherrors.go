@@ -75,7 +75,7 @@ func (s *Source) WatchFindings(listed bool) (all finding.List) {
 	failures := maps.Clone(s.watchErrors)
 	for resource, deleted := range s.deletedCRDs {
 		if deleted {
-			failures[request{view: view{resource: resource}}] = failing{err: errCRDDeleted}
+			failures[request{resource: resource}] = failing{err: errCRDDeleted}
 		}
 	}
 	for r, f := range failures {
@@ -132,8 +132,7 @@ func (s *Source) recordResult(ctx context.Context, r request, err error) {
 	if err != nil && ctx.Err() != nil {
 		return // ignore the error of a list or watch request that the Source itself has cancelled
 	}
-	var asked *url.Error
-	if errors.As(err, &asked) {
+	if asked, ok := errors.AsType[*url.Error](err); ok {
 		// Remove the request's URL from the error. The URL's timeout parameter differs in each attempt, so
 		// with the URL a repeated failure would look like a new error each time.
 		err = asked.Err

@@ -5,8 +5,6 @@ package writer
 import (
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
@@ -24,7 +22,7 @@ func TestDeleteSparesASuccessorAndReportsNoSuccess(t *testing.T) {
 	for uid, want := range map[string]bool{"stored": true, "earlier": false} {
 		apisim.Test(t, func(t *testing.T) {
 			server := apisim.New()
-			server.Put(&v1alpha1.SRv6Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "stored"}})
+			server.Put(&v1alpha1.SRv6Node{Name: "n1", UID: "stored"})
 			api, err := client.New(server.Link().Config())
 			testkit.Must(t, err)
 			succeeded := false

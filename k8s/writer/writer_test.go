@@ -14,7 +14,6 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -49,8 +48,8 @@ func (w *world) Decide(k int) Op {
 		return Op{}
 	}
 	return Op{Verb: Create, Name: fmt.Sprint(k), Object: &v1alpha1.FDBEntry{
-		ObjectMeta: metav1.ObjectMeta{ResourceVersion: fmt.Sprint(w.cache[k])},
-		Spec:       v1alpha1.FDBEntrySpec{Network: v1alpha1.NetworkName(fmt.Sprint(w.want[k]))}}}
+		ResourceVersion: fmt.Sprint(w.cache[k]),
+		Spec:            v1alpha1.FDBEntrySpec{Network: v1alpha1.NetworkName(fmt.Sprint(w.want[k]))}}}
 }
 
 func (w *world) Shows(k int, r Result) bool {

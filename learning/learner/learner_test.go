@@ -101,8 +101,8 @@ func (b *learnBench) red(listed bool) {
 }
 
 func (b *learnBench) endpoint() {
-	e := model.Endpoint{Network: "red", Node: "node1"}
-	e.EndpointKey = benchEndpoint
+	e := model.Endpoint{Network: "red", Node: "node1",
+		EndpointKey: benchEndpoint}
 	b.OnDesired(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{benchEndpoint: &e}}, map[string]bool{"red": true}, true)
 }
 
@@ -259,9 +259,9 @@ func TestRecreatedPortKeepsItsBindings(t *testing.T) {
 func TestStandbyEndpointMigrates(t *testing.T) {
 	b := newLearnBench(t)
 	own := packet.MAC{2, 0, 0, 0, 0, 9}
-	e := model.Endpoint{Network: "red", Node: "node1", MAC: own, Standby: true}
-	e.EndpointKey = benchEndpoint
-	e.UID = "target"
+	e := model.Endpoint{Network: "red", Node: "node1", MAC: own, Standby: true,
+		EndpointKey: benchEndpoint,
+		UID:         "target"}
 	b.red(true)
 	b.OnDesired(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{benchEndpoint: &e}}, map[string]bool{"red": true}, true)
 	b.port(benchPort, true)
@@ -372,7 +372,7 @@ func TestNothingIsLearnedOnceAConditionEnds(t *testing.T) {
 	}
 	for name, end := range map[string]func(*learnBench){
 		"the endpoint is deleted":         setEndpoint(nil),
-		"the endpoint is on another node": setEndpoint(&model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: benchEndpoint}, Network: "red", Node: "node2"}),
+		"the endpoint is on another node": setEndpoint(&model.Endpoint{EndpointKey: benchEndpoint, Network: "red", Node: "node2"}),
 		"the network is not listed":       func(b *learnBench) { b.red(false) },
 		"the node may not write":          func(b *learnBench) { b.MayWrite(false) },
 	} {

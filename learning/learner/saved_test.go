@@ -127,7 +127,7 @@ func TestClaimsEndWithTheirEndpoint(t *testing.T) {
 		withUID := func(uid string) *learnBench {
 			b := bench().startFrom(file)
 			b.red(true)
-			e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: benchEndpoint, UID: uid}, Network: "red", Node: "node1"}
+			e := model.Endpoint{EndpointKey: benchEndpoint, UID: uid, Network: "red", Node: "node1"}
 			b.OnDesired(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{benchEndpoint: &e}}, map[string]bool{"red": true}, true)
 			b.port(benchPort, true)
 			b.MayWrite(true)

@@ -94,9 +94,9 @@ func TestREADMEInstallsWherePodSecurityIsBaseline(t *testing.T) {
 	s.run("helm upgrade picot deploy/chart --set " + allOptions)
 	create := func(w workload, namespace string) string {
 		pod, err := json.Marshal(corev1.Pod{
-			TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
-			ObjectMeta: metav1.ObjectMeta{Name: w.Metadata.Name},
-			Spec:       w.Spec.Template.Spec,
+			APIVersion: "v1", Kind: "Pod",
+			Name: w.Metadata.Name,
+			Spec: w.Spec.Template.Spec,
 		})
 		testkit.Must(t, err)
 		return fmt.Sprintf("kubectl create --namespace %s --dry-run=server -f - 2>&1 <<'EOF'\n%s\nEOF", namespace, pod)

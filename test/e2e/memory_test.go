@@ -38,7 +38,7 @@ func buildMeteredSite(t *testing.T, in testnet.Cgroup, queues int, o lab.Options
 	t.Helper()
 	o.Underlay = lab.Shared
 	l := newLab(t, o)
-	s := &site{cluster: cluster{Lab: l, t: t, ctx: testkit.Within(t, wholeTest)}}
+	s := &site{Lab: l, t: t, ctx: testkit.Within(t, wholeTest)}
 	s.must(s.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
 	s.n1 = s.node(lab.NodeOptions{Workers: 1, Queues: queues, Args: []string{"--max-ports=256", "--deletion-hold=0"}})
 	s.n2 = s.node(lab.NodeOptions{})

@@ -63,7 +63,7 @@ func (c *cluster) packetsIn(file string) []string {
 	c.t.Helper()
 	const filter = `(ip || arp) && !(frame.comment matches "verdict=dropped.*to-endpoint=default/pod1")`
 	args := []string{"-r", file, "-n", "-Y", filter, "-T", "fields"}
-	for _, field := range strings.Fields("frame.len frame.cap_len eth.src eth.dst arp.opcode ip.src ip.id ip.len icmp.type tcp.seq_raw tcp.flags") {
+	for field := range strings.FieldsSeq("frame.len frame.cap_len eth.src eth.dst arp.opcode ip.src ip.id ip.len icmp.type tcp.seq_raw tcp.flags") {
 		args = append(args, "-e", field)
 	}
 	out, err := exec.CommandContext(c.ctx, "tshark", args...).Output()

@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -33,8 +31,8 @@ const (
 func manyEndpoint(i int) *v1alpha1.NetworkEndpoint {
 	host := i + 1 // skip host number 0, which is the network's own address
 	return &v1alpha1.NetworkEndpoint{
-		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
-		ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("many-%d", i)},
+		APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint,
+		Name: fmt.Sprintf("many-%d", i),
 		Spec: v1alpha1.NetworkEndpointSpec{
 			Network: "red", NodeName: fmt.Sprintf("node%d", 1+i%2),
 			MAC:       v1alpha1.MACAddress(fmt.Sprintf("02:00:00:01:%02x:%02x", i>>8, i&255)),

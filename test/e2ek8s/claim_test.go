@@ -9,7 +9,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -22,13 +21,13 @@ import (
 func plant(c *kubelab.Cluster, source v1alpha1.BindingSource, node, mac string, ips ...string) (uids map[string]string) {
 	c.T.Helper()
 	ref := &v1alpha1.EndpointReference{Namespace: "default", Name: "elsewhere"}
-	f := &v1alpha1.FDBEntry{ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", mac)), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindFDBEntry},
+	f := &v1alpha1.FDBEntry{ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", mac)), APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindFDBEntry,
 		Spec:   v1alpha1.FDBEntrySpec{Network: "red", MAC: v1alpha1.MACAddress(mac), Source: source},
 		Status: &v1alpha1.FDBEntryStatus{Endpoint: ref, ManagingNode: node}}
 	testkit.Must(c.T, c.API.Create(testkit.Context(c.T), client.Resource{Name: v1alpha1.ResourceFDBEntries}, f))
 	uids = map[string]string{mac: string(f.UID)}
 	for _, ip := range ips {
-		n := &v1alpha1.Neighbor{ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", ip)), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor},
+		n := &v1alpha1.Neighbor{ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", ip)), APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor,
 			Spec:   v1alpha1.NeighborSpec{Network: "red", IP: v1alpha1.IPAddress(ip), Source: source},
 			Status: &v1alpha1.NeighborStatus{Endpoint: ref, ManagingNode: node, MAC: v1alpha1.MACAddress(mac)}}
 		testkit.Must(c.T, c.API.Create(testkit.Context(c.T), client.Resource{Name: v1alpha1.ResourceNeighbors}, n))

@@ -21,7 +21,7 @@ import (
 func nextIndex(r *kubelab.Runtime) (index int) {
 	r.Cluster.T.Helper()
 	testkit.Must(r.Cluster.T, r.Node.Do(func() error {
-		l := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "counter"}}
+		l := &netlink.Bridge{Name: "counter"}
 		if err := netlink.LinkAdd(l); err != nil {
 			return err
 		}

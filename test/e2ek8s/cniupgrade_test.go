@@ -66,7 +66,7 @@ func TestCNIPluginAndAgentOfDifferentBuilds(t *testing.T) {
 
 func newBuildsLab(t *testing.T, previousPlugin string) buildsLab {
 	l := buildsLab{
-		leaseLab: leaseLab{lanLab: newLANLab(t, false), dir: t.TempDir(), released: &sync.Map{}},
+		lanLab: newLANLab(t, false), dir: t.TempDir(), released: &sync.Map{},
 		plugins:  map[string]string{},
 		warnings: filepath.Join(t.TempDir(), "warnings"),
 	}

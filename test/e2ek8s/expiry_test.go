@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -51,8 +49,8 @@ func TestWatchExpired(t *testing.T) {
 	endpoints := client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace}
 	testkit.Must(t, c.API.Delete(testkit.Context(t), endpoints, pods[3].Name, "", ""))
 	testkit.Must(t, c.API.Create(testkit.Context(t), endpoints, &v1alpha1.NetworkEndpoint{
-		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
-		ObjectMeta: metav1.ObjectMeta{Name: "e"},
+		APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint,
+		Name: "e",
 		Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "node2", MAC: "02:00:00:00:00:0e",
 			Addresses: []v1alpha1.IPAddress{"10.0.0.14", "fd00:10::e"}, Interface: "x-e"},
 	}))

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
@@ -32,14 +31,14 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 	c.Server.Bypass(t)
 	endpoint := func(name, mac string, ips ...v1alpha1.IPAddress) error {
 		return c.API.Create(testkit.Context(t), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: lab.EndpointNamespace},
-			&v1alpha1.NetworkEndpoint{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
-				ObjectMeta: metav1.ObjectMeta{Name: name},
-				Spec:       v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "node1", MAC: v1alpha1.MACAddress(mac), Addresses: ips, Interface: "x-" + name}})
+			&v1alpha1.NetworkEndpoint{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint,
+				Name: name,
+				Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: "node1", MAC: v1alpha1.MACAddress(mac), Addresses: ips, Interface: "x-" + name}})
 	}
 	network := func(name string, id int32, prefix string) error {
 		return c.API.Create(testkit.Context(t), client.Resource{Name: v1alpha1.ResourceNetworks},
-			&v1alpha1.Network{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork},
-				ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.LabelSelector{}, ID: id, Prefixes: []v1alpha1.Prefix{v1alpha1.Prefix(prefix)}}})
+			&v1alpha1.Network{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetwork,
+				Name: name, Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.LabelSelector{}, ID: id, Prefixes: []v1alpha1.Prefix{v1alpha1.Prefix(prefix)}}})
 	}
 	// The API server needs a moment to apply the new schema.
 	c.Eventually("the validation to be gone", func() error { return endpoint("text", "02-zz") })
@@ -50,12 +49,12 @@ func TestBadObjectsPastTheServer(t *testing.T) {
 	testkit.Must(t, endpoint("zone", "02:00:00:00:01:02", "fe80::1%eth0"))
 	c.Eventually("the API server to accept an invalid Network", func() error { return network("hostbits", 7, "10.7.0.1/24") })
 	testkit.Must(t, network("big", 1<<24, "10.8.0.0/24"))
-	fdb := &v1alpha1.FDBEntry{ObjectMeta: kubelab.RedObjectMeta("red.nonsense"), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindFDBEntry},
+	fdb := &v1alpha1.FDBEntry{ObjectMeta: kubelab.RedObjectMeta("red.nonsense"), APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindFDBEntry,
 		Spec: v1alpha1.FDBEntrySpec{Network: "red", MAC: "nonsense", Source: "guessed"}, Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node2"}}
 	c.Eventually("the API server to accept an invalid FDBEntry", func() error {
 		return c.API.Create(testkit.Context(t), client.Resource{Name: v1alpha1.ResourceFDBEntries}, fdb)
 	})
-	neighbor := &v1alpha1.Neighbor{ObjectMeta: kubelab.RedObjectMeta("red.mapped"), TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor},
+	neighbor := &v1alpha1.Neighbor{ObjectMeta: kubelab.RedObjectMeta("red.mapped"), APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor,
 		Spec:   v1alpha1.NeighborSpec{Network: "red", IP: "::ffff:10.0.0.12", Source: "static"},
 		Status: &v1alpha1.NeighborStatus{ManagingNode: "node2", MAC: "02:00:00:00:00:0C"}}
 	c.Eventually("the API server to accept an invalid Neighbor", func() error {

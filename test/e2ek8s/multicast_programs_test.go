@@ -322,7 +322,7 @@ func TestRoutersFindEachOtherWithoutTheAPIServer(t *testing.T) {
 	t.Parallel()
 	requireEverydayPrograms(t)
 	c := newGroupCluster(t)
-	d := &deployment{everyday: everyday{name: "red"}, c: c}
+	d := &deployment{name: "red", c: c}
 	d.attachPods()
 	pings(c, d.pods[0].Sandbox, "10.0.0.11")
 	c.Proxies.Cut()

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
@@ -35,7 +33,7 @@ func TestCreatorOfEndpointsTakesNothingOfANode(t *testing.T) {
 	creator := c.Server.TenantClient(t)
 	create := func(name, device string) error {
 		return creator.Create(t.Context(), client.Resource{Name: v1alpha1.ResourceNetworkEndpoints, Namespace: "default"}, &v1alpha1.NetworkEndpoint{
-			TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint}, ObjectMeta: kubelab.RedObjectMeta(name),
+			APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint, ObjectMeta: kubelab.RedObjectMeta(name),
 			Spec: v1alpha1.NetworkEndpointSpec{Network: "red", NodeName: c.N1.Name, Interface: device}})
 	}
 	const refusal = apitest.TenantRefusal

@@ -102,7 +102,7 @@ func fillWithPods(c *kubelab.Cluster, pods int) {
 		mac, ips, ref := bulk(i)
 		for _, ip := range ips {
 			o := &v1alpha1.Neighbor{
-				TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor}, ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", ip.String())),
+				APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor, ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", ip.String())),
 				Spec:   v1alpha1.NeighborSpec{Network: "red", IP: v1alpha1.IPAddress(ip.String()), Source: "static"},
 				Status: &v1alpha1.NeighborStatus{ManagingNode: node(i), MAC: v1alpha1.MACAddress(mac), Endpoint: ref}}
 			stored(&o.ObjectMeta)

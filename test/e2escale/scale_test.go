@@ -123,7 +123,7 @@ func bulk(i int) (mac string, ips [2]netip.Addr, ref *v1alpha1.EndpointReference
 
 func bulkEntry(c *kubelab.Cluster, i int) *v1alpha1.FDBEntry {
 	mac, _, ref := bulk(i)
-	return &v1alpha1.FDBEntry{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindFDBEntry}, ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", mac)),
+	return &v1alpha1.FDBEntry{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindFDBEntry, ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", mac)),
 		Spec:   v1alpha1.FDBEntrySpec{Network: "red", MAC: v1alpha1.MACAddress(mac), Source: "static"},
 		Status: &v1alpha1.FDBEntryStatus{ManagingNode: "node2", Endpoint: ref}}
 }
@@ -150,7 +150,7 @@ func fillEtcd(c *kubelab.Cluster, entries int) {
 			mac, ips, ref := bulk(i)
 			for _, ip := range ips {
 				o := &v1alpha1.Neighbor{
-					TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor}, ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", ip.String())),
+					APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNeighbor, ObjectMeta: kubelab.RedObjectMeta(kubelab.BindingName("red", ip.String())),
 					Spec:   v1alpha1.NeighborSpec{Network: "red", IP: v1alpha1.IPAddress(ip.String()), Source: "static"},
 					Status: &v1alpha1.NeighborStatus{ManagingNode: "node2", MAC: v1alpha1.MACAddress(mac), Endpoint: ref}}
 				stored(&o.ObjectMeta)

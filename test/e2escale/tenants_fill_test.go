@@ -105,7 +105,7 @@ func storedForm(c *kubelab.Cluster, o *unstructured.Unstructured) []byte {
 	}
 	var namespace corev1.Namespace
 	testkit.Must(c.T, json.Unmarshal(raw, &namespace))
-	envelope := runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: "v1", Kind: "Namespace"}}
+	envelope := runtime.Unknown{APIVersion: "v1", Kind: "Namespace"}
 	envelope.Raw, err = namespace.Marshal()
 	testkit.Must(c.T, err)
 	raw, err = envelope.Marshal()

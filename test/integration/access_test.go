@@ -74,7 +74,7 @@ func testAccess(t *testing.T, s *apitest.Server) {
 	neighbors := client.Resource{Name: v1alpha1.ResourceNeighbors}
 	virtualB := reserved("10.0.0.99", "node-b", "e")
 	virtualB.Status.Virtual = true
-	srnB := &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: "node-b"}, Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:0:b::/64"}}
+	srnB := &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), Name: "node-b", Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:0:b::/64"}}
 	for _, o := range []runtime.Object{ofB, learnedB, ofVM, ofPod, neighborB, reservedB, virtualB, epA, epB, srnB} {
 		testkit.Must(t, create(admin, o))
 	}

@@ -14,7 +14,6 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller"
 	"picot.dev/picot/k8s/controller/active"
 )
@@ -239,7 +238,7 @@ func TestOnlyItsAgentPublishesTheKeyOfANode(t *testing.T) {
 
 	// A kubelet may annotate its Node, and the controller copies some annotations into the SRv6Node.
 	nodeObject(t, s, "annotated", fmt.Sprintf("picot.dev/public-key: %[1]q, picot.dev/publicKey: %[1]q", key), "2001:db8:ff::1")
-	startController(t, s, controller.Options{Settings: clusterwide.Settings{LocatorPool: "2001:db8:2::/48"}})
+	startController(t, s, controller.Options{LocatorPool: "2001:db8:2::/48"})
 	untilPlaced(t, s.Client(t), "annotated", func(o *v1alpha1.SRv6Node) bool { return o != nil && o.Status.Locator != "" })
 	if _, stored := (attack{"GET", picotAPI + "srv6nodes/annotated", ""}).send(t, s.Config()); strings.Contains(stored, key) {
 		t.Errorf("the SRv6Node has the key of an annotation: %s", stored)

@@ -59,8 +59,8 @@ func TestEvents(t *testing.T) {
 		<-done
 	}()
 
-	loud := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "loud"}, UID: "u1"}
-	calm := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "calm"}, UID: "u2"}
+	loud := model.EndpointRef{Namespace: "default", Name: "loud", UID: "u1"}
+	calm := model.EndpointRef{Namespace: "default", Name: "calm", UID: "u2"}
 	ref := func(e model.EndpointRef) model.Ref {
 		return model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: e.Namespace, Name: e.Name}
 	}

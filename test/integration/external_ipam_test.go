@@ -16,7 +16,7 @@ import (
 // give an endpoint an address that a physical host might use.
 func (r *rig) outsideHostsKeepTheirAddresses(t *testing.T) {
 	net := network(unique("net"), 5001, "10.0.0.0/24", "fd00::/64")
-	net.Spec.External = &v1alpha1.ExternalPort{ExternalLink: v1alpha1.ExternalLink{Device: "eth1"}}
+	net.Spec.External = &v1alpha1.ExternalPort{Device: "eth1"}
 	net.Spec.Allocation = &v1alpha1.Allocation{Ranges: []v1alpha1.Prefix{"10.0.0.128/30"}, Exclude: []v1alpha1.Prefix{"10.0.0.128/31"}}
 	testkit.Must(t, create(r.c, net))
 	a := r.allocator(t, "node-a")

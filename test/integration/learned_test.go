@@ -264,7 +264,7 @@ func (r *rig) budget(t *testing.T) {
 		e.LastObserved++
 		c.learned.Write(model.Write{Seq: uint64(i + 2), Op: model.OpRefresh, From: e.Version, New: e, Key: key})
 	}
-	ref := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "x"}, UID: "x"}
+	ref := model.EndpointRef{Namespace: "default", Name: "x", UID: "x"}
 	asked := seen.len()
 	c.learned.Write(model.Write{Seq: 1, Op: model.OpCreate,
 		Key: model.AddrKey(net, netip.MustParseAddr("10.7.7.7")),

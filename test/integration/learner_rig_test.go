@@ -68,7 +68,7 @@ func startLearningNode(t *testing.T, s *apitest.Server, name, net string, o lear
 	b.tell(func() {
 		now := b.now()
 		core.SetNetwork(model.Network{Name: net, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, Learning: model.Learning{Enabled: true, MACs: 1 << 20}}, now)
-		core.SetEndpoint(model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: key, UID: string(ep.UID)}, Network: net, Segment: 7}, now)
+		core.SetEndpoint(model.Endpoint{EndpointKey: key, UID: string(ep.UID), Network: net, Segment: 7}, now)
 		core.SetPort(learning.Port{ID: 1, Endpoint: key, Up: true}, now)
 		core.Gate(true, now)
 	})

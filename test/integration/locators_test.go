@@ -19,7 +19,6 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller"
 )
 
@@ -42,8 +41,8 @@ spec: {podCIDR: "fd00:244::/64", podCIDRs: ["fd00:244::/64"]}
 `))
 	nodeObject(t, s, "n0", "", "2001:db8:ff::1")
 	nodeObject(t, s, "n1", `picot.dev/locator: "2001:db8:1:1::/64"`, "2001:db8:ee::1")
-	testkit.Must(t, create(c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: "by-hand"}, Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:1:2::/64"}}))
-	startController(t, s, controller.Options{Settings: clusterwide.Settings{LocatorPool: "2001:db8:2::/48", Stale: time.Second}})
+	testkit.Must(t, create(c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), Name: "by-hand", Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8:1:2::/64"}}))
+	startController(t, s, controller.Options{LocatorPool: "2001:db8:2::/48", Stale: time.Second})
 	// uses waits until the node uses the given locator, and its requested locator is refused with the given reason. An
 	// empty reason means that the request is accepted.
 	uses := func(name, locator, reason string) {

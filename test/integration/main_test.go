@@ -49,12 +49,12 @@ func typeMeta(kind string) metav1.TypeMeta {
 }
 
 func network(name string, id int32, prefixes ...v1alpha1.Prefix) *v1alpha1.Network {
-	return &v1alpha1.Network{TypeMeta: typeMeta("Network"), ObjectMeta: metav1.ObjectMeta{Name: name},
+	return &v1alpha1.Network{TypeMeta: typeMeta("Network"), Name: name,
 		Spec: v1alpha1.NetworkSpec{NamespaceSelector: &v1alpha1.LabelSelector{}, ID: id, Prefixes: prefixes}}
 }
 
 func endpoint(name, network, node, mac string, ips ...v1alpha1.IPAddress) *v1alpha1.NetworkEndpoint {
-	return &v1alpha1.NetworkEndpoint{TypeMeta: typeMeta("NetworkEndpoint"), ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "default"},
+	return &v1alpha1.NetworkEndpoint{TypeMeta: typeMeta("NetworkEndpoint"), Name: name, Namespace: "default",
 		Spec: v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(network), NodeName: node, MAC: v1alpha1.MACAddress(mac), Addresses: ips}}
 }
 

@@ -61,7 +61,7 @@ func startFleet(t *testing.T, s *apitest.Server, prefix string, count int, withN
 		if withNodes {
 			_ = s.TryApply(t, "apiVersion: v1\nkind: Node\nmetadata: {name: "+name+"}\n")
 		}
-		testkit.Must(t, create(f.c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: name},
+		testkit.Must(t, create(f.c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), Name: name,
 			Spec: v1alpha1.SRv6NodeSpec{Locator: fmt.Sprintf("2001:db8:%x:%x::/64", serial.Add(1), i)}}))
 	}
 	run, stop := context.WithCancel(ctx())
@@ -104,7 +104,7 @@ func (f *fleet) renew(ctx context.Context) {
 			round.Go(func() {
 				err := api.Patch(types.MergePatchType).Namespace("picot-nodes").Resource("leases").Name(name).Body([]byte(patch)).Do(ctx).Error()
 				if err != nil {
-					l := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}}
+					l := &coordinationv1.Lease{Name: name}
 					_ = api.Post().Namespace("picot-nodes").Resource("leases").Body(l).Do(ctx).Error()
 				}
 			})
@@ -180,9 +180,9 @@ func (f *fleet) settle(node, net string) nodeBindings {
 	ip := fmt.Sprintf("10.9.%d.%d", serial.Add(1)/250%250, serial.Add(1)%250+1)
 	b.neighbor = net + "." + ip
 	testkit.Must(f.t, create(f.c, &v1alpha1.Neighbor{TypeMeta: typeMeta("Neighbor"),
-		ObjectMeta: metav1.ObjectMeta{Name: b.neighbor, Labels: map[string]string{wellknown.NetworkLabel: net}},
-		Spec:       v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(net), IP: v1alpha1.IPAddress(ip), Source: v1alpha1.SourceLearned},
-		Status:     &v1alpha1.NeighborStatus{ManagingNode: node, MAC: "02:00:00:00:00:01", Endpoint: ref}}))
+		Name: b.neighbor, Labels: map[string]string{wellknown.NetworkLabel: net},
+		Spec:   v1alpha1.NeighborSpec{Network: v1alpha1.NetworkName(net), IP: v1alpha1.IPAddress(ip), Source: v1alpha1.SourceLearned},
+		Status: &v1alpha1.NeighborStatus{ManagingNode: node, MAC: "02:00:00:00:00:01", Endpoint: ref}}))
 	return b
 }
 
@@ -192,7 +192,7 @@ func (f *fleet) fdb(net, node string, source v1alpha1.BindingSource, ref *v1alph
 	copy(m[:], []byte{2, 9, 0, 0, byte(serial.Load() >> 8), byte(serial.Add(1))})
 	name := model.FDBName(net, m)
 	testkit.Must(f.t, create(f.c, &v1alpha1.FDBEntry{TypeMeta: typeMeta("FDBEntry"),
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{wellknown.NetworkLabel: net}},
+		Name: name, Labels: map[string]string{wellknown.NetworkLabel: net},
 		Spec: v1alpha1.FDBEntrySpec{Network: v1alpha1.NetworkName(net), MAC: v1alpha1.MACAddress(
 			fmt.Sprintf("%02x:%02x:%02x:%02x:%02x:%02x", m[0], m[1], m[2], m[3], m[4], m[5])), Source: source},
 		Status: &v1alpha1.FDBEntryStatus{ManagingNode: node, Endpoint: ref}}))

@@ -98,7 +98,7 @@ func policiesOf(t *testing.T) (policies []admissionv1.ValidatingAdmissionPolicy,
 		}
 		text, err := os.ReadFile(path)
 		testkit.Must(t, err)
-		for _, doc := range strings.Split("\n"+string(text), "\n---") {
+		for doc := range strings.SplitSeq("\n"+string(text), "\n---") {
 			var m metav1.TypeMeta
 			testkit.Must(t, sigsyaml.Unmarshal([]byte(doc), &m))
 			switch m.Kind {
@@ -217,7 +217,7 @@ func writeForeign(t *testing.T, rc *rest.Config) error {
 	c, err := client.New(rc)
 	testkit.Must(t, err)
 	l, name := leasesBy(t, rc), unique("foreign")
-	if err := l.Post().Namespace("default").Resource("leases").Body(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}}).Do(ctx()).Error(); err != nil {
+	if err := l.Post().Namespace("default").Resource("leases").Body(&coordinationv1.Lease{Name: name}).Do(ctx()).Error(); err != nil {
 		return err
 	}
 	if err := l.Patch("application/merge-patch+json").Namespace("default").Resource("leases").Name(name).

@@ -344,7 +344,7 @@ func (j policyJudge) checkPolicyFor(t *testing.T) {
 			full + "red", strings.Repeat(full, 100) + "red", letters(64) + "/a", letters(254)},
 	} {
 		for _, text := range texts {
-			o := policy.Object{TypeMeta: metav1.TypeMeta{APIVersion: policy.APIVersion, Kind: "MultiNetworkPolicy"}}
+			o := policy.Object{APIVersion: policy.APIVersion, Kind: "MultiNetworkPolicy"}
 			o.ObjectMeta = metav1.ObjectMeta{Namespace: "default", Name: "p", Annotations: map[string]string{policy.ForAnnotation: text}}
 			object, err := json.Marshal(&o)
 			testkit.Must(t, err)

@@ -36,7 +36,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	// Create the objects of a removed node, so that the controller has something to delete.
 	f := &fleet{t: t, s: r.s, c: r.c}
 	testkit.Must(t, leases(t, r.s).Post().Namespace("picot-nodes").Resource("leases").
-		Body(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "gone"}}).Do(ctx()).Error())
+		Body(&coordinationv1.Lease{Name: "gone"}).Do(ctx()).Error())
 	left := f.settle("gone", r.network(t, "10.9.0.0/16"))
 	r.a = startNode(t, r.s, "node-a", config{})
 	r.b = startNode(t, r.s, "node-b", config{})
@@ -62,7 +62,7 @@ func TestGrantedVerbsAreUsed(t *testing.T) {
 	_, err := r.allocator(t, "node-a").Allocate(ctx(), r.network(t, "10.8.0.0/16"), named("allocated"), "", nil)
 	testkit.Must(t, err)
 	for range 2 { // the second Event equals the first, so the recorder patches the first Event's count
-		r.a.events.Endpoint(model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "default", Name: "x"}}, false, "Moved", "from node-b")
+		r.a.events.Endpoint(model.EndpointRef{Namespace: "default", Name: "x"}, false, "Moved", "from node-b")
 	}
 	testkit.Eventually(t, "a counted Event", func() error {
 		list := eventsOf(t, r.s, model.Ref{Kind: v1alpha1.KindNetworkEndpoint, Namespace: "default", Name: "x"})
@@ -189,7 +189,7 @@ func sorted(set map[string]bool) []string {
 func grantedVerbs(t *testing.T, program string) []string {
 	t.Helper()
 	set := map[string]bool{}
-	for _, doc := range strings.Split(apitest.Rendered(t, "rbac/"+program+".yaml"), "\n---") {
+	for doc := range strings.SplitSeq(apitest.Rendered(t, "rbac/"+program+".yaml"), "\n---") {
 		var role rbacv1.ClusterRole
 		testkit.Must(t, sigsyaml.Unmarshal([]byte(doc), &role))
 		for _, rule := range role.Rules {

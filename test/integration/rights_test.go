@@ -39,7 +39,7 @@ func (w written) create(more string) attack {
 		namespace, _, _ := strings.Cut(path, "/")
 		metadata += fmt.Sprintf(`,"namespace":%q`, namespace)
 	}
-	for _, field := range strings.Split(w.metadata, "\n") {
+	for field := range strings.SplitSeq(w.metadata, "\n") {
 		key, _, _ := strings.Cut(strings.TrimSpace(field), ":")
 		if !strings.Contains(more, key) {
 			metadata += "," + field

@@ -62,7 +62,7 @@ func (r *rolloutRig) bind(path, pod, node string) {
 func (r *rolloutRig) addPod(template, name, node string) {
 	var set appsv1.DaemonSet
 	testkit.Must(r.t, yaml.Unmarshal([]byte(apitest.Rendered(r.t, template)), &set))
-	p := corev1.Pod{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}, ObjectMeta: set.Spec.Template.ObjectMeta, Spec: set.Spec.Template.Spec}
+	p := corev1.Pod{APIVersion: "v1", Kind: "Pod", ObjectMeta: set.Spec.Template.ObjectMeta, Spec: set.Spec.Template.Spec}
 	p.Namespace, p.Name = v1alpha1.SystemNamespace, name
 	if node != "" {
 		p.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms = []corev1.NodeSelectorTerm{{

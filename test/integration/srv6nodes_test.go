@@ -9,13 +9,11 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/k8s/client"
-	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller"
 )
 
@@ -71,7 +69,7 @@ func TestSRv6NodesAreMade(t *testing.T) {
 	s := server(t)
 	c := s.Client(t)
 	hand := func(name, locator string) {
-		testkit.Must(t, create(c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.SRv6NodeSpec{Locator: locator}}))
+		testkit.Must(t, create(c, &v1alpha1.SRv6Node{TypeMeta: typeMeta("SRv6Node"), Name: name, Spec: v1alpha1.SRv6NodeSpec{Locator: locator}}))
 	}
 	hand("by-hand", "2001:db8:1::/61") // this prefix covers 8 of the pool's 16 locators
 	for i := range 4 {
@@ -80,7 +78,7 @@ func TestSRv6NodesAreMade(t *testing.T) {
 	nodeObject(t, s, "by-hand", `picot.dev/locator: "2001:db8:bb::/64"`, "2001:db8:ff::9")
 	cl := controllerClient(t, s)
 	pool := netip.MustParsePrefix("2001:db8:1::/60")
-	startController(t, s, controller.Options{Settings: clusterwide.Settings{LocatorPool: pool.String(), Stale: time.Second}})
+	startController(t, s, controller.Options{LocatorPool: pool.String(), Stale: time.Second})
 	locators := map[string]string{}
 	for i := range 4 {
 		name := fmt.Sprintf("n%d", i)

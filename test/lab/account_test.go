@@ -15,12 +15,11 @@ func fresh() Sample {
 	return Sample{
 		Status: status.Status{
 			Node: "node1", Frames: status.Frames{Total: 10, Free: 6, Fill: 4},
-			Ports: []status.Port{{Port: 1, Device: "v", Traffic: status.Traffic{
+			Ports: []status.Port{{Port: 1, Device: "v",
 				RX: 10, TX: 5, TXBusy: 1, Local: 2, Remote: 3, Answered: 1, Dropped: 4,
 				Drops:  map[string]uint64{"a": 1, "b": 3},
 				XDP:    &status.XDP{Redirected: 13, DroppedEmpty: 2},
-				Socket: status.SocketStats{RXDropped: 1, RingFull: 2},
-			}}},
+				Socket: status.SocketStats{RXDropped: 1, RingFull: 2}}},
 		},
 		Devices: map[string]Device{"v": {Index: 3, Veth: true, TXPackets: 4, XDPPackets: 16, XDPRedirect: 10, RXDrops: 4}},
 	}

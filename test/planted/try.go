@@ -115,7 +115,7 @@ func (c checkout) run(ctx context.Context, overlay string, t test) testRun {
 	var output strings.Builder
 	cmd.Stderr = &output
 	events, err := cmd.Output()
-	r := testRun{result: result{verdict: unfinished}}
+	r := testRun{verdict: unfinished}
 	if err == nil {
 		r.verdict = noSuchTest
 	}

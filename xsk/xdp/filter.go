@@ -66,15 +66,14 @@ func StopDropping(ifindex int) error {
 }
 
 func clsact(ifindex int) *netlink.Clsact {
-	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: ifindex, Parent: netlink.HANDLE_CLSACT, Handle: netlink.MakeHandle(0xffff, 0)}}
+	return &netlink.Clsact{LinkIndex: ifindex, Parent: netlink.HANDLE_CLSACT, Handle: netlink.MakeHandle(0xffff, 0)}
 }
 
 // addFilter adds a filter with the highest priority. It replaces an earlier filter of picot.
 func addFilter(ifindex int, direction uint32, name string, program *ebpf.Program) error {
 	const remedy = "load the kernel modules sch_ingress and cls_bpf"
-	f := &netlink.BpfFilter{Fd: program.FD(), Name: name, DirectAction: true, FilterAttrs: netlink.FilterAttrs{
-		LinkIndex: ifindex, Parent: direction, Priority: 1, Protocol: unix.ETH_P_ALL, Handle: handleInOwnQdisc,
-	}}
+	f := &netlink.BpfFilter{Fd: program.FD(), Name: name, DirectAction: true,
+		LinkIndex: ifindex, Parent: direction, Priority: 1, Protocol: unix.ETH_P_ALL, Handle: handleInOwnQdisc}
 	if err := netlink.QdiscAdd(clsact(ifindex)); errors.Is(err, unix.EEXIST) {
 		f.Handle = handleInForeignQdisc
 	} else if err != nil {
@@ -99,7 +98,7 @@ func addFilter(ifindex int, direction uint32, name string, program *ebpf.Program
 
 // listFilters returns a device's tc filters for one direction, by priority. A missing device has none.
 func listFilters(ifindex int, direction uint32) ([]netlink.Filter, error) {
-	filters, err := netlink.FilterList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: ifindex}}, direction)
+	filters, err := netlink.FilterList(&netlink.Device{Index: ifindex}, direction)
 	if err != nil {
 		return nil, fmt.Errorf("list the tc filters of interface index %d: %w", ifindex, err)
 	}

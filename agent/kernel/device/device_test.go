@@ -40,7 +40,7 @@ func TestKindsThatMayBecomePorts(t *testing.T) {
 		{&netlink.Bond{LinkAttrs: ether}, false},
 		{&netlink.Vlan{LinkAttrs: ether}, false},
 		{&netlink.Macvlan{LinkAttrs: ether}, false},
-		{&netlink.Macvtap{Macvlan: netlink.Macvlan{LinkAttrs: ether}}, false},
+		{&netlink.Macvtap{LinkAttrs: ether}, false},
 		{&netlink.IPVlan{LinkAttrs: ether}, false},
 		{&netlink.Vxlan{LinkAttrs: ether}, false},
 		{&netlink.Geneve{LinkAttrs: ether}, false},

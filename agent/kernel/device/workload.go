@@ -229,7 +229,7 @@ func findRoute(ifindex int, addrs []netlink.Addr, counts func(route) bool) (neti
 // dumpRoutes returns the routes through a device. The kernel filters the dump by device (strict checking, Linux 5.0).
 func dumpRoutes(ifindex int, family uint8) ([]route, error) {
 	device := nl.NewRtAttr(unix.RTA_OIF, nl.Uint32Attr(uint32(ifindex)))
-	messages, err := netdev.Request(unix.RTM_GETROUTE, unix.NLM_F_DUMP, &nl.RtMsg{RtMsg: unix.RtMsg{Family: family}}, device)
+	messages, err := netdev.Request(unix.RTM_GETROUTE, unix.NLM_F_DUMP, &nl.RtMsg{Family: family}, device)
 	if err != nil {
 		return nil, fmt.Errorf("list its routes: %w", err)
 	}

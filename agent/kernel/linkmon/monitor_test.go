@@ -276,7 +276,7 @@ func TestPeriodicDumpFindsLostDeletion(t *testing.T) {
 
 func TestNewInTheCallersNamespace(t *testing.T) {
 	n := testnet.New(t, "here")
-	if err := n.Netlink().LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "only-here"}, PeerName: "its-peer"}); err != nil {
+	if err := n.Netlink().LinkAdd(&netlink.Veth{Name: "only-here", PeerName: "its-peer"}); err != nil {
 		t.Fatal(err)
 	}
 	var m *Monitor

@@ -288,7 +288,7 @@ func TestDriverRefusesBadInputAndKeepsTheRest(t *testing.T) {
 
 func TestCheckUplink(t *testing.T) {
 	attrs := netlink.LinkAttrs{Name: "eth0", EncapType: "ether", ParentIndex: 7}
-	bond := &netlink.Bond{LinkAttrs: netlink.LinkAttrs{Name: "bond0", EncapType: "ether"}}
+	bond := &netlink.Bond{Name: "bond0", EncapType: "ether"}
 	for _, c := range []struct {
 		name, remedy string
 		link         netlink.Link
@@ -296,12 +296,12 @@ func TestCheckUplink(t *testing.T) {
 	}{
 		{"plain", "", &netlink.Device{LinkAttrs: attrs}, nil},
 		{"veth", "", &netlink.Veth{LinkAttrs: attrs}, nil},
-		{"in a bridge", "", &netlink.Veth{LinkAttrs: attrs}, &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}},
+		{"in a bridge", "", &netlink.Veth{LinkAttrs: attrs}, &netlink.Bridge{Name: "br0"}},
 		{"vlan", "use its parent (link 7)", &netlink.Vlan{LinkAttrs: attrs}, nil},
 		{"bond", "use the UDP transport", bond, nil},
 		{"bond member", "remove it from the bond", &netlink.Device{LinkAttrs: attrs}, bond},
 		{"bridge", "physical device", &netlink.Bridge{LinkAttrs: attrs}, nil},
-		{"loopback", "Ethernet device", &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo", EncapType: "loopback"}}, nil},
+		{"loopback", "Ethernet device", &netlink.Device{Name: "lo", EncapType: "loopback"}, nil},
 		{"tunnel", "Ethernet device", &netlink.Ip6tnl{LinkAttrs: netlink.LinkAttrs{Name: "t", EncapType: "tunnel6"}}, nil},
 	} {
 		err := routes.CheckUplink(c.link, c.master)

@@ -123,7 +123,7 @@ const (
 // the route, or else 0. With the flag RTM_F_FIB_MATCH the kernel ignores its cache.
 func (k *Netlink) route(from netip.Addr, dst netip.AddrPort, flags uint32) (Path, error) {
 	req := k.request(unix.RTM_GETROUTE, 0)
-	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: uint8(nl.GetIPFamily(dst.Addr().AsSlice())), Dst_len: uint8(dst.Addr().BitLen()), Src_len: uint8(from.BitLen()), Flags: flags}})
+	req.AddData(&nl.RtMsg{Family: uint8(nl.GetIPFamily(dst.Addr().AsSlice())), Dst_len: uint8(dst.Addr().BitLen()), Src_len: uint8(from.BitLen()), Flags: flags})
 	if from.IsValid() {
 		req.AddData(nl.NewRtAttr(unix.RTA_SRC, from.AsSlice()))
 	}

@@ -22,7 +22,7 @@ var (
 )
 
 func neighbor(link int, ip netip.Addr, last byte) routes.Neighbor {
-	return routes.Neighbor{NeighborKey: routes.NeighborKey{Link: link, IP: ip}, MAC: packet.MAC{2, 0, 0, 0, 0, last}, Usable: true}
+	return routes.Neighbor{Link: link, IP: ip, MAC: packet.MAC{2, 0, 0, 0, 0, last}, Usable: true}
 }
 
 func ecmpKernel() *routestest.Kernel {

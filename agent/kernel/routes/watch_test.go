@@ -18,7 +18,7 @@ func TestRepeatedNeighborMessageIsNoChange(t *testing.T) {
 			nl.NewRtAttr(netlink.NDA_DST, netip.MustParseAddr("fe80::2").AsSlice()).Serialize(),
 			nl.NewRtAttr(netlink.NDA_LLADDR, []byte{2, 0, 0, 0, 0, mac}).Serialize())
 	}
-	f := filter{Interest: Interest{Neighbor: func(NeighborKey) bool { return true }}, last: map[NeighborKey]Neighbor{}}
+	f := filter{Neighbor: func(NeighborKey) bool { return true }, last: map[NeighborKey]Neighbor{}}
 	for _, step := range []struct {
 		what string
 		kind uint16

@@ -225,7 +225,7 @@ func someState() model.State {
 	s := model.NewState()
 	s.Networks["red"] = model.Network{Name: "red", ID: 100, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
 	s.Nodes["node2"] = model.Node{Name: "node2", Locator: netip.MustParsePrefix("2001:db8:0:2::/64")}
-	s.Endpoints[someEndpoint] = model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: someEndpoint}, Network: "red", Node: "node1", Interface: "v1"}
+	s.Endpoints[someEndpoint] = model.Endpoint{EndpointKey: someEndpoint, Network: "red", Node: "node1", Interface: "v1"}
 	s.Apply(manyEntries(1, 3))
 	return s
 }

@@ -58,7 +58,7 @@ func TestSavedCheckpoint(t *testing.T) {
 
 func TestEntriesThatRestOnANoticeAreRecognisedWithAndWithoutTheField(t *testing.T) {
 	endpoint := func(namespace, name string) model.EndpointRef {
-		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: name}}
+		return model.EndpointRef{Namespace: namespace, Name: name}
 	}
 	for saved, want := range map[model.Binding]bool{
 		{Endpoint: endpoint("shop", "vm"), Notice: true}: true,

@@ -115,7 +115,7 @@ func TestPolicyNamesCannotBeReadAsWords(t *testing.T) {
 	} {
 		var policies []*model.Policy
 		for name := range strings.FieldsSeq(names) {
-			policies = append(policies, &model.Policy{PolicyKey: model.PolicyKey{Name: name}, Invalid: name == "bad"})
+			policies = append(policies, &model.Policy{Name: name, Invalid: name == "bad"})
 		}
 		if got := policyCause(policies, walk.DroppedFlow{Reason: walk.ReasonPolicyIngress}); got != want {
 			t.Errorf("got %q, want %q", got, want)

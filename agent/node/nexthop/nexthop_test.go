@@ -102,7 +102,7 @@ func newHopSite(t *testing.T) *hopSite {
 func newSiteOf(t *testing.T, nodes []int, routes ...model.NetworkRoute) *hopSite {
 	red := &model.Network{
 		Name: "red", ID: 100, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")},
-		Grants:  []model.Grant{{Namespaces: []string{"routers"}, Rights: model.Rights{Roles: model.RoleRouter}}},
+		Grants:  []model.Grant{{Namespaces: []string{"routers"}, Roles: model.RoleRouter}},
 		Gateway: model.Gateway{Addresses: []netip.Addr{walktest.GatewayIP}, MAC: walktest.GatewayMAC},
 	}
 	red.SetRoutes(routes)
@@ -432,7 +432,7 @@ func TestRouteWithoutALivingNextHopUsesThoseWithAPort(t *testing.T) {
 
 func TestWhoCountsAsANextHop(t *testing.T) {
 	of := func(namespace string) model.EndpointRef {
-		return model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: namespace, Name: "x"}}
+		return model.EndpointRef{Namespace: namespace, Name: "x"}
 	}
 	tenant := model.Binding{Static: true, Endpoint: of("tenant")}
 	withRole := model.Binding{Static: true, Endpoint: of("tenant"), Roles: model.RoleRouter}

@@ -33,7 +33,7 @@ func (s *hopSite) addBlue() {
 	blue.Name = "blue"
 	blue.ID = 200
 	d := model.Delta{Networks: map[string]*model.Network{"blue": &blue}}
-	owner := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "routers", Name: "blue"}}
+	owner := model.EndpointRef{Namespace: "routers", Name: "blue"}
 	b := model.Binding{Static: true, Node: hopName(1), Endpoint: owner, Roles: model.RoleRouter}
 	d.SetBinding(model.MACKey("blue", hopMAC(9)), new(b))
 	b.MAC = hopMAC(9)

@@ -26,7 +26,7 @@ func TestReusedSlotAndPortIndexGetNewNames(t *testing.T) {
 		all.SetPort(key, table.Port{ID: id, Name: "v", Network: 1})
 		all.Compile()
 		for _, sender := range []table.PortID{id, previous} {
-			m.add(&flowlog.Report{Key: flowlog.Key{Sender: flowlog.Sender{Port: sender}}, Frames: 1}, start())
+			m.add(&flowlog.Report{Sender: flowlog.Sender{Port: sender}, Frames: 1}, start())
 		}
 		if got := m.Recent(&status.Filter{Namespace: namespace}, start()); len(got) != 1 || got[0].Frames != 1 {
 			t.Errorf("%s: got %+v, want one frame", namespace, got)
@@ -41,12 +41,12 @@ func TestReusedSlotAndPortIndexGetNewNames(t *testing.T) {
 func TestSenderIsNamedOnlyInItsNetworkAndOnItsNode(t *testing.T) {
 	all := tables.New(tables.Config{NodeName: "node1"})
 	mac := packet.MAC{2, 0, 0, 0, 0, 1}
-	web := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "shop", Name: "web.net1"}}
+	web := model.EndpointRef{Namespace: "shop", Name: "web.net1"}
 	all.Apply(model.Delta{FDB: map[model.Key]*model.Binding{model.MACKey("red", mac): {Node: "node2", Endpoint: web, Segment: 7}}})
 	n := newNames("node1", all)
-	k := flowlog.Key{Sender: flowlog.Sender{Node: 1, Segment: 7}, Headers: flowlog.Headers{From: flowlog.Host{MAC: mac}}}
+	k := flowlog.Key{Sender: flowlog.Sender{Node: 1, Segment: 7}, From: flowlog.Host{MAC: mac}}
 	for _, c := range []struct{ network, node, want string }{{"red", "node2", "shop/web"}, {"blue", "node2", ""}, {"red", "node3", ""}} {
-		s := &table.Snapshot{Nodes: []table.NodeView{{}, {Node: table.Node{Name: c.node}}}}
+		s := &table.Snapshot{Nodes: []table.NodeView{{}, {Name: c.node}}}
 		if got := n.remoteSender(s, c.network, &k); got.Name() != c.want {
 			t.Errorf("%+v: the sender is %+v", c, got)
 		}

@@ -119,7 +119,7 @@ func TestRepeatsKeepTheNamesOfTheirTime(t *testing.T) {
 		return id
 	}
 	old := plug("old")
-	r := flowlog.Report{Key: flowlog.Key{Sender: flowlog.Sender{Port: old}, Reason: walk.ReasonSpoofedIP}, Frames: 1}
+	r := flowlog.Report{Sender: flowlog.Sender{Port: old}, Reason: walk.ReasonSpoofedIP, Frames: 1}
 	m.add(&r, start())
 	all.DeletePort(model.EndpointKey{Namespace: "shop", Name: "old.net1"})
 	all.FreePort(old)
@@ -138,13 +138,13 @@ func TestRemoteSenderCannotPoseAsAnotherPod(t *testing.T) {
 	mac := packet.MAC{2, 0, 0, 0, 0, 1}
 	gateway := packet.MAC{2, 0, 0, 0, 0, 0xfe}
 	ip := packet.IPFrom4(0x0a000005)
-	vm := model.EndpointRef{EndpointKey: model.EndpointKey{Namespace: "shop", Name: "virt-launcher-db-x.net1"}}
+	vm := model.EndpointRef{Namespace: "shop", Name: "virt-launcher-db-x.net1"}
 	all.Apply(model.Delta{
 		FDB:       map[model.Key]*model.Binding{model.MACKey("red", mac): {Node: "node2", Endpoint: vm, Segment: 7, Reservation: "vm.db.red"}},
 		Neighbors: map[model.Key]*model.Binding{model.IPKey("red", ip): {Node: "node2", Endpoint: vm, MAC: mac}},
 	})
 	n := newNames("node1", all)
-	s := &table.Snapshot{Nodes: []table.NodeView{{}, {Node: table.Node{Name: "node2"}}}}
+	s := &table.Snapshot{Nodes: []table.NodeView{{}, {Name: "node2"}}}
 	for _, c := range []struct {
 		name    string
 		from    flowlog.Host
@@ -155,7 +155,7 @@ func TestRemoteSenderCannotPoseAsAnotherPod(t *testing.T) {
 		{"routed by the gateway", flowlog.Host{MAC: gateway, IP: ip}, 7, "vm/shop/db"},
 		{"forged addresses", flowlog.Host{MAC: mac, IP: ip}, 8, ""},
 	} {
-		k := flowlog.Key{Sender: flowlog.Sender{Node: 1, Segment: c.segment}, Headers: flowlog.Headers{From: c.from}}
+		k := flowlog.Key{Sender: flowlog.Sender{Node: 1, Segment: c.segment}, From: c.from}
 		if got := n.remoteSender(s, "red", &k); got.Name() != c.want || got.Node != "node2" {
 			t.Errorf("%s: the sender is %+v, want %q on node2", c.name, got, c.want)
 		}

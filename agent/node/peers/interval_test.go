@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/node/manager"
-	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
@@ -60,7 +59,7 @@ func (r *clusterRig) pass(seconds int) int {
 		for token, request := range r.sent {
 			if bytes.Contains(arrived, binary.BigEndian.AppendUint32(nil, token)) {
 				delete(r.sent, token)
-				request.done(r.now, walk.EchoAnswer{EchoAnswer: srv6.EchoAnswer{Type: packet.ICMPv6EchoReply}}, 1)
+				request.done(r.now, walk.EchoAnswer{Type: packet.ICMPv6EchoReply}, 1)
 			}
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/node/manager"
-	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -72,7 +71,7 @@ func (r *pathRig) step(d time.Duration, probe bool) {
 	for token := range r.sent {
 		for _, frame := range r.arrived {
 			if bytes.Contains(frame[:min(len(frame), 100)], binary.BigEndian.AppendUint32(nil, token)) {
-				r.box.Put(walk.EchoAnswer{EchoAnswer: srv6.EchoAnswer{Token: token, Type: packet.ICMPv6EchoReply, From: packet.IP{Hi: locator(1).Hi}}})
+				r.box.Put(walk.EchoAnswer{Token: token, Type: packet.ICMPv6EchoReply, From: packet.IP{Hi: locator(1).Hi}})
 			}
 		}
 	}

@@ -159,7 +159,7 @@ func TestOnlyTheNewestReplyOfTheAskedNodeCounts(t *testing.T) {
 		{"a late reply", old, packet.ICMPv6EchoReply, 1, 6, 4},
 	} {
 		r.box.Put(walk.EchoAnswer{
-			EchoAnswer: srv6.EchoAnswer{Token: c.token, Type: c.kind, From: packet.IP{Hi: locator(c.from).Hi}}, Answers: srv6.Answers{c.value},
+			Token: c.token, Type: c.kind, From: packet.IP{Hi: locator(c.from).Hi}, Answers: srv6.Answers{c.value},
 		})
 		r.receive(r.now)
 		if got := r.Answer(r.asked[0]); got.Value != c.want || got.Received != (c.want != 0) {

@@ -64,7 +64,7 @@ func TestNodeIsExcusedOnlyByItsOwnDatagramsAndReplies(t *testing.T) {
 		r := newRig(t, 2, 1, model.Node{})
 		r.prober = onlyFirst{r}
 		for _, i := range repliers {
-			r.box.Put(walk.EchoAnswer{EchoAnswer: srv6.EchoAnswer{Type: packet.ICMPv6EchoReply, From: packet.IP{Hi: locator(i).Hi}}})
+			r.box.Put(walk.EchoAnswer{Type: packet.ICMPv6EchoReply, From: packet.IP{Hi: locator(i).Hi}})
 		}
 		r.run(2, false)
 		r.receive(r.now)

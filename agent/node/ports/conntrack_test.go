@@ -37,7 +37,7 @@ func (n *testNode) changeV1(change func(*model.Endpoint)) {
 // isolate adds or deletes a policy that selects both endpoints.
 func (n *testNode) isolate(on bool) {
 	n.changeV1(func(e *model.Endpoint) { e.Profile = model.NewProfile(nil, nil) })
-	p := &model.Policy{PolicyKey: model.PolicyKey{Namespace: "a", Name: "p"}, Networks: []string{"red"}, Ingress: model.Direction{Isolates: true}}
+	p := &model.Policy{Namespace: "a", Name: "p", Networks: []string{"red"}, Ingress: model.Direction{Isolates: true}}
 	d := model.Delta{Policies: map[model.PolicyKey]*model.Policy{p.PolicyKey: nil}}
 	if on {
 		d.Policies[p.PolicyKey] = p

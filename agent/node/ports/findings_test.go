@@ -35,7 +35,7 @@ func newTestNode(t *testing.T) *testNode {
 	d := model.Delta{Networks: map[string]*model.Network{"red": {Name: "red", ID: 1}}, Endpoints: map[model.EndpointKey]*model.Endpoint{}}
 	for i, name := range []string{"v1", "v2"} {
 		key := model.EndpointKey{Namespace: "a", Name: name}
-		d.Endpoints[key] = &model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: key}, Network: "red", Node: "n1", Interface: name}
+		d.Endpoints[key] = &model.Endpoint{EndpointKey: key, Network: "red", Node: "n1", Interface: name}
 		n.fake.AddDevice(i+1, name, 1)
 		n.list[name] = linkmon.Link{Name: name, Index: i + 1, MTU: 1500, Admin: true, Up: true}
 	}

@@ -122,7 +122,7 @@ func TestMSSIsLoweredInTheVLANsOfATrunk(t *testing.T) {
 	for name, want := range map[string]bool{"vm.net1": false, "vm.net1--vlan20": true} {
 		n := newTestNode(t)
 		key := model.EndpointKey{Namespace: "a", Name: name}
-		e := &model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: key}, Network: "red", Node: "n1", Interface: "v1", MTU: 1400}
+		e := &model.Endpoint{EndpointKey: key, Network: "red", Node: "n1", Interface: "v1", MTU: 1400}
 		n.change(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{v1: nil, key: e}})
 		n.settle()
 		p, attached := n.tables.Port(key)

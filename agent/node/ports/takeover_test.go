@@ -25,7 +25,7 @@ func TestSocketsAreInheritedOnlyForTheSameDeviceAndEndpoint(t *testing.T) {
 	} {
 		links := linkmon.List{}
 		m := New(manager.Config{NodeName: "n1"}, tables.New(tables.Config{NodeName: "n1"}), links)
-		e := model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: key}, Node: "n1", Interface: "v1"}
+		e := model.Endpoint{EndpointKey: key, Node: "n1", Interface: "v1"}
 		m.tables.Apply(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{key: &e}})
 		p := &port{key: key, link: linkmon.Link{Name: "v1", Index: 7}, sockets: true}
 		links["v1"] = p.link

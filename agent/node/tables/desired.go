@@ -88,8 +88,7 @@ func (t *Tables) setNetwork(n model.Network) {
 	t.excludeNodes(&n)
 	err := t.builder.SetNetwork(n)
 	t.setFailure(NetworkRef(n.Name), err)
-	var conflict *table.NetworkConflictError
-	if errors.As(err, &conflict) {
+	if _, ok := errors.AsType[*table.NetworkConflictError](err); ok {
 		return
 	}
 	t.ids[n.Name] = id

@@ -131,7 +131,7 @@ func (h *history) randomNetwork(name string) *v1alpha1.Network {
 	if h.oneIn(2) {
 		spec.Prefixes = []v1alpha1.Prefix{"10.0.0.0/24"}
 	} else if h.oneIn(2) {
-		spec.External = &v1alpha1.ExternalPort{ExternalLink: v1alpha1.ExternalLink{Device: "eth1", VLAN: int32(number)}}
+		spec.External = &v1alpha1.ExternalPort{Device: "eth1", VLAN: int32(number)}
 	}
 
 	rules := []v1alpha1.IsolationRule{{From: h.isolationPeers(), To: h.isolationPeers()}}
@@ -161,7 +161,7 @@ func (h *history) editNamespace() string {
 		h.node.resolver.SetNamespace(name, nil)
 		return "delete namespace " + name
 	}
-	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: h.labels(namespaceLabel)}}
+	namespace := &corev1.Namespace{Name: name, Labels: h.labels(namespaceLabel)}
 	h.namespaces[name] = namespace
 	h.node.resolver.SetNamespace(name, namespace)
 	return fmt.Sprintf("set namespace %s: labels %v", name, namespace.Labels)

@@ -29,7 +29,7 @@ func red(id uint32) model.Delta {
 }
 
 func endpoint(name, node string, segment uint32, p model.Profile) model.Delta {
-	e := &model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: endpointKey(name)}, Network: "red", Node: node, Segment: segment, Profile: p}
+	e := &model.Endpoint{EndpointKey: endpointKey(name), Network: "red", Node: node, Segment: segment, Profile: p}
 	return model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{e.EndpointKey: e}}
 }
 
@@ -39,7 +39,7 @@ func entry(mac int, b *model.Binding) model.Delta {
 
 func allow(name string, pods model.Selector, r model.PolicyRule, networks ...string) model.Delta {
 	p := &model.Policy{
-		PolicyKey: model.PolicyKey{Namespace: "shop", Name: name}, Networks: networks, Pods: pods,
+		Namespace: "shop", Name: name, Networks: networks, Pods: pods,
 		Ingress: model.Direction{Isolates: true, Rules: []model.PolicyRule{r}},
 	}
 	return model.Delta{Policies: map[model.PolicyKey]*model.Policy{p.PolicyKey: p}}

@@ -154,7 +154,7 @@ func TestATenantBeyondItsLimitIsClosedAlone(t *testing.T) {
 			ts.Apply(model.Delta{Networks: map[string]*model.Network{"blue": {Name: "blue", ID: 101}}})
 			addPod := func(namespace, network string, segment uint32) table.PortID {
 				key := model.EndpointKey{Namespace: namespace, Name: network}
-				e := &model.Endpoint{EndpointRef: model.EndpointRef{EndpointKey: key}, Network: network, Node: "n", Segment: segment, Profile: app("x")}
+				e := &model.Endpoint{EndpointKey: key, Network: network, Node: "n", Segment: segment, Profile: app("x")}
 				ts.Apply(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{key: e}})
 				id, err := ts.NewPortID()
 				testkit.Must(t, err)

@@ -20,7 +20,7 @@ func TestKernelStateDoesNotDependOnEarlierNodes(t *testing.T) {
 	otherRouter := netip.MustParseAddr("fd00::fd")
 	start := func() (*rig, *routestest.Kernel, model.Delta) {
 		a, kernel, all := cluster(t, 4)
-		kernel.SetNeighbor(routes.Neighbor{NeighborKey: routes.NeighborKey{Link: uplinkIndex, IP: otherRouter},
+		kernel.SetNeighbor(routes.Neighbor{Link: uplinkIndex, IP: otherRouter,
 			MAC: packet.MAC{2, 0, 0, 0, 9, 8}, Usable: true})
 		reachable(t, kernel, bigNode(8))
 		reachable(t, kernel, bigNode(9))

@@ -61,7 +61,7 @@ func cluster(t testing.TB, nodes int, changes ...func(*manager.Config)) (*rig, *
 	devices.AddDevice(uplinkIndex, uplinkName, 1)
 	kernel.SetLink(uplinkIndex, routes.Link{Name: uplinkName, MAC: packet.MAC{2, 0, 0, 0, 1, 0}, MTU: 1600})
 	kernel.SetLinkAddresses(uplinkIndex, netip.MustParseAddr("fe80::1"))
-	kernel.SetNeighbor(routes.Neighbor{NeighborKey: routes.NeighborKey{Link: uplinkIndex, IP: router}, MAC: packet.MAC{2, 0, 0, 0, 9, 9}, Usable: true})
+	kernel.SetNeighbor(routes.Neighbor{Link: uplinkIndex, IP: router, MAC: packet.MAC{2, 0, 0, 0, 9, 9}, Usable: true})
 	c := manager.Config{
 		NodeName: bigNode(0).Name, Uplinks: []string{uplinkName}, RunDir: t.TempDir(), PinDir: t.TempDir(),
 		Transport: model.Native, UDPPort: model.DefaultUDPPort, MaxMTU: fastpath.MaxMTU, Function: srv6.DefaultFunction,

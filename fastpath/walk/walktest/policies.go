@@ -29,7 +29,7 @@ func (n *Node) AddPolicies(policies, pods int) {
 			rule.Ports[0].Last = 65535
 		}
 		d := model.Direction{Isolates: true, Rules: []model.PolicyRule{rule}}
-		n.Must(n.SetPolicy(Red, &model.Policy{PolicyKey: model.PolicyKey{Namespace: "default", Name: fmt.Sprintf("p%04d", i)}, Ingress: d, Egress: d}))
+		n.Must(n.SetPolicy(Red, &model.Policy{Namespace: "default", Name: fmt.Sprintf("p%04d", i), Ingress: d, Egress: d}))
 	}
 	for _, id := range []table.PortID{n.PortA, n.PortB} {
 		p := *n.Snapshot().PortByID(id)

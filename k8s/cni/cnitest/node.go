@@ -75,7 +75,7 @@ func NewNode(t *testing.T) *Node {
 	n := &Node{T: t, API: apisim.New(), RecordDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), mux: http.NewServeMux()}
 	for i, name := range []string{"red", "blue"} {
 		n.API.Put(&v1alpha1.Network{
-			ObjectMeta: metav1.ObjectMeta{Name: name},
+			Name: name,
 			Spec: v1alpha1.NetworkSpec{
 				ID:                int32(i + 1),
 				Prefixes:          []v1alpha1.Prefix{"10.0.0.0/24"},
@@ -84,9 +84,9 @@ func NewNode(t *testing.T) *Node {
 		})
 	}
 	for _, name := range []string{"shop", "bank"} {
-		n.API.Put(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"team": name}}})
+		n.API.Put(&corev1.Namespace{Name: name, Labels: map[string]string{"team": name}})
 	}
-	n.API.Put(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: ClusterID}})
+	n.API.Put(&corev1.Namespace{Name: metav1.NamespaceSystem, UID: ClusterID})
 	n.Link = n.API.Link()
 	config := n.Link.Config()
 	config.Transport = n

@@ -52,7 +52,7 @@ func parseSelections(namespace, text string) (valid []Selection) {
 		for part := range strings.SplitSeq(text, ",") {
 			name, ifname, _ := strings.Cut(strings.TrimSpace(part), "@")
 			slash := strings.Index(name, "/")
-			list = append(list, Selection{NamespacedName: types.NamespacedName{Namespace: name[:max(slash, 0)], Name: name[slash+1:]}, Interface: ifname})
+			list = append(list, Selection{Namespace: name[:max(slash, 0)], Name: name[slash+1:], Interface: ifname})
 		}
 	}
 	for _, s := range list[:min(len(list), maxDefinitions)] {

@@ -148,7 +148,7 @@ func (c *call) describe(result *current.Result, a *cniapi.Attachment) {
 	}
 	result.Interfaces[inPod].Mac = a.MAC
 	for _, p := range a.Addresses {
-		ip := &current.IPConfig{Interface: current.Int(inPod), Address: ipNet(p)}
+		ip := &current.IPConfig{Interface: new(inPod), Address: ipNet(p)}
 		for _, g := range nextHops(a) {
 			if (c.IsDefaultGateway || c.usesDHCP()) && g.Is4() == p.Addr().Is4() {
 				ip.Gateway = g.AsSlice()

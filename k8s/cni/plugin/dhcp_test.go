@@ -66,7 +66,7 @@ func TestNoSpellingChoosesTheDaemonsSocket(t *testing.T) {
 
 func TestMissingPluginAndStuckDaemonHaveARemedy(t *testing.T) {
 	t.Setenv("CNI_PATH", t.TempDir())
-	c := call{config: config{Network: "lan", IPAM: map[string]any{"type": "dhcp"}}}
+	c := call{Network: "lan", IPAM: map[string]any{"type": "dhcp"}}
 	for remedy, command := range map[string]func(context.Context, string, []byte, invoke.Exec) error{
 		"install the reference CNI plugins": invoke.DelegateDel,
 		`"dhcp daemon"`: func(ctx context.Context, _ string, _ []byte, _ invoke.Exec) error {

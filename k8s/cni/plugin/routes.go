@@ -273,7 +273,7 @@ func addTable(index int, routes []netlink.Route) error {
 			return err
 		}
 	}
-	addresses, err := netlinksafe.AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: index}}, netlink.FAMILY_ALL)
+	addresses, err := netlinksafe.AddrList(&netlink.Device{Index: index}, netlink.FAMILY_ALL)
 	for _, a := range addresses {
 		if !a.IP.IsGlobalUnicast() {
 			continue

@@ -131,8 +131,8 @@ func redirect(from, to netlink.Link) error {
 	if err == nil {
 		// A tc u32 filter without a selector matches all frames.
 		err = netlink.FilterAdd(&netlink.U32{
-			FilterAttrs: netlink.FilterAttrs{LinkIndex: index, Parent: netlink.HANDLE_MIN_INGRESS, Protocol: unix.ETH_P_ALL},
-			Actions:     []netlink.Action{netlink.NewMirredAction(to.Attrs().Index)},
+			LinkIndex: index, Parent: netlink.HANDLE_MIN_INGRESS, Protocol: unix.ETH_P_ALL,
+			Actions: []netlink.Action{netlink.NewMirredAction(to.Attrs().Index)},
 		})
 	}
 	if err != nil {

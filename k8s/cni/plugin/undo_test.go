@@ -63,7 +63,7 @@ func TestFailedAddReturnsItsAddressAndEndpoint(t *testing.T) {
 
 func TestEachNetworkHasItsOwnLeasesOfHostLocal(t *testing.T) {
 	input := func(network string) string {
-		c := call{config: config{Network: network, IPAM: map[string]any{"type": "host-local"}}}
+		c := call{Network: network, IPAM: map[string]any{"type": "host-local"}}
 		d, err := c.delegate()
 		testkit.Must(t, err)
 		return string(d.stdin)

@@ -16,7 +16,7 @@ import (
 )
 
 func TestOnlyRoutersGetForwarding(t *testing.T) {
-	n := &model.Network{Name: "red", Grants: []model.Grant{{Namespaces: []string{"routers"}, Rights: model.Rights{Roles: model.RoleRouter}}}}
+	n := &model.Network{Name: "red", Grants: []model.Grant{{Namespaces: []string{"routers"}, Roles: model.RoleRouter}}}
 	for _, c := range []struct {
 		namespace, annotation string
 		want, refused         bool

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -27,7 +25,7 @@ import (
 // writingServer returns a Server whose node allocates addresses and writes bindings. The Network red has the
 // addresses 10.0.0.1 and 10.0.0.2.
 func writingServer(t *testing.T, api *apisim.Server) (*Server, *apisim.Link) {
-	api.Put(podWithUID("first"), namespaceOfTeam("a"), &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"},
+	api.Put(podWithUID("first"), namespaceOfTeam("a"), &v1alpha1.Network{Name: "red",
 		Spec: v1alpha1.NetworkSpec{ID: 1, NamespaceSelector: &v1alpha1.LabelSelector{}, Prefixes: []v1alpha1.Prefix{"10.0.0.0/30"}}})
 	link := api.Link()
 	c, err := client.New(link.Config())

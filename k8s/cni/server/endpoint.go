@@ -185,14 +185,12 @@ func (s *Server) release(ctx context.Context, key types.NamespacedName, a *cniap
 
 func endpointOf(r *cniapi.Request, a *cniapi.Attachment, pod *metav1.ObjectMeta, node string) *v1alpha1.NetworkEndpoint {
 	e := &v1alpha1.NetworkEndpoint{
-		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint},
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: r.Pod.Namespace, Name: a.Endpoint, Labels: map[string]string{cniapi.Label: r.ID},
-			// Create the endpoint with picot's finalizer, so that k8s/bindings needs no second write to add
-			// it.
-			Finalizers:      []string{v1alpha1.EndpointFinalizer},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID}},
-		},
+		APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint,
+		Namespace: r.Pod.Namespace, Name: a.Endpoint, Labels: map[string]string{cniapi.Label: r.ID},
+		// Create the endpoint with picot's finalizer, so that k8s/bindings needs no second write to add
+		// it.
+		Finalizers:      []string{v1alpha1.EndpointFinalizer},
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID}},
 		Spec: v1alpha1.NetworkEndpointSpec{
 			Network: v1alpha1.NetworkName(a.Network), NodeName: node, MAC: v1alpha1.MACAddress(a.MAC),
 			Interface: a.Device,

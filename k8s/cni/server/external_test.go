@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -20,8 +19,8 @@ import (
 // joinLAN gives the Network red an external port. Its range holds the router .1, a node .2, and the free address .3.
 func (r *rig) joinLAN() {
 	r.API.Put(&v1alpha1.SRv6Node{
-		ObjectMeta: metav1.ObjectMeta{Name: "other"},
-		Spec:       v1alpha1.SRv6NodeSpec{Locator: "2001:db8::/64", Addresses: []v1alpha1.IPAddress{"10.0.0.2"}},
+		Name: "other",
+		Spec: v1alpha1.SRv6NodeSpec{Locator: "2001:db8::/64", Addresses: []v1alpha1.IPAddress{"10.0.0.2"}},
 	})
 	r.EditRed(`{"external": {"device": "eth1"}, "allocation": {"ranges": ["10.0.0.0/30"]},
 		"routes": [{"to": "0.0.0.0/0", "via": ["10.0.0.1"]}]}`)

@@ -114,7 +114,7 @@ func TestAnotherNamespaceCannotTakeTheMACOfAnIncomingGuest(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.EditRed(`{"portSecurity": "MAC"}`)
 		testkit.Must(r.T, r.Add(r.Request(r.TargetPod(cnitest.RunsWithLAN, "bridge"), "red", cnitest.LANInPod)))
-		r.API.Put(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "banking"}})
+		r.API.Put(&corev1.Namespace{Name: "banking"})
 		call := r.Request(cnitest.PodIn("banking", "other"), "red", cnitest.FirstNIC)
 		call.MAC = cnitest.ChosenMAC
 		ctx, cancel := context.WithTimeout(r.T.Context(), time.Minute)

@@ -29,15 +29,15 @@ import (
 const testCluster = cnitest.ClusterID
 
 func systemNamespace(uid types.UID) *corev1.Namespace {
-	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: uid}}
+	return &corev1.Namespace{Name: metav1.NamespaceSystem, UID: uid}
 }
 
 func podWithUID(uid types.UID) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "pod", UID: uid, Annotations: map[string]string{wellknown.NetworksAnnotation: "red"}}}
+	return &corev1.Pod{Namespace: "default", Name: "pod", UID: uid, Annotations: map[string]string{wellknown.NetworksAnnotation: "red"}}
 }
 
 func namespaceOfTeam(team string) *corev1.Namespace {
-	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", Labels: map[string]string{"team": team}}}
+	return &corev1.Namespace{Name: "default", Labels: map[string]string{"team": team}}
 }
 
 // readyAfter is how long the endpoints of serverOn take to become ready. It is not a multiple of any polling interval.
@@ -46,7 +46,7 @@ const readyAfter = time.Second + 123*time.Microsecond
 // serverOn returns a Server and the Server's connection to the simulated API server. On that API server, the Network
 // red allows the test's Pod to join.
 func serverOn(t *testing.T, api *apisim.Server) (*Server, *apisim.Link) {
-	api.Put(podWithUID("first"), namespaceOfTeam("a"), &v1alpha1.Network{ObjectMeta: metav1.ObjectMeta{Name: "red"}, Spec: v1alpha1.NetworkSpec{
+	api.Put(podWithUID("first"), namespaceOfTeam("a"), &v1alpha1.Network{Name: "red", Spec: v1alpha1.NetworkSpec{
 		ID: 1, NamespaceSelector: &v1alpha1.LabelSelector{MatchLabels: map[string]string{"team": "a"}}}})
 	link := api.Link()
 	c, err := client.New(link.Config())

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/apisim"
@@ -74,8 +72,8 @@ func TestReservationLendsNothingAcrossNetworks(t *testing.T) {
 	inRig(t, func(r *rig) {
 		pod := cnitest.KeepingPod("shop", "web")
 		inBlue := &v1alpha1.NetworkEndpoint{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "other", OwnerReferences: pod.OwnerReferences},
-			Spec:       v1alpha1.NetworkEndpointSpec{Network: "blue", Reservation: "statefulset.web.red"},
+			Namespace: "shop", Name: "other", OwnerReferences: pod.OwnerReferences,
+			Spec: v1alpha1.NetworkEndpointSpec{Network: "blue", Reservation: "statefulset.web.red"},
 		}
 		r.API.Put(inBlue)
 		call := r.Request(pod, "red", cnitest.FirstNIC)

@@ -190,7 +190,7 @@ func (s *Server) reserveAddresses(ctx context.Context, res *request.Reservation,
 // give a hint its first one, because it could then make Kubernetes delete the reservation. The controller adopts hints.
 func (s *Server) store(ctx context.Context, res *request.Reservation, a *cniapi.Attachment) (err error) {
 	e := &v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: res.Key.Namespace, Name: res.Key.Name, OwnerReferences: []metav1.OwnerReference{res.Owner}},
+		Namespace: res.Key.Namespace, Name: res.Key.Name, OwnerReferences: []metav1.OwnerReference{res.Owner},
 		Spec: v1alpha1.NetworkEndpointSpec{Network: v1alpha1.NetworkName(a.Network), ReservedFor: res.Owner.Kind + "/" + res.Owner.Name,
 			MAC: v1alpha1.MACAddress(a.MAC), Addresses: specAddresses(a.Addresses), Interface: res.Interface},
 	}

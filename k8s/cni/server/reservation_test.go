@@ -26,8 +26,8 @@ func TestRefusedReservationHoldsNoAddress(t *testing.T) {
 func TestReservationOfAnotherNetworkIsNotUsed(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.API.Put(&v1alpha1.NetworkEndpoint{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "statefulset.web.red"},
-			Spec:       v1alpha1.NetworkEndpointSpec{Network: "blue", ReservedFor: "StatefulSet/web", MAC: "02:00:00:00:00:01"},
+			Namespace: "shop", Name: "statefulset.web.red",
+			Spec: v1alpha1.NetworkEndpointSpec{Network: "blue", ReservedFor: "StatefulSet/web", MAC: "02:00:00:00:00:01"},
 		})
 		r.Refuses(r.Request(cnitest.KeepingPod("shop", "web"), "red", cnitest.FirstNIC), "exists, and is not")
 		r.RunPod(cnitest.KeepingPod("bank", "web"))

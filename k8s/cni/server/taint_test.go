@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/wellknown"
@@ -15,7 +14,7 @@ import (
 
 func TestOnlyPicotsTaintIsRemoved(t *testing.T) {
 	inRig(t, func(r *rig) {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node"}}
+		node := &corev1.Node{Name: "node"}
 		node.Spec.Taints = []corev1.Taint{{Key: wellknown.StartupTaint}, {Key: "other"}}
 		r.API.Put(node)
 		testkit.Must(r.T, r.untaint(r.T.Context(), node))

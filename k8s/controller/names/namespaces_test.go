@@ -22,21 +22,17 @@ import (
 // putTenant stores a Service, its pod and the pod's endpoint. All tenants use the same names.
 func putTenant(server *apisim.Server, namespace string, address v1alpha1.IPAddress) {
 	server.Put(&corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: namespace, Name: "db",
-			Annotations: map[string]string{wellknown.ServiceNetworkAnnotation: "red", wellknown.ServiceSelectorAnnotation: "app=db"},
-		},
-		Spec: corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone, IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol}},
+		Namespace: namespace, Name: "db",
+		Annotations: map[string]string{wellknown.ServiceNetworkAnnotation: "red", wellknown.ServiceSelectorAnnotation: "app=db"},
+		Spec:        corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone, IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol}},
 	})
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "db", Labels: map[string]string{"app": "db"}}}
+	p := &corev1.Pod{Namespace: namespace, Name: "db", Labels: map[string]string{"app": "db"}}
 	server.Put(p)
 	server.Put(&v1alpha1.NetworkEndpoint{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: namespace, Name: "db.net1",
-			OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: p.Name, UID: p.UID}},
-		},
-		Spec:   v1alpha1.NetworkEndpointSpec{Network: "red", Addresses: []v1alpha1.IPAddress{address}},
-		Status: v1alpha1.NetworkEndpointStatus{Conditions: []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}}},
+		Namespace: namespace, Name: "db.net1",
+		OwnerReferences: []metav1.OwnerReference{{Kind: "Pod", Name: p.Name, UID: p.UID}},
+		Spec:            v1alpha1.NetworkEndpointSpec{Network: "red", Addresses: []v1alpha1.IPAddress{address}},
+		Status:          v1alpha1.NetworkEndpointStatus{Conditions: []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}}},
 	})
 }
 
@@ -44,8 +40,8 @@ func TestServicePublishesOnlyItsOwnNamespaceEvenAfterFailedWrites(t *testing.T) 
 	apisim.Test(t, func(t *testing.T) {
 		server := apisim.New()
 		server.Put(&slice{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "foreign", Labels: map[string]string{discoveryv1.LabelServiceName: "db"}},
-			Endpoints:  []discoveryv1.Endpoint{{Addresses: []string{"192.0.2.1"}}},
+			Namespace: "shop", Name: "foreign", Labels: map[string]string{discoveryv1.LabelServiceName: "db"},
+			Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"192.0.2.1"}}},
 		})
 		link := server.Link()
 		api, err := client.New(link.Config())

@@ -19,8 +19,8 @@ import (
 
 func headless() *corev1.Service {
 	return &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db", UID: "one", Annotations: map[string]string{wellknown.ServiceNetworkAnnotation: "red", wellknown.ServiceSelectorAnnotation: "app=db"}},
-		Spec:       corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone, IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol}},
+		Namespace: "shop", Name: "db", UID: "one", Annotations: map[string]string{wellknown.ServiceNetworkAnnotation: "red", wellknown.ServiceSelectorAnnotation: "app=db"},
+		Spec: corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone, IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol}},
 	}
 }
 

@@ -58,8 +58,8 @@ func TestChangeOfOnePodRewritesOnlyItsSlice(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 1500 {
 		n, port := random.IntN(600), int32(80+random.IntN(8)/7)
-		r := record{family: []discoveryv1.AddressType{"IPv4", "IPv6"}[n%2], ports: []discoveryv1.EndpointPort{{Port: &port}}}
-		r.Addresses = []string{fmt.Sprint(n)}
+		r := record{family: []discoveryv1.AddressType{"IPv4", "IPv6"}[n%2], ports: []discoveryv1.EndpointPort{{Port: &port}},
+			Addresses: []string{fmt.Sprint(n)}}
 		r.Conditions.Ready = new(random.IntN(2) == 0)
 		limit := 1
 		if old, ok := records[r.Addresses[0]]; ok && *old.ports[0].Port != port {

@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/workqueue"
 
 	"picot.dev/picot/internal/finding"
@@ -163,9 +162,9 @@ func (k *Keeper) UID(pod model.Ref) string {
 
 func trimNode(n *corev1.Node) *corev1.Node {
 	return &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Labels: n.Labels, CreationTimestamp: n.CreationTimestamp},
-		Spec:       corev1.NodeSpec{Taints: n.Spec.Taints},
-		Status:     corev1.NodeStatus{Allocatable: n.Status.Allocatable},
+		Labels: n.Labels, CreationTimestamp: n.CreationTimestamp,
+		Spec:   corev1.NodeSpec{Taints: n.Spec.Taints},
+		Status: corev1.NodeStatus{Allocatable: n.Status.Allocatable},
 	}
 }
 

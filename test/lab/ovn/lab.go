@@ -122,7 +122,7 @@ func Start(t testing.TB, o Options) *Lab {
 	t.Log(strings.Join(strings.Fields(l.Run("ovn-northd", "--version")), " "))
 	l.Script(map[bool]string{true: "bare", false: "up"}[o.Bare], strconv.Itoa(o.UDNs))
 	for line := range strings.Lines(l.Script("env")) {
-		for _, kv := range strings.Fields(strings.TrimPrefix(line, "export ")) {
+		for kv := range strings.FieldsSeq(strings.TrimPrefix(line, "export ")) {
 			l.env = append(l.env, kv)
 			if v, ok := strings.CutPrefix(kv, "OVN_LAB_PODNS="); ok {
 				l.tag = strings.TrimSuffix(v, "-pod")

@@ -78,7 +78,7 @@ type Finder struct {
 func NewFinder(c manager.Config, t *tables.Tables, links manager.Links, isPort func(name string) bool) *Finder {
 	f := &Finder{config: c, tables: t, links: links, isPort: isPort, nodesChanged: true, stale: true}
 	for i := range c.NumUplinks() {
-		f.all = append(f.all, &state{Device: Device{Number: i}})
+		f.all = append(f.all, &state{Number: i})
 	}
 	selectors, _ := device.ParseSelectors(c.Uplinks) // the agent has validated its settings
 	f.setSelectors(selectors)

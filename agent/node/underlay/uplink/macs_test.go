@@ -21,7 +21,7 @@ func TestReplacedUplinkTakesFramesToItsOldMAC(t *testing.T) {
 		}
 		return m
 	}
-	f := &Finder{all: []*state{{Device: Device{Name: "up0"}}}}
+	f := &Finder{all: []*state{{Name: "up0"}}}
 	start := time.Unix(1000, 0)
 	for _, c := range []struct {
 		name  string
