@@ -154,6 +154,7 @@ spec:
                       format: date-time
                       type: string
                     message:
+                      default: ""
                       description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
@@ -192,7 +193,6 @@ spec:
                       type: string
                   required:
                   - lastTransitionTime
-                  - message
                   - reason
                   - status
                   - type
@@ -465,6 +465,7 @@ spec:
                       format: date-time
                       type: string
                     message:
+                      default: ""
                       description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
@@ -503,7 +504,6 @@ spec:
                       type: string
                   required:
                   - lastTransitionTime
-                  - message
                   - reason
                   - status
                   - type
@@ -1104,6 +1104,7 @@ spec:
                       format: date-time
                       type: string
                     message:
+                      default: ""
                       description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
@@ -1142,7 +1143,6 @@ spec:
                       type: string
                   required:
                   - lastTransitionTime
-                  - message
                   - reason
                   - status
                   - type
@@ -2693,6 +2693,7 @@ spec:
                       format: date-time
                       type: string
                     message:
+                      default: ""
                       description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
@@ -2731,7 +2732,6 @@ spec:
                       type: string
                   required:
                   - lastTransitionTime
-                  - message
                   - reason
                   - status
                   - type
@@ -3011,6 +3011,7 @@ spec:
                       format: date-time
                       type: string
                     message:
+                      default: ""
                       description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
@@ -3049,7 +3050,6 @@ spec:
                       type: string
                   required:
                   - lastTransitionTime
-                  - message
                   - reason
                   - status
                   - type
