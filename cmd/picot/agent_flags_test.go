@@ -21,7 +21,7 @@ func TestAgentHelpIsGrouped(t *testing.T) {
 	groupOf, title := map[string]string{}, ""
 	for line := range strings.Lines(help) {
 		if name, ok := strings.CutPrefix(line, "      --"); ok {
-			groupOf[name[:strings.IndexByte(name, ' ')]] = title
+			groupOf[name[:strings.IndexAny(name, " [")]] = title
 		} else if strings.HasSuffix(line, ":\n") && line[0] != ' ' && line != "Usage:\n" {
 			title = line
 		}

@@ -78,9 +78,10 @@ func TestWrongArguments(t *testing.T) {
 		{"show ports --ouptut json", "unknown flag: --ouptut: did you mean --output?"},
 		{"agent --uplnk eth0", "did you mean --uplink?"},
 		{"agent --cpus 0-3", `--cpus "0-3": give numbers with commas between them`},
-		{"agent --max-ports 1k", `--max-ports "1k": give a whole number`},
-		{"agent --udp-port -1", "give a whole number without a sign"},
-		{"agent --learn-refresh-budget x", "give a number"},
+		{"agent --max-ports 1k", `--max-ports "1k": must be an integer`},
+		{"agent --udp-port -1", "must be an integer from 0 to 65535"},
+		{"agent --udp-port 70000", `--udp-port "70000": must be an integer from 0 to 65535`},
+		{"agent --learn-refresh-budget x", "must be a number"},
 		{"show ports -o json --sort rx", "--sort and --watch are for tables"},
 		{"show ports --watch=-1s", "--watch -1s: must be positive"},
 	} {

@@ -51,7 +51,7 @@ func TestConfigurationFile(t *testing.T) {
 	for config, say := range map[string]string{
 		"max-port: 5":                `unknown setting "max-port": did you mean max-ports?`,
 		"config: x":                  `unknown setting "config"`,
-		"max-ports: many":            "max-ports: give a whole number",
+		"max-ports: many":            "max-ports: must be an integer",
 		"cpus: 0-3":                  "cpus: give numbers with commas between them",
 		"workers: auto":              "",
 		"transport: srv6":            "use udp or native",

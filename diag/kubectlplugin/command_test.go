@@ -134,7 +134,7 @@ func TestATypoGetsOneError(t *testing.T) {
 		"show ports --watch":       "--watch: it works on a node only",
 		"show ports --sort rxx":    "all 2 nodes: ",
 		"doctor --uplnk eth0":      "did you mean --uplink?",
-		"doctor --max-ports 1k":    "give a whole number",
+		"doctor --max-ports 1k":    "must be an integer",
 		"pcap web --droped":        "did you mean --dropped?",
 		"pcap web --ip=":           "--ip is given, but empty",
 		"pcap --dropped":           "name one pod",

@@ -36,7 +36,7 @@ func TestPerfRefusesBadFlagsBeforeItConnects(t *testing.T) {
 		"--streams 129":  "--streams 129",
 		"--duration 1ms": "--duration 1ms: want 1s to",
 		"--duration 5h":  "--duration 5h",
-		"--duration 5":   "missing unit",
+		"--duration 5":   `must be a duration like "30s"`,
 		"--timeout 0":    "must be positive",
 		"--nodes a,a":    "two different ones",
 		"--nodes a,b,c":  "two different ones",

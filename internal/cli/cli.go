@@ -7,8 +7,8 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,8 +16,8 @@ import (
 )
 
 // Suggest makes root and its subcommands suggest similar names when the user types an unknown flag or
-// subcommand. cobra already does so for the direct subcommands of root. They also explain a malformed number or
-// format, and complete the values of [SetChoices].
+// subcommand. cobra already does so for the direct subcommands of root. They also explain a malformed
+// value, and complete the values of [SetChoices].
 func Suggest(root *cobra.Command) {
 	root.SetFlagErrorFunc(explainFlagError)
 	completeChoices(root)
@@ -32,10 +32,7 @@ func Suggest(root *cobra.Command) {
 func explainFlagError(cmd *cobra.Command, err error) error {
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		flag := invalid.GetFlag()
-		_, isFormat := flag.Value.(*formatValue)
-		if isFormat || errors.Is(err, errRepeated) || errors.Is(err, strconv.ErrSyntax) {
-			return fmt.Errorf("--%s %q: %w", flag.Name, invalid.GetValue(), ExplainNumber(flag, invalid.Unwrap()))
-		}
+		return fmt.Errorf("--%s %q: %w", flag.Name, invalid.GetValue(), ExplainValue(flag, invalid.Unwrap()))
 	}
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok || unknown.GetSpecifiedShortnames() != "" { // a single letter is similar to every short name
@@ -51,23 +48,23 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 	return fmt.Errorf("%w%s", err, DidYouMean("--", unknown.GetSpecifiedName(), names))
 }
 
-// ExplainNumber replaces the parser's error about a malformed number with what the flag expects.
-// It returns any other error unchanged.
-func ExplainNumber(flag *pflag.Flag, err error) error {
-	if !errors.Is(err, strconv.ErrSyntax) {
-		return err
-	}
+// ExplainValue words the error of a flag's Set for a user. pflag explains most of its types itself. But it passes on the
+// parser's error for a list, and calls a number that is too large for its flag "not an integer".
+func ExplainValue(flag *pflag.Flag, err error) error {
+	var largest uint64
 	switch flag.Value.Type() {
 	case "intSlice":
 		return errors.New("give numbers with commas between them, such as 1,2,4, without ranges or spaces")
-	case "int", "int32", "int64":
-		return errors.New("give a whole number")
-	case "uint", "uint8", "uint16", "uint32", "uint64":
-		return errors.New("give a whole number without a sign")
-	case "float64":
-		return errors.New("give a number")
+	case "uint8":
+		largest = math.MaxUint8
+	case "uint16":
+		largest = math.MaxUint16
+	case "uint32":
+		largest = math.MaxUint32
+	default:
+		return err
 	}
-	return err
+	return fmt.Errorf("must be an integer from 0 to %d", largest)
 }
 
 // subcommand validates the arguments of a command that does nothing itself and only has subcommands. It

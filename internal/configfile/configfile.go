@@ -118,7 +118,7 @@ func setFlag(f *pflag.FlagSet, name string, value any, typed *yamlfile.Outline) 
 		return nil
 	}
 	if err := f.Set(name, strings.Join(items, ",")); err != nil {
-		return fmt.Errorf("%s: %w", name, cli.ExplainNumber(flag, errors.Unwrap(err)))
+		return fmt.Errorf("%s: %w", name, cli.ExplainValue(flag, errors.Unwrap(err)))
 	}
 	return nil
 }
