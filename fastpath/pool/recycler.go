@@ -3,7 +3,7 @@
 package pool
 
 import (
-	_ "sync/atomic" // without this import, Go 1.26 does not inline the atomic operations of spsc.Ring here
+	_ "sync/atomic" // without this import, Go 1.27 does not inline the atomic operations of spsc.Ring here
 
 	"picot.dev/picot/internal/spsc"
 	"picot.dev/picot/xsk"

@@ -8,8 +8,8 @@ import (
 	"maps"
 	"slices"
 
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"picot.dev/picot/internal/model"
 )
@@ -54,14 +54,14 @@ func parseRequirement(in metav1.LabelSelectorRequirement) (model.Requirement, er
 	default:
 		return r, fmt.Errorf("%.50q is not an operator", in.Operator)
 	}
-	if len(validation.IsQualifiedName(r.Key)) > 0 {
+	if len(content.IsLabelKey(r.Key)) > 0 {
 		return r, fmt.Errorf("%.80q is not the key of a label", r.Key)
 	}
 	if compares := r.Operator == model.OpIn || r.Operator == model.OpNotIn; compares != (len(r.Values) > 0) {
 		return r, fmt.Errorf("the operator %s has %d values", in.Operator, len(r.Values))
 	}
 	for _, value := range r.Values {
-		if len(validation.IsValidLabelValue(value)) > 0 {
+		if len(content.IsLabelValue(value)) > 0 {
 			return r, fmt.Errorf("%.80q is not the value of a label", value)
 		}
 	}

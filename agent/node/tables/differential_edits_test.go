@@ -217,7 +217,7 @@ func (h *history) randomPolicy(key model.PolicyKey) *policy.Object {
 	peers := []networkingv1.NetworkPolicyPeer{peer}
 	var ports []networkingv1.NetworkPolicyPort
 	for i := range pick(h, 0, 1, 1, manyPorts) {
-		ports = append(ports, networkingv1.NetworkPolicyPort{Port: new(intstr.FromInt(listedPort + 2*i))})
+		ports = append(ports, networkingv1.NetworkPolicyPort{Port: new(intstr.FromInt32(int32(listedPort + 2*i)))})
 	}
 	if !h.oneIn(4) {
 		p.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{From: peers, Ports: ports}}

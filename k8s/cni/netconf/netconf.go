@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"strings"
 
 	"github.com/containernetworking/cni/pkg/types"
 )
@@ -101,8 +100,7 @@ func Explain(err error) error {
 	case reflect.Map, reflect.Struct:
 		want = "an object in { }"
 	}
-	field := strings.TrimPrefix(wrong.Field, "PluginConf.")
-	return fmt.Errorf("%s is a JSON %s: write %s", cmp.Or(field, "the configuration"), wrong.Value, want)
+	return fmt.Errorf("%s is a JSON %s: write %s", cmp.Or(wrong.Field, "the configuration"), wrong.Value, want)
 }
 
 // Entries returns the plugins' entries in the configuration of a NetworkAttachmentDefinition. As for Multus, a

@@ -70,8 +70,8 @@ func TestFieldOfAReferencePluginIsHonouredOrRefused(t *testing.T) {
 		`"mode": "brigde"`:              `"brigde" is no mode`,
 		`"master": 0`:                   "master is a JSON number: write a string",
 		`"mac": 5`:                      "mac is a JSON number: write a string",
-		`"IPAM": "dhcp"`:                "ipam is a JSON string: write an object",
-		`"DNS": []`:                     ": dns is a JSON array: write an object",
+		`"IPAM": "dhcp"`:                "IPAM is a JSON string: write an object",
+		`"DNS": []`:                     ": DNS is a JSON array: write an object",
 		`"IPAM": {"type": "other"}`:     `invalid ipam.type "other"`,
 
 		`"pciBusID": "0000:01:00.1", "deviceID": "0000:01:00.1", "prevResult": {"cniVersion": "1.0.0"}`: "<nil>",
