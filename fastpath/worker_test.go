@@ -218,10 +218,13 @@ func (r *round) bench(b *testing.B) {
 	r.spent = 0
 	b.ReportAllocs()
 	b.ResetTimer()
-	for done := 0; done < b.N; {
+	for done, empty := 0, 0; done < b.N; {
 		n := r.burst()
-		if n == 0 {
-			b.Fatal("the fill ring is empty")
+		// If the thread loses its CPU in a turn, the socket pays for that time, and sits out a few rounds.
+		if n > 0 {
+			empty = 0
+		} else if empty++; empty == 1000 {
+			b.Fatal("the fill ring stays empty")
 		}
 		done += n
 	}
