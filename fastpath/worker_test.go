@@ -221,9 +221,11 @@ func (r *round) bench(b *testing.B) {
 	for done, empty := 0, 0; done < b.N; {
 		n := r.burst()
 		// If the thread loses its CPU in a turn, the socket pays for that time, and sits out a few rounds.
+		empty++
 		if n > 0 {
 			empty = 0
-		} else if empty++; empty == 1000 {
+		}
+		if empty == 1000 {
 			b.Fatal("the fill ring stays empty")
 		}
 		done += n
