@@ -132,8 +132,8 @@ func gatewayNodes(s *db.Session) []string {
 func minAge(option string) time.Duration {
 	least := 0
 	for part := range strings.SplitSeq(option, ";") {
-		if i := strings.LastIndexByte(part, ':'); i >= 0 {
-			part = part[i+1:]
+		if _, age, ok := strings.CutLast(part, ":"); ok {
+			part = age
 		}
 		if n, err := strconv.Atoi(strings.TrimSpace(part)); err == nil && n > 0 && (least == 0 || n < least) {
 			least = n

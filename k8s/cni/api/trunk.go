@@ -70,9 +70,9 @@ func VLANInterface(ifname string, vlan int) string {
 // SplitVLAN undoes [VLANInterface]. It also accepts the name of a NetworkEndpoint, and then returns that of the trunk's
 // untagged endpoint. For any other name it returns the name itself, and the VLAN 0.
 func SplitVLAN(name string) (untagged string, vlan int) {
-	if i := strings.LastIndex(name, vlanSeparator); i > 0 {
-		if id, err := strconv.ParseUint(name[i+len(vlanSeparator):], 10, 12); err == nil && id > 0 {
-			return name[:i], int(id)
+	if trunk, tag, ok := strings.CutLast(name, vlanSeparator); ok && trunk != "" {
+		if id, err := strconv.ParseUint(tag, 10, 12); err == nil && id > 0 {
+			return trunk, int(id)
 		}
 	}
 	return name, 0

@@ -49,11 +49,11 @@ func (s *Server) siblingConflict(ctx context.Context, pod *metav1.ObjectMeta, ke
 // siblingAdvice returns the remedy for a pod whose MAC or address belongs to the endpoint "holder". It returns ""
 // unless that is the endpoint of another pod of the same workload.
 func (s *Server) siblingAdvice(ctx context.Context, pod *metav1.ObjectMeta, holder model.EndpointKey) string {
-	dot := strings.LastIndexByte(holder.Name, '.')
-	if dot < 0 || holder.Namespace != pod.Namespace || metav1.GetControllerOf(pod) == nil {
+	holdingPod, _, ok := strings.CutLast(holder.Name, ".")
+	if !ok || holder.Namespace != pod.Namespace || metav1.GetControllerOf(pod) == nil {
 		return ""
 	}
-	other, err := s.o.Client.Core().Pods(pod.Namespace).Get(ctx, holder.Name[:dot], metav1.GetOptions{})
+	other, err := s.o.Client.Core().Pods(pod.Namespace).Get(ctx, holdingPod, metav1.GetOptions{})
 	if err != nil || other.UID == pod.UID {
 		return ""
 	}
