@@ -64,8 +64,12 @@ func TestMemberCannotEnterAnotherNetworkThroughTheNodesLink(t *testing.T) {
 				})
 				if transport == model.UDP {
 					before := l.dropped(l.N2, "udp_")
-					w.send(slices.Concat(ethernet, udpPacket(member.IP6(), l.N2.Address, append(bytes.Repeat([]byte{1}, 16), native...))))
-					testkit.Until(t, "node2 drops the UDP packet", func() bool { return l.dropped(l.N2, "udp_") > before })
+					forged := udpPacket(member.IP6(), l.N2.Address, append(bytes.Repeat([]byte{1}, 16), native...))
+					// Send it repeatedly, because the new link between the two bridges may not forward yet.
+					testkit.Until(t, "node2 drops the UDP packet", func() bool {
+						w.send(slices.Concat(ethernet, forged))
+						return l.dropped(l.N2, "udp_") > before
+					})
 				}
 			}
 			l.Reaches(l.near, l.far)
