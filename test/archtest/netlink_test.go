@@ -32,6 +32,7 @@ func functionRequests(tree ast.Node) (found []string) {
 			// The library looks up a device that has no index, and the devices that a route query names.
 			switch kind := types.ExprString(n.Type); {
 			case kind == "netlink.LinkAttrs" && !setsField(n, "Index"),
+				kind == "netlink.Device" && !setsField(n, "Index", "LinkAttrs"),
 				kind == "netlink.RouteGetOptions" && setsField(n, "Iif", "Oif", "VrfName"):
 				found = append(found, kind)
 			}
