@@ -74,7 +74,6 @@ func (l leaseLab) waitReleased(mac string) {
 // prepareLeases installs the wrapper of the plugin dhcp, and starts to record the released leases.
 func (l leaseLab) prepareLeases() {
 	testkit.WriteProgram(l.T, filepath.Join(l.dir, "dhcp"), fmt.Appendf(nil, dhcpWrapper, kubelab.PluginDir(), l.socket()))
-	// This daemon sends a DHCPRELEASE from 0.0.0.0, which the router's kernel keeps from dnsmasq. So watch the wire.
 	newWire(l.Cluster, l.router).onFrame(func(frame []byte) {
 		const headers = 14 + 20 + 8
 		m, err := dhcpv4.FromBytes(frame[min(headers, len(frame)):])

@@ -4,6 +4,7 @@ package plugin
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"os"
 	"slices"
@@ -12,7 +13,11 @@ import (
 
 	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/types"
+	"github.com/containernetworking/plugins/pkg/ns"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/netdev"
 	"picot.dev/picot/internal/usertext"
 )
 
@@ -25,6 +30,8 @@ const (
 	leaseTimeout = 30 * time.Second
 	// releaseDelay gives the agent time to forward a DHCPRELEASE. No server answers that message.
 	releaseDelay = 100 * time.Millisecond
+	// arpTimeout is how long the kernel tries to resolve an address: three requests, a second apart (arp(7)).
+	arpTimeout = 3 * time.Second
 )
 
 func (c *config) usesDHCP() bool { return c.IPAM["type"] == "dhcp" }
@@ -107,6 +114,7 @@ func (s *setup) acceptLease(lease types.Result) (err error) {
 	}
 	if a.DefaultRoute {
 		if len(a.Gateways) == 0 {
+			s.onFailure(s.addLeasedAddress)
 			return retryLater("the DHCP lease names no router: set one in the DHCP server, or remove isDefaultGateway")
 		}
 		// call.routes adds the default route.
@@ -119,6 +127,19 @@ func (s *setup) acceptLease(lease types.Result) (err error) {
 	return nil
 }
 
+// addLeasedAddress lets the daemon release a lease that the pod has not used. Since version 1.10 it sends the
+// DHCPRELEASE from the leased address (RFC 2131 section 4.4.6), which the interface must therefore have.
+func (s *setup) addLeasedAddress() error {
+	a := &s.attachments[0]
+	return s.netns.Do(func(ns.NetNS) error {
+		link, err := netdev.LinkByName(a.Interface)
+		if err != nil {
+			return fmt.Errorf("find %s in the pod: %w", a.Interface, err)
+		}
+		return netlink.AddrAdd(link, &netlink.Addr{IPNet: new(ipNet(a.Addresses[0]))})
+	})
+}
+
 // releaseLease ends the pod's lease. Call it while the port is open. It only warns of a failure, because a pod must
 // always be able to end.
 func (c *call) releaseLease() {
@@ -126,7 +147,29 @@ func (c *call) releaseLease() {
 		fmt.Fprintln(os.Stderr, "picot: if the pod has a DHCP lease, it stays until it expires:", err)
 		return
 	}
+	_ = ns.WithNetNSPath(c.Netns, c.awaitARP) // without the namespace or the interface, nothing waits to be sent
 	time.Sleep(releaseDelay)
+}
+
+// awaitARP waits until the pod's interface has no ARP request outstanding, or for arpTimeout. A DHCPRELEASE that is sent
+// by unicast waits in the kernel until the server's MAC is known, and is lost if the interface is deleted before.
+func (c *call) awaitARP(ns.NetNS) error {
+	link, err := netdev.LinkByName(c.IfName)
+	if err != nil {
+		return err
+	}
+	unresolved := func(message []byte) bool {
+		var n unix.NdMsg
+		_, err := binary.Decode(message, binary.NativeEndian, &n)
+		return err == nil && int(n.Ifindex) == link.Attrs().Index && n.State&unix.NUD_INCOMPLETE != 0
+	}
+	for end := time.Now().Add(arpTimeout); time.Now().Before(end); time.Sleep(releaseDelay) {
+		neighbors, err := netdev.Request(unix.RTM_GETNEIGH, unix.NLM_F_DUMP, &netlink.Ndmsg{Family: unix.AF_INET})
+		if !slices.ContainsFunc(neighbors, unresolved) {
+			return err
+		}
+	}
+	return nil
 }
 
 // askDaemon runs a command of the plugin dhcp, for at most detachTimeout. The daemon may never answer.
