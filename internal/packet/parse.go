@@ -153,7 +153,10 @@ const (
 	udpLen = 8
 )
 
-func parse(frame []byte, l *Layout) bool {
+func parse(frame []byte, l *Layout) bool { return parseFrame(frame, l, false) }
+
+// parseFrame is the general parser. If "cut" is true, it accepts a frame that ends before its IP packet does.
+func parseFrame(frame []byte, l *Layout, cut bool) bool {
 	if len(frame) < EthernetLen {
 		return false
 	}
@@ -171,9 +174,9 @@ func parse(frame []byte, l *Layout) bool {
 	*l = Layout{L3: l3, Len: len(frame), EtherType: etherType, Tags: tags}
 	switch etherType {
 	case EtherTypeIPv4:
-		return parseIPv4(frame[l3:], l, false)
+		return parseIPv4(frame[l3:], l, cut)
 	case EtherTypeIPv6:
-		return parseIPv6(frame[l3:], l, false)
+		return parseIPv6(frame[l3:], l, cut)
 	}
 	return true
 }

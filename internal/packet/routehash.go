@@ -68,17 +68,3 @@ func Destination(frame []byte, l *Layout) IP {
 	}
 	return IPv6(frame[l.L3:]).Destination()
 }
-
-// FragmentKey returns a hash of the addresses and the Identification field, which all fragments of one packet
-// share. l.Fragment must be true, and l.ChainBroken false.
-func FragmentKey(frame []byte, l *Layout) uint64 {
-	addresses := hashEnd(l.Source, 0) + hashEnd(Destination(frame, l), 1)
-	if l.IsIPv4() {
-		return addresses ^ uint64(IPv4(frame[l.L3:]).ID())
-	}
-	next, h := IPv6(frame[l.L3:]).NextHeader(), frame[l.L3+IPv6Len:]
-	for next != ProtoFragment {
-		next, h = h[0], h[extensionLen(next, h):]
-	}
-	return addresses ^ uint64(binary.BigEndian.Uint32(h[4:]))
-}
