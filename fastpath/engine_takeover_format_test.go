@@ -9,6 +9,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,6 +64,11 @@ func pageRows(e *Engine) []*row {
 	return []*row{&rows[1], &rows[2], &rows[e.firstUplinkRow()+e.UDPUplink()]}
 }
 
+// otherReasons returns the drop reasons that have a value only in the first of pageRows.
+func otherReasons() []walk.DropReason {
+	return slices.DeleteFunc(walk.Reasons(), func(r walk.DropReason) bool { return r == walk.ReasonTooBig })
+}
+
 // writtenPage returns a compressed savedPage in which each field has a value of its own.
 func writtenPage(t *testing.T) []byte {
 	e, h := pageEngine(t)
@@ -82,6 +89,10 @@ func writtenPage(t *testing.T) []byte {
 			r.add(cell, uint64(1000*(i+1)+cell))
 		}
 		r.add(cellDrop+int(walk.ReasonTooBig), uint64(77+i))
+	}
+	for _, reason := range otherReasons() {
+		// Reasons are matched by name, so the value must not depend on their order.
+		pageRows(e)[0].add(cellDrop+int(reason), uint64(crc32.ChecksumIEEE([]byte(reason.String()))))
 	}
 	e.workers[1].udp.unpacker.Unpack(aggfrag.Origin{}, []byte{0, 0, 0, 9, 1}, nil)
 	e.keys.Load().SessionTo("b").Seal(nil, 0, 0, nil)
@@ -126,7 +137,7 @@ func TestSavedStatePage(t *testing.T) {
 		for i, r := range pageRows(e) {
 			var c Counters
 			r.addTo(&c)
-			counted := map[string]uint64{
+			counted := map[string]any{
 				"rx": c.RX, "rx bytes": c.RXBytes, "tx": c.TX, "tx bytes": c.TXBytes, "busy": c.TXBusy, "merged": c.TXMerged,
 				"errors": c.Errors, "marked": c.Marked, "bogus": c.Bogus, "too big": c.Drops[walk.ReasonTooBig],
 			}
@@ -135,8 +146,13 @@ func TestSavedStatePage(t *testing.T) {
 			}
 			meaning[fmt.Sprint("row ", i)] = counted
 		}
+		drops := map[string]any{}
+		for _, reason := range otherReasons() {
+			drops[reason.String()] = pageRows(e)[0][cellDrop+int(reason)].Load()
+		}
+		meaning["drops"] = drops
 		return meaning, err
-	})
+	}, "spare bytes", "fragments in worker 0")
 }
 
 func TestCountersSurviveATakeoverThatAddsReasons(t *testing.T) {

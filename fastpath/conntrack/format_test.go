@@ -61,5 +61,5 @@ func TestSavedFlows(t *testing.T) {
 			}
 		}
 		return meaning, nil
-	})
+	}, "picks up a day later")
 }

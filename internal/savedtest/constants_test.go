@@ -26,6 +26,7 @@ var savedConstants = map[string]string{
 	"agent/node/nexthop":      "verdict ticket",
 	"arpnd":                   "Class",
 	"fastpath":                "SocketState",
+	"fastpath/conntrack":      "entry",
 	"fastpath/pool":           "place",
 	"fastpath/snoop":          "Flags",
 	"fastpath/udp":            "count.*",

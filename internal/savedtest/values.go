@@ -4,111 +4,113 @@ package savedtest
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 )
 
-// Filled returns a T in which each exported field has a value of its own, which depends only on the field's path.
-// Booleans are true, and slices and maps have one element. Structs of other modules stay zero, except addresses and times.
-func Filled[T any]() (value T) {
-	fill("", reflect.ValueOf(&value).Elem())
-	return value
+// value is one value in the meaning of some data.
+type value struct {
+	line  string // the line in a .txt file; empty for a nil pointer or an empty map
+	field string // the path without indexes and the keys of maps, so that all elements of a list share their fields
+	zero  bool
 }
 
-func fill(path string, v reflect.Value) {
-	sum := sha256.Sum256([]byte(path))
-	number := binary.BigEndian.Uint64(sum[:])
-	address := netip.AddrFrom16([16]byte(sum[:]))
-	for _, known := range []any{address, netip.PrefixFrom(address, 128), netip.AddrPortFrom(address, uint16(number)), time.Unix(int64(number>>33), 0).UTC()} {
-		if v.Type() == reflect.TypeOf(known) {
-			v.Set(reflect.ValueOf(known))
+type values []value
+
+// String returns the content of a .txt file.
+func (all values) String() string {
+	var b strings.Builder
+	for _, v := range all {
+		b.WriteString(v.line)
+	}
+	return b.String()
+}
+
+func (all values) except(omit func(value) bool) values {
+	return slices.DeleteFunc(slices.Clone(all), omit)
+}
+
+func (all values) nonZero() values {
+	return all.except(func(v value) bool { return v.zero })
+}
+
+// unsetFields returns the fields that are zero wherever they occur.
+func (all values) unsetFields() (unset []string) {
+	set := all.nonZero()
+	for _, v := range all {
+		isInField := func(other value) bool { return strings.HasPrefix(other.field+".", v.field+".") }
+		if !slices.ContainsFunc(set, isInField) {
+			unset = append(unset, strings.TrimPrefix(v.field, "."))
 		}
 	}
+	slices.Sort(unset)
+	return slices.Compact(unset)
+}
+
+// describe returns each value in meaning.
+func describe(meaning any) values { return describeAt("", "", reflect.ValueOf(meaning)) }
+
+func describeAt(path, field string, v reflect.Value) (all values) {
 	switch kind := v.Kind(); {
-	case v.CanInt():
-		v.SetInt(int64(max(number>>(65-v.Type().Bits()), 1)))
-	case v.CanUint():
-		v.SetUint(max(number>>(64-v.Type().Bits()), 1))
-	case v.CanFloat():
-		v.SetFloat(float64(number >> 48))
-	case kind == reflect.Bool:
-		v.SetBool(true)
-	case kind == reflect.String:
-		v.SetString(fmt.Sprintf("%x", sum[:4]))
-	case kind == reflect.Pointer:
-		v.Set(reflect.New(v.Type().Elem()))
-		fill(path, v.Elem())
-	case kind == reflect.Slice:
-		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(path, v.Index(0))
-	case kind == reflect.Array:
-		for i := range v.Len() {
-			fill(fmt.Sprint(path, i), v.Index(i))
-		}
-	case kind == reflect.Map:
-		key := reflect.New(v.Type().Key()).Elem()
-		value := reflect.New(v.Type().Elem()).Elem()
-		fill(path+" key", key)
-		fill(path, value)
-		v.Set(reflect.MakeMap(v.Type()))
-		v.SetMapIndex(key, value)
-	case isOwnStruct(v):
-		for field, value := range v.Fields() {
-			if field.IsExported() || field.Anonymous {
-				fill(path+"."+field.Name, value)
-			}
-		}
-	}
-}
-
-func isOwnStruct(v reflect.Value) bool {
-	if v.Kind() != reflect.Struct {
-		return false
-	}
-	return v.Type().Name() == "" || strings.HasPrefix(v.Type().PkgPath(), "picot.dev/")
-}
-
-// describe returns a line for each value in v, with its path.
-func describe(path string, v reflect.Value) (lines []string) {
-	switch kind := v.Kind(); {
-	case kind == reflect.Invalid, kind == reflect.Func, kind == reflect.Chan:
+	case kind == reflect.Func, kind == reflect.Chan:
+	case kind == reflect.Invalid, kind == reflect.Map && v.Len() == 0:
+		return values{{field: field, zero: true}}
 	case kind == reflect.Pointer, kind == reflect.Interface:
-		return describe(path, v.Elem())
-	case kind == reflect.Slice && v.Len() > 0 && isOwnStruct(v.Index(0)):
+		return describeAt(path, field, v.Elem())
+	case kind == reflect.Slice && v.Len() > 0 && isOwnStruct(reflect.Indirect(v.Index(0))):
 		for i := range v.Len() {
-			lines = append(lines, describe(fmt.Sprintf("%s[%d]", path, i), v.Index(i))...)
+			all = append(all, describeAt(fmt.Sprintf("%s[%d]", path, i), field, v.Index(i))...)
 		}
 	case kind == reflect.Map:
-		for key, value := range v.Seq2() {
-			name := key.String()
-			if key.Kind() != reflect.String {
-				name = fmt.Sprintf("%.2x", sha256.Sum256([]byte(asJSON(key))))
-				lines = append(lines, describe(path+".key "+name, key)...)
-			}
-			lines = append(lines, describe(path+"."+name, value)...)
-		}
-		slices.Sort(lines)
+		return describeMap(path, field, v)
 	case isOwnStruct(v):
-		for field, value := range v.Fields() {
-			name := field.Name
+		for f, member := range v.Fields() {
+			name := f.Name
 			// Two booleans have the same value, so only this shows that they have swapped their tags.
-			if tag, _, _ := strings.Cut(field.Tag.Get("json"), ","); tag != "" && !strings.EqualFold(tag, name) {
+			if tag, _, _ := strings.Cut(f.Tag.Get("json"), ","); tag != "" && !strings.EqualFold(tag, name) {
 				name += "(" + tag + ")"
 			}
-			if field.IsExported() || field.Anonymous {
-				lines = append(lines, describe(path+"."+name, value)...)
+			if f.IsExported() || f.Anonymous {
+				all = append(all, describeAt(path+"."+name, field+"."+f.Name, member)...)
 			}
 		}
 	default:
-		return []string{strings.TrimPrefix(path, ".") + " = " + asJSON(v) + "\n"}
+		return values{{line: strings.TrimPrefix(path, ".") + " = " + asJSON(v) + "\n", field: field, zero: isZero(v)}}
 	}
-	return lines
+	return all
+}
+
+func describeMap(path, field string, m reflect.Value) (all values) {
+	for key, element := range m.Seq2() {
+		name := key.String()
+		if key.Kind() != reflect.String {
+			name = fmt.Sprintf("%.2x", sha256.Sum256([]byte(asJSON(key))))
+			all = append(all, describeAt(path+".key "+name, field+".key", key)...)
+		}
+		elementField := field
+		if m.Type() == reflect.TypeFor[map[string]any]() {
+			elementField = "." + name // a test has named the parts of a binary format
+		}
+		all = append(all, describeAt(path+"."+name, elementField, element)...)
+	}
+	slices.SortFunc(all, func(a, b value) int { return strings.Compare(a.line, b.line) })
+	return all
+}
+
+// isZero also reports true for a slice without an element other than zero.
+func isZero(v reflect.Value) bool {
+	if v.Kind() != reflect.Slice {
+		return v.IsZero()
+	}
+	for _, element := range v.Seq2() {
+		if !isZero(element) {
+			return false
+		}
+	}
+	return true
 }
 
 func asJSON(v reflect.Value) string {

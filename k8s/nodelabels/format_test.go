@@ -21,4 +21,8 @@ func TestSavedLabels(t *testing.T) {
 	text, err := os.ReadFile(l.path)
 	testkit.Must(t, err)
 	savedtest.Want(t, "labels", map[string]json.RawMessage{strings.TrimPrefix(l.path, dir): text})
+	savedtest.Check(t, "node-labels.json", text, func(data []byte) (any, error) {
+		testkit.Must(t, os.WriteFile(l.path, data, 0o600))
+		return newLabels(t, dir).last.Load(), nil
+	})
 }

@@ -19,28 +19,6 @@ func TestSavedCheckpoint(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "checkpoint")
 	state := savedtest.Filled[model.State]()
-	// The recording lacks the fields that were added to its format later.
-	for key, p := range state.Policies {
-		p.Everywhere = false
-		p.Former = nil
-		p.Generation = 0
-		state.Policies[key] = p
-	}
-	for name, n := range state.Networks {
-		n.Generation = 0
-		state.Networks[name] = n
-	}
-	for key, e := range state.Endpoints {
-		e.Definitions = ""
-		e.Asked = ""
-		e.InvalidLabels = false
-		state.Endpoints[key] = e
-	}
-	for _, bindings := range []map[model.Key]*model.Binding{state.FDB, state.Neighbors} {
-		for _, b := range bindings {
-			b.Notice = false
-		}
-	}
 	state.Networks["deleted"] = model.Network{Name: "deleted"}
 	c := New(dir, "node")
 	testkit.Must(t, c.replace(partsOf(state)))

@@ -26,7 +26,7 @@ func kernelsBootID(t *testing.T) string {
 	return strings.TrimSpace(string(text))
 }
 
-// The recording also has the field Up, because an unknown field must be ignored.
+// The recording of 0.1.0 also has the field Up, because an unknown field must be ignored.
 func TestSavedDeviceSettings(t *testing.T) {
 	r := savedtest.Filled[record]()
 	r.Boot = "this boot"
@@ -39,6 +39,7 @@ func TestSavedDeviceSettings(t *testing.T) {
 		settings, ok, err := OriginalsIn(dir).load("eth0.7", r.IfIndex)
 		return map[string]any{"settings": settings, "valid": ok}, err
 	})
+	savedtest.JSON(t, "device-record.json", r) // load returns only a part of the record
 }
 
 // Package conntrack records the table in the file.

@@ -10,8 +10,5 @@ import (
 
 // An agent writes the summary into its Lease, where a controller of another build reads it.
 func TestSavedSummary(t *testing.T) {
-	s := savedtest.Filled[Summary]()
-	savedtest.JSON(t, "lossy-findings.json", s.Findings)
-	s.Findings[0].LossyPaths = 0 // the field is optional, and this recording lacks it
-	savedtest.JSON(t, "summary.json", s)
+	savedtest.JSON(t, "summary.json", savedtest.Filled[Summary]())
 }

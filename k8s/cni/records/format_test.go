@@ -13,15 +13,19 @@ import (
 
 	"picot.dev/picot/internal/savedtest"
 	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/k8s/api/v1alpha1"
+	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 func TestSavedRecord(t *testing.T) {
 	r := savedtest.Filled[Record]()
-	r.Endpoint.Namespace = "shop"
-	r.Endpoint.Name = "db.net1"
-	r.Endpoint.OwnerReferences = []metav1.OwnerReference{{Kind: "Pod", Name: "db", UID: "uid"}}
-	r.Endpoint.Status.LearnedAddresses = nil // NewRecord saves no status
-	r.Endpoint.Status.Definitions = nil
+	r.Endpoint.TypeMeta = metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNetworkEndpoint}
+	r.Endpoint.ObjectMeta = metav1.ObjectMeta{
+		Namespace: "shop", Name: "db.net1", UID: "endpoint-uid", Labels: map[string]string{cniapi.Label: r.ID},
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: "db", UID: "uid"}},
+	}
+	r.Endpoint.Status.Conditions[0].Type = "Ready"
+	r.Lease.DNS.Nameservers = []string{"192.0.2.53"}
 	r.Lease.DNS.Searches = []string{"example.org"}
 	dir := t.TempDir()
 	all := New(Dir(dir), nil, slog.Default())
