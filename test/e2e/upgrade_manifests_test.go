@@ -12,8 +12,7 @@ import (
 	"picot.dev/picot/internal/testkit"
 )
 
-// A new agent that refuses a manifest waits, and takes over once the file is corrected. With PICOT_PREVIOUS_BUILD, the
-// old agent may be one without the limit.
+// A new agent that refuses a manifest waits, and takes over once the file is corrected.
 func TestUpgradeWaitsForARefusedManifest(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, defaults)

@@ -42,10 +42,15 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 		c.await(t, "! "+inSystem+"get pods -o jsonpath='{range .items[*]}{.spec.containers[0].image}{\"\\n\"}{end}' | grep -v :"+tag)
 		c.run(t, "kubectl picot status --wait 2m; kubectl picot show status -o yaml | grep 'maxPorts: 300'")
 	}
+	// A field that only this release sets, such as a scheduling gate, must not outlive the rollback.
+	const readPodSpecs = inSystem + "get daemonsets,deployments -o jsonpath='{range .items[*]}{.spec.template.spec}{\"\\n\"}{end}'"
+	installed := c.run(t, readPodSpecs)
 	c.pingDuring(t, pods, func() {
 		rollOutTo(helmUpgrade+"--set image.tag=dev", "dev")
 		rollOutTo("helm rollback picot -n picot-system", "previous")
-		c.run(t, `test -z "$(`+inSystem+`get daemonsets -o jsonpath={..schedulingGates})"`)
+		if got := c.run(t, readPodSpecs); got != installed {
+			t.Errorf("after the rollback, picot's pods have the specs\n%s\nwant those of the installation:\n%s", got, installed)
+		}
 		rollOutTo(helmUpgrade+"--set image.tag=dev", "dev")
 	})
 	c.run(t, knocker+"pidof ping; ! "+knocker+"grep seq= /tmp/closed")
