@@ -41,7 +41,11 @@ func (a *Agent) recordEvent(f finding.Finding) {
 
 // goesToPod reports whether the Event of a finding about an endpoint belongs on its pod and VM, where users read it.
 func goesToPod(f finding.Finding) bool {
-	return f.Code == finding.GroupNotJoined || f.Code == finding.NodeNotSelected || f.Code == finding.ExternalPortUnusable
+	switch f.Code {
+	case finding.GroupNotJoined, finding.NodeNotSelected, finding.ExternalPortUnusable, finding.ReceiverTooSlow:
+		return true
+	}
+	return false
 }
 
 // recordTraffic records an Event on the endpoint's pod and VM, or on the endpoint if the CNI plugin did not create it.

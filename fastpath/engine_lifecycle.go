@@ -123,7 +123,7 @@ func (e *Engine) close() error {
 	for _, s := range e.udp {
 		err = errors.Join(err, s.Close())
 	}
-	return errors.Join(err, e.mem.Close())
+	return errors.Join(err, e.queues.pool.Close(), e.mem.Close())
 }
 
 // offMainThread runs f on any thread but the main thread, whose name ps shows as that of the process.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 
+	"picot.dev/picot/fastpath/fifo"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/udp"
 )
@@ -55,7 +56,7 @@ func portMemoryWith(pageSize int) int {
 
 // memoryReserve returns the number of bytes that must stay free, so that traffic cannot exhaust the memory.
 func (c *Config) memoryReserve() int {
-	return processReserve + c.Workers*workerReserve + c.ringMemory() + udp.MaxQueued(c.Workers)
+	return processReserve + c.Workers*workerReserve + c.ringMemory() + udp.MaxQueued(c.Workers) + fifo.PoolSize
 }
 
 // ringMemory returns an upper estimate of the rings that [Engine.connect] and [pool.New] create, which get their pages under traffic.
@@ -166,10 +167,13 @@ func (e *Engine) shardsWithRoom() (choices []*pool.Shard, load []int) {
 	return choices, load
 }
 
-// ReleaseMemory frees the pages of the shards that no socket needs. Call it regularly, because the frames of a closed
-// port may still wait at another worker, and another process may allocate pages during a takeover. If nothing has
-// changed, it costs one system call. Do not call it between opening a socket and adding it to the engine.
+// ReleaseMemory frees the pages of the shards that no socket needs, and those of empty queues. Call it regularly, because
+// the frames of a closed port may still wait at another worker, and another process may allocate pages during a takeover.
+// If nothing has changed, it costs one system call. Do not call it between opening a socket and adding it to the engine.
 func (e *Engine) ReleaseMemory() error {
+	if err := e.queues.pool.Release(); err != nil {
+		return err
+	}
 	allocated := e.mem.Allocated()
 	if e.mem.HugePages() || e.life.in(held) || allocated == e.neededMemory {
 		return nil

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/fifo"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/udp"
@@ -68,7 +69,7 @@ func TestReserveCoversTheMemoryOfTheWorkers(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		testkit.Must(t, e.Stop())
 		heap := int(after.TotalAlloc - before.TotalAlloc)
-		need := heap + workers*shardBytes + udp.MaxQueued(workers)
+		need := heap + workers*shardBytes + udp.MaxQueued(workers) + fifo.PoolSize
 		reserve := c.memoryReserve()
 		t.Logf("%d workers: %d MiB of heap, %d MiB in all, a reserve of %d MiB", workers, heap>>20, need>>20, reserve>>20)
 		if need > reserve {

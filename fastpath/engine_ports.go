@@ -207,8 +207,10 @@ func (e *Engine) resetRows(k *sock) {
 			return
 		}
 	}
+	e.queues.rows[k.port].lost.Store(0)
 	for _, w := range e.workers {
 		e.runOn(w, func() {
+			w.disownQueued(k.port)
 			for i := range w.rows[k.port] {
 				w.rows[k.port][i].Store(0)
 			}

@@ -65,8 +65,8 @@ func (e *Engine) Offer() (offer *Offer, fds []int) {
 }
 
 // Freeze stops all workers so that a new process can take over, and sends the frames that are still in
-// transit between workers. The last worker to stop serialises the engine's state into the given buffer, which
-// must have StateLen bytes. It then calls the callback "written".
+// transit between workers or in the ports' queues. The last worker to stop serialises the engine's state into the given
+// buffer, which must have StateLen bytes. It then calls the callback "written".
 //
 // Afterwards the caller must call either [Engine.Leave], or the returned function to resume forwarding. No
 // socket may be added or removed between [Engine.Offer] and Freeze.
@@ -76,6 +76,7 @@ func (e *Engine) Freeze(state []byte, written func()) (resume func()) {
 	since := monotonic()
 	e.life.thaw = e.pauseThen(func() {
 		e.drainRings()
+		e.emptyQueues()
 		e.writeState(state, since)
 		written()
 	})

@@ -118,6 +118,10 @@ func (w *worker) emit(k *sock, f *walk.Frame, src xsk.Desc) {
 		w.dropUnsent(f, src, walk.ReasonReceiverBacklog)
 		return
 	}
+	if t.backlog.Len() > 0 && w.signalQueue(t, f) {
+		w.dropUnsent(f, src, walk.ReasonQueueDelay)
+		return
+	}
 	if t.is(xdpUplink) {
 		w.emitUplink(t, f, src, cell)
 		return

@@ -75,8 +75,8 @@ func (w *worker) hasMulticast(k *sock) bool {
 	return p != nil && w.snap.Networks[p.Net].Multicast.Enabled
 }
 
-// emitWhole passes the packet uncut to the port of its first segment, and counts its segments. It returns false
-// if the port takes only single segments.
+// emitWhole passes the packet uncut to the port of its first segment, or to its queue. It returns false if the port takes
+// only single segments.
 func (w *worker) emitWhole(from *sock, p *offload.Packet, first *walk.Frame) bool {
 	t := w.byPort[first.Port]
 	if t == nil || t.state != SocketUp || !w.takesWhole(t) || p.MustCut() {
@@ -92,21 +92,35 @@ func (w *worker) emitWhole(from *sock, p *offload.Packet, first *walk.Frame) boo
 	if t.sendGSO == nil || !w.openPacket(t) {
 		return false
 	}
-	if !tcp && w.cost.MayBeCostly(t.port, w.walk.Now) {
-		return false // such a port gets one datagram per system call
-	}
-	w.pieces = p.AppendWhole(w.pieces[:0])
-	reason, ok := w.sendWhole(t, w.pieces, allowances(tcp, p.Count()))
-	if !ok {
+	if !tcp && w.isCareful(t) {
 		return false
 	}
+	if !w.mayDeliver(t) {
+		w.enqueueWhole(t, p, first)
+		return true
+	}
+	w.pieces = p.AppendWhole(w.pieces[:0])
+	reason, ok := w.sendWhole(t, w.pieces, p.Count())
+	if ok {
+		w.endWholeAt(t, p, first, reason)
+	}
+	return ok
+}
+
+// endWholeAt captures and counts the current packet, which the port of t has got uncut unless the reason is set.
+func (w *worker) endWholeAt(t *sock, p *offload.Packet, first *walk.Frame, reason walk.DropReason) {
 	if c := w.capture; c != nil && w.recording == 0 {
 		c.try(func() { w.recording = c.beginWhole(w, p, first, true) })
 	}
+	w.countWhole(t, p, reason)
+}
+
+// countWhole counts the segments of a packet from the current ingress device for the port of t.
+func (w *worker) countWhole(t *sock, p *offload.Packet, reason walk.DropReason) {
 	if reason != walk.ReasonNone {
 		w.tally.dropMany(reason, p.Count())
 		w.logUnsent(p.Headers(), t.port, reason, p.Count())
-		return true
+		return
 	}
 	n := uint64(p.Count())
 	w.tally.add(cellVerdict+int(walk.Local), int32(n))
@@ -115,7 +129,6 @@ func (w *worker) emitWhole(from *sock, p *offload.Packet, first *walk.Frame) boo
 	t.row.add(cellTX, n)
 	t.row.add(cellTXMerged, n-1)
 	t.row.add(cellTXBytes, uint64(p.Bytes()))
-	return true
 }
 
 // emitSegments cuts the packet, and sends each segment like its first, which the walk has decided.

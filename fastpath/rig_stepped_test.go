@@ -56,9 +56,11 @@ func (s *stepped) addUplink(uplink int) *xsktest.Kernel {
 }
 
 // port adds a port with one queue to the first shard of a worker.
-func (s *stepped) port(worker int) *steppedPort {
+func (s *stepped) port(worker int) *steppedPort { return s.portIn(Red, worker) }
+
+func (s *stepped) portIn(network table.NetworkID, worker int) *steppedPort {
 	p := &steppedPort{mac: packet.MAC{2, 7, 0, 0, 0, byte(len(s.Snapshot().Ports))}}
-	p.id = s.AddEndpoint(p.mac.String(), Red, p.mac)
+	p.id = s.AddEndpoint(p.mac.String(), network, p.mac)
 	entry := s.Snapshot().Ports[p.id.Index()]
 	entry.Worker = worker
 	entry.MTU = 9000

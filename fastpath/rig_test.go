@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/fastpath/cost"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/table"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -161,9 +160,6 @@ func stopClock(e *Engine) *stillClock {
 	c := &stillClock{}
 	c.advance(time.Second) // start above 0, which the engine often uses to mean "never"
 	e.clock = c.now.Load
-	for _, w := range e.workers {
-		w.cost.Allowance = cost.MinAllowance
-	}
 	return c
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/table"
+	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
 )
 
@@ -73,6 +74,7 @@ type sock struct {
 	sockSchedule
 	sockDelay
 	sockBlocking
+	sockQueue
 
 	staged  []xsk.Desc // the descriptors that are queued for sending, but are not in the tx ring yet
 	cells   []rowCell  // for each queued descriptor, the counter to increase when the descriptor is sent
@@ -232,6 +234,7 @@ func (w *worker) adoptSocket(k *sock) {
 // unregister flushes k and removes it from the worker's lists and epoll set.
 func (w *worker) unregister(k *sock) {
 	w.flushAll()
+	w.discardQueue(k, walk.ReasonNoSocket)
 	w.reap(k)
 	w.socks[k.slot] = nil
 	w.relink(k) // another goroutine will close k, so sock.grant must no longer read it
@@ -264,8 +267,10 @@ func (w *worker) unregister(k *sock) {
 
 // stopSending makes the worker drop the frames for a port.
 func (w *worker) stopSending(port int) {
+	if k := w.byPort[port]; k != nil {
+		w.discardQueue(k, walk.ReasonNoSocket)
+	}
 	w.byPort[port] = nil
-	w.cost.Forget(port)
 }
 
 // reclaim frees the chunks that were in the fill ring and tx ring of a closed socket.

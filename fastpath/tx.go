@@ -10,6 +10,8 @@ import (
 // This file queues frames on their sockets, and sends them in batches.
 //
 //	stage ─ flush ─ tx_xdp.go, tx_packet.go or tx_udp.go ─ count
+//
+// The frames for a slow port first wait in its queue (tx_queue.go).
 
 // maxStaged is the maximum number of frames that wait for one socket before the worker flushes them.
 const maxStaged = 256
@@ -47,22 +49,27 @@ func (w *worker) flushAll() {
 func (w *worker) flush(k *sock) {
 	k.touched, k.granted = false, 0
 	w.noteSent(k, len(k.staged))
-	switch {
-	case k.is(udpUplink):
+	if k.is(udpUplink) {
 		w.transmitUDP()
-	case len(k.staged) >= mergeFrom && w.takesWhole(k):
-		w.transmit(k, w.sendMerged(k), len(k.staged))
-	default:
-		w.transmit(k, 0, len(k.staged))
+	} else {
+		w.enqueueStaged(k, w.send(k))
 	}
 	k.staged = k.staged[:0]
 	k.cells = k.cells[:0]
 }
 
-// transmit sends k.staged[from:to] in their order, each frame through the socket for its protocol. It drops the
-// rest once the port has taken too much time to receive.
-func (w *worker) transmit(k *sock, from, to int) {
-	for from < to && !w.overdrawn(k) {
+// send sends the staged frames of k until its port must wait. It returns the number of descriptors that it has sent or dropped.
+func (w *worker) send(k *sock) (done int) {
+	if len(k.staged) >= mergeFrom && w.takesWhole(k) && w.mayDeliver(k) {
+		done = w.sendMerged(k)
+	}
+	return w.transmit(k, done, len(k.staged))
+}
+
+// transmit sends k.staged[from:to] in their order, each frame through the socket for its protocol. It stops early if the
+// port must wait, and returns the index at which it has stopped.
+func (w *worker) transmit(k *sock, from, to int) int {
+	for from < to && w.mayDeliver(k) {
 		limit := w.deliveryEnd(k, from, to)
 		end, viaPacket := limit, !k.is(anyXDP)
 		if k.is(anyXDP) && k.packet != nil {
@@ -78,12 +85,7 @@ func (w *worker) transmit(k *sock, from, to int) {
 		}
 		from = end
 	}
-	if from < to {
-		w.count(k, from, from, to, walk.ReasonReceiverCost)
-		for _, d := range k.staged[from:to] {
-			w.chunks.Free(d.Addr)
-		}
-	}
+	return from
 }
 
 // skipFrames returns the index in k.staged that lies n frames after the index "at".

@@ -20,7 +20,19 @@ import (
 const wholeUDPFor = 250 * time.Millisecond
 
 // sendsWholeUDP reports whether this worker has recently read a whole UDP packet from the port with this index.
-func (w *worker) sendsWholeUDP(port int) bool { return w.walk.Now < w.packets.wholeUDPUntil[port] }
+// That lasts while frames of the port wait in a queue.
+func (w *worker) sendsWholeUDP(port int) bool {
+	until := &w.packets.wholeUDPUntil[port]
+	if *until != 0 && w.walk.Now >= *until && !w.mayOvertake(port) {
+		*until = 0
+	}
+	return *until != 0
+}
+
+// mayOvertake reports whether frames of the port could pass earlier ones in a slow port's queue, if another worker sent them.
+func (w *worker) mayOvertake(port int) bool {
+	return len(w.out) > 1 && w.eng.queues.rows[port].from.Load() > 0
+}
 
 // beginWholeUDP reports whether a UDP packet with these headers, which the socket "from" has received, may go whole to the
 // AF_XDP port of t. If it may not, the caller cuts it, and its datagrams follow the earlier frames.
@@ -30,7 +42,7 @@ func (w *worker) beginWholeUDP(from, t *sock, headers []byte) bool {
 	}
 	if !w.sendsWholeUDP(from.port) {
 		from.draining = from.is(anyXDPPort) && from.waiting() > 0
-		if from.draining || (t.is(anyXDP) && t.xs.Outstanding() > 0) {
+		if from.draining || w.mayOvertake(from.port) || (t.is(anyXDP) && t.xs.Outstanding() > 0) {
 			return false
 		}
 	}
@@ -39,10 +51,13 @@ func (w *worker) beginWholeUDP(from, t *sock, headers []byte) bool {
 }
 
 // endDraining lets the port of k send whole UDP packets if it has waited for that, and all its chunks are back. Another
-// worker returns a chunk only after it has sent the frame.
+// worker returns a chunk only after it has sent or queued the frame.
 func (w *worker) endDraining(k *sock) {
-	if k.draining && k.waiting() == 0 {
-		k.draining = false
+	if !k.draining || k.waiting() > 0 {
+		return
+	}
+	k.draining = false
+	if !w.mayOvertake(k.port) {
 		w.packets.wholeUDPUntil[k.port] = w.walk.Now + int64(wholeUDPFor)
 	}
 }

@@ -3,18 +3,12 @@
 package fastpath
 
 import (
-	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
-	"picot.dev/picot/fastpath/cost"
 	"picot.dev/picot/fastpath/pool"
-	"picot.dev/picot/fastpath/udp"
-	"picot.dev/picot/xsk"
 )
 
-// This file bounds the chunks and the time that a slow receiver can take, and detects a stalled uplink. It also keeps a
+// This file bounds the chunks that a slow receiver can take, and detects a stalled uplink. It also keeps a
 // sender from filling the resources that it shares with others:
 //
 //   - Its shard. A frame for another worker keeps its chunk until that worker has copied it. The chunk is charged
@@ -93,95 +87,6 @@ func (w *worker) admits(t *sock) bool {
 	w.flush(t)
 	w.reap(t)
 	return t.grant(t.outstanding())
-}
-
-// beginDelivery must be called just before a system call that sends on k, and endDelivery just after it. They time the
-// receiver's network stack (package cost).
-func (w *worker) beginDelivery(k *sock) cost.Delivery {
-	if k.is(anyUplink) {
-		return cost.Delivery{}
-	}
-	ingress := w.cur
-	if len(k.cells) > 0 {
-		ingress = int(k.cells[0].row)
-	}
-	return w.cost.Begin(k.port, w.isSharedIngress(ingress), w.eng.clock())
-}
-
-// isSharedIngress reports whether a row of the counters belongs to an uplink or an external port.
-func (w *worker) isSharedIngress(row int) bool {
-	return row >= w.eng.firstUplinkRow() || (row < len(w.snap.Ports) && w.snap.Ports[row].External)
-}
-
-// endDelivery accounts for a delivery of the given number of frames.
-func (w *worker) endDelivery(k *sock, d cost.Delivery, frames int) {
-	if k.is(anyPort) {
-		w.cost.End(k.port, d, frames, w.eng.clock)
-	}
-}
-
-// sharedQueues returns the state of the sockets that receive the frames of many workloads, after a round.
-func (w *worker) sharedQueues() cost.Queues {
-	state := cost.Idle
-	for _, k := range w.active {
-		if w.mayBlock(k) {
-			continue
-		}
-		if k.busy {
-			return cost.Backlogged
-		}
-		state = cost.Emptied
-	}
-	return state
-}
-
-// checkCrowding must follow each turn that has left frames in socket k.
-func (w *worker) checkCrowding(k *sock) {
-	if w.cost.Held(w.walk.Now) && !w.mayBlock(k) && w.isCrowded(k) {
-		w.cost.NoteCrowded()
-	}
-}
-
-// isCrowded reports whether the receive queue of k will soon be full. A ring is short, so it must keep more of its room.
-func (w *worker) isCrowded(k *sock) bool {
-	switch {
-	case k.is(anyXDP):
-		return k.xs.Received() > k.quota.Filled()/2
-	case k.is(udpLane):
-		return slices.ContainsFunc(w.udp.open, func(s *udp.Sockets) bool { return isNearlyFull(s.Receive[k.queue]) })
-	}
-	return isNearlyFull(k.packet.FD())
-}
-
-// isNearlyFull reports whether packets occupy three quarters of the receive buffer of the kernel socket fd.
-func isNearlyFull(fd int) bool {
-	size, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF)
-	return err == nil && xsk.SocketBacklog(fd) > size/4*3
-}
-
-// overtime returns the number of frames that a long turn of socket k costs it beyond those that it read. A busy port whose
-// receiver is slow then sits out some rounds, so that other ports get about as much time. The number is limited, because the
-// worker may only have waited for a CPU.
-func (w *worker) overtime(k *sock, took time.Duration) int {
-	const maxRounds = 8
-	if took <= burstTime || !k.busy || !w.mayBlock(k) {
-		return 0
-	}
-	return int(min(took, maxRounds*burstTime) * burst / burstTime)
-}
-
-// overdrawn reports whether the worker must drop the frames for k, because its port has taken too much time to receive.
-func (w *worker) overdrawn(k *sock) bool { return w.cost.Overdrawn(k.port, w.walk.Now) }
-
-// deliveryEnd returns the index after the frames of k.staged[from:to] that the next delivery may send.
-func (w *worker) deliveryEnd(k *sock, from, to int) int {
-	switch {
-	case w.cost.MayBeCostly(k.port, w.walk.Now):
-		return k.skipFrames(from, 1)
-	case k.is(anyPort) && to-from > batch:
-		return k.skipFrames(from+batch-1, 1)
-	}
-	return to
 }
 
 // StallAfter is how long an uplink's queue must have sent none of its waiting frames to count as stalled. It is

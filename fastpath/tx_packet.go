@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"picot.dev/picot/fastpath/cost"
 	"picot.dev/picot/fastpath/gro"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
@@ -46,9 +45,9 @@ func (w *worker) transmitPackets(k *sock, from, to int) {
 		out.Extend(w.mem.Frame(k.staged[i].Addr, int(k.staged[i].Len)))
 	}
 	for at, frame := from, 0; at < to; {
-		d := w.beginDelivery(k)
+		began := w.beginDelivery(k)
 		n, errno := out.Send(k.packet, frame)
-		w.endDelivery(k, d, n)
+		w.endDelivery(k, began, n)
 		end := k.skipFrames(at, max(n, 1))
 		if errno == 0 {
 			w.count(k, at, end, end, walk.ReasonNone)
@@ -108,16 +107,12 @@ func (w *worker) takesMergedTunnels(k *sock) bool {
 	return p != nil && !p.Migratable && (k.is(xdpGSOPort) || k.toGSOPort)
 }
 
-// sendWhole sends a packet of many segments, which begins with its virtio header, and has the allowance of some
-// frames. If the packet was dropped, it returns the reason. It returns false if the caller must send single segments
-// instead.
-func (w *worker) sendWhole(k *sock, pieces [][]byte, frames int) (walk.DropReason, bool) {
-	if w.overdrawn(k) {
-		return walk.ReasonReceiverCost, true
-	}
-	d := w.beginDelivery(k)
+// sendWhole sends a packet of many segments, which begins with its virtio header. If the packet was dropped, it returns
+// the reason. It returns false if the caller must send single segments instead.
+func (w *worker) sendWhole(k *sock, pieces [][]byte, segments int) (walk.DropReason, bool) {
+	began := w.beginDelivery(k)
 	errno := k.sendGSO(w, k, pieces)
-	w.endDelivery(k, d, frames)
+	w.endDelivery(k, began, segments)
 	switch {
 	case errno == 0:
 		k.mergePause = 0
@@ -128,15 +123,6 @@ func (w *worker) sendWhole(k *sock, pieces [][]byte, frames int) (walk.DropReaso
 		return w.sendFailed(k, errno), true
 	}
 	return walk.ReasonNone, false
-}
-
-// allowances returns the number of frames as which the delivery of a whole packet counts (package cost). The kernel
-// delivers the datagrams of a UDP packet one by one, unless their socket has UDP_GRO.
-func allowances(tcp bool, segments int) int {
-	if tcp {
-		return 1 + segments/cost.SegmentsPerAllowance
-	}
-	return segments
 }
 
 // openPacket reports whether k has a packet socket, which it opens first if necessary.
@@ -178,7 +164,7 @@ func (w *worker) sendGSO(k *sock, pieces [][]byte) unix.Errno {
 // It never waits for more segments. Each segment is still checked and counted by itself, but a capture records the
 // merged packet. Uplinks always get single segments, and so do ports in zero-copy mode if there is only one worker.
 func (w *worker) sendMerged(k *sock) (done int) {
-	w.merged.Tunnels = w.takesMergedTunnels(k) && !w.cost.MayBeCostly(k.port, w.walk.Now)
+	w.merged.Tunnels = w.takesMergedTunnels(k) && !w.isCareful(k)
 	for i := 0; i+mergeFrom <= len(k.staged); i++ {
 		if k.staged[i].Len < gro.MinFrame || k.cells[i].cell == noCell {
 			continue
@@ -188,9 +174,12 @@ func (w *worker) sendMerged(k *sock) (done int) {
 			if !w.openPacket(k) {
 				return done
 			}
-			w.transmit(k, done, i)
+			done = w.transmit(k, done, i)
+			if !w.mayDeliver(k) {
+				return done
+			}
 			pieces := w.merged.Finish()
-			reason, ok := w.sendWhole(k, pieces, allowances(w.merged.IsTCP(), w.merged.Segments()))
+			reason, ok := w.sendWhole(k, pieces, w.merged.Segments())
 			if ok && w.capture != nil {
 				w.capture.try(func() { w.capture.flushedMerged(w, k, i, end, pieces, reason) })
 			}

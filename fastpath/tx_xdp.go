@@ -57,9 +57,9 @@ func (w *worker) kick(k *sock) {
 		if queued == 0 || !k.xs.NeedWakeupTX() {
 			return
 		}
-		d := w.beginDelivery(k)
+		began := w.beginDelivery(k)
 		result := k.xs.Kick()
-		w.endDelivery(k, d, queued-k.xs.TXQueued())
+		w.endDelivery(k, began, queued-k.xs.TXQueued())
 		moved := w.reap(k)
 		switch result {
 		case xsk.KickOK, xsk.KickAgain:

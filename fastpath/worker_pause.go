@@ -94,8 +94,10 @@ func (w *worker) mayAnswer(port int) bool { return w.walk.Now < w.eng.answersUnt
 
 // moderate pauses the worker, and then asks epoll which sockets have received frames meanwhile.
 func (w *worker) moderate() {
-	w.meter.set(w.eng.clock(), false)
+	began := w.eng.clock()
+	w.meter.set(began, false)
 	pause := unix.NsecToTimespec(int64(pauseFor))
 	_ = unix.Nanosleep(&pause, nil) // ignore errors: a signal that interrupts the sleep only shortens it
+	w.queues.Slept(began, w.eng.clock())
 	w.pollIdle()
 }

@@ -79,7 +79,6 @@ func (w *worker) tick() {
 
 // serve gives the active sockets their turns of one round. It returns 0 only if none of them has frames.
 func (w *worker) serve() (did int) {
-	w.cost.BeginRound(w.sharedQueues())
 	did = w.beginRound() + w.serveQuiet(true)
 	for again := true; again; {
 		again = false
@@ -224,10 +223,6 @@ func (w *worker) turn(k *sock) int {
 		w.flushAll()
 		w.tick()
 		k.cost = time.Duration(w.walk.Now-began) / time.Duration(n)
-		k.used += w.overtime(k, time.Duration(w.walk.Now-began))
-	}
-	if k.busy {
-		w.checkCrowding(k)
 	}
 	w.noteTraffic(k, n)
 	w.moderator.noteTurn(n, w.mayAnswer(k.port), k.busy)

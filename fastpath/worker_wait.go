@@ -78,7 +78,7 @@ func (w *worker) tickAfter(idle time.Duration) time.Duration {
 // quiet reports whether epoll will report the worker's next work: the worker polls no socket, has no frame in
 // flight or half received, and all its sockets have their receive buffers.
 func (w *worker) quiet() bool {
-	if len(w.active) > 0 || len(w.sending) > 0 || w.walk.HasCopies() {
+	if len(w.active) > 0 || len(w.sending) > 0 || len(w.queues.socks) > 0 || w.walk.HasCopies() {
 		return false
 	}
 	if u := w.udp.unpacker; u != nil && !u.Empty() {
@@ -134,13 +134,18 @@ func (w *worker) sleep(tick time.Duration) {
 		return
 	}
 	w.snapshotInUse.Store(offline)
+	began := w.eng.clock()
 	w.waitEvents(int(w.sleepLimit(tick) / time.Millisecond))
+	w.queues.Slept(began, w.eng.clock())
 	w.snapshotInUse.Store(online)
 }
 
-// sleepLimit returns how long the worker may sleep: tick, or kickTick while frames wait in a tx ring. The same
-// holds while an uplink is sending many frames, because their senders are charged until the worker frees them.
+// sleepLimit returns how long the worker may sleep: tick, or kickTick while frames wait in a tx ring or a queue. The
+// same holds while an uplink is sending many frames, because their senders are charged until the worker frees them.
 func (w *worker) sleepLimit(tick time.Duration) time.Duration {
+	if len(w.queues.socks) > 0 {
+		return kickTick
+	}
 	for _, k := range w.sending {
 		if k.backlogged() {
 			return kickTick
@@ -168,7 +173,9 @@ func (w *worker) awaitReturns() {
 	if !w.hasWork() && !w.chunks.HasReturns() {
 		wake := [1]unix.PollFd{{Fd: int32(w.wakefd), Events: unix.POLLIN}}
 		pause := unix.NsecToTimespec(int64(pauseFor))
+		began := w.eng.clock()
 		_, _ = unix.Ppoll(wake[:], &pause, nil) // ignore errors: a signal only shortens the sleep
+		w.queues.Slept(began, w.eng.clock())
 	}
 	w.sleeping.Store(false)
 	w.waitEvents(0) // this also resets w.wakefd

@@ -16,6 +16,9 @@ const (
 	// WorkloadOutsidePrefixes means that a workload uses an address outside its Network's spec.prefixes, for which
 	// picot answers no ARP or ND. If none of its frames pass, its endpoint is not Ready.
 	WorkloadOutsidePrefixes Code = "WorkloadOutsidePrefixes"
+	// ReceiverTooSlow means that a workload has lost frames in the last minute, because they kept arriving faster than its
+	// network stack received them.
+	ReceiverTooSlow Code = "ReceiverTooSlow"
 	// AttachFailed means that the CNI plugin has refused an interface of a VM's pod. It is only an Event on the VM.
 	AttachFailed Code = "AttachFailed"
 	// MigrationRefused means that the target pod of a VM's live migration does not start, because picot refuses one of

@@ -5,6 +5,7 @@ package e2e
 import (
 	"encoding/binary"
 	"net"
+	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -12,8 +13,6 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
 )
-
-const tooCostly = "receiver_too_costly"
 
 // makeCostly attaches a filter that takes milliseconds for a datagram from costlyDatagram, and then drops it. That needs
 // no capability. The filter searches the datagram 2,000 times for a netlink attribute that it does not have.
@@ -46,55 +45,42 @@ func costlyDatagram() (b []byte) {
 	return b
 }
 
-// droppedAsCostly returns how many frames for the pod "to" its node has dropped because of their cost, at the port or
-// the uplink where the frames of the pod "from" enter.
-func (c *cluster) droppedAsCostly(from, to *lab.Pod) (n uint64) {
-	if from.Node == to.Node {
-		return c.portOfPod(from).Drops[tooCostly]
-	}
-	s := c.status(to.Node)
-	for _, u := range s.AllUplinks() {
-		n += u.Drops[tooCostly]
-	}
-	return n
-}
-
-// The kernel runs a pod's socket filter on the worker's thread. The worker must spare itself most of that work, and
-// keep serving the pod's neighbours.
+// The kernel runs a pod's socket filter on the worker's thread. The worker must keep serving the pod's neighbours, and
+// report the pod once it loses frames.
 func TestCostlyReceiverCostsOnlyItself(t *testing.T) {
 	t.Parallel()
 	withEachDriver(t, func(t *testing.T, networkSpec string) {
-		const bursts, burst = 8, 128
 		c, local, costly, remote := podsWith(t, networkSpec, "")
-		// Open both flows first, because a port that is in debt would lose their pings.
 		flows := map[*lab.Pod]udpFlows{
 			local:  c.udpFlows(local, costly, costly.IP4(), 1),
 			remote: c.udpFlows(remote, costly, costly.IP4(), 1),
 		}
-		for _, pair := range [][2]*lab.Pod{{local, remote}, {remote, local}} {
-			from, other := pair[0], pair[1]
-			flow := flows[from]
+		for _, flow := range flows {
 			c.makeCostly(flow.receiver)
-			before := c.portOfPod(costly).TX
-			for range bursts {
-				for range burst {
-					_, err := flow.senders[0].Write(costlyDatagram())
+		}
+		sent := uint64(0)
+		testkit.Until(t, "the pod's queue overflows", func() bool {
+			for _, pair := range [][2]*lab.Pod{{local, remote}, {remote, local}} {
+				from, other := pair[0], pair[1]
+				for range 256 {
+					_, err := flows[from].senders[0].Write(costlyDatagram())
 					c.must(err)
+					sent++
 				}
 				c.must(lab.Upload(from, other, other.IP4(), 1000))
 			}
-			if got := c.portOfPod(costly).TX - before; got > bursts*burst/2 {
-				t.Fatalf("the worker ran the filter for %d of %d datagrams from %s, want at most half", got, bursts*burst, from.Name)
-			}
-			testkit.Until(t, "the drops are counted", func() bool { return c.droppedAsCostly(from, costly) > 0 })
+			return c.droppedAsCostly(costly.Node) > 0
+		})
+		if got := c.portOfPod(costly).TX; got > sent/2 {
+			t.Errorf("the worker ran the filter for %d of %d datagrams, want at most half", got, sent)
+		}
+		testkit.Until(t, "only that pod is reported", func() bool { return slices.Equal(c.reportedAsSlow(costly.Node), []string{costly.Name}) })
+
+		// Without its filter, the pod receives as before.
+		for _, flow := range flows {
 			c.must(flow.receiver.Close())
 		}
-
-		// A heavy but ordinary receiver loses nothing. Its acknowledgements reach the pod, whose filter is gone.
-		c.must(lab.Upload(costly, local, local.IP4(), 32<<20))
-		if dropped := c.droppedAsCostly(costly, local); dropped != 0 {
-			t.Errorf("%d frames of a TCP stream were dropped as %s", dropped, tooCostly)
-		}
+		c.must(lab.Upload(local, costly, costly.IP4(), 8<<20))
 		c.account()
 	})
 }

@@ -308,6 +308,7 @@ func (a *Server) transfer(conn *net.UnixConn) (err error) {
 }
 
 func (a *Server) freeze(conn *net.UnixConn, page *statePage, sockets int) error {
+	a.Engine.AwaitQueues()
 	since := time.Now()
 	resume := a.Engine.Freeze(page.data, page.signal)
 	if err := awaitDone(conn); err != nil && page.take() {

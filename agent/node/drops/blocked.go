@@ -182,12 +182,16 @@ func (m *Manager) suspectOf(p *table.Port) *suspect {
 	return s
 }
 
-// Findings reports the workloads that use a MAC or an address that cannot work. Other drops are no fault.
+// Findings reports the workloads that use a MAC or an address that cannot work, or that receive too slowly. Other drops
+// are no fault.
 func (m *Manager) Findings() (list finding.List) {
 	for _, s := range m.suspects {
 		if s.found.Code != "" {
 			list = append(list, s.found)
 		}
+	}
+	for e := range m.slow {
+		list = append(list, slowFinding(e))
 	}
 	return list
 }

@@ -20,13 +20,14 @@ const dropsEvery = 5 * time.Second
 const maxSamples = int(5 * time.Minute / dropsEvery)
 
 // counts holds the frame counts of one device. Dropped frames are counted under their drop reason, and other
-// frames under the constant "forwarded" or "delivered". Counts of zero are omitted.
+// frames under one of the constants below. Counts of zero are omitted.
 type counts map[int]uint64
 
 // These keys of the counts map are negative so that they differ from all drop reasons.
 const (
 	forwarded = -1 - iota
 	delivered
+	lostToSlowness // the frames for a port that receives too slowly; their senders count them as dropped too
 )
 
 // reading holds the values of the frame counters of all devices.
@@ -130,6 +131,7 @@ func (m *Manager) dropCounters() reading {
 	for p := range m.ports.Attached() {
 		if p.ID != 0 {
 			all.count(fastpath.PortDevice(p.ID), m.engine.Counters(p.ID.Index()))
+			all.add(fastpath.PortDevice(p.ID), lostToSlowness, m.engine.LostToSlowness(p.ID.Index()))
 		}
 	}
 	for i := range m.engine.UDPUplink() + 1 {

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package drops counts the frames that each port and uplink has forwarded and dropped in the last minute, and
-// reports the workloads all of whose frames are dropped. It also records Events about a workload's dropped flows.
+// reports the workloads that lose all their frames, or receive too slowly. It also records Events about a workload's
+// dropped flows.
 //
 // Only the agent's event loop may call a [Manager].
 package drops
@@ -27,6 +28,7 @@ type Manager struct {
 	recent recentDrops
 	// suspects holds the ports whose frames were refused lately.
 	suspects map[table.PortID]*suspect
+	slow     map[model.EndpointKey]bool // the workloads that have lately lost frames by receiving slowly
 	record   func(manager.TrafficEvent)
 	limits   eventLimits
 	causes   recentCauses
@@ -51,8 +53,9 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 		changed = m.checkRefusals(now)
 		m.limits.expire(now)
 		m.readDropped(now)
+		m.recent.read(now, m.dropCounters)
+		changed = m.checkSlow() || changed
 	}
-	m.recent.read(now, m.dropCounters)
 	return manager.Result{Next: m.recent.next, Changed: changed}
 }
 

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/fastpath/cost"
 	"picot.dev/picot/fastpath/esp"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/testkit"
@@ -26,9 +25,9 @@ type flood struct {
 	others int
 }
 
-// floodRig runs a flood, and records the delays of the frames for one ordinary port.
+// floodRig runs a flood, and records the delays of the frames for one ordinary port of another Network.
 type floodRig struct {
-	*costRig
+	*timedRig
 	flood
 	peer     *udpPeer
 	targets  []*timedReceiver
@@ -39,17 +38,17 @@ type floodRig struct {
 }
 
 func newFloodRig(t *testing.T, f flood) *floodRig {
-	r := &floodRig{costRig: newCostRig(t), flood: f, frames: map[*timedReceiver][]byte{}}
+	r := &floodRig{timedRig: newTimedRig(t), flood: f, frames: map[*timedReceiver][]byte{}}
 	if f.lanes > 0 {
 		r.peer = useUDP(t, r.Engine, r.Node)
 	}
-	r.ordinary = r.receiver(cost.MinAllowance / 10)
+	r.ordinary = r.receiverIn(Blue, ordinaryFrame)
 	for range f.ports {
 		r.targets = append(r.targets, r.receiver(f.cost))
 	}
 	for _, p := range r.receivers {
 		p.others = f.others
-		r.frames[p] = Outer(t, UDPFrame(p.mac, MACD, false, 7, 300), nil, uint32(Red), 7)
+		r.frames[p] = r.fromNode(p, UDPFrame(p.mac, MACD, false, 7, 300))
 	}
 	return r
 }
@@ -65,7 +64,8 @@ func (r *floodRig) arrive(to *timedReceiver, i int) {
 }
 
 // send runs the flood until it has sent the given number of frames and the worker has read them. From the time
-// ordinaryFrom on, the ordinary port also gets a frame every 5 ms. send returns how many frames the flood's ports got.
+// ordinaryFrom on, the ordinary port also gets a frame every 5 ms. send returns how many frames the flood's ports got
+// until the queues were empty, or all their ports rested.
 func (r *floodRig) send(frames int, ordinaryFrom time.Duration) (got int) {
 	began := r.time.now.Load()
 	sent := 0
@@ -126,6 +126,7 @@ func TestSlowReceiverDelaysNoOtherPort(t *testing.T) {
 		{cost: 95 * time.Microsecond, rate: 60_000, ports: 1},
 		{cost: 10 * time.Microsecond, rate: 120_000, ports: 2},
 		{cost: 150 * time.Microsecond, rate: 10_000, ports: 3, others: 1},
+		{cost: 900 * time.Microsecond, rate: 10_000, ports: 12},
 	} {
 		t.Run(fmt.Sprintf("%+v", f), func(t *testing.T) {
 			r := newFloodRig(t, f)
@@ -155,44 +156,59 @@ func TestSlowReceiverLeavesRoomForALaterPort(t *testing.T) {
 	}
 }
 
-func TestReceiverThatHarmsNoOtherLosesNothing(t *testing.T) {
-	const never = time.Hour
+func TestBurstsToASlowReceiverLoseNothing(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		flood
-		frames       int
-		ordinaryFrom time.Duration
+		frames int
 	}{
-		{"a burst to the only receiver", flood{cost: 75 * time.Microsecond, rate: 50_000, ports: 1, lanes: 1}, 5000, never},
-		{"a burst to an ordinary port on a busy machine", flood{cost: 5 * time.Microsecond, rate: 50_000, ports: 1, lanes: 1, others: 11}, 5000, 0},
-		{"a slow port with which the worker keeps up", flood{cost: 75 * time.Microsecond, rate: 11_000, ports: 1}, 11_000, 0},
+		{"500 firewall rules", flood{cost: 12 * time.Microsecond, rate: 200_000, ports: 1, lanes: 1}, 9000},
+		{"2,000 firewall rules", flood{cost: slowFrame, rate: 50_000, ports: 1, lanes: 1}, 5000},
+		{"30,000 firewall rules", flood{cost: 600 * time.Microsecond, rate: 50_000, ports: 1}, 5000},
+		{"a slow port on a busy machine", flood{cost: slowFrame, rate: 50_000, ports: 1, lanes: 4, others: 3}, 5000},
+		{"an ordinary port on a busy machine", flood{cost: 5 * time.Microsecond, rate: 50_000, ports: 1, lanes: 1, others: 11}, 5000},
+		{"a slow port with which the worker keeps up", flood{cost: slowFrame, rate: 11_000, ports: 1}, 22_000},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := newFloodRig(t, c.flood).send(c.frames, c.ordinaryFrom); got != c.frames {
+			r := newFloodRig(t, c.flood)
+			if got := r.send(c.frames, 0); got != c.frames || r.lost() != 0 {
 				t.Errorf("the port got %d of %d frames", got, c.frames)
 			}
 		})
 	}
 }
 
-// The frames for the slow port wait in their sender's own socket, so none is dropped.
-func TestSlowReceiverLeavesTimeForOtherSendersOfItsNode(t *testing.T) {
-	r := newCostRig(t)
-	slow := r.receiver(75 * time.Microsecond)
-	ordinary := r.receiver(turnTime / batch)
-	other := r.port(0)
-	toSlow := r.sender.frame(slow.mac, 300)
-	toOrdinary := other.frame(ordinary.mac, 300)
-	w := r.workers[0]
-	for slow.packets < 8*burst {
-		offer(r.sender.queues[0], toSlow, burst)
-		offer(other.queues[0], toOrdinary, burst)
-		w.loadSnapshot()
-		w.round()
+// The ordinary port also receives slowly, so it has to share the time of the queues.
+func TestHostileReceiversCostOnlyThemselves(t *testing.T) {
+	for _, cost := range []time.Duration{slowFrame, 900 * time.Microsecond, costlyFrame} {
+		for _, ports := range []int{1, 12} {
+			t.Run(fmt.Sprint(ports, " ports take ", cost), func(t *testing.T) {
+				r := newFloodRig(t, flood{cost: cost, rate: 25_000, ports: ports})
+				r.ordinary.cost = 750 * time.Microsecond
+				r.send(30_000, 0)
+				r.wantUnharmed()
+				if lost := r.LostToSlowness(r.ordinary.id.Index()); lost != 0 {
+					t.Errorf("the ordinary port lost %d frames", lost)
+				}
+			})
+		}
 	}
-	if ordinary.packets < 8*slow.packets || r.lost() != 0 {
-		t.Errorf("the ordinary port got %d frames and the slow one %d, which lost %d; want eight times as many and no loss",
-			ordinary.packets, slow.packets, r.lost())
+}
+
+func TestSlowReceiverLeavesTimeForOtherSendersOfItsNode(t *testing.T) {
+	for _, cost := range []time.Duration{slowFrame, costlyFrame} {
+		r := newTimedRig(t)
+		slow := r.receiver(cost)
+		ordinary := r.receiver(turnTime / batch)
+		other := r.port(0)
+		toOrdinary := other.frame(ordinary.mac, 300)
+		passed := r.repeat(time.Second/2, func() {
+			r.sendTo(slow, batch)
+			offer(other.queues[0], toOrdinary, burst)
+		})
+		if used := time.Duration(ordinary.packets) * ordinary.cost; used < passed*2/3 || slow.packets == 0 {
+			t.Errorf("beside a port that takes %v and got %d frames, the ordinary one got %v of %v", cost, slow.packets, used, passed)
+		}
 	}
 }
 
@@ -212,6 +228,7 @@ func TestLocalBurstToASlowReceiverLosesNothingBesideTrafficFromOtherNodes(t *tes
 		w.activate(w.uplinks[0])
 		w.round()
 	}
+	r.finish()
 	if slow.packets != sent || r.ordinary.packets != 100 {
 		t.Errorf("the slow port got %d of %d frames, and the other one %d of 100", slow.packets, sent, r.ordinary.packets)
 	}

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package fair shares a worker's time among the ports that receive slowly.
+//
+// The kernel runs a port's network stack inside the system call that sends to the port, and a pod decides how long that
+// takes. So the worker times each such call, which this package calls a delivery. The package only decides when a port
+// gets its frames. They wait in a queue meanwhile, so a wrong decision costs some speed, and no frame.
+//
+//  1. Each frame may take FrameTime. The time beyond that is the excess of a delivery.
+//  2. The worker delivers frames at once, until the excess of all ports adds up to maxDebt. It then queues further
+//     frames, and the later frames of a port wait behind those. Each round repays a part of the debt.
+//  3. After each round the queues share a part of the worker's time, and they get all its idle time. Networks get equal
+//     shares, and so do the ports of one Network (start-time fair queueing; Goyal, Vin and Cheng, SIGCOMM 1996).
+//  4. The worker cannot interrupt a delivery. So a slow port gets few frames at a time. If a delivery is still too long,
+//     the Network's ports get single frames for a while. If that goes on, such a port rests after each delivery.
+package fair
+
+import "time"
+
+const (
+	// FrameTime is the time in which an ordinary network stack receives a frame. A flood of such frames is no heavier
+	// than any other, because reading and deciding them takes the worker about as long.
+	FrameTime = 5 * time.Microsecond
+	// maxDebt lets the usual variations pass, such as the time to wake the receivers of single frames.
+	maxDebt = time.Millisecond
+	// After each round, the queues get 1/roundPart of its time, and at least minShare.
+	roundPart, minShare = 4, 250 * time.Microsecond
+	// deliveryTime is the time that a delivery to a slow port should take.
+	deliveryTime = 500 * time.Microsecond
+	// firstDelivery is the number of frames for a port that has not been timed yet.
+	firstDelivery = 8
+
+	// A delivery is too long if it takes more than longFrame for each frame, or more than longDelivery in all.
+	longFrame, longDelivery = time.Millisecond, 10 * time.Millisecond
+	// For the time by which it is too long, its Network books restFactor times as much rest.
+	restFactor = 9
+	// A port rests only for the part of the bookings that exceeds restTolerance.
+	restTolerance = time.Second
+	// maxOverrun keeps one delivery from causing a rest. A hypervisor may have stopped the whole machine during it.
+	maxOverrun = restTolerance / (restFactor + 1)
+
+	// Networks is the number of Networks that a Scheduler tells apart. Further ones share a record with another.
+	Networks = 1024
+)
+
+// A Scheduler keeps the accounts of one worker. Only that worker's thread may use it, and no method allocates. All times
+// of the type int64 are nanoseconds of the monotonic clock.
+type Scheduler struct {
+	Stopwatch
+
+	debt     time.Duration // the excess of the deliveries that bypassed the queues, less the repayments
+	credit   time.Duration // the time that the queues may still take in this round
+	turn     time.Duration // the virtual time of the Networks
+	networks [Networks]network
+}
+
+// network holds the part of the accounts that the ports of one Network share.
+type network struct {
+	used        time.Duration // the virtual time at which the Network's last delivery from a queue ended
+	turn        time.Duration // the virtual time of its ports
+	bookedUntil int64         // the end of the rests that it has booked
+}
+
+// An Account is the record of one port. The zero value is ready for use.
+type Account struct {
+	Network int // the number of the port's Network, below Networks
+
+	frameCost time.Duration // an estimate of the time for each frame; 0 before the first delivery
+	used      time.Duration // the virtual time at which the port's last delivery from its queue ended
+	restUntil int64
+}
+
+// Resting reports whether the port must get no frames now.
+func (a *Account) Resting(now int64) bool { return now < a.restUntil }
+
+// Rest keeps frames from the port until the given time.
+func (a *Account) Rest(until int64) { a.restUntil = max(a.restUntil, until) }
+
+// InDebt reports whether all frames must enter the queues, because slow ports have delayed the worker's round.
+func (s *Scheduler) InDebt() bool { return s.debt > maxDebt }
+
+// HasCredit reports whether the worker may deliver queued frames.
+func (s *Scheduler) HasCredit() bool { return s.credit > 0 }
+
+// Careful reports whether each delivery to the port must have only one frame or datagram.
+func (s *Scheduler) Careful(a *Account, now int64) bool {
+	return now < s.networks[a.Network].bookedUntil
+}
+
+// Limit returns how many separate frames the next delivery to the port may have, up to "most".
+func (s *Scheduler) Limit(a *Account, most int, now int64) int {
+	switch {
+	case s.Careful(a, now):
+		return 1
+	case a.frameCost == 0:
+		return min(firstDelivery, most)
+	case a.frameCost*time.Duration(most) <= deliveryTime:
+		return most
+	}
+	return max(int(deliveryTime/a.frameCost), 1)
+}
+
+// Before reports whether the queue of port a is served before that of port b.
+func (s *Scheduler) Before(a, b *Account) bool {
+	if a.Network != b.Network {
+		return s.networks[a.Network].used < s.networks[b.Network].used
+	}
+	return a.used < b.used
+}
+
+// Queued records that frames have entered the port's queue. The frames of a fast port bring their own time along, so
+// that such a queue empties however busy the worker is. Those of a slow port do not, because the worker must read the rest
+// of a burst before its socket overflows.
+func (s *Scheduler) Queued(a *Account, frames int) {
+	if a.frameCost <= FrameTime {
+		s.credit += time.Duration(frames) * FrameTime
+	}
+}
+
+// EndRound gives the queues their share after a round that took the given time. "idle" is true if it found no frames.
+func (s *Scheduler) EndRound(took time.Duration, idle bool) {
+	share := max(took/roundPart, minShare)
+	if idle {
+		s.debt = 0
+		s.credit = max(s.credit, 0)
+	}
+	s.debt = max(s.debt-share, 0)
+	s.credit += share
+}
+
+// EndService takes back the time that the queues have not used in this round.
+func (s *Scheduler) EndService() { s.credit = min(s.credit, 0) }
+
+// Charge accounts for a delivery of some frames between two times. "queued" is true if they came from the port's queue.
+func (s *Scheduler) Charge(a *Account, frames int, began, ended int64, queued bool) {
+	n := time.Duration(max(frames, 1))
+	took := time.Duration(ended - began)
+	if took > n*FrameTime+minShare {
+		took = max(took-s.Waited(ended), 0)
+	}
+	// The estimate falls by at most half, because Waited can include a wait from before the delivery.
+	a.frameCost = max(took/n, a.frameCost/2, 1)
+	excess := max(took-n*FrameTime, 0)
+	net := &s.networks[a.Network]
+	if queued {
+		s.credit = max(s.credit-took, -longDelivery)
+		// A fast port is charged little, so that it goes first. But it must take turns with other fast ports.
+		charge := max(excess, took/8)
+		advance(&s.turn, &net.used, charge)
+		advance(&net.turn, &a.used, charge)
+	} else {
+		s.debt = min(s.debt+excess, longDelivery)
+	}
+	if overrun := took - min(n*longFrame, longDelivery); overrun > 0 {
+		net.bookedUntil = max(net.bookedUntil, ended) + int64(restFactor*min(overrun, maxOverrun))
+		a.Rest(net.bookedUntil - int64(restTolerance))
+	}
+}
+
+// advance charges a Network or port for a delivery. It starts no earlier than the current turn, so that it cannot save up
+// the time in which its queue was empty.
+func advance(turn, used *time.Duration, charge time.Duration) {
+	*turn = max(*turn, *used)
+	*used = *turn + charge
+}

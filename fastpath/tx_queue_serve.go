@@ -1,0 +1,266 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"slices"
+	"time"
+
+	"picot.dev/picot/fastpath/fifo"
+	"picot.dev/picot/fastpath/offload"
+	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/xsk"
+)
+
+// This file delivers the packets that tx_queue.go has queued. It copies frames back into chunks and stages them again, so
+// they take the same sockets, are merged, and are counted and captured like any others. The frames that a port has no time
+// for stay in its queue.
+
+// serveQueues gives the queues their time after a round. It returns 0 if it has delivered nothing.
+func (w *worker) serveQueues(took time.Duration, idle bool) (did int) {
+	w.queues.EndRound(took, idle)
+	for len(w.queues.socks) > 0 && w.serveNextQueue() {
+		did++
+		if w.walk.Now-w.looked >= int64(lookEvery) {
+			did += w.interrupt()
+		}
+	}
+	w.queues.EndService()
+	return did
+}
+
+// serveNextQueue serves the queue whose turn it is. It returns false if the queues have no time left, or all must rest.
+func (w *worker) serveNextQueue() bool {
+	q := &w.queues
+	if !q.HasCredit() {
+		return false
+	}
+	var next *sock
+	for _, k := range q.socks {
+		if !k.account.Resting(w.walk.Now) && (next == nil || q.Before(&k.account, &next.account)) {
+			next = k
+		}
+	}
+	if next == nil {
+		return false
+	}
+	w.flushAll()
+	q.serving = true
+	w.serveQueue(next)
+	q.serving = false
+	w.tally.publish(&w.rows[w.cur])
+	w.tick()
+	return true
+}
+
+// serveQueue sends up to a batch of frames, or one packet of segments, from the queue of k.
+func (w *worker) serveQueue(k *sock) {
+	if k.state != SocketUp {
+		w.discardQueue(k, walk.ReasonNoSocket)
+		return
+	}
+	for k.backlog.Len() > 0 && w.frontHasExpired(k) {
+		w.dropFront(k, walk.ReasonReceiverCost)
+	}
+	if k.backlog.Len() == 0 {
+		return
+	}
+	front := k.backlog.Front()
+	if l := front.Label(); l.Segments > 0 {
+		w.serveWhole(k, l, front.AppendPieces(w.queues.pieces[:0]))
+	} else {
+		w.serveFrames(k)
+	}
+}
+
+// frontHasExpired reports whether the first packet of the queue of k has waited too long. The first fragment of a datagram
+// decides for the rest.
+func (w *worker) frontHasExpired(k *sock) bool {
+	front := k.backlog.Front()
+	l, outcome := front.Label(), walk.ReasonNone
+	if w.queues.now-l.Since > maxWait {
+		outcome = walk.ReasonReceiverCost
+	}
+	if l.Fragment {
+		f, _ := w.fragmentAt(k, leaving, l, front.AppendPieces(w.queues.pieces[:0])[0])
+		if f.First {
+			w.queues.datagrams.Decide(f, outcome, w.walk.Now)
+		} else if decided, known := w.queues.datagrams.Follow(f, w.walk.Now); known {
+			outcome = decided
+		}
+	}
+	return outcome != walk.ReasonNone
+}
+
+// serveFrames sends the ordinary frames at the front of the queue of k. A fragment leaves alone, so that frontHasExpired
+// sees each. So does a frame of the agent, which worker.count leaves to its sender to count.
+func (w *worker) serveFrames(k *sock) {
+	at := k.backlog.Front()
+	first := at.Label()
+	isAlone := func(l fifo.Label) bool { return l.Segments > 0 || l.Fragment || l.Cell == noCell }
+	for n, l := 1, first; w.restage(k, w.flatten(at.AppendPieces(w.queues.pieces[:0])), l); n++ {
+		if n == k.backlog.Len() || n == batch || isAlone(l) {
+			break
+		}
+		at.Next()
+		l = at.Label()
+		if isAlone(l) {
+			break
+		}
+	}
+	before := k.sent
+	for range w.sendRestaged(k) {
+		w.popFront(k)
+	}
+	if first.Cell == noCell && k.sent != before {
+		k.row.add(cellTX, 1)
+	}
+}
+
+// flatten returns the concatenation of the pieces. It may be in w.linear.
+func (w *worker) flatten(pieces [][]byte) []byte {
+	if len(pieces) == 1 {
+		return pieces[0]
+	}
+	flat := w.linear[:0]
+	for _, b := range pieces {
+		flat = append(flat, b...)
+	}
+	return flat
+}
+
+// serveWhole sends the packet of segments at the front of the queue of k: whole if it can, and otherwise some of its segments.
+func (w *worker) serveWhole(k *sock, l fifo.Label, pieces [][]byte) {
+	p := &w.packets.whole
+	if h := withoutVirtioHeader(pieces); p.AcceptPieces(h, pieces) != offload.Segments {
+		w.dropFront(k, walk.ReasonOffload)
+		return
+	}
+	if k.cutFrom == 0 && w.takesWhole(k) && (packet.IsTCP(p.Headers()) || !w.isCareful(k)) {
+		if reason, ok := w.sendWhole(k, p.AppendWhole(w.pieces[:0]), p.Count()); ok {
+			w.setIngress(int(l.Ingress))
+			w.countWhole(k, p, reason)
+			w.captureFront(k, reason)
+			w.popFront(k)
+			return
+		}
+	}
+	segment := l
+	segment.Record &^= tokenSlot | tokenUndecided // one record stands for all segments
+	for i := k.cutFrom; i < min(p.Count(), k.cutFrom+batch); i++ {
+		frame := w.linear[:p.Len(i)]
+		p.Cut(i, frame)
+		if !w.restage(k, frame, segment) {
+			break
+		}
+	}
+	k.cutFrom += w.sendRestaged(k)
+	if k.cutFrom < p.Count() {
+		return
+	}
+	if l.Record != 0 {
+		w.captureFront(k, walk.ReasonNone)
+	}
+	w.popFront(k)
+}
+
+// restage stages a copy of a queued frame on k. It returns false if k may take no more chunks.
+func (w *worker) restage(k *sock, frame []byte, l fifo.Label) bool {
+	need := (len(frame) + xsk.MaxFrame - 1) / xsk.MaxFrame
+	if k.shard.Spare() < need || len(k.staged) >= maxStaged {
+		return false
+	}
+	if n := k.outstanding(); k.is(anyXDP) && (n+need > k.txRing || (n >= k.granted && !k.grant(n))) {
+		return false
+	}
+	for i, part := range w.scatter(k.shard, &walk.Frame{Buf: frame, Len: len(frame)}) {
+		k.staged = append(k.staged, xsk.Desc{Addr: part.addr, Len: part.len, Options: part.options})
+		k.cells = append(k.cells, rowCell{l.Ingress, partCell(l.Cell, i), l.Record})
+	}
+	return true
+}
+
+// sendRestaged sends as many of the staged frames as the port has time for, and returns their number. It frees the others.
+func (w *worker) sendRestaged(k *sock) (frames int) {
+	if len(k.staged) == 0 {
+		k.account.Rest(w.walk.Now + int64(kickTick)) // the device still has the chunks of earlier frames
+		return 0
+	}
+	sent := w.send(k)
+	for i, d := range k.staged {
+		if i >= sent {
+			w.chunks.Free(d.Addr)
+		} else if d.Options&xsk.OptionContinues == 0 {
+			frames++
+		}
+	}
+	w.noteSent(k, frames)
+	k.staged = k.staged[:0]
+	k.cells = k.cells[:0]
+	k.granted = 0
+	return frames
+}
+
+// popFront removes the first packet from the queue of k.
+func (w *worker) popFront(k *sock) {
+	front := k.backlog.Front()
+	w.eng.queues.rows[front.Label().Ingress].from.Add(-1)
+	k.backlog.Pop()
+	k.cutFrom = 0
+	if k.backlog.Len() == 0 {
+		w.queues.socks = slices.DeleteFunc(w.queues.socks, func(s *sock) bool { return s == k })
+	}
+}
+
+// dropFront drops the first packet of the queue of k.
+func (w *worker) dropFront(k *sock, reason walk.DropReason) {
+	front := k.backlog.Front()
+	l, pieces := front.Label(), front.AppendPieces(w.queues.pieces[:0])
+	frames := 1
+	if l.Segments > 0 {
+		withoutVirtioHeader(pieces)
+		frames = int(l.Segments) - k.cutFrom
+	}
+	if l.Cell != noCell && l.Cell != cellErrors {
+		w.setIngress(int(l.Ingress))
+		w.tally.dropMany(reason, frames)
+		w.logLost(pieces[0], k.port, reason, frames)
+	}
+	if reason == walk.ReasonReceiverCost {
+		w.eng.queues.rows[k.port].lost.Add(uint64(frames))
+	}
+	w.captureFront(k, reason)
+	w.popFront(k)
+}
+
+// discardQueue drops all packets of the queue of k.
+func (w *worker) discardQueue(k *sock, reason walk.DropReason) {
+	for k.backlog.Len() > 0 {
+		w.dropFront(k, reason)
+	}
+	w.tally.publish(&w.rows[w.cur])
+}
+
+// captureFront captures the first packet of the queue of k, or releases its record. The reason is set if it was dropped.
+func (w *worker) captureFront(k *sock, reason walk.DropReason) {
+	c := w.capture
+	if c == nil {
+		return
+	}
+	c.try(func() {
+		front := k.backlog.Front()
+		l := front.Label()
+		if l.Record != 0 {
+			c.lose(l.Record, reason, max(int(l.Segments)-k.cutFrom-1, 0))
+			c.release(l.Record, reason)
+			return
+		}
+		c.pieces = front.AppendPieces(c.pieces[:0])
+		var frame Captured
+		if p := &w.packets.whole; l.Segments > 0 && p.AcceptPieces(withoutVirtioHeader(c.pieces), c.pieces) == offload.Segments {
+			frame = Captured{Segments: p.Count(), SegmentLen: p.Len(0)}
+		}
+		c.recordQueued(w, frame, int(l.Ingress), k.port, l.Cell, reason, c.pieces)
+	})
+}
