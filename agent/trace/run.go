@@ -277,6 +277,9 @@ func (x *run) conclude() {
 			x.caveat("not checked: free space in the uplink's rings, and the underlay")
 		}
 	}
+	if t.LaterFragment {
+		x.caveat("not checked: the first fragment of this datagram; if picot drops that, it also drops this one")
+	}
 	if t.Fragments > 1 {
 		r.Meaning += fmt.Sprintf(" in %d IPv4 fragments, of which the first is shown", t.Fragments)
 	}

@@ -195,7 +195,8 @@ func (t *Table) store(p *Packet, hash uint64, word *atomic.Uint64, old, e entry,
 //
 // Fragments are not reassembled, because a sender could then decide how much memory picot uses. The first fragment must
 // hold the transport header, and is checked like any packet. A later one has no ports. It passes if the rules allow
-// some port in its direction, or if the two hosts have a flow that was opened in the other direction.
+// some port in its direction, or if the two hosts have a flow that was opened in the other direction. Package walk
+// also drops it if the first fragment was denied.
 func (c *Checker) checkFragment(t *Table, p *Packet, r Rules, now int64) Verdict {
 	if r.Permits(p.Direction, rules.AnyPort) {
 		return Fragment

@@ -24,16 +24,21 @@ const (
 	minBurst = 128 << 10
 	// reserve is the number of bytes by which urgent frames may exceed the burst.
 	reserve = 16 << 10
+	// minOverdraft is the smallest number of bytes by which Overdraw may exceed the burst. Many senders may have begun
+	// a datagram when the bucket runs empty.
+	minOverdraft = 1 << 20
 )
 
 // Policer is the token bucket that enforces a rate limit in one direction of a port. All workers share it.
 type Policer struct {
 	bucket ratelimit.Bucket
-	rate   model.Rate
+	// overdraft counts the bytes that Overdraw has taken and that the bucket has not earned yet.
+	overdraft ratelimit.Bucket
+	rate      model.Rate
 	// burst and urgentBurst are the sizes of the bucket for ordinary and for urgent frames, each as the time
 	// in nanoseconds that it takes to fill.
 	burst, urgentBurst int64
-	_                  [24]byte // fills the cache line, so that the workers of different ports do not compete for it
+	_                  [8]byte // fills the cache line, so that the workers of different ports do not compete for it
 }
 
 // withRate returns a Policer for the given rate, or nil if the rate is 0. It returns p, which may be nil, if p
@@ -60,9 +65,20 @@ func (p *Policer) cost(n int) int64 { return int64(n) * 8 * int64(time.Second) /
 func (p *Policer) Take(now int64, n int, urgent bool) bool {
 	r := ratelimit.Rate{Cost: p.cost(n), Burst: p.burst}
 	if urgent {
-		r.Burst = p.urgentBurst
+		r.Burst = p.urgentBurst + p.overdraft.Debt(now)
 	}
 	return p.bucket.Take(now, r)
+}
+
+// Overdraw removes n bytes that Take has refused, for a later fragment of a datagram that has begun to pass. It returns
+// false if the overdraft is used up. The bucket must earn these bytes before Take allows more, so the rate still holds.
+// The overdraft does not reduce the reserve for urgent frames.
+func (p *Policer) Overdraw(now int64, n int) bool {
+	if !p.overdraft.Take(now, ratelimit.Rate{Cost: p.cost(n), Burst: max(p.burst, p.cost(minOverdraft))}) {
+		return false
+	}
+	p.Charge(now, n)
+	return true
 }
 
 // Charge removes n further bytes from the bucket after a Take, even if it holds fewer.

@@ -30,7 +30,7 @@ func (w *Walk) exceeds(limit *table.Policer, f *Frame) bool {
 	if f.isCopy && w.fan.from != nil && limit == w.fan.from.Egress {
 		return w.copyExceeds(limit, n)
 	}
-	if limit.Take(w.Now, n, false) {
+	if limit.Take(w.Now, n, false) || w.overdraws(limit, n) {
 		return false
 	}
 	// Hosts confirm their neighbours with unicast ARP and ND messages, which picot forwards. If a busy host
@@ -40,4 +40,9 @@ func (w *Walk) exceeds(limit *table.Policer, f *Frame) bool {
 		return false
 	}
 	return true
+}
+
+// overdraws takes n bytes from an empty bucket and returns true, if the current frame continues a datagram.
+func (w *Walk) overdraws(limit *table.Policer, n int) bool {
+	return w.decision.continues && limit.Overdraw(w.Now, n)
 }

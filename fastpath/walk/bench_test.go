@@ -48,6 +48,18 @@ func BenchmarkDeliverLocally(b *testing.B) {
 	}
 }
 
+// BenchmarkRateLimits is BenchmarkDeliverLocally and BenchmarkDecapsulate for ports with rate limits that are never reached.
+func BenchmarkRateLimits(b *testing.B) {
+	n := NewNode(b)
+	for _, id := range []table.PortID{n.PortA, n.PortB} {
+		scene{Node: n}.limit(id, model.Bandwidth{Ingress: model.MaxRate, Egress: model.MaxRate})
+	}
+	b.Run("local", func(b *testing.B) {
+		benchmarkWalk(b, n, walk.Local, func(i int) []byte { return UDPFrame(MACB, MACA, false, uint16(i), 22) })
+	})
+	b.Run("uplink", func(b *testing.B) { benchmarkUplink(b, n) })
+}
+
 // BenchmarkRoute measures routing 64-byte UDP frames through the gateway. Each frame matches a random route with two
 // next hops. Routing rewrites the frame, so the time includes copying the frame into the buffer again.
 func BenchmarkRoute(b *testing.B) {

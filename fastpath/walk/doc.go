@@ -27,6 +27,8 @@
 // policy.go applies the policies of the sender's and the receiver's port, and exempt.go names the frames that no policy stops.
 // grouppolicy.go applies the policies to the copies for a group, and to their answers.
 //
+// datagrams.go makes the later fragments of a datagram follow the verdict of its first.
+//
 // announce.go decides who gets a gratuitous ARP or an unsolicited Neighbor Advertisement.
 //
 // signal.go tells learning when the owner of a learned or virtual address may have left.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"picot.dev/picot/arpnd"
+	"picot.dev/picot/fastpath/fragment"
 	"picot.dev/picot/fastpath/group"
 	"picot.dev/picot/fastpath/protocol"
 	"picot.dev/picot/fastpath/rules"
@@ -42,6 +43,9 @@ const (
 	// copy, also on other nodes, except the first. So a sender causes a bounded amount of work more than by unicast.
 	copyCost  = int64(time.Second) / 100_000
 	copyBurst = 8000 * copyCost
+	// copyOverdraft is the amount by which later fragments may exceed copyBurst. It is enough for a datagram of 64 KiB to
+	// a thousand members.
+	copyOverdraft = 8 * copyBurst
 	// copyLen is the number of bytes for which copyCost pays. A longer frame costs as much as several.
 	copyLen = 2048
 	// skipCost is the price of a member that gets no copy.
@@ -67,6 +71,10 @@ type fanOut struct {
 	toOutside bool
 	none      DropReason // why the frame ends if it has no copy; ReasonNone once it has one
 	paid      bool       // true once the sender's egress rate limit has let the frame pass
+
+	isFragment bool
+	fragment   fragment.Fragment
+	overdraws  bool // true if the frame is a later fragment that exceeds copyBurst
 }
 
 // hasOwnLimit reports whether the frame has passed a limit of lanrequests.go, which replaces that of its port's copies.
@@ -128,9 +136,9 @@ func (w *Walk) takeEveryone(p *table.Port, b []byte, heartbeat bool) bool {
 		heartbeats = limitOutsideHeartbeats.ofSender(b)
 	}
 	if !heartbeat {
-		return w.take(p, everyone)
+		return w.takeFrame(p, everyone)
 	}
-	if !w.take(p, heartbeats) {
+	if !w.takeFrame(p, heartbeats) {
 		return false
 	}
 	w.sharedOf(p).buckets[everyone].Charge(w.Now, w.shared.portRates[everyone].Cost)
@@ -174,6 +182,9 @@ func (w *Walk) BeginGroup(s *table.Snapshot, from *table.Port, i int, f *Frame) 
 	_, to := group.Of(b, l)
 	*x = fanOut{frame: *f, from: from, kind: f.kind, to: to, none: ReasonGroupNoMember}
 	x.frame.isCopy = true
+	if l.Fragment {
+		x.fragment, x.isFragment = w.readFragment(b, table.NetworkID(in.network.ID))
+	}
 	if isARPOrND(b, l) {
 		arpnd.Parse(b, l, &in.message)
 		x.to = claimed(&in.message)
@@ -198,22 +209,11 @@ func (w *Walk) BeginGroup(s *table.Snapshot, from *table.Port, i int, f *Frame) 
 	}
 	x.outside.Target = in.network.Outside
 	x.toOutside = mayBroadcastOutside(s, from, in) && (x.kind == group.Announcement || isFromBoundMAC(s, from, b))
-	if len(x.rest) > 0 && !x.hasOwnLimit() && w.exceedsCopies(from, f) {
+	if len(x.rest) > 0 && !x.hasOwnLimit() && w.checkCopies(from, f) != ReasonNone {
 		x.rest = nil
 		x.toOutside = x.toOutside && x.kind == group.Announcement // a failover must not depend on the load
 		x.none = ReasonGroupRate
 	}
-}
-
-// exceedsCopies reports whether port p has caused too many copies to send the frame f. Heartbeats have a second burst,
-// so that a stream to a large group does not crowd them out.
-func (w *Walk) exceedsCopies(p *table.Port, f *Frame) bool {
-	debt := w.sharedOf(p).buckets[limitCopies].Debt(w.Now)
-	if debt <= copyBurst {
-		return false
-	}
-	urgent := f.kind == group.OutsideQuery || protocol.Of(f.Bytes(), &w.ingress.layout).IsHeartbeat()
-	return debt > 2*copyBurst || !urgent
 }
 
 // NextOfGroup sets c to the next copy with its verdict, or returns false if there is none. A frame that has no copy at
@@ -233,6 +233,9 @@ func (w *Walk) NextOfGroup(s *table.Snapshot, c *Frame) bool {
 	if x.from != nil && x.cost > copyCost && !x.hasOwnLimit() {
 		cost := (x.cost - copyCost) * int64((x.frame.Len+copyLen-1)/copyLen)
 		w.sharedOf(x.from).buckets[limitCopies].Charge(w.Now, cost)
+		if x.overdraws {
+			w.sharedOf(x.from).buckets[limitOverdraft].Charge(w.Now, cost)
+		}
 	}
 	*x = fanOut{} // an old snapshot must not stay in memory
 	return false
@@ -319,21 +322,28 @@ func (w *Walk) wantsFromOutside(s *table.Snapshot, p *table.Port) bool {
 	case w.posesAsMember(s, p, b):
 		return false
 	}
-	return x.kind == group.Joined || p.Policies == nil || w.policyVerdict(s, p, rules.Ingress, w.ingress.sender, &x.frame).Passes()
+	if x.kind == group.Joined || p.Policies == nil {
+		return true
+	}
+	r := w.beginPlace(placeListener(p))
+	if !w.policyVerdict(s, p, rules.Ingress, w.ingress.sender, &x.frame).Passes() {
+		r = ReasonExternalGroup
+	}
+	w.endPlace(r)
+	return r == ReasonNone
 }
 
 // decideCopy sets the verdict of the copy c for w.fan.member, as if it were a unicast frame to that member.
 func (w *Walk) decideCopy(s *table.Snapshot, c *Frame) {
 	x := &w.fan
 	target, narrow := x.member.Target, false
-	if target.Kind() == table.KindLocal {
-		w.admit(s, x.from, c, c.Bytes(), target)
-	} else if x.kind == group.OwnerRequest { // another node accepts a request only as unicast
+	switch {
+	case target.Kind() == table.KindLocal:
+	case x.kind == group.OwnerRequest: // another node accepts a request only as unicast
 		owner, _ := s.Neighbor(x.from.Net, w.ingress.message.Target)
 		w.useOwnCopy(c)
 		packet.Ethernet(c.Bytes()).SetDestination(owner.MAC())
-		w.deliver(s, x.from, c, c.Bytes(), &w.ingress, target)
-	} else {
+	default:
 		narrow = x.kind != group.Announcement && x.from.Policies.Isolates(rules.Egress)
 		if !narrow {
 			w.includeNode(s, c)
@@ -341,8 +351,16 @@ func (w *Walk) decideCopy(s *table.Snapshot, c *Frame) {
 			w.useOwnCopy(c)
 			c.Len = len(group.AppendTrailer(c.Buf[c.Off : c.Off+c.Len]))
 		}
+	}
+	switch r := w.beginPlace(uint64(target)); {
+	case r != ReasonNone:
+		c.Drop(r)
+	case target.Kind() == table.KindLocal:
+		w.admit(s, x.from, c, c.Bytes(), target)
+	default:
 		w.deliver(s, x.from, c, c.Bytes(), &w.ingress, target)
 	}
+	w.endPlace(c.Reason)
 	if c.Reason == ReasonEgressLimit {
 		x.rest = nil
 	}
@@ -371,19 +389,4 @@ func (w *Walk) includeNode(s *table.Snapshot, c *Frame) {
 			}
 		}
 	}
-}
-
-// copyExceeds is like exceeds, for the sender's egress limit and a copy of n bytes. The limit counts the frame once for
-// each member. It decides at the first copy for all, because otherwise the last members would never get a frame.
-func (w *Walk) copyExceeds(limit *table.Policer, n int) bool {
-	x := &w.fan
-	count := x.count
-	if !x.paid {
-		if !limit.Take(w.Now, n, false) {
-			return true
-		}
-		x.paid, count = true, count-1
-	}
-	limit.Charge(w.Now, count*n)
-	return false
 }

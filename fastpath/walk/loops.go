@@ -65,7 +65,7 @@ func (w *Walk) checkElsewhere(p *table.Port, b []byte, t table.Target) DropReaso
 	if !here && t.Static() {
 		return ReasonStaticMACConflict
 	}
-	if !here && !w.take(p, limitMoving) {
+	if !here && !w.takeFrame(p, limitMoving) {
 		return ReasonMACFlapping
 	}
 	watched := &w.sharedOf(p).watched

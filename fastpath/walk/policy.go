@@ -105,6 +105,9 @@ func (w *Walk) passesBothPolicies(s *table.Snapshot, from, to *table.Port, f *Fr
 // sees it, and "peer" is its other end. w.ingress.layout must describe f.
 func (w *Walk) passesPolicies(s *table.Snapshot, p *table.Port, d rules.Direction, peer table.Target, f *Frame) bool {
 	v := w.policyVerdict(s, p, d, peer, f)
+	if w.decision.denied && d == rules.Ingress {
+		v = conntrack.Denied
+	}
 	if w.tracing {
 		w.tracePolicies(p, d, v)
 	}

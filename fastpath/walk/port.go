@@ -30,6 +30,7 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 	}
 	s.FDBBatch(&w.keys, len(frames), &w.targets)
 	w.policy.batch++
+	w.forwarded = w.forwarded[:0]
 	in := &w.ingress
 	in.network = nil
 	in.sender = p.Target()
@@ -40,12 +41,21 @@ func (w *Walk) FromPort(s *table.Snapshot, p *table.Port, frames []Frame) {
 	}
 	if p.External {
 		for i := range frames {
-			w.fromOutside(s, p, &frames[i], in, w.targets[i], w.owners[i])
+			f := &frames[i]
+			if !packet.MayBeFragment(f.Bytes()) || !w.dropsWithFirst(f, p.Network) {
+				w.fromOutside(s, p, f, in, w.targets[i], w.owners[i])
+			}
+			if w.decision.open {
+				w.endFrame(f)
+			}
 		}
 		return
 	}
 	for i := range frames {
 		w.fromPort(s, p, &frames[i], in, w.targets[i], w.owners[i])
+		if w.decision.open {
+			w.endFrame(&frames[i])
+		}
 		if in.layout.Tags != 0 {
 			w.noteTagged(p, &frames[i])
 		}
@@ -78,6 +88,9 @@ func (w *Walk) fromPort(s *table.Snapshot, p *table.Port, f *Frame, in *ingress,
 		// Drop an IPv6 packet whose extension headers cannot be parsed, because they could hide an ND message
 		// from port security.
 		f.Drop(ReasonMalformed)
+		return
+	}
+	if l.Fragment && w.dropsWithFirst(f, p.Network) {
 		return
 	}
 	src := mac48(b[6:])

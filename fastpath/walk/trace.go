@@ -28,6 +28,9 @@ type Trace struct {
 	Uplink int // the number of the egress uplink, set if the verdict is Remote or an ICMP error leaves by another uplink
 	// Fragments is the number of IPv4 fragments into which the frame is cut, or 0. Out is the first of them.
 	Fragments int
+	// LaterFragment is true for a forwarded fragment other than the first. A worker would drop it if it had dropped the
+	// first, which a trace cannot know.
+	LaterFragment bool
 	// ToAgent is true if the verdict is Answered and the agent writes the answer. Out is nil then.
 	ToAgent bool
 	// Outside is true if the frame goes to the external port.
@@ -204,6 +207,7 @@ func (w *Walk) trace(f *Frame) Trace {
 		Message: w.ingress.message,
 		MAC:     packet.MACFromUint64(w.keys[0]), FDB: w.targets[0], Net: table.NetIndex(w.keys[0] >> 48),
 	}
+	t.LaterFragment = len(w.forwarded) > 0 && !w.forwarded[0].fragment.First
 	t.Searches = slices.ContainsFunc(w.Signals.Take(), func(v snoop.Signal) bool { return v.Kind == snoop.Unknown })
 	switch f.Next {
 	case Port:

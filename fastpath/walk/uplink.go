@@ -27,6 +27,7 @@ func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
 	}
 	s.FDBBatch(&w.keys, n, &w.targets)
 	w.policy.batch++
+	w.forwarded = w.forwarded[:0]
 	for i := range frames[:n] {
 		f := &frames[i]
 		if r := w.reasons[i]; r != ReasonNone {
@@ -36,6 +37,9 @@ func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
 		}
 		w.ingress.sender = table.RemoteSender(w.nodes[i], table.Segment(w.outers[i].Arg))
 		w.deliverInner(s, uplink, f, &w.outers[i], w.targets[i], table.NetIndex(w.keys[i]>>48))
+		if w.decision.open {
+			w.endFrame(f)
+		}
 	}
 }
 
@@ -100,6 +104,9 @@ func (w *Walk) deliverInner(s *table.Snapshot, uplink int, f *Frame, o *srv6.Out
 	}
 	if src := mac48(b[6:]); src&groupBit != 0 || src == 0 {
 		f.Drop(ReasonInner)
+		return
+	}
+	if packet.MayBeFragment(b) && w.dropsWithFirst(f, table.NetworkID(o.Network)) {
 		return
 	}
 	if target.Kind() != table.KindLocal {

@@ -8,6 +8,7 @@ import (
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/conntrack"
+	"picot.dev/picot/fastpath/fragment"
 	"picot.dev/picot/fastpath/group"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/snoop"
@@ -123,6 +124,9 @@ type Walk struct {
 	reasons [table.Batch]DropReason
 	ingress ingress
 
+	decision  decision
+	forwarded []batchFragment
+
 	learn *learningState
 
 	copies []copied // the relayed frames that have further recipients
@@ -163,6 +167,7 @@ func New(ports int, l Limits) *Walk {
 		ports:       make([]sharedPort, ports),
 		portRates:   portRates(l),
 		uplinkRates: uplinkRates(l),
+		datagrams:   fragment.NewTable[DropReason](maxDatagrams),
 	})
 }
 
@@ -181,6 +186,7 @@ func newWalk(shared *sharedState) *Walk {
 		shared:       shared,
 		ports:        make([]privatePort, ports), learn: &learningState{ports: make([]snoopedPort, ports)},
 		copies: make([]copied, 0, maxCopied), ownCopy: make([]byte, Headroom+MaxLen+group.TrailerLen),
+		forwarded: make([]batchFragment, 0, table.Batch),
 	}
 	for kind := range w.Punts {
 		w.Punts[kind] = outbox.New[Punted](min(puntBacklog+ports, maxPunted))
