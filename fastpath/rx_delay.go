@@ -21,6 +21,8 @@ import (
 // catches up afterwards. The controller drops at most a third of the frames. If a sender exceeds 1.5 times the rate
 // that the worker can forward, the queue therefore fills up, and the kernel drops frames of any kind.
 //
+// The worker drops a fragmented datagram as a whole. The kernel does not, so a full queue leaves incomplete datagrams.
+//
 // BBR does not slow down after a drop. So the controller hardly shortens the queue of BBR streams, and several of them
 // on an af_xdp port send some of their segments again, and more with native XDP.
 
@@ -76,10 +78,13 @@ func (w *worker) checkDelay(k *sock) {
 // signalCongestion marks or drops up to k.signals of the frames that socket k received. The frames must have
 // their verdicts. It chooses packets of many segments, and frames as long as the one before them, because a single
 // request between them did not cause the queue. After a batch of other frames it chooses any, so that a sender
-// cannot avoid the signals by varying its lengths.
+// cannot avoid the signals by varying its lengths. The first fragment of a datagram stands for all.
 func (w *worker) signalCongestion(k *sock, frames []walk.Frame) {
 	for i := 0; i < len(frames) && k.signals > 0; i++ {
 		f := &frames[i]
+		if w.walk.Continues(f) {
+			continue
+		}
 		bulk := f.More > 0 || f.Len == k.lastLen
 		k.lastLen = f.Len
 		if !bulk && k.spared < batch {
@@ -88,6 +93,8 @@ func (w *worker) signalCongestion(k *sock, frames []walk.Frame) {
 			k.signals -= 1 + int(f.More)
 			if f.Verdict != walk.Dropped {
 				w.tally.add(cellMarked, 1+int32(f.More))
+			} else {
+				k.signals -= w.walk.DropRest(f)
 			}
 		}
 	}
