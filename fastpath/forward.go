@@ -175,6 +175,7 @@ func (w *worker) dropUnsent(f *walk.Frame, src xsk.Desc, r walk.DropReason) {
 		w.tally.drop(r)
 		w.logDrop(f, r)
 		f.Drop(r)
+		w.walk.DropRest(f)
 	}
 	f.Next = walk.Free
 	if src.Options != linearSource {
@@ -198,7 +199,9 @@ func (w *worker) emitLinear(t *sock, f *walk.Frame, src xsk.Desc, cell uint16) {
 // emitUplink queues a copy of a frame on t, an uplink's AF_XDP socket of this worker.
 func (w *worker) emitUplink(t *sock, f *walk.Frame, src xsk.Desc, cell uint16) {
 	sender := &t.senders[w.cur]
-	if !w.admitsToUplink(t, sender, (f.Len+xsk.MaxFrame-1)/xsk.MaxFrame) {
+	n := (f.Len + xsk.MaxFrame - 1) / xsk.MaxFrame
+	// The rest of a datagram may use half of the room that its sender must otherwise leave to others.
+	if !w.admitsToUplink(t, sender, n) && (!w.walk.Continues(f) || n+leaveFree(sender)/2 > t.room()) {
 		w.dropUnsent(f, src, walk.ReasonUplinkBacklog)
 		return
 	}

@@ -86,3 +86,22 @@ func TestDelaySignalDropsWholeDatagrams(t *testing.T) {
 		})
 	}
 }
+
+func TestASendersShareOfTheUplinkTakesWholeDatagrams(t *testing.T) {
+	s := newStepped(t, 1)
+	p := s.port(0)
+	d := newDatagramStream(p.frame(MACD, 20_000))
+	for range 4 {
+		s.uplink.HoldCompletions()
+		for range 8 {
+			for n := 0; n < burst && d.next(p.queues[0]); n++ {
+			}
+			s.run()
+		}
+		s.uplink.Release(false)
+	}
+	s.run()
+	d.collect(s.uplink, srv6.BaseOverhead)
+	d.wantWhole(t)
+	s.losesOnlyTo(p, walk.ReasonUplinkBacklog)
+}
