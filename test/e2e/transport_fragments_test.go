@@ -140,7 +140,7 @@ func TestGuestsRunVXLANOverAnyUnderlay(t *testing.T) {
 	}
 }
 
-// udpFlow is a UDP flow from pod a to pod b, whose datagrams have numbers.
+// udpFlow is a UDP flow between two pods, whose datagrams have numbers.
 type udpFlow struct {
 	from, to       *net.UDPConn
 	sent, received uint32
@@ -148,18 +148,7 @@ type udpFlow struct {
 
 func (p *pair) udpFlow(to netip.Addr) *udpFlow {
 	p.t.Helper()
-	f := &udpFlow{}
-	p.must(p.b.Do(func() (err error) {
-		f.to, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, 0)))
-		return err
-	}))
-	p.t.Cleanup(func() { f.to.Close() })
-	p.must(p.a.Do(func() (err error) {
-		f.from, err = net.DialUDP("udp", nil, f.to.LocalAddr().(*net.UDPAddr))
-		return err
-	}))
-	p.t.Cleanup(func() { f.from.Close() })
-	return f
+	return p.udpBetween(p.a, p.b, netip.AddrPortFrom(to, 0))
 }
 
 func (f *udpFlow) send(length int) error {
