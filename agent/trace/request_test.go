@@ -6,9 +6,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"net/url"
+	"strings"
 	"testing"
 
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/testkit"
 )
 
@@ -74,6 +76,21 @@ func TestQueryCarriesTheRequest(t *testing.T) {
 		testkit.Must(t, err)
 		if _, err := ParseQuery(v); !errors.Is(err, ErrRequest) {
 			t.Errorf("%s: got %v, want ErrRequest", bad, err)
+		}
+	}
+}
+
+func TestTheTraceOfALaterFragmentNamesWhatItCannotKnow(t *testing.T) {
+	n := testNode(t)
+	built, err := Run(n, Request{In: "va", Dst: "10.0.0.13", Size: "200"})
+	testkit.Must(t, err)
+	b, err := ParseHex(built.Frame.Hex)
+	testkit.Must(t, err)
+	for i, fragment := range walktest.Fragments(b, 1, 64) {
+		got, err := Run(n, Request{In: "va", Frame: hex.EncodeToString(fragment)})
+		testkit.Must(t, err)
+		if named := strings.Contains(strings.Join(got.Caveats, "\n"), "the first fragment"); named != (i > 0) {
+			t.Errorf("fragment %d is %s, with the caveats %q", i, got.Verdict, got.Caveats)
 		}
 	}
 }
