@@ -23,6 +23,9 @@ type View struct {
 	// GatewayMAC is the MAC of the network's gateway, or zero if there is none. The caller must set it even
 	// if the message's target address is not the gateway's.
 	GatewayMAC packet.MAC
+	// FromPicot is true if picot has sent the request from its own MAC in another network, and a guest has bridged it
+	// into this one. The owner's answer would end at the same MAC here.
+	FromPicot bool
 }
 
 // Answer returns the MAC and the router flag for the reply to a request: those of the gateway if the target
@@ -86,10 +89,10 @@ func NeedsView(m *Message) bool {
 // in docs/reference/arp-ndp.md.
 //
 // A unicast request is forwarded, so that only the owner of the address answers (A6, N6), unless it is sent
-// to the gateway MAC. A probe for duplicate addresses is never forwarded (A4, N7): another host that probes
-// for the same address would see a conflict and give the address up (RFC 5227 section 2.1.1, RFC 4862 section
-// 5.4.3). A host gets no answer about its own address, because it would see a duplicate (A3). There is no
-// answer for a target that is unknown or down (A7).
+// to the gateway MAC or comes from picot. A probe for duplicate addresses is never forwarded (A4, N7):
+// another host that probes for the same address would see a conflict and give the address up (RFC 5227 section
+// 2.1.1, RFC 4862 section 5.4.3). A host gets no answer about its own address, because it would see a
+// duplicate (A3). There is no answer for a target that is unknown or down (A7).
 func Decide(m *Message, v *View) Outcome {
 	toGateway := m.Unicast && m.EtherDst == v.GatewayMAC && !v.GatewayMAC.IsZero()
 	if m.Announcement && (!m.Unicast || toGateway) {
@@ -98,7 +101,7 @@ func Decide(m *Message, v *View) Outcome {
 	if m.Op != ARPRequest && m.Op != NS {
 		return NotARequest
 	}
-	if m.Unicast && !toGateway && !m.Probe {
+	if m.Unicast && !toGateway && !m.Probe && !v.FromPicot {
 		return Forward
 	}
 	if v.Gateway {

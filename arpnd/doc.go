@@ -12,7 +12,7 @@
 //
 // The package also builds the frames that picot itself sends to local ports. BuildGARP, BuildUnsolicitedNA and
 // BuildRARP announce that an address has moved, BuildProbe checks whether a silent host still exists, and
-// BuildRequest checks a next hop.
+// BuildRequest checks a next hop. Mark lets picot recognize a request that a guest's bridge returns.
 //
 // No function reads a clock or a table, does I/O or allocates. Any goroutine may call any function, as long
 // as goroutines do not share a Message or frame. docs/reference/arp-ndp.md lists the rules and their RFCs.

@@ -5,6 +5,7 @@ package learning
 import (
 	"cmp"
 
+	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/snoop"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -87,17 +88,18 @@ func (c *Core) noteAsker(e *entry, n *model.Network, s *snoop.Signal) {
 	}
 }
 
-// senderForOwner returns the host on whose behalf picot may probe the owner of e, or zero.
-func (c *Core) senderForOwner(e *entry, n *model.Network) packet.Host {
+// senderForOwner returns the host on whose behalf picot may probe the owner of e, or zero. It also returns the trail of
+// that host's request.
+func (c *Core) senderForOwner(e *entry, n *model.Network) (packet.Host, arpnd.Trail) {
 	s := e.inquiry.request
 	if s == nil {
-		return packet.Host{}
+		return packet.Host{}, arpnd.Trail{}
 	}
 	asker, known := c.askerOf(n, s)
 	if n.Isolation.Restricts() && (!known || !n.Isolation.Allows(asker, party(e.b.Endpoint, e.b.Profile), c.namespaces)) {
-		return packet.Host{}
+		return packet.Host{}, arpnd.Trail{}
 	}
-	return c.senderOf(n, s)
+	return c.senderOf(n, s), s.Trail
 }
 
 // localRequest returns the last request for the address of q if it came from a port of this node, and otherwise nil.

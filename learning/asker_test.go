@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/snoop"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
@@ -90,11 +91,12 @@ func TestOwnerIsProbedOnlyOnBehalfOfAnAskerThatReachesIt(t *testing.T) {
 		x.plug(1, owner)
 		x.storeHost("A", owner, 9)
 		x.storeHost("B", podIn("red", namespace, "b"), 2)
-		x.Signal(snoop.Signal{Kind: snoop.Request, Network: "red", Node: "B", IP: ipN(9), MAC: macN(9), Sender: hostN(2, 2)}, x.now)
+		trail := arpnd.Trail{}.With(7)
+		x.Signal(snoop.Signal{Kind: snoop.Request, Network: "red", Node: "B", IP: ipN(9), MAC: macN(9), Sender: hostN(2, 2), Trail: trail}, x.now)
 		x.Take()
 		x.pass(probeGap)
 		x.LastSeen(redIP(9), 0, false, x.now)
-		if got := x.Take().Probes; len(got) != 1 || got[0].Sender != want {
+		if got := x.Take().Probes; len(got) != 1 || got[0].Sender != want || (!want.IsZero() && got[0].Trail != trail) {
 			t.Errorf("an asker in %s causes the repeated probes %+v, want one from %v", namespace, got, want)
 		}
 	}
@@ -154,5 +156,21 @@ func TestEachRequestCausesOneSearchForANewOwner(t *testing.T) {
 				t.Errorf("%s: a repeated round causes %d notices and the probes %+v", name, notices, probes)
 			}
 		}
+	}
+}
+
+func TestSearchPassesItsTrailToEveryPortAndNode(t *testing.T) {
+	x := newTenantNode(t)
+	n := *x.networks["red"]
+	n.PortSecurity = model.SecurityNone
+	x.SetNetwork(n, x.now)
+	x.plug(1, podIn("red", "shop", "bridge"))
+	x.plug(2, podIn("red", "shop", "guest"))
+	x.Take()
+	trail := arpnd.Trail{}.With(7)
+	x.Signal(snoop.Signal{Kind: snoop.Unknown, Network: "red", Port: 1, IP: ipN(9), MAC: macN(7), Sender: hostN(7, 7), Trail: trail}, x.now)
+	out := x.Take()
+	if len(out.Probes) != 1 || out.Probes[0].Trail != trail || len(out.Notices) != 1 || out.Notices[0].Trail != trail {
+		t.Errorf("got the probes %+v and the notices %+v, want one of each with the trail", out.Probes, out.Notices)
 	}
 }

@@ -278,7 +278,7 @@ func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
 		return sent
 	}
 	if x.Decisive {
-		x.Sender = c.senderForOwner(e, n)
+		x.Sender, x.Trail = c.senderForOwner(e, n)
 	}
 	if e.b.Virtual {
 		x.Tags = c.tagsOf(n.Name, e.b.MAC)
@@ -353,6 +353,7 @@ func (c *Core) notify(e *entry, kind snoop.SignalKind, node string) {
 	notice := Notice{Kind: kind, Node: node, Network: e.key.Network, IP: e.key.IP, MAC: e.mac()}
 	if s := e.inquiry.localRequest(); s != nil && kind == snoop.Request {
 		notice.Sender = s.Sender
+		notice.Trail = s.Trail
 	}
 	c.out.Notices = append(c.out.Notices, notice)
 }

@@ -3,6 +3,7 @@
 package learning
 
 import (
+	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/snoop"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
@@ -24,9 +25,11 @@ type Probe struct {
 	// EchoFrom is the source of an ICMP echo request (arpnd.BuildEcho) that the host also gets, or zero. In a search,
 	// the echo request replaces the ARP request.
 	EchoFrom packet.IP
-	// Sender is the host on whose behalf picot asks (arpnd.BuildOnBehalf), or zero. In a search it replaces From and
+	// Sender is the host on whose behalf picot asks, or zero. In a search it replaces From and
 	// EchoFrom. Otherwise the host gets that request in addition.
 	Sender packet.Host
+	// Trail is that of the request which has caused the search, or which Sender has sent.
+	Trail arpnd.Trail
 }
 
 // Ask is a query from the Core to the workers: when did a frame with this source MAC and IP address last
@@ -47,6 +50,7 @@ type Notice struct {
 	MAC     packet.MAC
 	Tags    packet.Tags
 	Sender  packet.Host
+	Trail   arpnd.Trail
 }
 
 // AllNodes is the Node of a [Notice] for all other nodes of the cluster.

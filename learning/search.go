@@ -97,7 +97,7 @@ func (c *Core) onUnknown(e *entry, n *model.Network, s *snoop.Signal) {
 			continue
 		}
 		if allowed && p.ID != s.Port && c.learnable(n, ep, s.IP) {
-			probes = append(probes, Probe{Port: p.ID, Tags: s.Tags})
+			probes = append(probes, Probe{Port: p.ID, Tags: s.Tags, Trail: s.Trail})
 		}
 	}
 	cost := int64(len(probes)) * scanProbeCost
@@ -150,7 +150,7 @@ func (c *Core) startSearch(n *model.Network, s *snoop.Signal, sender packet.Host
 	asker := cmp.Or(c.endpoints[p.Endpoint].MAC, s.MAC)
 	for _, node := range nodes {
 		c.out.Notices = append(c.out.Notices, Notice{
-			Kind: kind, Node: node, Network: n.Name, IP: s.IP, MAC: asker, Tags: s.Tags, Sender: sender,
+			Kind: kind, Node: node, Network: n.Name, IP: s.IP, MAC: asker, Tags: s.Tags, Sender: sender, Trail: s.Trail,
 		})
 	}
 	return kind, true
@@ -190,8 +190,8 @@ func (c *Core) onlyMAC(p *port) packet.MAC {
 	return packet.MAC{}
 }
 
-// sendSearch sends the probes for ip, of which the caller has set Port and Tags. They come from the sender, unless
-// that is zero. sendSearch charges the cost to the limit, and sends nothing if that is reached.
+// sendSearch sends the probes for ip, of which the caller has set Port, Tags and Trail. They come from the sender,
+// unless that is zero. sendSearch charges the cost to the limit, and sends nothing if that is reached.
 func (c *Core) sendSearch(n *model.Network, ip packet.IP, sender packet.Host, probes []Probe, limit *pace, cost int64) {
 	if len(probes) == 0 || !limit.take(c.now.Mono, cost, probeBurst) {
 		return
@@ -213,6 +213,7 @@ func (c *Core) sendSearch(n *model.Network, ip packet.IP, sender packet.Host, pr
 	for _, x := range probes {
 		search.Port = x.Port
 		search.Tags = x.Tags
+		search.Trail = x.Trail
 		search.MAC = c.onlyMAC(c.ports[x.Port])
 		c.sendProbe(search)
 	}

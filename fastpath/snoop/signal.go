@@ -3,6 +3,7 @@
 package snoop
 
 import (
+	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/packet"
 )
@@ -56,6 +57,8 @@ type Signal struct {
 	// Sender is the sender of the request that has caused a Request, Unknown or Scan. It is zero unless picot may
 	// repeat that request to other hosts.
 	Sender packet.Host
+	// Trail is empty unless picot has sent that request in other networks, and a guest has bridged it into this one.
+	Trail arpnd.Trail
 
 	// Node is the node that sent the signal. If it is empty, the other fields describe a frame from a port.
 	Node   string

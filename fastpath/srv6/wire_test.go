@@ -171,6 +171,12 @@ func TestWireNotices(t *testing.T) {
 	if got, ok := ParseNotice(v.receive("notice-sender", "b")); !ok || got != notice {
 		t.Errorf("got %+v, %t, want %+v", got, ok, notice)
 	}
+	notice.Sender = packet.Host{}
+	notice.Trail = notice.Trail.With(uint32(v.Number("other-network")))
+	v.wantPacket("notice-trail", v.encap().Notice(v.hash, notice))
+	if got, ok := ParseNotice(v.receive("notice-trail", "b")); !ok || got != notice {
+		t.Errorf("got %+v, %t, want %+v", got, ok, notice)
+	}
 }
 
 func TestWireTagsInNotices(t *testing.T) {

@@ -41,8 +41,9 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		f.Drop(MalformedReason(bad))
 		return
 	}
-	if arpnd.IsOnBehalf(b, l, m) {
-		f.Drop(ReasonUnansweredUnknown) // a guest's bridge has returned picot's search
+	trail, marked := arpnd.TrailOf(b, l, m)
+	if marked && !trail.MayEnter(in.network.ID) {
+		f.Drop(ReasonUnansweredUnknown) // a guest's bridge has returned picot's request
 		return
 	}
 	if p.Security.Enforced() {
@@ -84,7 +85,7 @@ func (w *Walk) resolve(s *table.Snapshot, p *table.Port, f *Frame, in *ingress, 
 		f.Next = Free
 		return
 	}
-	*v = arpnd.View{GatewayMAC: in.network.ServerMAC()}
+	*v = arpnd.View{GatewayMAC: in.network.ServerMAC(), FromPicot: marked && m.EtherSrc == model.ReservedMAC()}
 	agentAnswers := false
 	if arpnd.NeedsView(m) {
 		switch {

@@ -65,7 +65,11 @@ func (w *Walk) signalOnce(s *table.Snapshot, p *table.Port, b []byte, v snoop.Si
 func (w *Walk) signalAsker(s *table.Snapshot, p *table.Port, b []byte, kind snoop.SignalKind) {
 	m := &w.ingress.message
 	slot, stamp := w.repeatSlot(s, p, kind, m.Target)
-	if slot.Load() != stamp && w.signal(p, b, snoop.Signal{Kind: kind, IP: m.Target, MAC: m.EtherSrc, Sender: repeatableSender(s, p, m)}) {
+	if slot.Load() == stamp {
+		return
+	}
+	trail, _ := arpnd.TrailOf(b, &w.ingress.layout, m)
+	if w.signal(p, b, snoop.Signal{Kind: kind, IP: m.Target, MAC: m.EtherSrc, Sender: repeatableSender(s, p, m), Trail: trail}) {
 		slot.Store(stamp)
 	}
 }
@@ -113,22 +117,25 @@ func (w *Walk) signalRequest(s *table.Snapshot, p *table.Port, b []byte, n table
 	return false
 }
 
-// signalUnknown signals that the sender of the current frame b needs ip, an address without a binding.
+// signalUnknown signals that the sender of the current frame b needs ip, an address without a binding. A frame from
+// picot's own MAC is one that a guest's bridge has returned.
 func (w *Walk) signalUnknown(s *table.Snapshot, p *table.Port, b []byte, ip packet.IP) {
-	if from := packet.MAC(b[6:]); searchesFor(w.ingress.network, from, ip) {
+	if from := packet.MAC(b[6:]); from != w.ingress.network.ServerMAC() && searchesFor(w.ingress.network, ip) {
 		w.signalOnce(s, p, b, snoop.Signal{Kind: snoop.Unknown, IP: ip, MAC: from})
 	}
 }
 
-// searchesFor reports whether a frame from this MAC starts a search for the unknown address ip. A frame from picot's own
-// MAC is a probe that a guest's bridge has returned.
-func searchesFor(n *table.NetworkView, from packet.MAC, ip packet.IP) bool {
-	return from != n.ServerMAC() && n.Learning.Enabled && n.Contains(ip) && n.LetsMembersChoose()
+// searchesFor reports whether picot searches the network n for the unknown address ip.
+func searchesFor(n *table.NetworkView, ip packet.IP) bool {
+	return n.Learning.Enabled && n.Contains(ip) && n.LetsMembersChoose()
 }
 
 // signalUnanswered is signalUnknown for the current ARP request or Neighbor Solicitation b.
 func (w *Walk) signalUnanswered(s *table.Snapshot, p *table.Port, b []byte) {
-	if m := &w.ingress.message; !checksLinkLocal(m) && searchesFor(w.ingress.network, m.EtherSrc, m.Target) {
+	in := &w.ingress
+	m := &in.message
+	returned := m.EtherSrc == in.network.ServerMAC() && !in.view.FromPicot
+	if !returned && !checksLinkLocal(m) && searchesFor(in.network, m.Target) {
 		w.signalAsker(s, p, b, snoop.Unknown)
 	}
 }
@@ -176,7 +183,7 @@ func (w *Walk) signalNotice(s *table.Snapshot, f *Frame, o *srv6.Outer, n srv6.N
 	default:
 		w.Signals.Put(snoop.Signal{
 			Kind: snoop.SignalKind(n.Kind), Network: s.Networks[net].Name, IP: n.IP, MAC: n.MAC, Tags: n.Tags,
-			Sender: n.Sender, Node: s.Nodes[from].Name,
+			Sender: n.Sender, Trail: n.Trail, Node: s.Nodes[from].Name,
 		})
 	}
 }

@@ -63,7 +63,7 @@ func sendNotice(e Workers, network *table.NetworkView, node *table.NodeView, n l
 	hop := &node.NextHops[rand.N(len(node.NextHops))]
 	flow := rand.Uint64()
 	frame := hop.Encap.Notice(flow, srv6.Notice{
-		Kind: uint8(n.Kind), Network: network.ID, IP: n.IP, MAC: n.MAC, Tags: n.Tags, Sender: n.Sender,
+		Kind: uint8(n.Kind), Network: network.ID, IP: n.IP, MAC: n.MAC, Tags: n.Tags, Sender: n.Sender, Trail: n.Trail,
 	})
 	_, _ = e.SendUplink(int(hop.Uplink), flow, frame)
 }

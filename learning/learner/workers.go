@@ -108,18 +108,18 @@ func (l *Learner) probe(e Workers, p learning.Probe) {
 			l.log.Debug("send probe failed", "endpoint", l.knownPorts[p.Port].Endpoint.String(), "address", p.IP.String(), "error", err)
 		}
 	}
-	build := arpnd.BuildProbe
-	if p.Search {
-		build = arpnd.BuildSearch
-	}
-	var frame [arpnd.OnBehalfLen + 2*packet.VLANLen]byte
+	var frame [arpnd.MarkedLen + 2*packet.VLANLen]byte
+	ask := func(size int, trail arpnd.Trail) { send(frame[:arpnd.Mark(frame[:], size, p.Tags, trail.With(n.ID))]) }
 	if !p.Sender.IsZero() {
-		size := arpnd.BuildOnBehalf(frame[:], p.Sender, p.Tags, p.IP, p.MAC)
-		send(frame[:size])
+		ask(arpnd.BuildSearch(frame[:], arpnd.Prober{MAC: p.Sender.MAC, IP: p.Sender.IP, Tags: p.Tags}, p.IP, p.MAC), p.Trail)
 	}
 	for _, sender := range sendersOf(n, p) {
-		size := build(frame[:], arpnd.Prober{MAC: n.ServerMAC(), IP: sender, Tags: p.Tags}, p.IP, p.MAC)
-		send(frame[:size])
+		from := arpnd.Prober{MAC: n.ServerMAC(), IP: sender, Tags: p.Tags}
+		if p.Search {
+			ask(arpnd.BuildSearch(frame[:], from, p.IP, p.MAC), p.Trail)
+		} else {
+			ask(arpnd.BuildProbe(frame[:], from, p.IP, p.MAC), arpnd.Trail{}) // the host may be in any network
+		}
 	}
 	if p.EchoFrom != (packet.IP{}) {
 		to := p.MAC

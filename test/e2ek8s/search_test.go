@@ -42,8 +42,11 @@ func countProbes(c *kubelab.Cluster, p *lab.Pod) *atomic.Int64 {
 func isFromPicot(frame []byte) bool {
 	var l packet.Layout
 	var m arpnd.Message
-	onBehalf := packet.Parse(frame, &l) && arpnd.Parse(frame, &l, &m) == arpnd.OK && arpnd.IsOnBehalf(frame, &l, &m)
-	return onBehalf || packet.MAC(frame[6:]) == model.ReservedMAC()
+	marked := false
+	if packet.Parse(frame, &l) && arpnd.Parse(frame, &l, &m) == arpnd.OK {
+		_, marked = arpnd.TrailOf(frame, &l, &m)
+	}
+	return marked || packet.MAC(frame[6:]) == model.ReservedMAC()
 }
 
 // A guest adds addresses and sends nothing. Clients reach it on picot as they do on a Linux bridge.
