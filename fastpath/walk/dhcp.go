@@ -126,7 +126,11 @@ func (w *Walk) passToAgent(p *table.Port, f *Frame, in *ingress) bool {
 	if !answers(in.network, p, kind) {
 		return false
 	}
-	if seeksLease(kind, b, l) && !HasLease(in.network, p, packet.MAC(b[6:12]), kind == DHCPv6) {
+	client := packet.MAC(b[6:12])
+	if kind == DHCPv4 && bootpOf(b, l, bootRequest).client() == p.MAC {
+		client = p.MAC // a guest's bridge may have sent the request
+	}
+	if seeksLease(kind, b, l) && !HasLease(in.network, p, client, kind == DHCPv6) {
 		return false // the caller drops the request, so that its sender gets an Event
 	}
 	if !forServer(in.network, b, l) && (kind != DHCPv4 || !renewsForeignLease(in.network, p, b, l)) {

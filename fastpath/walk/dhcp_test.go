@@ -85,6 +85,18 @@ func TestRequestsForPicotReachTheAgent(t *testing.T) {
 	})
 }
 
+// picot's server has an address only for the endpoint's MAC, whichever host of the guest asks for it.
+func TestARequestForTheEndpointFromAnotherMACReachesTheAgent(t *testing.T) {
+	withAndWithoutGateway(t, func(t *testing.T, x scene) {
+		x.changePort(x.PortA, func(p *table.Port) { p.Security = model.SecurityNone })
+		for client, want := range map[packet.MAC]bool{MACA: true, MACUnknown: false, MACB: false} {
+			if f := x.fromPort(DHCPFrame(t, packet.Broadcast, MACUnknown, client, noAddress, AllHosts, 67)); f.ToAgent() != want {
+				t.Errorf("client %v: got %v %v; the agent must get the request: %t", client, f.Verdict, f.Reason, want)
+			}
+		}
+	})
+}
+
 func TestOtherRequestsDoNotReachTheAgent(t *testing.T) {
 	withAndWithoutGateway(t, func(t *testing.T, x scene) {
 		pod := func(p *table.Port) { p.Guest.AutoconfigureIPv6 = false }

@@ -164,7 +164,7 @@ func (w *Walk) groupFromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *
 	case relaysRequest(n, b, l):
 		w.relayToEach(s, p, f, n.Recipients.DHCPServers, ReasonExternalGroup)
 	case lease != nil && n.DHCP.ServerInNetwork:
-		w.relayLease(s, p, f, lease.client())
+		w.relayLease(s, p, f, lease)
 	case w.posesAsMember(s, p, b):
 		f.Drop(overheard(b, l))
 	case isMembership(n, b, l) && group.IsQuery(b, l) && isToGroup(b, l) && w.takeEveryone(p, b, true):
@@ -174,15 +174,18 @@ func (w *Walk) groupFromOutside(s *table.Snapshot, p *table.Port, f *Frame, in *
 	}
 }
 
-// relayLease relays a broadcast DHCP answer from outside to its client, if that is on this node.
-func (w *Walk) relayLease(s *table.Snapshot, p *table.Port, f *Frame, client packet.MAC) {
-	switch {
-	case s.FDB(p.Net, client.Uint64()).Kind() != table.KindLocal:
+// relayLease relays a broadcast DHCP answer m from outside to its client, if that is on this node.
+func (w *Walk) relayLease(s *table.Snapshot, p *table.Port, f *Frame, m bootp) {
+	var room [maxProxied]packet.MAC
+	switch proxies := w.proxiesFor(s, p, m, room[:0]); {
+	case len(proxies) == 0 && s.FDB(p.Net, m.client().Uint64()).Kind() != table.KindLocal:
 		f.Drop(ReasonExternalGroup)
 	case !w.take(p, limitLeases):
 		f.Drop(ReasonExternalRate)
+	case len(proxies) > 0:
+		w.relayToProxies(s, p, f, proxies)
 	default:
-		w.relayTo(s, p, f, client)
+		w.relayTo(s, p, f, m.client())
 	}
 }
 

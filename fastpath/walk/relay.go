@@ -16,7 +16,7 @@ import (
 // and multicasts as unicast frames:
 //
 //	DHCP, DHCPv6 or PXE request ── each endpoint with the role DHCPServer
-//	that endpoint's answer ─────── the client that the answer names
+//	that endpoint's answer ─────── the client that the answer names, or the host that has asked for it
 //	Router Solicitation ────────── each endpoint with the role Router
 //	that endpoint's advertisement ─ each endpoint that autoconfigures IPv6, and each router that advertises too
 //
@@ -36,7 +36,8 @@ const maxCopied = 64
 // copied is a relayed frame that has further recipients.
 type copied struct {
 	port table.PortID
-	to   []packet.MAC // the recipients that have no copy yet
+	to   []packet.MAC  // the recipients that have no copy yet
+	one  [1]packet.MAC // holds "to" if that is no list of the tables
 	n    int
 	data [MaxPuntLen]byte
 }
@@ -66,7 +67,7 @@ func (w *Walk) group(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) {
 		w.relayToEach(s, p, f, n.Recipients.Listeners, ReasonGroupRA)
 	case servers && p.Roles&model.RoleDHCPServer != 0:
 		if m := bootpTo(b, l, dhcpClient, bootReply); m != nil && !m.client().IsGroup() {
-			w.relayAnswer(s, p, f, m.client())
+			w.relayAnswer(s, p, f, m)
 			return
 		}
 		fallthrough
@@ -133,14 +134,20 @@ func (w *Walk) relayToEach(s *table.Snapshot, p *table.Port, f *Frame, to []pack
 	}
 }
 
-// relayAnswer relays a member's broadcast DHCP answer to its client, which may be an outside host.
-func (w *Walk) relayAnswer(s *table.Snapshot, p *table.Port, f *Frame, client packet.MAC) {
+// relayAnswer relays a member's broadcast DHCP answer m to its client, which may be an outside host.
+func (w *Walk) relayAnswer(s *table.Snapshot, p *table.Port, f *Frame, m bootp) {
+	var room [maxProxied]packet.MAC
+	proxies := w.proxiesFor(s, p, m, room[:0])
+	staysInside := isInsideMAC(s, p, m.client()) || !mayBroadcastOutside(s, p, &w.ingress)
 	switch loop := w.checkRelayed(s, p, f.Bytes()); {
 	case loop != ReasonNone:
 		f.Drop(loop)
-	case isInsideMAC(s, p, client) || !mayBroadcastOutside(s, p, &w.ingress):
-		w.relayTo(s, p, f, client)
+	case staysInside && len(proxies) > 0:
+		w.relayToProxies(s, p, f, proxies)
+	case staysInside:
+		w.relayTo(s, p, f, m.client())
 	case w.take(p, limitAsks):
+		w.copyToProxies(p, f, proxies)
 		w.sendOutside(s, p, f, &w.ingress)
 	default:
 		f.Drop(ReasonExternalRate)
@@ -161,28 +168,38 @@ func (w *Walk) queueCopies(s *table.Snapshot, p *table.Port, f *Frame, others []
 		return false
 	}
 	if len(others) > 0 {
-		w.copies = w.copies[:len(w.copies)+1]
-		c := &w.copies[len(w.copies)-1]
-		c.port = p.ID
-		c.to = others
-		c.n = copy(c.data[:], f.Bytes())
+		w.storeCopy(p, f).to = others
 	}
 	return true
+}
+
+// storeCopy adds the frame f of port p to w.copies, which must have room. The caller sets the recipients.
+func (w *Walk) storeCopy(p *table.Port, f *Frame) *copied {
+	w.copies = w.copies[:len(w.copies)+1]
+	c := &w.copies[len(w.copies)-1]
+	c.port = p.ID
+	c.n = copy(c.data[:], f.Bytes())
+	return c
 }
 
 // skipUnreachable returns the part of the list that begins with the first MAC to which port p may send.
 func skipUnreachable(s *table.Snapshot, p *table.Port, list []packet.MAC) []packet.MAC {
 	for i, mac := range list {
-		t := s.FDB(p.Net, mac.Uint64())
-		reachable := t != 0
-		if p.External {
-			reachable = t.Kind() == table.KindLocal && s.Port(t) != nil && !s.Port(t).Down
-		}
-		if mac != p.MAC && reachable && p.Net != 0 && s.Allows(s.Networks[p.Net], p.Target(), t) {
+		if mayRelayTo(s, p, mac) {
 			return list[i:]
 		}
 	}
 	return nil
+}
+
+// mayRelayTo reports whether port p may send to the MAC.
+func mayRelayTo(s *table.Snapshot, p *table.Port, mac packet.MAC) bool {
+	t := s.FDB(p.Net, mac.Uint64())
+	reachable := t != 0
+	if p.External {
+		reachable = t.Kind() == table.KindLocal && s.Port(t) != nil && !s.Port(t).Down
+	}
+	return mac != p.MAC && reachable && p.Net != 0 && s.Allows(s.Networks[p.Net], p.Target(), t)
 }
 
 // relayTo decides f again, as if port p had sent it to the unicast MAC "to".

@@ -43,7 +43,11 @@ func mayBeRelayed(b []byte) bool {
 func (w *Walk) finishRelay(from, to *table.Port, b []byte) bool {
 	n := w.ingress.network
 	var l packet.Layout
-	if to.External || packet.MAC(b) != to.MAC || !packet.Parse(b, &l) || l.L3Len == 0 {
+	if !packet.Parse(b, &l) || l.L3Len == 0 {
+		return true
+	}
+	w.noteProxied(to, b, &l)
+	if to.External || packet.MAC(b) != to.MAC {
 		return true
 	}
 	ip := packet.Destination(b, &l)
