@@ -3,6 +3,7 @@
 package e2ek8s
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -31,8 +32,9 @@ grants:
 // switchLab has guests on a plain switch with two nodes, or on a Linux bridge as the control.
 type switchLab struct {
 	*kubelab.Cluster
-	bridge *lab.Switch
-	guests int
+	bridge  *lab.Switch
+	guests  int
+	network string // "red" if it is empty
 }
 
 // guest adds a guest without addresses. It has a strict reverse path filter and no default route.
@@ -46,7 +48,7 @@ func (l *switchLab) guest(n *lab.Node, kind string) *lab.Pod {
 		p, err = l.bridge.AddHost(name, mac)
 	} else {
 		p, err = l.AddPod(lab.PodOptions{
-			Name: name, Node: n, Network: "red", MAC: mac, Labels: map[string]string{"kind": kind}, Spec: "autoconfigureIPv6: true",
+			Name: name, Node: n, Network: cmp.Or(l.network, "red"), MAC: mac, Labels: map[string]string{"kind": kind}, Spec: "autoconfigureIPv6: true",
 		})
 	}
 	testkit.Must(l.T, err)
