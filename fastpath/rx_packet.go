@@ -5,6 +5,7 @@ package fastpath
 import (
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/xsk"
 )
 
@@ -25,6 +26,7 @@ type workerPackets struct {
 	plain  offload.Header // the virtio header of every ordinary frame, which is all zeros
 	// wholeUDPUntil has, for each row of counters, the monotonic time until which its port sends whole UDP packets.
 	wholeUDPUntil []int64
+	tcp           packet.TCPMatcher
 }
 
 // sockPackets is the state of a socket that receives packets of many segments.

@@ -65,7 +65,7 @@ func (w *worker) endDraining(k *sock) {
 // usesPacketSocket reports whether the staged frame i leaves through the packet socket of the AF_XDP port k.
 func (w *worker) usesPacketSocket(k *sock, i int) bool {
 	frame := w.mem.Frame(k.staged[i].Addr, int(k.staged[i].Len))
-	return packet.IsTCP(frame) || (w.sendsWholeUDP(int(k.cells[i].row)) && !hasServiceTag(frame))
+	return w.packets.tcp.Matches(frame) || (w.sendsWholeUDP(int(k.cells[i].row)) && !hasServiceTag(frame))
 }
 
 // sendsForAnyWorker reports whether this worker can itself send a frame to the port of another worker. t is its socket
@@ -74,7 +74,7 @@ func (w *worker) sendsForAnyWorker(from, t *sock, frame []byte) bool {
 	switch {
 	case t == nil || t.is(anyXDP):
 		return false
-	case !t.is(toXDPPort) || packet.IsTCP(frame):
+	case !t.is(toXDPPort) || w.packets.tcp.Matches(frame):
 		return true
 	case hasServiceTag(frame):
 		return false

@@ -39,3 +39,59 @@ func TestIsTCPNeedsOnlyTheHeaders(t *testing.T) {
 		}
 	}
 }
+
+// tunnelFragment returns a fragment of a VXLAN datagram whose inner packet has the given protocol.
+func tunnelFragment(v6, first bool, id, inner byte) []byte {
+	offset := byte(0)
+	payload := make([]byte, minTunnelledIP)
+	if first {
+		payload[udpLen] = 0x08
+		copy(payload[udpLen+tunnelLen+12:], []byte{0x08, 0, 0x45, 0, 0x20, 0, 0, 0, 0, 0, 64, inner})
+	} else {
+		offset = 0x80
+	}
+	header := append([]byte{0x08, 0, 0x45, 0, 0x20, 0, 0, id, 0x20, offset, 64, ProtoUDP}, make([]byte, 10)...)
+	if v6 {
+		header = slices.Concat([]byte{0x86, 0xdd, 0x60, 0, 0, 0, 0x20, 0, ProtoFragment, 64}, make([]byte, 32), []byte{ProtoUDP, 0, 0, offset | 1, 0, 0, 0, id})
+	}
+	return slices.Concat(make([]byte, 12), header, payload)
+}
+
+func TestLaterFragmentsOfATunnelMatchLikeTheFirst(t *testing.T) {
+	for _, v6 := range []bool{false, true} {
+		var m TCPMatcher
+		for i, c := range []struct {
+			first     bool
+			id, inner byte
+			want      bool
+		}{
+			{id: 1},
+			{first: true, id: 1, inner: ProtoTCP, want: true},
+			{first: true, id: 2, inner: ProtoUDP},
+			{id: 1, want: true},
+			{id: 2},
+			{first: true, id: 1, inner: ProtoUDP},
+			{id: 1},
+		} {
+			frame := tunnelFragment(v6, c.first, c.id, c.inner)
+			if got := m.Matches(frame); got != c.want || IsTCP(frame) {
+				t.Errorf("IPv6 %t, fragment %d: it matches: %t, want %t; IsTCP is %t", v6, i, got, c.want, IsTCP(frame))
+			}
+		}
+	}
+}
+
+func FuzzTCPMatcher(f *testing.F) {
+	for _, v6 := range []bool{false, true} {
+		f.Add(tunnelFragment(v6, true, 1, ProtoTCP))
+		f.Add(tunnelFragment(v6, false, 1, 0))
+	}
+	f.Fuzz(func(t *testing.T, frame []byte) {
+		var m TCPMatcher
+		for n := range len(frame) + 1 {
+			if head := frame[:n:n]; !m.Matches(head) && IsTCP(head) {
+				t.Errorf("%x is TCP, and does not match", head)
+			}
+		}
+	})
+}
