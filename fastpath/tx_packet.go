@@ -28,8 +28,7 @@ import (
 // Because all workers send TCP on that socket, TCP needs no second worker. That saves a wake-up, and a worker without a
 // CPU stops only the flows that it reads. Frames from an af_packet port use the packet socket too, because one read
 // there can return more segments than may wait for another worker. TCP inside a pod's VXLAN or Geneve counts as TCP, so
-// each inner flow keeps its order. The exception is a tunnel whose outer packets are fragmented: its short segments can
-// pass the fragments.
+// each inner flow keeps its order. So do the fragments of such a tunnel's datagrams.
 //
 // Tests: TestAFlowKeepsItsOrderWithAnySettingOfTheReceiver, TestWholeUDPPacketsOvertakeNoDatagram,
 // TestSegmentsInsideAPodsOwnTunnelAreMerged.
