@@ -6,7 +6,9 @@ import (
 	"runtime/debug"
 	"sync/atomic"
 
+	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/walk"
+	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/spsc"
 )
 
@@ -222,4 +224,46 @@ func (r *record) applyLosses() {
 	if lost < r.Segments {
 		r.Delivered = r.Segments - lost
 	}
+}
+
+// show calls f with the frame of a complete record, and returns the number of calls. Only Capture.Drain may call it.
+//
+// A pod that has got the merged datagrams of a tunnel (package gro) may forward them as one packet. show cuts that
+// packet again, because a reader would find only its first TCP segment.
+func (r *record) show(f func(*Captured)) int {
+	p := r.tunnelDatagrams()
+	if p == nil {
+		f(&r.Captured)
+		return 1
+	}
+	datagram := r.Captured
+	datagram.Segments, datagram.SegmentLen = 0, 0
+	room := make([]byte, p.Len(0))
+	for i := range p.Count() {
+		datagram.Len = p.Len(i)
+		datagram.Data = room[:datagram.Len]
+		p.Cut(i, datagram.Data)
+		f(&datagram)
+	}
+	return p.Count()
+}
+
+// tunnelDatagrams returns the record's packet if it is complete, and consists of a tunnel's datagrams with one verdict.
+// Otherwise it returns nil.
+func (r *record) tunnelDatagrams() *offload.Packet {
+	var l packet.Layout
+	if r.Segments < 2 || r.Delivered > 0 || !packet.Parse(r.Data, &l) || l.Proto != packet.ProtoUDP {
+		return nil
+	}
+	p := new(offload.Packet)
+	if !packet.IsTCP(r.Data) || !p.AcceptCaptured(r.Data, r.SegmentLen) || p.Count() != r.Segments {
+		return nil
+	}
+	// A long TCP packet that its sender has wrapped in a tunnel has the tunnel's header only once.
+	second := make([]byte, p.Len(1))
+	p.Cut(1, second)
+	if !packet.IsTCP(second) {
+		return nil
+	}
+	return p
 }

@@ -131,7 +131,12 @@ func (c *workerCapture) flushed(w *worker, k *sock, from, sent, to int, reason w
 
 // flushedMerged captures the frames in k.staged[from:to] as the one packet into which the worker has merged them. That
 // packet is in pieces, behind its virtio header. Call it before flushed.
+//
+// It leaves the datagrams of a tunnel to flushed. In one record, a reader would find only the first TCP segment.
 func (c *workerCapture) flushedMerged(w *worker, k *sock, from, to int, pieces [][]byte, reason walk.DropReason) {
+	if !w.merged.IsTCP() {
+		return
+	}
 	cells := k.cells[from:to]
 	source, _ := w.deviceAt(int(cells[0].row))
 	target, _ := w.deviceAt(k.port)
