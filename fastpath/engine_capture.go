@@ -273,8 +273,7 @@ func (c *Capture) Drain(f func(*Captured)) (frames int) {
 			b := c.bytesOf(slot, c.joined)
 			b = b[min(int(r.outer), len(b)):]
 			r.Data = b[:min(len(b), c.options.Snaplen)]
-			f(&r.Captured)
-			frames++
+			frames += r.show(f)
 		}
 		returned := c.workers[r.owner].returned
 		for ; slot != 0; slot = c.record(slot).next {
