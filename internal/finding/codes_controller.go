@@ -14,8 +14,6 @@ const (
 	ControllerWatchFailed Code = "ControllerWatchFailed"
 	// NoLocator means that the controller has no locator for a Node, which therefore gets no SRv6Node.
 	NoLocator Code = "NoLocator"
-	// DeletedNodeTrusted means that a Node is deleted but its SRv6Node remains, so its key is not revoked.
-	DeletedNodeTrusted Code = "DeletedNodeTrusted"
 	// AgentNotStarted means that a node's agent has not come up within eight times --lease-stale, or keeps
 	// restarting. It is only an Event on the Node.
 	AgentNotStarted Code = "AgentNotStarted"

@@ -8,6 +8,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 
 	"picot.dev/picot/k8s/controller/faults"
+	"picot.dev/picot/k8s/controller/reclaim"
 	"picot.dev/picot/k8s/lease"
 	"picot.dev/picot/k8s/writer"
 )
@@ -77,9 +78,22 @@ func (n *nodes) isDown(name string) bool {
 	return n.down[name] && !n.mayForward(name)
 }
 
+// isCutOff reports whether a node is down, or is dead and has lost its SRv6Node, so that no agent probes it.
+func (n *nodes) isCutOff(name string) bool {
+	down := n.isDown(name)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	_, stored := n.stored[name]
+	v := n.verdicts[name]
+	return down || (!stored && !v.Alive && v.Delete == reclaim.All)
+}
+
+// mayHaveLease reports whether a node has a Lease, or the cache of Leases is incomplete. Hold n.mu.
+func (n *nodes) mayHaveLease(name string) bool { return !n.watching[nodeLeases] || n.lease[name] != "" }
+
 // lacksAgent reports whether a node has no Lease. It returns false while the cache of Leases is incomplete.
 func (n *nodes) lacksAgent(name string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.watching[nodeLeases] && n.lease[name] == ""
+	return !n.mayHaveLease(name)
 }

@@ -48,6 +48,9 @@ func (p *allocator) conflict(name string, l netip.Prefix, stored map[string]srv6
 	if other := p.holder(name, l, stored); other != "" {
 		return "overlaps the locator of node " + other
 	}
+	if other := p.reservedBy(name, l); other != "" {
+		return "overlaps the locator of the deleted node " + other + ", which still has a Lease"
+	}
 	if why := p.nodeConflict(name, l); why != "" {
 		return why
 	}

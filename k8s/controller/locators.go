@@ -75,6 +75,9 @@ type allocator struct {
 	// chosen holds the locators of new SRv6Nodes that the watch has not reported yet, so that no other node
 	// gets one of these locators meanwhile.
 	chosen map[string]netip.Prefix
+	// retired holds the locators of deleted Nodes, the oldest first. hasLease reports whether a node may have a Lease.
+	retired  []retiredLocator
+	hasLease func(node string) bool
 	// unplaced holds the finding of each Node that has no SRv6Node because it gets no locator.
 	unplaced map[string]finding.Finding
 	logged   map[string]string // for each Node, the last error that was logged about its SRv6Node
@@ -87,7 +90,8 @@ type allocator struct {
 
 func newAllocator(o Locators, log *slog.Logger) *allocator {
 	return &allocator{o: o, log: log, hosts: map[string]host{}, absent: map[string]absence{}, chosen: map[string]netip.Prefix{}, logged: map[string]string{},
-		unplaced: map[string]finding.Finding{}, addresses: map[string][]netip.Addr{}, services: func(netip.Prefix) string { return "" }}
+		unplaced: map[string]finding.Finding{}, addresses: map[string][]netip.Addr{}, services: func(netip.Prefix) string { return "" },
+		hasLease: func(string) bool { return false }}
 }
 
 // setHost stores a Node and reports whether its SRv6Node may have to change.
@@ -147,8 +151,10 @@ func (p *allocator) missing(stored map[string]srv6Node) (names []string) {
 	for name, h := range p.hosts {
 		_, absent := p.absent[name]
 		_, has := stored[name]
-		getsLocator := p.o.PodCIDR || p.o.Pool.IsValid() || h.locator != ""
-		if !has && !absent && getsLocator {
+		if has || absent {
+			continue
+		}
+		if p.o.PodCIDR || p.o.Pool.IsValid() || h.locator != "" || p.formerLocator(name).IsValid() {
 			names = append(names, name)
 		}
 	}
@@ -163,6 +169,9 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 	delete(p.unplaced, name)
 	if has {
 		delete(p.chosen, name)
+	}
+	if has && exists {
+		p.unretire(name)
 	}
 	_, absent := p.absent[name]
 	unmanaged := has && !x.managed
@@ -204,7 +213,7 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 func (n *nodes) findings() finding.List {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	list := slices.AppendSeq(n.stillTrusted(), maps.Values(n.allocator.unplaced))
+	list := slices.Collect(maps.Values(n.allocator.unplaced))
 	for _, x := range n.stored {
 		list = append(list, findingsOf(x.problems)...)
 	}
@@ -229,8 +238,8 @@ func (p *allocator) setProblem(name string, err error) {
 
 // locator returns the locator that a Node should have, or the zero Prefix if there is none. The
 // first choice is the locator in the Node's annotation. The second is the current locator of its SRv6Node.
-// The third is a locator that was already chosen while the SRv6Node is being created. Otherwise the method
-// picks a new one.
+// The third is a locator that was already chosen while the SRv6Node is being created. The fourth is the one
+// that the node had before its Node was deleted. Otherwise the method picks a new one.
 //
 // An invalid or conflicting annotation is ignored. The method then returns an error as well as a locator.
 func (p *allocator) locator(name string, h *host, stored map[string]srv6Node) (l netip.Prefix, refused error) {
@@ -240,7 +249,7 @@ func (p *allocator) locator(name string, h *host, stored map[string]srv6Node) (l
 			return l, nil
 		}
 	}
-	for _, l := range []netip.Prefix{stored[name].locator, stored[name].accepted, p.chosen[name]} {
+	for _, l := range []netip.Prefix{stored[name].locator, stored[name].accepted, p.chosen[name], p.formerLocator(name)} {
 		if isGlobal6(l.Addr()) && p.conflict(name, l, stored) == "" {
 			return l, refused
 		}
@@ -299,10 +308,19 @@ func (p *allocator) fromPool(name string, stored map[string]srv6Node) (netip.Pre
 	_, _ = hash.Write([]byte(name))
 	count := uint64(1) << min(clusterwide.LocatorBits-p.o.Pool.Bits(), 32)
 	first := hash.Sum64() % count
+	var lastResort netip.Prefix
 	for i := range min(count, 1<<16) {
-		if l := subnet(p.o.Pool, (first+i)%count); p.conflict(name, l, stored) == "" {
+		l := subnet(p.o.Pool, (first+i)%count)
+		if p.conflict(name, l, stored) != "" {
+			continue
+		}
+		if !p.isRetired(l) {
 			return l, nil
 		}
+		lastResort = l
+	}
+	if lastResort.IsValid() {
+		return lastResort, nil
 	}
 	return netip.Prefix{}, locatorError{
 		cause:  fmt.Sprintf("--locator-pool %s has no free /%d", p.o.Pool, clusterwide.LocatorBits),

@@ -93,7 +93,7 @@ func newCleaner(n *nodes) *cleaner {
 // deleted. To avoid needless requests, the method acts only if v.Delete has changed, the node has gone down, an
 // endpoint of the node was deleted, or the node's periodic cleanup is due.
 func (c *cleaner) node(ctx context.Context, v reclaim.Verdict) {
-	down := c.isDown(v.Node)
+	down := c.isCutOff(v.Node)
 	_, endpointDeleted := c.endpointDeleted.LoadAndDelete(v.Node)
 	changed := endpointDeleted || c.lastScope[v.Node] != v.Delete || (down && !c.wasDown[v.Node])
 	c.wasDown[v.Node] = down
@@ -218,7 +218,8 @@ func (c *cleaner) usedByPod(ctx context.Context, e *v1alpha1.NetworkEndpoint) (b
 	return pod.UID == owner.UID && !hasTerminated(pod), nil
 }
 
-// deleteSRv6Node deletes the node's SRv6Node if the controller created it.
+// deleteSRv6Node deletes the node's SRv6Node if the controller created it. That concerns a Node without picot, and a
+// missing Node that is not known to be deleted (revoke.go).
 func (c *cleaner) deleteSRv6Node(ctx context.Context, v reclaim.Verdict) error {
 	c.mu.Lock()
 	x := c.stored[v.Node]

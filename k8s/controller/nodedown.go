@@ -15,7 +15,7 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// markEndpoints sets the condition Ready of a node's endpoints to false while the node is down. If only its agent has
+// markEndpoints sets the condition Ready of a node's endpoints to false while the node is cut off. If only its agent has
 // failed, the pods stay Ready, so nothing else would take them out of DNS. The agent resets the condition when it
 // returns.
 func (c *cleaner) markEndpoints(ctx context.Context, node string) error {
@@ -25,7 +25,7 @@ func (c *cleaner) markEndpoints(ctx context.Context, node string) error {
 		if !e.Status.Connected() || e.Status.Dormant() || e.Status.NodeDown() {
 			return nil
 		}
-		if err := c.limit.Wait(ctx); err != nil || !c.isDown(node) {
+		if err := c.limit.Wait(ctx); err != nil || !c.isCutOff(node) {
 			return err
 		}
 		meta.SetStatusCondition(&e.Status.Conditions, metav1.Condition{

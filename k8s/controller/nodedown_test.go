@@ -73,23 +73,30 @@ func TestEndpointOfADeadNodeStaysUntilItsBindingsAreGone(t *testing.T) {
 		e.Finalizers = []string{v1alpha1.EndpointFinalizer}
 		server.Put(e, neighborOf(e))
 		server.Delete(e)
-		link := server.Link()
-		config := link.Config()
-		config.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
-			if r.Method == http.MethodDelete {
-				return jsonAnswer(http.StatusForbidden, ""), nil
-			}
-			return link.RoundTrip(r)
-		})
-		api, err := client.New(config)
-		testkit.Must(t, err)
-		n, err := newNodes(testOptions(), api)
-		testkit.Must(t, err)
+		n := nodesWithRefusals(t, server, func(r *http.Request) bool { return r.Method == http.MethodDelete })
 		n.verdicts["n1"] = reclaim.Verdict{Node: "n1"}
 		c := &cleaner{nodes: n, limit: rate.NewLimiter(rate.Inf, 1)}
-		_, err = c.clear(t.Context(), n.verdicts["n1"])
+		_, err := c.clear(t.Context(), n.verdicts["n1"])
 		if left := len(apisim.All[*v1alpha1.NetworkEndpoint](server)); err == nil || left != 1 {
 			t.Errorf("got the error %v and %d endpoints, want an error and the endpoint", err, left)
 		}
 	})
+}
+
+// nodesWithRefusals returns nodes whose API server forbids the selected requests.
+func nodesWithRefusals(t *testing.T, server *apisim.Server, refused func(*http.Request) bool) *nodes {
+	t.Helper()
+	link := server.Link()
+	config := link.Config()
+	config.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
+		if refused(r) {
+			return jsonAnswer(http.StatusForbidden, ""), nil
+		}
+		return link.RoundTrip(r)
+	})
+	api, err := client.New(config)
+	testkit.Must(t, err)
+	n, err := newNodes(testOptions(), api)
+	testkit.Must(t, err)
+	return n
 }

@@ -78,8 +78,7 @@ type nodes struct {
 	watchErr       error           // why a watch failed at the latest check
 	verdicts       map[string]reclaim.Verdict
 
-	deletedAt    map[string]time.Time // when an SRv6Node was deleted whose Node still existed
-	trustedSince map[string]time.Time // since when an SRv6Node has had a key but no Node
+	deleted map[string]time.Time // since when each Node is known to be deleted, until its SRv6Node is gone too
 
 	clockRead time.Duration // the age of the term at the latest call of mono
 	stalled   time.Duration // the time that mono leaves out
@@ -107,8 +106,9 @@ func newNodes(o Options, api *client.Client) (*nodes, error) {
 		writer:    writer.New[string](writer.Options{API: api, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log}),
 		allocator: newAllocator(locators, o.Log), witnesses: reclaim.NewWitnesses(o.Stale), faults: faults.New(o.Stale, o.Namespace),
 		exists: map[string]bool{}, lease: map[string]string{}, stored: map[string]srv6Node{},
-		found: map[string]bool{}, dirty: map[string]bool{}, verdicts: map[string]reclaim.Verdict{}, deletedAt: map[string]time.Time{},
+		found: map[string]bool{}, dirty: map[string]bool{}, verdicts: map[string]reclaim.Verdict{}, deleted: map[string]time.Time{},
 	}
+	n.allocator.hasLease = n.mayHaveLease
 	n.objects = client.NewInformer(api.Core().Nodes(), client.InformerOptions[*corev1.Node]{
 		Trim: trimNode, Changed: n.setNode, Synced: func() { n.ranges.markRead(&n.ranges.nodesRead) }, Log: o.Log})
 	times := reclaim.Options{Stale: o.Stale, Forget: o.Forget}
@@ -124,6 +124,7 @@ func (n *nodes) run(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { n.writer.Run(ctx, n) })
 	wg.Go(func() { n.clearAll(ctx) })
+	wg.Go(func() { n.revokeAll(ctx) })
 	leases := client.NewInformer(n.client.Leases(v1alpha1.NodesNamespace), client.InformerOptions[*coordinationv1.Lease]{
 		Trim: trimLease, Changed: n.setLease, Log: n.log})
 	stored := client.NewInformer(n.client.SRv6Nodes(), client.InformerOptions[*v1alpha1.SRv6Node]{
@@ -192,16 +193,18 @@ func (n *nodes) setNode(o *corev1.Node, gone bool) {
 	n.changed(o.Name)
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	_, creating := n.allocator.chosen[o.Name]
 	if n.allocator.setHost(o, gone) || gone {
 		n.writer.Enqueue(o.Name, writer.Static)
 	}
 	if gone {
 		delete(n.exists, o.Name)
 		n.ranges.setNode(o.Name, nil)
-	} else {
-		if _, existed := n.exists[o.Name]; !existed {
-			delete(n.deletedAt, o.Name)
+		if _, stored := n.stored[o.Name]; stored || creating {
+			n.noteNodeDeleted(o.Name)
 		}
+	} else {
+		delete(n.deleted, o.Name)
 		n.ranges.setNode(o.Name, o)
 		n.checkAbsence(o.Name)
 		n.exists[o.Name] = slices.ContainsFunc(o.Spec.Taints, func(t corev1.Taint) bool { return t.Key == taint })
@@ -214,12 +217,15 @@ func (n *nodes) setSRv6Node(o *v1alpha1.SRv6Node, gone bool) {
 	defer n.mu.Unlock()
 	if gone {
 		delete(n.stored, o.Name)
-		if _, exists := n.exists[o.Name]; exists {
-			n.deletedAt[o.Name] = time.Now()
-		}
+		delete(n.deleted, o.Name)
 	} else {
 		parsed, problems := resolve.ParseNode(o)
-		n.stored[o.Name] = srv6Node{client.VersionOf(o), o.Generation, o.Status.DeepCopy().Conditions, specOf(o), &parsed, problems}
+		x := srv6Node{client.VersionOf(o), o.Generation, o.Status.DeepCopy().Conditions, specOf(o), &parsed, problems}
+		_, known := n.stored[o.Name]
+		if _, exists := n.exists[o.Name]; !known && !exists && x.hadNode() {
+			n.deleted[o.Name] = time.Now() // setNode undoes this if the Node is merely not listed yet
+		}
+		n.stored[o.Name] = x
 	}
 	n.dirty[o.Name] = true
 	n.writer.Enqueue(o.Name, writer.Static)
@@ -239,7 +245,7 @@ func (n *nodes) check(watching [numWatches]bool, watchErr error) {
 	now := n.mono()
 	if n.listed() {
 		n.findAbsent()
-		n.checkRevocations()
+		n.checkDeleted()
 		if !wasListed {
 			// Decide wrote no spec while a list was incomplete, so any SRv6Node may be out of date.
 			for name := range n.stored {
@@ -364,9 +370,6 @@ func (n *nodes) Decide(name string) writer.Op {
 	defer n.mu.Unlock()
 	listed := n.listed()
 	if listed {
-		if op := n.revocation(name); op.Verb != writer.None {
-			return op
-		}
 		if op := n.allocator.decide(name, n.stored); op.Verb != writer.None {
 			return op
 		}
@@ -380,6 +383,7 @@ func (n *nodes) Decide(name string) writer.Op {
 	if listed {
 		locator, c := n.allocator.accept(name, n.stored)
 		changed = meta.SetStatusCondition(&conditions, c) || locator != x.accepted
+		changed = n.setRegistered(&conditions, name) || changed
 		if locator.IsValid() {
 			status["locator"] = locator.String()
 		}

@@ -3,59 +3,147 @@
 package controller
 
 import (
-	"maps"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
-	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/k8s/api/v1alpha1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+
+	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/writer"
 )
 
-// Deleting a node's Node and its SRv6Node revokes its key. If the controller sees the deletion of the SRv6Node first,
-// it creates a new one, in which the agent can publish its key again. So it deletes that one when the Node goes.
+// The controller deletes a managed SRv6Node with its Node, so that the other nodes refuse the machine's key.
 //
-// Deleting only the Node revokes nothing, because its workloads may still run. That is a finding.
+// A missing Node does not prove a deletion, because a backup tool restores SRv6Nodes before the Nodes register. So the
+// controller must have seen the deletion, or the condition Registered must show that this very object had a Node.
+// An owner reference cannot do that: Kubernetes would delete a restored SRv6Node, whose Node has a new UID.
 
-// revokeWithin is the longest time between the two deletions that still counts as one revocation.
-const revokeWithin = 10 * time.Minute
+// conditionRegistered is true on a managed SRv6Node whose Node exists. Its message ends with the SRv6Node's UID, which
+// a restored copy does not have. Agents cannot write conditions.
+const conditionRegistered = "Registered"
 
-// revocation returns the deletion of an SRv6Node that the controller has created during a revocation. Hold n.mu.
-func (n *nodes) revocation(name string) writer.Op {
-	_, exists := n.exists[name]
-	if _, deleted := n.deletedAt[name]; !deleted || exists || !n.stored[name].managed {
-		return writer.Op{}
+// revokeAfter is the time in which a deleted Node can be replaced without an interruption of its traffic.
+const revokeAfter = 3 * time.Second
+
+// hadNode reports whether the condition Registered was set on this object, and not on an original in a backup.
+func (x *srv6Node) hadNode() bool {
+	c := meta.FindStatusCondition(x.conditions, conditionRegistered)
+	return c != nil && c.Status == metav1.ConditionTrue && strings.HasSuffix(c.Message, " "+x.version.UID)
+}
+
+// setRegistered updates the condition Registered of a node, and reports whether that changed it. Hold n.mu.
+func (n *nodes) setRegistered(conditions *[]metav1.Condition, name string) bool {
+	x := n.stored[name]
+	if !x.managed {
+		return meta.RemoveStatusCondition(conditions, conditionRegistered)
+	}
+	if _, deleted := n.deleted[name]; deleted {
+		return false // the next replica needs the condition, if this one does not get to the deletion
+	}
+	c := metav1.Condition{
+		Type: conditionRegistered, Status: metav1.ConditionTrue, Reason: "NodeExists", ObservedGeneration: x.generation,
+		Message: "deleting the Node also deletes the SRv6Node with the UID " + x.version.UID,
+	}
+	if _, exists := n.exists[name]; !exists {
+		c.Status = metav1.ConditionFalse
+		c.Reason = "NodeMissing"
+		c.Message = "no Node has this name, as during a restore, but the node is still trusted: register the Node, or delete this SRv6Node"
+	}
+	return meta.SetStatusCondition(conditions, c)
+}
+
+// noteNodeDeleted schedules the deletion of a node's SRv6Node, which may still be being created. Hold n.mu.
+func (n *nodes) noteNodeDeleted(name string) {
+	n.deleted[name] = time.Now()
+	n.allocator.retire(name, n.stored[name].nodeSpec)
+	n.spareAllIfNoNodeIsLeft()
+}
+
+// spareAllIfNoNodeIsLeft cancels the deletions if several Nodes were deleted and none remains. That is a step of a
+// restore or an accident. These nodes then keep their traffic while the Nodes return one by one. Hold n.mu.
+func (n *nodes) spareAllIfNoNodeIsLeft() {
+	if !n.listed() || len(n.exists) > 0 {
+		return
+	}
+	names := n.toRevoke()
+	if len(names) < 2 {
+		return
+	}
+	n.log.Warn("all Nodes were deleted, so their SRv6Nodes stay: register the Nodes again, or delete the SRv6Nodes", "nodes", firstTen(names))
+	for _, name := range names {
+		delete(n.deleted, name)
+		n.writer.Enqueue(name, writer.Static)
+	}
+}
+
+// toRevoke returns the sorted names of the managed SRv6Nodes whose Nodes were deleted. Hold n.mu.
+func (n *nodes) toRevoke() (names []string) {
+	for name := range n.deleted {
+		if n.stored[name].managed {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// checkDeleted handles the Nodes that were deleted before this term. Call it only while n.listed(). Hold n.mu.
+func (n *nodes) checkDeleted() {
+	n.spareAllIfNoNodeIsLeft()
+	for _, name := range n.toRevoke() {
+		n.allocator.retire(name, n.stored[name].nodeSpec)
+	}
+	n.allocator.forgetOldLocators()
+}
+
+// revokeAll deletes the SRv6Nodes of deleted Nodes until ctx ends.
+func (n *nodes) revokeAll(ctx context.Context) {
+	logged := retry.Limiter[struct{}]{Interval: time.Minute}
+	for retry.Sleep(ctx, n.checkInterval()) {
+		n.mu.Lock()
+		names := n.toRevoke()
+		n.mu.Unlock()
+		for _, name := range names {
+			err := n.revoke(ctx, name)
+			if err == nil || ctx.Err() != nil {
+				continue
+			}
+			if _, ok := logged.Allow(struct{}{}, time.Now()); ok {
+				n.log.Warn("delete the SRv6Node of a deleted Node", "node", name, "error", err)
+			}
+		}
+	}
+}
+
+// revoke deletes a node's SRv6Node if that is due.
+func (n *nodes) revoke(ctx context.Context, name string) error {
+	n.mu.Lock()
+	x := n.stored[name]
+	since, deleted := n.deleted[name]
+	due := n.listed() && x.managed && deleted && time.Since(since) >= revokeAfter
+	n.mu.Unlock()
+	if !due {
+		return nil
+	}
+	// The cache may lag behind. A list without a resourceVersion returns the API server's latest state.
+	named := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()}
+	list, err := n.client.Core().Nodes().List(ctx, named)
+	if err != nil {
+		return fmt.Errorf("read the Node: %w", err)
+	}
+	if len(list.Items) > 0 {
+		return nil
 	}
 	// The resourceVersion is no precondition, because the node's agent could keep changing it.
-	return writer.Op{Verb: writer.Delete, Resource: client.Resource{Name: v1alpha1.ResourceSRv6Nodes}, Name: name, UID: n.stored[name].version.UID}
-}
-
-// checkRevocations forgets old deletions, and notes the SRv6Nodes that have a key but no Node. Hold n.mu.
-func (n *nodes) checkRevocations() {
-	maps.DeleteFunc(n.deletedAt, func(_ string, at time.Time) bool { return time.Since(at) > revokeWithin })
-	before := n.trustedSince
-	n.trustedSince = map[string]time.Time{}
-	for name, x := range n.stored {
-		if _, exists := n.exists[name]; exists || !x.managed || x.parsed.Key().IsZero() {
-			continue
-		}
-		n.trustedSince[name] = before[name]
-		if before[name].IsZero() {
-			n.trustedSince[name] = time.Now()
-		}
+	err = n.client.SRv6Nodes().Delete(ctx, name, client.Preconditions(x.version.UID, ""))
+	if err == nil {
+		n.log.Info("deleted the SRv6Node of a deleted Node", "node", name)
 	}
-}
-
-// stillTrusted reports the SRv6Nodes that outlast their Node for longer than the cleanup after a node takes. Hold n.mu.
-func (n *nodes) stillTrusted() (list finding.List) {
-	for name, since := range n.trustedSince {
-		if time.Since(since) > 3*n.stale {
-			list = append(list, finding.Finding{
-				Code: finding.DeletedNodeTrusted, Object: finding.Node(name), Severity: finding.Problem,
-				Cause:  "it is deleted, but its SRv6Node remains, so the other nodes still accept its key",
-				Remedy: "run kubectl delete srv6node " + name + ", or restart its kubelet if the node should stay",
-			})
-		}
-	}
-	return list
+	return client.IgnoreOutdated(err)
 }

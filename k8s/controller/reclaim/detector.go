@@ -13,6 +13,8 @@
 //	never existed, no Node object    unchanged  deleted           deleted after the last endpoint
 //	never existed                    unchanged  kept              kept
 //
+// The controller does not wait for a verdict to delete the SRv6Node of a Node that it knows to be deleted.
+//
 // Nodes that fall silent together may be one side of a partition, and still forward to each other. So
 // Options.Forget does not apply to them. A deleted Lease counts as not renewed. Static bindings are kept as
 // long as their endpoints exist, so that no address is allocated twice.
