@@ -23,8 +23,8 @@ import (
 
 // node1, which runs the active controller replica, loses its connection to the API server. As long as node1 forwards,
 // node2 answers ARP and NDP for node1's pod and learned host. That continues even after node1's Node and Lease are
-// deleted and the agents restart. node2 stops answering when node1's agent is killed. The pod's address is never
-// allocated again.
+// deleted and the agents restart, because the lab's SRv6Nodes are written by hand. node2 stops answering when node1's
+// agent is killed. The pod's address is never allocated again.
 func TestNodeLosesOnlyTheAPIServer(t *testing.T) {
 	t.Parallel()
 	const forget = 4 * time.Second

@@ -87,7 +87,6 @@ func TestKeysThroughANodesLife(t *testing.T) {
 
 	t.Log("node2 is deleted")
 	c.Server.Delete(t, "/api/v1/nodes/node2")
-	c.Server.Delete(t, "/apis/picot.dev/v1alpha1/srv6nodes/node2")
 	before, err := c.N1.WaitStatus(testkit.Context(t), func(s status.Status) error {
 		if len(s.Nodes) > 0 || s.UDP == nil || s.UDP.Ended("udp_unknown_session") == 0 {
 			return fmt.Errorf("nodes %+v, UDP %+v", s.Nodes, s.UDP)
