@@ -16,6 +16,7 @@ import (
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/xsk"
+	"picot.dev/picot/xsk/xsktest"
 )
 
 // All times in these tests are simulated.
@@ -59,12 +60,15 @@ func waysIn() map[string]func(r *timedRig, to *timedReceiver) (send func() int) 
 		"merged segments": func(r *timedRig, to *timedReceiver) func() int {
 			r.usePacketSocket(to)
 			segments := r.mergeableSegments(to, n)
-			return func() (sent int) {
-				for _, segment := range segments {
-					sent += offer(r.sender.queues[0], segment, 1)
-				}
-				return sent
+			return func() int { return offerEach(r.sender.queues[0], segments) }
+		},
+		"merged tunnel": func(r *timedRig, to *timedReceiver) func() int {
+			r.usePacketSocket(to)
+			var frames [][]byte
+			for id := range n {
+				frames = append(frames, r.fromNode(to, tunnelFrame(r.t, to.mac, MACD, id, vxlanTCP(r.t, 1000))))
 			}
+			return func() int { return offerEach(r.uplink, frames) }
 		},
 		"whole TCP packets": func(r *timedRig, to *timedReceiver) func() int {
 			r.usePacketSocket(to)
@@ -79,6 +83,13 @@ func waysIn() map[string]func(r *timedRig, to *timedReceiver) (send func() int) 
 			return func() int { return n * offer(from.queues[0], frame, 1) }
 		},
 	}
+}
+
+func offerEach(k *xsktest.Kernel, frames [][]byte) (taken int) {
+	for _, frame := range frames {
+		taken += offer(k, frame, 1)
+	}
+	return taken
 }
 
 // wholeSender lets the rig's sender deliver whole packets.
@@ -219,16 +230,36 @@ func TestSlowReceiverRecoversAtOnce(t *testing.T) {
 
 // A port with many firewall rules takes the same time for a packet of many segments as for one frame.
 func TestSlowReceiverStillGetsMergedPackets(t *testing.T) {
-	for _, name := range []string{"merged segments", "whole TCP packets", "whole UDP packets"} {
+	for _, name := range []string{"merged segments", "merged tunnel", "whole TCP packets", "whole UDP packets"} {
 		r := newTimedRig(t)
 		p := r.receiver(600 * time.Microsecond)
-		send, sent := waysIn()[name](r, p), 0
+		send, sent, singles := waysIn()[name](r, p), 0, 0
+		for range 16 {
+			singles += offer(r.uplink, r.fromNode(p, UDPFrame(p.mac, MACD, false, 7, 30)), batch)
+			r.round()
+		}
 		for range 100 {
 			sent += send() + send()
 			r.round()
 		}
-		if lost := r.lost(); p.packets > sent/8 || lost != 0 {
-			t.Errorf("%s: the port got %d frames in %d packets, and lost %d", name, sent, p.packets, lost)
+		if lost := r.lost(); p.packets-singles > sent/8 || lost != 0 {
+			t.Errorf("%s: the port got %d frames in %d packets, and lost %d", name, sent, p.packets-singles, lost)
+		}
+	}
+}
+
+// Nothing that an engine measures at its start may decide how it treats a port.
+func TestEveryStartTreatsASlowPortAlike(t *testing.T) {
+	first := 0
+	for start := range 5 {
+		r := newTimedRig(t)
+		p := r.receiver(costlyFrame)
+		r.repeat(3*time.Second, func() { r.sendTo(p, batch) })
+		if start == 0 {
+			first = p.packets
+		}
+		if p.packets != first {
+			t.Errorf("the port got %d frames after start %d, and %d after the first", p.packets, start, first)
 		}
 	}
 }
@@ -315,9 +346,7 @@ func TestQueuePassesOrDropsADatagramAsAWhole(t *testing.T) {
 					id++
 					fragments := Fragments(datagram, id, 1480)
 					each = len(fragments)
-					for _, f := range fragments {
-						offer(r.sender.queues[0], f, 1)
-					}
+					offerEach(r.sender.queues[0], fragments)
 				}
 			})
 			if r.lost() == 0 || len(got) == 0 {
