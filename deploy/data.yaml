@@ -786,6 +786,7 @@ spec:
                       - option
                       - value
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     maxItems: 31
                     type: array
                     x-kubernetes-list-map-keys:
@@ -797,6 +798,7 @@ spec:
                     maxLength: 255
                     type: string
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               gro:
                 default: true
                 description: >-
@@ -948,6 +950,7 @@ spec:
                   - name
                   - port
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                 maxItems: 256
                 type: array
                 x-kubernetes-list-type: atomic
@@ -979,6 +982,7 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               reservation:
                 description: >-
                   reservation names the reservation in this namespace whose MAC and addresses the
@@ -1031,6 +1035,7 @@ spec:
                   required:
                   - to
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: give a next hop of the same address family as the destination
                     rule: '!has(self.via) || self.via.contains('':'') == self.to.contains('':'')'
@@ -1061,6 +1066,7 @@ spec:
             required:
             - network
             type: object
+            x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: 'mac is immutable: make a new endpoint'
               rule: has(self.mac) == has(oldSelf.mac) && (!has(self.mac) || self.mac
@@ -1208,6 +1214,7 @@ spec:
         required:
         - spec
         type: object
+        x-kubernetes-preserve-unknown-fields: true
     selectableFields:
     - jsonPath: .spec.nodeName
     - jsonPath: .spec.network
@@ -1346,6 +1353,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               bandwidth:
                 description: >-
                   bandwidth is the rate limit of each member, except routers and those that get another
@@ -1375,6 +1383,7 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               dhcp:
                 description: >-
                   dhcp controls how guests get their addresses, routes and name servers. If it is
@@ -1446,6 +1455,7 @@ spec:
                     - Network
                     type: string
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               external:
                 description: >-
                   external connects the network to a physical link, on each selected node.
@@ -1498,6 +1508,7 @@ spec:
                           - key
                           - operator
                           type: object
+                          x-kubernetes-preserve-unknown-fields: true
                         maxItems: 64
                         type: array
                         x-kubernetes-list-type: atomic
@@ -1519,6 +1530,7 @@ spec:
                           rule: self.all(k, dyn(self[k]) != null)
                     type: object
                     x-kubernetes-map-type: atomic
+                    x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: want the operator In or NotIn with values, or Exists
                         or DoesNotExist without
@@ -1541,6 +1553,7 @@ spec:
                     minimum: 1
                     type: integer
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - fieldPath: .device
                   message: name a device, or set sharedWithNode
@@ -1584,6 +1597,7 @@ spec:
                 required:
                 - addresses
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               grants:
                 description: >-
                   grants give roles, port security, rate limits and the right to choose a MAC or address to
@@ -1621,6 +1635,7 @@ spec:
                             rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                               && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     chooseAddress:
                       description: >-
                         chooseAddress selects which free IP addresses a new pod may ask for. With Pool it may
@@ -1695,6 +1710,7 @@ spec:
                   required:
                   - namespaces
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - fieldPath: .namespaces
                     message: 'anyone can label a pod, so every namespace would get
@@ -1771,6 +1787,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -1795,6 +1812,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -1843,6 +1861,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -1867,6 +1886,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -1880,6 +1900,7 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: a peer needs namespaceSelector or sameNamespace,
                                 with or without podSelector, or only outside
@@ -1934,6 +1955,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -1958,6 +1980,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -2006,6 +2029,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -2030,6 +2054,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -2043,6 +2068,7 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: a peer needs namespaceSelector or sameNamespace,
                                 with or without podSelector, or only outside
@@ -2057,6 +2083,7 @@ spec:
                       - from
                       - to
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     maxItems: 256
                     type: array
                     x-kubernetes-list-type: atomic
@@ -2112,6 +2139,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -2136,6 +2164,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -2184,6 +2213,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -2208,6 +2238,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -2221,6 +2252,7 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: a peer needs namespaceSelector or sameNamespace,
                                 with or without podSelector, or only outside
@@ -2275,6 +2307,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -2299,6 +2332,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -2347,6 +2381,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -2371,6 +2406,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -2384,6 +2420,7 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: a peer needs namespaceSelector or sameNamespace,
                                 with or without podSelector, or only outside
@@ -2398,10 +2435,12 @@ spec:
                       - from
                       - to
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     maxItems: 256
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: 'write either allow or deny; allow: [] allows nothing'
                   rule: has(self.allow) != has(self.deny)
@@ -2445,7 +2484,9 @@ spec:
                         minimum: 1
                         type: integer
                     type: object
+                    x-kubernetes-preserve-unknown-fields: true
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               mtu:
                 default: 1500
                 description: >-
@@ -2504,6 +2545,7 @@ spec:
                       - key
                       - operator
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
@@ -2525,6 +2567,7 @@ spec:
                       rule: self.all(k, dyn(self[k]) != null)
                 type: object
                 x-kubernetes-map-type: atomic
+                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: want the operator In or NotIn with values, or Exists or
                     DoesNotExist without
@@ -2633,6 +2676,7 @@ spec:
                   - to
                   - via
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - fieldPath: .via
                     message: give next hops of the same address family as the destination
@@ -2643,6 +2687,7 @@ spec:
             required:
             - namespaceSelector
             type: object
+            x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: a network with IPv6 prefixes needs an mtu of at least 1280
                 (RFC 8200 section 5)
@@ -2821,6 +2866,7 @@ spec:
         required:
         - spec
         type: object
+        x-kubernetes-preserve-unknown-fields: true
         x-kubernetes-validations:
         - message: 'a network''s name is a DNS label: at most 63 of a-z, 0-9 and -'
           rule: self.metadata.name.size() <= 63 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
@@ -2992,6 +3038,7 @@ spec:
             required:
             - locator
             type: object
+            x-kubernetes-preserve-unknown-fields: true
           status:
             description: status is the state of the node.
             properties:
@@ -3112,10 +3159,342 @@ spec:
         required:
         - spec
         type: object
+        x-kubernetes-preserve-unknown-fields: true
     served: true
     storage: true
     subresources:
       status: {}
+---
+# Source: picot/templates/rbac/fields.yaml
+# picot-fields refuses an unknown field for every client. The API server would drop it, and a selector without its
+# misspelt field matches everything. The chart derives the checks from the CRDs.
+#
+# The CRDs preserve unknown fields for this policy, so even kubectl relies on it, and an uninstall keeps it with them.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-fields
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [networks, networkendpoints, srv6nodes]
+      operations: [CREATE, UPDATE]
+  matchConditions:
+  # During a rollback picot's programs are newer than this policy, and may know more fields.
+  - name: not-picot
+    expression: >-
+      !(request.userInfo.username in
+      ['system:serviceaccount:picot-system:picot-agent', 'system:serviceaccount:picot-system:picot-controller'])
+  - name: changed
+    expression: >-
+      oldObject == null || object.metadata.generation != oldObject.metadata.generation ||
+      object.metadata.?annotations != oldObject.metadata.?annotations
+  variables:
+  - name: objectRoot
+    expression: "object == null ? {} : dyn(object)"
+  - name: oldObjectRoot
+    expression: "oldObject == null ? {} : dyn(oldObject)"
+  validations:
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.all(e, e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || object.kind == 'Network' && e in variables.oldObjectRoot)
+    message: "an entry is not a field of Network: write one of apiVersion, kind, metadata, spec, status"
+    messageExpression: >-
+      'an entry is not a field of Network: write one of apiVersion, kind, metadata, spec, status'.replace('an entry',
+      strings.quote((size(variables.objectRoot) > 1000 ? [] : variables.objectRoot.filter(e, !(e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || object.kind == 'Network' && e in variables.oldObjectRoot)))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.orValue({}).all(e, e in ['allocation', 'bandwidth', 'dhcp', 'external', 'gateway', 'grants', 'id', 'isolation', 'learning', 'mtu', 'multicast', 'namespaceSelector', 'portDriver', 'portSecurity', 'prefixes', 'routes'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.orValue({}))
+    message: "an entry is not a field of Network.spec: write one of allocation, bandwidth, dhcp, external, gateway, grants, id, isolation, learning, mtu, multicast, namespaceSelector, portDriver, portSecurity, prefixes, routes"
+    messageExpression: >-
+      'an entry is not a field of Network.spec: write one of allocation, bandwidth, dhcp, external, gateway, grants, id, isolation, learning, mtu, multicast, namespaceSelector, portDriver, portSecurity, prefixes, routes'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.orValue({}).filter(e, !(e in ['allocation', 'bandwidth', 'dhcp', 'external', 'gateway', 'grants', 'id', 'isolation', 'learning', 'mtu', 'multicast', 'namespaceSelector', 'portDriver', 'portSecurity', 'prefixes', 'routes'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?allocation.orValue({}).all(e, e in ['exclude', 'ranges'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?allocation.orValue({}))
+    message: "an entry is not a field of Network.spec.allocation: write one of exclude, ranges"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.allocation: write one of exclude, ranges'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?allocation.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?allocation.orValue({}).filter(e, !(e in ['exclude', 'ranges'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?allocation.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?bandwidth.orValue({}).all(e, e in ['egress', 'ingress'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?bandwidth.orValue({}))
+    message: "an entry is not a field of Network.spec.bandwidth: write one of egress, ingress"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.bandwidth: write one of egress, ingress'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?bandwidth.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?bandwidth.orValue({}).filter(e, !(e in ['egress', 'ingress'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?bandwidth.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?dhcp.orValue({}).all(e, e in ['dnsServers', 'leaseSeconds', 'routerAdvertisements', 'searchDomains', 'server'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?dhcp.orValue({}))
+    message: "an entry is not a field of Network.spec.dhcp: write one of dnsServers, leaseSeconds, routerAdvertisements, searchDomains, server"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.dhcp: write one of dnsServers, leaseSeconds, routerAdvertisements, searchDomains, server'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?dhcp.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?dhcp.orValue({}).filter(e, !(e in ['dnsServers', 'leaseSeconds', 'routerAdvertisements', 'searchDomains', 'server'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?dhcp.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?external.orValue({}).all(e, e in ['device', 'nodeSelector', 'sharedWithNode', 'vlan'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?external.orValue({}))
+    message: "an entry is not a field of Network.spec.external: write one of device, nodeSelector, sharedWithNode, vlan"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.external: write one of device, nodeSelector, sharedWithNode, vlan'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?external.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?external.orValue({}).filter(e, !(e in ['device', 'nodeSelector', 'sharedWithNode', 'vlan'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?external.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?external.?nodeSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?external.?nodeSelector.orValue({}))
+    message: "an entry is not a field of Network.spec.external.nodeSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.external.nodeSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?external.?nodeSelector.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?external.?nodeSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?external.?nodeSelector.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?external.?nodeSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?external.?nodeSelector.?matchExpressions.orValue([]).exists(x, e in x)))
+    message: "an entry is not a field of Network.spec.external.nodeSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.external.nodeSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?external.?nodeSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?external.?nodeSelector.?matchExpressions.orValue([]).exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?gateway.orValue({}).all(e, e in ['addresses', 'mac'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?gateway.orValue({}))
+    message: "an entry is not a field of Network.spec.gateway: write one of addresses, mac"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.gateway: write one of addresses, mac'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?gateway.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?gateway.orValue({}).filter(e, !(e in ['addresses', 'mac'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?gateway.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?grants.orValue([]).all(x, x.all(e, e in ['bandwidth', 'chooseAddress', 'chooseMAC', 'namespaces', 'podLabels', 'portSecurity', 'roles'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?grants.orValue([]).exists(x, e in x)))
+    message: "an entry is not a field of Network.spec.grants[]: write one of bandwidth, chooseAddress, chooseMAC, namespaces, podLabels, portSecurity, roles"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.grants[]: write one of bandwidth, chooseAddress, chooseMAC, namespaces, podLabels, portSecurity, roles'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?grants.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['bandwidth', 'chooseAddress', 'chooseMAC', 'namespaces', 'podLabels', 'portSecurity', 'roles'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?grants.orValue([]).exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?grants.orValue([]).all(x, x.?bandwidth.orValue({}).all(e, e in ['egress', 'ingress'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?grants.orValue([]).exists(x, e in x.?bandwidth.orValue({}))))
+    message: "an entry is not a field of Network.spec.grants[].bandwidth: write one of egress, ingress"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.grants[].bandwidth: write one of egress, ingress'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?grants.orValue([]).map(x, size(x.?bandwidth.orValue({})) > 1000 ? [] : x.?bandwidth.orValue({}).filter(e, !(e in ['egress', 'ingress'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?grants.orValue([]).exists(x, e in x.?bandwidth.orValue({}))))).filter(f, size(f) > 0))[0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.orValue({}).all(e, e in ['allow', 'deny'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?isolation.orValue({}))
+    message: "an entry is not a field of Network.spec.isolation: write one of allow, deny"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation: write one of allow, deny'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?isolation.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?isolation.orValue({}).filter(e, !(e in ['allow', 'deny'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?isolation.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.all(e, e in ['from', 'to'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, e in x)))
+    message: "an entry is not a field of Network.spec.isolation.allow[]: write one of from, to"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[]: write one of from, to'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['from', 'to'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?from.orValue([]).all(x, x.all(e, e in ['namespaceSelector', 'outside', 'podSelector', 'sameNamespace'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x)))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].from[]: write one of namespaceSelector, outside, podSelector, sameNamespace"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].from[]: write one of namespaceSelector, outside, podSelector, sameNamespace'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?from.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['namespaceSelector', 'outside', 'podSelector', 'sameNamespace'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?from.orValue([]).all(x, x.?namespaceSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x.?namespaceSelector.orValue({}))))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].from[].namespaceSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].from[].namespaceSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?from.orValue([]).map(x, size(x.?namespaceSelector.orValue({})) > 1000 ? [] : x.?namespaceSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x.?namespaceSelector.orValue({})))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?from.orValue([]).all(x, x.?namespaceSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, x.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].from[].namespaceSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].from[].namespaceSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?from.orValue([]).map(x, x.?namespaceSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, x.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))))).filter(f, size(f) > 0)).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?from.orValue([]).all(x, x.?podSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x.?podSelector.orValue({}))))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].from[].podSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].from[].podSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?from.orValue([]).map(x, size(x.?podSelector.orValue({})) > 1000 ? [] : x.?podSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x.?podSelector.orValue({})))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?from.orValue([]).all(x, x.?podSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, x.?podSelector.?matchExpressions.orValue([]).exists(x, e in x)))))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].from[].podSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].from[].podSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?from.orValue([]).map(x, x.?podSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?from.orValue([]).exists(x, x.?podSelector.?matchExpressions.orValue([]).exists(x, e in x)))))).filter(f, size(f) > 0)).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?to.orValue([]).all(x, x.all(e, e in ['namespaceSelector', 'outside', 'podSelector', 'sameNamespace'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x)))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].to[]: write one of namespaceSelector, outside, podSelector, sameNamespace"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].to[]: write one of namespaceSelector, outside, podSelector, sameNamespace'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?to.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['namespaceSelector', 'outside', 'podSelector', 'sameNamespace'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?to.orValue([]).all(x, x.?namespaceSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x.?namespaceSelector.orValue({}))))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].to[].namespaceSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].to[].namespaceSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?to.orValue([]).map(x, size(x.?namespaceSelector.orValue({})) > 1000 ? [] : x.?namespaceSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x.?namespaceSelector.orValue({})))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?to.orValue([]).all(x, x.?namespaceSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, x.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].to[].namespaceSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].to[].namespaceSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?to.orValue([]).map(x, x.?namespaceSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, x.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))))).filter(f, size(f) > 0)).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?to.orValue([]).all(x, x.?podSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x.?podSelector.orValue({}))))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].to[].podSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].to[].podSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?to.orValue([]).map(x, size(x.?podSelector.orValue({})) > 1000 ? [] : x.?podSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x.?podSelector.orValue({})))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?allow.orValue([]).all(x, x.?to.orValue([]).all(x, x.?podSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, x.?podSelector.?matchExpressions.orValue([]).exists(x, e in x)))))))
+    message: "an entry is not a field of Network.spec.isolation.allow[].to[].podSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.allow[].to[].podSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?allow.orValue([]).map(x, x.?to.orValue([]).map(x, x.?podSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?allow.orValue([]).exists(x, x.?to.orValue([]).exists(x, x.?podSelector.?matchExpressions.orValue([]).exists(x, e in x)))))).filter(f, size(f) > 0)).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.all(e, e in ['from', 'to'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, e in x)))
+    message: "an entry is not a field of Network.spec.isolation.deny[]: write one of from, to"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[]: write one of from, to'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['from', 'to'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?from.orValue([]).all(x, x.all(e, e in ['namespaceSelector', 'outside', 'podSelector', 'sameNamespace'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x)))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].from[]: write one of namespaceSelector, outside, podSelector, sameNamespace"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].from[]: write one of namespaceSelector, outside, podSelector, sameNamespace'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?from.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['namespaceSelector', 'outside', 'podSelector', 'sameNamespace'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?from.orValue([]).all(x, x.?namespaceSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x.?namespaceSelector.orValue({}))))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].from[].namespaceSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].from[].namespaceSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?from.orValue([]).map(x, size(x.?namespaceSelector.orValue({})) > 1000 ? [] : x.?namespaceSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x.?namespaceSelector.orValue({})))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?from.orValue([]).all(x, x.?namespaceSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, x.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].from[].namespaceSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].from[].namespaceSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?from.orValue([]).map(x, x.?namespaceSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, x.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))))).filter(f, size(f) > 0)).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?from.orValue([]).all(x, x.?podSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x.?podSelector.orValue({}))))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].from[].podSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].from[].podSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?from.orValue([]).map(x, size(x.?podSelector.orValue({})) > 1000 ? [] : x.?podSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, e in x.?podSelector.orValue({})))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?from.orValue([]).all(x, x.?podSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, x.?podSelector.?matchExpressions.orValue([]).exists(x, e in x)))))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].from[].podSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].from[].podSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?from.orValue([]).map(x, x.?podSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?from.orValue([]).exists(x, x.?podSelector.?matchExpressions.orValue([]).exists(x, e in x)))))).filter(f, size(f) > 0)).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?to.orValue([]).all(x, x.all(e, e in ['namespaceSelector', 'outside', 'podSelector', 'sameNamespace'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x)))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].to[]: write one of namespaceSelector, outside, podSelector, sameNamespace"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].to[]: write one of namespaceSelector, outside, podSelector, sameNamespace'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?to.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['namespaceSelector', 'outside', 'podSelector', 'sameNamespace'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?to.orValue([]).all(x, x.?namespaceSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x.?namespaceSelector.orValue({}))))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].to[].namespaceSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].to[].namespaceSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?to.orValue([]).map(x, size(x.?namespaceSelector.orValue({})) > 1000 ? [] : x.?namespaceSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x.?namespaceSelector.orValue({})))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?to.orValue([]).all(x, x.?namespaceSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, x.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].to[].namespaceSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].to[].namespaceSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?to.orValue([]).map(x, x.?namespaceSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, x.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))))).filter(f, size(f) > 0)).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?to.orValue([]).all(x, x.?podSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x.?podSelector.orValue({}))))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].to[].podSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].to[].podSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?to.orValue([]).map(x, size(x.?podSelector.orValue({})) > 1000 ? [] : x.?podSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, e in x.?podSelector.orValue({})))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?isolation.?deny.orValue([]).all(x, x.?to.orValue([]).all(x, x.?podSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, x.?podSelector.?matchExpressions.orValue([]).exists(x, e in x)))))))
+    message: "an entry is not a field of Network.spec.isolation.deny[].to[].podSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.isolation.deny[].to[].podSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?isolation.?deny.orValue([]).map(x, x.?to.orValue([]).map(x, x.?podSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?isolation.?deny.orValue([]).exists(x, x.?to.orValue([]).exists(x, x.?podSelector.?matchExpressions.orValue([]).exists(x, e in x)))))).filter(f, size(f) > 0)).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?learning.orValue({}).all(e, e in ['enabled', 'limits'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?learning.orValue({}))
+    message: "an entry is not a field of Network.spec.learning: write one of enabled, limits"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.learning: write one of enabled, limits'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?learning.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?learning.orValue({}).filter(e, !(e in ['enabled', 'limits'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?learning.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?learning.?limits.orValue({}).all(e, e in ['addressesPerMAC', 'macs', 'observationsPerSecond'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?learning.?limits.orValue({}))
+    message: "an entry is not a field of Network.spec.learning.limits: write one of addressesPerMAC, macs, observationsPerSecond"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.learning.limits: write one of addressesPerMAC, macs, observationsPerSecond'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?learning.?limits.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?learning.?limits.orValue({}).filter(e, !(e in ['addressesPerMAC', 'macs', 'observationsPerSecond'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?learning.?limits.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?namespaceSelector.orValue({}).all(e, e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?namespaceSelector.orValue({}))
+    message: "an entry is not a field of Network.spec.namespaceSelector: write one of matchExpressions, matchLabels"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.namespaceSelector: write one of matchExpressions, matchLabels'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?namespaceSelector.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?namespaceSelector.orValue({}).filter(e, !(e in ['matchExpressions', 'matchLabels'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?namespaceSelector.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?namespaceSelector.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))
+    message: "an entry is not a field of Network.spec.namespaceSelector.matchExpressions[]: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.namespaceSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?namespaceSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
+  - expression: >-
+      !(object.kind == 'Network') || [0,100,200,300,400,500,600,700,800,900,1000,1100,1200,1300,1400,1500,1600,1700,1800,1900,2000,2100,2200,2300,2400,2500,2600,2700,2800,2900,3000,3100,3200,3300,3400,3500,3600,3700,3800,3900,4000,4100,4200,4300,4400,4500,4600,4700,4800,4900,5000,5100,5200,5300,5400,5500,5600,5700,5800,5900,6000,6100,6200,6300,6400,6500,6600,6700,6800,6900,7000,7100,7200,7300,7400,7500,7600,7700,7800,7900,8000,8100,8200,8300,8400,8500,8600,8700,8800,8900,9000,9100,9200,9300,9400,9500,9600,9700,9800,9900].filter(i, i < size(variables.objectRoot.?spec.?routes.orValue([]))).all(x, [variables.objectRoot.?spec.?routes.orValue([])].map(l, [0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,25,26,27,28,29,30,31,32,33,34,35,36,37,38,39,40,41,42,43,44,45,46,47,48,49,50,51,52,53,54,55,56,57,58,59,60,61,62,63,64,65,66,67,68,69,70,71,72,73,74,75,76,77,78,79,80,81,82,83,84,85,86,87,88,89,90,91,92,93,94,95,96,97,98,99].map(i, x + i < size(l), l[x + i]))[0].all(x, x.all(e, e in ['spread', 'to', 'via'] || object.kind == 'Network' && [0,100,200,300,400,500,600,700,800,900,1000,1100,1200,1300,1400,1500,1600,1700,1800,1900,2000,2100,2200,2300,2400,2500,2600,2700,2800,2900,3000,3100,3200,3300,3400,3500,3600,3700,3800,3900,4000,4100,4200,4300,4400,4500,4600,4700,4800,4900,5000,5100,5200,5300,5400,5500,5600,5700,5800,5900,6000,6100,6200,6300,6400,6500,6600,6700,6800,6900,7000,7100,7200,7300,7400,7500,7600,7700,7800,7900,8000,8100,8200,8300,8400,8500,8600,8700,8800,8900,9000,9100,9200,9300,9400,9500,9600,9700,9800,9900].filter(i, i < size(variables.oldObjectRoot.?spec.?routes.orValue([]))).exists(x, [variables.oldObjectRoot.?spec.?routes.orValue([])].map(l, [0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,25,26,27,28,29,30,31,32,33,34,35,36,37,38,39,40,41,42,43,44,45,46,47,48,49,50,51,52,53,54,55,56,57,58,59,60,61,62,63,64,65,66,67,68,69,70,71,72,73,74,75,76,77,78,79,80,81,82,83,84,85,86,87,88,89,90,91,92,93,94,95,96,97,98,99].map(i, x + i < size(l), l[x + i]))[0].exists(x, e in x)))))
+    message: "an entry is not a field of Network.spec.routes[]: write one of spread, to, via"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.routes[]: write one of spread, to, via'.replace('an entry',
+      strings.quote(([0,100,200,300,400,500,600,700,800,900,1000,1100,1200,1300,1400,1500,1600,1700,1800,1900,2000,2100,2200,2300,2400,2500,2600,2700,2800,2900,3000,3100,3200,3300,3400,3500,3600,3700,3800,3900,4000,4100,4200,4300,4400,4500,4600,4700,4800,4900,5000,5100,5200,5300,5400,5500,5600,5700,5800,5900,6000,6100,6200,6300,6400,6500,6600,6700,6800,6900,7000,7100,7200,7300,7400,7500,7600,7700,7800,7900,8000,8100,8200,8300,8400,8500,8600,8700,8800,8900,9000,9100,9200,9300,9400,9500,9600,9700,9800,9900].filter(i, i < size(variables.objectRoot.?spec.?routes.orValue([]))).map(x, [variables.objectRoot.?spec.?routes.orValue([])].map(l, [0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,25,26,27,28,29,30,31,32,33,34,35,36,37,38,39,40,41,42,43,44,45,46,47,48,49,50,51,52,53,54,55,56,57,58,59,60,61,62,63,64,65,66,67,68,69,70,71,72,73,74,75,76,77,78,79,80,81,82,83,84,85,86,87,88,89,90,91,92,93,94,95,96,97,98,99].map(i, x + i < size(l), l[x + i]))[0].map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['spread', 'to', 'via'] || object.kind == 'Network' && [0,100,200,300,400,500,600,700,800,900,1000,1100,1200,1300,1400,1500,1600,1700,1800,1900,2000,2100,2200,2300,2400,2500,2600,2700,2800,2900,3000,3100,3200,3300,3400,3500,3600,3700,3800,3900,4000,4100,4200,4300,4400,4500,4600,4700,4800,4900,5000,5100,5200,5300,5400,5500,5600,5700,5800,5900,6000,6100,6200,6300,6400,6500,6600,6700,6800,6900,7000,7100,7200,7300,7400,7500,7600,7700,7800,7900,8000,8100,8200,8300,8400,8500,8600,8700,8800,8900,9000,9100,9200,9300,9400,9500,9600,9700,9800,9900].filter(i, i < size(variables.oldObjectRoot.?spec.?routes.orValue([]))).exists(x, [variables.oldObjectRoot.?spec.?routes.orValue([])].map(l, [0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,25,26,27,28,29,30,31,32,33,34,35,36,37,38,39,40,41,42,43,44,45,46,47,48,49,50,51,52,53,54,55,56,57,58,59,60,61,62,63,64,65,66,67,68,69,70,71,72,73,74,75,76,77,78,79,80,81,82,83,84,85,86,87,88,89,90,91,92,93,94,95,96,97,98,99].map(i, x + i < size(l), l[x + i]))[0].exists(x, e in x))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
+  - expression: >-
+      !(object.kind == 'NetworkEndpoint') || variables.objectRoot.all(e, e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || object.kind == 'NetworkEndpoint' && e in variables.oldObjectRoot)
+    message: "an entry is not a field of NetworkEndpoint: write one of apiVersion, kind, metadata, spec, status"
+    messageExpression: >-
+      'an entry is not a field of NetworkEndpoint: write one of apiVersion, kind, metadata, spec, status'.replace('an entry',
+      strings.quote((size(variables.objectRoot) > 1000 ? [] : variables.objectRoot.filter(e, !(e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || object.kind == 'NetworkEndpoint' && e in variables.oldObjectRoot)))[0]))
+  - expression: >-
+      !(object.kind == 'NetworkEndpoint') || variables.objectRoot.?spec.orValue({}).all(e, e in ['addresses', 'autoconfigureIPv6', 'dhcpOptions', 'gro', 'groups', 'hostname', 'incomingMigration', 'instanceID', 'interface', 'mac', 'mtu', 'network', 'nodeName', 'podLabels', 'ports', 'requestedBandwidth', 'reservation', 'reservedFor', 'routes', 'virtualAddresses'] || object.kind == 'NetworkEndpoint' && e in variables.oldObjectRoot.?spec.orValue({}))
+    message: "an entry is not a field of NetworkEndpoint.spec: write one of addresses, autoconfigureIPv6, dhcpOptions, gro, groups, hostname, incomingMigration, instanceID, interface, mac, mtu, network, nodeName, podLabels, ports, requestedBandwidth, reservation, reservedFor, routes, virtualAddresses"
+    messageExpression: >-
+      'an entry is not a field of NetworkEndpoint.spec: write one of addresses, autoconfigureIPv6, dhcpOptions, gro, groups, hostname, incomingMigration, instanceID, interface, mac, mtu, network, nodeName, podLabels, ports, requestedBandwidth, reservation, reservedFor, routes, virtualAddresses'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.orValue({}).filter(e, !(e in ['addresses', 'autoconfigureIPv6', 'dhcpOptions', 'gro', 'groups', 'hostname', 'incomingMigration', 'instanceID', 'interface', 'mac', 'mtu', 'network', 'nodeName', 'podLabels', 'ports', 'requestedBandwidth', 'reservation', 'reservedFor', 'routes', 'virtualAddresses'] || object.kind == 'NetworkEndpoint' && e in variables.oldObjectRoot.?spec.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'NetworkEndpoint') || variables.objectRoot.?spec.?dhcpOptions.orValue({}).all(e, e in ['bootFileName', 'ntpServers', 'privateOptions', 'tftpServerName'] || object.kind == 'NetworkEndpoint' && e in variables.oldObjectRoot.?spec.?dhcpOptions.orValue({}))
+    message: "an entry is not a field of NetworkEndpoint.spec.dhcpOptions: write one of bootFileName, ntpServers, privateOptions, tftpServerName"
+    messageExpression: >-
+      'an entry is not a field of NetworkEndpoint.spec.dhcpOptions: write one of bootFileName, ntpServers, privateOptions, tftpServerName'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?dhcpOptions.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?dhcpOptions.orValue({}).filter(e, !(e in ['bootFileName', 'ntpServers', 'privateOptions', 'tftpServerName'] || object.kind == 'NetworkEndpoint' && e in variables.oldObjectRoot.?spec.?dhcpOptions.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'NetworkEndpoint') || variables.objectRoot.?spec.?dhcpOptions.?privateOptions.orValue([]).all(x, x.all(e, e in ['option', 'value'] || object.kind == 'NetworkEndpoint' && variables.oldObjectRoot.?spec.?dhcpOptions.?privateOptions.orValue([]).exists(x, e in x)))
+    message: "an entry is not a field of NetworkEndpoint.spec.dhcpOptions.privateOptions[]: write one of option, value"
+    messageExpression: >-
+      'an entry is not a field of NetworkEndpoint.spec.dhcpOptions.privateOptions[]: write one of option, value'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?dhcpOptions.?privateOptions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['option', 'value'] || object.kind == 'NetworkEndpoint' && variables.oldObjectRoot.?spec.?dhcpOptions.?privateOptions.orValue([]).exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
+  - expression: >-
+      !(object.kind == 'NetworkEndpoint') || variables.objectRoot.?spec.?ports.orValue([]).all(x, x.all(e, e in ['name', 'port', 'protocol'] || object.kind == 'NetworkEndpoint' && variables.oldObjectRoot.?spec.?ports.orValue([]).exists(x, e in x)))
+    message: "an entry is not a field of NetworkEndpoint.spec.ports[]: write one of name, port, protocol"
+    messageExpression: >-
+      'an entry is not a field of NetworkEndpoint.spec.ports[]: write one of name, port, protocol'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?ports.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['name', 'port', 'protocol'] || object.kind == 'NetworkEndpoint' && variables.oldObjectRoot.?spec.?ports.orValue([]).exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
+  - expression: >-
+      !(object.kind == 'NetworkEndpoint') || variables.objectRoot.?spec.?requestedBandwidth.orValue({}).all(e, e in ['egress', 'ingress'] || object.kind == 'NetworkEndpoint' && e in variables.oldObjectRoot.?spec.?requestedBandwidth.orValue({}))
+    message: "an entry is not a field of NetworkEndpoint.spec.requestedBandwidth: write one of egress, ingress"
+    messageExpression: >-
+      'an entry is not a field of NetworkEndpoint.spec.requestedBandwidth: write one of egress, ingress'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?requestedBandwidth.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?requestedBandwidth.orValue({}).filter(e, !(e in ['egress', 'ingress'] || object.kind == 'NetworkEndpoint' && e in variables.oldObjectRoot.?spec.?requestedBandwidth.orValue({}))))[0]))
+  - expression: >-
+      !(object.kind == 'NetworkEndpoint') || variables.objectRoot.?spec.?routes.orValue([]).all(x, x.all(e, e in ['to', 'via'] || object.kind == 'NetworkEndpoint' && variables.oldObjectRoot.?spec.?routes.orValue([]).exists(x, e in x)))
+    message: "an entry is not a field of NetworkEndpoint.spec.routes[]: write one of to, via"
+    messageExpression: >-
+      'an entry is not a field of NetworkEndpoint.spec.routes[]: write one of to, via'.replace('an entry',
+      strings.quote((variables.objectRoot.?spec.?routes.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['to', 'via'] || object.kind == 'NetworkEndpoint' && variables.oldObjectRoot.?spec.?routes.orValue([]).exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
+  - expression: >-
+      !(object.kind == 'SRv6Node') || variables.objectRoot.all(e, e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || object.kind == 'SRv6Node' && e in variables.oldObjectRoot)
+    message: "an entry is not a field of SRv6Node: write one of apiVersion, kind, metadata, spec, status"
+    messageExpression: >-
+      'an entry is not a field of SRv6Node: write one of apiVersion, kind, metadata, spec, status'.replace('an entry',
+      strings.quote((size(variables.objectRoot) > 1000 ? [] : variables.objectRoot.filter(e, !(e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || object.kind == 'SRv6Node' && e in variables.oldObjectRoot)))[0]))
+  - expression: >-
+      !(object.kind == 'SRv6Node') || variables.objectRoot.?spec.orValue({}).all(e, e in ['addresses', 'locator', 'nextHop', 'publicKey', 'uplink', 'via'] || object.kind == 'SRv6Node' && e in variables.oldObjectRoot.?spec.orValue({}))
+    message: "an entry is not a field of SRv6Node.spec: write one of addresses, locator, nextHop, publicKey, uplink, via"
+    messageExpression: >-
+      'an entry is not a field of SRv6Node.spec: write one of addresses, locator, nextHop, publicKey, uplink, via'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.orValue({}).filter(e, !(e in ['addresses', 'locator', 'nextHop', 'publicKey', 'uplink', 'via'] || object.kind == 'SRv6Node' && e in variables.oldObjectRoot.?spec.orValue({}))))[0]))
+  - expression: >-
+      (oldObject != null && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('') == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')) ||
+      object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1]).all(e, e in ['addresses', 'addressesPerMAC', 'allocated', 'allocation', 'allow', 'apiVersion', 'autoconfigureIPv6', 'bandwidth', 'bootFileName', 'chooseAddress', 'chooseMAC', 'conditions', 'definitions', 'deny', 'device', 'dhcp', 'dhcpOptions', 'dnsServers', 'egress', 'enabled', 'exclude', 'external', 'family', 'free', 'from', 'gateway', 'grants', 'gro', 'groups', 'guestArrived', 'hostname', 'id', 'incomingMigration', 'ingress', 'instanceID', 'interface', 'isolation', 'key', 'kind', 'lastTransitionTime', 'learnedAddresses', 'learning', 'leaseSeconds', 'limits', 'linkLocal', 'locator', 'mac', 'macs', 'matchExpressions', 'matchLabels', 'message', 'metadata', 'mtu', 'multicast', 'name', 'namespaceSelector', 'namespaces', 'network', 'nextHop', 'nodeName', 'nodeSelector', 'ntpServers', 'observationsPerSecond', 'observedGeneration', 'operator', 'option', 'outside', 'podLabels', 'podSelector', 'pools', 'port', 'portDriver', 'portSecurity', 'ports', 'prefixes', 'prefixesInUse', 'privateOptions', 'protocol', 'publicKey', 'ranges', 'reason', 'receives', 'requestedBandwidth', 'reservation', 'reservedFor', 'roles', 'routerAdvertisements', 'routes', 'sameNamespace', 'searchDomains', 'segment', 'server', 'sharedWithNode', 'spec', 'spread', 'status', 'tftpServerName', 'to', 'transport', 'type', 'udpPort', 'uplink', 'value', 'values', 'via', 'virtualAddresses', 'vlan'])
+    message: "an entry has no value, and kubectl apply would drop it: write KEY: VALUE with a space after the colon, or remove it"
+    messageExpression: >-
+      'an entry has no value, and kubectl apply would drop it: write KEY: VALUE with a space after the colon, or remove it'.replace('an entry',
+      strings.quote((size(object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1])) > 1000 ? [] : object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1]).filter(e, !(e in ['addresses', 'addressesPerMAC', 'allocated', 'allocation', 'allow', 'apiVersion', 'autoconfigureIPv6', 'bandwidth', 'bootFileName', 'chooseAddress', 'chooseMAC', 'conditions', 'definitions', 'deny', 'device', 'dhcp', 'dhcpOptions', 'dnsServers', 'egress', 'enabled', 'exclude', 'external', 'family', 'free', 'from', 'gateway', 'grants', 'gro', 'groups', 'guestArrived', 'hostname', 'id', 'incomingMigration', 'ingress', 'instanceID', 'interface', 'isolation', 'key', 'kind', 'lastTransitionTime', 'learnedAddresses', 'learning', 'leaseSeconds', 'limits', 'linkLocal', 'locator', 'mac', 'macs', 'matchExpressions', 'matchLabels', 'message', 'metadata', 'mtu', 'multicast', 'name', 'namespaceSelector', 'namespaces', 'network', 'nextHop', 'nodeName', 'nodeSelector', 'ntpServers', 'observationsPerSecond', 'observedGeneration', 'operator', 'option', 'outside', 'podLabels', 'podSelector', 'pools', 'port', 'portDriver', 'portSecurity', 'ports', 'prefixes', 'prefixesInUse', 'privateOptions', 'protocol', 'publicKey', 'ranges', 'reason', 'receives', 'requestedBandwidth', 'reservation', 'reservedFor', 'roles', 'routerAdvertisements', 'routes', 'sameNamespace', 'searchDomains', 'segment', 'server', 'sharedWithNode', 'spec', 'spread', 'status', 'tftpServerName', 'to', 'transport', 'type', 'udpPort', 'uplink', 'value', 'values', 'via', 'virtualAddresses', 'vlan'])))[0]))
 ---
 # Source: picot/templates/rbac/policy.yaml
 # picot-endpoint-writers lets an account write a NetworkEndpoint only if it has that right in all
@@ -3180,6 +3559,17 @@ spec:
     message: >-
       to finish uninstalling picot, run "kubectl apply -f uninstall.yaml" unless you already have (docs/guides/uninstall.md).
       Until then the nodes keep picot's files, and NetworkEndpoints and their Networks cannot be deleted
+---
+# Source: picot/templates/rbac/fields.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-fields
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  policyName: picot-fields
+  validationActions: [Deny]
 ---
 # Source: picot/templates/rbac/policy.yaml
 apiVersion: admissionregistration.k8s.io/v1

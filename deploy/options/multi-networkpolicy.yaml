@@ -25,6 +25,7 @@ spec:
       openAPIV3Schema:
         description: A NetworkPolicy for the networks in the annotation k8s.v1.cni.cncf.io/policy-for.
         type: object
+        x-kubernetes-preserve-unknown-fields: true
         properties:
           spec:
             type: object
@@ -307,8 +308,10 @@ spec:
     expression: >-
       object.metadata.?annotations[?'k8s.v1.cni.cncf.io/policy-for'].orValue('').split(',', 257).map(e, e.trim()).filter(e, e != '')
       .map(e, e.contains('/') ? e : request.namespace + '/' + e)
+  - name: objectRoot
+    expression: "object == null ? {} : dyn(object)"
   - name: objectSpec
-    expression: dyn(object).?spec.orValue({})
+    expression: variables.objectRoot.?spec.orValue({})
   - name: objectIngress
     expression: variables.objectSpec.?ingress.orValue([])
   - name: objectEgress
@@ -337,8 +340,10 @@ spec:
     expression: >-
       oldObject.metadata.?annotations[?'k8s.v1.cni.cncf.io/policy-for'].orValue('').split(',', 257).map(e, e.trim()).filter(e, e != '')
       .map(e, e.contains('/') ? e : request.namespace + '/' + e)
+  - name: oldObjectRoot
+    expression: "oldObject == null ? {} : dyn(oldObject)"
   - name: oldObjectSpec
-    expression: dyn(oldObject).?spec.orValue({})
+    expression: variables.oldObjectRoot.?spec.orValue({})
   - name: oldObjectIngress
     expression: variables.oldObjectSpec.?ingress.orValue([])
   - name: oldObjectEgress
@@ -369,12 +374,12 @@ spec:
       oldObject != null && !(size(variables.oldObjectEntries) > 0)
     message: "the annotation k8s.v1.cni.cncf.io/policy-for is missing or empty: list the Networks or NetworkAttachmentDefinitions of the policy"
   - expression: >-
-      (!variables.objectFits || [[variables.objectEntries]].all(l, l.all(x, x.all(e, e.matches('^[^/]{1,63}/[^/]{1,253}$') && e.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'))))) ||
-      oldObject != null && !(!variables.oldObjectFits || [[variables.oldObjectEntries]].all(l, l.all(x, x.all(e, e.matches('^[^/]{1,63}/[^/]{1,253}$') && e.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')))))
+      (!variables.objectFits || [[variables.objectEntries]].all(x, x.all(x, x.all(e, e.matches('^[^/]{1,63}/[^/]{1,253}$') && e.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'))))) ||
+      oldObject != null && !(!variables.oldObjectFits || [[variables.oldObjectEntries]].all(x, x.all(x, x.all(e, e.matches('^[^/]{1,63}/[^/]{1,253}$') && e.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')))))
     message: "an entry is invalid in the annotation k8s.v1.cni.cncf.io/policy-for: write NAME or NAMESPACE/NAME in lower case, and separate several with commas"
     messageExpression: >-
-      'an entry is invalid in the annotation k8s.v1.cni.cncf.io/policy-for: write NAME or NAMESPACE/NAME in lower case, and separate several with commas'.replace('an entry', strings.quote([[variables.objectEntries]]
-      .map(l, l.map(x, size(x) <= 1000, x.filter(e, !(e.matches('^[^/]{1,63}/[^/]{1,253}$') && e.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry is invalid in the annotation k8s.v1.cni.cncf.io/policy-for: write NAME or NAMESPACE/NAME in lower case, and separate several with commas'.replace('an entry',
+      strings.quote(([[variables.objectEntries]].map(x, x.map(x, size(x) > 1000 ? [] : x.filter(e, !(e.matches('^[^/]{1,63}/[^/]{1,253}$') && e.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
   - expression: >-
       (size(variables.objectEntries) <= 64 || variables.objectEntries.map(e, 1.0 / double(size(variables.objectEntries.filter(f, f == e)))).sum() < 64.5) ||
       oldObject != null && !(size(variables.oldObjectEntries) <= 64 || variables.oldObjectEntries.map(e, 1.0 / double(size(variables.oldObjectEntries.filter(f, f == e)))).sum() < 64.5)
@@ -392,78 +397,86 @@ spec:
       oldObject != null && !(!variables.oldObjectFits || variables.oldObjectTerms.all(l, l.all(t, t[0] <= 64 && t[1] <= 1000)))
     message: "a selector has more than 64 labels and expressions, or more than 1000 values: give the pods or namespaces a common label"
   - expression: >-
-      (!variables.objectFits || [[variables.objectSpec]].all(l, l.all(x, x.all(e, e in ['podSelector', 'policyTypes', 'ingress', 'egress'])))) ||
-      oldObject != null && !(!variables.oldObjectFits || [[variables.oldObjectSpec]].all(l, l.all(x, x.all(e, e in ['podSelector', 'policyTypes', 'ingress', 'egress']))))
+      !(variables.objectFits) || variables.objectRoot.all(e, e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || variables.oldObjectFits && e in variables.oldObjectRoot)
+    message: "an entry is not a field of a MultiNetworkPolicy: write one of apiVersion, kind, metadata, spec, status"
+    messageExpression: >-
+      'an entry is not a field of a MultiNetworkPolicy: write one of apiVersion, kind, metadata, spec, status'.replace('an entry',
+      strings.quote((size(variables.objectRoot) > 1000 ? [] : variables.objectRoot.filter(e, !(e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || variables.oldObjectFits && e in variables.oldObjectRoot)))[0]))
+  - expression: >-
+      !(variables.objectFits) || variables.objectSpec.all(e, e in ['podSelector', 'policyTypes', 'ingress', 'egress'] || variables.oldObjectFits && e in variables.oldObjectSpec)
     message: "an entry is not a field of spec: write one of podSelector, policyTypes, ingress, egress"
     messageExpression: >-
-      'an entry is not a field of spec: write one of podSelector, policyTypes, ingress, egress'.replace('an entry', strings.quote([[variables.objectSpec]]
-      .map(l, l.map(x, size(x) <= 1000, x.filter(e, !(e in ['podSelector', 'policyTypes', 'ingress', 'egress']))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry is not a field of spec: write one of podSelector, policyTypes, ingress, egress'.replace('an entry',
+      strings.quote((size(variables.objectSpec) > 1000 ? [] : variables.objectSpec.filter(e, !(e in ['podSelector', 'policyTypes', 'ingress', 'egress'] || variables.oldObjectFits && e in variables.oldObjectSpec)))[0]))
   - expression: >-
-      (!variables.objectFits || [variables.objectIngress].all(l, l.all(x, x.all(e, e in ['from', 'ports'])))) ||
-      oldObject != null && !(!variables.oldObjectFits || [variables.oldObjectIngress].all(l, l.all(x, x.all(e, e in ['from', 'ports']))))
+      !(variables.objectFits) || variables.objectIngress.all(x, x.all(e, e in ['from', 'ports'] || variables.oldObjectFits && variables.oldObjectIngress.exists(x, e in x)))
     message: "an entry is not a field of an ingress rule: write one of from, ports"
     messageExpression: >-
-      'an entry is not a field of an ingress rule: write one of from, ports'.replace('an entry', strings.quote([variables.objectIngress]
-      .map(l, l.map(x, size(x) <= 1000, x.filter(e, !(e in ['from', 'ports']))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry is not a field of an ingress rule: write one of from, ports'.replace('an entry',
+      strings.quote((variables.objectIngress.map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['from', 'ports'] || variables.oldObjectFits && variables.oldObjectIngress.exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
   - expression: >-
-      (!variables.objectFits || [variables.objectEgress].all(l, l.all(x, x.all(e, e in ['to', 'ports'])))) ||
-      oldObject != null && !(!variables.oldObjectFits || [variables.oldObjectEgress].all(l, l.all(x, x.all(e, e in ['to', 'ports']))))
+      !(variables.objectFits) || variables.objectEgress.all(x, x.all(e, e in ['to', 'ports'] || variables.oldObjectFits && variables.oldObjectEgress.exists(x, e in x)))
     message: "an entry is not a field of an egress rule: write one of to, ports"
     messageExpression: >-
-      'an entry is not a field of an egress rule: write one of to, ports'.replace('an entry', strings.quote([variables.objectEgress]
-      .map(l, l.map(x, size(x) <= 1000, x.filter(e, !(e in ['to', 'ports']))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry is not a field of an egress rule: write one of to, ports'.replace('an entry',
+      strings.quote((variables.objectEgress.map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['to', 'ports'] || variables.oldObjectFits && variables.oldObjectEgress.exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
   - expression: >-
-      (!variables.objectFits || variables.objectPorts.all(l, l.all(x, x.all(e, e in ['port', 'protocol', 'endPort'])))) ||
-      oldObject != null && !(!variables.oldObjectFits || variables.oldObjectPorts.all(l, l.all(x, x.all(e, e in ['port', 'protocol', 'endPort']))))
+      !(variables.objectFits) || variables.objectPorts.all(x, x.all(x, x.all(e, e in ['port', 'protocol', 'endPort'] || variables.oldObjectFits && variables.oldObjectPorts.exists(x, x.exists(x, e in x)))))
     message: "an entry is not a field of a port: write one of port, protocol, endPort"
     messageExpression: >-
-      'an entry is not a field of a port: write one of port, protocol, endPort'.replace('an entry', strings.quote(variables.objectPorts
-      .map(l, l.map(x, size(x) <= 1000, x.filter(e, !(e in ['port', 'protocol', 'endPort']))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry is not a field of a port: write one of port, protocol, endPort'.replace('an entry',
+      strings.quote((variables.objectPorts.map(x, x.map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['port', 'protocol', 'endPort'] || variables.oldObjectFits && variables.oldObjectPorts.exists(x, x.exists(x, e in x))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
   - expression: >-
-      (!variables.objectFits || variables.objectPeers.all(l, l.all(x, x.all(e, e in ['ipBlock', 'podSelector', 'namespaceSelector'])))) ||
-      oldObject != null && !(!variables.oldObjectFits || variables.oldObjectPeers.all(l, l.all(x, x.all(e, e in ['ipBlock', 'podSelector', 'namespaceSelector']))))
+      !(variables.objectFits) || variables.objectPeers.all(x, x.all(x, x.all(e, e in ['ipBlock', 'podSelector', 'namespaceSelector'] || variables.oldObjectFits && variables.oldObjectPeers.exists(x, x.exists(x, e in x)))))
     message: "an entry is not a field of a peer: write one of ipBlock, podSelector, namespaceSelector"
     messageExpression: >-
-      'an entry is not a field of a peer: write one of ipBlock, podSelector, namespaceSelector'.replace('an entry', strings.quote(variables.objectPeers
-      .map(l, l.map(x, size(x) <= 1000, x.filter(e, !(e in ['ipBlock', 'podSelector', 'namespaceSelector']))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry is not a field of a peer: write one of ipBlock, podSelector, namespaceSelector'.replace('an entry',
+      strings.quote((variables.objectPeers.map(x, x.map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['ipBlock', 'podSelector', 'namespaceSelector'] || variables.oldObjectFits && variables.oldObjectPeers.exists(x, x.exists(x, e in x))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
   - expression: >-
-      (!variables.objectFits || variables.objectBlocks.all(l, l.all(x, x.all(e, e in ['cidr', 'except'])))) ||
-      oldObject != null && !(!variables.oldObjectFits || variables.oldObjectBlocks.all(l, l.all(x, x.all(e, e in ['cidr', 'except']))))
+      !(variables.objectFits) || variables.objectBlocks.all(x, x.all(x, x.all(e, e in ['cidr', 'except'] || variables.oldObjectFits && variables.oldObjectBlocks.exists(x, x.exists(x, e in x)))))
     message: "an entry is not a field of ipBlock: write one of cidr, except"
     messageExpression: >-
-      'an entry is not a field of ipBlock: write one of cidr, except'.replace('an entry', strings.quote(variables.objectBlocks
-      .map(l, l.map(x, size(x) <= 1000, x.filter(e, !(e in ['cidr', 'except']))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry is not a field of ipBlock: write one of cidr, except'.replace('an entry',
+      strings.quote((variables.objectBlocks.map(x, x.map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['cidr', 'except'] || variables.oldObjectFits && variables.oldObjectBlocks.exists(x, x.exists(x, e in x))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
   - expression: >-
-      (!variables.objectFits || variables.objectSelectors.all(l, l.all(x, x.all(e, e in ['matchLabels', 'matchExpressions'])))) ||
-      oldObject != null && !(!variables.oldObjectFits || variables.oldObjectSelectors.all(l, l.all(x, x.all(e, e in ['matchLabels', 'matchExpressions']))))
+      !(variables.objectFits) || variables.objectSelectors.all(x, x.all(x, x.all(e, e in ['matchLabels', 'matchExpressions'] || variables.oldObjectFits && variables.oldObjectSelectors.exists(x, x.exists(x, e in x)))))
     message: "an entry is not a field of a selector: write one of matchLabels, matchExpressions"
     messageExpression: >-
-      'an entry is not a field of a selector: write one of matchLabels, matchExpressions'.replace('an entry', strings.quote(variables.objectSelectors
-      .map(l, l.map(x, size(x) <= 1000, x.filter(e, !(e in ['matchLabels', 'matchExpressions']))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry is not a field of a selector: write one of matchLabels, matchExpressions'.replace('an entry',
+      strings.quote((variables.objectSelectors.map(x, x.map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['matchLabels', 'matchExpressions'] || variables.oldObjectFits && variables.oldObjectSelectors.exists(x, x.exists(x, e in x))))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
   - expression: >-
-      (!variables.objectFits || variables.objectSelectors.all(l, l.all(s, s.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values']))))) ||
-      oldObject != null && !(!variables.oldObjectFits || variables.oldObjectSelectors.all(l, l.all(s, s.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'])))))
-    message: "an entry of matchExpressions has an unknown field: write one of key, operator, values"
+      !(variables.objectFits) || variables.objectSelectors.all(x, x.all(x, x.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values'] || variables.oldObjectFits && variables.oldObjectSelectors.exists(x, x.exists(x, x.?matchExpressions.orValue([]).exists(x, e in x)))))))
+    message: "an entry is not a field of matchExpressions: write one of key, operator, values"
+    messageExpression: >-
+      'an entry is not a field of matchExpressions: write one of key, operator, values'.replace('an entry',
+      strings.quote((variables.objectSelectors.map(x, x.map(x, x.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || variables.oldObjectFits && variables.oldObjectSelectors.exists(x, x.exists(x, x.?matchExpressions.orValue([]).exists(x, e in x)))))).filter(f, size(f) > 0)).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0][0]))
   - expression: >-
-      (!variables.objectFits || variables.objectBlocks.all(l, l.all(x, x.?except.orValue([]).all(e, cidr(x.cidr).containsIP(cidr(e).ip()) && cidr(e).prefixLength() > cidr(x.cidr).prefixLength())))) ||
-      oldObject != null && !(!variables.oldObjectFits || variables.oldObjectBlocks.all(l, l.all(x, x.?except.orValue([]).all(e, cidr(x.cidr).containsIP(cidr(e).ip()) && cidr(e).prefixLength() > cidr(x.cidr).prefixLength()))))
+      (!variables.objectFits || variables.objectBlocks.all(x, x.all(x, x.?except.orValue([]).all(e, cidr(x.cidr).containsIP(cidr(e).ip()) && cidr(e).prefixLength() > cidr(x.cidr).prefixLength())))) ||
+      oldObject != null && !(!variables.oldObjectFits || variables.oldObjectBlocks.all(x, x.all(x, x.?except.orValue([]).all(e, cidr(x.cidr).containsIP(cidr(e).ip()) && cidr(e).prefixLength() > cidr(x.cidr).prefixLength()))))
     message: "an entry in ipBlock.except is not a part of cidr: write a smaller prefix inside cidr"
     messageExpression: >-
-      'an entry in ipBlock.except is not a part of cidr: write a smaller prefix inside cidr'.replace('an entry', strings.quote(variables.objectBlocks
-      .map(l, l.map(x, size(x.?except.orValue([])) <= 1000, x.?except.orValue([]).filter(e, !(cidr(x.cidr).containsIP(cidr(e).ip()) && cidr(e).prefixLength() > cidr(x.cidr).prefixLength()))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry in ipBlock.except is not a part of cidr: write a smaller prefix inside cidr'.replace('an entry',
+      strings.quote((variables.objectBlocks.map(x, x.map(x, size(x.?except.orValue([])) > 1000 ? [] : x.?except.orValue([]).filter(e, !(cidr(x.cidr).containsIP(cidr(e).ip()) && cidr(e).prefixLength() > cidr(x.cidr).prefixLength()))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
   - expression: >-
-      (!variables.objectFits || variables.objectSelectors.all(l, l.all(x, x.?matchLabels.orValue({}).all(e, !format.qualifiedName().validate(e).hasValue())))) ||
-      oldObject != null && !(!variables.oldObjectFits || variables.oldObjectSelectors.all(l, l.all(x, x.?matchLabels.orValue({}).all(e, !format.qualifiedName().validate(e).hasValue()))))
+      (!variables.objectFits || variables.objectSelectors.all(x, x.all(x, x.?matchLabels.orValue({}).all(e, !format.qualifiedName().validate(e).hasValue())))) ||
+      oldObject != null && !(!variables.oldObjectFits || variables.oldObjectSelectors.all(x, x.all(x, x.?matchLabels.orValue({}).all(e, !format.qualifiedName().validate(e).hasValue()))))
     message: "an entry in matchLabels is not the key of a label: write one such as app or example.com/app"
     messageExpression: >-
-      'an entry in matchLabels is not the key of a label: write one such as app or example.com/app'.replace('an entry', strings.quote(variables.objectSelectors
-      .map(l, l.map(x, size(x.?matchLabels.orValue({})) <= 1000, x.?matchLabels.orValue({}).filter(e, !(!format.qualifiedName().validate(e).hasValue()))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+      'an entry in matchLabels is not the key of a label: write one such as app or example.com/app'.replace('an entry',
+      strings.quote((variables.objectSelectors.map(x, x.map(x, size(x.?matchLabels.orValue({})) > 1000 ? [] : x.?matchLabels.orValue({}).filter(e, !(!format.qualifiedName().validate(e).hasValue()))).filter(f, size(f) > 0)).filter(f, size(f) > 0))[0][0][0]))
   - expression: >-
       (oldObject != null && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('') == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')) ||
       !object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').matches('"(matchLabels|podLabels)":[{][^{}]*":null[,}]')
     message: >-
       a label in matchLabels or podLabels has no value, and kubectl apply would drop it: write KEY: VALUE with a space
       after the colon, or "" for an empty value
+  - expression: >-
+      (oldObject != null && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('') == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')) ||
+      object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1]).all(e, e in ['cidr', 'egress', 'endPort', 'except', 'from', 'ingress', 'ipBlock', 'key', 'matchExpressions', 'matchLabels', 'namespaceSelector', 'operator', 'podSelector', 'policyTypes', 'port', 'ports', 'protocol', 'spec', 'status', 'to', 'values'])
+    message: "an entry has no value, and kubectl apply would drop it: write KEY: VALUE with a space after the colon, or remove it"
+    messageExpression: >-
+      'an entry has no value, and kubectl apply would drop it: write KEY: VALUE with a space after the colon, or remove it'.replace('an entry',
+      strings.quote((size(object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1])) > 1000 ? [] : object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1]).filter(e, !(e in ['cidr', 'egress', 'endPort', 'except', 'from', 'ingress', 'ipBlock', 'key', 'matchExpressions', 'matchLabels', 'namespaceSelector', 'operator', 'podSelector', 'policyTypes', 'port', 'ports', 'protocol', 'spec', 'status', 'to', 'values'])))[0]))
 ---
 # Source: picot/templates/options/multi-networkpolicy.yaml
 apiVersion: admissionregistration.k8s.io/v1

@@ -174,8 +174,8 @@ type policyJudge struct {
 	before136 bool
 }
 
-func newPolicyJudge(t *testing.T, s *apitest.Server) policyJudge {
-	config := s.Config()
+// lenientClient returns a client for requests to any path, which ignores the server's warnings.
+func lenientClient(t *testing.T, config *rest.Config) rest.Interface {
 	config.QPS = -1
 	config.WarningHandler = rest.NoWarnings{}
 	scheme := runtime.NewScheme()
@@ -183,6 +183,11 @@ func newPolicyJudge(t *testing.T, s *apitest.Server) policyJudge {
 	config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
 	api, err := rest.UnversionedRESTClientFor(config)
 	testkit.Must(t, err)
+	return api
+}
+
+func newPolicyJudge(t *testing.T, s *apitest.Server) policyJudge {
+	api := lenientClient(t, s.Config())
 	text, err := api.Get().AbsPath("/version").DoRaw(ctx())
 	testkit.Must(t, err)
 	var info apiversion.Info
@@ -321,7 +326,7 @@ func (j policyJudge) checkMisspeltFields(t *testing.T) {
 		"{ingress: [{from: [{namespaceSelector: {}, podSelecter: {}}]}]}":       `"podSelecter" is not a field of a peer`,
 		"{egress: [{to: [{ipBlock: {cidr: 10.0.0.0/8, exclude: []}}]}]}":        `"exclude" is not a field of ipBlock`,
 		"{ingress: [{from: [{podSelector: {app: web}}]}]}":                      `"app" is not a field of a selector`,
-		"{podSelector: {matchExpressions: [{key: a, operator: Exists, v: 1}]}}": "matchExpressions has an unknown field",
+		"{podSelector: {matchExpressions: [{key: a, operator: Exists, v: 1}]}}": `"v" is not a field of matchExpressions`,
 	} {
 		err := j.api.Post().AbsPath(apitest.Policies).Param("dryRun", "All").SetHeader("Content-Type", "application/json").
 			Body(policyJSON(t, policy.APIVersion, "MultiNetworkPolicy", spec)).Do(ctx()).Error()

@@ -24,7 +24,7 @@ func TestTenantPolicyAllowsOrForbidsEveryField(t *testing.T) {
 	closed := append([]string{"status"}, forbidden...)
 
 	var fields []string
-	for _, schema := range networkSchemas(t) {
+	for _, schema := range schemasOf(t, "Network") {
 		fields = append(fields, schema.fields("", closed)...)
 	}
 	known := slices.Concat(envelope, allowed, closed)
@@ -88,10 +88,11 @@ func (s openAPISchema) fields(prefix string, closed []string) (paths []string) {
 	return paths
 }
 
-// networkSchemas returns the schema of each version of the CRD of Network.
-func networkSchemas(t *testing.T) (schemas []openAPISchema) {
+// schemasOf returns the schema of each version of a kind's CRD.
+func schemasOf(t *testing.T, kind string) (schemas []openAPISchema) {
 	t.Helper()
-	for document := range strings.SplitSeq(apitest.Manifest(t, "data.yaml"), "\n---") {
+	crds := apitest.Manifest(t, "data.yaml") + apitest.Manifest(t, "options/multi-networkpolicy.yaml")
+	for document := range strings.SplitSeq(crds, "\n---") {
 		var crd struct {
 			Spec struct {
 				Names    struct{ Kind string }
@@ -101,7 +102,7 @@ func networkSchemas(t *testing.T) (schemas []openAPISchema) {
 			}
 		}
 		testkit.Must(t, yaml.Unmarshal([]byte(document), &crd))
-		if crd.Spec.Names.Kind != "Network" {
+		if crd.Spec.Names.Kind != kind {
 			continue
 		}
 		for _, version := range crd.Spec.Versions {

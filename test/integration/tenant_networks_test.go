@@ -354,6 +354,8 @@ func (l *tenantLab) testLaterFields(t *testing.T) {
 	l.JSONPatch(t, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/networks.picot.dev", `[
 		{"op": "add", "path": "`+spec+`/peer", "value": {"type": "string"}},
 		{"op": "add", "path": "`+spec+`/dhcp/properties/relay", "value": {"type": "string"}}]`)
+	// A later release would also update this policy.
+	l.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-fields")
 	for _, n := range []hostileNetwork{
 		{`{"spec":{"peer":"lan"}}`, "spec.peer:"},
 		{`{"spec":{"dhcp":{"relay":"lan"}}}`, "spec.dhcp.relay:"},

@@ -111,12 +111,17 @@ annotations:
 ['labels', 'annotations', 'ownerReferences', 'finalizers', 'generateName'].all(k, dyn(object.metadata)[?k] == dyn(oldObject.metadata)[?k])
 {{- end }}
 
+{{- /* The path from an object to the manifest that kubectl apply has read. */}}
+{{- define "picot.appliedAnnotation" -}}
+metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+{{- end }}
+
 {{- /*
 Refuses a label without a value, such as {app:db} without the space. kubectl apply drops such a label before the server
 sees it, so a selector would match more, and an endpoint would escape its policies. Only kubectl's annotation shows it.
 */}}
 {{- define "picot.appliedLabelsCheck" }}
-{{- $applied := "metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')" }}
+{{- $applied := include "picot.appliedAnnotation" . }}
 - expression: >-
     (oldObject != null && object.{{ $applied }} == oldObject.{{ $applied }}) ||
     !object.{{ $applied }}.matches('"(matchLabels|podLabels)":[{][^{}]*":null[,}]')

@@ -24,6 +24,7 @@ type field struct {
 	Default          json.RawMessage
 	Minimum, Maximum *int64
 	MaxItems         int
+	PreservesUnknown bool `json:"x-kubernetes-preserve-unknown-fields"`
 }
 
 // readSchemas returns the schema of each CRD, keyed by the CRD's kind.
@@ -81,6 +82,26 @@ func checkExplained(t *testing.T, parent, name string, f field) {
 	}
 	for name, inner := range f.Properties {
 		checkExplained(t, path, name, inner)
+	}
+}
+
+// The admission policy picot-fields sees an unknown field only where the CRD preserves it. It checks no binding and no
+// status, so a field that was preserved there would be stored.
+func TestEveryLevelThatPeopleWritePreservesUnknownFields(t *testing.T) {
+	var check func(path string, f field, want bool)
+	check = func(path string, f field, want bool) {
+		if f.Items != nil {
+			f = *f.Items
+		}
+		if f.Properties != nil && f.PreservesUnknown != want {
+			t.Errorf("%s: want the marker +kubebuilder:pruning:PreserveUnknownFields on its type: %t", path, want)
+		}
+		for name, inner := range f.Properties {
+			check(path+"."+name, inner, want && name != "status")
+		}
+	}
+	for kind, root := range readSchemas(t) {
+		check(kind, root, kind != KindFDBEntry && kind != KindNeighbor)
 	}
 }
 

@@ -4,6 +4,8 @@ package v1alpha1
 
 // DHCP controls how guests get their network settings by DHCPv4, DHCPv6 and Router
 // Advertisements.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type DHCP struct {
 	// server selects who answers DHCPv4 and DHCPv6. With Picot, the default, each node
 	// gives its endpoints their own addresses. With Network, picot forwards the
@@ -65,6 +67,7 @@ type DomainName string
 // GuestRoute is a route that picot gives to a guest.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.via) || self.via.contains(':') == self.to.contains(':')",message="give a next hop of the same address family as the destination"
+// +kubebuilder:pruning:PreserveUnknownFields
 type GuestRoute struct {
 	// to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 replace the default
 	// route.

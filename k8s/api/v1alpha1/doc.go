@@ -18,6 +18,12 @@
 // The CRDs validate each object by itself: formats, ranges, immutability and the
 // name. The agents check the rules that involve several objects.
 //
+// The API server drops an unknown field unless the client asks for strict validation, and a misspelt
+// restriction would then allow more. So Network, NetworkEndpoint, SRv6Node and each struct in their
+// specs have the marker PreserveUnknownFields, which keeps such a field for the admission policy
+// picot-fields to refuse. The bindings lack it: a binding without one of its fields allows nothing more,
+// agents write them often, and their decoder in k8s/source relies on the dropping.
+//
 // The comment of a field becomes its text in kubectl explain. So it starts with the field's JSON name,
 // and gives the unit and the default. The CRDs have it as a folded YAML string, because kubectl wraps
 // the lines itself.

@@ -5,6 +5,7 @@ package v1alpha1
 // ExternalPort connects a network to a physical link, so that its members share a subnet with
 // the hosts on that link. Each selected node carries the frames of its own members.
 // +kubebuilder:validation:XValidation:rule="has(self.device) || self.?sharedWithNode.orValue(false)",message="name a device, or set sharedWithNode",fieldPath=".device"
+// +kubebuilder:pruning:PreserveUnknownFields
 type ExternalPort struct {
 	ExternalLink `json:",inline"`
 	// nodeSelector selects the nodes whose device is connected to the link. If it is

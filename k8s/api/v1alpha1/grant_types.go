@@ -11,6 +11,7 @@ const (
 // Grant gives rights and limits to the pods and virtual machines of some namespaces.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.podLabels) || self.podLabels.size() == 0 || !('*' in self.namespaces)",message="anyone can label a pod, so every namespace would get this grant: name the namespaces",fieldPath=".namespaces"
+// +kubebuilder:pruning:PreserveUnknownFields
 type Grant struct {
 	// namespaces are the names of the namespaces that get the grant; "*" means all. They must
 	// also match spec.namespaceSelector.

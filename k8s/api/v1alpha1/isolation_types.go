@@ -6,6 +6,7 @@ package v1alpha1
 // from a nil one, so both fields have the option omitzero instead of omitempty.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.allow) != has(self.deny)",message="write either allow or deny; allow: [] allows nothing"
+// +kubebuilder:pruning:PreserveUnknownFields
 type Isolation struct {
 	// allow lists the only traffic that passes; [] allows nothing. A rule covers one direction,
 	// so replies need their own. Set either allow or deny.
@@ -22,6 +23,8 @@ type Isolation struct {
 }
 
 // IsolationRule matches the frames from any peer in From to any peer in To.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type IsolationRule struct {
 	// from lists the senders.
 	// +kubebuilder:validation:MinItems=1
@@ -40,6 +43,7 @@ type IsolationRule struct {
 // IsolationPeer selects the members that meet all of its fields, or the outside hosts. It needs
 // namespaceSelector, sameNamespace or outside.
 // +kubebuilder:validation:XValidation:rule="(has(self.outside) && self.outside) != (has(self.namespaceSelector) || (has(self.sameNamespace) && self.sameNamespace)) && !(has(self.outside) && self.outside && has(self.podSelector))",message="a peer needs namespaceSelector or sameNamespace, with or without podSelector, or only outside"
+// +kubebuilder:pruning:PreserveUnknownFields
 type IsolationPeer struct {
 	// namespaceSelector selects the members in these namespaces; {} selects all members. Select
 	// by kubernetes.io/metadata.name if tenants may edit their Namespace.

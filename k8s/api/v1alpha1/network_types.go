@@ -23,6 +23,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')",message="a network's name is a DNS label: at most 63 of a-z, 0-9 and -"
 // +kubebuilder:validation:XValidation:rule="has(self.status) && has(self.status.id) ? !has(self.spec.id) || self.spec.id == self.status.id : has(self.spec.id) == has(oldSelf.spec.id) && (!has(self.spec.id) || self.spec.id == oldSelf.spec.id)",message="id is immutable: make a new network",fieldPath=".spec.id"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.status) || !has(oldSelf.status.id) || has(self.status) && has(self.status.id) && self.status.id == oldSelf.status.id",message="id is immutable: make a new network",fieldPath=".status.id"
+// +kubebuilder:pruning:PreserveUnknownFields
 type Network struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -42,6 +43,7 @@ type Network struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a) || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a) || p.contains(':') && cidr('fe80::/10').containsIP(a)))",message="each address must be inside one of the network's prefixes, or IPv6 link-local in a network with an IPv6 prefix",fieldPath=".gateway.addresses"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.prefixes) || self.prefixes.all(p, has(self.allocation) && has(self.allocation.exclude) && p in self.allocation.exclude) || self.?allocation.?ranges.orValue([]).size() > 0 || self.?dhcp.?server.orValue('Picot') == 'Network'",message="a network with an external port shares its prefixes with physical hosts: list the addresses that only picot uses, or list all prefixes in allocation.exclude, or set dhcp.server to Network, or remove the prefixes",fieldPath=".allocation.ranges"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.gateway)",message="picot is no router in a network with an external port: remove the gateway, and name the LAN's router in routes[].via",fieldPath=".gateway"
+// +kubebuilder:pruning:PreserveUnknownFields
 type NetworkSpec struct {
 	// namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
 	// network; {} selects all. Select by kubernetes.io/metadata.name if tenants may edit their
@@ -174,6 +176,8 @@ const (
 // Allocation limits which addresses of a network are allocated. picot never
 // allocates the gateway's addresses, the first address of a prefix, or the
 // broadcast address of an IPv4 prefix.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type Allocation struct {
 	// ranges are the prefixes to allocate from, such as 10.0.0.128/25. Each must be inside one
 	// of spec.prefixes. An address family without a range gets no addresses. If there are no
@@ -192,6 +196,8 @@ type Allocation struct {
 
 // Gateway is the network's gateway: ARP and NDP for its addresses are answered
 // with its MAC on every node.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type Gateway struct {
 	// addresses are the gateway's IP addresses. Each must be inside a prefix of the
 	// network, or IPv6 link-local.
@@ -207,6 +213,8 @@ type Gateway struct {
 }
 
 // Learning controls how picot learns MACs and addresses from traffic.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type Learning struct {
 	// enabled turns learning on, and defaults to true. If it is false, the network has only
 	// static bindings.
@@ -219,6 +227,8 @@ type Learning struct {
 }
 
 // LearningLimits restricts how much picot learns from one port.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type LearningLimits struct {
 	// macs is the maximum number of learned MACs per endpoint. It defaults to 256.
 	// +kubebuilder:default=256

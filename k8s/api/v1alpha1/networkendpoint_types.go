@@ -35,6 +35,7 @@ import (
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,priority=1
 // +kubebuilder:printcolumn:name="Conflict",type=string,JSONPath=`.status.conditions[?(@.type=="Conflict")].status`,priority=1
 // +kubebuilder:printcolumn:name="Interface",type=string,JSONPath=`.spec.interface`,priority=1
+// +kubebuilder:pruning:PreserveUnknownFields
 type NetworkEndpoint struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -62,6 +63,7 @@ func (e *NetworkEndpoint) IsHint() bool {
 // +kubebuilder:validation:XValidation:rule="has(self.mac) || !has(self.addresses) || self.addresses.size() == 0",message="addresses need a mac to be bound to"
 // +kubebuilder:validation:XValidation:rule="has(self.mac) || !has(self.virtualAddresses) || self.virtualAddresses.size() == 0",message="virtualAddresses need a mac to be bound to"
 // +kubebuilder:validation:XValidation:rule="!has(self.addresses) || !has(self.virtualAddresses) || self.virtualAddresses.all(a, !(a in self.addresses))",message="list an address in addresses or in virtualAddresses, not in both"
+// +kubebuilder:pruning:PreserveUnknownFields
 type NetworkEndpointSpec struct {
 	// network is the name of the Network that the endpoint joins. It is immutable.
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="network is immutable: make a new endpoint"
@@ -223,6 +225,8 @@ type WorkloadLabels map[string]SelectorValue
 func (l WorkloadLabels) DeepCopy() WorkloadLabels { return maps.Clone(l) }
 
 // DHCPOptions are DHCPv4 options for one workload, in the form that KubeVirt uses.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type DHCPOptions struct {
 	// bootFileName is option 67: the file or URL from which the workload boots.
 	// +kubebuilder:validation:MaxLength=255
@@ -246,6 +250,8 @@ type DHCPOptions struct {
 }
 
 // PrivateDHCPOption is a DHCPv4 option from the range for private use (RFC 3942).
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type PrivateDHCPOption struct {
 	// option is the option's code.
 	// +kubebuilder:validation:Minimum=224
@@ -259,6 +265,8 @@ type PrivateDHCPOption struct {
 }
 
 // NamedPort gives a name to a port of a workload.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type NamedPort struct {
 	// name is the name that policies use.
 	// +kubebuilder:validation:MinLength=1

@@ -12,6 +12,7 @@ const (
 // NetworkRoute is a route of a network's gateway.
 //
 // +kubebuilder:validation:XValidation:rule="self.via.all(a, a.contains(':') == self.to.contains(':'))",message="give next hops of the same address family as the destination",fieldPath=".via"
+// +kubebuilder:pruning:PreserveUnknownFields
 type NetworkRoute struct {
 	// to is the destination, such as 192.168.0.0/16. 0.0.0.0/0 and ::/0 are the default
 	// routes.

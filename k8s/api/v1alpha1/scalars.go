@@ -77,6 +77,8 @@ type Rate string
 
 // Bandwidth limits the traffic of one endpoint. picot counts whole Ethernet frames,
 // and drops those that exceed a limit.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type Bandwidth struct {
 	// ingress limits what the workload receives, in bits per second from 1k to 1P, such as
 	// 100M or 2.5G. picot drops the frames beyond it.

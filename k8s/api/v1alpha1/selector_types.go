@@ -13,6 +13,7 @@ import (
 //
 // +structType=atomic
 // +kubebuilder:validation:XValidation:rule="!has(self.matchExpressions) || self.matchExpressions.all(e, has(e.values) && e.values.size() > 0 ? e.operator == 'In' || e.operator == 'NotIn' : e.operator == 'Exists' || e.operator == 'DoesNotExist')",message="want the operator In or NotIn with values, or Exists or DoesNotExist without"
+// +kubebuilder:pruning:PreserveUnknownFields
 type LabelSelector struct {
 	// matchLabels are labels that the object must have.
 	// +optional
@@ -25,6 +26,8 @@ type LabelSelector struct {
 }
 
 // LabelSelectorRequirement compares one label of an object with a list of values.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type LabelSelectorRequirement struct {
 	// key is the key of the label.
 	// +kubebuilder:validation:MaxLength=317

@@ -17,6 +17,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:printcolumn:name="Alive",type=string,JSONPath=`.status.conditions[?(@.type=="Alive")].status`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name="Transport",type=string,JSONPath=`.status.receives.transport`,priority=1
+// +kubebuilder:pruning:PreserveUnknownFields
 type SRv6Node struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -32,6 +33,8 @@ type SRv6Node struct {
 }
 
 // SRv6NodeSpec describes how other nodes reach the node.
+//
+// +kubebuilder:pruning:PreserveUnknownFields
 type SRv6NodeSpec struct {
 	// locator is the node's SRv6 prefix: an IPv6 prefix of 32 to 64 bits. Only picot may use
 	// it, and it must not overlap the locator of another node.

@@ -166,6 +166,7 @@ spec:
                       - option
                       - value
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     maxItems: 31
                     type: array
                     x-kubernetes-list-map-keys:
@@ -177,6 +178,7 @@ spec:
                     maxLength: 255
                     type: string
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               gro:
                 default: true
                 description: >-
@@ -328,6 +330,7 @@ spec:
                   - name
                   - port
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                 maxItems: 256
                 type: array
                 x-kubernetes-list-type: atomic
@@ -359,6 +362,7 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               reservation:
                 description: >-
                   reservation names the reservation in this namespace whose MAC and addresses the
@@ -411,6 +415,7 @@ spec:
                   required:
                   - to
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: give a next hop of the same address family as the destination
                     rule: '!has(self.via) || self.via.contains('':'') == self.to.contains('':'')'
@@ -441,6 +446,7 @@ spec:
             required:
             - network
             type: object
+            x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: 'mac is immutable: make a new endpoint'
               rule: has(self.mac) == has(oldSelf.mac) && (!has(self.mac) || self.mac
@@ -588,6 +594,7 @@ spec:
         required:
         - spec
         type: object
+        x-kubernetes-preserve-unknown-fields: true
     selectableFields:
     - jsonPath: .spec.nodeName
     - jsonPath: .spec.network

@@ -125,6 +125,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               bandwidth:
                 description: >-
                   bandwidth is the rate limit of each member, except routers and those that get another
@@ -154,6 +155,7 @@ spec:
                       rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                         && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               dhcp:
                 description: >-
                   dhcp controls how guests get their addresses, routes and name servers. If it is
@@ -225,6 +227,7 @@ spec:
                     - Network
                     type: string
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               external:
                 description: >-
                   external connects the network to a physical link, on each selected node.
@@ -277,6 +280,7 @@ spec:
                           - key
                           - operator
                           type: object
+                          x-kubernetes-preserve-unknown-fields: true
                         maxItems: 64
                         type: array
                         x-kubernetes-list-type: atomic
@@ -298,6 +302,7 @@ spec:
                           rule: self.all(k, dyn(self[k]) != null)
                     type: object
                     x-kubernetes-map-type: atomic
+                    x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: want the operator In or NotIn with values, or Exists
                         or DoesNotExist without
@@ -320,6 +325,7 @@ spec:
                     minimum: 1
                     type: integer
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - fieldPath: .device
                   message: name a device, or set sharedWithNode
@@ -363,6 +369,7 @@ spec:
                 required:
                 - addresses
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               grants:
                 description: >-
                   grants give roles, port security, rate limits and the right to choose a MAC or address to
@@ -400,6 +407,7 @@ spec:
                             rule: self.matches('^[0-9]{1,16}([.][0-9]{1,15})?(k|M|G|T|P|Ki|Mi|Gi|Ti)?$')
                               && !quantity(self).isLessThan(quantity('1k')) && !quantity(self).isGreaterThan(quantity('1P'))
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     chooseAddress:
                       description: >-
                         chooseAddress selects which free IP addresses a new pod may ask for. With Pool it may
@@ -474,6 +482,7 @@ spec:
                   required:
                   - namespaces
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - fieldPath: .namespaces
                     message: 'anyone can label a pod, so every namespace would get
@@ -550,6 +559,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -574,6 +584,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -622,6 +633,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -646,6 +658,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -659,6 +672,7 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: a peer needs namespaceSelector or sameNamespace,
                                 with or without podSelector, or only outside
@@ -713,6 +727,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -737,6 +752,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -785,6 +801,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -809,6 +826,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -822,6 +840,7 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: a peer needs namespaceSelector or sameNamespace,
                                 with or without podSelector, or only outside
@@ -836,6 +855,7 @@ spec:
                       - from
                       - to
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     maxItems: 256
                     type: array
                     x-kubernetes-list-type: atomic
@@ -891,6 +911,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -915,6 +936,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -963,6 +985,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -987,6 +1010,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -1000,6 +1024,7 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: a peer needs namespaceSelector or sameNamespace,
                                 with or without podSelector, or only outside
@@ -1054,6 +1079,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -1078,6 +1104,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -1126,6 +1153,7 @@ spec:
                                       - key
                                       - operator
                                       type: object
+                                      x-kubernetes-preserve-unknown-fields: true
                                     maxItems: 64
                                     type: array
                                     x-kubernetes-list-type: atomic
@@ -1150,6 +1178,7 @@ spec:
                                       rule: self.all(k, dyn(self[k]) != null)
                                 type: object
                                 x-kubernetes-map-type: atomic
+                                x-kubernetes-preserve-unknown-fields: true
                                 x-kubernetes-validations:
                                 - message: want the operator In or NotIn with values,
                                     or Exists or DoesNotExist without
@@ -1163,6 +1192,7 @@ spec:
                                   to false.
                                 type: boolean
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: a peer needs namespaceSelector or sameNamespace,
                                 with or without podSelector, or only outside
@@ -1177,10 +1207,12 @@ spec:
                       - from
                       - to
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     maxItems: 256
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: 'write either allow or deny; allow: [] allows nothing'
                   rule: has(self.allow) != has(self.deny)
@@ -1224,7 +1256,9 @@ spec:
                         minimum: 1
                         type: integer
                     type: object
+                    x-kubernetes-preserve-unknown-fields: true
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               mtu:
                 default: 1500
                 description: >-
@@ -1283,6 +1317,7 @@ spec:
                       - key
                       - operator
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
@@ -1304,6 +1339,7 @@ spec:
                       rule: self.all(k, dyn(self[k]) != null)
                 type: object
                 x-kubernetes-map-type: atomic
+                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: want the operator In or NotIn with values, or Exists or
                     DoesNotExist without
@@ -1412,6 +1448,7 @@ spec:
                   - to
                   - via
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - fieldPath: .via
                     message: give next hops of the same address family as the destination
@@ -1422,6 +1459,7 @@ spec:
             required:
             - namespaceSelector
             type: object
+            x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: a network with IPv6 prefixes needs an mtu of at least 1280
                 (RFC 8200 section 5)
@@ -1600,6 +1638,7 @@ spec:
         required:
         - spec
         type: object
+        x-kubernetes-preserve-unknown-fields: true
         x-kubernetes-validations:
         - message: 'a network''s name is a DNS label: at most 63 of a-z, 0-9 and -'
           rule: self.metadata.name.size() <= 63 && self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')

@@ -152,6 +152,7 @@ spec:
             required:
             - locator
             type: object
+            x-kubernetes-preserve-unknown-fields: true
           status:
             description: status is the state of the node.
             properties:
@@ -272,6 +273,7 @@ spec:
         required:
         - spec
         type: object
+        x-kubernetes-preserve-unknown-fields: true
     served: true
     storage: true
     subresources:

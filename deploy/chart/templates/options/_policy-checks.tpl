@@ -11,8 +11,9 @@ checked the list's size.
   expression: >-
     {{ . }}.metadata.?annotations[?'k8s.v1.cni.cncf.io/policy-for'].orValue('').split(',', 257).map(e, e.trim()).filter(e, e != '')
     .map(e, e.contains('/') ? e : request.namespace + '/' + e)
+{{- include "picot.rootVariable" . }}
 - name: {{ . }}Spec
-  expression: dyn({{ . }}).?spec.orValue({})
+  expression: {{ $v }}Root.?spec.orValue({})
 - name: {{ . }}Ingress
   expression: {{ $v }}Spec.?ingress.orValue([])
 - name: {{ . }}Egress
@@ -55,20 +56,14 @@ A validation of each part of some kind. The arguments are a list of lists of the
 condition for e, and the message. The server names the first wrong element in place of the message's words "an entry".
 */}}
 {{- define "picot.policyCheckEach" }}
-{{- $parts := index . 0 }}
-{{- $elements := index . 1 }}
-{{- $valid := index . 2 }}
-{{- include "picot.policyCheck" (list (printf "!@Fits || %s.all(l, l.all(x, %s.all(e, %s)))" $parts $elements $valid) (last .)) }}
-  messageExpression: >-
-    {{ last . | squote }}.replace('an entry', strings.quote({{ replace "@" "variables.object" $parts }}
-    .map(l, l.map(x, size({{ $elements }}) <= 1000, {{ $elements }}.filter(e, !({{ $valid }}))).filter(f, size(f) > 0)).filter(f, size(f) > 0)[0][0][0]))
+{{- $each := dict "lists" (list (first .) "x") "entries" (index . 1) "valid" (index . 2) "message" (last .) }}
+{{- include "picot.policyCheck" (list (print "!@Fits || " (include "picot.allEntries" $each)) (last .)) }}
+  {{- include "picot.entryMessage" $each }}
 {{- end }}
 
-{{- /* A validation of the names of fields. The arguments are a list of lists of parts, their name, and their fields. */}}
+{{- /* A validation of the names of fields. The arguments are the lists and the part of picot.checkFields, its name, and its fields. */}}
 {{- define "picot.policyCheckFields" }}
-{{- $fields := last . }}
-{{- $message := printf "an entry is not a field of %s: write one of %s" (index . 1) (replace " " ", " $fields) }}
-{{- include "picot.policyCheckEach" (list (first .) "x" (printf "e in ['%s']" (replace " " "', '" $fields)) $message) }}
+{{- include "picot.checkFields" (dict "if" "@Fits" "lists" (first .) "part" (index . 1) "name" (index . 2) "fields" (last . | splitList " ")) }}
 {{- end }}
 
 {{- define "picot.policyValidations" }}
@@ -88,15 +83,16 @@ condition for e, and the message. The server names the first wrong element in pl
   "spec has more than 1000 peers with selectors: use fewer and wider ones") }}
 {{- include "picot.policyCheck" (list "!@Fits || @Terms.all(l, l.all(t, t[0] <= 64 && t[1] <= 1000))"
   "a selector has more than 64 labels and expressions, or more than 1000 values: give the pods or namespaces a common label") }}
-{{- include "picot.policyCheckFields" (list "[[@Spec]]" "spec" "podSelector policyTypes ingress egress") }}
-{{- include "picot.policyCheckFields" (list "[@Ingress]" "an ingress rule" "from ports") }}
-{{- include "picot.policyCheckFields" (list "[@Egress]" "an egress rule" "to ports") }}
-{{- include "picot.policyCheckFields" (list "@Ports" "a port" "port protocol endPort") }}
-{{- include "picot.policyCheckFields" (list "@Peers" "a peer" "ipBlock podSelector namespaceSelector") }}
-{{- include "picot.policyCheckFields" (list "@Blocks" "ipBlock" "cidr except") }}
-{{- include "picot.policyCheckFields" (list "@Selectors" "a selector" "matchLabels matchExpressions") }}
-{{- include "picot.policyCheck" (list "!@Fits || @Selectors.all(l, l.all(s, s.?matchExpressions.orValue([]).all(x, x.all(e, e in ['key', 'operator', 'values']))))"
-  "an entry of matchExpressions has an unknown field: write one of key, operator, values") }}
+{{- /* Manifests that were made from a NetworkPolicy of Kubernetes 1.24 to 1.27 have an empty status. */}}
+{{- include "picot.policyCheckFields" (list (list) "@Root" "a MultiNetworkPolicy" "apiVersion kind metadata spec status") }}
+{{- include "picot.policyCheckFields" (list (list) "@Spec" "spec" "podSelector policyTypes ingress egress") }}
+{{- include "picot.policyCheckFields" (list (list "@Ingress") "x" "an ingress rule" "from ports") }}
+{{- include "picot.policyCheckFields" (list (list "@Egress") "x" "an egress rule" "to ports") }}
+{{- include "picot.policyCheckFields" (list (list "@Ports" "x") "x" "a port" "port protocol endPort") }}
+{{- include "picot.policyCheckFields" (list (list "@Peers" "x") "x" "a peer" "ipBlock podSelector namespaceSelector") }}
+{{- include "picot.policyCheckFields" (list (list "@Blocks" "x") "x" "ipBlock" "cidr except") }}
+{{- include "picot.policyCheckFields" (list (list "@Selectors" "x") "x" "a selector" "matchLabels matchExpressions") }}
+{{- include "picot.policyCheckFields" (list (list "@Selectors" "x" "x.?matchExpressions.orValue([])") "x" "matchExpressions" "key operator values") }}
 {{- include "picot.policyCheckEach" (list "@Blocks" "x.?except.orValue([])"
   "cidr(x.cidr).containsIP(cidr(e).ip()) && cidr(e).prefixLength() > cidr(x.cidr).prefixLength()"
   "an entry in ipBlock.except is not a part of cidr: write a smaller prefix inside cidr") }}

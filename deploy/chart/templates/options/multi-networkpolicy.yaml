@@ -108,6 +108,35 @@ items:
           message: a peer needs either ipBlock, or podSelector, namespaceSelector or both
 {{- end }}
 
+{{- define "picot.policySchema" -}}
+description: A NetworkPolicy for the networks in the annotation k8s.v1.cni.cncf.io/policy-for.
+type: object
+x-kubernetes-preserve-unknown-fields: true
+properties:
+  spec:
+    type: object
+    x-kubernetes-preserve-unknown-fields: true
+    properties:
+      podSelector:
+        description: The pods of this namespace that the policy isolates; {} selects all.
+        {{- include "picot.policySelector" . | nindent 8 }}
+        x-kubernetes-validations:
+        - rule: '!has(self.matchLabels) || self.matchLabels.all(k, !format.qualifiedName().validate(k).hasValue())'
+          message: each key of matchLabels must be the key of a label, such as app or example.com/app
+      policyTypes:
+        description: Ingress, Egress or both; by default Ingress, and Egress if there are egress rules.
+        type: array
+        items: {type: string, enum: [Ingress, Egress]}
+        x-kubernetes-validations:
+        - {rule: self.size() <= 2, message: want at most two policy types}
+      ingress:
+        description: The connections that the pods may accept.
+        {{- include "picot.policyRules" "from" | nindent 8 }}
+      egress:
+        description: The connections that the pods may open.
+        {{- include "picot.policyRules" "to" | nindent 8 }}
+{{- end }}
+
 {{- if .Values.multiNetworkPolicy.installCRD }}
 {{- $name := "multi-networkpolicies.k8s.cni.cncf.io" }}
 {{- $existing := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $name }}
@@ -133,31 +162,7 @@ spec:
     storage: true
     schema:
       openAPIV3Schema:
-        description: A NetworkPolicy for the networks in the annotation k8s.v1.cni.cncf.io/policy-for.
-        type: object
-        properties:
-          spec:
-            type: object
-            x-kubernetes-preserve-unknown-fields: true
-            properties:
-              podSelector:
-                description: The pods of this namespace that the policy isolates; {} selects all.
-                {{- include "picot.policySelector" . | nindent 16 }}
-                x-kubernetes-validations:
-                - rule: '!has(self.matchLabels) || self.matchLabels.all(k, !format.qualifiedName().validate(k).hasValue())'
-                  message: each key of matchLabels must be the key of a label, such as app or example.com/app
-              policyTypes:
-                description: Ingress, Egress or both; by default Ingress, and Egress if there are egress rules.
-                type: array
-                items: {type: string, enum: [Ingress, Egress]}
-                x-kubernetes-validations:
-                - {rule: self.size() <= 2, message: want at most two policy types}
-              ingress:
-                description: The connections that the pods may accept.
-                {{- include "picot.policyRules" "from" | nindent 16 }}
-              egress:
-                description: The connections that the pods may open.
-                {{- include "picot.policyRules" "to" | nindent 16 }}
+        {{- include "picot.policySchema" . | nindent 8 }}
 ---
 # picot-multi-networkpolicies makes the checks that the CRD cannot make. A check that exceeds the API server's budget is
 # skipped, so that no valid policy is refused. If such a policy is invalid, the nodes isolate its pods.
@@ -179,6 +184,7 @@ spec:
   validations:
   {{- include "picot.policyValidations" . | trim | nindent 2 }}
   {{- include "picot.appliedLabelsCheck" . | trim | nindent 2 }}
+  {{- include "picot.appliedFieldsCheck" (include "picot.policySchema" . | fromYaml | list) | trim | nindent 2 }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
