@@ -65,4 +65,5 @@ func (s *Server) InstallForeignPolicies(t testing.TB) {
 	t.Helper()
 	s.Apply(t, foreignPolicyCRD)
 	s.waitServed(t, Policies)
+	s.WaitForPolicies(t) // a server of a Pool may still enforce the deleted policy of an earlier InstallPolicies
 }
