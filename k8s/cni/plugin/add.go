@@ -137,23 +137,3 @@ func (c *call) plan(given netlink.Link) (all []cniapi.Attachment, err error) {
 	err = c.ask(context.Background(), path, &r, &all)
 	return all, err
 }
-
-// describe adds an attachment's interfaces and addresses to the CNI result.
-func (c *call) describe(result *current.Result, a *cniapi.Attachment) {
-	result.Interfaces = append(result.Interfaces, &current.Interface{Name: a.Device})
-	inPod := c.podEnd(result)
-	if inPod < 0 {
-		inPod = len(result.Interfaces)
-		result.Interfaces = append(result.Interfaces, &current.Interface{Name: a.Interface, Mtu: a.MTU, Sandbox: c.Netns})
-	}
-	result.Interfaces[inPod].Mac = a.MAC
-	for _, p := range a.Addresses {
-		ip := &current.IPConfig{Interface: new(inPod), Address: ipNet(p)}
-		for _, g := range nextHops(a) {
-			if (c.IsDefaultGateway || c.usesDHCP()) && g.Is4() == p.Addr().Is4() {
-				ip.Gateway = g.AsSlice()
-			}
-		}
-		result.IPs = append(result.IPs, ip)
-	}
-}

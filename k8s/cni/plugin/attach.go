@@ -53,6 +53,7 @@ type setup struct {
 	// forGuest is true if the interface is for a virtual machine. The plugin then sets no addresses or routes in the
 	// pod. The guest gets them by DHCP, or from the CNI result.
 	forGuest   bool
+	ipamIPs    []*current.IPConfig
 	ipamRoutes []*types.Route
 	undoSteps  []func() error
 }
@@ -102,8 +103,7 @@ func (s *setup) runIPAMPlugin() error {
 	if err != nil {
 		return err
 	}
-	s.ipamRoutes, err = assign(&s.attachments[0], assigned, s.result)
-	if err != nil {
+	if err := s.assign(assigned); err != nil {
 		return invalid(fmt.Errorf("IPAM plugin %s: %w", d.plugin, err))
 	}
 	return nil
@@ -257,8 +257,9 @@ func (s *setup) configureInterfaces() error {
 			}
 		}
 		if s.Network != "" {
-			s.describe(s.result, a)
-			s.result.Routes = append(s.result.Routes, routes...)
+			if err := s.describe(a, routes); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -266,7 +267,13 @@ func (s *setup) configureInterfaces() error {
 
 // allRoutes returns the routes of an attachment: those of the IPAM plugin, of the pod and of the Network.
 func (s *setup) allRoutes(a *cniapi.Attachment) ([]*types.Route, error) {
-	routes := slices.Concat(s.ipamRoutes, s.routes(a))
+	routes := slices.Clone(s.ipamRoutes)
+	for _, r := range s.routes(a) {
+		// Multus lists the next hop of each default route in the pod's network-status, so none may appear twice.
+		if !slices.ContainsFunc(s.ipamRoutes, func(x *types.Route) bool { return x.String() == r.String() }) {
+			routes = append(routes, r)
+		}
+	}
 	more, err := networkRoutes(s.netns, a, routes)
 	if err != nil {
 		return nil, err

@@ -103,10 +103,9 @@ func (s *setup) acquireLease() error {
 }
 
 // acceptLease checks a lease, which any host on the link may have sent, and stores its address and routes.
-func (s *setup) acceptLease(lease types.Result) (err error) {
+func (s *setup) acceptLease(lease types.Result) error {
 	a := &s.attachments[0]
-	s.ipamRoutes, err = assign(a, lease, s.result)
-	if err != nil {
+	if err := s.assign(lease); err != nil {
 		return retryLater("use the DHCP lease: %v: correct the DHCP server or the Network", err)
 	}
 	if len(a.Addresses) != 1 || !a.Addresses[0].Addr().IsGlobalUnicast() {

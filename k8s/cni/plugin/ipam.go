@@ -77,14 +77,15 @@ func (e *execWithoutArgs) ExecPlugin(ctx context.Context, path string, stdin []b
 	return e.childExec.ExecPlugin(ctx, path, stdin, append(environ, "CNI_ARGS="))
 }
 
-// assign checks the answer r of an IPAM plugin, stores its addresses in the attachment, and returns its routes.
-func assign(a *cniapi.Attachment, r types.Result, result *current.Result) ([]*types.Route, error) {
+// assign checks the answer r of an IPAM plugin, and stores its addresses, routes and DNS settings.
+func (s *setup) assign(r types.Result) error {
+	a := &s.attachments[0]
 	assigned, err := current.NewResultFromResult(r)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := checkAssigned(a, assigned); err != nil {
-		return nil, err
+		return err
 	}
 	// With an IPAM plugin, the pod gets its gateways and routes from that plugin, not from the Network.
 	a.Assigned = true
@@ -104,8 +105,10 @@ func assign(a *cniapi.Attachment, r types.Result, result *current.Result) ([]*ty
 		gateway, _ := netip.AddrFromSlice(r.GW)
 		a.IPAMRoutes = append(a.IPAMRoutes, cniapi.Route{Dst: prefixOf(&r.Dst), GW: gateway.Unmap()})
 	}
-	result.DNS = assigned.DNS
-	return assigned.Routes, nil
+	s.ipamIPs = assigned.IPs
+	s.ipamRoutes = assigned.Routes
+	s.result.DNS = assigned.DNS
+	return nil
 }
 
 // checkAssigned checks the result of an IPAM plugin against the limits that also apply to a pod's own

@@ -45,7 +45,7 @@ func Predict(config []byte, cniArgs, ifname string, primary []netip.Addr, planne
 		var assigned *current.Result
 		assigned, sampled, err = c.sampleIPAM()
 		if err == nil {
-			_, err = assign(&s.attachments[0], assigned, result)
+			err = s.assign(assigned)
 		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("IPAM plugin %s: %w", c.IPAM["type"], err)

@@ -3,6 +3,7 @@
 package plugin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"github.com/containernetworking/plugins/pkg/ns"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+	"k8s.io/utils/ptr"
 
 	"picot.dev/picot/internal/hostroutes"
 	"picot.dev/picot/internal/netdev"
@@ -130,15 +132,21 @@ func (c *config) addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types
 	for _, r := range routes {
 		dst := prefixOf(&r.Dst)
 		all := []netip.Prefix{dst}
+		// An IPAM plugin can name the table for which the plugin sbr then adds a rule.
+		table := cmp.Or(ptr.Deref(r.Table, 0), unix.RT_TABLE_MAIN)
 		ranksByMetric := a.Launcher || (c.usesDHCP() && r.Priority > 0)
-		if dst.Bits() == 0 && !ranksByMetric && slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst }) {
+		overrides := dst.Bits() == 0 && table == unix.RT_TABLE_MAIN && !ranksByMetric
+		if overrides && slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst }) {
 			lower, upper := hostroutes.Halves(dst)
 			all = append(all, lower, upper)
 		}
 		for _, p := range all {
-			route := netlink.Route{LinkIndex: l.Attrs().Index, Dst: new(ipNet(p)), Gw: r.GW, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority}
+			route := netlink.Route{LinkIndex: l.Attrs().Index, Dst: new(ipNet(p)), Gw: r.GW, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority, Table: table}
 			gw, _ := netip.AddrFromSlice(r.GW)
 			route.Flags = onLink(a, gw.Unmap())
+			if !gw.IsValid() {
+				route.Scope = netlink.Scope(ptr.Deref(r.Scope, unix.RT_SCOPE_UNIVERSE))
+			}
 			// A DHCP server names the next hop 0.0.0.0 for a destination on the link (RFC 3442).
 			if (a.Launcher && !gw.IsValid()) || r.GW.IsUnspecified() {
 				route.Gw, route.Flags = nil, 0
