@@ -29,7 +29,7 @@ func (r *request) answer4() []byte {
 		return nil
 	}
 	if id := addrOf(m.ServerIdentifier()); id.IsValid() && !r.network.IsServer(id) && !r.network.Gateway.Has(id) {
-		if !model.IsKubeVirtServer(id) { // its lease has the same address and routes
+		if !model.IsKubeVirtServer(id) { // where it is not blocked, it offers the same address and routes
 			r.report(slog.LevelInfo, "DHCPv4 request ignored: the client chose another server", "server", id)
 		}
 		return nil

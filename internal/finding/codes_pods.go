@@ -45,10 +45,9 @@ const (
 	// RouteMissing means that a Network has no route for a pod's default route or a guest's name server, or has routes
 	// that a guest cannot be sent.
 	RouteMissing Code = "RouteMissing"
-	// DHCPServersDisagree means that a VM has the binding bridge, and KubeVirt's DHCP server offers its guest other
-	// settings than the Network has. picot silences that server in each new pod, if the Network has IPv4 name
-	// servers or its own DHCP server.
-	DHCPServersDisagree Code = "DHCPServersDisagree"
+	// KubeVirtDHCPNotBlocked means that a VM has the binding bridge, and its node cannot keep the guest's requests from
+	// KubeVirt's DHCP server, usually because the kernel lacks nf_tables. It is only an Event on the VM and its Pod.
+	KubeVirtDHCPNotBlocked Code = "KubeVirtDHCPNotBlocked"
 	// PodAccessForbidden means that the agent may not watch the pods of its node.
 	PodAccessForbidden Code = "PodAccessForbidden"
 	// StartupTaintStays means that the agent is ready, but cannot remove picot's startup taint from its Node.

@@ -93,7 +93,26 @@ func (t Table) replace(c *nftables.Conn) {
 	table := &nftables.Table{Family: t.Family, Name: t.Name}
 	c.AddTable(table) // deleting a table that does not exist would fail the transaction
 	c.DelTable(table)
-	c.AddTable(table)
+	t.add(c)
+}
+
+// Append adds the rules of t to the kernel's table, which keeps the rules that it has. It creates a missing table or
+// chain.
+func Append(t Table) error {
+	// A kernel without nf_tables refuses this request at once. A transaction would last until its timeout.
+	if _, err := Names(); err != nil {
+		return err
+	}
+	c := connect()
+	t.add(c)
+	if err := c.Flush(); err != nil {
+		return fmt.Errorf("write the nftables table %s: %w", t.Name, err)
+	}
+	return nil
+}
+
+func (t Table) add(c *nftables.Conn) {
+	table := c.AddTable(&nftables.Table{Family: t.Family, Name: t.Name})
 	for _, ch := range t.Chains {
 		chain := c.AddChain(&nftables.Chain{Table: table, Name: ch.Name, Type: ch.Type, Hooknum: ch.Hook, Priority: &ch.Priority, Policy: new(ch.policy())})
 		for _, r := range ch.Rules {

@@ -18,11 +18,9 @@ import (
 	"picot.dev/picot/k8s/cni/request"
 )
 
-const useManagedTap = "use the binding managedTap"
-
 // checkSettings adds the findings about the routes and name servers of a pod's interfaces to the report.
 func (c *checker) checkSettings(report *Report, pod *corev1.Pod, has []attached) {
-	var undelivered, disagreeing []defect
+	var undelivered []defect
 	for _, a := range has {
 		spec := &a.Endpoint.Spec
 		isGuest := spec.InstanceID != "" || (spec.AutoconfigureIPv6 && !a.PlainSLAAC)
@@ -38,19 +36,12 @@ func (c *checker) checkSettings(report *Report, pod *corev1.Pod, has []attached)
 		if isGuest {
 			undelivered = append(undelivered, undeliveredToGuest(&n, &e.Endpoint)...)
 		}
-		if a.Lease != nil {
-			disagreeing = append(disagreeing, disagreements(a.Lease, &n, &e.Endpoint)...)
-		}
 	}
-	add := func(code finding.Code, defects []defect) {
-		if len(defects) > 0 {
-			f := fault{found: podFinding(pod, defects)}
-			f.found.Code = code
-			f.addTo(report, pod)
-		}
+	if len(undelivered) > 0 {
+		f := fault{found: podFinding(pod, undelivered)}
+		f.found.Code = finding.RouteMissing
+		f.addTo(report, pod)
 	}
-	add(finding.RouteMissing, undelivered)
-	add(finding.DHCPServersDisagree, disagreeing)
 }
 
 // defaultRouteToNowhere returns a defect if an endpoint asks for a default route through a gateway that has no routes.
@@ -71,7 +62,8 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 	gets4 := address.IsValid() && !n.DHCP.ServerInNetwork
 	gets6 := e.Guest.AutoconfigureIPv6 && n.Has6() && !n.DHCP.RouterInNetwork
 	check := func(o hostroutes.Offer) {
-		if lacksRoutes(n, o) {
+		// A default route to the gateway replaces the routes that are left out.
+		if o.LeftOut.IsValid() && !n.Gateway.Has(o.Router) {
 			found = append(found, defect{
 				cause:  fmt.Sprintf("Network %s has too many routes for a guest, so those from %s on are left out", n.Name, o.LeftOut),
 				remedy: "merge the Network's routes into wider ones, or ask for a default route",
@@ -100,56 +92,6 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 		}
 	}
 	return found
-}
-
-// lacksRoutes reports whether an offer leaves out routes, and has no default route that leads to the gateway instead.
-func lacksRoutes(n *model.Network, o hostroutes.Offer) bool {
-	return o.LeftOut.IsValid() && !n.Gateway.Has(o.Router)
-}
-
-// disagreements returns a defect for each setting in which KubeVirt's DHCP server differs from the Network.
-func disagreements(l *request.Lease, n *model.Network, e *model.Endpoint) (found []defect) {
-	add := func(problem, remedy string) {
-		if request.ReplacesPodDHCP(n) { // picot silences the server in the next pod
-			remedy = "migrate the VM and renew its lease, or " + request.RestartVM
-		}
-		found = append(found, defect{cause: fmt.Sprintf("with the binding bridge, KubeVirt's DHCP server in Network %s %s", n.Name, problem), remedy: remedy})
-	}
-	address := request.LeasedAddress(n, e)
-	if l.Silent || !address.IsValid() {
-		return nil
-	}
-	if n.DHCP.ServerInNetwork {
-		add("competes with the Network's own server", useManagedTap)
-		return found
-	}
-	offer := request.GuestOf(n, e).IPv4(address.Addr())
-	switch want := offer.ForLauncher(address); {
-	case len(want.Routes) != len(l.Routes) || slices.ContainsFunc(want.Routes, func(r model.Route) bool { return !slices.Contains(l.Routes, r) }):
-		add("still offers the routes from the start of the pod", "restart the VM, or "+useManagedTap)
-	case want.LeftOut != offer.LeftOut && lacksRoutes(n, want):
-		add(fmt.Sprintf("has no room for the routes from %s on", want.LeftOut), useManagedTap)
-	case slices.ContainsFunc(want.Routes, func(r model.Route) bool { return precedesNextHop(r, address) }):
-		add("lists a route before the route to its next hop, so some guests refuse it", "choose a gateway or next hop in "+address.Masked().String()+", or "+useManagedTap)
-	}
-	var servers []string
-	for _, a := range n.DHCP.DNSServers {
-		if a.Is4() {
-			servers = append(servers, a.String())
-		}
-	}
-	// KubeVirt offers only the pod's IPv4 name servers.
-	offered := slices.DeleteFunc(slices.Clone(l.DNS.Nameservers), func(text string) bool { return strings.Contains(text, ":") })
-	if domains := n.DHCP.SearchDomains; (len(servers) > 0 && !slices.Equal(servers, offered)) || (len(domains) > 0 && !slices.Equal(domains, l.DNS.Searches)) {
-		add("offers the pod's name servers and search domains, not those of spec.dhcp", useManagedTap+", or give the VM dnsPolicy None and the same values in dnsConfig")
-	}
-	return found
-}
-
-// precedesNextHop reports whether KubeVirt lists r before the route that makes its next hop reachable. KubeVirt keeps
-// the kernel's order, which is by address, and only moves the default route to the end.
-func precedesNextHop(r model.Route, address netip.Prefix) bool {
-	return r.To.Bits() > 0 && r.Via.IsValid() && !address.Contains(r.Via) && r.To.Addr().Less(r.Via)
 }
 
 // unleased returns a defect for each request in the spec of a VM that picot's leases do not meet. The map has the

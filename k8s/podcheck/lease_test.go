@@ -11,7 +11,6 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
-	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
 	"picot.dev/picot/k8s/cni/request"
 )
@@ -58,56 +57,23 @@ func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
 		return func(n *model.Network) { n.DHCP.DNSServers = []netip.Addr{addr(a)} }
 	}
 	for name, c := range map[string]struct {
-		before, after func(*model.Network) // these functions change the Network before and after the pod starts
-		want          string
+		change func(*model.Network)
+		want   string
 	}{
-		"no settings":                    {},
-		"a default route":                {before: routes(0, "0.0.0.0/0")},
-		"the VM's own name server":       {before: nameServer("10.0.0.53")},
-		"an IPv6 name server":            {before: nameServer("fd00::53")},
-		"another name server":            {before: nameServer("10.0.0.54"), after: routes(1)},
-		"a later name server":            {after: nameServer("10.0.0.54"), want: "pod's name servers"},
-		"a later route":                  {after: routes(1), want: "from the start of the pod"},
-		"a later server":                 {after: func(n *model.Network) { n.DHCP.ServerInNetwork = true }, want: "competes"},
-		"many routes":                    {before: routes(40), want: "from 172.16.25.0/24 on"},
-		"many routes and a default":      {before: routes(40, "0.0.0.0/0")},
-		"many routes after a split":      {before: routes(20, "10.0.0.0/8"), want: "has no room"},
-		"a gateway in the second prefix": {before: func(n *model.Network) { n.Gateway.Addresses[0] = addr("10.0.1.1") }, want: "before the route to its next hop"},
+		"no settings":                   {change: routes(0)},
+		"a default route":               {change: routes(0, "0.0.0.0/0")},
+		"a name server":                 {change: nameServer("10.0.0.53")},
+		"an IPv6 name server":           {change: nameServer("fd00::53")},
+		"a name server without a route": {change: nameServer("10.9.0.53"), want: "no route to its name server"},
+		"many routes":                   {change: routes(40), want: "from 172.16.25.0/24 on"},
+		"many routes and a default":     {change: routes(40, "0.0.0.0/0")},
 	} {
 		n := &model.Network{Prefixes: []netip.Prefix{prefix("10.0.0.0/24")}, Gateway: model.Gateway{Addresses: []netip.Addr{addr("10.0.0.1")}}}
-		if strings.Contains(name, "second prefix") {
-			n.Prefixes = append(n.Prefixes, prefix("10.0.1.0/24"))
-		}
-		e := &model.Endpoint{Addresses: []netip.Addr{addr("10.0.0.9")}}
-		instance := recordedInstance(t, "bridge.yaml")
-		instance.DNS.Nameservers = []string{"10.0.0.53"}
-		if c.before != nil {
-			c.before(n)
-		}
-		lease := request.PrepareLauncher(&cniapi.Attachment{Interface: "net1"}, n, e, instance)
-		if c.after != nil {
-			c.after(n)
-		}
-		got := append(undeliveredToGuest(n, e), disagreements(lease, n, e)...)
+		c.change(n)
+		got := undeliveredToGuest(n, &model.Endpoint{Addresses: []netip.Addr{addr("10.0.0.9")}})
 		found := len(got) == 1 && strings.Contains(got[0].cause, c.want)
 		if (c.want == "" && len(got) > 0) || (c.want != "" && !found) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
-		}
-	}
-}
-
-func TestKubeVirtsServerIsBlockedOnlyIfTheGuestGetsOtherNameServers(t *testing.T) {
-	for server, want := range map[string]bool{"": false, "fd00::53": false, "10.0.0.53": true} {
-		n := &model.Network{Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
-		if server != "" {
-			n.DHCP.DNSServers = []netip.Addr{netip.MustParseAddr(server)}
-		}
-		a := &cniapi.Attachment{Interface: "net1"}
-		instance := recordedInstance(t, "bridge.yaml")
-		instance.DNS.Nameservers = nil
-		request.PrepareLauncher(a, n, &model.Endpoint{Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.9")}}, instance)
-		if a.BlockPodDHCP != want {
-			t.Errorf("with the name server %q, BlockPodDHCP is %t", server, a.BlockPodDHCP)
 		}
 	}
 }

@@ -274,9 +274,8 @@ func (k *kubeVirt) checkGuest(t *testing.T, client string, vm v1alpha1.NetworkEn
 		"default via 10.20.0.1 .*mtu " + mtu,
 		"default via fe80:.*mtu " + mtu,
 		"host fedora",
-	}
-	if k.binding != "bridge" { // with the bridge binding, KubeVirt's DHCP server offers the pod's DNS settings
-		want = append(want, "nameserver 10.20.0.53", "(domain|search) example.org")
+		"nameserver 10.20.0.53",
+		"(domain|search) example.org",
 	}
 	for _, address := range vm.Addresses {
 		testkit.Eventually(t, "the guest's settings", func() error {

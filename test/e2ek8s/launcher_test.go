@@ -130,12 +130,15 @@ func (p *launcherPod) serves(peers []*kubelab.Member) {
 }
 
 // wantNoAlarm fails the test if a pod or an endpoint has a warning Event or a reported problem. It also fails the test
-// if a port has dropped a frame with a spoofed MAC.
-func wantNoAlarm(c *kubelab.Cluster) {
+// if a port has dropped a frame with a spoofed MAC. It ignores the Events that have one of the expected reasons.
+func wantNoAlarm(c *kubelab.Cluster, expected ...finding.Code) {
 	c.T.Helper()
 	var events corev1.EventList
 	c.Read("/api/v1/namespaces/default/events?fieldSelector=type=Warning", &events)
 	for _, e := range events.Items {
+		if slices.Contains(expected, finding.Code(e.Reason)) {
+			continue
+		}
 		if kind := e.InvolvedObject.Kind; kind == "Pod" || kind == "NetworkEndpoint" {
 			c.T.Errorf("Event of %s: %s: %s", e.InvolvedObject.Name, e.Reason, e.Message)
 		}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/nftables"
 	"github.com/insomniacslk/dhcp/dhcpv4"
 	"github.com/vishvananda/netlink"
 
@@ -59,6 +60,11 @@ func newLeaseCluster(t *testing.T, networks map[string]string) *kubelab.Cluster 
 // addBridgedVM attaches a VM's pod with the address 10.0.0.NUMBER. "config" is added to the CNI configuration.
 // Further members of the instance's spec may follow, each with a comma at its end.
 func addBridgedVM(c *kubelab.Cluster, number int, network, binding, config string, spec ...string) *bridgedVM {
+	return newBridgedVM(c, number, network, binding, config, spec...).attach()
+}
+
+// newBridgedVM is like addBridgedVM, but does not attach the pod.
+func newBridgedVM(c *kubelab.Cluster, number int, network, binding, config string, spec ...string) *bridgedVM {
 	t := c.T
 	r := c.Runtime(c.N1)
 	name := fmt.Sprint("vm", number)
@@ -71,15 +77,34 @@ func addBridgedVM(c *kubelab.Cluster, number int, network, binding, config strin
 	v.Conf.CapabilityArgs["ips"] = []string{fmt.Sprint("10.0.0.", number)}
 	c.Server.Patch(t, kubelab.PodsPath+name, instance)
 	kubelab.ConnectCluster(t, v.Sandbox, testnet.New(t, "outside"), number)
+	return v
+}
+
+func (v *bridgedVM) attach() *bridgedVM {
+	t := v.Cluster.T
 	var err error
 	v.result, err = v.Add(v.List, v.Sandbox)
 	testkit.Must(t, err, v.Connected(v.List, v.Sandbox))
-	c.SetRunning(name)
+	v.Cluster.SetRunning(v.PodName)
 	wantPaths(t, v.Sandbox, map[string]string{"192.0.2.1": "dev eth0", "2001:db8::1": "dev eth0"})
 	link := v.Link(t, "net1")
 	testkit.Must(t, v.Do(func() (err error) {
 		v.offered, err = netlink.RouteList(link, netlink.FAMILY_V4)
 		return err
+	}))
+	return v
+}
+
+// refuseBlocking makes the kernel refuse the rule that blocks KubeVirt's server, as on a node without nf_tables. The
+// pod gets a chain with the name of picot's chain, but with another hook.
+func (v *bridgedVM) refuseBlocking() *bridgedVM {
+	testkit.Must(v.Cluster.T, v.Do(func() error {
+		c := new(nftables.Conn)
+		table := c.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: "picot-dhcp"})
+		c.AddChain(&nftables.Chain{
+			Table: table, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityFilter,
+		})
+		return c.Flush()
 	}))
 	return v
 }
@@ -205,8 +230,8 @@ func wantPodFindings(c *kubelab.Cluster, code finding.Code, want map[string]stri
 	})
 }
 
-// With KubeVirt's bridge binding, a guest gets the same routes whether picot or the pod's own DHCP server answers. Each
-// of four DHCP clients boots five times in each of two Networks.
+// On a node that cannot block KubeVirt's DHCP server, a guest gets the same routes whether picot or that server answers.
+// Each of four DHCP clients boots five times in each of two Networks.
 func TestGuestGetsTheSameRoutesFromBothDHCPServers(t *testing.T) {
 	t.Parallel()
 	const gateway = "via 10.0.0.1 dev lan"
@@ -217,7 +242,7 @@ func TestGuestGetsTheSameRoutesFromBothDHCPServers(t *testing.T) {
 	want := map[*bridgedVM]map[string]string{}
 	for _, client := range dhcpClients() {
 		for network, outside := range map[string]string{"routed": gateway, "wide": ""} {
-			v := addBridgedVM(c, 10+len(want), network, `"bridge": {}`, "")
+			v := newBridgedVM(c, 10+len(want), network, `"bridge": {}`, "").refuseBlocking().attach()
 			v.connectGuest(t, client)
 			v.serveLikeKubeVirt(t)
 			want[v] = map[string]string{"192.0.2.1": outside, "10.0.0.99": "99 dev lan", "10.0.1.9": gateway, "10.200.0.1": gateway, "172.17.0.1": gateway}
@@ -251,15 +276,15 @@ func TestGuestGetsTheSameRoutesFromBothDHCPServers(t *testing.T) {
 	for v, routes := range want {
 		v.IP(t, "link set net1-nic master k6t")
 		if routes["192.0.2.1"] != "" {
-			v.renewAtThePod(t)
+			v.renewAt(t, podServer)
 		}
 	}
-	wantNoAlarm(c)
+	wantNoAlarm(c, finding.KubeVirtDHCPNotBlocked)
 }
 
-// renewAtThePod sends a DHCP renewal to the address of the pod's own DHCP server. The request follows the guest's
-// default route, so picot receives it. renewAtThePod waits for picot's DHCPACK.
-func (v *bridgedVM) renewAtThePod(t *testing.T) {
+// renewAt sends a DHCP renewal to an address, and waits for picot's DHCPACK. A request to the address of the pod's own
+// DHCP server follows the guest's default route, so picot receives it.
+func (v *bridgedVM) renewAt(t *testing.T, server string) {
 	v.stop()
 	mac, err := net.ParseMAC(v.mac())
 	testkit.Must(t, err)
@@ -272,7 +297,7 @@ func (v *bridgedVM) renewAtThePod(t *testing.T) {
 				return err
 			}
 			defer conn.Close()
-			_, err = conn.WriteTo(m.ToBytes(), &net.UDPAddr{IP: net.ParseIP(podServer), Port: 67})
+			_, err = conn.WriteTo(m.ToBytes(), &net.UDPAddr{IP: net.ParseIP(server), Port: 67})
 			if err := cmp.Or(err, conn.SetDeadline(time.Now().Add(time.Second))); err != nil {
 				return err
 			}
@@ -332,11 +357,9 @@ func TestSettingsThatCannotReachAGuestAreFindings(t *testing.T) {
 	if out := addBridgedVM(c, 12, "own", `"bridge": {}`, "").IP(t, "-4 address show net1"); out != "" {
 		t.Errorf("KubeVirt's server would compete with that of the Network: %s", out)
 	}
+	wantPodFindings(c, finding.RequestIgnored, map[string]string{"vm10": "dnsConfig"})
 	c.Server.Patch(t, redPath, `{"spec": {"dhcp": {"dnsServers": ["10.96.0.53"]}}}`)
-	wantPodFindings(c, finding.DHCPServersDisagree, map[string]string{"vm10": "name servers"})
 	wantPodFindings(c, finding.RouteMissing, map[string]string{"vm10": "name server 10.96.0.53", "vm11": "asks for a default route"})
 	c.Server.Patch(t, redPath, `{"spec": {"routes": [{"to": "10.96.0.0/12", "via": ["10.0.0.2"]}]}}`)
-	testkit.Must(t, c.N1.Stop(testkit.Context(t)), c.N1.Start(testkit.Context(t)))
-	wantPodFindings(c, finding.DHCPServersDisagree, map[string]string{"vm10": "routes from the start of the pod"})
 	wantPodFindings(c, finding.RouteMissing, nil)
 }

@@ -41,6 +41,8 @@ const (
 	// PathFailed is the request that tells the agent why an ADD has failed, so that it can report that on the
 	// pod's VM.
 	PathFailed = "/cni/failed"
+	// PathNotBlocked is the request that tells the agent why the plugin could not follow [Attachment.BlockPodDHCP].
+	PathNotBlocked = "/cni/not-blocked"
 )
 
 // PodAnnotations is the capability by which a runtime passes the annotations of a pod to a plugin.
@@ -75,7 +77,7 @@ type Request struct {
 	Attachments []Attachment `json:"attachments,omitempty"`
 	// Valid lists the IDs of the attachments whose endpoints a PathGC request must not delete.
 	Valid []string `json:"valid,omitempty"`
-	// Error is the message of the failed ADD in a PathFailed request.
+	// Error is the plugin's error in a PathFailed or PathNotBlocked request.
 	Error string `json:"error,omitempty"`
 }
 
@@ -127,7 +129,8 @@ type Attachment struct {
 	// GroupRoutes are the destinations of the Network's groups. Only the response to PathAttach has them.
 	GroupRoutes []netip.Prefix `json:"groupRoutes,omitempty"`
 	// Launcher is true if the pod runs a KubeVirt guest. The interface then gets no other IPv4 routes than LeaseRoutes,
-	// because KubeVirt's DHCP server may offer them to the guest. Only the response to PathAttach has these fields.
+	// because KubeVirt's DHCP server offers them to the guest unless it is blocked. Only the response to PathAttach has
+	// these fields.
 	Launcher    bool    `json:"launcher,omitempty"`
 	LeaseRoutes []Route `json:"leaseRoutes,omitempty"`
 	// BlockPodDHCP is true if the guest's DHCP requests must not reach KubeVirt's server in the pod. Only the response

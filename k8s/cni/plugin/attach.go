@@ -252,9 +252,7 @@ func (s *setup) configureInterfaces() error {
 			return err
 		}
 		if a.BlockPodDHCP {
-			if err := blockPodDHCP(s.netns, a); err != nil {
-				return err
-			}
+			s.tryToBlockPodDHCP(a)
 		}
 		if s.Network != "" {
 			if err := s.describe(a, routes); err != nil {

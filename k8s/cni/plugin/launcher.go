@@ -3,8 +3,10 @@
 package plugin
 
 import (
+	"context"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 
 	"github.com/containernetworking/cni/pkg/types"
@@ -14,6 +16,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/nft"
 	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
@@ -33,30 +36,35 @@ func launcherRoutes(a *cniapi.Attachment, routes []*types.Route) []*types.Route 
 	return routes
 }
 
+// tryToBlockPodDHCP calls blockPodDHCP, and has the agent record an Event if that fails. The VM still starts, because
+// its guest gets the same address from both servers.
+func (s *setup) tryToBlockPodDHCP(a *cniapi.Attachment) {
+	err := s.netns.Do(func(ns.NetNS) error { return blockPodDHCP(a.MAC) })
+	if err == nil {
+		return
+	}
+	fmt.Fprintf(os.Stderr, "picot: cannot block KubeVirt's DHCP server on %s: %v\n", a.Interface, err)
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	defer cancel()
+	_ = s.ask(ctx, cniapi.PathNotBlocked, &cniapi.Request{Network: a.Network, Error: err.Error()}, nil) // the runtime's log has the warning
+}
+
 // blockPodDHCP keeps a guest's requests from KubeVirt's DHCP server in the pod, which would compete with picot's. The
 // pod's bridge still forwards them. That bridge does not exist yet, so the rule knows the guest by its MAC, as the
-// server does. In nft's language:
+// server does. Call it in the pod's network namespace. In nft's language:
 //
 //	input: udp dport 67 @th,288,48 MAC drop
-func blockPodDHCP(netns ns.NetNS, a *cniapi.Attachment) error {
+func blockPodDHCP(guestMAC string) error {
 	const (
 		serverPort      = 67
 		destinationPort = 2      // the offset in the UDP header
 		clientMAC       = 8 + 28 // the offset of chaddr from the start of the UDP header (RFC 2131)
 	)
-	mac, err := net.ParseMAC(a.MAC)
+	mac, err := net.ParseMAC(guestMAC)
 	if err != nil {
 		return err
 	}
-	c, err := nftables.New(nftables.WithNetNSFd(int(netns.Fd())))
-	if err != nil {
-		return err
-	}
-	table := c.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: "picot-dhcp"})
-	input := c.AddChain(&nftables.Chain{
-		Table: table, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,
-	})
-	c.AddRule(&nftables.Rule{Table: table, Chain: input, Exprs: []expr.Any{
+	drop := nft.Rule{Exprs: []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
 		&expr.Cmp{Register: 1, Data: []byte{unix.IPPROTO_UDP}},
 		&expr.Payload{Base: expr.PayloadBaseTransportHeader, Offset: destinationPort, Len: 2, DestRegister: 1},
@@ -64,9 +72,9 @@ func blockPodDHCP(netns ns.NetNS, a *cniapi.Attachment) error {
 		&expr.Payload{Base: expr.PayloadBaseTransportHeader, Offset: clientMAC, Len: uint32(len(mac)), DestRegister: 1},
 		&expr.Cmp{Register: 1, Data: mac},
 		&expr.Verdict{Kind: expr.VerdictDrop},
-	}})
-	if err := c.Flush(); err != nil {
-		return fmt.Errorf("block KubeVirt's DHCP server on %s in the pod: %w: load the kernel module nf_tables on the node, or use the binding managedTap", a.Interface, err)
+	}}
+	input := nft.Chain{
+		Name: "input", Type: nftables.ChainTypeFilter, Hook: nftables.ChainHookInput, Priority: *nftables.ChainPriorityFilter, Rules: []nft.Rule{drop},
 	}
-	return nil
+	return nft.Append(nft.Table{Family: nftables.TableFamilyIPv4, Name: "picot-dhcp", Chains: []nft.Chain{input}})
 }

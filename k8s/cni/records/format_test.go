@@ -25,8 +25,6 @@ func TestSavedRecord(t *testing.T) {
 		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: "db", UID: "uid"}},
 	}
 	r.Endpoint.Status.Conditions[0].Type = "Ready"
-	r.Lease.DNS.Nameservers = []string{"192.0.2.53"}
-	r.Lease.DNS.Searches = []string{"example.org"}
 	dir := t.TempDir()
 	all := New(Dir(dir), nil, slog.Default())
 	all.write(&r)

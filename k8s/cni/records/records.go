@@ -25,7 +25,6 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
-	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/source"
 )
 
@@ -45,8 +44,6 @@ type Record struct {
 	Endpoint v1alpha1.NetworkEndpoint `json:"endpoint"`
 	// PlainSLAAC is true if the endpoint has spec.autoconfigureIPv6 for the pod's own kernel, not for a guest.
 	PlainSLAAC bool `json:"plainSLAAC,omitempty"`
-	// Lease is nil unless the interface has KubeVirt's binding bridge.
-	Lease *request.Lease `json:"lease,omitempty"`
 
 	lost bool
 }

@@ -163,7 +163,7 @@ func (p *podSetup) complete(_ context.Context, n *newInterface) error {
 	if vm := p.objects.vm; vm != nil {
 		key := keyOf(n.endpoint)
 		if stored, ok := s.o.Source.Endpoint(key); ok && !a.Guest {
-			x.Lease = request.PrepareLauncher(a, &network, &stored.Endpoint, vm.Instance)
+			request.PrepareLauncher(a, &network, &stored.Endpoint, vm.Instance)
 		}
 		if a.Dormant {
 			s.o.Reporter.WarnOfRelabel(p.request.Pod, p.objects.pod, key)
@@ -192,6 +192,22 @@ func (s *Server) warnOfMove(pod cniapi.Pod, vm *request.VM, a *cniapi.Attachment
 	s.o.Reporter.WarnVM(pod, string(finding.LeaseOutdated), fmt.Sprintf(
 		"interface %s moves to Network %s, where the guest's addresses do not work: after the migration, renew the DHCP lease in the guest, or %s",
 		cmp.Or(vm.Instance.Interface(a.Interface).Name, a.Interface), a.Network, request.RestartVM))
+}
+
+// warnOfPodDHCP tells the owner of a VM that the plugin could not block KubeVirt's DHCP server.
+func (s *Server) warnOfPodDHCP(ctx context.Context, r *cniapi.Request) error {
+	const maxError = 200
+	reason := string(finding.KubeVirtDHCPNotBlocked)
+	message := fmt.Sprintf("the guest may get its lease in Network %s from KubeVirt's DHCP server, with the pod's name servers, "+
+		"because node %s cannot block that server (%s): load the kernel module nf_tables on the node and %s, or use the binding managedTap",
+		r.Network, s.o.Node, request.Cut(r.Error, maxError), request.RestartVM)
+	s.o.Reporter.WarnVM(r.Pod, reason, message)
+	pod, err := s.pod(ctx, r.Pod)
+	if err != nil {
+		return err
+	}
+	s.o.Events.Pod(pod, true, reason, message)
+	return nil
 }
 
 // addFailed reports the error of a CNI ADD. It returns the advice that the plugin adds to that error, or "".

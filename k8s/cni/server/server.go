@@ -103,6 +103,7 @@ func (s *Server) Handle(mux *http.ServeMux) {
 	handle(mux, cniapi.PathDetach, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.detach(ctx, r) })
 	handle(mux, cniapi.PathGC, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.collect(ctx, r) })
 	handle(mux, cniapi.PathFailed, func(ctx context.Context, r *cniapi.Request) (any, error) { return s.addFailed(ctx, r), nil })
+	handle(mux, cniapi.PathNotBlocked, func(ctx context.Context, r *cniapi.Request) (any, error) { return nil, s.warnOfPodDHCP(ctx, r) })
 }
 
 // HandleNone registers handlers that refuse each request of the CNI plugin, with the given text as the
