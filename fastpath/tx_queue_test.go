@@ -253,7 +253,7 @@ func TestEveryStartTreatsASlowPortAlike(t *testing.T) {
 	first := 0
 	for start := range 5 {
 		r := newTimedRig(t)
-		p := r.receiver(costlyFrame)
+		p := r.receiver(400 * time.Microsecond)
 		r.repeat(3*time.Second, func() { r.sendTo(p, batch) })
 		if start == 0 {
 			first = p.packets
