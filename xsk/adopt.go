@@ -13,6 +13,8 @@ import (
 // current indices, so no queued frames are lost. If the other process still uses the socket, wait until it
 // has stopped, and then call Reload before any other method.
 //
+// Older kernels refuse that with EBUSY; see [CanHandOver].
+//
 // On success the Socket owns fd. On error the caller must close fd.
 func FromFD(fd int, m *Memory, r Region, o Options) (*Socket, error) {
 	o, err := o.withDefaults()

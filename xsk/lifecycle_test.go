@@ -95,6 +95,7 @@ func TestFromFDCarriesOn(t *testing.T) {
 
 func carriesOn(t *testing.T, early bool) {
 	inNetns(t)
+	xsktest.RequireHandover(t)
 	m := xsktest.Memory(t, 2, 64)
 	a, b := veth(t, "v", 1, 1500)
 	o := xsk.Options{IfIndex: a.Attrs().Index, Fill: 64, Completion: 64, RX: 32, TX: 128, TXBudget: 64}
@@ -182,6 +183,23 @@ func dup(t *testing.T, fd int) int {
 		t.Fatal(err)
 	}
 	return n
+}
+
+func TestCanHandOverPredictsFromFD(t *testing.T) {
+	inNetns(t)
+	m := xsktest.Memory(t, 1, 64)
+	a, _ := veth(t, "v", 1, 1500)
+	o := xsk.Options{IfIndex: a.Attrs().Index, Fill: 64, Completion: 64, RX: 64, TX: 64}
+	fd := dup(t, open(t, m, m.Whole(), a, o).FD())
+	adopted, err := xsk.FromFD(fd, m, m.Whole(), o)
+	if err == nil {
+		defer adopted.Close()
+	} else {
+		defer unix.Close(fd)
+	}
+	if xsk.CanHandOver() != (err == nil) {
+		t.Errorf("CanHandOver returns %t, but FromFD returns %v", xsk.CanHandOver(), err)
+	}
 }
 
 func TestFromFDRefusesOthers(t *testing.T) {

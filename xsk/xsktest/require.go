@@ -8,6 +8,14 @@ import (
 	"picot.dev/picot/xsk"
 )
 
+// RequireHandover skips a test that calls [xsk.FromFD], if this kernel refuses that.
+func RequireHandover(tb testing.TB) {
+	tb.Helper()
+	if !xsk.CanHandOver() {
+		tb.Skip("needs Linux 6.4, which can hand over AF_XDP sockets")
+	}
+}
+
 // RequireSafeKernel skips a test that needs a real AF_XDP socket on a veth, if [xsk.Open] refuses that on this kernel.
 func RequireSafeKernel(tb testing.TB) {
 	tb.Helper()
