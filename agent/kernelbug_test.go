@@ -28,6 +28,32 @@ func TestAnOldKernelGetsAFPacketAndNotes(t *testing.T) {
 	})
 }
 
+// One AF_XDP socket would make every upgrade on such a kernel a cold start. v3 is no veth, so it keeps AF_XDP.
+func TestVethsUseAFPacketIfTheKernelCannotHandOverSockets(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.devices.RefuseHandover()
+		w.prepareVeths()
+		w.startWith(good())
+		w.drivers("after the start", status.DriverPacket, status.DriverPacket, status.DriverXDP)
+	})
+}
+
+// An agent that used AF_XDP has left its XDP programs on the veths.
+func TestVethsLoseTheirProgramsIfTheKernelCannotHandOverSockets(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.prepareVeths()
+		w.startWith(good())
+		w.die()
+		w.mutations()
+		w.devices.RefuseHandover()
+		w.startWith(good())
+		if got, want := w.stepsOn("v1"), "remove-pin silence open up"; got != want {
+			t.Errorf("steps %q, want %q", got, want)
+		}
+		w.drivers("after the start", status.DriverPacket, status.DriverPacket, status.DriverXDP)
+	})
+}
+
 // wantNotes checks that the agent's status has one note with each code.
 func (w *world) wantNotes(codes ...finding.Code) {
 	w.t.Helper()

@@ -67,6 +67,8 @@ type Kernel interface {
 	// CheckXDP returns an error if no port can use AF_XDP, because the kernel lacks a feature or could crash; see
 	// [xdp.CheckKernel] and [xsk.CheckKernel].
 	CheckXDP() error
+	// CanHandOver reports whether a new agent can take over the AF_XDP sockets of the old one; see [xsk.CanHandOver].
+	CanHandOver() bool
 	// WholeSupport reports whether a device can deliver whole packets over AF_XDP. TryWhole returns an error unless
 	// the kernel can; it takes about a tenth of a second, and changes nothing on the node.
 	WholeSupport(ifindex int) (WholeSupport, error)

@@ -29,6 +29,9 @@ const KernelWithXDP = "boot Linux 6.9 or later, with CONFIG_XDP_SOCKETS=y"
 // CheckXDP implements Kernel.
 func (Netlink) CheckXDP() error { return cmp.Or(xdp.CheckKernel(), xsk.CheckKernel()) }
 
+// CanHandOver implements Kernel.
+func (Netlink) CanHandOver() bool { return xsk.CanHandOver() }
+
 // EngineSockets implements Sockets on the real data path.
 type EngineSockets struct{ *fastpath.Engine }
 

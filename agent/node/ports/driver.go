@@ -25,8 +25,14 @@ import (
 // NeedsPacket reports whether a port must use af_packet even if its device has native XDP. A tap must, because its
 // guest decides by itself which offloads it uses. So must all ports if the kernel rules out AF_XDP, and a NIC whose
 // driver would lose frames with AF_XDP. requested is true if the port's Network asks for af_packet.
+//
+// A veth must if the kernel cannot hand over AF_XDP sockets, because one such socket makes every upgrade a cold start.
+// A representor keeps AF_XDP there, because it is chosen for its speed.
 func NeedsPacket(k device.Kernel, l linkmon.Link, requested bool) bool {
-	return l.Type == "tuntap" || requested || k.CheckXDP() != nil || device.PortLosesFrames(k, l)
+	if l.Type == "tuntap" || requested || k.CheckXDP() != nil {
+		return true
+	}
+	return (l.Type == "veth" && !k.CanHandOver()) || device.PortLosesFrames(k, l)
 }
 
 func (m *Manager) wantsPacket(e model.Endpoint, l linkmon.Link) bool {

@@ -22,6 +22,20 @@ func (k *Kernel) MakeOld() {
 	k.noLocks = true
 }
 
+// RefuseHandover makes the simulated kernel one like Linux 6.1, on which a new agent cannot take over AF_XDP sockets.
+func (k *Kernel) RefuseHandover() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.noHandover = true
+}
+
+// CanHandOver implements device.Kernel.
+func (k *Kernel) CanHandOver() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return !k.noHandover
+}
+
 // CheckXDP implements device.Kernel.
 func (k *Kernel) CheckXDP() error {
 	k.mu.Lock()
