@@ -75,6 +75,9 @@ var ErrInterrupted = errors.New("the takeover was interrupted")
 // errIncompatible means that this agent can never use the old agent's sockets.
 var errIncompatible = errors.New("cannot take over from the old agent")
 
+// errNoHandover is the errIncompatible of a kernel before Linux 6.4. A takeover of other sockets works there.
+var errNoHandover = fmt.Errorf("%w: it has AF_XDP sockets, which this kernel cannot hand over", errIncompatible)
+
 // PollInterval is how often a new agent checks whether the old one is still there.
 const PollInterval = 100 * time.Millisecond
 
@@ -119,6 +122,9 @@ func (a *Owner) TakeOver(n *node.Node, prepared func(*fastpath.Engine)) (*fastpa
 	}
 	s := &successor{Owner: a, node: n, prepared: prepared}
 	r, err := s.takeSockets(a.old)
+	if errors.Is(err, unix.EBUSY) && !xsk.CanHandOver() {
+		return nil, 0, errNoHandover
+	}
 	portsChanged := false
 	for tries := 1; errors.Is(err, unix.EBUSY) && tries < maxPrepareTries; tries++ {
 		before := a.old.offer.Ports
@@ -192,8 +198,7 @@ func (a *Owner) dropOffer() error {
 
 // maxPrepareTries is the maximum number of attempts at a takeover. An attempt fails with EBUSY if a device is
 // deleted before the new agent has mapped the rings of that device's AF_XDP socket (net/xdp/xsk.c). The old
-// agent must close that socket before the next attempt. On a kernel that cannot map the rings of a bound
-// socket, every attempt fails in this way.
+// agent must close that socket before the next attempt.
 const maxPrepareTries = 5
 
 // restartTakeover abandons a failed takeover attempt, and asks the old agent to begin a new one.

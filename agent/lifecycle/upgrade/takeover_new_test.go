@@ -22,6 +22,7 @@ func TestOnlyALastingFailureNeedsAColdStart(t *testing.T) {
 	}{
 		{&refusal{offer{Refused: "takeover format"}}, true},
 		{errors.Join(errIncompatible, fastpath.ErrTakeover, unix.EBUSY), true},
+		{errNoHandover, true},
 		{xsk.ErrMemoryGeometry, true},
 		{fastpath.ErrTakeover, true},
 		{errors.Join(fastpath.ErrTakeover, unix.EBUSY), false},
