@@ -51,6 +51,8 @@ func portChecks(a subject, c *Config, f *Facts, d *Device) []Check {
 		return append(out, a.ok("driver", "af_xdp with whole TCP and UDP packets"), socketsCheck(a, d))
 	case d.Packet && f.Host.NoXDP != nil:
 		return append(out, a.ok("driver", "af_packet, because %v", f.Host.NoXDP))
+	case d.Packet && f.Host.NoHandover && d.Kind == "veth":
+		return append(out, a.ok("driver", "af_packet, because %v", errNoHandover))
 	case d.XDPKnown && !d.Native && d.Kind == "veth" && !d.WantsAFPacket:
 		remedy := fmt.Sprintf("recreate the veth pair with as many receive queues here as its peer has transmit queues (ip link add name %s numrxqueues N type veth peer numtxqueues N)", usertext.Shell(d.Name))
 		return append(out, a.note(finding.TooFewQueues, remedy,

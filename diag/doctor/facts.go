@@ -86,6 +86,7 @@ type Host struct {
 	Release      string
 	MaxMTU       int   // the largest MTU that AF_XDP sockets support on this kernel
 	NoXDP        error // the reason why no port can use AF_XDP on this kernel, or nil
+	NoHandover   bool  // true if a new agent cannot take over AF_XDP sockets on this kernel
 	Capabilities error
 	Process      Process
 	// NeedLocked is the maximum number of bytes of locked memory that the agent needs. The kernel counts

@@ -124,6 +124,7 @@ const perChunk = 128
 func readHost(c *Config, f *Facts) Host {
 	h := Host{Release: release(), MaxMTU: fastpath.KernelMTU(), Capabilities: agent.CheckCapabilities()}
 	h.NoXDP = device.Netlink{}.CheckXDP()
+	h.NoHandover = !device.Netlink{}.CanHandOver()
 	h.Process = readProcess(f.Agent.PID)
 	total := 0 // the sockets of the uplinks
 	for _, d := range f.Devices {

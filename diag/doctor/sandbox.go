@@ -148,7 +148,7 @@ func (s *sandbox) run() {
 	try := map[string]func() (string, error){
 		stepBPFFS: s.mount, stepVeth: s.veth, stepBridge: s.bridge, stepLocks: s.locks,
 		stepSocket: s.open, stepWorkload: s.attachWorkload, stepUplink: s.attachUplink,
-		stepSlot: s.slot, stepFrame: s.frame, stepTags: s.tags, stepTakeover: s.takeover, stepRules: s.rules, stepManaged: s.managed,
+		stepSlot: s.slot, stepFrame: s.frame, stepTags: s.tags, stepTakeover: takeover, stepRules: s.rules, stepManaged: s.managed,
 	}
 	passed := map[string]bool{}
 	for _, name := range allSteps {
@@ -258,13 +258,13 @@ func (s *sandbox) tags() (string, error) {
 	return "the XDP program reads them", nil
 }
 
-// takeover maps a ring of a socket that is already bound, as a new agent does with the old agent's sockets.
-func (s *sandbox) takeover() (string, error) {
-	ring, err := unix.Mmap(s.socket.FD(), unix.XDP_PGOFF_RX_RING, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED)
-	if err != nil {
-		return "", fmt.Errorf("the rings of a bound AF_XDP socket cannot be mapped (%w)", err)
+var errNoHandover = errors.New("this kernel cannot hand over AF_XDP sockets to a new agent")
+
+func takeover() (string, error) {
+	if !xsk.CanHandOver() {
+		return "", errNoHandover
 	}
-	return "a new agent can map the rings of the old one", unix.Munmap(ring)
+	return "a new agent can map the rings of the old one", nil
 }
 
 func (s *sandbox) attachUplink() (note string, err error) {

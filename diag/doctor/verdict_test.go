@@ -250,6 +250,20 @@ func TestAKernelWithoutXDPIsBrokenOnlyForNativeSRv6(t *testing.T) {
 	}
 }
 
+// Linux 6.3 reports that a veth has no native XDP while its queues do not match, but more queues would not help there.
+func TestAVethHasAFPacketBecauseTheKernelCannotHandOverSockets(t *testing.T) {
+	config, facts := well()
+	facts.Host.NoHandover = true
+	port := &facts.Devices[2]
+	port.Packet = true
+	port.Native = false
+	r := Evaluate(config, facts)
+	explains := func(c Check) bool { return c.Object == port.Name && strings.Contains(c.Found, "cannot hand over") }
+	if len(r.Findings) > 0 || !slices.ContainsFunc(r.Checks, explains) {
+		t.Errorf("got the findings %q and the checks %+v, want only the reason for the driver", r.Findings.Strings(), r.Checks)
+	}
+}
+
 // The results of the kernel tests decide, and the version does not. Red Hat's 5.14 has the features of later kernels.
 func TestKernelIsJudgedByItsFeatures(t *testing.T) {
 	for _, c := range []struct {
