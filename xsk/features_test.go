@@ -75,6 +75,9 @@ func TestSendBuffer(t *testing.T) {
 // With multi-buffer, a frame that is longer than a chunk is received and sent as a chain of descriptors.
 func TestMultiBuffer(t *testing.T) {
 	inNetns(t)
+	if !xsk.HasMultiBuffer() {
+		t.Skip("needs Linux 6.6, whose AF_XDP has frames of several buffers")
+	}
 	m := xsktest.Memory(t, 1, 128)
 	a, b := veth(t, "v", 1, 9000)
 	s := open(t, m, m.Whole(), a, xsk.Options{MultiBuffer: true})
@@ -183,7 +186,7 @@ func TestWithoutMultiBuffer(t *testing.T) {
 
 	slot(t, redirector(t, a, true), s)
 	s.Fill(chunks(m.Whole(), 32, 8))
-	app.send(t, frame(3, 3900))
+	app.send(t, frame(3, xsk.MaxFrame+1))
 	statsReach(t, s, func(st xsk.Stats) bool { return st.RXDropped == 1 })
 	app.send(t, frame(4, xsk.MaxFrame)) // the longest frame that fits into one chunk
 	if d := receiveOne(t, s); d.Len != xsk.MaxFrame || uint64(d.Addr)%xsk.ChunkSize != xsk.KernelHeadroom {

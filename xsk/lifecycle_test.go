@@ -58,6 +58,7 @@ func TestOpenBusyQueue(t *testing.T) {
 	if !errors.Is(err, xsk.ErrQueueBusy) || !errors.Is(err, unix.EBUSY) {
 		t.Fatalf("open a second socket on the queue: got %v, want ErrQueueBusy", err)
 	}
+	xsktest.RequireHandover(t) // the rest maps a ring again
 	// A mapped ring alone keeps the queue busy after the socket is closed. That is why Close must unmap the rings.
 	mem, err := unix.Mmap(s.FD(), unix.XDP_PGOFF_TX_RING, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
