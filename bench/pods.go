@@ -211,6 +211,9 @@ func (s *session) whySkipped(c comparison) string {
 	if err := xsk.CheckKernel(); err != nil && usesXDP {
 		return err.Error()
 	}
+	if (c.ours.driver == afXDP || c.peer.driver == afXDP) && !xsk.CanHandOver() {
+		return "veths get the driver af_packet, because this kernel cannot hand over AF_XDP sockets"
+	}
 	if c.peer.driver == bareXDP {
 		if err := (device.Netlink{}).TryWhole(xdpprogram.NewCache()); err != nil {
 			return "the bare forwarder needs whole packets, and " + device.KernelObstacle(err)

@@ -14,6 +14,7 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/testnet"
+	"picot.dev/picot/xsk"
 )
 
 // picot is the path of the binary under test. TestMain builds the binary, unless PICOT_BINARY holds the path of an
@@ -70,10 +71,11 @@ func overBothTransports(t *testing.T, test func(*testing.T, lab.Options)) {
 // forceAFPacket is true if all labs use the port driver af_packet, regardless of their options.
 var forceAFPacket = os.Getenv("PICOT_DRIVER") == "af_packet"
 
-// requireAFXDP skips the test with PICOT_DRIVER=af_packet. Call it in a test that examines the XDP program of a pod's port.
+// requireAFXDP skips the test with PICOT_DRIVER=af_packet, and on a kernel before Linux 6.4, where veths get af_packet.
+// Call it in a test that examines the XDP program of a pod's port.
 func requireAFXDP(t *testing.T) {
 	t.Helper()
-	if forceAFPacket {
+	if forceAFPacket || !xsk.CanHandOver() {
 		t.Skip("this test is about the port driver af_xdp")
 	}
 }

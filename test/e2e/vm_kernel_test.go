@@ -22,9 +22,73 @@ import (
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/testnet"
+	"picot.dev/picot/xsk"
 )
 
 func fact(t *testing.T, name string, value any) { t.Logf("FACT %s: %v", name, value) }
+
+const inPlace = "in place"
+
+func kindOfUpgrade(n *lab.Node) string {
+	if strings.Contains(n.Log(), "no takeover") {
+		return "cold start"
+	}
+	return inPlace
+}
+
+// With the default transport, an upgrade loses no ping on any kernel.
+func TestKernelUpgradeLosesNoPing(t *testing.T) {
+	c := newCluster(t, defaults, lab.Routed)
+	node := c.node(lab.NodeOptions{})
+	from := c.pod(node, 1)
+	plain := c.nativePod(node, 2, 1)
+	tap := virtualize(c, c.pod(node, 3), tunAll).Pod
+	remote := c.pod(c.node(lab.NodeOptions{}), 4)
+	c.must(node.Start(c.ctx))
+	c.must(remote.Node.Start(c.ctx))
+	for _, to := range []*lab.Pod{plain, tap, remote} {
+		c.awaitPing(from, to)
+	}
+	wantNoLoss := startLosslessFloods(t, from, plain, tap, remote)
+	for _, n := range c.Nodes() {
+		c.must(n.TakeOver(c.ctx))
+		if kindOfUpgrade(n) != inPlace {
+			t.Fatalf("the upgrade of %s was a cold start", n.Name)
+		}
+	}
+	wantNoLoss()
+	fact(t, "upgrade with the default transport", kindOfUpgrade(node))
+}
+
+// An uplink of native SRv6 has AF_XDP sockets on every kernel. If they cannot be handed over, the new agent says so,
+// and starts cold at once.
+func TestKernelUpgradeWithAFXDP(t *testing.T) {
+	c := newCluster(t, overNative, lab.Routed)
+	from := c.pod(c.node(lab.NodeOptions{}), 1)
+	to := c.pod(c.node(lab.NodeOptions{}), 2)
+	c.start(1)
+	node := from.Node
+	c.must(node.TakeOver(c.ctx))
+	c.awaitPing(from, to)
+	if len(c.status(node).Uplinks[0].Sockets) == 0 {
+		t.Error("the uplink has no AF_XDP socket")
+	}
+	if got := kindOfUpgrade(node); (got == inPlace) != xsk.CanHandOver() {
+		t.Errorf("the kernel can hand over sockets: %t, but the upgrade was: %s", xsk.CanHandOver(), got)
+	}
+	log := node.Log()
+	if strings.Contains(log, "this kernel cannot hand over") == xsk.CanHandOver() || strings.Contains(log, "takeover restarted") {
+		t.Error("the log has a wrong reason for the kind of upgrade")
+	}
+}
+
+func (c *cluster) awaitPing(from, to *lab.Pod) {
+	c.t.Helper()
+	testkit.Eventually(c.t, from.Name+" reaches "+to.Name, func() error {
+		_, err := testnet.Echoes(c.ctx, from, 1, "-w", "2", to.IP4().String())
+		return err
+	})
+}
 
 // Packets of the largest size that the kernel allows are delivered. If the kernel limits the MTU of AF_XDP, "picot
 // doctor" reports that limit, and a port with a larger MTU gets the driver af_packet.
@@ -110,7 +174,7 @@ func TestKernelDrivers(t *testing.T) {
 			fact(t, driver+", MTU 1500", c.status(node).Uplinks[0].Sockets[0].Mode())
 			c.must(node.TakeOver(c.ctx))
 			c.carries("upgrade", 1500)
-			fact(t, "upgrade of the agent", map[bool]string{true: "cold start", false: "in place"}[strings.Contains(node.Log(), "no takeover")])
+			fact(t, "upgrade with native SRv6", kindOfUpgrade(node))
 			flood := c.Pods()[1].Command(c.ctx, "ping", "-qf", "-l", "64", "-w", "60", c.Pods()[0].IP4().String())
 			c.must(flood.Start())
 			c.ping(c.Pods()[0], 3, "-i", "0.05", c.Pods()[1].IP4().String())

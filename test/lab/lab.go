@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/xsk"
 )
 
 // Options configure a lab.
@@ -130,8 +131,8 @@ func (l *Lab) MTU() int {
 	return model.DefaultMTU
 }
 
-// AFPacket reports whether the lab's Networks have the port driver af_packet by default.
-func (l *Lab) AFPacket() bool { return l.options.AFPacket }
+// AFPacket reports whether the lab's pods have the port driver af_packet by default.
+func (l *Lab) AFPacket() bool { return l.options.AFPacket || !xsk.CanHandOver() }
 
 // Nodes returns the lab's nodes in the order in which they were added.
 func (l *Lab) Nodes() []*Node { return l.nodes }

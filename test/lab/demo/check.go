@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/agent/kernel/device"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/test/lab"
+	"picot.dev/picot/xsk"
 )
 
 // Check runs the checks of the default transport until one fails. It calls report with each result, unless report is nil.
@@ -113,6 +114,8 @@ func (c *Cluster) drivers(ctx context.Context) (string, error) {
 			switch noXDP := (device.Netlink{}).CheckXDP(); {
 			case noXDP != nil:
 				driver += ", because " + noXDP.Error()
+			case !xsk.CanHandOver():
+				driver += ", because this kernel cannot hand over AF_XDP sockets"
 			case p.WholeOverXDP():
 				driver += " with whole packets"
 			case p.WhyNotWhole != "":

@@ -14,9 +14,10 @@ import (
 
 	"github.com/cilium/ebpf/link"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/test/lab"
+	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -155,8 +156,8 @@ func (c *Cluster) upgrade(ctx context.Context) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case cold && kernelBefore(6, 4):
-		return "before Linux 6.4 an upgrade is a restart, which loses frames; pings pass again", c.waitForwarding(ctx)
+	case cold && c.Lab.Transport() == model.Native && !xsk.CanHandOver():
+		return "this kernel cannot hand over the uplink's AF_XDP sockets, so the upgrade was a restart; pings pass again", c.waitForwarding(ctx)
 	case cold:
 		cause, _, _ = strings.Cut(cause, "\n")
 		return "", fmt.Errorf("the new agent did not take over the sockets:%s", cause)
@@ -187,15 +188,4 @@ func keepPinging(ctx context.Context, from, to *lab.Pod) (finish func() (answere
 		err := <-ended
 		return answered, err
 	}
-}
-
-// kernelBefore reports whether the running kernel is known to be older than the given version.
-func kernelBefore(major, minor int) bool {
-	var name unix.Utsname
-	if err := unix.Uname(&name); err != nil {
-		return false
-	}
-	running := make([]int, 2)
-	_, err := fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &running[0], &running[1])
-	return err == nil && slices.Compare(running, []int{major, minor}) < 0
 }
