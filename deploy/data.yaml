@@ -3046,7 +3046,8 @@ spec:
                 description: >-
                   conditions describe the node's state. Accepted is false if the spec or an annotation of
                   the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
-                  false if the node's agent has stopped renewing its Lease. The controller writes them.
+                  false if the node's agent has stopped renewing its Lease. Registered is false if the
+                  controller created the SRv6Node, and its Node is missing. The controller writes them.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

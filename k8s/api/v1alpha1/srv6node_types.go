@@ -87,7 +87,8 @@ const ConditionAlive = "Alive"
 type SRv6NodeStatus struct {
 	// conditions describe the node's state. Accepted is false if the spec or an annotation of
 	// the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
-	// false if the node's agent has stopped renewing its Lease. The controller writes them.
+	// false if the node's agent has stopped renewing its Lease. Registered is false if the
+	// controller created the SRv6Node, and its Node is missing. The controller writes them.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=map
 	// +listMapKey=type
