@@ -127,14 +127,18 @@ func onEgress(t *testing.T, p *lab.Pod, name string, code ...asm.Instruction) (r
 	testkit.Must(t, err)
 	defer prog.Close()
 	var l link.Link
-	testkit.Must(t, p.Do(func() error {
+	err = p.Do(func() error {
 		device, err := net.InterfaceByName(name)
 		if err != nil {
 			return err
 		}
 		l, err = link.AttachTCX(link.TCXOptions{Interface: device.Index, Program: prog, Attach: ebpf.AttachTCXEgress})
 		return err
-	}))
+	})
+	if errors.Is(err, ebpf.ErrNotSupported) {
+		t.Skip(err)
+	}
+	testkit.Must(t, err)
 	// Detach explicitly. Close alone would leave the program attached while another test's child process holds a copy
 	// of the descriptor, between fork and exec.
 	return func() { testkit.Must(t, errors.Join(l.Detach(), l.Close())) }

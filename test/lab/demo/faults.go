@@ -15,9 +15,7 @@ import (
 	"github.com/cilium/ebpf/link"
 	"github.com/vishvananda/netlink"
 
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/test/lab"
-	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -156,8 +154,6 @@ func (c *Cluster) upgrade(ctx context.Context) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case cold && c.Lab.Transport() == model.Native && !xsk.CanHandOver():
-		return "this kernel cannot hand over the uplink's AF_XDP sockets, so the upgrade was a restart; pings pass again", c.waitForwarding(ctx)
 	case cold:
 		cause, _, _ = strings.Cut(cause, "\n")
 		return "", fmt.Errorf("the new agent did not take over the sockets:%s", cause)
