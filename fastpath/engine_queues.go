@@ -3,9 +3,8 @@
 package fastpath
 
 import (
+	"slices"
 	"time"
-
-	"picot.dev/picot/fastpath/walk"
 )
 
 // This file has the engine's part of the queues of slow ports (tx_queue.go).
@@ -13,9 +12,9 @@ import (
 // A takeover does not pass the queues on, because copying them would lengthen its pause. The old process delivers them.
 
 const (
-	// queuesTimeout is how long a takeover waits for empty queues. It is half of the time for which the new process waits.
+	// queuesTimeout is how long a takeover waits for the queues. It is half of the time for which the new process waits.
 	queuesTimeout = time.Second
-	// finalDelivery is how long the queues may lengthen the pause of a takeover.
+	// finalDelivery is the CPU time by which the queues may lengthen the pause of a takeover.
 	finalDelivery = 20 * time.Millisecond
 )
 
@@ -23,27 +22,56 @@ const (
 // same frames, at the devices that they came from.
 func (e *Engine) LostToSlowness(port int) uint64 { return e.queues.rows[port].lost.Load() }
 
-// AwaitQueues waits until the workers have delivered all queued frames, for at most a second. Call it before
-// [Engine.Freeze].
-func (e *Engine) AwaitQueues() {
-	for end := time.Now().Add(queuesTimeout); !e.queues.pool.Empty() && time.Now().Before(end); {
-		time.Sleep(pauseFor)
+// pauseWithoutQueues is pauseThen for a takeover. It first waits until no burst is in a queue, for at most queuesTimeout.
+// When it calls f, no frame is between the workers or in a queue.
+func (e *Engine) pauseWithoutQueues(f func(since int64)) (resume func()) {
+	end := time.Now().Add(queuesTimeout)
+	mayWait := func() bool { return e.life.in(running) && time.Now().Before(end) }
+	for {
+		for mayWait() && e.hasBursts() {
+			time.Sleep(pauseFor)
+		}
+		since, again := monotonic(), false
+		resume = e.pauseThen(func() {
+			e.drainRings()
+			again = mayWait() && slices.ContainsFunc(e.workers, (*worker).hasBursts)
+			if !again {
+				e.emptyQueues()
+				f(since)
+			}
+		})
+		if !again {
+			return resume
+		}
+		resume()
 	}
 }
 
-// emptyQueues delivers queued frames for at most finalDelivery, and drops the rest. All workers must be paused.
+// hasBursts asks the running workers whether frames wait for a port that is not overloaded.
+func (e *Engine) hasBursts() bool {
+	return !e.queues.pool.Empty() && slices.ContainsFunc(e.workers, func(w *worker) (found bool) {
+		e.runOn(w, func() { found = w.hasBursts() })
+		return found
+	})
+}
+
+// emptyQueues delivers queued frames for at most finalDelivery, and drops the rest. Overloaded ports get none of that
+// time, because they lose frames anyway. All workers must be paused.
 func (e *Engine) emptyQueues() {
-	end := e.clock() + int64(finalDelivery)
-	for moved := true; moved; {
-		moved = false
-		for _, w := range e.workers {
-			w.queues.EndRound(0, true)
-			moved = (e.clock() < end && w.serveNextQueue()) || moved
+	var busy []*worker
+	for _, w := range e.workers {
+		w.discardQueues(w.isOverloaded)
+		if len(w.queues.socks) > 0 {
+			busy = append(busy, w)
 		}
 	}
-	for _, w := range e.workers {
-		for len(w.queues.socks) > 0 {
-			w.discardQueue(w.queues.socks[0], walk.ReasonReceiverCost)
-		}
+	for _, w := range busy {
+		w.queues.Grant(finalDelivery / time.Duration(len(busy)))
+	}
+	// One worker's frames may have to follow another's.
+	for slices.ContainsFunc(busy, (*worker).serveNextQueue) {
+	}
+	for _, w := range busy {
+		w.discardQueues(func(*sock) bool { return true })
 	}
 }

@@ -66,17 +66,15 @@ func (e *Engine) Offer() (offer *Offer, fds []int) {
 
 // Freeze stops all workers so that a new process can take over, and sends the frames that are still in
 // transit between workers or in the ports' queues. The last worker to stop serialises the engine's state into the given
-// buffer, which must have StateLen bytes. It then calls the callback "written".
+// buffer, which must have StateLen bytes. It then calls the callback "written". Forwarding may go on for a
+// second before that, until the queues are empty.
 //
 // Afterwards the caller must call either [Engine.Leave], or the returned function to resume forwarding. No
 // socket may be added or removed between [Engine.Offer] and Freeze.
 func (e *Engine) Freeze(state []byte, written func()) (resume func()) {
 	e.stopHandshakes()
 	e.widenLanes()
-	since := monotonic()
-	e.life.thaw = e.pauseThen(func() {
-		e.drainRings()
-		e.emptyQueues()
+	e.life.thaw = e.pauseWithoutQueues(func(since int64) {
 		e.writeState(state, since)
 		written()
 	})

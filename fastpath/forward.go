@@ -200,8 +200,7 @@ func (w *worker) emitLinear(t *sock, f *walk.Frame, src xsk.Desc, cell uint16) {
 func (w *worker) emitUplink(t *sock, f *walk.Frame, src xsk.Desc, cell uint16) {
 	sender := &t.senders[w.cur]
 	n := (f.Len + xsk.MaxFrame - 1) / xsk.MaxFrame
-	// The rest of a datagram may use half of the room that its sender must otherwise leave to others.
-	if !w.admitsToUplink(t, sender, n) && (!w.walk.Continues(f) || n+leaveFree(sender)/2 > t.room()) {
+	if !w.admitsToUplink(t, sender, n) && (!w.walk.Continues(f) || !t.hasRoomToComplete(sender, n)) {
 		w.dropUnsent(f, src, walk.ReasonUplinkBacklog)
 		return
 	}

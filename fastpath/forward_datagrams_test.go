@@ -88,8 +88,11 @@ func TestDelaySignalDropsWholeDatagrams(t *testing.T) {
 }
 
 func TestASendersShareOfTheUplinkTakesWholeDatagrams(t *testing.T) {
-	s := newStepped(t, 1)
-	p := s.port(0)
+	forAnyWorkers(t, "one uplink queue", wantWholeDatagramsAtTheUplink)
+}
+
+func wantWholeDatagramsAtTheUplink(s *stepped, last int) {
+	p := s.port(last)
 	d := newDatagramStream(p.frame(MACD, 20_000))
 	for range 4 {
 		s.uplink.HoldCompletions()
@@ -102,6 +105,6 @@ func TestASendersShareOfTheUplinkTakesWholeDatagrams(t *testing.T) {
 	}
 	s.run()
 	d.collect(s.uplink, srv6.BaseOverhead)
-	d.wantWhole(t)
+	d.wantWhole(s.t)
 	s.losesOnlyTo(p, walk.ReasonUplinkBacklog)
 }

@@ -92,12 +92,12 @@ func (w *worker) emitWhole(from *sock, p *offload.Packet, first *walk.Frame) boo
 	if t.sendGSO == nil || !w.openPacket(t) {
 		return false
 	}
-	if !tcp && w.isCareful(t) {
-		return false
-	}
 	if !w.mayDeliver(t) {
 		w.enqueueWhole(t, p, first)
 		return true
+	}
+	if !w.mayTake(t, p.Count()) {
+		return false
 	}
 	w.pieces = p.AppendWhole(w.pieces[:0])
 	reason, ok := w.sendWhole(t, w.pieces, p.Count())

@@ -5,6 +5,7 @@ package fastpath
 import (
 	"time"
 
+	"picot.dev/picot/fastpath/flowlog"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
@@ -217,7 +218,10 @@ func (w *worker) stageForUplink(parts []handoffDesc) walk.DropReason {
 		return walk.ReasonNoSocket
 	}
 	sender := &t.senders[w.cur]
-	if !w.admitsToUplink(t, sender, len(parts)) {
+	inner := flowlog.Inner(w.mem.Frame(parts[0].addr, int(parts[0].len)))
+	if !w.admitFrame(t, entering, w.cur, inner, func(completes bool) bool {
+		return w.admitsToUplink(t, sender, len(parts)) || (completes && t.hasRoomToComplete(sender, len(parts)))
+	}) {
 		return walk.ReasonUplinkBacklog
 	}
 	for i, part := range parts {
@@ -254,7 +258,7 @@ const (
 type sockBlocking struct {
 	blocked      bool
 	blockedSince time.Duration
-	// draining is true if the socket waits for all its frames, so that whole UDP packets can follow (tx_datagrams.go).
+	// draining is true if the socket waits for all its frames, so that the next ones can skip the tx rings (tx_datagrams.go).
 	draining bool
 	// excused is the time that does not count as the delay of the socket's frames, because another worker had no CPU.
 	excused time.Duration
@@ -303,6 +307,9 @@ func (w *worker) isAhead(k *sock) bool {
 // checkBlocked updates k.blocked, and returns it.
 func (w *worker) checkBlocked(k *sock) bool {
 	blocked := w.isAhead(k)
+	if blocked && k.is(anyXDPPort) && w.hasQueuedFrames(k.port) {
+		k.draining = true
+	}
 	w.endDraining(k)
 	if blocked && !k.blocked {
 		k.blockedSince = w.worked

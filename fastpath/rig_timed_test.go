@@ -37,10 +37,12 @@ type timedReceiver struct {
 	*steppedPort
 	network   table.NetworkID
 	cost      time.Duration // the CPU time for each packet
+	perKiB    time.Duration // the further CPU time for each full KiB, as for the segments of a packet that the port cuts
 	preempted time.Duration // how long the worker waits for a CPU in each system call
 	others    int           // the number of other threads that get as much time on the worker's CPU
 	socket    int           // the other end of the port's packet socket, or -1
 	packets   int
+	kib       int
 	longest   int          // the most packets of one system call
 	got       func([]byte) // if set, it is called for each packet, without its virtio header
 }
@@ -72,7 +74,7 @@ func (r *timedRig) receiverIn(network table.NetworkID, cost time.Duration) *time
 // receive advances the clocks for the packets that were sent since its last call.
 func (r *timedRig) receive() {
 	for _, p := range r.receivers {
-		before := p.packets
+		before, kibBefore := p.packets, p.kib
 		for _, frame := range p.queues[0].Sent() {
 			p.take(frame)
 		}
@@ -85,7 +87,7 @@ func (r *timedRig) receive() {
 		}
 		if n := p.packets - before; n > 0 {
 			p.longest = max(p.longest, n)
-			cpu := time.Duration(n) * p.cost
+			cpu := time.Duration(n)*p.cost + time.Duration(p.kib-kibBefore)*p.perKiB
 			waited := time.Duration(p.others)*cpu + p.preempted
 			r.cpu += cpu
 			r.waited += waited
@@ -96,6 +98,7 @@ func (r *timedRig) receive() {
 
 func (p *timedReceiver) take(frame []byte) {
 	p.packets++
+	p.kib += len(frame) >> 10
 	if p.got != nil {
 		p.got(frame)
 	}

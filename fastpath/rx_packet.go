@@ -24,9 +24,9 @@ type workerPackets struct {
 	writer xsk.PacketWriter
 	whole  offload.Packet // the packet that the worker is processing
 	plain  offload.Header // the virtio header of every ordinary frame, which is all zeros
-	// wholeUDPUntil has, for each row of counters, the monotonic time until which its port sends whole UDP packets.
-	wholeUDPUntil []int64
-	tcp           packet.TCPMatcher
+	// skipRingsUntil has, for each row of counters, the monotonic time until which its port skips the tx rings, or 0.
+	skipRingsUntil []int64
+	tcp            packet.TCPMatcher
 }
 
 // sockPackets is the state of a socket that receives packets of many segments.

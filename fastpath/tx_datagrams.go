@@ -14,24 +14,35 @@ import (
 // Only a packet socket can send such a packet whole, but single frames are faster through the tx ring, which may be
 // another worker's. So the sender decides: while a port sends whole UDP packets, its worker sends all its frames to
 // other ports through their packet sockets. That begins only once the port's earlier frames have left.
+//
+// A port also skips the tx rings if it has to wait for a worker that is queueing its frames for a slow receiver. That
+// worker is busy with the receiver, so a burst would overflow the sender's socket.
 
-// wholeUDPFor is how long a port counts as a sender of whole UDP packets after its last one. Its frames then return to
-// the tx rings. That keeps their order, unless the receiver has made its veth defer frames (see tx_packet.go).
-const wholeUDPFor = 250 * time.Millisecond
+// skipRingsFor is how long a port skips the tx rings after its last reason. Its frames then return to them. That keeps
+// their order, unless the receiver has made its veth defer frames (see tx_packet.go).
+const skipRingsFor = 250 * time.Millisecond
 
-// sendsWholeUDP reports whether this worker has recently read a whole UDP packet from the port with this index.
-// That lasts while frames of the port wait in a queue.
-func (w *worker) sendsWholeUDP(port int) bool {
-	until := &w.packets.wholeUDPUntil[port]
-	if *until != 0 && w.walk.Now >= *until && !w.mayOvertake(port) {
+// skipsRings reports whether this worker sends the frames of the port with this index through packet sockets. That goes
+// on while some wait in a queue, because another worker's tx ring could pass those.
+func (w *worker) skipsRings(port int) bool {
+	until := &w.packets.skipRingsUntil[port]
+	if *until != 0 && w.walk.Now >= *until && !w.hasQueuedFrames(port) {
 		*until = 0
 	}
 	return *until != 0
 }
 
-// mayOvertake reports whether frames of the port could pass earlier ones in a slow port's queue, if another worker sent them.
-func (w *worker) mayOvertake(port int) bool {
+// hasQueuedFrames reports whether frames from the port wait in the queue of a slow receiver, and there are several workers.
+func (w *worker) hasQueuedFrames(port int) bool {
 	return len(w.out) > 1 && w.eng.queues.rows[port].from.Load() > 0
+}
+
+// skipRings lets the port skip the tx rings for a while. None of its frames may be on the way to another worker.
+func (w *worker) skipRings(port int) {
+	if !w.skipsRings(port) && w.hasQueuedFrames(port) {
+		w.followOwners()
+	}
+	w.packets.skipRingsUntil[port] = w.walk.Now + int64(skipRingsFor)
 }
 
 // beginWholeUDP reports whether a UDP packet with these headers, which the socket "from" has received, may go whole to the
@@ -40,32 +51,29 @@ func (w *worker) beginWholeUDP(from, t *sock, headers []byte) bool {
 	if hasServiceTag(headers) {
 		return false
 	}
-	if !w.sendsWholeUDP(from.port) {
+	if !w.skipsRings(from.port) {
 		from.draining = from.is(anyXDPPort) && from.waiting() > 0
-		if from.draining || w.mayOvertake(from.port) || (t.is(anyXDP) && t.xs.Outstanding() > 0) {
+		if from.draining || (t.is(anyXDP) && t.xs.Outstanding() > 0) {
 			return false
 		}
 	}
-	w.packets.wholeUDPUntil[from.port] = w.walk.Now + int64(wholeUDPFor)
+	w.skipRings(from.port)
 	return true
 }
 
-// endDraining lets the port of k send whole UDP packets if it has waited for that, and all its chunks are back. Another
+// endDraining lets the port of k skip the tx rings if it has waited for that, and all its chunks are back. Another
 // worker returns a chunk only after it has sent or queued the frame.
 func (w *worker) endDraining(k *sock) {
-	if !k.draining || k.waiting() > 0 {
-		return
-	}
-	k.draining = false
-	if !w.mayOvertake(k.port) {
-		w.packets.wholeUDPUntil[k.port] = w.walk.Now + int64(wholeUDPFor)
+	if k.draining && k.waiting() == 0 {
+		k.draining = false
+		w.skipRings(k.port)
 	}
 }
 
 // usesPacketSocket reports whether the staged frame i leaves through the packet socket of the AF_XDP port k.
 func (w *worker) usesPacketSocket(k *sock, i int) bool {
 	frame := w.mem.Frame(k.staged[i].Addr, int(k.staged[i].Len))
-	return w.packets.tcp.Matches(frame) || (w.sendsWholeUDP(int(k.cells[i].row)) && !hasServiceTag(frame))
+	return w.packets.tcp.Matches(frame) || (w.skipsRings(int(k.cells[i].row)) && !hasServiceTag(frame))
 }
 
 // sendsForAnyWorker reports whether this worker can itself send a frame to the port of another worker. t is its socket
@@ -79,7 +87,7 @@ func (w *worker) sendsForAnyWorker(from, t *sock, frame []byte) bool {
 	case hasServiceTag(frame):
 		return false
 	case from.is(anyXDPPort):
-		return w.sendsWholeUDP(from.port) // otherwise the tx ring is faster, and the port can wait for its worker
+		return w.skipsRings(from.port) // otherwise the tx ring is faster, and the port can wait for its worker
 	}
 	// An uplink must not wait for another worker, and one read from an af_packet port can return more segments than may wait.
 	return true

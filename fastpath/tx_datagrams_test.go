@@ -52,7 +52,7 @@ func TestWholeUDPPacketsOvertakeNoDatagram(t *testing.T) {
 			s.t.Errorf("%d of %d packets stayed whole, and %d frames used the tx ring", whole()-before, pairs, viaRing)
 		}
 
-		s.time.advance(wholeUDPFor)
+		s.time.advance(skipRingsFor)
 		s.passes("single datagrams after the last whole packet", from.queues[0], to.queues[0], single, pairs)
 	})
 }

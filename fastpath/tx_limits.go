@@ -52,6 +52,12 @@ func (w *worker) admitsToUplink(t *sock, sender *pool.Account, n int) bool {
 	return n+leaveFree(sender) <= t.room()
 }
 
+// hasRoomToComplete is admitsToUplink for the rest of a datagram, which may use half of the room that its sender must
+// otherwise leave to others.
+func (k *sock) hasRoomToComplete(sender *pool.Account, n int) bool {
+	return n+leaveFree(sender)/2 <= k.room()
+}
+
 // Each socket has a limit on its number of unsent frames. grantStep is how much that number may grow before
 // the worker computes the limit again.
 const grantStep = 16

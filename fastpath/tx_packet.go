@@ -163,12 +163,12 @@ func (w *worker) sendGSO(k *sock, pieces [][]byte) unix.Errno {
 // It never waits for more segments. Each segment is still checked and counted by itself, but a capture records the
 // merged packet. Uplinks always get single segments, and so do ports in zero-copy mode if there is only one worker.
 func (w *worker) sendMerged(k *sock) (done int) {
-	w.merged.Tunnels = w.takesMergedTunnels(k) && !w.isCareful(k)
+	w.merged.Tunnels = w.takesMergedTunnels(k)
 	for i := 0; i+mergeFrom <= len(k.staged); i++ {
 		if k.staged[i].Len < gro.MinFrame || k.cells[i].cell == noCell {
 			continue
 		}
-		end := i + w.merge(k.staged[i:])
+		end := i + w.merge(k, k.staged[i:])
 		if w.merged.Segments() >= mergeFrom {
 			if !w.openPacket(k) {
 				return done
@@ -203,16 +203,16 @@ func (w *worker) sendMerged(k *sock) (done int) {
 	return done
 }
 
-// merge adds frames from the start of descs to w.merged until one cannot be merged. It returns the number of
+// merge adds frames from the start of descs to w.merged until one cannot be merged for k. It returns the number of
 // descriptors added.
-func (w *worker) merge(descs []xsk.Desc) (taken int) {
+func (w *worker) merge(k *sock, descs []xsk.Desc) (taken int) {
 	w.merged.Reset()
 	for i, d := range descs {
 		w.pieces = append(w.pieces[:i-taken], w.mem.Frame(d.Addr, int(d.Len)))
 		if d.Options&xsk.OptionContinues != 0 {
 			continue
 		}
-		if !w.merged.Add(w.pieces) {
+		if !w.mayTake(k, w.merged.Segments()+1) || !w.merged.Add(w.pieces) {
 			break
 		}
 		taken = i + 1

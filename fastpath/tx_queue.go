@@ -3,12 +3,12 @@
 package fastpath
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"picot.dev/picot/fastpath/fair"
 	"picot.dev/picot/fastpath/fifo"
-	"picot.dev/picot/fastpath/fragment"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/packet"
@@ -34,8 +34,9 @@ const (
 	signalAfter, signalEvery = 100 * time.Millisecond, 2 * time.Millisecond
 	// maxStall is the most by which one round ages the packets. A worker that takes longer has not run.
 	maxStall = 2 * restTick
-	// queuedDatagrams is the number of fragmented datagrams whose outcome a worker remembers for all its queues.
-	queuedDatagrams = 1024
+	// carefulSegments is the most segments that one packet may have while the worker is careful with its port. With single
+	// ones, a port that takes long for each packet would stay slow.
+	carefulSegments = 4
 )
 
 // sockQueue is one worker's state for a port that receives slowly.
@@ -44,18 +45,22 @@ type sockQueue struct {
 	backlog  fifo.Queue
 	cutFrom  int           // the number of segments of the first packet that have left the queue singly
 	signalAt time.Duration // the earliest time for the next congestion signal
+	// overloadedUntil is a time shortly after the port's latest loss in the queue.
+	overloadedUntil time.Duration
+	// follows is the value of queuedRow.pushed at the latest call of followOwners.
+	follows uint64
 }
 
 // workerQueues is one worker's state for all its queues.
 type workerQueues struct {
 	fair.Scheduler
-	socks   []*sock // the sockets whose queues have packets
-	serving bool    // true while the worker sends frames from a queue
+	socks   []*sock       // the sockets whose queues have packets
+	serving bool          // true while the worker sends frames from a queue
+	served  time.Duration // the value of worker.worked when the queues last had their turn
 	// now is the clock of the packets' ages. It leaves out the times in which the worker did not run.
-	now       time.Duration
-	ticked    int64 // the monotonic time at which "now" last advanced
-	datagrams *fragment.Table[walk.DropReason]
-	pieces    [][]byte // scratch space for one packet. worker.pieces may be in use when a flush begins
+	now    time.Duration
+	ticked int64    // the monotonic time at which "now" last advanced
+	pieces [][]byte // scratch space for one packet. worker.pieces may be in use when a flush begins
 }
 
 // sharedQueues is the state of the queues that all workers share.
@@ -70,6 +75,8 @@ type queuedRow struct {
 	to   fifo.Usage
 	from atomic.Int32  // the number of packets that came from the device
 	lost atomic.Uint64 // the number of frames for the device that were dropped as walk.ReasonReceiverCost
+	// pushed and popped count the packets that have entered and left the queue beside the device's tx ring.
+	pushed, popped atomic.Uint64
 }
 
 func (q *workerQueues) tick(now int64) {
@@ -93,14 +100,30 @@ func (w *worker) mayDeliver(k *sock) bool {
 	case k.account.Resting(w.walk.Now):
 		return false
 	case q.serving:
-		return q.HasCredit()
+		return q.HasCredit(&k.account)
 	default:
-		return k.backlog.Len() == 0 && !q.InDebt() && !alwaysQueue
+		return k.backlog.Len() == 0 && !q.InDebt() && w.ownerHasPassed(k, k.follows) && !alwaysQueue
 	}
 }
 
-// isCareful reports whether the port of socket k must get each datagram by a system call of its own.
-func (w *worker) isCareful(k *sock) bool { return w.queues.Careful(w.accountOf(k), w.walk.Now) }
+// mayTake reports whether the port of socket k may get a packet of so many segments by one system call.
+func (w *worker) mayTake(k *sock, segments int) bool {
+	return segments <= carefulSegments || !w.queues.Careful(w.accountOf(k), w.walk.Now)
+}
+
+// followOwners makes this worker's next frames for each AF_XDP port wait for those that the port's own worker has queued.
+func (w *worker) followOwners() {
+	for _, k := range w.byPort {
+		if k != nil && k.is(toXDPPort) {
+			k.follows = w.eng.queues.rows[k.port].pushed.Load()
+		}
+	}
+}
+
+// ownerHasPassed reports whether so many packets have left the queue of the worker that owns the port of k.
+func (w *worker) ownerHasPassed(k *sock, packets uint64) bool {
+	return packets == 0 || w.eng.queues.rows[k.port].popped.Load() >= packets
+}
 
 // deliveryEnd returns the index after the frames of k.staged[from:to] that the next system call may send.
 func (w *worker) deliveryEnd(k *sock, from, to int) int {
@@ -137,7 +160,7 @@ func (w *worker) enqueueStaged(k *sock, from int) {
 		}
 		if !w.enqueueFrame(k, fifo.Label{Ingress: c.row, Cell: c.cell, Record: c.record}, pieces) {
 			w.count(k, from, from, end, walk.ReasonReceiverCost)
-			w.eng.queues.rows[k.port].lost.Add(1)
+			w.noteOverload(k, 1)
 		}
 		for _, d := range k.staged[from:end] {
 			w.chunks.Free(d.Addr)
@@ -146,39 +169,10 @@ func (w *worker) enqueueStaged(k *sock, from int) {
 	}
 }
 
-// The queue decides twice about a datagram: when it enters, and when it leaves.
-const (
-	entering = iota
-	leaving
-)
-
-// fragmentAt describes the frame for the decision at one end of the queue of k. It returns false unless it is a fragment.
-func (w *worker) fragmentAt(k *sock, end uint64, l fifo.Label, frame []byte) (fragment.Fragment, bool) {
-	if !packet.MayBeFragment(frame) {
-		return fragment.Fragment{}, false
-	}
-	f, ok := w.queues.datagrams.Read(frame, uint64(l.Ingress))
-	return f.At(uint64(k.port)<<1 | end), ok
-}
-
-// enqueueFrame is enqueue for an ordinary frame. The first fragment of a datagram decides for the rest.
+// enqueueFrame is enqueue for an ordinary frame.
 func (w *worker) enqueueFrame(k *sock, l fifo.Label, pieces [][]byte) bool {
-	f, ok := w.fragmentAt(k, entering, l, pieces[0])
-	if !ok {
-		return w.enqueue(k, l, pieces, false)
-	}
-	l.Fragment = true
-	datagrams := w.queues.datagrams
-	if f.First {
-		outcome := walk.ReasonNone
-		if !w.enqueue(k, l, pieces, false) {
-			outcome = walk.ReasonReceiverCost
-		}
-		datagrams.Decide(f, outcome, w.walk.Now)
-		return outcome == walk.ReasonNone
-	}
-	outcome, known := datagrams.Follow(f, w.walk.Now)
-	return outcome == walk.ReasonNone && w.enqueue(k, l, pieces, known)
+	l.Fragment = isFragment(pieces[0])
+	return w.admitFrame(k, entering, int(l.Ingress), pieces[0], func(completes bool) bool { return w.enqueue(k, l, pieces, completes) })
 }
 
 // enqueueWhole copies a packet of segments from the current ingress device into the queue of k, or drops it.
@@ -191,7 +185,7 @@ func (w *worker) enqueueWhole(k *sock, p *offload.Packet, first *walk.Frame) {
 	l := fifo.Label{Ingress: uint16(w.cur), Cell: cellVerdict + uint16(walk.Local), Record: w.recording, Segments: uint16(p.Count())}
 	if !w.enqueue(k, l, p.AppendWhole(w.queues.pieces[:0]), false) {
 		w.endWholeAt(k, p, first, walk.ReasonReceiverCost)
-		w.eng.queues.rows[k.port].lost.Add(uint64(p.Count()))
+		w.noteOverload(k, p.Count())
 	} else if w.recording != 0 {
 		w.holdRecording()
 	}
@@ -202,15 +196,32 @@ func (w *worker) enqueue(k *sock, l fifo.Label, pieces [][]byte, completes bool)
 	shared, account := &w.eng.queues, w.accountOf(k)
 	k.backlog.Bind(shared.pool, &shared.rows[k.port].to, &shared.networks[account.Network])
 	l.Since = w.queues.now
+	l.Follows = k.follows
 	if !k.backlog.Push(l, pieces, completes) {
 		return false
 	}
 	if k.backlog.Len() == 1 {
 		w.queues.socks = append(w.queues.socks, k)
 	}
+	if k.is(anyXDP) {
+		shared.rows[k.port].pushed.Add(1)
+	}
 	shared.rows[l.Ingress].from.Add(1)
 	w.queues.Queued(account, max(int(l.Segments), 1))
 	return true
+}
+
+// noteOverload records that the port of k has lost frames because it receives too slowly.
+func (w *worker) noteOverload(k *sock, frames int) {
+	k.overloadedUntil = w.queues.now + maxWait
+	w.eng.queues.rows[k.port].lost.Add(uint64(frames))
+}
+
+func (w *worker) isOverloaded(k *sock) bool { return w.queues.now < k.overloadedUntil }
+
+// hasBursts reports whether frames wait for a port that is not overloaded.
+func (w *worker) hasBursts() bool {
+	return slices.ContainsFunc(w.queues.socks, func(k *sock) bool { return !w.isOverloaded(k) })
 }
 
 // signalQueue gives a congestion signal with the frame f, if one is due for the queue of k and f is bulk TCP. It sets an
@@ -224,7 +235,7 @@ func (w *worker) signalQueue(k *sock, f *walk.Frame) (drop bool) {
 		return false
 	}
 	signalled := *f
-	if !signalled.SignalCongestion() {
+	if isFragment(f.Bytes()) || !signalled.SignalCongestion() {
 		return false
 	}
 	k.signalAt = now + signalEvery

@@ -206,6 +206,9 @@ func TestSlowReceiverLeavesTimeForOtherSendersOfItsNode(t *testing.T) {
 			r.sendTo(slow, batch)
 			offer(other.queues[0], toOrdinary, burst)
 		})
+		if queued := r.workers[0].byPort[ordinary.id.Index()].backlog.Len(); queued > burst {
+			t.Errorf("%d frames wait for the ordinary port", queued)
+		}
 		if used := time.Duration(ordinary.packets) * ordinary.cost; used < passed*2/3 || slow.packets == 0 {
 			t.Errorf("beside a port that takes %v and got %d frames, the ordinary one got %v of %v", cost, slow.packets, used, passed)
 		}

@@ -4,12 +4,10 @@ package fastpath
 
 import (
 	"slices"
-	"time"
 
 	"picot.dev/picot/fastpath/fifo"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/walk"
-	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/xsk"
 )
 
@@ -17,9 +15,10 @@ import (
 // they take the same sockets, are merged, and are counted and captured like any others. The frames that a port has no time
 // for stay in its queue.
 
-// serveQueues gives the queues their time after a round. It returns 0 if it has delivered nothing.
-func (w *worker) serveQueues(took time.Duration, idle bool) (did int) {
-	w.queues.EndRound(took, idle)
+// serveQueues gives the queues their time after a round, which is "idle" if it had few frames. It returns 0 if it has
+// delivered nothing.
+func (w *worker) serveQueues(idle bool) (did int) {
+	w.queues.EndRound(w.worked-w.queues.served, idle)
 	for len(w.queues.socks) > 0 && w.serveNextQueue() {
 		did++
 		if w.walk.Now-w.looked >= int64(lookEvery) {
@@ -27,18 +26,16 @@ func (w *worker) serveQueues(took time.Duration, idle bool) (did int) {
 		}
 	}
 	w.queues.EndService()
+	w.queues.served = w.worked
 	return did
 }
 
-// serveNextQueue serves the queue whose turn it is. It returns false if the queues have no time left, or all must rest.
+// serveNextQueue serves the queue whose turn it is. It returns false if the queues have no time left, or all must wait.
 func (w *worker) serveNextQueue() bool {
 	q := &w.queues
-	if !q.HasCredit() {
-		return false
-	}
 	var next *sock
 	for _, k := range q.socks {
-		if !k.account.Resting(w.walk.Now) && (next == nil || q.Before(&k.account, &next.account)) {
+		if (next == nil || q.Before(&k.account, &next.account)) && w.mayServe(k) {
 			next = k
 		}
 	}
@@ -54,6 +51,12 @@ func (w *worker) serveNextQueue() bool {
 	return true
 }
 
+// mayServe reports whether the first packet of the queue of k may leave now.
+func (w *worker) mayServe(k *sock) bool {
+	front := k.backlog.Front()
+	return w.queues.HasCredit(&k.account) && !k.account.Resting(w.walk.Now) && w.ownerHasPassed(k, front.Label().Follows)
+}
+
 // serveQueue sends up to a batch of frames, or one packet of segments, from the queue of k.
 func (w *worker) serveQueue(k *sock) {
 	if k.state != SocketUp {
@@ -63,7 +66,7 @@ func (w *worker) serveQueue(k *sock) {
 	for k.backlog.Len() > 0 && w.frontHasExpired(k) {
 		w.dropFront(k, walk.ReasonReceiverCost)
 	}
-	if k.backlog.Len() == 0 {
+	if k.backlog.Len() == 0 || !w.mayServe(k) {
 		return
 	}
 	front := k.backlog.Front()
@@ -78,19 +81,18 @@ func (w *worker) serveQueue(k *sock) {
 // decides for the rest.
 func (w *worker) frontHasExpired(k *sock) bool {
 	front := k.backlog.Front()
-	l, outcome := front.Label(), walk.ReasonNone
-	if w.queues.now-l.Since > maxWait {
-		outcome = walk.ReasonReceiverCost
+	l := front.Label()
+	return !w.admitFrame(k, leaving, int(l.Ingress), w.frontFragment(k), func(completes bool) bool {
+		return completes || w.queues.now-l.Since <= maxWait
+	})
+}
+
+// frontFragment returns the beginning of the first packet of the queue of k, or nil unless that is a fragment.
+func (w *worker) frontFragment(k *sock) []byte {
+	if front := k.backlog.Front(); front.Label().Fragment {
+		return front.AppendPieces(w.queues.pieces[:0])[0]
 	}
-	if l.Fragment {
-		f, _ := w.fragmentAt(k, leaving, l, front.AppendPieces(w.queues.pieces[:0])[0])
-		if f.First {
-			w.queues.datagrams.Decide(f, outcome, w.walk.Now)
-		} else if decided, known := w.queues.datagrams.Follow(f, w.walk.Now); known {
-			outcome = decided
-		}
-	}
-	return outcome != walk.ReasonNone
+	return nil
 }
 
 // serveFrames sends the ordinary frames at the front of the queue of k. A fragment leaves alone, so that frontHasExpired
@@ -105,7 +107,7 @@ func (w *worker) serveFrames(k *sock) {
 		}
 		at.Next()
 		l = at.Label()
-		if isAlone(l) {
+		if isAlone(l) || l.Follows != first.Follows {
 			break
 		}
 	}
@@ -137,7 +139,7 @@ func (w *worker) serveWhole(k *sock, l fifo.Label, pieces [][]byte) {
 		w.dropFront(k, walk.ReasonOffload)
 		return
 	}
-	if k.cutFrom == 0 && w.takesWhole(k) && (packet.IsTCP(p.Headers()) || !w.isCareful(k)) {
+	if k.cutFrom == 0 && w.takesWhole(k) && w.mayTake(k, p.Count()) {
 		if reason, ok := w.sendWhole(k, p.AppendWhole(w.pieces[:0]), p.Count()); ok {
 			w.setIngress(int(l.Ingress))
 			w.countWhole(k, p, reason)
@@ -206,6 +208,9 @@ func (w *worker) sendRestaged(k *sock) (frames int) {
 func (w *worker) popFront(k *sock) {
 	front := k.backlog.Front()
 	w.eng.queues.rows[front.Label().Ingress].from.Add(-1)
+	if k.is(anyXDP) {
+		w.eng.queues.rows[k.port].popped.Add(1)
+	}
 	k.backlog.Pop()
 	k.cutFrom = 0
 	if k.backlog.Len() == 0 {
@@ -228,7 +233,7 @@ func (w *worker) dropFront(k *sock, reason walk.DropReason) {
 		w.logLost(pieces[0], k.port, reason, frames)
 	}
 	if reason == walk.ReasonReceiverCost {
-		w.eng.queues.rows[k.port].lost.Add(uint64(frames))
+		w.noteOverload(k, frames)
 	}
 	w.captureFront(k, reason)
 	w.popFront(k)
@@ -240,6 +245,15 @@ func (w *worker) discardQueue(k *sock, reason walk.DropReason) {
 		w.dropFront(k, reason)
 	}
 	w.tally.publish(&w.rows[w.cur])
+}
+
+// discardQueues drops the packets of the chosen sockets, whose ports are too slow for the time that is left.
+func (w *worker) discardQueues(chosen func(*sock) bool) {
+	for i := len(w.queues.socks) - 1; i >= 0; i-- {
+		if k := w.queues.socks[i]; chosen(k) {
+			w.discardQueue(k, walk.ReasonReceiverCost)
+		}
+	}
 }
 
 // captureFront captures the first packet of the queue of k, or releases its record. The reason is set if it was dropped.

@@ -135,9 +135,12 @@ func TestQueuedFramesArriveByEveryWay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newTimedRig(t)
 			p := r.receiver(900 * time.Microsecond)
-			send, sent, queued := way(r, p), 0, false
-			for range 30 {
-				sent += send() + send() + send()
+			send := way(r, p)
+			sent, queued := 0, false
+			for range 15 {
+				for range 6 {
+					sent += send()
+				}
 				r.round()
 				queued = queued || !r.queues.pool.Empty()
 			}
@@ -168,6 +171,32 @@ func TestCostlyReceiverGetsABoundedShareByEveryWay(t *testing.T) {
 				t.Error("a lasting overload has dropped no frame")
 			}
 		})
+	}
+}
+
+// A pod that forwards to a device without TSO takes its time for each segment.
+func TestReceiverThatIsCostlyForEachSegmentGetsShortPackets(t *testing.T) {
+	for _, name := range []string{"merged segments", "merged tunnel", "whole TCP packets"} {
+		for _, cost := range []time.Duration{costlyFrame, 20 * costlyFrame} {
+			r := newTimedRig(t)
+			p := r.receiver(0)
+			p.perKiB = cost
+			send, longest := waysIn()[name](r, p), 0
+			r.repeat(4*time.Second, func() { send() })
+			r.cpu = 0
+			p.got = func(b []byte) { longest = max(longest, len(b)) }
+			if passed := r.repeat(6*time.Second, func() { send() }); r.cpu > passed/3 || longest > carefulSegments*1500 {
+				t.Errorf("%s: the port took %v of %v, and got a packet of %d bytes", name, r.cpu, passed, longest)
+			}
+		}
+	}
+}
+
+func TestDeliveriesOfSecondsCauseRests(t *testing.T) {
+	r := newTimedRig(t)
+	p := r.receiver(time.Second)
+	if passed := r.repeat(20*time.Second, func() { r.sendTo(p, 1) }); r.cpu > passed/2 {
+		t.Errorf("the port took %v of %v", r.cpu, passed)
 	}
 }
 
@@ -233,7 +262,8 @@ func TestSlowReceiverStillGetsMergedPackets(t *testing.T) {
 	for _, name := range []string{"merged segments", "merged tunnel", "whole TCP packets", "whole UDP packets"} {
 		r := newTimedRig(t)
 		p := r.receiver(600 * time.Microsecond)
-		send, sent, singles := waysIn()[name](r, p), 0, 0
+		send := waysIn()[name](r, p)
+		sent, singles := 0, 0
 		for range 16 {
 			singles += offer(r.uplink, r.fromNode(p, UDPFrame(p.mac, MACD, false, 7, 30)), batch)
 			r.round()
@@ -335,7 +365,8 @@ func TestQueuePassesOrDropsADatagramAsAWhole(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newTimedRig(t)
 			p := r.receiver(c.cost)
-			datagram, got, each := r.sender.frame(p.mac, 8000), map[uint16]int{}, 0
+			datagram := r.sender.frame(p.mac, 8000)
+			got, each := map[uint16]int{}, 0
 			p.got = func(b []byte) { got[packet.IPv4(b[packet.EthernetLen:]).ID()]++ }
 			id := uint16(0)
 			r.repeat(c.duration, func() {
@@ -416,6 +447,7 @@ func TestWholeUDPPacketsOvertakeNoQueuedDatagram(t *testing.T) {
 		}
 	}
 	for range 3 {
+		merged := int(r.Counters(p.id.Index()).TXMerged)
 		for range 8 {
 			offer(from.queues[0], described(single, 0), batch)
 			r.round()
@@ -424,11 +456,45 @@ func TestWholeUDPPacketsOvertakeNoQueuedDatagram(t *testing.T) {
 			offer(from.queues[0], from.wholeUDP(p.mac, segments, 100), 1)
 			r.round()
 		}
-		r.repeat(wholeUDPFor, func() {})
+		r.repeat(skipRingsFor, func() {})
+		if int(r.Counters(p.id.Index()).TXMerged) == merged {
+			t.Error("all packets were cut")
+		}
 		want = append(want, true, false)
 	}
 	if r.lost() != 0 || len(got) != len(want) {
 		t.Errorf("the datagrams arrived in %d runs, want %d; %d were lost", len(got), len(want), r.lost())
+	}
+}
+
+func TestBurstForASlowPortOfAnotherWorkerDoesNotWaitForThatWorker(t *testing.T) {
+	const frames = 5000
+	r := newTimedRig(t)
+	p := r.receiver(slowFrame)
+	r.usePacketSocket(p)
+	from := r.port(1)
+	frame := from.frame(p.mac, 30)
+	p.got = func(b []byte) {
+		if n := int(binary.BigEndian.Uint16(b[len(b)-2:])); n != p.packets-1 {
+			t.Fatalf("frame %d arrived in place of %d", n, p.packets-1)
+		}
+	}
+	for i := range frames {
+		binary.BigEndian.PutUint16(frame[len(frame)-2:], uint16(i))
+		if offer(from.queues[0], frame, 1) != 1 {
+			t.Fatalf("the sender's ring is full at frame %d", i)
+		}
+		if i%burst < burst-1 {
+			continue
+		}
+		r.workers[1].pollIdle()
+		r.run(r.workers[1])
+		if i < 4*burst { // the receiver's worker runs only at first
+			r.round()
+		}
+	}
+	if r.lost() != 0 || p.packets != frames {
+		t.Errorf("the port got %d of %d frames", p.packets, frames)
 	}
 }
 

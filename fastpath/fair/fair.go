@@ -12,7 +12,7 @@
 //  3. After each round the queues share a part of the worker's time, and they get all its idle time. Networks get equal
 //     shares, and so do the ports of one Network (start-time fair queueing; Goyal, Vin and Cheng, SIGCOMM 1996).
 //  4. The worker cannot interrupt a delivery. So a slow port gets few frames at a time. If a delivery is still too long,
-//     the Network's ports get single frames for a while. If that goes on, such a port rests after each delivery.
+//     the worker is careful with the Network's ports for a while. If that goes on, such a port rests after each delivery.
 package fair
 
 import "time"
@@ -23,10 +23,10 @@ const (
 	FrameTime = 5 * time.Microsecond
 	// maxDebt lets the usual variations pass, such as the time to wake the receivers of single frames.
 	maxDebt = time.Millisecond
-	// After each round, the queues get 1/roundPart of its time, and at least minShare.
-	roundPart, minShare = 4, 250 * time.Microsecond
-	// deliveryTime is the time that a delivery to a slow port should take.
-	deliveryTime = 500 * time.Microsecond
+	// After a busy round, the queues get 1/roundPart of its time.
+	roundPart = 4
+	// deliveryTime is the time that a delivery to a slow port should take. The rest of a burst waits in its socket meanwhile.
+	deliveryTime = 250 * time.Microsecond
 	// firstDelivery is the number of frames for a port that has not been timed yet.
 	firstDelivery = 8
 
@@ -36,8 +36,11 @@ const (
 	restFactor = 9
 	// A port rests only for the part of the bookings that exceeds restTolerance.
 	restTolerance = time.Second
-	// maxOverrun keeps one delivery from causing a rest. A hypervisor may have stopped the whole machine during it.
-	maxOverrun = restTolerance / (restFactor + 1)
+	// firstOverrun is the most that counts of a single such delivery, so that it causes no rest. A hypervisor may have
+	// stopped the whole machine during it. maxOverrun is the most that counts of each further one.
+	firstOverrun, maxOverrun = restTolerance / (restFactor + 1), restTolerance / 2
+	// The worker is careful for carefulFactor times the overrun, and while the Network has bookings.
+	carefulFactor, maxCareful = 50, time.Minute
 
 	// Networks is the number of Networks that a Scheduler tells apart. Further ones share a record with another.
 	Networks = 1024
@@ -50,15 +53,17 @@ type Scheduler struct {
 
 	debt     time.Duration // the excess of the deliveries that bypassed the queues, less the repayments
 	credit   time.Duration // the time that the queues may still take in this round
+	earned   time.Duration // the further time that only fast ports may take
 	turn     time.Duration // the virtual time of the Networks
 	networks [Networks]network
 }
 
 // network holds the part of the accounts that the ports of one Network share.
 type network struct {
-	used        time.Duration // the virtual time at which the Network's last delivery from a queue ended
-	turn        time.Duration // the virtual time of its ports
-	bookedUntil int64         // the end of the rests that it has booked
+	used         time.Duration // the virtual time at which the Network's last delivery from a queue ended
+	turn         time.Duration // the virtual time of its ports
+	bookedUntil  int64         // the end of the rests that it has booked
+	carefulUntil int64
 }
 
 // An Account is the record of one port. The zero value is ready for use.
@@ -70,6 +75,8 @@ type Account struct {
 	restUntil int64
 }
 
+func (a *Account) isFast() bool { return a.frameCost > 0 && a.frameCost <= FrameTime }
+
 // Resting reports whether the port must get no frames now.
 func (a *Account) Resting(now int64) bool { return now < a.restUntil }
 
@@ -79,12 +86,12 @@ func (a *Account) Rest(until int64) { a.restUntil = max(a.restUntil, until) }
 // InDebt reports whether all frames must enter the queues, because slow ports have delayed the worker's round.
 func (s *Scheduler) InDebt() bool { return s.debt > maxDebt }
 
-// HasCredit reports whether the worker may deliver queued frames.
-func (s *Scheduler) HasCredit() bool { return s.credit > 0 }
+// HasCredit reports whether the worker may deliver queued frames to the port.
+func (s *Scheduler) HasCredit(a *Account) bool { return s.credit > 0 || (s.earned > 0 && a.isFast()) }
 
-// Careful reports whether each delivery to the port must have only one frame or datagram.
+// Careful reports whether each delivery to the port must have only one frame, or a packet of few segments.
 func (s *Scheduler) Careful(a *Account, now int64) bool {
-	return now < s.networks[a.Network].bookedUntil
+	return now < s.networks[a.Network].carefulUntil
 }
 
 // Limit returns how many separate frames the next delivery to the port may have, up to "most".
@@ -94,10 +101,10 @@ func (s *Scheduler) Limit(a *Account, most int, now int64) int {
 		return 1
 	case a.frameCost == 0:
 		return min(firstDelivery, most)
-	case a.frameCost*time.Duration(most) <= deliveryTime:
+	case a.isFast():
 		return most
 	}
-	return max(int(deliveryTime/a.frameCost), 1)
+	return min(max(int(deliveryTime/a.frameCost), 1), most)
 }
 
 // Before reports whether the queue of port a is served before that of port b.
@@ -112,38 +119,46 @@ func (s *Scheduler) Before(a, b *Account) bool {
 // that such a queue empties however busy the worker is. Those of a slow port do not, because the worker must read the rest
 // of a burst before its socket overflows.
 func (s *Scheduler) Queued(a *Account, frames int) {
-	if a.frameCost <= FrameTime {
-		s.credit += time.Duration(frames) * FrameTime
+	if a.isFast() {
+		s.earned += time.Duration(frames) * FrameTime
 	}
 }
 
-// EndRound gives the queues their share after a round that took the given time. "idle" is true if it found no frames.
+// EndRound gives the queues their share after a round that took the given time. "idle" is true if the worker has time to spare.
 func (s *Scheduler) EndRound(took time.Duration, idle bool) {
-	share := max(took/roundPart, minShare)
 	if idle {
 		s.debt = 0
-		s.credit = max(s.credit, 0)
+		s.credit = max(s.credit, 0) + deliveryTime
+		return
 	}
-	s.debt = max(s.debt-share, 0)
+	share := took / roundPart
+	s.debt = max(s.debt-max(share, deliveryTime), 0)
 	s.credit += share
 }
 
+// Grant gives the queues the time d, whatever they have used before.
+func (s *Scheduler) Grant(d time.Duration) { s.credit = d }
+
 // EndService takes back the time that the queues have not used in this round.
-func (s *Scheduler) EndService() { s.credit = min(s.credit, 0) }
+func (s *Scheduler) EndService() {
+	s.credit = min(s.credit, 0)
+	s.earned = 0
+}
 
 // Charge accounts for a delivery of some frames between two times. "queued" is true if they came from the port's queue.
 func (s *Scheduler) Charge(a *Account, frames int, began, ended int64, queued bool) {
 	n := time.Duration(max(frames, 1))
 	took := time.Duration(ended - began)
-	if took > n*FrameTime+minShare {
+	if took > n*FrameTime+deliveryTime {
 		took = max(took-s.Waited(ended), 0)
 	}
+	wasFast := a.isFast()
 	// The estimate falls by at most half, because Waited can include a wait from before the delivery.
 	a.frameCost = max(took/n, a.frameCost/2, 1)
 	excess := max(took-n*FrameTime, 0)
 	net := &s.networks[a.Network]
 	if queued {
-		s.credit = max(s.credit-took, -longDelivery)
+		s.pay(took, wasFast)
 		// A fast port is charged little, so that it goes first. But it must take turns with other fast ports.
 		charge := max(excess, took/8)
 		advance(&s.turn, &net.used, charge)
@@ -152,9 +167,29 @@ func (s *Scheduler) Charge(a *Account, frames int, began, ended int64, queued bo
 		s.debt = min(s.debt+excess, longDelivery)
 	}
 	if overrun := took - min(n*longFrame, longDelivery); overrun > 0 {
-		net.bookedUntil = max(net.bookedUntil, ended) + int64(restFactor*min(overrun, maxOverrun))
+		net.book(overrun, began, ended)
 		a.Rest(net.bookedUntil - int64(restTolerance))
 	}
+}
+
+// pay takes the time of a delivery from the time that the queues have.
+func (s *Scheduler) pay(took time.Duration, fast bool) {
+	if fast {
+		paid := min(took, s.earned)
+		s.earned -= paid
+		took -= paid
+	}
+	s.credit = max(s.credit-took, -longDelivery)
+}
+
+// book accounts for a delivery that was too long by the given time.
+func (n *network) book(overrun time.Duration, began, ended int64) {
+	counted := min(overrun, maxOverrun)
+	if began >= n.bookedUntil {
+		counted = min(overrun, firstOverrun)
+	}
+	n.bookedUntil = max(n.bookedUntil, ended) + int64(restFactor*counted)
+	n.carefulUntil = max(n.carefulUntil, n.bookedUntil, ended+int64(min(carefulFactor*overrun, maxCareful)))
 }
 
 // advance charges a Network or port for a delivery. It starts no earlier than the current turn, so that it cannot save up

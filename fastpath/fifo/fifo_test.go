@@ -75,7 +75,7 @@ func compareWithSlice(t *testing.T, q *Queue, seed uint64) {
 		if step < 5000 && (len(want) == 0 || random.IntN(2) == 0) {
 			size := max(sizes[random.IntN(len(sizes))]+random.IntN(3)-1, 1)
 			e := entry{data: noise[random.IntN(1000):][:size]}
-			e.label = Label{time.Duration(random.Int64()), random.Uint32(), uint16(step), uint16(size), uint16(seed), step%2 == 0}
+			e.label = Label{time.Duration(random.Int64()), random.Uint64(), random.Uint32(), uint16(step), uint16(size), uint16(seed), step%2 == 0}
 			split := random.IntN(size)
 			if q.Push(e.label, [][]byte{e.data[:split], e.data[split:]}, false) {
 				want = append(want, e)
@@ -117,6 +117,19 @@ func TestNoNetworkTakesTheRoomOfAnother(t *testing.T) {
 	}
 	if held := fill(64, newQueue(p, &Usage{})) / 64; held < 5000 {
 		t.Errorf("a port of another Network has room for %d short frames", held)
+	}
+}
+
+func TestManyFullQueuesLeaveRoomAndCauseNoSignalsForAnother(t *testing.T) {
+	p := newPool(t)
+	var full []*Queue
+	for range 40 {
+		full = append(full, newQueue(p, &Usage{}))
+	}
+	fill(1514, full...)
+	q := newQueue(p, &Usage{})
+	if pushed := q.Push(Label{}, [][]byte{make([]byte, 1<<16)}, false); !pushed || q.NearlyFull() {
+		t.Errorf("another Network's queue took a packet: %v; it is nearly full: %v", pushed, q.NearlyFull())
 	}
 }
 

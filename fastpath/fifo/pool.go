@@ -16,11 +16,13 @@ import (
 )
 
 const (
-	// PoolSize is the most memory that a Pool takes. One port can get half of it, and one Network two thirds.
-	PoolSize = 16 << 20
+	// PoolSize is the most memory that a Pool takes. The queues share 16 MiB, of which one port can get half, and one
+	// Network two thirds.
+	PoolSize = (sharedPages + extraPages + blockPages) * pageSize
 
-	pageSize = 8 << 10
-	pages    = PoolSize / pageSize
+	pageSize    = 8 << 10
+	pages       = PoolSize / pageSize
+	sharedPages = 16 << 20 / pageSize
 	// A block is the pages of one word of Pool.taken.
 	blockPages = 64
 )

@@ -17,6 +17,7 @@ const (
 // A Label describes a packet.
 type Label struct {
 	Since    time.Duration // the time at which the packet was queued
+	Follows  uint64        // the number of packets that must first leave another queue
 	Record   uint32        // the packet's record in a capture
 	Ingress  uint16        // the device that the packet came from
 	Cell     uint16        // the counter of that device for a delivered packet
@@ -26,7 +27,7 @@ type Label struct {
 
 // Each packet follows a header with its length and its Label. A header with the length 0 ends a page early, and so does
 // a rest of the page that is shorter than a header.
-const headerLen = 24
+const headerLen = 32
 
 func putHeader(h []byte, size int, l Label) {
 	binary.NativeEndian.PutUint32(h, uint32(size))
@@ -35,6 +36,7 @@ func putHeader(h []byte, size int, l Label) {
 	binary.NativeEndian.PutUint16(h[16:], l.Ingress)
 	binary.NativeEndian.PutUint16(h[18:], l.Cell)
 	binary.NativeEndian.PutUint16(h[20:], l.Segments)
+	binary.NativeEndian.PutUint64(h[24:], l.Follows)
 	h[22] = 0
 	if l.Fragment {
 		h[22] = 1
@@ -64,7 +66,7 @@ func (q *Queue) Bind(p *Pool, port, network *Usage) {
 // Len returns the number of packets.
 func (q *Queue) Len() int { return q.packets }
 
-// pressure returns a number of pages that reaches the size of the Pool when the queue is full. So the more a port and its
+// pressure returns a number of pages that reaches sharedPages when the queue is full. So the more a port and its
 // Network hold, the more they must leave to others. This is the dynamic threshold of Choudhury and Hahne (IEEE/ACM
 // Transactions on Networking 6(2), 1998).
 func (q *Queue) pressure() int {
@@ -73,7 +75,11 @@ func (q *Queue) pressure() int {
 
 // NearlyFull reports whether the queue has reached three quarters of a limit.
 func (q *Queue) NearlyFull() bool {
-	return q.packets > 0 && (q.packets >= MaxPackets*3/4 || q.pressure() >= pages*3/4)
+	if q.packets == 0 {
+		return false
+	}
+	room := (sharedPages - q.pressure()) / 2 // each further page counts twice
+	return q.packets >= MaxPackets*3/4 || int(q.port.pages.Load()) >= 3*room
 }
 
 // Push appends a copy of the concatenated pieces, which must not be empty. It returns false if the queue is full.
@@ -83,7 +89,7 @@ func (q *Queue) Push(l Label, pieces [][]byte, completes bool) bool {
 	for _, b := range pieces {
 		size += len(b)
 	}
-	maxPackets, maxPressure := MaxPackets, pages
+	maxPackets, maxPressure := MaxPackets, sharedPages
 	if completes {
 		maxPackets += extraPackets
 		maxPressure += extraPages
@@ -186,6 +192,7 @@ func (c *Cursor) Label() Label {
 	return Label{
 		Record:   binary.NativeEndian.Uint32(h[4:]),
 		Since:    time.Duration(binary.NativeEndian.Uint64(h[8:])),
+		Follows:  binary.NativeEndian.Uint64(h[24:]),
 		Ingress:  binary.NativeEndian.Uint16(h[16:]),
 		Cell:     binary.NativeEndian.Uint16(h[18:]),
 		Segments: binary.NativeEndian.Uint16(h[20:]),

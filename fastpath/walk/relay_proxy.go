@@ -87,7 +87,7 @@ func (w *Walk) relayToProxies(s *table.Snapshot, p *table.Port, f *Frame, proxie
 // may be another host's answer.
 func (w *Walk) copyToProxies(p *table.Port, f *Frame, proxies []packet.MAC) {
 	for _, proxy := range proxies {
-		if len(w.copies) >= requestBurst {
+		if len(w.copies) >= requestBurst || f.Len > MaxPuntLen {
 			return
 		}
 		c := w.storeCopy(p, f)

@@ -60,7 +60,8 @@ func (c *cluster) reportedAsSlow(node *lab.Node) (names []string) {
 // The datagrams leave their sender in whole packets, which fit into the sockets on their way even if no worker runs.
 func TestBurstsPassAPodWithManyFirewallRules(t *testing.T) {
 	t.Parallel()
-	const bursts, packets, segments, size = 3, 47, 64, 20
+	const bursts, packets = 3, 47
+	const segments, size = 64, 20
 	withEachDriver(t, func(t *testing.T, networkSpec string) {
 		c, _, slow, remote := podsWith(t, networkSpec, "")
 		other, err := c.AddPod(podOptions(slow.Node, 4))

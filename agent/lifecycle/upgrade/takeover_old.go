@@ -308,9 +308,8 @@ func (a *Server) transfer(conn *net.UnixConn) (err error) {
 }
 
 func (a *Server) freeze(conn *net.UnixConn, page *statePage, sockets int) error {
-	a.Engine.AwaitQueues()
-	since := time.Now()
 	resume := a.Engine.Freeze(page.data, page.signal)
+	since := time.Now() // Freeze may have kept forwarding for a while
 	if err := awaitDone(conn); err != nil && page.take() {
 		resume()
 		return fmt.Errorf("forwarding resumed after a pause of %v: %w", time.Since(since), err)
