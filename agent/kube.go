@@ -124,7 +124,7 @@ func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time
 		API: k.api, Source: k.source, Queue: k.writer, Feedback: feed.Add, Took: took.Learn.Observe, Journal: k.journal,
 	})
 	k.learner, err = learner.New(learner.Options{
-		Node: c.NodeName, Config: c.Learning, ClaimsFile: learner.ClaimsPath(c.RunDir),
+		Node: c.NodeName, Config: c.Learning, LeaseStale: c.Leases.Stale, ClaimsFile: learner.ClaimsPath(c.RunDir),
 		Write: k.learned.Write, Feed: feed, Migrated: k.static.Migrated, Moved: k.source.ReceiveMove, Announced: k.static.Announced,
 		Event: k.recordMove, Wall: wall, Log: c.Log, Guard: c.guard,
 	})

@@ -244,6 +244,7 @@ func (c *Core) recreate(e *entry) {
 
 func (c *Core) index(e *entry) {
 	c.countMember(e, 1)
+	c.countOwner(e.b.Node, 1)
 	if e.b.Node == c.node {
 		addToSet(c.held, e.b.Endpoint.EndpointKey, e)
 	}
@@ -257,6 +258,7 @@ func (c *Core) unindex(e *entry) {
 		return
 	}
 	c.countMember(e, -1)
+	c.countOwner(e.b.Node, -1)
 	if e.b.Node == c.node {
 		removeFromSet(c.held, e.b.Endpoint.EndpointKey, e)
 	}

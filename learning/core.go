@@ -56,6 +56,7 @@ type Core struct {
 	unconfirmed  map[*entry]bool                       // the entries that are tentative or announced, or have claimants
 	members      map[string]map[string]int             // for each network, the number of FDB entries of each node
 	delayed      map[model.Key]delayedMove             // the bindings whose moves have had to wait; Findings removes the old ones
+	nodes        knownNodes
 	timers       timers
 	// newVLANs and refresh are the queues of the bindings whose refresh is due, with and without a changed VLAN.
 	newVLANs, refresh []*entry
@@ -213,6 +214,7 @@ func NewCore(node string, o Options) (*Core, error) {
 		networks:   map[string]*model.Network{}, endpoints: map[model.EndpointKey]*model.Endpoint{},
 		ports: map[table.PortID]*port{}, portOf: map[model.EndpointKey]*port{},
 		entries: map[model.Key]*entry{}, staticClaims: map[model.Key][]model.EndpointKey{},
+		nodes:   knownNodes{stale: map[string]bool{}, owners: map[string]ownerNode{}},
 		unbound: &model.Binding{}, noState: &localState{}, deadNodes: map[string]bool{}, held: map[model.EndpointKey]map[*entry]bool{}, bound: map[model.Key]map[packet.IP]bool{},
 		wanted: map[table.PortID]map[*entry]bool{}, delayed: map[model.Key]delayedMove{},
 		members: map[string]map[string]int{}, failed: map[*entry]bool{}, unconfirmed: map[*entry]bool{}, vacated: map[*entry]model.Binding{},

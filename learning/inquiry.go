@@ -83,7 +83,7 @@ func (c *Core) movable(e *entry) bool {
 }
 
 // ownerDown reports whether the owner of e is on a dead node.
-func (c *Core) ownerDown(e *entry) bool { return c.deadNodes[e.b.Node] }
+func (c *Core) ownerDown(e *entry) bool { return c.nodeDown(e.b.Node) }
 
 // silent reports whether the owner of e has just been found silent.
 func (c *Core) silent(e *entry) bool { return e.inquiry != nil && c.now.Mono < e.inquiry.silentUntil }
@@ -342,7 +342,7 @@ func (c *Core) ownerSilent(e *entry, n *model.Network, limit *pace) {
 	}
 	slices.Sort(nodes)
 	for _, node := range slices.Compact(nodes) {
-		if node != c.node && !c.deadNodes[node] {
+		if node != c.node && !c.nodeDown(node) {
 			c.notify(e, snoop.Silent, node)
 		}
 	}

@@ -164,7 +164,7 @@ func (c *Core) nodesToSearch(n *model.Network) (nodes []string, count int) {
 	}
 	if n.SetsSecurity(model.SecurityMAC) {
 		nodes = slices.Sorted(maps.Keys(c.members[n.Name]))
-		nodes = slices.DeleteFunc(nodes, func(node string) bool { return node == c.node || c.deadNodes[node] })
+		nodes = slices.DeleteFunc(nodes, func(node string) bool { return node == c.node || c.nodeDown(node) })
 	}
 	return nodes, len(nodes)
 }

@@ -47,13 +47,13 @@ func (v *NetworkView) AllHearLAN() bool {
 	return v.External.NodeSelector == "" && !v.Isolation.MayDenyOutside()
 }
 
-// IsPresent reports whether t, which may be 0, is a member whose node is not known to be down.
+// IsPresent reports whether t, which may be 0, is a member whose node has an SRv6Node and is alive.
 func (s *Snapshot) IsPresent(t Target) bool {
 	if t.Kind() != KindRemote {
 		return t != 0
 	}
 	node := s.Node(t)
-	return node == nil || !node.Known || node.Alive
+	return node != nil && node.Alive
 }
 
 // compileExternal recomputes the target of a network's external port, and the list of its relaxed members.

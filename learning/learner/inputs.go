@@ -43,6 +43,7 @@ func (l *Learner) setDesired(n *desiredUpdate) {
 		l.setEndpoint(key, e)
 	}
 	for name, n := range n.delta.Nodes {
+		l.core.SetNode(name, n, l.now)
 		if n == nil {
 			delete(l.nodes, name)
 		} else {

@@ -49,6 +49,8 @@ import (
 type Options struct {
 	Node   string
 	Config Config
+	// LeaseStale is the time after which a Lease is stale. A node without an SRv6Node counts as down after that time.
+	LeaseStale time.Duration
 	// ClaimsFile keeps the claims that are not stored yet for the next agent; see [ClaimsPath].
 	ClaimsFile string
 	// Write sends the write of a learned binding to the API server. The write's result must be added to Feed.
@@ -150,6 +152,7 @@ func New(o Options) (*Learner, error) {
 	if err != nil {
 		return nil, err
 	}
+	core.SetLeaseStale(o.LeaseStale)
 	log := o.Log.With("part", "learning")
 	return &Learner{
 		opts: o, log: log, core: core, saver: newSaver(log),
