@@ -86,23 +86,34 @@ func (m *Manager) missingNodes(refusals finding.List) (list finding.List) {
 		add(OwnNodeMissing(m.config.NodeName, m.config.Learns))
 	}
 	for _, name := range m.remote.unknown {
-		f := nodeMissing(name, "it does not exist, but FDB entries lead to that node", finding.Problem, m.config.Learns)
-		f.Remedy += ". If the node is gone for good, delete its Pods and NetworkEndpoints instead"
-		add(f)
+		add(otherNodeMissing(name, m.config.Learns))
 	}
 	return list
 }
 
+const createNode = "create it with the node's locator and addresses"
+
 // OwnNodeMissing returns the finding for a node that has no SRv6Node of its own. inCluster is false with manifests.
 func OwnNodeMissing(name string, inCluster bool) finding.Finding {
-	return nodeMissing(name, "it does not exist, so this node has no locator", finding.Unready, inCluster)
+	remedy := createNode
+	if inCluster {
+		remedy = "check that picot-controller runs and that a Node has this name. If you write the SRv6Nodes yourself, " + createNode
+	}
+	return nodeMissing(name, "it does not exist, so this node has no locator", remedy, finding.Unready)
 }
 
-func nodeMissing(name, cause string, severity finding.Severity, inCluster bool) finding.Finding {
-	remedy := "create it with the node's locator and addresses"
+// otherNodeMissing returns the finding for another node without an SRv6Node. In a cluster, its Node was normally
+// deleted, and an SRv6Node written by hand would make the nodes trust that machine again.
+func otherNodeMissing(name string, inCluster bool) finding.Finding {
+	remedy := createNode + ". If the node is gone for good, delete its NetworkEndpoints instead"
 	if inCluster {
-		remedy = "check that picot-controller runs and that a Node has this name, or " + remedy
+		remedy = "if its Node was deleted, delete its Pods and NetworkEndpoints. Otherwise check that picot-controller runs, " +
+			"or, if you write the SRv6Nodes yourself, " + createNode
 	}
+	return nodeMissing(name, "it does not exist, but FDB entries lead to that node", remedy, finding.Problem)
+}
+
+func nodeMissing(name, cause, remedy string, severity finding.Severity) finding.Finding {
 	missing := model.Node{Name: name}
 	return finding.Finding{Code: finding.SRv6NodeMissing, Object: missing.Ref(), Severity: severity, Cause: cause, Remedy: remedy}
 }
