@@ -1278,7 +1278,8 @@ spec:
   - expression: >-
       !(request.resource.resource in ['networks', 'srv6nodes']) ||
       request.resource.resource == 'srv6nodes' && request.?subResource.orValue('') == 'status' && object.metadata.name == variables.node &&
-      object.?status.?conditions == oldObject.?status.?conditions && object.?status.?locator == oldObject.?status.?locator
+      object.?status.?conditions == oldObject.?status.?conditions && object.?status.?locator == oldObject.?status.?locator &&
+      object.?status.?registeredUID == oldObject.?status.?registeredUID
     messageExpression: "'node ' + variables.node + ' writes only status.receives of its own SRv6Node'"
 ---
 # Source: picot/templates/rbac/policy.yaml

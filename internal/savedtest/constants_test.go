@@ -41,7 +41,7 @@ var savedConstants = map[string]string{
 	"k8s/cni/netconf":         "Type",
 	"k8s/cni/plugin":          "launcherMetric networkMetric rulePriority firstTable",
 	"k8s/cni/replies":         "tableName",
-	"k8s/controller":          "evictionsName retiredAnnotation conditionRegistered",
+	"k8s/controller":          "evictionsName retiredAnnotation",
 	"k8s/controller/active":   "LeaseName findingsAnnotation",
 	"k8s/lease":               ".*Annotation",
 	"k8s/router":              "egressTable tableName",

@@ -92,6 +92,8 @@ type srv6Node struct {
 	nodeSpec
 	parsed   *model.Node
 	problems []model.Problem
+
+	registeredUID string // see revoke.go
 }
 
 func newNodes(o Options, api *client.Client) (*nodes, error) {
@@ -220,7 +222,7 @@ func (n *nodes) setSRv6Node(o *v1alpha1.SRv6Node, gone bool) {
 		delete(n.deleted, o.Name)
 	} else {
 		parsed, problems := resolve.ParseNode(o)
-		x := srv6Node{client.VersionOf(o), o.Generation, o.Status.DeepCopy().Conditions, specOf(o), &parsed, problems}
+		x := srv6Node{client.VersionOf(o), o.Generation, o.Status.DeepCopy().Conditions, specOf(o), &parsed, problems, o.Status.RegisteredUID}
 		_, known := n.stored[o.Name]
 		if _, exists := n.exists[o.Name]; !known && !exists && x.hadNode() {
 			n.deleted[o.Name] = time.Now() // setNode undoes this if the Node is merely not listed yet
@@ -383,7 +385,10 @@ func (n *nodes) Decide(name string) writer.Op {
 	if listed {
 		locator, c := n.allocator.accept(name, n.stored)
 		changed = meta.SetStatusCondition(&conditions, c) || locator != x.accepted
-		changed = n.setRegistered(&conditions, name) || changed
+		if uid := n.registeredUID(name); uid != x.registeredUID {
+			status["registeredUID"] = uid
+			changed = true
+		}
 		if locator.IsValid() {
 			status["locator"] = locator.String()
 		}

@@ -6,10 +6,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
@@ -21,41 +19,27 @@ import (
 // The controller deletes a managed SRv6Node with its Node, so that the other nodes refuse the machine's key.
 //
 // A missing Node does not prove a deletion, because a backup tool restores SRv6Nodes before the Nodes register. So the
-// controller must have seen the deletion, or the condition Registered must show that this very object had a Node.
+// controller must have seen the deletion, or status.registeredUID must show that this very object had a Node.
 // An owner reference cannot do that: Kubernetes would delete a restored SRv6Node, whose Node has a new UID.
-
-// conditionRegistered is true on a managed SRv6Node whose Node exists. Its message ends with the SRv6Node's UID, which
-// a restored copy does not have. Agents cannot write conditions.
-const conditionRegistered = "Registered"
 
 // revokeAfter is the time in which a deleted Node can be replaced without an interruption of its traffic.
 const revokeAfter = 3 * time.Second
 
-// hadNode reports whether the condition Registered was set on this object, and not on an original in a backup.
-func (x *srv6Node) hadNode() bool {
-	c := meta.FindStatusCondition(x.conditions, conditionRegistered)
-	return c != nil && c.Status == metav1.ConditionTrue && strings.HasSuffix(c.Message, " "+x.version.UID)
-}
+// hadNode reports whether status.registeredUID was set on this object, and not on an original in a backup.
+func (x *srv6Node) hadNode() bool { return x.registeredUID != "" && x.registeredUID == x.version.UID }
 
-// setRegistered updates the condition Registered of a node, and reports whether that changed it. Hold n.mu.
-func (n *nodes) setRegistered(conditions *[]metav1.Condition, name string) bool {
+// registeredUID returns the status.registeredUID that a node's SRv6Node should have. Hold n.mu.
+func (n *nodes) registeredUID(name string) string {
 	x := n.stored[name]
-	if !x.managed {
-		return meta.RemoveStatusCondition(conditions, conditionRegistered)
+	_, exists := n.exists[name]
+	_, deleted := n.deleted[name]
+	switch {
+	case x.managed && exists:
+		return x.version.UID
+	case x.managed && deleted:
+		return x.registeredUID // the next replica needs it, if this one does not get to the deletion
 	}
-	if _, deleted := n.deleted[name]; deleted {
-		return false // the next replica needs the condition, if this one does not get to the deletion
-	}
-	c := metav1.Condition{
-		Type: conditionRegistered, Status: metav1.ConditionTrue, Reason: "NodeExists", ObservedGeneration: x.generation,
-		Message: "deleting the Node also deletes the SRv6Node with the UID " + x.version.UID,
-	}
-	if _, exists := n.exists[name]; !exists {
-		c.Status = metav1.ConditionFalse
-		c.Reason = "NodeMissing"
-		c.Message = "no Node has this name, as during a restore, but the node is still trusted: register the Node, or delete this SRv6Node"
-	}
-	return meta.SetStatusCondition(conditions, c)
+	return ""
 }
 
 // noteNodeDeleted schedules the deletion of a node's SRv6Node, which may still be being created. Hold n.mu.

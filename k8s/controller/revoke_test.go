@@ -11,7 +11,6 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/k8s/api/v1alpha1"
@@ -161,6 +160,16 @@ func TestSRv6NodeIsDeletedWithItsNode(t *testing.T) {
 			m.withoutController(func() { m.deleteNodes("n2") })
 		},
 		"while no controller runs": func(m *machines) { m.withoutController(func() { m.deleteNodes("n2") }) },
+		"whatever the messages of its conditions say": func(m *machines) {
+			m.withoutController(func() {
+				o := m.get("n2")
+				for i := range o.Status.Conditions {
+					o.Status.Conditions[i].Message = "other words"
+				}
+				m.server.Put(o)
+				m.deleteNodes("n2")
+			})
+		},
 		"just before the controller ends": func(m *machines) {
 			m.deleteNodes("n2")
 			m.wait(time.Second)
@@ -210,8 +219,8 @@ func TestNodeThatWasNotRemovedKeepsItsSRv6Node(t *testing.T) {
 				m.restore("n2", withStatus)
 			})
 			m.wait(time.Hour)
-			if !meta.IsStatusConditionFalse(m.get("n2").Status.Conditions, "Registered") {
-				m.t.Errorf("the conditions do not show the missing Node: %v", m.get("n2").Status.Conditions)
+			if uid := m.get("n2").Status.RegisteredUID; uid != "" {
+				m.t.Errorf("the Node is missing, but status.registeredUID is %q", uid)
 			}
 			m.register("n2")
 		}

@@ -123,6 +123,7 @@ func agentAttacks() []attack {
 			"metadata":{"name":"new","labels":{"app.kubernetes.io/managed-by":"picot"}},"spec":{"locator":"fd00:c::/64"}}`},
 		{"PATCH", picotAPI + "srv6nodes/node-a", `{"spec":{"locator":"fd00:b::/64"}}`},
 		{"PATCH", picotAPI + "srv6nodes/node-a/status", `{"status":{"locator":"fd00:b::/64"}}`},
+		{"PATCH", picotAPI + "srv6nodes/node-a/status", `{"status":{"registeredUID":"other"}}`},
 		{"PATCH", picotAPI + "srv6nodes/node-b/status", dead},
 		// These requests try to make the other node seem dead, or to invent a further node that reports the other node
 		// as dead.

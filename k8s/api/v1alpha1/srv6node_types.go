@@ -87,8 +87,7 @@ const ConditionAlive = "Alive"
 type SRv6NodeStatus struct {
 	// conditions describe the node's state. Accepted is false if the spec or an annotation of
 	// the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
-	// false if the node's agent has stopped renewing its Lease. Registered is false if the
-	// controller created the SRv6Node, and its Node is missing. The controller writes them.
+	// false if the node's agent has stopped renewing its Lease. The controller writes them.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=map
 	// +listMapKey=type
@@ -100,6 +99,13 @@ type SRv6NodeStatus struct {
 	// +kubebuilder:validation:MaxLength=43
 	// +optional
 	Locator string `json:"locator,omitempty"`
+
+	// registeredUID is the metadata.uid of this SRv6Node, if the controller manages it and has
+	// seen its Node. The controller writes it, and deletes such an SRv6Node when the Node is
+	// missing. A copy from a backup has another UID, so it stays until its Node registers.
+	// +kubebuilder:validation:MaxLength=128
+	// +optional
+	RegisteredUID string `json:"registeredUID,omitempty"`
 
 	// receives describes how the node receives packets. The node's
 	// agent writes it.

@@ -159,6 +159,7 @@ srv6nodes:
     status:
       conditions: *conditions
       locator: fd00:1::/48
+      registeredUID: 5b1e7c0a-2d4f-4e8b-a6c3-9f0d1e2a3b4c
       receives:
         transport: UDP
         addresses: [203.0.113.2]

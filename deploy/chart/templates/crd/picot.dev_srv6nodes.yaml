@@ -160,8 +160,7 @@ spec:
                 description: >-
                   conditions describe the node's state. Accepted is false if the spec or an annotation of
                   the Node is invalid, or if the locator overlaps addresses that are in use. Alive is
-                  false if the node's agent has stopped renewing its Lease. Registered is false if the
-                  controller created the SRv6Node, and its Node is missing. The controller writes them.
+                  false if the node's agent has stopped renewing its Lease. The controller writes them.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -270,6 +269,13 @@ spec:
                     minimum: 1
                     type: integer
                 type: object
+              registeredUID:
+                description: >-
+                  registeredUID is the metadata.uid of this SRv6Node, if the controller manages it and has
+                  seen its Node. The controller writes it, and deletes such an SRv6Node when the Node is
+                  missing. A copy from a backup has another UID, so it stays until its Node registers.
+                maxLength: 128
+                type: string
             type: object
         required:
         - spec
