@@ -23,7 +23,10 @@ func TestGatewayInstallsAloneWithOnlyItsRights(t *testing.T) {
 	s := newShell(t, "scripts/helm", "network")
 	s.run("helm install picot deploy/chart --create-namespace --set agent.enabled=false,gateway.enabled=true")
 	s.want(`echo "<$(kubectl get daemonsets,deployments -o name)>"`, "<daemonset.apps/picot-gateway>")
-	s.want("kubectl get validatingadmissionpolicies -o jsonpath='<{.items[*].metadata.name}>'", "<picot-uninstall>")
+	// The CRDs are installed, and they rely on picot-fields.
+	for _, kind := range []string{"validatingadmissionpolicies", "validatingadmissionpolicybindings"} {
+		s.want("kubectl get "+kind+" -o jsonpath='<{.items[*].metadata.name}>'", "<picot-fields picot-uninstall>")
+	}
 	s.want(`echo "<$(helm get hooks picot | grep -o -e "kind: Job" -e cni-conf)>"`, "<kind: Job>")
 	s.want(`rights() { kubectl auth can-i --list --as system:serviceaccount:network:$1 | tr -s ' ' | sort; }
 		account=$(kubectl get daemonset picot-gateway -o jsonpath={.spec.template.spec.serviceAccountName})

@@ -1,4 +1,3 @@
-{{- if .Values.agent.enabled }}
 {{- $schemas := dict }}
 {{- $resources := list "networks" "networkendpoints" "srv6nodes" }}
 {{- range $resources }}
@@ -52,4 +51,3 @@ metadata:
 spec:
   policyName: picot-fields
   validationActions: [Deny]
-{{- end }}
