@@ -403,6 +403,10 @@ spec:
       'an entry is not a field of a MultiNetworkPolicy: write one of apiVersion, kind, metadata, spec, status'.replace('an entry',
       strings.quote((size(variables.objectRoot) > 1000 ? [] : variables.objectRoot.filter(e, !(e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || variables.oldObjectFits && e in variables.oldObjectRoot)))[0]))
   - expression: >-
+      (!has(variables.objectRoot.status) || variables.objectRoot.status == null || variables.objectRoot.status == {}) ||
+      oldObject != null && !(!has(variables.oldObjectRoot.status) || variables.oldObjectRoot.status == null || variables.oldObjectRoot.status == {})
+    message: "status must be empty: move the fields of the policy to spec, and remove the others"
+  - expression: >-
       !(variables.objectFits) || variables.objectSpec.all(e, e in ['podSelector', 'policyTypes', 'ingress', 'egress'] || variables.oldObjectFits && e in variables.oldObjectSpec)
     message: "an entry is not a field of spec: write one of podSelector, policyTypes, ingress, egress"
     messageExpression: >-

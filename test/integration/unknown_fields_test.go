@@ -150,6 +150,24 @@ func TestUnknownFieldIsRefusedAtEveryLevel(t *testing.T) {
 	}
 }
 
+// Nothing reads the status of a MultiNetworkPolicy, so a rule that is indented under it would have no effect.
+func TestPolicyMayHaveOnlyAnEmptyStatus(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	s.InstallPolicies(t)
+	api := lenientClient(t, s.Config())
+	const refusal = "status must be empty"
+	for status, want := range map[string]string{
+		"{}": "", "null": "", "{egress: [{}]}": refusal, "{conditions: [{egress: []}]}": refusal, "[{to: []}]": refusal, "egress": refusal,
+	} {
+		t.Run(status, func(t *testing.T) {
+			object := decodeObject(t, `{apiVersion: k8s.cni.cncf.io/v1beta1, kind: MultiNetworkPolicy,
+				metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/policy-for: lan}}, spec: {}, status: `+status+"}")
+			wantErr(t, send(t, post(api, apitest.Policies).Param("dryRun", "All"), object), want)
+		})
+	}
+}
+
 // The checks stay within the API server's budget for CEL, beyond which it would skip them.
 func TestUnknownFieldIsRefusedAtTheEndOfTheLongestLists(t *testing.T) {
 	t.Parallel()

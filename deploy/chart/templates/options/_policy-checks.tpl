@@ -85,6 +85,8 @@ condition for e, and the message. The server names the first wrong element in pl
   "a selector has more than 64 labels and expressions, or more than 1000 values: give the pods or namespaces a common label") }}
 {{- /* Manifests that were made from a NetworkPolicy of Kubernetes 1.24 to 1.27 have an empty status. */}}
 {{- include "picot.policyCheckFields" (list (list) "@Root" "a MultiNetworkPolicy" "apiVersion kind metadata spec status") }}
+{{- include "picot.policyCheck" (list "!has(@Root.status) || @Root.status == null || @Root.status == {}"
+  "status must be empty: move the fields of the policy to spec, and remove the others") }}
 {{- include "picot.policyCheckFields" (list (list) "@Spec" "spec" "podSelector policyTypes ingress egress") }}
 {{- include "picot.policyCheckFields" (list (list "@Ingress") "x" "an ingress rule" "from ports") }}
 {{- include "picot.policyCheckFields" (list (list "@Egress") "x" "an egress rule" "to ports") }}
