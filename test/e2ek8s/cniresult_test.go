@@ -234,6 +234,46 @@ func TestCNIResultOfALeaseEqualsThatOfMacvlan(t *testing.T) {
 	wantSameResult(t, got, "macvlan", want)
 }
 
+// sbr fails if the kernel refuses a gateway as a next hop, and the pod would not start.
+func TestCNIResultHasOnlyGatewaysThatThePodReaches(t *testing.T) {
+	t.Parallel()
+	c := kubelab.New(t)
+	testkit.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
+	c.StartAgents(0)
+	l := &resultLab{Runtime: c.Runtime(c.N1)}
+	for _, x := range []struct {
+		address, gateway, routes string
+		reached                  bool
+	}{
+		{address: "10.0.0.5/32", gateway: "10.0.0.1"},
+		{address: "fd00:10::5/128", gateway: "fd00:10::1"},
+		{address: "10.0.0.5/32", gateway: "10.0.0.1", routes: `{"dst": "10.99.0.0/16"}`},
+		{address: "10.0.0.5/24", gateway: "169.254.1.1"},
+		{address: "10.0.0.5/24", gateway: "10.0.0.255"},
+		{address: "10.0.0.5/24", gateway: "fe80::1"},
+		{address: "fd00:10::5/64", gateway: "fd00:10::5"},
+		{address: "10.0.0.5/32", gateway: "10.0.0.1", routes: `{"dst": "10.0.0.0/24"}`, reached: true},
+		{address: "fd00:10::5/128", gateway: "fd00:10::1", routes: `{"dst": "::/0"}`, reached: true},
+		{address: "fd00:10::5/128", gateway: "fe80::1", reached: true},
+	} {
+		ipam := fmt.Sprintf(`"ipam": {"type": "static", "addresses": [{"address": %q, "gateway": %q}], "routes": [%s]}`, x.address, x.gateway, x.routes)
+		m, result := l.add(t, "1.0.0", withPicotInRed+", "+ipam, sbr)
+		ip := result.IPs[0]
+		to := far6
+		want := "eth0"
+		if ip.Address.IP.To4() != nil {
+			to = far4
+		}
+		if x.reached {
+			want = "net1 via " + x.gateway
+		}
+		if path := pathOf(t, m.Sandbox, to, ip.Address.IP); path != want || (ip.Gateway != nil) != x.reached {
+			t.Errorf("%+v: the result has the gateway %s, and packets from the address take %s, want %s", x, ip.Gateway, path, want)
+		}
+		l.del(t, m)
+	}
+}
+
 // With the plugin sbr behind picot, a pod's address reaches the hosts behind the Network's default route. All its other
 // packets still take eth0.
 func TestPluginSBRRoutesThroughTheNetworksGateway(t *testing.T) {

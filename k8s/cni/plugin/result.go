@@ -11,6 +11,7 @@ import (
 	current "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/containernetworking/plugins/pkg/ns"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/netdev"
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -37,13 +38,20 @@ func (s *setup) describe(a *cniapi.Attachment, routes []*types.Route) error {
 	result.Routes = append(result.Routes, routes...)
 	for _, p := range a.Addresses {
 		gateway := s.gatewayFor(a, p)
+		if gateway.IsValid() && !s.forGuest {
+			var reached bool
+			err := s.netns.Do(func(ns.NetNS) (err error) {
+				reached, err = reachGateway(a.Interface, gateway)
+				return err
+			})
+			if err != nil {
+				return fmt.Errorf("add the route to the gateway %s by %s in the pod: %w", gateway, a.Interface, err)
+			}
+			if !reached || gateway.Is4() != p.Addr().Is4() {
+				gateway = netip.Addr{}
+			}
+		}
 		result.IPs = append(result.IPs, &current.IPConfig{Interface: new(inPod), Address: ipNet(p), Gateway: gateway.AsSlice()})
-		if s.forGuest || onLink(a, gateway) == 0 {
-			continue
-		}
-		if err := s.netns.Do(func(ns.NetNS) error { return addGatewayRoute(a.Interface, gateway) }); err != nil {
-			return fmt.Errorf("add the route to the gateway %s by %s in the pod: %w", gateway, a.Interface, err)
-		}
 	}
 	return nil
 }
@@ -68,20 +76,31 @@ func (s *setup) gatewayFor(a *cniapi.Attachment, p netip.Prefix) netip.Addr {
 	return netip.Addr{}
 }
 
-// addGatewayRoute adds an on-link route to a gateway outside the pod's subnets. picot's own routes need none, because
-// they have the flag onlink. But the kernel would refuse the route that sbr adds without that flag, and the pod would
-// not start. A gateway that the pod reaches by another interface gets no route, so no packet changes its path.
+// reachGateway reports whether the kernel accepts a gateway as a next hop on an interface without the flag onlink. The
+// result may name no other gateway, because sbr would fail to add its route, and the pod would not start.
+//
+// picot's own routes have that flag if the gateway is outside the pod's subnets. If the pod reaches the gateway by such
+// a route, reachGateway adds an on-link route to it. Otherwise it adds none, so no packet changes its path.
 //
 // Call it in the pod's network namespace.
-func addGatewayRoute(ifname string, gateway netip.Addr) error {
+func reachGateway(ifname string, gateway netip.Addr) (bool, error) {
+	if gateway.Is6() && gateway.IsLinkLocalUnicast() {
+		return true, nil // it needs no route (ip6_validate_gw in net/ipv6/route.c)
+	}
 	l, err := netdev.LinkByName(ifname)
 	if err != nil {
-		return err
+		return false, err
 	}
-	paths, _ := netlink.RouteGet(gateway.AsSlice()) // it fails if the pod has no route
-	if len(paths) == 0 || paths[0].LinkIndex != l.Attrs().Index || !paths[0].Gw.Equal(gateway.AsSlice()) {
-		return nil
+	index := l.Attrs().Index
+	// Both lookups fail if the pod has no route. Without FIBMatch, the first would assume that an IPv4 address is on the link.
+	own, _ := netlink.RouteGetWithOptions(gateway.AsSlice(), &netlink.RouteGetOptions{OifIndex: index, FIBMatch: true})
+	if len(own) > 0 && own[0].LinkIndex == index && own[0].Gw == nil {
+		return own[0].Type == unix.RTN_UNICAST, nil
+	}
+	paths, _ := netlink.RouteGet(gateway.AsSlice())
+	if len(paths) == 0 || paths[0].LinkIndex != index || !paths[0].Gw.Equal(gateway.AsSlice()) {
+		return false, nil
 	}
 	host := ipNet(netip.PrefixFrom(gateway, gateway.BitLen()))
-	return addWithFreeMetric(netlink.Route{LinkIndex: l.Attrs().Index, Dst: &host, Scope: netlink.SCOPE_LINK})
+	return true, addWithFreeMetric(netlink.Route{LinkIndex: index, Dst: &host, Scope: netlink.SCOPE_LINK})
 }
