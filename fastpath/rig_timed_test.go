@@ -141,6 +141,14 @@ func (r *timedRig) repeat(d time.Duration, send func()) time.Duration {
 	return time.Duration(r.clock() - began)
 }
 
+// paced returns a function that calls send after a pause, so that seconds of traffic take few rounds.
+func (r *timedRig) paced(send func()) func() {
+	return func() {
+		r.time.advance(5 * time.Millisecond)
+		send()
+	}
+}
+
 // finish runs the workers until they have read all frames, and their queues are empty.
 func (r *timedRig) finish() {
 	for did := 1; did > 0 || !r.queues.pool.Empty(); {

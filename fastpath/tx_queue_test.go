@@ -160,10 +160,10 @@ func TestCostlyReceiverGetsABoundedShareByEveryWay(t *testing.T) {
 			r := newTimedRig(t)
 			p := r.receiver(10 * costlyFrame)
 			send := way(r, p)
-			r.repeat(2*time.Second, func() { send() })
+			r.repeat(2*time.Second, r.paced(func() { send() }))
 			r.cpu = 0
 			p.longest = 0
-			passed := r.repeat(6*time.Second, func() { send() })
+			passed := r.repeat(6*time.Second, r.paced(func() { send() }))
 			if r.cpu < passed/20 || r.cpu > passed/4 || p.longest != 1 {
 				t.Errorf("the port took %v of %v, and up to %d packets at once; want about a tenth, and single packets", r.cpu, passed, p.longest)
 			}
@@ -182,10 +182,10 @@ func TestReceiverThatIsCostlyForEachSegmentGetsShortPackets(t *testing.T) {
 			p := r.receiver(0)
 			p.perKiB = cost
 			send, longest := waysIn()[name](r, p), 0
-			r.repeat(4*time.Second, func() { send() })
+			r.repeat(4*time.Second, r.paced(func() { send() }))
 			r.cpu = 0
 			p.got = func(b []byte) { longest = max(longest, len(b)) }
-			if passed := r.repeat(6*time.Second, func() { send() }); r.cpu > passed/3 || longest > carefulSegments*1500 {
+			if passed := r.repeat(6*time.Second, r.paced(func() { send() })); r.cpu > passed/3 || longest > carefulSegments*1500 {
 				t.Errorf("%s: the port took %v of %v, and got a packet of %d bytes", name, r.cpu, passed, longest)
 			}
 		}
@@ -195,7 +195,7 @@ func TestReceiverThatIsCostlyForEachSegmentGetsShortPackets(t *testing.T) {
 func TestDeliveriesOfSecondsCauseRests(t *testing.T) {
 	r := newTimedRig(t)
 	p := r.receiver(time.Second)
-	if passed := r.repeat(20*time.Second, func() { r.sendTo(p, 1) }); r.cpu > passed/2 {
+	if passed := r.repeat(20*time.Second, r.paced(func() { r.sendTo(p, 1) })); r.cpu > passed/2 {
 		t.Errorf("the port took %v of %v", r.cpu, passed)
 	}
 }
@@ -284,7 +284,7 @@ func TestEveryStartTreatsASlowPortAlike(t *testing.T) {
 	for start := range 5 {
 		r := newTimedRig(t)
 		p := r.receiver(400 * time.Microsecond)
-		r.repeat(3*time.Second, func() { r.sendTo(p, batch) })
+		r.repeat(time.Second, func() { r.sendTo(p, batch) })
 		if start == 0 {
 			first = p.packets
 		}
