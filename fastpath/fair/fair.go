@@ -18,9 +18,9 @@ package fair
 import "time"
 
 const (
-	// FrameTime is the time in which an ordinary network stack receives a frame. A flood of such frames is no heavier
-	// than any other, because reading and deciding them takes the worker about as long.
-	FrameTime = 5 * time.Microsecond
+	// FrameTime is a little more than an ordinary network stack takes for each datagram of a flood, also in a virtual
+	// machine. So a pod that stays just below it makes a flood hardly heavier than any other.
+	FrameTime = 8 * time.Microsecond
 	// maxDebt lets the usual variations pass, such as the time to wake the receivers of single frames.
 	maxDebt = time.Millisecond
 	// After a busy round, the queues get 1/roundPart of its time.
