@@ -56,7 +56,7 @@ func portMemoryWith(pageSize int) int {
 
 // memoryReserve returns the number of bytes that must stay free, so that traffic cannot exhaust the memory.
 func (c *Config) memoryReserve() int {
-	return processReserve + c.Workers*workerReserve + c.ringMemory() + udp.MaxQueued(c.Workers) + fifo.PoolSize
+	return processReserve + c.Workers*workerReserve + c.ringMemory() + udp.MaxQueued(c.Workers) + fifo.SmallSize
 }
 
 // ringMemory returns an upper estimate of the rings that [Engine.connect] and [pool.New] create, which get their pages under traffic.
@@ -171,10 +171,16 @@ func (e *Engine) shardsWithRoom() (choices []*pool.Shard, load []int) {
 // the frames of a closed port may still wait at another worker, and another process may allocate pages during a takeover.
 // If nothing has changed, it costs one system call. Do not call it between opening a socket and adding it to the engine.
 func (e *Engine) ReleaseMemory() error {
-	if err := e.queues.pool.Release(); err != nil {
+	released, err := e.queues.pool.Release()
+	if err != nil {
 		return err
 	}
 	allocated := e.mem.Allocated()
+	if released || allocated != e.queues.sizedAt {
+		// The reserve covers only small queues, so that they never cost a port its memory.
+		e.queues.sizedAt = allocated
+		e.queues.pool.SetSmall(e.checkLimit(e.config.memoryReserve()+fifo.PoolSize-fifo.SmallSize) != nil)
+	}
 	if e.mem.HugePages() || e.life.in(held) || allocated == e.neededMemory {
 		return nil
 	}

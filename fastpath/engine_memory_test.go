@@ -69,7 +69,7 @@ func TestReserveCoversTheMemoryOfTheWorkers(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		testkit.Must(t, e.Stop())
 		heap := int(after.TotalAlloc - before.TotalAlloc)
-		need := heap + workers*shardBytes + udp.MaxQueued(workers) + fifo.PoolSize
+		need := heap + workers*shardBytes + udp.MaxQueued(workers) + fifo.SmallSize
 		reserve := c.memoryReserve()
 		t.Logf("%d workers: %d MiB of heap, %d MiB in all, a reserve of %d MiB", workers, heap>>20, need>>20, reserve>>20)
 		if need > reserve {

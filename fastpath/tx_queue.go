@@ -68,6 +68,8 @@ type sharedQueues struct {
 	pool     *fifo.Pool
 	networks [fair.Networks]fifo.Usage
 	rows     []queuedRow // indexed like the counters
+	// sizedAt is the size of the frame memory when the engine last chose that of the pool. Only the control goroutine uses it.
+	sizedAt int
 }
 
 // queuedRow describes the queued packets of one device.

@@ -584,3 +584,24 @@ func TestQueuesDoNotAllocate(t *testing.T) {
 		t.Errorf("a queued frame causes %v allocations", allocations)
 	}
 }
+
+func TestQueuesStaySmallNearTheMemoryLimit(t *testing.T) {
+	for free, wantLoss := range map[int]bool{fifo.PoolSize: false, 0: true} {
+		r := newTimedRig(t)
+		p := r.receiver(slowFrame)
+		r.config.MemoryLimit = func(need, _ int) error {
+			if need > r.config.memoryReserve()+free {
+				return ErrFull
+			}
+			return nil
+		}
+		r.Must(r.ReleaseMemory())
+		for range 4000 / batch {
+			offer(r.sender.queues[0], r.sender.frame(p.mac, 1400), batch)
+			r.round()
+		}
+		if lost := r.lost(); (lost > 0) != wantLoss {
+			t.Errorf("with %d bytes beyond the reserve, a burst of 6 MB lost %d frames", free, lost)
+		}
+	}
+}

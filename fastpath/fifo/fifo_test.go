@@ -49,7 +49,7 @@ func TestQueuesAgreeWithASlice(t *testing.T) {
 	}
 	threads.Go(func() {
 		for range 1000 {
-			if err := p.Release(); err != nil {
+			if _, err := p.Release(); err != nil {
 				t.Error(err)
 			}
 		}
@@ -105,6 +105,20 @@ func TestOnePortHoldsABurstOfLongOrShortFrames(t *testing.T) {
 	}
 }
 
+func TestSmallPoolStillHoldsABurstOfShortFrames(t *testing.T) {
+	p := newPool(t)
+	p.SetSmall(true)
+	if got := fill(64, newQueue(p, &Usage{})) / 64; got < 5000 {
+		t.Errorf("the queue holds %d short frames", got)
+	}
+	for range 40 {
+		fill(1514, newQueue(p, &Usage{}))
+	}
+	if used := int(p.used.Load()) * pageSize; used > SmallSize {
+		t.Errorf("the queues take %d bytes, want at most %d", used, SmallSize)
+	}
+}
+
 func TestNoNetworkTakesTheRoomOfAnother(t *testing.T) {
 	p := newPool(t)
 	var greedy Usage
@@ -153,11 +167,11 @@ func TestReleaseFreesTheMemoryOfEmptyQueuesOnly(t *testing.T) {
 	q.Push(Label{}, [][]byte{{1}}, false)
 	front := q.Front()
 	data := front.AppendPieces(nil)[0]
-	if err := p.Release(); err != nil || data[0] != 1 {
+	if _, err := p.Release(); err != nil || data[0] != 1 {
 		t.Fatalf("a queued packet was lost: %v", err)
 	}
 	q.Pop()
-	if err := p.Release(); err != nil || data[0] != 0 {
+	if _, err := p.Release(); err != nil || data[0] != 0 {
 		t.Errorf("the page was not returned to the kernel: %v", err)
 	}
 }

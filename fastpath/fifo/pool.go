@@ -19,10 +19,13 @@ const (
 	// PoolSize is the most memory that a Pool takes. The queues share 16 MiB, of which one port can get half, and one
 	// Network two thirds.
 	PoolSize = (sharedPages + extraPages + blockPages) * pageSize
+	// SmallSize replaces PoolSize while the Pool is small. One port then has room for 5,000 short frames.
+	SmallSize = (smallPages + extraPages + blockPages) * pageSize
 
 	pageSize    = 8 << 10
 	pages       = PoolSize / pageSize
 	sharedPages = 16 << 20 / pageSize
+	smallPages  = 2 << 20 / pageSize
 	// A block is the pages of one word of Pool.taken.
 	blockPages = 64
 )
@@ -37,6 +40,7 @@ type Pool struct {
 	next   [pages]page                       // the following page of the same queue; only that queue's thread uses it
 	used   atomic.Int32                      // the number of pages that queues hold or have reserved
 	dirty  atomic.Bool                       // true if a page was taken since the last Release
+	small  atomic.Bool
 }
 
 // A Usage counts the pages that the queues of one port, or of one Network, hold at all workers.
@@ -59,10 +63,22 @@ func (p *Pool) Close() error { return unix.Munmap(p.memory) }
 // Empty reports whether no queue has a packet.
 func (p *Pool) Empty() bool { return p.used.Load() == 0 }
 
-// Release returns the memory to the kernel if all queues are empty. Call it regularly, from one goroutine.
-func (p *Pool) Release() error {
+// SetSmall chooses whether the Pool may take only SmallSize. Queues that already hold more accept nothing until they shrink.
+func (p *Pool) SetSmall(small bool) { p.small.Store(small) }
+
+// shared returns the number of pages that the queues share.
+func (p *Pool) shared() int {
+	if p.small.Load() {
+		return smallPages
+	}
+	return sharedPages
+}
+
+// Release returns the memory to the kernel if all queues are empty, and reports whether there was any. Call it regularly,
+// from one goroutine.
+func (p *Pool) Release() (released bool, err error) {
 	if !p.Empty() || !p.dirty.Swap(false) {
-		return nil
+		return false, nil
 	}
 	for i := range p.taken {
 		if !p.taken[i].CompareAndSwap(0, math.MaxUint64) {
@@ -72,10 +88,10 @@ func (p *Pool) Release() error {
 		err := unix.Madvise(p.memory[i*blockPages*pageSize:][:blockPages*pageSize], unix.MADV_DONTNEED)
 		p.taken[i].Store(0)
 		if err != nil {
-			return fmt.Errorf("release the memory of the ports' queues: %w", err)
+			return true, fmt.Errorf("release the memory of the ports' queues: %w", err)
 		}
 	}
-	return nil
+	return true, nil
 }
 
 // reserve reports whether the caller may take n pages. One block always stays free for Release.

@@ -66,7 +66,7 @@ func (q *Queue) Bind(p *Pool, port, network *Usage) {
 // Len returns the number of packets.
 func (q *Queue) Len() int { return q.packets }
 
-// pressure returns a number of pages that reaches sharedPages when the queue is full. So the more a port and its
+// pressure returns a number of pages that reaches Pool.shared when the queue is full. So the more a port and its
 // Network hold, the more they must leave to others. This is the dynamic threshold of Choudhury and Hahne (IEEE/ACM
 // Transactions on Networking 6(2), 1998).
 func (q *Queue) pressure() int {
@@ -78,7 +78,7 @@ func (q *Queue) NearlyFull() bool {
 	if q.packets == 0 {
 		return false
 	}
-	room := (sharedPages - q.pressure()) / 2 // each further page counts twice
+	room := (q.pool.shared() - q.pressure()) / 2 // each further page counts twice
 	return q.packets >= MaxPackets*3/4 || int(q.port.pages.Load()) >= 3*room
 }
 
@@ -89,7 +89,7 @@ func (q *Queue) Push(l Label, pieces [][]byte, completes bool) bool {
 	for _, b := range pieces {
 		size += len(b)
 	}
-	maxPackets, maxPressure := MaxPackets, sharedPages
+	maxPackets, maxPressure := MaxPackets, q.pool.shared()
 	if completes {
 		maxPackets += extraPackets
 		maxPressure += extraPages
