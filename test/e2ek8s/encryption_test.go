@@ -213,7 +213,6 @@ func TestNoWriteToANodeEndsTheEncryption(t *testing.T) {
 
 	// Each patch also removes the SRv6Node's labels, so that the controller no longer restores the spec.
 	for _, spec := range []func(n *lab.Node) string{
-		func(*lab.Node) string { return `"transport": "native"` },
 		func(*lab.Node) string { return fmt.Sprintf(`"uplink": %q`, lab.UplinkDevice) },
 		func(n *lab.Node) string { return fmt.Sprintf(`"locator": %q`, n.Locator) },
 		func(n *lab.Node) string { return fmt.Sprintf(`"via": [%q]`, n.Address) },
