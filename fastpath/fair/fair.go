@@ -101,7 +101,7 @@ func (s *Scheduler) Limit(a *Account, most int, now int64) int {
 		return 1
 	case a.frameCost == 0:
 		return min(firstDelivery, most)
-	case a.isFast():
+	case a.frameCost <= 2*FrameTime: // shorter batches would slow down an ordinary port whose time varies
 		return most
 	}
 	return min(max(int(deliveryTime/a.frameCost), 1), most)
