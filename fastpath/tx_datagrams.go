@@ -37,7 +37,7 @@ func (w *worker) hasQueuedFrames(port int) bool {
 	return len(w.out) > 1 && w.eng.queues.rows[port].from.Load() > 0
 }
 
-// skipRings lets the port skip the tx rings for a while. None of its frames may be on the way to another worker.
+// skipRings lets the port skip the tx rings for skipRingsFor. None of its frames may be on the way to another worker.
 func (w *worker) skipRings(port int) {
 	if !w.skipsRings(port) && w.hasQueuedFrames(port) {
 		w.followOwners()

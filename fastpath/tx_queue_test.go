@@ -243,7 +243,7 @@ func TestSlowReceiverRecoversAtOnce(t *testing.T) {
 		p := r.receiver(cost)
 		r.repeat(time.Second, func() { r.sendTo(p, batch) })
 		p.cost = ordinaryFrame
-		// Its traffic goes on, and keeps the worker busy.
+		// Its traffic continues, and keeps the worker busy.
 		r.repeat(time.Second/5, func() { r.sendTo(p, burst) })
 		if !r.queues.pool.Empty() {
 			t.Errorf("the port that took %v still has a queue", cost)

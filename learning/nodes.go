@@ -10,7 +10,8 @@ import (
 
 // A node without an SRv6Node cannot be probed, and gets no notices. Normally its Node was deleted, so other hosts must
 // be able to take its addresses. But an SRv6Node may also be missing for a moment, as during a restore. So the node
-// counts as down only after the time in which a Lease becomes stale. A node that lacks its own SRv6Node judges nobody.
+// counts as down only after the time in which a Lease becomes stale. A node that lacks its own SRv6Node counts no
+// missing node as down.
 
 // knownNodes holds the nodes that have an SRv6Node or a binding.
 type knownNodes struct {

@@ -12,7 +12,8 @@
 //  3. After each round the queues share a part of the worker's time, and they get all its idle time. Networks get equal
 //     shares, and so do the ports of one Network (start-time fair queueing; Goyal, Vin and Cheng, SIGCOMM 1996).
 //  4. The worker cannot interrupt a delivery. So a slow port gets few frames at a time. If a delivery is still too long,
-//     the worker is careful with the Network's ports for a while. If that goes on, such a port rests after each delivery.
+//     the Network's ports temporarily get single frames and short packets. If the long deliveries continue, the port
+//     that causes them rests after each one.
 package fair
 
 import "time"
@@ -136,7 +137,7 @@ func (s *Scheduler) EndRound(took time.Duration, idle bool) {
 	s.credit += share
 }
 
-// Grant gives the queues the time d, whatever they have used before.
+// Grant gives the queues the time d, regardless of the time that they have already used.
 func (s *Scheduler) Grant(d time.Duration) { s.credit = d }
 
 // EndService takes back the time that the queues have not used in this round.

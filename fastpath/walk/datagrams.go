@@ -11,7 +11,7 @@ import (
 // A fragmented datagram passes or is dropped as a whole; package fragment explains why. The walk decides a first fragment
 // like any frame, and records the result. What happens to a later fragment depends on that record:
 //
-//	the first was dropped  it is dropped for the same reason, whatever that was, and counts towards no limit
+//	the first was dropped  it is dropped for the same reason, and counts towards no limit
 //	the first has passed   it must pass all rules by itself, but may overdraw the rate limits
 //	there is no record     it is decided like any frame
 //

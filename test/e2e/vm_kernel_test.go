@@ -60,7 +60,7 @@ func TestKernelUpgradeLosesNoPing(t *testing.T) {
 	fact(t, "upgrade with the default transport", kindOfUpgrade(node))
 }
 
-// An uplink of native SRv6 has AF_XDP sockets on every kernel. If they cannot be handed over, the new agent says so,
+// An uplink of native SRv6 has AF_XDP sockets on every kernel. If they cannot be handed over, the new agent logs the reason,
 // and starts cold at once.
 func TestKernelUpgradeWithAFXDP(t *testing.T) {
 	c := newCluster(t, overNative, lab.Routed)
