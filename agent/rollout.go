@@ -21,6 +21,9 @@ import (
 // This file keeps a new agent from breaking a working node. The new agent compares its state with the old
 // agent's before the old agent stops. After the takeover the new agent is on trial: it is not ready until it
 // reaches other nodes.
+//
+// Neither applies if the old agent's pod is being stopped: nothing is left to protect or to return to, and deleting
+// that pod is how users force a change. The new agent then takes over if that changes nothing, and otherwise starts cold.
 
 var (
 	// ErrRefused means that a new agent did not replace the running agent, which keeps forwarding.
@@ -38,7 +41,7 @@ const (
 )
 
 // compareWithOld checks that this agent can replace the running agent without losing ports or connectivity.
-// If not, the error wraps ErrRefused. If the old agent has exited, the error is upgrade.ErrOldEnded.
+// If not, the error is that of refuse. If the old agent has exited, the error is upgrade.ErrOldEnded.
 func (a *Agent) compareWithOld(ctx context.Context) error {
 	// lost lists the endpoints that the old agent has and that this agent does not have. An
 	// endpoint stays in the list only if it is missing in every comparison, because the old agent may see a
@@ -57,7 +60,7 @@ func (a *Agent) compareWithOld(ctx context.Context) error {
 			err = fmt.Errorf("%d ports would close, such as that of NetworkEndpoint %s: correct --manifests, --kubeconfig or the rejected objects in this log", len(lost), lost[0])
 		}
 		if time.Now().After(until) {
-			return fmt.Errorf("%w: %w", ErrRefused, err)
+			return a.refuse(err)
 		}
 		next := time.Now().Add(upgrade.PollInterval)
 		if err := a.followUntil(ctx, a.owner.OldEnded, func() bool { return time.Now().After(next) }); err != nil {
@@ -83,13 +86,39 @@ func (a *Agent) stillLost(old *status.Status, last []string) []string {
 // the trial, this agent becomes ready only after it has reached other nodes.
 func (a *Agent) admitTrial(old *status.Status) error {
 	if err := a.node.CanReplace(old, a.owner.OldFunction()); err != nil {
-		return fmt.Errorf("%w: %w", ErrRefused, err)
+		return a.refuse(err)
+	}
+	if a.oldLeaves() {
+		return a.checkNothingIsKept()
 	}
 	a.trial = &trial{began: time.Now(), oldStandsBy: a.config.InCluster && old.Ready}
 	for _, n := range old.ReachedNodes() {
 		if n.Answered > 0 {
 			a.trial.nodes = append(a.trial.nodes, n.Node)
 		}
+	}
+	return nil
+}
+
+// oldLeaves reports whether the running agent's pod is being stopped.
+func (a *Agent) oldLeaves() bool { return control.Leaving(a.config.RunDir).IsSet() }
+
+// refuse wraps a reason against a takeover in ErrRefused, or in upgrade.ErrOldLeaves if the old agent ends anyway.
+func (a *Agent) refuse(reason error) error {
+	if a.oldLeaves() {
+		return fmt.Errorf("%w, and a takeover is ruled out: %w", upgrade.ErrOldLeaves, reason)
+	}
+	return fmt.Errorf("%w: %w", ErrRefused, reason)
+}
+
+// checkNothingIsKept returns upgrade.ErrOldLeaves if a takeover would keep workers or memory that differ from this
+// agent's settings.
+func (a *Agent) checkNothingIsKept() error {
+	if kept, chosen := a.owner.Workers(), a.config.placement.Workers; kept != chosen {
+		return fmt.Errorf("%w, and a takeover would keep %d workers instead of %d", upgrade.ErrOldLeaves, kept, chosen)
+	}
+	if huge, offered := a.owner.OldHugePages(); offered && huge != a.config.HugePages {
+		return fmt.Errorf("%w, and a takeover would keep memory that does not match --huge-pages=%t", upgrade.ErrOldLeaves, a.config.HugePages)
 	}
 	return nil
 }

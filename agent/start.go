@@ -22,13 +22,16 @@ func (a *Agent) begin(ctx context.Context) error {
 		if err == nil {
 			err = a.compareWithOld(ctx)
 		}
-		if err != nil && !errors.Is(err, upgrade.ErrOldEnded) {
+		if err != nil && !errors.Is(err, upgrade.ErrOldEnded) && !errors.Is(err, upgrade.ErrOldLeaves) {
 			return err
 		}
 		if err == nil {
 			err = a.takeOver()
 			if err == nil {
 				return nil
+			}
+			if a.oldLeaves() {
+				err = fmt.Errorf("%w, and the takeover failed: %w", upgrade.ErrOldLeaves, err)
 			}
 		}
 		if ctx.Err() != nil {

@@ -528,6 +528,10 @@ spec:
             - IPC_LOCK  # lock the frames' memory also where the runtime sets a limit
             - SYS_NICE  # schedule workers before other threads; the agent also runs without it
             - DAC_OVERRIDE # its directories on the node may belong to another user
+        # The agent of a deleted pod forwards until its successor has taken over, for at most 25 s.
+        lifecycle:
+          preStop:
+            exec: {command: [/picot-probe, stop]}
         # Each probe costs the pod a start of runc, so they are rare. A probe keeps trying for 8 s before it fails.
         startupProbe:
           exec: {command: [/picot-probe, live]}

@@ -7,6 +7,7 @@
 //	picot-probe cni         the container runtime can run the CNI plugin
 //	picot-probe controller  this container's replica of the controller is ready
 //	picot-probe gateway     this container's OVN gateway is ready, or can take over from the old one
+//	picot-probe stop        no probe, but the agent's preStop hook: waits until another agent has taken over
 //
 // The kubelet starts it every few seconds, so it is a small program without Kubernetes' libraries.
 //
@@ -55,13 +56,19 @@ func main() {
 		"controller": checkController,
 		"gateway":    checkGateway,
 	}
-	if len(os.Args) != 2 || checks[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: picot-probe live|ready|cni|controller|gateway")
+	ctx := context.Background()
+	kind := strings.Join(os.Args[1:], " ")
+	var err error
+	switch {
+	case kind == "stop":
+		err = supervise.AwaitSuccessor(ctx, control.DefaultRunDir)
+	case checks[kind] != nil:
+		err = await(ctx, checks[kind])
+	default:
+		fmt.Fprintln(os.Stderr, "usage: picot-probe live|ready|cni|controller|gateway|stop")
 		os.Exit(2)
 	}
-	ctx := context.Background()
-	err := await(ctx, checks[os.Args[1]])
-	if err == nil && os.Args[1] == "ready" {
+	if err == nil && kind == "ready" {
 		err = confirmOnce(ctx, checkForwards, filepath.Join(os.TempDir(), "picot-was-ready"))
 	}
 	if err != nil {

@@ -85,11 +85,11 @@ func runAgent(ctx context.Context, s *settings.Settings) error {
 	go handleSignals(a, signals, s.Log)
 	switch err := a.Run(ctx); {
 	case errors.Is(err, agent.ErrTrialFailed):
-		return supervise.StandBack(ctx, s.Log)
+		return supervise.StandBack(ctx, s.Log, s.RunDir)
 	case err != nil || !s.InCluster || !a.Replaced():
 		return err
 	}
-	return supervise.Idle(ctx, s.Log, a.WasReady())
+	return supervise.Idle(ctx, s.Log, s.RunDir, a.WasReady())
 }
 
 // catchSignals keeps SIGHUP, SIGUSR1, SIGUSR2 and SIGPIPE from killing the agent, and delivers the first

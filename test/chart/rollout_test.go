@@ -61,3 +61,15 @@ func TestRightToRemoveTheTaintOutlivesTheRelease(t *testing.T) {
 		s.run("helm upgrade picot deploy/chart --set cni.multus=false") // Helm takes the kept objects over
 	})
 }
+
+// Without a surge, Kubernetes creates no successor while the old pod exists, so a hook would only delay the rollout.
+func TestAgentAwaitsItsSuccessorOnlyWithASurge(t *testing.T) {
+	for values, want := range map[string]bool{"dedicated.enabled=true": true, "upgrade.surge=false": false} {
+		for _, w := range workloadsIn(t, run(t, "", "helm template deploy/chart --set "+values)) {
+			hooked := w.Spec.Template.Spec.Containers[0].Lifecycle != nil
+			if hooked != (want && strings.HasPrefix(w.Metadata.Name, "picot-agent")) {
+				t.Errorf("with %s, %s has a hook: %t", values, w.Metadata.Name, hooked)
+			}
+		}
+	}
+}

@@ -67,6 +67,7 @@ func Run(c Config, dryRun bool, report func(string)) error {
 	}
 	remove("control socket", c.ControlSocket, os.Remove)
 	remove("takeover socket", c.TakeoverSocket, os.Remove)
+	remove("socket of the preStop hook", string(control.Leaving(c.RunDir)), os.Remove)
 	remove("checkpoint", checkpoint.Path(c.RunDir), os.Remove)
 	for _, path := range checkpoint.Incomplete(c.RunDir) {
 		remove("incomplete checkpoint", path, os.Remove)

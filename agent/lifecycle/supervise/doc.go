@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package supervise keeps an agent running in its pod. It restarts one that crashed or hangs. It keeps a replaced
-// agent idle in case its successor dies, and answers the kubelet's probes.
+// agent idle in case its successor dies, and answers the kubelet's probes and its preStop hook.
 //
 // The functions start or replace the running program, so only the command "picot agent" may call them. [Probe]
-// runs in another process of the same container.
+// and [AwaitSuccessor] run in another process of the same container.
 package supervise

@@ -15,7 +15,7 @@ import (
 
 // Probe returns nil if the agent of this container passes the kubelet's probe of that kind: "live" or "ready".
 func Probe(ctx context.Context, runDir, kind string) error {
-	if isIdle() {
+	if idleMarker().IsSet() {
 		return nil
 	}
 	return ProbeAgent(ctx, runDir, kind)

@@ -22,7 +22,8 @@
 //
 // Forwarding pauses only between go and done, and the kernel keeps receiving into the rings meanwhile. If
 // anything fails before the new agent has taken the token, the old one continues. The new agent then exits, so
-// that its next start tries again. It stops the old agent only if their formats or settings rule out a takeover.
+// that its next start tries again. It stops the old agent only if their formats or settings rule out a takeover,
+// or if the old agent's pod is being stopped anyway.
 //
 // An [Owner] belongs to the goroutine of the agent's event loop.
 //

@@ -72,6 +72,9 @@ var ErrOldEnded = errors.New("the old agent ended, or cancelled the takeover")
 // the new agent may succeed.
 var ErrInterrupted = errors.New("the takeover was interrupted")
 
+// ErrOldLeaves marks a reason against a takeover if the old agent is about to end anyway. The new agent then starts cold.
+var ErrOldLeaves = errors.New("the old agent's pod is being stopped")
+
 // errIncompatible means that this agent can never use the old agent's sockets.
 var errIncompatible = errors.New("cannot take over from the old agent")
 
@@ -98,6 +101,14 @@ func (a *Owner) OldEnded() bool {
 // OldFunction returns the value of the SRv6 function field in the old agent's SIDs, or 0 if the old agent did
 // not report it.
 func (a *Owner) OldFunction() uint16 { return a.old.offer.Function }
+
+// OldHugePages reports whether the old agent's frames are on huge pages. offered is false if it has refused the takeover.
+func (a *Owner) OldHugePages() (huge, offered bool) {
+	if a.old.refused != nil {
+		return false, false
+	}
+	return a.old.mem.HugePages(), true
+}
 
 // successor holds the new agent's state while it takes over from the old agent.
 type successor struct {
@@ -156,15 +167,15 @@ func (a *Owner) TakeOver(n *node.Node, prepared func(*fastpath.Engine)) (*fastpa
 }
 
 // StartCold abandons a takeover that has failed with the error "cause", and makes this process the owner of the
-// node's ports. It stops the old agent only if no further attempt could take over from that agent. Otherwise it
-// returns ErrInterrupted, unless the old agent has ended.
+// node's ports. It stops the old agent only if that agent is leaving, or if no further attempt could take over from
+// it. Otherwise it returns ErrInterrupted, unless the old agent has ended.
 func (a *Owner) StartCold(n *node.Node, cause error) (err error) {
 	if err := errors.Join(a.dropOffer(), n.Disinherit()); err != nil {
 		a.config.Log.Warn("discard the prepared takeover", "error", err)
 	}
 	old := a.old
 	a.old = nil
-	if needsColdStart(cause) {
+	if errors.Is(cause, ErrOldLeaves) || needsColdStart(cause) {
 		a.pins, err = stopOldAndLock(&a.config, old.offer.Instance)
 	} else {
 		a.pins, err = lockPins(&a.config, exitTimeout)
