@@ -34,11 +34,11 @@ const (
 // the kubelet's probes and the kernel's memory.
 func TestCostFollowsUse(t *testing.T) {
 	c := startOn(t, "many-queues")
-	// Delete the agents' pods instead of starting a rollout. In a rollout the new agent inherits memory from the old
-	// agent, and that memory stays charged to the old pod's cgroup.
+	// Delete the agents' pods with --now instead of starting a rollout. In a takeover the new agent inherits memory from the
+	// old agent, and that memory stays charged to the old pod's cgroup.
 	c.run(t, `kubectl apply -f deploy/data.yaml -f deploy/install.yaml
 		kubectl -n picot-system set env daemonset/picot-agent GOMAXPROCS=64
-		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent
+		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent --now
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=3m
 		kubectl apply -f test/e2ecluster/testdata/idle.yaml`)
 	pod := c.agentCgroup(t, "node1")

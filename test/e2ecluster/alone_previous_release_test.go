@@ -10,7 +10,8 @@ import (
 )
 
 // A cluster of the previous release upgrades to this one and rolls back, with its objects and Helm values, and loses no
-// ping. A policy keeps its pod closed all the time. PICOT_PREVIOUS_SOURCE names a checkout of that release.
+// ping, also if its nodes are full. A policy keeps its pod closed all the time.
+// PICOT_PREVIOUS_SOURCE names a checkout of that release.
 func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	previous := os.Getenv("PICOT_PREVIOUS_SOURCE")
 	if previous == "" {
@@ -37,21 +38,44 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	c.await(t, "! "+knocker+"ping -c 1 -W 1 "+closed)
 	c.run(t, knocker+"sh -c 'ping -i 0.05 "+closed+" >/tmp/closed 2>&1 </dev/null &'")
 
-	rollOutTo := func(helm, tag string) {
-		c.run(t, helm+" --wait --timeout 8m; "+agentsRolled)
+	const upgrade, rollBack = helmUpgrade + "--set image.tag=dev", "helm rollback picot -n picot-system"
+	awaitImage := func(tag string) {
+		c.run(t, agentsRolled)
 		c.await(t, "! "+inSystem+"get pods -o jsonpath='{range .items[*]}{.spec.containers[0].image}{\"\\n\"}{end}' | grep -v :"+tag)
 		c.run(t, "kubectl picot status --wait 2m; kubectl picot show status -o yaml | grep 'maxPorts: 300'")
+	}
+	rollOutTo := func(helm, tag string) {
+		c.run(t, helm+" --wait --timeout 8m")
+		awaitImage(tag)
 	}
 	// A field that only this release sets, such as a scheduling gate, must not outlive the rollback.
 	const readPodSpecs = inSystem + "get daemonsets,deployments -o jsonpath='{range .items[*]}{.spec.template.spec}{\"\\n\"}{end}'"
 	installed := c.run(t, readPodSpecs)
+	waitsForRoom := func(helm string) {
+		c.run(t, helm+"; "+inSystem+"rollout status deployment/picot-controller --timeout=3m")
+		c.await(t, "(kubectl picot status 2>&1 || true)"+unwrap+" | grep 'lacks .* cpu'")
+	}
+	onFullNodes := func(do func()) {
+		c.await(t, "! kubectl get pods -A | grep Terminating")
+		for _, node := range nodes {
+			c.fillNode(t, node)
+		}
+		do()
+		c.run(t, "kubectl delete pod tenant-node1 tenant-node2 --now") // this fails if one was preempted
+	}
 	c.pingDuring(t, pods, func() {
-		rollOutTo(helmUpgrade+"--set image.tag=dev", "dev")
-		rollOutTo("helm rollback picot -n picot-system", "previous")
+		onFullNodes(func() {
+			waitsForRoom(upgrade)
+			rollOutTo(rollBack, "previous")
+			waitsForRoom(upgrade)
+		})
+		awaitImage("dev")
+		onFullNodes(func() { waitsForRoom(rollBack) })
+		awaitImage("previous")
 		if got := c.run(t, readPodSpecs); got != installed {
 			t.Errorf("after the rollback, picot's pods have the specs\n%s\nwant those of the installation:\n%s", got, installed)
 		}
-		rollOutTo(helmUpgrade+"--set image.tag=dev", "dev")
+		rollOutTo(upgrade, "dev")
 	})
 	c.run(t, knocker+"pidof ping; ! "+knocker+"grep seq= /tmp/closed")
 	c.pingAllPairs(t, pods)

@@ -48,7 +48,7 @@ EOF`)
 	c.pingAllPairs(t, pods)
 }
 
-// fillNode starts a pod that leaves 300m of a node's CPU unrequested, which is too little for a second agent.
+// fillNode starts the pod tenant-NODE, which leaves 300m of a node's CPU unrequested, too little for a second agent.
 func (c *cluster) fillNode(t *testing.T, node string) {
 	t.Helper()
 	free := resource.MustParse(c.run(t, "kubectl get node "+node+" -o jsonpath={.status.allocatable.cpu}"))
@@ -56,7 +56,7 @@ func (c *cluster) fillNode(t *testing.T, node string) {
 	for request := range strings.FieldsSeq(requests + " 300m") {
 		free.Sub(resource.MustParse(request))
 	}
-	c.run(t, fmt.Sprintf(`kubectl run tenant --image=busybox:1.35 --override-type=strategic \
-			--overrides='{"spec": {"nodeName": %q, "containers": [{"name": "tenant", "resources": {"requests": {"cpu": %q}}}]}}' -- sleep 3600
-		kubectl wait --for=condition=Ready pod/tenant --timeout=2m`, node, free.String()))
+	c.run(t, fmt.Sprintf(`kubectl run tenant-%[1]s --image=busybox:1.35 --override-type=strategic \
+			--overrides='{"spec": {"nodeName": %[1]q, "containers": [{"name": "tenant-%[1]s", "resources": {"requests": {"cpu": %[2]q}}}]}}' -- sleep 3600
+		kubectl wait --for=condition=Ready pod/tenant-%[1]s --timeout=2m`, node, free.String()))
 }

@@ -69,7 +69,7 @@ func TestPodsLeaseFromTheLAN(t *testing.T) {
 		}
 	}
 	reachAndRenew()
-	c.run(t, `kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent
+	c.run(t, `kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent --now
 		kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m`)
 	reachAndRenew()
 
