@@ -16,9 +16,6 @@ import (
 // One router's MAC bindings change all the time, and the test keeps deleting their copies on another router. Meanwhile
 // both databases and the controller are killed and restarted. In the end every other router has exactly the first
 // router's bindings, and picot rewrites no correct row.
-//
-// A database is killed only while its session is open. If a server dies just as Connect returns, the race detector
-// reports a WaitGroup inside libovsdb (https://github.com/ovn-kubernetes/libovsdb/pull/497).
 func TestDatabasesRestartUnderChurn(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.Audit = 500 * time.Millisecond })

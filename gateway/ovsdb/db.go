@@ -19,10 +19,11 @@ import (
 type Options struct {
 	Database string // the database's name: one of the constants OpenVSwitch, Northbound and Southbound
 	Remote   Remote
-	// LeaderOnly makes the DB connect only to the leader of a RAFT cluster.
+	// LeaderOnly makes the DB connect only to the leader of a RAFT cluster. A server that is not
+	// clustered counts as the leader.
 	LeaderOnly bool
 	// Changed, if set, is called whenever a monitored row changes, with the name of the row's table. It is
-	// also called, with an empty name, when a Session starts or ends. It runs in libovsdb's goroutines and
+	// also called, with an empty name, when a Session starts or ends. It may be called concurrently and
 	// must not block.
 	Changed func(table string)
 
@@ -36,7 +37,7 @@ type Options struct {
 func (o Options) String() string { return fmt.Sprintf("database %s at %s", o.Database, o.Remote) }
 
 const (
-	connectTimeout = 5 * time.Second // limits one attempt to connect, which tries all server addresses
+	connectTimeout = 5 * time.Second // limits each step of connecting to a server, except for reading the rows
 
 	// The delay before a reconnect grows from backoffMin to backoffMax.
 	backoffMin = 100 * time.Millisecond
@@ -126,23 +127,22 @@ func (d *DB) runSession(ctx context.Context, id uint64) {
 		}
 		return
 	}
-	s, err := open(ctx, &d.opt, id, tables, &d.stats, d.notify)
+	s, err := d.connect(ctx, tables)
 	if err != nil {
 		d.setErr(err)
 		d.notify("")
 		return
 	}
 	d.stats.Sessions.Add(1)
+	s.ID = id
 	s.watch = watch
 	d.session.Store(s)
 	d.setErr(nil)
 	d.notify("")
 	select {
-	case <-ctx.Done():
-		s.fail(ctx.Err())
 	case <-s.Done():
 	case <-d.rewatch:
-		s.fail(errors.New("another set of rows is watched"))
+		s.conn.fail(errors.New("another set of rows is watched"))
 		d.notifyRewatch()
 	}
 	d.session.Store(nil)
@@ -150,6 +150,30 @@ func (d *DB) runSession(ctx context.Context, id uint64) {
 		d.setErr(s.Err())
 	}
 	d.notify("")
+}
+
+// connect opens a Session with the first usable server.
+func (d *DB) connect(ctx context.Context, tables []Table) (*Session, error) {
+	var failures []error
+	for _, endpoint := range d.opt.Remote.Endpoints {
+		s, err := open(ctx, &d.opt, endpoint, tables, &d.stats, d.notify)
+		if err == nil {
+			return s, nil
+		}
+		failures = append(failures, fmt.Errorf("%s: %w", endpoint, explain(ctx, endpoint, d.opt.Remote.Files, err)))
+	}
+	return nil, cmp.Or(joinErrors(failures), ErrRemote)
+}
+
+// joinErrors is like [errors.Join], but the message is one line, as a finding requires.
+func joinErrors(errs []error) (all error) {
+	for _, err := range errs {
+		if all != nil {
+			err = fmt.Errorf("%w; %w", all, err)
+		}
+		all = err
+	}
+	return all
 }
 
 // notifyRewatch asks Run to replace the current Session, because the selection of monitored rows has changed.

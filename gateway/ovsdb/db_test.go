@@ -121,7 +121,7 @@ func TestReconnectForgetsRowsDeletedMeanwhile(t *testing.T) {
 func TestMoreRowsThanTheEventBuffer(t *testing.T) {
 	const rows = 66_000
 	srv := ovsdbtest.Start(t, ovsdbtest.NB)
-	// The rows are written as plain JSON-RPC (RFC 7047 section 4.1.3), which is many times faster than libovsdb.
+	// The rows are written as plain JSON-RPC (RFC 7047 section 4.1.3), which is many times faster than Transact.
 	request := []byte(`{"id":0,"method":"transact","params":["` + Northbound + `"`)
 	for i := range rows {
 		request = fmt.Appendf(request, `,{"op":"insert","table":%q,"row":{"ip":"%d"}}`, TableStaticMACBinding, i)

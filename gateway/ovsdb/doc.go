@@ -6,8 +6,7 @@
 // A [DB] has at most one [Session], which is one connection with one monitor. A Session never reconnects.
 // When the connection fails, the DB discards the cache and opens a new Session with a new ID, so the cache
 // cannot miss a deletion. A reconciler that sees a new ID must resync completely. A change of the monitored
-// rows also starts a new Session, because libovsdb v0.8.1 has no monitor_cond_change and cannot cancel a
-// monitor safely.
+// rows also starts a new Session.
 //
 // Callers must use events only to wake up, and then read the cache: libovsdb drops events when more than
 // 65,536 are pending.
@@ -19,6 +18,7 @@
 // The models are written by hand and have only the columns that picot reads. A test compares them with the
 // schemas of a real OVN.
 //
-// libovsdb v0.8.1 can reconnect, but then misses deleted rows, reports to be connected while it is not, and may panic.
-// Earlier versions are unusable, because they deadlock in their inactivity check.
+// The package uses the wire types and the cache of libovsdb, but not its client. In v0.9.1, that client panics in
+// a goroutine of its own if the server closes the connection just as Connect ends. It also blocks without a
+// deadline while the server does not read, and with WithLeaderOnly it leaks a goroutine for each connection.
 package ovsdb

@@ -19,24 +19,19 @@ import (
 var ErrCertificate = errors.New("certificate refused")
 
 // explain returns the TLS error behind a failed connection, or err if TLS was not the cause. A server rejects
-// a client certificate only after the handshake (RFC 8446 section 4.4.2), and libovsdb then sees only a
+// a client certificate only after the handshake (RFC 8446 section 4.4.2), and a request may then see only a
 // closed connection. explain therefore repeats the handshake and reads the alert.
-func explain(ctx context.Context, r Remote, err error) error {
-	if !r.usesTLS() {
+func explain(ctx context.Context, endpoint string, f Files, err error) error {
+	addr, ok := strings.CutPrefix(endpoint, "ssl:")
+	if !ok || errors.Is(err, errNotLeader) {
 		return err
 	}
-	cfg, cfgErr := r.Files.tlsConfig()
+	cfg, cfgErr := f.tlsConfig()
 	if cfgErr != nil {
 		return cfgErr
 	}
-	for _, e := range r.Endpoints {
-		addr, ok := strings.CutPrefix(e, "ssl:")
-		if !ok {
-			continue
-		}
-		if cause := handshake(ctx, addr, cfg); cause != nil {
-			return fmt.Errorf("%s: %w: %w (check the CA, certificate and key configured here, and the server's)", e, ErrCertificate, cause)
-		}
+	if cause := handshake(ctx, addr, cfg); cause != nil {
+		return fmt.Errorf("%w: %w (check the CA, certificate and key configured here, and the server's)", ErrCertificate, cause)
 	}
 	return err
 }

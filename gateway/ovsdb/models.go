@@ -146,7 +146,7 @@ func models(database string) map[string]model.Model {
 	return nil
 }
 
-// columns lists the columns of a model. Without this list, a monitor of libovsdb would request every column
+// columns lists the columns of a model. Without this list, a monitor would request every column
 // of the schema.
 func columns(m model.Model) []string {
 	t := reflect.TypeOf(m).Elem()

@@ -4,12 +4,12 @@ package ovsdb
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 
 	"picot.dev/picot/internal/boundedfile"
@@ -44,7 +44,7 @@ func ParseRemote(s string, f Files) (Remote, error) {
 		}
 		switch method {
 		case "unix":
-			// libovsdb parses a database address as a URL, so the path of a unix socket must be absolute.
+			// Open vSwitch resolves a relative path against its run directory, not the working directory.
 			if !strings.HasPrefix(rest, "/") {
 				return Remote{}, fmt.Errorf("%w %q: the path of a unix remote must be absolute", ErrRemote, e)
 			}
@@ -65,9 +65,19 @@ func ParseRemote(s string, f Files) (Remote, error) {
 
 func (r Remote) String() string { return strings.Join(r.Endpoints, ",") }
 
-// usesTLS reports whether any endpoint uses ssl.
-func (r Remote) usesTLS() bool {
-	return slices.ContainsFunc(r.Endpoints, func(e string) bool { return strings.HasPrefix(e, "ssl:") })
+// dial connects to one endpoint of a Remote.
+func dial(ctx context.Context, endpoint string, f Files) (net.Conn, error) {
+	dialer := &net.Dialer{Timeout: connectTimeout}
+	method, addr, _ := strings.Cut(endpoint, ":")
+	if method != "ssl" {
+		return dialer.DialContext(ctx, method, addr)
+	}
+	cfg, err := f.tlsConfig()
+	if err != nil {
+		return nil, err
+	}
+	tlsDialer := tls.Dialer{NetDialer: dialer, Config: cfg}
+	return tlsDialer.DialContext(ctx, "tcp", addr)
 }
 
 // maxPEM is the maximum size of a PEM file. A bundle of all public CAs has about 0.2 MiB.

@@ -47,6 +47,11 @@ type Server struct {
 // New creates a database file in dir and starts a server on a unix socket in dir. schema is OVS, NB, SB or an
 // absolute path. flags are extra arguments for ovsdb-server.
 func New(dir, schema string, flags ...string) (*Server, error) {
+	return create(dir, schema, flags, func(file, schema string) []string { return []string{"create", file, schema} })
+}
+
+// create is like [New]. toolArgs returns the arguments with which ovsdb-tool creates the database file.
+func create(dir, schema string, flags []string, toolArgs func(file, schema string) []string) (*Server, error) {
 	prefix, err := release()
 	if err != nil {
 		return nil, err
@@ -56,7 +61,7 @@ func New(dir, schema string, flags ...string) (*Server, error) {
 	}
 	name := filepath.Base(schema)
 	s := &Server{Prefix: prefix, File: filepath.Join(dir, name+".db"), Socket: filepath.Join(dir, name+".sock"), args: flags, dir: dir}
-	if out, err := exec.Command(s.Program("ovsdb-tool"), "create", s.File, schema).CombinedOutput(); err != nil {
+	if out, err := exec.Command(s.Program("ovsdb-tool"), toolArgs(s.File, schema)...).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("ovsdb-tool create: %w: %s", err, out)
 	}
 	return s, s.Start()
@@ -65,9 +70,8 @@ func New(dir, schema string, flags ...string) (*Server, error) {
 // Start starts the server on its database file, and waits until its socket exists.
 func (s *Server) Start() error {
 	_ = os.Remove(s.Socket)
-	name := filepath.Base(s.Socket)
-	args := append([]string{"-vconsole:off", "-vfile:info", "--log-file=" + filepath.Join(s.dir, name+".log"), "--no-chdir",
-		"--unixctl=" + filepath.Join(s.dir, name+".ctl"), "--remote=punix:" + s.Socket}, s.args...)
+	args := append([]string{"-vconsole:off", "-vfile:info", "--log-file=" + s.Socket + ".log", "--no-chdir",
+		"--unixctl=" + s.Socket + ".ctl", "--remote=punix:" + s.Socket}, s.args...)
 	s.cmd = exec.Command(s.Program("ovsdb-server"), append(args, s.File)...)
 	s.cmd.Env = append(os.Environ(), "OVS_RUNDIR="+s.dir, "OVS_LOGDIR="+s.dir)
 	if err := s.cmd.Start(); err != nil {
@@ -105,13 +109,52 @@ func (s *Server) Remote() string { return "unix:" + s.Socket }
 // Start runs a server until the test ends.
 func Start(t testing.TB, schema string, flags ...string) *Server {
 	t.Helper()
+	return start(t, func(dir string) (*Server, error) { return New(dir, schema, flags...) })
+}
+
+// StartCluster runs a Raft cluster of two northbound servers until the test ends. Its election timer is the
+// maximum of ten minutes, so the leader changes only by [Server.Resign], even on a busy machine.
+func StartCluster(t testing.TB) (leader, follower *Server) {
+	t.Helper()
+	raft := func(file string) string { return "unix:" + file + ".raft" }
+	leader = start(t, func(dir string) (*Server, error) {
+		return create(dir, NB, nil, func(file, schema string) []string {
+			return []string{"--election-timer=600000", "create-cluster", file, schema, raft(file)}
+		})
+	})
+	follower = start(t, func(dir string) (*Server, error) {
+		return create(dir, NB, nil, func(file, _ string) []string {
+			return []string{"join-cluster", file, "OVN_Northbound", raft(file), raft(leader.File)}
+		})
+	})
+	follower.run(t, "ovsdb-client", "wait", follower.Remote(), "OVN_Northbound", "connected")
+	return leader, follower
+}
+
+// Resign makes the leader of a cluster transfer its leadership. Its clients stay connected.
+func (s *Server) Resign(t testing.TB) {
+	t.Helper()
+	s.run(t, "ovs-appctl", "-t", s.Socket+".ctl", "cluster/failure-test", "transfer-leadership")
+}
+
+func (s *Server) run(t testing.TB, program string, args ...string) {
+	t.Helper()
+	out, err := exec.CommandContext(testkit.Context(t), s.Program(program), args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v: %s", program, err, out)
+	}
+}
+
+// start calls newServer with a new directory. It kills the server and removes the directory when the test ends.
+func start(t testing.TB, newServer func(dir string) (*Server, error)) *Server {
+	t.Helper()
 	ovn.Default.Require(t)
 	// Do not use t.TempDir: its path contains the test's name, and can be too long for a unix socket.
 	dir, err := os.MkdirTemp("", "ovsdb")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(dir, schema, flags...)
+	s, err := newServer(dir)
 	t.Cleanup(func() {
 		if s != nil {
 			s.Kill()
