@@ -25,6 +25,7 @@ import (
 	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/panics"
@@ -74,6 +75,8 @@ type Agent struct {
 
 	// keptWorkers is the number of workers that this agent has taken over, or 0 after a cold start.
 	keptWorkers int
+	// restarts does not change after the agent has begun to forward.
+	restarts status.Restarts
 
 	applies uint64
 	// trial is non-nil from the moment this agent takes over from an old agent until this agent is ready.
@@ -250,6 +253,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	if err == nil {
 		a.owner.Announce()
+		a.countStart()
 		a.watchWorkers()
 		a.reportHealth()
 	}
@@ -274,6 +278,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			a.kube.mayWrite <- a.owner.Alone()
 		}
 		err = a.loop(ctx)
+		a.recordEnd(ctx, err)
 	}
 	a.logEnd(ctx, err)
 	if errors.Is(err, errReplaced) {

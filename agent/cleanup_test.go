@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/agent/lifecycle/checkpoint"
+	"picot.dev/picot/agent/lifecycle/restarts"
 	"picot.dev/picot/agent/node/keys"
 	"picot.dev/picot/agent/node/nexthop"
 	"picot.dev/picot/agent/node/ports"
@@ -31,7 +32,7 @@ func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
 	own := map[string]bool{filepath.Join(c.RunDir, "notes"): false, keys.Path(c.StateDir, "n2"): false, filepath.Join(c.BPFFS, "n2", "pin"): false}
 	for _, path := range []string{
 		c.ControlPath(), c.ownership().SocketPath(), checkpoint.Path(c.RunDir), filepath.Join(c.RunDir, ".checkpoint-1"),
-		nexthop.QueuePath(c.RunDir), learner.ClaimsPath(c.RunDir),
+		nexthop.QueuePath(c.RunDir), learner.ClaimsPath(c.RunDir), restarts.Path(c.RunDir),
 		nodelabels.Path(c.RunDir), keys.Path(c.StateDir, "n1"), podcheck.HistoryPath(c.StateDir, "n1"),
 		filepath.Join(c.RunDir, ".node-labels-json-1"), filepath.Join(c.StateDir, ".n1-key-1"),
 		filepath.Join(ports.OriginalsIn(c.RunDir).Dir, ".v1-1"),

@@ -21,6 +21,7 @@ func (a *Agent) status() status.Status {
 	s.Findings = slices.Concat(a.loopFindings(), a.concurrentFindings())
 	s.Ready = s.Findings.Ready()
 	s.Version = release.Version()
+	s.Restarts = a.restarts
 	if a.kube != nil {
 		s.API = a.kube.status()
 		a.addUIDs(s.Ports)
@@ -51,6 +52,7 @@ func (a *Agent) completeStatus(ctx context.Context, s *status.Status) {
 // briefStatus returns the parts of the status that a summary needs. Only the event loop may call it.
 func (a *Agent) briefStatus() status.Status {
 	s := a.node.BriefStatus()
+	s.Restarts = a.restarts
 	s.Findings = slices.Concat(a.loopFindings(), a.concurrentFindings())
 	return s
 }

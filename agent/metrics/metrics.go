@@ -37,7 +37,7 @@ type collector struct {
 	received, busy                                            *prometheus.Desc
 	fdb, neighbors                                            *prometheus.Desc
 	fill, routeHops, info                                     *prometheus.Desc
-	portsUsed, portsMax                                       *prometheus.Desc
+	portsUsed, portsMax, restarts                             *prometheus.Desc
 	learning                                                  learningMetrics
 	peers                                                     peerMetrics
 	api                                                       apiMetrics
@@ -79,6 +79,7 @@ func newCollector(desc describe) *collector {
 
 		portsUsed: desc("ports_used", "Workload ports that the node's endpoints ask for."),
 		portsMax:  desc("ports_max", "Workload ports that the node can have: --max-ports."),
+		restarts:  desc("agent_restarts_total", "Restarts of the node's agent that interrupted forwarding, by cause: failure (it crashed, hung or was killed) or stop (it was asked to stop, and no agent took over). The count continues across containers and pods, until the node reboots.", "cause"),
 		routeHops: desc("route_next_hops", "Next hops of a Network's routes by state: alive, down or absent. picot show routes names them.", "network", "state"),
 	}
 }
@@ -183,6 +184,8 @@ func (m *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(m.routeHops, n, labels[:]...)
 	}
 	gauge(m.ready, number(s.Ready))
+	counter(m.restarts, s.Restarts.AfterFailure, "failure")
+	counter(m.restarts, s.Restarts.AfterStop, "stop")
 	gauge(m.snapshot, float64(s.Snapshot))
 	gauge(m.fdb, float64(s.FDBSize))
 	gauge(m.neighbors, float64(s.Neighbors))

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -30,6 +31,8 @@ type report struct {
 	Endpoints  count             `json:"networkEndpoints"`
 	Findings   []reported        `json:"findings"`        // the most severe first
 	Drops      []drop            `json:"dropsLastMinute"` // the frame drops of the last minute, with the highest counts first
+	// Failed lists the nodes whose agent failed in the last hour. The pod's restart count misses most such failures.
+	Failed []failedAgent `json:"failedLastHour,omitempty"`
 
 	written period
 }
@@ -40,6 +43,11 @@ type nodeReport struct {
 	Error string `json:"error,omitempty"` // the reason why the node's agent does not answer
 	Ready bool   `json:"ready"`
 	status.Counts
+}
+
+type failedAgent struct {
+	Node     string          `json:"node"`
+	Restarts status.Restarts `json:"restarts"`
 }
 
 // count holds the total and the ready number of objects of one kind.
@@ -165,9 +173,12 @@ func (f *facts) report() *report {
 	return r
 }
 
-// addAgent adds a node and its drops to the report. owners maps each endpoint to a description of its pod.
+// addAgent adds a node, its restarts and its drops to the report. owners maps each endpoint to a description of its pod.
 func (r *report) addAgent(a agent, s *status.Summary, owners map[string]string) {
 	r.Nodes = append(r.Nodes, nodeReport{Node: a.node, Image: a.image, Ready: s.Ready, Counts: s.Counts})
+	if time.Since(s.Restarts.LastFailure) < time.Hour {
+		r.Failed = append(r.Failed, failedAgent{a.node, s.Restarts})
+	}
 	for _, c := range s.Drops {
 		for _, d := range trace.Drops(c) {
 			from := c.Origin(d.Reason)

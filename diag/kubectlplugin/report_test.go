@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -62,6 +63,12 @@ func TestStatusNamesTheCause(t *testing.T) {
 		{"all is well", func(*facts, *status.Status) {}, true, `NetworkEndpoints: 1, 1 ready\n$`},
 		{"a VM has a reservation", func(f *facts, _ *status.Status) {
 			f.endpoints = append(f.endpoints, v1alpha1.NetworkEndpoint{Spec: v1alpha1.NetworkEndpointSpec{ReservedFor: "VirtualMachine/db"}})
+		}, true, `NetworkEndpoints: 1, 1 ready\n$`},
+		{"an agent has crashed", func(_ *facts, s *status.Status) {
+			s.Restarts = status.Restarts{AfterFailure: 12, AfterStop: 1, LastFailure: time.Now()}
+		}, true, `failed in the last hour:\n  node1: restarts since boot: 12 after a failure \(last at \S+\), 1 after a stop\n$`},
+		{"an agent crashed long ago", func(_ *facts, s *status.Status) {
+			s.Restarts = status.Restarts{AfterFailure: 12, AfterStop: 1, LastFailure: time.Now().Add(-2 * time.Hour)}
 		}, true, `NetworkEndpoints: 1, 1 ready\n$`},
 		{"agent not ready", func(_ *facts, s *status.Status) {
 			s.Ready = false

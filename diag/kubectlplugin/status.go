@@ -39,9 +39,9 @@ func statusCommand(o *options) *cobra.Command {
 		Short: "Show nodes, networks and endpoints, and what is wrong with them",
 		Long: `Show the agent of every node and the controller, count Networks and NetworkEndpoints, name each
 problem with its cause, and list the frames that were dropped in the last minute by pod and reason.
-The exit status is 1 if there is a problem. Notes, drops and the faults that a tenant can cause in
-its pods or its Network leave it at 0. docs/reference/drop-reasons.md and -o json explain each
-reason.
+It also lists the agents that crashed or hung in the last hour. The exit status is 1 if there is a
+problem. Notes, drops, past crashes and the faults that a tenant can cause in its pods or its
+Network leave it at 0. docs/reference/drop-reasons.md and -o json explain each reason.
 
 The command needs only the ClusterRole picot-status. It reads each agent's last report, which is up
 to 10 s old (the agents' --lease-interval), so a dead node shows after 20 s at most. With --wait,
@@ -86,8 +86,16 @@ func awaitReport(ctx context.Context, o *options, wait time.Duration) (*report, 
 	}
 }
 
-// maxDropLines is the maximum number of drop lines in the table output. JSON output has no limit.
-const maxDropLines = 10
+// maxListed is the maximum number of drops, and of failed agents, in the table output. JSON output has no limit.
+const maxListed = 10
+
+// firstLines shortens a list to maxListed, and adds a line that counts the rest.
+func firstLines(list []cli.Problem) []cli.Problem {
+	if len(list) <= maxListed {
+		return list
+	}
+	return append(list[:maxListed], cli.Problem{Text: fmt.Sprintf("%d more are in -o json", len(list)-maxListed)})
+}
 
 // maxRows is the number of nodes up to which each has its own row.
 const maxRows = 8
@@ -149,11 +157,12 @@ func (r *report) print(out io.Writer) error {
 		fmt.Fprintf(out, "OVN gateways: %d, %d ready\n", r.Gateways.All, r.Gateways.Ready)
 	}
 	var drops []cli.Problem
-	for _, d := range r.Drops[:min(len(r.Drops), maxDropLines)] {
+	for _, d := range r.Drops {
 		drops = append(drops, cli.Problem{Text: fmt.Sprintf("%s: from %s: %s", d.Node, d.From, d.Drop)})
 	}
-	if more := len(r.Drops) - maxDropLines; more > 0 {
-		drops = append(drops, cli.Problem{Text: fmt.Sprintf("%d more are in -o json", more)})
+	var failed []cli.Problem
+	for _, x := range r.Failed {
+		failed = append(failed, cli.Problem{Text: fmt.Sprintf("%s: restarts since boot: %s", x.Node, x.Restarts)})
 	}
 	section := func(title string, list []cli.Problem) {
 		if len(list) > 0 {
@@ -177,7 +186,8 @@ func (r *report) print(out io.Writer) error {
 	section("problems", problemsOf(problems))
 	section("notes about pods, policies and Networks", problemsOf(workloads))
 	section("notes", problemsOf(notes))
-	section("dropped in the last minute", drops)
+	section("agents that failed in the last hour", firstLines(failed))
+	section("dropped in the last minute", firstLines(drops))
 	return nil
 }
 

@@ -339,6 +339,9 @@ func printStatus(w *sheet, s status.Status) {
 	if encrypted := slices.DeleteFunc(slices.Clone(s.Nodes), func(n status.Node) bool { return !n.Encrypted }); len(s.Nodes) > 0 {
 		cli.Rowf(w, "encrypted\tto %d of %d nodes\n", len(encrypted), len(s.Nodes))
 	}
+	if s.Restarts != (status.Restarts{}) {
+		cli.Rowf(w, "restarts\t%s\n", s.Restarts.String())
+	}
 	if s.GatewayReady != nil {
 		cli.Rowf(w, "gateway ready\t%t\n", *s.GatewayReady)
 	}

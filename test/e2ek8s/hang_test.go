@@ -115,6 +115,10 @@ func TestHungAgentIsReplaced(t *testing.T) {
 	testkit.Must(t, unix.Kill(first(), unix.SIGKILL))
 	wantRestarts(c, c.N1, "hung", "signal: killed")
 	wantRestarts(c, c.N2, "hung")
+	testkit.Until(t, "node1 to count two failures", func() bool {
+		s, _ := c.N1.Status(t.Context())
+		return s.Restarts.AfterFailure == 2 && s.Restarts.AfterStop == 0
+	})
 }
 
 // wantRestarts waits until a Node has exactly one Event about a restart for each of the causes.

@@ -20,6 +20,7 @@ import (
 	"picot.dev/picot/agent/kernel/portguard"
 	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/agent/lifecycle/checkpoint"
+	"picot.dev/picot/agent/lifecycle/restarts"
 	"picot.dev/picot/agent/node/conntrackfile"
 	"picot.dev/picot/agent/node/nexthop"
 	"picot.dev/picot/agent/node/ports"
@@ -78,6 +79,7 @@ func Run(c Config, dryRun bool, report func(string)) error {
 			remove(what, file, os.Remove)
 		}
 	}
+	removeSaved("count of restarts", restarts.Path(c.RunDir))
 	removeSaved("labels of the node", nodelabels.Path(c.RunDir))
 	removeSaved("order of the next hops", nexthop.QueuePath(c.RunDir))
 	removeSaved("learned hosts that were not stored", learner.ClaimsPath(c.RunDir))

@@ -23,6 +23,8 @@ type Status struct {
 	Transport string `json:"transport"`
 	// Version is the release of the agent, or the version of its Go module.
 	Version string `json:"version,omitempty"`
+	// Restarts is omitted if the agent has not been restarted.
+	Restarts Restarts `json:"restarts,omitzero"`
 	// Findings lists the node's faults and notes, the most severe first.
 	Findings finding.List `json:"findings,omitempty"`
 	// OutOfSync is true if the agent has not read all objects yet, or has lost their source for so long that

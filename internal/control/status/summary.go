@@ -27,6 +27,8 @@ type Summary struct {
 	Drops []Recent `json:"drops,omitempty"`
 	// LastFailure describes how the previous agent of the same container ended, such as "hung".
 	LastFailure string `json:"lastFailure,omitempty"`
+	// Restarts is [Status.Restarts].
+	Restarts Restarts `json:"restarts,omitzero"`
 }
 
 // Counts has the numbers of a [Summary].
@@ -55,7 +57,7 @@ func (s *Status) Summary() Summary {
 	drops := slices.DeleteFunc(slices.Clone(s.LastMinute), func(r Recent) bool { return r.dropped() == 0 })
 	slices.SortStableFunc(drops, func(a, b Recent) int { return cmp.Compare(b.dropped(), a.dropped()) })
 	drops, _ = fit(drops, maxDropBytes)
-	return Summary{Counts: c, Ready: s.Ready, Findings: s.someFindings(), Drops: drops}
+	return Summary{Counts: c, Ready: s.Ready, Findings: s.someFindings(), Drops: drops, Restarts: s.Restarts}
 }
 
 func (r *Recent) dropped() (frames uint64) {
