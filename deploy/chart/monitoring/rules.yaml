@@ -16,6 +16,20 @@ spec:
       annotations:
         summary: picot's agent on {{ or $labels.instance "any node" }} serves no metrics.
         description: If it does not run, the ports of its node drop all frames. "kubectl picot status" has the cause and the remedy.
+    - alert: PicotAgentFlapping
+      # The agents count restarts themselves, because most are shorter than a scrape interval. Their count continues in
+      # the next pod, so the subqueries join the pods of a node. An upgrade without surge stops the agent, so three
+      # rollouts must stay below the second limit. Failed scrapes reveal outages that no agent counts, such as reboots.
+      # They count for each pod, because a takeover can fail a scrape without losing a frame.
+      expr: >-
+        floor(increase((max by (instance) (picot_agent_restarts_total{cause="failure"}))[1h:15s])) >= 3
+        or sum by (instance) (floor(increase((max by (instance, cause) (picot_agent_restarts_total))[1h:15s]))) >= 5
+        or max by (instance) (resets(up{container="agent", job=~".*picot.*"}[1h])) >= 5
+      for: 2m
+      labels: {severity: warning}
+      annotations:
+        summary: picot's agent on {{ $labels.instance }} was down {{ $value }} times in the last hour.
+        description: While the agent is down, the ports of its node drop all frames. Read the log of the agent's pod, and the Events of the Node.
     # The next five alerts only filter findings (docs/reference/findings.md). The others watch rates and trends.
     - alert: PicotNodeDown
       # The other nodes report this, so it also fires if the node has no agent's pod to scrape.

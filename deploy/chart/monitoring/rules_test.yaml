@@ -191,3 +191,19 @@ tests:
     - {labels: '{severity="warning", code="LeftoversNotRemoved"}', value: 1}
     - {labels: '{severity="warning", code="ControllerWithoutLease"}', value: 1}
     - {labels: '{severity="warning", code="TaskFailed"}', value: 1}
+# The agent crashes in minutes 10, 11 and 12, and no scrape fails. TestRepeatedOutagesRaiseAnAlert has more cases.
+- interval: 1m
+  input_series:
+  - *controller
+  - *agent
+  - {series: 'picot_agent_restarts_total{instance="node1", cause="failure"}', values: 0x9 1 2 3x70}
+  alert_rule_test:
+  - {eval_time: 11m, alertname: PicotAgentFlapping}
+  - eval_time: 15m
+    alertname: PicotAgentFlapping
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: node1}
+      exp_annotations:
+        summary: picot's agent on node1 was down 3 times in the last hour.
+        description: While the agent is down, the ports of its node drop all frames. Read the log of the agent's pod, and the Events of the Node.
+  - {eval_time: 71m, alertname: PicotAgentFlapping}
