@@ -51,6 +51,8 @@ func alerts(t *testing.T) groups {
 // hundred series per port. But rate ignores the first value of a series, and with it a whole first burst. So a panel
 // treats a series as new if its window has fewer samples of it than of the agent's picot_ready, and then divides its
 // value by the window's seconds. The alerts use plain rate, because they wait for losses that last.
+//
+// The two pods of a node in a rollout share the metrics port, so a panel takes only the higher of their values.
 func panels(t *testing.T) group {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(monitoring, "dashboard.json"))
@@ -68,7 +70,7 @@ func panels(t *testing.T) group {
 	g := group{Name: "dashboard"}
 	for _, p := range dashboard.Panels {
 		for _, x := range p.Targets {
-			expr := strings.NewReplacer("$__rate_interval", "5m", "$node", ".*").Replace(x.Expr)
+			expr := strings.NewReplacer("$__rate_interval", "5m", "$__interval", "15s", "$node", ".*").Replace(x.Expr)
 			g.Rules = append(g.Rules, map[string]any{"record": fmt.Sprintf("panel_%d", len(g.Rules)), "expr": expr})
 		}
 	}

@@ -22,6 +22,8 @@ func TestDashboardAndAlerts(t *testing.T) {
 	testkit.RequireTool(t, "prometheus", "nft")
 	c := kubelab.NewWith(t, apitest.Options{}, "--metrics-addr", kubelab.MetricsAddr, "--lease-interval=1s", "--lease-stale=10s")
 	m := startPrometheus(c)
+	m.want("picot now", readings{"healthy": 0}) // no agent runs yet
+	m.want("Problems now", nil)
 	c.AddRed()
 	testkit.Must(t, c.N1.Start(testkit.Context(t)))
 	m.want("Agents ready", readings{"ready": 1, "all": 2})
@@ -49,6 +51,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 		}
 		return busiest / panelWindow
 	})
+	m.checkRestarts()
 	m.checkDeadNode()
 	m.checkProblems()
 	m.checkOutage()
@@ -64,11 +67,18 @@ func (m *monitoredLab) checkHealthy(p *lab.Pod) {
 	m.want("Networks' ports up", readings{"up": 4, "all": 4})
 	m.want("Failing paths to other nodes", readings{"paths": 0})
 	m.want("Problems", nil)
+	m.want("picot now", readings{"healthy": 1})
+	m.want("Agents not ready", readings{"agents": 0})
+	m.want("Controller", readings{"active": 1})
+	m.want("Problems now", readings{"problems": 0})
+	m.want("Ports down", readings{"ports": 0})
+	m.want("Restarts in the last hour", readings{"restarts": 0})
+	m.want("Restarts since the node booted", nil)
 	m.want("FDB and neighbour entries", readings{"node1 FDB": 4, "node1 neighbours": 12}) // with the link-local addresses
 	m.wantSeries("Longest round-trip time to another node", "node1", m.total("peer_max_rtt_seconds", 1))
 	for _, alert := range m.alerts {
-		// No gateway runs, and a busy machine can delay a probe until it counts as lost.
-		if alert != "PicotGatewayDown" && alert != "PicotProbesLost" {
+		// No gateway runs, and a busy machine can delay a probe or a scrape until it counts as lost.
+		if alert != "PicotGatewayDown" && alert != "PicotProbesLost" && alert != "PicotAgentFlapping" {
 			m.want(alert, nil)
 		}
 	}
@@ -155,6 +165,9 @@ func (m *monitoredLab) checkTraffic(p *lab.Pod) {
 		value         func() float64
 	}{
 		{"Dropped frames by reason", "spoofed_ip", func() float64 { return burst / panelWindow }},
+		{"Dropped frames by Network", "red", m.total(`drops_total.*network="red"`, panelWindow)},
+		{"Traffic by Network", "red from ports", m.total(`port_bytes_total.*kind="rx",network="red"`, panelWindow)},
+		{"Traffic by Network", "red to ports", m.total(`port_bytes_total.*kind="tx",network="red"`, panelWindow)},
 		{"Frames received from workloads", "node1", m.total(`port_frames_total.*kind="rx",network="red"`, panelWindow)},
 		{"Traffic of the busiest ports", "node1 " + p.Device, m.total(seriesOfPort("port_bytes_total", p), panelWindow)},
 		{"Writes to the Kubernetes API", "fdbentries ok", m.total(`api_writes_total.*"fdbentries",result="ok"`, panelWindow)},
@@ -186,6 +199,43 @@ func (m *monitoredLab) checkLostFrames(a, b *lab.Pod) {
 	m.wantSeries("Frames lost at sockets", "node1 "+cause, m.total(losses, panelWindow))
 }
 
+// checkRestarts replaces node1's agent in each possible way. Only the interruptions count.
+func (m *monitoredLab) checkRestarts() {
+	const failures, stops = "node1 after a failure", "node1 after a stop"
+	start := func() { testkit.Must(m.T, m.N1.Agent.Start(testkit.Context(m.T))) }
+
+	testkit.Must(m.T, m.N1.Kill())
+	m.want("PicotAgentDown", readings{"node1": 0})
+	start()
+	m.want("Restarts since the node booted", readings{failures: 1})
+
+	testkit.Must(m.T, m.N1.TakeOver(testkit.Context(m.T)))
+	testkit.Must(m.T, m.N1.Agent.Stop(testkit.Context(m.T)))
+	start()
+	m.want("Restarts since the node booted", readings{failures: 1, stops: 1})
+
+	for range 2 {
+		testkit.Must(m.T, m.N1.Kill())
+		start()
+	}
+	m.want("Restarts since the node booted", readings{failures: 3, stops: 1})
+	m.want("Restarts in the last hour", readings{"restarts": 4})
+	m.wantSeries("PicotAgentFlapping", "node1", func() float64 { return 3 })
+	m.want("picot now", readings{"healthy": 1})
+	m.wantPast("Agents that were down or not ready", "node1 down")
+}
+
+// wantPast waits until a timeline has a row, although its fault has ended.
+func (m *monitoredLab) wantPast(panel, row string) {
+	m.T.Helper()
+	m.await(panel, m.queries[panel], func(got readings) error {
+		if _, ok := got[row]; !ok {
+			return fmt.Errorf("want %q", row)
+		}
+		return nil
+	})
+}
+
 func (m *monitoredLab) checkDeadNode() {
 	restore := m.cutUnderlay()
 	m.want("PicotNodeUnreachable", readings{"": 2})
@@ -200,11 +250,16 @@ func (m *monitoredLab) checkDeadNode() {
 	m.want("PicotNodeDown", readings{"": 1})
 	m.want("PicotNodeUnreachable", nil)
 	m.want("Problems", readings{"NodeDown node1 problem": 1})
+	m.want("picot now", readings{"healthy": 0})
+	m.want("Agents not ready", readings{"agents": 1})
+	m.want("Ports down", readings{"ports": 2})
 
 	restore()
 	testkit.Must(m.T, m.N2.Agent.Start(testkit.Context(m.T)))
 	m.want("PicotAgentDown", nil)
 	m.want("PicotNodeDown", nil)
+	m.want("Problems", nil)
+	m.wantPast("Past problems", "NodeDown")
 }
 
 func (m *monitoredLab) checkProblems() {
@@ -215,18 +270,24 @@ func (m *monitoredLab) checkProblems() {
 	m.wantMeasured("PicotAddressPoolLow", "IPv4 red", func() float64 { return 2 })
 	m.queries["PicotAddressPoolLow"] = []promQuery{{Expr: low}}
 	m.want("PicotAddressPoolLow", readings{"IPv4 red": 0})
+	m.wantSeries("Use of address pools", "red IPv4", func() float64 { return 1 })
+	m.wantSeries("Allocated addresses", "red IPv4", func() float64 { return 2 })
 	m.Server.Patch(m.T, redPath, `{"spec": {"external": {"device": "missing", "nodeSelector": {"matchLabels": {"lan": "none"}}}}}`)
 	m.want("PicotHasProblems", readings{"NothingMatches": 1}) // and not PoolFull
 	m.Server.Patch(m.T, redPath, `{"spec": {"external": {"nodeSelector": null}}}`)
 	m.want("PicotTrafficLost", readings{"ExternalPortUnusable": 2})
+	m.want("picot now", readings{"healthy": 0})
+	m.want("Problems now", readings{"problems": 2})
 }
 
 func (m *monitoredLab) checkOutage() {
 	testkit.Must(m.T, m.N1.Controller.Kill())
 	m.want("PicotNoController", readings{"": 1})
+	m.want("Controller", readings{"active": 0})
 
 	m.Server.Delete(m.T, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/neighbors.picot.dev")
 	m.want("PicotNotReady", readings{"node1": 1, "node2": 1})
+	m.wantPast("Agents that were down or not ready", "node1 not ready")
 	m.want("Agents ready", readings{"ready": 0, "all": 2})
 
 	m.Server.AddDeadWebhook(m.T, "closed", "127.0.0.1:1", "networkendpoints/status")
@@ -243,4 +304,7 @@ func (m *monitoredLab) checkOutage() {
 	m.want("PicotAgentDown", readings{"node1": 0, "node2": 0, "": 1})
 	m.want("Agents ready", readings{"ready": 0, "all": 2})
 	m.want("Networks' ports up", readings{"up": 0, "all": 4})
+	m.want("picot now", readings{"healthy": 0})
+	m.want("Agents not ready", readings{"agents": 2})
+	m.want("Failing paths to other nodes", nil)
 }

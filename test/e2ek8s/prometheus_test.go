@@ -34,6 +34,8 @@ const (
 	node2Metrics   = "127.0.0.1:9091"
 	// panelWindow is the panels' rate interval in seconds. It covers the whole test, so a rate depends only on a count.
 	panelWindow = 3600.0
+	// subqueryStep suits the usual scrape intervals. The test replaces it with its own.
+	subqueryStep = ":15s]"
 )
 
 // scrapeConfig has the labels of the chart's PodMonitor. node2 has two pods, as in an upgrade. No gateway runs.
@@ -87,11 +89,13 @@ func (m *monitoredLab) readQueries() {
 			Targets []promQuery
 		}
 	}
-	variables := strings.NewReplacer("$__rate_interval", fmt.Sprint(panelWindow, "s"), "$node", "node1")
+	variables := strings.NewReplacer("$__rate_interval", fmt.Sprint(panelWindow, "s"), "$__interval", "1h", "$node", "node1", subqueryStep, ":1s]")
 	text := variables.Replace(apitest.Manifest(m.T, "chart/monitoring/dashboard.json"))
 	testkit.Must(m.T, json.Unmarshal([]byte(text), &dashboard))
 	for _, p := range dashboard.Panels {
-		m.queries[p.Title] = p.Targets
+		if len(p.Targets) > 0 { // a row has none
+			m.queries[p.Title] = p.Targets
+		}
 	}
 	var rules struct {
 		Spec struct {
@@ -103,7 +107,7 @@ func (m *monitoredLab) readQueries() {
 	testkit.Must(m.T, yaml.Unmarshal([]byte(apitest.Manifest(m.T, "chart/monitoring/rules.yaml")), &rules))
 	for _, g := range rules.Spec.Groups {
 		for _, r := range g.Rules {
-			m.queries[r.Alert] = []promQuery{{Expr: r.Expr}}
+			m.queries[r.Alert] = []promQuery{{Expr: strings.ReplaceAll(r.Expr, subqueryStep, ":1s]")}}
 			m.alerts = append(m.alerts, r.Alert)
 		}
 	}
