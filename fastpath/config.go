@@ -35,6 +35,10 @@ type Config struct {
 	Limits walk.Limits
 	// MemoryLimit, if set, can refuse the memory for a port, an uplink or a capture.
 	MemoryLimit MemoryLimit
+	// HoldSockets and ReleaseSockets, if set, let another process keep copies of the AF_XDP and packet sockets.
+	// HoldSockets gets the descriptors of each new socket. It must not block, because a worker may call it.
+	// ReleaseSockets gets them on the control goroutine before they are closed.
+	HoldSockets, ReleaseSockets func(fds []int)
 }
 
 // DefaultConfig returns the configuration of an Engine with one worker and no uplinks.

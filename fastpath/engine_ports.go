@@ -166,10 +166,12 @@ func (e *Engine) add(k *sock, w *worker) error {
 		e.mem.Touch(k.shard.Region)
 	}
 	var err error
+	fds := k.descriptors() // before the worker owns k, because it may open a packet socket
 	e.runOn(w, func() { err = w.attach(k) })
 	if err != nil {
 		return err
 	}
+	e.holdCopies(fds...)
 	e.slots[k.slot] = &slot{sock: k, worker: w}
 	return nil
 }
@@ -258,40 +260,13 @@ func (e *Engine) remove(chosen func(*sock) bool) (int, error) {
 	} else {
 		delivered <- nil
 	}
-	var err error
-	for some := range slices.Chunk(removed, maxParallelCloses) {
-		err = errors.Join(err, closeSlots(some))
-	}
+	err := e.closeSlots(removed)
 	err = errors.Join(err, <-delivered)
 	for _, s := range removed {
 		e.runOn(s.worker, func() { s.worker.reclaim(s.sock) })
 	}
 	e.neededMemory = 0
 	return len(removed), err
-}
-
-// maxParallelCloses is the maximum number of sockets that the engine closes at the same time.
-const maxParallelCloses = 32
-
-// closeSlots closes this process's descriptors of the sockets, all at the same time.
-func closeSlots(slots []*slot) (err error) {
-	closed := make(chan error)
-	for _, s := range slots {
-		go func() {
-			var err error
-			if s.sock.is(anyXDP) {
-				err = s.sock.xs.Close()
-			}
-			if s.sock.packet != nil {
-				err = errors.Join(err, s.sock.packet.Close())
-			}
-			closed <- err
-		}()
-	}
-	for range slots {
-		err = errors.Join(err, <-closed)
-	}
-	return err
 }
 
 // portSlots returns the sockets of a workload port, in the order of their queues.

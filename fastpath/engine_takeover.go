@@ -107,14 +107,10 @@ func (e *Engine) stopFrozen() {
 // closeShared closes this process's references to the sockets and the memory, without affecting the other
 // process that uses them.
 func (e *Engine) closeShared() error {
-	var err error
 	// Closing a socket only unmaps its rings and closes this process's file descriptor, so the other process can
 	// keep using the socket.
 	open := slices.DeleteFunc(slices.Clone(e.slots), func(s *slot) bool { return s == nil })
-	for some := range slices.Chunk(open, maxParallelCloses) {
-		err = errors.Join(err, closeSlots(some))
-	}
-	return errors.Join(err, e.close())
+	return errors.Join(e.closeSlots(open), e.close())
 }
 
 // drainRings empties the rings through which the workers pass frames and used buffers to each other. It sends
@@ -233,6 +229,7 @@ func (e *Engine) reserve(s *OfferedSocket, k *sock) error {
 	if err := w.register(k); err != nil {
 		return err
 	}
+	e.holdCopies(k.descriptors()...)
 	e.slots[k.slot] = &slot{sock: k, worker: w}
 	if k.isShared() {
 		e.share(k, w)

@@ -275,7 +275,7 @@ func TestTakeoverKeepsThePacketSocket(t *testing.T) {
 	_, err = next.Adopt(h, state, yes, yes)
 	r.Must(err)
 	r.stopFrozen()
-	r.Must(errors.Join(closeSlots(r.slots[1:]), r.close()))
+	r.Must(errors.Join(r.closeSlots(r.slots[1:]), r.close()))
 	a.write(offload.Header{}, frames[1])
 	for _, want := range frames {
 		if _, got := b.read(); !bytes.Equal(got, want) {

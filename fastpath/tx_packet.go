@@ -135,6 +135,9 @@ func (w *worker) openPacket(k *sock) bool {
 	}
 	var err error
 	k.packet, err = k.xs.OpenGSO()
+	if err == nil {
+		w.eng.holdCopies(k.packet.FD())
+	}
 	if err == nil && len(k.queues) > 1 {
 		err = k.packet.SendByFlow()
 	}
