@@ -178,6 +178,8 @@ func engineConfig(c *Config) fastpath.Config {
 	e.Limits = c.Limits
 	e.Nice = workerNice
 	e.MemoryLimit = memlimit.Check
+	e.HoldSockets = c.HoldSockets
+	e.ReleaseSockets = c.ReleaseSockets
 	return e
 }
 

@@ -89,6 +89,8 @@ type Config struct {
 	// InSync, if set, is called once, from another goroutine, when the agent has listed all network devices
 	// and all objects of the desired state.
 	InSync func()
+	// HoldSockets and ReleaseSockets, if set, are passed on to the data path; see fastpath.Config.
+	HoldSockets, ReleaseSockets func(fds []int)
 	// Pulse, if set, gets a new number every few seconds while the event loop and all workers make progress. It
 	// gets 0 before they stop for a good reason.
 	Pulse func(count uint64)

@@ -69,6 +69,10 @@ until an agent runs again. "picot cleanup" removes everything.`,
 // trial period that follows an upgrade.
 func runAgent(ctx context.Context, s *settings.Settings) error {
 	s.InSync = goruntime.ReduceMemory
+	if copies, ok := supervise.SocketCopies(); ok {
+		s.HoldSockets = copies.Hold
+		s.ReleaseSockets = copies.Release
+	}
 	supervise.RestoreName()
 	s.Pulse = supervise.Pulse()
 	s.LastFailure = supervise.LastFailure()

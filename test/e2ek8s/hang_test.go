@@ -27,16 +27,23 @@ import (
 // process. The returned function returns the agent's current PID.
 func startInPod(c *kubelab.Cluster, n *lab.Node) (agent func() int) {
 	c.T.Helper()
-	args := n.Args()
+	return startProgramInPod(c, n, kubelab.Picot())
+}
+
+// startProgramInPod is startInPod for the given picot program, with further arguments.
+func startProgramInPod(c *kubelab.Cluster, n *lab.Node, program string, more ...string) (agent func() int) {
+	c.T.Helper()
+	args := append(n.Args(), more...)
 	i := slices.Index(args, "--kubeconfig")
 	config, err := clientcmd.BuildConfigFromFlags("", args[i+1])
 	testkit.Must(c.T, err)
 	const script = `mount -t tmpfs secrets /var/run; dir=/var/run/secrets/kubernetes.io/serviceaccount; mkdir -p $dir
 		printf %s "$TOKEN" >$dir/token; printf %s "$CA" >$dir/ca.crt; echo picot-system >$dir/namespace; exec "$@"`
-	cmd := n.Command(c.T.Context(), "unshare", slices.Concat([]string{"-m", "sh", "-ec", script, "sh", kubelab.Picot()}, slices.Replace(args, i, i+2, "--in-cluster"))...)
+	cmd := n.Command(c.T.Context(), "unshare", slices.Concat([]string{"-m", "sh", "-ec", script, "sh", program}, slices.Replace(args, i, i+2, "--in-cluster"))...)
 	host, port, _ := strings.Cut(strings.TrimPrefix(config.Host, "https://"), ":")
 	cmd.Env = append(os.Environ(), "KUBERNETES_SERVICE_HOST="+host, "KUBERNETES_SERVICE_PORT="+port, "TOKEN="+config.BearerToken, "CA="+string(config.CAData))
-	log, err := os.Create(n.LogFile())
+	cmd.Env = append(cmd.Env, "TMPDIR=/var/run") // each pod has its own
+	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	testkit.Must(c.T, err)
 	defer log.Close()
 	cmd.Stdout = log

@@ -88,11 +88,16 @@ func runChild(ctx context.Context, args []string, caught <-chan os.Signal, env .
 		return err
 	}
 	defer pulse.Close()
+	copies, closeCopies, err := holdCopies()
+	if err != nil {
+		return err
+	}
+	defer closeCopies()
 	child := exec.CommandContext(ctx, "/proc/self/exe", args...)
 	child.Args[0] = os.Args[0]
-	child.Env = append(os.Environ(), childKey+"=1", pulseKey+"=3")
+	child.Env = append(os.Environ(), childKey+"=1", pulseKey+"=3", copiesKey+"=4")
 	child.Env = append(child.Env, env...)
-	child.ExtraFiles = []*os.File{pulse}
+	child.ExtraFiles = []*os.File{pulse, copies}
 	child.Stdout = os.Stdout
 	child.Stderr = os.Stderr
 	child.Cancel = func() error { return child.Process.Signal(syscall.SIGTERM) }
