@@ -74,6 +74,7 @@ func List() []Benchmark {
 		xdpBenchmark("veth", "veth to veth on one core: bare AF_XDP, kernel bridge and XDP redirect, asavie/xdp, OVS netdev-afxdp", benchVeth),
 		xdpBenchmark("ports", "500 idle ports alongside a busy one, and memory per port", benchPorts),
 		xdpBenchmark("upgrade", "an agent taken over ten times at up to 220,000 frames/s: pause, frames lost or twice", benchUpgrade),
+		xdpBenchmark("crash", "an agent with 200 ports is killed, stopped and started: seconds until its ports work again", benchCrash),
 	}
 }
 
@@ -126,6 +127,8 @@ type session struct {
 	pins      string // the bpffs directory in which the XDP programs are pinned
 	lanes     int    // the number of test setups created so far, which makes device names unique
 	idlePorts int
+	// crashPorts is the number of ports in the benchmark "crash". It must be even.
+	crashPorts int
 	// agentArgs are further arguments of every agent. A benchmark's own arguments override them.
 	agentArgs []string
 	// upgrades is the number of times that the upgrade benchmark replaces the agent, and upgradeRate is that
@@ -165,7 +168,7 @@ func Run(ctx context.Context, c Config) (report *Report, err error) {
 	defer func() { err = errors.Join(err, prioritize(niceNormal)) }()
 	s := &session{
 		Config: c, report: &Report{Machine: machine(), Pairs: c.Pairs, Run: c.Duration.String()}, idlePorts: manyIdlePorts,
-		upgrades: 10, upgradeRate: 220_000,
+		upgrades: 10, upgradeRate: 220_000, crashPorts: crashPorts,
 	}
 	s.pins, err = os.MkdirTemp("", dirPrefix())
 	if err != nil {

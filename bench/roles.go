@@ -26,6 +26,7 @@ const (
 	roleCountSegments role = "role:count-segments" // DURATION
 	roleBareNode      role = "role:bare-node"      // PINS PORT PORT
 	roleBareTunnel    role = "role:bare-tunnel"    // PINS PORT PEER
+	roleSupervise     role = "role:supervise"      // PROGRAM ARGUMENT...
 )
 
 // RunRole reports whether [Run] has started this process, whose arguments are args. If so, it has done the job of the
@@ -33,6 +34,9 @@ const (
 func RunRole(args []string) (bool, error) {
 	if len(args) == 0 {
 		return false, nil
+	}
+	if role(args[0]) == roleSupervise && len(args) > 1 {
+		return true, superviseProgram(args[1:]) // like an agent, it has no input and ends by a signal
 	}
 	job := role(args[0]).job(args[1:])
 	if job == nil {

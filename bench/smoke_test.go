@@ -43,6 +43,10 @@ func rowsOf(benchmark string) []string {
 		"ports":   {"alongside idle ports / alone", "memory per port"},
 		"upgrade": {"pause of an upgrade", "frames lost, twice or late in all upgrades"},
 	}[benchmark]
+	if benchmark == "crash" {
+		all := outageNames()
+		names = all[:]
+	}
 	for _, c := range podComparisons(benchmark) {
 		names = append(names, c.name())
 	}
@@ -79,7 +83,7 @@ func smokeRows(t *testing.T, name string, c Config, want ...string) {
 	c.WireGuard = os.Getenv("PICOT_WIREGUARD_GO")
 	s := &session{
 		Config: c,
-		report: &Report{}, pins: testnet.BPFFS(t), idlePorts: 20, upgrades: 2, upgradeRate: 10_000,
+		report: &Report{}, pins: testnet.BPFFS(t), idlePorts: 20, crashPorts: 4, upgrades: 2, upgradeRate: 10_000,
 		agentArgs: []string{"--max-ports=32"}, // an agent with less memory starts faster
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
@@ -114,6 +118,7 @@ func TestAgent(t *testing.T) {
 	binary, err := testkit.Build(t.TempDir(), "picot")
 	testkit.Must(t, err)
 	smoke(t, "upgrade", binary)
+	smoke(t, "crash", binary)
 	testkit.RequireTool(t, "iperf3")
 	smoke(t, "stream/bridge", binary)
 	smoke(t, "streams", binary)
