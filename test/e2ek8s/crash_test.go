@@ -124,7 +124,8 @@ func TestNoCopyOutlivesItsPort(t *testing.T) {
 			t.Parallel()
 			c := kubelab.NewOn(t, lab.Options{Transport: variant.transport}, apitest.Options{})
 			testkit.Must(t, c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, variant.spec))
-			a, b, far := c.NewPod(c.N1, "a"), c.NewPod(c.N1, "b"), c.NewPod(c.N2, "c")
+			a, b := c.NewPod(c.N1, "a"), c.NewPod(c.N1, "b")
+			far := c.NewPod(c.N2, "c")
 			testkit.Must(t, c.N1.Controller.Launch(t.Context()))
 			startInPod(c, c.N2)
 			forwards := func() {
@@ -140,14 +141,13 @@ func TestNoCopyOutlivesItsPort(t *testing.T) {
 			first.wantStandby(c)
 			second.wantCopies(c, "a takeover", 2)
 			// The first pod must not start again if the machine stalls during the crashes.
-			standby := first.agent()
-			testkit.Must(t, unix.Kill(standby, unix.SIGSTOP))
+			resume := testkit.Pause(t, first.agent())
 			for _, signal := range []unix.Signal{unix.SIGKILL, unix.SIGQUIT} {
 				second.crash(c, signal)
 				forwards()
 				second.wantCopies(c, signal.String(), 2)
 			}
-			testkit.Must(t, unix.Kill(standby, unix.SIGCONT))
+			resume()
 			first.end(c)
 
 			// The endpoint goes and returns while its device stays, so the new socket binds to the same queue.
