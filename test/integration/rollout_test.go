@@ -144,10 +144,7 @@ func TestAgentWaitsForRoomUnlessItsNodeNeedsIt(t *testing.T) {
 	// Beside an old agent, the new one waits even if the node's pods ask for a Network.
 	r.bind(systemPods, "asked", "asked")
 	r.addAgent("next", "asked")
-	r.untilWaiting(active, "next", "the old agent keeps forwarding")
-	if text := fmt.Sprint(active.Findings()); strings.Contains(text, "delete pod") {
-		t.Errorf("the remedy would preempt a pod: %s", text)
-	}
+	r.untilWaiting(active, "next", "the old agent still runs, but Kubernetes deletes it")
 	r.remove(v1alpha1.SystemNamespace, "asked")
 	r.untilReleased("next")
 }
@@ -158,10 +155,7 @@ func TestAgentAndGatewayDoNotCountOnTheSameRoom(t *testing.T) {
 	r.addNode("node")
 	r.addWorkload("member", "node", "480m", asksForRed)
 	r.addAgent("agent", "node")
-	r.Apply(t, `{apiVersion: v1, kind: Pod, metadata: {name: gateway, namespace: picot-system, labels: {app.kubernetes.io/name: picot-gateway}},
-  spec: {schedulingGates: [{name: picot.dev/room}], containers: [{name: c, image: none, resources: {requests: {cpu: 50m}}}],
-    affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [
-      {matchFields: [{key: metadata.name, operator: In, values: [node]}]}]}}}}}`)
+	r.addDaemon("picot-gateway", "gateway", "50m")
 	active := startController(t, r.Server, controller.Options{})
 	r.untilReleased("agent")
 	r.bind(systemPods, "agent", "node")
@@ -179,7 +173,10 @@ func TestDeletedAgentTakesItsRoomBackFromANewcomer(t *testing.T) {
 	r.untilReleased("old")
 	r.bind(systemPods, "old", "node")
 	r.addAgent("new", "node")
-	r.untilWaiting(active, "new", "delete pod old")
+	r.untilWaiting(active, "new", "kubectl cordon node,")
+	if text := fmt.Sprint(active.Findings()); strings.Contains(text, "delete pod") || strings.Contains(text, "surge") {
+		t.Errorf("the remedy stops a working agent: %s", text)
+	}
 
 	testkit.Must(t, r.c.Core().Pods(v1alpha1.SystemNamespace).Delete(ctx(), "old", metav1.DeleteOptions{}))
 	r.addWorkload("newcomer", "node", "600m", "")

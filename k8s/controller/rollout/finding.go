@@ -4,6 +4,7 @@ package rollout
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -28,8 +29,13 @@ func noRoom(p *corev1.Pod, at place, missing []string) *waitingPod {
 	}
 	w.Finding = finding.Finding{
 		Code: finding.NoRoom, Object: model.Ref{Kind: "Pod", Namespace: p.Namespace, Name: p.Name}, Severity: finding.Problem,
-		Cause:  fmt.Sprintf("it waits because node %s lacks %s for it", at.node, strings.Join(missing, " and ")),
-		Remedy: "move other pods off the node, or lower the requests in the chart's value " + value,
+		Cause: fmt.Sprintf("it waits because node %s lacks %s for it", at.node, strings.Join(missing, " and ")),
+		// Without the cordon, a waiting pod would take the room first. No remedy stops the old pod, because nothing shows
+		// that the new one will start.
+		Remedy: fmt.Sprintf("run kubectl cordon %[1]s, move other pods off the node, and run kubectl uncordon %[1]s when this pod has started", at.node),
+	}
+	if !slices.ContainsFunc(missing, func(amount string) bool { return strings.HasSuffix(amount, " "+string(corev1.ResourcePods)) }) {
+		w.Remedy += "; or lower the requests in the chart's value " + value
 	}
 	return w
 }
@@ -42,18 +48,15 @@ func (w *waitingPod) alone() *waitingPod {
 	return w
 }
 
-// beside completes the finding for a rollout. It advises stopping the old pod only if the new one then fits, because the
-// new one would otherwise preempt workloads.
-func (w *waitingPod) beside(old string, fitsInstead bool) *waitingPod {
-	meanwhile := "the old agent keeps forwarding"
-	effect := "pause the node's networks"
+// beside completes the finding for a rollout, in which p is to replace old.
+func (w *waitingPod) beside(old, p *corev1.Pod) *waitingPod {
+	if image := p.Spec.Containers[0].Image; image != old.Spec.Containers[0].Image {
+		w.Cause += ", so its image " + image + " is untried there"
+	}
+	program := "agent"
 	if w.gateway {
-		meanwhile = "the old gateway keeps working"
-		effect = "let the node flood for a moment"
+		program = "gateway"
 	}
-	w.Cause += ", and " + meanwhile
-	if fitsInstead {
-		w.Remedy += fmt.Sprintf("; or run kubectl -n %s delete pod %s, or set upgrade.surge=false, which both %s", w.Object.Namespace, old, effect)
-	}
+	w.Cause += "; the old " + program + " still runs, but Kubernetes deletes it if it stops being ready, as when the kubelet restarts"
 	return w
 }

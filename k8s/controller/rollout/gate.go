@@ -20,8 +20,8 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// reclaimWithin is how long the room of a deleted pod belongs to its successor. A pod that waits for room gets it first,
-// because the scheduler is faster than the controller.
+// reclaimWithin is how long the room of a deleted pod belongs to its successor. A pod that waits for room gets it first if
+// the successor was not nominated in time, as after kubectl delete --force.
 const reclaimWithin = time.Minute
 
 // gates removes the scheduling gates.
@@ -71,7 +71,7 @@ func (g *gates) sync(ctx context.Context, name string) (done bool, err error) {
 			g.report(place{name, program}, nil)
 			continue
 		}
-		gated = append(gated, pods[i])
+		gated = append(gated, pods[i].DeepCopy()) // a write updates the copy
 	}
 	if len(gated) == 0 {
 		return true, nil
@@ -79,31 +79,76 @@ func (g *gates) sync(ctx context.Context, name string) (done bool, err error) {
 	if busy, err := g.schedulesOwnPod(ctx, name); busy || err != nil {
 		return false, err
 	}
-	// The API server answers this from its cache, which has an index of the nodes. A pod that is being deleted still
-	// holds its resources.
-	onNode := metav1.ListOptions{ResourceVersion: "0", FieldSelector: "status.phase!=Succeeded,status.phase!=Failed,spec.nodeName=" + name}
-	pods, err := g.Client.Core().Pods("").List(ctx, onNode)
+	pods, err := g.holdersOfRoom(ctx, name)
 	if err != nil {
-		return false, fmt.Errorf("list the node's pods: %w", err)
+		return false, err
 	}
-	for _, p := range gated {
-		start, failure := g.decide(ctx, p, pods.Items, node)
-		if start {
-			// The change of the pod causes the next call.
-			return true, g.release(ctx, p)
+	for i, p := range gated {
+		// The cache lags, and this pod has already lost its gate. It must not be counted twice.
+		if slices.ContainsFunc(pods, func(x corev1.Pod) bool { return x.UID == p.UID }) {
+			return false, err
 		}
+		next, failure := g.decide(ctx, p, pods, node)
 		err = errors.Join(err, failure)
+		if next == start {
+			// The agent goes first. It would preempt a workload if the room that it needs stayed reserved for the gateway.
+			for _, later := range gated[i+1:] {
+				if len(missingRoom(p, append(pods, *later), node)) == 0 {
+					continue
+				}
+				if err := g.nominate(ctx, later, ""); err != nil {
+					return false, err
+				}
+			}
+			// The change of the pod causes the next call.
+			return true, errors.Join(err, g.release(ctx, p))
+		}
+		if next == stay {
+			err = errors.Join(err, g.nominate(ctx, p, ""))
+			continue
+		}
+		err = errors.Join(err, g.nominate(ctx, p, name), g.keepOldRequests(ctx, p, pods, node))
+		pods = append(pods, *p)
 	}
 	return false, err
 }
 
+// holdersOfRoom returns the pods of a node, also those that are being deleted, and the pods that the scheduler has nominated
+// for it. Since Kubernetes 1.35, those include a pod that has been given room and waits for its volume.
+func (g *gates) holdersOfRoom(ctx context.Context, node string) ([]corev1.Pod, error) {
+	var pods []corev1.Pod
+	// In this order, a pod that is bound between the two requests is not missed.
+	for _, selector := range []string{"spec.nodeName=,status.nominatedNodeName=" + node, "spec.nodeName=" + node} {
+		// The API server answers from its cache, which has an index of spec.nodeName.
+		options := metav1.ListOptions{ResourceVersion: "0", FieldSelector: "status.phase!=Succeeded,status.phase!=Failed," + selector}
+		list, err := g.Client.Core().Pods("").List(ctx, options)
+		if err != nil {
+			return nil, fmt.Errorf("list the node's pods: %w", err)
+		}
+		pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool {
+			return client.IsGated(&p) || slices.ContainsFunc(list.Items, func(bound corev1.Pod) bool { return bound.UID == p.UID })
+		})
+		pods = append(pods, list.Items...)
+	}
+	return pods, nil
+}
+
 func (g *gates) release(ctx context.Context, p *corev1.Pod) error {
 	others := slices.DeleteFunc(slices.Clone(p.Spec.SchedulingGates), func(x corev1.PodSchedulingGate) bool { return x.Name == wellknown.RoomGate })
-	patch := client.MergePatch(client.VersionOf(p), map[string]any{"spec": map[string]any{"schedulingGates": others}})
-	if _, err := g.Client.Core().Pods(g.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+	if err := g.patch(ctx, p, map[string]any{"spec": map[string]any{"schedulingGates": others}}); err != nil {
 		return fmt.Errorf("remove the scheduling gate of pod %s: %w", p.Name, err)
 	}
 	return nil
+}
+
+// patch changes a pod unless it has changed since it was read, and updates p.
+func (g *gates) patch(ctx context.Context, p *corev1.Pod, fields map[string]any, subresource ...string) error {
+	patch := client.MergePatch(client.VersionOf(p), fields)
+	changed, err := g.Client.Core().Pods(g.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{}, subresource...)
+	if err == nil {
+		*p = *changed
+	}
+	return err
 }
 
 // schedulesOwnPod reports whether the scheduler is about to place another of picot's pods, perhaps on this node. An
@@ -131,34 +176,56 @@ func isQueued(p *corev1.Pod) bool {
 	return p.Spec.NodeName == "" && len(p.Spec.SchedulingGates) == 0 && p.DeletionTimestamp == nil && !tried
 }
 
-// decide reports whether a gated pod starts beside the node's pods. Otherwise it records the finding.
-func (g *gates) decide(ctx context.Context, p *corev1.Pod, pods []corev1.Pod, node *corev1.Node) (start bool, err error) {
+// step is what happens next to a gated pod.
+type step int
+
+const (
+	stay    step = iota // it keeps its gate
+	reserve             // it keeps its gate, and is nominated for its node
+	start               // it loses its gate
+)
+
+// decide returns the next step of a gated pod beside the node's pods, and records the finding if the pod stays.
+func (g *gates) decide(ctx context.Context, p *corev1.Pod, pods []corev1.Pod, node *corev1.Node) (next step, err error) {
 	at := place{node.Name, p.Labels[nameLabel]}
 	missing := missingRoom(p, pods, node)
-	old := slices.IndexFunc(pods, func(x corev1.Pod) bool { return x.Namespace == g.Namespace && x.Labels[nameLabel] == at.program })
+	old := g.predecessor(p, pods)
 	var waiting *waitingPod
 	switch {
 	case len(missing) == 0:
-		start = true
-	case old >= 0 && pods[old].DeletionTimestamp != nil: // its room will be free in a moment
-	case old >= 0:
-		others := slices.Delete(slices.Clone(pods), old, old+1)
-		waiting = noRoom(p, at, missing).beside(pods[old].Name, len(missingRoom(p, others, node)) == 0)
+		next = start
+	case old != nil && old.DeletionTimestamp != nil:
+		next = reserve
+	case old != nil:
+		waiting = noRoom(p, at, missing).beside(old, p)
+	case p.Status.NominatedNodeName != "" && slices.ContainsFunc(pods, func(x corev1.Pod) bool { return client.IsGated(&x) }):
+		// The old agent and its nominated successor both hold room, so the gateway fits only after the old agent has ended.
+		next = reserve
 	case g.reclaims(p, at, pods, node):
 		g.Log.Info("a pod takes its predecessor's room back from a new pod", "node", node.Name, "pod", p.Name)
-		start = true
+		next = start
 	default:
-		if at.program == agentName {
-			start, err = g.needsAgent(ctx, node.Name, pods)
-		}
-		if start {
+		var needed bool
+		needed, err = g.isNeeded(ctx, at, pods)
+		if needed {
 			g.Log.Warn("an agent may preempt other pods, because its node's workloads need it", "node", node.Name, "pod", p.Name)
+			next = start
 		} else {
 			waiting = noRoom(p, at, missing).alone()
 		}
 	}
 	g.report(at, waiting)
-	return start, err
+	return next, err
+}
+
+// predecessor returns the pod that runs the same program as p on the node, or nil.
+func (g *gates) predecessor(p *corev1.Pod, pods []corev1.Pod) *corev1.Pod {
+	for i := range pods {
+		if x := &pods[i]; x.Spec.NodeName != "" && x.Namespace == g.Namespace && x.Labels[nameLabel] == p.Labels[nameLabel] {
+			return x
+		}
+	}
+	return nil
 }
 
 // reclaims reports whether a pod would preempt only the pods that have just taken its predecessor's room.
@@ -169,9 +236,16 @@ func (g *gates) reclaims(p *corev1.Pod, at place, pods []corev1.Pod, node *corev
 	return has && time.Since(d.seen) <= reclaimWithin && len(missingRoom(p, withoutNewcomers(pods, d.requested), node)) == 0
 }
 
-// needsAgent reports whether one of a node's pods asks for a Network, or an endpoint names the node.
-func (g *gates) needsAgent(ctx context.Context, node string, pods []corev1.Pod) (_ bool, failure error) {
+// isNeeded reports whether a node's workloads cannot do without a program. That holds only for the agent, if one of the
+// node's pods asks for a Network, or an endpoint names the node.
+func (g *gates) isNeeded(ctx context.Context, at place, pods []corev1.Pod) (_ bool, failure error) {
+	if at.program != agentName {
+		return false, nil
+	}
 	for i := range pods {
+		if pods[i].Spec.NodeName == "" {
+			continue
+		}
 		asks, err := g.AsksForNetwork(ctx, &pods[i])
 		if asks {
 			return true, nil
@@ -180,7 +254,7 @@ func (g *gates) needsAgent(ctx context.Context, node string, pods []corev1.Pod) 
 			failure = fmt.Errorf("read the networks of pod %s/%s: %w", pods[i].Namespace, pods[i].Name, err)
 		}
 	}
-	endpoints, err := g.Client.Endpoints("").List(ctx, metav1.ListOptions{ResourceVersion: "0", FieldSelector: "spec.nodeName=" + node})
+	endpoints, err := g.Client.Endpoints("").List(ctx, metav1.ListOptions{ResourceVersion: "0", FieldSelector: "spec.nodeName=" + at.node})
 	if err != nil {
 		return false, fmt.Errorf("list the node's NetworkEndpoints: %w", err)
 	}

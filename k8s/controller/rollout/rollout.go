@@ -175,6 +175,7 @@ func trimDaemon(p *corev1.Pod) *corev1.Pod {
 	out.DeletionTimestamp = p.DeletionTimestamp
 	out.DeletionGracePeriodSeconds = p.DeletionGracePeriodSeconds
 	if client.IsGated(p) {
+		out.Status = corev1.PodStatus{NominatedNodeName: p.Status.NominatedNodeName, QOSClass: p.Status.QOSClass}
 		return out
 	}
 	out.Spec = corev1.PodSpec{NodeName: p.Spec.NodeName, Affinity: p.Spec.Affinity, Tolerations: p.Spec.Tolerations}

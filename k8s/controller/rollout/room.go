@@ -46,18 +46,30 @@ func readable(q resource.Quantity) string {
 	return q.String()
 }
 
-// requestsOf returns the resources that the scheduler reserves for a pod, including its place among the node's pods.
+// requestsOf returns the resources that the scheduler reserves for a pod, including its place among the node's pods. Where
+// the releases of Kubernetes differ, it returns the larger amount.
 func requestsOf(p *corev1.Pod) corev1.ResourceList {
-	// A cluster without in-place resizing leaves these parts of the status empty.
-	options := podresource.PodResourcesOptions{UseStatusResources: true, InPlacePodLevelResourcesVerticalScalingEnabled: true}
-	requests := podresource.PodRequests(p, options)
+	// A cluster without these features leaves their parts of the status empty.
+	options := podresource.PodResourcesOptions{
+		UseStatusResources: true, InPlacePodLevelResourcesVerticalScalingEnabled: true, UseExtraNodeAllocatableResources: true,
+	}
+	// The pod-level requests in the status include the overhead. The library subtracts it there, but the scheduler of
+	// Kubernetes 1.37 does not, and so counts it twice.
+	bare := *p
+	bare.Spec.Overhead = nil
+	requests := podresource.PodRequests(&bare, options)
+	for name, overhead := range p.Spec.Overhead {
+		sum := requests[name]
+		sum.Add(overhead)
+		requests[name] = sum
+	}
 	requests[corev1.ResourcePods] = *resource.NewQuantity(1, resource.DecimalSI)
 	return requests
 }
 
 // withoutNewcomers returns the pods of a node, except those that were scheduled since the given time and that the
 // scheduler would preempt before any older pod. It chooses its victims by their priority, and then the youngest
-// (MoreImportantPod in pkg/scheduler/util).
+// (MoreImportantPod in pkg/scheduler/util). A PodDisruptionBudget can change that order.
 func withoutNewcomers(pods []corev1.Pod, since time.Time) []corev1.Pod {
 	isNew := func(p *corev1.Pod) bool {
 		return slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {

@@ -45,6 +45,13 @@ func TestRoomIsCountedAsTheSchedulerCountsIt(t *testing.T) {
 		"overhead":        {specs: []string{requesting("cpu: 1500m") + ", overhead: {cpu: 250m}"}, lacks: "250m cpu"},
 		"pod's resources": {specs: []string{"resources: {requests: {cpu: 1600m}}"}, lacks: "100m cpu"},
 		"not requested":   {specs: []string{requesting("ephemeral-storage: 1Gi")}},
+		"overhead, which Kubernetes 1.37 counts twice": {
+			specs:  []string{requesting("cpu: 1100m") + ", overhead: {cpu: 250m}"},
+			status: "allocatedResources: {cpu: 1350m}, resources: {requests: {cpu: 1350m}}", lacks: "100m cpu",
+		},
+		"CPUs from a resource claim": {
+			specs: []string{requesting("cpu: 600m")}, status: "extraNodeAllocatableResources: [{requests: {cpu: 1}}]", lacks: "100m cpu",
+		},
 		"unfinished resize": {
 			specs: []string{requesting("cpu: 1")}, status: "containerStatuses: [{name: c, resources: {requests: {cpu: 1800m}}}]", lacks: "300m cpu",
 		},

@@ -11,16 +11,38 @@ spec:
     resourceRules:
     - apiGroups: [""]
       apiVersions: ["*"]
-      resources: [pods]
+      resources: [pods, pods/status, pods/resize]
       operations: [UPDATE]
   matchConditions:
   - name: controller
     expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:picot-controller'
+  variables:
+  - name: part
+    expression: request.?subResource.orValue('')
+  - name: gated
+    expression: oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'picot.dev/room')
   validations:
   - expression: >-
+      variables.part != '' ||
       object.spec.?schedulingGates.orValue([]) == oldObject.spec.?schedulingGates.orValue([]).filter(g, g.name != 'picot.dev/room') &&
       {{- include "picot.changesOnly" "schedulingGates" | nindent 6 }}
     message: the controller only removes the scheduling gate picot.dev/room of a pod
+  # A DaemonSet's pod names its node in its affinity. A write to the status could also change the pod's metadata.
+  - expression: >-
+      variables.part != 'status' || variables.gated &&
+      (!has(object.status.nominatedNodeName) ||
+      object.spec.?affinity.?nodeAffinity.?requiredDuringSchedulingIgnoredDuringExecution.?nodeSelectorTerms.orValue([]).exists(t,
+      t.?matchFields.orValue([]).exists(f, f.operator == 'In' && f.values == [object.status.nominatedNodeName]))) &&
+      [object, oldObject].all(o, dyn(o.status).all(k, k == 'nominatedNodeName' || dyn(object.status)[?k] == dyn(oldObject.status)[?k])) &&
+      {{- include "picot.changesOnly" "" | nindent 6 }}
+    message: the controller only nominates a gated pod for its own node
+  - expression: >-
+      variables.part != 'resize' || variables.gated &&
+      dyn(object.spec.containers).all(c, dyn(oldObject.spec.containers).exists(old, old.name == c.name &&
+      c.?resizePolicy == old.?resizePolicy && c.resources.?limits == old.resources.?limits &&
+      c.resources.?requests.orValue({}).all(r, quantity(c.resources.requests[r]).compareTo(quantity(old.resources.?requests[?r].orValue('0'))) <= 0))) &&
+      {{- include "picot.changesOnly" "containers" | nindent 6 }}
+    message: the controller only lowers the requests of a gated pod
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
