@@ -349,7 +349,7 @@ rules:
   resourceNames: [picot-evictions]
   verbs: [get, update]
 - apiGroups: [""]
-  resources: [pods] # the policy picot-gates limits this to the removal of picot's scheduling gate
+  resources: [pods, pods/status, pods/resize] # the policy picot-gates limits this to pods with picot's scheduling gate
   verbs: [patch]
 ---
 # Source: picot/templates/rbac/agent.yaml
@@ -1514,17 +1514,41 @@ spec:
     resourceRules:
     - apiGroups: [""]
       apiVersions: ["*"]
-      resources: [pods]
+      resources: [pods, pods/status, pods/resize]
       operations: [UPDATE]
   matchConditions:
   - name: controller
     expression: request.userInfo.username == 'system:serviceaccount:picot-system:picot-controller'
+  variables:
+  - name: part
+    expression: request.?subResource.orValue('')
+  - name: gated
+    expression: oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'picot.dev/room')
   validations:
   - expression: >-
+      variables.part != '' ||
       object.spec.?schedulingGates.orValue([]) == oldObject.spec.?schedulingGates.orValue([]).filter(g, g.name != 'picot.dev/room') &&
       [object, oldObject].all(o, dyn(o.spec).all(k, k == 'schedulingGates' || dyn(object.spec)[?k] == dyn(oldObject.spec)[?k])) &&
       ['labels', 'annotations', 'ownerReferences', 'finalizers', 'generateName'].all(k, dyn(object.metadata)[?k] == dyn(oldObject.metadata)[?k])
     message: the controller only removes the scheduling gate picot.dev/room of a pod
+  # A DaemonSet's pod names its node in its affinity. A write to the status could also change the pod's metadata.
+  - expression: >-
+      variables.part != 'status' || variables.gated &&
+      (!has(object.status.nominatedNodeName) ||
+      object.spec.?affinity.?nodeAffinity.?requiredDuringSchedulingIgnoredDuringExecution.?nodeSelectorTerms.orValue([]).exists(t,
+      t.?matchFields.orValue([]).exists(f, f.operator == 'In' && f.values == [object.status.nominatedNodeName]))) &&
+      [object, oldObject].all(o, dyn(o.status).all(k, k == 'nominatedNodeName' || dyn(object.status)[?k] == dyn(oldObject.status)[?k])) &&
+      [object, oldObject].all(o, dyn(o.spec).all(k, k == '' || dyn(object.spec)[?k] == dyn(oldObject.spec)[?k])) &&
+      ['labels', 'annotations', 'ownerReferences', 'finalizers', 'generateName'].all(k, dyn(object.metadata)[?k] == dyn(oldObject.metadata)[?k])
+    message: the controller only nominates a gated pod for its own node
+  - expression: >-
+      variables.part != 'resize' || variables.gated &&
+      dyn(object.spec.containers).all(c, dyn(oldObject.spec.containers).exists(old, old.name == c.name &&
+      c.?resizePolicy == old.?resizePolicy && c.resources.?limits == old.resources.?limits &&
+      c.resources.?requests.orValue({}).all(r, quantity(c.resources.requests[r]).compareTo(quantity(old.resources.?requests[?r].orValue('0'))) <= 0))) &&
+      [object, oldObject].all(o, dyn(o.spec).all(k, k == 'containers' || dyn(object.spec)[?k] == dyn(oldObject.spec)[?k])) &&
+      ['labels', 'annotations', 'ownerReferences', 'finalizers', 'generateName'].all(k, dyn(object.metadata)[?k] == dyn(oldObject.metadata)[?k])
+    message: the controller only lowers the requests of a gated pod
 ---
 # Source: picot/templates/rbac/rollout.yaml
 apiVersion: admissionregistration.k8s.io/v1
