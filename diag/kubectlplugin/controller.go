@@ -54,6 +54,7 @@ func (c *cluster) readController(ctx context.Context, f *facts) error {
 	}
 	pods := slices.DeleteFunc(list.Items, func(p corev1.Pod) bool { return p.DeletionTimestamp != nil || p.Status.Phase == corev1.PodFailed })
 	f.controller = state.Findings
+	f.controllerPods = pods
 	f.controllerState = &controllerReport{ActiveOn: state.Node, Replicas: count{All: len(pods)}}
 	for _, p := range pods {
 		if condition(&p, corev1.PodReady).Status == corev1.ConditionTrue {
@@ -92,6 +93,9 @@ func (c *cluster) whyNoController(x finding.Finding, pods []corev1.Pod) finding.
 		cause := c.warnings.notRunning(&pods[0])
 		x.Cause = inactive + cause
 		x.Remedy = startRemedy(cause, &pods[0])
+		if condition(&pods[0], corev1.PodScheduled).Status == corev1.ConditionFalse {
+			x.Remedy = "uncordon a node if all are cordoned, or " + x.Remedy
+		}
 		return x
 	}
 	x.Cause = inactive + "pod " + running[0].Name + " runs, but does not renew the controller's Lease"

@@ -83,7 +83,7 @@ func (f *facts) nodesWithoutAgent() (all finding.List) {
 		for _, p := range f.agentPods {
 			if f.leavesNodeWithoutAgent(&p) && client.DaemonPodNode(&p) == n.Name {
 				var cause string
-				cause, x.Remedy = whyUnscheduled(&p, f.controller)
+				cause, x.Remedy = f.whyUnscheduled(&p)
 				x.Severity = finding.Problem
 				x.Cause += ": " + cause
 			}
@@ -145,12 +145,16 @@ func (f *facts) rollout() (all finding.List) {
 				"(helm rollback, or %s rollout undo daemonset/%s)", advice, kubectlIn(p.Namespace), set),
 		}
 		// No rollback returns a node to its former DaemonSet.
-		if old := f.agentPodOn(client.DaemonPodNode(&p)); old != nil && daemonSetOf(old) != set {
+		old := f.agentPodOn(client.DaemonPodNode(&p))
+		if old != nil && daemonSetOf(old) != set {
 			x.Cause = "the node changes to the DaemonSet " + set + ": " + state
 			x.Remedy = "if this lasts, " + startRemedy(x.Cause, &p)
 		}
 		if cniVolume.MatchString(x.Cause) || client.IsGated(&p) {
 			x.Remedy = startRemedy(x.Cause, &p)
+		}
+		if client.IsGated(&p) && old != nil && old.DeletionTimestamp != nil {
+			x.Remedy = "on a full node, wait until pod " + old.Name + " has ended; " + x.Remedy
 		}
 		all = append(all, x)
 	}

@@ -3,11 +3,15 @@
 package kubectlplugin
 
 import (
+	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/usertext"
+	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -25,27 +29,83 @@ func lacksRoom(p *corev1.Pod, controller finding.List) finding.List {
 }
 
 // ownOfController returns the controller's findings, except those that the finding NoAgent quotes.
-func (f *facts) ownOfController() finding.List {
-	return slices.DeleteFunc(slices.Clone(f.controller), func(x finding.Finding) bool {
-		return x.Code == finding.NoRoom && len(f.nodes) > 0 &&
-			slices.ContainsFunc(f.agentPods, func(p corev1.Pod) bool { return podRef(&p) == x.Object && f.leavesNodeWithoutAgent(&p) })
+func (f *facts) ownOfController() (all finding.List) {
+	daemons := slices.Concat(f.agentPods, f.gatewayPods)
+	for _, x := range f.controller {
+		i := slices.IndexFunc(daemons, func(p corev1.Pod) bool { return podRef(&p) == x.Object })
+		switch {
+		case x.Code != finding.NoRoom || i < 0:
+			all = append(all, x)
+		case i >= len(f.agentPods) || len(f.nodes) == 0 || !f.leavesNodeWithoutAgent(&daemons[i]):
+			all = append(all, f.withImageFault(x, &daemons[i]))
+		}
+	}
+	return all
+}
+
+// withImageFault completes the finding about a pod that lacks room. Room would not help if the pod's image runs nowhere,
+// and fails in a pod that has found room, such as a new replica of the controller.
+func (f *facts) withImageFault(x finding.Finding, gated *corev1.Pod) finding.Finding {
+	pods := slices.DeleteFunc(slices.Concat(f.controllerPods, f.agentPods, f.gatewayPods), func(p corev1.Pod) bool {
+		return imageOf(&p) != imageOf(gated)
+	})
+	i := slices.IndexFunc(pods, failsToStart)
+	if i < 0 || slices.ContainsFunc(pods, func(p corev1.Pod) bool { return condition(&p, corev1.PodReady).Status == corev1.ConditionTrue }) {
+		return x
+	}
+	cause := f.warnings.notRunning(&pods[i])
+	x.Cause = fmt.Sprintf("it waits for room, and its image %s runs nowhere: %s", imageOf(gated), cause)
+	x.Remedy = startRemedy(cause, &pods[i]) + ", or roll back (helm rollback)"
+	return x
+}
+
+// failsToStart reports whether a container of a pod waits for another reason than that it is being created.
+func failsToStart(p corev1.Pod) bool {
+	return slices.ContainsFunc(slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses), func(c corev1.ContainerStatus) bool {
+		w := c.State.Waiting
+		return w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing"
 	})
 }
 
-// whyUnscheduled explains an agent's pod that has no node yet, with the help of the controller's findings.
-func whyUnscheduled(p *corev1.Pod, controller finding.List) (cause, remedy string) {
+// whyUnscheduled explains a pod that has no node yet, and whose node has no other pod of the same program.
+func (f *facts) whyUnscheduled(p *corev1.Pod) (cause, remedy string) {
 	cause, remedy = notRunning(p), startRemedy("", p)
-	for _, x := range lacksRoom(p, controller) {
+	for _, x := range lacksRoom(p, f.controller) {
+		x = f.withImageFault(x, p)
 		cause, remedy = "pod "+p.Name+": "+x.Cause, x.Remedy
 		if hasDedicatedLabel(p) {
 			remedy = dedicatedRemedy(client.DaemonPodNode(p))
 		}
 	}
 	// A controller that cannot start is the cause, and has its own remedy.
-	for _, x := range controller.WithCode(finding.NoController) {
-		if client.IsGated(p) {
-			cause, remedy = cause+", but "+x.Cause, x.Remedy
+	gate := slices.Index(p.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: wellknown.RoomGate})
+	for _, x := range f.controller.WithCode(finding.NoController) {
+		if gate >= 0 {
+			cause += ", but " + x.Cause
+			remedy = fmt.Sprintf(`%s; or start the pod now, which preempts other pods if it does not fit: `+
+				`%s patch pod %s --type=json -p '[{"op":"remove","path":"/spec/schedulingGates/%d"}]'`,
+				x.Remedy, kubectlIn(p.Namespace), usertext.Shell(p.Name), gate)
 		}
 	}
 	return cause, remedy
+}
+
+// loweredRequests returns a note for each agent whose requests the controller has lowered, so that it preempts no workload.
+// The API server records who has resized a pod.
+func (f *facts) loweredRequests() (all finding.List) {
+	byController := func(e metav1.ManagedFieldsEntry) bool {
+		return e.Subresource == "resize" && e.Manager == client.UserAgent
+	}
+	for _, p := range f.agentPods {
+		if p.DeletionTimestamp != nil || !slices.ContainsFunc(p.ManagedFields, byController) {
+			continue
+		}
+		all = append(all, finding.Finding{
+			Code: finding.NoRoom, Object: podRef(&p), Severity: finding.Note,
+			Cause: "it keeps the requests of the agent before it, because node " + client.DaemonPodNode(&p) + " lacked room for the chart's",
+			Remedy: fmt.Sprintf("when the node has room, run %s rollout restart daemonset/%s",
+				kubectlIn(p.Namespace), daemonSetOf(&p)),
+		})
+	}
+	return all
 }

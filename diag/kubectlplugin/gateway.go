@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/k8s/client"
 )
 
 // gatewayName is the name of the OVN gateway's DaemonSet and role, and the label of its pods.
@@ -52,10 +53,11 @@ func (f *facts) checkGateways(n *count, explained map[string]bool) (all finding.
 		if object.Name == "" {
 			object = podRef(&p)
 		}
-		all = append(all, finding.Finding{
-			Code: finding.GatewayNotReady, Object: object, Severity: finding.Problem,
-			Cause: cause, Remedy: startRemedy(cause, &p),
-		})
+		x := finding.Finding{Code: finding.GatewayNotReady, Object: object, Severity: finding.Problem, Cause: cause, Remedy: startRemedy(cause, &p)}
+		if client.IsGated(&p) && !slices.ContainsFunc(serving, func(a agent) bool { return a.node == client.DaemonPodNode(&p) }) {
+			x.Cause, x.Remedy = f.whyUnscheduled(&p)
+		}
+		all = append(all, x)
 	}
 	return all
 }

@@ -68,6 +68,7 @@ type facts struct {
 	answers         []answer // each node's status.Summary
 	agentPods       []corev1.Pod
 	gatewayPods     []corev1.Pod
+	controllerPods  []corev1.Pod
 	daemonSets      []appsv1.DaemonSet // read only if a node has the label for dedicated cores
 	nodes           []corev1.Node
 	pending         []corev1.Pod
@@ -164,7 +165,7 @@ func (f *facts) report() *report {
 	for _, x := range unserved.AtLeast(finding.Problem) {
 		r.Nodes = append(r.Nodes, nodeReport{Node: x.Object.Name, Error: "no agent"})
 	}
-	all.add("", slices.Concat(unserved, f.rollout(), f.versions(), f.waitingPods(), f.notCreated, f.names)...)
+	all.add("", slices.Concat(unserved, f.rollout(), f.loweredRequests(), f.versions(), f.waitingPods(), f.notCreated, f.names)...)
 	all.add("", f.checkGateways(&r.Gateways, explained)...)
 	f.countObjects(r, &all)
 	r.Findings = all.sorted()

@@ -164,7 +164,7 @@ func (c *cluster) noPods(set string) error {
 	}
 	for _, p := range c.pods {
 		if p.DeletionTimestamp == nil {
-			cause, remedy := whyUnscheduled(&p, c.controller)
+			cause, remedy := (&facts{controller: c.controller}).whyUnscheduled(&p)
 			return cli.Problem{Text: "no node has an agent: " + cause, Remedy: remedy}
 		}
 	}

@@ -27,6 +27,9 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
+// UserAgent names picot's programs in their requests, and so in the managedFields of the objects that they write.
+const UserAgent = "picot"
+
 // timeout is the time limit of each request other than a list or a watch, unless the configuration has one.
 const timeout = 30 * time.Second
 
@@ -78,7 +81,7 @@ func New(config *rest.Config) (*Client, error) {
 	c.QPS = -1
 	c.ContentType = runtime.ContentTypeJSON
 	c.AcceptContentTypes = runtime.ContentTypeJSON
-	c.UserAgent = cmp.Or(c.UserAgent, "picot")
+	c.UserAgent = cmp.Or(c.UserAgent, UserAgent)
 	restored := &restores{next: make(chan struct{})}
 	refused := &refusals{byRequest: map[string]*refusal{}}
 	c.Wrap(func(next http.RoundTripper) http.RoundTripper {
