@@ -101,7 +101,7 @@ func (f *facts) loweredRequests() (all finding.List) {
 			continue
 		}
 		all = append(all, finding.Finding{
-			Code: finding.NoRoom, Object: podRef(&p), Severity: finding.Note,
+			Code: finding.RequestsLowered, Object: podRef(&p), Severity: finding.Note,
 			Cause: "it keeps the requests of the agent before it, because node " + client.DaemonPodNode(&p) + " lacked room for the chart's",
 			Remedy: fmt.Sprintf("when the node has room, run %s rollout restart daemonset/%s",
 				kubectlIn(p.Namespace), daemonSetOf(&p)),

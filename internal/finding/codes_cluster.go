@@ -28,6 +28,9 @@ const (
 	NamesNotRunning Code = "NamesNotRunning"
 	// RolloutWaits means that a new agent's pod is not ready to replace the old one.
 	RolloutWaits Code = "RolloutWaits"
+	// RequestsLowered means that an agent runs with the requests of its predecessor, because higher ones would have
+	// preempted other pods.
+	RequestsLowered Code = "RequestsLowered"
 	// VersionsDiffer means that the nodes run different images of picot.
 	VersionsDiffer Code = "VersionsDiffer"
 	// PodNotAttached means that a pod that asks for picot's networks has no sandbox yet.

@@ -20,8 +20,8 @@ const (
 	// AgentLeaseStale means that an agent has stopped renewing its Lease, although no other node finds it down. It
 	// is only an Event on the Node.
 	AgentLeaseStale Code = "AgentLeaseStale"
-	// NoRoom means that a new pod of the agent or the OVN gateway does not fit on its node. It waits, or keeps the requests of
-	// its predecessor, so that it preempts no other pod.
+	// NoRoom means that a new pod of the agent or the OVN gateway does not fit on its node. It waits, so that it preempts no
+	// other pod.
 	NoRoom Code = "NoRoom"
 	// NetworkTerminating means that a deleted Network waits for its last member. It accepts no new workloads.
 	NetworkTerminating Code = "NetworkTerminating"
