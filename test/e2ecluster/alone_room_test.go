@@ -18,48 +18,38 @@ const (
 	controllerPods = " pods -l app.kubernetes.io/name=picot-controller "
 	helmUpgrade    = "helm upgrade picot deploy/chart -n picot-system --reset-then-reuse-values "
 	agentsRolled   = inSystem + "rollout status daemonset/picot-agent --timeout=5m"
+	agentIsReady   = `[ "$(` + inSystem + "get" + agentPods + `-o jsonpath='{..conditions[?(@.type=="Ready")].status}')" = True ]`
+	statusText     = "(kubectl picot status 2>&1 || true)" + unwrap
 )
 
 // On a full node, picot preempts a running pod only if a workload there needs an agent and the node has none.
 func TestFullNodeKeepsItsPods(t *testing.T) {
 	t.Setenv("PICOT_CLUSTER_NODES", "1")
 	c := startOn(t, "dual-stack")
-	step := func(name string, do func()) {
-		t.Log(name)
-		do()
-		c.run(t, `test "$(kubectl get pod precious -o jsonpath='{.status.phase}{.metadata.deletionTimestamp}')" = Running`)
-	}
-	statusSays := func(text string) {
-		t.Helper()
-		c.await(t, "(kubectl picot status 2>&1 || true)"+unwrap+" | grep '"+text+"'")
-	}
-	agentReturns := func() {
-		t.Helper()
-		c.run(t, inSystem+"delete"+agentPods)
-		c.await(t, `[ "$(`+inSystem+"get"+agentPods+`-o jsonpath='{..containerStatuses[*].ready}')" = true ]`)
-	}
+	step := c.stepsThatSpare(t, "precious")
 	c.run(t, requestingPod("precious", "cpu", "100m", "")+"kubectl wait --for=condition=Ready pod/precious --timeout=2m")
 
 	step("install", func() {
 		c.fill(t, "filler", "cpu", "300m")
 		c.run(t, helmInstall+" --set names.enabled=true")
-		statusSays("node node1 lacks 265m cpu .* move other pods")
+		c.statusSays(t, "node node1 lacks 265m cpu .* cordon node1, move other pods")
 		c.await(t, inSystem+"events | grep 'NoRoom.*node1 lacks 265m cpu'")
 		c.run(t, "kubectl delete pod filler; "+agentsRolled)
 	})
 	step("change a setting", func() {
 		c.fill(t, "filler", "cpu", "300m")
 		c.run(t, helmUpgrade+"--set settings.max-ports=500")
-		statusSays("node node1 lacks 205m cpu for it, and the old agent keeps forwarding")
+		c.statusSays(t, "node node1 lacks 205m cpu for it; the old agent still runs")
 		c.run(t, inSystem+"delete"+agentPods+"--field-selector spec.nodeName=node1; "+agentsRolled+"; kubectl get pod filler")
 	})
 	step("delete the agent", func() {
-		agentReturns()
+		c.agentReturns(t)
 		c.run(t, "kubectl get pod filler")
 	})
-	step("delete the agent while a pod waits for room", func() {
-		c.run(t, requestingPod("newcomer", "cpu", "600m", "")+"kubectl wait --for=condition=PodScheduled=false pod/newcomer --timeout=1m")
-		agentReturns()
+	step("remove the agent's pod by force while a pod waits for room", func() {
+		c.addBacklog(t, "newcomer")
+		c.run(t, inSystem+"delete"+agentPods+"--force")
+		c.await(t, agentIsReady)
 		c.run(t, "kubectl get pod filler; kubectl delete pod newcomer --ignore-not-found")
 	})
 	step("roll the Deployments out without any free memory", func() {
@@ -70,16 +60,104 @@ func TestFullNodeKeepsItsPods(t *testing.T) {
 	step("no controller", func() {
 		c.run(t, inSystem+"scale deployment/picot-controller --replicas=0; "+inSystem+"wait --for=delete"+controllerPods+"--timeout=2m")
 		c.run(t, inSystem+"delete"+agentPods)
-		statusSays("waits for the controller.* scale deployment/picot-controller")
+		c.statusSays(t, "waits for the controller.* scale deployment/picot-controller")
 		c.run(t, "kubectl delete pod filler")
 		c.fill(t, "filler", "cpu", "300m")
 		c.run(t, inSystem+"scale deployment/picot-controller --replicas=2")
-		statusSays("no workload there needs an agent yet")
+		c.statusSays(t, "no workload there needs an agent yet")
 	})
 	step("a pod asks for a Network", func() {
 		c.run(t, plainNetwork+requestingPod("member", "cpu", "0", "red")+`kubectl wait --for=condition=Ready pod/member --timeout=3m
 			kubectl exec member -- ip link show net1`)
 	})
+}
+
+// Pods that wait for room take none from picot, and each remedy that status prints works in spite of them.
+func TestRemediesWorkWithABacklog(t *testing.T) {
+	t.Setenv("PICOT_CLUSTER_NODES", "1")
+	c := startOn(t, "dual-stack")
+	c.run(t, helmInstall+" --wait")
+	c.run(t, plainNetwork+requestingPod("member", "cpu", "100m", "red")+"kubectl wait --for=condition=Ready pod/member --timeout=3m")
+	c.fill(t, "filler", "cpu", "300m")
+	c.addBacklog(t, "waiting")
+	// The scheduler would rather preempt an older pod than violate this budget.
+	c.run(t, "kubectl label pod waiting app=waiting; kubectl create pdb waiting --selector app=waiting --min-available 1")
+	step := c.stepsThatSpare(t, "member", "filler")
+	// follow runs a command that status prints.
+	follow := func(pattern string) {
+		t.Helper()
+		c.run(t, "until command=$("+statusText+` | grep -o "`+pattern+`"); do [ $SECONDS -lt 240 ]; sleep 1; done; eval "$command"`)
+	}
+
+	step("delete the agent", func() {
+		c.agentReturns(t)
+		c.run(t, `test -z "$(kubectl get pod waiting -o jsonpath='{.spec.nodeName}')"`)
+	})
+	step("upgrade to an image that does not exist", func() {
+		old := c.run(t, inSystem+"get"+agentPods+"-o name")
+		c.run(t, helmUpgrade+"--set image.tag=typo --set image.pullPolicy=Never")
+		c.statusSays(t, "image picot:typo runs nowhere.*helm rollback")
+		c.run(t, "! "+statusText+" | grep -E 'delete pod|surge'")
+		c.run(t, "helm rollback picot -n picot-system --wait; "+agentsRolled+"; "+inSystem+"get "+old)
+	})
+	step("lose the old agent in a rollout that raises the requests", func() {
+		c.run(t, helmUpgrade+"--set resources.requests.cpu=850m")
+		c.statusSays(t, "lacks 555m cpu")
+		// Kubernetes does this when a kubelet restarts.
+		c.run(t, inSystem+"delete"+agentPods+"--field-selector spec.nodeName=node1; "+agentsRolled)
+		c.statusSays(t, "keeps the requests of the agent before it")
+	})
+	step = c.stepsThatSpare(t, "member")
+	step("move other pods off the node", func() {
+		follow("kubectl -n picot-system rollout restart daemonset/picot-agent")
+		follow("kubectl cordon node1")
+		c.run(t, "kubectl delete pod filler; "+agentsRolled+"; kubectl uncordon node1; kubectl wait --for=condition=Ready pod/waiting --timeout=2m")
+	})
+	step("lower the requests", func() {
+		c.run(t, "kubectl delete pod waiting")
+		c.fill(t, "filler", "cpu", "300m")
+		c.addBacklog(t, "waiting")
+		c.run(t, inSystem+"rollout restart daemonset/picot-agent")
+		c.statusSays(t, "lower the requests in the chart.s value resources")
+		c.run(t, helmUpgrade+"--set resources.requests.cpu=200m; "+agentsRolled+"; kubectl wait --for=condition=Ready pod/waiting --timeout=2m")
+	})
+	step = c.stepsThatSpare(t, "member", "filler", "waiting")
+	step("no node takes the controller", func() {
+		c.run(t, "kubectl cordon node1; "+inSystem+"delete"+controllerPods+"; "+inSystem+"delete"+agentPods)
+		c.statusSays(t, "uncordon a node")
+		follow("kubectl -n picot-system patch pod .*]'")
+		c.await(t, agentIsReady)
+	})
+}
+
+// stepsThatSpare returns a function that runs a step of a test, and then checks that these pods still run.
+func (c *cluster) stepsThatSpare(t *testing.T, pods ...string) func(name string, do func()) {
+	return func(name string, do func()) {
+		t.Log(name)
+		do()
+		for _, pod := range pods {
+			c.run(t, `test "$(kubectl get pod `+pod+` -o jsonpath='{.status.phase}{.metadata.deletionTimestamp}')" = Running`)
+		}
+	}
+}
+
+// statusSays waits until a line of kubectl picot status matches a pattern.
+func (c *cluster) statusSays(t *testing.T, pattern string) {
+	t.Helper()
+	c.await(t, statusText+" | grep '"+pattern+"'")
+}
+
+// agentReturns deletes the only agent's pod, and waits for its successor.
+func (c *cluster) agentReturns(t *testing.T) {
+	t.Helper()
+	c.run(t, inSystem+"delete"+agentPods)
+	c.await(t, agentIsReady)
+}
+
+// addBacklog creates a pod that fits on a filled node only in the agent's room.
+func (c *cluster) addBacklog(t *testing.T, name string) {
+	t.Helper()
+	c.run(t, requestingPod(name, "cpu", "600m", "")+"kubectl wait --for=condition=PodScheduled=false pod/"+name+" --timeout=1m")
 }
 
 // After all nodes were off and Kubernetes has recreated all of picot's pods, the workloads get their networks back.
