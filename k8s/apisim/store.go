@@ -25,6 +25,7 @@ import (
 	"testing/synctest"
 
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -107,6 +108,7 @@ func New() *Server {
 	add(v1alpha1.ResourceNeighbors, v1alpha1.APIVersion, v1alpha1.KindNeighbor, &v1alpha1.Neighbor{})
 	add(v1alpha1.ResourceSRv6Nodes, v1alpha1.APIVersion, v1alpha1.KindSRv6Node, &v1alpha1.SRv6Node{})
 	add("leases", "coordination.k8s.io/v1", "Lease", &coordinationv1.Lease{})
+	add("daemonsets", "apps/v1", "DaemonSet", &appsv1.DaemonSet{})
 	add("nodes", "v1", "Node", &corev1.Node{})
 	add("pods", "v1", "Pod", &corev1.Pod{})
 	add("namespaces", "v1", "Namespace", &corev1.Namespace{})

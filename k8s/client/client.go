@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -37,6 +38,7 @@ const timeout = 30 * time.Second
 type Client struct {
 	rest         rest.Interface // rest sends the requests for picot's API group.
 	core         Core
+	apps         rest.Interface
 	coordination rest.Interface
 	networking   rest.Interface
 	discovery    rest.Interface
@@ -72,7 +74,7 @@ func Config(kubeconfig string) (*rest.Config, error) {
 func New(config *rest.Config) (*Client, error) {
 	scheme := runtime.NewScheme()
 	groups := runtime.NewSchemeBuilder(metav1.AddMetaToScheme, v1alpha1.AddToScheme, corev1.AddToScheme, coordinationv1.AddToScheme,
-		networkingv1.AddToScheme, discoveryv1.AddToScheme)
+		networkingv1.AddToScheme, discoveryv1.AddToScheme, appsv1.AddToScheme)
 	if err := groups.AddToScheme(scheme); err != nil {
 		return nil, fmt.Errorf("API client: %w", err)
 	}
@@ -102,6 +104,7 @@ func New(config *rest.Config) (*Client, error) {
 	api := &Client{
 		rest:         group("/apis", v1alpha1.SchemeGroupVersion()),
 		core:         Core{group("/api", corev1.SchemeGroupVersion), runtime.NewParameterCodec(scheme)},
+		apps:         group("/apis", appsv1.SchemeGroupVersion),
 		coordination: group("/apis", coordinationv1.SchemeGroupVersion),
 		networking:   group("/apis", networkingv1.SchemeGroupVersion),
 		discovery:    group("/apis", discoveryv1.SchemeGroupVersion),

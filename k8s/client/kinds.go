@@ -6,6 +6,7 @@ import (
 	"context"
 	"net/url"
 
+	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -47,6 +48,11 @@ func (c *Client) Neighbors() Typed[v1alpha1.Neighbor, v1alpha1.NeighborList] {
 // Leases returns the typed client for the Leases of a namespace.
 func (c *Client) Leases(namespace string) Typed[coordinationv1.Lease, coordinationv1.LeaseList] {
 	return typed[coordinationv1.Lease, coordinationv1.LeaseList](c.coordination, "leases", namespace)
+}
+
+// DaemonSets returns the typed client for the DaemonSets of a namespace.
+func (c *Client) DaemonSets(namespace string) Typed[appsv1.DaemonSet, appsv1.DaemonSetList] {
+	return typed[appsv1.DaemonSet, appsv1.DaemonSetList](c.apps, "daemonsets", namespace)
 }
 
 // MetadataClient gets and watches the metadata of objects. It supports no other request.

@@ -14,16 +14,25 @@ func hasTaint(node string) string {
 	return "kubectl get node " + node + " -o jsonpath={.spec.taints} | grep " + wellknown.NewNodeTaint
 }
 
-// Pods that wait for a new node start with their Network, although the node gets picot's image long after theirs.
+// Pods that wait for a new node start with their Network, although the node is ready before its agent has a pod, and gets
+// picot's image long after theirs.
 func TestPodsOnANewNodeStartWithTheirNetwork(t *testing.T) {
 	c := startOn(t, "dual-stack")
 	c.run(t, fmt.Sprintf(`test/lab/cluster/cluster off node2; kubectl delete node node2; rm -rf %s/node2
 		%s --set controller.replacePods=false; kubectl -n picot-system wait --for=create daemonset/picot-agent; %s
 		%s
-		kubectl create deployment waiting --image=busybox:1.35 --replicas=0 -- sleep 3600
-		kubectl patch deployment waiting -p '{"spec": {"replicas": 3, "template": {
-			"metadata": {"annotations": {"picot.dev/networks": "red"}}, "spec": {"nodeSelector": {"kubernetes.io/hostname": "node2"}}}}}'
+		kubectl -n picot-system rollout status deployment/picot-controller --timeout=3m
+		kubectl -n picot-system create quota no-pods --hard=pods=0
+		kubectl -n picot-system wait --for=jsonpath={.status.hard.pods}=0 quota/no-pods --timeout=2m
 		test/lab/cluster/cluster on node2`, c.dir(), helmInstall, agentsRolled, plainNetwork))
+	c.await(t, "kubectl wait --for=condition=Ready node/node2")
+	c.await(t, hasTaint("node2"))
+	c.run(t, `kubectl create deployment waiting --image=busybox:1.35 --replicas=0 -- sleep 3600
+		kubectl patch deployment waiting -p '{"spec": {"replicas": 3, "template": {
+			"metadata": {"annotations": {"picot.dev/networks": "red"}}, "spec": {"nodeSelector": {"kubernetes.io/hostname": "node2"}}}}}'`)
+	c.await(t, "[ $(kubectl get pods -l app=waiting -o jsonpath={..reason} | grep -o Unschedulable | wc -l) = 3 ]")
+	// The annotation ends the DaemonSet controller's backoff.
+	c.run(t, inSystem+"delete quota no-pods; "+inSystem+"annotate daemonset/picot-agent example.com/retry=now")
 	c.await(t, "test/lab/cluster/cluster load "+c.dir()+"/busybox.tar")
 	c.await(t, inSystem+"get"+agentPods+"--field-selector spec.nodeName=node2 | grep ImagePullBackOff")
 	c.run(t, "test/lab/cluster/cluster load "+c.files+`/dev.tar

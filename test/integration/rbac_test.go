@@ -134,7 +134,7 @@ func rarelyUsed(program string) []string {
 			"delete networkendpoints", "get statefulsets", "get virtualmachines", "get virtualmachineinstances",
 		},
 	}[program]
-	for _, r := range []string{"networks", "srv6nodes", "networkendpoints", "fdbentries", "neighbors", "nodes", "leases", "namespaces"} {
+	for _, r := range []string{"networks", "srv6nodes", "networkendpoints", "fdbentries", "neighbors", "nodes", "leases", "namespaces", "daemonsets"} {
 		list = append(list, "list "+r)
 	}
 	return list

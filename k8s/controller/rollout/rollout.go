@@ -64,6 +64,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	// The taint races with the scheduler, so it must not wait behind the slower checks of the gates.
 	forGates, forTaints := newQueue(), newQueue()
 	k.taints.queue = forTaints
+	k.taints.sets = k.taints.newSetInformer()
 	k.nodes = client.NewInformer(k.Client.Core().Nodes(), client.InformerOptions[*corev1.Node]{
 		Trim: trimNode, Log: k.Log,
 		Changed: func(n *corev1.Node, deleted bool) {
@@ -80,15 +81,12 @@ func (k *Keeper) Run(ctx context.Context) {
 			forGates.Add(client.DaemonPodNode(p))
 		},
 		// Without the pods, every taint would seem needless.
-		Synced: func() {
-			for _, n := range k.nodes.List() {
-				forTaints.Add(n.Name)
-			}
-		},
+		Synced: k.taints.enqueueNewNodes,
 	})
 	var group sync.WaitGroup
 	group.Go(func() { k.daemons.Run(ctx) })
 	group.Go(func() { k.nodes.Run(ctx) })
+	group.Go(func() { k.taints.sets.Run(ctx) })
 	for range workers {
 		group.Go(func() { k.work(ctx, forGates, k.gates.sync) })
 		group.Go(func() { k.work(ctx, forTaints, k.taints.sync) })

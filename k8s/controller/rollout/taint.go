@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -36,6 +37,7 @@ const (
 type taints struct {
 	*Keeper
 	queue queue
+	sets  *client.Informer[*appsv1.DaemonSet] // the DaemonSets of the agents
 	// passed has the UIDs of the Nodes that this replica has seen with the taint or with the plugin. It does not taint
 	// them again. So it works neither against an administrator, nor against a replica whose clock differs.
 	passed sync.Map
@@ -59,6 +61,15 @@ func (t *taints) noteNode(n *corev1.Node, deleted bool) {
 	}
 }
 
+// enqueueNewNodes has all nodes checked whose taint may have to change.
+func (t *taints) enqueueNewNodes() {
+	for _, n := range t.nodes.List() {
+		if isTainted(n) || newFor(n, time.Now()) > 0 {
+			t.queue.Add(n.Name)
+		}
+	}
+}
+
 // sync adds or removes the taint of a node.
 func (t *taints) sync(ctx context.Context, name string) (done bool, err error) {
 	node, known := t.nodes.Get(name)
@@ -66,8 +77,17 @@ func (t *taints) sync(ctx context.Context, name string) (done bool, err error) {
 		return true, nil
 	}
 	at := place{name, agentName}
-	agents := t.podsOn(at)
-	if slices.ContainsFunc(agents, hasInstalled) {
+	// Read this first, so that a list that arrives in between is not mistaken for an empty one.
+	knowsSets := t.sets.HasSynced()
+	agents := t.agentsFor(node)
+	switch limit := newFor(node, time.Now()); {
+	case len(agents) == 0 && !knowsSets && limit > 0:
+		t.queue.AddAfter(name, limit)
+		return true, nil
+	case len(agents) == 0:
+		// The labels and taints of a new node still change, so it may get an agent after all.
+		t.passed.Delete(node.UID)
+	case slices.ContainsFunc(agents, hasInstalled):
 		t.passed.Store(node.UID, nil)
 	}
 	remaining := taintFor(node, agents, time.Now())
@@ -96,6 +116,11 @@ func taintFor(node *corev1.Node, agents []*corev1.Pod, now time.Time) time.Durat
 	if !awaitsPlugin(agents) || isKarpenters(node) {
 		return 0
 	}
+	return newFor(node, now)
+}
+
+// newFor returns for how much longer a node counts as new.
+func newFor(node *corev1.Node, now time.Time) time.Duration {
 	return max(0, node.CreationTimestamp.Add(maxNodeAge).Sub(now))
 }
 
@@ -130,7 +155,7 @@ func isKarpenters(n *corev1.Node) bool {
 func (t *taints) leave(ctx context.Context) {
 	// The cache may lack the last writes, but it has every Node that this replica can have tainted.
 	mayBeTainted := func(n *corev1.Node) bool {
-		return isTainted(n) || taintFor(n, t.podsOn(place{n.Name, agentName}), time.Now()) > 0
+		return isTainted(n) || taintFor(n, t.agentsFor(n), time.Now()) > 0
 	}
 	if !slices.ContainsFunc(t.nodes.List(), mayBeTainted) || t.hasSuccessor(ctx) {
 		return
