@@ -8,7 +8,10 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"sigs.k8s.io/yaml"
 
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/wellknown"
 )
 
@@ -69,6 +72,34 @@ func TestAgentAwaitsItsSuccessorOnlyWithASurge(t *testing.T) {
 			hooked := w.Spec.Template.Spec.Containers[0].Lifecycle != nil
 			if hooked != (want && strings.HasPrefix(w.Metadata.Name, "picot-agent")) {
 				t.Errorf("with %s, %s has a hook: %t", values, w.Metadata.Name, hooked)
+			}
+		}
+	}
+}
+
+// A replica that requests nothing fits on a full node. An explicit 0 satisfies a quota, and keeps Kubernetes from taking
+// the request from a limit or a LimitRange.
+func TestReplicasRequestOnlyWhatTheUserSets(t *testing.T) {
+	memoryPressure := corev1.Toleration{Key: corev1.TaintNodeMemoryPressure, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule}
+	for value, want := range map[string]string{
+		"":                    "requests: {cpu: 0, memory: 0}",
+		"limits.memory=128Mi": "{requests: {cpu: 0, memory: 0}, limits: {memory: 128Mi}}",
+		"requests.cpu=50m":    "requests: {cpu: 50m, memory: 0}",
+		"requests.memory=1Gi": "requests: {cpu: 0, memory: 1Gi}",
+	} {
+		values := "names.enabled=true"
+		if value != "" {
+			values += ",controller.resources." + value + ",names.resources." + value
+		}
+		var resources corev1.ResourceRequirements
+		testkit.Must(t, yaml.Unmarshal([]byte(want), &resources))
+		for _, w := range workloadsIn(t, run(t, "", "helm template deploy/chart -s templates/controller.yaml -s templates/options/names.yaml --set "+values)) {
+			pod := w.Spec.Template.Spec
+			if got := pod.Containers[0].Resources; !equality.Semantic.DeepEqual(got, resources) {
+				t.Errorf("with %q, %s has the resources %v, want %s", value, w.Metadata.Name, &got, want)
+			}
+			if !slices.Contains(pod.Tolerations, memoryPressure) {
+				t.Errorf("%s does not tolerate memory pressure", w.Metadata.Name)
 			}
 		}
 	}

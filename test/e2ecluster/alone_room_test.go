@@ -32,8 +32,8 @@ func TestFullNodeKeepsItsPods(t *testing.T) {
 	step("install", func() {
 		c.fill(t, "filler", "cpu", "300m")
 		c.run(t, helmInstall+" --set names.enabled=true")
-		c.statusSays(t, "node node1 lacks 265m cpu .* cordon node1, move other pods")
-		c.await(t, inSystem+"events | grep 'NoRoom.*node1 lacks 265m cpu'")
+		c.statusSays(t, "node node1 lacks 205m cpu .* cordon node1, move other pods")
+		c.await(t, inSystem+"events | grep 'NoRoom.*node1 lacks 205m cpu'")
 		c.run(t, "kubectl delete pod filler; "+agentsRolled)
 	})
 	step("change a setting", func() {

@@ -30,6 +30,8 @@ spec:
       - {{ include "picot.newNodeToleration" . }}
       - {{ include "picot.notReadyToleration" . }}
       - {key: node.kubernetes.io/network-unavailable, operator: Exists}
+      # Without this, the scheduler and the kubelet refuse a pod that requests nothing on a node that is short of memory.
+      - {key: node.kubernetes.io/memory-pressure, operator: Exists, effect: NoSchedule}
       - {key: node-role.kubernetes.io/control-plane, operator: Exists}
       - {key: node-role.kubernetes.io/master, operator: Exists}
       - {key: CriticalAddonsOnly, operator: Exists}

@@ -139,6 +139,7 @@ spec:
       nodeSelector: {{- toYaml .Values.controller.nodeSelector | nindent 8 }}
       tolerations:
       - {{ include "picot.newNodeToleration" . }}
+      - {key: node.kubernetes.io/memory-pressure, operator: Exists, effect: NoSchedule}
       - {key: node-role.kubernetes.io/control-plane, operator: Exists}
       - {key: node-role.kubernetes.io/master, operator: Exists}
       - {key: CriticalAddonsOnly, operator: Exists}
