@@ -348,6 +348,9 @@ rules:
   resources: [configmaps]
   resourceNames: [picot-evictions]
   verbs: [get, update]
+- apiGroups: [apps]
+  resources: [daemonsets] # they show whether a new node will get an agent
+  verbs: [list, watch]
 - apiGroups: [""]
   resources: [pods, pods/status, pods/resize] # the policy picot-gates limits this to pods with picot's scheduling gate
   verbs: [patch]
@@ -430,7 +433,7 @@ spec:
         kubernetes.io/os: linux
       tolerations:
       - operator: Exists
-      # The controller taints a new node when it sees this pod, which must happen before the node is ready.
+      # The controller taints a new node only if this pod tolerates it, which must be so before the node is ready.
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoSchedule}
       - {key: startup-taint.cluster-autoscaler.kubernetes.io/picot, operator: Exists}
       affinity:
@@ -623,6 +626,8 @@ spec:
       - {key: startup-taint.cluster-autoscaler.kubernetes.io/picot, operator: Exists}
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoSchedule}
       - {key: node.kubernetes.io/network-unavailable, operator: Exists}
+      # Without this, the scheduler and the kubelet refuse a pod that requests nothing on a node that is short of memory.
+      - {key: node.kubernetes.io/memory-pressure, operator: Exists, effect: NoSchedule}
       - {key: node-role.kubernetes.io/control-plane, operator: Exists}
       - {key: node-role.kubernetes.io/master, operator: Exists}
       - {key: CriticalAddonsOnly, operator: Exists}
@@ -680,8 +685,8 @@ spec:
         terminationMessagePolicy: FallbackToLogsOnError
         resources:
           requests:
-            cpu: 20m
-            memory: 256Mi
+            cpu: "0"
+            memory: "0"
         volumeMounts:
         - {name: config, mountPath: /etc/picot, readOnly: true}
       volumes:

@@ -95,6 +95,7 @@ spec:
         kubernetes.io/os: linux
       tolerations:
       - {key: startup-taint.cluster-autoscaler.kubernetes.io/picot, operator: Exists}
+      - {key: node.kubernetes.io/memory-pressure, operator: Exists, effect: NoSchedule}
       - {key: node-role.kubernetes.io/control-plane, operator: Exists}
       - {key: node-role.kubernetes.io/master, operator: Exists}
       - {key: CriticalAddonsOnly, operator: Exists}
@@ -145,8 +146,8 @@ spec:
         terminationMessagePolicy: FallbackToLogsOnError
         resources:
           requests:
-            cpu: 10m
-            memory: 256Mi
+            cpu: "0"
+            memory: "0"
 ---
 # Source: picot/templates/options/names.yaml
 # The policy keeps the account from redirecting a cluster IP: it can change no slice of another
