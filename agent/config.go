@@ -72,6 +72,9 @@ type Config struct {
 	RemoveStartupTaint bool
 
 	Takeover upgrade.Mode
+	// Standby is true for a replaced agent that starts again. It replaces only an agent whose pod is being stopped.
+	// Otherwise it could take the node from a new pod that has started at the same time, and so stall a rollout.
+	Standby  bool
 	Learning learner.Config
 	Leases   Leases
 	// LocatorPool is the IPv6 prefix, or "podCIDR", from which the controller allocates the locators of

@@ -89,7 +89,10 @@ func (a *Agent) admitTrial(old *status.Status) error {
 		return a.refuse(err)
 	}
 	if a.oldLeaves() {
-		return a.checkNothingIsKept()
+		return a.checkNothingIsKept(old)
+	}
+	if a.config.Standby {
+		return ErrRefused
 	}
 	a.trial = &trial{began: time.Now(), oldStandsBy: a.config.InCluster && old.Ready}
 	for _, n := range old.ReachedNodes() {
@@ -113,12 +116,15 @@ func (a *Agent) refuse(reason error) error {
 
 // checkNothingIsKept returns upgrade.ErrOldLeaves if a takeover would keep workers or memory that differ from this
 // agent's settings.
-func (a *Agent) checkNothingIsKept() error {
+func (a *Agent) checkNothingIsKept(old *status.Status) error {
 	if kept, chosen := a.owner.Workers(), a.config.placement.Workers; kept != chosen {
 		return fmt.Errorf("%w, and a takeover would keep %d workers instead of %d", upgrade.ErrOldLeaves, kept, chosen)
 	}
-	if huge, offered := a.owner.OldHugePages(); offered && huge != a.config.HugePages {
+	switch huge, offered := a.owner.OldHugePages(); {
+	case offered && huge != a.config.HugePages:
 		return fmt.Errorf("%w, and a takeover would keep memory that does not match --huge-pages=%t", upgrade.ErrOldLeaves, a.config.HugePages)
+	case huge && !a.node.KeepsUplinks(old):
+		return fmt.Errorf("%w, and a takeover would keep huge pages to which a former uplink can still write", upgrade.ErrOldLeaves)
 	}
 	return nil
 }

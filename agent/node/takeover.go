@@ -54,6 +54,9 @@ func (n *Node) CanReplace(old *status.Status, function uint16) error {
 	return nil
 }
 
+// KeepsUplinks reports whether this agent has all uplinks of the old agent. Call it after CanReplace.
+func (n *Node) KeepsUplinks(old *status.Status) bool { return n.underlay.KeepsUplinks(old) }
+
 // Inherit adopts the old agent's ports and uplinks that are still desired and whose devices still exist. It runs the
 // managers in reverse order, so that an external port which is no longer offered first frees its table index.
 func (n *Node) Inherit(inv manager.Inventory) {

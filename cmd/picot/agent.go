@@ -76,6 +76,8 @@ func runAgent(ctx context.Context, s *settings.Settings) error {
 	supervise.RestoreName()
 	s.Pulse = supervise.Pulse()
 	s.LastFailure = supervise.LastFailure()
+	wasIdle, wasReady := supervise.WasIdle()
+	s.Standby = wasIdle
 	signals := catchSignals()
 	placement := s.PlaceWorkers()
 	if err := cpus.Reserve(placement.Workers, placement.CPUs); err != nil {
@@ -90,6 +92,9 @@ func runAgent(ctx context.Context, s *settings.Settings) error {
 	switch err := a.Run(ctx); {
 	case errors.Is(err, agent.ErrTrialFailed):
 		return supervise.StandBack(ctx, s.Log, s.RunDir)
+	case wasIdle && errors.Is(err, agent.ErrRefused):
+		s.Log.Info("another agent has started meanwhile", "result", err)
+		return supervise.Idle(ctx, s.Log, s.RunDir, wasReady)
 	case err != nil || !s.InCluster || !a.Replaced():
 		return err
 	}

@@ -147,7 +147,7 @@ func queuesCheck(a subject, c *Config, d *Device) Check {
 	}
 	switch sockets := len(d.Sockets); {
 	case sockets > 0 && sockets < d.Queues:
-		return a.problem(finding.QueuesWithoutSockets, fmt.Sprintf("%s %d, or stop the agent and start it again", setQueues, sockets),
+		return a.problem(finding.QueuesWithoutSockets, fmt.Sprintf("%s %d, or stop the agent and start it again; on a cluster, delete its pod with --now", setQueues, sockets),
 			"it has %d receive queues, but the agent has sockets on %d: frames on the others are dropped", d.Queues, sockets)
 	case !d.Uplink:
 		return a.ok("queues", "%d", d.Queues)

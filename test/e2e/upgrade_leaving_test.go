@@ -59,12 +59,14 @@ func TestSuccessorOfADeletedPodAppliesWhatATakeoverWouldNot(t *testing.T) {
 }
 
 // No old agent is left to return to, so the new one is not on trial.
-func TestSuccessorOfADeletedPodIsReadyWithoutTheOtherNodes(t *testing.T) {
+func TestSuccessorOfADeletedPodIsNotOnTrial(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, defaults)
 	s.answered("at first")
 	s.must(s.n2.Kill())
-	s.replaceLeaving()
+	if s.replaceLeaving() {
+		t.Fatalf("the new agent started cold:\n%s", s.n1.LogTail())
+	}
 	if got := s.status(s.n1).Findings.WithCode(finding.TakeoverUnconfirmed); len(got) > 0 {
 		t.Errorf("the new agent reports %q", got)
 	}

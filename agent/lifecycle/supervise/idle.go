@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -23,6 +24,8 @@ const (
 	idleMisses = 3
 	// standBackFor is how long a failed new agent waits for the old agent to restart.
 	standBackFor = 20 * time.Second
+	// wasIdleKey is the environment variable that marks an agent which [Idle] has restarted.
+	wasIdleKey = "PICOT_AGENT_WAS_IDLE"
 )
 
 // idleMarker is set while this container's agent waits in [Idle], if it was ready when it was replaced. The
@@ -50,7 +53,14 @@ func Idle(ctx context.Context, log *slog.Logger, runDir string, ready bool) erro
 	}
 	log.Warn("the other agent is gone, or its pod is being stopped: this one starts again")
 	_ = os.Unsetenv(failureKey) // this agent has already reported that failure
+	_ = os.Setenv(wasIdleKey, strconv.FormatBool(ready))
 	return reexec()
+}
+
+// WasIdle reports whether [Idle] has restarted this program, and with which argument "ready".
+func WasIdle() (idle, ready bool) {
+	ready, err := strconv.ParseBool(os.Getenv(wasIdleKey))
+	return err == nil, ready
 }
 
 // StandBack is called by a new agent that took over but did not become ready in time. It waits so that the

@@ -4,10 +4,15 @@ package supervise
 
 import (
 	"context"
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"testing"
 
 	"picot.dev/picot/internal/control"
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
 )
 
@@ -37,6 +42,28 @@ func TestHookOfAReplacedAgentEndsAtOnce(t *testing.T) {
 	}))
 	if checks != 1 {
 		t.Errorf("the hook checked %d times, want once", checks)
+	}
+}
+
+// After a rollback to a version whose standby does not watch the marker, a new agent that cuts its node off must not stay.
+func TestHookWaitsOnlyForAnAgentThatForwards(t *testing.T) {
+	for code, want := range map[finding.Code]bool{finding.APIUnreachable: true, finding.TakeoverUnconfirmed: false} {
+		dir := t.TempDir()
+		l, err := net.Listen("unix", control.Socket(dir))
+		testkit.Must(t, err)
+		agent := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var report finding.Report
+			if r.URL.Path == "/readyz" {
+				report.Findings = finding.List{{Code: code, Severity: finding.Unready}}
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+			_ = json.NewEncoder(w).Encode(report)
+		})}}
+		agent.Start()
+		if got := forwards(t.Context(), dir); got != want {
+			t.Errorf("with the finding %s, the hook waits: %t", code, got)
+		}
+		agent.Close()
 	}
 }
 

@@ -31,6 +31,9 @@ func (m *Manager) CanReplace(old *status.Status, function uint16) error {
 	return m.transport.CanReplace(old, function)
 }
 
+// KeepsUplinks reports whether this agent has all uplinks of the old agent.
+func (m *Manager) KeepsUplinks(old *status.Status) bool { return m.uplinks.KeepsAll(old) }
+
 // checkClusterSettings returns an error if this agent differs from the nodes that the old agent reaches in a setting
 // that all nodes must share, or if it knows none of these nodes.
 func (m *Manager) checkClusterSettings(old *status.Status, function uint16) error {
