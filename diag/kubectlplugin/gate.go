@@ -71,11 +71,11 @@ func failsToStart(p corev1.Pod) bool {
 func (f *facts) whyUnscheduled(p *corev1.Pod) (cause, remedy string) {
 	cause, remedy = notRunning(p), startRemedy("", p)
 	for _, x := range lacksRoom(p, f.controller) {
+		if hasDedicatedLabel(p) {
+			x.Remedy = dedicatedRemedy(client.DaemonPodNode(p))
+		}
 		x = f.withImageFault(x, p)
 		cause, remedy = "pod "+p.Name+": "+x.Cause, x.Remedy
-		if hasDedicatedLabel(p) {
-			remedy = dedicatedRemedy(client.DaemonPodNode(p))
-		}
 	}
 	// A controller that cannot start is the cause, and has its own remedy.
 	gate := slices.Index(p.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: wellknown.RoomGate})
@@ -102,7 +102,8 @@ func (f *facts) loweredRequests() (all finding.List) {
 		}
 		all = append(all, finding.Finding{
 			Code: finding.RequestsLowered, Object: podRef(&p), Severity: finding.Note,
-			Cause: "it keeps the requests of the agent before it, because node " + client.DaemonPodNode(&p) + " lacked room for the chart's",
+			Cause: "it keeps the requests of the agent before it, because node " + client.DaemonPodNode(&p) + " lacked room for the chart's; " +
+				"it may use more memory than it requests",
 			Remedy: fmt.Sprintf("when the node has room, run %s rollout restart daemonset/%s",
 				kubectlIn(p.Namespace), daemonSetOf(&p)),
 		})

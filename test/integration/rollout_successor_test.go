@@ -158,7 +158,7 @@ func TestGateIsRemovedWithoutTheRightToNominate(t *testing.T) {
 	t.Parallel()
 	r, active := newNodeRig(t)
 	r.JSONPatch(t, "/apis/rbac.authorization.k8s.io/v1/namespaces/picot-system/roles/picot-controller",
-		`[{"op": "test", "path": "/rules/3/resources/0", "value": "pods"}, {"op": "replace", "path": "/rules/3/resources", "value": ["pods"]}]`)
+		`[{"op": "test", "path": "/rules/4/resources/0", "value": "pods"}, {"op": "replace", "path": "/rules/4/resources", "value": ["pods"]}]`)
 	r.addWorkload("member", "node", "500m", asksForRed)
 	r.addDaemon("picot-agent", "new", "600m")
 	r.untilWaiting(active, "new", "lacks 500m cpu")

@@ -218,14 +218,17 @@ func (g *gates) decide(ctx context.Context, p *corev1.Pod, pods []corev1.Pod, no
 	return next, err
 }
 
-// predecessor returns the pod that runs the same program as p on the node, or nil.
-func (g *gates) predecessor(p *corev1.Pod, pods []corev1.Pod) *corev1.Pod {
+// predecessor returns the pod that runs the same program as p on the node, or nil. Of several, it prefers one that stays:
+// while that one runs, p can wait.
+func (g *gates) predecessor(p *corev1.Pod, pods []corev1.Pod) (old *corev1.Pod) {
 	for i := range pods {
-		if x := &pods[i]; x.Spec.NodeName != "" && x.Namespace == g.Namespace && x.Labels[nameLabel] == p.Labels[nameLabel] {
-			return x
+		x := &pods[i]
+		same := x.Spec.NodeName != "" && x.Namespace == g.Namespace && x.Labels[nameLabel] == p.Labels[nameLabel]
+		if same && (old == nil || x.DeletionTimestamp == nil) {
+			old = x
 		}
 	}
-	return nil
+	return old
 }
 
 // reclaims reports whether a pod would preempt only the pods that have just taken its predecessor's room.
