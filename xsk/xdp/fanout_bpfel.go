@@ -8,9 +8,15 @@ import (
 	_ "embed"
 	"fmt"
 	"io"
+	"structs"
 
 	"github.com/cilium/ebpf"
 )
+
+type fanoutRecentPackets struct {
+	_       structs.HostLayout
+	Entries [256]uint64
+}
 
 // Names of all BPF objects in the ELF.
 //

@@ -158,7 +158,7 @@ type Sockets interface {
 	// If relay is not 0, the node uses the device too; see [xsk.OpenShared].
 	OpenExternalPort(port, ifindex, relay int, at fastpath.Place) error
 	// OpenFanout adds packet sockets for further workers to such a port; see [fastpath.Engine.AddFanout].
-	OpenFanout(port, ifindex int) error
+	OpenFanout(port, ifindex int, fanout *xdp.Fanout) error
 	// PortSockets returns the descriptors of a port's sockets, by queue.
 	PortSockets(port int) map[int]int
 	// ClosePort closes all sockets of a port. They get no more frames, even if another process has them open. A port

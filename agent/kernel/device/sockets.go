@@ -87,14 +87,13 @@ func (s EngineSockets) OpenExternalPort(port, ifindex, relay int, at fastpath.Pl
 }
 
 // OpenFanout implements Sockets.
-func (s EngineSockets) OpenFanout(port, ifindex int) error {
+func (s EngineSockets) OpenFanout(port, ifindex int, fanout *xdp.Fanout) error {
 	return s.AddFanout(port, func(first *xsk.PacketSocket, n int) ([]*xsk.PacketSocket, error) {
-		program, err := xdp.NewFanout()
+		program, err := fanout.ProgramFor(port, ifindex)
 		if err != nil {
 			return nil, err
 		}
-		defer program.Close()
-		return first.Fanout(ifindex, n, program.FD())
+		return first.Fanout(ifindex, n, program)
 	})
 }
 

@@ -139,7 +139,7 @@ func (m *Manager) openSockets(a *port, l linkmon.Link, queues int, at fastpath.P
 			return err
 		}
 		// Try before the first frame, so that no flow changes its worker. An older kernel needs the attempt in BringUp.
-		_ = m.sockets.OpenFanout(a.entry.ID.Index(), l.Index)
+		_ = m.sockets.OpenFanout(a.entry.ID.Index(), l.Index, m.fanout)
 		return nil
 	}
 	if a.program.Mode() == xdp.Generic {

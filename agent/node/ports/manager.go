@@ -23,6 +23,7 @@ import (
 	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/xsk/xdp"
 )
 
 // Manager attaches the devices that this node's endpoints name, and detaches all other ports.
@@ -30,6 +31,7 @@ type Manager struct {
 	config  manager.Config
 	kernel  device.Kernel
 	sockets device.Sockets
+	fanout  *xdp.Fanout
 	engine  *fastpath.Engine
 	tables  *tables.Tables
 	links   manager.Links
@@ -88,7 +90,7 @@ type Manager struct {
 // New returns a manager that has no ports yet.
 func New(c manager.Config, t *tables.Tables, links manager.Links) *Manager {
 	return &Manager{
-		config: c, kernel: c.Devices, tables: t, links: links, log: c.Log,
+		config: c, kernel: c.Devices, fanout: xdp.NewFanout(c.MaxPorts), tables: t, links: links, log: c.Log,
 		attached: map[string]*port{}, retry: map[string]*failure{}, detached: map[string]bool{},
 		leftover: true, dirty: true,
 	}

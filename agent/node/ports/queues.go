@@ -61,7 +61,7 @@ func (m *Manager) followQueues(a *port) error {
 
 // fanOut opens the further sockets of an af_packet port whose device is up. The port also works without them.
 func (m *Manager) fanOut(a *port) {
-	if err := m.sockets.OpenFanout(a.entry.ID.Index(), a.link.Index); err != nil {
+	if err := m.sockets.OpenFanout(a.entry.ID.Index(), a.link.Index, m.fanout); err != nil {
 		m.log.Warn("the port is read by fewer workers than planned", "device", a.link.Name, "error", err)
 	}
 }

@@ -46,7 +46,7 @@ func (m *Manager) Release(takenOver bool) (err error) {
 			err = errors.Join(err, m.leave(name, a))
 		}
 	}
-	return err
+	return errors.Join(err, m.fanout.Close())
 }
 
 // CanReplace returns an error if this agent has no room for the old agent's ports.

@@ -35,11 +35,17 @@ struct fragment_header {
 
 // Each entry has the hash of a fragmented packet in its upper half, and that of
 // its flow in the lower. It is one word, because several CPUs may write it.
+struct recent_packets {
+	__u64 entries[RECENT_PACKETS];
+};
+
+// The key is a device's index. Each port has entries of its own, so that no
+// workload can overwrite those of another.
 struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(type, BPF_MAP_TYPE_HASH);
 	__type(key, __u32);
-	__type(value, __u64);
-	__uint(max_entries, RECENT_PACKETS);
+	__type(value, struct recent_packets);
+	__uint(max_entries, 1); // the loader sets the number of ports
 } picot_fragments SEC(".maps");
 
 // Adds a word to a hash, with the finalizer of MurmurHash3.
@@ -64,14 +70,15 @@ static __always_inline __u32 ports(struct __sk_buff *skb, __u8 protocol, __u32 o
 // Only a packet's first fragment has the ports of its flow. So the fragment
 // that arrives first decides for all, as it does in fastpath/walk. Without
 // ports, flow equals hosts.
-static __always_inline __u32 follow(__u32 packet, __u32 hosts, __u32 flow)
+static __always_inline __u32 follow(__u32 device, __u32 packet, __u32 hosts, __u32 flow)
 {
-	__u32 index = packet % RECENT_PACKETS;
-	volatile __u64 *entry = bpf_map_lookup_elem(&picot_fragments, &index);
+	struct recent_packets *recent = bpf_map_lookup_elem(&picot_fragments, &device);
+	volatile __u64 *entry;
 	__u64 known;
 
-	if (!entry)
+	if (!recent)
 		return flow;
+	entry = &recent->entries[packet % RECENT_PACKETS];
 	known = *entry;
 	// If both have ports, the entry is of an earlier packet with the same ID.
 	// Linux counts the IDs of each socket by themselves.
@@ -93,7 +100,7 @@ static __always_inline __u32 hash_ipv4(struct __sk_buff *skb)
 	if (!(ip.frag_off & bpf_htons(IPV4_OFFSET)))
 		flow = mix(hosts, ports(skb, ip.protocol, ip.ihl * 4));
 	if (ip.frag_off & bpf_htons(IPV4_MORE_FRAGMENTS | IPV4_OFFSET))
-		return follow(mix(hosts, ip.id), hosts, flow);
+		return follow(skb->ifindex, mix(hosts, ip.id), hosts, flow);
 	return flow;
 }
 
@@ -117,7 +124,7 @@ static __always_inline __u32 hash_ipv6(struct __sk_buff *skb)
 	flow = hosts;
 	if (!(fragment.offset & bpf_htons(IPV6_OFFSET)))
 		flow = mix(hosts, ports(skb, fragment.next, sizeof(ip) + sizeof(fragment)));
-	return follow(mix(hosts, fragment.id), hosts, flow);
+	return follow(skb->ifindex, mix(hosts, fragment.id), hosts, flow);
 }
 
 SEC("socket")

@@ -10,6 +10,7 @@ import (
 	"picot.dev/picot/agent/kernel/device"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/udp"
+	"picot.dev/picot/xsk/xdp"
 )
 
 // sockets holds the simulated sockets of one port or uplink.
@@ -43,7 +44,7 @@ func (k *Kernel) OpenPort(port, queue, ifindex int, _ fastpath.Place) (int, erro
 func (k *Kernel) PlaceQueue(int) (fastpath.Place, error) { return fastpath.Place{}, nil }
 
 // OpenFanout implements device.Sockets. The simulated data path has one worker, so it adds no socket.
-func (k *Kernel) OpenFanout(int, int) error { return nil }
+func (k *Kernel) OpenFanout(int, int, *xdp.Fanout) error { return nil }
 
 // OpenPacketPort implements device.Sockets. The operation is named "open DEV/0". It fails if the device already
 // has a socket, because two sockets would both receive each frame.
