@@ -41,29 +41,54 @@ const (
 // outage holds the seconds that one round has measured.
 type outage [outageRows]float64
 
-func outageNames() [outageRows]string {
-	return [...]string{
+// crashVariant is a configuration of the agent in the benchmark "crash".
+type crashVariant struct {
+	portDriver string // the value of the Network's field
+	workers    int
+	suffix     string // ends the names of the rows
+}
+
+// crashVariants includes af_packet with two workers, because such a port then has several sockets.
+func crashVariants() []crashVariant {
+	return []crashVariant{{"", 1, ""}, {"AFPacket", 2, ", af_packet"}}
+}
+
+func (v crashVariant) rowNames() [outageRows]string {
+	names := [...]string{
 		crashFirst: "SIGKILL until the first frame", crashLast: "SIGKILL until the last port works",
 		orderlyStop: "SIGTERM until the agent has ended", coldStartLast: "start until the last port works",
 	}
+	for i := range names {
+		names[i] += v.suffix
+	}
+	return names
 }
 
 // benchCrash measures how long the ports of a supervised agent are out of service after a crash, and in a restart.
 func benchCrash(ctx context.Context, s *session) error {
 	s.setup("crash: an agent with %d ports under picot's supervisor, with manifests in place of an API server; "+
-		"each port is tried every %v with a frame from another port", s.crashPorts, probeEvery)
-	ours, err := s.outages(ctx)
+		"each port is tried every %v with a frame from another port; two workers with af_packet", s.crashPorts, probeEvery)
+	for _, v := range crashVariants() {
+		if err := s.addOutages(ctx, v); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *session) addOutages(ctx context.Context, v crashVariant) error {
+	ours, err := s.outages(ctx, v)
 	if err != nil {
 		return err
 	}
 	var previous [outageRows][]float64
 	if s.Previous != "" {
-		previous, err = s.previousBuild().outages(ctx)
+		previous, err = s.previousBuild().outages(ctx, v)
 		if err != nil {
 			return err
 		}
 	}
-	for i, name := range outageNames() {
+	for i, name := range v.rowNames() {
 		r := single("crash", name, "s", spreadOf(ours[i]))
 		if s.Previous != "" {
 			r = compared("crash", name+" / "+previousName, "s", ours[i], previous[i])
@@ -75,12 +100,15 @@ func benchCrash(ctx context.Context, s *session) error {
 }
 
 // outages runs s.Pairs rounds, and returns the results for each row.
-func (s *session) outages(ctx context.Context) (rows [outageRows][]float64, err error) {
-	a, err := newLiveAgent(s, s.crashPorts)
+func (s *session) outages(ctx context.Context, v crashVariant) (rows [outageRows][]float64, err error) {
+	a, err := newLiveAgent(s, s.crashPorts, "--workers", strconv.Itoa(v.workers))
 	if err != nil {
 		return rows, err
 	}
 	defer func() { err = errors.Join(err, a.close()) }()
+	if err := a.setPortDriver(v.portDriver); err != nil {
+		return rows, err
+	}
 	self, err := os.Executable()
 	if err != nil {
 		return rows, err
@@ -102,6 +130,17 @@ func (s *session) outages(ctx context.Context) (rows [outageRows][]float64, err 
 		}
 	}
 	return rows, nil
+}
+
+// setPortDriver sets that field in the manifest of the agent's Network, unless driver is empty.
+func (a *liveAgent) setPortDriver(driver string) error {
+	path := filepath.Join(a.dir, "manifests", manifestName)
+	manifest, err := os.ReadFile(path)
+	if err != nil || driver == "" {
+		return err
+	}
+	// The Network is the first object.
+	return os.WriteFile(path, []byte(strings.Replace(string(manifest), "spec: {", "spec: {portDriver: "+driver+", ", 1)), 0o600)
 }
 
 // measureOutage kills the agent, and then restarts its supervisor, which would pause after a second crash.

@@ -44,8 +44,10 @@ func rowsOf(benchmark string) []string {
 		"upgrade": {"pause of an upgrade", "frames lost, twice or late in all upgrades"},
 	}[benchmark]
 	if benchmark == "crash" {
-		all := outageNames()
-		names = all[:]
+		for _, v := range crashVariants() {
+			all := v.rowNames()
+			names = append(names, all[:]...)
+		}
 	}
 	for _, c := range podComparisons(benchmark) {
 		names = append(names, c.name())
