@@ -3,9 +3,8 @@
 package fastpath
 
 import (
-	"encoding/binary"
-
 	"picot.dev/picot/fastpath/offload"
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/xsk"
@@ -19,31 +18,29 @@ import (
 // The walk thus needs no second code path, port security sees what would be on a wire, and connection tracking sees the
 // last segment's FIN. A packet that is too big or exceeds a rate limit loses all its segments. A capture records the
 // packet once, with that verdict. The worker cuts a packet that goes to another node, or that the workload has wrapped
-// in a tunnel of its own.
+// in a tunnel of its own. The other node joins the segments again (rx_udp_runs.go), and then uses this file too.
 //
 // Tests: TestWholePacketsAreCutByTheirSegmentSize, TestTooBigIsJudgedByTheSegmentSize,
 // TestHostileVirtioHeadersAreCounted.
 
-// processWhole decides, and sends or drops, a packet of segments that the port k has received.
-func (w *worker) processWhole(k *sock, p *offload.Packet) {
-	if p.ToGroup() && w.hasMulticast(k) {
-		// The limits of groups count each frame.
-		frames := w.frames[:0]
-		for i := range p.Count() {
-			f, src := w.cut(k, p, i)
-			frames = w.collect(k, frames, f, src)
-		}
-		w.process(k, frames)
+// processWhole decides, and sends or drops, a packet of segments that the socket k has received. If k is an uplink, each
+// segment came with the given outer headers, apart from their payload length.
+func (w *worker) processWhole(k *sock, outer []byte, p *offload.Packet) {
+	first := walk.Frame{Buf: w.linear, Off: headroom - len(outer), Len: len(outer) + p.Len(0)}
+	first.More = uint16(p.Count() - 1)
+	first.MoreBytes = uint32(p.Bytes() - p.Len(0))
+	putOuter(first.Bytes(), outer)
+	p.CutFirst(first.Bytes()[len(outer):])
+	if !w.hasOneVerdict(k, p, &first) {
+		w.processSegments(k, outer, p)
 		return
 	}
-	first := walk.Frame{Buf: w.linear, Off: headroom, Len: p.Len(0), More: uint16(p.Count() - 1), MoreBytes: uint32(p.Bytes() - p.Len(0))}
-	p.CutFirst(first.Bytes())
 	c := w.capture
 	if c != nil {
 		c.try(func() { c.copyHeaders(w, k, p, first.Bytes()) })
 	}
 	frames := append(w.frames[:0], first)
-	w.tally.bytes += uint64(p.Bytes())
+	w.tally.bytes += uint64(p.Bytes() + p.Count()*len(outer))
 	w.decide(k, frames)
 	w.tally.add(cellRX, int32(first.More))
 	f := &frames[0]
@@ -69,10 +66,38 @@ func (w *worker) processWhole(k *sock, p *offload.Packet) {
 	}
 }
 
+// hasOneVerdict reports whether the verdict of a packet's first segment may stand for all.
+func (w *worker) hasOneVerdict(k *sock, p *offload.Packet, first *walk.Frame) bool {
+	if k.is(anyUplink) {
+		return w.walk.DecidesTogether(w.snap, k.uplink, first)
+	}
+	return !p.ToGroup() || !w.hasMulticast(k) // the limits of groups count each frame
+}
+
 // hasMulticast reports whether the network of the port k carries groups.
 func (w *worker) hasMulticast(k *sock) bool {
 	p := w.portOf(k)
 	return p != nil && w.snap.Networks[p.Net].Multicast.Enabled
+}
+
+// processSegments is processWhole with a verdict for each segment.
+func (w *worker) processSegments(k *sock, outer []byte, p *offload.Packet) {
+	frames := w.frames[:0]
+	for i := range p.Count() {
+		f, src := w.newFrame(k.shard, len(outer)+p.Len(i))
+		putOuter(f.Bytes(), outer)
+		p.Cut(i, f.Bytes()[len(outer):])
+		frames = w.collect(k, frames, f, src)
+	}
+	w.process(k, frames)
+}
+
+// putOuter writes outer headers, if there are any, at the start of a frame, and gives them its length.
+func putOuter(frame, outer []byte) {
+	if len(outer) > 0 {
+		copy(frame, outer)
+		setPayloadLength(frame, len(frame)-srv6.BaseOverhead)
+	}
 }
 
 // emitWhole passes the packet uncut to the port of its first segment, or to its queue. It returns false if the port takes
@@ -136,23 +161,23 @@ func (w *worker) emitSegments(k *sock, p *offload.Packet, first *walk.Frame) {
 	// Keep a copy of the outer headers, because a long segment replaces the first one in w.linear.
 	var room [headroom]byte
 	outer := room[:copy(room[:], w.linear[first.Off:headroom])]
+	marks := w.marksSegments(p, first)
 	for i := range p.Count() {
 		segment, src := w.cut(k, p, i)
+		first.Buf = segment.Buf // so that worker.indexOf finds the sender of a segment that is dropped
 		f := *first
-		f.Buf = segment.Buf
 		f.Len = len(outer) + segment.Len
 		f.More = 0
 		f.MoreBytes = 0
-		if len(outer) > 0 {
-			const payloadLength = packet.EthernetLen + 4
-			binary.BigEndian.PutUint16(outer[payloadLength:], uint16(f.Len-packet.EthernetLen-packet.IPv6Len))
-			copy(f.Bytes(), outer)
+		putOuter(f.Bytes(), outer)
+		if marks {
+			srv6.MarkSegment(f.Bytes()[packet.EthernetLen:], i)
 		}
 		w.emit(k, &f, src)
 	}
 }
 
-// cut returns segment i of a packet from the port k as a new frame.
+// cut returns segment i of a packet from the socket k as a new frame.
 func (w *worker) cut(k *sock, p *offload.Packet, i int) (walk.Frame, xsk.Desc) {
 	f, src := w.newFrame(k.shard, p.Len(i))
 	p.Cut(i, f.Bytes())

@@ -32,6 +32,7 @@ type udpPeer struct {
 	own, session *esp.Session
 	opener       esp.Receiver
 	unpacker     *aggfrag.Reassembler
+	marks        []srv6.Batch // those of all packets that node2 has received
 }
 
 func keyring(sessions ...*esp.Session) *esp.Keyring {
@@ -131,12 +132,15 @@ func (p *udpPeer) receiveMany(packets int) (inner [][]byte) {
 			p.t.Fatalf("node2 received an invalid datagram: %x", b[:n])
 		}
 		stream, seq := esp.Position(b)
-		p.unpacker.Unpack(aggfrag.Origin{Stream: stream, Seq: seq}, payload, func(outer []byte, _ byte) {
+		p.unpacker.Unpack(aggfrag.Origin{Stream: stream, Seq: seq}, payload, func(in *aggfrag.Packet) {
+			outer := slices.Concat(in.Pieces...)
 			if packet.IPv6(outer).Destination().Hi != OtherLocator.Hi {
 				p.t.Fatalf("node2 received a packet for another node: %x", outer)
 			}
-			inner = append(inner, slices.Clone(outer[packet.IPv6Len:]))
+			p.marks = append(p.marks, srv6.TakeBatch(outer))
+			inner = append(inner, outer[packet.IPv6Len:])
 		})
+		p.unpacker.Release()
 	}
 	return inner
 }

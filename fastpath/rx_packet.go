@@ -87,7 +87,7 @@ func (w *worker) processPackets(k *sock, n int) (total int) {
 			frames = frames[:0]
 			k.long = true
 			k.tiny = k.tiny || whole.Count() > burst
-			w.processWhole(k, whole)
+			w.processWhole(k, nil, whole)
 			w.noteReceived(whole.Count())
 			k.quota.Refill()
 			total += whole.Count()

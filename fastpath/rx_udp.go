@@ -6,6 +6,7 @@ import (
 	"picot.dev/picot/fastpath/aggfrag"
 	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/fastpath/outbox"
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/fastpath/walk"
@@ -14,7 +15,8 @@ import (
 
 // This file receives from the UDP transport, which the rest of the worker sees as one more uplink.
 //
-//	a lane's socket ─ decrypt ─ unpack the frames into chunks ─ worker.process, like a frame of any uplink
+//	a lane's socket ─ decrypt ─ unpack ─┬─ single frame ─ copy into a chunk ─ worker.process, as for any uplink
+//	                                    └─ segment of a longer packet ─ rx_udp_runs.go
 
 // workerUDP is one worker's state for the UDP transport.
 type workerUDP struct {
@@ -30,6 +32,8 @@ type workerUDP struct {
 	opener   esp.Receiver
 	unpacker *aggfrag.Reassembler     // nil until the transport is first opened
 	messages *outbox.Box[esp.Message] // for dummy packets; only the worker of lane 0 has this
+	run      run
+	singles  int // the number of frames in worker.frames that wait for their verdicts
 	sender   udp.Sender
 	asData   bool // true if the agent's latest frame came from Engine.SendAsData
 }
@@ -69,60 +73,90 @@ func (w *worker) receiveUDP(k *sock, frames int) (total int) {
 // processDatagrams processes the datagrams that the worker has just read, and returns the number of frames in them. A
 // datagram that completes no frame counts as one, because it costs about as much.
 func (w *worker) processDatagrams() (n int) {
-	k := &w.udp.sock
 	keys := w.eng.keys.Load()
-	frames := w.frames[:0]
-	noted := 0 // the part of n that worker.noteReceived has got
 	for {
 		datagram, ecn, ok := w.udp.receiver.Next()
 		if !ok {
 			break
 		}
-		before := n
-		w.unpack(keys, datagram, ecn, func(srv6 []byte, ecn byte) {
-			f, src := w.newFrame(k.shard, packet.EthernetLen+len(srv6))
-			udp.PutFrame(f.Bytes(), srv6, ecn)
-			frames = w.collect(k, frames, f, src)
-			n++
-			if len(frames) == 0 {
-				w.noteReceived(n - noted)
-				noted = n
-			}
-		})
-		n = max(n, before+1)
+		n += w.unpack(keys, datagram, ecn)
 	}
-	w.process(k, frames)
-	w.noteReceived(n - noted)
+	w.endRun()
+	w.processSingles()
+	w.udp.unpacker.Release()
 	return n
 }
 
-// unpack decrypts a datagram, and calls deliver for each SRv6 packet that it contains or completes.
-func (w *worker) unpack(keys *esp.Keyring, datagram []byte, ecn byte, deliver func(srv6 []byte, ecn byte)) {
+// unpack decrypts a datagram, and receives each SRv6 packet that it contains or completes. It returns their number, but
+// at least 1.
+func (w *worker) unpack(keys *esp.Keyring, datagram []byte, ecn byte) (n int) {
 	payload, peer, verdict := w.udp.opener.Open(keys, datagram, w.walk.Now)
 	if verdict != esp.Data {
 		w.refuseUDP(len(datagram), endDatagram(verdict, &w.udp.opener.Message, w.udp.messages))
-		return
+		return 1
 	}
 	stream, seq := esp.Position(datagram)
 	origin := aggfrag.Origin{Peer: peer.ID(), Stream: stream, Seq: seq, ECN: ecn}
-	wellFormed := w.udp.unpacker.Unpack(origin, payload, func(srv6 []byte, ecn byte) {
-		switch {
-		case !w.comesFrom(peer, srv6):
-			w.refuseUDP(len(srv6), walk.ReasonOuterSource)
-		case len(srv6) > table.AnyLength:
-			w.refuseUDP(len(srv6), walk.ReasonTooBig)
-		default:
-			deliver(srv6, ecn)
-		}
+	wellFormed := w.udp.unpacker.Unpack(origin, payload, func(p *aggfrag.Packet) {
+		w.receiveSRv6(peer, p)
+		n++
 	})
 	if !wellFormed {
 		w.refuseUDP(len(datagram), walk.ReasonOuter)
 	}
+	return max(n, 1)
+}
+
+// receiveSRv6 checks a packet that the peer has sealed, and adds it to the current run or to the single frames.
+func (w *worker) receiveSRv6(peer *esp.Peer, p *aggfrag.Packet) {
+	u := &w.udp
+	var outer outerHeaders
+	udp.PutFrame(outer[:], p.Pieces, p.ECN)
+	ip := packet.IPv6(outer[packet.EthernetLen:])
+	mark := srv6.TakeBatch(ip)
+	switch {
+	case !w.comesFrom(peer, ip):
+		w.refuseUDP(p.Len, walk.ReasonOuterSource)
+	case p.Len > table.AnyLength:
+		w.refuseUDP(p.Len, walk.ReasonTooBig)
+	case mark&srv6.Batched == 0:
+		w.addSingle(p)
+	case u.signals > 0:
+		// A congestion signal costs one segment, and not its whole run.
+		w.addSingle(p)
+		w.processSingles()
+	case !w.joinRun(&outer, mark, p.Pieces):
+		w.addSingle(p)
+	case p.Transient:
+		w.endRun()
+	}
+}
+
+// addSingle copies a packet into a chunk, where it waits for the verdicts of its batch.
+func (w *worker) addSingle(p *aggfrag.Packet) {
+	u := &w.udp
+	w.endRun() // it arrived earlier
+	f, src := w.newFrame(u.shard, packet.EthernetLen+p.Len)
+	udp.PutFrame(f.Bytes(), p.Pieces, p.ECN)
+	srv6.TakeBatch(f.Bytes()[packet.EthernetLen:])
+	waited := u.singles + 1
+	u.singles = len(w.collect(&u.sock, w.frames[:u.singles], f, src))
+	if u.singles == 0 {
+		w.noteReceived(waited)
+	}
+}
+
+// processSingles decides, and sends or drops, the frames that addSingle has collected.
+func (w *worker) processSingles() {
+	u := &w.udp
+	w.process(&u.sock, w.frames[:u.singles])
+	w.noteReceived(u.singles)
+	u.singles = 0
 }
 
 // comesFrom reports whether the source of an SRv6 packet is in the locator of the peer that sealed it.
-func (w *worker) comesFrom(peer *esp.Peer, srv6 []byte) bool {
-	node, ok := w.snap.NodeBySource(packet.IPv6(srv6).Source().Hi)
+func (w *worker) comesFrom(peer *esp.Peer, outer packet.IPv6) bool {
+	node, ok := w.snap.NodeBySource(outer.Source().Hi)
 	return ok && w.snap.Nodes[node].Name == peer.Name
 }
 
@@ -132,6 +166,7 @@ func (w *worker) refuseUDP(length int, reason walk.DropReason) {
 	w.tally.add(cellRX, 1)
 	w.tally.drop(reason)
 	w.logUnread(reason, 1)
+	w.unflushed++
 }
 
 // expireFragments gives up the frames whose other datagrams have not arrived in time, and counts them.

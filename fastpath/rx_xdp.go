@@ -195,7 +195,7 @@ func (w *worker) processParts(k *sock, h offload.Header) {
 	}
 	p := &w.packets.whole
 	if p.AcceptPieces(&h, w.pieces) == offload.Segments && p.Len(0) <= walk.MaxLen {
-		w.processWhole(k, p)
+		w.processWhole(k, nil, p)
 		w.addedFrames += max(0, p.Count()-len(k.parts))
 	} else {
 		w.refuse(length)

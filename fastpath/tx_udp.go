@@ -9,6 +9,7 @@ import (
 
 	"picot.dev/picot/fastpath/aggfrag"
 	"picot.dev/picot/fastpath/offload"
+	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/packet"
@@ -99,9 +100,18 @@ const inPlaceFrom = 32 << 10
 
 // canSendInPlace reports whether sendInPlace can send a packet, given its decided first segment.
 func (w *worker) canSendInPlace(p *offload.Packet, first *walk.Frame) bool {
-	byUDP := first.Next == walk.Uplink && int(first.Uplink) == w.udp.uplink && w.udp.state == SocketUp
 	headersFit := p.Count()*(headroom+len(p.Headers()))+p.Len(0) <= walk.MaxLen
-	return byUDP && first.MTU == 0 && p.Bytes() >= inPlaceFrom && headersFit
+	return w.leavesByUDP(first) && p.Bytes() >= inPlaceFrom && headersFit
+}
+
+// leavesByUDP reports whether the UDP transport gets a decided frame, and not its fragments.
+func (w *worker) leavesByUDP(f *walk.Frame) bool {
+	return f.Next == walk.Uplink && int(f.Uplink) == w.udp.uplink && w.udp.state == SocketUp && f.MTU == 0
+}
+
+// marksSegments reports whether the other node may join the segments of a packet again, given its decided first one.
+func (w *worker) marksSegments(p *offload.Packet, first *walk.Frame) bool {
+	return w.leavesByUDP(first) && !p.MustCut()
 }
 
 // sendInPlace sends and counts all segments of a packet. The first one must be in w.linear, with its outer headers.
@@ -112,10 +122,14 @@ func (w *worker) sendInPlace(p *offload.Packet, first *walk.Frame) {
 	path := w.pathTo(outer)
 	room := w.linear[headroom:]
 	headersLen := len(outer) + len(p.Headers())
+	marks := w.marksSegments(p, first)
 	for i := range p.Count() {
 		const payloadLength = 4
 		copy(room, outer)
 		binary.BigEndian.PutUint16(room[payloadLength:], uint16(len(outer)-packet.IPv6Len+p.Len(i)))
+		if marks {
+			srv6.MarkSegment(room, i)
+		}
 		payload := p.CutHeaders(i, room[len(outer):][:p.Len(i)])
 		u.sender.Add(&path, room[:headersLen])
 		for _, part := range payload {

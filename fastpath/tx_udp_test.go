@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -85,6 +86,10 @@ func TestPacketReachesAnotherNodeInItsSegmentsAndInOrder(t *testing.T) {
 				t.Fatalf("the earlier frame was overtaken by %d bytes", len(got[0]))
 			}
 			wantSegments(t, got[1:], 0, frame, payload, c.size)
+			marks := append([]srv6.Batch{0, srv6.Batched | srv6.BeginsBatch}, slices.Repeat([]srv6.Batch{srv6.Batched}, frames-2)...)
+			if !slices.Equal(node2.marks, marks) {
+				t.Errorf("the frames have the marks %v, want %v", node2.marks, marks)
+			}
 			remote := r.accounted(r.PortA, uint64(frames)).Verdicts[walk.Remote]
 			length := len(bytes.Join(got, nil)) + frames*srv6.BaseOverhead
 			sent := r.UplinkCounters(r.UDPUplink())

@@ -3,8 +3,6 @@
 package fastpath
 
 import (
-	"encoding/binary"
-
 	"picot.dev/picot/fastpath/flowlog"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/table"
@@ -39,6 +37,7 @@ type receivedPacket struct {
 	// head holds the bytes before the packet's payload. If asReceived is false, it holds only the outer headers.
 	head       []byte
 	asReceived bool
+	outer      int // the length of the outer headers with which the packet came from an uplink
 }
 
 // tick reads the clock for the following records. The worker calls it after it has read frames, and before it sends
@@ -226,13 +225,18 @@ func (w *worker) emitCapturedCopy(k *sock, i int, f *walk.Frame, in *receivedFra
 	return captured
 }
 
-// copyHeaders keeps the headers of a packet from the port k, if it matches. "first" is its first segment before the walk.
+// copyHeaders keeps the headers of a packet from the socket k, if it matches. "first" is its first segment before the walk.
 func (c *workerCapture) copyHeaders(w *worker, k *sock, p *offload.Packet, first []byte) {
 	c.tick(w)
 	c.whole.head = c.whole.head[:0]
-	c.whole.asReceived = c.capture.seesReceived(w.deviceAt(k.port)) && c.capture.headers.MatchesFrame(first)
+	outer := len(first) - p.Len(0)
+	c.whole.asReceived = c.capture.seesReceived(w.deviceAt(k.port)) && c.capture.headers.MatchesFrame(first[outer:])
+	if c.capture.ofAllDevices() {
+		outer = 0
+	}
+	c.whole.outer = outer
 	if c.whole.asReceived {
-		c.whole.head = append(c.whole.head, p.Headers()...)
+		c.whole.head = append(append(c.whole.head, first[:outer]...), p.Headers()...)
 	}
 }
 
@@ -242,12 +246,22 @@ func (c *workerCapture) copyHeaders(w *worker, k *sock, p *offload.Packet, first
 // a port, or will be fragmented, gets a record only as it was received. sentWhole is true once a port has got it whole.
 func (c *workerCapture) beginWhole(w *worker, p *offload.Packet, first *walk.Frame, sentWhole bool) token {
 	frame := w.describe(first)
+	if _, fromUplink := frame.From.Uplink(); fromUplink {
+		_, frame.Network = w.walk.Decapsulated(0)
+		asSent := first.Verdict.Forwards() && c.capture.seesSent(frame.From, frame.To)
+		if c.whole.asReceived && (asSent || !c.capture.wantsNetwork(frame.Network)) {
+			c.whole.asReceived = false
+			c.whole.head = c.whole.head[:0]
+		}
+	}
 	mayBeCut := !sentWhole && (first.Verdict == walk.Local || first.MTU != 0)
 	if !c.whole.asReceived && (mayBeCut || !c.wantsSent(&frame, first.Bytes())) {
 		return 0
 	}
 	outer := 0
-	if !c.whole.asReceived && first.Verdict == walk.Remote {
+	if c.whole.asReceived {
+		outer = c.whole.outer
+	} else if first.Verdict == walk.Remote {
 		outer = first.Len - p.Len(0)
 		c.whole.head = append(c.whole.head, first.Bytes()[:outer]...)
 	}
@@ -257,14 +271,18 @@ func (c *workerCapture) beginWhole(w *worker, p *offload.Packet, first *walk.Fra
 		frame.SegmentLen = outer + p.Len(0)
 	}
 	if outer != 0 {
-		const payloadLength = packet.EthernetLen + 4
 		length := frame.Len - packet.EthernetLen - packet.IPv6Len
 		if length > 0xffff {
 			length = 0 // as in the long packets of Linux (BIG TCP)
 		}
-		binary.BigEndian.PutUint16(c.whole.head[payloadLength:], uint16(length))
+		setPayloadLength(c.whole.head, length)
 	}
-	return c.describe(c.open(), w.cur, &frame)
+	slot := c.open()
+	if _, fromUplink := frame.From.Uplink(); slot != 0 && fromUplink && (c.whole.asReceived || !first.Verdict.Forwards()) {
+		c.capture.record(slot).run = true
+		c.capture.record(slot).runOuter = uint8(outer)
+	}
+	return c.describe(slot, w.cur, &frame)
 }
 
 // endWhole copies a packet into its record, after the worker has sent, queued or dropped it. So a packet whose verdict

@@ -3,6 +3,7 @@
 package fastpath
 
 import (
+	"cmp"
 	"runtime/debug"
 	"sync/atomic"
 
@@ -25,6 +26,9 @@ type record struct {
 	outer int32 // the number of bytes at the start of the chain that Drain leaves out
 	// missed is true if there was no room for the frame's bytes. hidden is true if Drain must only return the record.
 	missed, hidden bool
+	// run is true for segments that an uplink has received one by one, each behind runOuter bytes of outer headers.
+	run      bool
+	runOuter uint8
 
 	// The record's frame can be in several queues, as segments or fragments, and those may belong to another worker.
 	// holds counts them. The worker that releases the last hold completes the record.
@@ -229,23 +233,40 @@ func (r *record) applyLosses() {
 // show calls f with the frame of a complete record, and returns the number of calls. Only Capture.Drain may call it.
 //
 // A pod that has got the merged datagrams of a tunnel (package gro) may forward them as one packet. show cuts that
-// packet again, because a reader would find only its first TCP segment.
+// packet again, because a reader would find only its first TCP segment. It also cuts a run as its uplink has received it.
 func (r *record) show(f func(*Captured)) int {
-	p := r.tunnelDatagrams()
+	p := r.runSegments()
+	if p == nil && !r.run {
+		p = r.tunnelDatagrams()
+	}
 	if p == nil {
 		f(&r.Captured)
 		return 1
 	}
 	datagram := r.Captured
 	datagram.Segments, datagram.SegmentLen = 0, 0
-	room := make([]byte, p.Len(0))
+	outer := r.Data[:r.runOuter]
+	room := make([]byte, len(outer)+p.Len(0))
 	for i := range p.Count() {
-		datagram.Len = p.Len(i)
+		datagram.Len = len(outer) + p.Len(i)
 		datagram.Data = room[:datagram.Len]
-		p.Cut(i, datagram.Data)
+		putOuter(datagram.Data, outer)
+		p.Cut(i, datagram.Data[len(outer):])
 		f(&datagram)
 	}
 	return p.Count()
+}
+
+// runSegments returns the record's packet if it is a complete run with one verdict. Otherwise it returns nil.
+func (r *record) runSegments() *offload.Packet {
+	if !r.run || r.Delivered > 0 || len(r.Data) < r.Len {
+		return nil
+	}
+	p := new(offload.Packet)
+	if !p.AcceptCaptured(r.Data[r.runOuter:], cmp.Or(r.SegmentLen, r.Len)-int(r.runOuter)) {
+		return nil
+	}
+	return p
 }
 
 // tunnelDatagrams returns the record's packet if it is complete, and consists of a tunnel's datagrams with one verdict.

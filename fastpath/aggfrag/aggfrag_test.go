@@ -56,7 +56,7 @@ func (s *stream) pack(size int, packets ...[]byte) (list []datagram) {
 func unpack(t testing.TB, r *Reassembler, list ...datagram) (packets [][]byte) {
 	t.Helper()
 	for _, d := range list {
-		if !r.Unpack(d.Origin, d.payload, func(b []byte, _ byte) { packets = append(packets, bytes.Clone(b)) }) {
+		if !r.Unpack(d.Origin, d.payload, func(p *Packet) { packets = append(packets, slices.Concat(p.Pieces...)) }) {
 			t.Fatalf("the payload with the sequence number %d is refused", d.Seq)
 		}
 	}
@@ -169,7 +169,7 @@ func TestMarkOnAnyDatagramReachesThePacket(t *testing.T) {
 		list[marked].ECN = congestionExperienced
 		var got []byte
 		for _, d := range list {
-			r.Unpack(d.Origin, d.payload, func(_ []byte, ecn byte) { got = append(got, ecn) })
+			r.Unpack(d.Origin, d.payload, func(p *Packet) { got = append(got, p.ECN) })
 		}
 		want := [][]byte{{3, 2, 2}, {3, 2, 2}, {3, 3, 2}, {2, 3, 3}}[marked]
 		if !bytes.Equal(got, want) {
@@ -253,7 +253,7 @@ func TestMalformedPayloadsAreRefused(t *testing.T) {
 		"padding":             {slices.Concat([]byte{0, 0, 0, 0}, packet, []byte{0}, packet), true, 1},
 	} {
 		packets := 0
-		ok := NewReassembler().Unpack(Origin{}, c.payload, func([]byte, byte) { packets++ })
+		ok := NewReassembler().Unpack(Origin{}, c.payload, func(*Packet) { packets++ })
 		if ok != c.ok || packets != c.packets {
 			t.Errorf("%s: Unpack returns %v after %d packets, want %v after %d", name, ok, packets, c.ok, c.packets)
 		}
@@ -315,7 +315,8 @@ func exchange(packets [][]byte, lossy bool) func() {
 			}
 			o.Seq++
 			if !lossy || o.Seq%100 != 0 {
-				r.Unpack(o, payload, func([]byte, byte) {})
+				r.Unpack(o, payload, func(*Packet) {})
+				r.Release()
 			}
 		}
 		r.Age()
@@ -337,6 +338,36 @@ func BenchmarkPackAndUnpack(b *testing.B) {
 				batch()
 			}
 		})
+	}
+}
+
+// The next read overwrites the payloads, also in the middle of a packet.
+func TestReleasedPayloadsMayChange(t *testing.T) {
+	packets := packetsOf(3000, 50, 700, 9054)
+	r := NewReassembler()
+	var got [][]byte
+	for _, d := range new(stream).pack(600, packets...) {
+		got = append(got, unpack(t, r, d)...)
+		r.Release()
+		clear(d.payload)
+	}
+	if !equal(got, packets) {
+		t.Error("the packets have changed")
+	}
+}
+
+func TestPacketsInOrderAreNotCopied(t *testing.T) {
+	list := new(stream).pack(600, packetsOf(3000, 50, 700)...)
+	r := NewReassembler()
+	var pieces [][]byte
+	for _, d := range list {
+		r.Unpack(d.Origin, d.payload, func(p *Packet) { pieces = append(pieces, p.Pieces...) })
+	}
+	for _, d := range list {
+		clear(d.payload)
+	}
+	if got := slices.Concat(pieces...); !bytes.Equal(got, make([]byte, 3750)) {
+		t.Errorf("the pieces hold %d bytes, of which some are not in the payloads", len(got))
 	}
 }
 

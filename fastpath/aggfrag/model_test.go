@@ -151,9 +151,10 @@ func FuzzUnpack(f *testing.F) {
 		r := NewReassembler()
 		delivered := 0
 		for i, payload := range bytes.Split(input, []byte{0xff}) {
-			r.Unpack(Origin{Seq: uint32(i) ^ uint32(shuffle)}, payload, func(b []byte, _ byte) {
+			r.Unpack(Origin{Seq: uint32(i) ^ uint32(shuffle)}, payload, func(p *Packet) {
+				b := slices.Concat(p.Pieces...)
 				delivered += len(b)
-				if b[0]>>4 != blockIPv6 || packetLen(b) != len(b) {
+				if b[0]>>4 != blockIPv6 || packetLen(b) != len(b) || p.Len != len(b) {
 					t.Errorf("delivered %x, which is no IPv6 packet", b)
 				}
 			})

@@ -39,28 +39,43 @@ type Reassembler struct {
 	lost   int
 	victim int                 // the account from which makeRoom has last taken blocks for another peer
 	run    [maxFragments]index // scratch space for adjacent
-	// held is the latest fragment, if that began a packet. Its bytes are at the start of "packet", and not in the store,
-	// because the next payload usually ends the packet. Its length is 0 if there is none.
-	held   fragment
-	packet [MaxPacket]byte
+	// held has the fragments of the latest packet, while they arrive in order and its end is missing. They are not in the
+	// store, because the next payload usually ends the packet. Their bytes are in heldData.
+	held     []fragment
+	heldData [][]byte
+	carried  [MaxPacket]byte // holds those bytes after Release
+	packet   [MaxPacket]byte // a packet from the store
+	out      Packet
+	piece    [1][]byte
+}
+
+// Packet is an IPv6 packet that a [Reassembler] delivers.
+type Packet struct {
+	// Pieces has the packet's bytes, which are valid until [Reassembler.Release]. The list itself is valid only while
+	// the packet is being delivered.
+	Pieces [][]byte
+	Len    int
+	ECN    byte // CE if any of the packet's datagrams had that mark (RFC 3168 section 5.3)
+	// Transient is true if the bytes too are valid only while the packet is being delivered.
+	Transient bool
 }
 
 // NewReassembler returns a Reassembler without fragments. It has about 3 MiB, which get their pages as they are used.
 func NewReassembler() *Reassembler {
-	r := &Reassembler{}
+	r := &Reassembler{held: make([]fragment, 0, maxFragments), heldData: make([][]byte, 0, maxFragments)}
 	r.init()
 	return r
 }
 
 // Unpack calls deliver for each packet that the payload contains or completes, in the order in which they were packed.
-// The payload must be authentic, and must have passed the replay check. deliver must not keep the packet. It also
-// gets the packet's ECN field, which is CE if any of its datagrams had that mark (RFC 3168 section 5.3).
+// The payload must be authentic, and must have passed the replay check. It must not change until Release, because
+// the packets of a path that keeps the order are not copied.
 //
 // Unpack returns false if the payload is malformed. It may have delivered the packets before the error.
 //
 // No packet waits for an earlier datagram, which RFC 9347 allows (section 2.2.3). A lost datagram then costs only the
 // packets that it carries. Test: TestReassemblerAgreesWithASlowModel.
-func (r *Reassembler) Unpack(o Origin, payload []byte, deliver func(packet []byte, ecn byte)) bool {
+func (r *Reassembler) Unpack(o Origin, payload []byte, deliver func(*Packet)) bool {
 	if len(payload) < HeaderLen || payload[0] != 0 {
 		return false
 	}
@@ -83,7 +98,7 @@ func (r *Reassembler) Unpack(o Origin, payload []byte, deliver func(packet []byt
 			r.join(&f, data, deliver)
 			break
 		}
-		deliver(data[:length], o.ECN)
+		deliver(r.whole(data[:length], o.ECN, false))
 		data = data[length:]
 	}
 	return true
@@ -97,21 +112,39 @@ func packetLen(b []byte) int {
 	return ipv6HeaderLen + int(binary.BigEndian.Uint16(b[4:]))
 }
 
+// Release ends the use of all payloads so far, and of the packets that they have completed.
+func (r *Reassembler) Release() {
+	room := r.carried[:]
+	for i, data := range r.heldData {
+		r.heldData[i] = room[:copy(room, data)]
+		room = room[len(data):]
+	}
+}
+
+// whole returns the Packet for bytes in one piece.
+func (r *Reassembler) whole(b []byte, ecn byte, transient bool) *Packet {
+	r.piece[0] = b
+	r.out = Packet{Pieces: r.piece[:], Len: len(b), ECN: ecn, Transient: transient}
+	return &r.out
+}
+
 // join keeps a fragment. If all fragments of its packet have then arrived, it delivers the packet.
-func (r *Reassembler) join(f *fragment, data []byte, deliver func([]byte, byte)) {
+func (r *Reassembler) join(f *fragment, data []byte, deliver func(*Packet)) {
 	f.length = len(data)
-	if r.endsHeld(f) {
-		packet := append(r.packet[:r.held.length], data...)
-		r.held.length = 0
-		deliver(packet, mergeECN(r.held.ecn, f.ecn))
+	continues := r.continuesHeld(f)
+	if continues && f.ends() {
+		r.deliverHeld(f, data, deliver)
+		return
+	}
+	if !continues {
+		r.storeHeld()
+	}
+	if (continues || f.begins) && (r.free == blocks || r.find(f.next()) == none) {
+		r.held = append(r.held, *f)
+		r.heldData = append(r.heldData, data)
 		return
 	}
 	r.storeHeld()
-	if f.begins && r.find(f.next()) == none {
-		r.held = *f
-		copy(r.packet[:], data)
-		return
-	}
 	i := r.keep(f, data)
 	if i == none {
 		return
@@ -121,7 +154,7 @@ func (r *Reassembler) join(f *fragment, data []byte, deliver func([]byte, byte))
 		return
 	}
 	if packet, ecn, ok := r.assemble(run); ok {
-		deliver(packet, ecn)
+		deliver(r.whole(packet, ecn, true))
 	} else {
 		r.lost++
 	}
@@ -146,18 +179,36 @@ func (r *Reassembler) makeRoom(own *account, need int) bool {
 	return true
 }
 
-// endsHeld reports whether f is all that the held fragment's packet lacks.
-func (r *Reassembler) endsHeld(f *fragment) bool {
-	h := &r.held
-	return h.length > 0 && f.key == h.next() && f.ends() && h.left == h.length+f.length
+// continuesHeld reports whether f is the next part of the held packet.
+func (r *Reassembler) continuesHeld(f *fragment) bool {
+	if len(r.held) == 0 || len(r.held) == maxFragments {
+		return false
+	}
+	last := &r.held[len(r.held)-1]
+	return f.key == last.next() && last.left == last.length+f.left
 }
 
-// storeHeld moves the held fragment, if there is one, into the store.
-func (r *Reassembler) storeHeld() {
-	if r.held.length > 0 {
-		r.keep(&r.held, r.packet[:r.held.length])
-		r.held.length = 0
+// deliverHeld delivers the held packet, which f ends.
+func (r *Reassembler) deliverHeld(f *fragment, data []byte, deliver func(*Packet)) {
+	ecn := byte(0)
+	for i := range r.held {
+		ecn = mergeECN(ecn, r.held[i].ecn)
 	}
+	r.out = Packet{Pieces: append(r.heldData, data), Len: r.held[0].left, ECN: mergeECN(ecn, f.ecn)}
+	r.held = r.held[:0]
+	r.heldData = r.heldData[:0]
+	deliver(&r.out)
+}
+
+// storeHeld moves the held fragments into the store.
+func (r *Reassembler) storeHeld() {
+	for i := range r.held {
+		if r.keep(&r.held[i], r.heldData[i]) == none {
+			break
+		}
+	}
+	r.held = r.held[:0]
+	r.heldData = r.heldData[:0]
 }
 
 // keep inserts a fragment into the store. If there is no room, it counts the packet as lost and returns none.
@@ -277,7 +328,7 @@ func (r *Reassembler) Age() {
 }
 
 // Empty reports whether no fragment waits.
-func (r *Reassembler) Empty() bool { return r.free == blocks && r.held.length == 0 }
+func (r *Reassembler) Empty() bool { return r.free == blocks && len(r.held) == 0 }
 
 // TakeLost returns the number of packets that were given up since the last call. It cannot include a packet of which
 // no byte has arrived.

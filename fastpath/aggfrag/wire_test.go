@@ -27,7 +27,7 @@ func TestWireUnknownTypes(t *testing.T) {
 		"IPv4":             {[]byte{0, 0, 0, 0}, []byte{0x45, 0}, 1, false},
 	} {
 		packets := 0
-		ok := NewReassembler().Unpack(Origin{}, slices.Concat(c.header, packet, c.after), func([]byte, byte) { packets++ })
+		ok := NewReassembler().Unpack(Origin{}, slices.Concat(c.header, packet, c.after), func(*Packet) { packets++ })
 		if ok != c.wellFormed || packets != c.packets {
 			t.Errorf("%s: %d packets, well-formed: %t", name, packets, ok)
 		}
@@ -51,7 +51,7 @@ func TestWireBlockOffsetCountsTheRestOfTheLongestPacket(t *testing.T) {
 		if parts, _, _ := p.Next(size); !slices.Equal(slices.Concat(parts...), want) {
 			t.Fatalf("the payload from byte %d has the header %x, want %x", at, parts[0], want[:4])
 		}
-		r.Unpack(Origin{Seq: seq}, want, func(b []byte, _ byte) { got = slices.Clone(b) })
+		r.Unpack(Origin{Seq: seq}, want, func(p *Packet) { got = slices.Concat(p.Pieces...) })
 		at = end
 		size = 1201
 		offset = len(packet) - end

@@ -13,6 +13,8 @@
 // A virtio header cannot describe TCP inside a tunnel. So the VXLAN or Geneve datagrams of such a stream become a UDP
 // packet of many datagrams, which the receiver's kernel cuts again and handles in one batch. If they had no UDP
 // checksum, they then have a correct one.
+//
+// The package also joins the segments that another node has cut from one packet; see [Packet.Batch].
 package gro
 
 import (
@@ -27,6 +29,8 @@ import (
 const (
 	// MinFrame is the minimum length in bytes of the first frame of a merged packet.
 	MinFrame = 512
+	// minBatchFrame is the length of a UDP datagram with one byte over IPv4.
+	minBatchFrame = l3 + packet.IPv4MinLen + udpLen + 1
 
 	maxLen = 65535 // the maximum length of a merged packet with its Ethernet header, below the kernel's GSO_LEGACY_MAX_SIZE
 	// maxPieces is the maximum number of buffers in a merged packet. It is enough for a packet of maxLen
@@ -51,8 +55,12 @@ const (
 type Packet struct {
 	// Tunnels allows the merging of TCP segments inside VXLAN and Geneve. Reset does not change it.
 	Tunnels bool
+	// Batch is for the segments of a packet that another node has cut. They may be short, and of any UDP flow. Their
+	// checksums are not verified, because that node has just computed them. Reset does not change it.
+	Batch bool
 
-	proto    uint8                      // TCP, or UDP for a tunnel
+	proto    uint8                      // TCP or UDP
+	gathered [maxHeaders]byte           // the headers of a frame whose first buffer is too short for them
 	head     [vnetLen + maxHeaders]byte // the virtio_net_hdr, followed by the headers of the first segment
 	partsBuf [maxPieces][]byte
 	parts    [][]byte // the buffers of the merged packet: the headers, then each segment's payload
@@ -74,22 +82,29 @@ func (p *Packet) Reset() {
 // Segments returns how many frames were added.
 func (p *Packet) Segments() int { return p.segments }
 
-// IsTCP reports whether the merged packet is TCP, and not the UDP of a tunnel.
+// IsTCP reports whether the merged packet is TCP, and not UDP.
 func (p *Packet) IsTCP() bool { return p.proto == packet.ProtoTCP }
 
 // Add appends a frame to the merged packet, if the frame can begin or continue that packet. It reports
-// whether it did. A frame consists of one or more buffers, and each buffer except the last must have an even
-// length. The packet refers to these buffers until Reset is called.
+// whether it did. A frame consists of one or more buffers. Unless p is a Batch, each buffer except the last must have
+// an even length, and the first must hold the headers. The packet refers to these buffers until Reset is called.
 func (p *Packet) Add(frame [][]byte) bool {
-	b, n := frame[0], 0
+	n := 0
 	for _, piece := range frame {
 		n += len(piece)
+	}
+	if n < minBatchFrame {
+		return false
+	}
+	b := frame[0]
+	if p.Batch && len(b) < min(n, maxHeaders) {
+		b = p.gathered[:packet.Gather(p.gathered[:], frame)]
 	}
 	if p.segments == 0 && !p.begin(b, n) {
 		return false
 	}
 	ended := p.pushed != 0 || p.payload != p.segments*p.size
-	if ended || len(b) <= p.data || n > p.data+p.size {
+	if ended || len(b) < p.data || n <= p.data || n > p.data+p.size {
 		return false
 	}
 	if n+p.payload > maxLen || len(p.parts)+len(frame) > maxPieces {
@@ -106,7 +121,7 @@ func (p *Packet) Add(frame [][]byte) bool {
 		pushed = got[13] & flagPSH
 		binary.BigEndian.PutUint32(t[4:], binary.BigEndian.Uint32(t[4:])+uint32(p.payload))
 		t[13] |= pushed
-	} else if p.segments == maxDatagrams || !packet.IsTCP(b) {
+	} else if p.segments == maxDatagrams || (!p.Batch && !packet.IsTCP(b)) {
 		return false
 	}
 	copy(p.checksum(want), p.checksum(b))
@@ -115,10 +130,10 @@ func (p *Packet) Add(frame [][]byte) bool {
 	}
 	// Verify each segment's checksum now, because the receiving network stack does not verify the
 	// checksum of a merged packet.
-	if !p.hasRightChecksum(frame, pseudo) {
+	if !p.Batch && !p.hasRightChecksum(frame, pseudo) {
 		return false
 	}
-	p.parts = append(append(p.parts, b[p.data:]), frame[1:]...)
+	p.parts = packet.AppendFrom(p.parts, frame, p.data)
 	p.segments = p.segments + 1
 	p.payload = p.payload + n - p.data
 	p.pushed = pushed
@@ -151,7 +166,7 @@ func (p *Packet) checksum(headers []byte) []byte {
 // begin copies the headers of the first frame, which has n bytes and starts with b. It reports whether the
 // frame can begin a packet.
 func (p *Packet) begin(b []byte, n int) bool {
-	if len(b) < MinFrame {
+	if len(b) < MinFrame && !p.Batch {
 		return false
 	}
 	const dontFragment = 0x4000
@@ -163,10 +178,10 @@ func (p *Packet) begin(b []byte, n int) bool {
 	default:
 		return false
 	}
-	switch t := b[p.l4:]; {
-	case p.proto == packet.ProtoTCP && t[12]>>4*4 >= tcpLen && t[13]&^flagECE == flagACK:
+	switch t := b[min(p.l4, len(b)):]; {
+	case p.proto == packet.ProtoTCP && len(t) >= tcpLen && t[12]>>4*4 >= tcpLen && t[13]&^flagECE == flagACK:
 		p.data = p.l4 + int(t[12]>>4)*4
-	case p.proto == packet.ProtoUDP && p.Tunnels && packet.IsTCP(b):
+	case p.proto == packet.ProtoUDP && (p.Batch || (p.Tunnels && packet.IsTCP(b))):
 		p.data = p.l4 + udpLen
 	default:
 		return false
@@ -200,7 +215,7 @@ func (p *Packet) setLength(headers []byte, n, later int) uint64 {
 	return packet.PseudoHeader6(h.Source(), h.Destination(), p.proto, n-p.l4)
 }
 
-// Finish returns the buffers of the merged packet, which must have at least two segments. The first buffer
+// Finish returns the buffers of the merged packet, which must not be empty. The first buffer
 // holds a virtio_net_hdr (virtio 1.2 section 5.1.6) and all headers. Call Reset before the next Add.
 func (p *Packet) Finish() [][]byte {
 	headers := p.headers()

@@ -78,6 +78,8 @@ func TestWireNumbers(t *testing.T) {
 		"max-questions": MaxQuestions,
 		"ask-next-hop":  uint64(AskNextHop),
 		"ask-ticket":    uint64(AskTicket),
+		"batched":       uint64(Batched),
+		"begins-batch":  uint64(BeginsBatch),
 	})
 }
 
@@ -96,6 +98,22 @@ func TestWireFrames(t *testing.T) {
 	v.WantNumbers(map[string]uint64{"network": uint64(o.Network), "segment": uint64(o.Arg), "flow-label": uint64(o.FlowLabel)})
 	if sid := NewSID(locator(t, v.Text("b-locator")), DefaultFunction, v.network, segment); sid != o.Dst {
 		t.Errorf("the SID is %s, want %s", sid, o.Dst)
+	}
+}
+
+func TestWireBatches(t *testing.T) {
+	v := readVectors(t)
+	for i, name := range []string{"batch-first", "batch-later"} {
+		outer := v.Bytes("packet")
+		MarkSegment(outer, i)
+		v.WantBytes(name, outer)
+
+		frame, _ := v.receive(name, "b")
+		outer = frame[packet.EthernetLen:]
+		if mark := TakeBatch(outer); mark&Batched == 0 || (mark&BeginsBatch != 0) != (i == 0) {
+			t.Errorf("%s has the mark %#x", name, mark)
+		}
+		v.WantBytes("packet", outer)
 	}
 }
 

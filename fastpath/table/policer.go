@@ -70,6 +70,9 @@ func (p *Policer) Take(now int64, n int, urgent bool) bool {
 	return p.bucket.Take(now, r)
 }
 
+// Holds reports whether Take would allow n bytes that are not urgent.
+func (p *Policer) Holds(now int64, n int) bool { return p.bucket.Debt(now)+p.cost(n) <= p.burst }
+
 // Overdraw removes n bytes that Take has refused, for a later fragment of a datagram that has begun to pass. It returns
 // false if the overdraft is used up. The bucket must earn these bytes before Take allows more, so the rate still holds.
 // The overdraft does not reduce the reserve for urgent frames.

@@ -33,7 +33,7 @@ func TestModelKnowsTheSizeOfTheHeaders(t *testing.T) {
 func TestFrameGetsTheECNFieldOfItsDatagram(t *testing.T) {
 	for _, c := range []struct{ inner, outer, want byte }{{0xba, 0x03, 0xbb}, {0xba, 0x00, 0xba}, {0x00, 0x03, 0x03}, {0x02, 0x01, 0x01}} {
 		frame := make([]byte, 14+60)
-		udp.PutFrame(frame, srv6Packet(60, c.inner, 1, 7), c.outer)
+		udp.PutFrame(frame, [][]byte{srv6Packet(60, c.inner, 1, 7)}, c.outer)
 		if want := slices.Concat(srv6.UDPMAC[:], srv6.UDPMAC[:], []byte{0x86, 0xdd}, srv6Packet(60, c.want, 1, 7)); !bytes.Equal(frame, want) {
 			t.Errorf("%+v: got the wrong frame %x", c, frame)
 		}

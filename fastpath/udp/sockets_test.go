@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab/testnet"
 	"picot.dev/picot/xsk"
@@ -41,6 +42,7 @@ type host struct {
 	keys     *esp.Keyring
 	opener   esp.Receiver
 	unpacker *aggfrag.Reassembler
+	joined   [aggfrag.MaxPacket]byte
 }
 
 func hostWithoutSockets(t testing.TB) *host {
@@ -89,16 +91,18 @@ func (h *host) send(to netip.AddrPort, packets ...[]byte) {
 }
 
 // read passes the packets that wait at one receiving socket to deliver. Each datagram must pass authentication.
-func (h *host) read(socket int, deliver func(packet []byte, ecn byte)) {
+func (h *host) read(socket int, deliver func(b []byte, ecn byte)) {
+	join := func(p *aggfrag.Packet) { deliver(h.joined[:packet.Gather(h.joined[:], p.Pieces)], p.ECN) }
 	for more := true; more; {
 		more = h.receiver.Read(h.Receive[socket], udp.MaxRead) == udp.MaxRead
 		for datagram, ecn, ok := h.receiver.Next(); ok; datagram, ecn, ok = h.receiver.Next() {
 			payload, _, verdict := h.opener.Open(h.keys, datagram, 0)
 			stream, seq := esp.Position(datagram)
-			if verdict != esp.Data || !h.unpacker.Unpack(aggfrag.Origin{Stream: stream, Seq: seq, ECN: ecn}, payload, deliver) {
+			if verdict != esp.Data || !h.unpacker.Unpack(aggfrag.Origin{Stream: stream, Seq: seq, ECN: ecn}, payload, join) {
 				h.t.Fatal("received an invalid datagram")
 			}
 		}
+		h.unpacker.Release()
 	}
 }
 

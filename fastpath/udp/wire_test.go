@@ -5,6 +5,7 @@ package udp
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 
 	"picot.dev/picot/fastpath/aggfrag"
@@ -68,8 +69,8 @@ func TestWireDatagramsAreReadInAnyOrder(t *testing.T) {
 			datagram := page.Bytes(fmt.Sprint("datagram-", i))
 			payload, _, _ := opener.Open(keys, datagram, 0)
 			stream, seq := esp.Position(datagram)
-			unpacker.Unpack(aggfrag.Origin{Stream: stream, Seq: seq}, payload, func(packet []byte, _ byte) {
-				page.WantBytes("packet", packet)
+			unpacker.Unpack(aggfrag.Origin{Stream: stream, Seq: seq}, payload, func(p *aggfrag.Packet) {
+				page.WantBytes("packet", slices.Concat(p.Pieces...))
 				packets++
 			})
 		}

@@ -14,13 +14,18 @@ const (
 	wireOverhead = 24 // the bytes of preamble, frame check sequence and interframe gap
 )
 
+// chargedLen returns the bytes that a rate limit counts for all segments of a frame.
+func chargedLen(f *Frame) int {
+	return max(f.WireLen(), f.Segments()*minWireLen) + f.Segments()*wireOverhead
+}
+
 // exceeds charges a frame to a port's rate limit, and reports whether the frame exceeds that limit.
 // Callers skip the call if the port has no limit.
 func (w *Walk) exceeds(limit *table.Policer, f *Frame) bool {
 	if w.tracing {
 		return false
 	}
-	n := max(f.WireLen(), f.Segments()*minWireLen) + f.Segments()*wireOverhead
+	n := chargedLen(f)
 	if f.MTU != 0 { // each further fragment repeats the headers
 		l3 := w.ingress.layout.L3
 		ip := packet.IPv4(f.Bytes()[l3:])

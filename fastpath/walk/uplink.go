@@ -43,6 +43,26 @@ func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
 	}
 }
 
+// DecidesTogether reports whether FromUplink gives f, the first of several segments, the verdict that it would give each
+// of them alone. That is so if they are for a local port, and neither its MTU nor its rate limit can stop any.
+func (w *Walk) DecidesTogether(s *table.Snapshot, uplink int, f *Frame) bool {
+	o := &w.outers[0]
+	key, r := checkOuter(s, s.UplinkMAC(uplink), f, o, &w.nodes[0])
+	if r != ReasonNone {
+		return false
+	}
+	b := f.Bytes()[o.Inner:o.End]
+	target := s.FDB(table.NetIndex(key>>48), mac48(b))
+	if target.Kind() != table.KindLocal {
+		return false
+	}
+	to := s.Port(target)
+	if to == nil || (to.MTU != 0 && len(b)-packet.EthernetLen > portMTU(to, b)) {
+		return false
+	}
+	return to.Ingress == nil || to.Ingress.Holds(w.Now, chargedLen(f))
+}
+
 // Decapsulated returns the offset of the inner frame and its network, for frame i of the last call to
 // FromUplink. Both are 0 if the outer headers were rejected.
 func (w *Walk) Decapsulated(i int) (inner int, network table.NetworkID) {

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fastpath
+
+import (
+	"encoding/binary"
+
+	"picot.dev/picot/fastpath/gro"
+	"picot.dev/picot/fastpath/offload"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/internal/packet"
+)
+
+// A node cuts a workload's long packet into segments, and marks them (srv6.Batch). This file joins a *run* of such
+// segments again, so that forward_gso.go decides and delivers it like a packet from a port. The payloads stay in the
+// buffers of the read, so a run ends with its read at the latest, and never waits.
+//
+// The mark grants nothing. A segment joins only if its outer headers are those of the run, and its inner headers are
+// those that cutting the run would give it. Any other begins a run with a verdict of its own. The mark only spares the
+// check of the checksum, which a peer could compute for any bytes.
+//
+// Datagrams that a workload has sent singly have no mark, and are never joined, because the receiver could tell.
+//
+// Tests: TestMarkedSegmentsArriveAsOnePacket, TestMarkOnUnrelatedFramesPassesNothing.
+
+// outerHeaders is the Ethernet and IPv6 header before a frame of the UDP transport.
+type outerHeaders [srv6.BaseOverhead]byte
+
+// run holds the segments that wait for the rest of their packet.
+type run struct {
+	outer  outerHeaders // with the payload length 0
+	joined gro.Packet
+	inner  [][]byte // scratch space for the pieces of one frame
+}
+
+// joinRun adds a marked frame to the current run, or else ends that run and begins another. The pieces hold the frame's
+// SRv6 packet. It returns false if the frame must be processed singly.
+func (w *worker) joinRun(outer *outerHeaders, mark srv6.Batch, pieces [][]byte) bool {
+	r := &w.udp.run
+	if packet.IPv6(outer[packet.EthernetLen:]).NextHeader() != packet.ProtoEthernet {
+		return false
+	}
+	r.inner = packet.AppendFrom(r.inner[:0], pieces, packet.IPv6Len)
+	same := *outer
+	setPayloadLength(same[:], 0)
+	// TCP has no boundaries to keep, so its next packet may continue the run.
+	continues := mark&srv6.BeginsBatch == 0 || r.joined.IsTCP()
+	if r.joined.Segments() > 0 && continues && same == r.outer && r.joined.Add(r.inner) {
+		return true
+	}
+	w.endRun()
+	r.outer = same
+	r.joined.Batch = true
+	return r.joined.Add(r.inner)
+}
+
+// endRun decides, and sends or drops, the current run, if there is one.
+func (w *worker) endRun() {
+	u := &w.udp
+	r := &u.run
+	n := r.joined.Segments()
+	if n == 0 {
+		return
+	}
+	w.processSingles() // they arrived earlier
+	pieces := r.joined.Finish()
+	if p := &w.packets.whole; p.AcceptPieces(withoutVirtioHeader(pieces), pieces) == offload.Segments {
+		w.processWhole(&u.sock, r.outer[:], p)
+	} else {
+		for range n {
+			w.refuse(0)
+		}
+	}
+	r.joined.Reset()
+	w.noteReceived(n)
+}
+
+// setPayloadLength makes outer headers, which begin with Ethernet, describe an IPv6 payload of n bytes.
+func setPayloadLength(outer []byte, n int) {
+	const payloadLength = packet.EthernetLen + 4
+	binary.BigEndian.PutUint16(outer[payloadLength:], uint16(n))
+}
