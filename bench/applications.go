@@ -16,7 +16,7 @@ import (
 // also with wireguard-go. For UDP with segmentation offload, picot-bench writes 32 datagrams of 1,200 bytes at once, as
 // fast as it can, and the receiver uses UDP GRO and a buffer of 4 MiB. redis-benchmark sends GET requests of 128 bytes
 // between nodes: from one client with answers of 4 KiB, from 16 clients with answers of 128 bytes, and from 10 clients
-// that connect for each request. The TCP streams are those of iperf3.
+// that connect for each request. The TCP streams are those of iperf3. One more row compares the two port drivers.
 func applicationComparisons() (rows []comparison) {
 	near := connection{driver: afXDP}
 	far := connection{driver: afXDP, transport: byUDP}
@@ -36,7 +36,22 @@ func applicationComparisons() (rows []comparison) {
 	return append(rows,
 		comparison{trial{oneStream, far}, trial{oneStream, connection{driver: routed, transport: byWireGuard}}},
 		comparison{trial{oneStream, far}, trial{oneStream, overlay}},
-		comparison{trial{longAnswers, far}, trial{longAnswers, overlay}})
+		comparison{trial{longAnswers, far}, trial{longAnswers, overlay}},
+		comparison{trial{manyStreams, connection{driver: afPacket}}, trial{manyStreams, near}})
+}
+
+// batchComparisons returns the rows of the benchmark "batches": traffic between nodes whose sender passes many segments
+// to the kernel as one packet.
+func batchComparisons() (rows []comparison) {
+	for _, t := range []traffic{segmentedUDP, smallSegments, oneStream, eightStreams} {
+		ours := trial{t, connection{driver: afXDP, transport: byUDP}}
+		rows = append(rows, against(t, ours.connection), comparison{ours, trial{t, connection{driver: routed, transport: byWireGuard}}})
+		// The bare forwarder merges only TCP segments, so it does not show the limit for UDP.
+		if t == oneStream || t == eightStreams {
+			rows = append(rows, comparison{ours, trial{t, connection{driver: bareXDP, transport: byUDP}}})
+		}
+	}
+	return rows
 }
 
 // startBareNodes connects the pods by the forwarder of package barenode.

@@ -60,6 +60,7 @@ func List() []Benchmark {
 		podBenchmark("streams", "four TCP streams, against a bridge and Open vSwitch"),
 		podBenchmark("nodes", "TCP between two nodes by both transports, against a bridge with VXLAN"),
 		podBenchmark("applications", "UDP as QUIC sends it, requests and TCP streams, against the kernel, bare AF_XDP and wireguard-go"),
+		podBenchmark("batches", "UDP with segmentation offload and TCP between two nodes, against VXLAN, bare AF_XDP and wireguard-go"),
 		podBenchmark("tunnel", "one TCP stream inside the pods' own VXLAN, against a bridge"),
 		podBenchmark("capture", "one TCP stream while picot pcap captures it or an idle port, against no capture"),
 		podBenchmark("datagrams", "64-byte UDP datagrams from a socket, against a bridge"),

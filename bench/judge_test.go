@@ -74,8 +74,8 @@ func TestRowFailsOnlyIfASecondMeasurementAgrees(t *testing.T) {
 
 func TestFilterPreviousSelectsOneRowForEachApplication(t *testing.T) {
 	rows := selectRows("applications", "previous", true)
-	if len(rows) != 7 {
-		t.Errorf("got %d rows, want 7", len(rows))
+	if len(rows) != 8 {
+		t.Errorf("got %d rows, want 8", len(rows))
 	}
 	for _, c := range rows {
 		if !c.peer.previous {

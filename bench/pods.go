@@ -99,6 +99,7 @@ func podComparisons(benchmark string, workers ...int) []comparison {
 			against(fourStreams, sealed),
 		},
 		"applications": applicationComparisons(),
+		"batches":      batchComparisons(),
 		"tunnel":       {against(tunnelledStream, xdp)},
 		"capture":      captureComparisons(),
 		"idle":         {{trial{datagrams, crowded}, trial{datagrams, xdp}}, {trial{oneClient, crowded}, trial{oneClient, xdp}}},
@@ -308,7 +309,7 @@ func (s *session) addComparison(benchmark string, c comparison, ours, peer []res
 	}
 	r.OursCPU = quantile(collect(ours, cpu), 0.5)
 	r.PeerCPU = quantile(collect(peer, cpu), 0.5)
-	if slices.Contains([]traffic{oneStream, fourStreams, manyStreams, tunnelledStream}, c.ours.traffic) || c.ours.fault != "" {
+	if slices.Contains([]traffic{oneStream, fourStreams, eightStreams, manyStreams, tunnelledStream}, c.ours.traffic) || c.ours.fault != "" {
 		r.Note = fmt.Sprintf("%.0f / %.0f of 10,000 sent again", quantile(collect(ours, retransmits), 0.5), quantile(collect(peer, retransmits), 0.5))
 	}
 	if c.ours.traffic == capturedStream {

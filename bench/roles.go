@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"strconv"
 	"time"
 
 	"picot.dev/picot/bench/barenode"
@@ -22,7 +23,7 @@ import (
 type role string
 
 const (
-	roleSendSegments  role = "role:send-segments"  // no arguments
+	roleSendSegments  role = "role:send-segments"  // SIZE
 	roleCountSegments role = "role:count-segments" // DURATION
 	roleBareNode      role = "role:bare-node"      // PINS PORT PORT
 	roleBareTunnel    role = "role:bare-tunnel"    // PINS PORT PEER
@@ -55,8 +56,14 @@ func RunRole(args []string) (bool, error) {
 // job returns the function that does the role's job, or nil if the role or the number of its arguments is unknown.
 func (r role) job(args []string) func() error {
 	switch {
-	case r == roleSendSegments:
-		return sendSegments
+	case r == roleSendSegments && len(args) == 1:
+		return func() error {
+			size, err := strconv.Atoi(args[0])
+			if err != nil {
+				return err
+			}
+			return sendSegments(size)
+		}
 	case r == roleCountSegments && len(args) == 1:
 		return func() error {
 			d, err := time.ParseDuration(args[0])

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,16 +18,18 @@ import (
 // This file sends UDP with segmentation offload, as QUIC libraries do. The iperf3 of Debian 12 cannot do that.
 
 const (
-	segmentSize      = 1200 // the payload of a datagram in bytes
+	quicSegment      = 1200 // the payload of a datagram of segmentedUDP in bytes
+	smallSegment     = 200  // the same for smallSegments
 	segmentsPerWrite = 32
 	segmentsPort     = 4433
 	segmentsBuffer   = 4 << 20 // the size of the receive buffer
 	segmentsWarmUp   = 50 * time.Millisecond
 )
 
-// segments sends from the first pod as fast as it can. The result's value is the rate at the receiver in Gbit/s.
-func (p *podPair) segments(ctx context.Context, d time.Duration) (r result, err error) {
-	sender, err := startRole(ctx, p.pod(0), roleSendSegments)
+// segments sends datagrams with size bytes of payload from the first pod, as fast as it can. The result's value is the
+// rate at the receiver in Gbit/s.
+func (p *podPair) segments(ctx context.Context, d time.Duration, size int) (r result, err error) {
+	sender, err := startRole(ctx, p.pod(0), roleSendSegments, strconv.Itoa(size))
 	if err != nil {
 		return r, err
 	}
@@ -45,15 +48,15 @@ func (p *podPair) segments(ctx context.Context, d time.Duration) (r result, err 
 	return r, nil
 }
 
-// sendSegments sends to the second pod until the process is killed.
-func sendSegments() error {
-	conn, err := listenUDP(socketOption{unix.SOL_UDP, unix.UDP_SEGMENT, segmentSize})
+// sendSegments sends datagrams with size bytes of payload to the second pod, until the process is killed.
+func sendSegments(size int) error {
+	conn, err := listenUDP(socketOption{unix.SOL_UDP, unix.UDP_SEGMENT, size})
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	to := netip.AddrPortFrom(portAddr(1).Addr(), segmentsPort)
-	payload := make([]byte, segmentsPerWrite*segmentSize)
+	payload := make([]byte, segmentsPerWrite*size)
 	for err == nil {
 		_, err = conn.WriteToUDPAddrPort(payload, to)
 	}

@@ -142,6 +142,8 @@ func TestAgent(t *testing.T) {
 	smoke(t, "applications/offload, af_xdp / bare", binary)
 	smoke(t, "applications/one TCP stream, af_xdp+udp / bare", binary)
 	smoke(t, "applications/wireguard-go", binary)
+	smokeRows(t, "batches/offload, af_xdp+udp / previous", twoBuilds,
+		"UDP with segmentation offload, af_xdp+udp / previous build", "200-byte UDP with segmentation offload, af_xdp+udp / previous build")
 	smoke(t, "tunnel", binary)
 	smoke(t, "capture", binary)
 	testkit.RequireTool(t, "wirefilter")

@@ -22,11 +22,13 @@ type traffic string
 const (
 	oneStream       traffic = "one TCP stream"
 	fourStreams     traffic = "four TCP streams"
+	eightStreams    traffic = "eight TCP streams"
 	manyStreams     traffic = "64 TCP streams"
 	tunnelledStream traffic = "one TCP stream in the pods' VXLAN"
 	besideCapture   traffic = "one TCP stream beside a capture"
 	capturedStream  traffic = "one captured TCP stream"
 	segmentedUDP    traffic = "UDP with segmentation offload"
+	smallSegments   traffic = "200-byte UDP with segmentation offload"
 	cubicStreams    traffic = "four cubic streams"
 	bbrStreams      traffic = "four BBR streams"
 	oneFlow         traffic = "64-byte frames in one flow"
@@ -103,7 +105,7 @@ func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result,
 	if p.fault != "" {
 		d *= lossyRuns
 	}
-	if !t.usesRedis() && !slices.Contains([]traffic{oneFlow, manyFlows, segmentedUDP}, t) && p.size == 0 {
+	if !t.usesRedis() && !slices.Contains([]traffic{oneFlow, manyFlows, segmentedUDP, smallSegments}, t) && p.size == 0 {
 		d = max(d.Round(time.Second), time.Second)
 	}
 	ctx, cancel := context.WithTimeout(ctx, d+2*patience)
@@ -117,7 +119,9 @@ func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result,
 	case otherPods:
 		return p.pingBesideStreams(ctx, d)
 	case segmentedUDP:
-		return p.segments(ctx, d)
+		return p.segments(ctx, d, quicSegment)
+	case smallSegments:
+		return p.segments(ctx, d, smallSegment)
 	case besideCapture, capturedStream:
 		return p.streamWithCapture(ctx, t, d)
 	case tunnelledStream:
@@ -142,6 +146,8 @@ func (p *podPair) send(ctx context.Context, t traffic, d time.Duration) (result,
 		return p.slowStreams(ctx, d, "bbr")
 	case fourStreams:
 		return p.iperf(ctx, d, "--parallel", "4")
+	case eightStreams:
+		return p.iperf(ctx, d, "--parallel", "8")
 	case manyStreams:
 		return p.iperf(ctx, d, "--parallel", "64")
 	default:
