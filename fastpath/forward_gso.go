@@ -111,6 +111,9 @@ func (w *worker) emitWhole(from *sock, p *offload.Packet, first *walk.Frame) boo
 		w.flushAll()
 	}
 	tcp := packet.IsTCP(p.Headers())
+	if !tcp && !w.takesMergedTunnels(t) && isTunnel(first.Bytes()) {
+		return false
+	}
 	if t.is(anyXDPPort|toXDPPort) && !tcp && !w.beginWholeUDP(from, t, p.Headers()) {
 		return false
 	}
@@ -118,6 +121,9 @@ func (w *worker) emitWhole(from *sock, p *offload.Packet, first *walk.Frame) boo
 		return false
 	}
 	if !w.mayDeliver(t) {
+		if tcp && from.is(anyUplink) {
+			return false // a congestion signal of the queue costs one segment, and not its whole run
+		}
 		w.enqueueWhole(t, p, first)
 		return true
 	}
@@ -130,6 +136,12 @@ func (w *worker) emitWhole(from *sock, p *offload.Packet, first *walk.Frame) boo
 		w.endWholeAt(t, p, first, reason)
 	}
 	return ok
+}
+
+// isTunnel reports whether a frame carries another packet, as VXLAN does.
+func isTunnel(frame []byte) bool {
+	var outer, inner packet.Layout
+	return packet.Parse(frame, &outer) && packet.InnerPacket(frame, &outer, &inner) != nil
 }
 
 // endWholeAt captures and counts the current packet, which the port of t has got uncut unless the reason is set.

@@ -29,7 +29,7 @@ type workerPackets struct {
 	tcp            packet.TCPMatcher
 }
 
-// sockPackets is the state of a socket that receives packets of many segments.
+// sockPackets is the state of a socket for packets of many segments.
 type sockPackets struct {
 	long bool // true if the last read returned a packet of many segments
 	// tiny is true once the port has sent a packet with more segments than a burst. From then on the worker reads
@@ -37,6 +37,8 @@ type sockPackets struct {
 	tiny bool
 	// packetReadable is true if the packet socket beside an rx ring may have frames.
 	packetReadable bool
+	// runsUntil is the monotonic time until which the port gets the frames of the UDP transport through its packet socket.
+	runsUntil int64
 }
 
 // receivePackets is worker.receive for an af_packet port. A packet counts as its number of segments, so a port that

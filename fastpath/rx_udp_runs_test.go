@@ -183,6 +183,21 @@ func TestDatagramsAreJoinedOnlyAsTheyWereSent(t *testing.T) {
 	r.wantFrames(mixture, len(batch)+3)
 }
 
+// Before Linux 6.9, a guest's tunnel loses the datagrams that arrive as one packet.
+func TestGuestGetsTheDatagramsOfATunnelSingly(t *testing.T) {
+	r := newRunRig(t, 1)
+	var batch [][]byte
+	for i := range 3 {
+		outer := Outer(t, tunnelFrame(t, MACA, MACD, i, vxlanTCP(t, 200)), nil, uint32(Red), 7)[packet.EthernetLen:]
+		srv6.MarkSegment(outer, i)
+		batch = append(batch, outer)
+	}
+	r.receive(len(batch), r.pack(batch)...)
+	if _, packets := r.read(len(batch)); packets != len(batch) {
+		t.Errorf("the guest got %d packets, want %d", packets, len(batch))
+	}
+}
+
 func TestIncompleteRunIsDeliveredAtOnce(t *testing.T) {
 	r := newRunRig(t, 1)
 	batch := ordinaryPacket(false, false, 3000, 600).segments(t) // each datagram has two segments, and the start of a third

@@ -15,6 +15,9 @@ import (
 // another worker's. So the sender decides: while a port sends whole UDP packets, its worker sends all its frames to
 // other ports through their packet sockets. That begins only once the port's earlier frames have left.
 //
+// The UDP transport carries the frames of all tenants, so there the receiver decides: while a port gets whole UDP packets from
+// other nodes, it gets all their frames through its packet socket.
+//
 // A port also skips the tx rings if it has to wait for a worker that is queueing its frames for a slow receiver. That
 // worker is busy with the receiver, so a burst would overflow the sender's socket.
 
@@ -51,6 +54,13 @@ func (w *worker) beginWholeUDP(from, t *sock, headers []byte) bool {
 	if hasServiceTag(headers) {
 		return false
 	}
+	if from.is(anyUplink) {
+		if w.walk.Now >= t.runsUntil && t.is(anyXDP) && t.xs.Outstanding() > 0 {
+			return false
+		}
+		t.runsUntil = w.walk.Now + int64(skipRingsFor)
+		return true
+	}
 	if !w.skipsRings(from.port) {
 		from.draining = from.is(anyXDPPort) && from.waiting() > 0
 		if from.draining || (t.is(anyXDP) && t.xs.Outstanding() > 0) {
@@ -73,7 +83,9 @@ func (w *worker) endDraining(k *sock) {
 // usesPacketSocket reports whether the staged frame i leaves through the packet socket of the AF_XDP port k.
 func (w *worker) usesPacketSocket(k *sock, i int) bool {
 	frame := w.mem.Frame(k.staged[i].Addr, int(k.staged[i].Len))
-	return w.packets.tcp.Matches(frame) || (w.skipsRings(int(k.cells[i].row)) && !hasServiceTag(frame))
+	from := int(k.cells[i].row)
+	skips := w.skipsRings(from) || (w.walk.Now < k.runsUntil && from == w.udp.port)
+	return w.packets.tcp.Matches(frame) || (skips && !hasServiceTag(frame))
 }
 
 // sendsForAnyWorker reports whether this worker can itself send a frame to the port of another worker. t is its socket

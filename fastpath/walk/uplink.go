@@ -43,8 +43,8 @@ func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
 	}
 }
 
-// DecidesTogether reports whether FromUplink gives f, the first of several segments, the verdict that it would give each
-// of them alone. That is so if they are for a local port, and neither its MTU nor its rate limit can stop any.
+// DecidesTogether reports whether the verdict of FromUplink for f, the first of several segments, may stand for all. That
+// is so if they are for a local port, whose MTU and rate limit now have room for all of them.
 func (w *Walk) DecidesTogether(s *table.Snapshot, uplink int, f *Frame) bool {
 	o := &w.outers[0]
 	key, r := checkOuter(s, s.UplinkMAC(uplink), f, o, &w.nodes[0])
