@@ -29,13 +29,19 @@ spec:
 // udpBetween returns a flow from one pod to a port of another.
 func (c *cluster) udpBetween(from, to *lab.Pod, address netip.AddrPort) *udpFlow {
 	c.t.Helper()
+	return c.udpBetweenHosts(from.Do, to.Do, address)
+}
+
+// udpBetweenHosts is udpBetween for any hosts, given the functions that run code in their network namespaces.
+func (c *cluster) udpBetweenHosts(from, to func(func() error) error, address netip.AddrPort) *udpFlow {
+	c.t.Helper()
 	f := &udpFlow{}
-	c.must(to.Do(func() (err error) {
+	c.must(to(func() (err error) {
 		f.to, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(address))
 		return err
 	}))
 	c.t.Cleanup(func() { f.to.Close() })
-	c.must(from.Do(func() (err error) {
+	c.must(from(func() (err error) {
 		f.from, err = net.DialUDP("udp", nil, f.to.LocalAddr().(*net.UDPAddr))
 		return err
 	}))

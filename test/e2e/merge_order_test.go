@@ -146,9 +146,19 @@ func (c *cluster) reorderedBursts(from, to *lab.Pod, at *capture, protocol byte,
 	return reordered
 }
 
-// writeOnOneCPU writes all packets from the same CPU. The kernel has a receive queue for each CPU, so a sender that
-// moves to another CPU can reorder its own packets.
+// writeOnOneCPU writes all packets from the same CPU.
 func writeOnOneCPU(fd int, packets [][]byte) error {
+	return onOneCPU(func() (err error) {
+		for i := 0; err == nil && i < len(packets); i++ {
+			_, err = unix.Write(fd, packets[i])
+		}
+		return err
+	})
+}
+
+// onOneCPU runs send on the first CPU that the test may use. The kernel has a receive queue for each CPU, so a sender
+// that moves to another CPU can reorder its own packets.
+func onOneCPU(send func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // the thread ends with the goroutine
@@ -160,8 +170,8 @@ func writeOnOneCPU(fd int, packets [][]byte) error {
 				err = unix.SchedSetaffinity(0, &one)
 			}
 		}
-		for i := 0; err == nil && i < len(packets); i++ {
-			_, err = unix.Write(fd, packets[i])
+		if err == nil {
+			err = send()
 		}
 		done <- err
 	}()
