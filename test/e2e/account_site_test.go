@@ -24,7 +24,6 @@ import (
 	"picot.dev/picot/internal/netns"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
-	"picot.dev/picot/test/lab/testnet"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -154,55 +153,6 @@ func (s *site) ip(namespace, args string) string {
 	return out
 }
 
-// reach waits until the pod "to" answers ten pings in a row from the pod "from". It then sends ten more pings, and
-// fails the test if any is lost. reach does this for IPv4 and for IPv6.
-func (s *site) reach(from, to *lab.Pod) {
-	s.t.Helper()
-	ended := false
-	defer func() {
-		if !ended {
-			s.explain(from, to)
-		}
-	}()
-	for _, f := range families {
-		a := f.of(to).String()
-		testkit.Eventually(s.t, from.Name+" reaches "+to.Name+" at "+a, func() error {
-			_, err := testnet.Echoes(s.ctx, from, 10, "-i", "0.01", "-w", "2", a)
-			return err
-		})
-		before := s.samples(from.Node, to.Node)
-		if _, err := testnet.Echoes(s.ctx, from, 10, "-i", "0.01", "-w", pingPatience, a); err != nil {
-			s.t.Errorf("pings from %s to %s failed after they had worked: %v\nthese counters changed:", from.Name, to.Name, err)
-			s.counted(before)
-		}
-	}
-	ended = true
-}
-
-// explain logs the counters and the state of the pods and nodes, to show why one pod does not reach another.
-func (s *site) explain(from, to *lab.Pod) {
-	s.t.Helper()
-	before := s.samples(s.Nodes()...)
-	err := inBoth(func(f family) error {
-		_, err := testnet.Echoes(s.ctx, from, 10, "-i", "0.01", f.of(to).String())
-		return err
-	})
-	s.t.Logf("%s to %s: %v; meanwhile:", from.Name, to.Name, err)
-	s.counted(before)
-	for _, p := range []*lab.Pod{from, to} {
-		for _, what := range []string{"-s address show", "neighbour show", "route show table all"} {
-			s.t.Logf("%s, ip %s:\n%s", p.Name, what, s.ip(p.Netns(), what))
-		}
-	}
-	for _, n := range s.Nodes() {
-		for _, what := range []string{"status", "fdb", "neigh", "ports"} {
-			out, err := n.Run(s.ctx, picot, "show", what, "-o", "wide", "--run-dir", n.RunDir())
-			s.t.Logf("%s, picot show %s: %v\n%s", n.Name, what, err, out)
-		}
-		s.t.Logf("%s, ip link:\n%s", n.Name, s.ip(n.Netns(), "-d link show"))
-	}
-}
-
 func (s *site) samples(nodes ...*lab.Node) map[*lab.Node]lab.Sample {
 	s.t.Helper()
 	all := map[*lab.Node]lab.Sample{}
@@ -254,14 +204,6 @@ func (s *site) flat(sample lab.Sample) map[string]any {
 	s.must(json.Unmarshal(text, &tree))
 	walk("", tree)
 	return flat
-}
-
-// reachAll checks that pings work within the first node, and from each node to the other.
-func (s *site) reachAll() {
-	s.t.Helper()
-	s.reach(s.a1, s.a2)
-	s.reach(s.a1, s.b1)
-	s.reach(s.b1, s.a2)
 }
 
 // cutOff fails the test if one pod gets any ping reply from the other, over IPv4 or IPv6.

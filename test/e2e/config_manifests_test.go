@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -18,13 +19,19 @@ import (
 	"picot.dev/picot/test/lab"
 )
 
+// showStatus returns the output of `picot show status`, with each problem on one line.
+func (s *site) showStatus(n *lab.Node) (string, error) {
+	out, err := n.Run(s.ctx, picot, "show", "status", "--run-dir", n.RunDir())
+	return testkit.Unwrap(out), err
+}
+
 // shown returns an error unless one line or problem of `picot show status` contains all the words.
 func (s *site) shown(n *lab.Node, words ...string) error {
-	out, err := n.Run(s.ctx, picot, "show", "status", "--run-dir", n.RunDir())
+	out, err := s.showStatus(n)
 	if err != nil {
 		return err
 	}
-	return holds(testkit.Unwrap(out), words)
+	return holds(out, words)
 }
 
 // holds returns an error unless one line of the text contains all the words.
@@ -80,74 +87,86 @@ func manifest(kind, name, spec string) string {
 }
 
 // The log and `picot show status` report an error in a manifest with file, line, field and remedy. All other objects
-// keep working, and the report disappears when the file is corrected.
+// keep working, and the report disappears when the file is corrected. The agent logs an error only after publish.Grace,
+// so the bad files exist at the same time, and share that wait.
 func TestBadManifestCostsOnlyItself(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, defaults)
 	s.reachAll()
-	endpoint := func(name, rest string) string {
-		return manifest("NetworkEndpoint", name, "{nodeName: node1, "+rest+"}")
+	// Each endpoint has a MAC and a device of its own, unless its case is about those.
+	endpoint := func(name, network, mac, device, rest string) string {
+		spec := fmt.Sprintf(`{nodeName: node1, network: %s, mac: "02:00:00:00:00:%s", interface: %s%s}`, network, mac, device, rest)
+		return manifest("NetworkEndpoint", name, spec)
 	}
-	for _, c := range []struct {
-		name, text string
-		words      []string // the texts that the report must contain, such as file, line, field and remedy
+	cases := []struct {
+		file, text string
+		words      []string // the texts that the report must contain besides the file, such as line, field and remedy
 	}{
-		{"overlapping network IDs", manifest("Network", "blue", `{id: 100, prefixes: [10.1.0.0/24]}`),
-			[]string{"Network blue", "bad.yaml:4: spec.id: ", "Network red", "give each network a unique id"}},
-		{"duplicate MAC", endpoint("x", `network: red, mac: "02:00:00:00:00:01", interface: v-x`),
-			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.mac: ", "default/p1", "its own MAC"}},
-		{"duplicate IPv4 address", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none, addresses: ["10.0.0.11"]`),
-			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.addresses[0]: ", "default/p1"}},
-		{"duplicate IPv6 address", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none, addresses: ["fd00:10::11"]`),
-			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.addresses[0]: ", "default/p1"}},
-		{"IPv4 address out of the prefixes", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none, addresses: ["10.9.0.11"]`),
-			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.addresses[0]: ", "10.9.0.11", "add a prefix"}},
-		{"IPv6 address out of the prefixes", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none, addresses: ["fd00:99::11"]`),
-			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.addresses[0]: ", "fd00:99::11", "add a prefix"}},
-		{"unknown network", endpoint("x", `network: green, mac: "02:00:00:00:00:99", interface: v-x`),
-			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.network: ", "Network green does not exist", "create the Network"}},
-		{"device missing", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-none`),
-			[]string{"NetworkEndpoint default/x", "bad.yaml:1: device v-none does not exist", "name another device in spec.interface"}},
-		{"device of another endpoint", endpoint("x", `network: red, mac: "02:00:00:00:00:99", interface: v-p1`),
-			[]string{"NetworkEndpoint default/x", "bad.yaml:4: spec.interface: ", "default/p1", "its own device"}},
-		{"locator malformed", manifest("SRv6Node", "node9", `{locator: "2001:db8:0:9::1/64"}`),
-			[]string{"SRv6Node node9", "bad.yaml:4: spec.locator: ", "2001:db8:0:9::/64"}},
-		{"two nodes with one locator", manifest("SRv6Node", "node9", `{locator: "2001:db8:0:1::/64"}`),
-			[]string{"SRv6Node node9", "bad.yaml:4: spec.locator: ", "SRv6Node node1", "its own locator"}},
-		{"unknown field", manifest("Network", "blue", `{id: 7, prefxes: [10.1.0.0/24]}`),
-			[]string{"Network blue", "bad.yaml:4: spec.prefxes: ", "unknown field", "spelling"}},
-		{"duplicate object", manifest("Network", "red", `{id: 8}`),
-			[]string{".yaml:", "Network red", "it is already defined at", "delete one of the two"}},
-		{"no YAML", "spec: [", []string{"bad.yaml", "line 1: ", "fix the YAML"}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			s := *s
-			s.t = t
-			s.must(s.WriteManifest("bad", c.text))
-			s.told(s.n1, c.words...)
-			s.carries()
-			s.must(s.RemoveManifest("bad"))
-			s.repaired(s.n1, c.words...)
-		})
+		{"bad-network-id", manifest("Network", "blue", `{id: 100, prefixes: [10.1.0.0/24]}`),
+			[]string{"Network blue", ".yaml:4: spec.id: ", "Network red", "give each network a unique id"}},
+		{"bad-duplicate-mac", endpoint("x1", "red", "01", "v-x1", ""),
+			[]string{"NetworkEndpoint default/x1", ".yaml:4: spec.mac: ", "default/p1", "its own MAC"}},
+		{"bad-duplicate-ipv4", endpoint("x2", "red", "92", "v-x2", `, addresses: ["10.0.0.11"]`),
+			[]string{"NetworkEndpoint default/x2", ".yaml:4: spec.addresses[0]: ", "default/p1"}},
+		{"bad-duplicate-ipv6", endpoint("x3", "red", "93", "v-x3", `, addresses: ["fd00:10::11"]`),
+			[]string{"NetworkEndpoint default/x3", ".yaml:4: spec.addresses[0]: ", "default/p1"}},
+		{"bad-ipv4-outside", endpoint("x4", "red", "94", "v-x4", `, addresses: ["10.9.0.11"]`),
+			[]string{"NetworkEndpoint default/x4", ".yaml:4: spec.addresses[0]: ", "10.9.0.11", "add a prefix"}},
+		{"bad-ipv6-outside", endpoint("x5", "red", "95", "v-x5", `, addresses: ["fd00:99::11"]`),
+			[]string{"NetworkEndpoint default/x5", ".yaml:4: spec.addresses[0]: ", "fd00:99::11", "add a prefix"}},
+		{"bad-unknown-network", endpoint("x6", "green", "96", "v-x6", ""),
+			[]string{"NetworkEndpoint default/x6", ".yaml:4: spec.network: ", "Network green does not exist", "create the Network"}},
+		{"bad-missing-device", endpoint("x7", "red", "97", "v-x7", ""),
+			[]string{"NetworkEndpoint default/x7", ".yaml:1: device v-x7 does not exist", "name another device in spec.interface"}},
+		{"bad-duplicate-device", endpoint("x8", "red", "98", "v-p1", ""),
+			[]string{"NetworkEndpoint default/x8", ".yaml:4: spec.interface: ", "default/p1", "its own device"}},
+		{"bad-malformed-locator", manifest("SRv6Node", "node9", `{locator: "2001:db8:0:9::1/64"}`),
+			[]string{"SRv6Node node9", ".yaml:4: spec.locator: ", "2001:db8:0:9::/64"}},
+		{"bad-duplicate-locator", manifest("SRv6Node", "node8", `{locator: "2001:db8:0:1::/64"}`),
+			[]string{"SRv6Node node8", ".yaml:4: spec.locator: ", "SRv6Node node1", "its own locator"}},
+		{"bad-unknown-field", manifest("Network", "yellow", `{id: 7, prefxes: [10.2.0.0/24]}`),
+			[]string{"Network yellow", ".yaml:4: spec.prefxes: ", "unknown field", "spelling"}},
+		{"bad-duplicate-object", manifest("Network", "red", `{id: 8}`),
+			[]string{"Network red", "it is already defined at", "delete one of the two"}},
+		{"bad-yaml", "spec: [", []string{"line 1: ", "fix the YAML"}},
 	}
+	for i, c := range cases {
+		cases[i].words = append(c.words, c.file+".yaml")
+		s.must(s.WriteManifest(c.file, c.text))
+	}
+	reportsAll := func(text string, err error) error {
+		for _, c := range cases {
+			err = cmp.Or(err, holds(text, c.words))
+		}
+		return err
+	}
+	testkit.Eventually(t, "the log", func() error { return reportsAll(s.n1.Log(), nil) })
+	testkit.Eventually(t, "picot show status", func() error { return reportsAll(s.showStatus(s.n1)) })
+	s.carries()
+	for _, c := range cases {
+		s.must(s.RemoveManifest(c.file))
+	}
+	s.repaired(s.n1, "bad-")
 
-	path := filepath.Join(s.Manifests(), "endpoint-p1.yaml")
-	good, err := os.ReadFile(path)
-	s.must(err)
-	for name, bad := range map[string]string{
-		"a bad value keeps the last good state": strings.Replace(string(good), `"02:00:00:00:00:01"`, `"02:00:00:00:00:0g"`, 1),
-		"a bad file keeps the last good state":  "kind: [",
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := *s
-			s.t = t
-			s.must(s.WriteManifest("endpoint-p1", bad))
-			s.told(s.n1, "endpoint-p1.yaml")
-			s.carries()
-			s.must(s.WriteManifest("endpoint-p1", string(good)))
-			s.repaired(s.n1, "endpoint-p1.yaml")
-		})
-	}
+	t.Run("a bad value and a bad file keep the last good state", func(t *testing.T) {
+		s := *s
+		s.t = t
+		good := map[string]string{}
+		for _, name := range []string{"endpoint-p1", "endpoint-p2"} {
+			text, err := os.ReadFile(filepath.Join(s.Manifests(), name+".yaml"))
+			s.must(err)
+			good[name] = string(text)
+		}
+		s.must(s.WriteManifest("endpoint-p1", strings.Replace(good["endpoint-p1"], `"02:00:00:00:00:01"`, `"02:00:00:00:00:0g"`, 1)))
+		s.must(s.WriteManifest("endpoint-p2", "kind: ["))
+		s.told(s.n1, "endpoint-p1.yaml", "spec.mac")
+		s.told(s.n1, "endpoint-p2.yaml", "fix the YAML")
+		s.carries()
+		for name, text := range good {
+			s.must(s.WriteManifest(name, text))
+			s.repaired(s.n1, name+".yaml")
+		}
+	})
 	t.Run("a missing directory deletes no objects", func(t *testing.T) {
 		s := *s
 		s.t = t
