@@ -183,7 +183,7 @@ func (w *worker) emitSegments(k *sock, p *offload.Packet, first *walk.Frame) {
 		f.MoreBytes = 0
 		putOuter(f.Bytes(), outer)
 		if marks {
-			srv6.MarkSegment(f.Bytes()[packet.EthernetLen:], i)
+			srv6.MarkSegment(f.Bytes()[packet.EthernetLen:], i, p.Count())
 		}
 		w.emit(k, &f, src)
 	}

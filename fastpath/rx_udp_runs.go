@@ -13,7 +13,7 @@ import (
 
 // A node cuts a workload's long packet into segments, and marks them (srv6.Batch). This file joins a *run* of such
 // segments again, so that forward_gso.go decides and delivers it like a packet from a port. The payloads stay in the
-// buffers of the read, so a run ends with its read at the latest, and never waits.
+// buffers of the read, so a run ends when the worker has processed those. It never waits.
 //
 // The mark grants nothing. A segment joins only if its outer headers are those of the run, and its inner headers are
 // those that cutting the run would give it. Any other begins a run with a verdict of its own. The mark only spares the
@@ -30,8 +30,12 @@ type outerHeaders [srv6.BaseOverhead]byte
 type run struct {
 	outer  outerHeaders // with the payload length 0
 	joined gro.Packet
+	more   bool     // true if the sender has cut a further segment after the latest one
 	inner  [][]byte // scratch space for the pieces of one frame
 }
+
+// isUnfinished reports whether the run lacks the end of its packet.
+func (r *run) isUnfinished() bool { return r.more && r.joined.Segments() > 0 }
 
 // joinRun adds a marked frame to the current run, or else ends that run and begins another. The pieces hold the frame's
 // SRv6 packet. It returns false if the frame must be processed singly.
@@ -44,7 +48,8 @@ func (w *worker) joinRun(outer *outerHeaders, mark srv6.Batch, pieces [][]byte) 
 	same := *outer
 	setPayloadLength(same[:], 0)
 	// TCP has no boundaries to keep, so its next packet may continue the run.
-	continues := mark&srv6.BeginsBatch == 0 || r.joined.IsTCP()
+	continues := r.more || r.joined.IsTCP()
+	r.more = mark&srv6.MoreSegments != 0
 	if r.joined.Segments() > 0 && continues && same == r.outer && r.joined.Add(r.inner) {
 		return true
 	}

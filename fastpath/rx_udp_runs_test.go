@@ -66,9 +66,10 @@ func (r remotePacket) segments(t *testing.T) (list [][]byte) {
 	if r.tcp {
 		h.SetTCP(!r.v6, l.L4, l.L4+20, r.size)
 	}
-	for i, inner := range framesOf(t, h, DontFragment(frame)) {
+	frames := framesOf(t, h, DontFragment(frame))
+	for i, inner := range frames {
 		outer := Outer(t, inner, nil, uint32(r.network), r.segment)[packet.EthernetLen:]
-		srv6.MarkSegment(outer, i)
+		srv6.MarkSegment(outer, i, len(frames))
 		list = append(list, outer)
 	}
 	return list
@@ -165,7 +166,7 @@ func TestMarkedSegmentsArriveAsOnePacket(t *testing.T) {
 		for _, tcp := range []bool{false, true} {
 			for _, v6 := range []bool{false, true} {
 				// The cuts between the datagrams fall into the headers too.
-				for _, c := range [][2]int{{17, 8}, {1801, 200}, {1200, 37}, {2001, 1400}} {
+				for _, c := range [][2]int{{17, 8}, {1801, 200}, {1200, 37}, {6400, 200}, {2001, 1400}} {
 					batch := ordinaryPacket(tcp, v6, c[0], c[1]).segments(t)
 					r.receive(len(batch), r.pack(batch)...)
 					r.wantFrames(batch, 1)
@@ -189,7 +190,7 @@ func TestGuestGetsTheDatagramsOfATunnelSingly(t *testing.T) {
 	var batch [][]byte
 	for i := range 3 {
 		outer := Outer(t, tunnelFrame(t, MACA, MACD, i, vxlanTCP(t, 200)), nil, uint32(Red), 7)[packet.EthernetLen:]
-		srv6.MarkSegment(outer, i)
+		srv6.MarkSegment(outer, i, 3)
 		batch = append(batch, outer)
 	}
 	r.receive(len(batch), r.pack(batch)...)

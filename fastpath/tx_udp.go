@@ -128,7 +128,7 @@ func (w *worker) sendInPlace(p *offload.Packet, first *walk.Frame) {
 		copy(room, outer)
 		binary.BigEndian.PutUint16(room[payloadLength:], uint16(len(outer)-packet.IPv6Len+p.Len(i)))
 		if marks {
-			srv6.MarkSegment(room, i)
+			srv6.MarkSegment(room, i, p.Count())
 		}
 		payload := p.CutHeaders(i, room[len(outer):][:p.Len(i)])
 		u.sender.Add(&path, room[:headersLen])

@@ -86,7 +86,7 @@ func TestPacketReachesAnotherNodeInItsSegmentsAndInOrder(t *testing.T) {
 				t.Fatalf("the earlier frame was overtaken by %d bytes", len(got[0]))
 			}
 			wantSegments(t, got[1:], 0, frame, payload, c.size)
-			marks := append([]srv6.Batch{0, srv6.Batched | srv6.BeginsBatch}, slices.Repeat([]srv6.Batch{srv6.Batched}, frames-2)...)
+			marks := slices.Concat([]srv6.Batch{0}, slices.Repeat([]srv6.Batch{srv6.Batched | srv6.MoreSegments}, frames-2), []srv6.Batch{srv6.Batched})
 			if !slices.Equal(node2.marks, marks) {
 				t.Errorf("the frames have the marks %v, want %v", node2.marks, marks)
 			}

@@ -357,7 +357,7 @@ func TestReleasedPayloadsMayChange(t *testing.T) {
 }
 
 func TestPacketsInOrderAreNotCopied(t *testing.T) {
-	list := new(stream).pack(600, packetsOf(3000, 50, 700)...)
+	list := new(stream).pack(600, packetsOf(2997, 53, 700)...) // the second packet is cut inside its length field
 	r := NewReassembler()
 	var pieces [][]byte
 	for _, d := range list {

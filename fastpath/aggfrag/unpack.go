@@ -131,6 +131,7 @@ func (r *Reassembler) whole(b []byte, ecn byte, transient bool) *Packet {
 // join keeps a fragment. If all fragments of its packet have then arrived, it delivers the packet.
 func (r *Reassembler) join(f *fragment, data []byte, deliver func(*Packet)) {
 	f.length = len(data)
+	r.learnHeldLength(f, data)
 	continues := r.continuesHeld(f)
 	if continues && f.ends() {
 		r.deliverHeld(f, data, deliver)
@@ -177,6 +178,19 @@ func (r *Reassembler) makeRoom(own *account, need int) bool {
 		}
 	}
 	return true
+}
+
+// learnHeldLength completes a held beginning that was cut before the end of its length field, if f continues it.
+func (r *Reassembler) learnHeldLength(f *fragment, data []byte) {
+	if len(r.held) != 1 || r.held[0].left != 0 || f.key != r.held[0].next() {
+		return
+	}
+	var start [lengthKnown]byte
+	n := copy(start[:], r.heldData[0])
+	n += copy(start[n:], data)
+	if length := packetLen(start[:n]); length == r.held[0].length+f.left {
+		r.held[0].left = length
+	}
 }
 
 // continuesHeld reports whether f is the next part of the held packet.

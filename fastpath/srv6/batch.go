@@ -4,23 +4,23 @@ package srv6
 
 // Batch tells the receiver that a frame is a segment of a longer TCP or UDP packet, which a workload has handed over at
 // once. It is one byte of the outer source address, and only the UDP transport sets it: with native SRv6, routers would
-// hash that address, and send the first segment on another path.
+// hash that address, and send the last segment on another path.
 type Batch byte
 
 // These are the flags of a Batch.
 const (
-	Batched     Batch = 0x01 // the frame is such a segment, and the sender's node has computed its checksums
-	BeginsBatch Batch = 0x02 // it is the first segment of its packet
+	Batched      Batch = 0x01 // the frame is such a segment, and the sender's node has computed its checksums
+	MoreSegments Batch = 0x02 // it is not the last segment of its packet
 )
 
 // batchAt is the offset of the Batch in the outer IPv6 header. It follows the source's locator.
 const batchAt = 16
 
-// MarkSegment marks the outer IPv6 header of a packet's segment with the index i.
-func MarkSegment(outer []byte, i int) {
+// MarkSegment marks the outer IPv6 header of segment i of a packet with n segments.
+func MarkSegment(outer []byte, i, n int) {
 	flags := Batched
-	if i == 0 {
-		flags |= BeginsBatch
+	if i < n-1 {
+		flags |= MoreSegments
 	}
 	outer[batchAt] = byte(flags)
 }

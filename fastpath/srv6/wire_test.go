@@ -79,7 +79,7 @@ func TestWireNumbers(t *testing.T) {
 		"ask-next-hop":  uint64(AskNextHop),
 		"ask-ticket":    uint64(AskTicket),
 		"batched":       uint64(Batched),
-		"begins-batch":  uint64(BeginsBatch),
+		"more-segments": uint64(MoreSegments),
 	})
 }
 
@@ -103,14 +103,14 @@ func TestWireFrames(t *testing.T) {
 
 func TestWireBatches(t *testing.T) {
 	v := readVectors(t)
-	for i, name := range []string{"batch-first", "batch-later"} {
+	for i, name := range []string{"batch-first", "batch-last"} {
 		outer := v.Bytes("packet")
-		MarkSegment(outer, i)
+		MarkSegment(outer, i, 2)
 		v.WantBytes(name, outer)
 
 		frame, _ := v.receive(name, "b")
 		outer = frame[packet.EthernetLen:]
-		if mark := TakeBatch(outer); mark&Batched == 0 || (mark&BeginsBatch != 0) != (i == 0) {
+		if mark := TakeBatch(outer); mark&Batched == 0 || (mark&MoreSegments != 0) != (i == 0) {
 			t.Errorf("%s has the mark %#x", name, mark)
 		}
 		v.WantBytes("packet", outer)
