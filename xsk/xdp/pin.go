@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
@@ -163,8 +164,8 @@ func removeFile(path string) error {
 }
 
 // List returns picot's pins below pinDir. It includes those of deleted devices, and incomplete ones. A missing
-// pinDir is no error.
-func List(pinDir string) ([]Pin, error) {
+// pinDir is no error. It leaves out the pins with the names in "except", and does not open them.
+func List(pinDir string, except ...string) ([]Pin, error) {
 	entries, err := os.ReadDir(pinDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -175,10 +176,10 @@ func List(pinDir string) ([]Pin, error) {
 	var pins []Pin
 	var errs []error
 	for _, e := range entries {
-		if !e.IsDir() {
+		found := Pin{Name: PinName(e.Name()), dir: filepath.Join(pinDir, e.Name())}
+		if !e.IsDir() || slices.Contains(except, found.Name) {
 			continue
 		}
-		found := Pin{Name: PinName(e.Name()), dir: filepath.Join(pinDir, e.Name())}
 		err := found.read(filepath.Join(found.dir, pinLink))
 		switch {
 		case errors.Is(err, ErrForeignProgram), errors.Is(err, ErrForeignPin):

@@ -83,7 +83,7 @@ type Kernel interface {
 	RequireNoProgram(ifindex int) error
 	// Pins lists picot's pins in a directory; see [xdp.List]. On an error it still returns those that it
 	// could read.
-	Pins(dir string) ([]xdp.Pin, error)
+	Pins(dir string, except ...string) ([]xdp.Pin, error)
 	// RemovePin detaches a pinned XDP program and removes its pins. For a workload port it also disables
 	// promiscuous mode. It sets a workload port's device down before detaching the program, unless the node
 	// itself now uses the device.

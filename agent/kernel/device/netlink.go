@@ -150,7 +150,9 @@ func (Netlink) Attach(o xdp.AttachOptions) (Program, error) {
 func (Netlink) RequireNoProgram(ifindex int) error { return xdp.RequireNone(ifindex) }
 
 // Pins implements Kernel.
-func (Netlink) Pins(dir string) ([]xdp.Pin, error) { return xdp.List(dir) }
+func (Netlink) Pins(dir string, except ...string) ([]xdp.Pin, error) {
+	return xdp.List(dir, except...)
+}
 
 // RemovePin implements Kernel.
 func (k Netlink) RemovePin(pin xdp.Pin) error {

@@ -54,7 +54,7 @@ func (m *Manager) SweepAgain() { m.leftover = true }
 // devices. The argument "certain" is true if the desired state is known to be complete. Otherwise sweep skips
 // devices that still exist. It returns the number of items that it skipped.
 func (m *Manager) sweep(certain bool) (left int, err error) {
-	pins, err := m.kernel.Pins(m.config.PinDir)
+	pins, err := m.kernel.Pins(m.config.PinDir, m.pinsInUse()...)
 	errs := []error{err, atomicfile.RemoveIncomplete(OriginalsIn(m.config.RunDir).Dir)}
 	want := m.wanted()
 	held := map[string]bool{}
@@ -105,6 +105,17 @@ func (m *Manager) sweep(certain bool) (left int, err error) {
 		return there && (wanted || held[name])
 	}))
 	return left, errors.Join(errs...)
+}
+
+// pinsInUse returns the names of the ports that have their XDP program. While many pods start or end, sweep may run for
+// each of them, so it must not open the pins of all the others.
+func (m *Manager) pinsInUse() (names []string) {
+	for name, a := range m.attached {
+		if a.program != nil {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func (m *Manager) wants(pin xdp.Pin, want map[string]model.Endpoint, self bool) bool {

@@ -3,6 +3,7 @@
 package ports
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -134,7 +135,30 @@ func TestRestartRemovesAHalfWrittenRecordOfSettings(t *testing.T) {
 	}
 }
 
-// A cleanup reads the pins of all ports, so it must not run for each of a large cluster's changes.
+// A node's pods start together soon after its agent, while each change of an endpoint causes a cleanup.
+func TestStartingPodsReadNoPinOfAnotherPort(t *testing.T) {
+	const pods = 20
+	n := newTestNode(t)
+	n.config.MaxPorts += pods
+	n.config.SweepGrace = time.Hour
+	n.OnUpdate(&manager.Update{Now: n.now, Listed: true})
+	for i := range pods {
+		key := model.EndpointKey{Namespace: "a", Name: fmt.Sprint("pod", i)}
+		n.plug(10+i, key.Name)
+		n.change(model.Delta{Endpoints: map[model.EndpointKey]*model.Endpoint{
+			key: {EndpointKey: key, Network: "red", Node: "n1", Interface: key.Name},
+		}})
+		n.settleAndSweep()
+		if !n.IsPort(key.Name) {
+			t.Fatalf("%s is no port: %v", key.Name, n.Findings())
+		}
+	}
+	if got := n.fake.PinsRead(); got > 0 {
+		t.Errorf("%d pins were read, want none", got)
+	}
+}
+
+// A cleanup reads several directories, so it must not run for each of a large cluster's changes.
 func TestPendingCleanupRunsOnlyForChangesThatMayFreeAPin(t *testing.T) {
 	for name, c := range map[string]struct {
 		update manager.Update
