@@ -177,7 +177,7 @@ func (p *podSetup) complete(_ context.Context, n *newInterface) error {
 func (p *podSetup) undo(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	return p.server.detach(ctx, p.request)
+	return p.server.detachUncached(ctx, p.request)
 }
 
 // attachDHCP is like attach, for the result of planDHCP. The plugin waits for the lease afterwards, so the pod

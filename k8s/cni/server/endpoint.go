@@ -287,16 +287,43 @@ func (s *Server) waitReady(ctx context.Context, pod *metav1.ObjectMeta, made *v1
 	}
 }
 
-// detach deletes the endpoints of an attachment, and frees any existing device of the node that was reserved
-// for the attachment. It succeeds if there is nothing to delete.
+// detach handles the CNI command DEL. It takes the attachment's endpoints from the cache, because for each list the API
+// server would search all endpoints of the namespace.
+//
+// An ADD succeeds only after the cache has shown its endpoints, and a failed one deletes them itself. If that fails too,
+// the cache may lack an endpoint. The pod's next ADD or sweep then deletes it.
 func (s *Server) detach(ctx context.Context, r *cniapi.Request) error {
-	s.o.Records.Drop(func(x *records.Record) bool { return x.ID == r.ID })
+	if s.available() != nil {
+		return s.detachUncached(ctx, r)
+	}
+	var refs []model.EndpointRef
+	for _, e := range s.o.Source.Endpoints() {
+		if e.Attachment != "" && e.Attachment == r.ID && e.Namespace == r.Pod.Namespace {
+			refs = append(refs, e.EndpointRef)
+		}
+	}
+	errs := []error{s.forget(r.ID)}
+	for _, ref := range refs {
+		errs = append(errs, s.Remove(ctx, ref))
+	}
+	return errors.Join(errs...)
+}
+
+// detachUncached is like detach, but also finds the endpoints that the cache does not show yet.
+func (s *Server) detachUncached(ctx context.Context, r *cniapi.Request) error {
+	errs := []error{s.forget(r.ID)}
 	list, err := s.list(ctx, r.Pod.Namespace, cniapi.Label+"="+r.ID)
-	errs := []error{err, s.o.DeviceLocks.Release(func(id string) bool { return id == r.ID })}
 	for _, e := range list {
 		errs = append(errs, s.Remove(ctx, refOf(&e)))
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, err)...)
+}
+
+// forget drops the records of an attachment, and frees any existing device of the node that was reserved for it. Call
+// it before deleting the endpoints, which k8s/podcheck would otherwise recreate.
+func (s *Server) forget(id string) error {
+	s.o.Records.Drop(func(x *records.Record) bool { return x.ID == id })
+	return s.o.DeviceLocks.Release(func(holder string) bool { return holder == id })
 }
 
 // Remove deletes an endpoint if it still has the given UID. Deleting the endpoint also frees its bindings and
