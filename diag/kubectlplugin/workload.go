@@ -347,7 +347,7 @@ func selectorOf(kind string, object []byte) (*metav1.LabelSelector, error) {
 
 // findEndpoints sets the endpoints of a workload's pods, and returns an error if they have none.
 func (c *cluster) findEndpoints(ctx context.Context, w *workload) error {
-	list, err := c.api.Endpoints(w.namespace).List(ctx, metav1.ListOptions{})
+	list, err := c.api.Endpoints(w.namespace).List(ctx, metav1.ListOptions{FieldSelector: onNodeOf(w.pods)})
 	if err != nil {
 		return fmt.Errorf("list NetworkEndpoints: %w", err)
 	}
@@ -377,6 +377,16 @@ func (c *cluster) findEndpoints(ctx context.Context, w *workload) error {
 		Text:   fmt.Sprintf("pod %s/%s has no NetworkEndpoint", w.namespace, p.Name),
 		Remedy: "check its annotations with " + describeCommand(p),
 	}
+}
+
+// onNodeOf returns a field selector for the endpoints on the pods' node, because a namespace can have thousands. It
+// returns "" unless all pods are on one node.
+func onNodeOf(pods []corev1.Pod) string {
+	node := pods[0].Spec.NodeName
+	if node == "" || slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.Spec.NodeName != node }) {
+		return ""
+	}
+	return "spec.nodeName=" + node
 }
 
 // podOf returns the name of the pod that owns an endpoint, or "".
