@@ -272,8 +272,8 @@ func (c *Capture) Drain(f func(*Captured)) (frames int) {
 		if !r.hidden {
 			b := c.bytesOf(slot, c.joined)
 			b = b[min(int(r.outer), len(b)):]
-			r.Data = b[:min(len(b), c.options.Snaplen)]
-			frames += r.show(f)
+			r.Data = b[:min(len(b), r.limit(c.options.Snaplen))]
+			frames += r.show(c.options.Snaplen, f)
 		}
 		returned := c.workers[r.owner].returned
 		for ; slot != 0; slot = c.record(slot).next {

@@ -57,12 +57,15 @@ func (w *worker) receiveUDP(k *sock, frames int) (total int) {
 				limit = mergedRead
 			}
 			messages := u.receiver.Read(s.Receive[k.queue], limit)
-			found := w.processDatagrams(s.Receive[k.queue])
+			found := w.processDatagrams()
 			n, more = n+found, messages == limit
 			u.lenders[i].Note(k.queue/u.opener.Workers, u.receiver.Count())
 			// A short message is often only the end of a long one, so it takes a full read of them to raise the limit.
 			k.long = found*udp.MaxRead > messages*burst || (k.long && !more)
+			// A packet of 64 KiB needs two messages, and the second has usually arrived by now.
+			more = more || (messages > 0 && u.run.isUnfinished())
 		}
+		w.endRun()
 		total = total + n
 		k.readable = k.readable || more
 	}
@@ -70,31 +73,27 @@ func (w *worker) receiveUDP(k *sock, frames int) (total int) {
 	return total
 }
 
-// processDatagrams processes the datagrams that the worker has just read from the socket fd, and returns the number of
-// frames in them. A datagram that completes no frame counts as one, because it costs about as much.
-func (w *worker) processDatagrams(fd int) (n int) {
+// processDatagrams processes the datagrams that the worker has just read, and returns the number of frames in them. A
+// datagram that completes no frame counts as one, because it costs about as much. It leaves an unfinished run to the
+// next read.
+func (w *worker) processDatagrams() (n int) {
 	u := &w.udp
-	n = w.unpackAll()
-	// A packet of 64 KiB needs two messages, and the second has usually arrived by now.
-	if u.run.isUnfinished() && u.receiver.ReadAnother(fd) {
-		n += w.unpackAll()
-	}
-	w.endRun()
-	w.processSingles()
-	u.unpacker.Release()
-	return n
-}
-
-// unpackAll calls unpack for the datagrams that wait in the receiver, and returns the sum of the results.
-func (w *worker) unpackAll() (n int) {
 	keys := w.eng.keys.Load()
 	for {
-		datagram, ecn, ok := w.udp.receiver.Next()
+		datagram, ecn, ok := u.receiver.Next()
 		if !ok {
-			return n
+			break
 		}
 		n += w.unpack(keys, datagram, ecn)
 	}
+	w.processSingles()
+	if u.run.isUnfinished() {
+		u.run.joined.Keep()
+	} else {
+		w.endRun()
+	}
+	u.unpacker.Release()
+	return n
 }
 
 // unpack decrypts a datagram, and receives each SRv6 packet that it contains or completes. It returns their number, but
@@ -138,7 +137,7 @@ func (w *worker) receiveSRv6(peer *esp.Peer, p *aggfrag.Packet) {
 	case !w.joinRun(&outer, mark, p.Pieces):
 		w.addSingle(p)
 	case p.Transient:
-		w.endRun()
+		u.run.joined.Keep()
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 
 // A node cuts a workload's long packet into segments, and marks them (srv6.Batch). This file joins a *run* of such
 // segments again, so that forward_gso.go decides and delivers it like a packet from a port. The payloads stay in the
-// buffers of the read, so a run ends when the worker has processed those. It never waits.
+// buffers of the read, and are copied only if the run outlasts it. A run never waits: it ends when its socket is empty, or
+// with the lane's turn.
 //
 // The mark grants nothing. A segment joins only if its outer headers are those of the run, and its inner headers are
 // those that cutting the run would give it. Any other begins a run with a verdict of its own. The mark only spares the

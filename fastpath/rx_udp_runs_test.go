@@ -165,8 +165,8 @@ func TestMarkedSegmentsArriveAsOnePacket(t *testing.T) {
 		r := newRunRig(t, workers)
 		for _, tcp := range []bool{false, true} {
 			for _, v6 := range []bool{false, true} {
-				// The cuts between the datagrams fall into the headers too.
-				for _, c := range [][2]int{{17, 8}, {1801, 200}, {1200, 37}, {6400, 200}, {2001, 1400}} {
+				// The cuts between the datagrams fall into the headers too, and the longest batch takes two reads.
+				for _, c := range [][2]int{{17, 8}, {1801, 200}, {1200, 37}, {6400, 200}, {38400, 1200}, {2001, 1400}} {
 					batch := ordinaryPacket(tcp, v6, c[0], c[1]).segments(t)
 					r.receive(len(batch), r.pack(batch)...)
 					r.wantFrames(batch, 1)
@@ -237,7 +237,7 @@ func outcomeOf(t *testing.T, groups [][][]byte, captured func(*runRig) Device) (
 		p.MTU = 1000
 	})
 	r.publish()
-	c, err := r.StartCapture(CaptureOptions{Device: captured(r)})
+	c, err := r.StartCapture(CaptureOptions{Device: captured(r), Snaplen: 1500})
 	r.Must(err)
 	defer r.EndCapture(c)
 	o.flows = map[flowlog.Key]uint64{}

@@ -302,7 +302,7 @@ func (w *worker) endWhole(p *offload.Packet) {
 			c.pieces = append(c.pieces, p.Headers())
 		}
 		c.pieces = append(c.pieces, p.Payload()...)
-		c.fill(w.recording&tokenSlot, c.capture.options.Snaplen, r.Len, c.pieces...)
+		c.fill(w.recording&tokenSlot, r.limit(c.capture.options.Snaplen), r.Len, c.pieces...)
 	})
 	w.endRecording()
 }

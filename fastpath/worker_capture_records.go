@@ -234,12 +234,13 @@ func (r *record) applyLosses() {
 //
 // A pod that has got the merged datagrams of a tunnel (package gro) may forward them as one packet. show cuts that
 // packet again, because a reader would find only its first TCP segment. It also cuts a run as its uplink has received it.
-func (r *record) show(f func(*Captured)) int {
+func (r *record) show(snaplen int, f func(*Captured)) int {
 	p := r.runSegments()
 	if p == nil && !r.run {
 		p = r.tunnelDatagrams()
 	}
 	if p == nil {
+		r.Data = r.Data[:min(len(r.Data), snaplen)]
 		f(&r.Captured)
 		return 1
 	}
@@ -255,6 +256,14 @@ func (r *record) show(f func(*Captured)) int {
 		f(&datagram)
 	}
 	return p.Count()
+}
+
+// limit returns the number of bytes to keep of the record's frame. A run is kept whole if each of its segments would be.
+func (r *record) limit(snaplen int) int {
+	if r.run && cmp.Or(r.SegmentLen, r.Len) <= snaplen {
+		return max(snaplen, r.Len)
+	}
+	return snaplen
 }
 
 // runSegments returns the record's packet if it is a complete run with one verdict. Otherwise it returns nil.

@@ -177,15 +177,12 @@ func NewDatagramReader(n int) *DatagramReader {
 
 // Receive reads at most limit messages from the socket fd, and returns their number. They replace the messages of
 // the previous call.
-func (r *DatagramReader) Receive(fd, limit int) int { return r.ReceiveAt(fd, 0, limit) }
-
-// ReceiveAt is like Receive, but keeps the messages before the index "first", and adds the new ones after them.
-func (r *DatagramReader) ReceiveAt(fd, first, limit int) int {
-	for i := first; i < first+limit; i++ {
+func (r *DatagramReader) Receive(fd, limit int) int {
+	for i := range r.headers[:limit] {
 		r.envelopes[i] = envelope{}
 		r.headers[i].SetControllen(int(unsafe.Sizeof(r.envelopes[i].controls)))
 	}
-	n, _, errno := unix.RawSyscall6(unix.SYS_RECVMMSG, uintptr(fd), uintptr(unsafe.Pointer(&r.headers[first])), uintptr(limit), unix.MSG_DONTWAIT, 0, 0)
+	n, _, errno := unix.RawSyscall6(unix.SYS_RECVMMSG, uintptr(fd), uintptr(unsafe.Pointer(&r.headers[0])), uintptr(limit), unix.MSG_DONTWAIT, 0, 0)
 	if errno != 0 {
 		return 0
 	}

@@ -69,6 +69,8 @@ type Packet struct {
 	payload  int      // the total payload length of all segments
 	segments int
 	pushed   byte // the TCP PSH flag of the segment that was added last
+	keptLen  int  // the number of bytes in kept
+	kept     [maxLen]byte
 }
 
 // Reset empties the packet.
@@ -76,6 +78,7 @@ func (p *Packet) Reset() {
 	p.segments = 0
 	p.payload = 0
 	p.pushed = 0
+	p.keptLen = 0
 	p.parts = p.parts[:0]
 }
 
@@ -87,7 +90,7 @@ func (p *Packet) IsTCP() bool { return p.proto == packet.ProtoTCP }
 
 // Add appends a frame to the merged packet, if the frame can begin or continue that packet. It reports
 // whether it did. A frame consists of one or more buffers. Unless p is a Batch, each buffer except the last must have
-// an even length, and the first must hold the headers. The packet refers to these buffers until Reset is called.
+// an even length, and the first must hold the headers. The packet refers to these buffers until Keep or Reset is called.
 func (p *Packet) Add(frame [][]byte) bool {
 	n := 0
 	for _, piece := range frame {
@@ -138,6 +141,19 @@ func (p *Packet) Add(frame [][]byte) bool {
 	p.payload = p.payload + n - p.data
 	p.pushed = pushed
 	return true
+}
+
+// Keep copies the payloads so far into p, so that the buffers of their frames may change.
+func (p *Packet) Keep() {
+	if len(p.parts) < 2 {
+		return
+	}
+	from := 1
+	if p.keptLen > 0 {
+		from++
+	}
+	p.keptLen += packet.Gather(p.kept[p.keptLen:], p.parts[from:])
+	p.parts = append(p.parts[:1], p.kept[:p.keptLen])
 }
 
 // hasRightChecksum reports whether the transport checksum of a frame is correct, given the sum of its pseudo-header. A

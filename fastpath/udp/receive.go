@@ -34,16 +34,6 @@ func (r *Receiver) Read(fd, limit int) int {
 	return r.count
 }
 
-// ReadAnother adds one message to those of the last Read, which stay valid. It returns false if the socket has none, or if
-// all buffers are in use.
-func (r *Receiver) ReadAnother(fd int) bool {
-	if r.count == MaxRead || r.reader.ReceiveAt(fd, r.count, 1) == 0 {
-		return false
-	}
-	r.count++
-	return true
-}
-
 // Next returns the payload of the next datagram, and the ECN field of its IP header. The payload is
 // valid until the next Read. Any host can have sent it, so pass it to an esp.Receiver.
 func (r *Receiver) Next() (payload []byte, ecn byte, ok bool) {
