@@ -98,14 +98,14 @@ func TestWatchShowsRates(t *testing.T) {
 	if err := cmd.ExecuteContext(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if s := out.String(); !strings.Contains(s, "frames since the start") || !strings.Contains(s, "frames per second") {
+	if s := out.seen.String(); !strings.Contains(s, "frames since the start") || !strings.Contains(s, "frames per second") {
 		t.Errorf("want totals and then rates, got\n%s", s)
 	}
 }
 
 // until is a buffer that calls the function "then" after a write that contains the text.
 type until struct {
-	bytes.Buffer
+	seen bytes.Buffer // not embedded, because its other methods would bypass Write
 	text string
 	then func()
 }
@@ -114,7 +114,7 @@ func (u *until) Write(b []byte) (int, error) {
 	if bytes.Contains(b, []byte(u.text)) {
 		defer u.then()
 	}
-	return u.Buffer.Write(b)
+	return u.seen.Write(b)
 }
 
 // Shell completion asks the running agent for the possible values of a flag.

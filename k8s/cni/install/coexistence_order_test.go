@@ -174,6 +174,7 @@ func TestOtherProgramsGetTheSameResultInEveryOrder(t *testing.T) {
 		"Linkerd and a single plugin": {single, newLinkerd},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel() // most of the time passes in fsync
 			synctest.Test(t, func(t *testing.T) {
 				seen := map[string]bool{}
 				for queue := [][]step{nil}; len(queue) > 0; queue = queue[1:] {
