@@ -60,7 +60,7 @@ func (f *Fanout) load() error {
 	return nil
 }
 
-// Close closes the descriptors of f. The sockets that use the program keep working.
+// Close closes the descriptors of f. The sockets that use the program keep working, and ProgramFor loads it again.
 func (f *Fanout) Close() error {
 	if f.objects == nil {
 		return nil

@@ -149,6 +149,7 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 	m.settingsChanged = false
 	if m.synced {
 		m.next = m.sync(now)
+		m.freeFanout()
 	}
 	return manager.Result{Next: m.next, Changed: m.synced, Unfinished: m.unfinished, Fatal: m.closeErr}
 }

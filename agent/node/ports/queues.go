@@ -59,6 +59,16 @@ func (m *Manager) followQueues(a *port) error {
 	return m.openFurtherQueues(a, d.Channels)
 }
 
+// freeFanout unloads the fanout program and its map once no af_packet port is left.
+func (m *Manager) freeFanout() {
+	for _, a := range m.attached {
+		if a.packet {
+			return
+		}
+	}
+	_ = m.fanout.Close() // closing a descriptor cannot fail in a way that matters
+}
+
 // fanOut opens the further sockets of an af_packet port whose device is up. The port also works without them.
 func (m *Manager) fanOut(a *port) {
 	if err := m.sockets.OpenFanout(a.entry.ID.Index(), a.link.Index, m.fanout); err != nil {
