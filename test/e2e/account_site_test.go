@@ -19,6 +19,8 @@ import (
 
 	"github.com/cilium/ebpf"
 
+	"golang.org/x/sys/unix"
+
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/netns"
@@ -365,7 +367,16 @@ func (s *site) held(n *lab.Node) held {
 	s.must(err)
 	text, err := os.ReadFile(proc + "status")
 	s.must(err)
-	h := held{fds: len(entries)}
+	// The agent opens its two raw sockets for ICMP errors only with its first probes, so they do not count.
+	raw := 0
+	for _, e := range entries {
+		protocol := make([]byte, 32)
+		_, _ = unix.Getxattr(proc+"fd/"+e.Name(), "system.sockprotoname", protocol) // only sockets have it
+		if strings.HasPrefix(string(protocol), "RAW") {
+			raw++
+		}
+	}
+	h := held{fds: len(entries) - min(raw, 2)}
 	for line := range strings.Lines(string(text)) {
 		name, value, _ := strings.Cut(line, ":")
 		field := strings.Fields(value)
