@@ -24,6 +24,7 @@ import (
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/xsk/xsktest"
 )
 
 // remotePacket describes a long packet of host D for host A.
@@ -109,6 +110,7 @@ type runRig struct {
 }
 
 func newRunRig(t *testing.T, workers int) *runRig {
+	xsktest.RequireWholeUDP(t)
 	r := &runRig{rig: newStillRig(t, Config{Workers: workers})}
 	r.SetUplinks(nil)
 	r.node2 = useUDP(t, r.Engine, r.Node)

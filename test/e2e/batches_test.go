@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
+	"picot.dev/picot/xsk/xsktest"
 )
 
 // Random mixtures of batches and single datagrams pass between two nodes, and through a Linux bridge. The receivers read
@@ -22,6 +23,7 @@ import (
 // datagrams that the link has damaged, and reads the others in the order in which the link has completed them.
 func TestBatchesArriveAsThroughABridge(t *testing.T) {
 	t.Parallel()
+	xsktest.RequireWholeUDP(t)
 	for seed, x := range []struct {
 		name    string
 		workers int
@@ -48,6 +50,7 @@ func TestBatchesArriveAsThroughABridge(t *testing.T) {
 // The first node is upgraded, and the second is not. With PICOT_PREVIOUS_BUILD, the second node thus runs that build.
 func TestBatchesPassBetweenBuilds(t *testing.T) {
 	t.Parallel()
+	xsktest.RequireWholeUDP(t)
 	p := newPair(t, lab.Options{Transport: model.UDP, Families: lab.IPv4})
 	p.start(1)
 	p.must(p.n1.TakeOver(p.ctx))
@@ -120,6 +123,7 @@ func (p *pair) compareMixtures(seed uint64) {
 // A packet of many segments arrives at the other node's workload as one packet, and single datagrams arrive singly.
 func TestBatchesStayWholeBetweenNodes(t *testing.T) {
 	t.Parallel()
+	xsktest.RequireWholeUDP(t)
 	p := newPair(t, lab.Options{Transport: model.UDP})
 	guests := []*guest{virtualize(p.cluster, p.addPod(), tunAll), virtualize(p.cluster, p.addPod(), tunAll)}
 	p.start(2)

@@ -16,6 +16,15 @@ func RequireHandover(tb testing.TB) {
 	}
 }
 
+// RequireWholeUDP skips a test in which a tap or a packet socket passes UDP with segmentation offload. That needs Linux
+// 6.2, so the check for 6.4 is close enough.
+func RequireWholeUDP(tb testing.TB) {
+	tb.Helper()
+	if !xsk.CanHandOver() {
+		tb.Skip("needs Linux 6.4, whose taps and packet sockets pass UDP with segmentation offload")
+	}
+}
+
 // RequireSafeKernel skips a test that needs a real AF_XDP socket on a veth, if [xsk.Open] refuses that on this kernel.
 func RequireSafeKernel(tb testing.TB) {
 	tb.Helper()
