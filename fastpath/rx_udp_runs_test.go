@@ -201,6 +201,22 @@ func TestGuestGetsTheDatagramsOfATunnelSingly(t *testing.T) {
 	}
 }
 
+// A policy exempts only a DHCP message that it sees alone.
+func TestEachDHCPMessageOfABatchGetsItsOwnVerdict(t *testing.T) {
+	r := newRunRig(t, 1)
+	red := model.Network{ID: uint32(Red), Name: "red"}
+	red.DHCP.ServerInNetwork = true
+	r.Must(r.SetNetwork(red))
+	r.publish()
+	p := ordinaryPacket(false, true, 900, 300)
+	for port, packets := range map[uint16]int{547: 3, 9: 1} {
+		p.port = port
+		batch := p.segments(t)
+		r.receive(len(batch), r.pack(batch)...)
+		r.wantFrames(batch, packets)
+	}
+}
+
 func TestIncompleteRunIsDeliveredAtOnce(t *testing.T) {
 	r := newRunRig(t, 1)
 	batch := ordinaryPacket(false, false, 3000, 600).segments(t) // each datagram has two segments, and the start of a third

@@ -44,7 +44,7 @@ func (w *Walk) FromUplink(s *table.Snapshot, uplink int, frames []Frame) {
 }
 
 // DecidesTogether reports whether the verdict of FromUplink for f, the first of several segments, may stand for all. That
-// is so if they are for a local port, whose MTU and rate limit now have room for all of them.
+// is so if they are for a local port, whose MTU and rate limit now have room for all of them, and they are not DHCP.
 func (w *Walk) DecidesTogether(s *table.Snapshot, uplink int, f *Frame) bool {
 	o := &w.outers[0]
 	key, r := checkOuter(s, s.UplinkMAC(uplink), f, o, &w.nodes[0])
@@ -60,7 +60,24 @@ func (w *Walk) DecidesTogether(s *table.Snapshot, uplink int, f *Frame) bool {
 	if to == nil || (to.MTU != 0 && len(b)-packet.EthernetLen > portMTU(to, b)) {
 		return false
 	}
+	// Policies exempt DHCP by the content of each message, which the first one cannot show for the others.
+	if s.Networks[to.Net].DHCP.ServerInNetwork && isToDHCPPort(b) {
+		return false
+	}
 	return to.Ingress == nil || to.Ingress.Holds(w.Now, chargedLen(f))
+}
+
+// isToDHCPPort reports whether the frame b is UDP to a port of DHCP, DHCPv6 or PXE.
+func isToDHCPPort(b []byte) bool {
+	var l packet.Layout
+	if !packet.Parse(b, &l) || l.Proto != packet.ProtoUDP {
+		return false
+	}
+	switch udpDestination(b, &l) {
+	case dhcpServer, dhcpClient, dhcp6Server, dhcp6Client, pxeServer:
+		return true
+	}
+	return false
 }
 
 // Decapsulated returns the offset of the inner frame and its network, for frame i of the last call to

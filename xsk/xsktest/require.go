@@ -21,7 +21,7 @@ func RequireHandover(tb testing.TB) {
 func RequireWholeUDP(tb testing.TB) {
 	tb.Helper()
 	if !xsk.CanHandOver() {
-		tb.Skip("needs Linux 6.4, whose taps and packet sockets pass UDP with segmentation offload")
+		tb.Skip("this test of UDP with segmentation offload runs only on Linux 6.4 or later")
 	}
 }
 

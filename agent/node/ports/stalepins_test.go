@@ -150,7 +150,7 @@ func TestStartingPodsReadNoPinOfAnotherPort(t *testing.T) {
 		}})
 		n.settleAndSweep()
 		if !n.IsPort(key.Name) {
-			t.Fatalf("%s is no port: %v", key.Name, n.Findings())
+			t.Fatalf("the manager has not attached the device %s; its findings: %v", key.Name, n.Findings())
 		}
 	}
 	if got := n.fake.PinsRead(); got > 0 {
