@@ -176,7 +176,9 @@ func (r *request) reserveAll(ctx context.Context, wanted []netip.Addr) (list []n
 // ask for. The reservation may come from another cluster or namespace, so it gives no right to any address.
 func (r *request) reserveHinted(ctx context.Context, hinted []netip.Addr) (list []netip.Addr, err error) {
 	for _, ip := range hinted {
-		if r.pool.anySubnet() || !r.pool.Grants(ip, r.endpoint.Namespace) {
+		_, nextHop := r.pool.nextHops[ip]
+		unwanted := r.pool.outside(ip) && !nextHop
+		if unwanted || r.pool.anySubnet() || !r.pool.Grants(ip, r.endpoint.Namespace) {
 			continue
 		}
 		if err := r.reserve(ctx, ip, true); err == nil {
@@ -195,7 +197,11 @@ const attempts = 8
 
 // reserveAny reserves any free address of one IP family. If none is free, it takes over the address of a
 // learned Neighbor.
-func (r *request) reserveAny(ctx context.Context, f *family) (netip.Addr, error) {
+func (r *request) reserveAny(ctx context.Context, whole *family) (netip.Addr, error) {
+	f, err := r.pool.choice(whole)
+	if err != nil {
+		return netip.Addr{}, err
+	}
 	for i := range uint64(attempts) {
 		ip := f.candidate(r.seed, i)
 		if err := r.reserve(ctx, ip, false); !errors.Is(err, ErrTaken) {
@@ -207,7 +213,7 @@ func (r *request) reserveAny(ctx context.Context, f *family) (netip.Addr, error)
 		if u.own.IsValid() || err != nil {
 			return u.own, err
 		}
-		if err := (Usage{Family: f.name, Taken: uint64(len(u.taken) - len(u.learned)), Size: f.size}).Err(); err != nil {
+		if err := r.pool.checkRoom(whole, Usage{Family: f.name, Taken: uint64(len(u.taken) - len(u.learned)), Size: f.size}); err != nil {
 			return netip.Addr{}, err
 		}
 		// Another node may reserve an address that was free when the Neighbors were listed. Try several
@@ -260,7 +266,7 @@ func (r *request) inUse(ctx context.Context, f *family) (*used, error) {
 	learned := map[v1alpha1.EndpointReference][]netip.Addr{}
 	err := eachNeighbor(ctx, r.api, wellknown.NetworkLabel+"="+r.pool.network, func(n *v1alpha1.Neighbor) error {
 		ip, err := netip.ParseAddr(string(n.Spec.IP))
-		if err != nil || r.pool.family(ip) != f || !r.pool.Allocates(ip) || isBlank(n) {
+		if err != nil || !f.contains(ip) || isBlank(n) {
 			return nil
 		}
 		u.taken[ip] = true

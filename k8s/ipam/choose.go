@@ -136,7 +136,7 @@ func (p *Pool) kept(f *family, stored []netip.Addr) []netip.Addr {
 	if p.anySubnet() {
 		return nil
 	}
-	return p.only(f, stored)
+	return slices.DeleteFunc(p.only(f, stored), p.outside)
 }
 
 // chooser is the state of one call of Choose.
@@ -172,8 +172,9 @@ func (c chooser) stateOf(ip netip.Addr) addressState {
 }
 
 // anyFree returns one free address of a family, or none. It begins with the addresses that Allocate would try.
-func (c chooser) anyFree(f *family) []netip.Addr {
-	if !c.pool.chooses(f) {
+func (c chooser) anyFree(whole *family) []netip.Addr {
+	f, err := c.pool.choice(whole)
+	if err != nil || !c.pool.chooses(whole) { // Allocate reports the error
 		return nil
 	}
 	seed := seedOf(c.network, c.endpoint.Namespace, c.endpoint.Name)

@@ -25,6 +25,8 @@
 // address if that is still free. A learned Neighbor never blocks an allocation: it is turned into a
 // reservation if its address is requested, or if no other address is free.
 //
+// A workload can limit the choice to some prefixes ([Member]). That adds no address to the pool.
+//
 // A network with an external port shares its prefixes with physical hosts. There endpoints get only the
 // addresses of spec.allocation, also on request.
 //

@@ -13,6 +13,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -93,29 +94,27 @@ func validate(o *v1alpha1.Network) (*model.Network, error) {
 // fill computes the allocatable IPv4 and IPv6 addresses of the pool: all addresses in ranges, minus the
 // excluded and unusable ones.
 func (p *Pool) fill(ranges, exclude []netip.Prefix) {
-	out := slices.Clone(p.unusable)
-	for _, x := range exclude {
-		out = append(out, spanOf(x))
-	}
+	out := slices.Concat(p.unusable, spansOf(exclude))
 	for _, r := range ranges {
 		if !slices.ContainsFunc(p.prefixes, func(x netip.Prefix) bool { return x.Bits() <= r.Bits() && x.Contains(r.Addr()) }) {
 			// Ignore an allocation range that is no longer inside a prefix of the network.
 			continue
 		}
 		f := p.family(r.Addr())
-		left := []span{spanOf(r)}
-		for _, x := range slices.Concat(out, f.spans) {
-			var next []span
-			for _, s := range left {
-				next = append(next, s.without(x)...)
-			}
-			left = next
-		}
-		for _, s := range left {
-			f.spans = append(f.spans, s)
-			f.size += s.size()
-		}
+		f.add(spanOf(r).withoutAll(slices.Concat(out, f.spans)))
 	}
+}
+
+// add appends ranges that overlap none of the family's.
+func (f *family) add(spans []span) {
+	for _, s := range spans {
+		f.spans = append(f.spans, s)
+		f.size += s.size()
+	}
+}
+
+func (f *family) contains(a netip.Addr) bool {
+	return slices.ContainsFunc(f.spans, func(s span) bool { return s.contains(a) })
 }
 
 func (p *Pool) family(a netip.Addr) *family { return &p.families[p.index(a)] }
@@ -129,9 +128,7 @@ func (p *Pool) index(a netip.Addr) int {
 }
 
 // Allocates reports whether the address may be allocated to an endpoint that requests no specific address.
-func (p *Pool) Allocates(a netip.Addr) bool {
-	return slices.ContainsFunc(p.family(a).spans, func(s span) bool { return s.contains(a) })
-}
+func (p *Pool) Allocates(a netip.Addr) bool { return p.family(a).contains(a) }
 
 // Usable returns an error if no endpoint may have the address, not even on request. It accepts an address
 // that is inside the network's prefixes but outside its allocation ranges.
@@ -140,13 +137,18 @@ func (p *Pool) Usable(a netip.Addr) error {
 		return &model.Problem{Reason: fmt.Sprintf("%s is not a global unicast address", a),
 			Remedy: "ask for an address of the subnet that the other hosts use"}
 	}
-	if _, ok := p.prefix(a); !ok {
+	with, ok := p.prefix(a)
+	if !ok {
 		return &model.Problem{Reason: fmt.Sprintf("%s is outside the prefixes of network %s", a, p.network),
 			Remedy: fmt.Sprintf("ask for an address inside %v", p.prefixes)}
 	}
 	if slices.Contains(p.unusable, span{a, a}) {
+		remedy := "ask for another one"
+		if with == with.Masked() {
+			remedy += fmt.Sprintf(", or for any address of that subnet with the annotation %s: %s=%s", wellknown.AllocateFromAnnotation, p.network, with)
+		}
 		return &model.Problem{Reason: fmt.Sprintf("%s is the gateway's, the network's or the broadcast address in network %s", a, p.network),
-			Remedy: "ask for another one"}
+			Remedy: remedy}
 	}
 	return nil
 }

@@ -21,6 +21,13 @@ func spanOf(p netip.Prefix) span {
 	return span{p.Masked().Addr(), last}
 }
 
+func spansOf(prefixes []netip.Prefix) (list []span) {
+	for _, p := range prefixes {
+		list = append(list, spanOf(p))
+	}
+	return list
+}
+
 func (s span) contains(a netip.Addr) bool { return !a.Less(s.first) && !s.last.Less(a) }
 
 // without returns what remains of the address range s after removing the range x: zero, one or two ranges.
@@ -33,6 +40,19 @@ func (s span) without(x span) (left []span) {
 	}
 	if x.last.Less(s.last) {
 		left = append(left, span{x.last.Next(), s.last})
+	}
+	return left
+}
+
+// withoutAll returns the ranges that remain of s after removing all of the cuts, in ascending order.
+func (s span) withoutAll(cuts []span) []span {
+	left := []span{s}
+	for _, x := range cuts {
+		var next []span
+		for _, part := range left {
+			next = append(next, part.without(x)...)
+		}
+		left = next
 	}
 	return left
 }

@@ -13,6 +13,9 @@ const (
 	// VirtualAddressesAnnotation sets spec.virtualAddresses of the pod's endpoints, such as "red=10.0.0.100". It is
 	// not part of NetworksAnnotation, so that it also works with Multus and KubeVirt.
 	VirtualAddressesAnnotation = "picot.dev/virtual-addresses"
+	// AllocateFromAnnotation lists the prefixes in which picot chooses the pod's addresses, such as "red=10.0.2.0/24", or
+	// one address for each replica of a StatefulSet, such as "red=10.0.2.11, red=10.0.2.12".
+	AllocateFromAnnotation = "picot.dev/allocate-from"
 	// GroupsAnnotation sets spec.groups of the pod's endpoints, such as "red=239.1.1.1, red=ff05::1:1".
 	GroupsAnnotation = "picot.dev/groups"
 	// NextHopForAnnotation asks for one free next hop address of each listed route. An entry such as "0.0.0.0/0"
