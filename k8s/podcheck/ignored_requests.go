@@ -132,7 +132,7 @@ func settingsIn(text string) string {
 
 // absentNetworks returns a defect for each annotation with an entry NETWORK=VALUE for a Network that the pod is not in.
 func (c *checker) absentNetworks(ctx context.Context, vm *request.VM, pod *corev1.Pod, has []attached) (found []defect) {
-	for _, key := range []string{wellknown.VirtualAddressesAnnotation, wellknown.NextHopForAnnotation, wellknown.GroupsAnnotation} {
+	for _, key := range []string{wellknown.VirtualAddressesAnnotation, wellknown.NextHopForAnnotation, wellknown.GroupsAnnotation, wellknown.AllocateFromAnnotation} {
 		for part := range strings.SplitSeq(pod.Annotations[key], ",") {
 			network, _, named := strings.Cut(strings.TrimSpace(part), "=")
 			if named && !slices.ContainsFunc(has, func(a attached) bool { return string(a.Endpoint.Spec.Network) == network }) &&

@@ -69,6 +69,8 @@ func TestInterfaceMeetsOnlyTheRequestForItsNameAndNetwork(t *testing.T) {
 		{wellknown.NetworksAnnotation, `[{"name": "red", "interface": "net2"}]`, 1},
 		{wellknown.GroupsAnnotation, "red=239.1.1.1", 0},
 		{wellknown.GroupsAnnotation, "blue=239.1.1.1", 1},
+		{wellknown.AllocateFromAnnotation, "red=10.0.0.0/25", 0},
+		{wellknown.AllocateFromAnnotation, "blue=10.0.0.0/25", 1},
 		{multusNetworksKey, "lan", 0},
 		{multusNetworksKey, "bank/lan", 1},
 	} {

@@ -100,6 +100,10 @@ func twists() []twist {
 		{key: wellknown.GroupsAnnotation, text: "red=10.0.0.9", refusal: "write multicast addresses"},
 		{key: wellknown.VirtualAddressesAnnotation, text: "rde=10.0.0.9", refusal: `"rde" does not exist`},
 		{key: wellknown.VirtualAddressesAnnotation, text: "red=10.0.0.5", rival: asksForAddress, refusal: "reserve a virtual address"},
+		{key: wellknown.AllocateFromAnnotation, text: "red=10.0.0.16/28"},
+		{key: wellknown.AllocateFromAnnotation, text: "red=10.0.0.4/32", edit: noAddressChoice, refusal: "choose its addresses"},
+		{key: wellknown.AllocateFromAnnotation, text: "red=10.0.0.4/32", edit: `{"allocation": {"exclude": ["10.0.0.4/32"]}}`, refusal: "no address of the pool"},
+		{key: wellknown.AllocateFromAnnotation, text: "red=10.0.0.4", refusal: "replicas of a StatefulSet"},
 		{edit: `{"namespaceSelector": {"matchLabels": {"team": "bank"}}}`, refusal: "does not select"},
 	}
 }

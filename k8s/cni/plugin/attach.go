@@ -114,8 +114,8 @@ func (s *setup) checkNoIPs() error {
 	if len(s.attachments[0].Addresses) == 0 {
 		return nil
 	}
-	return invalid(fmt.Errorf("annotation %s asks for ips, but an IPAM plugin assigns the addresses: remove ips, or ipam from the network configuration %s",
-		wellknown.NetworksAnnotation, s.Name))
+	return invalid(fmt.Errorf("annotation %s or %s asks for an address, but an IPAM plugin assigns the addresses: remove that request, or ipam from the network configuration %s",
+		wellknown.NetworksAnnotation, wellknown.AllocateFromAnnotation, s.Name))
 }
 
 // checkPlan refuses attachments that do not fit the network configuration.

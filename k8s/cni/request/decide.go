@@ -154,6 +154,9 @@ func (in *Input) apply(a, card *cniapi.Attachment, w cniapi.Selection) error {
 			a.Addresses = nil
 		}
 	}
+	if err := in.addListed(res, a); err != nil {
+		return err
+	}
 	if err := cmp.Or(in.checkGuestMAC(res, &w), in.checkGuestAddress(res, a)); err != nil {
 		return err
 	}
@@ -174,6 +177,9 @@ func (in *Input) Admit(res *Reservation, a, card *cniapi.Attachment) error {
 	routes, err := NextHopRoutes(in.Pod, a.Network, in.Networks.Network)
 	virtual, invalid := VirtualAddresses(in.Pod, a.Network, in.Networks.Network)
 	if err := cmp.Or(in.CheckMember(a.Network), err, invalid, checkChosenAddresses(in.Pod, &n, nil, virtual)); err != nil {
+		return err
+	}
+	if err := in.checkAllocateFrom(&n, res, a); err != nil {
 		return err
 	}
 	if a.Assigned {

@@ -98,5 +98,6 @@ func Member(pod *metav1.ObjectMeta, n *model.Network, a *cniapi.Attachment) ipam
 	return ipam.Member{
 		AnyAddress: granted || UsesAnyAddress(pod, n),
 		LeasesIPv4: isVM && lanServes(n) && a.Interface != primaryInterface, // a runtime needs an address on eth0
+		Within:     prefixesIn(pod, n.Name),
 	}
 }

@@ -44,7 +44,7 @@ const (
 
 // KnownAnnotations returns the annotations that picot reads from a pod.
 func KnownAnnotations() []string {
-	return []string{wellknown.NetworksAnnotation, wellknown.KeepAddressesAnnotation, wellknown.VirtualAddressesAnnotation, wellknown.NextHopForAnnotation, wellknown.RouterAnnotation, wellknown.GROAnnotation, wellknown.AutoconfigureIPv6Annotation, wellknown.GroupsAnnotation}
+	return []string{wellknown.NetworksAnnotation, wellknown.KeepAddressesAnnotation, wellknown.VirtualAddressesAnnotation, wellknown.NextHopForAnnotation, wellknown.RouterAnnotation, wellknown.GROAnnotation, wellknown.AutoconfigureIPv6Annotation, wellknown.GroupsAnnotation, wellknown.AllocateFromAnnotation}
 }
 
 // IsUnknown reports whether an annotation is meant for picot, which does not know it. The domain may be misspelt too.

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/ipam"
 )
@@ -69,13 +70,18 @@ func adviceFor(pod *metav1.ObjectMeta, other *corev1.Pod, node string) string {
 		return ""
 	}
 	const orNone = ", or ask for no fixed address"
+	const list = wellknown.AllocateFromAnnotation
 	switch {
 	case other.DeletionTimestamp != nil || other.Status.Phase == corev1.PodSucceeded || other.Status.Phase == corev1.PodFailed:
 		return "that pod is ending, and this one starts afterwards"
 	case ours.Kind == "ReplicaSet" && ours.Name != theirs.Name:
 		return "a rolling update keeps the old pod until the new one runs: give Deployment " + workloadName(ours) + " the strategy Recreate"
-	case ours.Kind == "ReplicaSet", ours.Kind == "StatefulSet":
+	case ours.Kind == "ReplicaSet":
 		return "all replicas ask for the same address: set replicas to 1" + orNone
+	case ours.Kind == "StatefulSet" && pod.Annotations[list] != other.Annotations[list]:
+		return "that pod started before the annotation " + list + " was changed: delete it, and its reservation if it has one"
+	case ours.Kind == "StatefulSet":
+		return "all replicas ask for the same address: set replicas to 1, list an IP address for each in the annotation " + list + orNone
 	case ours.Kind == "DaemonSet" && other.Spec.NodeName == node:
 		return "a rolling update keeps the old pod until the new one runs: give DaemonSet " + ours.Name + " maxSurge 0 and maxUnavailable 1"
 	case ours.Kind == "DaemonSet":

@@ -20,7 +20,7 @@ func TestCollisionWithinAWorkloadNamesItsSetting(t *testing.T) {
 		{"ReplicaSet", "web-1", "web-1", "there", nil, "replicas to 1"},
 		{"ReplicaSet", "web-1", "web-1", "there", new(metav1.Now()), "starts afterwards"},
 		{"ReplicaSet", "web-1", "db-1", "there", nil, ""},
-		{"StatefulSet", "db", "db", "there", nil, "replicas to 1"},
+		{"StatefulSet", "db", "db", "there", nil, "replicas to 1, list an IP address for each in the annotation picot.dev/allocate-from"},
 		{"StatefulSet", "db-a", "db-b", "there", nil, ""},
 		{"DaemonSet", "dns", "dns", "here", nil, "maxSurge 0"},
 		{"DaemonSet", "dns", "dns", "there", nil, "select one node"},
