@@ -1,6 +1,6 @@
-# A StatefulSet's pod keeps its MAC and IP addresses on any node, because picot derives them from the
-# name of the pod's NetworkEndpoint (db-0.net1). The annotation picot.dev/keep-addresses prevents other
-# workloads from taking these addresses while the pod does not exist.
+# A StatefulSet whose replicas have fixed addresses on any node. The annotation picot.dev/allocate-from lists
+# the addresses of db-0, db-1 and db-2. The annotation picot.dev/keep-addresses prevents other workloads from
+# taking a pod's MAC and addresses while the pod does not exist.
 apiVersion: picot.dev/v1alpha1
 kind: Network
 metadata: {name: databases}
@@ -19,7 +19,11 @@ spec:
   template:
     metadata:
       labels: {app: db}
-      annotations: {picot.dev/networks: databases, picot.dev/keep-addresses: "true"}
+      annotations:
+        picot.dev/networks: databases
+        k8s.v1.cni.cncf.io/networks: databases
+        picot.dev/allocate-from: databases=10.11.0.10, databases=10.11.0.11, databases=10.11.0.12
+        picot.dev/keep-addresses: "true"
     spec:
       terminationGracePeriodSeconds: 1
       containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]

@@ -70,6 +70,7 @@ var Plans = []Plan{
 
 	{Guide: "networks.md#attach-pods-to-a-network", After: README, Decisive: "kubectl run client", Plain: []string{"client"}, Fails: lost},
 	{Guide: "networks.md#assign-a-static-ip-address", After: README, Decisive: "kubectl patch", Fails: `\A\z`},
+	{Guide: "networks.md#choose-a-subnet-or-an-address-pool", After: README, Decisive: "kubectl run pooled", Plain: []string{"pooled"}, Fails: noDevice},
 	{Guide: "networks.md#enable-ipv6-or-dual-stack", After: README, Decisive: "kubectl patch", Fails: `index out of bounds`},
 	{Guide: "networks.md#set-the-mtu", After: README, Decisive: "kubectl patch", Fails: `\A1500\n`, Shows: `\A9000\n`},
 	{Guide: "names.md", After: README, Decisive: "kind: Service", Fails: `NXDOMAIN`, Shows: `Address: 10\.10\.0\.\d+`},
