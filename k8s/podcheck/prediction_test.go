@@ -102,7 +102,7 @@ func twists() []twist {
 		{key: wellknown.VirtualAddressesAnnotation, text: "red=10.0.0.5", rival: asksForAddress, refusal: "reserve a virtual address"},
 		{key: wellknown.AllocateFromAnnotation, text: "red=10.0.0.16/28"},
 		{key: wellknown.AllocateFromAnnotation, text: "red=10.0.0.4/32", edit: noAddressChoice, refusal: "choose its addresses"},
-		{key: wellknown.AllocateFromAnnotation, text: "red=10.0.0.4/32", edit: `{"allocation": {"exclude": ["10.0.0.4/32"]}}`, refusal: "no address of the pool"},
+		{key: wellknown.AllocateFromAnnotation, text: "red=10.0.0.4/32", edit: `{"allocation": {"exclude": ["10.0.0.4/32"]}}`, refusal: "has no address in"},
 		{key: wellknown.AllocateFromAnnotation, text: "red=10.0.0.4", refusal: "replicas of a StatefulSet"},
 		{edit: `{"namespaceSelector": {"matchLabels": {"team": "bank"}}}`, refusal: "does not select"},
 	}

@@ -210,7 +210,7 @@ func TestAllocateFromGivesNoRight(t *testing.T) {
 		r.Refuses(r.from(replicaOf("db", 0), excluded), "chooseAddress: Any")
 		r.EditRed(choosesAny)
 		r.getsIn(r.from(replicaOf("db", 0), excluded), "10.0.0.241/32", "fd00::/64")
-		r.Refuses(r.from(cnitest.PodIn("shop", "web"), "red=10.0.0.240/28"), "no address of the pool")
+		r.Refuses(r.from(cnitest.PodIn("shop", "web"), "red=10.0.0.240/28"), "has no address in")
 		r.EditRed(choosesNone)
 		for _, entries := range []string{threeListed, "red=10.0.1.0/24"} {
 			r.Refuses(r.from(replicaOf("other", 0), entries), "does not let this pod choose")
@@ -261,7 +261,7 @@ func TestPrefixOnALAN(t *testing.T) {
 		r.getsIn(r.from(pod, "red=10.0.0.192/26"), "10.0.0.192/26")
 
 		r.EditRed(`{"portSecurity": "MAC", "dhcp": {"server": "Network"}}`)
-		r.Refuses(r.from(cnitest.PodIn("shop", "other"), "red=10.0.0.0/25"), "no address of the pool")
+		r.Refuses(r.from(cnitest.PodIn("shop", "other"), "red=10.0.0.0/25"), "has no address in")
 		r.Refuses(r.from(r.VMPod("shop", "vm"), "red=10.0.0.192/26"), "the LAN's DHCP server chooses")
 	})
 }
@@ -274,8 +274,8 @@ func TestEachMistakeInAllocateFromGetsOneError(t *testing.T) {
 		{entries: "red=10.0.1.9/24", want: "has host bits: write 10.0.1.0/24"},
 		{entries: "red=10.9.0.0/24", want: "10.9.0.0/24 is not inside a prefix of Network red"},
 		{entries: "red=10.0.0.0/23", want: "10.0.0.0/23 is not inside a prefix of Network red"},
-		{entries: "red=10.0.0.240/28", want: "[10.0.0.240/28] of annotation " + allocateFrom + " has no address of the pool"},
-		{entries: "red=fd00::/64", edit: `{"allocation": {"ranges": ["10.0.0.0/24"]}}`, want: "has no address of the pool"},
+		{entries: "red=10.0.0.240/28", want: "the pool of network red has no address in [10.0.0.240/28]"},
+		{entries: "red=fd00::/64", edit: `{"allocation": {"ranges": ["10.0.0.0/24"]}}`, want: "has no address in"},
 		{entries: "red=10.0.1.0/24", config: hostLocal, want: "an IPAM plugin assigns"},
 		{entries: threeListed, config: hostLocal, want: "an IPAM plugin assigns"},
 		{entries: "red=10.9.0.5", want: "outside the prefixes"},
