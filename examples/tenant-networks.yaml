@@ -34,7 +34,7 @@ spec:
   # adds.
   - name: allowed
     expression: >-
-      ['namespaceSelector', 'namespaceSelector.matchLabels',
+      ['namespaceSelector', 'namespaceSelector.matchLabels', 'attachmentDefinitions',
       'prefixes', 'allocation', 'allocation.ranges', 'allocation.exclude',
       'gateway', 'gateway.addresses', 'gateway.mac',
       'dhcp', 'dhcp.dnsServers', 'dhcp.searchDomains', 'dhcp.leaseSeconds', 'dhcp.server', 'dhcp.routerAdvertisements',

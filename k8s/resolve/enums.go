@@ -53,6 +53,8 @@ func EnumRemedy(t reflect.Type) string {
 		reflect.TypeFor[v1alpha1.AddressChoice](): addressChoices().remedy(),
 		reflect.TypeFor[v1alpha1.Role]():          roleBits().remedy(),
 		reflect.TypeFor[v1alpha1.BindingSource](): isStatic().remedy(),
+
+		reflect.TypeFor[v1alpha1.AttachmentDefinitions](): generatesDefinitions().remedy(),
 	}[t]
 }
 
@@ -66,6 +68,10 @@ func securityLevels() enum[v1alpha1.PortSecurity, model.PortSecurity] {
 
 func isAFPacket() enum[v1alpha1.PortDriver, bool] {
 	return enum[v1alpha1.PortDriver, bool]{v1alpha1.PortDriverAuto: false, v1alpha1.PortDriverAFPacket: true}
+}
+
+func generatesDefinitions() enum[v1alpha1.AttachmentDefinitions, bool] {
+	return enum[v1alpha1.AttachmentDefinitions, bool]{v1alpha1.AttachmentDefinitionsNone: false, v1alpha1.AttachmentDefinitionsGenerate: true}
 }
 
 func multicastModes() enum[v1alpha1.MulticastMode, model.Multicast] {

@@ -59,6 +59,7 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 	n.DHCP = p.dhcp(s.DHCP)
 	n.Learning = p.learning(s.Learning)
 	n.Isolation = p.isolation(s.Isolation)
+	generatesDefinitions().optional(&p, "spec.attachmentDefinitions", s.AttachmentDefinitions) // only the controller uses its value
 	return n, p.list
 }
 

@@ -17,8 +17,8 @@ import (
 // Every field of a Network's spec must change the result of ParseNetwork. Otherwise the API server would accept a field
 // that has no effect.
 func TestEveryFieldOfANetworkReachesTheModel(t *testing.T) {
-	// The namespace admission check reads this field from the API object, so the model does not need it.
-	notInModel := []string{"namespaceSelector"}
+	// The namespace admission check and the controller read these fields from the API object, so the model does not need them.
+	notInModel := []string{"namespaceSelector", "attachmentDefinitions"}
 	// examples holds a valid value for each field that is not a boolean.
 	examples := map[string]string{
 		"id":           "2",

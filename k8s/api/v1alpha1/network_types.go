@@ -160,7 +160,27 @@ type NetworkSpec struct {
 	// other.
 	// +optional
 	Isolation *Isolation `json:"isolation,omitempty"`
+
+	// attachmentDefinitions selects who writes the network's NetworkAttachmentDefinitions, which
+	// Multus needs. With Generate, picot creates one with the network's name in each selected
+	// namespace that lacks it, and they are deleted with the network. If it is unset or None,
+	// you write them. Without Multus, it has no effect.
+	// +optional
+	AttachmentDefinitions AttachmentDefinitions `json:"attachmentDefinitions,omitempty"`
 }
+
+// AttachmentDefinitions selects whether picot creates a network's NetworkAttachmentDefinitions.
+// The CRD sets no default, because an admission policy that lists the allowed fields would then
+// refuse every Network.
+//
+// +kubebuilder:validation:Enum=None;Generate
+type AttachmentDefinitions string
+
+// These are the values of spec.attachmentDefinitions.
+const (
+	AttachmentDefinitionsNone     AttachmentDefinitions = "None"
+	AttachmentDefinitionsGenerate AttachmentDefinitions = "Generate"
+)
 
 // PortDriver selects the kind of socket through which picot reads a port.
 //

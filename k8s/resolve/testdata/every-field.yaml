@@ -36,6 +36,7 @@ networks:
         - {namespaces: [shop], chooseAddress: Pool, chooseMAC: false}
         - {namespaces: [guests], chooseAddress: None}
       portDriver: AFPacket
+      attachmentDefinitions: Generate
       isolation:
         allow:
           - from: &peers
@@ -68,6 +69,7 @@ networks:
     kind: Network
     metadata: {name: lan}
     spec:
+      attachmentDefinitions: None
       namespaceSelector: {}
       prefixes: [10.1.0.0/24]
       external:
