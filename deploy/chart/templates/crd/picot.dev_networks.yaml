@@ -126,6 +126,16 @@ spec:
                     x-kubernetes-list-type: set
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              attachmentDefinitions:
+                description: >-
+                  attachmentDefinitions selects who writes the network's NetworkAttachmentDefinitions, which
+                  Multus needs. With Generate, picot creates one with the network's name in each selected
+                  namespace that lacks it, and they are deleted with the network. If it is unset or None,
+                  you write them. Without Multus, it has no effect.
+                enum:
+                - None
+                - Generate
+                type: string
               bandwidth:
                 description: >-
                   bandwidth is the rate limit of each member, except routers and those that get another
