@@ -29,6 +29,12 @@ const (
 	// that does not exist, selects no node, or excludes addresses that the Network does not have. It is a note if a
 	// selector of a rule that denies traffic matches the labels of no namespace.
 	NothingMatches Code = "NothingMatches"
+	// DefinitionTaken means that picot cannot generate a Network's NetworkAttachmentDefinition in a namespace, because a
+	// definition with that name exists there and leads to another Network or plugin.
+	DefinitionTaken Code = "DefinitionTaken"
+	// TooManyNamespaces means that a Network selects more than 256 namespaces, so that picot generates no further
+	// NetworkAttachmentDefinitions for it. The existing ones stay.
+	TooManyNamespaces Code = "TooManyNamespaces"
 	// PoolFull means that a Network has no free address of one family, so that its new pods do not start. It is only
 	// a note if the prefixes of that family have at most 16 addresses each, because those are often full by design.
 	PoolFull Code = "PoolFull"

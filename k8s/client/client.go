@@ -42,6 +42,7 @@ type Client struct {
 	coordination rest.Interface
 	networking   rest.Interface
 	discovery    rest.Interface
+	definitions  rest.Interface
 	restores     *restores
 	refusals     *refusals
 }
@@ -74,7 +75,7 @@ func Config(kubeconfig string) (*rest.Config, error) {
 func New(config *rest.Config) (*Client, error) {
 	scheme := runtime.NewScheme()
 	groups := runtime.NewSchemeBuilder(metav1.AddMetaToScheme, v1alpha1.AddToScheme, corev1.AddToScheme, coordinationv1.AddToScheme,
-		networkingv1.AddToScheme, discoveryv1.AddToScheme, appsv1.AddToScheme)
+		networkingv1.AddToScheme, discoveryv1.AddToScheme, appsv1.AddToScheme, addDefinitionsToScheme)
 	if err := groups.AddToScheme(scheme); err != nil {
 		return nil, fmt.Errorf("API client: %w", err)
 	}
@@ -108,6 +109,7 @@ func New(config *rest.Config) (*Client, error) {
 		coordination: group("/apis", coordinationv1.SchemeGroupVersion),
 		networking:   group("/apis", networkingv1.SchemeGroupVersion),
 		discovery:    group("/apis", discoveryv1.SchemeGroupVersion),
+		definitions:  group("/apis", definitionsVersion()),
 		restores:     restored,
 		refusals:     refused,
 	}
@@ -207,7 +209,7 @@ func (c *Client) read(r Resource, opts *metav1.ListOptions) *rest.Request {
 	case ResourcePolicies:
 		req.AbsPath("/apis", CNIGroup, "v1beta1")
 	case ResourceDefinitions:
-		req.AbsPath("/apis", CNIGroup, "v1")
+		req = c.definitions.Get()
 	case ResourceFelix:
 		req.AbsPath("/apis", CalicoGroup, "v1")
 	}
@@ -232,7 +234,11 @@ func (c *Client) Get(ctx context.Context, r Resource, name string, out runtime.O
 
 // Create creates obj, and overwrites obj with the object that the API server stored.
 func (c *Client) Create(ctx context.Context, r Resource, obj runtime.Object) error {
-	res := r.address(c.rest.Post()).Body(obj).Do(ctx)
+	group := c.rest
+	if r.Name == ResourceDefinitions {
+		group = c.definitions
+	}
+	res := r.address(group.Post()).Body(obj).Do(ctx)
 	if res.Error() != nil {
 		return res.Error()
 	}

@@ -162,12 +162,18 @@ func (i *Informer[T]) Run(ctx context.Context) {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { i.controller.RunWithContext(klog.NewContext(ctx, i.logger)) })
+	if i.WaitForSync(ctx) && i.synced != nil {
+		i.synced()
+	}
+}
+
+// WaitForSync waits until [Informer.HasSynced] is true. It returns false if ctx ends first.
+func (i *Informer[T]) WaitForSync(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
+		return false
 	case <-i.controller.HasSyncedChecker().Done():
-		if i.synced != nil {
-			i.synced()
-		}
+		return true
 	}
 }
 

@@ -37,7 +37,7 @@ func (r *Replica) termFindings() finding.List {
 	}
 	return slices.Concat(
 		t.watchFindings(r.o.Namespace), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.agentless.findings(),
-		t.unmatched.found.Get(), t.replacer.findings(), r.rollout.Findings(),
+		t.unmatched.found.Get(), t.definitions.findings(), t.replacer.findings(), r.rollout.Findings(),
 		client.RefusalFindings(r.client.Refusals(), active.Deployment(r.o.Namespace), r.o.Namespace),
 	).Sorted()
 }
@@ -58,7 +58,8 @@ func (r *Replica) agentFindings() finding.List {
 // watchFindings returns one finding if any watch fails, because such failures usually have the same cause.
 func (t *term) watchFindings(namespace string) finding.List {
 	f := finding.Finding{Code: finding.ControllerWatchFailed, Object: active.Deployment(namespace), Severity: finding.Problem}
-	err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), t.replacer.pods.Err(), t.unmatched.namespaces.Err())
+	err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), t.replacer.pods.Err(), t.unmatched.namespaces.Err(),
+		t.definitions.watchError())
 	for _, w := range t.orphans.bindings {
 		err = cmp.Or(err, w.watchError())
 	}

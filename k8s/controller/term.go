@@ -31,6 +31,7 @@ type term struct {
 	agentless    *agentlessPods
 	replacer     *replacer
 	unmatched    *unmatched
+	definitions  *definitions
 }
 
 func newTerm(o Options, api *client.Client, recorder *events.Recorder) (*term, error) {
@@ -54,8 +55,11 @@ func newTerm(o Options, api *client.Client, recorder *events.Recorder) (*term, e
 		n.pools.changed(names)
 		t.unmatched.noteNetworks(names)
 		t.reservations.noteNetworks(names)
+		t.definitions.noteNetworks(names)
 		t.enqueue(names)
 	}})
+	t.definitions = &definitions{client: api, networks: n.view, namespaces: t.unmatched.namespaces, rate: o.Rate, log: o.Log, asked: newWakeup()}
+	t.unmatched.namespaceChanged = t.definitions.noteNamespace
 	n.pools = newPools(n.view.States)
 	n.users = newUsers(api, o.Log, func(name string) { t.writer.Enqueue(name, writer.Static) }, enqueueAll)
 	n.users.deletedOn = func(node string) { nodes.endpointDeleted.Store(node, nil) }
@@ -90,6 +94,7 @@ func (t *term) run(ctx context.Context) {
 	group.Go(func() { t.unplugged.run(ctx) })
 	group.Go(func() { t.unmatched.namespaces.Run(ctx) })
 	group.Go(func() { t.unmatched.run(ctx, n.view, t.nodes.objects) })
+	group.Go(func() { t.definitions.run(ctx) })
 	group.Go(func() { n.view.Run(ctx) })
 	group.Go(func() { n.users.endpoints.Run(ctx) })
 	group.Go(func() { n.ranges.followServices(ctx, t.client, t.log) })

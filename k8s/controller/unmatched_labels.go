@@ -174,6 +174,34 @@ func (k *labelChecks) firstMatch(selector labels.Selector, groups []labelGroup) 
 	return ""
 }
 
+// allMatches returns the sorted objects that a selector of a Network matches. It returns none if the selector is absent
+// or invalid, or if it matches more than limit objects. tooMany reports the last case.
+func (k *labelChecks) allMatches(network string, s *v1alpha1.LabelSelector, limit int) (names []string, tooMany bool) {
+	selector, err := metav1.LabelSelectorAsSelector(s.Standard())
+	if s == nil || err != nil {
+		return nil, false
+	}
+	groups := k.candidates(selector)
+	for _, g := range groups {
+		for name := range k.members[g] {
+			k.visits++
+			if !selector.Matches(k.labels[name]) {
+				continue
+			}
+			k.dependsOn(network, objectNamed(name))
+			if len(names) == limit {
+				return nil, true
+			}
+			names = append(names, name)
+		}
+	}
+	for _, g := range groups {
+		k.dependsOn(network, g)
+	}
+	slices.Sort(names)
+	return names, false
+}
+
 // candidates returns groups that contain every object that the selector can match, and as few others as it can.
 func (k *labelChecks) candidates(selector labels.Selector) []labelGroup {
 	best := []labelGroup{{}}
@@ -185,7 +213,7 @@ func (k *labelChecks) candidates(selector labels.Selector) []labelGroup {
 		case selection.Exists:
 			groups = []labelGroup{{key: r.Key()}}
 		case selection.Equals, selection.In:
-			for _, value := range r.ValuesUnsorted() {
+			for value := range r.Values() {
 				groups = append(groups, labelGroup{r.Key(), value})
 			}
 		default:

@@ -29,6 +29,8 @@ type unmatched struct {
 	namespaces *client.Informer[*corev1.Namespace]
 	listed     atomic.Bool // true once all namespaces of the first list have been noted
 	found      finding.Latest
+	// namespaceChanged is called after the cache of namespaces has changed. It must not block.
+	namespaceChanged func(name string)
 
 	mu      sync.Mutex
 	changed changedNames
@@ -41,7 +43,7 @@ func newUnmatched(api *client.Client, log *slog.Logger) *unmatched {
 	u := &unmatched{}
 	u.namespaces = client.NewInformer(api.Core().Namespaces(), client.InformerOptions[*corev1.Namespace]{
 		Trim: func(n *corev1.Namespace) *corev1.Namespace {
-			return &corev1.Namespace{Labels: n.Labels}
+			return &corev1.Namespace{Labels: n.Labels, DeletionTimestamp: n.DeletionTimestamp}
 		},
 		Changed: u.noteNamespace, Synced: func() { u.listed.Store(true) }, Log: log,
 	})
@@ -55,6 +57,7 @@ func (u *unmatched) noteNetworks(names []string) {
 }
 
 func (u *unmatched) noteNamespace(n *corev1.Namespace, _ bool) {
+	u.namespaceChanged(n.Name)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.changed.namespaces = append(u.changed.namespaces, n.Name)

@@ -124,6 +124,8 @@ func rarelyUsed(program string) []string {
 			"get pods", "patch networkendpoints/status",
 			// The controller looks for pods that request a Network on a node without picot.
 			"list pods", "get network-attachment-definitions",
+			// The controller generates definitions only if a Network asks for them.
+			"list network-attachment-definitions", "watch network-attachment-definitions", "create network-attachment-definitions",
 			// The controller removes the scheduling gates of the agents' pods, and passes an old pod's room to them.
 			"patch pods", "patch pods/status", "patch pods/resize",
 			// The controller replaces pods that lack an interface.

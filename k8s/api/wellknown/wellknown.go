@@ -88,8 +88,8 @@ const (
 	ReservedLabel = "picot.dev/reserved"
 )
 
-// ManagedByLabel with the value ManagedByPicot marks an SRv6Node that the controller created. The controller
-// changes the spec of, and deletes, only SRv6Nodes with this label.
+// ManagedByLabel with the value ManagedByPicot marks an SRv6Node or a NetworkAttachmentDefinition that the controller
+// created. The controller changes the spec of, and deletes, only SRv6Nodes with this label.
 const (
 	ManagedByLabel = "app.kubernetes.io/managed-by"
 	ManagedByPicot = "picot"

@@ -6,20 +6,15 @@ import (
 	"encoding/json"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
+	"picot.dev/picot/k8s/client"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/netconf"
 )
 
 // Definition is a NetworkAttachmentDefinition.
-type Definition struct {
-	metav1.TypeMeta   `json:",inline"`
-	metav1.ObjectMeta `json:"metadata"`
-	// Spec is not decoded with the object, so that one malformed definition cannot break a watch.
-	Spec json.RawMessage `json:"spec"`
-}
+type Definition client.NetworkAttachmentDefinition
 
 // Networks returns the Networks to which the definition attaches pods: the untagged one, and then those of its trunk.
 // It returns none if the definition does not use picot. known is false if the definition has no configuration, so that
@@ -58,5 +53,5 @@ func (d *Definition) entries() (_ []json.RawMessage, configured bool) {
 
 // DeepCopyObject implements runtime.Object.
 func (d *Definition) DeepCopyObject() runtime.Object {
-	return &Definition{d.TypeMeta, *d.ObjectMeta.DeepCopy(), append(json.RawMessage(nil), d.Spec...)}
+	return &Definition{d.TypeMeta, *d.ObjectMeta.DeepCopy(), slices.Clone(d.Spec)}
 }
