@@ -167,9 +167,10 @@ rules:
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get]
+# It generates the definitions that Networks ask for. The policy picot-controller limits their content.
 - apiGroups: [k8s.cni.cncf.io]
   resources: [network-attachment-definitions]
-  verbs: [get]
+  verbs: [get, list, watch, create]
 - apiGroups: [""]
   resources: [events]
   verbs: [create, patch]
@@ -880,6 +881,10 @@ spec:
       apiVersions: ["*"]
       resources: [networkendpoints, networkendpoints/status, srv6nodes, srv6nodes/status]
       operations: [CREATE, UPDATE, DELETE]
+    - apiGroups: [k8s.cni.cncf.io]
+      apiVersions: ["*"]
+      resources: [network-attachment-definitions]
+      operations: [CREATE]
   matchConditions:
   - name: controller
     expression: request.userInfo.username == 'system:serviceaccount:picot-system:picot-controller'
@@ -937,6 +942,15 @@ spec:
       request.resource.resource != 'srv6nodes' || request.operation == 'DELETE' ||
       object.spec.?publicKey.orValue('') == (oldObject == null ? '' : oldObject.spec.?publicKey.orValue(''))
     message: the controller does not write spec.publicKey
+  # A definition can run any CNI plugin as root, and its annotations can request a node's devices.
+  - expression: >-
+      request.resource.resource != 'network-attachment-definitions' ||
+      object.?spec.?config.orValue('') == '{"cniVersion":"1.0.0","type":"picot","name":"' + object.metadata.name +
+      '","network":"' + object.metadata.name + '"}' && !has(object.metadata.finalizers) &&
+      object.metadata.?annotations.orValue({}).all(k, !k.startsWith('k8s.v1.cni.cncf.io/')) &&
+      object.metadata.?ownerReferences.orValue([]).map(o, o.kind == 'Network' && o.apiVersion.startsWith('picot.dev/') &&
+      o.name == object.metadata.name && !has(o.blockOwnerDeletion)) == [true]
+    message: the controller creates only the plain definition of a Network
 ---
 # Source: picot/templates/rbac/controller.yaml
 # A policy sees only the Eviction and not its pod, so picot-evicted-pods gets the namespace's pods as parameters.
