@@ -170,6 +170,7 @@ func TestTenantWritesOnlyNetworksOfItsOwn(t *testing.T) {
 	t.Run("writes no other object", l.testOtherObjects)
 	t.Run("gains nothing from a role that is too wide", l.testWideRole)
 	t.Run("sets no field of a later release", l.testLaterFields)
+	t.Run("may use the fields of an earlier policy", l.testEarlierPolicy)
 }
 
 func (l *tenantLab) testAllowedFields(t *testing.T) {
@@ -182,11 +183,24 @@ func (l *tenantLab) testAllowedFields(t *testing.T) {
 		applyNetwork(t, newNetwork, all),
 		applyNetwork(t, storedNetwork, all),
 		{"PATCH", networksAPI + storedNetwork, all},
+		applyNetwork(t, newNetwork, `{}`),
 		{"GET", networksAPI + storedNetwork, ""},
 		{"DELETE", networksAPI + storedNetwork, ""},
 	} {
 		a.wantAllowed(t, l.alice)
 	}
+}
+
+// An upgrade does not change the policy, which would refuse every Network if a new field had a default.
+func (l *tenantLab) testEarlierPolicy(t *testing.T) {
+	generate := applyNetwork(t, newNetwork, `{"spec":{"attachmentDefinitions":"Generate"}}`)
+	generate.wantAllowed(t, l.alice)
+	policy, err := os.ReadFile("testdata/tenant-networks-0.2.0.yaml")
+	testkit.Must(t, err)
+	l.Overwrite(t, string(policy))
+	l.WaitForPolicies(t)
+	l.wantDenied(t, generate, "spec.attachmentDefinitions: only an administrator", l.alice)
+	l.testAllowedFields(t)
 }
 
 func (l *tenantLab) testHostileNetworks(t *testing.T) {
