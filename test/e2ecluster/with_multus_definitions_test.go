@@ -20,7 +20,6 @@ type tenantCluster struct {
 // the rules by which the controller generates definitions.
 func TestGeneratedDefinitions(t *testing.T) {
 	c := start(t)
-	c.install(t)
 	k := c.installKubeVirt(t)
 	c.isolateNamespaces(t)
 	x := c.admitTenant(t)
@@ -103,7 +102,7 @@ func (x *tenantCluster) awaitDefinition(t *testing.T, script, namespace, name st
 
 func (x *tenantCluster) definitionReturns(t *testing.T) {
 	// The pings run until the test ends them, so that they cover the whole absence of the definition.
-	const ping = `kubectl exec %s -- sh -c "ping -i 0.1 -I net1 $(address db) >/tmp/ping 2>&1 </dev/null & until [ -s /tmp/ping ]; do sleep 0.1; done"`
+	const ping = `kubectl exec %s -- sh -c "ping -i 0.1 -I net1 $(address db) >/tmp/ping 2>&1 </dev/null & sleep 1"`
 	const result = `kubectl exec %s -- sh -c 'sleep 1; killall -INT ping; until grep transmitted /tmp/ping; do sleep 0.1; done'`
 	for _, pod := range []string{"deployment/web", "other"} {
 		x.run(t, x.asTenant+fmt.Sprintf(ping, pod))
