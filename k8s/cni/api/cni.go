@@ -120,7 +120,8 @@ type Attachment struct {
 	// via Gateways.
 	Routes       []Route `json:"routes,omitempty"`
 	DefaultRoute bool    `json:"defaultRoute,omitempty"`
-	// MultusDefaultRoute is true if Multus moves the pod's default routes to this interface after ADD.
+	// MultusDefaultRoute is true if the pod asks for those in Multus' annotation. Multus may then delete default routes
+	// before and after ADD.
 	MultusDefaultRoute bool `json:"multusDefaultRoute,omitempty"`
 	// IPAMRoutes are the routes that an IPAM plugin returned. The agent gives them to a guest by DHCP.
 	IPAMRoutes []Route `json:"ipamRoutes,omitempty"`

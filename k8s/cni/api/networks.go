@@ -176,10 +176,11 @@ func (s *Selection) validateFields() error {
 		}
 		seen[ip] = true
 	}
-	return cmp.Or(s.Bandwidth.validate(), s.validateRoutes())
+	return cmp.Or(s.Bandwidth.validate(), s.ValidateRoutes())
 }
 
-func (s *Selection) validateRoutes() error {
+// ValidateRoutes is the part of [Selection.Validate] that checks Routes and DefaultRoute.
+func (s *Selection) ValidateRoutes() error {
 	for _, r := range s.Routes {
 		switch {
 		case !r.Dst.IsValid() || r.Dst != r.Dst.Masked() || r.Dst.Addr().Is4In6():

@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -45,8 +46,8 @@ func DefaultDefinition(annotations map[string]string) []types.NamespacedName {
 // Request holds those fields of a pod's request for an interface that Multus may not pass to the CNI plugin.
 type Request struct {
 	Interface string `json:"interface"`
-	// DefaultRoute is not nil if Multus moves the pod's default routes to the interface.
-	DefaultRoute []string `json:"default-route"`
+	// DefaultRoute has the same meaning as in [cniapi.Selection].
+	DefaultRoute []netip.Addr `json:"default-route"`
 	// Bandwidth reaches the plugin only if the definition lists that capability, and never for eth0.
 	Bandwidth cniapi.Bandwidth `json:"bandwidth"`
 }

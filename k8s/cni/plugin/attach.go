@@ -35,6 +35,7 @@ func (c *call) attach(netns ns.NetNS, result *current.Result) error {
 		s.createTrunk,
 		s.createEndpoints,
 		s.acquireLease,
+		s.restoreDefaultRoutes,
 		s.configureInterfaces,
 	} {
 		if err := step(); err != nil {
@@ -121,7 +122,8 @@ func (s *setup) checkNoIPs() error {
 // checkPlan refuses attachments that do not fit the network configuration.
 func (s *setup) checkPlan() error {
 	for _, a := range s.attachments {
-		if a.DefaultRoute && len(a.Gateways) == 0 && !s.usesDHCP() {
+		byIPAM := s.usesDHCP() || slices.ContainsFunc(a.IPAMRoutes, func(r cniapi.Route) bool { return r.Dst.Bits() == 0 })
+		if a.DefaultRoute && len(a.Gateways) == 0 && !byIPAM {
 			remedy := "set spec.gateway"
 			if a.External {
 				remedy = "add a default route to spec.routes"
@@ -265,10 +267,13 @@ func (s *setup) configureInterfaces() error {
 
 // allRoutes returns the routes of an attachment: those of the IPAM plugin, of the pod and of the Network.
 func (s *setup) allRoutes(a *cniapi.Attachment) ([]*types.Route, error) {
-	routes := slices.Clone(s.ipamRoutes)
+	// A gateway that the pod has named for its default route replaces that of the IPAM plugin.
+	routes := slices.DeleteFunc(slices.Clone(s.ipamRoutes), func(r *types.Route) bool {
+		return r.Table == nil && slices.ContainsFunc(a.Routes, func(x cniapi.Route) bool { return x.Dst.Bits() == 0 && x.Dst == prefixOf(&r.Dst) })
+	})
 	for _, r := range s.routes(a) {
 		// Multus lists the next hop of each default route in the pod's network-status, so none may appear twice.
-		if !slices.ContainsFunc(s.ipamRoutes, func(x *types.Route) bool { return x.String() == r.String() }) {
+		if !slices.ContainsFunc(routes, func(x *types.Route) bool { return x.String() == r.String() }) {
 			routes = append(routes, r)
 		}
 	}

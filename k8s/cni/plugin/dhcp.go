@@ -114,7 +114,7 @@ func (s *setup) acceptLease(lease types.Result) error {
 	if a.DefaultRoute {
 		if len(a.Gateways) == 0 {
 			s.onFailure(s.addLeasedAddress)
-			return retryLater("the DHCP lease names no router: set one in the DHCP server, or remove isDefaultGateway")
+			return retryLater("the DHCP lease names no router: set one in the DHCP server, or remove isDefaultGateway and default-route")
 		}
 		// call.routes adds the default route.
 		s.ipamRoutes = slices.DeleteFunc(s.ipamRoutes, func(r *types.Route) bool { return prefixOf(&r.Dst).Bits() == 0 })

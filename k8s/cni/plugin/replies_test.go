@@ -56,7 +56,7 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 	for name, a := range map[string]cniapi.Attachment{
 		"default-route":           {DefaultRoute: true},
 		"routes":                  {Routes: wide},
-		"default-route of Multus": {MultusDefaultRoute: true},
+		"default-route of Multus": {DefaultRoute: true, MultusDefaultRoute: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pod, client, network := podBehindNode(t)
@@ -71,10 +71,11 @@ func TestRepliesLeaveByTheInterfaceOfTheRequest(t *testing.T) {
 			netns, err := ns.GetNS(pod.Path())
 			testkit.Must(t, err)
 			defer netns.Close()
-			testkit.Must(t, new(config).configure(netns, &a, new(call).routes(&a)))
+			s := &setup{call: new(call), netns: netns, attachments: []cniapi.Attachment{a}}
+			testkit.Must(t, s.restoreDefaultRoutes(), s.configure(netns, &a, s.routes(&a)))
 			if a.MultusDefaultRoute {
-				pod.IP(t, "route add default via 10.0.0.1")
-				pod.IP(t, "route add default via fd00::1")
+				pod.IP(t, "-4 route del default dev net1")
+				pod.IP(t, "-6 route del default dev net1")
 			}
 
 			server := serveEcho(t, pod)

@@ -101,6 +101,5 @@ func reachGateway(ifname string, gateway netip.Addr) (bool, error) {
 	if len(paths) == 0 || paths[0].LinkIndex != index || !paths[0].Gw.Equal(gateway.AsSlice()) {
 		return false, nil
 	}
-	host := ipNet(netip.PrefixFrom(gateway, gateway.BitLen()))
-	return true, addWithFreeMetric(netlink.Route{LinkIndex: index, Dst: &host, Scope: netlink.SCOPE_LINK})
+	return true, addHostRoute(index, gateway)
 }

@@ -129,6 +129,13 @@ func (c *config) addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types
 	if err != nil {
 		return err
 	}
+	for _, r := range a.Routes {
+		if a.MultusDefaultRoute && r.Dst.Bits() == 0 && onLink(a, r.GW) != 0 {
+			if err := addHostRoute(l.Attrs().Index, r.GW); err != nil {
+				return fmt.Errorf("add the route to the gateway %s by %s in the pod: %w", r.GW, a.Interface, err)
+			}
+		}
+	}
 	for _, r := range routes {
 		dst := prefixOf(&r.Dst)
 		all := []netip.Prefix{dst}
@@ -136,7 +143,7 @@ func (c *config) addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types
 		table := cmp.Or(ptr.Deref(r.Table, 0), unix.RT_TABLE_MAIN)
 		ranksByMetric := a.Launcher || (c.usesDHCP() && r.Priority > 0)
 		overrides := dst.Bits() == 0 && table == unix.RT_TABLE_MAIN && !ranksByMetric
-		if overrides && slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst }) {
+		if overrides && (a.MultusDefaultRoute || slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst })) {
 			lower, upper := hostroutes.Halves(dst)
 			all = append(all, lower, upper)
 		}
@@ -207,14 +214,9 @@ func routeBySource(index int, a *cniapi.Attachment) error {
 		return err
 	}
 	links := overlapping(routes, index, a)
-	if a.MultusDefaultRoute {
-		deleted, err := deletedDefaults(routes)
-		if err != nil {
-			return err
-		}
-		for _, r := range deleted {
-			links[r.LinkIndex] = true
-			routes = append(routes, r)
+	for _, r := range routes {
+		if a.MultusDefaultRoute && isDefault(r) && r.LinkIndex != 0 && r.LinkIndex != index {
+			links[r.LinkIndex] = true // Multus may add a default route that overlaps it
 		}
 	}
 	if len(links) == 0 {

@@ -98,6 +98,9 @@ func (in *Input) Interfaces() (all []cniapi.Attachment, wants []cniapi.Selection
 	ofMultus := multus.RequestFor(in.Pod.Annotations, r.Interface)
 	r.Bandwidth = cmp.Or(r.Bandwidth, ofMultus.Bandwidth)
 	wants, err = selectionsOf(&r, in.Pod, in.VM)
+	if err == nil && r.Network != "" {
+		err = addDefaultRoute(&wants[0], &ofMultus)
+	}
 	if err == nil {
 		wants, err = withVLANs(wants, &r, in.Pod, in.VM)
 	}

@@ -12,6 +12,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/multus"
 )
 
 // selections returns the interfaces that a pod asks for. That is one interface if the CNI request names a
@@ -29,6 +30,19 @@ func selections(r *cniapi.Request, pod *metav1.ObjectMeta) ([]cniapi.Selection, 
 		return nil, Refuse("%v", err)
 	}
 	return []cniapi.Selection{w}, nil
+}
+
+// addDefaultRoute adds the field default-route of Multus' annotation to a pod's request. picot adds these routes
+// itself, because Multus leaves the default route of eth0 in place since version 4.2.2.
+func addDefaultRoute(w *cniapi.Selection, ofMultus *multus.Request) error {
+	if ofMultus.DefaultRoute == nil || w.DefaultRoute != nil {
+		return nil
+	}
+	w.DefaultRoute = ofMultus.DefaultRoute
+	if err := w.ValidateRoutes(); err != nil {
+		return Refuse("annotation %s: %v", multus.Annotation, err)
+	}
+	return nil
 }
 
 // checkSwitches checks the annotations of a pod that must be "true" or "false".
