@@ -33,8 +33,8 @@ func defaultRouteRequests() []defaultRouteRequest {
 		{network: "dual", gateways: []string{"fd00:10::8"}, path4: eth0Path4, path6: "via fd00:10::8 dev net1"},
 		// These gateways are outside the pod's subnets.
 		{network: "dual", gateways: []string{"10.0.1.8", "fd00:11::8"}, path4: "via 10.0.1.8 dev net1", path6: "via fd00:11::8 dev net1"},
-		{network: "four", fields: fmt.Sprintf(ipam, 201), path4: "via 10.0.0.9 dev net1", path6: eth0Path6},
-		{network: "four", fields: fmt.Sprintf(ipam, 202), gateways: []string{"10.0.0.8"}, path4: "via 10.0.0.8 dev net1", path6: eth0Path6},
+		{network: "four", fields: fmt.Sprintf(ipam, 151), path4: "via 10.0.0.9 dev net1", path6: eth0Path6},
+		{network: "four", fields: fmt.Sprintf(ipam, 152), gateways: []string{"10.0.0.8"}, path4: "via 10.0.0.8 dev net1", path6: eth0Path6},
 	}
 }
 
