@@ -59,6 +59,9 @@ func (a *Agent) traceInputs() trace.Node {
 	n.PathProblems = a.node.PathProblems()
 	n.PathWarnings = a.node.PathWarnings()
 	n.Pod = podAt
+	if a.kube != nil && a.kube.pods != nil {
+		n.MissingRoute = a.kube.pods.MissingRoute
+	}
 	if a.config.Transport == model.UDP {
 		n.Uplinks = slices.Concat(n.Uplinks, []string{status.UDPUplink})
 		n.UDPUplink = status.UDPUplink

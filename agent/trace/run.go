@@ -51,6 +51,8 @@ type Node struct {
 	// Pod returns the pod's end of the veth pair whose host end is the named device, or false if the agent
 	// cannot see the pod's end. The field may be nil.
 	Pod func(device string) (Pod, bool)
+	// MissingRoute returns a fault if the pod of an endpoint lacks its Network's route to an address. It may be nil.
+	MissingRoute func(endpoint model.EndpointKey, to netip.Addr) (finding.Detail, bool)
 }
 
 // Pod is the interface inside a pod: the other end of a port's veth pair.
@@ -209,6 +211,7 @@ func (x *run) port(w *frameSpec) error {
 		x.fault(fmt.Sprintf("%s of %s is down, so it sends no frames", p.Name, found.Endpoint), "check that the pod or VM runs, and that its interface is up")
 	}
 	x.checkPod(p, found.Endpoint, frame, true)
+	x.checkPodRoute(found.Endpoint, frame)
 	x.checkResolvable(p)
 	x.explainNoLease(p, found.Endpoint)
 	if x.trace.Verdict == walk.Answered || (x.trace.Out != nil && x.trace.Verdict == walk.Dropped) {

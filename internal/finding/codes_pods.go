@@ -42,8 +42,9 @@ const (
 	// bypass a qdisc whose limit picot does not enforce. It is a note if
 	// only a pod's replacement would lack an interface, after a switch to or from Multus.
 	RequestIgnored Code = "RequestIgnored"
-	// RouteMissing means that a Network has no route for a pod's default route or a guest's name server, or has routes
-	// that a guest cannot be sent.
+	// RouteMissing means that a running pod lacks a route that its Network has gained. It is a note if the Network has
+	// only gained an address family. Or a Network has no route for a pod's default route or a guest's name server, or has
+	// routes that a guest cannot be sent.
 	RouteMissing Code = "RouteMissing"
 	// KubeVirtDHCPNotBlocked means that a VM has the binding bridge, and its node cannot keep the guest's requests from
 	// KubeVirt's DHCP server, usually because the kernel lacks nf_tables. It is only an Event on the VM and its Pod.

@@ -127,6 +127,9 @@ func (p *Pool) index(a netip.Addr) int {
 	return 1
 }
 
+// ChoosesFamily reports whether a member that asks for no address gets one in the family of a.
+func (p *Pool) ChoosesFamily(a netip.Addr) bool { return p.chooses(p.family(a)) }
+
 // Allocates reports whether the address may be allocated to an endpoint that requests no specific address.
 func (p *Pool) Allocates(a netip.Addr) bool { return p.family(a).contains(a) }
 

@@ -92,6 +92,8 @@ type Checker struct {
 
 	unready atomic.Pointer[map[model.EndpointKey]bool] // unready holds the results of Unready.
 	report  atomic.Pointer[Report]
+	// routeChecks holds the last comparison of each pod's routes, by the pod's UID.
+	routeChecks atomic.Pointer[map[types.UID]*routeCheck]
 }
 
 // New returns a Checker. It registers callbacks with the Source and the Records in o, so call it before using those.
@@ -226,6 +228,7 @@ func (c *checker) checkAll(ctx context.Context) {
 	installation := sync.OnceValue(c.o.Installer)
 	report := Report{UIDs: map[model.Ref]string{}}
 	faults := map[types.UID]*fault{}
+	routeChecks := map[types.UID]*routeCheck{}
 	pods := c.pods.List()
 	for _, pod := range pods {
 		if pod.DeletionTimestamp != nil || ended(pod) {
@@ -242,7 +245,8 @@ func (c *checker) checkAll(ctx context.Context) {
 		if err := errors.Join(c.writeStatus(ctx, pod, has), c.label(ctx, pod, f != nil && f.replace)); err != nil {
 			c.o.Log.Debug("update a pod", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 		}
-		c.checkSettings(&report, pod, has)
+		routeChecks[pod.UID] = c.checkRoutes(pod, has)
+		c.checkSettings(&report, pod, has, routeChecks[pod.UID])
 		for _, refused := range c.checkMigration(pod, has) {
 			(&fault{found: refused}).addTo(&report, pod)
 		}
@@ -260,6 +264,7 @@ func (c *checker) checkAll(ctx context.Context) {
 		}
 	}
 	c.faults = faults
+	c.routeChecks.Store(&routeChecks)
 	c.saveHistory(pods)
 	c.forgetRefusedMigrations(pods)
 	maps.DeleteFunc(c.definitions, func(_ types.NamespacedName, d definition) bool { return time.Since(d.read) > definitionTTL })
@@ -283,6 +288,9 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 		Status: corev1.PodStatus{Phase: request.Cut(pod.Status.Phase, cniapi.MaxName)},
 	}
 	out.Annotations[profileKey] = string(profileOf(pod))
+	if mayEditRoutes(pod) {
+		out.Annotations[netAdminKey] = "true"
+	}
 	for _, x := range pod.Status.PodIPs[:min(len(pod.Status.PodIPs), 2)] { // one for each IP family
 		out.Status.PodIPs = append(out.Status.PodIPs, corev1.PodIP{IP: request.Cut(x.IP, cniapi.MaxName)})
 	}

@@ -4,6 +4,7 @@
 //
 //	interfaces.go        reports pods that lack an interface
 //	ignored_requests.go  reports requests that have no effect
+//	routes.go            reports pods that lack a route of their Network
 //	history.go           remembers across a reboot which interfaces picot gave to pods through Multus
 //	replace.go           labels the pods that the controller should replace
 //	restore.go           recreates deleted NetworkEndpoints from the records

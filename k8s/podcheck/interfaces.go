@@ -40,6 +40,7 @@ type defect struct {
 	network       string // network is the interface's Network, if restart is true.
 	ifname        string // ifname is the name of a deleted interface.
 	byMultus      bool   // byMultus is true if the pod asks Multus for the interface.
+	minor         bool   // minor is true if the defect alone is only worth a note.
 }
 
 // fault tracks a pod whose interfaces have a problem.
@@ -73,6 +74,9 @@ func podFinding(pod *corev1.Pod, defects []defect) finding.Finding {
 		if d.missing {
 			f.Code = finding.NetworkInterfaceMissing
 		}
+	}
+	if !slices.ContainsFunc(defects, func(d defect) bool { return !d.minor }) {
+		f.Severity = finding.Note
 	}
 	join := func(texts []string) string {
 		text := strings.Join(texts, "; ")

@@ -15,15 +15,17 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	cniapi "picot.dev/picot/k8s/cni/api"
+	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/cni/request"
 )
 
-// checkSettings adds the findings about the routes and name servers of a pod's interfaces to the report.
-func (c *checker) checkSettings(report *Report, pod *corev1.Pod, has []attached) {
-	var undelivered []defect
+// checkSettings adds the findings about the routes and name servers of a pod's interfaces to the report. They
+// include the defects in "routes".
+func (c *checker) checkSettings(report *Report, pod *corev1.Pod, has []attached, routes *routeCheck) {
+	undelivered := slices.Clone(routes.defects)
 	for _, a := range has {
 		spec := &a.Endpoint.Spec
-		isGuest := spec.InstanceID != "" || (spec.AutoconfigureIPv6 && !a.PlainSLAAC)
+		isGuest := isForGuest(a.Record)
 		if a.Lost() || (!isGuest && len(spec.Routes) == 0) {
 			continue
 		}
@@ -42,6 +44,11 @@ func (c *checker) checkSettings(report *Report, pod *corev1.Pod, has []attached)
 		f.found.Code = finding.RouteMissing
 		f.addTo(report, pod)
 	}
+}
+
+// isForGuest reports whether a recorded interface is set up for a guest.
+func isForGuest(r *records.Record) bool {
+	return r.Endpoint.Spec.InstanceID != "" || (r.Endpoint.Spec.AutoconfigureIPv6 && !r.PlainSLAAC)
 }
 
 // defaultRouteToNowhere returns a defect if an endpoint asks for a default route through a gateway that has no routes.

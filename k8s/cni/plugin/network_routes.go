@@ -67,7 +67,7 @@ func routeReplies(index int, a *cniapi.Attachment) error {
 		err = addTable(index, routes)
 	}
 	errs := []error{err}
-	for _, g := range nextHops(a) {
+	for _, g := range a.NextHops() {
 		route := netlink.Route{LinkIndex: index, Table: firstTable + index, Dst: new(ipNet(netip.PrefixFrom(g, 0).Masked())), Gw: g.AsSlice(), Flags: onLink(a, g)}
 		rule := netlink.NewRule()
 		rule.Priority = rulePriority

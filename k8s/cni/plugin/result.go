@@ -66,7 +66,7 @@ func (s *setup) gatewayFor(a *cniapi.Attachment, p netip.Prefix) netip.Addr {
 	if i := slices.IndexFunc(a.Gateways, p.Contains); i >= 0 && a.Gateways[i] != p.Addr() {
 		return a.Gateways[i]
 	}
-	for _, g := range nextHops(a) {
+	for _, g := range a.NextHops() {
 		// A Network without prefixes can carry subnets that its router does not serve.
 		serves := len(a.Prefixes) > 0 || a.DefaultRoute || g.IsLinkLocalUnicast()
 		if serves && g.Is4() == p.Addr().Is4() {

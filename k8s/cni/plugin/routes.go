@@ -42,53 +42,14 @@ const (
 	ipv6Metric = 1024
 )
 
-// routes returns the routes to add in the pod. These include the routes that the pod requested,
-// and default routes if requested. Each prefix of the network in which the pod has no address also gets a
-// route via the gateway.
+// routes returns the [cniapi.Attachment.OwnRoutes] to add in the pod.
 func (c *call) routes(a *cniapi.Attachment) (routes []*types.Route) {
-	hops := nextHops(a)
-	for _, r := range a.Routes {
-		if i := slices.IndexFunc(hops, func(g netip.Addr) bool { return g.Is4() == r.Dst.Addr().Is4() }); !r.GW.IsValid() && i >= 0 {
-			r.GW = hops[i]
-		}
+	asked := *a
+	asked.DefaultRoute = a.DefaultRoute || c.IsDefaultGateway
+	for _, r := range asked.OwnRoutes() {
 		routes = append(routes, &types.Route{Dst: ipNet(r.Dst), GW: r.GW.AsSlice()})
 	}
-	for _, g := range hops {
-		for _, p := range a.Prefixes {
-			if p.Addr().Is4() == g.Is4() && !hasAddressIn(a, p.Addr()) {
-				routes = append(routes, &types.Route{Dst: ipNet(p), GW: g.AsSlice()})
-			}
-		}
-		if c.IsDefaultGateway || a.DefaultRoute {
-			routes = append(routes, &types.Route{Dst: ipNet(netip.PrefixFrom(g, 0).Masked()), GW: g.AsSlice()})
-		}
-	}
 	return routes
-}
-
-// nextHops returns at most one gateway per address family. It prefers one that the pod reaches directly.
-func nextHops(a *cniapi.Attachment) (list []netip.Addr) {
-	for _, is := range []func(netip.Addr) bool{netip.Addr.Is4, netip.Addr.Is6} {
-		if !slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool { return is(p.Addr()) }) {
-			continue
-		}
-		i := slices.IndexFunc(a.Gateways, func(g netip.Addr) bool {
-			return is(g) && (a.Assigned || g.IsLinkLocalUnicast() || hasAddressIn(a, g))
-		})
-		if i < 0 {
-			i = slices.IndexFunc(a.Gateways, is)
-		}
-		// With an external port, the pod itself may be the router.
-		if i >= 0 && !slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool { return p.Addr() == a.Gateways[i] }) {
-			list = append(list, a.Gateways[i])
-		}
-	}
-	return list
-}
-
-// hasAddressIn reports whether ip is in the prefix of one of the pod's addresses.
-func hasAddressIn(a *cniapi.Attachment, ip netip.Addr) bool {
-	return slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool { return p.Masked().Contains(ip) })
 }
 
 // primaryAddresses returns the addresses of the pod's eth0. Call it in the pod's network namespace.
@@ -170,7 +131,7 @@ func (c *config) addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types
 // onLink returns the flags of a route via the next hop gw. A next hop outside the pod's own prefixes must be marked
 // as on-link. The pod still reaches it directly, because all prefixes of a network share one broadcast domain.
 func onLink(a *cniapi.Attachment, gw netip.Addr) int {
-	if gw.IsValid() && !gw.IsLinkLocalUnicast() && !hasAddressIn(a, gw) {
+	if gw.IsValid() && !gw.IsLinkLocalUnicast() && !a.HasAddressIn(gw) {
 		return unix.RTNH_F_ONLINK
 	}
 	return 0

@@ -25,6 +25,7 @@ func TestSavedRecord(t *testing.T) {
 		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: "db", UID: "uid"}},
 	}
 	r.Endpoint.Status.Conditions[0].Type = "Ready"
+	testkit.Must(t, r.Routes.NetworkRoutes.UnmarshalText([]byte(someRoutes)))
 	dir := t.TempDir()
 	all := New(Dir(dir), nil, slog.Default())
 	all.write(&r)
@@ -33,6 +34,10 @@ func TestSavedRecord(t *testing.T) {
 	savedtest.Check(t, "attachment.json", written, func(data []byte) (any, error) {
 		var got Record
 		err := json.Unmarshal(data, &got)
-		return map[string]any{"record": got, "file": strings.TrimPrefix(all.file(&got), dir)}, err
+		meaning := map[string]any{"record": got, "file": strings.TrimPrefix(all.file(&got), dir)}
+		if got.Routes != nil {
+			meaning["networkRoutes"] = got.Routes.NetworkRoutes.routes()
+		}
+		return meaning, err
 	})
 }

@@ -44,6 +44,8 @@ type Record struct {
 	Endpoint v1alpha1.NetworkEndpoint `json:"endpoint"`
 	// PlainSLAAC is true if the endpoint has spec.autoconfigureIPv6 for the pod's own kernel, not for a guest.
 	PlainSLAAC bool `json:"plainSLAAC,omitempty"`
+	// Routes is nil if the agent that attached the pod has left none.
+	Routes *Routes `json:"routes,omitempty"`
 
 	lost bool
 }

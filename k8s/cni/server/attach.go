@@ -155,10 +155,14 @@ func (p *podSetup) complete(_ context.Context, n *newInterface) error {
 	if request.HasUnknownHosts(&network) && !isGuest && len(addresses) == 0 {
 		s.warnOfNoAddress(p.objects.pod, &network, a)
 	}
-	a.NetworkRoutes = networkRoutes(&network, &spec)
+	a.NetworkRoutes = request.NetworkRoutes(&network, &spec)
 	a.GroupRoutes = groupRoutes(&network, addresses)
 	x := s.o.Records.NewRecord(n.endpoint, a.Interface)
 	x.PlainSLAAC = a.SLAAC && !isGuest
+	x.Routes = &records.Routes{}
+	if !isGuest && !p.usesDHCP {
+		x.Routes = records.RoutesOf(a)
+	}
 	_, x.Static = p.objects.pod.Annotations[corev1.MirrorPodAnnotationKey]
 	if vm := p.objects.vm; vm != nil {
 		key := keyOf(n.endpoint)
