@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
+	"picot.dev/picot/arpnd"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -15,22 +16,50 @@ func transportName(proto uint8) string {
 	return map[uint8]string{packet.ProtoTCP: "tcp", packet.ProtoUDP: "udp", packet.ProtoSCTP: "sctp"}[proto]
 }
 
-// ReplyArguments returns the arguments of "picot trace", without --in and --dst, that describe the receiver's reply to
-// the frame of o. "to" is the reply's destination, or "" if the frame is no IP packet to one host.
-func (o *Out) ReplyArguments() (to string, args []string) {
+// Request returns the addresses, protocol, ports and size of the packet in the frame of o. It returns false if the frame
+// is no IP packet to one host.
+func (o *Out) Request() (Request, bool) {
 	b, err := hex.DecodeString(o.Frame.Hex)
 	var l packet.Layout
 	if err != nil || !packet.Parse(b, &l) || l.L3Len == 0 || packet.MAC(b).IsGroup() {
-		return "", nil
+		return Request{}, false
 	}
 	_, src, dst := addressesOf(b, &l)
-	args = []string{"--reply", "--src", dst.String()}
+	r := Request{Src: src.String(), Dst: dst.String(), Size: fmt.Sprint(l.L3Len)}
 	if proto := transportName(l.Proto); proto != "" && l.L4 != 0 && l.L4+4 <= l.End() {
-		sport := binary.BigEndian.Uint16(b[l.L4:])
-		dport := binary.BigEndian.Uint16(b[l.L4+2:])
-		args = append(args, "--proto", proto, "--sport", fmt.Sprint(dport), "--dport", fmt.Sprint(sport))
+		r.Proto = proto
+		r.Sport = fmt.Sprint(binary.BigEndian.Uint16(b[l.L4:]))
+		r.Dport = fmt.Sprint(binary.BigEndian.Uint16(b[l.L4+2:]))
 	}
-	return src.String(), args
+	return r, true
+}
+
+// ReplyArguments returns the arguments of "picot trace", without --in and --dst, that describe the receiver's reply to
+// the frame of o. "to" is the reply's destination, or "" if the frame is no IP packet to one host.
+func (o *Out) ReplyArguments() (to string, args []string) {
+	r, ok := o.Request()
+	if !ok {
+		return "", nil
+	}
+	args = []string{"--reply", "--src", r.Dst}
+	if r.Proto != "" {
+		args = append(args, "--proto", r.Proto, "--sport", r.Dport, "--dport", r.Sport)
+	}
+	return r.Src, args
+}
+
+// AnsweredMAC returns the MAC in the ARP reply or Neighbor Advertisement of o, or "" if o has another frame.
+func (o *Out) AnsweredMAC() string {
+	b, err := hex.DecodeString(o.Frame.Hex)
+	var l packet.Layout
+	var m arpnd.Message
+	if err != nil || !packet.Parse(b, &l) || arpnd.Parse(b, &l, &m) != arpnd.OK {
+		return ""
+	}
+	if m.Op != arpnd.ARPReply && m.Op != arpnd.NA {
+		return ""
+	}
+	return m.SenderMAC.String()
 }
 
 // firstMessage returns the protocol and the transport header, without ports and checksum, with which a host opens a

@@ -33,6 +33,8 @@ type Result struct {
 	Neighbor *status.Neighbor `json:"neighbor,omitempty"`
 	FDB      *FDB             `json:"fdb,omitempty"`
 	Out      *Out             `json:"out,omitempty"` // the frame that picot would send, if any
+	// Router is set by kubectl picot trace if the frame is delivered to picot router, and is not addressed to it.
+	Router *status.RouterStep `json:"router,omitempty"`
 	// Copies lists the copies of a frame for a group. The other fields describe the first that is sent.
 	Copies []Copy   `json:"copies,omitempty"`
 	Claims []Claim  `json:"claims,omitempty"`
@@ -92,6 +94,8 @@ type In struct {
 	Addresses []string `json:"addresses,omitempty"`
 	Segment   uint32   `json:"segment,omitempty"`
 	Security  string   `json:"security,omitempty"`
+	// MayForward is true if the port's role or port security lets its workload act as a router or a bridge.
+	MayForward bool `json:"mayForward,omitempty"`
 }
 
 // Frame is a frame as a one-line summary and in hexadecimal.
@@ -138,6 +142,8 @@ type Out struct {
 	// MTU is the MTU of the destination port if the frame is delivered locally. If the frame goes to another
 	// node, it is the path MTU for the outer packet, or 0 with the UDP transport, which carries any length.
 	MTU int `json:"mtu,omitempty"`
+	// MayForward is as in [In], for the port to which the frame is delivered.
+	MayForward bool `json:"mayForward,omitempty"`
 }
 
 // UDP describes the datagrams of the UDP transport that would carry the frame.

@@ -57,6 +57,11 @@ func (x *run) explainSource(p *table.Port) {
 	}
 }
 
+// mayForward reports whether picot lets the workload of a port send the packets of other hosts.
+func mayForward(p *table.Port) bool {
+	return p.Roles&model.RoleRouter != 0 || p.Security != model.SecurityMACAndIP
+}
+
 // describeRoute returns a text such as "0.0.0.0/0 via 10.0.0.2 (active), 10.0.0.3 (down)".
 func describeRoute(v *table.NetworkView, route table.Route) string {
 	r := &v.Routes[route]

@@ -158,7 +158,7 @@ func (x *run) port(w *frameSpec) error {
 	x.from = p.Segment
 	in := In{
 		Device: p.Name, Endpoint: found.Endpoint, NetworkID: uint32(p.Network), MAC: p.MAC.String(), Segment: uint32(p.Segment),
-		Security: p.Security.String(),
+		Security: p.Security.String(), MayForward: mayForward(p),
 	}
 	for _, a := range p.Addresses {
 		in.Addresses = append(in.Addresses, a.String())
@@ -263,7 +263,7 @@ func (x *run) conclude() {
 		if t.GroupKind == group.Request {
 			r.Meaning = "picot knows no member with this address, and passes only the request for it on"
 		}
-		r.Out = &Out{Device: p.Name, Endpoint: x.endpoint(t.Port), Frame: frameOfBytes(t.Out), MTU: p.MTU}
+		r.Out = &Out{Device: p.Name, Endpoint: x.endpoint(t.Port), Frame: frameOfBytes(t.Out), MTU: p.MTU, MayForward: mayForward(p)}
 		x.explainLimit(p, "ingress", p.Bandwidth.Ingress)
 		x.checkPod(p, r.Out.Endpoint, t.Out, false)
 		if p.External {

@@ -43,6 +43,7 @@ func TestThroughKubectl(t *testing.T) {
 	t.Run("the plugin knows all global flags of kubectl", c.testGlobalFlags)
 	t.Run("show prints only the rows of a namespace", c.testNamespace)
 	t.Run("trace has the exit status of a drop", c.testExitCode)
+	t.Run("trace follows a packet through routers", c.testRouters)
 	t.Run("a silent node times out after the fallback", c.testSilentNode)
 	t.Run("the shell completes names", c.testCompletion)
 }
@@ -96,6 +97,8 @@ type cluster struct {
 	kubectl, bin string
 	execs        atomic.Int32           // the commands that have reached the node
 	answer       atomic.Pointer[string] // replaces agentAnswer
+	// script, if set, returns the answer for each command line.
+	script atomic.Pointer[func(line string) string]
 }
 
 func startCluster(t *testing.T) *cluster {
@@ -158,9 +161,13 @@ func (c *cluster) serveKubelet(w http.ResponseWriter, r *http.Request) {
 			streams = append(streams, <-opened)
 		}
 	}
+	answer := *cmp.Or(c.answer.Load(), new(agentAnswer))
+	if script := c.script.Load(); script != nil {
+		answer = (*script)(strings.Join(r.URL.Query()[corev1.ExecCommandParam], " "))
+	}
 	for _, s := range streams {
 		if s.Headers().Get(corev1.StreamType) == corev1.StreamTypeStdout {
-			_, _ = io.WriteString(s, *cmp.Or(c.answer.Load(), new(agentAnswer)))
+			_, _ = io.WriteString(s, answer)
 		}
 		_ = s.Close()
 	}

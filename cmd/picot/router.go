@@ -3,6 +3,8 @@
 package main
 
 import (
+	"encoding/json"
+	"io"
 	"log/slog"
 
 	"github.com/spf13/cobra"
@@ -13,6 +15,7 @@ import (
 func routerCommand() *cobra.Command {
 	var ports []string
 	var prepare bool
+	var frame []byte
 	cmd := &cobra.Command{
 		Use:   "router",
 		Short: "Make this pod a router from a network to the cluster, or between networks",
@@ -27,6 +30,9 @@ exits 4 s later. See docs/guides/router.md.`,
 		Example: "  picot router --forward 2222=10.30.0.9:22 --forward 53/udp=[fd00:300::9]:53",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if cmd.Flags().Changed("trace") {
+				return traceRouter(cmd.OutOrStdout(), frame)
+			}
 			forwards := make([]router.Forward, len(ports))
 			for i, text := range ports {
 				forwards[i], err = router.ParseForward(text)
@@ -48,5 +54,22 @@ exits 4 s later. See docs/guides/router.md.`,
 	}
 	cmd.Flags().StringArrayVar(&ports, "forward", nil, "forward a port of the pod's cluster address to a member, as `PORT[/udp|/sctp]=ADDRESS:PORT`; can be repeated")
 	cmd.Flags().BoolVar(&prepare, "prepare", false, "switch forwarding on, as the CNI plugin does in a pod; for a network namespace that you made for the router")
+	cmd.Flags().BytesHexVar(&frame, "trace", nil, "for kubectl picot trace: print how the running router would handle this frame, and exit")
+	cmd.Flags().Lookup("trace").Hidden = true
+	cmd.MarkFlagsMutuallyExclusive("trace", "forward")
+	cmd.MarkFlagsMutuallyExclusive("trace", "prepare")
 	return cmd
+}
+
+// traceRouter prints, as JSON, how the router of this network namespace would handle a frame.
+func traceRouter(w io.Writer, frame []byte) error {
+	r, err := router.New(nil)
+	if err != nil {
+		return err
+	}
+	step, err := r.Trace(frame)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(w).Encode(step)
 }

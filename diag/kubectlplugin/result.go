@@ -7,15 +7,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
-	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -25,36 +21,46 @@ const theLAN = "the LAN"
 // journey holds the traces of a packet and of its reply.
 type journey struct {
 	sender, receiver string
-	// These are the traces of the packet and of its reply, one for each node. back is empty if the reply was
-	// not traced.
+	// These are the traces of the packet and of its reply, one for each node in each network. back is empty if the
+	// reply was not traced.
 	there, back []trace.Result
-	// backErr is the reason why the trace of the reply is missing or incomplete.
-	backErr error
+	// thereErr and backErr are the reasons why a trace is missing or incomplete.
+	thereErr, backErr error
+	// beyond is set if the packet is not addressed to the receiver, but the trace ends there.
+	beyond cli.Problem
 }
 
-// journeyOf returns the traces of a packet together with those of its reply. It tries to trace the reply only
-// if the packet would be delivered.
-func (c *cluster) journeyOf(ctx context.Context, from v1alpha1.NetworkEndpoint, there []trace.Result) *journey {
-	j := &journey{sender: ownerOf(&from), there: there}
-	last := there[len(there)-1]
-	if last.Verdict != "local" {
+// journeyOf follows a packet through the routers, after its traces in the first network. It then traces the reply, if
+// the packet would be delivered. args are the flags of the first traces.
+func (c *cluster) journeyOf(ctx context.Context, from v1alpha1.NetworkEndpoint, first []trace.Result, args ...string) *journey {
+	there := crossing{results: first, isReply: slices.Contains(args, "--reply")}
+	j := &journey{sender: ownerOf(&from)}
+	j.thereErr = c.cross(ctx, &there)
+	j.there = there.results
+	j.beyond = there.beyond
+	last := there.last()
+	switch {
+	case j.thereErr != nil || last.Verdict != "local":
 		return j
-	}
-	namespace, name, _ := strings.Cut(last.Out.Endpoint, "/")
-	if (model.EndpointKey{Namespace: namespace, Name: name}).IsExternal() {
+	case endsOnLAN(last):
 		j.receiver = theLAN
+	case there.unread != nil:
+		j.receiver = "NetworkEndpoint " + last.Out.Endpoint
+		j.backErr = there.unread
+		return j
+	default:
+		j.receiver = ownerOf(there.arrivals[len(there.arrivals)-1].at)
+	}
+	if len(there.arrivals) == 0 {
 		return j
 	}
-	j.receiver = "NetworkEndpoint " + last.Out.Endpoint
-	target, err := c.api.Endpoints(namespace).Get(ctx, name, metav1.GetOptions{})
-	if err != nil {
-		j.backErr = err
-		return j
+	// The trace of a reply from the LAN begins at the last router.
+	back := crossing{isReply: true, origin: &from, translations: there.masqueraded}
+	back.results, j.backErr = c.followReply(ctx, there.arrivals[len(there.arrivals)-1])
+	if j.backErr == nil && len(back.results) > 0 {
+		j.backErr = c.cross(ctx, &back)
 	}
-	j.receiver = ownerOf(target)
-	if sender, args := last.Out.ReplyArguments(); sender != "" {
-		j.back, j.backErr = c.follow(ctx, *target, sender, args...)
-	}
+	j.back = back.results
 	return j
 }
 
@@ -116,11 +122,11 @@ func (j *journey) result() conclusion {
 	for _, r := range slices.Concat(j.there, j.back) {
 		for i, c := range r.LastMinute {
 			from := ""
-			switch c.Endpoint {
-			case "":
-			case j.there[0].In.Endpoint:
+			switch {
+			case c.Endpoint == "":
+			case c.Endpoint == j.there[0].In.Endpoint:
 				from, sender = j.sender, &r.LastMinute[i]
-			default:
+			case last.Out != nil && c.Endpoint == last.Out.Endpoint:
 				from, receiver = j.receiver, &r.LastMinute[i]
 			}
 			for _, d := range trace.Drops(c) {
@@ -143,6 +149,9 @@ func (j *journey) result() conclusion {
 		return conclusion{causes, drops}
 	}
 	answer := []cli.Problem{{Text: "picot would deliver it to " + j.receiver + ", where picot's part ends"}}
+	if j.beyond.Text != "" {
+		answer = []cli.Problem{{Text: "picot would deliver it to " + j.receiver + ", where the trace ends"}, j.beyond}
+	}
 	if len(drops) > 0 {
 		answer = append(answer, cli.Problem{Text: "picot has dropped other frames at the same ports or uplinks; they may be unrelated"})
 	}
@@ -155,7 +164,14 @@ func (j *journey) result() conclusion {
 	if warnings := j.warnings(); len(warnings) > 0 {
 		return conclusion{append(answer, warnings...), drops}
 	}
-	return conclusion{append(answer, j.nextCheck(sender, receiver)), drops}
+	// A pod that forwards may send by another interface, so the counters of one prove nothing.
+	if j.there[0].In.MayForward {
+		sender = nil
+	}
+	if j.beyond.Text != "" || (last.Out != nil && last.Out.MayForward) {
+		receiver = nil
+	}
+	return conclusion{append(answer, j.nextCheck(sender, receiver)...), drops}
 }
 
 // warnings returns the first problem of the underlay that may affect the packet or its reply. It is a more likely cause
@@ -173,24 +189,25 @@ func (j *journey) warnings() []cli.Problem {
 
 // nextCheck says where to look if a packet that picot would deliver does not arrive. sender and receiver are the two
 // pods' counters, and may be nil.
-func (j *journey) nextCheck(sender, receiver *status.Recent) cli.Problem {
+func (j *journey) nextCheck(sender, receiver *status.Recent) []cli.Problem {
 	const inside = "addresses, routes and firewall inside that pod"
 	switch {
 	case j.receiver == theLAN:
-		return cli.Problem{
+		return []cli.Problem{{
 			Text:   "picot does not know the LAN's hosts or their MACs",
 			Remedy: "if it does not arrive, check the sender's routes, the switch and the host",
-		}
-	case sender == nil || receiver == nil:
-	case sender.Forwarded == 0 && len(sender.Dropped) == 0:
-		return cli.Problem{Text: j.sender + " sent no packet in the last minute", Remedy: "if it tried to, check " + inside}
-	case receiver.Delivered > 0 && receiver.Forwarded*silentRatio < receiver.Delivered && len(receiver.Dropped) == 0:
-		return cli.Problem{
+		}}
+	case sender != nil && sender.Forwarded == 0 && len(sender.Dropped) == 0:
+		return []cli.Problem{{Text: j.sender + " sent no packet in the last minute", Remedy: "if it tried to, check " + inside}}
+	case receiver != nil && receiver.Forwarded*silentRatio < receiver.Delivered && len(receiver.Dropped) == 0:
+		return []cli.Problem{{
 			Text:   fmt.Sprintf("%s got %d frames in the last minute and sent %d", j.receiver, receiver.Delivered, receiver.Forwarded),
 			Remedy: "if it should answer, check " + inside,
-		}
+		}}
+	case j.beyond.Text != "":
+		return nil
 	}
-	return cli.Problem{Text: "if it does not arrive, check addresses, routes and firewalls inside both pods; kubectl picot pcap shows their frames"}
+	return []cli.Problem{{Text: "if it does not arrive, check addresses, routes and firewalls inside both pods; kubectl picot pcap shows their frames"}}
 }
 
 // deniedByRules reports whether policies or isolation rules caused a drop. The trace has checked those rules for

@@ -66,11 +66,22 @@ func TestResultOfATrace(t *testing.T) {
 			j.there[0].AddWarning(finding.Detail{Object: finding.Node("node2"), Cause: "one path is bad", Remedy: "check the links"})
 		}, `part ends\nthe underlay may lose it: Node node2: one path is bad \(seen on node node1\): check the links$`},
 		{"no route in the sender", func(j *journey) { j.there[0].LastMinute[0].Forwarded = 0 }, `part ends\npod web sent no packet`},
+		{"a sender that may forward", func(j *journey) {
+			j.there[0].In.MayForward = true
+			j.there[0].LastMinute[0].Forwarded = 0
+		}, `part ends\nif it does not arrive`},
+		{"a receiver that may forward", func(j *journey) {
+			j.there[1].Out.MayForward = true
+			j.there[1].LastMinute[1].Forwarded = 1
+		}, `part ends\nif it does not arrive`},
+		{"a next hop of the reply", func(j *journey) {
+			j.back = []trace.Result{{Verdict: "local", LastMinute: []status.Recent{{Device: "v3", Endpoint: "router", Delivered: 20}}}}
+		}, `part ends\nif it does not arrive`},
 		{"firewall in the receiver", func(j *journey) { j.there[1].LastMinute[1].Forwarded = 1 }, `part ends\npod db got 20 frames in the last minute and sent 1: .*firewall inside that pod`},
 	} {
 		j := &journey{sender: "pod web", receiver: "pod db", there: []trace.Result{
 			{Node: "node1", Verdict: "remote", In: trace.In{Endpoint: "web"}, LastMinute: []status.Recent{{Device: "v1", Endpoint: "web", Forwarded: 20, Delivered: 20}}},
-			{Node: "node2", Verdict: "local", LastMinute: []status.Recent{{Device: "eth0"}, {Device: "v2", Endpoint: "db", Forwarded: 20, Delivered: 20}}},
+			{Node: "node2", Verdict: "local", Out: &trace.Out{Endpoint: "db"}, LastMinute: []status.Recent{{Device: "eth0"}, {Device: "v2", Endpoint: "db", Forwarded: 20, Delivered: 20}}},
 		}}
 		x.change(j)
 		found := j.result()

@@ -30,7 +30,8 @@ func traceCommand(o *options) *cobra.Command {
 		Short: "Explain what picot would do with a packet from one pod to another, on both nodes",
 		Long: `Explain what picot would do with a packet from a pod to another one, first on the sender's node,
 then on the receiver's. The result also uses the path of the reply, the agents' probes and the
-frames that were really dropped. Nothing is sent.
+frames that were really dropped. Nothing is sent. The trace follows the packet through picot router
+into the next network, and ends at any other router.
 
 FROM and TO are written [NAMESPACE/][KIND/]NAME. The kinds are pod, service, vm, vmi, deployment,
 statefulset, daemonset, replicaset, job and networkendpoint, in kubectl's spellings. A name without
@@ -67,7 +68,7 @@ packet or its reply, or knows a fault on their path.`,
 	flags.AddTrace(f, &r, &verbose)
 	addLogLevel(f, "") // -v means --verbose here, as in picot trace
 	cli.AddOutputFlag(f, &output, cli.Table)
-	f.StringVar(&network, "network", "", "`name` of the network (default: the first that both pods have)")
+	f.StringVar(&network, "network", "", "`name` of the sender's network (default: the first that both pods have)")
 	return cmd
 }
 
@@ -115,15 +116,21 @@ func (c *cluster) trace(cmd *cobra.Command, e *traceEndpoints, args []string, ou
 	if len(results) == 0 {
 		return err
 	}
-	found := conclusion{answer: []cli.Problem{{Text: "unknown, because the receiver's node could not trace the packet"}}}
 	j := &journey{there: results}
 	if err == nil {
-		j = c.journeyOf(cmd.Context(), e.from, results)
-		found = j.result()
-	} else {
-		found.answer = append(found.answer, results[0].FaultProblems()...)
+		j = c.journeyOf(cmd.Context(), e.from, results, args...)
+		err = j.thereErr
 	}
-	text := func(w io.Writer) error { return printTrace(w, found, e.rows, results, verbose) }
+	found := conclusion{answer: []cli.Problem{{Text: "unknown, because the receiver's node could not trace the packet"}}}
+	if err == nil {
+		found = j.result()
+		err = e.checkReached(j)
+	} else {
+		for _, r := range j.there {
+			found.answer = append(found.answer, r.FaultProblems()...)
+		}
+	}
+	text := func(w io.Writer) error { return printTrace(w, found, e.rows, j.there, verbose) }
 	err = errors.Join(output.Print(cmd.OutOrStdout(), documentOf(e, j, found, err), text), err)
 	err = cmp.Or(err, flags.TraceOutcome(cmd.Flags(), slices.Concat(j.there, j.back)...))
 	if wanted, _ := cmd.Flags().GetBool("exit-code"); wanted && err == nil && j.backErr != nil {
@@ -162,6 +169,9 @@ func printTrace(w io.Writer, found conclusion, chosen cli.Rows, results []trace.
 			if d.Allowed {
 				rows.Add("", "%s: %s", d.Layer, d.Text)
 			}
+		}
+		if r.Router != nil {
+			rows.Add("", "%s", routerLine(r.Router))
 		}
 	}
 	label = "drops:"

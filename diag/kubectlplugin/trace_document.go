@@ -16,7 +16,7 @@ type traceDocument struct {
 	Result    []string `json:"result"`
 	Note      string   `json:"note,omitempty"`
 	Drops     []string `json:"drops,omitempty"`
-	// Path and Reply have the output of picot trace for each node.
+	// Path and Reply have the output of picot trace for each node, in each network.
 	Path  []trace.Result `json:"path"`
 	Reply []trace.Result `json:"reply,omitempty"`
 	Error string         `json:"error,omitempty"`

@@ -16,6 +16,7 @@ import (
 
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
@@ -30,6 +31,8 @@ type traceEndpoints struct {
 	to   string   // an IP address
 	rows cli.Rows // the lines that report the choice to the user
 	note string   // a warning about the choice, which rows has too
+	// routedTo is the chosen receiver if it is in another network than the sender.
+	routedTo *v1alpha1.NetworkEndpoint
 }
 
 // chooseEndpoints finds the endpoints of a trace for the command's two arguments. If the target is a Service and the request
@@ -60,9 +63,15 @@ func (c *cluster) chooseEndpoints(ctx context.Context, source, target, network s
 	}
 	from, to, address, err := pair(sender, receiver, network, r.Src)
 	if err != nil {
+		from, to, address = c.routedPair(ctx, sender, receiver, network, r.Src)
+	}
+	if from == nil {
 		return nil, err
 	}
 	x := &traceEndpoints{from: *from, to: address}
+	if from.Spec.Network != to.Spec.Network {
+		x.routedTo = to
+	}
 	x.rows.Add("from:", "%s", sender.describe(from))
 	x.rows.Add("to:", "%s at %s%s", receiver.describe(to), address, receiver.choosePort(to, r))
 	switch {
@@ -156,7 +165,7 @@ func pair(sender, receiver *workload, network, src string) (from, to *v1alpha1.N
 	}
 	err = cli.Problem{
 		Text:   fmt.Sprintf("%s and %s have no network in common", sender, receiver),
-		Remedy: "if a router joins their networks, give the receiver's address (kubectl get nep)",
+		Remedy: "to connect them, add a router and routes; or give the receiver's address (kubectl get nep)",
 	}
 	for _, s := range senders {
 		for _, r := range receivers {
@@ -176,6 +185,51 @@ func pair(sender, receiver *workload, network, src string) (from, to *v1alpha1.N
 		}
 	}
 	return nil, nil, "", err
+}
+
+// routedPair is like pair for workloads in different networks. It chooses an address of the receiver to which the
+// sender's Network has a route. from is nil if there is none.
+func (c *cluster) routedPair(ctx context.Context, sender, receiver *workload, network, src string) (from, to *v1alpha1.NetworkEndpoint, address string) {
+	// The caller has pair's error for a wrong name.
+	senders, _ := sender.in(network)
+	receivers, _ := receiver.in("")
+	for _, s := range senders {
+		n, err := c.api.Networks().Get(ctx, string(s.Spec.Network), metav1.GetOptions{})
+		if err != nil {
+			continue
+		}
+		for _, r := range receivers {
+			address = receiver.addressOf(&r, src)
+			if r.Spec.Network != s.Spec.Network && holderOf(&r) != holderOf(&s) && hasRoute(n, address) {
+				return &s, &r, address
+			}
+		}
+	}
+	return nil, nil, ""
+}
+
+// hasRoute reports whether an address is outside a Network's prefixes, and in one of its routes.
+func hasRoute(n *v1alpha1.Network, address string) bool {
+	a, _ := netip.ParseAddr(address)
+	contains := func(text v1alpha1.Prefix) bool {
+		p, _ := netip.ParsePrefix(string(text))
+		return p.Contains(a)
+	}
+	leadsThere := func(r v1alpha1.NetworkRoute) bool { return contains(r.To) }
+	return !slices.ContainsFunc(n.Spec.Prefixes, contains) && slices.ContainsFunc(n.Spec.Routes, leadsThere)
+}
+
+// checkReached returns an error if a trace to a workload in another network ends elsewhere without a fault. That is no
+// answer to the user's question, because networks may use the same addresses.
+func (e *traceEndpoints) checkReached(j *journey) error {
+	last := j.there[len(j.there)-1]
+	if e.routedTo == nil || last.Verdict != "local" || len(j.causes()) > 0 {
+		return nil
+	}
+	if last.Out.Endpoint == e.routedTo.Namespace+"/"+e.routedTo.Name || (last.Router != nil && last.Router.Verdict == status.RouterReceives) {
+		return nil
+	}
+	return fmt.Errorf("the trace ends at %s, and does not reach %s", j.receiver, ownerOf(e.routedTo))
 }
 
 // holderOf names the pod of an endpoint, or the endpoint itself if it has no pod.

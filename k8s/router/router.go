@@ -36,6 +36,7 @@ type Router struct {
 type leg struct {
 	name      string
 	index     int
+	mac       net.HardwareAddr
 	addresses []netip.Prefix
 }
 
@@ -86,7 +87,7 @@ func findLegs() (legs []leg, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("list the addresses of %s: %w", device.Name, err)
 		}
-		l := leg{name: device.Name, index: device.Index}
+		l := leg{name: device.Name, index: device.Index, mac: device.HardwareAddr}
 		for _, a := range addresses {
 			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
 				l.addresses = append(l.addresses, p)
@@ -100,6 +101,17 @@ func findLegs() (legs []leg, err error) {
 }
 
 func (r *Router) masquerades() bool { return len(r.networks) == 1 }
+
+// lets reports whether the router's rules let a new flow pass from one interface to another.
+func (r *Router) lets(in, out string) bool {
+	isNetwork := func(name string) bool {
+		return slices.ContainsFunc(r.networks, func(l leg) bool { return l.name == name })
+	}
+	if r.masquerades() {
+		return isNetwork(in) && out == ClusterInterface
+	}
+	return isNetwork(in) && isNetwork(out) && in != out
+}
 
 func (r *Router) checkOverlap() error {
 	for i, l := range r.networks {

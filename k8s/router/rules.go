@@ -77,7 +77,7 @@ func (r *Router) transit() []rule {
 	rules := []rule{clampMSS()}
 	for _, in := range r.networks {
 		for _, out := range r.networks {
-			if in.name != out.name {
+			if r.lets(in.name, out.name) {
 				// iifname net1 oifname net2 accept
 				rules = append(rules, slices.Concat(from(in.name), to(out.name), verdict(expr.VerdictAccept)))
 			}
