@@ -46,6 +46,7 @@ func TestThroughKubectl(t *testing.T) {
 	t.Run("trace follows a packet through routers", c.testRouters)
 	t.Run("a silent node times out after the fallback", c.testSilentNode)
 	t.Run("the shell completes names", c.testCompletion)
+	t.Run("no command advises a tenant to ask for a right", c.testTenant)
 }
 
 const objects = `

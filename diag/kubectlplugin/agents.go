@@ -13,6 +13,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -54,7 +55,7 @@ type cluster struct {
 	clock      *serverClock
 	warnings   warnings     // empty unless the command needs them
 	controller finding.List // the controller's findings; read only if no node has an agent
-	container  string       // empty, unless inGateways has replaced the agents
+	container  string       // empty, unless the commands run in the pods of the gateway or of a router
 }
 
 // program returns the name of the container in which commands run.
@@ -99,10 +100,8 @@ func connectAny(ctx context.Context, o *options) (*cluster, error) {
 	c.system = cmp.Or(o.system, system)
 	pods, err := c.core.Pods(c.system).List(ctx, metav1.ListOptions{LabelSelector: agentLabel})
 	if apierrors.IsForbidden(err) {
-		return nil, cli.Problem{
-			Text:   fmt.Sprintf("ask the API server for the agents' pods: %v", err),
-			Remedy: "ask for that right, or name picot's namespace with --agents",
-		}
+		// An administrator who may not read the binding has to name another namespace than the default.
+		return nil, c.forAdministrators(fmt.Errorf("list the agents' pods in namespace %s (--agents): %w", c.system, err))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("ask the API server for the agents' pods: %w", err)
@@ -254,7 +253,8 @@ func (c *cluster) streamWith(ctx context.Context, a agent, in io.Reader, out, no
 	}
 	url := c.core.PodExecURL(a.namespace, a.pod,
 		&corev1.PodExecOptions{Container: c.program(), Command: append([]string{"/picot"}, args...), Stdin: in != nil, Stdout: true, Stderr: true})
-	e, err := newExecutor(c.config, url)
+	var forbidden atomic.Bool
+	e, err := newExecutor(c.config, url, &forbidden)
 	if err != nil {
 		return err
 	}
@@ -268,6 +268,9 @@ func (c *cluster) streamWith(ctx context.Context, a agent, in io.Reader, out, no
 		if text := strings.TrimSpace(strings.TrimPrefix(stderr.String(), "picot: ")); text != "" {
 			return errors.New(text)
 		}
+	}
+	if err != nil && forbidden.Load() {
+		return c.forAdministrators(err)
 	}
 	_, _ = stderr.WriteTo(notes)
 	return err

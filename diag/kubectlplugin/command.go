@@ -31,6 +31,7 @@ func Command() *cobra.Command {
 		Use:           "kubectl-picot",
 		Annotations:   map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl picot"},
 		Short:         "Show picot on all nodes of a cluster",
+		Long:          "Show picot on all nodes of a cluster. The commands are for cluster administrators.\nTenants find the problems of their pods and VMs with kubectl get events.",
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Version:       cli.ReadVersion().String(),

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/remotecommand"
@@ -16,9 +17,11 @@ import (
 
 // newExecutor chooses the protocol as kubectl exec does: WebSocket, and SPDY if that is refused. Some proxies pass only
 // SPDY, and many roles allow only its verb, which is create.
-func newExecutor(config *rest.Config, u *url.URL) (remotecommand.Executor, error) {
+//
+// The executor sets forbidden if the API server refuses SPDY with that status, which client-go's error has only as text.
+func newExecutor(config *rest.Config, u *url.URL, forbidden *atomic.Bool) (remotecommand.Executor, error) {
 	config = rest.CopyConfig(config)
-	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return cancelable{next} })
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return cancelable{refusalReader{next, forbidden}} })
 	spdy, err := remotecommand.NewSPDYExecutor(config, http.MethodPost, u)
 	if err != nil || strings.EqualFold(os.Getenv("KUBECTL_REMOTE_COMMAND_WEBSOCKETS"), "false") {
 		return spdy, err
@@ -30,6 +33,19 @@ func newExecutor(config *rest.Config, u *url.URL) (remotecommand.Executor, error
 	return remotecommand.NewFallbackExecutor(webSocket, spdy, func(err error) bool {
 		return httpstream.IsUpgradeFailure(err) || httpstream.IsHTTPSProxyError(err)
 	})
+}
+
+// refusalReader records whether the last response had the status Forbidden.
+type refusalReader struct {
+	next      http.RoundTripper
+	forbidden *atomic.Bool
+}
+
+// RoundTrip implements http.RoundTripper.
+func (r refusalReader) RoundTrip(request *http.Request) (*http.Response, error) {
+	response, err := r.next.RoundTrip(request)
+	r.forbidden.Store(err == nil && response.StatusCode == http.StatusForbidden)
+	return response, err
 }
 
 // cancelable returns from a request when its context ends. client-go waits for the answer to a SPDY upgrade without a
