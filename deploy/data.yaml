@@ -3543,7 +3543,7 @@ spec:
       request.operation == 'DELETE' && has(oldObject.spec.reservedFor) ||
       authorizer.group('picot.dev').resource('networkendpoints').check(variables.verb).allowed()
     messageExpression: >-
-      request.userInfo.username + ' needs the right to ' + variables.verb + ' NetworkEndpoints in all namespaces: ' +
+      'only an administrator of the NetworkEndpoints in all namespaces may ' + variables.verb + ' one: ' +
       'change the Pod instead, or ask an administrator for an entry in spec.grants of the Network'
     reason: Forbidden
 ---
