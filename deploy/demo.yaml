@@ -6,6 +6,7 @@ metadata:
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.120.0.0/24, "fd00:100::/64"]
+  attachmentDefinitions: Generate
 ---
 apiVersion: picot.dev/v1alpha1
 kind: Network
@@ -14,6 +15,7 @@ metadata:
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.200.0.0/24, "fd00:200::/64"]
+  attachmentDefinitions: Generate
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -30,6 +32,7 @@ spec:
       annotations:
         # The interface net1 is attached to red, and net2 is attached to blue.
         picot.dev/networks: red, blue
+        k8s.v1.cni.cncf.io/networks: red, blue
     spec:
       terminationGracePeriodSeconds: 1
       topologySpreadConstraints:

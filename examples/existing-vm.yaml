@@ -8,6 +8,7 @@ metadata: {name: imported}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   portSecurity: MAC # each guest may choose its own IP addresses
+  attachmentDefinitions: Generate
   # If a VM is a DHCP server or a router, uncomment these lines and the labels in the VM's template:
   # dhcp: {server: Network, routerAdvertisements: Network}
   # grants:
@@ -20,14 +21,6 @@ spec:
   # allocation: {exclude: [192.168.50.0/24]}
   # gateway: {addresses: [192.168.50.1]}
 ---
-apiVersion: k8s.cni.cncf.io/v1
-kind: NetworkAttachmentDefinition
-metadata: {name: imported, namespace: default}
-spec:
-  config: |
-    {"cniVersion": "1.0.0", "name": "imported", "type": "picot", "network": "imported",
-     "capabilities": {"mac": true}}
----
 apiVersion: kubevirt.io/v1
 kind: VirtualMachine
 metadata: {name: legacy, namespace: default}
@@ -36,6 +29,7 @@ spec:
   template:
     # metadata: {labels: {dhcp: "true", router: "true"}}
     spec:
+      evictionStrategy: LiveMigrateIfPossible # otherwise a drain restarts the VM
       domain:
         memory: {guest: 1Gi}
         devices:

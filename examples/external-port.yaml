@@ -9,6 +9,7 @@ metadata: {name: vlan100}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.30.0.0/24]
+  attachmentDefinitions: Generate
   # picot allocates addresses from this range. Physical hosts and outside DHCP servers must not use it.
   allocation: {ranges: [10.30.0.128/25]}
   routes: [{to: 0.0.0.0/0, via: [10.30.0.1]}] # the VLAN's router
@@ -21,7 +22,9 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: vlan100-a
-  annotations: {picot.dev/networks: vlan100}
+  annotations:
+    picot.dev/networks: vlan100
+    k8s.v1.cni.cncf.io/networks: vlan100
 spec:
   nodeSelector: {example.com/vlan100: ""}
   containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]

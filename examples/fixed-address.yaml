@@ -7,6 +7,7 @@ metadata: {name: databases}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.11.0.0/24]
+  attachmentDefinitions: Generate
   allocation: {exclude: [10.11.0.0/28]} # set aside for addresses that you choose yourself
   grants: [{namespaces: [default], chooseAddress: Any}] # pods may request the excluded addresses
 ---
@@ -28,8 +29,9 @@ spec:
       terminationGracePeriodSeconds: 1
       containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]
 ---
-# To choose the address yourself, request it in the pod's annotation:
+# To choose the address yourself, request it in the pod's annotations:
 #   picot.dev/networks: '[{"name": "databases", "ips": ["10.11.0.6/24"]}]'
+#   k8s.v1.cni.cncf.io/networks: '[{"name": "databases", "ips": ["10.11.0.6/24"]}]'
 # For a device that another program created, such as a VM's tap device, write a NetworkEndpoint:
 apiVersion: picot.dev/v1alpha1
 kind: NetworkEndpoint

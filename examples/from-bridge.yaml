@@ -8,6 +8,7 @@ spec:
   prefixes: [10.26.0.0/24]              # replaces "range" of whereabouts
   allocation: {exclude: [10.26.0.0/28]} # replaces "exclude" of whereabouts
 ---
+# The old NetworkAttachmentDefinition has the name storage, so picot cannot generate one of that name.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata: {name: storage-picot, namespace: default}

@@ -5,6 +5,7 @@ metadata: {name: dual}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.25.0.0/24] # with IPv6: [10.25.0.0/24, "fd00:25::/64"]
+  attachmentDefinitions: Generate
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -16,7 +17,9 @@ spec:
   template:
     metadata:
       labels: {app: dual}
-      annotations: {picot.dev/networks: dual}
+      annotations:
+        picot.dev/networks: dual
+        k8s.v1.cni.cncf.io/networks: dual
     spec:
       terminationGracePeriodSeconds: 1
       containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]

@@ -7,6 +7,7 @@ metadata: {name: shop}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}
   prefixes: [10.15.0.0/24]
+  attachmentDefinitions: Generate
   isolation:
     allow:
     - from: [{sameNamespace: true, podSelector: {matchLabels: {app: frontend}}}]
@@ -24,7 +25,9 @@ metadata:
   name: frontend
   namespace: shop
   labels: {app: frontend}
-  annotations: {picot.dev/networks: shop}
+  annotations:
+    picot.dev/networks: shop
+    k8s.v1.cni.cncf.io/networks: shop
 spec:
   containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]
 ---
@@ -34,6 +37,8 @@ metadata:
   name: database
   namespace: shop
   labels: {app: database}
-  annotations: {picot.dev/networks: shop}
+  annotations:
+    picot.dev/networks: shop
+    k8s.v1.cni.cncf.io/networks: shop
 spec:
   containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]

@@ -16,6 +16,7 @@ metadata: {name: site}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: site}}
   prefixes: [10.23.0.0/24]
+  attachmentDefinitions: Generate
 ---
 # These pods represent your servers. Each pod responds with its own name.
 apiVersion: apps/v1
@@ -25,7 +26,11 @@ spec:
   replicas: 2
   selector: {matchLabels: {app: web}}
   template:
-    metadata: {labels: {app: web}, annotations: {picot.dev/networks: site}}
+    metadata:
+      labels: {app: web}
+      annotations:
+        picot.dev/networks: site
+        k8s.v1.cni.cncf.io/networks: site
     spec:
       terminationGracePeriodSeconds: 1
       containers:
@@ -78,7 +83,11 @@ spec:
   minReadySeconds: 5 # gives HAProxy time to discover the servers
   selector: {matchLabels: {app: balancer}}
   template:
-    metadata: {labels: {app: balancer}, annotations: {picot.dev/networks: site}}
+    metadata:
+      labels: {app: balancer}
+      annotations:
+        picot.dev/networks: site
+        k8s.v1.cni.cncf.io/networks: site
     spec:
       serviceAccountName: balancer
       automountServiceAccountToken: false

@@ -17,6 +17,7 @@ spec:
     - {key: kubernetes.io/metadata.name, operator: In, values: [default, picot-routers]}
   grants: [{namespaces: [picot-routers], roles: [Router]}]
   prefixes: [10.30.0.0/24, "fd00:300::/64"]
+  attachmentDefinitions: Generate
   gateway: {addresses: [10.30.0.1, "fd00:300::1"]}
   # List one next-hop address for each replica, and a spare one, because a pod on a failed node keeps its
   # address.
@@ -42,7 +43,8 @@ spec:
     metadata:
       labels: {router: office}
       annotations:
-        picot.dev/networks: office # with Multus, see masquerade-multus.yaml
+        picot.dev/networks: office
+        k8s.v1.cni.cncf.io/networks: office
         picot.dev/next-hop-for: "0.0.0.0/0,::/0"
         picot.dev/router: "true"
     spec:

@@ -33,6 +33,7 @@ spec:
     - {key: kubernetes.io/metadata.name, operator: In, values: [default, outside-routers]}
   grants: [{namespaces: [outside-routers], roles: [Router]}]
   prefixes: [10.77.0.0/24]
+  attachmentDefinitions: Generate
   gateway: {addresses: [10.77.0.1]}
   routes: [{to: 0.0.0.0/0, via: [10.77.0.2]}]
 ---
@@ -44,13 +45,6 @@ spec:
   config: |
     {"cniVersion": "1.0.0", "name": "private-outside", "type": "picot", "network": "public",
      "args": {"cni": {"ips": ["192.168.1.241/24"]}}}
----
-apiVersion: k8s.cni.cncf.io/v1
-kind: NetworkAttachmentDefinition
-metadata: {name: private, namespace: outside-routers}
-spec:
-  config: |
-    {"cniVersion": "1.0.0", "name": "private", "type": "picot", "network": "private"}
 ---
 # On OpenShift, this service account requires a security context constraint (docs/guides/platforms.md#openshift).
 apiVersion: v1
@@ -87,22 +81,15 @@ spec:
           seccompProfile: {type: RuntimeDefault}
           capabilities: {drop: [ALL], add: [NET_ADMIN]}
 ---
-# With isDefaultGateway, a pod's default route uses the router instead of the pod's eth0.
-apiVersion: k8s.cni.cncf.io/v1
-kind: NetworkAttachmentDefinition
-metadata: {name: private, namespace: default}
-spec:
-  config: |
-    {"cniVersion": "1.0.0", "name": "private", "type": "picot", "network": "private",
-     "isDefaultGateway": true}
----
 # This pod represents your server. It responds with its own name.
 apiVersion: v1
 kind: Pod
 metadata:
   name: private-web
   namespace: default
-  annotations: {k8s.v1.cni.cncf.io/networks: '[{"name": "private", "ips": ["10.77.0.9/24"]}]'}
+  annotations:
+    # With default-route, the pod's traffic uses the router instead of the pod's eth0.
+    k8s.v1.cni.cncf.io/networks: '[{"name": "private", "ips": ["10.77.0.9/24"], "default-route": []}]'
 spec:
   terminationGracePeriodSeconds: 1
   containers:

@@ -5,6 +5,7 @@ metadata: {name: shared}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.21.0.0/24]
+  attachmentDefinitions: Generate
   bandwidth: {ingress: 1G, egress: 200M}
   grants: # as an exception, file servers may send 5 Gbit/s
   - {namespaces: [default], podLabels: {app: files}, bandwidth: {egress: 5G}}
@@ -16,6 +17,8 @@ metadata:
   name: backup
   annotations:
     picot.dev/networks: '[{"name": "shared", "bandwidth": {"egressRate": "50M"}}]'
+    # Multus accepts only plain numbers.
+    k8s.v1.cni.cncf.io/networks: '[{"name": "shared", "bandwidth": {"egressRate": 50000000}}]'
 spec:
   containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]
 ---
@@ -24,6 +27,8 @@ kind: Pod
 metadata:
   name: file-server
   labels: {app: files}
-  annotations: {picot.dev/networks: shared}
+  annotations:
+    picot.dev/networks: shared
+    k8s.v1.cni.cncf.io/networks: shared
 spec:
   containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]

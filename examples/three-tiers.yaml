@@ -18,6 +18,7 @@ metadata: {name: tiers, labels: {owner: administrator}}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: tiers}}
   prefixes: [10.22.0.0/24, "fd00:22::/64"]
+  attachmentDefinitions: Generate
 ---
 # In this Network, a pod accepts a connection only if another policy allows it. Replies are always
 # allowed.
@@ -101,7 +102,11 @@ metadata: {name: web, namespace: tiers}
 spec:
   selector: {matchLabels: {app: web}}
   template:
-    metadata: {labels: {app: web}, annotations: {picot.dev/networks: tiers}}
+    metadata:
+      labels: {app: web}
+      annotations:
+        picot.dev/networks: tiers
+        k8s.v1.cni.cncf.io/networks: tiers
     spec:
       terminationGracePeriodSeconds: 1
       containers:
@@ -117,7 +122,11 @@ metadata: {name: app, namespace: tiers}
 spec:
   selector: {matchLabels: {app: app}}
   template:
-    metadata: {labels: {app: app}, annotations: {picot.dev/networks: tiers}}
+    metadata:
+      labels: {app: app}
+      annotations:
+        picot.dev/networks: tiers
+        k8s.v1.cni.cncf.io/networks: tiers
     spec:
       terminationGracePeriodSeconds: 1
       containers:
@@ -134,7 +143,11 @@ spec:
   selector: {matchLabels: {app: db}}
   minReadySeconds: 5 # gives the new pod's address time to appear in DNS
   template:
-    metadata: {labels: {app: db}, annotations: {picot.dev/networks: tiers}}
+    metadata:
+      labels: {app: db}
+      annotations:
+        picot.dev/networks: tiers
+        k8s.v1.cni.cncf.io/networks: tiers
     spec:
       terminationGracePeriodSeconds: 36
       containers:

@@ -17,6 +17,7 @@ spec:
     - {key: kubernetes.io/metadata.name, operator: In, values: [default, picot-transit]}
   grants: [{namespaces: [picot-transit], roles: [Router]}]
   prefixes: [10.31.0.0/24]
+  attachmentDefinitions: Generate
   gateway: {addresses: [10.31.0.1]}
   # The routers are stateless, so they can share the traffic (spread).
   routes: [{to: 10.32.0.0/24, via: [10.31.0.2, 10.31.0.3], spread: true}]
@@ -30,6 +31,7 @@ spec:
     - {key: kubernetes.io/metadata.name, operator: In, values: [default, picot-transit]}
   grants: [{namespaces: [picot-transit], roles: [Router]}]
   prefixes: [10.32.0.0/24]
+  attachmentDefinitions: Generate
   gateway: {addresses: [10.32.0.1]}
   routes: [{to: 10.31.0.0/24, via: [10.32.0.2, 10.32.0.3], spread: true}]
 ---
@@ -52,6 +54,7 @@ spec:
       labels: {router: east-west}
       annotations:
         picot.dev/networks: east, west
+        k8s.v1.cni.cncf.io/networks: east, west
         picot.dev/next-hop-for: east=10.32.0.0/24, west=10.31.0.0/24
         picot.dev/router: "true"
     spec:

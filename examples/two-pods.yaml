@@ -9,13 +9,16 @@ spec:
   # change the label that is used here.
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.10.0.0/24, "fd00:10::/64"]
+  attachmentDefinitions: Generate # for Multus
 ---
 apiVersion: v1
 kind: Pod
 metadata:
   name: first-a
   labels: {app: first-a}
-  annotations: {picot.dev/networks: first}
+  annotations:
+    picot.dev/networks: first          # without Multus
+    k8s.v1.cni.cncf.io/networks: first # with Multus
 spec:
   terminationGracePeriodSeconds: 1
   containers: [{name: sleep, image: "busybox:1.35", command: [sleep, infinity]}]
@@ -24,7 +27,9 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: first-b
-  annotations: {picot.dev/networks: first}
+  annotations:
+    picot.dev/networks: first
+    k8s.v1.cni.cncf.io/networks: first
 spec:
   affinity: # if possible, run on a different node from first-a
     podAntiAffinity:

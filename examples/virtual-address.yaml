@@ -8,6 +8,7 @@ metadata: {name: service}
 spec:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}
   prefixes: [10.17.0.0/24]
+  attachmentDefinitions: Generate
   multicast: Groups # required for the VRRP advertisements
   allocation:
     exclude: [10.17.0.100/32]
@@ -28,7 +29,10 @@ spec:
   template:
     metadata:
       labels: {app: keepalived}
-      annotations: {picot.dev/networks: service, picot.dev/virtual-addresses: service=10.17.0.100}
+      annotations:
+        picot.dev/networks: service
+        k8s.v1.cni.cncf.io/networks: service
+        picot.dev/virtual-addresses: service=10.17.0.100
     spec:
       serviceAccountName: keepalived
       containers:

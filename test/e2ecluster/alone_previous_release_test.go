@@ -24,7 +24,7 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 		test/lab/cluster/cluster load %[2]s/image.tar
 		helm install picot %[3]s -n picot-system --create-namespace --wait \
 			--set image.tag=previous,settings.max-ports=300,multiNetworkPolicy.installCRD=true,resources.requests.cpu=400m
-		kubectl apply -f deploy/demo.yaml
+		kubectl apply -f %[3]s/../demo.yaml
 		kubectl rollout status deployment/picot-demo --timeout=3m`, previous, dir, filepath.Join(previous, "deploy/chart")))
 	pods := c.pods(t)
 	c.run(t, `kubectl apply -f - <<<'{"apiVersion": "k8s.cni.cncf.io/v1beta1", "kind": "MultiNetworkPolicy",

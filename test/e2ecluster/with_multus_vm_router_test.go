@@ -18,9 +18,9 @@ func TestGuestBehindARouter(t *testing.T) {
 	c := start(t)
 	k := c.installKubeVirt(t)
 	s := c.startSite(t)
-	c.run(t, `sed 's|picot.dev/networks:|k8s.v1.cni.cncf.io/networks:|' `+routerExample+` | kubectl apply -f -
-		kubectl apply -f examples/masquerade-multus.yaml
-		sed 's/"network": "machines"/"network": "office"/' examples/virtual-machine.yaml | kubectl apply -f -`)
+	k.network = "office"
+	c.run(t, `kubectl apply -f `+routerExample+`
+		sed 's/networkName: machines/networkName: office/' examples/virtual-machine.yaml | kubectl apply -f -`)
 	t.Cleanup(func() {
 		c.try(`kubectl delete virtualmachineinstances --all; kubectl delete pods -l kubevirt.io=virt-launcher --now
 			kubectl delete -f examples/virtual-machine.yaml`)

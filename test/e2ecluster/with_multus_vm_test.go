@@ -59,7 +59,7 @@ func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
 		c.try(`kubectl delete virtualmachineinstancemigrations,virtualmachineinstances,pods --all --now
 			for name in machines other; do kubectl annotate network $name picot.dev/allow-disruption=true || true; done
 			kubectl delete --ignore-not-found -f examples/virtual-machine.yaml
-			kubectl delete --ignore-not-found network/other network-attachment-definitions/{other,other-clients}`)
+			kubectl delete --ignore-not-found network/other network-attachment-definitions/{machines,other,other-clients}`)
 	})
 	c.explainFailure(t)
 	k.applyExample(t, "examples/virtual-machine.yaml")
@@ -77,11 +77,15 @@ func (k *kubeVirt) createVM(t *testing.T, binding string) (client string) {
 // applyExample applies an example whose VM has the binding managedTap, and changes that binding to k.binding.
 func (k *kubeVirt) applyExample(t *testing.T, file string) {
 	t.Helper()
-	edits := "s/interfaces: .*/interfaces: " + interfaces[k.binding] + "/"
-	if k.binding == "tap" {
-		edits += `; s/"name": "` + k.network + `", "type": "picot"/&, "deviceType": "tap"/`
+	k.c.run(t, "sed 's/interfaces: .*/interfaces: "+interfaces[k.binding]+"/' "+file+" | kubectl apply -f -")
+	if k.binding != "tap" {
+		return
 	}
-	k.c.run(t, "sed '"+edits+"' "+file+" | kubectl apply -f -")
+	definition := "network-attachment-definition/" + k.network
+	k.c.run(t, "kubectl wait --for=create --timeout=2m "+definition)
+	config := k.c.run(t, "kubectl get "+definition+" -o jsonpath={.spec.config}")
+	config = strings.Replace(config, "{", `{"deviceType": "tap", `, 1)
+	k.c.run(t, fmt.Sprintf(`kubectl patch %s --type=merge -p '{"spec": {"config": %q}}'`, definition, config))
 }
 
 // podInMachines returns a script that creates a pod in the example's network. The pod sleeps for the given number of seconds.
@@ -173,6 +177,7 @@ func (k *kubeVirt) migratesToAnotherNetwork(t *testing.T, tr *traffic, before v1
 	k.c.run(t, `kubectl apply -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "metadata": {"name": "other"},
 			"spec": {"namespaceSelector": {}, "prefixes": ["10.22.0.0/24", "fd00:22::/64"], "gateway": {"addresses": ["10.22.0.1", "fd00:22::1"]}}}'
 		for name in machines clients; do kubectl get network-attachment-definitions $name -o json; done |
+			kubectl patch --local -f - --type=merge -p '{"metadata": {"ownerReferences": null, "labels": null}}' -o json |
 			sed 's/machines/other/g; s/clients/other-clients/g' | kubectl create -f -
 		kubectl run neighbor --image=busybox:1.35 --annotations=k8s.v1.cni.cncf.io/networks=other-clients -- sleep 3600
 		kubectl patch virtualmachine fedora --type=merge -p '{"spec": {"template": {"spec": `+networks+`}}}'

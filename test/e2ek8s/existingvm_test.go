@@ -25,23 +25,22 @@ import (
 
 // importedVM is a VM of examples/existing-vm.yaml.
 type importedVM struct {
-	c                            *kubelab.Cluster
-	instance, config, macAddress string
-	address                      net.IPNet
-	address6                     string
+	c                    *kubelab.Cluster
+	instance, macAddress string
+	address              net.IPNet
+	address6             string
 }
 
 // importVM starts the example's VM under another name, with a MAC and static addresses that end in the given number.
 func importVM(c *kubelab.Cluster, example []string, name string, number int) *importedVM {
 	t := c.T
-	var definition struct{ Spec struct{ Config string } }
 	var machine struct {
 		Spec struct{ Template map[string]any }
 	}
-	text := strings.NewReplacer("legacy", name, `:10"`, fmt.Sprintf(`:%d"`, number)).Replace(example[2])
-	testkit.Must(t, yaml.Unmarshal([]byte(example[1]), &definition), yaml.Unmarshal([]byte(text), &machine))
+	text := strings.NewReplacer("legacy", name, `:10"`, fmt.Sprintf(`:%d"`, number)).Replace(example[1])
+	testkit.Must(t, yaml.Unmarshal([]byte(text), &machine))
 	c.Server.Apply(t, text)
-	vm := &importedVM{c: c, instance: c.Server.StartVM(t, name), config: definition.Spec.Config}
+	vm := &importedVM{c: c, instance: c.Server.StartVM(t, name)}
 	patchWith(c, apitest.Instances+name, machine.Spec.Template)
 	body, err := yaml.YAMLToJSON([]byte(text))
 	testkit.Must(t, err)
@@ -57,10 +56,11 @@ func importVM(c *kubelab.Cluster, example []string, name string, number int) *im
 func (vm *importedVM) launch(n *lab.Node, name string) *launcherPod {
 	c, t := vm.c, vm.c.T
 	r := c.Runtime(n)
-	list, err := libcni.NetworkConfFromBytes([]byte(`{"cniVersion": "1.0.0", "name": "imported", "plugins": [` + vm.config + "]}"))
+	list, err := libcni.NetworkConfFromBytes([]byte(`{"cniVersion": "1.0.0", "name": "imported", "plugins": [{"type": "picot", "network": "imported"}]}`))
 	testkit.Must(t, err)
 	p := &launcherPod{Member: &kubelab.Member{Runtime: r, Sandbox: r.NewSandbox(name, ""), List: list}}
-	p.Conf.CapabilityArgs["mac"] = vm.macAddress
+	// The generated definition has no capabilities, so Multus passes the MAC only in CNI_ARGS.
+	p.Conf.Args = append(p.Conf.Args, [2]string{"MAC", vm.macAddress})
 	c.Server.Patch(t, kubelab.PodsPath+name, vm.instance)
 	p.result, err = p.Add(p.List, p.Sandbox)
 	testkit.Must(t, err)

@@ -185,7 +185,7 @@ func (l *lanLab) startVM(name string) string {
 	var machine struct {
 		Spec struct{ Template map[string]any }
 	}
-	text := strings.ReplaceAll(l.example[2], "on-lan", name)
+	text := strings.ReplaceAll(l.example[1], "on-lan", name)
 	testkit.Must(l.T, yaml.Unmarshal([]byte(text), &machine))
 	l.Server.Apply(l.T, text)
 	instance := l.Server.StartVM(l.T, name)
