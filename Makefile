@@ -243,10 +243,10 @@ test-cluster: needs-cluster needs-test-cluster kubernetes
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 3h -parallel 7 \
 		-skip '^(TestGuides|TestInstallAndUpgrade|TestStockNode.*|TestRelease|TestMigrationTimes)$$'
 
-# Pastes the commands of the README and the guides into real clusters (test/guides). PAGES='names networks#set-the-mtu'
-# follows only these pages or tasks, and their prerequisites.
+# Pastes the commands of the README and the guides into real clusters (test/guides), first without Multus and then with it.
+# PAGES='names networks#set-the-mtu' follows only these pages or tasks, and their prerequisites.
 test-guides: needs-cluster needs-test-cluster kubernetes
-	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 2h -run '^TestGuides$$' -pages '$(PAGES)'
+	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 4h -run '^TestGuides$$' -pages '$(PAGES)'
 
 # Installs, upgrades and removes picot on the stock node, first with AppArmor and then with SELinux. Each run takes 20 to
 # 50 minutes and needs an idle core.

@@ -18,7 +18,7 @@ func (c *cluster) checkNodeMember(t *testing.T) {
 	// The default port security would drop most replies, and so hide whether a request has passed the firewall.
 	c.run(t, `kubectl patch pnet storage --type=merge -p 'spec: {portSecurity: MAC}'`)
 	c.run(t, `kubectl run intruder --image=busybox:1.35 --privileged --annotations=picot.dev/networks=storage \
-			--overrides='{"spec": {"nodeName": "node1"}}' -- sleep 3600
+			--annotations=k8s.v1.cni.cncf.io/networks=storage --overrides='{"spec": {"nodeName": "node1"}}' -- sleep 3600
 		kubectl run neighbour --image=busybox:1.35 --overrides='{"spec": {"nodeName": "node2"}}' -- nc -ll -p 80 -e true
 		kubectl expose pod neighbour --port=80 --type=NodePort
 		kubectl wait --for=condition=Ready pod/intruder pod/neighbour --timeout=3m`)

@@ -78,7 +78,8 @@ func (c *cluster) checkTenantNetwork(t *testing.T) {
 		t.Errorf("Kubernetes' check of the policy's types gives %q, want no warning", out)
 	}
 
-	c.run(t, "kubectl run intruder --image=busybox:1.35 --annotations=picot.dev/networks=acme-1 -- sleep 3600")
+	c.run(t, `kubectl run intruder --image=busybox:1.35 --annotations=picot.dev/networks=acme-1 \
+		--annotations=k8s.v1.cni.cncf.io/networks=acme/acme-1 -- sleep 3600`)
 	c.await(t, "kubectl events --for pod/intruder | grep 'acme-1.*does not select' >/dev/null")
 	c.run(t, "kubectl delete --now pod/intruder")
 

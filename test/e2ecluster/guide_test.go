@@ -20,8 +20,8 @@ import (
 
 var onlyPages = flag.String("pages", "", "TestGuides follows only these pages or tasks, such as 'names networks#set-the-mtu', and their prerequisites")
 
-// The commands of the README and the guides work as a reader pastes them. Package guides has the plan for each guide.
-// "make test-guides" runs this test.
+// The commands of the README and the guides work as a reader pastes them, with and without Multus. Package guides has
+// the plan for each guide. "make test-guides" runs this test.
 func TestGuides(t *testing.T) {
 	requireClusterTests(t)
 	for name := range strings.FieldsSeq(*onlyPages) {
@@ -34,7 +34,8 @@ func TestGuides(t *testing.T) {
 		t.Fatal("this test starts its own clusters: unset PICOT_CLUSTER")
 	}
 	c.run(t, fmt.Sprintf("scripts/pack-image %[1]s/guides.tar %[2]s:dev %[1]s/picot --file Dockerfile", c.files, guides.Image))
-	c.followGuidesAfter(t, "")
+	t.Run("plain", func(t *testing.T) { c.followGuidesAfter(t, "", false) })
+	t.Run("multus", func(t *testing.T) { c.followGuidesAfter(t, "", true) })
 }
 
 // isNamed reports whether a word of the flag -pages names the plan's guide or its page, with or without ".md".
@@ -54,10 +55,11 @@ func isNeeded(t *testing.T, p guides.Plan) bool {
 	return isSelected(p) || slices.ContainsFunc(guides.Following(t, p.Guide), func(next guides.Plan) bool { return isNeeded(t, next) })
 }
 
-func (c *cluster) followGuidesAfter(t *testing.T, guide string) {
+// followGuidesAfter follows the guides that build on one. If multus is true, their clusters have Multus from the start.
+func (c *cluster) followGuidesAfter(t *testing.T, guide string, multus bool) {
 	for _, p := range guides.Following(t, guide) {
 		if isNeeded(t, p) {
-			t.Run(p.Guide, func(t *testing.T) { c.followGuide(t, p) })
+			t.Run(p.Guide, func(t *testing.T) { c.followGuide(t, p, multus) })
 		}
 	}
 }
@@ -66,12 +68,17 @@ func (c *cluster) followGuidesAfter(t *testing.T, guide string) {
 const showState = "kubectl get pods -A -o wide; kubectl events -A --types=Warning | tail; kubectl picot status"
 
 // followGuide pastes the steps of a guide and its check, follows the guides that build on it, and pastes its removal.
-func (c *cluster) followGuide(t *testing.T, p guides.Plan) {
+func (c *cluster) followGuide(t *testing.T, p guides.Plan, multus bool) {
 	r := &reader{cluster: c, plan: p, Scripts: p.Scripts(t), variables: filepath.Join(t.TempDir(), "variables")}
 	extra := extras[p.Guide]
 	switch {
+	case multus && extra.like != "":
+		t.Skipf("the manifest of Multus does not fit the directories of %s", extra.like)
 	case p.After == "":
 		c.startForReader(t, extra.like)
+		if multus {
+			c.addMultus(t)
+		}
 	case !p.Keeps:
 		c.mustBeRestored(t)
 	}
@@ -82,12 +89,14 @@ func (c *cluster) followGuide(t *testing.T, p guides.Plan) {
 	// If a step has failed, some objects may be missing. The removal then runs all its commands, even if some fail.
 	closingOptions := "set +e\n"
 	defer func() {
+		defer c.watchAttachments(t)()
 		for _, script := range r.Closing {
 			if _, err := r.paste(t, closingOptions+script); err != nil {
 				t.Errorf("the block failed: %v", err)
 			}
 		}
 	}()
+	wantNoWarning := c.watchAttachments(t)
 	for i, script := range r.Steps {
 		if i == p.DecisiveStep(r.Scripts) && isSelected(p) {
 			r.checkFailsBefore(t, r.Steps[i:], extra.fault)
@@ -105,13 +114,14 @@ func (c *cluster) followGuide(t *testing.T, p guides.Plan) {
 			t.Errorf("the check failed: %v", err)
 		}
 	}
+	wantNoWarning()
 	if extra.then != nil {
 		t.Run("further checks", func(t *testing.T) { extra.then(c, t) })
 	}
 	if out := c.try(`kubectl get pnet -o jsonpath='{..conditions[?(@.type=="Overlap")]}'`); strings.Contains(out, `"status":"True"`) {
 		t.Errorf("a Network overlaps the cluster's addresses: %s", out)
 	}
-	c.followGuidesAfter(t, p.Guide)
+	c.followGuidesAfter(t, p.Guide, multus)
 }
 
 // startForReader starts a cluster with kubeadm's range of Services, in which picot's image has only the README's name.
@@ -130,9 +140,10 @@ func (c *cluster) startForReader(t *testing.T, like string) {
 // as far as it can, so that the next pages can pass.
 func (c *cluster) mustBeRestored(t *testing.T) {
 	t.Helper()
+	// The garbage collector deletes the generated definitions a moment after their Network.
 	const objects = `kubectl get pods,deployments,statefulsets,services,pnet,namespaces,clusterrolebindings \
 			-o go-template='{{range .items}}{{if not .metadata.deletionTimestamp}}{{.kind}}/{{.metadata.name}}{{"\n"}}{{end}}{{end}}'
-		kubectl get network-attachment-definitions -o name 2>/dev/null || true
+		kubectl get network-attachment-definitions -l 'app.kubernetes.io/managed-by!=picot' -o name 2>/dev/null || true
 		`
 	const release = "helm get manifest picot -n picot-system | sha256sum\n"
 	const others = `kubectl get pnet -o custom-columns=:metadata.name,:spec | tr -s ' '
@@ -171,6 +182,7 @@ const untilCtrlC = 5 * time.Second
 // paste runs a block once, in the repository's root. It stops at the first command that fails.
 func (r *reader) paste(t *testing.T, script string) (string, error) {
 	t.Helper()
+	script = r.asReader(script)
 	cmd := r.command(fmt.Sprintf(`set -a +o pipefail
 		PATH=$PWD/test/e2ecluster/testdata/reader:$PATH GOBIN=%[1]s PICOT_PROGRAMS=%[1]s/picot
 		[ ! -e %[2]s ] || . %[2]s
@@ -247,7 +259,7 @@ func (r *reader) checkFailsBefore(t *testing.T, remaining []string, further *fau
 		case !regexp.MustCompile(f.prints).MatchString(out):
 			t.Errorf("the check fails for another reason than %q", f.prints)
 		}
-		r.run(t, f.repair)
+		r.run(t, r.asReader(f.repair))
 	}
 }
 

@@ -91,7 +91,6 @@ var Plans = []Plan{
 		Guide: "routes.md#add-a-static-route", After: README,
 		Decisive: "run vpn", Plain: []string{"-n routers vpn"}, Fails: `drops it`, Shows: `would deliver it to pod routers/vpn`,
 	},
-	// With Multus, picot ignores the annotation of office-client, so that pod is a plain one too.
 	{
 		Guide: "router.md#reach-the-internet-and-services", After: README, Set: "server=198.51.100.2",
 		Decisive: "kubectl run", Plain: []string{"office-client"}, Fails: noDevice, Shows: answered,
