@@ -33,6 +33,8 @@ func defaultRouteRequests() []defaultRouteRequest {
 		{network: "dual", gateways: []string{"fd00:10::8"}, path4: eth0Path4, path6: "via fd00:10::8 dev net1"},
 		// These gateways are outside the pod's subnets.
 		{network: "dual", gateways: []string{"10.0.1.8", "fd00:11::8"}, path4: "via 10.0.1.8 dev net1", path6: "via fd00:11::8 dev net1"},
+		// The pod configures this interface itself.
+		{network: "bare", path4: eth0Path4, path6: eth0Path6},
 		{network: "four", fields: fmt.Sprintf(ipam, 151), path4: "via 10.0.0.9 dev net1", path6: eth0Path6},
 		{network: "four", fields: fmt.Sprintf(ipam, 152), gateways: []string{"10.0.0.8"}, path4: "via 10.0.0.8 dev net1", path6: eth0Path6},
 	}
@@ -56,6 +58,7 @@ allocation: {ranges: [10.0.0.128/26, "fd00:10::100/120"]}
 routes: [`+defaultRoutes+`]`))
 	testkit.Must(t, c.AddNetwork("four", 101, []string{"10.0.0.0/24"}, "gateway: {addresses: [10.0.0.1]}\nallocation: {ranges: [10.0.0.128/26]}"))
 	testkit.Must(t, c.AddNetwork("closed", 102, []string{"10.0.0.0/24"}, ""))
+	testkit.Must(t, c.AddNetwork("bare", 103, nil, ""))
 	c.StartAgents(0)
 	return c
 }
@@ -99,10 +102,11 @@ func TestDefaultRouteOfMultusDoesNotDependOnItsVersion(t *testing.T) {
 	}
 	for remedy, x := range map[string]defaultRouteRequest{
 		"needs a gateway":      {network: "closed"},
+		"a gateway in ipam":    {network: "four", fields: `, "ipam": {"type": "static", "addresses": [{"address": "10.0.0.153/24"}]}`},
 		"outside the prefixes": {network: "four", gateways: []string{"10.7.0.1"}},
 		"k8s.v1.cni.cncf.io":   {network: "four", gateways: []string{"224.0.0.1"}},
 	} {
-		_, err := r.Add(r.Config("1.0.0", fmt.Sprintf(`"network": %q`, x.network)), r.NewSandbox(fmt.Sprint("refused", len(remedy)), x.annotations()))
+		_, err := r.Add(r.Config("1.0.0", fmt.Sprintf(`"network": %q%s`, x.network, x.fields)), r.NewSandbox(fmt.Sprint("refused", len(remedy)), x.annotations()))
 		wantCode(t, remedy, err, types.ErrInvalidNetworkConfig, remedy)
 	}
 }
