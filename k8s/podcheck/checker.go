@@ -245,7 +245,7 @@ func (c *checker) checkAll(ctx context.Context) {
 		if err := errors.Join(c.writeStatus(ctx, pod, has), c.label(ctx, pod, f != nil && f.replace)); err != nil {
 			c.o.Log.Debug("update a pod", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 		}
-		routeChecks[pod.UID] = c.checkRoutes(pod, has)
+		routeChecks[pod.UID] = c.checkRoutes(ctx, pod, has)
 		c.checkSettings(&report, pod, has, routeChecks[pod.UID])
 		for _, refused := range c.checkMigration(pod, has) {
 			(&fault{found: refused}).addTo(&report, pod)

@@ -158,3 +158,17 @@ func (all routeTables) missingFor(i int, to netip.Addr) (route netip.Prefix, mis
 	}
 	return route, false
 }
+
+// needsDefaultRoute reports whether only the Network's default route leads to an address, and the interface lacks it.
+func (t *routeTable) needsDefaultRoute(to netip.Addr) bool {
+	all := netip.PrefixFrom(to, 0).Masked()
+	if _, offered := t.routers[all]; !offered || t.advertised(all) || t.record.Routes.Assigned {
+		return false
+	}
+	for route := range t.has {
+		if route.Contains(to) {
+			return false
+		}
+	}
+	return true
+}

@@ -3,6 +3,7 @@
 package podcheck
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
+	"picot.dev/picot/k8s/cni/netconf"
 	"picot.dev/picot/k8s/cni/records"
 	"picot.dev/picot/k8s/cni/request"
 	"picot.dev/picot/k8s/ipam"
@@ -32,16 +34,19 @@ const netAdminKey = "a container may edit the routes"
 // maxListed is the number of destinations that a finding names.
 const maxListed = 3
 
-// mayEditRoutes reports whether a container of a whole or a stripped Pod has CAP_NET_ADMIN.
+// mayEditRoutes reports whether a container of a whole or a stripped Pod has CAP_NET_ADMIN. It ignores picot router,
+// which edits no routes.
 func mayEditRoutes(pod *corev1.Pod) bool {
 	var all []*corev1.SecurityContext
 	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
-		all = append(all, c.SecurityContext)
+		if !wellknown.RunsRouter(c.Command, c.Args) {
+			all = append(all, c.SecurityContext)
+		}
 	}
 	for _, c := range pod.Spec.EphemeralContainers {
 		all = append(all, c.SecurityContext)
 	}
-	if len(all) == 0 {
+	if len(pod.Spec.Containers) == 0 {
 		return pod.Annotations[netAdminKey] == "true"
 	}
 	grants := func(c corev1.Capability) bool {
@@ -63,19 +68,19 @@ type routedPod struct {
 }
 
 // routedPodOf returns the interfaces of a pod whose routes are known.
-func (c *checker) routedPodOf(pod *corev1.Pod, has []attached) (p routedPod) {
+func (c *checker) routedPodOf(ctx context.Context, pod *corev1.Pod, has []attached) (p routedPod) {
 	for _, a := range has {
 		r := a.Record
 		if r.Routes == nil {
-			r = c.assumeCurrentRoutes(pod, r)
+			r = c.assumeCurrentRoutes(ctx, pod, r)
 		}
 		if r != nil && !r.Lost() && !cniapi.IsVLAN(r.Interface) {
 			p.interfaces = append(p.interfaces, r)
 		}
 	}
-	// picot router edits no routes. With one interface it also needs no new ones, because it sends all replies there.
+	// A router with one interface needs no new routes, because it sends all replies there.
 	isRouter := pod.Annotations[wellknown.RouterAnnotation] == "true"
-	if len(p.interfaces) == 0 || (isRouter && len(p.interfaces) == 1) || (!isRouter && mayEditRoutes(pod)) {
+	if len(p.interfaces) == 0 || (isRouter && len(p.interfaces) == 1) || mayEditRoutes(pod) {
 		return routedPod{}
 	}
 	primary := request.PrimaryAddresses(pod)
@@ -94,7 +99,7 @@ func (c *checker) routedPodOf(pod *corev1.Pod, has []attached) (p routedPod) {
 
 // assumeCurrentRoutes completes a record that has no Routes. It assumes that the interface has all that its Network
 // offers now, so only later changes are reported. It returns nil if it cannot store that.
-func (c *checker) assumeCurrentRoutes(pod *corev1.Pod, r *records.Record) *records.Record {
+func (c *checker) assumeCurrentRoutes(ctx context.Context, pod *corev1.Pod, r *records.Record) *records.Record {
 	spec := &r.Endpoint.Spec
 	n, hasNetwork := c.o.Source.Network(string(spec.Network))
 	e, hasEndpoint := c.o.Source.Endpoint(r.Key())
@@ -104,8 +109,7 @@ func (c *checker) assumeCurrentRoutes(pod *corev1.Pod, r *records.Record) *recor
 	if isForGuest(r) {
 		return c.o.Records.SetRoutes(r, &records.Routes{})
 	}
-	// Only an interface from picot's own annotation is known to have no IPAM plugin.
-	a := &cniapi.Attachment{Assigned: attachedByMultus(pod) || !cniapi.AsksForNetworks(pod.Annotations), NetworkRoutes: request.NetworkRoutes(&n, spec)}
+	a := &cniapi.Attachment{Assigned: c.mayUseIPAMPlugin(ctx, pod, r), NetworkRoutes: request.NetworkRoutes(&n, spec)}
 	if !a.Assigned {
 		a.Gateways = hostroutes.Gateways(&n)
 		a.Prefixes = n.Prefixes
@@ -127,6 +131,20 @@ func (c *checker) assumeCurrentRoutes(pod *corev1.Pod, r *records.Record) *recor
 	return c.o.Records.SetRoutes(r, records.RoutesOf(a))
 }
 
+// mayUseIPAMPlugin reports whether an IPAM plugin may have assigned the addresses of an interface. That is so unless the
+// interface comes from picot's own annotation, or from a definition that has none.
+func (c *checker) mayUseIPAMPlugin(ctx context.Context, pod *corev1.Pod, r *records.Record) bool {
+	if !attachedByMultus(pod) && cniapi.AsksForNetworks(pod.Annotations) {
+		return false
+	}
+	namespace, name, found := strings.Cut(attachedDefinition(pod, r.Endpoint.Name), "/")
+	if !found {
+		return true
+	}
+	config, err := netconf.Parse(c.definitionOf(ctx, types.NamespacedName{Namespace: namespace, Name: name}).call.Config)
+	return err != nil || len(config.IPAM) > 0
+}
+
 // routeCheck is the result of comparing a pod's routes. That takes milliseconds if a Network has thousands, so it is
 // repeated only after a change.
 type routeCheck struct {
@@ -136,8 +154,8 @@ type routeCheck struct {
 }
 
 // checkRoutes compares the routes of a pod's interfaces with those that a new pod would get.
-func (c *checker) checkRoutes(pod *corev1.Pod, has []attached) *routeCheck {
-	now := &routeCheck{pod: c.routedPodOf(pod, has)}
+func (c *checker) checkRoutes(ctx context.Context, pod *corev1.Pod, has []attached) *routeCheck {
+	now := &routeCheck{pod: c.routedPodOf(ctx, pod, has)}
 	networks := c.interfaceNetworks(&now.pod)
 	for _, n := range networks {
 		now.generations = append(now.generations, n.Generation)
@@ -203,7 +221,7 @@ func (s *Checker) routeCheckOf(pod types.UID) *routeCheck {
 }
 
 // MissingRoute returns a fault if the pod of a local endpoint lacks the route by which a new pod would send to an
-// address. Any goroutine may call it.
+// address, or has not asked for the default route that leads there. Any goroutine may call it.
 func (s *Checker) MissingRoute(endpoint model.EndpointKey, to netip.Addr) (fault finding.Detail, found bool) {
 	all := s.routeChecks.Load()
 	if all == nil {
@@ -219,6 +237,13 @@ func (s *Checker) MissingRoute(endpoint model.EndpointKey, to netip.Addr) (fault
 			return finding.Detail{
 				Cause:  fmt.Sprintf("pod %s has the finding %s, because %s", tables[i].record.PodKey(), finding.RouteMissing, tables[i].lacks(route.String())),
 				Remedy: recreatePod,
+			}, true
+		}
+		if t := &tables[i]; t.needsDefaultRoute(to) {
+			return finding.Detail{
+				Cause: fmt.Sprintf("pod %s has no route to %s on %s, because it has not asked for the default route of Network %s",
+					t.record.PodKey(), to, t.record.Interface, t.network.Name),
+				Remedy: `add "default-route": [] to the pod's request for that Network, and recreate the pod`,
 			}, true
 		}
 	}

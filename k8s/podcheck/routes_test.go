@@ -159,23 +159,42 @@ func TestOnlyAPodThatLacksARouteOfANewPodIsReported(t *testing.T) {
 	}
 }
 
-// picot router has NET_ADMIN, but edits no routes. Between two Networks it forwards by those that it was given.
-func TestRouterBetweenNetworksIsReportedForANewPrefix(t *testing.T) {
-	inRig(t, func(r *rig) {
-		const grants = `"grants": [{"namespaces": ["shop"], "roles": ["Router"]}]`
-		r.EditRed("{" + withGateway + "," + grants + "}")
-		patch := []byte(`{"spec": {"prefixes": ["10.1.0.0/24"], ` + grants + `}}`)
-		_, err := r.Client.Networks().Patch(r.T.Context(), "blue", types.MergePatchType, patch, metav1.PatchOptions{})
-		testkit.Must(r.T, err)
-		r.checkFor(checkEvery)
-		pod := runningPod("router")
-		pod.Annotations[wellknown.RouterAnnotation] = "true"
-		pod.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{Privileged: new(true)}
-		r.startInRed(pod, `}, {"name": "blue"`)
-		r.wantRouteMissing("")
-		r.EditRed("{" + twoPrefixes + "}")
-		r.wantRouteMissing("10.0.1.0/24")
-	})
+// picot router has NET_ADMIN, but edits no routes. Between two Networks it forwards by those that it was given. Another
+// router may set its own.
+func TestOnlyPicotRouterBetweenNetworksIsReportedForANewPrefix(t *testing.T) {
+	for program, want := range map[string]string{"router": "10.0.1.0/24", "frr": ""} {
+		inRig(t, func(r *rig) {
+			const grants = `"grants": [{"namespaces": ["shop"], "roles": ["Router"]}]`
+			r.EditRed("{" + withGateway + "," + grants + "}")
+			patch := []byte(`{"spec": {"prefixes": ["10.1.0.0/24"], ` + grants + `}}`)
+			_, err := r.Client.Networks().Patch(r.T.Context(), "blue", types.MergePatchType, patch, metav1.PatchOptions{})
+			testkit.Must(r.T, err)
+			r.checkFor(checkEvery)
+			pod := runningPod("router")
+			pod.Annotations[wellknown.RouterAnnotation] = "true"
+			pod.Spec.Containers[0].Args = []string{program}
+			pod.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{Privileged: new(true)}
+			r.startInRed(pod, `}, {"name": "blue"`)
+			r.wantRouteMissing("")
+			r.EditRed("{" + twoPrefixes + "}")
+			r.wantRouteMissing(want)
+		})
+	}
+}
+
+func TestTraceSaysThatAPodHasNotAskedForTheDefaultRoute(t *testing.T) {
+	for asks, want := range map[string]bool{"": true, `, "default-route": []`: false, `, "routes": [{"dst": "192.0.2.0/24"}]`: false} {
+		inRig(t, func(r *rig) {
+			r.EditRed("{" + withGateway + "," + routesTo("0.0.0.0/0") + "}")
+			r.startInRed(runningPod("web"), asks)
+			r.wantRouteMissing("")
+			for to, want := range map[string]bool{"192.0.2.1": want, "10.0.0.9": false, "2001:db8::1": false} {
+				if fault, got := r.MissingRoute(r.Records.List()[0].Key(), netip.MustParseAddr(to)); got != want {
+					r.T.Errorf("request %q, trace to %s: got the fault %q, want one: %t", asks, to, fault, want)
+				}
+			}
+		})
+	}
 }
 
 func TestGuestIsNotReportedForANewRoute(t *testing.T) {
@@ -239,4 +258,24 @@ func TestPodWithUnknownRoutesIsReportedOnlyForLaterChanges(t *testing.T) {
 			r.T.Errorf("got %v, want the pod plain", got)
 		}
 	})
+}
+
+// Such a pod of Multus gets the routes to the Network's prefixes unless its definition has an IPAM plugin.
+func TestPodOfMultusWithUnknownRoutesIsReportedForANewPrefix(t *testing.T) {
+	for ipam, want := range map[string]string{"": "10.0.1.0/24", staticIPAM: ""} {
+		inRig(t, func(r *rig) {
+			r.EditRed("{" + withGateway + "}")
+			pod := runningPod("web")
+			pod.Annotations[multus.Annotation] = "lan"
+			config := `{"cniVersion": "1.0.0", "name": "lan", "type": "picot", "network": "red"` + ipam + `}`
+			r.Definition.Store(config)
+			_, err := r.Invoke(pod, multus.Invocation{Config: []byte(config)}, "net1")
+			testkit.Must(r.T, err)
+			x := r.Records.List()[0]
+			r.Records.Add(r.Records.NewRecord(&x.Endpoint, x.Interface))
+			r.wantRouteMissing("")
+			r.EditRed("{" + twoPrefixes + "}")
+			r.wantRouteMissing(want)
+		})
+	}
 }
