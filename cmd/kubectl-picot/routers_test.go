@@ -14,16 +14,18 @@ import (
 // udpFrame has a datagram from 10.0.0.1 port 49152 to 10.1.0.9 port 53.
 const udpFrame = "020000000002" + "020000000001" + "0800" + "4500001c0000400040110000" + "0a000001" + "0a010009" + "c000003500080000"
 
-// deliveredTo returns an agent's trace of udpFrame to an endpoint that has sent few frames.
+// deliveredTo returns an agent's trace of udpFrame to an endpoint that has sent few frames. All but those of the pod
+// tenant may forward.
 func deliveredTo(endpoint string) string {
-	return fmt.Sprintf(`{"node": "node1", "verdict": "local", "in": {"endpoint": "default/port"}, "out": {"endpoint": %q, "frame": {"hex": %q}},
-		"lastMinute": [{"endpoint": "default/port", "forwarded": 159}, {"endpoint": %[1]q, "delivered": 159, "forwarded": 3}]}`, endpoint, udpFrame)
+	return fmt.Sprintf(`{"node": "node1", "verdict": "local", "in": {"endpoint": "default/port"}, "out": {"endpoint": %q, "frame": {"hex": %q}, "mayForward": %t},
+		"lastMinute": [{"endpoint": "default/port", "forwarded": 159}, {"endpoint": %[1]q, "delivered": 159, "forwarded": 3}]}`,
+		endpoint, udpFrame, !strings.Contains(endpoint, "tenant"))
 }
 
 // This test checks how the plugin combines the answers of agents and routers. TestTraceThroughRouters in
 // test/e2ecluster has the real ones.
 func (c *cluster) testRouters(t *testing.T) {
-	for name, args := range map[string]string{"router": "[router]", "vpn": "[vpn]"} {
+	for name, args := range map[string]string{"router": "[router]", "vpn": "[vpn]", "tenant1": "[router]"} {
 		c.Apply(t, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {nodeName: node1, containers: [{name: c, image: i, args: %s}]}}`, name, args))
 		for i, network := range []string{"red", "blue"} {
 			c.Apply(t, fmt.Sprintf(`{apiVersion: picot.dev/v1alpha1, kind: NetworkEndpoint,
@@ -50,6 +52,7 @@ func (c *cluster) testRouters(t *testing.T) {
 		{"the router's filter", "router", `{"verdict": "dropped", "cause": "no route"}`, "", 2, `^result: +router default/router drops it: no route`},
 		{"NAT to the cluster", "router", `{"verdict": "masqueraded", "out": "eth0", "source": "10.244.0.5"}`, "", 0, `not in a picot network.*masqueraded as 10.244.0.5`},
 		{"a router that does not answer", "router", "", "", 0, `where the trace ends.*cannot follow it`},
+		{"a pod that only claims to be a router", "tenant1", `{"verdict": "dropped", "cause": "no route"}`, "", 0, `cannot see whether it forwards`},
 		{"another router", "vpn", forwards, "", 0, `where the trace ends.*cannot see whether it forwards`},
 	} {
 		c.script.Store(new(func(line string) string {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"path"
 	"slices"
 	"strings"
 
@@ -19,6 +18,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/api/wellknown"
 )
 
 // This file follows a packet through the pods that run picot router. Each router answers for itself, because only its
@@ -182,14 +182,15 @@ func hasAddress(e *v1alpha1.NetworkEndpoint, address string) bool {
 // next is the endpoint by which the packet leaves, or nil.
 func (c *cluster) askRouter(ctx context.Context, a arrival) (step *status.RouterStep, next *v1alpha1.NetworkEndpoint, _ error) {
 	name := podOf(a.at)
-	if name == "" {
+	// Any tenant can start a program with these arguments, but only an administrator can let it forward.
+	if name == "" || !a.out.MayForward {
 		return nil, nil, nil
 	}
 	pod, err := c.core.Pods(a.at.Namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
 		return nil, nil, err
 	}
-	i := slices.IndexFunc(pod.Spec.Containers, runsRouter)
+	i := slices.IndexFunc(pod.Spec.Containers, func(c corev1.Container) bool { return wellknown.RunsRouter(c.Command, c.Args) })
 	if i < 0 {
 		return nil, nil, nil
 	}
@@ -218,15 +219,6 @@ func (c *cluster) askRouter(ctx context.Context, a arrival) (step *status.Router
 		}
 	}
 	return step, nil, nil
-}
-
-// runsRouter reports whether a container is started as picot router. The entry point of picot's image is picot.
-func runsRouter(c corev1.Container) bool {
-	line := slices.Concat(c.Command, c.Args)
-	if len(c.Command) > 0 && path.Base(line[0]) == "picot" {
-		line = line[1:]
-	}
-	return len(line) > 0 && line[0] == "router"
 }
 
 // resolveNextHop returns the MAC with which picot would answer a router's ARP or ND request for its next hop. It returns
