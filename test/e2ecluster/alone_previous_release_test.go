@@ -5,6 +5,7 @@ package e2ecluster
 import (
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -105,7 +106,7 @@ func TestUpgradeFromThePreviousReleaseUnderMultus(t *testing.T) {
 		t.Errorf("the definitions are %q, want only that of acme-2", got)
 	}
 	chosen := c.run(t, addresses)
-	db := c.run(t, addresses+` | grep -o '10\.200\.3\.[0-9]*'`)
+	db := strings.TrimSpace(c.run(t, addresses+` | grep -o '10\.200\.3\.[0-9]*'`))
 	c.await(t, inAcme+"exec deployment/web -- ping -c 1 -W 1 -I net1 "+db)
 	c.run(t, inAcme+"exec deployment/web -- sh -c 'ping -i 0.1 -I net1 "+db+" >/tmp/ping 2>&1 </dev/null &'")
 
