@@ -129,7 +129,7 @@ func (in *Input) allocations(n *model.Network, res *Reservation, a *cniapi.Attac
 	}
 	for _, name := range names {
 		if _, ok := in.Networks.Network(name); !ok {
-			return nil, refuseAllocateFrom(in.Pod, "Network %.80q does not exist", name).Advise("write the name of a Network, not of an interface")
+			return nil, refuseAllocateFrom(in.Pod, "Network %.80q does not exist", name).Advise(nameANetwork, n.Name)
 		}
 	}
 	switch {

@@ -44,6 +44,9 @@ func (r *Refusal) Advise(format string, args ...any) error {
 	return r
 }
 
+// nameANetwork is the remedy for an entry of an annotation that names no Network. Its argument is one of the pod's.
+const nameANetwork = "write the name of a Network, such as %s, and not that of an interface"
+
 // refuseAnnotation is like [Refuse], and names the Pod and its annotation that is wrong.
 func refuseAnnotation(pod *metav1.ObjectMeta, key, format string, args ...any) *Refusal {
 	if pod.Name == "" { // the next pod of a VM

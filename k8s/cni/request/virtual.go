@@ -32,7 +32,7 @@ func VirtualAddresses(pod *metav1.ObjectMeta, network string, lookUp func(string
 		n, ok := lookUp(name)
 		if !ok {
 			return nil, refuseAnnotation(pod, wellknown.VirtualAddressesAnnotation, "Network %.80q does not exist", name).
-				Advise("write the name of a Network, not of an interface")
+				Advise(nameANetwork, network)
 		}
 		if name != network || slices.Contains(list, ip) {
 			continue

@@ -270,7 +270,7 @@ func TestEachMistakeInAllocateFromGetsOneError(t *testing.T) {
 	const hostLocal = `, "ipam": {"type": "host-local", "subnet": "10.0.1.0/24"}`
 	for _, c := range []struct{ entries, config, edit, want string }{
 		{entries: "10.0.1.0/24", want: "write NETWORK=PREFIX"},
-		{entries: "rde=10.0.1.0/24", want: `Network "rde" does not exist`},
+		{entries: "rde=10.0.1.0/24", want: `Network "rde" does not exist: write the name of a Network, such as red`},
 		{entries: "red=10.0.1.9/24", want: "has host bits: write 10.0.1.0/24"},
 		{entries: "red=10.9.0.0/24", want: "10.9.0.0/24 is not inside a prefix of Network red"},
 		{entries: "red=10.0.0.0/23", want: "10.0.0.0/23 is not inside a prefix of Network red"},
