@@ -107,6 +107,12 @@ type NetworkSpec struct {
 	// +optional
 	Routes []NetworkRoute `json:"routes,omitempty"`
 
+	// nat gives the members internet access through routers that picot runs. It adds a default
+	// route for each address family that it lists. It has an effect only if picot is installed
+	// with nat.enabled.
+	// +optional
+	NAT *NAT `json:"nat,omitempty"`
+
 	// dhcp controls how guests get their addresses, routes and name servers. If it is
 	// unset, picot answers DHCP and sends Router Advertisements, without name servers.
 	// +optional
@@ -283,6 +289,9 @@ const (
 	// ConditionOverlap is true if a prefix overlaps the addresses of the cluster's nodes, pods or services. A
 	// Network without an overlap does not have this condition.
 	ConditionOverlap = "Overlap"
+	// ConditionNATReady is true while a router of spec.nat is ready. Otherwise its message has the cause. A Network
+	// without spec.nat does not have this condition.
+	ConditionNATReady = "NATReady"
 )
 
 // NetworkStatus is the state of a Network. The controller writes it.

@@ -94,3 +94,11 @@ const (
 	ManagedByLabel = "app.kubernetes.io/managed-by"
 	ManagedByPicot = "picot"
 )
+
+// These names belong to the routers that picot runs for a Network with spec.nat.
+const (
+	// NATNamespace holds the routers. picot trusts it only with the setting nat.
+	NATNamespace = "picot-nat"
+	// NATNetworkLabel names the Network of a router's pod, ReplicaSet and PodDisruptionBudget.
+	NATNetworkLabel = "nat.picot.dev/network"
+)
