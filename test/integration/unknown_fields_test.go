@@ -43,7 +43,8 @@ func completeObjects() []completeObject {
 	}
 	return []completeObject{
 		own(networksPath, v1alpha1.KindNetwork, "routed", "namespaceSelector: "+selector+`, prefixes: [10.0.0.0/24], allocation: {},
-			gateway: {addresses: [10.0.0.1]}, routes: [{to: 0.0.0.0/0, via: [10.0.0.2]}], dhcp: {}, learning: {limits: {}},
+			gateway: {addresses: [10.0.0.1]}, routes: [{to: 10.9.0.0/16, via: [10.0.0.2]}], nat: {addresses: [10.0.0.3]},
+			dhcp: {}, learning: {limits: {}},
 			bandwidth: {}, grants: [{namespaces: [a]}, {namespaces: [b], bandwidth: {}}], isolation: {allow: `+rules+"}"),
 		own(networksPath, v1alpha1.KindNetwork, "lan", "namespaceSelector: {}, external: {device: eth1, nodeSelector: "+selector+"}, isolation: {deny: "+rules+"}"),
 		own(endpointsPath, v1alpha1.KindNetworkEndpoint, "e", `network: lan, nodeName: n1, requestedBandwidth: {}, routes: [{to: 0.0.0.0/0}],

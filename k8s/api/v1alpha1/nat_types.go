@@ -6,9 +6,9 @@ package v1alpha1
 //
 // +kubebuilder:pruning:PreserveUnknownFields
 type NAT struct {
-	// addresses are free addresses of the network for its routers. List three of each family: for
-	// the active router, the standby, and the replacement of one whose node has failed. With one
-	// address there is no standby. A change restarts the routers.
+	// addresses are free addresses inside spec.prefixes, for the routers. List three of each
+	// family: for the active router, the standby, and the replacement of one whose node has failed.
+	// If a family has only one address, there is no standby. A change restarts the routers.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=8
 	// +listType=set

@@ -43,6 +43,7 @@ type Network struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.gateway) || self.gateway.addresses.all(a, !isIP(a) || has(self.prefixes) && self.prefixes.exists(p, !isCIDR(p) || cidr(p).containsIP(a) || p.contains(':') && cidr('fe80::/10').containsIP(a)))",message="each address must be inside one of the network's prefixes, or IPv6 link-local in a network with an IPv6 prefix",fieldPath=".gateway.addresses"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.prefixes) || self.prefixes.all(p, has(self.allocation) && has(self.allocation.exclude) && p in self.allocation.exclude) || self.?allocation.?ranges.orValue([]).size() > 0 || self.?dhcp.?server.orValue('Picot') == 'Network'",message="a network with an external port shares its prefixes with physical hosts: list the addresses that only picot uses, or list all prefixes in allocation.exclude, or set dhcp.server to Network, or remove the prefixes",fieldPath=".allocation.ranges"
 // +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.gateway)",message="picot is no router in a network with an external port: remove the gateway, and name the LAN's router in routes[].via",fieldPath=".gateway"
+// +kubebuilder:validation:XValidation:rule="!has(self.external) || !has(self.nat)",message="picot runs no routers in a network with an external port: remove nat, and name the LAN's router in routes[].via",fieldPath=".nat"
 // +kubebuilder:pruning:PreserveUnknownFields
 type NetworkSpec struct {
 	// namespaceSelector selects the namespaces whose pods and NetworkEndpoints may join the
@@ -71,9 +72,9 @@ type NetworkSpec struct {
 	Prefixes []Prefix `json:"prefixes,omitempty"`
 
 	// allocation limits the pool: the addresses that picot allocates, and that a pod may ask for
-	// without a grant. If it is unset, the pool has all prefixes. It never has the gateway's
-	// addresses, the first address of a prefix, or an IPv4 broadcast address. With an external
-	// port and without ranges, it is empty.
+	// without a grant. If it is unset, the pool has all prefixes. It never has the addresses of
+	// the gateway or of spec.nat, the first address of a prefix, or an IPv4 broadcast address. With
+	// an external port and without ranges, it is empty.
 	// +optional
 	Allocation *Allocation `json:"allocation,omitempty"`
 
@@ -108,8 +109,8 @@ type NetworkSpec struct {
 	Routes []NetworkRoute `json:"routes,omitempty"`
 
 	// nat gives the members internet access through routers that picot runs. It adds a default
-	// route for each address family that it lists. It has an effect only if picot is installed
-	// with nat.enabled.
+	// route for each address family that it lists, and each such family needs a gateway address.
+	// The routers run only if picot is installed with nat.enabled.
 	// +optional
 	NAT *NAT `json:"nat,omitempty"`
 
@@ -320,6 +321,7 @@ type NetworkStatus struct {
 	// network has an ID of its own. InUse is true while it has endpoints or reservations, which
 	// delay its deletion. PoolFull is true if an address family has no free address. The warning
 	// Overlap exists only while a prefix overlaps the addresses of nodes, pods or Services.
+	// With spec.nat, NATReady is true while a router is ready.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=map
 	// +listMapKey=type

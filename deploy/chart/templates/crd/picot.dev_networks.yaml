@@ -79,9 +79,9 @@ spec:
               allocation:
                 description: >-
                   allocation limits the pool: the addresses that picot allocates, and that a pod may ask for
-                  without a grant. If it is unset, the pool has all prefixes. It never has the gateway's
-                  addresses, the first address of a prefix, or an IPv4 broadcast address. With an external
-                  port and without ranges, it is empty.
+                  without a grant. If it is unset, the pool has all prefixes. It never has the addresses of
+                  the gateway or of spec.nat, the first address of a prefix, or an IPv4 broadcast address. With
+                  an external port and without ranges, it is empty.
                 properties:
                   exclude:
                     description: >-
@@ -1357,6 +1357,37 @@ spec:
                     has(e.values) && e.values.size() > 0 ? e.operator == ''In'' ||
                     e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                     == ''DoesNotExist'')'
+              nat:
+                description: >-
+                  nat gives the members internet access through routers that picot runs. It adds a default
+                  route for each address family that it lists, and each such family needs a gateway address.
+                  The routers run only if picot is installed with nat.enabled.
+                properties:
+                  addresses:
+                    description: >-
+                      addresses are free addresses inside spec.prefixes, for the routers. List three of each
+                      family: for the active router, the standby, and the replacement of one whose node has failed.
+                      If a family has only one address, there is no standby. A change restarts the routers.
+                    items:
+                      description: >-
+                        IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                        written as IPv4, not IPv4-mapped.
+                      maxLength: 39
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                        rule: isIP(self)
+                      - message: 'want the address of one host: not unspecified, loopback,
+                          multicast or broadcast'
+                        rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                    maxItems: 8
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: set
+                required:
+                - addresses
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               portDriver:
                 default: Auto
                 description: >-
@@ -1499,6 +1530,10 @@ spec:
               message: 'picot is no router in a network with an external port: remove
                 the gateway, and name the LAN''s router in routes[].via'
               rule: '!has(self.external) || !has(self.gateway)'
+            - fieldPath: .nat
+              message: 'picot runs no routers in a network with an external port:
+                remove nat, and name the LAN''s router in routes[].via'
+              rule: '!has(self.external) || !has(self.nat)'
           status:
             description: status is the state of the network. The controller writes
               it.
@@ -1509,6 +1544,7 @@ spec:
                   network has an ID of its own. InUse is true while it has endpoints or reservations, which
                   delay its deletion. PoolFull is true if an address family has no free address. The warning
                   Overlap exists only while a prefix overlaps the addresses of nodes, pods or Services.
+                  With spec.nat, NATReady is true while a router is ready.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

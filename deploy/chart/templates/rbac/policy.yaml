@@ -271,8 +271,8 @@ spec:
   policyName: picot-in-use
   validationActions: [Deny]
 ---
-# picot-routes refuses routes that contradict the rest of their Network. The CRD cannot hold
-# these rules: the API server would estimate their cost for 10,000 routes, and refuse the CRD.
+# picot-routes refuses routes that contradict the rest of their Network, also those of spec.nat. The CRD
+# cannot hold these rules: the API server would estimate their cost for 10,000 routes, and refuse the CRD.
 # A long list would cost the API server seconds, so only the agents check it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -287,11 +287,13 @@ spec:
       resources: [networks]
       operations: [CREATE, UPDATE]
   matchConditions:
-  - name: few-routes
-    expression: has(object.spec.routes) && size(object.spec.routes) <= 256 && (oldObject == null || object.spec != oldObject.spec)
+  - name: few-routes-or-nat
+    expression: >-
+      (has(object.spec.nat) || has(object.spec.routes) && size(object.spec.routes) <= 256) &&
+      (oldObject == null || object.spec != oldObject.spec)
   variables:
   - name: routes
-    expression: object.spec.routes
+    expression: "has(object.spec.routes) && size(object.spec.routes) <= 256 ? object.spec.routes : []"
   - name: prefixes
     expression: object.spec.?prefixes.orValue([]).map(p, cidr(p))
   - name: gateways
@@ -330,6 +332,26 @@ spec:
     expression: variables.routes.filter(r, r.via.exists(a, ip(a) in variables.reserved))
   - name: twice
     expression: variables.routes.filter(r, !variables.routes.exists_one(q, q.to == r.to))
+  - name: nat
+    expression: object.spec.?nat.?addresses.orValue([]).map(a, ip(a))
+  - name: natTwice
+    expression: variables.nat.filter(a, !variables.nat.exists_one(b, a == b))
+  - name: natOutside
+    expression: variables.nat.filter(a, !variables.prefixes.exists(p, p.containsIP(a)))
+  # CEL cannot add to an address. So it becomes a number, and the list holds the size of a prefix of each length up to 30.
+  - name: natBroadcast
+    expression: >-
+      variables.nat.filter(a, a.family() == 4 && [string(a).split('.').map(o, int(o))].exists(o,
+      variables.prefixes.exists(p, p.containsIP(a) && p.prefixLength() < 31 &&
+      (((o[0] * 256 + o[1]) * 256 + o[2]) * 256 + o[3] + 1) %
+      [{{ $size := 4294967296 }}{{ range until 30 }}{{ $size }}, {{ $size = div $size 2 }}{{ end }}{{ $size }}][p.prefixLength()] == 0)))
+  - name: natNoHost
+    expression: variables.nat.filter(a, a in variables.reserved || a in variables.natBroadcast)
+  - name: natNoGateway
+    expression: variables.nat.filter(a, !variables.gateways.exists(g, g.family() == a.family()))
+  - name: natDefault
+    expression: >-
+      variables.routes.filter(r, cidr(r.to).prefixLength() == 0 && variables.nat.exists(a, cidr(r.to).containsIP(a)))
   validations:
   - expression: "!has(object.spec.external) || variables.routes.all(r, size(r.via) == 1)"
     message: >-
@@ -365,6 +387,26 @@ spec:
   - expression: size(variables.twice) == 0
     messageExpression: >-
       'spec.routes: ' + variables.twice[0].to + ' is the destination of two routes: list all its next hops in one route'
+  - expression: size(variables.natTwice) == 0
+    messageExpression: >-
+      'spec.nat.addresses: ' + string(variables.natTwice[0]) + ' is listed twice: list it once'
+  - expression: size(variables.natOutside) == 0
+    messageExpression: >-
+      'spec.nat.addresses: ' + string(variables.natOutside[0]) + ' is outside spec.prefixes: list a free address inside them'
+  - expression: size(variables.natNoHost) == 0
+    messageExpression: >-
+      'spec.nat.addresses: ' + string(variables.natNoHost[0]) + ' is ' +
+      (variables.natNoHost[0] in variables.gateways ? 'an address of the gateway' :
+      variables.natNoHost[0] in variables.reserved ? 'the first address of a prefix' : 'the broadcast address of a prefix') +
+      ': list a free address that a host can have'
+  - expression: size(variables.natNoGateway) == 0
+    messageExpression: >-
+      'spec.nat.addresses: ' + string(variables.natNoGateway[0]) + ' needs a gateway address of its family: ' +
+      'add one to spec.gateway.addresses'
+  - expression: size(variables.natDefault) == 0
+    messageExpression: >-
+      'spec.nat.addresses: nat adds a route to ' + variables.natDefault[0].to + ', and spec.routes has one too: ' +
+      'remove that route, or the addresses of its family from spec.nat'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
