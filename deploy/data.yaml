@@ -1307,9 +1307,9 @@ spec:
               allocation:
                 description: >-
                   allocation limits the pool: the addresses that picot allocates, and that a pod may ask for
-                  without a grant. If it is unset, the pool has all prefixes. It never has the gateway's
-                  addresses, the first address of a prefix, or an IPv4 broadcast address. With an external
-                  port and without ranges, it is empty.
+                  without a grant. If it is unset, the pool has all prefixes. It never has the addresses of
+                  the gateway or of spec.nat, the first address of a prefix, or an IPv4 broadcast address. With
+                  an external port and without ranges, it is empty.
                 properties:
                   exclude:
                     description: >-
@@ -2585,6 +2585,37 @@ spec:
                     has(e.values) && e.values.size() > 0 ? e.operator == ''In'' ||
                     e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
                     == ''DoesNotExist'')'
+              nat:
+                description: >-
+                  nat gives the members internet access through routers that picot runs. It adds a default
+                  route for each address family that it lists, and each such family needs a gateway address.
+                  The routers run only if picot is installed with nat.enabled.
+                properties:
+                  addresses:
+                    description: >-
+                      addresses are free addresses inside spec.prefixes, for the routers. List three of each
+                      family: for the active router, the standby, and the replacement of one whose node has failed.
+                      If a family has only one address, there is no standby. A change restarts the routers.
+                    items:
+                      description: >-
+                        IPAddress is an IPv4 or IPv6 address without a zone. An IPv4 address is
+                        written as IPv4, not IPv4-mapped.
+                      maxLength: 39
+                      type: string
+                      x-kubernetes-validations:
+                      - message: want an IPv4 or IPv6 address, without zone, not IPv4-mapped
+                        rule: isIP(self)
+                      - message: 'want the address of one host: not unspecified, loopback,
+                          multicast or broadcast'
+                        rule: '!isIP(self) || ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast()'
+                    maxItems: 8
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: set
+                required:
+                - addresses
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               portDriver:
                 default: Auto
                 description: >-
@@ -2727,6 +2758,10 @@ spec:
               message: 'picot is no router in a network with an external port: remove
                 the gateway, and name the LAN''s router in routes[].via'
               rule: '!has(self.external) || !has(self.gateway)'
+            - fieldPath: .nat
+              message: 'picot runs no routers in a network with an external port:
+                remove nat, and name the LAN''s router in routes[].via'
+              rule: '!has(self.external) || !has(self.nat)'
           status:
             description: status is the state of the network. The controller writes
               it.
@@ -2737,6 +2772,7 @@ spec:
                   network has an ID of its own. InUse is true while it has endpoints or reservations, which
                   delay its deletion. PoolFull is true if an address family has no free address. The warning
                   Overlap exists only while a prefix overlaps the addresses of nodes, pods or Services.
+                  With spec.nat, NATReady is true while a router is ready.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -3224,11 +3260,11 @@ spec:
       'an entry is not a field of Network: write one of apiVersion, kind, metadata, spec, status'.replace('an entry',
       strings.quote((size(variables.objectRoot) > 1000 ? [] : variables.objectRoot.filter(e, !(e in ['apiVersion', 'kind', 'metadata', 'spec', 'status'] || object.kind == 'Network' && e in variables.oldObjectRoot)))[0]))
   - expression: >-
-      !(object.kind == 'Network') || variables.objectRoot.?spec.orValue({}).all(e, e in ['allocation', 'attachmentDefinitions', 'bandwidth', 'dhcp', 'external', 'gateway', 'grants', 'id', 'isolation', 'learning', 'mtu', 'multicast', 'namespaceSelector', 'portDriver', 'portSecurity', 'prefixes', 'routes'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.orValue({}))
-    message: "an entry is not a field of Network.spec: write one of allocation, attachmentDefinitions, bandwidth, dhcp, external, gateway, grants, id, isolation, learning, mtu, multicast, namespaceSelector, portDriver, portSecurity, prefixes, routes"
+      !(object.kind == 'Network') || variables.objectRoot.?spec.orValue({}).all(e, e in ['allocation', 'attachmentDefinitions', 'bandwidth', 'dhcp', 'external', 'gateway', 'grants', 'id', 'isolation', 'learning', 'mtu', 'multicast', 'namespaceSelector', 'nat', 'portDriver', 'portSecurity', 'prefixes', 'routes'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.orValue({}))
+    message: "an entry is not a field of Network.spec: write one of allocation, attachmentDefinitions, bandwidth, dhcp, external, gateway, grants, id, isolation, learning, mtu, multicast, namespaceSelector, nat, portDriver, portSecurity, prefixes, routes"
     messageExpression: >-
-      'an entry is not a field of Network.spec: write one of allocation, attachmentDefinitions, bandwidth, dhcp, external, gateway, grants, id, isolation, learning, mtu, multicast, namespaceSelector, portDriver, portSecurity, prefixes, routes'.replace('an entry',
-      strings.quote((size(variables.objectRoot.?spec.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.orValue({}).filter(e, !(e in ['allocation', 'attachmentDefinitions', 'bandwidth', 'dhcp', 'external', 'gateway', 'grants', 'id', 'isolation', 'learning', 'mtu', 'multicast', 'namespaceSelector', 'portDriver', 'portSecurity', 'prefixes', 'routes'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.orValue({}))))[0]))
+      'an entry is not a field of Network.spec: write one of allocation, attachmentDefinitions, bandwidth, dhcp, external, gateway, grants, id, isolation, learning, mtu, multicast, namespaceSelector, nat, portDriver, portSecurity, prefixes, routes'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.orValue({}).filter(e, !(e in ['allocation', 'attachmentDefinitions', 'bandwidth', 'dhcp', 'external', 'gateway', 'grants', 'id', 'isolation', 'learning', 'mtu', 'multicast', 'namespaceSelector', 'nat', 'portDriver', 'portSecurity', 'prefixes', 'routes'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.orValue({}))))[0]))
   - expression: >-
       !(object.kind == 'Network') || variables.objectRoot.?spec.?allocation.orValue({}).all(e, e in ['exclude', 'ranges'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?allocation.orValue({}))
     message: "an entry is not a field of Network.spec.allocation: write one of exclude, ranges"
@@ -3446,6 +3482,12 @@ spec:
       'an entry is not a field of Network.spec.namespaceSelector.matchExpressions[]: write one of key, operator, values'.replace('an entry',
       strings.quote((variables.objectRoot.?spec.?namespaceSelector.?matchExpressions.orValue([]).map(x, size(x) > 1000 ? [] : x.filter(e, !(e in ['key', 'operator', 'values'] || object.kind == 'Network' && variables.oldObjectRoot.?spec.?namespaceSelector.?matchExpressions.orValue([]).exists(x, e in x)))).filter(f, size(f) > 0))[0][0]))
   - expression: >-
+      !(object.kind == 'Network') || variables.objectRoot.?spec.?nat.orValue({}).all(e, e in ['addresses'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?nat.orValue({}))
+    message: "an entry is not a field of Network.spec.nat: write one of addresses"
+    messageExpression: >-
+      'an entry is not a field of Network.spec.nat: write one of addresses'.replace('an entry',
+      strings.quote((size(variables.objectRoot.?spec.?nat.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.?nat.orValue({}).filter(e, !(e in ['addresses'] || object.kind == 'Network' && e in variables.oldObjectRoot.?spec.?nat.orValue({}))))[0]))
+  - expression: >-
       !(object.kind == 'Network') || [0,100,200,300,400,500,600,700,800,900,1000,1100,1200,1300,1400,1500,1600,1700,1800,1900,2000,2100,2200,2300,2400,2500,2600,2700,2800,2900,3000,3100,3200,3300,3400,3500,3600,3700,3800,3900,4000,4100,4200,4300,4400,4500,4600,4700,4800,4900,5000,5100,5200,5300,5400,5500,5600,5700,5800,5900,6000,6100,6200,6300,6400,6500,6600,6700,6800,6900,7000,7100,7200,7300,7400,7500,7600,7700,7800,7900,8000,8100,8200,8300,8400,8500,8600,8700,8800,8900,9000,9100,9200,9300,9400,9500,9600,9700,9800,9900].filter(i, i < size(variables.objectRoot.?spec.?routes.orValue([]))).all(x, [variables.objectRoot.?spec.?routes.orValue([])].map(l, [0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,25,26,27,28,29,30,31,32,33,34,35,36,37,38,39,40,41,42,43,44,45,46,47,48,49,50,51,52,53,54,55,56,57,58,59,60,61,62,63,64,65,66,67,68,69,70,71,72,73,74,75,76,77,78,79,80,81,82,83,84,85,86,87,88,89,90,91,92,93,94,95,96,97,98,99].map(i, x + i < size(l), l[x + i]))[0].all(x, x.all(e, e in ['spread', 'to', 'via'] || object.kind == 'Network' && [0,100,200,300,400,500,600,700,800,900,1000,1100,1200,1300,1400,1500,1600,1700,1800,1900,2000,2100,2200,2300,2400,2500,2600,2700,2800,2900,3000,3100,3200,3300,3400,3500,3600,3700,3800,3900,4000,4100,4200,4300,4400,4500,4600,4700,4800,4900,5000,5100,5200,5300,5400,5500,5600,5700,5800,5900,6000,6100,6200,6300,6400,6500,6600,6700,6800,6900,7000,7100,7200,7300,7400,7500,7600,7700,7800,7900,8000,8100,8200,8300,8400,8500,8600,8700,8800,8900,9000,9100,9200,9300,9400,9500,9600,9700,9800,9900].filter(i, i < size(variables.oldObjectRoot.?spec.?routes.orValue([]))).exists(x, [variables.oldObjectRoot.?spec.?routes.orValue([])].map(l, [0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,25,26,27,28,29,30,31,32,33,34,35,36,37,38,39,40,41,42,43,44,45,46,47,48,49,50,51,52,53,54,55,56,57,58,59,60,61,62,63,64,65,66,67,68,69,70,71,72,73,74,75,76,77,78,79,80,81,82,83,84,85,86,87,88,89,90,91,92,93,94,95,96,97,98,99].map(i, x + i < size(l), l[x + i]))[0].exists(x, e in x)))))
     message: "an entry is not a field of Network.spec.routes[]: write one of spread, to, via"
     messageExpression: >-
@@ -3507,11 +3549,11 @@ spec:
       strings.quote((size(variables.objectRoot.?spec.orValue({})) > 1000 ? [] : variables.objectRoot.?spec.orValue({}).filter(e, !(e in ['addresses', 'locator', 'nextHop', 'publicKey', 'uplink', 'via'] || object.kind == 'SRv6Node' && e in variables.oldObjectRoot.?spec.orValue({}))))[0]))
   - expression: >-
       (oldObject != null && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('') == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')) ||
-      object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1]).all(e, e in ['addresses', 'addressesPerMAC', 'allocated', 'allocation', 'allow', 'apiVersion', 'attachmentDefinitions', 'autoconfigureIPv6', 'bandwidth', 'bootFileName', 'chooseAddress', 'chooseMAC', 'conditions', 'definitions', 'deny', 'device', 'dhcp', 'dhcpOptions', 'dnsServers', 'egress', 'enabled', 'exclude', 'external', 'family', 'free', 'from', 'gateway', 'grants', 'gro', 'groups', 'guestArrived', 'hostname', 'id', 'incomingMigration', 'ingress', 'instanceID', 'interface', 'isolation', 'key', 'kind', 'lastTransitionTime', 'learnedAddresses', 'learning', 'leaseSeconds', 'limits', 'linkLocal', 'locator', 'mac', 'macs', 'matchExpressions', 'matchLabels', 'message', 'metadata', 'mtu', 'multicast', 'name', 'namespaceSelector', 'namespaces', 'network', 'nextHop', 'nodeName', 'nodeSelector', 'ntpServers', 'observationsPerSecond', 'observedGeneration', 'operator', 'option', 'outside', 'podLabels', 'podSelector', 'pools', 'port', 'portDriver', 'portSecurity', 'ports', 'prefixes', 'prefixesInUse', 'privateOptions', 'protocol', 'publicKey', 'ranges', 'reason', 'receives', 'registeredUID', 'requestedBandwidth', 'reservation', 'reservedFor', 'roles', 'routerAdvertisements', 'routes', 'sameNamespace', 'searchDomains', 'segment', 'server', 'sharedWithNode', 'spec', 'spread', 'status', 'tftpServerName', 'to', 'transport', 'type', 'udpPort', 'uplink', 'value', 'values', 'via', 'virtualAddresses', 'vlan'])
+      object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1]).all(e, e in ['addresses', 'addressesPerMAC', 'allocated', 'allocation', 'allow', 'apiVersion', 'attachmentDefinitions', 'autoconfigureIPv6', 'bandwidth', 'bootFileName', 'chooseAddress', 'chooseMAC', 'conditions', 'definitions', 'deny', 'device', 'dhcp', 'dhcpOptions', 'dnsServers', 'egress', 'enabled', 'exclude', 'external', 'family', 'free', 'from', 'gateway', 'grants', 'gro', 'groups', 'guestArrived', 'hostname', 'id', 'incomingMigration', 'ingress', 'instanceID', 'interface', 'isolation', 'key', 'kind', 'lastTransitionTime', 'learnedAddresses', 'learning', 'leaseSeconds', 'limits', 'linkLocal', 'locator', 'mac', 'macs', 'matchExpressions', 'matchLabels', 'message', 'metadata', 'mtu', 'multicast', 'name', 'namespaceSelector', 'namespaces', 'nat', 'network', 'nextHop', 'nodeName', 'nodeSelector', 'ntpServers', 'observationsPerSecond', 'observedGeneration', 'operator', 'option', 'outside', 'podLabels', 'podSelector', 'pools', 'port', 'portDriver', 'portSecurity', 'ports', 'prefixes', 'prefixesInUse', 'privateOptions', 'protocol', 'publicKey', 'ranges', 'reason', 'receives', 'registeredUID', 'requestedBandwidth', 'reservation', 'reservedFor', 'roles', 'routerAdvertisements', 'routes', 'sameNamespace', 'searchDomains', 'segment', 'server', 'sharedWithNode', 'spec', 'spread', 'status', 'tftpServerName', 'to', 'transport', 'type', 'udpPort', 'uplink', 'value', 'values', 'via', 'virtualAddresses', 'vlan'])
     message: "an entry has no value, and kubectl apply would drop it: write KEY: VALUE with a space after the colon, or remove it"
     messageExpression: >-
       'an entry has no value, and kubectl apply would drop it: write KEY: VALUE with a space after the colon, or remove it'.replace('an entry',
-      strings.quote((size(object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1])) > 1000 ? [] : object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1]).filter(e, !(e in ['addresses', 'addressesPerMAC', 'allocated', 'allocation', 'allow', 'apiVersion', 'attachmentDefinitions', 'autoconfigureIPv6', 'bandwidth', 'bootFileName', 'chooseAddress', 'chooseMAC', 'conditions', 'definitions', 'deny', 'device', 'dhcp', 'dhcpOptions', 'dnsServers', 'egress', 'enabled', 'exclude', 'external', 'family', 'free', 'from', 'gateway', 'grants', 'gro', 'groups', 'guestArrived', 'hostname', 'id', 'incomingMigration', 'ingress', 'instanceID', 'interface', 'isolation', 'key', 'kind', 'lastTransitionTime', 'learnedAddresses', 'learning', 'leaseSeconds', 'limits', 'linkLocal', 'locator', 'mac', 'macs', 'matchExpressions', 'matchLabels', 'message', 'metadata', 'mtu', 'multicast', 'name', 'namespaceSelector', 'namespaces', 'network', 'nextHop', 'nodeName', 'nodeSelector', 'ntpServers', 'observationsPerSecond', 'observedGeneration', 'operator', 'option', 'outside', 'podLabels', 'podSelector', 'pools', 'port', 'portDriver', 'portSecurity', 'ports', 'prefixes', 'prefixesInUse', 'privateOptions', 'protocol', 'publicKey', 'ranges', 'reason', 'receives', 'registeredUID', 'requestedBandwidth', 'reservation', 'reservedFor', 'roles', 'routerAdvertisements', 'routes', 'sameNamespace', 'searchDomains', 'segment', 'server', 'sharedWithNode', 'spec', 'spread', 'status', 'tftpServerName', 'to', 'transport', 'type', 'udpPort', 'uplink', 'value', 'values', 'via', 'virtualAddresses', 'vlan'])))[0]))
+      strings.quote((size(object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1])) > 1000 ? [] : object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').find('"spec":[{].*').findAll('"[^"\\\\]*":null').map(f, f.split('"')[1]).filter(e, !(e in ['addresses', 'addressesPerMAC', 'allocated', 'allocation', 'allow', 'apiVersion', 'attachmentDefinitions', 'autoconfigureIPv6', 'bandwidth', 'bootFileName', 'chooseAddress', 'chooseMAC', 'conditions', 'definitions', 'deny', 'device', 'dhcp', 'dhcpOptions', 'dnsServers', 'egress', 'enabled', 'exclude', 'external', 'family', 'free', 'from', 'gateway', 'grants', 'gro', 'groups', 'guestArrived', 'hostname', 'id', 'incomingMigration', 'ingress', 'instanceID', 'interface', 'isolation', 'key', 'kind', 'lastTransitionTime', 'learnedAddresses', 'learning', 'leaseSeconds', 'limits', 'linkLocal', 'locator', 'mac', 'macs', 'matchExpressions', 'matchLabels', 'message', 'metadata', 'mtu', 'multicast', 'name', 'namespaceSelector', 'namespaces', 'nat', 'network', 'nextHop', 'nodeName', 'nodeSelector', 'ntpServers', 'observationsPerSecond', 'observedGeneration', 'operator', 'option', 'outside', 'podLabels', 'podSelector', 'pools', 'port', 'portDriver', 'portSecurity', 'ports', 'prefixes', 'prefixesInUse', 'privateOptions', 'protocol', 'publicKey', 'ranges', 'reason', 'receives', 'registeredUID', 'requestedBandwidth', 'reservation', 'reservedFor', 'roles', 'routerAdvertisements', 'routes', 'sameNamespace', 'searchDomains', 'segment', 'server', 'sharedWithNode', 'spec', 'spread', 'status', 'tftpServerName', 'to', 'transport', 'type', 'udpPort', 'uplink', 'value', 'values', 'via', 'virtualAddresses', 'vlan'])))[0]))
 ---
 # Source: picot/templates/rbac/policy.yaml
 # picot-endpoint-writers lets an account write a NetworkEndpoint only if it has that right in all

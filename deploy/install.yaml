@@ -1425,8 +1425,8 @@ spec:
     messageExpression: "'gateway address ' + variables.lostGateways[0] + ' is in use: ' + variables.advice"
 ---
 # Source: picot/templates/rbac/policy.yaml
-# picot-routes refuses routes that contradict the rest of their Network. The CRD cannot hold
-# these rules: the API server would estimate their cost for 10,000 routes, and refuse the CRD.
+# picot-routes refuses routes that contradict the rest of their Network, also those of spec.nat. The CRD
+# cannot hold these rules: the API server would estimate their cost for 10,000 routes, and refuse the CRD.
 # A long list would cost the API server seconds, so only the agents check it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -1441,11 +1441,13 @@ spec:
       resources: [networks]
       operations: [CREATE, UPDATE]
   matchConditions:
-  - name: few-routes
-    expression: has(object.spec.routes) && size(object.spec.routes) <= 256 && (oldObject == null || object.spec != oldObject.spec)
+  - name: few-routes-or-nat
+    expression: >-
+      (has(object.spec.nat) || has(object.spec.routes) && size(object.spec.routes) <= 256) &&
+      (oldObject == null || object.spec != oldObject.spec)
   variables:
   - name: routes
-    expression: object.spec.routes
+    expression: "has(object.spec.routes) && size(object.spec.routes) <= 256 ? object.spec.routes : []"
   - name: prefixes
     expression: object.spec.?prefixes.orValue([]).map(p, cidr(p))
   - name: gateways
@@ -1484,6 +1486,26 @@ spec:
     expression: variables.routes.filter(r, r.via.exists(a, ip(a) in variables.reserved))
   - name: twice
     expression: variables.routes.filter(r, !variables.routes.exists_one(q, q.to == r.to))
+  - name: nat
+    expression: object.spec.?nat.?addresses.orValue([]).map(a, ip(a))
+  - name: natTwice
+    expression: variables.nat.filter(a, !variables.nat.exists_one(b, a == b))
+  - name: natOutside
+    expression: variables.nat.filter(a, !variables.prefixes.exists(p, p.containsIP(a)))
+  # CEL cannot add to an address. So it becomes a number, and the list holds the size of a prefix of each length up to 30.
+  - name: natBroadcast
+    expression: >-
+      variables.nat.filter(a, a.family() == 4 && [string(a).split('.').map(o, int(o))].exists(o,
+      variables.prefixes.exists(p, p.containsIP(a) && p.prefixLength() < 31 &&
+      (((o[0] * 256 + o[1]) * 256 + o[2]) * 256 + o[3] + 1) %
+      [4294967296, 2147483648, 1073741824, 536870912, 268435456, 134217728, 67108864, 33554432, 16777216, 8388608, 4194304, 2097152, 1048576, 524288, 262144, 131072, 65536, 32768, 16384, 8192, 4096, 2048, 1024, 512, 256, 128, 64, 32, 16, 8, 4][p.prefixLength()] == 0)))
+  - name: natNoHost
+    expression: variables.nat.filter(a, a in variables.reserved || a in variables.natBroadcast)
+  - name: natNoGateway
+    expression: variables.nat.filter(a, !variables.gateways.exists(g, g.family() == a.family()))
+  - name: natDefault
+    expression: >-
+      variables.routes.filter(r, cidr(r.to).prefixLength() == 0 && variables.nat.exists(a, cidr(r.to).containsIP(a)))
   validations:
   - expression: "!has(object.spec.external) || variables.routes.all(r, size(r.via) == 1)"
     message: >-
@@ -1519,6 +1541,26 @@ spec:
   - expression: size(variables.twice) == 0
     messageExpression: >-
       'spec.routes: ' + variables.twice[0].to + ' is the destination of two routes: list all its next hops in one route'
+  - expression: size(variables.natTwice) == 0
+    messageExpression: >-
+      'spec.nat.addresses: ' + string(variables.natTwice[0]) + ' is listed twice: list it once'
+  - expression: size(variables.natOutside) == 0
+    messageExpression: >-
+      'spec.nat.addresses: ' + string(variables.natOutside[0]) + ' is outside spec.prefixes: list a free address inside them'
+  - expression: size(variables.natNoHost) == 0
+    messageExpression: >-
+      'spec.nat.addresses: ' + string(variables.natNoHost[0]) + ' is ' +
+      (variables.natNoHost[0] in variables.gateways ? 'an address of the gateway' :
+      variables.natNoHost[0] in variables.reserved ? 'the first address of a prefix' : 'the broadcast address of a prefix') +
+      ': list a free address that a host can have'
+  - expression: size(variables.natNoGateway) == 0
+    messageExpression: >-
+      'spec.nat.addresses: ' + string(variables.natNoGateway[0]) + ' needs a gateway address of its family: ' +
+      'add one to spec.gateway.addresses'
+  - expression: size(variables.natDefault) == 0
+    messageExpression: >-
+      'spec.nat.addresses: nat adds a route to ' + variables.natDefault[0].to + ', and spec.routes has one too: ' +
+      'remove that route, or the addresses of its family from spec.nat'
 ---
 # Source: picot/templates/rbac/rollout.yaml
 # The controller's rights over the agents' pods and over new Nodes (k8s/controller/rollout).
