@@ -61,8 +61,10 @@ const (
 	// ExternalPortBigTCP means that a device of an external port allows packets above 64 KiB (BIG TCP). picot drops
 	// these, so TCP to the members is slow.
 	ExternalPortBigTCP Code = "ExternalPortBigTCP"
-	// NoNextHop means that a route of a Network has no next hop that is alive.
+	// NoNextHop means that a route of a Network has no next hop that is alive. For the routers of spec.nat, it is a
+	// problem only if one of them has worked and then failed, because a tenant can keep them from starting.
 	NoNextHop Code = "NoNextHop"
-	// NextHopRefused means that the address of a route's next hop belongs to an endpoint that may not be a router.
+	// NextHopRefused means that the address of a route's next hop belongs to an endpoint that may not be a router. For
+	// an address of spec.nat, it has the severity workload.
 	NextHopRefused Code = "NextHopRefused"
 )

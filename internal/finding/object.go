@@ -21,10 +21,10 @@ func Of(p model.Problem) Finding {
 
 // InCluster is like [Of], for an object in the API server. Tenants write policies, and may write their own Networks.
 // A mistake there harms only the object's workloads. An invalid Network stays a problem, and so does a conflict between
-// two Networks: a node that reboots would serve none of the members.
+// two Networks: a node that reboots would serve none of the members. With an invalid spec.nat, it serves them.
 func InCluster(p model.Problem) Finding {
 	f := Of(p)
-	unusable := f.Code == ObjectInvalid || (f.Code == ObjectConflict && p.Holder.Kind != "NetworkEndpoint")
+	unusable := (f.Code == ObjectInvalid && !errors.Is(p.Is, model.ErrNAT)) || (f.Code == ObjectConflict && p.Holder.Kind != "NetworkEndpoint")
 	if p.Object.Kind == model.KindPolicy || (p.Object.Kind == "Network" && !unusable) {
 		f.Severity = Workload
 	}

@@ -68,8 +68,11 @@ func (n *Network) LetsMembersChoose() bool {
 }
 
 // RightsOf returns the rights of a member. It has the roles of all grants that select it. Each other setting comes
-// from the first of these grants that has it, or else from the network.
+// from the first of these grants that has it, or else from the network. The routers of spec.nat need no grant.
 func (n *Network) RightsOf(namespace string, labels map[string]string) (r Rights) {
+	if n.NAT.Trusts(namespace) {
+		r.Roles = RoleRouter
+	}
 	for i := range n.Grants {
 		if g := &n.Grants[i]; g.selects(namespace, labels) {
 			r.Roles |= g.Roles
@@ -90,9 +93,9 @@ func (n *Network) RightsOf(namespace string, labels map[string]string) (r Rights
 	return r
 }
 
-// hasRouters reports whether a grant gives the role Router to any pods of a namespace.
+// hasRouters reports whether any pods of a namespace have the role Router.
 func (n *Network) hasRouters(namespace string) bool {
-	return slices.ContainsFunc(n.Grants, func(g Grant) bool { return g.Roles&RoleRouter != 0 && g.Covers(namespace) })
+	return n.NAT.Trusts(namespace) || slices.ContainsFunc(n.Grants, func(g Grant) bool { return g.Roles&RoleRouter != 0 && g.Covers(namespace) })
 }
 
 // Allocation holds the prefixes of a Network's spec.allocation.

@@ -70,11 +70,12 @@ type Network struct {
 	// AFPacket is true if spec.portDriver is AFPacket.
 	AFPacket  bool
 	Bandwidth Bandwidth // the default rate limits of each endpoint
-	// Routes are the gateway's routes, in the order of spec.routes. NextHops holds each of their next hops
-	// once, in ascending order. [Network.SetRoutes] sets both. Copies of a Network share them, so they must
-	// not be modified.
+	// Routes are the gateway's routes, in the order of spec.routes, followed by those of NAT. NextHops holds each
+	// of their next hops once, in ascending order. [Network.SetRoutes] sets both. Copies of a Network share them,
+	// so they must not be modified.
 	Routes   []NetworkRoute
 	NextHops []netip.Addr
+	NAT      NAT
 	// Grants decide the rights of each member; see [Network.RightsOf].
 	Grants     []Grant
 	Allocation Allocation

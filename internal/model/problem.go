@@ -25,6 +25,8 @@ var (
 	ErrLinkInUse = errors.New("the external port of another network")
 	// ErrNoID means that a Network has no ID in its spec, and none has been allocated yet.
 	ErrNoID = fmt.Errorf("%w: no id", ErrInvalid)
+	// ErrNAT means that a Network's spec.nat is invalid.
+	ErrNAT = fmt.Errorf("%w: nat", ErrInvalid)
 	// ErrNotSelected means that the Network's namespaceSelector does not select the endpoint's namespace.
 	ErrNotSelected = errors.New("namespace not selected")
 )

@@ -56,6 +56,10 @@ func parseNetwork(raw []byte, ref model.Ref, o *object) []model.Problem {
 	if p := strict(raw, ref, &in); len(p) > 0 {
 		return p
 	}
+	if in.Spec.NAT != nil {
+		return []model.Problem{{Object: ref, Field: "spec.nat", Reason: "picot runs no routers without the Kubernetes API",
+			Remedy: "remove the field, and name your own router in spec.routes", Is: model.ErrInvalid}}
+	}
 	v, p := resolve.ParseNetwork(&in)
 	if v.External.NodeSelector != "" {
 		p = append(p, model.Problem{Object: ref, Field: "spec.external.nodeSelector", Reason: "nodes have no labels without the Kubernetes API",

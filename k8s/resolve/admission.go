@@ -12,11 +12,13 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/api/wellknown"
 )
 
 // An endpoint joins a network if the network's namespaceSelector selects its namespace. The agent on the
 // endpoint's node checks this, so the rule holds for every client that creates endpoints. An endpoint that
-// has joined stays joined, so changing a selector or a label disconnects no workload.
+// has joined stays joined, so changing a selector or a label disconnects no workload. The namespace of a
+// network's own routers (spec.nat) always counts as selected.
 
 // Joined reports whether the agent has admitted an endpoint to its network.
 func Joined(o *v1alpha1.NetworkEndpoint) bool {
@@ -45,6 +47,9 @@ func (n *networkRow) parseSelector(o *v1alpha1.Network) []model.Problem {
 // selects reports whether a network's namespaceSelector matches a namespace. The result known is false if the
 // answer depends on the Namespace's labels and the Resolver has not received them yet.
 func (r *Resolver) selects(n *networkRow, namespace string) (selected, known bool) {
+	if n.NAT.Trusts(namespace) {
+		return true, true
+	}
 	if n.selector == nil {
 		return false, true
 	}
@@ -111,6 +116,9 @@ func (n *networkRow) notSelected(network, namespace string) model.Problem {
 		p.Reason = fmt.Sprintf("Network %s has a missing or invalid namespaceSelector", network)
 		p.Remedy = "ask an administrator to select the namespaces that may join"
 	}
+	if n.NAT.Inactive() && namespace == wellknown.NATNamespace {
+		p.Remedy = "if this is a router of spec.nat, wait until the node's agent has the setting nat"
+	}
 	return p
 }
 
@@ -118,7 +126,7 @@ func (n *networkRow) notSelected(network, namespace string) model.Problem {
 func (r *Resolver) CheckNamespace(network, namespace string, with map[string]string) error {
 	p := r.missingNetwork(model.Ref{}, network)
 	if n := r.networks[network]; n != nil {
-		if n.selector != nil && n.selector.Matches(labels.Set(with)) {
+		if n.NAT.Trusts(namespace) || (n.selector != nil && n.selector.Matches(labels.Set(with))) {
 			return nil
 		}
 		p = n.notSelected(network, namespace)
@@ -129,11 +137,19 @@ func (r *Resolver) CheckNamespace(network, namespace string, with map[string]str
 
 // closedTo reports whether the network admits no new endpoint like e, because it is being deleted. A workload with a
 // reservation is a member already, and may still restart or migrate.
-func (n *networkRow) closedTo(e *Endpoint) bool { return n.deleting && e.Reservation == "" }
+func (n *networkRow) closedTo(e *Endpoint) bool {
+	return n.deletingFor(e.Namespace) && e.Reservation == ""
+}
 
-// CheckNotDeleted returns an error if a Network is being deleted.
-func (r *Resolver) CheckNotDeleted(network string) error {
-	if n := r.networks[network]; n != nil && n.deleting {
+// deletingFor reports whether the network is being deleted, unless the namespace is that of its routers. The remaining
+// members need them, and a drain waits for the replacement of an evicted router. Routers do not delay the deletion.
+func (n *networkRow) deletingFor(namespace string) bool {
+	return n.deleting && !n.NAT.Trusts(namespace)
+}
+
+// CheckNotDeleted returns an error if a Network accepts no new pod of a namespace, because it is being deleted.
+func (r *Resolver) CheckNotDeleted(network, namespace string) error {
+	if n := r.networks[network]; n != nil && n.deletingFor(namespace) {
 		return new(beingDeleted(network))
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/api/wellknown"
 )
 
 // networkRow is a stored Network.
@@ -40,6 +41,10 @@ func (n *networkRow) allocated() bool { return n.ID != 0 && n.ID == n.statusID }
 // other nodes may still use the network's last valid state. n may be nil.
 func (n *networkRow) requestsID() bool { return n != nil && (n.valid || n.allocated()) }
 
+// EnableNAT gives each Network with spec.nat its default routes, and trusts the routers' namespace in those Networks.
+// Call it before the Set methods.
+func (r *Resolver) EnableNAT() { r.natNamespace = wellknown.NATNamespace }
+
 // SetNetwork stores a Network, or deletes it if o is nil.
 func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 	if o == nil {
@@ -61,7 +66,10 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 		}
 	} else if !n.valid && apimeta.IsStatusConditionTrue(o.Status.Conditions, v1alpha1.ConditionInUse) {
 		n.valid = keepWithoutRoutes(list)
-		n.unusedHops = listedNextHops(o.Spec.Routes)
+		n.unusedHops = listedNextHops(&o.Spec)
+	}
+	if n.valid { // the last valid state may come from an agent with another setting
+		n.SetNATNamespace(r.natNamespace)
 	}
 	// A Network without an ID is not reported as a problem, because the controller is about to allocate an
 	// ID for it.

@@ -19,7 +19,7 @@ import (
 )
 
 // ParseNetwork validates a Network without regard to other objects. If it returns a problem, the returned
-// network is incomplete.
+// network is incomplete. It has the addresses of spec.nat but not their routes, which depend on [Resolver.EnableNAT].
 func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 	p := problems{object: model.Ref{Kind: v1alpha1.KindNetwork, Name: o.Name}}
 	s := &o.Spec
@@ -60,6 +60,7 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 	n.Learning = p.learning(s.Learning)
 	n.Isolation = p.isolation(s.Isolation)
 	generatesDefinitions().optional(&p, "spec.attachmentDefinitions", s.AttachmentDefinitions) // only the controller uses its value
+	n.NAT = p.nat(s, &n)
 	return n, p.list
 }
 

@@ -3,6 +3,7 @@
 package resolve
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -39,25 +40,37 @@ func (p *problems) routes(in []v1alpha1.NetworkRoute, n *model.Network) (out []m
 	return out
 }
 
-// keepWithoutRoutes reports whether the only problem of a Network is a wrong route, and then marks it as not fatal. A
-// node that has no valid state of a network in use, as after a reboot, can so still connect the network's members.
+// keepWithoutRoutes reports whether the only problem of a Network is a wrong route or spec.nat, and then marks it as not
+// fatal. A node that has no valid state of a network in use, as after a reboot, can so still connect the network's members.
 func keepWithoutRoutes(list []model.Problem) bool {
-	if len(list) != 1 || !strings.HasPrefix(list[0].Field, "spec.routes") {
+	switch {
+	case len(list) != 1:
+		return false
+	case errors.Is(list[0].Is, model.ErrNAT):
+		list[0].Reason += ", so a node without an earlier state ignores spec.nat"
+	case strings.HasPrefix(list[0].Field, "spec.routes"):
+		list[0].Reason += ", so a node without earlier routes uses none"
+	default:
 		return false
 	}
 	list[0].Kept = true
-	list[0].Reason += ", so a node without earlier routes uses none"
 	return true
 }
 
-// listedNextHops returns each next hop of routes that may be invalid once, in ascending order.
-func listedNextHops(routes []v1alpha1.NetworkRoute) (list []netip.Addr) {
-	for _, r := range routes {
-		for _, text := range r.Via {
+// listedNextHops returns each next hop of a spec that may be invalid once, in ascending order.
+func listedNextHops(s *v1alpha1.NetworkSpec) (list []netip.Addr) {
+	add := func(texts []v1alpha1.IPAddress) {
+		for _, text := range texts {
 			if ip, err := netip.ParseAddr(string(text)); err == nil {
 				list = append(list, ip)
 			}
 		}
+	}
+	for _, r := range s.Routes {
+		add(r.Via)
+	}
+	if s.NAT != nil {
+		add(s.NAT.Addresses)
 	}
 	slices.SortFunc(list, netip.Addr.Compare)
 	return slices.Compact(list)

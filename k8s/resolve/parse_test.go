@@ -27,6 +27,7 @@ func TestEveryFieldOfANetworkReachesTheModel(t *testing.T) {
 		"gateway":      "{addresses: [10.0.0.2]}",
 		"external":     "{device: eth1}",
 		"routes":       "[{to: 0.0.0.0/0, via: [10.0.0.9]}]",
+		"nat":          "{addresses: [10.0.0.9]}",
 		"grants":       "[{namespaces: [routers]}]",
 		"allocation":   "{exclude: [10.0.0.0/28]}",
 		"multicast":    "Groups",

@@ -20,6 +20,8 @@ import (
 type Resolver struct {
 	node     string
 	bindings Bindings
+	// natNamespace holds the routers of spec.nat. It is empty without the setting nat.
+	natNamespace string
 	// previous holds the last state of the previous agent process, as passed to Remember. If an
 	// object is already invalid when the Resolver first sees it, the Resolver uses the version from this
 	// state.

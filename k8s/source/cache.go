@@ -183,11 +183,11 @@ func (s *Source) CheckNamespace(network, namespace string, labels map[string]str
 	return s.p.CheckNamespace(network, namespace, labels)
 }
 
-// CheckNotDeleted returns an error if a Network is being deleted.
-func (s *Source) CheckNotDeleted(network string) error {
+// CheckNotDeleted returns an error if a Network accepts no new pod of a namespace, because it is being deleted.
+func (s *Source) CheckNotDeleted(network, namespace string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.p.CheckNotDeleted(network)
+	return s.p.CheckNotDeleted(network, namespace)
 }
 
 // Keep makes an endpoint of this node outlive its API object: the port and the bindings stay when

@@ -23,6 +23,7 @@ type NetworksOptions struct {
 	// Changed receives the names of the Networks whose status may need an update: all Networks after the
 	// first list, and later each changed Network and the Networks that compete for its old or new ID.
 	Changed func(names []string)
+	NAT     bool         // the setting nat; see [resolve.Resolver.EnableNAT]
 	Log     *slog.Logger // if Log is nil, nothing is logged
 }
 
@@ -51,6 +52,7 @@ type NetworkObject struct {
 	Version    model.Version
 	Generation int64
 	SpecID     int32
+	HasNAT     bool                   // true if the spec has the field nat, whether it is valid or not
 	Prefixes   []netip.Prefix         // those of the Network's spec.prefixes that are valid
 	Status     v1alpha1.NetworkStatus // shared with the cached object, so the caller must not change it
 	Problems   []model.Problem
@@ -62,7 +64,7 @@ type NetworkObject struct {
 
 // NewNetworks returns a Networks, which sends no request until Run is called.
 func NewNetworks(o NetworksOptions) *Networks {
-	s := New(Options{Client: o.Client, Node: "-", Log: o.Log})
+	s := New(Options{Client: o.Client, Node: "-", NAT: o.NAT, Log: o.Log})
 	n := &Networks{s: s, changed: o.Changed, stored: map[string]NetworkObject{}, ids: map[int32]int{}}
 	s.OnChange(func(k Object) {
 		if n.inSync() {
@@ -109,6 +111,7 @@ func (n *Networks) store(name string, o *v1alpha1.Network) {
 		Version:    client.VersionOf(o),
 		Generation: o.Generation,
 		SpecID:     o.Spec.ID,
+		HasNAT:     o.Spec.NAT != nil,
 		Status:     o.Status,
 	}
 	n.stored[name] = x

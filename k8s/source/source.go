@@ -30,7 +30,9 @@ type Options struct {
 	// Notices makes live migrations take effect before the API server has stored them. Set it only if the transport
 	// authenticates the nodes, because the Source then accepts their notices.
 	Notices bool
-	Log     *slog.Logger // if Log is nil, nothing is logged
+	// NAT is the setting nat; see [resolve.Resolver.EnableNAT].
+	NAT bool
+	Log *slog.Logger // if Log is nil, nothing is logged
 }
 
 // Object identifies an API object that the agent may have to create, update or delete because of a change.
@@ -130,6 +132,9 @@ func New(o Options) *Source {
 		watchErrors:      map[request]failing{},
 	}
 	s.p.feedback = o.Feedback
+	if o.NAT {
+		s.p.EnableNAT()
+	}
 	return s
 }
 

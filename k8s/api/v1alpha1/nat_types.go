@@ -2,6 +2,9 @@
 
 package v1alpha1
 
+// MaxNATAddresses is the number of addresses that spec.nat can list.
+const MaxNATAddresses = 8
+
 // NAT describes the routers that masquerade a network's members.
 //
 // +kubebuilder:pruning:PreserveUnknownFields

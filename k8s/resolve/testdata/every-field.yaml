@@ -18,6 +18,7 @@ networks:
       gateway: {addresses: [10.0.0.1, "fd00:10::1"], mac: "02:00:00:00:00:01"}
       routes:
         - {to: 192.0.2.0/24, via: [10.0.0.2, 10.0.0.3], spread: true}
+      nat: {addresses: [10.0.0.4, "fd00:10::4"]}
       dhcp: {server: Picot, routerAdvertisements: Picot, dnsServers: [10.0.0.53], searchDomains: [example.org], leaseSeconds: 7200}
       multicast: Groups
       learning:
