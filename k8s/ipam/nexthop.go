@@ -44,6 +44,11 @@ func (p *Pool) setNextHopsAside(n *model.Network) {
 	}
 }
 
+// hasRouters reports whether any pods of a namespace have the role Router.
+func (p *Pool) hasRouters(namespace string) bool {
+	return p.nat.Trusts(namespace) || slices.Contains(p.withRouters, namespace) || slices.Contains(p.withRouters, model.AllNamespaces)
+}
+
 // reserveNextHops reserves one next hop of each route, unless wanted contains one already. It returns wanted with
 // these addresses. The list "has" holds the addresses that the endpoint has now.
 func (r *request) reserveNextHops(ctx context.Context, wanted, has []netip.Addr) ([]netip.Addr, error) {
@@ -75,6 +80,10 @@ func (r *request) reserveNextHop(ctx context.Context, route model.NetworkRoute) 
 				owners = append(owners, ip.String()+" is outside spec.allocation, and so is left to a host behind the external port")
 				continue
 			}
+			if r.pool.nat.Withholds(ip, r.endpoint.Namespace) {
+				owners = append(owners, ip.String()+" is for a router in spec.nat")
+				continue
+			}
 			if err := r.pool.grants(ip, r.endpoint.Namespace); err != nil {
 				return ip, err
 			}
@@ -86,6 +95,9 @@ func (r *request) reserveNextHop(ctx context.Context, route model.NetworkRoute) 
 			owners = append(owners, fmt.Sprintf("%s belongs to %s", ip, taken.holder))
 		}
 	}
-	return netip.Addr{}, fmt.Errorf("%w among the next hops of the route to %s (%s): add an address to its via, or run fewer pods at once (maxSurge: 0)",
-		ErrFull, route.To, strings.Join(owners, ", "))
+	remedy := "add an address to its via, or run fewer pods at once (maxSurge: 0)"
+	if r.pool.nat.Serves(&route) {
+		remedy = "list more free addresses in spec.nat.addresses"
+	}
+	return netip.Addr{}, fmt.Errorf("%w among the next hops of the route to %s (%s): %s", ErrFull, route.To, strings.Join(owners, ", "), remedy)
 }

@@ -34,6 +34,7 @@ type Pool struct {
 	nextHops map[netip.Addr]bool
 	// withRouters holds the namespaces in which a grant gives any pods the role Router.
 	withRouters []string
+	nat         model.NAT
 }
 
 // family is the IPv4 or the IPv6 part of a Pool.
@@ -51,6 +52,7 @@ func PoolOf(n *model.Network, nodes ...netip.Addr) *Pool {
 		families: [2]family{{name: "IPv4"}, {name: "IPv6"}},
 		external: n.External.Enabled(),
 		nodes:    nodes,
+		nat:      n.NAT,
 	}
 	ranges := n.Allocation.Ranges
 	if len(ranges) == 0 && !p.external {
@@ -72,7 +74,7 @@ func PoolOf(n *model.Network, nodes ...netip.Addr) *Pool {
 		}
 	}
 	exclude := slices.Clone(n.Allocation.Exclude)
-	for _, a := range nodes {
+	for _, a := range slices.Concat(nodes, n.NAT.Addresses) {
 		exclude = append(exclude, netip.PrefixFrom(a, a.BitLen()))
 	}
 	p.fill(ranges, exclude)
@@ -159,8 +161,12 @@ func (p *Pool) Usable(a netip.Addr) error {
 // grants returns an error if an endpoint of the namespace may not ask for the address, because it is the next hop
 // of a route or because a physical host or a guest may have it.
 func (p *Pool) grants(a netip.Addr, namespace string) error {
+	if p.nat.Withholds(a, namespace) {
+		return &model.Problem{Reason: fmt.Sprintf("%s is for a router in spec.nat of network %s", a, p.network),
+			Remedy: "ask for another address"}
+	}
 	inRange, nextHop := p.nextHops[a]
-	if nextHop && !slices.Contains(p.withRouters, namespace) && !slices.Contains(p.withRouters, model.AllNamespaces) {
+	if nextHop && !p.hasRouters(namespace) {
 		return &model.Problem{Reason: fmt.Sprintf("%s is the next hop of a route of network %s", a, p.network),
 			Remedy: fmt.Sprintf("ask for another address, or ask an administrator to give Namespace %s the role Router in the Network's spec.grants", namespace)}
 	}

@@ -51,15 +51,22 @@ func isForGuest(r *records.Record) bool {
 	return r.Endpoint.Spec.InstanceID != "" || (r.Endpoint.Spec.AutoconfigureIPv6 && !r.PlainSLAAC)
 }
 
+// enableNAT is the remedy for a Network whose spec.nat has no effect.
+const enableNAT = "ask an administrator to set nat.enabled for the Network's spec.nat"
+
 // defaultRouteToNowhere returns a defect if an endpoint asks for a default route through a gateway that has no routes.
 func defaultRouteToNowhere(n *model.Network, e *model.Endpoint) []defect {
 	if len(n.Routes) > 0 || len(n.Gateway.Addresses) == 0 ||
 		!slices.ContainsFunc(e.Guest.Routes, func(r model.Route) bool { return r.To.Bits() == 0 && (!r.Via.IsValid() || n.Gateway.Has(r.Via)) }) {
 		return nil
 	}
+	remedy := "add a default route to spec.routes of the Network, or remove the request"
+	if n.NAT.Inactive() {
+		remedy = enableNAT + ", or remove the request"
+	}
 	return []defect{{
 		cause:  fmt.Sprintf("it asks for a default route through the gateway of Network %s, which has no routes", n.Name),
-		remedy: "add a default route to spec.routes of the Network, or remove the request",
+		remedy: remedy,
 	}}
 }
 
@@ -89,12 +96,16 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 			remedy: "set spec.dhcp.routerAdvertisements of the Network to Network",
 		})
 	}
+	addRoute := "add a route to spec.routes of the Network"
+	if n.NAT.Inactive() {
+		addRoute = enableNAT
+	}
 	for _, server := range n.DHCP.DNSServers {
 		getsFamily := (server.Is4() && gets4) || (server.Is6() && gets6)
 		if getsFamily && !g.Reaches(server) {
 			found = append(found, defect{
 				cause:  fmt.Sprintf("Network %s has no route to its name server %s", n.Name, server),
-				remedy: "add a route to spec.routes of the Network, or change its spec.dhcp.dnsServers",
+				remedy: addRoute + ", or change its spec.dhcp.dnsServers",
 			})
 		}
 	}

@@ -70,8 +70,9 @@ type Node struct {
 // ClusterID is the ID of the Node's cluster.
 const ClusterID = "cluster-1"
 
-// NewNode returns a Node that has not started. Call it within [apisim.Test].
-func NewNode(t *testing.T) *Node {
+// NewNode returns a Node that has not started. Call it within [apisim.Test]. The edits change the options
+// of its Source.
+func NewNode(t *testing.T, edits ...func(*source.Options)) *Node {
 	n := &Node{T: t, API: apisim.New(), RecordDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), mux: http.NewServeMux()}
 	for i, name := range []string{"red", "blue"} {
 		n.API.Put(&v1alpha1.Network{
@@ -93,7 +94,11 @@ func NewNode(t *testing.T) *Node {
 	var err error
 	n.Client, err = client.New(config)
 	testkit.Must(t, err)
-	n.Source = source.New(source.Options{Client: n.Client, Node: "node"})
+	options := source.Options{Client: n.Client, Node: "node"}
+	for _, edit := range edits {
+		edit(&options)
+	}
+	n.Source = source.New(options)
 	n.Records = records.New(n.RecordDir, n.Source, n.Log)
 	n.Events = events.New(n.Client, "picot", "node", n.Log)
 	return n

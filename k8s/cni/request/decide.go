@@ -26,7 +26,7 @@ type Networks interface {
 	NodeAddresses() []netip.Addr
 	MissingNetwork(name string) error
 	CheckNamespace(network, namespace string, labels map[string]string) error
-	CheckNotDeleted(network string) error
+	CheckNotDeleted(network, namespace string) error
 }
 
 // Input holds everything on which the decision about one call of the CNI plugin depends.
@@ -140,7 +140,7 @@ func (in *Input) apply(a, card *cniapi.Attachment, w cniapi.Selection) error {
 	id := in.Identities[a.Interface]
 	res := id.Reservation
 	// A workload with a reservation is a member already, and may still restart or migrate.
-	if err := in.Networks.CheckNotDeleted(a.Network); err != nil && (res == nil || res.Stored == nil) {
+	if err := in.Networks.CheckNotDeleted(a.Network, in.Pod.Namespace); err != nil && (res == nil || res.Stored == nil) {
 		return temporary(err)
 	}
 	migrates := res.Migrates(a.Network)
@@ -200,7 +200,7 @@ func (in *Input) Admit(res *Reservation, a, card *cniapi.Attachment) error {
 	chosen := Addrs(a.Addresses)
 	for i, ip := range chosen {
 		// A sample stands for an ordinary address of its range.
-		for slices.Contains(in.Sampled, ip) && n.IsNextHop(chosen[i]) {
+		for slices.Contains(in.Sampled, ip) && (n.IsNextHop(chosen[i]) || n.NAT.Has(chosen[i])) {
 			chosen[i] = chosen[i].Prev()
 		}
 	}

@@ -46,11 +46,17 @@ func NextHopRoutes(pod *metav1.ObjectMeta, network string, lookUp func(string) (
 				Advise("list at most %d, and only one of those with the same next hops", cniapi.MaxAddresses)
 		}
 		switch i := slices.IndexFunc(n.Routes, func(r model.NetworkRoute) bool { return r.To == to }); {
+		case i >= 0 && n.NAT.Serves(&n.Routes[i]) && !n.NAT.Trusts(pod.Namespace):
+			return nil, refuseAnnotation(pod, wellknown.NextHopForAnnotation, "the route to %s leads to the routers in spec.nat of Network %s", to, name).
+				Advise("remove the entry, because picot runs those routers")
 		case !mayRoute(pod, &n):
 			return nil, refuseAnnotation(pod, wellknown.NextHopForAnnotation, "Network %s does not let this pod be a next hop", name).
 				Advise("%s", askForRouter)
 		case i >= 0:
 			routes = append(routes, n.Routes[i])
+		case to.Bits() == 0 && n.NAT.Inactive() && slices.ContainsFunc(n.NAT.Addresses, to.Contains):
+			return nil, refuseAnnotation(pod, wellknown.NextHopForAnnotation, "Network %s leaves the route to %s to spec.nat, which needs the setting nat", name, to).
+				Advise("remove the entry, or ask an administrator to install picot with nat.enabled")
 		case len(n.Routes) == 0 || slices.ContainsFunc(n.Prefixes, func(p netip.Prefix) bool { return p.Addr().Is4() == to.Addr().Is4() }):
 			return nil, refuseAnnotation(pod, wellknown.NextHopForAnnotation, "Network %s has no route to %s", name, to).
 				Advise("add it to the Network's spec.routes, remove the entry, or write NETWORK=%s if it is meant for another network", to)

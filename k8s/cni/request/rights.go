@@ -45,10 +45,14 @@ func checkChosenAddresses(pod *metav1.ObjectMeta, n *model.Network, res *Reserva
 	for _, ip := range addresses {
 		switch {
 		case slices.Contains(res.held().Addresses, v1alpha1.IPAddress(ip.String())):
+		case n.NAT.Withholds(ip, pod.Namespace):
+			return refuseNATAddress(n, ip)
 		case n.IsNextHop(ip):
 			if !mayRoute(pod, n) {
 				return RetryLater("%s is the next hop of a route of Network %s", ip, n.Name).Advise("ask for another address, or %s", askForRouter)
 			}
+		case choice != model.ChooseAny && n.NAT.Has(ip): // without the setting nat, it is merely outside the pool
+			return refuseNATAddress(n, ip)
 		case choice == model.ChooseNone:
 			return RetryLater("Network %s does not let this pod choose the address %s", n.Name, ip).
 				Advise("ask for none, or ask an administrator for chooseAddress in the Network's spec.grants")
@@ -65,6 +69,10 @@ func checkChosenAddresses(pod *metav1.ObjectMeta, n *model.Network, res *Reserva
 		}
 	}
 	return nil
+}
+
+func refuseNATAddress(n *model.Network, ip netip.Addr) error {
+	return RetryLater("%s is for a router in spec.nat of Network %s", ip, n.Name).Advise("ask for another address")
 }
 
 // held returns the MAC and addresses that the workload of a reservation has already. They are empty if res is nil.

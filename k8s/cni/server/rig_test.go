@@ -10,6 +10,7 @@ import (
 	"picot.dev/picot/k8s/cni/cnitest"
 	"picot.dev/picot/k8s/ipam"
 	"picot.dev/picot/k8s/podcheck"
+	"picot.dev/picot/k8s/source"
 )
 
 // rig is a simulated node with its Server.
@@ -18,9 +19,9 @@ type rig struct {
 	*cnitest.Node
 }
 
-func inRig(t *testing.T, test func(*rig)) {
+func inRig(t *testing.T, test func(*rig), edits ...func(*source.Options)) {
 	apisim.Test(t, func(t *testing.T) {
-		n := cnitest.NewNode(t)
+		n := cnitest.NewNode(t, edits...)
 		s := New(Options{
 			Client: n.Client, Source: n.Source, Records: n.Records, Node: "node", Events: n.Events, Log: n.Log, Exists: n.Exists,
 			Reporter:    podcheck.New(podcheck.Options{Source: n.Source, Records: n.Records}),
