@@ -70,6 +70,8 @@ type Config struct {
 	// RemoveStartupTaint makes the agent remove the startup taint from its Node once the agent is ready. It
 	// requires the setting CNI.
 	RemoveStartupTaint bool
+	// NAT gives each Network with spec.nat its default routes, and trusts the routers in the namespace picot-nat.
+	NAT bool
 
 	Takeover upgrade.Mode
 	// Standby is true for a replaced agent that starts again. It replaces only an agent whose pod is being stopped.

@@ -110,7 +110,7 @@ func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time
 	k.writer = writer.New[source.Object](writer.Options{API: k.api, Observe: k.writes.observe, Log: c.Log})
 	// With native SRv6, any host on the underlay could forge the notice of a live migration.
 	authenticated := c.Transport == model.UDP
-	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, Feedback: feed.Add, Notices: authenticated, Log: c.Log})
+	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, Feedback: feed.Add, Notices: authenticated, NAT: c.NAT, Log: c.Log})
 	k.notices = notices.NewSender(notices.Options{
 		Moves: k.source.OwnMoves, Nodes: k.source.NodeCount, Send: func(m model.Move) { k.learner.SendMove(m) },
 	})

@@ -112,7 +112,7 @@ func neighborStatus(s *table.Snapshot) []status.Neighbor {
 	return out
 }
 
-// routeStatus returns a row for each next hop of each route, by network and then in the order of spec.routes.
+// routeStatus returns a row for each next hop of each route, by network and then in the order of its routes.
 func routeStatus(s *table.Snapshot) []status.Route {
 	out := []status.Route{}
 	for i := range s.Networks {

@@ -64,6 +64,9 @@ func (c *Config) ValidateValues() error {
 	if c.RemoveStartupTaint && (!c.CNI || c.fromManifests()) {
 		errs.add("--remove-startup-taint", "needs the CNI plugin: remove it, or use an API server and --cni")
 	}
+	if c.NAT && c.fromManifests() {
+		errs.add("--nat", "picot runs routers only in a cluster: remove it, or use an API server")
+	}
 	if c.MetricsAddr != "" {
 		_, port, err := net.SplitHostPort(c.MetricsAddr)
 		if _, perr := strconv.ParseUint(port, 10, 16); err != nil || perr != nil {

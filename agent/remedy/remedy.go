@@ -212,6 +212,9 @@ func (x explainer) address() (cause, remedy string) {
 	if (bound && !owner.Movable()) || n.IsServer(ip) || model.NonHostAddress(ip, n.PrefixOf(ip)) != "" {
 		return "the address is reserved, or belongs to another host", "let the workload use a free address"
 	}
+	if n.NAT.Has(ip) {
+		return "the address is for a router in spec.nat", "let the workload use a free address"
+	}
 	if n.IsPlainSwitch() && x.port.Security == model.SecurityMACAndIP {
 		return "port security MACAndIP allows only the addresses of the workload's endpoint", x.grant("portSecurity: MAC")
 	}

@@ -72,6 +72,7 @@ func MainFlags(s *Settings) []FlagGroup {
 		newFlagGroup("Pods", func(f *pflag.FlagSet) {
 			f.BoolVar(&s.CNI, "cni", s.CNI, "serve this node's CNI plugin picot; needs --kubeconfig or --in-cluster")
 			f.BoolVar(&s.RemoveStartupTaint, "remove-startup-taint", s.RemoveStartupTaint, "remove the taint picot.dev/agent-not-ready from this Node once the agent is ready; without the chart, needs deploy/options/startup-taint.yaml")
+			agentflags.AddNAT(f, &s.NAT)
 		}),
 		newFlagGroup("Data path", func(f *pflag.FlagSet) {
 			agentflags.AddWorkers(f, (*workersValue)(&s.Workers), &s.CPUs, &s.Polling)

@@ -23,6 +23,9 @@ func (x *run) explainRoute(net table.NetIndex, ip packet.IP) {
 		return
 	case !ok:
 		x.step("route", "%s is outside the network, and no route matches it", ip)
+		if v.NAT.Inactive() {
+			x.note("spec.nat adds no route, because picot is installed without nat.enabled")
+		}
 		return
 	}
 	x.step("route", "%s", describeRoute(v, r))
@@ -69,5 +72,9 @@ func describeRoute(v *table.NetworkView, route table.Route) string {
 	for i, a := range r.Via {
 		hops[i] = fmt.Sprintf("%s (%s)", a, v.State(route, a))
 	}
-	return fmt.Sprintf("%s via %s", r.To, strings.Join(hops, ", "))
+	text := fmt.Sprintf("%s via %s", r.To, strings.Join(hops, ", "))
+	if v.NAT.Serves(r) {
+		text += ": the routers of spec.nat"
+	}
+	return text
 }

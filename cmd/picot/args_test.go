@@ -47,6 +47,7 @@ func TestWrongArguments(t *testing.T) {
 		{"agent --node-name _ --uplink u --manifests /nonexistent --learn-refresh-budget Inf", "--learn-refresh-budget: +Inf: give at most"},
 		{"agent --node-name _ --uplink u --manifests /nonexistent --metrics-addr :99999", "--metrics-addr: invalid address"},
 		{"agent --node-name _ --uplink u --manifests /nonexistent --metrics-addr :", "--metrics-addr: invalid address"},
+		{"agent --node-name _ --uplink u --manifests /nonexistent --nat", "--nat: picot runs routers only in a cluster"},
 		{"show fdb -o bogus --run-dir /nonexistent", "give table, wide, json or yaml"},
 		{"pcap --reason nosuch --run-dir /nonexistent", "--reason: unknown drop reason \"nosuch\""},
 		{"pcap --snaplen 300000 --run-dir /nonexistent", "--snaplen 300000: give 1 to 262144 bytes"},

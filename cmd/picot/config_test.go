@@ -25,6 +25,15 @@ func agentSettings(t *testing.T, config string, flags ...string) (string, error)
 	return out.String(), err
 }
 
+func TestSettingNATIsOffUnlessTheFileSetsIt(t *testing.T) {
+	for file, want := range map[string]bool{"in-cluster: true\n": false, "in-cluster: true\nnat: true\n": true} {
+		got, err := agentSettings(t, file)
+		if err != nil || strings.Contains(got, "\nnat: true\n") != want {
+			t.Errorf("%q: got the error %v and the settings:\n%s", file, err, got)
+		}
+	}
+}
+
 // The configuration file uses the names of the flags, and flags override the file. The output of --print-config is a
 // file with the same settings.
 func TestConfigurationFile(t *testing.T) {

@@ -16,6 +16,11 @@ func AddLocatorPool(f *pflag.FlagSet, pool *string) {
 	cli.SetChoices(f, "locator-pool", "podCIDR", "none")
 }
 
+// AddNAT adds the flag that puts the field spec.nat of Networks into effect.
+func AddNAT(f *pflag.FlagSet, nat *bool) {
+	f.BoolVar(nat, "nat", *nat, "route each Network with spec.nat through its routers, and trust all pods in the namespace picot-nat as such routers; the chart's nat.enabled sets it")
+}
+
 // AddControllerTimes adds the flags for the times after which the controller acts on a Lease that is not renewed.
 func AddControllerTimes(f *pflag.FlagSet, stale, forget, election *time.Duration) {
 	f.DurationVar(stale, "lease-stale", *stale, "a node whose Lease is not renewed for this long, and that answers no probes, counts as down: ARP and ND requests for its hosts are not answered")

@@ -4,13 +4,11 @@ package nexthop
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 	"sync/atomic"
 
-	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
@@ -65,6 +63,8 @@ type nextHop struct {
 	inUse   bool         // true if the next hop gets its share of the flows
 	heard   *atomic.Bool // the flag behind [table.Router.Heard]
 	check   hopCheck
+	// workedFor is the [routerSpec] for which a router of spec.nat was first alive. It is empty for other hosts.
+	workedFor string
 
 	// rivals are the other next hops of its routes with standbys.
 	rivals   []*nextHop
@@ -81,8 +81,10 @@ type networkHops struct {
 	all  []*nextHop          // in the order of [model.Network.NextHops]
 	macs map[packet.MAC]bool // the MACs in the Neighbors of the next hops
 	// contests holds the next hops of the routes with standbys.
-	contests [][]*nextHop
-	routes   []model.NetworkRoute // the routes from which the contests were made
+	contests   [][]*nextHop
+	routes     []model.NetworkRoute // the routes from which the contests were made
+	nat        model.NAT
+	routerSpec string // the result of [routerSpec]
 	// pinned is true if an endpoint of this node has the address of a next hop, even if its port is gone.
 	pinned bool
 	// external is true if the network has an external port. Members then send to the next hops directly, so no node
@@ -134,6 +136,7 @@ func (m *Manager) resolveNextHops(network string) {
 	}
 	x := &networkHops{macs: map[packet.MAC]bool{}, watched: old.watched, routes: n.Routes, silences: map[string]*silence{}}
 	x.external = n.External.Enabled()
+	x.nat, x.routerSpec = n.NAT, routerSpec(&n)
 	maps.Copy(x.silences, old.silences)
 	for _, a := range n.NextHops {
 		h := old.find(a)
@@ -196,6 +199,7 @@ func (m *Manager) setNextHops(n *model.Network, x *networkHops) {
 		}
 	}
 	m.tables.SetRouters(n.Name, routers)
+	x.noteWorkingRouters()
 	x.setFindings(n.Name, dead)
 	m.changed = true
 	m.unsaved = true
@@ -216,41 +220,6 @@ func (x *networkHops) serve(r *model.NetworkRoute) (served bool) {
 		}
 	}
 	return served
-}
-
-// setFindings reports the first host that is refused as a next hop, and the first route that has no next hop in use
-// for another reason. One fault can affect thousands of routes.
-func (x *networkHops) setFindings(network string, dead []*model.NetworkRoute) {
-	x.findings = nil
-	if !x.watched {
-		return
-	}
-	add := func(code finding.Code, cause, private, remedy string) {
-		x.findings = append(x.findings, finding.Finding{
-			Code: code, Object: tables.NetworkRef(network), Severity: finding.Problem, Cause: cause, Private: private, Remedy: remedy,
-		})
-	}
-	refused := func(h *nextHop) bool { return h != nil && h.state == hopRefused }
-	if i := slices.IndexFunc(x.all, refused); i >= 0 {
-		h := x.all[i]
-		cause := fmt.Sprintf("next hop %s is not used, because the workload with that address may not be a next hop", h.address)
-		add(finding.NextHopRefused, cause, "NetworkEndpoint "+h.owner.String(),
-			"choose another address in spec.routes, or give that workload's namespace the role Router in spec.grants if you trust it")
-	}
-	dead = slices.DeleteFunc(dead, func(r *model.NetworkRoute) bool {
-		return !slices.ContainsFunc(r.Via, func(a netip.Addr) bool { return !refused(x.find(a)) })
-	})
-	if len(dead) == 0 {
-		return
-	}
-	cause := fmt.Sprintf("no next hop of the route to %s is alive", dead[0].To)
-	if len(dead) > 1 {
-		cause = fmt.Sprintf("no next hop of %d routes is alive, such as the route to %s", len(dead), dead[0].To)
-	}
-	if h := x.find(dead[0].Via[0]); h != nil && !refused(h) { // the reason of a refusal names a tenant's endpoint
-		cause += fmt.Sprintf(" (%s: %s)", h.address, x.reason(h))
-	}
-	add(finding.NoNextHop, cause, "", "start or repair its routers; picot show routes lists them")
 }
 
 // reason explains the state of a next hop to the user.
@@ -284,6 +253,9 @@ func (x *networkHops) reason(h *nextHop) string {
 		return "its node " + h.check.node + " does not check it, because that agent has other routes"
 	case hopRefused:
 		return "NetworkEndpoint " + h.owner.String() + " has the address, and may not be a next hop"
+	}
+	if x.nat.Reserves(h.address) {
+		return "no router of spec.nat has the address"
 	}
 	return "no host has the address"
 }
