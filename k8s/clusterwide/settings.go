@@ -22,6 +22,8 @@ type Settings struct {
 	Stale       time.Duration // a node's Lease that is not renewed for this long is stale
 	Forget      time.Duration // a dead node's learned bindings are deleted once its Lease is stale for this long
 	Election    time.Duration // how long a replica waits for an active replica that does not renew its Lease
+	// NAT is true if picot runs the routers of spec.nat, and so owns the namespace picot-nat.
+	NAT bool
 }
 
 const (

@@ -32,6 +32,7 @@ type definitions struct {
 	client     *client.Client
 	networks   *source.Networks
 	namespaces *client.Informer[*corev1.Namespace]
+	nat        bool    // the setting nat
 	rate       float64 // the maximum number of writes per second
 	log        *slog.Logger
 
@@ -58,7 +59,7 @@ func (d *definitions) noteNetworks(names []string) {
 		return
 	}
 	for _, name := range names {
-		if n := d.networks.Object(name); n != nil && asksForDefinitions(n) {
+		if n := d.networks.Object(name); n != nil && asksForDefinitions(n, d.nat) {
 			d.asked.signal()
 		}
 	}
@@ -108,7 +109,7 @@ func (d *definitions) run(ctx context.Context) {
 
 // generate runs a generator until ctx ends, or until Multus' CRD is deleted.
 func (d *definitions) generate(ctx context.Context) {
-	g := &generator{networks: d.networks, woken: newWakeup()}
+	g := &generator{networks: d.networks, nat: d.nat, woken: newWakeup()}
 	// The status of Networks has another writer, so no ID waits for definitions, or for a slow webhook that checks them.
 	g.writer = writer.New[types.NamespacedName](writer.Options{API: d.client, Rate: d.rate, Burst: int(max(d.rate, 1)), Workers: 4, Log: d.log})
 	g.stored = client.NewInformer(d.client.Definitions(""), client.InformerOptions[*definition]{

@@ -29,20 +29,30 @@ type definition = client.NetworkAttachmentDefinition
 // watches all definitions, so the selector {} must not multiply them without limit.
 const maxDefinitions = 256
 
-func asksForDefinitions(n *v1alpha1.Network) bool {
-	return n.Spec.AttachmentDefinitions == v1alpha1.AttachmentDefinitionsGenerate
+// asksForDefinitions reports whether a Network needs any generated definition. nat is the setting of that name.
+func asksForDefinitions(n *v1alpha1.Network, nat bool) bool {
+	return n.Spec.AttachmentDefinitions == v1alpha1.AttachmentDefinitionsGenerate || (nat && n.Spec.NAT != nil)
 }
 
-// definitionNamespaces returns the sorted namespaces that get a definition of a Network that asks for definitions.
-// tooMany is true if the selected namespaces get none, because they exceed maxDefinitions.
-func definitionNamespaces(namespaces *labelChecks, n *v1alpha1.Network) (names []string, tooMany bool) {
-	return namespaces.allMatches(n.Name, n.Spec.NamespaceSelector, maxDefinitions)
+// definitionNamespaces returns the sorted namespaces that get a definition of a Network. tooMany is true if the
+// selected namespaces get none, because they exceed maxDefinitions. The namespace of the Network's routers gets one even then.
+func definitionNamespaces(namespaces *labelChecks, n *v1alpha1.Network, nat bool) (names []string, tooMany bool) {
+	if n.Spec.AttachmentDefinitions == v1alpha1.AttachmentDefinitionsGenerate {
+		names, tooMany = namespaces.allMatches(n.Name, n.Spec.NamespaceSelector, maxDefinitions)
+	}
+	routers := []string{wellknown.NATNamespace}
+	if nat && n.Spec.NAT != nil && len(namespaces.missing(n.Name, routers)) == 0 {
+		names = append(names, routers...)
+		slices.Sort(names)
+	}
+	return slices.Compact(names), tooMany
 }
 
 // generator compares the Networks and namespaces with the stored definitions, and creates the missing ones. It is a
 // writer.Decider.
 type generator struct {
 	networks *source.Networks
+	nat      bool // the setting nat
 	stored   *client.Informer[*definition]
 	writer   *writer.Writer[types.NamespacedName]
 	missing  sync.Map // the missingDefinitions of each Network that has some, by its name
@@ -128,10 +138,10 @@ func (g *generator) run(ctx context.Context, namespaces *client.Informer[*corev1
 func (g *generator) check(namespaces *labelChecks, n *v1alpha1.Network) (found finding.List) {
 	// During a foreground deletion the garbage collector would delete each new definition again. It then removes its
 	// finalizer, and a Network that its members still keep gets the definitions back.
-	if !asksForDefinitions(n) || (n.DeletionTimestamp != nil && slices.Contains(n.Finalizers, metav1.FinalizerDeleteDependents)) {
+	if !asksForDefinitions(n, g.nat) || (n.DeletionTimestamp != nil && slices.Contains(n.Finalizers, metav1.FinalizerDeleteDependents)) {
 		return nil
 	}
-	wanted, tooMany := definitionNamespaces(namespaces, n)
+	wanted, tooMany := definitionNamespaces(namespaces, n, g.nat)
 	var missing, taken []string
 	for _, namespace := range wanted {
 		if d, exists := g.stored.Get(namespace + "/" + n.Name); !exists {

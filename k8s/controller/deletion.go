@@ -54,7 +54,7 @@ func (n *networks) terminating(name string) finding.List {
 		Code: finding.NetworkTerminating, Object: networkRef(name), Severity: finding.Workload,
 		Cause: "it was deleted, so it accepts no new workloads and disappears with its last member, even if it is applied again",
 	}
-	endpoints := n.users.endpoints.ByIndex(name)
+	endpoints := n.users.withoutRouters(name)
 	var obstacles []string
 	if slices.ContainsFunc(endpoints, resolve.Joined) {
 		obstacles = append(obstacles, "the workloads that run in it")

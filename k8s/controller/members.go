@@ -14,6 +14,7 @@ import (
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/resolve"
 )
@@ -30,6 +31,7 @@ type users struct {
 	suspects suspects[*v1alpha1.NetworkEndpoint]
 	// deletedOn, if set, is called with the node of an endpoint that is deleted and waits for its finalizer.
 	deletedOn func(node string)
+	nat       bool // the setting nat
 }
 
 // newUsers returns a tracker of the endpoints in each network. It takes two callbacks, which must not block:
@@ -103,10 +105,18 @@ func trimEndpoint(e *v1alpha1.NetworkEndpoint) *v1alpha1.NetworkEndpoint {
 	return out
 }
 
+// withoutRouters returns the endpoints of a network, except those of the routers that picot runs. Kubernetes deletes
+// those routers only after their Network, and they must not keep its owner from editing it.
+func (u *users) withoutRouters(network string) []*v1alpha1.NetworkEndpoint {
+	return slices.DeleteFunc(u.endpoints.ByIndex(network), func(e *v1alpha1.NetworkEndpoint) bool {
+		return u.nat && e.Namespace == wellknown.NATNamespace
+	})
+}
+
 // hasMembers reports whether a network has an endpoint that has joined, or a reservation with an owner. Kubernetes
 // never deletes a reservation without an owner, so a deleted Network does not wait for one.
 func (u *users) hasMembers(network string) bool {
-	return slices.ContainsFunc(u.endpoints.ByIndex(network), func(e *v1alpha1.NetworkEndpoint) bool {
+	return slices.ContainsFunc(u.withoutRouters(network), func(e *v1alpha1.NetworkEndpoint) bool {
 		return resolve.Joined(e) || (e.Spec.ReservedFor != "" && !e.IsHint())
 	})
 }
@@ -124,7 +134,7 @@ func (u *users) of(network string, prefixes []netip.Prefix) (c metav1.Condition,
 	c = metav1.Condition{Type: v1alpha1.ConditionInUse, Status: metav1.ConditionFalse, Reason: "NoEndpoints", Message: "no endpoint has joined the network"}
 	namespaces := map[string]bool{}
 	used := make([]bool, len(prefixes))
-	for _, e := range u.endpoints.ByIndex(network) {
+	for _, e := range u.withoutRouters(network) {
 		if !resolve.Joined(e) && e.Spec.ReservedFor == "" {
 			continue
 		}

@@ -27,6 +27,7 @@ type networks struct {
 	users  *users
 	ranges *clusterRanges
 	pools  *pools
+	nat    bool     // the setting nat
 	found  sync.Map // the findings of each Network, by its name, from its latest Decide
 
 	mu sync.Mutex
@@ -75,6 +76,15 @@ func (n *networks) Decide(name string) writer.Op {
 		set(metav1.Condition{Type: v1alpha1.ConditionOverlap, Status: metav1.ConditionTrue, Reason: "ClusterAddresses", Message: overlap})
 	} else if known {
 		meta.RemoveStatusCondition(&next.Conditions, v1alpha1.ConditionOverlap)
+	}
+	// With the setting, picot-nat owns the condition NATReady. The patch has a resourceVersion, so it undoes no write of it.
+	switch {
+	case n.nat:
+	case x.HasNAT:
+		set(metav1.Condition{Type: v1alpha1.ConditionNATReady, Status: metav1.ConditionFalse, Reason: "NotInstalled",
+			Message: "picot runs no routers in this cluster: ask an administrator to set nat.enabled, or remove spec.nat"})
+	default:
+		meta.RemoveStatusCondition(&next.Conditions, v1alpha1.ConditionNATReady)
 	}
 	n.pools.setStatus(name, &x, next)
 	setExternalLink(&x, next)

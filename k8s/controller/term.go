@@ -43,7 +43,7 @@ func newTerm(o Options, api *client.Client, recorder *events.Recorder) (*term, e
 		recorder.Node(node, "AgentRestarted", "picot's agent "+failure+". Its container started it again, and the node's ports were "+
 			"closed in between. Read the cause in the log of this node's picot-agent pod")
 	}
-	n := &networks{offered: map[int32]string{}}
+	n := &networks{offered: map[int32]string{}, nat: o.NAT}
 	t := &term{client: api, log: o.Log, networks: n, nodes: nodes, agentless: newAgentlessPods(o, api, nodes.withoutPicot)}
 	t.unmatched = newUnmatched(api, o.Log)
 	nodes.changed = t.unmatched.noteNode
@@ -51,17 +51,18 @@ func newTerm(o Options, api *client.Client, recorder *events.Recorder) (*term, e
 	t.writer = writer.New[string](writer.Options{API: api, Rate: o.Rate, Burst: 100, Workers: 4, Log: o.Log})
 	enqueueAll := func() { t.enqueue(n.view.Names()) }
 
-	n.view = source.NewNetworks(source.NetworksOptions{Client: api, Log: o.Log, Changed: func(names []string) {
+	n.view = source.NewNetworks(source.NetworksOptions{Client: api, NAT: o.NAT, Log: o.Log, Changed: func(names []string) {
 		n.pools.changed(names)
 		t.unmatched.noteNetworks(names)
 		t.reservations.noteNetworks(names)
 		t.definitions.noteNetworks(names)
 		t.enqueue(names)
 	}})
-	t.definitions = &definitions{client: api, networks: n.view, namespaces: t.unmatched.namespaces, rate: o.Rate, log: o.Log, asked: newWakeup()}
+	t.definitions = &definitions{client: api, networks: n.view, namespaces: t.unmatched.namespaces, nat: o.NAT, rate: o.Rate, log: o.Log, asked: newWakeup()}
 	t.unmatched.namespaceChanged = t.definitions.noteNamespace
 	n.pools = newPools(n.view.States)
 	n.users = newUsers(api, o.Log, func(name string) { t.writer.Enqueue(name, writer.Static) }, enqueueAll)
+	n.users.nat = o.NAT
 	n.users.deletedOn = func(node string) { nodes.endpointDeleted.Store(node, nil) }
 	n.ranges = &clusterRanges{nodes: map[string][]clusterRange{}, changed: func(list []netip.Prefix) { t.enqueue(n.view.Overlapping(list)) }}
 	nodes.ranges = n.ranges

@@ -27,6 +27,7 @@ func TestAPI(t *testing.T) {
 	t.Run("agreement", func(t *testing.T) { testAgreement(t, s) })
 	t.Run("defaults", func(t *testing.T) { testDefaults(t, s) })
 	t.Run("routes", func(t *testing.T) { testRoutes(t, s) })
+	t.Run("nat", func(t *testing.T) { testNATValidation(t, s) })
 	t.Run("status", func(t *testing.T) { testStatus(t, s) })
 	t.Run("selectors", func(t *testing.T) { testSelectors(t, s) })
 	t.Run("reservation's row", func(t *testing.T) { testReservationRow(t, s) })

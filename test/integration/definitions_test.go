@@ -155,6 +155,7 @@ func TestControllerGeneratesDefinitions(t *testing.T) {
 	t.Run("for at most 256 namespaces", l.testTooMany)
 	t.Run("with no right to write others", l.testRights)
 	t.Run("without delaying IDs, and not again after a restart", l.testCost)
+	t.Run("for the routers of spec.nat", l.testNAT)
 }
 
 func (l *definitionLab) testOptional(t *testing.T) {
