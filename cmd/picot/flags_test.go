@@ -116,7 +116,7 @@ func usedFlags() map[string]string {
 		"kubectl picot trace":             onNodes + packet + "namespace",
 		"kubectl picot version":           onNodes + "client output",
 
-		"picot-controller": server + "node-name config metrics-addr replace-pods run-dir locator-pool lease-stale lease-forget " +
+		"picot-controller": server + "node-name config metrics-addr replace-pods run-dir locator-pool nat lease-stale lease-forget " +
 			"election-lease route-protocol log-level log-format",
 		"picot-controller check":   "run-dir",
 		"picot-controller cleanup": server + "dry-run wait daemonset-namespace",
