@@ -106,14 +106,14 @@ func crdOf(path string) string {
 	return "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/" + resource + "." + group
 }
 
-// lastPolicy is an admission policy that refuses every new PodTemplate, a kind that no test uses.
+// lastPolicy is an admission policy that refuses a new PodTemplate with the name "t", which no test uses.
 const lastPolicy = `
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: %[1]s}
 spec:
   matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], resources: [podtemplates], operations: [CREATE]}]}
-  validations: [{expression: "false"}]
+  validations: [{expression: "object.metadata.name != 't'"}]
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -253,6 +253,7 @@ func pathOf(o *metav1.PartialObjectMetadata) string {
 	namespacedKinds := []string{
 		"ServiceAccount", "ConfigMap", "Secret", "Pod", "StatefulSet", "Lease", "Role", "RoleBinding", "ResourceQuota",
 		"Service", "EndpointSlice", "Deployment", "DaemonSet", "Job", "PodDisruptionBudget", "Event", v1alpha1.KindNetworkEndpoint,
+		"ReplicaSet", "PodTemplate", "NetworkPolicy",
 	}
 	namespaced := slices.Contains(namespacedKinds, o.Kind) ||
 		strings.HasPrefix(o.APIVersion, client.CNIGroup) || strings.HasPrefix(o.APIVersion, "kubevirt.io/")
