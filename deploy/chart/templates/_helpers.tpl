@@ -1,6 +1,10 @@
+{{- define "picot.imageName" -}}
+{{ .Values.image.repository }}:{{ toJson .Values.image.tag | trimAll "\"" }}
+{{- end }}
+
 {{- /* The image of a container. */}}
 {{- define "picot.image" -}}
-image: {{ .Values.image.repository }}:{{ toJson .Values.image.tag | trimAll "\"" }}
+image: {{ include "picot.imageName" . }}
 {{- with .Values.image.pullPolicy }}
 imagePullPolicy: {{ . }}
 {{- end }}
@@ -66,7 +70,9 @@ container, because kubectl apply of a release's file would reset those.
 */}}
 {{- define "picot.settingsAnnotation" -}}
 # The annotation picot.dev/settings holds the settings, if there are any (docs/guides/upgrade.md#change-a-setting).
-{{- with .Values.settings }}
+{{- $settings := .Values.settings | default dict }}
+{{- if include "picot.natEnabled" . }}{{ $settings = merge (dict "nat" true) $settings }}{{ end }}
+{{- with $settings }}
 annotations:
   picot.dev/settings: | {{- toYaml . | nindent 4 }}
 {{- end }}

@@ -10,6 +10,7 @@
   {{- $needPlugin := dict "cni.binDir" .Values.cni.binDir "cni.confDir" .Values.cni.confDir "cni.multus" .Values.cni.multus }}
   {{- $_ := set $needPlugin "settings.remove-startup-taint" (get $settings "remove-startup-taint") }}
   {{- $_ := set $needPlugin "names.enabled" .Values.names.enabled }}
+  {{- $_ := set $needPlugin "nat.enabled" (include "picot.natEnabled" .) }}
   {{- range $name, $value := $needPlugin }}
     {{- if $value }}
       {{- fail (printf "%s needs picot's CNI plugin, but cni.enabled is false: remove one of the two values" $name) }}

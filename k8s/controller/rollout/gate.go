@@ -159,7 +159,7 @@ func (g *gates) schedulesOwnPod(ctx context.Context, node string) (bool, error) 
 		return true, nil
 	}
 	replicas := metav1.ListOptions{
-		LabelSelector: nameLabel + " in (" + controllerName + ", picot-names)", FieldSelector: "spec.nodeName=", ResourceVersion: "0",
+		LabelSelector: nameLabel + " in (" + controllerName + ", picot-names, picot-nat)", FieldSelector: "spec.nodeName=", ResourceVersion: "0",
 	}
 	pods, err := g.Client.Core().Pods(g.Namespace).List(ctx, replicas)
 	if err != nil {
