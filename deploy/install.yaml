@@ -2,7 +2,7 @@
 # Generated from deploy/chart by scripts/render-chart. DO NOT EDIT.
 ---
 # Source: picot/templates/priorityclass.yaml
-# The class of the controller and picot-names, which must start without the scheduling gate, and of an OVN gateway that
+# The class of picot's Deployments and routers, which must start without the scheduling gate, and of an OVN gateway that
 # has no gate. Their pods are scheduled before waiting workloads, but take no room from a running one. Rolling them without
 # a surge would not suffice, because Kubernetes schedules a Deployment's new pod while the old one still ends.
 apiVersion: scheduling.k8s.io/v1
@@ -248,6 +248,10 @@ rules:
 - apiGroups: [apps]
   resources: [daemonsets]
   verbs: [list]
+- apiGroups: [""]
+  resources: [podtemplates] # it shows which routers are outdated
+  resourceNames: [router]
+  verbs: [get]
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [clusterrolebindings] # it names picot's namespace
   resourceNames: [picot-agent, picot-gateway]
@@ -1641,7 +1645,7 @@ spec:
     message: picot-controller changes only picot's taint of a new Node
 ---
 # Source: picot/templates/rbac/warnings.yaml
-# This policy refuses nothing. It warns the author of an object that would have no effect.
+# These policies refuse nothing. They warn the author of an object that would have no effect.
 #
 # picot-services: only the optional Deployment picot-names watches Services. Its account has rights
 # only while it is installed.
@@ -1666,6 +1670,30 @@ spec:
     message: >-
       picot-names is not installed, so this Service gets no addresses: ask an administrator to set the chart's value
       names.enabled=true, or to apply deploy/options/names.yaml
+---
+# Source: picot/templates/rbac/warnings.yaml
+# picot-internet: only the optional Deployment picot-nat runs the routers of a Network's spec.nat.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: picot-internet
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [picot.dev]
+      apiVersions: ["*"]
+      resources: [networks]
+      operations: [CREATE, UPDATE]
+  matchConditions:
+  - name: new-spec-with-nat
+    expression: has(object.spec.nat) && (oldObject == null || object.spec != oldObject.spec)
+  validations:
+  - expression: >-
+      authorizer.serviceAccount('picot-system', 'picot-nat').group('apps').resource('replicasets').namespace('picot-nat').check('create').allowed()
+    message: >-
+      picot-nat is not installed, so spec.nat has no effect: ask an administrator to set the chart's value
+      nat.enabled=true (docs/guides/router.md)
 ---
 # Source: picot/templates/rbac/cni.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -1810,4 +1838,13 @@ metadata:
   name: picot-services
 spec:
   policyName: picot-services
+  validationActions: [Warn]
+---
+# Source: picot/templates/rbac/warnings.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: picot-internet
+spec:
+  policyName: picot-internet
   validationActions: [Warn]
