@@ -47,10 +47,12 @@ rules:
 - apiGroups: [apps]
   resources: [daemonsets]
   verbs: [list]
+{{- if include "picot.natEnabled" . }}
 - apiGroups: [""]
   resources: [podtemplates] # it shows which routers are outdated
   resourceNames: [router]
   verbs: [get]
+{{- end }}
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [clusterrolebindings] # it names picot's namespace
   resourceNames: [picot-agent, picot-gateway]
