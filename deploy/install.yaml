@@ -248,10 +248,6 @@ rules:
 - apiGroups: [apps]
   resources: [daemonsets]
   verbs: [list]
-- apiGroups: [""]
-  resources: [podtemplates] # it shows which routers are outdated
-  resourceNames: [router]
-  verbs: [get]
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [clusterrolebindings] # it names picot's namespace
   resourceNames: [picot-agent, picot-gateway]
