@@ -1,7 +1,7 @@
 # Allows the tenant that owns the namespace acme to create the Networks acme-1 to acme-3
 # (docs/guides/tenants.md#let-tenants-create-networks). A ClusterRole restricts the names of the Networks, and an admission
-# policy restricts their contents. One policy serves all tenants. Never delete the policy while a tenant
-# has such a role.
+# policy restricts their contents. A second policy restricts the addresses of the tenant's Services. Both serve all
+# tenants. Never delete them while a tenant has such a role.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: tenant-networks}
@@ -36,7 +36,7 @@ spec:
     expression: >-
       ['namespaceSelector', 'namespaceSelector.matchLabels', 'attachmentDefinitions',
       'prefixes', 'allocation', 'allocation.ranges', 'allocation.exclude',
-      'gateway', 'gateway.addresses', 'gateway.mac',
+      'gateway', 'gateway.addresses', 'gateway.mac', 'nat', 'nat.addresses',
       'dhcp', 'dhcp.dnsServers', 'dhcp.searchDomains', 'dhcp.leaseSeconds', 'dhcp.server', 'dhcp.routerAdvertisements',
       'bandwidth', 'bandwidth.ingress', 'bandwidth.egress',
       'mtu', 'multicast', 'portDriver', 'portSecurity']
@@ -133,6 +133,32 @@ spec:
   policyName: tenant-networks
   validationActions: [Deny]
 ---
+# kube-proxy redirects the external addresses of a Service in the whole cluster. With an address of its choice, a tenant
+# could intercept the traffic of others (CVE-2020-8554), or get past the filter of the routers of spec.nat.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: tenant-services}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: ["*"]
+      resources: [services, services/status]
+      operations: [CREATE, UPDATE]
+  validations:
+  # An address that an administrator has set may stay, so that controllers can still update such a Service.
+  - expression: >-
+      object.spec.?externalIPs.orValue([]).all(ip, oldObject != null && ip in oldObject.spec.?externalIPs.orValue([])) ||
+      ['patch', 'update'].exists(verb, authorizer.group('picot.dev').resource('networks').check(verb).allowed())
+    message: "spec.externalIPs: only an administrator may add an address. Use a Service of the type LoadBalancer or NodePort"
+  # The controller of a load balancer has this right in all namespaces.
+  - expression: >-
+      request.?subResource.orValue('') != 'status' ||
+      ['patch', 'update'].exists(verb, authorizer.group('').resource('services').subresource('status').check(verb).allowed()) ||
+      object.status.?loadBalancer == oldObject.status.?loadBalancer
+    message: "status.loadBalancer: only the cluster's load balancer assigns an address"
+---
 # Create a separate copy of the remaining objects for each tenant.
 apiVersion: v1
 kind: Namespace
@@ -140,6 +166,16 @@ metadata:
   name: acme
   # This level forbids hostNetwork, with which a pod could reach the node.
   labels: {pod-security.kubernetes.io/enforce: baseline}
+---
+# The binding selects the namespace by its name, because that is the only label that a tenant can never change.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: acme-services}
+spec:
+  policyName: tenant-services
+  validationActions: [Deny]
+  matchResources:
+    namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: acme}}
 ---
 # The quota limits NetworkEndpoints as well as pods. Otherwise, one pod with VLAN trunks could use all
 # ports of its node. In addition, each reservation (an endpoint that retains a workload's addresses)

@@ -70,7 +70,10 @@ func ownAccountOnly(p *admissionv1.ValidatingAdmissionPolicy) bool {
 	is := func(account string) bool {
 		return p.Spec.MatchConditions[0].Expression == "request.userInfo.username == 'system:serviceaccount:"+account+"'"
 	}
-	accounts := []string{"picot-system:picot-agent", "picot-system:picot-controller", "picot-system:picot-names", "picot-cleanup:picot-cleanup"}
+	accounts := []string{
+		"picot-system:picot-agent", "picot-system:picot-controller", "picot-system:picot-names", "picot-system:picot-nat",
+		"picot-cleanup:picot-cleanup",
+	}
 	return p.Spec.ParamKind == nil && len(p.Spec.MatchConditions) == 1 && slices.ContainsFunc(accounts, is)
 }
 

@@ -26,6 +26,9 @@ const (
 	storedNetwork   = "acme-1" // exists, and the tenant may change it
 	newNetwork      = "acme-2" // never exists
 	extendedNetwork = "acme-3" // an administrator writes it
+
+	// withNAT is the merge patch that gives such a Network internet access.
+	withNAT = `{"spec":{"gateway":{"addresses":["10.200.1.1"]},"nat":{"addresses":["10.200.1.2","10.200.1.3"]}}}`
 )
 
 // tenantExample returns the text of examples/tenant-networks.yaml.
@@ -168,6 +171,7 @@ func TestTenantWritesOnlyNetworksOfItsOwn(t *testing.T) {
 	t.Run("takes over no Network of an administrator", l.testTakeover)
 	t.Run("removes no Network from under its members", l.testDeletion)
 	t.Run("writes no other object", l.testOtherObjects)
+	t.Run("redirects no address by a Service", l.testServices)
 	t.Run("gains nothing from a role that is too wide", l.testWideRole)
 	t.Run("sets no field of a later release", l.testLaterFields)
 	t.Run("may use the fields of an earlier policy", l.testEarlierPolicy)
@@ -195,11 +199,14 @@ func (l *tenantLab) testAllowedFields(t *testing.T) {
 func (l *tenantLab) testEarlierPolicy(t *testing.T) {
 	generate := applyNetwork(t, newNetwork, `{"spec":{"attachmentDefinitions":"Generate"}}`)
 	generate.wantAllowed(t, l.alice)
+	nat := applyNetwork(t, newNetwork, withNAT)
+	nat.wantAllowed(t, l.alice)
 	policy, err := os.ReadFile("testdata/tenant-networks-0.2.0.yaml")
 	testkit.Must(t, err)
 	l.Overwrite(t, string(policy))
 	l.WaitForPolicies(t)
 	l.wantDenied(t, generate, "spec.attachmentDefinitions: only an administrator", l.alice)
+	l.wantDenied(t, nat, "spec.nat: only an administrator", l.alice)
 	l.testAllowedFields(t)
 }
 
@@ -367,12 +374,14 @@ func (l *tenantLab) testLaterFields(t *testing.T) {
 	const spec = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties"
 	l.JSONPatch(t, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/networks.picot.dev", `[
 		{"op": "add", "path": "`+spec+`/peer", "value": {"type": "string"}},
+		{"op": "add", "path": "`+spec+`/nat/properties/lan", "value": {"type": "string"}},
 		{"op": "add", "path": "`+spec+`/dhcp/properties/relay", "value": {"type": "string"}}]`)
 	// A later release would also update this policy.
 	l.Delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/picot-fields")
 	for _, n := range []hostileNetwork{
 		{`{"spec":{"peer":"lan"}}`, "spec.peer:"},
 		{`{"spec":{"dhcp":{"relay":"lan"}}}`, "spec.dhcp.relay:"},
+		{strings.Replace(withNAT, `"nat":{`, `"nat":{"lan":"public",`, 1), "spec.nat.lan:"},
 	} {
 		a := applyNetwork(t, newNetwork, n.patch)
 		testkit.Until(t, "the server to know the field", func() bool {

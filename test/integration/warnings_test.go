@@ -25,6 +25,7 @@ func TestSettingsWithoutEffectCauseAWarning(t *testing.T) {
 	service := func(annotation string) string {
 		return `{"metadata": {"name": "db", "annotations": {"` + annotation + `": "red"}}, "spec": {"clusterIP": "None"}}`
 	}
+	natNetwork := tenantNetwork(t, newNetwork, withNAT)
 	warns := func(path, object, want string) error {
 		res, err := api.Post(s.Config().Host+path+"?dryRun=All", "application/json", strings.NewReader(object))
 		testkit.Must(t, err)
@@ -39,6 +40,8 @@ func TestSettingsWithoutEffectCauseAWarning(t *testing.T) {
 		{services, service("picot.dev/network"), "names.enabled=true"},
 		{services, service("picot.dev/selector"), "names.enabled=true"},
 		{services, service("example.com/network"), ""},
+		{networksAPI, natNetwork, "nat.enabled=true"},
+		{networksAPI, tenantNetwork(t, newNetwork, `{}`), ""},
 	} {
 		if err := warns(c.path, c.object, c.warning); err != nil {
 			t.Error(err)
@@ -46,4 +49,6 @@ func TestSettingsWithoutEffectCauseAWarning(t *testing.T) {
 	}
 	s.Apply(t, apitest.Manifest(t, "options/names.yaml"))
 	testkit.Eventually(t, "no warning with picot-names", func() error { return warns(services, service("picot.dev/network"), "") })
+	s.Apply(t, natManifests(t))
+	testkit.Eventually(t, "no warning with picot-nat", func() error { return warns(networksAPI, natNetwork, "") })
 }
