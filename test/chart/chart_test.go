@@ -13,7 +13,7 @@ import (
 
 // allOptions are the Helm values with which the chart renders every object that needs no third-party CRD.
 const allOptions = "dedicated.enabled=true,gateway.enabled=true,platform=openshift,metrics.enabled=true,metrics.dashboard=true," +
-	"names.enabled=true,multiNetworkPolicy.installCRD=true,settings.remove-startup-taint=true,imagePullSecrets[0].name=registry"
+	"nat.enabled=true,names.enabled=true,multiNetworkPolicy.installCRD=true,settings.remove-startup-taint=true,imagePullSecrets[0].name=registry"
 
 // withEachHelm runs a test with the commands of Helm 3 and of Helm 4. HELM3 names a prebuilt Helm 3.
 func withEachHelm(t *testing.T, test func(t *testing.T, helm string)) {
@@ -30,7 +30,7 @@ func TestChartPassesLintAndRefusesTypos(t *testing.T) {
 	withEachHelm(t, func(t *testing.T, helm string) {
 		run(t, "", helm+" lint --strict deploy/chart")
 		run(t, "", helm+" lint --strict deploy/chart --set "+allOptions)
-		for _, parent := range []string{"", "cni.", "settings.", "resources.requests."} {
+		for _, parent := range []string{"", "cni.", "nat.", "settings.", "resources.requests."} {
 			out := run(t, "", "! "+helm+" template deploy/chart --set "+parent+"typo=1 2>&1")
 			if !strings.Contains(out, "schema") || !strings.Contains(out, "typo") {
 				t.Errorf("%stypo: want an error that names it, got\n%s", parent, out)
@@ -59,7 +59,7 @@ func TestValuesReachTheObjects(t *testing.T) {
 		"cni.multus=true,cni.binDir=/k3s,cni.confDir=/net.d": {"--chain=false": 1, "path: /k3s,": 2, "path: /net.d,": 2, "/opt/cni|[ =]/etc/cni": 0},
 		allOptions + ",metrics.podMonitor=true,metrics.alerts=true,metrics.labels.release=p": {
 			"picot-system": 0, "--polling": 1, "name: gateway\n": 1, "--metrics-addr=": 4, "release: p\n": 2, "alert: PicotNotReady": 1,
-			"securitycontextconstraints": 2, "name: registry": 7,
+			"securitycontextconstraints": 3, "name: registry": 9,
 		},
 	} {
 		manifest := run(t, "", "helm template deploy/chart -a picot.dev/uninstall.yaml --namespace network --set '"+values+"'")

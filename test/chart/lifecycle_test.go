@@ -104,7 +104,7 @@ func TestHelmKeepsObjectsAndRollsSettingsBack(t *testing.T) {
 		s.wantDataKept("helm uninstall picot --no-hooks", "helm install picot deploy/chart", "helm upgrade picot deploy/chart --set image.tag=next")
 
 		s.run("helm upgrade picot deploy/chart --set " + allOptions)
-		s.wantSettings("remove-startup-taint: true\n")
+		s.wantSettings("nat: true\nremove-startup-taint: true\n")
 		s.run("helm upgrade picot deploy/chart --reset-values")
 		s.wantSettings("")
 
@@ -121,4 +121,12 @@ func TestKubectlKeepsObjectsAndSettings(t *testing.T) {
 	s.run("sed s/picot:dev/picot:next/ deploy/install.yaml | kubectl apply --namespace= -f -")
 	s.wantSettings("uplink: ens*\nmax-ports: 500")
 	s.wantDataKept(apply, "kubectl delete --namespace= -f deploy/install.yaml", apply)
+
+	// The guide's first step for internet access takes over no namespace, and its last one deletes the routers.
+	step := func(verb string) string {
+		return `command=$(grep "^kubectl ` + verb + ` .*nat-namespace" docs/guides/install-without-helm.md); cd deploy; eval "$command" --namespace= `
+	}
+	s.run(step("create") + "; kubectl apply --namespace= -f options/nat.yaml")
+	s.want(step("create")+"2>&1 || true", "AlreadyExists")
+	s.want(step("delete")+"--wait=false; kubectl get namespace picot-nat", "Terminating")
 }

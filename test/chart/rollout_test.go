@@ -87,13 +87,13 @@ func TestReplicasRequestOnlyWhatTheUserSets(t *testing.T) {
 		"requests.cpu=50m":    "requests: {cpu: 50m, memory: 0}",
 		"requests.memory=1Gi": "requests: {cpu: 0, memory: 1Gi}",
 	} {
-		values := "names.enabled=true"
+		values := "names.enabled=true,nat.enabled=true"
 		if value != "" {
-			values += ",controller.resources." + value + ",names.resources." + value
+			values += ",controller.resources." + value + ",names.resources." + value + ",nat.resources." + value
 		}
 		var resources corev1.ResourceRequirements
 		testkit.Must(t, yaml.Unmarshal([]byte(want), &resources))
-		for _, w := range workloadsIn(t, run(t, "", "helm template deploy/chart -s templates/controller.yaml -s templates/options/names.yaml --set "+values)) {
+		for _, w := range workloadsIn(t, run(t, "", "helm template deploy/chart -s templates/controller.yaml -s=templates/options/{names,nat}.yaml --set "+values)) {
 			pod := w.Spec.Template.Spec
 			if got := pod.Containers[0].Resources; !equality.Semantic.DeepEqual(got, resources) {
 				t.Errorf("with %q, %s has the resources %v, want %s", value, w.Metadata.Name, &got, want)

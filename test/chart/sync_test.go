@@ -31,12 +31,12 @@ func TestObjectsComeBackAsWritten(t *testing.T) {
 		s.run("kubectl create -f - <<<'" + fmt.Sprintf(operatorCRD, kind, strings.ToLower(kind)+"s") + "'")
 	}
 	s.waitForCRDs()
-	s.run("kubectl create namespace picot-nodes")
+	s.run("kubectl create namespace picot-nodes; kubectl create -f deploy/options/nat-namespace.yaml")
 	var defaults map[string]any
 	testkit.Must(t, yaml.Unmarshal([]byte(s.run("cat deploy/chart/values.yaml")), &defaults))
 	for name, values := range map[string]string{
 		"the defaults":  "",
-		"all values on": switchesOn("", defaults) + allOptions + ",metrics.labels.release=p,image.pullPolicy=Always",
+		"all values on": switchesOn("", defaults) + allOptions + ",metrics.labels.release=p,image.pullPolicy=Always,nat.maxNetworks=1000,nat.allow={10.0.0.0/8}",
 	} {
 		manifest := s.run("helm template picot deploy/chart --set '" + values + "' | tee $BIN/chart.yaml")
 		var answer struct{ Items []map[string]any }

@@ -36,7 +36,7 @@ func TestChartWithoutCNINeedsNoPodNetwork(t *testing.T) {
 func TestChartRefusesValuesThatContradictCNIEnabled(t *testing.T) {
 	for _, value := range []string{
 		"cni.multus=true", "cni.binDir=/bin", "cni.confDir=/net.d", "names.enabled=true", "settings.remove-startup-taint=true",
-		"settings.cni=true",
+		"settings.cni=true", "nat.enabled=true",
 	} {
 		name, _, _ := strings.Cut(value, "=")
 		out := run(t, "", "! helm"+templateWithoutCNI+","+value+" 2>&1")

@@ -83,6 +83,7 @@ var Exceptions = []Exception{
 	{Guide: "dpu.md", Sections: []string{"Install", "On the host", "See that it works", "Upgrade and remove"}, Test: "TestDPUsWithoutAPodNetwork"},
 	{Guide: "install-without-helm.md", Sections: []string{"Upgrade", "Roll back"}, Test: "TestInstallationGuide"},
 	{Guide: "install-without-helm.md", Block: "picot.dev/settings", Test: "TestKubectlKeepsObjectsAndSettings"},
+	{Guide: "install-without-helm.md", Sections: []string{"Internet access"}, Test: "TestKubectlKeepsObjectsAndSettings"},
 	{Guide: "vlan-trunk.md", Sections: []string{"A firewall VM", "See that it works", "Remove it"}, Test: "TestFirewallWithATrunk"},
 
 	// Most of these samples need a fault, which their tests cause.
