@@ -122,7 +122,7 @@ func TestKubectlKeepsObjectsAndSettings(t *testing.T) {
 	s.wantSettings("uplink: ens*\nmax-ports: 500")
 	s.wantDataKept(apply, "kubectl delete --namespace= -f deploy/install.yaml", apply)
 
-	// The guide's first step for internet access takes over no namespace, and its last one deletes the routers.
+	// The first step of the section "Internet access" takes over no namespace, and its last one deletes the routers.
 	step := func(verb string) string {
 		return `command=$(grep "^kubectl ` + verb + ` .*nat-namespace" docs/guides/install-without-helm.md); cd deploy; eval "$command" --namespace= `
 	}
