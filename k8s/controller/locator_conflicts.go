@@ -112,15 +112,3 @@ func (p *allocator) holder(name string, l netip.Prefix, stored map[string]srv6No
 	}
 	return first
 }
-
-// serviceIn describes a Service address range that overlaps p, or returns "".
-func (r *clusterRanges) serviceIn(p netip.Prefix) string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, x := range r.services {
-		if x.prefix.Overlaps(p) {
-			return x.name
-		}
-	}
-	return ""
-}

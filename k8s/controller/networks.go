@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/ranges"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
 )
@@ -25,7 +26,7 @@ import (
 type networks struct {
 	view   *source.Networks
 	users  *users
-	ranges *clusterRanges
+	ranges *ranges.Cluster
 	pools  *pools
 	nat    bool     // the setting nat
 	found  sync.Map // the findings of each Network, by its name, from its latest Decide
@@ -71,7 +72,7 @@ func (n *networks) Decide(name string) writer.Op {
 		next.PrefixesInUse = prefixes
 	}
 	// A Network has the condition Overlap only while it is true.
-	overlap, known := n.ranges.overlap(x.Prefixes, x.External.Enabled())
+	overlap, known := n.ranges.Overlap(x.Prefixes, x.External.Enabled())
 	if overlap != "" {
 		set(metav1.Condition{Type: v1alpha1.ConditionOverlap, Status: metav1.ConditionTrue, Reason: "ClusterAddresses", Message: overlap})
 	} else if known {

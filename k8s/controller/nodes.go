@@ -22,6 +22,7 @@ import (
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/clusterwide"
 	"picot.dev/picot/k8s/controller/faults"
+	"picot.dev/picot/k8s/controller/ranges"
 	"picot.dev/picot/k8s/controller/reclaim"
 	"picot.dev/picot/k8s/resolve"
 	"picot.dev/picot/k8s/source"
@@ -48,7 +49,7 @@ type nodes struct {
 	client   *client.Client
 	writer   *writer.Writer[string]
 	detector *reclaim.Detector // decides which nodes are dead; only the goroutine of nodes.run uses it
-	ranges   *clusterRanges    // collects the Nodes' addresses and pod CIDRs, to find Networks that overlap them
+	ranges   *ranges.Cluster   // collects the Nodes' addresses and pod CIDRs, to find Networks that overlap them
 	objects  *client.Informer[*corev1.Node]
 	agents   *client.Informer[*corev1.Pod]
 	elected  time.Time // when this replica's term began
@@ -112,7 +113,7 @@ func newNodes(o Options, api *client.Client) (*nodes, error) {
 	}
 	n.allocator.hasLease = n.mayHaveLease
 	n.objects = client.NewInformer(api.Core().Nodes(), client.InformerOptions[*corev1.Node]{
-		Trim: trimNode, Changed: n.setNode, Synced: func() { n.ranges.markRead(&n.ranges.nodesRead) }, Log: o.Log})
+		Trim: trimNode, Changed: n.setNode, Synced: func() { n.ranges.MarkNodesRead() }, Log: o.Log})
 	times := reclaim.Options{Stale: o.Stale, Forget: o.Forget}
 	times.MayForward = n.mayForward // nodes.check holds n.mu while the detector calls it
 	n.detector, err = reclaim.New(times)
@@ -121,7 +122,7 @@ func newNodes(o Options, api *client.Client) (*nodes, error) {
 
 // run maintains the SRv6Nodes, detects dead nodes and deletes their objects, until ctx ends.
 func (n *nodes) run(ctx context.Context) {
-	n.allocator.services = n.ranges.serviceIn
+	n.allocator.services = n.ranges.ServiceIn
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { n.writer.Run(ctx, n) })
@@ -136,8 +137,8 @@ func (n *nodes) run(ctx context.Context) {
 	wg.Go(func() { n.agents.Run(ctx) })
 	wg.Go(func() {
 		// Read the Service address ranges before watching the SRv6Nodes, so that no locator that overlaps a
-		// Service range is accepted. An error is ignored here, because followServices retries and logs it.
-		_ = n.ranges.readServices(ctx, n.client)
+		// Service range is accepted. An error is ignored here, because FollowServices retries and logs it.
+		_ = n.ranges.ReadServices(ctx, n.client)
 		stored.Run(ctx)
 	})
 	tick := time.NewTicker(n.checkInterval())
@@ -201,13 +202,13 @@ func (n *nodes) setNode(o *corev1.Node, gone bool) {
 	}
 	if gone {
 		delete(n.exists, o.Name)
-		n.ranges.setNode(o.Name, nil)
+		n.ranges.SetNode(o.Name, nil)
 		if _, stored := n.stored[o.Name]; stored || creating {
 			n.noteNodeDeleted(o.Name)
 		}
 	} else {
 		delete(n.deleted, o.Name)
-		n.ranges.setNode(o.Name, o)
+		n.ranges.SetNode(o.Name, o)
 		n.checkAbsence(o.Name)
 		n.exists[o.Name] = slices.ContainsFunc(o.Spec.Taints, func(t corev1.Taint) bool { return t.Key == taint })
 	}

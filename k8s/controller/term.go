@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/ranges"
 	"picot.dev/picot/k8s/events"
 	"picot.dev/picot/k8s/source"
 	"picot.dev/picot/k8s/writer"
@@ -64,7 +65,7 @@ func newTerm(o Options, api *client.Client, recorder *events.Recorder) (*term, e
 	n.users = newUsers(api, o.Log, func(name string) { t.writer.Enqueue(name, writer.Static) }, enqueueAll)
 	n.users.nat = o.NAT
 	n.users.deletedOn = func(node string) { nodes.endpointDeleted.Store(node, nil) }
-	n.ranges = &clusterRanges{nodes: map[string][]clusterRange{}, changed: func(list []netip.Prefix) { t.enqueue(n.view.Overlapping(list)) }}
+	n.ranges = ranges.New(func(list []netip.Prefix) { t.enqueue(n.view.Overlapping(list)) })
 	nodes.ranges = n.ranges
 
 	t.reservations = &reservations{client: api, users: n.users, networks: n.view, node: o.Node, after: o.Reservation, log: o.Log}
@@ -98,7 +99,7 @@ func (t *term) run(ctx context.Context) {
 	group.Go(func() { t.definitions.run(ctx) })
 	group.Go(func() { n.view.Run(ctx) })
 	group.Go(func() { n.users.endpoints.Run(ctx) })
-	group.Go(func() { n.ranges.followServices(ctx, t.client, t.log) })
+	group.Go(func() { n.ranges.FollowServices(ctx, t.client, t.log) })
 	for _, w := range t.orphans.bindings {
 		group.Go(func() { w.run(ctx, t.client, t.log) })
 	}

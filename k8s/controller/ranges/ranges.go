@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package controller
+// Package ranges collects the addresses of the cluster's nodes, pods and Services. The controller reports Networks that
+// overlap them, and picot-nat keeps the members of Networks from reaching them.
+package ranges
 
 import (
 	"cmp"
@@ -20,11 +22,8 @@ import (
 	"picot.dev/picot/k8s/client"
 )
 
-// clusterRanges holds the addresses of the cluster's nodes, pods and Services. A Network should not overlap
-// them: a pod routes the Network's prefixes to picot, so it could no longer reach these addresses.
-type clusterRanges struct {
-	// changed is called with the address ranges of Nodes or Services that were added or removed.
-	// It must not block.
+// Cluster holds the addresses of the cluster's nodes, pods and Services. Its methods are safe for concurrent use.
+type Cluster struct {
 	changed func([]netip.Prefix)
 
 	mu       sync.Mutex
@@ -36,6 +35,12 @@ type clusterRanges struct {
 	nodesRead, servicesRead bool
 }
 
+// New returns an empty Cluster. It calls changed, which must not block, with the address ranges of Nodes or Services
+// that were added or removed.
+func New(changed func([]netip.Prefix)) *Cluster {
+	return &Cluster{changed: changed, nodes: map[string][]clusterRange{}}
+}
+
 type clusterRange struct {
 	prefix netip.Prefix
 	name   string // describes the range in messages, such as "the pod range 10.244.1.0/24 of Node a"
@@ -44,8 +49,8 @@ type clusterRange struct {
 // rangeIndex holds ranges in the order of their addresses. wide omits the single addresses.
 type rangeIndex struct{ all, wide []clusterRange }
 
-// setNode stores the addresses and pod CIDRs of a Node. A nil Node removes them.
-func (r *clusterRanges) setNode(name string, o *corev1.Node) {
+// SetNode stores the addresses and pod CIDRs of a Node. A nil Node removes them.
+func (r *Cluster) SetNode(name string, o *corev1.Node) {
 	var list []clusterRange
 	if o != nil {
 		for _, x := range o.Status.Addresses {
@@ -75,7 +80,7 @@ func appendRanges(list []clusterRange, cidrs []string, format string) []clusterR
 }
 
 // report announces that the ranges of a Node or of the Services have been replaced.
-func (r *clusterRanges) report(old, now []clusterRange) {
+func (r *Cluster) report(old, now []clusterRange) {
 	if slices.Equal(old, now) {
 		return
 	}
@@ -93,10 +98,13 @@ func (r *clusterRanges) report(old, now []clusterRange) {
 	r.changed(prefixes)
 }
 
+// MarkNodesRead records that SetNode was called for all Nodes.
+func (r *Cluster) MarkNodesRead() { r.markRead(&r.nodesRead) }
+
 // markRead records that the Nodes or the ServiceCIDRs have been listed. Its argument points to r.nodesRead or
 // r.servicesRead. The first call for each kind causes a new check of all Networks for overlaps with the
 // cluster's addresses.
-func (r *clusterRanges) markRead(read *bool) {
+func (r *Cluster) markRead(read *bool) {
 	r.mu.Lock()
 	was := *read
 	*read = true
@@ -106,25 +114,28 @@ func (r *clusterRanges) markRead(read *bool) {
 	}
 }
 
-// servicesEvery is the interval between two lists of the ServiceCIDRs, which rarely change.
-const servicesEvery = time.Minute
+// ServicesEvery is the interval between two lists of the ServiceCIDRs, which rarely change.
+const ServicesEvery = time.Minute
 
-// followServices lists the ServiceCIDRs periodically until ctx ends. Kubernetes before 1.33 does not have
-// that resource.
-func (r *clusterRanges) followServices(ctx context.Context, api *client.Client, log *slog.Logger) {
+// FollowServices lists the ServiceCIDRs periodically until ctx ends.
+func (r *Cluster) FollowServices(ctx context.Context, api *client.Client, log *slog.Logger) {
 	for {
-		if err := r.readServices(ctx, api); err != nil && !apierrors.IsNotFound(err) && ctx.Err() == nil {
+		if err := r.ReadServices(ctx, api); err != nil && ctx.Err() == nil {
 			log.Warn("list ServiceCIDRs failed: overlaps of Networks with them are not reported", "error", err)
 		}
 		r.markRead(&r.servicesRead)
-		if !retry.Sleep(ctx, servicesEvery) {
+		if !retry.Sleep(ctx, ServicesEvery) {
 			return
 		}
 	}
 }
 
-func (r *clusterRanges) readServices(ctx context.Context, api *client.Client) error {
-	answer, err := api.ServiceCIDRs().List(ctx, metav1.ListOptions{TimeoutSeconds: new(int64(servicesEvery.Seconds()))})
+// ReadServices lists the ServiceCIDRs once. Kubernetes before 1.33 does not have that resource, which is not an error.
+func (r *Cluster) ReadServices(ctx context.Context, api *client.Client) error {
+	answer, err := api.ServiceCIDRs().List(ctx, metav1.ListOptions{TimeoutSeconds: new(int64(ServicesEvery.Seconds()))})
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -140,20 +151,20 @@ func (r *clusterRanges) readServices(ctx context.Context, api *client.Client) er
 	return nil
 }
 
-// overlap returns a message if one of the prefixes overlaps the addresses of the cluster's nodes, pods or
+// Overlap returns a message if one of the prefixes overlaps the addresses of the cluster's nodes, pods or
 // Services, and otherwise "". If there are several overlaps, every call reports the same one. The result ok
 // is false until the Nodes and the ServiceCIDRs have been listed. A Network with an external port may contain the
 // addresses of nodes, because they can be hosts of its LAN.
-func (r *clusterRanges) overlap(prefixes []netip.Prefix, external bool) (message string, ok bool) {
+//
+// A Network should not overlap these addresses: a pod routes the Network's prefixes to picot, so it could no longer
+// reach them.
+func (r *Cluster) Overlap(prefixes []netip.Prefix, external bool) (message string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ok = r.nodesRead && r.servicesRead
-	if r.index == nil {
-		r.index = r.newIndex()
-	}
-	list := r.index.all
+	list := r.indexed().all
 	if external {
-		list = r.index.wide
+		list = r.indexed().wide
 	}
 	for _, p := range prefixes {
 		if i, found := slices.BinarySearchFunc(list, p, clusterRange.compare); found {
@@ -171,8 +182,21 @@ func (x clusterRange) compare(p netip.Prefix) int {
 	return x.prefix.Addr().Compare(p.Addr())
 }
 
-// newIndex sorts the current ranges. Hold r.mu.
-func (r *clusterRanges) newIndex() *rangeIndex {
+// Prefixes returns prefixes that cover all the ranges and do not overlap each other, in the order of their addresses.
+func (r *Cluster) Prefixes() (list []netip.Prefix) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, x := range r.indexed().all {
+		list = append(list, x.prefix.Masked())
+	}
+	return list
+}
+
+// indexed returns the current ranges in order. Hold r.mu.
+func (r *Cluster) indexed() *rangeIndex {
+	if r.index != nil {
+		return r.index
+	}
 	all := slices.Clone(r.services)
 	for _, list := range r.nodes {
 		all = append(all, list...)
@@ -180,9 +204,9 @@ func (r *clusterRanges) newIndex() *rangeIndex {
 	slices.SortFunc(all, func(a, b clusterRange) int {
 		return cmp.Or(a.prefix.Masked().Addr().Compare(b.prefix.Masked().Addr()), cmp.Compare(a.prefix.Bits(), b.prefix.Bits()), cmp.Compare(a.name, b.name))
 	})
-	index := &rangeIndex{all: outermost(all)}
-	index.wide = slices.DeleteFunc(slices.Clone(index.all), func(x clusterRange) bool { return x.prefix.IsSingleIP() })
-	return index
+	r.index = &rangeIndex{all: outermost(all)}
+	r.index.wide = slices.DeleteFunc(slices.Clone(r.index.all), func(x clusterRange) bool { return x.prefix.IsSingleIP() })
+	return r.index
 }
 
 // outermost returns those of the sorted ranges that lie in no earlier one. They do not overlap each other, so a binary
@@ -194,4 +218,16 @@ func outermost(sorted []clusterRange) (list []clusterRange) {
 		}
 	}
 	return list
+}
+
+// ServiceIn describes a Service address range that overlaps p, or returns "".
+func (r *Cluster) ServiceIn(p netip.Prefix) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, x := range r.services {
+		if x.prefix.Overlaps(p) {
+			return x.name
+		}
+	}
+	return ""
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package controller
+package ranges
 
 import (
 	"fmt"
@@ -23,14 +23,14 @@ func nodeWithRanges(address netip.Addr, pods netip.Prefix) *corev1.Node {
 }
 
 // rangesOfNodes returns the ranges after the first list of Nodes. It calls changed as the controller's term does.
-func rangesOfNodes(count int, changed func([]netip.Prefix)) *clusterRanges {
-	r := &clusterRanges{nodes: map[string][]clusterRange{}, changed: changed}
+func rangesOfNodes(count int, changed func([]netip.Prefix)) *Cluster {
+	r := New(changed)
 	for i := range count {
 		address := netip.AddrFrom4([4]byte{192, 168, byte(i >> 8), byte(i)})
 		pods := netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(i >> 8), byte(i), 0}), 24)
-		r.setNode(fmt.Sprint("node", i), nodeWithRanges(address, pods))
+		r.SetNode(fmt.Sprint("node", i), nodeWithRanges(address, pods))
 	}
-	r.markRead(&r.nodesRead)
+	r.MarkNodesRead()
 	return r
 }
 
@@ -46,7 +46,7 @@ func TestOverlapFollowsEachChangeOfANode(t *testing.T) {
 		if random.IntN(4) == 0 {
 			node = nil
 		}
-		r.setNode(fmt.Sprint("node", random.IntN(8)), node)
+		r.SetNode(fmt.Sprint("node", random.IntN(8)), node)
 
 		prefixes := []netip.Prefix{prefix().Masked(), prefix().Masked()}
 		external := random.IntN(2) == 0
@@ -60,7 +60,7 @@ func TestOverlapFollowsEachChangeOfANode(t *testing.T) {
 				}
 			}
 		}
-		message, _ := r.overlap(prefixes, external)
+		message, _ := r.Overlap(prefixes, external)
 		got, _, _ := strings.Cut(message, ",")
 		if !slices.Contains(want, got) && (got != "" || len(want) > 0) {
 			t.Fatalf("%v, external %t: got %q, want one of %q", prefixes, external, got, want)
@@ -73,7 +73,7 @@ func TestOverlapOfOneNetworkDoesNotVisitAllNodes(t *testing.T) {
 		pages := func(nodes int) int {
 			r := rangesOfNodes(nodes, func([]netip.Prefix) {})
 			prefixes := []netip.Prefix{netip.MustParsePrefix("172.16.0.0/24")}
-			return testkit.PagesVisited(t, func(int) { r.overlap(prefixes, false) })
+			return testkit.PagesVisited(t, func(int) { r.Overlap(prefixes, false) })
 		}
 		if few, many := pages(50), pages(20_000); many > few*2 {
 			t.Errorf("the check visits %d pages of memory among few nodes, and %d among many", few, many)
@@ -87,7 +87,7 @@ func TestFirstListOfNodesVisitsTheNetworksOnce(t *testing.T) {
 	if visits != 1 {
 		t.Fatalf("the first list of Nodes visited the Networks %d times, want 1", visits)
 	}
-	r.setNode("node0", nil)
+	r.SetNode("node0", nil)
 	if visits != 2 {
 		t.Error("a deleted Node caused no check of the Networks")
 	}
