@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -42,6 +43,7 @@ type Client struct {
 	coordination rest.Interface
 	networking   rest.Interface
 	discovery    rest.Interface
+	policy       rest.Interface
 	definitions  rest.Interface
 	restores     *restores
 	refusals     *refusals
@@ -75,7 +77,7 @@ func Config(kubeconfig string) (*rest.Config, error) {
 func New(config *rest.Config) (*Client, error) {
 	scheme := runtime.NewScheme()
 	groups := runtime.NewSchemeBuilder(metav1.AddMetaToScheme, v1alpha1.AddToScheme, corev1.AddToScheme, coordinationv1.AddToScheme,
-		networkingv1.AddToScheme, discoveryv1.AddToScheme, appsv1.AddToScheme, addDefinitionsToScheme)
+		networkingv1.AddToScheme, discoveryv1.AddToScheme, appsv1.AddToScheme, policyv1.AddToScheme, addDefinitionsToScheme)
 	if err := groups.AddToScheme(scheme); err != nil {
 		return nil, fmt.Errorf("API client: %w", err)
 	}
@@ -109,6 +111,7 @@ func New(config *rest.Config) (*Client, error) {
 		coordination: group("/apis", coordinationv1.SchemeGroupVersion),
 		networking:   group("/apis", networkingv1.SchemeGroupVersion),
 		discovery:    group("/apis", discoveryv1.SchemeGroupVersion),
+		policy:       group("/apis", policyv1.SchemeGroupVersion),
 		definitions:  group("/apis", definitionsVersion()),
 		restores:     restored,
 		refusals:     refused,

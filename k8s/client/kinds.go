@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -53,6 +54,16 @@ func (c *Client) Leases(namespace string) Typed[coordinationv1.Lease, coordinati
 // DaemonSets returns the typed client for the DaemonSets of a namespace.
 func (c *Client) DaemonSets(namespace string) Typed[appsv1.DaemonSet, appsv1.DaemonSetList] {
 	return typed[appsv1.DaemonSet, appsv1.DaemonSetList](c.apps, "daemonsets", namespace)
+}
+
+// ReplicaSets returns the typed client for the ReplicaSets of a namespace.
+func (c *Client) ReplicaSets(namespace string) Typed[appsv1.ReplicaSet, appsv1.ReplicaSetList] {
+	return typed[appsv1.ReplicaSet, appsv1.ReplicaSetList](c.apps, "replicasets", namespace)
+}
+
+// DisruptionBudgets returns the typed client for the PodDisruptionBudgets of a namespace.
+func (c *Client) DisruptionBudgets(namespace string) Typed[policyv1.PodDisruptionBudget, policyv1.PodDisruptionBudgetList] {
+	return typed[policyv1.PodDisruptionBudget, policyv1.PodDisruptionBudgetList](c.policy, "poddisruptionbudgets", namespace)
 }
 
 // MetadataClient gets and watches the metadata of objects. It supports no other request.
@@ -120,6 +131,16 @@ func (c Core) Events(namespace string) Typed[corev1.Event, corev1.EventList] {
 // Pods returns the typed client for the Pods of a namespace.
 func (c Core) Pods(namespace string) Typed[corev1.Pod, corev1.PodList] {
 	return typed[corev1.Pod, corev1.PodList](c.rest, "pods", namespace)
+}
+
+// PodTemplates returns the typed client for the PodTemplates of a namespace.
+func (c Core) PodTemplates(namespace string) Typed[corev1.PodTemplate, corev1.PodTemplateList] {
+	return typed[corev1.PodTemplate, corev1.PodTemplateList](c.rest, "podtemplates", namespace)
+}
+
+// ResourceQuotas returns the typed client for the ResourceQuotas of a namespace.
+func (c Core) ResourceQuotas(namespace string) Typed[corev1.ResourceQuota, corev1.ResourceQuotaList] {
+	return typed[corev1.ResourceQuota, corev1.ResourceQuotaList](c.rest, "resourcequotas", namespace)
 }
 
 // Services returns the typed client for the Services of a namespace.
