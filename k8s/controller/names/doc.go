@@ -10,7 +10,7 @@
 // Labels and readiness come from the Pods. Addresses come only from NetworkEndpoints of the Service's namespace,
 // which a tenant cannot write.
 //
-// Of several [Replica] processes, only the holder of a Lease writes. It keeps nothing but caches (term.go).
+// Of several replicas, only the holder of a Lease writes. It keeps nothing but caches (term.go).
 //
 // The cluster's DNS already answers from EndpointSlices, so picot needs no DNS server. Any writer of EndpointSlices can
 // redirect Services, so that right belongs to a separate account, and the feature is off by default. A Service selects

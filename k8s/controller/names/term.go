@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -141,8 +142,8 @@ func (t *term) setSelector(k key, selector labels.Selector) {
 	t.selectors[k.Namespace][k.Name] = selector
 }
 
-// run returns when ctx has ended and all writes have stopped.
-func (t *term) run(ctx context.Context) {
+// Run implements addon.Term.
+func (t *term) Run(ctx context.Context) {
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer t.queue.ShutDown()
@@ -244,12 +245,22 @@ func writeFindings(k key, err error) finding.List {
 	return about(k, finding.ServiceNotUpdated, err.Error(), "check the namespace's quota, and the rights of the service account "+Name)
 }
 
-func (t *term) findings() finding.List {
+// Findings implements addon.Term.
+func (t *term) Findings() finding.List {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Concat(slices.Collect(maps.Values(t.found))...)
 }
 
-func (t *term) watchError() error {
+// UID implements addon.Term.
+func (t *term) UID(object model.Ref) string {
+	if s, ok := t.services.Get(object.Namespace + "/" + object.Name); ok && object.Kind == "Service" {
+		return string(s.UID)
+	}
+	return ""
+}
+
+// WatchError implements addon.Term.
+func (t *term) WatchError() error {
 	return cmp.Or(t.services.Err(), t.pods.Err(), t.endpoints.Err(), t.slices.Err())
 }
