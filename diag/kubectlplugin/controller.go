@@ -39,6 +39,17 @@ func (c *controllerReport) String() string {
 	return fmt.Sprintf("Controller: %s; replicas: %d, %d ready", state, c.Replicas.All, c.Replicas.Ready)
 }
 
+// replicasOf lists the pods of one of picot's Deployments.
+func (c *cluster) replicasOf(ctx context.Context, deployment string) ([]corev1.Pod, error) {
+	list, err := c.core.Pods(c.system).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=" + deployment})
+	if err != nil {
+		return nil, fmt.Errorf("list the pods of %s: %w", deployment, err)
+	}
+	return list.Items, nil
+}
+
+func isRunning(p corev1.Pod) bool { return notRunning(&p) == "" }
+
 // readController adds the controller's state and findings to f.
 func (c *cluster) readController(ctx context.Context, f *facts) error {
 	state, err := active.Read(ctx, c.api, c.system)
@@ -48,11 +59,11 @@ func (c *cluster) readController(ctx context.Context, f *facts) error {
 	if err != nil {
 		return err
 	}
-	list, err := c.core.Pods(c.system).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=" + controllerName})
+	pods, err := c.replicasOf(ctx, controllerName)
 	if err != nil {
-		return fmt.Errorf("list the controller's pods: %w", err)
+		return err
 	}
-	pods := slices.DeleteFunc(list.Items, func(p corev1.Pod) bool { return p.DeletionTimestamp != nil || p.Status.Phase == corev1.PodFailed })
+	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return p.DeletionTimestamp != nil || p.Status.Phase == corev1.PodFailed })
 	f.controller = state.Findings
 	f.controllerPods = pods
 	f.controllerState = &controllerReport{ActiveOn: state.Node, Replicas: count{All: len(pods)}}

@@ -77,6 +77,7 @@ type facts struct {
 	endpoints       []v1alpha1.NetworkEndpoint
 	controller      finding.List // the findings of picot-controller
 	names           finding.List // the finding about picot-names, if any
+	nat             *natFacts    // nil if no Network has spec.nat
 	controllerState *controllerReport
 	warnings        warnings
 	notCreated      finding.List // the findings about DaemonSets that cannot create pods
@@ -124,6 +125,10 @@ func readReport(ctx context.Context, o *options) (*report, error) {
 	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, err
 	}
+	f.nat, err = c.readNAT(ctx, networks.Items)
+	if err != nil && !apierrors.IsForbidden(err) {
+		return nil, err
+	}
 	if slices.ContainsFunc(nodes.Items, func(n corev1.Node) bool { return hasDedicatedLabel(&n) }) {
 		f.daemonSets, err = c.daemonSets(ctx)
 		if err != nil && !apierrors.IsForbidden(err) {
@@ -168,6 +173,7 @@ func (f *facts) report() *report {
 	all.add("", slices.Concat(unserved, f.rollout(), f.loweredRequests(), f.versions(), f.waitingPods(), f.notCreated, f.names)...)
 	all.add("", f.checkGateways(&r.Gateways, explained)...)
 	f.countObjects(r, &all)
+	all.add("", f.checkNAT()...)
 	r.Findings = all.sorted()
 	r.Ready = !slices.ContainsFunc(r.Findings, func(x reported) bool { return x.Severity.AtLeast(finding.Problem) })
 	slices.SortStableFunc(r.Drops, func(a, b drop) int { return cmp.Compare(b.Frames, a.Frames) })

@@ -24,6 +24,8 @@ import (
 
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
+	"picot.dev/picot/k8s/controller/names"
+	"picot.dev/picot/k8s/controller/nat"
 )
 
 // These constants limit the size of a sysdump. Bytes are counted before compression.
@@ -52,7 +54,7 @@ func sysdumpCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sysdump",
 		Short: "Collect what is needed to find a fault: state, logs and objects of all nodes",
-		Long: `Write a tar.gz with picot's objects, the controller's logs, and of each node the state of its agent, picot
+		Long: `Write a tar.gz with picot's objects, the controllers' logs, and of each node the state of its agent, picot
 doctor and the log. It has no Secrets and no captured frames, but names and addresses of workloads. What
 could not be read is in errors.txt, as is what was cut: a file has at most 10 MiB, and all 1 GiB.
 errors.txt also names each node on which picot doctor found problems.`,
@@ -139,8 +141,10 @@ func (c *cluster) dump(ctx context.Context, out io.Writer, dir string) error {
 			return err
 		}
 	}
-	if err := c.dumpController(ctx, a); err != nil {
-		return err
+	for _, deployment := range []string{controllerName, names.Name, nat.Name} {
+		if err := c.dumpController(ctx, a, deployment); err != nil {
+			return err
+		}
 	}
 	if err := c.dumpNodes(ctx, a, nodeFiles); err != nil {
 		return err
@@ -182,14 +186,15 @@ func (c *cluster) dumpBatch(ctx context.Context, a *archive, files map[string][]
 	return nil
 }
 
-// dumpController adds the logs of the controller's replicas.
-func (c *cluster) dumpController(ctx context.Context, a *archive) error {
-	pods, err := c.core.Pods(c.system).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=picot-controller"})
+// dumpController adds the logs of the replicas of the controller, or of an optional one.
+func (c *cluster) dumpController(ctx context.Context, a *archive, deployment string) error {
+	container := strings.TrimPrefix(deployment, "picot-")
+	pods, err := c.replicasOf(ctx, deployment)
 	if err != nil {
-		return a.add("controller", nil, err)
+		return a.add(container, nil, err)
 	}
-	for _, p := range pods.Items {
-		if err := c.dumpLog(ctx, a, path.Join("controller", p.Name), p.Namespace, p.Name, "controller"); err != nil {
+	for _, p := range pods {
+		if err := c.dumpLog(ctx, a, path.Join(container, p.Name), p.Namespace, p.Name, container); err != nil {
 			return err
 		}
 	}

@@ -26,6 +26,14 @@ const (
 	// NamesNotRunning means that a Service names a Network, but no pod of the Deployment picot-names runs. It is only
 	// a note if that Deployment has no pods at all.
 	NamesNotRunning Code = "NamesNotRunning"
+	// NATNotRunning means that a Network has spec.nat, but the Deployment picot-nat does not run or cannot do its work. It
+	// is only a note if that Deployment has no pods at all.
+	NATNotRunning Code = "NATNotRunning"
+	// NATNotReady means that a Network has spec.nat, but its condition NATReady is not true.
+	NATNotReady Code = "NATNotReady"
+	// RoutersOutdated is a note: some routers of picot-nat were made from an earlier PodTemplate, because an upgrade
+	// restarts none.
+	RoutersOutdated Code = "RoutersOutdated"
 	// RolloutWaits means that a new agent's pod is not ready to replace the old one.
 	RolloutWaits Code = "RolloutWaits"
 	// RequestsLowered means that an agent runs with the requests of its predecessor, because higher ones would have
