@@ -24,7 +24,7 @@ func (t Table) installed() (bool, error) {
 	defer c.Close()
 	// The flags show a dormant table. NFTA_TABLE_USE counts the chains, sets and other objects.
 	table, err := t.get(c, unix.NFT_MSG_GETTABLE, 0, text(unix.NFTA_TABLE_NAME, t.Name))
-	if len(table) != 1 || table[0].number(unix.NFTA_TABLE_FLAGS) != 0 || int(table[0].number(unix.NFTA_TABLE_USE)) != len(t.Chains) {
+	if len(table) != 1 || table[0].number(unix.NFTA_TABLE_FLAGS) != 0 || int(table[0].number(unix.NFTA_TABLE_USE)) != len(t.Chains)+len(t.Sets) {
 		return false, err
 	}
 	for _, ch := range t.Chains {
@@ -59,7 +59,7 @@ func (t Table) get(c *netlink.Conn, kind netlink.HeaderType, flags netlink.Heade
 
 func sameChain(want Chain, is attributes) bool {
 	hook := parse(is.value(unix.NFTA_CHAIN_HOOK))
-	return unix.ByteSliceToString(is.value(unix.NFTA_CHAIN_TYPE)) == string(want.Type) &&
+	return is.text(unix.NFTA_CHAIN_TYPE) == string(want.Type) &&
 		is.number(unix.NFTA_CHAIN_POLICY) == uint32(want.policy()) &&
 		hook.number(unix.NFTA_HOOK_HOOKNUM) == uint32(*want.Hook) &&
 		hook.number(unix.NFTA_HOOK_PRIORITY) == uint32(want.Priority)
@@ -72,7 +72,7 @@ func (t Table) sameRule(want Rule, is attributes) bool {
 func (t Table) sameExpression(e expr.Any, found netlink.Attribute) bool {
 	encoded, err := expr.Marshal(byte(t.Family), e)
 	want, is := parse(encoded), parse(found.Data)
-	if err != nil || unix.ByteSliceToString(want.value(unix.NFTA_EXPR_NAME)) != unix.ByteSliceToString(is.value(unix.NFTA_EXPR_NAME)) {
+	if err != nil || want.text(unix.NFTA_EXPR_NAME) != is.text(unix.NFTA_EXPR_NAME) {
 		return false
 	}
 	want, is = parse(want.value(unix.NFTA_EXPR_DATA)), parse(is.value(unix.NFTA_EXPR_DATA))
@@ -131,6 +131,8 @@ func (list attributes) number(kind uint16) uint32 {
 	}
 	return 0
 }
+
+func (list attributes) text(kind uint16) string { return unix.ByteSliceToString(list.value(kind)) }
 
 func text(kind uint16, s string) netlink.Attribute {
 	return netlink.Attribute{Type: kind, Data: []byte(s + "\x00")}

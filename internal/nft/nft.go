@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package nft keeps picot's nftables tables in the kernel. It compares a table by its content, replaces it as a
-// whole, and never changes a table that the caller has not named.
+// Package nft keeps picot's nftables tables in the kernel. It compares a table by its content, replaces that
+// content as a whole, and never changes a table that the caller has not named.
 //
 // Any goroutine may call the functions. They act on the network namespace of the calling thread.
 package nft
@@ -35,6 +35,9 @@ type Table struct {
 	Family nftables.TableFamily
 	Name   string
 	Chains []Chain
+	// Sets are the sets that the rules use; only [Keep] writes them. While it restores a deleted table, the rules
+	// that use no set are in force alone for a moment, so they must let no forbidden packet pass.
+	Sets []Set
 }
 
 // Chain is a base chain.
@@ -69,7 +72,7 @@ func connect() *nftables.Conn {
 	return c
 }
 
-// Keep replaces the tables that are missing or differ, and names them for the log. It uses one transaction, so
+// Keep replaces the tables that are missing or differ, and names them for the log. It switches in one transaction, so
 // each packet meets the old or the new rules.
 func Keep(tables ...Table) (written []string, err error) {
 	c := connect()
@@ -78,9 +81,14 @@ func Keep(tables ...Table) (written []string, err error) {
 		if err != nil && !errors.Is(err, unix.ENOENT) {
 			return nil, fmt.Errorf("read the nftables table %s: %w", t.Name, err)
 		}
-		if !same {
+		if same {
+			continue
+		}
+		written = append(written, "nftables table "+t.Name)
+		if len(t.Sets) == 0 {
 			t.replace(c)
-			written = append(written, "nftables table "+t.Name)
+		} else if err := t.update(c); err != nil {
+			return nil, fmt.Errorf("write the sets of the nftables table %s: %w", t.Name, err)
 		}
 	}
 	if err := c.Flush(); err != nil {
