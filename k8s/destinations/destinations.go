@@ -13,6 +13,7 @@ import (
 )
 
 // These are the names of the files. A list has prefixes such as 192.0.2.0/24, separated by white space, and may be empty.
+// A single address needs no length, and a prefix must have no host bits.
 const (
 	// AllowFile lists the private prefixes that members may reach.
 	AllowFile = "allow"
@@ -45,6 +46,15 @@ func Private() []netip.Prefix {
 
 // GlobalIPv6 returns the IPv6 range that holds all public addresses (RFC 3587).
 func GlobalIPv6() netip.Prefix { return netip.MustParsePrefix("2000::/3") }
+
+// Tunnels returns the parts of [GlobalIPv6] whose addresses embed an IPv4 address. A relay on the node or in the site
+// would deliver their packets to that address, which may be private.
+func Tunnels() []netip.Prefix {
+	return []netip.Prefix{
+		netip.MustParsePrefix("2001::/32"), // Teredo (RFC 4380)
+		netip.MustParsePrefix("2002::/16"), // 6to4 (RFC 3056)
+	}
+}
 
 // HasPublic reports whether a prefix may contain an address of the internet.
 func HasPublic(p netip.Prefix) bool {
