@@ -99,7 +99,7 @@ func usedFlags() map[string]string {
 		"picot page":          "run-dir port",
 		"picot pcap":          capture + "run-dir port heartbeats",
 		"picot reach":         "isolated",
-		"picot router":        "forward prepare trace",
+		"picot router":        "config forward prepare trace",
 		"picot status":        "run-dir output watch",
 		"picot top":           "run-dir interval rows",
 		"picot trace":         packet + "run-dir in frame arp-for nd-for dst from-node segment read number",

@@ -14,6 +14,7 @@ import (
 
 func routerCommand() *cobra.Command {
 	var ports []string
+	var config string
 	var prepare bool
 	var frame []byte
 	cmd := &cobra.Command{
@@ -22,6 +23,19 @@ func routerCommand() *cobra.Command {
 		Long: `Make this pod a router. With one network, it masquerades the network's members
 behind the pod's address on eth0. With several networks, it forwards between them,
 and nothing to or from eth0.
+
+With --config, the members reach only public addresses, and port 53 of the name
+servers in /etc/resolv.conf. The routers of a Network's spec.nat run like this. The
+directory must contain four files, which the router reads again when they change:
+
+  deny      prefixes that no member may reach
+  allow     prefixes that members may reach, unless deny contains them
+  cluster   the cluster's public prefixes, which only allow makes reachable
+  ipv6      true if members may reach public IPv6 addresses, or false
+
+A list has up to 100,000 prefixes, separated by white space. The router is closed
+until all files are valid, and afterwards keeps its last valid rules. A change does
+not end existing connections.
 
 The pod needs the annotation picot.dev/router: "true" and the capability NET_ADMIN.
 TCP port 9417 accepts connections while the router could take over, which means that
@@ -46,6 +60,9 @@ exits 4 s later. See docs/guides/router.md.`,
 				}
 			}
 			r, err := router.New(forwards)
+			if err == nil && cmd.Flags().Changed("config") {
+				err = r.UseConfig(config, "/etc/resolv.conf")
+			}
 			if err != nil {
 				return err
 			}
@@ -53,9 +70,11 @@ exits 4 s later. See docs/guides/router.md.`,
 		},
 	}
 	cmd.Flags().StringArrayVar(&ports, "forward", nil, "forward a port of the pod's cluster address to a member, as `PORT[/udp|/sctp]=ADDRESS:PORT`; can be repeated")
+	cmd.Flags().StringVar(&config, "config", "", "filter the members' destinations by the files in this `DIRECTORY`; requires a pod with one network")
 	cmd.Flags().BoolVar(&prepare, "prepare", false, "switch forwarding on, as the CNI plugin does in a pod; for a network namespace that you made for the router")
 	cmd.Flags().BytesHexVar(&frame, "trace", nil, "for kubectl picot trace: print how the running router would handle this frame, and exit")
 	cmd.Flags().Lookup("trace").Hidden = true
+	cmd.MarkFlagsMutuallyExclusive("config", "forward")
 	cmd.MarkFlagsMutuallyExclusive("trace", "forward")
 	cmd.MarkFlagsMutuallyExclusive("trace", "prepare")
 	return cmd

@@ -6,6 +6,9 @@
 //	one network:       net1 ──► masquerade ──► eth0      net1 ◄── only replies and forwarded ports ◄── eth0
 //	several networks:  net1 ◄──► net2, unchanged         nothing to or from eth0
 //
+// With [Router.UseConfig], a router of one network also filters the destinations of new flows (filter.go). It then
+// stays closed until it has a valid configuration.
+//
 // A router has three states. Each is one set of the tables "inet picot-router" and "arp picot-router", and one
 // transaction leads from one to the next:
 //

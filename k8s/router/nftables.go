@@ -13,11 +13,15 @@ import (
 	"picot.dev/picot/internal/nft"
 )
 
-const tableName = "picot-router"
+const (
+	tableName        = "picot-router"
+	forwardChainName = "forward"
+)
 
 // These constants come from the kernel's netfilter_arp.h, nf_conntrack_common.h and nf_conntrack_tuple_common.h.
 const (
 	arpInput        = 0
+	statusSNAT      = 1 << 4
 	statusDNAT      = 1 << 5
 	original, reply = 0, 1
 )
@@ -26,10 +30,10 @@ type rule = []expr.Any
 
 type chain = nft.Chain
 
-// keep gives the router's two tables the given chains, and names the tables that differed.
-func keep(inet, arp []chain) (written []string, err error) {
+// keep gives the router's two tables the given chains and sets, and names the tables that differed.
+func keep(inet, arp []chain, sets ...nft.Set) (written []string, err error) {
 	written, err = nft.Keep(
-		nft.Table{Family: nftables.TableFamilyINet, Name: tableName, Chains: inet},
+		nft.Table{Family: nftables.TableFamilyINet, Name: tableName, Chains: inet, Sets: sets},
 		nft.Table{Family: nftables.TableFamilyARP, Name: tableName, Chains: arp})
 	if err != nil {
 		return nil, fmt.Errorf("%w: the kernel needs the modules nft_chain_nat, nft_ct, nft_masq, nft_nat and nft_reject_inet", err)
@@ -39,9 +43,14 @@ func keep(inet, arp []chain) (written []string, err error) {
 
 // writeSilent gives the router the given chains, and keeps it from answering ARP and ND.
 func writeSilent(chains ...chain) error {
-	nd, arp := silence()
-	_, err := keep(append(chains, nd), []chain{arp})
+	_, err := keep(silenced(chains))
 	return err
+}
+
+// silenced returns the chains of both tables for a router that does not answer ARP and ND.
+func silenced(chains []chain) (inet, arp []chain) {
+	nd, requests := silence()
+	return append(chains, nd), []chain{requests}
 }
 
 func filter(name string, hook *nftables.ChainHook, rules ...rule) chain {
@@ -54,7 +63,7 @@ func filter(name string, hook *nftables.ChainHook, rules ...rule) chain {
 
 // forwardChain returns the chain that drops every forwarded packet that none of the rules accepts.
 func forwardChain(rules ...rule) chain {
-	c := filter("forward", nftables.ChainHookForward, rules...)
+	c := filter(forwardChainName, nftables.ChainHookForward, rules...)
 	c.Drop = true
 	return c
 }

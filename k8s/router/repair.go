@@ -16,7 +16,8 @@ import (
 )
 
 // keepOpen restores the tables, routes and rules of an open router whenever another process of the pod changes
-// them, and keeps its readiness up to date. It returns when ctx ends, or if it cannot watch the kernel or listen.
+// them, and keeps its filter and its readiness up to date. It returns when ctx ends, or if it cannot watch the kernel
+// or listen.
 func (r *Router) keepOpen(ctx context.Context, log *slog.Logger, ready *readiness) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -39,6 +40,10 @@ func (r *Router) keepOpen(ctx context.Context, log *slog.Logger, ready *readines
 		case <-ctx.Done():
 			return watches.Wait()
 		case <-samples:
+			r.reload(log)
+			if r.closed() {
+				continue
+			}
 			if err := ready.sample(); err != nil {
 				cancel()
 				return errors.Join(err, watches.Wait())
@@ -48,7 +53,7 @@ func (r *Router) keepOpen(ctx context.Context, log *slog.Logger, ready *readines
 		case <-retry:
 		}
 		routes, routesErr := r.routeEgress()
-		rules, rulesErr := keep(r.chains(), nil)
+		rules, rulesErr := r.keepTables(false)
 		if len(routes)+len(rules) > 0 {
 			log.Warn("another process changed picot's state in the kernel: restored it", "what", append(routes, rules...))
 		}

@@ -30,6 +30,8 @@ type Router struct {
 	cluster  leg   // has no addresses if the pod lacks the interface
 	networks []leg // at least one
 	forwards []Forward
+	config   *config           // nil unless the router filters destinations
+	filter   destinationFilter // the last valid state of config
 }
 
 // leg is an interface of the pod with its global unicast addresses.
@@ -145,28 +147,47 @@ func (r *Router) checkForward(f Forward, earlier []Forward) error {
 	return nil
 }
 
-// Open makes the pod forward packets and attract flows. Existing connections continue.
+// Open makes the pod forward packets and attract flows. Existing connections continue. A router that waits for a valid
+// configuration stays closed.
 func (r *Router) Open() error {
 	if _, err := r.routeEgress(); err != nil {
 		return err
 	}
-	_, err := keep(r.chains(), nil)
+	_, err := r.keepTables(false)
 	return err
 }
 
+// keepTables writes the tables for the router's state, and names those that differed.
+func (r *Router) keepTables(draining bool) (written []string, err error) {
+	switch {
+	case r.closed():
+		return keep(silenced([]chain{forwardChain()}))
+	case draining:
+		inet, arp := silenced(r.chains())
+		return keep(inet, arp, r.filter...)
+	}
+	return keep(r.chains(), nil, r.filter...)
+}
+
 // Drain makes the nodes send their flows to other next hops. The pod still forwards the packets that arrive.
-func (r *Router) Drain() error { return writeSilent(r.chains()...) }
+func (r *Router) Drain() error {
+	_, err := r.keepTables(true)
+	return err
+}
 
 // Run opens the router, keeps it open, and accepts readiness probes at [ReadyPort]. When ctx ends, Run drains
 // the router and returns a few seconds later.
 func (r *Router) Run(ctx context.Context, log *slog.Logger) error {
+	r.reload(log)
 	if err := r.Open(); err != nil {
 		return err
 	}
-	r.describe(log)
+	if !r.closed() {
+		r.describe(log)
+	}
 	ready := &readiness{networks: r.networks, log: log}
 	err := r.keepOpen(ctx, log, ready)
-	if err := errors.Join(err, ready.close(), r.Drain()); err != nil {
+	if err := errors.Join(err, ready.close(), r.Drain()); err != nil || r.closed() {
 		return err
 	}
 	log.Info("the router was terminated, and keeps forwarding until the nodes have moved its flows", "for", drainTime)

@@ -39,12 +39,16 @@ func families() []side {
 // acts as a server outside the cluster. The node has a route into the network, like a route that a hostile pod would
 // add.
 type site struct {
-	t                 *testing.T
+	t                 testing.TB
 	member, pod, node *testnet.NS
 }
 
 func newSite(t *testing.T, networkMTU int) *site {
 	t.Parallel()
+	return buildSite(t, networkMTU)
+}
+
+func buildSite(t testing.TB, networkMTU int) *site {
 	s := &site{t: t, pod: testnet.New(t, "router"), node: testnet.New(t, "node")}
 	s.pod.Sysctl(t, "net.ipv4.ip_forward", "0")
 	testkit.Must(t, s.pod.Do(Prepare))

@@ -27,6 +27,9 @@ func (r *Router) chains() []chain {
 	// NAT does not translate a reply that connection tracking finds invalid. The router's own TCP would answer it
 	// with a reset, and so end the member's connection.
 	input = append(input, dropInvalid())
+	if r.config != nil {
+		return r.filteringChains(input)
+	}
 	inside := r.networks[0].name
 	outwards := slices.Concat(from(inside), to(ClusterInterface))
 	inwards := slices.Concat(from(ClusterInterface), to(inside))
@@ -129,7 +132,11 @@ func dropInvalid() rule {
 // at once. The cluster's side gets no answer.
 func rejectFromNetworks() rule {
 	// iifname != eth0 reject with icmpx admin-prohibited
-	return append(fromNetworks(), &expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_ADMIN_PROHIBITED})
+	return slices.Concat(fromNetworks(), prohibited())
+}
+
+func prohibited() rule {
+	return rule{&expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_ADMIN_PROHIBITED}}
 }
 
 // silence returns the chains that drop the ARP requests and Neighbor Solicitations from the networks. Answers to the
@@ -149,12 +156,25 @@ func silence() (nd, arp chain) {
 	return nd, arp
 }
 
-func destination(a netip.Addr) rule {
-	address := network(24, 16)
-	if a.Is4() {
-		address = network(16, 4)
+func destination(a netip.Addr) rule { return append(loadDestination(a.Is4()), equals(a.AsSlice()...)) }
+
+func loadDestination(is4 bool) rule {
+	if is4 {
+		return append(ofFamily(unix.NFPROTO_IPV4), network(16, 4))
 	}
-	return rule{&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, equals(family(a)), address, equals(a.AsSlice()...)}
+	return append(ofFamily(unix.NFPROTO_IPV6), network(24, 16))
+}
+
+func source(a netip.Addr) rule {
+	address := network(8, 16)
+	if a.Is4() {
+		address = network(12, 4)
+	}
+	return append(ofFamily(family(a)), address, equals(a.AsSlice()...))
+}
+
+func ofFamily(number byte) rule {
+	return rule{&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, equals(number)}
 }
 
 func family(a netip.Addr) byte {

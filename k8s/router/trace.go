@@ -4,6 +4,7 @@ package router
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -20,7 +21,8 @@ import (
 const routeRemedy = "check the routes of its Networks, and recreate the router's pod if they are newer"
 
 // Trace returns how the open router would handle a frame that begins a flow and must not be fragmented. It asks the
-// kernel for the route, because a pod keeps the routes of its start. It sends nothing and changes nothing.
+// kernel for the route and the filter, because a pod keeps the routes of its start, and its last valid filter. It sends
+// nothing and changes nothing.
 func (r *Router) Trace(frame []byte) (status.RouterStep, error) {
 	var l packet.Layout
 	if !packet.Parse(frame, &l) || l.L3Len == 0 {
@@ -37,6 +39,13 @@ func (r *Router) Trace(frame []byte) (status.RouterStep, error) {
 	drop := func(cause, remedy string) (status.RouterStep, error) {
 		return status.RouterStep{Verdict: status.RouterDrops, In: in.name, Cause: cause, Remedy: remedy}, nil
 	}
+	filter, open, err := installedFilter()
+	if err != nil {
+		return status.RouterStep{}, err
+	}
+	if !open {
+		return drop("it is closed", "read the log of the router's pod, which names the cause")
+	}
 
 	routes, err := netlink.RouteGetWithOptions(dst.AsSlice(), &netlink.RouteGetOptions{IifIndex: in.index, SrcAddr: src.AsSlice()})
 	if isRefusal(err) {
@@ -50,6 +59,9 @@ func (r *Router) Trace(frame []byte) (status.RouterStep, error) {
 	}
 	route := routes[0]
 	if route.Type == unix.RTN_LOCAL && in.name != ClusterInterface {
+		if filter != nil && slices.ContainsFunc(r.cluster.addresses, func(p netip.Prefix) bool { return p.Addr() == dst }) {
+			return drop(fmt.Sprintf("%s is its own address in the cluster", dst), "use the router's address in the Network")
+		}
 		return status.RouterStep{Verdict: status.RouterReceives, In: in.name}, nil
 	}
 	if in.name == ClusterInterface {
@@ -65,6 +77,9 @@ func (r *Router) Trace(frame []byte) (status.RouterStep, error) {
 	out := link.Attrs()
 	if !r.lets(in.name, out.Name) {
 		return drop(fmt.Sprintf("its route to %s leads to %s, and it forwards nothing from %s to %s", dst, out.Name, in.name, out.Name), routeRemedy)
+	}
+	if decision := filter.decide(dst, isDNS(frame, &l)); filter != nil && !decision.passes {
+		return drop(fmt.Sprintf("%s %s", dst, decision.cause), decision.remedy)
 	}
 	mtu := out.MTU
 	if route.MTU > 0 {
@@ -87,6 +102,11 @@ func (r *Router) Trace(frame []byte) (status.RouterStep, error) {
 		step.Source = r.cluster.addresses[own].Addr().String()
 	}
 	return step, nil
+}
+
+func isDNS(frame []byte, l *packet.Layout) bool {
+	hasPorts := (l.Proto == unix.IPPROTO_TCP || l.Proto == unix.IPPROTO_UDP) && l.L4 != 0 && l.L4+4 <= l.End()
+	return hasPorts && binary.BigEndian.Uint16(frame[l.L4+2:]) == dnsPort
 }
 
 // isRefusal reports whether the error of a route lookup means that the kernel would drop the packet. The errors are

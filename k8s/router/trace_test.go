@@ -39,6 +39,11 @@ func (s *site) trace(r *Router, in, from, to string, length int) (step status.Ro
 		h.SetSource(src)
 		h.SetDestination(dst)
 	}
+	return s.tracePacket(r, in, etherType, ip)
+}
+
+func (s *site) tracePacket(r *Router, in string, etherType, ip []byte) (step status.RouterStep) {
+	s.t.Helper()
 	testkit.Must(s.t, s.pod.Do(func() error {
 		device, err := net.InterfaceByName(in)
 		if err == nil {
