@@ -74,5 +74,21 @@ func (c *cluster) testRouters(t *testing.T) {
 			t.Errorf("%s: got the status %d, want %d and %q:\n%s", x.name, cmd.ProcessState.ExitCode(), x.status, x.want, out)
 		}
 	}
+	// A router forwards to an IPv4 link-local address, or rejects it. At another next hop such a packet has arrived.
+	for nextHop, want := range map[string]string{"router": "router default/router drops it: not public", "vpn": "would deliver it"} {
+		c.script.Store(new(func(line string) string {
+			switch {
+			case strings.Contains(line, "router --trace "):
+				return `{"verdict": "dropped", "cause": "not public"}`
+			case strings.Contains(line, "--reply"):
+				return `{"verdict": "local", "out": {"endpoint": "default/port"}}`
+			}
+			return strings.Replace(deliveredTo("default/"+nextHop+".red"), "0a010009", "a9fe0109", 1)
+		}))
+		out, _ := c.command(t, "picot trace nep/port 169.254.1.9").CombinedOutput()
+		if text := testkit.Unwrap(string(out)); !strings.Contains(text, want) || strings.Contains(text, "cannot see whether") {
+			t.Errorf("to a link-local address through %s: want %q:\n%s", nextHop, want, out)
+		}
+	}
 	c.script.Store(nil)
 }

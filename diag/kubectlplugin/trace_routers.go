@@ -111,6 +111,8 @@ func (c *cluster) passOn(ctx context.Context, x *crossing, here arrival) ([]trac
 	case err != nil:
 		x.beyond = cli.AsProblem(fmt.Errorf("the trace cannot follow it through that pod: %w", err))
 		return nil, nil
+	case step == nil && isLinkLocal(r.Dst):
+		return nil, nil // the next hop of such an address serves it, as a metadata service does
 	case step == nil:
 		x.beyond = cli.Problem{
 			Text:   fmt.Sprintf("picot does not know %s as an address of the receiver, and cannot see whether it forwards the packet", r.Dst),
@@ -167,15 +169,20 @@ func (c *cluster) followReply(ctx context.Context, a arrival) ([]trace.Result, e
 	return c.follow(ctx, *a.at, sender, args...)
 }
 
-// hasAddress reports whether a packet to an address ends at an endpoint. That includes all link-local addresses, which
-// no router forwards.
+// hasAddress reports whether a packet to an address ends at an endpoint. That includes all IPv6 link-local
+// addresses, which no router forwards. Linux does forward to those of IPv4, such as that of NodeLocal DNSCache.
 func hasAddress(e *v1alpha1.NetworkEndpoint, address string) bool {
 	want, _ := netip.ParseAddr(address)
 	own := slices.Concat(e.Spec.Addresses, e.Spec.VirtualAddresses, e.Status.LearnedAddresses)
-	return want.IsLinkLocalUnicast() || slices.ContainsFunc(own, func(text v1alpha1.IPAddress) bool {
+	return (want.Is6() && isLinkLocal(address)) || slices.ContainsFunc(own, func(text v1alpha1.IPAddress) bool {
 		a, _ := netip.ParseAddr(string(text))
 		return a == want
 	})
+}
+
+func isLinkLocal(address string) bool {
+	a, _ := netip.ParseAddr(address)
+	return a.IsLinkLocalUnicast()
 }
 
 // askRouter asks the receiver of a packet how it would handle it. step is nil unless the receiver runs picot router.
