@@ -16,8 +16,14 @@ import (
 // before it has started, or while it stops. So their route is a problem of the cluster only if a router has worked, and
 // has failed although its Network asks for no restart.
 
-// routerSpec returns the parts of a Network whose change restarts the routers of spec.nat.
-func routerSpec(n *model.Network) string { return fmt.Sprint(n.NAT.Addresses, n.MTU) }
+// routerSpec returns the parts of a Network whose change can restart the routers of spec.nat.
+func routerSpec(n *model.Network) string {
+	var prefixes []netip.Prefix
+	for _, a := range n.NAT.Addresses {
+		prefixes = append(prefixes, n.PrefixOf(a))
+	}
+	return fmt.Sprint(n.NAT.Addresses, prefixes, n.Gateway.Addresses, n.MTU)
+}
 
 // noteWorkingRouters remembers for which spec each router of spec.nat was first alive.
 func (x *networkHops) noteWorkingRouters() {

@@ -64,19 +64,27 @@ func (s *hopSite) wantFindings(want string) {
 }
 
 func TestRouteOfNATIsAProblemOnlyAfterARouterHasWorked(t *testing.T) {
-	s := newNATSite(t)
-	s.wantFindings("NoNextHop/workload")
-	s.freezeRouters(false)
-	s.wantFindings("")
-	s.freezeRouters(true)
-	s.wantFindings("NoNextHop/problem")
-	s.freezeRouters(false)
+	// Each edit restarts the routers, which work until then.
+	for name, edit := range map[string]func(*model.Network){
+		"MTU":     func(n *model.Network) { n.MTU = 1400 },
+		"gateway": func(n *model.Network) { n.Gateway.Addresses = []netip.Addr{hopAddress(100)} },
+		"prefix":  func(n *model.Network) { n.Prefixes = []netip.Prefix{netip.PrefixFrom(hopAddress(1), 9).Masked()} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newNATSite(t)
+			s.wantFindings("NoNextHop/workload")
+			s.freezeRouters(false)
+			s.wantFindings("")
+			s.freezeRouters(true)
+			s.wantFindings("NoNextHop/problem")
+			s.freezeRouters(false)
 
-	// This edit restarts the routers, which work until then.
-	s.editRed(func(n *model.Network) { n.MTU = 1400 })
-	s.wantFindings("")
-	s.freezeRouters(true)
-	s.wantFindings("NoNextHop/workload")
+			s.editRed(edit)
+			s.wantFindings("")
+			s.freezeRouters(true)
+			s.wantFindings("NoNextHop/workload")
+		})
+	}
 }
 
 func TestTenantThatHoldsAnAddressOfNATCausesNoProblem(t *testing.T) {
