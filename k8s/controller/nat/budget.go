@@ -44,7 +44,7 @@ func (s *state) wouldBlockDrain(n *network, set *appsv1.ReplicaSet) bool {
 		return false
 	}
 	if n.isDeleted() {
-		return true // it admits no replacement
+		return true // its routers end with its last member anyway
 	}
 	ready := 0
 	for _, p := range s.routersOf(set) {
