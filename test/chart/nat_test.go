@@ -35,10 +35,10 @@ func natObject[T any](t *testing.T, kind, values string) (object T) {
 	return object
 }
 
-func TestChartWithoutNATHasOnlyItsWarning(t *testing.T) {
+func TestChartWithoutNATOnlyWarnsAndGuardsTheNamespace(t *testing.T) {
 	for text := range strings.SplitSeq(run(t, "", "helm template deploy/chart --set "+allOptions+",nat.enabled=false"), "\n---\n") {
 		mentionsNAT := strings.Contains(text, "picot-nat") || strings.Contains(text, "nat: true") || strings.Contains(text, "podtemplates")
-		if mentionsNAT && !strings.Contains(text, "name: picot-internet\n") {
+		if mentionsNAT && !strings.Contains(text, "name: picot-internet\n") && !strings.Contains(text, "name: picot-labels\n") {
 			t.Errorf("without nat.enabled the chart has\n%s", text)
 		}
 	}
@@ -197,5 +197,12 @@ func TestHelmEnablesNATOnlyInItsOwnNamespace(t *testing.T) {
 		s.run(enable + ",nat.enabled=false")
 		s.wantSettings("")
 		s.want("kubectl get namespace picot-nat -o jsonpath={.status.phase}", "Terminating")
+
+		// A rollback renders nothing, and so skips the chart's check.
+		s.run(`kubectl replace --raw /api/v1/namespaces/picot-nat/finalize -f - <<<'{"metadata": {"name": "picot-nat"}}'
+			kubectl create namespace picot-nat
+			kubectl label namespace picot-nat team=a
+			! helm rollback picot`)
+		s.run("! kubectl get namespace picot-nat --show-labels | grep nat.picot.dev")
 	})
 }

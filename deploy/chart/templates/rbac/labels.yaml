@@ -1,5 +1,8 @@
 {{- if .Values.agent.enabled }}
 # picot-labels refuses the labels that kubectl apply would drop without a word. The CRDs cannot see them.
+#
+# It also keeps an existing namespace from becoming that of the routers of spec.nat. "helm rollback" skips the chart's
+# own check, and in Helm 4 would adopt a namespace that somebody has created since nat.enabled was switched off.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -12,7 +15,16 @@ spec:
       apiVersions: ["*"]
       resources: [networks, networkendpoints]
       operations: [CREATE, UPDATE]
+    - apiGroups: [""]
+      apiVersions: ["*"]
+      resources: [namespaces]
+      resourceNames: [picot-nat]
+      operations: [UPDATE]
   validations:
+  - expression: >-
+      request.resource.resource != 'namespaces' || !object.metadata.?labels[?'{{ include "picot.natLabel" . }}'].hasValue() ||
+      oldObject.metadata.?labels[?'{{ include "picot.natLabel" . }}'].hasValue()
+    message: "the namespace picot-nat was not created for picot's routers: move its workloads to another namespace, and delete it"
   {{- include "picot.appliedLabelsCheck" . | trim | nindent 2 }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
