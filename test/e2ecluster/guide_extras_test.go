@@ -29,11 +29,13 @@ var extras = map[string]extra{
 		repair: helmInstall + " --wait --set image.repository=" + guides.Image,
 		prints: `(?s)No resources found.*\nnode1 `, // only the Leases are left
 	}},
-	"install.md#attach-pods-through-multus":  {prepare: (*cluster).addMultus},
-	"tenants.md#let-tenants-create-networks": {then: (*cluster).checkTenantNetwork},
-	"node-member.md":                         {then: (*cluster).checkNodeMember},
-	"lan.md#connect-a-pod-to-your-lan":       {then: (*cluster).pingFromLAN},
-	"lan.md#use-your-lans-dhcp-server":       {prepare: (*cluster).startDHCP},
+	"install.md#attach-pods-through-multus":         {prepare: (*cluster).addMultus},
+	"tenants.md#let-tenants-create-networks":        {then: (*cluster).checkTenantNetwork},
+	"node-member.md":                                {then: (*cluster).checkNodeMember},
+	"lan.md#connect-a-pod-to-your-lan":              {then: (*cluster).pingFromLAN},
+	"lan.md#use-your-lans-dhcp-server":              {prepare: (*cluster).startDHCP},
+	"router.md#reach-the-internet":                  {prepare: (*cluster).serveFileOutside},
+	"tenants.md#build-subnets-with-internet-access": {prepare: (*cluster).serveFileOutside},
 	"router.md#expose-a-vm-through-a-service": {prepare: runs(
 		`kubectl run guest --image=busybox:1.35 --annotations='picot.dev/networks=[{"name": "office", "ips": ["10.30.0.9"]}]' \
 			--annotations='k8s.v1.cni.cncf.io/networks=[{"name": "office", "ips": ["10.30.0.9"]}]' \

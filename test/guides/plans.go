@@ -92,6 +92,14 @@ var Plans = []Plan{
 		Decisive: "run vpn", Plain: []string{"-n routers vpn"}, Fails: `drops it`, Shows: `would deliver it to pod routers/vpn`,
 	},
 	{
+		Guide: "router.md#reach-the-internet", After: README, Set: "url=http://198.51.100.2/",
+		Decisive: "kubectl run", Plain: []string{"downloader"}, Fails: `\Aa file\n\z`, Shows: `\Aa file\n.*can't connect`,
+	},
+	{
+		Guide: "tenants.md#build-subnets-with-internet-access", After: "tenants.md#let-tenants-create-networks", Set: "url=http://198.51.100.2/",
+		Decisive: "tenant-cloud.yaml", Fails: `"acme-3" not found`, Shows: `\nstore-\S+\na file\n`,
+	},
+	{
 		Guide: "router.md#reach-the-internet-and-services", After: README, Set: "server=198.51.100.2",
 		Decisive: "kubectl run", Plain: []string{"office-client"}, Fails: noDevice, Shows: answered,
 	},
