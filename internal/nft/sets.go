@@ -115,7 +115,9 @@ func (s Set) fill(table *nftables.Table, exists bool) error {
 // SetsInUse returns the sets that the rules of a chain in the kernel use, and the number of its rules. Both are
 // empty if the chain is missing.
 func SetsInUse(family nftables.TableFamily, table, chain string) (sets []Set, rules int, _ error) {
-	c, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
+	// The kernel walks a set from its start for each datagram of a dump. It sizes the datagrams by the reader's
+	// buffer, up to 32 KiB (netlink_recvmsg in af_netlink.c).
+	c, err := netlink.Dial(unix.NETLINK_NETFILTER, &netlink.Config{MessageBufferSize: 32 << 10})
 	if err != nil {
 		return nil, 0, fmt.Errorf("read the nftables table %s: %w", table, err)
 	}
