@@ -226,7 +226,7 @@ func TestCompletionOffersEveryFixedSet(t *testing.T) {
 		client-certificate client-key cluster conf-dir config containerd context daemonset-namespace dport dst dst-mac file forward frame
 		from-node host-representor in ip isolated junit key kubeconfig kuberc l4-port label mac manifests metrics-addr namespace nb-db nd-for
 		network node-name nodes out ovs ovs-db ovs-run-dir password physical-network picot pod port previous profile profile-output proxy-url
-		read request-timeout run-dir sb-db segment server server-name size sport src src-mac state-dir tls-server-name token uplink user
+		read request-timeout run-dir sb-db segment server server-name size sport src src-mac state-dir tls-server-name token trace uplink user
 		username v vmodule wireguard-go workload write`)
 	needsNoWords := regexp.MustCompile(`^(u?int|float|duration|boolfunc)`)
 	eachCommand(func(c *cobra.Command) {
