@@ -14,7 +14,7 @@ spec:
     resourceRules:
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
-      resources: [networks/status]
+      resources: [networks, networks/status]
       operations: [UPDATE]
     - apiGroups: [apps]
       apiVersions: ["*"]
@@ -52,7 +52,7 @@ spec:
     expression: dyn(oldObject)
   validations:
   - expression: >-
-      variables.resource != 'networks' ||
+      variables.resource != 'networks' || request.?subResource.orValue('') == 'status' &&
       [variables.new, variables.old].all(n, n.?status.orValue({}).all(k,
       k == 'conditions' || variables.new.?status[?k] == variables.old.?status[?k])) &&
       variables.new.?status.?conditions.orValue([]).filter(c, c.type != 'NATReady') ==
@@ -378,6 +378,11 @@ rules:
 - apiGroups: [picot.dev]
   resources: [networks/status]
   verbs: [patch]
+# The policy picot-nat refuses every use of this right. It exists because the policy of examples/tenant-networks.yaml
+# takes an account without it for a tenant, and refuses its writes of a Network's status.
+- apiGroups: [picot.dev]
+  resources: [networks]
+  verbs: [update]
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, watch]

@@ -108,6 +108,7 @@ func TestNATAccountRunsOnlyTheChartsRouters(t *testing.T) {
 	l := &natAccount{Server: server(t)}
 	l.Apply(t, natManifests(t))
 	l.Apply(t, victim)
+	l.Apply(t, tenantExample(t)) // its policy must not take picot-nat for a tenant
 	l.WaitForPolicies(t)
 	l.token = l.TokenConfig(t, "picot-nat", "")
 	var template struct {
@@ -246,6 +247,8 @@ func (l *natAccount) testStatus(t *testing.T) {
 	l.Patch(t, status, `{"status":{"id":7}}`)
 	l.Patch(t, status, conditions("Ready", "NATReady").body)
 	conditions("Ready").wantAllowed(t, l.token)
+	edited := strings.Replace(l.stored(t, networksAPI+"red"), `"mtu":1500`, `"mtu":1400`, 1)
+	attack{"PUT", networksAPI + "red", edited}.wantRefusal(t, l.Config(), l.token, refusal)
 	for _, a := range []attack{
 		conditions("NATReady"),
 		conditions("Ready", "NATReady", "Overlap"),

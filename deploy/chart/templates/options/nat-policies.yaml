@@ -13,7 +13,7 @@ spec:
     resourceRules:
     - apiGroups: [picot.dev]
       apiVersions: ["*"]
-      resources: [networks/status]
+      resources: [networks, networks/status]
       operations: [UPDATE]
     - apiGroups: [apps]
       apiVersions: ["*"]
@@ -42,7 +42,7 @@ spec:
     expression: dyn(oldObject)
   validations:
   - expression: >-
-      variables.resource != 'networks' ||
+      variables.resource != 'networks' || request.?subResource.orValue('') == 'status' &&
       [variables.new, variables.old].all(n, n.?status.orValue({}).all(k,
       k == 'conditions' || variables.new.?status[?k] == variables.old.?status[?k])) &&
       variables.new.?status.?conditions.orValue([]).filter(c, c.type != 'NATReady') ==

@@ -18,6 +18,11 @@ rules:
 - apiGroups: [picot.dev]
   resources: [networks/status]
   verbs: [patch]
+# The policy picot-nat refuses every use of this right. It exists because the policy of examples/tenant-networks.yaml
+# takes an account without it for a tenant, and refuses its writes of a Network's status.
+- apiGroups: [picot.dev]
+  resources: [networks]
+  verbs: [update]
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, watch]
