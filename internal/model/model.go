@@ -257,3 +257,20 @@ type Node struct {
 
 // Ref returns the reference to the node's SRv6Node.
 func (n *Node) Ref() Ref { return Ref{Kind: "SRv6Node", Name: n.Name} }
+
+// GatewayFor returns the gateway that a host uses in the family of an address. That is the first one that is link-local or
+// in the host's own prefixes, or else the first one. It returns the zero Addr if the family has none.
+func GatewayFor(family netip.Addr, gateways []netip.Addr, own []netip.Prefix) (first netip.Addr) {
+	for _, g := range gateways {
+		if g.Is4() != family.Is4() {
+			continue
+		}
+		if g.IsLinkLocalUnicast() || slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Contains(g) }) {
+			return g
+		}
+		if !first.IsValid() {
+			first = g
+		}
+	}
+	return first
+}

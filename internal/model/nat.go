@@ -3,8 +3,10 @@
 package model
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // NAT describes the routers that picot runs for a network. A network without spec.nat has the zero value.
@@ -54,4 +56,17 @@ func (n *Network) SetNATNamespace(namespace string) {
 		}
 	}
 	n.SetRoutes(routes)
+}
+
+// NATSettings describes all that the CNI plugin fixes when a router's pod starts: its address with the prefix length, the
+// gateway to which it sends replies, and the MTU. The routers restart if this text changes. It lacks the other prefixes and
+// the routes, because a router reaches them through that gateway.
+func (n *Network) NATSettings() string {
+	var text strings.Builder
+	for _, a := range slices.SortedFunc(slices.Values(n.NAT.Addresses), netip.Addr.Compare) {
+		own := netip.PrefixFrom(a, n.PrefixOf(a).Bits())
+		fmt.Fprintf(&text, "%s via %s, ", own, GatewayFor(a, n.Gateway.Addresses, []netip.Prefix{own}))
+	}
+	fmt.Fprintf(&text, "mtu %d", n.MTU)
+	return text.String()
 }

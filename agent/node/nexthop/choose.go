@@ -63,8 +63,7 @@ type nextHop struct {
 	inUse   bool         // true if the next hop gets its share of the flows
 	heard   *atomic.Bool // the flag behind [table.Router.Heard]
 	check   hopCheck
-	// workedFor is the [routerSpec] for which a router of spec.nat was first alive. It is empty for other hosts.
-	workedFor string
+	life    life
 
 	// rivals are the other next hops of its routes with standbys.
 	rivals   []*nextHop
@@ -81,10 +80,10 @@ type networkHops struct {
 	all  []*nextHop          // in the order of [model.Network.NextHops]
 	macs map[packet.MAC]bool // the MACs in the Neighbors of the next hops
 	// contests holds the next hops of the routes with standbys.
-	contests   [][]*nextHop
-	routes     []model.NetworkRoute // the routes from which the contests were made
-	nat        model.NAT
-	routerSpec string // the result of [routerSpec]
+	contests    [][]*nextHop
+	routes      []model.NetworkRoute // the routes from which the contests were made
+	nat         model.NAT
+	natSettings string // the result of [model.Network.NATSettings]
 	// pinned is true if an endpoint of this node has the address of a next hop, even if its port is gone.
 	pinned bool
 	// external is true if the network has an external port. Members then send to the next hops directly, so no node
@@ -136,7 +135,7 @@ func (m *Manager) resolveNextHops(network string) {
 	}
 	x := &networkHops{macs: map[packet.MAC]bool{}, watched: old.watched, routes: n.Routes, silences: map[string]*silence{}}
 	x.external = n.External.Enabled()
-	x.nat, x.routerSpec = n.NAT, routerSpec(&n)
+	x.nat, x.natSettings = n.NAT, n.NATSettings()
 	maps.Copy(x.silences, old.silences)
 	for _, a := range n.NextHops {
 		h := old.find(a)
@@ -164,6 +163,9 @@ func (m *Manager) resolveNextHops(network string) {
 			m.restore(network, h)
 		default:
 			h.owner = fdb.Endpoint.EndpointKey
+		}
+		if h.mac == former.mac && x.natSettings != old.natSettings && len(old.nat.Addresses) > 0 {
+			h.life = outdated
 		}
 		if h.mac != former.mac {
 			m.forgetAnswers(&n, &former)

@@ -16,21 +16,21 @@ import (
 // before it has started, or while it stops. So their route is a problem of the cluster only if a router has worked, and
 // has failed although its Network asks for no restart.
 
-// routerSpec returns the parts of a Network whose change can restart the routers of spec.nat.
-func routerSpec(n *model.Network) string {
-	var prefixes []netip.Prefix
-	for _, a := range n.NAT.Addresses {
-		prefixes = append(prefixes, n.PrefixOf(a))
-	}
-	return fmt.Sprint(n.NAT.Addresses, prefixes, n.Gateway.Addresses, n.MTU)
-}
+// life is what a node has seen of a router of spec.nat.
+type life uint8
 
-// noteWorkingRouters remembers for which spec each router of spec.nat was first alive.
+const (
+	starting life = iota // it has not been alive yet, or the host is no such router
+	working
+	outdated // its Network has asked for a restart, which undoing the edit does not cancel
+)
+
+// noteWorkingRouters remembers which routers of spec.nat have been alive.
 func (x *networkHops) noteWorkingRouters() {
 	for _, a := range x.nat.Addresses {
 		h := x.find(a)
-		if h != nil && h.state == hopAlive && h.workedFor == "" && x.nat.Trusts(h.owner.Namespace) {
-			h.workedFor = x.routerSpec
+		if h != nil && h.state == hopAlive && h.life == starting && x.nat.Trusts(h.owner.Namespace) {
+			h.life = working
 		}
 	}
 }
@@ -101,6 +101,6 @@ func (x *networkHops) deadRoute(dead []*model.NetworkRoute) finding.List {
 func (x *networkHops) hasFailedRouter(r *model.NetworkRoute) bool {
 	return slices.ContainsFunc(r.Via, func(a netip.Addr) bool {
 		h := x.find(a)
-		return h != nil && h.workedFor == x.routerSpec
+		return h != nil && h.life == working
 	})
 }

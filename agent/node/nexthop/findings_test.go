@@ -87,6 +87,26 @@ func TestRouteOfNATIsAProblemOnlyAfterARouterHasWorked(t *testing.T) {
 	}
 }
 
+func TestUndoneEditStillExcusesTheRoutersOfNAT(t *testing.T) {
+	s := newNATSite(t)
+	s.freezeRouters(false)
+	s.wantFindings("")
+	mtu := s.state.Networks["red"].MTU
+	s.editRed(func(n *model.Network) { n.MTU = 1300 })
+	s.editRed(func(n *model.Network) { n.MTU = mtu })
+	s.freezeRouters(true)
+	s.wantFindings("NoNextHop/workload")
+}
+
+func TestEditWithoutARestartDoesNotExcuseTheRoutersOfNAT(t *testing.T) {
+	s := newNATSite(t)
+	s.freezeRouters(false)
+	s.wantFindings("")
+	s.editRed(func(n *model.Network) { n.NAT.Addresses = []netip.Addr{hopAddress(2), hopAddress(1)} })
+	s.freezeRouters(true)
+	s.wantFindings("NoNextHop/problem")
+}
+
 func TestTenantThatHoldsAnAddressOfNATCausesNoProblem(t *testing.T) {
 	s := newNATSite(t)
 	s.takeAddress(1)

@@ -5,6 +5,8 @@ package api
 import (
 	"net/netip"
 	"slices"
+
+	"picot.dev/picot/internal/model"
 )
 
 // OwnRoutes returns the routes that the pod requested, including its default routes. Each prefix of the network in
@@ -33,18 +35,18 @@ func (a *Attachment) OwnRoutes() (routes []Route) {
 // NextHops returns at most one gateway per address family. It prefers one that the pod reaches directly.
 func (a *Attachment) NextHops() (list []netip.Addr) {
 	for _, is := range []func(netip.Addr) bool{netip.Addr.Is4, netip.Addr.Is6} {
-		if !slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool { return is(p.Addr()) }) {
+		i := slices.IndexFunc(a.Addresses, func(p netip.Prefix) bool { return is(p.Addr()) })
+		if i < 0 {
 			continue
 		}
-		i := slices.IndexFunc(a.Gateways, func(g netip.Addr) bool {
-			return is(g) && (a.Assigned || g.IsLinkLocalUnicast() || a.HasAddressIn(g))
-		})
-		if i < 0 {
-			i = slices.IndexFunc(a.Gateways, is)
+		family, own := a.Addresses[i].Addr(), a.Addresses
+		if a.Assigned { // the first gateway of an IPAM plugin wins
+			own = []netip.Prefix{netip.PrefixFrom(family, 0)}
 		}
 		// With an external port, the pod itself may be the router.
-		if i >= 0 && !slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool { return p.Addr() == a.Gateways[i] }) {
-			list = append(list, a.Gateways[i])
+		g := model.GatewayFor(family, a.Gateways, own)
+		if g.IsValid() && !slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool { return p.Addr() == g }) {
+			list = append(list, g)
 		}
 	}
 	return list

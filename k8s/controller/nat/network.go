@@ -4,17 +4,14 @@ package nat
 
 import (
 	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/hostroutes"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
-	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/resolve"
 )
 
@@ -47,10 +44,6 @@ func trimNetwork(o *v1alpha1.Network) *v1alpha1.Network {
 }
 
 // parseNetwork derives the routers' settings from a Network with spec.nat.
-//
-// builtFor has all that the CNI plugin fixes when a router's pod starts: its address with the prefix length, the
-// gateway to which it sends replies, and the MTU. It lacks the other prefixes and the routes, because the router
-// reaches them through that gateway.
 func parseNetwork(o *v1alpha1.Network) network {
 	n := network{Network: o}
 	m, problems := resolve.ParseNetwork(o)
@@ -58,12 +51,8 @@ func parseNetwork(o *v1alpha1.Network) network {
 		n.invalid = problems[i].Text()
 		return n
 	}
-	var parts, routes []string
+	var routes []string
 	for _, a := range slices.SortedFunc(slices.Values(m.NAT.Addresses), netip.Addr.Compare) {
-		pod := cniapi.Attachment{Addresses: []netip.Prefix{netip.PrefixFrom(a, m.PrefixOf(a).Bits())}, Gateways: hostroutes.Gateways(&m)}
-		for _, gateway := range pod.NextHops() {
-			parts = append(parts, fmt.Sprintf("%s via %s", pod.Addresses[0], gateway))
-		}
 		if route := netip.PrefixFrom(a, 0).Masked().String(); !slices.Contains(routes, route) {
 			routes = append(routes, route)
 			n.families = append(n.families, nil)
@@ -71,10 +60,7 @@ func parseNetwork(o *v1alpha1.Network) network {
 		last := len(n.families) - 1
 		n.families[last] = append(n.families[last], a)
 	}
-	n.want = settings{
-		builtFor:   fmt.Sprintf("%s, mtu %d", strings.Join(parts, ", "), m.MTU),
-		nextHopFor: strings.Join(routes, ","), replicas: maxReplicas,
-	}
+	n.want = settings{builtFor: m.NATSettings(), nextHopFor: strings.Join(routes, ","), replicas: maxReplicas}
 	for _, addresses := range n.families {
 		n.want.replicas = min(n.want.replicas, int32(len(addresses)))
 	}
