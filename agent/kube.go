@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/bindings"
 	"picot.dev/picot/k8s/client"
 	cniserver "picot.dev/picot/k8s/cni/server"
@@ -35,6 +36,7 @@ import (
 // kube is the agent's Kubernetes side. It reads the desired state from the API server and writes this
 // node's bindings.
 type kube struct {
+	nat          bool            // the setting nat
 	loopFindings *finding.Latest // the findings of the agent's event loop
 	summary      func() string   // returns the status for the node's Lease
 
@@ -110,6 +112,7 @@ func (k *kube) connectBindings(c *Config, took metrics.Timings, wall func() time
 	k.writer = writer.New[source.Object](writer.Options{API: k.api, Observe: k.writes.observe, Log: c.Log})
 	// With native SRv6, any host on the underlay could forge the notice of a live migration.
 	authenticated := c.Transport == model.UDP
+	k.nat = c.NAT
 	k.source = source.New(source.Options{Client: k.api, Node: c.NodeName, Feedback: feed.Add, Notices: authenticated, NAT: c.NAT, Log: c.Log})
 	k.notices = notices.NewSender(notices.Options{
 		Moves: k.source.OwnMoves, Nodes: k.source.NodeCount, Send: func(m model.Move) { k.learner.SendMove(m) },
@@ -168,7 +171,7 @@ func (k *kube) run(ctx context.Context, send func(update)) {
 		u.findings = k.source.WatchFindings(opened)
 		for _, list := range k.source.Problems() {
 			for _, p := range list {
-				u.findings = append(u.findings, findingOf(p, k.source.Endpoint))
+				u.findings = append(u.findings, findingOf(p, k.source.Endpoint, k.nat))
 				u.rejected = u.rejected || p.Object.Kind != model.KindPolicy
 			}
 		}
@@ -304,12 +307,14 @@ func (b *portStates) closed(k model.EndpointKey) bool {
 
 // findingOf converts the problem of an object. A tenant can cause most problems of a pod's endpoint, by the pod's
 // requests and labels, or by changing its Namespace or its Network. But only another program can make the endpoint of a
-// running pod invalid, or take its MAC or address.
-func findingOf(p model.Problem, endpoint func(model.EndpointKey) (resolve.Endpoint, bool)) finding.Finding {
+// running pod invalid, or take its MAC or address. The routers of spec.nat are an exception, because they keep no tenant
+// from editing its Network. nat is the setting of that name.
+func findingOf(p model.Problem, endpoint func(model.EndpointKey) (resolve.Endpoint, bool), nat bool) finding.Finding {
 	f := finding.InCluster(p)
 	e, _ := endpoint(model.EndpointKey{Namespace: p.Object.Namespace, Name: p.Object.Name})
 	damaged := f.Code == finding.ObjectConflict || (f.Code == finding.ObjectInvalid && p.Field != resolve.LabelsField)
-	if e.Attachment != "" && (!e.Kept || !damaged) {
+	isRouter := nat && p.Object.Namespace == wellknown.NATNamespace
+	if e.Attachment != "" && (!e.Kept || !damaged || isRouter) {
 		f.Severity = finding.Workload
 	}
 	return f

@@ -25,7 +25,7 @@ func TestAddressOfAStartingPodIsNoProblemOfTheCluster(t *testing.T) {
 			{"endpoint written by hand", resolve.Endpoint{}, finding.Problem},
 		} {
 			p := resolve.AddressProblem(model.Ref{}, "", netip.MustParseAddr(address), n)
-			got := findingOf(*p, func(model.EndpointKey) (resolve.Endpoint, bool) { return c.endpoint, true })
+			got := findingOf(*p, func(model.EndpointKey) (resolve.Endpoint, bool) { return c.endpoint, true }, false)
 			if got.Severity != c.want {
 				t.Errorf("%s with %s: severity %s, want %s", c.name, address, got.Severity, c.want)
 			}
@@ -55,9 +55,22 @@ func TestMistakesOfATenantAreNoProblemsOfTheCluster(t *testing.T) {
 		"an SRv6Node is invalid":             {kind: "SRv6Node", is: model.ErrInvalid, want: finding.Problem},
 	} {
 		p := model.Problem{Object: model.Ref{Kind: c.kind}, Field: c.field, Is: c.is}
-		got := findingOf(p, func(model.EndpointKey) (resolve.Endpoint, bool) { return c.endpoint, true })
+		got := findingOf(p, func(model.EndpointKey) (resolve.Endpoint, bool) { return c.endpoint, true }, false)
 		if got.Severity != c.want {
 			t.Errorf("%s: severity %s, want %s", name, got.Severity, c.want)
+		}
+	}
+}
+
+// A tenant can narrow a prefix so that a router has its broadcast address.
+func TestInvalidEndpointOfARouterOfNATIsNoProblemOfTheCluster(t *testing.T) {
+	p := model.Problem{Object: model.Ref{Kind: "NetworkEndpoint", Namespace: "picot-nat"}, Is: model.ErrInvalid}
+	running := func(model.EndpointKey) (resolve.Endpoint, bool) {
+		return resolve.Endpoint{Attachment: "id", Kept: true}, true
+	}
+	for nat, want := range map[bool]finding.Severity{true: finding.Workload, false: finding.Problem} {
+		if got := findingOf(p, running, nat).Severity; got != want {
+			t.Errorf("nat is %t: got the severity %s, want %s", nat, got, want)
 		}
 	}
 }
