@@ -83,8 +83,11 @@ func (f *facts) checkNAT() (all finding.List) {
 		if c != nil {
 			x.Cause = "NATReady is false: " + c.Message // the message ends with its own remedy
 			x.Remedy = ""
-			if c.Reason == nat.ReasonBlocked {
+			switch c.Reason {
+			case nat.ReasonBlocked:
 				blocked = append(blocked, n.Name)
+			case nat.ReasonImageNotPulled:
+				x.Severity = finding.Problem
 			}
 		}
 		all = append(all, x)

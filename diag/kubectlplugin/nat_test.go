@@ -33,6 +33,7 @@ func TestStatusFailsOnlyForFaultsOfPicotNATItself(t *testing.T) {
 		{"not installed", "NotInstalled", natFacts{}, true, `notes:.*not installed.*Network red.*\[NATNotRunning\]`},
 		{"pending", "", natFacts{replicas: []corev1.Pod{pod("nat", "node1", corev1.PodPending, "")}}, false, `^problems:.*pod nat is Pending`},
 		{"a broken watch", "", natFacts{replicas: append(running, unready)}, false, `^problems:.*pod nat runs, but is not ready`},
+		{"no image", nat.ReasonImageNotPulled, natFacts{replicas: running}, false, `^problems:.*NATReady is false`},
 		{"blocked", nat.ReasonBlocked, natFacts{replicas: running}, false, `^problems:.*cannot set up the routers of Network red`},
 		{"after an upgrade", "", natFacts{replicas: running, routers: []corev1.Pod{current, old, terminating}}, true, `^notes:.*1 of 2 routers.*\[RoutersOutdated\]`},
 	} {

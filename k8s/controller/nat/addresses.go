@@ -5,6 +5,7 @@ package nat
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -29,14 +30,23 @@ const (
 	allAddresses = "0.0.0.0/0\n::/0\n"
 )
 
-// publishAddresses brings the ConfigMap up to date. It writes nothing unless all sources could be read.
+// publishAddresses brings the ConfigMap up to date. It writes nothing until all sources have been read once. A later
+// failure must not leave a new Node open, so the list then keeps the last known Service ranges.
 func (t *term) publishAddresses(ctx context.Context) error {
-	if time.Since(t.servicesRead) >= ranges.ServicesEvery {
-		if err := t.readServices(ctx); err != nil {
-			return err
-		}
+	if time.Since(t.servicesRead) < ranges.ServicesEvery {
+		return t.writeAddresses(ctx)
+	}
+	err := t.readServices(ctx)
+	if err == nil {
 		t.servicesRead = time.Now()
 	}
+	if t.servicesRead.IsZero() {
+		return err
+	}
+	return errors.Join(err, t.writeAddresses(ctx))
+}
+
+func (t *term) writeAddresses(ctx context.Context) error {
 	text := addressList(t.ranges.Prefixes(), t.apiServers)
 	t.closed = text == allAddresses
 	if stored, ok := t.configMaps.Get(wellknown.NATNamespace + "/" + addressesName); ok {

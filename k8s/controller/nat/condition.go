@@ -20,8 +20,11 @@ import (
 // Network's own spec. The texts of the scheduler, the kubelet and the API server describe the whole cluster, and change
 // with each attempt.
 
-// ReasonBlocked is the reason of NATReady for a fault of the installation, which no tenant can cause.
-const ReasonBlocked = "Blocked"
+// These reasons of NATReady name faults of the installation, which no tenant can cause.
+const (
+	ReasonBlocked        = "Blocked"
+	ReasonImageNotPulled = "ImageNotPulled"
+)
 
 // cause is the reason and the message of the condition NATReady.
 type cause struct{ reason, message string }
@@ -48,7 +51,7 @@ func (s *state) cause(n *network, overQuota, refused bool) cause {
 	case built && !s.closed && slices.ContainsFunc(s.routersOf(set), isReady):
 		return cause{reasonReady, "a router is ready"}
 	case n.isDeleted():
-		return cause{"Terminating", "the network is being deleted, so it gets no new router: create it again when its last member is gone"}
+		return cause{"Terminating", "the network is being deleted, so picot no longer sets up its routers: create it again when its last member is gone"}
 	case s.closed || (blocked && !built):
 		return cause{ReasonBlocked, "picot-nat cannot set up the routers: ask an administrator to read the log of the Deployment picot-nat"}
 	case overQuota:
@@ -82,7 +85,7 @@ func (s *state) obstacle(n *network, set *appsv1.ReplicaSet, needed int) (c caus
 	})
 	switch routers := s.routersOf(set); {
 	case slices.ContainsFunc(routers, lacksImage):
-		return cause{"ImageNotPulled", "a node cannot pull the routers' image: " +
+		return cause{ReasonImageNotPulled, "a node cannot pull the routers' image: " +
 			"ask an administrator to check the image and its pull secret, and then to delete this network's pods in the namespace " + wellknown.NATNamespace}, true
 	case slices.ContainsFunc(routers, isUnschedulable):
 		return cause{"Unschedulable", "no node can run a router: ask an administrator to add or uncordon a node, or to make room on one"}, true
