@@ -1032,12 +1032,13 @@ spec:
       apiVersions: ["*"]
       resources: [namespaces]
       resourceNames: [picot-nat]
-      operations: [UPDATE]
+      operations: [CREATE, UPDATE]
   validations:
   - expression: >-
       request.resource.resource != 'namespaces' || !object.metadata.?labels[?'nat.picot.dev/routers'].hasValue() ||
-      oldObject.metadata.?labels[?'nat.picot.dev/routers'].hasValue()
-    message: "the namespace picot-nat was not created for picot's routers: move its workloads to another namespace, and delete it"
+      (oldObject == null ? authorizer.group('rbac.authorization.k8s.io').resource('clusterroles').check('create').allowed() :
+      oldObject.metadata.?labels[?'nat.picot.dev/routers'].hasValue())
+    message: "the namespace picot-nat gets the routers' label only when an administrator creates it: move its workloads to another namespace, and delete it"
   - expression: >-
       (oldObject != null && object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('') == oldObject.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')) ||
       !object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('').matches('"(matchLabels|podLabels)":[{][^{}]*":null[,}]')

@@ -200,7 +200,11 @@ func TestHelmEnablesNATOnlyInItsOwnNamespace(t *testing.T) {
 
 		// A rollback renders nothing, and so skips the chart's check.
 		s.run(`kubectl replace --raw /api/v1/namespaces/picot-nat/finalize -f - <<<'{"metadata": {"name": "picot-nat"}}'
-			kubectl create namespace picot-nat
+			kubectl create clusterrole creator --verb=create --resource=namespaces
+			kubectl create clusterrolebinding creator --clusterrole=creator --user=owner`)
+		s.want("until kubectl --as=owner auth can-i create namespaces; do sleep 0.2; done; ! kubectl --as=owner create -f deploy/options/nat-namespace.yaml 2>&1",
+			"only when an administrator creates it")
+		s.run(`kubectl --as=owner create namespace picot-nat
 			kubectl label namespace picot-nat team=a
 			! helm rollback picot`)
 		s.run("! kubectl get namespace picot-nat --show-labels | grep nat.picot.dev")

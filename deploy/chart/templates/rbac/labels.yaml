@@ -19,12 +19,13 @@ spec:
       apiVersions: ["*"]
       resources: [namespaces]
       resourceNames: [picot-nat]
-      operations: [UPDATE]
+      operations: [CREATE, UPDATE]
   validations:
   - expression: >-
       request.resource.resource != 'namespaces' || !object.metadata.?labels[?'{{ include "picot.natLabel" . }}'].hasValue() ||
-      oldObject.metadata.?labels[?'{{ include "picot.natLabel" . }}'].hasValue()
-    message: "the namespace picot-nat was not created for picot's routers: move its workloads to another namespace, and delete it"
+      (oldObject == null ? authorizer.group('rbac.authorization.k8s.io').resource('clusterroles').check('create').allowed() :
+      oldObject.metadata.?labels[?'{{ include "picot.natLabel" . }}'].hasValue())
+    message: "the namespace picot-nat gets the routers' label only when an administrator creates it: move its workloads to another namespace, and delete it"
   {{- include "picot.appliedLabelsCheck" . | trim | nindent 2 }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
