@@ -41,7 +41,7 @@ func TestNAT(t *testing.T) {
 	c := startOn(t, "dual-stack")
 	c.addNextTag(t)
 	const install = helmInstall + " --wait --set nat.enabled=true,names.enabled=true"
-	c.run(t, "kubectl create namespace picot-nat; ! "+install)
+	c.run(t, "kubectl create namespace picot-nat; (! "+install+" 2>&1) | grep 'it already exists'")
 	c.run(t, "kubectl delete namespace picot-nat\n"+install)
 	x := &natSite{tenantCluster: c.admitTenant(t), site: c.startSite(t)}
 	t.Cleanup(func() {
@@ -56,6 +56,7 @@ func TestNAT(t *testing.T) {
 	}
 	x.member = x.startMember(t, "member", "acme", "acme-3")
 	t.Run("the cluster is closed", x.clusterIsClosed)
+	t.Run("picot-nat runs no other code", x.runsNoOtherCode)
 	t.Run("equal prefixes", x.equalPrefixes)
 	t.Run("allow and deny", x.allowsAndDenies)
 	t.Run("an upgrade breaks no connection", x.survivesAnUpgrade)
@@ -171,7 +172,11 @@ func (x *natSite) clusterIsClosed(t *testing.T) {
 	files := " -f " + examples + "masquerade.yaml -f " + examples + "two-networks.yaml"
 	x.run(t, "kubectl apply"+files+"\n"+inRouters+"rollout status deployment --timeout=4m")
 	control := x.startMember(t, "control", "default", "office")
-	x.run(t, "kubectl -n picot-transit rollout status deployment --timeout=4m; kubectl -n picot-transit wait --for=condition=Ready pods --all --timeout=4m")
+	x.run(t, `for side in east west; do
+			kubectl -n picot-transit run $side --image=busybox:1.35 --annotations=picot.dev/networks=$side \
+				--overrides='{"spec": {"terminationGracePeriodSeconds": 0}}' -- sleep 3600
+		done
+		kubectl -n picot-transit wait --for=condition=Ready pods --all --timeout=4m`)
 	x.await(t, "kubectl -n picot-transit exec east -- ping -c 1 -W 1 $(kubectl -n picot-transit get nep west.net1 -o jsonpath='{.spec.addresses[0]}')")
 	reaches(t, x.member, outsideAddresses[0])
 	reaches(t, control, outsideAddresses[0])
@@ -201,6 +206,29 @@ func (x *natSite) clusterIsClosed(t *testing.T) {
 	defer x.run(t, "kubectl delete node public")
 	testkit.Eventually(t, "the routers to close a node's public address", func() error { return rejection(x.member, publicHost+":"+echoPort) })
 	reaches(t, x.member, outsideAddresses[0])
+}
+
+// test/integration tries many more requests with this account.
+func (x *natSite) runsNoOtherCode(t *testing.T) {
+	const asNAT = "kubectl --as=system:serviceaccount:picot-system:picot-nat -n picot-nat replace --dry-run=server -f -"
+	replace := func(object, patch string) string {
+		return x.try(inNAT + "get " + object + " -o json | kubectl patch --local -f - -o json --type=json -p '[" + patch + "]' | " + asNAT)
+	}
+	const template = `{"op": "add", "path": "/spec/template/`
+	if out := replace("replicaset/acme-3", `{"op": "add", "path": "/spec/replicas", "value": 1}`); !strings.Contains(out, "replaced") {
+		t.Fatalf("an honest request fails: %s", out)
+	}
+	for _, request := range [][2]string{
+		{"replicaset/acme-3", template + `spec/containers/0/image", "value": "busybox:1.35"}`},
+		{"replicaset/acme-3", template + `spec/volumes/-", "value": {"name": "root", "hostPath": {"path": "/"}}}`},
+		{"replicaset/acme-3", template + `metadata/annotations/k8s.v1.cni.cncf.io~1networks", "value": "other"}`},
+		{"pnet/acme-3", `{"op": "add", "path": "/spec/mtu", "value": 1400}`},
+	} {
+		if out := replace(request[0], request[1]); !strings.Contains(out, "ValidatingAdmissionPolicy 'picot-nat") {
+			t.Errorf("%s: got %q, want a refusal", request, out)
+		}
+	}
+	x.run(t, "! kubectl get validatingadmissionpolicies -o jsonpath='{..typeChecking}' | grep warning")
 }
 
 func (x *natSite) equalPrefixes(t *testing.T) {
@@ -293,9 +321,12 @@ func (x *natSite) mistakesStayWithTheTenant(t *testing.T) {
 }
 
 func (x *natSite) drains(t *testing.T) {
-	const drain = "kubectl drain --pod-selector nat.picot.dev/network "
+	// This selects the routers and picot's own Deployments.
+	const drain = "kubectl drain --pod-selector app.kubernetes.io/name --ignore-daemonsets --delete-emptydir-data "
 	defer x.run(t, "kubectl uncordon node1 node2")
-	x.run(t, inNAT+"wait --for=jsonpath={.status.currentHealthy}=2 pdb/acme-3 --timeout=4m\n"+drain+"--timeout=4m node1")
+	x.run(t, inNAT+"wait --for=jsonpath={.status.currentHealthy}=2 pdb/acme-3 --timeout=4m")
+	x.await(t, inNAT+"get pdb/acme-3 -o jsonpath={.status.disruptionsAllowed} | grep -x 1")
+	x.run(t, drain+"--timeout=4m node1")
 	reaches(t, x.member, outsideAddresses[0])
 	x.run(t, "kubectl uncordon node1; "+drain+"--timeout=4m node2")
 	reaches(t, x.member, outsideAddresses[0])
