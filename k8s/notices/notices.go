@@ -4,6 +4,14 @@
 // server. It sends each notice at once, and repeats it within a rate limit for as long as the move is in effect.
 //
 // Package source decides which moves are in effect, and applies the notices of other nodes.
+//
+// docs/guides/migrate-vm.md lists the cases in which traffic still waits for the API server. Three more are rare:
+//
+//   - Another agent restarts while it cannot reach the API server. Until it can, it keeps the entries of its checkpoint,
+//     also those that came from a notice. If the migration fails meanwhile, that node does not return to the source.
+//   - The watch shows the move before the first notice arrives. The learned MACs then wait for their own writes.
+//   - The target is cut off from the API server when the source's pod ends, so the source's node releases the VM's
+//     Neighbors. After a further migration in that time, other nodes follow only when the move is stored.
 package notices
 
 import (
