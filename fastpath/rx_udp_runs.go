@@ -22,6 +22,12 @@ import (
 //
 // Datagrams that a workload has sent singly have no mark, and are never joined, because the receiver could tell.
 //
+// Where an MTU, a rate limit or a congestion signal could stop only some segments, each gets its own verdict. So does each
+// DHCP message.
+//
+// The packet does not cross the wire uncut: that would be a new format, and one lost datagram would cost 45 segments. The
+// marks use bits of the source address that older agents do not read, so they need no new version of the wire.
+//
 // Tests: TestMarkedSegmentsArriveAsOnePacket, TestMarkOnUnrelatedFramesPassesNothing.
 
 // outerHeaders is the Ethernet and IPv6 header before a frame of the UDP transport.

@@ -3,6 +3,11 @@
 // Package gro merges consecutive segments of a TCP stream into one packet, so that the receiver's network
 // stack runs once for all of them.
 //
+// Segments from a native uplink, or from a port with native XDP, arrive one by one. For each one the kernel would run the
+// receiver's TCP stack on the worker's CPU, which would be most of a stream's cost. The kernel's own GRO in the pod does not
+// help, because a veth delivers each frame at once, so no batch forms. Threaded NAPI in the pod makes a stream slower on a
+// busy machine.
+//
 // It follows the rule of the kernel's generic receive offload (net/ipv4/tcp_offload.c): splitting the packet
 // again must yield exactly the original frames. It never merges frames with a VLAN tag, IP options, extension
 // headers or a wrong checksum, and never modifies a frame. A Packet must be used by only one goroutine.

@@ -19,6 +19,9 @@ import (
 // frame overdraw it if decision.continues is true. The overdraft must be bounded, and must be charged to the limit.
 //
 // A frame for a group has further records: one for the sender's limit of copies, and one for each copy.
+//
+// The walk does not reassemble datagrams, because a sender could then decide how much memory picot uses. A record includes
+// the port or remote endpoint that sent the fragment, which a sender cannot forge.
 
 // maxDatagrams is the number of records for all workers together. A record is needed only from the first to the last
 // fragment of its datagram.

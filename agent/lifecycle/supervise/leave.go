@@ -26,6 +26,10 @@ const (
 // The hook cannot know whether a successor will come. The kubelet also runs it in an uninstall, in a graceful shutdown
 // of the node, and after a failed liveness probe. So it waits for at most leaveWithin, and only while the agent is worth
 // waiting for.
+//
+// A sleep would delay every pod's end, and could not tell the successor that the pod is deleted. The hook does not ask the
+// API server whether a successor will come: in an uninstall it has lost that right, and a wrong answer would cost traffic.
+// Frames still flow while it waits in vain.
 func AwaitSuccessor(ctx context.Context, runDir string) error {
 	return awaitSuccessor(ctx, control.Leaving(runDir), func(ctx context.Context) bool { return forwards(ctx, runDir) })
 }
