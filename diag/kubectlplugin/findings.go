@@ -141,8 +141,8 @@ func (f *facts) rollout() (all finding.List) {
 		x := finding.Finding{
 			Code: finding.RolloutWaits, Object: object, Severity: finding.Problem,
 			Cause: "the rollout waits for a new agent: " + state,
-			Remedy: fmt.Sprintf("if this lasts, %s, or roll back "+
-				"(helm rollback, or %s rollout undo daemonset/%s)", advice, kubectlIn(p.Namespace), set),
+			// kubectl rollout undo can leave gated agents with a controller that does not know the gate.
+			Remedy: "if this lasts, " + advice + ", or roll back (helm rollback)",
 		}
 		// No rollback returns a node to its former DaemonSet.
 		old := f.agentPodOn(client.DaemonPodNode(&p))

@@ -122,7 +122,7 @@ func TestStatusNamesTheCause(t *testing.T) {
 		}, true, `1 ready\n$`},
 		{"new agent does not get ready", func(f *facts, _ *status.Status) {
 			f.agentPods = append([]corev1.Pod{pod("new", "node1", corev1.PodRunning, "")}, f.agentPods...)
-		}, false, "node1: the rollout waits for a new agent: pod new is not ready.* logs new.*rollout undo"},
+		}, false, "node1: the rollout waits for a new agent: pod new is not ready.* logs new.*helm rollback"},
 		{"new agent has no room", func(f *facts, _ *status.Status) {
 			f.agentPods = append(f.agentPods, withCondition(pod("new", "", corev1.PodPending, ""),
 				corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Message: "Insufficient cpu"}))
