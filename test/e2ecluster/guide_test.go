@@ -115,7 +115,7 @@ func (c *cluster) followGuide(t *testing.T, p guides.Plan, multus bool) {
 		}
 	}
 	wantNoWarning()
-	if extra.then != nil {
+	if extra.then != nil && isSelected(p) { // it builds on the check
 		t.Run("further checks", func(t *testing.T) { extra.then(c, t) })
 	}
 	if out := c.try(`kubectl get pnet -o jsonpath='{..conditions[?(@.type=="Overlap")]}'`); strings.Contains(out, `"status":"True"`) {
