@@ -256,7 +256,7 @@ func (f *fleet) mostSeries() (most int) {
 	return most
 }
 
-// printResults prints a column for each step that has ended, and then the figures of docs/scale.md.
+// printResults prints a column for each step that has ended, and then the figures that docs/scale.md explains.
 func (f *fleet) printResults() {
 	steps := slices.DeleteFunc(slices.Clone(f.steps), func(s *fleetStep) bool { return s.took == 0 })
 	fmt.Printf("\nA fleet of %d real and %d hollow nodes. Each figure is the sum of all nodes, unless it names one program.\n", len(f.Nodes()), len(f.hollow))
@@ -298,7 +298,7 @@ func (f *fleet) printResults() {
 	}
 }
 
-// printFigures prints one column of the table in docs/scale.md.
+// printFigures prints the costs of a single agent, binding, pod and restart, which docs/scale.md explains.
 func (f *fleet) printFigures() {
 	steps := map[string]*fleetStep{}
 	var sent, lost int
