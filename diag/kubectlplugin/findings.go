@@ -4,7 +4,6 @@ package kubectlplugin
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
