@@ -120,6 +120,7 @@ func usedFlags() map[string]string {
 			"election-lease route-protocol log-level log-format",
 		"picot-controller check":   "run-dir",
 		"picot-controller cleanup": server + "dry-run wait daemonset-namespace",
+		"picot-controller nat":     server + "node-name log-level log-format run-dir",
 		"picot-controller names":   server + "node-name log-level log-format run-dir",
 		"picot-gateway":            gateway + "manifests kubeconfig in-cluster metrics-addr log-level log-format",
 		"picot-gateway cleanup":    gateway + "dry-run",
