@@ -43,10 +43,11 @@ func TestThroughKubectl(t *testing.T) {
 	t.Run("the plugin knows all global flags of kubectl", c.testGlobalFlags)
 	t.Run("show prints only the rows of a namespace", c.testNamespace)
 	t.Run("trace has the exit status of a drop", c.testExitCode)
-	t.Run("trace follows a packet through routers", c.testRouters)
 	t.Run("a silent node times out after the fallback", c.testSilentNode)
 	t.Run("the shell completes names", c.testCompletion)
 	t.Run("no command advises a tenant to ask for a right", c.testTenant)
+	// This one comes last, because it adds pods and endpoints.
+	t.Run("trace follows a packet through routers", c.testRouters)
 }
 
 const objects = `
