@@ -95,6 +95,8 @@ func TestAPIServerAcceptsTheExamplesAndTheObjectsInTheDocuments(t *testing.T) {
 	t.Parallel()
 	s := server(t)
 	s.InstallPolicies(t)
+	// tenant-cloud.yaml needs the namespace of tenant-networks.yaml, which comes later in the alphabet.
+	s.Apply(t, "{apiVersion: v1, kind: Namespace, metadata: {name: acme}}")
 	root := os.DirFS(apitest.Root())
 	found := map[string]int{}
 	visit := func(file string, _ fs.DirEntry, err error) error {
