@@ -3,6 +3,10 @@
 // Package aggfrag packs IPv6 packets into ESP payloads of one size, and unpacks them again. It implements the
 // aggregation and fragmentation mode of RFC 9347 (AGGFRAG), without padding, timers or congestion control.
 //
+// Guests and LANs assume an MTU of 1500, but most underlays also have 1500, which leaves no room for picot's headers. IP
+// fragments would cross many firewalls badly, would be reassembled before they are authenticated, and cannot use
+// UDP_SEGMENT. picot does not try to hide the traffic's volume, so it needs no padding.
+//
 // The packets of a batch form one series of bytes, which a [Packer] cuts wherever a payload is full:
 //
 //	packets    |---- a ----|- b -|------------ c ------------|- d -|

@@ -14,6 +14,13 @@
 //  4. The worker cannot interrupt a delivery. So a slow port gets few frames at a time. If a delivery is still too long,
 //     the Network's ports temporarily get single frames and short packets. If the long deliveries continue, the port
 //     that causes them rests after each one.
+//
+// The queues get the idle time because a fixed share would throttle an honest router. Networks get equal shares so that
+// many ports gain a tenant nothing. A slow port normally still gets whole packets, because single segments would make it
+// slower. The queues are not part of a takeover, because copying them would lengthen its pause.
+//
+// A thread for each slow port halves its speed, and does not scale to hundreds of ports. With RPS or threaded NAPI on the
+// pod's veth, the kernel's short queues lose most of a burst.
 package fair
 
 import "time"

@@ -47,6 +47,9 @@
 // routers would lose IPv6. Flows are safe, because ovn-kubernetes removes them by itself
 // (TestKilledGatewayIsAsGoodAsNone). They name none of those routers, so they do not grow with the networks.
 //
+// After a restart, owned.go and gateway/existing_flows.go recognise the flows by priority, match and first output, so
+// change them together with these. The flows in rules_test.go are ovn-kubernetes' own, and must stay so.
+//
 // # Tests
 //
 //	go test ./gateway/openflow                     # only rendering; -update rewrites the golden files

@@ -21,6 +21,8 @@
 // reserved one ([ReservePatch]), so there is no moment in which another workload could take it. The same
 // happens to the FDBEntry. The controller deletes both once the stored object no longer has them.
 //
+// That object is in the VM's namespace, so Kubernetes' garbage collector deletes it, and no agent watches KubeVirt's kinds.
+//
 // The endpoint's name determines which address is tried first, so a recreated endpoint gets its previous
 // address if that is still free. A learned Neighbor never blocks an allocation: it is turned into a
 // reservation if its address is requested, or if no other address is free.

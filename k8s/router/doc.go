@@ -7,7 +7,8 @@
 //	several networks:  net1 ◄──► net2, unchanged         nothing to or from eth0
 //
 // With [Router.UseConfig], a router of one network also filters the destinations of new flows (filter.go). It then
-// stays closed until it has a valid configuration.
+// stays closed until it has a valid configuration. A reload switches to new nftables sets in one transaction. "picot
+// trace" and a restarted container read the filter from the kernel, so they see the last valid configuration.
 //
 // A router has three states. Each is one set of the tables "inet picot-router" and "arp picot-router", and one
 // transaction leads from one to the next:

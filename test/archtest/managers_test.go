@@ -20,42 +20,43 @@ import (
 )
 
 // managerPackages returns the import paths of the managers. A manager is a package that owns one part of a node's
-// state. The paths and their order come from the table in docs/design/architecture.md, so that the tests check the same rule
+// state. The paths and their order come from the list in docs/design/architecture.md, so that the tests check the same rule
 // that people read.
 func managerPackages(t *testing.T) (order []string) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(root(), "docs/design/architecture.md"))
 	testkit.Must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Managers")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(section, -1) {
+	_, section, _ = strings.Cut(section, "\nOrder:")
+	section, _, _ = strings.Cut(section, "\n\n")
+	for _, row := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(section, -1) {
 		rel := "agent/node/" + row[1]
 		if row[1] == "node" {
 			rel = "agent/node"
 		}
 		if !slices.ContainsFunc(list(t), func(p pkg) bool { return p.rel() == rel }) {
-			t.Fatalf("the table of managers in docs/design/architecture.md names %s, which does not exist", rel)
+			t.Fatalf("the list of managers in docs/design/architecture.md names %s, which does not exist", rel)
 		}
 		order = append(order, module+"/"+rel)
 	}
 	if len(order) == 0 {
-		t.Fatal("docs/design/architecture.md has no table of managers")
+		t.Fatal("docs/design/architecture.md has no list of managers")
 	}
 	return order
 }
 
-// managerViolations returns a message for each manager that the table lacks, and for each manager that depends on a
-// manager further down in the table.
+// managerViolations returns a message for each manager that the list lacks, and for each manager that depends on a
+// manager later in the list.
 func managerViolations(order []string, all []pkg) (bad []string) {
 	wiring := all[slices.IndexFunc(all, func(p pkg) bool { return p.rel() == "agent/node" })]
 	for _, p := range all {
 		row := slices.Index(order, p.ImportPath)
 		if row < 0 && slices.Contains(wiring.Imports, p.ImportPath) && slices.Contains(p.Imports, module+"/agent/node/manager") {
-			bad = append(bad, p.rel()+" is a manager: add it to the table in docs/design/architecture.md")
+			bad = append(bad, p.rel()+" is a manager: add it to the list in docs/design/architecture.md")
 		}
 		for _, dep := range p.Deps {
 			if row >= 0 && slices.Index(order, dep) > row {
-				bad = append(bad, fmt.Sprintf("%s depends on %s, which is below it in the table in docs/design/architecture.md", p.rel(), dep))
+				bad = append(bad, fmt.Sprintf("%s depends on %s, which is after it in the list in docs/design/architecture.md", p.rel(), dep))
 			}
 		}
 	}
@@ -72,9 +73,9 @@ func TestManagerOrderCanFail(t *testing.T) {
 	reversed := managerPackages(t)
 	slices.Reverse(reversed)
 	incomplete := slices.DeleteFunc(managerPackages(t), func(path string) bool { return path == module+"/agent/node/ports" })
-	for name, order := range map[string][]string{"in reverse order": reversed, "without the row ports": incomplete} {
+	for name, order := range map[string][]string{"in reverse order": reversed, "without ports": incomplete} {
 		if len(managerViolations(order, list(t))) == 0 {
-			t.Errorf("the check accepts the table of managers %s", name)
+			t.Errorf("the check accepts the list of managers %s", name)
 		}
 	}
 }

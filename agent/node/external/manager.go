@@ -5,6 +5,15 @@
 // For each Network whose external port selects this node, it finds the device (card.go), checks it (device.go), and
 // opens the port through package ports (port.go). It tells the switch the MACs (announce.go) of this node's members.
 // It needs no other node. Only the agent's event loop may call a [Manager].
+//
+// Each node has its own port, because the death of one elected node would interrupt all members, and its replacement would
+// need the API server. picot learns nothing at the port: every node sees every outside host, so none could own its binding,
+// and a stale binding would hide a replaced host. Such a Network has no gateway, because the gateway's one MAC would keep
+// moving between the ports of the switch.
+//
+// A port may share the node's own card. A program or a bridge there could cut the node off, and a macvlan device does not
+// reach its parent. So the port only reads copies of the card's frames, through packet sockets that end with the agent.
+// A socket cannot send into a card's ingress, so the port sends through a device of its own (xsk/xdp/bpf/relay.c).
 package external
 
 import (

@@ -8,6 +8,9 @@
 //	saved.go     the order on disk, for the next agent
 //	choose.go    the result for the tables, and the findings
 //
+// The next hop that has answered for the longest time is active. With a fixed order, a router that returns would displace
+// the active one and break its connections. A Lease would need the API server for each failover.
+//
 // It works without the API server. Only the agent's event loop may call a [Manager].
 package nexthop
 

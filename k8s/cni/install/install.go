@@ -4,6 +4,11 @@
 // the container runtime call it (chain.go). The plugin then runs the plugins of the cluster's own configuration,
 // which picot neither changes nor copies. docs/design/decisions.md gives the reasons.
 //
+// An entry for picot in the cluster's file would not last, because Calico, Cilium, flannel and k3s write that file again at
+// each start. After a reboot, pods would start without their interfaces. A copy of the file with picot's entry fails too,
+// because Istio remembers the name of the copy. If picot is uninstalled first, Istio later deletes its binary but leaves
+// its entry in the original, and no pod starts.
+//
 // The installer replaces each file by a rename, so a container runtime never reads a partial file. It writes the
 // configuration only if the runtime will find the binary (directories.go). [Node.Watch] restores the files while
 // picot is installed.

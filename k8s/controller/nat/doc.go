@@ -7,6 +7,9 @@
 //	Networks (network.go) ─┐                ┌► ReplicaSets and PodDisruptionBudgets (plan.go, objects.go, budget.go)
 //	the namespace's objects ┴► one state ───┴► conditions (condition.go)
 //
+// No agent depends on this package: k8s/resolve turns spec.nat into default routes in memory, and trusts the routers'
+// namespace in that Network.
+//
 // One goroutine passes over all these Networks after each change (term.go, pass.go), because they share one quota. A
 // pass takes at most one step for each Network, so a tenant who keeps editing its Network cannot starve the others.
 //
