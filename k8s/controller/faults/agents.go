@@ -4,6 +4,7 @@
 // agents see it. It does no I/O, and takes the monotonic time as an argument.
 //
 // The agents' findings arrive on their Leases, which they renew anyway and which no other agent watches.
+// Without a controller there are no such Events, but the agents' logs and metrics remain.
 //
 //	the node's agent                   its findings, and those about it   the warning
 //	has no Lease, or has released it   ignored                            AgentNotStarted, in the end
