@@ -70,9 +70,13 @@ func readSelected(file string, f *pflag.FlagSet, selected func(name string) bool
 		return fmt.Errorf("--config %s: expected \"name: value\" in each line: %w", file, err)
 	}
 	maps.DeleteFunc(settings, func(name string, _ any) bool { return !selected(name) })
+	typed := map[string]*yamlfile.Outline{}
+	for i, field := range only.Outline.Parts {
+		typed[field.Key] = &only.Outline.Parts[i]
+	}
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		if err := setFlag(f, name, settings[name], only.Outline.Part(name)); err != nil {
+		if err := setFlag(f, name, settings[name], typed[name]); err != nil {
 			errs = append(errs, fmt.Errorf("--config %s: %w", file, err))
 		}
 	}

@@ -7,13 +7,10 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
-	"regexp"
-	"strconv"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/text/encoding/unicode"
@@ -46,9 +43,7 @@ func Documents(file []byte) iter.Seq[Document] {
 // documents is like Documents, but includes empty documents.
 func documents(file []byte) iter.Seq[Document] {
 	return func(yield func(Document) bool) {
-		// The decoder replaces each invalid byte with three, and does not fail.
-		decoded := transform.NewReader(bytes.NewReader(file), unicode.BOMOverride(unicode.UTF8.NewDecoder()))
-		text, _ := io.ReadAll(io.LimitReader(decoded, maxDirBytes+1))
+		text := toUTF8(file)
 		if err := (size{bytes: len(text)}).checkDir(); err != nil {
 			yield(Document{Err: err})
 			return
@@ -95,6 +90,14 @@ func documents(file []byte) iter.Seq[Document] {
 	}
 }
 
+// toUTF8 decodes a file, and stops one byte beyond the limit of a directory.
+func toUTF8(file []byte) []byte {
+	// The decoder replaces each invalid byte with three, and does not fail.
+	decoded := transform.NewReader(bytes.NewReader(file), unicode.BOMOverride(unicode.UTF8.NewDecoder()))
+	text, _ := io.ReadAll(io.LimitReader(decoded, maxDirBytes+1))
+	return text
+}
+
 func lines(text []byte) int { return bytes.Count(text, []byte("\n")) }
 
 // sectionDocuments decodes the text between two separators, which has the given lines of the file. As in kubectl,
@@ -104,50 +107,69 @@ func sectionDocuments(text []byte, line, last int) iter.Seq[Document] {
 		var decoder interface{ Decode(any) error }
 		mayBeJSON := line == 1
 		if mayBeJSON {
-			decoder = kubeyaml.NewYAMLOrJSONDecoder(bytes.NewReader(text), 4096)
+			decoder = kubeyaml.NewYAMLOrJSONDecoder(bytes.NewReader(text), sniffBytes)
+			mayBeJSON = kubeyaml.IsJSONBuffer(text[:min(len(text), sniffBytes)])
 		} else {
 			decoder = kubeyaml.NewYAMLToJSONDecoder(bytes.NewReader(text))
 		}
-		for {
-			d, rest := next(decoder.Decode, text, outliner{first: line, last: last}, mayBeJSON)
-			if !yield(d) || len(bytes.TrimSpace(rest)) == 0 {
+		// Only the last step looks beyond one object. Otherwise the work would grow with the square of their number.
+		for mayBeJSON {
+			d, ok := nextJSON(decoder.Decode, text, outliner{first: line, last: last})
+			if !ok {
+				break
+			}
+			line += lines(d.Text)
+			text = text[len(d.Text):]
+			if !yield(d) || len(bytes.TrimLeft(text, " \t\r\n")) == 0 {
 				return
 			}
-			line += lines(text[:len(text)-len(rest)])
-			text = rest
 		}
+		yield(lastDocument(decoder.Decode, text, outliner{first: line, last: last}))
 	}
 }
 
-// next returns the document at the start of text, and the text after it if it is a JSON object. The function decode
-// must be about to read the same text.
-func next(decode func(any) error, text []byte, b outliner, mayBeJSON bool) (d Document, rest []byte) {
+// sniffBytes is how far kubectl looks for the brace that begins JSON.
+const sniffBytes = 4096
+
+// nextJSON returns the JSON object at the start of text. The function decode must be about to read the same text, and
+// is called only if there is such an object.
+func nextJSON(decode func(any) error, text []byte, b outliner) (d Document, ok bool) {
+	tokens := newJSONTokens(text, b.first)
+	if tokens.PeekKind() != jsontext.KindBeginObject {
+		return Document{}, false
+	}
+	if err := b.fromJSON(&d.Outline, tokens, 0); err != nil {
+		return Document{Text: text, Err: err}, true
+	}
+	if tokens.err != nil {
+		return Document{}, false
+	}
+	d.Text = text[:tokens.InputOffset()]
+	var raw json.RawMessage
+	if err := decode(&raw); err != nil {
+		return Document{Text: text, Err: b.explain(err, nil, text)}, true
+	}
+	d.JSON = raw
+	d.Err = b.duplicate
+	d.size = b.added()
+	return d, true
+}
+
+// lastDocument returns all of text as one document. The function decode must be about to read the same text.
+func lastDocument(decode func(any) error, text []byte, b outliner) Document {
 	// Make the outline first, because the conversion to JSON has no limits of its own.
-	checked := b
-	outline, yamlErr := checked.parse(text)
+	outline, yamlErr := b.parse(text)
 	if yamlErr != nil && yamlErr.TooLarge {
-		return Document{Text: text, Err: yamlErr}, nil
+		return Document{Text: text, Err: yamlErr}
 	}
 	var raw json.RawMessage
 	if err := decode(&raw); err != nil {
-		return Document{Text: text, Err: b.explain(err, yamlErr, text), size: checked.added()}, nil
+		return Document{Text: text, Err: b.explain(err, yamlErr, text), size: b.added()}
 	}
-	d = Document{JSON: raw, Outline: outline, Text: text, Err: cmp.Or(yamlErr, checked.duplicate), size: checked.added()}
-	rest, verbatim := bytes.CutPrefix(bytes.TrimLeft(text, " \t\r\n"), raw)
-	if !mayBeJSON || !verbatim || !kubeyaml.IsJSONBuffer(raw) {
-		if len(raw) == 0 || string(raw) == "null" {
-			d.JSON = nil
-		}
-		return d, nil
+	if len(raw) == 0 || string(raw) == "null" {
+		raw = nil
 	}
-	d = Document{JSON: raw, Text: text[:len(text)-len(rest)]}
-	tokens := jsonTokens{Decoder: json.NewDecoder(bytes.NewReader(d.Text)), text: d.Text, line: b.first}
-	tokens.UseNumber()
-	b.size.bytes = len(raw)
-	d.Err = b.fromJSON(&d.Outline, &tokens, 0)
-	d.Err = cmp.Or(d.Err, b.duplicate)
-	d.size = b.added()
-	return d, rest
+	return Document{JSON: raw, Outline: outline, Text: text, Err: cmp.Or(yamlErr, b.duplicate), size: b.added()}
 }
 
 func (b *outliner) added() size { return size{bytes: b.aliased, values: b.size.values} }
@@ -179,59 +201,4 @@ func (b *outliner) parse(text []byte) (Outline, *Error) {
 func (b *outliner) unseparated() *Error {
 	return &Error{Line: b.first, Reason: "more than one document without a separator",
 		Remedy: unseparatedRemedy, SkipsObjects: true}
-}
-
-var (
-	yamlMessage = regexp.MustCompile(`(?s)^(?:error converting YAML to JSON: )?(?:yaml: )?(?:line (\d+): )?(.{0,200})`)
-	unprintable = regexp.MustCompile(`[^\t\n\r -~\x{85}\x{a0}-\x{fffd}\x{10000}-\x{10ffff}]`) // what YAML forbids
-	quotedKey   = regexp.MustCompile(`^\s*\{\s*"`)
-)
-
-// explain words the decoder's error. For text that begins with a brace, the decoder returns the error of its attempt to
-// read JSON, which would mislead the author of YAML such as {a: b}.
-func (b *outliner) explain(err error, yamlErr *Error, text []byte) *Error {
-	if errors.Is(err, io.EOF) {
-		return b.unseparated()
-	}
-	if errors.As(err, new(kubeyaml.YAMLSyntaxError)) {
-		return b.syntaxError(err, text)
-	}
-	var syntax *json.SyntaxError
-	if quotedKey.Match(text) && errors.As(json.Unmarshal(text, new(struct{})), &syntax) {
-		line := b.line(1 + lines(text[:max(syntax.Offset-1, 0)]))
-		if strings.Contains(syntax.Error(), "exceeded max depth") {
-			return b.count(line, maxDepth+1, 0)
-		}
-		return &Error{Line: line, Reason: syntax.Error(), Remedy: "fix the JSON"}
-	}
-	return cmp.Or(yamlErr, b.syntaxError(err, text))
-}
-
-// syntaxError words an error of a YAML parser.
-func (b *outliner) syntaxError(err error, text []byte) *Error {
-	m := yamlMessage.FindStringSubmatch(err.Error())
-	n, _ := strconv.Atoi(m[1]) // without a line, name the document's first
-	e := &Error{Line: b.line(n), Reason: m[2], Remedy: "fix the YAML"}
-	if at := unprintable.FindIndex(text); at != nil && strings.Contains(e.Reason, "control characters") {
-		e.Line = b.line(1 + lines(text[:at[0]])) // the parser names no line
-		e.Remedy = fmt.Sprintf("remove the character %U", bytes.Runes(text[at[0]:at[1]])[0])
-	} else if before, _, found := bytes.Cut(text, []byte("\n\ufeff")); found {
-		e.Line = b.line(2 + lines(before))
-		e.Remedy = "remove the byte order mark (U+FEFF) from the start of this line; joining files with cat leaves it there"
-	}
-	switch {
-	case strings.Contains(e.Reason, "exceeded max depth"):
-		return b.count(e.Line, maxDepth+1, 0)
-	case strings.Contains(e.Reason, "excessive aliasing"):
-		e.Reason = "the document exceeds the YAML parser's limit on aliases"
-		e.Remedy = aliasRemedy
-		e.TooLarge = true
-	case bytes.IndexByte(text, 0) >= 0:
-		e.Remedy = "save the file as UTF-8, or as UTF-16 with a byte order mark"
-	case bytes.HasPrefix(text, []byte("%")):
-		e.Remedy = "remove the lines that begin with %, which kubectl refuses too"
-	case strings.Contains(e.Reason, "unknown escape") && bytes.Contains(text, []byte(`\/`)):
-		e.Remedy = `write / instead of \/, which only a file of pure JSON may contain`
-	}
-	return e
 }

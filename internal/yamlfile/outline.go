@@ -4,7 +4,7 @@ package yamlfile
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
 	"slices"
 	"strconv"
@@ -24,6 +24,10 @@ type Outline struct {
 // Part returns the field or item with the given key, or nil. Of a field that a merge key overrides, it returns the one
 // that is in effect.
 func (o *Outline) Part(key string) *Outline {
+	// Each item of a long list may have an error, so do not search for it.
+	if i, err := strconv.ParseUint(key, 10, 31); err == nil && int(i) < len(o.Parts) && o.Parts[i].Key == key {
+		return &o.Parts[i]
+	}
 	for i := len(o.Parts) - 1; i >= 0; i-- {
 		if o.Parts[i].Key == key {
 			return &o.Parts[i]
@@ -136,39 +140,62 @@ func (b *outliner) fromMapping(o *Outline, n *yaml.Node, depth int) *Error {
 	return nil
 }
 
-// jsonTokens reads valid JSON, and tracks the line. The YAML parser cannot do this job, because it rejects some JSON.
+// jsonTokens reads JSON, and tracks the line. The YAML parser cannot do this job, because it rejects some JSON.
 type jsonTokens struct {
-	*json.Decoder
+	*jsontext.Decoder
 	text []byte
 	line int
 	read int64 // the offset up to which lines are counted
+	err  error // why the text is not JSON
 }
 
-func (t *jsonTokens) next() json.Token {
-	token, _ := t.Token() // the text has been decoded before
-	t.line += bytes.Count(t.text[t.read:t.InputOffset()], []byte("\n"))
+func newJSONTokens(text []byte, line int) *jsonTokens {
+	// The decoder reads a bytes.Buffer in place.
+	return &jsonTokens{text: text, line: line,
+		Decoder: jsontext.NewDecoder(bytes.NewBuffer(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))}
+}
+
+// next returns the next token. After an error it returns only invalid tokens.
+func (t *jsonTokens) next() (token jsontext.Token) {
+	if t.err != nil {
+		return token
+	}
+	token, t.err = t.ReadToken()
+	t.line += lines(t.text[t.read:t.InputOffset()])
 	t.read = t.InputOffset()
 	return token
 }
 
-// fromJSON completes o from the next value.
+// more reports whether the current object or array has another part.
+func (t *jsonTokens) more() bool {
+	kind := t.PeekKind()
+	return t.err == nil && kind != jsontext.KindEndObject && kind != jsontext.KindEndArray
+}
+
+// fromJSON completes o from the next value. It returns an error only for a limit, and leaves a syntax error in t.
 func (b *outliner) fromJSON(o *Outline, t *jsonTokens, depth int) *Error {
 	token := t.next()
+	if t.err != nil {
+		return nil
+	}
 	if o.Line == 0 {
 		o.Line = t.line
 	}
-	open, nested := token.(json.Delim)
-	if !nested {
-		o.Text = fmt.Sprint(token)
-	}
-	if err := b.count(o.Line, depth, 0); err != nil || !nested {
+	kind := token.Kind()
+	nested := kind == jsontext.KindBeginObject || kind == jsontext.KindBeginArray
+	b.size.bytes = int(t.read)
+	if err := b.count(o.Line, depth, 0); err != nil {
 		return err
 	}
+	if !nested {
+		o.Text = token.String()
+		return nil
+	}
 	seen := map[string]bool{}
-	for t.More() {
+	for t.more() {
 		part := Outline{Key: strconv.Itoa(len(o.Parts))}
-		if open == '{' {
-			part.Key, _ = t.next().(string)
+		if kind == jsontext.KindBeginObject {
+			part.Key = t.next().String()
 			part.Line = t.line
 			b.unique(seen, &part)
 		}
